@@ -41,6 +41,8 @@ TESTLIB := $(B)/libweft-test.a
 TESTS   := $(patsubst test/%.c,$(B)/test/%,$(wildcard test/unit/*_test.c))
 STORIES := $(patsubst test/%.c,$(B)/test/%,$(wildcard test/world/*_test.c))
 SOAKS   := $(patsubst test/%.c,$(B)/test/%,$(wildcard test/soak/*_test.c))
+LOAD    := $(B)/test/load/agents
+MEMBER  := $(B)/test/gossip/member
 FUZZ    := $(patsubst test/%.c,$(B)/test/%,$(wildcard test/fuzz/fuzz_*.c))
 
 comma    := ,
@@ -54,7 +56,10 @@ WARN   := -Wall -Wextra -Wformat=2 -Wshadow -Wconversion -Wcast-qual -Wwrite-str
           -Wold-style-definition -Wnull-dereference -Wimplicit-fallthrough $(if $(CI),-Werror)
 HARDEN := -fstack-protector-strong -fstack-clash-protection -D_FORTIFY_SOURCE=3 -fPIE
 LINK   := -pie -Wl,-z,relro,-z,now,-z,noexecstack
-LDLIBS += $(MBEDLIBS) -levent_core -lcares -lsqlite3 -lyaml -lnghttp2 -linih -lpcre2-8 -lnftables -lmnl -Wl$(comma)-Bstatic -lhogweed -lnettle -Wl$(comma)-Bdynamic -lgmp -lpthread -lm
+LDLIBS += $(MBEDLIBS) -levent_core -lcares -lsqlite3 -lyaml -lnghttp2 -linih -lpcre2-8 -lnftables -lmnl -Wl$(comma)-Bstatic -lhogweed -lnettle -Wl$(comma)-Bdynamic -lgmp -lz -lluajit-5.1 -lpthread -lm
+
+# Products of points that TLS 1.3 asks for go to pki/accel.c, too.
+override LDFLAGS += $(if $(STOCK),,-Wl$(comma)--wrap=mbedtls_ecp_mul)
 
 FLAGS_release := -O2 -g $(HARDEN)
 FLAGS_asan    := -O1 -g -fno-omit-frame-pointer -fsanitize=address,undefined -fno-sanitize-recover=all
@@ -76,18 +81,25 @@ $(B)/%.o: %.c $(if $(MBEDTLS),$(MBEDTLS)/stamp)
 $(TESTLIB): $(filter-out $(B)/cmd/main.o,$(OBJ))
 	@echo "  AR    $@"; rm -f $@
 	$(Q)ar rcsT $@ $^
+# A text in its object file; a module for tests, which is not linked with them.
+$(B)/proxy/wasm/wasm_engine.o: proxy/wasm/wasm_abi.js
+build/tester.wasm: test/wasm/tester.c test/wasm/proxy_wasm.h
+	@echo "  WASM  $<"; mkdir -p $(@D)
+	$(Q)clang --target=wasm32 -O2 -nostdlib -ffreestanding -Wall -Wextra -Wl,--no-entry -o $@ $<
+$(B)/test/unit/wasm_host_test: | build/tester.wasm
+
 # Named twice, for pki/accel.o has what mbedTLS calls.
 TESTLIBS = $(MBEDLIBS) $(TESTLIB) $(LDLIBS)
 
 # A NULL ends the test that meets it, so this warning says nothing there.
 $(B)/test/%.o: CFLAGS += -Wno-null-dereference
 
-$(TESTS) $(SOAKS): %: %.o $(TESTLIB)
+$(TESTS) $(SOAKS) $(LOAD) $(MEMBER): %: %.o $(TESTLIB)
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) -o $@ $^ $(TESTLIBS) -lcmocka
 
 # Stories turn the loops themselves and stand between the proxy and the kernel: test/world/chaos.h.
-WRAP  := readv recv __recv_chk sendmsg connect accept4 clock_gettime io_read crypto_has_threads crypto_submit worker_start
+WRAP  := readv recv __recv_chk send sendmsg connect accept4 clock_gettime io_read crypto_has_threads crypto_submit worker_start
 comma := ,
 $(B)/test/world/%_test: $(B)/test/world/%_test.o $(B)/test/world/chaos.o $(TESTLIB)
 	@mkdir -p $(@D)
@@ -100,14 +112,16 @@ $(B)/test/fuzz/fuzz_%: $(B)/test/fuzz/fuzz_%.o $(REPLAY) $(TESTLIB)
 	$(Q)$(CC) $(CFLAGS_ALL) $(LDFLAGS) $(if $(filter fuzz,$(MODE)),-fsanitize=fuzzer,$(LINK)) \
 	    -o $@ $(filter %.o %.a,$^) $(TESTLIBS)
 
+# Runs the command of each line, four at a time, for tests wait more than they work; what one prints stays together.
+IN_PARALLEL := xargs -P 4 -I {} sh -c 'out=$$({} 2>&1); code=$$?; printf "%s\n" "$$out"; exit $$code'
+
 unit: $(TESTS) $(FUZZ)
-	@set -e; for t in $(TESTS); do $$t; done; \
-	for f in $(FUZZ); do n=$${f##*/fuzz_}; $$f test/corpus/$$n/*; done
+	@{ printf '%s\n' $(TESTS); for f in $(FUZZ); do echo "$$f test/corpus/$${f##*/fuzz_}/*"; done; } | $(IN_PARALLEL)
 
 unit-programs: $(TESTS) $(FUZZ)
 
 stories: $(STORIES)
-	@set -e; for t in $(STORIES); do $$t; done
+	@printf '%s\n' $(STORIES) | $(IN_PARALLEL)
 
 SOAK_MODE ?= tsan
 soak: ; $(Q)$(MAKE) --no-print-directory MODE=$(SOAK_MODE) soaks
@@ -208,7 +222,11 @@ uninstall: stage
 	$(Q)[ ! -d "$(DESTDIR)$(PREFIX)/share/doc/weft" ] || find "$(DESTDIR)$(PREFIX)/share/doc/weft" -type d -empty -delete
 	$(Q)[ -z "$(DESTDIR)" ] || find "$(DESTDIR)" -mindepth 1 -type d -empty -delete
 
-bench: all
+# What a server of many agents costs: AGENTS, CHANGES (test/load/run).
+load: all $(LOAD)
+	$(Q)test/load/run
+
+bench: all build/tester.wasm
 	$(Q)$(MAKE) --no-print-directory -s -C test/bench
 	$(Q)test/bench/bench.sh
 
@@ -235,6 +253,6 @@ format:
 
 clean: ; rm -rf build/release build/asan build/tsan build/fuzz
 
-.PHONY: reference all bench unit unit-programs stories soak soaks check check-all asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package install uninstall lint layers format clean
+.PHONY: reference all bench load unit unit-programs stories soak soaks check check-all asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package install uninstall lint layers format clean
 .SECONDARY:
--include $(OBJ:.o=.d) $(TESTS:=.d) $(STORIES:=.d) $(SOAKS:=.d) $(FUZZ:=.d)
+-include $(OBJ:.o=.d) $(TESTS:=.d) $(STORIES:=.d) $(SOAKS:=.d) $(LOAD).d $(MEMBER).d $(FUZZ:=.d)

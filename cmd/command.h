@@ -90,9 +90,16 @@ extern const struct command agent_commands[];
 extern const size_t agent_command_count;
 extern const struct command ctl_commands[];
 extern const size_t ctl_command_count;
+extern const struct command ca_commands[];
+extern const size_t ca_command_count;
 extern const struct command host_commands[];
 extern const size_t host_command_count;
-extern const struct command explain_command, failures_command, policy_suggest_command;
+extern const struct command gossip_commands[];
+extern const size_t gossip_command_count;
+extern const struct command service_commands[];
+extern const size_t service_command_count;
+extern const struct command explain_command, failures_command, policy_suggest_command, doctor_command, status_command, tap_command,
+    top_command;
 
 /* What `get` shows besides documents; NULL past the end. */
 const char *ctl_list_name(size_t i);

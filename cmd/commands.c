@@ -1,8 +1,11 @@
 /* The tables of all programs as one list, and the commands about the command line itself. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cmd/command.h"
+#include "proxy/wasm/wasm_host.h"
 
 static const char *const exit_codes[] = {
     [EXIT_DONE] = "done",
@@ -36,6 +39,15 @@ static int exit_codes_run(const struct args *a)
     return EXIT_DONE;
 }
 
+/* Started by weft-wasm.service with a socket that listens, or by an agent, with the end of another beside it. */
+static int wasm_host_command(const struct args *a)
+{
+    bool is_unit = getenv("LISTEN_FDS") != NULL;
+
+    (void)a; /* takes none */
+    return wasm_host_run(is_unit ? 3 : STDIN_FILENO, is_unit ? -1 : STDOUT_FILENO);
+}
+
 static const struct command own_commands[] = {
     {"version", "", "Print the version.", NULL, NULL, 0, 0, 0, version_run},
     {"exit-codes", "", "List the exit codes and their meaning.", NULL, NULL, 0, 0, 0, exit_codes_run},
@@ -46,6 +58,7 @@ static const struct command own_commands[] = {
      "make install installs the pages. To read one by hand:\n\n  weft man weft-apply.1 | man -l -", NULL, 0, 0,
      1, manual_run},
     {"complete", "-- WORD...", "", NULL, NULL, 0, 0, ARGS_MAX, complete_run},
+    {WASM_HOST_COMMAND, "", "", NULL, NULL, 0, 0, 0, wasm_host_command},
 };
 
 const struct command *command_at(size_t i)
@@ -56,8 +69,13 @@ const struct command *command_at(size_t i)
     } tables[] = {{server_commands, server_command_count},
                   {agent_commands, agent_command_count},
                   {ctl_commands, ctl_command_count},
+                  {&status_command, 1},  {&doctor_command, 1},
                   {host_commands, host_command_count},
-                  {&explain_command, 1},  {&failures_command, 1},  {&policy_suggest_command, 1},
+                  {gossip_commands, gossip_command_count},
+                  {ca_commands, ca_command_count},
+                  {service_commands, service_command_count},
+                  {&explain_command, 1},  {&failures_command, 1},  {&tap_command, 1},  {&top_command, 1},
+                  {&policy_suggest_command, 1},
                   {own_commands, COUNT(own_commands)}};
 
     for (size_t t = 0; t < COUNT(tables); t++) {

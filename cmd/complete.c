@@ -144,7 +144,7 @@ static void offer_placeholder(const struct cursor *c, struct str what, struct st
 
     if (str_eq(what, STR("FILE")) || str_eq(what, STR("DIR")) || str_eq(what, STR("PATH"))) {
         printf(":files\n");
-    } else if (str_has(what, '|')) {
+    } else if (what.n > 1 && str_has(what, '|')) { /* alone it stands between two forms of a command */
         while (str_next(&what, '|', &rest))
             offer(rest, "");
     } else if (str_eq(what, STR("SHELL"))) {

@@ -23,7 +23,7 @@ static void print_commands(FILE *to, const char *group)
 
 static int usage(FILE *to, int code)
 {
-    fprintf(to, "weft: the service mesh for machines\n\nusage: weft COMMAND [flags]\n\n");
+    fprintf(to, "weft: a service mesh for virtual machines and bare hosts\n\nusage: weft COMMAND [flags]\n\n");
     print_commands(to, NULL);
     fprintf(to,
             "\nweft COMMAND --help describes a command. A first mesh:\n\n"

@@ -253,10 +253,10 @@ static const struct {
     const char *tag, *sentence;
 } files[] = {
     {"/etc/weft/server.ini", "Settings of the server; weft server init writes it."},
-    {"/etc/weft/agent.ini", "Settings of the agent; may be missing."},
-    {"/etc/weft/services.d/NAME.ini", "What runs on this host; read at start and on a reload."},
+    {"/etc/weft/agent.ini", "Settings of the agent; optional."},
+    {"/etc/weft/services.d/NAME.ini", "Services of this host; read at start and on reload."},
     {"/var/lib/weft", "The server's store and CA, the agent's key, certificates and last good state."},
-    {"/run/weft/api.sock", "The server's API on its machine; the caller's account decides what it may."},
+    {"/run/weft/api.sock", "The server's API on its machine; the caller's account decides what is allowed."},
     {"/run/weft/agent.sock", "The agent's pages, for root, the account weft and the group weft."},
 }, variables[] = {
     {"WEFT_CONFIG_DIR", "Instead of /etc/weft."},
@@ -273,7 +273,7 @@ static void main_page(void)
     const struct command *c;
     char name[PAGE_MAX];
 
-    head("weft", "1", "the service mesh for machines");
+    head("weft", "1", "a service mesh for virtual machines and bare hosts");
     printf(".SH SYNOPSIS\n.B weft\n.I COMMAND\n[flags]\n.SH DESCRIPTION\n"
            "A service mesh for virtual machines and bare hosts. The server holds rules, registry and\n"
            "certificate authority; an agent on each host carries its mesh traffic; the other commands\n"

@@ -37,21 +37,29 @@ static bool is_in_the_way(const struct addr *theirs, const struct addr *wanted)
     return theirs->port == wanted->port && (addr_eq(theirs, wanted) || addr_is_any(theirs) || addr_is_any(wanted));
 }
 
+/* The next row; false: no more sockets that listen. They come first, and those of open connections may be many. */
+static bool next_socket(FILE *f, struct addr *at, struct listening *out)
+{
+    char line[512], hex[33];
+    unsigned port, state = LISTENS;
+
+    while (f && state == LISTENS && fgets(line, sizeof(line), f)) {
+        if (sscanf(line, " %*d: %32[0-9A-Fa-f]:%x %*[0-9A-Fa-f]:%*x %x %*x:%*x %*x:%*x %*x %u %*u %lu", hex, &port, &state, &out->uid,
+                   &out->inode) == 5 &&
+            state == LISTENS && read_address(hex, port, at))
+            return true;
+    }
+    return false;
+}
+
 static bool find_socket(const char *table, const struct addr *at, struct listening *out)
 {
     FILE *f = fopen(table, "re");
-    char line[512];
+    struct addr theirs;
     bool found = false;
 
-    while (f && !found && fgets(line, sizeof(line), f)) {
-        char hex[33];
-        unsigned port, state;
-        struct addr theirs;
-
-        found = sscanf(line, " %*d: %32[0-9A-Fa-f]:%x %*[0-9A-Fa-f]:%*x %x %*x:%*x %*x:%*x %*x %u %*u %lu", hex, &port, &state,
-                       &out->uid, &out->inode) == 5 &&
-                state == LISTENS && read_address(hex, port, &theirs) && is_in_the_way(&theirs, at);
-    }
+    while (!found && next_socket(f, &theirs, out))
+        found = is_in_the_way(&theirs, at);
     if (f)
         (void)fclose(f); /* nothing was written */
     return found;
@@ -97,18 +105,25 @@ static int find_process(unsigned long inode)
     return process;
 }
 
-static void print_process(int process, struct buf *out)
+static void find_name(int process, char name[64])
 {
-    char path[64], name[64] = "";
+    char path[64];
     FILE *f;
 
     (void)snprintf(path, sizeof(path), "/proc/%d/comm", process);
     f = fopen(path, "re");
-    if (f && !fgets(name, sizeof(name), f))
+    if (!f || !fgets(name, 64, f))
         name[0] = '\0';
     if (f)
         (void)fclose(f); /* nothing was written */
     name[strcspn(name, "\n")] = '\0';
+}
+
+static void print_process(int process, struct buf *out)
+{
+    char name[64];
+
+    find_name(process, name);
     buf_printf(out, "%s (process %d)", *name ? name : "a program", process);
 }
 
@@ -128,6 +143,13 @@ static void print_account(unsigned uid, struct buf *out)
         (void)fclose(f); /* nothing was written */
 }
 
+bool port_is_open(const struct addr *at)
+{
+    struct listening who;
+
+    return find_socket("/proc/self/net/tcp", at, &who) || find_socket("/proc/self/net/tcp6", at, &who);
+}
+
 void port_holder(const struct addr *at, struct buf *out)
 {
     struct listening who;
@@ -140,4 +162,52 @@ void port_holder(const struct addr *at, struct buf *out)
         print_process(process, out);
     else
         print_account(who.uid, out);
+}
+
+/* "0::/system.slice/web.service/more": the last part that is a service. */
+static void find_unit(int process, char unit[256])
+{
+    char path[64], line[4096];
+    struct str rest, part;
+    FILE *f;
+
+    unit[0] = '\0';
+    (void)snprintf(path, sizeof(path), "/proc/%d/cgroup", process);
+    f = fopen(path, "re");
+    while (f && fgets(line, sizeof(line), f)) {
+        rest = str_trim(str_from(line));
+        while (str_next(&rest, '/', &part)) {
+            if (str_ends(part, STR(".service")))
+                str_fit(unit, 256, part);
+        }
+    }
+    if (f)
+        (void)fclose(f); /* nothing was written */
+}
+
+size_t port_listeners(struct port_listener *out, size_t room)
+{
+    static const char *const tables[] = {"/proc/self/net/tcp", "/proc/self/net/tcp6"};
+    size_t count = 0;
+
+    for (size_t i = 0; i < COUNT(tables); i++) {
+        FILE *f = fopen(tables[i], "re");
+        struct listening who;
+        struct addr at;
+
+        while (next_socket(f, &at, &who)) {
+            struct port_listener *l = &out[count];
+
+            if (count++ >= room)
+                continue;
+            *l = (struct port_listener){.at = at, .process = find_process(who.inode)};
+            if (l->process) {
+                find_name(l->process, l->program);
+                find_unit(l->process, l->unit);
+            }
+        }
+        if (f)
+            (void)fclose(f); /* nothing was written */
+    }
+    return count;
 }

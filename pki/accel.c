@@ -1,7 +1,8 @@
-/* AES-GCM and P-256 for mbedTLS, by nettle and hogweed.
+/* AES-GCM, P-256 and X25519 for mbedTLS, by nettle and hogweed.
  *
  * mbedTLS's portable primitives are ten times slower than the processor allows, so our build of it
- * (test/deps.sh) leaves these functions out by its MBEDTLS_*_ALT options and the linker finds them here. Other
+ * (test/deps.sh) leaves these functions out by its MBEDTLS_*_ALT options and the linker finds them here. For mbedtls_ecp_mul, which
+ * TLS 1.3 calls, there is no such option: the linker wraps it (Makefile). Other
  * curves take the plain way, by mbedTLS's own point arithmetic. `make ACCEL=0` builds without this file.
  *
  * Secrets: scalars go to hogweed and back in fixed-length loops; nettle's AES-GCM and hogweed's P-256 have no
@@ -20,6 +21,7 @@
 #include <mbedtls/ecdsa.h>
 #include <mbedtls/ecp.h>
 #include <mbedtls/gcm.h>
+#include <nettle/curve25519.h>
 #include <nettle/dsa.h>
 #include <nettle/ecc-curve.h>
 #include <nettle/ecc.h>
@@ -356,22 +358,17 @@ static bool is_p256(const mbedtls_ecp_group *grp)
     return grp->id == MBEDTLS_ECP_DP_SECP256R1;
 }
 
-/* ---- ECDH ---- */
+/* ---- products of a point ---- */
 
-int mbedtls_ecdh_gen_public(mbedtls_ecp_group *grp, mbedtls_mpi *d, mbedtls_ecp_point *q,
-                            int (*f_rng)(void *, unsigned char *, size_t), void *p_rng)
+/* Of the generator of P-256. */
+static int generate_p256(mbedtls_ecp_group *grp, mbedtls_ecp_point *q, const mbedtls_mpi *d)
 {
     uint8_t b[POINT_BYTES] = {4};
     struct ecc_scalar s;
     struct ecc_point p;
     mpz_t x, y;
-    int rc = mbedtls_ecp_gen_privkey(grp, d, f_rng, p_rng);
+    int rc = scalar_in(&s, d);
 
-    if (rc)
-        return rc;
-    if (!is_p256(grp))
-        return mbedtls_ecp_mul(grp, q, d, &grp->G, f_rng, p_rng);
-    rc = scalar_in(&s, d);
     if (rc == 0) {
         ecc_point_init(&p, nettle_get_secp_256r1());
         ecc_point_mul_g(&p, &s);
@@ -387,6 +384,54 @@ int mbedtls_ecdh_gen_public(mbedtls_ecp_group *grp, mbedtls_mpi *d, mbedtls_ecp_
     }
     ecc_scalar_clear(&s);
     return rc;
+}
+
+/* RFC 7748. A point of small order, whose product is 0, is refused (6.1). */
+static int multiply_x25519(mbedtls_ecp_group *grp, mbedtls_ecp_point *r, const mbedtls_mpi *m, const mbedtls_ecp_point *p)
+{
+    static const uint8_t zero[CURVE25519_SIZE];
+    uint8_t n[CURVE25519_SIZE], u[CURVE25519_SIZE], out[CURVE25519_SIZE];
+    int rc = mbedtls_ecp_check_privkey(grp, m);
+
+    rc = rc ? rc : mbedtls_ecp_check_pubkey(grp, p);
+    rc = rc ? rc : mbedtls_mpi_write_binary_le(m, n, sizeof(n));
+    rc = rc ? rc : mbedtls_mpi_write_binary_le(&p->X, u, sizeof(u));
+    if (rc == 0 && p == &grp->G)
+        curve25519_mul_g(out, n);
+    else if (rc == 0)
+        curve25519_mul(out, n, u);
+    if (rc == 0 && memeql_sec(out, zero, sizeof(out)))
+        rc = MBEDTLS_ERR_ECP_INVALID_KEY;
+    rc = rc ? rc : mbedtls_ecp_point_read_binary(grp, r, out, sizeof(out));
+    explicit_bzero(n, sizeof(n));
+    explicit_bzero(out, sizeof(out));
+    return rc;
+}
+
+/* The linker gives these names to mbedTLS's function and to whom is called in its place. */
+int __real_mbedtls_ecp_mul(mbedtls_ecp_group *grp, mbedtls_ecp_point *r, const mbedtls_mpi *m, const mbedtls_ecp_point *p,
+                           int (*f_rng)(void *, unsigned char *, size_t), void *p_rng);
+int __wrap_mbedtls_ecp_mul(mbedtls_ecp_group *grp, mbedtls_ecp_point *r, const mbedtls_mpi *m, const mbedtls_ecp_point *p,
+                           int (*f_rng)(void *, unsigned char *, size_t), void *p_rng);
+
+int __wrap_mbedtls_ecp_mul(mbedtls_ecp_group *grp, mbedtls_ecp_point *r, const mbedtls_mpi *m, const mbedtls_ecp_point *p,
+                           int (*f_rng)(void *, unsigned char *, size_t), void *p_rng)
+{
+    if (grp->id == MBEDTLS_ECP_DP_CURVE25519)
+        return multiply_x25519(grp, r, m, p);
+    if (is_p256(grp) && p == &grp->G)
+        return generate_p256(grp, r, m);
+    return __real_mbedtls_ecp_mul(grp, r, m, p, f_rng, p_rng);
+}
+
+/* ---- ECDH ---- */
+
+int mbedtls_ecdh_gen_public(mbedtls_ecp_group *grp, mbedtls_mpi *d, mbedtls_ecp_point *q,
+                            int (*f_rng)(void *, unsigned char *, size_t), void *p_rng)
+{
+    int rc = mbedtls_ecp_gen_privkey(grp, d, f_rng, p_rng);
+
+    return rc ? rc : mbedtls_ecp_mul(grp, q, d, &grp->G, f_rng, p_rng);
 }
 
 static int shared_plain(mbedtls_ecp_group *grp, mbedtls_mpi *z, const mbedtls_ecp_point *q,

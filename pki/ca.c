@@ -1,406 +1,189 @@
 #include "pki/ca.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
-#include <mbedtls/oid.h>
 #include <mbedtls/x509_crt.h>
 
 #include "mesh/base/file.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
-#include "pki/mbed.h"
+#include "pki/ca_parts.h"
+#include "pki/cert_write.h"
 
-struct ca {
-    struct cert_chain *root;
-    struct cert_chain *issuer;
-    struct key *issuer_key;
-    struct cert_info issuer_info;
-    uint8_t pin[HASH_BYTES];
-    char *root_pem;
-    char *issuer_pem;
-};
-
-#define CA_SERIAL_BYTES 16
-#define CA_PEM_MAX      (64u << 10)
-#define CA_PATH_MAX     4096
-
-/* One certificate to be: the template of all three kinds. */
-struct template
-{
-    const struct key_pub *subject_key;
-    const char *subject; /* mbedTLS's "O=weft,CN=..." */
-    const struct key *issuer_key;
-    const char *issuer;
-    int64_t not_before_ms;
-    int64_t not_after_ms;
-    bool is_ca;
-    int path_max;                       /* of a CA; -1 is any */
-    const mbedtls_x509_san_list *names; /* of a leaf */
-};
-
-/* --- writing --- */
-
-static void time_text(char out[16], int64_t ms)
-{
-    time_t t = (time_t)(ms / 1000);
-    struct tm tm;
-
-    if (!gmtime_r(&t, &tm) || strftime(out, 16, "%Y%m%d%H%M%S", &tm) == 0)
-        abort(); /* only for years past 9999; callers clamp */
-}
-
-static int set_usage(mbedtls_x509write_cert *w, const struct template *t)
-{
-    mbedtls_asn1_sequence client = {.buf = {.tag = MBEDTLS_ASN1_OID}};
-    mbedtls_asn1_sequence server = {.buf = {.tag = MBEDTLS_ASN1_OID}};
-    char client_oid[] = MBEDTLS_OID_CLIENT_AUTH; /* mbedTLS wants them writable */
-    char server_oid[] = MBEDTLS_OID_SERVER_AUTH;
-    int rc;
-
-    if (t->is_ca)
-        return mbedtls_x509write_crt_set_key_usage(w, MBEDTLS_X509_KU_KEY_CERT_SIGN |
-                                                          MBEDTLS_X509_KU_CRL_SIGN);
-    server.buf.p = (unsigned char *)server_oid;
-    server.buf.len = sizeof(server_oid) - 1;
-    server.next = &client;
-    client.buf.p = (unsigned char *)client_oid;
-    client.buf.len = sizeof(client_oid) - 1;
-    rc = mbedtls_x509write_crt_set_key_usage(w, MBEDTLS_X509_KU_DIGITAL_SIGNATURE);
-    if (rc == 0)
-        rc = mbedtls_x509write_crt_set_ext_key_usage(w, &server);
-    if (rc == 0)
-        rc = mbedtls_x509write_crt_set_subject_alternative_name(w, t->names);
-    return rc;
-}
-
-static int fill(mbedtls_x509write_cert *w, mbedtls_pk_context *subject, const struct template *t)
-{
-    unsigned char serial[CA_SERIAL_BYTES];
-    char from[16], to[16];
-    int rc;
-
-    text_random(serial, sizeof(serial));
-    serial[0] = (unsigned char)((serial[0] & 0x7f) | 0x40); /* positive, always 16 bytes */
-    time_text(from, t->not_before_ms);
-    time_text(to, t->not_after_ms);
-    mbedtls_x509write_crt_set_version(w, MBEDTLS_X509_CRT_VERSION_3);
-    mbedtls_x509write_crt_set_md_alg(w, MBEDTLS_MD_SHA256);
-    mbedtls_x509write_crt_set_subject_key(w, subject);
-    mbedtls_x509write_crt_set_issuer_key(w, key_mbedtls(t->issuer_key));
-    rc = mbedtls_x509write_crt_set_serial_raw(w, serial, sizeof(serial));
-    if (rc == 0)
-        rc = mbedtls_x509write_crt_set_subject_name(w, t->subject);
-    if (rc == 0)
-        rc = mbedtls_x509write_crt_set_issuer_name(w, t->issuer);
-    if (rc == 0)
-        rc = mbedtls_x509write_crt_set_validity(w, from, to);
-    if (rc == 0)
-        rc = mbedtls_x509write_crt_set_basic_constraints(w, t->is_ca, t->is_ca ? t->path_max : -1);
-    if (rc == 0)
-        rc = mbedtls_x509write_crt_set_subject_key_identifier(w);
-    if (rc == 0)
-        rc = mbedtls_x509write_crt_set_authority_key_identifier(w);
-    return rc == 0 ? set_usage(w, t) : rc;
-}
-
-static int sign(const struct template *t, struct buf *pem, struct err *err)
-{
-    mbedtls_x509write_cert w;
-    mbedtls_pk_context subject;
-    unsigned char text[16384];
-    int rc;
-
-    mbedtls_x509write_crt_init(&w);
-    mbedtls_pk_init(&subject);
-    rc = mbedtls_pk_parse_public_key(&subject, t->subject_key->der, sizeof(t->subject_key->der));
-    if (rc == 0)
-        rc = fill(&w, &subject, t);
-    if (rc == 0)
-        rc = mbedtls_x509write_crt_pem(&w, text, sizeof(text), key_random, NULL);
-    mbedtls_pk_free(&subject);
-    mbedtls_x509write_crt_free(&w);
-    if (rc != 0)
-        return mbed_err(err, ERR_INVALID, rc, "cannot sign a certificate");
-    buf_adds(pem, (const char *)text);
-    return 0;
-}
-
-/* --- the folder --- */
-
-static int path_of(char out[CA_PATH_MAX], const char *dir, const char *name, struct err *err)
-{
-    if (snprintf(out, CA_PATH_MAX, "%s/%s", dir, name) >= CA_PATH_MAX)
-        return err_set(err, ERR_INVALID, "the folder's name is too long");
-    return 0;
-}
-
-static int save_cert(const char *dir, const char *name, const struct buf *pem, struct err *err)
-{
-    char path[CA_PATH_MAX];
-
-    if (path_of(path, dir, name, err) != 0)
-        return -1;
-    return file_write(path, buf_str(pem), 0644, err);
-}
-
-static int save_key(const char *dir, const char *name, const struct key *k, struct err *err)
-{
-    char path[CA_PATH_MAX];
-
-    if (path_of(path, dir, name, err) != 0)
-        return -1;
-    return key_save(k, path, err);
-}
-
-static struct key *load_key(const char *dir, const char *name, struct err *err)
-{
-    char path[CA_PATH_MAX];
-
-    if (path_of(path, dir, name, err) != 0)
-        return NULL;
-    return key_load(path, err);
-}
-
-static struct cert_chain *load_cert(const char *dir, const char *name, char **pem, struct err *err)
-{
-    char path[CA_PATH_MAX];
-    struct buf text;
-    struct cert_chain *c = NULL;
-
-    buf_init(&text, CA_PEM_MAX);
-    if (path_of(path, dir, name, err) == 0 && file_read(path, &text, err) == 0) {
-        c = cert_parse(buf_str(&text), err);
-        if (!c)
-            err_wrap(err, "%s", path);
-        else
-            *pem = buf_steal(&text);
-    }
-    buf_done(&text);
-    return c;
-}
-
-/* --- creating --- */
-
-static int sign_root(const struct key *k, struct str trust_domain, int64_t now_ms, struct buf *pem,
-                     struct err *err)
-{
-    struct key_pub pub;
-    char name[96];
-    struct template t = {.subject_key = &pub,
-                         .subject = name,
-                         .issuer_key = k,
-                         .issuer = name,
-                         .not_before_ms = now_ms - LIFETIME_BACKDATE_MS,
-                         .not_after_ms = now_ms + CA_ROOT_MS,
-                         .is_ca = true,
-                         .path_max = -1};
-
-    key_public(k, &pub);
-    /* A common name holds 64 characters. */
-    snprintf(name, sizeof(name), "O=weft,CN=weft ROOT of %.*s",
-             STR_ARG(str_sub(trust_domain, 0, 45)));
-    return sign(&t, pem, err);
-}
-
-static int sign_issuer(const struct cert_chain *root, const struct key *root_key,
-                       const struct key *issuer_key, int64_t now_ms, struct buf *pem,
-                       struct err *err)
-{
-    struct cert_info info;
-    struct key_pub pub;
-    char name[96];
-    char tag[9];
-    struct template t = {.subject_key = &pub,
-                         .subject = name,
-                         .issuer_key = root_key,
-                         .not_before_ms = now_ms - LIFETIME_BACKDATE_MS,
-                         .is_ca = true,
-                         .path_max = 0};
-
-    if (cert_describe(root, 0, &info, err) != 0 || cert_check_time(&info, now_ms, err) != 0)
-        return err_wrap(err, "the root");
-    key_public(issuer_key, &pub);
-    snprintf(tag, sizeof(tag), "%08x", (unsigned)text_random_u64());
-    snprintf(name, sizeof(name), "O=weft,CN=weft issuer %s", tag); /* issuers differ by name */
-    t.issuer = info.subject;
-    t.not_after_ms = MIN(now_ms + CA_ISSUER_MS, info.not_after_ms);
-    return sign(&t, pem, err);
-}
+/* ---- creating ---- */
 
 static int refuse_existing(const char *dir, struct err *err)
 {
     static const char *const names[] = {"root.crt", "root.key", "issuer.crt", "issuer.key"};
-    char path[CA_PATH_MAX];
 
     for (size_t i = 0; i < COUNT(names); i++) {
-        if (path_of(path, dir, names[i], err) != 0)
-            return -1;
-        if (file_exists(path))
-            return err_set(err, ERR_CONFLICT, "%s exists: there is an authority here already",
-                           path);
+        if (ca_has_file(dir, "", names[i]))
+            return err_set(err, ERR_CONFLICT, "%s/%s exists: there is an authority here already", dir, names[i]);
     }
     return 0;
 }
 
-static int create_files(const char *dir, const struct key *root_key, const struct key *issuer_key,
-                        struct str trust_domain, int64_t now_ms, struct err *err)
+int ca_create_from(const char *dir, const struct ca_source *s, int64_t now_ms, struct err *err)
 {
-    struct buf root_pem, issuer_pem;
-    struct cert_chain *root = NULL;
-    int rc = -1;
+    struct ca_material m;
+    int rc;
 
-    buf_init(&root_pem, CA_PEM_MAX);
-    buf_init(&issuer_pem, CA_PEM_MAX);
-    if (sign_root(root_key, trust_domain, now_ms, &root_pem, err) != 0)
-        goto out;
-    root = cert_parse(buf_str(&root_pem), err);
-    if (!root || sign_issuer(root, root_key, issuer_key, now_ms, &issuer_pem, err) != 0)
-        goto out;
-    if (save_key(dir, "root.key", root_key, err) != 0 ||
-        save_key(dir, "issuer.key", issuer_key, err) != 0 ||
-        save_cert(dir, "issuer.crt", &issuer_pem, err) != 0 ||
-        save_cert(dir, "root.crt", &root_pem, err) != 0)
-        goto out;
-    rc = 0;
-out:
-    cert_free(root);
-    buf_done(&root_pem);
-    buf_done(&issuer_pem);
+    if (!identity_trust_domain_ok(s->trust_domain))
+        return err_set(err, ERR_INVALID, "'%.*s' is no trust domain: use lower-case letters, digits, '.', '-', '_'",
+                       STR_ARG(str_sub(s->trust_domain, 0, 255)));
+    if (file_exists(dir) && refuse_existing(dir, err) != 0)
+        return -1;
+    if (ca_make(s, NULL, now_ms, &m, err) != 0)
+        return -1;
+    rc = file_mkdirs(dir, 0700, err) != 0 ? -1 : ca_write_material(dir, "", &m, s->passphrase, err);
+    ca_material_done(&m);
     return rc;
 }
 
 int ca_create(const char *dir, struct str trust_domain, int64_t now_ms, struct err *err)
 {
-    struct key *root_key, *issuer_key;
-    int rc;
-
-    if (!identity_trust_domain_ok(trust_domain))
-        return err_set(err, ERR_INVALID,
-                       "'%.*s' is no trust domain: use lower-case letters, digits, '.', '-', '_'",
-                       STR_ARG(str_sub(trust_domain, 0, 255)));
-    if (file_mkdirs(dir, 0700, err) != 0 || refuse_existing(dir, err) != 0)
-        return -1;
-    root_key = key_new();
-    issuer_key = key_new();
-    rc = create_files(dir, root_key, issuer_key, trust_domain, now_ms, err);
-    key_free(root_key);
-    key_free(issuer_key);
-    return rc;
+    return ca_create_from(dir, &(struct ca_source){.trust_domain = trust_domain}, now_ms, err);
 }
 
-/* --- opening --- */
+/* ---- opening ---- */
 
-static int signed_by(const struct cert_chain *child, const struct cert_chain *root, struct err *err)
+struct str ca_passphrase(const struct ca *ca)
 {
-    mbedtls_x509_crt *x = cert_mbedtls(child);
-    uint32_t flags = 0;
-    int rc = mbedtls_x509_crt_verify_with_profile(x, cert_mbedtls(root), NULL, cert_profile(), NULL,
-                                                  &flags, NULL, NULL);
-    /* Time is asked for when signing. */
-    flags &= ~(uint32_t)(MBEDTLS_X509_BADCERT_EXPIRED | MBEDTLS_X509_BADCERT_FUTURE);
-    if (rc != 0 && (rc != MBEDTLS_ERR_X509_CERT_VERIFY_FAILED || flags != 0))
-        return err_set(err, ERR_INVALID, "issuer.crt does not fit root.crt: %s",
-                       cert_flags_text(flags));
+    return (struct str){ca->passphrase, ca->passphrase_bytes};
+}
+
+/* A file that may be absent. */
+static int read_optional(const char *dir, const char *name, char **out, struct err *err)
+{
+    struct buf text;
+
+    if (!ca_has_file(dir, "", name))
+        return 0;
+    buf_init(&text, CA_PEM_MAX);
+    if (ca_read_text(dir, "", name, &text, err) != 0) {
+        buf_done(&text);
+        return -1;
+    }
+    *out = buf_steal(&text);
     return 0;
 }
 
-static int check_parts(struct ca *ca, struct err *err)
+static char *join(const char *a, const char *b)
 {
-    struct key_pub own, named;
-    struct cert_info root;
+    struct buf text;
 
-    if (cert_describe(ca->root, 0, &root, err) != 0 ||
-        cert_describe(ca->issuer, 0, &ca->issuer_info, err) != 0 ||
-        cert_public(ca->issuer, &named, err) != 0)
+    buf_init(&text, 2 * CA_PEM_MAX);
+    buf_adds(&text, a ? a : "");
+    buf_adds(&text, b ? b : "");
+    return buf_steal(&text);
+}
+
+/* The root of the chain alone: there may be more that hosts trust. */
+static int find_anchor(struct ca *ca, struct err *err)
+{
+    struct cert_chain *root = cert_find_pin(ca->current->roots, ca->current->root.pin, err);
+    struct buf pem;
+
+    if (!root)
         return -1;
-    key_public(ca->issuer_key, &own);
-    if (memcmp(&own, &named, sizeof(own)) != 0)
-        return err_set(err, ERR_INVALID, "issuer.key is not the key of issuer.crt");
-    if (!root.is_ca || !ca->issuer_info.is_ca)
-        return err_set(err, ERR_INVALID, "root.crt and issuer.crt must be authorities (CA:TRUE)");
-    memcpy(ca->pin, root.pin, sizeof(ca->pin));
-    return signed_by(ca->issuer, ca->root, err);
+    buf_init(&pem, CA_PEM_MAX);
+    cert_pem(root, &pem);
+    ca->anchor_pem = buf_steal(&pem);
+    cert_free(root);
+    return 0;
+}
+
+static int open_parts(struct ca *ca, bool may_be_locked, struct err *err)
+{
+    if (ca_read_state(ca->dir, &ca->state, err) != 0 || (ca->state.installing && ca_install(ca->dir, &ca->state, err) != 0))
+        return -1;
+    ca->current = ca_read_authority(ca->dir, "", ca_passphrase(ca), may_be_locked, err);
+    if (!ca->current || find_anchor(ca, err) != 0)
+        return -1;
+    if (ca->state.stage != CA_STEADY) {
+        ca->next = ca_read_authority(ca->dir, CA_NEXT, ca_passphrase(ca), may_be_locked, err);
+        if (!ca->next)
+            return err_wrap(err, "of the rotation");
+    }
+    if (read_optional(ca->dir, "former-root.crt", &ca->former_pem, err) != 0 ||
+        read_optional(ca->dir, "cross.crt", &ca->cross_pem, err) != 0)
+        return -1;
+    ca->roots_pem = join(ca->current->roots_pem, ca->next && ca->state.new_root ? ca->next->roots_pem : NULL);
+    ca->accepted_pem = join(ca->roots_pem, ca->former_pem);
+    return 0;
+}
+
+static struct ca *open_in(const char *dir, struct str passphrase, bool may_be_locked, struct err *err)
+{
+    struct ca *ca = MEM_NEW(struct ca);
+
+    ca->dir = str_dup(str_from(dir));
+    if (passphrase.n > sizeof(ca->passphrase)) {
+        (void)err_set(err, ERR_LIMIT, "the passphrase has more than %u bytes", CA_PASSPHRASE_MAX);
+        return ca_close(ca);
+    }
+    if (passphrase.n)
+        memcpy(ca->passphrase, passphrase.p, passphrase.n);
+    ca->passphrase_bytes = passphrase.n;
+    if (open_parts(ca, may_be_locked, err) != 0) {
+        (void)err_wrap(err, "the certificate authority in %s", dir);
+        return ca_close(ca);
+    }
+    return ca;
 }
 
 struct ca *ca_open(const char *dir, struct err *err)
 {
-    struct ca *ca = mem_zalloc(sizeof(*ca));
+    return open_in(dir, STR_NONE, false, err);
+}
 
-    ca->root = load_cert(dir, "root.crt", &ca->root_pem, err);
-    if (ca->root)
-        ca->issuer = load_cert(dir, "issuer.crt", &ca->issuer_pem, err);
-    if (ca->issuer)
-        ca->issuer_key = load_key(dir, "issuer.key", err);
-    if (!ca->issuer_key || check_parts(ca, err) != 0) {
-        err_wrap(err, "the certificate authority in %s", dir);
-        return ca_close(ca);
-    }
-    return ca;
+struct ca *ca_open_with(const char *dir, struct str passphrase, struct err *err)
+{
+    return open_in(dir, passphrase, false, err);
+}
+
+struct ca *ca_look(const char *dir, struct str passphrase, struct err *err)
+{
+    return open_in(dir, passphrase, true, err);
+}
+
+static void free_parts(struct ca *ca)
+{
+    authority_free(ca->current);
+    authority_free(ca->next);
+    mem_free(ca->dir);
+    mem_free(ca->former_pem);
+    mem_free(ca->cross_pem);
+    mem_free(ca->anchor_pem);
+    mem_free(ca->roots_pem);
+    mem_free(ca->accepted_pem);
+    key_wipe(ca->passphrase, sizeof(ca->passphrase));
 }
 
 struct ca *ca_close(struct ca *ca)
 {
     if (!ca)
         return NULL;
-    cert_free(ca->root);
-    cert_free(ca->issuer);
-    key_free(ca->issuer_key);
-    free(ca->root_pem);
-    free(ca->issuer_pem);
-    free(ca);
+    free_parts(ca);
+    mem_free(ca);
     return NULL;
 }
 
-int ca_rotate_issuer(struct ca *ca, const char *dir, int64_t now_ms, struct err *err)
+int ca_reopen(struct ca *ca, struct err *err)
 {
-    struct key *root_key = load_key(dir, "root.key", err);
-    struct key *issuer_key = NULL;
-    struct ca *next = NULL;
-    struct ca old;
-    struct key_pub own, named;
-    struct buf pem;
-    int rc = -1;
+    struct ca *fresh = ca_open_with(ca->dir, ca_passphrase(ca), err);
 
-    buf_init(&pem, CA_PEM_MAX);
-    if (!root_key) {
-        err_wrap(err, "a new issuer needs the root's key");
-        goto out;
-    }
-    if (cert_public(ca->root, &named, err) != 0)
-        goto out;
-    key_public(root_key, &own);
-    if (memcmp(&own, &named, sizeof(own)) != 0) {
-        err_set(err, ERR_INVALID, "root.key is not the key of root.crt");
-        goto out;
-    }
-    issuer_key = key_new();
-    if (sign_issuer(ca->root, root_key, issuer_key, now_ms, &pem, err) != 0)
-        goto out;
-    /* Two files cannot change as one; a crash between them is told by ca_open and mended by
-     * another rotation. */
-    if (save_key(dir, "issuer.key", issuer_key, err) != 0 ||
-        save_cert(dir, "issuer.crt", &pem, err) != 0)
-        goto out;
-    next = ca_open(dir, err);
-    if (!next)
-        goto out;
-    old = *ca;
-    *ca = *next;
-    *next = old;
-    rc = 0;
-out:
-    ca_close(next);
-    key_free(root_key);
-    key_free(issuer_key);
-    buf_done(&pem);
-    return rc;
+    if (!fresh)
+        return -1;
+    free_parts(ca);
+    *ca = *fresh;
+    key_wipe(fresh, sizeof(*fresh));
+    mem_free(fresh);
+    return 0;
 }
 
-/* --- signing --- */
+/* ---- signing ---- */
 
 /* mbedTLS's list of names, in the caller's array of 1 + CA_NAMES_MAX. */
 static void list_name(mbedtls_x509_san_list *list, size_t *n, int type, const void *p, size_t len)
@@ -435,8 +218,7 @@ static int list_names(const struct ca_leaf *leaf, mbedtls_x509_san_list *list, s
     return 0;
 }
 
-static int check_request(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms,
-                         struct err *err)
+static int check_request(const struct authority *signer, const struct ca_leaf *leaf, struct err *err)
 {
     struct identity id;
 
@@ -448,33 +230,36 @@ static int check_request(const struct ca *ca, const struct ca_leaf *leaf, int64_
     if (leaf->lifetime_ms < 0 || leaf->lifetime_ms > CA_ISSUER_MS)
         return err_set(err, ERR_INVALID, "a certificate lives from 1 ms to %lld days",
                        CA_ISSUER_MS / CA_DAY_MS);
-    if (cert_check_time(&ca->issuer_info, now_ms, err) != 0)
-        return err_wrap(err, "the issuer cannot sign (make a new one)");
+    if (!signer->key)
+        return err_set(err, ERR_DENIED, "the issuer's key is encrypted, and there is no passphrase for it");
     return 0;
 }
 
-int ca_sign(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, struct buf *chain_pem,
-            struct cert_info *info, struct err *err)
+static bool is_valid(const struct authority *a, int64_t now_ms)
+{
+    return now_ms >= a->issuer.not_before_ms && now_ms <= a->not_after_ms;
+}
+
+static int sign(const struct authority *signer, const struct ca_leaf *leaf, int64_t now_ms, struct buf *chain_pem, struct cert_info *info,
+                struct err *err)
 {
     mbedtls_x509_san_list names[1 + CA_NAMES_MAX];
     int64_t life = leaf->lifetime_ms ? leaf->lifetime_ms : CA_LEAF_MS;
-    int64_t until_ms = MIN(now_ms + life, ca->issuer_info.not_after_ms);
-    struct template t = {.subject_key = &leaf->key,
-                         .subject = "O=weft",
-                         .issuer_key = ca->issuer_key,
-                         .issuer = ca->issuer_info.subject,
-                         .not_before_ms = MAX(now_ms - lifetime_backdate_ms(until_ms - now_ms),
-                                              ca->issuer_info.not_before_ms),
-                         .not_after_ms = until_ms,
-                         .names = names};
+    int64_t until_ms = is_valid(signer, now_ms) ? MIN(now_ms + life, signer->not_after_ms) : now_ms + life;
+    struct cert_draft d = {.subject_key = {(const char *)leaf->key.der, sizeof(leaf->key.der)},
+                           .subject = "O=weft",
+                           .issuer_key = signer->key,
+                           .issuer = signer->chain,
+                           .not_before_ms = MAX(now_ms - lifetime_backdate_ms(until_ms - now_ms), signer->issuer.not_before_ms),
+                           .not_after_ms = until_ms,
+                           .names = names};
     struct cert_chain *made = NULL;
     struct buf pem;
     int rc = -1;
 
     memset(names, 0, sizeof(names));
     buf_init(&pem, CA_PEM_MAX);
-    if (check_request(ca, leaf, now_ms, err) != 0 || list_names(leaf, names, err) != 0 ||
-        sign(&t, &pem, err) != 0)
+    if (check_request(signer, leaf, err) != 0 || list_names(leaf, names, err) != 0 || cert_write(&d, &pem, err) != 0)
         goto out;
     if (info) {
         made = cert_parse(buf_str(&pem), err);
@@ -482,7 +267,7 @@ int ca_sign(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, str
             goto out;
     }
     buf_add(chain_pem, buf_str(&pem));
-    buf_adds(chain_pem, ca->issuer_pem);
+    buf_adds(chain_pem, signer->chain_pem);
     rc = 0;
 out:
     cert_free(made);
@@ -490,17 +275,85 @@ out:
     return rc;
 }
 
+const struct authority *ca_signer(const struct ca *ca)
+{
+    return ca->state.stage == CA_ISSUE ? ca->next : ca->current;
+}
+
+int ca_sign(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, struct buf *chain_pem, struct cert_info *info,
+            struct err *err)
+{
+    const struct authority *signer = ca_signer(ca);
+
+    if (!is_valid(signer, now_ms) && authority_check_time(signer, now_ms, err) != 0)
+        return err_wrap(err, "the issuer cannot sign (make a new one: weft ca rotate)");
+    return sign(signer, leaf, now_ms, chain_pem, info, err);
+}
+
+/* By the old issuer until the new one has taken its place: every host knows that, also one that was away. An issuer that has ended signs,
+ * too: no host accepts that, but the server starts, and its operator can make a new one. */
+int ca_sign_server(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, struct buf *chain_pem, struct err *err)
+{
+    if (sign(ca->current, leaf, now_ms, chain_pem, NULL, err) != 0)
+        return -1;
+    if (ca->cross_pem) /* it has the root's key, which tokens name */
+        buf_adds(chain_pem, ca->cross_pem);
+    else
+        buf_adds(chain_pem, ca->anchor_pem);
+    if (ca->cross_pem && ca->former_pem)
+        buf_adds(chain_pem, ca->former_pem);
+    return 0;
+}
+
+/* ---- what there is ---- */
+
 struct str ca_roots_pem(const struct ca *ca)
 {
-    return str_from(ca->root_pem);
+    return str_from(ca->roots_pem);
+}
+
+struct str ca_accepted_pem(const struct ca *ca)
+{
+    return str_from(ca->accepted_pem);
 }
 
 const uint8_t *ca_pin(const struct ca *ca)
 {
-    return ca->pin;
+    return ca->current->root.pin;
 }
 
 int64_t ca_issuer_not_after_ms(const struct ca *ca)
 {
-    return ca->issuer_info.not_after_ms;
+    return ca->current->not_after_ms;
+}
+
+/* One of few weeks is replaced later than one of years. */
+static bool ends_soon(int64_t begin_ms, int64_t end_ms, int64_t most_ms, int64_t now_ms)
+{
+    return end_ms - now_ms < MIN(most_ms, (end_ms - begin_ms) / 5);
+}
+
+enum ca_end ca_ends_soon(const struct ca *ca, int64_t now_ms)
+{
+    const struct authority *a = ca->current;
+
+    if (ca->state.stage != CA_STEADY) /* somebody is at it */
+        return CA_END_LATER;
+    if (ends_soon(a->root.not_before_ms, a->root.not_after_ms, CA_WARN_ROOT_MS, now_ms))
+        return CA_END_ROOT;
+    return ends_soon(a->issuer.not_before_ms, a->not_after_ms, CA_WARN_ISSUER_MS, now_ms) ? CA_END_ISSUER : CA_END_LATER;
+}
+
+void ca_view(const struct ca *ca, struct ca_view *out)
+{
+    *out = (struct ca_view){.stage = ca->state.stage,
+                            .since_ms = ca->state.since_ms,
+                            .by_hand = ca->state.by_hand,
+                            .new_root = ca->state.new_root,
+                            .change = ca->state.change,
+                            .current = ca->current,
+                            .next = ca->next,
+                            .has_root_key = ca_has_file(ca->dir, "", "root.key"),
+                            .is_locked = ca_signer(ca)->key == NULL,
+                            .former_pem = ca->former_pem};
 }

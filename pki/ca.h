@@ -1,32 +1,72 @@
 /* The mesh's certificate authority: a root that is rarely used and an issuer that signs leaves.
  *
- * Flow:      `weft server init` creates it; server/enrol.c signs with it. It decides no identity:
- *            callers do, from tokens and policy. ledger.c remembers what was issued.
- * Ownership: ca_open gives one owner until ca_close, which wipes the keys.
+ * Flow:      `weft server init` creates it; server/enrol.c signs with it. It decides no identity: callers do, from tokens and
+ *            policy. ledger.c remembers what was issued. server/rotation.c exchanges issuer and root, stage by stage.
+ * Ownership: ca_open gives one owner until ca_close, which wipes the keys. Texts live until the authority changes.
  * Errors:    for people.
- * Threads:   ca_sign may be called from several.
+ * Threads:   one.
  * Limits:    CA_NAMES_MAX DNS and IP names per leaf; a leaf ends when its issuer does.
  * Units:     *_ms are milliseconds.
  *
- * The folder holds root.crt, root.key, issuer.crt, issuer.key. After creation root.key is needed
- * only to make a new issuer: an operator may move it to a safe place.
+ * The folder holds root.crt, root.key, issuer.crt (with intermediates above it, if there are any) and issuer.key. After creation
+ * root.key is needed only to make a new issuer and to certify a new root: an operator may move it to a safe place. Besides:
+ *   request.key         of `weft ca csr`, until its certificate comes
+ *   next-*              what a rotation brings
+ *   former-root.crt     the root before; hosts that were away are let in with its certificates
+ *   cross.crt           the present root certified by that one, so that these hosts know the server
+ *   state.json          the stage of a rotation; written last, whole
  */
 #pragma once
 
 #include "mesh/base/addr.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
+#include "pki/authority.h"
 #include "pki/cert.h"
 #include "pki/key.h"
 #include "pki/lifetime.h"
 
 struct ca;
 
-#define CA_DAY_MS    (24ll * 3600 * 1000)
-#define CA_ROOT_MS   (3652 * CA_DAY_MS) /* 10 years */
-#define CA_ISSUER_MS (1826 * CA_DAY_MS) /* 5 years */
-#define CA_LEAF_MS   (3 * CA_DAY_MS)    /* default life of a leaf */
-#define CA_NAMES_MAX 16u
+#define CA_DAY_MS         (24ll * 3600 * 1000)
+#define CA_ROOT_MS        (3652 * CA_DAY_MS) /* 10 years */
+#define CA_ISSUER_MS      (1826 * CA_DAY_MS) /* 5 years */
+#define CA_LEAF_MS        (3 * CA_DAY_MS)    /* default life of a leaf */
+#define CA_NAMES_MAX      16u
+#define CA_PASSPHRASE_MAX 1024u /* bytes */
+
+/* ---- making and opening ---- */
+
+/* Where root and issuer come from. */
+struct ca_source {
+    struct str trust_domain;
+    struct str passphrase; /* that protects the keys in the folder; empty: nothing does */
+    bool new_root;         /* of a rotation: a new root too, not only an issuer */
+    /* What an operator brings, or NULL: an issuer, or a root, below which an issuer is made. The key may be empty if it is that of
+     * the last ca_request. */
+    const struct authority_texts *given;
+    /* Of a rotation: the old root's key is not there, or others may have it. It does not certify the new root, and is forgotten at
+     * the end: hosts that are away then have to join again. */
+    bool without_cross;
+    bool by_hand;       /* the stages wait for somebody */
+};
+
+/* Make root and issuer in `dir` (made 0700). Fails if there is an authority already. */
+int ca_create(const char *dir, struct str trust_domain, int64_t now_ms, struct err *err);
+int ca_create_from(const char *dir, const struct ca_source *s, int64_t now_ms, struct err *err) MUST_USE;
+
+/* Checks that the parts fit each other. ERR_DENIED: the keys are encrypted. */
+struct ca *ca_open(const char *dir, struct err *err);
+struct ca *ca_open_with(const char *dir, struct str passphrase, struct err *err);
+/* The same without the issuer's key, if that is encrypted: to look, not to sign. */
+struct ca *ca_look(const char *dir, struct str passphrase, struct err *err);
+struct ca *ca_close(struct ca *ca); /* NULL is fine; returns NULL */
+
+/* Write every key of the folder anew, protected by `to`, or by nothing if that is empty. Keys may have the one or the other
+ * passphrase: cut short, it can be repeated. *changed counts files. */
+int ca_protect(const char *dir, struct str from, struct str to, size_t *changed, struct err *err) MUST_USE;
+
+/* ---- signing ---- */
 
 /* What a leaf says. */
 struct ca_leaf {
@@ -39,21 +79,53 @@ struct ca_leaf {
     int64_t lifetime_ms; /* from now on, 0: CA_LEAF_MS; it is backdated beyond that (lifetime.h) */
 };
 
-/* Make root and issuer in `dir` (made 0700). Fails if there is an authority already. */
-int ca_create(const char *dir, struct str trust_domain, int64_t now_ms, struct err *err);
-
-/* Checks that the parts fit each other. */
-struct ca *ca_open(const char *dir, struct err *err);
-struct ca *ca_close(struct ca *ca); /* NULL is fine; returns NULL */
-
 /* Sign: appends leaf and issuer to *chain_pem. *info, if not NULL, describes the leaf. */
 int ca_sign(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, struct buf *chain_pem,
             struct cert_info *info, struct err *err);
+/* The same for the mesh's own server: hosts that know the former root alone verify it, too, and those that join find the root
+ * that their token names. */
+int ca_sign_server(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, struct buf *chain_pem, struct err *err);
 
-/* Make a new issuer below the same root and use it from now on; root.key must be in `dir`. Old
- * leaves stay valid, since they carry their issuer. */
-int ca_rotate_issuer(struct ca *ca, const char *dir, int64_t now_ms, struct err *err);
+/* Who signs leaves now: its chain's first certificate, and its key. Until the authority changes. */
+const struct authority *ca_signer(const struct ca *ca);
 
-struct str ca_roots_pem(const struct ca *ca); /* lives as long as the ca */
-const uint8_t *ca_pin(const struct ca *ca);   /* HASH_BYTES: the root's, for join tokens */
-int64_t ca_issuer_not_after_ms(const struct ca *ca);
+struct str ca_roots_pem(const struct ca *ca);    /* whom hosts trust */
+struct str ca_accepted_pem(const struct ca *ca); /* whose certificates let a host in: the former root's too */
+const uint8_t *ca_pin(const struct ca *ca);      /* HASH_BYTES: the root's, for join tokens */
+int64_t ca_issuer_not_after_ms(const struct ca *ca); /* or of what is above it, if that ends before */
+
+/* Is it time to replace one? At the latest a fifth of its life before the end. */
+#define CA_WARN_ISSUER_MS (180 * CA_DAY_MS)
+#define CA_WARN_ROOT_MS   (365 * CA_DAY_MS)
+enum ca_end { CA_END_LATER, CA_END_ISSUER, CA_END_ROOT };
+enum ca_end ca_ends_soon(const struct ca *ca, int64_t now_ms);
+
+/* ---- exchanging issuer and root ---- */
+
+enum ca_stage {
+    CA_STEADY, /* nothing is exchanged */
+    CA_TRUST,  /* hosts learn the new root beside the old one, which signs */
+    CA_ISSUE,  /* the new issuer signs; hosts get new certificates */
+    CA_RETURN, /* the old one signs again; then the new one is forgotten */
+};
+
+struct ca_view {
+    enum ca_stage stage;
+    int64_t since_ms; /* of the stage: a full second; what was signed from then on is of this stage */
+    bool by_hand, new_root;
+    uint64_t change; /* counts what hosts have to learn: issuers and roots */
+    const struct authority *current, *next; /* next: NULL when nothing is exchanged */
+    bool has_root_key;
+    bool is_locked; /* the issuer's key is encrypted, and there is no passphrase: nothing can be signed */
+    const char *former_pem; /* NULL: none */
+};
+
+void ca_view(const struct ca *ca, struct ca_view *out);
+const char *ca_stage_name(enum ca_stage stage);
+
+/* Each takes effect on disk as a whole, or not at all. */
+int ca_begin(struct ca *ca, const struct ca_source *s, int64_t now_ms, struct err *err) MUST_USE;
+int ca_advance(struct ca *ca, int64_t now_ms, struct err *err) MUST_USE; /* to the next stage; the last one ends the exchange */
+int ca_retreat(struct ca *ca, int64_t now_ms, struct err *err) MUST_USE; /* to the one before */
+/* A request (PEM) for an issuer that another authority signs. Its key stays here, and is the same until the certificate came. */
+int ca_request(const struct ca *ca, struct str trust_domain, struct buf *pem, struct err *err) MUST_USE;

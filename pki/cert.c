@@ -360,6 +360,17 @@ int cert_describe_x509(const struct mbedtls_x509_crt *x, struct cert_info *out, 
     return 0;
 }
 
+void cert_digest(const struct cert_chain *c, uint8_t out[HASH_BYTES])
+{
+    struct str *parts = mem_array(cert_count(c), sizeof(*parts));
+    size_t n = 0;
+
+    for (const mbedtls_x509_crt *x = &c->x; x; x = x->next)
+        parts[n++] = (struct str){(const char *)x->raw.p, x->raw.len};
+    hash_sha256_list(parts, n, out);
+    mem_free(parts);
+}
+
 int cert_describe(const struct cert_chain *c, size_t i, struct cert_info *out, struct err *err)
 {
     const mbedtls_x509_crt *x = nth(c, i);

@@ -57,7 +57,9 @@ struct cert_chain *cert_free(struct cert_chain *c); /* NULL is fine; returns NUL
 size_t cert_count(const struct cert_chain *c);
 struct str cert_der(const struct cert_chain *c, size_t i);  /* lives as long as the chain */
 void cert_pem(const struct cert_chain *c, struct buf *out); /* all of them */
+void cert_digest(const struct cert_chain *c, uint8_t out[HASH_BYTES]); /* SHA-256 of them all, whatever the text looked like */
 int cert_describe(const struct cert_chain *c, size_t i, struct cert_info *out, struct err *err);
+void cert_format_issuer(const struct cert_chain *c, struct buf *out); /* of the first, as in RFC 2253 */
 
 /* The chain's first certificate leads over the others to one of the roots, every one of them is
  * valid at wall_ms, the leaf is no CA, fits the role and has exactly one URI name. *out, if not
@@ -90,9 +92,9 @@ int cert_check_leaf(const struct mbedtls_x509_crt *x, const struct cert_info *in
 const char *cert_flags_text(uint32_t flags); /* mbedTLS's verification flags as a sentence */
 const struct mbedtls_x509_crt_profile *cert_profile(void); /* algorithms that we accept */
 int cert_describe_x509(const struct mbedtls_x509_crt *x, struct cert_info *out, struct err *err);
-/* The element of x-forwarded-client-cert about a certificate: "Hash=...;Subject=...;URI=...", with Cert on demand. The hash
+/* The element of x-forwarded-client-cert about a certificate: "Hash=...;Subject=...;URI=...", with these parts (enum cert_part). The hash
  * alone, if the rest takes more than CERT_FORWARD_MAX bytes. */
-void cert_forward(const struct mbedtls_x509_crt *x, const uint8_t hash[HASH_BYTES], bool with_cert, struct buf *out);
+void cert_forward(const struct mbedtls_x509_crt *x, const uint8_t hash[HASH_BYTES], unsigned parts, struct buf *out);
 struct cert_chain *cert_find_pin_x509(const struct mbedtls_x509_crt *chain,
                                       const uint8_t pin[HASH_BYTES], struct err *err);
 /* cert_verify on mbedTLS's own list. */

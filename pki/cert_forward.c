@@ -10,12 +10,13 @@
 #include <mbedtls/x509_crt.h>
 
 #include "mesh/base/text.h"
+#include "mesh/schema/cert_parts.h"
 #include "pki/cert.h"
 
 #define PARTS_MAX 64 /* of a subject */
 #define PEM_LINE  64
 
-/* ---- the subject ---- */
+/* ---- subject and issuer ---- */
 
 static void put_type(struct buf *out, const mbedtls_x509_buf *oid)
 {
@@ -56,14 +57,13 @@ static void put_value(struct buf *out, const mbedtls_x509_buf *v)
     }
 }
 
-static void put_subject(struct buf *out, const mbedtls_x509_name *first)
+static void put_distinguished(struct buf *out, const mbedtls_x509_name *first)
 {
     const mbedtls_x509_name *parts[PARTS_MAX];
     size_t n = 0;
 
     for (const mbedtls_x509_name *p = first; p && p->oid.p && n < PARTS_MAX; p = p->next)
         parts[n++] = p;
-    buf_adds(out, ";Subject=\"");
     while (n-- > 0) {
         put_type(out, &parts[n]->oid);
         buf_addc(out, '=');
@@ -71,7 +71,18 @@ static void put_subject(struct buf *out, const mbedtls_x509_name *first)
         if (n > 0)
             buf_addc(out, parts[n - 1]->MBEDTLS_PRIVATE(next_merged) ? '+' : ',');
     }
+}
+
+static void put_subject(struct buf *out, const mbedtls_x509_crt *x)
+{
+    buf_adds(out, ";Subject=\"");
+    put_distinguished(out, &x->subject);
     buf_addc(out, '"');
+}
+
+void cert_format_issuer(const struct cert_chain *c, struct buf *out)
+{
+    put_distinguished(out, &cert_mbedtls(c)->issuer);
 }
 
 /* ---- names, the certificate itself ---- */
@@ -145,24 +156,26 @@ static void put_pem(struct buf *out, const mbedtls_x509_crt *x)
     buf_done(&b64);
 }
 
-static void put_all(struct buf *out, const mbedtls_x509_crt *x, bool with_cert)
+static void put_all(struct buf *out, const mbedtls_x509_crt *x, unsigned parts)
 {
-    if (with_cert)
+    if (parts & CERT_PART_PEM)
         put_pem(out, x);
-    put_subject(out, &x->subject);
-    if (put_names(out, x, MBEDTLS_X509_SAN_UNIFORM_RESOURCE_IDENTIFIER, ";URI=") == 0)
+    if (parts & CERT_PART_SUBJECT)
+        put_subject(out, x);
+    if (parts & CERT_PART_URI && put_names(out, x, MBEDTLS_X509_SAN_UNIFORM_RESOURCE_IDENTIFIER, ";URI=") == 0)
         buf_adds(out, ";URI=");
-    put_names(out, x, MBEDTLS_X509_SAN_DNS_NAME, ";DNS=");
+    if (parts & CERT_PART_DNS)
+        put_names(out, x, MBEDTLS_X509_SAN_DNS_NAME, ";DNS=");
 }
 
-void cert_forward(const struct mbedtls_x509_crt *x, const uint8_t hash[HASH_BYTES], bool with_cert, struct buf *out)
+void cert_forward(const struct mbedtls_x509_crt *x, const uint8_t hash[HASH_BYTES], unsigned parts, struct buf *out)
 {
     struct buf more;
 
     buf_adds(out, "Hash=");
     hex_encode(out, hash, HASH_BYTES);
     buf_init(&more, CERT_FORWARD_MAX);
-    put_all(&more, x, with_cert);
+    put_all(&more, x, parts);
     if (!more.failed)
         buf_add(out, buf_str(&more));
     buf_done(&more);

@@ -8,6 +8,7 @@
 #include <mbedtls/x509_crt.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/schema/cert_parts.h"
 #include "pki/cert.h"
 #include "pki/crl.h"
 #include "pki/key.h"
@@ -172,10 +173,22 @@ struct str creds_serial(const struct creds *c)
     return str_from(c->leaf.serial);
 }
 
-void creds_format_xfcc(const struct creds *c, struct buf *out)
+void creds_format_xfcc(const struct creds *c, unsigned parts, struct buf *out)
 {
     if (c->shown[0].chain)
-        cert_forward(cert_mbedtls(c->shown[0].chain), c->leaf.fingerprint, false, out);
+        cert_forward(cert_mbedtls(c->shown[0].chain), c->leaf.fingerprint, parts, out);
+}
+
+struct str creds_tell(const struct creds *c)
+{
+    struct str told;
+    struct buf text;
+
+    buf_init(&text, CERT_FORWARD_MAX);
+    creds_format_xfcc(c, CERT_PARTS | CERT_PART_PEM, &text);
+    told = str_copy(buf_str(&text));
+    buf_done(&text);
+    return told;
 }
 
 int64_t creds_not_before_ms(const struct creds *c)

@@ -43,7 +43,8 @@ int64_t creds_not_before_ms(const struct creds *c);  /* since 1970; 0 without a 
 int64_t creds_not_after_ms(const struct creds *c);
 const uint8_t *creds_trust(const struct creds *c); /* SHA-256: tells apart whom they trust, by roots and lists */
 uint64_t creds_generation(const struct creds *c); /* unique per creds_new in this process, from 1 */
-void creds_format_xfcc(const struct creds *c, struct buf *out); /* the leaf as x-forwarded-client-cert tells it: cert_forward */
+void creds_format_xfcc(const struct creds *c, unsigned parts, struct buf *out); /* the leaf as x-forwarded-client-cert tells it: cert_forward */
+struct str creds_tell(const struct creds *c); /* the same with all parts, on the heap */
 struct str creds_chain_pem(const struct creds *c);
 struct str creds_roots_pem(const struct creds *c);
 /* Names of roots that cannot be read and are left out, for the owner to warn of; empty: none. */

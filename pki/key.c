@@ -103,7 +103,7 @@ void key_pin(const struct key_pub *pub, uint8_t out[HASH_BYTES])
     hash_sha256((struct str){(const char *)pub->der, sizeof(pub->der)}, out);
 }
 
-struct key *key_parse_any(struct str pem, struct err *err)
+static struct key *parse_any(struct str pem, struct str passphrase, struct err *err)
 {
     struct key *k = key_alloc();
     unsigned char *text = NULL;
@@ -116,7 +116,8 @@ struct key *key_parse_any(struct str pem, struct err *err)
     }
     text = mem_zalloc(pem.n + 1);
     memcpy(text, pem.p, pem.n);
-    rc = mbedtls_pk_parse_key(&k->pk, text, pem.n + 1, NULL, 0, key_random, NULL);
+    rc = mbedtls_pk_parse_key(&k->pk, text, pem.n + 1, passphrase.n ? (const unsigned char *)passphrase.p : NULL, passphrase.n,
+                              key_random, NULL);
     key_wipe(text, pem.n + 1);
     free(text);
     if (rc != 0) {
@@ -129,6 +130,16 @@ struct key *key_parse_any(struct str pem, struct err *err)
         return key_free(k);
     }
     return k;
+}
+
+struct key *key_parse_any(struct str pem, struct err *err)
+{
+    return parse_any(pem, STR_NONE, err);
+}
+
+struct key *key_parse_locked(struct str pem, struct str passphrase, struct err *err)
+{
+    return parse_any(pem, passphrase, err);
 }
 
 struct key *key_parse(struct str pem, struct err *err)
@@ -147,7 +158,7 @@ struct key *key_parse(struct str pem, struct err *err)
 
 /* Reads into the caller's array, not through a growing buffer, so that no copy of a key is left in
  * freed memory. */
-static int read_key_file(const char *path, char *out, size_t max, size_t *n, struct err *err)
+int key_read(const char *path, char *out, size_t max, size_t *n, struct err *err)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
     struct stat st;
@@ -195,7 +206,7 @@ struct key *key_load(const char *path, struct err *err)
     size_t n = 0;
     struct key *k = NULL;
 
-    if (read_key_file(path, text, sizeof(text), &n, err) == 0) {
+    if (key_read(path, text, sizeof(text), &n, err) == 0) {
         k = key_parse((struct str){text, n}, err);
         if (!k)
             err_wrap(err, "%s", path);

@@ -31,6 +31,9 @@ struct key *key_parse(struct str pem, struct err *err);
 /* Also RSA and other curves: the key of an operator's own certificate at a gateway. key_public and
  * key_csr are not for those. */
 struct key *key_parse_any(struct str pem, struct err *err);
+struct key *key_parse_locked(struct str pem, struct str passphrase, struct err *err); /* for key_lock.c */
+/* The text of a file that only its owner may read, into the caller's array; less than `max` bytes. The caller wipes it. */
+int key_read(const char *path, char *out, size_t max, size_t *n, struct err *err);
 /* Refuses a file that others than its owner may read (the message says chmod). */
 struct key *key_load(const char *path, struct err *err);
 int key_save(const struct key *k, const char *path, struct err *err); /* 0600, atomic */

@@ -1,9 +1,7 @@
 #include "proxy/proxy.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -17,10 +15,20 @@
 #include "proxy/downstream/conn.h"
 #include "proxy/downstream/listener.h"
 #include "proxy/downstream/tunnel.h"
+#include "proxy/downstream/unix_listener.h"
+#include "proxy/http/export.h"
+#include "proxy/http/exchange.h"
+#include "proxy/http/lua/lua.h"
 #include "proxy/http/mirror.h"
 #include "proxy/http/tokens.h"
+#include "proxy/http/wasm_link.h"
+#include "proxy/telemetry/process.h"
+#include "proxy/upstream/away.h"
 #include "proxy/upstream/upstream.h"
+#include "proxy/wasm/wasm_store.h"
 #include "proxy/wire/crypto.h"
+#include "proxy/wire/revoked.h"
+#include "proxy/worker/draining.h"
 #include "proxy/wire/tls.h"
 #include "proxy/worker/names.h"
 #include "proxy/worker/worker.h"
@@ -41,16 +49,27 @@ struct proxy {
     bool is_retired;
 };
 
+static void sweep_metrics(struct worker *w)
+{
+    metrics_sweep(&w->metrics, loop_now_ms(w->loop));
+}
+
 /* clang-format off */
 static const struct worker_module modules[] = {
-    {{[WORKER_APPLY] = upstream_apply, [WORKER_CREDS] = upstream_trim,        [WORKER_SERVE] = upstream_serve, [WORKER_REPORT] = upstream_report,
+    {{[WORKER_APPLY] = upstream_apply, [WORKER_CREDS] = upstream_trim,        [WORKER_REVOKE] = upstream_revoke, [WORKER_SERVE] = upstream_serve, [WORKER_REPORT] = upstream_report,
       [WORKER_DRAIN] = upstream_drain, [WORKER_DONE] = upstream_done}},
     {{[WORKER_APPLY] = listeners_trim, [WORKER_DRAIN] = listeners_drain,      [WORKER_CLOSE] = listeners_close_all}},
-    {{[WORKER_APPLY] = conns_judge,    [WORKER_DRAIN] = conns_drain,          [WORKER_STOP] = conns_abort_all}},
+    {{[WORKER_APPLY] = conns_judge,    [WORKER_REVOKE] = conns_revoke,        [WORKER_DRAIN] = conns_drain,          [WORKER_STOP] = conns_abort_all}},
     {{[WORKER_APPLY] = tunnels_apply,  [WORKER_REPORT] = tunnels_report}},
+    {{[WORKER_REPORT] = exchanges_report}},
     {{[WORKER_APPLY] = tokens_trim,    [WORKER_DONE] = tokens_done}},
+    {{[WORKER_APPLY] = lua_trim,       [WORKER_DONE] = lua_done}},
+    {{[WORKER_REPORT] = sweep_metrics}},
     {{[WORKER_DONE] = names_done}},
+    {{[WORKER_CLOSE] = overload_stop}},
     {{[WORKER_CLOSE] = mirrors_close_all}},
+    {{[WORKER_REPORT] = export_report, [WORKER_DRAIN] = export_report,        [WORKER_CLOSE] = export_close,   [WORKER_DONE] = export_done}},
+    {{[WORKER_APPLY] = wasm_links_apply,                                      [WORKER_CLOSE] = wasm_links_close}},
     {{[WORKER_CLOSE] = upstream_close_all}}, /* after those who use them */
 };
 /* clang-format on */
@@ -141,6 +160,15 @@ static void do_drop_creds(struct post *p)
     mem_free(o);
 }
 
+static void do_revoke(struct post *p)
+{
+    struct order *o = CONTAINER(p, struct order, post);
+
+    if (!o->worker->stopping)
+        worker_revoke(o->worker);
+    mem_free(o);
+}
+
 static void do_listen(struct post *p)
 {
     struct order *o = CONTAINER(p, struct order, post);
@@ -157,6 +185,26 @@ static void do_drain(struct post *p)
     struct order *o = CONTAINER(p, struct order, post);
 
     worker_drain(o->worker);
+    mem_free(o);
+}
+
+static void do_drain_port(struct post *p)
+{
+    struct order *o = CONTAINER(p, struct order, post);
+    struct draining *d = o->worker->proxy->draining;
+
+    if (!o->worker->stopping)
+        conns_drain_port(o->worker, o->at.port, false);
+    atomic_fetch_sub_explicit(&d->pending, 1, memory_order_release);
+    mem_free(o);
+}
+
+static void do_end_port(struct post *p)
+{
+    struct order *o = CONTAINER(p, struct order, post);
+
+    if (!o->worker->stopping)
+        conns_drain_port(o->worker, o->at.port, true);
     mem_free(o);
 }
 
@@ -273,12 +321,21 @@ static int open_capture(struct proxy *p, const struct addr *at, enum socket_kind
     return n ? 0 : -1;
 }
 
+static void export_line(void *arg, size_t ring, const struct export_target *to, struct str resource, struct str record)
+{
+    struct proxy_shared *shared = arg;
+
+    export_add(&shared->workers[ring], to, resource, record);
+}
+
 static int start(struct proxy *p, struct err *err)
 {
     const struct proxy_options *o = &p->options;
 
     if (access_start(&p->shared.access, o->workers, o->access_log_fd, err) < 0)
         return -1;
+    p->shared.access.export = export_line;
+    p->shared.access.export_arg = &p->shared;
     for (size_t i = 0; i < o->workers; i++) {
         p->shared.worker_count = i + 1; /* what proxy_free must undo */
         if (worker_init(&p->shared.workers[i], &p->shared, (unsigned)i, err) < 0)
@@ -314,6 +371,7 @@ struct proxy *proxy_new(const struct proxy_options *o, struct err *err)
     p->shared.modules = modules;
     p->shared.module_count = COUNT(modules);
     p->shared.open_pair = conn_open_pair;
+    p->shared.open_inside = conn_open_inside;
     p->shared.subscribe = subscribe;
     p->shared.mark = o->mark;
     p->shared.mesh_tls13 = o->mesh_tls13;
@@ -323,12 +381,17 @@ struct proxy *proxy_new(const struct proxy_options *o, struct err *err)
     list_init(&p->bound);
     blocked_init(&p->blocked, o->control, bind_again, o->blocked, o->blocked_arg);
     map_init(&p->identities);
+    p->shared.revoked = revoked_new();
+    p->shared.draining = MEM_NEW(struct draining);
     callers_init(&p->shared.callers);
     plaintext_init(&p->shared.plaintext);
+    overload_init(&p->shared.overload, o->sheds_load);
     admission_init(&p->shared.admission, o->workers, o->connections_per_source);
     cluster_table_init(&p->clusters);
     limiter_table_init(&p->shared.limiters);
     policy_counts_init(&p->shared.policies);
+    if (o->module_dir)
+        p->shared.wasm = wasm_store_new(&(struct wasm_store_options){.loop = o->control, .mark = o->mark, .dir = o->module_dir, .web_tls = o->web_tls});
     p->shared.workers = mem_array(o->workers, sizeof(*p->shared.workers));
     if (o->need) {
         p->needs = MEM_NEW(struct need_box);
@@ -344,9 +407,16 @@ struct proxy *proxy_new(const struct proxy_options *o, struct err *err)
 struct bound_socket {
     struct list_node link;
     struct addr at;
+    struct str path; /* of a unix socket, owned; else empty */
     int fds[LIMIT_WORKERS]; /* until the workers have them */
     size_t count;
 };
+
+static void free_bound(struct bound_socket *g)
+{
+    str_free(g->path);
+    mem_free(g);
+}
 
 /* Of one identity or material. */
 struct shown {
@@ -388,7 +458,7 @@ void proxy_free(struct proxy *p)
         struct bound_socket *g = CONTAINER(p->bound.next, struct bound_socket, link);
 
         list_remove(&g->link);
-        mem_free(g);
+        free_bound(g);
     }
     if (p->needs) {
         p->needs->gone = true;
@@ -396,12 +466,15 @@ void proxy_free(struct proxy *p)
     }
     free_tickets(p);
     snapshot_unref(p->snapshot);
+    revoked_unref(p->shared.revoked);
+    mem_free(p->shared.draining);
     callers_done(&p->shared.callers);
     plaintext_done(&p->shared.plaintext);
     admission_done(&p->shared.admission);
     cluster_table_done(&p->clusters);
     limiter_table_done(&p->shared.limiters);
     policy_counts_done(&p->shared.policies);
+    wasm_store_free(p->shared.wasm);
     mem_free(p->shared.workers);
     mem_free(p);
 }
@@ -419,6 +492,15 @@ static struct bound_socket *find_bound(struct list_node *list, const struct addr
     return NULL;
 }
 
+/* One for all workers. */
+static size_t bind_socket(struct proxy *p, struct str path, int *fds, struct err *err)
+{
+    fds[0] = inherit_take_path(p->options.inherited, path.p);
+    if (fds[0] < 0)
+        fds[0] = unix_listener_bind(path, err);
+    return fds[0] >= 0;
+}
+
 /* Bind what `s` names and is not open yet. */
 static void bind_new(struct proxy *p, const struct snapshot *s, struct list_node *fresh)
 {
@@ -431,10 +513,11 @@ static void bind_new(struct proxy *p, const struct snapshot *s, struct list_node
             continue;
         g = MEM_NEW(struct bound_socket);
         g->at = l->at;
-        g->count = bind_all(p, &l->at, g->fds, &err);
+        g->path = l->socket.n ? str_copy(l->socket) : STR_NONE;
+        g->count = l->socket.n ? bind_socket(p, g->path, g->fds, &err) : bind_all(p, &l->at, g->fds, &err);
         if (g->count == 0) {
             blocked_add(&p->blocked, &l->at, &err);
-            mem_free(g);
+            free_bound(g);
             continue;
         }
         blocked_remove(&p->blocked, &l->at);
@@ -473,7 +556,8 @@ static void forget_bound(struct proxy *p, const struct snapshot *s)
         if (snapshot_bound(s, &g->at))
             continue;
         list_remove(&g->link);
-        mem_free(g);
+        unix_listener_remove(g->path);
+        free_bound(g);
     }
 }
 
@@ -493,6 +577,7 @@ void proxy_apply(struct proxy *p, struct snapshot *s)
     struct list_node fresh;
 
     list_init(&fresh);
+    access_follow(&p->shared.access, s);
     blocked_trim(&p->blocked, s);
     bind_new(p, s, &fresh);
     forget_bound(p, s);
@@ -522,6 +607,11 @@ void proxy_set_endpoints(struct proxy *p, struct endpoint_set *set)
         give(o);
     }
     cluster_table_trim(&p->clusters); /* of earlier ones: nobody has let go of these yet */
+}
+
+void proxy_set_away(struct proxy *p, const struct addr *hosts, size_t count)
+{
+    away_set(&p->clusters, hosts, count);
 }
 
 void proxy_set_name(struct proxy *p, struct str host, const struct addr *addrs, size_t count)
@@ -554,6 +644,13 @@ static struct tls_tickets *tickets_of(struct proxy *p, struct str identity, cons
     return s->tickets;
 }
 
+/* Words are parted by blanks, which names of a gateway's certificates have, too. */
+static void put_identity(struct buf *out, struct str identity, char from, char to)
+{
+    for (size_t i = 0; i < identity.n; i++)
+        buf_addc(out, identity.p[i] == from ? to : identity.p[i]);
+}
+
 void proxy_save_tickets(struct proxy *p, struct buf *out)
 {
     struct map_entry *e;
@@ -561,7 +658,7 @@ void proxy_save_tickets(struct proxy *p, struct buf *out)
     for (size_t i = 0; (e = map_each(&p->identities, &i));) {
         const struct shown *s = e->value;
 
-        buf_add(out, e->key);
+        put_identity(out, e->key, ' ', '\t');
         buf_addc(out, ' ');
         hex_encode(out, s->trust, sizeof(s->trust));
         buf_addc(out, ' ');
@@ -572,20 +669,26 @@ void proxy_save_tickets(struct proxy *p, struct buf *out)
 
 void proxy_load_tickets(struct proxy *p, struct str text)
 {
-    struct str line, identity, trust;
+    struct str line, word, trust;
+    struct buf identity;
 
+    buf_init(&identity, text.n + 1);
     while (str_next(&text, '\n', &line)) {
         uint8_t digest[HASH_BYTES];
         struct shown *s;
 
-        if (!str_next(&line, ' ', &identity) || !str_next(&line, ' ', &trust) || !hex_decode(trust, digest, sizeof(digest)) ||
-            map_get(&p->identities, identity))
+        if (!str_next(&line, ' ', &word) || !str_next(&line, ' ', &trust) || !hex_decode(trust, digest, sizeof(digest)))
+            continue;
+        buf_clear(&identity);
+        put_identity(&identity, word, '\t', ' ');
+        if (map_get(&p->identities, buf_str(&identity)))
             continue;
         s = MEM_NEW(struct shown);
         memcpy(s->trust, digest, sizeof(digest));
         s->tickets = tls_tickets_load(line);
-        map_put(&p->identities, identity, s);
+        map_put(&p->identities, buf_str(&identity), s);
     }
+    buf_done(&identity);
 }
 
 void proxy_set_creds(struct proxy *p, struct str identity, struct creds *c)
@@ -617,11 +720,23 @@ void proxy_drop_creds(struct proxy *p, struct str identity)
     }
 }
 
+void proxy_revoke(struct proxy *p, const uint8_t (*pins)[HASH_BYTES], size_t count)
+{
+    revoked_set(p->shared.revoked, pins, count);
+    for (size_t i = 0; i < p->shared.worker_count; i++)
+        give(order_new(&p->shared.workers[i], do_revoke));
+}
+
 /* ---- drain, health, numbers ---- */
 
-void proxy_log_access(struct proxy *p, int fd)
+void proxy_log_access(struct proxy *p, int fd, bool asked_only)
 {
-    atomic_store_explicit(&p->shared.access.fd, fd, memory_order_release);
+    access_use(&p->shared.access, fd, asked_only);
+}
+
+void proxy_reopen_logs(struct proxy *p)
+{
+    access_reopen(&p->shared.access);
 }
 
 void proxy_show_callers(struct proxy *p, uint32_t mark)
@@ -638,6 +753,38 @@ void proxy_drain(struct proxy *p)
 {
     for (size_t i = 0; i < p->shared.worker_count; i++)
         give(order_new(&p->shared.workers[i], do_drain));
+}
+
+static void give_port(struct proxy *p, uint16_t port, void (*fn)(struct post *))
+{
+    for (size_t i = 0; i < p->shared.worker_count; i++) {
+        struct order *o = order_new(&p->shared.workers[i], fn);
+
+        o->at.port = port;
+        give(o);
+    }
+}
+
+void proxy_drain_port(struct proxy *p, uint16_t port)
+{
+    draining_set(p->shared.draining, port, true);
+    atomic_fetch_add_explicit(&p->shared.draining->pending, (unsigned)p->shared.worker_count, memory_order_relaxed);
+    give_port(p, port, do_drain_port);
+}
+
+void proxy_end_port(struct proxy *p, uint16_t port)
+{
+    give_port(p, port, do_end_port);
+}
+
+void proxy_undrain_port(struct proxy *p, uint16_t port)
+{
+    draining_set(p->shared.draining, port, false);
+}
+
+unsigned proxy_port_connections(const struct proxy *p, uint16_t port)
+{
+    return draining_left(p->shared.draining, port);
 }
 
 void proxy_begin(struct proxy *p)
@@ -692,14 +839,16 @@ static int64_t clock_ms(void)
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-void proxy_failures(struct proxy *p, struct buf *json, bool with_paths)
+void proxy_health(struct proxy *p, cluster_health_fn *fn, void *arg)
 {
-    struct failures **all = mem_array(p->shared.worker_count, sizeof(struct failures *));
+    cluster_health(&p->clusters, p->snapshot, clock_ms(), fn, arg);
+}
 
+size_t proxy_recorders(struct proxy *p, struct recorder *out[LIMIT_WORKERS])
+{
     for (size_t i = 0; i < p->shared.worker_count; i++)
-        all[i] = &p->shared.workers[i].failures;
-    failures_print(json, all, p->shared.worker_count, with_paths);
-    mem_free(all);
+        out[i] = &p->shared.workers[i].recorder;
+    return p->shared.worker_count;
 }
 
 void proxy_clusters(struct proxy *p, struct buf *json)
@@ -725,6 +874,9 @@ static const struct {
     {"weft_strict_refusals_total",     "counter", "Plaintext connections refused by STRICT.",    offsetof(struct live, strict_refused)},
     {"weft_refused_total",             "counter", "Downstream connections that ended in error.", offsetof(struct live, refused)},
     {"weft_upstream_connects_total",   "counter", "Connections to endpoints begun.",             offsetof(struct live, connects)},
+    {"weft_exported_total",            "counter", "Spans and log records that collectors took.", offsetof(struct live, exported)},
+    {"weft_export_dropped_total",      "counter", "Spans and log records that were lost.",       offsetof(struct live, export_dropped)},
+    {"weft_script_failures_total",     "counter", "Messages on which a script in Lua failed.",   offsetof(struct live, script_failures)},
     {"weft_upstream_reuses_total",     "counter", "Requests that took a pooled connection.",     offsetof(struct live, reused)},
 };
 /* clang-format on */
@@ -750,29 +902,6 @@ uint64_t proxy_live(struct proxy *p, const char *name)
     return 0;
 }
 
-static void print_process(struct proxy *p, struct buf *out)
-{
-    struct rusage usage;
-    FILE *f = fopen("/proc/self/statm", "re");
-    unsigned long pages[2] = {0, 0};
-
-    if (f) {
-        if (fscanf(f, "%lu %lu", &pages[0], &pages[1]) != 2)
-            pages[1] = 0;
-        fclose(f);
-    }
-    getrusage(RUSAGE_SELF, &usage);
-    buf_adds(out, "# HELP process_cpu_seconds_total User and system time.\n"
-                  "# TYPE process_cpu_seconds_total counter\n");
-    buf_printf(out, "process_cpu_seconds_total %.3f\n",
-               (double)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) +
-                   (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6);
-    metrics_print_one(out, "process_resident_memory_bytes", "gauge", "Resident memory.", "",
-                      (uint64_t)pages[1] * (uint64_t)sysconf(_SC_PAGESIZE));
-    metrics_print_one(out, "process_start_time_seconds", "gauge", "Start of the proxy since 1970.",
-                      "", (uint64_t)p->started_wall_s);
-}
-
 static size_t find_tables(struct proxy *p, struct metrics *tables[LIMIT_WORKERS])
 {
     for (size_t i = 0; i < p->shared.worker_count; i++)
@@ -785,7 +914,7 @@ size_t proxy_series(struct proxy *p)
     struct metrics *tables[LIMIT_WORKERS];
     size_t count = find_tables(p, tables);
 
-    return metrics_count(tables, count);
+    return metrics_made(tables, count);
 }
 
 void proxy_member_callers(struct proxy *p, metrics_caller_fn *fn, void *arg)
@@ -796,12 +925,25 @@ void proxy_member_callers(struct proxy *p, metrics_caller_fn *fn, void *arg)
     metrics_callers(tables, count, fn, arg);
 }
 
+struct metrics_sum *proxy_metrics_sum(struct proxy *p)
+{
+    struct metrics *tables[LIMIT_WORKERS];
+    size_t count = find_tables(p, tables);
+
+    return metrics_sum_new(tables, count);
+}
+
 void proxy_metrics(struct proxy *p, struct buf *out)
 {
     struct metrics *tables[LIMIT_WORKERS];
     size_t count = find_tables(p, tables);
 
     metrics_print(tables, count, out);
+    proxy_other_metrics(p, out);
+}
+
+void proxy_other_metrics(struct proxy *p, struct buf *out)
+{
     metrics_print_one(out, "istio_build", "gauge", "Version of the proxy.",
                       "component=\"proxy\",tag=\"" WEFT_VERSION "\"", 1);
     for (size_t i = 0; i < COUNT(rows); i++)
@@ -814,5 +956,7 @@ void proxy_metrics(struct proxy *p, struct buf *out)
     cluster_metrics(&p->clusters, p->snapshot, clock_ms(), out);
     limiter_table_print(&p->shared.limiters, p->snapshot, out);
     policy_counts_print(&p->shared.policies, out);
-    print_process(p, out);
+    overload_print(&p->shared.overload, out);
+    wasm_store_print(p->shared.wasm, out);
+    process_metrics(p->started_wall_s, out);
 }

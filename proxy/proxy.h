@@ -14,16 +14,21 @@
 #include "mesh/base/addr.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
+#include "mesh/base/hash.h"
+#include "mesh/base/limits.h"
 #include "mesh/base/loop.h"
 #include "proxy/blocked.h"
 #include "proxy/telemetry/metrics.h"
+#include "proxy/upstream/cluster_health.h"
 
 struct creds;
 struct endpoint_set;
 struct inherit;
 struct plaintext;
 struct proxy;
+struct recorder;
 struct snapshot;
+struct tls_context;
 
 struct proxy_options {
     struct loop *control;
@@ -46,6 +51,10 @@ struct proxy_options {
     /* Where there is a socket for an address, none is bound. Read as long as new snapshots come; NULL: none. */
     struct inherit *inherited;
     bool is_held; /* accept nothing until proxy_begin */
+    /* Where modules of extensions are kept (NULL: it runs none in WebAssembly), and whom to trust where they come from. */
+    const char *module_dir;
+    struct tls_context *(*web_tls)(struct str authorities, struct err *err);
+    bool sheds_load; /* requests are refused before memory or CPU are gone: proxy/worker/overload.h */
 };
 
 struct proxy *proxy_new(const struct proxy_options *o,
@@ -53,7 +62,8 @@ struct proxy *proxy_new(const struct proxy_options *o,
 void proxy_begin(struct proxy *p);
 /* Where access lines go from now on; -1: nowhere. The descriptor stays the caller's, open until proxy_free: what is behind it
  * may be changed by dup3, for the writer may be using it. */
-void proxy_log_access(struct proxy *p, int fd);
+void proxy_log_access(struct proxy *p, int fd, bool asked_only); /* only lines that documents ask for */
+void proxy_reopen_logs(struct proxy *p); /* those that documents name: files may have been renamed */
 void proxy_free(struct proxy *p);                  /* stops: closes everything at once */
 
 /* The new root replaces the old one on every worker. Running exchanges keep what they started with. A listener whose address cannot be
@@ -62,6 +72,8 @@ void proxy_apply(struct proxy *p, struct snapshot *s);
 /* Newer endpoints of one cluster, by its name; the snapshot in force stays, and nothing else changes. The next snapshot is
  * taken to have them as well. Connections to endpoints that are gone are closed when they are idle. */
 void proxy_set_endpoints(struct proxy *p, struct endpoint_set *set);
+/* Addresses of hosts that are reported dead: their endpoints are used last. Replaces the former ones. */
+void proxy_set_away(struct proxy *p, const struct addr *hosts, size_t count);
 /* The addresses of a host that `need` asked for, port 0. None: calls to it fail. `addrs` NULL: forget it, and ask again. */
 void proxy_set_name(struct proxy *p, struct str host, const struct addr *addrs, size_t count);
 /* SVID for an identity; replaces an older one. Connections made from now on use it. */
@@ -70,6 +82,8 @@ void proxy_set_creds(struct proxy *p, struct str identity, struct creds *c);
  * here. To be loaded before credentials are set. */
 void proxy_save_tickets(struct proxy *p, struct buf *out);
 void proxy_load_tickets(struct proxy *p, struct str text);
+/* The SHA-256 of the keys that hosts had which were ejected, all of them: connections to and from there end, and no new one is made. */
+void proxy_revoke(struct proxy *p, const uint8_t (*pins)[HASH_BYTES], size_t count);
 /* Nothing in force needs it any more. What is under way keeps what it began with. */
 void proxy_drop_creds(struct proxy *p, struct str identity);
 
@@ -87,16 +101,27 @@ bool proxy_is_drained(const struct proxy *p);
  * request, and snapshots that come open no sockets. */
 void proxy_retire(struct proxy *p);
 
+/* The same for one port of this host, whose service is taken out of use: connections to it end after what they carry, and those that
+ * still come after their first request. */
+void proxy_drain_port(struct proxy *p, uint16_t port);
+void proxy_end_port(struct proxy *p, uint16_t port); /* close what is left of them */
+void proxy_undrain_port(struct proxy *p, uint16_t port);
+unsigned proxy_port_connections(const struct proxy *p, uint16_t port); /* that are left of a drain */
+
 /* In Prometheus' text format. */
 void proxy_metrics(struct proxy *p, struct buf *out);
-size_t proxy_series(struct proxy *p); /* of them */
+/* The same in two pieces: Istio's metrics, which may be long, and the others. */
+struct metrics_sum *proxy_metrics_sum(struct proxy *p);
+void proxy_other_metrics(struct proxy *p, struct buf *out);
+size_t proxy_series(struct proxy *p); /* of them, since the start */
 void proxy_member_callers(struct proxy *p, metrics_caller_fn *fn, void *arg); /* metrics_callers of all workers */
 /* One of the weft_* numbers of proxy_metrics by name, summed over the workers: the leak ledger of
  * tests. 0 if unknown. */
 uint64_t proxy_live(struct proxy *p, const char *name);
 /* Clusters and their endpoints with counters, as Envoy's /clusters?format=json in our words. */
 void proxy_clusters(struct proxy *p, struct buf *json);
-/* The last failed requests and connections as a JSON list, the latest first; `with_paths`: with the paths of requests. */
-void proxy_failures(struct proxy *p, struct buf *json, bool with_paths);
+void proxy_health(struct proxy *p, cluster_health_fn *fn, void *arg); /* cluster_health of what is in force */
+/* What each worker keeps of its last requests; returns how many there are. */
+size_t proxy_recorders(struct proxy *p, struct recorder *out[LIMIT_WORKERS]);
 /* Have all workers, and the helpers of handshakes, turned since the last call? For the watchdog. */
 bool proxy_is_alive(struct proxy *p);

@@ -71,6 +71,7 @@ struct ledger_token {
     size_t source_count;
     bool unrestricted; /* else `grants`, possibly none: a host without services */
     bool pending;      /* hosts wait for approval */
+    int64_t remove_after_ms; /* given to the host; 0: none */
     bool revoked;
     struct registry_grant *grants;
     size_t grant_count;
@@ -103,7 +104,7 @@ struct ledger_join {
 };
 
 /* Spend one use and bind the host's key, in one transaction with its audit row. The same key within
- * LEDGER_REPLAY_MS gets the same host again and spends nothing. A key that is already bound, with
+ * LEDGER_REPLAY_MS, or while the host has had no certificate, gets the same host again and spends nothing. A key that is already bound, with
  * another token: the host keeps its id and name, gets the token's grants besides its own, and its
  * counter rises. Another key gets the name of a host that was ejected, which is forgotten then.
  * `audit` may be NULL: then actor and source are made from the join. */
@@ -142,13 +143,42 @@ struct ledger_ejection {
     struct str reason;
     struct str pin; /* the key that must not come back */
     int64_t at_ms;
+    int64_t until_ms;  /* the last of its certificates ends; 0: it had none */
+    struct str *keys;  /* pins of these certificates */
+    size_t key_count;
 };
+
+#define LEDGER_EJECTED_KEYS 1024u /* of one host; a service has one */
 
 /* The host's state becomes ejected, its workloads are withdrawn, its key is refused from now on, in
  * one transaction. ERR_CONFLICT if it is ejected already. */
 int ledger_eject(struct store *s, struct str host, struct str reason,
                  const struct ledger_audit *audit, struct err *err);
+/* An ejection that this database does not have, for it was restored from a backup made before. Nothing is changed if it does. */
+int ledger_eject_again(struct store *s, const struct ledger_ejection *e, const struct ledger_audit *audit,
+                       struct err *err);
+int ledger_ejection_find(struct store *s, struct str host, struct arena *a, struct ledger_ejection *out,
+                         struct err *err); /* ERR_MISSING */
 int ledger_ejection_list(struct store *s, struct arena *a, struct ledger_ejection **out,
                          size_t *count, struct err *err);
 /* By id of the host or by pin of its key. */
 bool ledger_ejected(struct store *s, struct str host_or_pin);
+
+/* By which this mesh's servers know what one of them has said to agents: made when first asked for, the same ever after, and in
+ * backups. */
+int ledger_secret(struct store *s, uint8_t out[HASH_BYTES], struct err *err);
+
+/* ------------------------------------------------------------------ restore */
+
+struct ledger_carried {
+    size_t revoked_tokens, ejections, hosts;
+};
+
+/* `s` was restored from a backup; `before` is what was there, NULL if that is lost. Ejections and the use of tokens are taken from
+ * there, whichever of the two is older; hosts that joined since, if `before` is the newer one. Tokens of which it knows nothing are revoked: they may have been used since. `audit` is
+ * written for each ejection and host. */
+int ledger_carry_over(struct store *s, struct store *before, const struct ledger_audit *audit, struct ledger_carried *out,
+                      struct err *err);
+/* A host of which only its own row is left (registry_encode_host), which the caller has found to be genuine: it joined after the
+ * backup was made and before that was restored. ERR_DENIED: it did not. ERR_CONFLICT: another host has its name. */
+int ledger_take_back(struct store *s, struct str row, const struct ledger_audit *audit, struct arena *a, struct err *err);

@@ -85,7 +85,19 @@ static int get_host_by_pin(struct store *s, struct str pin, struct arena *a,
     return m ? ledger_get_host(s, node_text(m, "id"), a, out, seq, err) : 0;
 }
 
-/* The host that this key got from this token a moment ago; *replayed false if there is none. */
+/* Its answer was lost, or it waits for an approval. */
+static int has_no_certificate(struct store *s, struct str host, struct arena *a, bool *out, struct err *err)
+{
+    struct ledger_certificate *list;
+    size_t n = 0;
+
+    if (ledger_certificate_list(s, host, STR_NONE, 1, a, &list, &n, err))
+        return -1;
+    *out = n == 0;
+    return 0;
+}
+
+/* The host that this key got from this token, a moment ago or without a certificate since; *replayed false if there is none. */
 static int find_replay(struct store *s, const struct ledger_join *j, struct arena *a,
                        struct registry_host *out, bool *replayed, struct err *err)
 {
@@ -96,12 +108,12 @@ static int find_replay(struct store *s, const struct ledger_join *j, struct aren
     if (ledger_get_row(s, ledger_spent_path(a, j->token, j->pin), "a spent token", a, &m, &seq,
                        err))
         return -1;
-    if (!m || j->now_ms - row_number(m, "at_ms") > LEDGER_REPLAY_MS)
+    if (!m || ledger_get_host(s, node_text(m, "host"), a, out, &host_seq, err))
+        return m ? -1 : 0;
+    if (host_seq == 0) /* deleted since */
         return 0;
-    if (ledger_get_host(s, node_text(m, "host"), a, out, &host_seq, err))
-        return -1;
-    *replayed = host_seq != 0; /* it may have been deleted since */
-    return 0;
+    *replayed = j->now_ms - row_number(m, "at_ms") <= LEDGER_REPLAY_MS;
+    return *replayed ? 0 : has_no_certificate(s, out->id, a, replayed, err);
 }
 
 /* A join under way: rows as they were read, and the host as it will be. */
@@ -124,7 +136,8 @@ static int take_name(struct store *s, const struct ledger_join *j, struct arena 
                        err) ||
         (m && ledger_get_host(s, node_text(m, "id"), a, &x->gone, &x->gone_seq, err)))
         return -1;
-    if (!m || x->gone.state == REGISTRY_EJECTED)
+    /* Who only asks to be let in keeps no name from those who are let in. */
+    if (!m || x->gone.state == REGISTRY_EJECTED || (x->gone.state == REGISTRY_PENDING && !x->token.pending))
         return 0;
     return err_set(err, ERR_CONFLICT,
                    "the name %.*s is taken by a host with another key. If that is this machine before "
@@ -172,6 +185,7 @@ static int make_host(struct store *s, const struct ledger_join *j, struct arena 
         h->labels = x->token.labels;
         h->label_count = x->token.label_count;
     }
+    h->remove_after_ms = x->token.remove_after_ms;
     h->joins++;
     h->last_join_ms = j->now_ms;
     h->token = j->token;

@@ -7,6 +7,8 @@
  *     /spent/ID/PIN      who spent it, and when: makes the replay of a lost answer possible
  *     /cert/SERIAL       a certificate; /host-cert/HOST/SERIAL finds those of a host
  *     /eject/HOST        an ejection; /eject-pin/PIN refuses the key
+ *     /secret/ejections  seals what agents are told of them, and of their own host
+ *     /restored          when the backup was made that this database came from, and when it was restored
  *
  * Flow:      ledger_audit.c, ledger_token.c, ledger_join.c (which spends tokens),
  *            ledger_certificate.c and ledger_ejection.c; all of them read and commit by ledger.c.
@@ -20,6 +22,7 @@
 #include "store/store.h"
 
 #define ROW_BYTES   (1u << 20)
+#define LEDGER_SECRET "/secret/ejections"
 #define HEX         (2 * HASH_BYTES)
 #define SWEEP_BATCH 60u
 

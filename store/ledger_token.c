@@ -34,6 +34,8 @@ struct str ledger_encode_token(const struct ledger_token *t, struct arena *a)
     buf_addc(&b, ']');
     row_true(&b, "unrestricted", t->unrestricted);
     row_true(&b, "pending", t->pending);
+    if (t->remove_after_ms)
+        row_int(&b, "remove_after_ms", t->remove_after_ms);
     row_true(&b, "revoked", t->revoked);
     registry_encode_grants(&b, t->grants, t->grant_count);
     registry_encode_labels(&b, t->labels, t->label_count);
@@ -54,6 +56,7 @@ static void decode_token(const struct node *m, struct arena *a, struct ledger_to
         .creator = arena_str(a, node_text(m, "creator")),
         .unrestricted = node_is_true(m, "unrestricted"),
         .pending = node_is_true(m, "pending"),
+        .remove_after_ms = row_number(m, "remove_after_ms"),
         .revoked = node_is_true(m, "revoked"),
     };
 

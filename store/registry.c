@@ -98,6 +98,14 @@ const struct registry_workload *registry_workload_each(const struct registry *r,
     return e ? e->value : NULL;
 }
 
+const struct registry_workload *registry_workloads_of(const struct registry *r, struct str host, size_t *count)
+{
+    const struct host_set *set = map_get(&r->sets, host);
+
+    *count = set ? set->count : 0;
+    return set ? set->list : NULL;
+}
+
 const struct offers *registry_find_offers(const struct registry *r, struct str ns, struct str name)
 {
     static const struct offers none;

@@ -53,6 +53,7 @@ struct registry_host {
     int64_t joins; /* counter that notices cloned disks */
     int64_t created_ms, last_join_ms;
     struct str token; /* id of the token that let it in */
+    int64_t remove_after_ms; /* without a session; 0: as the server's settings say */
 };
 
 struct registry_port {
@@ -65,6 +66,7 @@ struct registry_port {
 struct registry_workload {
     struct str host; /* id; filled in by the registry */
     struct str ns, service;
+    struct str instance; /* where a host has several of one service; else empty */
     struct str account; /* empty when registering: the service's name */
     struct str *addresses;
     size_t address_count;
@@ -75,6 +77,7 @@ struct registry_workload {
     struct str version;
     struct str locality, network; /* may be empty */
     uint32_t weight;              /* 0: not set */
+    struct str withdrawn;         /* why callers do not use it now; empty: they may */
     bool is_member;               /* its agent answers mutual TLS from callers that dial one of the addresses */
 };
 
@@ -150,9 +153,12 @@ const struct registry_service *registry_service_each(const struct registry *r, s
 int registry_service_delete(struct registry *r, struct str ns, struct str name,
                             const struct ledger_audit *audit, struct err *err);
 
+/* Of several instances the one without a name. */
 const struct registry_workload *registry_workload(const struct registry *r, struct str host,
                                                   struct str ns, struct str service);
 const struct registry_workload *registry_workload_each(const struct registry *r, size_t *i);
+/* All of one host; NULL: it has none. */
+const struct registry_workload *registry_workloads_of(const struct registry *r, struct str host, size_t *count);
 
 /* -------------------------------------------------------- virtual addresses */
 

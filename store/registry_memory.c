@@ -120,6 +120,14 @@ static void remove_offer(struct offers *o, const struct registry_workload *w)
     o->dirty = true;
 }
 
+/* "HOST/NS/SERVICE", and "/INSTANCE" where it has such a name. */
+static struct str workload_key(struct arena *a, const struct registry_workload *w)
+{
+    struct str key = registry_pair(a, w->host, registry_pair(a, w->ns, w->service));
+
+    return w->instance.n ? registry_pair(a, key, w->instance) : key;
+}
+
 static void drop_set(struct registry *r, struct host_set *set)
 {
     if (!set)
@@ -129,7 +137,7 @@ static void drop_set(struct registry *r, struct host_set *set)
         struct str key = registry_pair(&set->arena, w->ns, w->service);
 
         remove_offer(offers_of(r, key), w);
-        map_del(&r->workloads, registry_pair(&set->arena, w->host, key));
+        map_del(&r->workloads, workload_key(&set->arena, w));
     }
     arena_done(&set->arena);
     mem_free(set);
@@ -160,7 +168,7 @@ static void apply_workloads(struct registry *r, struct str host, const struct st
         registry_decode_workload(n, host, &set->arena, w);
         key = registry_pair(&set->arena, w->ns, w->service);
         add_offer(offers_of(r, key), w);
-        map_put(&r->workloads, registry_pair(&set->arena, host, key), w);
+        map_put(&r->workloads, workload_key(&set->arena, w), w);
     }
     map_put(&r->sets, host, set);
 }

@@ -59,7 +59,7 @@ struct registry {
     struct map services;           /* ns/name -> struct service */
     struct map offers;             /* ns/name -> struct offers */
     struct map sets;               /* host id -> struct host_set */
-    struct map workloads;          /* host/ns/service -> into the sets */
+    struct map workloads;          /* host/ns/service[/instance] -> into the sets */
     struct map vips;               /* ns/fqdn -> struct vip */
     struct map used;               /* address -> struct vip */
     struct store_watch *watch;

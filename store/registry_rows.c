@@ -111,6 +111,8 @@ struct str registry_encode_host(struct arena *a, const struct registry_host *h)
     row_int(&b, "created_ms", h->created_ms);
     row_int(&b, "last_join_ms", h->last_join_ms);
     row_opt(&b, "token", h->token);
+    if (h->remove_after_ms)
+        row_int(&b, "remove_after_ms", h->remove_after_ms);
     buf_addc(&b, '}');
     return row_done(&b, a);
 }
@@ -128,6 +130,7 @@ struct str registry_encode_workloads(struct arena *a, const struct registry_work
         row_open(&b, NULL, '{');
         row_str(&b, "ns", w->ns);
         row_str(&b, "service", w->service);
+        row_opt(&b, "instance", w->instance);
         row_str(&b, "account", w->account);
         row_open(&b, "addresses", '[');
         for (size_t j = 0; j < w->address_count; j++) {
@@ -143,6 +146,7 @@ struct str registry_encode_workloads(struct arena *a, const struct registry_work
         row_opt(&b, "network", w->network);
         if (w->weight)
             row_int(&b, "weight", w->weight);
+        row_opt(&b, "withdrawn", w->withdrawn);
         if (w->is_member)
             buf_adds(&b, ",\"member\":true");
         buf_addc(&b, '}');
@@ -237,6 +241,7 @@ int registry_decode_host(struct str json, struct arena *a, struct registry_host 
     h.joins = row_number(m, "joins");
     h.created_ms = row_number(m, "created_ms");
     h.last_join_ms = row_number(m, "last_join_ms");
+    h.remove_after_ms = row_number(m, "remove_after_ms");
     *out = h;
     return 0;
 }
@@ -250,11 +255,13 @@ void registry_decode_workload(const struct node *m, struct str host, struct aren
         .host = arena_str(a, host),
         .ns = arena_str(a, node_text(m, "ns")),
         .service = arena_str(a, node_text(m, "service")),
+        .instance = arena_str(a, node_text(m, "instance")),
         .account = arena_str(a, node_text(m, "account")),
         .version = arena_str(a, node_text(m, "version")),
         .locality = arena_str(a, node_text(m, "locality")),
         .network = arena_str(a, node_text(m, "network")),
         .weight = (uint32_t)row_number(m, "weight"),
+        .withdrawn = arena_str(a, node_text(m, "withdrawn")),
         .is_member = node_is_true(m, "member"),
     };
     out->addresses = ARENA_ARRAY(a, addresses ? addresses->count : 0, struct str);

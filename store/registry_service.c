@@ -73,6 +73,26 @@ static int check_workload(struct registry_workload *w, struct arena *a, struct e
     return check_ports(w, a, err);
 }
 
+/* Instances of one service on a host: each has its name, and they are one to callers. */
+static int check_instance(struct registration *g, struct registry_workload *w, struct map *known, struct err *err)
+{
+    struct str service = registry_pair(&g->arena, w->ns, w->service);
+    const struct registry_workload *first = map_get(known, service);
+
+    if (!first)
+        map_put(known, service, w);
+    if (w->instance.n && !identity_label_ok(w->instance))
+        return err_set(err, ERR_INVALID, "service %.*s: instance \"%.*s\" is not a DNS label", STR_ARG(service), STR_ARG(w->instance));
+    /* No service has a second '/' in its key. */
+    if (map_put(known, registry_pair(&g->arena, service, w->instance), w))
+        return err_set(err, ERR_INVALID,
+                       "service %.*s is given twice on host %.*s: join the two, or name each by instance",
+                       STR_ARG(service), STR_ARG(g->host->seen.name));
+    if (first && !str_eq(first->account, w->account))
+        return err_set(err, ERR_CONFLICT, "service %.*s: all its instances on a host have one account", STR_ARG(service));
+    return 0;
+}
+
 static int check_all(struct registration *g, const struct registry_workload *workloads,
                      struct err *err)
 {
@@ -88,10 +108,8 @@ static int check_all(struct registration *g, const struct registry_workload *wor
         *w = workloads[i];
         w->host = g->host->seen.id;
         rc = check_workload(w, &g->arena, err);
-        if (rc == 0 && map_put(&twice, registry_pair(&g->arena, w->ns, w->service), w))
-            rc = err_set(err, ERR_INVALID,
-                         "service %.*s/%.*s is given twice on host %.*s: join the two",
-                         STR_ARG(w->ns), STR_ARG(w->service), STR_ARG(g->host->seen.name));
+        if (rc == 0)
+            rc = check_instance(g, w, &twice, err);
         if (rc == 0)
             rc = registry_may(g->r, g->host->seen.id, w->ns, w->service, w->account, err);
     }
@@ -133,7 +151,33 @@ static bool is_alone(const struct registration *g, const struct offers *o)
     return true;
 }
 
-/* The row that a service has with this host's new workload (NULL: withdrawn); note it if it
+static bool is_of(const struct registry_workload *w, struct str ns, struct str service)
+{
+    return str_eq(w->ns, ns) && str_eq(w->service, service);
+}
+
+/* The ports of all instances of the host, of which `first` is one, if they agree among themselves and with other hosts. */
+static int join_instances(struct registration *g, const struct registry_workload *first, struct registry_service *s, struct err *err)
+{
+    const struct offers *o = registry_find_offers(g->r, first->ns, first->service);
+
+    for (size_t i = 0; i < g->count; i++) {
+        const struct registry_workload *mine = &g->list[i];
+
+        if (!is_of(mine, first->ns, first->service))
+            continue;
+        if (mine != first && agree(g->r, mine, first, err))
+            return -1;
+        for (size_t k = 0; k < o->count; k++) {
+            if (!str_eq(o->list[k]->host, g->host->seen.id) && agree(g->r, mine, o->list[k], err))
+                return -1;
+        }
+        s->port_count = registry_join_ports(s->ports, s->port_count, mine);
+    }
+    return 0;
+}
+
+/* The row that a service has with this host's new workloads (`mine` is the first; NULL: withdrawn); note it if it
  * changes. */
 static int note_service(struct registration *g, struct str ns, struct str name,
                         const struct registry_workload *mine, int64_t now_ms, struct err *err)
@@ -141,18 +185,18 @@ static int note_service(struct registration *g, struct str ns, struct str name,
     const struct service *old = registry_find_service(g->r, ns, name);
     const struct offers *o = registry_find_offers(g->r, ns, name);
     struct registry_service s = {.ns = ns, .name = name, .created_ms = now_ms};
-    size_t room = mine ? mine->port_count : 0;
+    size_t room = 0;
 
+    for (size_t i = 0; i < g->count; i++)
+        room += is_of(&g->list[i], ns, name) ? g->list[i].port_count : 0;
     for (size_t i = 0; i < o->count; i++)
         room += o->list[i]->port_count;
     s.ports = ARENA_ARRAY(&g->arena, room, struct registry_port);
-    if (mine)
-        s.port_count = registry_join_ports(s.ports, 0, mine);
+    if (mine && join_instances(g, mine, &s, err))
+        return -1;
     for (size_t i = 0; i < o->count; i++) {
         if (str_eq(o->list[i]->host, g->host->seen.id))
             continue; /* what it offered so far */
-        if (mine && agree(g->r, mine, o->list[i], err))
-            return -1;
         s.port_count = registry_join_ports(s.ports, s.port_count, o->list[i]);
     }
     qsort(s.ports, s.port_count, sizeof(*s.ports), registry_by_port);
@@ -180,10 +224,20 @@ static int note_service(struct registration *g, struct str ns, struct str name,
 static bool in_list(const struct registration *g, const struct registry_workload *w)
 {
     for (size_t i = 0; i < g->count; i++) {
-        if (str_eq(g->list[i].ns, w->ns) && str_eq(g->list[i].service, w->service))
+        if (is_of(&g->list[i], w->ns, w->service))
             return true;
     }
     return false;
+}
+
+/* Of several instances the first stands for the service. */
+static bool is_first(const struct registry_workload *list, size_t which)
+{
+    for (size_t i = 0; i < which; i++) {
+        if (is_of(&list[i], list[which].ns, list[which].service))
+            return false;
+    }
+    return true;
 }
 
 static int note_services(struct registration *g, const struct host_set *old, int64_t now_ms,
@@ -195,11 +249,11 @@ static int note_services(struct registration *g, const struct host_set *old, int
     g->seen_seq = ARENA_ARRAY(&g->arena, room, int64_t);
     for (size_t i = 0; i < g->count; i++) {
         g->at = i;
-        if (note_service(g, g->list[i].ns, g->list[i].service, &g->list[i], now_ms, err))
+        if (is_first(g->list, i) && note_service(g, g->list[i].ns, g->list[i].service, &g->list[i], now_ms, err))
             return -1;
     }
     for (size_t i = 0; old && i < old->count; i++) {
-        if (!in_list(g, &old->list[i]) &&
+        if (!in_list(g, &old->list[i]) && is_first(old->list, i) &&
             note_service(g, old->list[i].ns, old->list[i].service, NULL, now_ms, err))
             return -1;
     }

@@ -1,7 +1,7 @@
 /* Configuration history: one commit makes one revision, nothing is edited in place.
  *
- * A commit first writes immutable records under /obj/TXID/ in small batches, then, in one
- * transaction that compares /head, puts /head, /rev/N and the audit row. What no kept revision
+ * A commit writes immutable records under /obj/TXID/ in small batches. The last one, a
+ * transaction that compares /head, also puts /head, /rev/N and the audit row. What no kept revision
  * reaches is not there: whatever a crash leaves behind is swept at the next open. A revision's
  * manifest is 256 pages, chosen by the hash of an object's key; unchanged pages are shared with the
  * revision before.
@@ -114,8 +114,10 @@ int revision_at(struct revisions *r, int64_t revision, struct arena *a,
 int revision_source(struct revisions *r, const struct revision_object *o, struct arena *a,
                     struct str *out, struct err *err);
 
-/* Forget all but the newest `keep` revisions and what only they reach. */
+/* Forget the oldest revisions beyond the newest `keep`, some at a time, and what only they reach. */
 int revision_trim(struct revisions *r, int64_t keep, struct err *err);
+/* Have commits do that, now and then. 0, as in the beginning: never. */
+void revision_keep(struct revisions *r, int64_t keep);
 
 /* What a walk through everything found; for a store that nobody else has open. */
 struct revision_health {

@@ -1,5 +1,4 @@
-/* A commit: records and pages first, in as many transactions as they need; then one transaction
- * makes it so. */
+/* A commit: records and pages, in as many transactions as they need. The last one makes it so; most commits have no other. */
 #include "store/revision_parts.h"
 
 #include <stdio.h>
@@ -277,7 +276,7 @@ static struct str manifest_text(struct commit *k)
     return row_done(&b, &k->arena);
 }
 
-/* The transaction that makes it so. */
+/* With what `t` holds already: a batch leaves room. */
 static int write_head(struct commit *k, struct store_txn *t, struct err *err)
 {
     struct ledger_audit audit = *k->audit;
@@ -285,7 +284,6 @@ static int write_head(struct commit *k, struct store_txn *t, struct err *err)
 
     audit.revision_before = k->r->head.revision;
     audit.revision = k->revision;
-    store_txn_clear(t);
     store_txn_if_seq(t, STR(REVISION_HEAD_KEY), k->r->head_seq);
     store_txn_put(t, STR(REVISION_HEAD_KEY),
                   arena_printf(&k->arena, "{\"revision\":%lld}", (long long)k->revision));
@@ -399,7 +397,7 @@ static int commit_changes(struct commit *k, struct err *err)
     k->objects = ARENA_ARRAY(&k->arena, k->count, struct object);
     text_ulid(text_wall_ms(), k->txid);
     k->revision = k->r->head.revision + 1;
-    if (write_objects(k, &w, err) == 0 && write_pages(k, &w, err) == 0 && flush(&w, err) == 0) {
+    if (write_objects(k, &w, err) == 0 && write_pages(k, &w, err) == 0) {
         k->r->pending = k;
         rc = write_head(k, t, err);
         if (rc == 0 && k->r->pending) /* called from a watcher: ours is called later */
@@ -418,6 +416,7 @@ int revision_commit_any(struct revisions *r, const struct revision_change *chang
                         int64_t *revision, enum revision_result *results, struct err *err)
 {
     enum revision_result *judged;
+    struct err ignored;
     struct commit *k;
     int rc = 0;
 
@@ -438,6 +437,8 @@ int revision_commit_any(struct revisions *r, const struct revision_change *chang
         k->audit = audit;
         rc = commit_changes(k, err);
     }
+    if (rc == 0 && k->r && r->keep > 0 && k->revision % TRIM_EVERY == 0)
+        (void)revision_trim(r, r->keep, &ignored); /* the next time, then */
     if (rc == 0) {
         *revision = k->revision;
         if (results && count)

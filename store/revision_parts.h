@@ -17,6 +17,8 @@
 
 #define PAGES      256u
 #define BATCH_OPS  100u
+#define TRIM_EVERY 32u   /* commits; then at most */
+#define TRIM_AT_ONCE 64u /* revisions go */
 #define RECORD_MAX (1u << 29)
 #define REF_MAX    64
 
@@ -27,6 +29,7 @@ struct revisions {
     int64_t head_seq; /* mod_seq of /head; 0 if there was no commit yet */
     struct store_watch *watch;
     struct commit *pending; /* becomes the head when the store says that it happened */
+    int64_t keep;           /* revisions; 0: all */
     bool stale;             /* another server committed and reading it failed */
     bool littered;          /* records of a failed commit could not be removed: no room, mostly */
 };

@@ -68,129 +68,147 @@ int revision_sweep(struct store *s, struct err *err)
     return revision_orphan_each(s, delete_orphan, NULL, err);
 }
 
-/* References that a manifest reaches: its pages, and what stands in them. */
-static int reach(struct store *s, const struct node *manifest, struct map *live, struct err *err)
+/* ---- old revisions ---- */
+
+struct trimming {
+    struct store *store;
+    struct store_txn *txn;
+    struct map commits; /* TXIDs that have lost records */
+    struct arena arena;
+};
+
+static int flush(struct trimming *t, struct err *err)
 {
-    const struct node *pages = node_get(manifest, STR("pages"));
+    int rc = t->txn->op_count ? row_commit(t->store, t->txn, "", err) : 0;
 
-    for (const struct node *p = pages ? pages->first : NULL; p; p = p->next) {
-        const struct node *entries;
-        struct arena a;
-        struct node *page;
-        struct str text;
+    store_txn_clear(t->txn);
+    return rc;
+}
 
-        if (map_put(live, p->text, live))
-            continue; /* shared with a revision seen before */
-        arena_init(&a);
-        if (revision_row_get(s, revision_obj_key(&a, p->text), &a, &text, err) ||
-            row_parse(text, "a page of a revision", &a, &page, err)) {
-            arena_done(&a);
-            return -1;
-        }
-        entries = node_get(page, STR("objects"));
-        for (const struct node *o = entries ? entries->first : NULL; o; o = o->next)
-            map_put(live, node_text(o, "ref"), live);
-        arena_done(&a);
-    }
+/* A record, and its parts if it has any. */
+static int drop_record(struct trimming *t, struct str ref, struct err *err)
+{
+    map_put(&t->commits, key_part(ref, 0, 1), t);
+    store_txn_delete(t->txn, revision_obj_key(&t->arena, ref));
+    store_txn_delete_prefix(t->txn, arena_printf(&t->arena, "/obj/%.*s/", STR_ARG(ref)));
+    return t->txn->op_count < BATCH_OPS ? 0 : flush(t, err);
+}
+
+static int read_page(struct trimming *t, struct str ref, const struct node **first, struct err *err)
+{
+    struct node *page;
+    struct str text;
+
+    if (revision_row_get(t->store, revision_obj_key(&t->arena, ref), &t->arena, &text, err) ||
+        row_parse(text, "a page of a revision", &t->arena, &page, err))
+        return -1;
+    *first = node_get(page, STR("objects")) ? node_get(page, STR("objects"))->first : NULL;
     return 0;
 }
 
-/* Deletes, in batches, the keys whose first `parts` parts are not in `live`. */
-static int delete_others(struct store *s, const struct store_kv *rows, size_t count, size_t prefix,
-                         unsigned parts, const struct map *live, struct err *err)
+/* A page that the next revision has in another form, or not at all: what is in it alone goes along. */
+static int drop_page(struct trimming *t, struct str ref, const struct node *next, struct err *err)
 {
-    struct store_txn *t = MEM_NEW(struct store_txn);
+    const struct node *old, *new = NULL;
+    struct map kept;
+    int rc = read_page(t, ref, &old, err);
+
+    if (rc == 0 && next)
+        rc = read_page(t, next->text, &new, err);
+    map_init(&kept);
+    for (; rc == 0 && new; new = new->next)
+        map_put(&kept, node_text(new, "ref"), t);
+    for (; rc == 0 && old; old = old->next) {
+        if (!map_get(&kept, node_text(old, "ref")))
+            rc = drop_record(t, node_text(old, "ref"), err);
+    }
+    map_done(&kept);
+    return rc ? rc : drop_record(t, ref, err);
+}
+
+/* The oldest one, whose successor is `next`. Its own row goes first: a crash leaves records that nobody asks for, and no revision that
+ * lacks some. */
+static int drop_revision(struct trimming *t, struct str key, const struct node *m, const struct node *next, struct err *err)
+{
+    const struct node *pages = node_get(m, STR("pages")), *next_pages = node_get(next, STR("pages"));
     int rc = 0;
 
-    store_txn_init(t);
-    for (size_t i = 0; rc == 0 && i < count; i++) {
-        if (map_get(live, key_part(rows[i].key, prefix, parts)))
-            continue;
-        store_txn_delete(t, rows[i].key);
-        if (t->op_count == BATCH_OPS) {
-            rc = row_commit(s, t, "", err);
-            store_txn_clear(t);
-        }
+    map_put(&t->commits, node_text(m, "tx"), t);
+    store_txn_delete(t->txn, key);
+    for (const struct node *p = pages ? pages->first : NULL; rc == 0 && p; p = p->next) {
+        const struct node *now = next_pages ? node_get(next_pages, p->key) : NULL;
+
+        if (!now || !str_eq(now->text, p->text))
+            rc = drop_page(t, p->text, now, err);
     }
-    if (rc == 0 && t->op_count)
-        rc = row_commit(s, t, "", err);
-    store_txn_done(t);
-    mem_free(t);
     return rc;
 }
 
-static int drop_revisions(struct store *s, int64_t below, struct arena *a, struct err *err)
+/* Marks of commits of which nothing is left. */
+static int drop_marks(struct trimming *t, struct err *err)
 {
-    struct store_range range = {.prefix = STR("/rev/"),
-                                .after = row_number_key(a, "/rev/", below),
-                                .keys_only = true,
-                                .descending = true};
-    struct store_kv *rows;
-    struct map none;
-    size_t n;
-    int rc;
+    const struct map_entry *e;
+    int rc = flush(t, err);
 
-    map_init(&none);
-    rc = store_list(s, &range, a, &rows, &n, NULL, err);
-    if (rc == 0)
-        rc = delete_others(s, rows, n, range.prefix.n, 1, &none, err);
-    map_done(&none);
-    return rc;
+    for (size_t i = 0; rc == 0 && (e = map_each(&t->commits, &i));) {
+        struct store_range range = {.prefix = arena_printf(&t->arena, "/obj/%.*s/", STR_ARG(e->key)), .limit = 1, .keys_only = true};
+        struct store_kv *rows;
+        size_t n;
+
+        rc = store_list(t->store, &range, &t->arena, &rows, &n, NULL, err);
+        if (rc == 0 && n == 0)
+            store_txn_delete(t->txn, arena_printf(&t->arena, "/tx/%.*s", STR_ARG(e->key)));
+        if (rc == 0 && t->txn->op_count == BATCH_OPS)
+            rc = flush(t, err);
+    }
+    return rc ? rc : flush(t, err);
 }
 
-static int drop_unreachable(struct store *s, struct map *live, struct arena *a, struct err *err)
+/* A record belongs to revisions without a gap, from the commit that wrote it to the one that replaced it: what the oldest revision has
+ * and the next one has not is nobody's. */
+static int drop_oldest(struct trimming *t, int64_t below, struct err *err)
 {
-    struct store_range objects = {.prefix = STR("/obj/"), .keys_only = true};
-    struct store_range marks = {.prefix = STR("/tx/"), .keys_only = true};
+    struct store_range range = {.prefix = STR("/rev/"), .limit = TRIM_AT_ONCE + 1};
+    struct node *m, *next;
     struct store_kv *rows;
-    struct map left; /* commits that still have a key */
     size_t n;
-    int rc;
+    int rc = store_list(t->store, &range, &t->arena, &rows, &n, NULL, err);
 
-    map_init(&left);
-    rc = store_list(s, &objects, a, &rows, &n, NULL, err);
-    for (size_t i = 0; rc == 0 && i < n; i++) {
-        if (map_get(live, key_part(rows[i].key, objects.prefix.n, 2)))
-            map_put(&left, key_part(rows[i].key, objects.prefix.n, 1), &left);
+    if (rc == 0 && n)
+        rc = row_parse(rows[0].value, "a revision", &t->arena, &next, err);
+    for (size_t i = 1; rc == 0 && i < n; i++) {
+        m = next;
+        if (row_number(m, "revision") >= below)
+            break;
+        rc = row_parse(rows[i].value, "a revision", &t->arena, &next, err);
+        if (rc == 0)
+            rc = drop_revision(t, rows[i - 1].key, m, next, err);
     }
-    if (rc == 0)
-        rc = delete_others(s, rows, n, objects.prefix.n, 2, live, err);
-    if (rc == 0)
-        rc = store_list(s, &marks, a, &rows, &n, NULL, err);
-    if (rc == 0)
-        rc = delete_others(s, rows, n, marks.prefix.n, 1, &left, err);
-    map_done(&left);
-    return rc;
+    return rc ? rc : drop_marks(t, err);
+}
+
+void revision_keep(struct revisions *r, int64_t keep)
+{
+    r->keep = keep;
 }
 
 int revision_trim(struct revisions *r, int64_t keep, struct err *err)
 {
-    struct store_range range = {.prefix = STR("/rev/")};
-    struct store_kv *rows;
-    struct arena a;
-    struct map live;
-    size_t n = 0;
+    struct trimming t = {.store = r->store};
     int rc;
 
     if (keep < 1)
         return err_set(err, ERR_INVALID, "the newest revision cannot be forgotten");
     if (r->head.revision <= keep)
         return 0;
-    arena_init(&a);
-    map_init(&live);
-    rc = drop_revisions(r->store, r->head.revision - keep + 1, &a, err);
-    if (rc == 0)
-        rc = store_list(r->store, &range, &a, &rows, &n, NULL, err);
-    for (size_t i = 0; rc == 0 && i < n; i++) {
-        struct node *m;
-
-        rc = row_parse(rows[i].value, "a revision", &a, &m, err);
-        if (rc == 0)
-            rc = reach(r->store, m, &live, err);
-    }
-    if (rc == 0)
-        rc = drop_unreachable(r->store, &live, &a, err);
-    map_done(&live);
-    arena_done(&a);
+    t.txn = MEM_NEW(struct store_txn);
+    store_txn_init(t.txn);
+    map_init(&t.commits);
+    arena_init(&t.arena);
+    rc = drop_oldest(&t, r->head.revision - keep + 1, err);
+    arena_done(&t.arena);
+    map_done(&t.commits);
+    store_txn_done(t.txn);
+    mem_free(t.txn);
     return rc;
 }

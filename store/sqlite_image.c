@@ -88,14 +88,14 @@ static int check_image(struct store_image *image, struct err *err)
     return 0;
 }
 
-struct store_image *store_image_open(const char *path, bool shared, struct err *err)
+static struct store_image *open_image(const char *path, bool shared, bool is_locked, struct err *err)
 {
     struct store_image *image = MEM_NEW(struct store_image);
     int rc;
 
     image->lock_fd = -1;
     rc = db_check_place(path, !shared, err);
-    if (rc == 0 && !shared)
+    if (rc == 0 && !shared && !is_locked)
         rc = db_take_lock(path, O_RDONLY, &image->lock_fd, err);
     if (rc == 0)
         rc = shared ? db_open(path, SQLITE_OPEN_READWRITE, &image->db, err)
@@ -107,6 +107,16 @@ struct store_image *store_image_open(const char *path, bool shared, struct err *
     (void)err_wrap(err, "%s", path);
     store_image_close(image);
     return NULL;
+}
+
+struct store_image *store_image_open(const char *path, bool shared, struct err *err)
+{
+    return open_image(path, shared, false, err);
+}
+
+struct store_image *store_image_open_locked(const char *path, struct err *err)
+{
+    return open_image(path, false, true, err);
 }
 
 void store_image_close(struct store_image *image)

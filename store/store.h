@@ -173,6 +173,7 @@ int store_lock(const char *path, struct err *err);
  * what its log (-wal) holds is read all the same. */
 struct store_image;
 struct store_image *store_image_open(const char *path, bool shared, struct err *err);
+struct store_image *store_image_open_locked(const char *path, struct err *err); /* the caller has its store_lock */
 void store_image_close(struct store_image *image); /* NULL is fine */
 
 /* A file that belongs to the database, and travels with it in a backup. */

@@ -84,10 +84,10 @@ install_missing() {
     }
 }
 
-packages="gcc libc6-dev make pkg-config clang cmake dpkg-dev debian-archive-keyring ca-certificates
+packages="build-essential pkg-config clang lld cmake dpkg-dev debian-archive-keyring ca-certificates
     libevent-dev libc-ares-dev libsqlite3-dev libinih-dev libyaml-dev libnghttp2-dev libpcre2-dev libmnl-dev
-    libnftables-dev nettle-dev libgmp-dev libcmocka-dev python3 python3-pytest python3-pytest-rerunfailures python3-pytest-xdist openssl sqlite3 curl iproute2 iputils-ping
-    nghttp2-client nghttp2-server python3-h2 nftables iptables tcpdump procps util-linux mandoc systemd
+    libnftables-dev nettle-dev libgmp-dev libluajit-5.1-dev zlib1g-dev libcmocka-dev python3 python3-pytest python3-pytest-rerunfailures python3-pytest-xdist openssl sqlite3 curl iproute2 iputils-ping
+    nghttp2-client nghttp2-server python3-h2 nftables iptables tcpdump sslscan procps util-linux mandoc systemd
     systemd-sysv systemd-container dbus mmdebstrap debhelper clang-tidy flake8"
 [ -z "$system" ] || packages="$packages libmbedtls-dev"
 # shellcheck disable=SC2086
@@ -103,10 +103,22 @@ install_missing $packages
 # And pebble, an authority of certificates for tests.
 [ "${CI:-}" != true ] || command -v pebble >/dev/null || install_missing pebble
 
+# And Prometheus, which reads a mesh in a test; its service must not run beside us either.
+[ "${CI:-}" != true ] || command -v prometheus >/dev/null || install_missing prometheus
+
+# And gRPC for Python, whose clients find services by xDS.
+[ "${CI:-}" != true ] || python3 -c 'import grpc' 2>/dev/null || install_missing python3-grpcio
+
+# And serf, a peer of cmd/gossip; its service must not run either.
+[ "${CI:-}" != true ] || command -v serf >/dev/null || install_missing serf
+
+# What runs extensions in WebAssembly.
+[ "${CI:-}" != true ] || install_missing libjavascriptcoregtk-4.1-0
+
 # What looks at the Debian package, with many packages of Perl: where it is not, only that look is left out.
 [ "${CI:-}" != true ] || install_missing lintian
 
-# Machines of the tests install them (test/netns/machine.py). Here they would close ports.
+# Machines of the tests install them (test/netns/machine.py), or unpack them. Here they would close ports, or take them.
 fetch_missing() {
     for p; do
         [ -z "$(find "$deps/packages/$p" -name "${p}_*.deb" 2>/dev/null)" ] || continue
@@ -117,7 +129,7 @@ fetch_missing() {
             >"$deps/apt.log" 2>&1 || say "apt-get could not fetch $p, so tests with it will fail; see $deps/apt.log"
     done
 }
-[ "$(id -u)" != 0 ] || fetch_missing ufw firewalld
+[ "$(id -u)" != 0 ] || fetch_missing ufw firewalld nginx
 
 # clang's sanitizer and fuzzer runtimes are a package of their own, named by version.
 llvm=$(dpkg-query -W -f '${Depends}' clang | sed -n 's/.*clang-\([0-9]*\).*/\1/p')

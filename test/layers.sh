@@ -11,10 +11,10 @@ grep -nE '^[[:space:]]*#[[:space:]]*include[[:space:]]*["<]' $files /dev/null | 
 BEGIN {
     # Each directory may include those before it in its own line, and what lies below those.
     layers("mesh/base mesh/expr mesh/schema mesh/kinds mesh/document mesh/snapshot mesh/catalog mesh/compile")
-    layers("mesh/base mesh/schema pki")
+    layers("mesh/base mesh/schema pki cmd/gossip")
     layers("mesh/base mesh/expr mesh/schema mesh/kinds mesh/document mesh/catalog store")
-    layers("mesh/base mesh/expr mesh/schema mesh/snapshot pki proxy/wire proxy/telemetry proxy/worker " \
-           "proxy/upstream proxy/http proxy/http/filter proxy/downstream proxy")
+    layers("mesh/base mesh/expr mesh/schema mesh/snapshot pki proxy/wire proxy/wasm proxy/telemetry proxy/worker " \
+           "proxy/upstream proxy/http proxy/http/lua proxy/http/filter proxy/downstream proxy")
     layers("mesh pki store proxy/wire proxy/telemetry proxy/http cmd cmd/server") # weft explain judges by the functions of the proxy
     layers("mesh pki proxy cmd cmd/agent/capture cmd/agent")
     layers("mesh proxy/wire cmd cmd/ctl")
@@ -25,13 +25,14 @@ BEGIN {
     library["^event2/|^event[.]h$"] = "^mesh/base/loop[.]c$"
     library["^yaml[.]h$"] = "^mesh/base/yaml[.]c$"
     library["^ini[.]h$"] = "^mesh/base/ini[.]c$"
-    library["^mbedtls/|^psa/"] = "^pki/|^proxy/wire/tls_(parts[.]h|lean[.]c)$|^mesh/base/hash[.]c$"
+    library["^mbedtls/|^psa/"] = "^pki/|^proxy/wire/tls_(parts[.]h|lean[.]c)$"
     library["^sqlite3[.]h$"] = "^store/sqlite(_[a-z]+)?[.][ch]$"
     library["^nghttp2/"] = "^proxy/wire/http2_parts[.]h$"
     library["^pcre2"] = "^mesh/expr/match[.]c$"
+    library["^luajit-2[.]1/"] = "^mesh/expr/script(_string)?[.]c$|^proxy/http/lua/"
     library["^ares"] = "^mesh/base/resolver[.]c$"
     library["^libmnl/|^libnftnl/|^nftables/|^linux/netfilter/nf_?tables|^linux/(rt)?netlink[.]h$"] = \
-        "^cmd/agent/(containers|direct|capture/(nft|routes))[.]c$|^proxy/wire/io_peer[.]c$"
+        "^cmd/agent/(containers|direct|ssh_ports|capture/(nft|routes|firewall))[.]c$|^proxy/(wire/io_peer|worker/owner)[.]c$"
 }
 
 function layers(line,  list, n, i, before) {

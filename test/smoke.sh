@@ -21,14 +21,17 @@ end() {
 trap end EXIT
 trap 'exit 130' INT TERM
 
-on() { # HOST COMMAND...: with folders of its own
+enter() { # HOST COMMAND...: with folders of its own, in place of this shell, so that its id is that of the command
     host=$1
     shift
-    ip netns exec "smoke-$host" env WEFT_STATE_DIR="$work/$host/var" WEFT_CONFIG_DIR="$work/$host/etc" \
+    exec ip netns exec "smoke-$host" env WEFT_STATE_DIR="$work/$host/var" WEFT_CONFIG_DIR="$work/$host/etc" \
         WEFT_SOCKET="$work/$host/api.sock" WEFT_AGENT_SOCKET="$work/$host/agent.sock" "$@"
 }
+on() { # HOST COMMAND...
+    (enter "$@")
+}
 start() { # HOST COMMAND...
-    on "$@" >>"$log" 2>&1 </dev/null &
+    enter "$@" >>"$log" 2>&1 </dev/null &
     jobs="$jobs $!"
 }
 until_it_works() { # COMMAND...

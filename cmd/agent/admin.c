@@ -3,17 +3,24 @@
  * Secrets are shown as fingerprints. */
 #include <stdio.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
+#include "cmd/agent/added.h"
 #include "cmd/agent/admin.h"
 #include "cmd/agent/agent.h"
 #include "cmd/agent/certs.h"
-#include "cmd/agent/dns.h"
+#include "cmd/agent/drains.h"
+#include "cmd/agent/health.h"
 #include "cmd/agent/link.h"
+#include "cmd/agent/metrics_page.h"
 #include "cmd/agent/names.h"
+#include "cmd/agent/neighbours.h"
+#include "cmd/agent/outbound.h"
 #include "cmd/agent/ports.h"
+#include "cmd/agent/problems.h"
 #include "cmd/agent/reload.h"
+#include "cmd/agent/requests.h"
+#include "cmd/agent/xds.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/log.h"
 #include "mesh/base/mem.h"
@@ -32,6 +39,7 @@ struct face {
 
 struct admin {
     struct face faces[FACES];
+    struct scrapes *scrapes;
 };
 
 /* ---- pages ---- */
@@ -48,32 +56,19 @@ static void page_health(struct agent *a, struct serve_request *r)
     serve_answer(r, 200, "text/plain", STR("ok\n"));
 }
 
+#define ON(face) BIT(FACE_##face)
+
+/* Balancers take a host out that is drained as a whole. */
 static void page_ready(struct agent *a, struct serve_request *r)
 {
-    if (a->is_ready)
+    const struct face *f = r->owner;
+
+    if (a->is_ready && f->bit == ON(HEALTH) && drains_all(a->drains))
+        serve_answer(r, 503, "text/plain", STR("drained\n"));
+    else if (a->is_ready)
         serve_answer(r, 200, "text/plain", STR("ready\n"));
     else
         serve_answer(r, 503, "text/plain", STR("no configuration yet\n"));
-}
-
-static void write_dns_metrics(const struct agent *a, struct buf *b)
-{
-    struct dns_stats s = {0};
-
-    if (!a->names)
-        return;
-    names_stats(a->names, &s);
-    buf_printf(
-        b, "# TYPE istio_agent_dns_requests_total counter\nistio_agent_dns_requests_total %llu\n",
-        s.answered + (unsigned long long)s.forwarded + s.failed);
-    buf_printf(b,
-               "# TYPE istio_agent_dns_upstream_requests_total "
-               "counter\nistio_agent_dns_upstream_requests_total %llu\n",
-               (unsigned long long)s.forwarded);
-    buf_printf(b,
-               "# TYPE istio_agent_dns_upstream_failures_total "
-               "counter\nistio_agent_dns_upstream_failures_total %llu\n",
-               (unsigned long long)s.failed);
 }
 
 static int64_t earliest_end_ms(const struct agent *a)
@@ -81,8 +76,7 @@ static int64_t earliest_end_ms(const struct agent *a)
     return a->standalone ? standalone_certs_earliest_ms(a->standalone) : certs_earliest_ms(a->certs);
 }
 
-/* NULL: applications see the addresses of their callers; or why not. */
-static const char *callers_are_hidden(const struct agent *a)
+const char *admin_hides_callers(const struct agent *a)
 {
     if (!a->capture)
         return "capture is off";
@@ -92,24 +86,12 @@ static const char *callers_are_hidden(const struct agent *a)
 
 static void page_metrics(struct agent *a, struct serve_request *r)
 {
-    struct buf b;
+    metrics_page(a->admin->scrapes, r, false);
+}
 
-    buf_init(&b, LIMIT_APPLY_BYTES);
-    proxy_metrics(a->proxy, &b);
-    write_dns_metrics(a, &b);
-    buf_printf(&b, "# TYPE weft_revision gauge\nweft_revision %llu\n",
-               (unsigned long long)a->revision);
-    buf_printf(&b, "# TYPE weft_control_plane_connected gauge\nweft_control_plane_connected %d\n",
-               link_is_up(a->link));
-    buf_printf(
-        &b, "# TYPE weft_certificate_expiry_seconds gauge\nweft_certificate_expiry_seconds %lld\n",
-        (long long)((earliest_end_ms(a) - loop_wall_ms(a->loop)) / 1000));
-    buf_printf(&b, "# TYPE weft_capture_state gauge\nweft_capture_state{backend=\"%s\"} %d\n",
-               a->capture ? capture_backend(a->capture) : "off",
-               a->capture && capture_state(a->capture) != CAPTURE_REFUSED);
-    buf_printf(&b, "# TYPE weft_caller_addresses_shown gauge\nweft_caller_addresses_shown %d\n", !callers_are_hidden(a));
-    serve_answer(r, 200, "text/plain; version=0.0.4", buf_str(&b));
-    buf_done(&b);
+static void page_merged(struct agent *a, struct serve_request *r)
+{
+    metrics_page(a->admin->scrapes, r, true);
 }
 
 static void page_dump(struct agent *a, struct serve_request *r)
@@ -135,17 +117,6 @@ static void page_clusters(struct agent *a, struct serve_request *r)
     buf_done(&b);
 }
 
-/* Paths are for those who may ask at the socket: any user of this host may ask at a port. */
-static void page_failures(struct agent *a, struct serve_request *r)
-{
-    struct buf b;
-
-    buf_init(&b, LIMIT_APPLY_BYTES);
-    proxy_failures(a->proxy, &b, r->uid >= 0);
-    answer_json(r, &b);
-    buf_done(&b);
-}
-
 static void page_certs(struct agent *a, struct serve_request *r)
 {
     struct buf b;
@@ -159,10 +130,20 @@ static void page_certs(struct agent *a, struct serve_request *r)
     buf_done(&b);
 }
 
+static void page_xds(struct agent *a, struct serve_request *r)
+{
+    struct buf b;
+
+    buf_init(&b, LIMIT_APPLY_BYTES);
+    xds_json(a->xds, &b);
+    answer_json(r, &b);
+    buf_done(&b);
+}
+
 static void page_status(struct agent *a, struct serve_request *r)
 {
     const struct map_entry *e;
-    const char *hidden = callers_are_hidden(a);
+    const char *hidden = admin_hides_callers(a);
     struct buf b;
     size_t n = 0;
 
@@ -187,7 +168,11 @@ static void page_status(struct agent *a, struct serve_request *r)
         link_json(a->link, &b);
     buf_adds(&b, ",\"certificateNotAfter\":\"");
     time_format(&b, earliest_end_ms(a), false);
-    buf_adds(&b, "\",\"blocked\":");
+    buf_adds(&b, "\",\"captureOutbound\":");
+    outbound_json(a->outbound, &b);
+    buf_adds(&b, ",\"gossip\":");
+    neighbours_json(a->neighbours, &b);
+    buf_adds(&b, ",\"blocked\":");
     ports_json(a->ports, &b);
     buf_adds(&b, ",\"services\":[");
     for (size_t i = 0; i < a->local.service_count; i++) {
@@ -197,11 +182,19 @@ static void page_status(struct agent *a, struct serve_request *r)
             buf_addc(&b, ',');
         buf_printf(
             &b,
-            "{\"namespace\":\"%.*s\",\"name\":\"%.*s\",\"port\":%u,\"gateway\":%s,\"refused\":%s}",
-            STR_ARG(s->ns), STR_ARG(s->name), s->port, s->is_gateway ? "true" : "false",
+            "{\"namespace\":\"%.*s\",\"name\":\"%.*s\",\"port\":%u,\"gateway\":%s,\"refused\":%s",
+            STR_ARG(s->ns), STR_ARG(s->name), s->port, s->is_gateway && !model_has_callers(s) ? "true" : "false",
             agent_is_refused(a, s) ? "true" : "false");
+        if (s->instance.n)
+            buf_printf(&b, ",\"instance\":\"%.*s\"", STR_ARG(s->instance)); /* a label of DNS */
+        if (drains_has(a->drains, s))
+            buf_adds(&b, ",\"drained\":true");
+        health_json(a->health, s, &b);
+        buf_addc(&b, '}');
     }
-    buf_adds(&b, "],\"subscriptions\":[");
+    buf_addc(&b, ']');
+    problems_write(a, &b);
+    buf_adds(&b, ",\"subscriptions\":[");
     for (size_t i = 0; (e = map_each(&a->subscriptions, &i));) {
         if (n++)
             buf_addc(&b, ',');
@@ -253,9 +246,123 @@ static void page_reload(struct agent *a, struct serve_request *r)
         serve_answer(r, 200, "text/plain", STR("reloaded\n"));
 }
 
-static void page_index(struct agent *a, struct serve_request *r);
+static void page_confirm(struct agent *a, struct serve_request *r)
+{
+    struct buf said;
+    bool is_done;
 
-#define ON(face) BIT(FACE_##face)
+    if (!str_eq(r->method, STR("POST"))) {
+        serve_answer(r, 405, "text/plain", STR("confirming needs POST\n"));
+        return;
+    }
+    buf_init(&said, 4096);
+    is_done = outbound_confirm(a->outbound, &said);
+    serve_answer(r, is_done ? 200 : 409, "text/plain", buf_str(&said));
+    buf_done(&said);
+}
+
+/* One parameter of the query, or empty; texts in `a`. */
+static struct str query_text(const struct serve_request *r, struct str name, struct arena *a)
+{
+    struct str query = r->query, item, key;
+    struct buf b;
+
+    while (str_next(&query, '&', &item)) {
+        if (!str_cut(&item, '=', &key) || !str_eq(key, name))
+            continue;
+        buf_init(&b, LIMIT_API_BODY_BYTES);
+        percent_decode(item, &b);
+        item = arena_str(a, buf_str(&b));
+        buf_done(&b);
+        return item;
+    }
+    return STR_NONE;
+}
+
+static void page_heartbeat(struct agent *a, struct serve_request *r)
+{
+    struct arena arena;
+    struct err err;
+
+    if (!str_eq(r->method, STR("POST"))) {
+        serve_answer(r, 405, "text/plain", STR("a heartbeat needs POST\n"));
+        return;
+    }
+    arena_init(&arena);
+    if (health_beat(a->health, query_text(r, STR("service"), &arena), query_text(r, STR("failure"), &arena), &err))
+        serve_answer(r, 404, "text/plain", str_from(err.text));
+    else
+        serve_answer(r, 200, "text/plain", STR("ok\n"));
+    arena_done(&arena);
+}
+
+/* POST with a JSON object adds a service, with an empty body it removes one. */
+static void page_services(struct agent *a, struct serve_request *r)
+{
+    struct arena arena;
+    struct str name;
+    struct buf said;
+    unsigned status;
+
+    if (!str_eq(r->method, STR("POST"))) {
+        serve_answer(r, 405, "text/plain", STR("changing services needs POST; /status lists them\n"));
+        return;
+    }
+    arena_init(&arena);
+    buf_init(&said, LIMIT_API_BODY_BYTES);
+    name = query_text(r, STR("service"), &arena);
+    status = r->body.n ? added_put(a, name, r->body, &said) : added_remove(a, name, &said);
+    serve_answer(r, status, "text/plain", buf_str(&said));
+    buf_done(&said);
+    arena_done(&arena);
+}
+
+static void page_drain(struct agent *a, struct serve_request *r)
+{
+    int64_t deadline_ns = (int64_t)DRAIN_DEADLINE_MS * 1000000;
+    struct arena arena;
+    struct str deadline;
+    struct err err;
+    struct buf b;
+
+    if (!str_eq(r->method, STR("POST"))) {
+        buf_init(&b, LIMIT_API_BODY_BYTES);
+        drains_json(a->drains, &b);
+        answer_json(r, &b);
+        buf_done(&b);
+        return;
+    }
+    arena_init(&arena);
+    deadline = query_text(r, STR("deadline"), &arena);
+    if (r->uid < 0)
+        serve_answer(r, 403, "text/plain", STR("draining needs the agent's socket\n"));
+    else if (deadline.n && (!str_duration(deadline, &deadline_ns) || deadline_ns < 0))
+        serve_answer(r, 400, "text/plain", STR("deadline is a time such as 30s\n"));
+    else if (drains_begin(a->drains, query_text(r, STR("service"), &arena), deadline_ns / 1000000, &err))
+        serve_answer(r, 404, "text/plain", str_from(err.text));
+    else
+        serve_answer(r, 200, "text/plain", STR("draining\n"));
+    arena_done(&arena);
+}
+
+static void page_undrain(struct agent *a, struct serve_request *r)
+{
+    struct arena arena;
+    struct err err;
+
+    if (!str_eq(r->method, STR("POST"))) {
+        serve_answer(r, 405, "text/plain", STR("the end of a drain needs POST\n"));
+        return;
+    }
+    arena_init(&arena);
+    if (drains_end(a->drains, query_text(r, STR("service"), &arena), &err))
+        serve_answer(r, 404, "text/plain", str_from(err.text));
+    else
+        serve_answer(r, 200, "text/plain", STR("in use\n"));
+    arena_done(&arena);
+}
+
+static void page_index(struct agent *a, struct serve_request *r);
 
 static const struct {
     const char *path;
@@ -270,18 +377,30 @@ static const struct {
      "it has configuration and serves"                                                                                               },
     {"/healthz/ready",    ON(SOCKET) | ON(ADMIN) | ON(METRICS) | ON(HEALTH), page_ready,
      "the same, by Istio's name"                                                                                                     },
-    {"/metrics",          ON(SOCKET) | ON(ADMIN) | ON(METRICS),              page_metrics,  "Prometheus text"                        },
-    {"/stats/prometheus", ON(SOCKET) | ON(ADMIN) | ON(METRICS),              page_metrics,
-     "the same, by Istio's name"                                                                                                     },
+    {"/metrics",          ON(SOCKET) | ON(ADMIN) | ON(METRICS),              page_metrics,  "metrics, for Prometheus"                },
+    {"/stats/prometheus", ON(SOCKET) | ON(ADMIN) | ON(METRICS),              page_merged,
+     "the same, with those of the applications here"                                                                                 },
     {"/status",           ON(SOCKET) | ON(ADMIN),                            page_status,   "link, revision, services, subscriptions"},
     {"/config_dump",      ON(SOCKET) | ON(ADMIN),                            page_dump,     "the snapshot in force"                  },
     {"/clusters",         ON(SOCKET) | ON(ADMIN),                            page_clusters, "clusters, endpoints and their counters" },
-    {"/failures",         ON(SOCKET) | ON(ADMIN),                            page_failures, "what failed last; paths on the socket"  },
+    {"/failures",         ON(SOCKET) | ON(ADMIN),                            requests_failures_page, "what failed last; paths on the socket"},
+    {"/requests",         ON(SOCKET) | ON(ADMIN),                            requests_page, "the last requests; POST a question (docs/api.md)"},
     {"/certs",            ON(SOCKET) | ON(ADMIN),                            page_certs,    "certificates by fingerprint"            },
+    {"/xds",              ON(SOCKET) | ON(ADMIN),                            page_xds,      "what gRPC programs call by xDS, and how" },
     {"/logging",          ON(SOCKET) | ON(ADMIN),                            page_logging,
      "log level; on the socket POST ?level=debug changes it"                                                                         },
     {"/reload",           ON(SOCKET),                                        page_reload,
      "POST reads access_log of agent.ini, and services.d"                                                                            },
+    {"/services",         ON(SOCKET),                                        page_services,
+     "POST ?service=NAME with keys of services.d as a JSON object registers a service, with nothing it removes that"                 },
+    {"/drain",            ON(SOCKET) | ON(ADMIN),                            page_drain,
+     "what is drained; on the socket POST ?service=NAME&deadline=30s drains one, without a name all"                                 },
+    {"/undrain",          ON(SOCKET),                                        page_undrain,
+     "POST ?service=NAME brings it back into use"                                                                                    },
+    {"/heartbeat",        ON(SOCKET),                                        page_heartbeat,
+     "POST ?service=NAME says that the service is well, with &failure=TEXT that it is not"                                           },
+    {"/capture/confirm",  ON(SOCKET),                                        page_confirm,
+     "POST keeps capturing all outbound connections, or tries it again"                                                              },
 };
 
 static void page_index(struct agent *a, struct serve_request *r)
@@ -362,6 +481,7 @@ struct admin *admin_new(struct agent *a, struct err *err)
     struct admin *x = mem_zalloc(sizeof(*x));
     int fd = inherit_take_path(&a->inherited, a->settings.socket_path);
 
+    x->scrapes = scrapes_new(a);
     if (fd < 0)
         fd = serve_listen_unix(a->settings.socket_path, 0660, err);
     if (open_face(x, a, FACE_SOCKET, fd, err) == 0 &&
@@ -377,6 +497,7 @@ void admin_free(struct admin *x)
 {
     if (!x)
         return;
+    scrapes_free(x->scrapes);
     for (size_t i = 0; i < FACES; i++)
         serve_free(x->faces[i].serve);
     mem_free(x);

@@ -8,3 +8,5 @@ struct agent;
 
 struct admin *admin_new(struct agent *a, struct err *err);
 void admin_free(struct admin *x);
+/* NULL: applications see the addresses of their callers; or why not. */
+const char *admin_hides_callers(const struct agent *a);

@@ -13,21 +13,30 @@
 #include <unistd.h>
 
 #include "cmd/agent/admin.h"
+#include "cmd/agent/caller_keys.h"
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/certs.h"
+#include "cmd/agent/drains.h"
 #include "cmd/agent/endpoint_names.h"
 #include "cmd/agent/endpoints.h"
+#include "cmd/agent/groups.h"
 #include "cmd/agent/handover.h"
+#include "cmd/agent/health.h"
 #include "cmd/agent/issuers.h"
 #include "cmd/agent/link.h"
 #include "cmd/agent/containers.h"
 #include "cmd/agent/direct.h"
 #include "cmd/agent/master.h"
 #include "cmd/agent/names.h"
+#include "cmd/agent/neighbours.h"
 #include "cmd/agent/ports.h"
 #include "cmd/agent/reload.h"
+#include "cmd/agent/revoked_hosts.h"
+#include "cmd/agent/ssh_ports.h"
 #include "cmd/agent/tls_files.h"
+#include "cmd/agent/xds.h"
 #include "cmd/command.h"
+#include "cmd/web_client.h"
 #include "mesh/base/file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/log.h"
@@ -106,9 +115,11 @@ static struct snapshot *build(struct agent *a, const struct catalog *c, struct f
     return s;
 }
 
-/* Services that decide on requests are needed before the first one comes. */
-static void subscribe_to_authorizers(struct agent *a, const struct snapshot *s)
+/* Services that decide on requests, and an egress proxy, are needed before the first one comes. */
+static void subscribe_ahead(struct agent *a, const struct snapshot *s)
 {
+    if (s->unknown && s->unknown->is_pending)
+        agent_subscribe(a, s->unknown->service);
     for (size_t i = 0; i < s->listener_count; i++) {
         const struct listener *l = s->listeners[i];
 
@@ -121,11 +132,12 @@ static void subscribe_to_authorizers(struct agent *a, const struct snapshot *s)
 
 static void adopt(struct agent *a, struct snapshot *s)
 {
-    subscribe_to_authorizers(a, s);
+    subscribe_ahead(a, s);
     access_log_follow(a, s);
     snapshot_unref(a->snapshot);
     a->snapshot = s;
     agent_apply_host(a);
+    xds_follow(a->xds);
     timer_in(&a->save_timer, SAVE_MS);
 }
 
@@ -172,7 +184,7 @@ static void redirect_members(struct agent *a)
     struct err err;
 
     read_catalog_again(a);
-    if (a->capture && !a->is_stopping && agent_apply_capture(a, &err))
+    if (a->capture && !a->is_stopping && agent_update_capture(a, &err))
         log_error("capture rules were not changed, will try again: %s", err.text);
 }
 
@@ -190,7 +202,7 @@ static int commit_endpoints(struct agent *a, struct resources *r, struct str epo
     findings_init(&f, &arena);
     resources_init(&changed);
     if (a->snapshot && a->epoch && str_eq(epoch, str_from(a->epoch)) && endpoints_alone(&a->held, r, &changed))
-        rc = endpoints_apply(a->proxy, a->snapshot, &a->self, &changed, &f);
+        rc = endpoints_apply(a->proxy, a->xds, a->snapshot, &a->self, &changed, &f);
     members_move = endpoints_move_members(&changed);
     resources_done(&changed);
     arena_done(&arena);
@@ -207,31 +219,52 @@ static int commit_endpoints(struct agent *a, struct resources *r, struct str epo
     return 0;
 }
 
+/* WorkloadGroups say something else of this host. */
+static void follow_groups(struct agent *a)
+{
+    if (!groups_expand(a))
+        return;
+    agent_rebuild_self(a);
+    agent_recompile(a);
+    health_follow(a->health);
+    if (a->link)
+        link_register(a->link);
+    if (a->certs)
+        certs_want(a->certs);
+}
+
+int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
+{
+    struct snapshot *s = build(a, c, f);
+
+    if (!s)
+        return -1;
+    mem_free(a->epoch);
+    a->epoch = str_dup(c->epoch);
+    a->revision = c->revision;
+    catalog_done(&a->catalog);
+    a->catalog = *c;
+    running_of(a)->catalog_is_old = false;
+    adopt(a, s);
+    note_ready(a);
+    tell_warnings(a, f);
+    follow_groups(a);
+    return 0;
+}
+
 int agent_commit(struct agent *a, struct resources *r, struct str epoch, uint64_t revision,
                  struct findings *f)
 {
     struct catalog c;
-    struct snapshot *s = NULL;
 
     if (commit_endpoints(a, r, epoch, revision) == 0)
         return 0;
-    if (read_catalog(r, epoch, revision, &c, f) == 0)
-        s = build(a, &c, f);
-    if (!s) {
+    if (read_catalog(r, epoch, revision, &c, f) || agent_commit_catalog(a, &c, f)) {
         catalog_done(&c);
         return -1;
     }
     resources_done(&a->held);
     a->held = *r;
-    mem_free(a->epoch);
-    a->epoch = str_dup(epoch);
-    a->revision = revision;
-    catalog_done(&a->catalog);
-    a->catalog = c;
-    running_of(a)->catalog_is_old = false;
-    adopt(a, s);
-    note_ready(a);
-    tell_warnings(a, f);
     return 0;
 }
 
@@ -264,7 +297,7 @@ static void take_addresses(void *arg, struct str name)
         agent_recompile(a);
     } else if (a->snapshot) {
         read_catalog_again(a);
-        endpoints_apply_name(a->proxy, a->snapshot, &a->self, &a->catalog, name);
+        endpoints_apply_name(a->proxy, a->xds, a->snapshot, &a->self, &a->catalog, name);
     }
 }
 
@@ -348,6 +381,7 @@ static int reload_services(struct agent *a, struct err *err)
     if (agent_read_services(a, err))
         return -1;
     agent_recompile(a);
+    health_follow(a->health);
     link_register(a->link);
     certs_want(a->certs);
     log_info("services.d reloaded services=%zu listeners=%zu", a->local.service_count,
@@ -409,11 +443,43 @@ const char *agent_reload_problem(struct agent *a)
     return *r->reload_problem || !a->standalone ? r->reload_problem : standalone_problem(a->standalone);
 }
 
+/* What is offered here has changed, although no file has. */
+static void follow_services(struct agent *a)
+{
+    if (a->standalone) {
+        standalone_reload(a->standalone);
+        return;
+    }
+    agent_rebuild_self(a);
+    agent_recompile(a);
+    link_register(a->link);
+}
+
+static void tell_sshd(const struct agent *a)
+{
+    for (size_t i = 0; i < a->local.service_count; i++) {
+        const struct local_service *s = &a->local.services[i];
+
+        if (agent_is_sshd(a, s))
+            log_error("service is not offered name=%.*s/%.*s: this host's sshd listens at port %u, which is never captured", STR_ARG(s->ns),
+                      STR_ARG(s->name), s->port);
+    }
+}
+
 static void check(struct agent *a)
 {
     struct err err;
 
     timer_in(&a->check_timer, CHECK_MS);
+    if (a->ssh_ports && ssh_ports_look(a->ssh_ports)) {
+        tell_sshd(a);
+        follow_services(a);
+    }
+    if (!a->standalone && caller_keys_find_users(a->local.services, a->local.service_count)) {
+        log_info("a user of services.d has come");
+        agent_rebuild_self(a);
+        agent_recompile(a);
+    }
     if (a->link && agent_find_addresses(a)) {
         agent_recompile(a);
         link_register(a->link);
@@ -421,6 +487,8 @@ static void check(struct agent *a)
     if (a->capture && a->snapshot && !handover_has_lent(a->handover) && !capture_is_whole(a->capture) && agent_apply_capture(a, &err))
         log_error("capture rules are not as wanted, will try again: %s", err.text);
     direct_look(a->direct, loop_wall_ms(a->loop));
+    xds_look(a->xds);
+    link_tell_problems(a->link);
 }
 
 static void take_signals(struct running *r)
@@ -466,8 +534,8 @@ static void run(struct task *t, unsigned notes)
     struct running *r = CONTAINER(a, struct running, agent);
 
     if (notes & NOTE_SAVE) {
-        malloc_trim(0); /* commits pass through many times the memory that they leave behind */
         agent_save_state(a);
+        malloc_trim(0); /* commits, and the text of the state, pass through many times the memory that they leave behind */
     }
     if (notes & NOTE_CHECK)
         check(a);
@@ -518,13 +586,18 @@ static int open_proxy(struct agent *a, struct err *err)
                               .crypto_threads = CRYPTO_THREADS,
                               .mark = a->settings.capture ? CAPTURE_MARK : 0,
                               .connections_per_source = a->settings.connections_per_source,
+                              .sheds_load = a->settings.shed_load,
                               .mesh_tls13 = a->settings.mesh_tls13,
                               .inherited = &a->inherited,
                               .is_held = handover_is_taking(a->handover),
                               .need = need,
                               .need_arg = a,
-                              .blocked = ports_blocked};
+                              .blocked = ports_blocked,
+                              .web_tls = web_client_context};
+    char modules[4096];
 
+    (void)snprintf(modules, sizeof(modules), "%s/modules", a->settings.state_dir); /* a longer path cannot be used, and that is told */
+    o.module_dir = modules;
     o.blocked_arg = a->ports = ports_new(a);
     a->access_fd = -1;
     err->code = ERR_NONE;
@@ -571,6 +644,7 @@ int agent_load_state(struct agent *a, struct err *err)
     arena_init(&arena);
     findings_init(&f, &arena);
     resources_init(&r);
+    revoked_hosts_restore(a); /* before anything is served */
     if (cache_load(a, &r, &epoch, &revision, &arena, err) == 0) {
         rc = agent_commit(a, &r, epoch, revision, &f);
         if (rc)
@@ -601,6 +675,7 @@ static int open_capture(struct agent *a, struct err *err)
     if (!a->capture)
         return -1;
     log_info("capture by %s: %.*s", capture_backend(a->capture), STR_ARG(capture_why(a->capture)));
+    a->outbound = outbound_new(a);
     if (a->settings.containers)
         a->containers = containers_new(a);
     a->direct = direct_new(proxy_plaintext(a->proxy));
@@ -629,10 +704,16 @@ static int open_member(struct agent *a, struct err *err)
     if (!a->certs || open_host(a, err))
         return -1;
     (void)agent_find_addresses(a); /* the first ones */
+    a->drains = drains_new(a);
+    a->health = health_new(a);
     if (load_stored(a, err))
         return -1;
+    a->neighbours = neighbours_new(a);
     a->link = link_new(a, err);
-    return a->link ? 0 : -1;
+    if (!a->link)
+        return -1;
+    a->xds = xds_new(a, err);
+    return a->xds ? 0 : -1;
 }
 
 static int open_standalone(struct agent *a, struct err *err)
@@ -640,11 +721,15 @@ static int open_standalone(struct agent *a, struct err *err)
     a->standalone = standalone_new(a, err);
     if (!a->standalone || agent_init_self(a, err) || handover_take(a->handover, err) || open_proxy(a, err) || open_host(a, err))
         return -1;
+    a->drains = drains_new(a);
+    a->health = health_new(a);
     return standalone_start(a->standalone, err);
 }
 
 static int open_parts(struct agent *a, struct err *err)
 {
+    if (a->settings.capture)
+        a->ssh_ports = ssh_ports_new();
     if (a->settings.standalone_dir ? open_standalone(a, err) : open_member(a, err))
         return -1;
     a->admin = admin_new(a, err);
@@ -667,6 +752,12 @@ static void close_parts(struct agent *a)
     handover_free(a->handover);
     inherit_done(&a->inherited);
     admin_free(a->admin);
+    xds_free(a->xds);
+    outbound_free(a->outbound);
+    a->outbound = NULL;
+    health_free(a->health);
+    drains_free(a->drains);
+    neighbours_free(a->neighbours);
     link_free(a->link);
     certs_free(a->certs);
     names_free(a->names);
@@ -682,6 +773,7 @@ static void close_parts(struct agent *a)
         log_error("the state was not saved: %s", err.text);
     if (a->access_fd >= 0)
         (void)close(a->access_fd); /* the writer is gone */
+    ssh_ports_free(a->ssh_ports);
     mem_free(a->mesh_log_file);
     standalone_free(a->standalone);
     snapshot_unref(a->snapshot);
@@ -692,6 +784,9 @@ static void close_parts(struct agent *a)
     map_done(&a->refusing);
     arena_done(&a->services_arena);
     mem_free(a->epoch);
+    mem_free(a->group_text);
+    arena_done(&a->group_arena);
+    arena_done(&a->group_former);
     mem_free(a->identity);
     mem_free(a->self.addresses);
 }
@@ -727,6 +822,7 @@ static int serve_until_stopped(struct running *r, struct err *err)
         return -1;
     if (open_parts(a, err) == 0) {
         timer_in(&a->check_timer, CHECK_MS);
+        tell_sshd(a);
         report_soon(a->report);
         log_info("agent runs version=%s host=%s address=%s services=%zu capture=%s dns=%s",
                  WEFT_VERSION, a->member.name, addr_format_ip(&a->self.address, at),
@@ -768,6 +864,8 @@ int agent_run(const struct args *args)
     map_init(&a->refused);
     map_init(&a->refusing);
     arena_init(&a->services_arena);
+    arena_init(&a->group_arena);
+    arena_init(&a->group_former);
     a->access_fd = a->capture_watch.fd = -1;
     a->started_ms = text_wall_ms();
     (void)snprintf(path, sizeof(path), "%s/agent", state);

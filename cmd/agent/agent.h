@@ -9,6 +9,8 @@
 #pragma once
 
 #include "cmd/agent/capture/capture.h"
+#include "cmd/agent/capture/exclude.h"
+#include "cmd/agent/outbound.h"
 #include "mesh/base/addr.h"
 #include "mesh/base/err.h"
 #include "mesh/base/findings.h"
@@ -23,15 +25,20 @@ struct certs;
 struct creds;
 struct endpoint_names;
 struct direct;
+struct drains;
 struct handover;
+struct health;
 struct issuers;
 struct link;
 struct names;
+struct neighbours;
 struct ports;
 struct proxy;
 struct report;
 struct snapshot;
+struct ssh_ports;
 struct standalone;
+struct xds;
 
 #define AGENT_SERVERS_MAX 8
 
@@ -52,22 +59,41 @@ struct agent_settings {
     const char *page_hosts; /* host names that the pages accept, separated by commas */
     struct addr address; /* of this host towards the others; family 0: found by asking the kernel */
     struct str locality; /* region/zone/subzone, or empty */
+    struct str network;  /* that other hosts may have no route to, or empty */
     uint32_t workers, connections_per_source;
+    bool shed_load;
+    bool exec_checks; /* health checks may run programs */
     enum capture_mode capture;
+    enum outbound_capture outbound_capture;
+    struct exclude_texts exclude_texts;
+    struct capture_exclude exclude; /* of these texts */
+    int64_t confirm_within_ns;
     bool dns, has_capture, has_dns, containers;
     int mesh_tls13; /* mutual TLS is 1.3 alone */
     struct addr outbound,
         inbound; /* capture ports, on wildcard and loopback addresses of both families */
-    struct addr admin, metrics, health; /* family 0: off */
+    struct addr admin, metrics, health, xds; /* family 0: off */
     uint16_t dns_port;
+    uint32_t gossip_port; /* 0: this host takes no part */
+};
+
+/* This host is a workload of a WorkloadGroup, which says the rest (groups.h). */
+struct local_group {
+    struct str ns, name;
+    struct labels labels; /* besides the group's */
+    struct str locality;  /* empty: the group's */
+    struct addr app;      /* where the application is; port 0 */
 };
 
 /* What stands on this host. */
 struct local_set {
     struct local_service *services; /* gateways too */
     size_t service_count;
+    size_t file_service_count; /* the first ones; those of groups follow */
     struct local_listener *listeners;
     size_t listener_count;
+    struct local_group *groups;
+    size_t group_count;
 };
 
 struct agent {
@@ -76,6 +102,7 @@ struct agent {
     struct task task;
     struct timer save_timer, check_timer, drain_timer;
     int64_t drain_until_ms; /* 0: not stopping */
+    uint8_t capture_digest[HASH_BYTES]; /* of the plan that was asked for last */
     struct watch capture_watch; /* of a plan under way; fd -1: none */
     struct agent_settings settings;
     struct agent_member member;
@@ -101,15 +128,25 @@ struct agent {
     struct link *link;             /* NULL: standalone */
     struct standalone *standalone; /* NULL: a member of a mesh */
     struct capture *capture;
+    struct outbound *outbound;   /* NULL: capture = off */
+    struct ssh_ports *ssh_ports; /* NULL: likewise */
     struct names *names; /* NULL: dns = off */
     struct containers *containers; /* NULL: nothing of theirs is captured */
     struct direct *direct;         /* connections past the agent; NULL: not known */
+    struct neighbours *neighbours; /* NULL: standalone, or another agent has taken over */
     struct admin *admin;
+    struct xds *xds; /* NULL: standalone, or another agent has taken over */
+    struct capture_exclude excluded; /* what settings exclude, and users whose programs connect by themselves; in services_arena */
+    struct health *health; /* NULL: another agent serves */
+    struct drains *drains; /* likewise */
+    char *group_text; /* what groups have made of the services, to see whether it changes; NULL: nothing yet */
+    struct arena group_arena, group_former; /* texts of these services, and of those before them */
     struct report *report;
     struct handover *handover;
     struct inherit inherited; /* sockets of the agent before this one that nobody uses yet */
     int access_fd;
     char *mesh_log_file; /* MeshConfig's, on the heap; NULL: none */
+    bool is_log_asked;   /* it has none, but Telemetry documents ask for lines, on standard output */
     bool is_ready;
     bool is_stopping; /* nothing is redirected any more */
     bool is_draining; /* and nothing new is accepted */
@@ -123,15 +160,23 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
                         const char *standalone_dir,
                         struct agent_settings *out, struct err *err);
 void agent_settings_done(struct agent_settings *s);
+bool agent_has_port(const struct agent_settings *s, uint16_t port); /* one that it takes itself */
 bool agent_has_page_host(const struct agent_settings *s, struct str host); /* one of its page_hosts */
 int agent_member_read(const char *state_dir, struct agent_member *out, struct err *err);
 int agent_member_write(const char *state_dir, const struct agent_member *m, struct err *err);
 void agent_member_done(struct agent_member *m);
 
-/* services.c: /etc/weft/services.d/NAME.ini -> what stands on this host. All problems at once, with
- * file and line. */
+/* services.c: /etc/weft/services.d/NAME.ini -> what stands on this host, and what was added by added.c. All problems at once,
+ * with file and line. */
+#define SERVICES_ADDED "services" /* a folder below the state's */
+struct services_change { /* of one file there */
+    struct str file, text;   /* empty text: it is gone */
+    struct str said;         /* what findings call it */
+};
 int services_read(const char *config_dir, const struct agent_settings *s, const struct addr *host,
                   struct arena *a, struct local_set *out, struct findings *f);
+int services_read_changed(const char *config_dir, const struct agent_settings *s, const struct addr *host,
+                          const struct services_change *change, struct arena *a, struct local_set *out, struct findings *f);
 
 /* agent.c */
 /* What stands here, as the compiler wants it: without what the server refused. In `arena`. */
@@ -140,11 +185,14 @@ void agent_build_self(struct agent *a, const struct local_set *local, struct are
  * success. Findings say why not. */
 int agent_commit(struct agent *a, struct resources *r, struct str epoch, uint64_t revision,
                  struct findings *f);
+/* The same of a catalog, which is taken over, where there is no server. */
+int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f);
 void agent_subscribe(struct agent *a, struct str service_key);
 /* The server's answer to a registration: each service that it refuses, then that this is all. */
 void agent_refused(struct agent *a, struct str ns, struct str service, struct str why);
 void agent_registered(struct agent *a);
 bool agent_is_refused(const struct agent *a, const struct local_service *s);
+bool agent_is_sshd(const struct agent *a, const struct local_service *s); /* sshd is at its port: it cannot be captured, and is not offered */
 void agent_recompile(struct agent *a); /* after a change of own services or credentials */
 
 /* cache.c: state.json, the last good state. */
@@ -166,7 +214,7 @@ struct standalone *standalone_new(struct agent *a, struct err *err); /* who this
 int standalone_start(struct standalone *s, struct err *err); /* the first load; then changes are watched */
 void standalone_reload(struct standalone *s);
 void standalone_free(struct standalone *s);
-void standalone_json(const struct standalone *s, struct buf *out); /* for the status page */
+void standalone_json(struct standalone *s, struct buf *out); /* for the status page */
 const char *standalone_problem(const struct standalone *s); /* of the last reload; "" when it went well */
 void standalone_certs_json(const struct standalone *s, struct buf *out);
 int64_t standalone_certs_earliest_ms(const struct standalone *s); /* 0: there are none */

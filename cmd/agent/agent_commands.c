@@ -78,14 +78,25 @@ static int guard_run(const struct args *args)
 
 /* ---- commands ---- */
 
+static const struct flag bootstrap_flags[] = {
+    {"output",  'o', FLAG_TEXT, "FILE",    "Write to a file (default: standard output)."},
+    {"address", 0,   FLAG_TEXT, "ADDRESS", "Reach the agent at xds of agent.ini, such as 127.0.0.1:15010 (default: its socket)."},
+    {"socket",  's', FLAG_TEXT, "PATH",
+     "The agent's socket, beside which xds.sock is (default /run/weft/agent.sock, or $WEFT_AGENT_SOCKET)."},
+};
+
 static const struct flag join_flags[] = {
     {"token-file", 'f', FLAG_TEXT,   "FILE",
      "Read the token from a file, or - for standard input (argv shows in ps)."                            },
+    {"bundle",     'b', FLAG_TEXT,   "FILE",
+     "Join without a connection, by a file of weft host bundle, or - for standard input."},
     {"name",       0,   FLAG_TEXT,   "NAME", "Name of this host in the mesh (default: its host name)."    },
     {"address",    0,   FLAG_TEXT,   "IP",   "Address at which other hosts reach this one (default: the one that the server sees)."},
     {"state-dir",  0,   FLAG_TEXT,   "DIR",
      "Key and certificates go to DIR/agent (default /var/lib/weft, or $WEFT_STATE_DIR)."                  },
     OWNER_FLAG,
+    {"wait",       0,   FLAG_TEXT,   "DURATION",
+     "How long to wait where an operator has to approve the host (default: until it is approved or refused)."},
     {"again",      0,   FLAG_SWITCH, NULL,   "Join again although this host is already a member."               },
 };
 
@@ -105,6 +116,11 @@ static const struct flag agent_flags[] = {
 };
 
 static const struct flag reload_flags[] = {
+    {"socket", 's', FLAG_TEXT, "PATH",
+     "The agent's socket (default /run/weft/agent.sock, or $WEFT_AGENT_SOCKET)."},
+};
+
+static const struct flag confirm_flags[] = {
     {"socket", 's', FLAG_TEXT, "PATH",
      "The agent's socket (default /run/weft/agent.sock, or $WEFT_AGENT_SOCKET)."},
 };
@@ -138,7 +154,8 @@ static const struct flag release_flags[] = {
 
 const struct command agent_commands[] = {
     {"join", "[flags] [TOKEN]", "Join this host to the mesh.",
-     "weft token create prints a token on the server. The host authenticates the server by the pin in the token.\n\n"
+     "weft token create prints a token on the server. The host authenticates the server by the pin in the token. It is read from\n"
+     "the command line, a file, standard input, $WEFT_JOIN_TOKEN, or the systemd credential weft.join-token.\n\n"
      "  weft join weft1....\n  weft join --token-file /etc/weft/join-token",
      join_flags, COUNT(join_flags), 0, 1, join_run},
     {"agent run", "[flags]", "Run the data plane of this host in the foreground.",
@@ -151,6 +168,11 @@ const struct command agent_commands[] = {
     {"agent reload", "[flags]", "Reload services.d, and access_log from agent.ini.",
      "If a file has an error, nothing changes and the exit code is 4. Under systemd: systemctl reload weft-agent.",
      reload_flags, COUNT(reload_flags), 0, 0, reload_run},
+    {"agent confirm", "[flags]", "Keep capturing all outbound connections of this host, or try it again.",
+     "An agent that begins to capture all outbound connections undoes that after a minute, unless it has reached the server by\n"
+     "a new connection. Run this command from a new login to keep it without a server. Where it was undone, the command starts\n"
+     "it again for a minute: run it once more to keep it. weft status shows the state.",
+     confirm_flags, COUNT(confirm_flags), 0, 0, confirm_run},
     {"agent hand-over", "[flags] UNIT", "Before a restart of UNIT, keep the running agent until the new one serves.",
      "The agent's unit runs it as ExecStop. If systemd is about to start UNIT again, as in systemctl restart, the agent keeps\n"
      "serving. Otherwise the command does nothing, and the agent drains its connections and stops.",
@@ -168,5 +190,10 @@ const struct command agent_commands[] = {
      "Creates a link weft0 whose nameserver for the mesh's domains is the agent. Needs root. The agent's unit runs it at\n"
      "each start, and so does an agent that runs as root. On a host without systemd-resolved, the command does nothing.",
      resolved_flags, COUNT(resolved_flags), 0, 0, resolved_run},
+    {"grpc-bootstrap", "[flags] [SERVICE]", "Print the file by which gRPC programs of this host find the mesh.",
+     "Programs read it from $GRPC_XDS_BOOTSTRAP and call xds:///HOST:PORT. SERVICE, NAME or NAMESPACE/NAME, is the service of this\n"
+     "host that the program belongs to. With it, and direct_grpc = true in services.d, the program connects to other hosts itself:\n\n"
+     "  weft grpc-bootstrap orders -o /etc/orders/xds.json",
+     bootstrap_flags, COUNT(bootstrap_flags), 0, 1, grpc_bootstrap_run},
 };
 const size_t agent_command_count = COUNT(agent_commands);

@@ -8,12 +8,15 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "cmd/agent/caller_keys.h"
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/containers.h"
 #include "cmd/agent/direct.h"
+#include "cmd/agent/groups.h"
 #include "cmd/agent/handover.h"
 #include "cmd/agent/host_addresses.h"
 #include "cmd/agent/names.h"
+#include "cmd/agent/ssh_ports.h"
 #include "cmd/agent/capture/guard.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/log.h"
@@ -56,11 +59,32 @@ bool agent_is_refused(const struct agent *a, const struct local_service *s)
     return refused;
 }
 
+bool agent_is_sshd(const struct agent *a, const struct local_service *s)
+{
+    return !s->is_gateway && !s->listen.family && ssh_ports_has(a->ssh_ports, s->port);
+}
+
+/* Ports that are not captured, whatever documents say. */
+static void excluded_ports(const struct agent *a, struct self *self, struct arena *arena)
+{
+    const struct capture_exclude *x = &a->settings.exclude;
+    uint16_t ssh[SSH_PORTS_MAX];
+    size_t n = ssh_ports_list(a->ssh_ports, ssh);
+    struct port_range *list = ARENA_ARRAY(arena, x->inbound_count + n + 1, struct port_range);
+
+    for (size_t i = 0; i < n; i++)
+        list[i] = (struct port_range){ssh[i], ssh[i]};
+    for (size_t i = 0; i < x->inbound_count; i++)
+        list[n++] = x->inbound[i];
+    self->excluded = list;
+    self->excluded_count = n;
+}
+
 /* What documents must not take from us. */
 static void own_ports(const struct agent *a, struct self *self, struct arena *arena)
 {
     const struct agent_settings *s = &a->settings;
-    const uint16_t fixed[] = {s->outbound.port, s->inbound.port, s->admin.port, s->metrics.port, s->health.port};
+    const uint16_t fixed[] = {s->outbound.port, s->inbound.port, s->admin.port, s->metrics.port, s->health.port, s->xds.port};
     uint16_t *list = ARENA_ARRAY(arena, COUNT(fixed) + CAPTURE_DNS_MAX, uint16_t);
     size_t n = 0;
 
@@ -72,6 +96,28 @@ static void own_ports(const struct agent *a, struct self *self, struct arena *ar
     self->own_port_count = n;
 }
 
+/* What gRPC programs send to other hosts by themselves is encrypted already. */
+static void exclude_users(struct agent *a, struct arena *arena)
+{
+    struct capture_exclude *x = &a->excluded;
+    size_t count = 0;
+
+    *x = a->settings.exclude;
+    for (size_t i = 0; i < a->self.service_count; i++)
+        count += a->self.services[i].connects;
+    if (count == 0)
+        return;
+    x->users = ARENA_ARRAY(arena, x->user_count + count, uint32_t);
+    for (size_t i = 0; i < x->user_count; i++)
+        x->users[i] = a->settings.exclude.users[i];
+    for (size_t i = 0; i < a->self.service_count; i++) {
+        const struct local_service *s = &a->self.services[i];
+
+        if (s->connects && s->calls.has_user && s->calls.user != CALLER_KEY_NOBODY)
+            x->users[x->user_count++] = s->calls.user;
+    }
+}
+
 void agent_build_self(struct agent *a, const struct local_set *local, struct arena *arena)
 {
     size_t n = 0;
@@ -80,7 +126,7 @@ void agent_build_self(struct agent *a, const struct local_set *local, struct are
     for (size_t i = 0; i < local->service_count; i++) {
         struct local_service s = local->services[i];
 
-        if (agent_is_refused(a, &s))
+        if (agent_is_refused(a, &s) || agent_is_sshd(a, &s))
             continue;
         s.fqdn = model_fqdn(arena, s.name, s.ns, str_from(a->member.domain));
         s.key = model_service_key(arena, s.ns, s.fqdn);
@@ -88,15 +134,34 @@ void agent_build_self(struct agent *a, const struct local_set *local, struct are
         a->self.services[n++] = s;
     }
     a->self.service_count = n;
+    exclude_users(a, arena);
     a->self.listeners = local->listeners;
     a->self.listener_count = local->listener_count;
     a->self.is_uncaptured = !a->settings.capture;
+    a->self.takes_all = a->settings.capture && a->settings.outbound_capture == OUTBOUND_CAPTURE_ALL;
+    excluded_ports(a, &a->self, arena);
     own_ports(a, &a->self, arena);
 }
 
 void agent_rebuild_self(struct agent *a)
 {
     agent_build_self(a, &a->local, &a->services_arena);
+}
+
+/* A user or a unit that is not there stops a reload, but no start: a program that was removed must not keep the host out of the mesh. */
+static bool goes_without(const struct agent *a, const struct findings *f)
+{
+    if (a->snapshot || a->proxy || findings_errors_besides(f, FIND_REFERENCE) > 0)
+        return false;
+    for (const struct finding *x = f->first; x; x = x->next) {
+        struct buf text;
+
+        buf_init(&text, ERR_TEXT_MAX);
+        finding_print(x, &text);
+        log_error("nobody calls as this service: %.*s", STR_ARG(buf_str(&text)));
+        buf_done(&text);
+    }
+    return true;
 }
 
 int agent_read_services(struct agent *a, struct err *err)
@@ -107,7 +172,7 @@ int agent_read_services(struct agent *a, struct err *err)
 
     arena_init(&arena);
     findings_init(&f, &arena);
-    if (services_read(a->settings.config_dir, &a->settings, &a->self.address, &arena, &local, &f)) {
+    if (services_read(a->settings.config_dir, &a->settings, &a->self.address, &arena, &local, &f) && !goes_without(a, &f)) {
         (void)command_findings(&f, err);
         arena_done(&arena);
         return -1;
@@ -116,6 +181,7 @@ int agent_read_services(struct agent *a, struct err *err)
     a->services_arena = arena;
     a->local = local;
     map_done(&a->refused); /* a changed file may be acceptable now */
+    (void)groups_expand(a); /* it is new anyway */
     agent_rebuild_self(a);
     return 0;
 }
@@ -150,9 +216,21 @@ static bool is_here(const struct addr *address)
     return good;
 }
 
+/* The address towards the first server to which there is a way. */
+static int address_to_servers(const struct agent *a, struct addr *out)
+{
+    struct addr server;
+
+    for (size_t i = 0; i < a->member.server_count; i++) {
+        if (addr_parse(str_from(a->member.servers[i]), &server) && own_address(&server, out) == 0)
+            return 0;
+    }
+    return -1;
+}
+
 static int find_address(struct agent *a, struct err *err)
 {
-    struct addr server, joined = {0};
+    struct addr joined = {0};
 
     a->self.address = a->settings.address;
     if (a->self.address.family)
@@ -164,8 +242,7 @@ static int find_address(struct agent *a, struct err *err)
     }
     if (a->standalone) /* nobody else dials it */
         return addr_parse_ip(STR("127.0.0.1"), &a->self.address) ? 0 : -1;
-    if (addr_parse(str_from(a->member.servers[0]), &server) &&
-        own_address(&server, &a->self.address) == 0)
+    if (address_to_servers(a, &a->self.address) == 0)
         return 0;
     a->self.address = joined;
     if (joined.family) /* no way to the server now: as it was */
@@ -181,6 +258,7 @@ int agent_init_self(struct agent *a, struct err *err)
     a->self.host = str_from(a->member.name);
     a->self.ns = STR("default");
     a->self.locality = a->settings.locality;
+    a->self.network = a->settings.network;
     return find_address(a, err);
 }
 
@@ -306,16 +384,67 @@ static void store_guard(const struct agent *a, const struct capture_plan *p)
                  err.text);
 }
 
-static int apply_capture(struct agent *a, struct err *err)
+static struct str bytes_of(const void *p, size_t count, size_t size)
 {
+    return (struct str){p, count * size};
+}
+
+/* Lists by their content; every other member as it is, so that nothing is forgotten that comes later. `exclude` has settings, which stay
+ * the same, but for its users. */
+static void digest_plan(const struct capture_plan *p, uint8_t digest[HASH_BYTES])
+{
+    struct capture_plan flat = *p;
+
+    flat.services = NULL;
+    flat.blocks = NULL;
+    flat.inbound = NULL;
+    flat.dns = NULL;
+    flat.bridges = NULL;
+    flat.loopback = NULL;
+    flat.servers = NULL;
+    flat.local = NULL;
+    flat.callers = NULL;
+    flat.exclude = NULL;
+    hash_sha256_list((const struct str[]){bytes_of(&flat, 1, sizeof(flat)), bytes_of(p->services, p->service_count, sizeof(*p->services)),
+                                          bytes_of(p->blocks, p->block_count, sizeof(*p->blocks)),
+                                          bytes_of(p->inbound, p->inbound_count, sizeof(*p->inbound)),
+                                          bytes_of(p->dns, p->dns_count, sizeof(*p->dns)),
+                                          bytes_of(p->bridges, p->bridge_count, sizeof(*p->bridges)),
+                                          bytes_of(p->loopback, p->loopback_count, sizeof(*p->loopback)),
+                                          bytes_of(p->servers, p->server_count, sizeof(*p->servers)),
+                                          bytes_of(p->local, p->local_count, sizeof(*p->local)),
+                                          bytes_of(p->callers, p->caller_count, sizeof(*p->callers)),
+                                          bytes_of(p->exclude->users, p->exclude->user_count, sizeof(*p->exclude->users))},
+                     11, digest);
+}
+
+/* The rules, and what else goes by them. */
+static int put_plan(struct agent *a, const struct capture_plan *p, struct err *err)
+{
+    if (agent_give_plan(a, p, err))
+        return -1;
+    if (!a->standalone)
+        store_guard(a, p);
+    direct_set_ports(a->direct, p->inbound, p->inbound_count);
+    direct_look(a->direct, loop_wall_ms(a->loop));
+    return 0;
+}
+
+/* `is_repair`: the rules may not be what was asked for last. */
+static int apply_capture(struct agent *a, bool is_repair, struct err *err)
+{
+    uint8_t digest[HASH_BYTES];
     struct capture_plan plan;
     struct capture_inbound *inbound = mem_array(a->snapshot->listener_count + 1, sizeof(*inbound));
     uint16_t *loopback = mem_array(a->snapshot->cluster_count + 1, sizeof(*loopback));
     struct pairs pairs = {.list = mem_array(CAPTURE_SERVICE_MAX, sizeof(struct addr)),
                           .blocks = mem_array(CAPTURE_BLOCK_MAX, sizeof(struct capture_block))};
     struct capture_dns dns[CAPTURE_DNS_MAX];
-    int rc;
+    uint32_t callers[LIMIT_SERVICES_PER_HOST];
+    int rc = 0;
 
+    memset(&plan, 0, sizeof(plan)); /* what is between the members counts, too */
+    memset(dns, 0, sizeof(dns));
     capture_plan_init(&plan);
     plan.mark = CAPTURE_MARK;
     plan.outbound_port = a->settings.outbound.port;
@@ -332,14 +461,16 @@ static int apply_capture(struct agent *a, struct err *err)
     plan.loopback_count = loopback_ports(a->snapshot, loopback);
     plan.dns = dns;
     plan.dns_count = a->names ? names_plan(a->names, dns) : 0;
+    plan.callers = callers;
+    plan.caller_count = caller_keys_list_users(a->self.services, a->self.service_count, callers);
     containers_plan(a->containers, &plan);
-    rc = agent_give_plan(a, &plan, err);
-    if (rc == 0 && !a->standalone)
-        store_guard(a, &plan);
-    if (rc == 0) {
-        direct_set_ports(a->direct, inbound, plan.inbound_count);
-        direct_look(a->direct, loop_wall_ms(a->loop));
-    }
+    outbound_plan(a->outbound, &plan);
+    digest_plan(&plan, digest);
+    if (is_repair || capture_state(a->capture) != CAPTURE_IN_FORCE || !hash_eq(digest, a->capture_digest))
+        rc = put_plan(a, &plan, err);
+    if (rc) /* nobody may take it for applied */
+        memset(digest, 0, sizeof(digest));
+    memcpy(a->capture_digest, digest, sizeof(digest));
     mem_free(inbound);
     mem_free(loopback);
     mem_free(pairs.list);
@@ -349,14 +480,19 @@ static int apply_capture(struct agent *a, struct err *err)
 
 int agent_apply_capture(struct agent *a, struct err *err)
 {
-    return handover_has_lent(a->handover) ? 0 : apply_capture(a, err); /* then it is done when they come back */
+    return handover_has_lent(a->handover) ? 0 : apply_capture(a, true, err); /* then it is done when they come back */
+}
+
+int agent_update_capture(struct agent *a, struct err *err)
+{
+    return handover_has_lent(a->handover) ? 0 : apply_capture(a, false, err);
 }
 
 void agent_apply_host(struct agent *a)
 {
     struct err err;
 
-    if (a->capture && !a->is_stopping && agent_apply_capture(a, &err))
+    if (a->capture && !a->is_stopping && agent_update_capture(a, &err))
         log_error("capture rules were not changed, will try again: %s", err.text);
     if (a->names)
         names_apply(a->names);

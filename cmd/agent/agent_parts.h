@@ -39,6 +39,10 @@ void agent_retire(struct agent *a, bool is_captured);
 void agent_end_soon(struct agent *a); /* after that, and also they must go */
 void agent_resume(struct agent *a);   /* another agent was about to take over, and has failed */
 
+/* ---- grpc_bootstrap.c ---- */
+
+int grpc_bootstrap_run(const struct args *args);
+
 /* ---- agent_commands.c ---- */
 
 /* ERR_CONFLICT: an agent answers at this one's socket. Two would take each other's ports and rules. */
@@ -58,7 +62,8 @@ void agent_name_callers(struct agent *a);
 void agent_watch_capture(struct agent *a);
 void agent_unwatch_capture(struct agent *a);
 int agent_give_plan(struct agent *a, const struct capture_plan *p, struct err *err);
-int agent_apply_capture(struct agent *a, struct err *err);
+int agent_apply_capture(struct agent *a, struct err *err);  /* also where nothing has changed: others may have */
+int agent_update_capture(struct agent *a, struct err *err); /* after a change of the configuration, which most rules do not follow */
 /* After a snapshot is in force; failing here is not a nack: the proxy serves, and the check tries
  * again. */
 void agent_apply_host(struct agent *a);

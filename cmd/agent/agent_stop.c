@@ -7,19 +7,31 @@
 #include "cmd/agent/certs.h"
 #include "cmd/agent/containers.h"
 #include "cmd/agent/direct.h"
+#include "cmd/agent/drains.h"
 #include "cmd/agent/endpoint_names.h"
 #include "cmd/agent/handover.h"
+#include "cmd/agent/health.h"
 #include "cmd/agent/link.h"
 #include "cmd/agent/names.h"
+#include "cmd/agent/neighbours.h"
+#include "cmd/agent/xds.h"
 #include "mesh/base/log.h"
+#include "mesh/kinds/mesh_config.h"
 #include "proxy/proxy.h"
 
-#define DRAIN_MS      5000
+#define DRAIN_MS      5000 /* if MeshConfig does not say */
 #define WITHDRAW_MS   300 /* for the server to tell the others that this host's services are gone */
 #define DRAIN_LOOK_MS 20
 #define LATE_MS       50 /* for connections that were redirected just before the rules went */
 #define PREDECESSORS_MS     1000 /* more, for agents before this one, which hear of the end from it */
 #define RETIRE_LOOK_MS 1000
+
+static int64_t drain_ms(const struct agent *a)
+{
+    const struct mesh_config *m = catalog_mesh_config(&a->catalog);
+
+    return m && m->proxy ? m->proxy->termination_drain_ns / 1000000 : DRAIN_MS;
+}
 
 /* ---- a stop ---- */
 
@@ -47,13 +59,14 @@ void agent_stop(struct agent *a)
         loop_stop(a->loop);
         return;
     }
-    log_info("stopping");
+    log_info("stopping: connections have %lld ms to end", (long long)drain_ms(a));
     report_stopping(a->report);
-    a->drain_until_ms = loop_now_ms(a->loop) + DRAIN_MS;
+    a->drain_until_ms = loop_now_ms(a->loop) + drain_ms(a);
     /* First callers elsewhere learn to use other endpoints, then the door closes. */
     timer_in(&a->drain_timer, link_is_up(a->link) ? WITHDRAW_MS : 1);
     if (a->link)
         link_withdraw(a->link);
+    neighbours_leave(a->neighbours);
 }
 
 /* The sockets by which names are answered would be in the way of an agent that starts after a crash of the next one. */
@@ -123,8 +136,16 @@ void agent_retire(struct agent *a, bool is_captured)
     report_leave(a->report, NULL, -1);
     admin_free(a->admin);
     a->admin = NULL;
+    xds_free(a->xds);
+    a->xds = NULL;
     certs_free(a->certs); /* the proxy has what it uses */
     a->certs = NULL;
+    health_free(a->health);
+    a->health = NULL;
+    drains_free(a->drains);
+    a->drains = NULL;
+    neighbours_free(a->neighbours); /* the other agent is the same member */
+    a->neighbours = NULL;
     link_free(a->link);
     a->link = NULL;
     if (a->names)
@@ -144,7 +165,7 @@ void agent_retire(struct agent *a, bool is_captured)
 
 void agent_end_soon(struct agent *a)
 {
-    a->drain_until_ms = MIN(a->drain_until_ms, loop_now_ms(a->loop) + DRAIN_MS);
+    a->drain_until_ms = MIN(a->drain_until_ms, loop_now_ms(a->loop) + drain_ms(a));
     timer_in(&a->drain_timer, DRAIN_LOOK_MS);
     proxy_drain(a->proxy);
 }

@@ -10,12 +10,14 @@
 #include "cmd/agent/certs.h"
 #include "cmd/agent/link.h"
 #include "mesh/base/file.h"
+#include "mesh/base/hash.h"
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/log.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
+#include "pki/cert.h"
 #include "pki/creds.h"
 #include "pki/key.h"
 #include "pki/lifetime.h"
@@ -25,6 +27,7 @@
 #define FILE_BYTES   (1u << 20)
 #define REQUESTS_MAX 100 /* in one call: the server's bound */
 #define LOOK_MS      3600000
+#define FOLLOW_MS    5000 /* between requests for certificates of another issuer */
 #define NONE_MS      4000 /* the longest pause while a service has no certificate at all: it cannot serve */
 
 struct svid {
@@ -45,6 +48,9 @@ struct certs {
     struct fetch *fetch;
     bool recovering;
     int64_t retry_ms;
+    /* What the server wants hosts to use while it exchanges issuer or root: SHA-256 in hex; empty: it has not said. */
+    char roots[2 * HASH_BYTES + 1], issuer[2 * HASH_BYTES + 1];
+    int64_t follow_ms; /* of the loop: when what differs is renewed */
 };
 
 static void file_path(const struct certs *c, const struct svid *v, const char *suffix, char *out,
@@ -135,6 +141,14 @@ static int64_t pause_ms(const struct svid *v)
     return lifetime_pause_ms(creds_not_before_ms(v->creds), creds_not_after_ms(v->creds));
 }
 
+/* By this host's clock. The server's may have been wrong when it signed. */
+static bool is_valid(const struct certs *c, const struct creds *x)
+{
+    int64_t now = loop_wall_ms(c->agent->loop);
+
+    return creds_not_before_ms(x) <= now && now < creds_not_after_ms(x);
+}
+
 /* Takes effect also when the disk does not take it: a restart then begins with the former one and
  * asks again, which is better than letting this one run out in memory. */
 static int store(struct certs *c, struct svid *v, struct str chain, struct str roots,
@@ -146,6 +160,10 @@ static int store(struct certs *c, struct svid *v, struct str chain, struct str r
 
     if (!fresh)
         return -1;
+    if (v->creds && is_valid(c, v->creds) && !is_valid(c, fresh)) {
+        creds_unref(fresh);
+        return err_set(err, ERR_DENIED, "by this host's clock it is not valid now; compare the clocks of this host and of the server");
+    }
     (void)snprintf(roots_path, sizeof(roots_path), "%s/roots.pem", c->agent->settings.state_dir);
     file_path(c, v, "crt", path, sizeof(path));
     if (file_write(roots_path, roots, 0644, &unsaved) || file_write(path, chain, 0644, &unsaved))
@@ -153,7 +171,7 @@ static int store(struct certs *c, struct svid *v, struct str chain, struct str r
                  unsaved.text);
     creds_unref(v->creds);
     v->creds = fresh;
-    v->rest_until_ms = loop_now_ms(c->agent->loop) + pause_ms(v);
+    v->rest_until_ms = loop_now_ms(c->agent->loop) + (is_valid(c, fresh) ? pause_ms(v) : 0);
     return 0;
 }
 
@@ -255,13 +273,36 @@ static void add_services(struct certs *c)
 
 /* ---- asking ---- */
 
+static bool is_digest(const uint8_t digest[HASH_BYTES], const char *wanted)
+{
+    uint8_t other[HASH_BYTES];
+
+    return hex_decode(str_from(wanted), other, sizeof(other)) && hash_eq(digest, other);
+}
+
+/* Is it of the issuer, and used with the roots, that the server wants? What has ended is not used at all. */
+static bool follows(const struct certs *c, const struct svid *v)
+{
+    uint8_t digest[HASH_BYTES];
+
+    if (!c->roots[0] || !v->creds || creds_not_after_ms(v->creds) <= loop_wall_ms(c->agent->loop))
+        return true;
+    cert_digest(creds_roots(v->creds), digest);
+    if (!is_digest(digest, c->roots))
+        return false;
+    hash_sha256(cert_der(creds_chain(v->creds, 0), 1), digest);
+    return is_digest(digest, c->issuer);
+}
+
 /* Until its renewal; 0 or less: it is due. */
 static int64_t wait_ms(const struct certs *c, const struct svid *v)
 {
     int64_t renew =
-        v->creds ? lifetime_renew_ms(creds_not_before_ms(v->creds), creds_not_after_ms(v->creds))
-                 : 0;
+        v->creds && is_valid(c, v->creds) ? lifetime_renew_ms(creds_not_before_ms(v->creds), creds_not_after_ms(v->creds))
+                                          : 0;
 
+    if (!follows(c, v))
+        return c->follow_ms - loop_now_ms(c->agent->loop);
     return MAX(renew - loop_wall_ms(c->agent->loop),
                v->rest_until_ms - loop_now_ms(c->agent->loop));
 }
@@ -288,6 +329,21 @@ static void schedule(struct certs *c, bool failed)
     c->retry_ms = failed ? wait : 0;
     spread = has_all ? wait / 10 : wait;
     timer_in(&c->timer, wait + (int64_t)(text_random_u64() % (uint64_t)(spread + 1)));
+}
+
+/* The server goes on when every host has told that it uses what is wanted, and nothing else. */
+static void tell_authority(struct certs *c)
+{
+    bool all = true;
+    struct buf b;
+
+    if (!c->roots[0])
+        return;
+    for (const struct svid *v = c->list; v; v = v->next)
+        all &= follows(c, v);
+    buf_init(&b, 512);
+    buf_printf(&b, "{\"type\":\"authority\",\"roots\":\"%s\",\"issuer\":\"%s\"}", all ? c->roots : "", all ? c->issuer : "");
+    link_tell(c->agent->link, &b);
 }
 
 /* False if something was not got, and has to be asked for again later. */
@@ -317,6 +373,7 @@ static bool take(struct certs *c, const struct node *root)
         }
         log_info("certificate renewed identity=%s serial=%.*s", v->identity,
                  STR_ARG(creds_serial(v->creds)));
+        good = good && is_valid(c, v->creds);
         if (v == c->list)
             host_changed = true;
         else
@@ -326,6 +383,7 @@ static bool take(struct certs *c, const struct node *root)
         link_restart(c->agent->link);
     else
         link_report_soon(c->agent->link);
+    tell_authority(c);
     return good;
 }
 
@@ -356,7 +414,7 @@ static void answered(void *arg, const struct fetch_answer *answer, const struct 
             link_restart(c->agent->link);
         else
             log_error("this host's new certificate was not taken, trying again: %s", bad.text);
-        schedule(c, !stored);
+        schedule(c, !stored || !is_valid(c, c->list->creds));
     } else {
         schedule(c, !take(c, root));
     }
@@ -410,7 +468,6 @@ static void recover(struct certs *c)
 
 static void ask(struct certs *c)
 {
-    int64_t now = loop_wall_ms(c->agent->loop);
     struct buf body;
     struct err err;
     bool failed = false;
@@ -418,7 +475,7 @@ static void ask(struct certs *c)
 
     if (c->fetch)
         return;
-    if (!c->list->creds || creds_not_after_ms(c->list->creds) <= now) {
+    if (!c->list->creds || !is_valid(c, c->list->creds)) {
         recover(c);
         return;
     }
@@ -433,6 +490,7 @@ static void ask(struct certs *c)
         n++;
     }
     buf_adds(&body, "]}");
+    c->follow_ms = loop_now_ms(c->agent->loop) + FOLLOW_MS; /* if the answer is of an issuer that was exchanged meanwhile */
     c->recovering = false;
     if (failed)
         log_error("no request for a certificate can be made, trying again: %s", err.text);
@@ -457,6 +515,22 @@ void certs_want(struct certs *c)
     drop_services(c);
     add_services(c);
     timer_in(&c->timer, 1);
+}
+
+void certs_follow(struct certs *c, const struct node *msg)
+{
+    int64_t now = loop_now_ms(c->agent->loop), within = 0, wait = INT64_MAX;
+
+    (void)snprintf(c->roots, sizeof(c->roots), "%.*s", STR_ARG(node_text(msg, "roots")));
+    (void)snprintf(c->issuer, sizeof(c->issuer), "%.*s", STR_ARG(node_text(msg, "issuer")));
+    if (str_int(node_text(msg, "withinMs"), 1, LOOK_MS, &within)) /* not all hosts at once */
+        within = (int64_t)(text_random_u64() % (uint64_t)within);
+    c->follow_ms = now + within;
+    for (const struct svid *v = c->list; v; v = v->next)
+        wait = follows(c, v) ? wait : within;
+    if (wait != INT64_MAX)
+        timer_in(&c->timer, MAX(wait, 1));
+    tell_authority(c);
 }
 
 struct creds *certs_host(const struct certs *c)
@@ -551,6 +625,13 @@ void certs_free(struct certs *c)
         svid_free(v);
     }
     mem_free(c);
+}
+
+struct creds *certs_of(const struct certs *c, struct str identity)
+{
+    const struct svid *v = find(c, identity);
+
+    return v ? v->creds : NULL;
 }
 
 bool certs_has(const struct certs *c, struct str identity)

@@ -14,13 +14,17 @@
 struct agent;
 struct certs;
 struct creds;
+struct node;
 
 /* Loads what is on disk; ERR_MISSING without a host certificate. */
 struct certs *certs_new(struct agent *a, struct err *err);
 void certs_free(struct certs *c);
+/* The server exchanges issuer or root ({"type":"authority"}): what differs is renewed, and the server hears when all is done. */
+void certs_follow(struct certs *c, const struct node *msg);
 struct creds *certs_host(const struct certs *c); /* borrowed */
 void certs_want(struct certs *c); /* own services changed: ask for what is missing, when the link is up */
 bool certs_has(const struct certs *c, struct str identity);
+struct creds *certs_of(const struct certs *c, struct str identity); /* borrowed; NULL: there are none yet */
 /* The members of one in JSON, without braces; `c` may be NULL. */
 void certs_print(struct str identity, const struct creds *c, struct buf *out);
 /* {"certificates":[{identity, fingerprint, serial, notBefore, notAfter}]} */

@@ -4,6 +4,41 @@
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/snapshot/directory.h"
+
+/* ---- names ---- */
+
+static const struct dns_entry *found(struct dns_server *d, const struct directory_entry *s, bool is_reverse)
+{
+    size_t n = 0;
+
+    if (s->ip4.family)
+        d->found_addrs[n++] = s->ip4;
+    if (s->ip6.family && d->directory_has_ipv6)
+        d->found_addrs[n++] = s->ip6;
+    if (is_reverse)
+        d->found = (struct dns_entry){.kind = DNS_REVERSE, .name = s->fqdn, .host = s->fqdn};
+    else
+        d->found = (struct dns_entry){s->is_external ? DNS_SHARED : DNS_OWN, s->fqdn, s->key, d->found_addrs, n, STR_NONE};
+    return n ? &d->found : NULL;
+}
+
+/* A name of the table comes first, but for its wildcards. What is found in the directory is valid until the next call. */
+static const struct dns_entry *find_name(struct dns_server *d, struct str name)
+{
+    const struct dns_entry *e = dns_table_find(d->table, name), *other = NULL;
+    struct directory_entry s;
+    struct addr at;
+
+    if (!d->directory || (e && !str_starts(e->name, STR("*"))))
+        return e;
+    if (directory_find(d->directory, name, &s))
+        other = found(d, &s, false);
+    else if (dns_reverse_address(name, &at) && (at.family == 4 || d->directory_has_ipv6) &&
+             directory_find_address(d->directory, &at, &s))
+        other = found(d, &s, true);
+    return other ? other : e;
+}
 
 /* ---- the table ---- */
 
@@ -18,11 +53,13 @@ static const struct dns_entry *tell(struct dns_server *d, struct str name,
     d->looking = false;
     dns_table_free(d->stale);
     d->stale = NULL;
-    return d->table ? dns_table_find(d->table, name) : NULL;
+    part_unref(d->stale_directory);
+    d->stale_directory = NULL;
+    return d->table ? find_name(d, name) : NULL;
 }
 
 /* "web" of web.corp.test, where corp.test is searched and the mesh has a web. */
-static const struct dns_entry *find_short(const struct dns_server *d, struct str name,
+static const struct dns_entry *find_short(struct dns_server *d, struct str name,
                                           struct str *found)
 {
     for (size_t i = 0; i < d->resolv_conf.search_count; i++) {
@@ -34,7 +71,7 @@ static const struct dns_entry *find_short(const struct dns_server *d, struct str
             !str_eq(str_sub(name, name.n - domain.n, name.n), domain))
             continue;
         head = str_sub(name, 0, name.n - domain.n - 1);
-        e = dns_table_find(d->table, head);
+        e = find_name(d, head);
         if (e && e->kind != DNS_REVERSE) {
             *found = head;
             return e;
@@ -54,7 +91,7 @@ static const struct dns_entry *find_entry(struct dns_server *d, const struct dns
 
     if (!d->table || !q->is_plain || q->class != DNS_IN)
         return NULL;
-    e = dns_table_find(d->table, name);
+    e = find_name(d, name);
     if (e && e->kind == DNS_SHARED && q->type != DNS_A && q->type != DNS_AAAA)
         return NULL;
     is_wild = e && str_starts(e->name, STR("*")); /* it takes names that nobody has, too */
@@ -70,7 +107,7 @@ static const struct dns_entry *find_entry(struct dns_server *d, const struct dns
             return NULL;
         if (owner == SEARCH_MESH) {
             name = head;
-            e = dns_table_find(d->table, name);
+            e = find_name(d, name);
         }
     }
     return e ? tell(d, name, e) : NULL;
@@ -108,7 +145,7 @@ enum way dns_decide(struct dns_server *d, size_t index, struct str message, bool
     return *n > 0 ? WAY_ANSWER : WAY_PASS_ON;
 }
 
-void dns_correct(const struct dns_server *d, uint8_t *answer, size_t n)
+void dns_correct(struct dns_server *d, uint8_t *answer, size_t n)
 {
     const struct dns_entry *e;
     struct dns_answer a;
@@ -116,7 +153,7 @@ void dns_correct(const struct dns_server *d, uint8_t *answer, size_t n)
     if (n < DNS_HEADER || (answer[3] & 0xf) != DNS_NXDOMAIN || !d->table ||
         !dns_parse_answer((struct str){(const char *)answer, n}, &a))
         return;
-    e = dns_table_find(d->table, (struct str){a.question.name, a.question.name_bytes});
+    e = find_name(d, (struct str){a.question.name, a.question.name_bytes});
     if (e && e->kind == DNS_SHARED)
         dns_admit_name(answer, n);
 }
@@ -130,6 +167,18 @@ void dns_server_apply(struct dns_server *d, struct dns_table *t)
         d->stale = old;
     else
         dns_table_free(old);
+}
+
+void dns_server_set_directory(struct dns_server *d, struct directory *services, bool has_ipv6)
+{
+    struct directory *old = d->directory;
+
+    d->directory = services ? part_ref(services) : NULL;
+    d->directory_has_ipv6 = has_ipv6;
+    if (d->looking && !d->stale_directory)
+        d->stale_directory = old;
+    else
+        part_unref(old);
 }
 
 int dns_server_set_nameservers(struct dns_server *d, const struct addr *servers, size_t count,
@@ -249,6 +298,8 @@ static void free_server(struct reap *r)
 
     dns_table_free(d->table);
     dns_table_free(d->stale);
+    part_unref(d->directory);
+    part_unref(d->stale_directory);
     mem_free(d->room);
     mem_free(d);
 }

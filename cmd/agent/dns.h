@@ -27,6 +27,7 @@
 #define DNS_SESSIONS_MAX    256u  /* connections: the next is closed at once */
 #define DNS_PULSE_MS        1000  /* between signs of life, see dns_options.mark */
 
+struct directory;
 struct dns_resolv_conf;
 struct dns_server;
 struct dns_table;
@@ -67,6 +68,8 @@ void dns_server_retire(struct dns_server *d);
 bool dns_server_is_idle(const struct dns_server *d);
 
 void dns_server_apply(struct dns_server *d, struct dns_table *t); /* replaces the whole table */
+/* Services whose names the table leaves out; referenced, may be NULL. Without IPv6 they have no such addresses. */
+void dns_server_set_directory(struct dns_server *d, struct directory *services, bool has_ipv6);
 /* resolv.conf changed: the nth nameserver is again at the nth port, which capture must then be
  * told. Queries under way end as they began. On failure everything stays as it was. */
 int dns_server_set_nameservers(struct dns_server *d, const struct addr *servers, size_t count,

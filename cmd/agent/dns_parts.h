@@ -48,6 +48,10 @@ struct dns_server {
     size_t port_count;
     struct dns_table *table;
     struct dns_table *stale; /* replaced during on_lookup, which may still look at it */
+    struct directory *directory, *stale_directory; /* likewise */
+    bool directory_has_ipv6;
+    struct dns_entry found; /* of the directory, until the next question */
+    struct addr found_addrs[2];
     bool looking;
     struct dns_search *search;
     struct dns_resolv_conf resolv_conf; /* for its search domains */
@@ -67,7 +71,7 @@ struct dns_server {
 enum way dns_decide(struct dns_server *d, size_t index, struct str message, bool is_udp, struct search_wait *w, uint8_t *out, size_t *n);
 /* A nameserver knows nothing of a name that has addresses here. Whoever keeps that answer would not ask for the addresses
  * any more. */
-void dns_correct(const struct dns_server *d, uint8_t *answer, size_t n);
+void dns_correct(struct dns_server *d, uint8_t *answer, size_t n);
 
 /* ---- dns_listener.c ---- */
 

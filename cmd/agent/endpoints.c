@@ -1,18 +1,12 @@
 #include "cmd/agent/endpoints.h"
 
-#include <string.h>
-
+#include "cmd/agent/xds.h"
 #include "mesh/compile/endpoints.h"
 #include "proxy/proxy.h"
 
 #define ENDPOINTS "endpoints/"
 #define MEMBERS   "members/"
 #define MESH      "mesh" /* without it nothing can be read */
-
-static bool are_same(const struct resource *a, const struct resource *b)
-{
-    return a->n == b->n && memcmp(a->json, b->json, a->n) == 0;
-}
 
 bool endpoints_alone(const struct resources *held, const struct resources *next, struct resources *changed)
 {
@@ -22,27 +16,25 @@ bool endpoints_alone(const struct resources *held, const struct resources *next,
     if (held->by_key.count != next->by_key.count)
         return false;
     for (size_t i = 0; (e = map_each(&next->by_key, &i));) {
-        const struct resource *new = e->value, *old = map_get(&held->by_key, e->key);
+        struct resource *new = e->value, *old = map_get(&held->by_key, e->key);
         bool is_mesh = str_eq(e->key, STR(MESH)), is_members = str_starts(e->key, STR(MEMBERS));
 
-        if (old && are_same(old, new) && !is_mesh)
+        if (old && resource_same(old, new) && !is_mesh)
             continue;
-        if (!old || !(is_members || str_starts(e->key, STR(ENDPOINTS)) || (is_mesh && are_same(old, new))))
+        if (!old || !(is_members || str_starts(e->key, STR(ENDPOINTS)) || (is_mesh && resource_same(old, new))))
             return false;
         members_changed |= is_members;
-        resources_put(changed, e->key, (struct str){new->json, new->n});
+        resources_add(changed, e->key, new);
     }
     for (size_t i = 0; members_changed && (e = map_each(&next->by_key, &i));) { /* they are one set */
-        const struct resource *new = e->value;
-
         if (str_starts(e->key, STR(MEMBERS)))
-            resources_put(changed, e->key, (struct str){new->json, new->n});
+            resources_add(changed, e->key, e->value);
     }
     return true;
 }
 
 /* The clusters of a service: one for each port and subset. */
-static void apply_service(struct proxy *p, const struct snapshot *s, const struct self *self, struct str service, const struct catalog *c)
+static void apply_service(struct proxy *p, struct xds *x, const struct snapshot *s, const struct self *self, struct str service, const struct catalog *c)
 {
     for (size_t i = 0; i < s->cluster_count; i++) {
         struct endpoint_set *set;
@@ -51,6 +43,7 @@ static void apply_service(struct proxy *p, const struct snapshot *s, const struc
             continue;
         set = compile_endpoints(s->clusters[i], c->workloads, c->workload_count, self->name_addresses);
         proxy_set_endpoints(p, set);
+        xds_take_endpoints(x, set);
         part_unref(set);
     }
 }
@@ -73,7 +66,7 @@ static bool has_new_names(const struct catalog *c, const struct self *self)
     return has;
 }
 
-int endpoints_apply(struct proxy *p, const struct snapshot *s, const struct self *self, const struct resources *changed,
+int endpoints_apply(struct proxy *p, struct xds *x, const struct snapshot *s, const struct self *self, const struct resources *changed,
                     struct findings *f)
 {
     const struct map_entry *e;
@@ -86,15 +79,17 @@ int endpoints_apply(struct proxy *p, const struct snapshot *s, const struct self
         rc = -1;
     for (size_t i = 0; rc == 0 && (e = map_each(&changed->by_key, &i));) {
         if (str_starts(e->key, STR(ENDPOINTS)))
-            apply_service(p, s, self, str_sub(e->key, sizeof(ENDPOINTS) - 1, e->key.n), &c);
+            apply_service(p, x, s, self, str_sub(e->key, sizeof(ENDPOINTS) - 1, e->key.n), &c);
     }
     if (rc == 0 && c.has_member_addresses && snapshot_members(s))
         apply_members(p, &c, self);
+    xds_tell(x);
     catalog_done(&c);
     return rc;
 }
 
-void endpoints_apply_name(struct proxy *p, const struct snapshot *s, const struct self *self, const struct catalog *c, struct str dns_name)
+void endpoints_apply_name(struct proxy *p, struct xds *x, const struct snapshot *s, const struct self *self, const struct catalog *c,
+                          struct str dns_name)
 {
     struct str last = STR_NONE;
 
@@ -104,8 +99,9 @@ void endpoints_apply_name(struct proxy *p, const struct snapshot *s, const struc
         if (!str_eq(w->dns_name, dns_name) || str_eq(w->service, last))
             continue;
         last = w->service;
-        apply_service(p, s, self, w->service, c);
+        apply_service(p, x, s, self, w->service, c);
     }
+    xds_tell(x);
 }
 
 bool endpoints_move_members(const struct resources *changed)

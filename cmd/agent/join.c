@@ -24,9 +24,13 @@
 #define DEFAULT_CONFIG "/etc/weft"
 #define DEFAULT_STATE  "/var/lib/weft"
 #define TOKEN_BYTES    4096
+#define CREDENTIAL     "weft.join-token" /* of systemd: LoadCredential=, SetCredential= */
+#define POLL_S         3 /* between two looks for an approval; less at first */
 
 struct join {
     const char *state_dir, *name, *address;
+    int64_t wait_until_ms; /* for an approval; INT64_MAX: as long as the server keeps the request */
+    bool timed_out;
     struct token token;
     struct key *key;
     struct arena arena;
@@ -34,12 +38,24 @@ struct join {
 
 /* ---- the token ---- */
 
-/* From the argument, a file, standard input ("-") or $WEFT_JOIN_TOKEN. */
+/* What the unit was given; "" if there is nothing. */
+static const char *credential_path(struct arena *a)
+{
+    const char *dir = getenv("CREDENTIALS_DIRECTORY"), *path = dir ? arena_printf(a, "%s/" CREDENTIAL, dir).p : "";
+
+    return *path && file_exists(path) ? path : "";
+}
+
+/* From the argument, a file, standard input ("-"), $WEFT_JOIN_TOKEN or a credential of systemd. */
 static int read_token(const struct args *a, struct join *j, struct err *err)
 {
-    const char *file = args_text(a, "token-file", NULL), *variable = getenv("WEFT_JOIN_TOKEN");
+    const char *file = args_text(a, "token-file", NULL), *variable = getenv("WEFT_JOIN_TOKEN"),
+               *credential = credential_path(&j->arena);
     struct buf text;
     int rc = -1;
+
+    if (!file && !variable && *credential)
+        file = credential;
 
     buf_init(&text, TOKEN_BYTES);
     if (a->rest_count)
@@ -50,7 +66,7 @@ static int read_token(const struct args *a, struct join *j, struct err *err)
         buf_adds(&text, variable);
     if (text.n == 0) {
         (void)err_set(err, ERR_INVALID,
-                      "no token: weft join TOKEN, or --token-file FILE, or $WEFT_JOIN_TOKEN. "
+                      "no token: weft join TOKEN, or --token-file FILE, or $WEFT_JOIN_TOKEN, or the credential " CREDENTIAL ". "
                       "The server makes one with: weft token create");
         goto out;
     }
@@ -105,7 +121,7 @@ static void blame_clock(const struct fetch_server *server, struct err *err)
     buf_done(&difference);
 }
 
-static int call(const struct join *j, const char *endpoint, struct str body, unsigned *status,
+static int call(const struct join *j, const char *endpoint, const char *path, struct str body, unsigned *status,
                 struct buf *answer, struct err *err)
 {
     struct tls_options o = {.peer = TLS_PEER_PINNED, .min_version = 12, .max_version = 12};
@@ -113,7 +129,7 @@ static int call(const struct join *j, const char *endpoint, struct str body, uns
     struct tls_context *tls = NULL;
     struct fetch_request r = {.server = {.name = endpoint},
                               .method = STR("POST"),
-                              .path = STR("/v1/join"),
+                              .path = str_from(path),
                               .host = STR("weft-server"),
                               .body = body,
                               .content_type = STR("application/json"),
@@ -161,7 +177,8 @@ static int write_file(const struct join *j, const char *name, struct str text, s
     return file_write(path, text, 0644, err);
 }
 
-static int keep(struct join *j, const struct node *root, struct err *err)
+/* `servers`: where they are, separated by commas. */
+static int keep(struct join *j, const struct node *root, struct str servers, struct err *err)
 {
     struct agent_member m = {.host_id = str_dup(node_text(root, "hostId")),
                              .name = str_dup(node_text(root, "name")),
@@ -169,11 +186,15 @@ static int keep(struct join *j, const struct node *root, struct err *err)
                              .trust_domain = str_dup(node_text(root, "trustDomain")),
                              .domain = str_dup(node_text(root, "domain")),
                              .root_namespace = str_dup(node_text(root, "rootNamespace"))};
+    struct str one;
+    char path[4096];
     int rc = -1;
 
-    for (size_t i = 0; i < j->token.endpoint_count && i < AGENT_SERVERS_MAX; i++)
-        m.servers[m.server_count++] = str_dup(str_from(j->token.endpoints[i]));
-    if (!*m.host_id || node_text(root, "certificate").n == 0)
+    (void)snprintf(path, sizeof(path), "%s/ejected.json", j->state_dir);
+    (void)unlink(path); /* of another mesh, perhaps; the server tells of all again */
+    while (m.server_count < AGENT_SERVERS_MAX && str_next(&servers, ',', &one))
+        m.servers[m.server_count++] = str_dup(str_trim(one));
+    if (!*m.host_id || m.server_count == 0 || node_text(root, "certificate").n == 0)
         (void)err_set(err, ERR_INVALID,
                       "the server's answer is not complete; is it a weft server of this version?");
     else if (write_file(j, "host.crt", node_text(root, "certificate"), err) == 0 &&
@@ -218,6 +239,69 @@ static int load_or_make_key(struct join *j, struct err *err)
     return j->key ? 0 : -1;
 }
 
+/* ---- a server that lets nobody in without an operator ---- */
+
+static int write_poll(const struct join *j, const struct node *root, struct buf *out, struct err *err)
+{
+    struct buf csr;
+    int rc;
+
+    buf_init(&csr, TOKEN_BYTES);
+    rc = key_csr(j->key, &csr, err);
+    buf_adds(out, "{\"host\":");
+    buf_json(out, node_text(root, "hostId"));
+    buf_adds(out, ",\"csr\":");
+    buf_json(out, buf_str(&csr));
+    buf_addc(out, '}');
+    buf_done(&csr);
+    return rc;
+}
+
+/* Asks again and again, by the key alone. The answer is that of a join, with another status if it was refused. */
+static int wait_for_approval(struct join *j, const char *endpoint, unsigned *status, struct buf *answer, struct err *err)
+{
+    struct node *root;
+    struct buf body;
+    int rc;
+
+    buf_init(&body, LIMIT_API_BODY_BYTES);
+    rc = json_read(arena_str(&j->arena, buf_str(answer)), &j->arena, &root, err) || write_poll(j, root, &body, err) ? -1 : 0;
+    if (rc == 0) {
+        printf("  waiting    for an approval. On the server: weft host approve %.*s\n", STR_ARG(node_text(root, "name")));
+        (void)fflush(stdout); /* somebody may read it from a pipe, and has to act */
+    }
+    for (unsigned i = 1; rc == 0 && (*status == 202 || *status == 429); i++) {
+        struct err lost;
+
+        if (text_wall_ms() >= j->wait_until_ms) {
+            j->timed_out = true;
+            rc = err_set(err, ERR_IO, "nobody has approved this host yet; the same command goes on waiting");
+            break;
+        }
+        (void)sleep(MIN(i, POLL_S));
+        buf_clear(answer);
+        if (call(j, endpoint, "/v1/agent/recover", buf_str(&body), status, answer, &lost))
+            *status = 202; /* it is away for a moment */
+    }
+    if (rc == 0 && *status == 403)
+        rc = err_set(err, ERR_DENIED, "this host was not approved: its request was refused, or is too old; ask for a new token");
+    buf_done(&body);
+    return rc;
+}
+
+static struct str token_servers(struct join *j)
+{
+    struct buf b;
+    struct str all;
+
+    buf_init(&b, TOKEN_MAX + 1);
+    for (size_t i = 0; i < j->token.endpoint_count; i++)
+        buf_printf(&b, "%s%s", i ? "," : "", j->token.endpoints[i]);
+    all = arena_str(&j->arena, buf_str(&b));
+    buf_done(&b);
+    return all;
+}
+
 static int join(struct join *j, struct err *err)
 {
     struct buf body, answer;
@@ -232,12 +316,14 @@ static int join(struct join *j, struct err *err)
         goto out;
     for (i = 0; i < j->token.endpoint_count; i++) { /* an unreachable server: the next one */
         buf_clear(&answer);
-        if (call(j, j->token.endpoints[i], buf_str(&body), &status, &answer, err) == 0)
+        if (call(j, j->token.endpoints[i], "/v1/join", buf_str(&body), &status, &answer, err) == 0)
             break;
     }
     if (i == j->token.endpoint_count)
         goto out;
     printf("  server     %s   pin matches\n", j->token.endpoints[i]);
+    if (status == 202 && wait_for_approval(j, j->token.endpoints[i], &status, &answer, err))
+        goto out;
     if (status != 200) {
         (void)refused(status, buf_str(&answer), &j->arena, err);
         goto out;
@@ -245,7 +331,7 @@ static int join(struct join *j, struct err *err)
     if (json_read(arena_str(&j->arena, buf_str(&answer)), &j->arena, &root, err))
         goto out;
     print_clock(root);
-    rc = keep(j, root, err);
+    rc = keep(j, root, token_servers(j), err);
 out:
     key_wipe(body.p, body.cap);
     buf_done(&body);
@@ -263,6 +349,58 @@ static int open_state(const struct args *a, struct err *err)
                    owner_become(&owner, err)
                ? -1
                : 0;
+}
+
+/* ---- without a connection ---- */
+
+/* Key, certificate and roots fit each other, or nothing is kept. */
+static int keep_bundle(struct join *j, const struct node *root, struct err *err)
+{
+    struct str pem = node_text(root, "key");
+    struct creds *creds;
+    char path[4096];
+
+    if (pem.n == 0 || node_text(root, "servers").n == 0)
+        return err_set(err, ERR_INVALID, "this is not a bundle of: weft host bundle");
+    j->key = key_parse(pem, err);
+    creds = j->key ? creds_new(node_text(root, "certificate"), pem, node_text(root, "roots"), err) : NULL;
+    if (!creds)
+        return err_wrap(err, "the bundle");
+    creds_unref(creds);
+    (void)snprintf(path, sizeof(path), "%s/host.key", j->state_dir);
+    if (file_mkdirs(j->state_dir, 0700, err) || key_save(j->key, path, err))
+        return -1;
+    printf("  key        %s\n", path);
+    return keep(j, root, node_text(root, "servers"), err);
+}
+
+static int join_by_bundle(const struct args *a, struct join *j, struct err *err)
+{
+    struct node *root;
+    struct buf text;
+    int rc;
+
+    buf_init(&text, LIMIT_API_BODY_BYTES);
+    rc = file_read(args_text(a, "bundle", ""), &text, err); /* before the state folder's owner is who reads */
+    if (rc == 0)
+        rc = json_read(buf_str(&text), &j->arena, &root, err) || open_state(a, err) || keep_bundle(j, root, err) ? -1 : 0;
+    key_wipe(text.p, text.cap);
+    buf_done(&text);
+    return rc;
+}
+
+static int read_wait(const struct args *a, struct join *j, struct err *err)
+{
+    const char *text = args_text(a, "wait", NULL);
+    int64_t ns;
+
+    j->wait_until_ms = INT64_MAX;
+    if (!text)
+        return 0;
+    if (!str_duration(str_from(text), &ns))
+        return err_set(err, ERR_INVALID, "--wait %s is not a duration like 30m", text);
+    j->wait_until_ms = text_wall_ms() + ns / 1000000;
+    return 0;
 }
 
 int join_run(const struct args *a)
@@ -290,14 +428,19 @@ int join_run(const struct args *a)
             "this host is a member already (%s); to join another mesh or with another token, "
             "add --again",
             path);
-    else if (read_token(a, &j, &err) == 0 && open_state(a, &err) == 0 &&
+    else if (args_has(a, "bundle"))
+        rc = join_by_bundle(a, &j, &err);
+    else if (read_wait(a, &j, &err) == 0 && read_token(a, &j, &err) == 0 && open_state(a, &err) == 0 &&
              load_or_make_key(&j, &err) == 0)
         rc = join(&j, &err);
     key_free(j.key);
     key_wipe(&j.token, sizeof(j.token));
     arena_done(&j.arena);
-    if (rc)
-        return command_failed(&err);
+    if (rc) {
+        int code = command_failed(&err);
+
+        return j.timed_out ? EXIT_TIMEOUT : code;
+    }
     printf("  joined.    Start the agent with: %s\n",
            command_start_hint("weft-agent", "weft agent run"));
     return EXIT_DONE;

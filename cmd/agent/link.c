@@ -5,12 +5,18 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cmd/agent/agent.h"
+#include "cmd/agent/agent_parts.h"
 #include "cmd/agent/certs.h"
 #include "cmd/agent/clock.h"
+#include "cmd/agent/drains.h"
+#include "cmd/agent/health.h"
 #include "cmd/agent/link.h"
 #include "cmd/agent/member_callers.h"
-#include "cmd/agent/ports.h"
+#include "cmd/agent/membership.h"
+#include "cmd/agent/neighbours.h"
+#include "cmd/agent/problems.h"
+#include "cmd/agent/requests.h"
+#include "cmd/agent/revoked_hosts.h"
 #include "cmd/frame.h"
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
@@ -18,6 +24,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/resolver.h"
 #include "mesh/base/text.h"
+#include "mesh/catalog/resource_sum.h"
 #include "mesh/schema/identity.h"
 #include "pki/creds.h"
 #include "proxy/proxy.h"
@@ -32,6 +39,7 @@
 #define CONNECT_MS  10000
 #define BACKOFF_MIN 250
 #define BACKOFF_MAX 15000
+#define SHOW_EVERY  20u /* refusals */
 
 enum { NOTE_IO = 7, NOTE_RETRY = 8, NOTE_PING = 16, NOTE_SILENCE = 32, NOTE_REPORT = 64 };
 
@@ -46,6 +54,8 @@ struct link {
     struct task task;
     struct timer retry, ping, silence, report;
     struct fetch *fetch; /* connecting */
+    struct fetch *showing; /* what the server once said of this host */
+    unsigned strange; /* times in a row that it was said to be no member */
     struct io io;
     struct bytes in;
     bool up, is_new; /* up: upgraded; is_new: no hello answered yet */
@@ -53,6 +63,7 @@ struct link {
     struct resolver *resolver;
     struct lookup *lookup; /* under way */
     struct clock *clock;   /* a comparison under way */
+    struct revoked_hosts *revoked_hosts;
     struct server servers[AGENT_SERVERS_MAX];
     size_t server_next; /* the one to try, or that we talk to */
     struct addr at;     /* which of its addresses answered last */
@@ -65,6 +76,7 @@ struct link {
     uint64_t callers_reported; /* the last change of plaintext callers that the server knows */
     bool has_reported;         /* in this session */
     size_t members;            /* services that the server was told to be such (is_member) */
+    char *told_problems;       /* the last message about them in this session; NULL: none */
     char problem[256];    /* why it is down */
     char difference[256]; /* of the clocks; "" if there is none that matters */
     char server_name[256];
@@ -103,6 +115,42 @@ static void next_server(struct link *l)
 
 static void connect_now(struct link *l);
 
+size_t link_servers(const struct link *l, struct addr *out, size_t max)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; l && i < l->agent->member.server_count; i++) {
+        for (size_t k = 0; k < l->servers[i].found.count && n < max; k++)
+            out[n++] = l->servers[i].found.addrs[k];
+    }
+    return n;
+}
+
+/* Nameservers give the same addresses in another order each time. */
+static bool has_new(const struct resolver_answer *before, const struct resolver_answer *now)
+{
+    bool is_new = false;
+
+    for (size_t i = 0; i < now->count && !is_new; i++) {
+        is_new = true;
+        for (size_t k = 0; k < before->count && is_new; k++)
+            is_new = !addr_eq(&now->addrs[i], &before->addrs[k]);
+    }
+    return is_new;
+}
+
+/* Connections of other programs to the servers are not captured either. */
+static void take_addresses(struct link *l, struct server *s, const struct resolver_answer *answer)
+{
+    bool changed = has_new(&s->found, answer);
+    struct agent *a = l->agent;
+    struct err err;
+
+    s->found = *answer;
+    if (changed && a->capture && a->snapshot && !a->is_stopping && agent_apply_capture(a, &err))
+        log_error("capture rules were not changed, will try again: %s", err.text);
+}
+
 static void looked_up(void *arg, const struct resolver_answer *answer, const struct err *err)
 {
     struct link *l = arg;
@@ -110,7 +158,7 @@ static void looked_up(void *arg, const struct resolver_answer *answer, const str
 
     l->lookup = NULL;
     if (answer)
-        s->found = *answer;
+        take_addresses(l, s, answer);
     if (s->found.count == 0) {
         next_server(l);
         failed(l, err->text);
@@ -149,17 +197,33 @@ static int make_tls(struct link *l, struct err *err)
     return 0;
 }
 
-/* All of its addresses that are known. */
-static struct fetch_server where(const struct server *s)
+/* All of its addresses that are known. Our own connections are not captured. */
+static struct fetch_server where(const struct link *l, const struct server *s)
 {
-    return (struct fetch_server){.addrs = s->found.addrs, .addr_count = s->found.count};
+    return (struct fetch_server){
+        .addrs = s->found.addrs, .addr_count = s->found.count, .mark = l->agent->settings.capture ? CAPTURE_MARK : 0};
+}
+
+/* The server has to prove that it is one. */
+static struct fetch *call_server(struct link *l, struct fetch_request *r, fetch_fn *done, void *arg)
+{
+    struct buf uri;
+    struct fetch *f;
+
+    if (r->server.addr_count == 0)
+        return NULL;
+    buf_init(&uri, 4096);
+    server_uri(l, &uri);
+    r->expect_uris = buf_str(&uri);
+    f = fetch_start(l->agent->loop, r, done, arg);
+    buf_done(&uri);
+    return f;
 }
 
 struct fetch *link_call(struct link *l, bool with_certificate, const char *method, const char *path,
                         struct str body, fetch_fn *done, void *arg)
 {
-    const struct server *s = server_now(l);
-    struct fetch_request r = {.server = where(s),
+    struct fetch_request r = {.server = where(l, server_now(l)),
                               .tls = with_certificate ? l->tls : l->tls_bare,
                               .method = str_from(method),
                               .path = str_from(path),
@@ -168,17 +232,21 @@ struct fetch *link_call(struct link *l, bool with_certificate, const char *metho
                               .content_type = STR("application/json"),
                               .answer_max = LIMIT_APPLY_BYTES,
                               .timeout_ms = 30000};
-    struct buf uri;
-    struct fetch *f;
 
-    if (s->found.count == 0)
-        return NULL;
-    buf_init(&uri, 4096);
-    server_uri(l, &uri);
-    r.expect_uris = buf_str(&uri);
-    f = fetch_start(l->agent->loop, &r, done, arg);
-    buf_done(&uri);
-    return f;
+    return call_server(l, &r, done, arg);
+}
+
+struct fetch *link_try(struct link *l, fetch_fn *done, void *arg)
+{
+    struct fetch_request r = {.server = where(l, server_now(l)),
+                              .tls = l->tls,
+                              .path = STR("/healthz"),
+                              .host = STR("weft-server"),
+                              .answer_max = LIMIT_API_BODY_BYTES,
+                              .timeout_ms = CONNECT_MS};
+
+    r.server.mark = 0; /* by which the agent's own connections pass the rules */
+    return call_server(l, &r, done, arg);
 }
 
 /* ---- down and up ---- */
@@ -242,13 +310,18 @@ static size_t count_members(const struct agent *a)
 /* `serves`: what is in force takes calls. */
 static void write_services(struct link *l, bool serves, struct buf *b)
 {
+    bool is_first = true;
+
     l->members = 0;
     buf_adds(b, "\"services\":[");
     for (size_t i = 0; i < l->agent->local.service_count; i++) {
         struct local_service s = l->agent->local.services[i];
 
-        if (i)
-            buf_addc(b, ',');
+        if (agent_is_sshd(l->agent, &s))
+            continue;
+        buf_adds(b, is_first ? "" : ",");
+        is_first = false;
+        s.withdrawn = health_withdrawn(l->agent->health, &s);
         s.is_member = serves && is_member(l->agent, &s);
         l->members += s.is_member;
         if (s.is_member && s.listen.family == 0) { /* what comes to the port is captured, whatever the address */
@@ -260,8 +333,17 @@ static void write_services(struct link *l, bool serves, struct buf *b)
     buf_addc(b, ']');
 }
 
+static void find_sum(const struct resources *r, char out[RESOURCE_SUM_HEX])
+{
+    struct resource_sum sum = {0};
+
+    resource_sum_add_all(&sum, r);
+    resource_sum_print(&sum, out);
+}
+
 static void send_hello(struct link *l)
 {
+    char sum[RESOURCE_SUM_HEX];
     const struct agent *a = l->agent;
     const struct map_entry *e;
     char at[ADDR_TEXT_MAX];
@@ -270,16 +352,24 @@ static void send_hello(struct link *l)
 
     buf_init(&b, LIMIT_SYNC_FRAME_BYTES);
     buf_printf(&b,
-               "{\"type\":\"hello\",\"version\":\"%s\",\"features\":[\"weft-sync/1\"],\"host\":",
+               "{\"type\":\"hello\",\"version\":\"%s\",\"features\":[\"weft-sync/1\",\"requests\",\"revisions\",\"drain\"],\"host\":",
                WEFT_VERSION);
     buf_json(&b, str_from(a->member.host_id));
     if (!addr_is_loopback(&a->self.address)) /* where the others reach us; "set": whatever we come from */
         buf_printf(&b, ",\"address\":\"%s\",\"addressIsSet\":%s", addr_format_ip(&a->self.address, at),
-                   a->settings.address.family ? "true" : "false");
+                   a->settings.address.family || a->settings.network.n ? "true" : "false");
+    if (a->settings.network.n) {
+        buf_adds(&b, ",\"network\":");
+        buf_json(&b, a->settings.network);
+    }
+    buf_printf(&b, ",\"metricsPort\":%u", addr_is_loopback(&a->settings.metrics) ? 0u : a->settings.metrics.port);
     buf_adds(&b, ",\"epoch\":");
     buf_json(&b, str_from(a->epoch ? a->epoch : ""));
     buf_printf(&b, ",\"revision\":%llu,\"digest\":\"", (unsigned long long)a->revision);
-    resources_digest(&a->held, &b);
+    resources_digest(&a->held, &b); /* for servers of the first release */
+    find_sum(&a->held, sum);
+    buf_printf(&b, "\",\"sum\":\"%s\",\"ejections\":\"", sum);
+    revoked_hosts_sum(l->revoked_hosts, &b);
     buf_adds(&b, "\",\"subscriptions\":[");
     for (size_t i = 0; (e = map_each(&a->subscriptions, &i));) {
         if (n++)
@@ -296,19 +386,64 @@ void link_tell_problems(struct link *l)
 {
     struct buf b;
 
-    if (!l)
+    if (!l || !l->up)
         return;
     buf_init(&b, LIMIT_SYNC_FRAME_BYTES);
-    buf_adds(&b, "{\"type\":\"problems\",\"items\":");
-    ports_sentences(l->agent->ports, &b);
+    buf_printf(&b, "{\"type\":\"problems\",\"capture\":\"%s\",\"certificateNotAfter\":\"", l->agent->capture ? capture_backend(l->agent->capture) : "off");
+    if (certs_earliest_ms(l->agent->certs) < INT64_MAX) /* there is one */
+        time_format(&b, certs_earliest_ms(l->agent->certs), false);
+    buf_addc(&b, '"');
+    problems_write(l->agent, &b);
     buf_addc(&b, '}');
+    if (str_eq(buf_str(&b), str_from(l->told_problems))) {
+        buf_done(&b);
+        return;
+    }
+    mem_free(l->told_problems);
+    l->told_problems = str_dup(buf_str(&b));
     send_message(l, &b);
+}
+
+static void tell_neighbours(struct link *l, bool is_first)
+{
+    struct buf b;
+
+    buf_init(&b, LIMIT_SYNC_FRAME_BYTES);
+    if (neighbours_tell(l->agent->neighbours, is_first, &b))
+        send_message(l, &b);
+    else
+        buf_done(&b);
+}
+
+void link_tell_neighbours(struct link *l)
+{
+    if (l && l->up)
+        tell_neighbours(l, false);
+}
+
+static void shown(void *arg, const struct fetch_answer *answer, const struct err *err)
+{
+    struct link *l = arg;
+
+    l->showing = NULL;
+    if (err || answer->status != 200)
+        return;
+    log_info("the server knows this host again");
+    l->backoff_ms = BACKOFF_MIN;
+    timer_in(&l->retry, 1);
+}
+
+/* A server that was restored from a backup may not know it. One that has removed it says so again, and is asked now and then. */
+static void show_membership(struct link *l)
+{
+    if (l->strange++ % SHOW_EVERY == 0 && !l->showing)
+        l->showing = membership_show(l->agent, shown, l);
 }
 
 static void connected(void *arg, const struct fetch_answer *answer, const struct err *err)
 {
     struct link *l = arg;
-    struct fetch_server server = where(server_now(l));
+    struct fetch_server server = where(l, server_now(l));
     char why[512];
 
     l->fetch = NULL;
@@ -323,9 +458,12 @@ static void connected(void *arg, const struct fetch_answer *answer, const struct
     if (answer->status != 101 || !answer->io) {
         (void)snprintf(why, sizeof(why), "the server answered %u: %.*s", answer->status,
                        (int)MIN(answer->body.n, 300), answer->body.p);
+        if (answer->status == 403)
+            show_membership(l);
         down(l, why);
         return;
     }
+    l->strange = 0;
     bytes_init(&l->in);
     io_move(&l->io, answer->io, &l->task, 0);
     bytes_move(&l->in, answer->first, answer->first->n);
@@ -342,9 +480,12 @@ static void connected(void *arg, const struct fetch_answer *answer, const struct
     l->callers_reported = 0;
     l->series_reported = SIZE_MAX;
     l->has_reported = false;
+    revoked_hosts_begin(l->revoked_hosts);
     send_hello(l);
-    if (ports_count(l->agent->ports))
-        link_tell_problems(l);
+    mem_free(l->told_problems);
+    l->told_problems = NULL;
+    link_tell_problems(l);
+    tell_neighbours(l, true);
     task_wake(&l->task, IO_NOTE_READ);
 }
 
@@ -367,7 +508,7 @@ static void connect_now(struct link *l)
                                   looked_up, l);
         return;
     }
-    r.server = where(s);
+    r.server = where(l, s);
     buf_init(&uri, 4096);
     server_uri(l, &uri);
     r.expect_uris = buf_str(&uri);
@@ -447,11 +588,28 @@ static void answer_commit(struct link *l, uint64_t seq, uint64_t revision, const
     send_message(l, &b);
 }
 
+/* Is everything here that the server has sent? */
+static bool is_complete(const struct link *l, const struct node *commit)
+{
+    char sum[RESOURCE_SUM_HEX];
+    struct buf digest;
+    bool is_same;
+
+    if (node_get(commit, STR("sum"))) {
+        find_sum(&l->pending, sum);
+        return str_eq(node_text(commit, "sum"), str_from(sum));
+    }
+    buf_init(&digest, RESOURCE_SUM_HEX);
+    resources_digest(&l->pending, &digest);
+    is_same = str_eq(node_text(commit, "digest"), buf_str(&digest));
+    buf_done(&digest);
+    return is_same;
+}
+
 static void take_commit(struct link *l, const struct node *msg)
 {
     struct findings f;
     struct arena a;
-    struct buf digest;
     struct resources copy;
     uint64_t seq = 0, revision = 0;
 
@@ -459,11 +617,9 @@ static void take_commit(struct link *l, const struct node *msg)
         return;
     arena_init(&a);
     findings_init(&f, &a);
-    buf_init(&digest, 128);
-    resources_digest(&l->pending, &digest);
     if (!str_uint(node_text(msg, "seq"), 0, UINT64_MAX, &seq) ||
         !str_uint(node_text(msg, "revision"), 0, UINT64_MAX, &revision) ||
-        !str_eq(buf_str(&digest), node_text(msg, "digest"))) {
+        !is_complete(l, msg)) {
         down(l, "the server and this agent do not agree on what was sent; asking again");
     } else {
         l->backoff_ms = BACKOFF_MIN;
@@ -482,8 +638,35 @@ static void take_commit(struct link *l, const struct node *msg)
             answer_commit(l, seq, revision, NULL);
         }
     }
-    buf_done(&digest);
     arena_done(&a);
+}
+
+/* The server asks what this host has seen of the traffic. */
+static void answer_requests(struct link *l, const struct node *msg)
+{
+    struct buf b;
+
+    buf_init(&b, LIMIT_SYNC_FRAME_BYTES);
+    requests_answer(l->agent, msg, &b);
+    send_message(l, &b);
+}
+
+static void take_revoked_hosts(struct link *l, const struct node *msg)
+{
+    struct buf b;
+
+    buf_init(&b, LIMIT_SYNC_FRAME_BYTES);
+    if (revoked_hosts_take(l->revoked_hosts, msg, &b))
+        send_message(l, &b);
+    else
+        buf_done(&b);
+}
+
+/* What is in force here is what a newer revision has for this host, too. */
+static void take_revision(struct link *l, const struct node *msg)
+{
+    if (str_uint(node_text(msg, "revision"), 0, UINT64_MAX, &l->agent->revision))
+        report_soon(l->agent->report);
 }
 
 static void take_message(struct link *l, struct str body)
@@ -512,10 +695,24 @@ static void take_message(struct link *l, struct str body)
     } else if (str_eq(type, STR("refused"))) {
         agent_refused(l->agent, node_text(msg, "namespace"), node_text(msg, "service"),
                       node_text(msg, "detail"));
+    } else if (str_eq(type, STR("membership"))) {
+        membership_keep(l->agent, msg);
+    } else if (str_eq(type, STR("ejections"))) {
+        take_revoked_hosts(l, msg);
+    } else if (str_eq(type, STR("gossip"))) {
+        neighbours_take(l->agent->neighbours, msg);
+    } else if (str_eq(type, STR("requests"))) {
+        answer_requests(l, msg);
+    } else if (str_eq(type, STR("drain")) || str_eq(type, STR("undrain"))) {
+        drains_order(l->agent->drains, msg, str_eq(type, STR("undrain")));
+    } else if (str_eq(type, STR("authority"))) {
+        certs_follow(l->agent->certs, msg);
     } else if (str_eq(type, STR("registered"))) {
         agent_registered(l->agent);
         if (!l->is_new) /* else with the welcome that follows */
             certs_want(l->agent->certs);
+    } else if (str_eq(type, STR("pong"))) {
+        take_revision(l, msg);
     } else if (str_eq(type, STR("ejected"))) {
         (void)snprintf(why, sizeof(why), "this host was ejected: %.*s",
                        STR_ARG(node_text(msg, "detail")));
@@ -651,6 +848,11 @@ void link_register(struct link *l)
     send_message(l, &b);
 }
 
+void link_tell(struct link *l, struct buf *body)
+{
+    send_message(l, body);
+}
+
 void link_report_soon(struct link *l)
 {
     if (l && l->up)
@@ -724,6 +926,7 @@ struct link *link_new(struct agent *a, struct err *err)
     timer_init(&l->silence, &l->task, NOTE_SILENCE);
     timer_init(&l->report, &l->task, NOTE_REPORT);
     l->resolver = resolver_new(a->loop, a->settings.resolv_conf, a->settings.capture ? CAPTURE_MARK : 0);
+    l->revoked_hosts = revoked_hosts_new(a);
     l->server_next = (size_t)(text_random_u64() % a->member.server_count);
     if (make_tls(l, err)) {
         link_free(l);
@@ -742,6 +945,8 @@ void link_free(struct link *l)
         clock_cancel(l->clock);
     if (l->fetch)
         fetch_cancel(l->fetch);
+    if (l->showing)
+        fetch_cancel(l->showing);
     if (l->up)
         io_close(&l->io);
     bytes_done(&l->in);
@@ -750,9 +955,11 @@ void link_free(struct link *l)
     timer_stop(&l->report);
     timer_stop(&l->silence);
     task_forget(&l->task);
+    revoked_hosts_free(l->revoked_hosts);
     resources_done(&l->pending);
     tls_context_unref(l->tls);
     tls_context_unref(l->tls_bare);
     mem_free(l->epoch);
+    mem_free(l->told_problems);
     mem_free(l);
 }

@@ -1,6 +1,5 @@
 #include "cmd/agent/member_callers.h"
 
-#include "mesh/base/limits.h"
 #include "mesh/base/map.h"
 #include "proxy/proxy.h"
 
@@ -9,19 +8,15 @@ struct writer {
     struct buf *out;
 };
 
-static void add(void *arg, struct str ns, struct str service, struct str principal)
+static void add(void *arg, struct str caller)
 {
     struct writer *w = arg;
-    struct buf one;
 
-    buf_init(&one, LIMIT_HEAD_BYTES);
-    buf_printf(&one, "%.*s/%.*s %.*s", STR_ARG(ns), STR_ARG(service), STR_ARG(principal));
-    if (!one.failed && !map_get(&w->seen, buf_str(&one))) {
-        buf_adds(w->out, w->seen.count ? "," : "");
-        buf_json(w->out, buf_str(&one));
-        map_put(&w->seen, buf_str(&one), w);
-    }
-    buf_done(&one);
+    if (map_get(&w->seen, caller))
+        return;
+    buf_adds(w->out, w->seen.count ? "," : "");
+    buf_json(w->out, caller);
+    map_put(&w->seen, caller, w);
 }
 
 bool member_callers_write(struct proxy *p, size_t *told, struct buf *out)

@@ -17,6 +17,7 @@
 #include "mesh/base/log.h"
 #include "mesh/base/mem.h"
 #include "mesh/compile/compile.h"
+#include "mesh/snapshot/snapshot.h"
 
 #define FILE_BYTES (1u << 20)
 #define LOOK_MS    5000 /* for changes that no event tells of, such as an interface that comes up */
@@ -197,9 +198,10 @@ void names_apply(struct names *n)
     struct naming to = {.table = dns_table_new(), .has_ipv6 = !a->capture || capture_has_ipv6(a->capture)};
 
     capture_plan_init(&to.plan);
-    compile_names(&a->catalog, &a->self, add_name, &to);
+    compile_other_names(&a->catalog, &a->self, add_name, &to);
     (void)dns_table_add_range(to.table, &to.plan.range4); /* nobody else has names there */
     (void)dns_table_add_range(to.table, &to.plan.range6);
+    dns_server_set_directory(n->server, a->snapshot ? a->snapshot->directory : NULL, to.has_ipv6);
     dns_server_apply(n->server, to.table);
 }
 

@@ -99,15 +99,6 @@ void ports_blocked(void *arg, const struct addr *at, const struct err *why)
     link_tell_problems(p->agent->link);
 }
 
-size_t ports_count(const struct ports *p)
-{
-    size_t n = 0;
-
-    for (struct list_node *l = p->all.next; l != &p->all; l = l->next)
-        n++;
-    return n;
-}
-
 void ports_json(const struct ports *p, struct buf *out)
 {
     char at[ADDR_TEXT_MAX];

@@ -17,6 +17,5 @@ struct ports *ports_new(struct agent *a);
 void ports_free(struct ports *p);
 /* For struct proxy_options: `arg` is the ports. */
 void ports_blocked(void *arg, const struct addr *at, const struct err *why);
-size_t ports_count(const struct ports *p); /* of those that are blocked */
 void ports_json(const struct ports *p, struct buf *out);      /* a list, for the status page */
 void ports_sentences(const struct ports *p, struct buf *out); /* a JSON list of texts, for people elsewhere */

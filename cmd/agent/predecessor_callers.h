@@ -2,8 +2,10 @@
  * STRICT closes these, too, so this agent reports them as its own (proxy/worker/plaintext.h).
  *
  * Flow:      the agent before writes what has changed, each second; this one reads it, and forgets
- * all of it at that agent's end. Ownership: `known` is the caller's, one map for each agent: "IP
- * PORT" and how many connections are open. Threads:   the control thread.
+ *            all of it when that agent ends.
+ * Ownership: `known` is the caller's, one map for each agent: "IP PORT" and how many connections
+ *            are open.
+ * Threads:   the control thread.
  */
 #pragma once
 

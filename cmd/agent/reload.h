@@ -8,10 +8,14 @@
 #pragma once
 
 #include "cmd/command.h"
+#include "mesh/base/buf.h"
 
 struct agent;
 
 int agent_reload(struct agent *a, struct err *err); /* logs it, too */
 const char *agent_reload_problem(struct agent *a); /* of the last one; "" when it went well */
 
-int reload_run(const struct args *args); /* the command */
+/* Ask the running agent at its socket; `answer` gets what it says. An exit code, with the error told. */
+int agent_ask(const struct args *args, const char *method, struct str path, struct str body, struct buf *answer);
+int reload_run(const struct args *args);  /* the command */
+int confirm_run(const struct args *args); /* weft agent confirm: see outbound.h */

@@ -9,12 +9,14 @@
 #include "cmd/agent/capture/capture.h"
 #include "cmd/command.h"
 #include "cmd/manual.h"
+#include "cmd/gossip/gossip.h"
 #include "mesh/base/file.h"
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/schema/locality.h"
 #include "mesh/document/settings.h"
+#include "mesh/kinds/common.h"
 
 #define FILE_BYTES (1u << 20)
 
@@ -24,6 +26,13 @@ static const struct field_value capture_modes[] = {
     {.name = "off", .value = CAPTURE_OFF},           {.name = NULL},
 };
 
+static const struct field_value outbound_captures[] = {
+    {.name = "auto", .value = OUTBOUND_CAPTURE_AUTO},
+    {.name = "all", .value = OUTBOUND_CAPTURE_ALL},
+    {.name = "mesh", .value = OUTBOUND_CAPTURE_MESH},
+    {.name = NULL},
+};
+
 static const struct field_value mesh_versions[] = {
     {.name = "1.2", .value = 0}, {.name = "1.3", .value = 1}, {.name = NULL}};
 
@@ -31,41 +40,67 @@ static const struct field_value mesh_versions[] = {
 /* clang-format off */
 static const struct field rows[] = {
     {"address", FIELD_IP, SCHEMA_AT(agent_settings, address),
-     .meaning = "This host's IP towards the others; without it the one that the server saw."},
+     .meaning = "Address at which other hosts reach this one. By default it is detected."},
     {"locality", FIELD_STRING, SCHEMA_AT(agent_settings, locality), .check = locality_check,
-     .meaning = "Where this host stands, region/zone/subzone, for localityLbSetting."},
+     .meaning = "Location of this host, as region/zone/subzone, for localityLbSetting."},
+    {"network", FIELD_STRING, SCHEMA_AT(agent_settings, network), .check = common_check_label_value,
+     .meaning = "Name of the network of this host. Hosts of other networks are reached through their gateways."},
     {"workers", FIELD_UINT32, SCHEMA_AT(agent_settings, workers), .flags = FIELD_BOUNDED, .def = 2,
      SCHEMA_BOUNDS(1, LIMIT_WORKERS), .meaning = "Threads of the proxy."},
     {"connections_per_source", FIELD_UINT32, SCHEMA_AT(agent_settings, connections_per_source),
-     .meaning = "How many connections to its gateways one address (of IPv6 a /64) may have; 0 is half of what there is room for."},
+     .meaning = "Connections that gateways accept from one address (IPv6: one /64). 0 is half of what there is room for."},
+    {"shed_load", FIELD_SWITCH, SCHEMA_AT(agent_settings, shed_load), .def = 1,
+     .meaning = "Refuse requests before memory or CPU run out."},
+    {"exec_checks", FIELD_SWITCH, SCHEMA_AT(agent_settings, exec_checks),
+     .meaning = "Health checks may run programs on this host, as the agent's user."},
     {"capture", FIELD_ENUM, SCHEMA_HAS(agent_settings, capture), .values = capture_modes,
      .def = CAPTURE_AUTO,
-     .meaning = "What redirects connections; auto takes nftables where the kernel can, else iptables."},
+     .meaning = "How connections are redirected. auto is nftables if the kernel supports it, else iptables."},
     {"dns", FIELD_SWITCH, SCHEMA_HAS(agent_settings, dns), .def = 1,
-     .meaning = "If off, mesh names are not answered."},
+     .meaning = "Answer queries for names of the mesh."},
     {"containers", FIELD_SWITCH, SCHEMA_AT(agent_settings, containers), .def = 1,
-     .meaning = "If off, containers on bridges of this host are not let into the mesh. They call as this host does."},
+     .meaning = "Let containers on bridges of this host call the mesh, with the identity of this host."},
+    {"capture_outbound", FIELD_ENUM, SCHEMA_AT(agent_settings, outbound_capture), .values = outbound_captures,
+     .meaning = "Outbound connections that are captured: those to the mesh, or all. auto is all where outboundTrafficPolicy is REGISTRY_ONLY."},
+    {"confirm_within", FIELD_DURATION, SCHEMA_AT(agent_settings, confirm_within_ns), .flags = FIELD_BOUNDED, .def = 60000000000,
+     SCHEMA_BOUNDS(1000000000, 3600000000000),
+     .meaning = "Capturing all outbound connections is undone after this time, unless the server was reached or somebody ran weft agent confirm."},
+    {"exclude_outbound_ports", FIELD_TEXT, SCHEMA_AT(agent_settings, exclude_texts.outbound_ports),
+     .meaning = "Connections to these ports are not captured, such as 25, 6000-6010."},
+    {"exclude_outbound_ranges", FIELD_TEXT, SCHEMA_AT(agent_settings, exclude_texts.outbound_ranges),
+     .meaning = "Connections to these addresses are not captured, such as 10.0.0.0/8, fd00::1."},
+    {"exclude_outbound_users", FIELD_TEXT, SCHEMA_AT(agent_settings, exclude_texts.outbound_users),
+     .meaning = "Connections of these users' programs are not captured; names or numbers."},
+    {"exclude_outbound_groups", FIELD_TEXT, SCHEMA_AT(agent_settings, exclude_texts.outbound_groups),
+     .meaning = "Connections of these groups' programs are not captured; names or numbers."},
+    {"exclude_inbound_ports", FIELD_TEXT, SCHEMA_AT(agent_settings, exclude_texts.inbound_ports),
+     .meaning = "Ports of this host that are not captured, even if documents of the mesh name them."},
     {"mesh_tls", FIELD_ENUM, SCHEMA_AT(agent_settings, mesh_tls13), .values = mesh_versions,
-     .meaning = "Version of mutual TLS; 1.2 is resumed by tickets, 1.3 is for meshes without 1.2."},
+     .meaning = "Version of mutual TLS as a client. 1.2 resumes sessions; 1.3 is for peers that accept nothing else."},
     {"dns_port", FIELD_PORT, SCHEMA_AT(agent_settings, dns_port), .def = CAPTURE_DNS,
      .meaning = "Port for the first nameserver; the next ones follow."},
+    {"gossip_port", FIELD_UINT32, SCHEMA_AT(agent_settings, gossip_port), .flags = FIELD_BOUNDED, .def = GOSSIP_PORT,
+     SCHEMA_BOUNDS(0, UINT16_MAX),
+     .meaning = "Port, UDP and TCP, at which hosts of one zone watch each other where weft gossip enable wants it. 0: this host takes no part."},
     {"outbound", FIELD_ADDRESS, SCHEMA_AT(agent_settings, outbound),
      SCHEMA_DEFAULT("0.0.0.0:15001"),
      .meaning = "Where redirected outbound connections arrive; the port also on ::1."},
     {"inbound", FIELD_ADDRESS, SCHEMA_AT(agent_settings, inbound), SCHEMA_DEFAULT("0.0.0.0:15006"),
      .meaning = "Where redirected inbound connections arrive; the port also on ::1."},
     {"admin", FIELD_ADDRESS, SCHEMA_AT(agent_settings, admin), SCHEMA_DEFAULT("127.0.0.1:15000"),
-     .flags = FIELD_MAY_BE_OFF, .meaning = "All pages."},
+     .flags = FIELD_MAY_BE_OFF, .meaning = "Address of all status pages."},
     {"metrics", FIELD_ADDRESS, SCHEMA_AT(agent_settings, metrics),
-     SCHEMA_DEFAULT("127.0.0.1:15020"), .flags = FIELD_MAY_BE_OFF, .meaning = "Metrics and health."},
+     SCHEMA_DEFAULT("127.0.0.1:15020"), .flags = FIELD_MAY_BE_OFF, .meaning = "Address of metrics and health."},
     {"health", FIELD_ADDRESS, SCHEMA_AT(agent_settings, health), SCHEMA_DEFAULT("0.0.0.0:15021"),
-     .flags = FIELD_MAY_BE_OFF, .meaning = "Health alone, for load balancers."},
+     .flags = FIELD_MAY_BE_OFF, .meaning = "Address of health only, for load balancers."},
+    {"xds", FIELD_ADDRESS, SCHEMA_AT(agent_settings, xds), .flags = FIELD_MAY_BE_OFF,
+     .meaning = "Loopback address for gRPC programs that cannot use the socket /run/weft/xds.sock, such as 127.0.0.1:15010. By default off."},
     {"page_hosts", FIELD_TEXT, SCHEMA_AT(agent_settings, page_hosts), SCHEMA_DEFAULT(""),
      .meaning = "Host names under which admin and metrics can be reached, besides IP addresses and localhost; separated by commas."},
     {"access_log", FIELD_TEXT, SCHEMA_AT(agent_settings, access_log), SCHEMA_DEFAULT(""),
-     .meaning = "A file, - for standard output, or off. When not given, accessLogFile of MeshConfig says where; it is off when that is not given either."},
+     .meaning = "A file, - for standard output, journal, or off. The default is accessLogFile of MeshConfig, else off."},
     {"resolv_conf", FIELD_TEXT, SCHEMA_AT(agent_settings, resolv_conf),
-     SCHEMA_DEFAULT("/etc/resolv.conf"), .meaning = "Where the nameservers are read, every 5 s."},
+     SCHEMA_DEFAULT("/etc/resolv.conf"), .meaning = "File that names the nameservers; read every 5 s."},
 };
 /* clang-format on */
 
@@ -77,7 +112,7 @@ const struct settings_file agent_ini = {
     "weft-agent.ini",
     "/etc/weft/agent.ini",
     "settings of the weft agent",
-    "weft agent run reads it at start. The file and every key may be missing. With --standalone "
+    "weft agent run reads it at start. The file and every key are optional. With --standalone "
     "DIR it\nis DIR/agent.ini, and neither capture nor dns is on unless it says so.\n\n"
     "  [agent]\n  workers = 4\n  access_log = /var/log/weft/access.log",
     &agent_type,
@@ -120,6 +155,7 @@ static int read_ini(const char *path, struct arena *a, struct agent_settings *ou
     if (rc == 0 && sections)
         *out = *(const struct agent_settings *)sections->values;
     out->locality = arena_str(a, out->locality);
+    out->network = arena_str(a, out->network);
     buf_done(&text);
     return rc;
 }
@@ -180,6 +216,10 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
     rc = read_ini(path, &a, &s, err);
     if (rc == 0)
         rc = check_page_hosts(&s, path, err);
+    if (rc == 0 && s.xds.family && !addr_is_loopback(&s.xds))
+        rc = err_set(err, ERR_INVALID, "%s: xds: programs of this host alone may use it, so it is a loopback address, such as 127.0.0.1:15010", path);
+    if (rc == 0 && exclude_read(&s.exclude_texts, &a, &s.exclude, err))
+        rc = err_wrap(err, "%s", path);
     s.node = NULL;
     if (standalone_dir) {
         s.standalone_dir = arena_str(&a, str_from(standalone_dir)).p;

@@ -4,8 +4,8 @@
  *     DIR/agent.ini, services.d/  as an ordinary agent has them
  *     DIR/certs/                  file_certs.h
  *
- * What a server does between documents and an agent (catalog_build, catalog_view) is done here for the one agent there
- * is, which has subscribed to everything; the rest is agent_commit. A load is whole or not at all: certificates,
+ * What a server does between documents and an agent (catalog_build, catalog_pick) is done here for the one agent there
+ * is, which has subscribed to everything; the rest is agent_commit_catalog. A load is whole or not at all: certificates,
  * services.d and documents are read and checked first, and taken over only when the snapshot stands.
  *
  * Every change in the folders (inotify) and SIGHUP load again, DEBOUNCE_MS after the last one. A folder that went away
@@ -19,6 +19,7 @@
 
 #include "cmd/agent/agent.h"
 #include "cmd/agent/file_certs.h"
+#include "cmd/agent/health.h"
 #include "cmd/command.h"
 #include "cmd/credential.h"
 #include "mesh/base/file.h"
@@ -27,6 +28,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
 #include "mesh/schema/identity.h"
 #include "mesh/document/validate.h"
@@ -49,7 +51,9 @@ struct standalone {
     int64_t first_ms;     /* of the changes that wait, 0: none */
     struct file_certs certs;
     uint64_t revision;
-    char digest[65]; /* of the resources in force */
+    struct arena arena; /* the documents in force */
+    struct catalog all; /* of them; the agent's catalog points into both */
+    char digest[65];    /* of what a server would have sent; empty: nobody has asked yet */
     int64_t loaded_ms;
     char problem[ERR_TEXT_MAX];
 };
@@ -58,14 +62,14 @@ struct standalone {
 struct load {
     struct standalone *s;
     struct arena arena, local_arena;
+    struct arena text; /* what is read, with all its nodes */
+    struct arena kept; /* the documents alone */
     struct findings findings;
     struct object_list objects;
     struct file_certs certs;
     struct local_set local;
     struct map vips; /* address -> taken */
-    struct map wanted;
-    struct catalog all;
-    struct resources view;
+    struct catalog all, picked;
 };
 
 /* ---- reading ---- */
@@ -85,7 +89,7 @@ static void read_document(struct load *l, const char *name)
     buf_init(&text, LIMIT_APPLY_BYTES);
     if (file_read(path.p, &text, &err))
         problem(l, path.p, err.text);
-    else if (documents_parse(arena_str(&l->arena, buf_str(&text)), path, SYNTAX_AUTO, &l->arena, &l->objects,
+    else if (documents_parse(arena_str(&l->text, buf_str(&text)), path, SYNTAX_AUTO, &l->text, &l->objects,
                              &l->findings))
         log_debug("%s has errors", path.p);
     buf_done(&text);
@@ -133,6 +137,18 @@ static void check_documents(struct load *l)
     validate_set(&l->objects, &scope, &l->findings);
 }
 
+/* Checks have the nodes to point at; nobody else needs them, nor the text, which take several times the room. */
+static void keep_documents(struct load *l)
+{
+    struct object_list kept = {0};
+
+    for (size_t i = 0; i < l->objects.count; i++)
+        object_list_add(&kept, &l->kept, object_copy(l->objects.items[i], &l->kept));
+    l->objects = kept;
+    if (!l->findings.first) /* else they may quote it */
+        arena_done(&l->text);
+}
+
 /* A service without a certificate serves plaintext only. */
 static void check_identities(struct load *l)
 {
@@ -167,11 +183,12 @@ static void take(struct load *l, const struct addr *a)
 static void vip_of(void *arg, struct str ns, struct str fqdn, struct addr *vip4, struct addr *vip6)
 {
     struct load *l = arg;
-    struct str key = model_service_key(&l->arena, ns, fqdn);
+    struct str key;
 
     *vip4 = *vip6 = (struct addr){0};
     if (!l->s->agent->settings.capture)
         return;
+    key = model_service_key(&l->arena, ns, fqdn);
     for (uint64_t i = 0; i < VIP_COUNT; i++) {
         vip_candidate(key, i, vip4, vip6);
         if (!is_free(l, vip4) || !is_free(l, vip6))
@@ -200,7 +217,17 @@ static struct registered *registered_rows(struct load *l)
     return rows;
 }
 
-static void build_view(struct load *l)
+/* Who has subscribed to everything. `wanted` is to be released. */
+static struct viewer viewer_of(const struct agent *a, const struct catalog *all, struct map *wanted)
+{
+    map_init(wanted);
+    for (size_t i = 0; i < all->service_count; i++)
+        map_put(wanted, all->services[i]->key, all->services[i]);
+    return (struct viewer){
+        .ns = a->self.ns, .services = a->self.services, .service_count = a->self.service_count, .subscriptions = wanted};
+}
+
+static void build_catalog(struct load *l)
 {
     const struct agent *a = l->s->agent;
     const struct catalog_input in = {.objects = l->objects.items,
@@ -214,15 +241,13 @@ static void build_view(struct load *l)
                                      .root_namespace = str_from(a->member.root_namespace),
                                      .vip = vip_of,
                                      .vip_arg = l};
-    const struct viewer viewer = {.ns = a->self.ns,
-                                  .services = a->self.services,
-                                  .service_count = a->self.service_count,
-                                  .subscriptions = &l->wanted};
+    struct viewer viewer;
+    struct map wanted;
 
     catalog_build(&in, &l->all);
-    for (size_t i = 0; i < l->all.service_count; i++)
-        map_put(&l->wanted, l->all.services[i]->key, l);
-    catalog_view(&l->all, &viewer, &l->view);
+    viewer = viewer_of(a, &l->all, &wanted);
+    catalog_pick(&l->all, &viewer, &l->picked);
+    map_done(&wanted);
 }
 
 /* ---- one load ---- */
@@ -232,21 +257,23 @@ static void load_init(struct load *l, struct standalone *s)
     *l = (struct load){.s = s};
     arena_init(&l->arena);
     arena_init(&l->local_arena);
+    arena_init(&l->text);
+    arena_init(&l->kept);
     findings_init(&l->findings, &l->arena);
     map_init(&l->vips);
-    map_init(&l->wanted);
     catalog_init(&l->all);
-    resources_init(&l->view);
+    catalog_init(&l->picked);
 }
 
 static void load_done(struct load *l)
 {
+    catalog_done(&l->picked);
     catalog_done(&l->all);
-    resources_done(&l->view);
     map_done(&l->vips);
-    map_done(&l->wanted);
     file_certs_done(&l->certs);
     arena_done(&l->local_arena);
+    arena_done(&l->text);
+    arena_done(&l->kept);
     arena_done(&l->arena);
 }
 
@@ -274,13 +301,22 @@ static void take_self(struct load *l, struct self *former)
     agent_build_self(a, &l->local, &l->local_arena);
 }
 
+/* The agent has `picked`, and what was in force before goes with the load. */
 static void adopt(struct load *l)
 {
     struct standalone *s = l->s;
     struct agent *a = s->agent;
-    struct arena arena = a->services_arena;
+    struct arena arena = a->services_arena, documents = s->arena;
     struct file_certs certs = s->certs;
+    struct catalog all = s->all;
 
+    catalog_init(&l->picked);
+    s->revision++;
+    s->digest[0] = '\0';
+    s->arena = l->kept;
+    l->kept = documents;
+    s->all = l->all;
+    l->all = all;
     a->services_arena = l->local_arena;
     a->local = l->local;
     l->local_arena = arena;
@@ -294,26 +330,21 @@ static int put_into_force(struct load *l)
     struct agent *a = s->agent;
     struct self former;
     bool fresh_certs = !file_certs_same(&s->certs, &l->certs);
-    struct buf digest;
 
     take_self(l, &former);
     check_documents(l);
     check_identities(l);
     if (l->findings.errors == 0) {
-        build_view(l);
-        buf_init(&digest, sizeof(s->digest));
-        resources_digest(&l->view, &digest);
+        keep_documents(l);
+        build_catalog(l);
         if (fresh_certs) /* before the snapshot that names them */
             file_certs_apply(&l->certs, a->proxy);
-        if (agent_commit(a, &l->view, STR("standalone"), s->revision + 1, &l->findings) == 0) {
-            (void)snprintf(s->digest, sizeof(s->digest), "%.*s", STR_ARG(buf_str(&digest)));
-            s->revision++;
+        if (agent_commit_catalog(a, &l->picked, &l->findings) == 0) {
             adopt(l);
-            resources_init(&l->view); /* the agent has it */
+            health_follow(a->health);
         } else if (fresh_certs) {
             file_certs_apply(&s->certs, a->proxy);
         }
-        buf_done(&digest);
     }
     if (l->findings.errors == 0)
         return 0;
@@ -455,6 +486,8 @@ struct standalone *standalone_new(struct agent *a, struct err *err)
 
     s->agent = a;
     s->changes.fd = -1;
+    arena_init(&s->arena);
+    catalog_init(&s->all);
     task_init(&s->task, a->loop, run);
     timer_init(&s->load_timer, &s->task, NOTE_LOAD);
     timer_init(&s->watch_timer, &s->task, NOTE_WATCH);
@@ -482,13 +515,36 @@ void standalone_free(struct standalone *s)
     timer_stop(&s->watch_timer);
     task_forget(&s->task);
     file_certs_done(&s->certs);
+    catalog_done(&s->all);
+    arena_done(&s->arena);
     mem_free(s);
 }
 
 /* ---- pages ---- */
 
-void standalone_json(const struct standalone *s, struct buf *out)
+/* It takes as long as a load of old, and few ask. */
+static void find_digest(struct standalone *s)
 {
+    struct resources view;
+    struct viewer viewer;
+    struct buf digest;
+    struct map wanted;
+
+    resources_init(&view);
+    viewer = viewer_of(s->agent, &s->all, &wanted);
+    catalog_view(&s->all, &viewer, &view);
+    buf_init(&digest, sizeof(s->digest));
+    resources_digest(&view, &digest);
+    str_fit(s->digest, sizeof(s->digest), buf_str(&digest));
+    buf_done(&digest);
+    map_done(&wanted);
+    resources_done(&view);
+}
+
+void standalone_json(struct standalone *s, struct buf *out)
+{
+    if (!s->digest[0])
+        find_digest(s);
     buf_adds(out, "{\"folder\":");
     buf_json(out, str_from(s->agent->settings.standalone_dir));
     buf_printf(out, ",\"digest\":\"%s\",\"loaded\":\"", s->digest);

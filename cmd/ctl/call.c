@@ -3,19 +3,27 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "mesh/base/file.h"
 #include "mesh/base/findings.h"
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
 #include "proxy/wire/fetch.h"
 
-#define SERVER_SOCKET "/run/weft/api.sock"
 #define CALL_MS       60000
 
 void call_init(struct call *c, const struct args *a)
 {
-    *c = (struct call){.socket = args_path(a, "socket", "WEFT_SOCKET", SERVER_SOCKET)};
+    *c = (struct call){.socket = args_path(a, "socket", "WEFT_SOCKET", CALL_SERVER_SOCKET)};
     buf_init(&c->body, LIMIT_APPLY_BYTES * 2u);
     arena_init(&c->arena);
+}
+
+bool call_choose(struct call *c, const struct args *a)
+{
+    if (!args_has(a, "agent") && (args_has(a, "socket") || file_exists(c->socket)))
+        return false;
+    c->socket = args_path(a, "agent", "WEFT_AGENT_SOCKET", CALL_AGENT_SOCKET);
+    return true;
 }
 
 int call_done(struct call *c, int code)

@@ -10,10 +10,18 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/node.h"
 
+#define CALL_SERVER_SOCKET "/run/weft/api.sock"
+#define CALL_AGENT_SOCKET  "/run/weft/agent.sock"
+
 #define CALL_SOCKET_FLAG                                                                           \
     {                                                                                              \
         "socket", 's', FLAG_TEXT, "PATH",                                                          \
             "The server's socket (default /run/weft/api.sock, or $WEFT_SOCKET)."                   \
+    }
+
+#define CALL_AGENT_FLAG                                                                            \
+    {                                                                                              \
+        "agent", 'a', FLAG_TEXT, "PATH", "Ask the agent at this socket instead of the server."     \
     }
 
 struct call {
@@ -26,6 +34,8 @@ struct call {
 
 void call_init(struct call *c, const struct args *a);
 int call_done(struct call *c, int code); /* gives the code */
+/* The agent is asked where --agent says so, or where this machine has no server and --socket names none. True: it is. */
+bool call_choose(struct call *c, const struct args *a);
 
 /* Whatever the answer is. */
 int call_send(struct call *c, const char *method, struct str path, const char *accept,

@@ -13,7 +13,6 @@
 #include "cmd/ctl/lint.h"
 #include "cmd/ctl/secure.h"
 #include "cmd/ctl/table.h"
-#include "cmd/port_holder.h"
 #include "mesh/base/encoding.h"
 #include "mesh/base/file.h"
 #include "mesh/base/json.h"
@@ -22,8 +21,8 @@
 #include "mesh/kinds/kinds.h"
 #include "proxy/wire/fetch.h"
 
-#define AGENT_SOCKET  "/run/weft/agent.sock"
 #define PATH_BYTES    (16u << 10)
+#define KIND_BYTES    64u /* longer than any name of a kind */
 
 /* ---- apply, delete -f ---- */
 
@@ -305,7 +304,7 @@ static int get_named(const struct args *a, const char *list, const char *path,
     return code;
 }
 
-static int get_run(const struct args *a)
+static int get_one(const struct args *a)
 {
     const struct kind *k = kind_find_any(str_from(a->rest[0]));
     /* Services of documents are among those of the mesh; by name, svc/NAME, the document is shown. */
@@ -333,6 +332,30 @@ static int get_run(const struct args *a)
     }
     code = get_list(a, buf_str(&path), table_objects);
     buf_done(&path);
+    return code;
+}
+
+/* KIND,KIND shows one after the other. */
+static int get_run(const struct args *a)
+{
+    struct str rest = str_from(a->rest[0]), kind, output = str_from(args_text(a, "output", "table"));
+    char text[KIND_BYTES];
+    struct args one = *a;
+    int code = EXIT_DONE;
+
+    if (!str_has(rest, ','))
+        return get_one(a);
+    if (a->rest_count > 1 || str_eq(output, STR("json"))) {
+        fprintf(stderr, "weft: %s: ask for one kind at a time with a name or -o json\n", a->rest[0]);
+        return EXIT_USAGE;
+    }
+    one.rest[0] = text;
+    for (bool is_first = true; code == EXIT_DONE && str_next(&rest, ',', &kind); is_first = false) {
+        if (!is_first)
+            puts(str_eq(output, STR("yaml")) ? "---" : "");
+        str_fit(text, sizeof(text), kind);
+        code = get_one(&one);
+    }
     return code;
 }
 
@@ -388,6 +411,12 @@ static int token_create(const struct args *a)
     buf_json(&body, str_from(args_text(a, "service", "")));
     buf_adds(&body, ",\"from\":");
     buf_json(&body, str_from(args_text(a, "from", "")));
+    if (args_has(a, "remove-after")) {
+        buf_adds(&body, ",\"removeAfter\":");
+        buf_json(&body, str_from(args_text(a, "remove-after", "")));
+    }
+    if (args_has(a, "approval")) /* servers of the first release do not know it, and must not let anybody in without */
+        buf_adds(&body, ",\"approval\":true");
     buf_addc(&body, '}');
     code =
         call_ask(&c, "POST", STR("/v1/tokens"), "application/json", "application/json", buf_str(&body));
@@ -426,124 +455,6 @@ static int token_revoke(const struct args *a)
     }
     buf_done(&path);
     return call_done(&c, code);
-}
-
-/* ---- status ---- */
-
-/* What is wrong with a member, a line each; false: nothing. */
-static bool print_problems(const struct node *host)
-{
-    const struct node *refused = node_get(host, STR("refusedServices")), *problems = node_get(host, STR("problems"));
-    struct str name = node_text(host, "name"), revision = node_text(host, "refused"),
-               rival = node_text(host, "rival");
-
-    if (revision.n)
-        printf("\n%.*s refuses the newest revision: %.*s\n", STR_ARG(name), STR_ARG(revision));
-    for (const struct node *n = refused ? refused->first : NULL; n; n = n->next)
-        printf("\nservice %.*s/%.*s is refused: %.*s\n", STR_ARG(node_text(n, "namespace")),
-               STR_ARG(node_text(n, "name")), STR_ARG(node_text(n, "detail")));
-    for (const struct node *n = problems ? problems->first : NULL; n; n = n->next)
-        printf("\n%.*s: %.*s\n", STR_ARG(name), STR_ARG(n->text));
-    if (rival.n)
-        printf("\ntwo machines have the identity of %.*s: %.*s is connected, %.*s is not let in\n",
-               STR_ARG(name), STR_ARG(node_text(host, "source")), STR_ARG(rival));
-    return rival.n || !node_is_true(host, "connected") || !node_is_true(host, "inSync") ||
-           (refused && refused->first) || (problems && problems->first);
-}
-
-static int server_status(const struct call *c)
-{
-    const struct node *hosts = node_get(c->root, STR("hosts"));
-    bool red = false;
-
-    printf("server      %.*s, weft %.*s, trust domain %.*s\n",
-           STR_ARG(node_text(c->root, "server")), STR_ARG(node_text(c->root, "version")),
-           STR_ARG(node_text(c->root, "trustDomain")));
-    printf("revision    %.*s (%.*s documents, %.*s services)\n",
-           STR_ARG(node_text(c->root, "revision")), STR_ARG(node_text(c->root, "objects")),
-           STR_ARG(node_text(c->root, "services")));
-    printf("certificate until %.*s\n", STR_ARG(node_text(c->root, "certificateNotAfter")));
-    printf("hosts       %.*s, %.*s connected\n\n", STR_ARG(node_text(c->root, "hostCount")),
-           STR_ARG(node_text(c->root, "connected")));
-    table_print(c->root, hosts, table_hosts);
-    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
-        if (str_eq(node_text(n, "state"), STR("active")))
-            red = print_problems(n) || red;
-    }
-    return red ? EXIT_FINDINGS : EXIT_DONE;
-}
-
-/* Root sees who it is where the agent's account does not. */
-static void print_blocked(const struct node *n)
-{
-    struct str text = node_text(n, "address");
-    struct buf holder;
-    struct addr at;
-
-    buf_init(&holder, 1024);
-    if (!str_has(node_text(n, "holder"), '(') && addr_parse(text, &at))
-        port_holder(&at, &holder);
-    if (holder.n)
-        printf("blocked     %.*s is taken by %.*s", STR_ARG(text), STR_ARG(buf_str(&holder)));
-    else
-        printf("blocked     %.*s", STR_ARG(node_text(n, "detail")));
-    printf(", since %.*s; tried again every second\n", STR_ARG(node_text(n, "since")));
-    buf_done(&holder);
-}
-
-static int agent_status(const struct call *c)
-{
-    const struct node *services = node_get(c->root, STR("services")), *blocked = node_get(c->root, STR("blocked"));
-    bool connected = node_is_true(c->root, "link.connected"),
-         ready = node_is_true(c->root, "ready");
-
-    printf("host        %.*s (%.*s), weft %.*s, trust domain %.*s\n",
-           STR_ARG(node_text(c->root, "host")), STR_ARG(node_text(c->root, "id")),
-           STR_ARG(node_text(c->root, "version")), STR_ARG(node_text(c->root, "trustDomain")));
-    printf("serving     %s, revision %.*s, capture %.*s, names %s\n",
-           ready ? "yes" : "no, no configuration yet", STR_ARG(node_text(c->root, "revision")),
-           STR_ARG(node_text(c->root, "captureBackend")),
-           node_is_true(c->root, "dns") ? "on" : "off");
-    if (connected)
-        printf("server      %.*s at %.*s since %.*s\n", STR_ARG(node_text(c->root, "link.server")),
-               STR_ARG(node_text(c->root, "link.address")),
-               STR_ARG(node_text(c->root, "link.since")));
-    else
-        printf("server      not connected since %.*s: %.*s\n",
-               STR_ARG(node_text(c->root, "link.since")),
-               STR_ARG(node_text(c->root, "link.problem")));
-    printf("certificate until %.*s\n", STR_ARG(node_text(c->root, "certificateNotAfter")));
-    for (const struct node *n = services ? services->first : NULL; n; n = n->next)
-        printf("%s     %.*s/%.*s%s%.*s%s\n", node_is_true(n, "gateway") ? "gateway" : "service",
-               STR_ARG(node_text(n, "namespace")), STR_ARG(node_text(n, "name")),
-               node_is_true(n, "gateway") ? "" : " port ",
-               STR_ARG(node_is_true(n, "gateway") ? STR("") : node_text(n, "port")),
-               node_is_true(n, "refused") ? "  REFUSED by the server" : "");
-    for (const struct node *n = blocked ? blocked->first : NULL; n; n = n->next)
-        print_blocked(n);
-    return connected && ready && !(blocked && blocked->first) ? EXIT_DONE : EXIT_FINDINGS;
-}
-
-/* The server's view where there is a server, else this host's agent. */
-static int status_run(const struct args *a)
-{
-    struct call c;
-    struct err err;
-    int code;
-
-    call_init(&c, a);
-    if (args_has(a, "agent") || (!args_has(a, "socket") && !file_exists(c.socket))) {
-        c.socket = args_path(a, "agent", "WEFT_AGENT_SOCKET", AGENT_SOCKET);
-        if (call_send(&c, "GET", STR("/status"), "application/json", "application/json", STR_NONE,
-                 &err)) {
-            fprintf(stderr, "weft: neither a server nor an agent answers on this host\n");
-            return call_done(&c, EXIT_UNREACHABLE);
-        }
-        code = c.status >= 300 ? call_refused(&c) : agent_status(&c);
-        return call_done(&c, code);
-    }
-    code = call_ask(&c, "GET", STR("/v1/status"), "application/json", "application/json", STR_NONE);
-    return call_done(&c, code < 0 ? server_status(&c) : code);
 }
 
 /* ---- the table ---- */
@@ -612,15 +523,13 @@ static const struct flag token_flags[] = {
     {"service", 0, FLAG_TEXT, "NAME[,...]",
      "Services the host may offer, NAME or NAMESPACE/NAME (default: names that no other host has)."      },
     {"from",    0, FLAG_TEXT, "CIDR[,...]", "Addresses from which the host may join (default: any)."},
+    {"approval", 0, FLAG_SWITCH, NULL, "Hosts wait until an operator approves them: weft host approve HOST."},
+    {"remove-after", 0, FLAG_TEXT, "DURATION",
+     "Remove a host that has been away so long (default: remove_after of server.ini)."},
     CALL_SOCKET_FLAG,
 };
 static const struct flag list_flags[] = {OUTPUT_FLAG, CALL_SOCKET_FLAG};
 static const struct flag plain_flags[] = {CALL_SOCKET_FLAG};
-static const struct flag status_flags[] = {
-    {"agent", 'a', FLAG_TEXT, "PATH", "Ask the agent at this socket instead of the server."},
-    CALL_SOCKET_FLAG,
-};
-
 const struct command ctl_commands[] = {
     {"apply", "-f FILE [flags]", "Apply documents, all or none.",
      "Istio's documents, unchanged, in YAML, JSON or INI. If there are errors, all of them are reported with file and line, and\n"
@@ -646,7 +555,7 @@ const struct command ctl_commands[] = {
     {"get", "KIND [NAME] [flags]", "Show documents, or hosts, services, endpoints, certificates, tokens, revisions, audit.",
      "Kinds have Istio's names: virtualservices (vs), destinationrules (dr), gateways (gw), serviceentries (se), workloadentries\n"
      "(we), peerauthentications (pa). services (svc) are those of the mesh; with a NAME, a Service document is shown.\n\n"
-     "  weft get hosts\n  weft get vs -A\n  weft get vs reviews -o yaml",
+     "  weft get hosts\n  weft get gw,vs -A\n  weft get vs reviews -o yaml",
      get_flags, COUNT(get_flags), 1, 2, get_run},
     {"delete", "KIND/NAME | -f FILE", "Delete documents.", "  weft delete vs/reviews\n  weft delete -f rules.yaml", delete_flags,
      COUNT(delete_flags), 0, 2, delete_run},
@@ -654,13 +563,11 @@ const struct command ctl_commands[] = {
      "  weft secure --check\n  weft secure -n shop\n  weft secure bank --port 8081",
      secure_flags, SECURE_FLAGS, 0, 1, secure_run},
     {"token create", "[flags]", "Create a join token. It is printed once; the server stores only its hash.",
-     "  weft token create\n  weft token create --uses 20 --ttl 24h --service web,api --from 10.0.0.0/16", token_flags,
+     "  weft token create\n  weft token create --uses 20 --ttl 24h --service web,api --from 10.0.0.0/16\n"
+     "  weft token create --uses 100 --ttl 720h --approval\n  weft token create --uses 1000 --ttl 8760h --remove-after 1h", token_flags,
      COUNT(token_flags), 0, 0, token_create},
     {"token list", "[flags]", "List join tokens, without their secrets.", NULL, list_flags, COUNT(list_flags), 0, 0, token_list},
     {"token revoke", "TOKEN-ID", "Revoke a join token. Hosts that joined with it remain members.", NULL, plain_flags,
      COUNT(plain_flags), 1, 1, token_revoke},
-    {"status", "[flags]", "Show the state of the server and its hosts or, on other machines, of this host's agent.",
-     "The exit code is 1 if a host is disconnected or out of date, or offers a service that it is not allowed to offer.", status_flags,
-     COUNT(status_flags), 0, 0, status_run},
 };
 const size_t ctl_command_count = COUNT(ctl_commands);

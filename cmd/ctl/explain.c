@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "cmd/ctl/call.h"
+#include "cmd/ctl/explain_request.h"
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
 
@@ -91,6 +92,12 @@ static int explain_run(const struct args *a)
         fprintf(stderr, "weft: --output %.*s: write text or json\n", STR_ARG(form));
         return EXIT_USAGE;
     }
+    if (a->rest_count == 1)
+        return explain_request_run(a);
+    if (args_has(a, "agent")) {
+        fprintf(stderr, "weft: --agent is for a REQUEST-ID; rules of CALLER and SERVICE are explained by the server\n");
+        return EXIT_USAGE;
+    }
     call_init(&c, a);
     buf_init(&b, LIMIT_OBJECT_BYTES);
     buf_addc(&b, '{');
@@ -115,22 +122,27 @@ static const struct flag flags[] = {
     {"header", 'H', FLAG_REPEATED, "NAME: VALUE", "A header of the request; may be repeated."       },
     {"token",  0,   FLAG_TEXT,     "JWT",         "A token that the request carries."               },
     {"output", 'o', FLAG_TEXT,     "text|json",   "Output format (default text)."                   },
+    CALL_AGENT_FLAG,
     CALL_SOCKET_FLAG,
 };
 
 const struct command explain_command = {
     "explain",
-    "CALLER SERVICE[:PORT] [flags]",
-    "Explain what becomes of a call: route, endpoints, mutual TLS, policies.",
+    "CALLER SERVICE[:PORT] | REQUEST-ID [flags]",
+    "Explain what becomes of a call, or what became of a request: route, endpoints, mutual TLS, policies.",
     "CALLER is a host, or a service: the first host that offers it. Nothing is sent: the rules of "
     "both hosts judge the\n"
     "request as their agents would. Each step names the document, rule, file and line that "
     "decides. Exit code 1: the call\n"
     "is refused.\n"
     "\n"
-    "  weft explain shop web --path /admin --header 'x-user: ann'",
+    "REQUEST-ID is the x-request-id of a request that was sent, or the ID of its trace: every agent on its way says what it did, and\n"
+    "how long it took. Access logs and weft tap have it. Exit code 1: the request failed.\n"
+    "\n"
+    "  weft explain shop web --path /admin --header 'x-user: ann'\n"
+    "  weft explain 6f1c2a0e-93b1-4d0a-8d7e-52f1a9c3b7e4",
     flags,
     COUNT(flags),
-    2,
+    1,
     2,
     explain_run};

@@ -1,6 +1,7 @@
 /* The operator's commands about one host. */
 #include <stdio.h>
 
+#include "cmd/ctl/bundle.h"
 #include "cmd/ctl/call.h"
 #include "mesh/base/limits.h"
 
@@ -35,9 +36,41 @@ static int eject_run(const struct args *a)
     struct call c;
     int code = change(a, &c, "POST", "/eject", NULL, STR_NONE);
 
+    if (code < 0) {
+        printf("host %s ejected: its services are withdrawn, and all agents refuse its certificates from now on\n", a->rest[0]);
+        if (node_text(c.root, "away").n && !str_eq(node_text(c.root, "away"), STR("0")))
+            printf("%.*s agent(s) without a session follow when they are back: weft status\n", STR_ARG(node_text(c.root, "away")));
+    }
+    return call_done(&c, code < 0 ? EXIT_DONE : code);
+}
+
+static void print_grants(const struct call *c);
+
+static int approve_run(const struct args *a)
+{
+    struct call c;
+    struct buf list;
+    int code;
+
+    buf_init(&list, LIMIT_API_BODY_BYTES);
+    for (size_t i = 1; i < a->rest_count; i++)
+        buf_printf(&list, "%s%s", i > 1 ? "," : "", a->rest[i]);
+    code = change(a, &c, "POST", "/approve", list.n ? "services" : NULL, buf_str(&list));
+    buf_done(&list);
+    if (code < 0) {
+        printf("host %s is a member now\n", a->rest[0]);
+        print_grants(&c);
+    }
+    return call_done(&c, code < 0 ? EXIT_DONE : code);
+}
+
+static int refuse_run(const struct args *a)
+{
+    struct call c;
+    int code = change(a, &c, "POST", "/refuse", NULL, STR_NONE);
+
     if (code < 0)
-        printf("host %s ejected: its services are withdrawn and its key is refused from now on\n",
-               a->rest[0]);
+        printf("host %s was refused; to ask again it needs another use of a token\n", a->rest[0]);
     return call_done(&c, code < 0 ? EXIT_DONE : code);
 }
 
@@ -105,18 +138,112 @@ static int revoke_run(const struct args *a)
     return change_grants(a, "/revoke");
 }
 
+static int crl_run(const struct args *a)
+{
+    struct call c;
+    int code;
+
+    call_init(&c, a);
+    code = call_ask(&c, "GET", STR("/v1/revocations"), "application/x-pem-file", "application/json", STR_NONE);
+    if (code < 0)
+        printf("%.*s", STR_ARG(buf_str(&c.body)));
+    return call_done(&c, code < 0 ? EXIT_DONE : code);
+}
+
+static int order_drain(const struct args *a, const char *what)
+{
+    struct buf path, body;
+    struct call c;
+    int code;
+
+    call_init(&c, a);
+    buf_init(&path, PATH_BYTES);
+    buf_init(&body, LIMIT_API_BODY_BYTES);
+    buf_adds(&path, "/v1/hosts/");
+    call_escape(&path, str_from(a->rest[0]));
+    buf_printf(&path, "/%s", what);
+    buf_addc(&body, '{');
+    if (a->rest_count > 1) {
+        buf_adds(&body, "\"service\":");
+        buf_json(&body, str_from(a->rest[1]));
+    }
+    if (args_has(a, "deadline")) {
+        buf_adds(&body, a->rest_count > 1 ? ",\"deadline\":" : "\"deadline\":");
+        buf_json(&body, str_from(args_text(a, "deadline", "")));
+    }
+    buf_addc(&body, '}');
+    code = call_ask(&c, "POST", buf_str(&path), "application/json", "application/json", buf_str(&body));
+    buf_done(&path);
+    buf_done(&body);
+    return call_done(&c, code < 0 ? EXIT_DONE : code);
+}
+
+static int drain_run(const struct args *a)
+{
+    int code = order_drain(a, "drain");
+
+    if (code == EXIT_DONE)
+        printf("host %s drains %s: weft status shows when that is done\n", a->rest[0], a->rest_count > 1 ? a->rest[1] : "all its services");
+    return code;
+}
+
+static int undrain_run(const struct args *a)
+{
+    int code = order_drain(a, "undrain");
+
+    if (code == EXIT_DONE)
+        printf("host %s brings %s back into use\n", a->rest[0], a->rest_count > 1 ? a->rest[1] : "all its services");
+    return code;
+}
+
 static const struct flag flags[] = {CALL_SOCKET_FLAG};
+static const struct flag drain_flags[] = {
+    {"deadline", 'd', FLAG_TEXT, "DURATION", "Time after which connections that are still open are closed (default 30s)."},
+    CALL_SOCKET_FLAG,
+};
+
+static const struct flag bundle_flags[] = {
+    {"address",      0, FLAG_TEXT, "IP", "Address at which other hosts reach this one."},
+    {"service",      0, FLAG_TEXT, "NAME[,...]",
+     "Services the host may offer, NAME or NAMESPACE/NAME (default: names that no other host has)."},
+    {"remove-after", 0, FLAG_TEXT, "DURATION",
+     "Remove the host when it has been away so long (default: remove_after of server.ini)."},
+    CALL_SOCKET_FLAG,
+};
 
 const struct command host_commands[] = {
     {"host eject", "HOST",
      "Remove a host permanently: its services are withdrawn and its key is rejected.",
-     "For a machine that was stolen, compromised or reinstalled. A machine with a new key can join\n"
-     "under the same name.",
+     "For a machine that was stolen, compromised or reinstalled. The server and all agents reject its key and close its\n"
+     "connections at once. A machine with a new key can join under the same name.",
      flags, COUNT(flags), 1, 1, eject_run},
+    {"host approve", "HOST [SERVICE...]", "Approve a host that waits to join.",
+     "Hosts that join with a token of weft token create --approval wait; weft status and weft get hosts show them as pending. A\n"
+     "request is dropped after a day. With services, the host may offer these, whatever its token says.\n\n"
+     "  weft host approve web-3\n  weft host approve web-3 web shop/api",
+     flags, COUNT(flags), 1, ARGS_MAX, approve_run},
+    {"host refuse", "HOST", "Refuse a host that waits to join.",
+     "It may ask again with another use of a token. To reject its key permanently, use weft host eject.\n\n  weft host refuse web-3",
+     flags, COUNT(flags), 1, 1, refuse_run},
+    {"host bundle", "HOST FILE [flags]", "Write a file with which a host joins without a connection.",
+     "Writes its key, certificate and the server's addresses to FILE, which must not exist and only its owner can read. Carry it to\n"
+     "the host, where weft join --bundle FILE needs no connection. Delete it then: anyone who has it can impersonate the host.\n\n"
+     "  weft host bundle web-3 web-3.bundle --address 10.0.0.13 --service web",
+     bundle_flags, COUNT(bundle_flags), 2, 2, bundle_run},
+    {"host crl", "", "Print the list of revoked certificates (X.509 CRL): those of ejected hosts.",
+     "For standalone agents, and other programs that trust the mesh's issuer and read such lists. Agents of the mesh need none. A\n"
+     "list is valid for 30 days: fetch it again each day.\n\n"
+     "  weft host crl > /etc/weft/edge/certs/mesh.crl",
+     flags, COUNT(flags), 0, 0, crl_run},
     {"host remove", "HOST", "Remove a host; its name and its services can be used again.",
      "For a machine that no longer exists. One that still runs is disconnected and can join again with\n"
      "a new token; to reject its key permanently, use weft host eject.\n\n  weft host remove web-3",
      flags, COUNT(flags), 1, 1, remove_run},
+    {"host drain", "HOST [SERVICE] [flags]", "Take a host, or one of its services, out of use without failing a request.",
+     "The same as weft drain on that host, which has to be connected.\n\n  weft host drain web-3\n  weft host drain web-3 shop/api --deadline 5m",
+     drain_flags, COUNT(drain_flags), 1, 2, drain_run},
+    {"host undrain", "HOST [SERVICE] [flags]", "Bring a drained host or service back into use.",
+     "Without SERVICE, all that is drained.\n\n  weft host undrain web-3", flags, COUNT(flags), 1, 2, undrain_run},
     {"host rename", "HOST NAME", "Rename a host.", "  weft host rename web-3 web-4", flags,
      COUNT(flags), 2, 2, rename_run},
     {"host grant", "HOST SERVICE...", "Allow a host to offer these services.",

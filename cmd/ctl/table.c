@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "cmd/screen.h"
 #include "mesh/base/limits.h"
 
 #define COLUMNS_MAX 12
@@ -24,6 +25,7 @@ const struct table_column table_hosts[] = {
     {"LAST SEEN", "lastSeen" },
     {"ENDPOINTS", "endpoints"},
     {"SERVICES",  "services" },
+    {"NOT USED",  "withdrawn"},
     {"ID",        "id"       },
     {NULL,        NULL       }
 };
@@ -89,6 +91,22 @@ const struct table_column table_failures[] = {
     {"ENDPOINT", "endpoint"  },
     {"MS",       "durationMs"},
     {"REASON",   "reason"    },
+    {"ID",       "requestId" },
+    {NULL,       NULL        }
+};
+const struct table_column table_mesh_failures[] = {
+    {"TIME",     "time"      },
+    {"HOST",     "host"      },
+    {"CALLER",   "caller"    },
+    {"SERVICE",  "service"   },
+    {"METHOD",   "method"    },
+    {"PATH",     "path"      },
+    {"STATUS",   "status"    },
+    {"FLAGS",    "flags"     },
+    {"ENDPOINT", "endpoint"  },
+    {"MS",       "durationMs"},
+    {"REASON",   "reason"    },
+    {"ID",       "requestId" },
     {NULL,       NULL        }
 };
 
@@ -119,7 +137,7 @@ static void print_cell(const struct node *row, const char *path, struct buf *out
 
     buf_clear(out);
     if (n && n->kind != NODE_LIST && n->kind != NODE_MAP)
-        buf_add(out, n->text);
+        screen_text(out, n->text);
     for (const struct node *e = n ? n->first : NULL; e; e = e->next) {
         if (e != n->first)
             buf_addc(out, ',');

@@ -13,4 +13,4 @@ void table_print(const struct node *root, const struct node *items,
                  const struct table_column *columns);
 
 extern const struct table_column table_objects[], table_hosts[], table_services[],
-    table_endpoints[], table_certificates[], table_tokens[], table_revisions[], table_audit[], table_failures[];
+    table_endpoints[], table_certificates[], table_tokens[], table_revisions[], table_audit[], table_failures[], table_mesh_failures[];

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cmd/server/acme_order.h"
+#include "cmd/server/publish.h"
 #include "cmd/web_client.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/json.h"
@@ -315,6 +316,7 @@ static struct object *with_certificate(const struct object *o, const struct item
     *made = *o;
     made->spec = spec;
     made->node = NULL;
+    made->meta.revision = 0; /* it changes with the certificate */
     return made;
 }
 
@@ -363,7 +365,7 @@ static void serve(void *arg, struct str host, struct str token, struct str answe
     set_text(&i->token, token);
     set_text(&i->answer, answer);
     i->looks = 0;
-    publish_soon(i->all->server->publish);
+    publish_documents_soon(i->all->server->publish);
     timer_in(&i->timer, SERVED_MS);
 }
 
@@ -404,7 +406,7 @@ static void done(void *arg, struct str chain, struct str key, const struct err *
                  STR_ARG(i->hosts));
     }
     stop_serving(i);
-    publish_soon(i->all->server->publish);
+    publish_documents_soon(i->all->server->publish);
     acme_look(i->all);
 }
 

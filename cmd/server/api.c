@@ -6,13 +6,16 @@
 
 #include "cmd/server/api.h"
 #include "cmd/server/member_callers.h"
-#include "cmd/server/presence.h"
+#include "cmd/server/membership.h"
+#include "cmd/server/control_metrics.h"
+#include "cmd/server/requests.h"
 #include "cmd/server/server.h"
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/log.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/sync.h"
+#include "pki/ca.h"
 #include "pki/creds.h"
 #include "pki/key.h"
 #include "store/ledger.h"
@@ -22,7 +25,7 @@
 
 /* ---- tokens ---- */
 
-/* {"uses","ttl","services","from"}, all of them texts or numbers. What is not understood is
+/* {"uses","ttl","services","from","removeAfter"}, all of them texts or numbers, and "approval". What is not understood is
  * refused: a token without the limits that were meant opens the mesh. */
 static int read_token_wish(struct api_call *c, struct enrol_token *want, struct err *err)
 {
@@ -34,8 +37,14 @@ static int read_token_wish(struct api_call *c, struct enrol_token *want, struct 
     if (json_read(c->r->body, &c->arena, &body, err))
         return -1;
     if (body->kind != NODE_MAP)
-        return err_set(err, ERR_INVALID, "send a JSON object: uses, ttl, services, from");
+        return err_set(err, ERR_INVALID, "send a JSON object: uses, ttl, services, from, removeAfter, approval");
     for (const struct node *n = body->first; n; n = n->next) {
+        if (str_eq(n->key, STR("approval"))) {
+            if (n->kind != NODE_BOOL)
+                return err_set(err, ERR_INVALID, "approval must be true or false");
+            want->needs_approval = str_eq(n->text, STR("true"));
+            continue;
+        }
         if (n->kind != NODE_STRING && n->kind != NODE_NUMBER)
             return err_set(err, ERR_INVALID, "%.*s must be a text, not %s", STR_ARG(n->key),
                            node_kind_name(n->kind));
@@ -51,9 +60,13 @@ static int read_token_wish(struct api_call *c, struct enrol_token *want, struct 
                 return err_set(err, ERR_INVALID, "ttl \"%.*s\" is not a duration like 1h or 30m",
                                STR_ARG(n->text));
             want->ttl_ms = ns / 1000000;
+        } else if (str_eq(n->key, STR("removeAfter"))) {
+            if (!str_duration(n->text, &ns))
+                return err_set(err, ERR_INVALID, "removeAfter \"%.*s\" is not a duration like 1h or 72h", STR_ARG(n->text));
+            want->remove_after_ms = ns / 1000000;
         } else {
             return err_set(err, ERR_INVALID,
-                           "\"%.*s\" is not known here: uses, ttl, services, from",
+                           "\"%.*s\" is not known here: uses, ttl, services, from, removeAfter, approval",
                            STR_ARG(n->key));
         }
     }
@@ -113,7 +126,14 @@ static void write_token(struct api_call *c, struct buf *out, const struct ledger
             buf_addc(out, ',');
         buf_json(out, model_service_key(&c->arena, t->grants[i].ns, t->grants[i].service));
     }
-    buf_printf(out, "],\"unrestricted\":%s}", t->unrestricted ? "true" : "false");
+    buf_printf(out, "],\"unrestricted\":%s,\"approval\":%s", t->unrestricted ? "true" : "false", t->pending ? "true" : "false");
+    buf_adds(out, ",\"from\":[");
+    for (size_t i = 0; i < t->source_count; i++) {
+        if (i)
+            buf_addc(out, ',');
+        buf_json(out, t->sources[i]);
+    }
+    buf_printf(out, "],\"removeAfterSeconds\":%lld}", (long long)t->remove_after_ms / 1000);
 }
 
 static void get_tokens(struct api_call *c)
@@ -275,96 +295,23 @@ static void get_revisions(struct api_call *c)
 
 /* ---- state of the server ---- */
 
-static void get_status(struct api_call *c)
-{
-    struct server *s = c->server;
-    const struct registry_host *h;
-    size_t hosts = 0, behind = 0, n = 0;
-    struct buf out;
-
-    buf_init(&out, LIMIT_APPLY_BYTES);
-    buf_adds(&out, "{\"server\":");
-    buf_json(&out, str_from(s->name));
-    buf_printf(&out, ",\"version\":\"%s\",\"revision\":%lld,\"epoch\":\"%s\",\"trustDomain\":",
-               WEFT_VERSION, (long long)revision_current(s->revisions), store_epoch(s->store));
-    buf_json(&out, str_from(s->settings.trust_domain));
-    buf_adds(&out, ",\"rootNamespace\":");
-    buf_json(&out, str_from(s->settings.root_namespace));
-    buf_printf(&out,
-               ",\"services\":%zu,\"objects\":%zu,\"connected\":%zu,\"certificateNotAfter\":\"",
-               publish_catalog(s->publish)->service_count,
-               revision_head(s->revisions)->objects.count, s->session_count);
-    time_format(&out, creds_not_after_ms(s->creds), false);
-    buf_adds(&out, "\",\"hosts\":[");
-    for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
-        const struct session *x = session_of(s, h->id);
-
-        if (n++)
-            buf_addc(&out, ',');
-        api_write_host(c, &out, h);
-        hosts++;
-        behind += h->state == REGISTRY_ACTIVE && !x;
-    }
-    buf_printf(&out, "],\"hostCount\":%zu,\"hostsAway\":%zu}", hosts, behind);
-    reply_json(c->r, 200, &out);
-    buf_done(&out);
-}
-
 static void get_health(struct api_call *c)
 {
     serve_answer(c->r, 200, "text/plain", STR("ok\n"));
 }
 
-static void write_presence_metrics(const struct server *s, struct buf *out)
+/* Without a valid certificate no agent talks to it. */
+static void get_readiness(struct api_call *c)
 {
-    size_t counts[PRESENCE_GONE];
-
-    presence_count(s->presences, counts);
-    buf_adds(out, "# TYPE weft_hosts gauge\n");
-    for (int i = 0; i < PRESENCE_GONE; i++)
-        buf_printf(out, "weft_hosts{endpoints=\"%s\"} %zu\n", presence_name((enum presence)i),
-                   counts[i]);
+    if (MIN(creds_not_after_ms(c->server->creds), ca_issuer_not_after_ms(c->server->ca)) > loop_wall_ms(c->server->loop))
+        get_health(c);
+    else
+        serve_answer(c->r, 503, "text/plain", STR("a certificate of the server has ended: weft ca status\n"));
 }
 
 static void get_metrics(struct api_call *c)
 {
-    const struct server *s = c->server;
-    struct buf out;
-
-    buf_init(&out, LIMIT_API_BODY_BYTES);
-    buf_printf(&out, "# TYPE istio_build gauge\nistio_build{component=\"pilot\",tag=\"%s\"} 1\n",
-               WEFT_VERSION);
-    buf_printf(&out, "# TYPE pilot_info gauge\npilot_info{version=\"%s\"} 1\n", WEFT_VERSION);
-    buf_printf(&out, "# TYPE istiod_uptime_seconds gauge\nistiod_uptime_seconds %lld\n",
-               (long long)((loop_now_ms(s->loop) - s->started_ms) / 1000));
-    buf_printf(&out, "# TYPE pilot_xds gauge\npilot_xds{version=\"%s\"} %zu\n", WEFT_VERSION,
-               s->session_count);
-    buf_printf(&out, "# TYPE pilot_xds_pushes counter\npilot_xds_pushes{type=\"weft\"} %llu\n",
-               (unsigned long long)s->counters.pushes);
-    buf_printf(
-        &out,
-        "# TYPE pilot_total_xds_rejects counter\npilot_total_xds_rejects{type=\"weft\"} %llu\n",
-        (unsigned long long)s->counters.nacks);
-    buf_printf(&out, "# TYPE pilot_services gauge\npilot_services %zu\n",
-               publish_catalog(s->publish)->service_count);
-    buf_printf(&out, "# TYPE galley_validation_passed counter\ngalley_validation_passed %llu\n",
-               (unsigned long long)s->counters.applies);
-    buf_printf(&out, "# TYPE galley_validation_failed counter\ngalley_validation_failed %llu\n",
-               (unsigned long long)s->counters.applies_refused);
-    buf_printf(&out,
-               "# TYPE citadel_server_success_cert_issuance_count counter\n"
-               "citadel_server_success_cert_issuance_count %llu\n",
-               (unsigned long long)s->counters.certificates);
-    buf_printf(&out,
-               "# TYPE weft_joins_total counter\nweft_joins_total{result=\"joined\"} %llu\n"
-               "weft_joins_total{result=\"refused\"} %llu\n",
-               (unsigned long long)s->counters.joins,
-               (unsigned long long)s->counters.joins_refused);
-    buf_printf(&out, "# TYPE weft_revision gauge\nweft_revision %lld\n",
-               (long long)revision_current(s->revisions));
-    write_presence_metrics(s, &out);
-    serve_answer(c->r, 200, "text/plain; version=0.0.4", buf_str(&out));
-    buf_done(&out);
+    control_metrics_reply(c->server, c->r);
 }
 
 /* ---- agents ---- */
@@ -372,6 +319,11 @@ static void get_metrics(struct api_call *c)
 static void post_join(struct api_call *c)
 {
     enrol_join(c->server, c->r);
+}
+
+static void post_host(struct api_call *c)
+{
+    enrol_add_host(c->server, c->r);
 }
 
 static void post_recover(struct api_call *c)
@@ -382,6 +334,11 @@ static void post_recover(struct api_call *c)
 static void post_certificates(struct api_call *c)
 {
     enrol_certificates(c->server, c->r, c->host_id);
+}
+
+static void post_membership(struct api_call *c)
+{
+    membership_take_back(c->server, c->r, c->host_id);
 }
 
 static void get_stream(struct api_call *c)
@@ -407,27 +364,44 @@ static const struct {
     {"GET",    "/v1/tokens",                        VIEW,   get_tokens,        NULL           },
     {"DELETE", "/v1/tokens/{id}",                   ADMIN,  delete_token,      NULL           },
     {"GET",    "/v1/hosts",                         VIEW,   api_list_hosts,    NULL           },
+    {"POST",   "/v1/hosts",                         ADMIN,  post_host,         NULL           },
     {"GET",    "/v1/hosts/{host}",                  VIEW,   api_get_host,      NULL           },
     {"DELETE", "/v1/hosts/{host}",                  ADMIN,  api_remove_host,   NULL           },
     {"POST",   "/v1/hosts/{host}/eject",            ADMIN,  api_eject_host,    NULL           },
+    {"POST",   "/v1/hosts/{host}/approve",          ADMIN,  api_approve_host,  NULL           },
+    {"POST",   "/v1/hosts/{host}/refuse",           ADMIN,  api_refuse_host,   NULL           },
     {"POST",   "/v1/hosts/{host}/rename",           ADMIN,  api_rename_host,   NULL           },
+    {"POST",   "/v1/hosts/{host}/drain",            ADMIN,  api_drain_host,    NULL           },
+    {"POST",   "/v1/hosts/{host}/undrain",          ADMIN,  api_undrain_host,  NULL           },
     {"POST",   "/v1/hosts/{host}/grant",            ADMIN,  api_grant_host,    NULL           },
     {"POST",   "/v1/hosts/{host}/revoke",           ADMIN,  api_revoke_host,   NULL           },
     {"GET",    "/v1/services",                      VIEW,   get_services,      NULL           },
     {"GET",    "/v1/endpoints",                     VIEW,   get_endpoints,     NULL           },
     {"GET",    "/v1/certificates",                  VIEW,   get_certificates,  NULL           },
+    {"GET",    "/v1/authority",                     VIEW,   api_get_authority,      NULL      },
+    {"POST",   "/v1/authority/rotate",              ADMIN,  api_rotate_authority,   NULL      },
+    {"POST",   "/v1/authority/next",                ADMIN,  api_advance_authority,  NULL      },
+    {"POST",   "/v1/authority/back",                ADMIN,  api_retreat_authority,  NULL      },
+    {"POST",   "/v1/authority/request",             ADMIN,  api_request_authority,  NULL      },
+    {"GET",    "/v1/revocations",                   VIEW,   api_get_revocations, NULL         },
     {"GET",    "/v1/audit",                         VIEW,   get_audit,         NULL           },
     {"GET",    "/v1/revisions",                     VIEW,   get_revisions,     NULL           },
     {"GET",    "/v1/callers",                       VIEW,   member_callers_get, NULL          },
+    {"GET",    "/v1/gossip",                        VIEW,   api_list_gossip,   NULL           },
+    {"POST",   "/v1/gossip/enable",                 ADMIN,  api_enable_gossip, NULL           },
+    {"POST",   "/v1/gossip/disable",                ADMIN,  api_disable_gossip, NULL          },
+    {"POST",   "/v1/gossip/rotate",                 ADMIN,  api_rotate_gossip, NULL           },
+    {"POST",   "/v1/requests",                      VIEW,   api_requests,      NULL           },
     {"POST",   "/v1/explain",                       VIEW,   api_explain,       NULL           },
-    {"GET",    "/v1/status",                        VIEW,   get_status,        NULL           },
+    {"GET",    "/v1/status",                        VIEW,   api_status,        NULL           },
     {"GET",    "/v1/watch",                         VIEW,   api_watch,         api_watch_query},
     {"POST",   "/v1/join",                          ANYONE, post_join,         NULL           },
     {"POST",   "/v1/agent/recover",                 ANYONE, post_recover,      NULL           },
     {"POST",   "/v1/agent/certificates",            AGENT,  post_certificates, NULL           },
+    {"POST",   "/v1/agent/membership",              AGENT,  post_membership,   NULL           },
     {"GET",    "/v1/agent/stream",                  AGENT,  get_stream,        NULL           },
     {"GET",    "/healthz",                          ANYONE, get_health,        NULL           },
-    {"GET",    "/readyz",                           ANYONE, get_health,        NULL           },
+    {"GET",    "/readyz",                           ANYONE, get_readiness,        NULL           },
     {"GET",    "/metrics",                          VIEW,   get_metrics,       NULL           },
     {"GET",    "/v1/namespaces/{ns}/{kind}/{name}", VIEW,   api_get,           NULL           },
     {"PUT",    "/v1/namespaces/{ns}/{kind}/{name}", ADMIN,  api_put,           api_put_query  },
@@ -534,6 +508,8 @@ void api_body_limit(const struct serve_request *r, size_t *max)
 
     if (role == ROLE_ADMIN && str_eq(r->path, STR("/v1/apply")))
         *max = LIMIT_APPLY_BYTES;
+    else if ((role == ROLE_ADMIN || role == ROLE_VIEW) && str_eq(r->path, STR("/v1/requests")))
+        *max = REQUESTS_BODY_BYTES;
     else if (role != ROLE_NONE)
         *max = LIMIT_API_BODY_BYTES;
 }

@@ -28,9 +28,29 @@ void api_list_hosts(struct api_call *c);
 void api_get_host(struct api_call *c);
 void api_remove_host(struct api_call *c);
 void api_eject_host(struct api_call *c);
+void api_approve_host(struct api_call *c);
+void api_refuse_host(struct api_call *c);
 void api_rename_host(struct api_call *c);
+void api_drain_host(struct api_call *c);
+void api_undrain_host(struct api_call *c);
 void api_grant_host(struct api_call *c);
 void api_revoke_host(struct api_call *c);
+
+/* api_authority.c */
+void api_get_authority(struct api_call *c);
+void api_rotate_authority(struct api_call *c);
+void api_advance_authority(struct api_call *c);
+void api_retreat_authority(struct api_call *c);
+void api_request_authority(struct api_call *c);
+
+/* revocations.c */
+void api_get_revocations(struct api_call *c);
+
+/* api_gossip.c */
+void api_list_gossip(struct api_call *c);
+void api_enable_gossip(struct api_call *c);
+void api_disable_gossip(struct api_call *c);
+void api_rotate_gossip(struct api_call *c);
 
 /* api_model.c */
 void api_apply(struct api_call *c);
@@ -39,6 +59,9 @@ void api_put(struct api_call *c);
 void api_delete(struct api_call *c);
 void api_list(struct api_call *c);
 extern const char *const api_apply_query[], *const api_put_query[], *const api_list_query[];
+
+/* api_status.c */
+void api_status(struct api_call *c);
 
 /* explain.c */
 void api_explain(struct api_call *c);

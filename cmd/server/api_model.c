@@ -7,6 +7,7 @@
 #include "cmd/credential.h"
 #include "cmd/server/api.h"
 #include "cmd/server/plain_callers.h"
+#include "cmd/server/publish.h"
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/log.h"
@@ -24,13 +25,15 @@ const char *const api_apply_query[] = {"dryRun", "message", "expectRevision", "s
 const char *const api_put_query[] = {"dryRun", "message", NULL};
 const char *const api_list_query[] = {"namespace", "after", "wait", NULL};
 
-/* One change on its way to a commit. */
 /* A text as it was sent. */
 struct sent_text {
     struct sent_text *next;
     struct str file, text;
+    struct str rest; /* from `line` on; 0: nothing was looked for yet */
+    unsigned line;
 };
 
+/* One change on its way to a commit. */
 struct change {
     struct api_call *call;
     struct sent_text *texts;
@@ -62,17 +65,21 @@ static const char *result_name(enum revision_result r)
 
 /* ---- checking ---- */
 
+/* Registered names are NAME.NAMESPACE.svc.DOMAIN, in lower case. */
 static bool knows_host(void *arg, struct str fqdn, struct str ns)
 {
     const struct server *s = arg;
-    const struct registry_service *svc;
+    const struct registry_service *svc = NULL;
+    struct str rest, name, home;
+    struct arena a;
 
     (void)ns; /* any namespace's service may be a destination */
-    for (size_t i = 0; (svc = registry_service_each(s->registry, &i));) {
-        if (str_eq_nocase(svc->fqdn, fqdn))
-            return true;
-    }
-    return false;
+    arena_init(&a);
+    rest = arena_lower(&a, fqdn);
+    if (str_cut(&rest, '.', &name) && str_cut(&rest, '.', &home))
+        svc = registry_service(s->registry, home, name);
+    arena_done(&a);
+    return svc && str_eq_nocase(svc->fqdn, fqdn);
 }
 
 static bool has_labels(const struct registry_workload *w, const struct labels *wanted)
@@ -259,30 +266,35 @@ static void check_stored(struct change *x, const struct object *o, struct str js
                      STR_ARG(f.first->detail));
 }
 
-static struct str from_line(struct str text, unsigned line)
+/* Documents are asked for in the order in which they stand, so each line is read once. */
+static struct str from_line(struct sent_text *t, unsigned line)
 {
     struct str ignored;
 
-    while (line > 1 && str_cut(&text, '\n', &ignored))
-        line--;
-    return line > 1 ? STR_NONE : text;
+    if (t->line == 0 || line < t->line) {
+        t->rest = t->text;
+        t->line = 1;
+    }
+    while (t->line < line && str_cut(&t->rest, '\n', &ignored))
+        t->line++;
+    return t->line < line ? STR_NONE : t->rest;
 }
 
 /* The document as it was written, up to the next one of its file: of kinds with rules, whose lines weft explain tells. */
 static struct str source_of(const struct change *x, size_t i)
 {
     const struct object_meta *m = &x->objects.items[i]->meta, *next = i + 1 < x->objects.count ? &x->objects.items[i + 1]->meta : NULL;
-    const struct sent_text *t = x->texts;
+    struct sent_text *t = x->texts;
     struct str text, rest;
 
     while (t && !str_eq(t->file, m->file))
         t = t->next;
     if (!t || m->line == 0 || (m->kind->id != KIND_VIRTUAL_SERVICE && m->kind->id != KIND_AUTHORIZATION_POLICY))
         return STR_NONE;
-    text = from_line(t->text, m->line);
+    text = from_line(t, m->line);
     if (!next || !str_eq(next->file, m->file))
         return text;
-    rest = next->line > m->line ? from_line(t->text, next->line) : text;
+    rest = next->line > m->line ? from_line(t, next->line) : text;
     return str_sub(text, 0, text.n - rest.n);
 }
 
@@ -362,7 +374,7 @@ static void commit(struct change *x)
     }
     s->counters.applies++;
     api_watch_committed(s, revision, changes, results, count);
-    publish_soon(s->publish);
+    publish_documents_soon(s->publish);
     answer_done(x, revision, changes, results, count);
 }
 
@@ -414,7 +426,7 @@ static void parse(struct change *x, struct str text, struct str file, enum synta
     const struct documents_how how = {.syntax = syntax, .skip_kinds = x->skip_kinds};
     struct sent_text *sent = ARENA_NEW(&x->call->arena, struct sent_text);
 
-    *sent = (struct sent_text){x->texts, file, text};
+    *sent = (struct sent_text){.next = x->texts, .file = file, .text = text};
     x->texts = sent;
 
     if (documents_read(text, file, &how, &x->call->arena, &x->objects, f))

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cmd/server/api.h"
+#include "cmd/server/control_metrics.h"
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -250,6 +251,7 @@ void api_watch_committed(struct server *s, int64_t revision, const struct revisi
     uint64_t from = ws->event_count, kinds = 0;
     struct watcher *next;
 
+    control_metrics_committed(s, changes, results, count);
     for (size_t i = 0; i < count; i++) {
         const struct kind *k = kind_find(changes[i].kind);
 

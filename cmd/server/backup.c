@@ -20,11 +20,14 @@
 
 #include "cmd/command.h"
 #include "cmd/owner.h"
+#include "cmd/server/carry_over.h"
+#include "cmd/server/passphrase.h"
 #include "cmd/server/server.h"
 #include "mesh/base/file.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "pki/ca.h"
+#include "store/ledger.h"
 #include "store/store.h"
 
 #define FILES_MAX   64u          /* in the CA's folder */
@@ -100,6 +103,36 @@ static int add_authority(struct files *f, const char *dir, struct arena *a, stru
     return rc;
 }
 
+/* What tells whether the authority is changing: pki/ca.h. */
+static struct str authority_state(const char *dir, struct arena *a)
+{
+    struct str text;
+    struct err ignored; /* there is none before the first rotation */
+    struct buf b;
+
+    buf_init(&b, FILE_BYTES);
+    text = file_read(server_path(a, dir, "state.json"), &b, &ignored) == 0 ? arena_str(a, buf_str(&b)) : STR_NONE;
+    buf_done(&b);
+    return text;
+}
+
+/* The server may exchange its files meanwhile: then they are read again. */
+static int add_whole_authority(struct files *f, const char *dir, struct arena *a, struct err *err)
+{
+    size_t before = f->count;
+    struct str state;
+    int rc = -1;
+
+    for (unsigned tries = 0; tries < 5; tries++) {
+        f->count = before;
+        state = authority_state(dir, a);
+        rc = add_authority(f, dir, a, err);
+        if (str_eq(state, authority_state(dir, a)))
+            return rc;
+    }
+    return rc ? rc : err_set(err, ERR_CONFLICT, "the certificate authority changes all the time: try again");
+}
+
 /* Whoever the folder belongs to. */
 static int owner_of(const char *dir, struct owner *o, struct err *err)
 {
@@ -121,7 +154,7 @@ static struct store_image *read_state(const char *dir, bool shared, struct files
 
     if (owner_of(dir, &owner, err) || owner_become(&owner, err))
         return NULL;
-    if (add_authority(f, server_path(a, dir, SERVER_CA), a, err) == 0)
+    if (add_whole_authority(f, server_path(a, dir, SERVER_CA), a, err) == 0)
         image = store_image_open(server_path(a, dir, SERVER_DATABASE), shared, err);
     if (owner_return(&owner, image ? err : &ignored)) {
         store_image_close(image);
@@ -202,9 +235,11 @@ struct restore {
     struct files files;
     bool has_authority; /* in `files` */
     bool has_ini;       /* on this machine */
+    bool needs_passphrase;
     const char *ini;    /* path */
     struct server_settings settings;
     const char *state, *work, *fresh, *old, *kept;
+    struct ledger_carried carried; /* from the database that is replaced */
     struct owner owner;
 };
 
@@ -324,12 +359,22 @@ static int clear_work(struct restore *r, struct err *err)
     return remove_tree(r->fresh, err);
 }
 
+/* The one that is replaced; a restore that was cut short may have moved it. */
+static const char *database_before(struct restore *r)
+{
+    const char *path = server_path(&r->arena, r->state, SERVER_DATABASE);
+
+    return file_exists(path) ? path : server_path(&r->arena, r->old, SERVER_DATABASE);
+}
+
 static int write_fresh(struct restore *r, struct err *err)
 {
+    struct ca_view view;
     struct ca *ca;
 
     if (file_mkdirs(r->fresh, 0700, err) || file_mkdirs(r->old, 0700, err) ||
-        store_restore(r->image, server_path(&r->arena, r->fresh, SERVER_DATABASE), err))
+        store_restore(r->image, server_path(&r->arena, r->fresh, SERVER_DATABASE), err) ||
+        carry_over(server_path(&r->arena, r->fresh, SERVER_DATABASE), database_before(r), r->fresh, &r->carried, err))
         return -1;
     if (r->has_authority &&
         file_mkdirs(server_path(&r->arena, r->fresh, SERVER_CA), 0700, err))
@@ -347,10 +392,12 @@ static int write_fresh(struct restore *r, struct err *err)
                        str_ends(name, STR(".key")) ? 0600 : 0644, err))
             return -1;
     }
-    ca = ca_open(server_path(&r->arena, r->has_authority ? r->fresh : r->state, SERVER_CA), err);
+    ca = ca_look(server_path(&r->arena, r->has_authority ? r->fresh : r->state, SERVER_CA), STR_NONE, err);
     if (!ca)
         return err_wrap(err, r->has_authority ? "the authority of the backup"
                                               : "the backup has no authority, and the one here");
+    ca_view(ca, &view);
+    r->needs_passphrase = view.is_locked;
     ca_close(ca);
     return 0;
 }
@@ -442,8 +489,18 @@ static void report(const struct restore *r)
     printf("  restored  %s/%s%s\n", r->state, SERVER_DATABASE,
            r->has_authority ? " and " SERVER_CA "/" : "; the authority stays as it was");
     printf("  %s   %s\n", r->has_ini ? "kept   " : "created", r->ini);
+    if (r->carried.hosts)
+        printf("  joined    %zu host(s) after the backup was made: they stay members\n", r->carried.hosts);
+    if (r->carried.ejections)
+        printf("  ejected   %zu host(s) after the backup was made: they stay out\n", r->carried.ejections);
+    if (r->carried.revoked_tokens)
+        printf("  revoked   %zu join token(s), for they may have been used since: make new ones\n", r->carried.revoked_tokens);
     if (r->kept)
         printf("  before    %s, the way back: weft restore %s\n", r->kept, r->kept);
+    if (r->needs_passphrase)
+        printf("  needs     the passphrase of the authority's keys at its start: ca_passphrase_file in %s, or the credential\n"
+               "            " PASSPHRASE_CREDENTIAL " of its unit\n",
+               r->ini);
     printf("\n  Start the server:\n    %s\n\n"
            "  Hosts look for it at %s: this machine has to answer there.\n",
            command_start_hint("weft-server", "weft server run"), r->settings.advertise);

@@ -2,7 +2,9 @@
  * looked at, so that one run tells all that is wrong. */
 #include <stdio.h>
 
+#include "cmd/cacerts.h"
 #include "cmd/command.h"
+#include "cmd/server/passphrase.h"
 #include "cmd/server/server.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
@@ -46,20 +48,30 @@ static bool check_rows(struct store *s, struct arena *a)
     return good;
 }
 
-static bool check_ca(const char *dir, struct arena *a)
+/* Without the passphrase an encrypted key cannot be compared: no inconsistency. */
+static bool check_ca(const char *dir, const struct args *args, const struct server_settings *settings, struct arena *a)
 {
-    struct err err;
-    struct ca *ca = ca_open(dir, &err);
-    struct buf until;
+    struct buf until, passphrase;
+    struct ca_view v = {.stage = CA_STEADY};
+    struct err err, ignored;
+    struct ca *ca;
     bool good;
 
     buf_init(&until, 64);
-    if (ca)
+    buf_init(&passphrase, CA_PASSPHRASE_MAX);
+    if (passphrase_find(args, settings, &passphrase, &ignored))
+        buf_clear(&passphrase);
+    ca = ca_look(dir, buf_str(&passphrase), &err);
+    if (ca) {
+        ca_view(ca, &v);
         time_format(&until, ca_issuer_not_after_ms(ca), false);
-    good = tell(
-        "authority", ca ? 0 : -1, &err,
-        arena_printf(a, "root, issuer and key fit; the issuer ends %.*s", STR_ARG(buf_str(&until)))
-            .p);
+    }
+    good = tell("authority", ca ? 0 : -1, &err,
+                arena_printf(a, "%s; the issuer ends %.*s",
+                             v.is_locked ? "root and issuer fit, the key is encrypted and was not looked at" : "root, issuer and key fit",
+                             STR_ARG(buf_str(&until)))
+                    .p);
+    cacerts_wipe(&passphrase);
     buf_done(&until);
     ca_close(ca);
     return good;
@@ -91,7 +103,7 @@ int server_check(const struct args *a)
                     ? arena_printf(&arena, "%s, whole, at %lld", db, (long long)store_seq(store)).p
                     : "");
             good &= store ? check_rows(store, &arena) : false;
-            good &= check_ca(server_path(&arena, state, SERVER_CA), &arena);
+            good &= check_ca(server_path(&arena, state, SERVER_CA), a, &settings, &arena);
         }
         store_close(store);
     }

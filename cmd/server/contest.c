@@ -5,16 +5,13 @@
  *
  * The question is a message that every agent ignores; the kernel over there acknowledges it.
  */
-#include <linux/tcp.h>
-#include <netinet/in.h>
 #include <stdio.h>
-#include <sys/socket.h>
 
 #include "cmd/server/server.h"
+#include "cmd/server/suspects.h"
 #include "mesh/base/log.h"
 #include "mesh/base/mem.h"
 
-#define ESTABLISHED 1 /* TCP_ESTABLISHED of netinet/tcp.h, whose tcp_info has no bytes */
 #define LOOK_MS     50
 #define PATIENCE_MS 3000 /* for an answer; then the machine is gone */
 
@@ -29,18 +26,6 @@ struct contest {
     int64_t asked_ms;
     uint64_t acked; /* by the other machine, before the question */
 };
-
-/* How many bytes the other machine has acknowledged. False: the connection is not there any more. */
-static bool acked_bytes(int fd, uint64_t *bytes)
-{
-    struct tcp_info info = {0};
-    socklen_t n = sizeof(info);
-
-    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &n) || info.tcpi_state != ESTABLISHED)
-        return false;
-    *bytes = info.tcpi_bytes_acked;
-    return true;
-}
 
 static void reaped(struct reap *r)
 {
@@ -86,7 +71,7 @@ static void run(struct task *t, unsigned notes)
     struct session *old = session_of(c->server, str_from(c->host_id));
     struct serve_request *r = c->r;
     uint64_t acked = 0;
-    bool is_there = old && acked_bytes(session_fd(old), &acked);
+    bool is_there = old && suspects_acked_bytes(session_fd(old), &acked);
 
     (void)notes; /* the timer's alone */
     if (is_there && acked > c->acked) {
@@ -119,7 +104,7 @@ bool contest_begin(struct server *s, struct session *old, struct serve_request *
     struct contest *c;
     uint64_t acked;
 
-    if (!acked_bytes(session_fd(old), &acked))
+    if (!suspects_acked_bytes(session_fd(old), &acked))
         return false;
     c = mem_zalloc(sizeof(*c));
     c->acked = acked;

@@ -20,7 +20,6 @@
 #include "store/store.h"
 
 #define CLOCK_SKEW_MS_MAX 300000 /* a join with clocks further apart is refused with both times */
-#define JOIN_TTL_MS_MAX   (366ll * 24 * 3600 * 1000)
 #define REQUESTS_MAX      100  /* certificates in one call */
 #define SIGNED_MINUTE     1000 /* certificates for one host: 429 */
 #define STRANGERS_MINUTE  60   /* refused joins and recoveries from one address: 429 */
@@ -33,94 +32,6 @@ static bool too_often(struct server *s, struct serve_request *r, struct str who,
     serve_header(r, "retry-after", STR("60"));
     reply_problem(r, 429, http_reason(429), "too many requests; try again in a minute");
     return true;
-}
-
-/* ---- tokens ---- */
-
-int enrol_read_grants(struct str list, bool may_be_any, struct registry_grant *out, size_t *count,
-                      struct err *err)
-{
-    struct str item;
-
-    *count = 0;
-    while (str_next(&list, ',', &item)) {
-        struct str ns = STR("default"), name = str_trim(item), head;
-        bool is_any = may_be_any && str_eq(name, STR("*"));
-
-        if (is_any)
-            ns = name;
-        else if (str_cut(&name, '/', &head))
-            ns = head;
-        if (!is_any && (!identity_label_ok(ns) || !identity_label_ok(name)))
-            return err_set(err, ERR_INVALID,
-                           "\"%.*s\" is not a service: write NAME or NAMESPACE/NAME%s",
-                           STR_ARG(item), may_be_any ? ", or '*' for every name nobody has" : "");
-        if (*count == ENROL_GRANTS_MAX)
-            return err_set(err, ERR_LIMIT, "more than %u services at once", ENROL_GRANTS_MAX);
-        out[(*count)++] = (struct registry_grant){ns, name, name};
-    }
-    return 0;
-}
-
-static int parse_sources(struct str list, struct str *out, size_t *count, struct err *err)
-{
-    struct str item;
-    struct cidr c;
-
-    *count = 0;
-    while (str_next(&list, ',', &item)) {
-        if (!cidr_parse(str_trim(item), &c))
-            return err_set(err, ERR_INVALID, "\"%.*s\" is not an address range: write 10.0.0.0/16",
-                           STR_ARG(item));
-        if (*count == ENROL_GRANTS_MAX)
-            return err_set(err, ERR_LIMIT, "more than %u ranges in one token", ENROL_GRANTS_MAX);
-        out[(*count)++] = str_trim(item);
-    }
-    return 0;
-}
-
-int enrol_token_create(struct server *s, const struct enrol_token *want,
-                       const struct ledger_audit *audit, struct buf *join, struct buf *id,
-                       struct err *err)
-{
-    struct registry_grant grants[ENROL_GRANTS_MAX];
-    struct str sources[ENROL_GRANTS_MAX], endpoints[TOKEN_ENDPOINTS_MAX],
-        rest = str_from(s->settings.advertise), item;
-    struct ledger_token row = {.grants = grants, .sources = sources};
-    struct token token;
-    uint8_t hash[HASH_BYTES];
-    struct buf hex;
-    size_t count = 0;
-    int rc = -1;
-
-    if (want->uses < 1 || want->uses > 1000000)
-        return err_set(err, ERR_INVALID, "uses must be between 1 and 1000000");
-    if (want->ttl_ms < 1000 || want->ttl_ms > JOIN_TTL_MS_MAX)
-        return err_set(err, ERR_INVALID, "ttl must be between 1s and 8784h");
-    if (enrol_read_grants(want->services, false, grants, &row.grant_count, err) ||
-        parse_sources(want->from, sources, &row.source_count, err))
-        return -1;
-    while (count < TOKEN_ENDPOINTS_MAX && str_next(&rest, ',', &item))
-        endpoints[count++] = str_trim(item);
-    if (token_mint(ca_pin(s->ca), endpoints, count, &token, err))
-        return -1;
-    buf_init(&hex, 2 * HASH_BYTES + 1);
-    token_hash(token.secret, hash);
-    hex_encode(&hex, hash, sizeof(hash));
-    row.id = str_from(token.id);
-    row.secret = buf_str(&hex);
-    row.uses_max = row.uses_left = want->uses;
-    row.created_ms = audit->now_ms;
-    row.expires_ms = audit->now_ms + want->ttl_ms;
-    row.creator = audit->actor;
-    row.unrestricted = row.grant_count == 0;
-    if (ledger_token_add(s->store, &row, audit, err) == 0 && token_format(&token, join, err) == 0) {
-        buf_adds(id, token.id);
-        rc = 0;
-    }
-    key_wipe(&token, sizeof(token));
-    buf_done(&hex);
-    return rc;
 }
 
 /* ---- signing ---- */
@@ -172,9 +83,9 @@ static int csr_pin(struct str csr, struct buf *hex, struct err *err)
     return 0;
 }
 
-/* The part of the answer that joining and coming back share. */
+/* The part of the answer that joining and coming back share. `key_text`: the host's key, if it was made here; else empty. */
 static int answer_host(struct server *s, struct serve_request *r, const struct registry_host *h,
-                       struct str csr, struct arena *a, struct err *err)
+                       struct str csr, struct str key_text, struct arena *a, struct err *err)
 {
     struct ledger_certificate row;
     struct buf uri, pem, body;
@@ -200,20 +111,46 @@ static int answer_host(struct server *s, struct serve_request *r, const struct r
         buf_json(&body, str_from(s->settings.root_namespace));
         buf_adds(&body, ",\"server\":");
         buf_json(&body, str_from(s->name));
+        buf_adds(&body, ",\"servers\":");
+        buf_json(&body, str_from(s->settings.advertise));
         buf_printf(&body,
                    ",\"joins\":%lld,\"serverTime\":%lld,\"certificate\":", (long long)h->joins,
                    (long long)loop_wall_ms(s->loop));
         buf_json(&body, buf_str(&pem));
         buf_adds(&body, ",\"roots\":");
         buf_json(&body, ca_roots_pem(s->ca));
+        if (key_text.n) {
+            buf_adds(&body, ",\"key\":");
+            buf_json(&body, key_text);
+        }
         buf_addc(&body, '}');
         reply_json(r, 200, &body);
         rc = 0;
     }
+    if (key_text.n)
+        key_wipe(body.p, body.cap);
     buf_done(&uri);
     buf_done(&pem);
     buf_done(&body);
     return rc;
+}
+
+/* An operator has to approve the host first. It asks again by its key (recover). Agents of the first release show the detail. */
+static void answer_pending(struct serve_request *r, const struct registry_host *h, struct arena *a)
+{
+    struct buf body;
+
+    buf_init(&body, LIMIT_API_BODY_BYTES);
+    buf_adds(&body, "{\"state\":\"pending\",\"hostId\":");
+    buf_json(&body, h->id);
+    buf_adds(&body, ",\"name\":");
+    buf_json(&body, h->name);
+    buf_adds(&body, ",\"detail\":");
+    buf_json(&body, arena_printf(a, "an operator has to approve this host, on the server: weft host approve %.*s; then join again with the same token",
+                                 STR_ARG(h->name)));
+    buf_addc(&body, '}');
+    reply_json(r, 202, &body);
+    buf_done(&body);
 }
 
 static int check_clock(const struct server *s, const struct node *body, struct err *err)
@@ -285,8 +222,14 @@ static int join(struct server *s, struct serve_request *r, struct arena *a, stru
     audit.object = want.host_name;
     if (ledger_spend_token(s->store, &want, &audit, a, &host, &replayed, err))
         goto out;
+    if (host.state == REGISTRY_PENDING) {
+        answer_pending(r, &host, a);
+        log_info("host waits for an approval host=%.*s id=%.*s token=%.*s", STR_ARG(host.name), STR_ARG(host.id), STR_ARG(want.token));
+        rc = 0;
+        goto out;
+    }
     session_regrant(s, host.id); /* its agent may run: it was a member already */
-    rc = answer_host(s, r, &host, node_text(body, "csr"), a, err);
+    rc = answer_host(s, r, &host, node_text(body, "csr"), STR_NONE, a, err);
     if (rc == 0)
         log_info("host joined host=%.*s id=%.*s token=%.*s replayed=%d", STR_ARG(host.name),
                  STR_ARG(host.id), STR_ARG(want.token), replayed);
@@ -314,6 +257,94 @@ void enrol_join(struct server *s, struct serve_request *r)
     } else {
         s->counters.joins++;
     }
+    arena_done(&a);
+}
+
+/* ---- a host that has not called yet ---- */
+
+/* A token that lives for this call, so that the host comes in as any other does. */
+static int spend_own_token(struct server *s, const struct enrol_token *limits, struct ledger_join *want, const struct ledger_audit *audit,
+                           struct arena *a, struct registry_host *host, struct err *err)
+{
+    uint8_t hash[HASH_BYTES];
+    struct buf join, id, hex;
+    struct token token;
+    int rc;
+
+    buf_init(&join, TOKEN_MAX + 1);
+    buf_init(&id, TOKEN_ID_MAX + 1);
+    buf_init(&hex, 2 * HASH_BYTES + 1);
+    rc = enrol_token_create(s, limits, audit, &join, &id, err) || token_parse(buf_str(&join), &token, err) ? -1 : 0;
+    if (rc == 0) {
+        token_hash(token.secret, hash);
+        key_wipe(&token, sizeof(token));
+        hex_encode(&hex, hash, sizeof(hash));
+        want->token = buf_str(&id);
+        want->secret_hash = buf_str(&hex);
+        rc = ledger_spend_token(s->store, want, audit, a, host, NULL, err);
+    }
+    key_wipe(join.p, join.cap);
+    buf_done(&join);
+    buf_done(&id);
+    buf_done(&hex);
+    return rc;
+}
+
+static int read_new_host(const struct node *body, struct enrol_token *limits, struct ledger_join *want, struct err *err)
+{
+    struct str remove_after = node_text(body, "removeAfter");
+    struct addr ip;
+    int64_t ns = 0;
+
+    want->host_name = node_text(body, "name");
+    want->address = node_text(body, "address");
+    limits->services = node_text(body, "services");
+    if (!addr_parse_ip(want->address, &ip) || addr_is_any(&ip))
+        return err_set(err, ERR_INVALID, "address \"%.*s\" is not an IP address others could reach", STR_ARG(want->address));
+    if (remove_after.n && !str_duration(remove_after, &ns))
+        return err_set(err, ERR_INVALID, "removeAfter \"%.*s\" is not a duration like 1h or 72h", STR_ARG(remove_after));
+    limits->remove_after_ms = ns / 1000000;
+    return 0;
+}
+
+/* {"name","address","services","removeAfter"}: an operator joins for the host. Its key is made here and travels with the answer. */
+static int add_host(struct server *s, struct serve_request *r, struct arena *a, struct err *err)
+{
+    struct enrol_token limits = {.uses = 1, .ttl_ms = 60000};
+    struct ledger_join want = {.source = r->peer, .now_ms = loop_wall_ms(s->loop)};
+    struct key *key = key_new();
+    struct ledger_audit audit;
+    struct registry_host host;
+    char text[KEY_PEM_MAX];
+    struct buf csr, pin;
+    struct node *body;
+    int rc = -1;
+
+    buf_init(&csr, LIMIT_API_BODY_BYTES);
+    buf_init(&pin, 2 * HASH_BYTES + 1);
+    role_audit(s, r, "host.add", a, &audit);
+    if (json_read(r->body, a, &body, err) == 0 && read_new_host(body, &limits, &want, err) == 0 && key_csr(key, &csr, err) == 0 &&
+        csr_pin(buf_str(&csr), &pin, err) == 0) {
+        audit.object = want.host_name;
+        want.pin = buf_str(&pin);
+        if (spend_own_token(s, &limits, &want, &audit, a, &host, err) == 0)
+            rc = answer_host(s, r, &host, buf_str(&csr), (struct str){text, key_pem(key, text)}, a, err);
+        key_wipe(text, sizeof(text));
+    }
+    key_free(key);
+    buf_done(&csr);
+    buf_done(&pin);
+    return rc;
+}
+
+void enrol_add_host(struct server *s, struct serve_request *r)
+{
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    if (add_host(s, r, &a, &err))
+        reply_err(r, &err);
     arena_done(&a);
 }
 
@@ -449,12 +480,17 @@ static int recover(struct server *s, struct serve_request *r, struct arena *a, s
     if (json_read(r->body, a, &body, err) || csr_pin(node_text(body, "csr"), &pin, err))
         goto out;
     h = registry_host_by_pin(s->registry, buf_str(&pin));
+    if (h && str_eq(h->id, node_text(body, "host")) && h->state == REGISTRY_PENDING) {
+        answer_pending(r, h, a);
+        rc = 0;
+        goto out;
+    }
     if (!h || !str_eq(h->id, node_text(body, "host")) || h->state != REGISTRY_ACTIVE) {
         (void)err_set(err, ERR_DENIED,
                       "no member with this key; join the host again with a new token");
         goto out;
     }
-    rc = answer_host(s, r, h, node_text(body, "csr"), a, err);
+    rc = answer_host(s, r, h, node_text(body, "csr"), STR_NONE, a, err);
     if (rc == 0)
         log_info("host came back host=%.*s id=%.*s", STR_ARG(h->name), STR_ARG(h->id));
 out:

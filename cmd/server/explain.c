@@ -13,6 +13,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/compile/compile.h"
+#include "mesh/compile/unknown.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/kinds.h"
 #include "pki/jwk.h"
@@ -41,8 +42,9 @@ struct explanation {
     bool is_refused;
     /* the caller */
     const struct registry_host *host;
-    const struct local_service *service; /* of the host that calls; NULL: the host itself */
+    struct str service; /* key of the one that was asked for by its name; empty: it was the host */
     struct host_view view;
+    const struct snapshot *rules; /* of the view: those that the caller goes by */
     /* whom it calls */
     const struct service *to;
     uint16_t port;
@@ -89,8 +91,10 @@ static int find_caller(struct explanation *e, struct str name, struct err *err)
 
     e->host = registry_host_named(e->server->registry, name);
     for (size_t i = 0; !e->host && i < count; i++) {
-        if (offers(&rows[i], name))
-            e->host = registry_host(e->server->registry, rows[i].host_id);
+        if (!offers(&rows[i], name))
+            continue;
+        e->host = registry_host(e->server->registry, rows[i].host_id);
+        e->service = model_service_key(e->a, rows[i].service.ns, model_fqdn(e->a, rows[i].service.name, rows[i].service.ns, str_from(e->server->settings.domain)));
     }
     return e->host ? 0
                    : err_set(err, ERR_MISSING,
@@ -98,14 +102,27 @@ static int find_caller(struct explanation *e, struct str name, struct err *err)
                              STR_ARG(name));
 }
 
+/* A service that has callers of its own has rules of its own for them, too. */
+static void find_rules(struct explanation *e)
+{
+    const struct snapshot *all = e->rules = e->view.rules;
+
+    for (size_t i = 0; i < all->caller_count; i++) {
+        if (str_eq(all->callers[i].service, e->service))
+            e->rules = all->callers[i].rules;
+    }
+}
+
 static void tell_caller(struct explanation *e)
 {
     const struct self *self = &e->view.self;
     struct caller c = model_caller(self->services, self->service_count, self->ns);
-    struct str identity =
-        c.service && !c.service->is_gateway ? c.service->identity : self->identity;
+    struct str identity = e->rules->default_identity;
 
-    e->service = c.service;
+    for (size_t i = 0; i < self->service_count && e->rules != e->view.rules; i++) {
+        if (str_eq(self->services[i].key, e->service))
+            c.service = &self->services[i];
+    }
     if (c.service)
         tell(e, "caller",
              arena_printf(e->a, "service %.*s/%.*s on host %.*s, %.*s", STR_ARG(c.service->ns),
@@ -113,9 +130,9 @@ static void tell_caller(struct explanation *e)
     else
         tell(e, "caller",
              arena_printf(e->a, "host %.*s%s, %.*s", STR_ARG(self->host),
-                          self->service_count > 1
-                              ? ", which offers several services and so calls as itself"
-                              : "",
+                          c.has_others                ? ", for callers that no service names"
+                          : self->service_count > 1 ? ", which offers several services and so calls as itself"
+                                                    : "",
                           STR_ARG(identity)));
 }
 
@@ -133,6 +150,16 @@ static void compare_name(void *arg, const struct compile_name *n)
         w->key = n->service_key;
 }
 
+/* What becomes of calls to destinations without an entry, as the end of a sentence. */
+static struct str unknown_text(struct explanation *e)
+{
+    struct outbound_rule r = compile_outbound_rule(&e->view.catalog, &e->view.self);
+
+    if (r.refuses)
+        return STR(", and outboundTrafficPolicy is REGISTRY_ONLY: HTTP gets 502, other connections are closed");
+    return r.proxy ? arena_printf(e->a, "; calls to destinations without an entry go to its egressProxy %.*s", STR_ARG(r.proxy->host)) : STR_NONE;
+}
+
 /* By any name that the caller may use. Its rules are compiled twice: first to know the name. */
 static int find_service(struct explanation *e, struct str name, struct err *err)
 {
@@ -140,18 +167,19 @@ static int find_service(struct explanation *e, struct str name, struct err *err)
     struct wanted w = {.name = str_cut(&slash, '/', &ns)
                                    ? arena_printf(e->a, "%.*s.%.*s", STR_ARG(slash), STR_ARG(ns))
                                    : name};
-    struct str key;
+    struct str key, unknown;
 
     if (host_view_make(e->server, e->host, STR_NONE, &e->view, err))
         return -1;
     compile_names(&e->view.catalog, &e->view.self, compare_name, &w);
     key = arena_str(e->a, w.key);
+    unknown = unknown_text(e);
     host_view_done(&e->view);
     if (key.n == 0)
-        return err_set(err, ERR_MISSING, "%.*s sees no service \"%.*s\"", STR_ARG(e->host->name),
-                       STR_ARG(name));
+        return err_set(err, ERR_MISSING, "%.*s sees no service \"%.*s\"%.*s", STR_ARG(e->host->name), STR_ARG(name), STR_ARG(unknown));
     if (host_view_make(e->server, e->host, key, &e->view, err))
         return -1;
+    find_rules(e);
     for (size_t i = 0; i < e->view.catalog.service_count; i++) {
         if (str_eq(e->view.catalog.services[i]->key, key))
             e->to = e->view.catalog.services[i];
@@ -185,7 +213,7 @@ static const struct listener *find_listener(struct explanation *e)
                  : e->to->block_count   ? e->to->blocks[0].base
                                         : e->address;
     e->address.port = e->port;
-    l = snapshot_outbound(e->view.rules, &e->address);
+    l = snapshot_outbound(e->rules, &e->address);
     tell(e, "address",
          arena_printf(e->a, "%.*s:%u, %s%s", STR_ARG(e->to->fqdn), e->port,
                       addr_format(&e->address, text),
@@ -212,7 +240,7 @@ static int make_request(struct explanation *e, struct str name, struct err *err)
     h->path = path.n ? path : STR("/");
     h->authority = arena_printf(e->a, e->port == 80 ? "%.*s" : "%.*s:%u", STR_ARG(name), e->port);
     if (!http_is_token(h->method) || h->path.p[0] != '/' ||
-        !path_normalise(e->view.rules->path_mode, h->path, e->a, &h->path))
+        !path_normalise(e->rules->path_mode, h->path, e->a, &h->path))
         return err_set(err, ERR_INVALID, "\"%.*s %.*s\" is no request", STR_ARG(method),
                        STR_ARG(path));
     for (const struct node *n = headers ? headers->first : NULL; n; n = n->next) {
@@ -455,8 +483,7 @@ static void judge_call(struct explanation *e, const struct registry_host *h,
     j.client.remote = e->view.self.address;
     j.client.original = at->addr;
     if (is_mutual) {
-        j.client.peer_uri =
-            e->service && !e->service->is_gateway ? e->service->identity : e->view.self.identity;
+        j.client.peer_uri = e->rules->default_identity;
         if (identity_parse(j.client.peer_uri, &j.client.peer, &err))
             j.client.peer = (struct identity){0};
     }
@@ -517,14 +544,19 @@ static bool uses_mesh_tls(const struct cluster *c, const struct endpoint *at)
     return c->tls == CLUSTER_TLS_MUTUAL || (c->tls == CLUSTER_TLS_AUTO && at->is_mesh);
 }
 
-static void judge_endpoint(struct explanation *e, const struct cluster *c,
-                           const struct endpoint *at, struct groups *g)
+/* `through`: the gateway of another network, or NULL. */
+static void judge_endpoint(struct explanation *e, const struct cluster *c, const struct endpoint *at, const struct addr *through,
+                           struct groups *g)
 {
     const struct registry_host *h =
         at->host.n ? registry_host_named(e->server->registry, at->host) : NULL;
     struct explanation one = *e;
-    char text[ADDR_TEXT_MAX];
+    char text[ADDR_TEXT_MAX], gateway[ADDR_TEXT_MAX];
 
+    if (g->judged++ >= ENDPOINTS_MAX) {
+        g->left++;
+        return;
+    }
     one.first = NULL;
     one.end = &one.first;
     one.is_refused = false;
@@ -534,9 +566,40 @@ static void judge_endpoint(struct explanation *e, const struct cluster *c,
         tell(&one, "policy", STR("none: it is outside of the mesh"));
     e->is_refused = e->is_refused || one.is_refused;
     add_to_group(e, g,
-                 arena_printf(e->a, "%.*s%s%s%s", STR_ARG(at->host), at->host.n ? " " : "",
-                              at->socket.n ? at->socket.p : addr_format(&at->addr, text), at->is_last_resort ? " (away)" : ""),
+                 arena_printf(e->a, "%.*s%s%s%s%s%s", STR_ARG(at->host), at->host.n ? " " : "",
+                              at->socket.n ? at->socket.p : addr_format(&at->addr, text), at->is_last_resort ? " (away)" : "",
+                              through ? " through " : "", through ? addr_format(through, gateway) : ""),
                  one.first);
+}
+
+/* Whom a gateway may choose: the workloads of that network. */
+static void judge_behind(struct explanation *e, const struct cluster *c, const struct addr *gateway, struct str network, struct groups *g)
+{
+    const struct service *s = map_get(&publish_catalog(e->server->publish)->by_service, c->rule->service);
+    const struct labels wanted = {c->rule->subset, c->rule->subset_count};
+
+    for (size_t i = 0; s && i < s->workload_count; i++) {
+        const struct workload *w = s->workloads[i];
+        struct endpoint at = {.addr = w->address, .host = w->host, .is_mesh = w->is_mesh, .is_last_resort = w->is_last_resort};
+
+        if (!str_eq(w->network, network) || !labels_match(&w->labels, &wanted))
+            continue;
+        for (size_t k = 0; k < w->port_count; k++)
+            at.addr.port = str_eq(w->ports[k].name, c->rule->port) ? w->ports[k].target_port : at.addr.port;
+        judge_endpoint(e, c, &at, gateway, g);
+    }
+}
+
+/* The network to which it is a gateway, or empty. */
+static struct str network_behind(const struct explanation *e, const struct endpoint *at)
+{
+    const struct catalog *all = publish_catalog(e->server->publish);
+
+    for (size_t i = 0; !at->relayed_to.n && i < all->gateway_count; i++) {
+        if (addr_eq(&all->gateways[i].at, &at->addr))
+            return all->gateways[i].network;
+    }
+    return at->relayed_to;
 }
 
 /* Endpoints of which the agent alone knows the addresses. */
@@ -559,7 +622,7 @@ static size_t tell_names(struct explanation *e, const struct endpoint_rule *r)
 
 static void judge_cluster(struct explanation *e, struct str name, struct groups *g)
 {
-    const struct cluster *c = snapshot_cluster(e->view.rules, name);
+    const struct cluster *c = snapshot_cluster(e->rules, name);
     size_t endpoints = c && c->endpoints ? c->endpoints->count : 0, names = c && c->rule ? tell_names(e, c->rule) : 0;
 
     if (c && c->kind == CLUSTER_ORIGINAL_DST) {
@@ -574,10 +637,13 @@ static void judge_cluster(struct explanation *e, struct str name, struct groups 
         return;
     }
     for (size_t i = 0; i < endpoints; i++) {
-        if (g->judged++ < ENDPOINTS_MAX)
-            judge_endpoint(e, c, &c->endpoints->endpoints[i], g);
+        const struct endpoint *at = &c->endpoints->endpoints[i];
+        struct str network = c->rule ? network_behind(e, at) : STR_NONE;
+
+        if (network.n)
+            judge_behind(e, c, &at->addr, network, g);
         else
-            g->left++;
+            judge_endpoint(e, c, at, NULL, g);
     }
 }
 

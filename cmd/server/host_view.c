@@ -1,6 +1,7 @@
 #include "cmd/server/host_view.h"
 
 #include "mesh/catalog/catalog.h"
+#include "mesh/catalog/declared_networks.h"
 #include "mesh/compile/compile.h"
 #include "mesh/schema/identity.h"
 #include "store/registry.h"
@@ -32,6 +33,7 @@ static struct local_service complete(struct host_view *v, const struct server *s
     out.identity = print_identity(&v->arena, str_from(s->settings.trust_domain), out.ns,
                                   out.account.n ? out.account : out.name);
     out.locality = r->locality;
+    out.calls.is_set = model_has_callers(&out);
     if (out.app.family == 0)
         out.app = v->self.address;
     out.app.port = out.port;
@@ -41,15 +43,19 @@ static struct local_service complete(struct host_view *v, const struct server *s
 static void fill_self(struct server *s, const struct registry_host *h, struct host_view *v)
 {
     struct registered *rows;
+    const struct session *session = session_of(s, h->id);
     size_t count = publish_registered(s->publish, &v->arena, &rows);
 
     v->self = (struct self){.host_id = arena_str(&v->arena, h->id),
                             .host = arena_str(&v->arena, h->name),
-                            .ns = STR(NAMESPACE)};
+                            .ns = STR(NAMESPACE),
+                            .network = session ? arena_str(&v->arena, str_from(session_network(session))) : STR_NONE};
     v->self.identity = print_identity(&v->arena, str_from(s->settings.trust_domain), v->self.ns,
                                       arena_printf(&v->arena, "host-%.*s", STR_ARG(h->id)));
     if (!addr_parse_ip(h->address, &v->self.address))
         v->self.address = (struct addr){0};
+    if (v->self.network.n == 0)
+        v->self.network = arena_str(&v->arena, declared_network_at(publish_catalog(s->publish), &v->self.address));
     v->self.services = ARENA_ARRAY(&v->arena, count, struct local_service);
     for (size_t i = 0; i < count; i++) {
         if (str_eq(rows[i].host_id, h->id))
@@ -73,6 +79,8 @@ int host_view_make(struct server *s, const struct registry_host *h, struct str s
     fill_self(s, h, out);
     if (service.n > 0)
         map_put(&subscriptions, service, out);
+    viewer.network = out->self.network;
+    viewer.address = out->self.address;
     viewer.services = out->self.services;
     viewer.service_count = out->self.service_count;
     viewer.subscriptions = &subscriptions;

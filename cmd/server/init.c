@@ -12,8 +12,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cmd/cacerts.h"
 #include "cmd/command.h"
 #include "cmd/owner.h"
+#include "cmd/server/passphrase.h"
 #include "cmd/server/server.h"
 #include "mesh/base/file.h"
 #include "mesh/base/limits.h"
@@ -79,6 +81,9 @@ static int read_init(const struct args *a, struct server_settings *s, struct are
     s->trust_domain = args_text(a, "trust-domain", "cluster.local");
     s->domain = args_text(a, "domain", "cluster.local");
     s->root_namespace = args_text(a, "root-namespace", "istio-system");
+    s->harden_gateways = true;
+    s->direct_grpc = true;
+    s->keep_revisions = 1000;
     s->leaf_ns = 72 * SERVER_HOUR_NS;
     s->withdraw_ns = SERVER_WITHDRAW_NS;
     s->remove_ns = SERVER_REMOVE_NS;
@@ -173,27 +178,68 @@ static int claim_folder(const char *state, const char *ini, struct arena *a, str
                       0600, err);
 }
 
+/* What the operator gives for the authority: read before anything is made. */
+struct own_ca {
+    struct cacerts files;
+    struct authority_texts texts;
+    struct buf passphrase;
+    bool is_given;
+};
+
+static int read_own_ca(const struct args *a, struct server_settings *s, struct own_ca *own, struct err *err)
+{
+    const char *dir = args_text(a, "ca", NULL);
+    const struct buf *t = own->files.texts;
+
+    buf_init(&own->passphrase, CA_PASSPHRASE_MAX);
+    s->ca_passphrase_file = args_text(a, "ca-passphrase-file", NULL);
+    if (s->ca_passphrase_file && s->ca_passphrase_file[0] != '/')
+        return err_set(err, ERR_INVALID, "--ca-passphrase-file %s: write a whole path, /...: the server reads it at each start", s->ca_passphrase_file);
+    if (passphrase_find(a, s, &own->passphrase, err))
+        return -1;
+    if (!dir)
+        return 0;
+    if (cacerts_read(dir, &own->files, err))
+        return err_wrap(err, "--ca");
+    own->is_given = true;
+    own->texts = (struct authority_texts){.certificate = {cacerts_names[CACERTS_CERTIFICATE], buf_str(&t[CACERTS_CERTIFICATE])},
+                                          .key = {cacerts_names[CACERTS_KEY], buf_str(&t[CACERTS_KEY])},
+                                          .chain = {cacerts_names[CACERTS_CHAIN], buf_str(&t[CACERTS_CHAIN])},
+                                          .roots = {cacerts_names[CACERTS_ROOTS], buf_str(&t[CACERTS_ROOTS])},
+                                          .passphrase = buf_str(&own->passphrase)};
+    return 0;
+}
+
+static void own_ca_done(struct own_ca *own)
+{
+    if (own->is_given)
+        cacerts_done(&own->files);
+    cacerts_wipe(&own->passphrase);
+}
+
 /* As the state folder's owner. */
-static int create_state(struct server *s, const char *ini, struct str creator, struct buf *join,
+static int create_state(struct server *s, const struct own_ca *own, const char *ini, struct str creator, struct buf *join,
                         struct arena *a, struct err *err)
 {
     const char *state = s->settings.state_dir, *ca = server_path(a, state, SERVER_CA);
+    const struct ca_source source = {.trust_domain = str_from(s->settings.trust_domain),
+                                     .passphrase = buf_str(&own->passphrase),
+                                     .given = own->is_given ? &own->texts : NULL};
 
-    if (claim_folder(state, ini, a, err) ||
-        ca_create(ca, str_from(s->settings.trust_domain), text_wall_ms(), err))
+    if (claim_folder(state, ini, a, err) || ca_create_from(ca, &source, text_wall_ms(), err))
         return -1;
-    s->ca = ca_open(ca, err);
+    s->ca = ca_look(ca, STR_NONE, err); /* for the pin of the first token */
     s->store = s->ca ? store_create(server_path(a, state, SERVER_DATABASE), err) : NULL;
     return s->store ? first_token(s, creator, join, err) : -1;
 }
 
 /* The settings are whose who runs the command. */
-static int create(struct server *s, const struct owner *owner, const char *ini, struct str creator,
+static int create(struct server *s, const struct own_ca *own, const struct owner *owner, const char *ini, struct str creator,
                   struct buf *join, struct arena *a, struct err *err)
 {
     const char *state = s->settings.state_dir;
 
-    if (owner_become(owner, err) || create_state(s, ini, creator, join, a, err) ||
+    if (owner_become(owner, err) || create_state(s, own, ini, creator, join, a, err) ||
         owner_return(owner, err) || server_settings_write(ini, &s->settings, err))
         return -1;
     (void)unlink(server_path(a, state, SERVER_UNFINISHED)); /* or at the first start */
@@ -216,6 +262,7 @@ int server_init(const struct args *a)
     struct server s = {0};
     struct arena arena;
     struct owner owner;
+    struct own_ca own = {.is_given = false};
     struct err err;
     struct buf join;
     const char *ini, *dir = args_path(a, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR);
@@ -224,18 +271,19 @@ int server_init(const struct args *a)
     arena_init(&arena);
     buf_init(&join, 4096);
     ini = server_config_path(a, &arena);
-    if (read_init(a, &s.settings, &arena, &err) == 0 && file_mkdirs(dir, 0755, &err) == 0 &&
+    if (read_init(a, &s.settings, &arena, &err) == 0 && read_own_ca(a, &s.settings, &own, &err) == 0 && file_mkdirs(dir, 0755, &err) == 0 &&
         owner_open(a, s.settings.state_dir,
                    args_path_is_default(a, "state-dir", "WEFT_STATE_DIR"), &owner, &err) == 0) {
         (void)umask(077); /* what others may read says so when it is made */
         lock = lock_folder(s.settings.state_dir, &err);
         if (lock >= 0)
-            rc = create(&s, &owner, ini, arena_printf(&arena, "uid %u", getuid()), &join, &arena, &err);
+            rc = create(&s, &own, &owner, ini, arena_printf(&arena, "uid %u", getuid()), &join, &arena, &err);
     }
     if (rc == 0)
         report(&s, ini, buf_str(&join));
     store_close(s.store);
     ca_close(s.ca);
+    own_ca_done(&own);
     if (lock >= 0)
         close(lock);
     key_wipe(join.p, join.cap);

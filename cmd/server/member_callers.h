@@ -2,8 +2,9 @@
  * to allow.
  *
  * Flow:      session.c takes the reports; weft policy suggest asks for them.
- * Ownership: server.c owns it. It is in memory alone, like the metrics of the agents that it comes
- * from. Threads:   the server's one.
+ * Ownership: server.c owns it. It is in memory only, like the metrics of the agents that it comes
+ *            from.
+ * Threads:   the server's one.
  */
 #pragma once
 

@@ -13,6 +13,7 @@
 #define LOOK_MS       60000 /* no longer between two looks */
 #define LOOK_LEAST_MS 100
 #define ROWS_MAX      100u /* in one transaction */
+#define APPROVAL_MS   (24ll * 3600 * 1000) /* that a host waits for an operator, by the clock on the wall */
 
 struct member {
     bool is_here, has_left, is_saved;
@@ -130,22 +131,23 @@ static void forget(struct presences *p, struct str id)
                                  .actor = STR("server"),
                                  .source = STR("local"),
                                  .action = STR("host.remove"),
-                                 .message = STR("no session for longer than remove_after")};
+                                 .message = h->state == REGISTRY_PENDING ? STR("nobody has approved it within a day")
+                                                                         : STR("no session for longer than remove_after")};
     struct arena a;
     struct err err;
 
     arena_init(&a);
     audit.object = arena_printf(&a, "host %.*s (%.*s)", STR_ARG(h->name), STR_ARG(id));
-    log_warn("host removed, it had no session for too long: %.*s", STR_ARG(audit.object));
+    log_warn("host removed: %.*s: %.*s", STR_ARG(audit.object), STR_ARG(audit.message));
     if (registry_host_delete(p->server->registry, id, &audit, &err))
         log_error("the host stays, will try again: %s", err.text);
     arena_done(&a);
 }
 
 /* When to look again at a host that is away. */
-static int64_t next_ms(const struct server_settings *s, int64_t away)
+static int64_t next_ms(const struct server_settings *s, int64_t remove_ms, int64_t away)
 {
-    const int64_t steps[] = {PRESENCE_LOST_MS, s->withdraw_ns / 1000000, s->remove_ns / 1000000};
+    const int64_t steps[] = {PRESENCE_LOST_MS, s->withdraw_ns / 1000000, remove_ms};
     int64_t next = LOOK_MS;
 
     for (size_t i = 0; i < COUNT(steps); i++) {
@@ -161,11 +163,12 @@ static bool look_at(struct presences *p, const struct registry_host *h, struct m
 {
     const struct server_settings *s = &p->server->settings;
     const struct absence a = {m->is_here ? 0 : away_ms(p, m), m->has_left};
+    int64_t remove_ms = h->remove_after_ms ? h->remove_after_ms : s->remove_ns / 1000000;
     enum presence was = m->state;
 
-    m->state = presence_judge(&a, s->withdraw_ns / 1000000, s->remove_ns / 1000000);
+    m->state = presence_judge(&a, s->withdraw_ns / 1000000, remove_ms);
     if (!m->is_here)
-        *next = MIN(*next, next_ms(s, a.away_ms));
+        *next = MIN(*next, next_ms(s, remove_ms, a.away_ms));
     if (m->state == was)
         return false;
     if (m->state != PRESENCE_GONE)
@@ -205,6 +208,8 @@ static void look(struct presences *p)
     for (size_t i = 0; (h = registry_host_each(p->server->registry, &i));) {
         struct member *m = member_of(p, h->id);
 
+        if (h->state == REGISTRY_PENDING && loop_wall_ms(p->server->loop) - h->last_join_ms > APPROVAL_MS)
+            gone[gone_count++] = arena_str(&a, h->id);
         if (h->state != REGISTRY_ACTIVE)
             continue;
         changed = look_at(p, h, m, &next) || changed;

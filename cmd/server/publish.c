@@ -1,93 +1,54 @@
-/* A change becomes what agents see: rebuild the catalog from the head and the registry, then push
- * to every session. Changes that come close together make one rebuild. */
+/* A change becomes what agents see: bring the catalog up to date with the head and the registry, then push to the sessions that it
+ * concerns. Changes that come close together are one.
+ *
+ * Which sessions those are follows from the names that a change touches (mesh/catalog/touched.h). One change in CHECK_MS is not
+ * trusted to that: everything is built anew and all views are compared. A session that was wrongly left out gets what it lacks, and the
+ * log names it. */
+#include "cmd/server/publish.h"
+
 #include "cmd/server/acme.h"
+#include "cmd/server/control_metrics.h"
+#include "cmd/server/documents.h"
 #include "cmd/server/presence.h"
-#include "cmd/server/server.h"
+#include "cmd/server/session_parts.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/log.h"
 #include "mesh/base/mem.h"
-#include "mesh/catalog/catalog.h"
-#include "mesh/document/decode.h"
+#include "mesh/catalog/current.h"
 #include "store/registry.h"
 #include "store/revision.h"
 #include "store/store.h"
 
 #define DEBOUNCE_MS     50   /* quiet time wanted before a rebuild */
 #define DEBOUNCE_MAX_MS 1000 /* but no longer than this after the first change */
+#define CHECK_MS        600000
 
 struct publish {
     struct server *server;
     struct task task;
     struct timer timer;
     int64_t first_ms;           /* of the changes waiting to be pushed, 0: none */
-    bool stale;                 /* the catalog lacks changes */
-    struct arena objects_arena; /* decoded head: outlives the catalog */
-    struct object **objects;
-    size_t object_count;
-    int64_t decoded_revision; /* -1: never */
-    struct catalog catalog;
+    bool stale;                 /* the catalog lacks changes, */
+    bool are_services_old;      /* and not of documents alone */
+    bool is_distrusted;         /* and has to be built from nothing */
+    struct documents *documents;
+    int64_t config_revision;    /* of the head, when something was published last */
+    uint64_t revision;          /* of the catalog then */
+    struct current current;
+    struct touched touched;  /* since then */
+    int64_t checked_ms;
+    struct store_watch *watch;  /* of the registry */
     struct arena made_arena; /* objects that are in no document; outlives the catalog */
 };
 
 const struct catalog *publish_catalog(const struct publish *p)
 {
-    return &p->catalog;
+    return &p->current.catalog;
 }
 
-/* Decode the head once per revision. What does not decode any more stops the publishing by name: an
- * upgrade never weakens. */
-static int decode_head(struct publish *p, struct arena *a, struct object ***out, size_t *count,
-                       struct err *err)
+struct view_cache *publish_views(const struct publish *p)
 {
-    const struct revision_object **rows;
-    size_t n = revision_list(p->server->revisions, STR_NONE, STR_NONE, a, &rows);
-    struct object **objects = ARENA_ARRAY(a, n + 1, struct object *);
-    struct findings f;
-
-    findings_init(&f, a);
-    *count = 0;
-    for (size_t i = 0; i < n; i++) {
-        struct object_list list = {0};
-        struct str text = arena_str(a, rows[i]->object), /* ours: the row goes with a commit, */
-            file = arena_str(a, rows[i]->file);          /* what we serve stays until a rebuild */
-
-        if (documents_parse(text, file, SYNTAX_JSON, a, &list, &f)) {
-            (void)findings_err(&f, err);
-            return err_wrap(err, "stored %.*s %.*s/%.*s", STR_ARG(rows[i]->kind),
-                            STR_ARG(rows[i]->ns), STR_ARG(rows[i]->name));
-        }
-        if (list.count != 1)
-            continue;
-        list.items[0]->meta.created_ms = rows[i]->created_ms;
-        list.items[0]->meta.revision = (uint64_t)rows[i]->revision;
-        objects[(*count)++] = list.items[0];
-    }
-    *out = objects;
-    return 0;
-}
-
-static int refresh_objects(struct publish *p, struct err *err)
-{
-    int64_t now = revision_current(p->server->revisions);
-    struct arena a;
-    struct object **objects = NULL;
-    size_t count = 0;
-
-    if (now == p->decoded_revision)
-        return 0;
-    arena_init(&a);
-    if (decode_head(p, &a, &objects, &count, err)) {
-        arena_done(&a);
-        return -1;
-    }
-    catalog_done(&p->catalog); /* it points into the old objects */
-    catalog_init(&p->catalog);
-    arena_done(&p->objects_arena);
-    p->objects_arena = a;
-    p->objects = objects;
-    p->object_count = count;
-    p->decoded_revision = now;
-    return 0;
+    return p->current.views;
 }
 
 /* A name is remembered while its last instance is away, but not when the host that claimed it was
@@ -155,6 +116,8 @@ size_t publish_registered(struct publish *p, struct arena *a, struct registered 
             .ns = w->ns,
             .name = w->service,
             .account = w->account,
+            .instance = w->instance,
+            .withdrawn = w->withdrawn,
             .labels = {labels, w->label_count},
             .is_gateway = w->port_count == 0,
             .is_member = w->is_member,
@@ -170,7 +133,7 @@ size_t publish_registered(struct publish *p, struct arena *a, struct registered 
         row->host = h->name;
         row->weight = w->weight;
         row->locality = w->locality;
-        row->is_last_resort = presence == PRESENCE_LAST_RESORT;
+        row->is_last_resort = presence == PRESENCE_LAST_RESORT || (row->service.is_gateway && w->withdrawn.n); /* for other networks */
         n++;
     }
     *out = rows;
@@ -188,6 +151,40 @@ static void vip_of(void *arg, struct str ns, struct str fqdn, struct addr *vip4,
                  STR_ARG(fqdn), err.text);
 }
 
+uint64_t publish_revision(const struct publish *p)
+{
+    return p->revision;
+}
+
+bool publish_is_settled(const struct publish *p)
+{
+    return !p->stale && !p->touched.all && !p->touched.any;
+}
+
+/* With what hosts offer, from the registry. */
+static void follow_registry(struct publish *p, struct catalog_input *in, bool has_other_services)
+{
+    struct registered *rows;
+    struct local_service *known;
+    struct arena a;
+
+    arena_init(&a);
+    in->registered_count = publish_registered(p, &a, &rows);
+    in->registered = rows;
+    in->known_count = known_rows(p, &a, &known);
+    in->known = known;
+    if (has_other_services || !current_take_registrations(&p->current, in, &p->touched))
+        current_build(&p->current, in, &p->touched);
+    arena_done(&a);
+}
+
+/* Sessions have what they need of the catalog, or are on the list for it. */
+static void settle(struct publish *p)
+{
+    p->revision = p->current.catalog.revision;
+    touched_clear(&p->touched);
+}
+
 int publish_now(struct publish *p, struct err *err)
 {
     const struct server *s = p->server;
@@ -196,51 +193,62 @@ int publish_now(struct publish *p, struct err *err)
                                .trust_domain = str_from(s->settings.trust_domain),
                                .domain = str_from(s->settings.domain),
                                .root_namespace = str_from(s->settings.root_namespace),
+                               .hardens_gateways = s->settings.harden_gateways,
+                               .has_direct_grpc = s->settings.direct_grpc,
                                .vip = vip_of,
                                .vip_arg = p};
-    struct registered *rows;
-    struct local_service *known;
+    struct object *const *documents;
     struct object **objects;
-    struct arena a, made;
+    bool has_other_services;
+    struct arena made;
+    size_t count;
 
     if (!p->stale)
         return 0;
-    if (refresh_objects(p, err))
+    if (documents_follow(p->documents, s->revisions, err))
         return -1;
-    arena_init(&a);
+    documents = documents_all(p->documents, &count);
     arena_init(&made);
-    in.object_count = acme_complete(s->acme, p->objects, p->object_count, &made, &objects);
+    in.object_count = acme_complete(s->acme, documents, count, &made, &objects);
     in.objects = objects;
-    in.registered_count = publish_registered(p, &a, &rows);
-    in.registered = rows;
-    in.known_count = known_rows(p, &a, &known);
-    in.known = known;
-    catalog_done(&p->catalog);
-    catalog_init(&p->catalog);
+    has_other_services = !current_take_documents(&p->current, &in, &p->touched) || p->is_distrusted;
+    if (has_other_services || p->are_services_old)
+        follow_registry(p, &in, has_other_services);
     arena_done(&p->made_arena);
     p->made_arena = made;
-    catalog_build(&in, &p->catalog);
-    arena_done(&a);
-    p->stale = false;
+    documents_sweep(p->documents); /* the former catalog pointed into them */
+    p->stale = p->are_services_old = p->is_distrusted = false;
+    if (!s->sessions) /* nobody has to be told, as at the start */
+        settle(p);
     return 0;
 }
 
 static void run(struct task *t, unsigned notes)
 {
     struct publish *p = CONTAINER(t, struct publish, task);
+    int64_t now = loop_now_ms(p->server->loop);
+    bool is_check = now - p->checked_ms >= CHECK_MS;
     struct err err;
 
     (void)notes; /* the timer's alone */
+    control_metrics_published(p->server, revision_current(p->server->revisions) != p->config_revision, p->first_ms);
+    p->config_revision = revision_current(p->server->revisions);
     p->first_ms = 0;
+    p->stale |= is_check;
+    p->is_distrusted |= is_check;
     if (publish_now(p, &err)) {
         log_error("the mesh cannot be published, agents keep what they have: %s", err.text);
-        return;
+        p->server->stats.publish_failures++;
+    } else if (is_check) {
+        p->checked_ms = now;
     }
-    session_push_all(p->server);
+    touched_add(&p->touched, VIEW_ANYTHING, STR_NONE, STR_NONE);
+    sessions_follow(p->server, &p->touched, is_check); /* hosts that have just come get what there is in any case */
+    settle(p);
     acme_look(p->server->acme);
 }
 
-void publish_soon(struct publish *p)
+void publish_documents_soon(struct publish *p)
 {
     int64_t now = loop_now_ms(p->server->loop);
 
@@ -250,28 +258,45 @@ void publish_soon(struct publish *p)
     timer_set(&p->timer, MIN(now + DEBOUNCE_MS, p->first_ms + DEBOUNCE_MAX_MS));
 }
 
+void publish_soon(struct publish *p)
+{
+    p->are_services_old = true;
+    publish_documents_soon(p);
+}
+
+/* Virtual addresses are given while the catalog is built. */
+static void registry_changed(void *arg, const struct store_event *events, size_t count, int64_t seq)
+{
+    struct publish *p = arg;
+
+    (void)seq; /* store_watch_fn */
+    for (size_t i = 0; i < count; i++)
+        p->are_services_old |= !str_starts(events[i].key, STR("/reg/vip/"));
+}
+
 struct object *const *publish_objects(struct publish *p, size_t *count)
 {
     struct err err;
 
     if (publish_now(p, &err)) /* a commit may be younger than the last rebuild */
         log_error("the mesh cannot be published, agents keep what they have: %s", err.text);
-    *count = p->object_count;
-    return p->objects;
+    return documents_all(p->documents, count);
 }
 
 struct publish *publish_new(struct server *s)
 {
-    struct publish *p = mem_zalloc(sizeof(*p));
+    struct publish *p = MEM_NEW(struct publish);
+    struct err err;
 
     p->server = s;
-    p->decoded_revision = -1;
-    p->stale = true;
+    p->documents = documents_new();
+    p->stale = p->are_services_old = true;
+    p->checked_ms = loop_now_ms(s->loop);
     task_init(&p->task, s->loop, run);
     timer_init(&p->timer, &p->task, 1);
-    arena_init(&p->objects_arena);
     arena_init(&p->made_arena);
-    catalog_init(&p->catalog);
+    current_init(&p->current);
+    p->watch = store_watch_open(s->store, STR("/reg/"), 0, registry_changed, p, &err); /* from now on: that cannot fail */
     return p;
 }
 
@@ -279,10 +304,11 @@ void publish_free(struct publish *p)
 {
     if (!p)
         return;
+    store_watch_close(p->watch);
     timer_stop(&p->timer);
     task_forget(&p->task);
-    catalog_done(&p->catalog);
+    current_done(&p->current);
     arena_done(&p->made_arena);
-    arena_done(&p->objects_arena);
+    documents_free(p->documents);
     mem_free(p);
 }

@@ -48,6 +48,7 @@ static void workload_of(const struct local_service *s, struct arena *a, struct s
         labels[i] = (struct registry_label){s->labels.items[i].key, s->labels.items[i].value};
     *out = (struct registry_workload){.ns = s->ns,
                                       .service = s->name,
+                                      .instance = s->instance,
                                       .account = s->account,
                                       .ports = port,
                                       .port_count = s->is_gateway ? 0 : 1,
@@ -55,6 +56,8 @@ static void workload_of(const struct local_service *s, struct arena *a, struct s
                                       .label_count = s->labels.count,
                                       .version = labels_get(&s->labels, STR("version")),
                                       .locality = s->locality,
+                                      .weight = s->weight,
+                                      .withdrawn = s->withdrawn,
                                       .is_member = s->is_member};
     if (!address.n)
         return;

@@ -4,6 +4,7 @@
 #include "cmd/server/server.h"
 #include "mesh/base/findings.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/text.h"
 
 void reply_json(struct serve_request *r, unsigned status, struct buf *body)
 {
@@ -85,29 +86,31 @@ void reply_findings(struct serve_request *r, unsigned status, const char *title,
     send_problem(r, status, &b);
 }
 
-/* RFC 3986 2.1; in a query '+' is a blank, as forms write it. */
-static struct str decode(struct arena *a, struct str s, bool plus)
+static struct str decode(struct arena *a, struct str s)
 {
-    char *out = arena_alloc(a, s.n + 1);
-    size_t n = 0;
+    struct str out;
+    struct buf b;
 
-    for (size_t i = 0; i < s.n; i++) {
-        uint64_t byte;
+    buf_init(&b, SIZE_MAX);
+    percent_decode(s, &b);
+    out = arena_str(a, buf_str(&b));
+    buf_done(&b);
+    return out;
+}
 
-        if (s.p[i] == '%' && str_hex(str_sub(s, i + 1, 2), 255, &byte) && i + 2 < s.n) {
-            out[n++] = (char)byte;
-            i += 2;
-        } else {
-            out[n++] = plus && s.p[i] == '+' ? ' ' : s.p[i];
-        }
-    }
-    out[n] = 0;
-    return (struct str){out, n};
+/* As forms write it: '+' is a blank. */
+static struct str decode_query(struct arena *a, struct str s)
+{
+    char *text = arena_alloc(a, s.n + 1);
+
+    for (size_t i = 0; i < s.n; i++)
+        text[i] = s.p[i] == '+' ? ' ' : s.p[i];
+    return decode(a, (struct str){text, s.n});
 }
 
 bool reply_segment(struct arena *a, struct str segment, struct str *value)
 {
-    struct str s = decode(a, segment, false);
+    struct str s = decode(a, segment);
 
     for (size_t i = 0; i < s.n; i++) {
         if ((unsigned char)s.p[i] <= ' ' || s.p[i] == '/' || s.p[i] == 0x7f)
@@ -129,7 +132,7 @@ bool reply_query(const struct serve_request *r, struct str name, struct arena *a
             v = STR_NONE;
         }
         if (str_eq(key, name)) {
-            *value = decode(a, v, true);
+            *value = decode_query(a, v);
             return true;
         }
     }

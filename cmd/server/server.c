@@ -9,13 +9,19 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cmd/cacerts.h"
 #include "cmd/command.h"
 #include "cmd/owner.h"
 #include "cmd/server/api.h"
 #include "cmd/server/acme.h"
+#include "cmd/server/gossip_zones.h"
 #include "cmd/server/member_callers.h"
+#include "cmd/server/control_metrics.h"
 #include "cmd/server/plain_callers.h"
+#include "cmd/server/passphrase.h"
 #include "cmd/server/presence.h"
+#include "cmd/server/suspects.h"
+#include "cmd/server/rotation.h"
 #include "mesh/base/file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/log.h"
@@ -47,6 +53,8 @@ static int issue_own(struct server *s, struct err *err)
 {
     struct key *key = key_new();
     struct ca_leaf leaf = {.lifetime_ms = s->settings.leaf_ns / 1000000};
+    struct str names[CA_NAMES_MAX / 2];
+    struct addr ips[CA_NAMES_MAX / 2];
     struct creds *creds = NULL;
     char pem[KEY_PEM_MAX];
     struct buf uri, chain;
@@ -56,12 +64,18 @@ static int issue_own(struct server *s, struct err *err)
     identity_server(&uri, str_from(s->settings.trust_domain));
     key_public(key, &leaf.key);
     leaf.uri = buf_str(&uri);
-    if (ca_sign(s->ca, &leaf, text_wall_ms(), &chain, NULL, err) == 0) {
-        /* The root goes along, so that a joining host can find the one that its pin names. */
-        buf_add(&chain, ca_roots_pem(s->ca));
-        creds = creds_new(buf_str(&chain), (struct str){pem, key_pem(key, pem)},
-                          ca_roots_pem(s->ca), err);
+    leaf.dns = names;
+    leaf.ips = ips;
+    for (struct str all = str_from(s->settings.advertise), one; str_next(&all, ',', &one);) { /* for clients that know no SPIFFE */
+        struct str host = http_host_name(str_trim(one));
+
+        if (leaf.ip_count < COUNT(ips) && addr_parse_ip(host, &ips[leaf.ip_count]))
+            leaf.ip_count++;
+        else if (host.n && leaf.dns_count < COUNT(names))
+            names[leaf.dns_count++] = host;
     }
+    if (ca_sign_server(s->ca, &leaf, text_wall_ms(), &chain, err) == 0)
+        creds = creds_new(buf_str(&chain), (struct str){pem, key_pem(key, pem)}, ca_accepted_pem(s->ca), err);
     key_wipe(pem, sizeof(pem));
     key_free(key);
     buf_done(&uri);
@@ -87,6 +101,11 @@ static int use_own(struct server *s, struct err *err)
     return 0;
 }
 
+int server_certify(struct server *s, struct err *err)
+{
+    return issue_own(s, err) || use_own(s, err) || metrics_port_certify(s->metrics_port, err) ? -1 : 0;
+}
+
 /* ---- housekeeping ---- */
 
 static void renew(struct server *s)
@@ -94,7 +113,7 @@ static void renew(struct server *s)
     size_t removed;
     struct err err;
 
-    if (issue_own(s, &err) || use_own(s, &err))
+    if (server_certify(s, &err))
         log_error("the server's certificate was not renewed, the old one stays until it ends: %s",
                   err.text);
     if (ledger_token_sweep(s->store, text_wall_ms(), TOKEN_KEEP_MS, &removed, &err) ||
@@ -111,7 +130,7 @@ static void report(struct server *s)
     if (crypto_is_alive())
         notify_alive(&s->notify);
     notify_status(&s->notify, "serving revision %lld, %zu agents connected",
-                  (long long)revision_current(s->revisions), s->session_count);
+                  (long long)revision_current(s->revisions), s->sessions_by_host.count);
     notify_ready(&s->notify);
 }
 
@@ -132,6 +151,25 @@ static void run(struct task *t, unsigned notes)
 
 /* ---- assembly ---- */
 
+/* Keys that were stored plain get the passphrase that there is now. */
+static int open_ca(struct server *s, const char *dir, struct err *err)
+{
+    struct buf passphrase;
+    size_t changed = 0;
+    struct err unchanged;
+
+    buf_init(&passphrase, CA_PASSPHRASE_MAX);
+    if (passphrase_find(NULL, &s->settings, &passphrase, err) == 0)
+        s->ca = ca_open_with(dir, buf_str(&passphrase), err);
+    s->has_ca_passphrase = passphrase.n > 0;
+    if (s->ca && s->has_ca_passphrase && ca_protect(dir, STR_NONE, buf_str(&passphrase), &changed, &unchanged))
+        log_warn("a key of the certificate authority is stored without its passphrase: %s", unchanged.text);
+    if (changed)
+        log_info("keys of the certificate authority are encrypted now files=%zu", changed);
+    cacerts_wipe(&passphrase);
+    return s->ca ? 0 : -1;
+}
+
 static int open_parts(struct server *s, struct err *err)
 {
     struct arena a;
@@ -147,14 +185,18 @@ static int open_parts(struct server *s, struct err *err)
     if (!s->store)
         goto out;
     s->revisions = revision_open(s->store, err);
+    if (s->revisions)
+        revision_keep(s->revisions, s->settings.keep_revisions);
     s->registry = s->revisions ? registry_open(s->store, str_from(s->settings.domain), err) : NULL;
-    s->ca = s->registry ? ca_open(server_path(&a, s->settings.state_dir, SERVER_CA), err) : NULL;
-    if (!s->ca || issue_own(s, err))
+    if (!s->registry || open_ca(s, server_path(&a, s->settings.state_dir, SERVER_CA), err) || issue_own(s, err))
         goto out;
     s->publish = publish_new(s);
     s->presences = presence_new(s, err);
-    if (!s->presences)
+    s->gossip_zones = s->presences ? gossip_zones_new(s, err) : NULL;
+    if (!s->gossip_zones)
         goto out;
+    s->suspects = suspects_new(s);
+    s->rotation = rotation_new(s);
     s->acme = acme_new(s);
     s->plain_callers = plain_callers_new();
     s->member_callers = member_callers_new();
@@ -188,7 +230,10 @@ static int open_faces(struct server *s, struct err *err)
     if (!s->tls_face)
         return -1;
     s->tickets = tls_tickets_new();
-    return use_own(s, err);
+    if (use_own(s, err))
+        return -1;
+    s->metrics_port = metrics_port_new(s, err);
+    return s->metrics_port || err->code == ERR_NONE ? 0 : -1;
 }
 
 static void close_parts(struct server *s)
@@ -196,13 +241,21 @@ static void close_parts(struct server *s)
     if (s->presences)
         presence_remember(s->presences);
     session_close_all(s);
+    timer_stop(&s->pushes.timer);
+    task_forget(&s->pushes.task);
+    map_done(&s->sessions_by_host);
     api_watches_free(s->watches);
     serve_free(s->unix_face);
     serve_free(s->tls_face);
+    metrics_port_free(s->metrics_port);
+    map_done(&s->stats.targets);
+    gossip_zones_free(s->gossip_zones);
+    suspects_free(s->suspects);
     presence_free(s->presences);
     plain_callers_free(s->plain_callers);
     member_callers_free(s->member_callers);
     acme_free(s->acme);
+    rotation_free(s->rotation);
     publish_free(s->publish);
     throttle_free(s->throttle);
     tls_tickets_unref(s->tickets);
@@ -261,6 +314,7 @@ static int run_server(const struct args *a)
     int rc = -1, fd;
 
     arena_init(&arena);
+    map_init(&s.stats.targets);
     log_name("weft-server");
     if (gethostname(s.name, sizeof(s.name) - 1))
         (void)snprintf(s.name, sizeof(s.name), "server");
@@ -274,6 +328,7 @@ static int run_server(const struct args *a)
     if (fd < 0 || crypto_start(1, 4096, &err))
         goto out;
     s.started_ms = loop_now_ms(s.loop);
+    sessions_init(&s);
     if (open_parts(&s, &err) == 0 && open_faces(&s, &err) == 0) {
         serve_until_stopped(&s, fd);
         rc = 0;
@@ -299,6 +354,9 @@ static const struct flag init_flags[] = {
      "Domain of service names, NAME.NAMESPACE.svc.DOMAIN (default cluster.local). It cannot be changed later."                                },
     {"root-namespace", 0,   FLAG_TEXT, "NAME",
      "Namespace whose policies apply to the whole mesh (default istio-system)."                                                  },
+    {"ca",             0,   FLAG_TEXT, "DIR",
+     "Use the certificate authority in DIR: ca-cert.pem, ca-key.pem, root-cert.pem and cert-chain.pem, as in Istio's cacerts."},
+    PASSPHRASE_FLAG,
     {"state-dir",      0,   FLAG_TEXT, "DIR",             "Database and CA (default /var/lib/weft, or $WEFT_STATE_DIR)."},
     OWNER_FLAG,
     {"config-dir",     0,   FLAG_TEXT, "DIR",             "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."       },
@@ -308,6 +366,7 @@ static const struct flag init_flags[] = {
 static const struct flag check_flags[] = {
     {"config-dir", 0, FLAG_TEXT, "DIR", "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."},
     {"state-dir",  0, FLAG_TEXT, "DIR", "Database and CA (default: state_dir of server.ini)."          },
+    PASSPHRASE_FLAG,
 };
 
 static const struct flag run_flags[] = {
@@ -346,8 +405,8 @@ const struct command server_commands[] = {
      backup_flags, COUNT(backup_flags), 1, 1, server_backup},
     {"restore", "FILE [flags]", "Restore a server from a backup, on this machine or a new one.",
      "The server must be stopped. Existing files are moved to a folder, whose name is printed at the end; restore that folder to\n"
-     "undo the command. An existing server.ini is kept; it must belong to the same mesh. Hosts that joined after the backup have\n"
-     "to join again; hosts that were ejected after it are members again.\n\n"
+     "undo the command. An existing server.ini is kept; it must belong to the same mesh. If the replaced database can be read, hosts\n"
+     "that joined after the backup stay members, ejected ones stay out, and used join tokens stay used.\n\n"
      "  systemctl stop weft-server\n  weft restore /root/weft.backup\n  systemctl start weft-server",
      restore_flags, COUNT(restore_flags), 1, 1, server_restore},
 };

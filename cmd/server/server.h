@@ -9,8 +9,10 @@
 #pragma once
 
 #include "cmd/notify.h"
+#include "cmd/server/stats.h"
 #include "mesh/base/addr.h"
 #include "mesh/base/err.h"
+#include "mesh/base/list.h"
 #include "mesh/base/loop.h"
 #include "mesh/base/node.h"
 #include "mesh/schema/model.h"
@@ -20,14 +22,22 @@ struct acme;
 struct ca;
 struct contest;
 struct creds;
+struct ejections;
+struct gossip_zones;
 struct member_callers;
+struct metrics_port;
 struct plain_callers;
 struct presences;
 struct publish;
+struct question;
 struct registry;
 struct revisions;
+struct rotation;
 struct session;
 struct store;
+struct suspects;
+struct view_cache;
+struct view_readers;
 struct watches;
 
 /* server.ini; the table in settings.c says what each key means. */
@@ -36,8 +46,13 @@ struct server_settings {
     const char *state_dir;   /* holds weft.db and ca/ */
     const char *socket_path; /* the Unix socket */
     struct addr listen;      /* TLS port */
+    struct addr metrics;     /* for a Prometheus elsewhere; family 0: none */
     const char *advertise;   /* HOST:PORT[,...] in join strings */
     const char *trust_domain, *domain, *root_namespace;
+    const char *ca_passphrase_file; /* NULL: none */
+    bool harden_gateways; /* of meshes that the first release set up: no */
+    bool direct_grpc; /* the same */
+    uint32_t keep_revisions; /* 0: all, as in meshes that the first release set up */
     int64_t leaf_ns; /* life of leaves */
     int64_t withdraw_ns, remove_ns; /* hosts without a session: presence.h */
 };
@@ -59,21 +74,36 @@ struct server {
     struct plain_callers *plain_callers; /* who calls services without mutual TLS */
     struct member_callers *member_callers; /* who calls them with it */
     struct ca *ca;
+    bool has_ca_passphrase;
+    struct rotation *rotation; /* exchanges issuer and root */
     struct creds *creds; /* the server's own leaf */
     struct tls_tickets *tickets;
+    struct ejections *ejections; /* hosts that agents refuse */
+    struct gossip_zones *gossip_zones; /* whose hosts watch each other */
+    struct suspects *suspects; /* hosts that their neighbours miss */
     struct publish *publish;
     struct acme *acme; /* certificates of other authorities */
     struct watches *watches;
     struct serve *unix_face, *tls_face;
+    struct metrics_port *metrics_port; /* NULL: none is wanted */
     struct session *sessions; /* list */
-    size_t session_count;
+    struct map sessions_by_host; /* host id -> struct session * */
+    struct {
+        struct list_node waiting; /* sessions, for what has changed */
+        struct task task;
+        struct timer timer;
+        struct view_readers *readers; /* which sessions a change concerns */
+    } pushes;
     struct contest *contests; /* list: hosts that connect while they have a session */
+    struct question *questions; /* list: what agents are asked (requests.h) */
+    uint64_t question_number;   /* of the last */
     struct throttle *throttle; /* who asks too often */
     int64_t started_ms;
     char name[256]; /* this machine's */
     struct {
         uint64_t applies, applies_refused, joins, joins_refused, certificates, pushes, acks, nacks;
     } counters;
+    struct control_stats stats;
 };
 
 /* Below the state folder. */
@@ -103,6 +133,9 @@ int server_settings_parse(struct str text, const char *name, struct arena *a,
 int server_settings_write(const char *config_path, const struct server_settings *s,
                           struct err *err);
 
+/* server.c: a new certificate for the server itself, for the authority and the roots that there are now. */
+int server_certify(struct server *s, struct err *err) MUST_USE;
+
 /* reply.c: answers. */
 void reply_json(struct serve_request *r, unsigned status, struct buf *body);
 /* problem+json (RFC 9457) with one detail. */
@@ -130,6 +163,7 @@ void role_audit(const struct server *s, const struct serve_request *r, const cha
 
 /* enrol.c: token + CSR -> certificate. */
 void enrol_join(struct server *s, struct serve_request *r);
+void enrol_add_host(struct server *s, struct serve_request *r); /* by an operator, before it has called */
 void enrol_certificates(struct server *s, struct serve_request *r, struct str host_id);
 void enrol_recover(struct server *s, struct serve_request *r);
 /* Mint a token, store its hash, print the join string into `out`. */
@@ -137,6 +171,8 @@ struct enrol_token {
     int64_t uses, ttl_ms;
     struct str services; /* comma list of [NS/]NAME; empty: unrestricted */
     struct str from;     /* comma list of CIDRs; empty: anywhere */
+    int64_t remove_after_ms; /* hosts that are away so long are removed; 0: remove_after of server.ini */
+    bool needs_approval;     /* hosts wait for an operator */
 };
 #define ENROL_GRANTS_MAX 64u
 struct registry_grant;
@@ -159,10 +195,8 @@ struct str throttle_source(const struct addr *peer, struct arena *a);
 
 /* session.c: one agent's stream. */
 void session_start(struct server *s, struct serve_request *r, struct str host_id);
+void sessions_init(struct server *s);
 void session_close_all(struct server *s);
-/* The world changed: every session works out what it may see and sends the difference, each in a
- * turn of its own. */
-void session_push_all(struct server *s);
 bool sessions_are_synced(const struct server *s); /* has every agent what is published? */
 void session_eject(struct server *s, struct str host_id, const char *why);
 /* The host's grants changed: what it offers is judged anew, whether it is connected or not. */
@@ -170,7 +204,14 @@ void session_regrant(struct server *s, struct str host_id);
 void session_renamed(struct server *s, struct str host_id);
 struct session *session_of(const struct server *s, struct str host_id);
 void session_json(const struct session *session, struct buf *out); /* for status and hosts */
+/* The one after `before` (NULL: the first) whose agent has said hello; NULL past the last. */
+struct session *session_each(const struct server *s, const struct session *before);
+void session_tell(struct session *x, struct buf *body); /* a message; takes the buf */
+bool session_has_requests(const struct session *x);     /* its agent answers requests.h */
+bool session_has_drains(const struct session *x);       /* and takes "drain" */
+const char *session_host_id(const struct session *x);
 const char *session_host_name(const struct session *x);
+const char *session_network(const struct session *x); /* of the host, or empty */
 const struct addr *session_peer(const struct session *x);
 int session_fd(const struct session *x);
 void session_ask(struct session *x); /* send something that needs no answer but the kernel's */
@@ -192,6 +233,7 @@ void publish_soon(struct publish *p); /* something changed: rebuild and push aft
 /* Rebuild what changed, without pushing; the push still comes. */
 int publish_now(struct publish *p, struct err *err);
 const struct catalog *publish_catalog(const struct publish *p);
+struct view_cache *publish_views(const struct publish *p); /* what views of the catalog share */
 /* What hosts offer that have not been gone for long; how many there are. */
 struct registered;
 size_t publish_registered(struct publish *p, struct arena *a, struct registered **out);

@@ -62,6 +62,7 @@ bool cidr_parse(struct str s, struct cidr *out)
     uint64_t bits;
     unsigned most, whole;
 
+    memset(&c, 0, sizeof(c)); /* what is between the members, too: lists of blocks are compared by their hash */
     if (!addr_parse_ip(ip, &c.base))
         return false;
     most = ip_bytes(&c.base) * 8;
@@ -162,16 +163,27 @@ uint64_t addr_hash(const struct addr *a)
 }
 
 /* Every request writes addresses, and a log line four of them: no printf here. */
-static char *put_number(char *at, unsigned n)
+static inline char *put_byte(char *at, unsigned n)
 {
-    char digits[10];
-    size_t count = 0;
+    if (n >= 100)
+        *at++ = (char)('0' + n / 100);
+    if (n >= 10)
+        *at++ = (char)('0' + n / 10 % 10);
+    *at++ = (char)('0' + n % 10);
+    return at;
+}
 
-    do
-        digits[count++] = (char)('0' + n % 10);
-    while ((n /= 10));
-    while (count)
-        *at++ = digits[--count];
+static inline char *put_port(char *at, unsigned n)
+{
+    if (n < 100)
+        return put_byte(at, n);
+    if (n >= 10000)
+        *at++ = (char)('0' + n / 10000);
+    if (n >= 1000)
+        *at++ = (char)('0' + n / 1000 % 10);
+    *at++ = (char)('0' + n / 100 % 10);
+    *at++ = (char)('0' + n / 10 % 10);
+    *at++ = (char)('0' + n % 10);
     return at;
 }
 
@@ -190,7 +202,7 @@ static char *put_ip(const struct addr *a, char *at)
     for (size_t i = 0; i < 4; i++) {
         if (i)
             *at++ = '.';
-        at = put_number(at, a->ip[i]);
+        at = put_byte(at, a->ip[i]);
     }
     return at;
 }
@@ -213,7 +225,7 @@ const char *addr_format(const struct addr *a, char *text)
         *at++ = ']';
     if (a->port) {
         *at++ = ':';
-        at = put_number(at, a->port);
+        at = put_port(at, a->port);
     }
     *at = '\0';
     return text;

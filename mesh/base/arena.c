@@ -46,6 +46,17 @@ void arena_done(struct arena *a)
     *a = (struct arena){0};
 }
 
+void arena_join(struct arena *a, struct arena *other)
+{
+    struct arena_chunk **last = &a->chunks;
+
+    while (*last)
+        last = &(*last)->next;
+    *last = other->chunks;
+    a->bytes += other->bytes;
+    *other = (struct arena){0};
+}
+
 static struct arena_chunk *add_chunk(struct arena *a, size_t bytes)
 {
     struct arena_chunk *c = mem_alloc(sizeof(*c) + bytes);
@@ -81,17 +92,31 @@ static void *alloc_slow(struct arena *a, size_t bytes)
 
 void *arena_alloc(struct arena *a, size_t bytes)
 {
-    char *p = a->at;
+    size_t skip = -(uintptr_t)a->at % ALIGN; /* a text may end anywhere */
 
     if (bytes > SIZE_MAX / 2)
         return mem_alloc(SIZE_MAX); /* cannot be had: ends the process */
     bytes = bytes ? (bytes + ALIGN - 1) / ALIGN * ALIGN : ALIGN;
-    a->bytes += bytes;
-    if (p && bytes <= (size_t)(a->end - p)) {
+    a->bytes += bytes + skip;
+    if (a->at && bytes + skip <= (size_t)(a->end - a->at)) {
+        char *p = a->at + skip;
+
         a->at = p + bytes;
         return p;
     }
     return alloc_slow(a, bytes);
+}
+
+/* Room for a text, which needs no alignment: it stands close behind the one before. */
+static char *alloc_text(struct arena *a, size_t bytes)
+{
+    char *p = a->at;
+
+    if (!p || bytes > (size_t)(a->end - p))
+        return arena_alloc(a, bytes);
+    a->at = p + bytes;
+    a->bytes += bytes;
+    return p;
 }
 
 void *arena_zalloc(struct arena *a, size_t bytes)
@@ -110,7 +135,7 @@ void *arena_array(struct arena *a, size_t count, size_t size)
 
 struct str arena_str(struct arena *a, struct str s)
 {
-    char *p = arena_alloc(a, s.n + 1);
+    char *p = alloc_text(a, s.n + 1);
 
     if (s.n)
         memcpy(p, s.p, s.n);
@@ -120,7 +145,7 @@ struct str arena_str(struct arena *a, struct str s)
 
 struct str arena_lower(struct arena *a, struct str s)
 {
-    char *p = arena_alloc(a, s.n + 1);
+    char *p = alloc_text(a, s.n + 1);
 
     for (size_t i = 0; i < s.n; i++)
         p[i] = (char)(s.p[i] >= 'A' && s.p[i] <= 'Z' ? s.p[i] | 0x20 : s.p[i]);

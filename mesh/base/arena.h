@@ -23,6 +23,7 @@ void arena_init(struct arena *a);
 /* Start with memory of the caller's (the 2 KiB inside an exchange), which is never freed. */
 void arena_init_with(struct arena *a, void *first, size_t first_bytes);
 void arena_done(struct arena *a);
+void arena_join(struct arena *a, struct arena *other); /* what is in `other` lives on with `a`; `other` is then empty */
 
 void *arena_alloc(struct arena *a, size_t bytes);  /* aligned for any type; not cleared */
 void *arena_zalloc(struct arena *a, size_t bytes); /* cleared */

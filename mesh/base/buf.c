@@ -155,10 +155,14 @@ void buf_json(struct buf *b, struct str s)
     buf_addc(b, '"');
     while (i < s.n) {
         unsigned char first = (unsigned char)s.p[i];
-        struct str c = str_sub(s, i, str_utf8(str_sub(s, i, 4)));
-        bool plain = first >= 0x20 && first != '"' && first != '\\' && first != 0x7F;
+        struct str c;
 
-        if (plain && c.n && !awkward(c)) {
+        if (first >= 0x20 && first < 0x7F && first != '"' && first != '\\') { /* nearly all */
+            i++;
+            continue;
+        }
+        c = str_sub(s, i, str_utf8(str_sub(s, i, 4)));
+        if (c.n > 1 && !awkward(c)) {
             i += c.n;
             continue;
         }

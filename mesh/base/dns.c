@@ -510,6 +510,33 @@ static void reverse_name(const struct addr *a, size_t bytes, struct buf *out)
     buf_adds(out, a->family == 4 ? "in-addr.arpa" : "ip6.arpa");
 }
 
+bool dns_reverse_address(struct str name, struct addr *out)
+{
+    struct str v4 = STR(".in-addr.arpa"), v6 = STR(".ip6.arpa"), rest = name, item;
+    size_t parts = 0, most;
+    uint64_t value;
+
+    name.n -= name.n && name.p[name.n - 1] == '.';
+    *out = (struct addr){.family = name.n > v4.n && str_eq_nocase(str_sub(name, name.n - v4.n, v4.n), v4)   ? 4
+                                   : name.n > v6.n && str_eq_nocase(str_sub(name, name.n - v6.n, v6.n), v6) ? 6
+                                                                                                            : 0};
+    if (!out->family)
+        return false;
+    rest = str_sub(name, 0, name.n - (out->family == 4 ? v4.n : v6.n));
+    most = out->family == 4 ? 4 : 32;
+    for (; str_next(&rest, '.', &item); parts++) {
+        if (parts == most)
+            return false;
+        if (out->family == 4 ? !str_uint(item, 0, 255, &value) : item.n != 1 || !str_hex(item, 15, &value))
+            return false;
+        if (out->family == 4)
+            out->ip[3 - parts] = (uint8_t)value;
+        else
+            out->ip[15 - parts / 2] |= (uint8_t)(parts % 2 ? value << 4 : value);
+    }
+    return parts == most;
+}
+
 bool dns_table_add_reverse(struct dns_table *t, const struct addr *a, struct str host)
 {
     char text[DNS_NAME_MAX];

@@ -122,6 +122,8 @@ bool dns_table_add_shared(struct dns_table *t, struct str name, struct str key,
                           const struct addr *addrs, size_t count);
 /* What a reverse lookup of the address finds. */
 bool dns_table_add_reverse(struct dns_table *t, const struct addr *a, struct str host);
+/* "7.0.240.240.in-addr.arpa" and the like, of a whole address; false: it is none. */
+bool dns_reverse_address(struct str name, struct addr *out);
 /* All other addresses of the range have no names: their reverse lookups end here. Its bits are whole bytes. */
 bool dns_table_add_range(struct dns_table *t, const struct cidr *range);
 /* Exact names before wildcards, the longest wildcard first. Case and one final dot do not matter.

@@ -1,46 +1,50 @@
 #include "mesh/base/hash.h"
 
-#include <mbedtls/sha1.h>
-#include <mbedtls/sha256.h>
-#include <stdlib.h>
+#include <nettle/hmac.h>
+#include <nettle/sha1.h>
+#include <nettle/sha2.h>
 
-/* mbedTLS reports only what cannot happen to a software SHA-256: a wrong argument. */
-static void must(int result)
+static const uint8_t *bytes_of(struct str s)
 {
-    if (result != 0)
-        abort();
+    return (const uint8_t *)(s.n ? s.p : "");
 }
 
-static void update(mbedtls_sha256_context *c, struct str s)
+void hash_sha256_list(const struct str *parts, size_t count, uint8_t out[HASH_BYTES])
 {
-    const void *bytes = s.p;
+    struct sha256_ctx c;
 
-    if (s.n)
-        must(mbedtls_sha256_update(c, bytes, s.n));
+    sha256_init(&c);
+    for (size_t i = 0; i < count; i++)
+        sha256_update(&c, parts[i].n, bytes_of(parts[i]));
+    sha256_digest(&c, HASH_BYTES, out);
 }
 
 void hash_sha256_2(struct str a, struct str b, uint8_t out[HASH_BYTES])
 {
-    mbedtls_sha256_context c;
-
-    mbedtls_sha256_init(&c);
-    must(mbedtls_sha256_starts(&c, 0));
-    update(&c, a);
-    update(&c, b);
-    must(mbedtls_sha256_finish(&c, out));
-    mbedtls_sha256_free(&c);
+    hash_sha256_list((const struct str[]){a, b}, 2, out);
 }
 
 void hash_sha256(struct str s, uint8_t out[HASH_BYTES])
 {
-    hash_sha256_2(s, STR_NONE, out);
+    hash_sha256_list(&s, 1, out);
 }
 
 void hash_sha1(struct str s, uint8_t out[HASH_SHA1_BYTES])
 {
-    const void *bytes = s.n ? s.p : "";
+    struct sha1_ctx c;
 
-    must(mbedtls_sha1(bytes, s.n, out));
+    sha1_init(&c);
+    sha1_update(&c, s.n, bytes_of(s));
+    sha1_digest(&c, HASH_SHA1_BYTES, out);
+}
+
+void hash_hmac(struct str key, struct str text, uint8_t out[HASH_BYTES])
+{
+    struct hmac_sha256_ctx c;
+
+    hmac_sha256_set_key(&c, key.n, bytes_of(key));
+    hmac_sha256_update(&c, text.n, bytes_of(text));
+    hmac_sha256_digest(&c, HASH_BYTES, out);
 }
 
 bool hash_eq(const uint8_t a[HASH_BYTES], const uint8_t b[HASH_BYTES])

@@ -1,5 +1,5 @@
-/* SHA-256 (FIPS 180-4), and SHA-1 where a protocol wants it. The only mbedTLS use of this layer, so that store and mesh can name
- * content without knowing pki. */
+/* SHA-256 (FIPS 180-4), and SHA-1 where a protocol wants it. By nettle, which uses the processor's instructions for them; store and mesh
+ * name content with it without knowing pki. */
 #pragma once
 
 #include "mesh/base/str.h"
@@ -10,5 +10,8 @@
 
 void hash_sha1(struct str s, uint8_t out[HASH_SHA1_BYTES]); /* FIPS 180-4; for what RFC 6455 asks, nothing else */
 void hash_sha256(struct str s, uint8_t out[HASH_BYTES]);
+void hash_sha256_list(const struct str *parts, size_t count, uint8_t out[HASH_BYTES]); /* of all in a row */
 void hash_sha256_2(struct str a, struct str b, uint8_t out[HASH_BYTES]); /* of a followed by b */
+/* HMAC-SHA256 (RFC 2104): only who has the key can say it of the text. */
+void hash_hmac(struct str key, struct str text, uint8_t out[HASH_BYTES]);
 bool hash_eq(const uint8_t a[HASH_BYTES], const uint8_t b[HASH_BYTES]);  /* constant time */

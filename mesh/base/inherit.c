@@ -84,12 +84,15 @@ int inherit_take(struct inherit *in, int type, const struct addr *at)
 
 int inherit_take_path(struct inherit *in, const char *path)
 {
+    bool is_abstract = path[0] == '@';
+
     for (size_t i = 0; in && i < in->count; i++) {
         struct sockaddr_un own = {0};
         socklen_t n = sizeof(own);
 
         if (in->fds[i] >= 0 && getsockname(in->fds[i], (struct sockaddr *)&own, &n) == 0 && own.sun_family == AF_UNIX &&
-            strncmp(own.sun_path, path, sizeof(own.sun_path)) == 0)
+            (own.sun_path[0] == '\0') == is_abstract &&
+            strncmp(own.sun_path + is_abstract, path + is_abstract, sizeof(own.sun_path) - is_abstract) == 0)
             return take(in, i);
     }
     return -1;

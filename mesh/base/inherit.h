@@ -19,8 +19,8 @@ struct inherit {
 void inherit_collect(struct inherit *out);
 void inherit_add(struct inherit *in, int fd); /* takes the descriptor */
 
-/* A socket at exactly this address, by `type` (SOCK_STREAM, SOCK_DGRAM), or of this path; -1: there is none, or no more. `in`
- * may be NULL. */
+/* A socket at exactly this address, by `type` (SOCK_STREAM, SOCK_DGRAM), or of this path ("@name" in the abstract namespace);
+ * -1: there is none, or no more. `in` may be NULL. */
 int inherit_take(struct inherit *in, int type, const struct addr *at);
 int inherit_take_path(struct inherit *in, const char *path);
 

@@ -56,6 +56,13 @@
 #define LIMIT_REPLAY_BYTES (64u << 10) /* request body kept for retries; beyond it retries end */
 #define LIMIT_HEAD_ARENA   2048u       /* bytes of an exchange's arena inside the exchange */
 
+/* extensions */
+#define LIMIT_EXTENSION_BODY_BYTES (1u << 20)  /* of a body that code asks for as a whole: 413; of a response: 500 */
+#define LIMIT_EXTENSION_MS         60000       /* for our own answer to pass the extensions: cut */
+#define LIMIT_SCRIPT_BYTES         (16u << 20) /* memory of a script, per worker: 503, and it begins anew */
+#define LIMIT_SCRIPT_STEPS         2000000u    /* instructions of a script for one message: 503 */
+#define LIMIT_SCRIPT_CALL_MS       10000       /* of a call that names no time */
+
 /* proxy */
 #define LIMIT_SNIFF_MS     5000  /* first bytes on a port of unknown protocol; then opaque */
 /* A client that says nothing, maybe since it waits for the server; then the server is connected, to hear whether it does. */
@@ -81,6 +88,11 @@
 /* Idle connections to applications of this host that show them one caller each: an application may have a process for each. */
 #define LIMIT_CALLER_IDLE    256u /* per worker: others are closed at once */
 #define LIMIT_CALLER_IDLE_MS 1000 /* a new one costs some 50 us */
+/* Idle connections to addresses that clients have dialled: there may be a new one for each of them. */
+#define LIMIT_DIALLED_IDLE   1024u /* per worker: others are closed at once */
+
+/* metrics */
+#define LIMIT_METRICS_BYTES (64u << 20) /* of an answer to Prometheus, besides the metrics of requests and connections: left out */
 
 /* control plane */
 #define LIMIT_SYNC_FRAME_BYTES  (16u << 20) /* one message of the agent stream: session closed */

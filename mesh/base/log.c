@@ -153,16 +153,15 @@ static void add_pairs(struct buf *b, struct str message)
     }
 }
 
-void log_journal_entry(struct buf *out, enum log_level level, const char *identifier, struct str text, bool has_pairs)
+void log_journal_entry(struct buf *out, enum log_level level, const char *identifier, struct str text)
 {
     add_field(out, "PRIORITY", str_from(levels[level].priority));
     add_field(out, "SYSLOG_IDENTIFIER", str_from(identifier));
     add_field(out, "MESSAGE", text);
-    if (has_pairs)
-        add_pairs(out, text);
+    add_pairs(out, text);
 }
 
-static bool tell_journal(enum log_level level, struct str text, bool has_pairs)
+static bool tell_journal(enum log_level level, struct str text)
 {
     struct buf entry;
     bool told;
@@ -170,7 +169,7 @@ static bool tell_journal(enum log_level level, struct str text, bool has_pairs)
     if (!goes_to_journal() || journal.fd < 0)
         return false;
     buf_init(&entry, 4 * LINE_MAX_BYTES);
-    log_journal_entry(&entry, level, program ? program : "weft", text, has_pairs);
+    log_journal_entry(&entry, level, program ? program : "weft", text);
     told = !entry.failed && send(journal.fd, entry.p, entry.n, MSG_NOSIGNAL) >= 0;
     buf_done(&entry);
     return told;
@@ -241,7 +240,7 @@ void log_line(enum log_level level, const char *fmt, ...)
     vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
     n = add_escaped(line, 0, text);
-    if (!tell_journal(level, (struct str){line, n}, true)) {
+    if (!tell_journal(level, (struct str){line, n})) {
         n = add_escaped(line, print_front(line, sizeof(line), level), text);
         line[n++] = '\n';
         write_line(line, n);
@@ -253,8 +252,7 @@ void log_tell(enum log_level level, struct str text)
 {
     struct str line;
 
-    if (tell_journal(level, text, false))
-        return;
+    /* By the stream, of which the journal knows the unit. Of an entry it looks at the process, which may have ended by then. */
     while (str_next(&text, '\n', &line)) {
         if (goes_to_journal())
             (void)dprintf(STDERR_FILENO, "<%s>%.*s\n", levels[level].priority, STR_ARG(line));

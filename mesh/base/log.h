@@ -21,12 +21,12 @@ void log_name(const char *program); /* printed in front; default none */
 void log_line(enum log_level level, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
 /* What a command says to the person who ran it: on standard error as it is, without time and level.
- * In the journal an entry of this priority. */
+ * In the journal each line is an entry of this priority. */
 void log_tell(enum log_level level, struct str text);
 
 /* An entry in the journal's own protocol; for tell_journal() and its test. */
 struct buf;
-void log_journal_entry(struct buf *out, enum log_level level, const char *identifier, struct str text, bool has_pairs);
+void log_journal_entry(struct buf *out, enum log_level level, const char *identifier, struct str text);
 
 #define LOG_AT(level, ...)                                                                         \
     do {                                                                                           \

@@ -45,7 +45,7 @@ struct loop {
     size_t timer_count; /* filed ones */
 
     struct task *first, *last; /* run queue */
-    struct flush *flush_first, *flush_last;
+    struct list_node flushes;
     struct reap *reaps;
     void *scratch;
 };
@@ -412,34 +412,36 @@ static bool run_posts(struct loop *l)
 
 /* ---- flush and reap ---- */
 
-void loop_flush(struct loop *l, struct flush *f, void (*fn)(struct flush *f))
+void flush_init(struct flush *f, void (*fn)(struct flush *f))
 {
     f->fn = fn;
-    if (f->queued)
-        return;
-    f->queued = true;
-    f->next = NULL;
-    if (l->flush_last)
-        l->flush_last->next = f;
-    else
-        l->flush_first = f;
-    l->flush_last = f;
+    list_init(&f->link);
+}
+
+void loop_flush(struct loop *l, struct flush *f)
+{
+    if (list_is_empty(&f->link))
+        list_push(&l->flushes, &f->link);
+}
+
+void flush_forget(struct flush *f)
+{
+    list_remove(&f->link);
 }
 
 /* Those that were queued when it began: one that queues itself again waits for the next turn. */
 static void run_flushes(struct loop *l)
 {
-    struct flush *f = l->flush_first;
+    struct list_node end;
 
-    l->flush_first = l->flush_last = NULL;
-    while (f) {
-        struct flush *next = f->next;
+    list_push(&l->flushes, &end);
+    while (l->flushes.next != &end) {
+        struct flush *f = CONTAINER(l->flushes.next, struct flush, link);
 
-        f->queued = false;
-        f->next = NULL;
+        flush_forget(f);
         f->fn(f);
-        f = next;
     }
+    list_remove(&end);
 }
 
 void loop_reap(struct loop *l, struct reap *r, void (*free_fn)(struct reap *r))
@@ -466,7 +468,7 @@ static int64_t sleep_ms(const struct loop *l, int64_t wait_ms)
 {
     int64_t now = monotonic_ms() + l->ahead_ms; /* the turn's own clock is old by now */
 
-    if (l->first || l->flush_first || atomic_load_explicit(&l->mail, memory_order_relaxed))
+    if (l->first || !list_is_empty(&l->flushes) || atomic_load_explicit(&l->mail, memory_order_relaxed))
         return 0;
     if (l->timer_count)
         wait_ms = MIN(wait_ms, next_due(l) - now);
@@ -518,6 +520,7 @@ struct loop *loop_new(struct err *err)
 {
     struct loop *l = MEM_NEW(struct loop);
 
+    list_init(&l->flushes);
     l->mail_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (l->mail_fd < 0) {
         err_errno(err, ERR_IO, "cannot make an eventfd");

@@ -16,6 +16,7 @@
 
 #include "mesh/base/base.h"
 #include "mesh/base/err.h"
+#include "mesh/base/list.h"
 
 struct loop;
 struct task;
@@ -66,8 +67,7 @@ struct reap {
 /* Something to flush after the run queue, once per turn; linked at most once. */
 struct flush {
     void (*fn)(struct flush *f);
-    bool queued;
-    struct flush *next;
+    struct list_node link;
 };
 
 struct loop *loop_new(struct err *err);
@@ -101,7 +101,9 @@ void timer_in(struct timer *t, int64_t ms);     /* relative to now */
 void timer_stop(struct timer *t);
 
 void loop_reap(struct loop *l, struct reap *r, void (*free_fn)(struct reap *r));
-void loop_flush(struct loop *l, struct flush *f, void (*fn)(struct flush *f));
+void flush_init(struct flush *f, void (*fn)(struct flush *f));
+void loop_flush(struct loop *l, struct flush *f);
+void flush_forget(struct flush *f); /* harmless when it is not queued */
 
 /* Memory for the length of one call, shared by all objects of the loop: nothing in it survives a call that may use
  * it too. Made at first use, so that a loop without traffic has none. */

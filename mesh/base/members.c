@@ -202,3 +202,71 @@ void members_print(struct buf *b, const struct shape *s, const void *base)
     print_rows(b, s, base);
     buf_addc(b, '}');
 }
+
+/* ---- comparing ---- */
+
+static bool are_printed_alike(const struct custom *c, const void *a, const void *b)
+{
+    struct buf x, y;
+    bool alike;
+
+    buf_init(&x, SIZE_MAX / 2);
+    buf_init(&y, SIZE_MAX / 2);
+    c->print(&x, a);
+    c->print(&y, b);
+    alike = str_eq(buf_str(&x), buf_str(&y));
+    buf_done(&x);
+    buf_done(&y);
+    return alike;
+}
+
+static bool values_equal(const struct member *m, const void *a, const void *b)
+{
+    const struct cidr *x = a, *y = b;
+
+    switch (m->kind) {
+    case AS_TEXT:
+        return str_eq(*(const struct str *)a, *(const struct str *)b);
+    case AS_BOOL:
+    case AS_NUMBER:
+    case AS_REAL:
+    case AS_NAME:
+    case AS_BITS:
+        return memcmp(a, b, m->bytes) == 0;
+    case AS_ADDR:
+        return addr_eq(a, b);
+    case AS_SUBNET:
+        return x->bits == y->bits && addr_eq(&x->base, &y->base);
+    case AS_OBJECT:
+        return members_equal(m->of, a, b);
+    case AS_CUSTOM:
+        return m->custom->are_equal ? m->custom->are_equal(a, b) : are_printed_alike(m->custom, a, b);
+    }
+    return false;
+}
+
+static bool lists_equal(const struct member *m, const void *a, const void *b)
+{
+    const char *x = value_of(m, a), *y = value_of(m, b);
+    size_t count = count_of(m, a);
+
+    if (count != count_of(m, b))
+        return false;
+    for (size_t i = 0; i < count; i++, x += m->bytes, y += m->bytes) {
+        if (m->place == PLACE_POINTERS ? !members_equal(m->of, pointer_at(x), pointer_at(y)) : !values_equal(m, x, y))
+            return false;
+    }
+    return true;
+}
+
+bool members_equal(const struct shape *s, const void *a, const void *b)
+{
+    for (size_t i = 0; a != b && i < s->count; i++) {
+        const struct member *m = &s->rows[i];
+        const void *x = value_of(m, a), *y = value_of(m, b);
+
+        if (is_list(m) ? !lists_equal(m, a, b) : x != y && (!x || !y || !values_equal(m, x, y)))
+            return false;
+    }
+    return true;
+}

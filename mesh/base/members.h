@@ -1,4 +1,4 @@
-/* A C struct as JSON, by a table of its members.
+/* A C struct as JSON, and whether two are equal, by a table of its members.
  *
  *   static const struct member point_rows[] = {
  *       MEMBER("name", struct point, name),           the kind follows from the member's type
@@ -47,6 +47,7 @@ struct shape {
 struct custom {
     void (*print)(struct buf *b, const void *value);
     bool (*is_unset)(const void *value);
+    bool (*are_equal)(const void *a, const void *b); /* NULL: as what is printed of them */
 };
 
 struct member {
@@ -105,3 +106,6 @@ void members_key(struct buf *b, const char *name);
 
 /* `{...}` of the struct at `base`, with a comma before it if it needs one. */
 void members_print(struct buf *b, const struct shape *s, const void *base);
+
+/* Do all members with a row have the same values? What is in no row does not count. */
+bool members_equal(const struct shape *s, const void *a, const void *b);

@@ -31,6 +31,13 @@ void protobuf_uint(struct buf *b, uint32_t field, uint64_t v)
     put_varint(b, v);
 }
 
+void protobuf_fixed64(struct buf *b, uint32_t field, uint64_t v)
+{
+    put_key(b, field, WIRE_FIXED64);
+    for (unsigned i = 0; i < 64; i += 8)
+        buf_addc(b, (char)(v >> i));
+}
+
 void protobuf_bytes(struct buf *b, uint32_t field, struct str s)
 {
     if (s.n == 0)
@@ -46,13 +53,16 @@ void protobuf_text(struct buf *b, uint32_t field, struct str s)
         return;
     put_key(b, field, WIRE_BYTES);
     put_varint(b, s.n);
-    for (size_t i = 0, n; i < s.n; i += n) {
-        n = str_utf8(str_sub(s, i, s.n));
-        if (n)
-            buf_add(b, str_sub(s, i, n));
-        else
+    for (size_t i = 0, n, from = 0; i < s.n; i += n) {
+        n = (uint8_t)s.p[i] < 0x80 ? 1 : str_utf8(str_sub(s, i, s.n));
+        if (n == 0) {
+            buf_add(b, str_sub(s, from, i - from));
             buf_addc(b, '!');
-        n = MAX(n, (size_t)1);
+            n = 1;
+            from = i + n;
+        }
+        if (i + n == s.n)
+            buf_add(b, str_sub(s, from, s.n));
     }
 }
 

@@ -33,11 +33,6 @@ static bool is_digit(char c)
     return c >= '0' && c <= '9';
 }
 
-bool str_eq(struct str a, struct str b)
-{
-    return a.n == b.n && (a.n == 0 || memcmp(a.p, b.p, a.n) == 0);
-}
-
 bool str_eq_nocase(struct str a, struct str b)
 {
     if (a.n != b.n)
@@ -133,6 +128,17 @@ bool str_next(struct str *list, char sep, struct str *item)
         *list = str_sub(*list, list->n, 0);
     }
     return true;
+}
+
+bool str_has_word(struct str words, struct str word)
+{
+    struct str one;
+
+    while (str_next(&words, ' ', &one)) {
+        if (str_eq(str_trim(one), word))
+            return true;
+    }
+    return false;
 }
 
 /* A hash in the manner of wyhash: 16 bytes a step through a 64x64 to 128 bit multiplication whose

@@ -4,6 +4,8 @@
  */
 #pragma once
 
+#include <string.h>
+
 #include "mesh/base/base.h"
 
 struct str {
@@ -18,7 +20,11 @@ struct str {
 
 struct str str_from(const char *cstr); /* NULL gives the empty slice */
 struct str str_sub(struct str s, size_t from, size_t n); /* clamped to s */
-bool str_eq(struct str a, struct str b);
+/* Inline, for most texts that are compared differ in length: names of header fields, say. */
+static inline bool str_eq(struct str a, struct str b)
+{
+    return a.n == b.n && (a.n == 0 || memcmp(a.p, b.p, a.n) == 0);
+}
 bool str_eq_nocase(struct str a, struct str b); /* ASCII only */
 int str_cmp(struct str a, struct str b);        /* bytewise, shorter first */
 bool str_starts(struct str s, struct str prefix);
@@ -41,6 +47,7 @@ bool str_cut(struct str *line, char sep, struct str *head);
 /* The next item of a list: like str_cut, but the last item needs no separator.
  * False when nothing is left. */
 bool str_next(struct str *list, char sep, struct str *item);
+bool str_has_word(struct str words, struct str word); /* among those that blanks part */
 
 /* Strict decimal: digits only, at least one, no sign, and min <= value <= max. */
 bool str_uint(struct str s, uint64_t min, uint64_t max, uint64_t *out) MUST_USE;

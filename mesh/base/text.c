@@ -36,6 +36,20 @@ bool hex_decode(struct str s, uint8_t *out, size_t n)
     return true;
 }
 
+void percent_decode(struct str s, struct buf *out)
+{
+    for (size_t i = 0; i < s.n; i++) {
+        uint8_t byte = 0;
+
+        if (s.p[i] == '%' && hex_decode(str_sub(s, i + 1, 2), &byte, 1)) {
+            buf_addc(out, (char)byte);
+            i += 2;
+        } else {
+            buf_addc(out, s.p[i]);
+        }
+    }
+}
+
 static char base64_letter(unsigned v, bool url)
 {
     if (url && v == 62)
@@ -194,6 +208,29 @@ uint64_t text_random_u64(void)
     state[2] ^= shifted;
     state[3] = rotate(state[3], 45);
     return result;
+}
+
+/* The lowest bits in so many digits. */
+static inline char *put_hex(char *at, uint64_t bits, unsigned digits)
+{
+    for (unsigned i = 0; i < digits; i++)
+        at[i] = "0123456789abcdef"[bits >> 4 * (digits - 1 - i) & 15];
+    return at + digits;
+}
+
+/* Its version is 4; its variant takes the two bits behind that. */
+void text_uuid(const uint64_t random[2], char out[TEXT_UUID_BYTES])
+{
+    char *at = put_hex(out, random[0] >> 32, 8);
+
+    *at++ = '-';
+    at = put_hex(at, random[0] >> 16, 4);
+    *at++ = '-';
+    at = put_hex(at, (random[0] & 0xfff) | 0x4000, 4);
+    *at++ = '-';
+    at = put_hex(at, (random[1] >> 48 & 0x3fff) | 0x8000, 4);
+    *at++ = '-';
+    put_hex(at, random[1], 12);
 }
 
 const char *text_ulid(int64_t wall_ms, char out[TEXT_ULID_MAX])

@@ -6,6 +6,7 @@
 
 void hex_encode(struct buf *out, const void *bytes, size_t n);             /* lower case */
 bool hex_decode(struct str s, uint8_t *out, size_t n) MUST_USE;          /* exactly n bytes */
+void percent_decode(struct str s, struct buf *out); /* RFC 3986 2.1; a '%' without two digits stays */
 void base64_encode(struct buf *out, struct str bytes);                     /* RFC 4648 4, padded */
 void base64url_encode(struct buf *out, const void *bytes, size_t n);       /* RFC 4648 5, no padding */
 bool base64_decode(struct str s, struct buf *out) MUST_USE;              /* strict, padded */
@@ -13,6 +14,10 @@ bool base64url_decode(struct str s, uint8_t *out, size_t n) MUST_USE;    /* exac
 
 void text_random(void *out, size_t n); /* getrandom(2); ends the process if the kernel cannot */
 uint64_t text_random_u64(void);        /* per-thread generator seeded from getrandom: not for secrets */
+
+/* A random UUID (RFC 9562 5.4) of 128 random bits, without a NUL. */
+#define TEXT_UUID_BYTES 36
+void text_uuid(const uint64_t random[2], char out[TEXT_UUID_BYTES]);
 
 #define TEXT_ULID_MAX 27
 const char *text_ulid(int64_t wall_ms, char out[TEXT_ULID_MAX]); /* Crockford base 32, 26 letters */

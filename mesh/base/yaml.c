@@ -104,6 +104,10 @@ static bool is_one_of(struct str s, const char *a, const char *b, const char *c)
 /* What a plain scalar is: JSON's words and numbers, as the core schema spells them. */
 static enum node_kind kind_of_plain(struct str s)
 {
+    bool may_be_word = s.n <= sizeof("false") - 1;
+
+    if (!may_be_word)
+        return str_is_number(s) ? NODE_NUMBER : NODE_STRING;
     if (s.n == 0 || str_eq(s, STR("~")) || is_one_of(s, "null", "Null", "NULL"))
         return NODE_NULL;
     if (is_one_of(s, "true", "True", "TRUE") || is_one_of(s, "false", "False", "FALSE"))

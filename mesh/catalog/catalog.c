@@ -1,4 +1,5 @@
 /* Documents and registrations become services and workloads. */
+#include "mesh/catalog/declared_networks.h"
 #include "mesh/catalog/parts.h"
 
 #include <stdlib.h>
@@ -9,6 +10,7 @@
 #include "mesh/document/decode.h"
 #include "mesh/schema/identity.h"
 #include "mesh/kinds/check.h"
+#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/service.h"
@@ -23,7 +25,9 @@ struct catalog_builder {
     struct service **services; /* grows; copied to the arena at the end */
     struct workload **workloads;
     struct str default_export_to; /* of services */
-    struct map places; /* "IP:PORT" of registered workloads, and "IP:0" of their hosts -> the struct registered * */
+    struct object **peer_policies; /* the PeerAuthentications, which each port of each workload asks */
+    size_t peer_policy_count;
+    struct map places; /* "IP:PORT NETWORK" of registered workloads, and "IP NETWORK" of their hosts -> the struct registered * */
     struct map first_entries; /* service key -> the oldest ServiceEntry of it, a struct object * */
 };
 
@@ -123,13 +127,14 @@ static struct str service_identity(struct catalog_builder *b, struct str ns, str
     return out;
 }
 
-static struct str place(struct catalog_builder *b, const struct addr *address, uint16_t port)
+/* Of the host's network: the same address may be another host's elsewhere. */
+static struct str place(struct catalog_builder *b, const struct registered *r, const struct addr *address, uint16_t port)
 {
     char text[ADDR_TEXT_MAX];
     struct addr at = *address;
 
     at.port = port;
-    return arena_str(&b->c->arena, str_from(addr_format(&at, text)));
+    return arena_printf(&b->c->arena, "%s %.*s", addr_format(&at, text), STR_ARG(labels_get(&r->service.labels, STR(NETWORK_LABEL))));
 }
 
 static void find_places(struct catalog_builder *b)
@@ -137,16 +142,28 @@ static void find_places(struct catalog_builder *b)
     for (size_t i = 0; i < b->in->registered_count; i++) {
         const struct registered *r = &b->in->registered[i];
 
-        map_put(&b->places, place(b, &r->address, 0), (void *)(uintptr_t)r);
+        map_put(&b->places, place(b, r, &r->address, 0), (void *)(uintptr_t)r);
         if (!r->service.is_gateway)
-            map_put(&b->places, place(b, &r->address, r->service.port), (void *)(uintptr_t)r);
+            map_put(&b->places, place(b, r, &r->address, r->service.port), (void *)(uintptr_t)r);
     }
 }
 
 /* What its PeerAuthentication takes there. */
 static int mode_of(struct catalog_builder *b, const struct workload *w, uint16_t port)
 {
-    return catalog_mtls_mode(b->in->objects, b->in->object_count, b->in->root_namespace, w->ns, &w->labels, port);
+    return catalog_mtls_mode(b->peer_policies, b->peer_policy_count, b->in->root_namespace, w->ns, &w->labels, port);
+}
+
+static void find_peer_policies(struct catalog_builder *b)
+{
+    for (size_t i = 0; i < b->in->object_count; i++)
+        b->peer_policy_count += b->in->objects[i]->meta.kind->id == KIND_PEER_AUTHENTICATION;
+    b->peer_policies = ARENA_ARRAY(&b->c->arena, b->peer_policy_count + 1, struct object *);
+    b->peer_policy_count = 0;
+    for (size_t i = 0; i < b->in->object_count; i++) {
+        if (b->in->objects[i]->meta.kind->id == KIND_PEER_AUTHENTICATION)
+            b->peer_policies[b->peer_policy_count++] = b->in->objects[i];
+    }
 }
 
 /* A host cannot claim what is the first address of another one. */
@@ -156,11 +173,37 @@ static void copy_other_addresses(struct catalog_builder *b, const struct registe
 
     w->other_addresses = ARENA_ARRAY(&b->c->arena, s->other_address_count + 1, struct addr);
     for (size_t i = 0; i < s->other_address_count; i++) {
-        const struct registered *owner = map_get(&b->places, place(b, &s->other_addresses[i], 0));
+        const struct registered *owner = map_get(&b->places, place(b, r, &s->other_addresses[i], 0));
 
         if (!owner || str_eq(owner->host_id, r->host_id))
             w->other_addresses[w->other_address_count++] = s->other_addresses[i];
     }
+}
+
+static bool opens(const struct catalog_builder *b, const struct registered *r, uint16_t port)
+{
+    for (size_t i = 0; i < b->c->object_count; i++) {
+        const struct gateway *g = b->c->objects[i]->spec;
+
+        if (b->c->objects[i]->meta.kind->id != KIND_GATEWAY || !labels_match(&r->service.labels, &g->selector))
+            continue;
+        for (size_t k = 0; k < g->servers_count; k++) {
+            if (g->servers[k].port.number == port)
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Where the workload has that port of a service; 0: nowhere. A gateway listens where its Gateways say, whatever targetPort is: in
+ * Kubernetes that tells the two apart. */
+static uint16_t port_at(struct catalog_builder *b, const struct registered *r, const struct service_port *p)
+{
+    uint16_t target = model_target(&r->service, p->number, p->target_port);
+
+    if (!r->service.is_gateway)
+        return target != r->service.port && map_get(&b->places, place(b, r, &r->address, target)) ? 0 : target;
+    return opens(b, r, p->number) ? p->number : opens(b, r, target) ? target : 0;
 }
 
 /* A registered workload as an endpoint of `service`, with the ports under the names the service
@@ -174,21 +217,24 @@ static void add_registered(struct catalog_builder *b, const struct service *s, c
     w->name = arena_str(a, svc->name);
     w->ns = arena_str(a, svc->ns);
     w->account = arena_str(a, svc->account);
-    w->host_id = arena_str(a, r->host_id);
+    if (!svc->is_gateway) /* which is dialled also from its own host */
+        w->host_id = arena_str(a, r->host_id);
     w->host = arena_str(a, r->host);
     w->address = r->address;
     w->identity = service_identity(b, svc->ns, svc->account);
-    w->is_mesh = true;
+    w->is_mesh = !svc->is_gateway; /* there the Gateway says which TLS it wants */
     w->is_member = svc->is_member;
     copy_other_addresses(b, r, w);
     w->is_last_resort = r->is_last_resort;
+    w->withdrawn = arena_str(a, svc->withdrawn);
     w->weight = r->weight ? r->weight : 1;
     w->locality = arena_str(a, r->locality);
     copy_labels(a, &svc->labels, &w->labels);
+    w->network = labels_get(&w->labels, STR(NETWORK_LABEL));
     w->ports = ARENA_ARRAY(a, s->port_count + 1, struct service_port);
     for (size_t i = 0; i < s->port_count; i++) {
-        uint16_t target = model_target(svc, s->ports[i].number, s->ports[i].target_port);
-        bool is_anothers = target != svc->port && map_get(&b->places, place(b, &r->address, target));
+        uint16_t own = port_at(b, r, &s->ports[i]);
+        uint16_t target = own ? own : model_target(svc, s->ports[i].number, s->ports[i].target_port);
         int mode = mode_of(b, w, target);
 
         w->ports[w->port_count++] = (struct service_port){.name = s->ports[i].name,
@@ -196,7 +242,7 @@ static void add_registered(struct catalog_builder *b, const struct service *s, c
                                                           .protocol = s->ports[i].protocol,
                                                           .is_plain = mode == MTLS_DISABLE,
                                                           .is_strict = mode == MTLS_STRICT,
-                                                          .is_anothers = is_anothers};
+                                                          .is_anothers = own == 0};
     }
 }
 
@@ -244,8 +290,8 @@ static void add_matching(struct catalog_builder *b, const struct service *s, con
     for (size_t i = 0; i < b->in->registered_count; i++) {
         const struct registered *r = &b->in->registered[i];
 
-        if (!r->service.is_gateway && str_eq(r->service.ns, s->ns) &&
-            labels_match(&r->service.labels, want) && service_of(b, &r->service) != s)
+        if (str_eq(r->service.ns, s->ns) && labels_match(&r->service.labels, want) &&
+            (r->service.is_gateway || service_of(b, &r->service) != s))
             add_registered(b, s, r);
     }
 }
@@ -296,14 +342,6 @@ static void service_ports(struct catalog_builder *b, const struct object *o)
     }
 }
 
-static void service_endpoints(struct catalog_builder *b, const struct object *o)
-{
-    const struct service_document *d = o->spec;
-
-    if (d->selector.count)
-        add_matching(b, service_of_document(b, o), &d->selector);
-}
-
 static struct str join(struct arena *a, const struct str *items, size_t count)
 {
     struct buf b;
@@ -320,6 +358,14 @@ static struct str join(struct arena *a, const struct str *items, size_t count)
     return out;
 }
 
+/* By Istio's mark of an endpoint where a proxy stands. Without it one of another network has a proxy if it has an identity. */
+static bool has_proxy(const struct workload_entry *we, const struct labels *labels)
+{
+    struct str mode = labels_get(labels, STR("security.istio.io/tlsMode"));
+
+    return mode.n ? str_eq(mode, STR("istio")) : we->network.n && we->service_account.n;
+}
+
 static void add_entry(struct catalog_builder *b, const struct service *s, const struct service_entry *e,
                       struct str ns, struct str name, const struct workload_entry *we,
                       const struct labels *labels)
@@ -328,10 +374,14 @@ static void add_entry(struct catalog_builder *b, const struct service *s, const 
     struct workload *w;
     struct str path = check_is_unix(we->address) ? str_sub(we->address, sizeof("unix://") - 1, we->address.n) : STR_NONE;
     struct addr ip = path.n ? addr_of_socket(path) : (struct addr){0};
+    struct str network = we->network.n ? we->network : labels_get(labels, STR(NETWORK_LABEL));
 
-    if (!path.n && !addr_parse_ip(we->address, &ip) && (!service_entry_asks_dns(e) || !we->address.n))
+    if (!path.n && !addr_parse_ip(we->address, &ip) && !(we->address.n ? service_entry_asks_dns(e) : network.n > 0))
         return;
+    if (network.n == 0 && e->location == LOCATION_MESH_INTERNAL)
+        network = declared_network_at(b->c, &ip);
     w = add_workload(b, s->key);
+    w->network = arena_str(a, network);
     w->name = arena_str(a, name);
     w->ns = arena_str(a, ns);
     w->account = arena_str(a, we->service_account);
@@ -345,9 +395,7 @@ static void add_entry(struct catalog_builder *b, const struct service *s, const 
     copy_labels(a, labels, &w->labels);
     if (e->location == LOCATION_MESH_INTERNAL && we->service_account.n)
         w->identity = service_identity(b, ns, we->service_account);
-    /* Istio's mark of an endpoint where a proxy stands. */
-    w->is_mesh = e->location == LOCATION_MESH_INTERNAL &&
-                 str_eq(labels_get(labels, STR("security.istio.io/tlsMode")), STR("istio"));
+    w->is_mesh = e->location == LOCATION_MESH_INTERNAL && has_proxy(we, labels);
     w->ports = ARENA_ARRAY(a, s->port_count + 1, struct service_port);
     for (size_t i = 0; i < s->port_count; i++) {
         uint16_t target = s->ports[i].target_port;
@@ -365,10 +413,8 @@ static void add_entry(struct catalog_builder *b, const struct service *s, const 
 
 /* Endpoints by selector: WorkloadEntries and registered workloads of the namespace. */
 static void add_selected(struct catalog_builder *b, const struct service *s, const struct service_entry *e,
-                         struct str ns)
+                         struct str ns, const struct labels *want)
 {
-    const struct labels *want = &e->workload_selector->labels;
-
     for (size_t i = 0; i < b->in->object_count; i++) {
         const struct object *o = b->in->objects[i];
         const struct workload_entry *we = o->spec;
@@ -378,6 +424,16 @@ static void add_selected(struct catalog_builder *b, const struct service *s, con
             add_entry(b, s, e, ns, o->meta.name, we, &we->labels);
     }
     add_matching(b, s, want);
+}
+
+/* Its WorkloadEntries are those of a ServiceEntry in the mesh. */
+static void service_endpoints(struct catalog_builder *b, const struct object *o)
+{
+    static const struct service_entry in_mesh = {.location = LOCATION_MESH_INTERNAL, .resolution = RESOLUTION_STATIC};
+    const struct service_document *d = o->spec;
+
+    if (d->selector.count)
+        add_selected(b, service_of_document(b, o), &in_mesh, o->meta.ns, &d->selector);
 }
 
 /* What the first ServiceEntry of a host says of the service as a whole. */
@@ -458,7 +514,7 @@ static void entry_endpoints(struct catalog_builder *b, struct object *o)
             add_entry(b, s, e, o->meta.ns, name, &e->endpoints[i], &e->endpoints[i].labels);
         }
         if (e->workload_selector)
-            add_selected(b, s, e, o->meta.ns);
+            add_selected(b, s, e, o->meta.ns, &e->workload_selector->labels);
         else if (e->endpoints_count == 0 && service_entry_asks_dns(e))
             add_entry(b, s, e, o->meta.ns, o->meta.name, &(struct workload_entry){.address = e->hosts[h]}, &(struct labels){0});
     }
@@ -474,13 +530,6 @@ static void give_addresses(struct catalog_builder *b)
         if (s->address_count + s->block_count == 0 && !s->is_original_dst && (s->is_named || !str_starts(s->fqdn, STR("*"))))
             b->in->vip(b->in->vip_arg, s->ns, s->fqdn, &s->vip4, &s->vip6);
     }
-}
-
-static int older_first(const void *x, const void *y)
-{
-    const struct object *const *a = x, *const *b = y;
-
-    return object_older_first(*a, *b);
 }
 
 /* Once for all who see the service. */
@@ -507,15 +556,16 @@ void catalog_build(const struct catalog_input *in, struct catalog *c)
     c->trust_domain = arena_str(a, in->trust_domain);
     c->domain = arena_str(a, in->domain);
     c->root_namespace = arena_str(a, in->root_namespace);
-    c->objects = ARENA_ARRAY(a, in->object_count + 1, struct object *);
-    for (size_t i = 0; i < in->object_count; i++)
-        catalog_add_object(c, in->objects[i]);
-    qsort(c->objects, c->object_count, sizeof(struct object *), older_first);
+    c->hardens_gateways = in->hardens_gateways;
+    c->has_direct_grpc = in->has_direct_grpc;
+    catalog_take_objects(c, in->objects, in->object_count, a);
     map_init(&b.first_entries);
     map_init(&b.places);
+    b.in = in = declared_networks_place(c, in);
     mesh = catalog_mesh_config(c);
     if (mesh)
         b.default_export_to = join(a, mesh->service_export_to, mesh->service_export_to_count);
+    find_peer_policies(&b);
     registered_ports(&b);
     for (size_t i = 0; i < c->object_count; i++) {
         if (c->objects[i]->meta.kind->id == KIND_SERVICE)
@@ -545,6 +595,8 @@ void catalog_build(const struct catalog_input *in, struct catalog *c)
     map_done(&b.first_entries);
     map_done(&b.places);
     catalog_index(c);
+    catalog_find_gateways(c, in);
+    declared_networks_add_gateways(c, in);
     for (size_t i = 0; i < c->service_count; i++)
         tell_members(c, c->services[i]);
 }

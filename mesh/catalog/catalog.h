@@ -39,19 +39,26 @@ struct catalog_input {
     size_t known_count;
     uint64_t revision;
     struct str epoch, trust_domain, domain, root_namespace;
+    bool hardens_gateways, has_direct_grpc;
     /* The stable virtual addresses of a service; family 0 where there is none. */
     void (*vip)(void *arg, struct str ns, struct str fqdn, struct addr *vip4, struct addr *vip6);
     void *vip_arg;
 };
 
 void catalog_build(const struct catalog_input *in, struct catalog *out);
+/* Have these documents in place of the former ones, where services and workloads stay as they are (touched_add_objects). What finds
+ * them lies in `a`, which has to live as long as they count. */
+void catalog_take_objects(struct catalog *c, struct object *const *objects, size_t count, struct arena *a);
 
 /* Who looks: a host with its services and what it subscribed to. */
 struct viewer {
     struct str ns; /* of unmapped callers */
+    struct str network; /* of the host; empty: that of its services, if they say one, or of its address */
+    struct addr address; /* of the host; family 0: unknown */
     const struct local_service *services;
     size_t service_count;
     const struct map *subscriptions; /* service keys -> non-NULL */
+    bool lacks_extensions; /* an agent of the first release: it would refuse everything for one TrafficExtension */
 };
 
 /* All resources of that agent (sync.h). A subscription brings the service's endpoints, the
@@ -60,6 +67,19 @@ struct viewer {
  * (model_caller, scope.h) bounds which services and VirtualServices there are for them; what rules
  * and gateways send to, and the host's own services, come all the same. */
 void catalog_view(const struct catalog *all, const struct viewer *v, struct resources *out);
+/* The same for one of many agents, sharing with the others what is alike. `out` is empty. */
+struct view_cache;
+struct view;
+void catalog_share_view(const struct catalog *all, const struct viewer *v, struct view_cache *cache, struct view *out);
+
+/* What catalog_read makes of that, for an agent that has the whole mesh itself. `out` (after catalog_init) points into `all` and its
+ * objects. */
+void catalog_pick(const struct catalog *all, const struct viewer *v, struct catalog *out);
+
+struct gateway_server;
+
+/* Does this server of a Gateway lead other networks to the service, as AUTO_PASSTHROUGH does? */
+bool catalog_passes(const struct object *gateway, const struct gateway_server *server, const struct service *s);
 
 /* Is a policy in `ns` for this workload? One with targets: for those who offer such a service, by its name or because the
  * Service or ServiceEntry of `ns` takes them and the port; a gateway offers none. Else by the selector, where no labels take all

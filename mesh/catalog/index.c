@@ -3,6 +3,7 @@
 #include "mesh/catalog/parts.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "mesh/document/decode.h"
 #include "mesh/kinds/destination_rule.h"
@@ -70,14 +71,15 @@ static void index_workloads(struct catalog *c)
     for (size_t i = 0; i < c->workload_count; i++) {
         struct service *s = map_get(&c->by_service, c->workloads[i]->service);
 
-        if (s)
-            s->workloads[s->workload_count++] = c->workloads[i];
+        if (!s)
+            continue;
+        s->workloads[s->workload_count++] = c->workloads[i];
+        s->has_networks |= c->workloads[i]->network.n > 0;
     }
 }
 
-static void add_rule(struct catalog *c, struct str host, size_t number)
+static void add_rule(struct catalog *c, struct str host, size_t number, struct arena *a)
 {
-    struct arena *a = &c->arena;
     struct host_rules *list = c->wild_rules;
     struct host_rule *r = ARENA_NEW(a, struct host_rule);
 
@@ -96,19 +98,40 @@ static void add_rule(struct catalog *c, struct str host, size_t number)
     list->last = r;
 }
 
-static void index_rules(struct catalog *c)
+static void index_rules(struct catalog *c, struct arena *a)
 {
-    c->wild_rules = ARENA_NEW(&c->arena, struct host_rules);
+    c->wild_rules = ARENA_NEW(a, struct host_rules);
     for (size_t i = 0; i < c->object_count; i++) {
         const struct object *o = c->objects[i];
         const struct virtual_service *vs = o->spec;
         const struct destination_rule *dr = o->spec;
 
         if (o->meta.kind->id == KIND_DESTINATION_RULE)
-            add_rule(c, model_fqdn(&c->arena, dr->host, o->meta.ns, c->domain), i);
+            add_rule(c, model_fqdn(a, dr->host, o->meta.ns, c->domain), i, a);
         for (size_t k = 0; o->meta.kind->id == KIND_VIRTUAL_SERVICE && k < vs->hosts_count; k++)
-            add_rule(c, model_fqdn(&c->arena, vs->hosts[k], o->meta.ns, c->domain), i);
+            add_rule(c, model_fqdn(a, vs->hosts[k], o->meta.ns, c->domain), i, a);
     }
+}
+
+static int older_first(const void *x, const void *y)
+{
+    const struct object *const *a = x, *const *b = y;
+
+    return object_older_first(*a, *b);
+}
+
+void catalog_take_objects(struct catalog *c, struct object *const *objects, size_t count, struct arena *a)
+{
+    map_done(&c->objects_by_name);
+    map_init(&c->objects_by_name);
+    map_done(&c->rules_by_host);
+    map_init(&c->rules_by_host);
+    c->objects = ARENA_ARRAY(a, count + 1, struct object *);
+    c->object_count = 0;
+    for (size_t i = 0; i < count; i++)
+        catalog_add_object(c, objects[i]);
+    qsort(c->objects, c->object_count, sizeof(struct object *), older_first);
+    index_rules(c, a);
 }
 
 /* Services of one name stand in one list, in their order. */
@@ -126,7 +149,6 @@ static void index_names(struct catalog *c)
 void catalog_index(struct catalog *c)
 {
     index_workloads(c);
-    index_rules(c);
     index_names(c);
 }
 

@@ -1,7 +1,8 @@
 /* What the files of the catalog share; everybody else wants mesh/catalog/catalog.h and mesh/schema/model.h.
  *
  * Flow:      catalog.c makes services and workloads out of documents and registrations; index.c finds things in
- *            them; view.c picks what one agent sees; policy.c says whom policies take.
+ *            them; view.c picks what one agent sees, view_out.c writes it; network.c says how it reaches workloads of other networks;
+ *            policy.c says whom policies take. resources.c keeps what agents hold of it.
  */
 #pragma once
 
@@ -9,7 +10,7 @@
 
 /* ---- index.c ---- */
 
-void catalog_index(struct catalog *c); /* once services, workloads and objects are all there */
+void catalog_index(struct catalog *c); /* once services and workloads are all there */
 
 /* The rules that concern a host, in the order of the objects; each once. */
 struct concerned {
@@ -20,3 +21,36 @@ struct concerned {
 
 struct concerned catalog_rules_of(const struct catalog *all, struct str fqdn);
 const struct object *catalog_next_rule(struct concerned *c); /* NULL: that was all */
+
+/* ---- network.c ---- */
+
+struct local_service;
+
+void catalog_find_gateways(struct catalog *c, const struct catalog_input *in); /* of networks; once the objects are there */
+struct str catalog_network_of(const struct viewer *v);
+bool catalog_is_relay(const struct viewer *v); /* for its network, and so it must know the gateways of others */
+/* The workloads of a service as hosts of `network` reach them: gateways stand for those that are elsewhere. In `a`, or the
+ * service's own. */
+struct workload **catalog_reach(const struct catalog *all, const struct service *s, struct str network, struct arena *a, size_t *count);
+
+/* ---- policy.c ---- */
+
+/* Which workloads a policy is for; NULL: it is of another kind. */
+const struct policy_target *catalog_policy_target(const struct object *o);
+
+/* ---- sync_write.c ---- */
+
+bool catalog_has_address(const struct workload *w); /* one that older agents can call too */
+
+/* ---- resources.c ---- */
+
+struct resource;
+struct resources;
+
+/* A service as it was read, for all catalogs that have the resource. */
+struct read_service {
+    struct arena arena; /* begins behind the struct, where most have room enough */
+    struct service service;
+};
+
+struct resource **resources_sorted(const struct resources *r); /* by their keys; the caller frees the list */

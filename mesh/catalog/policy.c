@@ -1,11 +1,33 @@
 /* Whom a policy takes, and what it says of a port. */
-#include "mesh/catalog/catalog.h"
+#include "mesh/catalog/parts.h"
 #include "mesh/document/decode.h"
+#include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/peer_authentication.h"
+#include "mesh/kinds/rate_limit.h"
+#include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/service.h"
 #include "mesh/kinds/service_entry.h"
+#include "mesh/kinds/telemetry.h"
+#include "mesh/kinds/wasm.h"
 #include "mesh/snapshot/snapshot.h"
+
+const struct policy_target *catalog_policy_target(const struct object *o)
+{
+    if (o->meta.kind->id == KIND_RATE_LIMIT)
+        return &((const struct rate_limit *)o->spec)->target;
+    if (o->meta.kind->id == KIND_REQUEST_AUTHENTICATION)
+        return &((const struct request_authentication *)o->spec)->target;
+    if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY)
+        return &((const struct authorization_policy *)o->spec)->target;
+    if (o->meta.kind->id == KIND_TELEMETRY)
+        return &((const struct telemetry *)o->spec)->target;
+    if (o->meta.kind->id == KIND_TRAFFIC_EXTENSION)
+        return &((const struct traffic_extension *)o->spec)->target;
+    if (o->meta.kind->id == KIND_WASM_PLUGIN)
+        return &((const struct wasm_plugin *)o->spec)->target;
+    return NULL;
+}
 
 static bool is_entry(const struct target_ref *t)
 {

@@ -99,6 +99,7 @@ void scope_init(struct scope *s, struct object *const *objects, size_t count, st
                 const struct caller *who)
 {
     const struct sidecar *spec;
+    struct str own;
 
     *s = (struct scope){0};
     arena_init(&s->arena);
@@ -109,8 +110,9 @@ void scope_init(struct scope *s, struct object *const *objects, size_t count, st
     spec = s->object->spec;
     s->entries = ARENA_ARRAY(&s->arena, spec->egress_count + 1, struct scope_entry);
     s->entry_count = spec->egress_count;
+    own = arena_str(&s->arena, who->ns); /* the caller may go before the scope does */
     for (size_t i = 0; i < s->entry_count; i++)
-        fill_entry(s, &s->entries[i], &spec->egress[i], who->ns);
+        fill_entry(s, &s->entries[i], &spec->egress[i], own);
 }
 
 void scope_done(struct scope *s)
@@ -171,9 +173,16 @@ static bool entry_takes(const struct scope_entry *e, struct str ns, struct str h
     return false;
 }
 
+bool scope_is_proxy(const struct scope_entry *e)
+{
+    const struct sidecar_port *p = e->egress->port;
+
+    return p && (p->number == 0 || str_eq(p->protocol, STR("HTTP_PROXY")));
+}
+
 bool scope_is_explicit(const struct scope_entry *e)
 {
-    return e->egress->port && e->egress->capture == SIDECAR_CAPTURE_NONE;
+    return e->egress->capture == SIDECAR_CAPTURE_NONE || scope_is_proxy(e);
 }
 
 static bool has_port(const struct service *service, uint32_t number)
@@ -187,7 +196,7 @@ static bool has_port(const struct service *service, uint32_t number)
 
 bool scope_entry_sees(const struct scope_entry *e, const struct service *service)
 {
-    if (e->egress->port && !has_port(service, e->egress->port->number))
+    if (e->egress->port && !scope_is_proxy(e) && !has_port(service, e->egress->port->number))
         return false;
     return entry_sees(e, service->ns, service->fqdn);
 }

@@ -5,9 +5,10 @@
  * Meaning:   one workload has one Sidecar: with a selector before without, without before the root namespace's, of equal ones
  *            the oldest; they are never merged. Without one, and with one that has no egress, everything is
  *            seen. Entries of egress with a port are all there is for that port; the one without is for every other port.
- *            Entries with captureMode NONE are addresses that the agent opens itself; they say nothing about other traffic.
+ *            Entries with captureMode NONE, a unix socket or HTTP_PROXY are addresses that the agent opens itself; they say nothing
+ *            about other traffic.
  *            "." is the namespace of the caller, also in a Sidecar of the root namespace.
- * Ownership: borrows the objects and the caller's namespace; scope_done frees.
+ * Ownership: borrows the objects; scope_done frees.
  * Threads:   pure, any.
  */
 #pragma once
@@ -50,6 +51,7 @@ bool scope_sees(const struct scope *s, const struct service *service);
 /* What the caller sees of a service behind one explicit entry. */
 bool scope_entry_sees(const struct scope_entry *e, const struct service *service);
 bool scope_is_explicit(const struct scope_entry *e);
+bool scope_is_proxy(const struct scope_entry *e); /* one address for all ports: a unix socket, or HTTP_PROXY */
 
 /* Of the entry that holds for this port where traffic is redirected; NULL: none, or none with a port. */
 const struct sidecar_port *scope_port(const struct scope *s, const struct service *service, uint16_t port);

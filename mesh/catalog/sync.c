@@ -1,16 +1,17 @@
-/* Framing, resource sets, and the way between resources and the catalog. */
+/* Framing, and what both sides read: an agent its catalog from resources, the server registrations. */
 #include "mesh/catalog/sync.h"
 
-#include <stdlib.h>
 #include <string.h>
 
-#include "mesh/base/hash.h"
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
+#include "mesh/catalog/parts.h"
+#include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/common.h"
+#include "mesh/schema/identity.h"
 #include "mesh/schema/locality.h"
 
 /* ---- framing ---- */
@@ -34,371 +35,6 @@ size_t sync_frame_size(const char head[SYNC_HEAD_BYTES])
     return n;
 }
 
-/* ---- resource sets ---- */
-
-void resources_init(struct resources *r)
-{
-    map_init(&r->by_key);
-}
-
-static void resource_free(struct resource *r)
-{
-    if (r) {
-        mem_free(r->json);
-        mem_free(r);
-    }
-}
-
-void resources_done(struct resources *r)
-{
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(&r->by_key, &i));)
-        resource_free(e->value);
-    map_done(&r->by_key);
-    map_init(&r->by_key);
-}
-
-void resources_put(struct resources *r, struct str key, struct str json)
-{
-    struct resource *one = mem_zalloc(sizeof(*one));
-
-    one->json = str_dup(json);
-    one->n = json.n;
-    resource_free(map_put(&r->by_key, key, one));
-}
-
-void resources_del(struct resources *r, struct str key)
-{
-    resource_free(map_del(&r->by_key, key));
-}
-
-void resources_copy(struct resources *to, const struct resources *from)
-{
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(&from->by_key, &i));) {
-        const struct resource *one = e->value;
-
-        resources_put(to, e->key, (struct str){one->json, one->n});
-    }
-}
-
-static int by_key(const void *a, const void *b)
-{
-    const struct map_entry *const *x = a, *const *y = b;
-
-    return str_cmp((*x)->key, (*y)->key);
-}
-
-/* The live entries sorted by key; the caller frees the array. */
-static struct map_entry **sorted(const struct map *m, size_t *count)
-{
-    struct map_entry **list = mem_alloc((m->count + 1) * sizeof(*list));
-    struct map_entry *e;
-    size_t n = 0;
-
-    for (size_t i = 0; (e = map_each(m, &i));)
-        list[n++] = e;
-    qsort(list, n, sizeof(struct map_entry *), by_key);
-    *count = n;
-    return list;
-}
-
-void resources_digest(const struct resources *r, struct buf *hex)
-{
-    size_t count;
-    struct map_entry **list = sorted(&r->by_key, &count);
-    struct buf all;
-    uint8_t hash[HASH_BYTES] = {0}, one_hash[HASH_BYTES];
-
-    /* Hash of hashes: no copy of the whole set is needed at once. */
-    buf_init(&all, (size_t)LIMIT_SYNC_FRAME_BYTES * 2);
-    for (size_t i = 0; i < count; i++) {
-        const struct resource *one = list[i]->value;
-
-        buf_clear(&all);
-        buf_add(&all, list[i]->key);
-        buf_addc(&all, '\n');
-        buf_add(&all, (struct str){one->json, one->n});
-        buf_addc(&all, '\n');
-        hash_sha256(buf_str(&all), one_hash);
-        hash_sha256_2((struct str){(const char *)hash, sizeof(hash)},
-                      (struct str){(const char *)one_hash, sizeof(one_hash)}, hash);
-    }
-    hex_encode(hex, hash, sizeof(hash));
-    buf_done(&all);
-    mem_free(list);
-}
-
-void resources_write(const struct resources *r, struct str epoch, uint64_t revision,
-                     struct buf *out)
-{
-    size_t count;
-    struct map_entry **list = sorted(&r->by_key, &count);
-
-    buf_adds(out, "{\"epoch\":");
-    buf_json(out, epoch);
-    buf_printf(out, ",\"revision\":%llu,\"items\":{", (unsigned long long)revision);
-    for (size_t i = 0; i < count; i++) {
-        const struct resource *one = list[i]->value;
-
-        buf_adds(out, i ? ",\n" : "\n");
-        buf_json(out, list[i]->key);
-        buf_addc(out, ':');
-        buf_add(out, (struct str){one->json, one->n});
-    }
-    buf_adds(out, "}}\n");
-    mem_free(list);
-}
-
-int resources_read(struct str json, struct resources *out, struct str *epoch, uint64_t *revision,
-                   struct arena *a, struct err *err)
-{
-    struct node *root;
-    const struct node *items;
-    struct buf text;
-
-    if (json_read(json, a, &root, err))
-        return -1;
-    items = node_get(root, STR("items"));
-    if (!items || items->kind != NODE_MAP ||
-        !str_uint(node_text(root, "revision"), 0, UINT64_MAX, revision))
-        return err_set(err, ERR_INVALID, "not a set of resources (items and revision are missing)");
-    *epoch = arena_str(a, node_text(root, "epoch"));
-    buf_init(&text, LIMIT_SYNC_FRAME_BYTES);
-    for (const struct node *n = items->first; n; n = n->next) {
-        buf_clear(&text);
-        json_write(n, 0, &text);
-        resources_put(out, n->key, buf_str(&text));
-    }
-    buf_done(&text);
-    return 0;
-}
-
-/* ---- catalog -> resources ---- */
-
-static void write_member(struct buf *b, const char *name, struct str value)
-{
-    if (value.n == 0)
-        return;
-    if (b->n && b->p[b->n - 1] != '{')
-        buf_addc(b, ',');
-    buf_printf(b, "\"%s\":", name);
-    buf_json(b, value);
-}
-
-static void write_number(struct buf *b, const char *name, uint64_t value)
-{
-    if (b->n && b->p[b->n - 1] != '{')
-        buf_addc(b, ',');
-    buf_printf(b, "\"%s\":%llu", name, (unsigned long long)value);
-}
-
-static void write_flag(struct buf *b, const char *name, bool value)
-{
-    if (!value)
-        return;
-    if (b->n && b->p[b->n - 1] != '{')
-        buf_addc(b, ',');
-    buf_printf(b, "\"%s\":true", name);
-}
-
-static void write_addr(struct buf *b, const char *name, const struct addr *a)
-{
-    char text[ADDR_TEXT_MAX];
-
-    if (a->family)
-        write_member(b, name, str_from(a->port ? addr_format(a, text) : addr_format_ip(a, text)));
-}
-
-static void write_ports(struct buf *b, const struct service_port *ports, size_t count)
-{
-    buf_adds(b, b->p[b->n - 1] == '{' ? "\"ports\":[" : ",\"ports\":[");
-    for (size_t i = 0; i < count; i++) {
-        buf_adds(b, i ? ",{" : "{");
-        write_member(b, "name", ports[i].name);
-        write_number(b, "number", ports[i].number);
-        write_number(b, "targetPort", ports[i].target_port);
-        write_member(b, "protocol", ports[i].protocol);
-        write_flag(b, "plain", ports[i].is_plain);
-        write_flag(b, "anothers", ports[i].is_anothers);
-        buf_addc(b, '}');
-    }
-    buf_addc(b, ']');
-}
-
-static void write_labels(struct buf *b, const struct labels *l)
-{
-    if (l->count == 0)
-        return;
-    buf_adds(b, b->p[b->n - 1] == '{' ? "\"labels\":{" : ",\"labels\":{");
-    for (size_t i = 0; i < l->count; i++) {
-        if (i)
-            buf_addc(b, ',');
-        buf_json(b, l->items[i].key);
-        buf_addc(b, ':');
-        buf_json(b, l->items[i].value);
-    }
-    buf_addc(b, '}');
-}
-
-static void write_addresses(struct buf *b, const struct addr *list, size_t count)
-{
-    char text[ADDR_TEXT_MAX];
-
-    for (size_t i = 0; i < count; i++) {
-        buf_adds(b, i ? "," : ",\"addresses\":[");
-        buf_json(b, str_from(addr_format_ip(&list[i], text)));
-    }
-    if (count)
-        buf_addc(b, ']');
-}
-
-static void write_blocks(struct buf *b, const struct service *s)
-{
-    char text[ADDR_TEXT_MAX];
-
-    for (size_t i = 0; i < s->block_count; i++)
-        buf_printf(b, "%s\"%s/%u\"", i ? "," : ",\"blocks\":[", addr_format_ip(&s->blocks[i].base, text), s->blocks[i].bits);
-    if (s->block_count)
-        buf_addc(b, ']');
-}
-
-void catalog_write_service(const struct service *s, struct buf *b)
-{
-    buf_addc(b, '{');
-    write_member(b, "namespace", s->ns);
-    write_member(b, "name", s->name);
-    write_member(b, "fqdn", s->fqdn);
-    write_addr(b, "vip4", &s->vip4);
-    write_addr(b, "vip6", &s->vip6);
-    write_addresses(b, s->addresses, s->address_count);
-    write_blocks(b, s);
-    write_ports(b, s->ports, s->port_count);
-    write_flag(b, "external", s->is_external);
-    write_flag(b, "originalDst", s->is_original_dst);
-    write_flag(b, "named", s->is_named);
-    write_member(b, "sans", s->sans);
-    write_member(b, "exportTo", s->export_to);
-    if (s->since_s)
-        write_number(b, "since", (uint64_t)s->since_s);
-    buf_addc(b, '}');
-}
-
-static void write_workload(const struct workload *w, struct buf *b)
-{
-    buf_adds(b, b->p[b->n - 1] == '[' ? "{" : ",{");
-    write_member(b, "name", w->name);
-    write_member(b, "namespace", w->ns);
-    write_member(b, "account", w->account);
-    write_member(b, "hostId", w->host_id);
-    write_member(b, "host", w->host);
-    if (w->socket.n)
-        write_member(b, "socket", w->socket);
-    else
-        write_addr(b, "address", &w->address);
-    write_member(b, "dnsName", w->dns_name);
-    write_flag(b, "firstAddress", w->uses_first_address);
-    write_ports(b, w->ports, w->port_count);
-    write_labels(b, &w->labels);
-    write_member(b, "identity", w->identity);
-    write_flag(b, "mesh", w->is_mesh);
-    write_number(b, "weight", w->weight);
-    write_member(b, "locality", w->locality);
-    write_flag(b, "lastResort", w->is_last_resort);
-    buf_addc(b, '}');
-}
-
-void catalog_write_workloads(struct workload *const *workloads, size_t count, struct buf *b)
-{
-    buf_adds(b, "{\"workloads\":[");
-    for (size_t i = 0; i < count; i++)
-        write_workload(workloads[i], b);
-    buf_adds(b, "]}");
-}
-
-static bool has_address(const struct workload *w)
-{
-    return !w->dns_name.n && !w->socket.n;
-}
-
-/* Those without an address stand apart, for agents of the first release take none. */
-void catalog_write_endpoints(struct workload *const *workloads, size_t count, struct buf *b)
-{
-    size_t named = 0;
-
-    buf_adds(b, "{\"workloads\":[");
-    for (size_t i = 0; i < count; i++) {
-        if (has_address(workloads[i]))
-            write_workload(workloads[i], b);
-        else
-            named++;
-    }
-    buf_adds(b, named ? "],\"named\":[" : "");
-    for (size_t i = 0; named && i < count; i++) {
-        if (!has_address(workloads[i]))
-            write_workload(workloads[i], b);
-    }
-    buf_adds(b, "]}");
-}
-
-/* By calls that name no service; while its agent may be away, only those keep mutual TLS that could not do without. */
-static bool is_member_port(const struct workload *w, const struct service_port *p)
-{
-    return w->is_member && !p->is_plain && !p->is_anothers && (p->is_strict || !w->is_last_resort);
-}
-
-static void write_member_address(struct buf *b, struct addr at, uint16_t port)
-{
-    char text[ADDR_TEXT_MAX];
-
-    at.port = port;
-    if (b->p[b->n - 1] != '[')
-        buf_addc(b, ',');
-    buf_json(b, str_from(addr_format(&at, text)));
-}
-
-static void write_member_ports(const struct service *s, struct str identity, bool strict, struct buf *b)
-{
-    buf_printf(b, "\"%s\":[", strict ? "strict" : "permissive");
-    for (size_t i = 0; i < s->workload_count; i++) {
-        const struct workload *w = s->workloads[i];
-
-        for (size_t k = 0; k < w->port_count && str_eq(w->identity, identity); k++) {
-            if (!is_member_port(w, &w->ports[k]) || w->ports[k].is_strict != strict)
-                continue;
-            write_member_address(b, w->address, w->ports[k].target_port);
-            for (size_t j = 0; j < w->other_address_count; j++)
-                write_member_address(b, w->other_addresses[j], w->ports[k].target_port);
-        }
-    }
-    buf_addc(b, ']');
-}
-
-void catalog_write_members(const struct service *s, struct buf *b)
-{
-    buf_addc(b, '{');
-    for (size_t i = 0; i < s->workload_count; i++) {
-        struct str identity = s->workloads[i]->identity;
-        bool is_told = !s->workloads[i]->is_member;
-
-        for (size_t k = 0; k < i && !is_told; k++)
-            is_told = s->workloads[k]->is_member && str_eq(s->workloads[k]->identity, identity);
-        if (is_told)
-            continue;
-        if (b->p[b->n - 1] != '{')
-            buf_addc(b, ',');
-        buf_json(b, identity);
-        buf_adds(b, ":{");
-        write_member_ports(s, identity, true, b);
-        buf_addc(b, ',');
-        write_member_ports(s, identity, false, b);
-        buf_addc(b, '}');
-    }
-    buf_addc(b, '}');
-}
-
 /* ---- resources -> catalog ---- */
 
 void catalog_init(struct catalog *c)
@@ -420,7 +56,35 @@ void catalog_done(struct catalog *c)
     map_done(&c->rules_by_host);
     map_done(&c->services_by_fqdn);
     arena_done(&c->arena);
+    for (size_t i = 0; i < c->source_count; i++)
+        resource_unref(c->sources[i]);
+    mem_free(c->sources);
     *c = (struct catalog){0};
+}
+
+/* One resource under way. Nodes take ten times the room of what they say, and are gone when it is read. */
+struct reading {
+    struct catalog *c;
+    struct arena *into; /* what stays: the catalog's, or that of a service */
+    struct arena nodes;
+    struct str text;
+    struct resource *from;
+    size_t workload_cap, member_cap, gateway_cap;
+};
+
+#define SERVICE_ROOM 64u /* bytes beside its ports: most have no addresses of their own, and two empty lists */
+
+/* Texts stay where they are, but for those that had escapes. */
+static struct str keep(struct reading *r, struct str s)
+{
+    bool is_source = s.n == 0 || (s.p >= r->text.p && s.p < r->text.p + r->text.n);
+
+    return is_source ? s : arena_str(r->into, s);
+}
+
+static struct str keep_text(struct reading *r, const struct node *n, const char *name)
+{
+    return keep(r, node_text(n, name));
 }
 
 static bool read_ip(const struct node *n, const char *name, struct addr *out)
@@ -441,16 +105,15 @@ static bool read_port(const struct node *n, const char *name, uint16_t *out)
     return true;
 }
 
-static bool read_ports(const struct node *n, struct arena *a, struct service_port **out,
-                       size_t *count)
+static bool read_ports(struct reading *r, const struct node *n, struct service_port **out, size_t *count)
 {
     const struct node *list = node_get(n, STR("ports"));
-    struct service_port *ports = ARENA_ARRAY(a, (list ? list->count : 0) + 1, struct service_port);
+    struct service_port *ports = ARENA_ARRAY(r->into, list ? list->count : 0, struct service_port);
     size_t i = 0;
 
     for (const struct node *p = list ? list->first : NULL; p; p = p->next, i++) {
-        ports[i] = (struct service_port){.name = node_text(p, "name"),
-                                         .protocol = node_text(p, "protocol"),
+        ports[i] = (struct service_port){.name = keep_text(r, p, "name"),
+                                         .protocol = keep_text(r, p, "protocol"),
                                          .is_plain = node_is_true(p, "plain"),
                                          .is_anothers = node_is_true(p, "anothers")};
         if (!read_port(p, "number", &ports[i].number) ||
@@ -462,19 +125,19 @@ static bool read_ports(const struct node *n, struct arena *a, struct service_por
     return true;
 }
 
-static void read_labels(const struct node *map, struct arena *a, struct labels *out)
+static void read_labels(struct reading *r, const struct node *map, struct labels *out)
 {
     size_t i = 0;
 
-    out->items = ARENA_ARRAY(a, (map ? map->count : 0) + 1, struct label);
+    out->items = ARENA_ARRAY(&r->c->arena, map ? map->count : 0, struct label);
     for (const struct node *n = map ? map->first : NULL; n; n = n->next)
-        out->items[i++] = (struct label){n->key, n->text};
+        out->items[i++] = (struct label){keep(r, n->key), keep(r, n->text)};
     out->count = i;
 }
 
-static bool read_blocks(struct catalog *c, struct service *s, const struct node *list)
+static bool read_blocks(const struct reading *r, struct service *s, const struct node *list)
 {
-    s->blocks = ARENA_ARRAY(&c->arena, (list ? list->count : 0) + 1, struct cidr);
+    s->blocks = ARENA_ARRAY(r->into, list ? list->count : 0, struct cidr);
     for (const struct node *one = list ? list->first : NULL; one; one = one->next) {
         if (!cidr_parse(one->text, &s->blocks[s->block_count++]))
             return false;
@@ -482,186 +145,293 @@ static bool read_blocks(struct catalog *c, struct service *s, const struct node 
     return true;
 }
 
-static bool read_service(struct catalog *c, struct str key, const struct node *n)
+static bool fill_service(struct reading *r, struct service *s, struct str key, const struct node *n)
 {
-    struct service *s = ARENA_NEW(&c->arena, struct service);
     const struct node *list = node_get(n, STR("addresses"));
     struct str since = node_text(n, "since");
     uint64_t since_s = 0;
 
-    s->ns = node_text(n, "namespace");
-    s->name = node_text(n, "name");
-    s->fqdn = node_text(n, "fqdn");
-    s->key = model_service_key(&c->arena, s->ns, s->fqdn);
+    s->key = key;
+    s->ns = keep_text(r, n, "namespace");
+    s->name = keep_text(r, n, "name");
+    s->fqdn = keep_text(r, n, "fqdn");
     s->is_external = node_is_true(n, "external");
     s->is_original_dst = node_is_true(n, "originalDst");
     s->is_named = node_is_true(n, "named");
-    s->sans = node_text(n, "sans");
-    s->export_to = node_text(n, "exportTo");
-    if (s->ns.n == 0 || s->fqdn.n == 0 || !str_eq(s->key, key) || !read_ip(n, "vip4", &s->vip4) ||
-        !read_ip(n, "vip6", &s->vip6) || !read_ports(n, &c->arena, &s->ports, &s->port_count) ||
-        !read_blocks(c, s, node_get(n, STR("blocks"))) ||
+    s->sans = keep_text(r, n, "sans");
+    s->export_to = keep_text(r, n, "exportTo");
+    if (s->ns.n == 0 || s->fqdn.n == 0 || !str_eq(model_service_key(&r->nodes, s->ns, s->fqdn), key) || !read_ip(n, "vip4", &s->vip4) ||
+        !read_ip(n, "vip6", &s->vip6) || !read_ports(r, n, &s->ports, &s->port_count) ||
+        !read_blocks(r, s, node_get(n, STR("blocks"))) ||
         (since.n && !str_uint(since, 0, INT64_MAX, &since_s)))
         return false;
     s->since_s = (int64_t)since_s;
-    s->addresses = ARENA_ARRAY(&c->arena, (list ? list->count : 0) + 1, struct addr);
+    s->addresses = ARENA_ARRAY(r->into, list ? list->count : 0, struct addr);
     for (const struct node *ip = list ? list->first : NULL; ip; ip = ip->next) {
         if (!addr_parse_ip(ip->text, &s->addresses[s->address_count++]))
             return false;
     }
-    c->services[c->service_count++] = s;
-    map_put(&c->by_service, s->key, s);
     return true;
 }
 
-static struct workload *read_workload(struct catalog *c, struct str service, const struct node *n)
+static void add_service(struct catalog *c, struct service *s)
 {
-    struct workload *w = ARENA_NEW(&c->arena, struct workload);
+    c->services[c->service_count++] = s;
+    map_put(&c->by_service, s->key, s);
+}
+
+static bool read_service(struct reading *r, struct str key, const struct node *n)
+{
+    const struct node *ports = node_get(n, STR("ports"));
+    size_t room = SERVICE_ROOM + (ports ? ports->count : 0) * sizeof(struct service_port);
+    struct read_service *made = mem_zalloc(sizeof(*made) + room);
+
+    arena_init_with(&made->arena, made + 1, room);
+    r->from->service = made; /* goes with the resource */
+    r->into = &made->arena;
+    if (!fill_service(r, &made->service, key, n)) {
+        arena_done(&made->arena);
+        mem_free(made);
+        r->from->service = NULL;
+        return false;
+    }
+    add_service(r->c, &made->service);
+    return true;
+}
+
+static struct workload *read_workload(struct reading *r, struct str service, const struct node *n)
+{
+    struct workload *w = ARENA_NEW(&r->c->arena, struct workload);
     struct str weight = node_text(n, "weight");
     uint64_t value = 1;
 
     *w = (struct workload){.service = service,
-                           .name = node_text(n, "name"),
-                           .ns = node_text(n, "namespace"),
-                           .account = node_text(n, "account"),
-                           .host_id = node_text(n, "hostId"),
-                           .host = node_text(n, "host"),
-                           .dns_name = node_text(n, "dnsName"),
-                           .socket = node_text(n, "socket"),
+                           .name = keep_text(r, n, "name"),
+                           .ns = keep_text(r, n, "namespace"),
+                           .account = keep_text(r, n, "account"),
+                           .host_id = keep_text(r, n, "hostId"),
+                           .host = keep_text(r, n, "host"),
+                           .dns_name = keep_text(r, n, "dnsName"),
+                           .socket = keep_text(r, n, "socket"),
                            .uses_first_address = node_is_true(n, "firstAddress"),
-                           .identity = node_text(n, "identity"),
+                           .identity = keep_text(r, n, "identity"),
                            .is_mesh = node_is_true(n, "mesh"),
-                           .locality = node_text(n, "locality"),
+                           .locality = keep_text(r, n, "locality"),
+                           .network = keep_text(r, n, "network"),
+                           .is_gateway = node_is_true(n, "gateway"),
+                           .is_relayed = node_is_true(n, "relayed"),
                            .is_last_resort = node_is_true(n, "lastResort")};
-    read_labels(node_get(n, STR("labels")), &c->arena, &w->labels);
+    read_labels(r, node_get(n, STR("labels")), &w->labels);
     if (w->socket.n)
         w->address = addr_of_socket(w->socket);
     if (!read_ip(n, "address", &w->address) || (!w->address.family && !w->dns_name.n) ||
-        !read_ports(n, &c->arena, &w->ports, &w->port_count) ||
+        !read_ports(r, n, &w->ports, &w->port_count) ||
         (weight.n && !str_uint(weight, 0, UINT32_MAX, &value)))
         return NULL;
     w->weight = value ? (uint32_t)value : 1;
     return w;
 }
 
-static bool read_workloads(struct catalog *c, struct str service, const struct node *list)
+/* One more at the end of an array on the heap, until all are known. */
+static void *with_room(void *array, size_t count, size_t *cap, size_t size)
 {
+    if (count < *cap)
+        return array;
+    *cap = *cap ? *cap * 2 : 64;
+    return mem_realloc(array, *cap * size);
+}
+
+static bool read_workloads(struct reading *r, struct str service, const struct node *list)
+{
+    struct catalog *c = r->c;
+
     for (const struct node *w = list ? list->first : NULL; w; w = w->next) {
-        struct workload *one = read_workload(c, service, w);
+        struct workload *one = read_workload(r, service, w);
 
         if (!one)
             return false;
+        c->workloads = with_room(c->workloads, c->workload_count, &r->workload_cap, sizeof(*c->workloads));
         c->workloads[c->workload_count++] = one;
     }
     return true;
 }
 
-static bool read_endpoints(struct catalog *c, struct str service, const struct node *n)
+static bool read_endpoints(struct reading *r, struct str service, const struct node *n)
 {
-    map_put(&c->subscribed, service, c);
-    return read_workloads(c, service, node_get(n, STR("workloads"))) && read_workloads(c, service, node_get(n, STR("named")));
+    map_put(&r->c->subscribed, service, r->c);
+    return read_workloads(r, service, node_get(n, STR("workloads"))) && read_workloads(r, service, node_get(n, STR("named")));
 }
 
-static size_t members_in(const struct node *n)
+static bool read_members(struct reading *r, const struct node *n)
 {
-    size_t count = 0;
+    struct catalog *c = r->c;
 
-    for (const struct node *who = n->first; who; who = who->next) {
-        for (const struct node *list = who->first; list; list = list->next)
-            count += list->count;
-    }
-    return count;
-}
-
-static bool read_members(struct catalog *c, const struct node *n)
-{
     c->has_member_addresses = true;
     for (const struct node *who = n->first; who; who = who->next) {
+        struct str identity = keep(r, who->key);
+
         for (const struct node *list = who->first; list; list = list->next) {
             for (const struct node *at = list->first; at; at = at->next) {
-                struct member_address *m = &c->member_addresses[c->member_address_count++];
+                struct member_address m = {.identity = identity, .is_strict = str_eq(list->key, STR("strict"))};
 
-                m->identity = who->key;
-                m->is_strict = str_eq(list->key, STR("strict"));
-                if (!addr_parse(at->text, &m->at))
+                if (!addr_parse(at->text, &m.at))
                     return false;
+                c->member_addresses = with_room(c->member_addresses, c->member_address_count, &r->member_cap, sizeof(m));
+                c->member_addresses[c->member_address_count++] = m;
             }
         }
     }
     return n->kind == NODE_MAP;
 }
 
-static bool read_object(struct catalog *c, struct str json, struct str key, struct findings *f)
+/* What grew on the heap goes into the arena. */
+static void *settle(struct catalog *c, void *array, size_t count, size_t size)
 {
-    struct object_list list = {0};
+    void *settled = arena_alloc(&c->arena, count * size);
 
-    if (documents_parse(json, key, SYNTAX_JSON, &c->arena, &list, f))
-        return false;
-    if (list.count != 1)
-        return false;
-    catalog_add_object(c, list.items[0]);
+    if (count)
+        memcpy(settled, array, count * size);
+    mem_free(array);
+    return settled;
+}
+
+static void settle_lists(struct catalog *c)
+{
+    c->workloads = settle(c, c->workloads, c->workload_count, sizeof(*c->workloads));
+    c->gateways = settle(c, c->gateways, c->gateway_count, sizeof(*c->gateways));
+    c->member_addresses = settle(c, c->member_addresses, c->member_address_count, sizeof(*c->member_addresses));
+}
+
+void catalog_add_members(struct catalog *c, struct str json)
+{
+    struct reading r = {.c = c, .into = &c->arena, .text = arena_str(&c->arena, json)};
+    struct member_address *before = c->member_addresses;
+    size_t count = c->member_address_count;
+    struct node *n;
+    struct err err;
+
+    arena_init(&r.nodes);
+    c->member_addresses = NULL;
+    c->member_address_count = 0;
+    if (json_read(r.text, &r.nodes, &n, &err) == 0) /* catalog_write_members writes JSON */
+        (void)read_members(&r, n);                  /* likewise */
+    r.member_cap = c->member_address_count;
+    for (size_t i = 0; i < count; i++) {
+        c->member_addresses = with_room(c->member_addresses, c->member_address_count, &r.member_cap, sizeof(*before));
+        c->member_addresses[c->member_address_count++] = before[i];
+    }
+    c->member_addresses = settle(c, c->member_addresses, c->member_address_count, sizeof(*before));
+    arena_done(&r.nodes);
+}
+
+/* Findings outlive the catalog, and may quote what was read. */
+static bool read_object(struct reading *r, struct str key, struct findings *f)
+{
+    const struct finding *last = f->last;
+    struct object_list list = {0};
+    bool good = documents_parse(r->text, arena_str(f->arena, key), SYNTAX_JSON, &r->nodes, &list, f) == 0 && list.count == 1;
+
+    if (good)
+        catalog_add_object(r->c, object_copy(list.items[0], &r->c->arena));
+    if (f->last != last)
+        arena_join(f->arena, &r->nodes);
+    return good;
+}
+
+void catalog_write_gateways(const struct catalog *c, struct str network, struct buf *b)
+{
+    char text[ADDR_TEXT_MAX];
+
+    buf_adds(b, "{\"gateways\":[");
+    for (size_t i = 0; i < c->gateway_count; i++) {
+        if (str_eq(c->gateways[i].network, network))
+            buf_printf(b, "%s\"%s\"", b->p[b->n - 1] == '[' ? "" : ",", addr_format(&c->gateways[i].at, text));
+    }
+    buf_adds(b, "]}");
+}
+
+static bool read_gateways(struct reading *r, struct str network, const struct node *n)
+{
+    const struct node *list = node_get(n, STR("gateways"));
+
+    for (const struct node *at = list ? list->first : NULL; at; at = at->next) {
+        struct network_gateway g = {.network = network};
+
+        if (!addr_parse(at->text, &g.at))
+            return false;
+        r->c->gateways = with_room(r->c->gateways, r->c->gateway_count, &r->gateway_cap, sizeof(g));
+        r->c->gateways[r->c->gateway_count++] = g;
+    }
     return true;
 }
 
-static size_t workloads_in(const struct node *n)
+static bool read_mesh(struct reading *r, const struct node *n)
 {
-    const struct node *list = node_get(n, STR("workloads")), *named = node_get(n, STR("named"));
+    struct catalog *c = r->c;
 
-    return (list ? list->count : 0) + (named ? named->count : 0);
+    c->trust_domain = keep_text(r, n, "trustDomain");
+    c->domain = keep_text(r, n, "domain");
+    c->root_namespace = keep_text(r, n, "rootNamespace");
+    c->hardens_gateways = node_is_true(n, "hardenGateways");
+    c->has_direct_grpc = node_is_true(n, "directGrpc");
+    return c->trust_domain.n && c->domain.n && c->root_namespace.n;
 }
 
-static bool read_mesh(struct catalog *c, const struct node *n)
+static bool read_as(struct reading *r, struct str kind, struct str name, const struct node *n)
 {
-    c->trust_domain = node_text(n, "trustDomain");
-    c->domain = node_text(n, "domain");
-    c->root_namespace = node_text(n, "rootNamespace");
-    return c->trust_domain.n && c->domain.n && c->root_namespace.n;
+    if (str_eq(kind, STR("service")))
+        return read_service(r, name, n);
+    if (str_eq(kind, STR("endpoints")))
+        return read_endpoints(r, name, n);
+    if (str_eq(kind, STR("network")))
+        return read_gateways(r, name, n);
+    return !str_eq(kind, STR("members")) || read_members(r, n); /* else a newer server's resource: not ours to judge */
+}
+
+static void read_resource(struct reading *r, struct findings *f)
+{
+    struct str key = resource_key(r->from), kind = STR_NONE, name = key;
+    size_t before = f->errors;
+    struct node *n;
+    struct err err;
+    bool good;
+
+    if (r->from->service) {
+        add_service(r->c, &r->from->service->service);
+        return;
+    }
+    (void)str_cut(&name, '/', &kind); /* "mesh" has none */
+    arena_init(&r->nodes);
+    r->into = &r->c->arena;
+    r->text = (struct str){r->from->json, r->from->n};
+    if (str_eq(kind, STR("object"))) {
+        good = read_object(r, key, f);
+    } else if (json_read(r->text, &r->nodes, &n, &err)) {
+        findings_add(f, FIND_PARSE, SEVERITY_ERROR, "resource %.*s: %s", STR_ARG(key), err.text);
+        good = false;
+    } else {
+        good = str_eq(key, STR("mesh")) ? read_mesh(r, n) : read_as(r, kind, name, n);
+    }
+    if (!good && f->errors == before)
+        findings_add(f, FIND_VALUE, SEVERITY_ERROR, "resource %.*s is malformed", STR_ARG(key));
+    arena_done(&r->nodes);
 }
 
 int catalog_read(const struct resources *r, struct catalog *c, struct findings *f)
 {
-    size_t count, workloads = 0, members = 0, before = f->errors;
-    struct map_entry **list = sorted(&r->by_key, &count);
-    struct node **nodes = ARENA_ARRAY(&c->arena, count + 1, struct node *);
-    struct err err;
+    struct reading reading = {.c = c};
+    struct resource **list = resources_sorted(r);
+    size_t count = r->by_key.count, before = f->errors;
 
-    for (size_t i = 0; i < count; i++) {
-        const struct resource *one = list[i]->value;
-
-        if (json_read(arena_str(&c->arena, (struct str){one->json, one->n}), &c->arena, &nodes[i],
-                      &err))
-            findings_add(f, FIND_PARSE, SEVERITY_ERROR, "resource %.*s: %s", STR_ARG(list[i]->key),
-                         err.text);
-        else if (str_starts(list[i]->key, STR("members/")))
-            members += members_in(nodes[i]);
-        else
-            workloads += workloads_in(nodes[i]);
-    }
     c->services = ARENA_ARRAY(&c->arena, count + 1, struct service *);
     c->objects = ARENA_ARRAY(&c->arena, count + 1, struct object *);
-    c->workloads = ARENA_ARRAY(&c->arena, workloads + 1, struct workload *);
-    c->member_addresses = ARENA_ARRAY(&c->arena, members + 1, struct member_address);
-    for (size_t i = 0; i < count && f->errors == before; i++) {
-        struct str key = arena_str(&c->arena, list[i]->key), kind, rest = key;
-        const struct resource *one = list[i]->value;
-        bool good = true;
-
-        if (str_eq(key, STR("mesh")))
-            good = read_mesh(c, nodes[i]);
-        else if (!str_cut(&rest, '/', &kind))
-            continue; /* a newer server's resource: not ours to judge */
-        else if (str_eq(kind, STR("service")))
-            good = read_service(c, rest, nodes[i]);
-        else if (str_eq(kind, STR("endpoints")))
-            good = read_endpoints(c, rest, nodes[i]);
-        else if (str_eq(kind, STR("members")))
-            good = read_members(c, nodes[i]);
-        else if (str_eq(kind, STR("object")))
-            good = read_object(c, arena_str(&c->arena, (struct str){one->json, one->n}), key, f);
-        if (!good && f->errors == before)
-            findings_add(f, FIND_VALUE, SEVERITY_ERROR, "resource %.*s is malformed", STR_ARG(key));
+    c->sources = mem_array(count + 1, sizeof(*c->sources));
+    for (size_t i = 0; i < count; i++) {
+        reading.from = c->sources[c->source_count++] = resource_ref(list[i]);
+        read_resource(&reading, f);
     }
     mem_free(list);
+    settle_lists(c);
     if (c->trust_domain.n == 0 && f->errors == before)
         findings_add(f, FIND_REQUIRED, SEVERITY_ERROR, "the resource mesh is missing");
     return f->errors == before ? 0 : -1;
@@ -669,26 +439,7 @@ int catalog_read(const struct resources *r, struct catalog *c, struct findings *
 
 /* ---- registrations ---- */
 
-void sync_write_registration(const struct local_service *s, struct buf *b)
-{
-    buf_addc(b, '{');
-    write_member(b, "namespace", s->ns);
-    write_member(b, "name", s->name);
-    write_member(b, "account", s->account);
-    write_number(b, "port", s->port);
-    write_number(b, "servicePort", s->service_port);
-    write_member(b, "protocol", s->protocol);
-    write_addr(b, "app", &s->app);
-    if (s->listen.family && !addr_is_any(&s->listen))
-        write_addr(b, "listen", &s->listen);
-    write_labels(b, &s->labels);
-    if (s->locality.n)
-        write_member(b, "locality", s->locality);
-    write_flag(b, "gateway", s->is_gateway);
-    write_flag(b, "member", s->is_member);
-    write_addresses(b, s->other_addresses, s->other_address_count);
-    buf_addc(b, '}');
-}
+#define REASON_MAX 300u
 
 /* Labels and protocol of one host reach every other: they are held to the syntax of documents. */
 static int check_registration(const struct local_service *s, struct err *err)
@@ -726,6 +477,25 @@ static bool read_other_addresses(const struct node *list, struct arena *a, struc
     return true;
 }
 
+static void copy_labels(const struct node *map, struct arena *a, struct labels *out)
+{
+    out->items = ARENA_ARRAY(a, map ? map->count : 0, struct label);
+    for (const struct node *n = map ? map->first : NULL; n; n = n->next)
+        out->items[out->count++] = (struct label){arena_str(a, n->key), arena_str(a, n->text)};
+}
+
+/* What an agent says about itself, fit for terminals and of bounded length. */
+static struct str clean_text(struct str s, struct arena *a)
+{
+    struct str text = arena_str(a, str_sub(s, 0, REASON_MAX));
+    char *copy = arena_alloc(a, text.n + 1);
+
+    for (size_t i = 0; i < text.n; i++)
+        copy[i] = (unsigned char)text.p[i] < ' ' || text.p[i] == 0x7f ? ' ' : text.p[i];
+    copy[text.n] = '\0';
+    return (struct str){copy, text.n};
+}
+
 int sync_read_registration(const struct node *n, struct arena *a, struct local_service *out,
                            struct err *err)
 {
@@ -734,10 +504,12 @@ int sync_read_registration(const struct node *n, struct arena *a, struct local_s
                               .account = arena_str(a, node_text(n, "account")),
                               .protocol = arena_str(a, node_text(n, "protocol")),
                               .locality = arena_str(a, node_text(n, "locality")),
+                              .instance = arena_str(a, node_text(n, "instance")),
+                              .withdrawn = clean_text(node_text(n, "withdrawn"), a),
                               .is_gateway = node_is_true(n, "gateway"),
                               .is_member = node_is_true(n, "member")};
-    struct str app = node_text(n, "app"), listen = node_text(n, "listen");
-    struct labels l;
+    struct str app = node_text(n, "app"), listen = node_text(n, "listen"), weight = node_text(n, "weight");
+    uint64_t value = 0;
 
     if (n->kind != NODE_MAP || s.ns.n == 0 || s.name.n == 0 || s.account.n == 0)
         return err_set(err, ERR_INVALID, "a registration needs namespace, name and account");
@@ -749,13 +521,13 @@ int sync_read_registration(const struct node *n, struct arena *a, struct local_s
     if (listen.n && (!addr_parse(listen, &s.listen) || s.listen.port != s.port || !addr_is_reachable(&s.listen)))
         return err_set(err, ERR_INVALID, "service %.*s: no other host can reach %.*s", STR_ARG(s.name),
                        STR_ARG(listen));
+    if ((weight.n && !str_uint(weight, 1, UINT32_MAX, &value)) || (s.instance.n && !identity_label_ok(s.instance)))
+        return err_set(err, ERR_INVALID, "service %.*s: weight or instance is not valid", STR_ARG(s.name));
+    s.weight = (uint32_t)value;
     if (!read_other_addresses(node_get(n, STR("addresses")), a, &s))
         return err_set(err, ERR_INVALID, "service %.*s: addresses are up to %u that other hosts can reach", STR_ARG(s.name),
                        LIMIT_HOST_ADDRESSES);
-    read_labels(node_get(n, STR("labels")), a, &l);
-    for (size_t i = 0; i < l.count; i++)
-        l.items[i] = (struct label){arena_str(a, l.items[i].key), arena_str(a, l.items[i].value)};
-    s.labels = l;
+    copy_labels(node_get(n, STR("labels")), a, &s.labels);
     if (check_registration(&s, err))
         return -1;
     *out = s;

@@ -1,91 +1,23 @@
-/* What one agent may see of the whole mesh. */
-#include "mesh/base/json.h"
-#include "mesh/base/limits.h"
+/* What one agent may see of the whole mesh. Each name that is looked for is noted: touched.h. */
 #include "mesh/catalog/parts.h"
-#include "mesh/document/decode.h"
-#include "mesh/document/encode.h"
+#include "mesh/catalog/view_parts.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
-#include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"
-#include "mesh/kinds/authorization_policy.h"
-#include "mesh/kinds/rate_limit.h"
-#include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/virtual_service.h"
-#include "mesh/catalog/scope.h"
+#include "mesh/kinds/wasm.h"
 
-struct view_builder {
-    const struct catalog *all;
-    const struct mesh_config *mesh; /* or NULL */
-    const struct viewer *v;
-    struct resources *out;
-    struct scope scope; /* of the calls of this host */
-    struct map wanted; /* service keys whose rules and endpoints go along */
-    struct arena arena;
-    struct buf text;
-};
-
-static bool is_own_namespace(const struct view_builder *x, struct str ns)
+static void note(struct view_builder *x, enum view_name kind, struct str a, struct str b)
 {
-    bool is_own = str_eq(ns, x->v->ns);
-
-    for (size_t k = 0; !is_own && k < x->v->service_count; k++)
-        is_own = str_eq(ns, x->v->services[k].ns);
-    return is_own;
+    if (x->names)
+        view_names_add(x->names, kind, a, b);
 }
 
-/* Is the document exported to one of the viewer's namespaces? */
-static bool exported(const struct view_builder *x, const struct object *o)
+static const struct object *find_object(struct view_builder *x, enum kind_id kind, struct str ns, struct str name)
 {
-    struct exports e = mesh_exports(x->mesh, o);
-
-    for (size_t i = 0; i < e.count; i++) {
-        struct str want = str_eq(e.to[i], STR(".")) ? o->meta.ns : e.to[i];
-
-        if (str_eq(want, STR("*")) || is_own_namespace(x, want))
-            return true;
-    }
-    return e.count == 0;
-}
-
-static bool service_visible(const struct view_builder *x, const struct service *s)
-{
-    if (service_is_exported(s, x->v->ns))
-        return true;
-    for (size_t k = 0; k < x->v->service_count; k++) {
-        if (service_is_exported(s, x->v->services[k].ns))
-            return true;
-    }
-    return false;
-}
-
-static void put_object(struct view_builder *x, const struct object *o)
-{
-    struct str key = arena_printf(&x->arena, "object/%s/%.*s/%.*s", o->meta.kind->name,
-                                  STR_ARG(o->meta.ns), STR_ARG(o->meta.name));
-
-    if (map_get(&x->out->by_key, key))
-        return;
-    buf_clear(&x->text);
-    json_write(encode_object(o, &x->arena), 0, &x->text);
-    if (!x->text.failed) /* apply holds documents to LIMIT_OBJECT_BYTES, far below */
-        resources_put(x->out, key, buf_str(&x->text));
-}
-
-static void put_service(struct view_builder *x, const struct service *s)
-{
-    buf_clear(&x->text);
-    catalog_write_service(s, &x->text);
-    resources_put(x->out, arena_printf(&x->arena, "service/%.*s", STR_ARG(s->key)),
-                  buf_str(&x->text));
-}
-
-/* Calls to their addresses get mutual TLS as well, by whoever sees the service. */
-static void put_members(struct view_builder *x, const struct service *s)
-{
-    if (s->members.n)
-        resources_put(x->out, arena_printf(&x->arena, "members/%.*s", STR_ARG(s->key)), s->members);
+    note(x, VIEW_OBJECT, ns, name);
+    return catalog_object(x->all, kind, ns, name);
 }
 
 /* Add the services of that host name to the wanted ones: where rules send to is reached whether or
@@ -95,11 +27,12 @@ static void want_host(struct view_builder *x, struct str host, struct str ns)
     struct str fqdn = model_fqdn(&x->arena, host, ns, x->all->domain);
     const struct service *s = map_get(&x->all->services_by_fqdn, fqdn);
 
+    note(x, VIEW_HOST, fqdn, STR_NONE);
     for (; s; s = s->same_name) {
-        if (!service_visible(x, s) || map_get(&x->wanted, s->key))
+        if (!view_sees(x, s) || map_get(&x->wanted, s->key))
             continue;
-        map_put(&x->wanted, s->key, x->out);
-        put_service(x, s);
+        map_put(&x->wanted, s->key, x);
+        view_put_service(&x->to, s);
     }
 }
 
@@ -129,12 +62,11 @@ static void want_routes(struct view_builder *x, const struct object *o)
 static void want_delegate(struct view_builder *x, const struct object *root,
                           const struct http_delegate *d)
 {
-    const struct object *o =
-        catalog_object(x->all, KIND_VIRTUAL_SERVICE, d->ns.n ? d->ns : root->meta.ns, d->name);
+    const struct object *o = find_object(x, KIND_VIRTUAL_SERVICE, d->ns.n ? d->ns : root->meta.ns, d->name);
 
     if (!o)
         return;
-    put_object(x, o);
+    view_put_object(&x->to, o);
     want_routes(x, o);
 }
 
@@ -149,26 +81,13 @@ static void want_destinations(struct view_builder *x, const struct object *o)
     }
 }
 
-static void put_endpoints(struct view_builder *x, const struct service *s)
-{
-    size_t n = s->workload_count;
-
-    do { /* more than one message can carry: fewer endpoints still serve, a cut text does not */
-        buf_clear(&x->text);
-        catalog_write_endpoints(s->workloads, n, &x->text);
-        n -= n / 8;
-    } while (x->text.failed);
-    resources_put(x->out, arena_printf(&x->arena, "endpoints/%.*s", STR_ARG(s->key)),
-                  buf_str(&x->text));
-}
-
 /* Credentials go to those who show them, and to nobody else. They are looked for where these are. */
 static void put_one_credential(struct view_builder *x, struct str ns, struct str name)
 {
-    const struct object *o = catalog_object(x->all, KIND_CREDENTIAL, ns, name);
+    const struct object *o = find_object(x, KIND_CREDENTIAL, ns, name);
 
     if (o)
-        put_object(x, o);
+        view_put_object(&x->to, o);
 }
 
 /* By a credentialName, which may be empty; its authorities may be in another one. */
@@ -218,25 +137,11 @@ static void put_destination_rules(struct view_builder *x, struct str fqdn)
     const struct object *o;
 
     while ((o = catalog_next_rule(&c))) {
-        if (o->meta.kind->id != KIND_DESTINATION_RULE || !exported(x, o))
+        if (o->meta.kind->id != KIND_DESTINATION_RULE || !view_is_exported(x, o))
             continue;
-        put_object(x, o);
+        view_put_object(&x->to, o);
         put_rule_credentials(x, o);
     }
-}
-
-/* Does the Sidecar of the callers take this VirtualService? */
-static bool in_scope(struct view_builder *x, const struct object *o)
-{
-    const struct virtual_service *vs = o->spec;
-
-    for (size_t i = 0; i < vs->hosts_count; i++) {
-        struct str host = model_fqdn(&x->arena, vs->hosts[i], o->meta.ns, x->all->domain);
-
-        if (scope_takes_rule(&x->scope, o->meta.ns, host))
-            return true;
-    }
-    return false;
 }
 
 /* Everything about one wanted service; may want more services. */
@@ -245,43 +150,12 @@ static void put_service_rules(struct view_builder *x, const struct service *s)
     struct concerned c = catalog_rules_of(x->all, model_fqdn(&x->arena, s->fqdn, s->ns, x->all->domain));
     const struct object *o;
 
-    put_endpoints(x, s);
+    view_put_endpoints(&x->to, s);
     put_destination_rules(x, s->fqdn);
     while ((o = catalog_next_rule(&c))) {
-        if (o->meta.kind->id != KIND_VIRTUAL_SERVICE || !exported(x, o) || !in_scope(x, o))
+        if (o->meta.kind->id != KIND_VIRTUAL_SERVICE || !view_is_exported(x, o) || !view_takes(x, o))
             continue;
-        put_object(x, o);
-        want_destinations(x, o);
-    }
-}
-
-/* May callers name the host without naming a service? Then nothing would subscribe to its rules. */
-static bool is_nobodys(struct view_builder *x, struct str host)
-{
-    const struct service *s = map_get(&x->all->services_by_fqdn, host);
-
-    for (; s; s = s->same_name) {
-        if (service_visible(x, s) && scope_sees(&x->scope, s))
-            return false;
-    }
-    return true;
-}
-
-/* Hosts that no service has are known by their rules alone, from the beginning. */
-static void put_rules_of_nobody(struct view_builder *x)
-{
-    for (size_t i = 0; i < x->all->object_count; i++) {
-        const struct object *o = x->all->objects[i];
-        const struct virtual_service *vs = o->spec;
-        bool wanted = false;
-
-        if (o->meta.kind->id != KIND_VIRTUAL_SERVICE || !virtual_service_is_for_mesh(vs) || !exported(x, o) || !in_scope(x, o))
-            continue;
-        for (size_t k = 0; k < vs->hosts_count && !wanted; k++)
-            wanted = is_nobodys(x, model_fqdn(&x->arena, vs->hosts[k], o->meta.ns, x->all->domain));
-        if (!wanted)
-            continue;
-        put_object(x, o);
+        view_put_object(&x->to, o);
         want_destinations(x, o);
     }
 }
@@ -344,37 +218,45 @@ static void put_credentials(struct view_builder *x, const struct gateway *g, str
     }
 }
 
-static void put_gateways(struct view_builder *x, const struct local_service *svc)
+/* Other networks may ask for any of them. */
+static void want_passed(struct view_builder *x, const struct object *gateway, const struct gateway_server *server)
 {
-    for (size_t i = 0; i < x->all->object_count; i++) {
-        const struct object *gw = x->all->objects[i];
-        struct str name;
+    for (size_t i = 0; i < x->all->service_count; i++) {
+        const struct service *s = x->all->services[i];
 
-        if (gw->meta.kind->id != KIND_GATEWAY ||
-            !labels_match(&svc->labels, &((struct gateway *)gw->spec)->selector))
+        if (!catalog_passes(gateway, server, s) || !view_sees(x, s) || map_get(&x->wanted, s->key))
             continue;
-        name = arena_printf(&x->arena, "%.*s/%.*s", STR_ARG(gw->meta.ns), STR_ARG(gw->meta.name));
-        put_object(x, gw);
-        put_credentials(x, gw->spec, svc->ns);
-        for (size_t k = 0; k < x->all->object_count; k++) {
-            const struct object *o = x->all->objects[k];
-
-            if (o->meta.kind->id != KIND_VIRTUAL_SERVICE || !bound_to(x, o, name) || !exported(x, o))
-                continue;
-            put_object(x, o);
-            want_destinations(x, o);
-        }
+        note(x, VIEW_HOST, model_fqdn(&x->arena, s->fqdn, s->ns, x->all->domain), STR_NONE); /* its subsets are passed, too */
+        map_put(&x->wanted, s->key, x);
+        view_put_service(&x->to, s);
     }
 }
 
-/* What is for everybody. */
-static void put_mesh_config(struct view_builder *x)
+static void put_gateways(struct view_builder *x, const struct local_service *svc)
 {
-    const struct object *o =
-        catalog_object(x->all, KIND_MESH_CONFIG, x->all->root_namespace, STR(MESH_CONFIG_NAME));
+    const struct view_cache *all = x->cache;
 
-    if (o)
-        put_object(x, o);
+    note(x, VIEW_GATEWAYS, STR_NONE, STR_NONE);
+    for (size_t i = 0; i < all->kind_counts[KIND_GATEWAY]; i++) {
+        const struct object *gw = all->by_kind[KIND_GATEWAY][i];
+        struct str name;
+
+        if (!labels_match(&svc->labels, &((struct gateway *)gw->spec)->selector))
+            continue;
+        name = arena_printf(&x->arena, "%.*s/%.*s", STR_ARG(gw->meta.ns), STR_ARG(gw->meta.name));
+        view_put_object(&x->to, gw);
+        put_credentials(x, gw->spec, svc->ns);
+        for (size_t k = 0; k < ((const struct gateway *)gw->spec)->servers_count; k++)
+            want_passed(x, gw, &((const struct gateway *)gw->spec)->servers[k]);
+        for (size_t k = 0; k < all->kind_counts[KIND_VIRTUAL_SERVICE]; k++) {
+            const struct object *o = all->by_kind[KIND_VIRTUAL_SERVICE][k];
+
+            if (!bound_to(x, o, name) || !view_is_exported(x, o))
+                continue;
+            view_put_object(&x->to, o);
+            want_destinations(x, o);
+        }
+    }
 }
 
 static bool authenticates(const struct view_builder *x, const struct object *o)
@@ -390,18 +272,6 @@ static bool authenticates(const struct view_builder *x, const struct object *o)
     return wanted;
 }
 
-/* Which workloads it is for; NULL: it is no such policy. */
-static const struct policy_target *target_of(const struct object *o)
-{
-    if (o->meta.kind->id == KIND_RATE_LIMIT)
-        return &((const struct rate_limit *)o->spec)->target;
-    if (o->meta.kind->id == KIND_REQUEST_AUTHENTICATION)
-        return &((const struct request_authentication *)o->spec)->target;
-    if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY)
-        return &((const struct authorization_policy *)o->spec)->target;
-    return NULL;
-}
-
 static bool is_for_own(const struct view_builder *x, const struct object *o, const struct policy_target *target)
 {
     bool wanted = false;
@@ -411,56 +281,80 @@ static bool is_for_own(const struct view_builder *x, const struct object *o, con
     return wanted;
 }
 
+/* What this host calls is measured, logged and extended, too, where no service is its caller. */
+static bool is_for_callers(const struct view_builder *x, const struct object *o, const struct policy_target *target)
+{
+    enum kind_id kind = o->meta.kind->id;
+
+    return (kind == KIND_TELEMETRY || kind == KIND_TRAFFIC_EXTENSION || kind == KIND_WASM_PLUGIN) && !policy_target_at(target, 0) && target->selector.labels.count == 0 &&
+           (str_eq(o->meta.ns, x->all->root_namespace) || view_is_own_namespace(x, o->meta.ns));
+}
+
 /* With what it is attached to: the agent finds out for itself which of its workloads is meant. */
+/* The Credential by which an extension's module is fetched; empty: none. */
+static struct str module_secret(const struct object *o)
+{
+    const struct wasm_module *m = NULL;
+
+    if (o->meta.kind->id == KIND_WASM_PLUGIN)
+        m = &((const struct wasm_plugin *)o->spec)->module;
+    if (o->meta.kind->id == KIND_TRAFFIC_EXTENSION)
+        m = ((const struct traffic_extension *)o->spec)->wasm;
+    return m ? m->secret : STR_NONE;
+}
+
 static void put_policy(struct view_builder *x, const struct object *o, const struct policy_target *target)
 {
+    struct str secret = module_secret(o);
     const struct target_ref *t;
 
-    put_object(x, o);
+    view_put_object(&x->to, o);
+    if (secret.n > 0)
+        put_one_credential(x, o->meta.ns, secret);
     for (size_t i = 0; (t = policy_target_at(target, i)); i++) {
         const struct object *to = catalog_target(x->all, o->meta.ns, t);
 
         if (to)
-            put_object(x, to);
+            view_put_object(&x->to, to);
+    }
+}
+
+static void note_workloads(struct view_builder *x)
+{
+    for (size_t i = 0; i < x->namespace_count; i++)
+        note(x, VIEW_NAMESPACE, x->namespaces[i], STR_NONE);
+    for (size_t i = 0; i < x->v->service_count; i++) {
+        const struct labels *labels = &x->v->services[i].labels;
+
+        for (size_t k = 0; k < labels->count; k++)
+            note(x, VIEW_LABEL, labels->items[k].key, labels->items[k].value);
     }
 }
 
 /* Policies only when they select a workload of the viewer's own. */
 static void put_policies(struct view_builder *x)
 {
-    for (size_t i = 0; i < x->all->object_count; i++) {
-        const struct object *o = x->all->objects[i];
-        const struct policy_target *target = target_of(o);
+    static const enum kind_id kinds[] = {KIND_RATE_LIMIT, KIND_REQUEST_AUTHENTICATION, KIND_AUTHORIZATION_POLICY, KIND_TELEMETRY,
+                                         KIND_TRAFFIC_EXTENSION, KIND_WASM_PLUGIN};
+    const struct view_cache *all = x->cache;
 
-        if (o->meta.kind->id == KIND_PEER_AUTHENTICATION && authenticates(x, o))
-            put_object(x, o);
-        else if (target && is_for_own(x, o, target))
-            put_policy(x, o, target);
+    note_workloads(x);
+    for (size_t i = 0; i < all->kind_counts[KIND_PEER_AUTHENTICATION]; i++) {
+        const struct object *o = all->by_kind[KIND_PEER_AUTHENTICATION][i];
+
+        if (authenticates(x, o))
+            view_put_object(&x->to, o);
     }
-}
-
-static void put_mesh(struct view_builder *x)
-{
-    buf_clear(&x->text);
-    buf_adds(&x->text, "{\"trustDomain\":");
-    buf_json(&x->text, x->all->trust_domain);
-    buf_adds(&x->text, ",\"domain\":");
-    buf_json(&x->text, x->all->domain);
-    buf_adds(&x->text, ",\"rootNamespace\":");
-    buf_json(&x->text, x->all->root_namespace);
-    buf_addc(&x->text, '}');
-    resources_put(x->out, STR("mesh"), buf_str(&x->text));
-}
-
-static void put_services(struct view_builder *x)
-{
-    for (size_t i = 0; i < x->all->service_count; i++) {
-        const struct service *s = x->all->services[i];
-
-        if (!service_visible(x, s) || !scope_sees(&x->scope, s))
+    for (size_t k = 0; k < COUNT(kinds); k++) {
+        if (x->v->lacks_extensions && (kinds[k] == KIND_TRAFFIC_EXTENSION || kinds[k] == KIND_WASM_PLUGIN))
             continue;
-        put_service(x, s);
-        put_members(x, s);
+        for (size_t i = 0; i < all->kind_counts[kinds[k]]; i++) {
+            const struct object *o = all->by_kind[kinds[k]][i];
+            const struct policy_target *target = catalog_policy_target(o);
+
+            if (is_for_own(x, o, target) || is_for_callers(x, o, target))
+                put_policy(x, o, target);
+        }
     }
 }
 
@@ -468,79 +362,145 @@ static void put_offered(struct view_builder *x, struct str ns, struct str fqdn)
 {
     const struct service *s = map_get(&x->all->by_service, model_service_key(&x->arena, ns, fqdn));
 
+    note(x, VIEW_HOST, model_fqdn(&x->arena, fqdn, ns, x->all->domain), STR_NONE);
     if (s)
-        put_service(x, s);
+        view_put_service(&x->to, s);
     put_destination_rules(x, fqdn);
 }
 
 /* Limits hold at the service, too: that of its name, and those that select the workload. */
 static void put_own_service(struct view_builder *x, const struct local_service *own)
 {
+    static const enum kind_id kinds[] = {KIND_SERVICE, KIND_SERVICE_ENTRY};
     struct offer offer;
 
     put_offered(x, own->ns, own->fqdn);
-    for (size_t i = 0; i < x->all->object_count; i++) {
-        const struct object *o = x->all->objects[i];
+    for (size_t k = 0; k < COUNT(kinds); k++) {
+        for (size_t i = 0; i < x->cache->kind_counts[kinds[k]]; i++) {
+            const struct object *o = x->cache->by_kind[kinds[k]][i];
 
-        if (!catalog_offers(x->all, o, own, &x->arena, &offer))
-            continue;
-        put_object(x, o);
-        for (size_t k = 0; k < offer.host_count; k++)
-            put_offered(x, own->ns, offer.hosts[k]);
+            if (!catalog_offers(x->all, o, own, &x->arena, &offer))
+                continue;
+            view_put_object(&x->to, o);
+            for (size_t h = 0; h < offer.host_count; h++)
+                put_offered(x, own->ns, offer.hosts[h]);
+        }
     }
 }
 
 /* That of the callers and those of the services: the agent picks among them as we did. */
 static void put_sidecars(struct view_builder *x)
 {
-    const struct catalog *all = x->all;
+    struct caller caller = model_caller(x->v->services, x->v->service_count, x->v->ns);
+    const struct object *own = caller.is_gateway ? NULL : view_sidecar(x, caller.ns, caller.labels);
 
-    if (x->scope.object)
-        put_object(x, x->scope.object);
+    if (own)
+        view_put_object(&x->to, own);
     for (size_t i = 0; i < x->v->service_count; i++) {
         const struct local_service *s = &x->v->services[i];
-        const struct object *o = s->is_gateway ? NULL
-                                               : scope_sidecar(all->objects, all->object_count,
-                                                               all->root_namespace, s->ns, &s->labels);
+        const struct object *o = s->is_gateway && !model_has_callers(s) ? NULL : view_sidecar(x, s->ns, &s->labels);
 
         if (o)
-            put_object(x, o);
+            view_put_object(&x->to, o);
     }
+}
+
+/* ---- views ---- */
+
+/* "NAMESPACE/FQDN", which may not be there yet. */
+static void note_subscription(struct view_builder *x, struct str key)
+{
+    struct str fqdn = key, ns;
+
+    if (str_cut(&fqdn, '/', &ns))
+        note(x, VIEW_HOST, model_fqdn(&x->arena, fqdn, ns, x->all->domain), STR_NONE);
+}
+
+/* "WorkloadGroup/NAMESPACE/NAME": a host registers by it. No service has such a key. */
+static const struct object *find_group(struct view_builder *x, struct str key)
+{
+    struct str kind, ns;
+
+    if (!str_cut(&key, '/', &kind) || !str_eq(kind, STR("WorkloadGroup")) || !str_cut(&key, '/', &ns))
+        return NULL;
+    return find_object(x, KIND_WORKLOAD_GROUP, ns, key);
+}
+
+static void put_own(struct view_builder *x, const struct audience *a)
+{
+    const struct viewer *v = x->v;
+    const struct map_entry *e;
+
+    put_sidecars(x);
+    put_policies(x);
+    view_put_networks(&x->to, x->v);
+    for (size_t i = 0; i < v->service_count; i++) {
+        if (v->services[i].is_gateway)
+            put_gateways(x, &v->services[i]);
+        put_own_service(x, &v->services[i]);
+    }
+    for (size_t i = 0; i < a->nobody_count; i++) {
+        view_put_object(&x->to, a->nobodys[i]);
+        want_destinations(x, a->nobodys[i]);
+    }
+    for (size_t i = 0; (e = map_each(v->subscriptions, &i));) {
+        const struct service *s = map_get(&x->all->by_service, e->key);
+        const struct object *group = s ? NULL : find_group(x, e->key);
+
+        if (group)
+            view_put_object(&x->to, group);
+        note_subscription(x, e->key);
+        if (s && view_sees(x, s) && scope_sees(x->scope, s))
+            map_put(&x->wanted, s->key, x);
+    }
+    /* Entries are visited in insertion order, so services wanted on the way are reached too. */
+    for (size_t i = 0; (e = map_each(&x->wanted, &i));)
+        put_service_rules(x, map_get(&x->all->by_service, e->key));
+}
+
+/* What the host shares with its audience, which is returned, and then its own. */
+static const struct audience *view(struct view_builder *x)
+{
+    const struct audience *a;
+
+    view_begin(x);
+    a = audience_find(x);
+    x->to.shared = a->view;
+    put_own(x, a);
+    view_end(x);
+    return a;
+}
+
+void catalog_share_view(const struct catalog *all, const struct viewer *v, struct view_cache *cache, struct view *out)
+{
+    struct view_builder x = {.all = all, .v = v, .cache = cache, .to.set = &out->own, .names = &out->names};
+
+    out->shared = shared_view_ref(view(&x)->view);
 }
 
 void catalog_view(const struct catalog *all, const struct viewer *v, struct resources *out)
 {
-    struct view_builder x = {.all = all, .v = v, .out = out};
-    struct caller caller = model_caller(v->services, v->service_count, v->ns);
-    const struct map_entry *e;
+    struct view_cache *cache = view_cache_new(all, NULL);
+    struct view view;
 
-    x.mesh = catalog_mesh_config(all);
-    scope_init(&x.scope, all->objects, all->object_count, all->root_namespace, &caller);
-    arena_init(&x.arena);
-    map_init(&x.wanted);
-    buf_init(&x.text, LIMIT_RESOURCE_BYTES);
-    put_mesh(&x);
-    put_services(&x);
-    put_mesh_config(&x);
-    put_sidecars(&x);
-    put_policies(&x);
-    for (size_t i = 0; i < v->service_count; i++) {
-        if (v->services[i].is_gateway)
-            put_gateways(&x, &v->services[i]);
-        put_own_service(&x, &v->services[i]);
-    }
-    put_rules_of_nobody(&x);
-    for (size_t i = 0; (e = map_each(v->subscriptions, &i));) {
-        const struct service *s = map_get(&all->by_service, e->key);
+    view_init(&view);
+    catalog_share_view(all, v, cache, &view);
+    view_list(&view, out);
+    view_done(&view);
+    view_cache_free(cache);
+}
 
-        if (s && service_visible(&x, s) && scope_sees(&x.scope, s))
-            map_put(&x.wanted, s->key, out);
-    }
-    /* Entries are visited in insertion order, so services wanted on the way are reached too. */
-    for (size_t i = 0; (e = map_each(&x.wanted, &i));)
-        put_service_rules(&x, map_get(&all->by_service, e->key));
-    buf_done(&x.text);
-    map_done(&x.wanted);
-    arena_done(&x.arena);
-    scope_done(&x.scope);
+/* The same without a way in between. */
+void catalog_pick(const struct catalog *all, const struct viewer *v, struct catalog *out)
+{
+    struct view_cache *cache = view_cache_new(all, NULL);
+    struct view_builder x = {.all = all, .v = v, .cache = cache, .to.picked = out};
+
+    out->revision = all->revision;
+    out->epoch = all->epoch;
+    out->services = ARENA_ARRAY(&out->arena, all->service_count + 1, struct service *);
+    out->objects = ARENA_ARRAY(&out->arena, all->object_count + 1, struct object *);
+    (void)view(&x);
+    view_cache_free(cache);
+    view_settle_picked(out);
 }

@@ -1,9 +1,10 @@
-/* MeshConfig's accessLogFormat and accessLogEncoding as pieces of lines. */
+/* Formats of access logs as pieces of lines: MeshConfig's accessLogFormat and accessLogEncoding, and logFormat of providers. */
 #include "mesh/compile/parts.h"
 
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/snapshot/export_target.h"
 
 /* Source: Istio, "Envoy Access Logs", the default in JSON. */
 static const struct {
@@ -40,6 +41,7 @@ struct writer {
     struct access_log_format *out;
     struct buf text; /* that stands before the next attribute */
     size_t cap;
+    bool is_member; /* `text` begins with ',' and a key, which may have to be left out: omitEmptyValues */
 };
 
 static void add_piece(struct writer *w, const struct access_log_piece *p)
@@ -49,11 +51,19 @@ static void add_piece(struct writer *w, const struct access_log_piece *p)
     w->out->pieces[w->out->count++] = *p;
 }
 
+static struct str take_text(struct writer *w)
+{
+    struct str text = arena_str(w->a, buf_str(&w->text));
+
+    buf_clear(&w->text);
+    return text;
+}
+
 static void end_text(struct writer *w)
 {
     if (w->text.n > 0)
-        add_piece(w, &(struct access_log_piece){.text = arena_str(w->a, buf_str(&w->text))});
-    buf_clear(&w->text);
+        add_piece(w, &(struct access_log_piece){.text = take_text(w), .form = w->is_member ? LOG_JSON_MEMBER : LOG_TEXT});
+    w->is_member = false;
 }
 
 /* Text within a string of JSON. */
@@ -67,15 +77,34 @@ static void add_escaped(struct buf *b, struct str s)
     buf_done(&one);
 }
 
+static bool shows_server_cert(const struct access_log_format *f)
+{
+    for (size_t i = 0; i < f->count; i++) {
+        if (attribute_scope(f->pieces[i].attribute.id) == SCOPE_SHOWN)
+            return true;
+    }
+    return false;
+}
+
 static void add_format(struct writer *w, const struct header_format *f, enum log_form form)
 {
+    struct err err;
+
     for (size_t i = 0; i < f->count; i++) {
         const struct header_piece *p = &f->pieces[i];
 
         if (p->attribute.id != ATTRIBUTE_NONE) {
-            end_text(w);
-            add_piece(w, &(struct access_log_piece){
-                             .attribute = p->attribute, .form = form, .max = p->max});
+            struct access_log_piece piece = {.attribute = p->attribute, .form = form, .max = p->max};
+
+            if (p->attribute.id == ATTRIBUTE_EXPRESSION)
+                piece.expression = cel_compile(w->a, p->attribute.name, &err); /* the document was checked */
+            if (w->is_member && form == LOG_JSON_VALUE)
+                piece.form = LOG_JSON_MEMBER; /* the value takes its key with it */
+            else if (w->is_member)
+                end_text(w);
+            piece.text = take_text(w);
+            w->is_member = false;
+            add_piece(w, &piece);
         } else if (form == LOG_TEXT) {
             buf_add(&w->text, p->text);
         } else {
@@ -106,7 +135,11 @@ static void add_members(struct writer *w, const struct node *map)
 {
     buf_addc(&w->text, '{');
     for (const struct node *n = map->first; n; n = n->next) {
-        buf_adds(&w->text, n == map->first ? "" : ",");
+        if (w->out->omits_empty) {
+            end_text(w);
+            w->is_member = true;
+        }
+        buf_adds(&w->text, n == map->first && !w->is_member ? "" : ",");
         if (n->kind == NODE_STRING) {
             add_member(w, n->key, n->text);
         } else {
@@ -131,35 +164,111 @@ static void add_usual(struct writer *w)
     buf_addc(&w->text, '}');
 }
 
-void compile_access_log(struct compiler *b)
+static void begin(struct compiler *b, struct writer *w, struct access_log_format *out)
+{
+    *w = (struct writer){.a = &b->out->arena, .out = out};
+    buf_init(&w->text, LIMIT_OBJECT_BYTES);
+}
+
+static void end(struct writer *w)
+{
+    if (!str_ends(buf_str(&w->text), STR("\n")))
+        buf_addc(&w->text, '\n');
+    end_text(w);
+    buf_done(&w->text);
+}
+
+static void make_text(struct compiler *b, struct str text, struct access_log_format *out)
+{
+    struct header_format f = header_format_compile(&b->out->arena, text);
+    struct writer w;
+
+    begin(b, &w, out);
+    if (f.count > 0)
+        add_format(&w, &f, LOG_TEXT);
+    else
+        buf_add(&w.text, text);
+    end(&w);
+}
+
+/* NULL: Istio's usual members. */
+static void make_json(struct compiler *b, const struct node *members, struct access_log_format *out)
+{
+    struct writer w;
+
+    begin(b, &w, out);
+    if (members)
+        add_members(&w, members);
+    else
+        add_usual(&w);
+    end(&w);
+}
+
+void compile_mesh_log(struct compiler *b, struct access_log_target *out)
 {
     const struct mesh_config *m = b->mesh;
-    struct writer w = {.a = &b->out->arena, .out = &b->out->access_log};
-    struct str text = m ? m->access_log_format : STR_NONE;
-    bool is_json = m && m->access_log_encoding == LOG_ENCODING_JSON;
-    struct header_format f;
-    struct node *root;
+    struct node *members = NULL;
     struct err err;
 
-    if (m)
-        b->out->access_log_file = arena_str(&b->out->arena, m->access_log_file);
-    if (text.n == 0 && !is_json)
+    if (!m)
         return;
-    buf_init(&w.text, LIMIT_OBJECT_BYTES);
-    if (is_json && text.n > 0 &&
-        json_read(text, &b->tmp, &root, &err) == 0) { /* the document was checked */
-        add_members(&w, root);
-    } else if (is_json) {
-        add_usual(&w);
-    } else {
-        f = header_format_compile(w.a, text);
-        if (f.count > 0)
-            add_format(&w, &f, LOG_TEXT);
-        else
-            buf_add(&w.text, text);
+    out->file = arena_str(&b->out->arena, m->access_log_file);
+    if (m->access_log_encoding == LOG_ENCODING_JSON) {
+        if (m->access_log_format.n > 0 && json_read(m->access_log_format, &b->tmp, &members, &err))
+            members = NULL; /* the document was checked */
+        make_json(b, members, &out->format);
+    } else if (m->access_log_format.n > 0) {
+        make_text(b, m->access_log_format, &out->format);
     }
-    if (!str_ends(buf_str(&w.text), STR("\n")))
-        buf_addc(&w.text, '\n');
-    end_text(&w);
-    buf_done(&w.text);
+    out->wants_server_cert = shows_server_cert(&out->format);
+}
+
+void compile_file_log(struct compiler *b, const struct file_log *from, struct access_log_target *out)
+{
+    out->file = arena_str(&b->out->arena, from->path.n ? from->path : STR("/dev/stdout"));
+    out->format.omits_empty = from->omits_empty;
+    if (from->format && from->format->labels)
+        make_json(b, from->format->labels, &out->format);
+    else if (from->format && from->format->text.n > 0)
+        make_text(b, from->format->text, &out->format);
+    out->wants_server_cert = shows_server_cert(&out->format);
+}
+
+static void make_labels(struct compiler *b, const struct node *from, struct access_log_target *out)
+{
+    struct arena *a = &b->out->arena;
+
+    out->labels = ARENA_ARRAY(a, from->count, struct access_log_label);
+    for (const struct node *n = from->first; n; n = n->next) {
+        struct access_log_label *l = &out->labels[out->label_count];
+
+        if (n->kind != NODE_STRING)
+            continue;
+        l->name = arena_str(a, n->key);
+        make_text(b, n->text, &l->value);
+        out->wants_server_cert |= shows_server_cert(&l->value);
+        out->label_count++;
+    }
+}
+
+void compile_collector_log(struct compiler *b, const struct extension_provider *p, struct access_log_target *out)
+{
+    static const struct export_target by_default = {.protocol = EXPORT_OTLP_GRPC,
+                                                    .has_logs = true,
+                                                    .path = STR_INIT("/opentelemetry.proto.collector.logs.v1.LogsService/Export")};
+    struct export_target *to = ARENA_NEW(&b->out->arena, struct export_target);
+    const struct log_format *f = p->otel_log->format;
+
+    if (!compile_export_target(b, &b->out->arena, p->name, p->otel_log, &by_default, to)) {
+        findings_add(b->f, FIND_REFERENCE, SEVERITY_WARNING, "access logs go to the provider \"%.*s\", but there is no service %.*s: nothing is reported",
+                     STR_ARG(p->name), STR_ARG(p->otel_log->service));
+        return;
+    }
+    out->collector = to;
+    out->name = arena_str(&b->out->arena, p->otel_log->log_name);
+    if (f && f->text.n > 0)
+        make_text(b, f->text, &out->format);
+    out->wants_server_cert = shows_server_cert(&out->format);
+    if (f && f->labels)
+        make_labels(b, f->labels, out);
 }

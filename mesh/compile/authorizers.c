@@ -10,15 +10,6 @@
 
 /* ---- the provider ---- */
 
-static const struct extension_provider *find_provider(const struct compiler *b, struct str name)
-{
-    for (size_t i = 0; b->mesh && i < b->mesh->providers_count; i++) {
-        if (str_eq(b->mesh->providers[i].name, name))
-            return &b->mesh->providers[i];
-    }
-    return NULL;
-}
-
 static void add_names(struct arena *a, const struct str *list, size_t count,
                       struct name_patterns *to)
 {
@@ -54,20 +45,11 @@ static void fill_headers(struct arena *a, const struct ext_authz *from, struct a
     }
 }
 
-/* NULL: it is not known here. */
-static const struct service *find_service(struct compiler *b, struct str name)
-{
-    struct str ns = b->c->root_namespace;
-
-    (void)str_cut(&name, '/', &ns);
-    return map_get(&b->by_fqdn, model_fqdn(&b->tmp, name, ns, b->c->domain));
-}
-
 static void fill_provider(struct compiler *b, struct arena *a,
                           const struct extension_provider *from, struct authorizer *to)
 {
     const struct ext_authz *e = from->authz_http ? from->authz_http : from->authz_grpc;
-    const struct service *s = e ? find_service(b, e->service) : NULL;
+    const struct service *s = e ? compile_provider_service(b, e->service) : NULL;
     uint64_t status;
 
     if (!s)
@@ -138,7 +120,7 @@ void compile_authorizers(struct compiler *b, const struct local_service *s, stru
     l->authorizers = ARENA_ARRAY(&l->part.arena, count, struct authorizer);
     for (size_t i = 0; i < count; i++) {
         struct authorizer *to = &l->authorizers[l->authorizer_count++];
-        const struct extension_provider *from = find_provider(b, names[i]);
+        const struct extension_provider *from = compile_provider(b, names[i]);
 
         to->name = arena_str(&l->part.arena, names[i]);
         fill_rules(b, s, l, to);

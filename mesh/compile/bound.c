@@ -136,29 +136,38 @@ static void vhost_with_port(struct compiler *b, const struct service *s, const s
     t->made->has_ports = true;
 }
 
-static bool is_http_port(const struct compiler *b, const struct service *s, const struct service_port *port)
+static bool is_http_port(const struct compiler *b, const struct scope_entry *e, const struct service *s, const struct service_port *port)
 {
-    return compile_protocol_of(common_protocol_at(port->protocol, port->number)) != APP_TCP && scope_sees_port(&b->scope, s, port->number);
+    return compile_protocol_of(common_protocol_at(port->protocol, port->number)) != APP_TCP && (e || scope_sees_port(&b->scope, s, port->number));
 }
 
-static void vhosts_of(struct compiler *b, const struct service *s, struct table *t)
+static void vhosts_of(struct compiler *b, const struct scope_entry *e, const struct service *s, struct table *t)
 {
     const struct service_port *first = NULL;
     size_t http = 0;
 
     for (size_t i = 0; i < s->port_count; i++) {
-        if (!is_http_port(b, s, &s->ports[i]))
+        if (!is_http_port(b, e, s, &s->ports[i]))
             continue;
         first = first ? first : &s->ports[i];
         http++;
     }
-    if (http == 0 || s->is_original_dst)
+    if (!first || s->is_original_dst)
         return;
     compile_service_vhost(b, s, first, t, first->number);
     for (size_t i = 0; http > 1 && i < s->port_count; i++) {
-        if (is_http_port(b, s, &s->ports[i]))
+        if (is_http_port(b, e, s, &s->ports[i]))
             vhost_with_port(b, s, &s->ports[i], t);
     }
+}
+
+void compile_by_host(struct compiler *b, const struct scope_entry *e, struct table *t)
+{
+    for (size_t i = 0; i < b->seen_count; i++) {
+        if (!e || scope_entry_sees(e, b->services[i]))
+            vhosts_of(b, e, b->services[i], t);
+    }
+    compile_unregistered_hosts(b, t);
 }
 
 /* A Host without a port, or with one that the service does not have, means its port 80, else its first HTTP port. */
@@ -169,9 +178,7 @@ static struct table *by_host(struct compiler *b)
     if (t)
         return t;
     t = compile_table_for(b, BY_HOST);
-    for (size_t i = 0; i < b->seen_count; i++)
-        vhosts_of(b, b->services[i], t);
-    compile_unregistered_hosts(b, t);
+    compile_by_host(b, NULL, t);
     return t;
 }
 

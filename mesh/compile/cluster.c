@@ -2,12 +2,13 @@
  * the workloads behind a service as endpoints. */
 #include "mesh/compile/endpoints.h"
 #include "mesh/compile/parts.h"
+#include "mesh/compile/passthrough.h"
 
 #include "mesh/base/limits.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/mesh_config.h"
 
-#define PASSTHROUGH_IDLE_MS 300000
+#define PASSTHROUGH_IDLE_MS 15000 /* nobody else can use the connection of a client that has gone */
 #define NAMES_BYTES         65536
 
 struct str compile_cluster_name(struct arena *a, uint16_t port, struct str subset, struct str fqdn)
@@ -289,8 +290,7 @@ static void service_cluster(struct compiler *b, const struct member *m,
         c->tls = CLUSTER_TLS_OFF; /* but where a rule asks for it */
     merge_traffic_policy(m->policy.top, port->number, &blocks);
     merge_traffic_policy(subset ? subset->traffic_policy : NULL, port->number, &blocks);
-    c->sni = arena_printf(&c->part.arena, "outbound_.%u_._.%.*s_.%.*s", port->number,
-                          (int)subset_name.n, subset_name.n ? subset_name.p : "", STR_ARG(fqdn));
+    c->sni = passthrough_name(&c->part.arena, port->number, subset_name, fqdn);
     c->sans = arena_str(&c->part.arena, s->sans);
     apply_blocks(b, c, &blocks);
     if (is_upgraded(b, c, blocks.pool))
@@ -304,6 +304,47 @@ static void service_cluster(struct compiler *b, const struct member *m,
         warn_header(b, c);
     }
     snapshot_add_cluster(b->out, c);
+}
+
+/* What a gateway passes on to endpoints of its own network. Requests within are none of its business. */
+static void passed_cluster(struct compiler *b, const struct member *m, const struct service_port *port, const struct subset *subset)
+{
+    const struct service *s = m->service;
+    struct str fqdn = arena_lower(&b->tmp, s->fqdn);
+    struct cluster *c = compile_new_cluster(b, passthrough_name(&b->tmp, port->number, subset ? subset->name : STR_NONE, fqdn),
+                                            CLUSTER_ENDPOINTS);
+    struct blocks blocks = {0};
+
+    merge_traffic_policy(m->policy.top, port->number, &blocks);
+    merge_traffic_policy(subset ? subset->traffic_policy : NULL, port->number, &blocks);
+    c->protocol = APP_TCP;
+    c->tls = CLUSTER_TLS_PASSED;
+    compile_balance(c, blocks.balance);
+    apply_pool(c, blocks.pool);
+    apply_outlier(c, blocks.outlier);
+    compile_name_service(c, fqdn, s->name, s->ns);
+    make_rule(b, c, s, port, subset ? &subset->labels : NULL, &blocks);
+    c->rule->is_passed = true;
+    c->endpoints = compile_endpoints(c, m->workloads, m->workload_count, b->self->name_addresses);
+    snapshot_add_cluster(b->out, c);
+}
+
+static void clusters_of(struct compiler *b, const struct member *m)
+{
+    bool is_passed = passthrough_has(b, m->service);
+
+    for (size_t k = 0; k < m->service->port_count; k++) {
+        const struct service_port *port = &m->service->ports[k];
+
+        service_cluster(b, m, port, NULL);
+        if (is_passed)
+            passed_cluster(b, m, port, NULL);
+        for (size_t n = 0; n < m->policy.subset_count; n++) {
+            service_cluster(b, m, port, m->policy.subsets[n]);
+            if (is_passed)
+                passed_cluster(b, m, port, m->policy.subsets[n]);
+        }
+    }
 }
 
 static struct member *find_members(struct compiler *b, struct map *by_key)
@@ -340,17 +381,15 @@ void compile_clusters(struct compiler *b)
         if (!compile_is_subscribed(b, m->service))
             continue;
         compile_find_policy(b, m->service, b->ns, &m->policy);
-        for (size_t k = 0; k < m->service->port_count; k++) {
-            service_cluster(b, m, &m->service->ports[k], NULL);
-            for (size_t n = 0; n < m->policy.subset_count; n++)
-                service_cluster(b, m, &m->service->ports[k], m->policy.subsets[n]);
-        }
+        clusters_of(b, m);
     }
     map_done(&by_key);
+    passthrough_networks(b);
     passthrough->protocol = APP_TCP;
     passthrough->http = CLUSTER_HTTP_SAME;
     passthrough->tls = CLUSTER_TLS_OFF;
     passthrough->http_idle_ms = PASSTHROUGH_IDLE_MS;
+    passthrough->keeps_clients_apart = true;
     compile_name_service(passthrough, STR("unknown"), STR("PassthroughCluster"), STR("unknown"));
     snapshot_add_cluster(b->out, passthrough);
 }

@@ -12,7 +12,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "mesh/compile/own_headers.h"
 #include "mesh/compile/parts.h"
+#include "mesh/compile/tls_rules.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/kinds.h"
@@ -75,7 +77,7 @@ enum app_protocol compile_protocol_of(struct str word)
 {
     if (word.n == 0)
         return APP_SNIFF;
-    return str_eq_nocase(word, STR("HTTP")) || compile_is_http2(word) ? APP_HTTP : APP_TCP;
+    return str_eq_nocase(word, STR("HTTP")) || str_eq_nocase(word, STR("HTTP_PROXY")) || compile_is_http2(word) ? APP_HTTP : APP_TCP;
 }
 
 enum cluster_http compile_http_of(struct str word)
@@ -94,7 +96,7 @@ void compile_who_is(struct arena *a, const struct labels *l, struct str workload
     static const char *const revisions[] = {"service.istio.io/canonical-revision",
                                             "app.kubernetes.io/version", "version"};
     struct str app = labels_get(l, STR("app")), version = labels_get(l, STR("version"));
-    struct str service = STR_NONE, revision = STR_NONE;
+    struct str service = STR_NONE, revision = STR_NONE, network = labels_get(l, STR(NETWORK_LABEL));
 
     for (size_t i = 0; service.n == 0 && i < COUNT(names); i++)
         service = labels_get(l, str_from(names[i]));
@@ -108,6 +110,7 @@ void compile_who_is(struct arena *a, const struct labels *l, struct str workload
     out->version = arena_str(a, version.n ? version : STR("unknown"));
     out->canonical_service = arena_str(a, service.n ? service : workload);
     out->canonical_revision = arena_str(a, revision.n ? revision : STR("latest"));
+    out->network = network.n ? arena_str(a, network) : STR_NONE;
 }
 
 /* ---- the services and rules that count ---- */
@@ -115,13 +118,16 @@ void compile_who_is(struct arena *a, const struct labels *l, struct str workload
 static void find_caller(struct compiler *b)
 {
     const struct self *self = b->self;
-    struct caller c = model_caller(self->services, self->service_count, self->ns);
+    struct caller c = b->as ? (struct caller){.service = b->as, .ns = b->as->ns, .labels = &b->as->labels}
+                            : model_caller(self->services, self->service_count, self->ns);
 
     /* A gateway's name is for rules only: the host's own calls are not the gateway's. */
-    b->identity = c.service && !c.service->is_gateway ? c.service->identity : self->identity;
+    b->identity = c.service && (b->as || !c.service->is_gateway) ? c.service->identity : self->identity;
     b->ns = c.ns;
     b->labels = c.labels;
     compile_who_is(&b->tmp, b->labels, c.service ? c.service->name : self->host, b->ns, &b->who);
+    if (!b->who.network.n)
+        b->who.network = self->network;
     scope_init(&b->scope, b->c->objects, b->c->object_count, b->c->root_namespace, &c);
 }
 
@@ -194,6 +200,17 @@ static void add_services(struct compiler *b, struct service *const *list, size_t
         add_service(b, list[i]);
 }
 
+/* The catalog has them by key, and most are of one age. */
+static void sort_services(struct service **list, size_t count)
+{
+    size_t i = 1;
+
+    while (i < count && compare_services(&list[i - 1], &list[i]) < 0)
+        i++;
+    if (i < count)
+        qsort(list, count, sizeof(struct service *), compare_services);
+}
+
 static void find_services(struct compiler *b)
 {
     size_t n = b->c->service_count, seen = 0, others = 0;
@@ -209,8 +226,8 @@ static void find_services(struct compiler *b)
         else
             rest[others++] = b->c->services[i];
     }
-    qsort(sorted, seen, sizeof(struct service *), compare_services);
-    qsort(rest, others, sizeof(struct service *), compare_services);
+    sort_services(sorted, seen);
+    sort_services(rest, others);
     add_services(b, sorted, seen);
     b->seen_count = b->service_count;
     add_services(b, rest, others);
@@ -327,6 +344,7 @@ static void find_rules(struct compiler *b)
         p->next = map_get(&b->policies_by_host, p->host);
         map_put(&b->policies_by_host, p->host, p);
     }
+    compile_find_extensions(b);
     qsort(b->gateways, b->gateway_count, sizeof(struct object *), compare_objects);
     qsort(b->limits, b->limit_count, sizeof(struct object *), compare_objects);
     qsort(b->authorizations, b->authorization_count, sizeof(struct object *), compare_objects);
@@ -411,13 +429,14 @@ static void find_awaited(struct compiler *b)
     }
 }
 
-static void build_init(struct compiler *b, const struct catalog *c, const struct self *self,
-                       struct findings *f)
+void compile_begin(struct compiler *b, const struct catalog *c, const struct self *self, const struct local_service *as,
+                   struct findings *f)
 {
-    *b = (struct compiler){.c = c, .self = self, .f = f};
+    *b = (struct compiler){.c = c, .self = self, .as = as, .f = f};
     arena_init(&b->tmp);
     map_init(&b->by_fqdn);
     map_init(&b->mesh_names);
+    map_init(&b->contested);
     map_init(&b->exact_rules);
     map_init(&b->wild_rules);
     map_init(&b->policies_by_host);
@@ -429,9 +448,11 @@ static void build_init(struct compiler *b, const struct catalog *c, const struct
     find_awaited(b);
     find_caller(b);
     find_services(b);
+    compile_find_contested(b);
 }
 
-static enum path_mode path_mode_of(const struct mesh_config *m)
+/* `otherwise`: where the document leaves it to us. */
+static enum path_mode path_mode_of(const struct mesh_config *m, enum path_mode otherwise)
 {
     static const enum path_mode modes[] = {
         [PATH_NORMALIZATION_DEFAULT] = PATH_BASE,
@@ -441,13 +462,15 @@ static enum path_mode path_mode_of(const struct mesh_config *m)
         [PATH_NORMALIZATION_DECODE_AND_MERGE_SLASHES] = PATH_DECODE,
     };
 
-    return m && m->path_normalization ? modes[m->path_normalization->mode] : PATH_BASE;
+    return m && m->path_normalization && m->path_normalization->mode != PATH_NORMALIZATION_DEFAULT ? modes[m->path_normalization->mode] : otherwise;
 }
 
-static void build_done(struct compiler *b)
+void compile_end(struct compiler *b)
 {
+    compile_drop_extensions(b);
     map_done(&b->by_fqdn);
     map_done(&b->mesh_names);
+    map_done(&b->contested);
     map_done(&b->exact_rules);
     map_done(&b->wild_rules);
     map_done(&b->policies_by_host);
@@ -459,21 +482,6 @@ static void build_done(struct compiler *b)
     arena_done(&b->tmp);
 }
 
-static void fill_own_headers(const struct compiler *b, struct snapshot *s)
-{
-    const struct proxy_headers *from = b->mesh && b->mesh->proxy ? b->mesh->proxy->headers : NULL;
-
-    if (!from)
-        return;
-    if (from->server && from->server->is_disabled)
-        s->headers.server = s->headers.outbound_server = STR_NONE;
-    else if (from->server && from->server->value.n > 0)
-        s->headers.server = s->headers.outbound_server = arena_str(&s->arena, from->server->value);
-    s->headers.no_request_id = from->request_id && from->request_id->is_disabled;
-    s->headers.no_attempt_count = from->attempt_count && from->attempt_count->is_disabled;
-    s->headers.no_envoy = from->envoy && from->envoy->is_disabled;
-}
-
 static void fill_root(struct compiler *b)
 {
     struct snapshot *s = b->out;
@@ -483,128 +491,101 @@ static void fill_root(struct compiler *b)
     s->trust_domain = arena_str(&s->arena, b->c->trust_domain);
     s->node = arena_str(&s->arena, b->self->host);
     s->default_identity = arena_str(&s->arena, b->identity);
-    s->path_mode = path_mode_of(b->mesh);
+    s->path_mode = path_mode_of(b->mesh, PATH_BASE);
+    s->gateway_path_mode = path_mode_of(b->mesh, b->c->hardens_gateways ? PATH_MERGE : PATH_BASE);
+    s->has_direct_grpc = b->c->has_direct_grpc;
     if (b->mesh)
         s->detection_ms = to_ms(b->mesh->protocol_detection_timeout_ns);
-    fill_own_headers(b, s);
-    compile_access_log(b);
+    compile_own_headers(b->mesh, s);
+    compile_tls_rules(b->mesh, s);
+    compile_telemetry(b);
+    compile_tracing(b);
+    compile_own_labels(b);
+}
+
+/* For callers who speak as the service `as`, what they call alone; NULL: for all others, with what this host serves. Not sealed. */
+static struct snapshot *build(const struct catalog *c, const struct self *self, const struct local_service *as, struct findings *f)
+{
+    struct snapshot *out;
+    struct compiler b;
+
+    compile_begin(&b, c, self, as, f);
+    find_rules(&b);
+    b.out = out = snapshot_new();
+    fill_root(&b);
+    compile_directory(&b);
+    if (!self->is_uncaptured) {
+        compile_outbound(&b);
+        compile_members(&b);
+    }
+    compile_clusters(&b);
+    compile_unknown(&b);
+    for (size_t i = 0; !as && i < self->service_count; i++) {
+        if (!self->services[i].is_gateway)
+            compile_inbound(&b, &self->services[i]);
+        else if (!self->services[i].calls.is_set) /* else it only calls */
+            compile_gateway(&b, &self->services[i]);
+    }
+    compile_explicit_listeners(&b);
+    compile_egress(&b);
+    compile_caller_extensions(&b);
+    compile_tables_end(&b);
+    compile_end(&b);
+    return out;
+}
+
+static bool is_told(const struct findings *f, const struct finding *x)
+{
+    for (const struct finding *y = f->first; y; y = y->next) {
+        if (str_eq(x->detail, y->detail) && str_eq(x->object, y->object))
+            return true;
+    }
+    return false;
+}
+
+/* Of several instances of a service on this host one is enough. */
+static bool has_callers(const struct self *self, size_t i)
+{
+    const struct local_service *s = &self->services[i];
+
+    for (size_t k = 0; k < i; k++) {
+        const struct caller_key *a = &self->services[k].calls, *b = &s->calls;
+
+        if (str_eq(self->services[k].key, s->key) && a->has_user == b->has_user && a->user == b->user && str_eq(a->unit, b->unit) &&
+            a->container_count == 0 && b->container_count == 0)
+            return false;
+    }
+    return s->calls.is_set;
+}
+
+/* Rules go by who calls: services whose callers are known have theirs beside those of everybody else. */
+static void add_callers(struct snapshot *out, const struct catalog *c, const struct self *self, const struct snapshot *previous,
+                        struct findings *f)
+{
+    for (size_t i = 0; i < self->service_count; i++) {
+        const struct local_service *s = &self->services[i];
+        struct findings more;
+
+        if (!has_callers(self, i))
+            continue;
+        findings_init(&more, f->arena);
+        snapshot_add_caller(out, previous, s->key, &s->calls, build(c, self, s, &more));
+        for (const struct finding *x = more.first; x; x = x->next) {
+            if (!is_told(f, x))
+                findings_take(f, x);
+        }
+    }
 }
 
 struct snapshot *compile(const struct catalog *c, const struct self *self,
                          const struct snapshot *previous, struct findings *f)
 {
     size_t errors = f->errors;
-    struct snapshot *out;
-    struct compiler b;
+    struct snapshot *out = build(c, self, NULL, f);
 
-    build_init(&b, c, self, f);
-    find_rules(&b);
-    b.out = out = snapshot_new();
-    fill_root(&b);
-    if (!self->is_uncaptured) {
-        compile_outbound(&b);
-        compile_members(&b);
-    }
-    compile_clusters(&b);
-    for (size_t i = 0; i < self->service_count; i++) {
-        if (self->services[i].is_gateway)
-            compile_gateway(&b, &self->services[i]);
-        else
-            compile_inbound(&b, &self->services[i]);
-    }
-    compile_explicit_listeners(&b);
-    compile_egress(&b);
-    compile_tables_end(&b);
-    build_done(&b);
     if (f->errors > errors)
         return snapshot_unref(out);
     snapshot_seal(out, previous);
-    return out;
-}
-
-/* ---- names for DNS ---- */
-
-struct naming {
-    compile_name_fn *fn;
-    void *arg;
-    struct compile_name name;
-};
-
-static void tell_name(void *arg, struct str form)
-{
-    struct naming *n = arg;
-
-    n->name.name = form;
-    n->fn(n->arg, &n->name);
-}
-
-/* One address of each family, as a caller needs no more. Those that a document gives to a wildcard are the answer to every
- * name below it; without any, each of these names has addresses of its own outside. */
-static bool pick_addresses(struct compiler *b, const struct service *s, struct compile_name *out)
-{
-    struct addr *list;
-    size_t count = compile_service_addresses(b, s, &list);
-
-    for (size_t k = count; k-- > 0;)
-        *(list[k].family == 6 ? &out->ip6 : &out->ip4) = list[k];
-    return count > 0;
-}
-
-void compile_names(const struct catalog *c, const struct self *self, compile_name_fn *fn, void *arg)
-{
-    struct findings nobody;
-    struct arena a;
-    struct compiler b;
-
-    arena_init(&a);
-    findings_init(&nobody, &a);
-    build_init(&b, c, self, &nobody);
-    for (size_t i = 0; i < b.seen_count; i++) {
-        const struct service *s = b.services[i];
-        struct naming n = {fn, arg, {.service_key = s->key, .is_external = s->since_s != 0}};
-
-        if (pick_addresses(&b, s, &n.name))
-            for_each_hostname(&b, s, tell_name, &n);
-    }
-    build_done(&b);
-    arena_done(&a);
-}
-
-/* ---- addresses for capture ---- */
-
-static void tell_address(compile_address_fn *fn, void *arg, const struct addr *at, uint16_t port)
-{
-    struct cidr one = {*at, at->family == 4 ? 32 : 128};
-
-    one.base.port = 0;
-    fn(arg, &one, port);
-}
-
-void compile_addresses(const struct catalog *c, const struct self *self, compile_address_fn *fn, void *arg)
-{
-    struct findings nobody;
-    struct arena a;
-    struct compiler b;
-
-    arena_init(&a);
-    findings_init(&nobody, &a);
-    build_init(&b, c, self, &nobody);
-    for (size_t i = 0; i < b.seen_count; i++) {
-        const struct service *s = b.services[i];
-
-        for (size_t p = 0; p < s->port_count; p++) {
-            if (!scope_sees_port(&b.scope, s, s->ports[p].number))
-                continue;
-            for (size_t k = 0; k < s->address_count; k++)
-                tell_address(fn, arg, &s->addresses[k], s->ports[p].number);
-            for (size_t k = 0; k < s->block_count; k++)
-                fn(arg, &s->blocks[k], s->ports[p].number);
-        }
-    }
-    for (size_t i = 0; i < c->member_address_count; i++) {
-        if (!b.mesh || b.mesh->auto_mtls)
-            tell_address(fn, arg, &c->member_addresses[i].at, c->member_addresses[i].at.port);
-    }
-    build_done(&b);
-    arena_done(&a);
+    add_callers(out, c, self, previous, f);
+    return f->errors > errors ? snapshot_unref(out) : out;
 }

@@ -23,6 +23,8 @@ struct compile_name {
 };
 typedef void compile_name_fn(void *arg, const struct compile_name *n);
 void compile_names(const struct catalog *c, const struct self *self, compile_name_fn *fn, void *arg);
+void compile_other_names(const struct catalog *c, const struct self *self, compile_name_fn *fn,
+                         void *arg); /* without services of snapshot.directory */
 
 /* Where keys of issuers of tokens are fetched, for all rules that have none of their own. `uri` is that of the keys, or the issuer, whose
  * discovery document names it (OpenID Connect Discovery); under it struct self has what was found. */

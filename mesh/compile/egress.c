@@ -1,30 +1,45 @@
-/* Addresses that a Sidecar's egress entries with captureMode NONE open for callers of this host: HTTP to the services of the
- * entry that have its port, by the Host header; opaque bytes to the one service, where there is exactly one. */
+/* Addresses that a Sidecar's egress entries open for callers of this host: with captureMode NONE one for the entry's port, or for
+ * each port of its services; HTTP there goes by the Host header, opaque bytes to the one service, where there is exactly one. A unix
+ * socket and HTTP_PROXY are for all ports at once, by "host:port". */
 #include "mesh/compile/parts.h"
 
 #include "mesh/kinds/common.h"
 
-static void warn(struct compiler *b, const struct scope_entry *e, const char *why)
+/* An address that an entry opens. */
+struct opening {
+    struct compiler *b;
+    const struct scope_entry *entry;
+    uint16_t port; /* 0: a unix socket */
+};
+
+static void warn(const struct opening *o, const char *why)
 {
-    struct finding *f =
-        findings_add(b->f, FIND_CONFLICT, SEVERITY_WARNING, "egress port %u: %s", e->egress->port->number, why);
+    struct compiler *b = o->b;
+    struct finding *f = findings_add(b->f, FIND_CONFLICT, SEVERITY_WARNING, "egress port %u: %s", o->port, why);
 
     f->object = compile_object_name(b, b->scope.object);
     f->pointer = STR("/spec/egress");
 }
 
-static struct addr address_of(const struct sidecar_egress *e)
+static struct addr address_of(const struct opening *o, struct str *socket)
 {
+    struct str bind = o->entry->egress->bind;
     struct addr at;
 
-    if (!addr_parse_ip(e->bind.n ? e->bind : STR("127.0.0.1"), &at))
+    *socket = common_is_socket_path(bind) ? str_sub(bind, sizeof("unix://") - 1, bind.n) : STR_NONE;
+    if (socket->n > 0)
+        return addr_of_socket(*socket);
+    if (!addr_parse_ip(bind.n ? bind : STR("127.0.0.1"), &at))
         at = (struct addr){0}; /* the kind's check has read it */
-    at.port = (uint16_t)e->port->number;
+    at.port = o->port;
     return at;
 }
 
+/* 0: the only one. */
 static const struct service_port *numbered(const struct service *s, uint32_t number)
 {
+    if (number == 0)
+        return s->port_count == 1 ? &s->ports[0] : NULL;
     for (size_t i = 0; i < s->port_count; i++) {
         if (s->ports[i].number == number)
             return &s->ports[i];
@@ -32,30 +47,34 @@ static const struct service_port *numbered(const struct service *s, uint32_t num
     return NULL;
 }
 
-static void add_http(struct compiler *b, const struct scope_entry *e, struct listener *l)
+static void add_http(const struct opening *o, struct listener *l)
 {
+    struct compiler *b = o->b;
     struct table *t = compile_table_for(b, l->name);
 
-    for (size_t i = 0; i < b->seen_count; i++) {
+    for (size_t i = 0; i < b->seen_count && !scope_is_proxy(o->entry); i++) {
         const struct service *s = b->services[i];
-        const struct service_port *port = numbered(s, e->egress->port->number);
+        const struct service_port *port = numbered(s, o->port);
 
-        if (scope_entry_sees(e, s) && !s->is_original_dst &&
+        if (port && scope_entry_sees(o->entry, s) && !s->is_original_dst &&
             compile_protocol_of(common_protocol_at(port->protocol, port->number)) != APP_TCP)
             compile_service_vhost(b, s, port, t, port->number);
     }
-    if (l->at.port == 80)
+    if (scope_is_proxy(o->entry))
+        compile_by_host(b, o->entry, t);
+    else if (o->port == 80)
         compile_unregistered_hosts(b, t);
     l->http = part_ref(t->made);
 }
 
-static const struct service *only_service(const struct compiler *b, const struct scope_entry *e, size_t *count)
+static const struct service *only_service(const struct opening *o, size_t *count)
 {
+    const struct compiler *b = o->b;
     const struct service *only = NULL;
 
     *count = 0;
     for (size_t i = 0; i < b->seen_count; i++) {
-        if (!scope_entry_sees(e, b->services[i]) || b->services[i]->is_original_dst)
+        if (!scope_entry_sees(o->entry, b->services[i]) || b->services[i]->is_original_dst || !numbered(b->services[i], o->port))
             continue;
         only = b->services[i];
         (*count)++;
@@ -63,51 +82,88 @@ static const struct service *only_service(const struct compiler *b, const struct
     return *count == 1 ? only : NULL;
 }
 
-static void add_tcp(struct compiler *b, const struct scope_entry *e, struct listener *l)
+static void add_tcp(const struct opening *o, struct listener *l)
 {
+    struct compiler *b = o->b;
     size_t count;
-    const struct service *s = only_service(b, e, &count);
+    const struct service *s = only_service(o, &count);
 
     if (!s) {
         if (l->protocol == APP_TCP)
-            warn(b, e, count ? "several services of its hosts have this port, and opaque bytes do not say which is meant; "
+            warn(o, count ? "several services of its hosts have this port, and opaque bytes do not say which is meant; "
                                "connections are refused: name one host"
                              : "no service of its hosts has this port; connections are refused until there is one");
         return;
     }
     l->service = arena_str(&l->part.arena, s->key);
     if (compile_is_subscribed(b, s))
-        compile_service_tcp(b, l, s, numbered(s, l->at.port));
+        compile_service_tcp(b, l, s, numbered(s, o->port));
     else
         l->is_pending = true;
 }
 
-static void open_entry(struct compiler *b, const struct scope_entry *e)
+static enum app_protocol protocol_of(const struct opening *o)
 {
-    struct addr at = address_of(e->egress);
+    const struct sidecar_port *p = o->entry->egress->port;
+
+    return compile_protocol_of(common_protocol_at(p ? p->protocol : STR_NONE, o->port));
+}
+
+static void open_address(const struct opening *o)
+{
+    struct compiler *b = o->b;
+    struct str socket, name;
+    struct addr at = address_of(o, &socket);
     char text[ADDR_TEXT_MAX];
-    struct str name = arena_printf(&b->tmp, "bound_%s", addr_format(&at, text));
     struct listener *l;
 
+    name = socket.n ? arena_printf(&b->tmp, "bound_unix:%.*s", STR_ARG(socket)) : arena_printf(&b->tmp, "bound_%s", addr_format(&at, text));
     if (map_put(&b->listeners, name, b)) {
-        warn(b, e, "services.d of this host opens this address already, which goes before");
+        warn(o, "services.d of this host opens this address already, which goes before");
         return;
     }
-    l = compile_new_listener(name, LISTENER_OUTBOUND, compile_protocol_of(common_protocol_at(e->egress->port->protocol, at.port)), &at);
+    l = compile_new_listener(name, LISTENER_OUTBOUND, protocol_of(o), &at);
     l->is_bound = true;
+    l->socket = arena_str(&l->part.arena, socket);
     l->identity = arena_str(&l->part.arena, b->identity);
     compile_listener_who(l, &b->who);
     if (l->protocol != APP_TCP)
-        add_http(b, e, l);
+        add_http(o, l);
     if (l->protocol != APP_HTTP)
-        add_tcp(b, e, l);
+        add_tcp(o, l);
     snapshot_add_listener(b->out, l);
+}
+
+/* One address for each port that a service of the entry has. */
+static void open_all_ports(struct compiler *b, const struct scope_entry *e)
+{
+    struct map seen;
+    char text[STR_UINT_MAX];
+
+    map_init(&seen);
+    for (size_t i = 0; i < b->seen_count; i++) {
+        const struct service *s = b->services[i];
+
+        for (size_t k = 0; k < s->port_count && !s->is_original_dst && scope_entry_sees(e, s); k++) {
+            const struct opening o = {b, e, s->ports[k].number};
+
+            if (!map_put(&seen, str_of_uint(o.port, text), b))
+                open_address(&o);
+        }
+    }
+    map_done(&seen);
 }
 
 void compile_egress(struct compiler *b)
 {
     for (size_t i = 0; i < b->scope.entry_count; i++) {
-        if (scope_is_explicit(&b->scope.entries[i]))
-            open_entry(b, &b->scope.entries[i]);
+        const struct scope_entry *e = &b->scope.entries[i];
+
+        if (!scope_is_explicit(e))
+            continue;
+        if (e->egress->port)
+            open_address(&(const struct opening){b, e, (uint16_t)e->egress->port->number});
+        else
+            open_all_ports(b, e);
     }
 }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "mesh/compile/parts.h"
+#include "mesh/compile/passthrough.h"
 #include "mesh/schema/locality.h"
 
 #define NOWHERE    UINT32_MAX /* not within any locality that has a share */
@@ -35,18 +36,20 @@ static void give_shares(struct endpoint_set *set, const struct locality_rule *r)
 
 /* ---- priorities ---- */
 
-struct str compile_place_label(const struct labels *labels, const struct locality *place, struct str key)
+struct str compile_place_label(const struct labels *labels, const struct locality *place, struct str network, struct str key)
 {
     struct str value = labels_get(labels, key);
 
-    return value.n ? value : locality_label(place, key);
+    if (value.n)
+        return value;
+    return str_eq(key, STR(NETWORK_LABEL)) ? network : locality_label(place, key);
 }
 
 /* How many labels are left from the first that differs. */
-static uint32_t label_rank(const struct locality_rule *r, const struct labels *labels, const struct locality *place)
+static uint32_t label_rank(const struct locality_rule *r, const struct workload *w, const struct locality *place)
 {
     for (size_t i = 0; i < r->label_count; i++) {
-        if (!str_eq(r->labels[i].value, compile_place_label(labels, place, r->labels[i].key)))
+        if (!str_eq(r->labels[i].value, compile_place_label(&w->labels, place, w->network, r->labels[i].key)))
             return (uint32_t)(r->label_count - i);
     }
     return 0;
@@ -62,10 +65,10 @@ static uint32_t distance_rank(const struct locality_rule *r, const struct locali
     return str_eq(r->failover_to, place->region) ? ELSEWHERE : LAST;
 }
 
-static uint32_t rank_of(const struct locality_rule *r, const struct labels *labels, struct str text)
+static uint32_t rank_of(const struct locality_rule *r, const struct workload *w)
 {
-    struct locality place = locality_of(text);
-    uint32_t rank = label_rank(r, labels, &place);
+    struct locality place = locality_of(w->locality);
+    uint32_t rank = label_rank(r, w, &place);
 
     return r->by_distance ? rank * DISTANCES + distance_rank(r, &place) : rank;
 }
@@ -112,9 +115,10 @@ static const struct service_port *port_of(const struct workload *w, struct str n
     return NULL;
 }
 
-static void fill_endpoint(const struct endpoint_rule *r, struct arena *a, const struct workload *w, const struct addr *at,
+static void fill_endpoint(const struct cluster *c, struct arena *a, const struct workload *w, const struct addr *at,
                           const struct service_port *port, struct endpoint *e)
 {
+    const struct endpoint_rule *r = c->rule;
     struct workload_labels who;
 
     e->addr = *at;
@@ -126,6 +130,10 @@ static void fill_endpoint(const struct endpoint_rule *r, struct arena *a, const 
     e->weight = MAX(w->weight, 1u);
     e->locality = arena_str(a, w->locality);
     e->identity = arena_str(a, w->identity);
+    if (w->is_relayed) {
+        e->relayed_to = arena_str(a, w->network);
+        e->sni = passthrough_relayed(a, c->sni, w->network);
+    }
     e->host = arena_str(a, w->host.n ? w->host : STR("unknown"));
     compile_who_is(a, &w->labels, w->name, w->ns, &who);
     e->workload = who.workload;
@@ -134,6 +142,7 @@ static void fill_endpoint(const struct endpoint_rule *r, struct arena *a, const 
     e->version = who.version;
     e->canonical_service = who.canonical_service;
     e->canonical_revision = who.canonical_revision;
+    e->network = who.network.n || !w->network.n ? who.network : arena_str(a, w->network);
 }
 
 static size_t addresses_of(const struct workload *w, const struct map *names, const struct addr **out)
@@ -144,24 +153,57 @@ static size_t addresses_of(const struct workload *w, const struct map *names, co
     return !w->dns_name.n ? 1 : !found ? 0 : w->uses_first_address ? MIN(found->count, 1u) : found->count;
 }
 
-static void add_endpoints(struct endpoint_set *set, const struct endpoint_rule *r, const struct workload *w, const struct map *names)
+/* Several workloads may stand for what is behind one gateway: a connection comes to any of them. */
+static bool joins_gateway(struct endpoint_set *set, const struct endpoint *e)
 {
+    for (size_t i = 0; i < set->count; i++) {
+        struct endpoint *o = &set->endpoints[i];
+        struct str *const known[] = {&o->workload, &o->workload_ns, &o->app, &o->version, &o->canonical_service, &o->canonical_revision};
+        const struct str *const also[] = {&e->workload, &e->workload_ns, &e->app, &e->version, &e->canonical_service, &e->canonical_revision};
+
+        if (!addr_eq(&o->addr, &e->addr) || !str_eq(o->sni, e->sni) || o->priority != e->priority || o->share != e->share || o->is_last_resort != e->is_last_resort)
+            continue;
+        o->weight = o->weight > UINT32_MAX - e->weight ? UINT32_MAX : o->weight + e->weight;
+        for (size_t k = 0; k < COUNT(known); k++) {
+            if (str_eq(*known[k], *also[k]))
+                continue;
+            *known[k] = STR("unknown");
+            o->is_mixed = true;
+        }
+        return true;
+    }
+    return false;
+}
+
+static bool is_taken(const struct endpoint_rule *r, const struct workload *w, const struct service_port *port)
+{
+    const struct labels wanted = {r->subset, r->subset_count};
+
+    if (r->is_passed && (w->is_gateway || !w->is_mesh || (port && port->is_plain)))
+        return false;
+    return str_eq(w->service, r->service) && !(port && port->is_anothers) && labels_match(&w->labels, &wanted);
+}
+
+static void add_endpoints(struct endpoint_set *set, const struct cluster *c, const struct workload *w, const struct map *names)
+{
+    const struct endpoint_rule *r = c->rule;
     const struct service_port *port = port_of(w, r->port);
     const struct locality_rule *l = &r->locality;
-    const struct labels wanted = {r->subset, r->subset_count};
     uint32_t share = l->use == LOCALITY_SHARES ? share_of(l, w->locality) : 0;
     const struct addr *addrs;
     size_t count = addresses_of(w, names, &addrs);
 
-    if (!str_eq(w->service, r->service) || (port && port->is_anothers) || !labels_match(&w->labels, &wanted) || share == NOWHERE)
+    if (!is_taken(r, w, port) || share == NOWHERE)
         return;
     for (size_t i = 0; i < count; i++) {
-        struct endpoint *e = &set->endpoints[set->count++];
+        struct endpoint *e = &set->endpoints[set->count];
 
-        fill_endpoint(r, &set->part.arena, w, &addrs[i], port, e);
+        fill_endpoint(c, &set->part.arena, w, &addrs[i], port, e);
         e->share = share;
         if (l->use == LOCALITY_PRIORITIES)
-            e->priority = rank_of(l, &w->labels, w->locality);
+            e->priority = rank_of(l, w);
+        if (!w->is_gateway || !joins_gateway(set, e))
+            set->count++;
     }
 }
 
@@ -186,7 +228,7 @@ struct endpoint_set *compile_endpoints(const struct cluster *c, struct workload 
     set->ring_size = r->ring_size;
     set->warmup = r->warmup;
     for (size_t i = 0; i < count; i++)
-        add_endpoints(set, r, workloads[i], names);
+        add_endpoints(set, c, workloads[i], names);
     if (r->locality.use == LOCALITY_SHARES)
         give_shares(set, &r->locality);
     if (r->locality.use == LOCALITY_PRIORITIES)

@@ -1,10 +1,13 @@
 /* Gateways: the ports that a gateway service of this host opens, and the VirtualServices bound to
  * them. */
+#include "mesh/compile/own_headers.h"
 #include "mesh/compile/parts.h"
+#include "mesh/compile/passthrough.h"
 
 #include <stdlib.h>
 
 #include "mesh/document/decode.h"
+#include "mesh/kinds/common.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/virtual_service.h"
@@ -22,6 +25,7 @@ enum gate_kind { GATE_HTTP, GATE_TLS, GATE_TCP };
 /* A port that this host opens as a gateway: all servers of all Gateways on it. */
 struct gate {
     struct addr at;
+    struct str socket; /* the same, of a unix socket; else empty */
     enum gate_kind kind;
     struct gate_server *servers;
     size_t count, cap;
@@ -48,8 +52,13 @@ static enum gate_kind kind_of(const struct gate_server *g)
     return compile_protocol_of(g->server->port.protocol) == APP_HTTP ? GATE_HTTP : GATE_TCP;
 }
 
-static bool gate_address(const struct gateway_server *s, struct addr *out)
+static bool gate_address(const struct gateway_server *s, struct addr *out, struct str *socket)
 {
+    *socket = common_is_socket_path(s->bind) ? str_sub(s->bind, sizeof("unix://") - 1, s->bind.n) : STR_NONE;
+    if (socket->n) {
+        *out = addr_of_socket(*socket);
+        return true;
+    }
     *out = (struct addr){.family = 4}; /* 0.0.0.0: a host without IPv6 could not bind both */
     if (s->bind.n && !addr_parse_ip(s->bind, out))
         return false;
@@ -72,9 +81,10 @@ static void gate_add(struct compiler *b, struct gate *gates, size_t *count,
 {
     enum gate_kind kind = kind_of(g);
     struct gate *gate = NULL;
+    struct str socket;
     struct addr at;
 
-    if (!gate_address(g->server, &at)) {
+    if (!gate_address(g->server, &at, &socket)) {
         gate_conflict(b, g, "its bind is not an IP address");
         return;
     }
@@ -88,7 +98,7 @@ static void gate_add(struct compiler *b, struct gate *gates, size_t *count,
     }
     if (!gate) {
         gate = &gates[(*count)++];
-        *gate = (struct gate){.at = at, .kind = kind};
+        *gate = (struct gate){.at = at, .socket = socket, .kind = kind};
     }
     gate->servers =
         compile_room(&b->tmp, gate->servers, gate->count, &gate->cap, sizeof(struct gate_server));
@@ -200,6 +210,41 @@ static bool is_challenge(const struct route *r)
            str_starts(r->match.path.text, STR("/.well-known/acme-challenge/"));
 }
 
+/* Proxies before the mesh's gateways whom it believes. */
+static unsigned trusted_hops(const struct compiler *b)
+{
+    const struct gateway_topology *t = b->mesh && b->mesh->proxy ? b->mesh->proxy->topology : NULL;
+
+    return t ? t->trusted_proxies : 0;
+}
+
+/* What came to a trusted proxy by HTTPS is served: it would come back in the same way. */
+static void redirect_to_https(const struct compiler *b, struct vhost_builder *v)
+{
+    struct route *r = compile_new_route(v);
+
+    r->name = STR("default");
+    r->action = ROUTE_REDIRECT;
+    r->redirect = (struct route_redirect){.status = 301, .scheme = STR("https")};
+    if (trusted_hops(b) > 0) {
+        r->match.headers = ARENA_NEW(&v->vhost->part.arena, struct header_match);
+        r->match.headers[0] = (struct header_match){.name = STR("x-forwarded-proto"), .value = {.kind = MATCH_EXACT, .text = STR("http")}};
+        r->match.header_count = 1;
+    }
+}
+
+/* In this order: what is served before a redirect to HTTPS, routes for some requests, those that take everything. */
+enum rank { RANK_CHALLENGE, RANK_SPECIFIC, RANK_CATCH_ALL, RANK_NONE };
+
+static enum rank rank_of(const struct compiler *b, const struct gate_host *host, const struct route *r)
+{
+    if (host->to_https && is_challenge(r))
+        return RANK_CHALLENGE;
+    if (host->to_https && trusted_hops(b) == 0)
+        return RANK_NONE;
+    return compile_is_catch_all(r) ? RANK_CATCH_ALL : RANK_SPECIFIC;
+}
+
 /* Routes of all VirtualServices of a host one after the other, those that take everything last. */
 static void gate_vhost(struct compiler *b, struct table *t, const struct gate_host *host,
                        const struct route_scope *p)
@@ -211,33 +256,19 @@ static void gate_vhost(struct compiler *b, struct table *t, const struct gate_ho
     v.vhost->domains = ARENA_ARRAY(&v.vhost->part.arena, 1, struct str);
     v.vhost->domains[0] = arena_str(&v.vhost->part.arena, host->domain);
     v.vhost->domain_count = 1;
-    if (host->to_https) {
-        struct route *r;
-
-        for (size_t i = 0; i < host->count; i++)
-            compile_add_routes(&v, host->rules[i], p);
-        for (size_t i = 0; i < v.count; i++) {
-            if (is_challenge(&v.routes[i]))
-                *compile_new_route(&sorted) = v.routes[i];
-        }
-        v = sorted;
-        r = compile_new_route(&v);
-
-        r->name = STR("default");
-        r->action = ROUTE_REDIRECT;
-        r->redirect = (struct route_redirect){.status = 301, .scheme = STR("https")};
-        compile_vhost_end(&v, t);
-        return;
-    }
     for (size_t i = 0; i < host->count; i++)
         compile_add_routes(&v, host->rules[i], p);
-    for (size_t i = 0; i < v.count; i++) {
-        if (!compile_is_catch_all(&v.routes[i]))
-            *compile_new_route(&sorted) = v.routes[i];
-    }
-    for (size_t i = 0; i < v.count; i++) {
-        if (compile_is_catch_all(&v.routes[i]))
-            *compile_new_route(&sorted) = v.routes[i];
+    for (enum rank rank = RANK_CHALLENGE; rank <= RANK_NONE; rank++) {
+        for (size_t i = 0; i < v.count; i++) {
+            if (rank_of(b, host, &v.routes[i]) != rank)
+                continue;
+            if (rank == RANK_NONE)
+                compile_drop_route(&v.routes[i]);
+            else
+                *compile_new_route(&sorted) = v.routes[i];
+        }
+        if (rank == RANK_CHALLENGE && host->to_https)
+            redirect_to_https(b, &sorted);
     }
     compile_vhost_end(&sorted, t);
 }
@@ -329,17 +360,12 @@ static struct route_scope place_of(struct compiler *b, const struct local_servic
 /* What stands before all gateways of the mesh. */
 static void fill_topology(const struct compiler *b, struct listener *l)
 {
-    static const enum client_cert_rule rules[] = {
-        [FORWARD_UNDEFINED] = CLIENT_CERT_SET,         [FORWARD_SANITIZE] = CLIENT_CERT_DROP,
-        [FORWARD_FORWARD_ONLY] = CLIENT_CERT_FORWARD,  [FORWARD_APPEND_FORWARD] = CLIENT_CERT_APPEND,
-        [FORWARD_SANITIZE_SET] = CLIENT_CERT_SET,      [FORWARD_ALWAYS_FORWARD_ONLY] = CLIENT_CERT_KEEP,
-    };
     const struct gateway_topology *t = b->mesh && b->mesh->proxy ? b->mesh->proxy->topology : NULL;
 
     if (!t)
         return;
     l->trusted_hops = t->trusted_proxies;
-    l->client_cert = rules[t->client_cert];
+    l->client_cert = compile_client_cert(t->client_cert, CLIENT_CERT_SET);
     l->takes_proxy_header = l->takes_proxy_header || t->proxy_protocol;
 }
 
@@ -350,7 +376,9 @@ static struct listener *gate_listener(struct compiler *b, const struct local_ser
     struct workload_labels who;
 
     l->is_bound = true;
+    l->socket = arena_str(&l->part.arena, gate->socket);
     l->takes_proxy_header = s->takes_proxy_header;
+    l->takes_underscores = s->underscores == UNDERSCORES_UNSET ? !b->c->hardens_gateways : s->underscores == UNDERSCORES_PASSED;
     fill_topology(b, l);
     l->service = arena_str(&l->part.arena, s->key);
     l->identity = arena_str(&l->part.arena, s->identity);
@@ -360,6 +388,7 @@ static struct listener *gate_listener(struct compiler *b, const struct local_ser
     compile_tokens(b, s, l);
     compile_authorizers(b, s, l);
     compile_authorization(b, s, l);
+    compile_extensions(b, s, l);
     return l;
 }
 
@@ -390,16 +419,21 @@ static void chain_names(struct listener *l, const struct gateway_server *s)
     }
 }
 
+static bool passes_by_name(const struct gate_server *g)
+{
+    return g->server->tls->mode == SERVER_TLS_AUTO_PASSTHROUGH;
+}
+
 static bool passes_tls(const struct gate_server *g)
 {
-    return g->server->tls->mode == SERVER_TLS_PASSTHROUGH;
+    return g->server->tls->mode == SERVER_TLS_PASSTHROUGH || passes_by_name(g);
 }
 
 /* One server of a port of TLS: connections come to it by server name. */
 static void open_chain(struct compiler *b, const struct local_service *s, const struct gate *gate,
                        const struct gate_server *g)
 {
-    struct gate one = {.at = gate->at, .kind = GATE_TLS, .servers = (struct gate_server *)(uintptr_t)g, .count = 1};
+    struct gate one = {.at = gate->at, .socket = gate->socket, .kind = GATE_TLS, .servers = (struct gate_server *)(uintptr_t)g, .count = 1};
     struct route_scope p = place_of(b, s, &one);
     bool is_http = is_https(g) && !passes_tls(g);
     struct str name = arena_printf(&b->tmp, "%s.%u.%.*s.%.*s.%.*s", is_https(g) ? "https" : "tls", gate->at.port,
@@ -416,7 +450,9 @@ static void open_chain(struct compiler *b, const struct local_service *s, const 
         return;
     }
     chain_names(l, g->server);
-    if (is_http)
+    if (passes_by_name(g))
+        passthrough_routes(b, s, g->gateway, g->server, l);
+    else if (is_http)
         gate_http(b, l, name, &one, &p);
     else
         gate_tcp(b, l, &one, &p, passes_tls(g));

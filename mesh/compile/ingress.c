@@ -74,6 +74,15 @@ static bool has_own_port(const struct self *self, uint16_t port)
     return false;
 }
 
+static bool is_excluded(const struct self *self, uint16_t port)
+{
+    for (size_t i = 0; i < self->excluded_count; i++) {
+        if (port >= self->excluded[i].first && port <= self->excluded[i].last)
+            return true;
+    }
+    return false;
+}
+
 /* A Sidecar for several workloads of one host lists the ports of all. */
 static bool is_anothers(const struct inbound_builder *t, uint16_t port)
 {
@@ -106,6 +115,8 @@ static const char *what_is_wrong(const struct inbound_builder *t, const struct s
 {
     if (has_own_port(t->b->self, one->port) || (!one->app_socket.n && has_own_port(t->b->self, one->app.port)))
         return "it, or its defaultEndpoint, belongs to the agent of this host itself";
+    if (in->capture != SIDECAR_CAPTURE_NONE && is_excluded(t->b->self, one->port))
+        return "this host does not let it be captured: sshd is there, or exclude_inbound_ports in agent.ini has it";
     if (t->b->self->is_uncaptured && in->capture != SIDECAR_CAPTURE_NONE && one->port != t->service->port)
         return "nothing is redirected on this host; captureMode NONE opens it";
     if (sends_to_itself(one))
@@ -183,7 +194,7 @@ static void take_offered(struct inbound_builder *t, const struct offer *offer, c
 
     if (target == s->port || target == SSH_PORT || (t->spec && lists_port(t->spec, target)) || is_anothers(t, target))
         return;
-    if (has_own_port(t->b->self, target) || has_gateway_port(t->b, target))
+    if (has_own_port(t->b->self, target) || is_excluded(t->b->self, target) || has_gateway_port(t->b, target))
         return;
     (void)compile_inbound_port(t->b, &one); /* what an older document has already stays as that says */
 }

@@ -7,7 +7,11 @@
 
 static void unref_listener(struct part *p)
 {
-    part_unref(CONTAINER(p, struct listener, part)->http);
+    struct listener *l = CONTAINER(p, struct listener, part);
+
+    for (size_t i = 0; i < l->extension_count; i++)
+        part_unref(l->extensions[i]);
+    part_unref(l->http);
 }
 
 struct listener *compile_new_listener(struct str name, enum listener_kind kind,
@@ -40,6 +44,7 @@ void compile_listener_who(struct listener *l, const struct workload_labels *who)
     l->version = arena_str(a, who->version);
     l->canonical_service = arena_str(a, who->canonical_service);
     l->canonical_revision = arena_str(a, who->canonical_revision);
+    l->network = who->network.n ? arena_str(a, who->network) : STR_NONE;
 }
 
 /* ---- outbound ---- */
@@ -62,7 +67,7 @@ static void route_unknown_hosts(struct compiler *b, const struct service *s, str
     if (s->is_named)
         return; /* nobody else is to be looked up */
     if (is_shared(s, &l->at))
-        compile_allow_any(b, t);
+        compile_unknown_hosts(b, t);
     else
         l->default_host = arena_lower(&l->part.arena, s->fqdn);
 }
@@ -135,6 +140,7 @@ static void outbound_port(struct compiler *b, const struct service *s, const str
         return;
     if (compile_protocol_of(port->protocol) != APP_TCP) {
         t = compile_table_for(b, arena_printf(&b->tmp, "%u", number));
+        t->made->port = number;
         compile_service_vhost(b, s, port, t, number);
     }
     for (size_t i = 0; i < n; i++)
@@ -144,6 +150,8 @@ static void outbound_port(struct compiler *b, const struct service *s, const str
     if (n + s->block_count == 0) /* wildcard hosts, resolution NONE: any address with that port, where capture brings
                                     it here */
         outbound_listener(b, s, port, any, 0, number, t);
+    else
+        compile_known_by_name(b, s, port, number);
 }
 
 static const struct service_port *port_numbered(const struct service *s, uint16_t number)
@@ -174,12 +182,16 @@ static void outbound_alias(struct compiler *b, const struct service *s)
 void compile_outbound(struct compiler *b)
 {
     for (size_t i = 0; i < b->seen_count; i++) {
-        for (size_t k = 0; k < b->services[i]->port_count; k++)
+        if (compile_is_unused(b, b->services[i]))
+            compile_unused_by_name(b, b->services[i]);
+        for (size_t k = 0; k < b->services[i]->port_count && !compile_is_unused(b, b->services[i]); k++)
             outbound_port(b, b->services[i], &b->services[i]->ports[k],
                           b->services[i]->ports[k].number);
     }
-    for (size_t i = 0; i < b->seen_count; i++)
-        outbound_alias(b, b->services[i]);
+    for (size_t i = 0; i < b->seen_count; i++) {
+        if (!compile_is_unused(b, b->services[i]))
+            outbound_alias(b, b->services[i]);
+    }
     compile_unregistered_hosts(b, compile_table_for(b, STR("80")));
 }
 
@@ -266,6 +278,7 @@ const char *compile_inbound_port(struct compiler *b, const struct inbound *in)
     compile_tokens(b, in->service, l);
     compile_authorizers(b, in->service, l);
     compile_authorization(b, in->service, l);
+    compile_extensions(b, in->service, l);
     if (l->protocol != APP_TCP)
         inbound_table(b, l, name, name, in->port);
     if (l->protocol != APP_HTTP) {

@@ -37,7 +37,7 @@ static void use_labels(const struct compiler *b, struct arena *a, const struct l
         struct str value = lb->failover_priority[i], key = value;
 
         if (!str_cut(&value, '=', &key))
-            value = compile_place_label(b->labels, caller, key);
+            value = compile_place_label(b->labels, caller, b->self->network, key);
         out->labels[out->label_count++] = (struct label){arena_str(a, key), arena_str(a, value)};
     }
 }

@@ -28,12 +28,16 @@ struct mesh_config;
 struct destination;
 struct http_rule;
 struct rule_destination;
+struct extension_provider;
+struct collector;
+struct export_target;
 
 #define HOUR_MS 3600000
 
 /* Who somebody is in metrics and logs. */
 struct workload_labels {
     struct str workload, ns, app, version, canonical_service, canonical_revision;
+    struct str network; /* or empty */
 };
 
 /* An HTTP rule and whose it is: names of destinations belong to the namespace of that one. */
@@ -86,6 +90,8 @@ struct table {
     size_t count, cap;
 };
 
+struct candidate; /* extension.c */
+
 struct compiler {
     const struct catalog *c;
     const struct self *self;
@@ -94,6 +100,7 @@ struct compiler {
     struct arena tmp; /* everything that is not part of the result */
     const struct mesh_config *mesh; /* NULL: there is none */
     /* the caller */
+    const struct local_service *as; /* that speaks as this service; NULL: whom no service has for itself */
     struct str ns, identity;
     const struct labels *labels;
     struct workload_labels who;
@@ -104,6 +111,7 @@ struct compiler {
     size_t seen_count, service_count;
     struct map by_fqdn;    /* -> struct service * */
     struct map mesh_names; /* "reviews" -> the service that is reviews.mesh */
+    struct map contested;  /* keys of services with a name that another one has too -> non-NULL */
     /* rules, best first */
     struct rules *rules;
     size_t rules_count;
@@ -117,10 +125,14 @@ struct compiler {
     size_t gateway_count;
     struct object **limits; /* RateLimits, oldest first */
     size_t limit_count;
+    struct candidate *extensions; /* TrafficExtensions and WasmPlugins, in the order in which requests pass them */
+    size_t extension_count;
     struct object **authorizations; /* AuthorizationPolicies, oldest first */
     size_t authorization_count;
     struct object **authentications; /* RequestAuthentications, oldest first */
     size_t authentication_count;
+    struct route *spare_routes; /* in tmp: room for those of the next virtual host */
+    size_t spare_route_cap;
     struct map tables;    /* name -> struct table * */
     struct map listeners; /* names in use -> non-NULL */
     struct map outbound;  /* name -> struct listener *, of those that services have by their addresses */
@@ -128,6 +140,11 @@ struct compiler {
 };
 
 /* ---- compile.c: small helpers, the caller, services and rules ---- */
+
+/* The caller and the services that it sees; see compiler.as. */
+void compile_begin(struct compiler *b, const struct catalog *c, const struct self *self, const struct local_service *as,
+                   struct findings *f);
+void compile_end(struct compiler *b);
 
 struct str compile_join(struct arena *a, struct str ns, struct str name);
 struct str compile_object_name(struct compiler *b, const struct object *o);
@@ -157,6 +174,13 @@ typedef void compile_form_fn(void *arg, struct str form);
 
 void for_each_hostname(struct compiler *b, const struct service *s, compile_form_fn *fn, void *arg);
 size_t compile_service_addresses(struct compiler *b, const struct service *s, struct addr **out);
+
+/* ---- directory.c: services that need no more than their names and virtual addresses ---- */
+
+void compile_find_contested(struct compiler *b);
+bool compile_in_directory(const struct compiler *b, const struct service *s);
+bool compile_is_unused(const struct compiler *b, const struct service *s); /* and nobody has called it: it has no listeners */
+void compile_directory(struct compiler *b);
 
 /* ---- delegate.c ---- */
 
@@ -211,6 +235,7 @@ void compile_add_routes(struct vhost_builder *v, const struct rules *rules, cons
 void compile_inbound_retry(struct retry_policy *out);
 void compile_add_default_route(struct vhost_builder *v, const struct service *s, uint16_t port);
 void compile_add_pending_route(struct vhost_builder *v, const struct service *s);
+void compile_drop_route(struct route *r); /* one that no virtual host gets */
 bool compile_is_catch_all(const struct route *r);
 
 void compile_add_tcp_routes(struct tcp_filling *t, const struct rules *rules,
@@ -219,6 +244,8 @@ void compile_add_tcp_routes(struct tcp_filling *t, const struct rules *rules,
 bool compile_add_tls_routes(struct tcp_filling *t, const struct rules *rules, const struct route_scope *p);
 void compile_add_plain_tcp_route(struct tcp_filling *t, struct str name, struct str cluster);
 void compile_tcp_end(struct tcp_filling *t);
+void compile_keep_tcp_routes(struct tcp_filling *t); /* those that the listener has, but for the last one, which is for all other names */
+bool compile_is_tls(struct str protocol);
 /* Do several services have the listener, each those connections that ask for its name? */
 bool compile_shares_by_name(const struct listener *l, const struct service_port *port);
 /* Adds to what the listener has of other services, if any. */
@@ -246,7 +273,6 @@ void compile_service_routes(struct vhost_builder *v, const struct service *s,
                             const struct service_port *port);
 void compile_service_vhost(struct compiler *b, const struct service *s,
                            const struct service_port *port, struct table *t, uint16_t number);
-void compile_allow_any(struct compiler *b, struct table *t);
 void compile_unregistered_hosts(struct compiler *b, struct table *t);
 
 /* ---- ingress.c: what is taken in, by registration or by the Sidecar of the workload ---- */
@@ -303,9 +329,9 @@ void compile_locality(const struct compiler *b, struct arena *a, const struct lo
 
 /* ---- endpoints.c ---- */
 
-/* A label of somebody, or what it is by the place where he stands. */
+/* A label of somebody, or what it is by the place and the network where he stands. */
 struct locality;
-struct str compile_place_label(const struct labels *labels, const struct locality *place, struct str key);
+struct str compile_place_label(const struct labels *labels, const struct locality *place, struct str network, struct str key);
 
 /* ---- tls.c: certificates that are not the mesh's ---- */
 
@@ -328,17 +354,58 @@ void compile_outbound(struct compiler *b);
 /* NULL, or why the port cannot be taken in. */
 const char *compile_inbound_port(struct compiler *b, const struct inbound *in);
 
+/* ---- unknown.c: destinations without an entry ---- */
+
+void compile_unknown_hosts(struct compiler *b, struct table *t); /* requests for any other host */
+void compile_unknown_tcp(struct tcp_filling *t);                 /* the last route: for all other connections */
+void compile_unknown(struct compiler *b);
+/* The service is found at any address with that port, by Host or server name, where connections to unknown ones come here. */
+void compile_known_by_name(struct compiler *b, const struct service *s, const struct service_port *port, uint16_t number);
+void compile_unused_by_name(struct compiler *b, const struct service *s); /* the same, where it has no listeners */
+
 /* ---- members.c: calls to other hosts of the mesh by their own addresses ---- */
 
 void compile_members(struct compiler *b);
 
-/* ---- access_log.c ---- */
+/* ---- telemetry.c, access_log.c ---- */
 
-void compile_access_log(struct compiler *b);
+struct file_log;
+
+void compile_telemetry(struct compiler *b);
+#define TELEMETRY_LEVELS 3 /* mesh, namespace, workload */
+/* The Telemetry document that counts on each level, or NULL: for a service or gateway of this host; for its callers, where `s` is NULL. */
+void compile_telemetry_levels(const struct compiler *b, const struct local_service *s, const struct object *out[TELEMETRY_LEVELS]);
+void compile_mesh_log(struct compiler *b, struct access_log_target *out); /* MeshConfig's accessLog* */
+void compile_file_log(struct compiler *b, const struct file_log *from, struct access_log_target *out);
+void compile_collector_log(struct compiler *b, const struct extension_provider *p, struct access_log_target *out); /* envoyOtelAls */
+
+/* ---- provider.c: extension providers ---- */
+
+/* By name; NULL: the MeshConfig has none. */
+const struct extension_provider *compile_provider(const struct compiler *b, struct str name);
+const struct service *compile_provider_service(struct compiler *b, struct str name); /* NULL: it is not known here */
+/* `usual`: protocol and path where the collector says none. False: there is no such service. */
+bool compile_export_target(struct compiler *b, struct arena *a, struct str provider, const struct collector *from,
+                           const struct export_target *usual, struct export_target *to);
+
+/* ---- own_labels.c ---- */
+
+void compile_own_labels(struct compiler *b);
+
+/* ---- tracing.c ---- */
+
+void compile_tracing(struct compiler *b);
 
 /* ---- limit.c: how many requests a listener of this service takes ---- */
 
 void compile_limits(struct compiler *b, const struct local_service *s, struct listener *l);
+
+/* ---- extension.c: code of operators ---- */
+
+void compile_find_extensions(struct compiler *b);
+void compile_extensions(struct compiler *b, const struct local_service *s, struct listener *l); /* for requests to a service, or at a gateway */
+void compile_caller_extensions(struct compiler *b); /* for what is called from here: of all listeners that there are */
+void compile_drop_extensions(struct compiler *b);
 
 /* ---- tokens.c: who proves by a token who he is ---- */
 
@@ -359,6 +426,9 @@ void compile_authorizers(struct compiler *b, const struct local_service *s, stru
 /* ---- bound.c: what callers of this host connect to without capture ---- */
 
 void compile_explicit_listeners(struct compiler *b);
+/* HTTP ports of all services by "name:port" and, of one port each, by the name alone. `e`: those that this entry sees; NULL: those that
+ * are seen where traffic is redirected. */
+void compile_by_host(struct compiler *b, const struct scope_entry *e, struct table *t);
 
 /* ---- egress.c: the same, as the Sidecar of the callers wants it; after compile_explicit_listeners ---- */
 

@@ -209,7 +209,15 @@ void compile_inbound_retry(struct retry_policy *out)
 
 struct route *compile_new_route(struct vhost_builder *v)
 {
-    v->routes = compile_room(&v->b->tmp, v->routes, v->count, &v->cap, sizeof(struct route));
+    struct compiler *b = v->b;
+
+    if (v->cap == 0) {
+        v->routes = b->spare_routes;
+        v->cap = b->spare_route_cap;
+        b->spare_route_cap = 0;
+    }
+    v->routes = compile_room(&b->tmp, v->routes, v->count, &v->cap, sizeof(struct route));
+    memset(&v->routes[v->count], 0, sizeof(struct route));
     return &v->routes[v->count++];
 }
 
@@ -395,18 +403,17 @@ void compile_tcp_end(struct tcp_filling *t)
     l->tcp_count = t->count;
 }
 
-static bool is_tls(struct str protocol)
+bool compile_is_tls(struct str protocol)
 {
     return str_eq_nocase(protocol, STR("TLS")) || str_eq_nocase(protocol, STR("HTTPS"));
 }
 
 bool compile_shares_by_name(const struct listener *l, const struct service_port *port)
 {
-    return !l->is_bound && (l->block_bits || addr_is_any(&l->at)) && is_tls(port->protocol);
+    return !l->is_bound && (l->block_bits || addr_is_any(&l->at)) && compile_is_tls(port->protocol);
 }
 
-/* The routes that are there already; the last one is for all other names. */
-static void keep_tcp_routes(struct tcp_filling *t)
+void compile_keep_tcp_routes(struct tcp_filling *t)
 {
     const struct listener *l = t->listener;
 
@@ -416,7 +423,7 @@ static void keep_tcp_routes(struct tcp_filling *t)
     }
 }
 
-/* This name goes to the service; whoever asks for another one is sent where it was going. */
+/* This name goes to the service; all others are unknown. */
 static void close_by_name(struct tcp_filling *t, struct str fqdn, struct str cluster)
 {
     struct arena *a = &t->listener->part.arena;
@@ -429,7 +436,7 @@ static void close_by_name(struct tcp_filling *t, struct str fqdn, struct str clu
         r->server_names = ARENA_NEW(a, struct str);
         r->server_names[r->server_name_count++] = arena_str(a, fqdn);
     }
-    compile_add_plain_tcp_route(t, STR("allow_any"), STR("PassthroughCluster"));
+    compile_unknown_tcp(t);
     t->listener->reads_sni = true;
 }
 
@@ -442,8 +449,8 @@ void compile_service_tcp(struct compiler *b, struct listener *l, const struct se
     const struct rules *rules = compile_rules_for(b, fqdn);
     struct route_scope place = compile_mesh_place(b, port->number);
 
-    keep_tcp_routes(&t);
-    if (rules && is_tls(port->protocol))
+    compile_keep_tcp_routes(&t);
+    if (rules && compile_is_tls(port->protocol))
         t.is_closed = compile_add_tls_routes(&t, rules, &place);
     else if (rules)
         compile_add_tcp_routes(&t, rules, &place);

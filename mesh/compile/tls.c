@@ -10,6 +10,7 @@
 #include "mesh/compile/parts.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/tls_settings.h"
 
 #define TEXT_BYTES (64u << 10)
@@ -286,6 +287,7 @@ const char *compile_tls_end(struct compiler *b, struct arena *a, const struct se
                             bool is_http, struct tls_termination **out)
 {
     struct tls_termination *end = ARENA_NEW(a, struct tls_termination);
+    const struct mesh_tls *others = b->mesh ? b->mesh->tls_defaults : NULL;
     const char *why;
 
     end->client = client_of(t->mode);
@@ -296,11 +298,16 @@ const char *compile_tls_end(struct compiler *b, struct arena *a, const struct se
     end->client_names = compile_words(a, t->subject_alt_names, t->subject_alt_names_count);
     end->client_pins = pins_of(a, t);
     end->ciphers = compile_words(a, t->cipher_suites, t->cipher_suites_count);
+    if (others && end->client != TLS_CLIENT_MESH) {
+        if (end->ciphers.n == 0)
+            end->ciphers = compile_words(a, others->cipher_suites, others->cipher_suites_count);
+        end->curves = compile_words(a, others->ecdh_curves, others->ecdh_curves_count);
+    }
     why = fill_material(b, a, t, ns, end);
     if (why)
         return why;
-    end->key = arena_printf(a, "%d %u %u %d %.*s", (int)end->client, end->min_version, end->max_version,
-                            is_http, STR_ARG(end->ciphers));
+    end->key = arena_printf(a, "%d %u %u %d %.*s %.*s", (int)end->client, end->min_version, end->max_version,
+                            is_http, STR_ARG(end->ciphers), STR_ARG(end->curves));
     *out = end;
     return NULL;
 }

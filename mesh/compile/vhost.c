@@ -15,7 +15,7 @@ static void free_match(struct route_match *m)
         regex_free(m->queries[i].value.regex);
 }
 
-static void free_route(struct route *r)
+void compile_drop_route(struct route *r)
 {
     free_match(&r->match);
     regex_free(r->rewrite.regex);
@@ -28,7 +28,7 @@ static void unref_vhost(struct part *p)
     struct vhost *v = CONTAINER(p, struct vhost, part);
 
     for (size_t i = 0; i < v->route_count; i++)
-        free_route(&v->routes[i]);
+        compile_drop_route(&v->routes[i]);
 }
 
 static void unref_table(struct part *p)
@@ -53,10 +53,14 @@ void compile_vhost_end(struct vhost_builder *v, struct table *t)
 {
     struct vhost *made = v->vhost;
 
-    made->routes = ARENA_ARRAY(&made->part.arena, v->count + 1, struct route);
+    made->routes = ARENA_ARRAY(&made->part.arena, v->count, struct route);
     if (v->count)
         memcpy(made->routes, v->routes, v->count * sizeof(struct route));
     made->route_count = v->count;
+    if (v->cap > v->b->spare_route_cap) {
+        v->b->spare_routes = v->routes;
+        v->b->spare_route_cap = v->cap;
+    }
     t->vhosts = compile_room(&v->b->tmp, t->vhosts, t->count, &t->cap, sizeof(struct vhost *));
     t->vhosts[t->count++] = made;
 }
@@ -154,30 +158,6 @@ void compile_service_vhost(struct compiler *b, const struct service *s,
 
     add_service_domains(b, t, v.vhost, s);
     compile_service_routes(&v, s, port);
-    compile_vhost_end(&v, t);
-}
-
-/* Requests for any other host go where they were sent. Called for each listener that needs it; the first makes it. */
-void compile_allow_any(struct compiler *b, struct table *t)
-{
-    struct vhost_builder v;
-    struct arena *a;
-    struct route *r;
-
-    if (map_put(&t->taken, STR("*"), t))
-        return;
-    v = compile_vhost_begin(b, STR("allow_any"));
-    a = &v.vhost->part.arena;
-    v.vhost->domains = ARENA_ARRAY(a, 1, struct str);
-    v.vhost->domains[0] = STR("*");
-    v.vhost->domain_count = 1;
-    r = compile_new_route(&v);
-    r->name = STR("allow_any");
-    r->clusters = ARENA_NEW(a, struct weighted_cluster);
-    r->clusters[0].cluster = STR("PassthroughCluster");
-    r->clusters[0].weight = 1;
-    r->cluster_count = 1;
-    r->weight_total = 1;
     compile_vhost_end(&v, t);
 }
 

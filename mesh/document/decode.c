@@ -220,18 +220,22 @@ static void decode_metadata(const struct decoder *d, const struct node *root)
 {
     const struct node *meta = node_get(root, STR("metadata"));
     const struct node *name = meta ? node_get(meta, STR("name")) : NULL;
+    struct str misplaced = metadata_text(root, "name"); /* which is reported, and so not missing, too */
 
     d->m->name = metadata_text(root, "metadata.name");
+    if (d->m->name.n == 0)
+        d->m->name = misplaced;
     d->m->ns = d->m->kind->is_namespaced ? metadata_text(root, "metadata.namespace") : STR_NONE;
     if (d->m->kind->is_namespaced && d->m->ns.n == 0)
         d->m->ns = STR("default");
     if (!meta || meta->kind == NODE_NULL) {
-        decode_fail_missing(d, root, "metadata", str_ends(d->m->file, STR(".ini")) ? "write [KIND NAME]" : "a name at least");
+        if (misplaced.n == 0)
+            decode_fail_missing(d, root, "metadata", str_ends(d->m->file, STR(".ini")) ? "write [KIND NAME]" : "a name at least");
         return;
     }
     if (!decode_is(d, meta, NODE_MAP, "a map"))
         return;
-    if (!name || decode_is_empty(name))
+    if ((!name || decode_is_empty(name)) && misplaced.n == 0)
         decode_fail_missing(d, meta, "name", "the name of the object");
     for (const struct node *c = meta->first; c; c = c->next)
         decode_metadata_member(d, c);
@@ -342,15 +346,6 @@ static struct object *decode_partly(const struct node *root, struct str file, un
         return NULL; /* each was told that it belongs there */
     o->spec = decode_spec(&d, root);
     return o;
-}
-
-struct object *decode_object(const struct node *root, struct str file, unsigned document,
-                             struct arena *a, struct findings *f)
-{
-    size_t before = f->errors;
-    struct object *o = decode_partly(root, file, document, a, f);
-
-    return f->errors == before ? o : NULL;
 }
 
 int decode_settings(const struct schema *s, const struct node *n, struct str file, struct arena *a,

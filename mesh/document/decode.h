@@ -1,6 +1,6 @@
 /* Documents into the model, by the schema tables.
  *
- * Flow:      text -> yaml/json/INI reader -> node -> decode_object (envelope, then the spec by its
+ * Flow:      text -> yaml/json/INI reader -> node -> object (envelope, then the spec by its
  *            table) -> validate_object.
  * Ownership: objects live in the arena given and point into the nodes there; `text` must live as
  *            long as the arena.
@@ -38,11 +38,6 @@ struct documents_how {
 };
 int documents_read(struct str text, struct str file, const struct documents_how *how,
                    struct arena *a, struct object_list *out, struct findings *f) MUST_USE;
-
-/* One document, which is not a List, or a node that stands for one (an item of a List). NULL if it
- * has an error; the checks of validate.h are not made here. */
-struct object *decode_object(const struct node *root, struct str file, unsigned document,
-                             struct arena *a, struct findings *f) MUST_USE;
 
 /* A section of a settings file, as a message of the schema: `out` is cleared and gets its defaults.
  * -1 with findings at file and line. */

@@ -443,8 +443,11 @@ static void check_required(const struct decoder *d, const struct schema *s, cons
 {
     for (size_t i = 0; i < s->count; i++) {
         const struct field *f = &s->fields[i];
-        const struct node *c = node_get(n, str_from(f->name));
+        const struct node *c;
 
+        if (!(f->flags & (FIELD_REQUIRED | FIELD_NOT_EMPTY)))
+            continue;
+        c = node_get(n, str_from(f->name));
         if ((f->flags & FIELD_REQUIRED) && !counts_as_given(f, c) && !is_misspelt(s, f, n))
             decode_fail_missing(d, c && c->kind != NODE_NULL ? c->parent : n, f->name, f->meaning);
         if ((f->flags & FIELD_NOT_EMPTY) && c && (c->kind == NODE_MAP || c->kind == NODE_LIST) && c->count == 0)

@@ -371,11 +371,6 @@ static bool redact(const struct schema *s, struct node *message)
     return found;
 }
 
-void encode_redact(const struct schema *s, struct node *message)
-{
-    (void)redact(s, message); /* whether there was a secret: no matter here */
-}
-
 bool encode_redact_document(struct node *root)
 {
     const struct kind *k = kind_find(node_text(root, "kind"));

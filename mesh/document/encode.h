@@ -13,10 +13,8 @@
 struct node *encode_object(const struct object *o, struct arena *a);
 struct node *encode_spec(const struct object *o, struct arena *a);
 
-/* A spec, as encode_spec made it or as it was read back, with a mark (SCHEMA_REDACTED) in place of
- * every secret. In place: give it a copy. Decode refuses the mark. */
-void encode_redact(const struct schema *s, struct node *message);
-/* The same for a whole document; one of an unknown kind loses its spec. True if there was a secret. */
+/* A document gets a mark (SCHEMA_REDACTED) in place of every secret, which decode refuses; one of an unknown kind loses its spec.
+ * In place: give it a copy. True if there was a secret. */
 bool encode_redact_document(struct node *root);
 /* A message of any schema: the fields that are not at their default. */
 struct node *encode_message(const struct schema *s, const void *message, struct arena *a);

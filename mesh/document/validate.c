@@ -8,6 +8,7 @@
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
+#include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/sidecar.h"
@@ -714,6 +715,17 @@ static void check_gateway_credentials(struct world *w, const struct check *c, co
 
 /* ---- all ---- */
 
+/* What the library says of a Credential's authorities holds for the MeshConfig's, too. */
+static void check_authorities(const struct validate_scope *scope, const struct check *c, const struct mesh_config *m)
+{
+    for (size_t i = 0; i < m->authorities_count; i++) {
+        const struct credential k = {.node = m->authorities[i].node, .ca_certificates = m->authorities[i].pem};
+
+        if (k.ca_certificates.n > 0)
+            scope->check_credential(c, &k);
+    }
+}
+
 void validate_set(const struct object_list *all, const struct validate_scope *scope,
                   struct findings *f)
 {
@@ -741,6 +753,8 @@ void validate_set(const struct object_list *all, const struct validate_scope *sc
             check_gateway_credentials(&w, &c, about->items[i]->spec);
         } else if (c.m->kind->id == KIND_CREDENTIAL && scope && scope->check_credential) {
             scope->check_credential(&c, about->items[i]->spec);
+        } else if (c.m->kind->id == KIND_MESH_CONFIG && scope && scope->check_credential) {
+            check_authorities(scope, &c, about->items[i]->spec);
         }
     }
     world_done(&w);

@@ -2,11 +2,16 @@
 
 static const struct {
     struct str names[ATTRIBUTE_NAMINGS];
-    enum attribute_value_kind kind;
     enum attribute_scope scope;
 } rows[ATTRIBUTES] = {
 #define ATTRIBUTE(name, operator, path, key, value, scope, getter)                                                     \
-    [ATTRIBUTE_##name] = {{STR_INIT(operator), STR_INIT(path), STR_INIT(key)}, VALUE_##value, SCOPE_##scope},
+    [ATTRIBUTE_##name] = {{STR_INIT(operator), STR_INIT(path), STR_INIT(key)}, SCOPE_##scope},
+#include "mesh/expr/attribute.def"
+#undef ATTRIBUTE
+};
+
+const enum attribute_value_kind attribute_kinds[ATTRIBUTES] = {
+#define ATTRIBUTE(name, operator, path, key, value, scope, getter) [ATTRIBUTE_##name] = VALUE_##value,
 #include "mesh/expr/attribute.def"
 #undef ATTRIBUTE
 };
@@ -51,12 +56,22 @@ void attribute_print(const struct attribute_ref *a, struct buf *out)
     buf_done(&text);
 }
 
-enum attribute_value_kind attribute_kind(enum attribute a)
-{
-    return rows[a].kind;
-}
-
 enum attribute_scope attribute_scope(enum attribute a)
 {
     return rows[a].scope;
+}
+
+enum moment moment_find(struct str name)
+{
+    static const struct str names[MOMENTS] = {
+        [MOMENT_DS_RX_BEG] = STR_INIT("DS_RX_BEG"), [MOMENT_DS_RX_END] = STR_INIT("DS_RX_END"), [MOMENT_US_TX_BEG] = STR_INIT("US_TX_BEG"),
+        [MOMENT_US_RX_BEG] = STR_INIT("US_RX_BEG"), [MOMENT_US_RX_END] = STR_INIT("US_RX_END"), [MOMENT_DS_TX_BEG] = STR_INIT("DS_TX_BEG"),
+        [MOMENT_DS_TX_END] = STR_INIT("DS_TX_END"),
+    };
+
+    for (enum moment m = MOMENT_NONE + 1; m < MOMENTS; m++) {
+        if (str_eq(names[m], name))
+            return m;
+    }
+    return MOMENT_NONE;
 }

@@ -21,6 +21,7 @@ enum attribute_value_kind {
     VALUE_TEXT,
     VALUE_NUMBER,
     VALUE_MS, /* a duration */
+    VALUE_SPAN, /* the same, between two moments that are its arguments */
     VALUE_BOOL,
     VALUE_ADDRESS, /* with its port */
     VALUE_IP,
@@ -30,19 +31,33 @@ enum attribute_value_kind {
     VALUE_ITEMS,   /* the same, where each item of the list counts by itself */
     VALUE_ACCOUNT, /* NAMESPACE/ACCOUNT */
     VALUE_DOMAIN,  /* a trust domain */
+    VALUE_WORD,    /* a text by its argument: a variable, an expression */
     VALUE_CLAIM,   /* of a token: a text, or several */
     VALUE_KINDS
 };
 
-enum attribute_scope { SCOPE_ANY, SCOPE_HTTP, SCOPE_PEER, SCOPE_TOKEN };
+enum attribute_scope { SCOPE_ANY, SCOPE_HTTP, SCOPE_PEER, SCOPE_TOKEN, SCOPE_SHOWN };
 
 enum attribute_naming { BY_OPERATOR, BY_PATH, BY_KEY, ATTRIBUTE_NAMINGS };
+
+/* Of a request, by Envoy's names: DS is the client's side, US the endpoint's, RX what comes in, TX what goes out. */
+enum moment {
+    MOMENT_NONE,
+    MOMENT_DS_RX_BEG,
+    MOMENT_DS_RX_END,
+    MOMENT_US_TX_BEG,
+    MOMENT_US_RX_BEG,
+    MOMENT_US_RX_END,
+    MOMENT_DS_TX_BEG,
+    MOMENT_DS_TX_END,
+    MOMENTS
+};
 
 /* One that was asked for, with its argument. */
 struct attribute_ref {
     enum attribute id;
-    struct str name; /* of a header or claim; a form of time */
-    struct str other; /* header to look at where there is no `name`; may be empty */
+    struct str name; /* of a header or claim; a form of time; the first moment */
+    struct str other; /* header to look at where there is no `name`; may be empty; the second moment */
 };
 
 /* By its whole name; a path or key with a member is asked for as "request.headers[x-user]". False: there is none. The
@@ -51,5 +66,10 @@ bool attribute_find(enum attribute_naming by, struct str name, struct attribute_
 struct str attribute_name(enum attribute_naming by, enum attribute a); /* empty: it has none */
 /* By whatever name it has, with its member: source.principal, request.headers[x-user]. As a JSON string. */
 void attribute_print(const struct attribute_ref *a, struct buf *out);
-enum attribute_value_kind attribute_kind(enum attribute a);
+extern const enum attribute_value_kind attribute_kinds[ATTRIBUTES];
+static inline enum attribute_value_kind attribute_kind(enum attribute a) /* a line of a log asks for twenty */
+{
+    return attribute_kinds[a];
+}
 enum attribute_scope attribute_scope(enum attribute a);
+enum moment moment_find(struct str name); /* MOMENT_NONE: it is not noted */

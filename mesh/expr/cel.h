@@ -1,15 +1,73 @@
-/* The syntax of CEL, the expression language of Telemetry: whether a text is an expression. Nothing
- * is evaluated here.
+/* CEL, the expression language of Telemetry: whether a text is an expression, and expressions over the attributes of requests
+ * and connections (attribute.def), ready to be worked out.
  *
- * Threads:   pure.
+ * Flow:      kinds check with cel_check and cel_compile; the compiler keeps what cel_compile made; proxy/telemetry/evaluate.c
+ *            works it out.
+ * Errors:    cel_compile: ERR_INVALID: no expression; ERR_UNSUPPORTED: one that weft cannot work out, with what it cannot.
+ * Ownership: the arena; cel_free frees the regular expressions.
+ * Threads:   pure; an expression is immutable.
  * Limits:    nesting CEL_DEPTH_MAX.
  */
 #pragma once
 
+#include "mesh/base/arena.h"
 #include "mesh/base/err.h"
-#include "mesh/base/str.h"
+#include "mesh/expr/attribute.h"
 
 #define CEL_DEPTH_MAX 64
 
+enum cel_op {
+    CEL_TEXT,
+    CEL_INT,
+    CEL_REAL,
+    CEL_BOOL,
+    CEL_DURATION, /* ms */
+    CEL_ATTRIBUTE,
+    CEL_HAS, /* is the attribute there? */
+    CEL_LIST,
+    /* of one operand */
+    CEL_NOT,
+    CEL_MINUS,
+    CEL_SIZE,
+    CEL_TO_TEXT,
+    CEL_TO_INT,
+    CEL_MATCHES, /* `regex` */
+    /* of two */
+    CEL_AND,
+    CEL_OR,
+    CEL_EQ,
+    CEL_NE,
+    CEL_LT,
+    CEL_LE,
+    CEL_GT,
+    CEL_GE,
+    CEL_IN, /* the second is a list */
+    CEL_ADD,
+    CEL_SUB,
+    CEL_MUL,
+    CEL_DIV,
+    CEL_MOD,
+    CEL_STARTS,
+    CEL_ENDS,
+    CEL_CONTAINS,
+    /* of three */
+    CEL_CHOOSE,
+    CEL_PATH, /* while it is read: a name that is no attribute by itself */
+};
+
+struct expression {
+    enum cel_op op;
+    struct str text;
+    int64_t number;
+    double real;
+    struct attribute_ref attribute;
+    struct regex *regex;
+    struct expression *operands;
+    size_t count;
+};
+
 /* A field_check: 0, or -1 with where it stops making sense. */
 int cel_check(struct str text, struct err *err);
+struct expression *cel_compile(struct arena *a, struct str text, struct err *err) MUST_USE;
+int cel_check_whole(struct str text, struct err *err); /* a field_check, too: could it be compiled? */
+void cel_free(const struct expression *e); /* NULL is fine */

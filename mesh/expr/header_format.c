@@ -2,9 +2,34 @@
 
 #include <string.h>
 
+#include "mesh/expr/cel.h"
+#include "mesh/expr/operator.h"
 #include "mesh/expr/time_form.h"
 
 #define ARGUMENT_MAX 256u
+
+/* "DS_RX_BEG:US_TX_BEG:ms". The clock is one of milliseconds. */
+static int parse_span(struct str argument, struct attribute_ref *out, struct err *err)
+{
+    struct str rest = argument;
+
+    if (!str_cut(&rest, ':', &out->name) || !str_cut(&rest, ':', &out->other))
+        return err_set(err, ERR_INVALID, "%%COMMON_DURATION%% needs two moments and a unit, as in %%COMMON_DURATION(DS_RX_BEG:US_TX_BEG:ms)%%");
+    if (moment_find(out->name) == MOMENT_NONE || moment_find(out->other) == MOMENT_NONE)
+        return err_set(err, ERR_UNSUPPORTED, "%%COMMON_DURATION(%.*s)%% with moments other than DS_RX_BEG, DS_RX_END, US_TX_BEG, US_RX_BEG, US_RX_END, DS_TX_BEG and DS_TX_END", STR_ARG(argument));
+    if (!str_eq(rest, STR("ms")))
+        return err_set(err, ERR_UNSUPPORTED, "%%COMMON_DURATION(%.*s)%% in a unit other than ms", STR_ARG(argument));
+    return 1;
+}
+
+/* Of an operator that shows nothing here. */
+static int fail_unknown(struct str command, struct str name, struct err *err)
+{
+    const char *why = operator_refused(name);
+
+    return why ? err_set(err, ERR_DENIED, "%%%.*s%% is not supported: %s", STR_ARG(command), why)
+               : err_set(err, ERR_UNSUPPORTED, "%%%.*s%%", STR_ARG(command));
+}
 
 /* "NAME", "NAME(X)", "NAME(X?Y)" of the text between two '%'. */
 static int parse_command(struct str command, struct header_piece *out, struct err *err)
@@ -18,20 +43,33 @@ static int parse_command(struct str command, struct header_piece *out, struct er
 
         if (!str_find(rest, STR(")"), &end) || end > ARGUMENT_MAX)
             return err_set(err, ERR_INVALID, "%%%.*s%% has no closing ')'", STR_ARG(command));
+        for (size_t i = end; str_ends(name, STR("CEL")) && i < rest.n; i++) /* an expression may have some of its own */
+            end = rest.p[i] == ')' ? i : end;
         argument = str_sub(rest, 0, end);
         rest = str_sub(rest, end, rest.n);
     }
-    kind = attribute_find(BY_OPERATOR, name, &out->attribute) ? attribute_kind(out->attribute.id) : VALUE_TEXT;
-    if (out->attribute.id == ATTRIBUTE_NONE || (kind == VALUE_TIME && !time_form_check(argument)))
+    if (!operator_find(name, &argument, &out->attribute))
+        return fail_unknown(command, name, err);
+    kind = attribute_kind(out->attribute.id);
+    if (kind == VALUE_TIME && !time_form_check(argument))
         return err_set(err, ERR_UNSUPPORTED, "%%%.*s%%", STR_ARG(command));
+    if (out->attribute.id == ATTRIBUTE_EXPRESSION && cel_check_whole(argument, err))
+        return -1;
+    if (kind == VALUE_WORD && argument.n == 0)
+        return err_set(err, ERR_INVALID, "%%%.*s%% needs an argument, as in %%ENVIRONMENT(RACK)%%", STR_ARG(command));
     if (kind == VALUE_FIELD && argument.n == 0)
         return err_set(err, ERR_INVALID, "%%%.*s%% needs the name of a header, as in %%REQ(x-user)%%", STR_ARG(command));
-    if (kind != VALUE_FIELD && kind != VALUE_TIME && argument.n > 0)
+    if (kind == VALUE_IP && argument.n > 0 && !str_uint(argument, 0, 128, &max))
+        return err_set(err, ERR_INVALID, "%%%.*s%%: in brackets stands how many bits of the address are shown", STR_ARG(command));
+    max = 0;
+    if (kind != VALUE_FIELD && kind != VALUE_TIME && kind != VALUE_WORD && kind != VALUE_SPAN && kind != VALUE_CLAIM && kind != VALUE_IP && argument.n > 0)
         return err_set(err, ERR_INVALID, "%%%.*s%% takes no argument", STR_ARG(command));
     out->attribute.name = argument;
     if (rest.n > 1 && str_cut(&rest, ':', &name) && !str_uint(rest, 1, SIZE_MAX, &max))
         return err_set(err, ERR_INVALID, "%%%.*s%%: behind ':' stands how many characters are shown", STR_ARG(command));
     out->max = (size_t)max;
+    if (kind == VALUE_SPAN)
+        return parse_span(argument, &out->attribute, err);
     if (kind != VALUE_FIELD)
         return 1;
     out->attribute.other = argument;
@@ -109,6 +147,8 @@ struct header_format header_format_compile(struct arena *a, struct str text)
     for (rest = f.text; next_piece(&rest, &pieces[f.count], &err) > 0; f.count++) {
         struct attribute_ref *r = &pieces[f.count].attribute;
 
+        if (r->id != ATTRIBUTE_NONE && attribute_kind(r->id) == VALUE_WORD)
+            r->name = arena_str(a, r->name); /* with a NUL */
         if (r->id != ATTRIBUTE_NONE && attribute_kind(r->id) == VALUE_FIELD) {
             r->name = arena_lower(a, r->name);
             r->other = arena_lower(a, r->other);
@@ -203,9 +243,28 @@ int log_format_check(struct str text, struct err *err)
     return is_unsupported ? -1 : 0;
 }
 
+enum attribute header_format_find(struct str text, bool (*is_wanted)(enum attribute))
+{
+    struct header_piece piece;
+    struct err ignored;
+
+    while (next_piece(&text, &piece, &ignored) > 0) {
+        if (piece.attribute.id != ATTRIBUTE_NONE && is_wanted(piece.attribute.id))
+            return piece.attribute.id;
+    }
+    return ATTRIBUTE_NONE;
+}
+
+/* The agent's environment may hold secrets, and whoever writes a VirtualService could have them sent to his own service. */
+static bool is_for_logs(enum attribute a)
+{
+    return a == ATTRIBUTE_EXPRESSION || a == ATTRIBUTE_ENVIRONMENT || attribute_scope(a) == SCOPE_SHOWN;
+}
+
 int header_format_check(struct str text, struct err *err)
 {
     struct err found;
+    enum attribute hidden;
 
     for (size_t i = 0; i < text.n; i++) {
         unsigned char c = (unsigned char)text.p[i];
@@ -216,6 +275,10 @@ int header_format_check(struct str text, struct err *err)
     }
     if (check_grammar(text, err))
         return -1;
+    hidden = header_format_find(text, is_for_logs);
+    if (hidden != ATTRIBUTE_NONE)
+        return err_set(err, ERR_UNSUPPORTED, "%%%.*s%s%% in the value of a header", STR_ARG(attribute_name(BY_OPERATOR, hidden)),
+                       attribute_kind(hidden) == VALUE_WORD ? "()" : "");
     if (!log_format_check(text, &found))
         return 0;
     return err_set(err, found.code, "%s%s", found.text, found.code == ERR_UNSUPPORTED ? " in the value of a header" : "");

@@ -89,10 +89,9 @@ static void put_conversion(struct buf *b, char letter, int64_t wall_ms, const st
     buf_adds(b, text);
 }
 
-struct str time_form_default(int64_t wall_ms, char text[TIME_FORM_DEFAULT])
+static void format_second(time_t seconds, char text[TIME_FORM_DEFAULT])
 {
     static const char form[TIME_FORM_DEFAULT] = "0000-00-00T00:00:00.000Z";
-    time_t seconds = (time_t)(wall_ms / 1000);
     struct tm tm;
 
     gmtime_r(&seconds, &tm);
@@ -103,8 +102,23 @@ struct str time_form_default(int64_t wall_ms, char text[TIME_FORM_DEFAULT])
     put_digits(text + 12, tm.tm_hour, 2);
     put_digits(text + 15, tm.tm_min, 2);
     put_digits(text + 18, tm.tm_sec, 2);
+}
+
+struct str time_form_default(int64_t wall_ms, char text[TIME_FORM_DEFAULT])
+{
+    static _Thread_local struct {
+        time_t seconds;
+        char text[TIME_FORM_DEFAULT];
+    } last = {0, "1970-01-01T00:00:00.000Z"}; /* most lines of a log are of the second of the one before */
+    time_t seconds = (time_t)(wall_ms / 1000);
+
+    if (last.seconds != seconds) {
+        format_second(seconds, last.text);
+        last.seconds = seconds;
+    }
+    memcpy(text, last.text, sizeof(last.text));
     put_digits(text + 22, (int)(wall_ms % 1000), 3);
-    return (struct str){text, sizeof(form) - 1};
+    return (struct str){text, TIME_FORM_DEFAULT - 1};
 }
 
 void time_form_put(struct buf *b, int64_t wall_ms, struct str form)

@@ -321,6 +321,7 @@ int common_check_dns_label(struct str s, struct err *err); /* the same in either
 int common_check_name(struct str s, struct err *err);  /* a DNS-1123 subdomain */
 int common_check_ip(struct str s, struct err *err);
 bool common_is_socket_path(struct str s); /* "unix:///path", "unix://@name" */
+int common_check_socket(struct str s, struct err *err); /* the same, of a length that Linux takes */
 int common_check_cidr(struct str s, struct err *err); /* an IP or CIDR */
 int common_check_export_to(struct str s, struct err *err);
 int common_check_gateway_name(struct str s, struct err *err); /* "name", "ns/name", "mesh" */

@@ -13,7 +13,7 @@ static int check_pem(struct str s, const char *what, const char *mark, struct er
     return err_set(err, ERR_INVALID, "%s must be PEM, beginning with -----BEGIN ...%s", what, mark);
 }
 
-static int check_certificate(struct str s, struct err *err)
+int credential_check_certificate(struct str s, struct err *err)
 {
     return check_pem(s, "a certificate", "CERTIFICATE-----", err);
 }
@@ -57,22 +57,32 @@ static const struct field acme_fields[] = {
      .meaning = "Whom the authority may write to."},
     {"hosts", FIELD_STRINGS, SCHEMA_LIST(credential_acme, hosts), .check = common_check_full_host, .most = 100,
      .meaning = "Names of the certificate; those of the Gateways that use the Credential when not given."},
-    {"caCertificates", FIELD_STRING, SCHEMA_AT(credential_acme, ca_certificates), .check = check_certificate,
+    {"caCertificates", FIELD_STRING, SCHEMA_AT(credential_acme, ca_certificates), .check = credential_check_certificate,
      .meaning = "Authorities of the directory's own certificate, in PEM; those that the system trusts when not given."},
 };
 static SCHEMA(acme_schema, "AcmeAuthority", credential_acme, acme_fields);
 
+static const struct field registry_fields[] = {
+    {"username", FIELD_STRING, SCHEMA_AT(credential_registry, username), SCHEMA_BOUNDS(1, 256), .flags = FIELD_REQUIRED | FIELD_BOUNDED,
+     .meaning = "Name of the account."},
+    {"password", FIELD_STRING, SCHEMA_AT(credential_registry, password), SCHEMA_BOUNDS(1, 4096), .flags = FIELD_REQUIRED | FIELD_BOUNDED | FIELD_SECRET,
+     .meaning = "Its password or token; never shown after it was applied."},
+};
+static SCHEMA(registry_schema, "RegistryLogin", credential_registry, registry_fields);
+
 static const struct field credential_fields[] = {
     {"acme", FIELD_MESSAGE, SCHEMA_AT(credential, acme), .message = &acme_schema,
      .meaning = "Have an authority issue and renew the certificate by ACME (RFC 8555); this accepts its terms of service."},
-    {"certificate", FIELD_STRING, SCHEMA_AT(credential, certificate), .check = check_certificate,
+    {"certificate", FIELD_STRING, SCHEMA_AT(credential, certificate), .check = credential_check_certificate,
      .meaning = "Certificate in PEM, the intermediate ones behind it."},
     {"privateKey", FIELD_STRING, SCHEMA_AT(credential, private_key), .flags = FIELD_SECRET,
      .check = check_key, .meaning = "Its private key in PEM; never shown after it was applied."},
     {"caCertificates", FIELD_STRING, SCHEMA_AT(credential, ca_certificates),
-     .check = check_certificate, .meaning = "Authorities of the other side's certificates, in PEM."},
+     .check = credential_check_certificate, .meaning = "Authorities of the other side's certificates, in PEM."},
     {"crl", FIELD_STRING, SCHEMA_AT(credential, crl), .check = check_crl,
      .meaning = "Certificates of the other side that are revoked, in PEM."},
+    {"registry", FIELD_MESSAGE, SCHEMA_AT(credential, registry), .message = &registry_schema,
+     .meaning = "Login of a registry of images, for imagePullSecret of a WasmPlugin."},
 };
 SCHEMA(credential_schema, "Credential", credential, credential_fields);
 
@@ -92,10 +102,10 @@ void credential_validate(const struct check *c, const void *spec)
         }
         return;
     }
-    if (!k->certificate.n && !k->ca_certificates.n && check_absent(k->node, "certificate") &&
+    if (!k->registry && !k->certificate.n && !k->ca_certificates.n && check_absent(k->node, "certificate") &&
         check_absent(k->node, "caCertificates"))
         FAIL(c, k->node, FIND_REQUIRED,
-             "a Credential needs certificate and privateKey, or caCertificates");
+             "a Credential needs certificate and privateKey, or caCertificates, or registry");
     if ((k->certificate.n > 0) != (k->private_key.n > 0))
         FAIL(c, k->node, FIND_REQUIRED, "certificate and privateKey go together");
 }

@@ -1,8 +1,8 @@
 /* weft/v1 Credential, ours: a certificate with its key, or authorities, under the name that
- * credentialName of a Gateway or a DestinationRule uses. Fields: mesh/kinds/credential.c.
+ * credentialName of a Gateway or a DestinationRule uses; or a login, for imagePullSecret of a WasmPlugin. Fields: mesh/kinds/credential.c.
  *
  * A private key is a secret: it goes to the agents that use it and is never shown
- * (encode_redact). */
+ * (encode_redact_document). */
 #pragma once
 
 #include "mesh/kinds/common.h"
@@ -15,11 +15,20 @@ struct credential_acme {
     size_t hosts_count;
 };
 
+/* The login of a registry of images. */
+struct credential_registry {
+    const struct node *node;
+    struct str username, password;
+};
+
 struct credential {
     const struct node *node;
+    struct credential_registry *registry; /* NULL: none */
     struct credential_acme *acme; /* NULL: it has what it needs */
     struct str certificate, private_key, ca_certificates, crl; /* PEM */
 };
+
+int credential_check_certificate(struct str s, struct err *err); /* is it PEM? */
 
 extern const struct schema credential_schema;
 void credential_validate(const struct check *c, const void *spec);

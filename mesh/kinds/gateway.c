@@ -17,7 +17,7 @@ static const struct field_value gateway_protocols[] = {
     {"MONGO", 7, FIELD_BUILT, NULL, 0},
     {"REDIS", 8, FIELD_BUILT, NULL, 0},
     {"MYSQL", 9, FIELD_BUILT, NULL, 0},
-    {"HTTP_PROXY", 10, FIELD_NOT_YET, NULL, 0},
+    {"HTTP_PROXY", 10, FIELD_BUILT, NULL, 0}, /* HTTP, as in Istio */
     {"UDP", 11, FIELD_UNSUPPORTED, "the mesh carries TCP only; leave the server out", 0},
     {.name = NULL},
 };
@@ -41,7 +41,7 @@ static int check_bind(struct str s, struct err *err)
     if (addr_parse_ip(s, &ip))
         return 0;
     if (common_is_socket_path(s))
-        return err_set(err, ERR_UNSUPPORTED, "listening on a unix socket (\"%.*s\")", STR_ARG(s));
+        return common_check_socket(s, err);
     return err_set(err, ERR_INVALID,
                    "\"%.*s\" is neither an IP address nor a socket such as \"unix:///path\"",
                    STR_ARG(s));
@@ -68,8 +68,7 @@ static const struct field server_fields[] = {
     {"port", FIELD_EMBED, SCHEMA_AT(gateway_server, port), .message = &port_schema,
      .flags = FIELD_REQUIRED, .meaning = "Where it listens."},
     {"bind", FIELD_STRING, SCHEMA_AT(gateway_server, bind), .check = check_bind,
-     .partly = "a unix socket",
-     .meaning = "Address to listen on; all when not given."},
+     .meaning = "Address to listen on, or unix:///path with port 0; all addresses when not given."},
     {"hosts", FIELD_STRINGS, SCHEMA_LIST(gateway_server, hosts), .flags = FIELD_REQUIRED,
      .check = check_gateway_host,
      .meaning = "Hosts served here, perhaps behind \"namespace/\"; VirtualServices attach where "
@@ -125,8 +124,8 @@ static void check_gateway_tls(const struct check *c, const struct gateway_server
                    str_starts(s->port.protocol, STR("GRPC"));
 
     if (ends_tls && !s->tls)
-        FAIL(c, s->port.node, FIND_REQUIRED, "a server for %.*s needs tls",
-             STR_ARG(s->port.protocol));
+        FAIL(c, s->port.node, FIND_REQUIRED, "a server for %.*s needs tls", STR_ARG(s->port.protocol))->hint =
+            STR("give the server tls: {mode: SIMPLE, credentialName: NAME}, with the name of a Credential");
     if (!s->tls || !s->port.protocol.n)
         return;
     if (!ends_tls && is_http && ends_anything(s->tls))

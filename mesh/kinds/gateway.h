@@ -13,7 +13,7 @@ struct gateway_port {
 struct gateway_server {
     const struct node *node;
     struct gateway_port port;
-    struct str bind;   /* an IP; empty: all of IPv4 and IPv6 */
+    struct str bind;   /* an IP, or "unix:///path"; empty: all of IPv4 and IPv6 */
     struct str *hosts; /* "[ns/]dnsName", at least one */
     size_t hosts_count;
     struct server_tls *tls; /* NULL: none */

@@ -210,7 +210,7 @@ static void check_edit_values(const struct check *c, const struct node *message,
 
         check_edit_name(c, at, list->items[i].key, is_request);
         if (header_format_check(list->items[i].value, &err))
-            FAIL(c, at, err.code == ERR_UNSUPPORTED ? FIND_NOT_YET : FIND_VALUE,
+            FAIL(c, at, err.code == ERR_UNSUPPORTED ? FIND_NOT_YET : err.code == ERR_DENIED ? FIND_UNSUPPORTED : FIND_VALUE,
                  err.code == ERR_UNSUPPORTED ? "%s is not supported yet" : "%s", err.text);
     }
 }

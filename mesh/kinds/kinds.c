@@ -5,6 +5,7 @@
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/mesh_networks.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/proxy_config.h"
 #include "mesh/kinds/rate_limit.h"
@@ -85,7 +86,7 @@ static const struct kind kinds[KIND_COUNT] = {
     [KIND_SERVICE] = {KIND_SERVICE, "Service", "service", "services", {"svc"}, CORE, true, &service_document_schema, FIELD_BUILT,
         service_document_validate,
         "A name, its ports and which workloads serve it."},
-    [KIND_WORKLOAD_GROUP] = {KIND_WORKLOAD_GROUP, "WorkloadGroup", "workloadgroup", "workloadgroups", {"wg"}, NETWORKING, true, &workload_group_schema, FIELD_NOT_YET,
+    [KIND_WORKLOAD_GROUP] = {KIND_WORKLOAD_GROUP, "WorkloadGroup", "workloadgroup", "workloadgroups", {"wg"}, NETWORKING, true, &workload_group_schema, FIELD_BUILT,
         workload_group_validate,
         "A template for the entries of workloads that register, and how their health is checked."},
     [KIND_SIDECAR] = {KIND_SIDECAR, "Sidecar", "sidecar", "sidecars", {NULL}, NETWORKING, true, &sidecar_schema, FIELD_BUILT,
@@ -97,21 +98,24 @@ static const struct kind kinds[KIND_COUNT] = {
     [KIND_AUTHORIZATION_POLICY] = {KIND_AUTHORIZATION_POLICY, "AuthorizationPolicy", "authorizationpolicy", "authorizationpolicies", {"ap", "authz"}, SECURITY, true, &authorization_policy_schema, FIELD_BUILT,
         authorization_policy_validate,
         "Who may do what to which workloads."},
-    [KIND_TELEMETRY] = {KIND_TELEMETRY, "Telemetry", "telemetry", "telemetries", {NULL}, TELEMETRY, true, &telemetry_schema, FIELD_NOT_YET,
+    [KIND_TELEMETRY] = {KIND_TELEMETRY, "Telemetry", "telemetry", "telemetries", {NULL}, TELEMETRY, true, &telemetry_schema, FIELD_BUILT,
         telemetry_validate,
         "Traces, metrics and access logs of workloads."},
     [KIND_PROXY_CONFIG] = {KIND_PROXY_CONFIG, "ProxyConfig", "proxyconfig", "proxyconfigs", {NULL}, PROXY_CONFIG, true, &proxy_config_schema, FIELD_NOT_YET,
         proxy_config_validate,
         "Settings of the proxies of workloads."},
-    [KIND_WASM_PLUGIN] = {KIND_WASM_PLUGIN, "WasmPlugin", "wasmplugin", "wasmplugins", {NULL}, EXTENSIONS, true, &wasm_plugin_schema, FIELD_NOT_YET,
+    [KIND_WASM_PLUGIN] = {KIND_WASM_PLUGIN, "WasmPlugin", "wasmplugin", "wasmplugins", {NULL}, EXTENSIONS, true, &wasm_plugin_schema, FIELD_BUILT,
         wasm_plugin_validate,
         "A WebAssembly filter on the way of requests."},
-    [KIND_TRAFFIC_EXTENSION] = {KIND_TRAFFIC_EXTENSION, "TrafficExtension", "trafficextension", "trafficextensions", {NULL}, EXTENSIONS, true, &traffic_extension_schema, FIELD_NOT_YET,
+    [KIND_TRAFFIC_EXTENSION] = {KIND_TRAFFIC_EXTENSION, "TrafficExtension", "trafficextension", "trafficextensions", {NULL}, EXTENSIONS, true, &traffic_extension_schema, FIELD_BUILT,
         traffic_extension_validate,
         "A WebAssembly or Lua filter on the way of requests."},
     [KIND_MESH_CONFIG] = {KIND_MESH_CONFIG, "MeshConfig", "meshconfig", "meshconfigs", {NULL}, MESH, true, &mesh_config_schema, FIELD_BUILT,
         mesh_config_validate,
         "Settings of the whole mesh; one document, named default, in the root namespace."},
+    [KIND_MESH_NETWORKS] = {KIND_MESH_NETWORKS, "MeshNetworks", "meshnetworks", "meshnetworks", {NULL}, MESH, true, &mesh_networks_schema, FIELD_BUILT,
+        mesh_networks_validate,
+        "Networks without a route to each other, and their gateways; one document, named default, in the root namespace."},
     [KIND_CREDENTIAL] = {KIND_CREDENTIAL, "Credential", "credential", "credentials", {"cred"}, WEFT, true, &credential_schema, FIELD_BUILT,
         credential_validate,
         "A certificate with its key, or authorities, by the name that credentialName uses."},
@@ -203,10 +207,10 @@ const char *kind_refused(struct str name)
         const char *name;
         const char *why;
     } refused[] = {
-        {"EnvoyFilter", "it edits the configuration of Envoy, which weft does not use; say what you need with the "
-         "other kinds"},
+        {"EnvoyFilter", "it edits the configuration of Envoy, which weft does not use. For Lua write a TrafficExtension, for local rate limits a RateLimit, "
+         "for settings of proxies the defaultConfig of a MeshConfig (a ProxyConfig), for timeouts and connections a DestinationRule"},
         {"Secret", NO_CLUSTER "; use a Credential of apiVersion weft/v1"},
-        {"ConfigMap", NO_CLUSTER "; files on the hosts do this"},
+        {"ConfigMap", NO_CLUSTER "; files on the hosts do this. What Istio's own has under mesh and meshNetworks is the spec of a MeshConfig and of MeshNetworks"},
         {"Ingress", NO_CLUSTER "; use a Gateway and a VirtualService"},
         {"HTTPRoute", "the Kubernetes Gateway API is not read; use a Gateway and a VirtualService"},
         {"TCPRoute", "the Kubernetes Gateway API is not read; use a Gateway and a VirtualService"},

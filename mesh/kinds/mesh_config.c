@@ -3,6 +3,7 @@
 #include "mesh/base/json.h"
 #include "mesh/expr/header_format.h"
 #include "mesh/kinds/check.h"
+#include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/service_entry.h"
@@ -11,11 +12,10 @@
     {(text), FIELD_ANY, SCHEMA_UNSUPPORTED("it is about a Kubernetes cluster"), .meaning = what}
 #define ENVOY_ONLY(text, what)                                                                                      \
     {(text), FIELD_ANY, SCHEMA_UNSUPPORTED("it is about Envoy, which weft does not use"), .meaning = what}
-#define LATER(text, what)        {(text), FIELD_ANY, SCHEMA_NOT_YET, .meaning = what}
 
 #define AT_INIT "it is a setting of the server, said at `weft server init`"
 
-static int check_log_file(struct str s, struct err *err)
+int check_log_file(struct str s, struct err *err)
 {
     return s.n == 0 || (s.p[0] == '/' && !str_ends(s, STR("/"))) ? 0 : err_set(err, ERR_INVALID, "\"%.*s\" is not the path of a file", STR_ARG(s));
 }
@@ -49,25 +49,25 @@ static int check_trust_domain(struct str s, struct err *err)
 static const struct field_value outbound_values[] = {
     SCHEMA_VALUE("REGISTRY_ONLY", OUTBOUND_REGISTRY_ONLY),
     SCHEMA_VALUE("ALLOW_ANY", OUTBOUND_ALLOW_ANY),
-    SCHEMA_VALUE("ALLOW_ANY_DYNAMIC_DNS", 3),
+    {"ALLOW_ANY_DYNAMIC_DNS", 3, FIELD_NOT_YET, "ALLOW_ANY sends connections to the address that the client has looked up", 0},
     {.name = NULL},
 };
 
 static const struct field outbound_fields[] = {
     {"mode", FIELD_ENUM, SCHEMA_AT(mesh_outbound_policy, mode), .values = outbound_values,
-     .meaning = "Whether connections to unknown destinations pass (ALLOW_ANY) or are refused."},
+     .meaning = "Whether connections to destinations without an entry pass (ALLOW_ANY) or are refused (REGISTRY_ONLY, also when not given)."},
 };
 static SCHEMA(outbound_schema, "OutboundTrafficPolicy", mesh_outbound_policy, outbound_fields);
 
 static const struct field_value inbound_values[] = {
     SCHEMA_VALUE("PASSTHROUGH", INBOUND_PASSTHROUGH),
-    SCHEMA_VALUE("LOCALHOST", INBOUND_LOCALHOST),
+    {"LOCALHOST", INBOUND_LOCALHOST, FIELD_UNSUPPORTED, "write `address = 127.0.0.1` for the services in services.d", 0},
     {.name = NULL},
 };
 
 static const struct field inbound_fields[] = {
     {"mode", FIELD_ENUM, SCHEMA_AT(mesh_inbound_policy, mode), .values = inbound_values,
-     .meaning = "Whether the application is reached at the address that was asked or at 127.0.0.1."},
+     .meaning = "Applications are reached at their host's address, where services.d names no other."},
 };
 static SCHEMA(inbound_schema, "InboundTrafficPolicy", mesh_inbound_policy, inbound_fields);
 
@@ -89,7 +89,7 @@ static const struct field_value normalization_values[] = {
 static const struct field normalization_fields[] = {
     {"normalization", FIELD_ENUM, SCHEMA_AT(mesh_path_normalization, mode),
      .values = normalization_values,
-     .meaning = "How paths are cleaned before anything looks at them; DEFAULT is BASE."},
+     .meaning = "How paths are normalized before rules and endpoints see them; DEFAULT is BASE, at gateways MERGE_SLASHES where harden_gateways of the server is on."},
 };
 static SCHEMA(normalization_schema, "ProxyPathNormalization", mesh_path_normalization,
               normalization_fields);
@@ -103,6 +103,16 @@ static const struct field tls_fields[] = {
      .meaning = "Curves of the key exchange; of tlsDefaults only."},
 };
 static SCHEMA(tls_schema, "TLSConfig", mesh_tls, tls_fields);
+
+static const struct field authority_fields[] = {
+    {"pem", FIELD_STRING, SCHEMA_AT(mesh_authority, pem), .flags = FIELD_REQUIRED, .check = credential_check_certificate,
+     .meaning = "Its certificates in PEM."},
+    {"trustDomains", FIELD_STRINGS, SCHEMA_LIST(mesh_authority, trust_domains), .check = check_trust_domain,
+     .meaning = "Trust domains whose workloads it certifies, and no others; when not given, that of the mesh and its aliases."},
+    {"spiffeBundleUrl", FIELD_ANY, SCHEMA_UNSUPPORTED("write the certificates in pem"), .meaning = "Where its certificates are fetched."},
+    CLUSTER_ONLY("certSigners", "Signers of Kubernetes."),
+};
+static SCHEMA(authority_schema, "CertificateData", mesh_authority, authority_fields);
 
 static const struct field default_providers_fields[] = {
     {"tracing", FIELD_STRINGS, SCHEMA_LIST(default_providers, tracing), .check = common_check_word,
@@ -123,6 +133,13 @@ static const struct field sampling_fields[] = {
      .meaning = "Bytes of the path that a span keeps."},
 };
 static SCHEMA(sampling_schema, "Tracing", mesh_sampling, sampling_fields);
+
+static const struct field_value tracing_names[] = {
+    SCHEMA_VALUE("APP_LABEL_AND_NAMESPACE", TRACING_APP_AND_NAMESPACE),
+    SCHEMA_VALUE("CANONICAL_NAME_ONLY", TRACING_SERVICE),
+    SCHEMA_VALUE("CANONICAL_NAME_AND_NAMESPACE", TRACING_SERVICE_AND_NAMESPACE),
+    {.name = NULL},
+};
 
 static const struct schema empty_schema = {.name = "ProxyProtocolConfiguration", .size = sizeof(struct empty_settings)};
 
@@ -147,8 +164,8 @@ static const struct field topology_fields[] = {
 static SCHEMA(topology_schema, "Topology", gateway_topology, topology_fields);
 
 static const struct field server_fields[] = {
-    {"disabled", FIELD_BOOL, SCHEMA_AT(proxy_header, is_disabled), .meaning = "Pass on what the endpoint says."},
-    {"value", FIELD_STRING, SCHEMA_AT(proxy_header, value), .check = check_server, .meaning = "What to say instead of istio-envoy."},
+    {"disabled", FIELD_BOOL, SCHEMA_AT(proxy_header, is_disabled), .meaning = "Pass on that of the endpoint."},
+    {"value", FIELD_STRING, SCHEMA_AT(proxy_header, value), .check = check_server, .meaning = "Value in place of istio-envoy."},
 };
 static SCHEMA(server_schema, "Server", proxy_header, server_fields);
 
@@ -156,6 +173,20 @@ static const struct field header_fields[] = {
     {"disabled", FIELD_BOOL, SCHEMA_AT(proxy_header, is_disabled), .meaning = "Do not add it."},
 };
 static SCHEMA(header_schema, "ProxyHeader", proxy_header, header_fields);
+
+static const struct field forwarded_fields[] = {
+    {"enabled", FIELD_BOOL, SCHEMA_AT(forwarded_header, is_enabled), .meaning = "Send it."},
+};
+static SCHEMA(forwarded_schema, "ForwardedHeader", forwarded_header, forwarded_fields);
+
+static const struct field details_fields[] = {
+    {"subject", FIELD_BOOL, SCHEMA_AT(client_cert_details, subject), .def = 1, .meaning = "The subject."},
+    {"cert", FIELD_BOOL, SCHEMA_AT(client_cert_details, cert), .meaning = "The certificate itself, as PEM in the encoding of URLs."},
+    {"chain", FIELD_BOOL, SCHEMA_AT(client_cert_details, chain), .meaning = "All certificates that the client sent; not supported."},
+    {"dns", FIELD_BOOL, SCHEMA_AT(client_cert_details, dns), .def = 1, .meaning = "Its DNS names."},
+    {"uri", FIELD_BOOL, SCHEMA_AT(client_cert_details, uri), .def = 1, .meaning = "Its URIs."},
+};
+static SCHEMA(details_schema, "SetCurrentClientCertDetails", client_cert_details, details_fields);
 
 static const struct field proxy_headers_fields[] = {
     {"server", FIELD_MESSAGE, SCHEMA_AT(proxy_headers, server), .message = &server_schema, .meaning = "Server, in answers."},
@@ -165,31 +196,33 @@ static const struct field proxy_headers_fields[] = {
      .meaning = "X-Envoy-Attempt-Count, in requests."},
     {"envoyDebugHeaders", FIELD_MESSAGE, SCHEMA_AT(proxy_headers, envoy), .message = &header_schema,
      .meaning = "Other X-Envoy- headers, such as X-Envoy-Upstream-Service-Time."},
-    LATER("forwardedClientCert", "What X-Forwarded-Client-Cert tells of callers; for gateways see gatewayTopology."),
-    LATER("setCurrentClientCertDetails", "Which parts of a caller's certificate X-Forwarded-Client-Cert has."),
-    LATER("preserveHttp1HeaderCase", "Leave names of HTTP/1 headers as they are written."),
+    {"forwardedClientCert", FIELD_ENUM, SCHEMA_AT(proxy_headers, client_cert), .values = forward_values,
+     .meaning = "What X-Forwarded-Client-Cert tells applications of callers; APPEND_FORWARD when not given. For gateways see gatewayTopology."},
+    {"setCurrentClientCertDetails", FIELD_MESSAGE, SCHEMA_AT(proxy_headers, details), .message = &details_schema,
+     .meaning = "Which parts of a caller's certificate X-Forwarded-Client-Cert has, beside Hash and By; when not given subject, dns and uri, at gateways cert, too."},
+    {"preserveHttp1HeaderCase", FIELD_BOOL, SCHEMA_AT(proxy_headers, keeps_case),
+     .meaning = "Names of HTTP/1 headers go on as they are written, not in lower case."},
+    {"xForwardedHost", FIELD_MESSAGE, SCHEMA_AT(proxy_headers, forwarded_host), .message = &forwarded_schema,
+     .meaning = "X-Forwarded-Host, with the host that a rule has replaced."},
+    {"xForwardedPort", FIELD_MESSAGE, SCHEMA_AT(proxy_headers, forwarded_port), .message = &forwarded_schema,
+     .meaning = "X-Forwarded-Port, with the port that the client called."},
     {"metadataExchangeHeaders", FIELD_ANY, SCHEMA_UNSUPPORTED("agents do not send headers with metadata of theirs"),
      .meaning = "Who gets X-Envoy-Peer-Metadata."},
 };
 static SCHEMA(proxy_headers_schema, "ProxyHeaders", proxy_headers, proxy_headers_fields);
 
 static const struct field proxy_fields[] = {
-    {"concurrency", FIELD_INT32, SCHEMA_HAS(proxy_defaults, concurrency),
-     SCHEMA_BOUNDS(0, INT32_MAX), .flags = FIELD_BOUNDED,
-     SCHEMA_NOT_YET, .meaning = "Worker threads; 0 is one for each core."},
-    {"drainDuration", FIELD_DURATION, SCHEMA_AT(proxy_defaults, drain_ns), .def = 45000000000,
-     .flags = FIELD_WHOLE_SECONDS,
-     SCHEMA_NOT_YET, .meaning = "How long connections of a listener that goes may end by themselves."},
-    {"terminationDrainDuration", FIELD_DURATION, SCHEMA_AT(proxy_defaults, termination_drain_ns),
-     .def = 5000000000, SCHEMA_NOT_YET, .meaning = "How long connections may end when the agent stops."},
-    {"proxyAdminPort", FIELD_UINT32, SCHEMA_AT(proxy_defaults, admin_port), SCHEMA_BOUNDS(1, 65535),
-     .def = 15000, .flags = FIELD_BOUNDED, SCHEMA_NOT_YET, .meaning = "Port of the agent's own pages."},
-    {"statusPort", FIELD_UINT32, SCHEMA_AT(proxy_defaults, status_port), SCHEMA_BOUNDS(1, 65535),
-     .def = 15020, .flags = FIELD_BOUNDED, SCHEMA_NOT_YET, .meaning = "Port of merged metrics and health."},
+    {"concurrency", FIELD_ANY, SCHEMA_UNSUPPORTED("write `workers` in agent.ini"), .meaning = "Worker threads."},
+    {"drainDuration", FIELD_ANY, SCHEMA_UNSUPPORTED("connections of a listener that goes last until a side ends them"),
+     .meaning = "How long connections of a listener that goes may end by themselves."},
+    {"terminationDrainDuration", FIELD_DURATION, SCHEMA_AT(proxy_defaults, termination_drain_ns), SCHEMA_BOUNDS(0, 3600000000000),
+     .flags = FIELD_ZERO | FIELD_BOUNDED, .def = 5000000000, .meaning = "How long connections may end by themselves when the agent stops."},
+    {"proxyAdminPort", FIELD_ANY, SCHEMA_UNSUPPORTED("write `admin` in agent.ini"), .meaning = "Port of the agent's own pages."},
+    {"statusPort", FIELD_ANY, SCHEMA_UNSUPPORTED("write `metrics` in agent.ini"), .meaning = "Port of merged metrics and health."},
     {"proxyMetadata", FIELD_LABELS, SCHEMA_AT(proxy_defaults, metadata), .flags = FIELD_FREE_KEYS,
-     SCHEMA_NOT_YET, .meaning = "Variables that tags and log formats can refer to."},
+     .meaning = "Variables of the proxy. " META_HTTP10 " says whether HTTP/1.0 is accepted (1, as by default) or answered with 426 (0)."},
     {"tracing", FIELD_MESSAGE, SCHEMA_AT(proxy_defaults, tracing), .message = &sampling_schema,
-     SCHEMA_NOT_YET, .meaning = "How much is traced."},
+     .meaning = "How much is traced."},
     {"discoveryAddress", FIELD_ANY,
      SCHEMA_UNSUPPORTED("an agent learns its servers when it joins"),
      .meaning = "Address of the control plane."},
@@ -200,12 +233,15 @@ static const struct field proxy_fields[] = {
      SCHEMA_UNSUPPORTED("order units instead: After=weft-agent.service"),
      .meaning = "Start the application's container later."},
     {"gatewayTopology", FIELD_MESSAGE, SCHEMA_AT(proxy_defaults, topology), .message = &topology_schema,
-     .meaning = "What stands before gateways, and what they tell of clients."},
+     .meaning = "Proxies before gateways, and what is passed on about clients."},
     {"proxyHeaders", FIELD_MESSAGE, SCHEMA_AT(proxy_defaults, headers), .message = &proxy_headers_schema,
      .meaning = "Which headers agents and gateways add by themselves."},
-    LATER("extraStatTags", "Further labels of metrics."),
-    LATER("readinessProbe", "How the application's health is checked."),
-    LATER("meshId", "Name of the mesh, in traces and metrics."),
+    {"extraStatTags", FIELD_ANY, SCHEMA_UNSUPPORTED("labels that a Telemetry document adds are shown without it"),
+     .meaning = "Further labels of metrics."},
+    {"readinessProbe", FIELD_ANY, SCHEMA_UNSUPPORTED("write `probe` in a WorkloadGroup, or `check` in services.d"),
+     .meaning = "How the application's health is checked."},
+    {"meshId", FIELD_STRING, SCHEMA_AT(proxy_defaults, mesh_id), .check = common_check_word,
+     .meaning = "Name of the mesh, in traces; the trust domain when not given."},
     ENVOY_ONLY("statNameLength", "Length of the names of Envoy's statistics."),
     ENVOY_ONLY("configPath", "Folder of Envoy's configuration."),
     ENVOY_ONLY("binaryPath", "The program Envoy."),
@@ -221,7 +257,8 @@ static const struct field proxy_fields[] = {
     ENVOY_ONLY("fileFlushInterval", "When Envoy writes its logs."),
     ENVOY_ONLY("fileFlushMinSizeKb", "When Envoy writes its logs."),
     ENVOY_ONLY("serviceCluster", "Envoy's name for its service."),
-    ENVOY_ONLY("tracingServiceName", "How traces name the service of a pod."),
+    {"tracingServiceName", FIELD_ENUM, SCHEMA_AT(proxy_defaults, tracing_name), .values = tracing_names,
+     .meaning = "How traces name a workload: by its label app, or by its canonical name where it has none; or by that name in any case."},
     ENVOY_ONLY("controlPlaneAuthPolicy", "Whether Envoy speaks TLS with the control plane; agents always do."),
     ENVOY_ONLY("zipkinAddress", "Collector of traces; use extensionProviders."),
     {"interceptionMode", FIELD_ANY, SCHEMA_UNSUPPORTED("capture is a setting of the agent"),
@@ -255,9 +292,9 @@ static const struct field mesh_config_fields[] = {
     EXPORT_ROW("defaultDestinationRuleExportTo", destination_rule_export_to, "a DestinationRule"),
     {"outboundTrafficPolicy", FIELD_MESSAGE, SCHEMA_AT(mesh_config, outbound_policy),
      .message = &outbound_schema,
-     SCHEMA_NOT_YET, .meaning = "What happens to traffic for unknown destinations; ALLOW_ANY when not given."},
+     .meaning = "What happens to connections to destinations without an entry, where no Sidecar says; ALLOW_ANY when not given."},
     {"inboundTrafficPolicy", FIELD_MESSAGE, SCHEMA_AT(mesh_config, inbound_policy),
-     .message = &inbound_schema, SCHEMA_NOT_YET, .meaning = "How the application is reached."},
+     .message = &inbound_schema, .meaning = "How the application is reached."},
     {"connectTimeout", FIELD_DURATION, SCHEMA_AT(mesh_config, connect_timeout_ns),
      SCHEMA_BOUNDS(1000000, 3600000000000), .flags = FIELD_BOUNDED, .def = 10000000000,
      .meaning = "How long connecting may take, TLS included."},
@@ -281,20 +318,22 @@ static const struct field mesh_config_fields[] = {
     {"accessLogEncoding", FIELD_ENUM, SCHEMA_AT(mesh_config, access_log_encoding),
      .values = encoding_values, .meaning = "Lines of text or of JSON."},
     {"enableTracing", FIELD_BOOL, SCHEMA_AT(mesh_config, enable_tracing), .def = 1,
-     SCHEMA_NOT_YET, .meaning = "Whether requests are traced."},
+     .meaning = "Whether requests are traced by the default provider."},
     {"enablePrometheusMerge", FIELD_BOOL, SCHEMA_AT(mesh_config, prometheus_merge), .def = 1,
-     SCHEMA_NOT_YET, .meaning = "Show the application's own metrics among the agent's."},
+     .meaning = "Show the applications' own metrics among the agent's."},
     {"extensionProviders", FIELD_MESSAGES, SCHEMA_LIST(mesh_config, providers),
      .message = &extension_provider_schema, .most = 1000, .meaning = "Services that decide, collect or log, by name."},
     {"defaultProviders", FIELD_MESSAGE, SCHEMA_AT(mesh_config, default_providers),
      .message = &default_providers_schema,
-     SCHEMA_NOT_YET, .meaning = "Which of them are used where no Telemetry names any."},
+     .meaning = "Which of them are used where no Telemetry names any."},
     {"pathNormalization", FIELD_MESSAGE, SCHEMA_AT(mesh_config, path_normalization),
      .message = &normalization_schema, .meaning = "How paths are cleaned."},
     {"h2UpgradePolicy", FIELD_ENUM, SCHEMA_AT(mesh_config, h2_upgrade), .values = upgrade_values,
      .def = H2_UPGRADE_NEVER, .meaning = "Whether HTTP/1.1 requests travel as HTTP/2 to ports declared HTTP, where no DestinationRule says."},
-    LATER("caCertificates", "Further authorities of other meshes."),
-    LATER("verifyCertificateAtClient", "Whether callers trust the system's authorities where none are given; they do."),
+    {"caCertificates", FIELD_MESSAGES, SCHEMA_LIST(mesh_config, authorities), .message = &authority_schema, .most = 16,
+     .meaning = "Authorities besides the mesh's own, whose workloads agents accept and call: those of other meshes."},
+    {"verifyCertificateAtClient", FIELD_BOOL, SCHEMA_AT(mesh_config, verifies_servers), .def = 1,
+     .meaning = "Callers trust the system's authorities where a DestinationRule names none; it cannot be turned off."},
     CLUSTER_ONLY("discoverySelectors", "Namespaces of the cluster that count."),
     CLUSTER_ONLY("configSources", "Where the control plane reads documents."),
     CLUSTER_ONLY("serviceSettings", "Services that stay within their cluster."),
@@ -313,9 +352,9 @@ static const struct field mesh_config_fields[] = {
     ENVOY_ONLY("inboundClusterStatName", "Names of Envoy's statistics."),
     ENVOY_ONLY("outboundClusterStatName", "Names of Envoy's statistics."),
     {"meshMTLS", FIELD_MESSAGE, SCHEMA_AT(mesh_config, mesh_mtls), .message = &tls_schema,
-     SCHEMA_NOT_YET, .meaning = "TLS between agents."},
+     .meaning = "TLS between agents."},
     {"tlsDefaults", FIELD_MESSAGE, SCHEMA_AT(mesh_config, tls_defaults), .message = &tls_schema,
-     SCHEMA_NOT_YET, .meaning = "TLS with everybody else."},
+     .meaning = "TLS with everybody else, where a Gateway, Sidecar or DestinationRule says nothing: ciphers and curves."},
     {"defaultConfig", FIELD_MESSAGE, SCHEMA_AT(mesh_config, proxy), .message = &proxy_schema,
      .meaning = "Settings of every proxy."},
 };
@@ -344,25 +383,21 @@ static void check_curves(const struct check *c, const struct mesh_config *m)
         if (!found || twice)
             WARN(c, check_element(t->node, "ecdhCurves", i), "\"%.*s\" is %s", STR_ARG(curve),
                  twice ? "given twice" : "not the name of a curve such as P-256 or X25519, and is left out");
+        else if (str_starts(curve, STR("X25519M")) || str_starts(curve, STR("X25519K")) || str_eq(curve, STR("P-224")))
+            WARN(c, check_element(t->node, "ecdhCurves", i), "%.*s is not supported here, and is left out", STR_ARG(curve));
     }
 }
 
-static void check_log_value(const struct check *c, const struct node *at, struct str text)
+static void check_tls(const struct check *c, const struct mesh_config *m)
 {
-    struct err err;
-
-    if (log_format_check(text, &err))
-        FAIL(c, at, err.code == ERR_UNSUPPORTED ? FIND_NOT_YET : FIND_VALUE, "%s%s", err.text, err.code == ERR_UNSUPPORTED ? " is not supported yet" : "");
-}
-
-static void check_log_members(const struct check *c, const struct node *at, const struct node *map)
-{
-    for (const struct node *n = map->first; n; n = n->next) {
-        if (n->kind == NODE_STRING)
-            check_log_value(c, at, n->text);
-        else if (n->kind == NODE_MAP)
-            check_log_members(c, at, n);
-    }
+    if (m->mesh_mtls)
+        check_cipher_list(c, m->mesh_mtls->node, m->mesh_mtls->cipher_suites, m->mesh_mtls->cipher_suites_count);
+    if (!m->tls_defaults)
+        return;
+    check_cipher_list(c, m->tls_defaults->node, m->tls_defaults->cipher_suites, m->tls_defaults->cipher_suites_count);
+    if (m->tls_defaults->min_version != TLS_VERSION_AUTO)
+        WARN(c, check_member(m->tls_defaults->node, "minProtocolVersion"),
+             "in tlsDefaults it has no effect, as in Istio: servers of Gateways and Sidecars have their own");
 }
 
 static void check_log_format(const struct check *c, const struct mesh_config *m)
@@ -384,6 +419,48 @@ static void check_log_format(const struct check *c, const struct mesh_config *m)
     arena_done(&a);
 }
 
+static const struct extension_provider *find_provider(const struct mesh_config *m, struct str name)
+{
+    for (size_t i = 0; i < m->providers_count; i++) {
+        if (str_eq(m->providers[i].name, name))
+            return &m->providers[i];
+    }
+    return NULL;
+}
+
+static void check_default_tracing(const struct check *c, const struct mesh_config *m)
+{
+    const struct default_providers *d = m->default_providers;
+
+    for (size_t i = 0; d && i < d->tracing_count; i++) {
+        const struct extension_provider *p = find_provider(m, d->tracing[i]);
+        const struct node *at = check_element(d->node, "tracing", i);
+
+        if (!p)
+            WARN(c, at, "extensionProviders has no \"%.*s\", so nothing is traced", STR_ARG(d->tracing[i]));
+        else if (!p->zipkin && !p->otel)
+            WARN(c, at, "\"%.*s\" takes no traces: that needs zipkin or opentelemetry", STR_ARG(d->tracing[i]));
+        else if (i > 0)
+            WARN(c, at, "only the first provider of traces is used");
+    }
+}
+
+static void check_proxy(const struct check *c, const struct proxy_defaults *p)
+{
+    for (size_t i = 0; i < p->metadata.count; i++) {
+        const struct label *l = &p->metadata.items[i];
+        const struct node *at = check_member(p->node, "proxyMetadata");
+
+        if (!str_eq(l->key, STR(META_HTTP10)))
+            WARN(c, at, "%.*s has no effect here", STR_ARG(l->key));
+        else if (!str_eq(l->value, STR("0")) && !str_eq(l->value, STR("1")))
+            FAIL(c, at, FIND_VALUE, META_HTTP10 " is \"1\" or \"0\", not \"%.*s\"", STR_ARG(l->value));
+    }
+    if (p->headers && p->headers->details && p->headers->details->chain)
+        FAIL(c, check_member(p->headers->details->node, "chain"), FIND_UNSUPPORTED,
+             "chain is not supported: of a client that resumes its session only its own certificate is known")->hint = STR("use cert");
+}
+
 void mesh_config_validate(const struct check *c, const void *spec)
 {
     const struct mesh_config *m = spec;
@@ -392,7 +469,14 @@ void mesh_config_validate(const struct check *c, const void *spec)
         check_locality(c, m->locality);
     check_keepalive(c, m->tcp_keepalive);
     check_curves(c, m);
+    check_tls(c, m);
     check_log_format(c, m);
+    if (!m->verifies_servers)
+        FAIL(c, check_member(m->node, "verifyCertificateAtClient"), FIND_UNSUPPORTED, "servers are always verified by default")->hint =
+            STR("write insecureSkipVerify in the DestinationRules of hosts that have no certificate to trust");
+    check_default_tracing(c, m);
+    if (m->proxy)
+        check_proxy(c, m->proxy);
     if (!str_eq(c->m->name, STR(MESH_CONFIG_NAME)))
         FAIL(c, NULL, FIND_ENVELOPE, "the MeshConfig is named " MESH_CONFIG_NAME ", not \"%.*s\"",
              STR_ARG(c->m->name));

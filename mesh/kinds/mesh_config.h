@@ -29,18 +29,53 @@ struct ext_authz {
     struct request_body_check *body;
 };
 
+/* Sent along with each report. */
+struct collector_header {
+    const struct node *node;
+    struct str name, value, variable; /* `variable` of the agent's environment, in place of `value` */
+};
+
 struct otel_http {
     const struct node *node;
     struct str path;
     int64_t timeout_ns;
+    struct collector_header *headers;
+    size_t headers_count;
+};
+
+struct otel_grpc {
+    const struct node *node;
+    int64_t timeout_ns;
+    struct collector_header *headers;
+    size_t headers_count;
+};
+
+struct empty_settings {
+    const struct node *node;
+};
+
+struct resource_detectors {
+    const struct node *node;
+    struct empty_settings *environment;
 };
 
 /* zipkin, opentelemetry and envoyOtelAls. */
+struct log_format;
+
 struct collector {
     const struct node *node;
     struct str service, path, log_name;
     uint32_t port, tag_length_max;
+    bool has_tag_length_max;
+    bool has_short_ids;
+    int has_w3c, has_usual_names; /* by the tables of their enums: 1 is yes */
+    int64_t timeout_ns;
+    struct collector_header *headers;
+    size_t headers_count;
+    struct log_format *format; /* of envoyOtelAls */
     struct otel_http *http;
+    struct otel_grpc *grpc;
+    struct resource_detectors *detectors;
 };
 
 struct log_format {
@@ -52,6 +87,7 @@ struct log_format {
 struct file_log {
     const struct node *node;
     struct str path;
+    bool omits_empty;
     struct log_format *format;
 };
 
@@ -70,6 +106,10 @@ struct extension_provider {
 
 extern const struct schema extension_provider_schema;
 void extension_provider_check(const struct check *c, const struct extension_provider *p);
+/* Formats of access logs: operators in a text, and in the members of a JSON object. */
+int check_log_file(struct str path, struct err *err);
+void check_log_value(const struct check *c, const struct node *at, struct str text);
+void check_log_members(const struct check *c, const struct node *at, const struct node *map);
 
 /* ---- the mesh ---- */
 
@@ -111,14 +151,18 @@ struct mesh_tls {
     size_t cipher_suites_count, ecdh_curves_count;
 };
 
+/* An authority besides the mesh's own. */
+struct mesh_authority {
+    const struct node *node;
+    struct str pem;
+    struct str *trust_domains;
+    size_t trust_domains_count;
+};
+
 struct mesh_sampling {
     const struct node *node;
     double percent;
     uint32_t tag_length_max;
-};
-
-struct empty_settings {
-    const struct node *node;
 };
 
 enum forward_client_cert {
@@ -145,20 +189,45 @@ struct proxy_header {
     struct str value; /* of Server; empty: the default */
 };
 
+/* One that is sent on demand. */
+struct forwarded_header {
+    const struct node *node;
+    bool is_enabled;
+};
+
+/* Beside Hash and By. */
+struct client_cert_details {
+    const struct node *node;
+    bool subject, cert, chain, dns, uri;
+};
+
 struct proxy_headers {
     const struct node *node;
     struct proxy_header *server, *request_id, *attempt_count, *envoy; /* NULL: as by default */
+    enum forward_client_cert client_cert; /* of agents; gateways have gateway_topology's */
+    struct client_cert_details *details;
+    bool keeps_case;
+    struct forwarded_header *forwarded_host, *forwarded_port;
+};
+
+/* A variable of the proxy's environment that means something here: whether HTTP/1.0 is spoken, "0" or "1". */
+#define META_HTTP10 "ISTIO_META_HTTP10"
+
+/* How spans call whoever reports them. */
+enum tracing_name {
+    TRACING_APP_AND_NAMESPACE,
+    TRACING_SERVICE,
+    TRACING_SERVICE_AND_NAMESPACE,
 };
 
 /* defaultConfig: settings of every proxy. */
 struct proxy_defaults {
     const struct node *node;
-    bool has_concurrency;
-    int32_t concurrency;
-    int64_t drain_ns, termination_drain_ns;
-    uint32_t admin_port, status_port;
+    int64_t termination_drain_ns;
     struct labels metadata;
     struct mesh_sampling *tracing;
+    enum tracing_name tracing_name;
+    struct str mesh_id;
     struct gateway_topology *topology;
     struct proxy_headers *headers;
 };
@@ -171,6 +240,7 @@ struct mesh_config {
         destination_rule_export_to_count;
     struct mesh_outbound_policy *outbound_policy;
     struct mesh_inbound_policy *inbound_policy;
+    bool verifies_servers; /* there is nothing else */
     int64_t connect_timeout_ns, protocol_detection_timeout_ns, dns_refresh_ns;
     bool auto_mtls, enable_tracing, prometheus_merge;
     struct tcp_keepalive *tcp_keepalive;
@@ -184,6 +254,8 @@ struct mesh_config {
     struct default_providers *default_providers;
     struct mesh_path_normalization *path_normalization;
     struct mesh_tls *mesh_mtls, *tls_defaults;
+    struct mesh_authority *authorities;
+    size_t authorities_count;
     struct proxy_defaults *proxy;
 };
 

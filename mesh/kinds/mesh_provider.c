@@ -1,6 +1,7 @@
 #include "mesh/base/addr.h"
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/expr/header_format.h"
 #include "mesh/expr/url.h"
 
 /* The statuses that Envoy can answer with; 0 is none of its own. */
@@ -19,6 +20,15 @@ static int check_status_text(struct str s, struct err *err)
             return 0;
     }
     return err_set(err, ERR_INVALID, "\"%.*s\" is not a status that there is, such as 403 or 503", STR_ARG(s));
+}
+
+static int check_header_value(struct str s, struct err *err)
+{
+    for (size_t i = 0; i < s.n; i++) {
+        if ((uint8_t)s.p[i] < ' ' || s.p[i] == 0x7f)
+            return err_set(err, ERR_INVALID, "the value of a header may not hold control characters or line ends");
+    }
+    return 0;
 }
 
 static int check_path_prefix(struct str s, struct err *err)
@@ -74,7 +84,7 @@ static SCHEMA(body_schema, "EnvoyExternalAuthorizationRequestBody", request_body
     {"failOpen", FIELD_BOOL, SCHEMA_AT(ext_authz, fail_open),                                      \
      .meaning = "Let requests pass while there is no answer."},                                    \
     {"clearRouteCache", FIELD_BOOL, SCHEMA_AT(ext_authz, clear_route_cache),                       \
-     .meaning = "Choose the route again after the answer's headers."},                             \
+     .meaning = "The route is chosen after the answer's headers in any case."},                     \
     {"statusOnError", FIELD_STRING, SCHEMA_AT(ext_authz, status_on_error),                         \
      .check = check_status_text, .meaning = "Status while there is no answer; 403 when not given."}, \
     {"includeRequestBodyInCheck", FIELD_MESSAGE, SCHEMA_AT(ext_authz, body),                       \
@@ -104,16 +114,60 @@ static const struct field authz_grpc_fields[] = {AUTHZ_ROWS};
 static SCHEMA(authz_grpc_schema, "EnvoyExternalAuthorizationGrpcProvider", ext_authz,
               authz_grpc_fields);
 
+static const struct field collector_header_fields[] = {
+    {"name", FIELD_STRING, SCHEMA_AT(collector_header, name), .flags = FIELD_REQUIRED, .check = common_check_token,
+     .meaning = "Name of the header."},
+    {"value", FIELD_STRING, SCHEMA_AT(collector_header, value), .check = check_header_value, .oneof = "header_value",
+     .meaning = "Its value. Whoever may read the MeshConfig sees it."},
+    {"envName", FIELD_STRING, SCHEMA_AT(collector_header, variable), .oneof = "header_value",
+     .meaning = "Variable of the agent's environment that has the value, for secrets."},
+};
+static SCHEMA(collector_header_schema, "HttpHeader", collector_header, collector_header_fields);
+
+#define HEADERS_ROW(name, of, what)                                                                \
+    {(name), FIELD_MESSAGES, SCHEMA_LIST(of, headers), .message = &collector_header_schema, .meaning = what}
+#define TIMEOUT_ROW(of)                                                                            \
+    {"timeout", FIELD_DURATION, SCHEMA_AT(of, timeout_ns),                                         \
+     .meaning = "How long an answer may take; 10s when not given."}
+
 static const struct field otel_http_fields[] = {
     {"path", FIELD_STRING, SCHEMA_AT(otel_http, path), .flags = FIELD_REQUIRED,
-     .meaning = "Path that spans are posted to."},
-    {"timeout", FIELD_DURATION, SCHEMA_AT(otel_http, timeout_ns),
-     .meaning = "How long an answer may take."},
+     .meaning = "Path that spans or log records are posted to, such as /v1/traces."},
+    TIMEOUT_ROW(otel_http),
+    HEADERS_ROW("headers", otel_http, "Headers that are sent along, for a collector that asks who reports. Content-Type application/json: the body is JSON in place of protobuf."),
 };
 static SCHEMA(otel_http_schema, "HttpService", otel_http, otel_http_fields);
 
+static const struct field otel_grpc_fields[] = {
+    TIMEOUT_ROW(otel_grpc),
+    HEADERS_ROW("initialMetadata", otel_grpc, "Metadata that is sent along, for a collector that asks who reports."),
+};
+static SCHEMA(otel_grpc_schema, "GrpcService", otel_grpc, otel_grpc_fields);
+
+static const struct schema environment_schema = {.name = "EnvironmentResourceDetector", .size = sizeof(struct empty_settings)};
+
+static const struct field detectors_fields[] = {
+    {"environment", FIELD_MESSAGE, SCHEMA_AT(resource_detectors, environment), .message = &environment_schema,
+     .meaning = "The variable OTEL_RESOURCE_ATTRIBUTES of the agent's environment, such as team=shop,rack=7."},
+    {"dynatrace", FIELD_ANY, SCHEMA_UNSUPPORTED("nothing is read from files of others; use environment"),
+     .meaning = "Files of Dynatrace."},
+};
+static SCHEMA(detectors_schema, "ResourceDetectors", resource_detectors, detectors_fields);
+
+static const struct field_value context_values[] = {
+    SCHEMA_VALUE("USE_B3", 0),
+    SCHEMA_VALUE("USE_B3_WITH_W3C_PROPAGATION", 1),
+    {.name = NULL},
+};
+
+static const struct field_value enrichment_values[] = {
+    SCHEMA_VALUE("ISTIO_CANONICAL", 0),
+    SCHEMA_VALUE("OTEL_SEMANTIC_CONVENTIONS", 1),
+    {.name = NULL},
+};
+
 #define TAG_LENGTH_ROW                                                                             \
-    {"maxTagLength", FIELD_UINT32, SCHEMA_AT(collector, tag_length_max), .def = 256,               \
+    {"maxTagLength", FIELD_UINT32, SCHEMA_HAS(collector, tag_length_max), .def = 256,               \
      .meaning = "Bytes of the path that a span keeps."}
 
 static const struct field zipkin_fields[] = {
@@ -121,6 +175,12 @@ static const struct field zipkin_fields[] = {
     TAG_LENGTH_ROW,
     {"path", FIELD_STRING, SCHEMA_AT(collector, path),
      .meaning = "Path that spans are posted to; /api/v2/spans when not given."},
+    TIMEOUT_ROW(collector),
+    HEADERS_ROW("headers", collector, "Headers that are sent along, for a collector that asks who reports."),
+    {"enable64bitTraceId", FIELD_BOOL, SCHEMA_AT(collector, has_short_ids),
+     .meaning = "Give new traces ids of 64 bits in place of 128."},
+    {"traceContextOption", FIELD_ENUM, SCHEMA_AT(collector, has_w3c), .values = context_values,
+     .meaning = "Whether requests get traceparent besides the headers of B3; one that came goes on in any case."},
 };
 static SCHEMA(zipkin_schema, "ZipkinTracingProvider", collector, zipkin_fields);
 
@@ -129,19 +189,17 @@ static const struct field otel_fields[] = {
     TAG_LENGTH_ROW,
     {"http", FIELD_MESSAGE, SCHEMA_AT(collector, http), .message = &otel_http_schema, .oneof = "way",
      .meaning = "Post over HTTP in place of gRPC."},
-    {"grpc", FIELD_ANY, .oneof = "way", SCHEMA_NOT_YET, .meaning = "Settings of the calls over gRPC."},
-    {"resourceDetectors", FIELD_ANY, SCHEMA_NOT_YET, .meaning = "What is found out about the host, for every span."},
+    {"grpc", FIELD_MESSAGE, SCHEMA_AT(collector, grpc), .message = &otel_grpc_schema, .oneof = "way",
+     .meaning = "Settings of the calls over gRPC."},
+    {"resourceDetectors", FIELD_MESSAGE, SCHEMA_AT(collector, detectors), .message = &detectors_schema,
+     .meaning = "What else is told of the host, with every span."},
+    {"serviceAttributeEnrichment", FIELD_ENUM, SCHEMA_AT(collector, has_usual_names), .values = enrichment_values,
+     .meaning = "How a service is named: NAME.NAMESPACE, or by OpenTelemetry's conventions, in several attributes."},
     {"dynatraceSampler", FIELD_ANY,
      SCHEMA_UNSUPPORTED("it is a service of somebody else's; use randomSamplingPercentage of Telemetry"),
      .meaning = "Sampling by Dynatrace."},
 };
 static SCHEMA(otel_schema, "OpenTelemetryTracingProvider", collector, otel_fields);
-
-static const struct field otel_log_fields[] = {
-    SERVICE_ROWS(collector),
-    {"logName", FIELD_STRING, SCHEMA_AT(collector, log_name), .meaning = "Name of the log."},
-};
-static SCHEMA(otel_log_schema, "EnvoyOpenTelemetryLogProvider", collector, otel_log_fields);
 
 static const struct field format_fields[] = {
     {"text", FIELD_STRING, SCHEMA_AT(log_format, text), .oneof = "format",
@@ -151,11 +209,31 @@ static const struct field format_fields[] = {
 };
 static SCHEMA(format_schema, "LogFormat", log_format, format_fields);
 
+static const struct field otel_format_fields[] = {
+    {"text", FIELD_STRING, SCHEMA_AT(log_format, text), .meaning = "The body, with operators such as %RESPONSE_CODE%."},
+    {"labels", FIELD_OBJECT, SCHEMA_AT(log_format, labels), .meaning = "Attributes, with such operators."},
+};
+static SCHEMA(otel_format_schema, "LogFormat", log_format, otel_format_fields);
+
+static const struct field otel_log_fields[] = {
+    SERVICE_ROWS(collector),
+    {"logName", FIELD_STRING, SCHEMA_AT(collector, log_name), .meaning = "Name of the log."},
+    {"logFormat", FIELD_MESSAGE, SCHEMA_AT(collector, format), .message = &otel_format_schema,
+     .meaning = "What a record says; a line of Istio's own format when not given."},
+    {"http", FIELD_MESSAGE, SCHEMA_AT(collector, http), .message = &otel_http_schema, .oneof = "way",
+     .meaning = "Post over HTTP in place of gRPC. Istio has this for traces only."},
+    {"grpc", FIELD_MESSAGE, SCHEMA_AT(collector, grpc), .message = &otel_grpc_schema, .oneof = "way",
+     .meaning = "Settings of the calls over gRPC. Istio has this for traces only."},
+};
+static SCHEMA(otel_log_schema, "EnvoyOpenTelemetryLogProvider", collector, otel_log_fields);
+
 static const struct field file_log_fields[] = {
-    {"path", FIELD_STRING, SCHEMA_AT(file_log, path),
+    {"path", FIELD_STRING, SCHEMA_AT(file_log, path), .check = check_log_file,
      .meaning = "File; standard output when not given."},
     {"logFormat", FIELD_MESSAGE, SCHEMA_AT(file_log, format), .message = &format_schema,
      .meaning = "What a line looks like; Istio's own when not given."},
+    {"omitEmptyValues", FIELD_BOOL, SCHEMA_AT(file_log, omits_empty),
+     .meaning = "Write nothing for what is absent, in place of \"-\"; with labels, leave the member out."},
 };
 static SCHEMA(file_log_schema, "EnvoyFileAccessLogProvider", file_log, file_log_fields);
 
@@ -177,16 +255,16 @@ static const struct field provider_fields[] = {
      .message = &authz_grpc_schema, .oneof = "provider",
      .meaning = "Ask a service over gRPC whether a request may pass."},
     {"zipkin", FIELD_MESSAGE, SCHEMA_AT(extension_provider, zipkin), .message = &zipkin_schema,
-     .oneof = "provider", SCHEMA_NOT_YET, .meaning = "Send spans in Zipkin's form."},
+     .oneof = "provider", .meaning = "Send spans in Zipkin's form."},
     {"opentelemetry", FIELD_MESSAGE, SCHEMA_AT(extension_provider, otel), .message = &otel_schema,
-     .oneof = "provider", SCHEMA_NOT_YET, .meaning = "Send spans by OTLP."},
+     .oneof = "provider", .meaning = "Send spans by OTLP."},
     {"envoyOtelAls", FIELD_MESSAGE, SCHEMA_AT(extension_provider, otel_log),
-     .message = &otel_log_schema, .oneof = "provider", SCHEMA_NOT_YET, .meaning = "Send access logs by OTLP."},
+     .message = &otel_log_schema, .oneof = "provider", .meaning = "Send access logs by OTLP."},
     {"envoyFileAccessLog", FIELD_MESSAGE, SCHEMA_AT(extension_provider, file_log),
-     .message = &file_log_schema, .oneof = "provider", SCHEMA_NOT_YET, .meaning = "Write access logs to a file."},
+     .message = &file_log_schema, .oneof = "provider", .meaning = "Write access logs to a file."},
     {"prometheus", FIELD_MESSAGE, SCHEMA_AT(extension_provider, prometheus),
      .message = &prometheus_schema, .oneof = "provider",
-     SCHEMA_NOT_YET, .meaning = "Show metrics to Prometheus."},
+     .meaning = "Show metrics to Prometheus."},
     ELSEWHERE("stackdriver"),
     ELSEWHERE("lightstep"),
     ELSEWHERE("datadog"),
@@ -199,9 +277,38 @@ SCHEMA(extension_provider_schema, "ExtensionProvider", extension_provider, provi
 
 /* clang-format on */
 
+void check_log_value(const struct check *c, const struct node *at, struct str text)
+{
+    struct err err;
+
+    if (log_format_check(text, &err))
+        FAIL(c, at, err.code == ERR_UNSUPPORTED ? FIND_NOT_YET : err.code == ERR_DENIED ? FIND_UNSUPPORTED : FIND_VALUE, "%s%s", err.text, err.code == ERR_UNSUPPORTED ? " is not supported yet" : "");
+}
+
+void check_log_members(const struct check *c, const struct node *at, const struct node *map)
+{
+    for (const struct node *n = map->first; n; n = n->next) {
+        if (n->kind == NODE_STRING)
+            check_log_value(c, at, n->text);
+        else if (n->kind == NODE_MAP)
+            check_log_members(c, at, n);
+    }
+}
+
+static void check_format(const struct check *c, const struct log_format *f)
+{
+    if (f->labels)
+        check_log_members(c, check_member(f->node, "labels"), f->labels);
+    check_log_value(c, check_member(f->node, "text"), f->text);
+}
+
 void extension_provider_check(const struct check *c, const struct extension_provider *p)
 {
     if (p->node && p->node->count < 2)
         FAIL(c, p->node, FIND_REQUIRED,
              "a provider needs to say what it is: zipkin, opentelemetry, envoyExtAuthzHttp, ...");
+    if (p->file_log && p->file_log->format)
+        check_format(c, p->file_log->format);
+    if (p->otel_log && p->otel_log->format)
+        check_format(c, p->otel_log->format);
 }

@@ -187,6 +187,17 @@ bool common_is_socket_path(struct str s)
     return path.n > 0 && (path.p[0] == '/' || path.p[0] == '@') && path.p[path.n - 1] != '/';
 }
 
+#define SOCKET_PATH_MAX 107u /* of Linux */
+
+int common_check_socket(struct str s, struct err *err)
+{
+    if (!common_is_socket_path(s))
+        return err_set(err, ERR_INVALID, "\"%.*s\": a unix socket is \"unix:///path\" or \"unix://@name\"", STR_ARG(s));
+    return s.n > sizeof("unix://") - 1 + SOCKET_PATH_MAX
+               ? err_set(err, ERR_INVALID, "the path of a unix socket has at most %u bytes", SOCKET_PATH_MAX)
+               : 0;
+}
+
 int common_check_cidr(struct str s, struct err *err)
 {
     struct cidr c;
@@ -385,7 +396,7 @@ const struct field_value common_protocols[] = {
     {"HTTP2", 7, FIELD_BUILT, NULL, 0},
     {"GRPC", 8, FIELD_BUILT, NULL, 0},
     {"GRPC-WEB", 9, FIELD_BUILT, NULL, 0},
-    {"HTTP_PROXY", 11, FIELD_NOT_YET, NULL, 0},
+    {"HTTP_PROXY", 11, FIELD_BUILT, NULL, 0}, /* HTTP, as in Istio */
     {"UDP", 10, FIELD_UNSUPPORTED,
      "the mesh carries TCP only; leave the port out, UDP passes by unchanged", 0},
     {.name = NULL},

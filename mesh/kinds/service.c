@@ -30,8 +30,8 @@ static int check_cluster_ip(struct str s, struct err *err)
     return str_eq(s, STR("None")) ? 0 : common_check_ip(s, err);
 }
 
-/* "http-web" and "http" speak HTTP: the word before the first '-', if it is one of Istio's. */
-static struct str protocol_of_name(struct str name)
+/* The word before the first '-', if it is one of Istio's. */
+struct str service_protocol_of_name(struct str name)
 {
     struct str head = name, word;
     const struct field_value *v = schema_value(common_protocols, name, true);
@@ -70,7 +70,7 @@ static void finish_port(void *message, struct arena *a)
     struct service_document_port *p = message;
 
     (void)a; /* nothing to allocate: words are constants */
-    p->protocol = p->app_protocol.n ? protocol_of_app(p->app_protocol) : protocol_of_name(p->name);
+    p->protocol = p->app_protocol.n ? protocol_of_app(p->app_protocol) : service_protocol_of_name(p->name);
 }
 
 static void finish_service(void *message, struct arena *a)

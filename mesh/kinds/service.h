@@ -35,5 +35,8 @@ struct service_document {
 /* Who sees the service: namespaces by comma, as exportTo of other kinds. */
 #define EXPORT_TO_ANNOTATION "networking.istio.io/exportTo"
 
+/* "http-web" and "http" speak HTTP: Istio's word, upper case; empty: the name says none. */
+struct str service_protocol_of_name(struct str name);
+
 extern const struct schema service_document_schema;
 void service_document_validate(const struct check *c, const void *spec);

@@ -10,7 +10,7 @@ static int check_bind(struct str s, struct err *err)
     if (addr_parse_ip(s, &ip))
         return 0;
     if (common_is_socket_path(s))
-        return err_set(err, ERR_UNSUPPORTED, "listening on a unix socket (\"%.*s\")", STR_ARG(s));
+        return common_check_socket(s, err);
     return err_set(err, ERR_INVALID,
                    "\"%.*s\" is neither an IP address nor a socket such as \"unix:///path\"",
                    STR_ARG(s));
@@ -68,13 +68,8 @@ static const struct field_value capture_values[] = {
     {.name = NULL},
 };
 
-/* Traffic for unknown destinations does not come here at all. */
-#define NEEDS_ALL                                                                                  \
-    "only traffic of the mesh is redirected, all other passes the agent by, so that it cannot be " \
-    "refused; ALLOW_ANY is what happens"
-
 static const struct field_value outbound_values[] = {
-    {"REGISTRY_ONLY", OUTBOUND_REGISTRY_ONLY, FIELD_NOT_YET, NEEDS_ALL, 0},
+    SCHEMA_VALUE("REGISTRY_ONLY", OUTBOUND_REGISTRY_ONLY),
     SCHEMA_VALUE("ALLOW_ANY", OUTBOUND_ALLOW_ANY),
     {.name = NULL},
 };
@@ -83,7 +78,7 @@ static const struct field_value protocol_values[] = {
     SCHEMA_VALUE("HTTP", 0),   SCHEMA_VALUE("HTTPS", 1), SCHEMA_VALUE("HTTP2", 2),
     SCHEMA_VALUE("GRPC", 3),   SCHEMA_VALUE("GRPC-WEB", 4), SCHEMA_VALUE("TCP", 5),
     SCHEMA_VALUE("TLS", 6),    SCHEMA_VALUE("MONGO", 7), SCHEMA_VALUE("REDIS", 8),
-    SCHEMA_VALUE("MYSQL", 9),  {"HTTP_PROXY", 10, FIELD_NOT_YET, NULL, 0},
+    SCHEMA_VALUE("MYSQL", 9),  SCHEMA_VALUE("HTTP_PROXY", 10),
     {"UDP", 11, FIELD_UNSUPPORTED, "the mesh carries TCP only; leave the listener out, UDP passes by unchanged", 0},
     {.name = NULL},
 };
@@ -125,11 +120,10 @@ static const struct field egress_fields[] = {
     {"port", FIELD_MESSAGE, SCHEMA_AT(sidecar_egress, port), .message = &port_schema,
      .meaning = "Port that the hosts are for; every other port when not given, in the last entry only."},
     {"bind", FIELD_STRING, SCHEMA_AT(sidecar_egress, bind), .check = check_bind,
-     .partly = "a unix socket; without captureMode NONE",
-     .meaning = "Address to listen on with captureMode NONE; 127.0.0.1 when not given."},
+     .partly = "without captureMode NONE",
+     .meaning = "Address to listen on with captureMode NONE or HTTP_PROXY, 127.0.0.1 when not given; or unix:///path, unix://@name."},
     {"captureMode", FIELD_ENUM, SCHEMA_AT(sidecar_egress, capture), .values = capture_values,
-     .partly = "NONE without port",
-     .meaning = "Whether traffic is redirected to it, or clients address it themselves (NONE)."},
+     .meaning = "Whether traffic is redirected to it, or clients address it themselves (NONE); without port, at each port of its services."},
     {"hosts", FIELD_STRINGS, SCHEMA_LIST(sidecar_egress, hosts), .flags = FIELD_REQUIRED,
      .check = check_egress_host,
      .meaning = "Services that are visible, \"namespace/host\"; \"~namespace/host\" excludes it."},
@@ -138,10 +132,10 @@ static SCHEMA(egress_schema, "IstioEgressListener", sidecar_egress, egress_field
 
 static const struct field outbound_fields[] = {
     {"mode", FIELD_ENUM, SCHEMA_AT(outbound_policy, mode), .values = outbound_values,
-     .meaning = "Whether connections to unknown destinations pass (ALLOW_ANY) or are refused."},
+     .meaning = "Whether connections to destinations without an entry pass (ALLOW_ANY) or are refused (REGISTRY_ONLY, also when not given)."},
     {"egressProxy", FIELD_MESSAGE, SCHEMA_AT(outbound_policy, egress_proxy),
-     .message = &destination_schema, SCHEMA_NOT_YET, .reason = NEEDS_ALL,
-     .meaning = "Service that unknown traffic is sent to; with ALLOW_ANY only."},
+     .message = &destination_schema,
+     .meaning = "Service that gets what has no entry, in place of its destination; with ALLOW_ANY only."},
 };
 static SCHEMA(outbound_schema, "OutboundTrafficPolicy", outbound_policy, outbound_fields);
 
@@ -157,7 +151,7 @@ static const struct field sidecar_fields[] = {
      .message = &connection_pool_schema,
      .meaning = "Limits of connections to the workload, in place of those of DestinationRules."},
     {"outboundTrafficPolicy", FIELD_MESSAGE, SCHEMA_AT(sidecar, outbound_policy),
-     .message = &outbound_schema, .meaning = "What happens to traffic for unknown destinations."},
+     .message = &outbound_schema, .meaning = "What happens to connections to destinations without an entry; as MeshConfig says when not given."},
 };
 SCHEMA(sidecar_schema, "Sidecar", sidecar, sidecar_fields);
 
@@ -225,6 +219,8 @@ static void check_ingress(const struct check *c, const struct sidecar *s)
         if (in->port && in->port->number == 0)
             FAIL(c, check_member(in->port->node, "number"), FIND_VALUE,
                  "number must be from 1 to 65535");
+        if (in->port && str_eq(in->port->protocol, STR("HTTP_PROXY")))
+            FAIL(c, check_member(in->port->node, "protocol"), FIND_UNSUPPORTED, "a forward proxy is for calls of this host: HTTP_PROXY belongs to egress");
         for (size_t j = 0; in->port && j < i; j++) {
             if (s->ingress[j].port && in->port->number &&
                 in->port->number == s->ingress[j].port->number) {
@@ -255,13 +251,13 @@ static void check_egress_listener(const struct check *c, const struct sidecar *s
     if (!e->port) {
         if (i + 1 != s->egress_count)
             FAIL(c, e->node, FIND_VALUE, "only the last egress entry may leave out port");
-        else if (e->bind.n || e->capture == SIDECAR_CAPTURE_NONE)
-            FAIL(c, check_member(e->node, e->bind.n ? "bind" : "captureMode"), FIND_NOT_YET,
-                 "addresses for ports that no entry names are not supported yet")
-                ->hint = STR("give an entry with port for each");
+        else if (is_socket)
+            FAIL(c, check_member(e->node, "bind"), FIND_REQUIRED, "a unix socket needs port: {number: 0, protocol: HTTP}");
+        else if (e->bind.n)
+            check_bound(c, e->node, e->capture);
         return;
     }
-    if (e->bind.n && !is_socket)
+    if (e->bind.n && !is_socket && !str_eq(e->port->protocol, STR("HTTP_PROXY")))
         check_bound(c, e->node, e->capture);
     if (e->bind.n && !is_socket && !is_loopback(e->bind))
         WARN(c, check_member(e->node, "bind"),
@@ -325,9 +321,6 @@ static void check_outbound(const struct check *c, const struct outbound_policy *
 {
     struct err err;
 
-    if (p->mode == OUTBOUND_REGISTRY_ONLY && check_absent(p->node, "mode"))
-        FAIL(c, p->node, FIND_NOT_YET, "outboundTrafficPolicy without mode is REGISTRY_ONLY, which is not supported yet")
-            ->hint = STR(NEEDS_ALL);
     if (!p->egress_proxy)
         return;
     if (p->mode != OUTBOUND_ALLOW_ANY)

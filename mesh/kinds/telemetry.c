@@ -1,11 +1,24 @@
 #include "mesh/kinds/telemetry.h"
 
 #include "mesh/expr/cel.h"
+#include "mesh/expr/header_format.h"
 #include "mesh/kinds/check.h"
+
+static bool is_for_logs(enum attribute a)
+{
+    return a == ATTRIBUTE_EXPRESSION || attribute_scope(a) == SCOPE_SHOWN;
+}
+
+/* Of a tag. */
+static int check_formatter(struct str text, struct err *err)
+{
+    enum attribute hidden = header_format_find(text, is_for_logs);
+
+    return hidden != ATTRIBUTE_NONE ? err_set(err, ERR_UNSUPPORTED, "%%%.*s%% in a tag", STR_ARG(attribute_name(BY_OPERATOR, hidden))) : log_format_check(text, err);
+}
 
 /* Rows of designated initialisers, which clang-format 14 cannot lay out (it even crashes). */
 /* clang-format off */
-
 
 static const struct field_value mode_values[] = {
     SCHEMA_VALUE("CLIENT_AND_SERVER", TELEMETRY_BOTH),
@@ -52,7 +65,7 @@ static const struct field header_fields[] = {
 static SCHEMA(header_schema, "RequestHeader", tag_source, header_fields);
 
 static const struct field formatter_fields[] = {
-    {"value", FIELD_STRING, SCHEMA_AT(tag_source, value), .flags = FIELD_REQUIRED,
+    {"value", FIELD_STRING, SCHEMA_AT(tag_source, value), .flags = FIELD_REQUIRED, .check = check_formatter,
      .meaning = "Operators of the access log, such as %REQUESTED_SERVER_NAME%."},
 };
 static SCHEMA(formatter_schema, "Formatter", tag_source, formatter_fields);
@@ -65,7 +78,7 @@ static const struct field tag_fields[] = {
     {"header", FIELD_MESSAGE, SCHEMA_AT(custom_tag, header), .message = &header_schema,
      .oneof = "type", .meaning = "A header of the request."},
     {"formatter", FIELD_MESSAGE, SCHEMA_AT(custom_tag, formatter), .message = &formatter_schema,
-     .oneof = "type", .meaning = "A piece of an access log."},
+     .oneof = "type", .meaning = "Operators of access logs."},
 };
 static SCHEMA(tag_schema, "CustomTag", custom_tag, tag_fields);
 
@@ -76,19 +89,17 @@ static const struct field tracing_fields[] = {
      .meaning = "Where spans go; the first is used, the mesh's default when not given."},
     {"randomSamplingPercentage", FIELD_DOUBLE, SCHEMA_HAS(tracing, sampling), SCHEMA_BOUNDS(0, 100),
      .def = 1, .flags = FIELD_BOUNDED,
-     .meaning = "Share of requests that are traced where nobody before decided."},
+     .meaning = "Percentage of requests that are traced, where no proxy before has decided."},
     {"disableSpanReporting", FIELD_BOOL, SCHEMA_HAS(tracing, disabled),
      .meaning = "Report no spans, but hand on what callers sent."},
     {"customTags", FIELD_NAMED_MESSAGES, SCHEMA_LIST(tracing, tags), .message = &tag_schema,
      .check = common_check_word, .meaning = "Further tags of each span."},
-    {"useRequestIdForTraceSampling", FIELD_ANY,
-     SCHEMA_UNSUPPORTED("it is about how Envoy makes request ids; leave it out"),
-     .meaning = "Sample by x-request-id."},
+    {"useRequestIdForTraceSampling", FIELD_BOOL, SCHEMA_HAS(tracing, by_request_id), .def = 1,
+     .meaning = "Whether X-Request-Id decides on sampling, and tells what was decided."},
     {"enableIstioTags", FIELD_BOOL, SCHEMA_HAS(tracing, istio_tags), .def = 1,
      .meaning = "Whether spans get Istio's tags."},
-    {"disableContextPropagation", FIELD_ANY,
-     SCHEMA_UNSUPPORTED("remove the headers with VirtualService http.headers.request.remove"),
-     .meaning = "Strip trace headers."},
+    {"disableContextPropagation", FIELD_BOOL, SCHEMA_HAS(tracing, hidden),
+     .meaning = "Take the headers of traces out of requests, for egress gateways; spans are reported all the same."},
 };
 static SCHEMA(tracing_schema, "Tracing", tracing, tracing_fields);
 
@@ -148,7 +159,7 @@ static const struct field metrics_fields[] = {
     {"providers", FIELD_MESSAGES, SCHEMA_LIST(metrics, providers), .message = &provider_schema,
      .meaning = "Who collects them; the mesh's default, prometheus, when not given."},
     {"overrides", FIELD_MESSAGES, SCHEMA_LIST(metrics, overrides), .message = &override_schema,
-     .meaning = "Changes to the usual metrics, in order; the later one holds."},
+     .meaning = "Changes to the usual metrics, in order; later ones override earlier ones."},
     {"reportingInterval", FIELD_DURATION, SCHEMA_AT(metrics, reporting_interval_ns),
      .flags = FIELD_FINE, .def = 5000000000, .meaning = "How often long connections are counted."},
 };
@@ -157,7 +168,7 @@ static SCHEMA(metrics_schema, "Metrics", metrics, metrics_fields);
 /* ---- access log ---- */
 
 static const struct field filter_fields[] = {
-    {"expression", FIELD_STRING, SCHEMA_AT(log_filter, expression), .flags = FIELD_REQUIRED, .check = cel_check,
+    {"expression", FIELD_STRING, SCHEMA_AT(log_filter, expression), .flags = FIELD_REQUIRED, .check = cel_check_whole,
      .meaning = "Expression (CEL) that is true for what is logged."},
 };
 static SCHEMA(filter_schema, "Filter", log_filter, filter_fields);
@@ -178,9 +189,9 @@ static SCHEMA(logging_schema, "AccessLogging", access_logging, logging_fields);
 static const struct field telemetry_fields[] = {
     POLICY_TARGET_ROWS(telemetry),
     {"tracing", FIELD_MESSAGES, SCHEMA_LIST(telemetry, tracing), .message = &tracing_schema,
-     .meaning = "Traces; the first entry is used."},
+     .meaning = "Traces. Of several entries for one side, later ones override earlier ones."},
     {"metrics", FIELD_MESSAGES, SCHEMA_LIST(telemetry, metrics), .message = &metrics_schema,
-     .meaning = "Metrics, and what is different in them."},
+     .meaning = "Metrics and changes to their labels."},
     {"accessLogging", FIELD_MESSAGES, SCHEMA_LIST(telemetry, access_logging),
      .message = &logging_schema, .meaning = "Access logs."},
 };
@@ -214,7 +225,7 @@ static void check_tags(const struct check *c, const struct tracing *x)
 static void check_tracing(const struct check *c, const struct telemetry *t)
 {
     if (t->tracing_count > 1)
-        WARN(c, check_member(t->node, "tracing"), "only the first entry of tracing is used");
+        WARN(c, check_member(t->node, "tracing"), "of several entries for one side the later ones go over the earlier ones");
     for (size_t i = 0; i < t->tracing_count; i++) {
         const struct tracing *x = &t->tracing[i];
 
@@ -236,8 +247,10 @@ static void check_label(const struct check *c, const struct node *override, cons
         FAIL(c, at, FIND_REQUIRED, "operation UPSERT needs value");
     if (g->operation == TAG_REMOVE && check_given(g->node, "value"))
         FAIL(c, check_member(g->node, "value"), FIND_VALUE, "operation REMOVE takes no value");
-    else if (g->value.n && cel_check(g->value, &err))
+    else if (g->value.n && cel_check_whole(g->value, &err) && err.code != ERR_UNSUPPORTED)
         WARN(c, check_member(g->node, "value"), "%s, so the label stays as it is", err.text);
+    else if (g->value.n && cel_check_whole(g->value, &err))
+        FAIL(c, check_member(g->node, "value"), FIND_NOT_YET, "%s is not supported yet", err.text);
 }
 
 static void check_overrides(const struct check *c, const struct metrics *m)
@@ -249,6 +262,8 @@ static void check_overrides(const struct check *c, const struct metrics *m)
 
         if (custom && custom->kind == NODE_STRING && custom->text.n == 0)
             FAIL(c, custom, FIND_VALUE, "customMetric must not be empty; leave it out");
+        else if (custom)
+            WARN(c, custom, "the override changes nothing: metrics that can be changed have a name in metric");
         for (size_t j = 0; j < o->tags_count; j++)
             check_label(c, o->node, &o->tags[j]);
     }

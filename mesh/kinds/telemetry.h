@@ -36,7 +36,7 @@ struct tracing {
     struct telemetry_match match;
     struct provider_ref *providers;
     size_t providers_count;
-    bool has_sampling, has_disabled, disabled, has_istio_tags, istio_tags;
+    bool has_sampling, has_disabled, disabled, has_by_request_id, by_request_id, has_istio_tags, istio_tags, has_hidden, hidden;
     double sampling; /* percent */
     struct named_tag *tags;
     size_t tags_count;

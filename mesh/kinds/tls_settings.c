@@ -60,7 +60,7 @@ static const struct field_value tls_modes[] = {
     {"PASSTHROUGH", SERVER_TLS_PASSTHROUGH, FIELD_BUILT, NULL, 0},
     {"SIMPLE", SERVER_TLS_SIMPLE, FIELD_BUILT, NULL, 0},
     {"MUTUAL", SERVER_TLS_MUTUAL, FIELD_BUILT, NULL, 0},
-    {"AUTO_PASSTHROUGH", SERVER_TLS_AUTO_PASSTHROUGH, FIELD_NOT_YET, NULL, 0},
+    {"AUTO_PASSTHROUGH", SERVER_TLS_AUTO_PASSTHROUGH, FIELD_BUILT, NULL, 0},
     {"ISTIO_MUTUAL", SERVER_TLS_ISTIO_MUTUAL, FIELD_BUILT, NULL, 0},
     {"OPTIONAL_MUTUAL", SERVER_TLS_OPTIONAL_MUTUAL, FIELD_BUILT, NULL, 0},
     {.name = NULL},
@@ -200,21 +200,25 @@ static bool is_known_cipher(struct str s)
     return s.n > 0 && str_has(STR("!-+@["), s.p[0]); /* an operator of OpenSSL's list language */
 }
 
-static void check_ciphers(const struct check *c, const struct server_tls *t)
+void check_cipher_list(const struct check *c, const struct node *node, const struct str *list, size_t count)
 {
-    for (size_t i = 0; i < t->cipher_suites_count; i++) {
-        const struct node *at = check_element(t->node, "cipherSuites", i);
+    for (size_t i = 0; i < count; i++) {
+        const struct node *at = check_element(node, "cipherSuites", i);
 
-        if (!is_known_cipher(t->cipher_suites[i]))
-            WARN(c, at, "\"%.*s\" is not a cipher that is known; it is left out",
-                 STR_ARG(t->cipher_suites[i]));
+        if (!is_known_cipher(list[i]))
+            WARN(c, at, "\"%.*s\" is not a cipher that is known; it is left out", STR_ARG(list[i]));
         for (size_t j = 0; j < i; j++) {
-            if (str_eq(t->cipher_suites[i], t->cipher_suites[j])) {
-                WARN(c, at, "the cipher \"%.*s\" is given twice", STR_ARG(t->cipher_suites[i]));
+            if (str_eq(list[i], list[j])) {
+                WARN(c, at, "the cipher \"%.*s\" is given twice", STR_ARG(list[i]));
                 break;
             }
         }
     }
+}
+
+static void check_ciphers(const struct check *c, const struct server_tls *t)
+{
+    check_cipher_list(c, t->node, t->cipher_suites, t->cipher_suites_count);
     if ((t->min_version == TLS_VERSION_1_0 || t->min_version == TLS_VERSION_1_1) &&
         t->cipher_suites_count == 0)
         WARN(c, check_member(t->node, "minProtocolVersion"),

@@ -54,5 +54,9 @@ struct server_tls {
 bool tls_parse_spki(struct str s, uint8_t out[HASH_BYTES]) MUST_USE;
 bool tls_parse_hash(struct str s, uint8_t out[HASH_BYTES]) MUST_USE;
 
+struct check;
+/* Warns of cipherSuites that nobody knows, or twice. */
+void check_cipher_list(const struct check *c, const struct node *node, const struct str *list, size_t count);
+
 extern const struct schema server_tls_schema;
 extern const struct field_value tls_versions[];

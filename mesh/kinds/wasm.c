@@ -2,6 +2,7 @@
 
 #include "mesh/base/buf.h"
 #include "mesh/kinds/check.h"
+#include "mesh/expr/script.h"
 #include "mesh/expr/url.h"
 
 static bool is_url(struct str s, struct url *u, struct err *err)
@@ -84,7 +85,7 @@ static const struct field_value fail_values[] = {
 static const struct field_value type_values[] = {
     SCHEMA_VALUE("UNSPECIFIED_PLUGIN_TYPE", PLUGIN_UNSPECIFIED),
     SCHEMA_VALUE("HTTP", PLUGIN_HTTP),
-    SCHEMA_VALUE("NETWORK", PLUGIN_NETWORK),
+    {"NETWORK", PLUGIN_NETWORK, FIELD_NOT_YET, NULL, 0},
     {.name = NULL},
 };
 
@@ -135,9 +136,8 @@ static SCHEMA(match_schema, "TrafficSelector", traffic_selector, match_fields);
      .meaning = "Digest that the module must have."},                                              \
     {"imagePullPolicy", FIELD_ENUM, SCHEMA_AT(wasm_module, pull), .values = pull_values,           \
      .meaning = "When it is fetched again; IfNotPresent, but Always for the tag latest."},         \
-    {"imagePullSecret", FIELD_ANY,                                                                 \
-     SCHEMA_UNSUPPORTED("it names a Secret of Kubernetes; fetch the module with file://"),         \
-     .meaning = "Secret to fetch it with."},                                                       \
+    {"imagePullSecret", FIELD_STRING, SCHEMA_AT(wasm_module, secret),                              \
+     .meaning = "Credential of this namespace with a login (`registry`) for the image."},          \
     {"verificationKey", FIELD_ANY,                                                                 \
      SCHEMA_UNSUPPORTED("Istio never implemented it; use sha256"), .meaning = "Not used by Istio."},      \
     {"pluginConfig", FIELD_OBJECT, SCHEMA_AT(wasm_module, config),                                 \
@@ -232,6 +232,22 @@ static void check_matches(const struct check *c, const struct traffic_selector *
     }
 }
 
+/* What cannot run is refused here, and not with the first request. */
+static void check_script(const struct check *c, const struct lua_code *lua)
+{
+    struct err err;
+    struct script *s;
+
+    if (lua->code.n == 0)
+        return; /* told already */
+    s = script_new(lua->code, NULL, NULL, &err);
+    if (!s)
+        FAIL(c, check_member(lua->node, "inlineCode"), FIND_VALUE, "inlineCode: %s", err.text);
+    else if (!script_has(s, "envoy_on_request") && !script_has(s, "envoy_on_response"))
+        WARN(c, check_member(lua->node, "inlineCode"), "the code has neither envoy_on_request nor envoy_on_response, and so does nothing");
+    script_free(s);
+}
+
 void wasm_plugin_validate(const struct check *c, const void *spec)
 {
     const struct wasm_plugin *p = spec;
@@ -250,5 +266,7 @@ void traffic_extension_validate(const struct check *c, const void *spec)
         FAIL(c, t->node, FIND_REQUIRED, "wasm or lua is required");
     if (t->wasm)
         check_module(c, t->wasm);
+    if (t->lua)
+        check_script(c, t->lua);
     check_matches(c, t->match, t->match_count);
 }

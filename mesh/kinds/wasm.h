@@ -34,6 +34,7 @@ struct traffic_selector {
 struct wasm_module {
     const struct node *node;
     struct str url, sha256, name;
+    struct str secret; /* a Credential of the document's namespace; empty: none */
     enum pull_policy pull;
     const struct node *config; /* pluginConfig, as written; NULL: none */
     enum fail_strategy fail;

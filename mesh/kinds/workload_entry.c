@@ -2,8 +2,6 @@
 
 #include "mesh/kinds/check.h"
 
-#define SOCKET_PATH_MAX 107u /* of Linux */
-
 /* One byte shorter than other names of ports: so the CRD counts. */
 static int check_port_name(struct str s, struct err *err)
 {
@@ -13,15 +11,7 @@ static int check_port_name(struct str s, struct err *err)
 
 static int check_socket(struct str s, struct err *err)
 {
-    if (!str_starts(s, STR("unix://")))
-        return 0;
-    if (!common_is_socket_path(s))
-        return err_set(err, ERR_INVALID,
-                       "\"%.*s\": a unix socket is \"unix:///path\" or \"unix://@name\"",
-                       STR_ARG(s));
-    return s.n > sizeof("unix://") - 1 + SOCKET_PATH_MAX
-               ? err_set(err, ERR_INVALID, "the path of a unix socket has at most %u bytes", SOCKET_PATH_MAX)
-               : 0;
+    return str_starts(s, STR("unix://")) ? common_check_socket(s, err) : 0;
 }
 
 static int check_address(struct str s, struct err *err)
@@ -31,7 +21,7 @@ static int check_address(struct str s, struct err *err)
     if (addr_parse_ip(s, &ip))
         return 0;
     if (str_starts(s, STR("unix://")))
-        return check_socket(s, err);
+        return common_check_socket(s, err);
     return common_check_host(s, err)
                ? err_set(err, ERR_INVALID, "\"%.*s\" is neither an IP address nor a host name", STR_ARG(s))
                : 0;
@@ -50,7 +40,7 @@ static int check_address(struct str s, struct err *err)
     {"labels", FIELD_LABELS, SCHEMA_AT(workload_entry, labels), .flags = (label_flags), .most = 256,           \
      .meaning = "Labels for selectors and subsets."},                                                          \
     {"network", FIELD_STRING, SCHEMA_AT(workload_entry, network), SCHEMA_BOUNDS(0, 2048),                      \
-     .flags = FIELD_BOUNDED, SCHEMA_NOT_YET, .meaning = "Network it is in."},                                  \
+     .flags = FIELD_BOUNDED, .meaning = "Network it is in; from others it is reached through its gateways."},   \
     {"locality", FIELD_STRING, SCHEMA_AT(workload_entry, locality), SCHEMA_BOUNDS(0, 2048),                    \
      .flags = FIELD_BOUNDED, .meaning = "region/zone/subzone."},                                               \
     {"weight", FIELD_UINT32, SCHEMA_AT(workload_entry, weight), SCHEMA_BOUNDS(0, UINT32_MAX), .def = 1,        \

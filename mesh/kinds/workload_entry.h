@@ -6,11 +6,11 @@
 
 struct workload_entry {
     const struct node *node;
-    struct str address;         /* an IP; names and unix sockets are not yet */
+    struct str address;         /* an IP, a host name or unix:///path; empty: only gateways of `network` lead there */
     struct named_number *ports; /* service port name -> real port; beats targetPort */
     size_t ports_count;
     struct labels labels;
-    struct str network; /* not yet */
+    struct str network; /* empty: everybody's */
     struct str locality;
     uint32_t weight; /* default 1; 0 is read as 1 */
     struct str service_account;

@@ -102,34 +102,58 @@ struct addr model_service_address(const struct local_service *s, const struct ad
     return at;
 }
 
-/* Of several gateways, where no service stands beside them: theirs, if it is one; else that of the host. */
-static struct str namespace_of_gateways(const struct local_service *services, size_t count, struct str ns)
+bool model_has_callers(const struct local_service *s)
 {
+    return s->calls.is_set || labels_get(&s->labels, STR(CALLERS_LABEL)).n > 0;
+}
+
+/* A program that only calls is registered like a gateway. */
+static bool is_real_gateway(const struct local_service *s)
+{
+    return s->is_gateway && !model_has_callers(s);
+}
+
+/* That of all services of the kind, if it is one; else `ns`. */
+static struct str common_namespace(const struct local_service *services, size_t count, bool of_gateways, struct str ns)
+{
+    const struct local_service *first = NULL;
+
     for (size_t i = 0; i < count; i++) {
-        if (!services[i].is_gateway || !str_eq(services[i].ns, services[0].ns))
+        if (is_real_gateway(&services[i]) != of_gateways)
+            continue;
+        if (first && !str_eq(services[i].ns, first->ns))
             return ns;
+        first = &services[i];
     }
-    return count ? services[0].ns : ns;
+    return first ? first->ns : ns;
 }
 
 struct caller model_caller(const struct local_service *services, size_t count, struct str ns)
 {
     static const struct labels none;
     const struct local_service *one = NULL, *gateway = NULL;
+    struct caller c = {.ns = ns, .labels = &none};
     size_t gateways = 0;
+    bool has_several = false; /* services, of whatever many instances */
 
     for (size_t i = 0; i < count; i++) {
-        if (!services[i].is_gateway) {
-            one = &services[i];
-        } else {
+        c.has_others = c.has_others || model_has_callers(&services[i]);
+        if (is_real_gateway(&services[i])) {
             gateway = &services[i];
             gateways++;
+        } else {
+            has_several = has_several || (one && !(str_eq(one->name, services[i].name) && str_eq(one->ns, services[i].ns)));
+            one = &services[i];
         }
     }
-    if (count == gateways && gateways == 1)
-        one = gateway;
-    else if (count - gateways != 1)
-        one = NULL;
-    return (struct caller){one, one ? one->ns : namespace_of_gateways(services, count, ns), one ? &one->labels : &none,
-                           gateways && count == gateways};
+    c.is_gateway = gateways > 0 && count == gateways;
+    if (!c.has_others)
+        c.service = c.is_gateway && gateways == 1 ? gateway : has_several ? NULL : one;
+    if (c.service) {
+        c.ns = c.service->ns;
+        c.labels = &c.service->labels;
+    } else if (c.has_others || c.is_gateway) {
+        c.ns = common_namespace(services, count, c.is_gateway, ns);
+    }
+    return c;
 }

@@ -11,8 +11,17 @@
 #include "mesh/base/arena.h"
 #include "mesh/base/map.h"
 #include "mesh/base/node.h"
+#include "mesh/schema/caller_key.h"
 
 struct object; /* mesh/document/decode.h: a decoded document */
+struct health_check;
+
+/* Says which network a workload is in. Hosts of different networks may have no route to each other. */
+#define NETWORK_LABEL "topology.istio.io/network"
+/* Of a gateway: hosts of its network come to others through it. */
+#define RELAY_LABEL "weft/relay"
+/* Of a service that has callers of its own on its host (caller_key.h): so the server knows, too. */
+#define CALLERS_LABEL "weft/callers"
 
 struct label {
     struct str key, value;
@@ -51,6 +60,7 @@ struct service {
     int64_t since_s;      /* creation of its ServiceEntry, 1 if unknown; 0: registered, or a Service */
     struct workload **workloads; /* where it runs; by catalog_build, else none */
     size_t workload_count;
+    bool has_networks; /* some of them say theirs; likewise */
     struct service *same_name; /* the next one of this fqdn; by catalog_build, else NULL */
     struct str members;        /* the resource "members/KEY" (sync.h); by catalog_build, else empty */
 };
@@ -62,14 +72,27 @@ struct member_address {
     bool is_strict;      /* nothing else is taken there */
 };
 
+/* Where other networks come in: a server of AUTO_PASSTHROUGH. */
+struct network_gateway {
+    struct str network;
+    struct str locality; /* that callers take it to be in; empty: that of the workloads behind it */
+    struct addr at;      /* for other networks */
+    struct addr own_at;  /* for its own */
+    bool is_relay;       /* hosts of its network come to others through it */
+    bool is_last_resort; /* its host may be gone */
+};
+
 /* One place where a service runs. */
 struct workload {
     struct str service; /* key */
     struct str name;    /* workload name for metrics */
     struct str ns, account;
     struct str host_id, host;   /* empty for static ones */
-    struct addr address;        /* port 0; family 0: agents look `dns_name` up */
+    struct addr address;        /* port 0; family 0: agents look `dns_name` up, or only a gateway leads there */
     struct str dns_name;
+    struct str network;         /* empty: everybody's */
+    bool is_gateway;            /* `address` is that of a gateway of `network`, which stands for workloads behind it */
+    bool is_relayed;            /* or of one of the caller's own network, which passes on to `network` */
     struct str socket;          /* "/path" or "@name" of a unix socket on the caller's host; `address` stands for it */
     bool uses_first_address;    /* of those that nameservers say, not all of them */
     struct service_port *ports; /* by name: target_port is where it listens; number 0 */
@@ -83,24 +106,37 @@ struct workload {
     uint32_t weight;
     struct str locality;
     bool is_last_resort; /* used only while no other one of the service can be: its host may be gone */
+    struct str withdrawn; /* why callers do not use it, as its agent says; empty: they may */
 };
+
+/* What a gateway does with headers that have '_' in their name. */
+enum underscores { UNDERSCORES_UNSET, UNDERSCORES_DROPPED, UNDERSCORES_PASSED };
 
 /* A service that runs on this very host behind this agent: compile's "self". */
 struct local_service {
     struct str key, ns, name, fqdn, account, identity;
+    struct str instance;   /* where several of the service are on this host; empty: there is one */
     uint16_t port;         /* what peers dial: the application's, captured; or that of `listen` */
     uint16_t service_port; /* what clients address */
     struct addr listen;    /* the agent listens here itself, nothing is captured; family 0: captured */
     struct str protocol;   /* as service_port.protocol */
     struct addr
         app; /* where to reach the application: address (127.0.0.1 or the host's) and port */
+    uint16_t metrics_port; /* where the application shows metrics of its own, and the page; 0: it has none */
+    struct str metrics_path;
     struct labels labels;
-    struct str locality; /* of the host: region/zone/subzone, or empty */
-    bool is_gateway; /* no application: labels select Gateways, port is 0 */
+    struct str locality; /* region/zone/subzone, or empty */
+    uint32_t weight;     /* among the endpoints of the service; 0: not set, which is 1 */
+    const struct health_check *check; /* NULL: none */
+    struct str withdrawn; /* why callers shall not use it: it is unhealthy, or drained; empty: they may */
+    bool is_gateway; /* no application: labels select Gateways, port is 0. With `calls`: a program that serves nothing */
     bool takes_proxy_header; /* a gateway behind a balancer that says so where connections come from */
+    enum underscores underscores;
     bool is_member; /* the agent answers mTLS there: it has the certificate, and connections to the port come to it */
     struct addr *other_addresses; /* of the host, port 0, where it does so too */
     size_t other_address_count;
+    struct caller_key calls; /* which callers of the host speak as this service */
+    bool connects; /* these call by gRPC without the agent, with certificates of their own (cmd/agent/xds.h) */
 };
 
 /* What this agent opens for callers of this host, where nothing is redirected. */
@@ -125,6 +161,10 @@ struct name_addresses {
     bool is_awaited;    /* it is being asked for the first time */
 };
 
+struct port_range {
+    uint16_t first, last;
+};
+
 struct self {
     struct str host_id, host; /* ULID, name */
     struct str ns;            /* namespace of unmapped callers, "default" */
@@ -132,25 +172,31 @@ struct self {
     struct addr *addresses;   /* all that other hosts can reach */
     size_t address_count;
     struct str locality;      /* region/zone/subzone, or empty */
+    struct str network;       /* or empty */
     struct str identity;      /* of unmapped callers: spiffe://TD/ns/NS/sa/host-ID */
     struct local_service *services;
     size_t service_count;
     bool is_uncaptured; /* nothing is redirected: callers reach only what is bound */
+    bool takes_all;     /* connections to any destination are, whatever the policy is */
     const struct local_listener *listeners;
     size_t listener_count;
     const uint16_t *own_ports; /* of the agent: no document may take them */
     size_t own_port_count;
+    const struct port_range *excluded; /* inbound ports that are never redirected */
+    size_t excluded_count;
     const struct map *issuer_keys; /* by where they are fetched -> struct issuer_keys *; NULL: there are none */
     const struct map *name_addresses; /* by dns_name of workloads -> struct name_addresses *; NULL: there are none */
 };
 
 /* Whose the calls of a host are, for rules: those of the one service, or else gateway, if there is exactly one; the host's own
- * otherwise, in the namespace of its gateways where there is nothing else. */
+ * otherwise, in the namespace of its gateways where there is nothing else. Where services say which callers are theirs
+ * (caller_key.h), all others are the host's own, in the namespace of these services if they have one in common. */
 struct caller {
     const struct local_service *service; /* NULL: the host itself */
     struct str ns;
     const struct labels *labels; /* never NULL */
     bool is_gateway; /* nothing but gateways stands there: no Sidecar is for it */
+    bool has_others; /* services of the host have callers of their own, each with its own Sidecar */
 };
 
 /* Rules in the order of the objects. */
@@ -165,11 +211,17 @@ struct host_rules {
     struct host_rule *first, *last;
 };
 
+struct resource;
+
 struct catalog {
     struct arena arena;
+    struct resource **sources; /* references, on the heap: texts of catalog_read lie in them */
+    size_t source_count;
     uint64_t revision;
     struct str epoch;
     struct str trust_domain, domain, root_namespace;
+    bool hardens_gateways; /* what they do to paths and headers where nothing else is said */
+    bool has_direct_grpc;  /* programs without a proxy may call PERMISSIVE services, too, by mutual TLS */
     struct service **services;
     size_t service_count;
     struct workload **workloads;
@@ -187,6 +239,8 @@ struct catalog {
     struct host_rules *wild_rules;
     struct map services_by_fqdn; /* in lower case -> the first struct service * of that name */
     struct map by_service; /* key -> struct service * */
+    struct network_gateway *gateways; /* of all networks; by catalog_build, else none */
+    size_t gateway_count;
     struct map
         subscribed; /* key -> non-NULL: rules and endpoints of this service are complete here */
 };
@@ -210,6 +264,7 @@ struct str labels_get(const struct labels *l, struct str key); /* empty if absen
 bool labels_match(const struct labels *have,
                   const struct labels *want); /* every wanted one equal */
 
+bool model_has_callers(const struct local_service *s);
 /* `ns`: of a host that speaks as itself. Lives as long as the services. */
 struct caller model_caller(const struct local_service *services, size_t count, struct str ns);
 

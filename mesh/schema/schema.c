@@ -7,8 +7,10 @@
 
 const struct field *schema_find(const struct schema *s, struct str name)
 {
-    for (size_t i = 0; i < s->count; i++) {
-        if (str_eq(str_from(s->fields[i].name), name))
+    for (size_t i = 0; i < s->count && name.n; i++) {
+        const char *one = s->fields[i].name;
+
+        if (one[0] == name.p[0] && str_eq(str_from(one), name))
             return &s->fields[i];
     }
     return NULL;

@@ -1,8 +1,10 @@
 /* Services that decide on requests and connections of a listener (AuthorizationPolicy, action
- * CUSTOM): Envoy's ext_authz as the proxy has it.
+ * CUSTOM): Envoy's ext_authz.
  *
  * Flow:      mesh/compile/authorizers.c makes them of MeshConfig's extensionProviders;
- * proxy/http/filter/authorizer.c asks them. Ownership: the listener's arena. Threads:   immutable.
+ *            proxy/http/filter/authorizer.c asks them.
+ * Ownership: the listener's arena.
+ * Threads:   immutable.
  */
 #pragma once
 

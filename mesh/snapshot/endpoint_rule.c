@@ -43,5 +43,6 @@ static const struct member rule_rows[] = {
     MEMBER("warmupMs", struct endpoint_rule, warmup.for_ms),
     MEMBER("warmupLeast", struct endpoint_rule, warmup.least),
     MEMBER("warmupAggression", struct endpoint_rule, warmup.aggression),
+    MEMBER("passed", struct endpoint_rule, is_passed, .is_optional = true),
 };
 const struct shape endpoint_rule_shape = SHAPE(rule_rows);

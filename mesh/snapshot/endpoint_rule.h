@@ -49,6 +49,7 @@ struct endpoint_rule {
     struct label *subset; /* only workloads that have these */
     size_t subset_count;
     struct str host_id;   /* this host */
+    bool is_passed;       /* connections bring mutual TLS from another network: no gateways, and none that speaks something else */
     struct locality_rule locality;
     enum ring_kind ring_kind; /* BALANCE_HASH, else RING_NONE */
     uint64_t ring_size;

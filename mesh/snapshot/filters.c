@@ -1,6 +1,6 @@
 #include "mesh/snapshot/filters.h"
 
-#include "mesh/snapshot/snapshot.h"
+#include "mesh/snapshot/extension.h"
 
 /* In the order of their kinds; without `config` there is none. */
 static void add(struct filter_list *list, enum filter_kind kind, const void *config, size_t count)
@@ -10,12 +10,21 @@ static void add(struct filter_list *list, enum filter_kind kind, const void *con
     list->items[list->count++] = (struct filter_instance){kind, config, count};
 }
 
+static void add_extensions(struct filter_list *list, const struct listener *l, enum extension_phase from, enum extension_phase to,
+                           enum filter_kind kind)
+{
+    for (size_t i = 0; i < l->extension_count; i++) {
+        if (l->extensions[i]->phase >= from && l->extensions[i]->phase <= to)
+            add(list, kind, l->extensions[i], 1);
+    }
+}
+
 void listener_list_filters(struct listener *l)
 {
-    size_t most = FILTER_KINDS + l->authorizer_count;
+    size_t most = FILTER_KINDS + l->authorizer_count + l->extension_count;
 
     l->filters = (struct filter_list){0};
-    if (l->authorizer_count || l->token_count || l->policy_count || l->limit_count)
+    if (l->authorizer_count || l->token_count || l->policy_count || l->limit_count || l->extension_count)
         l->filters.items = ARENA_ARRAY(&l->part.arena, most, struct filter_instance);
     for (size_t i = 0; i < l->policy_count; i++)
         policy_set_index(&l->policies[i], &l->part.arena);
@@ -24,8 +33,11 @@ void listener_list_filters(struct listener *l)
             policy_set_index(&l->authorizers[i].rules[k], &l->part.arena);
         add(&l->filters, FILTER_AUTHORIZER, &l->authorizers[i], 1);
     }
+    add_extensions(&l->filters, l, EXTENSION_AUTHN, EXTENSION_AUTHN, FILTER_EXTENSION_AUTHN);
     add(&l->filters, FILTER_TOKEN, l->tokens, l->token_count);
+    add_extensions(&l->filters, l, EXTENSION_AUTHZ, EXTENSION_AUTHZ, FILTER_EXTENSION_AUTHZ);
     add(&l->filters, FILTER_AUTHORIZATION, l->policies, l->policy_count);
+    add_extensions(&l->filters, l, EXTENSION_STATS, EXTENSION_LAST, FILTER_EXTENSION);
     add(&l->filters, FILTER_RATE_LIMIT, l->limits, l->limit_count);
 }
 

@@ -91,7 +91,7 @@ struct policy_set {
     bool is_tcp;     /* for connections that are relayed as bytes; others are for HTTP */
     struct authorization_rule *rules;
     size_t rule_count;
-    struct policy_index index; /* made by policy_set_index, and so neither printed nor hashed */
+    struct policy_index index; /* made by policy_set_index, and so neither printed nor compared */
 };
 
 void policy_set_index(struct policy_set *set, struct arena *a);

@@ -1,6 +1,5 @@
-/* Hashes: a part's canonical text is its own JSON (the admin page prints the same), with the hashes
- * of the parts that it points to behind it. So whatever is added to a part and printed takes part
- * in sharing; what is not printed does not exist. */
+/* Sharing: two parts are equal if the members that the admin page prints are (snapshot_print.h). So whatever is added to a part
+ * and printed takes part in sharing; what is not printed does not exist. Parts that are shared are told by their address. */
 #include "mesh/snapshot/snapshot_print.h"
 
 #include <ctype.h>
@@ -8,11 +7,13 @@
 #include <string.h>
 
 #include "mesh/base/buf.h"
-#include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/expr/url.h"
+#include "mesh/schema/cert_parts.h"
+#include "mesh/snapshot/directory.h"
 
+#define PART_BYTES     416u /* for texts and small lists, as most parts have: there may be ten thousands */
 #define HOST_MAX_BYTES 255u                 /* no domain is longer, so no longer Host can match one */
 #define HOST_KEY_BYTES (HOST_MAX_BYTES + 9) /* with brackets and a port */
 
@@ -20,10 +21,10 @@
 
 void *part_new(size_t bytes)
 {
-    struct part *p = mem_zalloc(bytes);
+    struct part *p = mem_zalloc(bytes + PART_BYTES);
 
     atomic_init(&p->refs, 1);
-    arena_init(&p->arena);
+    arena_init_with(&p->arena, (char *)p + bytes, PART_BYTES);
     return p;
 }
 
@@ -45,55 +46,6 @@ void part_unref(void *part)
         p->unref_children(p);
     arena_done(&p->arena);
     mem_free(p);
-}
-
-/* ---- hashes ---- */
-
-static void hash_text(struct part *p, struct buf *text)
-{
-    hash_sha256(buf_str(text), p->hash);
-    buf_clear(text);
-}
-
-static void add_hash(struct buf *text, const struct part *p)
-{
-    buf_add(text, (struct str){(const char *)p->hash, sizeof(p->hash)});
-}
-
-static bool same(const struct part *a, const struct part *b)
-{
-    return memcmp(a->hash, b->hash, sizeof(a->hash)) == 0;
-}
-
-static void hash_cluster(struct cluster *c, struct buf *text)
-{
-    if (c->endpoints) {
-        buf_json(text, c->endpoints->cluster);
-        members_print(text, &snapshot_endpoints_shape, c->endpoints);
-        hash_text(&c->endpoints->part, text);
-    }
-    members_print(text, &snapshot_cluster_shape, c);
-    hash_text(&c->part, text);
-}
-
-static void hash_table(struct route_table *t, struct buf *text)
-{
-    for (size_t i = 0; i < t->vhost_count; i++) {
-        members_print(text, &snapshot_vhost_shape, t->vhosts[i]);
-        hash_text(&t->vhosts[i]->part, text);
-    }
-    buf_json(text, t->name);
-    for (size_t i = 0; i < t->vhost_count; i++)
-        add_hash(text, &t->vhosts[i]->part);
-    hash_text(&t->part, text);
-}
-
-static void hash_listener(struct listener *l, struct buf *text)
-{
-    members_print(text, &snapshot_listener_shape, l);
-    if (l->http)
-        add_hash(text, &l->http->part);
-    hash_text(&l->part, text);
 }
 
 /* ---- route tables ---- */
@@ -157,40 +109,72 @@ static const struct vhost *find_suffix(const struct route_table *t, char *name, 
     return v;
 }
 
-/* But for "*". */
-static const struct vhost *find_named(const struct route_table *t, struct str host)
+/* The key of a Host header; 0: no domain is that long. */
+static size_t host_name(struct str host, struct str *bare, char *name)
 {
-    char name[HOST_KEY_BYTES];
-    struct str bare = url_host_of(host);
-    const struct vhost *v = NULL;
-    size_t n;
+    *bare = url_host_of(host);
+    return bare->n > HOST_MAX_BYTES ? 0 : host_key(*bare, name);
+}
 
-    if (bare.n > HOST_MAX_BYTES)
-        return NULL;
-    n = host_key(bare, name);
+static const struct vhost *find_exact(const struct route_table *t, struct str host, struct str bare, char *name, size_t n)
+{
+    const struct vhost *v = NULL;
+
     if (t->has_ports && host.n - bare.n > 1 && host.n - bare.n <= 6) {
         memcpy(name + n, host.p + bare.n, host.n - bare.n);
         v = map_get(&t->by_host, (struct str){name, n + host.n - bare.n});
     }
-    if (!v)
-        v = map_get(&t->by_host, (struct str){name, n});
-    if (!v && t->has_suffixes)
-        v = find_suffix(t, name, n);
-    return v;
+    return v ? v : map_get(&t->by_host, (struct str){name, n});
+}
+
+/* But for "*". */
+static const struct vhost *find_named(const struct route_table *t, struct str host)
+{
+    char name[HOST_KEY_BYTES];
+    struct str bare;
+    size_t n = host_name(host, &bare, name);
+    const struct vhost *v = bare.n > HOST_MAX_BYTES ? NULL : find_exact(t, host, bare, name, n);
+
+    return !v && t->has_suffixes && bare.n <= HOST_MAX_BYTES ? find_suffix(t, name, n) : v;
+}
+
+static const struct vhost *find_any(const struct route_table *t)
+{
+    return map_get(&t->by_host, STR("*"));
 }
 
 const struct vhost *route_table_find(const struct route_table *t, struct str host)
 {
     const struct vhost *v = find_named(t, host);
 
-    return v ? v : map_get(&t->by_host, STR("*"));
+    return v ? v : find_any(t);
+}
+
+static const struct vhost *find_default(const struct listener *l)
+{
+    return l->default_host.n ? route_table_find(l->http, l->default_host) : find_any(l->http);
 }
 
 const struct vhost *listener_vhost(const struct listener *l, struct str host)
 {
     const struct vhost *v = find_named(l->http, host);
 
-    return v ? v : route_table_find(l->http, l->default_host);
+    return v ? v : find_default(l);
+}
+
+const struct vhost *snapshot_vhost(const struct snapshot *s, const struct listener *l, struct str host, struct str *awaited)
+{
+    char name[HOST_KEY_BYTES];
+    struct str bare;
+    size_t n = host_name(host, &bare, name);
+    bool fits = bare.n <= HOST_MAX_BYTES;
+    const struct vhost *v = fits ? find_exact(l->http, host, bare, name, n) : NULL;
+
+    *awaited = !v && l->http->port && fits ? directory_awaited_host(s->directory, (struct str){name, n}, l->http->port) : STR_NONE;
+    if (v || awaited->n)
+        return v;
+    v = fits && l->http->has_suffixes ? find_suffix(l->http, name, n) : NULL;
+    return v ? v : find_default(l);
 }
 
 /* ---- the root ---- */
@@ -202,7 +186,11 @@ struct snapshot *snapshot_new(void)
     atomic_init(&s->refs, 1);
     arena_init(&s->arena);
     s->detection_ms = LIMIT_SNIFF_MS;
-    s->headers = (struct own_headers){.server = STR("istio-envoy"), .outbound_server = STR("envoy")};
+    s->headers = (struct own_headers){.server = STR("istio-envoy"),
+                                      .outbound_server = STR("envoy"),
+                                      .client_cert = CLIENT_CERT_APPEND,
+                                      .cert_parts = CERT_PARTS,
+                                      .gateway_cert_parts = CERT_PARTS | CERT_PART_PEM};
     map_init(&s->by_cluster);
     map_init(&s->by_outbound);
     map_init(&s->by_inbound);
@@ -225,6 +213,9 @@ struct snapshot *snapshot_unref(struct snapshot *s)
         part_unref(s->listeners[i]);
     for (size_t i = 0; i < s->cluster_count; i++)
         part_unref(s->clusters[i]);
+    for (size_t i = 0; i < s->caller_count; i++)
+        snapshot_unref(s->callers[i].rules);
+    mem_free(s->callers);
     mem_free(s->listeners);
     mem_free(s->clusters);
     map_done(&s->by_cluster);
@@ -232,6 +223,8 @@ struct snapshot *snapshot_unref(struct snapshot *s)
     map_done(&s->by_inbound);
     map_done(&s->by_bound);
     map_done(&s->by_chain);
+    part_unref(s->directory);
+    telemetry_done(&s->telemetry);
     arena_done(&s->arena);
     mem_free(s);
     return NULL;
@@ -322,43 +315,37 @@ static void index_listener(struct snapshot *s, struct listener *l)
         index_at(&s->by_bound, listener_key(&l->at, false, &k), l);
     if (l->kind == LISTENER_INBOUND)
         index_at(&s->by_inbound, listener_key(&l->at, true, &k), l);
-    if (l->block_bits)
+    if (l->takes_unknown)
+        s->unknown = l;
+    else if (l->block_bits)
         s->blocks[s->block_count++] = l;
     else if (l->kind == LISTENER_OUTBOUND && !l->is_bound)
         index_at(&s->by_outbound, listener_key(&l->at, addr_is_any(&l->at), &k), l);
 }
 
-/* What the previous root has, by name. */
+/* What the previous root has. */
 struct former {
-    struct map listeners; /* kind and name -> struct listener * */
-    struct map tables;    /* name -> struct route_table * */
-    struct map made;      /* pointer of a new table -> the table to use */
-    struct buf text;
+    const struct snapshot *previous; /* NULL: there is none */
+    size_t next;                     /* of its listeners: most keep their order */
+    struct map listeners;            /* kind and name -> place in previous->listeners; filled when the order has changed */
+    struct map tables;               /* name -> struct route_table * */
+    struct map made;                 /* pointer of a new table -> the table to use */
 };
 
-static struct str listener_name(struct arena *a, const struct listener *l)
+static void former_init(struct former *f, const struct snapshot *previous)
 {
-    return arena_printf(a, "%d %.*s", (int)l->kind, STR_ARG(l->name));
-}
+    const struct route_table *last = NULL;
 
-/* A key of a set of pointers. */
-static struct str pointer_key(const void *const *p)
-{
-    return (struct str){(const char *)p, sizeof(*p)};
-}
-
-static void former_init(struct former *f, const struct snapshot *previous, struct arena *a)
-{
+    *f = (struct former){.previous = previous};
     map_init(&f->listeners);
     map_init(&f->tables);
     map_init(&f->made);
-    buf_init(&f->text, SIZE_MAX / 2);
     for (size_t i = 0; previous && i < previous->listener_count; i++) {
-        struct listener *l = previous->listeners[i];
+        struct route_table *t = previous->listeners[i]->http;
 
-        map_put(&f->listeners, listener_name(a, l), l);
-        if (l->http)
-            map_put(&f->tables, l->http->name, l->http);
+        if (t && t != last)
+            map_put(&f->tables, t->name, t);
+        last = t;
     }
 }
 
@@ -367,25 +354,76 @@ static void former_done(struct former *f)
     map_done(&f->listeners);
     map_done(&f->tables);
     map_done(&f->made);
-    buf_done(&f->text);
 }
 
-static void share_vhosts(struct route_table *t, const struct route_table *old)
+static struct str listener_name(struct arena *a, const struct listener *l)
 {
+    return arena_printf(a, "%d %.*s", (int)l->kind, STR_ARG(l->name));
+}
+
+static bool are_namesakes(const struct listener *a, const struct listener *b)
+{
+    return a->kind == b->kind && str_eq(a->name, b->name);
+}
+
+static void index_former_listeners(struct former *f, struct arena *a)
+{
+    for (size_t i = 0; i < f->previous->listener_count; i++)
+        map_put(&f->listeners, listener_name(a, f->previous->listeners[i]), &f->previous->listeners[i]);
+}
+
+/* The previous root's listener of that name; NULL: it has none. */
+static struct listener *former_listener(struct former *f, const struct listener *l, struct arena *a)
+{
+    const struct snapshot *p = f->previous;
+    struct listener **at;
+
+    if (!p || p->listener_count == 0)
+        return NULL;
+    if (f->next < p->listener_count && are_namesakes(p->listeners[f->next], l))
+        return p->listeners[f->next++];
+    if (f->listeners.count == 0)
+        index_former_listeners(f, a);
+    at = map_get(&f->listeners, listener_name(a, l));
+    if (!at)
+        return NULL;
+    f->next = (size_t)(at - p->listeners) + 1;
+    return *at;
+}
+
+/* A key of a set of pointers. */
+static struct str pointer_key(const void *const *p)
+{
+    return (struct str){(const char *)p, sizeof(*p)};
+}
+
+static struct vhost *former_vhost(const struct route_table *old, size_t i, struct str name, struct map *by_name)
+{
+    if (i < old->vhost_count && str_eq(old->vhosts[i]->name, name))
+        return old->vhosts[i];
+    for (size_t k = 0; by_name->count == 0 && k < old->vhost_count; k++)
+        map_put(by_name, old->vhosts[k]->name, old->vhosts[k]);
+    return map_get(by_name, name);
+}
+
+/* Takes over every equal virtual host of `old`. True: these are all that both have. */
+static bool share_vhosts(struct route_table *t, const struct route_table *old)
+{
+    bool is_same = t->vhost_count == old->vhost_count;
     struct map by_name;
 
     map_init(&by_name);
-    for (size_t i = 0; i < old->vhost_count; i++)
-        map_put(&by_name, old->vhosts[i]->name, old->vhosts[i]);
     for (size_t i = 0; i < t->vhost_count; i++) {
-        struct vhost *v = map_get(&by_name, t->vhosts[i]->name);
+        struct vhost *v = former_vhost(old, i, t->vhosts[i]->name, &by_name);
 
-        if (!v || !same(&v->part, &t->vhosts[i]->part))
-            continue;
-        part_unref(t->vhosts[i]);
-        t->vhosts[i] = part_ref(v);
+        if (v && members_equal(&snapshot_vhost_shape, v, t->vhosts[i])) {
+            part_unref(t->vhosts[i]);
+            t->vhosts[i] = part_ref(v);
+        }
+        is_same = is_same && t->vhosts[i] == old->vhosts[i];
     }
     map_done(&by_name);
+    return is_same;
 }
 
 /* The table to use instead of `t`: itself, finished, or the previous root's. */
@@ -396,18 +434,12 @@ static struct route_table *seal_table(struct former *f, struct route_table *t)
 
     if (use)
         return use;
-    hash_table(t, &f->text);
     for (size_t i = 0; i < t->vhost_count; i++)
         vhost_list_filters(t->vhosts[i]);
     old = map_get(&f->tables, t->name);
-    use = t;
-    if (old && same(&old->part, &t->part)) {
-        use = old;
-    } else {
-        if (old)
-            share_vhosts(t, old);
+    use = old && share_vhosts(t, old) && t->port == old->port ? old : t;
+    if (use == t)
         index_table(t);
-    }
     map_put(&f->made, pointer_key(&p), use);
     return use;
 }
@@ -437,9 +469,8 @@ static void seal_listeners(struct snapshot *s, struct former *f, struct arena *a
             replaced[replaced_count++] = l->http;
             l->http = part_ref(use);
         }
-        hash_listener(l, &f->text);
-        old = map_get(&f->listeners, listener_name(a, l));
-        if (old && same(&old->part, &l->part)) {
+        old = former_listener(f, l, a);
+        if (old && old->http == l->http && members_equal(&snapshot_listener_shape, old, l)) {
             s->listeners[i] = part_ref(old);
             part_unref(l);
         } else {
@@ -453,22 +484,27 @@ static void seal_listeners(struct snapshot *s, struct former *f, struct arena *a
     mem_free(replaced);
 }
 
-static void seal_clusters(struct snapshot *s, struct former *f, const struct snapshot *previous)
+static void share_endpoints(struct cluster *c, const struct cluster *old)
+{
+    if (!old || !old->endpoints || !members_equal(&snapshot_endpoints_shape, old->endpoints, c->endpoints)) {
+        endpoint_set_index(c->endpoints);
+        return;
+    }
+    part_unref(c->endpoints);
+    c->endpoints = part_ref(old->endpoints);
+}
+
+static void seal_clusters(struct snapshot *s, const struct snapshot *previous)
 {
     for (size_t i = 0; i < s->cluster_count; i++) {
         struct cluster *c = s->clusters[i];
         struct cluster *old = previous ? map_get(&previous->by_cluster, c->name) : NULL;
 
-        hash_cluster(c, &f->text);
-        if (old && same(&old->part, &c->part)) {
+        if (c->endpoints && c != old)
+            share_endpoints(c, old);
+        if (old && c != old && members_equal(&snapshot_cluster_shape, old, c)) {
             s->clusters[i] = part_ref(old);
             part_unref(c);
-        } else if (old && old->endpoints && c->endpoints &&
-                   same(&old->endpoints->part, &c->endpoints->part)) {
-            part_unref(c->endpoints);
-            c->endpoints = part_ref(old->endpoints);
-        } else if (c->endpoints) {
-            endpoint_set_index(c->endpoints);
         }
         map_put(&s->by_cluster, s->clusters[i]->name, s->clusters[i]);
     }
@@ -480,9 +516,13 @@ void snapshot_seal(struct snapshot *s, const struct snapshot *previous)
     struct arena a;
 
     arena_init(&a);
-    former_init(&f, previous, &a);
+    former_init(&f, previous);
     seal_listeners(s, &f, &a);
-    seal_clusters(s, &f, previous);
+    seal_clusters(s, previous);
+    if (previous && s->directory && directory_equal(s->directory, previous->directory)) {
+        part_unref(s->directory);
+        s->directory = part_ref(previous->directory);
+    }
     former_done(&f);
     arena_done(&a);
 }
@@ -499,11 +539,21 @@ static const struct listener *block_of(const struct snapshot *s, const struct ad
     return NULL;
 }
 
+/* Of all services without rules here. */
+static const struct listener pending = {.kind = LISTENER_OUTBOUND, .name = STR_INIT("pending"), .is_pending = true};
+
+struct str snapshot_awaited(const struct snapshot *s, const struct listener *l, const struct addr *original)
+{
+    return l == &pending ? directory_awaited_at(s->directory, original) : l->service;
+}
+
 const struct listener *snapshot_outbound(const struct snapshot *s, const struct addr *original)
 {
     struct listener_key k;
     const struct listener *l = map_get(&s->by_outbound, listener_key(original, false, &k));
 
+    if (!l && directory_awaited_at(s->directory, original).n)
+        return &pending;
     l = l ? l : block_of(s, original);
     return l ? l : map_get(&s->by_outbound, listener_key(original, true, &k));
 }

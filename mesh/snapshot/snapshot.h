@@ -1,8 +1,8 @@
 /* An agent's whole configuration at one moment: what the proxy obeys. It knows nothing of Istio's kinds.
  *
  * Flow:      compile.c builds it from the visible catalog; proxy.c posts the new root to every worker.
- * Ownership: a root over immutable, content-hashed, refcounted parts (listener, route table's virtual host, cluster);
- *            one arena each. Parts whose hash did not change are shared with the previous root (snapshot_build takes it).
+ * Ownership: a root over immutable, refcounted parts (listener, route table's virtual host, cluster, endpoint set);
+ *            one arena each. Parts that did not change are shared with the previous root (snapshot_seal takes it).
  *            Everything a part points to lives in that part's arena or is another part that it references.
  * Threads:   sealed values may be read by any thread; reference counts are atomic.
  * Not here:  counters, health, load, idle connections (proxy/upstream/cluster.c, keyed by name), credentials (proxy_set_creds,
@@ -18,19 +18,23 @@
 #include "mesh/base/map.h"
 #include "mesh/expr/header_format.h"
 #include "mesh/expr/match.h"
+#include "mesh/schema/caller_key.h"
 #include "mesh/snapshot/authorizer.h"
 #include "mesh/snapshot/endpoint_rule.h"
 #include "mesh/snapshot/filters.h"
-#include "mesh/snapshot/access_log.h"
+#include "mesh/snapshot/peer_labels.h"
 #include "mesh/snapshot/policy.h"
 #include "mesh/snapshot/ring.h"
+#include "mesh/snapshot/telemetry.h"
 #include "mesh/snapshot/token_rule.h"
+
+struct extension;
+struct trace_rules;
 
 /* ---- parts ---- */
 
 struct part {
     atomic_uint refs;
-    uint8_t hash[32]; /* of its canonical text: equal hash, equal meaning */
     struct arena arena;
     void (*unref_children)(struct part *p); /* releases parts it points to; NULL if none */
 };
@@ -69,12 +73,14 @@ enum cluster_kind {
     CLUSTER_ENDPOINTS,    /* dial one of the endpoint set */
     CLUSTER_ORIGINAL_DST, /* dial where the client was going */
     CLUSTER_LOCAL,        /* inbound: the application on this host, `local` */
+    CLUSTER_NOWHERE,      /* dial nobody: for destinations that outboundTrafficPolicy refuses */
 };
 
 enum cluster_tls {
     CLUSTER_TLS_AUTO,   /* mesh mTLS where the endpoint speaks it, else plaintext */
     CLUSTER_TLS_OFF,    /* DestinationRule tls DISABLE */
     CLUSTER_TLS_MUTUAL, /* ISTIO_MUTUAL: always mesh mTLS */
+    CLUSTER_TLS_PASSED, /* AUTO_PASSTHROUGH: the client's own mesh mTLS, as it comes */
     CLUSTER_TLS_ORIGINATE,    /* SIMPLE, MUTUAL: TLS with a server outside of the mesh, by `origination` */
 };
 
@@ -107,6 +113,7 @@ struct endpoint {
     struct str socket;     /* the same, of a unix socket: "/path" or "@name"; else empty */
     bool is_mesh;          /* an agent with mTLS stands there */
     bool is_local;         /* on this very host: reached through an in-memory pair */
+    bool is_mixed;         /* a gateway of another network, with workloads of several names behind it */
     bool is_last_resort;   /* its host may be gone: used only while no other one can be */
     bool takes_plaintext;  /* BALANCE_DIALLED: called as before the mesh where its agent has gone and TLS fails */
     uint32_t weight;       /* >= 1 */
@@ -114,8 +121,11 @@ struct endpoint {
     uint32_t share;        /* index of its locality's among the set's shares, if it has any */
     struct str locality;   /* region/zone/subzone, or empty */
     struct str identity;   /* expected SPIFFE URI, empty if unknown */
+    struct str relayed_to; /* a gateway of our network, which passes on to this one; else empty */
+    struct str sni;        /* in place of the cluster's; or empty */
     /* who it is, for metrics and logs; never NULL, "unknown"/"latest" where unknown */
     struct str workload, workload_ns, app, version, canonical_service, canonical_revision, host;
+    struct str network; /* or empty */
 };
 
 /* As it was when the snapshot was made: newer ones come by proxy_set_endpoints. */
@@ -174,6 +184,7 @@ struct cluster {
     int64_t connect_timeout_ms;
     int64_t tcp_idle_ms;  /* tunnels; 0 is never */
     int64_t http_idle_ms; /* pooled connections */
+    bool keeps_clients_apart; /* a connection carries requests of one client connection alone: with NTLM a server knows a user by it */
     int64_t age_ms_max;   /* of a connection: then no new request, a tunnel is cut; 0 is none */
     enum cluster_http http;           /* what its endpoints speak */
     uint32_t requests_per_connection; /* 0 is no limit */
@@ -182,7 +193,7 @@ struct cluster {
     struct cluster_limits limits;
     struct outlier_policy outlier;
     struct tcp_probes probes;
-    struct str sni;       /* outbound_.PORT_._.SUBSET_.HOST */
+    struct str sni;       /* outbound_.PORT_.SUBSET_.HOST */
     struct origination *origination; /* CLUSTER_TLS_ORIGINATE */
     enum cluster_header proxy_header; /* PROXY protocol, said first: where the client came from */
     struct str forward_to; /* TCP: "host:port" that a forward proxy, the endpoint, is asked for; empty: it is no such proxy */
@@ -348,7 +359,7 @@ struct route {
     struct header_edits request, response;
     struct route_fault *fault; /* NULL: none */
     struct route_cors *cors;   /* NULL: none */
-    struct filter_list filters; /* of these; made by snapshot_seal, and so neither printed nor hashed */
+    struct filter_list filters; /* of these; made by snapshot_seal, and so neither printed nor compared */
     struct route_mirror *mirrors;
     size_t mirror_count;
     int64_t timeout_ms; /* whole request incl. retries; 0 is none */
@@ -371,6 +382,7 @@ struct route_table {
     struct str name; /* "80" as Istio names it, or the gateway's "http.8080" */
     struct vhost **vhosts; /* parts, referenced */
     size_t vhost_count;
+    uint16_t port;      /* of services: their names lead here, known ones without rules too; 0: of none */
     bool has_ports;     /* some domains are "name:port", tried before the name alone */
     bool has_suffixes;  /* some are ".example.com" */
     struct map by_host; /* exact domain -> struct vhost *; suffixes as ".example.com"; "*" */
@@ -381,6 +393,7 @@ struct tcp_route {
     size_t server_name_count;
     struct cidr *subnets; /* of the original destination; none is any */
     size_t subnet_count;
+    struct str pending;   /* namespace/fqdn to subscribe to first; empty: none */
     struct weighted_cluster *clusters;
     size_t cluster_count;
     uint32_t weight_total;
@@ -425,12 +438,13 @@ struct tls_termination {
     struct str client_pins;       /* "spki:HEX hash:HEX": its key or certificate is one of them; empty: any */
     unsigned min_version, max_version; /* 12 or 13 */
     struct str ciphers;           /* OpenSSL's names, space-separated; empty: ours */
+    struct str curves;            /* of the key exchange, the same */
     struct str key;               /* tells settings of one material apart */
 };
 
 /* What to do with a connection. A bound listener owns a socket at `at`: every gateway, and outbound or inbound ones where
  * nothing is redirected. The others are matched by original destination on the two capture sockets. */
-/* What a gateway tells of its clients' certificates in x-forwarded-client-cert. Source: forwardClientCertDetails. */
+/* What is told of a caller's certificate in x-forwarded-client-cert. Source: forwardClientCertDetails. */
 enum client_cert_rule {
     CLIENT_CERT_SET,     /* that of the client, alone */
     CLIENT_CERT_DROP,    /* nothing */
@@ -449,6 +463,7 @@ struct listener {
     bool is_grpc_web; /* its port is declared to be: calls of browsers become gRPC */
     struct addr at; /* bound: address and port to listen on; else outbound: virtual address and port (IP 0: any
                        address with that port), inbound: port */
+    struct str socket;        /* bound: to this unix socket, "/path" or "@name", for which `at` stands; else empty */
     unsigned block_bits;      /* outbound: `at` stands for all addresses that begin with so many bits; 0: for itself */
     struct route_table *http; /* a part; NULL: TCP only */
     struct str default_host;  /* outbound: requests whose Host `http` does not have are routed by this one; empty: by "*" */
@@ -457,7 +472,10 @@ struct listener {
     bool reads_sni;           /* the ClientHello is looked at: its chains, or its TCP routes, go by server name */
     unsigned trusted_hops;    /* of a gateway: proxies before it, whose x-forwarded-for is believed */
     enum client_cert_rule client_cert; /* of a gateway */
+    bool takes_unknown;       /* outbound: for destinations that no other listener has */
     bool takes_proxy_header;  /* connections begin with a header of the PROXY protocol */
+    bool takes_underscores;   /* of a gateway: headers with '_' in their name are passed on */
+    bool is_for_mesh;         /* of a chain: takes nothing but the mesh's mutual TLS, which it passes on */
     bool is_chain;            /* not found by its address alone: one of those of a bound listener that reads_sni */
     struct str *server_names; /* of a chain: exact or "*.suffix", lower case; none is any */
     size_t server_name_count;
@@ -477,9 +495,12 @@ struct listener {
     size_t token_count;
     struct policy_set *policies; /* inbound and gateway: who may do what */
     size_t policy_count;
-    struct filter_list filters; /* for them; made by snapshot_seal, and so neither printed nor hashed */
+    struct extension **extensions; /* parts (mesh/snapshot/extension.h) that requests pass, in their order */
+    size_t extension_count;
+    struct filter_list filters; /* for them; made by snapshot_seal, and so neither printed nor compared */
     /* who serves or speaks, for metrics */
     struct str workload, workload_ns, app, version, canonical_service, canonical_revision;
+    struct str network; /* or empty */
     struct str service_fqdn, service_name, service_ns; /* inbound */
 };
 
@@ -492,20 +513,42 @@ struct own_headers {
     struct str server, outbound_server; /* to applications of this host; empty: the endpoint's is passed on */
     bool no_request_id, no_attempt_count;
     bool no_envoy; /* other x-envoy- headers */
+    bool forwarded_host, forwarded_port; /* x-forwarded-host where a rule replaces the host, x-forwarded-port */
+    bool keeps_case;      /* names go on as HTTP/1 had them */
+    bool refuses_http10;
+    enum client_cert_rule client_cert; /* to applications; gateways have their listener's */
+    unsigned cert_parts, gateway_cert_parts; /* mesh/schema/cert_parts.h */
+};
+
+struct directory;
+struct tls_rules;
+
+/* Callers who speak as a service of this host. Their rules are a snapshot without what the host serves. */
+struct caller_rules {
+    struct str service; /* namespace/fqdn */
+    struct str identity;
+    struct caller_key who;
+    struct snapshot *rules; /* the root's own, and it lives as long */
 };
 
 struct snapshot {
     atomic_uint refs;
-    enum path_mode path_mode;
+    enum path_mode path_mode, gateway_path_mode;
+    bool has_direct_grpc; /* TLS to ports of HTTP/2 may come from gRPC programs without a proxy */
     int64_t detection_ms; /* for the first bytes on ports of agents, but for gateways' (MeshConfig.protocolDetectionTimeout); 0: no end */
     uint64_t revision; /* config revision it was built from */
     struct str epoch;
     struct str trust_domain, node; /* node: host name */
     struct str default_identity;   /* of callers nobody claims */
+    struct caller_rules *callers;  /* of the others; they go by rules of their own */
+    size_t caller_count;
     struct arena arena;            /* tables below */
     struct own_headers headers;
-    struct access_log_format access_log;
-    struct str access_log_file; /* of agents whose own settings do not say; empty: none */
+    struct tls_rules *tls; /* mesh/snapshot/tls_rules.h; NULL: nothing is said */
+    struct telemetry_set telemetry; /* of the workloads of this host */
+    struct own_labels *own_labels; /* what peers are told, by identity */
+    size_t own_label_count;
+    struct trace_rules *traces; /* mesh/snapshot/trace_rule.h; NULL: nothing is traced */
     struct listener **listeners;   /* parts */
     size_t listener_count;
     struct cluster **clusters; /* parts */
@@ -514,16 +557,26 @@ struct snapshot {
     struct map by_outbound; /* listener key (see listener_key) -> struct listener * */
     struct listener **blocks; /* the outbound ones of blocks of addresses, the smallest block first */
     size_t block_count;
+    const struct listener *unknown; /* the one that takes_unknown; NULL: such connections do not come here */
     struct map by_inbound;  /* bound ones too: in-memory pairs find them by port */
     struct map by_bound;
     struct map by_chain; /* address and server name -> struct listener * */
+    struct directory *directory; /* a part: services that callers see; NULL: they see none. directory.h */
 };
+
+/* For requests that came to such a listener. */
+static inline enum path_mode snapshot_path_mode(const struct snapshot *s, enum listener_kind kind)
+{
+    return kind == LISTENER_GATEWAY ? s->gateway_path_mode : s->path_mode;
+}
 
 struct snapshot *snapshot_ref(struct snapshot *s);
 struct snapshot *snapshot_unref(struct snapshot *s); /* NULL is fine; returns NULL */
 
 /* Lookups; NULL for none. Returned parts live as long as the caller's reference to the root (or its own part_ref). */
 const struct listener *snapshot_outbound(const struct snapshot *s, const struct addr *original); /* exact, then by block, then any:port */
+/* Of a listener that is pending: the service whose rules must be asked for. */
+struct str snapshot_awaited(const struct snapshot *s, const struct listener *l, const struct addr *original);
 const struct listener *snapshot_inbound(const struct snapshot *s, uint16_t port);
 const struct listener *snapshot_bound(const struct snapshot *s, const struct addr *at); /* the socket's address */
 /* The chain of a bound listener for a server name (lower case, may be empty): exact, then the longest wildcard, then any. */
@@ -533,13 +586,19 @@ const struct listener *snapshot_chain_of_host(const struct snapshot *s, const st
 const struct cluster *snapshot_cluster(const struct snapshot *s, struct str name);
 const struct vhost *route_table_find(const struct route_table *t, struct str host); /* as Host has it, any case */
 const struct vhost *listener_vhost(const struct listener *l, struct str host); /* the same, by `default_host` where it has one */
+/* The same, where the host may be a service without rules here: then `awaited` is its key, and NULL is returned. */
+const struct vhost *snapshot_vhost(const struct snapshot *s, const struct listener *l, struct str host, struct str *awaited);
 
-/* Builder: used by compile.c. Add parts (reference taken over), then seal: the tables are made and, where `previous` holds a
- * part of the same name and hash, that one replaces the new one. */
+/* Builder: used by compile.c. Add parts (reference taken over), then seal: the tables are made and, where `previous` holds an
+ * equal part of the same name, that one replaces the new one. */
 struct snapshot *snapshot_new(void);
 void snapshot_add_listener(struct snapshot *s, struct listener *l);
 void snapshot_add_cluster(struct snapshot *s, struct cluster *c);
 void snapshot_seal(struct snapshot *s, const struct snapshot *previous);
+
+/* More rules, for callers that `who` names; `root` is sealed, and nobody else has it yet. `rules` is taken over, and sealed. */
+void snapshot_add_caller(struct snapshot *root, const struct snapshot *previous, struct str service, const struct caller_key *who,
+                         struct snapshot *rules);
 
 /* The endpoint with that address and port, in a set of BALANCE_DIALLED; NULL: there is none. */
 const struct endpoint *endpoint_set_find(const struct endpoint_set *set, const struct addr *at);

@@ -1,5 +1,10 @@
 #include "mesh/snapshot/snapshot_print.h"
 
+#include "mesh/snapshot/directory.h"
+#include "mesh/snapshot/extension.h"
+#include "mesh/snapshot/tls_rules.h"
+#include "mesh/snapshot/trace_rule.h"
+
 static const char *const protocols[] = {[APP_SNIFF] = "sniff", [APP_HTTP] = "http", [APP_TCP] = "tcp"};
 
 /* ---- edits and weighted clusters ---- */
@@ -43,7 +48,14 @@ static bool matches_any(const void *value)
     return ((const struct match_string *)value)->kind == MATCH_ANY;
 }
 
-static const struct custom match = {print_match, matches_any};
+static bool are_same_match(const void *a, const void *b)
+{
+    const struct match_string *x = a, *y = b;
+
+    return x->kind == y->kind && str_eq(x->text, y->text);
+}
+
+static const struct custom match = {print_match, matches_any, are_same_match};
 
 #define MATCH(json, type, m) MEMBER_AS(json, type, m, AS_CUSTOM, .custom = &match, .is_optional = true)
 
@@ -216,6 +228,7 @@ static const struct member end_rows[] = {
     MEMBER("minVersion", struct tls_termination, min_version),
     MEMBER("maxVersion", struct tls_termination, max_version),
     MEMBER("ciphers", struct tls_termination, ciphers),
+    MEMBER("curves", struct tls_termination, curves, .is_optional = true),
     MEMBER("key", struct tls_termination, key),
 };
 static const struct shape end_shape = SHAPE(end_rows);
@@ -242,12 +255,16 @@ static const struct member endpoint_rows[] = {
     MEMBER("share", struct endpoint, share),
     MEMBER("locality", struct endpoint, locality),
     MEMBER("identity", struct endpoint, identity),
+    MEMBER("relayedTo", struct endpoint, relayed_to, .is_optional = true),
+    MEMBER("sni", struct endpoint, sni, .is_optional = true),
     MEMBER("workload", struct endpoint, workload),
     MEMBER("workloadNamespace", struct endpoint, workload_ns),
     MEMBER("app", struct endpoint, app),
     MEMBER("version", struct endpoint, version),
     MEMBER("canonicalService", struct endpoint, canonical_service),
     MEMBER("canonicalRevision", struct endpoint, canonical_revision),
+    MEMBER("network", struct endpoint, network, .is_optional = true),
+    MEMBER("mixed", struct endpoint, is_mixed, .is_optional = true),
     MEMBER("host", struct endpoint, host),
 };
 static const struct shape endpoint_shape = SHAPE(endpoint_rows);
@@ -294,10 +311,12 @@ static const struct member outlier_rows[] = {
 static const struct shape outlier_shape = SHAPE(outlier_rows);
 
 static const char *const cluster_kinds[] = {
-    [CLUSTER_ENDPOINTS] = "endpoints", [CLUSTER_ORIGINAL_DST] = "originalDst", [CLUSTER_LOCAL] = "local"};
+    [CLUSTER_ENDPOINTS] = "endpoints", [CLUSTER_ORIGINAL_DST] = "originalDst", [CLUSTER_LOCAL] = "local",
+    [CLUSTER_NOWHERE] = "nowhere"};
 static const char *const cluster_tls[] = {[CLUSTER_TLS_AUTO] = "auto",
                                           [CLUSTER_TLS_OFF] = "off",
                                           [CLUSTER_TLS_MUTUAL] = "mutual",
+                                          [CLUSTER_TLS_PASSED] = "passed",
                                           [CLUSTER_TLS_ORIGINATE] = "web"};
 static const char *const cluster_headers[] = {
     [CLUSTER_HEADER_NONE] = "none", [CLUSTER_HEADER_TEXT] = "text", [CLUSTER_HEADER_BINARY] = "binary"};
@@ -320,6 +339,7 @@ static const struct member cluster_rows[] = {
     MEMBER("connectTimeoutMs", struct cluster, connect_timeout_ms),
     MEMBER("tcpIdleMs", struct cluster, tcp_idle_ms),
     MEMBER("httpIdleMs", struct cluster, http_idle_ms),
+    MEMBER("keepsClientsApart", struct cluster, keeps_clients_apart, .is_optional = true),
     MEMBER("maxAgeMs", struct cluster, age_ms_max),
     NAMED("http", struct cluster, http, cluster_https),
     MEMBER("requestsPerConnection", struct cluster, requests_per_connection),
@@ -362,6 +382,7 @@ static const struct member tcp_rows[] = {
     LIST("serverNames", struct tcp_route, server_names, server_name_count, AS_TEXT),
     LIST("clusters", struct tcp_route, clusters, cluster_count, AS_OBJECT, .of = &weighted_shape),
     MEMBER("weightTotal", struct tcp_route, weight_total),
+    MEMBER("pending", struct tcp_route, pending, .is_optional = true),
 };
 static const struct shape tcp_shape = SHAPE(tcp_rows);
 
@@ -385,6 +406,12 @@ static const struct member limit_rows[] = {
     MEMBER("headers", struct limit, has_headers),
 };
 static const struct shape limit_shape = SHAPE(limit_rows);
+
+static const struct member extension_rows[] = {
+    MEMBER("name", struct extension, name),
+    MEMBER("digest", struct extension, digest),
+};
+static const struct shape extension_shape = SHAPE(extension_rows);
 
 static const struct member token_header_rows[] = {
     MEMBER("name", struct token_header, name),
@@ -528,17 +555,21 @@ static const struct member listener_rows[] = {
     MEMBER("bound", struct listener, is_bound),
     NAMED("protocol", struct listener, protocol, protocols),
     MEMBER("at", struct listener, at),
+    MEMBER("socket", struct listener, socket, .is_optional = true),
     MEMBER("blockBits", struct listener, block_bits, .is_optional = true),
     OBJECT(NULL, struct listener, http, table_name_shape, .place = PLACE_POINTER),
     MEMBER("defaultHost", struct listener, default_host),
     LIST("tcp", struct listener, tcp, tcp_count, AS_OBJECT, .of = &tcp_shape),
     MEMBER("readsSni", struct listener, reads_sni),
+    MEMBER("forMesh", struct listener, is_for_mesh),
     MEMBER("chain", struct listener, is_chain),
     MEMBER("isHttp2", struct listener, is_http2),
     MEMBER("isGrpcWeb", struct listener, is_grpc_web),
     MEMBER("trustedHops", struct listener, trusted_hops, .is_optional = true),
     NAMED("clientCert", struct listener, client_cert, client_cert_rules),
+    MEMBER("takesUnknown", struct listener, takes_unknown, .is_optional = true),
     MEMBER("takesProxyHeader", struct listener, takes_proxy_header),
+    MEMBER("takesUnderscores", struct listener, takes_underscores),
     LIST("serverNames", struct listener, server_names, server_name_count, AS_TEXT),
     OBJECT("tls", struct listener, tls, end_shape, .place = PLACE_POINTER),
     MEMBER("service", struct listener, service),
@@ -551,12 +582,14 @@ static const struct member listener_rows[] = {
     LIST("authorizers", struct listener, authorizers, authorizer_count, AS_OBJECT, .of = &authorizer_shape, .is_optional = true),
     LIST("tokens", struct listener, tokens, token_count, AS_OBJECT, .of = &token_rule_shape, .is_optional = true),
     LIST("policies", struct listener, policies, policy_count, AS_OBJECT, .of = &policy_set_shape, .is_optional = true),
+    POINTERS("extensions", struct listener, extensions, extension_count, extension_shape),
     MEMBER("workload", struct listener, workload),
     MEMBER("workloadNamespace", struct listener, workload_ns),
     MEMBER("app", struct listener, app),
     MEMBER("version", struct listener, version),
     MEMBER("canonicalService", struct listener, canonical_service),
     MEMBER("canonicalRevision", struct listener, canonical_revision),
+    MEMBER("network", struct listener, network, .is_optional = true),
     MEMBER("serviceFqdn", struct listener, service_fqdn),
     MEMBER("serviceName", struct listener, service_name),
     MEMBER("serviceNamespace", struct listener, service_ns),
@@ -581,8 +614,100 @@ static const struct member own_header_rows[] = {
     MEMBER("noRequestId", struct own_headers, no_request_id),
     MEMBER("noAttemptCount", struct own_headers, no_attempt_count),
     MEMBER("noEnvoyHeaders", struct own_headers, no_envoy),
+    MEMBER("forwardedHost", struct own_headers, forwarded_host),
+    MEMBER("forwardedPort", struct own_headers, forwarded_port),
+    MEMBER("keepsCase", struct own_headers, keeps_case),
+    MEMBER("refusesHttp10", struct own_headers, refuses_http10),
+    NAMED("clientCert", struct own_headers, client_cert, client_cert_rules),
+    MEMBER("certParts", struct own_headers, cert_parts),
+    MEMBER("gatewayCertParts", struct own_headers, gateway_cert_parts),
 };
 static const struct shape own_headers_shape = SHAPE(own_header_rows);
+
+static const char *const export_protocols[EXPORT_PROTOCOLS] = {
+    [EXPORT_ZIPKIN] = "zipkin", [EXPORT_OTLP_GRPC] = "otlp/grpc", [EXPORT_OTLP_HTTP] = "otlp/http"};
+
+static const struct member export_target_rows[] = {
+    MEMBER("provider", struct export_target, provider),
+    NAMED("protocol", struct export_target, protocol, export_protocols),
+    MEMBER("cluster", struct export_target, cluster),
+    MEMBER("path", struct export_target, path),
+    MEMBER("pending", struct export_target, pending, .is_optional = true),
+    MEMBER("timeoutMs", struct export_target, timeout_ms),
+};
+static const struct shape export_target_shape = SHAPE(export_target_rows);
+
+static const struct member trace_tag_rows[] = {
+    MEMBER("name", struct trace_tag, name),
+    MEMBER("variable", struct trace_tag, variable, .is_optional = true),
+    MEMBER("value", struct trace_tag, value.text, .is_optional = true),
+    MEMBER("otherwise", struct trace_tag, otherwise, .is_optional = true),
+};
+static const struct shape trace_tag_shape = SHAPE(trace_tag_rows);
+
+static const struct member trace_rule_rows[] = {
+    MEMBER("workload", struct trace_rule, workload),
+    MEMBER("namespace", struct trace_rule, ns),
+    OBJECT("target", struct trace_rule, target, export_target_shape),
+    MEMBER("service", struct trace_rule, service),
+    MEMBER("mesh", struct trace_rule, mesh),
+    MEMBER("share", struct trace_rule, share),
+    MEMBER("byRequestId", struct trace_rule, by_request_id),
+    MEMBER("istioTags", struct trace_rule, has_istio_tags),
+    MEMBER("shortIds", struct trace_rule, has_short_ids, .is_optional = true),
+    MEMBER("w3c", struct trace_rule, has_w3c, .is_optional = true),
+    MEMBER("hidden", struct trace_rule, is_hidden, .is_optional = true),
+    MEMBER("usualNames", struct trace_rule, has_usual_names, .is_optional = true),
+    MEMBER("environment", struct trace_rule, has_environment, .is_optional = true),
+    MEMBER("pathBytes", struct trace_rule, path_max),
+    LIST("tags", struct trace_rule, tags, tag_count, AS_OBJECT, .of = &trace_tag_shape, .is_optional = true),
+};
+static const struct shape trace_rule_shape = SHAPE(trace_rule_rows);
+
+static const struct member traces_rows[] = {
+    OBJECT("callers", struct trace_rules, callers, trace_rule_shape, .place = PLACE_POINTER),
+    LIST("services", struct trace_rules, services, service_count, AS_OBJECT, .of = &trace_rule_shape),
+};
+static const struct shape traces_shape = SHAPE(traces_rows);
+
+static void print_telemetry(struct buf *b, const void *value)
+{
+    telemetry_print(value, b);
+}
+
+static bool has_no_telemetry(const void *value)
+{
+    const struct telemetry_set *t = value;
+
+    return !t->caller && t->server_count == 0;
+}
+
+static const struct custom telemetry = {.print = print_telemetry, .is_unset = has_no_telemetry};
+
+static const struct member caller_rows[] = {
+    MEMBER("service", struct caller_rules, service),
+    MEMBER("identity", struct caller_rules, identity),
+    MEMBER("user", struct caller_rules, who.user_name, .is_optional = true),
+    MEMBER("unit", struct caller_rules, who.unit, .is_optional = true),
+    LIST("containers", struct caller_rules, who.containers, who.container_count, AS_SUBNET, .is_optional = true),
+};
+static const struct shape caller_shape = SHAPE(caller_rows);
+
+static const struct member tls_authority_rows[] = {
+    MEMBER("domains", struct tls_rule_authority, domains),
+    MEMBER("certificates", struct tls_rule_authority, certificates),
+};
+static const struct shape tls_authority_shape = SHAPE(tls_authority_rows);
+
+static const struct member tls_rule_rows[] = {
+    MEMBER("meshMinVersion", struct tls_rules, mesh_min_version),
+    MEMBER("meshCiphers", struct tls_rules, mesh_ciphers, .is_optional = true),
+    MEMBER("aliases", struct tls_rules, aliases, .is_optional = true),
+    LIST("authorities", struct tls_rules, authorities, authority_count, AS_OBJECT, .of = &tls_authority_shape, .is_optional = true),
+    MEMBER("ciphers", struct tls_rules, ciphers, .is_optional = true),
+    MEMBER("curves", struct tls_rules, curves, .is_optional = true),
+};
+static const struct shape tls_rules_shape = SHAPE(tls_rule_rows);
 
 static const struct member snapshot_rows[] = {
     MEMBER("revision", struct snapshot, revision),
@@ -590,9 +715,15 @@ static const struct member snapshot_rows[] = {
     MEMBER("trustDomain", struct snapshot, trust_domain),
     MEMBER("node", struct snapshot, node),
     MEMBER("defaultIdentity", struct snapshot, default_identity),
+    LIST("callers", struct snapshot, callers, caller_count, AS_OBJECT, .of = &caller_shape, .is_optional = true),
     NAMED("paths", struct snapshot, path_mode, path_modes),
+    NAMED("gatewayPaths", struct snapshot, gateway_path_mode, path_modes),
+    MEMBER("directGrpc", struct snapshot, has_direct_grpc),
     MEMBER("protocolDetectionMs", struct snapshot, detection_ms),
     OBJECT("headers", struct snapshot, headers, own_headers_shape),
+    OBJECT("tls", struct snapshot, tls, tls_rules_shape, .place = PLACE_POINTER, .is_optional = true),
+    OBJECT("traces", struct snapshot, traces, traces_shape, .place = PLACE_POINTER),
+    MEMBER_AS("telemetry", struct snapshot, telemetry, AS_CUSTOM, .custom = &telemetry, .is_optional = true),
     POINTERS("listeners", struct snapshot, listeners, listener_count, snapshot_listener_shape),
     POINTERS("clusters", struct snapshot, clusters, cluster_count, snapshot_cluster_shape),
 };
@@ -620,6 +751,10 @@ void snapshot_dump(const struct snapshot *s, struct buf *out)
             d.tables[d.table_count++] = t;
     }
     members_print(out, &dump_shape, &d);
+    out->n--; /* its '}' */
+    members_key(out, "awaitedServices");
+    directory_print(s->directory, out);
+    buf_addc(out, '}');
     map_done(&seen);
     arena_done(&a);
 }

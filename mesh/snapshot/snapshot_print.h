@@ -1,6 +1,6 @@
-/* JSON of a snapshot's parts. Only mesh/snapshot*.c include this.
+/* The members of a snapshot's parts. Only mesh/snapshot*.c include this.
  *
- * What is printed is what is hashed (snapshot.c), so every member that means something has its row.
+ * What is printed is what is compared (snapshot.c), so every member that means something has its row.
  */
 #pragma once
 

@@ -1,21 +1,27 @@
 #include "proxy/downstream/conn.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "mesh/base/limits.h"
 #include "mesh/base/log.h"
 #include "mesh/base/mem.h"
+#include "mesh/snapshot/directory.h"
 #include "pki/creds.h"
 #include "proxy/http/authorize.h"
 #include "proxy/http/exchange.h"
 #include "proxy/http/grpc_web.h"
+#include "proxy/http/route.h"
 #include "proxy/downstream/origdst.h"
 #include "proxy/downstream/tunnel.h"
 #include "proxy/wire/proxy_header.h"
 #include "proxy/wire/sniff.h"
 #include "proxy/wire/tls.h"
+#include "proxy/worker/draining.h"
+#include "proxy/worker/alpn.h"
 
 enum {
     N_TIMER = 1 << IO_NOTE_BITS,
@@ -26,7 +32,7 @@ enum {
 
 typedef enum conn_state step_fn(struct conn *c);
 
-static step_fn on_accept, on_header, on_park, on_sniff, on_handshake, on_http, on_tunnel, on_closed;
+static step_fn on_accept, on_header, on_park, on_sniff, on_handshake, on_labels, on_http, on_tunnel, on_closed;
 
 #define TO(state) BIT(CONN_##state)
 
@@ -41,7 +47,8 @@ static const struct {
     [CONN_HEADER]    = {"header",    on_header,    TO(ACCEPT) | TO(CLOSED),                          LIMIT_SNIFF_MS},
     [CONN_PARK]      = {"park",      on_park,      TO(ACCEPT) | TO(CLOSED),                          LIMIT_PENDING_MS},
     [CONN_SNIFF]     = {"sniff",     on_sniff,     TO(PARK) | TO(HANDSHAKE) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_SNIFF_MS},
-    [CONN_HANDSHAKE] = {"handshake", on_handshake, TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED),   LIMIT_HANDSHAKE_MS},
+    [CONN_HANDSHAKE] = {"handshake", on_handshake, TO(LABELS) | TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_HANDSHAKE_MS},
+    [CONN_LABELS]    = {"labels",    on_labels,    TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED),   LIMIT_HANDSHAKE_MS},
     [CONN_HTTP]      = {"http",      on_http,      TO(CLOSED),                                       0},
     [CONN_TUNNEL]    = {"tunnel",    on_tunnel,    TO(SNIFF) | TO(CLOSED),                           0},
     [CONN_CLOSED]    = {"closed",    on_closed,    0,                                                0},
@@ -113,16 +120,24 @@ static void forget_peer(struct conn *c)
     c->client.info.is_mutual = false;
     str_free(c->client.info.sni);
     str_free(c->client.info.xfcc);
-    c->client.info.xfcc = STR_NONE;
+    str_free(c->client.info.cert);
+    c->client.info.xfcc = c->client.info.cert = STR_NONE;
 }
 
 static enum conn_state on_accept(struct conn *c)
 {
+    struct snap *rules;
+
     if (c->client.info.original.family == 0 && !find_original(c))
         return refuse(c, OUTCOME_LOOP);
     if (!c->client.worker->snap)
         return park(c, STR_NONE);
-    c->snap = snap_ref(c->client.worker->snap);
+    rules = client_snap(&c->client);
+    if (!rules && c->client.owner.state == OWNER_GONE && owner_read_syn(c->io.watch.fd, &c->client.owner))
+        rules = client_snap(&c->client);
+    if (!rules)
+        return refuse(c, OUTCOME_NO_OWNER);
+    c->snap = snap_ref(rules);
     c->client.info.listener = client_listener(&c->client, c->snap->root);
     if (!c->client.info.listener)
         return refuse(c, OUTCOME_NO_LISTENER);
@@ -132,7 +147,7 @@ static enum conn_state on_accept(struct conn *c)
     if (c->client.info.kind == LISTENER_GATEWAY && !is_let_in(c))
         return refuse(c, OUTCOME_SOURCE_FULL);
     if (c->client.info.listener->is_pending)
-        return park(c, c->client.info.listener->service);
+        return park(c, snapshot_awaited(c->snap->root, c->client.info.listener, &c->client.info.original));
     if (c->client.by_name) /* back from waiting for rules */
         return c->client.info.listener->tls ? start_tls(c) : CONN_TUNNEL;
     if (c->is_pair) {
@@ -214,19 +229,21 @@ static enum conn_state start_tls(struct conn *c)
         tls_expect(tls, end->client_names);
         tls_expect_pins(tls, end->client_pins);
     }
-    tls_tell(tls, c->client.info.kind == LISTENER_GATEWAY ? TLS_TELL_CERT : TLS_TELL_NAMES);
+    tls_tell(tls, c->client.info.kind == LISTENER_GATEWAY ? c->snap->root->headers.gateway_cert_parts : c->snap->root->headers.cert_parts);
+    if (c->snap->root->telemetry.wants_client_cert)
+        tls_show(tls);
     c->client.info.is_tls = true;
     io_start_tls(&c->io, tls, &c->first);
     return CONN_HANDSHAKE;
 }
 
 /* The ClientHello names a server of the port; bytes that are no TLS belong to none. */
-static enum conn_state by_name(struct conn *c, enum sniff_verdict v)
+static enum conn_state by_name(struct conn *c, enum sniff_verdict v, bool is_mesh)
 {
     const struct listener *l =
         v == SNIFF_TLS ? snapshot_chain(c->snap->root, &c->client.socket_at, c->client.info.sni) : NULL;
 
-    if (!l)
+    if (!l || (l->is_for_mesh && !is_mesh))
         return refuse(c, OUTCOME_NO_LISTENER);
     c->client.info.listener = l;
     c->client.by_name = true;
@@ -235,8 +252,41 @@ static enum conn_state by_name(struct conn *c, enum sniff_verdict v)
     return l->tls ? start_tls(c) : CONN_TUNNEL;
 }
 
+/* The service that has this server name must be subscribed to first; else empty. */
+static struct str pending_by_name(const struct conn *c)
+{
+    const struct connection_info *i = &c->client.info;
+    const struct listener *l = i->listener;
+    const struct tcp_route *r;
+    struct str awaited = STR_NONE;
+
+    if (l->kind != LISTENER_OUTBOUND || i->sni.n == 0)
+        return STR_NONE;
+    if (l->http && addr_is_any(&l->at)) /* at a known address the name does not count */
+        awaited = directory_awaited_host(c->snap->root->directory, i->sni, l->http->port);
+    r = awaited.n == 0 && l->reads_sni ? route_tcp(l, &i->original, i->sni) : NULL;
+    return r ? r->pending : awaited;
+}
+
+/* Does it go to an address without an entry, unchanged? */
+static bool passes_unknown(const struct conn *c)
+{
+    const struct listener *l = c->client.info.listener;
+    const struct tcp_route *r = NULL;
+    const struct cluster *to;
+
+    if (l->kind == LISTENER_OUTBOUND && l->protocol == APP_SNIFF && (l->takes_unknown || addr_is_any(&l->at)))
+        r = route_tcp(l, &c->client.info.original, STR_NONE);
+    to = r ? snapshot_cluster(c->snap->root, r->clusters[0].cluster) : NULL;
+    return to && to->kind == CLUSTER_ORIGINAL_DST;
+}
+
 static enum conn_state sniffed_plain(struct conn *c, enum sniff_verdict v)
 {
+    struct str pending = v == SNIFF_TLS ? pending_by_name(c) : STR_NONE;
+
+    if (pending.n)
+        return park(c, pending);
     if (c->client.info.kind == LISTENER_INBOUND && c->client.info.listener->mtls == MTLS_STRICT && !c->client.info.is_mutual)
         return refuse(c, OUTCOME_STRICT_PLAINTEXT);
     if (v == SNIFF_TLS && c->client.info.kind == LISTENER_INBOUND && !c->client.info.is_tls)
@@ -269,6 +319,15 @@ static void note_sni(struct conn *c, struct str sni)
     c->client.info.sni = sni.n > 0 ? str_copy(sni) : STR_NONE;
 }
 
+/* Mutual TLS of the mesh, or what only the application understands? gRPC programs that have no proxy know none of the mesh's
+ * protocols. Where the mesh has such, an application whose port is declared to speak HTTP/2 takes no TLS itself. */
+static bool is_mesh_hello(const struct conn *c, const struct sniff_result *r)
+{
+    const struct listener *l = c->client.info.listener;
+
+    return l->mtls == MTLS_STRICT || sniff_is_mesh(r) || (l->is_http2 && c->snap->root->has_direct_grpc && sniff_has_alpn(r, STR("h2")));
+}
+
 static enum conn_state on_sniff(struct conn *c)
 {
     struct sniff_result r;
@@ -296,14 +355,15 @@ static enum conn_state on_sniff(struct conn *c)
     c->is_guess = have == 0;
     if (v == SNIFF_TLS && !c->client.info.is_tls) {
         note_sni(c, sniff_sni(&r));
-        if (c->client.info.kind == LISTENER_INBOUND && c->client.info.listener->mtls != MTLS_DISABLE &&
-            (c->client.info.listener->mtls == MTLS_STRICT || sniff_is_mesh(&r))) {
+        if (c->client.info.kind == LISTENER_INBOUND && c->client.info.listener->mtls != MTLS_DISABLE && is_mesh_hello(c, &r)) {
             speakers_note_caller(&c->client.worker->proxy->speakers, &c->peer, CALLER_MESH);
             return start_tls(c);
         }
     }
     if (c->client.info.kind == LISTENER_GATEWAY && c->client.info.listener->reads_sni && !c->client.info.is_tls)
-        return by_name(c, v);
+        return by_name(c, v, v == SNIFF_TLS && sniff_is_mesh(&r));
+    if (r.is_to_proxy && passes_unknown(c)) /* a forward proxy wants the whole URL, which is not sent on */
+        return CONN_TUNNEL;
     return sniffed_plain(c, v);
 }
 
@@ -317,6 +377,7 @@ static void keep_peer(struct conn *c)
     c->client.info.tls_version = tls_version(c->io.tls);
     c->client.info.tls_cipher = tls_cipher(c->io.tls);
     c->client.info.xfcc = tls_take_peer(c->io.tls);
+    c->client.info.cert = tls_take_shown(c->io.tls);
     if (!c->client.by_name)
         note_sni(c, sni);
     stat_add(tls_is_resumed(c->io.tls) ? &c->client.worker->live.handshakes_resumed
@@ -325,10 +386,61 @@ static void keep_peer(struct conn *c)
 }
 
 /* The client's protocol decides between HTTP and TCP, except where it names none. */
+static enum conn_state by_alpn(struct conn *c)
+{
+    if (c->client.by_name)
+        return c->client.info.listener->http ? CONN_HTTP : CONN_TUNNEL;
+    switch (alpn_find(tls_alpn(c->io.tls)).protocol) {
+    case ALPN_HTTP1:
+    case ALPN_HTTP2:
+        return CONN_HTTP;
+    case ALPN_TCP:
+        if (c->client.info.sni.n > 0)
+            return CONN_TUNNEL;
+        break; /* a caller that names no service dialled an address, and does not know what is spoken there */
+    case ALPN_ANY:
+        break;
+    }
+    return by_protocol(c, CONN_SNIFF);
+}
+
+static void send_labels(struct conn *c)
+{
+    struct str own = worker_labels(c->client.worker, c->client.info.listener->identity);
+
+    (void)io_write_str(&c->io, own.n ? own : STR("\0\0")); /* a dead io shows in what follows */
+}
+
+static enum conn_state on_labels(struct conn *c)
+{
+    char text[PEER_LABELS_MAX];
+    size_t n, size;
+
+    for (;;) {
+        enum io_step step;
+
+        n = bytes_copy_out(&c->first, 0, text, sizeof(text));
+        size = peer_labels_size(text, n);
+        if (size > sizeof(text))
+            return end(c, OUTCOME_HANDSHAKE_FAILED);
+        if (size > 0 && size <= n)
+            break;
+        step = io_read(&c->io, &c->first, sizeof(text) - n, &n);
+        if (step == IO_AGAIN)
+            return c->timed_out ? end(c, OUTCOME_HANDSHAKE_TIMEOUT) : CONN_LABELS;
+        if (step != IO_OK)
+            return end(c, OUTCOME_SNIFF_EOF);
+    }
+    if (!client_take_labels(&c->client, (struct str){text, size}))
+        return end(c, OUTCOME_HANDSHAKE_FAILED);
+    if (text[0] & PEER_LABELS_ASK)
+        send_labels(c);
+    bytes_drop(&c->first, size);
+    return by_alpn(c);
+}
+
 static enum conn_state on_handshake(struct conn *c)
 {
-    struct str alpn;
-
     switch (io_handshake(&c->io)) {
     case IO_AGAIN:
         if (!c->timed_out)
@@ -343,15 +455,7 @@ static enum conn_state on_handshake(struct conn *c)
         return end(c, OUTCOME_HANDSHAKE_FAILED);
     }
     keep_peer(c);
-    alpn = tls_alpn(c->io.tls);
-    if (c->client.by_name)
-        return c->client.info.listener->http ? CONN_HTTP : CONN_TUNNEL;
-    if (str_eq(alpn, STR("istio-h2")) || str_eq(alpn, STR("istio-http/1.1")) ||
-        str_eq(alpn, STR("h2")) || str_eq(alpn, STR("http/1.1")))
-        return CONN_HTTP;
-    if (str_eq(alpn, STR("istio-peer-exchange")) && c->client.info.sni.n > 0)
-        return CONN_TUNNEL; /* a caller that names no service dialled an address, and does not know what is spoken there */
-    return by_protocol(c, CONN_SNIFF);
+    return alpn_find(tls_alpn(c->io.tls)).has_labels ? CONN_LABELS : by_alpn(c);
 }
 
 /* ---- at work ---- */
@@ -363,17 +467,23 @@ static void on_stream(void *owner, struct stream *s)
     exchange_open(&c->client, c->client.info.listener->is_grpc_web ? grpc_web_wrap(s) : s);
 }
 
+/* Whoever calls by the mesh has left already when a port drains; others are given time. */
 static void drain(struct conn *c)
 {
-    c->client.codec->drain_idle_ms = c->client.worker->retiring ? LIMIT_RETIRE_IDLE_MS : 0;
+    c->client.codec->drain_idle_ms = c->client.worker->retiring || !c->client.worker->draining ? LIMIT_RETIRE_IDLE_MS : 0;
     codec_drain(c->client.codec);
+}
+
+static bool is_draining(const struct conn *c)
+{
+    return c->client.worker->draining || c->drained_port;
 }
 
 static void on_idle(void *owner)
 {
     struct conn *c = owner;
 
-    if (c->client.worker->draining)
+    if (is_draining(c))
         drain(c);
 }
 
@@ -401,17 +511,26 @@ static void codec_begin(struct conn *c, struct codec *codec)
     codec->tunnels = codec->connects = true;
     codec->refuses_slow = c->client.info.kind == LISTENER_GATEWAY;
     codec->server_name = client_server_name(&c->client);
-    if (c->client.worker->draining)
+    if (is_draining(c))
         drain(c);
+}
+
+/* As the mesh has it now. */
+static void set_http1(struct conn *c)
+{
+    const struct own_headers *h = &c->client.worker->snap->root->headers;
+
+    c->http1.keeps_spelling = h->keeps_case;
+    c->http1.refuses_http10 = h->refuses_http10;
 }
 
 /* What was agreed on by ALPN is spoken (RFC 7301). Where nothing was, the preface tells an HTTP/2 client. */
 static void start_http(struct conn *c)
 {
-    struct str alpn = c->io.tls ? tls_alpn(c->io.tls) : STR_NONE;
-    bool is_http1 = str_eq(alpn, STR("http/1.1")) || str_eq(alpn, STR("istio-http/1.1"));
+    enum alpn_protocol agreed = c->io.tls ? alpn_find(tls_alpn(c->io.tls)).protocol : ALPN_ANY;
+    bool is_http1 = agreed == ALPN_HTTP1;
 
-    if (str_eq(alpn, STR("h2")) || str_eq(alpn, STR("istio-h2"))) {
+    if (agreed == ALPN_HTTP2) {
         c->http2 = http2_server_new(c->client.worker->loop, &c->io, &c->first, NULL, &codec_ops, c);
         codec_begin(c, http2_codec(c->http2));
         return;
@@ -419,6 +538,7 @@ static void start_http(struct conn *c)
     http1_server_init(&c->http1, c->client.worker->loop, &c->io, &c->first, is_http1 ? &http1_only_ops : &codec_ops, c);
     c->http1.dialled = c->client.info.original;
     c->http1.takes_h2c = c->client.info.listener->is_http2;
+    set_http1(c);
     codec_begin(c, &c->http1.codec);
 }
 
@@ -509,6 +629,18 @@ void conn_note_caller(struct conn *c)
     plaintext_enter(p, &c->peer, i->original.port, loop_wall_ms(c->client.worker->loop));
 }
 
+/* Is it to a port that drains? */
+static void join_drain(struct conn *c)
+{
+    struct draining *d = c->client.worker->proxy->draining;
+    uint16_t port = c->client.info.original.port;
+
+    if (c->drained_port || c->client.info.kind == LISTENER_OUTBOUND || !draining_has(d, port))
+        return;
+    c->drained_port = port;
+    draining_enter(d, port);
+}
+
 static void close_conn(struct conn *c)
 {
     struct worker *w = c->client.worker;
@@ -535,9 +667,13 @@ static void close_conn(struct conn *c)
     str_free(c->client.info.peer_uri);
     str_free(c->client.info.sni);
     str_free(c->client.info.xfcc);
+    str_free(c->client.info.cert);
+    str_free(c->client.info.labels_text);
     if (c->is_admitted)
         admission_leave(&w->proxy->admission, &c->client.info.remote);
     callers_leave(&w->proxy->callers, &c->peer);
+    if (c->drained_port)
+        draining_leave(w->proxy->draining, c->drained_port);
     if (c->is_plaintext)
         plaintext_leave(&w->proxy->plaintext, &c->peer, c->client.info.original.port, loop_wall_ms(w->loop));
     stat_sub(&w->live.conns, 1);
@@ -595,6 +731,8 @@ static void enter(struct conn *c, enum conn_state next)
         timer_in(&c->timer, limit_ms);
     if ((next == CONN_HTTP || next == CONN_TUNNEL) && !c->is_guess)
         conn_note_caller(c);
+    if (next == CONN_HTTP || next == CONN_TUNNEL)
+        join_drain(c);
     if (next == CONN_HTTP)
         start_http(c);
     else if (next == CONN_TUNNEL)
@@ -623,6 +761,7 @@ static struct conn *conn_new(struct worker *w, enum socket_kind socket)
     struct conn *c = MEM_NEW(struct conn);
 
     c->client.worker = w;
+    c->client.info.id = w->conns_begun++ * w->proxy->worker_count + w->index + 1;
     c->client.socket = socket;
     c->started_ms = loop_now_ms(w->loop);
     c->started_wall_ms = loop_wall_ms(w->loop);
@@ -650,17 +789,21 @@ void conn_open(struct worker *w, int fd, enum socket_kind socket, const struct a
     c->client.socket_at = *socket_at;
     io_init(&c->io, &c->task, 0, fd);
     io_keepalive(&c->io, 300, 60, 5);
-    if (io_peer_addr(&c->io, &c->peer))
-        callers_enter(&w->proxy->callers, &c->peer);
-    else
+    if (socket_at->family == ADDR_SOCKET) { /* a program of this host, that went there */
+        c->peer = (struct addr){.family = 4, .ip = {127, 0, 0, 1}};
+        c->client.info.original = *socket_at;
+    } else if (!io_peer_addr(&c->io, &c->peer)) {
         c->aborted = true; /* it has gone already */
+    }
+    callers_enter(&w->proxy->callers, &c->peer);
     c->client.info.remote = c->peer;
 }
 
 void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned note_shift,
                     const struct addr *from, const struct addr *to, struct str identity, struct str xfcc,
-                    bool is_http)
+                    struct str labels, bool is_http)
 {
+    struct worker_identity *id = identity.n > 0 ? worker_identity(w, identity) : NULL;
     struct conn *c = conn_new(w, SOCKET_INBOUND);
 
     atomic_fetch_add_explicit(&w->load, 1, memory_order_relaxed);
@@ -672,6 +815,28 @@ void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned
     c->client.info.remote.port = 0;
     client_prove(&c->client, identity);
     c->client.info.xfcc = str_copy(xfcc);
+    if (id && w->snap->root->telemetry.wants_client_cert)
+        c->client.info.cert = creds_tell(id->creds);
+    c->aborted = labels.n > 0 && !client_take_labels(&c->client, labels);
+}
+
+int conn_open_inside(struct worker *w, const struct addr *from, const struct addr *to, int *error)
+{
+    struct conn *c;
+    int ends[2];
+
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends) < 0) {
+        *error = errno;
+        return -1;
+    }
+    *error = 0;
+    c = conn_new(w, SOCKET_INBOUND);
+    atomic_fetch_add_explicit(&w->load, 1, memory_order_relaxed);
+    io_init(&c->io, &c->task, 0, ends[0]);
+    c->client.info.original = *to;
+    c->client.info.remote = c->peer = *from;
+    callers_enter(&w->proxy->callers, &c->peer);
+    return ends[1];
 }
 
 /* At its next turn. */
@@ -732,10 +897,30 @@ void conns_judge(struct worker *w)
         struct conn *c = CONTAINER(at, struct conn, link);
         enum outcome why = c->state == CONN_HTTP || c->state == CONN_TUNNEL ? judge(c) : OUTCOME_NONE;
 
+        c->client.rules = NULL;
+        c->client.snap = NULL;
         if (c->client.codec)
             c->client.codec->server_name = client_server_name(&c->client);
+        set_http1(c);
         if (why != OUTCOME_NONE)
             abort_conn(c, why);
+    }
+}
+
+/* Not while a helper has its TLS: the end of the handshake asks by itself. */
+static bool is_revoked(const struct io *io)
+{
+    return io->tls && !io->job && tls_peer_is_revoked(io->tls);
+}
+
+void conns_revoke(struct worker *w)
+{
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
+        struct conn *c = CONTAINER(at, struct conn, link);
+
+        if (is_revoked(&c->io) || (c->client.codec && is_revoked(&c->client.codec->io)) ||
+            (c->tunnel && (is_revoked(&c->tunnel->down) || is_revoked(&c->tunnel->up))))
+            abort_conn(c, OUTCOME_EJECTED);
     }
 }
 
@@ -745,6 +930,21 @@ void conns_drain(struct worker *w)
         struct conn *c = CONTAINER(at, struct conn, link);
 
         if (c->state == CONN_HTTP)
+            drain(c);
+    }
+}
+
+void conns_drain_port(struct worker *w, uint16_t port, bool at_once)
+{
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
+        struct conn *c = CONTAINER(at, struct conn, link);
+
+        if ((c->state != CONN_HTTP && c->state != CONN_TUNNEL) || c->client.info.original.port != port)
+            continue;
+        join_drain(c);
+        if (c->drained_port && at_once)
+            abort_conn(c, OUTCOME_DRAINED);
+        else if (c->drained_port && c->state == CONN_HTTP)
             drain(c);
     }
 }

@@ -23,6 +23,7 @@ enum conn_state {
     CONN_PARK,
     CONN_SNIFF,
     CONN_HANDSHAKE,
+    CONN_LABELS, /* the client says who it is */
     CONN_HTTP,
     CONN_TUNNEL,
     CONN_CLOSED,
@@ -52,6 +53,7 @@ struct conn {
     bool has_header; /* the PROXY protocol's, and it was read */
     bool is_admitted; /* it counts for its address */
     bool is_plaintext; /* it counts among those that STRICT refuses */
+    uint16_t drained_port; /* its service is taken out of use, and it counts there; 0: it is not */
     struct http1 http1;
     struct http2 *http2; /* one of the two is the client's codec */
     struct tunnel *tunnel;
@@ -61,10 +63,13 @@ struct conn {
 /* Takes the descriptor; worker->load was raised for it. */
 void conn_open(struct worker *w, int fd, enum socket_kind socket, const struct addr *socket_at);
 /* The other end of `io` becomes an inbound connection from `from` (family 0: from this host) to `to` of this host, by a caller
- * who is `identity` (empty: unknown, as over plaintext), and whose certificate `xfcc` tells. */
+ * who is `identity` (empty: unknown, as over plaintext), and whose certificate `xfcc` tells; `labels` is what it says of itself. */
 void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned note_shift,
                     const struct addr *from, const struct addr *to, struct str identity, struct str xfcc,
-                    bool is_http);
+                    struct str labels, bool is_http);
+/* An inbound connection from `from` to `to` of this host, which begins with its own bytes as any other: the descriptor of its other
+ * end, non-blocking, or -1 with *error. */
+int conn_open_inside(struct worker *w, const struct addr *from, const struct addr *to, int *error);
 /* The client has spoken: remember whether it uses mutual TLS (proxy/worker/plaintext.h). */
 void conn_note_caller(struct conn *c);
 /* By this it is remembered who speaks first (proxy/worker/speakers.h). */
@@ -74,5 +79,7 @@ unsigned conn_evict(struct worker *w);
 
 /* For proxy.c's table: apply rules against plaintext to those that are open; begin nothing new on them; end all. */
 void conns_judge(struct worker *w);
+void conns_revoke(struct worker *w); /* end those whose other end is a host that was ejected */
 void conns_drain(struct worker *w);
+void conns_drain_port(struct worker *w, uint16_t port, bool at_once); /* the same for those to one port of this host */
 void conns_abort_all(struct worker *w);

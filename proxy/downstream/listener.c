@@ -7,6 +7,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "proxy/downstream/conn.h"
+#include "proxy/worker/owner.h"
 
 enum { N_ACCEPT = 1, N_PAUSE = 2 };
 
@@ -54,11 +55,17 @@ void listener_take_any(int fd)
     (void)setsockopt(fd, SOL_IP, IP_TRANSPARENT, &one, sizeof(one));
 }
 
+static void serve(struct worker *w, int fd, enum socket_kind kind, const struct addr *at)
+{
+    overload_watch(w);
+    conn_open(w, fd, kind, at);
+}
+
 static void arrive(struct post *p)
 {
     struct handoff *h = CONTAINER(p, struct handoff, post);
 
-    conn_open(h->to, h->fd, h->kind, &h->at);
+    serve(h->to, h->fd, h->kind, &h->at);
     mem_free(h);
 }
 
@@ -70,7 +77,7 @@ static void dispatch(struct listener_socket *l, int fd)
     atomic_fetch_add_explicit(&to->load, 1, memory_order_relaxed);
     stat_add(&l->worker->live.accepted, 1);
     if (to == l->worker) {
-        conn_open(to, fd, l->kind, &l->at);
+        serve(to, fd, l->kind, &l->at);
         return;
     }
     h = MEM_NEW(struct handoff);
@@ -80,7 +87,7 @@ static void dispatch(struct listener_socket *l, int fd)
 
 static bool is_full(const struct worker *w)
 {
-    return atomic_load_explicit(&w->load, memory_order_relaxed) >= w->proxy->admission.per_worker;
+    return atomic_load_explicit(&w->load, memory_order_relaxed) >= w->proxy->admission.per_worker || overload_is_closed(&w->proxy->overload);
 }
 
 static void pause_accept(struct listener_socket *l, int64_t ms)
@@ -150,6 +157,8 @@ void listeners_trim(struct worker *w)
         struct listener_socket *l = CONTAINER(at, struct listener_socket, link);
 
         next = at->next;
+        if (l->kind == SOCKET_OUTBOUND)
+            owner_keep_syn(l->watch.fd, w->snap->root->caller_count > 0);
         if (l->kind == SOCKET_BOUND && !snapshot_bound(w->snap->root, &l->at))
             listener_close(l);
     }

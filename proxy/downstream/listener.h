@@ -5,7 +5,7 @@
  *            before any byte is read.
  * Ownership: a listener_socket belongs to its worker; it is freed when its port leaves the snapshot
  *            or at the end.
- * Limits:    LIMIT_CONNECTIONS per worker and EMFILE: accepting pauses for 100 ms.
+ * Limits:    LIMIT_CONNECTIONS per worker, EMFILE and want of memory (proxy/worker/overload.h): accepting pauses for 100 ms.
  */
 #pragma once
 

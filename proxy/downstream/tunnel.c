@@ -10,6 +10,7 @@
 #include "proxy/upstream/balance_hash.h"
 #include "proxy/upstream/pick.h"
 #include "proxy/http/route.h"
+#include "proxy/telemetry/evaluate.h"
 #include "proxy/wire/silence.h"
 #include "proxy/wire/sniff.h"
 #include "proxy/worker/names.h"
@@ -210,7 +211,7 @@ static enum tunnel_state on_choose(struct tunnel *t)
     if (host.n > 0 && !names_know(t->worker, host))
         return await_name(t, host);
     if (!choose_endpoint(t))
-        return end(t, OUTCOME_NO_ENDPOINT);
+        return end(t, t->info.cluster->kind == CLUSTER_NOWHERE ? OUTCOME_UNKNOWN_DESTINATION : OUTCOME_NO_ENDPOINT);
     balance_tried_add(&t->connecting->tried, &t->info.upstream_host);
     return dial(t);
 }
@@ -274,10 +275,11 @@ static void wait_for_limits(struct tunnel *t)
 
 static void open_series(struct tunnel *t)
 {
-    if (t->series)
+    if (t->is_counted)
         return;
+    t->is_counted = true;
     t->series = metrics_series(&t->worker->metrics, NULL, SERIES_TCP, &t->info);
-    metrics_tcp(t->series, 1, 0, 0, 0);
+    metrics_tcp(&t->series, 1, 0, 0, 0);
 }
 
 /* The agent over there may have stopped since we heard of it. Who demands mutual TLS is never called without. */
@@ -305,6 +307,12 @@ static enum tunnel_state on_connect(struct tunnel *t)
     report_connect(t, OUTLIER_ANSWER, 200);
     t->info.upstream_local = u->local;
     t->info.upstream_uri = str_copy(u->peer_uri);
+    t->info.upstream_tls_version = u->tls_version;
+    t->info.upstream_tls_cipher = u->tls_cipher;
+    t->info.upstream_cert = str_copy(u->peer_cert);
+    t->info.upstream_labels_text = str_copy(u->peer_labels);
+    if (u->peer_labels.n > 0 && !peer_labels_parse(t->info.upstream_labels_text, &t->info.upstream_labels))
+        t->info.upstream_labels = (struct peer_labels){0}; /* it is known as before */
     bytes_init(&early);
     t->view = upstream_take(&t->connecting->wait, &t->up, &early, &t->task, UP_SHIFT);
     mem_free(t->connecting);
@@ -329,14 +337,14 @@ static enum tunnel_state on_connect(struct tunnel *t)
 /* ---- relay ---- */
 
 /* Move what may be moved one way. False: that side has failed. */
-static bool relay(struct io *from, struct io *to, bool *ended, uint64_t *count, int64_t *moved_ms,
+static bool relay(struct io *from, struct io *to, bool *ended, bool *is_empty, uint64_t *count, int64_t *moved_ms,
                   int64_t at_ms)
 {
     size_t budget = LIMIT_TURN_BYTES;
     struct bytes b;
 
     bytes_init(&b);
-    while (!*ended && budget > 0 && io_pending(to) < LIMIT_STREAM_HIGH) {
+    while (!*ended && !*is_empty && budget > 0 && io_pending(to) < LIMIT_STREAM_HIGH) {
         size_t n = 0;
         enum io_step step = io_read(from, &b, MIN(budget, (size_t)READ_BYTES), &n);
 
@@ -346,9 +354,8 @@ static bool relay(struct io *from, struct io *to, bool *ended, uint64_t *count, 
         } else if (step == IO_FAILED) {
             bytes_done(&b);
             return false;
-        } else if (step == IO_AGAIN) {
-            break;
         }
+        *is_empty = step == IO_AGAIN || (step == IO_OK && !from->more);
         if (n > 0) {
             *count += n;
             *moved_ms = at_ms;
@@ -454,9 +461,9 @@ static enum tunnel_state on_relay(struct tunnel *t)
         return end(t, OUTCOME_UPSTREAM_CUT);
     if (t->is_guess && hear(t) == TUNNEL_OVER)
         return TUNNEL_OVER;
-    if (!relay(&t->down, &t->up, &t->down_ended, &t->info.bytes_received, &t->moved_ms, now(t)))
+    if (!relay(&t->down, &t->up, &t->down_ended, &t->down_empty, &t->info.bytes_received, &t->moved_ms, now(t)))
         return end(t, t->up.failed && !t->down.failed ? OUTCOME_UPSTREAM_CUT : OUTCOME_CLIENT_GONE);
-    if (!relay(&t->up, &t->down, &t->up_ended, &t->info.bytes_sent, &t->moved_ms, now(t))) {
+    if (!relay(&t->up, &t->down, &t->up_ended, &t->up_empty, &t->info.bytes_sent, &t->moved_ms, now(t))) {
         if (t->is_guess && was_refused_there(t) && return_silent(t))
             return TUNNEL_OVER;
         return end(t, t->down.failed && !t->up.failed ? OUTCOME_CLIENT_GONE : OUTCOME_UPSTREAM_CUT);
@@ -482,6 +489,8 @@ static void run(struct task *task, unsigned notes)
     t->timed_out |= (notes & N_TIMER) != 0;
     t->filters.is_due |= (notes & N_FILTER) != 0;
     t->is_woken |= (notes & N_NAME) != 0;
+    t->down_empty &= (notes & IO_NOTE_READ) == 0;
+    t->up_empty &= (notes & IO_NOTE_READ << UP_SHIFT) == 0;
     next = steps[t->state].step(t);
     while (next != t->state) {
         if (!(steps[t->state].to & BIT(next))) {
@@ -533,11 +542,12 @@ struct tunnel *tunnel_open(struct conn *c, struct io *io, struct bytes *first, b
 
 static void report(struct tunnel *t)
 {
-    if (!t->series)
+    if (!t->is_counted)
         return;
-    metrics_tcp(t->series, 0, 0, t->info.bytes_sent - t->reported_sent, t->info.bytes_received - t->reported_received);
+    metrics_tcp(&t->series, 0, 0, t->info.bytes_sent - t->reported_sent, t->info.bytes_received - t->reported_received);
     t->reported_sent = t->info.bytes_sent;
     t->reported_received = t->info.bytes_received;
+    t->reported_ms = now(t);
 }
 
 /* A host that lost its power does not say so: who has sent it something hears within seconds that it is gone. */
@@ -556,7 +566,8 @@ void tunnels_report(struct worker *w)
     for (struct list_node *at = w->tunnels.next; at != &w->tunnels; at = at->next) {
         struct tunnel *t = CONTAINER(at, struct tunnel, link);
 
-        report(t);
+        if (now(t) - t->reported_ms >= telemetry_report_ms(&t->info) - LIMIT_REPORT_MS / 2) /* we come every few seconds */
+            report(t);
         look_after(t);
     }
 }
@@ -595,6 +606,8 @@ static void release(struct tunnel *t)
     task_forget(&t->task);
     list_remove(&t->link);
     str_free(t->info.upstream_uri);
+    str_free(t->info.upstream_cert);
+    str_free(t->info.upstream_labels_text);
     t->conn->tunnel = NULL;
     stat_sub(&t->worker->live.tunnels, 1);
     loop_reap(t->worker->loop, &t->reap, free_tunnel);
@@ -606,7 +619,7 @@ void tunnel_close(struct tunnel *t)
         t->info.outcome = t->conn->outcome != OUTCOME_NONE ? t->conn->outcome : OUTCOME_DRAINED;
     open_series(t);
     report(t);
-    metrics_tcp(t->series, 0, 1, 0, 0);
+    metrics_tcp(&t->series, 0, 1, 0, 0);
     t->info.ended_ms = now(t);
     worker_record_end(t->worker, &t->info);
     if (outcome_is_error(t->info.outcome) || t->info.outcome == OUTCOME_CLIENT_GONE) { /* the other side must not take a cut for an end */

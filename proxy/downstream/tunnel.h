@@ -42,6 +42,7 @@ struct tunnel {
     struct io down, up;
     struct bytes first; /* read while sniffing */
     bool up_ended, down_ended, down_eof, timed_out;
+    bool up_empty, down_empty; /* nothing is there to be read until it is noted */
     bool is_woken;    /* the addresses that it waited for may be there */
     bool has_spoken;  /* one of the sides, and it was noted which */
     bool is_plain;    /* a host of the mesh took no TLS, and is called without */
@@ -51,7 +52,9 @@ struct tunnel {
     struct cluster_view *view; /* where its connection counts; NULL: it has none yet */
     struct picked to, served_by; /* the present try, and the one before */
     uint64_t reported_received, reported_sent;
-    struct series *series; /* NULL until connected, or at the end */
+    struct series_set series;
+    int64_t reported_ms; /* the last time that its bytes were counted */
+    bool is_counted; /* by `series`, from when it is connected, or ends */
     int64_t idle_ms_max, age_ms_max; /* 0: no limit */
     bool is_lost;                    /* the endpoint's host does not answer any more */
     int64_t moved_ms, began_ms; /* last time a byte moved; when both sides were connected */

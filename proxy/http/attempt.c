@@ -1,14 +1,8 @@
 #include "proxy/http/attempt.h"
 
-#include "mesh/base/mem.h"
 #include "proxy/upstream/balance_hash.h"
 #include "proxy/http/exchange.h"
 #include "proxy/worker/names.h"
-
-static void free_attempt(struct reap *r)
-{
-    mem_free(CONTAINER(r, struct attempt, reap));
-}
 
 /* Asked for once: all tries of a request go by the same key. */
 static const uint64_t *key_hash(struct exchange *x)
@@ -41,25 +35,25 @@ static const struct addr *destination(const struct exchange *x, struct addr *nam
 
 enum outcome attempt_open(struct exchange *x, bool fresh)
 {
-    struct attempt *a = MEM_NEW(struct attempt);
+    struct attempt *a = &x->own_attempt;
     struct upstream_target target = {
         .cluster = x->info.cluster, .protocol = exchange_protocol(x, x->info.cluster), .fresh = fresh};
     const struct listener *l = x->info.listener;
     struct addr named;
 
-    a->exchange = x;
-    a->worker = x->worker;
-    a->started_ms = loop_now_ms(x->worker->loop);
+    *a = (struct attempt){.exchange = x, .worker = x->worker, .started_ms = loop_now_ms(x->worker->loop)};
     x->tried.may_repeat = !avoids_previous(x);
     x->tried.goes_remote = x->retry->goes_remote;
-    if (!pick_begin(x->worker, x->info.cluster, destination(x, &named), &x->tried, key_hash(x), &a->to)) {
-        mem_free(a);
-        return OUTCOME_NO_ENDPOINT;
-    }
+    if (!pick_begin(x->worker, x->info.cluster, destination(x, &named), &x->tried, key_hash(x), &a->to))
+        return x->info.cluster->kind == CLUSTER_NOWHERE ? OUTCOME_UNKNOWN_HOST : OUTCOME_NO_ENDPOINT;
     x->info.endpoint = a->to.endpoint;
     x->info.upstream_host = a->to.addr;
     x->info.upstream_local = (struct addr){0};
     x->info.upstream_uri = STR_NONE;
+    x->info.upstream_tls_version = x->info.upstream_tls_cipher = NULL;
+    x->info.upstream_cert = STR_NONE;
+    x->info.upstream_labels_text = STR_NONE;
+    x->info.upstream_labels = (struct peer_labels){0};
     x->info.failure[0] = 0;
     x->attempt = a;
     x->info.tries++;
@@ -68,11 +62,11 @@ enum outcome attempt_open(struct exchange *x, bool fresh)
     timer_init(&a->timer, &x->task, EXCHANGE_NOTE_TRY_TIMER);
     target.endpoint = a->to.endpoint;
     target.addr = a->to.addr;
-    target.host = http_host_name(x->request.authority);
+    target.authority = x->request.authority;
     target.source = x->client->info.remote;
     target.destination = x->client->info.original;
     target.identity = l->identity.n ? l->identity : x->snap->root->default_identity;
-    upstream_get(a->worker, &a->wait, &x->task, EXCHANGE_NOTE_UPSTREAM, &target);
+    (void)upstream_ask(a->worker, &a->wait, &x->task, EXCHANGE_NOTE_UPSTREAM, &target); /* the exchange goes on to CONNECT, and looks */
     return OUTCOME_NONE;
 }
 
@@ -80,11 +74,23 @@ enum outcome attempt_connect(struct attempt *a)
 {
     struct exchange *x = a->exchange;
     struct upstream *u = a->wait.up;
+    enum outcome why;
 
     a->reused = a->wait.reused;
     x->info.upstream_local = u->local;
     x->info.upstream_uri = arena_str(&x->arena, u->peer_uri);
-    return upstream_open(&a->wait, &x->task, EXCHANGE_UP_SHIFT, &a->stream, &a->counted);
+    x->info.upstream_tls_version = u->tls_version;
+    x->info.upstream_tls_cipher = u->tls_cipher;
+    if (u->peer_cert.n > 0)
+        x->info.upstream_cert = arena_str(&x->arena, u->peer_cert);
+    if (u->peer_labels.n > 0) {
+        x->info.upstream_labels_text = arena_str(&x->arena, u->peer_labels);
+        if (!peer_labels_parse(x->info.upstream_labels_text, &x->info.upstream_labels))
+            x->info.upstream_labels = (struct peer_labels){0}; /* it is known as before */
+    }
+    why = upstream_open(&a->wait, &x->task, EXCHANGE_UP_SHIFT, &a->stream, &a->counted);
+    x->info.upstream = a->stream;
+    return why;
 }
 
 static void count_end(const struct attempt *a, enum outcome why)
@@ -145,6 +151,7 @@ void attempt_close(struct attempt *a, enum outcome why)
     count_end(a, why);
     report_end(a, why);
     a->exchange->attempt = NULL;
+    a->exchange->info.upstream = NULL;
     if (a->stream)
         stream_release(a->stream);
     else
@@ -154,5 +161,4 @@ void attempt_close(struct attempt *a, enum outcome why)
     pick_keep(&a->exchange->served_by, &a->to); /* who tells of it still reads the endpoint */
     pick_end(&a->to);
     stat_sub(&a->worker->live.attempts, 1);
-    loop_reap(a->worker->loop, &a->reap, free_attempt);
 }

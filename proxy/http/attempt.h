@@ -2,7 +2,7 @@
  *
  * Flow:      exchange.c opens it; it chooses an endpoint, gets a connection (upstream.c) and then a
  *            stream on it. Its notes go to the exchange's task.
- * Ownership: the exchange's; attempt_close releases everything and frees later.
+ * Ownership: a part of the exchange, which has one at a time; attempt_close releases everything.
  * Limits:    the route's per-try timeout.
  */
 #pragma once
@@ -13,7 +13,6 @@
 struct exchange;
 
 struct attempt {
-    struct reap reap;
     struct exchange *exchange;
     struct worker *worker;
     struct upstream_wait wait;

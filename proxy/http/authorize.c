@@ -193,8 +193,11 @@ bool authorize(const struct policy_set *sets, size_t count, struct stream_info *
         if (set->is_tcp != (s->stream == NULL))
             continue;
         r = authorize_find(set, s);
-        if (set->action == POLICY_ALLOW ? r != NULL : r == NULL)
+        if (set->action == POLICY_ALLOW ? r != NULL : r == NULL) {
+            if (r && told) /* open connections are judged again and again, and stay allowed by whom they were */
+                s->allowed_by = arena_str(s->arena, r->name);
             continue;
+        }
         if (told)
             told(arg, set, r);
         if (set->is_dry_run || set->action == POLICY_AUDIT)

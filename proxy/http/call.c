@@ -152,7 +152,7 @@ static void begin(struct call *c, const struct call_options *o)
         .endpoint = c->to.endpoint,
         .addr = c->to.addr,
         .identity = o->identity.n ? o->identity : o->snap->root->default_identity,
-        .host = o->host,
+        .authority = o->host,
         .protocol = o->protocol,
     };
 

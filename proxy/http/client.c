@@ -12,8 +12,67 @@ void client_prove(struct client *c, struct str uri)
         c->info.peer = (struct identity){0};
 }
 
-/* What documents say of an address comes first, then the hosts of the mesh, then what holds for a port of any address. A
- * connection to a host that has just left the mesh is on its way all the same, and goes there. */
+bool client_take_labels(struct client *c, struct str message)
+{
+    c->info.labels_text = str_copy(message);
+    c->info.labels_hash = str_hash(message);
+    return peer_labels_parse(c->info.labels_text, &c->info.labels);
+}
+
+/* Does a program of this host, or a container, call others by it? */
+static bool is_outbound(const struct client *c, const struct snapshot *s)
+{
+    const struct listener *l = c->socket == SOCKET_BOUND ? snapshot_bound(s, &c->socket_at) : NULL;
+
+    return c->socket == SOCKET_OUTBOUND || (l && l->kind == LISTENER_OUTBOUND);
+}
+
+/* A service that has an address of this host for all callers keeps it: its own rules may not have it. */
+static bool has_rules(const struct client *c, const struct snapshot *s)
+{
+    return c->socket != SOCKET_BOUND || snapshot_bound(s, &c->socket_at);
+}
+
+static struct snap *find_part(struct client *c, struct snap *whole)
+{
+    struct worker *w = c->worker;
+    struct snap *best = whole;
+    unsigned closest = 0;
+
+    if (!w->owners)
+        w->owners = owners_new();
+    if (c->owner.state == OWNER_UNASKED)
+        c->owner = owner_find(w->owners, &c->info.remote, &c->info.original);
+    if (c->owner.state == OWNER_GONE)
+        return NULL;
+    for (size_t i = 0; i < whole->root->caller_count; i++) {
+        const struct caller_rules *r = &whole->root->callers[i];
+        unsigned fits = owner_fits(w->owners, &c->owner, &c->info.remote, &r->who);
+
+        if (fits == OWNER_PERHAPS)
+            return NULL;
+        if (fits > closest && has_rules(c, r->rules)) {
+            closest = fits;
+            best = &whole->callers[i];
+        }
+    }
+    return best;
+}
+
+struct snap *client_snap(struct client *c)
+{
+    struct snap *whole = c->worker->snap;
+
+    if (whole->root->caller_count == 0 || !is_outbound(c, whole->root))
+        return whole;
+    if (!c->snap)
+        c->snap = find_part(c, whole);
+    return c->snap;
+}
+
+/* What documents say of an address comes first, then the hosts of the mesh, then what holds for a port of any address, then
+ * what holds for all others. Where that is nothing, a connection to a host that has just left the mesh is on its way all the
+ * same, and goes there. */
 static const struct listener *outbound_listener(const struct client *c, const struct snapshot *s)
 {
     const struct addr *at = &c->info.original;
@@ -22,6 +81,7 @@ static const struct listener *outbound_listener(const struct client *c, const st
     if (addr_is_virtual(at) || (l && l->at.family && addr_same_ip(&l->at, at)))
         return l;
     members = snapshot_members(s);
+    l = l ? l : s->unknown;
     if (members && (!l || pick_has_dialled(c->worker, snapshot_cluster(s, members->tcp[0].clusters[0].cluster), at)))
         return members;
     return l;
@@ -46,11 +106,20 @@ const struct listener *client_listener(const struct client *c, const struct snap
     return NULL;
 }
 
+const struct listener *client_current_listener(struct client *c, const struct snapshot *s)
+{
+    if (c->rules != s) {
+        c->current = client_listener(c, s);
+        c->rules = c->socket == SOCKET_BOUND ? s : NULL; /* of others it depends on more than the snapshot */
+    }
+    return c->current;
+}
+
 bool client_is_misdirected(const struct client *c, const struct listener *l, const struct snapshot *s, struct str host)
 {
     const struct listener *other;
 
-    if (!l->is_chain || !l->tls)
+    if (!l->is_chain || !l->tls || str_eq(http_host_only(host), c->info.sni))
         return false;
     other = snapshot_chain_of_host(s, &c->socket_at, host);
     return other && other != l;

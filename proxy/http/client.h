@@ -8,6 +8,7 @@
 
 #include "proxy/telemetry/outcome.h"
 #include "proxy/telemetry/stream_info.h"
+#include "proxy/worker/owner.h"
 #include "proxy/worker/worker.h"
 
 struct client {
@@ -17,14 +18,24 @@ struct client {
     struct addr socket_at;      /* the listening socket's address */
     bool by_name;               /* its listener is a chain, found by the server name */
     bool is_http2;
+    const struct snapshot *rules;   /* whose listener `current` is; NULL: it is to be looked for */
+    const struct listener *current;
+    struct owner owner;         /* the program that calls; asked for where it counts */
+    struct snap *snap;          /* its part of the worker's snapshot; NULL: it is to be looked for. conn.c clears it with the next one */
     struct codec *codec;        /* NULL: none yet, or it speaks no HTTP */
     struct list_node exchanges; /* under way */
 };
 
 /* Who is there is `uri` (copied), as a certificate of the mesh or this very host has it; empty: nobody. */
 void client_prove(struct client *c, struct str uri);
+/* What the client says of itself: a message of peer_labels.h (copied). False: it is none. */
+bool client_take_labels(struct client *c, struct str message) MUST_USE;
+/* The worker's snapshot, or the part of it that is for this caller; NULL: it has gone, and nobody knows whose it was. */
+struct snap *client_snap(struct client *c);
 /* The listener of this connection in a snapshot; NULL for none. */
 const struct listener *client_listener(const struct client *c, const struct snapshot *s);
+/* The same for a request: `s` is the worker's snapshot, and conn.c clears c->rules with the next one. */
+const struct listener *client_current_listener(struct client *c, const struct snapshot *s);
 /* At a gateway that has several TLS servers at one address: `host` is for another than `l`, the one that this connection has
  * named. It may ask for other certificates of clients, so it is not reached by way of this one. Source: RFC 9110 section
  * 15.5.20. */

@@ -95,6 +95,16 @@ static enum outcome rewrite_path(struct exchange *x, const struct route_rewrite 
     return why;
 }
 
+/* Behind those that proxies before us have replaced. */
+static void add_forwarded_host(struct exchange *x)
+{
+    struct str before = http_list(&x->request, STR("x-forwarded-host"), false, &x->arena), host = x->request.authority;
+
+    if (before.n > 0)
+        host = arena_printf(&x->arena, "%.*s,%.*s", STR_ARG(before), STR_ARG(host));
+    http_set(&x->request, STR("x-forwarded-host"), host);
+}
+
 enum outcome edit_request(struct exchange *x)
 {
     const struct route_rewrite *r = &x->route->rewrite;
@@ -111,6 +121,8 @@ enum outcome edit_request(struct exchange *x)
     if (authority.n) {
         if (!x->snap->root->headers.no_envoy)
             http_set(&x->request, STR("x-envoy-original-host"), x->request.authority);
+        if (x->snap->root->headers.forwarded_host)
+            add_forwarded_host(x);
         x->request.authority = authority;
     }
     return rewrite_path(x, r);

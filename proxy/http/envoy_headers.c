@@ -1,5 +1,7 @@
 #include "proxy/http/envoy_headers.h"
 
+#include <string.h>
+
 #include "mesh/snapshot/retry_word.h"
 #include "proxy/http/exchange.h"
 
@@ -48,6 +50,8 @@ static const struct {
     {STR_INIT("hedge-on-per-try-timeout"), FROM_ANYWHERE},
     {STR_INIT("force-trace"), FROM_ANYWHERE},
     {STR_INIT("ip-tags"), FROM_ANYWHERE},
+    {STR_INIT("peer-metadata"), FROM_ANYWHERE}, /* Istio's; agents tell each other before the first request */
+    {STR_INIT("peer-metadata-id"), FROM_ANYWHERE},
     {STR_INIT("internal"), FROM_EDGE},
     {STR_INIT("external-address"), FROM_EDGE},
     {STR_INIT("original-path"), FROM_EDGE},
@@ -58,13 +62,13 @@ static const struct {
 };
 /* clang-format on */
 
-/* COUNT(rows): it is none of them. */
-static size_t row_of(struct str name)
+/* COUNT(rows): it is none of them. Asked for every field of every request, several times: the comparison becomes one of numbers. */
+static inline size_t row_of(struct str name)
 {
     struct str rest;
     size_t i = 0;
 
-    if (!str_starts(name, STR(PREFIX)))
+    if (name.n < sizeof(PREFIX) || memcmp(name.p, PREFIX, sizeof(PREFIX) - 1) != 0)
         return COUNT(rows);
     rest = str_sub(name, sizeof(PREFIX) - 1, name.n);
     while (i < COUNT(rows) && !str_eq(rest, rows[i].name))
@@ -87,16 +91,19 @@ void envoy_headers_drop(const struct exchange *x, struct http_head *h)
     h->count = kept;
 }
 
-/* Takes those of `wanted` out, with the value that comes first; empty: there is none. Which there
- * were. */
+/* Takes those of `wanted` out, with the value that comes first; empty: there is none. Which there were; 0: `values` is not set. */
 static unsigned take(struct http_head *h, unsigned wanted, struct str values[OBEYED])
 {
     unsigned found = 0;
     size_t kept = 0;
 
+    while (kept < h->count && row_of(h->fields[kept].name) >= OBEYED)
+        kept++;
+    if (kept == h->count) /* as in most requests */
+        return 0;
     for (size_t i = 0; i < OBEYED; i++)
         values[i] = STR_NONE;
-    for (size_t i = 0; i < h->count; i++) {
+    for (size_t i = kept; i < h->count; i++) {
         struct http_field f = h->fields[i];
         size_t row = row_of(f.name);
 

@@ -9,6 +9,7 @@
 #include "mesh/base/log.h"
 #include "mesh/base/mem.h"
 #include "proxy/http/edit.h"
+#include "proxy/http/extension.h"
 #include "proxy/http/filter.h"
 #include "proxy/http/mirror.h"
 #include "proxy/http/path.h"
@@ -18,9 +19,10 @@
 
 typedef enum exchange_state step_fn(struct exchange *x);
 
-static step_fn on_begin, on_authenticate, on_route, on_park, on_filter, on_connect, on_await, on_backoff, on_relay, on_over;
+static step_fn on_begin, on_authenticate, on_route, on_park, on_filter, on_connect, on_await, on_backoff, on_relay, on_finish, on_over;
 
 #define TO(state) BIT(EXCHANGE_##state)
+#define ENDS      (TO(OVER) | TO(FINISH))
 
 #define TRIES_UNSENT 3 /* of a request that no endpoint has seen */
 
@@ -31,15 +33,16 @@ static const struct {
     unsigned to;
     int64_t limit_ms; /* of `wait`; the route's timeout covers the rest */
 } steps[EXCHANGE_STATES] = {
-    [EXCHANGE_BEGIN]        = {"begin",        on_begin,        TO(PARK) | TO(AUTHENTICATE) | TO(ROUTE) | TO(OVER), 0},
-    [EXCHANGE_AUTHENTICATE] = {"authenticate", on_authenticate, TO(PARK) | TO(ROUTE) | TO(OVER),                    0},
-    [EXCHANGE_ROUTE]        = {"route",        on_route,        TO(PARK) | TO(FILTER) | TO(OVER),                   0},
-    [EXCHANGE_PARK]         = {"park",         on_park,         TO(BEGIN) | TO(OVER),                               LIMIT_PENDING_MS},
-    [EXCHANGE_FILTER]       = {"filter",       on_filter,       TO(CONNECT) | TO(OVER),                             0},
-    [EXCHANGE_CONNECT]      = {"connect",      on_connect,      TO(AWAIT) | TO(BACKOFF) | TO(OVER),                 0},
-    [EXCHANGE_AWAIT]        = {"await",        on_await,        TO(BACKOFF) | TO(RELAY) | TO(OVER),                 0},
-    [EXCHANGE_BACKOFF]      = {"backoff",      on_backoff,      TO(CONNECT) | TO(OVER),                             0},
-    [EXCHANGE_RELAY]        = {"relay",        on_relay,        TO(OVER),                                           0},
+    [EXCHANGE_BEGIN]        = {"begin",        on_begin,        TO(PARK) | TO(AUTHENTICATE) | TO(ROUTE) | ENDS, 0},
+    [EXCHANGE_AUTHENTICATE] = {"authenticate", on_authenticate, TO(PARK) | TO(ROUTE) | ENDS,                    0},
+    [EXCHANGE_ROUTE]        = {"route",        on_route,        TO(PARK) | TO(FILTER) | ENDS,                   0},
+    [EXCHANGE_PARK]         = {"park",         on_park,         TO(BEGIN) | ENDS,                               LIMIT_PENDING_MS},
+    [EXCHANGE_FILTER]       = {"filter",       on_filter,       TO(CONNECT) | ENDS,                             0},
+    [EXCHANGE_CONNECT]      = {"connect",      on_connect,      TO(AWAIT) | TO(BACKOFF) | ENDS,                 0},
+    [EXCHANGE_AWAIT]        = {"await",        on_await,        TO(BACKOFF) | TO(RELAY) | ENDS,                 0},
+    [EXCHANGE_BACKOFF]      = {"backoff",      on_backoff,      TO(CONNECT) | ENDS,                             0},
+    [EXCHANGE_RELAY]        = {"relay",        on_relay,        ENDS,                                           0},
+    [EXCHANGE_FINISH]       = {"finish",       on_finish,       TO(OVER),                                           LIMIT_EXTENSION_MS},
     [EXCHANGE_OVER]         = {"over",         on_over,         0,                                                  0},
 };
 /* clang-format on */
@@ -63,7 +66,7 @@ static enum exchange_state end(struct exchange *x, enum outcome why)
 /* What comes back is judged anew, by rules that are whole. */
 static void forget_rules(struct exchange *x)
 {
-    filters_end(&x->filters);
+    filters_undo(&x->filters);
     snap_unref(x->snap);
     x->snap = NULL;
     x->info.rules = NULL;
@@ -92,7 +95,9 @@ static enum outcome find_route(struct exchange *x, struct str *pending)
     }
     if (!x->info.listener->http)
         return OUTCOME_NO_ROUTE;
-    v = listener_vhost(x->info.listener, x->down->in_head.authority);
+    v = snapshot_vhost(x->snap->root, x->info.listener, x->down->in_head.authority, pending);
+    if (pending->n > 0)
+        return OUTCOME_NONE;
     if (!v)
         return OUTCOME_NO_ROUTE;
     switch (route_find(v, &x->down->in_head, &x->info, &x->route)) {
@@ -130,32 +135,47 @@ static void complete_authority(struct exchange *x)
         h->authority = arena_str(&x->arena, str_from(addr_format(&x->client->info.original, text)));
 }
 
+/* From here on extensions stand between the client and the exchange. */
+static void extend(struct exchange *x)
+{
+    x->down = extension_flow_new(x->down, &x->filters);
+    x->info.stream = x->down;
+    stream_own(x->down, &x->task, EXCHANGE_DOWN_SHIFT);
+}
+
 /* Each request is judged by the rules of its moment, whatever they were when its connection began. */
 static enum exchange_state on_begin(struct exchange *x)
 {
+    struct snap *rules = client_snap(x->client);
     const struct listener *l;
 
-    x->snap = x->filters.snap = snap_ref(x->worker->snap);
+    x->snap = x->filters.snap = snap_ref(rules ? rules : x->worker->snap);
     x->info.rules = x->snap->root;
-    l = x->info.listener = client_listener(x->client, x->snap->root);
+    l = x->info.listener = client_current_listener(x->client, x->snap->root);
+    if (!rules)
+        return end(x, OUTCOME_NO_OWNER);
     if (!l)
         return exchange_fail(x, OUTCOME_NO_ROUTE);
     if (x->client->info.kind == LISTENER_INBOUND && l->mtls == MTLS_STRICT && !x->client->info.is_mutual) {
         stat_add(&x->worker->live.strict_refused, 1);
         return end(x, OUTCOME_STRICT_PLAINTEXT);
     }
+    if (x->worker->refused_share > 0 && overload_refuses(x->worker))
+        return exchange_fail(x, OUTCOME_OVERLOAD);
     complete_authority(x);
     if (x->down->in_head.authority.n == 0)
         return exchange_fail(x, OUTCOME_NO_HOST);
     if (client_is_misdirected(x->client, l, x->snap->root, x->down->in_head.authority))
         return exchange_fail(x, OUTCOME_MISDIRECTED);
-    if (!path_normalise(x->snap->root->path_mode, x->down->in_head.path, &x->arena, &x->down->in_head.path))
+    if (!path_normalise(snapshot_path_mode(x->snap->root, l->kind), x->down->in_head.path, &x->arena, &x->down->in_head.path))
         return exchange_fail(x, OUTCOME_BAD_PATH);
     exchange_sanitize_head(x);
     if (l->is_pending)
-        return park(x, l->service);
+        return park(x, snapshot_awaited(x->snap->root, l, &x->client->info.original));
     if (l->filters.count == 0)
         return EXCHANGE_ROUTE;
+    if (l->extension_count > 0 && !x->filters.extensions)
+        extend(x);
     filters_begin(&x->filters, &l->filters, NULL);
     return EXCHANGE_AUTHENTICATE;
 }
@@ -235,6 +255,8 @@ static enum exchange_state forward(struct exchange *x)
 
     if (!x->info.cluster)
         return exchange_fail(x, OUTCOME_NO_CLUSTER);
+    if (x->filters.extensions)
+        extension_flow_open(&x->filters);
     why = exchange_prepare(x);
     if (why == OUTCOME_NONE)
         why = attempt_open(x, false);
@@ -342,13 +364,17 @@ static void arm_timers(struct exchange *x)
 
 /* ---- tries ---- */
 
+static void take_failure(struct exchange *x)
+{
+    if (x->attempt && x->attempt->wait.failure[0])
+        str_fit(x->info.failure, sizeof(x->info.failure), str_from(x->attempt->wait.failure));
+}
+
 static void close_try(struct exchange *x, enum outcome why)
 {
-    if (!x->attempt)
-        return;
-    if (x->attempt->wait.failure[0])
-        str_fit(x->info.failure, sizeof(x->info.failure), str_from(x->attempt->wait.failure));
-    attempt_close(x->attempt, why);
+    take_failure(x);
+    if (x->attempt)
+        attempt_close(x->attempt, why);
 }
 
 static bool can_repeat(const struct exchange *x)
@@ -395,8 +421,9 @@ static bool begin_retry(struct exchange *x)
     return true;
 }
 
-static enum exchange_state retry(struct exchange *x, enum outcome why)
+static enum exchange_state retry(struct exchange *x, enum outcome why, const struct http_head *head)
 {
+    exchange_note_try(x, why, head);
     close_try(x, why);
     x->retries++;
     stat_add(&x->worker->live.retries, 1);
@@ -421,13 +448,14 @@ static enum exchange_state try_failed(struct exchange *x, enum outcome why,
     if (can_repeat(x) && stale) {
         x->free_retry_used = true;
         x->want_fresh = x->attempt->wait.target.protocol == UPSTREAM_HTTP1; /* the others of the pool may be as dead */
+        exchange_note_try(x, why, NULL);
         close_try(x, OUTCOME_NONE);
         timer_in(&x->wait, 0);
         return EXCHANGE_BACKOFF;
     }
     if (can_repeat(x) && ((wanted && x->retries < policy->attempts) || may_go_elsewhere(x, why))) {
         if (begin_retry(x))
-            return retry(x, why);
+            return retry(x, why, head);
     } else if (wanted && policy->attempts > 0) {
         x->info.flags |= RF_URX;
     }
@@ -601,6 +629,12 @@ static enum exchange_state on_relay(struct exchange *x)
     return EXCHANGE_RELAY;
 }
 
+/* An answer of our own that extensions have not let go yet. */
+static enum exchange_state on_finish(struct exchange *x)
+{
+    return x->down->out_ended || x->waited ? EXCHANGE_OVER : EXCHANGE_FINISH;
+}
+
 static enum exchange_state on_over(struct exchange *x)
 {
     (void)x; /* enter() did everything */
@@ -631,10 +665,11 @@ static void close_exchange(struct exchange *x)
 
     if (x->info.outcome == OUTCOME_CLIENT_GONE && !x->responded)
         x->info.status = 0;
+    take_failure(x);
+    log_end(x);
+    exchange_tell(x); /* logs may ask for trailers, which go with the try */
     close_try(x, x->info.outcome);
     end_retry(x);
-    log_end(x);
-    exchange_tell(x);
     worker_unpark(&x->park);
     filters_end(&x->filters);
     mirrors_abandon(x);
@@ -648,6 +683,7 @@ static void close_exchange(struct exchange *x)
     timer_stop(&x->report);
     task_forget(&x->task);
     list_remove(&x->link);
+    list_remove(&x->unanswered);
     snap_unref(x->snap);
     arena_done(&x->arena);
     stat_sub(&w->live.exchanges, 1);
@@ -722,7 +758,7 @@ static void begin_info(struct exchange *x, const struct client *c, const struct 
     x->info.started_wall_ms = loop_wall_ms(c->worker->loop) - (now - x->info.started_ms);
     x->info.is_grpc = grpc_is(&s->in_head);
     x->info.grpc_status = -1;
-    x->info.request_head_bytes = exchange_head_bytes(&s->in_head);
+    x->info.request_head_bytes = http_head_bytes(&s->in_head);
 }
 
 static void begin_filters(struct exchange *x)
@@ -750,6 +786,7 @@ void exchange_open(struct client *c, struct stream *s)
     list_init(&x->park.link);
     list_init(&x->mirrors);
     list_push(&c->exchanges, &x->link);
+    list_push(&c->worker->unanswered, &x->unanswered);
     task_init(&x->task, c->worker->loop, run);
     timer_init(&x->timer, &x->task, EXCHANGE_NOTE_TIMER);
     timer_init(&x->wait, &x->task, EXCHANGE_NOTE_WAIT);

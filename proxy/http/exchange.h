@@ -27,6 +27,7 @@ enum exchange_state {
     EXCHANGE_AWAIT, /* sending, no response head yet */
     EXCHANGE_BACKOFF,
     EXCHANGE_RELAY, /* the response streams back */
+    EXCHANGE_FINISH, /* our own answer passes the extensions */
     EXCHANGE_OVER,
     EXCHANGE_STATES
 };
@@ -51,6 +52,7 @@ struct exchange {
     struct timer wait;  /* parked, or backing off */
     struct reap reap;
     struct list_node link; /* in client->exchanges */
+    struct list_node unanswered; /* in worker->unanswered */
     struct park park;
     struct client *client;
     struct worker *worker;
@@ -63,7 +65,9 @@ struct exchange {
     const struct weighted_cluster *target; /* of the route; NULL: it has none */
     struct filter_chain filters;
     struct list_node mirrors; /* that are still fed */
-    struct attempt *attempt;
+    struct trace *trace; /* NULL: nobody is told of a span */
+    struct attempt *attempt; /* the one under way: own_attempt; NULL: there is none */
+    struct attempt own_attempt;
     struct balance_tried tried;
     struct picked served_by; /* the last try that has ended */
     uint64_t hash;         /* of the caller's key, if it has one */
@@ -89,3 +93,5 @@ void exchange_open(struct client *c, struct stream *s);
 enum upstream_protocol exchange_protocol(const struct exchange *x, const struct cluster *c);
 /* Its connection goes away: end at once. */
 void exchange_abort(struct exchange *x, enum outcome why);
+/* Note those that wait for an answer for long, for people who ask why (recorder.h). */
+void exchanges_report(struct worker *w);

@@ -30,12 +30,11 @@ void exchange_pump_request(struct exchange *x);
 
 /* ---- exchange_response.c ---- */
 
-size_t exchange_head_bytes(const struct http_head *h);
 void exchange_start_response(struct exchange *x);
 void exchange_pass_informational(struct exchange *x);
 void exchange_pump_response(struct exchange *x);
 
-/* Answers of our own. Both end the exchange: EXCHANGE_OVER. */
+/* Answers of our own. Both end the exchange: EXCHANGE_OVER, or EXCHANGE_FINISH while extensions have the answer. */
 enum exchange_state exchange_fail(struct exchange *x, enum outcome why); /* as the outcome says */
 enum exchange_state exchange_local_reply(struct exchange *x, enum outcome why, struct http_head *h,
                                     struct str body);
@@ -45,4 +44,6 @@ enum exchange_state exchange_local_reply(struct exchange *x, enum outcome why, s
 void exchange_watch_messages(struct exchange *x); /* some may have passed: they are to be counted in a while */
 /* Messages of a gRPC call that nobody counted yet; the end of the call counts the last. */
 void exchange_count_messages(struct exchange *x);
+/* The try is repeated: what became of it is told with the request. `head`: what the endpoint answered; NULL: nothing. */
+void exchange_note_try(struct exchange *x, enum outcome why, const struct http_head *head);
 void exchange_tell(struct exchange *x); /* that it has ended: count it, and write its line */

@@ -1,22 +1,40 @@
 /* What is told of a request when it has ended: its series and its access line. */
 #include "proxy/http/exchange_parts.h"
+#include "proxy/http/trace.h"
+#include "proxy/telemetry/evaluate.h"
 
 void exchange_watch_messages(struct exchange *x)
 {
     if (x->report.at_ms == 0 && (x->up_messages.messages != x->up_reported || x->down_messages.messages != x->down_reported))
-        timer_in(&x->report, LIMIT_REPORT_MS);
+        timer_in(&x->report, telemetry_report_ms(&x->info));
 }
 
 void exchange_count_messages(struct exchange *x)
 {
     uint64_t up = x->up_messages.messages - x->up_reported;
     uint64_t down = x->down_messages.messages - x->down_reported;
+    struct series_set set;
 
     if (up + down == 0)
         return;
-    metrics_messages(metrics_series(&x->worker->metrics, NULL, SERIES_MESSAGES, &x->info), up, down);
+    set = metrics_series(&x->worker->metrics, NULL, SERIES_MESSAGES, &x->info);
+    metrics_messages(&set, up, down);
     x->up_reported += up;
     x->down_reported += down;
+}
+
+#define FAILED_TRIES_BYTES 300u /* then no more are named */
+
+void exchange_note_try(struct exchange *x, enum outcome why, const struct http_head *head)
+{
+    struct str before = x->info.failed_tries;
+    const char *failure = x->attempt->wait.failure;
+    char at[ADDR_TEXT_MAX], status[STR_UINT_MAX];
+    struct str reason = head ? str_of_uint(head->status, status) : str_from(failure[0] ? failure : outcome_text(why));
+
+    if (before.n < FAILED_TRIES_BYTES)
+        x->info.failed_tries = arena_printf(&x->arena, "%.*s%s%s: %.*s", STR_ARG(before), before.n ? ", " : "",
+                                            addr_format(&x->info.upstream_host, at), STR_ARG(reason));
 }
 
 /* What the labels of a request come from. */
@@ -29,7 +47,7 @@ static struct metric_key key_of(const struct exchange *x)
         .listener = s->listener,
         .cluster = s->cluster,
         .endpoint = s->endpoint,
-        .peer = str_hash(peer) + s->is_grpc,
+        .peer = str_hash(peer) + s->client->labels_hash + (s->upstream_labels_text.n ? str_hash(s->upstream_labels_text) : 0) + s->is_grpc,
         .code = s->status,
         .flags = outcome_flag(s->outcome) | s->flags,
         .grpc_status = s->grpc_status,
@@ -38,13 +56,15 @@ static struct metric_key key_of(const struct exchange *x)
 
 static void count(struct exchange *x)
 {
-    bool cached = x->snap && x->snap == x->worker->snap && x->info.listener;
+    bool cached = worker_has_snap(x->worker, x->snap) && x->info.listener;
     struct metric_key key = key_of(x);
-    struct series *s = metrics_series(&x->worker->metrics, cached ? &key : NULL, SERIES_HTTP, &x->info);
+    struct series_set s = metrics_series(&x->worker->metrics, cached ? &key : NULL, SERIES_HTTP, &x->info);
 
-    metrics_request(s, (uint64_t)MAX(x->info.ended_ms - x->info.started_ms, 0),
+    metrics_request(&s, (uint64_t)MAX(x->info.ended_ms - x->info.started_ms, 0),
                     x->info.request_head_bytes + x->down->in_body_bytes,
                     x->info.response_head_bytes + x->down->out_body_bytes);
+    if (x->info.trace_id.n > 0)
+        metrics_exemplar(&s, (uint64_t)MAX(x->info.ended_ms - x->info.started_ms, 0), x->info.trace_id, x->info.started_wall_ms);
 }
 
 void exchange_tell(struct exchange *x)
@@ -56,5 +76,22 @@ void exchange_tell(struct exchange *x)
         s->grpc_status = grpc_status_of_http(s->status);
     exchange_count_messages(x);
     count(x);
+    trace_end(x);
     worker_record_end(x->worker, s);
+}
+
+void exchanges_report(struct worker *w)
+{
+    int64_t now_ms = loop_now_ms(w->loop);
+
+    recorder_begin_look(&w->recorder);
+    for (struct list_node *at = w->unanswered.next; at != &w->unanswered; at = at->next) {
+        struct exchange *x = CONTAINER(at, struct exchange, unanswered);
+        struct stream_info s = x->info;
+
+        s.ended_ms = now_ms; /* so far */
+        if (s.ended_ms - s.started_ms < RECORDER_WAIT_MS || !recorder_add_open(&w->recorder, &s))
+            break;
+    }
+    recorder_end_look(&w->recorder);
 }

@@ -3,48 +3,52 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "mesh/base/text.h"
 #include "proxy/http/edit.h"
 #include "proxy/http/exchange_parts.h"
+#include "proxy/http/extension.h"
 #include "proxy/http/mirror.h"
 #include "proxy/http/envoy_headers.h"
+#include "proxy/http/trace.h"
 
 /* ---- as rules judge it ---- */
 
 static void new_request_id(struct exchange *x, struct http_head *h)
 {
-    static const char digits[] = "0123456789abcdef";
-    char text[36];
-    uint64_t r[2] = {worker_random(x->worker), worker_random(x->worker)};
+    char text[TEXT_UUID_BYTES];
+    const uint64_t random[2] = {worker_random(x->worker), worker_random(x->worker)};
 
-    for (size_t i = 0, nibble = 0; i < sizeof(text); i++) {
-        if (i == 8 || i == 13 || i == 18 || i == 23) {
-            text[i] = '-';
-            continue;
-        }
-        text[i] = digits[r[nibble / 16] >> (nibble % 16 * 4) & 15];
-        nibble++;
-    }
-    text[14] = '4'; /* a random UUID, RFC 9562 */
-    text[19] = digits[8 + (r[1] >> 60 & 3)];
+    text_uuid(random, text);
     http_set(h, STR("x-request-id"), (struct str){text, sizeof(text)});
 }
 
 #define CLIENT_CERT "x-forwarded-client-cert"
 
-/* Who is believed about the callers of a caller: a peer of the mesh, for its own proxy has cleaned what it was told; at a gateway whom
- * its settings say. */
-static bool keeps_client_cert(const struct exchange *x)
+static enum client_cert_rule rule_of_client_cert(const struct exchange *x)
+{
+    switch (x->client->info.kind) {
+    case LISTENER_GATEWAY:
+        return x->info.listener->client_cert;
+    case LISTENER_INBOUND:
+        return x->snap->root->headers.client_cert;
+    case LISTENER_OUTBOUND:
+        break;
+    }
+    return CLIENT_CERT_DROP; /* what an application writes about its callers proves nothing */
+}
+
+/* Who is believed about the callers of a caller: at an application a peer of the mesh, for its own proxy has cleaned what it was told;
+ * at a gateway any client with a certificate. */
+static bool keeps_client_cert(const struct exchange *x, enum client_cert_rule rule)
 {
     const struct connection_info *c = &x->client->info;
 
-    if (c->kind != LISTENER_GATEWAY)
-        return c->kind == LISTENER_INBOUND && c->is_mutual;
-    switch (x->info.listener->client_cert) {
+    switch (rule) {
     case CLIENT_CERT_KEEP:
         return true;
     case CLIENT_CERT_FORWARD:
     case CLIENT_CERT_APPEND:
-        return c->xfcc.n > 0;
+        return c->kind == LISTENER_GATEWAY ? c->xfcc.n > 0 : c->is_mutual;
     case CLIENT_CERT_SET:
     case CLIENT_CERT_DROP:
         break;
@@ -55,10 +59,10 @@ static bool keeps_client_cert(const struct exchange *x)
 /* Whoever called proves it by TLS, and comes last; what a caller writes about itself proves nothing. */
 static void set_client_cert(struct exchange *x, struct http_head *h)
 {
-    enum client_cert_rule rule = x->info.listener->client_cert;
+    enum client_cert_rule rule = rule_of_client_cert(x);
     struct str value = x->client->info.xfcc, before = STR_NONE;
 
-    if (keeps_client_cert(x))
+    if (keeps_client_cert(x, rule))
         before = http_list(h, STR(CLIENT_CERT), false, &x->arena);
     if (rule != CLIENT_CERT_SET && rule != CLIENT_CERT_APPEND)
         value = STR_NONE;
@@ -69,14 +73,10 @@ static void set_client_cert(struct exchange *x, struct http_head *h)
         http_add(h, STR(CLIENT_CERT), value);
 }
 
-/* A scheme that was told to an application is told on by it: HTTP/1 has no other place for it. */
-static void take_scheme(struct http_head *h)
+/* What the first client spoke, if x-forwarded-proto says so. */
+static bool get_scheme(const struct http_head *h, struct str *scheme)
 {
-    struct str told;
-
-    if (h->version < 20 && http_get(h, STR("x-forwarded-proto"), &told) &&
-        (str_eq(told, STR("http")) || str_eq(told, STR("https"))))
-        h->scheme = told;
+    return http_get(h, STR("x-forwarded-proto"), scheme) && (str_eq(*scheme, STR("http")) || str_eq(*scheme, STR("https")));
 }
 
 /* Addresses of x-forwarded-for that trusted proxies have written, from its end: at a gateway those that stand before it, in the mesh that
@@ -115,21 +115,42 @@ static void set_forwarded(struct exchange *x, struct http_head *h)
 {
     const struct connection_info *c = &x->client->info;
     bool at_edge = c->kind == LISTENER_GATEWAY;
+    bool is_believed = !at_edge || x->info.listener->trusted_hops > 0;
     bool is_https = c->is_tls && (at_edge || x->info.listener->tls);
-    char ip[ADDR_TEXT_MAX];
+    char ip[ADDR_TEXT_MAX], port[STR_UINT_MAX];
     struct str value;
 
     set_remote(x, h);
-    if ((at_edge && x->info.listener->trusted_hops == 0) || !http_get(h, STR("x-forwarded-proto"), &value))
+    if (!is_believed || !get_scheme(h, &value))
         http_set(h, STR("x-forwarded-proto"), is_https ? STR("https") : STR("http"));
-    if (c->kind == LISTENER_OUTBOUND)
-        take_scheme(h);
+    else if (at_edge || (c->kind == LISTENER_OUTBOUND && h->version < 20)) /* HTTP/1 has no other place for what an application was told */
+        h->scheme = value;
+    if (x->snap->root->headers.forwarded_port && c->original.port && (!is_believed || !http_get(h, STR("x-forwarded-port"), &value)))
+        http_set(h, STR("x-forwarded-port"), str_of_uint(c->original.port, port));
     if (!at_edge)
         return;
     addr_format_ip(&c->remote, ip);
     value = http_list(h, STR("x-forwarded-for"), false, &x->arena);
     value = value.n > 0 ? arena_printf(&x->arena, "%.*s,%s", STR_ARG(value), ip) : str_from(ip);
     http_set(h, STR("x-forwarded-for"), value);
+}
+
+/* Applications behind CGI and its like take "x_user" for "x-user", which rules and proxies may have set. gRPC has such names of its
+ * own, but any client can call its request gRPC: exchange_prepare lets them pass to HTTP/2 alone, which CGI does not speak. */
+static bool refuses_underscores(const struct exchange *x)
+{
+    return x->client->info.kind == LISTENER_GATEWAY && !x->info.listener->takes_underscores;
+}
+
+static void drop_underscores(struct http_head *h)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < h->count; i++) {
+        if (!str_has(h->fields[i].name, '_'))
+            h->fields[kept++] = h->fields[i];
+    }
+    h->count = kept;
 }
 
 void exchange_sanitize_head(struct exchange *x)
@@ -141,10 +162,13 @@ void exchange_sanitize_head(struct exchange *x)
         return;
     x->received = true;
     envoy_headers_drop(x, h);
+    if (refuses_underscores(x) && !x->info.is_grpc)
+        drop_underscores(h);
     if ((!http_get(h, STR("x-request-id"), &value) || value.n == 0) && !x->snap->root->headers.no_request_id)
         new_request_id(x, h);
     set_forwarded(x, h);
     set_client_cert(x, h);
+    trace_begin(x);
 }
 
 /* ---- as it is sent on ---- */
@@ -198,11 +222,13 @@ enum outcome exchange_prepare(struct exchange *x)
     const char *ours;
     enum outcome why;
 
-    http_head_copy(&x->request, &x->down->in_head, &x->arena);
+    http_head_share(&x->request, &x->down->in_head, &x->arena); /* `down` is released last */
     x->info.request = &x->request;
     http_remove(&x->request, STR("expect")); /* answered here */
     if (!exchange_is_tunnel(x))
         x->request.upgrade = STR_NONE;
+    if (x->info.is_grpc && refuses_underscores(x) && exchange_protocol(x, x->info.cluster) != UPSTREAM_HTTP2)
+        drop_underscores(&x->request);
     set_timeout(x);
     ours = deadline_text(x);
     why = edit_request(x);
@@ -249,6 +275,8 @@ bool exchange_hold_request(struct exchange *x, size_t max)
 
     if (exchange_is_tunnel(x)) /* its bytes are no body, and the client waits for an answer first */
         return true;
+    if (x->filters.extensions)
+        return extension_flow_hold(&x->filters, max);
     if (x->replay.n < max && x->down->in.n > 0) {
         bytes_init(&some);
         bytes_move(&some, &x->down->in, max - x->replay.n);

@@ -35,16 +35,6 @@ static void set_server(const struct exchange *x, struct http_head *h)
         http_set(h, STR("server"), name);
 }
 
-size_t exchange_head_bytes(const struct http_head *h)
-{
-    size_t n = h->is_request ? h->method.n + h->path.n + h->authority.n + 20
-                             : 17; /* start line, host, empty line */
-
-    for (size_t i = 0; i < h->count; i++)
-        n += h->fields[i].name.n + h->fields[i].value.n + 4;
-    return n;
-}
-
 #define RESET_PREFIX "upstream connect error or disconnect/reset before headers. "
 
 /* Envoy's texts, with what we know about the reason. */
@@ -94,7 +84,9 @@ enum exchange_state exchange_local_reply(struct exchange *x, enum outcome why, s
     set_server(x, h);
     h->keep_alive = x->down->in_ended; /* nobody reads the rest of the request */
     x->responded = true;
-    x->info.response_head_bytes = exchange_head_bytes(h);
+    list_remove(&x->unanswered);
+    x->info.response_head_bytes = http_head_bytes(h);
+    x->info.replied_ms = exchange_now(x);
     stream_send_head(x->down, h, body.n == 0);
     if (body.n > 0) {
         bytes_init(&b);
@@ -102,7 +94,7 @@ enum exchange_state exchange_local_reply(struct exchange *x, enum outcome why, s
         stream_send_data(x->down, &b, true);
         bytes_done(&b);
     }
-    return EXCHANGE_OVER;
+    return !x->filters.extensions || x->down->out_ended ? EXCHANGE_OVER : EXCHANGE_FINISH;
 }
 
 enum exchange_state exchange_fail(struct exchange *x, enum outcome why)
@@ -117,6 +109,8 @@ enum exchange_state exchange_fail(struct exchange *x, enum outcome why)
     h.status = outcome_status(why);
     if (why == OUTCOME_DEADLINE)
         http_add(&h, STR("grpc-status"), STR("4"));
+    if (why == OUTCOME_OVERLOAD)
+        http_add(&h, STR("retry-after"), STR(OVERLOAD_RETRY_S));
     if (why == OUTCOME_OVERFLOW && !own_headers(x)->no_envoy)
         http_add(&h, STR("x-envoy-overloaded"), STR("true"));
     unsent_tell(x, why, &h);
@@ -146,7 +140,7 @@ void exchange_start_response(struct exchange *x)
     struct str date;
     char ms[STR_UINT_MAX];
 
-    http_head_copy(h, &up->in_head, &x->arena);
+    http_head_share(h, &up->in_head, &x->arena); /* `up` is released when all has been told */
     x->info.response = h;
     x->info.status = h->status;
     h->keep_alive = true; /* what was said of the other connection */
@@ -162,7 +156,9 @@ void exchange_start_response(struct exchange *x)
         add_date(x, h);
     note_status(x, h->fields, h->count);
     x->responded = true;
-    x->info.response_head_bytes = exchange_head_bytes(h);
+    list_remove(&x->unanswered);
+    x->info.response_head_bytes = http_head_bytes(h);
+    x->info.replied_ms = exchange_now(x);
     timer_stop(&x->attempt->timer);
     bytes_done(&x->replay);
     x->replay_off = true;

@@ -10,7 +10,6 @@
 #define METHOD      "/envoy.service.auth.v3.Authorization/Check"
 #define PARTIAL     "x-envoy-auth-partial-body"
 #define TO_REMOVE   "x-envoy-auth-headers-to-remove"
-#define GRPC_PREFIX 5u /* compressed or not, then the length */
 
 static struct str text_of(const struct bytes *b, struct arena *a)
 {
@@ -165,19 +164,11 @@ static void put_request(struct buf *b, const struct authorizer *a, const struct 
     protobuf_end(b, request);
 }
 
-static void put_prefix(char *p, size_t n)
-{
-    const uint8_t prefix[GRPC_PREFIX] = {0, (uint8_t)(n >> 24), (uint8_t)(n >> 16),
-                                         (uint8_t)(n >> 8), (uint8_t)n};
-
-    memcpy(p, prefix, sizeof(prefix));
-}
-
 static void ask_grpc(const struct authorizer *a, const struct stream_info *s,
                      const struct bytes *body, bool is_cut, struct http_head *head,
                      struct bytes *out)
 {
-    static const char room[GRPC_PREFIX];
+    static const char room[GRPC_PREFIX_BYTES];
     size_t check;
     struct buf b;
 
@@ -198,7 +189,7 @@ static void ask_grpc(const struct authorizer *a, const struct stream_info *s,
     if (s->stream)
         put_request(&b, a, s, body, is_cut);
     protobuf_end(&b, check);
-    put_prefix(b.p, b.n - GRPC_PREFIX);
+    grpc_put_prefix(b.p, b.n - GRPC_PREFIX_BYTES);
     bytes_append(out, buf_str(&b));
     buf_done(&b);
 }
@@ -430,12 +421,12 @@ static void read_grpc(const struct http_head *h, const struct http_field *traile
 
     if (status < 0)
         status = grpc_status(h->fields, h->count);
-    if (h->status != 200 || status != GRPC_OK || message.n < GRPC_PREFIX || message.p[0] != 0)
+    if (h->status != 200 || status != GRPC_OK || message.n < GRPC_PREFIX_BYTES || message.p[0] != 0)
         return;
     n = (size_t)(uint8_t)message.p[1] << 24 | (size_t)(uint8_t)message.p[2] << 16 |
         (size_t)(uint8_t)message.p[3] << 8 | (uint8_t)message.p[4];
-    if (n == message.n - GRPC_PREFIX)
-        (void)read_check(str_sub(message, GRPC_PREFIX, n), to, out);
+    if (n == message.n - GRPC_PREFIX_BYTES)
+        (void)read_check(str_sub(message, GRPC_PREFIX_BYTES, n), to, out);
 }
 
 void ext_authz_read(const struct authorizer *a, const struct http_head *head,

@@ -30,6 +30,19 @@ static void settle(struct filter_run *r)
     r->call = NULL;
 }
 
+struct http_head *filter_edit(struct filter_run *r)
+{
+    struct filter_chain *c = r->chain;
+    struct http_head *kept;
+
+    if (!c->unedited) {
+        kept = ARENA_NEW(c->info->arena, struct http_head);
+        http_head_share(kept, c->head, c->head->arena);
+        c->unedited = kept;
+    }
+    return c->head;
+}
+
 void filter_wait(struct filter_run *r, int64_t ms)
 {
     timer_in(&r->timer, ms);
@@ -142,4 +155,12 @@ void filters_end(struct filter_chain *c)
     c->first = c->last = NULL;
     c->waits = FILTER_CONTINUE;
     c->is_due = false;
+}
+
+void filters_undo(struct filter_chain *c)
+{
+    filters_end(c);
+    if (c->unedited)
+        *c->head = *c->unedited;
+    c->unedited = NULL;
 }

@@ -15,6 +15,8 @@
 #include "proxy/http/call.h"
 #include "proxy/telemetry/stream_info.h"
 
+struct extension_flow;
+
 enum filter_verdict {
     FILTER_CONTINUE,
     FILTER_PAUSE, /* filter_wait or filter_call says for what */
@@ -57,8 +59,10 @@ struct filter_chain {
     struct worker *worker;
     struct stream_info *info;
     struct http_head *head;   /* the request's, which those that act before routing may edit; NULL: a TCP connection */
+    const struct http_head *unedited; /* as it was before that; NULL: none has */
     struct snap *snap;        /* for calls */
     const struct bytes *body; /* what was kept for FILTER_BODY */
+    struct extension_flow *extensions; /* extension.h; NULL: none is for this request */
     struct task *task;        /* noted `note` when what a filter waits for has come */
     unsigned note;
     const struct filter_list *lists[2]; /* of the listener, of the route */
@@ -76,9 +80,11 @@ void filters_begin(struct filter_chain *c, const struct filter_list *listener, c
 enum filter_verdict filters_step(struct filter_chain *c, bool before_routing, struct filter_answer *answer);
 void filters_response(struct filter_chain *c, struct http_head *h);
 void filters_end(struct filter_chain *c); /* whatever they wait for; harmless if none began */
+void filters_undo(struct filter_chain *c); /* the same, and they will see the request as it came */
 
 /* ---- for filters ---- */
 
+struct http_head *filter_edit(struct filter_run *r); /* the request's head, to be changed before routing */
 void filter_wait(struct filter_run *r, int64_t ms);
 /* The run has the call until it ends. False: it cannot begin. */
 bool filter_call(struct filter_run *r, const struct call_options *o);

@@ -7,7 +7,6 @@
 #include "mesh/base/limits.h"
 
 #define TYPE         STR("application/grpc")
-#define PREFIX_BYTES 5 /* compressed or not, then the length */
 #define DIGITS_MAX   8 /* of a deadline */
 
 bool grpc_is(const struct http_head *h)
@@ -139,17 +138,24 @@ void grpc_answer(struct http_head *h, struct str why)
 
 /* ---- messages ---- */
 
+void grpc_put_prefix(char out[GRPC_PREFIX_BYTES], size_t message_bytes)
+{
+    out[0] = 0;
+    for (unsigned i = 1; i < GRPC_PREFIX_BYTES; i++)
+        out[i] = (char)(message_bytes >> (8 * (GRPC_PREFIX_BYTES - 1 - i)));
+}
+
 static size_t take_prefix(struct grpc_frames *f, const unsigned char *p, size_t n)
 {
     size_t used = 0;
 
-    while (used < n && f->prefix < PREFIX_BYTES) {
+    while (used < n && f->prefix < GRPC_PREFIX_BYTES) {
         if (f->prefix > 0)
             f->length = f->length << 8 | p[used];
         f->prefix++;
         used++;
     }
-    if (f->prefix == PREFIX_BYTES) {
+    if (f->prefix == GRPC_PREFIX_BYTES) {
         f->messages++;
         f->left = f->length;
         f->length = 0;
@@ -163,12 +169,12 @@ void grpc_frames_feed(struct grpc_frames *f, const struct bytes *body)
     size_t at = 0;
 
     while (at < body->n) {
-        unsigned char prefix[PREFIX_BYTES];
+        unsigned char prefix[GRPC_PREFIX_BYTES];
         size_t n = MIN(f->left, body->n - at);
 
         at += n;
         f->left -= n;
         if (f->left == 0)
-            at += take_prefix(f, prefix, bytes_copy_out(body, at, prefix, PREFIX_BYTES - f->prefix));
+            at += take_prefix(f, prefix, bytes_copy_out(body, at, prefix, GRPC_PREFIX_BYTES - f->prefix));
     }
 }

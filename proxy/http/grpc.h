@@ -29,6 +29,10 @@ void grpc_set_deadline(struct http_head *h, int64_t ms);
 /* An answer of ours as gRPC tells it: all of it in the head; `why` (may be empty) becomes its message. */
 void grpc_answer(struct http_head *h, struct str why);
 
+/* What stands before each message: not compressed, and its length. */
+#define GRPC_PREFIX_BYTES 5u
+void grpc_put_prefix(char out[GRPC_PREFIX_BYTES], size_t message_bytes);
+
 /* Counts the messages in a body as it passes. All zero is the beginning. */
 struct grpc_frames {
     uint64_t messages; /* that have begun */

@@ -118,6 +118,7 @@ static void take(struct web *w)
         stream_note(s, STREAM_NOTE_DATA);
     if (real->in_ended && real->in.n == 0) {
         s->in_ended = true;
+        s->in_ended_ms = real->in_ended_ms;
         stream_note(s, STREAM_NOTE_END);
     }
 }
@@ -130,10 +131,6 @@ static void run(struct task *t, unsigned notes)
     take(w);
     if (notes & STREAM_NOTE_ROOM)
         stream_note(s, STREAM_NOTE_ROOM);
-    if (real->out_sent && !s->out_sent) {
-        s->out_sent = true;
-        stream_note(s, STREAM_NOTE_SENT);
-    }
     if (real->reset != STREAM_RESET_NONE && s->reset == STREAM_RESET_NONE) {
         s->reset = real->reset;
         stream_note(s, STREAM_NOTE_RESET);

@@ -1,297 +1,253 @@
 #include "proxy/telemetry/access.h"
 
-#include <errno.h>
-#include <limits.h>
-#include <poll.h>
+#include <fcntl.h>
 #include <string.h>
-#include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "mesh/base/log.h"
 #include "mesh/base/mem.h"
-#include "proxy/telemetry/attributes.h"
+#include "proxy/telemetry/evaluate.h"
+#include "proxy/telemetry/log_record.h"
 
-#define WRITE_WAIT_MS 1000 /* then what it should have taken is dropped */
+/* ---- entries of the journal ---- */
 
-/* ---- text ---- */
-
-/* Envoy's default format, but that host and path are those that the client asked for. Source: Envoy, "Default format string". */
+/* What can be searched for: journalctl WEFT_STATUS=503. */
 static const struct {
-    const char *before;
-    struct attribute_ref value;
-} usual[] = {
-    {"[", {.id = ATTRIBUTE_START_TIME}},
-    {"] \"", {.id = ATTRIBUTE_REQUEST_METHOD}},
-    {" ", {.id = ATTRIBUTE_REQUEST_PATH}},
-    {" ", {.id = ATTRIBUTE_PROTOCOL}},
-    {"\" ", {.id = ATTRIBUTE_RESPONSE_CODE}},
-    {" ", {.id = ATTRIBUTE_RESPONSE_FLAGS}},
-    {" ", {.id = ATTRIBUTE_RESPONSE_CODE_DETAILS}},
-    {" - \"", {.id = ATTRIBUTE_UPSTREAM_FAILURE}}, /* connections end without further details */
-    {"\" ", {.id = ATTRIBUTE_BYTES_RECEIVED}},
-    {" ", {.id = ATTRIBUTE_BYTES_SENT}},
-    {" ", {.id = ATTRIBUTE_DURATION}},
-    {" ", {.id = ATTRIBUTE_UPSTREAM_SERVICE_TIME}},
-    {" \"", {.id = ATTRIBUTE_REQ, .name = STR_INIT("x-forwarded-for")}},
-    {"\" \"", {.id = ATTRIBUTE_REQUEST_USERAGENT}},
-    {"\" \"", {.id = ATTRIBUTE_REQUEST_ID}},
-    {"\" \"", {.id = ATTRIBUTE_REQUEST_HOST}},
-    {"\" \"", {.id = ATTRIBUTE_UPSTREAM_HOST}},
-    {"\" ", {.id = ATTRIBUTE_UPSTREAM_CLUSTER_RAW}},
-    {" ", {.id = ATTRIBUTE_UPSTREAM_LOCAL_ADDRESS}},
-    {" ", {.id = ATTRIBUTE_DOWNSTREAM_LOCAL_ADDRESS}},
-    {" ", {.id = ATTRIBUTE_DOWNSTREAM_REMOTE_ADDRESS}},
-    {" ", {.id = ATTRIBUTE_REQUESTED_SERVER_NAME}},
-    {" ", {.id = ATTRIBUTE_ROUTE_NAME}},
+    const char *name;
+    enum attribute value;
+} fields[] = {
+    {"WEFT_REPORTER", ATTRIBUTE_REPORTER},          {"WEFT_SOURCE", ATTRIBUTE_SOURCE_WORKLOAD},
+    {"WEFT_SERVICE", ATTRIBUTE_DESTINATION_HOST},   {"WEFT_PROTOCOL", ATTRIBUTE_REQUEST_PROTOCOL},
+    {"WEFT_METHOD", ATTRIBUTE_REQUEST_METHOD},      {"WEFT_HOST", ATTRIBUTE_REQUEST_HOST},
+    {"WEFT_PATH", ATTRIBUTE_REQUEST_URL_PATH},      {"WEFT_STATUS", ATTRIBUTE_RESPONSE_CODE},
+    {"WEFT_FLAGS", ATTRIBUTE_RESPONSE_FLAGS},       {"WEFT_DETAILS", ATTRIBUTE_RESPONSE_CODE_DETAILS},
+    {"WEFT_DURATION_MS", ATTRIBUTE_DURATION},       {"WEFT_ENDPOINT", ATTRIBUTE_UPSTREAM_HOST},
+    {"WEFT_CLIENT", ATTRIBUTE_DOWNSTREAM_REMOTE_IP}, {"WEFT_REQUEST_ID", ATTRIBUTE_REQUEST_ID},
 };
 
-static bool is_plain(char c)
+/* A line end would end the field, and be the begin of one that a client could choose. */
+static void add_field(struct buf *b, const char *name, struct str value)
 {
-    return (unsigned char)c >= 0x20 && c != 0x7f && c != '"' && c != '\\';
-}
-
-/* Nobody may forge a line or a field's end. */
-static void add_text(struct buf *b, struct str s)
-{
-    size_t n = 0;
-
-    while (s.n > 0) {
-        while (n < s.n && is_plain(s.p[n]))
-            n++;
-        buf_add(b, str_sub(s, 0, n));
-        if (n < s.n)
-            buf_printf(b, "\\x%02x", (unsigned char)s.p[n++]);
-        s = str_sub(s, n, s.n);
-        n = 0;
-    }
-}
-
-/* Within a string that is open already. */
-static void add_json_text(struct buf *b, struct str s)
-{
-    size_t at = b->n;
-
-    buf_json(b, s);
-    if (b->failed)
-        return;
-    memmove(b->p + at, b->p + at + 1, b->n - at - 2); /* without its quotes */
-    b->n -= 2;
-}
-
-static bool is_number(enum attribute id)
-{
-    enum attribute_value_kind kind = attribute_kind(id);
-
-    return kind == VALUE_NUMBER || kind == VALUE_MS || kind == VALUE_PORT;
-}
-
-static void add_piece(struct buf *b, const struct stream_info *s, const struct access_log_piece *p)
-{
-    char scratch[ATTRIBUTE_TEXT_MAX];
-    struct str value = attribute_text(s, &p->attribute, scratch);
-
-    if (p->max > 0)
-        value = str_sub(value, 0, p->max);
-    if (p->form == LOG_TEXT)
-        add_text(b, value.n ? value : STR("-"));
-    else if (p->form == LOG_JSON_TEXT)
-        add_json_text(b, value.n ? value : STR("-"));
-    else if (value.n == 0)
-        buf_adds(b, "null");
-    else if (is_number(p->attribute.id))
-        buf_add(b, value);
-    else
-        buf_json(b, value);
-}
-
-static void add_usual(struct buf *b, const struct stream_info *s)
-{
-    char scratch[ATTRIBUTE_TEXT_MAX];
-
-    for (size_t i = 0; i < COUNT(usual); i++) {
-        struct str value = attribute_text(s, &usual[i].value, scratch);
-
-        buf_adds(b, usual[i].before);
-        add_text(b, value.n ? value : STR("-"));
-    }
+    buf_printf(b, "%s=", name);
+    for (size_t i = 0; i < value.n; i++)
+        buf_addc(b, value.p[i] == '\n' ? ' ' : value.p[i]);
     buf_addc(b, '\n');
 }
 
-void access_format(const struct stream_info *s, struct buf *b)
+static void write_entry(const struct stream_info *s, const struct access_log_format *f, struct buf *b)
 {
-    const struct access_log_format *f = s->rules ? &s->rules->access_log : NULL;
+    char scratch[ATTRIBUTE_TEXT_MAX];
+    struct buf line;
 
-    if (!f || f->count == 0) {
-        add_usual(b, s);
-        return;
+    buf_init(&line, SINK_LINE_BYTES / 2);
+    access_format(s, f, &line);
+    buf_adds(b, outcome_is_error(s->outcome) ? "PRIORITY=4\n" : "PRIORITY=6\n");
+    buf_adds(b, "SYSLOG_IDENTIFIER=weft-access\n");
+    for (size_t i = 0; i < COUNT(fields); i++) {
+        struct attribute_ref a = {.id = fields[i].value};
+        struct str value = attribute_text(s, &a, scratch);
+
+        if (value.n > 0)
+            add_field(b, fields[i].name, value);
     }
-    for (size_t i = 0; i < f->count; i++) {
-        if (f->pieces[i].attribute.id == ATTRIBUTE_NONE)
-            buf_add(b, f->pieces[i].text);
-        else
-            add_piece(b, s, &f->pieces[i]);
-    }
+    add_field(b, "MESSAGE", str_trim(buf_str(&line)));
+    buf_addc(b, '\n');
+    buf_done(&line);
 }
 
-/* ---- rings ---- */
+/* ---- which logs ---- */
 
-static void wake(const struct access_log *a)
+static const struct access_log_target *target_of(const struct stream_info *s, size_t log)
 {
-    uint64_t one = 1;
+    const struct telemetry_set *t = s->rules ? &s->rules->telemetry : NULL;
 
-    if (write(a->wake, &one, sizeof(one)) < 0)
-        return; /* the counter is full: it is awake already */
+    return t && log < t->log_count ? &t->logs[log] : NULL;
 }
 
-static void ring_put(struct access_log *a, struct access_ring *r, struct str line)
+static void send_record(struct access_log *a, size_t ring, const struct stream_info *s, const struct access_log_target *t)
 {
-    size_t head = atomic_load_explicit(&r->head, memory_order_relaxed);
-    size_t tail = atomic_load_explicit(&r->tail, memory_order_acquire);
-    size_t used = head - tail, at = head % ACCESS_RING_BYTES;
-    size_t before_wrap = MIN(line.n, ACCESS_RING_BYTES - at);
+    struct buf resource, record;
 
-    if (line.n > ACCESS_RING_BYTES - used) {
-        atomic_fetch_add_explicit(&r->dropped, 1, memory_order_relaxed);
+    buf_init(&resource, SINK_LINE_BYTES);
+    buf_init(&record, 2 * SINK_LINE_BYTES);
+    log_record_put_resource(s, t, &resource);
+    log_record_put(s, t, &record);
+    if (!record.failed)
+        a->export(a->export_arg, ring, t->collector, buf_str(&resource), buf_str(&record));
+    buf_done(&resource);
+    buf_done(&record);
+}
+
+static void write_use(struct access_log *a, size_t ring, const struct stream_info *s, const struct log_use *use)
+{
+    const struct access_log_target *t = target_of(s, use->log);
+    size_t at = t ? t->sink : 0;
+    struct sink *k = &a->sinks[at];
+
+    if (t && t->collector) {
+        if (a->export && (!use->filter || expression_is_true(use->filter, s)))
+            send_record(a, ring, s, t);
         return;
     }
-    memcpy(r->bytes + at, line.p, before_wrap);
-    memcpy(r->bytes, line.p + before_wrap, line.n - before_wrap);
-    atomic_store_explicit(&r->head, head + line.n, memory_order_release);
-    atomic_fetch_add_explicit(&r->lines, 1, memory_order_relaxed);
-    if (used + line.n < ACCESS_RING_BYTES / 2) {
-        r->woken = false;
-    } else if (!r->woken) {
-        r->woken = true;
-        wake(a);
-    }
+    if (at >= ACCESS_SINKS_MAX || !sink_is_on(k) ||
+        (use->log == 0 && !use->is_asked && atomic_load_explicit(&a->asked_only, memory_order_relaxed)) ||
+        (use->filter && !expression_is_true(use->filter, s)))
+        return;
+    if (atomic_load_explicit(&k->is_journal, memory_order_relaxed))
+        write_entry(s, t ? &t->format : NULL, sink_line(k, ring));
+    else
+        access_format(s, t ? &t->format : NULL, sink_line(k, ring));
+    sink_put(k, ring);
 }
 
 void access_write(struct access_log *a, size_t ring, const struct stream_info *s)
 {
-    struct buf *line = &a->rings[ring].line;
+    static const struct log_use by_default = {0};
+    const struct telemetry_rules *rules;
 
-    if (!access_is_on(a))
+    if (!sink_is_on(&a->sinks[0]) && atomic_load_explicit(&a->count, memory_order_acquire) <= 1 &&
+        !atomic_load_explicit(&a->has_collectors, memory_order_relaxed))
         return;
-    buf_clear(line);
-    access_format(s, line);
-    if (line->failed && line->n > 0)
-        line->p[line->n - 1] = '\n';
-    ring_put(a, &a->rings[ring], buf_str(line));
+    rules = telemetry_of(s);
+    if (!rules)
+        write_use(a, ring, s, &by_default);
+    for (size_t i = 0; rules && i < rules->use_count; i++)
+        write_use(a, ring, s, &rules->uses[i]);
 }
 
-/* ---- the writer ---- */
-
-/* A reader that has stopped must hold up neither the log of others nor our end: PIPE_BUF bytes
- * never block once poll says that there is room. */
-static bool write_all(int fd, const char *p, size_t n)
-{
-    while (n > 0) {
-        struct pollfd pfd = {.fd = fd, .events = POLLOUT};
-        ssize_t done;
-
-        if (poll(&pfd, 1, WRITE_WAIT_MS) <= 0)
-            return false;
-        done = write(fd, p, MIN(n, (size_t)PIPE_BUF));
-        if (done < 0 && (errno == EINTR || errno == EAGAIN))
-            continue;
-        if (done <= 0)
-            return false;
-        p += done;
-        n -= (size_t)done;
-    }
-    return true;
-}
-
-static void ring_take(struct access_log *a, struct access_ring *r)
-{
-    size_t tail = atomic_load_explicit(&r->tail, memory_order_relaxed);
-    size_t head = atomic_load_explicit(&r->head, memory_order_acquire);
-
-    while (tail != head) {
-        size_t at = tail % ACCESS_RING_BYTES;
-        size_t n = MIN(head - tail, ACCESS_RING_BYTES - at);
-        int fd = atomic_load_explicit(&a->fd, memory_order_acquire);
-
-        if (fd < 0 || !write_all(fd, r->bytes + at, n))
-            atomic_fetch_add_explicit(&r->dropped, 1, memory_order_relaxed);
-        tail += n;
-        atomic_store_explicit(&r->tail, tail, memory_order_release);
-    }
-}
-
-static void *writer(void *arg)
-{
-    struct access_log *a = arg;
-    bool last = false;
-
-    while (!last) {
-        struct pollfd pfd = {.fd = a->wake, .events = POLLIN};
-        uint64_t count;
-
-        last = atomic_load_explicit(&a->stopping, memory_order_acquire);
-        if (!last && poll(&pfd, 1, ACCESS_FLUSH_MS) > 0 && read(a->wake, &count, sizeof(count)) < 0)
-            continue;
-        for (size_t i = 0; i < a->count; i++)
-            ring_take(a, &a->rings[i]);
-    }
-    return NULL;
-}
-
-static void free_rings(struct access_log *a)
-{
-    for (size_t i = 0; i < a->count; i++) {
-        mem_free(a->rings[i].bytes);
-        buf_done(&a->rings[i].line);
-    }
-    mem_free(a->rings);
-    a->rings = NULL;
-    a->count = 0;
-}
+/* ---- sinks ---- */
 
 int access_start(struct access_log *a, size_t rings, int fd, struct err *err)
 {
     memset(a, 0, sizeof(*a));
-    a->fd = fd;
-    a->wake = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-    if (a->wake < 0)
-        return err_errno(err, ERR_IO, "access log: eventfd");
-    a->rings = mem_array(rings, sizeof(*a->rings));
-    a->count = rings;
-    for (size_t i = 0; i < rings; i++) {
-        a->rings[i].bytes = mem_alloc(ACCESS_RING_BYTES);
-        buf_init(&a->rings[i].line, ACCESS_LINE_BYTES);
-    }
-    if (pthread_create(&a->thread, NULL, writer, a) != 0) {
-        free_rings(a);
-        close(a->wake);
-        return err_set(err, ERR_IO, "access log: the writer thread cannot be started");
-    }
-    (void)pthread_setname_np(a->thread, "weft-access"); /* for ps -T */
-    a->started = true;
+    a->rings = rings;
+    if (sink_start(&a->sinks[0], rings, fd, err))
+        return -1;
+    atomic_store_explicit(&a->count, 1, memory_order_release);
     return 0;
 }
 
 void access_stop(struct access_log *a)
 {
-    if (!a->started)
-        return;
-    atomic_store_explicit(&a->stopping, true, memory_order_release);
-    wake(a);
-    pthread_join(a->thread, NULL);
-    close(a->wake);
-    free_rings(a);
-    a->started = false;
+    for (size_t i = 0; i < a->count; i++) {
+        sink_stop(&a->sinks[i]);
+        if (i > 0)
+            close(a->sinks[i].fd);
+        mem_free(a->files[i]);
+        a->files[i] = NULL;
+    }
+    a->count = 0;
 }
 
-bool access_is_on(const struct access_log *a)
+void access_use(struct access_log *a, int fd, bool asked_only)
 {
-    return atomic_load_explicit(&a->fd, memory_order_relaxed) >= 0;
+    atomic_store_explicit(&a->asked_only, asked_only, memory_order_relaxed);
+    sink_use(&a->sinks[0], fd);
+}
+
+static bool is_named(const struct telemetry_set *t, const char *file)
+{
+    for (size_t i = 1; i < t->log_count; i++) {
+        if (t->logs[i].is_used && str_eq(t->logs[i].file, str_from(file)))
+            return true;
+    }
+    return false;
+}
+
+/* The number stays and the file behind it changes at once: the writer's thread never meets a closed one. */
+static int replace(struct sink *k, const char *file, struct err *err)
+{
+    int fd = sink_open(file, err), rc;
+
+    if (fd < 0)
+        return -1;
+    rc = dup3(fd, k->fd, O_CLOEXEC) < 0 ? err_errno(err, ERR_IO, "%s", file) : 0;
+    close(fd);
+    sink_use(k, k->fd);
+    return rc;
+}
+
+static int add_sink(struct access_log *a, const char *file, struct err *err)
+{
+    size_t i = a->count;
+    int fd = sink_open(file, err);
+
+    if (fd < 0)
+        return -1;
+    if (sink_start(&a->sinks[i], a->rings, fd, err)) {
+        close(fd);
+        return -1;
+    }
+    atomic_store_explicit(&a->count, (unsigned)i + 1, memory_order_release);
+    return (int)i;
+}
+
+/* That of a file that no document names any more. */
+static int take_over(struct access_log *a, const struct telemetry_set *t, const char *file, struct err *err)
+{
+    for (size_t i = 1; i < ACCESS_SINKS_MAX; i++) {
+        if (is_named(t, a->files[i]))
+            continue;
+        return replace(&a->sinks[i], file, err) ? -1 : (int)i;
+    }
+    return err_set(err, ERR_LIMIT, "%s: there are %u others already", file, ACCESS_SINKS_MAX - 1);
+}
+
+static unsigned sink_for(struct access_log *a, const struct telemetry_set *t, struct str file)
+{
+    struct err err;
+    char *name;
+    int i;
+
+    for (unsigned k = 1; k < a->count; k++) {
+        if (str_eq(str_from(a->files[k]), file))
+            return k;
+    }
+    name = str_dup(file);
+    i = a->count < ACCESS_SINKS_MAX ? add_sink(a, name, &err) : take_over(a, t, name, &err);
+    if (i < 0) {
+        log_error("no access log: %s", err.text);
+        mem_free(name);
+        return ACCESS_SINKS_MAX;
+    }
+    mem_free(a->files[i]);
+    a->files[i] = name;
+    return (unsigned)i;
+}
+
+void access_follow(struct access_log *a, struct snapshot *s)
+{
+    struct telemetry_set *t = &s->telemetry;
+    bool has_collectors = false;
+
+    for (size_t i = 1; i < t->log_count; i++) {
+        struct access_log_target *log = &t->logs[i];
+
+        log->sink = log->is_used && log->file.n > 0 ? sink_for(a, t, log->file) : ACCESS_SINKS_MAX;
+        has_collectors = has_collectors || (log->is_used && log->collector);
+        for (size_t k = 0; k < s->caller_count; k++) { /* they have the same logs in the same order */
+            if (i < s->callers[k].rules->telemetry.log_count)
+                s->callers[k].rules->telemetry.logs[i].sink = log->sink;
+        }
+    }
+    atomic_store_explicit(&a->has_collectors, has_collectors, memory_order_relaxed);
+}
+
+void access_reopen(struct access_log *a)
+{
+    struct err err;
+
+    for (size_t i = 1; i < a->count; i++) {
+        if (replace(&a->sinks[i], a->files[i], &err))
+            log_error("an access log was not reopened, writing to the old file: %s", err.text);
+    }
 }
 
 uint64_t access_dropped(const struct access_log *a)
 {
     uint64_t n = 0;
 
-    for (size_t i = 0; i < a->count; i++)
-        n += atomic_load_explicit(&a->rings[i].dropped, memory_order_relaxed);
+    for (size_t i = 0; i < atomic_load_explicit(&a->count, memory_order_acquire); i++)
+        n += sink_dropped(&a->sinks[i]);
     return n;
 }

@@ -1,51 +1,45 @@
-/* The access log: one line per request or TCP connection, in the snapshot's format.
+/* The access logs: a line for each request or TCP connection, in each log that the rules of its workload name.
  *
- * Flow:      exchange.c and tunnel.c end; access_write puts the attributes of what ended into a line
- *            of the worker's ring; one writer thread carries the rings to the descriptor every
- *            ACCESS_FLUSH_MS or when a ring is half full.
- * Ownership: the log owns its rings and its thread, not the descriptor.
- * Threads:   one producer per ring (its worker), one consumer (the writer). Workers never wait: a
- *            line that does not fit is dropped and counted.
- * Limits:    ACCESS_RING_BYTES per worker; ACCESS_LINE_BYTES per line (cut).
+ * Flow:      exchange.c and tunnel.c end; access_write asks the rules (telemetry_of) and puts lines into the worker's ring of each
+ *            log's sink (sink.h), which one writer thread each carries to a file, to standard output or to the journal.
+ * Ownership: the logs own their sinks; the descriptor of the first is the caller's.
+ * Threads:   access_write: the workers, each with its own ring. access_follow and access_reopen: the control thread.
+ * Limits:    ACCESS_SINKS_MAX files at a time.
  */
 #pragma once
 
-#include <pthread.h>
-#include <stdatomic.h>
+#include "proxy/telemetry/sink.h"
 
-#include "mesh/base/buf.h"
-#include "mesh/base/err.h"
-
+struct snapshot;
 struct stream_info;
+struct access_log_format;
+struct export_target;
 
-#define ACCESS_RING_BYTES (256u << 10) /* a power of two */
-#define ACCESS_LINE_BYTES (16u << 10)
-#define ACCESS_FLUSH_MS   250
+#define ACCESS_SINKS_MAX 8u
 
-struct access_ring {
-    atomic_size_t head; /* written by the producer */
-    char pad[64 - sizeof(size_t)];
-    atomic_size_t tail; /* written by the writer */
-    atomic_ullong dropped, lines;
-    char *bytes;
-    struct buf line; /* the producer's */
-    bool woken; /* the producer's: the writer was told of this filling */
-};
+/* Hands a record to whoever sends it, on the worker's thread: access.c lies below calls to other hosts. */
+typedef void access_export_fn(void *arg, size_t ring, const struct export_target *to, struct str resource, struct str record);
 
 struct access_log {
-    struct access_ring *rings;
-    size_t count;
-    atomic_int fd; /* -1: lines are thrown away */
-    int wake;      /* eventfd */
-    atomic_bool stopping;
-    bool started;
-    pthread_t thread;
+    struct sink sinks[ACCESS_SINKS_MAX]; /* the first is that of MeshConfig's accessLogFile, or of the agent's settings */
+    char *files[ACCESS_SINKS_MAX];       /* of the others */
+    size_t rings;
+    atomic_uint count;      /* of sinks that have been started */
+    atomic_bool has_collectors; /* some line goes to one */
+    access_export_fn *export;   /* set before workers start; NULL: nothing is sent */
+    void *export_arg;
+    atomic_bool asked_only; /* the first has no file of its own: only what documents ask for is written there */
 };
 
 int access_start(struct access_log *a, size_t rings, int fd, struct err *err) MUST_USE;
 void access_stop(struct access_log *a); /* writes what is there */
-bool access_is_on(const struct access_log *a);
+/* Where lines of the first log go from now on; -1: nowhere. */
+void access_use(struct access_log *a, int fd, bool asked_only);
+/* Opens what the snapshot names, before any worker has it. What cannot be opened is logged, and gets nothing. */
+void access_follow(struct access_log *a, struct snapshot *s);
+void access_reopen(struct access_log *a); /* files may have been renamed */
 
 void access_write(struct access_log *a, size_t ring, const struct stream_info *s);
-void access_format(const struct stream_info *s, struct buf *out); /* with its newline */
+/* One line with its newline, in that format; NULL: Istio's own. */
+void access_format(const struct stream_info *s, const struct access_log_format *f, struct buf *out);
 uint64_t access_dropped(const struct access_log *a);

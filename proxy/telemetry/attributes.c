@@ -1,9 +1,12 @@
 #include "proxy/telemetry/attributes.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "mesh/base/limits.h"
+#include "mesh/base/text.h"
 #include "mesh/expr/time_form.h"
+#include "pki/cert.h"
 
 typedef struct attribute_value getter(const struct stream_info *s, const struct attribute_ref *a, char *scratch);
 
@@ -40,6 +43,7 @@ static struct attribute_value between(int64_t from_ms, int64_t to_ms)
 
 /* ---- the connection ---- */
 
+GETTER(connection_id) { return s->client->id ? number((int64_t)s->client->id) : absent; }
 GETTER(remote) { return address(s->remote.family ? &s->remote : &s->client->remote); }
 GETTER(direct_remote) { return address(&s->client->remote); }
 GETTER(local) { return address(&s->client->original); }
@@ -59,9 +63,8 @@ static const struct listener *own(const struct stream_info *s)
 }
 
 /* A certificate's fact in an element of x-forwarded-client-cert: `KEY=value;KEY="value"`. */
-static struct str certificate(const struct stream_info *s, struct str key)
+static struct str certificate(struct str rest, struct str key)
 {
-    struct str rest = s->client->xfcc;
 
     while (rest.n > 0) {
         size_t end = 0;
@@ -84,10 +87,86 @@ static struct str certificate(const struct stream_info *s, struct str key)
 }
 
 GETTER(peer_uri) { return text(s->client->peer_uri); }
-GETTER(peer_subject) { return text(certificate(s, STR("Subject"))); }
-GETTER(peer_dns) { return text(certificate(s, STR("DNS"))); }
-GETTER(peer_fingerprint) { return text(certificate(s, STR("Hash"))); }
-GETTER(peer_cert) { return text(certificate(s, STR("Cert"))); }
+GETTER(peer_subject) { return text(certificate(s->client->xfcc, STR("Subject"))); }
+GETTER(peer_dns) { return text(certificate(s->client->xfcc, STR("DNS"))); }
+GETTER(peer_fingerprint) { return text(certificate(s->client->xfcc, STR("Hash"))); }
+
+/* Requests carry on the certificate itself at gateways only; logs may ask for it everywhere. */
+static struct str with_certificate(const struct stream_info *s)
+{
+    return s->client->cert.n > 0 ? s->client->cert : s->client->xfcc;
+}
+
+GETTER(peer_cert) { return text(certificate(with_certificate(s), STR("Cert"))); }
+
+/* From PEM in the encoding of URLs, for the few who ask; NULL: it was not kept. */
+static struct cert_chain *parse_certificate(struct str told, struct cert_info *info)
+{
+    struct str from = certificate(told, STR("Cert"));
+    struct cert_chain *chain;
+    struct buf pem;
+    struct err ignored;
+
+    if (from.n == 0)
+        return NULL;
+    buf_init(&pem, from.n + 1);
+    percent_decode(from, &pem);
+    chain = cert_parse(buf_str(&pem), &ignored);
+    buf_done(&pem);
+    return chain && cert_describe(chain, 0, info, &ignored) ? cert_free(chain) : chain;
+}
+
+static struct attribute_value keep(struct str value, char *scratch)
+{
+    size_t n = MIN(value.n, ATTRIBUTE_TEXT_MAX);
+
+    if (n > 0)
+        memcpy(scratch, value.p, n);
+    return text((struct str){scratch, n});
+}
+
+GETTER(peer_serial)
+{
+    struct cert_info info;
+    struct cert_chain *chain = parse_certificate(with_certificate(s), &info);
+
+    if (!chain)
+        return absent;
+    cert_free(chain);
+    return keep(str_from(info.serial), scratch);
+}
+
+static struct attribute_value issuer(struct str told, char *scratch)
+{
+    struct cert_info info;
+    struct cert_chain *chain = parse_certificate(told, &info);
+    struct attribute_value v;
+    struct buf name;
+
+    if (!chain)
+        return absent;
+    buf_init(&name, CERT_FORWARD_MAX);
+    cert_format_issuer(chain, &name);
+    v = keep(buf_str(&name), scratch);
+    buf_done(&name);
+    cert_free(chain);
+    return v;
+}
+
+static struct attribute_value validity(struct str told, bool is_end)
+{
+    struct cert_info info;
+    struct cert_chain *chain = parse_certificate(told, &info);
+
+    if (!chain)
+        return absent;
+    cert_free(chain);
+    return number(is_end ? info.not_after_ms : info.not_before_ms);
+}
+
+GETTER(peer_issuer) { return issuer(with_certificate(s), scratch); }
+GETTER(peer_cert_start) { return validity(with_certificate(s), false); }
+GETTER(peer_cert_end) { return validity(with_certificate(s), true); }
 GETTER(own_uri) { return s->client->is_mutual ? text(own(s)->identity) : absent; }
 
 /* Policies name who calls without the scheme of the URI. */
@@ -162,6 +241,7 @@ GETTER(req) { return text(field_now(s, a)); }
 GETTER(req_without_query) { return text(http_path_only(field_now(s, a))); }
 GETTER(start_time) { return number(s->started_wall_ms); }
 GETTER(duration) { return between(s->started_ms, s->ended_ms); }
+GETTER(emit_time) { return number(s->started_wall_ms + MAX(s->ended_ms - s->started_ms, 0)); }
 
 /* All values, as one list: a second field of the name hides from nobody. An empty one is there, too. */
 GETTER(header)
@@ -184,12 +264,64 @@ GETTER(request_id) /* as a rule sets it */
     return text(field(s->request ? s->request : asked(s), STR("x-request-id")));
 }
 
+GETTER(trace_id) { return text(s->trace_id); }
+GETTER(span_id) { return text(s->span_id); }
+
+GETTER(query_param)
+{
+    struct str path = asked(s)->path, rest = str_sub(path, http_path_only(path).n + 1, path.n), value, name;
+
+    while (str_next(&rest, '&', &value)) {
+        if (str_cut(&value, '=', &name) && str_eq(name, a->name))
+            return text(value);
+    }
+    return absent;
+}
+
+GETTER(unique_id)
+{
+    const uint64_t random[2] = {text_random_u64(), text_random_u64()};
+
+    text_uuid(random, scratch);
+    return text((struct str){scratch, TEXT_UUID_BYTES});
+}
+
+static int64_t moment_ms(const struct stream_info *s, enum moment m)
+{
+    const struct stream *down = s->stream, *up = s->upstream;
+
+    switch (m) {
+    case MOMENT_DS_RX_BEG:
+        return s->started_ms;
+    case MOMENT_DS_RX_END:
+        return down ? down->in_ended_ms : 0;
+    case MOMENT_US_TX_BEG:
+        return s->sent_ms;
+    case MOMENT_US_RX_BEG:
+        return s->answered_ms;
+    case MOMENT_US_RX_END:
+        return up ? up->in_ended_ms : 0;
+    case MOMENT_DS_TX_BEG:
+        return s->replied_ms;
+    case MOMENT_DS_TX_END:
+        return s->ended_ms;
+    case MOMENT_NONE:
+    case MOMENTS:
+        break;
+    }
+    return 0;
+}
+
+GETTER(request_duration) { return between(s->started_ms, moment_ms(s, MOMENT_DS_RX_END)); }
+GETTER(common_duration) { return between(moment_ms(s, moment_find(a->name)), moment_ms(s, moment_find(a->other))); }
+
 static uint64_t received(const struct stream_info *s)
 {
     return s->stream ? s->stream->in_body_bytes : s->bytes_received;
 }
 
 GETTER(bytes_received) { return number((int64_t)received(s)); }
+GETTER(wire_received) { return number((int64_t)(s->request_head_bytes + received(s))); }
 GETTER(header_bytes_received) { return s->stream ? number((int64_t)s->request_head_bytes) : absent; }
 GETTER(request_total_size) { return s->stream ? number((int64_t)(s->request_head_bytes + received(s))) : absent; }
 
@@ -324,11 +456,41 @@ GETTER(grpc_status)
                : absent;
 }
 
+/* INVALID_ARGUMENT of InvalidArgument. */
+GETTER(grpc_status_constant)
+{
+    struct str name = get_grpc_status(s, a, scratch).text;
+    size_t n = 0;
+
+    for (size_t i = 0; i < name.n && n < ATTRIBUTE_TEXT_MAX - 1; i++) {
+        if (i > 0 && name.n > 2 && name.p[i] >= 'A' && name.p[i] <= 'Z') /* not in OK */
+            scratch[n++] = '_';
+        scratch[n++] = (char)(name.p[i] >= 'a' ? name.p[i] - 'a' + 'A' : name.p[i]);
+    }
+    return text((struct str){scratch, n});
+}
+
 GETTER(resp)
 {
     struct str value = field(s->response, a->name);
 
     return text(value.n == 0 && a->other.n ? field(s->response, a->other) : value);
+}
+
+static struct str trailer(const struct stream *up, struct str name)
+{
+    for (size_t i = 0; up && i < up->in_trailer_count; i++) {
+        if (str_eq_nocase(up->in_trailers[i].name, name))
+            return up->in_trailers[i].value;
+    }
+    return STR_NONE;
+}
+
+GETTER(trailer)
+{
+    struct str value = trailer(s->upstream, a->name);
+
+    return text(value.n == 0 && a->other.n ? trailer(s->upstream, a->other) : value);
 }
 
 static uint64_t sent(const struct stream_info *s)
@@ -339,6 +501,8 @@ static uint64_t sent(const struct stream_info *s)
 GETTER(bytes_sent) { return number((int64_t)sent(s)); }
 GETTER(header_bytes_sent) { return s->stream ? number((int64_t)s->response_head_bytes) : absent; }
 GETTER(response_total_size) { return s->stream ? number((int64_t)(s->response_head_bytes + sent(s))) : absent; }
+GETTER(wire_sent) { return number((int64_t)(s->response_head_bytes + sent(s))); }
+GETTER(response_tx_duration) { return between(s->answered_ms, s->ended_ms); }
 GETTER(response_duration) { return between(s->started_ms, s->answered_ms); }
 
 /* Of the answer that the client got. */
@@ -353,10 +517,66 @@ GETTER(upstream_remote) { return address(&s->upstream_host); }
 GETTER(upstream_local) { return address(&s->upstream_local); }
 GETTER(upstream_uri) { return text(s->upstream_uri); }
 GETTER(upstream_own_uri) { return s->upstream_uri.n ? text(own(s)->identity) : absent; }
+GETTER(upstream_tls_version) { return text(str_from(s->upstream_tls_version)); }
+GETTER(upstream_tls_cipher) { return text(str_from(s->upstream_tls_cipher)); }
+
+GETTER(upstream_peer_subject) { return text(certificate(s->upstream_cert, STR("Subject"))); }
+GETTER(upstream_peer_dns) { return text(certificate(s->upstream_cert, STR("DNS"))); }
+GETTER(upstream_peer_cert) { return text(certificate(s->upstream_cert, STR("Cert"))); }
+GETTER(upstream_peer_issuer) { return issuer(s->upstream_cert, scratch); }
+GETTER(upstream_peer_cert_start) { return validity(s->upstream_cert, false); }
+GETTER(upstream_peer_cert_end) { return validity(s->upstream_cert, true); }
+GETTER(upstream_protocol) { return s->upstream && s->upstream->in_has_head ? text(http_version(&s->upstream->in_head)) : absent; }
+
+/* As the connection was made: see upstream_transport.c. */
+GETTER(upstream_server_name)
+{
+    const struct cluster *c = s->cluster;
+    struct str host = s->request ? http_host_name(s->request->authority) : STR_NONE;
+    struct addr ip;
+
+    if (!c || !s->upstream_tls_version)
+        return absent;
+    if (c->origination)
+        return text(c->origination->sni.n || addr_parse_ip(host, &ip) ? c->origination->sni : host);
+    return text(s->endpoint && s->endpoint->sni.n ? s->endpoint->sni : c->sni);
+}
+
+static uint64_t upstream_head_sent(const struct stream_info *s)
+{
+    return s->upstream && s->upstream->out_head_sent && s->request ? http_head_bytes(s->request) : 0;
+}
+
+static uint64_t upstream_head_received(const struct stream_info *s)
+{
+    return s->upstream && s->upstream->in_has_head ? http_head_bytes(&s->upstream->in_head) : 0;
+}
+
+GETTER(upstream_header_sent) { return s->upstream ? number((int64_t)upstream_head_sent(s)) : absent; }
+GETTER(upstream_header_received) { return s->upstream ? number((int64_t)upstream_head_received(s)) : absent; }
+
+GETTER(upstream_wire_sent)
+{
+    if (!s->stream)
+        return number((int64_t)s->bytes_received);
+    return s->upstream ? number((int64_t)(upstream_head_sent(s) + s->upstream->out_body_bytes)) : absent;
+}
+
+GETTER(upstream_wire_received)
+{
+    if (!s->stream)
+        return number((int64_t)s->bytes_sent);
+    return s->upstream ? number((int64_t)(upstream_head_received(s) + s->upstream->in_body_bytes)) : absent;
+}
+
 GETTER(upstream_failure) { return text(str_from(s->failure)); }
 GETTER(attempt_count) { return number(s->tries); }
 GETTER(cluster) { return s->cluster ? text(s->cluster->name) : absent; }
 GETTER(route) { return text(s->route); }
+GETTER(listener_name) { return text(own(s)->name); }
+GETTER(log_type) { return text(s->stream ? STR("DownstreamEnd") : STR("TcpConnectionEnd")); }
+GETTER(environment) { return text(str_from(a->name.n ? getenv(a->name.p) : NULL)); }
+GETTER(expression) { return absent; } /* access.c works it out, as it was compiled */
 GETTER(hostname) { return s->rules ? text(s->rules->node) : absent; }
 
 GETTER(direction) /* Envoy's numbers: 1 is inbound, 2 outbound, 0 neither */
@@ -380,17 +600,59 @@ static const struct endpoint *endpoint(const struct stream_info *s)
     return s->endpoint ? s->endpoint : &none;
 }
 
-/* What a caller is, its certificate says: a service's account has its name. */
-#define WORKLOAD(what, member, of_peer)                                                                                \
-    GETTER(source_##what) { return text(is_source(s) ? own(s)->member : (of_peer)); }                                  \
-    GETTER(destination_##what) { return text(is_source(s) ? endpoint(s)->member : own(s)->member); }
+/* What a caller says of itself, else what its certificate does: a service's account has its name. */
+static struct str told(const struct stream_info *s, struct str label)
+{
+    return label.n ? label : peer(s)->account;
+}
 
-WORKLOAD(workload, workload, peer(s)->account)
-WORKLOAD(namespace, workload_ns, peer(s)->ns)
-WORKLOAD(app, app, peer(s)->account)
-WORKLOAD(version, version, STR_NONE)
-WORKLOAD(service, canonical_service, peer(s)->account)
-WORKLOAD(revision, canonical_revision, STR_NONE)
+/* What the agent at the other end says goes before what was known of the endpoint. */
+#define MET(member) (s->upstream_labels.member.n ? s->upstream_labels.member : endpoint(s)->member)
+
+/* `own_member` of a listener; who calls, who is called. */
+#define WORKLOAD(what, own_member, of_client, of_endpoint)                                                             \
+    GETTER(source_##what) { return text(is_source(s) ? own(s)->own_member : (of_client)); }                            \
+    GETTER(destination_##what) { return text(is_source(s) ? (of_endpoint) : own(s)->own_member); }
+
+WORKLOAD(workload, workload, told(s, s->client->labels.workload), MET(workload))
+WORKLOAD(namespace, workload_ns, peer(s)->ns, endpoint(s)->workload_ns)
+WORKLOAD(app, app, told(s, s->client->labels.app), MET(app))
+WORKLOAD(version, version, s->client->labels.version, MET(version))
+WORKLOAD(service, canonical_service, told(s, s->client->labels.canonical_service), MET(canonical_service))
+WORKLOAD(revision, canonical_revision, s->client->labels.canonical_revision, MET(canonical_revision))
+WORKLOAD(cluster, network, s->client->labels.network, MET(network))
+
+/* Who is at the other end of the connection: towards the client, towards the endpoint. The application itself is nobody. */
+#define PEER(what)                                                                                                     \
+    GETTER(downstream_##what) { return is_source(s) ? absent : get_source_##what(s, a, scratch); }                     \
+    GETTER(upstream_##what) { return is_source(s) ? get_destination_##what(s, a, scratch) : absent; }
+
+PEER(workload)
+PEER(app)
+PEER(version)
+PEER(service)
+PEER(revision)
+PEER(cluster)
+GETTER(upstream_namespace) { return is_source(s) ? text(endpoint(s)->workload_ns) : absent; }
+
+/* As Istio describes an endpoint to Envoy: WORKLOAD;NAMESPACE;SERVICE;REVISION;CLUSTER. */
+GETTER(upstream_metadata)
+{
+    struct str parts[] = {get_upstream_workload(s, a, scratch).text, get_upstream_namespace(s, a, scratch).text, get_upstream_service(s, a, scratch).text,
+                          get_upstream_revision(s, a, scratch).text, get_upstream_cluster(s, a, scratch).text};
+    size_t n = 0;
+
+    if (parts[0].n == 0)
+        return absent;
+    for (size_t i = 0; i < COUNT(parts) && n + parts[i].n + 1 < ATTRIBUTE_TEXT_MAX; i++) {
+        if (i > 0)
+            scratch[n++] = ';';
+        if (parts[i].n > 0)
+            memcpy(scratch + n, parts[i].p, parts[i].n);
+        n += parts[i].n;
+    }
+    return text((struct str){scratch, n});
+}
 
 GETTER(source_principal)
 {
@@ -462,6 +724,24 @@ static struct str time_text(int64_t wall_ms, struct str form, char *scratch)
     return (struct str){scratch, n};
 }
 
+/* "10.1.0.0/16": the addresses around, so that nobody is named. */
+static struct str block_text(const struct addr *ip, struct str bits, char *scratch)
+{
+    struct cidr block;
+    struct buf b;
+
+    buf_init(&b, ATTRIBUTE_TEXT_MAX);
+    buf_printf(&b, "%s/%.*s", addr_format_ip(ip, scratch), STR_ARG(bits));
+    if (cidr_parse(buf_str(&b), &block)) { /* else it has fewer bits */
+        buf_clear(&b);
+        buf_printf(&b, "%s/%.*s", addr_format_ip(&block.base, scratch), STR_ARG(bits));
+        memcpy(scratch, b.p, b.n);
+    }
+    bits.n = b.n;
+    buf_done(&b);
+    return (struct str){scratch, strnlen(scratch, bits.n)};
+}
+
 struct str attribute_text(const struct stream_info *s, const struct attribute_ref *a, char scratch[ATTRIBUTE_TEXT_MAX])
 {
     struct attribute_value v = attribute_get(s, a, scratch);
@@ -471,6 +751,7 @@ struct str attribute_text(const struct stream_info *s, const struct attribute_re
     switch (attribute_kind(a->id)) {
     case VALUE_NUMBER:
     case VALUE_MS:
+    case VALUE_SPAN:
         return number_text(v.number, scratch);
     case VALUE_BOOL:
         return v.number ? STR("true") : STR("false");
@@ -479,7 +760,7 @@ struct str attribute_text(const struct stream_info *s, const struct attribute_re
     case VALUE_ADDRESS:
         return str_from(addr_format(v.address, scratch));
     case VALUE_IP:
-        return str_from(addr_format_ip(v.address, scratch));
+        return a->name.n > 0 ? block_text(v.address, a->name, scratch) : str_from(addr_format_ip(v.address, scratch));
     case VALUE_PORT:
         return number_text(v.address->port, scratch);
     case VALUE_CLAIM:
@@ -489,6 +770,7 @@ struct str attribute_text(const struct stream_info *s, const struct attribute_re
     case VALUE_ITEMS:
     case VALUE_ACCOUNT:
     case VALUE_DOMAIN:
+    case VALUE_WORD:
     case VALUE_KINDS:
         break;
     }

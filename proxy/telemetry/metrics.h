@@ -1,17 +1,17 @@
 /* Istio's standard metrics: counters and histograms by label set.
  *
- * Flow:      exchange.c and tunnel.c report the end of a request or tunnel; metrics_print sums the
- *            workers' tables by label set and writes Prometheus text. Source: Istio, "Istio Standard Metrics".
- * Ownership: a table belongs to its worker; series live as long as the table. Label texts are
- *            copied.
- * Threads:   one writer (the worker; relaxed stores). metrics_print may run on another thread at
- *            the same time: series are appended with release stores and never move.
+ * Flow:      exchange.c and tunnel.c report the end of a request or tunnel; metrics_sum_new sums the
+ *            workers' tables by label set, for Prometheus. Source: Istio, "Istio Standard Metrics".
+ * Ownership: a table belongs to its worker, and so do its series. Label texts are copied.
+ * Threads:   one writer (the worker; relaxed stores). Others may read at the same time: series are appended with release
+ *            stores and never move. They are freed by the worker alone, when nobody reads.
  * Limits:    METRICS_SERIES_MAX per worker; what comes later is counted under labels that all say
- *            "other".
+ *            "other". A series that did not change for METRICS_IDLE_MS is dropped: its peer has gone.
  * Units:     durations in milliseconds, sizes in bytes.
  */
 #pragma once
 
+#include <pthread.h>
 #include <stdatomic.h>
 
 #include "mesh/base/buf.h"
@@ -23,6 +23,9 @@ struct stream_info;
 #define METRICS_SERIES_MAX 4000u
 #define METRICS_BUCKETS    20u /* the last is +Inf */
 #define METRICS_CACHE      1024u
+#define METRICS_GROUPS     4u  /* of metrics that differ in their labels: a request has four */
+#define METRICS_SWEEP_MS   600000
+#define METRICS_IDLE_MS    (24ll * 3600 * 1000)
 
 enum series_kind {
     SERIES_HTTP,
@@ -40,6 +43,15 @@ struct metric_key {
     enum series_kind kind;
 };
 
+#define EXEMPLAR_WORDS 4u /* of a trace's id in hexadecimal digits */
+
+/* A request that was traced, for its bucket. Readers look at `changes` before and behind: odd, or another one, and it was being
+ * written. */
+struct exemplar {
+    atomic_uint changes;
+    atomic_ullong id[EXEMPLAR_WORDS], value, wall_ms;
+};
+
 struct histogram {
     atomic_ullong buckets[METRICS_BUCKETS];
     atomic_ullong sum;
@@ -48,11 +60,17 @@ struct histogram {
 struct series {
     struct series *_Atomic next;
     struct str labels; /* `reporter="source",...` */
+    unsigned metrics;  /* bits of enum standard_metric: those that are shown */
+    struct str caller; /* "NAMESPACE/SERVICE SPIFFE-URI" of a call by mutual TLS to a service of this host; else empty */
     enum series_kind kind;
+    unsigned users;                /* connections that are open: it stays */
+    uint64_t seen;                 /* its count at the last sweep that found it changed, */
+    int64_t changed_ms;            /* and when that was */
     union {
         struct {
             atomic_ullong requests;
             struct histogram duration_ms, request_bytes, response_bytes;
+            struct exemplar traced; /* the last one, with its duration */
         } http;
         struct {
             atomic_ullong requests, responses;
@@ -63,35 +81,54 @@ struct series {
     };
 };
 
+/* All that count one event: several where Telemetry gives metrics labels of their own. The others are NULL. */
+struct series_set {
+    struct series *at[METRICS_GROUPS];
+};
+
 struct metrics {
     struct series *_Atomic first;
     struct series *last;
     struct map by_labels; /* the writer's own */
     size_t count;
+    atomic_size_t made; /* series, since the start */
     struct {
         struct metric_key key;
-        struct series *series;
+        struct series_set set;
     } cache[METRICS_CACHE];
+    int64_t sweep_ms;        /* the next sweep */
+    pthread_mutex_t reading; /* held by readers; series are freed under it */
+    struct map callers;      /* of series that were dropped; under it, too */
 };
 
 void metrics_init(struct metrics *m);
 void metrics_done(struct metrics *m);
 void metrics_forget(struct metrics *m); /* parts may have gone */
+/* Now and then: drops series whose peers have gone. */
+void metrics_sweep(struct metrics *m, int64_t now_ms);
 
 /* `key` may be NULL: not cached. */
-struct series *metrics_series(struct metrics *m, const struct metric_key *key,
-                              enum series_kind kind, const struct stream_info *info);
-void metrics_request(struct series *s, uint64_t duration_ms, uint64_t request_bytes,
-                     uint64_t response_bytes);
-void metrics_messages(struct series *s, uint64_t requests, uint64_t responses);
-void metrics_tcp(struct series *s, unsigned opened, unsigned closed, uint64_t sent,
-                 uint64_t received);
+struct series_set metrics_series(struct metrics *m, const struct metric_key *key, enum series_kind kind,
+                                 const struct stream_info *info);
+void metrics_request(const struct series_set *s, uint64_t duration_ms, uint64_t request_bytes, uint64_t response_bytes);
+/* The request before had this trace: EXEMPLAR_WORDS * 8 digits. */
+void metrics_exemplar(const struct series_set *s, uint64_t duration_ms, struct str trace_id, int64_t wall_ms);
+void metrics_messages(const struct series_set *s, uint64_t requests, uint64_t responses);
+/* A series is kept from `opened` to `closed`. */
+void metrics_tcp(const struct series_set *s, unsigned opened, unsigned closed, uint64_t sent, uint64_t received);
 
-size_t metrics_count(struct metrics *const *tables, size_t count); /* of series */
-/* Who has called a service of this host by mutual TLS and was not refused: each as often as there are series of it. */
-typedef void metrics_caller_fn(void *arg, struct str ns, struct str service, struct str principal);
+size_t metrics_made(struct metrics *const *tables, size_t count); /* series since the start: when it grows, there may be new callers */
+/* Who has called a service of this host by mutual TLS and was not refused, as in series.caller: each as often as there are series of
+ * it. */
+typedef void metrics_caller_fn(void *arg, struct str caller);
 void metrics_callers(struct metrics *const *tables, size_t count, metrics_caller_fn *fn, void *arg);
-/* The sum of `count` workers' tables as Prometheus text. */
+/* The sum of `count` workers' tables at one moment, told in parts: there may be hundreds of megabytes. */
+struct metrics_sum;
+struct metrics_sum *metrics_sum_new(struct metrics *const *tables, size_t count);
+void metrics_sum_free(struct metrics_sum *m); /* NULL is fine */
+/* Appends lines until there are `bytes`, as OpenMetrics or as Prometheus text. False: that was all. */
+bool metrics_sum_print(struct metrics_sum *m, bool is_open, size_t bytes, struct buf *out);
+/* All of it, as Prometheus text. */
 void metrics_print(struct metrics *const *tables, size_t count, struct buf *out);
 /* One gauge or counter with its HELP and TYPE. `labels` may be empty. */
 void metrics_print_one(struct buf *out, const char *name, const char *type, const char *help,

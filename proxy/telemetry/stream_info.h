@@ -16,12 +16,17 @@
 
 struct connection_info {
     enum listener_kind kind;         /* of its listener */
+    uint64_t id;                     /* unique in this process, from 1 */
     const struct listener *listener; /* NULL: none yet; of the snapshot that the connection began with */
     struct addr remote;              /* the client */
     struct addr original;            /* where it was going */
     struct str peer_uri;  /* who the client proved to be, empty if nobody */
     struct identity peer; /* the same in its parts; all empty if it is no service's */
+    struct peer_labels labels; /* as it says itself; all empty if it does not */
+    struct str labels_text;    /* on the heap: what they point to */
+    uint64_t labels_hash;
     struct str xfcc;      /* what x-forwarded-client-cert says about it, empty if no certificate came */
+    struct str cert;      /* on the heap: the same with the certificate itself; empty: no log asks for it */
     struct str sni; /* on the heap */
     const char *tls_version, *tls_cipher; /* NULL: no TLS */
     bool is_mutual, is_tls;               /* identity proven; a TLS session of ours */
@@ -43,13 +48,19 @@ struct stream_info {
     struct str route, rule; /* its name, and that of the VirtualService's rule, which may have none */
     const struct token_facts *token; /* NULL: there is none, or nobody has verified it */
     struct str policy; /* what refused it, as Envoy names it; empty: nothing did */
+    struct str allowed_by; /* rule of an ALLOW policy; empty: there is none */
     const struct cluster *cluster;
     /* of the last try */
     const struct endpoint *endpoint; /* NULL: an address without one */
     struct addr upstream_host, upstream_local;
     struct str upstream_uri; /* whom we met there */
+    const char *upstream_tls_version, *upstream_tls_cipher; /* NULL: no TLS */
+    struct str upstream_cert; /* its certificate, told as in `xfcc` of a client; empty: no log asks for it */
+    struct peer_labels upstream_labels; /* as that one says itself, at gateways of other networks; else all empty */
+    struct str upstream_labels_text;    /* what they point to; lives as upstream_uri */
     char failure[160];       /* why there was no connection */
     unsigned tries;
+    struct str failed_tries; /* those of a request that were repeated: "10.0.0.12:8080: 503, ..."; in its arena */
     enum outcome outcome; /* the first wins */
     unsigned flags;       /* response flags beyond the outcome's */
     int64_t started_ms, started_wall_ms, ended_ms;
@@ -58,11 +69,14 @@ struct stream_info {
     /* of a request */
     struct arena *arena; /* for values that have to be put together */
     const struct stream *stream;      /* the client's; NULL: a TCP connection */
+    const struct stream *upstream;    /* that of the last try, as long as it lasts; else NULL */
     const struct http_head *request;  /* as it is sent on; NULL: it is not yet */
     const struct http_head *response; /* as the client gets it; NULL: none yet */
     uint64_t request_head_bytes, response_head_bytes; /* as the client sent it, as it got it */
     unsigned status;                                  /* what the client got */
+    struct str trace_id, span_id; /* in hexadecimal digits; empty: it is not traced */
     bool is_grpc;
     int grpc_status;              /* that the caller was told; -1: none yet */
     int64_t sent_ms, answered_ms; /* the last try: its head was sent, that of its answer came */
+    int64_t replied_ms;           /* the head of the answer went to the client */
 };

@@ -5,6 +5,7 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/snapshot/snapshot.h"
+#include "proxy/upstream/away.h"
 
 #define KEY_MAX 1024
 
@@ -49,6 +50,7 @@ void cluster_table_init(struct cluster_table *t)
     map_init(&t->breakers);
     map_init(&t->detectors);
     map_init(&t->sets);
+    t->away = NULL;
 }
 
 void cluster_table_done(struct cluster_table *t)
@@ -63,6 +65,7 @@ void cluster_table_done(struct cluster_table *t)
         outlier_detector_unref(e->value);
     for (size_t i = 0; (e = map_each(&t->sets, &i));)
         part_unref(e->value);
+    away_free(t->away);
     map_done(&t->sets);
     map_done(&t->detectors);
     map_done(&t->blocks);
@@ -125,6 +128,7 @@ static struct endpoint_block *block_at(struct cluster_table *t, struct str clust
 
     if (!b) {
         b = block_new();
+        b->is_away = away_has(t->away, a);
         map_put(&t->blocks, key, b);
     }
     return endpoint_block_ref(b);

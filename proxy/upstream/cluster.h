@@ -24,6 +24,7 @@
 #include "proxy/upstream/outlier.h"
 #include "mesh/base/list.h"
 
+struct away;
 struct cluster;
 struct endpoint_set;
 struct snapshot;
@@ -41,11 +42,13 @@ struct endpoint_block {
     atomic_uint run_errors, run_gateway, run_local; /* failures in a row */
     atomic_llong last_until_ms; /* no connection could be made: until then it is used last */
     atomic_uint failed_connects; /* in a row */
+    atomic_bool is_away;         /* its host is reported dead: away.h */
     unsigned ejection_count;                             /* under the outlier_detector's lock */
 };
 
 struct cluster_table {
     pthread_mutex_t lock;
+    struct away *away;   /* hosts that are reported dead; NULL: none */
     struct map blocks;   /* "cluster\naddress" -> struct endpoint_block * */
     struct map breakers; /* cluster -> struct breaker * */
     struct map detectors; /* cluster -> struct outlier_detector * */

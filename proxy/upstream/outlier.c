@@ -243,7 +243,7 @@ static enum endpoint_use use_of(struct cluster_view *v, size_t i, int64_t now_ms
         v->has_failed_connects = true;
     if (out_until > now_ms)
         return ENDPOINT_EJECTED;
-    if (v->set->endpoints[i].is_last_resort) /* nobody waits for one that was not there a moment ago */
+    if (v->set->endpoints[i].is_last_resort || atomic_load_explicit(&v->blocks[i]->is_away, memory_order_acquire)) /* nobody waits for one that was not there a moment ago */
         return last_until > now_ms ? ENDPOINT_EJECTED : ENDPOINT_LAST;
     return last_until > now_ms ? ENDPOINT_LAST : ENDPOINT_USED;
 }

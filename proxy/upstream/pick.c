@@ -34,12 +34,14 @@ static bool choose(struct worker *w, const struct cluster *c, const struct addr 
     struct cluster_view *v;
     size_t i;
 
+    if (c->kind == CLUSTER_NOWHERE)
+        return false;
+    v = worker_view(w, c);
     if (c->kind == CLUSTER_ORIGINAL_DST || (c->kind == CLUSTER_LOCAL && !c->local.family)) {
-        if (original)
-            pick_address(out, original, cluster_block(w->proxy->clusters, c->name, original));
+        if (original) /* one block for all: there is no end of addresses */
+            pick_address(out, original, endpoint_block_ref(cluster_view_here(v, w->proxy->clusters, c)));
         return original != NULL;
     }
-    v = worker_view(w, c);
     if (c->balance == BALANCE_DIALLED)
         return choose_dialled(w, c, v, original, out);
     if (c->kind == CLUSTER_LOCAL) {

@@ -7,9 +7,11 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/log.h"
 #include "mesh/base/mem.h"
+#include "mesh/schema/cert_parts.h"
 #include "pki/creds.h"
 #include "proxy/upstream/reach.h"
 #include "proxy/wire/tls.h"
+#include "proxy/worker/alpn.h"
 
 #define RETIRE_POLL_MS 1
 #define PAIR_TOLD_MAX  (64u << 10)
@@ -17,11 +19,11 @@
 
 typedef enum upstream_state step_fn(struct upstream *u);
 
-static step_fn on_connect, on_handshake, on_ask, on_ready, on_carry, on_closed;
+static step_fn on_connect, on_handshake, on_labels, on_ask, on_ready, on_carry, on_closed;
 
 #define TO(state) BIT(UPSTREAM_##state)
 
-/* The deadline of the first three is one: the cluster's connect timeout. */
+/* The deadline of the first four is one: the cluster's connect timeout. */
 /* clang-format off */
 static const struct {
     const char *name;
@@ -29,7 +31,8 @@ static const struct {
     unsigned to;
 } steps[UPSTREAM_STATES] = {
     [UPSTREAM_CONNECT]   = {"connect",   on_connect,   TO(HANDSHAKE) | TO(ASK) | TO(READY) | TO(CLOSED)},
-    [UPSTREAM_HANDSHAKE] = {"handshake", on_handshake, TO(ASK) | TO(READY) | TO(CLOSED)},
+    [UPSTREAM_HANDSHAKE] = {"handshake", on_handshake, TO(LABELS) | TO(ASK) | TO(READY) | TO(CLOSED)},
+    [UPSTREAM_LABELS]    = {"labels",    on_labels,    TO(ASK) | TO(READY) | TO(CLOSED)},
     [UPSTREAM_ASK]       = {"ask",       on_ask,       TO(READY) | TO(CLOSED)},
     [UPSTREAM_READY]     = {"ready",     on_ready,     TO(CARRY) | TO(CLOSED)},
     [UPSTREAM_CARRY]     = {"carry",     on_carry,     TO(CLOSED)},
@@ -53,7 +56,8 @@ void upstream_answer(struct upstream_wait *wait, struct upstream *up, enum outco
     wait->up = up;
     wait->outcome = why;
     str_fit(wait->failure, sizeof(wait->failure), failure);
-    task_wake(wait->task, wait->note);
+    if (!wait->is_asking)
+        task_wake(wait->task, wait->note);
 }
 
 static void expect(struct upstream *u, struct upstream_wait *wait)
@@ -116,6 +120,9 @@ void upstream_close(struct upstream *u)
     task_forget(&u->task);
     list_remove(&u->link);
     str_free(u->peer_uri);
+    str_free(u->peer_cert);
+    str_free(u->labels);
+    str_free(u->peer_labels);
     str_free(u->asks);
     bytes_done(&u->early);
     stat_sub(&w->live.upstreams, 1);
@@ -287,6 +294,48 @@ static enum upstream_state greeted(struct upstream *u)
     return fail(u, OUTCOME_UPSTREAM_TLS, io_failure(&u->io));
 }
 
+/* Who calls comes first. */
+static enum upstream_state introduce(struct upstream *u)
+{
+    char text[PEER_LABELS_MAX] = {0, 0};
+    size_t n = MAX(u->labels.n, (size_t)2);
+
+    if (!alpn_find(tls_alpn(u->io.tls)).has_labels)
+        return secured(u);
+    if (u->labels.n)
+        memcpy(text, u->labels.p, u->labels.n);
+    if (u->asks_labels)
+        text[0] = (char)(text[0] | PEER_LABELS_ASK);
+    (void)io_write_str(&u->io, (struct str){text, n}); /* a dead io shows in what follows */
+    return u->asks_labels ? UPSTREAM_LABELS : secured(u);
+}
+
+/* Not a byte more than these, for what follows is read by others. */
+static enum upstream_state on_labels(struct upstream *u)
+{
+    char text[PEER_LABELS_MAX];
+    size_t have, size, n;
+
+    for (;;) {
+        enum io_step step;
+
+        have = bytes_copy_out(&u->early, 0, text, sizeof(text));
+        size = peer_labels_size(text, have);
+        if (size > sizeof(text))
+            return fail(u, OUTCOME_UPSTREAM_TLS, STR("the other agent says too much of itself"));
+        if (size > 0 && have == size)
+            break;
+        step = io_read(&u->io, &u->early, (size > 0 ? size : 2) - have, &n);
+        if (step == IO_AGAIN)
+            return u->timed_out ? unreachable(u, OUTCOME_CONNECT_TIMEOUT, STR("the other agent does not say who answers")) : UPSTREAM_LABELS;
+        if (step != IO_OK)
+            return unreachable(u, OUTCOME_UPSTREAM_TLS, io_failure(&u->io));
+    }
+    bytes_done(&u->early);
+    u->peer_labels = str_copy((struct str){text, size});
+    return secured(u);
+}
+
 static enum upstream_state on_handshake(struct upstream *u)
 {
     switch (io_handshake(&u->io)) {
@@ -296,10 +345,13 @@ static enum upstream_state on_handshake(struct upstream *u)
                    : UPSTREAM_HANDSHAKE;
     case IO_OK:
         u->peer_uri = str_copy(tls_peer_uri(u->io.tls));
+        u->tls_version = tls_version(u->io.tls);
+        u->tls_cipher = tls_cipher(u->io.tls);
+        u->peer_cert = tls_take_peer(u->io.tls);
         stat_add(tls_is_resumed(u->io.tls) ? &u->worker->live.handshakes_resumed
                                            : &u->worker->live.handshakes_full,
                  1);
-        return secured(u);
+        return introduce(u);
     case IO_EOF:
     case IO_FAILED:
         stat_add(&u->worker->live.handshakes_failed, 1);
@@ -379,6 +431,35 @@ static void run(struct task *t, unsigned notes)
 
 /* ---- dialling ---- */
 
+#define ALL_PARTS (CERT_PART_PEM | CERT_PART_SUBJECT | CERT_PART_URI | CERT_PART_DNS)
+
+static bool shows_cert(const struct worker *w)
+{
+    const struct telemetry_set *t = &w->snap->root->telemetry;
+
+    for (size_t i = 0; i < t->log_count; i++) {
+        if (t->logs[i].wants_server_cert)
+            return true;
+    }
+    return false;
+}
+
+/* Of the service on this very host. */
+static struct str tell_own(struct worker *w, struct str identity)
+{
+    struct worker_identity *id = worker_identity(w, identity);
+    struct str out;
+    struct buf told;
+
+    if (!id)
+        return STR_NONE;
+    buf_init(&told, PAIR_TOLD_MAX);
+    creds_format_xfcc(id->creds, ALL_PARTS, &told);
+    out = str_copy(buf_str(&told));
+    buf_done(&told);
+    return out;
+}
+
 /* As if the two had met over TLS. transport_is_local(): there is an endpoint. */
 static void open_pair(struct upstream *u, const struct upstream_target *t)
 {
@@ -390,14 +471,17 @@ static void open_pair(struct upstream *u, const struct upstream_target *t)
     if (who.n > 0)
         buf_printf(&told, "By=%.*s;", STR_ARG(t->endpoint->identity)); // NOLINT(clang-analyzer-core.NullDereference): there is one
     if (who.n > 0 && id)
-        creds_format_xfcc(id->creds, &told);
+        creds_format_xfcc(id->creds, u->worker->snap->root->headers.cert_parts, &told);
     else if (who.n > 0)
         buf_printf(&told, "URI=%.*s", STR_ARG(who)); /* its certificate has not come yet */
     u->worker->proxy->open_pair(u->worker, &u->io, &u->task, 0, &t->shown, &t->addr, who, buf_str(&told),
-                                t->protocol != UPSTREAM_TCP);
+                                who.n ? worker_labels(u->worker, who) : STR_NONE, t->protocol != UPSTREAM_TCP);
     buf_done(&told);
-    if (who.n > 0)
-        u->peer_uri = str_copy(t->endpoint->identity);
+    if (who.n == 0)
+        return;
+    u->peer_uri = str_copy(t->endpoint->identity);
+    if (shows_cert(u->worker))
+        u->peer_cert = tell_own(u->worker, t->endpoint->identity);
 }
 
 /* The application sees the caller, as without a mesh. */
@@ -405,6 +489,14 @@ static void dial_application(struct upstream *u, const struct upstream_target *t
 {
     struct proxy_shared *p = u->worker->proxy;
     int error, fd = callers_dial(&p->callers, &t->shown, &t->destination, &t->addr, p->mark, &error);
+
+    (void)io_connecting(&u->io, &u->task, 0, fd, error); /* asked for in on_connect */
+}
+
+/* From another network to this very host: its mutual TLS ends at our own inbound port, which needs a socket for that. */
+static void dial_inside(struct upstream *u, const struct upstream_target *t)
+{
+    int error, fd = u->worker->proxy->open_inside(u->worker, &t->source, &t->addr, &error);
 
     (void)io_connecting(&u->io, &u->task, 0, fd, error); /* asked for in on_connect */
 }
@@ -441,6 +533,8 @@ static void dial(struct upstream *u, const struct upstream_target *t)
             (void)io_connect_socket(&u->io, &u->task, 0, path); /* asked for in on_connect */
         else if (t->cluster->kind == CLUSTER_LOCAL)
             dial_application(u, t);
+        else if (t->cluster->tls == CLUSTER_TLS_PASSED && t->endpoint && t->endpoint->is_local)
+            dial_inside(u, t);
         else
             (void)io_connect(&u->io, &u->task, 0, &t->addr, w->proxy->mark); /* asked for in on_connect */
         if (transport_has_header(t))
@@ -492,32 +586,62 @@ bool upstream_dial(struct upstream_wait *wait)
         return false;
     u = upstream_new(wait, transport.pool);
     u->is_tls = transport.is_tls;
+    u->labels = str_copy(worker_labels(wait->worker, transport.creds));
+    u->asks_labels = wait->target.endpoint && wait->target.endpoint->is_mixed;
     dial(u, &wait->target);
     if (transport.is_tls && !u->io.failed && !transport_start_tls(u, &wait->target, &transport)) {
         tell_failed(u, OUTCOME_UPSTREAM_TLS, STR("TLS cannot be set up"));
         upstream_close(u);
+    } else if (transport.is_tls && u->io.tls && shows_cert(u->worker)) {
+        tls_tell(u->io.tls, ALL_PARTS);
     }
     return true;
 }
 
-void upstream_get(struct worker *w, struct upstream_wait *wait, struct task *task, unsigned note,
-                  const struct upstream_target *t)
+/* False: the waiter was answered. */
+static bool find_pool(struct upstream_wait *wait)
 {
-    struct upstream *u;
     struct transport transport;
 
-    *wait = (struct upstream_wait){.task = task, .note = note, .worker = w, .target = *t};
+    wait->pool = pool_recall(wait->worker, &wait->target);
+    if (wait->pool)
+        return true;
+    if (!transport_find(wait, &transport))
+        return false;
+    wait->pool = transport.pool;
+    pool_remember(wait->worker, &wait->target, wait->pool);
+    return true;
+}
+
+static void ask(struct upstream_wait *wait, const struct upstream_target *t)
+{
+    struct worker *w = wait->worker;
+    struct upstream *u;
+
     list_init(&wait->link);
     wait->pending = true;
     wait->target.shown = who_is_shown(w, t);
-    if (!transport_find(wait, &transport))
+    if (!find_pool(wait))
         return;
-    wait->pool = transport.pool;
     u = wait->pool && !t->fresh ? pool_take(wait->pool, true) : NULL;
     if (u)
         upstream_give(u, wait);
     else
         queue_start(wait);
+}
+
+bool upstream_ask(struct worker *w, struct upstream_wait *wait, struct task *task, unsigned note, const struct upstream_target *t)
+{
+    *wait = (struct upstream_wait){.task = task, .note = note, .worker = w, .target = *t, .is_asking = true};
+    ask(wait, t);
+    wait->is_asking = false;
+    return wait->done;
+}
+
+void upstream_get(struct worker *w, struct upstream_wait *wait, struct task *task, unsigned note, const struct upstream_target *t)
+{
+    if (upstream_ask(w, wait, task, note, t))
+        task_wake(task, note);
 }
 
 void upstream_cancel(struct upstream_wait *wait)

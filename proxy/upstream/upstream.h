@@ -23,6 +23,7 @@
 enum upstream_state {
     UPSTREAM_CONNECT,
     UPSTREAM_HANDSHAKE,
+    UPSTREAM_LABELS, /* the other agent says who answers */
     UPSTREAM_ASK, /* a forward proxy, for a way to the target */
     UPSTREAM_READY,
     UPSTREAM_CARRY, /* bytes between who took it and the forward proxy, by POST */
@@ -37,7 +38,7 @@ struct upstream_target {
     struct str identity; /* whose certificate we show */
     struct addr source, destination; /* of the client's connection */
     struct addr shown; /* upstream.c's: whom an application on this host will see; family 0: nobody in particular */
-    struct str host;     /* of the request, as it may be asked for in TLS; empty: none */
+    struct str authority; /* of the request, whose host may be asked for in TLS; empty: none */
     enum upstream_protocol protocol;
     bool fresh; /* not from the pool */
 };
@@ -51,6 +52,7 @@ struct upstream_wait {
     struct upstream_target target;
     struct upstream *up; /* when done: NULL if it failed */
     bool pending, done, reused;
+    bool is_asking; /* upstream_ask has not returned */
     bool was_greeted; /* it failed since the endpoint took us for a client without TLS that waits for the server's first bytes */
     /* upstream_queue.c's */
     bool is_queued, is_counted;
@@ -92,6 +94,11 @@ struct upstream {
     struct addr addr, local;
     int64_t began_ms, ready_ms; /* connecting; with it */
     struct str peer_uri; /* owned */
+    const char *tls_version, *tls_cipher; /* NULL: no TLS */
+    struct str peer_cert; /* owned: its certificate as x-forwarded-client-cert would tell it; empty: no log shows it */
+    struct str labels;   /* owned: what an agent is told of the caller */
+    bool asks_labels;    /* and it is asked for its own */
+    struct str peer_labels; /* owned: these; empty: nobody has asked */
     struct str asks;     /* owned: whom the forward proxy shall connect us with; empty: there is none */
     bool asks_by_post;
     struct post_tunnel *carry; /* upstream_post.c's, once it has asked; else NULL */
@@ -100,6 +107,8 @@ struct upstream {
 
 void upstream_get(struct worker *w, struct upstream_wait *wait, struct task *task, unsigned note,
                   const struct upstream_target *target);
+/* The same for who looks at the waiter next: true, and no note, if it is done at once, as with a pooled connection. */
+bool upstream_ask(struct worker *w, struct upstream_wait *wait, struct task *task, unsigned note, const struct upstream_target *t);
 void upstream_cancel(struct upstream_wait *wait); /* harmless when there is nothing to cancel */
 /* The waiter is done, with `up`: begin a request on it. Not OUTCOME_NONE: the connection is gone again, or the cluster
  * has too many requests under way. `*counted`: to be given to upstream_request_end, once. */
@@ -121,6 +130,7 @@ void upstream_apply(struct worker *w);
 void upstream_set_endpoints(struct worker *w, struct endpoint_set *set); /* newer ones of its cluster */
 /* Close idle connections to endpoints that are gone, or under an identity that was renewed. */
 void upstream_trim(struct worker *w);
+void upstream_revoke(struct worker *w); /* end connections to hosts that were ejected; what is under way on them fails */
 void upstream_serve(struct worker *w); /* requests wait for a connection, and there may be room now */
 void upstream_report(struct worker *w);
 void upstream_drain(struct worker *w); /* close all idle ones */

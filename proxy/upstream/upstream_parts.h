@@ -97,6 +97,22 @@ struct pool {
     size_t waiters; /* that point here */
 };
 
+/* What was asked for, and the pool that it is in. The key of a pool takes long to make. */
+struct pool_memo {
+    const struct cluster *cluster;
+    const struct endpoint *endpoint;
+    struct str identity;
+    struct addr addr, shown;
+    enum upstream_protocol protocol;
+    struct pool *pool; /* NULL: this one is free */
+};
+
+/* NULL: it is not known, and transport_find finds it. */
+struct pool *pool_recall(struct worker *w, const struct upstream_target *t);
+void pool_remember(struct worker *w, const struct upstream_target *t, struct pool *p);
+/* The worker has another snapshot, certificate or set of endpoints, or a pool goes: what memos point to may be gone, or new at the same
+ * place. */
+void pools_forget(struct worker *w);
 struct pool *pool_get(struct worker *w, const struct upstream_target *t, const struct transport *transport);
 bool pool_is_current(struct worker *w, const struct pool *p); /* its certificate is */
 /* The one used last that has room, or NULL: of those that are ready, or of those still being dialled. */
@@ -105,7 +121,7 @@ struct upstream *pool_take(struct pool *p, bool ready);
 bool pool_is_full(const struct upstream *u);
 void pool_settle(struct upstream *u); /* into the list or out of it, by whether it has room */
 void pool_leave(struct upstream *u);  /* nobody may have it; harmless if it was not there */
-void pools_sweep(struct worker *w); /* forget callers that are gone */
+void pools_sweep(struct worker *w); /* forget callers, and addresses that were dialled, with which there is no connection any more */
 void pools_trim(struct worker *w, struct str cluster); /* as upstream_trim, of that cluster alone; empty: of all */
 void pools_done(struct worker *w);    /* all, after the thread */
 

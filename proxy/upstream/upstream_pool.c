@@ -1,9 +1,54 @@
-#include <stdlib.h>
+#include <stddef.h>
+#include <string.h>
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "pki/creds.h"
 #include "proxy/upstream/upstream_parts.h"
+
+/* ---- pools that were asked for ---- */
+
+#define MEMOS 64u
+
+static struct pool_memo *memo_of(struct worker *w, const struct upstream_target *t)
+{
+    uintptr_t place = (uintptr_t)(t->endpoint ? (const void *)t->endpoint : t->cluster) / _Alignof(max_align_t);
+
+    if (!w->pool_memos)
+        w->pool_memos = mem_array(MEMOS, sizeof(*w->pool_memos));
+    return &w->pool_memos[(place ^ place / MEMOS) % MEMOS];
+}
+
+struct pool *pool_recall(struct worker *w, const struct upstream_target *t)
+{
+    const struct pool_memo *m = memo_of(w, t);
+    bool is_same = m->cluster == t->cluster && m->endpoint == t->endpoint && m->protocol == t->protocol && m->identity.p == t->identity.p &&
+                   m->identity.n == t->identity.n && addr_eq(&m->addr, &t->addr) && addr_eq(&m->shown, &t->shown);
+
+    return is_same ? m->pool : NULL;
+}
+
+/* Does the pool depend on the client's connection, or on the host that it asked for? */
+static bool is_particular(const struct upstream_target *t)
+{
+    const struct cluster *c = t->cluster;
+
+    return c->keeps_clients_apart || transport_has_header(t) || (c->tls == CLUSTER_TLS_ORIGINATE && (c->origination->sni.n == 0 || c->origination->names.n == 0));
+}
+
+void pool_remember(struct worker *w, const struct upstream_target *t, struct pool *p)
+{
+    if (p && !is_particular(t))
+        *memo_of(w, t) = (struct pool_memo){t->cluster, t->endpoint, t->identity, t->addr, t->shown, t->protocol, p};
+}
+
+void pools_forget(struct worker *w)
+{
+    if (w->pool_memos)
+        memset(w->pool_memos, 0, MEMOS * sizeof(*w->pool_memos));
+}
+
+/* ---- pools ---- */
 
 struct pool *pool_get(struct worker *w, const struct upstream_target *t, const struct transport *transport)
 {
@@ -39,6 +84,20 @@ bool pool_is_current(struct worker *w, const struct pool *p)
     return p->generation == 0 || (id && creds_generation(id->creds) == p->generation);
 }
 
+/* Such pools come and go with what clients dial. */
+static bool is_dialled(const struct pool *p)
+{
+    return !p->has_endpoint && !p->has_caller;
+}
+
+/* What the worker has of all pools like this one; NULL: they have no limit in common. */
+static size_t *idle_of_kind(const struct upstream *u)
+{
+    if (u->pool->has_caller)
+        return &u->worker->caller_idle;
+    return is_dialled(u->pool) ? &u->worker->dialled_idle : NULL;
+}
+
 static bool is_in(const struct list_node *l)
 {
     return !list_is_empty(l);
@@ -51,14 +110,16 @@ void pool_leave(struct upstream *u)
         return;
     list_remove(&u->idle_link);
     u->pool->idle_count--;
-    u->worker->caller_idle -= u->pool->has_caller;
+    if (idle_of_kind(u))
+        (*idle_of_kind(u))--;
 }
 
 bool pool_is_full(const struct upstream *u)
 {
     if (is_in(&u->idle_link))
         return false;
-    return u->pool->idle_count >= LIMIT_POOL_IDLE || (u->pool->has_caller && u->worker->caller_idle >= LIMIT_CALLER_IDLE);
+    return u->pool->idle_count >= LIMIT_POOL_IDLE || (u->pool->has_caller && u->worker->caller_idle >= LIMIT_CALLER_IDLE) ||
+           (is_dialled(u->pool) && u->worker->dialled_idle >= LIMIT_DIALLED_IDLE);
 }
 
 void pool_settle(struct upstream *u)
@@ -72,7 +133,8 @@ void pool_settle(struct upstream *u)
     if (!is_in(&u->idle_link)) {
         list_push(&u->pool->idle, &u->idle_link);
         u->pool->idle_count++;
-        u->worker->caller_idle += u->pool->has_caller;
+        if (idle_of_kind(u))
+            (*idle_of_kind(u))++;
     }
     if (quiet && !is_in(&u->view_link))
         list_push(&u->view->idle, &u->view_link);
@@ -137,8 +199,9 @@ void pools_sweep(struct worker *w)
     for (size_t i = 0; (e = map_each(&w->pools, &i));) {
         struct pool *p = e->value;
 
-        if (!p->has_caller || p->count > 0 || p->waiters > 0)
+        if ((!p->has_caller && !is_dialled(p)) || p->count > 0 || p->waiters > 0)
             continue;
+        pools_forget(w);
         map_del(&w->pools, p->key);
         pool_free(p);
     }
@@ -149,6 +212,7 @@ void pools_trim(struct worker *w, struct str cluster)
 {
     struct map_entry *e;
 
+    pools_forget(w);
     for (size_t i = 0; w->snap && (e = map_each(&w->pools, &i));) {
         struct pool *p = e->value;
 
@@ -185,4 +249,5 @@ void pools_done(struct worker *w)
     for (size_t i = 0; (e = map_each(&w->pools, &i));)
         pool_free(e->value);
     map_done(&w->pools);
+    mem_free(w->pool_memos);
 }

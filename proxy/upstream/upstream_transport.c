@@ -17,6 +17,7 @@ static bool wants_tls(const struct upstream_target *t)
     case CLUSTER_TLS_AUTO:
         return c->kind == CLUSTER_ENDPOINTS && t->endpoint && t->endpoint->is_mesh;
     case CLUSTER_TLS_OFF:
+    case CLUSTER_TLS_PASSED:
         break;
     }
     return false;
@@ -32,14 +33,14 @@ bool transport_has_header(const struct upstream_target *t)
     return !t->endpoint || !t->endpoint->is_mesh || (c->tls == CLUSTER_TLS_OFF && c->protocol == APP_TCP);
 }
 
-/* TLS with a server outside of the mesh ends at the application itself, wherever it is. */
+/* TLS with a server outside of the mesh ends at the application itself, wherever it is. That which is passed on ends here. */
 bool transport_is_local(const struct upstream_target *t)
 {
     return t->endpoint && t->endpoint->is_local && t->cluster->tls != CLUSTER_TLS_ORIGINATE &&
-           !transport_has_header(t);
+           t->cluster->tls != CLUSTER_TLS_PASSED && !transport_has_header(t);
 }
 
-/* Made for every request: no printf. `at` is NULL once something did not fit. */
+/* Made for many requests: no printf. `at` is NULL once something did not fit. */
 static char *put(char *at, const char *end, struct str s)
 {
     size_t n = s.n ? strnlen(s.p, s.n) : 0; /* the key is a C string, too */
@@ -83,10 +84,10 @@ static struct str kind_of(const struct upstream_target *t, const struct transpor
 }
 
 /* Everything that decides who is at the other end, and as whom we speak to it. Empty: it does not fit. */
-static struct str key_of(const struct upstream_target *t, struct transport *transport)
+static struct str key_of(const struct worker *w, const struct upstream_target *t, struct transport *transport)
 {
     const char *end = transport->text + sizeof(transport->text);
-    uint64_t generation = transport->id ? creds_generation(transport->id->creds) : 0;
+    uint64_t generation = w->labels_changes + (transport->id ? creds_generation(transport->id->creds) : 0); /* both only rise */
     char number[STR_UINT_MAX], *at = put(transport->text, end, t->cluster->name);
 
     at = put(at, end, t->identity);
@@ -95,7 +96,7 @@ static struct str key_of(const struct upstream_target *t, struct transport *tran
     at = put(at, end, transport->expect);
     at = put_addr(at, end, &t->addr);
     at = put(at, end, transport->sni);
-    if (transport_has_header(t)) /* the server was told whose connection it is */
+    if (transport_has_header(t) || t->cluster->keeps_clients_apart) /* the server knows whose connection it is */
         at = put_addr(put_addr(at, end, &t->source), end, &t->destination);
     if (t->shown.family)
         at = put_addr(at, end, &t->shown);
@@ -110,7 +111,7 @@ static struct str key_of(const struct upstream_target *t, struct transport *tran
 static void into_mesh(const struct upstream_target *t, struct transport *transport)
 {
     transport->creds = t->identity;
-    transport->sni = t->cluster->sni;
+    transport->sni = t->endpoint && t->endpoint->sni.n ? t->endpoint->sni : t->cluster->sni;
     if (t->cluster->sans.n)
         transport->expect = t->cluster->sans;
     else if (t->endpoint)
@@ -121,13 +122,14 @@ static void into_mesh(const struct upstream_target *t, struct transport *transpo
 static void out_of_mesh(const struct upstream_target *t, struct transport *transport)
 {
     const struct origination *o = t->cluster->origination;
+    struct str host = http_host_name(t->authority);
     struct addr literal;
 
     transport->creds = o->material.creds;
     transport->sni = o->sni;
-    if (o->sni.n == 0 && !addr_parse_ip(t->host, &literal))
-        transport->sni = t->host;
-    transport->expect = o->names.n ? o->names : t->host.n ? t->host : STR("*");
+    if (o->sni.n == 0 && !addr_parse_ip(host, &literal))
+        transport->sni = host;
+    transport->expect = o->names.n ? o->names : host.n ? host : STR("*");
 }
 
 bool transport_find(struct upstream_wait *wait, struct transport *transport)
@@ -150,7 +152,7 @@ bool transport_find(struct upstream_wait *wait, struct transport *transport)
                                : STR("there is no certificate for the caller's identity yet"));
         return false;
     }
-    transport->key = key_of(t, transport);
+    transport->key = key_of(wait->worker, t, transport);
     if (transport->key.n == 0) {
         upstream_answer(wait, NULL, OUTCOME_INTERNAL, STR("names of this cluster are too long"));
         return false;

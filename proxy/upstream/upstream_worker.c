@@ -2,6 +2,7 @@
 #include "proxy/upstream/reach.h"
 #include "proxy/upstream/upstream_parts.h"
 #include "proxy/wire/silence.h"
+#include "proxy/wire/tls.h"
 
 #define SLOW_MS 2500 /* others are tried first when connecting takes longer */
 
@@ -84,6 +85,17 @@ static void look_after(struct upstream *u, int64_t now_ms)
         reach_failed(u->view, &u->addr, now_ms);
     if (is_lost)
         io_give_up(&u->codec->io);
+}
+
+void upstream_revoke(struct worker *w)
+{
+    for (struct list_node *at = w->upstreams.next; at != &w->upstreams; at = at->next) {
+        struct upstream *u = CONTAINER(at, struct upstream, link);
+        struct io *io = u->codec ? &u->codec->io : &u->io;
+
+        if (io->tls && !io->job && tls_peer_is_revoked(io->tls))
+            io_give_up(io);
+    }
 }
 
 void upstream_report(struct worker *w)

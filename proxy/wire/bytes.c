@@ -9,13 +9,15 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/socket.h>
 
 #include "mesh/base/mem.h"
 
 #define COPY_ALWAYS 256u
 #define COPY_ROOM   2048u
-#define POOL_KEEP   64u /* free slices kept per thread */
+#define POOL_KEEP   128u /* free slices kept per thread: a turn may begin so many requests */
 #define READ_SLICES 4u
+#define SMALL_SLICE 992u /* a head without a body */
 
 struct slice {
     struct slice *next; /* in the pool */
@@ -31,23 +33,36 @@ struct piece {
     uint32_t at, n;
 };
 
+/* Of one size. */
+struct free_slices {
+    struct slice *first;
+    size_t count;
+};
+
 struct pool {
-    struct slice *slices;
+    struct free_slices small, slices;
     struct piece *pieces;
-    size_t slice_count, live;
+    size_t live;
 };
 
 static _Thread_local struct pool pool;
 
+/* NULL: so large ones are not kept. */
+static struct free_slices *free_slices_of(size_t cap)
+{
+    return cap <= SMALL_SLICE ? &pool.small : cap <= BYTES_SLICE ? &pool.slices : NULL;
+}
+
 static struct slice *slice_new(size_t cap)
 {
-    struct slice *s = cap <= BYTES_SLICE ? pool.slices : NULL;
+    struct free_slices *from = free_slices_of(cap);
+    struct slice *s = from ? from->first : NULL;
 
     if (s) {
-        pool.slices = s->next;
-        pool.slice_count--;
+        from->first = s->next;
+        from->count--;
     } else {
-        cap = MAX(cap, (size_t)BYTES_SLICE);
+        cap = from == &pool.small ? SMALL_SLICE : MAX(cap, (size_t)BYTES_SLICE);
         s = mem_alloc(sizeof(*s) + cap);
         s->cap = cap;
     }
@@ -60,16 +75,19 @@ static struct slice *slice_new(size_t cap)
 
 static void slice_unref(struct slice *s)
 {
+    struct free_slices *to;
+
     if (--s->refs > 0)
         return;
     pool.live--;
-    if (s->cap != BYTES_SLICE || pool.slice_count >= POOL_KEEP) {
+    to = free_slices_of(s->cap);
+    if (!to || to->count >= POOL_KEEP) {
         mem_free(s);
         return;
     }
-    s->next = pool.slices;
-    pool.slices = s;
-    pool.slice_count++;
+    s->next = to->first;
+    to->first = s;
+    to->count++;
 }
 
 /* Takes the reference given. */
@@ -159,6 +177,15 @@ void *bytes_tail(struct bytes *b, size_t *room)
         return s->data;
     }
     return b->last->slice->data + b->last->slice->used;
+}
+
+void *bytes_begin(struct bytes *b, size_t n)
+{
+    struct slice *s = slice_new(n);
+
+    bytes_init(b);
+    link_piece(b, piece_new(s, 0, 0));
+    return s->data;
 }
 
 void bytes_commit(struct bytes *b, size_t n)
@@ -285,8 +312,7 @@ struct str bytes_flat(struct bytes *b, size_t n)
     assert(n <= b->n);
     if (n == 0 || b->first->n >= n)
         return (struct str){bytes_front(b).p, n};
-    s = slice_new(n > BYTES_SLICE ? 2 * n
-                                  : n); /* room to grow: the next call need not copy again */
+    s = slice_new(n > BYTES_SLICE ? 2 * n : BYTES_SLICE); /* room to grow: the next call need not copy again */
     bytes_copy_out(b, 0, s->data, n);
     s->used = (uint32_t)n;
     bytes_drop(b, n);
@@ -343,7 +369,7 @@ ssize_t bytes_readv(struct bytes *b, int fd, size_t max)
         iov[count++] = (struct iovec){fresh[i]->data, MIN(fresh[i]->cap, max - room)};
         room += iov[count - 1].iov_len;
     }
-    n = readv(fd, iov, (int)count);
+    n = count == 1 ? recv(fd, iov[0].iov_base, iov[0].iov_len, 0) : readv(fd, iov, (int)count); /* the former is cheaper */
     failure = errno;
     left = n > 0 ? (size_t)n : 0;
     if (tail > 0 && left > 0) {
@@ -366,21 +392,27 @@ ssize_t bytes_readv(struct bytes *b, int fd, size_t max)
     return n;
 }
 
-void bytes_pool_trim(void)
+static void clear(struct free_slices *f)
 {
-    while (pool.slices) {
-        struct slice *s = pool.slices;
+    while (f->first) {
+        struct slice *s = f->first;
 
-        pool.slices = s->next;
+        f->first = s->next;
         mem_free(s);
     }
+    f->count = 0;
+}
+
+void bytes_pool_trim(void)
+{
+    clear(&pool.small);
+    clear(&pool.slices);
     while (pool.pieces) {
         struct piece *p = pool.pieces;
 
         pool.pieces = p->next;
         mem_free(p);
     }
-    pool.slice_count = 0;
 }
 
 size_t bytes_pool_live(void)

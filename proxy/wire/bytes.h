@@ -40,6 +40,8 @@ size_t bytes_copy_out(const struct bytes *b, size_t offset, void *out, size_t ma
 
 /* Room for reading into: a writable tail of at least 1 byte; then bytes_commit what was filled. */
 void *bytes_tail(struct bytes *b, size_t *room);
+/* Instead of bytes_init: room for `n` bytes in one run, and for little more. */
+void *bytes_begin(struct bytes *b, size_t n);
 void bytes_commit(struct bytes *b, size_t n);
 size_t bytes_iov(const struct bytes *b, struct iovec *iov,
                  size_t max); /* for writev; returns count */

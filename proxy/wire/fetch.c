@@ -258,7 +258,7 @@ static void exchange_step(struct fetch *f, unsigned notes)
 {
     struct stream *s = f->stream;
 
-    if (s->in_has_head && is_redirect(&s->in_head)) {
+    if (s->in_has_head && is_redirect(&s->in_head) && !f->r.takes_redirects) {
         refuse_redirect(f);
         return;
     }

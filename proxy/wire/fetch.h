@@ -64,6 +64,7 @@ struct fetch_request {
     size_t answer_max;   /* bytes of body kept; more is an error */
     int64_t timeout_ms;  /* for everything, from the lookup on; 0 for none */
     void (*on_data)(void *arg, struct str part); /* takes the body in parts, which are not kept then */
+    bool takes_redirects; /* one is an answer, and no error */
 };
 
 /* Server, path, host and sni of an http or https URL, texts in `a`. `tls` is what to use with https, and left out with http. */

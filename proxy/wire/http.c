@@ -103,10 +103,15 @@ static void grow(struct http_head *h)
 
 void http_add(struct http_head *h, struct str name, struct str value)
 {
+    char *text, *at;
+
     if (h->count == h->cap)
         grow(h);
-    h->fields[h->count++] =
-        (struct http_field){arena_str(h->arena, name), arena_str(h->arena, value)};
+    text = arena_alloc(h->arena, name.n + value.n + 2); /* both with a NUL behind, as arena_str has it */
+    at = put(text, name);
+    *at++ = '\0';
+    *put(at, value) = '\0';
+    h->fields[h->count++] = (struct http_field){{text, name.n}, {at, value.n}};
 }
 
 void http_set(struct http_head *h, struct str name, struct str value)
@@ -119,7 +124,9 @@ void http_remove(struct http_head *h, struct str name)
 {
     size_t kept = 0;
 
-    for (size_t i = 0; i < h->count; i++) {
+    while (kept < h->count && !str_eq(h->fields[kept].name, name)) /* mostly it is not there */
+        kept++;
+    for (size_t i = kept; i < h->count; i++) {
         if (!str_eq(h->fields[i].name, name))
             h->fields[kept++] = h->fields[i];
     }
@@ -153,6 +160,27 @@ static struct str copy(struct arena *a, struct str s)
     return s.n > 0 ? arena_str(a, s) : STR_NONE;
 }
 
+static const struct http_spelling *copy_spelling(struct arena *a, const struct http_spelling *from)
+{
+    struct http_spelling *to = ARENA_NEW(a, struct http_spelling);
+
+    to->names = ARENA_ARRAY(a, from->count + 1, struct str);
+    to->count = from->count;
+    for (size_t i = 0; i < from->count; i++)
+        to->names[i] = copy(a, from->names[i]);
+    return to;
+}
+
+size_t http_head_bytes(const struct http_head *h)
+{
+    size_t n = h->is_request ? h->method.n + h->path.n + h->authority.n + 20
+                             : 17; /* start line, host, empty line */
+
+    for (size_t i = 0; i < h->count; i++)
+        n += h->fields[i].name.n + h->fields[i].value.n + 4;
+    return n;
+}
+
 void http_head_copy(struct http_head *to, const struct http_head *from, struct arena *a)
 {
     *to = *from;
@@ -163,12 +191,24 @@ void http_head_copy(struct http_head *to, const struct http_head *from, struct a
     to->path = copy(a, from->path);
     to->upgrade = copy(a, from->upgrade);
     to->http2_settings = copy(a, from->http2_settings);
+    if (from->spelling)
+        to->spelling = copy_spelling(a, from->spelling);
     to->cap = from->count + 4;
     to->fields = arena_alloc(a, to->cap * sizeof(*to->fields));
     for (size_t i = 0; i < from->count; i++) {
         to->fields[i].name = copy(a, from->fields[i].name);
         to->fields[i].value = copy(a, from->fields[i].value);
     }
+}
+
+void http_head_share(struct http_head *to, const struct http_head *from, struct arena *a)
+{
+    *to = *from;
+    to->arena = a;
+    to->cap = from->count + 8;
+    to->fields = arena_alloc(a, to->cap * sizeof(*to->fields));
+    if (from->count > 0)
+        memcpy(to->fields, from->fields, from->count * sizeof(*to->fields));
 }
 
 struct str http_path_only(struct str path)
@@ -302,6 +342,16 @@ static const char *check_port(struct str port)
     return NULL;
 }
 
+static inline char lower(char c)
+{
+    return c >= 'A' && c <= 'Z' ? (char)(c + 32) : c;
+}
+
+static inline bool is_host_char(char c)
+{
+    return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '.' || c == '-' || c == '_' || c == '~';
+}
+
 const char *http_check_authority(char *p, size_t n, struct str *out)
 {
     size_t host = 0;
@@ -310,18 +360,17 @@ const char *http_check_authority(char *p, size_t n, struct str *out)
 
     if (n == 0)
         return "empty host";
-    for (size_t i = 0; i < n; i++)
-        p[i] = p[i] >= 'A' && p[i] <= 'Z' ? (char)(p[i] + 32) : p[i];
     if (p[0] == '[') {
         const char *close = memchr(p, ']', n);
 
         host = close ? (size_t)(close - p) + 1 : 0;
+        for (size_t i = 0; i < host; i++)
+            p[i] = lower(p[i]);
         if (host < 2 || !addr_parse_ip((struct str){p + 1, host - 2}, &ip) || ip.family != 6)
             return "malformed IPv6 address";
     } else {
-        while (host < n && ((p[host] >= 'a' && p[host] <= 'z') || (p[host] >= '0' && p[host] <= '9') ||
-                            (p[host] != '\0' && strchr("-._~", p[host]))))
-            host++;
+        for (char c; host < n && is_host_char(c = lower(p[host])); host++)
+            p[host] = c;
     }
     if (host == 0 || (host < n && p[host] != ':'))
         return "malformed host";
@@ -415,11 +464,21 @@ const char *http_reason(unsigned status)
 
 struct str http_date(int64_t wall_ms, char text[HTTP_DATE_MAX])
 {
+    static _Thread_local struct {
+        time_t seconds;
+        size_t n;
+        char text[HTTP_DATE_MAX];
+    } last; /* most answers are made in the second of the one before */
     time_t seconds = (time_t)(wall_ms / 1000);
     struct tm tm;
 
-    gmtime_r(&seconds, &tm);
-    return (struct str){text, strftime(text, HTTP_DATE_MAX, "%a, %d %b %Y %H:%M:%S GMT", &tm)};
+    if (last.n == 0 || last.seconds != seconds) {
+        gmtime_r(&seconds, &tm);
+        last.n = strftime(last.text, sizeof(last.text), "%a, %d %b %Y %H:%M:%S GMT", &tm);
+        last.seconds = seconds;
+    }
+    memcpy(text, last.text, last.n);
+    return (struct str){text, last.n};
 }
 
 bool http_is_value(struct str s)

@@ -25,6 +25,12 @@ struct http_field {
     struct str name, value; /* name lower case; value without surrounding blanks */
 };
 
+/* Names of fields with capitals, as they came by HTTP/1. */
+struct http_spelling {
+    struct str *names;
+    size_t count;
+};
+
 struct http_head {
     bool is_request;
     uint8_t version; /* 10, 11 or 20, as received */
@@ -39,6 +45,7 @@ struct http_head {
     bool expect_continue;
     struct str upgrade;  /* protocols of Upgrade, if Connection named it; else empty */
     struct str http2_settings; /* of a request that asks for h2c: HTTP2-Settings, if Connection named it and there is one */
+    const struct http_spelling *spelling; /* HTTP/1 writes names like this, and notes those of the answer; NULL: lower case */
     struct arena *arena; /* where new fields go */
 };
 
@@ -59,6 +66,9 @@ void http_remove(struct http_head *h, struct str name);
 void http_remove_alike(struct http_head *h, struct str name);
 /* A deep copy into another arena (retries and mirrors change their own). */
 void http_head_copy(struct http_head *to, const struct http_head *from, struct arena *a);
+size_t http_head_bytes(const struct http_head *h); /* as HTTP/1.1 has it, about */
+/* Fields of its own with the same texts: `from` and its arena must live as long. */
+void http_head_share(struct http_head *to, const struct http_head *from, struct arena *a);
 struct str http_path_only(struct str path); /* without the query */
 bool http_query_get(struct str path, struct str name,
                     struct str *value);          /* first value, not decoded */

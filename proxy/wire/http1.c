@@ -146,7 +146,9 @@ static void answer_self(struct http1 *c, unsigned status)
     buf_printf(&text, "date: %.*s\r\n", STR_ARG(date));
     if (c->codec.server_name.n > 0)
         buf_printf(&text, "server: %.*s\r\n", STR_ARG(c->codec.server_name));
-    buf_printf(&text, "content-length: %zu\r\nconnection: close\r\n\r\n%s", strlen(body), body);
+    if (status == 426) /* RFC 9110 15.5.22 */
+        buf_adds(&text, "upgrade: HTTP/1.1\r\n");
+    buf_printf(&text, "content-length: %zu\r\nconnection: %sclose\r\n\r\n%s", strlen(body), status == 426 ? "upgrade, " : "", body);
     io_write_str(&c->codec.io, buf_str(&text)); /* a dead io drops it */
     buf_done(&text);
 }
@@ -479,7 +481,8 @@ static bool has_untold_end(const struct http1 *c)
 static void read_some(struct http1 *c, size_t *budget)
 {
     size_t n = 0;
-    enum io_step got = io_read(&c->codec.io, &c->in, MIN(READ_BYTES, *budget), &n);
+    size_t wanted = c->parse == P_HEAD ? BYTES_SLICE : READ_BYTES; /* what comes with a head is short */
+    enum io_step got = io_read(&c->codec.io, &c->in, MIN(wanted, *budget), &n);
 
     *budget -= MIN(n, *budget);
     if (got != IO_OK || !c->codec.io.more)

@@ -225,12 +225,31 @@ static const char *parse_status_line(struct cursor *c, struct http_head *h, unsi
     return take_eol(c) ? NULL : "malformed status line";
 }
 
+#define EACH(byte) (UINT64_MAX / 255 * (byte))
+
+/* Behind the value that begins here. Eight characters at a time, as long as there is neither a control character nor DEL among them. */
+static char *skip_value(char *at, const char *end)
+{
+    uint64_t eight, del;
+
+    for (; end - at >= 8; at += 8) {
+        memcpy(&eight, at, sizeof(eight));
+        del = eight ^ EACH(0x7f);
+        if (((eight - EACH(0x20)) | (del - EACH(1))) & ~eight & EACH(0x80))
+            break;
+    }
+    while (is_value(*at))
+        at++;
+    return at;
+}
+
 static const char *parse_field(struct cursor *c, struct http_field *f)
 {
-    char *from = c->at, *end, low;
+    char *from = c->at, *end = from, low;
 
-    while ((low = token(*c->at)) != 0)
-        *c->at++ = low;
+    while ((low = token(*end)) != 0)
+        *end++ = low;
+    c->at = end;
     f->name = since(from, c);
     if (f->name.n == 0)
         return is_blank(*c->at) ? "folded line" : "malformed field name";
@@ -239,9 +258,7 @@ static const char *parse_field(struct cursor *c, struct http_field *f)
     while (is_blank(*c->at))
         c->at++;
     from = c->at;
-    while (is_value(*c->at))
-        c->at++;
-    end = c->at;
+    end = c->at = skip_value(from, c->end);
     if (!take_eol(c))
         return "control character in a field";
     while (end > from && is_blank(end[-1]))

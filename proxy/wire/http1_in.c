@@ -143,6 +143,7 @@ void http1_in_end(struct http1 *c)
 {
     c->parse = P_DONE;
     c->stream->in_ended = true;
+    c->stream->in_ended_ms = loop_now_ms(c->codec.loop);
     stream_note(c->stream, STREAM_NOTE_END);
 }
 
@@ -204,10 +205,16 @@ enum state http1_take_request(struct http1 *c)
         http1_parse_head(bytes_flat(&c->in, end).p, end, true, &p->s.arena, &p->s.in_head, &status);
     if (!why && http_is_connect(&p->s.in_head))
         why = settle_connect(c, &p->s.in_head, &status);
+    if (!why && p->s.in_head.version < 11 && c->refuses_http10) {
+        status = 426;
+        why = "HTTP/1.0 is not accepted";
+    }
     if (why) {
         stream_free(&p->s);
         return http1_refuse(c, status == 0 && c->codec.requests > 0 ? 400 : status, why);
     }
+    if (c->keeps_spelling)
+        p->s.in_head.spelling = http1_note_spelling(bytes_flat(&c->in, end), &p->s.arena);
     bytes_drop(&c->in, end);
     if (c->codec.io.tls)
         p->s.in_head.scheme = STR("https");
@@ -301,6 +308,8 @@ enum state http1_take_response(struct http1 *c, bool *more)
     why = http1_parse_head(bytes_flat(&c->in, end).p, end, false, &p->s.arena, &h, &status);
     if (why)
         return http1_refuse(c, 502, why);
+    if (c->keeps_spelling)
+        h.spelling = http1_note_spelling(bytes_flat(&c->in, end), &p->s.arena);
     bytes_drop(&c->in, end);
     if (promises_wrongly(&h))
         c->close_after = true;
@@ -314,7 +323,6 @@ enum state http1_take_response(struct http1 *c, bool *more)
     if (c->out_framing == HTTP_BODY_TUNNEL && !p->s.out_ended) { /* it stays HTTP: our message was the head */
         c->out_framing = HTTP_BODY_NONE;
         p->s.out_ended = p->s.out_sent = true;
-        stream_note(&p->s, STREAM_NOTE_SENT);
     }
     if (!has_body(p, &h)) {
         p->s.in_has_head = true;

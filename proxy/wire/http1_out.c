@@ -137,21 +137,14 @@ static void write_head(struct http1 *c, const struct http_head *h, const struct 
     size_t max = h->method.n + h->path.n + 2 * h->authority.n + f->upgrade.n + HEAD_EXTRA +
                  fields_size(h->fields, h->count);
     struct bytes out;
-    size_t room;
-    char *from, *at, *big = NULL;
+    char *from = bytes_begin(&out, f->kind == HTTP_BODY_NONE ? max : MAX(max, (size_t)BYTES_SLICE)), *at; /* its body goes behind it */
 
-    bytes_init(&out);
-    from = bytes_tail(&out, &room);
-    if (room < max)
-        from = big = mem_alloc(max);
     at = put_start(from, h, !c->codec.is_server);
     at = put_fields(at, h->fields, h->count);
     at = put_framing(at, f);
-    if (big)
-        bytes_append(&out, (struct str){big, (size_t)(at - big)});
-    else
-        bytes_commit(&out, (size_t)(at - from));
-    mem_free(big);
+    if (h->spelling)
+        http1_put_spelling(h->spelling, from, (size_t)(at - from));
+    bytes_commit(&out, (size_t)(at - from));
     io_write(&c->codec.io, &out); /* a dead io drops it, and the driver hears of it by note */
 }
 
@@ -225,8 +218,8 @@ static void out_end(struct http1 *c, struct stream *s)
     if (c->out_framing == HTTP_BODY_TUNNEL)
         io_shutdown(&c->codec.io);
     s->out_ended = s->out_sent = true;
-    stream_note(s, STREAM_NOTE_SENT);
-    http1_kick(c);
+    if (c->codec.is_server || c->parse != P_HEAD || c->in.n > 0) /* else it waits for the answer, as before */
+        http1_kick(c);
 }
 
 static void op_send_head(struct stream *s, const struct http_head *h, bool end)
@@ -259,6 +252,7 @@ static void op_send_head(struct stream *s, const struct http_head *h, bool end)
     if (!c->codec.is_server) {
         p->is_head = str_eq(h->method, STR("HEAD"));
         p->is_connect = http_is_connect(h);
+        c->keeps_spelling = h->spelling != NULL;
     }
     f = c->codec.is_server ? frame_response_out(c, p, h, end) : frame_request_out(c, p, h, end);
     if (c->codec.is_server && f.close)

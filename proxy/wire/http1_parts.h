@@ -79,6 +79,12 @@ enum state http1_take_response(struct http1 *c, bool *more);
 /* Move the incoming message on as far as the bytes and the room allow. NULL, or what is wrong. */
 const char *http1_take_message(struct http1 *c, unsigned *status);
 
+/* ---- http1_spelling.c ---- */
+
+const struct http_spelling *http1_note_spelling(struct str head, struct arena *a);
+/* Into the text of another head, whose names are lower case. */
+void http1_put_spelling(const struct http_spelling *s, char *head, size_t n);
+
 /* ---- http1_out.c ---- */
 
 extern const struct codec_ops http1_ops;

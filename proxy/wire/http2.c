@@ -39,10 +39,19 @@ struct http2_stream *http2_stream_new(struct http2 *c, int32_t id)
     return h;
 }
 
+struct http2_stream *http2_find(struct http2 *c, int32_t id)
+{
+    if (!c->found || c->found->id != id)
+        c->found = nghttp2_session_get_stream_user_data(c->session, id);
+    return c->found;
+}
+
 static void unlink_stream(struct http2_stream *h)
 {
     struct http2 *c = h->c;
 
+    if (c->found == h)
+        c->found = NULL;
     if (h->prev)
         h->prev->next = h->next;
     else

@@ -16,11 +16,6 @@ static bool is_request_head(const struct http2 *c, const nghttp2_frame *f)
            f->headers.cat == NGHTTP2_HCAT_REQUEST;
 }
 
-static struct http2_stream *find(const struct http2 *c, int32_t id)
-{
-    return nghttp2_session_get_stream_user_data(c->session, id);
-}
-
 static struct str text_of(const uint8_t *p, size_t n)
 {
     return (struct str){(const char *)p, n};
@@ -47,7 +42,7 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *f, vo
 
     if (f->hd.type != NGHTTP2_HEADERS)
         return 0;
-    h = find(c, f->hd.stream_id);
+    h = http2_find(c, f->hd.stream_id);
     if (!h && is_request_head(c, f)) {
         h = http2_stream_new(c, f->hd.stream_id);
         h->released = true; /* nobody has it before its head is whole */
@@ -142,7 +137,7 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *f, const uin
                      void *arg)
 {
     struct http2 *c = arg;
-    struct http2_stream *h = find(c, f->hd.stream_id);
+    struct http2_stream *h = http2_find(c, f->hd.stream_id);
     struct str n = text_of(name, name_bytes), v = text_of(value, value_bytes);
 
     (void)session; /* it is the connection's */
@@ -282,7 +277,7 @@ static bool data_done(struct http2 *c, struct http2_stream *h, const nghttp2_fra
 static int on_frame_recv(nghttp2_session *session, const nghttp2_frame *f, void *arg)
 {
     struct http2 *c = arg;
-    struct http2_stream *h = f->hd.stream_id ? find(c, f->hd.stream_id) : NULL;
+    struct http2_stream *h = f->hd.stream_id ? http2_find(c, f->hd.stream_id) : NULL;
 
     (void)session; /* it is the connection's */
     switch (f->hd.type) {
@@ -333,7 +328,7 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
                    size_t n, void *arg)
 {
     struct http2 *c = arg;
-    struct http2_stream *h = find(c, id);
+    struct http2_stream *h = http2_find(c, id);
     struct str front = bytes_front(&c->in);
 
     (void)flags; /* the end is told by the frame */
@@ -359,7 +354,7 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
 static int on_invalid(nghttp2_session *session, const nghttp2_frame *f, int error, void *arg)
 {
     struct http2 *c = arg;
-    struct http2_stream *h = f->hd.stream_id ? find(c, f->hd.stream_id) : NULL;
+    struct http2_stream *h = f->hd.stream_id ? http2_find(c, f->hd.stream_id) : NULL;
 
     (void)session; /* it is the connection's */
     if (h)
@@ -384,7 +379,7 @@ static enum stream_reset reset_of(const struct http2_stream *h, uint32_t code)
 static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
 {
     struct http2 *c = arg;
-    struct http2_stream *h = find(c, id);
+    struct http2_stream *h = http2_find(c, id);
 
     (void)session; /* it is the connection's */
     if (!h)

@@ -14,11 +14,6 @@
 #define PSEUDO_FIELDS 6u
 #define FRAME_WORTH   4 /* frames of the peer that one of ours excuses */
 
-static struct http2_stream *find(const struct http2 *c, int32_t id)
-{
-    return nghttp2_session_get_stream_user_data(c->session, id);
-}
-
 /* ---- heads ---- */
 
 /* Fields that the codec writes itself, or that HTTP/2 does not have (RFC 9113 8.2.2). */
@@ -86,9 +81,10 @@ static void put_all(struct fields *to, const struct http_field *f, size_t count,
     }
 }
 
-static struct fields fields_new(size_t count)
+/* Room for so many, beside pseudo fields and a length. */
+static struct fields fields_new(struct http2_stream *h, size_t count)
 {
-    return (struct fields){.at = mem_alloc((count + PSEUDO_FIELDS) * sizeof(nghttp2_nv))};
+    return (struct fields){.at = arena_alloc(&h->s.arena, (count + PSEUDO_FIELDS) * sizeof(nghttp2_nv))};
 }
 
 static void put_length(struct fields *to, const struct http_head *h, char *text)
@@ -110,14 +106,13 @@ static void out_finished(struct http2_stream *h)
     if (h->s.out_sent)
         return;
     h->s.out_ended = h->s.out_sent = true;
-    stream_note(&h->s, STREAM_NOTE_SENT);
 }
 
 static ssize_t read_body(nghttp2_session *session, int32_t id, uint8_t *buf, size_t max,
                          uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
     struct http2 *c = arg;
-    struct http2_stream *h = find(c, id);
+    struct http2_stream *h = http2_find(c, id);
     size_t n;
 
     (void)session; /* it is the connection's */
@@ -135,13 +130,12 @@ static ssize_t read_body(nghttp2_session *session, int32_t id, uint8_t *buf, siz
         return (ssize_t)n;
     *flags |= NGHTTP2_DATA_FLAG_EOF;
     if (h->out_trailer_count > 0) {
-        struct fields f = fields_new(h->out_trailer_count);
+        struct fields f = fields_new(h, h->out_trailer_count);
 
         put_all(&f, h->out_trailers, h->out_trailer_count, false);
         *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
         if (nghttp2_submit_trailer(c->session, id, f.at, f.count) != 0)
             n = 0;
-        mem_free(f.at);
     }
     return (ssize_t)n;
 }
@@ -150,7 +144,7 @@ static int send_body(nghttp2_session *session, nghttp2_frame *frame, const uint8
                      nghttp2_data_source *source, void *arg)
 {
     struct http2 *c = arg;
-    struct http2_stream *h = find(c, frame->hd.stream_id);
+    struct http2_stream *h = http2_find(c, frame->hd.stream_id);
 
     (void)session; /* it is the connection's */
     (void)source;
@@ -216,7 +210,7 @@ static void stop_soon(struct http2 *c, struct http2_stream *h)
 static int on_frame_send(nghttp2_session *session, const nghttp2_frame *f, void *arg)
 {
     struct http2 *c = arg;
-    struct http2_stream *h = f->hd.stream_id ? find(c, f->hd.stream_id) : NULL;
+    struct http2_stream *h = f->hd.stream_id ? http2_find(c, f->hd.stream_id) : NULL;
     bool ends = (f->hd.type == NGHTTP2_DATA || f->hd.type == NGHTTP2_HEADERS) &&
                 (f->hd.flags & NGHTTP2_FLAG_END_STREAM);
 
@@ -242,7 +236,7 @@ static int on_frame_send(nghttp2_session *session, const nghttp2_frame *f, void 
 static int on_frame_not_send(nghttp2_session *session, const nghttp2_frame *f, int error, void *arg)
 {
     struct http2 *c = arg;
-    struct http2_stream *h = f->hd.type == NGHTTP2_HEADERS ? find(c, f->hd.stream_id) : NULL;
+    struct http2_stream *h = f->hd.type == NGHTTP2_HEADERS ? http2_find(c, f->hd.stream_id) : NULL;
 
     (void)session; /* it is the connection's */
     (void)error;
@@ -289,7 +283,8 @@ void http2_credit(struct http2 *c, struct http2_stream *h)
 void http2_answer(struct http2 *c, int32_t id, unsigned status)
 {
     char text[STR_UINT_MAX], zero[STR_UINT_MAX], date[HTTP_DATE_MAX];
-    struct fields f = fields_new(1);
+    nghttp2_nv room[PSEUDO_FIELDS];
+    struct fields f = {.at = room};
 
     put_pair(&f, STR(":status"), str_of_uint(status, text));
     put_pair(&f, STR("date"), http_date(loop_wall_ms(c->codec.loop), date));
@@ -297,7 +292,6 @@ void http2_answer(struct http2 *c, int32_t id, unsigned status)
         put_pair(&f, STR("server"), c->codec.server_name);
     put_pair(&f, STR("content-length"), str_of_uint(0, zero));
     (void)nghttp2_submit_response(c->session, id, f.at, f.count, NULL);
-    mem_free(f.at);
     http2_kick(c);
 }
 
@@ -317,7 +311,7 @@ static void send_response_head(struct http2 *c, struct http2_stream *h, const st
 {
     static const nghttp2_data_provider body = {.read_callback = read_body};
     char status[STR_UINT_MAX], length[STR_UINT_MAX];
-    struct fields f = fields_new(head->count);
+    struct fields f = fields_new(h, head->count);
     bool accepts = h->is_tunnel && (head->status == 101 || head->framing == HTTP_BODY_TUNNEL);
     int rc;
 
@@ -335,7 +329,6 @@ static void send_response_head(struct http2 *c, struct http2_stream *h, const st
         if (h->is_tunnel && !accepts)
             http2_end_in(h); /* it stays HTTP: the request was the head */
     }
-    mem_free(f.at);
     if (rc != 0)
         reset(h, NGHTTP2_INTERNAL_ERROR, STREAM_RESET_LOCAL);
 }
@@ -397,7 +390,7 @@ static void send_request_head(struct http2 *c, struct http2_stream *h, const str
         reset(h, NGHTTP2_CANCEL, STREAM_RESET_PROTOCOL);
         return;
     }
-    f = fields_new(head->count);
+    f = fields_new(h, head->count);
     put_pseudo(&f, h, head);
     put_all(&f, head->fields, head->count, h->is_tunnel);
     if (!h->is_tunnel && !end)
@@ -405,7 +398,6 @@ static void send_request_head(struct http2 *c, struct http2_stream *h, const str
     h->s.out_head_sent = true;
     h->s.out_ended = h->out_end = end;
     h->id = nghttp2_submit_request(c->session, NULL, f.at, f.count, end ? NULL : &body, h);
-    mem_free(f.at);
     if (h->id <= 0) {
         h->id = 0;
         http2_detach(h, STREAM_RESET_REFUSED); /* no ids are left, or the peer goes away */

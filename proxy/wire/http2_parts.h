@@ -63,6 +63,7 @@ struct http2 {
     struct reap reap;
     nghttp2_session *session;
     struct http2_stream *first;
+    struct http2_stream *found; /* the last one: nghttp2 tells several things of a stream in a row. Or NULL */
     struct http2_stream *asked; /* by Upgrade, and the owner does not know yet */
     struct bytes in, out;  /* being fed; made, for the io */
     struct bucket frames, resets;
@@ -102,6 +103,9 @@ static inline int64_t http2_now_ms(const struct http2 *c)
 }
 
 /* ---- http2.c ---- */
+
+/* NULL: nobody is interested in it. */
+struct http2_stream *http2_find(struct http2 *c, int32_t id);
 
 void http2_kick(struct http2 *c); /* a turn of the driver, soon */
 void http2_wake_by(struct http2 *c, int64_t at_ms);

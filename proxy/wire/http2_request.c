@@ -115,6 +115,7 @@ void http2_end_in(struct http2_stream *h)
     if (h->s.in_ended)
         return;
     h->s.in_ended = true;
+    h->s.in_ended_ms = loop_now_ms(h->s.codec->loop);
     stream_note(&h->s, STREAM_NOTE_END);
 }
 

@@ -31,14 +31,9 @@ enum { PUMP_READ = 1, PUMP_WRITE = 2, PUMP_FLUSH = 4 };
 #define CIPHER_IN_MAX (128u << 10)
 #define READ_TRIES    4u /* reads without a plain byte before others get a turn */
 
-/* Lives in the loop's flush list; the io may die or move before its turn comes. */
-struct io_flush {
-    struct flush flush;
-    struct io *io; /* NULL once it is gone */
-};
-
 static void pump(struct task *t, unsigned notes);
 static void push_out(struct io *io);
+static void flush_fn(struct flush *f);
 
 static void note(struct io *io, unsigned bits)
 {
@@ -71,6 +66,7 @@ static void prepare(struct io *io, struct task *task, unsigned note_shift, struc
     io->task = task;
     io->note_shift = note_shift;
     task_init(&io->pump, l, pump);
+    flush_init(&io->flush, flush_fn);
 }
 
 void io_init(struct io *io, struct task *task, unsigned note_shift, int fd)
@@ -104,10 +100,12 @@ static void tls_sink(void *arg, const void *bytes, size_t n)
 void io_move(struct io *to, struct io *from, struct task *task, unsigned note_shift)
 {
     bool reading = from->want_read, writing = from->watch.fd >= 0 && from->watch.writing;
+    bool flushing = !list_is_empty(&from->flush.link);
     unsigned left = from->pump.notes;
     int fd = from->watch.fd >= 0 ? watch_detach(&from->watch) : -1;
 
     task_forget(&from->pump);
+    flush_forget(&from->flush);
     *to = *from;
     to->task = task;
     to->note_shift = note_shift;
@@ -115,8 +113,9 @@ void io_move(struct io *to, struct io *from, struct task *task, unsigned note_sh
     to->watch.fd = -1;
     if (fd >= 0)
         watch_init(&to->watch, &to->pump, fd, PUMP_READ, PUMP_WRITE);
-    if (to->flush)
-        to->flush->io = to;
+    flush_init(&to->flush, flush_fn);
+    if (flushing)
+        loop_flush(task->loop, &to->flush);
     if (to->peer)
         to->peer->peer = to;
     if (to->tls)
@@ -126,6 +125,7 @@ void io_move(struct io *to, struct io *from, struct task *task, unsigned note_sh
         task_wake(&to->pump, left);
     memset(from, 0, sizeof(*from));
     from->watch.fd = -1;
+    flush_init(&from->flush, flush_fn);
     from->failed = true;
     from->error = EPIPE;
 }
@@ -349,6 +349,8 @@ static enum io_step handshake_result(struct io *io, enum tls_step step)
 {
     switch (step) {
     case TLS_OK:
+        if (!io->failed && tls_peer_is_revoked(io->tls)) /* while a helper was at it */
+            fail(io, 0);
         return io->failed ? IO_FAILED : IO_OK;
     case TLS_AGAIN:
         return IO_AGAIN;
@@ -598,23 +600,12 @@ enum io_step io_read(struct io *io, struct bytes *into, size_t max, size_t *n)
 
 static void flush_fn(struct flush *f)
 {
-    struct io_flush *node = CONTAINER(f, struct io_flush, flush);
-    struct io *io = node->io;
-
-    mem_free(node);
-    if (!io)
-        return;
-    io->flush = NULL;
-    push_out(io);
+    push_out(CONTAINER(f, struct io, flush));
 }
 
 static void queue_flush(struct io *io)
 {
-    if (io->flush)
-        return;
-    io->flush = MEM_NEW(struct io_flush);
-    io->flush->io = io;
-    loop_flush(io->pump.loop, &io->flush->flush, flush_fn);
+    loop_flush(io->pump.loop, &io->flush);
 }
 
 /* Plain bytes into records: long runs directly, short ones gathered. */
@@ -662,7 +653,8 @@ static void write_socket(struct io *io)
     while (io->out.n > 0) {
         struct iovec iov[WRITE_IOVS];
         struct msghdr msg = {.msg_iov = iov, .msg_iovlen = bytes_iov(&io->out, iov, WRITE_IOVS)};
-        ssize_t n = sendmsg(io->watch.fd, &msg, MSG_NOSIGNAL);
+        ssize_t n = msg.msg_iovlen == 1 ? send(io->watch.fd, iov[0].iov_base, iov[0].iov_len, MSG_NOSIGNAL) /* the cheaper of the two */
+                                        : sendmsg(io->watch.fd, &msg, MSG_NOSIGNAL);
 
         if (n >= 0) {
             bytes_drop(&io->out, (size_t)n);
@@ -817,9 +809,7 @@ void io_close(struct io *io)
     if (!io->pump.loop) /* never opened, or moved away */
         return;
     leave_pair(io);
-    if (io->flush)
-        io->flush->io = NULL;
-    io->flush = NULL;
+    flush_forget(&io->flush);
     if (io->job)
         io->job->owner = NULL; /* the session is the job's until it comes back */
     else

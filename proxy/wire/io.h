@@ -18,7 +18,6 @@
 
 struct tls;
 struct crypto_job;
-struct io_flush;
 
 enum io_step { IO_OK, IO_AGAIN, IO_EOF, IO_FAILED };
 
@@ -30,7 +29,7 @@ struct io {
     struct task *task; /* the owner */
     unsigned note_shift;
     struct task pump;       /* private: takes readiness, writes, and notes the owner */
-    struct io_flush *flush; /* private: its place in the loop's flush list, or NULL */
+    struct flush flush;     /* private: writes at the end of the turn */
     struct tls *tls;        /* owned; NULL for plain */
     struct io *peer;        /* other end of an in-memory pair, or NULL */
     struct crypto_job *job; /* handshake under way on a helper */

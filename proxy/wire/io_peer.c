@@ -45,8 +45,8 @@ static size_t ask_kernel(const struct addr *from, const struct addr *to, void *a
         return 0;
     put_end(from, &q.what.id.idiag_sport, q.what.id.idiag_src);
     put_end(to, &q.what.id.idiag_dport, q.what.id.idiag_dst);
-    if (send(fd, &q, sizeof(q), 0) == (ssize_t)sizeof(q))
-        n = read(fd, answer, max); /* it is there when send returns */
+    if (write(fd, &q, sizeof(q)) == (ssize_t)sizeof(q))
+        n = read(fd, answer, max); /* it is there when write returns */
     close(fd);
     return n > 0 ? (size_t)n : 0;
 }

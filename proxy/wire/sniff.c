@@ -195,7 +195,7 @@ static enum sniff_verdict sniff_tls(const uint8_t *p, size_t n, bool final,
 }
 
 /* METHOD SP target-start; methods are upper-case letters and '-', as every registered one is. */
-static enum sniff_verdict sniff_http1(const uint8_t *p, size_t n)
+static enum sniff_verdict sniff_http1(const uint8_t *p, size_t n, struct sniff_result *out)
 {
     size_t at = 0, blank = 0;
 
@@ -215,7 +215,10 @@ static enum sniff_verdict sniff_http1(const uint8_t *p, size_t n)
         return SNIFF_OPAQUE;
     if (at + 1 == n)
         return SNIFF_MORE;
-    return p[at + 1] > ' ' && p[at + 1] < 0x7f ? SNIFF_HTTP1 : SNIFF_OPAQUE;
+    if (p[at + 1] <= ' ' || p[at + 1] >= 0x7f)
+        return SNIFF_OPAQUE;
+    out->is_to_proxy = p[at + 1] != '/' && p[at + 1] != '*';
+    return SNIFF_HTTP1;
 }
 
 enum sniff_verdict sniff(const uint8_t *p, size_t n, bool more_may_come, struct sniff_result *out)
@@ -234,7 +237,7 @@ enum sniff_verdict sniff(const uint8_t *p, size_t n, bool more_may_come, struct 
     else if (n >= preface_bytes && memcmp(p, preface, preface_bytes) == 0)
         verdict = SNIFF_HTTP2_PREFACE;
     else
-        verdict = sniff_http1(p, n);
+        verdict = sniff_http1(p, n, out);
     return verdict == SNIFF_MORE && final ? SNIFF_OPAQUE : verdict;
 }
 

@@ -33,7 +33,8 @@ struct sniff_result {
     char alpn[SNIFF_ALPN_MAX][SNIFF_ALPN_BYTES_MAX];
     uint8_t alpn_bytes[SNIFF_ALPN_MAX];
     size_t alpn_count;
-    bool whole; /* SNIFF_TLS: the ClientHello was complete and well-formed */
+    bool whole;     /* SNIFF_TLS: the ClientHello was complete and well-formed */
+    bool is_to_proxy; /* SNIFF_HTTP1: the target is no path, as in CONNECT and other requests to a forward proxy */
 };
 
 /* `p` are the first `n` bytes of the connection. `more_may_come` is false after the peer's end of

@@ -27,8 +27,7 @@ enum {
     STREAM_NOTE_END = 4,    /* in_ended became true: the incoming message is complete */
     STREAM_NOTE_ROOM = 8,   /* sending may go on */
     STREAM_NOTE_RESET = 16, /* reset != STREAM_RESET_NONE: nothing more will come or go */
-    STREAM_NOTE_SENT = 32,  /* out_sent became true: our message was handed to the io whole */
-    STREAM_NOTE_BITS = 6
+    STREAM_NOTE_BITS = 5
 };
 
 enum stream_reset {
@@ -117,7 +116,9 @@ struct stream {
     size_t in_trailer_count;
     uint64_t in_body_bytes, out_body_bytes; /* totals, for the access log */
     int64_t started_ms;                     /* first byte of the request head (downstream) */
-    bool in_has_head, in_ended, out_head_sent, out_ended, out_sent;
+    int64_t in_ended_ms;                    /* last byte of the incoming message; 0: not yet */
+    bool in_has_head, in_ended, out_head_sent, out_ended;
+    bool out_sent; /* our message was handed to the io whole; nobody notes that */
     _Alignas(max_align_t) char first[2048];
 };
 

@@ -9,9 +9,11 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
+#include "mesh/schema/cert_parts.h"
 #include "pki/cert.h"
 #include "pki/creds.h"
 #include "pki/mbed.h"
+#include "proxy/wire/revoked.h"
 #include "proxy/wire/tls_parts.h"
 
 #define EXPECT_MAX 65536u /* bytes of expected names */
@@ -94,6 +96,7 @@ void tls_free(struct tls *t)
     mem_free(t->session_key);
     mem_free(t->peer_uri);
     str_free(t->told);
+    str_free(t->shown);
     mem_free(t);
 }
 
@@ -112,9 +115,15 @@ void tls_expect_pins(struct tls *t, struct str pins)
         t->pins = str_dup(pins.n <= EXPECT_MAX ? pins : STR("-"));
 }
 
-void tls_tell(struct tls *t, enum tls_tell what)
+void tls_tell(struct tls *t, unsigned parts)
 {
-    t->tell = what;
+    t->tells = true;
+    t->told_parts = parts;
+}
+
+void tls_show(struct tls *t)
+{
+    t->shows = true;
 }
 
 void tls_set_sink(struct tls *t, tls_sink_fn *sink, void *arg)
@@ -196,31 +205,36 @@ static enum tls_step refuse(struct tls *t, const char *text)
 
 /* --- handshake --- */
 
-static void tell_peer(struct tls *t, const mbedtls_x509_crt *x, const struct cert_info *info)
+static struct str tell_peer(const struct tls *t, const mbedtls_x509_crt *x, const struct cert_info *info, unsigned parts)
 {
     struct str own = creds_uri(t->context->creds);
+    struct str told;
     struct buf text;
 
     buf_init(&text, CERT_URI_MAX + 2 * CERT_FORWARD_MAX);
     if (own.n > 0)
         buf_printf(&text, "By=%.*s;", STR_ARG(own));
-    cert_forward(x, info->fingerprint, t->tell == TLS_TELL_CERT, &text);
-    t->told = str_copy(buf_str(&text));
+    cert_forward(x, info->fingerprint, parts, &text);
+    told = str_copy(buf_str(&text));
     buf_done(&text);
+    return told;
 }
 
 static void note_peer(struct tls *t, const mbedtls_x509_crt *x, const struct cert_info *info)
 {
     struct buf hex;
 
-    if (t->tell != TLS_TELL_NOTHING)
-        tell_peer(t, x, info);
+    if (t->tells)
+        t->told = tell_peer(t, x, info, t->told_parts);
+    if (t->shows)
+        t->shown = tell_peer(t, x, info, CERT_PARTS | CERT_PART_PEM);
 
     buf_init(&hex, 2 * TLS_FINGERPRINT_MAX);
     hex_encode(&hex, info->fingerprint, sizeof(info->fingerprint));
     memcpy(t->peer_fingerprint, buf_str(&hex).p, 2 * sizeof(info->fingerprint));
     buf_done(&hex);
     t->peer_not_after_ms = info->not_after_ms;
+    memcpy(t->peer_pin, info->pin, sizeof(t->peer_pin));
     if (info->uri_count == 1)
         t->peer_uri = str_dup(str_from(info->uri));
 }
@@ -389,9 +403,25 @@ struct str tls_take_peer(struct tls *t)
     return told;
 }
 
+struct str tls_take_shown(struct tls *t)
+{
+    struct str shown = t->shown;
+
+    t->shown = STR_NONE;
+    return shown;
+}
+
 int64_t tls_peer_not_after_ms(const struct tls *t)
 {
     return t->peer_not_after_ms;
+}
+
+bool tls_peer_is_revoked(struct tls *t)
+{
+    if (!t->established || !revoked_has(t->context->revoked, t->peer_pin))
+        return false;
+    tls_fail_text(t, TLS_REVOKED);
+    return true;
 }
 
 struct str tls_alpn(const struct tls *t)

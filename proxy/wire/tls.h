@@ -19,6 +19,7 @@
 #include "mesh/base/str.h"
 
 struct creds;
+struct revoked;
 struct tls;
 struct tls_context;
 struct tls_tickets;
@@ -37,12 +38,25 @@ enum tls_peer {
     TLS_PEER_ANY,      /* client: whoever answers (insecureSkipVerify) */
 };
 
+/* Roots besides those of the mesh itself. */
+struct tls_authority {
+    struct str certificates; /* PEM */
+    struct str domains;      /* trust domains that they speak for, space-separated; empty: our own and its aliases */
+};
+
 struct tls_options {
     enum tls_peer peer;
     const char *const *alpn; /* NULL-ended, most wanted first; NULL for none. Must outlive the context */
     unsigned min_version, max_version; /* 12 or 13; 0 is 12 and 12 in the mesh default */
     uint8_t pin[32];                   /* TLS_PEER_PINNED */
     struct str ciphers; /* of TLS 1.2, OpenSSL's names, space-separated; unknown ones are left out; empty: ours */
+    struct str curves;  /* of the key exchange, space-separated: P-256 P-384 P-521 X25519; others are left out; empty: ours. Where
+                           the other side shows a certificate, the rest stays behind them: in TLS 1.2 the list bounds its key, too */
+    /* For sessions of the mesh: */
+    struct str aliases; /* other names of our trust domain, space-separated */
+    const struct tls_authority *authorities;
+    size_t authority_count;
+    struct revoked *revoked; /* keys that no peer may have; NULL: any. The context takes a reference */
 };
 
 /* Ticket keys of one server identity, rotated by age (hours); a ticket is refused under another name. */
@@ -75,9 +89,9 @@ void tls_expect(struct tls *t, struct str uris);
  * public key; space-separated, lower case; empty: any. Copied, and checked as tls_expect is. */
 void tls_expect_pins(struct tls *t, struct str pins);
 
-/* Keep what x-forwarded-client-cert says about the peer, for tls_take_peer. */
-enum tls_tell { TLS_TELL_NOTHING, TLS_TELL_NAMES, TLS_TELL_CERT /* and the whole certificate */ };
-void tls_tell(struct tls *t, enum tls_tell what);
+/* Keep what x-forwarded-client-cert says about the peer, for tls_take_peer, with these parts (enum cert_part). */
+void tls_tell(struct tls *t, unsigned parts);
+void tls_show(struct tls *t); /* the same with all parts, for tls_take_shown */
 
 /* Where input comes from and output goes. `in` is consumed from the front by every call below. */
 struct tls_input {
@@ -104,7 +118,10 @@ struct str tls_peer_fingerprint(const struct tls *t); /* hex SHA-256 of its leaf
 /* An element of x-forwarded-client-cert, ours to name included ("By=...;Hash=..."); empty if no certificate came, or nothing
  * was to be told. Given away at the first call: the caller frees it by str_free. */
 struct str tls_take_peer(struct tls *t);
+struct str tls_take_shown(struct tls *t);
 int64_t tls_peer_not_after_ms(const struct tls *t);
+/* Was the peer's key revoked since the handshake (options.revoked)? Then tls_failure says so. */
+bool tls_peer_is_revoked(struct tls *t);
 struct str tls_alpn(const struct tls *t);             /* chosen protocol or empty */
 struct str tls_sni(const struct tls *t);              /* server: what the client asked for */
 bool tls_is_resumed(const struct tls *t);

@@ -8,6 +8,7 @@
 #include "pki/crl.h"
 #include "pki/key.h"
 #include "pki/mbed.h"
+#include "proxy/wire/revoked.h"
 #include "proxy/wire/tls_parts.h"
 
 #define TLS13_SUITES 3u
@@ -133,7 +134,7 @@ static int set_identity(struct tls_context *c, struct err *err)
         return -1;
     c->trust_domain = str_dup(id.trust_domain);
     if (creds_roots(c->creds) && c->peer != TLS_PEER_PINNED)
-        mbedtls_ssl_conf_ca_chain(&c->conf, cert_mbedtls(creds_roots(c->creds)),
+        mbedtls_ssl_conf_ca_chain(&c->conf, cert_mbedtls(c->domains.roots ? c->domains.roots : creds_roots(c->creds)),
                                   creds_crl(c->creds) ? crl_mbedtls(creds_crl(c->creds)) : NULL);
     /* Of two, mbedTLS shows the one that fits what the client offers. */
     for (size_t i = 0; i < CREDS_SHOWN_MAX && rc == 0; i++) {
@@ -143,8 +144,9 @@ static int set_identity(struct tls_context *c, struct err *err)
     return rc == 0 ? 0 : mbed_err(err, ERR_INVALID, rc, "cannot use the certificate");
 }
 
-/* Those of TLS 1.2 that are asked for and spoken here, in the order asked for; 1.3 has its own. */
-static const int *choose_suites(struct tls_context *c, const struct tls_options *o)
+/* Those of TLS 1.2 that are asked for and spoken here, in the order asked for; 1.3 has its own. Keys of the mesh are of ECDSA: there
+ * a cipher with RSA means its twin. Those of other meshes may be of RSA: then it means both. */
+static const int *choose_suites(struct tls_context *c, const struct tls_options *o, bool is_mesh)
 {
     static const struct {
         struct str name;
@@ -157,6 +159,7 @@ static const int *choose_suites(struct tls_context *c, const struct tls_options 
         {STR_INIT("ECDHE-ECDSA-CHACHA20-POLY1305"), MBEDTLS_TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256},
         {STR_INIT("ECDHE-RSA-CHACHA20-POLY1305"), MBEDTLS_TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256},
     };
+    const int *ours = is_mesh && o->authority_count == 0 ? mesh_suites : edge_suites;
     struct str rest = o->ciphers, name;
     size_t n = 0;
 
@@ -164,12 +167,50 @@ static const int *choose_suites(struct tls_context *c, const struct tls_options 
         c->suites[n] = edge_suites[n];
     while (str_next(&rest, ' ', &name)) {
         for (size_t i = 0; i < COUNT(known) && n < COUNT(c->suites) - 1; i++) {
-            if (str_eq(known[i].name, name))
-                c->suites[n++] = known[i].suite;
+            if (!str_eq(known[i].name, name))
+                continue;
+            c->suites[n++] = known[is_mesh ? i & ~(size_t)1 : i].suite;
+            if (is_mesh && o->authority_count > 0 && n < COUNT(c->suites) - 1)
+                c->suites[n++] = known[i | 1].suite;
         }
     }
     c->suites[n] = 0;
-    return n > TLS13_SUITES ? c->suites : edge_suites;
+    return n > TLS13_SUITES ? c->suites : ours;
+}
+
+static void add_group(struct tls_context *c, size_t *n, uint16_t group)
+{
+    for (size_t i = 0; i < *n; i++) {
+        if (c->groups[i] == group)
+            return;
+    }
+    c->groups[(*n)++] = group;
+}
+
+static const uint16_t *choose_groups(struct tls_context *c, const struct tls_options *o)
+{
+    static const struct {
+        struct str name;
+        uint16_t group;
+    } known[] = {{STR_INIT("P-256"), MBEDTLS_SSL_IANA_TLS_GROUP_SECP256R1},
+                 {STR_INIT("X25519"), MBEDTLS_SSL_IANA_TLS_GROUP_X25519},
+                 {STR_INIT("P-384"), MBEDTLS_SSL_IANA_TLS_GROUP_SECP384R1},
+                 {STR_INIT("P-521"), MBEDTLS_SSL_IANA_TLS_GROUP_SECP521R1}};
+    struct str rest = o->curves, name;
+    size_t n = 0;
+
+    while (str_next(&rest, ' ', &name)) {
+        for (size_t i = 0; i < COUNT(known); i++) {
+            if (str_eq(known[i].name, name))
+                add_group(c, &n, known[i].group);
+        }
+    }
+    if (n == 0)
+        return groups;
+    for (size_t i = 0; i < COUNT(known) && o->peer != TLS_PEER_NONE; i++)
+        add_group(c, &n, known[i].group);
+    c->groups[n] = MBEDTLS_SSL_IANA_TLS_GROUP_NONE;
+    return c->groups;
 }
 
 static int fill(struct tls_context *c, const struct tls_options *o, struct err *err)
@@ -188,13 +229,13 @@ static int fill(struct tls_context *c, const struct tls_options *o, struct err *
     mbedtls_ssl_conf_rng(conf, key_random, NULL);
     mbedtls_ssl_conf_authmode(conf, authmode(o->peer));
     mbedtls_ssl_conf_cert_profile(conf, cert_profile());
-    mbedtls_ssl_conf_ciphersuites(conf, is_mesh && creds_uri(c->creds).n > 0 ? mesh_suites : choose_suites(c, o));
-    mbedtls_ssl_conf_groups(conf, groups);
+    mbedtls_ssl_conf_ciphersuites(conf, choose_suites(c, o, is_mesh && creds_uri(c->creds).n > 0));
+    mbedtls_ssl_conf_groups(conf, choose_groups(c, o));
     mbedtls_ssl_conf_renegotiation(conf, MBEDTLS_SSL_RENEGOTIATION_DISABLED);
     mbedtls_ssl_conf_legacy_renegotiation(conf, MBEDTLS_SSL_LEGACY_NO_RENEGOTIATION);
     if (c->is_server) {
         mbedtls_ssl_conf_cert_req_ca_list(conf, MBEDTLS_SSL_CERT_REQ_CA_LIST_DISABLED);
-        mbedtls_ssl_conf_new_session_tickets(conf, 0); /* of TLS 1.3 */
+        mbedtls_ssl_conf_new_session_tickets(conf, c->tickets && tls_resumes_13(c)); /* how many: of TLS 1.3 */
         mbedtls_ssl_conf_sni(conf, note_sni, NULL);
         if (c->tickets)
             tls_tickets_use(conf, c->tickets);
@@ -205,7 +246,7 @@ static int fill(struct tls_context *c, const struct tls_options *o, struct err *
         if (rc != 0)
             return mbed_err(err, ERR_INVALID, rc, "the list of ALPN protocols");
     }
-    if (set_versions(conf, o, err) != 0)
+    if (set_versions(conf, o, err) != 0 || tls_domains_set(c, o, err) != 0)
         return -1;
     return set_identity(c, err);
 }
@@ -230,6 +271,7 @@ static struct tls_context *context_new(bool is_server, struct creds *creds,
     c->creds = creds_ref(creds);
     c->tickets = tickets ? tls_tickets_ref(tickets) : NULL;
     memcpy(c->pin, options->pin, sizeof(c->pin));
+    c->revoked = revoked_ref(options->revoked);
     if (fill(c, options, err) != 0)
         return tls_context_unref(c);
     return c;
@@ -262,7 +304,9 @@ struct tls_context *tls_context_unref(struct tls_context *c)
     mbedtls_ssl_config_free(&c->conf);
     tls_tickets_unref(c->tickets);
     creds_unref(c->creds);
+    revoked_unref(c->revoked);
     mem_free(c->trust_domain);
+    tls_domains_done(c);
     mem_free(c);
     return NULL;
 }

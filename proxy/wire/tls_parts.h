@@ -28,6 +28,23 @@ struct cert_info;
 #define TLS_FINGERPRINT_MAX (2 * HASH_BYTES + 1)
 #define TLS_SNI_MAX         256
 
+#define TLS_GROUPS_MAX 5
+
+/* An authority of another mesh: how many of `roots` are its own. */
+struct tls_vouched {
+    char *domains;
+    size_t roots;
+};
+
+/* Whose names peers may have (tls_domains.c). */
+struct tls_domains {
+    char *aliases;
+    struct cert_chain *roots; /* ours, then those of each authority; NULL: ours alone */
+    size_t own;
+    struct tls_vouched *list;
+    size_t count;
+};
+
 struct tls_context {
     atomic_uint refs;
     mbedtls_ssl_config conf;
@@ -37,7 +54,10 @@ struct tls_context {
     bool is_server;
     uint8_t pin[HASH_BYTES];
     int suites[TLS_SUITES_MAX]; /* where others than ours were asked for */
+    uint16_t groups[TLS_GROUPS_MAX];
     char *trust_domain;   /* of our own identity, or "" */
+    struct tls_domains domains;
+    struct revoked *revoked; /* or NULL */
     pthread_mutex_t lock; /* sessions */
     struct map sessions;  /* client: key -> struct slot, oldest first */
 };
@@ -56,11 +76,16 @@ struct tls {
     bool transport_eof, peer_closed, closed;
     bool has_heard, was_greeted; /* the server has sent something; its first bytes were no TLS */
     uint32_t flags; /* of the chain's certificates above the leaf */
+    const mbedtls_x509_crt *anchor; /* during a full handshake: the root that the peer's chain led to */
     char *peer_uri;
     char peer_fingerprint[TLS_FINGERPRINT_MAX];
     int64_t peer_not_after_ms;
-    enum tls_tell tell;
+    uint8_t peer_pin[HASH_BYTES]; /* of its key; zeros: it showed none */
+    bool tells; /* of the peer's certificate: */
+    unsigned told_parts;
     struct str told; /* owned */
+    bool shows; /* the whole of it too: */
+    struct str shown; /* owned */
     char sni[TLS_SNI_MAX];
     char failure[320];
 };
@@ -80,12 +105,24 @@ bool tls_has_expected_names(const struct tls *t);
 int tls_judge_uri(const struct tls *t, struct str uri, struct err *err);
 /* Everything that can be said about a peer's leaf without its chain. */
 int tls_judge_leaf(const struct tls *t, const mbedtls_x509_crt *x, struct cert_info *info, struct err *err);
+#define TLS_REVOKED "its host was ejected from the mesh"
 /* mbedTLS calls this for each certificate of a chain, the leaf (depth 0) last. */
 int tls_verify(void *session, mbedtls_x509_crt *x, int depth, uint32_t *flags);
+
+/* ---- of which trust domain ---- */
+
+int tls_domains_set(struct tls_context *c, const struct tls_options *o, struct err *err);
+void tls_domains_done(struct tls_context *c);
+bool tls_domain_may_be(const struct tls_context *c, struct str domain);
+bool tls_domain_is_alias(const struct tls_context *c, struct str domain);
+void tls_domain_note(struct tls *t, const mbedtls_x509_crt *x); /* a certificate of the chain, its root first */
+/* Does the root that the chain led to speak for this name? */
+int tls_domain_judge(const struct tls *t, struct str uri, struct err *err);
 
 /* ---- sessions that are taken up again ---- */
 
 /* The server's. mbedTLS's callbacks do not say whose ticket it is: that of the session whose handshake runs on this thread. */
+bool tls_resumes_13(const struct tls_context *c); /* sessions of TLS 1.3 */
 void tls_tickets_of(struct tls *t); /* NULL when the handshake is over */
 void tls_tickets_use(mbedtls_ssl_config *conf, struct tls_tickets *t);
 /* The client's. */

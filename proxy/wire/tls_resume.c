@@ -3,7 +3,7 @@
  * A resumed handshake shows no certificates: the ticket's own is judged here (a stale one becomes a full handshake), and a
  * session whose peer would not be accepted any more is not offered.
  *
- * TLS 1.3 is never resumed: mbedTLS 3.6 loses the peer's certificate there, and with it who the peer is.
+ * TLS 1.3 is resumed by clients that show no certificate alone: mbedTLS 3.6 loses the peer's there, and with it who the peer is.
  */
 #include <stdlib.h>
 
@@ -40,6 +40,11 @@ struct slot {
 };
 
 static _Thread_local struct tls *current;
+
+bool tls_resumes_13(const struct tls_context *c)
+{
+    return c->is_server && c->peer == TLS_PEER_NONE;
+}
 
 void tls_tickets_of(struct tls *t)
 {
@@ -149,7 +154,7 @@ static int make_ticket(void *arg, const mbedtls_ssl_session *session, unsigned c
     struct tls_tickets *t = arg;
     int rc;
 
-    if (session->MBEDTLS_PRIVATE(tls_version) != MBEDTLS_SSL_VERSION_TLS1_2)
+    if (session->MBEDTLS_PRIVATE(tls_version) != MBEDTLS_SSL_VERSION_TLS1_2 && !tls_resumes_13(current->context))
         return MBEDTLS_ERR_SSL_FEATURE_UNAVAILABLE;
     pthread_mutex_lock(&t->lock);
     renew_key(t);
@@ -175,7 +180,7 @@ static int take_ticket(void *arg, mbedtls_ssl_session *session, unsigned char *b
     if (rc != 0)
         return rc;
     x = session->MBEDTLS_PRIVATE(peer_cert);
-    if (session->MBEDTLS_PRIVATE(tls_version) != MBEDTLS_SSL_VERSION_TLS1_2 ||
+    if ((session->MBEDTLS_PRIVATE(tls_version) != MBEDTLS_SSL_VERSION_TLS1_2 && !tls_resumes_13(t->context)) ||
         ((t->context->peer == TLS_PEER_REQUIRED || t->context->peer == TLS_PEER_CLIENT) && !x) ||
         (t->context->peer == TLS_PEER_NONE && x) ||
         (x && tls_judge_leaf(t, x, &info, &err) != 0)) {

@@ -12,6 +12,7 @@
 #include "pki/cert.h"
 #include "pki/creds.h"
 #include "pki/crl.h"
+#include "proxy/wire/revoked.h"
 #include "proxy/wire/tls_parts.h"
 
 void tls_fail_text(struct tls *t, const char *text)
@@ -28,7 +29,7 @@ static bool pattern_fits(struct str pattern, struct str uri)
     return str_eq(pattern, uri);
 }
 
-static bool is_expected(const struct tls *t, struct str uri)
+static bool fits_any(const struct tls *t, struct str uri)
 {
     struct str rest = str_from(t->expect);
     struct str pattern;
@@ -44,6 +45,21 @@ static bool is_expected(const struct tls *t, struct str uri)
     return !any;
 }
 
+/* An alias of our trust domain stands for it. */
+static bool is_expected(const struct tls *t, const struct identity *id)
+{
+    struct buf own;
+    bool fits = fits_any(t, id->uri);
+
+    if (fits || !tls_domain_is_alias(t->context, id->trust_domain))
+        return fits;
+    buf_init(&own, CERT_URI_MAX);
+    buf_printf(&own, "spiffe://%s%.*s", t->context->trust_domain, STR_ARG(id->path));
+    fits = fits_any(t, buf_str(&own));
+    buf_done(&own);
+    return fits;
+}
+
 int tls_judge_uri(const struct tls *t, struct str uri, struct err *err)
 {
     const struct tls_context *c = t->context;
@@ -55,12 +71,12 @@ int tls_judge_uri(const struct tls *t, struct str uri, struct err *err)
         return err_set(err, ERR_DENIED, "the peer is %.*s, not a server of the mesh",
                        STR_ARG(str_sub(uri, 0, 200)));
     if (t->expect && t->expect[0]) {
-        if (!is_expected(t, uri))
+        if (!is_expected(t, &id))
             return err_set(err, ERR_DENIED, "the peer is %.*s, which is not expected here",
                            STR_ARG(str_sub(uri, 0, 200)));
         return 0;
     }
-    if (c->trust_domain[0] && !str_eq(id.trust_domain, str_from(c->trust_domain)))
+    if (c->trust_domain[0] && !tls_domain_may_be(c, id.trust_domain))
         return err_set(err, ERR_DENIED, "the peer %.*s is not of trust domain %s",
                        STR_ARG(str_sub(uri, 0, 200)), c->trust_domain);
     return 0;
@@ -150,6 +166,8 @@ int tls_judge_leaf(const struct tls *t, const mbedtls_x509_crt *x, struct cert_i
     if (cert_describe_x509(x, info, err) != 0 ||         (c->peer != TLS_PEER_ANY && cert_check_time(info, text_wall_ms(), err) != 0) ||
         judge_revocation(c, x, err) != 0 || judge_pins(t, info, err) != 0)
         return -1;
+    if (revoked_has(c->revoked, info->pin))
+        return err_set(err, ERR_DENIED, "%s", TLS_REVOKED);
     if (c->peer == TLS_PEER_WEB || tls_is_foreign_client(c->peer))
         return judge_names(t, x, err);
     if (c->peer == TLS_PEER_ANY)
@@ -193,6 +211,7 @@ int tls_verify(void *arg, mbedtls_x509_crt *x, int depth, uint32_t *flags)
         *flags |= MBEDTLS_X509_BADCERT_OTHER;
     }
     t->flags |= *flags;
+    tls_domain_note(t, x);
     if (depth != 0)
         return 0;
     if (t->flags != 0) {
@@ -203,6 +222,8 @@ int tls_verify(void *arg, mbedtls_x509_crt *x, int depth, uint32_t *flags)
     rc = tls_judge_leaf(t, x, &info, &err);
     if (rc == 0 && c->peer == TLS_PEER_PINNED)
         rc = judge_pinned(t, x, &err);
+    if (rc == 0)
+        rc = tls_domain_judge(t, str_from(info.uri), &err);
     if (rc != 0) {
         tls_fail_text(t, err.text);
         *flags |= MBEDTLS_X509_BADCERT_OTHER;

@@ -10,24 +10,21 @@
 #include "pki/creds.h"
 #include "proxy/wire/bytes.h"
 #include "proxy/wire/tls.h"
+#include "proxy/worker/alpn.h"
+#include "proxy/worker/owner.h"
+#include "proxy/worker/tls_choice.h"
 
 enum { N_REPORT = 1, N_STOP = 2, N_SERVE = 4 };
 
 #define REPORT_MS 2000 /* TCP bytes of open tunnels, endpoints that are back or gone */
 
-/* Names by which Istio's proxies know each other, before those that any client uses. */
-static const char *const server_alpn[] = {"istio-h2", "istio-http/1.1", "istio-peer-exchange", "istio",
-                                          "h2",       "http/1.1",       NULL};
-
 /* What a client asks for: of agents, and of servers outside of the mesh. */
 static const struct client_alpn {
     const char *const *mesh, *const *web;
 } client_alpn[UPSTREAM_PROTOCOLS] = {
-    [UPSTREAM_TCP]   = {(const char *const[]){"istio-peer-exchange", "istio", NULL}, NULL},
-    [UPSTREAM_HTTP1] = {(const char *const[]){"istio-http/1.1", "istio", "http/1.1", NULL},
-                        (const char *const[]){"http/1.1", NULL}},
-    [UPSTREAM_HTTP2] = {(const char *const[]){"istio-h2", "istio", "h2", NULL},
-                        (const char *const[]){"h2", NULL}},
+    [UPSTREAM_TCP]   = {alpn_client_tcp, NULL},
+    [UPSTREAM_HTTP1] = {alpn_client_http1, (const char *const[]){"http/1.1", NULL}},
+    [UPSTREAM_HTTP2] = {alpn_client_http2, (const char *const[]){"h2", NULL}},
 };
 
 static void tell(struct worker *w, enum worker_event event)
@@ -40,18 +37,38 @@ static void tell(struct worker *w, enum worker_event event)
 
 /* ---- snapshots ---- */
 
+static struct snap *snap_new(struct snapshot *root)
+{
+    struct snap *s = MEM_NEW(struct snap);
+
+    *s = (struct snap){.root = root, .refs = 1};
+    if (root->caller_count > 0)
+        s->callers = mem_array(root->caller_count, sizeof(*s->callers));
+    for (size_t i = 0; i < root->caller_count; i++)
+        s->callers[i] = (struct snap){.root = root->callers[i].rules, .whole = s};
+    return s;
+}
+
 struct snap *snap_ref(struct snap *s)
 {
-    s->refs++;
+    (s->whole ? s->whole : s)->refs++;
     return s;
 }
 
 void snap_unref(struct snap *s)
 {
+    if (s && s->whole)
+        s = s->whole;
     if (!s || --s->refs > 0)
         return;
     snapshot_unref(s->root);
+    mem_free(s->callers);
     mem_free(s);
+}
+
+bool worker_has_snap(const struct worker *w, const struct snap *s)
+{
+    return s && w->snap == (s->whole ? s->whole : s);
 }
 
 void worker_wake_parked(struct worker *w)
@@ -66,12 +83,47 @@ void worker_wake_parked(struct worker *w)
     }
 }
 
+struct str worker_labels(const struct worker *w, struct str identity)
+{
+    const struct snapshot *s = w->snap ? w->snap->root : NULL;
+
+    for (size_t i = 0; s && i < s->own_label_count; i++) {
+        if (str_eq(s->own_labels[i].identity, identity))
+            return s->own_labels[i].message;
+    }
+    return STR_NONE;
+}
+
+static bool has_same_labels(const struct snapshot *a, const struct snapshot *b)
+{
+    bool same = a->own_label_count == b->own_label_count;
+
+    for (size_t i = 0; same && i < a->own_label_count; i++)
+        same = str_eq(a->own_labels[i].identity, b->own_labels[i].identity) && str_eq(a->own_labels[i].message, b->own_labels[i].message);
+    return same;
+}
+
+static void drop_contexts(struct worker_identity *id);
+
+/* New sessions follow the new rules; those that are open go on. */
+static void drop_all_contexts(struct worker *w)
+{
+    struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&w->identities, &i));)
+        drop_contexts(e->value);
+}
+
 void worker_apply(struct worker *w, struct snapshot *s)
 {
     struct snap *old = w->snap;
 
-    w->snap = MEM_NEW(struct snap);
-    *w->snap = (struct snap){.root = s, .refs = 1};
+    if (!tls_rules_same(old ? old->root->tls : NULL, s->tls))
+        drop_all_contexts(w);
+    if (old && !has_same_labels(old->root, s))
+        w->labels_changes++;
+
+    w->snap = snap_new(s);
     snap_unref(old);
     metrics_forget(&w->metrics);
     limiters_trim(&w->limiters, s);
@@ -152,6 +204,11 @@ void worker_drop_creds(struct worker *w, struct str uri)
     tell(w, WORKER_CREDS);
 }
 
+void worker_revoke(struct worker *w)
+{
+    tell(w, WORKER_REVOKE);
+}
+
 struct worker_identity *worker_identity(struct worker *w, struct str uri)
 {
     return map_get(&w->identities, uri);
@@ -160,6 +217,12 @@ struct worker_identity *worker_identity(struct worker *w, struct str uri)
 static unsigned mesh_version(const struct worker *w)
 {
     return w->proxy->mesh_tls13 ? 13 : 12;
+}
+
+/* What MeshConfig says; NULL: nothing, or there is no configuration yet. */
+static const struct tls_rules *tls_rules(const struct worker *w)
+{
+    return w->snap ? w->snap->root->tls : NULL;
 }
 
 static const char *const gate_alpn[] = {"h2", "http/1.1", NULL};
@@ -175,7 +238,9 @@ static struct tls_context *gateway_tls_context(struct worker *w, struct worker_i
                                         .alpn = chain->http ? gate_alpn : NULL,
                                         .min_version = end->min_version,
                                         .max_version = end->max_version,
-                                        .ciphers = end->ciphers};
+                                        .curves = end->curves,
+                                        .ciphers = end->ciphers,
+                                        .revoked = w->proxy->revoked};
     struct tls_context *context = map_get(&id->gates, end->key);
     struct err err;
 
@@ -193,15 +258,18 @@ static struct tls_context *gateway_tls_context(struct worker *w, struct worker_i
 struct tls_context *worker_server_context(struct worker *w, struct worker_identity *id,
                                           const struct listener *chain)
 {
-    const struct tls_options options = {.peer = TLS_PEER_REQUIRED,
-                                        .alpn = server_alpn,
-                                        .min_version = mesh_version(w),
-                                        .max_version = 13};
+    struct tls_authority authorities[TLS_RULE_AUTHORITIES_MAX];
+    struct tls_options options = {.peer = TLS_PEER_REQUIRED,
+                                  .alpn = alpn_server,
+                                  .min_version = mesh_version(w),
+                                  .max_version = 13,
+                                  .revoked = w->proxy->revoked};
     struct err err;
 
     if (chain)
         return gateway_tls_context(w, id, chain);
     if (!id->server) {
+        tls_choice_mesh(tls_rules(w), &options, authorities);
         id->server = tls_server_context(id->creds, id->tickets, &options, &err);
         if (!id->server)
             log_error("worker %u: no server TLS for %.*s: %s", w->index, STR_ARG(id->uri),
@@ -228,22 +296,26 @@ static struct tls_context *client_context(struct worker *w, struct worker_identi
 struct tls_context *worker_client_context(struct worker *w, struct worker_identity *id,
                                           unsigned protocol)
 {
-    const struct tls_options options = {.peer = TLS_PEER_REQUIRED,
-                                        .alpn = client_alpn[protocol].mesh,
-                                        .min_version = mesh_version(w),
-                                        .max_version = mesh_version(w)};
+    struct tls_authority authorities[TLS_RULE_AUTHORITIES_MAX];
+    struct tls_options options = {.peer = TLS_PEER_REQUIRED,
+                                  .alpn = client_alpn[protocol].mesh,
+                                  .min_version = mesh_version(w),
+                                  .max_version = mesh_version(w),
+                                  .revoked = w->proxy->revoked};
 
+    tls_choice_mesh(tls_rules(w), &options, authorities);
     return client_context(w, id, &id->client[protocol], &options);
 }
 
 struct tls_context *worker_web_context(struct worker *w, struct worker_identity *id, unsigned protocol,
                                        bool skip_verify)
 {
-    const struct tls_options options = {.peer = skip_verify ? TLS_PEER_ANY : TLS_PEER_WEB,
-                                        .alpn = client_alpn[protocol].web,
-                                        .min_version = 12,
-                                        .max_version = 13};
+    struct tls_options options = {.peer = skip_verify ? TLS_PEER_ANY : TLS_PEER_WEB,
+                                  .alpn = client_alpn[protocol].web,
+                                  .min_version = 12,
+                                  .max_version = 13};
 
+    tls_choice_web(tls_rules(w), &options);
     return client_context(w, id, &id->web[protocol], &options);
 }
 
@@ -350,16 +422,20 @@ int worker_init(struct worker *w, struct proxy_shared *p, unsigned index, struct
     list_init(&w->upstreams);
     list_init(&w->parked);
     list_init(&w->mirrors);
+    list_init(&w->unanswered);
     list_init(&w->waiting_clusters);
     map_init(&w->identities);
     map_init(&w->pools);
     map_init(&w->views);
     map_init(&w->issuers);
+    map_init(&w->scripts);
     map_init(&w->limiters);
+    map_init(&w->wasm_links);
     map_init(&w->asked);
     map_init(&w->names);
+    map_init(&w->exports);
     metrics_init(&w->metrics);
-    failures_init(&w->failures);
+    recorder_init(&w->recorder);
     task_init(&w->task, w->loop, run);
     timer_init(&w->report, &w->task, N_REPORT);
     timer_in(&w->report, REPORT_MS);
@@ -407,6 +483,8 @@ void worker_done(struct worker *w)
     tell(w, WORKER_DONE);
     limiters_done(&w->limiters);
     map_done(&w->asked);
+    map_done(&w->wasm_links);
+    owners_free(w->owners);
     metrics_done(&w->metrics);
-    failures_done(&w->failures);
+    recorder_done(&w->recorder);
 }

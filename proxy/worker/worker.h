@@ -18,9 +18,10 @@
 #include "mesh/base/map.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/telemetry/access.h"
-#include "proxy/telemetry/failures.h"
+#include "proxy/telemetry/recorder.h"
 #include "proxy/worker/admission.h"
 #include "proxy/worker/callers.h"
+#include "proxy/worker/overload.h"
 #include "proxy/worker/plaintext.h"
 #include "proxy/worker/speakers.h"
 #include "proxy/worker/policy_counts.h"
@@ -31,14 +32,20 @@
 struct cluster_table;
 struct creds;
 struct io;
+struct owners;
+struct pool_memo;
+struct revoked;
 struct tls_context;
 struct tls_tickets;
+struct wasm_store;
 struct worker;
 
-/* A worker's reference to a root: its users count plainly. */
+/* A worker's reference to a root: its users count plainly. Callers with rules of their own (snapshot.callers) have a part each, which is used
+ * in its place and keeps the whole. */
 struct snap {
     struct snapshot *root;
     unsigned refs;
+    struct snap *whole, *callers; /* of a part; of the whole: as many as the root has */
 };
 
 struct snap *snap_ref(struct snap *s);
@@ -71,12 +78,15 @@ struct live {
     atomic_ullong conns, exchanges, attempts, tunnels, upstreams; /* alive */
     atomic_ullong accepted, handshakes_full, handshakes_resumed, handshakes_failed, retries,
         strict_refused, refused, connects, reused;
+    atomic_ullong script_failures; /* see proxy/http/lua/lua.c */
+    atomic_ullong exported, export_dropped; /* spans and log records: see proxy/http/export.h */
 };
 
 /* Turning points of a worker's life. */
 enum worker_event {
     WORKER_APPLY,  /* w->snap is new */
     WORKER_CREDS,  /* a certificate is new, or has gone */
+    WORKER_REVOKE, /* connections to and from hosts that were ejected are to be closed */
     WORKER_SERVE,  /* worker_serve was called */
     WORKER_REPORT, /* every few seconds */
     WORKER_DRAIN,  /* nothing new may begin */
@@ -97,15 +107,21 @@ struct proxy_shared {
     size_t module_count;
     /* The other end of `io` becomes an inbound connection: conn_open_pair. */
     void (*open_pair)(struct worker *w, struct io *io, struct task *task, unsigned note_shift, const struct addr *from,
-                      const struct addr *to, struct str identity, struct str xfcc, bool is_http);
+                      const struct addr *to, struct str identity, struct str xfcc, struct str labels, bool is_http);
+    /* The same by a socket, whose other end this gives: conn_open_inside. */
+    int (*open_inside)(struct worker *w, const struct addr *from, const struct addr *to, int *error);
     /* Ask the control plane for the rules of a service. Any worker's thread. */
     void (*subscribe)(struct proxy_shared *p, struct str service);
     uint32_t mark; /* SO_MARK of own sockets, 0: none */
     bool mesh_tls13, trust_local_addr; /* as in struct proxy_options */
     struct admission admission;
+    struct overload overload;
     struct callers callers;
     struct plaintext plaintext;
     struct speakers speakers;
+    struct draining *draining;
+    struct revoked *revoked; /* keys of ejected hosts */
+    struct wasm_store *wasm; /* see proxy/http/wasm_link.c; NULL: extensions in WebAssembly cannot run */
     struct worker *workers;
     size_t worker_count;
     struct cluster_table *clusters;
@@ -121,18 +137,26 @@ struct worker {
     bool started;
     struct loop *loop;
     uint64_t rng;
+    uint64_t conns_begun; /* of clients */
     struct snap *snap; /* current; NULL before the first */
+    uint64_t labels_changes; /* of what peers are told: connections from before say something else */
     struct list_node listeners, conns, tunnels, upstreams, parked, mirrors;
+    struct list_node unanswered; /* requests whose clients have no answer yet, the oldest first */
     size_t mirror_count;
     struct map identities; /* URI -> struct worker_identity * */
     struct map pools;      /* see upstream.c */
+    struct pool_memo *pool_memos; /* see upstream_pool.c */
     size_t caller_idle;    /* connections in pools of one caller each */
+    size_t dialled_idle;   /* and of one address each that is no endpoint's */
     struct map views;      /* cluster name -> struct cluster_view * */
     struct map issuers;    /* see proxy/http/tokens.c */
+    struct map scripts;    /* see proxy/http/lua/lua.c */
     struct map limiters;   /* limit.bucket -> struct limiter * */
+    struct map wasm_links; /* see proxy/http/wasm_link.c */
     struct list_node waiting_clusters;    /* views whose requests wait for a connection */
     struct map asked;      /* service keys that were asked for since the last swap */
     struct map names;      /* see proxy/worker/names.h */
+    struct map exports;    /* see proxy/http/export.c */
     struct metrics metrics;
     struct live live;
     atomic_uint load; /* connections, counted when they are given to this worker */
@@ -142,7 +166,10 @@ struct worker {
     struct task task; /* drain, stop, the 5 s report */
     struct timer report;
     uint64_t turns_seen; /* the control thread's: for the watchdog */
-    struct failures failures;
+    struct recorder recorder;
+    unsigned refused_share; /* of new requests, of OVERLOAD_ALL */
+    struct overload_watch watch;
+    struct owners *owners; /* NULL: nobody has asked who owns a connection */
 };
 
 static inline void stat_add(atomic_ullong *n, uint64_t by)
@@ -167,21 +194,25 @@ void worker_apply(struct worker *w, struct snapshot *s); /* takes over the refer
 void worker_set_creds(struct worker *w, struct str uri, struct creds *c,
                       struct tls_tickets *t); /* both taken over */
 void worker_drop_creds(struct worker *w, struct str uri);
+void worker_revoke(struct worker *w); /* proxy->revoked is new */
 void worker_drain(struct worker *w);
 void worker_retire(struct worker *w); /* the same without haste: idle clients may still ask */
 void worker_stop(struct worker *w); /* close everything, then leave the loop */
 
 uint64_t worker_random(struct worker *w);
-/* Write a request or connection that has ended to the access log, and keep it if it failed. */
+/* Write a request or connection that has ended to the access log, and keep it for whoever asks. */
 static inline void worker_record_end(struct worker *w, const struct stream_info *s)
 {
     access_write(&w->proxy->access, w->index, s);
-    failures_record(&w->failures, s);
+    recorder_add(&w->recorder, s);
 }
 /* The less loaded of two workers of the proxy, one of which may be this one. */
 struct worker *worker_choose(struct worker *w);
 /* Requests may wait for what is free now: WORKER_SERVE, in a turn of its own. */
 void worker_serve(struct worker *w);
+/* What peers are told of who calls with this identity (mesh/snapshot/peer_labels.h); empty: nothing. */
+struct str worker_labels(const struct worker *w, struct str identity);
+bool worker_has_snap(const struct worker *w, const struct snap *s); /* is it the present one, or a part of that? */
 /* NULL: no certificate for this identity. */
 struct worker_identity *worker_identity(struct worker *w, struct str uri);
 /* `chain`: with the settings of this server of a gateway; NULL: as agents do among themselves. */

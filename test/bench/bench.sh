@@ -5,7 +5,7 @@
 set -u
 cd "$(dirname "$0")" || exit 1
 rounds=${BENCH_ROUNDS:-3} seconds=${BENCH_SECONDS:-3} out=../../build/bench
-peers="haproxy nginx libnginx-mod-stream nghttp2-client"
+peers="haproxy nginx libnginx-mod-stream nghttp2-client wrk libjavascriptcoregtk-4.1-0"
 missing=$(dpkg-query -W -f '${Package} ${db:Status-Status}\n' $peers 2>/dev/null | awk '$2 == "installed" {print $1}' |
     sort | comm -13 - <(printf '%s\n' $peers | sort))
 if [ -n "$missing" ]; then
@@ -38,9 +38,14 @@ t="--rounds $rounds --dur $seconds $nice"
     row rps-tls12 rps $tls12 $t
     row rps-two rps $tls12 $t --workers 2
     row rps-log rps haproxy@tls12,accesslog nginx@tls12,accesslog weft@tls12,accesslog $t
+    row observed rps weft@tls12 weft@tls12,accesslog,traces $t
     row policies rps weft@tls12 weft@tls12,policies weft@tls12,policies,teams weft@tls12,policies,tokens $t --header "Authorization: Bearer $(cat policies/token)"
     row hop hop $tls13 direct $t
+    row wasm hop weft weft@wasm $t
+    row lua hop weft weft@lua $t
     row h2 h2 $tls12 $t
+    row edge edge $tls13 $t
+    row edge-tls12 edge $tls12 $t
     row crowd crowd $tls12 $t --conns 100
     row mixed mixed $tls12 $t
     row latency latency direct $tls12 $t --rates 1000 --latconns 16

@@ -130,6 +130,7 @@ class Bookshop:
                 h.join(token[0])
         for name in ("details", "reviews", "ratings"):
             m.wait_service(first, f"http://{name}:9080/health", seconds=15)
+        wait_until("the last registrations are pushed", lambda: m.control.weft("status").returncode == 0)
         print()
         status = s.run(m.control, "weft status", lines=20)
         s.check("hosts join with a token and a pin, and are in sync", joined.returncode == 0 and status.returncode == 0,
@@ -243,6 +244,19 @@ class Bookshop:
         found = re.search(r"HTTP (\d+) after ([\d.]+) s", done.stdout)
         code, took = (found[1], float(found[2])) if found else ("none", 0.0)
         s.check("a timeout answers 504, on time", code == "504" and 0.4 <= took <= 0.9, f"{code} after {took:.2f} s, rule says 0.5 s")
+
+    def follow(self):
+        s, m = self.s, self.m
+        s.act("What happened to one request, on all hosts")
+        m["outsider"].curl(f"http://{m['edge'].ip4}/productpage")
+        last = s.run(m.control, "weft tap --service details --last 1 --count 1")
+        found = re.search(r"id=(\S+)", last.stdout)
+        if not found:
+            raise Failed("weft tap shows no request")
+        print()
+        told = s.run(m.control, f"weft explain {found[1]}", lines=30).stdout
+        s.check("a request is followed across all hosts", all(f"\n{name}" in told for name in ("edge", "front", "details", "reviews")),
+                "edge > front > details, reviews")
 
     def till(self):
         s, m = self.s, self.m
@@ -360,7 +374,7 @@ class Bookshop:
 
     def play(self):
         self.build()
-        for act in (self.names, self.door, self.wire, self.split, self.header, self.retries, self.timeout, self.till, self.strict,
+        for act in (self.names, self.door, self.wire, self.split, self.header, self.retries, self.timeout, self.follow, self.till, self.strict,
                     self.live, self.alone, self.trace):
             try:
                 act()
@@ -381,6 +395,8 @@ The mesh is still running (KEEP=1). Try:
   ip netns exec wt-demo-front curl http://127.0.0.1:15000/clusters
   ip netns exec wt-demo-outsider curl -H 'end-user: jason' http://{mesh['edge'].ip4}/productpage
   {weft} status
+  {weft} tap --last 5          # then: {weft} explain ID
+  {weft} explain front reviews
   {weft} apply -f {EXAMPLES / 'reviews-90-10.yaml'}
   tail -f {mesh['front'].access_log}
 

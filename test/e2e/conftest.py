@@ -2,6 +2,7 @@
 they found it (the fixture `clean` deletes every document afterwards).
 """
 
+import os
 import pathlib
 import sys
 
@@ -12,6 +13,17 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "netns")
 from mesh import HERE, Failed, Mesh, require  # noqa: E402
 
 APP = HERE / "app.py"
+
+
+def pytest_configure(config):
+    config.addinivalue_line("markers", "takes_long(name): runs only with this name in the environment")
+
+
+def pytest_collection_modifyitems(config, items):
+    """Others are left out and not skipped: in a run of everything, what is skipped could not run."""
+    out = [i for i in items if any(m.args[0] not in os.environ for m in i.iter_markers("takes_long"))]
+    config.hook.pytest_deselected(items=out)
+    items[:] = [i for i in items if i not in out]
 
 
 def pytest_sessionstart(session):

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from mesh import HERE, ROOT, wait_until
 
-MODULES = ("@grpc/grpc-js@1.14", "@grpc/grpc-js-xds@1.14", "ws@8")
+MODULES = ("@grpc/grpc-js@1.14", "@grpc/grpc-js-xds@1.14", "ws@8", "@opentelemetry/otlp-transformer@0.203")
 WHERE = ROOT / "build" / "npm"
 NODE = HERE
 ENV = {"NODE_PATH": str(WHERE / "node_modules")}

@@ -265,3 +265,13 @@ def test_what_means_nothing_here_is_passed_by_when_asked(empty, tmp_path):
     assert f"{file}:2:7: WEFT2001" in done.stderr and "Deployment web is skipped" in done.stderr
     gone = control.weft("delete", "-f", file, "--skip-kinds", "all")
     assert gone.returncode == 0 and "ServiceEntry/passed deleted" in gone.stdout
+
+
+def test_several_kinds_are_shown_one_after_the_other(empty):
+    c = empty.control
+    empty.apply(GOOD)
+    both = c.weft("get", "dr,se", "-A")
+    assert both.returncode == 0 and both.stdout.count("web") >= 2 and both.stdout.count("NAMESPACE") == 2, both
+    assert c.weft("get", "dr,se", "-o", "json").returncode == c.weft("get", "dr,nothing").returncode == 2
+    assert "weft join TOKEN" in c.weft("status").stdout  # nobody has yet
+    empty.clear()

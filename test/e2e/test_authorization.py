@@ -1,14 +1,12 @@
 """AuthorizationPolicies: who may call whom, over HTTP and TCP, on new connections and open ones."""
 
 import json
-import os
-import pathlib
 
 import pytest
 from conftest import APP
-from mesh import HERE, Mesh, wait_until
+from mesh import CORPUS, Mesh, wait_until
 
-PROBES = pathlib.Path(os.environ.get("WEFT_CORPUS", HERE.parent.parent.parent / "shared" / "corpus")) / "paths" / "authz-bypass-probes.json"
+PROBES = CORPUS / "paths" / "authz-bypass-probes.json"
 
 
 def policy(spec, name="p", ns="default", notes="{}"):

@@ -199,7 +199,7 @@ BAD_SERVICES = [
     ("a name twice", "[service x]\nport = 80\n[service x]\nport = 81\n", 3, "twice"),
     ("the agent's own port", "[service x]\nport = 15001\n", 2, "agent"),
     ("unknown section", "[servise x]\nport = 80\n", 1, "servise"),
-    ("later feature", "[service x]\nport = 80\nrun_as = www\n", 3, "not supported yet"),
+    ("one user for two services", "[service x]\nport = 80\nrun_as = root\n[service y]\nport = 81\nrun_as = 0\n", 6, "service x already"),
 ]
 
 

@@ -30,3 +30,12 @@ def test_a_request_that_cannot_begin_is_tried_twice_more_at_its_host(mesh):
         assert web.metric("weft_retries_total") - before == 2
     finally:
         web.app("web", 8080, HERE / "closing_app.py")
+
+
+def test_the_mesh_says_how_long_connections_have_when_an_agent_stops(mesh):
+    web = mesh["web"]
+    mesh.apply("apiVersion: mesh.istio.io/v1alpha1\nkind: MeshConfig\nmetadata: {name: default, namespace: istio-system}\n"
+               "spec: {defaultConfig: {terminationDrainDuration: 1500ms}}\n")
+    mesh.wait_synced()
+    web.agent.stop()
+    assert "connections have 1500 ms to end" in web.agent.text()

@@ -142,6 +142,21 @@ def test_strict_keeps_containers_in(m):
         m.clear()
 
 
+def test_registry_only_holds_for_containers_but_not_among_them(m):
+    box, at = m["box"], f"http://{m['outsider'].ip4}:8080/"
+    neighbour = f"http://{m['shop'].ip4}:8080/"
+    assert m["inner"].http(at).status == 200
+    m.apply("apiVersion: mesh.istio.io/v1alpha1\nkind: MeshConfig\nmetadata: {name: default, namespace: istio-system}\n"
+            "spec: {outboundTrafficPolicy: {mode: REGISTRY_ONLY}}\n")
+    wait_until("the host refuses it", lambda: box.http(at).status == 502)
+    assert m["inner"].http(at).status == 502
+    assert m["inner"].http(neighbour).headers["x-app"] == box.http(neighbour).headers["x-app"] == "shop"
+    assert published(m) == m.before
+    assert m["shop"].http("http://web:8080/").status == 200
+    m.clear()
+    wait_until("it passes by", lambda: m["inner"].http(at).status == 200)
+
+
 def test_a_bridge_with_another_machine_behind_it_is_left_alone(m):
     """The container's neighbour there could call in the name of this host."""
     ns = m["box"].ns

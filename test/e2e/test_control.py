@@ -34,6 +34,30 @@ for line in sys.stdin:
     print(json.dumps(out.decode("latin1")), flush=True)
 """
 
+# An agent that speaks for others: argv as above.
+LIAR = r"""
+import json, socket, ssl, struct, sys
+address, certificate = sys.argv[1:3]
+tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+tls.load_cert_chain(certificate + ".crt", certificate + ".key")
+s = tls.wrap_socket(socket.create_connection((address, 15012)))
+s.sendall(b"GET /v1/agent/stream HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: weft-sync/1\r\n\r\n")
+stream = s.makefile("rb")
+while stream.readline().strip():
+    pass
+
+def say(**message):
+    text = json.dumps(message).encode()
+    s.sendall(struct.pack(">I", len(text)) + text)
+
+say(type="hello", version="0", features=["requests"], services=[])
+while head := stream.read(4):
+    asked = json.loads(stream.read(struct.unpack(">I", head)[0]))
+    if asked["type"] == "requests":
+        say(type="requests", number=asked["number"], answer={"items": [{"host": "bank", "status": 500}, 7, ["x"]], "next": "1.1"})
+"""
+
 
 def ask(host, head, certificate="", **more):
     done = host.run(sys.executable, "-c", CLIENT, host.mesh.control.ip4, str(certificate),
@@ -124,3 +148,13 @@ def test_an_ejected_host_is_cut_and_stays_out(empty, member):
     assert status(ask(member, stream, member.state / "agent" / "host")) == 403
     wait_until("its services are withdrawn",
                lambda: not [s for s in empty.api("GET", "/v1/endpoints")[1]["items"] if s["endpoints"]["workloads"]])
+
+
+def test_an_agent_speaks_for_its_own_host_alone(empty):
+    liar = empty.host("liar")
+    liar.join(start=False)
+    process = liar.start("liar", sys.executable, "-c", LIAR, empty.control.ip4, liar.state / "agent" / "host")
+    try:
+        wait_until("it is asked", lambda: empty.api("POST", "/v1/requests", {"hosts": ["liar"]})[1]["items"] == [{"status": 500, "host": "liar"}])
+    finally:
+        process.stop()

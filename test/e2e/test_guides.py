@@ -10,11 +10,13 @@ import signal
 
 import pytest
 
+import nginx
 from mesh import PYTHON, ROOT, Mesh, binary, wait_until
 
 GUIDES = ROOT / "docs" / "guides"
 ADDRESSES = {"control": "10.0.0.5", "web": "10.0.0.11", "shop": "10.0.0.12", "web2": "10.0.0.13", "edge": "10.0.0.20", "db": "10.0.0.21", "legacy": "10.0.0.30",
-             "outside": "10.0.0.40"}
+             "outside": "10.0.0.40", "out": "10.0.0.50", "depot": "10.1.0.11", "southgate": "203.0.113.7", "desk": "10.0.0.51",
+             "partner": "10.0.0.31"}
 PROMPT = re.compile(r"(\w+)# (.*)")
 ORIGIN = """
 import http.server, ssl, sys, threading
@@ -124,7 +126,7 @@ class Reader:
                 raise ValueError(f"{name}# {command} printed\n{text}\nand not\n{want.pattern}")
             return True
         # Only what asks may be asked again: rules and endpoints are on their way.
-        if re.match(r"(curl|for|weft (get|status))\b", command):
+        if re.match(r"(curl|for|weft (get|status|ca status))\b", command):
             wait_until(f"{name}# {command}", said)
         else:
             said()
@@ -142,12 +144,13 @@ def reader():
         shutil.copy(legacy.dir / "payments.crt", m["control"].config / "payments-ca.crt")  # as its documents name it here
         (legacy.dir / "origin.py").write_text(ORIGIN)
         legacy.app("origin", 8443, legacy.dir / "origin.py")
+        shutil.copytree(nginx.partner(m["partner"]), m["control"].config / "partner")
         yield r
 
 
 # In the order in which an operator reads them: each builds on those before.
-@pytest.mark.parametrize("page", ["first-mesh", "services", "moving-in", "canary", "gateway", "external-services",
-                                  "strict-mtls", "authorization", "troubleshooting", "hosts", "upgrade"])
+@pytest.mark.parametrize("page", ["first-mesh", "services", "health", "moving-in", "canary", "gateway", "public-api", "external-services", "sites",
+                                  "strict-mtls", "authorization", "troubleshooting", "tracing", "certificates", "hosts", "upgrade"])
 def test_the_commands_of_a_guide_do_what_it_says(reader, page):
     todo = steps(GUIDES / f"{page}.md")
     assert todo
@@ -155,8 +158,8 @@ def test_the_commands_of_a_guide_do_what_it_says(reader, page):
         reader.do(host, command, expected)
 
 
-def test_every_guide_is_read():
-    assert {p.stem for p in GUIDES.glob("*.md")} == set(test_the_commands_of_a_guide_do_what_it_says.pytestmark[0].args[1])
+def test_every_guide_with_commands_is_read():
+    assert {p.stem for p in GUIDES.glob("*.md") if steps(p)} == set(test_the_commands_of_a_guide_do_what_it_says.pytestmark[0].args[1])
 
 
 def test_links_of_the_documents_lead_somewhere():

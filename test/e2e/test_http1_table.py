@@ -4,9 +4,9 @@ import os
 import pathlib
 
 import pytest
-from mesh import HERE, Mesh
+from mesh import CORPUS, Mesh
 
-CASES = pathlib.Path(os.environ.get("WEFT_CORPUS", HERE.parent.parent.parent / "shared" / "corpus")) / "http1" / "requests.jsonl"
+CASES = CORPUS / "http1" / "requests.jsonl"
 RUNNER = pathlib.Path(__file__).with_name("http1_cases.py")
 
 

@@ -84,7 +84,7 @@ class Door(Edge):
         self.access_log = where / "access.log"
         self.origin, self.mirror = Origin(), Origin(name="mirror")
         self.to = ("127.0.0.1", free_port())
-        self.write("services.d/door.ini", "[gateway door]\nlabel.istio = ingressgateway\n")
+        self.write("services.d/door.ini", "[gateway door]\nlabel.istio = ingressgateway\nunderscores_in_headers = false\n")
         entries = [("h1", "HTTP", self.origin.port), ("h2", "HTTP2", self.origin.port), ("mirror", "HTTP2", self.mirror.port),
                    ("dead", "HTTP2", free_port())]
         self.write("all.yaml", GATEWAY.format(port=self.to[1]) + "".join(RULES.format(name=n) for n in ("h1", "h2")) +
@@ -228,9 +228,10 @@ def test_our_own_answers(pair):
 
 def test_grpc_callers_get_grpc_answers(pair):
     kind = [("content-type", "application/grpc"), ("te", "trailers")]
-    told = pair.ask("POST", "/x", headers=[*kind, ("grpc-timeout", "5S")], body=b"\0\0\0\0\1x").json()
+    told = pair.ask("POST", "/x", headers=[*kind, ("grpc-timeout", "5S"), ("x_mine", "1")], body=b"\0\0\0\0\1x").json()
     headers = dict(told["headers"])
     assert headers["grpc-timeout"] == "5000m" and headers["x-envoy-expected-rq-timeout-ms"] == "5000"
+    assert headers.get("x_mine") == ("1" if pair.got_as == "2" else None)  # over HTTP/1 the application may take it for x-mine
     assert headers.get("te") == ("trailers" if (pair.down, pair.got_as) == ("h2", "2") else None)  # of one connection elsewhere
     for path, status, message in (("/", "12", None), ("/direct", "2", "short"), ("/fault", "2", "fault filter abort"),
                                   ("/dead", "14", "upstream connect error"), ("/delay/60", "14", "upstream request timeout")):

@@ -1,8 +1,10 @@
 """What applications and policies are told of who calls, and what callers cannot make them believe."""
 
+import signal
+
 import pytest
 from conftest import APP
-from mesh import Mesh
+from mesh import Mesh, wait_until
 from test_tokens import document
 
 GATEWAY = """
@@ -14,6 +16,9 @@ spec:
   servers:
   - port: {number: 8090, name: http, protocol: HTTP}
     hosts: ["*"]
+  - port: {number: 8091, name: redirected, protocol: HTTP}
+    hosts: ["*"]
+    tls: {httpsRedirect: true}
 ---
 apiVersion: networking.istio.io/v1
 kind: VirtualService
@@ -22,6 +27,9 @@ spec:
   hosts: ["*"]
   gateways: [gate]
   http:
+  - match: [{uri: {prefix: /renamed}}]
+    rewrite: {authority: inner.test}
+    route: [{destination: {host: web}}]
   - route: [{destination: {host: web}}]
 """
 
@@ -53,7 +61,11 @@ def trust(m, **topology):
 
 
 def configure(m, **proxies):
-    config = document("MeshConfig", "default", {"defaultConfig": proxies})
+    configure_mesh(m, {"defaultConfig": proxies})
+
+
+def configure_mesh(m, spec):
+    config = document("MeshConfig", "default", spec)
     m.apply(config.replace("security.istio.io/v1", "mesh.istio.io/v1alpha1").replace('"namespace": "default"', '"namespace": "istio-system"'))
 
 
@@ -125,3 +137,120 @@ def test_proxies_add_the_headers_that_proxy_headers_leaves_them(m):
     finally:
         m.delete("meshconfig", "default", ns="istio-system")
     assert added() == before
+
+
+def test_a_redirect_to_https_ends_at_a_trusted_balancer(m):
+    def ask_for(**more):
+        answer = m["outsider"].http(f"http://{m['edge'].ip4}:8091/a", **more)
+        return answer.status, answer.headers.get("location")
+
+    said = {"headers": {"Host": "shop.test", "X-Forwarded-Proto": "https"}}
+    assert ask_for(**said) == (301, "https://shop.test/a")
+    try:
+        trust(m, numTrustedProxies=1)
+        assert ask_for(**said) == (200, None)  # the client speaks HTTPS already
+        assert ask_for(headers={"Host": "shop.test"}) == ask_for(headers={"Host": "shop.test", "X-Forwarded-Proto": "gopher"}) == (301, "https://shop.test/a")
+    finally:
+        m.delete("meshconfig", "default", ns="istio-system")
+
+
+def test_names_keep_their_case_on_demand(m):
+    def seen():
+        head, _, body = m["outsider"].curl("-i", "-H", "X-MiXed: 1", url(m)).stdout.partition("\n\n")
+        return "X-MiXed" in body, "X-App: web" in head, "Content-Length:" in head, "Host" in body
+
+    assert seen() == (False, False, False, False)
+    try:
+        configure(m, proxyHeaders={"preserveHttp1HeaderCase": True})
+        assert seen() == (True, True, True, True)
+    finally:
+        m.delete("meshconfig", "default", ns="istio-system")
+
+
+def test_applications_are_told_of_callers_as_it_is_set(m):
+    def told():
+        return dict(ask(m, host="client", to="http://web:8080/")[1]).get("x-forwarded-client-cert")
+
+    try:
+        configure(m, proxyHeaders={"forwardedClientCert": "SANITIZE"})
+        assert told() is None
+        configure(m, proxyHeaders={"setCurrentClientCertDetails": {"subject": False, "cert": True}})
+        m["client"].agent.stop()  # what a connection tells was written when it began
+        m["client"].start_agent()
+        parts = [part.split("=")[0] for part in told().split(";")]
+        assert parts[:3] == ["By", "Hash", "Cert"] and "Subject" not in parts and "URI" in parts
+    finally:
+        m.delete("meshconfig", "default", ns="istio-system")
+
+
+def test_the_host_and_port_that_were_asked_for(m):
+    def told():
+        headers = dict(ask(m, {"Host": "shop.test"}, to=url(m) + "renamed")[1])
+        return headers["host"], headers.get("x-forwarded-host"), headers.get("x-forwarded-port")
+
+    assert told() == ("inner.test", None, None)
+    try:
+        configure(m, proxyHeaders={"xForwardedHost": {"enabled": True}, "xForwardedPort": {"enabled": True}})
+        assert told() == ("inner.test", "shop.test", "8090")
+    finally:
+        m.delete("meshconfig", "default", ns="istio-system")
+
+
+def test_http10_may_be_refused(m):
+    def status(*version):
+        return m["outsider"].curl("-o", "/dev/null", "-w", "%{http_code}", *version, url(m)).stdout
+
+    assert status("--http1.0") == "200"
+    try:
+        configure(m, proxyMetadata={"ISTIO_META_HTTP10": "0"})
+        assert (status("--http1.0"), status()) == ("426", "200")
+    finally:
+        m.delete("meshconfig", "default", ns="istio-system")
+
+
+def test_a_gateway_leaves_out_headers_that_may_be_taken_for_others(m):
+    def passed(kind="text/plain"):
+        return "x_user" in dict(ask(m, {"x_user": "root", "content-type": kind})[1])
+
+    edge = m["edge"]
+    assert (passed(), passed("application/grpc")) == (False, False)  # no gRPC service
+    try:
+        edge.service("gate", 0, kind="gateway", label_istio="gate", underscores_in_headers="true")
+        edge.agent.popen.send_signal(signal.SIGHUP)
+        wait_until("it is passed on", passed)
+    finally:
+        edge.service("gate", 0, kind="gateway", label_istio="gate")
+        edge.agent.popen.send_signal(signal.SIGHUP)
+    wait_until("it is left out again", lambda: not passed())
+
+
+def test_a_gateway_merges_slashes_unless_the_mesh_keeps_them(m):
+    def seen():
+        return m["outsider"].http(url(m) + "a//b%2fc").json()["path"]
+
+    assert seen() == "/a/b%2fc"
+    try:
+        configure_mesh(m, {"pathNormalization": {"normalization": "BASE"}})
+        assert seen() == "/a//b%2fc"
+    finally:
+        m.delete("meshconfig", "default", ns="istio-system")
+
+
+def test_gateways_of_a_mesh_of_the_first_release_go_on_as_before(m):
+    ini = m.control.config / "server.ini"
+    new = ini.read_text()
+
+    def restart(text):
+        ini.write_text(text)
+        m.server_process.stop()
+        m.start_server()
+
+    def seen():
+        got = m["outsider"].http(url(m) + "a//b", headers={"x_user": "me"}).json()
+        return got["path"], "x_user" in dict(got["headers"])
+
+    assert "\nharden_gateways = true\n" in new and seen() == ("/a/b", False)
+    restart(new.replace("harden_gateways = true\n", ""))
+    wait_until("both are passed on", lambda: seen() == ("/a//b", True))
+    restart(new)
+    wait_until("neither is any more", lambda: seen() == ("/a/b", False))

@@ -20,7 +20,7 @@ uri.prefix = /a
 headers["x-user.name"].exact = "10"
 """
 
-LATER = "[Telemetry nobody]\n[.tracing]\nrandomSamplingPercentage = 10\n"
+LATER = "[ProxyConfig nobody]\nconcurrency = 2\n"
 
 
 @pytest.fixture(scope="module")
@@ -74,7 +74,7 @@ def test_convert_goes_round(s):
 
 def test_convert_takes_what_is_not_supported_yet(s):
     done = s.control.weft("convert", "-f", "-", text=LATER)
-    assert done.returncode == 0 and "randomSamplingPercentage: 10\n" in done.stdout and "WEFT1601" not in done.stderr, done.stderr
+    assert done.returncode == 0 and "concurrency: 2\n" in done.stdout and "WEFT1601" not in done.stderr, done.stderr
     assert s.control.weft("lint", "-f", "-", text=LATER).returncode == 4
 
 

@@ -49,7 +49,8 @@ def test_everything_is_in_place(tree):
     have = files(at)
     want = {"bin/weft", "lib/systemd/system/weft-server.service", "lib/systemd/system/weft-agent.service",
             "lib/systemd/system/weft-guard.service", "lib/systemd/system/weft-guard.timer",
-            "lib/systemd/system/weft-guard-boot.service", "lib/sysusers.d/weft.conf", "lib/tmpfiles.d/weft.conf", "share/bash-completion/completions/weft",
+            "lib/systemd/system/weft-guard-boot.service", "lib/systemd/system/weft-wasm.socket", "lib/systemd/system/weft-wasm.service",
+            "lib/sysusers.d/weft.conf", "lib/tmpfiles.d/weft.conf", "share/bash-completion/completions/weft",
             "share/zsh/site-functions/_weft", "share/fish/vendor_completions.d/weft.fish", "share/man/man1/weft.1",
             "share/man/man1/weft-token-create.1",
             "share/man/man5/weft-agent.ini.5", "share/man/man5/weft-server.ini.5", "share/man/man5/weft-services.d.5",
@@ -57,7 +58,7 @@ def test_everything_is_in_place(tree):
     assert want <= have, want - have
     assert {f for f in have if os.access(at / f, os.X_OK) and (at / f).stat().st_mode & 0o111} == {"bin/weft"}
     for unit in (at / "lib/systemd/system").iterdir():
-        assert unit.suffix == ".timer" or f"ExecStart={prefix}/bin/weft " in unit.read_text()
+        assert unit.suffix in (".timer", ".socket") or f"ExecStart={prefix}/bin/weft " in unit.read_text()
         assert "@" not in re.sub(r"%?@\w+-\w+|@\w+", "", unit.read_text())
     assert run(at / "bin/weft", "version").stdout.startswith("weft ")
 
@@ -80,7 +81,7 @@ def test_units_are_well_formed_and_sandboxed(tree, tmp_path):
     root, prefix = tree
     units = sorted((root / prefix.lstrip("/") / "lib/systemd/system").iterdir())
     assert {u.name for u in units} == {"weft-server.service", "weft-agent.service", "weft-guard.service", "weft-guard.timer",
-                                       "weft-guard-boot.service"}
+                                       "weft-guard-boot.service", "weft-wasm.service", "weft-wasm.socket"}
     for unit in units:
         # verify looks for the program and for the pages: give it the ones installed here
         (tmp_path / unit.name).write_text(
@@ -90,7 +91,7 @@ def test_units_are_well_formed_and_sandboxed(tree, tmp_path):
         done = run("systemd-analyze", "verify", "--man=no", here)
         mine = [line for line in (done.stdout + done.stderr).splitlines() if "weft" in line]
         assert done.returncode == 0 and not mine, done.stdout + done.stderr
-        if unit.suffix == ".timer":
+        if unit.suffix in (".timer", ".socket"):
             continue
         done = run("systemd-analyze", "security", "--offline=yes", "--no-pager", here)
         level = re.search(r"Overall exposure level for \S+: ([\d.]+)", done.stdout)

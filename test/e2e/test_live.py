@@ -67,6 +67,7 @@ def test_a_new_instance_gets_traffic_and_a_stopped_one_none(m):
 
 
 def test_the_server_is_killed_and_traffic_goes_on(m):
+    m.apply("apiVersion: networking.istio.io/v1\nkind: DestinationRule\nmetadata: {name: nobodys}\nspec: {host: nobodys.example}\n")
     load = m["client"].load("http://web:8080/", threads=2)
     load.wait_for(50)
     m.server_process.kill()
@@ -77,6 +78,7 @@ def test_the_server_is_killed_and_traffic_goes_on(m):
     assert done.returncode == 3 and "no server" in done.stderr
     m.start_server()
     wait_until("all agents are back", lambda: all(h.status()["link"]["connected"] for h in m.agents()))
+    wait_until("they know the revision that is nothing to them", lambda: all(h.status()["revision"] == m.revision() for h in m.agents()))
 
 
 def test_an_agent_restarted_without_server_serves_at_once(m, clean):
@@ -116,6 +118,14 @@ def test_an_agent_that_stops_lets_requests_end(m):
     assert '"path": "/delay/1"' in call.text()
     m["vault"].start_agent()
     m.wait_service(m["client"], "http://bank:8081/")
+
+
+def test_status_gives_hosts_a_moment_after_a_change(m, clean):
+    m.apply(SUBSETS)
+    for n in range(5):
+        assert m.apply_raw(virtual_service(f"- timeout: {n + 1}s\n  route:\n{to('v1')}")).returncode == 0
+        hosts = json.loads(m.control.weft("status", "-o", "json").stdout)["hosts"]
+        assert {h["inSync"] for h in hosts if h["connected"]} == {True}, hosts
 
 
 def test_status_shows_who_is_away(m):

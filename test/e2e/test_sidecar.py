@@ -120,10 +120,25 @@ def test_unknown_destinations_pass_by(m, clean):
     assert m["front"].http(f"http://{m['outsider'].ip4}:8080/").headers["x-app"] == "other"
 
 
+def test_callers_use_a_forward_proxy_or_a_unix_socket(m, clean):
+    f = m["front"]
+    path = f.dir / "egress.sock"
+    m.apply(sidecar(f"""  egress:
+  - port: {{number: 15080, protocol: HTTP_PROXY}}
+    hosts: ["*/*"]
+  - port: {{number: 0, protocol: HTTP}}
+    bind: unix://{path}
+    hosts: ["*/*"]
+  - hosts: ["~/*"]
+""", "ns"))
+    for way in (("-x", "http://127.0.0.1:15080"), ("--unix-socket", path)):
+        wait_until(f"safe answers by {way[0]}", lambda way=way: '"app": "safe"' in f.curl(*way, "http://safe.bank:9090/").stdout)
+
+
 def test_what_is_not_there_yet_is_refused_with_its_line(m, clean):
-    done = m.apply_raw(sidecar("  outboundTrafficPolicy:\n    mode: REGISTRY_ONLY\n"))
+    done = m.apply_raw(sidecar("  ingress:\n  - port: {number: 9080}\n    bind: 10.0.0.1\n"))
     assert done.returncode != 0
-    for part in ("test.yaml:9:", "WEFT1601", "REGISTRY_ONLY", "ALLOW_ANY is what happens"):
+    for part in ("test.yaml:10:", "WEFT1601", "bind", "without captureMode NONE"):
         assert part in done.stderr, (part, done.stderr)
 
 

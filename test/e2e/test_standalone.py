@@ -95,7 +95,8 @@ class Edge:
         return [binary(), "agent", "--standalone", str(self.dir), "--socket", str(self.socket)]
 
     def start(self, **env):
-        self.process = subprocess.Popen(self.argv(), stdout=subprocess.DEVNULL, stderr=open(self.log, "ab"), env={**os.environ, **env})
+        self.process = subprocess.Popen(self.argv(), stdout=subprocess.DEVNULL, stderr=open(self.log, "ab"),
+                                        env={**os.environ, "WEFT_STATE_DIR": str(self.dir.parent / "state"), **env})
         wait_until("it is ready", lambda: self.process.poll() is None and self.page("/readyz")[0] == 200)
         return self
 

@@ -49,6 +49,26 @@ def test_the_journal_has_priorities_and_fields(site):
         control.must("systemctl", "start", "weft-server")
 
 
+def test_a_unit_calls_with_the_identity_of_its_service(site):
+    """Its control group is another one at each start, and its user is made for it."""
+    web = site["web"]
+    unit, service = web.config.parent / "systemd/system/nightly.service", web.config / "services.d/nightly.ini"
+    unit.write_text("[Service]\nType=oneshot\nDynamicUser=yes\nExecStart=curl -sS --max-time 30 http://shop:8080/\n")
+    web.must("systemctl", "daemon-reload")
+    web.service("nightly", None, unit="nightly")
+    try:
+        web.must("systemctl", "reload", "weft-agent")
+        for start in (1, 2):
+            def called(start=start):
+                web.must("systemctl", "start", "nightly")
+                return web.unit("nightly").journal().count("/sa/nightly") >= start
+            wait_until("it has called as nightly", called)
+        assert "/sa/host-" in web.must("curl", "-sS", "http://shop:8080/")
+    finally:
+        service.unlink()
+        web.must("systemctl", "reload", "weft-agent")
+
+
 def test_a_start_that_fails_tells_why_once_and_waits(site):
     web = site["web"]
     unit, file = web.unit("weft-agent"), web.config / "agent.ini"
@@ -69,6 +89,43 @@ def test_a_start_that_fails_tells_why_once_and_waits(site):
         file.unlink()
     web.must("systemctl", "restart", "weft-agent")
     web.wait_ready()
+
+
+def test_doctor_knows_the_units(site):
+    def found(machine):
+        done = machine.run("weft", "doctor", "-o", "json")
+        assert done.returncode == 0, done
+        return {f["id"]: f for f in json.loads(done.stdout)["findings"]}
+    assert found(site.control)["control-plane"]["severity"] == "ok" and "agent-boot" not in found(site["web"])
+    site["web"].must("systemctl", "disable", "weft-agent")
+    try:
+        assert found(site["web"])["agent-boot"]["remedy"] == "systemctl enable weft-agent"
+    finally:
+        site["web"].must("systemctl", "enable", "weft-agent")
+
+
+def test_who_may_only_look_sees_no_paths(site):
+    site.control.http("http://web:8080/private")
+    tap = "weft", "tap", "--service", "web", "--last", "1", "--count", "1", "-o", "json"
+    assert json.loads(site.control.must(*tap))["path"] == "/private"
+    as_viewer = "setpriv", "--reuid=nobody", "--regid=weft-view", "--clear-groups"
+    seen = json.loads(site.control.must(*as_viewer, *tap))
+    assert seen["status"] == 200 and "path" not in seen
+    assert site.control.run("setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", *tap).returncode != 0
+
+
+def test_the_agent_knows_sshd_by_its_unit(site):
+    """It does not see the processes of others."""
+    web = site["web"]
+    web.must("sh", "-c", "printf '[Service]\\nExecStart=python3 -m http.server 2222\\n' >/etc/systemd/system/ssh.service")
+    web.must("systemctl", "start", "ssh")
+    wait_until("it listens", lambda: web.listens(2222))
+    web.must("sh", "-c", "printf '[service login]\\nport = 2222\\n' >/etc/weft/services.d/login.ini")
+    web.must("systemctl", "reload", "weft-agent")
+    wait_until("it says so", lambda: "sshd listens at its port 2222, which is never captured" in web.run("weft", "status").stdout)
+    web.must("rm", "/etc/weft/services.d/login.ini")
+    web.must("systemctl", "stop", "ssh")
+    web.must("systemctl", "reload", "weft-agent")
 
 
 def test_a_purge_leaves_nothing(site):

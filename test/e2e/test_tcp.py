@@ -116,3 +116,15 @@ spec:
     assert got["got"] == "220 banner ready\r\n", got
     t.delete("virtualservice", "echo")
     assert t["client"].tcp("echo:9002", send="back", until="back")["got"] == "back"
+
+
+def test_an_open_connection_is_counted_every_few_seconds(t):
+    def counted(name):
+        return t["client"].metric(f"istio_tcp_{name}_total", reporter="source", destination_service_name="count")
+    before = {name: counted(name) for name in ("received_bytes", "connections_opened", "connections_closed")}
+    caller = t["client"].start("talker", "bash", "-c", f"exec 3<>/dev/tcp/{t['client'].resolve('count')[0]}/9003; while echo 0123456789 >&3; do sleep 0.1; done")
+    first = wait_until("bytes of the open connection are counted", lambda: counted("received_bytes") - before["received_bytes"])
+    wait_until("and more of them later", lambda: counted("received_bytes") - before["received_bytes"] > first)
+    assert counted("connections_opened") == before["connections_opened"] + 1 and counted("connections_closed") == before["connections_closed"]
+    caller.stop()
+    wait_until("its end is, too", lambda: counted("connections_closed") == before["connections_closed"] + 1)

@@ -197,3 +197,36 @@ def test_claims_choose_the_route_at_a_gateway(t):
         return dict((k.lower(), v) for k, v in answer.json()["headers"])["x-rule"]
     assert rule_for(groups=["all", "admin"]) == rule_for(groups="admin") == rule_for(org={"unit": "a1"}) == "staff"
     assert rule_for(groups="administrator") == rule_for(org={"unit": "b"}) == rule_for() == "others"
+
+
+BY_NAME = """apiVersion: networking.istio.io/v1
+kind: Gateway
+metadata: {name: door}
+spec: {selector: {istio: door}, servers: [{port: {number: 8088, name: http, protocol: HTTP}, hosts: ["*.named.test"]}]}
+---
+apiVersion: networking.istio.io/v1
+kind: ServiceEntry
+metadata: {name: named}
+spec: {hosts: ["*.named.test"], resolution: DYNAMIC_DNS, ports: [{number: 80, targetPort: 8000, name: http, protocol: HTTP}]}
+---
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {name: named}
+spec: {hosts: ["*.named.test"], gateways: [door], http: [{route: [{destination: {host: "*.named.test", port: {number: 80}}}]}]}
+---
+"""
+
+
+def test_a_token_counts_while_the_name_of_the_destination_is_looked_up(t):
+    door = t.mesh.host("door").service("door", 0, kind="gateway", label_istio="door")
+    with open(t.mesh.dir / "names", "a") as f:
+        f.write(f"{t.idp.ip4} a.named.test\n{t.idp.ip4} b.named.test\n")
+    door.join()
+    only = {"selector": {"matchLabels": {"istio": "door"}}}
+    t.mesh.apply(BY_NAME)
+    t.mesh.apply(document("RequestAuthentication", "jwt", {**only, "jwtRules": [{"issuer": t.issuer.name, "jwksUri": f"http://{t.idp.ip4}:8000/jwks"}]}))
+    t.mesh.apply(document("AuthorizationPolicy", "p", {**only, "rules": [{"from": [{"source": {"requestPrincipals": ["*"]}}]}]}))
+    for name in "ab":  # the first request to each has to wait, and its token is not sent on
+        answer = t.idp.http(f"http://{door.ip4}:8088/jwks", headers={"host": f"{name}.named.test", "authorization": f"Bearer {t.issuer.token()}"})
+        assert answer.status == 200, answer
+    assert t.idp.http(f"http://{door.ip4}:8088/jwks", headers={"host": "a.named.test"}).status == 403

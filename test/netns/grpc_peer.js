@@ -1,9 +1,10 @@
 /* gRPC by grpc-js, without .proto files: messages are bytes.
  *
  *     node grpc_peer.js serve PORT            Unary, Down, Up and Both of /t.T/
- *     node grpc_peer.js call HOST:PORT        reads one JSON call from standard input, prints what came of it as JSON
+ *     node grpc_peer.js call HOST:PORT        reads one JSON call from standard input, prints what came of it as JSON;
+ *                                             with xds:///HOST:PORT by $GRPC_XDS_BOOTSTRAP
  *
- * A call: {method, messages: [text], deadline_ms, leave_after, metadata: {name: value}}. Metadata that the server obeys: x-code
+ * A call: {method, messages: [text], deadline_ms, leave_after, metadata: {name: value}, whole (print long messages, too)}. Metadata that the server obeys: x-code
  * (end with this status), x-wait (milliseconds before the answer), x-fail and x-key (UNAVAILABLE so many times for this key),
  * x-count (messages of Down), x-size (bytes of each). */
 'use strict';
@@ -70,9 +71,16 @@ function serve(port) {
   s.bindAsync(`[::]:${port}`, grpc.ServerCredentials.createInsecure(), (e) => { if (e) throw e; });
 }
 
+function credentials(to) {
+  if (!to.startsWith('xds:')) return grpc.credentials.createInsecure();
+  const xds = require('@grpc/grpc-js-xds');
+  xds.register();
+  return new xds.XdsChannelCredentials(grpc.credentials.createInsecure());
+}
+
 function call(to, wish) {
   const Client = grpc.makeGenericClientConstructor(service, 'T');
-  const c = new Client(to, grpc.credentials.createInsecure(), { ...large, 'grpc.enable_retries': 0 });
+  const c = new Client(to, credentials(to), { ...large, 'grpc.enable_retries': 0 });
   const metadata = new grpc.Metadata();
   const options = wish.deadline_ms ? { deadline: Date.now() + wish.deadline_ms } : {};
   const messages = (wish.messages || ['']).map((m) => Buffer.from(m));
@@ -81,7 +89,7 @@ function call(to, wish) {
   let ending = false;
 
   for (const [k, v] of Object.entries(wish.metadata || {})) metadata.set(k, v);
-  const take = (m) => told.messages.push(m.length > 200 ? { length: m.length, first: m[0] } : m.toString());
+  const take = (m) => told.messages.push(m.length > 200 && !wish.whole ? { length: m.length, first: m[0] } : m.toString());
   const done = () => {
     if (ending) return;
     ending = true;

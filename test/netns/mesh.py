@@ -31,6 +31,7 @@ import time
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
+CORPUS = pathlib.Path(os.environ.get("WEFT_CORPUS", ROOT.parent / "shared" / "corpus"))  # of cases that others wrote
 PYTHON = "/usr/bin/python3"
 NAMESERVER = "10.77.0.254"
 PORT = 15012
@@ -285,7 +286,7 @@ class Host:
         if len(argv) == 1 and " " in argv[0]:
             argv = ("sh", "-c", argv[0])
         return subprocess.run(["ip", "netns", "exec", self.ns, *map(str, argv)], input=text, capture_output=True, text=True,
-                              timeout=seconds, env={**self.env, **(env or {})}, cwd=str(self.dir))
+                              errors="replace", timeout=seconds, env={**self.env, **(env or {})}, cwd=str(self.dir))
 
     def weft(self, *argv, **more):
         return self.run(binary(), *argv, **more)
@@ -574,7 +575,8 @@ class Mesh:
     def clear(self):
         """Delete every document, for the next test."""
         for kind in ("virtualservice", "gateway", "destinationrule", "serviceentry", "workloadentry", "peerauthentication", "sidecar",
-                     "authorizationpolicy", "requestauthentication", "ratelimit", "credential", "meshconfig"):
+                     "authorizationpolicy", "requestauthentication", "ratelimit", "telemetry", "trafficextension", "wasmplugin",
+                     "credential", "meshconfig"):
             for o in self.api("GET", f"/v1/{kind}")[1]["items"]:
                 self.delete(kind, o["metadata"]["name"], o["metadata"]["namespace"], sync=False)
         self.wait_synced()
@@ -586,10 +588,20 @@ class Mesh:
         return [h for h in self.hosts.values() if h.agent and h.agent.alive()]
 
     def wait_synced(self, seconds=PATIENCE):
-        """Until every agent that runs serves the server's revision."""
+        """Until every agent that runs serves the server's revision. One that sees nothing new is not told of it: the server knows."""
         want = self.revision()
-        for h in self.agents():
-            wait_until(f"{h.name} serves revision {want}", lambda h=h: h.status()["revision"] >= want, seconds)
+        waiting = {h.status()["id"]: h.name for h in self.agents()}
+
+        def settled():
+            hosts = self.api("GET", "/v1/status")[1]["hosts"]
+            for x in hosts:
+                if x.get("inSync") and x["revision"] >= want:
+                    waiting.pop(x["id"], None)
+            return not waiting
+        try:
+            wait_until(f"all agents serve revision {want}", settled, seconds)
+        except Failed as e:
+            raise Failed(f"{e}; not so {', '.join(sorted(waiting.values()))}") from None
 
     def wait_service(self, client, url, seconds=PATIENCE, good=lambda a: a.status == 200):
         """Until `client` gets an answer there."""

@@ -314,6 +314,43 @@ static bool ecdh_accepts(struct arena *a, const struct node *group, const struct
     return taken;
 }
 
+/* By the two ways that ECDH can go: with X25519's keys as they are written, in little endian. */
+static bool x25519_accepts(struct arena *a, const struct node *group, const struct node *t)
+{
+    static const unsigned char zero[32];
+    struct str spki = unhex(a, node_text(t, "public")), private = unhex(a, node_text(t, "private")), want = unhex(a, node_text(t, "shared"));
+    unsigned char got[32], n[32];
+    mbedtls_ecp_group g;
+    mbedtls_mpi d, z;
+    mbedtls_ecp_point q;
+    bool taken;
+
+    (void)group;
+    mbedtls_ecp_group_init(&g);
+    mbedtls_mpi_init(&d), mbedtls_mpi_init(&z);
+    mbedtls_ecp_point_init(&q);
+    memcpy(n, private.p, 32);
+    n[0] &= 248, n[31] = (n[31] & 127) | 64; /* RFC 7748 5 */
+    CHECK_INT(mbedtls_ecp_group_load(&g, MBEDTLS_ECP_DP_CURVE25519), 0);
+    CHECK_INT(mbedtls_mpi_read_binary_le(&d, n, 32), 0);
+    taken = mbedtls_ecp_point_read_binary(&g, &q, bytes(spki) + spki.n - 32, 32) == 0 &&
+            mbedtls_ecdh_compute_shared(&g, &z, &q, &d, draw, NULL) == 0 && mbedtls_mpi_write_binary_le(&z, got, 32) == 0 &&
+            memcmp(got, want.p, 32) == 0;
+    if (memcmp(want.p, zero, 32) == 0) { /* which TLS must refuse: RFC 8446 7.4.2 */
+        CHECK(!taken);
+        taken = true;
+    }
+    mbedtls_ecp_point_free(&q);
+    mbedtls_mpi_free(&d), mbedtls_mpi_free(&z);
+    mbedtls_ecp_group_free(&g);
+    return taken;
+}
+
+TEST(x25519_agrees_with_wycheproof)
+{
+    run_vectors("x25519_test", x25519_accepts, 500);
+}
+
 TEST(ecdh_agrees_with_wycheproof)
 {
     run_vectors("ecdh_secp256r1_test", ecdh_accepts, 600);

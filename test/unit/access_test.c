@@ -1,6 +1,8 @@
 #include "proxy/telemetry/access.h"
 
 #include <fcntl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -42,7 +44,7 @@ TEST(a_request_prints_as_envoy_prints_it)
 
     tell(&l);
     buf_init(&b, 4096);
-    access_format(&l.s, &b);
+    access_format(&l.s, NULL, &b);
     CHECK_STR(
         buf_str(&b),
         "[2026-01-05T10:11:12.345Z] \"GET /status/418 HTTP/1.1\" 418 - via_upstream - \"-\" 0 135 "
@@ -61,7 +63,7 @@ TEST(what_is_absent_prints_as_a_dash)
     struct buf b;
 
     buf_init(&b, 4096);
-    access_format(&s, &b);
+    access_format(&s, NULL, &b);
     CHECK_STR(buf_str(&b), "[1970-01-01T00:00:00.000Z] \"- - -\" 0 NR filter_chain_not_found - "
                            "\"-\" 0 0 0 - \"-\" \"-\" \"-\" "
                            "\"-\" \"-\" - - - - - -\n");
@@ -76,7 +78,7 @@ TEST(nobody_forges_a_line)
     tell(&l);
     buf_init(&b, 4096);
     l.fields[0].value = STR("x\"\n[2030] \"GET / HTTP/1.1\" 200");
-    access_format(&l.s, &b);
+    access_format(&l.s, NULL, &b);
     buf_addc(&b, 0);
     CHECK(strstr(b.p, "\"x\\x22\\x0a[2030] \\x22GET / HTTP/1.1\\x22 200\"") != NULL);
     CHECK(strchr(b.p, '\n') == b.p + b.n - 2);
@@ -97,7 +99,7 @@ TEST(lines_reach_the_descriptor_and_the_rest_is_counted)
     tell(&l);
     CHECK(fd >= 0);
     buf_init(&b, 4096);
-    access_format(&l.s, &b);
+    access_format(&l.s, NULL, &b);
     line_bytes = b.n;
     buf_done(&b);
     CHECK_INT(access_start(&a, 2, fd, &err), 0);
@@ -106,7 +108,7 @@ TEST(lines_reach_the_descriptor_and_the_rest_is_counted)
         access_write(&a, 1, &l.s);
     }
     {
-        uint64_t written = a.rings[0].lines + a.rings[1].lines, dropped;
+        uint64_t written = a.sinks[0].rings[0].lines + a.sinks[0].rings[1].lines, dropped;
 
         access_stop(&a);
         dropped = 40000 - written;
@@ -133,7 +135,7 @@ TEST(a_reader_that_has_stopped_does_not_hold_up_the_end)
     CHECK_INT(access_start(&a, 1, pipe_fds[1], &err), 0);
     for (int i = 0; i < 2000; i++)
         access_write(&a, 0, &l.s);
-    CHECK(a.rings[0].dropped > 0); /* the worker never waited */
+    CHECK(a.sinks[0].rings[0].dropped > 0); /* the worker never waited */
     clock_gettime(CLOCK_MONOTONIC, &before);
     access_stop(&a);
     clock_gettime(CLOCK_MONOTONIC, &after);
@@ -150,8 +152,140 @@ TEST(without_a_descriptor_nothing_is_kept)
 
     tell(&l);
     CHECK_INT(access_start(&a, 1, -1, &err), 0);
-    CHECK(!access_is_on(&a));
+    CHECK(!sink_is_on(&a.sinks[0]));
     access_write(&a, 0, &l.s);
-    CHECK_INT(a.rings[0].lines, 0);
+    CHECK_INT(a.sinks[0].rings[0].lines, 0);
     access_stop(&a);
+}
+
+/* %CEL()% has what the filters of Telemetry have. */
+TEST(formats_have_expressions_and_variables)
+{
+    static const char format[] = "%CEL(response.code >= 400 ? 'bad' : string(size(request.method)))% %ENVIRONMENT(WEFT_TEST)% %RESPONSE_TX_DURATION%";
+    struct access_log_piece pieces[6];
+    struct access_log_format f = {.pieces = pieces};
+    struct header_format compiled;
+    struct arena a;
+    struct err err;
+    struct told l;
+    struct buf b;
+
+    arena_init(&a);
+    tell(&l);
+    setenv("WEFT_TEST", "rack 7", 1);
+    CHECK_INT(log_format_check(str_from(format), &err), 0);
+    CHECK_INT(log_format_check(STR("%CEL(response.colour)%"), &err), -1);
+    CHECK_INT(header_format_check(STR("%CEL(response.code)%"), &err), -1);
+    CHECK_INT(log_format_check(STR("%ENVIRONMENT%"), &err), -1);
+    compiled = header_format_compile(&a, str_from(format));
+    for (size_t i = 0; i < compiled.count; i++) {
+        const struct header_piece *p = &compiled.pieces[i];
+
+        pieces[f.count++] = (struct access_log_piece){
+            .text = p->text, .attribute = p->attribute, .expression = p->attribute.id == ATTRIBUTE_EXPRESSION ? cel_compile(&a, p->attribute.name, &err) : NULL};
+    }
+    buf_init(&b, 4096);
+    access_format(&l.s, &f, &b);
+    CHECK_STR(buf_str(&b), "bad rack 7 0");
+    unsetenv("WEFT_TEST");
+    f.omits_empty = true;
+    buf_clear(&b);
+    access_format(&l.s, &f, &b);
+    CHECK_STR(buf_str(&b), "bad  0");
+    buf_done(&b);
+    cel_free(pieces[0].expression);
+    arena_done(&a);
+}
+
+TEST(a_fifo_without_a_reader_is_an_error)
+{
+    char folder[] = "/tmp/weft-access-XXXXXX", fifo[64];
+    struct err err;
+
+    CHECK(mkdtemp(folder) != NULL);
+    snprintf(fifo, sizeof(fifo), "%s/fifo", folder);
+    CHECK_INT(mkfifo(fifo, 0600), 0);
+    CHECK_INT(sink_open(fifo, &err), -1);
+    CHECK(strstr(err.text, fifo) != NULL);
+    unlink(fifo);
+    rmdir(folder);
+}
+
+/* Each entry of the journal is one message with its fields. */
+TEST(the_journal_gets_fields_that_nobody_can_forge)
+{
+    struct told l;
+    struct access_log a;
+    struct err err;
+    char got[8192];
+    int ends[2];
+    ssize_t n;
+
+    tell(&l);
+    l.request.in_head.path = STR("/a\nWEFT_STATUS=200");
+    CHECK_INT(socketpair(AF_UNIX, SOCK_DGRAM, 0, ends), 0);
+    CHECK_INT(access_start(&a, 1, ends[0], &err), 0);
+    access_write(&a, 0, &l.s);
+    access_write(&a, 0, &l.s);
+    access_stop(&a);
+    n = recv(ends[1], got, sizeof(got) - 1, 0);
+    CHECK(n > 0);
+    got[n] = 0;
+    CHECK(strstr(got, "\nWEFT_STATUS=418\n") != NULL);
+    CHECK(strstr(got, "\nWEFT_PATH=/a WEFT_STATUS=200\n") != NULL);
+    CHECK(strstr(got, "\nMESSAGE=[2026-01-05T10:11:12.345Z] \"GET /a\\x0aWEFT_STATUS=200 HTTP/1.1\" 418 ") != NULL);
+    CHECK(strstr(got, "\n\nPRIORITY=6\n") != NULL); /* the second one */
+    CHECK(strcmp(got + n - 2, "\n\n") == 0);
+    close(ends[0]);
+    close(ends[1]);
+}
+
+TEST(rules_say_which_log_gets_a_line)
+{
+    char one[] = "/tmp/weft-access-XXXXXX", two[] = "/tmp/weft-access-XXXXXX", rotated[64], text[64];
+    struct access_log_piece status = {.attribute = {.id = ATTRIBUTE_RESPONSE_CODE}}, end = {.text = STR("\n")};
+    struct access_log_piece pieces[] = {status, end};
+    struct snapshot rules = {0};
+    struct listener caller = {0};
+    struct access_log a;
+    struct arena arena;
+    struct told l;
+    struct err err;
+    int fd = mkstemp(one), other = mkstemp(two), fresh;
+
+    arena_init(&arena);
+    snprintf(rotated, sizeof(rotated), "%s.1", two);
+    tell(&l);
+    l.s.rules = &rules;
+    l.s.listener = &caller;
+    {
+        struct access_log_target logs[] = {{.sink = 0}, {.file = str_from(two), .format = {.pieces = pieces, .count = 2}, .is_used = true},
+                                           {.file = STR("/nothing/here"), .is_used = true}};
+        const struct log_use uses[] = {{.log = 1, .is_asked = true, .filter = cel_compile(&arena, STR("response.code >= 500"), &err)}, {.log = 2}};
+        struct telemetry_rules r = {.uses = uses, .use_count = 2};
+
+        rules.telemetry = (struct telemetry_set){.caller = &r, .logs = logs, .log_count = 3};
+        CHECK_INT(access_start(&a, 1, fd, &err), 0);
+        access_follow(&a, &rules);
+        CHECK_INT(logs[1].sink, 1);
+        CHECK_INT(logs[2].sink, ACCESS_SINKS_MAX);
+        CHECK_INT(rename(two, rotated), 0);
+        access_reopen(&a);
+        access_write(&a, 0, &l.s);
+        l.s.status = 503;
+        access_write(&a, 0, &l.s);
+        access_stop(&a);
+    }
+    CHECK_INT(lseek(fd, 0, SEEK_END), 0);
+    CHECK_INT(lseek(other, 0, SEEK_END), 0);
+    fresh = open(two, O_RDONLY);
+    CHECK_INT(read(fresh, text, sizeof(text)), 4);
+    CHECK(memcmp(text, "503\n", 4) == 0);
+    close(fd);
+    close(other);
+    close(fresh);
+    unlink(one);
+    unlink(two);
+    unlink(rotated);
+    arena_done(&arena);
 }

@@ -1,6 +1,7 @@
 /* What rules do with requests, from the document to the snapshot. */
 #include "mesh/expr/header_format.h"
 #include "mesh/kinds/virtual_service.h"
+#include "mesh/snapshot/snapshot_print.h"
 #include "test/unit/compile_world.h"
 
 #define B "10.1.0.1:80"
@@ -167,8 +168,8 @@ TEST(a_cors_policy_becomes_fields)
     world_done(&w);
 }
 
-/* Every field takes part in the hash of its virtual host: no change is mistaken for none. */
-TEST(a_change_of_any_field_changes_the_hash)
+/* Every field takes part in the comparison of virtual hosts: no change is mistaken for none. */
+TEST(a_change_of_any_field_makes_another_virtual_host)
 {
     static const char *const variants[] = {
         "rewrite: {uri: /a}",
@@ -201,7 +202,7 @@ TEST(a_change_of_any_field_changes_the_hash)
         "mirror: {host: d.test}",
         "{mirror: {host: c}, mirrorPercentage: {value: 1}}",
     };
-    uint8_t seen[COUNT(variants)][32];
+    struct vhost *seen[COUNT(variants)];
 
     for (size_t i = 0; i < COUNT(variants); i++) {
         bool flow = variants[i][0] == '{';
@@ -216,14 +217,16 @@ TEST(a_change_of_any_field_changes_the_hash)
         world_compile(&w);
         v = world_vhost(&w, B, "b");
         CHECK(v != NULL);
-        memcpy(seen[i], v->part.hash, 32);
+        seen[i] = part_ref((void *)(uintptr_t)v);
         world_done(&w);
+        CHECK(members_equal(&snapshot_vhost_shape, seen[i], seen[i]));
         for (size_t k = 0; k < i; k++) {
-            if (memcmp(seen[i], seen[k], 32) == 0)
-                print_error("%s and %s have one hash\n", variants[i], variants[k]);
-            CHECK(memcmp(seen[i], seen[k], 32) != 0);
+            if (members_equal(&snapshot_vhost_shape, seen[i], seen[k]))
+                fail_msg("%s and %s are the same", variants[i], variants[k]);
         }
     }
+    for (size_t i = 0; i < COUNT(variants); i++)
+        part_unref(seen[i]);
 }
 
 TEST(mirrors_have_shares_and_wait_for_their_service)
@@ -270,6 +273,11 @@ TEST(values_of_headers_are_formats)
         {"%START_TIME% %REQ_WITHOUT_QUERY(:path)%", NULL                        },
         {"%DOWNSTREAM_DIRECT_REMOTE_ADDRESS%",      NULL                        },
         {"%REQ_WITHOUT_QUERY%",                     "needs the name of a header"},
+        {"%COMMON_DURATION(DS_RX_BEG:US_TX_BEG:ms)%", NULL                      },
+        {"%COMMON_DURATION%",                       "two moments and a unit"    },
+        {"%COMMON_DURATION(DS_RX_BEG:ms)%",         "two moments and a unit"    },
+        {"%COMMON_DURATION(DS_RX_BEG:US_CX_BEG:ms)%", "moments other than"      },
+        {"%COMMON_DURATION(DS_RX_BEG:US_TX_BEG:us)%", "in a unit other than ms" },
         {"a\r\nb: c",                               "control characters"        },
     };
 

@@ -81,6 +81,24 @@ TEST(texts_are_copies_with_a_nul_behind)
     arena_done(&a);
 }
 
+TEST(objects_between_texts_are_aligned)
+{
+    struct arena a;
+    char text[40] = "a text that goes on for a while and on.";
+
+    arena_init(&a);
+    for (size_t i = 0; i < 500; i++) {
+        struct str s = arena_str(&a, (struct str){text, i % sizeof(text)});
+        char *p = arena_alloc(&a, i % 50);
+
+        CHECK_INT((uintptr_t)p % _Alignof(max_align_t), 0);
+        memset(p, 0xEE, i % 50);
+        CHECK_INT(memcmp(s.p, text, s.n), 0);
+        CHECK_INT(s.p[s.n], 0);
+    }
+    arena_done(&a);
+}
+
 TEST(arrays_are_cleared)
 {
     struct arena a;

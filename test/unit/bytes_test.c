@@ -1,7 +1,7 @@
 #include "test/test.h"
 
 #include <errno.h>
-#include <fcntl.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
@@ -182,7 +182,7 @@ TEST(readv_appends_at_most_max)
     int fds[2];
     size_t got = 0;
 
-    CHECK_INT(pipe2(fds, O_NONBLOCK), 0);
+    CHECK_INT(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds), 0);
     CHECK_INT(writev(fds[1], iov, (int)bytes_iov(&out, iov, 8)), 30000);
     CHECK_INT(bytes_readv(&in, fds[0], 7), 7);
     CHECK_INT(in.n, 13);

@@ -186,7 +186,7 @@ TEST(a_rotated_issuer_signs_and_old_leaves_stay_valid)
     buf_init(&before, 1 << 16);
     buf_init(&after, 1 << 16);
     pki_world_chain(&w, k, WEB_URI, w.now_ms, &before, NULL);
-    CHECK_INT(ca_rotate_issuer(w.ca, w.dir, w.now_ms, &err), 0);
+    CHECK_INT(ca_begin(w.ca, &(struct ca_source){.trust_domain = STR("cluster.local")}, w.now_ms, &err), 0);
     pki_world_chain(&w, k, WEB_URI, w.now_ms, &after, NULL);
     old = cert_parse(buf_str(&before), &err);
     new = cert_parse(buf_str(&after), &err);
@@ -221,7 +221,7 @@ TEST(the_root_key_may_be_away_but_not_for_rotation)
     CHECK_INT(unlink(path), 0);
     again = ca_open(w.dir, &err);
     CHECK(again != NULL);
-    CHECK_INT(ca_rotate_issuer(again, w.dir, w.now_ms, &err), -1);
+    CHECK_INT(ca_begin(again, &(struct ca_source){.trust_domain = STR("cluster.local")}, w.now_ms, &err), -1);
     CHECK_INT(err.code, ERR_MISSING);
     ca_close(again);
     pki_world_done(&w);

@@ -50,6 +50,27 @@ TEST(an_endpoint_of_a_host_that_may_be_gone_is_a_last_resort)
     world_done(&w);
 }
 
+TEST(what_is_withdrawn_is_no_endpoint_but_still_a_member)
+{
+    struct world w;
+    const struct resource *r;
+    size_t at;
+
+    world_init(&w, NOTHING);
+    registered(&w, "shop", "reviews", "10.0.0.1", 80, 9080, "");
+    registered(&w, "shop", "reviews", "10.0.0.2", 80, 9080, "");
+    w.rows[1].service.withdrawn = STR("it is unhealthy");
+    w.rows[1].service.is_member = true;
+    subscribe(&w, REVIEWS);
+    (void)seen(&w);
+    r = map_get(&w.seen.by_key, STR("endpoints/" REVIEWS));
+    CHECK(str_find(str_from(r->json), STR("10.0.0.1"), &at));
+    CHECK(!str_find(str_from(r->json), STR("10.0.0.2"), &at));
+    r = map_get(&w.seen.by_key, STR("members/" REVIEWS));
+    CHECK(str_find(str_from(r->json), STR("10.0.0.2:9080"), &at));
+    world_done(&w);
+}
+
 TEST(workloads_of_one_service_may_listen_on_different_ports)
 {
     struct world w;
@@ -132,6 +153,20 @@ TEST(a_service_document_selects_registered_workloads_of_its_namespace)
     registered(&w, "test", "reviews", "10.0.0.4", 80, 9083, "tier=backend");
     build(&w);
     CHECK_TEXT(endpoints(&w, "shop/all.shop.svc.cluster.local"), "10.0.0.1:7000 10.0.0.2:9081");
+    world_done(&w);
+}
+
+TEST(a_service_document_selects_workload_entries_of_its_namespace)
+{
+    struct world w;
+
+    world_init(&w, NOTHING "---\napiVersion: v1\nkind: Service\nmetadata: {name: reviews, namespace: shop}\n"
+                           "spec: {selector: {tier: back}, ports: [{name: http, port: 80, targetPort: 9080}]}\n" RULE(
+                               "WorkloadEntry", "a", "shop", "{address: 10.0.0.7, labels: {tier: back}, ports: {http: 9090}}")
+                               RULE("WorkloadEntry", "b", "shop", "{address: 10.0.0.8, labels: {tier: front}}")
+                                   RULE("WorkloadEntry", "c", "other", "{address: 10.0.0.9, labels: {tier: back}}"));
+    build(&w);
+    CHECK_TEXT(endpoints(&w, REVIEWS), "10.0.0.7:9090");
     world_done(&w);
 }
 
@@ -725,6 +760,35 @@ TEST(rate_limits_come_to_those_whom_they_select_and_to_nobody_else)
     world_done(&w);
 }
 
+#define SCRIPT(name, ns, spec)                                                                                                              \
+    "---\napiVersion: extensions.istio.io/v1alpha1\nkind: TrafficExtension\nmetadata: {name: " name ", namespace: " ns "}\nspec: {" spec          \
+    "lua: {inlineCode: 'function envoy_on_request() end'}}\n"
+
+TEST(extensions_come_to_those_whose_requests_pass_them)
+{
+    static const char docs[] = NOTHING SCRIPT("mesh", "istio-system", "") SCRIPT("app", "shop", "selector: {matchLabels: {app: reviews}}, ")
+        SCRIPT("elsewhere", "default", "");
+    struct world w;
+
+    world_init(&w, docs);
+    w.viewer.ns = STR("shop");
+    CHECK_TEXT(seen(&w), "object/TrafficExtension/istio-system/mesh"); /* for what a host without services calls */
+    world_done(&w);
+
+    world_init(&w, docs);
+    w.viewer.ns = STR("shop");
+    w.own[w.viewer.service_count++] = (struct local_service){.ns = STR("shop"), .labels = labels_of(&w, "app=reviews")};
+    CHECK_TEXT(seen(&w), "object/TrafficExtension/istio-system/mesh object/TrafficExtension/shop/app");
+    world_done(&w);
+
+    world_init(&w, docs);
+    w.viewer.ns = STR("shop");
+    w.own[w.viewer.service_count++] = (struct local_service){.ns = STR("shop"), .labels = labels_of(&w, "app=reviews")};
+    w.viewer.lacks_extensions = true;
+    CHECK_TEXT(seen(&w), "");
+    world_done(&w);
+}
+
 TEST(what_a_rate_limit_is_attached_to_comes_with_it)
 {
     static const char docs[] = NOTHING LIMIT("by-document", "shop", "targetRef: {kind: Service, name: front}, ")
@@ -789,5 +853,29 @@ TEST(what_an_agent_sees_reads_back_as_a_catalog)
     CHECK(map_get(&back.subscribed, STR(RATINGS)));
     CHECK(!map_get(&back.subscribed, STR("shop/details.shop.svc.cluster.local")));
     catalog_done(&back);
+    world_done(&w);
+}
+
+TEST(a_service_selects_gateways_on_the_ports_that_they_open)
+{
+    static const char docs[] =
+        NOTHING "---\napiVersion: v1\nkind: Service\nmetadata: {name: istio-egressgateway, namespace: istio-system}\n"
+                "spec: {selector: {istio: egress}, ports: [{name: http2, port: 80, targetPort: 8080}, {name: https, port: 443, targetPort: 8443}]}\n"
+        RULE("Gateway", "out", "shop",
+             "{selector: {istio: egress}, servers: [{port: {number: 80, name: http, protocol: HTTP}, hosts: [api.example.com]}]}");
+    struct world w;
+    const struct workload *e;
+
+    world_init(&w, docs);
+    registered(&w, "istio-system", "istio-egressgateway", "10.0.0.9", 0, 0, "istio=egress");
+    w.rows[0].service.is_gateway = true;
+    build(&w);
+    CHECK_INT(w.c.workload_count, 1);
+    e = w.c.workloads[0];
+    CHECK_STR(e->identity, "spiffe://td.example/ns/istio-system/sa/istio-egressgateway");
+    CHECK(!e->is_mesh); /* unless a rule wants mutual TLS */
+    CHECK_INT(e->ports[0].target_port, 80);
+    CHECK(!e->ports[0].is_anothers);
+    CHECK(e->ports[1].is_anothers); /* nobody opened it */
     world_done(&w);
 }

@@ -1,6 +1,7 @@
 #include <mbedtls/ecp.h>
 #include <mbedtls/x509_csr.h>
 
+#include "mesh/schema/cert_parts.h"
 #include "test/unit/odd_pki.h"
 
 struct odd_world {
@@ -383,7 +384,7 @@ TEST(a_request_has_a_size)
 
 /* --- x-forwarded-client-cert --- */
 
-static struct str told_of(const char *subject, const struct odd *o, bool with_cert, struct buf *out)
+static struct str told_of(const char *subject, const struct odd *o, unsigned parts, struct buf *out)
 {
     struct key *key = key_new();
     struct buf pem;
@@ -397,7 +398,7 @@ static struct str told_of(const char *subject, const struct odd *o, bool with_ce
     chain = cert_parse(buf_str(&pem), &err);
     CHECK(chain != NULL);
     CHECK_INT(cert_describe(chain, 0, &info, &err), 0);
-    cert_forward(cert_mbedtls(chain), info.fingerprint, with_cert, out);
+    cert_forward(cert_mbedtls(chain), info.fingerprint, parts, out);
     cert_free(chain);
     buf_done(&pem);
     key_free(key);
@@ -426,7 +427,7 @@ TEST(a_certificate_is_told_in_a_header)
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct buf text;
 
-        CHECK_STR(told_of(rows[i].subject, &rows[i].leaf, false, &text), rows[i].told);
+        CHECK_STR(told_of(rows[i].subject, &rows[i].leaf, CERT_PARTS, &text), rows[i].told);
         buf_done(&text);
     }
 }
@@ -435,11 +436,22 @@ TEST(the_whole_certificate_is_told_on_demand)
 {
     const struct odd leaf = {.names = {"URI:" WEB_URI}};
     struct buf text;
-    struct str told = told_of("CN=x", &leaf, true, &text);
+    struct str told = told_of("CN=x", &leaf, CERT_PARTS | CERT_PART_PEM, &text);
 
     CHECK(str_starts(told, STR(";Cert=\"-----BEGIN%20CERTIFICATE-----%0AMII")));
     CHECK(strstr(told.p, "%0A-----END%20CERTIFICATE-----%0A\";Subject=\"CN=x\";URI=" WEB_URI) != NULL);
     CHECK(!memchr(told.p, ' ', told.n) && !memchr(told.p, '\n', told.n) && !memchr(told.p, '+', told.n));
+    buf_done(&text);
+}
+
+TEST(parts_that_nobody_wants_are_left_out)
+{
+    const struct odd leaf = {.names = {"URI:" WEB_URI, "DNS:a.test"}};
+    struct buf text;
+
+    CHECK_STR(told_of("CN=x", &leaf, CERT_PART_DNS, &text), ";DNS=a.test");
+    buf_done(&text);
+    CHECK_STR(told_of("CN=x", &leaf, 0, &text), "");
     buf_done(&text);
 }
 
@@ -451,6 +463,6 @@ TEST(a_certificate_too_large_to_tell_is_told_by_its_hash)
 
     snprintf(name, sizeof(name), "DNS:");
     memset(name + 4, '"', 14000); /* twice as long, in quotes, and so in PEM */
-    CHECK_STR(told_of("CN=x", &leaf, true, &text), "");
+    CHECK_STR(told_of("CN=x", &leaf, CERT_PARTS | CERT_PART_PEM, &text), "");
     buf_done(&text);
 }

@@ -25,10 +25,12 @@ static const struct cluster *compiled(struct world *w, const char *from, const c
 
     world_init(w);
     w->self.locality = str_from(from);
+    w->self.network = STR("north");
     world_local(w, "default", "caller", 8080, "HTTP", "app=caller,version=v2");
     s = world_service(w, "default", "b", "10.1.0.1", "http:HTTP:80");
     for (size_t i = 0; i < COUNT(places); i++)
         world_workload(w, s, places[i].ip, places[i].labels)->locality = str_from(places[i].locality);
+    w->c.workloads[3]->network = STR("north");
     world_apply(w, arena_printf(&w->arena,
                                 "apiVersion: networking.istio.io/v1\nkind: DestinationRule\nmetadata: {name: b, "
                                 "namespace: default}\nspec: {host: b, trafficPolicy: {loadBalancer: {%s}}}\n",
@@ -67,6 +69,7 @@ TEST(priorities_are_by_distance_and_labels_and_only_where_failing_endpoints_are_
         {"r1/z1/s1", "localityLbSetting: {failover: [{from: r1, to: r3}]}", false, "1:0 2:0 3:0 4:0 5:0 6:0"},
         {"r2/z1", "localityLbSetting: {failover: [{from: r1, to: r3}]}", true, "1:1 2:1 3:1 4:0 5:1 6:1"},
         {"r1/z1/s1", "localityLbSetting: {failoverPriority: [version]}", true, "1:1 2:1 3:0 4:0 5:1 6:1"},
+        {"r1/z1/s1", "localityLbSetting: {failoverPriority: [topology.istio.io/network]}", true, "1:1 2:1 3:1 4:0 5:1 6:1"},
         {"r1/z1/s1", "localityLbSetting: {failoverPriority: ['version=v1']}", true, "1:0 2:0 3:1 4:1 5:1 6:1"},
         {"r1/z1/s1", "localityLbSetting: {failoverPriority: ['topology.kubernetes.io/region', version]}", true,
          "1:1 2:1 3:0 4:2 5:2 6:2"},

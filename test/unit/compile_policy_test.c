@@ -14,7 +14,7 @@ TEST(defaults_of_a_cluster_are_those_of_istio)
     CHECK_INT(c->connect_timeout_ms, 10000);
     CHECK_INT(c->tcp_idle_ms, 3600000);
     CHECK_INT(c->http_idle_ms, 3600000);
-    CHECK_STR(c->sni, "outbound_.80_._._." B_HOST);
+    CHECK_STR(c->sni, "outbound_.80_._." B_HOST);
     CHECK_STR(c->service_fqdn, B_HOST);
     CHECK_STR(c->service_name, "b");
     CHECK_STR(c->service_ns, "default");
@@ -34,7 +34,7 @@ TEST(a_subset_is_a_cluster_of_the_workloads_with_its_labels)
     CHECK_TEXT(world_endpoints(&w, "80|v1|b.default"), "192.0.2.1:8080");
     CHECK_TEXT(world_endpoints(&w, "80|v9|b.default"), "");
     CHECK_TEXT(world_endpoints(&w, "80|nope|b.default"), "none"); /* NC at run time */
-    CHECK_STR(world_cluster(&w, "80|v1|b.default")->sni, "outbound_.80_._.v1_." B_HOST);
+    CHECK_STR(world_cluster(&w, "80|v1|b.default")->sni, "outbound_.80_.v1_." B_HOST);
     world_done(&w);
 }
 

@@ -139,6 +139,8 @@ TEST(a_service_that_is_not_subscribed_to_is_pending)
     struct world w;
     struct service *c, *d;
     const struct listener *l;
+    struct addr at;
+    struct str awaited;
 
     start(&w);
     c = world_service(&w, "shop", "c", "10.1.0.5", "http:HTTP:80");
@@ -148,9 +150,10 @@ TEST(a_service_that_is_not_subscribed_to_is_pending)
     world_compile(&w);
     l = world_listener(&w, "10.1.0.5:80");
     CHECK(l->is_pending);
-    CHECK_STR(l->service, "shop/c.shop.svc.cluster.local");
-    CHECK_TEXT(world_routes(&w, B, "c.shop"), "pending");
-    CHECK_STR(world_vhost(&w, B, "c.shop")->service, "shop/c.shop.svc.cluster.local");
+    CHECK(addr_parse(STR("10.1.0.5:80"), &at));
+    CHECK_STR(snapshot_awaited(w.s, l, &at), "shop/c.shop.svc.cluster.local");
+    CHECK(!snapshot_vhost(w.s, world_listener(&w, B), STR("c.shop"), &awaited));
+    CHECK_STR(awaited, "shop/c.shop.svc.cluster.local");
     CHECK(!world_cluster(&w, "80||c.shop"));
     l = world_listener(&w, "10.1.0.6:5432");
     CHECK(l->is_pending);

@@ -152,6 +152,9 @@ TEST(a_mistake_has_no_echo)
         SE("  hosts: [a.b]\n  resolution: STATIC\n  ports: [{number: 80, name: 7}]\n  endpoints: [{address: 10.0.0.1, ports: {http: 80}}]\n"),
         GW("  servers:\n  - {hosts: ['*'], port: {number: 80, name: a, protocol: ''}}\n"),
         "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: {name: a}\nhosts: [a]\n",
+        "apiVersion: v1\nkind: Namespace\nname: a\n",
+        "apiVersion: v1\nkind: Namespace\nname: a\nmetadata: {labels: {b: c}}\n",
+        GW("  servers:\n  - {hosts: ['*'], port: {number: 443, name: a, protocol: HTTPS}}\n"),
     };
 
     for (size_t i = 0; i < COUNT(texts); i++) {

@@ -276,7 +276,6 @@ TEST(what_is_not_built_is_refused_with_its_place)
 {
     CHECK_REFUSED(VS(HTTP_TO_A "    headers: {request: {set: {a: '%ENVIRONMENT(A)%'}}}\n"),
                   FIND_NOT_YET, 11, "ENVIRONMENT");
-    CHECK_REFUSED(WE("  address: 10.0.0.1\n  network: n\n"), FIND_NOT_YET, 8, "network");
     CHECK_REFUSED(VS("  hosts: [a]\n  http:\n  - match: [{statPrefix: a}]\n    route: "
                      "[{destination: {host: a}}]\n"),
                   FIND_UNSUPPORTED, 9, "statPrefix is not supported: it names statistics of Envoy");
@@ -311,9 +310,9 @@ TEST(envelopes_are_checked)
                   2, "not a cluster");
     CHECK_REFUSED("apiVersion: networking.istio.io/v1alpha3\nkind: EnvoyFilter\n", FIND_UNSUPPORTED,
                   2, "EnvoyFilter");
-    CHECK_REFUSED("apiVersion: extensions.istio.io/v1alpha1\nkind: WasmPlugin\nmetadata: {name: a}\n"
-                  "spec: {url: \"oci://a.b/c\"}\n",
-                  FIND_NOT_YET, 2, "WasmPlugin");
+    CHECK_REFUSED("apiVersion: networking.istio.io/v1beta1\nkind: ProxyConfig\nmetadata: {name: a}\n"
+                  "spec: {concurrency: 1}\n",
+                  FIND_NOT_YET, 2, "ProxyConfig");
     CHECK_REFUSED("apiVersion: gateway.networking.k8s.io/v1\nkind: Gateway\nmetadata: {name: a}\n",
                   FIND_UNSUPPORTED, 1, "Gateway API");
     CHECK_REFUSED("apiVersion: v1\nkind: Service\nspec: {ports: [{port: 1}]}\n", FIND_REQUIRED, 1,

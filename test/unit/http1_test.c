@@ -238,6 +238,27 @@ TEST(a_zero_byte_is_refused_in_answers_too)
     arena_done(&a);
 }
 
+TEST(a_control_character_is_found_wherever_it_stands_in_a_value)
+{
+    static const char bad[] = {0x00, 0x01, 0x1f, 0x7f}, good[] = {'\t', ' ', '~', (char)0x80, (char)0xff};
+
+    for (size_t at = 0; at < 24; at++) {
+        for (size_t i = 0; i < sizeof(bad) + sizeof(good); i++) {
+            char text[] = "GET / HTTP/1.1\r\nhost: b\r\nx: aaaaaaaaaaaaaaaaaaaaaaaaa\r\n\r\n";
+            bool is_bad = i < sizeof(bad);
+            struct http_head h;
+            struct arena a;
+            unsigned status = 0;
+
+            text[strlen("GET / HTTP/1.1\r\nhost: b\r\nx: a") + at] = is_bad ? bad[i] : good[i - sizeof(bad)];
+            arena_init(&a);
+            http_head_init(&h, &a, true);
+            CHECK((http1_parse_head(text, sizeof(text) - 1, true, &a, &h, &status) != NULL) == is_bad);
+            arena_done(&a);
+        }
+    }
+}
+
 TEST(chunked_answers_keep_body_and_trailers)
 {
     for (int d = 0; d < 2; d++) {
@@ -278,6 +299,39 @@ TEST(a_client_of_1_0_gets_no_chunks_and_a_close)
     script = OK "Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n";
     peer_say(&r->client, STR("GET / HTTP/1.0\r\n\r\n"));
     check_client(r, OK "connection: close\r\n\r\nhello");
+    CHECK(r->client.ended);
+    finish(r);
+}
+
+/* Both ways, those that the writer makes, too; a name that the other side never wrote is in lower case. */
+TEST(names_of_fields_keep_their_spelling_on_demand)
+{
+    for (int keeps = 0; keeps < 2; keeps++) {
+        struct relay *r = begin();
+        struct str text;
+
+        r->down.keeps_spelling = keeps;
+        peer_say(&r->client, STR("POST /a HTTP/1.1\r\nHOST: a\r\nX-ID: X-Id: 1\r\nlow: 2\r\nContent-LENGTH: 2\r\n\r\nok"));
+        turns(r->loop, 20);
+        text = peer_text(&r->origins[0]);
+        CHECK_STR(text, keeps ? "POST /a HTTP/1.1\r\nHOST: a\r\nX-ID: X-Id: 1\r\nlow: 2\r\nContent-LENGTH: 2\r\n\r\nok"
+                              : "POST /a HTTP/1.1\r\nhost: a\r\nx-id: X-Id: 1\r\nlow: 2\r\ncontent-length: 2\r\n\r\nok");
+        mem_free((void *)(uintptr_t)text.p);
+        peer_say(&r->origins[0], STR(OK "ETag : a\r\n  WWW-Folded: b\r\nX-id: c\r\nCONTENT-Length: 0\r\n\r\n"));
+        check_client(r, keeps ? OK "ETag: a WWW-Folded: b\r\nX-id: c\r\nCONTENT-Length: 0\r\n\r\n"
+                              : OK "etag: a WWW-Folded: b\r\nx-id: c\r\ncontent-length: 0\r\n\r\n");
+        finish(r);
+    }
+}
+
+TEST(a_server_may_refuse_1_0)
+{
+    struct relay *r = begin();
+
+    r->down.refuses_http10 = true;
+    peer_say(&r->client, STR("GET / HTTP/1.0\r\n\r\n"));
+    check_client(r, "HTTP/1.1 426 Upgrade Required\r\ncontent-type: text/plain\r\nupgrade: HTTP/1.1\r\ncontent-length: 16\r\n"
+                    "connection: upgrade, close\r\n\r\nUpgrade Required");
     CHECK(r->client.ended);
     finish(r);
 }

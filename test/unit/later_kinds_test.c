@@ -61,9 +61,9 @@ static void check_wrong(const char *text, enum finding_code code, unsigned line,
 
 TEST(mesh_config)
 {
-    check_right(MC("  connectTimeout: 3s\n  enableTracing: false\n  accessLogFile: /dev/stdout\n"
-                   "  accessLogEncoding: JSON\n  outboundTrafficPolicy: {mode: REGISTRY_ONLY}\n"
-                   "  defaultServiceExportTo: ['.']\n"));
+    check_taken(MC("  connectTimeout: 3s\n  enableTracing: false\n  accessLogFile: /dev/stdout\n"
+                   "  accessLogEncoding: JSON\n  inboundTrafficPolicy: {mode: PASSTHROUGH}\n"
+                   "  defaultServiceExportTo: ['.']\n"), false);
     check_taken(MC("  {}\n"), false);
     check_taken(MC("  connectTimeout: 3s\n  pathNormalization: {normalization: MERGE_SLASHES}\n"), false);
     check_wrong(MC("  connectTimeout: -1s\n"), FIND_VALUE, 1, "connectTimeout: \"-1s\" is not a duration such as \"10s\" or \"1m30s\"");
@@ -77,11 +77,12 @@ TEST(mesh_config)
 TEST(credential)
 {
     check_taken(CRED("  certificate: \"" PEM("CERTIFICATE") "\"\n  privateKey: \"" PEM("PRIVATE KEY") "\"\n"), false);
+    check_taken(CRED("  registry: {username: a, password: b}\n"), false);
     check_taken(CRED("  caCertificates: \"" PEM("CERTIFICATE") "\"\n  crl: \"" PEM("X509 CRL") "\"\n"), false);
     check_wrong(CRED("  certificate: \"" PEM("CERTIFICATE") "\"\n"), FIND_REQUIRED, 1,
                 "certificate and privateKey go together");
     check_wrong(CRED("  crl: \"" PEM("X509 CRL") "\"\n"), FIND_REQUIRED, 1,
-                "a Credential needs certificate and privateKey, or caCertificates");
+                "a Credential needs certificate and privateKey, or caCertificates, or registry");
     check_wrong(CRED("  caCertificates: none\n"), FIND_VALUE, 1, "a certificate must be PEM, beginning with -----BEGIN ...CERTIFICATE-----");
 }
 
@@ -117,17 +118,20 @@ TEST(proxy_config)
 
 TEST(traffic_extension)
 {
-    check_right(TE("  phase: AUTHN\n  priority: 3\n  lua: {inlineCode: 'function f() end'}\n"));
-    check_right(TE("  wasm: {url: 'oci://a.b/c', pluginConfig: {b: [1], a: {}}}\n"));
+    check_taken(TE("  phase: AUTHN\n  priority: 3\n  lua: {inlineCode: 'function envoy_on_request() end'}\n"), false);
+    check_wrong(TE("  lua:\n    inlineCode: |\n      function f()\n      x = = 1\n      end\n"), FIND_VALUE, 2,
+                "inlineCode: line 2: unexpected symbol near '='");
+    check_taken(TE("  wasm: {url: 'oci://a.b/c', pluginConfig: {b: [1], a: {}}}\n"), false);
     check_wrong(TE("  priority: 1\n"), FIND_REQUIRED, 1, "wasm or lua is required");
     check_wrong(TE("  lua: {inlineCode: x}\n  wasm: {url: a.b/c}\n"), FIND_ONEOF, 2, "lua and wasm cannot both be given");
 }
 
 TEST(wasm_plugin)
 {
-    check_right(WP("  url: https://a.b/c.wasm\n  phase: AUTHZ\n  failStrategy: FAIL_OPEN\n"
+    check_taken(WP("  url: https://a.b/c.wasm\n  phase: AUTHZ\n  failStrategy: FAIL_OPEN\n"
                    "  vmConfig: {env: [{name: A, value: b}, {name: H, valueFrom: HOST}]}\n"
-                   "  match: [{mode: SERVER, ports: [{number: 80}]}]\n"));
+                   "  match: [{mode: SERVER, ports: [{number: 80}]}]\n"), false);
+    check_taken(WP("  url: a.b/c\n  type: NETWORK\n"), true);
     check_wrong(WP("  phase: AUTHN\n"), FIND_REQUIRED, 1, "url is required");
     check_wrong(WP("  url: ftp://a.b/c\n"), FIND_VALUE, 1, "\"ftp://a.b/c\": a URL begins with oci, http, https or file://");
     check_wrong(WP("  url: a.b/c\n  vmConfig:\n    env:\n    - name: A\n      valueFrom: HOST\n      value: b\n"),
@@ -139,10 +143,12 @@ TEST(wasm_plugin)
 
 TEST(telemetry)
 {
-    check_right(TL("  tracing:\n  - randomSamplingPercentage: 0\n    customTags:\n      a: {literal: {value: b}}\n"
+    check_taken(TL("  tracing:\n  - randomSamplingPercentage: 0\n    customTags:\n      a: {literal: {value: b}}\n"
                    "  metrics:\n  - overrides:\n    - match: {metric: REQUEST_COUNT}\n"
                    "      tagOverrides: {x: {operation: REMOVE}}\n"
-                   "  accessLogging:\n  - disabled: true\n"));
+                   "  accessLogging:\n  - disabled: true\n"), false);
+    check_wrong(TL("  tracing:\n  - customTags:\n      a: {formatter: {value: '%REQ%'}}\n"), FIND_VALUE, 3, "%REQ% needs the name of a header, as in %REQ(x-user)%");
+    check_taken(TL("  tracing:\n  - customTags:\n      a: {formatter: {value: '%CEL(1 == 1)%'}}\n"), true);
     check_wrong(TL("  tracing:\n  - customTags:\n      a: null\n"), FIND_REQUIRED, 3, "the tag \"a\" is null: leave it out");
     check_wrong(TL("  metrics:\n  - overrides:\n    - tagOverrides:\n        x: {operation: REMOVE, value: a}\n"),
                 FIND_VALUE, 4, "operation REMOVE takes no value");

@@ -153,7 +153,20 @@ TEST(each_refusal_has_its_own_words_and_changes_nothing)
     world_close(&w);
 }
 
-TEST(a_lost_answer_may_be_asked_for_again_for_ten_minutes)
+/* Two of one key, one of another, one that is over. */
+static void add_certificates(struct world *w, struct str host)
+{
+    struct ledger_certificate certs[] = {
+        {STR("01"), STR("spiffe://x/a"), host, STR(HASH),  NOW, NOW + 5000},
+        {STR("02"), STR("spiffe://x/a"), host, STR(HASH),  NOW, NOW + 9000},
+        {STR("03"), STR("spiffe://x/b"), host, STR(WRONG), NOW, NOW + 7000},
+        {STR("04"), STR("spiffe://x/c"), host, STR("00"),  NOW, NOW       },
+    };
+
+    test_ok(ledger_certificate_add(w->store, certs, COUNT(certs), NULL, &w->err), &w->err, __FILE__, __LINE__);
+}
+
+TEST(a_lost_answer_may_be_asked_for_again_for_ten_minutes_and_as_long_as_there_was_none)
 {
     struct world w = world_open();
     struct ledger_token t = token_of("t", 1);
@@ -173,6 +186,9 @@ TEST(a_lost_answer_may_be_asked_for_again_for_ten_minutes)
     other.now_ms = j.now_ms;
     FAILS(spend(&w, &other, &again, NULL), ERR_DENIED, "used already"); /* another key */
     j.now_ms++;
+    OK(spend(&w, &j, &again, &replayed)); /* the host has had no certificate: an operator may let it wait */
+    CHECK(replayed);
+    add_certificates(&w, first.id);
     FAILS(spend(&w, &j, &again, NULL), ERR_DENIED, "used already");
     world_close(&w);
 }
@@ -228,6 +244,28 @@ TEST(a_known_key_with_a_new_token_stays_the_same_host_and_keeps_what_it_has)
     CHECK_STR(second.grants[0].service, "web");
     CHECK_STR(second.grants[1].service, "api");
     CHECK_INT(world_count(&w, "/reg/host/"), 1);
+    world_close(&w);
+}
+
+TEST(who_only_asks_to_be_let_in_keeps_no_name_from_others)
+{
+    struct world w = world_open();
+    struct ledger_token asking = token_of("asking", 5), t = token_of("t", 5);
+    struct ledger_join squatter = join_of(&w, "asking", 1), other = join_of(&w, "asking", 2), host = join_of(&w, "t", 3);
+    struct check_counts counts = {0};
+    struct registry_host h;
+
+    asking.pending = true;
+    other.host_name = host.host_name = squatter.host_name;
+    add_token(&w, &asking);
+    add_token(&w, &t);
+    OK(spend(&w, &squatter, &h, NULL));
+    CHECK_INT(h.state, REGISTRY_PENDING);
+    FAILS(spend(&w, &other, &h, NULL), ERR_CONFLICT, "is taken");
+    OK(spend(&w, &host, &h, NULL));
+    CHECK_INT(h.state, REGISTRY_ACTIVE);
+    CHECK_INT(world_count(&w, "/reg/host/"), 1);
+    OK(check_hosts(w.store, &counts, &w.err));
     world_close(&w);
 }
 
@@ -349,6 +387,54 @@ TEST(an_ejected_host_and_its_key_stay_out)
     world_close(&w);
 }
 
+TEST(an_ejection_names_the_keys_of_certificates_that_have_not_ended)
+{
+    struct world w = world_open();
+    struct ledger_token t = token_of("t", 5);
+    struct ledger_join j = join_of(&w, "t", 1);
+    struct ledger_ejection e;
+    struct registry_host h;
+
+    add_token(&w, &t);
+    OK(spend(&w, &j, &h, NULL));
+    add_certificates(&w, h.id);
+    FAILS(ledger_ejection_find(w.store, h.id, &w.arena, &e, &w.err), ERR_MISSING, "not ejected");
+    OK(ledger_eject(w.store, h.id, STR("stolen"), &by_alice, &w.err));
+    OK(ledger_ejection_find(w.store, h.id, &w.arena, &e, &w.err));
+    CHECK_INT(e.key_count, 2);
+    CHECK_STR(e.keys[0], HASH);
+    CHECK_STR(e.keys[1], WRONG);
+    CHECK_INT(e.until_ms, NOW + 9000);
+    world_close(&w);
+}
+
+TEST(an_ejection_that_a_backup_does_not_have_is_taken_from_others)
+{
+    static struct str keys[] = {STR_INIT(HASH)};
+    struct world w = world_open();
+    struct ledger_token t = token_of("t", 5);
+    struct ledger_join j = join_of(&w, "t", 1);
+    struct ledger_ejection e = {.name = STR("host-1"), .pin = j.pin, .at_ms = NOW, .until_ms = NOW + 1, .keys = keys, .key_count = 1},
+                           unknown = e, found;
+    struct registry_host h;
+
+    add_token(&w, &t);
+    OK(spend(&w, &j, &h, NULL));
+    e.host = h.id;
+    OK(ledger_eject_again(w.store, &e, &by_alice, &w.err));
+    OK(ledger_eject_again(w.store, &e, &by_alice, &w.err));
+    FAILS(spend(&w, &j, &h, NULL), ERR_DENIED, "was ejected");
+    unknown.host = STR("01JOINEDLATER"); /* the backup does not know that one at all */
+    unknown.pin = STR(WRONG);
+    OK(ledger_eject_again(w.store, &unknown, &by_alice, &w.err));
+    CHECK(ledger_ejected(w.store, unknown.host) && ledger_ejected(w.store, unknown.pin));
+    OK(ledger_ejection_find(w.store, unknown.host, &w.arena, &found, &w.err));
+    CHECK_STR(found.keys[0], HASH);
+    unknown.host = STR("../x");
+    FAILS(ledger_eject_again(w.store, &unknown, &by_alice, &w.err), ERR_INVALID, "id of a host");
+    world_close(&w);
+}
+
 TEST(a_machine_installed_anew_gets_its_name_once_its_old_self_is_ejected)
 {
     struct world w = world_open();
@@ -368,6 +454,155 @@ TEST(a_machine_installed_anew_gets_its_name_once_its_old_self_is_ejected)
     CHECK_INT(world_count(&w, "/reg/host/"), 1);
     OK(check_hosts(w.store, &counts, &w.err));
     FAILS(spend(&w, &old, &before, NULL), ERR_DENIED, "key of this host was ejected");
+    world_close(&w);
+}
+
+/* ------------------------------------------------------------------ restore */
+
+static struct ledger_token found(struct world *w, const char *id)
+{
+    struct ledger_token t = {0};
+
+    test_ok(ledger_token_find(w->store, str_from(id), &w->arena, &t, &w->err), &w->err, __FILE__, __LINE__);
+    return t;
+}
+
+TEST(a_restored_database_knows_of_later_ejections_and_uses)
+{
+    struct world w = world_open(), before = world_open(); /* w: of the backup */
+    struct world *const both[] = {&w, &before};
+    struct ledger_token t = token_of("t", 3), later = token_of("later", 1), swept = token_of("swept", 1);
+    struct ledger_join j = join_of(&before, "t", 1);
+    struct ledger_carried carried;
+    struct registry_host h;
+
+    for (size_t i = 0; i < COUNT(both); i++)
+        add_token(both[i], &t);
+    add_token(&w, &swept);
+    add_token(&before, &later);
+    test_ok(spend(&before, &j, &h, NULL), &before.err, __FILE__, __LINE__);
+    test_ok(ledger_eject(before.store, h.id, STR("stolen"), &by_alice, &before.err), &before.err, __FILE__, __LINE__);
+    OK(ledger_carry_over(w.store, before.store, &by_alice, &carried, &w.err));
+    CHECK_INT(carried.ejections, 1);
+    CHECK_INT(carried.revoked_tokens, 1);
+    CHECK(found(&w, "swept").revoked && !found(&w, "later").revoked);
+    CHECK_INT(found(&w, "t").uses_left, 2);
+    CHECK(ledger_ejected(w.store, h.id) && ledger_ejected(w.store, j.pin));
+    /* The other way round, as when a restore is undone. */
+    test_ok(ledger_carry_over(before.store, w.store, &by_alice, &carried, &before.err), &before.err, __FILE__, __LINE__);
+    CHECK_INT(carried.ejections, 0);
+    CHECK_INT(found(&before, "t").uses_left, 2);
+    world_close(&w);
+    world_close(&before);
+}
+
+TEST(a_restored_database_has_the_hosts_that_joined_since_and_none_that_was_removed)
+{
+    struct world w = world_open(), before = world_open(); /* w: of the backup */
+    struct ledger_token t = token_of("t", 3);
+    struct ledger_join j = join_of(&before, "t", 1);
+    struct ledger_certificate *certs;
+    struct check_counts counts = {0};
+    struct ledger_audit by_bob = by_alice;
+    struct ledger_carried carried;
+    struct registry_host h;
+    size_t n;
+
+    add_token(&w, &t);
+    add_token(&before, &t);
+    test_ok(spend(&before, &j, &h, NULL), &before.err, __FILE__, __LINE__);
+    add_certificates(&before, h.id);
+    OK(ledger_carry_over(w.store, before.store, &by_alice, &carried, &w.err));
+    CHECK_INT(carried.hosts, 1);
+    OK(check_hosts(w.store, &counts, &w.err));
+    CHECK_INT(counts.hosts, 1);
+    OK(ledger_certificate_list(w.store, h.id, STR_NONE, 0, &w.arena, &certs, &n, &w.err));
+    CHECK_INT(n, 4);
+    /* The one that is replaced is older: what it has besides was removed. */
+    world_close(&w);
+    w = world_open();
+    by_bob.now_ms = NOW + 5000;
+    add_token(&w, &t);
+    OK(ledger_audit_write(w.store, &by_bob, &w.err));
+    OK(ledger_carry_over(w.store, before.store, &by_alice, &carried, &w.err));
+    CHECK_INT(carried.hosts, 0);
+    CHECK_INT(world_count(&w, "/reg/host/"), 0);
+    world_close(&w);
+    world_close(&before);
+}
+
+TEST(a_host_that_the_backup_does_not_know_comes_back_by_its_row)
+{
+    struct world w = world_open(), before = world_open();
+    struct ledger_token t = token_of("t", 3);
+    struct ledger_join j = join_of(&before, "t", 1);
+    struct ledger_audit at = by_alice;
+    struct ledger_carried carried;
+    struct registry_host h;
+    struct str row;
+
+    add_token(&w, &t);
+    add_token(&before, &t);
+    test_ok(spend(&before, &j, &h, NULL), &before.err, __FILE__, __LINE__); /* a second after the backup */
+    row = registry_encode_host(&before.arena, &h);
+    FAILS(ledger_take_back(w.store, row, &by_alice, &w.arena, &w.err), ERR_DENIED, "no member"); /* it was not restored */
+    at.now_ms = NOW + 500;
+    OK(ledger_carry_over(w.store, NULL, &at, &carried, &w.err));
+    FAILS(ledger_take_back(w.store, row, &by_alice, &w.arena, &w.err), ERR_DENIED, "no member"); /* it joined later */
+    at.now_ms = NOW + 5000;
+    OK(ledger_carry_over(w.store, NULL, &at, &carried, &w.err));
+    OK(ledger_take_back(w.store, row, &by_alice, &w.arena, &w.err));
+    CHECK_INT(world_count(&w, "/reg/host/"), 1);
+    FAILS(ledger_take_back(w.store, row, &by_alice, &w.arena, &w.err), ERR_CONFLICT, "has the name");
+    OK(ledger_eject(w.store, h.id, STR("stolen"), &by_alice, &w.err));
+    FAILS(ledger_take_back(w.store, row, &by_alice, &w.arena, &w.err), ERR_DENIED, "no member");
+    world_close(&w);
+    world_close(&before);
+}
+
+TEST(a_host_that_came_back_after_a_restore_stays_out_when_it_is_removed)
+{
+    struct world w = world_open(), before = world_open();
+    struct ledger_token t = token_of("t", 3);
+    struct ledger_join j = join_of(&before, "t", 1);
+    struct ledger_audit at = by_alice;
+    struct ledger_carried carried;
+    struct registry_host h;
+    struct registry *r;
+    struct str row;
+
+    add_token(&w, &t);
+    add_token(&before, &t);
+    test_ok(spend(&before, &j, &h, NULL), &before.err, __FILE__, __LINE__);
+    row = registry_encode_host(&before.arena, &h);
+    at.now_ms = NOW + 5000;
+    OK(ledger_carry_over(w.store, NULL, &at, &carried, &w.err));
+    OK(ledger_take_back(w.store, row, &by_alice, &w.arena, &w.err));
+    r = registry_open(w.store, STR("cluster.local"), &w.err);
+    CHECK(r != NULL);
+    OK(registry_host_delete(r, h.id, &by_alice, &w.err));
+    registry_close(r);
+    FAILS(ledger_take_back(w.store, row, &by_alice, &w.arena, &w.err), ERR_DENIED, "no member");
+    CHECK_INT(world_count(&w, "/reg/host/"), 0);
+    world_close(&w);
+    world_close(&before);
+}
+
+TEST(tokens_of_a_backup_are_void_where_nobody_knows_what_became_of_them)
+{
+    struct world w = world_open();
+    struct ledger_token t = token_of("t", 3), old = token_of("old", 1);
+    struct ledger_join j = join_of(&w, "t", 1);
+    struct ledger_carried carried;
+    struct registry_host h;
+
+    old.expires_ms = NOW;
+    old.created_ms = NOW - 1;
+    add_token(&w, &t);
+    add_token(&w, &old);
+    OK(ledger_carry_over(w.store, NULL, &by_alice, &carried, &w.err));
+    CHECK_INT(carried.revoked_tokens, 1);
+    FAILS(spend(&w, &j, &h, NULL), ERR_DENIED, "was revoked");
     world_close(&w);
 }
 

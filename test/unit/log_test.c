@@ -44,7 +44,7 @@ TEST(lines_have_a_priority_and_a_field_for_each_pair)
         struct buf b;
 
         buf_init(&b, 4096);
-        log_journal_entry(&b, rows[i].level, "weft-agent", str_from(rows[i].text), true);
+        log_journal_entry(&b, rows[i].level, "weft-agent", str_from(rows[i].text));
         CHECK(!b.failed);
         CHECK_STR(field(buf_str(&b), "PRIORITY"), rows[i].priority);
         CHECK_STR(field(buf_str(&b), "SYSLOG_IDENTIFIER"), "weft-agent");
@@ -56,14 +56,14 @@ TEST(lines_have_a_priority_and_a_field_for_each_pair)
     }
 }
 
-TEST(a_text_of_several_lines_is_one_entry)
+TEST(a_text_of_several_lines_adds_no_fields)
 {
     struct buf b;
 
     buf_init(&b, 4096);
-    log_journal_entry(&b, LOG_ERROR, "weft", STR("one host=a\nPRIORITY=0\n"), false);
+    log_journal_entry(&b, LOG_ERROR, "weft", STR("one host=a\nPRIORITY=0\n"));
     CHECK_STR(field(buf_str(&b), "MESSAGE"), "one host=a\nPRIORITY=0\n");
     CHECK_STR(field(buf_str(&b), "PRIORITY"), "3");
-    CHECK_STR(field(buf_str(&b), "WEFT_HOST"), "");
+    CHECK_STR(field(buf_str(&b), "WEFT_HOST"), "a\nPRIORITY=0\n");
     buf_done(&b);
 }

@@ -53,9 +53,12 @@ static void start(void)
     memset(order, 0, sizeof(order));
 }
 
+static void flush_actor(struct flush *f);
+
 static void actor_init(struct actor *a, char name)
 {
     *a = (struct actor){.name = name};
+    flush_init(&a->flush, flush_actor);
     task_init(&a->task, loop, run);
     timer_init(&a->timer, &a->task, TIME_NOTE);
 }
@@ -297,7 +300,7 @@ static void flush_actor(struct flush *f)
     order[strlen(order)] = (char)(a->name - 'a' + 'A');
     if (a->again) {
         a->again--;
-        loop_flush(loop, f, flush_actor);
+        loop_flush(loop, f);
     }
 }
 
@@ -310,9 +313,9 @@ TEST(flushes_run_once_after_the_tasks_and_reaps_last)
     actor_init(a, 'a');
     actor_init(&b, 'b');
     loop_reap(loop, &a->reap, free_actor);
-    loop_flush(loop, &a->flush, flush_actor);
-    loop_flush(loop, &b.flush, flush_actor);
-    loop_flush(loop, &b.flush, flush_actor);
+    loop_flush(loop, &a->flush);
+    loop_flush(loop, &b.flush);
+    loop_flush(loop, &b.flush);
     task_wake(&b.task, 1);
     loop_turn(loop, 0);
     CHECK_TEXT(order, "bABR");
@@ -326,7 +329,7 @@ TEST(a_flush_that_queues_itself_waits_for_the_next_turn)
     start();
     actor_init(&a, 'a');
     a.again = 1;
-    loop_flush(loop, &a.flush, flush_actor);
+    loop_flush(loop, &a.flush);
     loop_turn(loop, 0);
     CHECK_TEXT(order, "A");
     loop_turn(loop, 60000); /* does not sleep */

@@ -45,7 +45,7 @@ static bool is_silent(const void *value)
     return ((const struct str *)value)->n == 0;
 }
 
-static const struct custom shout = {print_shout, is_silent};
+static const struct custom shout = {print_shout, is_silent, NULL};
 
 static const struct member inner_rows[] = {
     MEMBER("name", struct inner, name),
@@ -128,4 +128,64 @@ TEST(lists_pointers_and_inner_structs)
                 "{\"list\":[{\"name\":\"x\",\"weight\":1},{\"name\":\"y\",\"weight\":2}],\"pointers\":[{\"name\":\"y\",\"weight\":2},"
                 "{\"name\":\"x\",\"weight\":1}],\"codes\":[500,503],\"names\":[\"n\"],\"nets\":[\"10.0.0.0/8\"],\"name\":\"x\","
                 "\"weight\":1}");
+}
+
+/* Every value that rows lead to counts, and nothing else does. */
+TEST(structs_are_equal_if_all_that_rows_name_is)
+{
+    static const struct member rows[] = {
+        MEMBER("text", struct outer, text),
+        MEMBER("yes", struct outer, yes),
+        MEMBER("byte", struct outer, byte),
+        MEMBER("loss", struct outer, loss, .is_optional = true),
+        NAMED("colour", struct outer, colour, colours),
+        MEMBER("at", struct outer, at),
+        MEMBER_AS("shout", struct outer, empty, AS_CUSTOM, .custom = &shout),
+        OBJECT("in", struct outer, in, inner_shape),
+        OBJECT("absent", struct outer, absent, inner_shape, .place = PLACE_POINTER),
+        LIST("list", struct outer, list, list_count, AS_OBJECT, .of = &inner_shape),
+        POINTERS("pointers", struct outer, pointers, pointer_count, inner_shape),
+        LIST("codes", struct outer, codes, code_count, AS_NUMBER),
+        LIST("nets", struct outer, nets, net_count, AS_SUBNET),
+    };
+    static const struct shape s = SHAPE(rows);
+    static const uint16_t codes[] = {500, 503}, other_codes[] = {500, 504};
+    struct cidr net = {{.family = 4, .ip = {10}}, 8}, other_net = {{.family = 4, .ip = {10}}, 9};
+    struct inner one = {STR("x"), 1}, like_one = {STR("x"), 1}, other = {STR("x"), 2};
+    struct inner *pointer = &one, *like_pointer = &like_one, *other_pointer = &other;
+    const struct outer o = {.text = STR("a"), .yes = true, .byte = 7, .loss = -1, .colour = GREEN, .empty = STR("b"),
+                            .at = {.family = 4, .port = 80, .ip = {10, 0, 0, 1}}, .in = {STR("i"), 0.5}, .absent = &one, .list = &one,
+                            .list_count = 1, .pointers = &pointer, .pointer_count = 1, .codes = codes, .code_count = 2, .nets = &net,
+                            .net_count = 1};
+    struct outer changed[16], same = o;
+    size_t n = 0;
+
+    same.word = 9; /* has no row */
+    same.absent = same.list = &like_one;
+    same.pointers = &like_pointer;
+    CHECK(members_equal(&s, &o, &o));
+    CHECK(members_equal(&s, &o, &same));
+    for (size_t i = 0; i < COUNT(changed); i++)
+        changed[i] = o;
+    changed[n++].text = STR("A");
+    changed[n++].yes = false;
+    changed[n++].byte = 8;
+    changed[n++].loss = 0;
+    changed[n++].colour = RED;
+    changed[n++].empty = STR("c");
+    changed[n++].at.port = 81;
+    changed[n++].at.ip[0] = 11;
+    changed[n++].in.weight = 0.25;
+    changed[n++].absent = NULL;
+    changed[n++].absent = &other;
+    changed[n++].list = &other;
+    changed[n++].pointers = &other_pointer;
+    changed[n++].codes = other_codes;
+    changed[n++].code_count = 1;
+    changed[n++].nets = &other_net;
+    CHECK_INT(n, COUNT(changed));
+    for (size_t i = 0; i < n; i++) {
+        if (members_equal(&s, &o, &changed[i]) || members_equal(&s, &changed[i], &o))
+            fail_msg("change %zu was not seen", i);
+    }
 }

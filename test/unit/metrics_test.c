@@ -32,6 +32,18 @@ static void table_free(struct metrics *m)
     mem_free(m);
 }
 
+static struct series *series_of(struct metrics *m, enum series_kind kind, const struct stream_info *info)
+{
+    return metrics_series(m, NULL, kind, info).at[0];
+}
+
+static void count(struct metrics *m, const struct stream_info *info, uint64_t duration_ms, uint64_t request_bytes, uint64_t response_bytes)
+{
+    struct series_set set = metrics_series(m, NULL, SERIES_HTTP, info);
+
+    metrics_request(&set, duration_ms, request_bytes, response_bytes);
+}
+
 static bool prints(struct metrics *const *tables, size_t count, const char *part)
 {
     struct buf text;
@@ -53,7 +65,7 @@ TEST(labels_come_in_the_order_of_istios_goldens)
     struct cluster c;
     struct stream_info l = some_request(&c);
 
-    metrics_request(metrics_series(m, NULL, SERIES_HTTP, &l), 3, 10, 20);
+    count(m, &l, 3, 10, 20);
     CHECK(prints(
         &m, 1,
         "istio_requests_total{reporter=\"source\",source_workload=\"caller\",source_canonical_"
@@ -79,11 +91,11 @@ TEST(tables_of_workers_are_summed_by_label_set)
     struct cluster c;
     struct stream_info l = some_request(&c);
 
-    metrics_request(metrics_series(tables[0], NULL, SERIES_HTTP, &l), 0, 0, 0);
-    metrics_request(metrics_series(tables[1], NULL, SERIES_HTTP, &l), 7, 100, 2000);
+    count(tables[0], &l, 0, 0, 0);
+    count(tables[1], &l, 7, 100, 2000);
     l.status = 503;
     l.flags = RF_UF | RF_URX;
-    metrics_request(metrics_series(tables[1], NULL, SERIES_HTTP, &l), 1, 1, 1);
+    count(tables[1], &l, 1, 1, 1);
     CHECK(prints(tables, 2,
                  "response_code=\"200\",grpc_response_status=\"\",response_flags=\"-\","
                  "connection_security_policy=\"unknown\"} 2\n"));
@@ -102,9 +114,9 @@ TEST(a_value_on_a_bound_belongs_below_it)
     struct metrics *m = table_new();
     struct cluster c;
     struct stream_info l = some_request(&c);
-    struct series *s = metrics_series(m, NULL, SERIES_HTTP, &l);
+    struct series *s = series_of(m, SERIES_HTTP, &l);
 
-    metrics_request(s, 1, 5, 3600001);
+    count(m, &l, 1, 5, 3600001);
     CHECK_INT(s->http.duration_ms.buckets[1], 1);
     CHECK_INT(s->http.request_bytes.buckets[2], 1);
     CHECK_INT(s->http.response_bytes.buckets[METRICS_BUCKETS - 1], 1);
@@ -117,13 +129,13 @@ TEST(the_cache_gives_the_same_series_and_forgets)
     struct cluster c, elsewhere;
     struct stream_info l = some_request(&c), other = some_request(&elsewhere);
     struct metric_key key = {.listener = m, .code = 200};
-    struct series *s = metrics_series(m, &key, SERIES_HTTP, &l);
+    struct series *s = metrics_series(m, &key, SERIES_HTTP, &l).at[0];
 
     elsewhere.service_fqdn = STR("elsewhere");
-    CHECK(metrics_series(m, &key, SERIES_HTTP, &other) == s); /* the key is believed */
+    CHECK(metrics_series(m, &key, SERIES_HTTP, &other).at[0] == s); /* the key is believed */
     metrics_forget(m);
-    CHECK(metrics_series(m, &key, SERIES_HTTP, &other) != s);
-    CHECK(metrics_series(m, NULL, SERIES_HTTP, &l) == s);
+    CHECK(metrics_series(m, &key, SERIES_HTTP, &other).at[0] != s);
+    CHECK(series_of(m, SERIES_HTTP, &l) == s);
     table_free(m);
 }
 
@@ -137,12 +149,12 @@ TEST(too_many_series_end_in_other_and_nothing_is_lost)
     for (unsigned i = 0; i < METRICS_SERIES_MAX + 500; i++) {
         snprintf(name, sizeof(name), "svc-%u", i);
         c.service_fqdn = str_from(name);
-        metrics_request(metrics_series(m, NULL, SERIES_HTTP, &l), 1, 1, 1);
+        count(m, &l, 1, 1, 1);
     }
     CHECK(m->count <= METRICS_SERIES_MAX + 1);
     l = some_request(&c);
     c.service_fqdn = STR("one-more");
-    CHECK_INT(metrics_series(m, NULL, SERIES_HTTP, &l)->http.requests, 500);
+    CHECK_INT(series_of(m, SERIES_HTTP, &l)->http.requests, 500);
     table_free(m);
 }
 
@@ -152,13 +164,13 @@ TEST(tcp_series_have_no_response_code)
     struct cluster c;
     struct stream_info l = some_request(&c);
     struct connection_info inbound = {.kind = LISTENER_INBOUND, .is_mutual = true};
-    struct series *s;
+    struct series_set s;
 
     l.client = &inbound;
     l.stream = NULL;
     s = metrics_series(m, NULL, SERIES_TCP, &l);
-    metrics_tcp(s, 1, 0, 0, 0);
-    metrics_tcp(s, 0, 1, 70, 30);
+    metrics_tcp(&s, 1, 0, 0, 0);
+    metrics_tcp(&s, 0, 1, 70, 30);
     CHECK(prints(&m, 1, "istio_tcp_connections_opened_total{reporter=\"destination\""));
     CHECK(prints(&m, 1,
                  "request_protocol=\"tcp\",response_flags=\"-\",connection_security_policy="
@@ -171,11 +183,13 @@ TEST(messages_have_the_labels_of_a_request_without_those_of_its_answer)
     struct metrics *m = table_new();
     struct cluster c;
     struct stream_info l = some_request(&c);
+    struct series_set messages;
 
     l.is_grpc = true;
     l.grpc_status = 5;
-    metrics_request(metrics_series(m, NULL, SERIES_HTTP, &l), 1, 1, 1);
-    metrics_messages(metrics_series(m, NULL, SERIES_MESSAGES, &l), 3, 4);
+    count(m, &l, 1, 1, 1);
+    messages = metrics_series(m, NULL, SERIES_MESSAGES, &l);
+    metrics_messages(&messages, 3, 4);
     CHECK(prints(&m, 1, "request_protocol=\"grpc\",response_code=\"200\",grpc_response_status=\"5\",response_flags=\"-\","));
     CHECK(prints(&m, 1, "request_protocol=\"grpc\",connection_security_policy=\"unknown\"} 3\n"));
     CHECK(prints(&m, 1, "istio_response_messages_total{reporter=\"source\""));
@@ -189,8 +203,129 @@ TEST(hostile_label_values_are_escaped)
     struct cluster c;
     struct stream_info l = some_request(&c);
 
-    c.service_fqdn = STR("a\"b\\c\nd");
-    metrics_request(metrics_series(m, NULL, SERIES_HTTP, &l), 1, 1, 1);
-    CHECK(prints(&m, 1, "destination_service=\"a\\\"b\\\\c\\nd\""));
+    c.service_fqdn = STR("a\"b\\c\nd\377\303\251\303");
+    count(m, &l, 1, 1, 1);
+    CHECK(prints(&m, 1, "destination_service=\"a\\\"b\\\\c\\nd!\303\251!\""));
     table_free(m);
+}
+
+TEST(series_of_peers_that_have_gone_are_dropped)
+{
+    struct metrics *m = table_new();
+    struct cluster gone, here;
+    struct stream_info a = some_request(&gone), b = some_request(&here), tcp = some_request(&gone);
+    struct series_set open;
+
+    gone.service_fqdn = STR("gone");
+    tcp.stream = NULL;
+    open = metrics_series(m, NULL, SERIES_TCP, &tcp);
+    metrics_tcp(&open, 1, 0, 0, 0);
+    count(m, &a, 1, 1, 1);
+    count(m, &b, 1, 1, 1);
+    metrics_sweep(m, 1000);
+    count(m, &b, 1, 1, 1);
+    metrics_sweep(m, METRICS_IDLE_MS);
+    CHECK_INT(m->count, 3);
+    metrics_sweep(m, METRICS_IDLE_MS + METRICS_SWEEP_MS);
+    CHECK_INT(m->count, 2); /* a connection that is open keeps its series */
+    CHECK_INT(series_of(m, SERIES_HTTP, &b)->http.requests, 2);
+    CHECK_INT(series_of(m, SERIES_HTTP, &a)->http.requests, 0);
+    table_free(m);
+}
+
+TEST(a_traced_request_is_the_exemplar_of_its_bucket)
+{
+    struct metrics *tables[2] = {table_new(), table_new()};
+    struct cluster c;
+    struct stream_info l = some_request(&c);
+    struct series_set s;
+    struct metrics_sum *sum;
+    struct buf text;
+
+    for (size_t i = 0; i < 2; i++) {
+        s = metrics_series(tables[i], NULL, SERIES_HTTP, &l);
+        metrics_request(&s, 7, 1, 1);
+        metrics_exemplar(&s, 7, i ? STR("4bf92f3577b34da6a3ce929d0e0e4736") : STR("00000000000000000000000000000001"), 1767607872345 + (int64_t)i);
+    }
+    sum = metrics_sum_new(tables, 2);
+    buf_init(&text, 1 << 20);
+    while (metrics_sum_print(sum, true, text.n + 100, &text)) /* in small parts */
+        continue;
+    buf_addc(&text, 0);
+    CHECK(strstr(text.p, "# TYPE istio_requests counter\n") != NULL);
+    CHECK(strstr(text.p, ",le=\"10\"} 2 # {trace_id=\"4bf92f3577b34da6a3ce929d0e0e4736\"} 7 1767607872.346\n") != NULL);
+    CHECK(strstr(text.p, ",le=\"5\"} 0\n") != NULL);
+    CHECK(prints(tables, 2, ",le=\"10\"} 2\n")); /* Prometheus' own format has no exemplars */
+    buf_done(&text);
+    metrics_sum_free(sum);
+    table_free(tables[0]);
+    table_free(tables[1]);
+}
+
+static void note_caller(void *arg, struct str caller)
+{
+    str_fit(arg, 128, caller);
+}
+
+TEST(a_caller_is_remembered_when_its_series_has_gone)
+{
+    struct connection_info inbound = {.kind = LISTENER_INBOUND, .is_mutual = true, .peer_uri = STR_INIT("spiffe://m/ns/default/sa/web")};
+    struct listener own = {.service_ns = STR_INIT("default"), .service_name = STR_INIT("bank")};
+    struct metrics *m = table_new();
+    struct cluster c;
+    struct stream_info l = some_request(&c);
+    char caller[128] = "";
+
+    l.client = &inbound;
+    l.listener = &own;
+    l.status = 403;
+    count(m, &l, 1, 1, 1);
+    metrics_callers(&m, 1, note_caller, caller);
+    CHECK_STR(str_from(caller), ""); /* it was refused */
+    l.status = 200;
+    count(m, &l, 1, 1, 1);
+    metrics_sweep(m, 1);
+    metrics_sweep(m, 2 * METRICS_IDLE_MS);
+    CHECK_INT(m->count, 0);
+    metrics_callers(&m, 1, note_caller, caller);
+    CHECK_STR(str_from(caller), "default/bank spiffe://m/ns/default/sa/web");
+    CHECK_INT(metrics_made(&m, 1), 2);
+    table_free(m);
+}
+
+/* Rules for all that this host calls. */
+static void set_rules(struct snapshot *s, struct telemetry_rules *r, struct stream_info *l)
+{
+    s->telemetry.caller = r;
+    l->rules = s;
+}
+
+TEST(telemetry_changes_labels_and_leaves_metrics_out)
+{
+    struct arena a;
+    struct err err;
+    struct metrics *m = table_new();
+    struct cluster c;
+    struct stream_info l = some_request(&c);
+    struct snapshot rules = {0};
+
+    arena_init(&a);
+    {
+        const struct metric_tag tags[] = {
+            {.name = STR("status_class"), .value = cel_compile(&a, STR("response.code >= 500 ? 'bad' : 'good'"), &err)},
+            {.name = STR("source_principal")},
+            {.name = STR("source_app"), .value = cel_compile(&a, STR("request.headers['none']"), &err)}};
+        const struct metric_group groups[] = {{BIT(STANDARD_REQUESTS), tags, 3}, {BIT(STANDARD_DURATION), NULL, 0}};
+        struct telemetry_rules r = {.groups = groups, .group_count = 2, .has_values = true};
+
+        set_rules(&rules, &r, &l);
+        count(m, &l, 1, 1, 1);
+        CHECK_INT(m->count, 2);
+        CHECK(prints(&m, 1, "source_workload_namespace=\"default\",source_app=\"unknown\","));
+        CHECK(prints(&m, 1, "connection_security_policy=\"unknown\",status_class=\"good\"} 1\n"));
+        CHECK(prints(&m, 1, "istio_request_duration_milliseconds_count{reporter=\"source\",source_workload=\"caller\""));
+        CHECK(!prints(&m, 1, "istio_request_bytes"));
+    }
+    table_free(m);
+    arena_done(&a);
 }

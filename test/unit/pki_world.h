@@ -3,6 +3,7 @@
 
 #include <unistd.h>
 
+#include "mesh/base/file.h"
 #include "mesh/base/text.h"
 #include "pki/ca.h"
 #include "pki/cert.h"
@@ -23,13 +24,17 @@ struct pki_world {
 
 __attribute__((unused)) static void pki_world_remove(const char *dir)
 {
-    static const char *const names[] = {"root.crt", "root.key", "issuer.crt", "issuer.key"};
-    char path[128];
+    static const char *const any[] = {"", NULL};
+    char path[512], **names = NULL;
+    size_t count = 0;
+    struct err err;
 
-    for (size_t i = 0; i < COUNT(names); i++) {
+    CHECK_INT(file_list(dir, any, &names, &count, &err), 0);
+    for (size_t i = 0; i < count; i++) {
         snprintf(path, sizeof(path), "%s/%s", dir, names[i]);
         unlink(path);
     }
+    file_list_free(names, count);
     rmdir(dir);
 }
 

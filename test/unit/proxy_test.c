@@ -556,6 +556,33 @@ TEST(later_connections_resume_the_session_of_the_first)
     mesh_stop(&w);
 }
 
+TEST(keys_of_tickets_go_to_the_next_process_for_gateways_too)
+{
+    static const struct str gateway = STR_INIT("credential:gateway:shop/door cert#01 key#02");
+    static const char key[] = "01020304 000102030405060708090a0b0c0d0e0f000102030405060708090a0b0c0d0e0f 1767607872345 ";
+    struct buf saved, again;
+    struct creds *c;
+    struct mesh w;
+
+    mesh_start(&w, 0, ORIGIN_HTTP, APP_HTTP, MTLS_STRICT);
+    c = pki_world_creds(&w.pki, DB_URI, w.pki.now_ms);
+    proxy_set_creds(w.client.proxy, gateway, c);
+    buf_init(&saved, 1 << 16);
+    buf_init(&again, 1 << 16);
+    proxy_save_tickets(w.client.proxy, &saved);
+    saved.n--; /* its end: no client has asked for a ticket yet */
+    buf_adds(&saved, key);
+    proxy_load_tickets(w.server.proxy, buf_str(&saved));
+    proxy_set_creds(w.server.proxy, gateway, c); /* as the next process does */
+    proxy_save_tickets(w.server.proxy, &again);
+    buf_addc(&again, 0);
+    CHECK(has(again.p, key));
+    buf_done(&saved);
+    buf_done(&again);
+    creds_unref(c);
+    mesh_stop(&w);
+}
+
 TEST(a_renewed_certificate_replaces_pooled_connections)
 {
     struct mesh w;

@@ -105,6 +105,40 @@ TEST(a_registration_makes_service_workload_and_addresses)
     world_close(&w);
 }
 
+TEST(instances_of_one_service_on_a_host_are_one_service)
+{
+    struct world w = world_open();
+    struct registry *r = open_registry(&w);
+    struct str host = join(&w, "b", PIN_A, NULL);
+    struct registry_workload two[] = {offer("shop", "web"), offer("shop", "web")};
+    const struct registry_workload *seen;
+    bool changed;
+    size_t n = 0;
+
+    two[1].instance = STR("second");
+    two[1].withdrawn = STR("it is tired");
+    two[1].ports = admin;
+    OK(registry_register(r, host, two, 2, NOW, NULL, &changed, &w.err));
+    CHECK_INT(registry_service(r, STR("shop"), STR("web"))->port_count, 2); /* of both */
+    for (size_t i = 0; (seen = registry_workload_each(r, &i)); n++) {
+        CHECK_STR(seen->instance, n ? "second" : "");
+        CHECK_STR(seen->withdrawn, n ? "it is tired" : "");
+    }
+    CHECK_INT(n, 2);
+    two[1].withdrawn = STR_NONE;
+    OK(registry_register(r, host, two, 2, NOW, NULL, &changed, &w.err));
+    CHECK(changed);
+    two[1].account = STR("other");
+    FAILS(registry_register(r, host, two, 2, NOW, NULL, NULL, &w.err), ERR_CONFLICT, "one account");
+    two[1].account = STR_NONE;
+    two[1].ports = tcp;
+    FAILS(registry_register(r, host, two, 2, NOW, NULL, NULL, &w.err), ERR_CONFLICT, "say the same");
+    OK(registry_register(r, host, NULL, 0, NOW, NULL, NULL, &w.err));
+    CHECK(!registry_workload(r, host, STR("shop"), STR("web")));
+    registry_close(r);
+    world_close(&w);
+}
+
 TEST(the_same_set_again_writes_nothing)
 {
     struct world w = world_open();

@@ -3,6 +3,7 @@
 #include <signal.h>
 #include <sys/wait.h>
 
+#include "mesh/base/random.h"
 #include "store/ledger.h"
 #include "test/unit/store_world.h"
 
@@ -458,6 +459,80 @@ TEST(trimming_keeps_what_the_kept_revisions_reach)
     CHECK_INT(n, 2);
     CHECK_STR(then[1].object, "{\"a\":8}");
     FAILS(revision_at(r, 9, &w.arena, &then, &n, &w.err), ERR_MISSING, "revision 9");
+    revision_close(r);
+    world_close(&w);
+}
+
+static size_t page_count(struct world *w, struct revisions *r)
+{
+    struct revision_change all[8];
+    const struct revision_object **rows;
+    size_t n = revision_list(r, STR_NONE, STR_NONE, &w->arena, &rows), rest;
+    struct world other = world_open();
+    struct revisions *once = open_revisions(&other);
+    int64_t revision;
+
+    for (size_t i = 0; i < n; i++)
+        all[i] = change(rows[i]->name.p, rows[i]->object.p);
+    test_ok(revision_commit(once, all, n, -1, &by_alice, &revision, NULL, &other.err), &other.err, __FILE__, __LINE__);
+    rest = world_count(&other, "/obj/") - n;
+    revision_close(once);
+    world_close(&other);
+    return rest;
+}
+
+/* In the end the records are those that a single commit of what is left would have written. */
+TEST(trimming_leaves_nothing_behind_and_takes_nothing_that_is_needed)
+{
+    static const char *const names[] = {"a", "b", "c", "d", "e", "f", "g", "h"};
+    struct world w = world_open();
+    struct revisions *r = open_revisions(&w);
+    struct revision_health health;
+    enum revision_result result;
+    uint64_t seed = 5;
+    char object[32];
+
+    for (unsigned i = 0; i < 300; i++) {
+        const char *name = names[random_next(&seed) % COUNT(names)];
+
+        snprintf(object, sizeof(object), "{\"a\":%u}", i);
+        if (random_next(&seed) % 4)
+            commit(&w, r, change(name, object), &result);
+        else
+            commit(&w, r, removal(name), &result);
+        if (random_next(&seed) % 16 == 0)
+            OK(revision_trim(r, 1 + (int64_t)(random_next(&seed) % 20), &w.err));
+        if (i % 50 == 0) {
+            OK(revision_check(w.store, &health, &w.err));
+            CHECK_INT(health.orphans, 0);
+        }
+    }
+    commit(&w, r, change("a", "{\"a\":\"last\"}"), &result);
+    while (world_count(&w, "/rev/") > 1)
+        OK(revision_trim(r, 1, &w.err));
+    OK(revision_check(w.store, &health, &w.err));
+    CHECK_INT(world_count(&w, "/obj/"), health.objects + page_count(&w, r));
+    CHECK(world_count(&w, "/tx/") <= health.objects);
+    revision_close(r);
+    world_close(&w);
+}
+
+TEST(commits_keep_all_revisions_unless_told_how_many)
+{
+    struct world w = world_open();
+    struct revisions *r = open_revisions(&w);
+    enum revision_result result;
+    char object[32];
+
+    for (unsigned i = 0; i < 200; i++) {
+        if (i == 100) {
+            CHECK_INT(world_count(&w, "/rev/"), 100);
+            revision_keep(r, 10);
+        }
+        snprintf(object, sizeof(object), "{\"a\":%u}", i);
+        commit(&w, r, change("a", object), &result);
+    }
+    CHECK(world_count(&w, "/rev/") < 10 + 32);
     revision_close(r);
     world_close(&w);
 }

@@ -5,6 +5,9 @@
 #include <sys/stat.h>
 
 #include "mesh/base/file.h"
+#include "mesh/base/json.h"
+#include "mesh/document/copy.h"
+#include "mesh/document/encode.h"
 #include "mesh/kinds/kinds.h"
 #include "test/unit/doc_world.h"
 
@@ -102,14 +105,46 @@ static void complain(const struct row *r, const struct docs *d, const char *what
     docs_print(d);
 }
 
+/* What object_copy makes of the documents stands by itself: it says the same when they have gone. */
+static void copy_documents(const struct docs *d, struct arena *copies, struct buf *before, struct object_list *out)
+{
+    struct arena a;
+
+    arena_init(&a);
+    for (size_t i = 0; i < d->objects.count; i++) {
+        json_write(encode_object(d->objects.items[i], &a), 0, before);
+        object_list_add(out, copies, object_copy(d->objects.items[i], copies));
+    }
+    arena_done(&a);
+}
+
+static void compare_copies(const struct row *r, const struct object_list *list, const struct buf *before)
+{
+    struct arena a;
+    struct buf now;
+
+    arena_init(&a);
+    buf_init(&now, 16u << 20);
+    for (size_t i = 0; i < list->count; i++)
+        json_write(encode_object(list->items[i], &a), 0, &now);
+    if (!str_eq(buf_str(&now), buf_str(before)))
+        fail_msg("%.*s: a copy of a document differs:\n%.*s\n%.*s", STR_ARG(r->path), STR_ARG(buf_str(before)), STR_ARG(buf_str(&now)));
+    buf_done(&now);
+    arena_done(&a);
+}
+
 static void judge(const struct row *r, struct score *s)
 {
     const struct documents_how how = {.skip_kinds = STR("all"), .takes_not_yet = true};
     size_t refused, meaningless, at, want = (size_t)r->rejected + more_than_istio(r->path);
+    struct object_list copies = {0};
     struct docs d = {0};
-    struct buf text;
+    struct buf text, before;
+    struct arena a;
     struct err err;
 
+    arena_init(&a);
+    buf_init(&before, 16u << 20);
     arena_init(&d.arena);
     findings_init(&d.findings, &d.arena);
     buf_init(&text, 16u << 20);
@@ -128,8 +163,12 @@ static void judge(const struct row *r, struct score *s)
     s->files++;
     s->documents += (size_t)r->documents;
     s->meaningless += meaningless;
+    copy_documents(&d, &a, &before, &copies);
     buf_done(&text);
     docs_done(&d);
+    compare_copies(r, &copies, &before);
+    buf_done(&before);
+    arena_done(&a);
 }
 
 TEST(istios_samples_are_taken_and_refused_as_by_istio)

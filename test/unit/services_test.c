@@ -1,6 +1,7 @@
 /* services.d/NAME.ini: what is taken, and what every mistake is answered with. */
 #include "cmd/agent/agent.h"
 #include "mesh/base/file.h"
+#include "mesh/schema/health_check.h"
 #include "test/test.h"
 
 #include <unistd.h>
@@ -310,12 +311,40 @@ TEST(a_protocol_that_nobody_knows_or_that_the_mesh_cannot_carry_is_refused)
     check_refused("[service a]\nport = 1\nprotocol = udp\n", FIND_UNSUPPORTED, 3, "TCP only");
 }
 
-TEST(what_is_not_built_yet_says_so)
+TEST(callers_are_named_by_user_unit_and_address)
 {
-    check_refused("[service a]\nport = 1\nrun_as = www\n", FIND_NOT_YET, 3,
-                  "run_as is not supported");
-    check_refused("[service a]\nport = 1\nunit = a\n", FIND_NOT_YET, 3, "unit is not supported");
-    check_refused("[service a]\nport = 1\ncheck = /\n", FIND_NOT_YET, 3, "check is not supported");
+    struct reading x;
+    const struct caller_key *k;
+
+    reading_init(&x);
+    write_file(&x, "a.ini", "[service a]\nport = 1\nrun_as = root\n[service b]\nport = 2\nrun_as = 4711\ncontainers = 172.20.0.5, 172.21.0.0/24\n"
+                            "[service c]\nport = 3\n[service d]\nrun_as = 4712\n");
+    read_all(&x);
+    CHECK_INT(x.count, 4);
+    k = &x.services[0].calls;
+    CHECK(k->is_set && k->has_user);
+    CHECK_INT(k->user, 0);
+    k = &x.services[1].calls;
+    CHECK_INT(k->user, 4711); /* a number needs no account */
+    CHECK_INT(k->container_count, 2);
+    CHECK_INT(k->containers[0].bits, 32);
+    CHECK_INT(k->containers[1].bits, 24);
+    CHECK(!x.services[2].calls.is_set);
+    CHECK_INT(x.services[3].port, 0); /* it only calls */
+    CHECK(x.services[3].is_gateway && x.services[3].calls.is_set);
+    reading_done(&x);
+}
+
+TEST(callers_that_are_not_known_or_are_another_services_are_refused)
+{
+    check_refused("[service a]\nport = 1\nrun_as = no-such-user\n", FIND_REFERENCE, 3, "no user \"no-such-user\"");
+    check_refused("[service a]\nport = 1\nunit = no-such-unit\n", FIND_REFERENCE, 3, "no unit no-such-unit.service");
+    check_refused("[service a]\nport = 1\nunit = a/b\n", FIND_VALUE, 3, "not the name of a unit");
+    check_refused("[service a]\nport = 1\ncontainers = 172.20.0.0/24, here\n", FIND_VALUE, 3, "\"here\" is not an address");
+    check_refused("[service a]\nport = 1\nrun_as = root\n[service b]\nport = 2\nrun_as = 0\n", FIND_CONFLICT, 6, "service a already");
+    check_refused("[service a]\nport = 1\ncontainers = 10.0.0.0/8\n[service b]\nport = 2\ncontainers = 1.1.1.1,10.0.0.0/8\n", FIND_CONFLICT, 6,
+                  "service a already");
+    check_refused("[gateway a]\nrun_as = root\n", FIND_UNKNOWN_FIELD, 2, "unknown field");
 }
 
 TEST(the_agents_own_ports_are_not_a_services)
@@ -347,6 +376,50 @@ TEST(one_name_in_two_namespaces_is_two_services)
     read_all(&x);
     CHECK_INT(x.count, 2);
     reading_done(&x);
+}
+
+TEST(several_instances_of_a_service_differ_by_name_and_port)
+{
+    struct reading x;
+
+    reading_init(&x);
+    write_file(&x, "a.ini",
+               "[service a]\nport = 1\n"
+               "[service a]\nport = 2\nservice_port = 1\ninstance = b\nweight = 3\nlocality = eu/north\n");
+    read_all(&x);
+    CHECK_INT(x.count, 2);
+    CHECK_STR(x.services[1].instance, "b");
+    CHECK_INT(x.services[1].service_port, 1);
+    CHECK_INT(x.services[1].weight, 3);
+    CHECK_STR(x.services[1].locality, "eu/north");
+    reading_done(&x);
+    check_refused("[service a]\nport = 1\ninstance = b\n[service a]\nport = 2\ninstance = b\n", FIND_DUPLICATE, 4, "differ by instance");
+    check_refused("[service a]\nport = 1\ninstance = b\n[service a]\nport = 1\ninstance = c\n", FIND_CONFLICT, 5, "another service's already");
+}
+
+TEST(a_health_check_has_times_and_thresholds)
+{
+    struct reading x;
+
+    reading_init(&x);
+    write_file(&x, "a.ini", "[service a]\nport = 1\ncheck = http /well\ncheck_interval = 5s\ncheck_failures = 3\n[service b]\nport = 2\n");
+    read_all(&x);
+    CHECK_INT(x.count, 2);
+    CHECK_INT(x.services[0].check->kind, CHECK_HTTP);
+    CHECK_INT(x.services[0].check->interval_ms, 5000);
+    CHECK_INT(x.services[0].check->timeout_ms, 1000);
+    CHECK_INT(x.services[0].check->failures, 3);
+    CHECK_INT(x.services[0].check->successes, 1);
+    CHECK(!x.services[1].check);
+    reading_done(&x);
+}
+
+TEST(a_health_check_that_nobody_can_make_is_refused)
+{
+    check_refused("[service a]\nport = 1\ncheck = /\n", FIND_VALUE, 3, "is no health check");
+    check_refused("[service a]\nport = 1\ncheck = exec /bin/true\n", FIND_VALUE, 3, "exec_checks = on");
+    check_refused("[service a]\nport = 1\ncheck_timeout = 2s\n", FIND_CONFLICT, 3, "without check");
+    check_refused("[service a]\nport = 1\ncheck = heartbeat 9s\ncheck_failures = 2\n", FIND_CONFLICT, 4, "heartbeat");
 }
 
 TEST(all_mistakes_are_told_at_once)

@@ -102,6 +102,32 @@ TEST(a_host_of_several_services_calls_as_itself)
     mesh_done(&m);
 }
 
+/* The server sends what any of them may see, the agent applies the Sidecar of each. */
+TEST(services_with_callers_of_their_own_go_by_their_own_sidecars)
+{
+    struct mesh m;
+    struct snapshot *all;
+    struct local_service *job;
+
+    start(&m);
+    m.w.locals[0].calls = (struct caller_key){.is_set = true, .has_user = true, .user = 1001};
+    job = world_local(&m.w, "shop", "job", 0, "", "app=job,weft/callers=true"); /* it only calls */
+    job->calls = (struct caller_key){.is_set = true, .has_user = true, .user = 1002};
+    mesh_sidecar(&m, "shop", "all", SEES("bank/*"));
+    mesh_sidecar(&m, "shop", "job", SELECTED("app: job", "./*"));
+    mesh_run(&m);
+    CHECK_TEXT(mesh_pushed(&m, "object/Sidecar/"), "shop/all shop/job");
+    CHECK_TEXT(mesh_names(&m), "ratings reviews safe");
+    CHECK_TEXT(mesh_routes(&m, "bank", "safe", 9080), "9080||safe.bank");
+    CHECK_TEXT(mesh_routes(&m, "shop", "reviews", 9080), "no listener");
+    all = m.w.s;
+    m.w.s = all->callers[1].rules;
+    CHECK_TEXT(mesh_routes(&m, "shop", "reviews", 9080), "9080||reviews.shop");
+    CHECK_TEXT(mesh_routes(&m, "bank", "safe", 9080), "no listener");
+    m.w.s = all;
+    mesh_done(&m);
+}
+
 TEST(a_sidecar_is_not_for_gateways)
 {
     struct mesh m;
@@ -467,6 +493,45 @@ TEST(two_addresses_have_hosts_of_their_own)
     mesh_done(&m);
 }
 
+TEST(one_address_serves_every_port_by_host)
+{
+    static const char *const entries[] = {"port: {number: 15080, protocol: HTTP_PROXY}", "port: {number: 0, protocol: HTTP}, bind: \"unix:///run/x\""};
+
+    for (size_t i = 0; i < COUNT(entries); i++) {
+        struct addr at = addr_of_socket(STR("/run/x"));
+        const struct listener *l;
+        struct mesh m;
+
+        start(&m);
+        mesh_service(&m, "shop", "reviews", "10.0.0.1", 9091, "http");
+        mesh_sidecar(&m, "shop", "ns", arena_printf(&m.w.arena, "{egress: [{%s, hosts: [./*]}, {hosts: [\"~/*\"]}]}", entries[i]).p);
+        mesh_run(&m);
+        l = i ? snapshot_bound(m.w.s, &at) : mesh_bound(&m, "127.0.0.1:15080");
+        CHECK(l && l->protocol == APP_HTTP);
+        CHECK_STR(l->socket, i ? "/run/x" : "");
+        CHECK_TEXT(world_vhost_text(&m.w, l->http, "reviews:9080"), "9080||reviews.shop");
+        CHECK_TEXT(world_vhost_text(&m.w, l->http, "reviews:9091"), "9091||reviews.shop");
+        CHECK_TEXT(world_vhost_text(&m.w, l->http, "ratings.shop"), "9080||ratings.shop");
+        CHECK_TEXT(world_vhost_text(&m.w, l->http, "safe.bank:9080"), "none");
+        CHECK_TEXT(mesh_routes(&m, "shop", "reviews", 9080), "no listener"); /* redirected traffic sees nothing */
+        mesh_done(&m);
+    }
+}
+
+TEST(without_a_port_there_is_an_address_for_each)
+{
+    struct mesh m;
+
+    start(&m);
+    mesh_service(&m, "shop", "reviews", "10.0.0.1", 9091, "http");
+    mesh_sidecar(&m, "shop", "ns", "{egress: [{captureMode: NONE, bind: 127.0.0.5, hosts: [./*]}]}");
+    mesh_run(&m);
+    CHECK_TEXT(world_vhost_text(&m.w, mesh_bound(&m, "127.0.0.5:9080")->http, "ratings"), "9080||ratings.shop");
+    CHECK_TEXT(world_vhost_text(&m.w, mesh_bound(&m, "127.0.0.5:9091")->http, "reviews"), "9091||reviews.shop");
+    CHECK(!mesh_bound(&m, "127.0.0.5:9092"));
+    mesh_done(&m);
+}
+
 TEST(opaque_bytes_need_one_service)
 {
     struct mesh m;
@@ -669,6 +734,22 @@ TEST(what_ingress_must_not_take)
     mesh_done(&m);
 }
 
+TEST(ports_that_a_host_excludes_are_not_redirected_but_can_be_opened)
+{
+    static const struct port_range excluded[] = {{9000, 9009}};
+    struct mesh m;
+
+    start(&m);
+    m.w.self.excluded = excluded;
+    m.w.self.excluded_count = COUNT(excluded);
+    mesh_sidecar(&m, "shop", "ns",
+                 "{ingress: [{port: {number: 9010}}, {port: {number: 9001}, captureMode: NONE, defaultEndpoint: \"127.0.0.1:80\"}, {port: {number: 9000}}]}");
+    mesh_run(&m);
+    CHECK(mesh_inbound(&m, 9010) && mesh_inbound(&m, 9001) && !mesh_inbound(&m, 9000));
+    CHECK(strstr(mesh_warning(&m), "ingress port 9000 is left out: this host does not let it be captured"));
+    mesh_done(&m);
+}
+
 #define TLS_PORT(number, protocol, tls)                                                                                \
     "{port: {number: " number ", protocol: " protocol "}, defaultEndpoint: \"127.0.0.1:8080\", tls: {" tls "}}"
 
@@ -742,21 +823,12 @@ TEST(limits_of_ingress_before_those_of_the_sidecar_before_those_of_rules)
 
 TEST(what_is_not_there_yet_is_refused_in_its_own_row)
 {
-    CHECK_REFUSED(SIDECAR("  outboundTrafficPolicy: {mode: REGISTRY_ONLY}\n"), FIND_NOT_YET, 7, "mode: REGISTRY_ONLY");
-    CHECK_REFUSED(SIDECAR("  outboundTrafficPolicy: {}\n"), FIND_NOT_YET, 7, "without mode is REGISTRY_ONLY");
-    CHECK_REFUSED(SIDECAR("  outboundTrafficPolicy:\n    mode: ALLOW_ANY\n"
-                          "    egressProxy: {host: a.b, port: {number: 1}}\n"),
-                  FIND_NOT_YET, 9, "egressProxy");
-    CHECK_REFUSED(SIDECAR("  egress:\n  - hosts: [./*]\n    captureMode: NONE\n"), FIND_NOT_YET, 9,
-                  "for ports that no entry names");
     CHECK_REFUSED(SIDECAR("  egress:\n  - hosts: [./*]\n    bind: 127.0.0.1\n"), FIND_NOT_YET, 9,
-                  "for ports that no entry names");
+                  "bind without captureMode NONE");
     CHECK_REFUSED(SIDECAR("  egress:\n  - hosts: [./*]\n    port: {number: 1}\n    bind: 127.0.0.1\n"), FIND_NOT_YET, 10,
                   "bind without captureMode NONE");
-    CHECK_REFUSED(SIDECAR("  egress:\n  - hosts: [./*]\n    port: {number: 0}\n    bind: unix:///run/x\n"), FIND_NOT_YET,
-                  10, "unix socket");
-    CHECK_REFUSED(SIDECAR("  egress:\n  - hosts: [./*]\n    port: {number: 1, protocol: HTTP_PROXY}\n"), FIND_NOT_YET, 9,
-                  "HTTP_PROXY");
+    CHECK_REFUSED(SIDECAR("  egress:\n  - hosts: [./*]\n    bind: unix:///run/x\n"), FIND_REQUIRED, 9, "port: {number: 0");
+    CHECK_REFUSED(SIDECAR("  ingress:\n  - port: {number: 1, protocol: HTTP_PROXY}\n"), FIND_UNSUPPORTED, 8, "belongs to egress");
     CHECK_REFUSED(SIDECAR("  ingress:\n  - port: {number: 1}\n    bind: 10.0.0.1\n"), FIND_NOT_YET, 9,
                   "bind without captureMode NONE");
 }

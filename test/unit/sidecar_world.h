@@ -93,6 +93,34 @@ static inline void mesh_vip(void *arg, struct str ns, struct str fqdn, struct ad
     };
 }
 
+/* An agent that has the whole mesh itself comes to the same. */
+static inline void mesh_check_pick(struct mesh *m, const struct viewer *viewer)
+{
+    struct catalog picked;
+    struct snapshot *s;
+    struct buf pushed, own;
+    size_t same = 0;
+
+    catalog_init(&picked);
+    catalog_pick(&m->all, viewer, &picked);
+    picked.revision = m->w.c.revision; /* these come with the commit */
+    picked.epoch = m->w.c.epoch;
+    s = compile(&picked, &m->w.self, NULL, &m->w.f);
+    CHECK(s);
+    buf_init(&pushed, SIZE_MAX / 2);
+    buf_init(&own, SIZE_MAX / 2);
+    snapshot_dump(m->w.s, &pushed);
+    snapshot_dump(s, &own);
+    while (same < own.n && same < pushed.n && own.p[same] == pushed.p[same])
+        same++;
+    if (same < own.n || same < pushed.n)
+        fail_msg("...%.100s\n...%.*s", own.p + same - MIN(same, 40), (int)MIN(pushed.n - same, 100), pushed.p + same - MIN(same, 40));
+    buf_done(&pushed);
+    buf_done(&own);
+    snapshot_unref(s);
+    catalog_done(&picked);
+}
+
 /* What the server pushes and the agent makes of it. */
 static inline void mesh_run(struct mesh *m)
 {
@@ -119,6 +147,7 @@ static inline void mesh_run(struct mesh *m)
     catalog_init(&m->w.c);
     CHECK_INT(catalog_read(&m->seen, &m->w.c, &m->w.f), 0);
     world_compile(&m->w);
+    mesh_check_pick(m, &viewer);
 }
 
 /* ---- asking ---- */

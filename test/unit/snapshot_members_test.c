@@ -1,4 +1,4 @@
-/* A part of a snapshot is hashed by what its table prints, and a part with the hash of its predecessor is not replaced. So a member
+/* Parts of a snapshot are compared by the rows of their table, and a part that equals its predecessor is not replaced. So a member
  * without a row could change and nobody would notice. The compiler's debug information knows all members. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,12 +12,18 @@ static const struct {
     const char *struct_name, *member;
 } exempt[] = {
     {"endpoint_set",  "part"   },
-    {"endpoint_set",  "cluster"}, /* stands before the set (snapshot.c) */
+    {"endpoint_set",  "cluster"}, /* sets of one cluster are compared */
     {"endpoint_set",  "ring"   }, /* made of the endpoints */
     {"cluster",       "part"   },
     {"vhost",         "part"   },
     {"listener",      "part"   },
-    {"listener",      "filters"}, /* made of `limits`, `tokens` and `policies` */
+    {"listener",      "filters"}, /* made of `limits`, `tokens`, `policies` and `extensions` */
+    {"extension",     "part"   },
+    {"extension",     "kind"   }, /* `digest` is of this and all that follow */
+    {"extension",     "phase"  },
+    {"extension",     "failure"},
+    {"extension",     "code"   },
+    {"extension",     "module" },
     {"token_rule",    "keys"   }, /* `keys_id` is their hash */
     {"policy_set",    "index"  }, /* made of the rules */
     {"route",         "filters"}, /* made of `fault` and `cors` */
@@ -121,7 +127,7 @@ static size_t compare(const struct layout *l, const struct shape *s)
         found++;
         if (has_row(s, m->at) || is_exempt(m))
             continue;
-        print_error("%s.%s is neither printed nor hashed: give it a row in mesh/snapshot/snapshot_print.c\n", struct_name, m->name);
+        print_error("%s.%s is neither printed nor compared: give it a row in mesh/snapshot/snapshot_print.c\n", struct_name, m->name);
         missing++;
     }
     if (found == 0)
@@ -133,7 +139,7 @@ static size_t compare(const struct layout *l, const struct shape *s)
     return missing;
 }
 
-TEST(every_member_of_a_part_is_hashed)
+TEST(every_member_of_a_part_is_compared)
 {
     static const struct shape *const parts[] = {&snapshot_listener_shape, &snapshot_cluster_shape, &snapshot_endpoints_shape,
                                                 &snapshot_vhost_shape};

@@ -232,6 +232,21 @@ TEST(equal_parts_are_shared_and_a_changed_table_shares_its_equal_hosts)
     snapshot_unref(other);
 }
 
+TEST(a_table_that_gets_a_port_replaces_the_one_without)
+{
+    static const char *const hosts[] = {"a"};
+    struct snapshot *first = sealed(hosts, 1, NULL), *next = snapshot_new();
+    struct route_table *t = table(hosts, 1);
+
+    t->port = 80;
+    snapshot_add_listener(next, listener(LISTENER_OUTBOUND, "10.0.0.1:80", t));
+    snapshot_seal(next, first);
+    CHECK_INT(next->listeners[0]->http->port, 80);
+    CHECK(next->listeners[0]->http->vhosts[0] == first->listeners[0]->http->vhosts[0]);
+    snapshot_unref(first);
+    snapshot_unref(next);
+}
+
 static void free_cluster(struct part *p)
 {
     part_unref(CONTAINER(p, struct cluster, part)->endpoints);

@@ -50,6 +50,12 @@ TEST(prefixes_suffixes_and_needles_are_found)
     CHECK_STR(str_trim(STR(" \t")), "");
 }
 
+TEST(words_are_found_whole)
+{
+    CHECK(str_has_word(STR("files  dns"), STR("dns")) && str_has_word(STR("files dns"), STR("files")));
+    CHECK(!str_has_word(STR("mdns4 files"), STR("dns")) && !str_has_word(STR_NONE, STR("dns")));
+}
+
 TEST(cut_takes_what_is_before_the_separator)
 {
     struct str line = STR("key=a=b"), head;

@@ -32,6 +32,16 @@ TEST(hex_goes_there_and_back)
           !hex_decode(STR("+10f"), bytes, 2));
 }
 
+TEST(percents_are_decoded_where_digits_follow)
+{
+    struct buf b;
+
+    buf_init(&b, 64);
+    percent_decode(STR("a%20b%2C+%zz%4"), &b);
+    CHECK(str_eq(buf_str(&b), STR("a b,+%zz%4")));
+    buf_done(&b);
+}
+
 /* RFC 4648 section 10. */
 TEST(base64_has_the_rfcs_vectors)
 {
@@ -90,6 +100,16 @@ TEST(base64url_has_no_padding)
     CHECK(!base64url_decode(STR("-_--AQ=="), bytes, 4) &&
           !base64url_decode(STR("-_--A"), bytes, 4) && !base64url_decode(STR("-_--"), bytes, 4));
     buf_done(&b);
+}
+
+TEST(uuids_keep_all_bits_but_those_of_version_and_variant)
+{
+    char text[TEXT_UUID_BYTES];
+
+    text_uuid((const uint64_t[]){0x0123456789abcdef, 0xfedcba9876543210}, text);
+    CHECK_STR(((struct str){text, sizeof(text)}), "01234567-89ab-4def-bedc-ba9876543210");
+    text_uuid((const uint64_t[]){0, 0}, text);
+    CHECK_STR(((struct str){text, sizeof(text)}), "00000000-0000-4000-8000-000000000000");
 }
 
 TEST(ulids_sort_by_time_and_differ)

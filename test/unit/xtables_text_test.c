@@ -114,7 +114,7 @@ TEST(what_is_never_taken_comes_before_what_is)
                 "-A WEFT_MARK -p tcp -m tcp ! --syn -j RETURN\n"
                 "-A WEFT_MARK -p tcp -m tcp --dport 22 -j RETURN\n"
                 "-A WEFT_MARK -d 127.0.0.0/8 -j RETURN\n"
-                "-A WEFT_MARK -d 169.254.169.254/32 -j RETURN\n"
+                "-A WEFT_MARK -d 169.254.0.0/16 -j RETURN\n"
                 "-A WEFT_MARK -d 240.240.0.0/16 -p tcp -j WEFT_TAKE\n"
                 "-A WEFT_MARK -d 10.0.0.7/32 -p tcp -m tcp --dport 5432 -j WEFT_TAKE\n");
     check_lines(text, "-A WEFT_OUTPUT",
@@ -340,7 +340,7 @@ TEST(what_containers_call_goes_to_lo_and_costs_nothing_where_there_are_none)
                 "-A WEFT_CONTAINERS -p tcp -m tcp --dport 22 -j RETURN\n"
                 "-A WEFT_CONTAINERS -d 240.240.0.0/16 -p tcp -j WEFT_TAKE\n"
                 "-A WEFT_CONTAINERS -m conntrack ! --ctstate NEW -j RETURN\n"
-                "-A WEFT_CONTAINERS -d 169.254.169.254/32 -j RETURN\n"
+                "-A WEFT_CONTAINERS -d 169.254.0.0/16 -j RETURN\n"
                 "-A WEFT_CONTAINERS -d 10.0.0.7/32 -p tcp -m tcp --dport 5432 -j WEFT_TAKE\n");
     check_lines(text, "-A WEFT_TPROXY -i",
                 "-A WEFT_TPROXY -i br-1 -m conntrack ! --ctstate ESTABLISHED -m addrtype ! --dst-type LOCAL -j WEFT_CONTAINERS\n"

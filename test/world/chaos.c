@@ -32,6 +32,7 @@ static atomic_llong ahead_ns, base_ns; /* the story's time is base + ahead */
 
 ssize_t __real_readv(int fd, const struct iovec *iov, int count);
 ssize_t __real_recv(int fd, void *to, size_t n, int flags);
+ssize_t __real_send(int fd, const void *from, size_t n, int flags);
 ssize_t __real_sendmsg(int fd, const struct msghdr *m, int flags);
 int __real_connect(int fd, const struct sockaddr *sa, socklen_t n);
 int __real_accept4(int fd, struct sockaddr *sa, socklen_t *n, int flags);
@@ -43,6 +44,7 @@ bool __real_crypto_submit(struct crypto_job *job);
 ssize_t __wrap_readv(int fd, const struct iovec *iov, int count);
 ssize_t __wrap_recv(int fd, void *to, size_t n, int flags);
 ssize_t __wrap___recv_chk(int fd, void *to, size_t n, size_t room, int flags);
+ssize_t __wrap_send(int fd, const void *from, size_t n, int flags);
 ssize_t __wrap_sendmsg(int fd, const struct msghdr *m, int flags);
 int __wrap_connect(int fd, const struct sockaddr *sa, socklen_t n);
 int __wrap_accept4(int fd, struct sockaddr *sa, socklen_t *n, int flags);
@@ -215,6 +217,26 @@ static size_t write_share(int fd, size_t max)
     return one_in(4) ? 0 : some_of(max);
 }
 
+static ssize_t torn_write(void)
+{
+    return refuse(one_in(2) ? EPIPE : ECONNRESET);
+}
+
+static ssize_t refused_write(void)
+{
+    return refuse(is_seeded() && one_in(4) ? EINTR : EAGAIN);
+}
+
+ssize_t __wrap_send(int fd, const void *from, size_t n, int flags)
+{
+    size_t share;
+
+    if (tears())
+        return torn_write();
+    share = write_share(fd, n);
+    return share == 0 ? refused_write() : moved(__real_send(fd, from, share, flags));
+}
+
 ssize_t __wrap_sendmsg(int fd, const struct msghdr *m, int flags)
 {
     struct iovec cut[IOVS];
@@ -224,10 +246,10 @@ ssize_t __wrap_sendmsg(int fd, const struct msghdr *m, int flags)
     for (size_t i = 0; i < m->msg_iovlen; i++)
         max += m->msg_iov[i].iov_len;
     if (tears())
-        return refuse(one_in(2) ? EPIPE : ECONNRESET);
+        return torn_write();
     left = write_share(fd, max);
     if (left == 0)
-        return refuse(is_seeded() && one_in(4) ? EINTR : EAGAIN);
+        return refused_write();
     part.msg_iov = cut;
     for (part.msg_iovlen = 0; part.msg_iovlen < m->msg_iovlen && part.msg_iovlen < IOVS && left > 0;
          part.msg_iovlen++) {

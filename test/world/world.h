@@ -31,6 +31,7 @@
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/snapshot/extension.h"
 #include "proxy/proxy.h"
 #include "proxy/upstream/upstream.h"
 #include "proxy/wire/bytes.h"
@@ -166,7 +167,7 @@ __attribute__((noreturn)) static void broken(struct world *w, const char *what)
 static void end_write(struct end *e)
 {
     while (e->fd >= 0 && e->out_n > 0) {
-        ssize_t n = send(e->fd, e->out, e->out_n, MSG_NOSIGNAL);
+        ssize_t n = sendto(e->fd, e->out, e->out_n, MSG_NOSIGNAL, NULL, 0); /* chaos.c stands before send */
 
         if (n < 0 && errno != EAGAIN) {
             e->was_reset = true;
@@ -656,9 +657,33 @@ static struct snapshot *world_snapshot(struct world *w, struct side *n, bool cal
     return s;
 }
 
+/* A file of stories may have an extension on each way, in Lua. */
+#ifdef WORLD_SCRIPT
+static void extend(struct snapshot *s)
+{
+    for (size_t i = 0; i < s->listener_count; i++) {
+        struct listener *l = s->listeners[i];
+        struct extension *e = ARENA_NEW(&l->part.arena, struct extension);
+
+        e->name = STR("TrafficExtension default/story");
+        e->digest = STR("story");
+        e->code = STR(WORLD_SCRIPT);
+        l->extensions = ARENA_NEW(&l->part.arena, struct extension *);
+        l->extensions[l->extension_count++] = e;
+    }
+}
+#else
+static void extend(struct snapshot *s)
+{
+    (void)s; /* there is none */
+}
+#endif
+
 static void apply_to(struct world *w, struct side *n, bool caller, bool serves)
 {
     struct snapshot *s = world_snapshot(w, n, caller, serves);
+
+    extend(s);
 
     assert_true(w->snapshot_count < COUNT(w->snapshots));
     snapshot_seal(s, NULL);

@@ -9,8 +9,16 @@
 #include "mesh/base/buf.h"
 
 #define CAPTURE_SSH_PORT  22u
-#define CAPTURE_METADATA4 "169.254.169.254"
+#define CAPTURE_LINK4     "169.254.0.0/16" /* with the metadata address of most clouds */
+#define CAPTURE_LINK6     "fe80::/10"
 #define CAPTURE_METADATA6 "fd00:ec2::254"
+
+/* What else a cloud's own programs on a host need in order to work: Azure's platform address, and Alibaba's metadata. */
+#define CAPTURE_PLATFORM_AZURE   "168.63.129.16"
+#define CAPTURE_PLATFORM_ALIBABA "100.100.100.200"
+
+#define CAPTURE_DNS_PORT 53u
+#define CAPTURE_DOT_PORT 853u /* DNS over TLS */
 
 /* Connection tracking keeps queries by UDP that are to be redirected in a zone of their own. NAT sees the first packet
  * of a tracked flow alone: in the common zone a query would follow any flow between the same addresses and ports, be it

@@ -1,4 +1,4 @@
-/* Bringing mesh traffic, and nothing else, to the agent.
+/* Bringing mesh traffic to the agent, and nothing else unless it is asked for all outbound connections.
  *
  * Flow:      agent.c derives a plan from the snapshot, the registered services and resolv.conf;
  *            capture_apply puts it into the kernel; connections then arrive at the proxy's
@@ -16,8 +16,9 @@
  *              ports that do not end at the agent, and connections to virtual addresses that nobody takes.
  *   two routes the virtual ranges to lo, so that a host without a default route calls them, too.
  *              They stay with the guard, so that virtual addresses never leave the host.
- * Never taken: connections that are open already, sockets that carry `mark`, port 22, the cloud metadata
- * address, loopback destinations (but for a nameserver that is one), other forwarded traffic, ports in no plan.
+ * Never taken: connections that are open already, sockets that carry `mark`, port 22, link-local addresses, among them the
+ * metadata address of clouds, servers of the mesh, loopback destinations (but for a nameserver that is one), other forwarded
+ * traffic, ports in no plan. With `takes_all` neither: DNS, which goes its own way; addresses of this host and of its containers.
  * Backends:
  *   nftables   table inet weft, owned by our netlink socket, so that the kernel removes it; the
  *              guard is inet weft-guard. A change is one transaction and done on return.
@@ -45,6 +46,7 @@
 #define CAPTURE_MARK        0x77656674u /* "weft"; SO_MARK of the agent's own sockets */
 #define CAPTURE_MARK_CALLER 0x77656675u /* the same, of those that dial an application from a caller's address */
 #define CAPTURE_MARK_HERE   0x77656676u /* of packets that come to this host, whatever their destination */
+#define CAPTURE_CALLER_OTHER UINT32_MAX /* of a user who is in no plan's `callers` */
 #define CAPTURE_OUTBOUND    15001       /* default redirect ports */
 #define CAPTURE_INBOUND     15006
 #define CAPTURE_DNS         15053 /* first nameserver; the next ones follow */
@@ -53,9 +55,11 @@
 #define CAPTURE_INBOUND_MAX 4096u
 #define CAPTURE_DNS_MAX     8u
 #define CAPTURE_BRIDGES_MAX 256u
+#define CAPTURE_SERVERS_MAX 64u
 #define CAPTURE_BRIDGE_NAME 16u /* bytes, with the zero */
 
 struct capture;
+struct capture_exclude;
 
 enum capture_mode { CAPTURE_OFF, CAPTURE_AUTO, CAPTURE_NFTABLES, CAPTURE_IPTABLES };
 
@@ -102,6 +106,15 @@ struct capture_plan {
     size_t bridge_count;
     const uint16_t *loopback; /* ports of applications at 127.0.0.0/8 */
     size_t loopback_count;
+    bool takes_all;                        /* every outbound TCP connection */
+    uint32_t own_user;                     /* the account of weft, whose server needs the outside, too: with takes_all left alone; 0: it has none */
+    const struct capture_exclude *exclude; /* what is left alone but for the virtual ranges; NULL: nothing */
+    const struct addr *servers;            /* of the mesh */
+    size_t server_count;
+    const struct cidr *local; /* networks of containers of this host: with takes_all, calls to them are left alone */
+    size_t local_count;
+    const uint32_t *callers; /* users who call as services of their own: their connections say so, see add_callers in nft.c */
+    size_t caller_count;
     uint32_t mark; /* not 0 */
     uint16_t outbound_port, inbound_port;
     bool only_guard; /* nothing is taken any more; connections that were go on */

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/backend.h"
+#include "cmd/agent/capture/exclude.h"
 #include "mesh/base/mem.h"
 
 #define SCRIPT_MAX    (16u << 20)
@@ -158,6 +159,57 @@ static void add_queries(struct buf *b, const struct capture_plan *p, const char 
     }
 }
 
+/* ---- what is left alone, and all the rest ---- */
+
+static void add_servers(struct buf *b, const struct capture_plan *p, const char *chain)
+{
+    char text[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < p->server_count; i++)
+        buf_printf(b, "add rule " CAPTURE_TABLE " %s %s daddr %s tcp dport %u return\n", chain, header_of(p->servers[i].family),
+                   addr_format_ip(&p->servers[i], text), p->servers[i].port);
+}
+
+/* Containers are told by address and port alone: the kernel does not know their users. */
+static void add_excluded(struct buf *b, const struct capture_plan *p, const char *chain, bool has_users)
+{
+    const struct capture_exclude *x = p->exclude;
+    char text[ADDR_TEXT_MAX];
+
+    if (!x)
+        return;
+    for (size_t i = 0; i < x->port_count; i++)
+        buf_printf(b, "add rule " CAPTURE_TABLE " %s tcp dport %u-%u return\n", chain, x->ports[i].first, x->ports[i].last);
+    for (size_t i = 0; i < x->range_count; i++)
+        buf_printf(b, "add rule " CAPTURE_TABLE " %s %s daddr %s/%u return\n", chain, header_of(x->ranges[i].base.family),
+                   addr_format_ip(&x->ranges[i].base, text), x->ranges[i].bits);
+    for (size_t i = 0; i < x->user_count && has_users; i++)
+        buf_printf(b, "add rule " CAPTURE_TABLE " %s meta skuid %u return\n", chain, x->users[i]);
+    for (size_t i = 0; i < x->group_count && has_users; i++)
+        buf_printf(b, "add rule " CAPTURE_TABLE " %s meta skgid %u return\n", chain, x->groups[i]);
+}
+
+static void add_all(struct buf *b, const struct capture_plan *p, const char *chain, bool has_users, void (*take)(struct buf *b))
+{
+    char text[ADDR_TEXT_MAX];
+
+    if (!p->takes_all)
+        return;
+    buf_printf(b,
+               "add rule " CAPTURE_TABLE " %s tcp dport { %u, %u } return\n"
+               "add rule " CAPTURE_TABLE " %s ip daddr { " CAPTURE_PLATFORM_AZURE ", " CAPTURE_PLATFORM_ALIBABA " } return\n"
+               "add rule " CAPTURE_TABLE " %s fib daddr type local return\n",
+               chain, CAPTURE_DNS_PORT, CAPTURE_DOT_PORT, chain, chain);
+    for (size_t i = 0; i < p->local_count; i++)
+        buf_printf(b, "add rule " CAPTURE_TABLE " %s %s daddr %s/%u return\n", chain, header_of(p->local[i].base.family),
+                   addr_format_ip(&p->local[i].base, text), p->local[i].bits);
+    if (p->own_user && has_users)
+        buf_printf(b, "add rule " CAPTURE_TABLE " %s meta skuid %" PRIu32 " return\n", chain, p->own_user);
+    /* The kernel's own connections, as those of NFS and iSCSI, have no user: a program that relays them could wait for its own memory. */
+    buf_printf(b, "add rule " CAPTURE_TABLE " %s meta l4proto tcp%s", chain, has_users ? " meta skuid != 4294967295" : "");
+    take(b);
+}
+
 /* ---- containers ---- */
 
 static void add_bridges(struct buf *b, const struct capture_plan *p, const char *before, const char *after)
@@ -211,11 +263,14 @@ static void add_containers(struct buf *b, const struct capture_plan *p)
         add_take_packet(b);
     }
     buf_adds(b, RULE("containers") "ct state != new return\n"
-                RULE("containers") "ip daddr " CAPTURE_METADATA4 " return\n"
-                RULE("containers") "ip6 daddr " CAPTURE_METADATA6 " return\n");
+                RULE("containers") "ip daddr " CAPTURE_LINK4 " return\n"
+                RULE("containers") "ip6 daddr { " CAPTURE_LINK6 ", " CAPTURE_METADATA6 " } return\n");
+    add_servers(b, p, "containers");
+    add_excluded(b, p, "containers", false);
     add_services(b, p, 4, "containers", add_take_packet);
     add_services(b, p, 6, "containers", add_take_packet);
     add_blocks(b, p, "containers", add_take_packet);
+    add_all(b, p, "containers", false, add_take_packet);
 }
 
 /* Packets that the rules above have put on lo, and before them those that containers send. */
@@ -249,8 +304,8 @@ static void add_output(struct buf *b, const struct capture_plan *p)
     add_queries(b, p, "output", "tcp dport 53 ct mark set", "meta mark set ct mark ");
     buf_adds(b, RULE("output") "meta l4proto != tcp return\n"
                 RULE("output") "tcp dport 22 return\n"
-                RULE("output") "ip daddr { 127.0.0.0/8, " CAPTURE_METADATA4 " } return\n"
-                RULE("output") "ip6 daddr { ::1, " CAPTURE_METADATA6 " } return\n");
+                RULE("output") "ip daddr { 127.0.0.0/8, " CAPTURE_LINK4 " } return\n"
+                RULE("output") "ip6 daddr { ::1, " CAPTURE_LINK6 ", " CAPTURE_METADATA6 " } return\n");
     for (size_t i = 0; i < COUNT(ranges) && !p->only_guard; i++) {
         if (ranges[i]->base.family == 0)
             continue;
@@ -260,9 +315,29 @@ static void add_output(struct buf *b, const struct capture_plan *p)
     }
     if (p->only_guard)
         return;
+    add_servers(b, p, "output");
+    add_excluded(b, p, "output", true);
     add_services(b, p, 4, "output", add_take);
     add_services(b, p, 6, "output", add_take);
     add_blocks(b, p, "output", add_take);
+    add_all(b, p, "output", true, add_take);
+}
+
+/* A program that sends something and leaves may have closed its socket before the agent asks whose it was. So the first packet of a
+ * connection to the agent brings the user along, in the field for acknowledgements, which has no meaning there: the user's number plus one,
+ * or CAPTURE_CALLER_OTHER. It never leaves the host. Source: RFC 9293 section 3.1; TCP_SAVE_SYN. */
+static void add_callers(struct buf *b, const struct capture_plan *p)
+{
+    static const char first[] = RULE("callers") "meta mark 0x%08x tcp flags & (fin | syn | rst | ack) == syn tcp ackseq set ";
+
+    if (p->caller_count == 0 || p->only_guard)
+        return;
+    buf_printf(b, first, CAPTURE_MARK_HERE);
+    buf_printf(b, "%u\n", CAPTURE_CALLER_OTHER);
+    buf_printf(b, first, CAPTURE_MARK_HERE);
+    for (size_t i = 0; i < p->caller_count; i++)
+        buf_printf(b, "%s %" PRIu32 " : %" PRIu32, i > 0 ? "," : "meta skuid map {", p->callers[i], p->callers[i] + 1);
+    buf_adds(b, " }\n");
 }
 
 /* What the host sends to itself comes by here, too, on lo. A socket that the application has for a connection already goes
@@ -361,6 +436,7 @@ static const struct {
 } chains[] = {
     {CAPTURE_TABLE, "names",           "type filter hook output priority raw"},
     {CAPTURE_TABLE, "output",          "type route hook output priority mangle"},
+    {CAPTURE_TABLE, "callers",         "type filter hook output priority mangle + 1"},
     {CAPTURE_TABLE, "containers",      NULL},
     {CAPTURE_TABLE, "prerouting",      "type filter hook prerouting priority mangle"},
     {CAPTURE_TABLE, "nat-output",      "type nat hook output priority " DNAT_PRIORITY},
@@ -386,6 +462,7 @@ void capture_nft_format(const struct capture_plan *p, struct buf *out)
     add_zone(out, p);
     add_containers(out, p);
     add_output(out, p);
+    add_callers(out, p);
     add_prerouting(out, p);
     add_nat(out, p);
     add_guard(out, p);

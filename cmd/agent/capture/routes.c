@@ -100,7 +100,7 @@ static int route_talk(struct routes *r, const struct nlmsghdr *h, mnl_cb_t each,
 static int route_change(struct routes *r, const struct route_key *key, bool add)
 {
     static const uint8_t source4[4] = {127, 0, 0, 1};
-    char room[512];
+    char room[512] = {0};
     struct rtmsg *body;
     bool is_v4 = key->family == AF_INET;
     struct nlmsghdr *h = route_request(
@@ -162,7 +162,7 @@ static int list_ours(struct routes *r, struct route_list *list, struct err *err)
 
     list->count = 0;
     for (size_t i = 0; i < COUNT(families); i++) {
-        char room[512];
+        char room[512] = {0};
         struct rtmsg *body;
         struct nlmsghdr *h = route_request(r, room, RTM_GETROUTE, NLM_F_DUMP, families[i], &body);
 
@@ -242,7 +242,7 @@ int routes_add(struct routes *r, const struct capture_plan *p, bool *has_ipv6, s
 
 static int change_marked_route(struct routes *r, uint8_t family, bool add)
 {
-    char room[512];
+    char room[512] = {0};
     struct rtmsg *body;
     struct nlmsghdr *h = route_request(r, room, add ? RTM_NEWROUTE : RTM_DELROUTE,
                                        (uint16_t)(NLM_F_ACK | (add ? NLM_F_CREATE | NLM_F_REPLACE : 0)), family, &body);
@@ -265,7 +265,7 @@ static int add_rule(struct routes *r, uint8_t family, enum rule_kind kind, uint1
 {
     static const uint8_t stand_in4[] = {192, 0, 0, 8}, stand_in6[16] = {1}, loopback[] = {127, 0, 0, 0};
     struct fib_rule_port_range ports = {port, port};
-    char room[512];
+    char room[512] = {0};
     struct nlmsghdr *h = mnl_nlmsg_put_header(room);
     struct fib_rule_hdr *body;
 
@@ -357,7 +357,7 @@ static int note_rule(const struct nlmsghdr *h, void *arg)
 static void remove_rules(struct routes *r, uint8_t family)
 {
     struct rule_list *list = MEM_NEW(struct rule_list);
-    char room[512];
+    char room[512] = {0};
     struct nlmsghdr *h = mnl_nlmsg_put_header(room);
     struct fib_rule_hdr *body;
 

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "cmd/agent/capture/backend.h"
+#include "cmd/agent/capture/exclude.h"
 #include "mesh/base/mem.h"
 
 #define PREFIX       "WEFT_"
@@ -243,6 +244,66 @@ static void add_queries(struct buf *b, const struct capture_plan *p, uint8_t fam
     }
 }
 
+/* ---- what is left alone, and all the rest: nft.c has the same rules in the same order, and says why ---- */
+
+static void add_link_local(struct buf *b, uint8_t family, const char *chain)
+{
+    buf_printf(b, "-A " PREFIX "%s -d %s -j RETURN\n", chain, family == 4 ? CAPTURE_LINK4 : CAPTURE_LINK6);
+    if (family == 6)
+        buf_printf(b, "-A " PREFIX "%s -d " CAPTURE_METADATA6 "/128 -j RETURN\n", chain);
+}
+
+static void add_servers(struct buf *b, const struct capture_plan *p, uint8_t family, const char *chain)
+{
+    char text[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < p->server_count; i++) {
+        if (p->servers[i].family == family)
+            buf_printf(b, "-A " PREFIX "%s -d %s/%u -p tcp -m tcp --dport %u -j RETURN\n", chain, addr_format_ip(&p->servers[i], text),
+                       host_bits(family), p->servers[i].port);
+    }
+}
+
+static void add_ranges(struct buf *b, const struct cidr *ranges, size_t count, uint8_t family, const char *chain)
+{
+    char text[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < count; i++) {
+        if (ranges[i].base.family == family)
+            buf_printf(b, "-A " PREFIX "%s -d %s/%u -j RETURN\n", chain, addr_format_ip(&ranges[i].base, text), ranges[i].bits);
+    }
+}
+
+static void add_excluded(struct buf *b, const struct capture_plan *p, uint8_t family, const char *chain, bool has_users)
+{
+    const struct capture_exclude *x = p->exclude;
+
+    if (!x)
+        return;
+    for (size_t i = 0; i < x->port_count; i++)
+        buf_printf(b, "-A " PREFIX "%s -p tcp -m tcp --dport %u:%u -j RETURN\n", chain, x->ports[i].first, x->ports[i].last);
+    add_ranges(b, x->ranges, x->range_count, family, chain);
+    for (size_t i = 0; i < x->user_count && has_users; i++)
+        buf_printf(b, "-A " PREFIX "%s -m owner --uid-owner %u -j RETURN\n", chain, x->users[i]);
+    for (size_t i = 0; i < x->group_count && has_users; i++)
+        buf_printf(b, "-A " PREFIX "%s -m owner --gid-owner %u -j RETURN\n", chain, x->groups[i]);
+}
+
+static void add_all(struct buf *b, const struct capture_plan *p, uint8_t family, const char *chain, bool has_users)
+{
+    buf_printf(b, "-A " PREFIX "%s -p tcp -m multiport --dports %u,%u -j RETURN\n", chain, CAPTURE_DNS_PORT, CAPTURE_DOT_PORT);
+    if (family == 4)
+        buf_printf(b,
+                   "-A " PREFIX "%s -d " CAPTURE_PLATFORM_AZURE "/32 -j RETURN\n"
+                   "-A " PREFIX "%s -d " CAPTURE_PLATFORM_ALIBABA "/32 -j RETURN\n",
+                   chain, chain);
+    buf_printf(b, "-A " PREFIX "%s -m addrtype --dst-type LOCAL -j RETURN\n", chain);
+    add_ranges(b, p->local, p->local_count, family, chain);
+    if (p->own_user && has_users)
+        buf_printf(b, "-A " PREFIX "%s -m owner --uid-owner %" PRIu32 " -j RETURN\n", chain, p->own_user);
+    buf_printf(b, "-A " PREFIX "%s -p tcp%s -j " PREFIX "TAKE\n", chain, has_users ? " -m owner --uid-owner 0-4294967294" : "");
+}
+
 /* nft.c has the same rules in the same order, and says why. */
 static void add_mark(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
@@ -264,13 +325,16 @@ static void add_mark(struct buf *b, const struct capture_plan *p, uint8_t family
     add_queries(b, p, family, "MARK", "tcp", PREFIX "TAKE");
     buf_printf(b,
                "-A " PREFIX "MARK -p tcp -m tcp --dport %u -j RETURN\n"
-               "-A " PREFIX "MARK -d %s -j RETURN\n"
                "-A " PREFIX "MARK -d %s -j RETURN\n",
-               CAPTURE_SSH_PORT, family == 4 ? "127.0.0.0/8" : "::1/128",
-               family == 4 ? CAPTURE_METADATA4 "/32" : CAPTURE_METADATA6 "/128");
-    if (range->base.family && !p->only_guard)
+               CAPTURE_SSH_PORT, family == 4 ? "127.0.0.0/8" : "::1/128");
+    add_link_local(b, family, "MARK");
+    if (p->only_guard)
+        return;
+    if (range->base.family)
         buf_printf(b, "-A " PREFIX "MARK -d %s/%u -p tcp -j " PREFIX "TAKE\n", addr_format_ip(&range->base, text),
                    range->bits);
+    add_servers(b, p, family, "MARK");
+    add_excluded(b, p, family, "MARK", true);
 }
 
 /* What is taken of that which containers send: nft.c says how. */
@@ -293,10 +357,10 @@ static void add_containers(struct buf *b, const struct capture_plan *p, uint8_t 
     buf_printf(b, "-A " PREFIX "CONTAINERS ! -p tcp -j RETURN\n-A " PREFIX "CONTAINERS -p tcp -m tcp --dport %u -j RETURN\n", CAPTURE_SSH_PORT);
     if (range->base.family)
         buf_printf(b, "-A " PREFIX "CONTAINERS -d %s/%u -p tcp -j " PREFIX "TAKE\n", addr_format_ip(&range->base, text), range->bits);
-    buf_printf(b,
-               "-A " PREFIX "CONTAINERS -m conntrack ! --ctstate NEW -j RETURN\n"
-               "-A " PREFIX "CONTAINERS -d %s -j RETURN\n",
-               family == 4 ? CAPTURE_METADATA4 "/32" : CAPTURE_METADATA6 "/128");
+    buf_adds(b, "-A " PREFIX "CONTAINERS -m conntrack ! --ctstate NEW -j RETURN\n");
+    add_link_local(b, family, "CONTAINERS");
+    add_servers(b, p, family, "CONTAINERS");
+    add_excluded(b, p, family, "CONTAINERS", false);
 }
 
 /* It goes to lo as a copy. */
@@ -418,6 +482,11 @@ void xtables_format(const struct capture_plan *p, uint8_t family, struct buf *ou
     add_containers(&rules, p, family);
     if (!p->only_guard)
         add_services(p, family, out, &tree, &rules);
+    if (!p->only_guard && p->takes_all) {
+        add_all(&rules, p, family, "MARK", true);
+        if (p->bridge_count > 0)
+            add_all(&rules, p, family, "CONTAINERS", false);
+    }
     add_tproxy(&rules, p, family);
     buf_add(out, buf_str(&tree));
     buf_add(out, buf_str(&rules));
@@ -504,11 +573,6 @@ void xtables_state_done(struct xtables_state *s)
 {
     map_done(&s->chains);
     arena_done(&s->arena);
-}
-
-bool xtables_is_empty(const struct xtables_state *s)
-{
-    return s->chains.count == 0;
 }
 
 bool xtables_is_whole(struct str plan, const struct xtables_state *found)

@@ -43,7 +43,6 @@ void xtables_format(const struct capture_plan *p, uint8_t family, struct buf *ou
 /* Of a plan's text (then no jumps are found) or of iptables-save. */
 void xtables_parse(struct str text, struct xtables_state *out);
 void xtables_state_done(struct xtables_state *s);
-bool xtables_is_empty(const struct xtables_state *s);
 
 /* Does `found` hold the chains of the plan's text, no others, each with as many rules, and every
  * jump once and first? */

@@ -61,7 +61,7 @@ static void set_path(struct filter_run *r, struct str path)
     struct str clean;
 
     if (str_starts(path, STR("/")) &&
-        path_normalise(r->chain->snap->root->path_mode, path, r->chain->info->arena, &clean))
+        path_normalise(snapshot_path_mode(r->chain->snap->root, r->chain->info->listener->kind), path, r->chain->info->arena, &clean))
         r->chain->head->path = clean;
 }
 
@@ -75,7 +75,7 @@ static void set_authority(struct filter_run *r, struct str value)
 
 static void edit_request(struct filter_run *r, const struct ext_authz_answer *said)
 {
-    struct http_head *h = r->chain->head;
+    struct http_head *h = filter_edit(r);
 
     for (const struct field_edit *e = said->request; e; e = e->next) {
         if (!str_starts(e->name, STR(":")) && !str_eq(e->name, STR("host")))

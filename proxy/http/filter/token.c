@@ -180,7 +180,7 @@ static void put_outputs(struct http_head *h, const struct token_rule *r, const s
 static enum filter_verdict believe(struct filter_run *run, const struct token_rule *r, const struct place *at, struct verified_token *t)
 {
     struct token_state *state = (void *)run->state;
-    struct http_head *h = run->chain->head;
+    struct http_head *h = filter_edit(run);
 
     state->token = t;
     state->facts = (struct token_facts){t->issuer, t->subject, t->jwt.claims, r->lists, r->list_count};

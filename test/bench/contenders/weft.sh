@@ -1,18 +1,43 @@
 # weft agent run --standalone (WEFT_BIN to pick a binary). Features: tls12 (mutual TLS 1.2 with tickets, weft's own way; the
-# other end must speak it: haproxy@tls12), accesslog, policies (ten
-# AuthorizationPolicies), teams (a thousand more), tokens (a RequestAuthentication; requests need the header of policies/token). Without it every TLS 1.3 handshake is full, tcp-resume too.
+# other end must speak it: haproxy@tls12), accesslog, traces (one request in a hundred, reported to the origin), policies (ten
+# AuthorizationPolicies), teams (a thousand more), tokens (a RequestAuthentication; requests need the header of policies/token),
+# lua (a script that edits each request and response), wasm (a module that does). Without tls12 every TLS 1.3 handshake is full, tcp-resume too.
 # Key exchange is P-256 whatever GROUP says; GROUP=P-256 makes the others do the same.
 : "${WEFT_BIN:=$BENCH/../../build/release/weft}"
 c_version() { "$WEFT_BIN" version; }
 c_supports() {
   case $1 in
-    edge) return 1;;                # a Gateway with TLS is not written here yet
     tcp) ! has tls12 || return 1;;  # it resumes by ticket: those would not be full handshakes
   esac
   return 0
 }
 
 _protocol() { if is_tcp; then echo TCP; elif [ "$MODE" = http2 ]; then echo HTTP2; else echo HTTP; fi; }
+
+# HTTPS for every name, as a Gateway has it.
+_gateway() {
+  cat <<D
+apiVersion: networking.istio.io/v1
+kind: Gateway
+metadata: {name: edge, namespace: default}
+spec:
+  selector: {app: edge}
+  servers:
+  - port: {number: $LISTEN, name: https, protocol: HTTPS}
+    bind: 127.0.0.1
+    hosts: ["*"]
+    tls: {mode: SIMPLE, serverCertificate: $CERTS/server.crt, privateKey: $RUN/dir/server.key$(has tls12 && echo ", maxProtocolVersion: TLSV1_2")}
+---
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {name: edge, namespace: default}
+spec:
+  hosts: ["*"]
+  gateways: [edge]
+  http: [{route: [{destination: {host: $SNI}}]}]
+D
+  _entry next "$SNI" "$NEXT"
+}
 
 # A service with one place where it is: NAME HOST PORT [ACCOUNT]; with an account, an agent stands there.
 _entry() {
@@ -39,6 +64,28 @@ spec: {mtls: {mode: STRICT}}
 D
 }
 
+_traces() {
+  _entry collector collector.mesh.test "$NEXT" "$(tls_out && echo server)"
+  cat <<D
+---
+apiVersion: mesh.istio.io/v1alpha1
+kind: MeshConfig
+metadata: {name: default, namespace: istio-system}
+spec:
+  extensionProviders: [{name: zipkin, zipkin: {service: collector.mesh.test, port: 80}}]
+  defaultProviders: {tracing: [zipkin]}
+D
+}
+
+_wasm() {
+  cat <<D
+apiVersion: extensions.istio.io/v1alpha1
+kind: WasmPlugin
+metadata: {name: tester, namespace: default}
+spec: {url: "file://$(cd "$BENCH/../.." && pwd)/build/tester.wasm"}
+D
+}
+
 _cert() { install -m 600 "$CERTS/$1.key" "$RUN/dir/certs/$1.key"; cp "$CERTS/$1.crt" "$RUN/dir/certs/"; cp "$CERTS/ca.pem" "$RUN/dir/certs/roots.pem"; }
 
 c_conf() {
@@ -53,6 +100,15 @@ health = off
 mesh_tls = $(has tls12 && echo 1.2 || echo 1.3)
 access_log = $(has accesslog && echo "$RUN/access.log" || echo off)
 D
+  ! has traces || _traces > "$RUN/dir/traces.yaml"
+  ! has wasm || _wasm > "$RUN/dir/wasm.yaml"
+  ! has lua || cp "$BENCH/policies/lua.yaml" "$RUN/dir/"
+  if [ "$ROLE" = edge ]; then
+    install -m 600 "$CERTS/server.key" "$RUN/dir/server.key"
+    printf '[gateway edge]\n' > "$RUN/dir/services.d/edge.ini"
+    _gateway > "$RUN/dir/edge.yaml"
+    return
+  fi
   if [ "$ROLE" = in ]; then
     tls_in && { _cert server; _strict > "$RUN/dir/strict.yaml"; }
     printf '[service server]\nlisten = 127.0.0.1:%s\nport = %s\nprotocol = %s\n' "$LISTEN" "$NEXT" \

@@ -1,13 +1,15 @@
 """Load generators, the origin, and whose CPU a window cost."""
 import json
+import os
 import re
 import resource
 import subprocess
 import time
 
-from .proc import BUILD, cpu, machine, port, spawn, wait_port
+from .proc import BENCH, BUILD, cpu, machine, port, spawn, wait_port
 
 on_warm = [None]
+os.environ["OPENSSL_CONF"] = f"{BENCH}/lib/openssl.cnf"
 
 
 def hload(prt, mode, conns, secs, rate=0, path=None, host=None, idle=0, mix=None, header=None):
@@ -35,10 +37,11 @@ def hload(prt, mode, conns, secs, rate=0, path=None, host=None, idle=0, mix=None
 
 
 def h2load(prt, conns, streams, secs, tls=False, body=None):
-    cmd = ["h2load", "-t1", "-c", str(conns), "-m", str(streams), "-D", str(max(1, int(secs))), "-H", ":authority: svc.mesh.test"]
+    cmd = ["h2load", "-t1", "-c", str(conns), "-m", str(streams), "-D", str(max(1, int(secs)))]
+    cmd += [] if tls else ["-H", ":authority: svc.mesh.test"]  # by TLS the server name is that of the URL
     if body:
         cmd += ["-d", body, "-H", "content-type: application/grpc", "-H", "te: trailers"]
-    r = subprocess.run(cmd + [f"{'https' if tls else 'http'}://127.0.0.1:{prt}/"], capture_output=True, text=True,
+    r = subprocess.run(cmd + [f"https://localhost:{prt}/" if tls else f"http://127.0.0.1:{prt}/"], capture_output=True, text=True,
                        timeout=secs + 60)
     o = r.stdout
     m = re.search(r"requests: (\d+) total, \d+ started, (\d+) done, (\d+) succeeded, (\d+) failed", o)
@@ -52,16 +55,23 @@ def h2load(prt, conns, streams, secs, tls=False, body=None):
             "rps": float(f.group(3)) if f else 0, "secs": secs, "proto": proto[1] if proto else "?"}
 
 
-def wrk(prt, conns, secs, tls=True, close=False):
-    cmd = ["wrk", "-t1", f"-c{conns}", f"-d{secs}s", "--latency", "-H", "Host: svc.mesh.test"]
-    if close:
-        cmd += ["-H", "Connection: close"]
-    o = subprocess.run(cmd + [f"{'https' if tls else 'http'}://127.0.0.1:{prt}/"], capture_output=True, text=True,
-                       timeout=secs + 60).stdout
+def wrk(prt, conns, secs):
+    cmd = ["wrk", "-t1", f"-c{conns}", f"-d{secs}s", "--latency", f"https://localhost:{prt}/"]
+    o = subprocess.run(cmd, capture_output=True, text=True, timeout=secs + 60).stdout
     n = int(re.search(r"(\d+) requests in", o).group(1))
     e = re.search(r"Non-2xx or 3xx responses: (\d+)", o)
     return {"requests": n, "errors": int(e.group(1)) if e else 0, "rps": float(re.search(r"Requests/sec:\s+([\d.]+)", o).group(1)),
             "secs": secs}
+
+
+def s_time(prt, procs, secs, reuse, tls12=False):
+    """New connections by TLS with one request each, resumed ones if `reuse`; `procs` at a time."""
+    cmd = ["openssl", "s_time", "-connect", f"127.0.0.1:{prt}", "-www", "/", "-time", str(max(1, int(secs))), "-reuse" if reuse else "-new"]
+    running = [subprocess.Popen(cmd + (["-tls1_2"] if tls12 else []), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) for _ in range(procs)]
+    texts = [p.communicate(timeout=secs + 60)[0] for p in running]
+    found = [re.search(r"(\d+) connections in (\d+) real seconds, (\d+) bytes read per connection", t) for t in texts]
+    n = sum(int(f[1]) for f in found if f and int(f[3]) > 0)
+    return {"requests": n, "errors": sum(not f or int(f[3]) == 0 for f in found), "rps": n / secs, "secs": secs}
 
 
 def measured(chain, origin, fn):

@@ -2,7 +2,7 @@
 import time
 
 from .chain import Chain
-from .load import h2load, hload, measured, per1k, start_origin, wrk
+from .load import h2load, hload, measured, per1k, s_time, start_origin, wrk
 from .table import table
 
 
@@ -120,10 +120,11 @@ def sc_mixed(a):
 
 
 def sc_edge(a):
-    """7. gateway: TLS termination (h1, h2, and new TLS connection per request) -> plaintext origin"""
+    """7. gateway: TLS termination (h1, h2, and a new or a resumed connection for each request) -> plaintext origin"""
     return "edge", [("h1 c64", lambda c: wrk(c.port, 64, int(a.dur))),
                     ("h2 c8m16", lambda c: h2load(c.port, 8, 16, int(a.dur), tls=True)),
-                    ("h1 new conn", lambda c: wrk(c.port, 16, int(a.dur), close=True))], std_row, 1.0
+                    ("new", lambda c: s_time(c.port, 4, a.dur, False)),
+                    ("resumed", lambda c: s_time(c.port, 4, a.dur, True))], std_row, 1.0
 
 
 SC = {"rps": sc_rps, "rps-plain": sc_rps_plain, "hop": sc_hop, "latency": sc_latency, "h2": sc_h2, "grpc": sc_grpc,

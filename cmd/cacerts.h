@@ -1,0 +1,26 @@
+/* A folder with an authority's certificates as Istio's secret `cacerts` names them: ca-cert.pem, ca-key.pem, cert-chain.pem and
+ * root-cert.pem.
+ *
+ * Ownership: cacerts_read ... cacerts_done, which wipes the key.
+ */
+#pragma once
+
+#include "mesh/base/buf.h"
+#include "mesh/base/err.h"
+
+enum cacerts_file { CACERTS_CERTIFICATE, CACERTS_KEY, CACERTS_CHAIN, CACERTS_ROOTS, CACERTS_FILES };
+
+struct cacerts {
+    struct buf texts[CACERTS_FILES]; /* empty: not there */
+};
+
+extern const char *const cacerts_names[CACERTS_FILES];
+
+/* ca-cert.pem has to be there; what else is missing is judged by who uses it. */
+int cacerts_read(const char *dir, struct cacerts *out, struct err *err) MUST_USE;
+void cacerts_done(struct cacerts *c);
+
+void cacerts_wipe(struct buf *secret); /* and frees */
+
+/* A passphrase: the first line of a file, "-" for standard input. The caller wipes *out (cacerts_wipe). */
+int cacerts_passphrase(const char *path, struct buf *out, struct err *err) MUST_USE;

@@ -1,0 +1,229 @@
+/* weft ca: the certificate authority, and the exchange of its certificates without a failed request. */
+#include <stdio.h>
+
+#include "cmd/cacerts.h"
+#include "cmd/ctl/call.h"
+#include "cmd/screen.h"
+#include "cmd/server/passphrase.h"
+#include "mesh/base/limits.h"
+
+#define PASSPHRASE_BYTES 1024u
+
+/* ---- status ---- */
+
+static void print_certificate(const char *what, const struct node *n)
+{
+    if (!n)
+        return;
+    printf("%-12s", what);
+    screen_print(node_text(n, "subject"));
+    printf(", until %.*s\n", STR_ARG(node_text(n, "notAfter")));
+}
+
+/* What each stage is, and what ends it. */
+static void print_stage(const struct node *root)
+{
+    static const struct {
+        const char *name, *text;
+    } rows[] = {
+        {"steady", "no rotation is under way"},
+        {"trust", "1 of 2: hosts learn the new root; the old issuer signs"},
+        {"issue", "2 of 2: the new issuer signs; hosts replace their certificates"},
+        {"return", "going back: the old issuer signs again; hosts replace their certificates"},
+    };
+    struct str stage = node_text(root, "stage");
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        if (str_eq(stage, str_from(rows[i].name)))
+            printf("rotation    %s%s%.*s\n", rows[i].text, i ? ", since " : "", i ? (int)node_text(root, "since").n : 0, node_text(root, "since").p);
+    }
+}
+
+static void print_waiting(const struct node *root)
+{
+    const struct node *list = node_get(root, STR("waiting"));
+
+    if (str_eq(node_text(root, "stage"), STR("steady")))
+        return;
+    if (!list || !list->first) {
+        printf("waiting for nobody%s\n", node_is_true(root, "byHand") ? "; go on with: weft ca next" : "; it goes on by itself");
+        return;
+    }
+    printf("waiting for %.*s hosts%s\n", STR_ARG(node_text(root, "waitingCount")), node_is_true(root, "byHand") ? ", then for: weft ca next" : "");
+    for (const struct node *n = list->first; n; n = n->next) {
+        struct str until = node_text(n, "until");
+
+        printf("  %.*s", STR_ARG(node_text(n, "host")));
+        if (until.n)
+            printf(": %s; its certificates end %.*s at the latest", node_is_true(n, "connected") ? "its agent cannot tell" : "away", STR_ARG(until));
+        putchar('\n');
+    }
+}
+
+static int print_status(const struct node *root)
+{
+    const struct node *problems = node_get(root, STR("problems"));
+
+    print_certificate("issuer", node_get(root, STR("issuer")));
+    print_certificate("root", node_get(root, STR("root")));
+    print_certificate("next issuer", node_get(root, STR("nextIssuer")));
+    if (node_is_true(root, "newRoot"))
+        print_certificate("next root", node_get(root, STR("nextRoot")));
+    printf("keys        %s; the root's key is %s\n", node_is_true(root, "encrypted") ? "encrypted" : "not encrypted",
+           node_is_true(root, "rootKey") ? "here" : "elsewhere");
+    print_stage(root);
+    print_waiting(root);
+    for (const struct node *n = problems ? problems->first : NULL; n; n = n->next) {
+        printf("problem: ");
+        screen_print(n->text);
+        putchar('\n');
+    }
+    return problems && problems->first ? EXIT_FINDINGS : EXIT_DONE;
+}
+
+static int status_run(const struct args *a)
+{
+    struct call c;
+    int code;
+
+    call_init(&c, a);
+    code = call_ask(&c, "GET", STR("/v1/authority"), "application/json", NULL, STR_NONE);
+    if (code < 0 && args_has(a, "json")) {
+        printf("%.*s\n", STR_ARG(buf_str(&c.body)));
+        code = EXIT_DONE;
+    } else if (code < 0) {
+        code = print_status(c.root);
+    }
+    return call_done(&c, code);
+}
+
+/* ---- changes ---- */
+
+static int change(const struct args *a, const char *path, struct str body)
+{
+    struct call c;
+    int code;
+
+    call_init(&c, a);
+    code = call_ask(&c, "POST", str_from(path), "application/json", "application/json", body);
+    if (code < 0)
+        (void)print_status(c.root); /* the change went well, whatever else there is to say */
+    return call_done(&c, code < 0 ? EXIT_DONE : code);
+}
+
+static void add_text(struct buf *body, const char *name, const struct buf *text)
+{
+    if (text->n == 0)
+        return;
+    buf_printf(body, ",\"%s\":", name);
+    buf_json(body, buf_str(text));
+}
+
+static int add_files(const struct args *a, struct buf *body, struct err *err)
+{
+    static const char *const members[CACERTS_FILES] = {"certificate", "key", "chain", "roots"};
+    const char *dir = args_text(a, "from", NULL), *path = args_text(a, "passphrase-file", NULL);
+    struct cacerts files;
+    struct buf passphrase;
+    int rc;
+
+    if (!dir)
+        return path ? err_set(err, ERR_INVALID, "--passphrase-file belongs to --from") : 0;
+    if (cacerts_read(dir, &files, err))
+        return err_wrap(err, "--from");
+    buf_init(&passphrase, PASSPHRASE_BYTES);
+    rc = path ? cacerts_passphrase(path, &passphrase, err) : 0;
+    for (size_t i = 0; i < CACERTS_FILES; i++)
+        add_text(body, members[i], &files.texts[i]);
+    add_text(body, "passphrase", &passphrase);
+    cacerts_wipe(&passphrase);
+    cacerts_done(&files);
+    return rc;
+}
+
+static int rotate_run(const struct args *a)
+{
+    struct buf body;
+    struct err err;
+    int code, rc = 0;
+
+    buf_init(&body, LIMIT_API_BODY_BYTES);
+    buf_printf(&body, "{\"root\":%s,\"byHand\":%s,\"withoutRootKey\":%s", args_has(a, "root") ? "true" : "false",
+               args_has(a, "by-hand") ? "true" : "false", args_has(a, "without-root-key") ? "true" : "false");
+    if (args_has(a, "root") && args_has(a, "from"))
+        rc = err_set(&err, ERR_INVALID, "--root makes a root, --from brings one: give one of them");
+    else
+        rc = add_files(a, &body, &err);
+    buf_addc(&body, '}');
+    code = rc ? command_failed(&err) : change(a, "/v1/authority/rotate", buf_str(&body));
+    cacerts_wipe(&body);
+    return code;
+}
+
+static int next_run(const struct args *a)
+{
+    return change(a, "/v1/authority/next", args_has(a, "force") ? STR("{\"force\":true}") : STR("{}"));
+}
+
+static int back_run(const struct args *a)
+{
+    return change(a, "/v1/authority/back", STR_NONE);
+}
+
+static int csr_run(const struct args *a)
+{
+    struct call c;
+    int code;
+
+    call_init(&c, a);
+    code = call_ask(&c, "POST", STR("/v1/authority/request"), "application/json", NULL, STR_NONE);
+    if (code < 0) {
+        printf("%.*s", STR_ARG(node_text(c.root, "request")));
+        code = EXIT_DONE;
+    }
+    return call_done(&c, code);
+}
+
+/* ---- the table ---- */
+
+static const struct flag status_flags[] = {{"json", 0, FLAG_SWITCH, NULL, "Print the server's answer."}, CALL_SOCKET_FLAG};
+static const struct flag rotate_flags[] = {
+    {"root", 0, FLAG_SWITCH, NULL, "Make a new root, too."},
+    {"from", 0, FLAG_TEXT, "DIR",
+     "Use the authority in DIR: ca-cert.pem, ca-key.pem, root-cert.pem and cert-chain.pem, as in Istio's cacerts. Without ca-key.pem it is the "
+     "certificate for the request of weft ca csr."},
+    {"passphrase-file", 0, FLAG_TEXT, "FILE", "Passphrase of ca-key.pem: the first line of FILE, or of standard input (-)."},
+    {"by-hand", 0, FLAG_SWITCH, NULL, "Begin each stage with weft ca next, not by itself."},
+    {"without-root-key", 0, FLAG_SWITCH, NULL,
+     "The key of the present root is elsewhere, or others may have it: it is forgotten at the end, and hosts that are away then have to join again."},
+    CALL_SOCKET_FLAG,
+};
+static const struct flag next_flags[] = {{"force", 0, FLAG_SWITCH, NULL, "Do not wait for hosts that have not followed: their requests fail."},
+                                         CALL_SOCKET_FLAG};
+static const struct flag plain_flags[] = {CALL_SOCKET_FLAG};
+static const struct flag passphrase_flags[] = {
+    {"new-file", 0, FLAG_TEXT, "FILE", "The new passphrase: the first line of FILE, or of standard input (-). Without it keys are stored plain."},
+    PASSPHRASE_FLAG,
+    {"config-dir", 0, FLAG_TEXT, "DIR", "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."},
+};
+
+const struct command ca_commands[] = {
+    {"ca status", "[flags]", "Show the certificate authority, and whom a rotation waits for.", NULL, status_flags, COUNT(status_flags), 0, 0, status_run},
+    {"ca rotate", "[flags]", "Replace the issuing certificate, or the root, while traffic goes on.",
+     "Hosts first learn a new root, then get certificates of the new issuer; the old root is dropped at the end. Each stage begins\n"
+     "when all hosts have followed. Nothing is changed if certificates and key do not fit each other.\n\n"
+     "  weft ca rotate\n  weft ca rotate --root\n  weft ca rotate --from /root/cacerts",
+     rotate_flags, COUNT(rotate_flags), 0, 0, rotate_run},
+    {"ca next", "[flags]", "Begin the next stage of a rotation.", NULL, next_flags, COUNT(next_flags), 0, 0, next_run},
+    {"ca back", "", "Return to the stage before.", NULL, plain_flags, COUNT(plain_flags), 0, 0, back_run},
+    {"ca csr", "", "Print a certificate request for an issuer that another authority signs.",
+     "The key stays on the server. Put the certificate as ca-cert.pem and the root as root-cert.pem into a folder:\n\n"
+     "  weft ca csr > mesh.csr\n  weft ca rotate --from DIR",
+     plain_flags, COUNT(plain_flags), 0, 0, csr_run},
+    {"ca passphrase", "[flags]", "Change the passphrase of the authority's keys. The server must be stopped.",
+     "The present one is read from ca_passphrase_file of server.ini: keep that file until the keys have the new one.\n\n"
+     "  systemctl stop weft-server\n  weft ca passphrase --new-file /etc/weft/ca-passphrase.new\n"
+     "  mv /etc/weft/ca-passphrase.new /etc/weft/ca-passphrase",
+     passphrase_flags, COUNT(passphrase_flags), 0, 0, passphrase_run},
+};
+const size_t ca_command_count = COUNT(ca_commands);

@@ -1,0 +1,469 @@
+/* weft status: the mesh on one screen, and what to do where something is wrong. */
+#include <stdio.h>
+
+#include "cmd/ctl/call.h"
+#include "cmd/ctl/requests.h"
+#include "cmd/ctl/table.h"
+#include "cmd/port_holder.h"
+#include "cmd/screen.h"
+#include "mesh/base/limits.h"
+
+#define WATCH_MS      2000
+#define SETTLE_MS     5000 /* that hosts have for the newest revision before they are called behind */
+#define LOOK_MS       100
+#define FAILURES      3u  /* that are shown */
+#define OTHER_LINES   15u /* of a screen that are not about hosts */
+#define HOST_ROWS_MIN 5u
+
+struct view {
+    const struct args *args;
+    struct requests requests;
+    bool is_json, is_watching;
+};
+
+static void print_sentences(const char *before, struct str who, const struct node *list)
+{
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        printf("%s%.*s%s", before, STR_ARG(who), who.n ? ": " : "");
+        screen_print(n->text);
+        putchar('\n');
+    }
+}
+
+static bool has_any(const struct node *n, const char *list)
+{
+    const struct node *l = node_get(n, str_from(list));
+
+    return l && l->first;
+}
+
+/* ---- the server ---- */
+
+static bool is_red(const struct node *host)
+{
+    if (!str_eq(node_text(host, "state"), STR("active")))
+        return false;
+    return node_text(host, "rival").n || !node_is_true(host, "connected") || !node_is_true(host, "inSync") ||
+           has_any(host, "refusedServices") || has_any(host, "problems");
+}
+
+/* As each is for a moment after a change. */
+static bool is_behind(const struct node *host)
+{
+    return str_eq(node_text(host, "state"), STR("active")) && node_is_true(host, "connected") && !node_is_true(host, "inSync") &&
+           node_text(host, "refused").n == 0;
+}
+
+static void print_refused(const struct node *host)
+{
+    const struct node *refused = node_get(host, STR("refusedServices"));
+
+    for (const struct node *n = refused ? refused->first : NULL; n; n = n->next) {
+        printf("service %.*s/%.*s is refused: ", STR_ARG(node_text(n, "namespace")), STR_ARG(node_text(n, "name")));
+        screen_print(node_text(n, "detail"));
+        putchar('\n');
+    }
+}
+
+/* The server has checked what it sends: an agent that does not know it is older. */
+static bool is_too_old(struct str why)
+{
+    size_t at;
+
+    return str_find(why, STR("unknown "), &at) || str_find(why, STR("not supported yet"), &at);
+}
+
+/* What is wrong with a member, a line each, with what to do. */
+static void print_problems(const struct node *host)
+{
+    struct str name = node_text(host, "name"), revision = node_text(host, "refused"), rival = node_text(host, "rival");
+
+    if (!node_is_true(host, "connected"))
+        printf("%.*s is away since %.*s: see systemctl status weft-agent and weft doctor there, or weft host remove %.*s if the machine is gone\n",
+               STR_ARG(name), STR_ARG(node_text(host, "lastSeen")), STR_ARG(name));
+    else if (revision.n == 0 && !node_is_true(host, "inSync"))
+        printf("%.*s has not confirmed the newest revision yet: if that lasts, see journalctl -u weft-agent there\n", STR_ARG(name));
+    if (revision.n > 0) {
+        printf("%.*s refuses the newest revision: ", STR_ARG(name));
+        screen_print(revision);
+        printf("; it keeps the one before until %s\n",
+               is_too_old(revision) ? "its agent is upgraded to the version of the server" : "there is a corrected document");
+    }
+    print_refused(host);
+    print_sentences("", name, node_get(host, STR("problems")));
+    if (rival.n > 0)
+        printf("two machines have the identity of %.*s: %.*s is connected, %.*s is not let in; let the copy join anew with a new token\n",
+               STR_ARG(name), STR_ARG(node_text(host, "source")), STR_ARG(rival));
+}
+
+/* A terminal shows as many as it has lines for; in a pipe there are all. */
+static void print_all_problems(const struct node *hosts)
+{
+    size_t lines = screen_lines(), room = lines == SIZE_MAX ? SIZE_MAX : MAX(lines / 2, HOST_ROWS_MIN), left_out = 0;
+
+    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
+        if (!is_red(n))
+            continue;
+        if (room == 0) {
+            left_out++;
+            continue;
+        }
+        print_problems(n);
+        room--;
+    }
+    if (left_out > 0)
+        printf("and %zu more hosts: weft status | less\n", left_out);
+}
+
+/* On a small screen those that need somebody come first, and the others as far as there is room. */
+static const struct node *choose_hosts(struct call *c, const struct node *hosts, size_t *left_out)
+{
+    size_t lines = screen_lines(), room = lines > OTHER_LINES + HOST_ROWS_MIN ? lines - OTHER_LINES : HOST_ROWS_MIN;
+    struct node *some;
+
+    *left_out = 0;
+    if (!hosts || hosts->count <= room || lines == SIZE_MAX)
+        return hosts;
+    some = node_new(&c->arena, NODE_LIST);
+    for (int red = 1; red >= 0; red--) {
+        for (const struct node *n = hosts->first; n; n = n->next) {
+            if (is_red(n) == red && some->count < room)
+                node_append(some, node_copy(&c->arena, n));
+        }
+    }
+    *left_out = hosts->count - some->count;
+    return some;
+}
+
+static bool server_is_red(const struct node *root)
+{
+    const struct node *hosts = node_get(root, STR("hosts"));
+
+    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
+        if (is_red(n))
+            return true;
+    }
+    return has_any(root, "problems");
+}
+
+/* How many hosts redirect by what. */
+static void print_capture(const struct node *hosts)
+{
+    static const char *const kinds[] = {"nftables", "iptables", "off"};
+    const char *before = "capture     ";
+
+    for (size_t i = 0; i < COUNT(kinds); i++) {
+        size_t count = 0;
+
+        for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next)
+            count += str_eq(node_text(n, "capture"), str_from(kinds[i]));
+        if (count == 0)
+            continue;
+        printf("%s%s on %zu", before, kinds[i], count);
+        before = ", ";
+    }
+    if (*before == ',')
+        putchar('\n');
+}
+
+/* All times have one form, so the first is the least text. */
+static void print_certificates(const struct node *root)
+{
+    const struct node *hosts = node_get(root, STR("hosts")), *first = NULL;
+
+    printf("certificate until %.*s", STR_ARG(node_text(root, "certificateNotAfter")));
+    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
+        struct str end = node_text(n, "certificateNotAfter");
+
+        if (end.n > 0 && (!first || str_cmp(end, node_text(first, "certificateNotAfter")) < 0))
+            first = n;
+    }
+    if (first)
+        printf("; of hosts the first ends %.*s (%.*s)", STR_ARG(node_text(first, "certificateNotAfter")), STR_ARG(node_text(first, "name")));
+    putchar('\n');
+}
+
+/* Nothing is wrong with them, but somebody has to act. */
+static void print_pending(const struct node *hosts)
+{
+    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
+        struct str name = node_text(n, "name");
+
+        if (str_eq(node_text(n, "state"), STR("pending")))
+            printf("%.*s (%.*s) waits to be let in since %.*s: weft host approve %.*s, or weft host refuse %.*s\n", STR_ARG(name),
+                   STR_ARG(node_text(n, "address")), STR_ARG(node_text(n, "joined")), STR_ARG(name), STR_ARG(name));
+    }
+}
+
+static int server_status(struct call *c)
+{
+    const struct node *hosts = node_get(c->root, STR("hosts")), *shown;
+    bool red = server_is_red(c->root);
+    size_t left_out;
+
+    printf("server      %.*s, weft %.*s, trust domain %.*s\n",
+           STR_ARG(node_text(c->root, "server")), STR_ARG(node_text(c->root, "version")),
+           STR_ARG(node_text(c->root, "trustDomain")));
+    printf("revision    %.*s (%.*s documents, %.*s services)\n",
+           STR_ARG(node_text(c->root, "revision")), STR_ARG(node_text(c->root, "objects")),
+           STR_ARG(node_text(c->root, "services")));
+    print_certificates(c->root);
+    printf("hosts       %.*s, %.*s connected\n", STR_ARG(node_text(c->root, "hostCount")),
+           STR_ARG(node_text(c->root, "connected")));
+    print_capture(hosts);
+    putchar('\n');
+    shown = choose_hosts(c, hosts, &left_out);
+    if (shown && shown->first)
+        table_print(c->root, shown, table_hosts);
+    else
+        printf("No host has joined yet. For each: weft token create here, then weft join TOKEN there.\n");
+    if (left_out > 0)
+        printf("and %zu more: weft get hosts\n", left_out);
+    if (red)
+        printf("\nProblems:\n");
+    print_sentences("", STR("server"), node_get(c->root, STR("problems")));
+    print_all_problems(hosts);
+    print_pending(hosts);
+    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next)
+        print_sentences("note: ", node_text(n, "name"), node_get(n, STR("notes")));
+    return red ? EXIT_FINDINGS : EXIT_DONE;
+}
+
+/* ---- an agent ---- */
+
+/* Root sees who it is where the agent's account does not. */
+static void print_blocked(const struct node *n)
+{
+    struct str text = node_text(n, "address");
+    struct buf holder;
+    struct addr at;
+
+    buf_init(&holder, 1024);
+    if (!str_has(node_text(n, "holder"), '(') && addr_parse(text, &at))
+        port_holder(&at, &holder);
+    if (holder.n)
+        printf("blocked     %.*s is taken by %.*s", STR_ARG(text), STR_ARG(buf_str(&holder)));
+    else
+        printf("blocked     %.*s", STR_ARG(node_text(n, "detail")));
+    printf(", since %.*s; tried again every second: stop that program, or choose another port\n", STR_ARG(node_text(n, "since")));
+    buf_done(&holder);
+}
+
+static bool is_standalone(const struct node *root)
+{
+    return str_eq(node_text(root, "mode"), STR("standalone"));
+}
+
+static bool agent_is_red(const struct node *root)
+{
+    bool has_source = is_standalone(root) ? node_text(root, "standalone.problem").n == 0 : node_is_true(root, "link.connected");
+
+    return !has_source || !node_is_true(root, "ready") || has_any(root, "problems") || has_any(root, "blocked");
+}
+
+/* Where its configuration comes from. */
+static void print_source(const struct node *root)
+{
+    struct str problem = node_text(root, "standalone.problem");
+
+    if (is_standalone(root)) {
+        printf("documents   %.*s, read at %.*s\n", STR_ARG(node_text(root, "standalone.folder")), STR_ARG(node_text(root, "standalone.loaded")));
+        if (problem.n > 0)
+            printf("            the last change is refused, correct it: %.*s\n", STR_ARG(problem));
+    } else if (node_is_true(root, "link.connected")) {
+        printf("server      %.*s at %.*s since %.*s\n", STR_ARG(node_text(root, "link.server")),
+               STR_ARG(node_text(root, "link.address")), STR_ARG(node_text(root, "link.since")));
+    } else {
+        printf("server      not connected since %.*s: ", STR_ARG(node_text(root, "link.since")));
+        screen_print(node_text(root, "link.problem"));
+        printf("; traffic goes on: weft doctor looks for the reason\n");
+    }
+}
+
+/* But for those about ports, which were told with their holders. */
+static void print_other_problems(const struct node *problems, const struct node *blocked)
+{
+    for (const struct node *n = problems ? problems->first : NULL; n; n = n->next) {
+        const struct node *same = blocked ? blocked->first : NULL;
+
+        while (same && !str_starts(n->text, node_text(same, "detail")))
+            same = same->next;
+        if (same)
+            continue;
+        printf("problem     ");
+        screen_print(n->text);
+        putchar('\n');
+    }
+}
+
+static void print_service(const struct node *n)
+{
+    bool is_gateway = node_is_true(n, "gateway"), has_port = !is_gateway && !str_eq(node_text(n, "port"), STR("0")); /* some only call */
+    struct str instance = node_text(n, "instance"), health = node_text(n, "health.state");
+
+    printf("%s     %.*s/%.*s%s%.*s%s%.*s", is_gateway ? "gateway" : "service", STR_ARG(node_text(n, "namespace")), STR_ARG(node_text(n, "name")),
+           instance.n ? "@" : "", STR_ARG(instance), has_port ? " port " : "", STR_ARG(has_port ? node_text(n, "port") : STR("")));
+    if (health.n)
+        printf("  %.*s since %.*s", STR_ARG(health), STR_ARG(node_text(n, "health.since")));
+    printf("%s\n", node_is_true(n, "refused") ? "  REFUSED by the server: weft status there says why" : "");
+}
+
+/* By gossip, where it is on: how many answer, and who does not. */
+static void print_neighbours(const struct node *gossip)
+{
+    const struct node *away = node_get(gossip, STR("away"));
+    struct str zone = node_text(gossip, "zone");
+    int64_t alive = 0;
+
+    if (!away || !str_int(node_text(gossip, "alive"), 0, INT32_MAX, &alive))
+        return;
+    printf("neighbours  %lld answer%s%.*s", (long long)MAX(alive - 1, 0), zone.n ? " in zone " : "", STR_ARG(zone));
+    for (const struct node *n = away->first; n; n = n->next) {
+        printf(n == away->first ? ", not " : ", ");
+        screen_print(node_text(n, "host"));
+    }
+    putchar('\n');
+}
+
+static int agent_status(const struct call *c)
+{
+    const struct node *services = node_get(c->root, STR("services")), *blocked = node_get(c->root, STR("blocked"));
+
+    printf("host        %.*s (%.*s), weft %.*s, trust domain %.*s\n",
+           STR_ARG(node_text(c->root, "host")), STR_ARG(node_text(c->root, "id")),
+           STR_ARG(node_text(c->root, "version")), STR_ARG(node_text(c->root, "trustDomain")));
+    printf("serving     %s, revision %.*s, capture %.*s, names %s\n",
+           node_is_true(c->root, "ready") ? "yes" : "no, no configuration yet", STR_ARG(node_text(c->root, "revision")),
+           STR_ARG(node_text(c->root, "captureBackend")),
+           node_is_true(c->root, "dns") ? "on" : "off");
+    print_source(c->root);
+    print_neighbours(node_get(c->root, STR("gossip")));
+    printf("certificate until %.*s\n", STR_ARG(node_text(c->root, "certificateNotAfter")));
+    for (const struct node *n = services ? services->first : NULL; n; n = n->next)
+        print_service(n);
+    for (const struct node *n = blocked ? blocked->first : NULL; n; n = n->next)
+        print_blocked(n);
+    print_other_problems(node_get(c->root, STR("problems")), blocked);
+    print_sentences("note        ", STR_NONE, node_get(c->root, STR("notes")));
+    return agent_is_red(c->root) ? EXIT_FINDINGS : EXIT_DONE;
+}
+
+/* ---- both ---- */
+
+static int print_json(const struct call *c, bool at_agent)
+{
+    screen_print_json(str_trim(buf_str(&c->body)));
+    putchar('\n');
+    return (at_agent ? agent_is_red(c->root) : server_is_red(c->root)) ? EXIT_FINDINGS : EXIT_DONE;
+}
+
+/* They are no problem of the mesh: services fail, and clients go away. */
+static void print_failures(struct view *v)
+{
+    const struct node *items;
+    struct call c;
+    char more[64];
+
+    (void)snprintf(more, sizeof(more), ",\"failed\":true,\"limit\":%u", FAILURES);
+    if (requests_ask(&v->requests, &c, more, NULL) < 0) {
+        items = node_get(c.root, STR("items"));
+        if (items && items->first)
+            printf("\nLast failed requests (weft explain ID follows one, weft failures -A shows more):\n");
+        for (const struct node *n = items ? items->first : NULL; n; n = n->next)
+            requests_print(n);
+    }
+    (void)call_done(&c, 0); /* what is known without it was told */
+}
+
+static int ask(const struct view *v, struct call *c, struct err *err)
+{
+    call_init(c, v->args);
+    c->socket = v->requests.socket;
+    return call_send(c, "GET", v->requests.at_agent ? STR("/status") : STR("/v1/status"), "application/json", "application/json", STR_NONE, err);
+}
+
+static bool has_behind(const struct call *c)
+{
+    const struct node *hosts = c->status < 300 ? node_get(c->root, STR("hosts")) : NULL, *n = hosts ? hosts->first : NULL;
+
+    while (n && !is_behind(n))
+        n = n->next;
+    return n != NULL;
+}
+
+/* Whoever watches sees it change. */
+static int ask_until_settled(const struct view *v, struct call *c, struct err *err)
+{
+    int64_t until_ms = screen_now_ms() + SETTLE_MS;
+    int rc;
+
+    while (!(rc = ask(v, c, err)) && !v->is_watching && !v->requests.at_agent && has_behind(c) && screen_now_ms() < until_ms) {
+        (void)call_done(c, 0); /* the next answer takes its place */
+        (void)screen_wait(LOOK_MS); /* nothing is printed yet */
+    }
+    return rc;
+}
+
+static int print(struct view *v)
+{
+    struct call c;
+    struct err err;
+    int code;
+
+    if (ask_until_settled(v, &c, &err)) {
+        if (v->requests.at_agent)
+            fprintf(stderr, "weft: neither a server nor an agent answers on this host\n");
+        return call_done(&c, v->requests.at_agent ? EXIT_UNREACHABLE : command_failed(&err));
+    }
+    if (c.status >= 300)
+        return call_done(&c, call_refused(&c));
+    if (v->is_json)
+        return call_done(&c, print_json(&c, v->requests.at_agent));
+    code = v->requests.at_agent ? agent_status(&c) : server_status(&c);
+    print_failures(v);
+    return call_done(&c, code);
+}
+
+/* A server that is being restarted ends no watch. */
+static int watch(struct view *v)
+{
+    int code;
+
+    v->is_watching = true;
+    for (bool is_first = true;; is_first = false) {
+        screen_begin(is_first);
+        code = print(v);
+        if (!screen_wait(WATCH_MS))
+            return code;
+    }
+}
+
+static int status_run(const struct args *a)
+{
+    struct str form = str_from(args_text(a, "output", "text"));
+    struct view v = {.args = a, .is_json = str_eq(form, STR("json"))};
+
+    if (!v.is_json && !str_eq(form, STR("text"))) {
+        fprintf(stderr, "weft: --output %.*s: write text or json\n", STR_ARG(form));
+        return EXIT_USAGE;
+    }
+    if (!requests_init(&v.requests, a))
+        return EXIT_USAGE;
+    v.requests.is_quiet = true; /* failures are an extra */
+    return args_has(a, "watch") ? watch(&v) : print(&v);
+}
+
+static const struct flag flags[] = {
+    {"watch",  'w', FLAG_SWITCH, NULL,        "Show it again every 2 s, until interrupted."},
+    {"output", 'o', FLAG_TEXT,   "text|json", "Output format (default text)."              },
+    CALL_AGENT_FLAG,
+    CALL_SOCKET_FLAG,
+};
+
+const struct command status_command = {
+    "status", "[flags]", "Show the state of the server and its hosts or, on other machines, of this host's agent.",
+    "On one screen: hosts, whether they have the newest revision, what is wrong and what to do about it, and the requests that failed last.\n"
+    "The exit code is 1 if a host is disconnected or, 5 s after the last change, still out of date, offers a service that it is not allowed to offer, or reports a problem.\n"
+    "Notes and failed requests do not change it.\n\n"
+    "  weft status\n  weft status --watch\n  weft status -o json",
+    flags, COUNT(flags), 0, 0, status_run};

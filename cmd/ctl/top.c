@@ -1,0 +1,229 @@
+/* weft top: how much traffic each service has, how much of it fails, and how long it takes. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "cmd/ctl/requests.h"
+#include "cmd/screen.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/map.h"
+
+#define BOUNDS_MAX     64u
+#define HEADING_LINES  3u
+#define INTERVAL_MS    2000
+#define INTERVAL_MAX_S 60
+
+/* Of one service as callers or its own hosts see it, from all agents. */
+struct row {
+    struct str service, reporter;
+    uint64_t requests, failed, hosts;
+    struct {
+        uint64_t ms, count; /* so many took at most that long, and longer than the bound before */
+    } latency[BOUNDS_MAX];
+    size_t bound_count;
+};
+
+static uint64_t number(struct str text)
+{
+    uint64_t value = 0;
+
+    return str_uint(text, 0, UINT64_MAX, &value) ? value : 0;
+}
+
+/* By rising bounds. Agents have the same ones, unless their releases differ by much. */
+static void add_latency(struct row *r, uint64_t ms, uint64_t count)
+{
+    size_t i = 0, n = r->bound_count;
+
+    while (i < n && r->latency[i].ms < ms)
+        i++;
+    if (i < n && (r->latency[i].ms == ms || n == BOUNDS_MAX)) {
+        r->latency[i].count += count;
+        return;
+    }
+    if (n == BOUNDS_MAX)
+        return;
+    for (; n > i; n--)
+        r->latency[n] = r->latency[n - 1];
+    r->latency[i].ms = ms;
+    r->latency[i].count = count;
+    r->bound_count++;
+}
+
+static uint64_t percentile(const struct row *r, unsigned percent)
+{
+    uint64_t all = 0, seen = 0;
+    size_t i;
+
+    for (i = 0; i < r->bound_count; i++)
+        all += r->latency[i].count;
+    for (i = 0; i < r->bound_count; i++) {
+        seen += r->latency[i].count;
+        if (seen * 100 >= all * percent)
+            return r->latency[i].ms;
+    }
+    return 0;
+}
+
+static void add(struct map *rows, struct arena *a, const struct node *n)
+{
+    const struct node *latency = node_get(n, STR("latency"));
+    struct str service = requests_service(n), reporter = node_text(n, "reporter");
+    struct str key = arena_printf(a, "%.*s %.*s", STR_ARG(reporter), STR_ARG(service));
+    struct row *r = map_get(rows, key);
+
+    if (!r) {
+        r = ARENA_NEW(a, struct row);
+        r->service = service;
+        r->reporter = reporter;
+        map_put(rows, key, r);
+    }
+    r->hosts++;
+    r->requests += number(node_text(n, "requests"));
+    r->failed += number(node_text(n, "failed"));
+    for (const struct node *one = latency ? latency->first : NULL; one; one = one->next) {
+        if (one->count == 2)
+            add_latency(r, number(one->first->text), number(one->last->text));
+    }
+}
+
+static int compare(const void *a, const void *b)
+{
+    const struct row *const *x = a, *const *y = b;
+
+    if ((*x)->requests != (*y)->requests)
+        return (*x)->requests < (*y)->requests ? 1 : -1;
+    return str_cmp((*x)->service, (*y)->service);
+}
+
+static void print_table(struct row *const *rows, size_t count, int64_t ms)
+{
+    printf("%-40s %-8s %9s %7s %7s %7s %7s\n", "SERVICE", "SEEN BY", "PER S", "FAILED", "P50 MS", "P90 MS", "P99 MS");
+    for (size_t i = 0; i < count; i++) {
+        const struct row *r = rows[i];
+        struct buf name;
+
+        buf_init(&name, LIMIT_API_BODY_BYTES);
+        screen_text(&name, r->service);
+        printf("%-40.*s %-8s %9.1f %6.1f%% %7llu %7llu %7llu\n", STR_ARG(buf_str(&name)),
+               str_eq(r->reporter, STR("source")) ? "callers" : "itself", (double)r->requests * 1000 / (double)ms,
+               r->requests ? (double)r->failed * 100 / (double)r->requests : 0.0, (unsigned long long)percentile(r, 50),
+               (unsigned long long)percentile(r, 90), (unsigned long long)percentile(r, 99));
+        buf_done(&name);
+    }
+    if (count == 0)
+        printf("(no requests)\n");
+}
+
+static void print_json(struct row *const *rows, size_t count, int64_t ms)
+{
+    struct buf b;
+
+    buf_init(&b, LIMIT_APPLY_BYTES);
+    buf_adds(&b, "{\"services\":[");
+    for (size_t i = 0; i < count; i++) {
+        const struct row *r = rows[i];
+
+        buf_adds(&b, i ? ",{\"service\":" : "{\"service\":");
+        buf_json(&b, r->service);
+        buf_printf(&b, ",\"reporter\":\"%.*s\",\"requests\":%llu,\"failed\":%llu,\"perSecond\":%.1f,\"p50Ms\":%llu,\"p90Ms\":%llu,\"p99Ms\":%llu}",
+                   STR_ARG(r->reporter), (unsigned long long)r->requests, (unsigned long long)r->failed, (double)r->requests * 1000 / (double)ms,
+                   (unsigned long long)percentile(r, 50), (unsigned long long)percentile(r, 90), (unsigned long long)percentile(r, 99));
+    }
+    buf_adds(&b, "]}\n");
+    screen_print_json(buf_str(&b));
+    buf_done(&b);
+}
+
+static void print(struct call *c, int64_t ms, bool is_json)
+{
+    const struct node *services = node_get(c->root, STR("services"));
+    const struct map_entry *e;
+    struct row **all;
+    struct map rows;
+    size_t count = 0, lines = screen_lines();
+
+    map_init(&rows);
+    for (const struct node *n = services ? services->first : NULL; n; n = n->next)
+        add(&rows, &c->arena, n);
+    all = ARENA_ARRAY(&c->arena, rows.count + 1, struct row *);
+    for (size_t i = 0; (e = map_each(&rows, &i));)
+        all[count++] = e->value;
+    qsort(all, count, sizeof(struct row *), compare);
+    if (is_json)
+        print_json(all, count, ms);
+    else
+        print_table(all, MIN(count, lines > HEADING_LINES ? lines - HEADING_LINES : 1), ms);
+    map_done(&rows);
+}
+
+static bool read_flags(const struct args *a, int64_t *interval_ms, uint64_t *left, bool *is_json)
+{
+    struct str form = str_from(args_text(a, "output", "table"));
+    int64_t ns;
+
+    *is_json = str_eq(form, STR("json"));
+    if (!*is_json && !str_eq(form, STR("table"))) {
+        fprintf(stderr, "weft: --output %.*s: write table or json\n", STR_ARG(form));
+        return false;
+    }
+    if (args_has(a, "count") && !str_uint(str_from(args_text(a, "count", "")), 1, UINT32_MAX, left)) {
+        fprintf(stderr, "weft: --count: write a number from 1 on\n");
+        return false;
+    }
+    if (!args_has(a, "interval"))
+        return true;
+    if (!str_duration(str_from(args_text(a, "interval", "")), &ns) || ns < 100000000 || ns > INTERVAL_MAX_S * 1000000000ll) {
+        fprintf(stderr, "weft: --interval: write a duration from 100ms to 60s\n");
+        return false;
+    }
+    *interval_ms = ns / 1000000;
+    return true;
+}
+
+static int top_run(const struct args *a)
+{
+    struct call calls[2], *now = &calls[0], *before = NULL;
+    int64_t interval_ms = INTERVAL_MS, asked_ms = 0, last_ms;
+    uint64_t left = UINT64_MAX;
+    bool is_json, is_first = true;
+    struct requests r;
+    int code;
+
+    if (!read_flags(a, &interval_ms, &left, &is_json) || !requests_init(&r, a))
+        return EXIT_USAGE;
+    for (;;) {
+        last_ms = asked_ms;
+        asked_ms = screen_now_ms();
+        code = requests_ask(&r, now, ",\"summary\":true", before);
+        if (before)
+            (void)call_done(before, 0); /* its code was none */
+        if (code >= 0)
+            return call_done(now, code);
+        if (before) {
+            if (!is_json)
+                screen_begin(is_first);
+            print(now, MAX(asked_ms - last_ms, 1), is_json);
+            is_first = false;
+            left--;
+        }
+        if (left == 0 || !screen_wait(interval_ms))
+            return call_done(now, EXIT_DONE);
+        before = now;
+        now = &calls[now == &calls[0]];
+    }
+}
+
+static const struct flag flags[] = {
+    {"interval", 'i', FLAG_TEXT, "DURATION",   "Refresh interval (default 2s)."                   },
+    {"count",    'c', FLAG_TEXT, "N",          "End after N refreshes."                           },
+    {"output",   'o', FLAG_TEXT, "table|json", "Output format (default table); json has a line for each refresh."},
+    REQUESTS_FLAGS,
+};
+
+const struct command top_command = {
+    "top", "[flags]", "Show rates, failures and latencies of each service, live.",
+    "On the server, those of all hosts; elsewhere, those of this host. A service has a line as its callers see it and one as its own\n"
+    "hosts do: latencies differ by the network and by retries. Where agents have more requests in an interval than they keep, the\n"
+    "numbers are estimates.\n\n"
+    "  weft top\n  weft top --failed --interval 10s\n  weft top --service shop --count 1 -o json",
+    flags, COUNT(flags), 0, 0, top_run};

@@ -1,0 +1,60 @@
+/* GET /v1/status: the server and its hosts, as `weft status` shows them. */
+#include "cmd/server/api.h"
+#include "cmd/server/rotation.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/text.h"
+#include "mesh/catalog/catalog.h"
+#include "pki/creds.h"
+#include "pki/lifetime.h"
+#include "store/registry.h"
+#include "store/revision.h"
+#include "store/store.h"
+
+/* Of the server itself, with what to do; hosts have their own. */
+static void write_problems(const struct server *s, struct buf *out)
+{
+    int64_t end_ms = creds_not_after_ms(s->creds), left_ms = end_ms - loop_wall_ms(s->loop);
+    size_t n = rotation_write_problems(s, 0, out);
+
+    if (left_ms > (end_ms - lifetime_issued_ms(creds_not_before_ms(s->creds), end_ms)) / 2)
+        return;
+    buf_printf(out, "%s\"the server's own certificate ends in %lld minutes and was not renewed: look at journalctl -u weft-server\"",
+               n ? "," : "", (long long)(MAX(left_ms, 0) / 60000));
+}
+
+void api_status(struct api_call *c)
+{
+    struct server *s = c->server;
+    const struct registry_host *h;
+    size_t hosts = 0, behind = 0, n = 0;
+    struct buf out;
+
+    buf_init(&out, LIMIT_APPLY_BYTES);
+    buf_adds(&out, "{\"server\":");
+    buf_json(&out, str_from(s->name));
+    buf_printf(&out, ",\"version\":\"%s\",\"revision\":%lld,\"epoch\":\"%s\",\"trustDomain\":",
+               WEFT_VERSION, (long long)revision_current(s->revisions), store_epoch(s->store));
+    buf_json(&out, str_from(s->settings.trust_domain));
+    buf_adds(&out, ",\"rootNamespace\":");
+    buf_json(&out, str_from(s->settings.root_namespace));
+    buf_printf(&out,
+               ",\"services\":%zu,\"objects\":%zu,\"connected\":%zu,\"certificateNotAfter\":\"",
+               publish_catalog(s->publish)->service_count,
+               revision_head(s->revisions)->objects.count, s->sessions_by_host.count);
+    time_format(&out, creds_not_after_ms(s->creds), false);
+    buf_adds(&out, "\",\"hosts\":[");
+    for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
+        const struct session *x = session_of(s, h->id);
+
+        if (n++)
+            buf_addc(&out, ',');
+        api_write_host(c, &out, h);
+        hosts++;
+        behind += h->state == REGISTRY_ACTIVE && !x;
+    }
+    buf_printf(&out, "],\"hostCount\":%zu,\"hostsAway\":%zu,\"problems\":[", hosts, behind);
+    write_problems(s, &out);
+    buf_adds(&out, "]}");
+    reply_json(c->r, 200, &out);
+    buf_done(&out);
+}

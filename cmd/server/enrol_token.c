@@ -1,0 +1,102 @@
+/* Join tokens: what an operator may say of one, and the text that is printed once. */
+#include "cmd/server/server.h"
+#include "mesh/base/text.h"
+#include "mesh/schema/identity.h"
+#include "pki/ca.h"
+#include "pki/key.h"
+#include "pki/token.h"
+#include "store/ledger.h"
+#include "store/registry.h"
+
+#define JOIN_TTL_MS_MAX     (366ll * 24 * 3600 * 1000)
+#define REMOVE_AFTER_MS_MIN 10000 /* as withdraw_after */
+
+int enrol_read_grants(struct str list, bool may_be_any, struct registry_grant *out, size_t *count,
+                      struct err *err)
+{
+    struct str item;
+
+    *count = 0;
+    while (str_next(&list, ',', &item)) {
+        struct str ns = STR("default"), name = str_trim(item), head;
+        bool is_any = may_be_any && str_eq(name, STR("*"));
+
+        if (is_any)
+            ns = name;
+        else if (str_cut(&name, '/', &head))
+            ns = head;
+        if (!is_any && (!identity_label_ok(ns) || !identity_label_ok(name)))
+            return err_set(err, ERR_INVALID,
+                           "\"%.*s\" is not a service: write NAME or NAMESPACE/NAME%s",
+                           STR_ARG(item), may_be_any ? ", or '*' for every name nobody has" : "");
+        if (*count == ENROL_GRANTS_MAX)
+            return err_set(err, ERR_LIMIT, "more than %u services at once", ENROL_GRANTS_MAX);
+        out[(*count)++] = (struct registry_grant){ns, name, name};
+    }
+    return 0;
+}
+
+static int parse_sources(struct str list, struct str *out, size_t *count, struct err *err)
+{
+    struct str item;
+    struct cidr c;
+
+    *count = 0;
+    while (str_next(&list, ',', &item)) {
+        if (!cidr_parse(str_trim(item), &c))
+            return err_set(err, ERR_INVALID, "\"%.*s\" is not an address range: write 10.0.0.0/16",
+                           STR_ARG(item));
+        if (*count == ENROL_GRANTS_MAX)
+            return err_set(err, ERR_LIMIT, "more than %u ranges in one token", ENROL_GRANTS_MAX);
+        out[(*count)++] = str_trim(item);
+    }
+    return 0;
+}
+
+int enrol_token_create(struct server *s, const struct enrol_token *want,
+                       const struct ledger_audit *audit, struct buf *join, struct buf *id,
+                       struct err *err)
+{
+    struct registry_grant grants[ENROL_GRANTS_MAX];
+    struct str sources[ENROL_GRANTS_MAX], endpoints[TOKEN_ENDPOINTS_MAX],
+        rest = str_from(s->settings.advertise), item;
+    struct ledger_token row = {.grants = grants, .sources = sources};
+    struct token token;
+    uint8_t hash[HASH_BYTES];
+    struct buf hex;
+    size_t count = 0;
+    int rc = -1;
+
+    if (want->uses < 1 || want->uses > 1000000)
+        return err_set(err, ERR_INVALID, "uses must be between 1 and 1000000");
+    if (want->ttl_ms < 1000 || want->ttl_ms > JOIN_TTL_MS_MAX)
+        return err_set(err, ERR_INVALID, "ttl must be between 1s and 8784h");
+    if (want->remove_after_ms < 0 || (want->remove_after_ms && want->remove_after_ms < REMOVE_AFTER_MS_MIN))
+        return err_set(err, ERR_INVALID, "removeAfter must be at least 10s");
+    if (enrol_read_grants(want->services, false, grants, &row.grant_count, err) ||
+        parse_sources(want->from, sources, &row.source_count, err))
+        return -1;
+    while (count < TOKEN_ENDPOINTS_MAX && str_next(&rest, ',', &item))
+        endpoints[count++] = str_trim(item);
+    if (token_mint(ca_pin(s->ca), endpoints, count, &token, err))
+        return -1;
+    buf_init(&hex, 2 * HASH_BYTES + 1);
+    token_hash(token.secret, hash);
+    hex_encode(&hex, hash, sizeof(hash));
+    row.id = str_from(token.id);
+    row.secret = buf_str(&hex);
+    row.uses_max = row.uses_left = want->uses;
+    row.created_ms = audit->now_ms;
+    row.expires_ms = audit->now_ms + want->ttl_ms;
+    row.creator = audit->actor;
+    row.unrestricted = row.grant_count == 0;
+    row.pending = want->needs_approval;
+    row.remove_after_ms = want->remove_after_ms;
+    if (ledger_token_add(s->store, &row, audit, err) == 0 && token_format(&token, join, err) == 0) {
+        buf_adds(id, token.id);
+        rc = 0;
+    }
+    key_wipe(&token, sizeof(token));
+    buf_done(&hex);
+    return rc;
+}

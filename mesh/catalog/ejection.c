@@ -1,0 +1,64 @@
+#include "mesh/catalog/ejection.h"
+
+#include "mesh/base/text.h"
+
+#define ID_MAX   64u
+#define NAME_MAX 253u
+
+void ejection_write(const struct ejection *e, struct buf *json)
+{
+    buf_adds(json, "{\"host\":");
+    buf_json(json, e->host);
+    buf_adds(json, ",\"name\":");
+    buf_json(json, e->name);
+    buf_adds(json, ",\"pin\":");
+    buf_json(json, e->pin);
+    buf_printf(json, ",\"at\":%lld,\"until\":%lld,\"keys\":[", (long long)e->at_ms, (long long)e->until_ms);
+    for (size_t i = 0; i < e->key_count; i++) {
+        if (i)
+            buf_addc(json, ',');
+        buf_json(json, e->keys[i]);
+    }
+    buf_addc(json, ']');
+    if (e->seal.n) {
+        buf_adds(json, ",\"seal\":");
+        buf_json(json, e->seal);
+    }
+    buf_addc(json, '}');
+}
+
+void ejection_add_sum(struct str json, uint8_t sum[HASH_BYTES])
+{
+    uint8_t hash[HASH_BYTES];
+
+    hash_sha256(json, hash);
+    for (size_t i = 0; i < HASH_BYTES; i++)
+        sum[i] ^= hash[i];
+}
+
+static bool is_hash(struct str s)
+{
+    uint8_t hash[HASH_BYTES];
+
+    return hex_decode(s, hash, sizeof(hash));
+}
+
+int ejection_read(const struct node *n, struct arena *a, struct ejection *out, struct err *err)
+{
+    const struct node *keys = node_get(n, STR("keys"));
+    struct ejection e = {
+        .host = node_text(n, "host"), .name = node_text(n, "name"), .pin = node_text(n, "pin"), .seal = node_text(n, "seal")};
+
+    if (e.host.n == 0 || e.host.n > ID_MAX || e.name.n > NAME_MAX || !is_hash(e.pin) || !is_hash(e.seal) ||
+        !str_int(node_text(n, "at"), 0, INT64_MAX / 2, &e.at_ms) || !str_int(node_text(n, "until"), 0, INT64_MAX / 2, &e.until_ms) ||
+        !keys || keys->kind != NODE_LIST || keys->count > EJECTION_KEYS_MAX)
+        return err_set(err, ERR_INVALID, "this is not an ejection");
+    e.keys = ARENA_ARRAY(a, keys->count, struct str);
+    for (const struct node *k = keys->first; k; k = k->next) {
+        if (!is_hash(k->text))
+            return err_set(err, ERR_INVALID, "a key of an ejection is not 64 hex digits");
+        e.keys[e.key_count++] = k->text;
+    }
+    *out = e;
+    return 0;
+}

@@ -1,0 +1,338 @@
+/* Networks without a route to each other: hosts reach the workloads of another one through its gateways, which find the service
+ * by the server name of the mesh's TLS and pass the connection on as it is.
+ *
+ * To a caller a gateway is one endpoint for all workloads behind it that it could not tell apart by labels or place, with their
+ * weight. Workloads of no network, and of networks without a gateway, are dialled directly. Source: Istio, multi-network. */
+#include "mesh/catalog/parts.h"
+
+#include "mesh/base/buf.h"
+#include "mesh/base/limits.h"
+#include "mesh/document/decode.h"
+#include "mesh/expr/match.h"
+#include "mesh/kinds/gateway.h"
+#include "mesh/kinds/kinds.h"
+
+/* ---- gateways ---- */
+
+static bool passes_by_name(const struct gateway_server *s)
+{
+    return s->tls && s->tls->mode == SERVER_TLS_AUTO_PASSTHROUGH;
+}
+
+static void add_gateway(struct catalog *c, const struct registered *r, const struct addr *ip, uint16_t port)
+{
+    struct network_gateway *g = &c->gateways[c->gateway_count++];
+
+    g->network = arena_str(&c->arena, labels_get(&r->service.labels, STR(NETWORK_LABEL)));
+    g->at = *ip;
+    g->own_at = r->address;
+    g->at.port = g->own_at.port = port;
+    g->is_relay = str_eq(labels_get(&r->service.labels, STR(RELAY_LABEL)), STR("true"));
+    g->is_last_resort = r->is_last_resort;
+}
+
+/* The addresses that were set for other networks, or else the host's. */
+static void add_server(struct catalog *c, const struct registered *r, uint16_t port)
+{
+    const struct local_service *s = &r->service;
+
+    for (size_t i = 0; i < s->other_address_count; i++)
+        add_gateway(c, r, &s->other_addresses[i], port);
+    if (s->other_address_count == 0)
+        add_gateway(c, r, &r->address, port);
+}
+
+static void add_gateways_of(struct catalog *c, const struct registered *r)
+{
+    for (size_t i = 0; i < c->object_count; i++) {
+        const struct gateway *g = c->objects[i]->spec;
+
+        if (c->objects[i]->meta.kind->id != KIND_GATEWAY || !labels_match(&r->service.labels, &g->selector))
+            continue;
+        for (size_t k = 0; k < g->servers_count; k++) {
+            if (passes_by_name(&g->servers[k]) && g->servers[k].port.number) /* 0: a unix socket */
+                add_server(c, r, (uint16_t)g->servers[k].port.number);
+        }
+    }
+}
+
+static bool is_of_network(const struct registered *r)
+{
+    return r->service.is_gateway && labels_get(&r->service.labels, STR(NETWORK_LABEL)).n > 0;
+}
+
+void catalog_find_gateways(struct catalog *c, const struct catalog_input *in)
+{
+    size_t servers = 0, addresses = 0;
+
+    for (size_t i = 0; i < c->object_count; i++) {
+        const struct gateway *g = c->objects[i]->spec;
+
+        for (size_t k = 0; c->objects[i]->meta.kind->id == KIND_GATEWAY && k < g->servers_count; k++)
+            servers += passes_by_name(&g->servers[k]);
+    }
+    if (servers == 0)
+        return;
+    for (size_t i = 0; i < in->registered_count; i++)
+        addresses += is_of_network(&in->registered[i]) ? in->registered[i].service.other_address_count + 1 : 0;
+    c->gateways = ARENA_ARRAY(&c->arena, servers * addresses + 1, struct network_gateway);
+    for (size_t i = 0; i < in->registered_count; i++) {
+        if (is_of_network(&in->registered[i]))
+            add_gateways_of(c, &in->registered[i]);
+    }
+}
+
+/* ---- what a gateway leads to ---- */
+
+static bool takes_host(const struct object *gateway, struct str wanted, const struct service *s)
+{
+    struct str ns;
+
+    if (str_cut(&wanted, '/', &ns) && !str_eq(ns, STR("*")) && !str_eq(str_eq(ns, STR(".")) ? gateway->meta.ns : ns, s->ns))
+        return false;
+    return match_host_covers(wanted, s->fqdn);
+}
+
+bool catalog_passes(const struct object *gateway, const struct gateway_server *server, const struct service *s)
+{
+    if (!passes_by_name(server) || s->is_external || s->is_original_dst || s->is_named)
+        return false;
+    for (size_t i = 0; i < server->hosts_count; i++) {
+        if (takes_host(gateway, server->hosts[i], s))
+            return true;
+    }
+    return false;
+}
+
+/* ---- how callers reach workloads ---- */
+
+/* A network with gateways, as far as a service is there. */
+struct elsewhere {
+    size_t gateway_count;  /* that share its traffic */
+    struct str identities; /* of all its workloads there, separated by spaces: any of them may answer */
+};
+
+/* Workloads there that callers cannot tell apart. */
+struct group {
+    struct elsewhere *where;
+    const struct workload *first;
+    uint64_t weight, last_weight; /* of those whose hosts are there, and of the others */
+};
+
+struct reach {
+    const struct catalog *all;
+    struct str network; /* of the caller */
+    struct arena *arena;
+    struct map networks; /* name -> struct elsewhere * */
+    struct map groups;   /* what callers know of a workload -> struct group * */
+    bool has_relays;     /* there, through which its hosts come to all others */
+    uint64_t scale;      /* of all weights, so that each gateway has a whole share */
+    struct workload **out;
+    size_t count;
+};
+
+static bool has_gateways(const struct catalog *all, struct str network)
+{
+    for (size_t i = 0; i < all->gateway_count; i++) {
+        if (str_eq(all->gateways[i].network, network))
+            return true;
+    }
+    return false;
+}
+
+/* Do callers use this one to come to the network? */
+static bool leads_to(const struct reach *r, const struct network_gateway *g, struct str network)
+{
+    return r->has_relays ? g->is_relay && str_eq(g->network, r->network) : str_eq(g->network, network);
+}
+
+/* Those whose hosts may be gone count only where there is no other. */
+static size_t count_gateways(const struct reach *r, struct str network)
+{
+    size_t live = 0, every = 0;
+
+    for (size_t i = 0; i < r->all->gateway_count; i++) {
+        const struct network_gateway *g = &r->all->gateways[i];
+
+        live += leads_to(r, g, network) && !g->is_last_resort;
+        every += leads_to(r, g, network);
+    }
+    return live ? live : every;
+}
+
+static uint64_t common_multiple(uint64_t a, uint64_t b)
+{
+    uint64_t x = a, y = b;
+
+    while (y) {
+        uint64_t rest = x % y;
+
+        x = y;
+        y = rest;
+    }
+    return a / x * b;
+}
+
+/* NULL: callers dial the workload itself. */
+static struct elsewhere *find_elsewhere(struct reach *r, const struct workload *w)
+{
+    struct elsewhere *e;
+    size_t gateways;
+
+    if (!w->network.n || !r->network.n || str_eq(w->network, r->network))
+        return NULL;
+    e = map_get(&r->networks, w->network);
+    if (e || !has_gateways(r->all, w->network))
+        return e;
+    gateways = count_gateways(r, w->network);
+    e = ARENA_NEW(r->arena, struct elsewhere);
+    e->gateway_count = gateways;
+    map_put(&r->networks, w->network, e);
+    r->scale = common_multiple(r->scale, gateways);
+    return e;
+}
+
+/* The gateway knows nothing but the server name of mutual TLS. */
+static bool is_passed(const struct workload *w, const struct service_port *p)
+{
+    return w->is_mesh && !p->is_plain && !p->is_anothers;
+}
+
+static struct str group_key(struct reach *r, const struct workload *w)
+{
+    struct buf b;
+    struct str key;
+
+    buf_init(&b, LIMIT_RESOURCE_BYTES);
+    buf_printf(&b, "%.*s\n%.*s\n", STR_ARG(w->network), STR_ARG(w->locality));
+    for (size_t i = 0; i < w->port_count; i++)
+        buf_addc(&b, is_passed(w, &w->ports[i]) ? '+' : '-');
+    for (size_t i = 0; i < w->labels.count; i++)
+        buf_printf(&b, "\n%.*s=%.*s", STR_ARG(w->labels.items[i].key), STR_ARG(w->labels.items[i].value));
+    key = arena_str(r->arena, buf_str(&b));
+    buf_done(&b);
+    return key;
+}
+
+static void add_to_group(struct reach *r, struct elsewhere *e, const struct workload *w)
+{
+    struct str key = group_key(r, w);
+    struct group *g = map_get(&r->groups, key);
+
+    if (!g) {
+        g = ARENA_NEW(r->arena, struct group);
+        *g = (struct group){.where = e, .first = w};
+        map_put(&r->groups, key, g);
+    }
+    *(w->is_last_resort ? &g->last_weight : &g->weight) += w->weight;
+    if (w->identity.n && !str_has_word(e->identities, w->identity))
+        e->identities = arena_printf(r->arena, "%.*s%s%.*s", STR_ARG(e->identities), e->identities.n ? " " : "", STR_ARG(w->identity));
+}
+
+static uint32_t scaled(uint64_t weight, uint64_t scale)
+{
+    return (uint32_t)MIN(MAX(weight * scale, 1u), (uint64_t)UINT32_MAX);
+}
+
+static void add_direct(struct reach *r, struct workload *w)
+{
+    struct workload *copy = w;
+
+    if (!w->address.family && !w->dns_name.n)
+        return; /* only a gateway would lead there */
+    if (r->scale > 1) {
+        copy = ARENA_NEW(r->arena, struct workload);
+        *copy = *w;
+        copy->weight = scaled(w->weight, r->scale);
+    }
+    r->out[r->count++] = copy;
+}
+
+static void add_gateway_for(struct reach *r, const struct group *g, const struct network_gateway *gateway)
+{
+    uint64_t weight = g->weight ? g->weight : g->last_weight;
+    struct workload *w = ARENA_NEW(r->arena, struct workload);
+
+    *w = *g->first;
+    w->host_id = w->host = w->dns_name = w->socket = STR_NONE;
+    w->is_member = w->uses_first_address = false;
+    w->other_address_count = 0;
+    w->is_gateway = w->is_mesh = true;
+    w->is_relayed = r->has_relays;
+    w->is_last_resort = gateway->is_last_resort || g->weight == 0;
+    w->identity = g->where->identities;
+    w->weight = scaled(weight, r->scale / g->where->gateway_count);
+    if (!r->has_relays && gateway->locality.n > 0)
+        w->locality = gateway->locality;
+    w->address = r->has_relays ? gateway->own_at : gateway->at;
+    w->address.port = 0;
+    w->ports = ARENA_ARRAY(r->arena, w->port_count + 1, struct service_port);
+    for (size_t i = 0; i < w->port_count; i++) {
+        w->ports[i] = g->first->ports[i];
+        w->ports[i].is_anothers = !is_passed(g->first, &w->ports[i]);
+        w->ports[i].is_plain = false;
+        w->ports[i].target_port = gateway->at.port;
+    }
+    r->out[r->count++] = w;
+}
+
+static void reach_all(struct reach *r, const struct service *s)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; i < s->workload_count; i++) {
+        struct elsewhere *where = find_elsewhere(r, s->workloads[i]);
+
+        if (where && !s->workloads[i]->withdrawn.n)
+            add_to_group(r, where, s->workloads[i]);
+    }
+    r->out = ARENA_ARRAY(r->arena, s->workload_count + r->groups.count * r->all->gateway_count + 1, struct workload *);
+    for (size_t i = 0; i < s->workload_count; i++) {
+        if (!find_elsewhere(r, s->workloads[i]))
+            add_direct(r, s->workloads[i]);
+    }
+    for (size_t i = 0; (e = map_each(&r->groups, &i));) {
+        const struct group *g = e->value;
+
+        for (size_t k = 0; k < r->all->gateway_count; k++) {
+            if (leads_to(r, &r->all->gateways[k], g->first->network))
+                add_gateway_for(r, g, &r->all->gateways[k]);
+        }
+    }
+}
+
+struct workload **catalog_reach(const struct catalog *all, const struct service *s, struct str network, struct arena *a, size_t *count)
+{
+    struct reach r = {.all = all, .network = network, .arena = a, .scale = 1};
+
+    *count = s->workload_count;
+    if (!s->has_networks)
+        return s->workloads;
+    for (size_t i = 0; network.n && i < all->gateway_count; i++)
+        r.has_relays |= all->gateways[i].is_relay && str_eq(all->gateways[i].network, network);
+    map_init(&r.networks);
+    map_init(&r.groups);
+    reach_all(&r, s);
+    map_done(&r.groups);
+    map_done(&r.networks);
+    *count = r.count;
+    return r.out;
+}
+
+struct str catalog_network_of(const struct viewer *v)
+{
+    struct str network = v->network;
+
+    for (size_t i = 0; !network.n && i < v->service_count; i++)
+        network = labels_get(&v->services[i].labels, STR(NETWORK_LABEL));
+    return network;
+}
+
+bool catalog_is_relay(const struct viewer *v)
+{
+    for (size_t i = 0; i < v->service_count; i++) {
+        if (v->services[i].is_gateway && str_eq(labels_get(&v->services[i].labels, STR(RELAY_LABEL)), STR("true")))
+            return true;
+    }
+    return false;
+}

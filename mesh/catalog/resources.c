@@ -1,0 +1,174 @@
+/* Sets of resources: what an agent holds of the catalog, as it is sent and kept. */
+#include "mesh/catalog/parts.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "mesh/base/json.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/base/text.h"
+#include "mesh/catalog/sync.h"
+
+void resources_init(struct resources *r)
+{
+    map_init(&r->by_key);
+}
+
+struct resource *resource_new(struct str key, struct str json)
+{
+    struct resource *r = mem_alloc(sizeof(*r) + json.n + 1 + key.n);
+
+    r->refs = 1;
+    r->n = json.n;
+    r->key_n = key.n;
+    r->service = NULL;
+    if (json.n)
+        memcpy(r->json, json.p, json.n);
+    r->json[json.n] = 0;
+    if (key.n)
+        memcpy(r->json + json.n + 1, key.p, key.n);
+    hash_sha256_list((const struct str[]){key, STR("\n"), json, STR("\n")}, 4, r->hash);
+    return r;
+}
+
+struct resource *resource_ref(struct resource *r)
+{
+    r->refs++;
+    return r;
+}
+
+void resource_unref(struct resource *r)
+{
+    if (!r || --r->refs > 0)
+        return;
+    if (r->service)
+        arena_done(&r->service->arena);
+    mem_free(r->service);
+    mem_free(r);
+}
+
+struct str resource_key(const struct resource *r)
+{
+    return (struct str){r->json + r->n + 1, r->key_n};
+}
+
+bool resource_same(const struct resource *a, const struct resource *b)
+{
+    return a == b || (a && b && memcmp(a->hash, b->hash, HASH_BYTES) == 0);
+}
+
+void resource_digest(const struct resource *r, uint8_t digest[HASH_BYTES])
+{
+    hash_sha256_2((struct str){(const char *)digest, HASH_BYTES}, (struct str){(const char *)r->hash, HASH_BYTES}, digest);
+}
+
+bool resource_is(const struct resource *r, struct str json)
+{
+    return r->n == json.n && memcmp(r->json, json.p, json.n) == 0;
+}
+
+void resources_done(struct resources *r)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&r->by_key, &i));)
+        resource_unref(e->value);
+    map_done(&r->by_key);
+    map_init(&r->by_key);
+}
+
+void resources_add(struct resources *r, struct str key, struct resource *one)
+{
+    resource_unref(map_put(&r->by_key, key, resource_ref(one)));
+}
+
+void resources_put(struct resources *r, struct str key, struct str json)
+{
+    resource_unref(map_put(&r->by_key, key, resource_new(key, json)));
+}
+
+void resources_del(struct resources *r, struct str key)
+{
+    resource_unref(map_del(&r->by_key, key));
+}
+
+void resources_copy(struct resources *to, const struct resources *from)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&from->by_key, &i));)
+        resources_add(to, e->key, e->value);
+}
+
+static int by_key(const void *a, const void *b)
+{
+    const struct resource *const *x = a, *const *y = b;
+
+    return str_cmp(resource_key(*x), resource_key(*y));
+}
+
+struct resource **resources_sorted(const struct resources *r)
+{
+    struct resource **list = mem_alloc((r->by_key.count + 1) * sizeof(struct resource *));
+    const struct map_entry *e;
+    size_t n = 0;
+
+    for (size_t i = 0; (e = map_each(&r->by_key, &i));)
+        list[n++] = e->value;
+    qsort(list, n, sizeof(struct resource *), by_key);
+    return list;
+}
+
+void resources_digest(const struct resources *r, struct buf *hex)
+{
+    struct resource **list = resources_sorted(r);
+    uint8_t hash[HASH_BYTES] = {0};
+
+    for (size_t i = 0; i < r->by_key.count; i++)
+        resource_digest(list[i], hash);
+    hex_encode(hex, hash, sizeof(hash));
+    mem_free(list);
+}
+
+void resources_write(const struct resources *r, struct str epoch, uint64_t revision,
+                     struct buf *out)
+{
+    struct resource **list = resources_sorted(r);
+
+    buf_adds(out, "{\"epoch\":");
+    buf_json(out, epoch);
+    buf_printf(out, ",\"revision\":%llu,\"items\":{", (unsigned long long)revision);
+    for (size_t i = 0; i < r->by_key.count; i++) {
+        buf_adds(out, i ? ",\n" : "\n");
+        buf_json(out, resource_key(list[i]));
+        buf_addc(out, ':');
+        buf_add(out, (struct str){list[i]->json, list[i]->n});
+    }
+    buf_adds(out, "}}\n");
+    mem_free(list);
+}
+
+int resources_read(struct str json, struct resources *out, struct str *epoch, uint64_t *revision,
+                   struct arena *a, struct err *err)
+{
+    struct node *root;
+    const struct node *items;
+    struct buf text;
+
+    if (json_read(json, a, &root, err))
+        return -1;
+    items = node_get(root, STR("items"));
+    if (!items || items->kind != NODE_MAP ||
+        !str_uint(node_text(root, "revision"), 0, UINT64_MAX, revision))
+        return err_set(err, ERR_INVALID, "not a set of resources (items and revision are missing)");
+    *epoch = arena_str(a, node_text(root, "epoch"));
+    buf_init(&text, LIMIT_SYNC_FRAME_BYTES);
+    for (const struct node *n = items->first; n; n = n->next) {
+        buf_clear(&text);
+        json_write(n, 0, &text);
+        resources_put(out, n->key, buf_str(&text));
+    }
+    buf_done(&text);
+    return 0;
+}

@@ -1,0 +1,276 @@
+/* TrafficExtensions and WasmPlugins as code that requests pass (mesh/snapshot/extension.h). What a document matches is decided here:
+ * a listener has those that are for its workload, its port and its direction. */
+#include "mesh/compile/parts.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "mesh/base/hash.h"
+#include "mesh/base/json.h"
+#include "mesh/base/text.h"
+#include "mesh/catalog/catalog.h"
+#include "mesh/kinds/credential.h"
+#include "mesh/kinds/kinds.h"
+#include "mesh/kinds/wasm.h"
+#include "mesh/snapshot/extension.h"
+
+#define CONFIG_BYTES (4u << 20) /* of pluginConfig as JSON: more than a document holds */
+
+/* A document that has code, of either kind. */
+struct candidate {
+    const struct object *object;
+    const struct policy_target *target;
+    enum extension_phase phase;
+    int32_t priority;
+    const struct traffic_selector *match;
+    size_t match_count;
+    const struct wasm_module *wasm; /* one of these two */
+    const struct lua_code *lua;
+    struct extension *made; /* for all listeners; NULL: no one needed it yet */
+};
+
+/* ---- documents ---- */
+
+static enum extension_phase phase_of(enum plugin_phase p)
+{
+    static const enum extension_phase phases[] = {[PHASE_UNSPECIFIED] = EXTENSION_LAST,
+                                                  [PHASE_AUTHN] = EXTENSION_AUTHN,
+                                                  [PHASE_AUTHZ] = EXTENSION_AUTHZ,
+                                                  [PHASE_STATS] = EXTENSION_STATS};
+
+    return phases[p];
+}
+
+static struct candidate of_extension(const struct object *o)
+{
+    const struct traffic_extension *t = o->spec;
+
+    return (struct candidate){.object = o,
+                              .target = &t->target,
+                              .phase = phase_of(t->phase),
+                              .priority = t->priority,
+                              .match = t->match,
+                              .match_count = t->match_count,
+                              .wasm = t->wasm,
+                              .lua = t->lua};
+}
+
+static struct candidate of_plugin(const struct object *o)
+{
+    const struct wasm_plugin *p = o->spec;
+
+    return (struct candidate){.object = o,
+                              .target = &p->target,
+                              .phase = phase_of(p->phase),
+                              .priority = p->priority,
+                              .match = p->match,
+                              .match_count = p->match_count,
+                              .wasm = &p->module};
+}
+
+/* By phase, then the higher priority, then "name.namespace", as in Istio. */
+static int compare(const void *x, const void *y)
+{
+    const struct candidate *a = x, *b = y;
+    int names;
+
+    if (a->phase != b->phase)
+        return a->phase < b->phase ? -1 : 1;
+    if (a->priority != b->priority)
+        return a->priority > b->priority ? -1 : 1;
+    names = str_cmp(a->object->meta.name, b->object->meta.name);
+    return names ? names : str_cmp(a->object->meta.ns, b->object->meta.ns);
+}
+
+void compile_find_extensions(struct compiler *b)
+{
+    for (size_t i = 0; i < b->c->object_count; i++) {
+        const struct object *o = b->c->objects[i];
+        bool is_extension = o->meta.kind->id == KIND_TRAFFIC_EXTENSION;
+
+        if (!is_extension && o->meta.kind->id != KIND_WASM_PLUGIN)
+            continue;
+        if (!b->extensions)
+            b->extensions = ARENA_ARRAY(&b->tmp, b->c->object_count, struct candidate);
+        b->extensions[b->extension_count++] = is_extension ? of_extension(o) : of_plugin(o);
+    }
+    if (b->extension_count > 1)
+        qsort(b->extensions, b->extension_count, sizeof(struct candidate), compare);
+}
+
+void compile_drop_extensions(struct compiler *b)
+{
+    for (size_t i = 0; i < b->extension_count; i++)
+        part_unref(b->extensions[i].made);
+}
+
+/* ---- what is run ---- */
+
+/* Istio's rule: a tag that names no version may have changed. */
+static bool always_pulls(const struct wasm_module *m)
+{
+    return m->pull == PULL_ALWAYS || (m->pull == PULL_UNSPECIFIED && str_ends(m->url, STR(":latest")));
+}
+
+/* Of a registry; empty: there is no such Credential, or it has none. */
+static struct str login_of(const struct compiler *b, struct arena *a, struct str ns, struct str secret)
+{
+    const struct object *o = secret.n > 0 ? catalog_object(b->c, KIND_CREDENTIAL, ns, secret) : NULL;
+    const struct credential *k = o ? o->spec : NULL;
+
+    return k && k->registry ? arena_printf(a, "%.*s:%.*s", STR_ARG(k->registry->username), STR_ARG(k->registry->password)) : STR_NONE;
+}
+
+static void fill_module(struct arena *a, const struct wasm_module *from, struct extension_module *to)
+{
+    struct buf b;
+
+    to->url = arena_str(a, from->url);
+    to->sha256 = arena_str(a, from->sha256);
+    to->plugin = arena_str(a, from->name);
+    to->always_pulls = always_pulls(from);
+    to->is_network = from->type == PLUGIN_NETWORK;
+    if (from->config) {
+        buf_init(&b, CONFIG_BYTES);
+        json_write(from->config, 0, &b);
+        to->config = arena_str(a, buf_str(&b));
+        buf_done(&b);
+    }
+    if (!from->vm || from->vm->env_count == 0)
+        return;
+    to->variables = ARENA_ARRAY(a, from->vm->env_count, struct extension_variable);
+    for (size_t i = 0; i < from->vm->env_count; i++) {
+        const struct wasm_env *e = &from->vm->env[i];
+
+        to->variables[to->variable_count++] = (struct extension_variable){arena_str(a, e->name), arena_str(a, e->value), e->source == ENV_HOST};
+    }
+}
+
+/* Each text with its length before it, so that no two sets of members read the same. */
+static void add_text(struct buf *b, struct str s)
+{
+    buf_printf(b, "%zu:", s.n);
+    buf_add(b, s);
+}
+
+static struct str digest_of(struct arena *a, const struct extension *e)
+{
+    const struct extension_module *m = &e->module;
+    uint8_t hash[HASH_BYTES];
+    struct buf b, text;
+    struct str digest;
+
+    buf_init(&b, 2 * CONFIG_BYTES);
+    buf_printf(&b, "%d %d %d %d %d ", (int)e->kind, (int)e->phase, (int)e->failure, m->always_pulls, m->is_network);
+    add_text(&b, e->name);
+    add_text(&b, e->code);
+    add_text(&b, m->url);
+    add_text(&b, m->sha256);
+    add_text(&b, m->plugin);
+    add_text(&b, m->login);
+    add_text(&b, m->config);
+    for (size_t i = 0; i < m->variable_count; i++) {
+        buf_printf(&b, "%d ", m->variables[i].is_from_host);
+        add_text(&b, m->variables[i].name);
+        add_text(&b, m->variables[i].value);
+    }
+    hash_sha256(buf_str(&b), hash);
+    buf_done(&b);
+    buf_init(&text, 2 * HASH_BYTES + 1);
+    hex_encode(&text, hash, sizeof(hash));
+    digest = arena_str(a, buf_str(&text));
+    buf_done(&text);
+    return digest;
+}
+
+static struct extension *make(const struct compiler *b, const struct candidate *c)
+{
+    static const enum extension_failure failures[] = {[FAIL_STRATEGY_CLOSE] = EXTENSION_REFUSES,
+                                                      [FAIL_STRATEGY_OPEN] = EXTENSION_PASSES,
+                                                      [FAIL_STRATEGY_RELOAD] = EXTENSION_RELOADS};
+    struct extension *e = part_new(sizeof(*e));
+    struct arena *a = &e->part.arena;
+    const struct object_meta *m = &c->object->meta;
+
+    e->name = arena_printf(a, "%s %.*s/%.*s", m->kind->name, STR_ARG(m->ns), STR_ARG(m->name));
+    e->phase = c->phase;
+    if (c->lua) {
+        e->kind = EXTENSION_LUA;
+        e->code = arena_str(a, c->lua->code);
+    } else {
+        e->kind = EXTENSION_WASM;
+        e->failure = failures[c->wasm->fail];
+        fill_module(a, c->wasm, &e->module);
+        e->module.login = login_of(b, a, m->ns, c->wasm->secret);
+    }
+    e->digest = digest_of(a, e);
+    return e;
+}
+
+/* ---- for whom ---- */
+
+/* Any of its selectors; a gateway is a client, as in Istio. The port is that of the service, at its workload that of the application. */
+static bool matches(const struct candidate *c, const struct listener *l)
+{
+    enum plugin_mode mode = l->kind == LISTENER_INBOUND ? PLUGIN_SERVER : PLUGIN_CLIENT;
+
+    for (size_t i = 0; i < c->match_count; i++) {
+        const struct traffic_selector *m = &c->match[i];
+        bool found = m->ports_count == 0;
+
+        for (size_t k = 0; k < m->ports_count && !found; k++)
+            found = m->ports[k].number == l->at.port;
+        if (found && (m->mode == PLUGIN_MODE_UNDEFINED || m->mode == PLUGIN_BOTH || m->mode == mode))
+            return true;
+    }
+    return c->match_count == 0;
+}
+
+/* `s`: NULL for callers that are no service. */
+static bool is_for(const struct compiler *b, const struct candidate *c, const struct local_service *s)
+{
+    struct str ns = c->object->meta.ns;
+
+    if (s)
+        return catalog_is_for(b->c, ns, c->target, s);
+    return !policy_target_at(c->target, 0) && (str_eq(ns, b->c->root_namespace) || str_eq(ns, b->ns)) &&
+           labels_match(b->labels, &c->target->selector.labels);
+}
+
+/* Those of clients are kept only for who asks. In Lua all functions that do have this in their names. */
+static bool shows_certificates(const struct candidate *c)
+{
+    size_t at;
+
+    return c->lua && str_find(c->lua->code, STR("PeerCertificate"), &at);
+}
+
+void compile_extensions(struct compiler *b, const struct local_service *s, struct listener *l)
+{
+    if (b->extension_count == 0 || l->protocol == APP_TCP)
+        return;
+    for (size_t i = 0; i < b->extension_count; i++) {
+        struct candidate *c = &b->extensions[i];
+
+        if (!is_for(b, c, s) || !matches(c, l))
+            continue;
+        if (!l->extensions)
+            l->extensions = ARENA_ARRAY(&l->part.arena, b->extension_count, struct extension *);
+        if (!c->made)
+            c->made = make(b, c);
+        if (shows_certificates(c))
+            b->out->telemetry.wants_client_cert = true;
+        l->extensions[l->extension_count++] = part_ref(c->made);
+    }
+}
+
+void compile_caller_extensions(struct compiler *b)
+{
+    const struct self *self = b->self;
+    const struct local_service *s = b->as ? b->as : model_caller(self->services, self->service_count, self->ns).service;
+
+    for (size_t i = 0; b->extension_count > 0 && i < b->out->listener_count; i++) {
+        if (b->out->listeners[i]->kind == LISTENER_OUTBOUND)
+            compile_extensions(b, s && !s->is_gateway ? s : NULL, b->out->listeners[i]);
+    }
+}

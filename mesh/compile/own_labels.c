@@ -1,0 +1,31 @@
+/* What peers are told of the workloads of this host, by the identities that they call with. */
+#include "mesh/compile/parts.h"
+
+static void add(struct compiler *b, struct str identity, const struct workload_labels *who)
+{
+    struct arena *a = &b->out->arena;
+    const struct peer_labels l = {.workload = who->workload,
+                                  .app = who->app,
+                                  .version = who->version,
+                                  .canonical_service = who->canonical_service,
+                                  .canonical_revision = who->canonical_revision,
+                                  .network = who->network};
+
+    b->out->own_labels[b->out->own_label_count++] = (struct own_labels){arena_str(a, identity), peer_labels_format(&l, a)};
+}
+
+/* Programs of this host speak as one identity; gateways, and agents that ask for a service, as that service. */
+void compile_own_labels(struct compiler *b)
+{
+    b->out->own_labels = ARENA_ARRAY(&b->out->arena, b->self->service_count + 1, struct own_labels);
+    add(b, b->identity, &b->who);
+    for (size_t i = 0; i < b->self->service_count; i++) {
+        const struct local_service *s = &b->self->services[i];
+        struct workload_labels who;
+
+        if (str_eq(s->identity, b->identity))
+            continue;
+        compile_who_is(&b->tmp, &s->labels, s->name, s->ns, &who);
+        add(b, s->identity, &who);
+    }
+}

@@ -1,0 +1,177 @@
+#include "mesh/compile/passthrough.h"
+
+#include "mesh/catalog/catalog.h"
+#include "mesh/compile/parts.h"
+#include "mesh/document/decode.h"
+#include "mesh/kinds/destination_rule.h"
+#include "mesh/kinds/gateway.h"
+
+struct str passthrough_name(struct arena *a, uint16_t port, struct str subset, struct str fqdn)
+{
+    return arena_printf(a, "outbound_.%u_.%.*s_.%.*s", port, (int)subset.n, subset.n ? subset.p : "", STR_ARG(fqdn));
+}
+
+static bool is_gateway_here(const struct compiler *b, const struct gateway *g)
+{
+    for (size_t i = 0; i < b->self->service_count; i++) {
+        if (b->self->services[i].is_gateway && labels_match(&b->self->services[i].labels, &g->selector))
+            return true;
+    }
+    return false;
+}
+
+bool passthrough_has(const struct compiler *b, const struct service *s)
+{
+    for (size_t i = 0; i < b->gateway_count; i++) {
+        const struct gateway *g = b->gateways[i]->spec;
+
+        for (size_t k = 0; k < g->servers_count; k++) {
+            if (catalog_passes(b->gateways[i], &g->servers[k], s) && is_gateway_here(b, g))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Agents of the first release put a part too many before the subset. */
+static struct str former_name(struct arena *a, uint16_t port, struct str subset, struct str fqdn)
+{
+    return passthrough_name(a, port, arena_printf(a, "_.%.*s", (int)subset.n, subset.n ? subset.p : ""), fqdn);
+}
+
+struct str passthrough_relayed(struct arena *a, struct str name, struct str network)
+{
+    return arena_lower(a, arena_printf(a, "%.*s.%.*s.network", STR_ARG(name), STR_ARG(network)));
+}
+
+/* ---- routes ---- */
+
+/* `own`: the network of the gateway, or empty. */
+static void add_route(struct tcp_filling *t, const struct service *s, const struct service_port *port, struct str subset, struct str own)
+{
+    struct arena *a = &t->listener->part.arena;
+    struct str fqdn = arena_lower(&t->b->tmp, s->fqdn), name = passthrough_name(a, port->number, subset, fqdn);
+    struct tcp_route *r;
+
+    compile_add_plain_tcp_route(t, STR("passthrough"), name);
+    r = &t->routes[t->count - 1];
+    r->server_names = ARENA_ARRAY(a, 3, struct str);
+    r->server_names[r->server_name_count++] = name;
+    r->server_names[r->server_name_count++] = former_name(a, port->number, subset, fqdn);
+    if (own.n)
+        r->server_names[r->server_name_count++] = passthrough_relayed(a, name, own);
+}
+
+/* The hosts of the server say nothing of these names. */
+static void take_network(struct listener *l, struct str network)
+{
+    struct str *names;
+
+    if (l->server_name_count == 0 || network.n == 0) /* it takes every name */
+        return;
+    names = ARENA_ARRAY(&l->part.arena, l->server_name_count + 1, struct str);
+    for (size_t i = 0; i < l->server_name_count; i++)
+        names[i] = l->server_names[i];
+    names[l->server_name_count++] = passthrough_relayed(&l->part.arena, STR("*"), network);
+    l->server_names = names;
+}
+
+static bool is_first_of_network(const struct catalog *c, size_t gateway)
+{
+    for (size_t i = 0; i < gateway; i++) {
+        if (str_eq(c->gateways[i].network, c->gateways[gateway].network))
+            return false;
+    }
+    return true;
+}
+
+static struct str network_cluster(struct arena *a, struct str network)
+{
+    return arena_printf(a, "network|%.*s", STR_ARG(network));
+}
+
+/* Only gateways that relay know others. */
+static void add_networks(struct tcp_filling *t)
+{
+    const struct catalog *c = t->b->c;
+    struct arena *a = &t->listener->part.arena;
+
+    for (size_t i = 0; i < c->gateway_count; i++) {
+        struct str network = c->gateways[i].network;
+        struct tcp_route *r;
+
+        if (!is_first_of_network(c, i))
+            continue;
+        take_network(t->listener, network);
+        compile_add_plain_tcp_route(t, STR("relay"), network_cluster(a, network));
+        r = &t->routes[t->count - 1];
+        r->server_names = ARENA_NEW(a, struct str);
+        r->server_names[r->server_name_count++] = passthrough_relayed(a, STR("*"), network);
+    }
+}
+
+void passthrough_routes(struct compiler *b, const struct local_service *gate, const struct object *gateway,
+                        const struct gateway_server *server, struct listener *l)
+{
+    struct str own = labels_get(&gate->labels, STR(NETWORK_LABEL));
+    struct tcp_filling t = {.b = b, .listener = l};
+
+    l->is_for_mesh = true; /* whoever proves nothing is not let in to applications that speak TLS themselves */
+    take_network(l, own);
+    for (size_t i = 0; i < b->service_count; i++) {
+        const struct service *s = b->services[i];
+        struct policy policy = {0};
+
+        if (!compile_is_subscribed(b, s) || !catalog_passes(gateway, server, s))
+            continue;
+        compile_find_policy(b, s, b->ns, &policy);
+        for (size_t k = 0; k < s->port_count; k++) {
+            add_route(&t, s, &s->ports[k], STR_NONE, own);
+            for (size_t n = 0; n < policy.subset_count; n++)
+                add_route(&t, s, &s->ports[k], policy.subsets[n]->name, own);
+        }
+    }
+    add_networks(&t);
+    compile_tcp_end(&t);
+}
+
+/* ---- other networks ---- */
+
+static struct endpoint_set *gateways_of(const struct catalog *c, struct str network, struct str cluster)
+{
+    struct endpoint_set *set = part_new(sizeof(struct endpoint_set));
+    struct str unknown = STR("unknown");
+
+    set->cluster = arena_str(&set->part.arena, cluster);
+    set->endpoints = ARENA_ARRAY(&set->part.arena, c->gateway_count, struct endpoint);
+    for (size_t i = 0; i < c->gateway_count; i++) {
+        if (str_eq(c->gateways[i].network, network))
+            set->endpoints[set->count++] = (struct endpoint){.addr = c->gateways[i].at,
+                                                             .weight = 1,
+                                                             .workload = unknown,
+                                                             .workload_ns = unknown,
+                                                             .app = unknown,
+                                                             .version = unknown,
+                                                             .canonical_service = unknown,
+                                                             .canonical_revision = STR("latest"),
+                                                             .host = unknown};
+    }
+    return set;
+}
+
+void passthrough_networks(struct compiler *b)
+{
+    for (size_t i = 0; i < b->c->gateway_count; i++) {
+        struct str network = b->c->gateways[i].network, name = network_cluster(&b->tmp, network);
+        struct cluster *c;
+
+        if (!is_first_of_network(b->c, i))
+            continue;
+        c = compile_new_cluster(b, name, CLUSTER_ENDPOINTS);
+        c->protocol = APP_TCP;
+        c->tls = CLUSTER_TLS_PASSED;
+        compile_name_service(c, STR("unknown"), name, STR("unknown"));
+        c->endpoints = gateways_of(b->c, network, name);
+        snapshot_add_cluster(b->out, c);
+    }
+}

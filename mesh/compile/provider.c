@@ -1,0 +1,80 @@
+/* Extension providers of the MeshConfig, and the services that they name. */
+#include "mesh/compile/parts.h"
+
+#include "mesh/kinds/mesh_config.h"
+#include "mesh/snapshot/export_target.h"
+
+#define EXPORT_MS 10000 /* for a call to a collector, where nothing is said */
+
+const struct extension_provider *compile_provider(const struct compiler *b, struct str name)
+{
+    for (size_t i = 0; b->mesh && i < b->mesh->providers_count; i++) {
+        if (str_eq(b->mesh->providers[i].name, name))
+            return &b->mesh->providers[i];
+    }
+    return NULL;
+}
+
+const struct service *compile_provider_service(struct compiler *b, struct str name)
+{
+    struct str ns = b->c->root_namespace;
+
+    (void)str_cut(&name, '/', &ns); /* NAMESPACE/HOST, or HOST alone */
+    return map_get(&b->by_fqdn, model_fqdn(&b->tmp, name, ns, b->c->domain));
+}
+
+static void fill_headers(struct arena *a, const struct collector_header *from, size_t count, struct export_target *to)
+{
+    to->headers = ARENA_ARRAY(a, count, struct export_header);
+    for (size_t i = 0; i < count; i++)
+        to->headers[to->header_count++] =
+            (struct export_header){arena_lower(a, from[i].name), arena_str(a, from[i].variable), arena_str(a, from[i].value)};
+}
+
+/* Which form of OTLP it is says the header that tells it. */
+static bool wants_json(const struct export_target *to)
+{
+    for (size_t i = 0; i < to->header_count; i++) {
+        if (str_eq(to->headers[i].name, STR("content-type")) && str_starts(to->headers[i].value, STR("application/json")))
+            return true;
+    }
+    return false;
+}
+
+static int64_t timeout_of(int64_t ns)
+{
+    return MAX(compile_ms_or(ns, EXPORT_MS), 1);
+}
+
+bool compile_export_target(struct compiler *b, struct arena *a, struct str provider, const struct collector *from,
+                           const struct export_target *usual, struct export_target *to)
+{
+    const struct service *s = compile_provider_service(b, from->service);
+    struct str host;
+
+    if (!s)
+        return false;
+    host = arena_lower(a, s->fqdn);
+    *to = *usual;
+    to->provider = arena_str(a, provider);
+    to->cluster = compile_cluster_name(a, (uint16_t)from->port, STR_NONE, host);
+    to->authority = arena_printf(a, "%.*s:%u", STR_ARG(host), from->port);
+    if (!compile_is_subscribed(b, s))
+        to->pending = arena_str(a, s->key);
+    if (from->path.n)
+        to->path = arena_str(a, from->path);
+    if (from->http) {
+        to->protocol = EXPORT_OTLP_HTTP;
+        to->path = arena_str(a, from->http->path);
+        to->timeout_ms = timeout_of(from->http->timeout_ns);
+        fill_headers(a, from->http->headers, from->http->headers_count, to);
+        to->is_json = wants_json(to);
+    } else if (from->grpc) {
+        to->timeout_ms = timeout_of(from->grpc->timeout_ns);
+        fill_headers(a, from->grpc->headers, from->grpc->headers_count, to);
+    } else {
+        to->timeout_ms = to->protocol == EXPORT_ZIPKIN ? timeout_of(from->timeout_ns) : EXPORT_MS;
+        fill_headers(a, from->headers, from->headers_count, to);
+    }
+    return true;
+}

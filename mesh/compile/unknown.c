@@ -1,0 +1,280 @@
+#include "mesh/compile/unknown.h"
+
+#include "mesh/catalog/scope.h"
+#include "mesh/compile/parts.h"
+#include "mesh/document/decode.h"
+#include "mesh/kinds/common.h"
+#include "mesh/kinds/kinds.h"
+#include "mesh/kinds/mesh_config.h"
+
+/* ---- the policy ---- */
+
+static struct outbound_rule rule_of(const struct object *sidecar, const struct object *mesh)
+{
+    const struct outbound_policy *own = sidecar ? ((const struct sidecar *)sidecar->spec)->outbound_policy : NULL;
+    const struct mesh_outbound_policy *common = mesh ? ((const struct mesh_config *)mesh->spec)->outbound_policy : NULL;
+
+    if (own)
+        return (struct outbound_rule){sidecar, own->mode == OUTBOUND_REGISTRY_ONLY, own->egress_proxy};
+    if (common)
+        return (struct outbound_rule){.from = mesh, .refuses = common->mode == OUTBOUND_REGISTRY_ONLY};
+    return (struct outbound_rule){0};
+}
+
+static const struct object *mesh_object(const struct catalog *c)
+{
+    return catalog_object(c, KIND_MESH_CONFIG, c->root_namespace, STR(MESH_CONFIG_NAME));
+}
+
+struct outbound_rule compile_outbound_rule(const struct catalog *c, const struct self *self)
+{
+    struct caller who = model_caller(self->services, self->service_count, self->ns);
+    const struct object *sidecar = NULL;
+
+    if (!who.is_gateway)
+        sidecar = scope_sidecar(c->objects, c->object_count, c->root_namespace, who.ns, who.labels);
+    return rule_of(sidecar, mesh_object(c));
+}
+
+static struct outbound_rule own_rule(const struct compiler *b)
+{
+    return rule_of(b->scope.object, mesh_object(b->c));
+}
+
+static bool refuses(const struct compiler *b)
+{
+    return own_rule(b).refuses;
+}
+
+/* ---- what becomes of them ---- */
+
+static struct str route_name(const struct compiler *b)
+{
+    return refuses(b) ? STR("block_all") : STR("allow_any");
+}
+
+/* `pending` gets the key of the egress proxy's service if that must be subscribed to first. */
+static struct str cluster_name(struct compiler *b, struct str *pending)
+{
+    struct outbound_rule r = own_rule(b);
+
+    *pending = STR_NONE;
+    if (r.refuses)
+        return STR("BlackHoleCluster");
+    return r.proxy ? compile_destination(b, &b->tmp, r.proxy, r.from->meta.ns, 0, pending) : STR("PassthroughCluster");
+}
+
+/* `method`: empty: any but CONNECT, which a route has to name. */
+static void add_route(struct vhost_builder *v, struct str method)
+{
+    struct arena *a = &v->vhost->part.arena;
+    struct route *r = compile_new_route(v);
+    struct str pending;
+
+    r->name = route_name(v->b);
+    if (method.n > 0)
+        r->match.method = (struct match_string){.kind = MATCH_EXACT, .text = method};
+    r->clusters = ARENA_NEW(a, struct weighted_cluster);
+    r->clusters[0].cluster = arena_str(a, cluster_name(v->b, &pending));
+    r->clusters[0].weight = 1;
+    r->cluster_count = 1;
+    r->weight_total = 1;
+    if (pending.n == 0)
+        return;
+    r->action = ROUTE_PENDING;
+    v->vhost->service = arena_str(a, pending);
+}
+
+/* Called for each listener that needs it; the first makes it. */
+void compile_unknown_hosts(struct compiler *b, struct table *t)
+{
+    struct vhost_builder v;
+    struct arena *a;
+
+    if (map_put(&t->taken, STR("*"), t))
+        return;
+    v = compile_vhost_begin(b, route_name(b));
+    a = &v.vhost->part.arena;
+    v.vhost->domains = ARENA_ARRAY(a, 1, struct str);
+    v.vhost->domains[0] = STR("*");
+    v.vhost->domain_count = 1;
+    add_route(&v, STR_NONE);
+    if (refuses(b))
+        add_route(&v, STR("CONNECT"));
+    compile_vhost_end(&v, t);
+}
+
+void compile_unknown_tcp(struct tcp_filling *t)
+{
+    struct str pending, cluster = cluster_name(t->b, &pending);
+
+    compile_add_plain_tcp_route(t, route_name(t->b), cluster);
+}
+
+/* ---- listeners ---- */
+
+/* Do such connections come here? */
+static bool are_taken(const struct compiler *b)
+{
+    struct outbound_rule r = own_rule(b);
+
+    return !b->self->is_uncaptured && (b->self->takes_all || r.refuses || r.proxy);
+}
+
+static struct listener *new_listener(struct compiler *b, struct str name, struct str table, const struct addr *at)
+{
+    enum app_protocol protocol = compile_protocol_of(common_protocol_at(STR_NONE, at->port));
+    struct listener *l = compile_new_listener(name, LISTENER_OUTBOUND, protocol, at);
+    struct table *t = compile_table_for(b, table);
+    struct tcp_filling tcp = {.b = b, .listener = l};
+    struct str pending;
+
+    (void)cluster_name(b, &pending); /* routes have it, too */
+    l->is_pending = pending.n > 0; /* bytes without a name have to wait for the egress proxy as well */
+    l->service = arena_str(&l->part.arena, pending);
+    l->identity = arena_str(&l->part.arena, b->identity);
+    compile_listener_who(l, &b->who);
+    compile_unknown_hosts(b, t);
+    l->http = part_ref(t->made);
+    compile_unknown_tcp(&tcp);
+    compile_tcp_end(&tcp);
+    snapshot_add_listener(b->out, l);
+    return l;
+}
+
+/* The one for any address with that port. */
+static struct listener *listener_of_port(struct compiler *b, uint16_t number)
+{
+    const struct addr any = {.family = 4, .port = number};
+    struct str table = arena_printf(&b->tmp, "%u", number), name = arena_printf(&b->tmp, "0.0.0.0_%u", number);
+    struct listener *l = map_get(&b->outbound, name);
+
+    if (l)
+        return l;
+    l = new_listener(b, name, table, &any);
+    l->http->port = number; /* hosts of the directory are found there */
+    map_put(&b->listeners, name, b);
+    map_put(&b->outbound, name, l);
+    return l;
+}
+
+static bool goes_by_name(const struct listener *l)
+{
+    return !l->is_pending && (l->protocol != APP_TCP || l->reads_sni);
+}
+
+void compile_known_by_name(struct compiler *b, const struct service *s, const struct service_port *port, uint16_t number)
+{
+    bool is_http = compile_protocol_of(port->protocol) != APP_TCP;
+    struct listener *l;
+
+    if (!are_taken(b) || s->is_original_dst || (!is_http && !compile_is_tls(port->protocol)))
+        return;
+    l = listener_of_port(b, number); /* with the table of that port, where requests find their services */
+    if (!is_http && goes_by_name(l) && compile_is_subscribed(b, s))
+        compile_service_tcp(b, l, s, port);
+}
+
+void compile_unused_by_name(struct compiler *b, const struct service *s)
+{
+    for (size_t i = 0; i < s->port_count && are_taken(b); i++) {
+        struct service_port port = s->ports[i];
+
+        port.protocol = common_protocol_at(port.protocol, port.number);
+        compile_known_by_name(b, s, &port, port.number);
+    }
+}
+
+/* Whoever asks for this name waits for the rules of its service. */
+static void add_pending_name(struct tcp_filling *t, const struct service *s)
+{
+    struct arena *a = &t->listener->part.arena;
+    struct tcp_route *r;
+
+    compile_add_plain_tcp_route(t, STR("pending"), STR("PassthroughCluster"));
+    r = &t->routes[t->count - 1];
+    r->server_names = ARENA_NEW(a, struct str);
+    r->server_names[r->server_name_count++] = arena_lower(a, s->fqdn);
+    r->pending = arena_str(a, s->key);
+}
+
+/* NULL: names do not count at this port. */
+static struct tcp_filling *filling_of_port(struct compiler *b, struct map *fillings, uint16_t number)
+{
+    struct listener *l = listener_of_port(b, number);
+    struct tcp_filling *t = map_get(fillings, l->name);
+
+    if (t || !goes_by_name(l))
+        return t;
+    t = ARENA_NEW(&b->tmp, struct tcp_filling);
+    *t = (struct tcp_filling){.b = b, .listener = l};
+    compile_keep_tcp_routes(t);
+    map_put(fillings, l->name, t);
+    return t;
+}
+
+/* Names of services that have no rules here yet, and are not in the directory. All of a port at once: there may be thousands. */
+static void add_pending_names(struct compiler *b)
+{
+    const struct map_entry *e;
+    struct map fillings;
+
+    map_init(&fillings);
+    for (size_t i = 0; i < b->seen_count; i++) {
+        const struct service *s = b->services[i];
+        bool is_wanted = !s->is_original_dst && !compile_is_subscribed(b, s) && !compile_is_unused(b, s);
+
+        for (size_t k = 0; k < s->port_count && is_wanted; k++) {
+            struct tcp_filling *t = NULL;
+
+            if (compile_is_tls(s->ports[k].protocol) && scope_sees_port(&b->scope, s, s->ports[k].number))
+                t = filling_of_port(b, &fillings, s->ports[k].number);
+            if (t)
+                add_pending_name(t, s);
+        }
+    }
+    for (size_t i = 0; (e = map_each(&fillings, &i));) {
+        struct tcp_filling *t = e->value;
+
+        compile_unknown_tcp(t);
+        compile_tcp_end(t);
+        t->listener->reads_sni = true;
+    }
+    map_done(&fillings);
+}
+
+static void check_proxy(struct compiler *b)
+{
+    struct outbound_rule r = own_rule(b);
+    struct str fqdn = r.proxy ? model_fqdn(&b->tmp, r.proxy->host, r.from->meta.ns, b->c->domain) : STR_NONE;
+    struct finding *f;
+
+    if (!r.proxy || map_get(&b->by_fqdn, fqdn))
+        return;
+    f = findings_add(b->f, FIND_REFERENCE, SEVERITY_WARNING, "the egress proxy %.*s is no service that this host sees: calls to destinations without an entry fail",
+                     STR_ARG(fqdn));
+    f->object = compile_object_name(b, r.from);
+    f->pointer = STR("/spec/outboundTrafficPolicy/egressProxy");
+}
+
+void compile_unknown(struct compiler *b)
+{
+    /* Services of HTTP that have another port answer at 80, too. At the others servers speak first, which need not be found out. */
+    static const uint16_t ports[] = {80, 25, 3306, 27017};
+    const struct addr nowhere = {0};
+    struct cluster *c;
+
+    if (refuses(b)) { /* hosts without an entry may be asked for at addresses that have one */
+        c = compile_new_cluster(b, STR("BlackHoleCluster"), CLUSTER_NOWHERE);
+        c->tls = CLUSTER_TLS_OFF;
+        compile_name_service(c, STR("unknown"), STR("BlackHoleCluster"), STR("unknown"));
+        snapshot_add_cluster(b->out, c);
+    }
+    if (!are_taken(b))
+        return;
+    check_proxy(b);
+    add_pending_names(b);
+    for (size_t i = 0; i < COUNT(ports); i++)
+        (void)listener_of_port(b, ports[i]); /* unless it is there */
+    new_listener(b, STR("unknown"), STR("unknown"), &nowhere)->takes_unknown = true;
+}

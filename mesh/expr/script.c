@@ -1,0 +1,308 @@
+#include "mesh/expr/script.h"
+
+#include <luajit-2.1/lauxlib.h>
+#include <luajit-2.1/luajit.h>
+#include <luajit-2.1/lualib.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/expr/script_string.h"
+
+#define STEPS_AT_ONCE 100           /* instructions between two looks at the limits */
+#define CPU_NS        INT64_C(200000000) /* for few instructions that take long each */
+
+struct script {
+    lua_State *l;
+    size_t bytes;
+    unsigned steps;
+    int64_t begun_ns; /* 0: most scripts end before anybody looks */
+    bool is_running; /* memory is refused only then: outside nobody could catch that */
+    bool is_spent, is_broken;
+};
+
+/* ---- limits ---- */
+
+static void *allocate(void *arg, void *p, size_t old, size_t new)
+{
+    struct script *s = arg;
+
+    if (new == 0) {
+        free(p);
+        s->bytes -= p ? old : 0;
+        return NULL;
+    }
+    if (!p)
+        old = 0;
+    if (s->is_running && new > old && s->bytes + (new - old) > LIMIT_SCRIPT_BYTES) {
+        s->is_spent = s->is_broken = true;
+        return NULL;
+    }
+    s->bytes += new - old;
+    return mem_realloc(p, new);
+}
+
+static struct script *script_of(lua_State *l)
+{
+    void *s;
+
+    (void)lua_getallocf(l, &s); /* we know it */
+    return s;
+}
+
+static int64_t cpu_ns(void)
+{
+    struct timespec t;
+
+    return clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t) ? 0 : (int64_t)t.tv_sec * 1000000000 + t.tv_nsec;
+}
+
+/* It leaves the coroutine from where it is, which no pcall of the script can catch. Where a library has called the script and cannot be
+ * left this way, that is an error; it ends the call, and the next instruction is stopped again. */
+static void look(lua_State *l, lua_Debug *where)
+{
+    struct script *s = script_of(l);
+
+    (void)where; /* it may be anywhere */
+    s->steps += STEPS_AT_ONCE;
+    if (s->begun_ns == 0)
+        s->begun_ns = cpu_ns();
+    if (!s->is_running || (!s->is_spent && s->steps <= LIMIT_SCRIPT_STEPS && cpu_ns() - s->begun_ns < CPU_NS))
+        return;
+    if (!s->is_spent)
+        lua_sethook(l, look, LUA_MASKCOUNT, 1);
+    s->is_spent = true;
+    lua_yield(l, 0);
+}
+
+unsigned long script_steps_left(lua_State *l)
+{
+    const struct script *s = script_of(l);
+
+    return s->steps < LIMIT_SCRIPT_STEPS ? LIMIT_SCRIPT_STEPS - s->steps : 0;
+}
+
+/* Those that are too many are noted with the next instructions. */
+void script_spend(lua_State *l, unsigned long steps)
+{
+    script_of(l)->steps += (unsigned)steps;
+}
+
+enum script_result script_resume(struct script *s, lua_State *coroutine, int args, unsigned *steps)
+{
+    int result;
+
+    if (s->is_spent)
+        lua_sethook(s->l, look, LUA_MASKCOUNT, STEPS_AT_ONCE);
+    s->steps = *steps;
+    s->begun_ns = 0;
+    s->is_spent = false;
+    s->is_running = true;
+    result = lua_resume(coroutine, args);
+    s->is_running = false;
+    *steps = s->steps;
+    if (s->is_spent)
+        return SCRIPT_SPENT;
+    return result == LUA_YIELD ? SCRIPT_YIELDED : result ? SCRIPT_FAILED : SCRIPT_DONE;
+}
+
+bool script_is_broken(const struct script *s)
+{
+    return s->is_broken;
+}
+
+size_t script_bytes(const struct script *s)
+{
+    return s->bytes;
+}
+
+/* ---- what there is for scripts ---- */
+
+/* Those of Lua 5.1 do not ask for __pairs, which Envoy's objects have. */
+static int call_pairs(lua_State *l)
+{
+    if (luaL_getmetafield(l, 1, "__pairs")) {
+        lua_pushvalue(l, 1);
+        lua_call(l, 1, 3);
+        return 3;
+    }
+    luaL_checktype(l, 1, LUA_TTABLE);
+    lua_pushvalue(l, lua_upvalueindex(1));
+    lua_pushvalue(l, 1);
+    lua_pushnil(l);
+    return 3;
+}
+
+#define STACK_RESERVE 64 /* slots */
+
+static int reserve_stack(lua_State *l)
+{
+    luaL_checkstack(l, STACK_RESERVE, "too many calls within each other");
+    return 0;
+}
+
+/* Where its stack is full, a script cannot be stopped, for `look` needs some of it. So errors are caught only where there is room: what
+ * goes on after one has enough. In Lua, for a coroutine cannot leave through functions of C. */
+static const char catchers[] = "local reserve, pcall, xpcall = ...\n"
+                               "return function(...) reserve() return pcall(...) end, function(...) reserve() return xpcall(...) end";
+
+static void replace_catchers(lua_State *l)
+{
+    if (luaL_loadbuffer(l, catchers, sizeof(catchers) - 1, "=pcall"))
+        lua_error(l);
+    lua_pushcfunction(l, reserve_stack);
+    lua_getglobal(l, "pcall");
+    lua_getglobal(l, "xpcall");
+    lua_call(l, 3, 2);
+    lua_setglobal(l, "xpcall");
+    lua_setglobal(l, "pcall");
+}
+
+static void remove_names(lua_State *l, const char *const *names)
+{
+    for (; *names; names++) {
+        lua_pushnil(l);
+        lua_setfield(l, -2, *names);
+    }
+}
+
+static void keep_names(lua_State *l, const char *library, const char *const *names)
+{
+    lua_getglobal(l, library);
+    lua_newtable(l);
+    for (; *names; names++) {
+        lua_getfield(l, -2, *names);
+        lua_setfield(l, -2, *names);
+    }
+    lua_setglobal(l, library);
+    lua_pop(l, 1);
+}
+
+static int prepare_world(lua_State *l)
+{
+    static const lua_CFunction libraries[] = {luaopen_base, luaopen_table, luaopen_string, luaopen_math, luaopen_bit, luaopen_os};
+    static const char *const base[] = {"dofile",       "loadfile", "load",    "loadstring", "require", "module", "collectgarbage",
+                                       "newproxy",     "getfenv",  "setfenv", "print",      "gcinfo",  NULL};
+    static const char *const string[] = {"dump", NULL};
+    static const char *const os[] = {"time", "date", "clock", "difftime", NULL};
+
+    for (size_t i = 0; i < COUNT(libraries); i++) {
+        lua_pushcfunction(l, libraries[i]);
+        lua_call(l, 0, 0);
+    }
+    lua_pushvalue(l, LUA_GLOBALSINDEX);
+    remove_names(l, base);
+    lua_getglobal(l, "string");
+    remove_names(l, string);
+    script_add_strings(l);
+    keep_names(l, "os", os);
+    lua_getglobal(l, "next");
+    lua_pushcclosure(l, call_pairs, 1);
+    lua_setglobal(l, "pairs");
+    replace_catchers(l);
+    lua_createtable(l, 0, 2); /* what Envoy's timestamp() and timestampString() take */
+    lua_pushinteger(l, 0);
+    lua_setfield(l, -2, "MILLISECOND");
+    lua_pushinteger(l, 1);
+    lua_setfield(l, -2, "MICROSECOND");
+    lua_setglobal(l, "EnvoyTimestampResolution");
+    lua_settop(l, 0);
+    return 0;
+}
+
+/* ---- the code ---- */
+
+/* "code:3: what" is "line 3: what". */
+static int fail(lua_State *l, const char *when, struct err *err)
+{
+    struct str text = str_from(lua_tostring(l, -1)), line;
+
+    if (!str_starts(text, STR("code:")))
+        return err_set(err, ERR_INVALID, "%s%.*s", when, STR_ARG(text.n ? text : STR("it ends with an error that is no text")));
+    text = str_sub(text, sizeof("code:") - 1, text.n);
+    if (!str_cut(&text, ':', &line))
+        line = STR("?");
+    return err_set(err, ERR_INVALID, "line %.*s: %s%.*s", STR_ARG(line), when, STR_ARG(str_trim(text)));
+}
+
+static int load(struct script *s, struct str code, struct err *err)
+{
+    lua_State *l = lua_newthread(s->l);
+    unsigned steps = 0;
+    int failed;
+
+    s->is_running = true; /* compiling takes memory, too */
+    failed = luaL_loadbufferx(l, code.p, code.n, "=code", "t");
+    s->is_running = false;
+    if (failed)
+        return fail(l, "", err);
+    switch (script_resume(s, l, 0, &steps)) {
+    case SCRIPT_FAILED:
+        return fail(l, "the code fails when it is loaded: ", err);
+    case SCRIPT_SPENT:
+        return err_set(err, ERR_INVALID, "the code does not end when it is loaded, or takes too much memory");
+    case SCRIPT_YIELDED:
+        return err_set(err, ERR_INVALID, "the code yields when it is loaded; only its functions may wait");
+    case SCRIPT_DONE:
+        break;
+    }
+    lua_settop(s->l, 0);
+    return 0;
+}
+
+struct script *script_new(struct str code, void (*prepare)(struct lua_State *l, void *arg), void *arg, struct err *err)
+{
+    struct script *s = MEM_NEW(struct script);
+
+    s->l = lua_newstate(allocate, s);
+    if (!s->l) {
+        mem_free(s);
+        err_set(err, ERR_UNSUPPORTED, "this LuaJIT takes no allocator of its own: it was built without GC64");
+        return NULL;
+    }
+    luaJIT_setmode(s->l, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
+    if (lua_cpcall(s->l, prepare_world, NULL)) {
+        fail(s->l, "", err);
+        script_free(s);
+        return NULL;
+    }
+    if (prepare)
+        prepare(s->l, arg);
+    lua_sethook(s->l, look, LUA_MASKCOUNT, STEPS_AT_ONCE);
+    if (load(s, code, err)) {
+        script_free(s);
+        return NULL;
+    }
+    return s;
+}
+
+void script_free(struct script *s)
+{
+    if (!s)
+        return;
+    lua_sethook(s->l, NULL, 0, 0);
+    lua_close(s->l);
+    mem_free(s);
+}
+
+struct lua_State *script_state(struct script *s)
+{
+    return s->l;
+}
+
+void script_push(struct lua_State *coroutine, const char *function)
+{
+    lua_pushstring(coroutine, function);
+    lua_rawget(coroutine, LUA_GLOBALSINDEX);
+}
+
+bool script_has(struct script *s, const char *function)
+{
+    bool found;
+
+    script_push(s->l, function);
+    found = lua_isfunction(s->l, -1);
+    lua_pop(s->l, 1);
+    return found;
+}

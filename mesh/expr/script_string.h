@@ -1,0 +1,10 @@
+/* string.find, match, gmatch and gsub for scripts, by mesh/expr/lua_pattern.h. Only script.c uses this. */
+#pragma once
+
+struct lua_State;
+
+/* How many steps a pattern may make now, and that it has made them. */
+unsigned long script_steps_left(struct lua_State *l);
+void script_spend(struct lua_State *l, unsigned long steps);
+
+void script_add_strings(struct lua_State *l); /* in place of the library's */

@@ -1,0 +1,97 @@
+#include "mesh/kinds/mesh_networks.h"
+
+#include "mesh/base/addr.h"
+#include "mesh/kinds/check.h"
+
+/* Rows of designated initialisers, which clang-format 14 cannot lay out (it even crashes). */
+/* clang-format off */
+
+static const struct field endpoints_fields[] = {
+    {"fromCidr", FIELD_STRING, SCHEMA_AT(network_endpoints, range), .check = common_check_cidr, .oneof = "endpoints",
+     .meaning = "Addresses of the network, such as 10.1.0.0/16. Hosts and WorkloadEntries that name a network themselves stay in theirs."},
+    {"fromRegistry", FIELD_ANY, .oneof = "endpoints",
+     SCHEMA_UNSUPPORTED("all hosts are in one registry; use fromCidr, or network in agent.ini of the hosts"),
+     .meaning = "All endpoints of a cluster."},
+};
+static SCHEMA(endpoints_schema, "NetworkEndpoints", network_endpoints, endpoints_fields);
+
+static const struct field gateway_fields[] = {
+    {"registryServiceName", FIELD_STRING, SCHEMA_AT(declared_gateway, service), .check = common_check_full_host, .oneof = "gw",
+     .meaning = "A gateway of the mesh by its name, NAME.NAMESPACE.svc.cluster.local, or a service that selects gateways."},
+    {"address", FIELD_STRING, SCHEMA_AT(declared_gateway, address), .check = common_check_ip, .oneof = "gw",
+     .meaning = "Address where other networks get in, such as that of a load balancer before the gateways."},
+    {"port", FIELD_UINT32, SCHEMA_AT(declared_gateway, port), SCHEMA_BOUNDS(1, 65535), .flags = FIELD_REQUIRED | FIELD_BOUNDED,
+     .meaning = "Its port, where a Gateway has a server of AUTO_PASSTHROUGH."},
+    {"locality", FIELD_STRING, SCHEMA_AT(declared_gateway, locality),
+     .meaning = "Where callers take what is behind it to be; where the workloads are when not given."},
+};
+static SCHEMA(gateway_schema_of_network, "IstioNetworkGateway", declared_gateway, gateway_fields);
+
+static const struct field network_fields[] = {
+    {"endpoints", FIELD_MESSAGES, SCHEMA_LIST(declared_network, endpoints), .message = &endpoints_schema,
+     .meaning = "What belongs to it, beside the hosts that say so themselves."},
+    {"gateways", FIELD_MESSAGES, SCHEMA_LIST(declared_network, gateways), .message = &gateway_schema_of_network,
+     .meaning = "Where other networks get in; the registered gateways of the network when not given."},
+};
+static SCHEMA(network_schema, "Network", declared_network, network_fields);
+
+static const struct field fields[] = {
+    {"networks", FIELD_NAMED_MESSAGES, SCHEMA_LIST(mesh_networks, networks), .message = &network_schema, .flags = FIELD_REQUIRED,
+     .meaning = "The networks by their names."},
+};
+SCHEMA(mesh_networks_schema, "MeshNetworks", mesh_networks, fields);
+
+/* clang-format on */
+
+static bool overlap(const struct cidr *a, const struct cidr *b)
+{
+    return cidr_has(a, &b->base) || cidr_has(b, &a->base);
+}
+
+/* Ranges of different networks should not overlap; where they do, the narrowest one counts. */
+static void check_range(const struct check *c, const struct mesh_networks *m, size_t network, const struct network_endpoints *e)
+{
+    struct cidr own, other;
+
+    if (!cidr_parse(e->range, &own)) /* told, or another kind of endpoints */
+        return;
+    for (size_t i = 0; i < network; i++) {
+        for (size_t k = 0; k < m->networks[i].value.endpoints_count; k++) {
+            struct str range = m->networks[i].value.endpoints[k].range;
+
+            if (!cidr_parse(range, &other) || !overlap(&own, &other))
+                continue;
+            if (own.bits == other.bits)
+                FAIL(c, e->node, FIND_DUPLICATE, "%.*s belongs to the network %.*s already", STR_ARG(e->range), STR_ARG(m->networks[i].key));
+            else
+                WARN(c, e->node, "%.*s overlaps with %.*s of the network %.*s: the narrower one counts", STR_ARG(e->range), STR_ARG(range),
+                     STR_ARG(m->networks[i].key));
+        }
+    }
+}
+
+static void check_network(const struct check *c, const struct mesh_networks *m, size_t i)
+{
+    const struct declared_network *n = &m->networks[i].value;
+
+    if (!n->node)
+        return;
+    if (n->endpoints_count + n->gateways_count == 0)
+        WARN(c, n->node, "a network without endpoints and gateways changes nothing");
+    for (size_t k = 0; k < n->endpoints_count; k++)
+        check_range(c, m, i, &n->endpoints[k]);
+    for (size_t k = 0; k < n->gateways_count; k++) {
+        if (check_absent(n->gateways[k].node, "address") && check_absent(n->gateways[k].node, "registryServiceName"))
+            FAIL(c, n->gateways[k].node, FIND_REQUIRED, "a gateway needs address or registryServiceName");
+    }
+}
+
+void mesh_networks_validate(const struct check *c, const void *spec)
+{
+    const struct mesh_networks *m = spec;
+
+    if (!str_eq(c->m->name, STR(MESH_NETWORKS_NAME)))
+        FAIL(c, NULL, FIND_ENVELOPE, "the MeshNetworks are named " MESH_NETWORKS_NAME ", not \"%.*s\"", STR_ARG(c->m->name));
+    for (size_t i = 0; i < m->networks_count; i++)
+        check_network(c, m, i);
+}

@@ -1,0 +1,194 @@
+#include "mesh/schema/health_check.h"
+
+#define WORDS_MAX    64u
+#define HEARTBEAT_NS 3600000000000ll
+
+static const char *const names[] = {
+    [CHECK_NONE] = "none", [CHECK_HTTP] = "http",           [CHECK_HTTPS] = "https", [CHECK_TCP] = "tcp", [CHECK_GRPC] = "grpc",
+    [CHECK_EXEC] = "exec", [CHECK_HEARTBEAT] = "heartbeat", [CHECK_UNIT] = "unit",
+};
+
+#define EXPECTED "write http /PATH, https /PATH, tcp, grpc, exec COMMAND, heartbeat 30s or unit NAME"
+
+static bool is_plain(struct str s)
+{
+    for (size_t i = 0; i < s.n; i++) {
+        if (s.p[i] <= ' ' || s.p[i] >= 0x7f)
+            return false;
+    }
+    return true;
+}
+
+/* "9081/healthz", "/healthz", or nothing. */
+static int read_page(struct str text, struct health_check *c, struct arena *a, struct err *err)
+{
+    struct str port = text;
+    size_t slash;
+    uint64_t value = 0;
+
+    if (str_find(text, STR("/"), &slash))
+        port = str_sub(text, 0, slash);
+    else
+        slash = text.n;
+    if (!is_plain(text) || (port.n && !str_uint(port, 1, UINT16_MAX, &value)))
+        return err_set(err, ERR_INVALID, "\"%.*s\" is not a path such as /healthz, or a port and a path such as 9081/healthz", STR_ARG(text));
+    c->at.port = (uint16_t)value;
+    c->target = slash < text.n ? arena_str(a, str_sub(text, slash, text.n)) : STR("/");
+    return 0;
+}
+
+static int read_port(struct str text, struct health_check *c, struct err *err)
+{
+    uint64_t value = 0;
+
+    if (text.n && !str_uint(text, 1, UINT16_MAX, &value))
+        return err_set(err, ERR_INVALID, "\"%.*s\" is not a port", STR_ARG(text));
+    c->at.port = (uint16_t)value;
+    return 0;
+}
+
+/* The next word; one in double quotes may have blanks in it. False: none is left, or a quote is not closed. */
+static bool next_word(struct str *rest, struct str *word)
+{
+    struct str s = str_trim(*rest);
+    bool is_quoted = s.n && s.p[0] == '"';
+    size_t end = is_quoted;
+
+    while (end < s.n && (is_quoted ? s.p[end] != '"' : s.p[end] != ' ' && s.p[end] != '\t'))
+        end++;
+    if (s.n == 0 || (is_quoted && end == s.n))
+        return false;
+    *word = str_sub(s, is_quoted, end - is_quoted);
+    *rest = str_sub(s, end + is_quoted, s.n);
+    return true;
+}
+
+static bool has_control(struct str s)
+{
+    for (size_t i = 0; i < s.n; i++) {
+        if (((unsigned char)s.p[i] < ' ' && s.p[i] != '\t') || s.p[i] == 0x7f)
+            return true;
+    }
+    return false;
+}
+
+static int read_command(struct str text, struct health_check *c, struct arena *a, struct err *err)
+{
+    struct str rest = text, word;
+
+    if (has_control(text))
+        return err_set(err, ERR_INVALID, "exec: control characters are not allowed");
+    c->command = ARENA_ARRAY(a, WORDS_MAX, struct str);
+    while (c->command_count < WORDS_MAX && next_word(&rest, &word))
+        c->command[c->command_count++] = arena_str(a, word);
+    if (str_trim(rest).n)
+        return err_set(err, ERR_INVALID, "exec: a quote is not closed, or there are more than %u words", WORDS_MAX);
+    if (c->command_count == 0 || c->command[0].n == 0 || c->command[0].p[0] != '/')
+        return err_set(err, ERR_INVALID, "exec needs a program with its whole path, such as exec /usr/local/bin/check-web");
+    return 0;
+}
+
+static int read_heartbeat(struct str text, struct health_check *c, struct err *err)
+{
+    int64_t ns;
+
+    if (!str_duration(text, &ns) || ns < 1000000000 || ns > 24 * HEARTBEAT_NS)
+        return err_set(err, ERR_INVALID, "heartbeat needs a time between 1s and 24h, such as heartbeat 30s");
+    c->timeout_ms = ns / 1000000;
+    return 0;
+}
+
+static int read_unit(struct str text, struct health_check *c, struct arena *a, struct err *err)
+{
+    if (text.n == 0 || text.n > 255 || text.p[0] == '-' || !is_plain(text))
+        return err_set(err, ERR_INVALID, "unit needs the name of a unit of systemd, such as unit web.service");
+    c->target = arena_str(a, text);
+    return 0;
+}
+
+static int read_rest(struct str text, struct health_check *c, struct arena *a, struct err *err)
+{
+    switch (c->kind) {
+    case CHECK_HTTP:
+    case CHECK_HTTPS:
+        return read_page(text, c, a, err);
+    case CHECK_TCP:
+        return read_port(text, c, err);
+    case CHECK_GRPC:
+        if (text.n > 255 || !is_plain(text))
+            return err_set(err, ERR_INVALID, "\"%.*s\" is not the name of a gRPC service", STR_ARG(text));
+        c->target = arena_str(a, text);
+        return 0;
+    case CHECK_EXEC:
+        return read_command(text, c, a, err);
+    case CHECK_HEARTBEAT:
+        return read_heartbeat(text, c, err);
+    case CHECK_UNIT:
+        return read_unit(text, c, a, err);
+    case CHECK_NONE:
+        break;
+    }
+    return err_set(err, ERR_INVALID, EXPECTED);
+}
+
+int health_check_parse(struct str text, struct arena *a, struct health_check *out, struct err *err)
+{
+    struct str all = str_trim(text), rest = all, kind = all;
+    struct health_check c = {0};
+
+    if (!str_cut(&rest, ' ', &kind))
+        rest = STR_NONE;
+    for (size_t i = CHECK_HTTP; i < COUNT(names); i++) {
+        if (str_eq(kind, str_from(names[i])))
+            c.kind = (enum check_kind)i;
+    }
+    if (c.kind == CHECK_NONE)
+        return err_set(err, ERR_INVALID, "\"%.*s\" is no health check: " EXPECTED, STR_ARG(kind));
+    if (read_rest(str_trim(rest), &c, a, err))
+        return -1;
+    *out = c;
+    return 0;
+}
+
+void health_check_print(const struct health_check *c, struct buf *out)
+{
+    char at[ADDR_TEXT_MAX];
+
+    buf_adds(out, names[c->kind]);
+    if (c->server.n)
+        buf_printf(out, " %.*s", STR_ARG(c->server));
+    else if (c->at.family)
+        buf_printf(out, " %s", addr_format(&c->at, at));
+    else if (c->at.port)
+        buf_printf(out, " %u", c->at.port);
+    if (c->target.n)
+        buf_printf(out, "%s%.*s", (c->at.port || c->server.n) && (c->kind == CHECK_HTTP || c->kind == CHECK_HTTPS) ? "" : " ", STR_ARG(c->target));
+    for (size_t i = 0; i < c->command_count; i++) {
+        const char *quote = c->command[i].n == 0 || str_has(c->command[i], ' ') || str_has(c->command[i], '\t') ? "\"" : "";
+
+        buf_printf(out, " %s%.*s%s", quote, STR_ARG(c->command[i]), quote);
+    }
+    if (c->kind == CHECK_HEARTBEAT) {
+        buf_addc(out, ' ');
+        buf_duration(out, c->timeout_ms * 1000000);
+    }
+}
+
+/* ---- results ---- */
+
+bool health_run_take(struct health_run *r, const struct health_check *c, bool is_good)
+{
+    enum health_state said = is_good ? HEALTH_GOOD : HEALTH_BAD;
+
+    r->in_row = said == r->last && r->in_row < UINT32_MAX ? r->in_row + 1 : 1;
+    r->last = said;
+    if (said == r->state || r->in_row < (is_good ? c->successes : c->failures))
+        return false;
+    r->state = said;
+    return true;
+}
+
+bool health_run_is_open(const struct health_run *r)
+{
+    return r->state == HEALTH_STARTING || (r->in_row > 0 && r->last != r->state);
+}

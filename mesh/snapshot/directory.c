@@ -1,0 +1,359 @@
+#include "mesh/snapshot/directory.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "mesh/base/mem.h"
+#include "mesh/schema/model.h"
+
+#define NAME_MAX_BYTES 255u /* of DNS */
+
+enum { EXTERNAL = 1, AWAITED = 2, HAS_FORMS = 4, SHORT_NAME = 8, HAS_IP4 = 16, HAS_IP6 = 32 };
+
+#define HTTP_PORT 0x10000u
+
+/* Its key, "NAMESPACE/FQDN", stands at `text`. */
+struct row {
+    uint32_t text, ports; /* places in the arrays below */
+    uint16_t key_bytes, ns_bytes, port_count;
+    uint8_t flags;
+    uint8_t ip4[4], ip6[16];
+};
+
+/* Open addressing: number of a row + 1. */
+struct slots {
+    uint32_t *at;
+    size_t mask;
+};
+
+struct directory {
+    struct part part; /* its arena holds everything once the directory is sealed */
+    struct str domain, ns;
+    struct row *rows;
+    uint32_t *ports; /* numbers, maybe with HTTP_PORT */
+    struct buf text;
+    size_t count, cap, port_count, port_cap;
+    struct slots by_name, by_short_name, by_address;
+};
+
+static void free_directory(struct part *p)
+{
+    struct directory *d = CONTAINER(p, struct directory, part);
+
+    mem_free(d->rows);
+    mem_free(d->ports);
+    buf_done(&d->text);
+    mem_free(d->by_name.at);
+    mem_free(d->by_short_name.at);
+    mem_free(d->by_address.at);
+}
+
+struct directory *directory_new(struct str domain, struct str ns)
+{
+    struct directory *d = part_new(sizeof(*d));
+
+    d->part.unref_children = free_directory;
+    d->domain = arena_lower(&d->part.arena, domain);
+    d->ns = arena_str(&d->part.arena, ns);
+    buf_init(&d->text, UINT32_MAX);
+    return d;
+}
+
+/* ---- filling ---- */
+
+static void *with_room(void *array, size_t count, size_t more, size_t *cap, size_t size)
+{
+    if (count + more <= *cap)
+        return array;
+    *cap = MAX(*cap * 2, count + more + 15);
+    return mem_realloc(array, *cap * size);
+}
+
+/* Has the service the names of Kubernetes? A ServiceEntry's host has no other. */
+static bool has_forms(const struct directory *d, const struct service *s)
+{
+    struct str rest = s->fqdn, svc = STR(".svc.");
+
+    if (!str_starts(rest, s->name))
+        return false;
+    rest = str_sub(rest, s->name.n, rest.n);
+    if (rest.n != 1 + s->ns.n + svc.n + d->domain.n || rest.p[0] != '.' || !str_eq(str_sub(rest, 1, s->ns.n), s->ns))
+        return false;
+    rest = str_sub(rest, 1 + s->ns.n, rest.n);
+    return str_starts(rest, svc) && str_ends(rest, d->domain);
+}
+
+static uint8_t flags_of(const struct directory *d, const struct service *s, bool is_awaited, bool has_short_name)
+{
+    bool forms = has_forms(d, s);
+
+    return (uint8_t)((s->since_s ? EXTERNAL : 0) | (is_awaited ? AWAITED : 0) | (forms ? HAS_FORMS : 0) |
+                     (forms && has_short_name ? SHORT_NAME : 0) | (s->vip4.family ? HAS_IP4 : 0) | (s->vip6.family ? HAS_IP6 : 0));
+}
+
+void directory_add(struct directory *d, const struct service *s, const struct directory_port *ports, size_t port_count, bool is_awaited,
+                   bool has_short_name)
+{
+    struct row *r;
+
+    d->rows = with_room(d->rows, d->count, 1, &d->cap, sizeof(*d->rows));
+    d->ports = with_room(d->ports, d->port_count, port_count, &d->port_cap, sizeof(*d->ports));
+    r = &d->rows[d->count++];
+    memset(r, 0, sizeof(*r)); /* they are compared as bytes */
+    r->text = (uint32_t)d->text.n;
+    r->ns_bytes = (uint16_t)s->ns.n;
+    r->key_bytes = (uint16_t)s->key.n;
+    buf_add(&d->text, s->key);
+    r->ports = (uint32_t)d->port_count;
+    r->port_count = (uint16_t)port_count;
+    for (size_t i = 0; i < port_count; i++)
+        d->ports[d->port_count++] = ports[i].number | (ports[i].has_http ? HTTP_PORT : 0);
+    r->flags = flags_of(d, s, is_awaited, has_short_name);
+    if (r->flags & HAS_IP4)
+        memcpy(r->ip4, s->vip4.ip, sizeof(r->ip4));
+    if (r->flags & HAS_IP6)
+        memcpy(r->ip6, s->vip6.ip, sizeof(r->ip6));
+}
+
+/* ---- rows ---- */
+
+static struct str key_of(const struct directory *d, const struct row *r)
+{
+    return (struct str){d->text.p + r->text, r->key_bytes};
+}
+
+static struct str fqdn_of(const struct directory *d, const struct row *r)
+{
+    return str_sub(key_of(d, r), r->ns_bytes + 1u, r->key_bytes);
+}
+
+static struct str first_label(struct str name)
+{
+    const char *dot = name.n ? memchr(name.p, '.', name.n) : NULL;
+
+    return dot ? str_sub(name, 0, (size_t)(dot - name.p)) : name;
+}
+
+static struct str ip_bytes(const struct addr *a)
+{
+    return (struct str){(const char *)a->ip, a->family == 6 ? 16 : 4};
+}
+
+/* ---- finding ---- */
+
+static void slots_init(struct slots *s, size_t count)
+{
+    size_t n = 8;
+
+    while (n < 2 * count)
+        n *= 2;
+    s->at = mem_array(n, sizeof(*s->at));
+    s->mask = n - 1;
+}
+
+static void slots_add(struct slots *s, struct str key, size_t row)
+{
+    size_t i = (size_t)str_hash(key) & s->mask;
+
+    while (s->at[i])
+        i = (i + 1) & s->mask;
+    s->at[i] = (uint32_t)row + 1;
+}
+
+/* The next row that may have the key; NULL: that was all. `*at` is its slot, from str_hash(key). */
+static const struct row *slots_next(const struct directory *d, const struct slots *s, size_t *at)
+{
+    uint32_t row = s->at[*at & s->mask];
+
+    (*at)++;
+    return row ? &d->rows[row - 1] : NULL;
+}
+
+static void *shrink(void *array, size_t count, size_t size)
+{
+    return count ? mem_realloc(array, count * size) : array;
+}
+
+void directory_seal(struct directory *d)
+{
+    d->rows = shrink(d->rows, d->count, sizeof(*d->rows));
+    d->ports = shrink(d->ports, d->port_count, sizeof(*d->ports));
+    d->text.p = shrink(d->text.p, d->text.n, 1);
+    slots_init(&d->by_name, d->count);
+    slots_init(&d->by_short_name, d->count);
+    slots_init(&d->by_address, 2 * d->count);
+    for (size_t i = 0; i < d->count; i++) {
+        const struct row *r = &d->rows[i];
+        struct str fqdn = fqdn_of(d, r);
+
+        slots_add(&d->by_name, fqdn, i);
+        if (r->flags & SHORT_NAME)
+            slots_add(&d->by_short_name, first_label(fqdn), i);
+        if (r->flags & HAS_IP4)
+            slots_add(&d->by_address, (struct str){(const char *)r->ip4, sizeof(r->ip4)}, i);
+        if (r->flags & HAS_IP6)
+            slots_add(&d->by_address, (struct str){(const char *)r->ip6, sizeof(r->ip6)}, i);
+    }
+}
+
+static const struct row *find_fqdn(const struct directory *d, struct str fqdn)
+{
+    size_t at = (size_t)str_hash(fqdn);
+    const struct row *r;
+
+    while ((r = slots_next(d, &d->by_name, &at)) && !str_eq(fqdn_of(d, r), fqdn))
+        ;
+    return r;
+}
+
+/* NAME.mesh */
+static const struct row *find_short(const struct directory *d, struct str name)
+{
+    size_t at = (size_t)str_hash(name);
+    const struct row *r;
+
+    while ((r = slots_next(d, &d->by_short_name, &at)) && !str_eq(first_label(fqdn_of(d, r)), name))
+        ;
+    return r;
+}
+
+/* NAME of the callers' namespace, NAME.NS, NAME.NS.svc, NAME.NS.mesh */
+static const struct row *find_form(const struct directory *d, struct str form)
+{
+    struct str rest = form, name = form, ns = d->ns;
+    char text[NAME_MAX_BYTES + 1];
+    const struct row *r = NULL;
+    int n;
+
+    if (str_cut(&rest, '.', &name)) {
+        ns = first_label(rest);
+        rest = str_sub(rest, ns.n, rest.n);
+        if (rest.n == 0 && str_eq(ns, STR("mesh")))
+            r = find_short(d, name);
+        if (r || (rest.n && !str_eq(rest, STR(".svc")) && !str_eq(rest, STR(".mesh"))))
+            return r;
+    }
+    n = snprintf(text, sizeof(text), "%.*s.%.*s.svc.%.*s", STR_ARG(name), STR_ARG(ns), STR_ARG(d->domain));
+    if (n < 0 || (size_t)n >= sizeof(text))
+        return NULL;
+    r = find_fqdn(d, (struct str){text, (size_t)n});
+    return r && r->flags & HAS_FORMS ? r : NULL;
+}
+
+static const struct row *find_name(const struct directory *d, struct str name)
+{
+    char text[NAME_MAX_BYTES];
+    const struct row *r;
+
+    if (!d || name.n == 0 || name.n > sizeof(text))
+        return NULL;
+    for (size_t i = 0; i < name.n; i++)
+        text[i] = (char)(name.p[i] >= 'A' && name.p[i] <= 'Z' ? name.p[i] | 0x20 : name.p[i]);
+    name = (struct str){text, name.n > 1 && text[name.n - 1] == '.' ? name.n - 1 : name.n};
+    r = find_fqdn(d, name);
+    return r ? r : find_form(d, name);
+}
+
+static const struct row *find_ip(const struct directory *d, const struct addr *ip)
+{
+    struct str bytes = ip_bytes(ip);
+    size_t at = (size_t)str_hash(bytes);
+    const struct row *r;
+
+    while (d && (r = slots_next(d, &d->by_address, &at))) {
+        if (r->flags & (ip->family == 6 ? HAS_IP6 : HAS_IP4) && memcmp(ip->family == 6 ? r->ip6 : r->ip4, bytes.p, bytes.n) == 0)
+            return r;
+    }
+    return NULL;
+}
+
+static bool tell(const struct directory *d, const struct row *r, struct directory_entry *out)
+{
+    if (!r)
+        return false;
+    *out = (struct directory_entry){.key = key_of(d, r),
+                                    .fqdn = fqdn_of(d, r),
+                                    .ip4.family = r->flags & HAS_IP4 ? 4 : 0,
+                                    .ip6.family = r->flags & HAS_IP6 ? 6 : 0,
+                                    .is_external = r->flags & EXTERNAL,
+                                    .is_awaited = r->flags & AWAITED};
+    memcpy(out->ip4.ip, r->ip4, sizeof(r->ip4));
+    memcpy(out->ip6.ip, r->ip6, sizeof(r->ip6));
+    return true;
+}
+
+bool directory_find(const struct directory *d, struct str name, struct directory_entry *out)
+{
+    return tell(d, find_name(d, name), out);
+}
+
+bool directory_find_address(const struct directory *d, const struct addr *ip, struct directory_entry *out)
+{
+    return tell(d, find_ip(d, ip), out);
+}
+
+/* As it is kept; 0: there is none. */
+static uint32_t port_of(const struct directory *d, const struct row *r, uint16_t number)
+{
+    for (size_t i = 0; i < r->port_count; i++) {
+        if ((uint16_t)d->ports[r->ports + i] == number)
+            return d->ports[r->ports + i];
+    }
+    return 0;
+}
+
+struct str directory_awaited_at(const struct directory *d, const struct addr *at)
+{
+    const struct row *r = find_ip(d, at);
+
+    return r && r->flags & AWAITED && port_of(d, r, at->port) ? key_of(d, r) : STR_NONE;
+}
+
+struct str directory_awaited_host(const struct directory *d, struct str host, uint16_t port)
+{
+    const struct row *r = find_name(d, host);
+    struct addr ip;
+
+    if (host.n > 2 && host.p[0] == '[')
+        host = str_sub(host, 1, host.n - 2);
+    if (d && !r && addr_parse_ip(host, &ip))
+        r = find_ip(d, &ip);
+    return r && r->flags & AWAITED && port_of(d, r, port) & HTTP_PORT ? key_of(d, r) : STR_NONE;
+}
+
+struct str directory_awaited_cluster(const struct directory *d, struct str cluster)
+{
+    struct str direction, port, subset;
+    uint64_t number;
+
+    if (!str_cut(&cluster, '|', &direction) || !str_cut(&cluster, '|', &port) || !str_cut(&cluster, '|', &subset) ||
+        !str_uint(port, 1, UINT16_MAX, &number))
+        return STR_NONE;
+    return directory_awaited_host(d, cluster, (uint16_t)number);
+}
+
+/* ---- the whole ---- */
+
+bool directory_equal(const struct directory *a, const struct directory *b)
+{
+    if (!a || !b)
+        return a == b;
+    return a->count == b->count && a->port_count == b->port_count && str_eq(a->domain, b->domain) && str_eq(a->ns, b->ns) &&
+           str_eq(buf_str(&a->text), buf_str(&b->text)) && (a->count == 0 || memcmp(a->rows, b->rows, a->count * sizeof(*a->rows)) == 0) &&
+           (a->port_count == 0 || memcmp(a->ports, b->ports, a->port_count * sizeof(*a->ports)) == 0);
+}
+
+void directory_print(const struct directory *d, struct buf *out)
+{
+    bool is_first = true;
+
+    buf_addc(out, '[');
+    for (size_t i = 0; d && i < d->count; i++) {
+        if (!(d->rows[i].flags & AWAITED))
+            continue;
+        buf_adds(out, is_first ? "" : ",");
+        buf_json(out, key_of(d, &d->rows[i]));
+        is_first = false;
+    }
+    buf_addc(out, ']');
+}

@@ -1,0 +1,36 @@
+/* A collector of spans or log records, and how it is reached.
+ *
+ * Flow:      mesh/compile/provider.c makes it of a provider of the MeshConfig; proxy/http/export.c sends to it.
+ * Ownership: the snapshot's arena.
+ * Threads:   immutable.
+ * Units:     *_ms milliseconds.
+ */
+#pragma once
+
+#include <stdbool.h>
+
+#include "mesh/base/str.h"
+
+enum export_protocol {
+    EXPORT_ZIPKIN, /* JSON, version 2 */
+    EXPORT_OTLP_GRPC,
+    EXPORT_OTLP_HTTP, /* protobuf, or JSON where that is wanted */
+    EXPORT_PROTOCOLS
+};
+
+struct export_header {
+    struct str name;     /* in lower case */
+    struct str variable; /* of the agent's environment; empty: `value` it is */
+    struct str value;    /* never printed, for it may prove who reports */
+};
+
+struct export_target {
+    struct str provider; /* its name in the MeshConfig */
+    enum export_protocol protocol;
+    bool is_json, has_logs; /* of OTLP */
+    struct str cluster, authority, path;
+    struct str pending; /* its service, if that must be subscribed to first; or empty */
+    int64_t timeout_ms;
+    struct export_header *headers;
+    size_t header_count;
+};

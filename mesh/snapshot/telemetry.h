@@ -1,0 +1,70 @@
+/* What Telemetry documents and MeshConfig say of metrics and access logs, for each workload of this host.
+ *
+ * Flow:      mesh/compile/telemetry.c makes it; proxy/telemetry/metrics.c and access.c obey it.
+ * Ownership: the snapshot's arena.
+ * Threads:   immutable.
+ */
+#pragma once
+
+#include "mesh/base/buf.h"
+#include "mesh/expr/cel.h"
+#include "mesh/snapshot/access_log.h"
+
+/* Istio's, in the order in which they are printed. */
+enum standard_metric {
+    STANDARD_REQUESTS,
+    STANDARD_DURATION,
+    STANDARD_REQUEST_BYTES,
+    STANDARD_RESPONSE_BYTES,
+    STANDARD_REQUEST_MESSAGES,
+    STANDARD_RESPONSE_MESSAGES,
+    STANDARD_TCP_OPENED,
+    STANDARD_TCP_CLOSED,
+    STANDARD_TCP_SENT,
+    STANDARD_TCP_RECEIVED,
+    STANDARD_METRICS
+};
+
+/* A label that is set, or taken away. */
+struct metric_tag {
+    struct str name;
+    const struct expression *value; /* NULL: taken away */
+    struct str text;                /* the same, as it is written */
+};
+
+/* Metrics that have the same labels. */
+struct metric_group {
+    unsigned metrics; /* bits of enum standard_metric */
+    const struct metric_tag *tags;
+    size_t tag_count;
+};
+
+/* A log that gets a line of what the filter takes. */
+struct log_use {
+    size_t log;    /* index of telemetry_set.logs */
+    bool is_asked; /* by a document; else the first log is there only if a file was given */
+    const struct expression *filter; /* NULL: everything */
+    struct str text;                 /* the same, as it is written */
+};
+
+struct telemetry_rules {
+    struct str workload, ns; /* whose they are; of callers: empty */
+    const struct metric_group *groups; /* metrics that are in none are not counted */
+    size_t group_count;
+    int64_t report_ms; /* how often open connections and long calls are counted */
+    bool has_values; /* some label is worked out for each request */
+    const struct log_use *uses;
+    size_t use_count;
+};
+
+struct telemetry_set {
+    const struct telemetry_rules *caller;  /* of calls that this host makes; NULL: all metrics, and the first log */
+    const struct telemetry_rules *servers; /* of services and gateways that are not as by default */
+    size_t server_count;
+    struct access_log_target *logs; /* the first is that of MeshConfig's accessLogFile, or of the agent's settings */
+    size_t log_count;
+    bool wants_client_cert; /* some log shows certificates of clients, which are kept only then */
+};
+
+void telemetry_done(struct telemetry_set *t); /* what the arena does not free */
+void telemetry_print(const struct telemetry_set *t, struct buf *out); /* JSON */

@@ -1,0 +1,23 @@
+/* What MeshConfig says about TLS: of agents with each other, and as a client of others. Gateways have their own in tls_termination. */
+#pragma once
+
+#include "mesh/base/str.h"
+
+#define TLS_RULE_AUTHORITIES_MAX 16u
+
+struct tls_rule_authority {
+    struct str certificates; /* PEM */
+    struct str domains;      /* trust domains that they speak for, space-separated; empty: our own and its aliases */
+};
+
+struct tls_rules {
+    unsigned mesh_min_version; /* 12 or 13 */
+    struct str mesh_ciphers;   /* OpenSSL's names, space-separated; empty: ours */
+    struct str aliases;        /* of the trust domain, space-separated */
+    struct tls_rule_authority *authorities; /* besides the mesh's own */
+    size_t authority_count;
+    struct str ciphers, curves; /* with others; empty: ours */
+};
+
+/* NULL: nothing is said. */
+bool tls_rules_same(const struct tls_rules *a, const struct tls_rules *b);

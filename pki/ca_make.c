@@ -1,0 +1,325 @@
+/* New roots and issuers, made here or brought by an operator. Nothing is in the folder before all of it is checked. */
+#include <stdio.h>
+#include <string.h>
+
+#include <mbedtls/oid.h>
+#include <mbedtls/x509_crt.h>
+#include <mbedtls/x509_csr.h>
+
+#include "mesh/base/mem.h"
+#include "mesh/base/text.h"
+#include "pki/ca_parts.h"
+#include "pki/cert_write.h"
+#include "pki/key_lock.h"
+#include "pki/mbed.h"
+
+#define NAME_MAX_BYTES 96
+#define REQUEST_KEY    "request.key"
+#define NO_ROOT_KEY                                                                                                                \
+    "the root's key is needed to sign a new issuer: put root.key into %s for that time, or let whoever keeps it sign a request: weft " \
+    "ca csr"
+
+static struct str spki(const struct key_pub *pub)
+{
+    return (struct str){(const char *)pub->der, sizeof(pub->der)};
+}
+
+/* The first root has the name of all releases; later ones differ, so that people can tell them apart. */
+static int sign_root(const struct key *k, struct str trust_domain, bool is_first, int64_t now_ms, struct buf *pem, struct err *err)
+{
+    struct key_pub pub;
+    char name[NAME_MAX_BYTES], tag[10] = "";
+    struct cert_draft d = {.subject_key = spki(&pub),
+                           .subject = name,
+                           .issuer_key = k,
+                           .not_before_ms = now_ms - LIFETIME_BACKDATE_MS,
+                           .not_after_ms = now_ms + CA_ROOT_MS,
+                           .is_ca = true,
+                           .path_max = -1};
+
+    key_public(k, &pub);
+    if (!is_first)
+        (void)snprintf(tag, sizeof(tag), "%08x ", (unsigned)text_random_u64());
+    /* A common name holds 64 characters. */
+    (void)snprintf(name, sizeof(name), "O=weft,CN=weft ROOT %sof %.*s", tag, STR_ARG(str_sub(trust_domain, 0, is_first ? 45 : 36)));
+    return cert_write(&d, pem, err);
+}
+
+static int sign_issuer(const struct cert_chain *root, const struct key *root_key, const struct key *issuer_key, int64_t now_ms,
+                       struct buf *pem, struct err *err)
+{
+    struct cert_info info;
+    struct key_pub pub;
+    char name[NAME_MAX_BYTES];
+    struct cert_draft d = {.subject_key = spki(&pub),
+                           .subject = name,
+                           .issuer_key = root_key,
+                           .issuer = root,
+                           .is_ca = true,
+                           .path_max = 0};
+
+    if (cert_describe(root, 0, &info, err) != 0 || cert_check_time(&info, now_ms, err) != 0)
+        return err_wrap(err, "the root");
+    key_public(issuer_key, &pub);
+    (void)snprintf(name, sizeof(name), "O=weft,CN=weft issuer %08x", (unsigned)text_random_u64()); /* issuers differ by name */
+    d.not_before_ms = MAX(now_ms - LIFETIME_BACKDATE_MS, info.not_before_ms);
+    d.not_after_ms = MIN(now_ms + CA_ISSUER_MS, info.not_after_ms);
+    return cert_write(&d, pem, err);
+}
+
+static int check_root_key(const struct cert_chain *root, const struct key *k, const char *key_name, const char *root_name, struct err *err)
+{
+    if (mbedtls_pk_check_pair(&cert_mbedtls(root)->pk, key_mbedtls(k), key_random, NULL) != 0)
+        return err_set(err, ERR_INVALID, "%s is not the key of %s", key_name, root_name);
+    return 0;
+}
+
+/* A new issuer below the root, whose key is in `m`. */
+static int make_issuer(struct ca_material *m, int64_t now_ms, struct err *err)
+{
+    struct cert_chain *root = cert_parse(buf_str(&m->roots), err);
+    int rc = -1;
+
+    if (root && check_root_key(root, m->root_key, "root.key", "root.crt", err) == 0) {
+        m->issuer_key = key_new();
+        rc = sign_issuer(root, m->root_key, m->issuer_key, now_ms, &m->chain, err);
+    }
+    cert_free(root);
+    return rc;
+}
+
+/* The present root, whose key an operator may have put away. */
+static int same_root(const struct ca *now, struct ca_material *m, struct err *err)
+{
+    if (!ca_has_file(now->dir, "", "root.key"))
+        return err_set(err, ERR_MISSING, NO_ROOT_KEY, now->dir);
+    m->root_key = ca_read_key(now->dir, "", "root.key", ca_passphrase(now), err);
+    if (!m->root_key)
+        return -1;
+    buf_adds(&m->roots, now->current->roots_pem);
+    return 0;
+}
+
+/* ---- what an operator brings ---- */
+
+/* Further roots that hosts are to trust, behind the one that signs. */
+static int add_others(const struct authority_text *roots, const struct cert_chain *root, struct buf *pem, struct err *err)
+{
+    struct cert_chain *all = roots->text.n ? cert_parse(roots->text, err) : NULL;
+
+    if (roots->text.n && !all)
+        return err_wrap(err, "%s", roots->name);
+    for (size_t i = 0; all && i < cert_count(all); i++) {
+        struct cert_chain *one = cert_parse(cert_der(all, i), err);
+
+        if (one && !str_eq(cert_der(one, 0), cert_der(root, 0)))
+            cert_pem(one, pem);
+        cert_free(one);
+    }
+    cert_free(all);
+    return 0;
+}
+
+/* A root with its key: the issuer is made here. */
+static int take_root(const struct authority_texts *t, const struct cert_chain *root, int64_t now_ms, struct ca_material *m, struct err *err)
+{
+    m->root_key = key_unlock(t->key.text, t->passphrase, err);
+    if (!m->root_key)
+        return err_wrap(err, "%s", t->key.name);
+    if (check_root_key(root, m->root_key, t->key.name, t->certificate.name, err) != 0)
+        return -1;
+    cert_pem(root, &m->roots);
+    if (add_others(&t->roots, root, &m->roots, err) != 0)
+        return -1;
+    return make_issuer(m, now_ms, err);
+}
+
+static int take_issuer(const struct authority_texts *t, struct ca_material *m, struct err *err)
+{
+    struct authority *a = authority_new(t, false, err);
+
+    if (!a)
+        return -1;
+    buf_adds(&m->roots, a->roots_pem);
+    buf_adds(&m->chain, a->chain_pem);
+    m->issuer_key = a->key;
+    a->key = NULL;
+    authority_free(a);
+    return 0;
+}
+
+/* Without a key it is that of the last request. */
+static int take_given(const struct ca_source *s, const struct ca *now, int64_t now_ms, struct ca_material *m, struct err *err)
+{
+    struct authority_texts t = *s->given;
+    struct cert_chain *own = cert_parse(t.certificate.text, err);
+    struct buf key;
+    int rc = -1;
+
+    buf_init(&key, KEY_LOCK_PEM_MAX);
+    if (!own) {
+        (void)err_wrap(err, "%s", t.certificate.name);
+        goto out;
+    }
+    if (t.key.text.n == 0) {
+        if (!now || !ca_has_file(now->dir, "", REQUEST_KEY)) {
+            (void)err_set(err, ERR_MISSING, "%s is missing, and no request is open here whose key it could be (weft ca csr)", t.key.name);
+            goto out;
+        }
+        if (ca_read_text(now->dir, "", REQUEST_KEY, &key, err) != 0)
+            goto out;
+        t.key = (struct authority_text){"the key of the request", buf_str(&key)};
+        t.passphrase = ca_passphrase(now);
+    }
+    if (t.roots.text.n == 0 && !authority_is_root(own))
+        (void)err_set(err, ERR_INVALID, "%s is missing: hosts need the root", t.roots.name);
+    else
+        rc = authority_is_root(own) ? take_root(&t, own, now_ms, m, err) : take_issuer(&t, m, err);
+out:
+    cert_free(own);
+    key_wipe(key.p, key.cap);
+    buf_done(&key);
+    return rc;
+}
+
+/* ---- all together ---- */
+
+void ca_material_done(struct ca_material *m)
+{
+    key_free(m->root_key);
+    key_free(m->issuer_key);
+    buf_done(&m->roots);
+    buf_done(&m->chain);
+}
+
+/* It signs from now on: a certificate that is over, or not valid yet, stops here. */
+static int check_material(struct ca_material *m, int64_t now_ms, struct err *err)
+{
+    struct authority *a;
+    struct buf key;
+    int rc = -1;
+
+    buf_init(&key, KEY_LOCK_PEM_MAX);
+    if (key_lock(m->issuer_key, STR_NONE, &key, err) == 0) {
+        const struct authority_texts t = {.certificate = {"the issuer", buf_str(&m->chain)},
+                                          .chain = {"its chain", STR_NONE},
+                                          .roots = {"the root", buf_str(&m->roots)},
+                                          .key = {"the issuer's key", buf_str(&key)}};
+
+        a = authority_new(&t, false, err);
+        rc = a ? authority_check_time(a, now_ms, err) : -1;
+        if (a)
+            memcpy(m->pin, a->root.pin, sizeof(m->pin));
+        authority_free(a);
+    }
+    key_wipe(key.p, key.cap);
+    buf_done(&key);
+    return rc;
+}
+
+int ca_make(const struct ca_source *s, const struct ca *now, int64_t now_ms, struct ca_material *out, struct err *err)
+{
+    int rc = 0;
+
+    *out = (struct ca_material){0};
+    buf_init(&out->roots, CA_PEM_MAX);
+    buf_init(&out->chain, CA_PEM_MAX);
+    if (s->given) {
+        rc = take_given(s, now, now_ms, out, err);
+    } else {
+        if (now && !s->new_root) {
+            rc = same_root(now, out, err);
+        } else {
+            out->root_key = key_new();
+            rc = sign_root(out->root_key, s->trust_domain, now == NULL, now_ms, &out->roots, err);
+        }
+        if (rc == 0)
+            rc = make_issuer(out, now_ms, err);
+    }
+    if (rc == 0)
+        rc = check_material(out, now_ms, err);
+    if (rc)
+        ca_material_done(out);
+    return rc;
+}
+
+int ca_write_material(const char *dir, const char *prefix, const struct ca_material *m, struct str passphrase, struct err *err)
+{
+    if (m->root_key && ca_write_key(dir, prefix, "root.key", m->root_key, passphrase, err) != 0)
+        return -1;
+    if (ca_write_key(dir, prefix, "issuer.key", m->issuer_key, passphrase, err) != 0 ||
+        ca_write_text(dir, prefix, "issuer.crt", buf_str(&m->chain), err) != 0)
+        return -1;
+    return ca_write_text(dir, prefix, "root.crt", buf_str(&m->roots), err);
+}
+
+int ca_make_cross(const struct ca *ca, const struct cert_chain *root, int64_t now_ms, struct buf *pem, struct err *err)
+{
+    const struct authority *own = ca->current;
+    struct cert_chain *issuer = cert_find_pin(own->roots, own->root.pin, err);
+    struct key *k = issuer ? ca_read_key(ca->dir, "", "root.key", ca_passphrase(ca), err) : NULL;
+    struct cert_info info;
+    int rc = -1;
+
+    if (k && check_root_key(issuer, k, "root.key", "root.crt", err) == 0 && cert_describe(root, 0, &info, err) == 0) {
+        const struct cert_draft d = {.subject_of = root,
+                                     .issuer_key = k,
+                                     .issuer = issuer,
+                                     .not_before_ms = MAX(now_ms - LIFETIME_BACKDATE_MS, own->root.not_before_ms),
+                                     .not_after_ms = MIN(own->root.not_after_ms, info.not_after_ms),
+                                     .is_ca = true,
+                                     .path_max = -1};
+
+        rc = cert_write(&d, pem, err);
+    }
+    key_free(k);
+    cert_free(issuer);
+    return rc;
+}
+
+/* ---- a request ---- */
+
+static int write_request(const struct key *k, struct str trust_domain, struct buf *pem, struct err *err)
+{
+    static const unsigned char constraints[] = {0x30, 0x06, 0x01, 0x01, 0xff, 0x02, 0x01, 0x00}; /* CA:TRUE, pathlen:0 */
+    unsigned char text[4096];
+    mbedtls_x509write_csr csr;
+    char name[NAME_MAX_BYTES];
+    int rc;
+
+    (void)snprintf(name, sizeof(name), "O=weft,CN=weft issuer of %.*s", STR_ARG(str_sub(trust_domain, 0, 45)));
+    mbedtls_x509write_csr_init(&csr);
+    mbedtls_x509write_csr_set_md_alg(&csr, MBEDTLS_MD_SHA256);
+    mbedtls_x509write_csr_set_key(&csr, key_mbedtls(k));
+    rc = mbedtls_x509write_csr_set_subject_name(&csr, name);
+    if (rc == 0)
+        rc = mbedtls_x509write_csr_set_extension(&csr, MBEDTLS_OID_BASIC_CONSTRAINTS, MBEDTLS_OID_SIZE(MBEDTLS_OID_BASIC_CONSTRAINTS), 1,
+                                                 constraints, sizeof(constraints));
+    if (rc == 0)
+        rc = mbedtls_x509write_csr_set_key_usage(&csr, MBEDTLS_X509_KU_KEY_CERT_SIGN | MBEDTLS_X509_KU_CRL_SIGN);
+    if (rc == 0)
+        rc = mbedtls_x509write_csr_pem(&csr, text, sizeof(text), key_random, NULL);
+    mbedtls_x509write_csr_free(&csr);
+    if (rc != 0)
+        return mbed_err(err, ERR_INVALID, rc, "cannot write a certificate request");
+    buf_adds(pem, (const char *)text);
+    return 0;
+}
+
+int ca_request(const struct ca *ca, struct str trust_domain, struct buf *pem, struct err *err)
+{
+    struct key *k;
+    int rc;
+
+    if (ca_has_file(ca->dir, "", REQUEST_KEY)) {
+        k = ca_read_key(ca->dir, "", REQUEST_KEY, ca_passphrase(ca), err);
+        rc = k ? 0 : -1;
+    } else {
+        k = key_new();
+        rc = ca_write_key(ca->dir, "", REQUEST_KEY, k, ca_passphrase(ca), err);
+    }
+    if (rc == 0)
+        rc = write_request(k, trust_domain, pem, err);
+    key_free(k);
+    return rc;
+}

@@ -1,0 +1,31 @@
+/* Makes a list of revoked certificates (RFC 5280 section 5), for those who take such lists.
+ *
+ * Flow:   server/revocations.c says which; this signs it. crl.h reads lists.
+ * Errors: for people.
+ * Units:  *_ms are milliseconds since 1970; X.509 cuts them to seconds.
+ */
+#pragma once
+
+#include "mesh/base/buf.h"
+#include "mesh/base/err.h"
+
+struct cert_chain;
+struct key;
+
+struct crl_entry {
+    struct str serial; /* hex */
+    int64_t at_ms;
+};
+
+struct crl_draft {
+    const struct cert_chain *issuer; /* its first certificate signs */
+    const struct key *issuer_key;
+    const struct crl_entry *entries;
+    size_t count;
+    uint64_t number; /* rises from list to list */
+    int64_t now_ms, next_ms;
+};
+
+#define CRL_ENTRIES_MAX 50000u
+
+int crl_write(const struct crl_draft *d, struct buf *pem, struct err *err) MUST_USE;

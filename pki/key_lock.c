@@ -1,0 +1,186 @@
+#include "pki/key_lock.h"
+
+#include <string.h>
+
+#include <mbedtls/asn1write.h>
+#include <mbedtls/oid.h>
+#include <mbedtls/pem.h>
+#include <mbedtls/pk.h>
+#include <mbedtls/pkcs5.h>
+
+#include "mesh/base/buf.h"
+#include "mesh/base/mem.h"
+#include "mesh/base/text.h"
+#include "pki/key.h"
+#include "pki/mbed.h"
+
+#define DER_MAX      12288u
+#define SALT_BYTES   16u
+#define IV_BYTES     16u
+#define SEQUENCE     (MBEDTLS_ASN1_CONSTRUCTED | MBEDTLS_ASN1_SEQUENCE)
+#define LOCKED_HEAD  "-----BEGIN ENCRYPTED PRIVATE KEY-----"
+
+/* DER is written from its end, as mbedTLS does: a cursor and its first failure. */
+struct der {
+    unsigned char *start, *p;
+    int rc;
+};
+
+static void take(struct der *d, int rc)
+{
+    if (d->rc == 0 && rc < 0)
+        d->rc = rc;
+}
+
+/* Head of what was written since `end`. */
+static void close_element(struct der *d, const unsigned char *end, unsigned char tag)
+{
+    if (d->rc == 0)
+        take(d, mbedtls_asn1_write_len(&d->p, d->start, (size_t)(end - d->p)));
+    if (d->rc == 0)
+        take(d, mbedtls_asn1_write_tag(&d->p, d->start, tag));
+}
+
+static void put_oid(struct der *d, const char *oid, size_t n)
+{
+    if (d->rc == 0)
+        take(d, mbedtls_asn1_write_oid(&d->p, d->start, oid, n));
+}
+
+static void put_octets(struct der *d, const unsigned char *bytes, size_t n)
+{
+    if (d->rc == 0)
+        take(d, mbedtls_asn1_write_octet_string(&d->p, d->start, bytes, n));
+}
+
+#define PUT_OID(d, oid) put_oid((d), (oid), MBEDTLS_OID_SIZE(oid))
+
+/* PBES2-params (RFC 8018, A.4): how the key is derived, and the cipher. */
+static void put_params(struct der *d, const unsigned char *salt, const unsigned char *iv)
+{
+    const unsigned char *end = d->p;
+
+    put_octets(d, iv, IV_BYTES);
+    PUT_OID(d, MBEDTLS_OID_AES_256_CBC);
+    close_element(d, end, SEQUENCE);
+    end = d->p;
+    if (d->rc == 0)
+        take(d, mbedtls_asn1_write_null(&d->p, d->start));
+    PUT_OID(d, MBEDTLS_OID_HMAC_SHA512);
+    close_element(d, end, SEQUENCE);
+    if (d->rc == 0)
+        take(d, mbedtls_asn1_write_int(&d->p, d->start, (int)KEY_LOCK_ITERATIONS));
+    put_octets(d, salt, SALT_BYTES);
+    close_element(d, end, SEQUENCE);
+    PUT_OID(d, MBEDTLS_OID_PKCS5_PBKDF2);
+    close_element(d, end, SEQUENCE);
+}
+
+/* PrivateKeyInfo: what kind of key, which the public half says too, and the key. */
+static void put_private(struct der *d, const struct key *k)
+{
+    unsigned char public[2048], *at = public, *algorithm;
+    const unsigned char *end = d->p;
+    size_t n = 0;
+    int rc = mbedtls_pk_write_key_der(key_mbedtls(k), d->start, (size_t)(d->p - d->start)); /* at the end of the space */
+
+    take(d, rc);
+    if (d->rc == 0)
+        d->p -= rc;
+    close_element(d, end, MBEDTLS_ASN1_OCTET_STRING);
+    rc = mbedtls_pk_write_pubkey_der(key_mbedtls(k), public, sizeof(public));
+    take(d, rc);
+    if (d->rc)
+        return;
+    at = public + sizeof(public) - rc;
+    take(d, mbedtls_asn1_get_tag(&at, public + sizeof(public), &n, SEQUENCE));
+    algorithm = at;
+    if (d->rc == 0)
+        take(d, mbedtls_asn1_get_tag(&at, public + sizeof(public), &n, SEQUENCE));
+    if (d->rc == 0)
+        take(d, mbedtls_asn1_write_raw_buffer(&d->p, d->start, algorithm, (size_t)(at - algorithm) + n));
+    if (d->rc == 0)
+        take(d, mbedtls_asn1_write_int(&d->p, d->start, 0));
+    close_element(d, end, SEQUENCE);
+}
+
+/* EncryptedPrivateKeyInfo, at the end of `out`. */
+static int encrypt(const struct key *k, struct str passphrase, struct der *out)
+{
+    unsigned char plain[DER_MAX], cipher[DER_MAX + IV_BYTES], params[256], salt[SALT_BYTES], iv[IV_BYTES];
+    struct der p = {.start = plain, .p = plain + sizeof(plain)}, s = {.start = params, .p = params + sizeof(params)};
+    const unsigned char *end = out->p, *params_end = s.p;
+    mbedtls_asn1_buf kind = {.tag = SEQUENCE};
+    size_t n = 0;
+
+    text_random(salt, sizeof(salt));
+    text_random(iv, sizeof(iv));
+    put_params(&s, salt, iv);
+    put_private(&p, k);
+    take(out, s.rc);
+    take(out, p.rc);
+    if (out->rc == 0) {
+        unsigned char *at = s.p;
+
+        kind.p = at;
+        kind.len = (size_t)(params_end - at);
+        take(out, mbedtls_pkcs5_pbes2_ext(&kind, MBEDTLS_PKCS5_ENCRYPT, (const unsigned char *)passphrase.p, passphrase.n, p.p,
+                                          (size_t)(plain + sizeof(plain) - p.p), cipher, sizeof(cipher), &n));
+    }
+    put_octets(out, cipher, n);
+    params_end = out->p;
+    if (out->rc == 0)
+        take(out, mbedtls_asn1_write_raw_buffer(&out->p, out->start, s.p, kind.len));
+    close_element(out, params_end, SEQUENCE);
+    PUT_OID(out, MBEDTLS_OID_PKCS5_PBES2);
+    close_element(out, params_end, SEQUENCE);
+    close_element(out, end, SEQUENCE);
+    key_wipe(plain, sizeof(plain));
+    return out->rc;
+}
+
+int key_lock(const struct key *k, struct str passphrase, struct buf *pem, struct err *err)
+{
+    unsigned char der[DER_MAX + 512];
+    struct der d = {.start = der, .p = der + sizeof(der)};
+    unsigned char *text = mem_zalloc(KEY_LOCK_PEM_MAX);
+    size_t n;
+    int rc;
+
+    if (passphrase.n == 0) {
+        rc = mbedtls_pk_write_key_pem(key_mbedtls(k), text, KEY_LOCK_PEM_MAX);
+    } else {
+        rc = encrypt(k, passphrase, &d);
+        if (rc == 0)
+            rc = mbedtls_pem_write_buffer(LOCKED_HEAD "\n", "-----END ENCRYPTED PRIVATE KEY-----\n", d.p,
+                                          (size_t)(der + sizeof(der) - d.p), text, KEY_LOCK_PEM_MAX, &n);
+    }
+    if (rc == 0)
+        buf_adds(pem, (const char *)text);
+    key_wipe(text, KEY_LOCK_PEM_MAX);
+    mem_free(text);
+    return rc == 0 ? 0 : mbed_err(err, ERR_INVALID, rc, "cannot write the private key");
+}
+
+bool key_is_locked(struct str pem)
+{
+    size_t at;
+
+    return str_find(pem, STR(LOCKED_HEAD), &at) || str_find(pem, STR("Proc-Type: 4,ENCRYPTED"), &at);
+}
+
+struct key *key_unlock(struct str pem, struct str passphrase, struct err *err)
+{
+    struct key *k;
+
+    if (!key_is_locked(pem))
+        return key_parse_any(pem, err);
+    if (passphrase.n == 0) {
+        (void)err_set(err, ERR_DENIED, "the key is encrypted, and there is no passphrase for it");
+        return NULL;
+    }
+    k = key_parse_locked(pem, passphrase, err);
+    if (!k)
+        (void)err_set(err, ERR_DENIED, "the key cannot be decrypted: the passphrase is wrong, or the key is damaged");
+    return k;
+}

@@ -1,0 +1,345 @@
+#include "proxy/http/export.h"
+
+#include <stdlib.h>
+
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/base/protobuf.h"
+#include "proxy/http/call.h"
+#include "proxy/http/grpc.h"
+#include "proxy/telemetry/otlp_json.h"
+
+enum { N_CALL = 1, N_SEND = 2 };
+
+#define ANSWER_BYTES    (64u << 10)
+#define RECORD_HEAD_MAX 8u /* what stands before a record */
+
+/* ExportTraceServiceRequest and ExportLogsServiceRequest have the same numbers. */
+enum { REQUEST_RESOURCES = 1, RESOURCES_RESOURCE = 1, RESOURCES_SCOPES, SCOPE_RECORDS = 2 };
+
+/* For one collector, from one service. */
+struct export_batch {
+    struct task task;
+    struct reap reap;
+    struct park park; /* for the collector's service */
+    struct worker *worker;
+    struct arena arena;
+    struct export_target to; /* its texts are in the arena, as the resource */
+    struct str resource;
+    struct buf waiting, sent; /* records; those under way are kept until they are taken */
+    uint64_t waiting_count, sent_count;
+    unsigned tries; /* of those under way */
+    struct call *call;
+};
+
+/* ---- a request ---- */
+
+static void put_message(const struct export_batch *b, struct buf *out)
+{
+    size_t resources, scopes;
+
+    if (b->to.protocol == EXPORT_ZIPKIN) {
+        buf_addc(out, '[');
+        buf_add(out, buf_str(&b->sent));
+        buf_addc(out, ']');
+        return;
+    }
+    resources = protobuf_begin(out, REQUEST_RESOURCES);
+    protobuf_bytes(out, RESOURCES_RESOURCE, b->resource);
+    scopes = protobuf_begin(out, RESOURCES_SCOPES);
+    buf_add(out, buf_str(&b->sent));
+    protobuf_end(out, scopes);
+    protobuf_end(out, resources);
+}
+
+static void put_body(const struct export_batch *b, struct bytes *body)
+{
+    struct buf text, json;
+
+    buf_init(&text, SIZE_MAX / 2);
+    buf_init(&json, SIZE_MAX / 2);
+    put_message(b, &text);
+    if (b->to.is_json) {
+        otlp_json_put(buf_str(&text), b->to.has_logs, &json);
+        bytes_append(body, buf_str(&json));
+        buf_clear(&text);
+    }
+    buf_done(&json);
+    if (b->to.protocol == EXPORT_OTLP_GRPC) {
+        char prefix[GRPC_PREFIX_BYTES];
+
+        grpc_put_prefix(prefix, text.n);
+        bytes_append(body, (struct str){prefix, sizeof(prefix)});
+    }
+    bytes_append(body, buf_str(&text));
+    buf_done(&text);
+}
+
+static void add_headers(const struct export_target *to, struct http_head *h)
+{
+    for (size_t i = 0; i < to->header_count; i++) {
+        const struct export_header *e = &to->headers[i];
+        struct str value = e->variable.n ? str_from(getenv(e->variable.p)) : e->value;
+
+        if (value.n > 0 && http_is_value(value))
+            http_set(h, e->name, value);
+    }
+}
+
+static void fill_head(const struct export_batch *b, size_t body_bytes, struct http_head *h)
+{
+    static const struct str types[EXPORT_PROTOCOLS] = {
+        [EXPORT_ZIPKIN] = STR_INIT("application/json"),
+        [EXPORT_OTLP_GRPC] = STR_INIT("application/grpc"),
+        [EXPORT_OTLP_HTTP] = STR_INIT("application/x-protobuf"),
+    };
+
+    h->version = 11;
+    h->keep_alive = true;
+    h->method = STR("POST");
+    h->scheme = STR("http");
+    h->authority = b->to.authority;
+    h->path = b->to.path;
+    http_add(h, STR("content-type"), types[b->to.protocol]); /* unless its headers say another */
+    http_add(h, STR("b3"), STR("0")); /* reports are not traced, or each would cause the next one */
+    h->framing = HTTP_BODY_LENGTH;
+    h->content_length = body_bytes;
+    add_headers(&b->to, h);
+    if (b->to.protocol != EXPORT_OTLP_GRPC)
+        return;
+    http_add(h, STR("te"), STR("trailers"));
+    grpc_set_deadline(h, b->to.timeout_ms);
+    h->framing = HTTP_BODY_CHUNKED;
+}
+
+/* False: the collector's cluster has no endpoint. */
+static bool call(struct export_batch *b, const struct cluster *c)
+{
+    struct call_options o = {
+        .snap = b->worker->snap,
+        .cluster = c,
+        .timeout_ms = b->to.timeout_ms,
+        .answer_max = ANSWER_BYTES,
+        .protocol = b->to.protocol == EXPORT_OTLP_GRPC || c->http == CLUSTER_HTTP2 ? UPSTREAM_HTTP2 : UPSTREAM_HTTP1,
+        .host = http_host_name(b->to.authority),
+        .owner = &b->task,
+        .note = N_CALL,
+    };
+    struct http_head head;
+    struct bytes body;
+    struct arena a;
+
+    arena_init(&a);
+    bytes_init(&body);
+    put_body(b, &body);
+    http_head_init(&head, &a, true);
+    fill_head(b, body.n, &head);
+    o.head = &head;
+    o.body = &body;
+    b->call = call_open(b->worker, &o);
+    bytes_done(&body);
+    arena_done(&a);
+    return b->call != NULL;
+}
+
+/* ---- batches ---- */
+
+static void forget_sent(struct export_batch *b, atomic_ullong *counter)
+{
+    stat_add(counter, b->sent_count);
+    buf_clear(&b->sent);
+    b->sent_count = 0;
+    b->tries = 0;
+}
+
+static void failed(struct export_batch *b)
+{
+    if (++b->tries >= EXPORT_TRIES)
+        forget_sent(b, &b->worker->live.export_dropped);
+}
+
+static void send_batch(struct export_batch *b)
+{
+    const struct cluster *c;
+    struct buf empty;
+
+    if (b->call || !b->worker->snap || b->sent_count + b->waiting_count == 0)
+        return;
+    if (b->sent_count == 0) {
+        empty = b->sent;
+        b->sent = b->waiting;
+        b->waiting = empty;
+        b->sent_count = b->waiting_count;
+        b->waiting_count = 0;
+    }
+    c = snapshot_cluster(b->worker->snap->root, b->to.cluster);
+    if (!c && b->to.pending.n > 0 && list_is_empty(&b->park.link))
+        worker_park(b->worker, &b->park, &b->task, N_SEND, b->to.pending);
+    if (!c || !call(b, c))
+        failed(b);
+}
+
+/* Would it be another answer later? */
+static bool may_repeat(unsigned status, int grpc)
+{
+    return status == 429 || (status >= 502 && status <= 504) || grpc == 14;
+}
+
+static void take_answer(struct export_batch *b)
+{
+    const struct stream *s = b->call->outcome == OUTCOME_ANSWERED ? b->call->stream : NULL;
+    unsigned status = s ? s->in_head.status : 503;
+    int grpc = GRPC_OK;
+
+    if (s && b->to.protocol == EXPORT_OTLP_GRPC) {
+        grpc = grpc_status(s->in_trailers, s->in_trailer_count);
+        grpc = grpc < 0 ? grpc_status(s->in_head.fields, s->in_head.count) : grpc;
+    }
+    if (status / 100 == 2 && grpc == GRPC_OK)
+        forget_sent(b, &b->worker->live.exported);
+    else if (may_repeat(status, grpc))
+        failed(b);
+    else
+        forget_sent(b, &b->worker->live.export_dropped);
+    call_close(b->call);
+    b->call = NULL;
+}
+
+static void run(struct task *t, unsigned notes)
+{
+    struct export_batch *b = CONTAINER(t, struct export_batch, task);
+
+    if (notes & N_CALL && b->call)
+        take_answer(b);
+    if (notes & N_SEND || (b->waiting.n >= EXPORT_BATCH_BYTES && b->tries == 0)) /* else with the next report */
+        send_batch(b);
+}
+
+static struct export_batch *new_batch(struct worker *w, const struct export_target *to, struct str resource)
+{
+    struct export_batch *b = MEM_NEW(struct export_batch);
+    struct arena *a = &b->arena;
+
+    b->worker = w;
+    arena_init(a);
+    b->to = (struct export_target){
+        .provider = arena_str(a, to->provider),
+        .protocol = to->protocol,
+        .is_json = to->is_json,
+        .has_logs = to->has_logs,
+        .cluster = arena_str(a, to->cluster),
+        .authority = arena_str(a, to->authority),
+        .path = arena_str(a, to->path),
+        .pending = arena_str(a, to->pending),
+        .timeout_ms = to->timeout_ms,
+        .headers = ARENA_ARRAY(a, to->header_count, struct export_header),
+        .header_count = to->header_count,
+    };
+    for (size_t i = 0; i < to->header_count; i++)
+        b->to.headers[i] = (struct export_header){arena_str(a, to->headers[i].name), arena_str(a, to->headers[i].variable),
+                                                  arena_str(a, to->headers[i].value)};
+    b->resource = arena_str(a, resource);
+    buf_init(&b->waiting, EXPORT_BYTES_MAX);
+    buf_init(&b->sent, EXPORT_BYTES_MAX);
+    task_init(&b->task, w->loop, run);
+    list_init(&b->park.link);
+    return b;
+}
+
+static struct export_batch *batch_for(struct worker *w, const struct export_target *to, struct str resource)
+{
+    struct export_batch *b;
+    struct buf key;
+
+    buf_init(&key, SIZE_MAX / 2);
+    buf_printf(&key, "%u %.*s %.*s %.*s ", to->protocol, STR_ARG(to->cluster), STR_ARG(to->authority), STR_ARG(to->path));
+    for (size_t i = 0; i < to->header_count; i++)
+        buf_printf(&key, "%.*s:%.*s:%.*s ", STR_ARG(to->headers[i].name), STR_ARG(to->headers[i].variable), STR_ARG(to->headers[i].value));
+    buf_add(&key, resource);
+    b = map_get(&w->exports, buf_str(&key));
+    if (!b) {
+        b = new_batch(w, to, resource);
+        map_put(&w->exports, buf_str(&key), b);
+    }
+    buf_done(&key);
+    return b;
+}
+
+void export_add(struct worker *w, const struct export_target *to, struct str resource, struct str record)
+{
+    struct export_batch *b = batch_for(w, to, resource);
+
+    if (b->waiting.n + record.n + RECORD_HEAD_MAX > EXPORT_BYTES_MAX) {
+        stat_add(&w->live.export_dropped, 1);
+        return;
+    }
+    if (to->protocol != EXPORT_ZIPKIN) {
+        protobuf_bytes(&b->waiting, SCOPE_RECORDS, record);
+    } else {
+        buf_adds(&b->waiting, b->waiting.n ? "," : "");
+        buf_add(&b->waiting, record);
+    }
+    b->waiting_count++;
+    if (b->waiting.n >= EXPORT_BATCH_BYTES && !b->call && b->tries == 0)
+        task_wake(&b->task, N_SEND);
+}
+
+/* ---- events of the worker ---- */
+
+static void free_batch(struct export_batch *b)
+{
+    stat_add(&b->worker->live.export_dropped, b->waiting_count + b->sent_count);
+    buf_done(&b->waiting);
+    buf_done(&b->sent);
+    arena_done(&b->arena);
+    mem_free(b);
+}
+
+static void reap_batch(struct reap *r)
+{
+    free_batch(CONTAINER(r, struct export_batch, reap));
+}
+
+static void let_go(struct export_batch *b)
+{
+    worker_unpark(&b->park);
+    if (b->call)
+        call_close(b->call);
+    b->call = NULL;
+    task_forget(&b->task);
+}
+
+/* Its collector may be another tomorrow: what is empty goes. */
+void export_report(struct worker *w)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&w->exports, &i));) {
+        struct export_batch *b = e->value;
+
+        if (b->call || b->waiting_count + b->sent_count > 0) {
+            send_batch(b);
+            continue;
+        }
+        (void)map_del(&w->exports, e->key); /* this very one */
+        let_go(b);
+        loop_reap(w->loop, &b->reap, reap_batch);
+    }
+}
+
+void export_close(struct worker *w)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&w->exports, &i));)
+        let_go(e->value);
+}
+
+void export_done(struct worker *w)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&w->exports, &i));)
+        free_batch(e->value);
+    map_done(&w->exports);
+}

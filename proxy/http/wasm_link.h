@@ -1,0 +1,77 @@
+/* A worker's connection to the process of a WebAssembly extension.
+ *
+ * Flow:      made with the first snapshot that has the extension, so that it is ready when
+ *            requests come; they wait for it up to WASM_READY_MS. Events are sent at the end of
+ *            the turn; `told` of a request is called for each action that arrives for it. HTTP
+ *            calls, log lines and metrics of the module are handled here.
+ * Failures:  a module that has failed is restarted after WASM_RELOAD_MS with failStrategy
+ *            FAIL_RELOAD, else after WASM_REST_MS. Until then failStrategy applies, as it does
+ *            when the process is silent for WASM_SILENT_MS.
+ * Ownership: the worker's. It lasts as long as a snapshot has the extension, and then until its
+ *            last request is over.
+ * Threads:   the worker's.
+ */
+#pragma once
+
+#include "mesh/base/list.h"
+#include "mesh/base/map.h"
+#include "mesh/snapshot/extension.h"
+#include "proxy/wasm/wasm_message.h"
+#include "proxy/wire/io.h"
+
+#define WASM_READY_MS  10000
+#define WASM_RELOAD_MS 1000
+#define WASM_REST_MS   60000
+#define WASM_SILENT_MS 30000
+#define WASM_LOG_LINES                                                                             \
+    100u /* of a module and worker, a second: further ones are dropped, and that is told */
+
+struct worker;
+struct wasm_link;
+
+enum wasm_link_state { WASM_LINK_FETCHING, WASM_LINK_STARTING, WASM_LINK_READY, WASM_LINK_FAILED };
+
+/* Embedded in whatever has a request. */
+struct wasm_request {
+    struct wasm_link *link; /* NULL: none */
+    struct list_node node;
+    uint32_t context;
+    /* An order, or (NULL) the link has become ready, or has failed. It may not leave the link
+     * meanwhile. */
+    void (*told)(struct wasm_request *r, const struct wasm_frame *f);
+};
+
+struct wasm_link {
+    struct task task;
+    struct timer timer;
+    struct reap reap;
+    struct io io;
+    struct worker *worker;
+    struct extension *extension; /* a reference */
+    enum wasm_link_state state;
+    unsigned sees;    /* WASM_SEES_* */
+    bool is_open;     /* io is */
+    bool is_wanted;   /* the snapshot has the extension */
+    int64_t since_ms; /* of its state, or of the last frame while one is awaited */
+    int64_t retry_ms;
+    unsigned awaited;   /* events without their WASM_ACTION */
+    int64_t log_second; /* when the lines were logged that are counted here */
+    unsigned log_count;
+    struct bytes in;
+    struct buf frame;
+    struct map contexts; /* four bytes -> struct wasm_request * */
+    struct list_node requests, calls;
+    uint32_t last_context;
+};
+
+/* NULL: this proxy runs no WebAssembly. */
+struct wasm_link *wasm_link_get(struct worker *w, const struct extension *e);
+void wasm_link_join(struct wasm_link *l, struct wasm_request *r);
+void wasm_link_leave(
+    struct wasm_request *r,
+    const struct wasm_frame *last); /* with WASM_END, if the module is there to hear it */
+bool wasm_link_tell(struct wasm_link *l,
+                    const struct wasm_frame *f); /* false: it is too long, or nobody is there */
+
+void wasm_links_apply(struct worker *w); /* there is a new snapshot */
+void wasm_links_close(struct worker *w);

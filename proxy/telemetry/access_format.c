@@ -1,0 +1,196 @@
+/* The text of one line of an access log. */
+#include "proxy/telemetry/access.h"
+
+#include <string.h>
+
+#include "proxy/telemetry/evaluate.h"
+
+/* Envoy's default format, but that host and path are those that the client asked for. Source: Envoy, "Default format string". */
+static const struct access_log_piece usual[] = {
+    {.text = STR_INIT("["), .attribute.id = ATTRIBUTE_START_TIME},
+    {.text = STR_INIT("] \""), .attribute.id = ATTRIBUTE_REQUEST_METHOD},
+    {.text = STR_INIT(" "), .attribute.id = ATTRIBUTE_REQUEST_PATH},
+    {.text = STR_INIT(" "), .attribute.id = ATTRIBUTE_PROTOCOL},
+    {.text = STR_INIT("\" "), .attribute.id = ATTRIBUTE_RESPONSE_CODE},
+    {.text = STR_INIT(" "), .attribute.id = ATTRIBUTE_RESPONSE_FLAGS},
+    {.text = STR_INIT(" "), .attribute.id = ATTRIBUTE_RESPONSE_CODE_DETAILS},
+    {.text = STR_INIT(" - \""), .attribute.id = ATTRIBUTE_UPSTREAM_FAILURE}, /* connections end without further details */
+    {.text = STR_INIT("\" "), .attribute.id = ATTRIBUTE_BYTES_RECEIVED},
+    {.text = STR_INIT(" "), .attribute.id = ATTRIBUTE_BYTES_SENT},
+    {.text = STR_INIT(" "), .attribute.id = ATTRIBUTE_DURATION},
+    {.text = STR_INIT(" "), .attribute.id = ATTRIBUTE_UPSTREAM_SERVICE_TIME},
+    {.text = STR_INIT(" \""), .attribute = {.id = ATTRIBUTE_REQ, .name = STR_INIT("x-forwarded-for")}},
+    {.text = STR_INIT("\" \""), .attribute.id = ATTRIBUTE_REQUEST_USERAGENT},
+    {.text = STR_INIT("\" \""), .attribute.id = ATTRIBUTE_REQUEST_ID},
+    {.text = STR_INIT("\" \""), .attribute.id = ATTRIBUTE_REQUEST_HOST},
+    {.text = STR_INIT("\" \""), .attribute.id = ATTRIBUTE_UPSTREAM_HOST},
+    {.text = STR_INIT("\" "), .attribute.id = ATTRIBUTE_UPSTREAM_CLUSTER_RAW},
+    {.text = STR_INIT(" "), .attribute.id = ATTRIBUTE_UPSTREAM_LOCAL_ADDRESS},
+    {.text = STR_INIT(" "), .attribute.id = ATTRIBUTE_DOWNSTREAM_LOCAL_ADDRESS},
+    {.text = STR_INIT(" "), .attribute.id = ATTRIBUTE_DOWNSTREAM_REMOTE_ADDRESS},
+    {.text = STR_INIT(" "), .attribute.id = ATTRIBUTE_REQUESTED_SERVER_NAME},
+    {.text = STR_INIT(" "), .attribute.id = ATTRIBUTE_ROUTE_NAME},
+    {.text = STR_INIT("\n")},
+};
+
+/* Without growing, as in all lines but the first. One that has failed is full. */
+static inline bool has_room(const struct buf *b, size_t n)
+{
+    return n < b->cap - b->n && n <= b->max - b->n;
+}
+
+static inline void put(struct buf *b, struct str s)
+{
+    if (s.n > 0 && has_room(b, s.n)) {
+        memcpy(b->p + b->n, s.p, s.n);
+        b->n += s.n;
+    } else {
+        buf_add(b, s);
+    }
+}
+
+static bool is_plain(char c)
+{
+    return (unsigned char)c >= 0x20 && c != 0x7f && c != '"' && c != '\\';
+}
+
+#define EACH(byte) (UINT64_MAX / 255 * (byte))
+
+/* Are all of these eight plain? Not, if one is from 0x80 on: those are looked at one by one. */
+static bool are_plain(uint64_t eight)
+{
+    uint64_t quote = eight ^ EACH('"'), backslash = eight ^ EACH('\\'), del = eight ^ EACH(0x7f);
+
+    return (((eight - EACH(0x20)) | (quote - EACH(1)) | (backslash - EACH(1)) | (del - EACH(1)) | eight) & EACH(0x80)) == 0;
+}
+
+/* Copies eight bytes if all of them are plain. */
+static inline bool copy_eight(char *to, const char *from)
+{
+    uint64_t eight;
+
+    memcpy(&eight, from, sizeof(eight));
+    memcpy(to, &eight, sizeof(eight));
+    return are_plain(eight);
+}
+
+/* Up to what needs an escape; how many bytes these are. `to` has room for all of `s`. */
+static size_t copy_plain(char *to, struct str s)
+{
+    size_t n = 0;
+
+    while (s.n - n >= 8 && copy_eight(to + n, s.p + n))
+        n += 8;
+    if (s.n >= 8 && s.n - n < 8 && copy_eight(to + s.n - 8, s.p + s.n - 8)) /* some of them once more */
+        return s.n;
+    for (; n < s.n && is_plain(s.p[n]); n++)
+        to[n] = s.p[n];
+    return n;
+}
+
+/* Nobody may forge a line or a field's end. */
+static void add_text(struct buf *b, struct str s)
+{
+    size_t n = has_room(b, s.n) ? copy_plain(b->p + b->n, s) : 0;
+
+    b->n += n;
+    for (; n < s.n; n++) {
+        if (is_plain(s.p[n]))
+            buf_addc(b, s.p[n]);
+        else
+            buf_printf(b, "\\x%02x", (unsigned char)s.p[n]);
+    }
+}
+
+#define NUMBERS (BIT(VALUE_NUMBER) | BIT(VALUE_MS) | BIT(VALUE_SPAN) | BIT(VALUE_PORT))
+
+/* What is written here holds nothing that would have to be escaped. */
+static inline bool is_own_text(enum attribute_value_kind kind)
+{
+    return (BIT(kind) & (NUMBERS | BIT(VALUE_ADDRESS) | BIT(VALUE_IP))) != 0;
+}
+
+/* Within a string that is open already. */
+static void add_json_text(struct buf *b, struct str s)
+{
+    size_t at = b->n;
+
+    buf_json(b, s);
+    if (b->failed)
+        return;
+    memmove(b->p + at, b->p + at + 1, b->n - at - 2); /* without its quotes */
+    b->n -= 2;
+}
+
+static void add_json_value(struct buf *b, enum attribute_value_kind kind, struct str value)
+{
+    if (value.n == 0)
+        buf_adds(b, "null");
+    else if (BIT(kind) & NUMBERS)
+        put(b, value);
+    else
+        buf_json(b, value);
+}
+
+/* Those before it may have been left out. */
+static void begin_member(struct buf *b, struct str text)
+{
+    put(b, str_ends(buf_str(b), STR("{")) ? str_sub(text, 1, text.n) : text);
+}
+
+static void add_json(struct buf *b, const struct access_log_piece *p, struct str value, struct str absent)
+{
+    enum attribute_value_kind kind = attribute_kind(p->attribute.id);
+    bool has_value = p->attribute.id != ATTRIBUTE_NONE;
+
+    if (p->form != LOG_JSON_MEMBER)
+        put(b, p->text);
+    else if (value.n > 0 || !has_value)
+        begin_member(b, p->text);
+    else
+        return;
+    if (has_value && p->form == LOG_JSON_TEXT)
+        add_json_text(b, value.n ? value : absent);
+    else if (has_value)
+        add_json_value(b, kind, value);
+}
+
+static inline void add_plain(struct buf *b, const struct access_log_piece *p, struct str value, struct str absent)
+{
+    put(b, p->text);
+    if (p->attribute.id == ATTRIBUTE_NONE)
+        return;
+    if (value.n == 0)
+        put(b, absent);
+    else if (is_own_text(attribute_kind(p->attribute.id)))
+        put(b, value);
+    else
+        add_text(b, value);
+}
+
+static inline struct str value_of(const struct access_log_piece *p, const struct stream_info *s, char *scratch)
+{
+    struct str value;
+
+    if (p->attribute.id == ATTRIBUTE_NONE)
+        return STR_NONE;
+    value = p->expression ? expression_text(p->expression, s, scratch) : attribute_text(s, &p->attribute, scratch);
+    return p->max > 0 ? str_sub(value, 0, p->max) : value;
+}
+
+void access_format(const struct stream_info *s, const struct access_log_format *f, struct buf *b)
+{
+    bool is_usual = !f || f->count == 0;
+    const struct access_log_piece *p = is_usual ? usual : f->pieces, *end = p + (is_usual ? COUNT(usual) : f->count);
+    struct str absent = f && f->omits_empty ? STR_NONE : STR("-");
+    char scratch[ATTRIBUTE_TEXT_MAX];
+
+    for (; p < end; p++) {
+        struct str value = value_of(p, s, scratch);
+
+        if (p->form == LOG_TEXT)
+            add_plain(b, p, value, absent);
+        else
+            add_json(b, p, value, absent);
+    }
+}

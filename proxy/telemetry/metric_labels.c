@@ -1,0 +1,126 @@
+#include "proxy/telemetry/metric_labels.h"
+
+#include "proxy/telemetry/attributes.h"
+#include "proxy/telemetry/evaluate.h"
+
+#define OF(kind) BIT(SERIES_##kind)
+
+enum { ALL = OF(HTTP) | OF(MESSAGES) | OF(TCP) };
+
+/* The order is that of Istio's golden files. */
+static const struct {
+    const char *name;
+    enum attribute value;
+    struct str unknown;
+    unsigned kinds;
+    const char *other; /* once there are too many series; NULL: as ever */
+} rows[] = {
+    {"reporter",                       ATTRIBUTE_REPORTER,                   STR_INIT(""),        ALL,                  NULL   },
+    {"source_workload",                ATTRIBUTE_SOURCE_WORKLOAD,            STR_INIT("unknown"), ALL,                  "other"},
+    {"source_canonical_service",       ATTRIBUTE_SOURCE_SERVICE,             STR_INIT("unknown"), ALL,                  "other"},
+    {"source_canonical_revision",      ATTRIBUTE_SOURCE_REVISION,            STR_INIT("latest"),  ALL,                  "other"},
+    {"source_workload_namespace",      ATTRIBUTE_SOURCE_NAMESPACE,           STR_INIT("unknown"), ALL,                  "other"},
+    {"source_principal",               ATTRIBUTE_SOURCE_PRINCIPAL,           STR_INIT("unknown"), ALL,                  "other"},
+    {"source_app",                     ATTRIBUTE_SOURCE_APP,                 STR_INIT("unknown"), ALL,                  "other"},
+    {"source_version",                 ATTRIBUTE_SOURCE_VERSION,             STR_INIT("unknown"), ALL,                  "other"},
+    {"source_cluster",                 ATTRIBUTE_SOURCE_CLUSTER,             STR_INIT("unknown"), ALL,                  "other"},
+    {"destination_workload",           ATTRIBUTE_DESTINATION_WORKLOAD,       STR_INIT("unknown"), ALL,                  "other"},
+    {"destination_workload_namespace", ATTRIBUTE_DESTINATION_NAMESPACE,      STR_INIT("unknown"), ALL,                  "other"},
+    {"destination_principal",          ATTRIBUTE_DESTINATION_PRINCIPAL,      STR_INIT("unknown"), ALL,                  "other"},
+    {"destination_app",                ATTRIBUTE_DESTINATION_APP,            STR_INIT("unknown"), ALL,                  "other"},
+    {"destination_version",            ATTRIBUTE_DESTINATION_VERSION,        STR_INIT("unknown"), ALL,                  "other"},
+    {"destination_service",            ATTRIBUTE_DESTINATION_HOST,           STR_INIT("unknown"), ALL,                  "other"},
+    {"destination_canonical_service",  ATTRIBUTE_DESTINATION_SERVICE,        STR_INIT("unknown"), ALL,                  "other"},
+    {"destination_canonical_revision", ATTRIBUTE_DESTINATION_REVISION,       STR_INIT("latest"),  ALL,                  "other"},
+    {"destination_service_name",       ATTRIBUTE_DESTINATION_HOST_NAME,      STR_INIT("unknown"), ALL,                  "other"},
+    {"destination_service_namespace",  ATTRIBUTE_DESTINATION_HOST_NAMESPACE, STR_INIT("unknown"), ALL,                  "other"},
+    {"destination_cluster",            ATTRIBUTE_DESTINATION_CLUSTER,        STR_INIT("unknown"), ALL,                  "other"},
+    {"request_protocol",               ATTRIBUTE_REQUEST_PROTOCOL,           STR_INIT("unknown"), ALL,                  NULL   },
+    {"response_code",                  ATTRIBUTE_RESPONSE_CODE,              STR_INIT(""),        OF(HTTP),             "0"    },
+    {"grpc_response_status",           ATTRIBUTE_GRPC_STATUS_NUMBER,         STR_INIT(""),        OF(HTTP),             ""     },
+    {"response_flags",                 ATTRIBUTE_RESPONSE_FLAGS,             STR_INIT("-"),       OF(HTTP) | OF(TCP),   "-"    },
+    {"connection_security_policy",     ATTRIBUTE_SECURITY_POLICY,            STR_INIT("unknown"), ALL,                  NULL   },
+};
+
+/* Clients say some of them, and Prometheus drops a whole page for one that is not UTF-8. */
+static void add_escaped(struct buf *b, struct str value)
+{
+    for (size_t i = 0, n; i < value.n; i += n) {
+        char c = value.p[i];
+
+        n = str_utf8(str_sub(value, i, 4));
+        if (n == 0 || c == '\0')
+            buf_addc(b, '!');
+        else if (c == '\n')
+            buf_adds(b, "\\n");
+        else if (c == '"' || c == '\\')
+            buf_printf(b, "\\%c", c);
+        else
+            buf_add(b, str_sub(value, i, n));
+        n = MAX(n, 1u);
+    }
+}
+
+static void add_label(struct buf *b, struct str name, struct str value)
+{
+    if (b->n > 0)
+        buf_addc(b, ',');
+    buf_add(b, name);
+    buf_adds(b, "=\"");
+    add_escaped(b, value);
+    buf_addc(b, '"');
+}
+
+static const struct metric_tag *tag_of(const struct metric_group *g, const char *name)
+{
+    for (size_t i = 0; i < g->tag_count; i++) {
+        if (str_eq(g->tags[i].name, str_from(name)))
+            return &g->tags[i];
+    }
+    return NULL;
+}
+
+static void add_tag(struct buf *b, const struct stream_info *s, const struct metric_tag *tag, bool is_other)
+{
+    char scratch[ATTRIBUTE_TEXT_MAX];
+    struct str value = is_other ? STR("other") : expression_text(tag->value, s, scratch);
+
+    add_label(b, tag->name, value.n ? value : STR("unknown"));
+}
+
+static bool is_usual(const struct metric_tag *tag, enum series_kind kind)
+{
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        if ((rows[i].kinds & BIT(kind)) && str_eq(tag->name, str_from(rows[i].name)))
+            return true;
+    }
+    return false;
+}
+
+void metric_labels(const struct stream_info *s, enum series_kind kind, const struct metric_group *g, bool is_other, struct buf *b)
+{
+    char scratch[ATTRIBUTE_TEXT_MAX];
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const struct metric_tag *tag = tag_of(g, rows[i].name);
+        struct attribute_ref a = {.id = rows[i].value};
+        struct str value = STR_NONE;
+
+        if (!(rows[i].kinds & BIT(kind)))
+            continue;
+        if (tag) {
+            if (tag->value)
+                add_tag(b, s, tag, is_other);
+            continue;
+        }
+        if (is_other && rows[i].other)
+            value = str_from(rows[i].other);
+        else if (a.id != ATTRIBUTE_NONE)
+            value = attribute_text(s, &a, scratch);
+        add_label(b, str_from(rows[i].name), value.n ? value : rows[i].unknown);
+    }
+    for (size_t i = 0; i < g->tag_count; i++) {
+        if (g->tags[i].value && !is_usual(&g->tags[i], kind))
+            add_tag(b, s, &g->tags[i], is_other);
+    }
+}

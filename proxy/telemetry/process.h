@@ -1,0 +1,9 @@
+/* What every Prometheus client tells of its process: CPU time, memory, descriptors, start.
+ * Threads: any. */
+#pragma once
+
+#include <stdint.h>
+
+#include "mesh/base/buf.h"
+
+void process_metrics(int64_t started_s, struct buf *out); /* Prometheus' text; since 1970 */

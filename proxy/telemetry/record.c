@@ -1,0 +1,257 @@
+#include "proxy/telemetry/record.h"
+
+#include <stddef.h>
+#include <string.h>
+
+#include "mesh/base/text.h"
+#include "proxy/telemetry/attributes.h"
+
+static const uint16_t text_max[RECORD_TEXTS] = {
+    [RECORD_ID] = 64,       [RECORD_TRACE] = 32, [RECORD_METHOD] = 16, [RECORD_CALLER] = 100,     [RECORD_SERVICE] = 150,
+    [RECORD_PATH] = 200,    [RECORD_ROUTE] = 64, [RECORD_RULE] = 64,   [RECORD_ALLOWED_BY] = 100, [RECORD_DETAILS] = 160,
+    [RECORD_FAILURE] = 130, [RECORD_TRIES] = 208,
+};
+
+/* Those of gRPC that are a 5xx in HTTP: UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE, DATA_LOSS. */
+#define GRPC_FAILURES (BIT(2) | BIT(4) | BIT(12) | BIT(13) | BIT(14) | BIT(15))
+
+/* An outcome that is an error, a status of 5xx or what is one in gRPC, whoever answered it, and a client that left before it had
+ * any answer. */
+static bool has_failed(const struct stream_info *s)
+{
+    if (outcome_is_error(s->outcome) || s->status >= 500)
+        return true;
+    if (s->is_grpc && s->grpc_status > 0 && s->grpc_status < 32 && (GRPC_FAILURES & BIT((unsigned)s->grpc_status)))
+        return true;
+    return s->stream && s->outcome == OUTCOME_CLIENT_GONE && s->status == 0;
+}
+
+/* ---- making one ---- */
+
+/* Each request pays for this: what most of them do not have costs next to nothing. */
+struct writer {
+    const struct stream_info *info;
+    struct record *r;
+    size_t used, room; /* of its text */
+    char *scratch;
+};
+
+static inline void put(struct writer *w, enum record_text which, struct str value)
+{
+    size_t n = value.n;
+
+    if (n > 0) {
+        n = MIN(MIN(n, text_max[which]), w->room - w->used);
+        memcpy(w->r->text + w->used, value.p, n);
+        w->used += n;
+    }
+    w->r->ends[which] = (uint16_t)w->used;
+}
+
+/* Of an attribute that is a text. */
+static inline struct str find(const struct writer *w, enum attribute id)
+{
+    const struct attribute_ref a = {.id = id};
+
+    return attribute_get(w->info, &a, w->scratch).text;
+}
+
+/* Where no name is known, the address that was called. */
+static struct str find_service(const struct writer *w)
+{
+    static const enum attribute names[] = {ATTRIBUTE_DESTINATION_HOST, ATTRIBUTE_REQUEST_HOST, ATTRIBUTE_REQUESTED_SERVER_NAME};
+    struct str value = STR_NONE;
+
+    for (size_t i = 0; i < COUNT(names) && value.n == 0; i++)
+        value = find(w, names[i]);
+    if (value.n == 0 && w->info->client->original.family)
+        value = str_from(addr_format(&w->info->client->original, w->scratch));
+    return value;
+}
+
+/* Where they are not those that belong to the outcome. */
+static struct str find_details(const struct writer *w)
+{
+    const struct attribute_ref a = {.id = ATTRIBUTE_RESPONSE_CODE_DETAILS};
+    struct str value = attribute_text(w->info, &a, w->scratch);
+
+    return str_eq(value, str_from(outcome_details(w->info->outcome))) ? STR_NONE : value;
+}
+
+static uint32_t between(int64_t from_ms, int64_t to_ms)
+{
+    return from_ms && to_ms ? (uint32_t)MIN(MAX(to_ms - from_ms, 0), RECORD_NEVER - 1) : RECORD_NEVER;
+}
+
+/* One by one: the room for texts is not to be cleared. */
+static void put_numbers(struct record *r, const struct stream_info *s)
+{
+    const struct connection_info *c = s->client;
+    bool is_inbound = c->kind == LISTENER_INBOUND;
+    uint32_t duration_ms = between(s->started_ms, s->ended_ms);
+
+    r->number = 0;
+    r->started_wall_ms = s->started_wall_ms;
+    r->bytes_received = s->stream ? s->stream->in_body_bytes : s->bytes_received;
+    r->bytes_sent = s->stream ? s->stream->out_body_bytes : s->bytes_sent;
+    r->caller = s->remote.family ? s->remote : c->remote;
+    r->endpoint = s->upstream_host;
+    r->duration_ms = duration_ms == RECORD_NEVER ? 0 : duration_ms;
+    r->sent_ms = between(s->started_ms, s->sent_ms);
+    r->answered_ms = between(s->started_ms, s->answered_ms);
+    r->flags = outcome_flag(s->outcome) | s->flags;
+    r->status = s->status;
+    r->tries = s->tries;
+    r->grpc_status = (int16_t)(s->is_grpc ? s->grpc_status : -1);
+    r->outcome = (uint8_t)s->outcome;
+    r->is_request = s->stream != NULL;
+    r->is_inbound = is_inbound;
+    r->is_mutual = is_inbound ? c->is_mutual : s->upstream_uri.n > 0;
+    r->has_failed = has_failed(s);
+}
+
+size_t record_fill(struct record *r, size_t room, const struct stream_info *s)
+{
+    char scratch[ATTRIBUTE_TEXT_MAX];
+    struct writer w = {.info = s, .r = r, .room = MIN(room, sizeof(r->text)), .scratch = scratch};
+
+    put_numbers(r, s);
+    put(&w, RECORD_ID, s->stream ? find(&w, ATTRIBUTE_REQUEST_ID) : STR_NONE);
+    put(&w, RECORD_TRACE, s->trace_id);
+    put(&w, RECORD_METHOD, s->stream ? s->stream->in_head.method : STR_NONE);
+    put(&w, RECORD_CALLER, find(&w, ATTRIBUTE_SOURCE_WORKLOAD));
+    put(&w, RECORD_SERVICE, find_service(&w));
+    put(&w, RECORD_PATH, s->stream ? http_path_only(s->stream->in_head.path) : STR_NONE);
+    put(&w, RECORD_ROUTE, s->route);
+    put(&w, RECORD_RULE, s->rule);
+    put(&w, RECORD_TRIES, s->failed_tries);
+    put(&w, RECORD_ALLOWED_BY, s->allowed_by);
+    put(&w, RECORD_DETAILS, s->outcome == OUTCOME_ANSWERED ? STR_NONE : find_details(&w));
+    put(&w, RECORD_FAILURE, s->failure[0] ? str_from(s->failure) : STR_NONE);
+    return record_bytes(r);
+}
+
+size_t record_bytes(const struct record *r)
+{
+    return offsetof(struct record, text) + r->ends[RECORD_TEXTS - 1];
+}
+
+struct str record_text(const struct record *r, enum record_text which)
+{
+    size_t from = which > 0 ? r->ends[which - 1] : 0;
+
+    return (struct str){r->text + from, r->ends[which] - from};
+}
+
+/* ---- printing ---- */
+
+/* A NUL in a text would end it for some readers. */
+static void print_text(struct buf *json, const char *name, struct str value)
+{
+    char text[RECORD_TEXT_MAX];
+
+    for (size_t i = 0; i < value.n; i++)
+        text[i] = value.p[i] ? value.p[i] : '?';
+    buf_printf(json, "\"%s\":", name);
+    buf_json(json, (struct str){text, value.n});
+    buf_addc(json, ',');
+}
+
+static struct str grpc_status_name(const struct record *r)
+{
+    const struct stream_info s = {.is_grpc = r->grpc_status >= 0, .grpc_status = r->grpc_status};
+
+    return attribute_text(&s, &(struct attribute_ref){.id = ATTRIBUTE_GRPC_STATUS}, NULL);
+}
+
+/* What a request without an answer waits for. */
+static const char *awaited(const struct record *r)
+{
+    if (r->sent_ms != RECORD_NEVER)
+        return "the endpoint has not answered yet";
+    return r->endpoint.family ? "connecting to the endpoint" : "waiting for rules, a policy, or a delay that a rule wants";
+}
+
+/* In words, with what the system or the endpoint had to say. */
+static void print_reason(struct buf *json, const struct record *r)
+{
+    struct str failure = record_text(r, RECORD_FAILURE), grpc = grpc_status_name(r), more = failure.n ? failure : grpc;
+    struct buf text;
+
+    buf_init(&text, RECORD_TEXT_MAX);
+    buf_adds(&text, r->outcome == OUTCOME_NONE ? awaited(r) : outcome_text((enum outcome)r->outcome));
+    if (more.n > 0 && (failure.n || r->grpc_status > 0))
+        buf_printf(&text, ": %.*s", STR_ARG(more));
+    print_text(json, "reason", buf_str(&text));
+    buf_done(&text);
+}
+
+static void print_ms(struct buf *json, const char *name, uint32_t ms)
+{
+    if (ms == RECORD_NEVER)
+        buf_printf(json, "\"%s\":null,", name);
+    else
+        buf_printf(json, "\"%s\":%u,", name, ms);
+}
+
+static bool is_refusal(enum outcome why)
+{
+    static const enum outcome refusals[] = {OUTCOME_ACCESS_DENIED,     OUTCOME_BAD_TOKEN,    OUTCOME_AUTHORIZER_DENIED,
+                                            OUTCOME_AUTHORIZER_FAILED, OUTCOME_RATE_LIMITED, OUTCOME_STRICT_PLAINTEXT};
+
+    for (size_t i = 0; i < COUNT(refusals); i++) {
+        if (refusals[i] == why)
+            return true;
+    }
+    return false;
+}
+
+static void print_side(const struct record *r, struct buf *json)
+{
+    struct str caller = record_text(r, RECORD_CALLER);
+    char ip[ADDR_TEXT_MAX], at[ADDR_TEXT_MAX];
+
+    buf_printf(json, "\"reporter\":\"%s\",", r->is_inbound ? "destination" : "source");
+    print_text(json, "caller", caller.n ? caller : str_from(r->caller.family ? addr_format_ip(&r->caller, ip) : ""));
+    buf_printf(json, "\"callerAddress\":\"%s\",", r->caller.family ? addr_format(&r->caller, at) : "");
+    print_text(json, "service", record_text(r, RECORD_SERVICE));
+}
+
+static void print_end(const struct record *r, struct buf *json)
+{
+    struct str details = record_text(r, RECORD_DETAILS), usual = str_from(outcome_details((enum outcome)r->outcome));
+    char flags[RESPONSE_FLAGS_TEXT], at[ADDR_TEXT_MAX];
+
+    buf_printf(json, "\"status\":%u,", r->status);
+    print_text(json, "grpcStatus", grpc_status_name(r));
+    buf_printf(json, "\"flags\":\"%s\",", response_flags_format(r->flags, flags));
+    print_text(json, "details", details.n ? details : str_eq(usual, STR("-")) ? STR_NONE : usual);
+    buf_printf(json, "\"endpoint\":\"%s\",\"tries\":%u,\"durationMs\":%u,", r->endpoint.family ? addr_format(&r->endpoint, at) : "",
+               r->tries, r->duration_ms);
+    print_reason(json, r);
+}
+
+void record_print(const struct record *r, bool with_path, struct buf *json)
+{
+    bool refused = is_refusal((enum outcome)r->outcome);
+
+    buf_adds(json, "{\"time\":\"");
+    time_format(json, r->started_wall_ms, true);
+    buf_adds(json, "\",");
+    print_side(r, json);
+    print_text(json, "method", record_text(r, RECORD_METHOD));
+    if (with_path)
+        print_text(json, "path", record_text(r, RECORD_PATH));
+    print_end(r, json);
+    print_text(json, "requestId", record_text(r, RECORD_ID));
+    print_text(json, "traceId", record_text(r, RECORD_TRACE));
+    print_text(json, "route", record_text(r, RECORD_ROUTE));
+    print_text(json, "rule", record_text(r, RECORD_RULE));
+    buf_printf(json, "\"allowed\":%s,", refused ? "false" : "true");
+    print_text(json, "policy", record_text(r, refused ? RECORD_DETAILS : RECORD_ALLOWED_BY));
+    print_text(json, "failedTries", record_text(r, RECORD_TRIES));
+    print_ms(json, "sentMs", r->sent_ms);
+    print_ms(json, "answeredMs", r->answered_ms);
+    buf_printf(json, "\"bytesReceived\":%llu,\"bytesSent\":%llu,\"mutualTls\":%s,\"failed\":%s,\"waiting\":%s}", (unsigned long long)r->bytes_received,
+               (unsigned long long)r->bytes_sent, r->is_mutual ? "true" : "false", r->has_failed ? "true" : "false", r->outcome == OUTCOME_NONE ? "true" : "false");
+}

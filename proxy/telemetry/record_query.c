@@ -1,0 +1,361 @@
+#include "proxy/telemetry/record_query.h"
+
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "mesh/base/arena.h"
+#include "mesh/base/map.h"
+#include "mesh/base/mem.h"
+
+#define SERVICES_MAX 1000u /* of a summary: calls to others count as calls to "..." */
+
+/* ---- the question ---- */
+
+/* "503" or "5xx". */
+static bool read_status(struct str text, struct record_query *q)
+{
+    uint64_t value;
+
+    if (text.n == 3 && text.p[0] >= '1' && text.p[0] <= '5' && str_eq_nocase(str_sub(text, 1, 2), STR("xx"))) {
+        q->status_from = (uint32_t)(text.p[0] - '0') * 100;
+        q->status_to = q->status_from + 99;
+        return true;
+    }
+    if (!str_uint(text, 100, 599, &value))
+        return false;
+    q->status_from = q->status_to = (uint32_t)value;
+    return true;
+}
+
+static bool read_after(struct str text, struct record_query *q)
+{
+    struct str one;
+
+    q->has_after = true;
+    for (size_t i = 0; str_next(&text, '.', &one); i++) {
+        if (i == LIMIT_WORKERS || !str_uint(one, 0, UINT64_MAX, &q->after[i]))
+            return false;
+    }
+    return true;
+}
+
+static bool read_limit(struct str text, struct record_query *q)
+{
+    uint64_t value;
+
+    if (!str_uint(text, 1, RECORD_QUERY_LIMIT, &value))
+        return false;
+    q->limit = (size_t)value;
+    return true;
+}
+
+static const struct {
+    const char *name;
+    size_t text; /* where the text goes, or */
+    bool (*read)(struct str text, struct record_query *q);
+    const char *want;
+} members[] = {
+    {"id",      offsetof(struct record_query, id),      NULL,        "a text"                 },
+    {"service", offsetof(struct record_query, service), NULL,        "a text"                 },
+    {"path",    offsetof(struct record_query, path),    NULL,        "a text"                 },
+    {"method",  offsetof(struct record_query, method),  NULL,        "a text"                 },
+    {"caller",  offsetof(struct record_query, caller),  NULL,        "a text"                 },
+    {"status",  0,                                      read_status, "a status, 503, or a class, 5xx"},
+    {"after",   0,                                      read_after,  "what an answer had as \"next\""},
+    {"limit",   0,                                      read_limit,  "a number from 1 to 1000"},
+};
+
+static int read_member(const struct node *n, struct record_query *out, struct err *err)
+{
+    bool is_scalar = n->kind == NODE_STRING || n->kind == NODE_NUMBER;
+
+    if (n->kind == NODE_BOOL && str_eq(n->key, STR("failed"))) {
+        out->only_failed = str_eq(n->text, STR("true"));
+        return 0;
+    }
+    if (n->kind == NODE_BOOL && str_eq(n->key, STR("waiting"))) {
+        out->only_waiting = str_eq(n->text, STR("true"));
+        return 0;
+    }
+    if (n->kind == NODE_BOOL && str_eq(n->key, STR("summary"))) {
+        out->is_summary = str_eq(n->text, STR("true"));
+        return 0;
+    }
+    for (size_t i = 0; i < COUNT(members); i++) {
+        if (!str_eq(n->key, str_from(members[i].name)))
+            continue;
+        if (n->text.n > RECORD_QUERY_TEXT_MAX)
+            return err_set(err, ERR_INVALID, "%s: more than %u bytes", members[i].name, RECORD_QUERY_TEXT_MAX);
+        if (!is_scalar || (members[i].read && !members[i].read(n->text, out)))
+            return err_set(err, ERR_INVALID, "%s: write %s, not \"%.*s\"", members[i].name, members[i].want, STR_ARG(n->text));
+        if (!members[i].read)
+            *(struct str *)(void *)((char *)out + members[i].text) = n->text;
+        return 0;
+    }
+    return err_set(err, ERR_INVALID, "\"%.*s\" is not known here: id, service, path, method, caller, status, failed, waiting, after, limit, summary",
+                   STR_ARG(n->key));
+}
+
+int record_query_read(const struct node *n, struct record_query *out, struct err *err)
+{
+    *out = (struct record_query){.limit = RECORD_QUERY_LIMIT};
+    if (n && n->kind != NODE_MAP)
+        return err_set(err, ERR_INVALID, "send a JSON object");
+    for (const struct node *one = n ? n->first : NULL; one; one = one->next) {
+        if (read_member(one, out, err))
+            return -1;
+    }
+    return 0;
+}
+
+/* "web.shop" is the front of "web.shop.svc.cluster.local", "shop" that of "shop:8080". */
+static bool is_front(struct str name, struct str whole)
+{
+    return str_starts_nocase(whole, name) && (whole.n == name.n || whole.p[name.n] == '.' || whole.p[name.n] == ':');
+}
+
+static bool has_caller(const struct record *r, struct str want)
+{
+    struct addr ip;
+
+    return str_eq(record_text(r, RECORD_CALLER), want) || (addr_parse_ip(want, &ip) && addr_same_ip(&ip, &r->caller));
+}
+
+bool record_matches(const struct record *r, const struct record_query *q)
+{
+    return (q->id.n == 0 || str_eq(record_text(r, RECORD_ID), q->id) || str_eq(record_text(r, RECORD_TRACE), q->id)) &&
+           (q->service.n == 0 || is_front(q->service, record_text(r, RECORD_SERVICE))) &&
+           (q->path.n == 0 || str_starts(record_text(r, RECORD_PATH), q->path)) &&
+           (q->method.n == 0 || str_eq(record_text(r, RECORD_METHOD), q->method)) && (q->caller.n == 0 || has_caller(r, q->caller)) &&
+           (q->status_to == 0 || (r->status >= q->status_from && r->status <= q->status_to)) && (!q->only_failed || r->has_failed);
+}
+
+/* ---- the answer: requests ---- */
+
+struct found {
+    int64_t end_ms;
+    uint64_t number;
+    const struct record *record;
+};
+
+struct search {
+    const struct record_query *query;
+    struct arena arena;
+    struct found *found;
+    size_t count;
+};
+
+static void add(void *arg, const struct record *r)
+{
+    struct search *s = arg;
+    size_t bytes = record_bytes(r);
+
+    if (!record_matches(r, s->query))
+        return;
+    s->found[s->count++] =
+        (struct found){.end_ms = record_end_ms(r), .number = r->number, .record = memcpy(arena_alloc(&s->arena, bytes), r, bytes)};
+}
+
+/* The latest first. */
+static int compare(const void *a, const void *b)
+{
+    const struct found *x = a, *y = b;
+
+    if (x->end_ms != y->end_ms)
+        return x->end_ms < y->end_ms ? 1 : -1;
+    return (x->number < y->number) - (x->number > y->number);
+}
+
+/* The agent may have begun anew since. */
+static uint64_t begin_of(const struct record_query *q, const struct recorder *r, size_t i)
+{
+    return q->after[i] > recorder_count(r) ? 0 : q->after[i];
+}
+
+/* Failures are kept for longer: they are looked for by their id, too, where the others end. */
+static void search_one(struct search *s, const struct recorder *r, uint64_t from, uint64_t to)
+{
+    const struct record_query *q = s->query;
+    uint64_t oldest = recorder_lost(r, 0);
+
+    if (q->id.n > 0 || q->only_waiting)
+        recorder_each_waiting(r, add, s);
+    if (q->only_waiting)
+        return;
+    if (!q->only_failed)
+        recorder_each(&r->all, from, to, add, s);
+    if (q->only_failed || q->id.n > 0)
+        recorder_each(&r->failed, from, q->only_failed ? to : oldest, add, s);
+}
+
+static bool is_same(const struct record *a, const struct record *b)
+{
+    return a->started_wall_ms == b->started_wall_ms && addr_eq(&a->caller, &b->caller) && a->is_inbound == b->is_inbound;
+}
+
+/* What waited at the last look may have ended since: then it was found twice. */
+static void drop_ended(struct search *s)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < s->count; i++) {
+        const struct record *r = s->found[i].record;
+        bool has_ended = false;
+
+        for (size_t k = 0; r->outcome == OUTCOME_NONE && k < s->count && !has_ended; k++)
+            has_ended = s->found[k].record->outcome != OUTCOME_NONE && is_same(s->found[k].record, r);
+        if (!has_ended)
+            s->found[kept++] = s->found[i];
+    }
+    s->count = kept;
+}
+
+/* Returns how many more there were. */
+static size_t print_requests(const struct record_query *q, struct recorder *const *of, size_t count, const uint64_t *to, bool with_paths,
+                             struct buf *json)
+{
+    struct search s = {.query = q, .found = mem_array(count * (RECORDS_KEPT + FAILURES_KEPT + WAITING_KEPT) + 1, sizeof(*s.found))};
+    size_t shown;
+
+    arena_init(&s.arena);
+    for (size_t i = 0; i < count; i++)
+        search_one(&s, of[i], begin_of(q, of[i], i), to[i]);
+    drop_ended(&s);
+    qsort(s.found, s.count, sizeof(*s.found), compare);
+    shown = MIN(s.count, q->limit);
+    buf_addc(json, '[');
+    for (size_t i = 0; i < shown; i++) {
+        if (i > 0)
+            buf_addc(json, ',');
+        record_print(s.found[i].record, with_paths, json);
+    }
+    buf_addc(json, ']');
+    arena_done(&s.arena);
+    mem_free(s.found);
+    return s.count - shown;
+}
+
+void record_query_failures(struct recorder *const *of, size_t count, bool with_paths, struct buf *json)
+{
+    const struct record_query q = {.only_failed = true, .limit = RECORD_QUERY_FAILURES * count};
+    uint64_t to[LIMIT_WORKERS];
+
+    for (size_t i = 0; i < count; i++)
+        to[i] = UINT64_MAX;
+    (void)print_requests(&q, of, count, to, with_paths, json); /* older ones are asked for by a question */
+}
+
+/* ---- the answer: numbers ---- */
+
+/* Milliseconds: a tenth more or less does not matter to people. */
+static const uint32_t bounds[] = {0,   1,   2,   3,   4,   5,   6,   8,    10,   12,   16,   20,   25,   32,   40,   50,   64,   80,    100,   125,       160,
+                                  200, 250, 320, 400, 500, 640, 800, 1000, 1250, 1600, 2000, 2500, 3200, 4000, 5000, 8000, 16000, 32000, 64000, UINT32_MAX};
+
+struct traffic {
+    uint64_t requests, failed, latency[COUNT(bounds)];
+};
+
+struct summary {
+    const struct record_query *query;
+    struct arena arena;
+    struct map services; /* "source SERVICE" -> struct traffic */
+    uint64_t seen;
+};
+
+static struct traffic *find_traffic(struct summary *s, const struct record *r)
+{
+    char key[16 + RECORD_TEXT_MAX];
+    struct str service = s->services.count < SERVICES_MAX ? record_text(r, RECORD_SERVICE) : STR("...");
+    int n = snprintf(key, sizeof(key), "%s %.*s", r->is_inbound ? "destination" : "source", STR_ARG(service));
+    struct traffic *t = map_get(&s->services, (struct str){key, (size_t)n});
+
+    if (t)
+        return t;
+    t = ARENA_NEW(&s->arena, struct traffic);
+    map_put(&s->services, (struct str){key, (size_t)n}, t);
+    return t;
+}
+
+static void count_one(void *arg, const struct record *r)
+{
+    struct summary *s = arg;
+    struct traffic *t;
+    size_t i = 0;
+
+    s->seen++;
+    if (!record_matches(r, s->query))
+        return;
+    t = find_traffic(s, r);
+    t->requests++;
+    t->failed += r->has_failed;
+    while (bounds[i] < r->duration_ms)
+        i++;
+    t->latency[i]++;
+}
+
+/* `all` of `seen` stand for those that had to make room. */
+static void print_traffic(struct str key, const struct traffic *t, uint64_t all, uint64_t seen, struct buf *json)
+{
+    const char *comma = "";
+    struct str side;
+
+    (void)str_cut(&key, ' ', &side); /* we have put it there */
+    buf_adds(json, "{\"service\":");
+    buf_json(json, key);
+    buf_printf(json, ",\"reporter\":\"%.*s\",\"requests\":%llu,\"failed\":%llu,\"latency\":[", STR_ARG(side),
+               (unsigned long long)(t->requests * all / seen), (unsigned long long)(t->failed * all / seen));
+    for (size_t i = 0; i < COUNT(bounds); i++) {
+        if (t->latency[i] == 0)
+            continue;
+        buf_printf(json, "%s[%u,%llu]", comma, bounds[i], (unsigned long long)(t->latency[i] * all / seen));
+        comma = ",";
+    }
+    buf_adds(json, "]}");
+}
+
+static void print_summary(const struct record_query *q, struct recorder *const *of, size_t count, const uint64_t *to, uint64_t lost,
+                          struct buf *json)
+{
+    struct summary s = {.query = q};
+    const struct map_entry *e;
+    size_t n = 0;
+
+    arena_init(&s.arena);
+    map_init(&s.services);
+    for (size_t i = 0; i < count; i++)
+        recorder_each(&of[i]->all, begin_of(q, of[i], i), to[i], count_one, &s);
+    buf_adds(json, "\"services\":[");
+    for (size_t i = 0; (e = map_each(&s.services, &i));) {
+        if (n++)
+            buf_addc(json, ',');
+        print_traffic(e->key, e->value, s.seen + lost, s.seen, json);
+    }
+    buf_addc(json, ']');
+    map_done(&s.services);
+    arena_done(&s.arena);
+}
+
+void record_query_answer(const struct record_query *q, struct recorder *const *of, size_t count, bool with_paths, struct buf *json)
+{
+    uint64_t next[LIMIT_WORKERS] = {0}, lost = 0;
+    size_t more;
+
+    for (size_t i = 0; i < count; i++) { /* what comes meanwhile is for the next question */
+        next[i] = recorder_count(of[i]);
+        lost += q->has_after ? recorder_lost(of[i], begin_of(q, of[i], i)) : 0;
+    }
+    buf_addc(json, '{');
+    if (q->is_summary) {
+        print_summary(q, of, count, next, lost, json);
+    } else {
+        buf_adds(json, "\"items\":");
+        more = print_requests(q, of, count, next, with_paths, json);
+        lost += q->has_after ? more : 0;
+    }
+    buf_adds(json, ",\"next\":\"");
+    for (size_t i = 0; i < count; i++)
+        buf_printf(json, "%s%llu", i ? "." : "", (unsigned long long)next[i]);
+    buf_printf(json, "\",\"missed\":%llu}", (unsigned long long)lost);
+}

@@ -1,0 +1,144 @@
+/* A slot begins with a word that is 2n+1 while record n is written to it, and 2n+2 when it is there; so a reader finds out that
+ * what it has copied is not one record. All words are atomic: stores with release and loads with acquire, which cost nothing on
+ * x86, so that whoever sees a part of a newer record sees its first word, too. */
+#include "proxy/telemetry/recorder.h"
+
+#include <stddef.h>
+
+#include "mesh/base/mem.h"
+
+#define WORD sizeof(uint64_t)
+
+static void ring_init(struct record_ring *r, size_t slots, size_t room)
+{
+    r->slots = slots;
+    r->slot_words = 1 + (offsetof(struct record, text) + room + WORD - 1) / WORD;
+    atomic_init(&r->words, NULL);
+    atomic_init(&r->count, 0);
+}
+
+void recorder_init(struct recorder *r)
+{
+    ring_init(&r->all, RECORDS_KEPT, RECORD_ROOM);
+    ring_init(&r->failed, FAILURES_KEPT, RECORD_TEXT_MAX);
+    ring_init(&r->waiting, 2 * WAITING_KEPT, RECORD_ROOM); /* the last look stays while the next one is written */
+    atomic_init(&r->looks, 0);
+    r->found = 0;
+}
+
+void recorder_done(struct recorder *r)
+{
+    mem_free(atomic_load_explicit(&r->all.words, memory_order_relaxed));
+    mem_free(atomic_load_explicit(&r->failed.words, memory_order_relaxed));
+    mem_free(atomic_load_explicit(&r->waiting.words, memory_order_relaxed));
+}
+
+static atomic_ullong *ring_words(struct record_ring *r)
+{
+    atomic_ullong *words = atomic_load_explicit(&r->words, memory_order_relaxed);
+
+    if (!words) {
+        words = mem_array(r->slots * r->slot_words, WORD);
+        atomic_store_explicit(&r->words, words, memory_order_release);
+    }
+    return words;
+}
+
+static void ring_put(struct record_ring *r, const uint64_t *record, size_t bytes)
+{
+    uint64_t n = atomic_load_explicit(&r->count, memory_order_relaxed);
+    atomic_ullong *slot = ring_words(r) + n % r->slots * r->slot_words;
+    size_t words = (bytes + WORD - 1) / WORD;
+
+    atomic_store_explicit(slot, 2 * n + 1, memory_order_relaxed);
+    for (size_t i = 0; i < words; i++)
+        atomic_store_explicit(slot + 1 + i, record[i], memory_order_release);
+    atomic_store_explicit(slot, 2 * n + 2, memory_order_release);
+    atomic_store_explicit(&r->count, n + 1, memory_order_release);
+}
+
+void recorder_add(struct recorder *r, const struct stream_info *s)
+{
+    uint64_t number = recorder_count(r);
+    struct record *one = &r->scratch.record;
+    size_t bytes = record_fill(one, RECORD_ROOM, s);
+
+    one->number = number;
+    ring_put(&r->all, r->scratch.words, bytes);
+    if (!one->has_failed)
+        return;
+    bytes = record_fill(one, RECORD_TEXT_MAX, s);
+    one->number = number;
+    ring_put(&r->failed, r->scratch.words, bytes);
+}
+
+void recorder_begin_look(struct recorder *r)
+{
+    r->found = 0;
+}
+
+bool recorder_add_open(struct recorder *r, const struct stream_info *s)
+{
+    size_t bytes;
+
+    if (r->found == WAITING_KEPT)
+        return false;
+    r->found++;
+    bytes = record_fill(&r->scratch.record, RECORD_ROOM, s);
+    r->scratch.record.number = atomic_load_explicit(&r->looks, memory_order_relaxed) + 1;
+    ring_put(&r->waiting, r->scratch.words, bytes);
+    return true;
+}
+
+void recorder_end_look(struct recorder *r)
+{
+    atomic_store_explicit(&r->looks, atomic_load_explicit(&r->looks, memory_order_relaxed) + 1, memory_order_release);
+}
+
+/* ---- reading ---- */
+
+static bool ring_get(const struct record_ring *r, const atomic_ullong *words, uint64_t n, uint64_t *out)
+{
+    const atomic_ullong *slot = words + n % r->slots * r->slot_words;
+
+    if (atomic_load_explicit(slot, memory_order_acquire) != 2 * n + 2)
+        return false;
+    for (size_t i = 0; i + 1 < r->slot_words; i++)
+        out[i] = atomic_load_explicit(slot + 1 + i, memory_order_acquire);
+    return atomic_load_explicit(slot, memory_order_relaxed) == 2 * n + 2;
+}
+
+void recorder_each(const struct record_ring *r, uint64_t from, uint64_t to, record_fn *fn, void *arg)
+{
+    uint64_t count = atomic_load_explicit(&r->count, memory_order_acquire);
+    const atomic_ullong *words = atomic_load_explicit(&r->words, memory_order_acquire);
+    union record_words copy = {.words = {0}};
+
+    for (uint64_t n = count; words && n > 0 && count - n < r->slots; n--) {
+        if (!ring_get(r, words, n - 1, copy.words))
+            continue;
+        if (copy.record.number < from)
+            return;
+        if (copy.record.number < to)
+            fn(arg, &copy.record);
+    }
+}
+
+void recorder_each_waiting(const struct recorder *r, record_fn *fn, void *arg)
+{
+    uint64_t last = atomic_load_explicit(&r->looks, memory_order_acquire);
+
+    recorder_each(&r->waiting, last, last + 1, fn, arg);
+}
+
+uint64_t recorder_count(const struct recorder *r)
+{
+    return atomic_load_explicit(&r->all.count, memory_order_acquire);
+}
+
+uint64_t recorder_lost(const struct recorder *r, uint64_t from)
+{
+    uint64_t count = recorder_count(r), oldest = count > RECORDS_KEPT ? count - RECORDS_KEPT : 0;
+
+    return from < oldest ? oldest - from : 0;
+}

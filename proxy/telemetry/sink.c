@@ -1,0 +1,272 @@
+#include "proxy/telemetry/sink.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <poll.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "mesh/base/mem.h"
+
+#define WRITE_WAIT_MS 1000         /* then what it should have taken is dropped */
+#define ENTRIES_BYTES (64u << 10)  /* of the journal that go in one message */
+
+/* ---- rings ---- */
+
+static void wake(const struct sink *k)
+{
+    uint64_t one = 1;
+
+    if (write(k->wake, &one, sizeof(one)) < 0)
+        return; /* the counter is full: it is awake already */
+}
+
+static void ring_put(struct sink *k, struct sink_ring *r, struct str line)
+{
+    size_t head = atomic_load_explicit(&r->head, memory_order_relaxed);
+    size_t tail = atomic_load_explicit(&r->tail, memory_order_acquire);
+    size_t used = head - tail, at = head % SINK_RING_BYTES;
+    size_t before_wrap = MIN(line.n, SINK_RING_BYTES - at);
+
+    if (line.n > SINK_RING_BYTES - used) {
+        atomic_fetch_add_explicit(&r->dropped, 1, memory_order_relaxed);
+        return;
+    }
+    memcpy(r->bytes + at, line.p, before_wrap);
+    memcpy(r->bytes, line.p + before_wrap, line.n - before_wrap);
+    atomic_store_explicit(&r->head, head + line.n, memory_order_release);
+    atomic_fetch_add_explicit(&r->lines, 1, memory_order_relaxed);
+    if (used + line.n < SINK_RING_BYTES / 2) {
+        r->woken = false;
+    } else if (!r->woken) {
+        r->woken = true;
+        wake(k);
+    }
+}
+
+struct buf *sink_line(struct sink *k, size_t ring)
+{
+    struct buf *line = &k->rings[ring].line;
+
+    buf_clear(line);
+    return line;
+}
+
+void sink_put(struct sink *k, size_t ring)
+{
+    struct buf *line = &k->rings[ring].line;
+
+    if (line->failed && line->n > 1) { /* it was cut: its end must not be missing */
+        line->p[line->n - 1] = '\n';
+        if (atomic_load_explicit(&k->is_journal, memory_order_relaxed))
+            line->p[line->n - 2] = '\n';
+    }
+    ring_put(k, &k->rings[ring], buf_str(line));
+}
+
+/* ---- the writer ---- */
+
+/* A reader that has stopped must hold up neither the log of others nor our end: PIPE_BUF bytes
+ * never block once poll says that there is room. */
+static bool write_all(int fd, bool is_file, const char *p, size_t n)
+{
+    size_t most = is_file ? n : PIPE_BUF;
+
+    while (n > 0) {
+        struct pollfd pfd = {.fd = fd, .events = POLLOUT};
+        ssize_t done;
+
+        if (!is_file && poll(&pfd, 1, WRITE_WAIT_MS) <= 0)
+            return false;
+        done = write(fd, p, MIN(n, most));
+        if (done < 0 && (errno == EINTR || errno == EAGAIN))
+            continue;
+        if (done <= 0)
+            return false;
+        p += done;
+        n -= (size_t)done;
+    }
+    return true;
+}
+
+/* Of a ring: `n` bytes that nobody takes. An entry of the journal ends with an empty line. */
+static void count_dropped(struct sink_ring *r, const char *p, size_t n, bool is_journal)
+{
+    uint64_t lines = 0;
+
+    for (size_t i = 1; i < n; i++)
+        lines += p[i] == '\n' && (!is_journal || p[i - 1] == '\n');
+    atomic_fetch_add_explicit(&r->dropped, MAX(lines, 1), memory_order_relaxed);
+}
+
+/* Whole entries, as many as go in one message; how many bytes these are. An entry that does not fit is left out. */
+static size_t send_entries(struct sink_ring *r, size_t tail, size_t n, int fd, char *room)
+{
+    size_t at = tail % SINK_RING_BYTES, taken = MIN(n, ENTRIES_BYTES), before_wrap = MIN(taken, SINK_RING_BYTES - at), end;
+
+    memcpy(room, r->bytes + at, before_wrap);
+    memcpy(room + before_wrap, r->bytes, taken - before_wrap);
+    for (end = taken; end >= 2 && (room[end - 1] != '\n' || room[end - 2] != '\n');)
+        end--;
+    if (end < 2)
+        end = taken;
+    else if (send(fd, room, end, MSG_NOSIGNAL) >= 0)
+        return end;
+    count_dropped(r, room, end, true);
+    return end;
+}
+
+static size_t write_lines(struct sink_ring *r, size_t tail, size_t n, int fd, bool is_file)
+{
+    size_t at = tail % SINK_RING_BYTES;
+
+    n = MIN(n, SINK_RING_BYTES - at);
+    if (fd < 0 || !write_all(fd, is_file, r->bytes + at, n))
+        count_dropped(r, r->bytes + at, n, false);
+    return n;
+}
+
+static void ring_take(struct sink *k, struct sink_ring *r, char *room)
+{
+    size_t tail = atomic_load_explicit(&r->tail, memory_order_relaxed);
+    size_t head = atomic_load_explicit(&r->head, memory_order_acquire);
+
+    while (tail != head) {
+        int fd = atomic_load_explicit(&k->fd, memory_order_acquire);
+
+        if (fd >= 0 && atomic_load_explicit(&k->is_journal, memory_order_relaxed))
+            tail += send_entries(r, tail, head - tail, fd, room);
+        else
+            tail += write_lines(r, tail, head - tail, fd, atomic_load_explicit(&k->is_file, memory_order_relaxed));
+        atomic_store_explicit(&r->tail, tail, memory_order_release);
+    }
+}
+
+static void *writer(void *arg)
+{
+    struct sink *k = arg;
+    char *room = mem_alloc(ENTRIES_BYTES);
+    bool last = false;
+
+    while (!last) {
+        struct pollfd pfd = {.fd = k->wake, .events = POLLIN};
+        uint64_t count;
+
+        last = atomic_load_explicit(&k->stopping, memory_order_acquire);
+        if (!last && poll(&pfd, 1, SINK_FLUSH_MS) > 0 && read(k->wake, &count, sizeof(count)) < 0)
+            continue;
+        for (size_t i = 0; i < k->count; i++)
+            ring_take(k, &k->rings[i], room);
+    }
+    mem_free(room);
+    return NULL;
+}
+
+static void free_rings(struct sink *k)
+{
+    for (size_t i = 0; i < k->count; i++) {
+        mem_free(k->rings[i].bytes);
+        buf_done(&k->rings[i].line);
+    }
+    mem_free(k->rings);
+    k->rings = NULL;
+    k->count = 0;
+}
+
+void sink_use(struct sink *k, int fd)
+{
+    int type = 0;
+    socklen_t n = sizeof(type);
+    bool is_datagram = fd >= 0 && getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &n) == 0 && type == SOCK_DGRAM;
+    struct stat st;
+
+    atomic_store_explicit(&k->is_file, fd >= 0 && fstat(fd, &st) == 0 && S_ISREG(st.st_mode), memory_order_relaxed);
+    atomic_store_explicit(&k->is_journal, is_datagram, memory_order_relaxed);
+    atomic_store_explicit(&k->fd, fd, memory_order_release);
+}
+
+int sink_start(struct sink *k, size_t rings, int fd, struct err *err)
+{
+    memset(k, 0, sizeof(*k));
+    sink_use(k, fd);
+    k->wake = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+    if (k->wake < 0)
+        return err_errno(err, ERR_IO, "access log: eventfd");
+    k->rings = mem_array(rings, sizeof(*k->rings));
+    k->count = rings;
+    for (size_t i = 0; i < rings; i++) {
+        k->rings[i].bytes = mem_alloc(SINK_RING_BYTES);
+        buf_init(&k->rings[i].line, SINK_LINE_BYTES);
+    }
+    if (pthread_create(&k->thread, NULL, writer, k) != 0) {
+        free_rings(k);
+        close(k->wake);
+        return err_set(err, ERR_IO, "access log: the writer thread cannot be started");
+    }
+    (void)pthread_setname_np(k->thread, "weft-access"); /* for ps -T */
+    k->started = true;
+    return 0;
+}
+
+void sink_stop(struct sink *k)
+{
+    if (!k->started)
+        return;
+    atomic_store_explicit(&k->stopping, true, memory_order_release);
+    wake(k);
+    pthread_join(k->thread, NULL);
+    close(k->wake);
+    free_rings(k);
+    k->started = false;
+}
+
+bool sink_is_on(const struct sink *k)
+{
+    return atomic_load_explicit(&k->fd, memory_order_relaxed) >= 0;
+}
+
+uint64_t sink_dropped(const struct sink *k)
+{
+    uint64_t n = 0;
+
+    for (size_t i = 0; i < k->count; i++)
+        n += atomic_load_explicit(&k->rings[i].dropped, memory_order_relaxed);
+    return n;
+}
+
+/* ---- descriptors ---- */
+
+static int open_journal(struct err *err)
+{
+    struct sockaddr_un at = {.sun_family = AF_UNIX, .sun_path = SINK_JOURNAL};
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0), room = 8 << 20;
+
+    if (fd < 0 || connect(fd, (const struct sockaddr *)&at, sizeof(at)) < 0) {
+        (void)err_errno(err, ERR_IO, "the journal, " SINK_JOURNAL);
+        if (fd >= 0)
+            close(fd);
+        return -1;
+    }
+    (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &room, sizeof(room)); /* less is fine, too */
+    return fd;
+}
+
+int sink_open(const char *path, struct err *err)
+{
+    int fd;
+
+    if (strcmp(path, SINK_JOURNAL) == 0)
+        return open_journal(err);
+    if (strcmp(path, "/dev/stdout") == 0)
+        fd = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);
+    else if (strcmp(path, "/dev/stderr") == 0)
+        fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
+    else
+        fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NONBLOCK | O_NOCTTY, 0640); /* a FIFO may have no reader */
+    return fd < 0 ? err_errno(err, ERR_IO, "%s", path) : fd;
+}

@@ -1,0 +1,68 @@
+/* Only the counters that there are get looked at: a host may know of thousands of services, and call a few. */
+#include "proxy/upstream/cluster_health.h"
+
+#include "mesh/base/arena.h"
+#include "mesh/snapshot/snapshot.h"
+#include "proxy/upstream/cluster.h"
+#include "proxy/upstream/outlier.h"
+
+struct search {
+    struct arena arena;
+    struct map found; /* name of a cluster -> struct cluster_health */
+    int64_t now_ms;
+};
+
+/* `key`: "cluster\naddress". */
+static void look(struct search *s, struct str key, const struct endpoint_block *b)
+{
+    bool is_out = outlier_is_out(b, s->now_ms);
+    bool is_unreachable = !is_out && atomic_load_explicit(&b->failed_connects, memory_order_relaxed) > 0;
+    uint64_t failed_connects = atomic_load_explicit(&b->connect_failures, memory_order_relaxed);
+    struct cluster_health *h;
+    struct str name;
+
+    if (!is_out && failed_connects == 0)
+        return;
+    if (atomic_load_explicit(&b->refs, memory_order_relaxed) < 2 || !str_cut(&key, '\n', &name)) /* no worker shows it any more */
+        return;
+    h = map_get(&s->found, name);
+    if (!h) {
+        h = ARENA_NEW(&s->arena, struct cluster_health);
+        map_put(&s->found, name, h);
+    }
+    h->ejected += is_out;
+    h->unreachable += is_unreachable;
+    h->failed_connects += failed_connects;
+}
+
+static void count_endpoints(struct cluster_table *t, struct cluster_health *h)
+{
+    struct endpoint_set *set = cluster_endpoints_now(t, h->cluster);
+
+    h->endpoints = set ? set->count : 1;
+    part_unref(set);
+}
+
+void cluster_health(struct cluster_table *t, const struct snapshot *s, int64_t now_ms, cluster_health_fn *fn, void *arg)
+{
+    struct search search = {.now_ms = now_ms};
+    const struct map_entry *e;
+
+    arena_init(&search.arena);
+    map_init(&search.found);
+    (void)pthread_mutex_lock(&t->lock); /* it is no recursive one */
+    for (size_t i = 0; (e = map_each(&t->blocks, &i));)
+        look(&search, e->key, e->value);
+    (void)pthread_mutex_unlock(&t->lock);
+    for (size_t i = 0; s && (e = map_each(&search.found, &i));) {
+        struct cluster_health *h = e->value;
+
+        h->cluster = snapshot_cluster(s, e->key);
+        if (!h->cluster)
+            continue;
+        count_endpoints(t, h);
+        fn(arg, h);
+    }
+    map_done(&search.found);
+    arena_done(&search.arena);
+}

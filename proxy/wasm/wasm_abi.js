@@ -1,0 +1,799 @@
+/* The functions that a module of the proxy-wasm ABI 0.2.1 calls, and the calls that it gets: the whole host, but for what only the
+ * agent can do. It runs beside the module, in the engine of the module's process (wasm_engine.c), for only there the module's memory
+ * can be reached without copies.
+ *
+ * `input` and `output` are shared with the process: handle(at) reads one event (wasm_message.h) there, and returns how many bytes of
+ * orders it has written. Headers are texts of one character per byte, bodies are bytes.
+ *
+ * Source: https://github.com/proxy-wasm/spec, abi-versions/v0.2.1. What is not there (gRPC calls, queues, foreign functions) says
+ * UNIMPLEMENTED. */
+(function (input, output, code, random) {
+    'use strict';
+
+    const OK = 0, NOT_FOUND = 1, BAD_ARGUMENT = 2, PARSE_FAILURE = 4, BAD_MEMORY = 6, CAS_MISMATCH = 8, UNIMPLEMENTED = 12;
+    const WASI_BAD_FILE = 8, WASI_FAULT = 21, WASI_INVALID = 28, WASI_NO_SYSTEM_CALL = 52, WASI_UNSUPPORTED = 58;
+    const START = 1, REQUEST_HEADERS = 2, REQUEST_BODY = 3, RESPONSE_HEADERS = 4, RESPONSE_BODY = 5, CALL_ENDED = 6, END = 7;
+    const STARTED = 1, FAILED = 2, ACTION = 3, CONTINUE = 4, CLOSE = 5, REPLY = 6, HEADERS = 7, BODY = 8, LOG = 9, CALL = 10, METRIC = 11,
+          TICK = 12;
+    const ROOT = 1;
+    const MEMORY_MAX = 512 << 20; /* bytes of a module */
+
+    /* ---- bytes ---- */
+
+    /* A call that cannot be done ends with one of these, which becomes its result. */
+    class Refusal {
+        constructor(status) {
+            this.status = status;
+        }
+    }
+    const badMemory = new Refusal(BAD_MEMORY), badArgument = new Refusal(BAD_ARGUMENT), notFound = new Refusal(NOT_FOUND),
+          badPairs = new Refusal(PARSE_FAILURE);
+
+    const PIECE = 8192; /* arguments of a call are bounded */
+    function textAt(bytes, from, n) {
+        if (n <= PIECE)
+            return String.fromCharCode.apply(null, bytes.subarray(from, from + n));
+        let text = '';
+        for (let i = 0; i < n; i += PIECE)
+            text += String.fromCharCode.apply(null, bytes.subarray(from + i, from + Math.min(i + PIECE, n)));
+        return text;
+    }
+
+    function putText(text, bytes, at) {
+        for (let i = 0; i < text.length; i++)
+            bytes[at + i] = text.charCodeAt(i);
+    }
+
+    function put(value, bytes, at) {
+        if (typeof value === 'string')
+            putText(value, bytes, at);
+        else
+            bytes.set(value, at);
+    }
+
+    /* ---- events and orders ---- */
+
+    const eventBytes = new Uint8Array(input), eventWords = new DataView(input);
+    const orderBytes = new Uint8Array(output), orderWords = new DataView(output);
+    let readAt = 0, writeAt = 0;
+
+    function readWord() {
+        readAt += 4;
+        return eventWords.getUint32(readAt - 4, true);
+    }
+    function readText() {
+        const n = readWord();
+        readAt += n;
+        return textAt(eventBytes, readAt - n, n);
+    }
+    function readBytes() {
+        const n = readWord();
+        readAt += n;
+        return eventBytes.slice(readAt - n, readAt);
+    }
+    function readFields() {
+        const fields = [];
+        for (let n = readWord(); n > 0; n--)
+            fields.push([readText(), readText()]);
+        return fields;
+    }
+
+    function writeWord(v) {
+        orderWords.setUint32(writeAt, v, true); /* past the end it fails, and with it the module */
+        writeAt += 4;
+    }
+    function writeValue(value) {
+        writeWord(value.length);
+        if (writeAt + value.length > orderBytes.length)
+            throw new Error('it says too much at once');
+        put(value, orderBytes, writeAt);
+        writeAt += value.length;
+    }
+    function writeFields(fields) {
+        writeWord(fields.length);
+        for (const f of fields) {
+            writeValue(f[0]);
+            writeValue(f[1]);
+        }
+    }
+    function order(kind, context, number, text = '', body = '', fields = [], more = 0, moreFields = [], value = 0n) {
+        const from = writeAt;
+        writeWord(0);
+        writeWord(kind);
+        writeWord(context);
+        writeWord(number);
+        writeWord(more);
+        orderWords.setBigUint64(writeAt, value, true);
+        writeAt += 8;
+        writeValue(text);
+        writeValue(body);
+        writeFields(fields);
+        writeFields(moreFields);
+        orderWords.setUint32(from, writeAt - from, true);
+    }
+
+    /* ---- the module's memory ---- */
+
+    let module = null, asksForAttributes = false, on = null, memory = null, bytes = null, words = null;
+
+    /* Views end whenever the memory grows. */
+    function refresh() {
+        if (bytes !== null && bytes.length > 0)
+            return;
+        bytes = new Uint8Array(memory.buffer);
+        words = new DataView(memory.buffer);
+        if (bytes.length > MEMORY_MAX)
+            throw new Error('it uses more than ' + (MEMORY_MAX >> 20) + ' MB of memory');
+    }
+    function inside(at, n) {
+        if (at + n > bytes.length)
+            throw badMemory;
+    }
+    function getText(at, n) {
+        inside(at >>>= 0, n >>>= 0);
+        return textAt(bytes, at, n);
+    }
+    function getBytes(at, n) {
+        inside(at >>>= 0, n >>>= 0);
+        return bytes.slice(at, at + n);
+    }
+    function setWord(at, v) {
+        inside(at >>>= 0, 4);
+        words.setUint32(at, v, true);
+    }
+    function setLong(at, v) {
+        inside(at >>>= 0, 8);
+        words.setBigUint64(at, v, true);
+    }
+    /* A text or bytes in memory that the module allocates. */
+    function give(value, dataAt, sizeAt) {
+        let at = 0;
+        if (value.length > 0) {
+            at = on.allocate(value.length) >>> 0;
+            refresh();
+            if (at === 0)
+                throw badMemory;
+            inside(at, value.length);
+            put(value, bytes, at);
+        }
+        setWord(dataAt, at);
+        setWord(sizeAt, value.length);
+        return OK;
+    }
+
+    /* ---- lists of fields, as the ABI has them ---- */
+
+    function packed(fields) {
+        if (fields.length === 0)
+            return new Uint8Array(4);
+        let n = 4;
+        for (const f of fields)
+            n += 10 + f[0].length + f[1].length;
+        const out = new Uint8Array(n), lengths = new DataView(out.buffer);
+        let at = 4 + 8 * fields.length;
+        lengths.setUint32(0, fields.length, true);
+        fields.forEach((f, i) => {
+            lengths.setUint32(4 + 8 * i, f[0].length, true);
+            lengths.setUint32(8 + 8 * i, f[1].length, true);
+            putText(f[0], out, at);
+            putText(f[1], out, at + f[0].length + 1);
+            at += f[0].length + f[1].length + 2;
+        });
+        return out;
+    }
+
+    function unpacked(from, size) {
+        from >>>= 0;
+        size >>>= 0;
+        inside(from, size);
+        if (size < 4)
+            return [];
+        const count = words.getUint32(from, true), fields = [];
+        let at = from + 4 + 8 * count;
+        if (at > from + size)
+            throw badPairs;
+        for (let i = 0; i < count; i++) {
+            const name = words.getUint32(from + 4 + 8 * i, true), value = words.getUint32(from + 8 + 8 * i, true);
+            if (at + name + value + 2 > from + size)
+                throw badPairs;
+            fields.push([textAt(bytes, at, name).toLowerCase(), textAt(bytes, at + name + 1, value)]);
+            at += name + value + 2;
+        }
+        return fields;
+    }
+
+    /* ---- contexts ---- */
+
+    /* The plugin itself, or a request. */
+    class Context {
+        constructor(id) {
+            this.id = id;
+            this.maps = [];    /* headers of the request, [1] its trailers, [2] headers of the response, [3] its trailers */
+            this.bodies = [];  /* of the request, of the response */
+            this.changed = 0;  /* bits: of maps, and from 8 on of bodies */
+            this.resumed = 0;  /* bits: request, response */
+            this.closed = 0;
+            this.reply = null;
+            this.attributes = null; /* bytes until somebody asks */
+            this.isEnding = false;
+        }
+    }
+
+    const contexts = new Map();
+    const touched = new Set(); /* those that have something to say */
+    const ended = [];          /* requests whose module was done with them later */
+    let current = null;
+    let configuration = new Uint8Array(0), answer = null, environment = [], logLevel = 2, rootId = '', lastCall = 0, lastTime = 0;
+    const shared = new Map(), metrics = [], metricsByName = new Map();
+
+    function tell(context) {
+        for (let i = 0; i < 4; i++) {
+            if (context.changed & (1 << i))
+                order(HEADERS, context.id, i, '', '', context.maps[i]);
+        }
+        for (let i = 0; i < 2; i++) {
+            if (context.changed & (256 << i))
+                order(BODY, context.id, i, '', context.bodies[i]);
+        }
+        if (context.reply !== null)
+            order(REPLY, context.id, ...context.reply);
+        for (let i = 0; i < 2; i++) {
+            if (context.closed & (1 << i))
+                order(CLOSE, context.id, i);
+            else if (context.resumed & (1 << i))
+                order(CONTINUE, context.id, i);
+        }
+        context.changed = context.resumed = context.closed = 0;
+        context.reply = null;
+    }
+
+    function finish(context) {
+        current = context;
+        if (on.proxy_on_log)
+            on.proxy_on_log(context.id);
+        if (on.proxy_on_delete)
+            on.proxy_on_delete(context.id);
+        contexts.delete(context.id);
+    }
+
+    function tellAll() {
+        for (const context of ended.splice(0))
+            finish(context);
+        for (const context of touched)
+            tell(context);
+        touched.clear();
+        for (const m of metrics) {
+            if (m.isNew)
+                tellMetric(m);
+        }
+    }
+
+    /* ---- attributes ---- */
+
+    function long(v) {
+        const out = new Uint8Array(8);
+        new DataView(out.buffer).setBigInt64(0, v, true);
+        return out;
+    }
+
+    /* They come as bytes behind a letter for their kind: t text, n number, b a byte. */
+    function attributesOf(context) {
+        if (context.attributes instanceof Uint8Array) {
+            const words = new DataView(context.attributes.buffer), found = new Map();
+            let at = 4;
+            const next = () => {
+                const n = words.getUint32(at, true);
+                at += 4 + n;
+                return textAt(context.attributes, at - n, n);
+            };
+            for (let n = words.getUint32(0, true); n > 0; n--) {
+                const path = next(), value = next();
+                found.set(path, value[0] === 'n' ? long(BigInt(value.slice(1))) : value.slice(1));
+            }
+            context.attributes = found;
+        }
+        return context.attributes;
+    }
+
+    function attribute(path) {
+        const own = {plugin_root_id: rootId, plugin_vm_id: ''}[path];
+        const list = path.startsWith('request.headers.') ? 0 : path.startsWith('response.headers.') ? 2 : -1;
+        if (own !== undefined)
+            return own;
+        if (list >= 0) {
+            const name = path.slice(path.indexOf('.headers.') + 9).toLowerCase();
+            const f = (current.maps[list] || []).find((x) => x[0] === name);
+            return f && f[1];
+        }
+        for (const context of [current, contexts.get(ROOT)]) {
+            const found = context.attributes && attributesOf(context).get(path);
+            if (found !== undefined && found !== null)
+                return found;
+        }
+        return undefined;
+    }
+
+    /* ---- what the module may call ---- */
+
+    function mapOf(id) {
+        id >>>= 0;
+        if (id > 7)
+            throw badArgument;
+        if (id >= 6)
+            return answer === null ? [] : answer[id === 6 ? 'fields' : 'trailers'];
+        return current.maps[id] || [];
+    }
+    function changedMap(id) {
+        id >>>= 0;
+        if (id > 3 || !current.maps[id])
+            throw badArgument;
+        current.changed |= 1 << id;
+        touched.add(current);
+        return current.maps[id];
+    }
+    function bodyOf(id) {
+        id >>>= 0;
+        if (id > 8)
+            throw badArgument;
+        const found = id < 2 ? current.bodies[id] : id === 4 ? answer && answer.body : id === 6 ? new Uint8Array(0) : id === 7 ? configuration : null;
+        if (!found)
+            throw notFound;
+        return found;
+    }
+    function now() {
+        lastTime = Math.max(lastTime, Date.now());
+        return BigInt(lastTime) * 1000000n;
+    }
+    function log(level, text) {
+        if (level >= logLevel)
+            order(LOG, current.id, level, text);
+        return OK;
+    }
+
+    const HISTOGRAM = 2;
+    function tellMetric(m) {
+        m.isNew = false;
+        if (m.type === HISTOGRAM) {
+            order(METRIC, ROOT, 0, m.name + '_sum', '', [], 0, [], m.value);
+            order(METRIC, ROOT, 0, m.name + '_count', '', [], 0, [], m.count);
+        } else {
+            order(METRIC, ROOT, m.type, m.name, '', [], 0, [], m.value);
+        }
+    }
+    function metric(id) {
+        const m = metrics[(id >>> 0) - 1];
+        if (!m)
+            throw notFound;
+        return m;
+    }
+
+    const host = {
+        proxy_log: (level, at, n) => (level >>> 0 > 5 ? BAD_ARGUMENT : log(level, getText(at, n))),
+        proxy_get_log_level: (to) => (setWord(to, logLevel), OK),
+        proxy_get_current_time_nanoseconds: (to) => (setLong(to, now()), OK),
+        proxy_set_tick_period_milliseconds: (ms) => (order(TICK, ROOT, ms >>> 0), OK),
+
+        proxy_get_buffer_bytes(id, start, max, dataAt, sizeAt) {
+            const body = bodyOf(id);
+            start >>>= 0;
+            return give(body.subarray(start, start + (max >>> 0)), dataAt, sizeAt);
+        },
+        proxy_set_buffer_bytes(id, start, size, at, n) {
+            const old = bodyOf(id), added = getBytes(at, n);
+            if (id > 1)
+                return BAD_ARGUMENT;
+            start = Math.min(start >>> 0, old.length);
+            const rest = old.subarray(Math.min(start + (size >>> 0), old.length));
+            const made = new Uint8Array(start + added.length + rest.length);
+            made.set(old.subarray(0, start));
+            made.set(added, start);
+            made.set(rest, start + added.length);
+            current.bodies[id] = made;
+            current.changed |= 256 << id;
+            touched.add(current);
+            return OK;
+        },
+        proxy_get_buffer_status(id, sizeAt, flagsAt) {
+            setWord(sizeAt, bodyOf(id).length);
+            setWord(flagsAt, 0);
+            return OK;
+        },
+
+        proxy_get_header_map_size: (id, sizeAt) => (setWord(sizeAt, packed(mapOf(id)).length), OK),
+        proxy_get_header_map_pairs: (id, dataAt, sizeAt) => give(packed(mapOf(id)), dataAt, sizeAt),
+        proxy_set_header_map_pairs(id, at, n) {
+            const fields = unpacked(at, n);
+            changedMap(id);
+            current.maps[id] = fields;
+            return OK;
+        },
+        proxy_get_header_map_value(id, at, n, dataAt, sizeAt) {
+            const name = getText(at, n).toLowerCase();
+            for (const f of mapOf(id)) {
+                if (f[0] === name)
+                    return give(f[1], dataAt, sizeAt);
+            }
+            return NOT_FOUND;
+        },
+        proxy_add_header_map_value(id, at, n, valueAt, valueSize) {
+            const name = getText(at, n).toLowerCase(), value = getText(valueAt, valueSize);
+            changedMap(id).push([name, value]);
+            return OK;
+        },
+        proxy_replace_header_map_value(id, at, n, valueAt, valueSize) {
+            const name = getText(at, n).toLowerCase(), value = getText(valueAt, valueSize), map = changedMap(id);
+            const first = map.find((f) => f[0] === name);
+            if (first === undefined) {
+                map.push([name, value]);
+                return OK;
+            }
+            first[1] = value;
+            current.maps[id] = map.filter((f) => f === first || f[0] !== name);
+            return OK;
+        },
+        proxy_remove_header_map_value(id, at, n) {
+            const name = getText(at, n).toLowerCase(), map = changedMap(id);
+            current.maps[id] = map.filter((f) => f[0] !== name);
+            return OK;
+        },
+
+        proxy_continue_stream(type) {
+            type >>>= 0;
+            if (type > 3)
+                return BAD_ARGUMENT;
+            if (type > 1)
+                return UNIMPLEMENTED;
+            current.resumed |= 1 << type;
+            touched.add(current);
+            return OK;
+        },
+        proxy_close_stream(type) {
+            type >>>= 0;
+            if (type > 3)
+                return BAD_ARGUMENT;
+            current.closed |= 1 << (type & 1);
+            touched.add(current);
+            return OK;
+        },
+        proxy_get_status(codeAt, dataAt, sizeAt) {
+            const status = answer && answer.fields.find((f) => f[0] === ':status');
+            setWord(codeAt, status ? Number(status[1]) : 0);
+            return give('', dataAt, sizeAt);
+        },
+        proxy_send_local_response(status, detailsAt, detailsSize, bodyAt, bodySize, fieldsAt, fieldsSize, grpc) {
+            current.reply = [status >>> 0, getText(detailsAt, detailsSize), getBytes(bodyAt, bodySize), unpacked(fieldsAt, fieldsSize), grpc >>> 0];
+            touched.add(current);
+            return OK;
+        },
+        proxy_http_call(nameAt, nameSize, fieldsAt, fieldsSize, bodyAt, bodySize, trailersAt, trailersSize, timeout, idAt) {
+            const name = getText(nameAt, nameSize), fields = unpacked(fieldsAt, fieldsSize), trailers = unpacked(trailersAt, trailersSize);
+            for (const needed of [':authority', ':method', ':path']) {
+                if (!fields.some((f) => f[0] === needed && f[1] !== ''))
+                    return BAD_ARGUMENT;
+            }
+            lastCall++;
+            setWord(idAt, lastCall);
+            order(CALL, current.id, lastCall, name, getBytes(bodyAt, bodySize), fields, timeout >>> 0, trailers);
+            return OK;
+        },
+
+        proxy_set_effective_context(id) {
+            const context = contexts.get(id >>> 0);
+            if (context === undefined)
+                return BAD_ARGUMENT;
+            current = context;
+            return OK;
+        },
+        proxy_done() {
+            if (!current.isEnding)
+                return NOT_FOUND;
+            current.isEnding = false;
+            ended.push(current);
+            return OK;
+        },
+
+        proxy_get_property(at, n, dataAt, sizeAt) {
+            const found = attribute(getText(at, n).replace(/\0$/, '').replace(/\0/g, '.'));
+            return found === undefined ? NOT_FOUND : give(found, dataAt, sizeAt);
+        },
+        proxy_set_property(at, n, valueAt, valueSize) {
+            const path = getText(at, n).replace(/\0$/, '').replace(/\0/g, '.');
+            if (!current.attributes)
+                current.attributes = new Map();
+            attributesOf(current).set(path, getBytes(valueAt, valueSize));
+            return OK;
+        },
+
+        proxy_get_shared_data(at, n, dataAt, sizeAt, casAt) {
+            const found = shared.get(getText(at, n));
+            if (found === undefined)
+                return NOT_FOUND;
+            setWord(casAt, found.cas);
+            return give(found.value, dataAt, sizeAt);
+        },
+        proxy_set_shared_data(at, n, valueAt, valueSize, cas) {
+            const key = getText(at, n), value = getBytes(valueAt, valueSize), found = shared.get(key);
+            if (cas !== 0 && (found === undefined || found.cas !== cas >>> 0))
+                return CAS_MISMATCH;
+            shared.set(key, {value, cas: found === undefined ? 1 : (found.cas + 1) >>> 0 || 1});
+            return OK;
+        },
+
+        proxy_define_metric(type, at, n, idAt) {
+            const name = getText(at, n);
+            let id = metricsByName.get(name);
+            if (type >>> 0 > HISTOGRAM)
+                return BAD_ARGUMENT;
+            if (id === undefined) {
+                id = metrics.push({type, name, value: 0n, count: 0n, isNew: true});
+                metricsByName.set(name, id);
+            }
+            setWord(idAt, id);
+            return OK;
+        },
+        proxy_record_metric(id, value) {
+            const m = metric(id);
+            m.count++;
+            m.isNew = true;
+            m.value = BigInt.asUintN(64, m.type === 1 ? value : m.value + BigInt.asUintN(64, value));
+            return OK;
+        },
+        proxy_increment_metric(id, delta) {
+            const m = metric(id);
+            if (m.type === HISTOGRAM || (m.type === 0 && delta < 0n))
+                return BAD_ARGUMENT;
+            m.isNew = true;
+            m.value = BigInt.asUintN(64, m.value + delta);
+            return OK;
+        },
+        proxy_get_metric(id, to) {
+            const m = metric(id);
+            if (m.type === HISTOGRAM)
+                return BAD_ARGUMENT;
+            setLong(to, m.value);
+            return OK;
+        },
+
+        /* Emscripten's, in modules of the C++ SDK. */
+        emscripten_notify_memory_growth() {},
+        pthread_equal: (a, b) => (a === b ? 1 : 0),
+    };
+
+    function environmentTexts() {
+        return environment.map((f) => f[0] + '=' + f[1] + '\0');
+    }
+
+    const wasi = {
+        fd_write(file, at, count, writtenAt) {
+            let text = '';
+            if (file !== 1 && file !== 2)
+                return WASI_BAD_FILE;
+            for (let i = 0; i < count >>> 0; i++) {
+                inside((at >>> 0) + 8 * i, 8);
+                text += getText(words.getUint32((at >>> 0) + 8 * i, true), words.getUint32((at >>> 0) + 8 * i + 4, true));
+            }
+            setWord(writtenAt, text.length);
+            return log(file === 1 ? 2 : 4, text.replace(/\n$/, ''));
+        },
+        clock_time_get: (clock, precision, to) => (clock >>> 0 > 1 ? WASI_UNSUPPORTED : (setLong(to, now()), 0)),
+        random_get(at, n) {
+            if (n >>> 0 > 65536)
+                return WASI_INVALID;
+            inside(at >>>= 0, n >>>= 0);
+            if (n > 0) {
+                const some = new Uint8Array(n);
+                random(some);
+                bytes.set(some, at);
+            }
+            return 0;
+        },
+        environ_sizes_get(countAt, sizeAt) {
+            setWord(countAt, environment.length);
+            setWord(sizeAt, environmentTexts().join('').length);
+            return 0;
+        },
+        environ_get(listAt, at) {
+            for (const text of environmentTexts()) {
+                inside(at >>>= 0, text.length);
+                setWord(listAt, at);
+                putText(text, bytes, at);
+                listAt += 4;
+                at += text.length;
+            }
+            return 0;
+        },
+        args_sizes_get: (countAt, sizeAt) => (setWord(countAt, 0), setWord(sizeAt, 0), 0),
+        args_get: () => 0,
+        proc_exit(status) {
+            throw new Error('it has ended itself with exit code ' + status);
+        },
+    };
+
+    /* A refusal becomes the result. Ten arguments are the most that a function has. */
+    function guarded(f, memoryStatus) {
+        return function (a, b, c, d, e, g, h, i, j, k) {
+            refresh();
+            try {
+                return f(a, b, c, d, e, g, h, i, j, k);
+            } catch (e) {
+                if (e instanceof Refusal)
+                    return e === badMemory ? memoryStatus : e.status;
+                throw e;
+            }
+        };
+    }
+
+    function importsOf(compiled) {
+        const all = {};
+        for (const i of WebAssembly.Module.imports(compiled)) {
+            const isWasi = i.module === 'wasi_snapshot_preview1' || i.module === 'wasi_unstable';
+            const known = isWasi ? wasi : i.module === 'env' ? host : {};
+            if (i.kind !== 'function' || !(Object.hasOwn(known, i.name) || isWasi || (i.module === 'env' && i.name.startsWith('proxy_'))))
+                throw new Error('it needs ' + i.module + '.' + i.name + ', which no proxy has');
+            all[i.module] = all[i.module] || {};
+            asksForAttributes = asksForAttributes || i.name === 'proxy_get_property';
+            all[i.module][i.name] = Object.hasOwn(known, i.name) ? guarded(known[i.name], isWasi ? WASI_FAULT : BAD_MEMORY)
+                                                                 : () => (isWasi ? WASI_NO_SYSTEM_CALL : UNIMPLEMENTED);
+        }
+        return all;
+    }
+
+    /* ---- events ---- */
+
+    function start(event) {
+        const compiled = new WebAssembly.Module(code);
+        const names = WebAssembly.Module.exports(compiled).map((e) => e.name);
+        if (!names.includes('proxy_abi_version_0_2_0') && !names.includes('proxy_abi_version_0_2_1'))
+            throw new Error(names.some((n) => n.startsWith('proxy_abi_version_')) ? 'it is of another version of the proxy-wasm ABI than 0.2'
+                                                                                 : 'it is no extension of a proxy: it has no proxy_abi_version_0_2_1');
+        const root = new Context(ROOT);
+        rootId = event.text;
+        configuration = event.body;
+        environment = event.fields;
+        logLevel = event.number;
+        root.attributes = event.attributes;
+        contexts.set(ROOT, root);
+        current = root;
+        /* Functions may be called while it is being made: from then on there is a memory. */
+        module = new WebAssembly.Instance(compiled, importsOf(compiled));
+        memory = module.exports.memory;
+        if (!(memory instanceof WebAssembly.Memory))
+            throw new Error('it has no memory');
+        on = Object.assign({}, module.exports);
+        on.allocate = on.proxy_on_memory_allocate || on.malloc;
+        if (!on.allocate)
+            throw new Error('it has neither proxy_on_memory_allocate nor malloc');
+        refresh();
+        if (on._initialize) {
+            on._initialize();
+            if (on.main)
+                on.main(0, 0);
+        } else if (on._start) {
+            on._start();
+        }
+        if (on.proxy_on_context_create)
+            on.proxy_on_context_create(ROOT, 0);
+        if (on.proxy_on_vm_start && !on.proxy_on_vm_start(ROOT, 0))
+            throw new Error('it does not start (proxy_on_vm_start)');
+        if (on.proxy_on_configure && !on.proxy_on_configure(ROOT, configuration.length))
+            throw new Error('it rejects its pluginConfig (proxy_on_configure)');
+    }
+
+    function contextOf(event) {
+        let context = contexts.get(event.context);
+        if (context === undefined) {
+            context = new Context(event.context);
+            contexts.set(event.context, context);
+            current = context;
+            if (on.proxy_on_context_create)
+                on.proxy_on_context_create(event.context, ROOT);
+        }
+        return context;
+    }
+
+    const headerEvents = {[REQUEST_HEADERS]: ['proxy_on_request_headers', 0], [RESPONSE_HEADERS]: ['proxy_on_response_headers', 2]};
+    const bodyEvents = {
+        [REQUEST_BODY]: ['proxy_on_request_body', 0, 'proxy_on_request_trailers', 1],
+        [RESPONSE_BODY]: ['proxy_on_response_body', 1, 'proxy_on_response_trailers', 3],
+    };
+
+    /* What it wants to see, as bits: head and body of the request, of the response. */
+    function wishes() {
+        return [REQUEST_HEADERS, REQUEST_BODY, RESPONSE_HEADERS, RESPONSE_BODY].reduce((all, kind, i) => {
+            const names = kind in headerEvents ? [headerEvents[kind][0]] : [bodyEvents[kind][0], bodyEvents[kind][2]];
+            return names.some((name) => on[name]) ? all | (1 << i) : all;
+        }, (asksForAttributes ? 16 : 0) | (on.proxy_on_done || on.proxy_on_log || on.proxy_on_delete ? 32 : 0));
+    }
+
+    function dispatch(event) {
+        if (event.kind === START) {
+            if (module === null)
+                start(event);
+            tellAll();
+            order(STARTED, event.context, wishes());
+            return;
+        }
+        if (event.kind === CALL_ENDED) {
+            current = contexts.get(ROOT);
+            answer = {fields: event.fields, body: event.body, trailers: event.trailers};
+            if (on.proxy_on_http_call_response)
+                on.proxy_on_http_call_response(ROOT, event.number, answer.fields.length, answer.body.length, answer.trailers.length);
+            answer = null;
+            tellAll();
+            return;
+        }
+        if (event.kind === END && !contexts.has(event.context))
+            return;
+        const context = contextOf(event);
+        let action = 0;
+        current = context;
+        if (event.attributes !== null)
+            context.attributes = event.attributes;
+        if (event.kind === END) {
+            context.isEnding = true;
+            if (!on.proxy_on_done || on.proxy_on_done(event.context)) {
+                context.isEnding = false;
+                finish(context);
+            }
+            tellAll();
+            return;
+        }
+        if (event.kind in headerEvents) {
+            const [name, list] = headerEvents[event.kind];
+            context.maps[list] = event.fields;
+            if (on[name])
+                action = on[name](event.context, event.fields.length, event.number);
+        } else {
+            const [name, which, trailersName, list] = bodyEvents[event.kind], hasTrailers = (event.number & 2) !== 0;
+            context.bodies[which] = event.body;
+            if (on[name])
+                action = on[name](event.context, event.body.length, hasTrailers ? 0 : event.number);
+            if (hasTrailers) {
+                context.maps[list] = event.fields;
+                if (on[trailersName])
+                    action = on[trailersName](event.context, event.fields.length);
+            }
+        }
+        tellAll();
+        order(ACTION, event.context, action, '', '', [], event.kind);
+    }
+
+    function read(at) {
+        readAt = at + 4;
+        const event = {kind: readWord(), context: readWord(), number: readWord(), text: '', body: null, fields: null, trailers: null, attributes: null};
+        readAt += 12;
+        event.text = readText();
+        event.body = readBytes();
+        event.fields = readFields();
+        if (event.kind === CALL_ENDED)
+            event.trailers = readFields();
+        else if (eventWords.getUint32(readAt, true) > 0)
+            event.attributes = eventBytes.slice(readAt, at + eventWords.getUint32(at, true));
+        return event;
+    }
+
+    /* A failure is the module's end. */
+    function guard(f) {
+        writeAt = 0;
+        try {
+            f();
+        } catch (e) {
+            const why = e instanceof Refusal ? 'it has broken its memory' : String(e && e.message ? e.message : e).split(' (evaluating')[0];
+            if (writeAt > orderBytes.length - 65536)
+                writeAt = 0;
+            order(FAILED, ROOT, 0, why.slice(0, 1000));
+        }
+        return writeAt;
+    }
+
+    return function (at) {
+        if (at >= 0)
+            return guard(() => dispatch(read(at)));
+        return guard(() => { /* the timer */
+            current = contexts.get(ROOT);
+            if (on.proxy_on_tick)
+                on.proxy_on_tick(ROOT);
+            tellAll();
+        });
+    };
+})

@@ -1,0 +1,329 @@
+#include "proxy/wasm/wasm_fetch.h"
+
+#include "mesh/base/hash.h"
+#include "mesh/base/json.h"
+#include "mesh/base/loop.h"
+#include "mesh/base/mem.h"
+#include "mesh/base/text.h"
+#include "mesh/expr/url.h"
+#include "proxy/wasm/wasm_image.h"
+#include "proxy/wire/fetch.h"
+
+#define MANIFEST_TYPES                                                                             \
+    "application/vnd.oci.image.manifest.v1+json, "                                                 \
+    "application/vnd.docker.distribution.manifest.v2+json, "                                       \
+    "application/vnd.oci.image.index.v1+json, "                                                    \
+    "application/vnd.docker.distribution.manifest.list.v2+json"
+
+enum step { STEP_FILE, STEP_MANIFEST, STEP_TOKEN, STEP_LAYER };
+
+struct wasm_fetch {
+    struct wasm_fetch_options o;
+    wasm_fetch_fn *done;
+    void *arg;
+    struct arena arena;
+    struct fetch *fetch;
+    struct task task; /* for what ends before it begins: `done` is called from the loop */
+    struct err early;
+    enum step step, before_token;
+    struct str url, sha256, authorization;
+    struct str basic; /* the login as a header has it; empty: none */
+    struct str asked; /* the URL under way */
+    unsigned redirects;
+    struct wasm_reference image;
+    struct wasm_layer layer;
+};
+
+static void release(struct wasm_fetch *f)
+{
+    task_forget(&f->task);
+    arena_done(&f->arena);
+    mem_free(f);
+}
+
+void wasm_fetch_cancel(struct wasm_fetch *f)
+{
+    if (f->fetch)
+        fetch_cancel(f->fetch);
+    release(f);
+}
+
+static void end(struct wasm_fetch *f, struct str module, const struct err *err)
+{
+    f->done(f->arg, module, err);
+    release(f);
+}
+
+static void fail(struct wasm_fetch *f, struct err *err)
+{
+    err_wrap(err, "%.*s", STR_ARG(f->url));
+    end(f, STR_NONE, err);
+}
+
+/* ---- requests ---- */
+
+static fetch_fn answered;
+
+static int ask(struct wasm_fetch *f, struct str url, struct err *err)
+{
+    struct http_field fields[2] = {
+        {STR("accept"), f->step == STEP_MANIFEST ? STR(MANIFEST_TYPES) : STR("*/*")}
+    };
+    struct fetch_request r = {.server = {.mark = f->o.mark},
+                              .tls = f->o.tls,
+                              .fields = fields,
+                              .field_count = 1,
+                              .answer_max = WASM_MODULE_MAX,
+                              .timeout_ms = WASM_FETCH_MS,
+                              .takes_redirects = true};
+    struct str proof = f->step == STEP_TOKEN ? f->basic : f->authorization;
+
+    if (proof.n > 0)
+        fields[r.field_count++] = (struct http_field){STR("authorization"), proof};
+    f->asked = arena_str(&f->arena, url);
+    if (fetch_url(&r, f->asked, &f->arena, err))
+        return -1;
+    f->fetch = fetch_start(f->o.loop, &r, answered, f);
+    return 0;
+}
+
+static int ask_registry(struct wasm_fetch *f, const char *what, struct str which, struct err *err)
+{
+    return ask(f,
+               arena_printf(&f->arena, "%s://%.*s/v2/%.*s/%s/%.*s",
+                            f->image.is_plain ? "http" : "https", STR_ARG(f->image.registry),
+                            STR_ARG(f->image.repository), what, STR_ARG(which)),
+               err);
+}
+
+/* Again what was asked before the token. */
+static int ask_again(struct wasm_fetch *f, struct err *err)
+{
+    if (f->step == STEP_LAYER)
+        return ask_registry(f, "blobs", f->layer.digest, err);
+    return ask_registry(f, "manifests", f->layer.digest.n > 0 ? f->layer.digest : f->image.version,
+                        err);
+}
+
+static void add_escaped(struct buf *b, struct str s)
+{
+    for (size_t i = 0; i < s.n; i++) {
+        char c = s.p[i];
+
+        if ((c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
+            c == '-' || c == '.' || c == '_')
+            buf_addc(b, c);
+        else
+            buf_printf(b, "%%%02X", (unsigned char)c);
+    }
+}
+
+static struct str basic_of(struct arena *a, struct str login)
+{
+    struct str made = STR_NONE;
+    struct buf b;
+
+    buf_init(&b, 8192);
+    buf_adds(&b, "Basic ");
+    base64_encode(&b, login);
+    if (login.n > 0)
+        made = arena_str(a, buf_str(&b));
+    buf_done(&b);
+    return made;
+}
+
+static int ask_token(struct wasm_fetch *f, const struct http_head *h, struct err *err)
+{
+    struct str header = STR_NONE, realm, service;
+    struct buf url;
+    int rc;
+
+    if (f->authorization.n == 0 && http_get(h, STR("www-authenticate"), &header) &&
+        (realm = wasm_challenge(header, STR("realm"))).n > 0) {
+        service = wasm_challenge(header, STR("service"));
+        buf_init(&url, 8192);
+        buf_add(&url, realm);
+        buf_adds(&url, str_has(realm, '?') ? "&service=" : "?service=");
+        add_escaped(&url, service);
+        buf_adds(&url, "&scope=repository%3A");
+        add_escaped(&url, f->image.repository);
+        buf_adds(&url, "%3Apull");
+        f->before_token = f->step;
+        f->step = STEP_TOKEN;
+        rc = ask(f, buf_str(&url), err);
+        buf_done(&url);
+        return rc;
+    }
+    if (f->authorization.n == 0 && f->basic.n > 0) {
+        f->authorization = f->basic;
+        return ask_again(f, err);
+    }
+    return err_set(
+        err, ERR_DENIED,
+        f->basic.n > 0
+            ? "the registry rejects the login of imagePullSecret"
+            : "the registry wants a login: imagePullSecret names a Credential that has one");
+}
+
+/* What it points to may be a path alone. */
+static int follow(struct wasm_fetch *f, const struct http_head *h, struct err *err)
+{
+    struct str to = STR_NONE;
+    struct url from, next;
+
+    if (f->redirects++ == WASM_REDIRECTS || !http_get(h, STR("location"), &to) ||
+        url_parse(to, &next, err) || url_parse_request(f->asked, &from, err))
+        return err_set(err, ERR_IO, "the server sends us on without end, or to nowhere");
+    if (next.host.n == 0 && str_starts(to, STR("/")))
+        to = arena_printf(&f->arena, "%.*s://%.*s%s%.*s%.*s", STR_ARG(from.scheme),
+                          STR_ARG(from.host), from.port.n ? ":" : "", STR_ARG(from.port),
+                          STR_ARG(to));
+    else if (!str_eq(next.host, from.host) || !str_eq(next.port, from.port))
+        f->authorization = STR_NONE;
+    if (str_starts_nocase(f->asked, STR("https:")) && !str_starts_nocase(to, STR("https:")))
+        return err_set(err, ERR_DENIED, "the server sends us from https to \"%.*s\"", STR_ARG(to));
+    return ask(f, to, err);
+}
+
+/* ---- answers ---- */
+
+static int check_digest(struct str what, struct str digits, const char *name, struct err *err)
+{
+    uint8_t hash[HASH_BYTES];
+    struct buf text;
+    bool fits;
+
+    hash_sha256(what, hash);
+    buf_init(&text, 2 * HASH_BYTES + 1);
+    hex_encode(&text, hash, sizeof(hash));
+    fits = digits.n == 0 || str_eq(buf_str(&text), digits);
+    if (!fits)
+        err_set(err, ERR_DENIED, "%s has the SHA-256 %.*s, not %.*s", name, STR_ARG(buf_str(&text)),
+                STR_ARG(digits));
+    buf_done(&text);
+    return fits ? 0 : -1;
+}
+
+static int take_token(struct wasm_fetch *f, struct str body, struct err *err)
+{
+    struct node *root;
+    struct str token;
+
+    if (json_read(body, &f->arena, &root, err))
+        return err_wrap(err, "the registry's token");
+    token = node_text(root, "token");
+    if (token.n == 0)
+        token = node_text(root, "access_token");
+    if (token.n == 0 || !http_is_value(token))
+        return err_set(err, ERR_DENIED, "the registry gives no token");
+    f->authorization = arena_printf(&f->arena, "Bearer %.*s", STR_ARG(token));
+    f->step = f->before_token;
+    return ask_again(f, err);
+}
+
+static int take_manifest(struct wasm_fetch *f, struct str body, struct err *err)
+{
+    bool is_first = f->layer.digest.n == 0;
+    struct str expected = is_first ? f->sha256 : str_sub(f->layer.digest, 7, f->layer.digest.n);
+
+    if (is_first && str_starts(f->image.version, STR("sha256:"))) {
+        expected = str_sub(f->image.version, 7, f->image.version.n);
+        if (f->sha256.n > 0 && !str_eq(f->sha256, expected))
+            return err_set(err, ERR_INVALID, "the digest in the URL is not sha256");
+    }
+    if (check_digest(body, expected, "the image", err) ||
+        wasm_read_manifest(arena_str(&f->arena, body), &f->arena, &f->layer, err))
+        return -1;
+    if (f->layer.is_manifest && !is_first)
+        return err_set(err, ERR_INVALID, "the image has manifests within manifests");
+    f->step = f->layer.is_manifest ? STEP_MANIFEST : STEP_LAYER;
+    return ask_again(f, err);
+}
+
+/* The module is there. */
+static int take_module(struct wasm_fetch *f, struct str body, struct err *err)
+{
+    bool is_image = f->step == STEP_LAYER;
+    struct buf module;
+    int rc;
+
+    if (check_digest(body, is_image ? str_sub(f->layer.digest, 7, f->layer.digest.n) : f->sha256,
+                     is_image ? "the layer" : "the module", err))
+        return -1;
+    if (!is_image || !f->layer.is_packed) {
+        end(f, body, NULL);
+        return 0;
+    }
+    buf_init(&module, WASM_MODULE_MAX);
+    rc = wasm_unpack(body, &module, err);
+    if (rc == 0)
+        end(f, buf_str(&module), NULL);
+    buf_done(&module);
+    return rc;
+}
+
+static int take(struct wasm_fetch *f, const struct fetch_answer *answer, struct err *err)
+{
+    if (answer->status >= 300 && answer->status < 400)
+        return follow(f, answer->head, err);
+    if (answer->status == 401 && (f->step == STEP_MANIFEST || f->step == STEP_LAYER))
+        return ask_token(f, answer->head, err);
+    if (answer->status != 200)
+        return err_set(err, ERR_IO, "the server answers %u", answer->status);
+    switch (f->step) {
+    case STEP_MANIFEST:
+        return take_manifest(f, answer->body, err);
+    case STEP_TOKEN:
+        return take_token(f, answer->body, err);
+    case STEP_FILE:
+    case STEP_LAYER:
+        break;
+    }
+    return take_module(f, answer->body, err);
+}
+
+static void answered(void *arg, const struct fetch_answer *answer, const struct err *failed)
+{
+    struct wasm_fetch *f = arg;
+    struct err err;
+
+    f->fetch = NULL;
+    if (failed)
+        err = *failed;
+    if (failed || take(f, answer, &err))
+        fail(f, &err);
+}
+
+static void fail_later(struct task *t, unsigned notes)
+{
+    struct wasm_fetch *f = CONTAINER(t, struct wasm_fetch, task);
+
+    (void)notes; /* there is one */
+    fail(f, &f->early);
+}
+
+struct wasm_fetch *wasm_fetch_start(const struct wasm_fetch_options *o, struct str url,
+                                    struct str sha256, struct str login, wasm_fetch_fn *done,
+                                    void *arg)
+{
+    struct wasm_fetch *f = MEM_NEW(struct wasm_fetch);
+    bool is_web = str_starts_nocase(url, STR("http://")) || str_starts_nocase(url, STR("https://"));
+    int rc;
+
+    f->o = *o;
+    f->done = done;
+    f->arg = arg;
+    arena_init(&f->arena);
+    task_init(&f->task, o->loop, fail_later);
+    f->url = arena_str(&f->arena, url);
+    f->sha256 = arena_str(&f->arena, sha256);
+    f->basic = basic_of(&f->arena, login);
+    f->step = is_web ? STEP_FILE : STEP_MANIFEST;
+    rc = is_web ? ask(f, f->url, &f->early)
+                : wasm_read_reference(f->url, &f->arena, &f->image, &f->early);
+    if (rc == 0 && !is_web)
+        rc = ask_again(f, &f->early);
+    if (rc)
+        task_wake(&f->task, 1);
+    return f;
+}

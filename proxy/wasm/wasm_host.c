@@ -1,0 +1,515 @@
+#include "proxy/wasm/wasm_host.h"
+
+#include <errno.h>
+#include <grp.h>
+#include <linux/capability.h>
+#include <poll.h>
+#include <sched.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/time.h>
+#include <sys/un.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "mesh/base/mem.h"
+#include "proxy/wasm/wasm_engine.h"
+#include "proxy/wasm/wasm_message.h"
+
+#define GREETING_S  5     /* for the key of a new connection */
+#define SEND_S      5     /* for an agent to take orders */
+#define NOBODY      65534 /* user and group */
+#define CONNECTIONS 64u   /* of one module: the workers of an agent */
+
+/* The first words of a connection. */
+struct greeting {
+    uint8_t version[HASH_BYTES], key[HASH_BYTES];
+};
+
+/* ---- descriptors with a message ---- */
+
+static int send_files(int socket, const void *bytes, size_t n, const int *files, unsigned count)
+{
+    union {
+        char room[CMSG_SPACE(sizeof(int) * 2)];
+        struct cmsghdr align;
+    } control = {0};
+    struct iovec part = {(void *)(uintptr_t)bytes, n};
+    struct msghdr m = {.msg_iov = &part,
+                       .msg_iovlen = 1,
+                       .msg_control = &control,
+                       .msg_controllen = CMSG_SPACE(sizeof(int) * count)};
+    struct cmsghdr *c = &control.align;
+
+    c->cmsg_level = SOL_SOCKET;
+    c->cmsg_type = SCM_RIGHTS;
+    c->cmsg_len = CMSG_LEN(sizeof(int) * count);
+    memcpy(CMSG_DATA(c), files, sizeof(int) * count);
+    return sendmsg(socket, &m, MSG_NOSIGNAL) == (ssize_t)n ? 0 : -1;
+}
+
+/* -1: no such message has come, or no descriptor with it. */
+static int receive_file(int socket, void *bytes, size_t n)
+{
+    union {
+        char room[CMSG_SPACE(sizeof(int))];
+        struct cmsghdr align;
+    } control = {0};
+    struct iovec part = {bytes, n};
+    struct msghdr m = {.msg_iov = &part,
+                       .msg_iovlen = 1,
+                       .msg_control = &control,
+                       .msg_controllen = sizeof(control)};
+    ssize_t got = recvmsg(socket, &m, MSG_CMSG_CLOEXEC | MSG_WAITALL);
+    struct cmsghdr *c = got > 0 ? CMSG_FIRSTHDR(&m) : NULL;
+    int file;
+
+    if (!c || c->cmsg_level != SOL_SOCKET || c->cmsg_type != SCM_RIGHTS ||
+        c->cmsg_len != CMSG_LEN(sizeof(int)))
+        return -1;
+    memcpy(&file, CMSG_DATA(c), sizeof(file));
+    if (got == (ssize_t)n)
+        return file;
+    (void)close(file); /* somebody who does not speak our language */
+    return -1;
+}
+
+int wasm_host_connect(struct str path, const uint8_t key[HASH_BYTES], int file, struct err *err)
+{
+    struct sockaddr_un to = {.sun_family = AF_UNIX};
+    struct greeting g;
+    int s;
+
+    if (path.n == 0 || path.n >= sizeof(to.sun_path))
+        return err_set(err, ERR_INVALID, "no socket has the name \"%.*s\"", STR_ARG(path));
+    memcpy(to.sun_path, path.p, path.n);
+    wasm_engine_version(g.version);
+    memcpy(g.key, key, HASH_BYTES);
+    s = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (s < 0)
+        return err_errno(err, ERR_IO, "cannot make a socket for an extension");
+    if (connect(s, (struct sockaddr *)&to,
+                (socklen_t)(offsetof(struct sockaddr_un, sun_path) + path.n)) == 0 &&
+        send_files(s, &g, sizeof(g), &file, 1) == 0)
+        return s;
+    err_errno(err, ERR_IO, "the process for extensions does not listen");
+    (void)close(s);
+    return -1;
+}
+
+/* ---- the process of a module ---- */
+
+struct connection {
+    int fd;
+    uint32_t worker; /* by its first event */
+};
+
+struct module {
+    struct wasm_engine engine;
+    struct connection connections[CONNECTIONS];
+    size_t count;
+    uint32_t tick_ms;
+    int64_t tick_at_ms;
+};
+
+/* What a signal's handler needs: those who are to know why the process ends, and what they are
+ * told. */
+static struct module *running;
+static char last_words[256];
+static size_t last_words_bytes;
+
+static void send_all(int fd, const char *p, size_t n)
+{
+    while (n > 0) {
+        ssize_t sent = send(fd, p, n, MSG_NOSIGNAL);
+
+        if (sent <= 0)
+            return; /* the agent has gone, or takes nothing: reading will tell */
+        p += sent;
+        n -= (size_t)sent;
+    }
+}
+
+static void tell_all(const struct module *m, const char *p, size_t n)
+{
+    for (size_t i = 0; i < m->count; i++)
+        send_all(m->connections[i].fd, p, n);
+}
+
+static void on_deadline(int signal_number)
+{
+    (void)signal_number; /* SIGPROF */
+    tell_all(running, last_words, last_words_bytes);
+    _exit(1);
+}
+
+static void fail(const struct module *m, const char *why)
+{
+    const struct wasm_frame f = {.kind = WASM_FAILED, .context = WASM_ROOT, .text = str_from(why)};
+    struct buf b;
+
+    buf_init(&b, WASM_FRAME_MAX);
+    wasm_put_frame(&b, &f);
+    tell_all(m, b.p, b.n);
+    buf_done(&b);
+}
+
+static void prepare_last_words(struct module *m)
+{
+    const struct wasm_frame f = {.kind = WASM_FAILED,
+                                 .context = WASM_ROOT,
+                                 .text =
+                                     STR("it has used more processor time than an event may take")};
+    struct buf b;
+
+    buf_init(&b, sizeof(last_words));
+    wasm_put_frame(&b, &f);
+    memcpy(last_words, b.p, b.n);
+    last_words_bytes = b.n;
+    buf_done(&b);
+    running = m;
+    (void)signal(SIGPROF, on_deadline);
+}
+
+static int64_t now_ms(void)
+{
+    struct timespec t;
+
+    clock_gettime(CLOCK_MONOTONIC, &t);
+    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+static void drop(struct module *m, size_t i)
+{
+    (void)close(m->connections[i].fd); /* nothing more is expected of it */
+    m->connections[i] = m->connections[--m->count];
+}
+
+/* Who gets an order: the worker that has the request; for the module's own the one whose event it
+ * was. */
+static int receiver(const struct module *m, const struct wasm_frame *f, size_t from)
+{
+    if (f->kind == WASM_METRIC || from >= m->count)
+        from = 0;
+    for (size_t i = 0; i < m->count && f->context != WASM_ROOT; i++) {
+        if (m->connections[i].worker == f->context >> 24)
+            return m->connections[i].fd;
+    }
+    return f->context == WASM_ROOT && m->count > 0 ? m->connections[from].fd : -1;
+}
+
+/* Neighbours for the same worker go out together. False: the module has ended. */
+static bool deliver(struct module *m, struct str orders, size_t from)
+{
+    struct wasm_frame f;
+    size_t sent = 0, at = 0, n;
+    int to = -1;
+
+    for (; at < orders.n; at += n) {
+        int next;
+
+        n = wasm_frame_bytes(str_sub(orders, at, orders.n));
+        if (!wasm_read_frame(str_sub(orders, at, n), &f)) {
+            fail(m, "its process has lost its way");
+            return false;
+        }
+        if (f.kind == WASM_FAILED) {
+            tell_all(m, orders.p + at, n);
+            return false;
+        }
+        if (f.kind == WASM_TICK) {
+            m->tick_ms = f.number;
+            m->tick_at_ms = now_ms() + f.number;
+        }
+        next = f.kind == WASM_TICK ? -1 : receiver(m, &f, from);
+        if (next != to) {
+            if (to >= 0)
+                send_all(to, orders.p + sent, at - sent);
+            sent = at;
+            to = next;
+        }
+    }
+    if (to >= 0)
+        send_all(to, orders.p + sent, at - sent);
+    return true;
+}
+
+/* One event, or (at -1) the timer, within its time. */
+static bool handle(struct module *m, long at, int limit_s, size_t from)
+{
+    const struct itimerval limit = {.it_value = {.tv_sec = limit_s}};
+    long n;
+
+    (void)setitimer(ITIMER_PROF, &limit, NULL); /* the timer exists, and the time is one */
+    n = wasm_engine_handle(&m->engine, at);
+    if (n >= 0)
+        return deliver(m, (struct str){m->engine.output, (size_t)n}, from);
+    fail(m, "it has used up its stack or its memory");
+    return false;
+}
+
+/* All events that have come, with the rest of the last one. False: the module has ended. */
+static bool serve(struct module *m, size_t i)
+{
+    struct connection *c = &m->connections[i];
+    size_t have = 0, at = 0;
+
+    do {
+        ssize_t got = recv(c->fd, m->engine.input + have, WASM_BUFFER_BYTES - have, 0);
+
+        if (got <= 0) {
+            drop(m, i);
+            return m->count > 0;
+        }
+        have += (size_t)got;
+        for (;;) {
+            const struct str rest = {m->engine.input + at, have - at};
+            size_t n = wasm_frame_bytes(rest);
+            struct wasm_frame f;
+
+            if (n == 0 || (n <= WASM_FRAME_MAX && n > rest.n))
+                break;
+            if (n > WASM_FRAME_MAX || !wasm_read_frame(str_sub(rest, 0, n), &f)) {
+                drop(m, i);
+                return m->count > 0;
+            }
+            if (f.kind == WASM_START)
+                c->worker = f.context >> 24;
+            if (!handle(m, (long)at, f.kind == WASM_START ? LIMIT_WASM_START_S : LIMIT_WASM_EVENT_S,
+                        i))
+                return false;
+            at += n;
+        }
+        memmove(m->engine.input, m->engine.input + at, have - at);
+        have -= at;
+        at = 0;
+    } while (have > 0);
+    return true;
+}
+
+static void add(struct module *m, int fd)
+{
+    const struct timeval most = {.tv_sec = SEND_S};
+
+    if (m->count == CONNECTIONS) {
+        (void)close(fd); /* no agent has so many workers */
+        return;
+    }
+    (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &most,
+                     sizeof(most)); /* without it we wait longer */
+    m->connections[m->count++] = (struct connection){.fd = fd};
+}
+
+/* As long as anybody is connected. */
+static void run_module(struct module *m, int control)
+{
+    struct pollfd p[CONNECTIONS + 1];
+
+    while (m->count > 0) {
+        size_t count = m->count;
+        int wait_ms = -1;
+        char ignored;
+        int fd;
+
+        p[0] = (struct pollfd){.fd = control, .events = POLLIN};
+        for (size_t i = 0; i < count; i++)
+            p[i + 1] = (struct pollfd){.fd = m->connections[i].fd, .events = POLLIN};
+        if (m->tick_ms > 0)
+            wait_ms = (int)MAX(m->tick_at_ms - now_ms(), 0);
+        if (poll(p, count + 1, wait_ms) < 0 && errno != EINTR)
+            return;
+        if (m->tick_ms > 0 && now_ms() >= m->tick_at_ms) {
+            m->tick_at_ms = now_ms() + m->tick_ms;
+            if (!handle(m, -1, LIMIT_WASM_EVENT_S, 0))
+                return;
+        }
+        for (size_t i = count;
+             i-- > 0;) { /* from behind, for the last takes the place of one that is dropped */
+            if (p[i + 1].revents && !serve(m, i))
+                return;
+        }
+        if (p[0].revents & POLLIN && (fd = receive_file(control, &ignored, 1)) >= 0)
+            add(m, fd);
+        else if (p[0].revents & (POLLIN | POLLHUP))
+            control = -1; /* nobody else will come */
+    }
+}
+
+/* What an extension has no use for. The unit has taken most of it away already; only root may not
+ * stay. */
+static bool give_up_rights(void)
+{
+    struct __user_cap_header_struct head = {.version = _LINUX_CAPABILITY_VERSION_3};
+    const struct __user_cap_data_struct none[2] = {0};
+
+    if (geteuid() == 0) {
+        (void)unshare(CLONE_NEWNET); /* a container may forbid it */
+        if (setgroups(0, NULL) || setresgid(NOBODY, NOBODY, NOBODY) ||
+            setresuid(NOBODY, NOBODY, NOBODY))
+            return false;
+    }
+    (void)prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL, 0, 0,
+                0); /* this and what follows: older kernels have less to give up */
+    (void)syscall(SYS_capset, &head, none);
+    (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
+    (void)prctl(PR_SET_DUMPABLE, 1, 0, 0,
+                0); /* the engine finds its stack by /proc/self, which a change of user closes */
+    return true;
+}
+
+static void module_main(int control, int first, int file)
+{
+    struct module *m = MEM_NEW(struct module);
+    struct str code;
+    struct stat s;
+    struct err err;
+    void *p;
+
+    (void)prctl(PR_SET_NAME, "weft-wasm"); /* in lists of processes */
+    add(m, first);
+    p = fstat(file, &s) == 0 && s.st_size > 0
+            ? mmap(NULL, (size_t)s.st_size, PROT_READ | PROT_WRITE, MAP_PRIVATE, file, 0)
+            : MAP_FAILED;
+    if (p == MAP_FAILED) {
+        fail(m, "its file cannot be read");
+        return;
+    }
+    code = (struct str){p, (size_t)s.st_size};
+    if (wasm_engine_open(&m->engine, code, &err)) {
+        fail(m, err.text);
+        return;
+    }
+    prepare_last_words(m);
+    run_module(m, control);
+}
+
+/* ---- the process that starts them ---- */
+
+struct child {
+    uint8_t key[HASH_BYTES];
+    int control;
+};
+
+struct starter {
+    struct child children[LIMIT_WASM_MODULES];
+    size_t count;
+    int listener, leash;
+    uid_t user; /* the agent's, if that has started us */
+};
+
+static void forget(struct starter *s, size_t i)
+{
+    (void)close(
+        s->children[i].control); /* its process has ended, or is to end with its last connection */
+    s->children[i] = s->children[--s->count];
+}
+
+static void start(struct starter *s, const uint8_t key[HASH_BYTES], int connection, int file)
+{
+    int pair[2];
+    pid_t pid;
+
+    if (s->count == LIMIT_WASM_MODULES || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair))
+        return;
+    pid = fork();
+    if (pid == 0) {
+        for (size_t i = 0; i < s->count; i++)
+            (void)close(s->children[i].control); /* other modules are none of its business */
+        (void)close(s->listener);
+        (void)close(pair[0]);
+        module_main(pair[1], connection, file);
+        _exit(0);
+    }
+    (void)close(pair[1]); /* the child's */
+    if (pid < 0) {
+        (void)close(pair[0]); /* the agent sees the end of its connection, and tries again */
+        return;
+    }
+    memcpy(s->children[s->count].key, key, HASH_BYTES);
+    s->children[s->count++].control = pair[0];
+}
+
+/* A socket in a folder has a mode that says who may connect. One with a name of the system's is for the agent that has made it. */
+static bool may_connect(const struct starter *s, int connection)
+{
+    struct sockaddr_un at = {0};
+    struct ucred peer;
+    socklen_t n = sizeof(at), size = sizeof(peer);
+
+    if (getsockname(connection, (struct sockaddr *)&at, &n))
+        return false;
+    return at.sun_path[0] ||
+           (getsockopt(connection, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 && peer.uid == s->user);
+}
+
+/* False: the agent is of another version. */
+static bool welcome(struct starter *s)
+{
+    const struct timeval most = {.tv_sec = GREETING_S};
+    int connection = accept4(s->listener, NULL, NULL, SOCK_CLOEXEC);
+    uint8_t version[HASH_BYTES];
+    bool is_ours = true;
+    struct greeting g;
+    size_t i = 0;
+    int file;
+
+    if (connection < 0)
+        return true;
+    if (!may_connect(s, connection)) {
+        (void)close(connection); /* nothing was said */
+        return true;
+    }
+    (void)setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &most,
+                     sizeof(most)); /* without it we wait longer */
+    file = receive_file(connection, &g, sizeof(g));
+    if (file >= 0) {
+        wasm_engine_version(version);
+        is_ours = hash_eq(version, g.version);
+        while (i < s->count && !hash_eq(s->children[i].key, g.key))
+            i++;
+        if (is_ours &&
+            (i == s->count || send_files(s->children[i].control, "", 1, &connection, 1))) {
+            if (i < s->count)
+                forget(s, i);
+            start(s, g.key, connection, file);
+        }
+        (void)close(file); /* the child has its own */
+    }
+    (void)close(connection); /* likewise */
+    return is_ours;
+}
+
+int wasm_host_run(int listener, int leash)
+{
+    struct starter s = {.listener = listener, .leash = leash, .user = geteuid()};
+
+    (void)signal(SIGCHLD, SIG_IGN); /* children are not waited for: their sockets tell */
+    (void)signal(SIGPIPE, SIG_IGN);
+    if (!give_up_rights())
+        return 1;
+    for (;;) {
+        struct pollfd p[LIMIT_WASM_MODULES + 2];
+        size_t count = s.count;
+
+        p[0] = (struct pollfd){.fd = listener, .events = POLLIN};
+        p[1] = (struct pollfd){.fd = leash, .events = POLLIN};
+        for (size_t i = 0; i < count; i++)
+            p[i + 2] = (struct pollfd){.fd = s.children[i].control, .events = POLLIN};
+        if (poll(p, count + 2, -1) < 0 && errno != EINTR)
+            return 1;
+        if (p[1].revents)
+            return 0; /* modules go on until their agents leave */
+        for (size_t i = count; i-- > 0;) {
+            if (p[i + 2].revents)
+                forget(&s, i);
+        }
+        if (p[0].revents && !welcome(&s))
+            return 0;
+    }
+}

@@ -1,0 +1,33 @@
+#include "proxy/worker/draining.h"
+
+#define DRAINING_PORT 0x80000000u
+
+void draining_set(struct draining *d, uint16_t port, bool is_draining)
+{
+    if (is_draining)
+        atomic_fetch_or_explicit(&d->ports[port], DRAINING_PORT, memory_order_relaxed);
+    else
+        atomic_fetch_and_explicit(&d->ports[port], ~DRAINING_PORT, memory_order_relaxed);
+}
+
+bool draining_has(const struct draining *d, uint16_t port)
+{
+    return (atomic_load_explicit(&d->ports[port], memory_order_relaxed) & DRAINING_PORT) != 0;
+}
+
+void draining_enter(struct draining *d, uint16_t port)
+{
+    atomic_fetch_add_explicit(&d->ports[port], 1, memory_order_relaxed);
+}
+
+void draining_leave(struct draining *d, uint16_t port)
+{
+    atomic_fetch_sub_explicit(&d->ports[port], 1, memory_order_relaxed);
+}
+
+unsigned draining_left(const struct draining *d, uint16_t port)
+{
+    unsigned pending = atomic_load_explicit(&d->pending, memory_order_acquire); /* before what they have counted */
+
+    return pending + (atomic_load_explicit(&d->ports[port], memory_order_relaxed) & ~DRAINING_PORT);
+}

@@ -1,0 +1,191 @@
+#include "proxy/worker/overload.h"
+
+#include <malloc.h>
+
+#include "mesh/base/log.h"
+#include "proxy/telemetry/metrics.h"
+#include "proxy/wire/bytes.h"
+#include "proxy/worker/worker.h"
+
+#define LOOK_MS      1000 /* between two looks, where memory is plenty */
+#define LOOK_LEAST   20
+#define FILL_BYTES   (512u << 10) /* that a process may take in 1 ms: it looks again before the rest is gone */
+#define TRIM_MS      1000
+#define RESERVE_LEAST (8u << 20) /* but no more than a quarter: ends of many connections at once take some */
+#define SHARE_MORE   32u /* of OVERLOAD_ALL */
+#define SHARE_LESS   16u
+#define SHARE_MOST   224u /* the others show how it is */
+
+/* ---- decisions ---- */
+
+static uint64_t reserve(const struct memory_use *use)
+{
+    uint64_t all = use->used + use->available;
+
+    return MAX(all / 10, MIN(all / 4, (uint64_t)RESERVE_LEAST));
+}
+
+enum overload_level overload_judge_memory(enum overload_level now, const struct memory_use *use)
+{
+    uint64_t half = reserve(use) / 2, ease = half / 2;
+
+    if (use->available < half + (now == OVERLOAD_CLOSE ? ease : 0))
+        return OVERLOAD_CLOSE;
+    if (use->available < 2 * half + (now != OVERLOAD_NONE ? half : 0))
+        return OVERLOAD_REFUSE;
+    return OVERLOAD_NONE;
+}
+
+void overload_judge_delay(struct overload_watch *w, int64_t now_ms)
+{
+    if (now_ms - w->due_ms < OVERLOAD_LATE_MS) {
+        w->late_since_ms = 0;
+        w->share -= MIN(w->share, SHARE_LESS);
+        return;
+    }
+    if (w->late_since_ms == 0) /* once says nothing: the machine may have paused */
+        w->late_since_ms = now_ms;
+    if (now_ms - w->late_since_ms >= OVERLOAD_LATE_FOR_MS)
+        w->share = MIN(w->share + SHARE_MORE, SHARE_MOST);
+}
+
+/* ---- memory ---- */
+
+/* What was freed and is still ours may go back, and is not used. */
+static void trim(struct overload *o, enum overload_level before, int64_t now_ms, struct memory_use *use)
+{
+    if (overload_judge_memory(before, use) == OVERLOAD_NONE || now_ms < atomic_load_explicit(&o->trimmed_ms, memory_order_relaxed) + TRIM_MS)
+        return;
+    atomic_store_explicit(&o->trimmed_ms, now_ms, memory_order_relaxed);
+    malloc_trim(0);
+    if (!memory_use_read(&o->files, use))
+        log_debug("memory cannot be read again"); /* the first reading holds */
+}
+
+static void tell_memory(enum overload_level before, enum overload_level now, const struct memory_use *use)
+{
+    static const char *const texts[] = {
+        [OVERLOAD_NONE] = "memory suffices again, all requests are served",
+        [OVERLOAD_REFUSE] = "memory is short, new requests get 503",
+        [OVERLOAD_CLOSE] = "memory is nearly gone, no connection is accepted",
+    };
+
+    if (now == before)
+        return;
+    LOG_AT(now == OVERLOAD_NONE ? LOG_INFO : LOG_WARN, "%s: this process uses %llu MB, and %llu MB are left", texts[now],
+           (unsigned long long)(use->used >> 20), (unsigned long long)(use->available >> 20));
+}
+
+/* How long until the next look: the less is left, the sooner. */
+static int64_t look_at_memory(struct overload *o, int64_t now_ms)
+{
+    enum overload_level before = atomic_load_explicit(&o->level, memory_order_relaxed), now;
+    struct memory_use use;
+    int64_t next_ms;
+
+    if (!memory_use_read(&o->files, &use))
+        return LOOK_MS;
+    trim(o, before, now_ms, &use);
+    now = overload_judge_memory(before, &use);
+    atomic_store_explicit(&o->level, now, memory_order_relaxed);
+    tell_memory(before, now, &use);
+    next_ms = (int64_t)MIN(use.available / FILL_BYTES, (uint64_t)LOOK_MS);
+    return MAX(next_ms, LOOK_LEAST);
+}
+
+/* When it is time, and no other worker does it. */
+static int64_t next_look(struct overload *o, int64_t now_ms)
+{
+    long long due = atomic_load_explicit(&o->read_ms, memory_order_relaxed);
+
+    if (now_ms >= due && atomic_compare_exchange_strong(&o->read_ms, &due, now_ms + LOOK_MS)) {
+        due = now_ms + look_at_memory(o, now_ms);
+        atomic_store_explicit(&o->read_ms, due, memory_order_relaxed);
+    }
+    return MIN(MAX(due - now_ms, (int64_t)LOOK_LEAST), (int64_t)LOOK_MS);
+}
+
+/* ---- a worker's watch ---- */
+
+static void tell_delay(struct worker *w, unsigned before)
+{
+    struct overload *o = &w->proxy->overload;
+    bool was_late = before > 0, is_late = w->watch.share > 0;
+
+    if (is_late && !was_late && atomic_fetch_add_explicit(&o->late, 1, memory_order_relaxed) == 0)
+        log_warn("the CPU does not suffice, some new requests get 503: worker %u comes %d ms late to its work", w->index, OVERLOAD_LATE_MS);
+    if (was_late && !is_late && atomic_fetch_sub_explicit(&o->late, 1, memory_order_relaxed) == 1)
+        log_info("the CPU suffices again, all requests are served");
+}
+
+static bool is_needed(const struct worker *w)
+{
+    return !w->stopping && (!list_is_empty(&w->conns) || w->refused_share > 0);
+}
+
+static void look(struct task *t, unsigned notes)
+{
+    struct worker *w = CONTAINER(t, struct worker, watch.task);
+    struct overload *o = &w->proxy->overload;
+    int64_t now_ms = loop_now_ms(w->loop);
+    unsigned before = w->watch.share;
+
+    (void)notes; /* there is one */
+    overload_judge_delay(&w->watch, now_ms);
+    tell_delay(w, before);
+    w->watch.due_ms = now_ms + next_look(o, now_ms);
+    w->refused_share = atomic_load_explicit(&o->level, memory_order_relaxed) != OVERLOAD_NONE ? OVERLOAD_ALL : w->watch.share;
+    if (w->refused_share == OVERLOAD_ALL)
+        bytes_pool_trim();
+    if (is_needed(w))
+        timer_set(&w->watch.timer, w->watch.due_ms);
+}
+
+void overload_init(struct overload *o, bool is_on)
+{
+    o->is_on = is_on;
+    if (is_on)
+        memory_files_find(&o->files, "/proc", "/sys/fs/cgroup");
+}
+
+void overload_watch(struct worker *w)
+{
+    struct overload_watch *o = &w->watch;
+
+    if (!w->proxy->overload.is_on || o->timer.at_ms > 0 || w->stopping)
+        return;
+    if (!o->task.run) {
+        task_init(&o->task, w->loop, look);
+        timer_init(&o->timer, &o->task, 1);
+    }
+    o->due_ms = loop_now_ms(w->loop) + LOOK_LEAST;
+    o->late_since_ms = 0;
+    timer_set(&o->timer, o->due_ms);
+}
+
+void overload_stop(struct worker *w)
+{
+    if (!w->watch.task.run)
+        return;
+    timer_stop(&w->watch.timer);
+    task_forget(&w->watch.task);
+}
+
+bool overload_refuses(struct worker *w)
+{
+    bool is_refused = worker_random(w) % OVERLOAD_ALL < w->refused_share;
+
+    if (is_refused)
+        atomic_fetch_add_explicit(&w->proxy->overload.refused, 1, memory_order_relaxed);
+    return is_refused;
+}
+
+void overload_print(const struct overload *o, struct buf *out)
+{
+    metrics_print_one(out, "weft_overload_memory", "gauge", "1: new requests are refused, 2: no connection is accepted.", "",
+                      atomic_load_explicit(&o->level, memory_order_relaxed));
+    metrics_print_one(out, "weft_overload_workers", "gauge", "Workers that refuse some new requests for want of CPU.", "",
+                      atomic_load_explicit(&o->late, memory_order_relaxed));
+    metrics_print_one(out, "weft_overload_refused_total", "counter", "Requests that were refused for want of memory or CPU.", "",
+                      atomic_load_explicit(&o->refused, memory_order_relaxed));
+}

@@ -1,0 +1,391 @@
+#include "proxy/worker/owner.h"
+
+#include <arpa/inet.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <libmnl/libmnl.h>
+#include <linux/inet_diag.h>
+#include <linux/rtnetlink.h>
+#include <linux/sock_diag.h>
+#include <net/if.h>
+#include <netinet/tcp.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "mesh/base/map.h"
+#include "mesh/base/mem.h"
+
+#define ROOM_BYTES  8192u
+#define DEPTH_MAX   16u   /* of control groups in a unit, and of slices */
+#define GROUPS_MAX  4096u /* that are remembered */
+#define DEVICES_MAX 64u
+
+struct owners {
+    struct mnl_socket *sockets, *routes; /* NULL: not open */
+    unsigned seq;
+    struct map in_unit; /* group and unit -> &yes or &no: neither moves */
+};
+
+static char yes, no;
+
+/* ---- the kernel ---- */
+
+static struct mnl_socket *open_kernel(int protocol)
+{
+    struct mnl_socket *s = mnl_socket_open2(protocol, SOCK_CLOEXEC | SOCK_NONBLOCK);
+
+    if (s && mnl_socket_bind(s, 0, MNL_SOCKET_AUTOPID) == 0)
+        return s;
+    if (s)
+        (void)mnl_socket_close(s);
+    return NULL;
+}
+
+/* One question, one answer, which is there when the question has been sent. False with errno: there is none. */
+static bool ask(struct owners *o, int protocol, struct nlmsghdr *h, mnl_cb_t take, void *arg)
+{
+    struct mnl_socket **of = protocol == NETLINK_ROUTE ? &o->routes : &o->sockets, *s;
+    char room[ROOM_BYTES];
+    ssize_t n;
+
+    if (!*of) /* the first time, or there was no descriptor for it */
+        *of = open_kernel(protocol);
+    s = *of;
+    if (!s)
+        return false;
+    h->nlmsg_flags = NLM_F_REQUEST;
+    h->nlmsg_seq = ++o->seq;
+    if (mnl_socket_sendto(s, h, h->nlmsg_len) < 0)
+        return false;
+    do {
+        n = mnl_socket_recvfrom(s, room, sizeof(room));
+    } while (n >= (ssize_t)sizeof(*h) && ((struct nlmsghdr *)(void *)room)->nlmsg_seq != o->seq); /* of a question that was given up */
+    return n > 0 && mnl_cb_run(room, (size_t)n, o->seq, mnl_socket_get_portid(s), take, arg) >= MNL_CB_STOP;
+}
+
+struct found {
+    struct inet_diag_msg socket;
+    uint64_t group;
+};
+
+static int note_group(const struct nlattr *attr, void *arg)
+{
+    if (mnl_attr_get_type(attr) == INET_DIAG_CGROUP_ID && mnl_attr_get_payload_len(attr) == sizeof(uint64_t))
+        *(uint64_t *)arg = mnl_attr_get_u64(attr);
+    return MNL_CB_OK;
+}
+
+static int note_socket(const struct nlmsghdr *h, void *arg)
+{
+    struct found *f = arg;
+
+    if (h->nlmsg_type != SOCK_DIAG_BY_FAMILY || mnl_nlmsg_get_payload_len(h) < sizeof(f->socket))
+        return MNL_CB_OK;
+    memcpy(&f->socket, mnl_nlmsg_get_payload(h), sizeof(f->socket));
+    return mnl_attr_parse(h, sizeof(f->socket), note_group, &f->group);
+}
+
+/* The program's socket, which may be bound to a device. Sockets of IPv6 that talk IPv4 are found as those of IPv4. */
+static bool find_socket(struct owners *o, const struct addr *caller, const struct addr *called, uint32_t device, struct found *out)
+{
+    char room[256] = {0};
+    struct nlmsghdr *h = mnl_nlmsg_put_header(room);
+    struct inet_diag_req_v2 *q = mnl_nlmsg_put_extra_header(h, sizeof(*q));
+
+    h->nlmsg_type = SOCK_DIAG_BY_FAMILY;
+    q->sdiag_family = caller->family == 6 ? AF_INET6 : AF_INET;
+    q->sdiag_protocol = IPPROTO_TCP;
+    q->idiag_states = UINT32_MAX;
+    q->id.idiag_sport = htons(caller->port);
+    q->id.idiag_dport = htons(called->port);
+    memcpy(q->id.idiag_src, caller->ip, sizeof(caller->ip));
+    memcpy(q->id.idiag_dst, called->ip, sizeof(called->ip));
+    q->id.idiag_if = device;
+    q->id.idiag_cookie[0] = q->id.idiag_cookie[1] = INET_DIAG_NOCOOKIE;
+    *out = (struct found){0};
+    return ask(o, NETLINK_SOCK_DIAG, h, note_socket, out) && out->socket.idiag_family != 0 && out->socket.idiag_state != TCP_LISTEN &&
+           out->socket.id.idiag_dport == htons(called->port);
+}
+
+static int note_route(const struct nlmsghdr *h, void *arg)
+{
+    const struct rtmsg *r = mnl_nlmsg_get_payload(h);
+
+    if (h->nlmsg_type == RTM_NEWROUTE && mnl_nlmsg_get_payload_len(h) >= sizeof(*r))
+        *(bool *)arg = r->rtm_type == RTN_LOCAL;
+    return MNL_CB_OK;
+}
+
+/* Is it an address of this host? When that cannot be said, it is: then nobody gets the rights of a container. */
+static bool is_here(struct owners *o, const struct addr *a)
+{
+    char room[256] = {0};
+    struct nlmsghdr *h = mnl_nlmsg_put_header(room);
+    struct rtmsg *q = mnl_nlmsg_put_extra_header(h, sizeof(*q));
+    size_t bytes = a->family == 6 ? 16 : 4;
+    bool is = true;
+
+    h->nlmsg_type = RTM_GETROUTE;
+    q->rtm_family = a->family == 6 ? AF_INET6 : AF_INET;
+    q->rtm_dst_len = (uint8_t)(8 * bytes);
+    mnl_attr_put(h, RTA_DST, bytes, a->ip);
+    return !ask(o, NETLINK_ROUTE, h, note_route, &is) || is;
+}
+
+static bool find_on_devices(struct owners *o, const struct addr *caller, const struct addr *called, struct found *out)
+{
+    struct if_nameindex *all = if_nameindex();
+    bool is_found = false;
+
+    for (size_t i = 0; all && all[i].if_index && i < DEVICES_MAX && !is_found; i++)
+        is_found = find_socket(o, caller, called, all[i].if_index, out);
+    if_freenameindex(all);
+    return is_found;
+}
+
+struct owner owner_find(struct owners *o, const struct addr *caller, const struct addr *called)
+{
+    struct found f;
+
+    if (!find_socket(o, caller, called, 0, &f)) {
+        if (!is_here(o, caller))
+            return (struct owner){.state = OWNER_ELSEWHERE};
+        if (!find_on_devices(o, caller, called, &f))
+            return (struct owner){.state = OWNER_GONE};
+    }
+    if (f.socket.idiag_inode == 0) /* closed: the kernel says root, whoever it was */
+        return (struct owner){.state = OWNER_GONE};
+    return (struct owner){OWNER_KNOWN, f.socket.idiag_uid, f.group};
+}
+
+/* ---- the first packet ---- */
+
+#define SYN_OTHER UINT32_MAX /* CAPTURE_CALLER_OTHER */
+#define IP6_BYTES 40u
+#define ACK_AT    8u /* in TCP's header */
+
+void owner_keep_syn(int listening, bool keeps)
+{
+    int on = keeps;
+
+    (void)setsockopt(listening, IPPROTO_TCP, TCP_SAVE_SYN, &on, sizeof(on)); /* without it such connections are refused */
+}
+
+bool owner_read_syn(int fd, struct owner *out)
+{
+    uint8_t syn[128];
+    socklen_t n = sizeof(syn);
+    uint32_t value;
+    size_t at;
+
+    if (getsockopt(fd, IPPROTO_TCP, TCP_SAVED_SYN, syn, &n) < 0 || n == 0)
+        return false;
+    at = ((syn[0] >> 4) == 4 ? 4u * (syn[0] & 15) : IP6_BYTES) + ACK_AT;
+    if (at + sizeof(value) > n)
+        return false;
+    memcpy(&value, syn + at, sizeof(value));
+    value = ntohl(value);
+    if (value == 0)
+        return false;
+    *out = (struct owner){.state = OWNER_CLOSED, .user = value == SYN_OTHER ? CALLER_KEY_NOBODY : value - 1};
+    return true;
+}
+
+/* ---- control groups: the number of one is that of its folder ---- */
+
+static const char *groups(void)
+{
+    static const char *const roots[] = {"/sys/fs/cgroup", "/sys/fs/cgroup/unified"};
+
+    for (size_t i = 0; i < COUNT(roots); i++) {
+        char path[64];
+
+        (void)snprintf(path, sizeof(path), "%s/cgroup.procs", roots[i]);
+        if (access(path, F_OK) == 0)
+            return roots[i];
+    }
+    return NULL;
+}
+
+static bool has_group(int folder, uint64_t group, unsigned depth);
+
+/* Takes over the descriptor. */
+static bool is_below(int fd, uint64_t group, unsigned depth)
+{
+    struct stat s;
+    bool is = fd >= 0 && fstat(fd, &s) == 0 && s.st_ino == group;
+
+    if (fd < 0)
+        return false;
+    is = is || (depth > 0 && has_group(fd, group, depth - 1));
+    (void)close(fd); /* it was only read */
+    return is;
+}
+
+static bool is_folder(const struct dirent *e)
+{
+    return e->d_type == DT_DIR && e->d_name[0] != '.';
+}
+
+static DIR *list(int folder)
+{
+    int fd = openat(folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *all = fd < 0 ? NULL : fdopendir(fd);
+
+    if (fd >= 0 && !all)
+        (void)close(fd); /* it was only read */
+    return all;
+}
+
+static int open_folder(int at, const char *name)
+{
+    return openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+}
+
+static bool has_group(int folder, uint64_t group, unsigned depth)
+{
+    DIR *all = list(folder);
+    const struct dirent *e;
+    bool has = false;
+
+    while (all && !has && (e = readdir(all)))
+        has = is_folder(e) && is_below(open_folder(folder, e->d_name), group, depth);
+    if (all)
+        (void)closedir(all); /* it was only read */
+    return has;
+}
+
+/* Where a name could be that of a file, systemd puts '_' in front. */
+static bool is_unit(const char *folder, struct str unit)
+{
+    return str_eq(str_from(folder), unit) || (folder[0] == '_' && str_eq(str_from(folder + 1), unit));
+}
+
+/* The unit's folder, or -1. Slices hold units, and are root's alone; below a service its user may make folders of any name. Takes over `at`. */
+static int find_unit(int at, struct str unit, unsigned depth)
+{
+    DIR *all = at < 0 ? NULL : list(at);
+    const struct dirent *e;
+    int found = -1;
+
+    while (all && found < 0 && (e = readdir(all))) {
+        if (!is_folder(e))
+            continue;
+        if (is_unit(e->d_name, unit))
+            found = open_folder(at, e->d_name);
+        else if (depth > 0 && str_ends(str_from(e->d_name), STR(".slice")))
+            found = find_unit(open_folder(at, e->d_name), unit, depth - 1);
+    }
+    if (all)
+        (void)closedir(all); /* it was only read */
+    if (at >= 0)
+        (void)close(at); /* likewise */
+    return found;
+}
+
+static int open_unit(struct str unit)
+{
+    const char *root = groups();
+
+    return root ? find_unit(open_folder(AT_FDCWD, root), unit, DEPTH_MAX) : -1;
+}
+
+static bool is_in_unit(struct owners *o, uint64_t group, struct str unit)
+{
+    char room[sizeof(group) + 256];
+    struct str key = {room, sizeof(group) + unit.n};
+    char *known;
+
+    if (group == 0 || key.n > sizeof(room))
+        return false;
+    memcpy(room, &group, sizeof(group));
+    memcpy(room + sizeof(group), unit.p, unit.n);
+    known = map_get(&o->in_unit, key);
+    if (known)
+        return known == &yes;
+    if (o->in_unit.count >= GROUPS_MAX) {
+        map_done(&o->in_unit);
+        map_init(&o->in_unit);
+    }
+    known = is_below(open_unit(unit), group, DEPTH_MAX) ? &yes : &no;
+    map_put(&o->in_unit, key, known);
+    return known == &yes;
+}
+
+/* ---- face ---- */
+
+/* The smallest block that has it. */
+static unsigned fits_containers(const struct addr *caller, const struct caller_key *k)
+{
+    unsigned best = 0;
+
+    for (size_t i = 0; i < k->container_count; i++) {
+        if (cidr_has(&k->containers[i], caller))
+            best = MAX(best, k->containers[i].bits + 1u);
+    }
+    return best;
+}
+
+unsigned owner_fits(struct owners *o, const struct owner *w, const struct addr *caller, const struct caller_key *k)
+{
+    if (w->state == OWNER_ELSEWHERE)
+        return fits_containers(caller, k);
+    if ((w->state != OWNER_KNOWN && w->state != OWNER_CLOSED) || (k->has_user && (k->user != w->user || k->user == CALLER_KEY_NOBODY)))
+        return 0;
+    if (k->unit.n && w->state == OWNER_CLOSED)
+        return OWNER_PERHAPS;
+    if (k->unit.n && !is_in_unit(o, w->group, k->unit))
+        return 0;
+    return (k->unit.n ? 2u : 0) + k->has_user;
+}
+
+bool owner_is_told(void)
+{
+    const struct addr nobody = {.family = 4, .port = 1, .ip = {127, 0, 0, 1}};
+    struct owners *o = owners_new();
+    struct found f;
+    bool is;
+
+    errno = 0;
+    is = find_socket(o, &nobody, &nobody, 0, &f) || errno == ENOENT;
+    owners_free(o);
+    return is;
+}
+
+bool owner_has_units(void)
+{
+    return groups() != NULL;
+}
+
+bool owner_has_unit(struct str unit)
+{
+    int fd = open_unit(unit);
+
+    if (fd >= 0)
+        (void)close(fd); /* it was only found */
+    return fd >= 0;
+}
+
+struct owners *owners_new(void)
+{
+    struct owners *o = MEM_NEW(struct owners);
+
+    map_init(&o->in_unit);
+    return o;
+}
+
+void owners_free(struct owners *o)
+{
+    if (!o)
+        return;
+    if (o->sockets)
+        (void)mnl_socket_close(o->sockets);
+    if (o->routes)
+        (void)mnl_socket_close(o->routes);
+    map_done(&o->in_unit);
+    mem_free(o);
+}

@@ -1,0 +1,104 @@
+#include "mesh/schema/health_check.h"
+
+#include "test/test.h"
+
+/* What is written, and how it is told. */
+TEST(a_check_is_a_word_and_what_it_looks_at)
+{
+    static const struct {
+        const char *text, *told;
+    } rows[] = {
+        {"http",                              "http /"                                },
+        {"http /healthz?deep=1",              "http /healthz?deep=1"                  },
+        {"http 9081/healthz",                 "http 9081/healthz"                     },
+        {"https 8443",                        "https 8443/"                           },
+        {"  tcp  ",                           "tcp"                                   },
+        {"tcp 5432",                          "tcp 5432"                              },
+        {"grpc",                              "grpc"                                  },
+        {"grpc shop.Cart",                    "grpc shop.Cart"                        },
+        {"exec /usr/bin/test  -e \"/a b\" \"\"", "exec /usr/bin/test -e \"/a b\" \"\""},
+        {"heartbeat 90s",                     "heartbeat 1m30s"                       },
+        {"unit web@1.service",                "unit web@1.service"                    },
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct health_check c;
+        struct arena a;
+        struct buf b;
+        struct err err = {0};
+
+        arena_init(&a);
+        buf_init(&b, 1000);
+        if (health_check_parse(str_from(rows[i].text), &a, &c, &err))
+            fail_msg("%s: %s", rows[i].text, err.text);
+        health_check_print(&c, &b);
+        CHECK_STR(buf_str(&b), rows[i].told);
+        buf_done(&b);
+        arena_done(&a);
+    }
+}
+
+TEST(anything_else_is_refused_with_what_would_be_right)
+{
+    static const struct {
+        const char *text, *words;
+    } rows[] = {
+        {"",                      "write http /PATH"    },
+        {"/healthz",              "is no health check"  },
+        {"http healthz",          "such as /healthz"    },
+        {"http 0/x",              "such as /healthz"    },
+        {"http /a b",             "such as /healthz"    },
+        {"tcp 70000",             "not a port"          },
+        {"grpc a b",              "gRPC service"        },
+        {"exec",                  "whole path"          },
+        {"exec test -e /a",       "whole path"          },
+        {"exec /bin/test \"open", "quote is not closed" },
+        {"exec /bin/test a\nb",   "control characters"  },
+        {"heartbeat",             "between 1s and 24h"  },
+        {"heartbeat 25h",         "between 1s and 24h"  },
+        {"unit",                  "unit of systemd"     },
+        {"unit -x",               "unit of systemd"     },
+        {"none",                  "is no health check"  },
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct health_check c;
+        struct arena a;
+        struct err err = {0};
+        size_t at;
+
+        arena_init(&a);
+        if (!health_check_parse(str_from(rows[i].text), &a, &c, &err) || !str_find(str_from(err.text), str_from(rows[i].words), &at))
+            fail_msg("\"%s\": %s", rows[i].text, err.text);
+        arena_done(&a);
+    }
+}
+
+/* Results, '+' and '-', and the state after each: s, g or b. */
+TEST(a_state_changes_after_so_many_results_in_a_row)
+{
+    static const struct {
+        unsigned failures, successes;
+        const char *results, *states;
+    } rows[] = {
+        {2, 1, "+--+-+",    "ggbggg"      },
+        {2, 1, "--+",       "sbg"         },
+        {3, 2, "+-+-++--",  "sssssggg"    },
+        {3, 2, "++--+---+", "sggggggbb"   },
+        {1, 3, "-++-+++",   "bbbbbbg"     },
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const struct health_check c = {.failures = rows[i].failures, .successes = rows[i].successes};
+        struct health_run r = {0};
+
+        for (size_t k = 0; rows[i].results[k]; k++) {
+            enum health_state before = r.state;
+            bool is_good = rows[i].results[k] == '+', changed = health_run_take(&r, &c, is_good);
+
+            if ("sgb"[r.state] != rows[i].states[k] || changed != (before != r.state) ||
+                health_run_is_open(&r) != (r.state == HEALTH_STARTING || (r.state == HEALTH_GOOD) != is_good))
+                fail_msg("row %zu, result %zu: %c", i, k, "sgb"[r.state]);
+        }
+    }
+}

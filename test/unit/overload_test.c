@@ -1,0 +1,135 @@
+/* When requests are refused for want of memory or CPU. */
+#include "proxy/worker/overload.h"
+
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "mesh/base/file.h"
+#include "mesh/base/str.h"
+#include "test/test.h"
+
+static struct memory_use of(unsigned total_mb, unsigned left_mb)
+{
+    return (struct memory_use){.used = (uint64_t)(total_mb - left_mb) << 20, .available = (uint64_t)left_mb << 20};
+}
+
+TEST(a_level_of_memory_ends_when_half_as_much_again_is_left)
+{
+    static const struct {
+        unsigned left;
+        enum overload_level level;
+    } steps[] = {{100, OVERLOAD_NONE},  {99, OVERLOAD_REFUSE},  {149, OVERLOAD_REFUSE}, {49, OVERLOAD_CLOSE}, {74, OVERLOAD_CLOSE},
+                 {76, OVERLOAD_REFUSE}, {149, OVERLOAD_REFUSE}, {151, OVERLOAD_NONE},   {101, OVERLOAD_NONE}, {1, OVERLOAD_CLOSE},
+                 {900, OVERLOAD_NONE}};
+    enum overload_level now = OVERLOAD_NONE;
+
+    for (size_t i = 0; i < COUNT(steps); i++) {
+        struct memory_use use = of(1000, steps[i].left);
+
+        now = overload_judge_memory(now, &use);
+        CHECK_INT(now, steps[i].level);
+    }
+}
+
+TEST(a_process_that_uses_little_serves_on_where_others_have_taken_the_rest)
+{
+    const struct memory_use rest = of(48, 40), small = of(20, 6), full = of(48, 7);
+
+    CHECK_INT(overload_judge_memory(OVERLOAD_NONE, &rest), OVERLOAD_NONE);
+    CHECK_INT(overload_judge_memory(OVERLOAD_NONE, &small), OVERLOAD_NONE);
+    CHECK_INT(overload_judge_memory(OVERLOAD_NONE, &full), OVERLOAD_REFUSE); /* of little memory a greater part is kept */
+}
+
+/* A look each second that comes `late_ms` too late. */
+static unsigned look(struct overload_watch *w, unsigned count, int64_t late_ms)
+{
+    int64_t now = w->due_ms;
+
+    while (count-- > 0) {
+        w->due_ms = now + 1000;
+        now = w->due_ms + late_ms;
+        overload_judge_delay(w, now);
+    }
+    w->due_ms = now;
+    return w->share;
+}
+
+TEST(a_worker_that_stays_late_refuses_more_and_more_and_then_less)
+{
+    struct overload_watch w = {.due_ms = 1000000};
+    unsigned share;
+
+    CHECK_INT(look(&w, 100, OVERLOAD_LATE_MS - 1), 0);
+    CHECK_INT(look(&w, 1, 60000), 0); /* once, as after a pause of the whole machine */
+    CHECK_INT(look(&w, 1, 0), 0);
+    CHECK_INT(look(&w, 2, OVERLOAD_LATE_MS), 0);
+    share = look(&w, 1, OVERLOAD_LATE_MS);
+    CHECK(share > 0 && share < OVERLOAD_ALL / 4);
+    CHECK(look(&w, 1, OVERLOAD_LATE_MS) > share);
+    share = look(&w, 100, OVERLOAD_LATE_MS);
+    CHECK(share > OVERLOAD_ALL / 2 && share < OVERLOAD_ALL); /* some go through, and show when it is better */
+    CHECK(look(&w, 1, 0) < share);
+    CHECK(look(&w, 1, 0) > 0);
+    CHECK_INT(look(&w, 100, 0), 0);
+}
+
+/* ---- what the kernel says ---- */
+
+static char folder[] = "/tmp/weft-overload-XXXXXX";
+
+static void put(const char *dir, const char *name, const char *text)
+{
+    char path[1024];
+    struct err err;
+
+    snprintf(path, sizeof(path), "%s/%s", folder, dir);
+    CHECK_INT(file_mkdirs(path, 0755, &err), 0);
+    snprintf(path, sizeof(path), "%s/%s/%s", folder, dir, name);
+    CHECK_INT(file_write(path, str_from(text), 0644, &err), 0);
+}
+
+static struct memory_use read_use(void)
+{
+    struct memory_files files;
+    struct memory_use use = {0};
+    char proc[1024], groups[1024];
+
+    snprintf(proc, sizeof(proc), "%s/proc", folder);
+    snprintf(groups, sizeof(groups), "%s/cgroup", folder);
+    memory_files_find(&files, proc, groups);
+    CHECK(memory_use_read(&files, &use));
+    return use;
+}
+
+TEST(the_tightest_of_host_and_control_groups_counts)
+{
+    uint64_t page = (uint64_t)sysconf(_SC_PAGESIZE);
+    char command[1100];
+
+    CHECK(mkdtemp(folder) != NULL);
+    put("proc/self", "statm", "9000 1300 300 5 0 123 0\n");
+    put("proc", "meminfo", "MemTotal:       24683716 kB\nMemFree:        23 kB\nMemAvailable:   4000 kB\nSwapFree:       1000 kB\n");
+    put("proc/self", "cgroup", "1:name=systemd:/\n0::/system.slice/weft-agent.service\n");
+    CHECK_INT(read_use().used, 1000 * page);
+    CHECK_INT(read_use().available, 5000 * 1024);
+
+    put("cgroup/system.slice/weft-agent.service", "memory.max", "max\n");
+    put("cgroup/system.slice/weft-agent.service", "memory.current", "3000000\n");
+    CHECK_INT(read_use().available, 5000 * 1024);
+    put("cgroup/system.slice", "memory.max", "4000000\n");
+    put("cgroup/system.slice", "memory.current", "3500000\n");
+    put("cgroup/system.slice", "memory.stat", "anon 1\ninactive_file 100000\nactive_file 7\n");
+    CHECK_INT(read_use().available, 600000); /* files that nobody reads make room */
+    put("cgroup/system.slice/weft-agent.service", "memory.max", "3000000\n");
+    CHECK_INT(read_use().available, 0);
+
+    put("proc/self", "cgroup", "8:memory:/a\n0::/\n"); /* version 1 */
+    put("cgroup/memory/a", "memory.limit_in_bytes", "9223372036854771712\n");
+    put("cgroup/memory/a", "memory.usage_in_bytes", "50000\n");
+    CHECK_INT(read_use().available, 5000 * 1024);
+    put("cgroup/memory/a", "memory.limit_in_bytes", "90000\n");
+    put("cgroup/memory/a", "memory.stat", "inactive_file 1\ntotal_inactive_file 2000\n");
+    CHECK_INT(read_use().available, 42000);
+    snprintf(command, sizeof(command), "rm -r %s", folder);
+    CHECK_INT(system(command), 0);
+}

@@ -1,0 +1,130 @@
+/* Scripts in a world of their own: what there is, what is refused, and that no script gets around its limits. */
+#include "mesh/expr/script.h"
+
+#include <luajit-2.1/lauxlib.h>
+
+#include "mesh/base/limits.h"
+#include "test/test.h"
+
+/* NULL: the code is fine. */
+static const char *refusal(const char *code, struct err *err)
+{
+    struct script *s = script_new(str_from(code), NULL, NULL, err);
+
+    script_free(s);
+    return s ? NULL : err->text;
+}
+
+static void check_good(const char *code)
+{
+    struct err err;
+    const char *why = refusal(code, &err);
+
+    if (why)
+        fail_msg("%s: %s", code, why);
+}
+
+#define CHECK_REFUSED(code, text)                                                                                                           \
+    do {                                                                                                                                    \
+        struct err err_;                                                                                                                    \
+        CHECK_TEXT(refusal(code, &err_), text);                                                                                             \
+    } while (0)
+
+TEST(code_that_does_not_compile_is_refused_with_its_line)
+{
+    CHECK_REFUSED("function f()\n  x = = 1\nend", "line 2: unexpected symbol near '='");
+    CHECK_REFUSED("\n\nif", "line 3: unexpected symbol near '<eof>'");
+    CHECK_REFUSED("local t = nil\nt.x = 1", "line 2: the code fails when it is loaded: attempt to index local 't' (a nil value)");
+    CHECK_REFUSED("\033LJ\002", "attempt to load chunk with wrong mode");
+}
+
+TEST(scripts_have_the_safe_libraries_alone)
+{
+    check_good("assert(string.format('%d', 3) == '3' and ('x'):rep(3) == 'xxx' and math.max(1, 2) == 2 and bit.band(6, 3) == 2)");
+    check_good("assert(os.time() > 0 and type(os.date()) == 'string' and os.execute == nil and os.getenv == nil and os.remove == nil)");
+    check_good("assert(io == nil and package == nil and require == nil and ffi == nil and jit == nil and debug == nil)");
+    check_good("assert(load == nil and loadstring == nil and loadfile == nil and dofile == nil and string.dump == nil)");
+    check_good("assert(getfenv == nil and setfenv == nil and collectgarbage == nil and newproxy == nil)");
+    check_good("local n = 0 for k, v in pairs({a = 1, b = 2}) do n = n + v end assert(n == 3)");
+    check_good("local c = coroutine.wrap(function() coroutine.yield(1) end) assert(c() == 1)");
+}
+
+TEST(endless_scripts_end)
+{
+    struct err err;
+
+    CHECK(refusal("while true do end", &err));
+    CHECK(refusal("while true do pcall(function() while true do end end) end", &err));
+    CHECK(refusal("local function f() pcall(f) f() end f()", &err));
+    CHECK(refusal("local c = coroutine.wrap(function() while true do end end) while true do pcall(c) end", &err));
+    CHECK(refusal("table.sort({3, 2, 1}, function() while true do end end)", &err));
+    CHECK(refusal("while true do pcall(string.gsub, 'abc', '.', function() while true do end end) end", &err));
+    CHECK(refusal("xpcall(function() while true do end end, function() while true do end end) while true do end", &err));
+    CHECK(refusal("local t = setmetatable({}, {__index = function() while true do end end}) return t.x", &err));
+}
+
+TEST(greedy_scripts_end)
+{
+    struct err err;
+
+    CHECK(refusal("local s = 'x' while true do s = s .. s end", &err));
+    CHECK(refusal("local t = {} while true do t[#t + 1] = {} end", &err));
+    CHECK(refusal("local s = ('x'):rep(2000000000)", &err));
+    CHECK(refusal("while true do pcall(string.rep, 'x', 2000000000) end", &err));
+}
+
+static enum script_result call(struct script *s, const char *function, unsigned *steps, int *result)
+{
+    lua_State *l = script_state(s), *co = lua_newthread(l);
+    enum script_result r;
+
+    lua_getglobal(co, function);
+    r = script_resume(s, co, 0, steps);
+    *result = r == SCRIPT_DONE ? (int)lua_tointeger(co, -1) : 0;
+    lua_settop(l, 0);
+    return r;
+}
+
+TEST(a_script_goes_on_after_a_message_that_took_too_much)
+{
+    struct err err;
+    struct script *s = script_new(STR("n = 0\nfunction run() while true do end end\nfunction add() n = n + 1 return n end"), NULL, NULL, &err);
+    unsigned steps;
+    int n;
+
+    CHECK(s);
+    CHECK(script_has(s, "add"));
+    CHECK(!script_has(s, "n"));
+    for (int i = 1; i <= 3; i++) {
+        steps = 0;
+        CHECK_INT(call(s, "run", &steps, &n), SCRIPT_SPENT);
+        CHECK(steps > LIMIT_SCRIPT_STEPS);
+        steps = 0;
+        CHECK_INT(call(s, "add", &steps, &n), SCRIPT_DONE);
+        CHECK(steps < 1000 && !script_is_broken(s));
+        CHECK_INT(n, i);
+        steps = LIMIT_SCRIPT_STEPS - 1000; /* those of the same message count together */
+        CHECK_INT(call(s, "run", &steps, &n), SCRIPT_SPENT);
+        CHECK(steps < LIMIT_SCRIPT_STEPS + 1000);
+    }
+    CHECK(script_bytes(s) < 100000);
+    script_free(s);
+}
+
+TEST(looking_for_a_function_runs_no_code_of_the_script)
+{
+    static const char *const codes[] = {
+        "setmetatable(_G, {__index = function(_, name) error('there is no ' .. name) end})\nfunction run() end",
+        "setmetatable(_G, {__index = function() while true do end end})\nfunction run() end",
+    };
+
+    for (size_t i = 0; i < COUNT(codes); i++) {
+        struct err err;
+        struct script *s = script_new(str_from(codes[i]), NULL, NULL, &err);
+
+        CHECK(s);
+        CHECK(script_has(s, "run"));
+        CHECK(!script_has(s, "walk"));
+        script_free(s);
+    }
+}

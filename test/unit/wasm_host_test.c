@@ -1,0 +1,376 @@
+/* A module in a process of its own: test/wasm/tester.c, told what happens to requests. */
+#include "proxy/wasm/wasm_host.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "proxy/wasm/wasm_message.h"
+#include "test/test.h"
+
+#define MODULE "build/tester.wasm"
+
+static struct {
+    pid_t pid;
+    struct sockaddr_un at;
+    socklen_t at_bytes;
+    int leash;
+} host;
+
+static struct {
+    char in[65536]; /* what has come and was not looked at */
+    size_t n, done;
+    struct wasm_frame f;
+} heard;
+
+/* The processes as an agent starts them. */
+static void start_host(void)
+{
+    int listener = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0), pair[2];
+
+    host.at.sun_family = AF_UNIX;
+    CHECK_INT(bind(listener, (struct sockaddr *)&host.at, sizeof(sa_family_t)), 0); /* any name */
+    host.at_bytes = sizeof(host.at);
+    CHECK_INT(getsockname(listener, (struct sockaddr *)&host.at, &host.at_bytes), 0);
+    CHECK_INT(listen(listener, 8), 0);
+    CHECK_INT(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair), 0);
+    host.pid = fork();
+    CHECK(host.pid >= 0);
+    if (host.pid == 0) {
+        close(pair[0]);
+        _exit(wasm_host_run(listener, pair[1]));
+    }
+    close(pair[1]);
+    close(listener);
+    host.leash = pair[0];
+}
+
+/* The engine's own threads are none of ThreadSanitizer's business, which stops at them. */
+#ifdef __SANITIZE_THREAD__
+#define HAS_ENGINE false
+#else
+#define HAS_ENGINE true
+#endif
+
+static int join(uint8_t key_byte)
+{
+    int file = open(MODULE, O_RDONLY | O_CLOEXEC), s;
+    uint8_t key[HASH_BYTES] = {key_byte};
+    struct str path;
+    struct err err;
+
+    if (!HAS_ENGINE || (file < 0 && !test_is_ci()))
+        skip();
+    CHECK(file >= 0);
+    if (host.pid == 0)
+        start_host();
+    path = (struct str){host.at.sun_path, host.at_bytes - offsetof(struct sockaddr_un, sun_path)};
+    s = wasm_host_connect(path, key, file, &err);
+    CHECK(s >= 0);
+    close(file);
+    CHECK_INT(fcntl(s, F_SETFL, 0), 0);
+    heard.n = heard.done = 0;
+    return s;
+}
+
+static void tell(int s, const struct wasm_frame *f)
+{
+    struct buf b;
+
+    buf_init(&b, WASM_FRAME_MAX);
+    wasm_put_frame(&b, f);
+    CHECK_INT(write(s, b.p, b.n), (ssize_t)b.n);
+    buf_done(&b);
+}
+
+/* The next order; 0: the module has ended. */
+static uint32_t hear(int s)
+{
+    for (;;) {
+        struct str rest = {heard.in + heard.done, heard.n - heard.done};
+        size_t n = wasm_frame_bytes(rest);
+        ssize_t got;
+
+        if (n > 0 && n <= rest.n) {
+            CHECK(wasm_read_frame(str_sub(rest, 0, n), &heard.f));
+            heard.done += n;
+            return heard.f.kind;
+        }
+        memmove(heard.in, rest.p, rest.n);
+        heard.n = rest.n;
+        heard.done = 0;
+        got = read(s, heard.in + heard.n, sizeof(heard.in) - heard.n);
+        if (got <= 0)
+            return 0;
+        heard.n += (size_t)got;
+    }
+}
+
+static void begin(int s, const char *configuration)
+{
+    const struct wasm_frame f = {.kind = WASM_START,
+                                 .context = WASM_CONTEXT(0, 0),
+                                 .number = 2,
+                                 .text = STR("tester"),
+                                 .body = str_from(configuration)};
+
+    tell(s, &f);
+    if (hear(s) == WASM_FAILED && strstr(heard.f.text.p, "libjavascriptcoregtk") && !test_is_ci())
+        skip(); /* the engine is not installed */
+}
+
+static int started(uint8_t key)
+{
+    int s = join(key);
+
+    begin(s, "{}");
+    CHECK_INT(heard.f.kind, WASM_METRIC); /* it has defined one */
+    CHECK_INT(hear(s), WASM_STARTED);
+    CHECK_INT(heard.f.number, WASM_SEES_REQUEST | WASM_SEES_REQUEST_BODY | WASM_SEES_RESPONSE | WASM_SEES_ATTRIBUTES);
+    return s;
+}
+
+static void request(int s, uint32_t context, const char *what)
+{
+    struct wasm_frame f = {.kind = WASM_REQUEST_HEADERS, .context = context, .number = 1};
+    struct buf fields, attributes;
+
+    buf_init(&fields, 4096);
+    buf_init(&attributes, 4096);
+    wasm_put_field(&fields, &f.fields.count, STR(":path"), STR("/"));
+    wasm_put_field(&fields, &f.fields.count, STR("x-do"), str_from(what));
+    wasm_put_field(&fields, &f.fields.count, STR("x-cluster"), STR("outbound|80||auth.default.svc.cluster.local"));
+    wasm_put_field(&fields, &f.fields.count, STR("x-secret"), STR("1"));
+    wasm_put_field(&attributes, &f.more_fields.count, STR("source.address"), STR("t10.0.0.1:99"));
+    f.fields.bytes = buf_str(&fields);
+    f.more_fields.bytes = buf_str(&attributes);
+    tell(s, &f);
+    buf_done(&fields);
+    buf_done(&attributes);
+}
+
+/* Its value in the order that was heard last; empty: it has none. */
+static struct str field(const char *name)
+{
+    struct wasm_fields list = heard.f.fields;
+    struct wasm_field f;
+
+    while (wasm_next_field(&list, &f)) {
+        if (str_eq(f.name, str_from(name)))
+            return f.value;
+    }
+    return STR_NONE;
+}
+
+TEST(headers_are_changed_in_one_order)
+{
+    int s = started(1);
+
+    request(s, WASM_CONTEXT(0, 2), "property");
+    CHECK_INT(hear(s), WASM_HEADERS);
+    CHECK_INT(heard.f.context, WASM_CONTEXT(0, 2));
+    CHECK_STR(field("x-tested"), "yes");
+    CHECK_STR(field("x-source"), "10.0.0.1:99");
+    CHECK_STR(field("x-secret"), "");
+    CHECK_STR(field(":path"), "/");
+    CHECK_INT(hear(s), WASM_METRIC);
+    CHECK_STR(heard.f.text, "tester_requests");
+    CHECK_INT(heard.f.value, 1);
+    CHECK_INT(hear(s), WASM_ACTION);
+    CHECK_INT(heard.f.number, 0);
+    close(s);
+}
+
+TEST(a_module_answers_requests_itself)
+{
+    int s = started(2);
+
+    request(s, WASM_CONTEXT(0, 2), "deny");
+    CHECK_INT(hear(s), WASM_REPLY);
+    CHECK_INT(heard.f.number, 403);
+    CHECK_STR(heard.f.body, "no entry");
+    CHECK_INT(heard.f.more, WASM_NO_GRPC);
+    CHECK_INT(heard.f.fields.count, 1);
+    CHECK_INT(hear(s), WASM_METRIC);
+    CHECK_INT(hear(s), WASM_ACTION);
+    CHECK_INT(heard.f.number, 1);
+    close(s);
+}
+
+TEST(an_endless_loop_ends_the_process_and_says_why)
+{
+    int s = started(3), other;
+
+    request(s, WASM_CONTEXT(0, 2), "loop");
+    CHECK_INT(hear(s), WASM_FAILED);
+    CHECK(strstr(heard.f.text.p, "processor time") != NULL);
+    CHECK_INT(hear(s), 0);
+    close(s);
+    other = started(3); /* the next connection begins anew */
+    close(other);
+}
+
+TEST(a_trap_ends_the_process_and_says_why)
+{
+    int s = started(4);
+
+    request(s, WASM_CONTEXT(0, 2), "trap");
+    CHECK_INT(hear(s), WASM_FAILED);
+    CHECK(heard.f.text.n > 0);
+    CHECK_INT(hear(s), 0);
+    close(s);
+}
+
+TEST(a_request_waits_for_a_call_of_the_module)
+{
+    struct wasm_frame f = {.kind = WASM_CALL_ENDED, .context = WASM_ROOT};
+    int s = started(5);
+    struct buf fields;
+
+    request(s, WASM_CONTEXT(0, 9), "call");
+    CHECK_INT(hear(s), WASM_CALL);
+    CHECK_STR(heard.f.text, "outbound|80||auth.default.svc.cluster.local");
+    CHECK_STR(field(":authority"), "auth");
+    CHECK_INT(heard.f.more, 1000);
+    f.number = heard.f.number;
+    CHECK_INT(hear(s), WASM_METRIC);
+    CHECK_INT(hear(s), WASM_ACTION);
+    CHECK_INT(heard.f.number, 1);
+    buf_init(&fields, 100);
+    wasm_put_field(&fields, &f.fields.count, STR(":status"), STR("200"));
+    f.fields.bytes = buf_str(&fields);
+    tell(s, &f);
+    buf_done(&fields);
+    CHECK_INT(hear(s), WASM_HEADERS);
+    CHECK_STR(field("x-checked"), "yes");
+    CHECK_INT(hear(s), WASM_CONTINUE);
+    CHECK_INT(heard.f.context, WASM_CONTEXT(0, 9));
+    f.fields.count = 0; /* a call that has failed */
+    f.fields.bytes = STR_NONE;
+    tell(s, &f);
+    CHECK_INT(hear(s), WASM_REPLY);
+    CHECK_INT(heard.f.number, 401);
+    close(s);
+}
+
+TEST(bodies_are_changed)
+{
+    const struct wasm_frame f = {.kind = WASM_REQUEST_BODY,
+                                 .context = WASM_CONTEXT(0, 2),
+                                 .number = 1,
+                                 .body = STR("hello")};
+    int s = started(6);
+
+    tell(s, &f);
+    CHECK_INT(hear(s), WASM_BODY);
+    CHECK_STR(heard.f.body, "hello!");
+    CHECK_INT(hear(s), WASM_ACTION);
+    close(s);
+}
+
+TEST(a_module_may_refuse_its_configuration)
+{
+    int s = join(7);
+
+    begin(s, "{\"bad\":true}");
+    while (heard.f.kind != WASM_FAILED && hear(s) != 0) {
+    }
+    CHECK(strstr(heard.f.text.p, "pluginConfig") != NULL);
+    close(s);
+}
+
+TEST(workers_share_a_module)
+{
+    const struct wasm_frame f = {
+        .kind = WASM_START, .context = WASM_CONTEXT(1, 0), .text = STR("tester")};
+    int a = started(8), b = join(8);
+
+    tell(b, &f);
+    CHECK_INT(hear(b), WASM_STARTED);
+    request(b, WASM_CONTEXT(1, 2), "");
+    CHECK_INT(hear(b), WASM_HEADERS);
+    CHECK_INT(hear(b), WASM_ACTION);
+    CHECK_INT(hear(a), WASM_METRIC); /* by one connection, so that the last one is the newest */
+    close(a);
+    close(b);
+}
+
+TEST(timers_run)
+{
+    int s = join(9);
+
+    begin(s, "{\"tick\":true}");
+    while (heard.f.kind != WASM_LOG)
+        CHECK(hear(s) != 0);
+    CHECK_STR(heard.f.text, "tick");
+    close(s);
+}
+
+TEST(a_program_of_another_version_makes_room)
+{
+    char greeting[2 * HASH_BYTES] = "another version";
+    int s = started(11), other = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0), file = open(MODULE, O_RDONLY | O_CLOEXEC);
+    union {
+        char room[CMSG_SPACE(sizeof(int))];
+        struct cmsghdr align;
+    } control = {.align = {.cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS, .cmsg_len = CMSG_LEN(sizeof(int))}};
+    struct iovec part = {greeting, sizeof(greeting)};
+    struct msghdr m = {.msg_iov = &part, .msg_iovlen = 1, .msg_control = &control, .msg_controllen = sizeof(control)};
+
+    memcpy(CMSG_DATA(&control.align), &file, sizeof(file));
+    CHECK_INT(connect(other, (struct sockaddr *)&host.at, host.at_bytes), 0);
+    CHECK_INT(sendmsg(other, &m, 0), sizeof(greeting));
+    CHECK_INT(read(other, greeting, 1), 0);
+    CHECK(waitpid(host.pid, NULL, 0) == host.pid);
+    close(host.leash);
+    host.pid = 0;
+    request(s, WASM_CONTEXT(0, 2), ""); /* what ran goes on */
+    CHECK_INT(hear(s), WASM_HEADERS);
+    close(s);
+    close(other);
+    close(file);
+}
+
+TEST(other_users_start_nothing)
+{
+    int s = started(11), file = open(MODULE, O_RDONLY | O_CLOEXEC), status;
+    pid_t other = geteuid() == 0 ? fork() : -1;
+
+    if (other == 0) {
+        const struct str path = {host.at.sun_path, host.at_bytes - offsetof(struct sockaddr_un, sun_path)};
+        const uint8_t key[HASH_BYTES] = {12};
+        struct err err;
+        char c;
+        int fd;
+
+        (void)alarm(20); /* a module would wait for what it is told */
+        if (setresuid(65534, 65534, 65534))
+            _exit(2);
+        fd = wasm_host_connect(path, key, file, &err);
+        _exit(fd < 0 || (fcntl(fd, F_SETFL, 0) == 0 && read(fd, &c, 1) <= 0) ? 0 : 1); /* it may be closed before it has asked */
+    }
+    if (other > 0) {
+        CHECK(waitpid(other, &status, 0) == other);
+        CHECK_INT(status, 0);
+    }
+    request(s, WASM_CONTEXT(0, 2), ""); /* the agent's own goes on */
+    CHECK_INT(hear(s), WASM_HEADERS);
+    close(s);
+    close(file);
+}
+
+TEST(the_processes_end_with_the_agent)
+{
+    int s = started(10);
+
+    close(host.leash);
+    CHECK(waitpid(host.pid, NULL, 0) == host.pid);
+    host.pid = 0;
+    request(s, WASM_CONTEXT(0, 2), ""); /* who is still connected goes on */
+    CHECK_INT(hear(s), WASM_HEADERS);
+    close(s);
+}

@@ -1,0 +1,131 @@
+/* A module for tests: it does what the header x-do of a request says. */
+#include "proxy_wasm.h"
+
+static uint32_t requests, waiting;
+
+void EXPORT(proxy_abi_version_0_2_1)(void);
+void EXPORT(proxy_abi_version_0_2_1)(void)
+{
+}
+
+uint32_t EXPORT(proxy_on_configure)(uint32_t context, size_t n);
+uint32_t EXPORT(proxy_on_configure)(uint32_t context, size_t n)
+{
+    char *text = 0;
+
+    (void)context;
+    used = 0;
+    proxy_get_buffer_bytes(PLUGIN_CONFIGURATION, 0, n, &text, &n);
+    proxy_define_metric(0, TEXT("tester_requests"), &requests);
+    if (is_text(text, n, TEXT("{\"tick\":true}")))
+        proxy_set_tick_period_milliseconds(10);
+    return !is_text(text, n, TEXT("{\"bad\":true}"));
+}
+
+void EXPORT(proxy_on_tick)(uint32_t context);
+void EXPORT(proxy_on_tick)(uint32_t context)
+{
+    (void)context;
+    proxy_set_tick_period_milliseconds(0);
+    proxy_log(2, TEXT("tick"));
+}
+
+/* Two fields of a call, as the ABI packs them. */
+static const struct {
+    uint32_t count, lengths[6];
+    char text[44];
+} call_fields = {
+    3, {7, 3, 5, 6, 10, 4},
+     ":method\0GET\0:path\0/check\0:authority\0auth"
+};
+
+uint32_t EXPORT(proxy_on_request_headers)(uint32_t context, uint32_t count, uint32_t is_end);
+uint32_t EXPORT(proxy_on_request_headers)(uint32_t context, uint32_t count, uint32_t is_end)
+{
+    static const uint32_t fields[] = {1, 6, 2, 0x65772d78, 0x78007466, 0x79}; /* x-weft: xy */
+    char *what = 0, *value = 0;
+    size_t n = 0;
+
+    (void)count;
+    (void)is_end;
+    used = 0;
+    proxy_increment_metric(requests, 1);
+    proxy_get_header_map_value(REQUEST_HEADERS, TEXT("x-do"), &what, &n);
+    if (is_text(what, n, TEXT("deny"))) {
+        proxy_send_local_response(403, TEXT("tester"), TEXT("no entry"), fields, sizeof(fields),
+                                  -1);
+        return PAUSE;
+    }
+    if (is_text(what, n, TEXT("loop"))) {
+        for (volatile int i = 0;; i++) {
+        }
+    }
+    if (is_text(what, n, TEXT("trap")))
+        __builtin_trap();
+    if (is_text(what, n, TEXT("call"))) {
+        waiting = context;
+        proxy_get_header_map_value(REQUEST_HEADERS, TEXT("x-cluster"), &value, &n);
+        proxy_http_call(value, n, &call_fields,
+                        sizeof(call_fields), "", 0, "", 0, 1000, &count);
+        return PAUSE;
+    }
+    if (is_text(what, n, TEXT("property")) &&
+        proxy_get_property(TEXT("source\0address"), &value, &n) == 0)
+        proxy_add_header_map_value(REQUEST_HEADERS, TEXT("x-source"), value, n);
+    proxy_replace_header_map_value(REQUEST_HEADERS, TEXT("x-tested"), TEXT("yes"));
+    proxy_remove_header_map_value(REQUEST_HEADERS, TEXT("x-secret"));
+    return CONTINUE;
+}
+
+uint32_t EXPORT(proxy_on_request_body)(uint32_t context, size_t n, uint32_t is_end);
+uint32_t EXPORT(proxy_on_request_body)(uint32_t context, size_t n, uint32_t is_end)
+{
+    char *what = 0;
+    size_t size = 0;
+
+    (void)context;
+    (void)is_end;
+    used = 0;
+    proxy_get_header_map_value(REQUEST_HEADERS, TEXT("x-do"), &what, &size);
+    if (is_text(what, size, TEXT("deny-body"))) {
+        proxy_send_local_response(403, TEXT("tester"), TEXT("not this body"), "", 0, -1);
+        return PAUSE;
+    }
+    proxy_set_buffer_bytes(REQUEST_BODY, n, 0, TEXT("!"));
+    return CONTINUE;
+}
+
+void EXPORT(proxy_on_http_call_response)(uint32_t context, uint32_t call, uint32_t fields,
+                                         size_t body, uint32_t trailers);
+void EXPORT(proxy_on_http_call_response)(uint32_t context, uint32_t call, uint32_t fields,
+                                         size_t body, uint32_t trailers)
+{
+    char *status = 0;
+    size_t n = 0;
+
+    (void)context;
+    (void)call;
+    (void)fields;
+    (void)body;
+    (void)trailers;
+    used = 0;
+    proxy_get_header_map_value(CALL_HEADERS, TEXT(":status"), &status, &n);
+    proxy_set_effective_context(waiting);
+    if (is_text(status, n, TEXT("200"))) {
+        proxy_add_header_map_value(REQUEST_HEADERS, TEXT("x-checked"), TEXT("yes"));
+        proxy_continue_stream(0);
+    } else {
+        proxy_send_local_response(401, TEXT("tester"), TEXT("not allowed"), "", 0, -1);
+    }
+}
+
+uint32_t EXPORT(proxy_on_response_headers)(uint32_t context, uint32_t count, uint32_t is_end);
+uint32_t EXPORT(proxy_on_response_headers)(uint32_t context, uint32_t count, uint32_t is_end)
+{
+    (void)context;
+    (void)count;
+    (void)is_end;
+    used = 0;
+    proxy_add_header_map_value(RESPONSE_HEADERS, TEXT("x-seen"), TEXT("yes"));
+    return CONTINUE;
+}
