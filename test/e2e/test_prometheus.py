@@ -1,0 +1,173 @@
+"""Debian's Prometheus reads a running mesh by the configuration in docs/monitoring, evaluates the rules there, and has data for the
+panels of its dashboards and of Istio's."""
+
+import json
+import re
+import shutil
+import time
+import urllib.parse
+
+import pytest
+from conftest import APP
+from mesh import CORPUS, ROOT, Failed, wait_until
+
+DOCS = ROOT / "docs" / "monitoring"
+QUERIES = CORPUS / "istio" / "observability" / "dashboard_queries.tsv"
+
+pytestmark = pytest.mark.skipif(not shutil.which("prometheus"), reason="Debian's package prometheus is not installed")
+
+
+def is_absent(query):
+    """As docs/monitoring/README.md lists them."""
+    return (re.search(r"container_|go_|sidecar_injection_|envoy_wasm_|ztunnel|istio-ingressgateway", query) or
+            ('reporter="source"' in query and 'connection_security_policy="mutual_tls"' in query))
+
+
+OUTSIDE = """
+apiVersion: networking.istio.io/v1
+kind: ServiceEntry
+metadata: {{name: old}}
+spec:
+  hosts: [old.example.com]
+  ports: [{{name: http, number: 80, protocol: HTTP, targetPort: 8080}}, {{name: closed, number: 81, protocol: HTTP}}]
+  resolution: STATIC
+  endpoints: [{{address: {address}}}]
+---
+apiVersion: mesh.istio.io/v1alpha1
+kind: MeshConfig
+metadata: {{name: default, namespace: istio-system}}
+spec:
+  extensionProviders: [{{name: spans, zipkin: {{service: bank.default.svc.cluster.local, port: 8081}}}}]
+  defaultProviders: {{tracing: [spans]}}
+  defaultConfig: {{tracing: {{sampling: 100}}}}
+"""
+
+
+def fill(query):
+    """A query of a panel, with what Grafana puts in for variables."""
+    query = query.replace("$__rate_interval", "10s")
+    return re.sub(r'="?\$\w+"', '=~".*"', query.replace('=~"$', '="$'))
+
+
+class Prometheus:
+    def __init__(self, m, host):
+        self.host, folder = host, host.dir / "prometheus"
+        folder.mkdir()
+        text = (DOCS / "prometheus.yml").read_text().replace("control.example.com", m.control.ip4)
+        text = text.replace("scrape_interval: 15s", "scrape_interval: 1s\n  evaluation_interval: 1s")
+        text = text.replace("http_sd_configs:\n      - url", "http_sd_configs:\n      - refresh_interval: 1s\n        url")
+        (folder / "prometheus.yml").write_text(text)
+        shutil.copy(DOCS / "alerts.yml", folder)
+        shutil.copy(m.control.state / "ca" / "root.crt", folder / "weft-ca.crt")
+        shutil.copy(m.control.state / "metrics.token", folder / "weft.token")
+        self.folder = folder
+        host.start("prometheus", "prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data",
+                   "--web.listen-address=127.0.0.1:9090", "--enable-feature=exemplar-storage")
+        wait_until("Prometheus answers", lambda: host.http("http://127.0.0.1:9090/-/ready").status == 200)
+
+    def get(self, path, **query):
+        done = self.host.curl(f"http://127.0.0.1:9090/api/v1/{path}?{urllib.parse.urlencode(query)}")
+        answer = json.loads(done.stdout)
+        assert answer["status"] == "success", (query, answer)
+        return answer["data"]
+
+    def ask(self, query):
+        return self.get("query", query=query)["result"]
+
+    def empty(self, queries):
+        """Those without a result, asked in one go."""
+        urls = [f"http://127.0.0.1:9090/api/v1/query?{urllib.parse.urlencode({'query': fill(q)})}" for q in queries]
+        answers = [json.loads(x) for x in self.host.curl("-w", "\n", *urls).stdout.splitlines()]
+        wrong = [(q, a) for q, a in zip(queries, answers) if a["status"] != "success"]
+        assert len(answers) == len(queries) and not wrong, wrong
+        return [q for q, a in zip(queries, answers) if not a["data"]["result"]]
+
+
+@pytest.fixture(scope="module")
+def p(m):
+    """Every agent open to Prometheus, which is on a host outside of the mesh; and traffic of all kinds."""
+    ini = m.control.config / "server.ini"
+    ini.write_text(ini.read_text().replace("[server]\n", "[server]\nmetrics = 0.0.0.0:15014\n", 1))
+    m.server_process.stop()
+    m.start_server()
+    hosts = [m[name] for name in ("client", "web-v1", "vault")]
+    for h in hosts:
+        h.settings(metrics="0.0.0.0:15020", access_log=h.access_log)
+        h.agent.stop()
+        h.start_agent()
+    m.host("rows").settings(metrics="0.0.0.0:15020").service("rows", 9000, protocol="tcp").app("rows", 9000, APP, MODE="echo", NAME="rows").join()
+    m.apply(OUTSIDE.format(address=m["outsider"].ip4))
+    m.wait_service(m["client"], "http://bank:8081/")
+    return Prometheus(m, m["outsider"])
+
+
+def talk(m):
+    for path in ("/", "/status/404", "/status/503"):
+        m["client"].http("http://bank:8081" + path, method="POST", body="x" * 100)
+    m["outsider"].http(f"http://{m['vault'].ip4}:8081/")  # without mutual TLS
+    m["client"].http("http://old.example.com/")  # to a host that is no member
+    m["client"].http("http://old.example.com:81/")  # where nobody listens
+    m["client"].tcp(f"{m['client'].resolve('rows')[0]}:9000", send="hello", until="hello")
+    m["outsider"].tcp(f"{m['rows'].ip4}:9000", send="hello", until="hello")
+
+
+def test_prometheus_finds_the_server_and_the_agents(m, p):
+    done = m["outsider"].run("promtool", "check", "config", str(p.folder / "prometheus.yml"))
+    assert done.returncode == 0 and "7 rules found" in done.stdout, done.stdout + done.stderr
+
+    def up():
+        return {x["metric"].get("host", x["metric"]["job"]): x["value"][1] for x in p.ask("up")}
+    want = {"weft-server": "1", "client": "1", "web-v1": "1", "vault": "1", "rows": "1"}
+    wait_until("all are read", lambda: up() == want)
+
+
+def test_the_pages_are_well_formed(m, p):
+    for text in (m["client"].metrics(), m.api("GET", "/metrics")[1]):
+        done = m["outsider"].run("promtool", "check", "metrics", text=text)
+        # Names of Istio and Envoy break conventions of today.
+        assert not [x for x in done.stderr.splitlines() if not re.match("(istio|istiod|pilot|galley|citadel|envoy)_", x)], done.stderr
+
+
+def test_rules_are_evaluated(m, p):
+    def judged():
+        rules = [r for g in p.get("rules")["groups"] for r in g["rules"]]
+        return rules if len(rules) == 7 and all(r["health"] == "ok" for r in rules) else None
+    rules = wait_until("they are", judged)
+    assert not [r["name"] for r in rules if r["state"] == "firing"]
+    assert all(r["annotations"]["action"] for r in rules)
+
+
+def test_exemplars_lead_to_traces(m, p):
+    def found():
+        m["client"].http("http://bank:8081/traced")
+        series = p.get("query_exemplars", query='istio_request_duration_milliseconds_bucket{reporter="source"}', start=time.time() - 60, end=time.time() + 1)
+        return [x["labels"]["trace_id"] for s in series for x in s["exemplars"]]
+    assert re.fullmatch("[0-9a-f]{32}", wait_until("there is one", found)[0])
+
+
+def wait_for_data(m, p, queries, may_be_empty):
+    """Until only such are left that may be."""
+    left = list(queries)
+
+    def probe():
+        talk(m)
+        left[:] = [q for q in p.empty(left) if not may_be_empty(q)]
+        return not left
+    try:
+        wait_until("all panels have data", probe, every=0.5)
+    except Failed as e:
+        raise Failed(f"{e}: none for\n" + "\n".join(left)) from None
+
+
+def test_the_panels_have_data(m, p):
+    panels = [panel for f in sorted((DOCS / "dashboards").glob("*.json")) for panel in json.loads(f.read_text())["panels"]]
+    queries = [t["expr"] for panel in panels for t in panel["targets"]]
+    assert len(queries) > 20
+    wait_for_data(m, p, queries, lambda q: "ejections" in q or "overflow" in q)  # there was nothing to eject or to refuse
+
+
+@pytest.mark.skipif(not QUERIES.exists(), reason="the corpus is not here")
+def test_istios_dashboards_have_data(m, p):
+    rows = [x.split("\t") for x in QUERIES.read_text().splitlines()[1:]]
+    queries = sorted({re.sub(r"^query_result\((.*)\)$", r"\1", q) for _, panel, q in rows if "variable:" not in panel or "(" in q})
+    wait_for_data(m, p, queries, is_absent)
