@@ -1,0 +1,126 @@
+"""Days without a server, weeks without power, and clocks that are wrong."""
+
+import json
+import signal
+
+import pytest
+from clocks import Clock
+from conftest import APP
+from mesh import Mesh, wait_until
+
+STRICT = "apiVersion: security.istio.io/v1\nkind: PeerAuthentication\nmetadata: {name: default, namespace: istio-system}\nspec: {mtls: {mode: STRICT}}\n"
+URL = "http://web:8080/"
+NAMES = ("web", "caller")
+
+
+@pytest.fixture(scope="module")
+def m():
+    """A server, a caller and a service, all of them by one clock, and mutual TLS between them."""
+    with Mesh() as mesh:
+        mesh.server()
+        mesh.clock = Clock(mesh.dir)
+        mesh.server_process.stop()
+        mesh.start_server(env=mesh.clock.env)
+        mesh.host("web").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web")
+        mesh.host("caller")
+        for name in NAMES:
+            mesh[name].join(start=False)
+            mesh[name].start_agent(env=mesh.clock.env)
+        mesh.wait_service(mesh["caller"], URL)
+        mesh.apply(STRICT)
+        yield mesh
+
+
+def works(m):
+    return m["caller"].http(URL).status == 200
+
+
+def first_end(m):
+    """When the first certificate of the two hosts does."""
+    return min(c.get("notAfter", "") for name in NAMES for c in json.loads(m[name].page("/certs")[1])["certificates"])
+
+
+def restart(m, *names, clock=None):
+    for name in names:
+        m[name].agent.stop()
+    for name in names:
+        m[name].start_agent(env=(clock or m.clock).env)
+
+
+def test_60_hours_without_a_server_then_it_is_back(m):
+    before = first_end(m)
+    m.server_process.stop()
+    m.clock.pass_time(hours=30)
+    wait_until("it works after 30 hours", lambda: works(m))  # connections have ended meanwhile, perhaps right now
+    restart(m, *NAMES)  # as after a reboot: there is nothing but the disk
+    m.clock.pass_time(hours=29)
+    wait_until("it works after 59 hours", lambda: works(m))
+    m.start_server(env=m.clock.env)
+    wait_until("certificates are renewed", lambda: first_end(m) > before)
+    wait_until("it works with them", lambda: works(m))
+
+
+def test_a_site_comes_back_after_30_days_without_power(m):
+    for name in NAMES:
+        m[name].agent.stop()
+    m.server_process.stop()
+    m.clock.pass_time(30 * 24)
+    for name in NAMES:  # the server is the last one to be switched on
+        m[name].start_agent(env=m.clock.env)
+    assert not works(m)
+    m.start_server(env=m.clock.env)
+    wait_until("everything is as before", lambda: works(m))
+
+
+def test_a_host_whose_clock_was_wrong_needs_nothing_but_the_right_time(m):
+    own = Clock(m.dir, "own")
+    own.set_wall(hours=m.clock.wall_ms / 3600000)
+    restart(m, "caller", clock=own)
+    wait_until("it works", lambda: works(m))
+    for hours in (1, -1, 365 * 24, -365 * 24):
+        own.set_wall(hours=hours + m.clock.wall_ms / 3600000)
+        m["caller"].http(URL)  # whatever comes of it
+        if abs(hours) > 1:
+            restart(m, "caller", clock=own)
+            wait_until("it names the clock", lambda: "clock is 365 days" in m["caller"].status()["link"]["problem"])
+            assert not works(m)
+        own.set_wall(hours=m.clock.wall_ms / 3600000)
+        wait_until(f"it works again after {hours} hours", lambda: works(m))
+    wait_until("it has its server again", lambda: m["caller"].status()["link"]["connected"])
+
+
+def test_certificates_of_a_server_whose_clock_was_a_day_ahead_do_no_harm(m):
+    own, web = Clock(m.dir, "server"), m["web"]
+    own.set_wall(hours=m.clock.wall_ms / 3600000)
+    m.server_process.stop()
+    m.start_server(env=own.env)
+    wait_until("it is connected", lambda: web.status()["link"]["connected"])
+    own.set_wall(hours=24 + m.clock.wall_ms / 3600000)
+    web.service("late", 8081, protocol="http").app("late", 8081, APP, NAME="late")
+    web.agent.popen.send_signal(signal.SIGHUP)
+    wait_until("the new service has a certificate", lambda: any(
+        "/sa/late" in c["identity"] and "serial" in c for c in json.loads(web.page("/certs")[1])["certificates"]))
+    own.set_wall(hours=m.clock.wall_ms / 3600000)
+    m.wait_service(m["caller"], "http://late:8081/")
+    wait_until("the other one works, too", lambda: works(m))
+
+
+def test_hosts_that_stay_away_and_requests_that_nobody_answers_are_dropped(m):
+    def names():
+        return {h["name"]: h["state"] for h in m.api("GET", "/v1/hosts")[1]["items"]}
+
+    def join(name, *argv):
+        host = m.hosts.get(name) or m.host(name)
+        return host.weft("join", "--name", name, *argv, env=m.clock.env).returncode
+    m.server_process.stop()
+    m.start_server(env=m.clock.env)
+    assert join("gone", m.token(removeAfter="2h")) == 0
+    assert join("asks", "--wait", "1ms", m.control.weft("token", "create", "--approval").stdout.strip()) == 8
+    m.clock.pass_time(hours=1)
+    assert names() == {"web": "active", "caller": "active", "gone": "active", "asks": "pending"}
+    m.clock.pass_time(hours=2)
+    wait_until("it is removed", lambda: "gone" not in names())
+    assert names()["asks"] == "pending"
+    m.clock.pass_time(hours=22)
+    wait_until("the request is dropped", lambda: "asks" not in names())
+    assert join("gone", "--again", m.token()) == 0  # it may come back

@@ -1,0 +1,156 @@
+"""Health checks by the agent: an instance that fails its own leaves every caller's rotation, and comes back."""
+
+import os
+import re
+import statistics
+import time
+
+import pytest
+from conftest import APP, Mesh
+from mesh import PATIENCE, PYTHON, wait_until
+
+URL = "http://web:8080/"
+
+
+@pytest.fixture(scope="module")
+def mesh():
+    with Mesh() as m:
+        m.server()
+        for name, check in (("a", "http /status/204"), ("b", "exec /usr/bin/test -e {}/well")):
+            h = m.host(name).settings(exec_checks="on").app("web", 8080, APP, NAME=name)
+            (h.dir / "well").touch()
+            h.service("web", 8080, protocol="http", check=check.format(h.dir), check_timeout="30s").join()  # a busy machine is no failure
+        m.host("shop").join()
+        m.wait_synced()
+        m.wait_apps(m["shop"], URL, "a", "b")
+        yield m
+
+
+def leaves(mesh, host):
+    """Make it unhealthy; how many seconds later its application was called last."""
+    shop, start = mesh["shop"], time.monotonic()
+    last = start
+    (host.dir / "well").unlink()
+    while time.monotonic() < last + 1 or "unhealthy" not in host.page("/status")[1]:
+        answer = shop.http(URL)
+        assert answer.status == 200, answer
+        if answer.json()["app"] == host.name:
+            last = time.monotonic()
+    return last - start
+
+
+def test_an_unhealthy_instance_leaves_the_rotation_without_a_compile(mesh):
+    shop, b = mesh["shop"], mesh["b"]
+    updates = shop.metric("weft_endpoint_updates_total")
+    try:
+        leaves(mesh, b)
+        mesh.wait_apps(shop, URL, "a")
+        assert shop.metric("weft_endpoint_updates_total") > updates
+        reason = "/usr/bin/test ended with exit code 1"
+        assert b.metric("weft_service_healthy", service="web") == 0
+        assert f"service is unhealthy, callers do not use it name=default/web: {reason}" in b.agent.text()
+        said = b.weft("status")
+        assert said.returncode == 1 and "unhealthy" in said.stdout and reason in said.stdout
+        wait_until("the server knows why", lambda: reason in mesh.control.weft("status").stdout)
+        row = next(x for x in mesh.api("GET", "/v1/hosts")[1]["items"] if x["name"] == "b")
+        assert row["withdrawn"] == [{"name": "default/web", "reason": reason}]
+    finally:
+        (b.dir / "well").touch()
+    mesh.wait_apps(shop, URL, "a", "b")
+    assert b.metric("weft_service_healthy", service="web") == 1
+
+
+def test_an_agent_that_starts_anew_withdraws_nothing(mesh):
+    a, shop = mesh["a"], mesh["shop"]
+    (mesh["b"].dir / "well").unlink()
+    try:
+        mesh.wait_apps(shop, URL, "a")
+        load = shop.load(URL)
+        a.start_agent("--replace")
+        load.wait_for(200)
+        seen = load.stop()
+        assert set(seen["statuses"]) == {"200"}, seen
+    finally:
+        (mesh["b"].dir / "well").touch()
+    mesh.wait_apps(shop, URL, "a", "b")
+
+
+def test_an_application_says_itself_how_it_is(mesh):
+    a = mesh["a"]
+    a.app("worker", 8090, APP, NAME="worker").service("worker", 8090, protocol="http", check="heartbeat 1h")
+    assert a.page("/reload", "POST")[0] == 200
+    url = "http://worker:8090/"
+    assert a.weft("heartbeat", "web").returncode == 7
+    mesh.wait_service(mesh["shop"], url, good=lambda x: x.status == 503)
+    assert a.weft("heartbeat", "worker").returncode == 0
+    mesh.wait_service(mesh["shop"], url)
+    assert a.weft("heartbeat", "default/worker", "--failure", "the queue is full").returncode == 0
+    mesh.wait_service(mesh["shop"], url, good=lambda x: x.status == 503)
+    assert "the queue is full" in a.weft("status").stdout
+    assert a.weft("heartbeat", "worker").returncode == 0
+
+
+REQUESTS = int(os.environ.get("WEFT_DRAIN_REQUESTS", 1000))  # 50000: the long form
+
+
+def test_a_drain_fails_no_request(mesh):
+    shop, a, b = mesh["shop"], mesh["a"], mesh["b"]
+    load, total, drains = shop.load(URL, threads=4), 0, 0
+    while total < REQUESTS:
+        one = (a, b)[drains % 2]
+        slow = one.start(f"slow-{drains}", "curl", "-sS", "--max-time", "60", f"http://{one.ip4}:8080/delay/1")
+        for said, want in ((one.weft("drain", "web", "--deadline", "60s"), "web is drained"), (one.weft("status"), "weft undrain default/web")):
+            assert said.returncode == 0 and want in said.stdout, said
+        assert '"/delay/1"' in slow.text()  # the drain has waited for it
+        before = load.seen()["apps"]
+        load.wait_for(100)
+        after = load.seen()["apps"]
+        assert after[one.name] <= before[one.name] + 4  # one of each thread may have been under way
+        assert one.weft("undrain", "web").returncode == 0
+        mesh.wait_apps(shop, URL, "a", "b")
+        total, drains = load.seen()["total"], drains + 1
+    seen = load.stop()
+    print(f"{seen['total']} requests, {drains} drains: {seen['statuses']}")
+    assert set(seen["statuses"]) == {"200"}, seen
+
+
+def test_what_is_left_at_the_deadline_is_closed(mesh):
+    a = mesh["a"]
+    a.app("echo", 9000, APP, MODE="echo").service("echo", 9000, protocol="tcp")
+    assert a.page("/reload", "POST")[0] == 200
+    wait_until("it is reached", lambda: mesh["shop"].tcp("echo:9000", send="x", first=0, until="x")["got"])
+    open_one = mesh["shop"].start("open", PYTHON, "-c", "import socket; print(socket.create_connection(('echo', 9000)).recv(1))")
+    wait_until("it is open", lambda: a.run("ss", "-Htn", "state", "established", "sport = :9000").stdout.strip())
+    said = a.weft("drain", "--all", "--deadline", "100ms")
+    assert said.returncode == 0 and "1 connections were still open" in said.stdout, said
+    open_one.popen.wait(PATIENCE)
+    assert a.http("http://127.0.0.1:15021/healthz/ready").status == 503  # for balancers
+    assert a.weft("undrain", "web").returncode == 7  # not by itself
+    a.start_agent("--replace")
+    assert "all services of this host are drained" in a.weft("status").stdout
+    assert a.weft("undrain", "--all").returncode == 0
+    mesh.wait_apps(mesh["shop"], URL, "a", "b")
+
+
+def test_the_server_drains_a_host(mesh):
+    control = mesh.control
+
+    def use(order, *more):
+        return control.weft("host", order, "b", *more)
+    assert use("drain", "nobody").returncode == 7
+    assert use("drain", "web", "--deadline", "soon").returncode == 4
+    assert use("drain", "web", "--deadline", "1h").returncode == 0
+    mesh.wait_apps(mesh["shop"], URL, "a")
+    wait_until("it is told", lambda: re.search("service default/web is (being )?drained", control.weft("status").stdout))
+    assert use("undrain").returncode == 0
+    mesh.wait_apps(mesh["shop"], URL, "a", "b")
+
+
+@pytest.mark.takes_long("WEFT_MEASURE")
+def test_how_long_that_takes(mesh):
+    seconds = []
+    for _ in range(int(os.environ["WEFT_MEASURE"]) * 10):
+        seconds.append(leaves(mesh, mesh["b"]))
+        (mesh["b"].dir / "well").touch()
+        mesh.wait_apps(mesh["shop"], URL, "a", "b")
+    print(f"from the failure to the last call: median {statistics.median(seconds):.2f} s, at most {max(seconds):.2f} s")
