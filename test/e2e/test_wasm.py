@@ -1,0 +1,209 @@
+"""WebAssembly extensions through a real agent: test/wasm/tester.c does what the header x-do says."""
+
+import base64
+import ctypes.util
+import hashlib
+import http.client
+import io
+import json
+import os
+import subprocess
+import tarfile
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+from mesh import PATIENCE, wait_until
+from test_standalone import ENTRY, Edge, apps, free_port  # noqa: F401 (a fixture)
+
+MODULE = Path(__file__).parents[2] / "build/tester.wasm"
+SDK = ("@solo-io/proxy-runtime@0.1.8", "assemblyscript@0.14.9")
+LOGIN = "Basic " + base64.b64encode(b"ann:secret").decode()
+CREDENTIAL = """apiVersion: weft/v1
+kind: Credential
+metadata: {name: images}
+spec: {registry: {username: ann, password: secret}}
+---
+"""
+PLUGIN = """apiVersion: extensions.istio.io/v1alpha1
+kind: WasmPlugin
+metadata: {{name: tester}}
+spec:
+  url: {url}
+{more}"""
+
+
+@pytest.fixture(scope="module", autouse=True)
+def engine():
+    if not ctypes.util.find_library("javascriptcoregtk-4.1") and os.environ.get("CI") != "true":
+        pytest.skip("the package libjavascriptcoregtk-4.1-0 is not installed")
+
+
+def plugin(url=f"file://{MODULE}", **more):
+    return PLUGIN.format(url=url, more="".join(f"  {name}: {json.dumps(value)}\n" for name, value in more.items()))
+
+
+def ask(port, do="", body=None, **headers):
+    """Status, headers and body; of the app that is what it saw."""
+    c = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)
+    try:
+        c.request("POST" if body else "GET", "/", body=body, headers={"Host": "x", "x-do": do, **headers})
+        r = c.getresponse()
+        return r.status, r.headers, r.read().decode()
+    finally:
+        c.close()
+
+
+@pytest.fixture
+def edge(tmp_path, apps):  # noqa: F811
+    e = Edge(tmp_path)
+    e.port = free_port()
+    e.write("services.d/main.ini", f"[listener main]\nbind = 127.0.0.1:{e.port}\nservice = app.test\n")
+    e.write("app.yaml", ENTRY.format(name="app", location="MESH_EXTERNAL", port=apps["a"], more=""))
+    yield e
+    e.stop()
+
+
+def test_a_module_edits_requests_and_answers_them(edge, apps):  # noqa: F811
+    edge.write("plugin.yaml", plugin())
+    edge.start()
+    status, headers, body = ask(edge.port, "property", **{"x-secret": "1"})
+    seen = {name.lower(): value for name, value in json.loads(body)["headers"]}
+    assert status == 200 and headers["x-seen"] == "yes" and seen["x-tested"] == "yes" and "x-secret" not in seen
+    assert seen["x-source"].startswith("127.0.0.1:")
+    status, headers, body = ask(edge.port, "deny")
+    assert (status, body, headers["x-weft"]) == (403, "no entry", "xy")
+    assert json.loads(ask(edge.port, body="hello")[2])["body"] == "hello!"
+    cluster = next(c["name"] for c in json.loads(edge.page("/clusters")[1])["clusters"] if "app.test" in c["name"])
+    status, _, body = ask(edge.port, "call", **{"x-cluster": cluster})
+    assert status == 200 and ["x-checked", "yes"] in json.loads(body)["headers"]
+    assert ask(edge.port, "call", **{"x-cluster": "none"})[0] == 401
+    assert "wasm_tester_requests 5" in edge.page("/metrics")[1]
+    status, _, body = ask(edge.port, "deny-body", "secret")  # its head has gone on to the application
+    assert (status, body) == (403, "not this body")
+
+
+def test_a_module_that_fails_ends_and_its_strategy_holds(edge):
+    edge.write("plugin.yaml", plugin())
+    edge.start()
+    assert ask(edge.port)[0] == 200
+    assert ask(edge.port, "loop")[0] == 503 == ask(edge.port)[0]  # FAIL_CLOSE
+    assert "processor time" in edge.log.read_text()
+    edge.write("plugin.yaml", plugin(failStrategy="FAIL_OPEN"))
+    edge.wait_revision(2)
+    assert "x-seen" in ask(edge.port)[1]
+    assert ask(edge.port, "trap")[0] == 200
+    status, headers, _ = ask(edge.port)
+    assert status == 200 and "x-seen" not in headers
+    edge.write("plugin.yaml", plugin(failStrategy="FAIL_RELOAD"))
+    edge.wait_revision(3)
+    assert ask(edge.port, "trap")[0] == 503
+    wait_until("it is there again", lambda: "x-seen" in ask(edge.port)[1] and ask(edge.port)[0] == 200)
+
+
+class Registry(BaseHTTPRequestHandler):
+    """A module as a file and in an image, for those who have fetched a token."""
+    protocol_version = "HTTP/1.1"
+    asked = []
+
+    def log_message(self, *_):
+        pass
+
+    def reply(self, status, body=b"", **headers):
+        self.send_response(status)
+        for name, value in headers.items():
+            self.send_header(name.replace("_", "-"), value)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_GET(self):
+        module = MODULE.read_bytes()
+        packed = io.BytesIO()
+        with tarfile.open(fileobj=packed, mode="w:gz") as tar:
+            member = tarfile.TarInfo("plugin.wasm")
+            member.size, member.mtime = len(module), 0
+            tar.addfile(member, io.BytesIO(module))
+        layer = self.server.layer = getattr(self.server, "layer", None) or packed.getvalue()
+        digest = "sha256:" + hashlib.sha256(layer).hexdigest()
+        here = f"http://{self.headers['Host']}"
+        self.asked.append(self.path)
+        if self.path == "/plain.wasm":
+            self.reply(200, module)
+        elif self.path == "/moved.wasm":
+            self.reply(302, Location="/plain.wasm")
+        elif self.path.startswith("/token?") and "private" in self.path and self.headers["Authorization"] != LOGIN:
+            self.reply(401)
+        elif self.path.startswith("/token?"):
+            self.reply(200, b'{"token": "let-me-in"}')
+        elif self.headers["Authorization"] != "Bearer let-me-in":
+            self.reply(401, WWW_Authenticate=f'Bearer realm="{here}/token",service="here"')
+        elif self.path in ("/v2/plugins/tester/manifests/v1", "/v2/private/tester/manifests/v1"):
+            kind = "application/vnd.docker.image.rootfs.diff.tar.gzip"
+            self.reply(200, json.dumps({"layers": [{"mediaType": kind, "digest": digest}]}).encode())
+        elif self.path in (f"/v2/plugins/tester/blobs/{digest}", f"/v2/private/tester/blobs/{digest}"):
+            self.reply(200, layer)
+        else:
+            self.reply(404)
+
+
+@pytest.fixture
+def registry():
+    Registry.asked = []
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Registry)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    yield f"127.0.0.1:{server.server_port}"
+    server.shutdown()
+    server.server_close()
+
+
+def test_modules_come_from_servers_and_stay_on_disk(edge, registry):
+    edge.write("plugin.yaml", plugin(f"http://{registry}/moved.wasm", sha256=hashlib.sha256(MODULE.read_bytes()).hexdigest()))
+    edge.start()
+    assert ask(edge.port, "deny")[0] == 403
+    edge.stop()
+    edge.start()
+    assert ask(edge.port, "deny")[0] == 403 and Registry.asked.count("/plain.wasm") == 1
+    edge.stop()
+    edge.start(WEFT_STATE_DIR="/dev/null/state")  # a disk that takes nothing
+    assert ask(edge.port, "deny")[0] == 403 and Registry.asked.count("/plain.wasm") == 2
+    edge.write("plugin.yaml", plugin(f"oci://{registry}/plugins/tester:v1"))
+    edge.wait_revision(2)
+    assert ask(edge.port, "deny")[0] == 403 and any(path.startswith("/token?service=here&scope=") for path in Registry.asked)
+    edge.write("plugin.yaml", plugin(f"oci://{registry}/private/tester:v1"))
+    edge.wait_revision(3)
+    assert ask(edge.port)[0] == 503
+    edge.write("plugin.yaml", CREDENTIAL + plugin(f"oci://{registry}/private/tester:v1", imagePullSecret="images"))
+    edge.wait_revision(4)
+    assert ask(edge.port, "deny")[0] == 403
+    edge.write("plugin.yaml", plugin(f"http://{registry}/plain.wasm", sha256="0" * 64))
+    edge.wait_revision(5)
+    assert ask(edge.port)[0] == 503
+    wait_until("the log tells", lambda: "has the SHA-256" in edge.log.read_text())
+
+
+@pytest.mark.takes_long("WASM")
+def test_a_module_of_a_public_sdk_runs(edge):
+    where = MODULE.parent / "npm-wasm"
+    run = dict(cwd=where, check=True, capture_output=True, timeout=180)
+    where.mkdir(exist_ok=True)
+    subprocess.run(["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", ".", *SDK], **run)
+    (where / "sdk.ts").write_text((MODULE.parents[1] / "test/wasm/sdk.ts").read_text())
+    subprocess.run(["node", "node_modules/assemblyscript/bin/asc", "sdk.ts", "-b", "sdk.wasm", "--use", "abort=abort_proc_exit", "--optimize"], **run)
+    edge.write("plugin.yaml", plugin(f"file://{where}/sdk.wasm", pluginName="sdk", pluginConfig={"hello": 1}))
+    edge.start()
+    status, headers, body = ask(edge.port)
+    assert status == 200 and headers["x-seen"] == "yes" and ["x-tested", '{"hello":1}'] in json.loads(body)["headers"]
+    assert ask(edge.port, "deny")[::2] == (403, "no entry")
+    wait_until("it logs", lambda: "sdk was here" in edge.log.read_text())
+
+
+def test_a_module_calls_a_service_that_its_host_has_never_called(m, clean):
+    m.apply(plugin(selector={"matchLabels": {"app": "bank"}}, match=[{"mode": "SERVER"}]))
+    cluster = "outbound|8080||web.default.svc.cluster.local"
+    assert cluster not in m["vault"].page("/clusters")[1]
+    answer = wait_until("the module is there", lambda: [a for a in m["client"].many("http://bank:8081/", 1, headers={"x-do": "call", "x-cluster": cluster})
+                                                        if "x-checked" in a.body])[0]
+    assert answer.status == 200 and answer.headers["x-seen"] == "yes"
+    assert cluster in m["vault"].page("/clusters")[1]
