@@ -18,6 +18,7 @@ BEGIN {
     layers("mesh pki store proxy/wire proxy/telemetry proxy/http cmd cmd/server") # weft explain judges by the functions of the proxy
     layers("mesh pki proxy cmd cmd/agent/capture cmd/agent")
     layers("mesh proxy/wire cmd cmd/ctl")
+    layers("mesh/base proxy/wire cmd/xds")
     # The table of commands names those of all three programs.
     may["cmd"] = may["cmd"] " cmd/server cmd/agent cmd/ctl"
 

@@ -8,7 +8,7 @@
 #include "cmd/agent/agent.h"
 #include "cmd/agent/grpc_files.h"
 #include "cmd/agent/xds_grpc.h"
-#include "cmd/agent/xds_server.h"
+#include "cmd/xds/xds_server.h"
 #include "mesh/base/log.h"
 #include "mesh/base/mem.h"
 #include "proxy/wire/serve.h"

@@ -10,7 +10,7 @@
  */
 #pragma once
 
-#include "cmd/agent/xds_stream.h"
+#include "cmd/xds/xds_stream.h"
 #include "mesh/snapshot/snapshot.h"
 
 /* Who asks. */

@@ -2,7 +2,7 @@
  * read, and is said once: a second look at the same resources finds nothing to say. */
 #include <stdlib.h>
 
-#include "cmd/agent/xds_stream.h"
+#include "cmd/xds/xds_stream.h"
 #include "mesh/base/protobuf.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

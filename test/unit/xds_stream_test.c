@@ -1,5 +1,5 @@
 /* The discovery protocol between a client and the agent, message by message. */
-#include "cmd/agent/xds_stream.h"
+#include "cmd/xds/xds_stream.h"
 
 #include "mesh/base/protobuf.h"
 #include "test/test.h"

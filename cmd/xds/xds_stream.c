@@ -1,4 +1,4 @@
-#include "cmd/agent/xds_stream.h"
+#include "cmd/xds/xds_stream.h"
 
 #include "mesh/base/arena.h"
 #include "mesh/base/hash.h"

@@ -8,7 +8,7 @@
  */
 #pragma once
 
-#include "cmd/agent/xds_stream.h"
+#include "cmd/xds/xds_stream.h"
 #include "mesh/base/addr.h"
 
 #define XDS_SERVER_NAMES 16384u /* past it a call ends with RESOURCE_EXHAUSTED */

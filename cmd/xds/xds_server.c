@@ -1,4 +1,4 @@
-#include "cmd/agent/xds_server.h"
+#include "cmd/xds/xds_server.h"
 
 #include <errno.h>
 #include <sys/socket.h>
