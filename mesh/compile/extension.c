@@ -247,12 +247,11 @@ static bool shows_certificates(const struct candidate *c)
 
 void compile_extensions(struct compiler *b, const struct local_service *s, struct listener *l)
 {
-    if (b->extension_count == 0 || l->protocol == APP_TCP)
-        return;
     for (size_t i = 0; i < b->extension_count; i++) {
         struct candidate *c = &b->extensions[i];
+        bool sees_bytes = c->wasm && c->wasm->type == PLUGIN_NETWORK;
 
-        if (!is_for(b, c, s) || !matches(c, l))
+        if ((l->protocol == APP_TCP && !sees_bytes) || !is_for(b, c, s) || !matches(c, l))
             continue;
         if (!l->extensions)
             l->extensions = ARENA_ARRAY(&l->part.arena, b->extension_count, struct extension *);

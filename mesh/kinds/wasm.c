@@ -85,7 +85,7 @@ static const struct field_value fail_values[] = {
 static const struct field_value type_values[] = {
     SCHEMA_VALUE("UNSPECIFIED_PLUGIN_TYPE", PLUGIN_UNSPECIFIED),
     SCHEMA_VALUE("HTTP", PLUGIN_HTTP),
-    {"NETWORK", PLUGIN_NETWORK, FIELD_NOT_YET, NULL, 0},
+    {"NETWORK", PLUGIN_NETWORK, 0, NULL, 0},
     {.name = NULL},
 };
 

@@ -14,7 +14,7 @@ static void add_extensions(struct filter_list *list, const struct listener *l, e
                            enum filter_kind kind)
 {
     for (size_t i = 0; i < l->extension_count; i++) {
-        if (l->extensions[i]->phase >= from && l->extensions[i]->phase <= to)
+        if (l->extensions[i]->phase >= from && l->extensions[i]->phase <= to && !l->extensions[i]->module.is_network)
             add(list, kind, l->extensions[i], 1);
     }
 }

@@ -17,6 +17,7 @@
 #include "proxy/http/route.h"
 #include "proxy/downstream/origdst.h"
 #include "proxy/downstream/tunnel.h"
+#include "proxy/downstream/wasm_relay.h"
 #include "proxy/wire/proxy_header.h"
 #include "proxy/wire/sniff.h"
 #include "proxy/wire/tls.h"
@@ -32,9 +33,12 @@ enum {
 
 typedef enum conn_state step_fn(struct conn *c);
 
-static step_fn on_accept, on_header, on_park, on_sniff, on_handshake, on_labels, on_http, on_tunnel, on_closed;
+static step_fn on_accept, on_header, on_park, on_sniff, on_handshake, on_labels, on_extend, on_http, on_tunnel, on_flush, on_closed;
 
 #define TO(state) BIT(CONN_##state)
+
+#define EXTEND_MS         30000 /* for modules to let a connection go on */
+#define EXTEND_SILENCE_MS 1000  /* at least, for first bytes: behind a module a wrong guess cannot be taken back */
 
 /* clang-format off */
 static const struct {
@@ -49,8 +53,10 @@ static const struct {
     [CONN_SNIFF]     = {"sniff",     on_sniff,     TO(PARK) | TO(HANDSHAKE) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_SNIFF_MS},
     [CONN_HANDSHAKE] = {"handshake", on_handshake, TO(LABELS) | TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_HANDSHAKE_MS},
     [CONN_LABELS]    = {"labels",    on_labels,    TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED),   LIMIT_HANDSHAKE_MS},
-    [CONN_HTTP]      = {"http",      on_http,      TO(CLOSED),                                       0},
-    [CONN_TUNNEL]    = {"tunnel",    on_tunnel,    TO(SNIFF) | TO(CLOSED),                           0},
+    [CONN_EXTEND]    = {"extend",    on_extend,    TO(HTTP) | TO(TUNNEL) | TO(CLOSED),               EXTEND_MS},
+    [CONN_HTTP]      = {"http",      on_http,      TO(FLUSH) | TO(CLOSED),                           0},
+    [CONN_TUNNEL]    = {"tunnel",    on_tunnel,    TO(SNIFF) | TO(FLUSH) | TO(CLOSED),               0},
+    [CONN_FLUSH]     = {"flush",     on_flush,     TO(CLOSED),                                       LIMIT_WRITE_STALL_MS},
     [CONN_CLOSED]    = {"closed",    on_closed,    0,                                                0},
 };
 /* clang-format on */
@@ -458,6 +464,68 @@ static enum conn_state on_handshake(struct conn *c)
     return alpn_find(tls_alpn(c->io.tls)).has_labels ? CONN_LABELS : by_alpn(c);
 }
 
+/* ---- modules that see its bytes ---- */
+
+static struct stream_info info_of(struct conn *c)
+{
+    return (struct stream_info){.client = &c->client.info,
+                                .rules = c->snap->root,
+                                .listener = c->client.info.listener,
+                                .started_ms = c->started_ms,
+                                .started_wall_ms = c->started_wall_ms,
+                                .grpc_status = -1};
+}
+
+/* CONN_EXTEND comes between, on every way to a codec or a tunnel; not to one that the policies are about to refuse. */
+static enum conn_state by_modules(struct conn *c, enum conn_state next)
+{
+    const struct listener *l = c->client.info.listener;
+    struct stream_info info;
+
+    if ((next != CONN_HTTP && next != CONN_TUNNEL) || c->relay || !wasm_relay_is_needed(l))
+        return next;
+    info = info_of(c);
+    if (next == CONN_TUNNEL && !authorize(l->policies, l->policy_count, &info, NULL, NULL))
+        return next;
+    c->relay = wasm_relay_open(c->client.worker, &info, &c->io, &c->first, N_GO);
+    c->relays_http = next == CONN_HTTP;
+    c->first_eof = c->is_guess = false;
+    return CONN_EXTEND;
+}
+
+static enum outcome relay_outcome(const struct conn *c)
+{
+    return c->relay ? wasm_relay_outcome(c->relay) : OUTCOME_NONE;
+}
+
+static enum conn_state on_extend(struct conn *c)
+{
+    if (relay_outcome(c) != OUTCOME_NONE)
+        return end(c, relay_outcome(c));
+    switch (wasm_relay_state(c->relay)) {
+    case WASM_RELAY_OPENING:
+        break;
+    case WASM_RELAY_OPEN:
+        return c->relays_http ? CONN_HTTP : CONN_TUNNEL;
+    case WASM_RELAY_OVER:
+        return end(c, OUTCOME_CLIENT_GONE);
+    }
+    return c->timed_out ? end(c, OUTCOME_EXTENSION_FAILED) : CONN_EXTEND;
+}
+
+/* The codec or the tunnel is over. */
+static enum conn_state finish(struct conn *c, enum outcome why)
+{
+    enum conn_state next = end(c, why);
+
+    return c->relay ? CONN_FLUSH : next;
+}
+
+static enum conn_state on_flush(struct conn *c)
+{
+    return c->timed_out || wasm_relay_state(c->relay) == WASM_RELAY_OVER ? CONN_CLOSED : CONN_FLUSH;
+}
+
 /* ---- at work ---- */
 
 static void on_stream(void *owner, struct stream *s)
@@ -557,19 +625,25 @@ static void change_to_http2(struct conn *c)
 
 static enum conn_state on_http(struct conn *c)
 {
+    if (relay_outcome(c) != OUTCOME_NONE)
+        return finish(c, relay_outcome(c));
     if (c->speaks_http2)
         change_to_http2(c);
     if (!c->child_done)
         return CONN_HTTP;
-    return end(c, c->client.codec->failure ? client_broken_protocol(&c->client) : OUTCOME_TUNNEL_DONE);
+    return finish(c, c->client.codec->failure ? client_broken_protocol(&c->client) : OUTCOME_TUNNEL_DONE);
 }
 
 static enum conn_state on_tunnel(struct conn *c)
 {
+    if (relay_outcome(c) != OUTCOME_NONE) {
+        c->tunnel->info.outcome = relay_outcome(c); /* it has only seen its client go */
+        return finish(c, relay_outcome(c));
+    }
     if (!c->child_done)
         return CONN_TUNNEL;
     if (!c->tunnel->is_returned)
-        return end(c, OUTCOME_TUNNEL_DONE);
+        return finish(c, OUTCOME_TUNNEL_DONE);
     c->child_done = false;
     tunnel_give_back(c->tunnel, &c->io, &c->task, 0, &c->first);
     c->was_refused_silent = c->first.n == 0;
@@ -641,12 +715,9 @@ static void join_drain(struct conn *c)
     draining_enter(d, port);
 }
 
-static void close_conn(struct conn *c)
+/* Its codec with the exchanges, or its tunnel. */
+static void close_inside(struct conn *c)
 {
-    struct worker *w = c->client.worker;
-
-    log_end(c);
-    worker_unpark(&c->park);
     if (c->client.codec)
         codec_close(c->client.codec);
     while (!list_is_empty(&c->client.exchanges))
@@ -656,6 +727,17 @@ static void close_conn(struct conn *c)
         tunnel_close(c->tunnel);
     else if (outcome_is_error(c->outcome))
         log_refusal(c);
+}
+
+static void close_conn(struct conn *c)
+{
+    struct worker *w = c->client.worker;
+
+    log_end(c);
+    worker_unpark(&c->park);
+    if (c->state != CONN_FLUSH)
+        close_inside(c);
+    wasm_relay_close(c->relay);
     if (outcome_is_error(c->outcome))
         stat_add(&w->live.refused, 1);
     io_close(&c->io);
@@ -705,6 +787,8 @@ static int64_t sniff_limit(struct conn *c)
     if (c->first.n == 0 && l->protocol != APP_HTTP && !l->reads_sni && !(hello_may_come && l->mtls == MTLS_STRICT))
         silence = speakers_silence_ms(&c->client.worker->proxy->speakers, &service, l->protocol == APP_TCP,
                                       hello_may_come ? &c->peer : NULL);
+    if (silence > 0 && wasm_relay_is_needed(l))
+        silence = MAX(silence, EXTEND_SILENCE_MS);
     c->may_be_silent = silence > 0 && (most == 0 || silence < most);
     return c->may_be_silent ? silence : most;
 }
@@ -723,7 +807,12 @@ static void enter(struct conn *c, enum conn_state next)
         c->state = next;
         return;
     }
-    c->state = next;
+    if (next == CONN_FLUSH) {
+        close_inside(c);
+        c->client.codec = NULL;
+        wasm_relay_finish(c->relay);
+    }
+    c->state = next = by_modules(c, next);
     c->timed_out = false;
     timer_stop(&c->timer);
     limit_ms = next == CONN_SNIFF ? sniff_limit(c) : steps[next].limit_ms;
@@ -919,6 +1008,7 @@ void conns_revoke(struct worker *w)
         struct conn *c = CONTAINER(at, struct conn, link);
 
         if (is_revoked(&c->io) || (c->client.codec && is_revoked(&c->client.codec->io)) ||
+            (c->relay && is_revoked(wasm_relay_client(c->relay))) ||
             (c->tunnel && (is_revoked(&c->tunnel->down) || is_revoked(&c->tunnel->up))))
             abort_conn(c, OUTCOME_EJECTED);
     }

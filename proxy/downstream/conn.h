@@ -16,6 +16,7 @@
 #include "proxy/wire/http2.h"
 
 struct tunnel;
+struct wasm_relay;
 
 enum conn_state {
     CONN_ACCEPT,
@@ -24,8 +25,10 @@ enum conn_state {
     CONN_SNIFF,
     CONN_HANDSHAKE,
     CONN_LABELS, /* the client says who it is */
+    CONN_EXTEND, /* modules of type NETWORK decide whether it goes on */
     CONN_HTTP,
     CONN_TUNNEL,
+    CONN_FLUSH, /* its last bytes pass these modules */
     CONN_CLOSED,
     CONN_STATES
 };
@@ -49,6 +52,7 @@ struct conn {
     bool is_guess;      /* it was silent when its protocol was decided on */
     bool was_refused_silent; /* by policy: it has LIMIT_SNIFF_MS to show what it is */
     bool speaks_http2; /* its preface has come */
+    bool relays_http;  /* what follows CONN_EXTEND */
     bool aborted;
     bool has_header; /* the PROXY protocol's, and it was read */
     bool is_admitted; /* it counts for its address */
@@ -57,6 +61,7 @@ struct conn {
     struct http1 http1;
     struct http2 *http2; /* one of the two is the client's codec */
     struct tunnel *tunnel;
+    struct wasm_relay *relay; /* has the client's io; NULL: there is no such module */
     int64_t started_ms, started_wall_ms;
 };
 

@@ -12,9 +12,10 @@
 
     const OK = 0, NOT_FOUND = 1, BAD_ARGUMENT = 2, PARSE_FAILURE = 4, BAD_MEMORY = 6, CAS_MISMATCH = 8, UNIMPLEMENTED = 12;
     const WASI_BAD_FILE = 8, WASI_FAULT = 21, WASI_INVALID = 28, WASI_NO_SYSTEM_CALL = 52, WASI_UNSUPPORTED = 58;
-    const START = 1, REQUEST_HEADERS = 2, REQUEST_BODY = 3, RESPONSE_HEADERS = 4, RESPONSE_BODY = 5, CALL_ENDED = 6, END = 7;
+    const START = 1, REQUEST_HEADERS = 2, REQUEST_BODY = 3, RESPONSE_HEADERS = 4, RESPONSE_BODY = 5, CALL_ENDED = 6, END = 7,
+          CONNECTION = 8, DOWNSTREAM_DATA = 9, UPSTREAM_DATA = 10;
     const STARTED = 1, FAILED = 2, ACTION = 3, CONTINUE = 4, CLOSE = 5, REPLY = 6, HEADERS = 7, BODY = 8, LOG = 9, CALL = 10, METRIC = 11,
-          TICK = 12;
+          TICK = 12, PASS = 13;
     const ROOT = 1;
     const MEMORY_MAX = 512 << 20; /* bytes of a module */
 
@@ -204,12 +205,13 @@
 
     /* ---- contexts ---- */
 
-    /* The plugin itself, or a request. */
+    /* The plugin itself, a request or a connection. */
     class Context {
         constructor(id) {
             this.id = id;
             this.maps = [];    /* headers of the request, [1] its trailers, [2] headers of the response, [3] its trailers */
             this.bodies = [];  /* of the request, of the response */
+            this.lanes = null; /* of a connection, whose two directions are in `bodies`: how many bytes came, and whether the last */
             this.changed = 0;  /* bits: of maps, and from 8 on of bodies */
             this.resumed = 0;  /* bits: request, response */
             this.closed = 0;
@@ -226,7 +228,20 @@
     let configuration = new Uint8Array(0), answer = null, environment = [], logLevel = 2, rootId = '', lastCall = 0, lastTime = 0;
     const shared = new Map(), metrics = [], metricsByName = new Map();
 
-    function tell(context) {
+    function tellConnection(context) {
+        context.lanes.forEach((lane, i) => {
+            if (!(context.resumed & (1 << i)))
+                return;
+            order(PASS, context.id, i, '', context.bodies[i], [], lane.isLast, [], BigInt(lane.count));
+            context.bodies[i] = new Uint8Array(0);
+            lane.count = 0;
+        });
+        if (context.closed)
+            order(CLOSE, context.id, 0);
+        context.resumed = context.closed = 0;
+    }
+
+    function tellRequest(context) {
         for (let i = 0; i < 4; i++) {
             if (context.changed & (1 << i))
                 order(HEADERS, context.id, i, '', '', context.maps[i]);
@@ -260,7 +275,7 @@
         for (const context of ended.splice(0))
             finish(context);
         for (const context of touched)
-            tell(context);
+            (context.lanes ? tellConnection : tellRequest)(context);
         touched.clear();
         for (const m of metrics) {
             if (m.isNew)
@@ -331,11 +346,15 @@
         touched.add(current);
         return current.maps[id];
     }
+    /* Buffers and streams 0 and 1 are those of a request, 2 and 3 those of a connection. */
+    function isOfCurrent(id) {
+        return id >>> 1 === (current.lanes ? 1 : 0);
+    }
     function bodyOf(id) {
         id >>>= 0;
         if (id > 8)
             throw badArgument;
-        const found = id < 2 ? current.bodies[id] : id === 4 ? answer && answer.body : id === 6 ? new Uint8Array(0) : id === 7 ? configuration : null;
+        const found = isOfCurrent(id) ? current.bodies[id & 1] : id === 4 ? answer && answer.body : id === 6 ? new Uint8Array(0) : id === 7 ? configuration : null;
         if (!found)
             throw notFound;
         return found;
@@ -380,7 +399,7 @@
         },
         proxy_set_buffer_bytes(id, start, size, at, n) {
             const old = bodyOf(id), added = getBytes(at, n);
-            if (id > 1)
+            if (!isOfCurrent(id))
                 return BAD_ARGUMENT;
             start = Math.min(start >>> 0, old.length);
             const rest = old.subarray(Math.min(start + (size >>> 0), old.length));
@@ -388,7 +407,7 @@
             made.set(old.subarray(0, start));
             made.set(added, start);
             made.set(rest, start + added.length);
-            current.bodies[id] = made;
+            current.bodies[id & 1] = made;
             current.changed |= 256 << id;
             touched.add(current);
             return OK;
@@ -441,9 +460,9 @@
             type >>>= 0;
             if (type > 3)
                 return BAD_ARGUMENT;
-            if (type > 1)
+            if (!isOfCurrent(type))
                 return UNIMPLEMENTED;
-            current.resumed |= 1 << type;
+            current.resumed |= 1 << (type & 1);
             touched.add(current);
             return OK;
         },
@@ -705,6 +724,36 @@
         }, (asksForAttributes ? 16 : 0) | (on.proxy_on_done || on.proxy_on_log || on.proxy_on_delete ? 32 : 0));
     }
 
+    function showConnection(context, event) {
+        const i = event.kind === UPSTREAM_DATA ? 1 : 0, onData = i ? on.proxy_on_upstream_data : on.proxy_on_downstream_data;
+        let action;
+        if (event.kind === CONNECTION) {
+            context.lanes = [{count: 0, isLast: 0}, {count: 0, isLast: 0}];
+            context.bodies = [new Uint8Array(0), new Uint8Array(0)];
+            action = on.proxy_on_new_connection ? on.proxy_on_new_connection(context.id) : 0;
+        } else {
+            const kept = context.bodies[i], all = new Uint8Array(kept.length + event.body.length);
+            all.set(kept);
+            all.set(event.body, kept.length);
+            context.bodies[i] = all;
+            context.lanes[i].count += event.body.length;
+            context.lanes[i].isLast = event.number;
+            action = onData ? onData(context.id, all.length, event.number) : 0;
+        }
+        if (action === 0)
+            context.resumed |= 1 << i;
+        touched.add(context);
+        return action;
+    }
+
+    function closeConnection(context) {
+        const LOCAL = 1, REMOTE = 2;
+        [on.proxy_on_downstream_connection_close, on.proxy_on_upstream_connection_close].forEach((onClose, i) => {
+            if (onClose)
+                onClose(context.id, context.lanes[i].isLast ? REMOTE : LOCAL);
+        });
+    }
+
     function dispatch(event) {
         if (event.kind === START) {
             if (module === null)
@@ -730,6 +779,8 @@
         if (event.attributes !== null)
             context.attributes = event.attributes;
         if (event.kind === END) {
+            if (context.lanes)
+                closeConnection(context);
             context.isEnding = true;
             if (!on.proxy_on_done || on.proxy_on_done(event.context)) {
                 context.isEnding = false;
@@ -738,7 +789,9 @@
             tellAll();
             return;
         }
-        if (event.kind in headerEvents) {
+        if (event.kind === CONNECTION || event.kind === DOWNSTREAM_DATA || event.kind === UPSTREAM_DATA) {
+            action = showConnection(context, event);
+        } else if (event.kind in headerEvents) {
             const [name, list] = headerEvents[event.kind];
             context.maps[list] = event.fields;
             if (on[name])

@@ -34,6 +34,9 @@ enum wasm_event {
     WASM_CALL_ENDED, /* of the root; number: the call's; fields, body, more_fields: the answer;
                         without fields there is none */
     WASM_END,        /* the request is over; no WASM_ACTION follows */
+    WASM_CONNECTION,      /* a new one, in place of a request; WASM_PASS lets it go on */
+    WASM_DOWNSTREAM_DATA, /* body: the next bytes of the client; number: WASM_LAST or 0. The process keeps those that do not pass */
+    WASM_UPSTREAM_DATA,   /* the same of those for the client */
 };
 
 enum { WASM_LAST = 1 /* nothing follows */, WASM_TRAILERS = 2 /* but these */ };
@@ -66,6 +69,8 @@ enum wasm_order {
                 */
     WASM_METRIC, /* number: 0 counter, 1 gauge; text: name; value */
     WASM_TICK,   /* number: ms between calls of proxy_on_tick, 0 for none; for the process itself */
+    WASM_PASS,   /* of a connection. number: 0 from the client, 1 to it; body: goes on in place of the next `value` bytes; more:
+                    WASM_LAST or 0 */
 };
 
 #define WASM_NO_GRPC UINT32_MAX

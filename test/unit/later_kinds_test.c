@@ -131,7 +131,7 @@ TEST(wasm_plugin)
     check_taken(WP("  url: https://a.b/c.wasm\n  phase: AUTHZ\n  failStrategy: FAIL_OPEN\n"
                    "  vmConfig: {env: [{name: A, value: b}, {name: H, valueFrom: HOST}]}\n"
                    "  match: [{mode: SERVER, ports: [{number: 80}]}]\n"), false);
-    check_taken(WP("  url: a.b/c\n  type: NETWORK\n"), true);
+    check_taken(WP("  url: a.b/c\n  type: NETWORK\n"), false);
     check_wrong(WP("  phase: AUTHN\n"), FIND_REQUIRED, 1, "url is required");
     check_wrong(WP("  url: ftp://a.b/c\n"), FIND_VALUE, 1, "\"ftp://a.b/c\": a URL begins with oci, http, https or file://");
     check_wrong(WP("  url: a.b/c\n  vmConfig:\n    env:\n    - name: A\n      valueFrom: HOST\n      value: b\n"),

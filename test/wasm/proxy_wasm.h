@@ -9,7 +9,7 @@
 #define IMPORT(name) __attribute__((import_module("env"), import_name(#name))) name
 
 enum { REQUEST_HEADERS = 0, RESPONSE_HEADERS = 2, CALL_HEADERS = 6 };
-enum { REQUEST_BODY = 0, RESPONSE_BODY = 1, CALL_BODY = 4, PLUGIN_CONFIGURATION = 7 };
+enum { REQUEST_BODY = 0, RESPONSE_BODY = 1, DOWNSTREAM = 2, UPSTREAM = 3, CALL_BODY = 4, PLUGIN_CONFIGURATION = 7 };
 enum { CONTINUE = 0, PAUSE = 1 };
 
 uint32_t IMPORT(proxy_log)(uint32_t level, const char *text, size_t n);
@@ -34,6 +34,7 @@ uint32_t IMPORT(proxy_http_call)(const char *cluster, size_t cluster_n, const vo
                                  uint32_t *id);
 uint32_t IMPORT(proxy_set_effective_context)(uint32_t context);
 uint32_t IMPORT(proxy_continue_stream)(uint32_t stream);
+uint32_t IMPORT(proxy_close_stream)(uint32_t stream);
 uint32_t IMPORT(proxy_set_tick_period_milliseconds)(uint32_t ms);
 uint32_t IMPORT(proxy_get_shared_data)(const char *key, size_t key_n, char **value, size_t *n,
                                        uint32_t *cas);

@@ -1,7 +1,8 @@
-/* A module for tests: it does what the header x-do of a request says. */
+/* A module for tests: it does what the header x-do of a request says, or the first word of what a client sends. */
 #include "proxy_wasm.h"
 
-static uint32_t requests, waiting;
+static uint32_t requests, waiting, paused;
+static int refuses;
 
 void EXPORT(proxy_abi_version_0_2_1)(void);
 void EXPORT(proxy_abi_version_0_2_1)(void)
@@ -19,6 +20,7 @@ uint32_t EXPORT(proxy_on_configure)(uint32_t context, size_t n)
     proxy_define_metric(0, TEXT("tester_requests"), &requests);
     if (is_text(text, n, TEXT("{\"tick\":true}")))
         proxy_set_tick_period_milliseconds(10);
+    refuses = is_text(text, n, TEXT("{\"refuse\":true}"));
     return !is_text(text, n, TEXT("{\"bad\":true}"));
 }
 
@@ -28,6 +30,8 @@ void EXPORT(proxy_on_tick)(uint32_t context)
     (void)context;
     proxy_set_tick_period_milliseconds(0);
     proxy_log(2, TEXT("tick"));
+    if (paused && proxy_set_effective_context(paused) == 0)
+        proxy_continue_stream(DOWNSTREAM);
 }
 
 /* Two fields of a call, as the ABI packs them. */
@@ -128,4 +132,75 @@ uint32_t EXPORT(proxy_on_response_headers)(uint32_t context, uint32_t count, uin
     used = 0;
     proxy_add_header_map_value(RESPONSE_HEADERS, TEXT("x-seen"), TEXT("yes"));
     return CONTINUE;
+}
+
+/* ---- as a module of type NETWORK ---- */
+
+static int begins_with(uint32_t buffer, const char *word, size_t n)
+{
+    char *text = 0;
+    size_t size = 0;
+
+    used = 0;
+    proxy_get_buffer_bytes(buffer, 0, n, &text, &size);
+    return is_text(text, size, word, n);
+}
+
+uint32_t EXPORT(proxy_on_new_connection)(uint32_t context);
+uint32_t EXPORT(proxy_on_new_connection)(uint32_t context)
+{
+    char *source = 0;
+    size_t n = 0;
+
+    (void)context;
+    used = 0;
+    if (!refuses)
+        return CONTINUE;
+    proxy_get_property(TEXT("source\0address"), &source, &n);
+    proxy_log(2, source, n);
+    proxy_close_stream(DOWNSTREAM);
+    return PAUSE;
+}
+
+uint32_t EXPORT(proxy_on_downstream_data)(uint32_t context, size_t n, uint32_t is_end);
+uint32_t EXPORT(proxy_on_downstream_data)(uint32_t context, size_t n, uint32_t is_end)
+{
+    if (begins_with(DOWNSTREAM, TEXT("trap")))
+        __builtin_trap();
+    if (begins_with(DOWNSTREAM, TEXT("close"))) {
+        proxy_close_stream(DOWNSTREAM);
+        return PAUSE;
+    }
+    if (begins_with(DOWNSTREAM, TEXT("later"))) {
+        paused = context;
+        proxy_set_tick_period_milliseconds(10);
+        return PAUSE;
+    }
+    if (begins_with(DOWNSTREAM, TEXT("whole"))) {
+        if (!is_end)
+            return PAUSE;
+        proxy_set_buffer_bytes(DOWNSTREAM, n, 0, TEXT("!"));
+    }
+    if (begins_with(DOWNSTREAM, TEXT("GET /")))
+        proxy_set_buffer_bytes(DOWNSTREAM, 5, 0, TEXT("bytes/300000"));
+    return CONTINUE;
+}
+
+uint32_t EXPORT(proxy_on_upstream_data)(uint32_t context, size_t n, uint32_t is_end);
+uint32_t EXPORT(proxy_on_upstream_data)(uint32_t context, size_t n, uint32_t is_end)
+{
+    (void)context;
+    (void)n;
+    (void)is_end;
+    if (begins_with(UPSTREAM, TEXT("ping")))
+        proxy_set_buffer_bytes(UPSTREAM, 0, 4, TEXT("pong"));
+    return CONTINUE;
+}
+
+void EXPORT(proxy_on_downstream_connection_close)(uint32_t context, uint32_t peer);
+void EXPORT(proxy_on_downstream_connection_close)(uint32_t context, uint32_t peer)
+{
+    (void)context;
+    if (peer == 2)
+        proxy_log(2, TEXT("the client has closed"));
 }
