@@ -254,7 +254,7 @@ static int open_address(struct xds *x, const struct xds_server_options *o, struc
 struct xds *xds_new(struct agent *a, struct err *err)
 {
     struct xds *x = MEM_NEW(struct xds);
-    const struct xds_server_options o = {.find = find, .arg = x};
+    const struct xds_server_options o = {.clients = "a gRPC program", .find = find, .arg = x};
     char dir[4096];
 
     x->agent = a;

@@ -2,6 +2,7 @@
 
 #include "cmd/agent/xds_rules.h"
 #include "mesh/base/protobuf.h"
+#include "mesh/snapshot/retry_word.h"
 
 #define BY_AGENT   "agent|" /* clusters whose endpoint is a virtual address */
 #define WEIGHT_MAX (1u << 30) /* of all localities of a priority together; clients add them up in 32 bits */
@@ -148,27 +149,12 @@ static void write_match(struct buf *out, const struct route_match *m)
 /* Connections that fail, and streams that are refused, gRPC tries again in any case. */
 static void write_retries(struct buf *out, const struct retry_policy *r)
 {
-    static const struct {
-        unsigned on;
-        struct str word;
-    } words[] = {
-        {RETRY_GRPC_CANCELLED,   STR_INIT("cancelled")         },
-        {RETRY_GRPC_DEADLINE,    STR_INIT("deadline-exceeded") },
-        {RETRY_GRPC_INTERNAL,    STR_INIT("internal")          },
-        {RETRY_GRPC_RESOURCE,    STR_INIT("resource-exhausted")},
-        {RETRY_GRPC_UNAVAILABLE, STR_INIT("unavailable")       },
-    };
+    const unsigned statuses = RETRY_GRPC_CANCELLED | RETRY_GRPC_DEADLINE | RETRY_GRPC_INTERNAL | RETRY_GRPC_RESOURCE | RETRY_GRPC_UNAVAILABLE;
     struct buf list;
     size_t at;
 
     buf_init(&list, 256);
-    for (size_t i = 0; i < COUNT(words); i++) {
-        if (!(r->on & words[i].on))
-            continue;
-        if (list.n)
-            buf_addc(&list, ',');
-        buf_add(&list, words[i].word);
-    }
+    retry_words_print(r->on & statuses, &list);
     if (r->attempts && list.n) {
         at = protobuf_begin(out, 9);
         protobuf_text(out, 1, buf_str(&list));
@@ -515,6 +501,7 @@ enum xds_found xds_grpc_find(const struct xds_view *v, enum xds_type type, struc
         return find_cluster(v, name, out);
     case XDS_ENDPOINTS:
         return find_endpoints(v, name, out);
+    case XDS_SECRET: /* gRPC reads certificates from files */
     case XDS_TYPES:
         break;
     }

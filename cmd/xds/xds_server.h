@@ -1,8 +1,9 @@
-/* The aggregated discovery service (ADS) for programs of this host: gRPC without TLS, at a Unix socket and at a loopback address.
+/* The aggregated discovery service (ADS) over gRPC, for the clients of one host: its gRPC programs, or its Envoy.
  *
- * Flow:      xds.c opens the sockets and answers `find`; HTTP/2 is the proxy's codec, the protocol xds_stream.c.
+ * Flow:      the owner gives a listening socket, or connections one by one, and answers `find`; HTTP/2 is the proxy's codec, the
+ *            protocol xds_stream.c.
  * Pressure:  a client that does not read gets nothing more until it does, and then what holds by then.
- * Limits:    any program of the host may ask, so all of them together have XDS_SERVER_NAMES names, and CONNECTIONS_MAX connections.
+ * Limits:    all clients together have XDS_SERVER_NAMES names and CONNECTIONS_MAX connections; a proxy has PROXY_CALLS_MAX calls.
  * Ownership: of the caller. It takes the listening socket.
  * Threads:   the loop given.
  */
@@ -13,6 +14,7 @@
 
 #define XDS_SERVER_NAMES 16384u /* past it a call ends with RESOURCE_EXHAUSTED */
 
+struct io;
 struct loop;
 struct xds_server;
 
@@ -24,11 +26,25 @@ struct xds_peer {
 };
 
 struct xds_server_options {
+    const char *clients; /* for the log; borrowed */
     enum xds_found (*find)(void *arg, const struct xds_peer *who, enum xds_type type, struct str name, struct buf *out);
+    /* For a whole proxy, else NULL. None of them may free the server. */
+    xds_each_fn *each;
+    int (*on_call)(void *arg, struct str metadata, struct err *err); /* before the first `find` of a call; -1 ends it */
+    void (*on_call_end)(void *arg);                                  /* of one that on_call took */
     void *arg;
 };
 
-struct xds_server *xds_server_new(struct loop *l, int listen_fd, const struct xds_server_options *o);
+/* Of all calls together. */
+struct xds_state {
+    size_t calls;
+    bool is_synced;
+    struct str rejection; /* valid for this turn */
+};
+
+struct xds_server *xds_server_new(struct loop *l, int listen_fd, const struct xds_server_options *o); /* -1: no socket */
+void xds_server_adopt(struct xds_server *s, struct io *io); /* moves an established connection here, if there is room */
+struct xds_state xds_server_state(const struct xds_server *s);
 void xds_server_look(struct xds_server *s); /* resources may have changed: clients hear what has */
 /* The listeners, "HOST:PORT", that clients have asked for. */
 typedef void xds_client_fn(void *arg, const struct xds_peer *who, struct str name);

@@ -3,7 +3,8 @@
  *
  * Flow:      xds_server.c gives each request, and sends what xds_stream_next makes.
  * Ownership: the caller's; `find` is asked for resources by name, in xds_stream_next alone.
- * Limits:    XDS_NAMES_MAX names, XDS_MESSAGE_MAX bytes of a message: the stream is refused.
+ * Wildcards: a client that names no listeners or clusters, or "*", wants all of them. Envoy does; gRPC does not.
+ * Limits:    names and bytes of a message, below: the stream is refused.
  * Source:    envoy/service/discovery/v3/discovery.proto; "xDS REST and gRPC protocol" of Envoy's documentation.
  */
 #pragma once
@@ -16,7 +17,10 @@
 #define XDS_REQUEST_MAX (1u << 20)  /* bytes */
 #define XDS_MESSAGE_MAX (4u << 20)  /* bytes; clients of gRPC take no more by default */
 
-enum xds_type { XDS_LISTENER, XDS_ROUTE, XDS_CLUSTER, XDS_ENDPOINTS, XDS_TYPES };
+#define XDS_PROXY_SCALE 16u         /* a source with `each` serves a whole proxy: so many times the names and bytes */
+#define XDS_METADATA    "weft"      /* our key in node.metadata */
+
+enum xds_type { XDS_LISTENER, XDS_ROUTE, XDS_CLUSTER, XDS_ENDPOINTS, XDS_SECRET, XDS_TYPES };
 
 enum xds_found {
     XDS_HERE,
@@ -26,10 +30,13 @@ enum xds_found {
 
 /* Appends the message of the resource to `out`, if it is XDS_HERE. */
 typedef enum xds_found xds_find_fn(void *arg, enum xds_type type, struct str name, struct buf *out);
+/* The next name of the type that exists, with `*i` 0 at first; empty: that was all. */
+typedef struct str xds_each_fn(void *arg, enum xds_type type, size_t *i);
 
 struct xds_stream;
 
-struct xds_stream *xds_stream_new(bool is_delta, xds_find_fn *find, void *arg);
+/* `each` NULL: there are no wildcards. */
+struct xds_stream *xds_stream_new(bool is_delta, xds_find_fn *find, xds_each_fn *each, void *arg);
 void xds_stream_free(struct xds_stream *s); /* NULL is fine */
 
 /* A request of the client. ERR_INVALID: it is none. `*rejected`: why the client did not take the last response; empty: it did. It
@@ -43,4 +50,12 @@ bool xds_stream_next(struct xds_stream *s, struct buf *out);
 struct str xds_stream_each(const struct xds_stream *s, enum xds_type type, size_t *i);
 size_t xds_stream_names(const struct xds_stream *s); /* that the client wants */
 struct str xds_stream_node(const struct xds_stream *s); /* node.cluster, as the client's bootstrap has it */
+struct str xds_stream_metadata(const struct xds_stream *s); /* the text under XDS_METADATA, or empty */
+bool xds_stream_is_synced(const struct xds_stream *s); /* nothing is due, and every response was answered */
+struct str xds_stream_rejection(const struct xds_stream *s); /* why the last response of some type was not taken, or empty */
+
 struct str xds_type_url(enum xds_type type);
+struct str xds_type_name(enum xds_type type); /* as in the path /v3/discovery:listeners */
+bool xds_type_has_wildcard(enum xds_type type);
+/* The i-th type in the order in which a proxy needs them: what is referred to comes first. */
+enum xds_type xds_type_at(size_t i);

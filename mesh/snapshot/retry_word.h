@@ -5,6 +5,7 @@
  */
 #pragma once
 
-#include "mesh/base/str.h"
+#include "mesh/base/buf.h"
 
 unsigned retry_word(struct str word); /* RETRY_* of mesh/snapshot/snapshot.h; 0: there is no such condition */
+void retry_words_print(unsigned on, struct buf *out); /* separated by commas */

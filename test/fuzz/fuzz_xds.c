@@ -1,4 +1,4 @@
-/* Requests of a client of discovery, as bytes: the first says which variant, then each has two bytes of length. What is answered can be
+/* Requests of a client of discovery, as bytes: the first says which variant and whether with wildcards, then each has two bytes of length. What is answered can be
  * read, and is said once: a second look at the same resources finds nothing to say. */
 #include <stdlib.h>
 
@@ -21,6 +21,13 @@ static enum xds_found find(void *arg, enum xds_type type, struct str name, struc
     return XDS_HERE;
 }
 
+static struct str each(void *arg, enum xds_type type, size_t *i)
+{
+    (void)arg;
+    (void)type; /* of each the same */
+    return str_sub(STR("cd"), (*i)++, 1);
+}
+
 static void answer(struct xds_stream *s, struct buf *out)
 {
     while (xds_stream_next(s, out)) {
@@ -37,7 +44,7 @@ static void answer(struct xds_stream *s, struct buf *out)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     unsigned turn = 0;
-    struct xds_stream *s = xds_stream_new(size > 0 && data[0] & 1, find, &turn);
+    struct xds_stream *s = xds_stream_new(size > 0 && data[0] & 1, find, size > 0 && data[0] & 2 ? each : NULL, &turn);
     struct str rest = {(const char *)data, size}, why;
     struct buf out;
     struct err err;

@@ -24,6 +24,15 @@ static enum xds_found find(void *arg, enum xds_type type, struct str name, struc
     return XDS_MISSING;
 }
 
+static struct str each(void *arg, enum xds_type type, size_t *i)
+{
+    (void)arg;
+    (void)type; /* of each the same */
+    while (*i < COUNT(world) && world[*i].found != XDS_HERE)
+        (*i)++;
+    return *i < COUNT(world) ? world[(*i)++].name : STR_NONE;
+}
+
 static void put(size_t i, const char *name, enum xds_found found, const char *text)
 {
     world[i].name = str_from(name);
@@ -34,7 +43,7 @@ static void put(size_t i, const char *name, enum xds_found found, const char *te
 static struct xds_stream *open_stream(bool is_delta)
 {
     memset(world, 0, sizeof(world));
-    return xds_stream_new(is_delta, find, NULL);
+    return xds_stream_new(is_delta, find, NULL, NULL);
 }
 
 /* A request: numbers of fields and their texts. */
@@ -60,6 +69,7 @@ static void ask(struct xds_stream *s, const struct part *parts, size_t count, co
 #define ASK(s, ...) ask((s), (const struct part[]){__VA_ARGS__}, COUNT(((const struct part[]){__VA_ARGS__})), "")
 
 #define LISTENER  "type.googleapis.com/envoy.config.listener.v3.Listener"
+#define CLUSTER   "type.googleapis.com/envoy.config.cluster.v3.Cluster"
 #define ENDPOINTS "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment"
 
 /* The response as a line: "nonce: text text -removed"; empty: there is none. */
@@ -236,5 +246,60 @@ TEST(limits_end_the_stream)
     CHECK_INT(xds_stream_take(s, STR("\x22\x7f"), &why, &err), -1);
     CHECK_INT(err.code, ERR_INVALID);
     buf_done(&b);
+    xds_stream_free(s);
+}
+
+static struct xds_stream *open_for_proxy(bool is_delta)
+{
+    memset(world, 0, sizeof(world));
+    return xds_stream_new(is_delta, find, each, NULL);
+}
+
+TEST(no_names_are_all_names_until_one_is_given)
+{
+    struct xds_stream *s = open_for_proxy(false);
+
+    ASK(s, {4, LISTENER});
+    check_next(s, false, "1:");
+    put(0, "a", XDS_HERE, "one");
+    put(1, "b", XDS_HERE, "two");
+    xds_stream_look(s);
+    check_next(s, false, "2: one two");
+    put(0, "a", XDS_MISSING, "");
+    xds_stream_look(s);
+    check_next(s, false, "3: two");
+    CHECK(!xds_stream_is_synced(s));
+    ASK(s, {4, LISTENER}, {3, "b"}, {5, "3"});
+    CHECK(xds_stream_is_synced(s));
+    ASK(s, {4, LISTENER}, {5, "3"});
+    CHECK_INT(xds_stream_names(s), 0);
+    ASK(s, {4, LISTENER}, {3, "*"}, {5, "3"});
+    check_next(s, false, "4: two");
+    xds_stream_free(s);
+}
+
+TEST(a_proxy_that_comes_back_hears_what_is_gone)
+{
+    struct xds_stream *s = open_for_proxy(true);
+
+    put(0, "a", XDS_HERE, "one");
+    ASK(s, {2, CLUSTER}, {5, "\n\003old\022\0200123456789abcdef"});
+    check_next(s, true, "1: -old one");
+    CHECK_INT(xds_stream_names(s), 1);
+    xds_stream_free(s);
+}
+
+TEST(endpoints_follow_a_cluster_that_was_taken)
+{
+    struct xds_stream *s = open_for_proxy(true);
+
+    put(0, "a", XDS_HERE, "one");
+    ASK(s, {2, ENDPOINTS}, {3, "a"});
+    check_next(s, true, "1: one");
+    ASK(s, {2, CLUSTER});
+    check_next(s, true, "1: one");
+    check_next(s, true, "");
+    ASK(s, {2, CLUSTER}, {6, "1"});
+    check_next(s, true, "2: one");
     xds_stream_free(s);
 }
