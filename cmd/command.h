@@ -88,6 +88,8 @@ extern const struct command server_commands[];
 extern const size_t server_command_count;
 extern const struct command agent_commands[];
 extern const size_t agent_command_count;
+extern const struct command envoy_commands[];
+extern const size_t envoy_command_count;
 extern const struct command ctl_commands[];
 extern const size_t ctl_command_count;
 extern const struct command ca_commands[];

@@ -19,6 +19,7 @@ BEGIN {
     layers("mesh pki proxy cmd cmd/agent/capture cmd/agent")
     layers("mesh proxy/wire cmd cmd/ctl")
     layers("mesh/base proxy/wire cmd/xds")
+    may["cmd/envoy"] = " mesh pki proxy/wire proxy/http cmd/xds"
     # The table of commands names those of all three programs.
     may["cmd"] = may["cmd"] " cmd/server cmd/agent cmd/ctl"
 

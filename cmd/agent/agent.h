@@ -61,6 +61,7 @@ struct agent_settings {
     struct str locality; /* region/zone/subzone, or empty */
     struct str network;  /* that other hosts may have no route to, or empty */
     uint32_t workers, connections_per_source;
+    bool is_for_envoy; /* services.d is read for one: what needs an agent is an error */
     bool shed_load;
     bool exec_checks; /* health checks may run programs */
     enum capture_mode capture;

@@ -8,6 +8,7 @@
 
 #include "cmd/agent/agent.h"
 #include "cmd/agent/certs.h"
+#include "cmd/agent/join.h"
 #include "cmd/agent/link.h"
 #include "mesh/base/file.h"
 #include "mesh/base/hash.h"
@@ -445,17 +446,11 @@ static int add_request(const struct svid *v, struct buf *out, struct err *err)
 
 static void recover(struct certs *c)
 {
-    struct buf body, csr;
+    struct buf body;
     struct err err;
 
     buf_init(&body, FILE_BYTES);
-    buf_init(&csr, FILE_BYTES);
-    if (key_csr(c->list->key, &csr, &err) == 0) {
-        buf_adds(&body, "{\"host\":");
-        buf_json(&body, str_from(c->agent->member.host_id));
-        buf_adds(&body, ",\"csr\":");
-        buf_json(&body, buf_str(&csr));
-        buf_addc(&body, '}');
+    if (join_write_recovery(str_from(c->agent->member.host_id), c->list->key, &body, &err) == 0) {
         c->recovering = true;
         c->fetch = link_call(c->agent->link, false, "POST", "/v1/agent/recover", buf_str(&body),
                              answered, c);
@@ -463,7 +458,6 @@ static void recover(struct certs *c)
     if (!c->fetch)
         schedule(c, true);
     buf_done(&body);
-    buf_done(&csr);
 }
 
 static void ask(struct certs *c)

@@ -151,8 +151,7 @@ static int call(const struct join *j, const char *endpoint, const char *path, st
     return rc ? err_wrap(err, "server %s", endpoint) : 0;
 }
 
-/* The server said no: its own words. */
-static int refused(unsigned status, struct str answer, struct arena *a, struct err *err)
+int join_refused(unsigned status, struct str answer, struct arena *a, struct err *err)
 {
     struct node *root;
     struct err ignored;
@@ -241,15 +240,15 @@ static int load_or_make_key(struct join *j, struct err *err)
 
 /* ---- a server that lets nobody in without an operator ---- */
 
-static int write_poll(const struct join *j, const struct node *root, struct buf *out, struct err *err)
+int join_write_recovery(struct str host_id, const struct key *key, struct buf *out, struct err *err)
 {
     struct buf csr;
     int rc;
 
     buf_init(&csr, TOKEN_BYTES);
-    rc = key_csr(j->key, &csr, err);
+    rc = key_csr(key, &csr, err);
     buf_adds(out, "{\"host\":");
-    buf_json(out, node_text(root, "hostId"));
+    buf_json(out, host_id);
     buf_adds(out, ",\"csr\":");
     buf_json(out, buf_str(&csr));
     buf_addc(out, '}');
@@ -265,7 +264,8 @@ static int wait_for_approval(struct join *j, const char *endpoint, unsigned *sta
     int rc;
 
     buf_init(&body, LIMIT_API_BODY_BYTES);
-    rc = json_read(arena_str(&j->arena, buf_str(answer)), &j->arena, &root, err) || write_poll(j, root, &body, err) ? -1 : 0;
+    rc = json_read(arena_str(&j->arena, buf_str(answer)), &j->arena, &root, err) ||
+         join_write_recovery(node_text(root, "hostId"), j->key, &body, err) ? -1 : 0;
     if (rc == 0) {
         printf("  waiting    for an approval. On the server: weft host approve %.*s\n", STR_ARG(node_text(root, "name")));
         (void)fflush(stdout); /* somebody may read it from a pipe, and has to act */
@@ -325,7 +325,7 @@ static int join(struct join *j, struct err *err)
     if (status == 202 && wait_for_approval(j, j->token.endpoints[i], &status, &answer, err))
         goto out;
     if (status != 200) {
-        (void)refused(status, buf_str(&answer), &j->arena, err);
+        (void)join_refused(status, buf_str(&answer), &j->arena, err);
         goto out;
     }
     if (json_read(arena_str(&j->arena, buf_str(&answer)), &j->arena, &root, err))
@@ -339,8 +339,7 @@ out:
     return rc;
 }
 
-/* The state folder, and its owner's hands from here on. */
-static int open_state(const struct args *a, struct err *err)
+int join_open_state(const struct args *a, struct err *err)
 {
     struct owner owner;
     const char *dir = args_path(a, "state-dir", "WEFT_STATE_DIR", DEFAULT_STATE);
@@ -383,7 +382,7 @@ static int join_by_bundle(const struct args *a, struct join *j, struct err *err)
     buf_init(&text, LIMIT_API_BODY_BYTES);
     rc = file_read(args_text(a, "bundle", ""), &text, err); /* before the state folder's owner is who reads */
     if (rc == 0)
-        rc = json_read(buf_str(&text), &j->arena, &root, err) || open_state(a, err) || keep_bundle(j, root, err) ? -1 : 0;
+        rc = json_read(buf_str(&text), &j->arena, &root, err) || join_open_state(a, err) || keep_bundle(j, root, err) ? -1 : 0;
     key_wipe(text.p, text.cap);
     buf_done(&text);
     return rc;
@@ -430,7 +429,7 @@ int join_run(const struct args *a)
             path);
     else if (args_has(a, "bundle"))
         rc = join_by_bundle(a, &j, &err);
-    else if (read_wait(a, &j, &err) == 0 && read_token(a, &j, &err) == 0 && open_state(a, &err) == 0 &&
+    else if (read_wait(a, &j, &err) == 0 && read_token(a, &j, &err) == 0 && join_open_state(a, &err) == 0 &&
              load_or_make_key(&j, &err) == 0)
         rc = join(&j, &err);
     key_free(j.key);

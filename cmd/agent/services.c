@@ -507,8 +507,30 @@ static void read_group(struct reading *r, const struct settings_section *at)
         r->out->groups[r->out->group_count++] = g;
 }
 
+static void check_for_envoy(struct reading *r, const struct settings_section *at)
+{
+    static const char *const needed[] = {"listen", "protocol"};
+    static const char *const of_agents[] = {"check", "metrics", "run_as", "unit", "containers", "direct_grpc"};
+    const struct service_settings *w = at->values;
+
+    if (at->type->schema == &group_schema)
+        REPORT(r, at, NULL, FIND_VALUE, "group %.*s needs an agent; for Envoy write a [service]", STR_ARG(at->name));
+    if (at->type->schema != &service_schema)
+        return;
+    for (size_t i = 0; i < COUNT(needed); i++) {
+        if (!node_get(w->node, str_from(needed[i])))
+            REPORT(r, at, NULL, FIND_REQUIRED, "service %.*s: %s is required for Envoy", STR_ARG(at->name), needed[i]);
+    }
+    for (size_t i = 0; i < COUNT(of_agents); i++) {
+        if (node_get(w->node, str_from(of_agents[i])))
+            REPORT(r, at, of_agents[i], FIND_VALUE, "service %.*s: %s needs an agent, and does not work with Envoy", STR_ARG(at->name), of_agents[i]);
+    }
+}
+
 static void read_section(struct reading *r, const struct settings_section *at)
 {
+    if (r->settings->is_for_envoy)
+        check_for_envoy(r, at);
     if (at->type->schema == &group_schema)
         read_group(r, at);
     else if (at->type->schema == &listener_schema)

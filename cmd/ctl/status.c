@@ -77,17 +77,19 @@ static bool is_too_old(struct str why)
 static void print_problems(const struct node *host)
 {
     struct str name = node_text(host, "name"), revision = node_text(host, "refused"), rival = node_text(host, "rival");
+    bool is_envoy = str_eq(node_text(host, "version"), STR("envoy"));
 
     if (!node_is_true(host, "connected"))
         printf("%.*s is away since %.*s: see systemctl status weft-agent and weft doctor there, or weft host remove %.*s if the machine is gone\n",
                STR_ARG(name), STR_ARG(node_text(host, "lastSeen")), STR_ARG(name));
     else if (revision.n == 0 && !node_is_true(host, "inSync"))
-        printf("%.*s has not confirmed the newest revision yet: if that lasts, see journalctl -u weft-agent there\n", STR_ARG(name));
+        printf("%.*s has not confirmed the newest revision yet: if that lasts, see %s there\n", STR_ARG(name),
+               is_envoy ? "Envoy's log" : "journalctl -u weft-agent");
     if (revision.n > 0) {
         printf("%.*s refuses the newest revision: ", STR_ARG(name));
         screen_print(revision);
         printf("; it keeps the one before until %s\n",
-               is_too_old(revision) ? "its agent is upgraded to the version of the server" : "there is a corrected document");
+               !is_envoy && is_too_old(revision) ? "its agent is upgraded to the version of the server" : "there is a corrected document");
     }
     print_refused(host);
     print_sentences("", name, node_get(host, STR("problems")));

@@ -63,6 +63,10 @@ extern const char *const api_apply_query[], *const api_put_query[], *const api_l
 /* api_status.c */
 void api_status(struct api_call *c);
 
+/* api_xds.c */
+void api_discovery(struct api_call *c);
+void api_export_xds(struct api_call *c);
+
 /* explain.c */
 void api_explain(struct api_call *c);
 

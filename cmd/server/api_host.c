@@ -1,6 +1,7 @@
 /* /v1/hosts: who is a member, and what may be done to one. */
 #include "cmd/server/api.h"
 #include "cmd/server/ejections.h"
+#include "cmd/server/envoys.h"
 #include "cmd/server/presence.h"
 #include "cmd/service_name.h"
 #include "mesh/base/json.h"
@@ -47,6 +48,7 @@ static void write_withdrawn(const struct registry_workload *w, struct buf *out)
 void api_write_host(struct api_call *c, struct buf *out, const struct registry_host *h)
 {
     const struct session *x = session_of(c->server, h->id);
+    const struct envoy *envoy = envoy_of(c->server->envoys, h->id);
     size_t count;
     const struct registry_workload *list = registry_workloads_of(c->server->registry, h->id, &count);
     struct buf withdrawn;
@@ -64,6 +66,8 @@ void api_write_host(struct api_call *c, struct buf *out, const struct registry_h
                h->state == REGISTRY_ACTIVE ? presence_name(presence_of(c->server->presences, h->id)) : "none");
     if (x)
         session_json(x, out);
+    else if (envoy)
+        envoy_json(envoy, out);
     else
         write_absence(c, out, h->id);
     buf_adds(out, ",\"services\":[");
@@ -353,6 +357,8 @@ static int order_drain(struct api_call *c, struct str id, bool is_end, struct le
         return -1;
     if (!offers(c->server->registry, id, service))
         return err_set(err, ERR_MISSING, "the host offers no such service");
+    if (envoy_of(c->server->envoys, id))
+        return err_set(err, ERR_CONFLICT, "this host has an Envoy, and only agents can be drained");
     if (!x || !session_has_drains(x))
         return err_set(err, ERR_CONFLICT, x ? "the agent of this host is older and cannot be told: upgrade it" : "the host is not connected: run weft drain there");
     audit->message = service;

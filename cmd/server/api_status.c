@@ -1,5 +1,6 @@
 /* GET /v1/status: the server and its hosts, as `weft status` shows them. */
 #include "cmd/server/api.h"
+#include "cmd/server/envoys.h"
 #include "cmd/server/rotation.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
@@ -40,7 +41,7 @@ void api_status(struct api_call *c)
     buf_printf(&out,
                ",\"services\":%zu,\"objects\":%zu,\"connected\":%zu,\"certificateNotAfter\":\"",
                publish_catalog(s->publish)->service_count,
-               revision_head(s->revisions)->objects.count, s->sessions_by_host.count);
+               revision_head(s->revisions)->objects.count, s->sessions_by_host.count + envoys_count(s->envoys));
     time_format(&out, creds_not_after_ms(s->creds), false);
     buf_adds(&out, "\",\"hosts\":[");
     for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
@@ -50,7 +51,7 @@ void api_status(struct api_call *c)
             buf_addc(&out, ',');
         api_write_host(c, &out, h);
         hosts++;
-        behind += h->state == REGISTRY_ACTIVE && !x;
+        behind += h->state == REGISTRY_ACTIVE && !x && !envoy_of(s->envoys, h->id);
     }
     buf_printf(&out, "],\"hostCount\":%zu,\"hostsAway\":%zu,\"problems\":[", hosts, behind);
     write_problems(s, &out);

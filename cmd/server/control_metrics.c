@@ -1,5 +1,6 @@
 #include "cmd/server/control_metrics.h"
 
+#include "cmd/server/envoys.h"
 #include "cmd/server/presence.h"
 #include "mesh/base/encoding.h"
 #include "mesh/base/file.h"
@@ -151,7 +152,7 @@ static void print(const struct server *s, struct buf *out)
         {"istio_build", "{component=\"pilot\",tag=\"" WEFT_VERSION "\"}", "gauge", "Version of the server.", 1},
         {"pilot_info", "{version=\"" WEFT_VERSION "\"}", "gauge", "Version of the server.", 1},
         {"istiod_uptime_seconds", "", "gauge", "Since the start.", (loop_now_ms(s->loop) - s->started_ms) / 1000},
-        {"pilot_xds", "{version=\"" WEFT_VERSION "\"}", "gauge", "Connected agents.", (long long)s->sessions_by_host.count},
+        {"pilot_xds", "{version=\"" WEFT_VERSION "\"}", "gauge", "Connected agents and Envoys.", (long long)s->sessions_by_host.count + (long long)envoys_count(s->envoys)},
         {"pilot_xds_pushes", "{type=\"weft\"}", "counter", "Configurations that were sent.", (long long)s->counters.pushes},
         {"pilot_total_xds_rejects", "{type=\"weft\"}", "counter", "Configurations that an agent rejected.", (long long)s->counters.nacks},
         {"pilot_total_xds_internal_errors", "", "counter", "Changes that could not be published.", (long long)t->publish_failures},

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/server/envoys.h"
 #include "cmd/server/server.h"
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
@@ -37,16 +38,15 @@ static bool too_often(struct server *s, struct serve_request *r, struct str who,
 /* ---- signing ---- */
 
 /* Sign for `uri`, note it in `row`, append the chain to `pem`. */
-static int sign(struct server *s, struct str csr, struct str uri, struct str host_id,
-                struct buf *pem, struct arena *a, struct ledger_certificate *row, struct err *err)
+static int sign_key(struct server *s, const struct key_pub *key, struct str uri, struct str host_id,
+                    struct buf *pem, struct arena *a, struct ledger_certificate *row, struct err *err)
 {
-    struct ca_leaf leaf = {.uri = uri, .lifetime_ms = s->settings.leaf_ns / 1000000};
+    struct ca_leaf leaf = {.key = *key, .uri = uri, .lifetime_ms = s->settings.leaf_ns / 1000000};
     struct cert_info *info = ARENA_NEW(a, struct cert_info);
     struct buf pin;
     uint8_t hash[HASH_BYTES];
 
-    if (cert_csr_key(csr, &leaf.key, err) ||
-        ca_sign(s->ca, &leaf, loop_wall_ms(s->loop), pem, info, err))
+    if (ca_sign(s->ca, &leaf, loop_wall_ms(s->loop), pem, info, err))
         return -1;
     buf_init(&pin, 2 * HASH_BYTES + 1);
     key_pin(&leaf.key, hash);
@@ -61,6 +61,14 @@ static int sign(struct server *s, struct str csr, struct str uri, struct str hos
     return 0;
 }
 
+static int sign(struct server *s, struct str csr, struct str uri, struct str host_id,
+                struct buf *pem, struct arena *a, struct ledger_certificate *row, struct err *err)
+{
+    struct key_pub key;
+
+    return cert_csr_key(csr, &key, err) ? -1 : sign_key(s, &key, uri, host_id, pem, a, row, err);
+}
+
 /* What was signed is issued when the ledger has it; before, nobody gets to see it. */
 static int remember(struct server *s, const struct ledger_certificate *rows, size_t count,
                     struct err *err)
@@ -69,6 +77,20 @@ static int remember(struct server *s, const struct ledger_certificate *rows, siz
         return -1;
     s->counters.certificates += count;
     return 0;
+}
+
+int enrol_issue(struct server *s, struct str host_id, struct str identity, const struct key_pub *key, struct buf *chain, struct err *err)
+{
+    struct ledger_certificate row;
+    struct arena a;
+    int rc;
+
+    if (!throttle_take(s->throttle, host_id, 1, SIGNED_MINUTE, loop_now_ms(s->loop)))
+        return err_set(err, ERR_LIMIT, "too many certificates for this host; try again in a minute");
+    arena_init(&a);
+    rc = sign_key(s, key, identity, host_id, chain, &a, &row, err) || remember(s, &row, 1, err) ? -1 : 0;
+    arena_done(&a);
+    return rc;
 }
 
 static int csr_pin(struct str csr, struct buf *hex, struct err *err)
@@ -97,6 +119,7 @@ static int answer_host(struct server *s, struct serve_request *r, const struct r
     identity_host(&uri, str_from(s->settings.trust_domain), h->id);
     if (sign(s, csr, buf_str(&uri), h->id, &pem, a, &row, err) == 0 &&
         remember(s, &row, 1, err) == 0) {
+        envoys_host_certified(s->envoys, h->id, row.not_after_ms);
         buf_adds(&body, "{\"hostId\":");
         buf_json(&body, h->id);
         buf_adds(&body, ",\"name\":");
@@ -491,7 +514,7 @@ static int recover(struct server *s, struct serve_request *r, struct arena *a, s
         goto out;
     }
     rc = answer_host(s, r, h, node_text(body, "csr"), STR_NONE, a, err);
-    if (rc == 0)
+    if (rc == 0 && !envoy_of(s->envoys, h->id)) /* its host always renews in this way */
         log_info("host came back host=%.*s id=%.*s", STR_ARG(h->name), STR_ARG(h->id));
 out:
     buf_done(&pin);

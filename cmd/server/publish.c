@@ -9,6 +9,7 @@
 #include "cmd/server/acme.h"
 #include "cmd/server/control_metrics.h"
 #include "cmd/server/documents.h"
+#include "cmd/server/envoys.h"
 #include "cmd/server/presence.h"
 #include "cmd/server/session_parts.h"
 #include "mesh/base/limits.h"
@@ -218,7 +219,7 @@ int publish_now(struct publish *p, struct err *err)
     p->made_arena = made;
     documents_sweep(p->documents); /* the former catalog pointed into them */
     p->stale = p->are_services_old = p->is_distrusted = false;
-    if (!s->sessions) /* nobody has to be told, as at the start */
+    if (!s->sessions && envoys_count(s->envoys) == 0) /* nobody has to be told, as at the start */
         settle(p);
     return 0;
 }
@@ -244,6 +245,7 @@ static void run(struct task *t, unsigned notes)
     }
     touched_add(&p->touched, VIEW_ANYTHING, STR_NONE, STR_NONE);
     sessions_follow(p->server, &p->touched, is_check); /* hosts that have just come get what there is in any case */
+    envoys_follow(p->server->envoys, is_check ? NULL : &p->touched);
     settle(p);
     acme_look(p->server->acme);
 }

@@ -148,6 +148,23 @@ bool registration_same_refusals(const struct registration *a, const struct regis
     return true;
 }
 
+void registration_print_refusals(const struct registration *g, struct buf *out)
+{
+    buf_adds(out, ",\"refusedServices\":[");
+    for (size_t i = 0; i < g->refusal_count; i++) {
+        const struct refusal *one = &g->refusals[i];
+
+        buf_adds(out, i ? ",{\"namespace\":" : "{\"namespace\":");
+        buf_json(out, one->ns);
+        buf_adds(out, ",\"name\":");
+        buf_json(out, one->service);
+        buf_adds(out, ",\"detail\":");
+        buf_json(out, one->detail);
+        buf_addc(out, '}');
+    }
+    buf_addc(out, ']');
+}
+
 int registration_recheck(struct server *s, struct str host_id, struct err *err)
 {
     const struct registry_workload *w;

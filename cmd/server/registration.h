@@ -30,5 +30,6 @@ void registration_done(struct registration *g);
 int registration_take(struct server *s, struct str host_id, const struct node *registration,
                struct registration *out, bool *changed, struct err *err);
 bool registration_same_refusals(const struct registration *a, const struct registration *b);
+void registration_print_refusals(const struct registration *g, struct buf *out); /* ,"refusedServices":[...] */
 /* Take away what a host that is not connected may not offer any more. */
 int registration_recheck(struct server *s, struct str host_id, struct err *err);

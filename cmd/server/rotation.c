@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/server/envoys.h"
 #include "cmd/server/server.h"
 #include "mesh/base/log.h"
 #include "mesh/base/map.h"
@@ -204,7 +205,7 @@ void rotation_write_waiting(const struct rotation *r, struct buf *out)
             continue;
         buf_adds(out, n > 1 ? ",{\"host\":" : "{\"host\":");
         buf_json(out, h->name);
-        buf_printf(out, ",\"connected\":%s", session_of(r->server, h->id) ? "true" : "false");
+        buf_printf(out, ",\"connected\":%s", session_of(r->server, h->id) || envoy_of(r->server->envoys, h->id) ? "true" : "false");
         if (until_ms) {
             buf_adds(out, ",\"until\":\"");
             time_format(out, until_ms, false);
@@ -233,6 +234,7 @@ static void changed(struct rotation *r)
             set_answer(r, str_from(session_host_id(x)), ANSWER_OTHER);
         tell(r, x);
     }
+    envoys_recertify(r->server->envoys);
     log_info("certificate authority stage=%s issuer=\"%s\" root=\"%s\"", ca_stage_name(v.stage), ca_signer(r->server->ca)->issuer.subject,
              ca_signer(r->server->ca)->root.subject);
     timer_in(&r->timer, LOOK_MS);

@@ -14,6 +14,7 @@
 #include "cmd/owner.h"
 #include "cmd/server/api.h"
 #include "cmd/server/acme.h"
+#include "cmd/server/envoys.h"
 #include "cmd/server/gossip_zones.h"
 #include "cmd/server/member_callers.h"
 #include "cmd/server/control_metrics.h"
@@ -89,7 +90,7 @@ static int issue_own(struct server *s, struct err *err)
 
 static int use_own(struct server *s, struct err *err)
 {
-    static const char *const alpn[] = {"http/1.1", NULL};
+    static const char *const alpn[] = {"http/1.1", "h2", NULL}; /* the second is for gRPC, whose clients offer nothing else */
     const struct tls_options o = {
         .peer = TLS_PEER_OPTIONAL, .alpn = alpn, .min_version = 12, .max_version = 12};
     struct tls_context *tls = tls_server_context(s->creds, s->tickets, &o, err);
@@ -226,6 +227,7 @@ static int open_faces(struct server *s, struct err *err)
     if (fd < 0)
         return -1;
     o.connections_max = CONNECTIONS;
+    o.on_http2 = envoys_accept;
     s->tls_face = serve_new(s->loop, fd, &o, err);
     if (!s->tls_face)
         return -1;
@@ -241,6 +243,7 @@ static void close_parts(struct server *s)
     if (s->presences)
         presence_remember(s->presences);
     session_close_all(s);
+    envoys_free(s->envoys);
     timer_stop(&s->pushes.timer);
     task_forget(&s->pushes.task);
     map_done(&s->sessions_by_host);
@@ -329,6 +332,7 @@ static int run_server(const struct args *a)
         goto out;
     s.started_ms = loop_now_ms(s.loop);
     sessions_init(&s);
+    s.envoys = envoys_new(s.loop);
     if (open_parts(&s, &err) == 0 && open_faces(&s, &err) == 0) {
         serve_until_stopped(&s, fd);
         rc = 0;

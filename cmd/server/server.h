@@ -23,6 +23,7 @@ struct ca;
 struct contest;
 struct creds;
 struct ejections;
+struct envoys;
 struct gossip_zones;
 struct member_callers;
 struct metrics_port;
@@ -94,6 +95,7 @@ struct server {
         struct timer timer;
         struct view_readers *readers; /* which sessions a change concerns */
     } pushes;
+    struct envoys *envoys; /* hosts that have one in place of an agent */
     struct contest *contests; /* list: hosts that connect while they have a session */
     struct question *questions; /* list: what agents are asked (requests.h) */
     uint64_t question_number;   /* of the last */
@@ -166,6 +168,9 @@ void enrol_join(struct server *s, struct serve_request *r);
 void enrol_add_host(struct server *s, struct serve_request *r); /* by an operator, before it has called */
 void enrol_certificates(struct server *s, struct serve_request *r, struct str host_id);
 void enrol_recover(struct server *s, struct serve_request *r);
+/* A certificate for a key that the server holds on behalf of a host. The caller has checked that the host may have the identity. */
+struct key_pub;
+int enrol_issue(struct server *s, struct str host_id, struct str identity, const struct key_pub *key, struct buf *chain, struct err *err) MUST_USE;
 /* Mint a token, store its hash, print the join string into `out`. */
 struct enrol_token {
     int64_t uses, ttl_ms;

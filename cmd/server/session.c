@@ -7,6 +7,7 @@
 
 #include "cmd/frame.h"
 #include "cmd/server/ejections.h"
+#include "cmd/server/envoys.h"
 #include "cmd/server/plain_callers.h"
 #include "cmd/server/presence.h"
 #include "cmd/server/requests.h"
@@ -41,7 +42,7 @@ void session_tell_type(struct session *x, const char *type)
 }
 
 /* A machine without power says nothing: the kernel asks it, and ends the connection after 16 s. */
-static void watch_peer(int fd)
+void session_watch_peer(int fd)
 {
     static const struct {
         int level, name, value;
@@ -219,6 +220,7 @@ void session_admit(struct server *s, struct serve_request *r, struct str host_id
     }
     if (old)
         session_close(old, "the same host connected again");
+    envoys_drop(s->envoys, host_id, "an agent takes its place");
     x = mem_zalloc(sizeof(*x));
     x->peer = r->peer;
     x->server = s;
@@ -242,7 +244,7 @@ void session_admit(struct server *s, struct serve_request *r, struct str host_id
     s->sessions = x;
     (void)map_put(&s->sessions_by_host, host_id, x); /* the old one is closed */
     serve_upgrade(r, "weft-sync/1", &x->io, &x->task, 0, &x->in);
-    watch_peer(x->io.watch.fd);
+    session_watch_peer(x->io.watch.fd);
     io_want_read(&x->io, true);
     task_wake(&x->task, IO_NOTE_READ);
 }
@@ -252,6 +254,7 @@ void session_eject(struct server *s, struct str host_id, const char *why)
     struct session *x = session_of(s, host_id);
     struct buf b;
 
+    envoys_drop(s->envoys, host_id, why);
     if (!x)
         return;
     buf_init(&b, 4096);
@@ -270,6 +273,7 @@ void session_regrant(struct server *s, struct str host_id)
     struct session *x = session_of(s, host_id);
     struct err err;
 
+    envoys_regrant(s->envoys, host_id);
     if (x)
         task_wake(&x->task, SESSION_JUDGE);
     else if (registration_recheck(s, host_id, &err))

@@ -58,6 +58,7 @@ struct session {
 /* ---- session.c ---- */
 
 void session_close(struct session *x, const char *why); /* harmless when it is closed */
+void session_watch_peer(int fd); /* by the kernel */
 void session_tell_type(struct session *x, const char *type); /* a message without more */
 
 /* ---- session_messages.c ---- */
@@ -73,6 +74,7 @@ char *session_clean_text(struct str s); /* what an agent says about itself, fit 
 void session_take_services(struct session *x, const struct node *list, bool is_again);
 void session_take_registration(struct session *x, const struct node *msg);
 void session_judge(struct session *x); /* grants changed, or what others offer: the last registration, once more */
+void sessions_judge_refused(struct server *s, const struct session *but); /* a host offers something else now */
 void session_leaving(struct session *x);
 void session_pinged(struct session *x);
 

@@ -27,9 +27,9 @@ static void tell_refusal(struct session *x, const struct refusal *one)
 }
 
 /* Others may take now what was given up, or are refused what they had. */
-static void judge_others(struct session *but)
+void sessions_judge_refused(struct server *s, const struct session *but)
 {
-    for (struct session *x = but->server->sessions; x; x = x->next) {
+    for (struct session *x = s->sessions; x; x = x->next) {
         if (x != but && x->registration.refusal_count)
             task_wake(&x->task, SESSION_JUDGE);
     }
@@ -50,7 +50,7 @@ void session_take_services(struct session *x, const struct node *list, bool is_a
     if (changed) {
         publish_soon(x->server->publish);
         session_await_publish(x);
-        judge_others(x);
+        sessions_judge_refused(x->server, x);
     }
     if (is_again && registration_same_refusals(&new, &x->registration)) {
         registration_done(&new);

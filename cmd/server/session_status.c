@@ -65,19 +65,8 @@ void session_json(const struct session *x, struct buf *out)
     time_format(out, x->connected_ms, false);
     buf_adds(out, "\",\"lastSeen\":\"");
     time_format(out, x->seen_ms, false);
-    buf_printf(out, "\",\"subscriptions\":%zu,\"refusedServices\":[", x->subscriptions.count);
-    for (size_t i = 0; i < x->registration.refusal_count; i++) {
-        const struct refusal *one = &x->registration.refusals[i];
-
-        buf_adds(out, i ? ",{\"namespace\":" : "{\"namespace\":");
-        buf_json(out, one->ns);
-        buf_adds(out, ",\"name\":");
-        buf_json(out, one->service);
-        buf_adds(out, ",\"detail\":");
-        buf_json(out, one->detail);
-        buf_addc(out, '}');
-    }
-    buf_addc(out, ']');
+    buf_printf(out, "\",\"subscriptions\":%zu", x->subscriptions.count);
+    registration_print_refusals(&x->registration, out);
     print_sentences("problems", x->problems, out);
     print_sentences("notes", x->notes, out);
     if (x->capture && x->certificates_end) {

@@ -23,12 +23,16 @@ static void put_key(struct buf *b, uint32_t field, unsigned wire)
     put_varint(b, (uint64_t)field << 3 | wire);
 }
 
-void protobuf_uint(struct buf *b, uint32_t field, uint64_t v)
+void protobuf_varint(struct buf *b, uint32_t field, uint64_t v)
 {
-    if (v == 0)
-        return;
     put_key(b, field, WIRE_VARINT);
     put_varint(b, v);
+}
+
+void protobuf_uint(struct buf *b, uint32_t field, uint64_t v)
+{
+    if (v != 0)
+        protobuf_varint(b, field, v);
 }
 
 void protobuf_fixed64(struct buf *b, uint32_t field, uint64_t v)

@@ -154,14 +154,13 @@ static void add_members(struct writer *w, const struct node *map)
     buf_addc(&w->text, '}');
 }
 
-static void add_usual(struct writer *w)
+static struct node *usual_members(struct arena *a)
 {
-    buf_addc(&w->text, '{');
-    for (size_t i = 0; i < COUNT(usual); i++) {
-        buf_adds(&w->text, i ? "," : "");
-        add_member(w, str_from(usual[i].key), str_from(usual[i].format));
-    }
-    buf_addc(&w->text, '}');
+    struct node *map = node_new(a, NODE_MAP);
+
+    for (size_t i = 0; i < COUNT(usual); i++)
+        node_set(map, str_from(usual[i].key), node_string(a, str_from(usual[i].format)));
+    return map;
 }
 
 static void begin(struct compiler *b, struct writer *w, struct access_log_format *out)
@@ -184,6 +183,7 @@ static void make_text(struct compiler *b, struct str text, struct access_log_for
     struct writer w;
 
     begin(b, &w, out);
+    out->source = node_string(w.a, f.text);
     if (f.count > 0)
         add_format(&w, &f, LOG_TEXT);
     else
@@ -197,10 +197,8 @@ static void make_json(struct compiler *b, const struct node *members, struct acc
     struct writer w;
 
     begin(b, &w, out);
-    if (members)
-        add_members(&w, members);
-    else
-        add_usual(&w);
+    out->source = members ? node_copy(w.a, members) : usual_members(w.a);
+    add_members(&w, out->source);
     end(&w);
 }
 

@@ -82,6 +82,7 @@ static void fill_keys(const struct compiler *b, struct arena *a, const struct jw
     to->keys = arena_str(a, from->jwks);
     if (source_of(from, &source)) {
         found = b->self->issuer_keys ? map_get(b->self->issuer_keys, source.uri) : NULL;
+        to->keys_uri = arena_str(a, uri_of(from));
         to->state = found ? found->state : ISSUER_KEYS_AWAITED;
         to->keys = found ? arena_str(a, found->json) : STR_NONE;
     }

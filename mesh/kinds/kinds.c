@@ -207,7 +207,7 @@ const char *kind_refused(struct str name)
         const char *name;
         const char *why;
     } refused[] = {
-        {"EnvoyFilter", "it edits the configuration of Envoy, which weft does not use. For Lua write a TrafficExtension, for local rate limits a RateLimit, "
+        {"EnvoyFilter", "it patches the configuration that Istio makes for Envoy, which weft does not have. For Lua write a TrafficExtension, for local rate limits a RateLimit, "
          "for settings of proxies the defaultConfig of a MeshConfig (a ProxyConfig), for timeouts and connections a DestinationRule"},
         {"Secret", NO_CLUSTER "; use a Credential of apiVersion weft/v1"},
         {"ConfigMap", NO_CLUSTER "; files on the hosts do this. What Istio's own has under mesh and meshNetworks is the spec of a MeshConfig and of MeshNetworks"},

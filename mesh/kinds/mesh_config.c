@@ -11,7 +11,7 @@
 #define CLUSTER_ONLY(text, what)                                                                                    \
     {(text), FIELD_ANY, SCHEMA_UNSUPPORTED("it is about a Kubernetes cluster"), .meaning = what}
 #define ENVOY_ONLY(text, what)                                                                                      \
-    {(text), FIELD_ANY, SCHEMA_UNSUPPORTED("it is about Envoy, which weft does not use"), .meaning = what}
+    {(text), FIELD_ANY, SCHEMA_UNSUPPORTED("it is an internal setting of the Envoy that Istio runs"), .meaning = what}
 
 #define AT_INIT "it is a setting of the server, said at `weft server init`"
 

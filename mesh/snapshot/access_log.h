@@ -10,6 +10,7 @@
 #include "mesh/expr/attribute.h"
 
 struct expression;
+struct node;
 
 enum log_form {
     LOG_TEXT,       /* "-" if it is absent */
@@ -29,6 +30,7 @@ struct access_log_piece {
 struct access_log_format {
     struct access_log_piece *pieces; /* none: Istio's own format */
     size_t count;
+    const struct node *source; /* as it is written: a string, or the members of JSON; NULL without pieces */
     bool omits_empty; /* nothing stands for what is absent, in place of "-"; members of JSON are left out */
 };
 

@@ -29,6 +29,7 @@
 #include "mesh/snapshot/token_rule.h"
 
 struct extension;
+struct trace_rule;
 struct trace_rules;
 
 /* ---- parts ---- */
@@ -584,6 +585,8 @@ const struct listener *snapshot_chain(const struct snapshot *s, const struct add
 /* The same for the host of a request: as Host has it, any case, with or without a port. */
 const struct listener *snapshot_chain_of_host(const struct snapshot *s, const struct addr *at, struct str host);
 const struct cluster *snapshot_cluster(const struct snapshot *s, struct str name);
+const struct telemetry_rules *snapshot_telemetry(const struct snapshot *s, const struct listener *l); /* NULL: as by default */
+const struct trace_rule *snapshot_trace_rule(const struct snapshot *s, const struct listener *l);
 const struct vhost *route_table_find(const struct route_table *t, struct str host); /* as Host has it, any case */
 const struct vhost *listener_vhost(const struct listener *l, struct str host); /* the same, by `default_host` where it has one */
 /* The same, where the host may be a service without rules here: then `awaited` is its key, and NULL is returned. */

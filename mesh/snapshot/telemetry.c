@@ -1,4 +1,6 @@
+#include "mesh/snapshot/snapshot.h"
 #include "mesh/snapshot/telemetry.h"
+#include "mesh/snapshot/trace_rule.h"
 
 static void free_rules(const struct telemetry_rules *r)
 {
@@ -107,4 +109,32 @@ void telemetry_print(const struct telemetry_set *t, struct buf *out)
         print_rules(t, &t->servers[i], out);
     }
     buf_adds(out, "]}");
+}
+
+const struct telemetry_rules *snapshot_telemetry(const struct snapshot *s, const struct listener *l)
+{
+    const struct telemetry_set *t = &s->telemetry;
+
+    if (l->kind == LISTENER_OUTBOUND)
+        return t->caller;
+    for (size_t i = 0; i < t->server_count; i++) {
+        if (str_eq(t->servers[i].workload, l->workload) && str_eq(t->servers[i].ns, l->workload_ns))
+            return &t->servers[i];
+    }
+    return NULL;
+}
+
+const struct trace_rule *snapshot_trace_rule(const struct snapshot *s, const struct listener *l)
+{
+    const struct trace_rules *all = s->traces;
+
+    if (!all)
+        return NULL;
+    if (l->kind == LISTENER_OUTBOUND)
+        return all->callers;
+    for (size_t i = 0; i < all->service_count; i++) {
+        if (str_eq(all->services[i].workload, l->workload) && str_eq(all->services[i].ns, l->workload_ns))
+            return &all->services[i];
+    }
+    return NULL;
 }

@@ -31,6 +31,7 @@ struct token_rule {
     enum issuer_keys_state state;
     struct str keys;    /* a JSON Web Key Set; never printed, since it may hold a secret */
     struct str keys_id; /* its hash */
+    struct str keys_uri; /* jwksUri; empty: the document has the keys, or the issuer says where they are */
     struct token_header *headers;
     size_t header_count;
     struct str *params, *cookies;

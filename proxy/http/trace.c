@@ -26,18 +26,7 @@ static int64_t clock_ns(clockid_t clock)
 
 static const struct trace_rule *rule_for(const struct stream_info *s)
 {
-    const struct trace_rules *all = s->rules ? s->rules->traces : NULL;
-    const struct listener *l = s->listener;
-
-    if (!all || !l)
-        return NULL;
-    if (l->kind == LISTENER_OUTBOUND)
-        return all->callers;
-    for (size_t i = 0; i < all->service_count; i++) {
-        if (str_eq(all->services[i].workload, l->workload) && str_eq(all->services[i].ns, l->workload_ns))
-            return &all->services[i];
-    }
-    return NULL;
+    return s->rules && s->rules->traces && s->listener ? snapshot_trace_rule(s->rules, s->listener) : NULL;
 }
 
 /* ---- the beginning ---- */

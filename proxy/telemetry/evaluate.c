@@ -363,18 +363,9 @@ struct str expression_text(const struct expression *e, const struct stream_info 
 
 const struct telemetry_rules *telemetry_of(const struct stream_info *s)
 {
-    const struct telemetry_set *t = s->rules ? &s->rules->telemetry : NULL;
     const struct listener *l = s->listener ? s->listener : s->client->listener;
 
-    if (!t || !l)
-        return NULL;
-    if (l->kind == LISTENER_OUTBOUND)
-        return t->caller;
-    for (size_t i = 0; i < t->server_count; i++) {
-        if (str_eq(t->servers[i].workload, l->workload) && str_eq(t->servers[i].ns, l->workload_ns))
-            return &t->servers[i];
-    }
-    return NULL;
+    return s->rules && l ? snapshot_telemetry(s->rules, l) : NULL;
 }
 
 int64_t telemetry_report_ms(const struct stream_info *s)

@@ -155,9 +155,22 @@ static void answer_error(struct request *q, unsigned status)
     buf_done(&text);
 }
 
+static void fill_peer(struct serve_request *r, const struct conn *c, const struct tls *tls)
+{
+    r->peer = c->peer;
+    r->uid = c->uid;
+    r->gid = c->gid;
+    r->pid = c->pid;
+    r->owner = c->serve->o.owner;
+    if (tls) {
+        r->peer_uri = tls_peer_uri(tls);
+        r->peer_fingerprint = tls_peer_fingerprint(tls);
+        r->peer_not_after_ms = tls_peer_not_after_ms(tls);
+    }
+}
+
 static void fill_in(struct request *q)
 {
-    struct conn *c = q->conn;
     const struct http_head *h = &q->stream->in_head;
     struct serve_request *r = &q->r;
 
@@ -165,15 +178,7 @@ static void fill_in(struct request *q)
     r->method = h->method;
     r->path = http_path_only(h->path);
     r->query = str_sub(h->path, r->path.n + 1, h->path.n);
-    r->peer = c->peer;
-    r->uid = c->uid;
-    r->gid = c->gid;
-    r->pid = c->pid;
-    r->owner = c->serve->o.owner;
-    if (c->http.codec.io.tls) {
-        r->peer_uri = tls_peer_uri(c->http.codec.io.tls);
-        r->peer_fingerprint = tls_peer_fingerprint(c->http.codec.io.tls);
-    }
+    fill_peer(r, q->conn, q->conn->http.codec.io.tls);
 }
 
 static void request_new(void *owner, struct stream *s)
@@ -309,6 +314,15 @@ static void conn_speak(struct conn *c)
     }
 }
 
+static void conn_give_away(struct conn *c)
+{
+    struct serve_request who = {0};
+
+    fill_peer(&who, c, c->io.tls);
+    c->serve->o.on_http2(&who, &c->io);
+    conn_close(c);
+}
+
 static void conn_run(struct task *t, unsigned notes)
 {
     struct conn *c = CONTAINER(t, struct conn, task);
@@ -317,7 +331,9 @@ static void conn_run(struct task *t, unsigned notes)
     if (!c->is_http) {
         enum io_step step = (notes & CONN_TIMER) ? IO_FAILED : io_handshake(&c->io);
 
-        if (step == IO_OK)
+        if (step == IO_OK && s->o.on_http2 && str_eq(tls_alpn(c->io.tls), STR("h2")))
+            conn_give_away(c);
+        else if (step == IO_OK)
             conn_speak(c);
         else if (step != IO_AGAIN)
             conn_close(c);

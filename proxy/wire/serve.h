@@ -23,6 +23,7 @@ struct serve_request {
     int64_t uid, gid, pid;          /* Unix socket peer credentials; -1 on TCP */
     struct str peer_uri;            /* TLS: the proven SPIFFE URI, or empty */
     struct str peer_fingerprint;
+    int64_t peer_not_after_ms; /* when its certificate ends */
     void *owner; /* of serve_options */
     void *user;  /* free for the handler (kept between calls) */
     void (*on_gone)(
@@ -45,6 +46,8 @@ struct serve_options {
     /* May change the bound once the head is known, by path and caller; NULL: body_max. */
     void (*body_limit)(const struct serve_request *r, size_t *max);
     int64_t idle_ms; /* a connection without a request is closed; 0: LIMIT_IDLE_MS */
+    /* TLS has agreed on HTTP/2: `who` has the peer alone. It may take the connection by io_move; else that is closed. */
+    void (*on_http2)(const struct serve_request *who, struct io *io);
 };
 
 struct serve *serve_new(struct loop *l, int listen_fd, const struct serve_options *o,

@@ -645,7 +645,7 @@ TEST(settings_of_the_mesh_are_within_bounds)
          "h2UpgradePolicy: \"DEFAULT\" is not one of its values"},
         {"{discoverySelectors: []}", REFUSED,
          "discoverySelectors is not supported: it is about a Kubern"},
-        {"{proxyListenPort: 15001}",                              REFUSED, "proxyListenPort is not supported: it is about Envoy"},
+        {"{proxyListenPort: 15001}",                              REFUSED, "proxyListenPort is not supported: it is an internal setting"},
         {"{nothing: 1}",                                          REFUSED, "unknown field \"nothing\""},
     };
 
