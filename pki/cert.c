@@ -61,8 +61,8 @@ static struct cert_chain *chain_alloc(void)
     return c;
 }
 
-/* The next certificate of a text: a block of PEM, as mbedTLS wants it, or at first the whole text as DER. The caller frees. */
-static char *next_text(struct str *rest, size_t *n)
+/* The next block of PEM, as a C string. The caller frees. */
+static char *next_text(struct str *rest)
 {
     size_t at, end;
     char *text;
@@ -72,7 +72,6 @@ static char *next_text(struct str *rest, size_t *n)
     *rest = str_sub(*rest, at, rest->n);
     end = str_find(*rest, STR(pem_tail), &end) ? end + sizeof(pem_tail) - 1 : rest->n;
     text = str_dup(str_sub(*rest, 0, end));
-    *n = end + 1; /* with the NUL */
     *rest = str_sub(*rest, end, rest->n);
     return text;
 }
@@ -145,17 +144,41 @@ static void tell_unread(struct buf *unread, const char *text)
     mbedtls_pem_free(&pem);
 }
 
+/* mbedTLS refuses critical extensions that it does not know. A gateway has to load a certificate with this one. */
+static int check_extension(void *arg, const mbedtls_x509_crt *x, const mbedtls_x509_buf *oid, int is_critical, const unsigned char *p, const unsigned char *end)
+{
+    (void)arg, (void)x, (void)is_critical, (void)p, (void)end;
+    return str_eq((struct str){(const char *)oid->p, oid->len}, STR(CERT_OID_ACME)) ? 0 : MBEDTLS_ERR_X509_INVALID_EXTENSIONS;
+}
+
+static int parse_pem(mbedtls_x509_crt *x, const char *text)
+{
+    mbedtls_pem_context pem;
+    size_t n;
+    int rc;
+
+    mbedtls_pem_init(&pem);
+    rc = mbedtls_pem_read_buffer(&pem, pem_head, pem_tail, (const unsigned char *)text, NULL, 0, &n);
+    if (rc == 0) {
+        const unsigned char *der = mbedtls_pem_get_buffer(&pem, &n);
+
+        rc = mbedtls_x509_crt_parse_der_with_ext_cb(x, der, n, true, check_extension, NULL);
+    }
+    mbedtls_pem_free(&pem);
+    return rc;
+}
+
 /* Certificates that mbedTLS cannot read are told in `unread`; where that is NULL, one is too many. */
 static int parse_into(mbedtls_x509_crt *x, struct str s, struct buf *unread)
 {
-    size_t n, at, count = 0;
+    size_t at, count = 0;
     char *text;
     int rc = 0, first = 0;
 
     if (!str_find(s, STR(pem_head), &at))
         return mbedtls_x509_crt_parse_der(x, (const unsigned char *)s.p, s.n);
-    while ((first == 0 || unread) && (text = next_text(&s, &n))) {
-        rc = mbedtls_x509_crt_parse(x, (const unsigned char *)text, n);
+    while ((first == 0 || unread) && (text = next_text(&s))) {
+        rc = parse_pem(x, text);
         if (rc == 0)
             count++;
         else if (unread)

@@ -8,6 +8,7 @@
 #include <mbedtls/platform.h>
 #include <mbedtls/x509_crt.h>
 
+#include "mesh/base/hash.h"
 #include "mesh/base/text.h"
 #include "pki/cert.h"
 #include "pki/key.h"
@@ -15,6 +16,7 @@
 
 #define SERIAL_BYTES 16
 #define KEY_ID_MAX   64u
+#define CHALLENGE_MS 86400000 /* valid for so long, before and after */
 
 static void time_text(char out[16], int64_t ms)
 {
@@ -113,6 +115,14 @@ static int set_issuer_key_id(mbedtls_x509write_cert *w, const struct cert_draft 
                                                MBEDTLS_OID_SIZE(MBEDTLS_OID_AUTHORITY_KEY_IDENTIFIER), 0, der, id->len + 4);
 }
 
+static int set_challenge(mbedtls_x509write_cert *w, struct str key_authorization)
+{
+    unsigned char der[2 + HASH_BYTES] = {MBEDTLS_ASN1_OCTET_STRING, HASH_BYTES};
+
+    hash_sha256(key_authorization, der + 2);
+    return mbedtls_x509write_crt_set_extension(w, CERT_OID_ACME, sizeof(CERT_OID_ACME) - 1, true, der, sizeof(der));
+}
+
 static int fill(mbedtls_x509write_cert *w, mbedtls_pk_context *subject, const struct cert_draft *d)
 {
     unsigned char serial[SERIAL_BYTES];
@@ -138,6 +148,8 @@ static int fill(mbedtls_x509write_cert *w, mbedtls_pk_context *subject, const st
         rc = mbedtls_x509write_crt_set_subject_key_identifier(w);
     if (rc == 0)
         rc = set_issuer_key_id(w, d);
+    if (rc == 0 && d->key_authorization.n)
+        rc = set_challenge(w, d->key_authorization);
     return rc == 0 ? set_usage(w, d) : rc;
 }
 
@@ -163,4 +175,20 @@ int cert_write(const struct cert_draft *d, struct buf *pem, struct err *err)
         return mbed_err(err, ERR_INVALID, rc, "cannot sign a certificate");
     buf_adds(pem, (const char *)text);
     return 0;
+}
+
+int cert_write_challenge(const struct key *key, struct str host, struct str key_authorization, int64_t now_ms, struct buf *pem, struct err *err)
+{
+    mbedtls_x509_san_list name = {.node = {.type = MBEDTLS_X509_SAN_DNS_NAME, .san.unstructured_name = {.p = (unsigned char *)(uintptr_t)host.p, .len = host.n}}};
+    struct key_pub pub;
+    struct cert_draft d = {.subject_key = {(const char *)pub.der, KEY_PUB_BYTES},
+                           .subject = "CN=ACME challenge",
+                           .issuer_key = key,
+                           .not_before_ms = now_ms - CHALLENGE_MS,
+                           .not_after_ms = now_ms + CHALLENGE_MS,
+                           .names = &name,
+                           .key_authorization = key_authorization};
+
+    key_public(key, &pub);
+    return cert_write(&d, pem, err);
 }

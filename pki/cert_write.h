@@ -23,6 +23,9 @@ struct cert_draft {
     bool is_ca;
     int path_max;                              /* of a CA; -1 is any */
     const struct mbedtls_x509_san_list *names; /* of a leaf */
+    struct str key_authorization;              /* of an ACME challenge; else empty */
 };
 
 int cert_write(const struct cert_draft *d, struct buf *pem, struct err *err) MUST_USE;
+/* The self-signed certificate that answers a TLS-ALPN-01 challenge. Source: RFC 8737, 3. */
+int cert_write_challenge(const struct key *key, struct str host, struct str key_authorization, int64_t now_ms, struct buf *pem, struct err *err) MUST_USE;

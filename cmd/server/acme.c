@@ -1,8 +1,6 @@
 #include "cmd/server/acme.h"
 
-#include <string.h>
-
-#include "cmd/server/acme_order.h"
+#include "cmd/server/acme_challenge.h"
 #include "cmd/server/publish.h"
 #include "cmd/web_client.h"
 #include "mesh/base/hash.h"
@@ -13,9 +11,7 @@
 #include "mesh/base/resolver.h"
 #include "mesh/base/text.h"
 #include "mesh/document/decode.h"
-#include "mesh/expr/match.h"
 #include "mesh/kinds/credential.h"
-#include "mesh/kinds/gateway.h"
 #include "pki/creds.h"
 #include "pki/key.h"
 #include "proxy/wire/tls.h"
@@ -24,9 +20,10 @@
 #define DIRECTORY     "https://acme-v02.api.letsencrypt.org/directory"
 #define ACCOUNTS      "/acme/account/"
 #define CERTIFICATES  "/acme/certificate/"
-#define HTTP_PORT     80
+#define HOSTS_MAX     100u
 #define LOOK_MS       3600000 /* for what is to be renewed */
 #define RETRY_MS      60000
+#define RETRY_MIN_MS  1000
 #define RETRY_MOST_MS 21600000
 #define SERVED_MS     500 /* between looks whether gateways answer */
 #define SERVED_LOOKS  40u
@@ -36,16 +33,21 @@ enum { NOTE_LOOK = 1, NOTE_SERVED = 2 };
 /* A Credential that says `acme`. */
 struct item {
     struct acme *all;
-    struct str name;          /* NAMESPACE/NAME */
-    struct str hosts;         /* of the certificate, each behind a comma */
-    struct str chain, key;    /* PEM; empty: there is none yet */
-    int64_t renew_ms;         /* wall clock */
-    int64_t next_ms, wait_ms; /* after a failure: not before, and how long that was */
+    struct str name; /* NAMESPACE/NAME */
+    /* the certificate; times are of the wall clock */
+    struct str hosts, directory; /* for whom, separated by commas, and from whom */
+    struct str chain, key;       /* PEM; empty: there is none yet */
+    int64_t renew_ms, end_ms;
+    /* the order */
+    struct str wanted, wanted_directory;
+    uint64_t revision; /* of the Credential */
     struct acme_order *order;
     struct key *account;
-    struct str wanted; /* hosts that the order is for */
-    /* what is to be answered for a host; empty: nothing */
-    struct str host, token, answer;
+    struct str response; /* the document that answers the open challenge; empty: none */
+    /* after a failure */
+    struct str problem;
+    int64_t next_ms, wait_ms; /* the next try, and the delay before it */
+    int64_t allowed_ms;       /* Retry-After: a change of documents does not shorten it */
     struct task task;
     struct timer timer;
     unsigned looks;
@@ -75,7 +77,8 @@ static int take(struct item *i, struct str hosts, struct str chain, struct str k
 
     if (!c)
         return -1;
-    i->renew_ms = creds_not_after_ms(c) - (creds_not_after_ms(c) - creds_not_before_ms(c)) / 3;
+    i->end_ms = creds_not_after_ms(c);
+    i->renew_ms = i->end_ms - (i->end_ms - creds_not_before_ms(c)) / 3;
     creds_unref(c);
     set_text(&i->hosts, hosts);
     set_text(&i->chain, chain);
@@ -121,6 +124,7 @@ static void load(struct item *i)
 
     arena_init(&a);
     n = get(i->all, arena_printf(&a, CERTIFICATES "%.*s", STR_ARG(i->name)), &a);
+    set_text(&i->directory, node_text(n, "directory"));
     if (n && take(i, node_text(n, "hosts"), node_text(n, "certificate"), node_text(n, "privateKey"),
                   &err))
         log_warn("the certificate of Credential %.*s cannot be used, asking for another: %s",
@@ -137,6 +141,7 @@ static void save(struct item *i)
     arena_init(&a);
     n = node_new(&a, NODE_MAP);
     node_set(n, STR("hosts"), node_string(&a, i->hosts));
+    node_set(n, STR("directory"), node_string(&a, i->directory));
     node_set(n, STR("certificate"), node_string(&a, i->chain));
     node_set(n, STR("privateKey"), node_string(&a, i->key));
     if (put(i->all, arena_printf(&a, CERTIFICATES "%.*s", STR_ARG(i->name)), n, &err))
@@ -197,110 +202,27 @@ static struct key *find_account(struct acme *a, struct str directory, struct err
     return key;
 }
 
-/* ---- which hosts ---- */
+/* ---- what agents get ---- */
 
 static const struct credential_acme *acme_of(const struct object *o)
 {
     return o->meta.kind->id == KIND_CREDENTIAL ? ((const struct credential *)o->spec)->acme : NULL;
 }
 
-static void add_host(struct buf *b, struct str host)
+static bool is_credential_of(const struct object *o, const struct item *i)
 {
-    struct str list = buf_str(b), item, ns;
+    struct str name = i->name, ns;
 
-    (void)str_cut(&host, '/', &ns); /* most have none */
-    while (str_next(&list, ',', &item)) {
-        if (str_eq_nocase(item, host))
-            return;
-    }
-    if (!str_has(host, '*'))
-        buf_printf(b, "%s%.*s", b->n ? "," : "", STR_ARG(host));
+    return acme_of(o) && str_cut(&name, '/', &ns) && str_eq(o->meta.ns, ns) && str_eq(o->meta.name, name);
 }
 
-/* Those that the Credential names, else those of the Gateways that use it. */
-static void find_hosts(const struct object *credential, const struct credential_acme *acme,
-                       struct object *const *objects, size_t count, struct buf *out)
+static void add_response(const struct item *i, struct arena *a, struct object_list *out)
 {
-    for (size_t i = 0; i < acme->hosts_count; i++)
-        add_host(out, acme->hosts[i]);
-    for (size_t i = 0; acme->hosts_count == 0 && i < count; i++) {
-        const struct gateway *g = objects[i]->spec;
-
-        if (objects[i]->meta.kind->id != KIND_GATEWAY)
-            continue;
-        for (size_t k = 0; k < g->servers_count; k++) {
-            const struct gateway_server *s = &g->servers[k];
-
-            for (size_t h = 0; s->tls && str_eq(s->tls->credential_name, credential->meta.name) &&
-                               h < s->hosts_count;
-                 h++)
-                add_host(out, s->hosts[h]);
-        }
-    }
-}
-
-/* ---- proofs ---- */
-
-static bool opens_http(const struct object *o, struct str host)
-{
-    const struct gateway *g = o->spec;
-
-    if (o->meta.kind->id != KIND_GATEWAY)
-        return false;
-    for (size_t i = 0; i < g->servers_count; i++) {
-        const struct gateway_server *s = &g->servers[i];
-
-        for (size_t k = 0; s->port.number == HTTP_PORT && str_eq(s->port.protocol, STR("HTTP")) &&
-                           k < s->hosts_count;
-             k++) {
-            struct str pattern = s->hosts[k], ns;
-
-            (void)str_cut(&pattern, '/', &ns); /* most have none */
-            if (match_host(pattern, host) || str_eq_nocase(pattern, host))
-                return true;
-        }
-    }
-    return false;
-}
-
-/* A VirtualService that is older than all others, so that its one path goes first. False: no
- * Gateway would answer. */
-static bool make_rule(const struct item *i, struct object *const *objects, size_t count,
-                      struct arena *a, struct object_list *out)
-{
-    struct str file = STR("acme");
     struct findings f;
-    struct buf text;
-    size_t gateways = 0, before = out->count;
 
-    buf_init(&text, LIMIT_OBJECT_BYTES);
-    buf_adds(&text, "{\"apiVersion\":\"networking.istio.io/"
-                    "v1\",\"kind\":\"VirtualService\",\"metadata\":{\"name\":\"acme-challenge\","
-                    "\"namespace\":");
-    buf_json(&text, str_sub(i->name, 0,
-                            (size_t)((const char *)memchr(i->name.p, '/', i->name.n) - i->name.p)));
-    buf_adds(&text, "},\"spec\":{\"hosts\":[");
-    buf_json(&text, i->host);
-    buf_adds(&text, "],\"gateways\":[");
-    for (size_t k = 0; k < count; k++) {
-        if (opens_http(objects[k], i->host))
-            buf_printf(&text, "%s\"%.*s/%.*s\"", gateways++ ? "," : "",
-                       STR_ARG(objects[k]->meta.ns), STR_ARG(objects[k]->meta.name));
-    }
-    buf_adds(&text, "],\"http\":[{\"match\":[{\"uri\":{\"exact\":");
-    buf_json(&text, arena_printf(a, "/.well-known/acme-challenge/%.*s", STR_ARG(i->token)));
-    buf_adds(&text, "}}],\"directResponse\":{\"status\":200,\"body\":{\"string\":");
-    buf_json(&text, i->answer);
-    buf_adds(&text, "}}}]}}");
     findings_init(&f, a);
-    if (gateways > 0 &&
-        documents_parse(arena_str(a, buf_str(&text)), file, SYNTAX_JSON, a, out, &f))
-        log_error("the proof for %.*s cannot be served: %.*s", STR_ARG(i->host),
-                  STR_ARG(f.first ? f.first->detail : STR_NONE));
-    buf_done(&text);
-    if (out->count > before)
-        out->items[before]->meta.created_ms = 1;
-    return out->count > before;
+    if (i->response.n && documents_parse(arena_str(a, i->response), STR("acme"), SYNTAX_JSON, a, out, &f))
+        log_error("the challenge for Credential %.*s cannot be answered: %.*s", STR_ARG(i->name), STR_ARG(f.first ? f.first->detail : STR_NONE));
 }
 
 static struct object *with_certificate(const struct object *o, const struct item *i,
@@ -324,7 +246,6 @@ size_t acme_complete(const struct acme *a, struct object *const *objects, size_t
                      struct arena *arena, struct object ***out)
 {
     struct object_list list = {0};
-    const struct map_entry *e;
 
     for (size_t i = 0; i < count; i++) {
         const struct item *item =
@@ -337,11 +258,8 @@ size_t acme_complete(const struct acme *a, struct object *const *objects, size_t
             object_list_add(&list, arena, objects[i]);
         else if (item && item->chain.n > 0)
             object_list_add(&list, arena, with_certificate(objects[i], item, arena));
-    }
-    for (size_t i = 0; a && (e = map_each(&a->items, &i));) {
-        if (((const struct item *)e->value)->token.n > 0)
-            (void)make_rule(e->value, objects, count, arena,
-                            &list); /* acme_order asked only where there is a Gateway */
+        if (item)
+            add_response(item, arena, &list);
     }
     *out = list.items;
     return list.count;
@@ -351,22 +269,34 @@ size_t acme_complete(const struct acme *a, struct object *const *objects, size_t
 
 static void stop_serving(struct item *i)
 {
-    set_text(&i->host, STR_NONE);
-    set_text(&i->token, STR_NONE);
-    set_text(&i->answer, STR_NONE);
+    set_text(&i->response, STR_NONE);
     timer_stop(&i->timer);
 }
 
-static void serve(void *arg, struct str host, struct str token, struct str answer)
+static int serve(void *arg, const struct acme_challenge *c, struct err *err)
 {
     struct item *i = arg;
+    struct server *s = i->all->server;
+    struct acme_scope scope = {0};
+    struct acme_host host = *c->host;
+    struct buf text;
+    int rc;
 
-    set_text(&i->host, host);
-    set_text(&i->token, token);
-    set_text(&i->answer, answer);
-    i->looks = 0;
-    publish_documents_soon(i->all->server->publish);
-    timer_in(&i->timer, SERVED_MS);
+    scope.objects = publish_objects(s->publish, &scope.count);
+    for (size_t k = 0; k < scope.count && !scope.credential; k++)
+        scope.credential = is_credential_of(scope.objects[k], i) ? scope.objects[k] : NULL;
+    if (!scope.credential || acme_choose_challenge(&scope, &host, err) || host.challenge != c->host->challenge)
+        return err_set(err, ERR_INVALID, "the documents changed during the order");
+    buf_init(&text, LIMIT_OBJECT_BYTES);
+    rc = acme_write_response(&scope, c, loop_wall_ms(s->loop), &text, err);
+    if (rc == 0) {
+        set_text(&i->response, buf_str(&text));
+        i->looks = 0;
+        publish_documents_soon(s->publish);
+        timer_in(&i->timer, SERVED_MS);
+    }
+    buf_done(&text);
+    return rc;
 }
 
 /* The authority looks at once: all gateways must have the answer. One that is away does not hold up
@@ -383,6 +313,14 @@ static void item_run(struct task *t, unsigned notes)
         timer_in(&i->timer, SERVED_MS);
 }
 
+/* Doubles. It begins lower for a short-lived certificate, so that there are several tries before that expires. */
+static int64_t next_delay(const struct item *i)
+{
+    int64_t first_ms = i->chain.n ? MIN(RETRY_MS, (i->end_ms - i->renew_ms) / 16) : RETRY_MS;
+
+    return i->wait_ms ? MIN(2 * i->wait_ms, RETRY_MOST_MS) : MAX(first_ms, RETRY_MIN_MS);
+}
+
 static void done(void *arg, struct str chain, struct str key, const struct err *err,
                  int64_t retry_ms)
 {
@@ -394,13 +332,17 @@ static void done(void *arg, struct str chain, struct str key, const struct err *
     i->account = key_free(i->account);
     if (!err && take(i, i->wanted, chain, key, &bad))
         err = &bad;
+    set_text(&i->problem, err ? str_from(err->text) : STR_NONE);
     if (err) {
-        i->wait_ms = MAX(retry_ms, i->wait_ms ? MIN(2 * i->wait_ms, RETRY_MOST_MS) : RETRY_MS);
-        i->next_ms = now_ms + i->wait_ms;
+        i->wait_ms = next_delay(i);
+        i->allowed_ms = now_ms + retry_ms;
+        i->next_ms = MAX(now_ms + i->wait_ms, i->allowed_ms);
         log_error("no certificate for Credential %.*s (%.*s), next try in %lld s: %s",
-                  STR_ARG(i->name), STR_ARG(i->wanted), (long long)i->wait_ms / 1000, err->text);
+                  STR_ARG(i->name), STR_ARG(i->wanted), (long long)(i->next_ms - now_ms) / 1000, err->text);
     } else {
-        i->wait_ms = i->next_ms = 0;
+        i->wait_ms = 0;
+        i->next_ms = i->renew_ms > now_ms ? 0 : now_ms + LOOK_MS; /* a wrong clock must not cause one order after the other */
+        set_text(&i->directory, i->wanted_directory);
         save(i);
         log_info("certificate issued credential=%.*s hosts=%.*s", STR_ARG(i->name),
                  STR_ARG(i->hosts));
@@ -410,20 +352,27 @@ static void done(void *arg, struct str chain, struct str key, const struct err *
     acme_look(i->all);
 }
 
-static int start(struct item *i, const struct credential_acme *c, struct err *err)
+static int start(struct item *i, const struct acme_scope *scope, const struct credential_acme *c, struct err *err)
 {
+    struct acme_host hosts[HOSTS_MAX];
     struct acme_order_options o = {.loop = i->all->server->loop,
                                    .resolver = i->all->resolver,
+                                   .directory = i->wanted_directory,
+                                   .email = c->email,
+                                   .hosts = hosts,
                                    .serve = serve,
                                    .done = done,
                                    .arg = i};
-    struct str list = i->wanted, hosts[100];
+    struct str list = i->wanted, name;
 
-    while (o.host_count < COUNT(hosts) && str_next(&list, ',', &hosts[o.host_count]))
-        o.host_count++;
-    o.hosts = hosts;
-    o.email = c->email;
-    o.directory = c->directory.n ? c->directory : STR(DIRECTORY);
+    while (str_next(&list, ',', &name)) {
+        if (o.host_count == HOSTS_MAX)
+            return err_set(err, ERR_LIMIT, "a certificate has at most %u hosts: use a second Credential", HOSTS_MAX);
+        hosts[o.host_count].name = name;
+        if (acme_choose_challenge(scope, &hosts[o.host_count++], err))
+            return -1;
+    }
+    key_free(i->account);
     o.account = i->account = find_account(i->all, o.directory, err);
     o.tls = i->account ? web_client_context(c->ca_certificates, err) : NULL;
     if (!o.tls)
@@ -433,24 +382,30 @@ static int start(struct item *i, const struct credential_acme *c, struct err *er
     return 0;
 }
 
-static bool is_servable(struct str hosts, struct object *const *objects, size_t count,
-                        struct err *err)
+size_t acme_write_problems(const struct acme *a, size_t n, struct buf *out)
 {
-    struct str host;
+    const struct map_entry *e;
 
-    while (str_next(&hosts, ',', &host)) {
-        bool is_open = false;
+    for (size_t k = 0; a && (e = map_each(&a->items, &k));) {
+        const struct item *i = e->value;
+        struct buf text;
 
-        for (size_t i = 0; i < count && !is_open; i++)
-            is_open = opens_http(objects[i], host);
-        if (!is_open)
-            return err_set(err, ERR_INVALID,
-                           "no Gateway has a server with port 80, protocol HTTP, for %.*s: there "
-                           "the authority looks",
-                           STR_ARG(host)) == 0;
+        if (i->problem.n == 0)
+            continue;
+        buf_init(&text, LIMIT_OBJECT_BYTES);
+        buf_printf(&text, "no certificate was issued for Credential %.*s: %.*s", STR_ARG(i->name), STR_ARG(i->problem));
+        if (i->chain.n > 0) {
+            buf_printf(&text, "; the one in use %s at ", i->end_ms > loop_wall_ms(a->server->loop) ? "expires" : "expired");
+            time_format(&text, i->end_ms, false);
+        }
+        buf_adds(out, n++ ? "," : "");
+        buf_json(out, buf_str(&text));
+        buf_done(&text);
     }
-    return true;
+    return n;
 }
+
+/* ---- following the documents ---- */
 
 static struct item *item_for(struct acme *a, struct str name)
 {
@@ -468,28 +423,52 @@ static struct item *item_for(struct acme *a, struct str name)
     return i;
 }
 
-static void look_at(struct acme *a, const struct object *o, const struct credential_acme *acme,
-                    struct object *const *objects, size_t count)
+/* A change may be the correction of what failed, so it is tried without delay. */
+static void update_wanted(struct item *i, const struct acme_scope *scope, const struct credential_acme *acme)
+{
+    struct str directory = acme->directory.n ? acme->directory : STR(DIRECTORY);
+    struct buf hosts;
+
+    buf_init(&hosts, LIMIT_OBJECT_BYTES);
+    acme_list_hosts(scope, &hosts);
+    if (i->revision != scope->credential->meta.revision || !str_eq(i->wanted, buf_str(&hosts))) {
+        i->revision = scope->credential->meta.revision;
+        i->wait_ms = 0;
+        i->next_ms = str_eq(i->wanted_directory, directory) ? i->allowed_ms : 0;
+        set_text(&i->wanted, buf_str(&hosts));
+        set_text(&i->wanted_directory, directory);
+    }
+    buf_done(&hosts);
+}
+
+static bool needs_order(const struct item *i, int64_t now_ms)
+{
+    bool has_other_authority = i->directory.n > 0 && !str_eq(i->directory, i->wanted_directory);
+
+    return i->wanted.n > 0 && (!str_eq(i->hosts, i->wanted) || has_other_authority || now_ms >= i->renew_ms);
+}
+
+static void look_at(struct acme *a, const struct acme_scope *scope, const struct credential_acme *acme)
 {
     int64_t now_ms = loop_wall_ms(a->server->loop);
-    struct buf name, hosts;
+    struct buf name;
     struct item *i;
     struct err err;
 
     buf_init(&name, 4096);
-    buf_init(&hosts, LIMIT_OBJECT_BYTES);
-    buf_printf(&name, "%.*s/%.*s", STR_ARG(o->meta.ns), STR_ARG(o->meta.name));
+    buf_printf(&name, "%.*s/%.*s", STR_ARG(scope->credential->meta.ns), STR_ARG(scope->credential->meta.name));
     i = item_for(a, buf_str(&name));
-    i->is_there = true;
-    find_hosts(o, acme, objects, count, &hosts);
-    if (!i->order && hosts.n > 0 && now_ms >= i->next_ms &&
-        (!str_eq(i->hosts, buf_str(&hosts)) || now_ms >= i->renew_ms)) {
-        set_text(&i->wanted, buf_str(&hosts));
-        if (!is_servable(i->wanted, objects, count, &err) || start(i, acme, &err))
-            done(i, STR_NONE, STR_NONE, &err, 0);
-    }
-    buf_done(&hosts);
     buf_done(&name);
+    i->is_there = true;
+    if (i->order)
+        return;
+    update_wanted(i, scope, acme);
+    if (!needs_order(i, now_ms)) {
+        set_text(&i->problem, STR_NONE);
+    } else if (now_ms >= i->next_ms && start(i, scope, acme, &err) && !str_eq(i->problem, str_from(err.text))) {
+        set_text(&i->problem, str_from(err.text)); /* the authority was not asked, so there is no reason to wait */
+        log_error("no certificate for Credential %.*s: %s", STR_ARG(i->name), err.text);
+    }
 }
 
 static void item_free(struct item *i)
@@ -502,7 +481,10 @@ static void item_free(struct item *i)
     str_free(i->hosts);
     str_free(i->chain);
     str_free(i->key);
+    str_free(i->directory);
     str_free(i->wanted);
+    str_free(i->wanted_directory);
+    str_free(i->problem);
     mem_free(i);
 }
 
@@ -522,17 +504,18 @@ static void run(struct task *t, unsigned notes)
         const struct credential_acme *acme = acme_of(objects[i]);
 
         if (acme)
-            look_at(a, objects[i], acme, objects, count);
+            look_at(a, &(struct acme_scope){objects[i], objects, count}, acme);
     }
     for (size_t i = 0; (e = map_each(&a->items, &i));) {
         struct item *item = e->value;
+        int64_t due_ms = item->next_ms > now_ms ? item->next_ms : item->renew_ms;
 
         if (!item->is_there) {
             map_del(&a->items, e->key);
             forget(item);
             item_free(item);
-        } else if (item->next_ms > now_ms) {
-            next_ms = MIN(next_ms, item->next_ms - now_ms);
+        } else if (due_ms > now_ms) {
+            next_ms = MIN(next_ms, due_ms - now_ms);
         }
     }
     timer_in(&a->timer, next_ms + 1);

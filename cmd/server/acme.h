@@ -1,11 +1,9 @@
-/* Credentials whose certificates an authority issues (RFC 8555): which are needed, when they are
- * renewed, who gets them.
+/* Credentials whose certificates an authority issues (RFC 8555): when they are ordered and renewed.
  *
- * Flow:      publish.c tells of changed documents, and has the objects that agents see completed: a
- * Credential that says `acme` has its certificate there, and while a host is to be proved, a
- * VirtualService answers for it at the Gateways on port 80. Keeps:     accounts and certificates in
- * the store, /acme/account/... and /acme/certificate/NAMESPACE/NAME. The last good certificate
- *            stays until there is another.
+ * Flow:      publish.c reports changed documents, and has the objects for agents completed: a Credential with `acme`
+ *            gets its certificate, and the response to an open challenge is added (acme_challenge.h).
+ * Keeps:     /acme/account/HASH and /acme/certificate/NAMESPACE/NAME in the store. The last good certificate stays
+ *            until there is another.
  * Threads:   the server's one.
  */
 #pragma once
@@ -21,3 +19,5 @@ void acme_look(struct acme *a); /* soon: documents have changed */
 /* The objects for agents, in `arena`, which must outlive them. */
 size_t acme_complete(const struct acme *a, struct object *const *objects, size_t count,
                      struct arena *arena, struct object ***out);
+/* Appends to a JSON list of `n` strings; returns its new length. */
+size_t acme_write_problems(const struct acme *a, size_t n, struct buf *out);

@@ -11,8 +11,9 @@
 #define TIMEOUT_MS  30000
 #define ANSWER_MAX  (256u << 10)
 #define POLL_MS     1000
+#define WAIT_MAX_MS (7 * 86400000LL) /* the longest rate limit of Let's Encrypt */
 #define POLLS_MAX   90u
-#define NONCES_MAX  4u /* that the authority may find too old, one after the other */
+#define NONCES_MAX  10u /* that the authority may find too old, one after the other */
 #define POINT_BYTES 32u
 
 typedef void step_fn(struct acme_order *x, const struct fetch_answer *answer,
@@ -148,7 +149,7 @@ static void send_request(struct acme_order *x, struct str method, struct str url
     x->fetch = fetch_start(x->o.loop, &r, answered, x);
 }
 
-/* Each needs a number that the authority has given, and gives the next one with its answer. */
+/* Every request needs a nonce; the response brings the next one. */
 static void post_now(struct acme_order *x)
 {
     struct buf body;
@@ -182,7 +183,7 @@ static void post(struct acme_order *x, struct str url, struct str payload, step_
 static void poll_later(struct acme_order *x)
 {
     if (++x->polls > POLLS_MAX)
-        fail_text(x, "the authority does not come to an end");
+        fail_text(x, "the authority did not finish the order in time");
     else
         timer_in(&x->timer, POLL_MS);
 }
@@ -234,12 +235,15 @@ static void finalized(struct acme_order *x, const struct fetch_answer *answer,
 
 static void finalize(struct acme_order *x)
 {
+    struct str *names = ARENA_ARRAY(&x->arena, x->o.host_count, struct str);
     struct buf csr;
     struct err err;
 
+    for (size_t i = 0; i < x->o.host_count; i++)
+        names[i] = x->o.hosts[i].name;
     x->key = key_new();
     buf_init(&csr, ANSWER_MAX);
-    if (key_csr_for(x->key, x->o.hosts, x->o.host_count, &csr, &err))
+    if (key_csr_for(x->key, names, x->o.host_count, &csr, &err))
         fail(x, &err, 0);
     else
         post(
@@ -251,41 +255,60 @@ static void finalize(struct acme_order *x)
 
 static void next_authorization(struct acme_order *x);
 
-static const struct node *find_challenge(const struct node *authorization)
+static const char *const challenge_names[] = {[ACME_HTTP] = "http-01", [ACME_TLS_ALPN] = "tls-alpn-01"};
+
+static const struct acme_host *find_host(const struct acme_order *x, struct str name)
+{
+    for (size_t i = 0; i < x->o.host_count; i++) {
+        if (str_eq_nocase(x->o.hosts[i].name, name))
+            return &x->o.hosts[i];
+    }
+    return NULL;
+}
+
+static const struct node *find_challenge(const struct node *authorization, enum acme_challenge_type type)
 {
     const struct node *list = node_get(authorization, STR("challenges"));
 
     for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
-        if (str_eq(node_text(n, "type"), STR("http-01")))
+        if (str_eq(node_text(n, "type"), str_from(challenge_names[type])))
             return n;
     }
     return NULL;
 }
 
+static void serve(struct acme_order *x, const struct acme_host *host, const struct node *challenge)
+{
+    struct acme_challenge c = {.host = host, .token = node_text(challenge, "token")};
+    struct err err;
+
+    c.key_authorization = arena_printf(&x->arena, "%.*s.%.*s", STR_ARG(c.token), STR_ARG(x->thumbprint));
+    x->challenge = node_text(challenge, "url");
+    if (c.token.n == 0 || x->challenge.n == 0)
+        fail_text(x, arena_printf(&x->arena, "the authority offers no challenge of type %s", challenge_names[host->challenge]).p);
+    else if (x->o.serve(x->o.arg, &c, &err))
+        fail(x, &err, 0);
+}
+
 static void got_authorization(struct acme_order *x, const struct fetch_answer *answer,
                               const struct node *body)
 {
-    const struct node *challenge = find_challenge(body);
-    struct str status = node_text(body, "status"), host = node_text(body, "identifier.value"),
-               token = node_text(challenge, "token");
-    struct str why = node_text(challenge, "error.detail");
+    const struct acme_host *host = find_host(x, node_text(body, "identifier.value"));
+    const struct node *challenge = host ? find_challenge(body, host->challenge) : NULL;
+    struct str status = node_text(body, "status"), why = node_text(challenge, "error.detail");
 
     (void)answer;
     if (str_eq(status, STR("valid"))) {
         x->at++;
         next_authorization(x);
+    } else if (!host) {
+        fail_text(x, "the authority wants to validate a host that was not ordered");
     } else if (!str_eq(status, STR("pending"))) {
-        fail_text(x, arena_printf(&x->arena, "%.*s: %.*s", STR_ARG(host),
-                                  STR_ARG(why.n ? why : STR("the authority rejects the proof")))
-                         .p);
+        fail_text(x, arena_printf(&x->arena, "%.*s: %.*s", STR_ARG(host->name), STR_ARG(why.n ? why : STR("the validation failed"))).p);
     } else if (x->challenge.n > 0) {
         poll_later(x);
-    } else if (token.n == 0) {
-        fail_text(x, "the authority offers no proof by HTTP");
     } else {
-        x->challenge = arena_str(&x->arena, node_text(challenge, "url"));
-        x->o.serve(x->o.arg, host, token,
-                   arena_printf(&x->arena, "%.*s.%.*s", STR_ARG(token), STR_ARG(x->thumbprint)));
+        serve(x, host, challenge);
     }
 }
 
@@ -349,7 +372,7 @@ static void got_account(struct acme_order *x, const struct fetch_answer *answer,
     buf_adds(&b, "{\"identifiers\":[");
     for (size_t i = 0; i < x->o.host_count; i++)
         buf_printf(&b, "%s{\"type\":\"dns\",\"value\":\"%.*s\"}", i ? "," : "",
-                   STR_ARG(x->o.hosts[i]));
+                   STR_ARG(x->o.hosts[i].name));
     buf_adds(&b, "]}");
     payload = arena_str(&x->arena, buf_str(&b));
     buf_done(&b);
@@ -368,7 +391,7 @@ static void got_directory(struct acme_order *x, const struct fetch_answer *answe
     x->new_account = arena_str(&x->arena, node_text(body, "newAccount"));
     x->new_order = arena_str(&x->arena, node_text(body, "newOrder"));
     if (x->new_nonce.n == 0 || x->new_account.n == 0 || x->new_order.n == 0)
-        fail_text(x, "this is no directory of ACME");
+        fail_text(x, "the URL is not an ACME directory");
     else
         post(x, x->new_account,
              arena_printf(&x->arena, "{\"termsOfServiceAgreed\":true%.*s}", STR_ARG(contact)),
@@ -382,8 +405,8 @@ static int64_t retry_after(const struct fetch_answer *answer)
     struct str text;
     uint64_t seconds;
 
-    return http_get(answer->head, STR("retry-after"), &text) && str_uint(text, 0, 86400, &seconds)
-               ? (int64_t)seconds * 1000
+    return http_get(answer->head, STR("retry-after"), &text) && str_uint(text, 0, UINT32_MAX, &seconds)
+               ? MIN((int64_t)seconds * 1000, WAIT_MAX_MS)
                : 0;
 }
 
@@ -427,22 +450,22 @@ static void answered(void *arg, const struct fetch_answer *answer, const struct 
     } else if (x->nonce.n > 0) {
         post_now(x);
     } else {
-        fail_text(x, "the authority gives no number to sign with");
+        fail_text(x, "the authority sends no nonce");
     }
 }
 
 struct acme_order *acme_order_start(const struct acme_order_options *o)
 {
     struct acme_order *x = MEM_NEW(struct acme_order);
-    struct str *hosts;
+    struct acme_host *hosts;
 
     arena_init(&x->arena);
     x->o = *o;
     x->o.tls = tls_context_ref(o->tls);
     x->o.email = arena_str(&x->arena, o->email);
-    x->o.hosts = hosts = ARENA_ARRAY(&x->arena, o->host_count, struct str);
+    x->o.hosts = hosts = ARENA_ARRAY(&x->arena, o->host_count, struct acme_host);
     for (size_t i = 0; i < o->host_count; i++)
-        hosts[i] = arena_str(&x->arena, o->hosts[i]);
+        hosts[i] = (struct acme_host){arena_str(&x->arena, o->hosts[i].name), o->hosts[i].challenge};
     task_init(&x->task, o->loop, run);
     timer_init(&x->timer, &x->task, 1);
     name_key(x);

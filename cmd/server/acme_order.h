@@ -1,7 +1,6 @@
-/* One certificate of an authority by ACME: the account, an order, a proof for each host, the
- * certificate. Proofs are by HTTP (http-01).
+/* Orders one certificate by ACME: the account, the order, a challenge for each host, the certificate.
  *
- * Flow:      acme.c starts it, has gateways answer what `serve` says, and is told the end.
+ * Flow:      acme.c starts it, has gateways answer the challenges, and is told the result.
  * Ownership: acme_order_start gives a handle; `done` frees it, unless acme_order_cancel came first.
  * Errors:    as sentences of the authority, by `done`.
  * Threads:   the loop given.
@@ -18,16 +17,28 @@ struct loop;
 struct resolver;
 struct tls_context;
 
+enum acme_challenge_type { ACME_HTTP, ACME_TLS_ALPN };
+
+struct acme_host {
+    struct str name;
+    enum acme_challenge_type challenge;
+};
+
+struct acme_challenge {
+    const struct acme_host *host;
+    struct str token, key_authorization;
+};
+
 struct acme_order_options {
     struct loop *loop;
     struct resolver *resolver;
     struct tls_context *tls;
     const struct key *account; /* lives as long as the order */
     struct str directory, email;
-    const struct str *hosts;
+    const struct acme_host *hosts;
     size_t host_count;
-    /* http://HOST/.well-known/acme-challenge/TOKEN is to answer so; then call acme_order_served. */
-    void (*serve)(void *arg, struct str host, struct str token, struct str answer);
+    /* Call acme_order_served once gateways answer the challenge. A failure ends the order. */
+    int (*serve)(void *arg, const struct acme_challenge *c, struct err *err);
     /* err NULL: `chain` and `key` are PEM. retry_ms: when the authority wants to be asked again; 0:
      * it does not say. */
     void (*done)(void *arg, struct str chain, struct str key, const struct err *err,

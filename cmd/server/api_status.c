@@ -1,4 +1,5 @@
 /* GET /v1/status: the server and its hosts, as `weft status` shows them. */
+#include "cmd/server/acme.h"
 #include "cmd/server/api.h"
 #include "cmd/server/envoys.h"
 #include "cmd/server/rotation.h"
@@ -15,7 +16,7 @@
 static void write_problems(const struct server *s, struct buf *out)
 {
     int64_t end_ms = creds_not_after_ms(s->creds), left_ms = end_ms - loop_wall_ms(s->loop);
-    size_t n = rotation_write_problems(s, 0, out);
+    size_t n = acme_write_problems(s->acme, rotation_write_problems(s, 0, out), out);
 
     if (left_ms > (end_ms - lifetime_issued_ms(creds_not_before_ms(s->creds), end_ms)) / 2)
         return;

@@ -1,6 +1,7 @@
 /* What one agent may see of the whole mesh. Each name that is looked for is noted: touched.h. */
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/view_parts.h"
+#include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
@@ -202,12 +203,19 @@ static bool bound_to(struct view_builder *x, const struct object *o, struct str 
            l4_names_gateway(x, o, vs->tls, vs->tls_count, gateway);
 }
 
+static void put_server_certificate(struct view_builder *x, struct str ns, struct str name)
+{
+    put_credential(x, ns, name);
+    if (name.n)
+        put_one_credential(x, ns, credential_challenge_name(&x->arena, name));
+}
+
 static void put_server_credentials(struct view_builder *x, const struct server_tls *t, struct str ns)
 {
-    put_credential(x, ns, t->credential_name);
+    put_server_certificate(x, ns, t->credential_name);
     put_credential(x, ns, t->ca_cert_credential_name);
     for (size_t i = 0; i < t->credential_names_count; i++)
-        put_credential(x, ns, t->credential_names[i]);
+        put_server_certificate(x, ns, t->credential_names[i]);
 }
 
 static void put_credentials(struct view_builder *x, const struct gateway *g, struct str ns)

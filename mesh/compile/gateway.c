@@ -202,8 +202,7 @@ static const struct rules **rules_by_age(struct compiler *b, struct str ns, size
     return list;
 }
 
-/* By which an authority of certificates finds out whose a host is: it must be answered before there is a certificate. Source: RFC 8555,
- * 8.3. */
+/* The route of an ACME challenge: it must work before there is a certificate. Source: RFC 8555, 8.3. */
 static bool is_challenge(const struct route *r)
 {
     return r->action == ROUTE_DIRECT_RESPONSE && r->match.path.kind == MATCH_EXACT &&
@@ -429,6 +428,23 @@ static bool passes_tls(const struct gate_server *g)
     return g->server->tls->mode == SERVER_TLS_PASSTHROUGH || passes_by_name(g);
 }
 
+/* TLS-ALPN-01: a chain beside the server's own, which may have no certificate yet. */
+static void open_challenge_chain(struct compiler *b, const struct local_service *s, const struct gate *gate, const struct gate_server *g, struct str name)
+{
+    struct server_tls tls = {.mode = SERVER_TLS_SIMPLE, .credential_name = compile_open_challenge(b, g->server->tls, s->ns)};
+    struct listener *l;
+
+    if (tls.credential_name.n == 0)
+        return;
+    l = gate_listener(b, s, arena_printf(&b->tmp, "acme.%.*s", STR_ARG(name)), APP_TCP, gate);
+    l->is_chain = l->is_for_acme = true;
+    chain_names(l, g->server);
+    if (compile_tls_end(b, &l->part.arena, &tls, s->ns, false, &l->tls))
+        part_unref(l);
+    else
+        snapshot_add_listener(b->out, l);
+}
+
 /* One server of a port of TLS: connections come to it by server name. */
 static void open_chain(struct compiler *b, const struct local_service *s, const struct gate *gate,
                        const struct gate_server *g)
@@ -443,6 +459,7 @@ static void open_chain(struct compiler *b, const struct local_service *s, const 
     const char *why = passes_tls(g) ? NULL
                                     : compile_tls_end(b, &l->part.arena, g->server->tls, s->ns, is_http, &l->tls);
 
+    open_challenge_chain(b, s, gate, g, name);
     l->is_chain = true;
     if (why) {
         gate_conflict(b, g, why);

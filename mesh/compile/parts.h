@@ -344,6 +344,8 @@ bool compile_client_credential(struct compiler *b, struct arena *a, struct str n
 /* NULL, or why the server cannot be opened. */
 const char *compile_tls_end(struct compiler *b, struct arena *a, const struct server_tls *t, struct str ns,
                             bool is_http, struct tls_termination **out);
+/* The Credential that answers an ACME challenge for a certificate of the server; empty: none is open. */
+struct str compile_open_challenge(struct compiler *b, const struct server_tls *t, struct str ns);
 
 /* ---- listener.c: outbound and inbound ---- */
 

@@ -311,3 +311,16 @@ const char *compile_tls_end(struct compiler *b, struct arena *a, const struct se
     *out = end;
     return NULL;
 }
+
+struct str compile_open_challenge(struct compiler *b, const struct server_tls *t, struct str ns)
+{
+    struct names names = names_of(t);
+
+    for (size_t i = 0; i < names.count; i++) {
+        struct str name = credential_challenge_name(&b->tmp, names.list[i]);
+
+        if (find_credential(b, ns, name))
+            return name;
+    }
+    return STR_NONE;
+}

@@ -1,5 +1,6 @@
 #include "mesh/kinds/credential.h"
 
+#include "mesh/base/hash.h"
 #include "mesh/expr/url.h"
 #include "mesh/kinds/check.h"
 
@@ -108,4 +109,12 @@ void credential_validate(const struct check *c, const void *spec)
              "a Credential needs certificate and privateKey, or caCertificates, or registry");
     if ((k->certificate.n > 0) != (k->private_key.n > 0))
         FAIL(c, k->node, FIND_REQUIRED, "certificate and privateKey go together");
+}
+
+struct str credential_challenge_name(struct arena *a, struct str name)
+{
+    uint8_t h[HASH_BYTES];
+
+    hash_sha256(name, h); /* `name` itself may be as long as a name can be */
+    return arena_printf(a, "acme-challenge-%02x%02x%02x%02x%02x%02x", h[0], h[1], h[2], h[3], h[4], h[5]);
 }

@@ -30,5 +30,8 @@ struct credential {
 
 int credential_check_certificate(struct str s, struct err *err); /* is it PEM? */
 
+/* The name of the document that the server publishes while an ACME challenge for Credential `name` is open. */
+struct str credential_challenge_name(struct arena *a, struct str name);
+
 extern const struct schema credential_schema;
 void credential_validate(const struct check *c, const void *spec);

@@ -277,10 +277,10 @@ static void index_at(struct map *m, struct str k, struct listener *l)
 
 /* "*.example.com" is filed as ".example.com", any name as "". Nothing is filed that is too long to be a name. */
 struct chain_key {
-    char text[sizeof(struct listener_key) + SERVER_NAME_MAX];
+    char text[sizeof(struct listener_key) + SERVER_NAME_MAX + 1];
 };
 
-static struct str chain_key(const struct addr *at, struct str name, struct chain_key *k)
+static struct str chain_key(const struct addr *at, struct str name, bool is_for_acme, struct chain_key *k)
 {
     struct listener_key address;
     struct str head = listener_key(at, false, &address);
@@ -288,7 +288,8 @@ static struct str chain_key(const struct addr *at, struct str name, struct chain
     memcpy(k->text, head.p, head.n);
     if (name.n)
         memcpy(k->text + head.n, name.p, name.n);
-    return (struct str){k->text, head.n + name.n};
+    k->text[head.n + name.n] = (char)is_for_acme;
+    return (struct str){k->text, head.n + name.n + 1};
 }
 
 static void index_chain(struct snapshot *s, struct listener *l)
@@ -296,12 +297,12 @@ static void index_chain(struct snapshot *s, struct listener *l)
     struct chain_key k;
 
     if (l->server_name_count == 0)
-        index_at(&s->by_chain, chain_key(&l->at, STR_NONE, &k), l);
+        index_at(&s->by_chain, chain_key(&l->at, STR_NONE, l->is_for_acme, &k), l);
     for (size_t i = 0; i < l->server_name_count; i++) {
         struct str name = domain_key(l->server_names[i]);
 
         if (name.n <= SERVER_NAME_MAX)
-            index_at(&s->by_chain, chain_key(&l->at, name, &k), l);
+            index_at(&s->by_chain, chain_key(&l->at, name, l->is_for_acme, &k), l);
     }
 }
 
@@ -588,20 +589,29 @@ const struct listener *snapshot_inbound(const struct snapshot *s, uint16_t port)
     return map_get(&s->by_inbound, listener_key(&at, true, &k));
 }
 
-const struct listener *snapshot_chain(const struct snapshot *s, const struct addr *at,
-                                      struct str server_name)
+static const struct listener *find_chain(const struct snapshot *s, const struct addr *at, struct str server_name, bool is_for_acme)
 {
     struct chain_key k;
     struct str name = server_name.n <= SERVER_NAME_MAX ? server_name : STR_NONE;
-    const struct listener *l = map_get(&s->by_chain, chain_key(at, name, &k));
+    const struct listener *l = map_get(&s->by_chain, chain_key(at, name, is_for_acme, &k));
 
     while (!l && name.n > 0) { /* ".b.c" of "a.b.c", then ".c" */
         const char *dot = memchr(name.p + 1, '.', name.n - 1);
 
         name = dot ? str_sub(name, (size_t)(dot - name.p), name.n) : STR_NONE;
-        l = map_get(&s->by_chain, chain_key(at, name, &k));
+        l = map_get(&s->by_chain, chain_key(at, name, is_for_acme, &k));
     }
     return l;
+}
+
+const struct listener *snapshot_chain(const struct snapshot *s, const struct addr *at, struct str server_name)
+{
+    return find_chain(s, at, server_name, false);
+}
+
+const struct listener *snapshot_acme_chain(const struct snapshot *s, const struct addr *at, struct str server_name)
+{
+    return find_chain(s, at, server_name, true);
 }
 
 const struct listener *snapshot_chain_of_host(const struct snapshot *s, const struct addr *at, struct str host)

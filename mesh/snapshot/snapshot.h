@@ -477,6 +477,7 @@ struct listener {
     bool takes_proxy_header;  /* connections begin with a header of the PROXY protocol */
     bool takes_underscores;   /* of a gateway: headers with '_' in their name are passed on */
     bool is_for_mesh;         /* of a chain: takes nothing but the mesh's mutual TLS, which it passes on */
+    bool is_for_acme;         /* of a chain: shows the certificate of a TLS-ALPN-01 challenge, and closes */
     bool is_chain;            /* not found by its address alone: one of those of a bound listener that reads_sni */
     struct str *server_names; /* of a chain: exact or "*.suffix", lower case; none is any */
     size_t server_name_count;
@@ -582,6 +583,9 @@ const struct listener *snapshot_inbound(const struct snapshot *s, uint16_t port)
 const struct listener *snapshot_bound(const struct snapshot *s, const struct addr *at); /* the socket's address */
 /* The chain of a bound listener for a server name (lower case, may be empty): exact, then the longest wildcard, then any. */
 const struct listener *snapshot_chain(const struct snapshot *s, const struct addr *at, struct str server_name);
+/* The same for a client that offers ACME_ALPN; NULL: no challenge is open. Source: RFC 8737. */
+#define ACME_ALPN "acme-tls/1"
+const struct listener *snapshot_acme_chain(const struct snapshot *s, const struct addr *at, struct str server_name);
 /* The same for the host of a request: as Host has it, any case, with or without a port. */
 const struct listener *snapshot_chain_of_host(const struct snapshot *s, const struct addr *at, struct str host);
 const struct cluster *snapshot_cluster(const struct snapshot *s, struct str name);

@@ -563,6 +563,7 @@ static const struct member listener_rows[] = {
     LIST("tcp", struct listener, tcp, tcp_count, AS_OBJECT, .of = &tcp_shape),
     MEMBER("readsSni", struct listener, reads_sni),
     MEMBER("forMesh", struct listener, is_for_mesh),
+    MEMBER("forAcme", struct listener, is_for_acme),
     MEMBER("chain", struct listener, is_chain),
     MEMBER("isHttp2", struct listener, is_http2),
     MEMBER("isGrpcWeb", struct listener, is_grpc_web),

@@ -243,13 +243,22 @@ static enum conn_state start_tls(struct conn *c)
     return CONN_HANDSHAKE;
 }
 
-/* The ClientHello names a server of the port; bytes that are no TLS belong to none. */
-static enum conn_state by_name(struct conn *c, enum sniff_verdict v, bool is_mesh)
+/* An ACME challenge that is not ours may be that of a server behind a passthrough. */
+static const struct listener *find_chain(const struct conn *c, const struct sniff_result *hello)
 {
-    const struct listener *l =
-        v == SNIFF_TLS ? snapshot_chain(c->snap->root, &c->client.socket_at, c->client.info.sni) : NULL;
+    const struct listener *l = NULL;
 
-    if (!l || (l->is_for_mesh && !is_mesh))
+    if (sniff_has_alpn(hello, STR(ACME_ALPN)))
+        l = snapshot_acme_chain(c->snap->root, &c->client.socket_at, c->client.info.sni);
+    return l ? l : snapshot_chain(c->snap->root, &c->client.socket_at, c->client.info.sni);
+}
+
+/* The ClientHello names a server of the port. NULL: the bytes are no TLS, and belong to none. */
+static enum conn_state by_name(struct conn *c, const struct sniff_result *hello)
+{
+    const struct listener *l = hello ? find_chain(c, hello) : NULL;
+
+    if (!l || (l->is_for_mesh && !sniff_is_mesh(hello)))
         return refuse(c, OUTCOME_NO_LISTENER);
     c->client.info.listener = l;
     c->client.by_name = true;
@@ -367,7 +376,7 @@ static enum conn_state on_sniff(struct conn *c)
         }
     }
     if (c->client.info.kind == LISTENER_GATEWAY && c->client.info.listener->reads_sni && !c->client.info.is_tls)
-        return by_name(c, v, v == SNIFF_TLS && sniff_is_mesh(&r));
+        return by_name(c, v == SNIFF_TLS ? &r : NULL);
     if (r.is_to_proxy && passes_unknown(c)) /* a forward proxy wants the whole URL, which is not sent on */
         return CONN_TUNNEL;
     return sniffed_plain(c, v);
@@ -394,6 +403,8 @@ static void keep_peer(struct conn *c)
 /* The client's protocol decides between HTTP and TCP, except where it names none. */
 static enum conn_state by_alpn(struct conn *c)
 {
+    if (c->client.info.listener->is_for_acme) /* the handshake is the whole response */
+        return end(c, OUTCOME_TUNNEL_DONE);
     if (c->client.by_name)
         return c->client.info.listener->http ? CONN_HTTP : CONN_TUNNEL;
     switch (alpn_find(tls_alpn(c->io.tls)).protocol) {

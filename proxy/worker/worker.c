@@ -225,7 +225,14 @@ static const struct tls_rules *tls_rules(const struct worker *w)
     return w->snap ? w->snap->root->tls : NULL;
 }
 
-static const char *const gate_alpn[] = {"h2", "http/1.1", NULL};
+static const char *const *gateway_alpn(const struct listener *chain)
+{
+    static const char *const http[] = {"h2", "http/1.1", NULL}, *const acme[] = {ACME_ALPN, NULL};
+
+    if (chain->is_for_acme)
+        return acme;
+    return chain->http ? http : NULL;
+}
 
 static struct tls_context *gateway_tls_context(struct worker *w, struct worker_identity *id,
                                         const struct listener *chain)
@@ -235,7 +242,7 @@ static struct tls_context *gateway_tls_context(struct worker *w, struct worker_i
                                           [TLS_CLIENT_REQUIRED] = TLS_PEER_CLIENT};
     const struct tls_termination *end = chain->tls;
     const struct tls_options options = {.peer = peers[end->client],
-                                        .alpn = chain->http ? gate_alpn : NULL,
+                                        .alpn = gateway_alpn(chain),
                                         .min_version = end->min_version,
                                         .max_version = end->max_version,
                                         .curves = end->curves,
