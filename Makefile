@@ -226,7 +226,7 @@ uninstall: stage
 load: all $(LOAD)
 	$(Q)test/load/run
 
-bench: all build/tester.wasm
+bench: all $(LOAD) build/tester.wasm
 	$(Q)$(MAKE) --no-print-directory -s -C test/bench
 	$(Q)test/bench/bench.sh
 

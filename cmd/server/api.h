@@ -24,7 +24,6 @@ void api_body_limit(const struct serve_request *r, size_t *max);
 /* api_host.c */
 struct registry_host;
 void api_write_host(struct api_call *c, struct buf *out, const struct registry_host *h);
-void api_list_hosts(struct api_call *c);
 void api_get_host(struct api_call *c);
 void api_remove_host(struct api_call *c);
 void api_eject_host(struct api_call *c);
@@ -35,6 +34,15 @@ void api_drain_host(struct api_call *c);
 void api_undrain_host(struct api_call *c);
 void api_grant_host(struct api_call *c);
 void api_revoke_host(struct api_call *c);
+
+/* api_host_list.c */
+struct host_totals {
+    size_t hosts, away;
+};
+typedef void host_list_end_fn(const struct server *s, const struct host_totals *totals, struct buf *out);
+/* `head` is a JSON object up to the opening bracket of the list; `end`, if not NULL, appends the members behind it. */
+void api_answer_hosts(struct api_call *c, struct str head, host_list_end_fn *end);
+void api_list_hosts(struct api_call *c);
 
 /* api_authority.c */
 void api_get_authority(struct api_call *c);

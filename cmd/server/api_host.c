@@ -89,23 +89,6 @@ void api_write_host(struct api_call *c, struct buf *out, const struct registry_h
     buf_printf(out, "],\"unrestricted\":%s}", h->unrestricted ? "true" : "false");
 }
 
-void api_list_hosts(struct api_call *c)
-{
-    const struct registry_host *h;
-    struct buf out;
-    size_t n = 0;
-
-    buf_init(&out, LIMIT_APPLY_BYTES);
-    api_list_begin(c, &out);
-    for (size_t i = 0; (h = registry_host_each(c->server->registry, &i));) {
-        if (n++)
-            buf_addc(&out, ',');
-        api_write_host(c, &out, h);
-    }
-    api_list_end(c, &out);
-    buf_done(&out);
-}
-
 static const struct registry_host *find_host(struct api_call *c)
 {
     const struct registry_host *h = registry_host(c->server->registry, c->params[0]);

@@ -24,11 +24,16 @@ static void write_problems(const struct server *s, struct buf *out)
                n ? "," : "", (long long)(MAX(left_ms, 0) / 60000));
 }
 
+static void write_summary(const struct server *s, const struct host_totals *totals, struct buf *out)
+{
+    buf_printf(out, ",\"hostCount\":%zu,\"hostsAway\":%zu,\"problems\":[", totals->hosts, totals->away);
+    write_problems(s, out);
+    buf_addc(out, ']');
+}
+
 void api_status(struct api_call *c)
 {
     struct server *s = c->server;
-    const struct registry_host *h;
-    size_t hosts = 0, behind = 0, n = 0;
     struct buf out;
 
     buf_init(&out, LIMIT_APPLY_BYTES);
@@ -45,18 +50,6 @@ void api_status(struct api_call *c)
                revision_head(s->revisions)->objects.count, s->sessions_by_host.count + envoys_count(s->envoys));
     time_format(&out, creds_not_after_ms(s->creds), false);
     buf_adds(&out, "\",\"hosts\":[");
-    for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
-        const struct session *x = session_of(s, h->id);
-
-        if (n++)
-            buf_addc(&out, ',');
-        api_write_host(c, &out, h);
-        hosts++;
-        behind += h->state == REGISTRY_ACTIVE && !x && !envoy_of(s->envoys, h->id);
-    }
-    buf_printf(&out, "],\"hostCount\":%zu,\"hostsAway\":%zu,\"problems\":[", hosts, behind);
-    write_problems(s, &out);
-    buf_adds(&out, "]}");
-    reply_json(c->r, 200, &out);
+    api_answer_hosts(c, buf_str(&out), write_summary);
     buf_done(&out);
 }

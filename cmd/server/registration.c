@@ -167,22 +167,19 @@ void registration_print_refusals(const struct registration *g, struct buf *out)
 
 int registration_recheck(struct server *s, struct str host_id, struct err *err)
 {
-    const struct registry_workload *w;
+    size_t n = 0, all;
+    const struct registry_workload *w = registry_workloads_of(s->registry, host_id, &all);
     struct registry_workload *rows;
     struct arena a;
-    size_t n = 0, all = 0;
     int rc = 0;
 
-    for (size_t i = 0; (w = registry_workload_each(s->registry, &i));)
-        all += str_eq(w->host, host_id);
     arena_init(&a);
     rows = ARENA_ARRAY(&a, all + 1, struct registry_workload);
-    for (size_t i = 0; (w = registry_workload_each(s->registry, &i));) {
+    for (size_t i = 0; i < all; i++) {
         struct err ignored;
 
-        if (str_eq(w->host, host_id) &&
-            registry_may(s->registry, host_id, w->ns, w->service, w->account, &ignored) == 0)
-            rows[n++] = *w;
+        if (registry_may(s->registry, host_id, w[i].ns, w[i].service, w[i].account, &ignored) == 0)
+            rows[n++] = w[i];
     }
     if (n < all)
         rc = registry_register(s->registry, host_id, rows, n, loop_wall_ms(s->loop), NULL, NULL, err);

@@ -60,6 +60,11 @@ t="--rounds $rounds --dur $seconds $nice"
     row scale scale $tls13 --rounds "$rounds" --dur 2 --routes 1000,10000 --reload $nice
     row push push $tls13 --rounds "$rounds" --dur 16 --rates 1000 --routes 10000 $nice
 }
+if [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" load "* ]]; then
+    echo "== load"
+    ../load/run | tee "$out/load.txt"
+    [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
+fi
 files=()
 for r in "${rows[@]}"; do
     [ -s "$out/$r.jsonl" ] && files+=("$out/$r.jsonl")
