@@ -308,6 +308,7 @@ static const struct route *find_route(struct explanation *e, const struct listen
 /* What a token says, believed if the rule has keys that prove it. */
 struct judged {
     struct connection_info client;
+    struct identity peer;
     struct stream_info info;
     struct token_facts facts;
 };
@@ -484,8 +485,8 @@ static void judge_call(struct explanation *e, const struct registry_host *h,
     j.client.original = at->addr;
     if (is_mutual) {
         j.client.peer_uri = e->rules->default_identity;
-        if (identity_parse(j.client.peer_uri, &j.client.peer, &err))
-            j.client.peer = (struct identity){0};
+        if (identity_parse(j.client.peer_uri, &j.peer, &err) == 0)
+            j.client.peer = &j.peer;
     }
     j.info = (struct stream_info){.client = &j.client,
                                   .arena = e->a,

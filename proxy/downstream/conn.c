@@ -73,7 +73,7 @@ static enum conn_state end(struct conn *c, enum outcome why)
 /* A direct call of a capture port must not be relayed: it would come back to us for ever. */
 static bool find_original(struct conn *c)
 {
-    bool taken = origdst_get(c->io.watch.fd, &c->client.socket_at, &c->client.info.original);
+    bool taken = origdst_get(c->io->watch.fd, &c->client.socket_at, &c->client.info.original);
 
     return taken || (c->client.info.original.family != 0 && (c->client.socket == SOCKET_BOUND || c->client.worker->proxy->trust_local_addr));
 }
@@ -82,7 +82,7 @@ static enum conn_state refuse(struct conn *c, enum outcome why)
 {
     if (why == OUTCOME_STRICT_PLAINTEXT)
         stat_add(&c->client.worker->live.strict_refused, 1);
-    io_reset(&c->io);
+    io_reset(c->io);
     return end(c, why);
 }
 
@@ -139,7 +139,7 @@ static enum conn_state on_accept(struct conn *c)
     if (!c->client.worker->snap)
         return park(c, STR_NONE);
     rules = client_snap(&c->client);
-    if (!rules && c->client.owner.state == OWNER_GONE && owner_read_syn(c->io.watch.fd, &c->client.owner))
+    if (!rules && c->client.owner.state == OWNER_GONE && owner_read_syn(c->io->watch.fd, &c->client.owner))
         rules = client_snap(&c->client);
     if (!rules)
         return refuse(c, OUTCOME_NO_OWNER);
@@ -184,7 +184,7 @@ static enum conn_state on_header(struct conn *c)
     c->snap = NULL;
     c->client.info.listener = NULL;
     while (v == PROXY_HEADER_MORE && c->first.n < sizeof(text)) {
-        enum io_step step = io_read(&c->io, &c->first, sizeof(text) - c->first.n, &n);
+        enum io_step step = io_read(c->io, &c->first, sizeof(text) - c->first.n, &n);
 
         if (step == IO_AGAIN)
             return c->timed_out ? refuse(c, OUTCOME_NO_HEADER) : CONN_HEADER;
@@ -239,7 +239,7 @@ static enum conn_state start_tls(struct conn *c)
     if (c->snap->root->telemetry.wants_client_cert)
         tls_show(tls);
     c->client.info.is_tls = true;
-    io_start_tls(&c->io, tls, &c->first);
+    io_start_tls(c->io, tls, &c->first);
     return CONN_HANDSHAKE;
 }
 
@@ -351,7 +351,7 @@ static enum conn_state on_sniff(struct conn *c)
     size_t n, have;
 
     while (c->first.n < LIMIT_SNIFF_BYTES) {
-        enum io_step step = io_read(&c->io, &c->first, LIMIT_SNIFF_BYTES - c->first.n, &n);
+        enum io_step step = io_read(c->io, &c->first, LIMIT_SNIFF_BYTES - c->first.n, &n);
 
         if (step == IO_FAILED)
             return end(c, OUTCOME_SNIFF_EOF);
@@ -384,18 +384,18 @@ static enum conn_state on_sniff(struct conn *c)
 
 static void keep_peer(struct conn *c)
 {
-    struct str uri = tls_peer_uri(c->io.tls), sni = tls_sni(c->io.tls);
+    struct str uri = tls_peer_uri(c->io->tls), sni = tls_sni(c->io->tls);
 
     if (is_mesh_tls(c)) { /* what other authorities sign is no identity of the mesh */
         client_prove(&c->client, uri);
     }
-    c->client.info.tls_version = tls_version(c->io.tls);
-    c->client.info.tls_cipher = tls_cipher(c->io.tls);
-    c->client.info.xfcc = tls_take_peer(c->io.tls);
-    c->client.info.cert = tls_take_shown(c->io.tls);
+    c->client.info.tls_version = tls_version(c->io->tls);
+    c->client.info.tls_cipher = tls_cipher(c->io->tls);
+    c->client.info.xfcc = tls_take_peer(c->io->tls);
+    c->client.info.cert = tls_take_shown(c->io->tls);
     if (!c->client.by_name)
         note_sni(c, sni);
-    stat_add(tls_is_resumed(c->io.tls) ? &c->client.worker->live.handshakes_resumed
+    stat_add(tls_is_resumed(c->io->tls) ? &c->client.worker->live.handshakes_resumed
                                        : &c->client.worker->live.handshakes_full,
              1);
 }
@@ -407,7 +407,7 @@ static enum conn_state by_alpn(struct conn *c)
         return end(c, OUTCOME_TUNNEL_DONE);
     if (c->client.by_name)
         return c->client.info.listener->http ? CONN_HTTP : CONN_TUNNEL;
-    switch (alpn_find(tls_alpn(c->io.tls)).protocol) {
+    switch (alpn_find(tls_alpn(c->io->tls)).protocol) {
     case ALPN_HTTP1:
     case ALPN_HTTP2:
         return CONN_HTTP;
@@ -425,7 +425,7 @@ static void send_labels(struct conn *c)
 {
     struct str own = worker_labels(c->client.worker, c->client.info.listener->identity);
 
-    (void)io_write_str(&c->io, own.n ? own : STR("\0\0")); /* a dead io shows in what follows */
+    (void)io_write_str(c->io, own.n ? own : STR("\0\0")); /* a dead io shows in what follows */
 }
 
 static enum conn_state on_labels(struct conn *c)
@@ -442,7 +442,7 @@ static enum conn_state on_labels(struct conn *c)
             return end(c, OUTCOME_HANDSHAKE_FAILED);
         if (size > 0 && size <= n)
             break;
-        step = io_read(&c->io, &c->first, sizeof(text) - n, &n);
+        step = io_read(c->io, &c->first, sizeof(text) - n, &n);
         if (step == IO_AGAIN)
             return c->timed_out ? end(c, OUTCOME_HANDSHAKE_TIMEOUT) : CONN_LABELS;
         if (step != IO_OK)
@@ -458,7 +458,7 @@ static enum conn_state on_labels(struct conn *c)
 
 static enum conn_state on_handshake(struct conn *c)
 {
-    switch (io_handshake(&c->io)) {
+    switch (io_handshake(c->io)) {
     case IO_AGAIN:
         if (!c->timed_out)
             return CONN_HANDSHAKE;
@@ -468,11 +468,11 @@ static enum conn_state on_handshake(struct conn *c)
     case IO_EOF:
     case IO_FAILED:
         stat_add(&c->client.worker->live.handshakes_failed, 1);
-        log_debug("TLS with a client failed: %.*s", STR_ARG(io_failure(&c->io)));
+        log_debug("TLS with a client failed: %.*s", STR_ARG(io_failure(c->io)));
         return end(c, OUTCOME_HANDSHAKE_FAILED);
     }
     keep_peer(c);
-    return alpn_find(tls_alpn(c->io.tls)).has_labels ? CONN_LABELS : by_alpn(c);
+    return alpn_find(tls_alpn(c->io->tls)).has_labels ? CONN_LABELS : by_alpn(c);
 }
 
 /* ---- modules that see its bytes ---- */
@@ -498,7 +498,7 @@ static enum conn_state by_modules(struct conn *c, enum conn_state next)
     info = info_of(c);
     if (next == CONN_TUNNEL && !authorize(l->policies, l->policy_count, &info, NULL, NULL))
         return next;
-    c->relay = wasm_relay_open(c->client.worker, &info, &c->io, &c->first, N_GO);
+    c->relay = wasm_relay_open(c->client.worker, &info, c->io, &c->first, N_GO);
     c->relays_http = next == CONN_HTTP;
     c->first_eof = c->is_guess = false;
     return CONN_EXTEND;
@@ -606,15 +606,15 @@ static void set_http1(struct conn *c)
 /* What was agreed on by ALPN is spoken (RFC 7301). Where nothing was, the preface tells an HTTP/2 client. */
 static void start_http(struct conn *c)
 {
-    enum alpn_protocol agreed = c->io.tls ? alpn_find(tls_alpn(c->io.tls)).protocol : ALPN_ANY;
+    enum alpn_protocol agreed = c->io->tls ? alpn_find(tls_alpn(c->io->tls)).protocol : ALPN_ANY;
     bool is_http1 = agreed == ALPN_HTTP1;
 
     if (agreed == ALPN_HTTP2) {
-        c->http2 = http2_server_new(c->client.worker->loop, &c->io, &c->first, NULL, &codec_ops, c);
+        c->http2 = http2_server_new(c->client.worker->loop, c->io, &c->first, NULL, &codec_ops, c);
         codec_begin(c, http2_codec(c->http2));
         return;
     }
-    http1_server_init(&c->http1, c->client.worker->loop, &c->io, &c->first, is_http1 ? &http1_only_ops : &codec_ops, c);
+    http1_server_init(&c->http1, c->client.worker->loop, c->io, &c->first, is_http1 ? &http1_only_ops : &codec_ops, c);
     c->http1.dialled = c->client.info.original;
     c->http1.takes_h2c = c->client.info.listener->is_http2;
     set_http1(c);
@@ -624,12 +624,13 @@ static void start_http(struct conn *c)
 static void change_to_http2(struct conn *c)
 {
     struct stream *asked = c->http1.h2c_request;
+    struct io io;
 
     c->speaks_http2 = false;
     if (asked && !http1_upgrade(&c->http1, asked, STR("h2c")))
         asked = NULL; /* the io has failed, which the next owner finds */
-    http1_take_io(&c->http1, &c->io, &c->task, 0, &c->first);
-    c->http2 = http2_server_new(c->client.worker->loop, &c->io, &c->first, asked ? &asked->in_head : NULL, &codec_ops, c);
+    http1_take_io(&c->http1, &io, &c->task, 0, &c->first);
+    c->http2 = http2_server_new(c->client.worker->loop, &io, &c->first, asked ? &asked->in_head : NULL, &codec_ops, c);
     http1_close(&c->http1);
     codec_begin(c, http2_codec(c->http2));
 }
@@ -656,7 +657,8 @@ static enum conn_state on_tunnel(struct conn *c)
     if (!c->tunnel->is_returned)
         return finish(c, OUTCOME_TUNNEL_DONE);
     c->child_done = false;
-    tunnel_give_back(c->tunnel, &c->io, &c->task, 0, &c->first);
+    c->io = MEM_NEW(struct io);
+    tunnel_give_back(c->tunnel, c->io, &c->task, 0, &c->first);
     c->was_refused_silent = c->first.n == 0;
     return CONN_SNIFF;
 }
@@ -671,7 +673,10 @@ static enum conn_state on_closed(struct conn *c)
 
 static void free_conn(struct reap *r)
 {
-    mem_free(CONTAINER(r, struct conn, reap));
+    struct conn *c = CONTAINER(r, struct conn, reap);
+
+    mem_free(c->io);
+    mem_free(c);
 }
 
 /* A connection that never came to an exchange or a tunnel leaves its one line here. */
@@ -751,7 +756,8 @@ static void close_conn(struct conn *c)
     wasm_relay_close(c->relay);
     if (outcome_is_error(c->outcome))
         stat_add(&w->live.refused, 1);
-    io_close(&c->io);
+    if (c->io)
+        io_close(c->io);
     bytes_done(&c->first);
     timer_stop(&c->timer);
     task_forget(&c->task);
@@ -761,7 +767,8 @@ static void close_conn(struct conn *c)
     str_free(c->client.info.sni);
     str_free(c->client.info.xfcc);
     str_free(c->client.info.cert);
-    str_free(c->client.info.labels_text);
+    mem_free(c->client.info.peer);
+    mem_free(c->client.info.labels);
     if (c->is_admitted)
         admission_leave(&w->proxy->admission, &c->client.info.remote);
     callers_leave(&w->proxy->callers, &c->peer);
@@ -836,7 +843,11 @@ static void enter(struct conn *c, enum conn_state next)
     if (next == CONN_HTTP)
         start_http(c);
     else if (next == CONN_TUNNEL)
-        c->tunnel = tunnel_open(c, &c->io, &c->first, c->first_eof, N_CHILD);
+        c->tunnel = tunnel_open(c, c->io, &c->first, c->first_eof, N_CHILD);
+    else
+        return;
+    mem_free(c->io); /* it was moved */
+    c->io = NULL;
 }
 
 static void run(struct task *t, unsigned notes)
@@ -860,6 +871,7 @@ static struct conn *conn_new(struct worker *w, enum socket_kind socket)
 {
     struct conn *c = MEM_NEW(struct conn);
 
+    c->io = MEM_NEW(struct io);
     c->client.worker = w;
     c->client.info.id = w->conns_begun++ * w->proxy->worker_count + w->index + 1;
     c->client.socket = socket;
@@ -887,12 +899,12 @@ void conn_open(struct worker *w, int fd, enum socket_kind socket, const struct a
     }
     c = conn_new(w, socket);
     c->client.socket_at = *socket_at;
-    io_init(&c->io, &c->task, 0, fd);
-    io_keepalive(&c->io, 300, 60, 5);
+    io_init(c->io, &c->task, 0, fd);
+    io_keepalive(c->io, 300, 60, 5);
     if (socket_at->family == ADDR_SOCKET) { /* a program of this host, that went there */
         c->peer = (struct addr){.family = 4, .ip = {127, 0, 0, 1}};
         c->client.info.original = *socket_at;
-    } else if (!io_peer_addr(&c->io, &c->peer)) {
+    } else if (!io_peer_addr(c->io, &c->peer)) {
         c->aborted = true; /* it has gone already */
     }
     callers_enter(&w->proxy->callers, &c->peer);
@@ -907,7 +919,7 @@ void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned
     struct conn *c = conn_new(w, SOCKET_INBOUND);
 
     atomic_fetch_add_explicit(&w->load, 1, memory_order_relaxed);
-    io_pair(io, task, note_shift, &c->io, &c->task, 0);
+    io_pair(io, task, note_shift, c->io, &c->task, 0);
     c->is_pair = true;
     c->pair_http = is_http;
     c->client.info.original = *to;
@@ -932,7 +944,7 @@ int conn_open_inside(struct worker *w, const struct addr *from, const struct add
     *error = 0;
     c = conn_new(w, SOCKET_INBOUND);
     atomic_fetch_add_explicit(&w->load, 1, memory_order_relaxed);
-    io_init(&c->io, &c->task, 0, ends[0]);
+    io_init(c->io, &c->task, 0, ends[0]);
     c->client.info.original = *to;
     c->client.info.remote = c->peer = *from;
     callers_enter(&w->proxy->callers, &c->peer);
@@ -1018,7 +1030,7 @@ void conns_revoke(struct worker *w)
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
         struct conn *c = CONTAINER(at, struct conn, link);
 
-        if (is_revoked(&c->io) || (c->client.codec && is_revoked(&c->client.codec->io)) ||
+        if ((c->io && is_revoked(c->io)) || (c->client.codec && is_revoked(&c->client.codec->io)) ||
             (c->relay && is_revoked(wasm_relay_client(c->relay))) ||
             (c->tunnel && (is_revoked(&c->tunnel->down) || is_revoked(&c->tunnel->up))))
             abort_conn(c, OUTCOME_EJECTED);

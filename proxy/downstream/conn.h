@@ -44,7 +44,7 @@ struct conn {
     enum outcome outcome; /* the first wins */
     struct snap *snap;    /* of the client's listener */
     struct addr peer; /* of the socket; a pair has none */
-    struct io io;
+    struct io *io; /* NULL while a codec or a tunnel has it: idle connections are many */
     struct bytes first;  /* read while sniffing */
     bool is_pair, pair_http; /* from this very worker's upstream; it speaks HTTP */
     bool timed_out, woken, child_done, first_eof;

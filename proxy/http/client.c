@@ -1,22 +1,31 @@
 #include "proxy/http/client.h"
 
+#include <string.h>
+
+#include "mesh/base/mem.h"
 #include "proxy/upstream/pick.h"
 
 void client_prove(struct client *c, struct str uri)
 {
+    struct identity peer;
     struct err ignored;
 
     c->info.peer_uri = str_copy(uri);
     c->info.is_mutual = uri.n > 0;
-    if (uri.n > 0 && identity_parse(c->info.peer_uri, &c->info.peer, &ignored))
-        c->info.peer = (struct identity){0};
+    if (uri.n > 0 && identity_parse(c->info.peer_uri, &peer, &ignored) == 0) {
+        c->info.peer = MEM_NEW(struct identity);
+        *c->info.peer = peer;
+    }
 }
 
 bool client_take_labels(struct client *c, struct str message)
 {
-    c->info.labels_text = str_copy(message);
-    c->info.labels_hash = str_hash(message);
-    return peer_labels_parse(c->info.labels_text, &c->info.labels);
+    struct client_labels *l = mem_zalloc(sizeof(*l) + message.n);
+
+    memcpy(l->text, message.p, message.n);
+    l->hash = str_hash(message);
+    c->info.labels = l;
+    return peer_labels_parse((struct str){l->text, message.n}, &l->parsed);
 }
 
 /* Does a program of this host, or a container, call others by it? */

@@ -47,7 +47,8 @@ static struct metric_key key_of(const struct exchange *x)
         .listener = s->listener,
         .cluster = s->cluster,
         .endpoint = s->endpoint,
-        .peer = str_hash(peer) + s->client->labels_hash + (s->upstream_labels_text.n ? str_hash(s->upstream_labels_text) : 0) + s->is_grpc,
+        .peer = str_hash(peer) + (s->client->labels ? s->client->labels->hash : 0) +
+                (s->upstream_labels_text.n ? str_hash(s->upstream_labels_text) : 0) + s->is_grpc,
         .code = s->status,
         .flags = outcome_flag(s->outcome) | s->flags,
         .grpc_status = s->grpc_status,

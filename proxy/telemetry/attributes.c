@@ -182,7 +182,14 @@ static const struct identity *peer(const struct stream_info *s)
 {
     static const struct identity nobody;
 
-    return s->client->is_mutual ? &s->client->peer : &nobody;
+    return s->client->is_mutual && s->client->peer ? s->client->peer : &nobody;
+}
+
+static const struct peer_labels *client_labels(const struct stream_info *s)
+{
+    static const struct peer_labels none;
+
+    return s->client->labels ? &s->client->labels->parsed : &none;
 }
 
 GETTER(peer_namespace) { return text(peer(s)->ns); }
@@ -614,13 +621,13 @@ static struct str told(const struct stream_info *s, struct str label)
     GETTER(source_##what) { return text(is_source(s) ? own(s)->own_member : (of_client)); }                            \
     GETTER(destination_##what) { return text(is_source(s) ? (of_endpoint) : own(s)->own_member); }
 
-WORKLOAD(workload, workload, told(s, s->client->labels.workload), MET(workload))
+WORKLOAD(workload, workload, told(s, client_labels(s)->workload), MET(workload))
 WORKLOAD(namespace, workload_ns, peer(s)->ns, endpoint(s)->workload_ns)
-WORKLOAD(app, app, told(s, s->client->labels.app), MET(app))
-WORKLOAD(version, version, s->client->labels.version, MET(version))
-WORKLOAD(service, canonical_service, told(s, s->client->labels.canonical_service), MET(canonical_service))
-WORKLOAD(revision, canonical_revision, s->client->labels.canonical_revision, MET(canonical_revision))
-WORKLOAD(cluster, network, s->client->labels.network, MET(network))
+WORKLOAD(app, app, told(s, client_labels(s)->app), MET(app))
+WORKLOAD(version, version, client_labels(s)->version, MET(version))
+WORKLOAD(service, canonical_service, told(s, client_labels(s)->canonical_service), MET(canonical_service))
+WORKLOAD(revision, canonical_revision, client_labels(s)->canonical_revision, MET(canonical_revision))
+WORKLOAD(cluster, network, client_labels(s)->network, MET(network))
 
 /* Who is at the other end of the connection: towards the client, towards the endpoint. The application itself is nobody. */
 #define PEER(what)                                                                                                     \

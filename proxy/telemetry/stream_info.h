@@ -14,6 +14,13 @@
 #include "proxy/telemetry/outcome.h"
 #include "proxy/wire/stream.h"
 
+/* What a client of the mesh says about itself. */
+struct client_labels {
+    struct peer_labels parsed; /* point into `text` */
+    uint64_t hash;
+    char text[];
+};
+
 struct connection_info {
     enum listener_kind kind;         /* of its listener */
     uint64_t id;                     /* unique in this process, from 1 */
@@ -21,10 +28,8 @@ struct connection_info {
     struct addr remote;              /* the client */
     struct addr original;            /* where it was going */
     struct str peer_uri;  /* who the client proved to be, empty if nobody */
-    struct identity peer; /* the same in its parts; all empty if it is no service's */
-    struct peer_labels labels; /* as it says itself; all empty if it does not */
-    struct str labels_text;    /* on the heap: what they point to */
-    uint64_t labels_hash;
+    struct identity *peer;        /* the same in its parts; NULL: it is no service's */
+    struct client_labels *labels; /* NULL: the client sent none */
     struct str xfcc;      /* what x-forwarded-client-cert says about it, empty if no certificate came */
     struct str cert;      /* on the heap: the same with the certificate itself; empty: no log asks for it */
     struct str sni; /* on the heap */

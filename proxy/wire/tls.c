@@ -95,6 +95,8 @@ void tls_free(struct tls *t)
     mem_free(t->pins);
     mem_free(t->session_key);
     mem_free(t->peer_uri);
+    mem_free(t->sni);
+    mem_free(t->failure);
     str_free(t->told);
     str_free(t->shown);
     mem_free(t);
@@ -431,7 +433,7 @@ struct str tls_alpn(const struct tls *t)
 
 struct str tls_sni(const struct tls *t)
 {
-    return str_from(t->sni);
+    return str_from(t->sni ? t->sni : "");
 }
 
 bool tls_is_resumed(const struct tls *t)
@@ -453,5 +455,5 @@ const char *tls_cipher(const struct tls *t)
 
 struct str tls_failure(const struct tls *t)
 {
-    return str_from(t->failure);
+    return str_from(t->failure ? t->failure : "");
 }

@@ -68,10 +68,10 @@ static int note_sni(void *arg, mbedtls_ssl_context *ssl, const unsigned char *na
     struct tls *t = mbedtls_ssl_get_user_data_p(ssl);
 
     (void)arg; /* one identity per context: nothing is chosen here */
-    if (n >= sizeof(t->sni) || memchr(name, 0, n))
+    if (n >= TLS_SNI_MAX || memchr(name, 0, n))
         return -1; /* mbedTLS answers unrecognized_name */
-    memcpy(t->sni, name, n);
-    t->sni[n] = 0;
+    mem_free(t->sni); /* of the first ClientHello, after a retry */
+    t->sni = str_dup((struct str){(const char *)name, n});
     return 0;
 }
 

@@ -86,8 +86,7 @@ struct tls {
     struct str told; /* owned */
     bool shows; /* the whole of it too: */
     struct str shown; /* owned */
-    char sni[TLS_SNI_MAX];
-    char failure[320];
+    char *sni, *failure; /* NULL: none */
 };
 
 

@@ -17,8 +17,8 @@
 
 void tls_fail_text(struct tls *t, const char *text)
 {
-    if (!t->failure[0]) /* the first reason is the true one */
-        snprintf(t->failure, sizeof(t->failure), "%.*s", (int)sizeof(t->failure) - 1, text);
+    if (!t->failure) /* the first reason is the true one */
+        t->failure = str_dup(str_from(text));
 }
 
 /* One pattern of the expected names: the whole URI, or its beginning before a '*'. */

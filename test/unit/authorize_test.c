@@ -7,6 +7,7 @@ struct asked {
     struct arena arena;
     struct stream stream;
     struct connection_info client;
+    struct identity peer;
     struct stream_info info;
     char uri[128];
 };
@@ -22,7 +23,8 @@ static void set(struct asked *a, struct str name, struct str value)
                  (const char *)memchr(value.p, '/', value.n) + 1);
         a->client.peer_uri = str_from(a->uri);
         a->client.is_mutual = true;
-        CHECK(identity_parse(a->client.peer_uri, &a->client.peer, &err) == 0);
+        CHECK(identity_parse(a->client.peer_uri, &a->peer, &err) == 0);
+        a->client.peer = &a->peer;
     } else if (str_eq(name, STR("ip"))) {
         CHECK(addr_parse_ip(value, &a->client.remote));
     } else if (str_eq(name, STR("sni"))) {

@@ -63,6 +63,7 @@ struct request {
     struct str things[THINGS];
     struct stream stream;
     struct connection_info client;
+    struct identity peer;
     struct stream_info info;
     struct token_facts token;
 };
@@ -98,8 +99,8 @@ static void finish(struct request *r)
     r->client.is_mutual = t[PRINCIPAL].n > 0;
     if (r->client.is_mutual) {
         r->client.peer_uri = arena_printf(&r->a, "spiffe://%.*s", STR_ARG(t[PRINCIPAL]));
-        if (identity_parse(r->client.peer_uri, &r->client.peer, &err))
-            r->client.peer = (struct identity){0};
+        if (identity_parse(r->client.peer_uri, &r->peer, &err) == 0)
+            r->client.peer = &r->peer;
     }
     read_address(t[SOURCE], &r->client.remote);
     read_address(t[REMOTE], &r->info.remote);
