@@ -1,8 +1,8 @@
 /* What the files of the running agent share; everybody else wants cmd/agent/agent.h.
  *
  * Flow:      agent.c assembles the parts, puts every commit into force and stops; agent_host.c
- * knows who this host is and applies what concerns it (capture, names); agent_stop.c ends; agent_commands.c is
- * the command line.
+ *            knows who this host is and applies what concerns it (capture, names); agent_stop.c ends; agent_commands.c is
+ *            the command line.
  */
 #pragma once
 

@@ -6,14 +6,14 @@
  *
  * Flow:      capture redirects port 53 of each nameserver to a port of its own here; a mesh
  *            name is answered from the table; any other message goes, byte for byte and by the same
- * transport, to the nameserver that the application had asked, and its answer comes back untouched.
+ *            transport, to the nameserver that the application had asked, and its answer comes back untouched.
  * Ownership: dns_server_apply takes the table over.
  * Errors:    opening reports through struct err. In traffic, when the nameserver is silent for
  *            DNS_FORWARD_MS, refuses, or too many queries are under way: SERVFAIL by UDP, a closed
  *            connection by TCP, so that the asker tries its next nameserver.
  * Threads:   everything on the loop given at opening.
  * Limits:    DNS_INFLIGHT_MAX queries by UDP, DNS_SESSIONS_MAX connections; both per server.
- * Before the first dns_server_apply every query is passed on.
+ *            Before the first dns_server_apply every query is passed on.
  */
 #pragma once
 

@@ -391,7 +391,7 @@ static void look_at(struct xds_stream *s, enum xds_type type, struct look *l)
     const struct map_entry *e;
     struct str name;
 
-    for (size_t i = 0; u->is_wildcard && (name = s->each(s->arg, type, &i)).n;)
+    for (size_t i = 0; s->each && u->is_wildcard && (name = s->each(s->arg, type, &i)).n;)
         add_name(u, name);
     l->has_news = u->is_wildcard && u->nonce == 0; /* the client waits for the first response, even an empty one */
     arena_init(&l->arena);

@@ -6,13 +6,11 @@
  *    "address":IP,"addressIsSet":BOOL,"network":NAME,"metricsPort":N,"subscriptions":["ns/fqdn",...],"services":[REGISTRATION...]}
  *   metricsPort: where others read its metrics; 0: its page is open to its own host alone
  *   address: where others reach the host. One that was not set by its operator counts only if the agent calls from there
- *   {"type":"register","services":[REGISTRATION...]}   the whole set of this host, replacing the
- * former
+ *   {"type":"register","services":[REGISTRATION...]}   the whole set of this host, replacing the former
  *   {"type":"subscribe","services":["ns/fqdn",...]}     adds
  *   {"type":"leaving"}                                  the agent stops: callers use its endpoints last, and find them
  *                                                       again; no registration counts after it
- *   {"type":"ack","seq":N,"revision":R} |
- * {"type":"nack","seq":N,"revision":R,"errors":[FINDING...]}
+ *   {"type":"ack","seq":N,"revision":R} | {"type":"nack","seq":N,"revision":R,"errors":[FINDING...]}
  *   {"type":"problems","items":[TEXT,...]}              of the host, all of them; older servers pass it by
  *   {"type":"plaintext","callers":[{"address":IP,"port":N,"open":CONNECTIONS,"agoMs":MS,"mutual":true}...]}
  *                                                       who calls ports of this host without mutual TLS, and when last: all after
@@ -23,14 +21,11 @@
  *                                                       also where it can be met itself
  *   {"type":"ping"}
  * Server to agent:
- *   {"type":"welcome","epoch":E,"server":NAME,"reset":BOOL}   reset: forget what you hold,
- * everything follows
+ *   {"type":"welcome","epoch":E,"server":NAME,"reset":BOOL}   reset: forget what you hold, everything follows
  *   {"type":"name","name":NAME}                               the host's, after the welcome and when it is renamed
- *   {"type":"refused","namespace":NS,"service":NAME,"detail":TEXT}   for each of a registration,
- * then
+ *   {"type":"refused","namespace":NS,"service":NAME,"detail":TEXT}   for each of a registration, then
  *   {"type":"registered"}                                     the others stand
- *   {"type":"changes","items":[{"key":RESOURCE KEY,"value":{...} or null}...]}   null deletes; not
- * yet in force
+ *   {"type":"changes","items":[{"key":RESOURCE KEY,"value":{...} or null}...]}   null deletes; not yet in force
  *   {"type":"commit","seq":N,"revision":R,"sum":HEX}          now in force, if it can be built; "digest" in place of "sum"
  *                                                             for an agent whose hello had none
  *   {"type":"drain","service":NAME,"deadlineMs":N}            take it out of use (all, where NAME is empty); "undrain" brings it back.

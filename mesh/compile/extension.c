@@ -197,7 +197,7 @@ static struct extension *make(const struct compiler *b, const struct candidate *
     if (c->lua) {
         e->kind = EXTENSION_LUA;
         e->code = arena_str(a, c->lua->code);
-    } else {
+    } else if (c->wasm) {
         e->kind = EXTENSION_WASM;
         e->failure = failures[c->wasm->fail];
         fill_module(a, c->wasm, &e->module);

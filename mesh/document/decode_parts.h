@@ -1,7 +1,7 @@
 /* What the files of decode share: where findings go, and the table-driven half.
  *
  * Flow:    decode.c reads the envelope and calls decode_message() for the spec; decode_field.c
- * walks the tables; decode_report.c makes findings. Nobody else includes this.
+ *          walks the tables; decode_report.c makes findings. Nobody else includes this.
  */
 #pragma once
 

@@ -1,8 +1,8 @@
 /* What a kind's own checks use: the rules of one document that no single field can tell.
  *
  * Flow:    validate_object() (mesh/document/validate.c) calls the `validate` of the kind's row; it reports
- * through these. Every problem is a finding; a member that decode refused has its default, which a
- * check must not report again. Nothing here looks at other documents.
+ *          through these. Every problem is a finding; a member that decode refused has its default, which a
+ *          check must not report again. Nothing here looks at other documents.
  */
 #pragma once
 

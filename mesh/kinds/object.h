@@ -49,8 +49,8 @@ struct finding *object_report_v(struct findings *f, const struct object_meta *m,
                                 enum severity severity, const char *fmt, va_list ap)
     PRINTF_LIKE(6, 0);
 
-/* For sorting, the oldest first: creationTimestamp in whole seconds, then name, then namespace
- *. The server and every agent order rules by this. */
+/* For sorting, the oldest first: creationTimestamp in whole seconds, then name, then namespace.
+ * The server and every agent order rules by this. */
 int object_older_first(const struct object *a, const struct object *b);
 
 /* "VirtualService shop/reviews" */

@@ -3,7 +3,7 @@
  * Ownership: a chain owns references to its slices until they are moved, dropped or bytes_done.
  * Threads:   slices come from a pool of the calling thread and must be released on that thread.
  * Limits:    a chain has no maximum of its own: whoever fills it checks bytes.n against its mark
- * first.
+ *            first.
  */
 #pragma once
 

@@ -3,7 +3,7 @@
  *
  * Ownership: a head and all its texts live in one arena, given by whoever makes it.
  * Source: RFC 9110, RFC 9112. What is ambiguous is refused by the codec; what is forwarded is
- * re-serialised.
+ *         re-serialised.
  */
 #pragma once
 

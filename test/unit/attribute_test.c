@@ -19,6 +19,7 @@ struct facts {
     struct http_field trailer;
     struct http_head request, response;
     struct connection_info inbound, outbound;
+    struct identity peer;
     struct stream_info http, tcp;
 };
 
@@ -97,7 +98,8 @@ static struct facts *facts_new(void)
         .kind = LISTENER_INBOUND, .id = 17, .listener = f->listener, .remote = at("10.0.0.1:1000"), .original = at("10.0.0.2:80"),
         .peer_uri = STR(CALLER), .sni = STR("web.test"), .tls_version = "TLSv1.2", .tls_cipher = "AES", .is_mutual = true, .is_tls = true,
         .xfcc = STR("By=" OWN ";Hash=abcd;Cert=\"pem\";Subject=\"CN=a\\\";b,O=c\";URI=" CALLER ";DNS=cart.test")};
-    assert_int_equal(identity_parse(STR(CALLER), &f->inbound.peer, &err), 0);
+    assert_int_equal(identity_parse(STR(CALLER), &f->peer, &err), 0);
+    f->inbound.peer = &f->peer;
     f->outbound = (struct connection_info){
         .kind = LISTENER_OUTBOUND, .listener = f->listener, .remote = at("[::1]:2000"), .original = at("[2001:db8::1]:5432")};
     f->stream->in_body_bytes = 10;
@@ -323,8 +325,9 @@ TEST(what_a_caller_says_of_itself_goes_before_its_certificate)
     };
     struct facts *f = facts_new();
     char scratch[ATTRIBUTE_TEXT_MAX];
+    struct client_labels labels = {.parsed = {.workload = STR("cart-v3"), .version = STR("v3"), .canonical_revision = STR("r3")}};
 
-    f->inbound.labels = (struct peer_labels){.workload = STR("cart-v3"), .version = STR("v3"), .canonical_revision = STR("r3")};
+    f->inbound.labels = &labels;
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct attribute_ref ref = {.id = rows[i].id};
 

@@ -17,8 +17,8 @@
  *   two routes the virtual ranges to lo, so that a host without a default route calls them, too.
  *              They stay with the guard, so that virtual addresses never leave the host.
  * Never taken: connections that are open already, sockets that carry `mark`, port 22, link-local addresses, among them the
- * metadata address of clouds, servers of the mesh, loopback destinations (but for a nameserver that is one), other forwarded
- * traffic, ports in no plan. With `takes_all` neither: DNS, which goes its own way; addresses of this host and of its containers.
+ *            metadata address of clouds, servers of the mesh, loopback destinations (but for a nameserver that is one), other forwarded
+ *            traffic, ports in no plan. With `takes_all` neither: DNS, which goes its own way; addresses of this host and of its containers.
  * Backends:
  *   nftables   table inet weft, owned by our netlink socket, so that the kernel removes it; the
  *              guard is inet weft-guard. A change is one transaction and done on return.
