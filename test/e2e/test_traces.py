@@ -3,6 +3,7 @@
 import base64
 import json
 import re
+import shutil
 
 import pytest
 from conftest import APP
@@ -133,6 +134,20 @@ def test_each_side_of_each_call_reports_a_span(t, kind, way):
     assert (tags["http.method"], tags["http.status_code"], tags["component"]) == ("GET", "200", "proxy")
     assert all(0 < s["us"] < 30000000 for s in spans) and len({s["tags"]["guid:x-request-id"] for s in spans}) == 1
     assert re.fullmatch(r"[0-9a-f]{8}-[0-9a-f]{4}-9[0-9a-f]{3}-.*", tags["guid:x-request-id"])  # Envoy's mark of sampled requests
+
+
+@pytest.mark.takes_long("JAEGER")
+def test_jaeger_assembles_the_trace(t):
+    host = t.mesh.host("jaeger").service("jaeger", 9411, protocol="http")
+    host.start("jaeger", shutil.which("jaeger-all-in-one"), "--collector.zipkin.host-port=:9411")
+    wait_until("Jaeger listens", lambda: host.listens(9411) and host.listens(16686))
+    host.join()
+    t.config("zipkin", settings={"service": "jaeger.default.svc.cluster.local"})
+    url = "http://127.0.0.1:16686/api/traces/" + t.headers(t.call("/jaeger"))["x-b3-traceid"]
+    [trace] = wait_until("it has four spans", lambda: [x for x in host.http(url).json()["data"] or [] if len(x["spans"]) == 4])
+    assert {p["serviceName"] for p in trace["processes"].values()} == {"client.default", "front.default", "back.default"}
+    parents = {r["spanID"] for s in trace["spans"] for r in s["references"]}
+    assert len(parents) == 3 and parents < {s["spanID"] for s in trace["spans"]}
 
 
 def test_a_gateway_reports_what_it_got_and_what_it_sent_on(t):
