@@ -64,7 +64,7 @@ override LDFLAGS += $(if $(STOCK),,-Wl$(comma)--wrap=mbedtls_ecp_mul)
 FLAGS_release := -O2 -g $(HARDEN)
 FLAGS_asan    := -O1 -g -fno-omit-frame-pointer -fsanitize=address,undefined -fno-sanitize-recover=all
 FLAGS_tsan    := -O1 -g -fno-omit-frame-pointer -fsanitize=thread
-FLAGS_fuzz    := -O1 -g -fsanitize=fuzzer-no-link,address,undefined -DFUZZING
+FLAGS_fuzz    := -O1 -g -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all -DFUZZING
 CFLAGS_ALL     = -std=gnu17 -D_GNU_SOURCE -DWEFT_VERSION='"$(VERSION)"' -DWEFT_RELEASED='"$(RELEASED)"' -I. $(MBEDINC) -MMD -MP $(WARN) $(FLAGS_$(MODE)) $(CFLAGS)
 
 all: $(B)/$(NAME)

@@ -80,11 +80,12 @@ static char *next_text(struct str *rest)
 static bool next_element(struct str *rest, int *tag, struct str *held)
 {
     unsigned char *p = (unsigned char *)(uintptr_t)rest->p; /* mbedTLS reads, but says non-const */
-    const unsigned char *end = p + rest->n;
+    const unsigned char *end;
     size_t n;
 
     if (rest->n == 0)
         return false;
+    end = p + rest->n;
     *tag = *p++;
     if (mbedtls_asn1_get_len(&p, end, &n) != 0)
         return false;

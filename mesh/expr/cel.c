@@ -298,7 +298,8 @@ static bool expr(struct cel *c)
 
 int cel_check(struct str text, struct err *err)
 {
-    struct cel c = {text.p, text.p + text.n, 0, SHAPE_OTHER};
+    const char *start = text.p ? text.p : "";
+    struct cel c = {start, start + text.n, 0, SHAPE_OTHER};
     bool ok = expr(&c);
 
     blanks(&c);
@@ -307,5 +308,5 @@ int cel_check(struct str text, struct err *err)
     if (c.depth > CEL_DEPTH_MAX)
         return err_set(err, ERR_INVALID, "the expression is nested too deeply");
     return err_set(err, ERR_INVALID, "\"%.*s\" is not an expression: it goes wrong at character %zu",
-                   STR_ARG(text), (size_t)(c.at - text.p) + 1);
+                   STR_ARG(text), (size_t)(c.at - start) + 1);
 }

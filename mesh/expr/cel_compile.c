@@ -398,7 +398,8 @@ static bool read_choice(struct reader *r, struct expression *out)
 
 struct expression *cel_compile(struct arena *a, struct str text, struct err *err)
 {
-    struct reader r = {.arena = a, .at = text.p, .end = text.p + text.n, .err = err};
+    const char *start = text.p ? text.p : "";
+    struct reader r = {.arena = a, .at = start, .end = start + text.n, .err = err};
     struct expression *e = ARENA_NEW(a, struct expression);
 
     if (cel_check(text, err))
