@@ -20,7 +20,7 @@
 #ifdef __clang_analyzer__
 #define _assert_true(is_true, text, file, line) ((is_true) ? (void)0 : abort())
 #define _assert_int_equal(a, b, file, line)     ((a) == (b) ? (void)0 : abort())
-#define _fail(file, line)                       abort()
+#define _fail(file, line) ((void)(file), (void)(line), abort())
 #define _skip(file, line)                       abort()
 #endif
 

@@ -23,7 +23,7 @@ static void (*const checks[])(struct doctor *d) = {
 
 /* ---- findings ---- */
 
-static struct str format(struct doctor *d, const char *fmt, va_list ap)
+PRINTF_LIKE(2, 0) static struct str format(struct doctor *d, const char *fmt, va_list ap)
 {
     struct str text;
     struct buf b;

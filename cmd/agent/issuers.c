@@ -247,7 +247,7 @@ static void ask(struct issuer *i)
     if (i->fetch)
         return;
     if (i->is_issuer && !i->keys_uri)
-        (void)snprintf(uri, sizeof(uri), "%s%s", i->uri, DISCOVERY_PATH + (str_ends(str_from(i->uri), STR("/")) ? 1 : 0));
+        (void)snprintf(uri, sizeof(uri), "%s%s", i->uri, &DISCOVERY_PATH[str_ends(str_from(i->uri), STR("/")) ? 1 : 0]);
     else
         (void)snprintf(uri, sizeof(uri), "%s", i->keys_uri ? i->keys_uri : i->uri);
     if (str_starts_nocase(str_from(uri), STR("https:"))) {

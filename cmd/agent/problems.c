@@ -27,7 +27,7 @@ struct problems {
     struct list problems, notes;
 };
 
-static void add(struct list *l, const char *fmt, va_list ap)
+PRINTF_LIKE(2, 0) static void add(struct list *l, const char *fmt, va_list ap)
 {
     struct buf text;
 

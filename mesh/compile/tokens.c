@@ -83,7 +83,7 @@ static void fill_keys(const struct compiler *b, struct arena *a, const struct jw
     if (source_of(from, &source)) {
         found = b->self->issuer_keys ? map_get(b->self->issuer_keys, source.uri) : NULL;
         to->keys_uri = arena_str(a, uri_of(from));
-        to->state = found ? found->state : ISSUER_KEYS_AWAITED;
+        to->state = found ? (enum issuer_keys_state)found->state : ISSUER_KEYS_AWAITED;
         to->keys = found ? arena_str(a, found->json) : STR_NONE;
     }
     hash_sha256(to->keys, hash);

@@ -254,7 +254,7 @@ static void find_uses(struct cluster_view *v, int64_t now_ms)
 
     v->has_failed_connects = false;
     for (size_t i = 0; i < v->set->count; i++) {
-        v->use[i] = use_of(v, i, now_ms);
+        v->use[i] = (uint8_t)use_of(v, i, now_ms);
         used += v->use[i] == ENDPOINT_USED;
     }
     for (size_t i = 0; i < v->set->count && used == 0; i++) {

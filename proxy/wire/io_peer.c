@@ -54,7 +54,7 @@ static size_t ask_kernel(const struct addr *from, const struct addr *to, void *a
 /* A socket of this host: closed, as the kernel's answer has it? */
 static bool is_closed(const struct nlmsghdr *head, size_t n)
 {
-    const struct inet_diag_msg *m = NLMSG_DATA(head);
+    const struct inet_diag_msg *m = (const void *)((const char *)head + NLMSG_HDRLEN);
     const struct nlattr *a;
     size_t at = NLMSG_LENGTH(sizeof(*m));
 

@@ -688,7 +688,7 @@ static struct message play(struct world *w, const struct manner *m, int client, 
         if (i % 100 == 99)
             loop_advance(w->loop, SEARCH_AGAIN_MS);
     }
-    CHECK(!"an answer");
+    fail_msg("no answer came");
     return (struct message){.n = 0};
 }
 
