@@ -23,6 +23,7 @@ from faults import EVERYTHING, KILL_AFTER, KILL_BEFORE, KILL_TORN, SYNC, WRITE, 
 from mesh import PATIENCE, Failed
 
 ROUNDS = int(os.environ.get("CRASH_ROUNDS", "130"))
+KEEP_REVISIONS = 1000  # as weft server init sets it; a fast machine makes more
 SEED = int(os.environ.get("WEFT_SEED", random.SystemRandom().randrange(1 << 32)))
 
 
@@ -96,6 +97,8 @@ class Applier:
 
     def judge(self, db, objects):
         for revision, message in self.acked.items():
+            if revision <= db.head - KEEP_REVISIONS and revision not in db.revisions:
+                continue
             assert db.revisions.get(revision) == message, f"revision {revision} ({message}) was acknowledged and is gone"
         seen = {objects.get(n) for n in self.batch}
         if self.number == 0:
@@ -201,7 +204,9 @@ class Left:
         c.close()
 
     def judge(self, s):
-        assert sorted(self.revisions) == list(range(1, self.head + 1)), "the history has a gap"
+        first = min(self.revisions, default=1)
+        assert len(self.revisions) >= min(self.head, KEEP_REVISIONS), "too much of the history was removed"
+        assert sorted(self.revisions) == list(range(first, self.head + 1)), "the history has a gap"
         assert len(set(self.revisions.values())) == len(self.revisions), "a commit is there twice"
         assert len({h["pin"] for h in self.hosts.values()}) == len(self.hosts), "a key is bound to two hosts"
         assert len({h["name"] for h in self.hosts.values()}) == len(self.hosts)
