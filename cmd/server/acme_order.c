@@ -379,13 +379,27 @@ static void got_account(struct acme_order *x, const struct fetch_answer *answer,
     post(x, x->new_order, payload, got_order);
 }
 
+static struct str account_request(struct acme_order *x)
+{
+    struct str payload;
+    struct buf b;
+
+    buf_init(&b, ANSWER_MAX);
+    buf_adds(&b, "{\"termsOfServiceAgreed\":true");
+    if (x->o.email.n) {
+        buf_adds(&b, ",\"contact\":[");
+        buf_json(&b, arena_printf(&x->arena, "mailto:%.*s", STR_ARG(x->o.email)));
+        buf_addc(&b, ']');
+    }
+    buf_addc(&b, '}');
+    payload = arena_str(&x->arena, buf_str(&b));
+    buf_done(&b);
+    return payload;
+}
+
 static void got_directory(struct acme_order *x, const struct fetch_answer *answer,
                           const struct node *body)
 {
-    struct str contact = x->o.email.n ? arena_printf(&x->arena, ",\"contact\":[\"mailto:%.*s\"]",
-                                                     STR_ARG(x->o.email))
-                                      : STR_NONE;
-
     (void)answer;
     x->new_nonce = arena_str(&x->arena, node_text(body, "newNonce"));
     x->new_account = arena_str(&x->arena, node_text(body, "newAccount"));
@@ -393,9 +407,7 @@ static void got_directory(struct acme_order *x, const struct fetch_answer *answe
     if (x->new_nonce.n == 0 || x->new_account.n == 0 || x->new_order.n == 0)
         fail_text(x, "the URL is not an ACME directory");
     else
-        post(x, x->new_account,
-             arena_printf(&x->arena, "{\"termsOfServiceAgreed\":true%.*s}", STR_ARG(contact)),
-             got_account);
+        post(x, x->new_account, account_request(x), got_account);
 }
 
 /* ---- answers ---- */
