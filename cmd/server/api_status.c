@@ -8,7 +8,6 @@
 #include "mesh/catalog/catalog.h"
 #include "pki/creds.h"
 #include "pki/lifetime.h"
-#include "store/registry.h"
 #include "store/revision.h"
 #include "store/store.h"
 

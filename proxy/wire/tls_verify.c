@@ -4,7 +4,6 @@
  * is made. A resumed handshake skips it; then tls_resume.c asks for the certificate of the ticket or the session. The end of
  * the handshake (tls.c) asks once more in all cases.
  */
-#include <stdio.h>
 #include <string.h>
 
 #include "mesh/base/text.h"
