@@ -33,10 +33,11 @@ enum {
 
 typedef enum conn_state step_fn(struct conn *c);
 
-static step_fn on_accept, on_header, on_park, on_sniff, on_handshake, on_labels, on_extend, on_http, on_tunnel, on_flush, on_closed;
+static step_fn on_accept, on_header, on_park, on_sniff, on_handshake, on_labels, on_alert, on_extend, on_http, on_tunnel, on_flush, on_closed;
 
 #define TO(state) BIT(CONN_##state)
 
+#define ALERT_MS          1000  /* for a client to read why it is refused, and close */
 #define EXTEND_MS         30000 /* for modules to let a connection go on */
 #define EXTEND_SILENCE_MS 1000  /* at least, for first bytes: behind a module a wrong guess cannot be taken back */
 
@@ -50,7 +51,8 @@ static const struct {
     [CONN_ACCEPT]    = {"accept",    on_accept,    TO(HEADER) | TO(PARK) | TO(HANDSHAKE) | TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), 0},
     [CONN_HEADER]    = {"header",    on_header,    TO(ACCEPT) | TO(CLOSED),                          LIMIT_SNIFF_MS},
     [CONN_PARK]      = {"park",      on_park,      TO(ACCEPT) | TO(CLOSED),                          LIMIT_PENDING_MS},
-    [CONN_SNIFF]     = {"sniff",     on_sniff,     TO(PARK) | TO(HANDSHAKE) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_SNIFF_MS},
+    [CONN_SNIFF]     = {"sniff",     on_sniff,     TO(PARK) | TO(ALERT) | TO(HANDSHAKE) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_SNIFF_MS},
+    [CONN_ALERT]     = {"alert",     on_alert,     TO(CLOSED),                                       ALERT_MS},
     [CONN_HANDSHAKE] = {"handshake", on_handshake, TO(LABELS) | TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_HANDSHAKE_MS},
     [CONN_LABELS]    = {"labels",    on_labels,    TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED),   LIMIT_HANDSHAKE_MS},
     [CONN_EXTEND]    = {"extend",    on_extend,    TO(HTTP) | TO(TUNNEL) | TO(CLOSED),               EXTEND_MS},
@@ -253,13 +255,39 @@ static const struct listener *find_chain(const struct conn *c, const struct snif
     return l ? l : snapshot_chain(c->snap->root, &c->client.socket_at, c->client.info.sni);
 }
 
+/* A fatal unrecognized_name (RFC 6066, section 3). After a reset the client could not tell a wrong name from a broken network. */
+static enum conn_state refuse_name(struct conn *c)
+{
+    c->outcome = OUTCOME_NO_LISTENER;
+    bytes_done(&c->first);
+    if (io_write_str(c->io, STR("\x15\x03\x03\x00\x02\x02\x70")) != IO_OK)
+        return CONN_CLOSED;
+    io_shutdown(c->io);
+    return CONN_ALERT;
+}
+
+/* What the client still sends is read, up to a limit: closing with unread bytes would reset the connection, and lose the alert. */
+static enum conn_state on_alert(struct conn *c)
+{
+    enum io_step step = IO_OK;
+    size_t n;
+
+    while (step == IO_OK && c->first.n < LIMIT_SNIFF_BYTES)
+        step = io_read(c->io, &c->first, LIMIT_SNIFF_BYTES - c->first.n, &n);
+    if (c->timed_out)
+        return CONN_CLOSED;
+    return step == IO_AGAIN || (step == IO_EOF && !io_is_shut(c->io)) ? CONN_ALERT : CONN_CLOSED;
+}
+
 /* The ClientHello names a server of the port. NULL: the bytes are no TLS, and belong to none. */
 static enum conn_state by_name(struct conn *c, const struct sniff_result *hello)
 {
     const struct listener *l = hello ? find_chain(c, hello) : NULL;
 
-    if (!l || (l->is_for_mesh && !sniff_is_mesh(hello)))
+    if (!hello)
         return refuse(c, OUTCOME_NO_LISTENER);
+    if (!l || (l->is_for_mesh && !sniff_is_mesh(hello)))
+        return refuse_name(c);
     c->client.info.listener = l;
     c->client.by_name = true;
     if (l->is_pending)

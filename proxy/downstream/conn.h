@@ -23,6 +23,7 @@ enum conn_state {
     CONN_HEADER, /* of the PROXY protocol */
     CONN_PARK,
     CONN_SNIFF,
+    CONN_ALERT, /* no server has the name in its ClientHello */
     CONN_HANDSHAKE,
     CONN_LABELS, /* the client says who it is */
     CONN_EXTEND, /* modules of type NETWORK decide whether it goes on */

@@ -93,8 +93,8 @@ def test_openssl_verifies_the_gateway(m):
     said = m["outside"].run("openssl", "s_client", "-connect", "demo.example.com:443", "-servername", "demo.example.com", "-verify_return_error",
                             "-verify_hostname", "demo.example.com", "-CAfile", m.control.dir / "demo.crt", "-alpn", "h2,http/1.1", text="").stdout
     assert "Verify return code: 0 (ok)" in said and "ALPN protocol: h2" in said, said
-    said = m["outside"].run("openssl", "s_client", "-connect", "demo.example.com:443", "-servername", "other.example.com", text="").stdout
-    assert "no peer certificate available" in said, said
+    done = m["outside"].run("openssl", "s_client", "-connect", "demo.example.com:443", "-servername", "other.example.com", text="")
+    assert "no peer certificate available" in done.stdout and "unrecognized name" in done.stderr, done
 
 
 def test_a_scanner_finds_no_old_version_or_cipher(m):
