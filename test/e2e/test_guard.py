@@ -135,7 +135,9 @@ def test_a_living_agent_is_left_alone(g, web):
     for flags in ((), ("--all",)):
         done = guard(web, *flags)
         assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
-    assert rules(web) == before and answers(g, 8080) == 200
+    # An agent that has just started still adds rules, such as that for its server.
+    assert set(before.splitlines()) - set(rules(web).splitlines()) == set()
+    assert answers(g, 8080) == 200
     done = web.weft("agent", "release")
     assert done.returncode == 5 and "alive" in done.stderr  # who asks by hand is told
 

@@ -179,8 +179,8 @@ class Redis(Program):
         replica = wait_until("the master has its replica", lambda: self.info(master).get("slave0"))
         same("the replica as its master sees it", replica.split(",")[0], f"ip={other.ip4}")
         same("replication", self.info(other)["master_link_status"], "up")
-        for h in (self.rd1, self.rd2, self.web):
-            same(f"the quorum at {h.name}", h.must("redis-cli", "-p", 26379, "sentinel", "ckquorum", "main").split()[0], "OK")
+        for h in (self.rd1, self.rd2, self.web):  # sentinels announce themselves every two seconds
+            wait_until(f"{h.name} has a quorum", lambda: h.must("redis-cli", "-p", 26379, "sentinel", "ckquorum", "main").startswith("OK"))
 
     def fail_over(self):
         """The master goes, and the replica takes over. The old master comes back, and is a replica some seconds later."""
