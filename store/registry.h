@@ -95,6 +95,15 @@ struct registry_service {
 struct registry *registry_open(struct store *store, struct str domain, struct err *err);
 void registry_close(struct registry *r); /* NULL is fine */
 
+/* Hears what may have changed, while memory follows the store: it notes the names, and looks them up later. */
+struct registry_listener {
+    void (*host)(void *arg, struct str id);     /* its row, or its workloads */
+    void (*service)(void *arg, struct str key); /* "NAMESPACE/NAME": its row, its ports, or the row of its owner */
+    void *arg;
+};
+void registry_listen(struct registry *r, const struct registry_listener *l); /* there is one; NULL: none */
+void registry_tell_all(const struct registry *r); /* as if all had changed */
+
 /* -------------------------------------------------------------------- hosts */
 
 const struct registry_host *registry_host(const struct registry *r, struct str id);

@@ -355,30 +355,37 @@ static const struct registry_host *offered_by(const struct registry *r,
     return NULL;
 }
 
+/* `s` has the name that the host asks for, or the account. */
+static int check_claim(const struct registry *r, const struct registry_host *h, const struct registry_service *s, struct str service,
+                       struct str account, struct err *err)
+{
+    const struct registry_host *other = offered_by(r, s, h->id);
+
+    if (str_eq(s->owner, h->id) || (!other && s->owner.n)) /* or it was free when its owner took it, and was given up */
+        return 0;
+    return err_set(err, ERR_DENIED,
+                   "host %.*s may not offer %.*s/%.*s as account %.*s: the %s belongs to %.*s; "
+                   "on the server: weft host grant %.*s %.*s/%.*s",
+                   STR_ARG(h->name), STR_ARG(s->ns), STR_ARG(service), STR_ARG(account),
+                   str_eq(s->name, service) ? "name" : "account",
+                   STR_ARG(other ? other->name : STR("those who have a grant for it")),
+                   STR_ARG(h->name), STR_ARG(s->ns), STR_ARG(service));
+}
+
 int registry_claimed(const struct registry *r, const struct registry_host *h, struct str ns,
                      struct str service, struct str account, struct err *err)
 {
-    const struct registry_service *s;
+    const struct registry_service *named = registry_service(r, ns, service);
+    int rc = named ? check_claim(r, h, named, service, account, err) : 0;
+    struct multimap_list others;
+    struct arena a;
 
-    for (size_t i = 0; (s = registry_service_each(r, &i));) {
-        bool same_name = str_eq(s->name, service);
-        const struct registry_host *other;
-
-        if (!str_eq(s->ns, ns) || str_eq(s->owner, h->id) ||
-            (!same_name && !str_eq(s->account, account)))
-            continue;
-        other = offered_by(r, s, h->id);
-        if (!other && s->owner.n)
-            continue; /* it was free when its owner took it, and was given up */
-        return err_set(err, ERR_DENIED,
-                       "host %.*s may not offer %.*s/%.*s as account %.*s: the %s belongs to %.*s; "
-                       "on the server: weft host grant %.*s %.*s/%.*s",
-                       STR_ARG(h->name), STR_ARG(ns), STR_ARG(service), STR_ARG(account),
-                       same_name ? "name" : "account",
-                       STR_ARG(other ? other->name : STR("those who have a grant for it")),
-                       STR_ARG(h->name), STR_ARG(ns), STR_ARG(service));
-    }
-    return 0;
+    arena_init(&a);
+    others = multimap_get(&r->accounts, registry_pair(&a, ns, account));
+    arena_done(&a);
+    for (size_t i = 0; rc == 0 && i < others.count; i++)
+        rc = check_claim(r, h, &((const struct service *)others.items[i])->seen, service, account, err);
+    return rc;
 }
 
 int registry_may(const struct registry *r, struct str host, struct str ns, struct str service,

@@ -17,11 +17,26 @@ static void host_free(struct registry *r, struct host *h)
     mem_free(h);
 }
 
+static void tell_host(const struct registry *r, struct str id)
+{
+    if (r->listener.host)
+        r->listener.host(r->listener.arg, id);
+}
+
+static void mark_service(struct registry *r, struct str key)
+{
+    map_put(&r->dirty, key, r);
+}
+
 static void apply_host(struct registry *r, struct str id, const struct store_event *e)
 {
     struct host *h = MEM_NEW(struct host);
     struct err ignored; /* a row that cannot be read is a host that is not there */
+    struct multimap_list owned = multimap_get(&r->owners, id);
 
+    tell_host(r, id);
+    for (size_t i = 0; i < owned.count; i++)
+        mark_service(r, ((const struct service *)owned.items[i])->key);
     arena_init(&h->arena);
     h->mod_seq = e->seq;
     if (e->deleted ||
@@ -43,6 +58,20 @@ static void service_free(struct service *s)
     arena_done(&s->arena);
     arena_done(&s->ports);
     mem_free(s);
+}
+
+static void index_service(struct registry *r, struct service *s, bool is_added)
+{
+    multimap_set(&r->accounts, registry_pair(&s->arena, s->seen.ns, s->seen.account), s, is_added);
+    if (s->seen.owner.n)
+        multimap_set(&r->owners, s->seen.owner, s, is_added);
+}
+
+static void drop_service(struct registry *r, struct service *s)
+{
+    if (s)
+        index_service(r, s, false);
+    service_free(s);
 }
 
 static struct offers *offers_of(struct registry *r, struct str key)
@@ -78,10 +107,12 @@ static void apply_service(struct registry *r, struct str key, const struct store
 
     arena_init(&s->arena);
     s->mod_seq = e->seq;
+    s->key = arena_str(&s->arena, key);
     s->row = arena_str(&s->arena, e->value);
+    mark_service(r, key);
     if (e->deleted || row_parse(s->row, "a service", &s->arena, &m, &ignored)) {
         service_free(s);
-        service_free(map_del(&r->services, key));
+        drop_service(r, map_del(&r->services, key));
         return;
     }
     s->seen.ns = node_text(m, "ns");
@@ -95,8 +126,8 @@ static void apply_service(struct registry *r, struct str key, const struct store
     s->seen.ports = s->known;
     s->seen.port_count = s->known_count;
     fill_vip(r, s);
-    service_free(map_put(&r->services, key, s));
-    offers_of(r, key)->dirty = true;
+    drop_service(r, map_put(&r->services, key, s));
+    index_service(r, s, true);
 }
 
 static void add_offer(struct offers *o, const struct registry_workload *w)
@@ -106,7 +137,6 @@ static void add_offer(struct offers *o, const struct registry_workload *w)
         o->list = mem_realloc(o->list, o->cap * sizeof(struct registry_workload *));
     }
     o->list[o->count++] = w;
-    o->dirty = true;
 }
 
 static void remove_offer(struct offers *o, const struct registry_workload *w)
@@ -117,7 +147,6 @@ static void remove_offer(struct offers *o, const struct registry_workload *w)
             break;
         }
     }
-    o->dirty = true;
 }
 
 /* "HOST/NS/SERVICE", and "/INSTANCE" where it has such a name. */
@@ -137,6 +166,7 @@ static void drop_set(struct registry *r, struct host_set *set)
         struct str key = registry_pair(&set->arena, w->ns, w->service);
 
         remove_offer(offers_of(r, key), w);
+        mark_service(r, key);
         map_del(&r->workloads, workload_key(&set->arena, w));
     }
     arena_done(&set->arena);
@@ -150,6 +180,7 @@ static void apply_workloads(struct registry *r, struct str host, const struct st
     struct err ignored; /* as for hosts */
     struct node *m;
 
+    tell_host(r, host);
     drop_set(r, map_del(&r->sets, host));
     arena_init(&set->arena);
     set->mod_seq = e->seq;
@@ -168,6 +199,7 @@ static void apply_workloads(struct registry *r, struct str host, const struct st
         registry_decode_workload(n, host, &set->arena, w);
         key = registry_pair(&set->arena, w->ns, w->service);
         add_offer(offers_of(r, key), w);
+        mark_service(r, key);
         map_put(&r->workloads, workload_key(&set->arena, w), w);
     }
     map_put(&r->sets, host, set);
@@ -272,21 +304,34 @@ bool registry_same_ports(const struct registry_port *a, size_t an, const struct 
     return true;
 }
 
-static void clean_offers(struct registry *r)
+static void refresh_services(struct registry *r)
 {
-    struct map_entry *e;
+    const struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(&r->offers, &i));) {
-        struct offers *o = e->value;
-        struct service *s;
+    for (size_t i = 0; (e = map_each(&r->dirty, &i));) {
+        struct service *s = map_get(&r->services, e->key);
 
-        if (!o->dirty)
-            continue;
-        o->dirty = false;
-        s = map_get(&r->services, e->key);
         if (s)
-            refresh_ports(s, o);
+            refresh_ports(s, offers_of(r, e->key));
+        if (r->listener.service)
+            r->listener.service(r->listener.arg, e->key);
     }
+    map_done(&r->dirty);
+}
+
+void registry_listen(struct registry *r, const struct registry_listener *l)
+{
+    r->listener = l ? *l : (struct registry_listener){0};
+}
+
+void registry_tell_all(const struct registry *r)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&r->hosts, &i));)
+        tell_host(r, e->key);
+    for (size_t i = 0; r->listener.service && (e = map_each(&r->services, &i));)
+        r->listener.service(r->listener.arg, e->key);
 }
 
 static bool under(struct str key, const char *folder, struct str *rest)
@@ -318,7 +363,7 @@ static void on_change(void *arg, const struct store_event *events, size_t count,
     (void)seq; /* every row carries its own */
     for (size_t i = 0; i < count; i++)
         apply_event(arg, &events[i]);
-    clean_offers(arg);
+    refresh_services(arg);
 }
 
 static int load(struct registry *r, struct err *err)
@@ -346,7 +391,7 @@ static int load(struct registry *r, struct err *err)
             apply_event(r, &(struct store_event){false, rows[i].key, rows[i].value, rows[i].mod_seq,
                                                  rows[i].create_seq, rows[i].version});
     }
-    clean_offers(r);
+    refresh_services(r);
     arena_done(&a);
     return rc;
 }
@@ -366,6 +411,9 @@ struct registry *registry_open(struct store *store, struct str domain, struct er
     map_init(&r->workloads);
     map_init(&r->vips);
     map_init(&r->used);
+    multimap_init(&r->accounts);
+    multimap_init(&r->owners);
+    map_init(&r->dirty);
     if (load(r, err) == 0)
         r->watch = store_watch_open(store, STR(REGISTRY_PREFIX), 0, on_change, r, err);
     if (!r->watch) {
@@ -403,6 +451,9 @@ void registry_close(struct registry *r)
     map_done(&r->workloads);
     map_done(&r->vips);
     map_done(&r->used);
+    multimap_done(&r->accounts);
+    multimap_done(&r->owners);
+    map_done(&r->dirty);
     mem_free(r->domain);
     mem_free(r);
 }

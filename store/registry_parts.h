@@ -9,7 +9,7 @@
  */
 #pragma once
 
-#include "mesh/base/map.h"
+#include "mesh/base/multimap.h"
 #include "store/ledger.h"
 #include "store/registry.h"
 #include "store/row.h"
@@ -29,6 +29,7 @@ struct service {
     struct registry_service seen;
     struct arena arena, ports; /* `ports` is emptied each time they are joined again */
     int64_t mod_seq;
+    struct str key;              /* ns/name */
     struct str row;              /* as stored */
     struct registry_port *known; /* ports of the row: what is left when no workload is */
     size_t known_count;
@@ -45,7 +46,6 @@ struct host_set { /* all workloads of one host */
 struct offers { /* who offers a service */
     const struct registry_workload **list;
     size_t count, cap;
-    bool dirty; /* ports have to be joined again */
 };
 
 struct vip {
@@ -62,6 +62,10 @@ struct registry {
     struct map workloads;          /* host/ns/service[/instance] -> into the sets */
     struct map vips;               /* ns/fqdn -> struct vip */
     struct map used;               /* address -> struct vip */
+    struct multimap accounts;      /* ns/account -> struct service */
+    struct multimap owners;        /* host id -> struct service */
+    struct map dirty;              /* ns/name of services whose ports have to be joined again */
+    struct registry_listener listener;
     struct store_watch *watch;
 };
 

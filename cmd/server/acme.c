@@ -292,7 +292,7 @@ static int serve(void *arg, const struct acme_challenge *c, struct err *err)
     if (rc == 0) {
         set_text(&i->response, buf_str(&text));
         i->looks = 0;
-        publish_documents_soon(s->publish);
+        publish_soon(s->publish);
         timer_in(&i->timer, SERVED_MS);
     }
     buf_done(&text);
@@ -348,7 +348,7 @@ static void done(void *arg, struct str chain, struct str key, const struct err *
                  STR_ARG(i->hosts));
     }
     stop_serving(i);
-    publish_documents_soon(i->all->server->publish);
+    publish_soon(i->all->server->publish);
     acme_look(i->all);
 }
 

@@ -374,7 +374,7 @@ static void commit(struct change *x)
     }
     s->counters.applies++;
     api_watch_committed(s, revision, changes, results, count);
-    publish_documents_soon(s->publish);
+    publish_soon(s->publish);
     answer_done(x, revision, changes, results, count);
 }
 

@@ -22,5 +22,5 @@ void held_make(struct held *h, struct publish *p, const struct viewer *v); /* `h
 /* By which both ends see that they hold the same; `by_sum`: the agent knows resource_sum.h. */
 const char *held_digest(struct held *h, bool by_sum);
 
-/* Send what makes `from` become `to`; true if anything differed. `host` is for the log. */
-bool held_send(const struct held *from, const struct held *to, struct io *io, const char *host);
+/* Send what makes `from` become `to`; true if anything differed. */
+bool held_send(const struct held *from, const struct held *to, struct io *io);

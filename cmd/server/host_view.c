@@ -59,14 +59,12 @@ static void fill_self(struct server *s, const struct registry_host *h, struct ho
 {
     struct registered *rows;
     const struct session *session = session_of(s, h->id);
-    size_t count = publish_registered(s->publish, &v->arena, &rows);
+    size_t count = publish_offered(s->publish, h->id, &v->arena, &rows);
 
     host_view_self(s, h, session ? str_from(session_network(session)) : STR_NONE, &v->arena, &v->self);
     v->self.services = ARENA_ARRAY(&v->arena, count, struct local_service);
-    for (size_t i = 0; i < count; i++) {
-        if (str_eq(rows[i].host_id, h->id))
-            v->self.services[v->self.service_count++] = complete(v, s, &rows[i]);
-    }
+    for (size_t i = 0; i < count; i++)
+        v->self.services[v->self.service_count++] = complete(v, s, &rows[i]);
 }
 
 int host_view_make(struct server *s, const struct registry_host *h, struct str service,

@@ -1,5 +1,6 @@
 #include "cmd/server/presence.h"
 
+#include "cmd/server/publish.h"
 #include "mesh/base/json.h"
 #include "mesh/base/log.h"
 #include "mesh/base/map.h"
@@ -157,8 +158,7 @@ static int64_t next_ms(const struct server_settings *s, int64_t remove_ms, int64
     return MAX(next, LOOK_LEAST_MS);
 }
 
-/* True if callers have to hear of it. */
-static bool look_at(struct presences *p, const struct registry_host *h, struct member *m,
+static void look_at(struct presences *p, const struct registry_host *h, struct member *m,
                     int64_t *next)
 {
     const struct server_settings *s = &p->server->settings;
@@ -170,11 +170,11 @@ static bool look_at(struct presences *p, const struct registry_host *h, struct m
     if (!m->is_here)
         *next = MIN(*next, next_ms(s, remove_ms, a.away_ms));
     if (m->state == was)
-        return false;
+        return;
+    publish_host_soon(p->server->publish, h->id);
     if (m->state != PRESENCE_GONE)
         log_info("endpoints are %s host=%.*s%s", presence_name(m->state), STR_ARG(h->name),
                  m->has_left ? " (it stopped)" : m->is_here ? "" : " (no session)");
-    return true;
 }
 
 static void drop_strangers(struct presences *p)
@@ -201,7 +201,6 @@ static void look(struct presences *p)
     struct arena a;
     struct str *gone;
     size_t gone_count = 0;
-    bool changed = false;
 
     arena_init(&a);
     gone = ARENA_ARRAY(&a, registry_host_count(p->server->registry) + 1, struct str);
@@ -212,7 +211,7 @@ static void look(struct presences *p)
             gone[gone_count++] = arena_str(&a, h->id);
         if (h->state != REGISTRY_ACTIVE)
             continue;
-        changed = look_at(p, h, m, &next) || changed;
+        look_at(p, h, m, &next);
         if (m->state == PRESENCE_GONE)
             gone[gone_count++] = arena_str(&a, h->id);
     }
@@ -220,8 +219,6 @@ static void look(struct presences *p)
         forget(p, gone[i]);
     arena_done(&a);
     drop_strangers(p);
-    if (changed)
-        publish_soon(p->server->publish);
     timer_in(&p->timer, next);
 }
 
@@ -233,6 +230,21 @@ static void run(struct task *t, unsigned notes)
 
 /* ---- who comes and goes ---- */
 
+/* All hosts are looked at only when the time of one runs out, or one is to be forgotten. */
+static void look_at_one(struct presences *p, struct str id, struct member *m)
+{
+    const struct registry_host *h = registry_host(p->server->registry, id);
+    bool is_member = h && h->state == REGISTRY_ACTIVE;
+    int64_t next = LOOK_MS;
+
+    if (is_member)
+        look_at(p, h, m, &next);
+    if (!is_member || m->state == PRESENCE_GONE)
+        next = 1;
+    if (p->timer.at_ms == 0 || loop_now_ms(p->server->loop) + next < p->timer.at_ms)
+        timer_in(&p->timer, next);
+}
+
 void presence_gained(struct presences *p, struct str host_id)
 {
     struct member *m = member_of(p, host_id);
@@ -240,13 +252,15 @@ void presence_gained(struct presences *p, struct str host_id)
     m->is_here = true;
     m->has_left = false;
     m->before_ms = 0;
-    timer_in(&p->timer, 1);
+    look_at_one(p, host_id, m);
 }
 
 void presence_left(struct presences *p, struct str host_id)
 {
-    member_of(p, host_id)->has_left = true;
-    timer_in(&p->timer, 1);
+    struct member *m = member_of(p, host_id);
+
+    m->has_left = true;
+    look_at_one(p, host_id, m);
 }
 
 void presence_lost(struct presences *p, struct str host_id)
@@ -255,7 +269,7 @@ void presence_lost(struct presences *p, struct str host_id)
 
     m->is_here = false;
     m->since_ms = loop_now_ms(p->server->loop);
-    timer_in(&p->timer, 1);
+    look_at_one(p, host_id, m);
 }
 
 enum presence presence_of(const struct presences *p, struct str host_id)

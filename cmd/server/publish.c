@@ -30,7 +30,6 @@ struct publish {
     struct timer timer;
     int64_t first_ms;           /* of the changes waiting to be pushed, 0: none */
     bool stale;                 /* the catalog lacks changes, */
-    bool are_services_old;      /* and not of documents alone */
     bool is_distrusted;         /* and has to be built from nothing */
     struct documents *documents;
     int64_t config_revision;    /* of the head, when something was published last */
@@ -38,7 +37,7 @@ struct publish {
     struct current current;
     struct touched touched;  /* since then */
     int64_t checked_ms;
-    struct store_watch *watch;  /* of the registry */
+    struct map hosts, names; /* ids, and "NAMESPACE/NAME" of services, that have changed in the registry since the catalog was built */
     struct arena made_arena; /* objects that are in no document; outlives the catalog */
 };
 
@@ -61,84 +60,132 @@ static bool is_remembered(const struct registry *reg, const struct registry_serv
     return s->owner.n == 0 || (h && h->state == REGISTRY_ACTIVE);
 }
 
-/* Every port of every registered name, offered or not. */
-static size_t known_rows(struct publish *p, struct arena *a, struct local_service **out)
+/* Every port of a registered name, offered or not. */
+static void take_name(struct publish *p, struct str key, struct arena *a)
 {
-    struct registry *reg = p->server->registry;
-    const struct registry_service *s;
-    struct local_service *rows;
-    size_t n = 0;
+    const struct registry *reg = p->server->registry;
+    struct str ns = STR_NONE, name = key;
+    const struct registry_service *s = str_cut(&name, '/', &ns) ? registry_service(reg, ns, name) : NULL;
+    size_t count = s && is_remembered(reg, s) ? s->port_count : 0;
+    struct local_service *rows = ARENA_ARRAY(a, count + 1, struct local_service);
 
-    for (size_t i = 0; (s = registry_service_each(reg, &i));)
-        n += s->port_count;
-    rows = ARENA_ARRAY(a, n + 1, struct local_service);
-    n = 0;
-    for (size_t i = 0; (s = registry_service_each(reg, &i));) {
-        for (size_t k = 0; k < s->port_count && is_remembered(reg, s); k++)
-            rows[n++] = (struct local_service){.ns = s->ns,
-                                               .name = s->name,
-                                               .port = s->ports[k].port,
-                                               .service_port = s->ports[k].service_port,
-                                               .protocol = s->ports[k].protocol};
+    for (size_t i = 0; i < count; i++)
+        rows[i] = (struct local_service){
+            .ns = ns, .name = name, .port = s->ports[i].port, .service_port = s->ports[i].service_port, .protocol = s->ports[i].protocol};
+    registrations_set_name(&p->current.registrations, key, rows, count);
+}
+
+/* False: it has no address. */
+static bool make_row(const struct registry_host *h, const struct registry_workload *w, enum presence presence, struct arena *a,
+                     struct registered *row)
+{
+    struct label *labels = ARENA_ARRAY(a, w->label_count + 1, struct label);
+    struct addr *others = ARENA_ARRAY(a, w->address_count + 1, struct addr);
+    size_t other_count = 0;
+
+    if (w->address_count == 0 || !addr_parse_ip(w->addresses[0], &row->address))
+        return false;
+    for (size_t k = 1; k < w->address_count; k++)
+        other_count += addr_parse_ip(w->addresses[k], &others[other_count]);
+    for (size_t k = 0; k < w->label_count; k++)
+        labels[k] = (struct label){w->labels[k].name, w->labels[k].value};
+    row->service = (struct local_service){
+        .ns = w->ns,
+        .name = w->service,
+        .account = w->account,
+        .instance = w->instance,
+        .withdrawn = w->withdrawn,
+        .labels = {labels, w->label_count},
+        .is_gateway = w->port_count == 0,
+        .is_member = w->is_member,
+        .other_addresses = others,
+        .other_address_count = other_count
+    };
+    if (w->port_count) {
+        row->service.port = w->ports[0].port;
+        row->service.service_port = w->ports[0].service_port;
+        row->service.protocol = w->ports[0].protocol;
     }
-    *out = rows;
+    row->host_id = h->id;
+    row->host = h->name;
+    row->weight = w->weight;
+    row->locality = w->locality;
+    row->is_last_resort = presence == PRESENCE_LAST_RESORT || (row->service.is_gateway && w->withdrawn.n); /* for other networks */
+    return true;
+}
+
+size_t publish_offered(struct publish *p, struct str host_id, struct arena *a, struct registered **out)
+{
+    const struct registry_host *h = registry_host(p->server->registry, host_id);
+    enum presence presence = presence_of(p->server->presences, host_id);
+    size_t count, n = 0;
+    const struct registry_workload *w = registry_workloads_of(p->server->registry, host_id, &count);
+
+    *out = ARENA_ARRAY(a, count + 1, struct registered);
+    if (!h || h->state != REGISTRY_ACTIVE || presence >= PRESENCE_WITHDRAWN)
+        return 0;
+    for (size_t i = 0; i < count; i++)
+        n += make_row(h, &w[i], presence, a, &(*out)[n]);
     return n;
 }
 
 size_t publish_registered(struct publish *p, struct arena *a, struct registered **out)
 {
-    struct registry *reg = p->server->registry;
-    const struct registry_workload *w;
-    struct registered *rows;
+    const struct registry *reg = p->server->registry;
+    const struct registry_host *h;
     size_t n = 0;
 
     for (size_t i = 0; registry_workload_each(reg, &i);)
         n++;
-    rows = ARENA_ARRAY(a, n + 1, struct registered);
+    *out = ARENA_ARRAY(a, n + 1, struct registered);
     n = 0;
-    for (size_t i = 0; (w = registry_workload_each(reg, &i));) {
-        const struct registry_host *h = registry_host(reg, w->host);
-        struct registered *row = &rows[n];
-        struct label *labels = ARENA_ARRAY(a, w->label_count + 1, struct label);
+    for (size_t i = 0; (h = registry_host_each(reg, &i));) {
+        struct registered *rows;
+        size_t count = publish_offered(p, h->id, a, &rows);
 
-        struct addr *others;
-        size_t other_count = 0;
-        enum presence presence = presence_of(p->server->presences, w->host);
-
-        if (!h || h->state != REGISTRY_ACTIVE || presence >= PRESENCE_WITHDRAWN ||
-            w->address_count == 0 || !addr_parse_ip(w->addresses[0], &row->address))
-            continue;
-        others = ARENA_ARRAY(a, w->address_count, struct addr);
-        for (size_t k = 1; k < w->address_count; k++)
-            other_count += addr_parse_ip(w->addresses[k], &others[other_count]);
-        for (size_t k = 0; k < w->label_count; k++)
-            labels[k] = (struct label){w->labels[k].name, w->labels[k].value};
-        row->service = (struct local_service){
-            .ns = w->ns,
-            .name = w->service,
-            .account = w->account,
-            .instance = w->instance,
-            .withdrawn = w->withdrawn,
-            .labels = {labels, w->label_count},
-            .is_gateway = w->port_count == 0,
-            .is_member = w->is_member,
-            .other_addresses = others,
-            .other_address_count = other_count
-        };
-        if (w->port_count) {
-            row->service.port = w->ports[0].port;
-            row->service.service_port = w->ports[0].service_port;
-            row->service.protocol = w->ports[0].protocol;
-        }
-        row->host_id = h->id;
-        row->host = h->name;
-        row->weight = w->weight;
-        row->locality = w->locality;
-        row->is_last_resort = presence == PRESENCE_LAST_RESORT || (row->service.is_gateway && w->withdrawn.n); /* for other networks */
-        n++;
+        for (size_t k = 0; k < count; k++)
+            (*out)[n++] = rows[k];
     }
-    *out = rows;
     return n;
+}
+
+static void note_host(void *arg, struct str id)
+{
+    map_put(&((struct publish *)arg)->hosts, id, arg);
+}
+
+static void note_name(void *arg, struct str key)
+{
+    map_put(&((struct publish *)arg)->names, key, arg);
+}
+
+/* As if all were new. */
+static void forget_registry(struct publish *p)
+{
+    registrations_done(&p->current.registrations);
+    registrations_init(&p->current.registrations, str_from(p->server->settings.domain));
+    registry_tell_all(p->server->registry);
+}
+
+static void follow_registry(struct publish *p)
+{
+    const struct map_entry *e;
+    struct registered *rows;
+    struct arena a;
+
+    arena_init(&a);
+    for (size_t i = 0; (e = map_each(&p->hosts, &i));) {
+        size_t count = publish_offered(p, e->key, &a, &rows);
+
+        registrations_set_host(&p->current.registrations, e->key, rows, count);
+        arena_done(&a);
+    }
+    for (size_t i = 0; (e = map_each(&p->names, &i));) {
+        take_name(p, e->key, &a);
+        arena_done(&a);
+    }
+    map_done(&p->hosts);
+    map_done(&p->names);
 }
 
 static void vip_of(void *arg, struct str ns, struct str fqdn, struct addr *vip4, struct addr *vip6)
@@ -159,24 +206,7 @@ uint64_t publish_revision(const struct publish *p)
 
 bool publish_is_settled(const struct publish *p)
 {
-    return !p->stale && !p->touched.all && !p->touched.any;
-}
-
-/* With what hosts offer, from the registry. */
-static void follow_registry(struct publish *p, struct catalog_input *in, bool has_other_services)
-{
-    struct registered *rows;
-    struct local_service *known;
-    struct arena a;
-
-    arena_init(&a);
-    in->registered_count = publish_registered(p, &a, &rows);
-    in->registered = rows;
-    in->known_count = known_rows(p, &a, &known);
-    in->known = known;
-    if (has_other_services || !current_take_registrations(&p->current, in, &p->touched))
-        current_build(&p->current, in, &p->touched);
-    arena_done(&a);
+    return !p->stale && touched_is_empty(&p->touched);
 }
 
 /* Sessions have what they need of the catalog, or are on the list for it. */
@@ -200,7 +230,6 @@ int publish_now(struct publish *p, struct err *err)
                                .vip_arg = p};
     struct object *const *documents;
     struct object **objects;
-    bool has_other_services;
     struct arena made;
     size_t count;
 
@@ -212,13 +241,16 @@ int publish_now(struct publish *p, struct err *err)
     arena_init(&made);
     in.object_count = acme_complete(s->acme, documents, count, &made, &objects);
     in.objects = objects;
-    has_other_services = !current_take_documents(&p->current, &in, &p->touched) || p->is_distrusted;
-    if (has_other_services || p->are_services_old)
-        follow_registry(p, &in, has_other_services);
+    if (p->is_distrusted)
+        forget_registry(p);
+    follow_registry(p);
+    if (!current_take_documents(&p->current, &in, &p->touched) || p->is_distrusted ||
+        !current_take_registrations(&p->current, &in, &p->touched))
+        current_build(&p->current, &in, &p->touched);
     arena_done(&p->made_arena);
     p->made_arena = made;
     documents_sweep(p->documents); /* the former catalog pointed into them */
-    p->stale = p->are_services_old = p->is_distrusted = false;
+    p->stale = p->is_distrusted = false;
     if (!s->sessions && envoys_count(s->envoys) == 0) /* nobody has to be told, as at the start */
         settle(p);
     return 0;
@@ -250,7 +282,7 @@ static void run(struct task *t, unsigned notes)
     acme_look(p->server->acme);
 }
 
-void publish_documents_soon(struct publish *p)
+void publish_soon(struct publish *p)
 {
     int64_t now = loop_now_ms(p->server->loop);
 
@@ -260,20 +292,10 @@ void publish_documents_soon(struct publish *p)
     timer_set(&p->timer, MIN(now + DEBOUNCE_MS, p->first_ms + DEBOUNCE_MAX_MS));
 }
 
-void publish_soon(struct publish *p)
+void publish_host_soon(struct publish *p, struct str id)
 {
-    p->are_services_old = true;
-    publish_documents_soon(p);
-}
-
-/* Virtual addresses are given while the catalog is built. */
-static void registry_changed(void *arg, const struct store_event *events, size_t count, int64_t seq)
-{
-    struct publish *p = arg;
-
-    (void)seq; /* store_watch_fn */
-    for (size_t i = 0; i < count; i++)
-        p->are_services_old |= !str_starts(events[i].key, STR("/reg/vip/"));
+    note_host(p, id);
+    publish_soon(p);
 }
 
 struct object *const *publish_objects(struct publish *p, size_t *count)
@@ -288,17 +310,18 @@ struct object *const *publish_objects(struct publish *p, size_t *count)
 struct publish *publish_new(struct server *s)
 {
     struct publish *p = MEM_NEW(struct publish);
-    struct err err;
 
     p->server = s;
     p->documents = documents_new();
-    p->stale = p->are_services_old = true;
+    p->stale = p->is_distrusted = true;
     p->checked_ms = loop_now_ms(s->loop);
     task_init(&p->task, s->loop, run);
     timer_init(&p->timer, &p->task, 1);
     arena_init(&p->made_arena);
-    current_init(&p->current);
-    p->watch = store_watch_open(s->store, STR("/reg/"), 0, registry_changed, p, &err); /* from now on: that cannot fail */
+    map_init(&p->hosts);
+    map_init(&p->names);
+    current_init(&p->current, str_from(s->settings.domain));
+    registry_listen(s->registry, &(struct registry_listener){note_host, note_name, p});
     return p;
 }
 
@@ -306,7 +329,10 @@ void publish_free(struct publish *p)
 {
     if (!p)
         return;
-    store_watch_close(p->watch);
+    registry_listen(p->server->registry, NULL);
+    map_done(&p->hosts);
+    map_done(&p->names);
+    touched_clear(&p->touched);
     timer_stop(&p->timer);
     task_forget(&p->task);
     current_done(&p->current);

@@ -1,19 +1,19 @@
 /* The whole mesh as it is published to agents, rebuilt after changes.
  *
- * Flow:      whoever changes something calls publish_soon or publish_documents_soon. Changes that come close together are published
+ * Flow:      whoever changes something calls publish_soon. Changes that come close together are published
  *            as one: publish.c brings the catalog up to date and tells sessions what was touched (session_push.c).
  * Ownership: server.c owns it.
  * Threads:   the server's one.
  */
 #pragma once
 
-#include "mesh/base/err.h"
+#include "mesh/base/str.h"
 
 struct publish;
 struct touched;
 
-/* Documents have changed, and nothing else that the catalog is made from. */
-void publish_documents_soon(struct publish *p);
+/* publish_soon for what the registry does not know: the presence of a host has changed. */
+void publish_host_soon(struct publish *p, struct str id);
 /* The revision that agents have, or are being sent: every session was asked whether it concerns it. */
 uint64_t publish_revision(const struct publish *p);
 /* Has nothing changed since that? */

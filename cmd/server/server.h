@@ -14,6 +14,7 @@
 #include "mesh/base/err.h"
 #include "mesh/base/list.h"
 #include "mesh/base/loop.h"
+#include "mesh/base/multimap.h"
 #include "mesh/base/node.h"
 #include "mesh/schema/model.h"
 #include "proxy/wire/serve.h"
@@ -38,7 +39,6 @@ struct session;
 struct store;
 struct suspects;
 struct view_cache;
-struct view_readers;
 struct watches;
 
 /* server.ini; the table in settings.c says what each key means. */
@@ -89,11 +89,12 @@ struct server {
     struct metrics_port *metrics_port; /* NULL: none is wanted */
     struct session *sessions; /* list */
     struct map sessions_by_host; /* host id -> struct session * */
+    struct list_node refused_sessions; /* those with a service that was refused */
     struct {
         struct list_node waiting; /* sessions, for what has changed */
         struct task task;
         struct timer timer;
-        struct view_readers *readers; /* which sessions a change concerns */
+        struct multimap readers; /* which sessions a change concerns */
     } pushes;
     struct envoys *envoys; /* hosts that have one in place of an agent */
     struct contest *contests; /* list: hosts that connect while they have a session */
@@ -234,7 +235,7 @@ void contest_end_all(struct server *s);
 /* publish.c: the whole mesh as one catalog, rebuilt after changes. */
 struct publish *publish_new(struct server *s);
 void publish_free(struct publish *p);
-void publish_soon(struct publish *p); /* something changed: rebuild and push after the debounce */
+void publish_soon(struct publish *p); /* documents or the registry have changed: rebuild and push after the debounce */
 /* Rebuild what changed, without pushing; the push still comes. */
 int publish_now(struct publish *p, struct err *err);
 const struct catalog *publish_catalog(const struct publish *p);
@@ -242,6 +243,7 @@ struct view_cache *publish_views(const struct publish *p); /* what views of the 
 /* What hosts offer that have not been gone for long; how many there are. */
 struct registered;
 size_t publish_registered(struct publish *p, struct arena *a, struct registered **out);
+size_t publish_offered(struct publish *p, struct str host_id, struct arena *a, struct registered **out); /* those of one */
 /* The decoded configuration as last published or, after publish_now, as it is. */
 struct object *const *publish_objects(struct publish *p, size_t *count);
 

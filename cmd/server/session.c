@@ -92,7 +92,8 @@ void session_close(struct session *x, const char *why)
     timer_stop(&x->silence);
     task_forget(&x->task);
     list_remove(&x->waiting);
-    view_readers_drop(s->pushes.readers, &x->reader);
+    list_remove(&x->refused);
+    view_reader_drop(&s->pushes.readers, &x->reader);
     if (x->prev)
         x->prev->next = x->next;
     else
@@ -113,8 +114,7 @@ void session_close_all(struct server *s)
     contest_end_all(s);
     while (s->sessions)
         session_close(s->sessions, "the server stops");
-    view_readers_free(s->pushes.readers);
-    s->pushes.readers = NULL;
+    multimap_done(&s->pushes.readers);
     ejections_free(s->ejections);
     s->ejections = NULL;
 }
@@ -231,7 +231,7 @@ void session_admit(struct server *s, struct serve_request *r, struct str host_id
     x->connected_ms = x->seen_ms = loop_wall_ms(s->loop);
     held_init(&x->held);
     list_init(&x->waiting);
-    x->reader = VIEW_NO_READER;
+    list_init(&x->refused);
     map_init(&x->subscriptions);
     registration_init(&x->registration);
     bytes_init(&x->in);

@@ -17,6 +17,7 @@ struct session {
     struct server *server;
     struct session *next, *prev;
     struct list_node waiting; /* in server->pushes */
+    struct list_node refused; /* in server->refused_sessions */
     struct task task;
     struct io io;
     struct timer silence;
@@ -31,7 +32,7 @@ struct session {
     struct addr peer, rival; /* rival: another machine with its identity; family 0: none */
     int64_t rival_ms;
     struct held held;
-    size_t reader; /* its place in server->pushes.readers */
+    struct view_reader reader; /* in server->pushes.readers */
     struct map subscriptions;    /* key -> session */
     struct registration registration;
     uint64_t seq_sent, seq_acked, revision_sent, revision_acked;

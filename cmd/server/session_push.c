@@ -66,7 +66,7 @@ static void complain(struct session *x)
 /* What it was made from says which changes concern the session. What was refused is tried again whenever something changes. */
 static void note_names(struct session *x)
 {
-    view_readers_set(x->server->pushes.readers, x, &x->reader, &x->held.view.names, x->nack || x->awaits_publish);
+    view_reader_set(&x->server->pushes.readers, &x->reader, &x->held.view.names, x->nack || x->awaits_publish);
 }
 
 void session_await_publish(struct session *x)
@@ -120,7 +120,7 @@ void session_push(struct session *x)
         welcome(x);
     before = x->held;
     view(x, &x->held);
-    differs = held_send(&before, &x->held, &x->io, x->host_name);
+    differs = held_send(&before, &x->held, &x->io);
     held_done(&before);
     if (differs)
         complain(x);
@@ -221,9 +221,9 @@ static void enqueue(struct session *x)
         list_push(x->hello.epoch ? all->next : all, &x->waiting);
 }
 
-static void concern(void *owner)
+static void concern(struct view_reader *r)
 {
-    struct session *x = owner;
+    struct session *x = CONTAINER(r, struct session, reader);
 
     x->is_checked = false;
     enqueue(x);
@@ -235,7 +235,7 @@ void sessions_follow(struct server *s, const struct touched *touched, bool is_ch
         x->is_checked |= list_is_empty(&x->waiting) && !x->dirty;
         enqueue(x);
     }
-    view_readers_each(s->pushes.readers, touched, concern);
+    view_readers_each(&s->pushes.readers, touched, concern);
     if (!list_is_empty(&s->pushes.waiting))
         task_wake(&s->pushes.task, 1);
 }
@@ -260,7 +260,8 @@ void sessions_init(struct server *s)
 {
     map_init(&s->sessions_by_host);
     list_init(&s->pushes.waiting);
-    s->pushes.readers = view_readers_new();
+    multimap_init(&s->pushes.readers);
+    list_init(&s->refused_sessions);
     task_init(&s->pushes.task, s->loop, push_some);
     timer_init(&s->pushes.timer, &s->pushes.task, 1);
 }

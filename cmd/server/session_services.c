@@ -29,8 +29,10 @@ static void tell_refusal(struct session *x, const struct refusal *one)
 /* Others may take now what was given up, or are refused what they had. */
 void sessions_judge_refused(struct server *s, const struct session *but)
 {
-    for (struct session *x = s->sessions; x; x = x->next) {
-        if (x != but && x->registration.refusal_count)
+    for (struct list_node *at = s->refused_sessions.next; at != &s->refused_sessions; at = at->next) {
+        struct session *x = CONTAINER(at, struct session, refused);
+
+        if (x != but)
             task_wake(&x->task, SESSION_JUDGE);
     }
 }
@@ -58,6 +60,9 @@ void session_take_services(struct session *x, const struct node *list, bool is_a
     }
     registration_done(&x->registration);
     x->registration = new;
+    list_remove(&x->refused);
+    if (new.refusal_count && !x->closed)
+        list_push(&x->server->refused_sessions, &x->refused);
     x->is_checked = false; /* it may see something else now */
     for (size_t i = 0; i < x->registration.refusal_count; i++)
         tell_refusal(x, &x->registration.refusals[i]);

@@ -151,16 +151,12 @@ static struct str key_of(struct view_builder *x, const struct caller *caller)
     return out;
 }
 
-static void put_services(struct view_builder *x)
+void audience_put_service(struct view_builder *x, const struct service *s)
 {
-    for (size_t i = 0; i < x->all->service_count; i++) {
-        const struct service *s = x->all->services[i];
-
-        if (!view_sees(x, s) || !scope_sees(x->scope, s))
-            continue;
-        view_put_service(&x->to, s);
-        view_put_members(&x->to, s);
-    }
+    if (!view_sees(x, s) || !scope_sees(x->scope, s))
+        return;
+    view_put_service(&x->to, s);
+    view_put_members(&x->to, s);
 }
 
 static void put_mesh_config(struct view_builder *x)
@@ -191,12 +187,14 @@ static void fill(struct view_builder *x, struct audience *a)
 {
     const struct view_cache *cache = x->cache;
     struct resources *own = x->to.set;
+    struct resource_list all = {0};
 
     x->scope = &a->scope;
     x->to.set = NULL;
-    x->to.list = &a->order;
+    x->to.list = &all;
     view_put_mesh(&x->to);
-    put_services(x);
+    for (size_t i = 0; i < x->all->service_count; i++)
+        audience_put_service(x, x->all->services[i]);
     put_mesh_config(x);
     x->to.list = NULL;
     x->to.set = own;
@@ -204,7 +202,8 @@ static void fill(struct view_builder *x, struct audience *a)
         if (audience_has_rule(x, cache->by_kind[KIND_VIRTUAL_SERVICE][i]))
             audience_add_rule(a, cache->by_kind[KIND_VIRTUAL_SERVICE][i]);
     }
-    a->view = view_cache_share(x->cache, a);
+    a->view = view_cache_share(x->cache, a->key, &all);
+    mem_free(all.items);
     map_put(&x->cache->audiences, a->key, a);
 }
 

@@ -1,17 +1,19 @@
 #include "mesh/catalog/current.h"
 
+#include <string.h>
+
 #include "mesh/document/decode.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_networks.h"
 
 #define REPLACED_BYTES (1u << 20) /* at least so much may lie about before all is built anew */
 
-void current_init(struct current *c)
+void current_init(struct current *c, struct str domain)
 {
     catalog_init(&c->catalog);
     arena_init(&c->index);
-    registrations_init(&c->registrations);
-    c->built_bytes = c->workload_room = 0;
+    registrations_init(&c->registrations, domain);
+    c->built_bytes = c->service_room = 0;
     c->views = view_cache_new(&c->catalog, NULL);
 }
 
@@ -70,36 +72,53 @@ static void vip_of(void *arg, struct str ns, struct str fqdn, struct addr *vip4,
     arena_done(&a);
 }
 
-/* Views, names and rules go by the services that there are, and by what hosts of other networks see of them. */
-static bool can_replace(const struct catalog *all, const struct catalog *part, const struct map *keys)
+static struct str name_of(const struct catalog *all, const struct service *s, struct arena *a)
+{
+    return model_fqdn(a, s->fqdn, s->ns, all->domain);
+}
+
+/* Not where hosts of other networks see it in their own way, and not where a service comes or goes beside another of its name: their
+ * order counts. */
+static bool can_replace(const struct catalog *all, const struct catalog *part, const struct map *keys, struct arena *a)
 {
     const struct map_entry *e;
 
     for (size_t i = 0; (e = map_each(keys, &i));) {
         const struct service *old = map_get(&all->by_service, e->key), *new = map_get(&part->by_service, e->key);
+        const struct service *first = !old != !new ? map_get(&all->services_by_fqdn, name_of(all, old ? old : new, a)) : NULL;
 
-        if (!old != !new || (new && new->has_networks))
+        if ((new && new->has_networks) || (first && (first != old || first->same_name)))
             return false;
     }
     return true;
 }
 
-static void list_workloads(struct current *c)
+static void add_service(struct current *c, struct service *s, struct arena *a)
 {
     struct catalog *all = &c->catalog;
 
-    all->workload_count = 0;
-    for (size_t i = 0; i < all->service_count; i++)
-        all->workload_count += all->services[i]->workload_count;
-    if (all->workload_count > c->workload_room) {
-        c->workload_room = 2 * all->workload_count;
-        all->workloads = ARENA_ARRAY(&all->arena, c->workload_room, struct workload *);
+    if (all->service_count == c->service_room) {
+        struct service **more = ARENA_ARRAY(&all->arena, c->service_room = 2 * all->service_count + 1, struct service *);
+
+        memcpy(more, all->services, all->service_count * sizeof(struct service *));
+        all->services = more;
     }
-    all->workload_count = 0;
-    for (size_t i = 0; i < all->service_count; i++) {
-        for (size_t k = 0; k < all->services[i]->workload_count; k++)
-            all->workloads[all->workload_count++] = all->services[i]->workloads[k];
-    }
+    s->same_name = NULL;
+    all->services[all->service_count++] = s;
+    map_put(&all->by_service, s->key, s);
+    map_put(&all->services_by_fqdn, name_of(all, s, a), s);
+}
+
+static void remove_service(struct catalog *all, const struct service *s, struct arena *a)
+{
+    size_t i = 0;
+
+    while (all->services[i] != s)
+        i++;
+    all->service_count--;
+    memmove(&all->services[i], &all->services[i + 1], (all->service_count - i) * sizeof(struct service *));
+    map_del(&all->by_service, s->key);
+    map_del(&all->services_by_fqdn, name_of(all, s, a));
 }
 
 static void replace(struct current *c, struct catalog *part, const struct map *keys, struct arena *a, struct touched *touched)
@@ -111,45 +130,50 @@ static void replace(struct current *c, struct catalog *part, const struct map *k
     for (size_t i = 0; (e = map_each(keys, &i));) {
         struct service *s = map_get(&c->catalog.by_service, e->key), *new = map_get(&part->by_service, e->key);
 
-        if (!s)
-            continue;
-        changes[count++] = (struct service_change){s, !str_eq(s->members, new->members)};
-        new->same_name = s->same_name;
-        *s = *new;
+        if (s && new) {
+            changes[count++] = (struct service_change){.service = s, .has_other_members = !str_eq(s->members, new->members)};
+            new->same_name = s->same_name;
+            *s = *new;
+        } else if (new) {
+            changes[count++] = (struct service_change){.service = new};
+            add_service(c, new, a);
+        } else if (s) {
+            changes[count++] = (struct service_change){.service = s, .is_gone = true};
+            remove_service(&c->catalog, s, a);
+        }
     }
     arena_join(&c->catalog.arena, &part->arena);
-    list_workloads(c);
     view_cache_take_services(c->views, &c->catalog, changes, count, touched);
 }
 
 bool current_take_registrations(struct current *c, const struct catalog_input *in, struct touched *touched)
 {
-    struct old_addresses old = {&c->catalog, in, NULL};
-    struct registration_change change;
+    struct map keys;
+    struct old_addresses old = {&c->catalog, in, &keys};
     struct catalog_input input;
     struct catalog part;
-    struct map keys;
     struct arena a;
     bool done;
 
+    if (!c->registrations.changes)
+        return true;
     if (!c->built_bytes || c->catalog.arena.bytes > 2 * c->built_bytes + REPLACED_BYTES || c->views->has_networks ||
         catalog_object(&c->catalog, KIND_MESH_NETWORKS, in->root_namespace, STR(MESH_NETWORKS_NAME)))
         return false;
     arena_init(&a);
     map_init(&keys);
     catalog_init(&part);
-    registrations_follow(&c->registrations, in, &a, &change);
-    done = registrations_part(&c->registrations, &change, in, &a, &input, &keys);
-    if (done && change.count > 0) {
-        old.keys = &keys;
+    done = registrations_part(&c->registrations, in, &a, &input, &keys);
+    if (done) {
         input.vip = vip_of;
         input.vip_arg = &old;
         catalog_build(&input, &part);
-        done = can_replace(&c->catalog, &part, &keys);
-        if (done)
-            replace(c, &part, &keys, &a, touched);
+        done = can_replace(&c->catalog, &part, &keys, &a);
     }
-    c->catalog.revision = in->revision;
+    if (done) {
+        replace(c, &part, &keys, &a, touched);
+        registrations_settle(&c->registrations);
+    }
     catalog_done(&part);
     map_done(&keys);
     arena_done(&a);
@@ -158,14 +182,21 @@ bool current_take_registrations(struct current *c, const struct catalog_input *i
 
 void current_build(struct current *c, const struct catalog_input *in, struct touched *touched)
 {
+    struct catalog_input input;
+    struct arena a;
+
     catalog_done(&c->catalog);
     arena_done(&c->index);
-    arena_init(&c->index);
     catalog_init(&c->catalog);
-    catalog_build(in, &c->catalog);
+    arena_init(&a);
+    registrations_all(&c->registrations, in, &a, &input);
+    catalog_build(&input, &c->catalog);
+    registrations_settle(&c->registrations);
+    arena_done(&a);
+    c->catalog.workloads = NULL;
+    c->catalog.workload_count = 0;
     c->built_bytes = c->catalog.arena.bytes;
-    c->workload_room = c->catalog.workload_count;
-    registrations_renew(&c->registrations, in);
+    c->service_room = c->catalog.service_count;
     c->views = view_cache_new(&c->catalog, c->views);
     view_cache_renew(c->views, &c->catalog, touched);
 }

@@ -1,6 +1,6 @@
 #include "mesh/catalog/registrations.h"
 
-#include <string.h>
+#include <stdlib.h>
 
 #include "mesh/base/mem.h"
 #include "mesh/catalog/touched.h"
@@ -9,9 +9,26 @@
 #include "mesh/kinds/service.h"
 #include "mesh/kinds/service_entry.h"
 
-#define CHANGES_MAX 64 /* with more of them, building all is no dearer */
+#define CHANGES_FEW 64 /* sets that are never too many for a part */
 
-/* ---- what is other than before ---- */
+struct registration_row {
+    struct registered row; /* of a known name no more than that and a port */
+    struct str key;        /* of its service; empty: a gateway */
+    const struct registration_set *set;
+};
+
+/* The rows of one host, or of one known name. Never changed. */
+struct registration_set {
+    struct registration_set *next; /* among the changes */
+    struct arena arena;
+    struct str name;
+    uint64_t hash; /* of all that counts */
+    bool is_known, is_new, is_gone;
+    size_t count;
+    struct registration_row rows[];
+};
+
+/* ---- rows come and go ---- */
 
 static struct str ip_of(const struct addr *a)
 {
@@ -24,16 +41,15 @@ static uint64_t mix(uint64_t hash, struct str text)
 }
 
 /* All that catalog_build looks at. */
-static uint64_t hash_of(const struct registered *r, bool is_known)
+static uint64_t hash_of(uint64_t hash, const struct registered *r)
 {
     const struct local_service *s = &r->service;
-    const struct str texts[] = {s->account, s->instance, s->withdrawn, r->host_id, r->host, r->locality, ip_of(&r->address)};
-    const uint32_t numbers[] = {is_known,         s->port,   s->service_port,   s->is_gateway, s->is_member,
-                                r->address.family, r->weight, r->is_last_resort, (uint32_t)s->labels.count};
-    uint64_t hash = mix(mix(mix(0, s->ns), s->name), s->protocol);
+    const struct str texts[] = {s->ns, s->name, s->protocol, s->account, s->instance, s->withdrawn, r->host, r->locality, ip_of(&r->address)};
+    const uint32_t numbers[] = {s->port,           s->service_port, s->is_gateway,     s->is_member,
+                                r->address.family, r->weight,       r->is_last_resort, (uint32_t)s->labels.count};
 
     hash = mix(hash, (struct str){(const char *)numbers, sizeof(numbers)});
-    for (size_t i = 0; !is_known && i < COUNT(texts); i++)
+    for (size_t i = 0; i < COUNT(texts); i++)
         hash = mix(hash, texts[i]);
     for (size_t i = 0; i < s->labels.count; i++)
         hash = mix(mix(hash, s->labels.items[i].key), s->labels.items[i].value);
@@ -42,14 +58,11 @@ static uint64_t hash_of(const struct registered *r, bool is_known)
     return hash;
 }
 
-static struct registration_row *copy(struct arena *a, const struct registered *from, bool is_known, uint64_t hash, struct str domain)
+static void copy(struct arena *a, const struct registered *from, struct str domain, struct registration_row *out)
 {
     const struct local_service *s = &from->service;
-    struct registration_row *out = ARENA_NEW(a, struct registration_row);
     struct local_service *to = &out->row.service;
 
-    out->hash = hash;
-    out->is_known = is_known;
     out->row = (struct registered){.host_id = arena_str(a, from->host_id),
                                    .host = arena_str(a, from->host),
                                    .address = from->address,
@@ -66,8 +79,8 @@ static struct registration_row *copy(struct arena *a, const struct registered *f
                                  .service_port = s->service_port,
                                  .is_gateway = s->is_gateway,
                                  .is_member = s->is_member,
-                                 .labels = {ARENA_ARRAY(a, s->labels.count + 1, struct label), s->labels.count},
-                                 .other_addresses = ARENA_ARRAY(a, s->other_address_count + 1, struct addr),
+                                 .labels = {ARENA_ARRAY(a, s->labels.count, struct label), s->labels.count},
+                                 .other_addresses = ARENA_ARRAY(a, s->other_address_count, struct addr),
                                  .other_address_count = s->other_address_count};
     for (size_t i = 0; i < s->labels.count; i++)
         to->labels.items[i] = (struct label){arena_str(a, s->labels.items[i].key), arena_str(a, s->labels.items[i].value)};
@@ -75,95 +88,200 @@ static struct registration_row *copy(struct arena *a, const struct registered *f
         to->other_addresses[i] = s->other_addresses[i];
     if (!s->is_gateway)
         out->key = model_service_key(a, s->ns, model_fqdn(a, s->name, s->ns, domain));
-    return out;
 }
 
-void registrations_init(struct registrations *r)
+static void free_set(struct registration_set *set)
 {
-    *r = (struct registrations){0};
-    arena_init(&r->arena);
+    arena_done(&set->arena);
+    mem_free(set);
+}
+
+static void note_change(struct registrations *r, struct registration_set *set, bool is_added)
+{
+    for (size_t i = 0; i < set->count; i++) {
+        struct registration_row *one = &set->rows[i];
+        const struct local_service *s = &one->row.service;
+
+        if (one->key.n)
+            multimap_set(&r->by_service, one->key, one, is_added);
+        if (!set->is_known)
+            multimap_set(&r->by_address, ip_of(&one->row.address), one, is_added);
+        for (size_t k = 0; k < s->other_address_count; k++)
+            multimap_set(&r->by_address, ip_of(&s->other_addresses[k]), one, is_added);
+    }
+    if (!set->is_new) { /* else it is among them */
+        set->next = r->changes;
+        r->changes = set;
+        r->change_count++;
+    }
+    set->is_new |= is_added;
+    set->is_gone = !is_added;
+}
+
+static void replace_set(struct registrations *r, struct map *sets, struct str name, const struct registered *rows, size_t count)
+{
+    struct registration_set *set = map_get(sets, name);
+    uint64_t hash = count;
+
+    for (size_t i = 0; i < count; i++)
+        hash = hash_of(hash, &rows[i]);
+    if (set && set->hash == hash)
+        return;
+    if (set)
+        note_change(r, set, false);
+    if (count == 0) {
+        map_del(sets, name);
+        return;
+    }
+    set = mem_zalloc(sizeof(*set) + count * sizeof(set->rows[0]));
+    arena_init(&set->arena);
+    set->name = arena_str(&set->arena, name);
+    set->hash = hash;
+    set->is_known = sets == &r->names;
+    set->count = count;
+    for (size_t i = 0; i < count; i++) {
+        copy(&set->arena, &rows[i], r->domain, &set->rows[i]);
+        set->rows[i].set = set;
+    }
+    map_put(sets, name, set);
+    note_change(r, set, true);
+}
+
+void registrations_set_host(struct registrations *r, struct str id, const struct registered *rows, size_t count)
+{
+    replace_set(r, &r->hosts, id, rows, count);
+}
+
+void registrations_set_name(struct registrations *r, struct str name, const struct local_service *ports, size_t count)
+{
+    struct registered *rows = mem_array(count, sizeof(*rows));
+
+    for (size_t i = 0; i < count; i++)
+        rows[i].service = ports[i];
+    replace_set(r, &r->names, name, rows, count);
+    mem_free(rows);
+}
+
+void registrations_settle(struct registrations *r)
+{
+    while (r->changes) {
+        struct registration_set *set = r->changes;
+
+        r->changes = set->next;
+        set->is_new = false;
+        if (set->is_gone)
+            free_set(set);
+    }
+    r->change_count = 0;
+}
+
+void registrations_init(struct registrations *r, struct str domain)
+{
+    *r = (struct registrations){.domain = domain};
+    map_init(&r->hosts);
+    map_init(&r->names);
+    multimap_init(&r->by_service);
+    multimap_init(&r->by_address);
+}
+
+static void free_sets(struct map *sets)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(sets, &i));)
+        free_set(e->value);
+    map_done(sets);
 }
 
 void registrations_done(struct registrations *r)
 {
-    arena_done(&r->arena);
-    mem_free(r->items);
-    registrations_init(r);
+    registrations_settle(r);
+    free_sets(&r->hosts);
+    free_sets(&r->names);
+    multimap_done(&r->by_service);
+    multimap_done(&r->by_address);
 }
 
-void registrations_renew(struct registrations *r, const struct catalog_input *in)
-{
-    struct registration_change change;
-    struct arena a;
+/* ---- rows become the input of a catalog ---- */
 
-    registrations_done(r);
-    arena_init(&a);
-    registrations_follow(r, in, &a, &change);
-    arena_done(&a);
-}
-
-/* Those of before by their hashes; `size` is a power of two, above their count. */
-struct registration_table {
-    struct registration_row **slots;
-    size_t size;
+struct row_list {
+    const struct registration_row **items;
+    size_t count, cap;
 };
 
-static struct registration_row **find_slot(const struct registration_table *t, uint64_t hash)
+static void add_row(struct row_list *l, const struct registration_row *one)
 {
-    size_t at = (size_t)hash;
-
-    while (t->slots[at & (t->size - 1)] && t->slots[at & (t->size - 1)]->hash != hash)
-        at++;
-    return &t->slots[at & (t->size - 1)];
+    if (l->count == l->cap) {
+        l->cap = l->cap ? 2 * l->cap : 64;
+        l->items = mem_realloc(l->items, l->cap * sizeof(struct registration_row *));
+    }
+    l->items[l->count++] = one;
 }
 
-void registrations_follow(struct registrations *r, const struct catalog_input *in, struct arena *a, struct registration_change *out)
+static void add_sets(struct row_list *l, const struct map *sets)
 {
-    size_t count = in->registered_count + in->known_count;
-    struct registration_row **items = mem_array(count + 1, sizeof(*items));
-    struct registration_table before = {.size = 2};
+    const struct map_entry *e;
 
-    while (before.size < 2 * r->count + 2)
-        before.size *= 2;
-    before.slots = ARENA_ARRAY(a, before.size, struct registration_row *);
-    for (size_t i = 0; i < r->count; i++)
-        *find_slot(&before, r->items[i]->hash) = r->items[i];
-    out->items = ARENA_ARRAY(a, r->count + count + 1, struct registration_row *);
-    out->count = 0;
-    r->now++;
-    for (size_t i = 0; i < count; i++) {
-        bool is_known = i >= in->registered_count;
-        const struct registered *row = is_known ? NULL : &in->registered[i];
-        struct registered known;
-        uint64_t hash;
+    for (size_t i = 0; (e = map_each(sets, &i));) {
+        const struct registration_set *set = e->value;
 
-        if (is_known) {
-            memset(&known, 0, sizeof(known));
-            known.service = in->known[i - in->registered_count];
-            row = &known;
-        }
-        hash = hash_of(row, is_known);
-        items[i] = *find_slot(&before, hash);
-        if (!items[i])
-            out->items[out->count++] = items[i] = copy(&r->arena, row, is_known, hash, in->domain);
-        items[i]->seen = r->now;
+        for (size_t k = 0; k < set->count; k++)
+            add_row(l, &set->rows[k]);
     }
-    for (size_t i = 0; i < r->count; i++) {
-        if (r->items[i]->seen != r->now)
-            out->items[out->count++] = r->items[i];
+}
+
+static int compare_rows(const void *x, const void *y)
+{
+    const struct registration_row *a = *(const struct registration_row *const *)x, *b = *(const struct registration_row *const *)y;
+
+    return a->set != b->set ? str_cmp(a->set->name, b->set->name) : (a > b) - (a < b);
+}
+
+/* In their order, each once. Frees the list. */
+static void give_rows(struct row_list *l, struct arena *a, struct catalog_input *out)
+{
+    struct registered *rows;
+    struct local_service *known;
+    size_t known_count = 0;
+
+    if (l->count)
+        qsort(l->items, l->count, sizeof(struct registration_row *), compare_rows);
+    for (size_t i = 0; i < l->count; i++)
+        known_count += l->items[i]->set->is_known;
+    out->registered = rows = ARENA_ARRAY(a, l->count - known_count + 1, struct registered);
+    out->known = known = ARENA_ARRAY(a, known_count + 1, struct local_service);
+    out->registered_count = out->known_count = 0;
+    for (size_t i = 0; i < l->count; i++) {
+        if (i > 0 && l->items[i] == l->items[i - 1])
+            continue;
+        if (l->items[i]->set->is_known)
+            known[out->known_count++] = l->items[i]->row.service;
+        else
+            rows[out->registered_count++] = l->items[i]->row;
     }
-    mem_free(r->items);
-    r->items = items;
-    r->count = count;
+    mem_free(l->items);
+}
+
+void registrations_all(const struct registrations *r, const struct catalog_input *in, struct arena *a, struct catalog_input *out)
+{
+    struct row_list rows = {0};
+
+    add_sets(&rows, &r->hosts);
+    add_sets(&rows, &r->names);
+    *out = *in;
+    give_rows(&rows, a, out);
 }
 
 /* ---- what the touched services are made from ---- */
 
 struct part {
+    const struct registrations *r;
     const struct catalog_input *in;
     struct arena *a;
     struct object **makers; /* documents that have a say in services and endpoints */
     size_t maker_count;
+    struct object **selectors; /* those of them that select workloads */
+    size_t selector_count;
     struct map *keys;
 };
 
@@ -182,7 +300,7 @@ static bool selects(const struct object *o, const struct registration_row *one)
 {
     const struct labels *wanted = selector_of(o);
 
-    return wanted && !one->is_known && str_eq(o->meta.ns, one->row.service.ns) && labels_match(&one->row.service.labels, wanted);
+    return wanted && !one->set->is_known && str_eq(o->meta.ns, one->row.service.ns) && labels_match(&one->row.service.labels, wanted);
 }
 
 /* The i-th service that the document defines; empty: there is none. */
@@ -203,8 +321,8 @@ static void touch(struct part *p, const struct registration_row *one)
 
     if (one->key.n)
         map_put(p->keys, one->key, p);
-    for (size_t i = 0; i < p->maker_count; i++) {
-        for (size_t k = 0; selects(p->makers[i], one) && (key = key_of(p, p->makers[i], k)).n; k++)
+    for (size_t i = 0; i < p->selector_count; i++) {
+        for (size_t k = 0; selects(p->selectors[i], one) && (key = key_of(p, p->selectors[i], k)).n; k++)
             map_put(p->keys, key, p);
     }
 }
@@ -213,37 +331,41 @@ static void note_addresses(struct map *m, const struct registration_row *one)
 {
     const struct local_service *s = &one->row.service;
 
-    if (one->is_known)
+    if (one->set->is_known)
         return;
     map_put(m, ip_of(&one->row.address), m);
     for (size_t i = 0; i < s->other_address_count; i++)
         map_put(m, ip_of(&s->other_addresses[i]), m);
 }
 
-static bool has_address(const struct map *m, const struct registration_row *one)
+static void find_keys(struct part *p)
 {
-    const struct local_service *s = &one->row.service;
-    bool has = !one->is_known && map_get(m, ip_of(&one->row.address));
-
-    for (size_t i = 0; !has && i < s->other_address_count; i++)
-        has = map_get(m, ip_of(&s->other_addresses[i]));
-    return has;
-}
-
-static void find_keys(struct part *p, const struct registrations *r, const struct registration_change *change)
-{
+    const struct map_entry *e;
     struct map addresses;
 
     map_init(&addresses);
-    for (size_t i = 0; i < change->count; i++) {
-        touch(p, change->items[i]);
-        note_addresses(&addresses, change->items[i]);
+    for (const struct registration_set *set = p->r->changes; set; set = set->next) {
+        for (size_t i = 0; i < set->count; i++) {
+            touch(p, &set->rows[i]);
+            note_addresses(&addresses, &set->rows[i]);
+        }
     }
-    for (size_t i = 0; i < r->count; i++) {
-        if (has_address(&addresses, r->items[i]))
-            touch(p, r->items[i]);
+    for (size_t i = 0; (e = map_each(&addresses, &i));) {
+        struct multimap_list rows = multimap_get(&p->r->by_address, e->key);
+
+        for (size_t k = 0; k < rows.count; k++)
+            touch(p, rows.items[k]);
     }
     map_done(&addresses);
+}
+
+static void find_selectors(struct part *p)
+{
+    p->selector_count = 0;
+    for (size_t i = 0; i < p->maker_count; i++) {
+        if (selector_of(p->makers[i]))
+            p->selectors[p->selector_count++] = p->makers[i];
+    }
 }
 
 /* Of Services and ServiceEntries those of the touched services. */
@@ -263,62 +385,81 @@ static void drop_makers(struct part *p)
     p->maker_count = count;
 }
 
-static bool is_endpoint(const struct part *p, const struct registration_row *one)
+/* No index has labels: where a touched service has a selector, all rows are looked at. */
+static void note_selected(const struct part *p, struct map *addresses)
 {
-    bool is = one->key.n && map_get(p->keys, one->key);
+    struct row_list rows = {0};
 
-    for (size_t i = 0; !is && i < p->maker_count; i++)
-        is = selects(p->makers[i], one);
-    return is;
+    if (p->selector_count > 0)
+        add_sets(&rows, &p->r->hosts);
+    for (size_t i = 0; i < rows.count; i++) {
+        for (size_t k = 0; k < p->selector_count; k++) {
+            if (selects(p->selectors[k], rows.items[i]))
+                note_addresses(addresses, rows.items[i]);
+        }
+    }
+    mem_free(rows.items);
 }
 
-/* Their endpoints, and what else is on the hosts of these. */
-static void find_rows(const struct part *p, const struct registrations *r, struct catalog_input *out)
+/* Their ports and endpoints, and what else is on the hosts of these. */
+static void find_rows(const struct part *p, struct catalog_input *out)
 {
-    struct registered *rows = ARENA_ARRAY(p->a, r->count + 1, struct registered);
-    struct local_service *known = ARENA_ARRAY(p->a, r->count + 1, struct local_service);
+    struct row_list found = {0};
+    const struct map_entry *e;
     struct map addresses;
 
     map_init(&addresses);
-    for (size_t i = 0; i < r->count; i++) {
-        if (is_endpoint(p, r->items[i]))
-            note_addresses(&addresses, r->items[i]);
-    }
-    out->registered_count = out->known_count = 0;
-    for (size_t i = 0; i < r->count; i++) {
-        const struct registration_row *one = r->items[i];
+    note_selected(p, &addresses);
+    for (size_t i = 0; (e = map_each(p->keys, &i));) {
+        struct multimap_list rows = multimap_get(&p->r->by_service, e->key);
 
-        if (one->is_known && map_get(p->keys, one->key))
-            known[out->known_count++] = one->row.service;
-        else if (!one->is_known && map_get(&addresses, ip_of(&one->row.address)))
-            rows[out->registered_count++] = one->row;
+        for (size_t k = 0; k < rows.count; k++) {
+            add_row(&found, rows.items[k]);
+            note_addresses(&addresses, rows.items[k]);
+        }
     }
-    out->registered = rows;
-    out->known = known;
+    for (size_t i = 0; (e = map_each(&addresses, &i));) {
+        struct multimap_list rows = multimap_get(&p->r->by_address, e->key);
+
+        for (size_t k = 0; k < rows.count; k++)
+            add_row(&found, rows.items[k]);
+    }
     map_done(&addresses);
+    give_rows(&found, p->a, out);
 }
 
-bool registrations_part(const struct registrations *r, const struct registration_change *change, const struct catalog_input *in,
-                        struct arena *a, struct catalog_input *out, struct map *keys)
+/* Other networks may be reached through one. */
+static bool has_changed_gateway(const struct registrations *r)
 {
-    struct part p = {.in = in, .a = a, .keys = keys};
+    bool has = false;
 
-    if (change->count > CHANGES_MAX)
-        return false;
-    for (size_t i = 0; i < change->count; i++) {
-        if (change->items[i]->row.service.is_gateway) /* other networks may be reached through it */
-            return false;
+    for (const struct registration_set *set = r->changes; set; set = set->next) {
+        for (size_t i = 0; i < set->count; i++)
+            has |= set->rows[i].row.service.is_gateway;
     }
+    return has;
+}
+
+bool registrations_part(const struct registrations *r, const struct catalog_input *in, struct arena *a, struct catalog_input *out,
+                        struct map *keys)
+{
+    struct part p = {.r = r, .in = in, .a = a, .keys = keys};
+
+    if (r->change_count > CHANGES_FEW + r->hosts.count || has_changed_gateway(r))
+        return false;
     p.makers = ARENA_ARRAY(a, in->object_count + 1, struct object *);
+    p.selectors = ARENA_ARRAY(a, in->object_count + 1, struct object *);
     for (size_t i = 0; i < in->object_count; i++) {
         if (!touched_is_rule(in->objects[i]))
             p.makers[p.maker_count++] = in->objects[i];
     }
-    find_keys(&p, r, change);
+    find_selectors(&p);
+    find_keys(&p);
     drop_makers(&p);
+    find_selectors(&p);
     *out = *in;
     out->objects = p.makers;
     out->object_count = p.maker_count;
-    find_rows(&p, r, out);
+    find_rows(&p, out);
     return true;
 }

@@ -1,43 +1,39 @@
-/* What hosts offer, as the catalog was built from it: so a change of a few registrations makes only those services anew that it
- * touches.
+/* What hosts offer, indexed, so that a change of a few registrations rebuilds only the services that it touches.
  *
- * Flow:      current.c compares what the registry says now with what it said before, and builds a small catalog of the part that
- *            registrations_part names. Its services and endpoints then replace those of the whole one.
- * Touched:   the services of registrations that came, went or changed, and of all on hosts with the same addresses, for one's ports
+ * Flow:      publish.c sets the rows of each host, and of each registered name, that has changed. current.c builds a small catalog
+ *            from registrations_part, whose services replace those of the whole one, or all from registrations_all.
+ * Touched:   the services of rows that came, went or changed, and of all on hosts with the same addresses, for one's ports
  *            and addresses depend on the others'; by their names, and by the selectors of Services and ServiceEntries.
- * Ownership: copies; they live until registrations_done, or until the next registrations_renew.
+ * Order:     by host id, then as the host lists them. So a catalog does not depend on the order of changes.
+ * Ownership: rows are copied. What registrations_part and registrations_all give is valid until the next change.
  * Threads:   one.
  */
 #pragma once
 
+#include "mesh/base/multimap.h"
 #include "mesh/catalog/catalog.h"
 
-struct registration_row {
-    uint64_t hash;         /* of all that counts */
-    struct registered row; /* of a known name no more than that and a port */
-    struct str key;        /* of its service; empty: a gateway */
-    bool is_known;
-    uint64_t seen; /* when it was there last */
-};
+struct registration_set;
 
 struct registrations {
-    struct arena arena;
-    struct registration_row **items; /* in the order of the input, known names last; on the heap */
-    size_t count;
-    uint64_t now; /* counts changes */
+    struct str domain;        /* borrowed */
+    struct map hosts, names;  /* host id, "NAMESPACE/NAME" -> struct registration_set * */
+    struct multimap by_service, by_address; /* service key, bytes of an IP address -> its rows */
+    struct registration_set *changes;       /* list: those that came or went since registrations_settle */
+    size_t change_count;
 };
 
-struct registration_change {
-    struct registration_row **items; /* gone and come; a changed one is there twice */
-    size_t count;
-};
-
-void registrations_init(struct registrations *r);
+void registrations_init(struct registrations *r, struct str domain);
 void registrations_done(struct registrations *r);
-void registrations_renew(struct registrations *r, const struct catalog_input *in); /* forget all that was before */
-void registrations_follow(struct registrations *r, const struct catalog_input *in, struct arena *a, struct registration_change *out);
 
-/* What the touched services are made from, in `out`, and their keys. The part may have some of other services, too. False: the change
- * may concern more than services. */
-bool registrations_part(const struct registrations *r, const struct registration_change *change, const struct catalog_input *in,
-                        struct arena *a, struct catalog_input *out, struct map *keys);
+/* All that there is now; a count of 0 removes it. Setting what is there already is no change. */
+void registrations_set_host(struct registrations *r, struct str id, const struct registered *rows, size_t count);
+void registrations_set_name(struct registrations *r, struct str name, const struct local_service *ports, size_t count); /* catalog_input.known */
+void registrations_settle(struct registrations *r); /* the catalog has all changes */
+
+/* `in` with all rows. */
+void registrations_all(const struct registrations *r, const struct catalog_input *in, struct arena *a, struct catalog_input *out);
+/* `in` with only what the touched services are made from, and their keys. The part may have some of other services, too. False: the
+ * changes concern more than services, or most of them. */
+bool registrations_part(const struct registrations *r, const struct catalog_input *in, struct arena *a, struct catalog_input *out,
+                        struct map *keys);

@@ -2,16 +2,32 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
+
+static uint64_t word_of(const struct resource *one, size_t i)
+{
+    uint64_t word = 0;
+
+    for (size_t k = 0; k < sizeof(word); k++)
+        word = word << 8 | one->hash[i * sizeof(word) + k];
+    return word;
+}
 
 void resource_sum_add(struct resource_sum *s, const struct resource *one)
 {
-    for (size_t i = 0; i < RESOURCE_SUM_WORDS; i++) {
-        uint64_t word = 0;
+    for (size_t i = 0; i < RESOURCE_SUM_WORDS; i++)
+        s->words[i] += word_of(one, i);
+}
 
-        for (size_t k = 0; k < sizeof(word); k++)
-            word = word << 8 | one->hash[i * sizeof(word) + k];
-        s->words[i] += word;
-    }
+void resource_sum_remove(struct resource_sum *s, const struct resource *one)
+{
+    for (size_t i = 0; i < RESOURCE_SUM_WORDS; i++)
+        s->words[i] -= word_of(one, i);
+}
+
+bool resource_sum_equal(const struct resource_sum *a, const struct resource_sum *b)
+{
+    return memcmp(a->words, b->words, sizeof(a->words)) == 0;
 }
 
 void resource_sum_add_all(struct resource_sum *s, const struct resources *all)

@@ -15,5 +15,7 @@ struct resource_sum {
 };
 
 void resource_sum_add(struct resource_sum *s, const struct resource *one);
+void resource_sum_remove(struct resource_sum *s, const struct resource *one);
+bool resource_sum_equal(const struct resource_sum *a, const struct resource_sum *b);
 void resource_sum_add_all(struct resource_sum *s, const struct resources *all);
 void resource_sum_print(const struct resource_sum *s, char out[RESOURCE_SUM_HEX]);

@@ -1,5 +1,6 @@
 #include "mesh/catalog/touched.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "mesh/base/mem.h"
@@ -36,122 +37,108 @@ void view_names_add(struct view_names *n, enum view_name kind, struct str a, str
     n->items[n->count++] = hash_of(kind, a, b);
 }
 
+static struct str bytes_of(const uint32_t *name)
+{
+    return (struct str){(const char *)name, sizeof(*name)};
+}
+
 void touched_clear(struct touched *t)
 {
-    if (t->any)
-        memset(t->bits, 0, sizeof(t->bits));
-    t->all = t->any = false;
+    map_done(&t->names);
+    t->all = false;
 }
 
 void touched_add(struct touched *t, enum view_name kind, struct str a, struct str b)
 {
-    uint32_t bit = hash_of(kind, a, b) % TOUCHED_BITS;
+    uint32_t name = hash_of(kind, a, b);
 
-    t->bits[bit / 64] |= 1ull << bit % 64;
-    t->any = true;
-}
-
-static bool has_any(const struct touched *t, const uint32_t *names, size_t count)
-{
-    bool has = t->all;
-
-    for (size_t i = 0; t->any && !has && i < count; i++) {
-        uint32_t bit = names[i] % TOUCHED_BITS;
-
-        has = t->bits[bit / 64] >> bit % 64 & 1;
-    }
-    return has;
+    map_put(&t->names, bytes_of(&name), t);
 }
 
 bool touched_has(const struct touched *t, const struct view_names *n)
 {
-    return has_any(t, n->items, n->count);
+    bool has = t->all;
+
+    for (size_t i = 0; !has && i < n->count; i++)
+        has = map_get(&t->names, bytes_of(&n->items[i]));
+    return has;
+}
+
+bool touched_is_empty(const struct touched *t)
+{
+    return !t->all && t->names.count == 0;
 }
 
 /* ---- readers ---- */
 
-struct view_readers *view_readers_new(void)
+static int compare_names(const void *x, const void *y)
 {
-    return MEM_NEW(struct view_readers);
+    uint32_t a = *(const uint32_t *)x, b = *(const uint32_t *)y;
+
+    return (a > b) - (a < b);
 }
 
-void view_readers_free(struct view_readers *r)
+/* Most names are the same as before, and their lists stay as they are. Takes `now`. */
+static void replace_names(struct multimap *readers, struct view_reader *r, struct view_names now)
 {
-    if (!r)
-        return;
-    mem_free(r->names);
-    mem_free(r->list);
-    mem_free(r);
-}
+    const struct view_names *before = &r->names;
+    size_t i = 0, k = 0;
 
-/* Without those that are nobody's any more, and with room for `more`. */
-static void pack(struct view_readers *r, size_t more)
-{
-    size_t cap = 2 * (r->live + more) + 64, used = 0;
-    uint32_t *names = mem_array(cap, sizeof(*names));
+    while (i < before->count || k < now.count) {
+        int order = i == before->count ? 1 : k == now.count ? -1 : compare_names(&before->items[i], &now.items[k]);
 
-    for (size_t i = 0; i < r->count; i++) {
-        struct view_reader *one = &r->list[i];
-
-        if (one->count)
-            memcpy(names + used, r->names + one->at, one->count * sizeof(*names));
-        one->at = used;
-        used += one->count;
+        if (order < 0)
+            multimap_remove(readers, bytes_of(&before->items[i]), r);
+        else if (order > 0)
+            multimap_add(readers, bytes_of(&now.items[k]), r);
+        i += order <= 0;
+        k += order >= 0;
     }
-    mem_free(r->names);
-    r->names = names;
-    r->used = used;
-    r->cap = cap;
+    view_names_done(&r->names);
+    r->names = now;
 }
 
-static struct view_reader *add_reader(struct view_readers *r, void *owner, size_t *slot)
+void view_reader_set(struct multimap *readers, struct view_reader *r, const struct view_names *names, bool wants_anything)
 {
-    if (r->count == r->room) {
-        r->room = r->room ? r->room * 2 : 64;
-        r->list = mem_realloc(r->list, r->room * sizeof(*r->list));
-    }
-    *slot = r->count++;
-    r->list[*slot] = (struct view_reader){.owner = owner, .slot = slot};
-    return &r->list[*slot];
-}
+    struct view_names now = {mem_array(names->count + 2, sizeof(uint32_t)), names->count, names->count + 2};
+    size_t count = 1;
 
-void view_readers_set(struct view_readers *r, void *owner, size_t *slot, const struct view_names *names, bool wants_anything)
-{
-    struct view_reader *one = *slot == VIEW_NO_READER ? add_reader(r, owner, slot) : &r->list[*slot];
-
-    r->live -= one->count;
-    one->count = 0;
-    if (r->used + names->count + 1 > r->cap)
-        pack(r, names->count + 1);
-    one->at = r->used;
-    one->count = names->count + wants_anything;
     if (names->count)
-        memcpy(r->names + r->used, names->items, names->count * sizeof(*r->names));
+        memcpy(now.items, names->items, names->count * sizeof(uint32_t));
+    view_names_add(&now, VIEW_EVERYBODY, STR_NONE, STR_NONE);
     if (wants_anything)
-        r->names[r->used + names->count] = hash_of(VIEW_ANYTHING, STR_NONE, STR_NONE);
-    r->used += one->count;
-    r->live += one->count;
-}
-
-void view_readers_drop(struct view_readers *r, size_t *slot)
-{
-    struct view_reader *one;
-
-    if (*slot == VIEW_NO_READER)
-        return;
-    one = &r->list[*slot];
-    r->live -= one->count;
-    *one = r->list[--r->count];
-    *one->slot = *slot; /* of the last one, which stands here now */
-    *slot = VIEW_NO_READER;
-}
-
-void view_readers_each(const struct view_readers *r, const struct touched *t, void (*fn)(void *owner))
-{
-    for (size_t i = 0; i < r->count; i++) {
-        if (has_any(t, r->names + r->list[i].at, r->list[i].count))
-            fn(r->list[i].owner);
+        view_names_add(&now, VIEW_ANYTHING, STR_NONE, STR_NONE);
+    qsort(now.items, now.count, sizeof(uint32_t), compare_names);
+    for (size_t i = 1; i < now.count; i++) {
+        if (now.items[i] != now.items[count - 1])
+            now.items[count++] = now.items[i];
     }
+    now.count = count;
+    replace_names(readers, r, now);
+}
+
+void view_reader_drop(struct multimap *readers, struct view_reader *r)
+{
+    replace_names(readers, r, (struct view_names){0});
+}
+
+static void call_readers(const struct multimap *readers, struct str name, void (*fn)(struct view_reader *r))
+{
+    struct multimap_list list = multimap_get(readers, name);
+
+    for (size_t i = 0; i < list.count; i++)
+        fn(list.items[i]);
+}
+
+void view_readers_each(const struct multimap *readers, const struct touched *t, void (*fn)(struct view_reader *r))
+{
+    uint32_t everybody = hash_of(VIEW_EVERYBODY, STR_NONE, STR_NONE);
+    const struct map_entry *e;
+
+    if (t->all)
+        call_readers(readers, bytes_of(&everybody), fn);
+    for (size_t i = 0; !t->all && (e = map_each(&t->names, &i));)
+        call_readers(readers, e->key, fn);
 }
 
 /* ---- documents ---- */

@@ -10,56 +10,9 @@
  */
 #pragma once
 
-#include "mesh/catalog/resource_sum.h"
 #include "mesh/catalog/scope.h"
-#include "mesh/catalog/touched.h"
+#include "mesh/catalog/view_set.h"
 #include "mesh/kinds/kinds.h"
-
-struct shared_change {
-    struct resource *one; /* a reference */
-    bool is_gone;
-};
-
-/* What differs from the view that hosts had before: one after another they go from that to this. */
-struct shared_step {
-    struct resource_sum from; /* says which one that is */
-    struct shared_change *changes;
-    size_t count, cap;
-    bool is_known;
-};
-
-/* Sorted by key, never changed. */
-struct shared_view {
-    unsigned refs;
-    struct resource_sum sum;
-    struct shared_step step;
-    size_t count;
-    struct resource *items[];
-};
-
-/* In the order in which they were put there. */
-struct resource_list {
-    struct resource **items; /* borrowed */
-    size_t count, cap;
-};
-
-struct shared_view *shared_view_ref(struct shared_view *s);
-bool shared_view_has(const struct shared_view *s, struct str key);
-
-/* All resources of one agent. */
-struct view {
-    struct view_names names;    /* what it was made from; first, for it is read more often than the rest */
-    struct shared_view *shared; /* NULL: nothing */
-    struct resources own;       /* none of them is among the shared ones */
-};
-void view_init(struct view *v);
-void view_done(struct view *v);
-void view_list(const struct view *v, struct resources *out); /* adds all to `out` */
-void view_sum(const struct view *v, struct resource_sum *out);
-void view_digest(const struct view *v, struct buf *hex); /* resources_digest of all */
-/* What `to` has and `from` has not, or not so; `one` is NULL for what `to` lacks. */
-typedef void view_change(void *arg, struct str key, const struct resource *one);
-void view_compare(const struct view *from, const struct view *to, view_change *change, void *arg);
 
 struct audience {
     struct str key, network;
@@ -67,7 +20,6 @@ struct audience {
     size_t namespace_count;
     struct scope scope; /* of their calls */
     struct shared_view *view;
-    struct resource_list order; /* what is in it, before it was sorted */
     const struct object **nobodys; /* rules of hosts that no service has; on the heap */
     size_t nobody_count;
 };
@@ -98,18 +50,18 @@ void view_cache_index(struct view_cache *x, const struct catalog *c);           
 void view_cache_renew(struct view_cache *x, const struct catalog *all, struct touched *t);
 void view_cache_take_rules(struct view_cache *x, const struct catalog *all, const struct object_change *change, struct touched *t);
 
-/* A service that was replaced in the catalog, where all others are as they were. */
+/* A service that was added to the catalog, replaced or removed, where all others are as they were. */
 struct service_change {
     const struct service *service;
-    bool has_other_members;
+    bool is_gone, has_other_members;
 };
-void view_cache_take_services(struct view_cache *x, const struct catalog *all, const struct service_change *changes, size_t count,
-                              struct touched *t);
+void view_cache_take_services(struct view_cache *x, const struct catalog *all, struct service_change *changes, size_t count,
+                              struct touched *t); /* reorders `changes` */
 
 /* A resource by its id, borrowed: that is its key, with more behind it where not all see it alike. NULL: it was not encoded yet.
  * `revision` is that of a document, 0 for what has none: one of the same revision reads as before. */
 struct resource *view_cache_get(struct view_cache *x, struct str id, uint64_t revision);
 struct resource *view_cache_put(struct view_cache *x, struct str id, uint64_t revision, struct str key, struct str json);
 
-/* Make a shared view of what `a->order` has: the one that the audience had before if nothing changed. */
-struct shared_view *view_cache_share(struct view_cache *x, const struct audience *a);
+/* A shared view of `all` for the audience of that key: the one that it had before if nothing changed. */
+struct shared_view *view_cache_share(struct view_cache *x, struct str audience, const struct resource_list *all);

@@ -19,6 +19,27 @@ static void touch_service(struct touched *t, const struct catalog *all, struct s
     arena_done(&a);
 }
 
+static bool drop_rule(struct audience *a, const struct object *o)
+{
+    size_t i = 0;
+
+    while (i < a->nobody_count && a->nobodys[i] != o)
+        i++;
+    if (i == a->nobody_count)
+        return false;
+    a->nobody_count--;
+    memmove(&a->nobodys[i], &a->nobodys[i + 1], (a->nobody_count - i) * sizeof(*a->nobodys));
+    return true;
+}
+
+static void look_as(struct view_builder *x, const struct audience *a)
+{
+    x->scope = &a->scope;
+    x->namespaces = a->namespaces;
+    x->namespace_count = a->namespace_count;
+    x->to.network = a->network;
+}
+
 /* ---- services have changed, or their endpoints ---- */
 
 static bool same_rules(const struct audience *a, const struct audience *b)
@@ -107,7 +128,7 @@ void view_cache_renew(struct view_cache *x, const struct catalog *all, struct to
     resources_done(&set);
 }
 
-/* ---- some services were replaced ---- */
+/* ---- some services were added, replaced or removed ---- */
 
 static void forget_text(struct view_cache *x, struct str id)
 {
@@ -117,13 +138,18 @@ static void forget_text(struct view_cache *x, struct str id)
         resource_unref(t->resource);
 }
 
-/* Make the text again that somebody has. True: it reads otherwise. */
+static struct str id_of(struct view_builder *x, const char *what, const struct service *s)
+{
+    return arena_printf(&x->arena, "%s/%.*s", what, STR_ARG(s->key));
+}
+
+/* Make the text again if somebody has it. True: it reads otherwise, or may. */
 static bool renew_text(struct view_builder *x, const char *what, const struct service *s, void (*put)(struct view_out *x, const struct service *s))
 {
-    struct str id = arena_printf(&x->arena, "%s/%.*s", what, STR_ARG(s->key));
+    struct str id = id_of(x, what, s);
     struct view_text *before = map_del(&x->cache->texts, id), *now;
     struct resource *old = before ? before->resource : NULL;
-    bool differs = false;
+    bool differs = true;
 
     if (old && old->refs > 1) {
         put(&x->to, s);
@@ -140,52 +166,94 @@ static bool renew_text(struct view_builder *x, const char *what, const struct se
     return differs;
 }
 
-static void follow_audiences(struct view_builder *x, struct touched *t)
+/* True: lists of services may be others. */
+static bool follow_texts(struct view_builder *x, const struct service_change *change, struct touched *t)
 {
-    struct map *all = &x->cache->audiences;
-    struct audience **list = ARENA_ARRAY(&x->arena, all->count + 1, struct audience *);
-    const struct map_entry *e;
-    size_t count = 0;
+    const struct service *s = change->service;
+    bool is_other = true;
 
-    for (size_t i = 0; (e = map_each(all, &i));)
-        list[count++] = e->value;
-    for (size_t i = 0; i < count; i++) {
-        struct audience *from = list[i];
-        const struct audience *a;
+    if (change->is_gone || change->has_other_members)
+        forget_text(x->cache, id_of(x, "members", s));
+    if (change->is_gone) {
+        forget_text(x->cache, id_of(x, "service", s));
+        forget_text(x->cache, id_of(x, "endpoints", s));
+    } else {
+        const struct resource *endpoints = view_cache_get(x->cache, id_of(x, "endpoints", s), 0);
+        bool is_called = endpoints && endpoints->refs > 1;
 
-        if (from->view->refs == 1) { /* nobody is in it */
-            map_del(all, from->key);
-        } else {
-            a = audience_renew(x, from);
-            if (a->view != from->view || !same_rules(a, from))
-                touched_add(t, VIEW_AUDIENCE, a->key, STR_NONE);
-        }
-        audience_done(from);
+        is_other = renew_text(x, "service", s, view_put_service);
+        if (renew_text(x, "endpoints", s, view_put_endpoints) && is_called)
+            touch_service(t, x->all, s->key);
     }
+    if (is_other)
+        touch_service(t, x->all, s->key);
+    return is_other || change->has_other_members;
 }
 
-void view_cache_take_services(struct view_cache *x, const struct catalog *all, const struct service_change *changes, size_t count,
+/* A rule for a host is for the whole audience while that sees no service of the name. True: that has changed. */
+static bool follow_nobodys(struct view_builder *x, struct audience *a, const struct service *s)
+{
+    struct concerned c = catalog_rules_of(x->all, model_fqdn(&x->arena, s->fqdn, s->ns, x->all->domain));
+    const struct object *o;
+    bool differs = false;
+
+    while ((o = catalog_next_rule(&c))) {
+        bool had = drop_rule(a, o), has = audience_has_rule(x, o);
+
+        if (has)
+            audience_add_rule(a, o);
+        differs |= had != has;
+    }
+    return differs;
+}
+
+/* True: it sees something else now. */
+static bool follow_services(struct view_builder *x, struct audience *a, const struct service_change *changes, size_t count, struct str *ids)
+{
+    struct shared_view *before = a->view;
+    bool differs = false;
+
+    look_as(x, a);
+    resources_done(x->to.set);
+    for (size_t i = 0; i < count; i++) {
+        if (!changes[i].is_gone)
+            audience_put_service(x, changes[i].service);
+        differs |= follow_nobodys(x, a, changes[i].service);
+    }
+    a->view = shared_view_replace(before, ids, 2 * count, x->to.set);
+    differs |= a->view != before;
+    shared_view_retire(before);
+    return differs;
+}
+
+void view_cache_take_services(struct view_cache *x, const struct catalog *all, struct service_change *changes, size_t count,
                               struct touched *t)
 {
     struct view_builder b = {.all = all, .cache = x};
-    bool do_lists_change = false;
+    const struct map_entry *e;
     struct resources set;
+    size_t listed = 0;
+    struct str *ids;
 
     resources_init(&set);
     b.to.set = &set;
     view_begin(&b);
+    ids = ARENA_ARRAY(&b.arena, 2 * count + 1, struct str);
     for (size_t i = 0; i < count; i++) {
-        const struct service *s = changes[i].service;
-        bool is_other = renew_text(&b, "service", s, view_put_service);
-
-        do_lists_change |= is_other || changes[i].has_other_members;
-        if (changes[i].has_other_members)
-            forget_text(x, arena_printf(&b.arena, "members/%.*s", STR_ARG(s->key)));
-        if (renew_text(&b, "endpoints", s, view_put_endpoints) || is_other)
-            touch_service(t, all, s->key);
+        if (!follow_texts(&b, &changes[i], t))
+            continue;
+        ids[2 * listed] = id_of(&b, "service", changes[i].service);
+        ids[2 * listed + 1] = id_of(&b, "members", changes[i].service);
+        changes[listed++] = changes[i];
     }
-    if (do_lists_change)
-        follow_audiences(&b, t);
+    for (size_t i = 0; listed > 0 && (e = map_each(&x->audiences, &i));) {
+        struct audience *a = e->value;
+
+        if (a->view->refs == 1) /* nobody is in it */
+            audience_done(map_del(&x->audiences, e->key));
+        else if (follow_services(&b, a, changes, listed, ids))
+            touched_add(t, VIEW_AUDIENCE, a->key, STR_NONE);
+    }
     view_end(&b);
     resources_done(&set);
 }
@@ -197,26 +265,11 @@ static void forget_object(struct view_cache *x, const struct object *o, struct a
     forget_text(x, arena_printf(a, "object/%s/%.*s/%.*s", o->meta.kind->name, STR_ARG(o->meta.ns), STR_ARG(o->meta.name)));
 }
 
-static bool drop_rule(struct audience *a, const struct object *o)
-{
-    size_t i = 0;
-
-    while (i < a->nobody_count && a->nobodys[i] != o)
-        i++;
-    if (i == a->nobody_count)
-        return false;
-    a->nobody_count--;
-    memmove(&a->nobodys[i], &a->nobodys[i + 1], (a->nobody_count - i) * sizeof(*a->nobodys));
-    return true;
-}
-
 static bool follow_audience(struct view_builder *x, struct audience *a, const struct object_change *change)
 {
     bool is_touched = false;
 
-    x->scope = &a->scope;
-    x->namespaces = a->namespaces;
-    x->namespace_count = a->namespace_count;
+    look_as(x, a);
     for (size_t i = 0; i < change->gone_count; i++)
         is_touched |= drop_rule(a, change->gone[i]);
     for (size_t i = 0; i < change->come_count; i++) {

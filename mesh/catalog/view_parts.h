@@ -38,6 +38,7 @@ const struct object *view_sidecar(const struct view_builder *x, struct str ns, c
 struct audience *audience_find(struct view_builder *x);
 /* The one of `from` once more, for a catalog with the same Sidecars: it takes the scope from there. */
 struct audience *audience_renew(struct view_builder *x, struct audience *from);
+void audience_put_service(struct view_builder *x, const struct service *s); /* if the audience sees it */
 /* Is it a VirtualService for a host that the audience may call without naming a service? Then nothing would subscribe to it. */
 bool audience_has_rule(struct view_builder *x, const struct object *o);
 void audience_add_rule(struct audience *a, const struct object *o);

@@ -63,7 +63,7 @@ struct agent {
     struct view view; /* when it was asked for last */
     bool is_touched;  /* since then */
     bool is_found;    /* among the readers, by the last change */
-    size_t reader;
+    struct view_reader reader;
 };
 
 struct run {
@@ -76,8 +76,8 @@ struct run {
     struct local_service known[NAMES];
     struct agent agents[AGENTS];
     struct current current;
-    struct view_readers *readers;
-    size_t pushed, spared, kept, replaced;
+    struct multimap readers;
+    size_t pushed, spared, kept, replaced, added, removed;
 };
 
 static unsigned pick(struct run *r, unsigned below)
@@ -121,7 +121,6 @@ static void add_agent(struct run *r, size_t i, const char *ns, const char *servi
     map_init(&a->subscriptions);
     view_init(&a->view);
     a->is_touched = true;
-    a->reader = VIEW_NO_READER;
     a->viewer = (struct viewer){.ns = STR("default"), .services = a->services, .subscriptions = &a->subscriptions};
     if (service) {
         struct str name = str_from(service);
@@ -139,8 +138,8 @@ static void begin(struct run *r)
 {
     arena_init(&r->arena);
     parse_forms(r);
-    current_init(&r->current);
-    r->readers = view_readers_new();
+    current_init(&r->current, STR("cluster.local"));
+    multimap_init(&r->readers);
     add_agent(r, 0, "shop", "reviews", RATINGS);
     add_agent(r, 1, "shop", "ratings", NULL);
     add_agent(r, 2, "shop", "details", "shop/api.example");
@@ -157,9 +156,11 @@ static void end(struct run *r)
     for (size_t i = 0; i < AGENTS; i++) {
         map_done(&r->agents[i].subscriptions);
         view_done(&r->agents[i].view);
+        view_reader_drop(&r->readers, &r->agents[i].reader);
     }
     current_done(&r->current);
-    view_readers_free(r->readers);
+    CHECK_INT(r->readers.lists.count, 0);
+    multimap_done(&r->readers);
     for (size_t i = 0; i < COUNT(forms); i++) {
         for (size_t k = 0; k < 3 && forms[i][k]; k++)
             docs_done(&r->docs[i][k]);
@@ -219,13 +220,20 @@ static void fill(struct run *r, struct world *w, struct object **objects)
         if (r->form[i] < 3)
             objects[w->in.object_count++] = r->docs[i][r->form[i]].objects.items[0];
     }
-    for (size_t i = 0; i < OFFERS; i++)
-        offer(r, w, i);
+    for (size_t host = 0; host < OFFERS / 2; host++) {
+        size_t first = w->in.registered_count;
+
+        offer(r, w, host);
+        offer(r, w, host + OFFERS / 2);
+        registrations_set_host(&r->current.registrations, arena_printf(&w->arena, "%zu", host), &w->rows[first], w->in.registered_count - first);
+    }
     w->in.known = r->known;
     for (size_t i = 0; i < NAMES; i++) {
-        if (!r->is_forgotten[i])
-            r->known[w->in.known_count++] =
-                (struct local_service){.ns = STR("shop"), .name = str_from(known[i]), .port = 9080, .service_port = 80, .protocol = STR("http")};
+        struct local_service *port = &r->known[w->in.known_count];
+
+        *port = (struct local_service){.ns = STR("shop"), .name = str_from(known[i]), .port = 9080, .service_port = 80, .protocol = STR("http")};
+        registrations_set_name(&r->current.registrations, port->name, port, !r->is_forgotten[i]);
+        w->in.known_count += !r->is_forgotten[i];
     }
 }
 
@@ -254,8 +262,8 @@ static void follow(struct run *r, struct world *w, struct agent *a)
         catalog_share_view(&r->current.catalog, &a->viewer, r->current.views, &a->view);
         a->is_touched = false;
         if (pick(r, 8) == 0) /* it comes anew */
-            view_readers_drop(r->readers, &a->reader);
-        view_readers_set(r->readers, a, &a->reader, &a->view.names, false);
+            view_reader_drop(&r->readers, &a->reader);
+        view_reader_set(&r->readers, &a->reader, &a->view.names, false);
         r->pushed++;
     } else {
         r->spared++;
@@ -266,20 +274,20 @@ static void follow(struct run *r, struct world *w, struct agent *a)
     resources_done(&want);
 }
 
-static void found(void *owner)
+static void found(struct view_reader *reader)
 {
-    ((struct agent *)owner)->is_found = true;
+    CONTAINER(reader, struct agent, reader)->is_found = true;
 }
 
 static void find_touched(struct run *r, const struct touched *t)
 {
     for (size_t i = 0; i < AGENTS; i++)
-        r->agents[i].is_found = r->agents[i].reader == VIEW_NO_READER;
-    view_readers_each(r->readers, t, found);
+        r->agents[i].is_found = r->agents[i].reader.names.count == 0;
+    view_readers_each(&r->readers, t, found);
     for (size_t i = 0; i < AGENTS; i++) {
         struct agent *a = &r->agents[i];
 
-        CHECK(a->reader == VIEW_NO_READER || a->is_found == touched_has(t, &a->view.names));
+        CHECK(a->reader.names.count == 0 || a->is_found == touched_has(t, &a->view.names));
         a->is_touched |= a->is_found;
     }
 }
@@ -287,11 +295,14 @@ static void find_touched(struct run *r, const struct touched *t)
 static void take(struct run *r, const struct catalog_input *in, bool have_hosts_changed, struct touched *t)
 {
     bool is_taken = current_take_documents(&r->current, in, t);
+    size_t services = r->current.catalog.service_count;
 
     r->kept += is_taken && !have_hosts_changed;
     if (is_taken && have_hosts_changed) {
         is_taken = current_take_registrations(&r->current, in, t);
         r->replaced += is_taken;
+        r->added += r->current.catalog.service_count > services;
+        r->removed += r->current.catalog.service_count < services;
     }
     if (!is_taken)
         current_build(&r->current, in, t);
@@ -315,10 +326,13 @@ TEST(whom_a_change_does_not_touch_sees_what_it_saw)
         find_touched(&r, &touched);
         for (size_t i = 0; i < AGENTS; i++)
             follow(&r, &w, &r.agents[i]);
+        CHECK_INT(r.current.catalog.service_count, w.c.service_count);
         world_done(&w);
     }
     CHECK(r.kept > STEPS / 4);
     CHECK(r.replaced > STEPS / 8);
+    CHECK(r.added > STEPS / 100 && r.removed > STEPS / 100);
+    touched_clear(&touched);
     CHECK(r.spared > STEPS * AGENTS / 4);
     end(&r);
 }

@@ -1,6 +1,7 @@
 /* Many agents and many changes: what each agent is sent leads to what it would see if nothing were shared. */
 #include "mesh/catalog/view_cache.h"
 
+#include "mesh/base/json.h"
 #include "mesh/base/random.h"
 #include "test/unit/catalog_world.h"
 
@@ -116,14 +117,37 @@ static void register_some(struct run *r, struct world *w)
     }
 }
 
-static void take(void *arg, struct str key, const struct resource *one)
+static void take_message(struct agent *a, struct str body)
 {
-    struct agent *a = arg;
+    struct arena arena;
+    struct node *msg;
+    struct buf text;
+    struct err err;
 
-    if (one)
-        resources_put(&a->has, key, (struct str){one->json, one->n});
-    else
-        resources_del(&a->has, key);
+    arena_init(&arena);
+    buf_init(&text, SIZE_MAX);
+    CHECK_INT(json_read(body, &arena, &msg, &err), 0);
+    CHECK(str_eq(node_text(msg, "type"), STR("changes")));
+    for (const struct node *n = node_get(msg, STR("items"))->first; n; n = n->next) {
+        buf_clear(&text);
+        json_write(node_get(n, STR("value")), 0, &text);
+        if (str_eq(buf_str(&text), STR("null")))
+            resources_del(&a->has, node_text(n, "key"));
+        else
+            resources_put(&a->has, node_text(n, "key"), buf_str(&text));
+    }
+    buf_done(&text);
+    arena_done(&arena);
+}
+
+static void take(void *arg, struct str frames)
+{
+    while (frames.n) {
+        size_t size = sync_frame_size(frames.p);
+
+        take_message(arg, str_sub(frames, SYNC_HEAD_BYTES, size));
+        frames = str_sub(frames, SYNC_HEAD_BYTES + size, frames.n);
+    }
 }
 
 static void check_digest(const struct resources *want, const struct agent *a)
@@ -154,7 +178,7 @@ static void push(struct world *w, struct view_cache *cache, struct agent *a)
 
     view_init(&next);
     catalog_share_view(&w->c, &a->viewer, cache, &next);
-    view_compare(&a->view, &next, take, a);
+    (void)view_send_changes(&a->view, &next, take, a); /* the digest tells */
     view_done(&a->view);
     a->view = next;
     resources_init(&want);
