@@ -110,102 +110,63 @@ static bool gateway_ns(void *arg, const struct labels *selector, size_t *i, stru
     return false;
 }
 
-static bool same_object(const struct object *a, const struct object *b)
-{
-    return a->meta.kind == b->meta.kind && str_eq(a->meta.ns, b->meta.ns) &&
-           str_eq(a->meta.name, b->meta.name);
-}
-
-/* The whole set as it would be after the change. */
-static void after_change(const struct change *x, struct arena *a, struct object_list *out)
-{
-    size_t count;
-    struct object *const *head = publish_objects(x->call->server->publish, &count);
-
-    for (size_t i = 0; i < count; i++) {
-        bool touched = false;
-
-        for (size_t k = 0; k < x->objects.count && !touched; k++)
-            touched = same_object(head[i], x->objects.items[k]);
-        if (!touched)
-            object_list_add(out, a, head[i]);
-    }
-    for (size_t k = 0; !x->deleting && k < x->objects.count; k++)
-        object_list_add(out, a, x->objects.items[k]);
-}
-
-static void copy_finding(struct findings *to, const struct finding *f)
-{
-    struct finding *n = findings_add(to, f->code, f->severity, "%.*s", STR_ARG(f->detail));
-    struct finding *next = n->next;
-
-    *n = *f;
-    n->next = next;
-}
-
 /* References are asked of the whole set: taking away a subset may break a rule that this change
  * does not touch. Warnings are given for what was sent. */
 static void check_set(struct change *x)
 {
     struct server *s = x->call->server;
-    struct validate_scope scope = {.domain = s->settings.domain,
-                                   .knows_host = knows_host,
-                                   .gateway_ns = gateway_ns,
-                                   .touched = &x->objects,
-                                   .check_credential = credential_check,
-                                   .arg = s};
-    struct object_list all = {0};
-    struct findings warnings;
+    struct validate_scope scope = {.knows_host = knows_host, .gateway_ns = gateway_ns, .check_credential = credential_check, .arg = s};
 
-    after_change(x, &x->call->arena, &all);
-    findings_init(&warnings, &x->call->arena);
-    if (!x->deleting) {
-        scope.changed = &x->objects;
-        validate_set(&all, &scope, &x->findings);
-    }
-    if (x->findings.errors)
-        return;
-    scope.changed = NULL;
-    scope.check_credential = NULL; /* those that are stored stay as they are */
-    findings_init(&warnings, &x->call->arena);
-    validate_set(&all, &scope, &warnings);
-    for (const struct finding *f = warnings.first; f; f = f->next) {
-        if (f->severity == SEVERITY_ERROR)
-            copy_finding(&x->findings, f);
-    }
+    validate_change(publish_index(s->publish), &x->objects, x->deleting, &scope, &x->findings);
 }
 
-/* Of several policies the oldest counts, so a new one must not look old. */
-static void date_new_ones(const struct change *x, struct object *const *head, size_t count)
+static bool is_peer_policy(const struct object *o)
 {
-    for (size_t k = 0; k < x->objects.count; k++) {
-        struct object *o = x->objects.items[k];
+    return o->meta.kind->id == KIND_PEER_AUTHENTICATION;
+}
 
-        o->meta.created_ms = INT64_MAX;
-        for (size_t i = 0; i < count; i++) {
-            if (same_object(head[i], o))
-                o->meta.created_ms = head[i]->meta.created_ms;
-        }
+/* The PeerAuthentications as they are, and as they would be after the change. */
+static void find_peer_policies(const struct change *x, struct object_list *before, struct object_list *after)
+{
+    struct publish *p = x->call->server->publish;
+    struct arena *a = &x->call->arena;
+    size_t count;
+    struct object *const *head = publish_objects(p, &count);
+    struct map replaced;
+
+    map_init(&replaced);
+    for (size_t i = 0; i < x->objects.count; i++) {
+        struct object *o = x->objects.items[i], *old = validate_index_find(publish_index(p), &o->meta);
+
+        o->meta.created_ms = old ? old->meta.created_ms : INT64_MAX; /* the oldest counts, so a new one must not look old */
+        map_put(&replaced, object_label(a, &o->meta), o);
+        if (is_peer_policy(o) && !x->deleting)
+            object_list_add(after, a, o);
     }
+    for (size_t i = 0; i < count; i++) {
+        if (!is_peer_policy(head[i]))
+            continue;
+        object_list_add(before, a, head[i]);
+        if (!map_get(&replaced, object_label(a, &head[i]->meta)))
+            object_list_add(after, a, head[i]);
+    }
+    map_done(&replaced);
 }
 
 /* Who calls in plaintext now, and no longer may. */
 static void find_refused(struct change *x)
 {
-    struct object_list after = {0};
-    struct object *const *head;
-    size_t count, policies = 0;
+    struct object_list before = {0}, after = {0};
+    size_t policies = 0;
     struct buf b;
 
     for (size_t k = 0; k < x->objects.count; k++)
-        policies += x->objects.items[k]->meta.kind->id == KIND_PEER_AUTHENTICATION;
+        policies += is_peer_policy(x->objects.items[k]);
     if (policies == 0)
         return;
-    head = publish_objects(x->call->server->publish, &count);
-    date_new_ones(x, head, count);
-    after_change(x, &x->call->arena, &after);
+    find_peer_policies(x, &before, &after);
     buf_init(&b, LIMIT_APPLY_BYTES);
-    plain_callers_refused(x->call->server, head, count, after.items, after.count, &b);
+    plain_callers_refused(x->call->server, before.items, before.count, after.items, after.count, &b);
     x->refused = b.failed ? STR_NONE : arena_str(&x->call->arena, buf_str(&b));
     buf_done(&b);
 }
@@ -654,14 +615,9 @@ void api_put(struct api_call *c)
 
 static void *spec_in_force(const struct server *s, const struct object *o)
 {
-    size_t count;
-    struct object *const *head = publish_objects(s->publish, &count);
+    const struct object *stored = validate_index_find(publish_index(s->publish), &o->meta);
 
-    for (size_t i = 0; i < count; i++) {
-        if (same_object(head[i], o))
-            return head[i]->spec;
-    }
-    return NULL;
+    return stored ? stored->spec : NULL;
 }
 
 void api_delete(struct api_call *c)

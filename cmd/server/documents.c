@@ -1,23 +1,28 @@
 #include "cmd/server/documents.h"
 
+#include <string.h>
+
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
+#include "mesh/document/validate.h"
+#include "mesh/kinds/kinds.h"
 #include "store/revision.h"
 
 struct document {
-    struct document *next; /* of those that were replaced */
+    struct document *next; /* of those that are new, or were replaced */
     struct arena arena;
     struct object *object; /* NULL: there is nothing in it */
-    int64_t revision, seen;
+    struct str key;
 };
 
 struct documents {
     struct map by_key; /* revision_key -> struct document * */
     struct document *replaced;
     struct object **all;
-    size_t count;
+    size_t count, cap;
+    struct validate_index *index;
     int64_t revision; /* -1: none yet */
 };
 
@@ -27,7 +32,7 @@ static void free_document(struct document *d)
     mem_free(d);
 }
 
-static struct document *decode(const struct revision_object *row, struct err *err)
+static struct document *decode(struct str key, const struct revision_object *row, struct err *err)
 {
     struct document *d = NULL;
     struct object_list list = {0};
@@ -44,7 +49,7 @@ static struct document *decode(const struct revision_object *row, struct err *er
     }
     d = MEM_NEW(struct document);
     arena_init(&d->arena);
-    d->revision = row->revision;
+    d->key = arena_str(&d->arena, key);
     if (list.count == 1) { /* without the text, for the row goes with a commit */
         d->object = object_copy(list.items[0], &d->arena);
         d->object->meta.created_ms = row->created_ms;
@@ -54,88 +59,121 @@ static struct document *decode(const struct revision_object *row, struct err *er
     return d;
 }
 
-static void replace(struct documents *all, struct document *old)
+static int compare(const struct object_meta *a, const struct object_meta *b)
 {
-    if (!old)
-        return;
-    old->next = all->replaced;
-    all->replaced = old;
+    int order = a->kind == b->kind ? str_cmp(a->ns, b->ns) : strcmp(a->kind->name, b->kind->name);
+
+    return order ? order : str_cmp(a->name, b->name);
 }
 
-/* The document of each row: the one that is there, or a new one. All or none. */
-static int find_or_decode(const struct documents *d, const struct revision_object **rows, const struct str *keys, size_t count,
-                          struct document **out, struct err *err)
+/* Where it is in `all`, or belongs. */
+static size_t place_of(const struct documents *d, const struct object *o)
 {
-    for (size_t i = 0; i < count; i++) {
-        out[i] = map_get(&d->by_key, keys[i]);
-        if (!out[i] || out[i]->revision != rows[i]->revision)
-            out[i] = decode(rows[i], err);
-        if (out[i])
-            continue;
-        while (i-- > 0) {
-            if (out[i] != map_get(&d->by_key, keys[i]))
-                free_document(out[i]);
-        }
-        return -1;
+    size_t low = 0, high = d->count;
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (compare(&d->all[middle]->meta, &o->meta) < 0)
+            low = middle + 1;
+        else
+            high = middle;
     }
-    return 0;
+    return low;
 }
 
-static void take(struct documents *d, const struct str *keys, struct document **now, size_t count, int64_t revision)
+static void retire(struct documents *d, struct document *old)
 {
+    size_t at;
+
+    old->next = d->replaced;
+    d->replaced = old;
+    if (!old->object)
+        return;
+    at = place_of(d, old->object);
+    d->count--;
+    memmove(&d->all[at], &d->all[at + 1], (d->count - at) * sizeof(struct object *));
+    validate_index_set(d->index, old->object, false);
+}
+
+static void take(struct documents *d, struct document *new)
+{
+    struct document *old = map_put(&d->by_key, new->key, new);
+    size_t at;
+
+    if (old)
+        retire(d, old);
+    if (!new->object)
+        return;
+    if (d->count == d->cap) {
+        d->cap = d->cap ? 2 * d->cap : 64;
+        d->all = mem_realloc(d->all, d->cap * sizeof(struct object *));
+    }
+    at = place_of(d, new->object);
+    memmove(&d->all[at + 1], &d->all[at], (d->count - at) * sizeof(struct object *));
+    d->all[at] = new->object;
+    d->count++;
+    validate_index_set(d->index, new->object, true);
+}
+
+static void free_list(struct document *list)
+{
+    while (list) {
+        struct document *next = list->next;
+
+        free_document(list);
+        list = next;
+    }
+}
+
+/* Those that are younger than `revision`, as a list. All or none. */
+static int decode_since(const struct revision_head *head, int64_t revision, struct document **out, struct err *err)
+{
+    struct document *list = NULL;
     const struct map_entry *e;
 
-    d->all = mem_realloc(d->all, (count + 1) * sizeof(struct object *));
-    d->count = 0;
-    d->revision = revision;
-    for (size_t i = 0; i < count; i++) {
-        struct document *old = map_put(&d->by_key, keys[i], now[i]);
+    for (size_t i = 0; (e = map_each(&head->objects, &i));) {
+        const struct revision_object *row = e->value;
+        struct document *one;
 
-        if (old != now[i])
-            replace(d, old);
-        now[i]->seen = revision;
-        if (now[i]->object)
-            d->all[d->count++] = now[i]->object;
+        if (row->revision <= revision)
+            continue;
+        one = decode(e->key, row, err);
+        if (!one) {
+            free_list(list);
+            return -1;
+        }
+        one->next = list;
+        list = one;
     }
-    for (size_t i = 0; (e = map_each(&d->by_key, &i));) {
-        if (((const struct document *)e->value)->seen != revision)
-            replace(d, map_del(&d->by_key, e->key));
-    }
+    *out = list;
+    return 0;
 }
 
 int documents_follow(struct documents *d, const struct revisions *r, struct err *err)
 {
-    int64_t revision = revision_current(r);
-    const struct revision_object **rows;
-    struct document **now;
-    struct str *keys;
-    struct arena a;
-    size_t count;
-    int rc;
+    const struct revision_head *head = revision_head(r);
+    const struct map_entry *e;
+    struct document *list;
 
-    if (revision == d->revision)
+    if (head->revision == d->revision)
         return 0;
-    arena_init(&a);
-    count = revision_list(r, STR_NONE, STR_NONE, &a, &rows);
-    now = ARENA_ARRAY(&a, count + 1, struct document *);
-    keys = ARENA_ARRAY(&a, count + 1, struct str);
-    for (size_t i = 0; i < count; i++)
-        keys[i] = revision_key(&a, rows[i]->kind, rows[i]->ns, rows[i]->name);
-    rc = find_or_decode(d, rows, keys, count, now, err);
-    if (rc == 0)
-        take(d, keys, now, count, revision);
-    arena_done(&a);
-    return rc;
+    if (decode_since(head, d->revision, &list, err))
+        return -1;
+    for (; list; list = list->next)
+        take(d, list);
+    for (size_t i = 0; d->by_key.count > head->objects.count && (e = map_each(&d->by_key, &i));) {
+        if (!map_get(&head->objects, e->key))
+            retire(d, map_del(&d->by_key, e->key));
+    }
+    d->revision = head->revision;
+    return 0;
 }
 
 void documents_sweep(struct documents *d)
 {
-    while (d->replaced) {
-        struct document *next = d->replaced->next;
-
-        free_document(d->replaced);
-        d->replaced = next;
-    }
+    free_list(d->replaced);
+    d->replaced = NULL;
 }
 
 struct object *const *documents_all(const struct documents *d, size_t *count)
@@ -144,11 +182,17 @@ struct object *const *documents_all(const struct documents *d, size_t *count)
     return d->all;
 }
 
-struct documents *documents_new(void)
+struct validate_index *documents_index(const struct documents *d)
+{
+    return d->index;
+}
+
+struct documents *documents_new(struct str domain)
 {
     struct documents *d = MEM_NEW(struct documents);
 
     map_init(&d->by_key);
+    d->index = validate_index_new(domain);
     d->revision = -1;
     return d;
 }
@@ -161,6 +205,7 @@ void documents_free(struct documents *d)
     for (size_t i = 0; (e = map_each(&d->by_key, &i));)
         free_document(e->value);
     map_done(&d->by_key);
+    validate_index_free(d->index);
     mem_free(d->all);
     mem_free(d);
 }

@@ -10,11 +10,13 @@
 
 struct documents;
 struct revisions;
+struct validate_index;
 
-struct documents *documents_new(void);
+struct documents *documents_new(struct str domain);
 void documents_free(struct documents *d);
 
 /* What does not decode any more changes nothing, and is named: an upgrade never weakens. */
 int documents_follow(struct documents *d, const struct revisions *r, struct err *err) MUST_USE;
 void documents_sweep(struct documents *d);
 struct object *const *documents_all(const struct documents *d, size_t *count); /* sorted by kind, namespace, name */
+struct validate_index *documents_index(const struct documents *d);

@@ -159,14 +159,6 @@ static void note_name(void *arg, struct str key)
     map_put(&((struct publish *)arg)->names, key, arg);
 }
 
-/* As if all were new. */
-static void forget_registry(struct publish *p)
-{
-    registrations_done(&p->current.registrations);
-    registrations_init(&p->current.registrations, str_from(p->server->settings.domain));
-    registry_tell_all(p->server->registry);
-}
-
 static void follow_registry(struct publish *p)
 {
     const struct map_entry *e;
@@ -186,6 +178,15 @@ static void follow_registry(struct publish *p)
     }
     map_done(&p->hosts);
     map_done(&p->names);
+}
+
+/* As if all of it were new. */
+static void read_registry(struct publish *p)
+{
+    registrations_done(&p->current.registrations);
+    registrations_init(&p->current.registrations, str_from(p->server->settings.domain));
+    registry_tell_all(p->server->registry);
+    follow_registry(p);
 }
 
 static void vip_of(void *arg, struct str ns, struct str fqdn, struct addr *vip4, struct addr *vip6)
@@ -231,6 +232,7 @@ int publish_now(struct publish *p, struct err *err)
     struct object *const *documents;
     struct object **objects;
     struct arena made;
+    bool is_current;
     size_t count;
 
     if (!p->stale)
@@ -241,11 +243,11 @@ int publish_now(struct publish *p, struct err *err)
     arena_init(&made);
     in.object_count = acme_complete(s->acme, documents, count, &made, &objects);
     in.objects = objects;
-    if (p->is_distrusted)
-        forget_registry(p);
     follow_registry(p);
-    if (!current_take_documents(&p->current, &in, &p->touched) || p->is_distrusted ||
-        !current_take_registrations(&p->current, &in, &p->touched))
+    is_current = current_follow(&p->current, &in, &p->touched);
+    if (p->is_distrusted)
+        read_registry(p);
+    if (!is_current || p->is_distrusted)
         current_build(&p->current, &in, &p->touched);
     arena_done(&p->made_arena);
     p->made_arena = made;
@@ -298,13 +300,25 @@ void publish_host_soon(struct publish *p, struct str id)
     publish_soon(p);
 }
 
-struct object *const *publish_objects(struct publish *p, size_t *count)
+/* A commit may be younger than the last rebuild. */
+static void follow_documents(struct publish *p)
 {
     struct err err;
 
-    if (publish_now(p, &err)) /* a commit may be younger than the last rebuild */
+    if (documents_follow(p->documents, p->server->revisions, &err))
         log_error("the mesh cannot be published, agents keep what they have: %s", err.text);
+}
+
+struct object *const *publish_objects(struct publish *p, size_t *count)
+{
+    follow_documents(p);
     return documents_all(p->documents, count);
+}
+
+struct validate_index *publish_index(struct publish *p)
+{
+    follow_documents(p);
+    return documents_index(p->documents);
 }
 
 struct publish *publish_new(struct server *s)
@@ -312,7 +326,7 @@ struct publish *publish_new(struct server *s)
     struct publish *p = MEM_NEW(struct publish);
 
     p->server = s;
-    p->documents = documents_new();
+    p->documents = documents_new(str_from(s->settings.domain));
     p->stale = p->is_distrusted = true;
     p->checked_ms = loop_now_ms(s->loop);
     task_init(&p->task, s->loop, run);

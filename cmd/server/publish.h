@@ -11,7 +11,9 @@
 
 struct publish;
 struct touched;
+struct validate_index;
 
+struct validate_index *publish_index(struct publish *p); /* of publish_objects */
 /* publish_soon for what the registry does not know: the presence of a host has changed. */
 void publish_host_soon(struct publish *p, struct str id);
 /* The revision that agents have, or are being sent: every session was asked whether it concerns it. */

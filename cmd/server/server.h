@@ -244,7 +244,7 @@ struct view_cache *publish_views(const struct publish *p); /* what views of the 
 struct registered;
 size_t publish_registered(struct publish *p, struct arena *a, struct registered **out);
 size_t publish_offered(struct publish *p, struct str host_id, struct arena *a, struct registered **out); /* those of one */
-/* The decoded configuration as last published or, after publish_now, as it is. */
+/* The decoded documents as they are now, published or not. */
 struct object *const *publish_objects(struct publish *p, size_t *count);
 
 /* api.c: the endpoint table. */

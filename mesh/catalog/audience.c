@@ -76,7 +76,7 @@ bool view_takes(struct view_builder *x, const struct object *o)
 
 const struct object *view_sidecar(const struct view_builder *x, struct str ns, const struct labels *labels)
 {
-    return scope_sidecar(x->cache->by_kind[KIND_SIDECAR], x->cache->kind_counts[KIND_SIDECAR], x->all->root_namespace, ns, labels);
+    return scope_sidecar(x->cache->sidecars, x->cache->sidecar_count, x->all->root_namespace, ns, labels);
 }
 
 /* May callers name the host without naming a service? */
@@ -185,7 +185,7 @@ static struct audience *new_audience(struct view_builder *x, struct str key)
 /* What everybody in it sees, once its scope is there. */
 static void fill(struct view_builder *x, struct audience *a)
 {
-    const struct view_cache *cache = x->cache;
+    struct multimap_list rules = view_cache_documents(x->cache, LIST_VIRTUAL_SERVICES, STR_NONE, STR_NONE, STR_NONE);
     struct resources *own = x->to.set;
     struct resource_list all = {0};
 
@@ -198,9 +198,9 @@ static void fill(struct view_builder *x, struct audience *a)
     put_mesh_config(x);
     x->to.list = NULL;
     x->to.set = own;
-    for (size_t i = 0; i < cache->kind_counts[KIND_VIRTUAL_SERVICE]; i++) {
-        if (audience_has_rule(x, cache->by_kind[KIND_VIRTUAL_SERVICE][i]))
-            audience_add_rule(a, cache->by_kind[KIND_VIRTUAL_SERVICE][i]);
+    for (size_t i = 0; i < rules.count; i++) {
+        if (audience_has_rule(x, rules.items[i]))
+            audience_add_rule(a, rules.items[i]);
     }
     a->view = view_cache_share(x->cache, a->key, &all);
     mem_free(all.items);
@@ -224,7 +224,7 @@ struct audience *audience_find(struct view_builder *x)
     a = map_get(&x->cache->audiences, key);
     if (!a) {
         a = new_audience(x, key);
-        scope_init(&a->scope, x->cache->by_kind[KIND_SIDECAR], x->cache->kind_counts[KIND_SIDECAR], x->all->root_namespace, &caller);
+        scope_init(&a->scope, x->cache->sidecars, x->cache->sidecar_count, x->all->root_namespace, &caller);
         fill(x, a);
     }
     x->scope = &a->scope;

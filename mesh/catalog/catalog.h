@@ -45,9 +45,6 @@ struct catalog_input {
 };
 
 void catalog_build(const struct catalog_input *in, struct catalog *out);
-/* Have these documents in place of the former ones, where services and workloads stay as they are (touched_add_objects). What finds
- * them lies in `a`, which has to live as long as they count. */
-void catalog_take_objects(struct catalog *c, struct object *const *objects, size_t count, struct arena *a);
 
 /* Who looks: a host with its services and what it subscribed to. */
 struct viewer {

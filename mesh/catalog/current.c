@@ -2,7 +2,8 @@
 
 #include <string.h>
 
-#include "mesh/document/decode.h"
+#include "mesh/base/mem.h"
+#include "mesh/catalog/parts.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_networks.h"
 
@@ -11,7 +12,7 @@
 void current_init(struct current *c, struct str domain)
 {
     catalog_init(&c->catalog);
-    arena_init(&c->index);
+    c->objects = NULL;
     registrations_init(&c->registrations, domain);
     c->built_bytes = c->service_room = 0;
     c->views = view_cache_new(&c->catalog, NULL);
@@ -21,32 +22,41 @@ void current_done(struct current *c)
 {
     view_cache_free(c->views);
     catalog_done(&c->catalog);
-    arena_done(&c->index);
+    mem_free(c->objects);
     registrations_done(&c->registrations);
 }
 
-bool current_take_documents(struct current *c, const struct catalog_input *in, struct touched *touched)
-{
-    struct object_change change;
-    struct arena a, index;
+/* ---- documents ---- */
 
-    arena_init(&a);
-    object_change_find(c->catalog.objects, c->catalog.object_count, in->objects, in->object_count, &a, &change);
-    if (touched_add_objects(touched, &c->catalog, &change) || !c->built_bytes) {
-        arena_done(&a);
-        return false;
-    }
-    arena_init(&index);
-    catalog_take_objects(&c->catalog, in->objects, in->object_count, &index);
-    c->catalog.revision = in->revision;
-    view_cache_take_rules(c->views, &c->catalog, &change, touched);
-    arena_done(&c->index);
-    c->index = index;
-    arena_done(&a);
-    return true;
+static void keep_objects(struct current *c, const struct catalog_input *in)
+{
+    c->catalog.objects = c->objects = mem_realloc(c->objects, (in->object_count + 1) * sizeof(struct object *));
+    c->catalog.object_count = in->object_count;
+    if (in->object_count)
+        memcpy(c->objects, in->objects, in->object_count * sizeof(struct object *));
 }
 
-/* ---- some registrations have changed ---- */
+static void take_documents(struct current *c, const struct catalog_input *in, const struct object_change *change, struct touched *touched)
+{
+    keep_objects(c, in);
+    for (size_t i = 0; i < change->gone_count; i++)
+        catalog_index_object(&c->catalog, change->gone[i], false);
+    for (size_t i = 0; i < change->come_count; i++)
+        catalog_index_object(&c->catalog, change->come[i], true);
+    c->catalog.revision = in->revision;
+    view_cache_take_documents(c->views, &c->catalog, change, touched);
+}
+
+static bool has_service(struct object *const *list, size_t count)
+{
+    bool has = false;
+
+    for (size_t i = 0; i < count && !has; i++)
+        has = touched_is_service(list[i]);
+    return has;
+}
+
+/* ---- services ---- */
 
 struct old_addresses {
     const struct catalog *all;
@@ -77,6 +87,13 @@ static struct str name_of(const struct catalog *all, const struct service *s, st
     return model_fqdn(a, s->fqdn, s->ns, all->domain);
 }
 
+static bool has_namesake(const struct catalog *c, const struct service *s, struct arena *a)
+{
+    const struct service *first = map_get(&c->services_by_fqdn, name_of(c, s, a));
+
+    return first && (first != s || first->same_name);
+}
+
 /* Not where hosts of other networks see it in their own way, and not where a service comes or goes beside another of its name: their
  * order counts. */
 static bool can_replace(const struct catalog *all, const struct catalog *part, const struct map *keys, struct arena *a)
@@ -85,9 +102,10 @@ static bool can_replace(const struct catalog *all, const struct catalog *part, c
 
     for (size_t i = 0; (e = map_each(keys, &i));) {
         const struct service *old = map_get(&all->by_service, e->key), *new = map_get(&part->by_service, e->key);
-        const struct service *first = !old != !new ? map_get(&all->services_by_fqdn, name_of(all, old ? old : new, a)) : NULL;
 
-        if ((new && new->has_networks) || (first && (first != old || first->same_name)))
+        if (new && new->has_networks)
+            return false;
+        if (!old != !new && (has_namesake(all, old ? old : new, a) || has_namesake(part, old ? old : new, a)))
             return false;
     }
     return true;
@@ -146,7 +164,7 @@ static void replace(struct current *c, struct catalog *part, const struct map *k
     view_cache_take_services(c->views, &c->catalog, changes, count, touched);
 }
 
-bool current_take_registrations(struct current *c, const struct catalog_input *in, struct touched *touched)
+static bool take_services(struct current *c, const struct catalog_input *in, const struct object_change *change, struct touched *touched)
 {
     struct map keys;
     struct old_addresses old = {&c->catalog, in, &keys};
@@ -155,15 +173,13 @@ bool current_take_registrations(struct current *c, const struct catalog_input *i
     struct arena a;
     bool done;
 
-    if (!c->registrations.changes)
-        return true;
-    if (!c->built_bytes || c->catalog.arena.bytes > 2 * c->built_bytes + REPLACED_BYTES || c->views->has_networks ||
+    if (c->catalog.arena.bytes > 2 * c->built_bytes + REPLACED_BYTES || c->views->has_networks ||
         catalog_object(&c->catalog, KIND_MESH_NETWORKS, in->root_namespace, STR(MESH_NETWORKS_NAME)))
         return false;
     arena_init(&a);
     map_init(&keys);
     catalog_init(&part);
-    done = registrations_part(&c->registrations, in, &a, &input, &keys);
+    done = registrations_part(&c->registrations, change, in, &a, &input, &keys);
     if (done) {
         input.vip = vip_of;
         input.vip_arg = &old;
@@ -180,19 +196,42 @@ bool current_take_registrations(struct current *c, const struct catalog_input *i
     return done;
 }
 
+/* ---- the whole ---- */
+
+bool current_follow(struct current *c, const struct catalog_input *in, struct touched *touched)
+{
+    struct object_change change;
+    struct arena a;
+    bool done;
+
+    arena_init(&a);
+    object_change_find(c->objects, c->catalog.object_count, in->objects, in->object_count, &a, &change);
+    done = !touched_add_objects(touched, &c->catalog, &change) && c->built_bytes;
+    if (done) {
+        bool has_documents = has_service(change.gone, change.gone_count) || has_service(change.come, change.come_count);
+
+        take_documents(c, in, &change, touched);
+        if (has_documents || c->registrations.changes)
+            done = take_services(c, in, &change, touched);
+        touched->all |= has_documents && !done; /* view_cache_renew finds only what registrations change */
+    }
+    arena_done(&a);
+    return done;
+}
+
 void current_build(struct current *c, const struct catalog_input *in, struct touched *touched)
 {
     struct catalog_input input;
     struct arena a;
 
     catalog_done(&c->catalog);
-    arena_done(&c->index);
     catalog_init(&c->catalog);
     arena_init(&a);
     registrations_all(&c->registrations, in, &a, &input);
     catalog_build(&input, &c->catalog);
     registrations_settle(&c->registrations);
     arena_done(&a);
+    keep_objects(c, in);
     c->catalog.workloads = NULL;
     c->catalog.workload_count = 0;
     c->built_bytes = c->catalog.arena.bytes;

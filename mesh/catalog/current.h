@@ -1,8 +1,8 @@
 /* The whole mesh as it is now: the catalog, and what agents have in common of it.
  *
  * Flow:      publish.c sets in `registrations` what hosts offer, and gives the documents as they are. Where rules alone have
- *            changed, services stay as they were built; where registrations have, the services that they touch are added,
- *            replaced or removed. `touched` gets what a change means for agents: touched.h.
+ *            changed, services stay as they were built; where registrations, Services, ServiceEntries or WorkloadEntries have, the
+ *            services that they touch are added, replaced or removed. `touched` gets what a change means for agents: touched.h.
  * Ownership: current_done frees; documents are borrowed, and have to live until they were replaced.
  * Threads:   one.
  */
@@ -14,7 +14,7 @@
 struct current {
     struct catalog catalog; /* without the list of workloads: each service has its own */
     struct view_cache *views;
-    struct arena index; /* of the documents, where they came after the catalog was built */
+    struct object **objects; /* on the heap: those of the catalog, in the order in which they were given */
     struct registrations registrations;
     size_t built_bytes; /* of the catalog, 0: there is none yet. What was replaced stays in its arena */
     size_t service_room;
@@ -23,9 +23,7 @@ struct current {
 void current_init(struct current *c, struct str domain); /* borrows it */
 void current_done(struct current *c);
 
-/* Take the documents of `in`, of which nothing else is looked at. False: services or endpoints may be others with them, and
- * current_build has to follow. */
-bool current_take_documents(struct current *c, const struct catalog_input *in, struct touched *touched);
-/* Take the changes of `registrations`, with documents that were taken before. False likewise. Rows of `in` are never looked at. */
-bool current_take_registrations(struct current *c, const struct catalog_input *in, struct touched *touched);
+/* Take the documents of `in` and the changes of `registrations`; rows of `in` are not looked at. The first changes what they touch. False:
+ * that is not enough, and the second has to follow, which builds all. */
+bool current_follow(struct current *c, const struct catalog_input *in, struct touched *touched) MUST_USE;
 void current_build(struct current *c, const struct catalog_input *in, struct touched *touched);

@@ -24,14 +24,22 @@ static struct str object_key(char *text, unsigned kind, struct str ns, struct st
     return n < (int)KEY_MAX ? (struct str){text, (size_t)n} : STR_NONE;
 }
 
-void catalog_add_object(struct catalog *c, struct object *o)
+static void index_name(struct catalog *c, struct object *o, bool is_added)
 {
     char text[KEY_MAX];
     struct str key = object_key(text, o->meta.kind->id, o->meta.ns, o->meta.name);
+    const struct object *first = map_get(&c->objects_by_name, key);
 
-    c->objects[c->object_count++] = o;
-    if (key.n && !map_get(&c->objects_by_name, key))
+    if (is_added && key.n && !first)
         map_put(&c->objects_by_name, key, o);
+    else if (!is_added && first == o)
+        map_del(&c->objects_by_name, key);
+}
+
+void catalog_add_object(struct catalog *c, struct object *o)
+{
+    c->objects[c->object_count++] = o;
+    index_name(c, o, true);
 }
 
 const struct object *catalog_object(const struct catalog *c, unsigned kind, struct str ns, struct str name)
@@ -78,39 +86,27 @@ static void index_workloads(struct catalog *c)
     }
 }
 
-static void add_rule(struct catalog *c, struct str host, size_t number, struct arena *a)
+static void index_rule(struct catalog *c, struct str host, struct object *o, bool is_added)
 {
-    struct host_rules *list = c->wild_rules;
-    struct host_rule *r = ARENA_NEW(a, struct host_rule);
+    _Alignas(max_align_t) char room[2 * KEY_MAX];
+    struct arena a;
 
-    *r = (struct host_rule){.object = c->objects[number], .number = number, .host = host};
-    if (!str_has(host, '*')) {
-        list = map_get(&c->rules_by_host, host);
-        if (!list) {
-            list = ARENA_NEW(a, struct host_rules);
-            map_put(&c->rules_by_host, host, list);
-        }
-    }
-    if (list->last)
-        list->last->next = r;
-    else
-        list->first = r;
-    list->last = r;
+    arena_init_with(&a, room, sizeof(room));
+    host = model_fqdn(&a, host, o->meta.ns, c->domain);
+    multimap_set(str_has(host, '*') ? &c->wild_rules : &c->rules_by_host, host, o, is_added);
+    arena_done(&a);
 }
 
-static void index_rules(struct catalog *c, struct arena *a)
+void catalog_index_object(struct catalog *c, struct object *o, bool is_added)
 {
-    c->wild_rules = ARENA_NEW(a, struct host_rules);
-    for (size_t i = 0; i < c->object_count; i++) {
-        const struct object *o = c->objects[i];
-        const struct virtual_service *vs = o->spec;
-        const struct destination_rule *dr = o->spec;
+    const struct virtual_service *vs = o->spec;
+    const struct destination_rule *dr = o->spec;
 
-        if (o->meta.kind->id == KIND_DESTINATION_RULE)
-            add_rule(c, model_fqdn(a, dr->host, o->meta.ns, c->domain), i, a);
-        for (size_t k = 0; o->meta.kind->id == KIND_VIRTUAL_SERVICE && k < vs->hosts_count; k++)
-            add_rule(c, model_fqdn(a, vs->hosts[k], o->meta.ns, c->domain), i, a);
-    }
+    index_name(c, o, is_added);
+    if (o->meta.kind->id == KIND_DESTINATION_RULE)
+        index_rule(c, dr->host, o, is_added);
+    for (size_t i = 0; o->meta.kind->id == KIND_VIRTUAL_SERVICE && i < vs->hosts_count; i++)
+        index_rule(c, vs->hosts[i], o, is_added);
 }
 
 static int older_first(const void *x, const void *y)
@@ -120,18 +116,14 @@ static int older_first(const void *x, const void *y)
     return object_older_first(*a, *b);
 }
 
-void catalog_take_objects(struct catalog *c, struct object *const *objects, size_t count, struct arena *a)
+void catalog_take_objects(struct catalog *c, struct object *const *objects, size_t count)
 {
-    map_done(&c->objects_by_name);
-    map_init(&c->objects_by_name);
-    map_done(&c->rules_by_host);
-    map_init(&c->rules_by_host);
-    c->objects = ARENA_ARRAY(a, count + 1, struct object *);
-    c->object_count = 0;
-    for (size_t i = 0; i < count; i++)
-        catalog_add_object(c, objects[i]);
+    c->objects = ARENA_ARRAY(&c->arena, count + 1, struct object *);
+    for (size_t i = 0; i < count; i++) {
+        c->objects[c->object_count++] = objects[i];
+        catalog_index_object(c, objects[i], true);
+    }
     qsort(c->objects, c->object_count, sizeof(struct object *), older_first);
-    index_rules(c, a);
 }
 
 /* Services of one name stand in one list, in their order. */
@@ -154,22 +146,16 @@ void catalog_index(struct catalog *c)
 
 struct concerned catalog_rules_of(const struct catalog *all, struct str fqdn)
 {
-    const struct host_rules *exact = map_get(&all->rules_by_host, fqdn);
-
-    return (struct concerned){exact ? exact->first : NULL, all->wild_rules->first, fqdn, 0};
+    return (struct concerned){all, fqdn, multimap_get(&all->rules_by_host, fqdn), 0};
 }
 
 const struct object *catalog_next_rule(struct concerned *c)
 {
-    const struct host_rule *r;
+    const struct map_entry *e;
 
-    while (c->exact && c->exact->number < c->next)
-        c->exact = c->exact->next;
-    while (c->wild && (c->wild->number < c->next || !match_host(c->wild->host, c->fqdn)))
-        c->wild = c->wild->next;
-    r = c->exact && (!c->wild || c->exact->number <= c->wild->number) ? c->exact : c->wild;
-    if (!r)
-        return NULL;
-    c->next = r->number + 1;
-    return r->object;
+    while (c->rest.count == 0 && (e = map_each(&c->all->wild_rules.lists, &c->next_wild))) {
+        if (match_host(e->key, c->fqdn))
+            c->rest = multimap_get(&c->all->wild_rules, e->key);
+    }
+    return c->rest.count ? c->rest.items[--c->rest.count] : NULL;
 }

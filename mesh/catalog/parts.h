@@ -12,11 +12,17 @@
 
 void catalog_index(struct catalog *c); /* once services and workloads are all there */
 
-/* The rules that concern a host, in the order of the objects; each once. */
+/* Has these documents, oldest first, and finds them. */
+void catalog_take_objects(struct catalog *c, struct object *const *objects, size_t count);
+/* A document is found from now on, or no longer. The list of objects is the caller's business. */
+void catalog_index_object(struct catalog *c, struct object *o, bool is_added);
+
+/* The rules that concern a host, in no order; one with several such hosts comes several times. */
 struct concerned {
-    const struct host_rule *exact, *wild;
+    const struct catalog *all;
     struct str fqdn;
-    size_t next; /* numbers below were given */
+    struct multimap_list rest;
+    size_t next_wild;
 };
 
 struct concerned catalog_rules_of(const struct catalog *all, struct str fqdn);
@@ -37,6 +43,8 @@ struct workload **catalog_reach(const struct catalog *all, const struct service 
 
 /* Which workloads a policy is for; NULL: it is of another kind. */
 const struct policy_target *catalog_policy_target(const struct object *o);
+/* Whom a Service or ServiceEntry selects; NULL: nobody, or it is of another kind. */
+const struct labels *catalog_service_selector(const struct object *o);
 
 /* ---- sync_write.c ---- */
 

@@ -60,15 +60,21 @@ bool catalog_offered_port(const struct object *o, size_t i, struct service_port 
     return true;
 }
 
-static bool selects(const struct object *o, const struct local_service *s)
+const struct labels *catalog_service_selector(const struct object *o)
 {
     const struct service_document *d = o->spec;
     const struct service_entry *e = o->spec;
 
     if (o->meta.kind->id == KIND_SERVICE)
-        return d->selector.count && labels_match(&s->labels, &d->selector);
-    return o->meta.kind->id == KIND_SERVICE_ENTRY && e->workload_selector &&
-           labels_match(&s->labels, &e->workload_selector->labels);
+        return d->selector.count ? &d->selector : NULL;
+    return o->meta.kind->id == KIND_SERVICE_ENTRY && e->workload_selector ? &e->workload_selector->labels : NULL;
+}
+
+static bool selects(const struct object *o, const struct local_service *s)
+{
+    const struct labels *wanted = catalog_service_selector(o);
+
+    return wanted && labels_match(&s->labels, wanted);
 }
 
 /* The port under which clients know that of the workload; 0: there is none. */

@@ -3,11 +3,12 @@
 #include <stdlib.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/catalog/parts.h"
 #include "mesh/catalog/touched.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/kinds.h"
-#include "mesh/kinds/service.h"
 #include "mesh/kinds/service_entry.h"
+#include "mesh/kinds/workload_entry.h"
 
 #define CHANGES_FEW 64 /* sets that are never too many for a part */
 
@@ -285,22 +286,9 @@ struct part {
     struct map *keys;
 };
 
-/* Whom a Service or ServiceEntry selects; NULL: nobody, or it is another document. */
-static const struct labels *selector_of(const struct object *o)
+static bool selects(const struct object *o, struct str ns, const struct labels *labels)
 {
-    const struct service_document *d = o->spec;
-    const struct service_entry *e = o->spec;
-
-    if (o->meta.kind->id == KIND_SERVICE)
-        return d->selector.count ? &d->selector : NULL;
-    return o->meta.kind->id == KIND_SERVICE_ENTRY && e->workload_selector ? &e->workload_selector->labels : NULL;
-}
-
-static bool selects(const struct object *o, const struct registration_row *one)
-{
-    const struct labels *wanted = selector_of(o);
-
-    return wanted && !one->set->is_known && str_eq(o->meta.ns, one->row.service.ns) && labels_match(&one->row.service.labels, wanted);
+    return str_eq(o->meta.ns, ns) && labels_match(labels, catalog_service_selector(o));
 }
 
 /* The i-th service that the document defines; empty: there is none. */
@@ -315,15 +303,36 @@ static struct str key_of(const struct part *p, const struct object *o, size_t i)
     return STR_NONE;
 }
 
-static void touch(struct part *p, const struct registration_row *one)
+static void touch_defined(struct part *p, const struct object *o)
 {
     struct str key;
 
+    for (size_t i = 0; (key = key_of(p, o, i)).n; i++)
+        map_put(p->keys, key, p);
+}
+
+static void touch_selecting(struct part *p, struct str ns, const struct labels *labels)
+{
+    for (size_t i = 0; i < p->selector_count; i++) {
+        if (selects(p->selectors[i], ns, labels))
+            touch_defined(p, p->selectors[i]);
+    }
+}
+
+static void touch(struct part *p, const struct registration_row *one)
+{
     if (one->key.n)
         map_put(p->keys, one->key, p);
-    for (size_t i = 0; i < p->selector_count; i++) {
-        for (size_t k = 0; selects(p->selectors[i], one) && (key = key_of(p, p->selectors[i], k)).n; k++)
-            map_put(p->keys, key, p);
+    if (!one->set->is_known)
+        touch_selecting(p, one->row.service.ns, &one->row.service.labels);
+}
+
+static void touch_documents(struct part *p, struct object *const *list, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        touch_defined(p, list[i]);
+        if (list[i]->meta.kind->id == KIND_WORKLOAD_ENTRY)
+            touch_selecting(p, list[i]->meta.ns, &((const struct workload_entry *)list[i]->spec)->labels);
     }
 }
 
@@ -363,26 +372,43 @@ static void find_selectors(struct part *p)
 {
     p->selector_count = 0;
     for (size_t i = 0; i < p->maker_count; i++) {
-        if (selector_of(p->makers[i]))
+        if (catalog_service_selector(p->makers[i]))
             p->selectors[p->selector_count++] = p->makers[i];
     }
 }
 
-/* Of Services and ServiceEntries those of the touched services. */
+/* Is it the document of a touched service, or one that may have a say in any? The keys of most are not worth making. */
+static bool is_wanted(const struct part *p, const struct object *o, const struct map *hosts)
+{
+    const struct service_entry *e = o->spec;
+    bool is = o->meta.kind->id != KIND_SERVICE && o->meta.kind->id != KIND_SERVICE_ENTRY;
+
+    if (o->meta.kind->id == KIND_SERVICE)
+        return map_get(p->keys, key_of(p, o, 0));
+    for (size_t i = 0; !is && i < e->hosts_count; i++)
+        is = map_get(hosts, e->hosts[i]) && map_get(p->keys, key_of(p, o, i));
+    return is;
+}
+
 static void drop_makers(struct part *p)
 {
+    const struct map_entry *e;
+    struct map hosts;
     size_t count = 0;
 
-    for (size_t i = 0; i < p->maker_count; i++) {
-        struct str key = key_of(p, p->makers[i], 0);
-        bool is_wanted = key.n == 0;
+    map_init(&hosts);
+    for (size_t i = 0; (e = map_each(p->keys, &i));) {
+        struct str host = e->key, ns;
 
-        for (size_t k = 0; !is_wanted && (key = key_of(p, p->makers[i], k)).n; k++)
-            is_wanted = map_get(p->keys, key);
-        if (is_wanted)
+        if (str_cut(&host, '/', &ns))
+            map_put(&hosts, host, p);
+    }
+    for (size_t i = 0; i < p->maker_count; i++) {
+        if (is_wanted(p, p->makers[i], &hosts))
             p->makers[count++] = p->makers[i];
     }
     p->maker_count = count;
+    map_done(&hosts);
 }
 
 /* No index has labels: where a touched service has a selector, all rows are looked at. */
@@ -394,7 +420,7 @@ static void note_selected(const struct part *p, struct map *addresses)
         add_sets(&rows, &p->r->hosts);
     for (size_t i = 0; i < rows.count; i++) {
         for (size_t k = 0; k < p->selector_count; k++) {
-            if (selects(p->selectors[k], rows.items[i]))
+            if (selects(p->selectors[k], rows.items[i]->row.service.ns, &rows.items[i]->row.service.labels))
                 note_addresses(addresses, rows.items[i]);
         }
     }
@@ -440,8 +466,8 @@ static bool has_changed_gateway(const struct registrations *r)
     return has;
 }
 
-bool registrations_part(const struct registrations *r, const struct catalog_input *in, struct arena *a, struct catalog_input *out,
-                        struct map *keys)
+bool registrations_part(const struct registrations *r, const struct object_change *documents, const struct catalog_input *in,
+                        struct arena *a, struct catalog_input *out, struct map *keys)
 {
     struct part p = {.r = r, .in = in, .a = a, .keys = keys};
 
@@ -455,6 +481,8 @@ bool registrations_part(const struct registrations *r, const struct catalog_inpu
     }
     find_selectors(&p);
     find_keys(&p);
+    touch_documents(&p, documents->gone, documents->gone_count);
+    touch_documents(&p, documents->come, documents->come_count);
     drop_makers(&p);
     find_selectors(&p);
     *out = *in;

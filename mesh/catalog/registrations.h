@@ -3,7 +3,8 @@
  * Flow:      publish.c sets the rows of each host, and of each registered name, that has changed. current.c builds a small catalog
  *            from registrations_part, whose services replace those of the whole one, or all from registrations_all.
  * Touched:   the services of rows that came, went or changed, and of all on hosts with the same addresses, for one's ports
- *            and addresses depend on the others'; by their names, and by the selectors of Services and ServiceEntries.
+ *            and addresses depend on the others'; by their names, and by the selectors of Services and ServiceEntries. And those of
+ *            Services, ServiceEntries and WorkloadEntries that have changed.
  * Order:     by host id, then as the host lists them. So a catalog does not depend on the order of changes.
  * Ownership: rows are copied. What registrations_part and registrations_all give is valid until the next change.
  * Threads:   one.
@@ -13,6 +14,7 @@
 #include "mesh/base/multimap.h"
 #include "mesh/catalog/catalog.h"
 
+struct object_change;
 struct registration_set;
 
 struct registrations {
@@ -35,5 +37,5 @@ void registrations_settle(struct registrations *r); /* the catalog has all chang
 void registrations_all(const struct registrations *r, const struct catalog_input *in, struct arena *a, struct catalog_input *out);
 /* `in` with only what the touched services are made from, and their keys. The part may have some of other services, too. False: the
  * changes concern more than services, or most of them. */
-bool registrations_part(const struct registrations *r, const struct catalog_input *in, struct arena *a, struct catalog_input *out,
-                        struct map *keys);
+bool registrations_part(const struct registrations *r, const struct object_change *documents, const struct catalog_input *in,
+                        struct arena *a, struct catalog_input *out, struct map *keys);

@@ -44,7 +44,8 @@ void catalog_init(struct catalog *c)
     map_init(&c->by_service);
     map_init(&c->objects_by_name);
     map_init(&c->subscribed);
-    map_init(&c->rules_by_host);
+    multimap_init(&c->rules_by_host);
+    multimap_init(&c->wild_rules);
     map_init(&c->services_by_fqdn);
 }
 
@@ -53,7 +54,8 @@ void catalog_done(struct catalog *c)
     map_done(&c->by_service);
     map_done(&c->objects_by_name);
     map_done(&c->subscribed);
-    map_done(&c->rules_by_host);
+    multimap_done(&c->rules_by_host);
+    multimap_done(&c->wild_rules);
     map_done(&c->services_by_fqdn);
     arena_done(&c->arena);
     for (size_t i = 0; i < c->source_count; i++)

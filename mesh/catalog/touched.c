@@ -181,6 +181,14 @@ static struct object **find_new(struct object *const *list, size_t count, struct
 void object_change_find(struct object *const *from, size_t from_count, struct object *const *to, size_t to_count, struct arena *a,
                         struct object_change *out)
 {
+    while (from_count > 0 && to_count > 0 && from[from_count - 1] == to[to_count - 1]) {
+        from_count--;
+        to_count--;
+    }
+    for (; from_count > 0 && to_count > 0 && *from == *to; from++, to++) {
+        from_count--;
+        to_count--;
+    }
     out->gone = find_new(from, from_count, to, to_count, a, &out->gone_count);
     out->come = find_new(to, to_count, from, from_count, a, &out->come_count);
 }
@@ -238,12 +246,33 @@ bool touched_is_rule(const struct object *o)
            kind == KIND_WORKLOAD_GROUP;
 }
 
+bool touched_is_service(const struct object *o)
+{
+    enum kind_id kind = o->meta.kind->id;
+
+    return kind == KIND_SERVICE || kind == KIND_SERVICE_ENTRY || kind == KIND_WORKLOAD_ENTRY;
+}
+
+/* Hosts get the Services and ServiceEntries that offer their workloads. */
+static void touch_offered(struct touched *t, const struct object *o)
+{
+    const struct labels *labels = catalog_service_selector(o);
+
+    touched_add(t, VIEW_OBJECT, o->meta.ns, o->meta.name);
+    if (labels && labels->count)
+        touched_add(t, VIEW_LABEL, labels->items[0].key, labels->items[0].value);
+    else if (labels)
+        touched_add(t, VIEW_NAMESPACE, o->meta.ns, STR_NONE);
+}
+
 static void touch(struct touched *t, const struct catalog *c, const struct object *o)
 {
     const struct virtual_service *vs = o->spec;
     const struct policy_target *target = catalog_policy_target(o);
 
-    if (!touched_is_rule(o)) {
+    if (touched_is_service(o)) {
+        touch_offered(t, o);
+    } else if (!touched_is_rule(o)) {
         t->all = true;
     } else if (target) {
         touch_policy(t, c, o, target);
@@ -262,15 +291,15 @@ static void touch(struct touched *t, const struct catalog *c, const struct objec
 
 bool touched_add_objects(struct touched *t, const struct catalog *c, const struct object_change *change)
 {
-    bool are_rules = true;
+    bool are_local = true;
 
     for (size_t i = 0; i < change->gone_count; i++) {
         touch(t, c, change->gone[i]);
-        are_rules &= touched_is_rule(change->gone[i]);
+        are_local &= touched_is_rule(change->gone[i]) || touched_is_service(change->gone[i]);
     }
     for (size_t i = 0; i < change->come_count; i++) {
         touch(t, c, change->come[i]);
-        are_rules &= touched_is_rule(change->come[i]);
+        are_local &= touched_is_rule(change->come[i]) || touched_is_service(change->come[i]);
     }
-    return !are_rules;
+    return !are_local;
 }

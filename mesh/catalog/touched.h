@@ -57,9 +57,11 @@ struct object_change {
     size_t gone_count, come_count;
 };
 
+/* Quick where both lists have the same order. */
 void object_change_find(struct object *const *from, size_t from_count, struct object *const *to, size_t to_count, struct arena *a,
                         struct object_change *out);
 bool touched_is_rule(const struct object *o); /* it has no part in services and their endpoints */
-/* Add the names that they touch. True: services or workloads may change with them, so that the catalog is to be built anew, and
- * everybody is touched. */
+bool touched_is_service(const struct object *o); /* it has a part in those alone that it names or that select it */
+/* Add the names that they touch by themselves, without those of services that change with them. True: anything may change with them,
+ * so that the catalog is to be built anew, and everybody is touched. */
 bool touched_add_objects(struct touched *t, const struct catalog *c, const struct object_change *change);

@@ -242,11 +242,12 @@ static void want_passed(struct view_builder *x, const struct object *gateway, co
 
 static void put_gateways(struct view_builder *x, const struct local_service *svc)
 {
-    const struct view_cache *all = x->cache;
+    struct multimap_list gateways = view_cache_documents(x->cache, LIST_GATEWAYS, STR_NONE, STR_NONE, STR_NONE);
+    struct multimap_list rules = view_cache_documents(x->cache, LIST_VIRTUAL_SERVICES, STR_NONE, STR_NONE, STR_NONE);
 
     note(x, VIEW_GATEWAYS, STR_NONE, STR_NONE);
-    for (size_t i = 0; i < all->kind_counts[KIND_GATEWAY]; i++) {
-        const struct object *gw = all->by_kind[KIND_GATEWAY][i];
+    for (size_t i = 0; i < gateways.count; i++) {
+        const struct object *gw = gateways.items[i];
         struct str name;
 
         if (!labels_match(&svc->labels, &((struct gateway *)gw->spec)->selector))
@@ -256,8 +257,8 @@ static void put_gateways(struct view_builder *x, const struct local_service *svc
         put_credentials(x, gw->spec, svc->ns);
         for (size_t k = 0; k < ((const struct gateway *)gw->spec)->servers_count; k++)
             want_passed(x, gw, &((const struct gateway *)gw->spec)->servers[k]);
-        for (size_t k = 0; k < all->kind_counts[KIND_VIRTUAL_SERVICE]; k++) {
-            const struct object *o = all->by_kind[KIND_VIRTUAL_SERVICE][k];
+        for (size_t k = 0; k < rules.count; k++) {
+            const struct object *o = rules.items[k];
 
             if (!bound_to(x, o, name) || !view_is_exported(x, o))
                 continue;
@@ -298,7 +299,6 @@ static bool is_for_callers(const struct view_builder *x, const struct object *o,
            (str_eq(o->meta.ns, x->all->root_namespace) || view_is_own_namespace(x, o->meta.ns));
 }
 
-/* With what it is attached to: the agent finds out for itself which of its workloads is meant. */
 /* The Credential by which an extension's module is fetched; empty: none. */
 static struct str module_secret(const struct object *o)
 {
@@ -311,6 +311,7 @@ static struct str module_secret(const struct object *o)
     return m ? m->secret : STR_NONE;
 }
 
+/* With what it is attached to: the agent finds out for itself which of its workloads is meant. */
 static void put_policy(struct view_builder *x, const struct object *o, const struct policy_target *target)
 {
     struct str secret = module_secret(o);
@@ -322,6 +323,7 @@ static void put_policy(struct view_builder *x, const struct object *o, const str
     for (size_t i = 0; (t = policy_target_at(target, i)); i++) {
         const struct object *to = catalog_target(x->all, o->meta.ns, t);
 
+        note(x, VIEW_OBJECT, o->meta.ns, t->name);
         if (to)
             view_put_object(&x->to, to);
     }
@@ -339,29 +341,46 @@ static void note_workloads(struct view_builder *x)
     }
 }
 
-/* Policies only when they select a workload of the viewer's own. */
+/* Policies only when they are for a workload of the viewer's own. */
+static void put_policies_of(struct view_builder *x, struct multimap_list list)
+{
+    for (size_t i = 0; i < list.count; i++) {
+        const struct object *o = list.items[i];
+        const struct policy_target *target = catalog_policy_target(o);
+        enum kind_id kind = o->meta.kind->id;
+
+        if (kind == KIND_PEER_AUTHENTICATION && authenticates(x, o))
+            view_put_object(&x->to, o);
+        if (!target || (x->v->lacks_extensions && (kind == KIND_TRAFFIC_EXTENSION || kind == KIND_WASM_PLUGIN)))
+            continue;
+        if (is_for_own(x, o, target) || is_for_callers(x, o, target))
+            put_policy(x, o, target);
+    }
+}
+
+static void put_attached(struct view_builder *x, struct str ns, struct str target)
+{
+    put_policies_of(x, view_cache_documents(x->cache, LIST_TARGET, ns, target, STR_NONE));
+}
+
+/* Those that are attached to a Service or ServiceEntry come with that. */
 static void put_policies(struct view_builder *x)
 {
-    static const enum kind_id kinds[] = {KIND_RATE_LIMIT, KIND_REQUEST_AUTHENTICATION, KIND_AUTHORIZATION_POLICY, KIND_TELEMETRY,
-                                         KIND_TRAFFIC_EXTENSION, KIND_WASM_PLUGIN};
-    const struct view_cache *all = x->cache;
+    struct str root = x->all->root_namespace;
 
     note_workloads(x);
-    for (size_t i = 0; i < all->kind_counts[KIND_PEER_AUTHENTICATION]; i++) {
-        const struct object *o = all->by_kind[KIND_PEER_AUTHENTICATION][i];
+    put_policies_of(x, view_cache_documents(x->cache, LIST_NAMESPACE, root, STR_NONE, STR_NONE));
+    for (size_t i = 0; i < x->namespace_count; i++)
+        put_policies_of(x, view_cache_documents(x->cache, LIST_NAMESPACE, x->namespaces[i], STR_NONE, STR_NONE));
+    for (size_t i = 0; i < x->v->service_count; i++) {
+        const struct local_service *s = &x->v->services[i];
 
-        if (authenticates(x, o))
-            view_put_object(&x->to, o);
-    }
-    for (size_t k = 0; k < COUNT(kinds); k++) {
-        if (x->v->lacks_extensions && (kinds[k] == KIND_TRAFFIC_EXTENSION || kinds[k] == KIND_WASM_PLUGIN))
-            continue;
-        for (size_t i = 0; i < all->kind_counts[kinds[k]]; i++) {
-            const struct object *o = all->by_kind[kinds[k]][i];
-            const struct policy_target *target = catalog_policy_target(o);
+        put_attached(x, s->ns, s->name);
+        for (size_t k = 0; k < s->labels.count; k++) {
+            const struct label *l = &s->labels.items[k];
 
-            if (is_for_own(x, o, target) || is_for_callers(x, o, target))
-                put_policy(x, o, target);
+            put_policies_of(x, view_cache_documents(x->cache, LIST_LABEL, s->ns, l->key, l->value));
+            put_policies_of(x, view_cache_documents(x->cache, LIST_LABEL, root, l->key, l->value));
         }
     }
 }
@@ -376,24 +395,32 @@ static void put_offered(struct view_builder *x, struct str ns, struct str fqdn)
     put_destination_rules(x, fqdn);
 }
 
+static void put_offers(struct view_builder *x, const struct local_service *own, struct multimap_list list)
+{
+    struct offer offer;
+
+    for (size_t i = 0; i < list.count; i++) {
+        const struct object *o = list.items[i];
+
+        if (!catalog_offers(x->all, o, own, &x->arena, &offer))
+            continue;
+        view_put_object(&x->to, o);
+        put_attached(x, own->ns, o->meta.name);
+        for (size_t h = 0; h < offer.host_count; h++)
+            put_offered(x, own->ns, offer.hosts[h]);
+    }
+}
+
 /* Limits hold at the service, too: that of its name, and those that select the workload. */
 static void put_own_service(struct view_builder *x, const struct local_service *own)
 {
-    static const enum kind_id kinds[] = {KIND_SERVICE, KIND_SERVICE_ENTRY};
-    struct offer offer;
+    void *named = (void *)(uintptr_t)find_object(x, KIND_SERVICE, own->ns, own->name);
 
     put_offered(x, own->ns, own->fqdn);
-    for (size_t k = 0; k < COUNT(kinds); k++) {
-        for (size_t i = 0; i < x->cache->kind_counts[kinds[k]]; i++) {
-            const struct object *o = x->cache->by_kind[kinds[k]][i];
-
-            if (!catalog_offers(x->all, o, own, &x->arena, &offer))
-                continue;
-            view_put_object(&x->to, o);
-            for (size_t h = 0; h < offer.host_count; h++)
-                put_offered(x, own->ns, offer.hosts[h]);
-        }
-    }
+    put_offers(x, own, (struct multimap_list){&named, named != NULL});
+    put_offers(x, own, view_cache_documents(x->cache, LIST_NAMESPACE, own->ns, STR_NONE, STR_NONE));
+    for (size_t i = 0; i < own->labels.count; i++)
+        put_offers(x, own, view_cache_documents(x->cache, LIST_LABEL, own->ns, own->labels.items[i].key, own->labels.items[i].value));
 }
 
 /* That of the callers and those of the services: the agent picks among them as we did. */

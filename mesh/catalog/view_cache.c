@@ -1,30 +1,66 @@
 #include "mesh/catalog/view_cache.h"
 
-#include <string.h>
-
 #include "mesh/base/mem.h"
-#include "mesh/document/decode.h"
+#include "mesh/base/xxh64.h"
+#include "mesh/catalog/parts.h"
+#include "mesh/kinds/peer_authentication.h"
 
-void view_cache_index(struct view_cache *x, const struct catalog *c)
+static uint64_t list_key(enum document_list list, struct str ns, struct str a, struct str b)
 {
-    struct object **room;
+    return xxh64(b, xxh64(a, xxh64(ns, (uint64_t)list)));
+}
 
-    arena_done(&x->index);
-    arena_init(&x->index);
-    memset(x->kind_counts, 0, sizeof(x->kind_counts));
-    room = ARENA_ARRAY(&x->index, c->object_count + 1, struct object *);
+struct multimap_list view_cache_documents(const struct view_cache *x, enum document_list list, struct str ns, struct str a, struct str b)
+{
+    uint64_t key = list_key(list, ns, a, b);
 
-    for (size_t i = 0; i < c->object_count; i++)
-        x->kind_counts[c->objects[i]->meta.kind->id]++;
-    for (size_t i = 0; i < KIND_COUNT; i++) {
-        x->by_kind[i] = room;
-        room += x->kind_counts[i];
-        x->kind_counts[i] = 0;
-    }
+    return multimap_get(&x->documents, (struct str){(const char *)&key, sizeof(key)});
+}
+
+static void set_listed(struct view_cache *x, uint64_t key, struct object *o, bool is_added)
+{
+    multimap_set(&x->documents, (struct str){(const char *)&key, sizeof(key)}, o, is_added);
+}
+
+/* NULL: it is for no workloads. */
+static const struct labels *selector_of(const struct object *o)
+{
+    const struct policy_target *target = catalog_policy_target(o);
+
+    if (o->meta.kind->id == KIND_PEER_AUTHENTICATION)
+        return &((const struct peer_authentication *)o->spec)->selector.labels;
+    return target ? &target->selector.labels : catalog_service_selector(o);
+}
+
+void view_cache_index(struct view_cache *x, struct object *o, bool is_added)
+{
+    const struct policy_target *target = catalog_policy_target(o);
+    const struct labels *labels = selector_of(o);
+    const struct target_ref *t;
+    size_t targets = 0;
+
+    if (o->meta.kind->id == KIND_GATEWAY)
+        set_listed(x, list_key(LIST_GATEWAYS, STR_NONE, STR_NONE, STR_NONE), o, is_added);
+    if (o->meta.kind->id == KIND_VIRTUAL_SERVICE)
+        set_listed(x, list_key(LIST_VIRTUAL_SERVICES, STR_NONE, STR_NONE, STR_NONE), o, is_added);
+    for (; target && (t = policy_target_at(target, targets)); targets++)
+        set_listed(x, list_key(LIST_TARGET, o->meta.ns, t->name, STR_NONE), o, is_added);
+    if (!labels || targets > 0)
+        return;
+    if (labels->count)
+        set_listed(x, list_key(LIST_LABEL, o->meta.ns, labels->items[0].key, labels->items[0].value), o, is_added);
+    else
+        set_listed(x, list_key(LIST_NAMESPACE, o->meta.ns, STR_NONE, STR_NONE), o, is_added);
+}
+
+static void index_all(struct view_cache *x, const struct catalog *c)
+{
+    multimap_init(&x->documents);
+    x->sidecars = ARENA_ARRAY(&x->arena, c->object_count + 1, struct object *);
     for (size_t i = 0; i < c->object_count; i++) {
-        enum kind_id kind = c->objects[i]->meta.kind->id;
-
-        x->by_kind[kind][x->kind_counts[kind]++] = c->objects[i];
+        view_cache_index(x, c->objects[i], true);
+        if (c->objects[i]->meta.kind->id == KIND_SIDECAR)
+            x->sidecars[x->sidecar_count++] = c->objects[i];
     }
 }
 
@@ -40,8 +76,7 @@ struct view_cache *view_cache_new(const struct catalog *c, struct view_cache *fo
     map_init(&x->texts);
     map_init(&x->audiences);
     arena_init(&x->arena);
-    arena_init(&x->index);
-    view_cache_index(x, c);
+    index_all(x, c);
     x->has_networks = c->gateway_count > 0;
     for (size_t i = 0; i < c->service_count; i++)
         x->has_networks |= c->services[i]->has_networks;
@@ -69,7 +104,7 @@ void view_cache_free(struct view_cache *x)
     map_done(&x->texts);
     map_done(&x->audiences);
     arena_done(&x->arena);
-    arena_done(&x->index);
+    multimap_done(&x->documents);
     mem_free(x);
 }
 

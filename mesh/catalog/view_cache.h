@@ -34,21 +34,31 @@ struct view_cache {
     struct map texts;          /* key -> struct view_text * */
     struct map audiences;      /* what they have in common -> struct audience * */
     struct arena arena;
-    struct arena index;                  /* by_kind lies there */
-    struct object **by_kind[KIND_COUNT]; /* the documents, oldest first */
-    size_t kind_counts[KIND_COUNT];
+    struct multimap documents; /* see view_cache_documents */
+    struct object **sidecars;
+    size_t sidecar_count;
     bool has_networks; /* hosts may see one service in different ways */
 };
 struct view_cache *view_cache_new(const struct catalog *c, struct view_cache *former); /* takes `former`, which may be NULL */
 void view_cache_free(struct view_cache *x);                                            /* NULL is fine */
 
 void audience_done(struct audience *a);
-void view_cache_index(struct view_cache *x, const struct catalog *c);                  /* its documents are others now */
 
-/* view_follow.c: add to `t` what has changed for agents, and keep what did not. Services or endpoints have, and the catalog is new; or
- * rules alone, and services are as they were. Where `t` has everybody before, the first does nothing. */
+/* So that a view does not go through all documents, they are listed by whom they may be for. Names are hashed: a list may have others, too. */
+enum document_list {
+    LIST_GATEWAYS,
+    LIST_VIRTUAL_SERVICES,
+    LIST_NAMESPACE, /* policies without a target, and ServiceEntries, that select all workloads */
+    LIST_LABEL,     /* policies, Services and ServiceEntries by the first KEY, VALUE of their selector */
+    LIST_TARGET,    /* policies by the NAME of each of their targets */
+};
+struct multimap_list view_cache_documents(const struct view_cache *x, enum document_list list, struct str ns, struct str a, struct str b);
+void view_cache_index(struct view_cache *x, struct object *o, bool is_added);
+
+/* view_follow.c: add to `t` what has changed for agents, and keep what did not. The catalog is new; or documents in it are
+ * others, and services are as they were so far. Where `t` has everybody before, the first does nothing. */
 void view_cache_renew(struct view_cache *x, const struct catalog *all, struct touched *t);
-void view_cache_take_rules(struct view_cache *x, const struct catalog *all, const struct object_change *change, struct touched *t);
+void view_cache_take_documents(struct view_cache *x, const struct catalog *all, const struct object_change *change, struct touched *t);
 
 /* A service that was added to the catalog, replaced or removed, where all others are as they were. */
 struct service_change {

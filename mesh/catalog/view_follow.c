@@ -258,7 +258,7 @@ void view_cache_take_services(struct view_cache *x, const struct catalog *all, s
     resources_done(&set);
 }
 
-/* ---- rules have changed, and no service ---- */
+/* ---- documents have changed, and no service so far ---- */
 
 static void forget_object(struct view_cache *x, const struct object *o, struct arena *a)
 {
@@ -281,15 +281,18 @@ static bool follow_audience(struct view_builder *x, struct audience *a, const st
     return is_touched;
 }
 
-void view_cache_take_rules(struct view_cache *x, const struct catalog *all, const struct object_change *change, struct touched *t)
+void view_cache_take_documents(struct view_cache *x, const struct catalog *all, const struct object_change *change, struct touched *t)
 {
     struct view_builder b = {.all = all, .cache = x};
     const struct map_entry *e;
 
-    view_cache_index(x, all);
     view_begin(&b);
-    for (size_t i = 0; i < change->gone_count; i++)
+    for (size_t i = 0; i < change->gone_count; i++) {
         forget_object(x, change->gone[i], &b.arena);
+        view_cache_index(x, change->gone[i], false);
+    }
+    for (size_t i = 0; i < change->come_count; i++)
+        view_cache_index(x, change->come[i], true);
     for (size_t i = 0; (e = map_each(&x->audiences, &i));) {
         if (follow_audience(&b, e->value, change))
             touched_add(t, VIEW_AUDIENCE, e->key, STR_NONE);

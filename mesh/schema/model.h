@@ -9,7 +9,7 @@
 
 #include "mesh/base/addr.h"
 #include "mesh/base/arena.h"
-#include "mesh/base/map.h"
+#include "mesh/base/multimap.h"
 #include "mesh/base/node.h"
 #include "mesh/schema/caller_key.h"
 
@@ -199,18 +199,6 @@ struct caller {
     bool has_others; /* services of the host have callers of their own, each with its own Sidecar */
 };
 
-/* Rules in the order of the objects. */
-struct host_rule {
-    struct host_rule *next;
-    const struct object *object;
-    size_t number; /* of the object */
-    struct str host;
-};
-
-struct host_rules {
-    struct host_rule *first, *last;
-};
-
 struct resource;
 
 struct catalog {
@@ -235,8 +223,7 @@ struct catalog {
     struct map objects_by_name; /* see catalog_object */
     /* By catalog_build, else empty: the VirtualServices and DestinationRules among the objects by
      * their completed hosts, wildcards apart. */
-    struct map rules_by_host; /* host -> struct host_rules * */
-    struct host_rules *wild_rules;
+    struct multimap rules_by_host, wild_rules;
     struct map services_by_fqdn; /* in lower case -> the first struct service * of that name */
     struct map by_service; /* key -> struct service * */
     struct network_gateway *gateways; /* of all networks; by catalog_build, else none */

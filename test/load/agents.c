@@ -7,7 +7,7 @@
  *                               hundred and of the last
  *
  * and writes letters: 'q' for no pings until 'p'; 's' and agent 0 reads nothing more, until 'r'; 'e' and it registers its service with
- * another label.
+ * another label; 'n' and it offers a second service, of a new name each time.
  *
  * Usage: agents TOKEN COUNT SUBSCRIPTIONS */
 #include <stdio.h>
@@ -70,7 +70,7 @@ struct load {
     uint64_t revision;
     int64_t *times; /* when each had it, */
     int64_t last_ms; /* and the last */
-    unsigned label; /* of agent 0 */
+    unsigned label, extra; /* of agent 0: the version of its service, and the number of a second one */
     bool is_silent; /* no pings */
     bool was_whole; /* all were connected, and some have lost their session since */
 };
@@ -90,21 +90,34 @@ static void send_message(struct agent *a, struct buf *b)
     buf_done(b);
 }
 
-static void write_service(const struct agent *a, struct buf *b)
+static void write_service(const char *name, size_t number, unsigned port, unsigned version, struct buf *b)
 {
-    buf_printf(b, "\"services\":[{\"namespace\":\"default\",\"name\":\"load-%zu\",\"account\":\"load-%zu\",\"port\":8080,"
-                  "\"servicePort\":80,\"protocol\":\"HTTP\",\"labels\":{\"app\":\"load-%zu\",\"version\":\"v%u\"}}]}",
-               a->number, a->number, a->number, a->number ? 0 : a->load->label);
+    buf_printf(b, "{\"namespace\":\"default\",\"name\":\"%s-%zu\",\"account\":\"%s-%zu\",\"port\":%u,\"servicePort\":80,"
+                  "\"protocol\":\"HTTP\",\"member\":true,\"labels\":{\"app\":\"%s-%zu\",\"version\":\"v%u\"}}",
+               name, number, name, number, port, name, number, version);
 }
 
-static void register_again(struct agent *a)
+/* The end of a message. */
+static void write_services(const struct agent *a, struct buf *b)
+{
+    buf_adds(b, "\"services\":[");
+    write_service("load", a->number, 8080, a->number ? 0 : a->load->label, b);
+    if (a->number == 0 && a->load->extra) {
+        buf_addc(b, ',');
+        write_service("extra", a->load->extra, 8081, 0, b);
+    }
+    buf_adds(b, "]}");
+}
+
+/* With a new value of `counter`. */
+static void register_again(struct agent *a, unsigned *counter)
 {
     struct buf b;
 
-    a->load->label++;
+    (*counter)++;
     buf_init(&b, 1024);
     buf_adds(&b, "{\"type\":\"register\",");
-    write_service(a, &b);
+    write_services(a, &b);
     send_message(a, &b);
 }
 
@@ -120,7 +133,7 @@ static void say_hello(struct agent *a)
     for (size_t i = 1; i <= l->subscriptions; i++)
         buf_printf(&b, "%s\"default/load-%zu.default.svc.cluster.local\"", i > 1 ? "," : "", (a->number + i) % l->count);
     buf_adds(&b, "],");
-    write_service(a, &b);
+    write_services(a, &b);
     send_message(a, &b);
 }
 
@@ -370,8 +383,8 @@ static void take_command(struct load *l, char c)
 
     if (c == 'q' || c == 'p')
         l->is_silent = c == 'q';
-    else if (c == 'e' && first->is_up)
-        register_again(first);
+    else if ((c == 'e' || c == 'n') && first->is_up)
+        register_again(first, c == 'e' ? &l->label : &l->extra);
     else if ((c == 's' || c == 'r') && first->is_up)
         io_want_read(&first->io, c == 'r');
 }

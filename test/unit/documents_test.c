@@ -39,7 +39,7 @@ TEST(only_what_changed_is_decoded_again)
 {
     struct world w = world_open();
     struct revisions *r = revision_open(w.store, &w.err);
-    struct documents *d = documents_new();
+    struct documents *d = documents_new(STR("cluster.local"));
     const struct object *a, *b;
 
     commit(&w, r, "a", "1s");
@@ -69,7 +69,7 @@ TEST(a_document_that_does_not_decode_is_named_and_changes_nothing)
 {
     struct world w = world_open();
     struct revisions *r = revision_open(w.store, &w.err);
-    struct documents *d = documents_new();
+    struct documents *d = documents_new(STR("cluster.local"));
     const struct object *a;
 
     commit(&w, r, "a", "1s");

@@ -3,14 +3,16 @@
 #include "mesh/catalog/current.h"
 
 #include "mesh/base/random.h"
+#include "mesh/catalog/parts.h"
 #include "test/unit/catalog_world.h"
 
-#define STEPS  3000
+#define STEPS  6000
 #define AGENTS 6
 #define OFFERS 8 /* of hosts that have two each */
 #define NAMES  3
 #define FORM(api, kind, name, ns, spec) "apiVersion: " api "\nkind: " kind "\nmetadata: {name: " name ", namespace: " ns "}\nspec: " spec "\n"
 #define ISTIO(kind, name, ns, spec)    FORM("networking.istio.io/v1", kind, name, ns, spec)
+#define OUTSIDE(host)                  "{hosts: [" host "], ports: [{number: 80, name: http, protocol: HTTP}]}"
 #define POLICY(name, ns, spec)         FORM("security.istio.io/v1", "AuthorizationPolicy", name, ns, spec)
 
 /* Each may be there or not, in one of its forms. The first RULES make no services. */
@@ -32,7 +34,8 @@ static const char *const forms[][3] = {
      "apiVersion: weft/v1\nkind: Credential\nmetadata: {name: c, namespace: shop}\nspec: {caCertificates: \"-----BEGIN CERTIFICATE-----\\ntwo\\n-----END CERTIFICATE-----\"}\n"},
     {POLICY("one", "shop", "{selector: {matchLabels: {app: ratings}}, rules: [{}]}"), POLICY("one", "shop", "{selector: {matchLabels: {app: details}}}"),
      POLICY("one", "shop", "{targetRef: {kind: Service, name: reviews}}")},
-    {POLICY("some", "shop", "{rules: [{}]}"), POLICY("some", "shop", "{}")},
+    {POLICY("some", "shop", "{rules: [{}]}"), POLICY("some", "shop", "{}"),
+     POLICY("some", "shop", "{targetRefs: [{kind: ServiceEntry, group: networking.istio.io, name: chosen}, {kind: Service, name: newest}]}")},
     {POLICY("all", "istio-system", "{rules: [{}]}"), POLICY("all", "istio-system", "{selector: {matchLabels: {app: ratings}}}")},
     {FORM("telemetry.istio.io/v1", "Telemetry", "calls", "default", "{tracing: [{randomSamplingPercentage: 1}]}")},
 #define RULES 11
@@ -47,7 +50,13 @@ static const char *const forms[][3] = {
      FORM("v1", "Service", "newest", "shop", "{selector: {version: v2}, ports: [{port: 80, targetPort: 9080, name: http}]}")},
     {ISTIO("ServiceEntry", "chosen", "shop", "{hosts: [chosen.example, api.example], location: MESH_INTERNAL, resolution: STATIC, "
                                              "ports: [{number: 80, name: http, protocol: HTTP}], workloadSelector: {labels: {app: details}}}")},
-    {ISTIO("WorkloadEntry", "old", "shop", "{address: 10.9.9.9, labels: {app: details}}")},
+    {ISTIO("WorkloadEntry", "old", "shop", "{address: 10.9.9.9, labels: {app: details}}"),
+     ISTIO("WorkloadEntry", "old", "shop", "{address: 10.9.9.8, labels: {app: ratings}}")},
+    {ISTIO("ServiceEntry", "twin", "other", OUTSIDE("api.example")), ISTIO("ServiceEntry", "twin", "other", OUTSIDE("nobody.example")),
+     ISTIO("ServiceEntry", "twin", "other", OUTSIDE("reviews.shop.svc.cluster.local"))},
+    {ISTIO("ServiceEntry", "domain", "shop", OUTSIDE("\"*.shop.svc.cluster.local\"")), ISTIO("ServiceEntry", "domain", "shop", OUTSIDE("nobody.example")),
+     ISTIO("ServiceEntry", "domain", "shop", OUTSIDE("details.shop.svc.cluster.local"))},
+    {FORM("v1", "Service", "reviews", "shop", "{ports: [{port: 82, name: more}]}")},
 };
 
 struct offer_of_host {
@@ -175,7 +184,7 @@ static bool change_some(struct run *r)
     bool hosts_change = pick(r, 2) == 0;
 
     for (unsigned n = 0; n < rounds; n++) {
-        unsigned i = pick(r, pick(r, 8) ? RULES : COUNT(forms)), form = pick(r, 4);
+        unsigned i = pick(r, pick(r, 3) ? RULES : COUNT(forms)), form = pick(r, 4);
 
         r->form[i] = form < 3 && forms[i][form] ? form : 3;
     }
@@ -250,6 +259,20 @@ static void check_same(const struct resources *want, const struct view *has)
     buf_done(&held);
 }
 
+/* Views find policies by an index; this asks each of them. */
+static void check_policies(struct world *w, const struct agent *a, const struct resources *has)
+{
+    for (size_t i = 0; i < w->c.object_count; i++) {
+        const struct object *o = w->c.objects[i];
+        struct str key = arena_printf(&w->arena, "object/AuthorizationPolicy/%.*s/%.*s", STR_ARG(o->meta.ns), STR_ARG(o->meta.name));
+
+        if (o->meta.kind->id != KIND_AUTHORIZATION_POLICY)
+            continue;
+        CHECK_INT(map_get(&has->by_key, key) != NULL,
+                  a->viewer.service_count && catalog_is_for(&w->c, o->meta.ns, catalog_policy_target(o), a->services));
+    }
+}
+
 static void follow(struct run *r, struct world *w, struct agent *a)
 {
     struct resources want;
@@ -271,6 +294,7 @@ static void follow(struct run *r, struct world *w, struct agent *a)
     resources_init(&want);
     catalog_view(&w->c, &a->viewer, &want);
     check_same(&want, &a->view);
+    check_policies(w, a, &want);
     resources_done(&want);
 }
 
@@ -294,16 +318,13 @@ static void find_touched(struct run *r, const struct touched *t)
 
 static void take(struct run *r, const struct catalog_input *in, bool have_hosts_changed, struct touched *t)
 {
-    bool is_taken = current_take_documents(&r->current, in, t);
     size_t services = r->current.catalog.service_count;
+    bool is_taken = current_follow(&r->current, in, t);
 
     r->kept += is_taken && !have_hosts_changed;
-    if (is_taken && have_hosts_changed) {
-        is_taken = current_take_registrations(&r->current, in, t);
-        r->replaced += is_taken;
-        r->added += r->current.catalog.service_count > services;
-        r->removed += r->current.catalog.service_count < services;
-    }
+    r->replaced += is_taken && have_hosts_changed;
+    r->added += r->current.catalog.service_count > services;
+    r->removed += r->current.catalog.service_count < services;
     if (!is_taken)
         current_build(&r->current, in, t);
 }

@@ -216,6 +216,22 @@ TEST(an_unknown_subset_is_told_with_those_that_there_are)
     docs_done(&d);
 }
 
+/* `stored` and `gone` are there, and the latter is deleted. The index is as before afterwards. */
+static void delete_from(struct docs *stored, const struct object_list *gone, const struct validate_scope *scope)
+{
+    struct validate_index *index = validate_index_new(STR("cluster.local"));
+    struct object *first = gone->items[0];
+
+    for (size_t i = 0; i < stored->objects.count; i++)
+        validate_index_set(index, stored->objects.items[i], true);
+    if (first->spec)
+        validate_index_set(index, first, true);
+    first = validate_index_find(index, &first->meta);
+    validate_change(index, gone, true, scope, &stored->findings);
+    CHECK(validate_index_find(index, &gone->items[0]->meta) == first);
+    validate_index_free(index);
+}
+
 /* The user of what a change takes away is not where the mistake is, and its file may be anybody's. */
 TEST(what_is_in_use_is_not_taken_away_and_the_change_is_told_so)
 {
@@ -238,9 +254,8 @@ TEST(what_is_in_use_is_not_taken_away_and_the_change_is_told_so)
         docs_parse(&gone, str_from(rows[i].changed), SYNTAX_YAML);
         CHECK_INT(gone.result, 0);
         docs_parse(&d, str_from(joined(&gone.arena, vs, rows[i].remains).p), SYNTAX_YAML);
-        scope.touched = &gone.objects;
         gone.objects.items[0]->meta.file = STR("change.yaml");
-        validate_set(&d.objects, &scope, &d.findings);
+        delete_from(&d, &gone.objects, &scope);
         x = docs_find(&d, FIND_REFERENCE);
         CHECK_STR(x->detail, rows[i].detail);
         CHECK_STR(x->file, "change.yaml");
@@ -634,8 +649,8 @@ TEST(a_gateway_wants_its_credentials)
                            arena_printf(&d.arena, "there is no Credential edge/%s ", rows[i].missing), &(size_t){0}));
         /* It was there, and this change takes it away. */
         object_list_add(&touched, &d.arena, &gone);
-        scope.touched = &touched;
-        validate_set(&d.objects, &scope, &d.findings);
+        if (rows[i].missing)
+            delete_from(&d, &touched, &scope);
         CHECK_INT(d.findings.errors, rows[i].missing != NULL);
         if (rows[i].missing)
             CHECK(str_starts(docs_find(&d, FIND_REFERENCE)->detail,
