@@ -42,6 +42,7 @@
 #include "mesh/base/log.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
+#include "mesh/catalog/known.h"
 #include "mesh/compile/compile.h"
 #include "proxy/proxy.h"
 
@@ -75,7 +76,7 @@ static void note_ready(struct agent *a)
     a->is_ready = true;
     link_report_soon(a->link);
     log_info("serving revision=%llu services=%zu", (unsigned long long)a->revision,
-             a->catalog.service_count);
+             a->catalog.service_count + known_count(a->catalog.known));
 }
 
 /* Once for each change of them: commits come often, with the same ones. */
@@ -255,6 +256,7 @@ int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
 int agent_commit(struct agent *a, struct resources *r, struct str epoch, uint64_t revision,
                  struct findings *f)
 {
+    int64_t save_ms = a->save_timer.at_ms;
     struct catalog c;
 
     if (commit_endpoints(a, r, epoch, revision) == 0)
@@ -263,6 +265,8 @@ int agent_commit(struct agent *a, struct resources *r, struct str epoch, uint64_
         catalog_done(&c);
         return -1;
     }
+    if (cache_can_wait(&a->held, r))
+        timer_set(&a->save_timer, save_ms ? save_ms : loop_now_ms(a->loop) + SAVE_AGAIN_MS);
     resources_done(&a->held);
     a->held = *r;
     return 0;

@@ -200,6 +200,8 @@ void agent_recompile(struct agent *a); /* after a change of own services or cred
 int cache_load(struct agent *a, struct resources *out, struct str *epoch, uint64_t *revision,
                struct arena *arena, struct err *err); /* ERR_MISSING: there is none */
 int cache_save(const struct agent *a, struct err *err);
+/* Do the two differ only among many services, as they do all the time in a large mesh? Then saving is not urgent. */
+bool cache_can_wait(const struct resources *held, const struct resources *next);
 
 /* report.c: to the service manager. */
 struct report *report_new(struct agent *a);

@@ -61,6 +61,8 @@ void agent_stop(struct agent *a)
     }
     log_info("stopping: connections have %lld ms to end", (long long)drain_ms(a));
     report_stopping(a->report);
+    if (a->save_timer.at_ms)
+        timer_in(&a->save_timer, 0);
     a->drain_until_ms = loop_now_ms(a->loop) + drain_ms(a);
     /* First callers elsewhere learn to use other endpoints, then the door closes. */
     timer_in(&a->drain_timer, link_is_up(a->link) ? WITHDRAW_MS : 1);

@@ -1,6 +1,7 @@
 #include "cmd/agent/endpoints.h"
 
 #include "cmd/agent/xds.h"
+#include "mesh/catalog/known.h"
 #include "mesh/compile/endpoints.h"
 #include "proxy/proxy.h"
 
@@ -8,12 +9,19 @@
 #define MEMBERS   "members/"
 #define MESH      "mesh" /* without it nothing can be read */
 
+/* With the first of them their cluster comes. */
+static bool has_packed_members(const struct resources *r)
+{
+    return r->known && r->known->members;
+}
+
 bool endpoints_alone(const struct resources *held, const struct resources *next, struct resources *changed)
 {
     const struct map_entry *e;
-    bool members_changed = false;
+    bool members_changed = !known_same(held->known, next->known, KNOWN_MEMBERS);
 
-    if (held->by_key.count != next->by_key.count)
+    if (held->by_key.count != next->by_key.count || !known_same(held->known, next->known, KNOWN_SERVICES) ||
+        has_packed_members(held) != has_packed_members(next))
         return false;
     for (size_t i = 0; (e = map_each(&next->by_key, &i));) {
         struct resource *new = e->value, *old = map_get(&held->by_key, e->key);
@@ -30,6 +38,8 @@ bool endpoints_alone(const struct resources *held, const struct resources *next,
         if (str_starts(e->key, STR(MEMBERS)))
             resources_add(changed, e->key, e->value);
     }
+    if (members_changed)
+        changed->known = known_ref(next->known);
     return true;
 }
 
@@ -81,7 +91,7 @@ int endpoints_apply(struct proxy *p, struct xds *x, const struct snapshot *s, co
         if (str_starts(e->key, STR(ENDPOINTS)))
             apply_service(p, x, s, self, str_sub(e->key, sizeof(ENDPOINTS) - 1, e->key.n), &c);
     }
-    if (rc == 0 && c.has_member_addresses && snapshot_members(s))
+    if (rc == 0 && c.members && snapshot_members(s))
         apply_members(p, &c, self);
     xds_tell(x);
     catalog_done(&c);
@@ -112,5 +122,5 @@ bool endpoints_move_members(const struct resources *changed)
         if (str_starts(e->key, STR(MEMBERS)))
             return true;
     }
-    return false;
+    return changed->known != NULL;
 }

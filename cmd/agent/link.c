@@ -24,7 +24,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/resolver.h"
 #include "mesh/base/text.h"
-#include "mesh/catalog/resource_sum.h"
+#include "mesh/catalog/known.h"
 #include "mesh/schema/identity.h"
 #include "pki/creds.h"
 #include "proxy/proxy.h"
@@ -617,6 +617,7 @@ static void take_commit(struct link *l, const struct node *msg)
         return;
     arena_init(&a);
     findings_init(&f, &a);
+    resources_pack(&l->pending, str_from(l->agent->member.domain));
     if (!str_uint(node_text(msg, "seq"), 0, UINT64_MAX, &seq) ||
         !str_uint(node_text(msg, "revision"), 0, UINT64_MAX, &revision) ||
         !is_complete(l, msg)) {

@@ -61,4 +61,9 @@ struct read_service {
     struct service service;
 };
 
-struct resource **resources_sorted(const struct resources *r); /* by their keys; the caller frees the list */
+struct resource **resources_sorted(const struct resources *r); /* those of by_key, by their keys; the caller frees the list */
+
+/* ---- sync.c ---- */
+
+/* Of a resource "service/...", from which it borrows. False: that is malformed. */
+bool catalog_read_service(const struct resource *r, struct arena *a, struct service *out);

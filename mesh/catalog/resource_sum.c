@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "mesh/catalog/known.h"
+
 static uint64_t word_of(const struct resource *one, size_t i)
 {
     uint64_t word = 0;
@@ -36,6 +38,10 @@ void resource_sum_add_all(struct resource_sum *s, const struct resources *all)
 
     for (size_t i = 0; (e = map_each(&all->by_key, &i));)
         resource_sum_add(s, e->value);
+    for (size_t t = 0; all->known && t < KNOWN_TABLES; t++) {
+        for (size_t i = 0; i < RESOURCE_SUM_WORDS; i++)
+            s->words[i] += all->known->sums[t].words[i];
+    }
 }
 
 void resource_sum_print(const struct resource_sum *s, char out[RESOURCE_SUM_HEX])

@@ -8,11 +8,13 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
-#include "mesh/catalog/sync.h"
+#include "mesh/catalog/known.h"
 
 void resources_init(struct resources *r)
 {
     map_init(&r->by_key);
+    r->known = NULL;
+    map_init(&r->deleted);
 }
 
 struct resource *resource_new(struct str key, struct str json)
@@ -20,6 +22,7 @@ struct resource *resource_new(struct str key, struct str json)
     struct resource *r = mem_alloc(sizeof(*r) + json.n + 1 + key.n);
 
     r->refs = 1;
+    r->is_unpacked = false;
     r->n = json.n;
     r->key_n = key.n;
     r->service = NULL;
@@ -75,7 +78,9 @@ void resources_done(struct resources *r)
     for (size_t i = 0; (e = map_each(&r->by_key, &i));)
         resource_unref(e->value);
     map_done(&r->by_key);
-    map_init(&r->by_key);
+    known_unref(r->known);
+    map_done(&r->deleted);
+    resources_init(r);
 }
 
 void resources_add(struct resources *r, struct str key, struct resource *one)
@@ -91,6 +96,8 @@ void resources_put(struct resources *r, struct str key, struct str json)
 void resources_del(struct resources *r, struct str key)
 {
     resource_unref(map_del(&r->by_key, key));
+    if (r->known)
+        map_put(&r->deleted, key, r);
 }
 
 void resources_copy(struct resources *to, const struct resources *from)
@@ -99,6 +106,7 @@ void resources_copy(struct resources *to, const struct resources *from)
 
     for (size_t i = 0; (e = map_each(&from->by_key, &i));)
         resources_add(to, e->key, e->value);
+    to->known = known_ref(from->known);
 }
 
 static int by_key(const void *a, const void *b)
@@ -120,15 +128,36 @@ struct resource **resources_sorted(const struct resources *r)
     return list;
 }
 
+static void put_resource(void *to, struct str key, struct str json)
+{
+    resources_put(to, key, json);
+}
+
 void resources_digest(const struct resources *r, struct buf *hex)
 {
-    struct resource **list = resources_sorted(r);
     uint8_t hash[HASH_BYTES] = {0};
+    struct resource **list;
+    struct resources all;
 
-    for (size_t i = 0; i < r->by_key.count; i++)
+    resources_init(&all);
+    resources_copy(&all, r);
+    known_each_resource(r->known, put_resource, &all);
+    list = resources_sorted(&all);
+    for (size_t i = 0; i < all.by_key.count; i++)
         resource_digest(list[i], hash);
     hex_encode(hex, hash, sizeof(hash));
     mem_free(list);
+    resources_done(&all);
+}
+
+static void write_item(void *arg, struct str key, struct str json)
+{
+    struct buf *out = arg;
+
+    buf_adds(out, str_ends(buf_str(out), STR("{")) ? "\n" : ",\n");
+    buf_json(out, key);
+    buf_addc(out, ':');
+    buf_add(out, json);
 }
 
 void resources_write(const struct resources *r, struct str epoch, uint64_t revision,
@@ -139,12 +168,9 @@ void resources_write(const struct resources *r, struct str epoch, uint64_t revis
     buf_adds(out, "{\"epoch\":");
     buf_json(out, epoch);
     buf_printf(out, ",\"revision\":%llu,\"items\":{", (unsigned long long)revision);
-    for (size_t i = 0; i < r->by_key.count; i++) {
-        buf_adds(out, i ? ",\n" : "\n");
-        buf_json(out, resource_key(list[i]));
-        buf_addc(out, ':');
-        buf_add(out, (struct str){list[i]->json, list[i]->n});
-    }
+    for (size_t i = 0; i < r->by_key.count; i++)
+        write_item(out, resource_key(list[i]), (struct str){list[i]->json, list[i]->n});
+    known_each_resource(r->known, write_item, out);
     buf_adds(out, "}}\n");
     mem_free(list);
 }

@@ -7,12 +7,14 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
+#include "mesh/catalog/known.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/common.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/locality.h"
+#include "mesh/snapshot/member_table.h"
 
 /* ---- framing ---- */
 
@@ -61,6 +63,8 @@ void catalog_done(struct catalog *c)
     for (size_t i = 0; i < c->source_count; i++)
         resource_unref(c->sources[i]);
     mem_free(c->sources);
+    known_unref(c->known);
+    part_unref(c->members);
     *c = (struct catalog){0};
 }
 
@@ -71,7 +75,7 @@ struct reading {
     struct arena nodes;
     struct str text;
     struct resource *from;
-    size_t workload_cap, member_cap, gateway_cap;
+    size_t workload_cap, gateway_cap;
 };
 
 #define SERVICE_ROOM 64u /* bytes beside its ports: most have no addresses of their own, and two empty lists */
@@ -176,6 +180,20 @@ static bool fill_service(struct reading *r, struct service *s, struct str key, c
     return true;
 }
 
+bool catalog_read_service(const struct resource *r, struct arena *a, struct service *out)
+{
+    struct reading reading = {.into = a, .text = {r->json, r->n}};
+    struct str key = resource_key(r), kind;
+    struct node *n;
+    struct err ignored; /* catalog_read tells */
+    bool good;
+
+    arena_init(&reading.nodes);
+    good = str_cut(&key, '/', &kind) && json_read(reading.text, &reading.nodes, &n, &ignored) == 0 && fill_service(&reading, out, key, n);
+    arena_done(&reading.nodes);
+    return good;
+}
+
 static void add_service(struct catalog *c, struct service *s)
 {
     c->services[c->service_count++] = s;
@@ -264,22 +282,18 @@ static bool read_endpoints(struct reading *r, struct str service, const struct n
     return read_workloads(r, service, node_get(n, STR("workloads"))) && read_workloads(r, service, node_get(n, STR("named")));
 }
 
-static bool read_members(struct reading *r, const struct node *n)
+static bool read_members(struct catalog *c, const struct node *n)
 {
-    struct catalog *c = r->c;
-
-    c->has_member_addresses = true;
+    if (!c->members)
+        c->members = member_table_new();
     for (const struct node *who = n->first; who; who = who->next) {
-        struct str identity = keep(r, who->key);
-
         for (const struct node *list = who->first; list; list = list->next) {
             for (const struct node *at = list->first; at; at = at->next) {
-                struct member_address m = {.identity = identity, .is_strict = str_eq(list->key, STR("strict"))};
+                struct member_address m = {.identity = who->key, .is_strict = str_eq(list->key, STR("strict"))};
 
                 if (!addr_parse(at->text, &m.at))
                     return false;
-                c->member_addresses = with_room(c->member_addresses, c->member_address_count, &r->member_cap, sizeof(m));
-                c->member_addresses[c->member_address_count++] = m;
+                member_table_add(c->members, &m);
             }
         }
     }
@@ -301,29 +315,29 @@ static void settle_lists(struct catalog *c)
 {
     c->workloads = settle(c, c->workloads, c->workload_count, sizeof(*c->workloads));
     c->gateways = settle(c, c->gateways, c->gateway_count, sizeof(*c->gateways));
-    c->member_addresses = settle(c, c->member_addresses, c->member_address_count, sizeof(*c->member_addresses));
+}
+
+/* Mostly all are packed, and their table is ready. */
+void catalog_settle_members(struct catalog *c)
+{
+    if (c->members) {
+        known_add_members(c->known, c->members);
+        member_table_seal(c->members);
+    } else if (c->known && c->known->members) {
+        c->members = part_ref(c->known->members);
+    }
 }
 
 void catalog_add_members(struct catalog *c, struct str json)
 {
-    struct reading r = {.c = c, .into = &c->arena, .text = arena_str(&c->arena, json)};
-    struct member_address *before = c->member_addresses;
-    size_t count = c->member_address_count;
+    struct arena nodes;
     struct node *n;
     struct err err;
 
-    arena_init(&r.nodes);
-    c->member_addresses = NULL;
-    c->member_address_count = 0;
-    if (json_read(r.text, &r.nodes, &n, &err) == 0) /* catalog_write_members writes JSON */
-        (void)read_members(&r, n);                  /* likewise */
-    r.member_cap = c->member_address_count;
-    for (size_t i = 0; i < count; i++) {
-        c->member_addresses = with_room(c->member_addresses, c->member_address_count, &r.member_cap, sizeof(*before));
-        c->member_addresses[c->member_address_count++] = before[i];
-    }
-    c->member_addresses = settle(c, c->member_addresses, c->member_address_count, sizeof(*before));
-    arena_done(&r.nodes);
+    arena_init(&nodes);
+    if (json_read(json, &nodes, &n, &err) == 0) /* catalog_write_members writes JSON */
+        (void)read_members(c, n);               /* likewise */
+    arena_done(&nodes);
 }
 
 /* Findings outlive the catalog, and may quote what was read. */
@@ -387,7 +401,7 @@ static bool read_as(struct reading *r, struct str kind, struct str name, const s
         return read_endpoints(r, name, n);
     if (str_eq(kind, STR("network")))
         return read_gateways(r, name, n);
-    return !str_eq(kind, STR("members")) || read_members(r, n); /* else a newer server's resource: not ours to judge */
+    return !str_eq(kind, STR("members")) || read_members(r->c, n); /* else a newer server's resource: not ours to judge */
 }
 
 static void read_resource(struct reading *r, struct findings *f)
@@ -433,7 +447,9 @@ int catalog_read(const struct resources *r, struct catalog *c, struct findings *
         read_resource(&reading, f);
     }
     mem_free(list);
+    c->known = known_ref(r->known);
     settle_lists(c);
+    catalog_settle_members(c);
     if (c->trust_domain.n == 0 && f->errors == before)
         findings_add(f, FIND_REQUIRED, SEVERITY_ERROR, "the resource mesh is missing");
     return f->errors == before ? 0 : -1;

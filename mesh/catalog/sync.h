@@ -67,6 +67,7 @@ void sync_frame(struct buf *out, struct str body);
 /* One resource as it is sent: canonical JSON text, never changed, shared by all sets that hold it. */
 struct resource {
     unsigned refs;
+    bool is_unpacked;         /* resources_pack has left it as it is, and need not try again */
     uint8_t hash[HASH_BYTES]; /* of key and text */
     size_t n, key_n;
     struct read_service *service; /* what catalog_read has made of it, so that it does so once; NULL: not yet, or it is another kind */
@@ -84,13 +85,16 @@ void resource_digest(const struct resource *r, uint8_t digest[HASH_BYTES]);
 /* The set of resources that one agent holds (or that the server means it to hold). */
 struct resources {
     struct map by_key; /* key -> struct resource *, a reference each */
+    /* Of an agent: more of them, by resources_pack (known.h). After a change that has to be called before the set is read or copied. */
+    struct known *known;
+    struct map deleted; /* keys that may still have a row there -> non-NULL */
 };
 void resources_init(struct resources *r);
 void resources_done(struct resources *r);
 void resources_put(struct resources *r, struct str key, struct str json); /* copies */
 void resources_add(struct resources *r, struct str key, struct resource *one); /* takes a reference of its own */
 void resources_del(struct resources *r, struct str key);
-void resources_copy(struct resources *to, const struct resources *from);
+void resources_copy(struct resources *to, const struct resources *from); /* `to` has nothing packed */
 void resources_digest(const struct resources *r, struct buf *hex);
 /* {"epoch":..,"revision":..,"items":{key: value}}: the file an agent keeps, and back. */
 void resources_write(const struct resources *r, struct str epoch, uint64_t revision,
@@ -108,6 +112,7 @@ void catalog_write_workloads(struct workload *const *workloads, size_t count, st
 void catalog_write_members(const struct service *s, struct buf *json);
 void catalog_write_gateways(const struct catalog *c, struct str network, struct buf *json);
 void catalog_add_members(struct catalog *c, struct str json); /* what that has written */
+void catalog_settle_members(struct catalog *c);              /* once all were added */
 
 /* Registrations, as sent in hello and register. */
 void sync_write_registration(const struct local_service *s, struct buf *json);

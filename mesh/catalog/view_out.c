@@ -261,6 +261,7 @@ void view_settle_picked(struct catalog *out)
 {
     out->workloads = ARENA_ARRAY(&out->arena, out->workload_count + 1, struct workload *);
     out->workload_count = 0;
+    catalog_settle_members(out);
     qsort(out->services, out->service_count, sizeof(struct service *), by_service_key);
     qsort(out->objects, out->object_count, sizeof(struct object *), by_object_key);
     for (size_t i = 0; i < out->service_count; i++) {

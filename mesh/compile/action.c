@@ -12,7 +12,7 @@ struct str compile_destination(struct compiler *b, struct arena *a, const struct
                                struct str ns, uint16_t used_port, struct str *pending)
 {
     struct str fqdn = model_fqdn(&b->tmp, d->host, ns, b->c->domain);
-    const struct service *s = map_get(&b->by_fqdn, fqdn);
+    const struct service *s = compile_service_at(b, fqdn);
     uint16_t port = (uint16_t)d->port.number;
 
     if (port == 0)

@@ -97,7 +97,7 @@ static void to_service(struct compiler *b, struct listener *l, const struct loca
     }
     if (!port)
         return;
-    l->protocol = compile_protocol_of(common_protocol_at(port->protocol, port->number));
+    l->protocol = app_protocol_of(common_protocol_at(port->protocol, port->number));
     compile_version(l, port->protocol);
     l->service = arena_str(&l->part.arena, s->key);
     l->is_pending = !compile_is_subscribed(b, s);
@@ -138,7 +138,7 @@ static void vhost_with_port(struct compiler *b, const struct service *s, const s
 
 static bool is_http_port(const struct compiler *b, const struct scope_entry *e, const struct service *s, const struct service_port *port)
 {
-    return compile_protocol_of(common_protocol_at(port->protocol, port->number)) != APP_TCP && (e || scope_sees_port(&b->scope, s, port->number));
+    return app_protocol_of(common_protocol_at(port->protocol, port->number)) != APP_TCP && (e || scope_sees_port(&b->scope, s, port->number));
 }
 
 static void vhosts_of(struct compiler *b, const struct scope_entry *e, const struct service *s, struct table *t)

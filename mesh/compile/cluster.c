@@ -284,7 +284,7 @@ static void service_cluster(struct compiler *b, const struct member *m,
         compile_new_cluster(b, name, s->is_original_dst || s->is_named ? CLUSTER_ORIGINAL_DST : CLUSTER_ENDPOINTS);
     struct blocks blocks = {0};
 
-    c->protocol = compile_protocol_of(port->protocol);
+    c->protocol = app_protocol_of(port->protocol);
     c->http = compile_http_of(port->protocol);
     if (b->mesh && !b->mesh->auto_mtls)
         c->tls = CLUSTER_TLS_OFF; /* but where a rule asks for it */
@@ -400,7 +400,7 @@ void compile_inbound_cluster(struct compiler *b, const struct inbound *in, struc
     struct cluster *c = compile_new_cluster(b, name, CLUSTER_LOCAL);
 
     c->tls = CLUSTER_TLS_OFF;
-    c->protocol = compile_protocol_of(in->protocol);
+    c->protocol = app_protocol_of(in->protocol);
     c->http = compile_http_of(in->protocol);
     c->local = in->app;
     c->local_socket = arena_str(&c->part.arena, in->app_socket);

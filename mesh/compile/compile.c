@@ -1,12 +1,8 @@
 /* Istio's meaning of rules, applied once and for all: what is left for the proxy is tables and
- * names. In order of this file: the caller, services and precedence of documents (docs/istio/precedence.md), names, the whole. The
+ * names. In order of this file: the caller, precedence of documents (docs/istio/precedence.md), names, the whole. The
  * other files of this folder make the parts.
  *
- * Services: one host name is one service for this agent; where several namespaces define it, that
- * of the caller wins, then the oldest that it may see. All others of that name do not exist here, neither as
- * listener nor as name. The caller, whose namespace and labels select rules, is that of
- * model_caller; its Sidecar bounds what it sees (scope.h), and what only rules send to is a cluster
- * without listener or name. */
+ * The caller, whose namespace and labels select rules, is that of model_caller. */
 #include "mesh/compile/compile.h"
 
 #include <stdlib.h>
@@ -63,28 +59,11 @@ bool compile_is_subscribed(const struct compiler *b, const struct service *s)
     return map_get(&b->c->subscribed, s->key) && !map_get(&b->awaited, s->key);
 }
 
-bool compile_is_grpc_web(struct str word)
-{
-    return str_eq_nocase(word, STR("GRPC-WEB"));
-}
-
-bool compile_is_http2(struct str word)
-{
-    return str_eq_nocase(word, STR("HTTP2")) || str_eq_nocase(word, STR("GRPC")) || compile_is_grpc_web(word);
-}
-
-enum app_protocol compile_protocol_of(struct str word)
-{
-    if (word.n == 0)
-        return APP_SNIFF;
-    return str_eq_nocase(word, STR("HTTP")) || str_eq_nocase(word, STR("HTTP_PROXY")) || compile_is_http2(word) ? APP_HTTP : APP_TCP;
-}
-
 enum cluster_http compile_http_of(struct str word)
 {
     if (word.n == 0)
         return CLUSTER_HTTP_SAME;
-    return compile_is_http2(word) ? CLUSTER_HTTP2 : CLUSTER_HTTP1;
+    return app_is_http2(word) ? CLUSTER_HTTP2 : CLUSTER_HTTP1;
 }
 
 /* Labels that name a workload in metrics; Istio's documentation calls them those of the canonical service. */
@@ -113,7 +92,7 @@ void compile_who_is(struct arena *a, const struct labels *l, struct str workload
     out->network = network.n ? arena_str(a, network) : STR_NONE;
 }
 
-/* ---- the services and rules that count ---- */
+/* ---- the caller and the rules that count ---- */
 
 static void find_caller(struct compiler *b)
 {
@@ -151,86 +130,6 @@ int compile_visibility(const struct compiler *b, const struct object *o, struct 
     if (str_eq(o->meta.ns, ns) && (compile_has_export(e.to, e.count, STR(".")) || names_it))
         return e.count == 1 ? 0 : 1;
     return names_it ? 1 : -1;
-}
-
-/* The oldest first; what the mesh runs itself is older than every ServiceEntry. */
-static int compare_services(const void *x, const void *y)
-{
-    const struct service *const *a = x, *const *b = y;
-
-    if ((*a)->since_s != (*b)->since_s)
-        return (*a)->since_s < (*b)->since_s ? -1 : 1;
-    return str_cmp((*a)->key, (*b)->key);
-}
-
-/* Is it exported to the caller, or to a gateway of this host? The server sends what any service of
- * the host may see, which can be more. */
-static bool is_visible(const struct compiler *b, const struct service *s)
-{
-    if (service_is_exported(s, b->ns))
-        return true;
-    for (size_t i = 0; i < b->self->service_count; i++) {
-        const struct local_service *own = &b->self->services[i];
-
-        if (own->is_gateway && service_is_exported(s, own->ns))
-            return true;
-    }
-    return false;
-}
-
-static void add_service(struct compiler *b, struct service *s)
-{
-    struct str fqdn = arena_lower(&b->tmp, s->fqdn);
-
-    if (map_get(&b->by_fqdn, fqdn))
-        return;
-    map_put(&b->by_fqdn, fqdn, s);
-    b->services[b->service_count++] = s;
-    if (!map_get(&b->mesh_names, s->name))
-        map_put(&b->mesh_names, s->name, s);
-}
-
-static void add_services(struct compiler *b, struct service *const *list, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (str_eq(list[i]->ns, b->ns))
-            add_service(b, list[i]);
-    }
-    for (size_t i = 0; i < count; i++)
-        add_service(b, list[i]);
-}
-
-/* The catalog has them by key, and most are of one age. */
-static void sort_services(struct service **list, size_t count)
-{
-    size_t i = 1;
-
-    while (i < count && compare_services(&list[i - 1], &list[i]) < 0)
-        i++;
-    if (i < count)
-        qsort(list, count, sizeof(struct service *), compare_services);
-}
-
-static void find_services(struct compiler *b)
-{
-    size_t n = b->c->service_count, seen = 0, others = 0;
-    struct service **sorted = ARENA_ARRAY(&b->tmp, n + 1, struct service *);
-    struct service **rest = ARENA_ARRAY(&b->tmp, n + 1, struct service *);
-
-    b->services = ARENA_ARRAY(&b->tmp, n + 1, struct service *);
-    for (size_t i = 0; i < n; i++) {
-        if (!is_visible(b, b->c->services[i]))
-            continue;
-        if (scope_sees(&b->scope, b->c->services[i]))
-            sorted[seen++] = b->c->services[i];
-        else
-            rest[others++] = b->c->services[i];
-    }
-    sort_services(sorted, seen);
-    sort_services(rest, others);
-    add_services(b, sorted, seen);
-    b->seen_count = b->service_count;
-    add_services(b, rest, others);
 }
 
 static int compare_rules(const void *x, const void *y)
@@ -437,6 +336,7 @@ void compile_begin(struct compiler *b, const struct catalog *c, const struct sel
     map_init(&b->by_fqdn);
     map_init(&b->mesh_names);
     map_init(&b->contested);
+    map_init(&b->unpacked);
     map_init(&b->exact_rules);
     map_init(&b->wild_rules);
     map_init(&b->policies_by_host);
@@ -447,8 +347,7 @@ void compile_begin(struct compiler *b, const struct catalog *c, const struct sel
     b->mesh = catalog_mesh_config(c);
     find_awaited(b);
     find_caller(b);
-    find_services(b);
-    compile_find_contested(b);
+    compile_find_services(b);
 }
 
 /* `otherwise`: where the document leaves it to us. */
@@ -471,6 +370,7 @@ void compile_end(struct compiler *b)
     map_done(&b->by_fqdn);
     map_done(&b->mesh_names);
     map_done(&b->contested);
+    map_done(&b->unpacked);
     map_done(&b->exact_rules);
     map_done(&b->wild_rules);
     map_done(&b->policies_by_host);

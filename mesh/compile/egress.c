@@ -57,7 +57,7 @@ static void add_http(const struct opening *o, struct listener *l)
         const struct service_port *port = numbered(s, o->port);
 
         if (port && scope_entry_sees(o->entry, s) && !s->is_original_dst &&
-            compile_protocol_of(common_protocol_at(port->protocol, port->number)) != APP_TCP)
+            app_protocol_of(common_protocol_at(port->protocol, port->number)) != APP_TCP)
             compile_service_vhost(b, s, port, t, port->number);
     }
     if (scope_is_proxy(o->entry))
@@ -106,7 +106,7 @@ static enum app_protocol protocol_of(const struct opening *o)
 {
     const struct sidecar_port *p = o->entry->egress->port;
 
-    return compile_protocol_of(common_protocol_at(p ? p->protocol : STR_NONE, o->port));
+    return app_protocol_of(common_protocol_at(p ? p->protocol : STR_NONE, o->port));
 }
 
 static void open_address(const struct opening *o)

@@ -49,7 +49,7 @@ static enum gate_kind kind_of(const struct gate_server *g)
 {
     if (is_https(g) || str_eq(g->server->port.protocol, STR("TLS")))
         return GATE_TLS;
-    return compile_protocol_of(g->server->port.protocol) == APP_HTTP ? GATE_HTTP : GATE_TCP;
+    return app_protocol_of(g->server->port.protocol) == APP_HTTP ? GATE_HTTP : GATE_TCP;
 }
 
 static bool gate_address(const struct gateway_server *s, struct addr *out, struct str *socket)

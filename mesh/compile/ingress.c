@@ -190,7 +190,7 @@ static void take_offered(struct inbound_builder *t, const struct offer *offer, c
                           .pool = t->spec ? t->spec->inbound_connection_pool : NULL,
                           .offer = offer,
                           .offered_port = p->number,
-                          .offered = map_get(&t->b->c->by_service, model_service_key(&t->b->tmp, s->ns, offer->hosts[0]))};
+                          .offered = compile_service_in(t->b, s->ns, offer->hosts[0])};
 
     if (target == s->port || target == SSH_PORT || (t->spec && lists_port(t->spec, target)) || is_anothers(t, target))
         return;

@@ -30,8 +30,8 @@ struct listener *compile_new_listener(struct str name, enum listener_kind kind,
 
 void compile_version(struct listener *l, struct str word)
 {
-    l->is_http2 |= compile_is_http2(word);
-    l->is_grpc_web |= compile_is_grpc_web(word);
+    l->is_http2 |= app_is_http2(word);
+    l->is_grpc_web |= app_is_grpc_web(word);
 }
 
 void compile_listener_who(struct listener *l, const struct workload_labels *who)
@@ -99,7 +99,7 @@ static void outbound_listener(struct compiler *b, const struct service *s,
             take_service(b, first, s, port);
         return;
     }
-    l = compile_new_listener(name, LISTENER_OUTBOUND, compile_protocol_of(port->protocol), &at);
+    l = compile_new_listener(name, LISTENER_OUTBOUND, app_protocol_of(port->protocol), &at);
     map_put(&b->listeners, name, b);
     map_put(&b->outbound, name, l);
     l->block_bits = bits;
@@ -138,7 +138,7 @@ static void outbound_port(struct compiler *b, const struct service *s, const str
 
     if (!scope_sees_port(&b->scope, s, of->number))
         return;
-    if (compile_protocol_of(port->protocol) != APP_TCP) {
+    if (app_protocol_of(port->protocol) != APP_TCP) {
         t = compile_table_for(b, arena_printf(&b->tmp, "%u", number));
         t->made->port = number;
         compile_service_vhost(b, s, port, t, number);
@@ -171,7 +171,7 @@ static void outbound_alias(struct compiler *b, const struct service *s)
         (!s->vip4.family && !s->vip6.family && (s->is_external || s->address_count == 0)))
         return;
     for (size_t i = 0; i < s->port_count; i++) {
-        if (compile_protocol_of(s->ports[i].protocol) == APP_HTTP &&
+        if (app_protocol_of(s->ports[i].protocol) == APP_HTTP &&
             scope_sees_port(&b->scope, s, s->ports[i].number)) {
             outbound_port(b, s, &s->ports[i], 80);
             return;
@@ -262,7 +262,7 @@ const char *compile_inbound_port(struct compiler *b, const struct inbound *in)
 
     if (map_get(&b->listeners, name))
         return "another service of this host has the port already";
-    l = compile_new_listener(name, LISTENER_INBOUND, compile_protocol_of(protocol), &at);
+    l = compile_new_listener(name, LISTENER_INBOUND, app_protocol_of(protocol), &at);
     why = in->tls ? compile_tls_end(b, &l->part.arena, in->tls, in->service->ns, l->protocol == APP_HTTP, &l->tls) : NULL;
     if (why) {
         part_unref(l);

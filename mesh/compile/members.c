@@ -3,29 +3,20 @@
  * called host detects the protocol.
  *
  * One listener and one cluster serve all addresses, so that hosts can come and go without a new snapshot. */
-#include <stdlib.h>
-#include <string.h>
-
 #include "mesh/compile/endpoints.h"
 #include "mesh/compile/parts.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/snapshot/member_table.h"
 
-static int by_address(const void *a, const void *b)
+static void add_own_address(struct endpoint_set *set, struct addr at)
 {
-    const struct endpoint *x = a, *y = b;
-
-    return addr_order(&x->addr, &y->addr);
-}
-
-static bool is_own_address(const struct self *self, const struct addr *at)
-{
-    bool is = addr_same_ip(at, &self->address);
-
-    for (size_t i = 0; i < self->address_count && !is; i++)
-        is = addr_same_ip(at, &self->addresses[i]);
-    for (size_t i = 0; i < self->service_count && !is; i++)
-        is = addr_same_ip(at, &self->services[i].listen);
-    return is;
+    at.port = 0;
+    for (size_t i = 0; i < set->own_address_count; i++) {
+        if (addr_same_ip(&set->own_addresses[i], &at))
+            return;
+    }
+    if (at.family)
+        set->own_addresses[set->own_address_count++] = at;
 }
 
 static bool is_own_identity(const struct self *self, struct str identity)
@@ -37,43 +28,36 @@ static bool is_own_identity(const struct self *self, struct str identity)
     return is;
 }
 
+/* Hosts may have the same address on networks of their own, and several services one port. */
+static void add_own_endpoints(struct endpoint_set *set, const struct self *self, const struct addr *ip, size_t *cap)
+{
+    for (size_t i = member_table_seek(set->members, ip); i < member_table_count(set->members); i++) {
+        struct member_address m = member_table_at(set->members, i);
+
+        if (!addr_same_ip(&m.at, ip))
+            return;
+        if (!is_own_identity(self, m.identity) || (set->count > 0 && addr_eq(&set->endpoints[set->count - 1].addr, &m.at)))
+            continue;
+        set->endpoints = compile_room(&set->part.arena, set->endpoints, set->count, cap, sizeof(struct endpoint));
+        set->endpoints[set->count] = member_endpoint(&m);
+        set->endpoints[set->count++].is_local = true;
+    }
+}
+
 struct endpoint_set *compile_member_endpoints(const struct catalog *c, const struct self *self)
 {
-    struct endpoint_set *set = part_new(sizeof(struct endpoint_set));
-    struct arena *a = &set->part.arena;
-    struct str unknown = STR("unknown"), identity = STR_NONE;
-    struct endpoint *e;
-    size_t count = 0;
+    struct endpoint_set *set = endpoint_set_of_members(c->members);
+    size_t cap = 0;
 
     set->cluster = STR(MEMBERS_CLUSTER);
-    set->endpoints = e = ARENA_ARRAY(a, c->member_address_count + 1, struct endpoint);
-    for (size_t i = 0; i < c->member_address_count; i++) {
-        const struct member_address *m = &c->member_addresses[i];
-        bool is_local = is_own_address(self, &m->at);
-
-        if (is_local && !is_own_identity(self, m->identity)) /* hosts may have the same address on networks of their own */
-            continue;
-        if (!str_eq(identity, m->identity)) /* those of one service stand together */
-            identity = arena_str(a, m->identity);
-        e[count++] = (struct endpoint){.addr = m->at,
-                                 .is_mesh = true,
-                                 .is_local = is_local,
-                                 .takes_plaintext = !m->is_strict,
-                                 .weight = 1,
-                                 .identity = identity,
-                                 .workload = unknown,
-                                 .workload_ns = unknown,
-                                 .app = unknown,
-                                 .version = unknown,
-                                 .canonical_service = unknown,
-                                 .canonical_revision = STR("latest"),
-                                 .host = unknown};
-    }
-    qsort(e, count, sizeof(*e), by_address);
-    for (size_t i = 0; i < count; i++) { /* several services may have one port */
-        if (set->count == 0 || !addr_eq(&e[set->count - 1].addr, &e[i].addr))
-            e[set->count++] = e[i];
-    }
+    set->own_addresses = ARENA_ARRAY(&set->part.arena, 1 + self->address_count + self->service_count, struct addr);
+    add_own_address(set, self->address);
+    for (size_t i = 0; i < self->address_count; i++)
+        add_own_address(set, self->addresses[i]);
+    for (size_t i = 0; i < self->service_count; i++)
+        add_own_address(set, self->services[i].listen);
+    for (size_t i = 0; i < set->own_address_count; i++)
+        add_own_endpoints(set, self, &set->own_addresses[i], &cap);
     return set;
 }
 
@@ -83,7 +67,7 @@ void compile_members(struct compiler *b)
     struct tcp_filling t = {.b = b};
     struct cluster *c;
 
-    if (!b->c->has_member_addresses || (b->mesh && !b->mesh->auto_mtls))
+    if (!b->c->members || (b->mesh && !b->mesh->auto_mtls))
         return;
     t.listener = compile_new_listener(STR("members"), LISTENER_OUTBOUND, APP_TCP, &nowhere);
     t.listener->identity = arena_str(&t.listener->part.arena, b->identity);

@@ -7,6 +7,7 @@
 #include "mesh/base/map.h"
 #include "mesh/compile/compile.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/snapshot/member_table.h"
 
 /* One look at the catalog after the other, each by the eyes of other callers. */
 struct looks {
@@ -106,6 +107,8 @@ static void tell_names(const struct catalog *c, const struct self *self, bool ha
 
     looks_begin(&n.looks, c, self);
     do {
+        if (!has_directory || n.looks.has_more)
+            compile_unpack_services(b);
         for (size_t i = 0; i < b->seen_count; i++) {
             const struct service *s = b->services[i];
             bool is_there = has_directory && !b->as && compile_in_directory(b, s);
@@ -163,6 +166,9 @@ void compile_addresses(const struct catalog *c, const struct self *self, compile
                 tell_service(&l.b, l.b.services[i], fn, arg);
         }
     } while (looks_next(&l));
-    for (size_t i = 0; has_members && i < c->member_address_count; i++)
-        tell_address(fn, arg, &c->member_addresses[i].at, c->member_addresses[i].at.port);
+    for (size_t i = 0; has_members && i < member_table_count(c->members); i++) {
+        struct addr at = member_table_at(c->members, i).at;
+
+        tell_address(fn, arg, &at, at.port);
+    }
 }

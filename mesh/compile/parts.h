@@ -112,6 +112,8 @@ struct compiler {
     struct map by_fqdn;    /* -> struct service * */
     struct map mesh_names; /* "reviews" -> the service that is reviews.mesh */
     struct map contested;  /* keys of services with a name that another one has too -> non-NULL */
+    const struct known *packed; /* more that callers see, which are only in the directory; NULL: there are none */
+    struct map unpacked;        /* first labels of those among them that are in `services` -> non-NULL */
     /* rules, best first */
     struct rules *rules;
     size_t rules_count;
@@ -139,7 +141,7 @@ struct compiler {
     struct map awaited;   /* services of which no endpoint is known before a nameserver has answered -> non-NULL */
 };
 
-/* ---- compile.c: small helpers, the caller, services and rules ---- */
+/* ---- compile.c: small helpers, the caller and rules ---- */
 
 /* The caller and the services that it sees; see compiler.as. */
 void compile_begin(struct compiler *b, const struct catalog *c, const struct self *self, const struct local_service *as,
@@ -154,9 +156,6 @@ void *compile_room(struct arena *a, void *array, size_t count, size_t *cap, size
 int64_t compile_ms_or(int64_t ns, int64_t unset_ms);
 
 bool compile_is_subscribed(const struct compiler *b, const struct service *s); /* and has what it takes to call it */
-enum app_protocol compile_protocol_of(struct str word);
-bool compile_is_http2(struct str word); /* HTTP2, GRPC, GRPC-WEB */
-bool compile_is_grpc_web(struct str word);
 void compile_version(struct listener *l, struct str word); /* what the listener has to know of its port's protocol */
 enum cluster_http compile_http_of(struct str word);
 void compile_who_is(struct arena *a, const struct labels *l, struct str workload, struct str ns,
@@ -174,6 +173,14 @@ typedef void compile_form_fn(void *arg, struct str form);
 
 void for_each_hostname(struct compiler *b, const struct service *s, compile_form_fn *fn, void *arg);
 size_t compile_service_addresses(struct compiler *b, const struct service *s, struct addr **out);
+
+/* ---- services.c: which services exist for the caller ---- */
+
+void compile_find_services(struct compiler *b);
+void compile_unpack_services(struct compiler *b); /* all are in compiler.services afterwards */
+const struct service *compile_service_at(struct compiler *b, struct str fqdn); /* in lower case; NULL: there is none */
+const struct service *compile_service_in(struct compiler *b, struct str ns, struct str fqdn); /* also one that does not exist for it */
+bool compile_sees_below(const struct compiler *b, struct str wildcard); /* any service */
 
 /* ---- directory.c: services that need no more than their names and virtual addresses ---- */
 
@@ -245,7 +252,6 @@ bool compile_add_tls_routes(struct tcp_filling *t, const struct rules *rules, co
 void compile_add_plain_tcp_route(struct tcp_filling *t, struct str name, struct str cluster);
 void compile_tcp_end(struct tcp_filling *t);
 void compile_keep_tcp_routes(struct tcp_filling *t); /* those that the listener has, but for the last one, which is for all other names */
-bool compile_is_tls(struct str protocol);
 /* Do several services have the listener, each those connections that ask for its name? */
 bool compile_shares_by_name(const struct listener *l, const struct service_port *port);
 /* Adds to what the listener has of other services, if any. */
@@ -363,6 +369,7 @@ void compile_unknown_tcp(struct tcp_filling *t);                 /* the last rou
 void compile_unknown(struct compiler *b);
 /* The service is found at any address with that port, by Host or server name, where connections to unknown ones come here. */
 void compile_known_by_name(struct compiler *b, const struct service *s, const struct service_port *port, uint16_t number);
+bool compile_takes_unknown(const struct compiler *b); /* calls to any address come here */
 void compile_unused_by_name(struct compiler *b, const struct service *s); /* the same, where it has no listeners */
 
 /* ---- members.c: calls to other hosts of the mesh by their own addresses ---- */

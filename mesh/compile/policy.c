@@ -184,7 +184,7 @@ void merge_traffic_policy(const struct traffic_policy *p, uint16_t port, struct 
 
 static const struct connection_pool *pool_of(struct compiler *b, struct str ns, struct str fqdn, uint16_t port)
 {
-    const struct service *s = map_get(&b->c->by_service, model_service_key(&b->tmp, ns, fqdn));
+    const struct service *s = compile_service_in(b, ns, fqdn);
     struct blocks blocks = {0};
     struct policy policy;
 

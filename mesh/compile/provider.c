@@ -20,7 +20,7 @@ const struct service *compile_provider_service(struct compiler *b, struct str na
     struct str ns = b->c->root_namespace;
 
     (void)str_cut(&name, '/', &ns); /* NAMESPACE/HOST, or HOST alone */
-    return map_get(&b->by_fqdn, model_fqdn(&b->tmp, name, ns, b->c->domain));
+    return compile_service_at(b, model_fqdn(&b->tmp, name, ns, b->c->domain));
 }
 
 static void fill_headers(struct arena *a, const struct collector_header *from, size_t count, struct export_target *to)

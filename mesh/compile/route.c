@@ -403,14 +403,9 @@ void compile_tcp_end(struct tcp_filling *t)
     l->tcp_count = t->count;
 }
 
-bool compile_is_tls(struct str protocol)
-{
-    return str_eq_nocase(protocol, STR("TLS")) || str_eq_nocase(protocol, STR("HTTPS"));
-}
-
 bool compile_shares_by_name(const struct listener *l, const struct service_port *port)
 {
-    return !l->is_bound && (l->block_bits || addr_is_any(&l->at)) && compile_is_tls(port->protocol);
+    return !l->is_bound && (l->block_bits || addr_is_any(&l->at)) && app_is_tls(port->protocol);
 }
 
 void compile_keep_tcp_routes(struct tcp_filling *t)
@@ -450,7 +445,7 @@ void compile_service_tcp(struct compiler *b, struct listener *l, const struct se
     struct route_scope place = compile_mesh_place(b, port->number);
 
     compile_keep_tcp_routes(&t);
-    if (rules && compile_is_tls(port->protocol))
+    if (rules && app_is_tls(port->protocol))
         t.is_closed = compile_add_tls_routes(&t, rules, &place);
     else if (rules)
         compile_add_tcp_routes(&t, rules, &place);

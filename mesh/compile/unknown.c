@@ -114,7 +114,7 @@ void compile_unknown_tcp(struct tcp_filling *t)
 /* ---- listeners ---- */
 
 /* Do such connections come here? */
-static bool are_taken(const struct compiler *b)
+bool compile_takes_unknown(const struct compiler *b)
 {
     struct outbound_rule r = own_rule(b);
 
@@ -123,7 +123,7 @@ static bool are_taken(const struct compiler *b)
 
 static struct listener *new_listener(struct compiler *b, struct str name, struct str table, const struct addr *at)
 {
-    enum app_protocol protocol = compile_protocol_of(common_protocol_at(STR_NONE, at->port));
+    enum app_protocol protocol = app_protocol_of(common_protocol_at(STR_NONE, at->port));
     struct listener *l = compile_new_listener(name, LISTENER_OUTBOUND, protocol, at);
     struct table *t = compile_table_for(b, table);
     struct tcp_filling tcp = {.b = b, .listener = l};
@@ -165,10 +165,10 @@ static bool goes_by_name(const struct listener *l)
 
 void compile_known_by_name(struct compiler *b, const struct service *s, const struct service_port *port, uint16_t number)
 {
-    bool is_http = compile_protocol_of(port->protocol) != APP_TCP;
+    bool is_http = app_protocol_of(port->protocol) != APP_TCP;
     struct listener *l;
 
-    if (!are_taken(b) || s->is_original_dst || (!is_http && !compile_is_tls(port->protocol)))
+    if (!compile_takes_unknown(b) || s->is_original_dst || (!is_http && !app_is_tls(port->protocol)))
         return;
     l = listener_of_port(b, number); /* with the table of that port, where requests find their services */
     if (!is_http && goes_by_name(l) && compile_is_subscribed(b, s))
@@ -177,7 +177,7 @@ void compile_known_by_name(struct compiler *b, const struct service *s, const st
 
 void compile_unused_by_name(struct compiler *b, const struct service *s)
 {
-    for (size_t i = 0; i < s->port_count && are_taken(b); i++) {
+    for (size_t i = 0; i < s->port_count && compile_takes_unknown(b); i++) {
         struct service_port port = s->ports[i];
 
         port.protocol = common_protocol_at(port.protocol, port.number);
@@ -227,7 +227,7 @@ static void add_pending_names(struct compiler *b)
         for (size_t k = 0; k < s->port_count && is_wanted; k++) {
             struct tcp_filling *t = NULL;
 
-            if (compile_is_tls(s->ports[k].protocol) && scope_sees_port(&b->scope, s, s->ports[k].number))
+            if (app_is_tls(s->ports[k].protocol) && scope_sees_port(&b->scope, s, s->ports[k].number))
                 t = filling_of_port(b, &fillings, s->ports[k].number);
             if (t)
                 add_pending_name(t, s);
@@ -249,7 +249,7 @@ static void check_proxy(struct compiler *b)
     struct str fqdn = r.proxy ? model_fqdn(&b->tmp, r.proxy->host, r.from->meta.ns, b->c->domain) : STR_NONE;
     struct finding *f;
 
-    if (!r.proxy || map_get(&b->by_fqdn, fqdn))
+    if (!r.proxy || compile_service_at(b, fqdn))
         return;
     f = findings_add(b->f, FIND_REFERENCE, SEVERITY_WARNING, "the egress proxy %.*s is no service that this host sees: calls to destinations without an entry fail",
                      STR_ARG(fqdn));
@@ -270,7 +270,7 @@ void compile_unknown(struct compiler *b)
         compile_name_service(c, STR("unknown"), STR("BlackHoleCluster"), STR("unknown"));
         snapshot_add_cluster(b->out, c);
     }
-    if (!are_taken(b))
+    if (!compile_takes_unknown(b))
         return;
     check_proxy(b);
     add_pending_names(b);

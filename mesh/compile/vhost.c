@@ -161,17 +161,14 @@ void compile_service_vhost(struct compiler *b, const struct service *s,
     compile_vhost_end(&v, t);
 }
 
-static bool has_service(const struct compiler *b, struct str host)
+static bool has_service(struct compiler *b, struct str host)
 {
-    const struct service *exact = str_has(host, '*') ? NULL : map_get(&b->by_fqdn, host);
+    const struct service *exact;
 
-    if (!str_has(host, '*'))
-        return exact && scope_sees(&b->scope, exact);
-    for (size_t i = 0; i < b->seen_count; i++) {
-        if (match_host(host, b->services[i]->fqdn))
-            return true;
-    }
-    return false;
+    if (str_has(host, '*'))
+        return compile_sees_below(b, host);
+    exact = compile_service_at(b, host);
+    return exact && scope_sees(&b->scope, exact);
 }
 
 static void add_unregistered(struct compiler *b, struct table *t, const struct map *rules)

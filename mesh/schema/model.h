@@ -65,13 +65,6 @@ struct service {
     struct str members;        /* the resource "members/KEY" (sync.h); by catalog_build, else empty */
 };
 
-/* Where a workload takes mutual TLS, so that calls to that very address get it as well. */
-struct member_address {
-    struct addr at;
-    struct str identity; /* SPIFFE URI */
-    bool is_strict;      /* nothing else is taken there */
-};
-
 /* Where other networks come in: a server of AUTO_PASSTHROUGH. */
 struct network_gateway {
     struct str network;
@@ -199,6 +192,8 @@ struct caller {
     bool has_others; /* services of the host have callers of their own, each with its own Sidecar */
 };
 
+struct known;
+struct member_table;
 struct resource;
 
 struct catalog {
@@ -214,9 +209,8 @@ struct catalog {
     size_t service_count;
     struct workload **workloads;
     size_t workload_count;
-    struct member_address *member_addresses;
-    size_t member_address_count;
-    bool has_member_addresses; /* the server tells them; one of the first release does not */
+    struct known *known; /* more services, of an agent: mesh/catalog/known.h. Referenced, or NULL */
+    struct member_table *members; /* referenced; NULL: the server tells none, as one of the first release */
     struct object **objects; /* VirtualService, DestinationRule, Gateway, PeerAuthentication that
                                 this agent may see */
     size_t object_count;

@@ -4,13 +4,14 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/kinds/common.h"
 #include "mesh/schema/model.h"
 
 #define NAME_MAX_BYTES 255u /* of DNS */
 
 enum { EXTERNAL = 1, AWAITED = 2, HAS_FORMS = 4, SHORT_NAME = 8, HAS_IP4 = 16, HAS_IP6 = 32 };
 
-#define HTTP_PORT 0x10000u
+#define HTTP_PORT 0x10000u /* requests, or TLS, with its host name may come to this port of any service */
 
 /* Its key, "NAMESPACE/FQDN", stands at `text`. */
 struct row {
@@ -34,6 +35,8 @@ struct directory {
     struct buf text;
     size_t count, cap, port_count, port_cap;
     struct slots by_name, by_short_name, by_address;
+    struct directory *rest; /* referenced, or NULL */
+    struct map hidden;      /* first labels of rows of that -> non-NULL */
 };
 
 static void free_directory(struct part *p)
@@ -46,6 +49,8 @@ static void free_directory(struct part *p)
     mem_free(d->by_name.at);
     mem_free(d->by_short_name.at);
     mem_free(d->by_address.at);
+    part_unref(d->rest);
+    map_done(&d->hidden);
 }
 
 struct directory *directory_new(struct str domain, struct str ns)
@@ -60,6 +65,21 @@ struct directory *directory_new(struct str domain, struct str ns)
 }
 
 /* ---- filling ---- */
+
+static bool has_capitals(struct str s)
+{
+    bool has = false;
+
+    for (size_t i = 0; i < s.n && !has; i++)
+        has = s.p[i] >= 'A' && s.p[i] <= 'Z';
+    return has;
+}
+
+bool directory_takes(const struct service *s)
+{
+    return (s->vip4.family || s->vip6.family) && s->address_count + s->block_count == 0 && !s->is_original_dst && !s->is_named &&
+           !str_has(s->fqdn, '*') && !has_capitals(s->key) && !has_capitals(s->name) && s->key.n <= UINT16_MAX;
+}
 
 static void *with_room(void *array, size_t count, size_t more, size_t *cap, size_t size)
 {
@@ -91,13 +111,39 @@ static uint8_t flags_of(const struct directory *d, const struct service *s, bool
                      (forms && has_short_name ? SHORT_NAME : 0) | (s->vip4.family ? HAS_IP4 : 0) | (s->vip6.family ? HAS_IP6 : 0));
 }
 
-void directory_add(struct directory *d, const struct service *s, const struct directory_port *ports, size_t port_count, bool is_awaited,
-                   bool has_short_name)
+/* As outbound listeners are made: each port, and 80 where the first port of HTTP answers too. */
+static void add_ports(struct directory *d, const struct service *s)
+{
+    bool has_http = false, has_80 = false;
+
+    d->ports = with_room(d->ports, d->port_count, s->port_count + 1, &d->port_cap, sizeof(*d->ports));
+    for (size_t i = 0; i < s->port_count; i++) {
+        const struct service_port *p = &s->ports[i];
+        bool has_names = app_protocol_of(common_protocol_at(p->protocol, p->number)) != APP_TCP || app_is_tls(p->protocol);
+
+        d->ports[d->port_count++] = p->number | (has_names ? HTTP_PORT : 0);
+        has_http = has_http || app_protocol_of(p->protocol) == APP_HTTP;
+        has_80 = has_80 || p->number == 80;
+    }
+    if (has_http && !has_80)
+        d->ports[d->port_count++] = 80 | HTTP_PORT;
+}
+
+void directory_set_rest(struct directory *d, struct directory *rest)
+{
+    d->rest = part_ref(rest);
+}
+
+void directory_hide(struct directory *d, struct str label)
+{
+    map_put(&d->hidden, label, d);
+}
+
+void directory_add(struct directory *d, const struct service *s, bool is_awaited, bool has_short_name)
 {
     struct row *r;
 
     d->rows = with_room(d->rows, d->count, 1, &d->cap, sizeof(*d->rows));
-    d->ports = with_room(d->ports, d->port_count, port_count, &d->port_cap, sizeof(*d->ports));
     r = &d->rows[d->count++];
     memset(r, 0, sizeof(*r)); /* they are compared as bytes */
     r->text = (uint32_t)d->text.n;
@@ -105,9 +151,8 @@ void directory_add(struct directory *d, const struct service *s, const struct di
     r->key_bytes = (uint16_t)s->key.n;
     buf_add(&d->text, s->key);
     r->ports = (uint32_t)d->port_count;
-    r->port_count = (uint16_t)port_count;
-    for (size_t i = 0; i < port_count; i++)
-        d->ports[d->port_count++] = ports[i].number | (ports[i].has_http ? HTTP_PORT : 0);
+    add_ports(d, s);
+    r->port_count = (uint16_t)(d->port_count - r->ports);
     r->flags = flags_of(d, s, is_awaited, has_short_name);
     if (r->flags & HAS_IP4)
         memcpy(r->ip4, s->vip4.ip, sizeof(r->ip4));
@@ -217,41 +262,65 @@ static const struct row *find_short(const struct directory *d, struct str name)
     return r;
 }
 
-/* NAME of the callers' namespace, NAME.NS, NAME.NS.svc, NAME.NS.mesh */
-static const struct row *find_form(const struct directory *d, struct str form)
+static const struct row *find_service(const struct directory *d, struct str name, struct str ns)
 {
-    struct str rest = form, name = form, ns = d->ns;
     char text[NAME_MAX_BYTES + 1];
+    int n = snprintf(text, sizeof(text), "%.*s.%.*s.svc.%.*s", STR_ARG(name), STR_ARG(ns), STR_ARG(d->domain));
+    const struct row *r = n < 0 || (size_t)n >= sizeof(text) ? NULL : find_fqdn(d, (struct str){text, (size_t)n});
+
+    return r && r->flags & HAS_FORMS ? r : NULL;
+}
+
+/* NAME of the callers' namespace, NAME.NS, NAME.NS.svc, NAME.NS.mesh, NAME.mesh. `top` is the directory that was asked. */
+static const struct row *find_form(const struct directory *top, const struct directory *d, struct str form)
+{
+    struct str rest = form, name = form, ns = top->ns;
     const struct row *r = NULL;
-    int n;
 
     if (str_cut(&rest, '.', &name)) {
         ns = first_label(rest);
         rest = str_sub(rest, ns.n, rest.n);
-        if (rest.n == 0 && str_eq(ns, STR("mesh")))
-            r = find_short(d, name);
+        if (rest.n == 0 && str_eq(ns, STR("mesh"))) {
+            r = d != top ? find_service(d, name, top->ns) : NULL; /* which the rest cannot know to prefer */
+            r = r ? r : find_short(d, name);
+        }
         if (r || (rest.n && !str_eq(rest, STR(".svc")) && !str_eq(rest, STR(".mesh"))))
             return r;
     }
-    n = snprintf(text, sizeof(text), "%.*s.%.*s.svc.%.*s", STR_ARG(name), STR_ARG(ns), STR_ARG(d->domain));
-    if (n < 0 || (size_t)n >= sizeof(text))
-        return NULL;
-    r = find_fqdn(d, (struct str){text, (size_t)n});
-    return r && r->flags & HAS_FORMS ? r : NULL;
+    return find_service(d, name, ns);
 }
 
-static const struct row *find_name(const struct directory *d, struct str name)
+struct found {
+    const struct directory *in;
+    const struct row *row; /* NULL: there is none */
+};
+
+static bool is_hidden(const struct directory *top, const struct row *of_rest)
+{
+    return map_get(&top->hidden, first_label(fqdn_of(top->rest, of_rest)));
+}
+
+static struct found found_in(const struct directory *top, const struct directory *d, const struct row *r)
+{
+    return (struct found){d, r && d != top && is_hidden(top, r) ? NULL : r};
+}
+
+static struct found find_name(const struct directory *top, struct str name)
 {
     char text[NAME_MAX_BYTES];
-    const struct row *r;
+    struct found f = {0};
 
-    if (!d || name.n == 0 || name.n > sizeof(text))
-        return NULL;
+    if (name.n == 0 || name.n > sizeof(text))
+        return f;
     for (size_t i = 0; i < name.n; i++)
         text[i] = (char)(name.p[i] >= 'A' && name.p[i] <= 'Z' ? name.p[i] | 0x20 : name.p[i]);
     name = (struct str){text, name.n > 1 && text[name.n - 1] == '.' ? name.n - 1 : name.n};
-    r = find_fqdn(d, name);
-    return r ? r : find_form(d, name);
+    for (const struct directory *d = top; d && !f.row; d = d->rest) {
+        const struct row *r = find_fqdn(d, name);
+
+        f = found_in(top, d, r ? r : find_form(top, d, name));
+    }
+    return f;
 }
 
 static const struct row *find_ip(const struct directory *d, const struct addr *ip)
@@ -260,15 +329,27 @@ static const struct row *find_ip(const struct directory *d, const struct addr *i
     size_t at = (size_t)str_hash(bytes);
     const struct row *r;
 
-    while (d && (r = slots_next(d, &d->by_address, &at))) {
+    while ((r = slots_next(d, &d->by_address, &at))) {
         if (r->flags & (ip->family == 6 ? HAS_IP6 : HAS_IP4) && memcmp(ip->family == 6 ? r->ip6 : r->ip4, bytes.p, bytes.n) == 0)
             return r;
     }
     return NULL;
 }
 
-static bool tell(const struct directory *d, const struct row *r, struct directory_entry *out)
+static struct found find_address(const struct directory *top, const struct addr *ip)
 {
+    struct found f = {0};
+
+    for (const struct directory *d = top; d && !f.row; d = d->rest)
+        f = found_in(top, d, find_ip(d, ip));
+    return f;
+}
+
+static bool tell(struct found f, struct directory_entry *out)
+{
+    const struct directory *d = f.in;
+    const struct row *r = f.row;
+
     if (!r)
         return false;
     *out = (struct directory_entry){.key = key_of(d, r),
@@ -284,41 +365,41 @@ static bool tell(const struct directory *d, const struct row *r, struct director
 
 bool directory_find(const struct directory *d, struct str name, struct directory_entry *out)
 {
-    return tell(d, find_name(d, name), out);
+    return tell(find_name(d, name), out);
 }
 
 bool directory_find_address(const struct directory *d, const struct addr *ip, struct directory_entry *out)
 {
-    return tell(d, find_ip(d, ip), out);
+    return tell(find_address(d, ip), out);
 }
 
-/* As it is kept; 0: there is none. */
-static uint32_t port_of(const struct directory *d, const struct row *r, uint16_t number)
+/* The key, if it has no rules yet and a port of that number with these flags. */
+static struct str awaited(struct found f, uint16_t number, uint32_t flags)
 {
-    for (size_t i = 0; i < r->port_count; i++) {
-        if ((uint16_t)d->ports[r->ports + i] == number)
-            return d->ports[r->ports + i];
+    for (size_t i = 0; f.row && f.row->flags & AWAITED && i < f.row->port_count; i++) {
+        uint32_t port = f.in->ports[f.row->ports + i];
+
+        if ((uint16_t)port == number)
+            return (port & flags) == flags ? key_of(f.in, f.row) : STR_NONE;
     }
-    return 0;
+    return STR_NONE;
 }
 
 struct str directory_awaited_at(const struct directory *d, const struct addr *at)
 {
-    const struct row *r = find_ip(d, at);
-
-    return r && r->flags & AWAITED && port_of(d, r, at->port) ? key_of(d, r) : STR_NONE;
+    return awaited(find_address(d, at), at->port, 0);
 }
 
 struct str directory_awaited_host(const struct directory *d, struct str host, uint16_t port)
 {
-    const struct row *r = find_name(d, host);
+    struct found f = find_name(d, host);
     struct addr ip;
 
     if (host.n > 2 && host.p[0] == '[')
         host = str_sub(host, 1, host.n - 2);
-    if (d && !r && addr_parse_ip(host, &ip))
-        r = find_ip(d, &ip);
-    return r && r->flags & AWAITED && port_of(d, r, port) & HTTP_PORT ? key_of(d, r) : STR_NONE;
+    if (d && !f.row && addr_parse_ip(host, &ip))
+        f = find_address(d, &ip);
+    return awaited(f, port, HTTP_PORT);
 }
 
 struct str directory_awaited_cluster(const struct directory *d, struct str cluster)
@@ -334,26 +415,38 @@ struct str directory_awaited_cluster(const struct directory *d, struct str clust
 
 /* ---- the whole ---- */
 
+static bool have_same_rest(const struct directory *a, const struct directory *b)
+{
+    bool have = a->rest == b->rest && a->hidden.count == b->hidden.count;
+    const struct map_entry *e;
+
+    for (size_t i = 0; have && (e = map_each(&a->hidden, &i));)
+        have = map_get(&b->hidden, e->key);
+    return have;
+}
+
 bool directory_equal(const struct directory *a, const struct directory *b)
 {
     if (!a || !b)
         return a == b;
-    return a->count == b->count && a->port_count == b->port_count && str_eq(a->domain, b->domain) && str_eq(a->ns, b->ns) &&
+    return have_same_rest(a, b) && a->count == b->count && a->port_count == b->port_count && str_eq(a->domain, b->domain) && str_eq(a->ns, b->ns) &&
            str_eq(buf_str(&a->text), buf_str(&b->text)) && (a->count == 0 || memcmp(a->rows, b->rows, a->count * sizeof(*a->rows)) == 0) &&
            (a->port_count == 0 || memcmp(a->ports, b->ports, a->port_count * sizeof(*a->ports)) == 0);
 }
 
-void directory_print(const struct directory *d, struct buf *out)
+void directory_print(const struct directory *top, struct buf *out)
 {
     bool is_first = true;
 
     buf_addc(out, '[');
-    for (size_t i = 0; d && i < d->count; i++) {
-        if (!(d->rows[i].flags & AWAITED))
-            continue;
-        buf_adds(out, is_first ? "" : ",");
-        buf_json(out, key_of(d, &d->rows[i]));
-        is_first = false;
+    for (const struct directory *d = top; d; d = d->rest) {
+        for (size_t i = 0; i < d->count; i++) {
+            if (!(d->rows[i].flags & AWAITED) || !found_in(top, d, &d->rows[i]).row)
+                continue;
+            buf_adds(out, is_first ? "" : ",");
+            buf_json(out, key_of(d, &d->rows[i]));
+            is_first = false;
+        }
     }
     buf_addc(out, ']');
 }

@@ -3,6 +3,8 @@
  * Flow:      compile.c fills it. Of services without rules here (nobody has called them yet) the proxy finds in it whom an address or a
  *            Host header means (snapshot.h); the agent's DNS server answers from it.
  * Names:     of a service of the mesh all those of for_each_hostname, which are understood and not stored; else the host name alone.
+ * Two levels: most services are in a directory that lasts as long as they stay the same (mesh/catalog/known.h). That of a snapshot
+ *            has the others, and refers to it for the rest.
  * Not here:  services with addresses of their own, wildcards, and other services that need more than a virtual address.
  * Ownership: a part; everything that is found lives in it.
  * Threads:   read by any, once it is sealed.
@@ -13,12 +15,6 @@
 
 struct service;
 
-/* As clients address it. */
-struct directory_port {
-    uint16_t number;
-    bool has_http; /* requests, or TLS, with its host name may come to this port of any service */
-};
-
 struct directory_entry {
     struct str key, fqdn;
     struct addr ip4, ip6; /* family 0: none */
@@ -26,10 +22,14 @@ struct directory_entry {
     bool is_awaited;      /* there are no rules for it yet */
 };
 
+bool directory_takes(const struct service *s); /* if no other service has one of its names */
+
 struct directory *directory_new(struct str domain, struct str ns); /* `ns`: of the callers, who leave it out */
 /* `has_short_name`: NAME.mesh is this one's. */
-void directory_add(struct directory *d, const struct service *s, const struct directory_port *ports, size_t port_count, bool is_awaited,
-                   bool has_short_name);
+void directory_add(struct directory *d, const struct service *s, bool is_awaited, bool has_short_name);
+/* What `d` lacks is looked for in `rest`, whose namespace does not count; but no name with one of the hidden first labels. */
+void directory_set_rest(struct directory *d, struct directory *rest);
+void directory_hide(struct directory *d, struct str label);
 void directory_seal(struct directory *d); /* nothing is added after it, nothing found before */
 
 /* False: there is none, or `d` is NULL. Names in any case, with or without a final dot. */
@@ -43,4 +43,4 @@ struct str directory_awaited_host(const struct directory *d, struct str host, ui
 struct str directory_awaited_cluster(const struct directory *d, struct str cluster);
 
 bool directory_equal(const struct directory *a, const struct directory *b); /* either may be NULL */
-void directory_print(const struct directory *d, struct buf *out); /* as JSON: the keys of services without rules */
+void directory_print(const struct directory *top, struct buf *out); /* as JSON: the keys of services without rules */

@@ -567,20 +567,6 @@ const struct listener *snapshot_members(const struct snapshot *s)
     return map_get(&s->by_outbound, listener_key(&nowhere, true, &k));
 }
 
-static int by_address(const void *a, const void *b)
-{
-    const struct endpoint *x = a, *y = b;
-
-    return addr_order(&x->addr, &y->addr);
-}
-
-const struct endpoint *endpoint_set_find(const struct endpoint_set *set, const struct addr *at)
-{
-    struct endpoint key = {.addr = *at};
-
-    return bsearch(&key, set->endpoints, set->count, sizeof(key), by_address);
-}
-
 const struct listener *snapshot_inbound(const struct snapshot *s, uint16_t port)
 {
     struct addr at = {.port = port};

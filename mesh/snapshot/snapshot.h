@@ -19,6 +19,7 @@
 #include "mesh/expr/header_format.h"
 #include "mesh/expr/match.h"
 #include "mesh/schema/caller_key.h"
+#include "mesh/snapshot/app_protocol.h"
 #include "mesh/snapshot/authorizer.h"
 #include "mesh/snapshot/endpoint_rule.h"
 #include "mesh/snapshot/filters.h"
@@ -29,6 +30,7 @@
 #include "mesh/snapshot/token_rule.h"
 
 struct extension;
+struct member_table;
 struct trace_rule;
 struct trace_rules;
 
@@ -43,12 +45,6 @@ struct part {
 void *part_ref(void *part);   /* any struct that begins with a struct part */
 void part_unref(void *part);  /* NULL is fine */
 
-enum app_protocol {
-    APP_SNIFF, /* not declared: decided by the first bytes */
-    APP_HTTP,  /* HTTP/1.1 or HTTP/2, as the client has it */
-    APP_TCP,   /* opaque; server may speak first */
-};
-
 /* ---- clusters and endpoints ---- */
 
 enum balance_kind {
@@ -57,7 +53,7 @@ enum balance_kind {
     BALANCE_RANDOM,
     BALANCE_PASSTHROUGH,
     BALANCE_HASH, /* by the ring of the endpoint set */
-    BALANCE_DIALLED, /* the endpoint that the client dialled; they are sorted by address. Others are dialled as they are */
+    BALANCE_DIALLED, /* the endpoint or member that the client dialled. Other addresses are dialled as they are */
 };
 
 /* What is hashed to keep a caller with its endpoint. Source: consistentHash. */
@@ -140,6 +136,10 @@ struct endpoint_set {
     struct warmup_rule warmup;
     enum ring_kind ring_kind; /* BALANCE_HASH, else RING_NONE */
     uint64_t ring_size;
+    /* BALANCE_DIALLED: `endpoints` are those of this host. Those of others are rows of a table, but for addresses that it has, too. */
+    struct member_table *members; /* referenced, or NULL */
+    struct addr *own_addresses;
+    size_t own_address_count;
     struct ring ring; /* of all endpoints, by address and weight; made by snapshot_seal */
 };
 
@@ -607,8 +607,10 @@ void snapshot_seal(struct snapshot *s, const struct snapshot *previous);
 void snapshot_add_caller(struct snapshot *root, const struct snapshot *previous, struct str service, const struct caller_key *who,
                          struct snapshot *rules);
 
-/* The endpoint with that address and port, in a set of BALANCE_DIALLED; NULL: there is none. */
-const struct endpoint *endpoint_set_find(const struct endpoint_set *set, const struct addr *at);
+/* member_table.c. The endpoint or member with that address and port; its texts live as long as the set's endpoints and table do. */
+bool endpoint_set_find(const struct endpoint_set *set, const struct addr *at, struct endpoint *out) MUST_USE;
+bool endpoint_set_has(const struct endpoint_set *set, const struct addr *at);
+struct endpoint_set *endpoint_set_of_members(struct member_table *t); /* a new part without endpoints; it refers to `t`, if there is one */
 const struct listener *snapshot_members(const struct snapshot *s); /* for calls to hosts of the mesh by their own addresses; or NULL */
 
 /* Makes the ring of the set, if it has one; snapshot_seal does it for what is new. */

@@ -1,6 +1,7 @@
 #include "mesh/snapshot/snapshot_print.h"
 
 #include "mesh/snapshot/directory.h"
+#include "mesh/snapshot/member_table.h"
 #include "mesh/snapshot/extension.h"
 #include "mesh/snapshot/tls_rules.h"
 #include "mesh/snapshot/trace_rule.h"
@@ -271,6 +272,41 @@ static const struct shape endpoint_shape = SHAPE(endpoint_rows);
 
 static const char *const rings[] = {[RING_NONE] = "none", [RING_POINTS] = "points", [RING_MAGLEV] = "maglev"};
 
+static const struct member member_rows[] = {
+    MEMBER("address", struct member_address, at),
+    MEMBER("identity", struct member_address, identity),
+    MEMBER("strict", struct member_address, is_strict),
+};
+static const struct shape member_shape = SHAPE(member_rows);
+
+static const struct member_table *table_at(const void *value)
+{
+    return *(struct member_table *const *)value;
+}
+
+static void print_members(struct buf *b, const void *value)
+{
+    buf_addc(b, '[');
+    for (size_t i = 0; i < member_table_count(table_at(value)); i++) {
+        struct member_address m = member_table_at(table_at(value), i);
+
+        members_print(b, &member_shape, &m);
+    }
+    buf_addc(b, ']');
+}
+
+static bool has_no_members(const void *value)
+{
+    return !table_at(value);
+}
+
+static bool are_same_members(const void *a, const void *b)
+{
+    return member_table_equal(table_at(a), table_at(b));
+}
+
+static const struct custom member_table = {print_members, has_no_members, are_same_members};
+
 static const struct member endpoints_rows[] = {
     LIST("endpoints", struct endpoint_set, endpoints, count, AS_OBJECT, .of = &endpoint_shape),
     LIST("shares", struct endpoint_set, shares, share_count, AS_NUMBER),
@@ -279,6 +315,8 @@ static const struct member endpoints_rows[] = {
     MEMBER("warmupAggression", struct endpoint_set, warmup.aggression),
     NAMED("ring", struct endpoint_set, ring_kind, rings),
     MEMBER("ringSize", struct endpoint_set, ring_size),
+    MEMBER_AS("members", struct endpoint_set, members, AS_CUSTOM, .custom = &member_table, .is_optional = true),
+    LIST("ownAddresses", struct endpoint_set, own_addresses, own_address_count, AS_ADDR, .is_optional = true),
 };
 const struct shape snapshot_endpoints_shape = SHAPE(endpoints_rows);
 

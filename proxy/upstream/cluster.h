@@ -120,6 +120,7 @@ void endpoint_block_end(struct endpoint_block *b);
 struct breaker *cluster_breaker(struct cluster_table *t, struct str cluster);
 struct outlier_detector *cluster_detector(struct cluster_table *t, struct str cluster);
 
+struct shown_set *shown_set_new(struct cluster_table *t, struct str cluster, struct endpoint_set *set); /* one reference */
 void shown_set_unref(struct shown_set *s); /* NULL is fine */
 
 /* A worker's view of `c`, in its map `views`, made if new. */

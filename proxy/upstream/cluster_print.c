@@ -1,6 +1,6 @@
 #include "proxy/upstream/cluster.h"
 
-#include "mesh/snapshot/snapshot.h"
+#include "mesh/snapshot/member_table.h"
 
 #define IGNORED __attribute__((unused))
 
@@ -35,6 +35,24 @@ static void print_endpoint(struct cluster_table *t, const struct cluster *c,
     endpoint_block_unref(b);
 }
 
+/* Those of other hosts, each address once. */
+static void print_members(struct cluster_table *t, const struct cluster *c, const struct endpoint_set *set, int64_t now_ms, struct buf *json)
+{
+    struct addr last = {0};
+    struct endpoint e;
+    size_t printed = set->count;
+
+    for (size_t i = 0; i < member_table_count(set->members); i++) {
+        struct addr at = member_table_at(set->members, i).at;
+
+        if (!addr_eq(&at, &last) && endpoint_set_find(set, &at, &e) && !e.is_local) {
+            buf_adds(json, printed++ ? "," : "");
+            print_endpoint(t, c, &e, now_ms, json);
+        }
+        last = at;
+    }
+}
+
 static void print_breaker(struct cluster_table *t, const struct cluster *c, struct buf *json)
 {
     static const struct {
@@ -67,7 +85,9 @@ static void print_detector(struct cluster_table *t, const struct cluster *c, str
 
 void cluster_print(struct cluster_table *t, const struct snapshot *s, int64_t now_ms, struct buf *json)
 {
-    static const char *const balances[] = {"LEAST_REQUEST", "ROUND_ROBIN", "RANDOM", "PASSTHROUGH", "HASH"};
+    static const char *const balances[] = {
+        [BALANCE_LEAST_REQUEST] = "LEAST_REQUEST", [BALANCE_ROUND_ROBIN] = "ROUND_ROBIN", [BALANCE_RANDOM] = "RANDOM",
+        [BALANCE_PASSTHROUGH] = "PASSTHROUGH",     [BALANCE_HASH] = "HASH",               [BALANCE_DIALLED] = "DIALLED"};
 
     buf_adds(json, "{\"clusters\":[");
     for (size_t i = 0; s && i < s->cluster_count; i++) {
@@ -87,6 +107,8 @@ void cluster_print(struct cluster_table *t, const struct snapshot *s, int64_t no
                 buf_addc(json, ',');
             print_endpoint(t, c, &set->endpoints[k], now_ms, json);
         }
+        if (set)
+            print_members(t, c, set, now_ms, json);
         part_unref(set);
         if (c->kind == CLUSTER_LOCAL && c->local.family)
             print_endpoint(t, c, &only, now_ms, json);

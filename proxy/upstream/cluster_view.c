@@ -5,7 +5,7 @@
 
 /* ---- what is shown ---- */
 
-static struct shown_set *shown_set_new(struct cluster_table *t, struct str cluster, struct endpoint_set *set)
+struct shown_set *shown_set_new(struct cluster_table *t, struct str cluster, struct endpoint_set *set)
 {
     struct shown_set *s = MEM_NEW(struct shown_set);
 

@@ -15,14 +15,27 @@ static void pick_endpoint(struct picked *out, const struct cluster_view *v, size
         .endpoint = &v->set->endpoints[i], .addr = v->set->endpoints[i].addr, .block = v->blocks[i], .from = v->shown};
 }
 
+/* A member has a set of its own for as long as it is used. Its texts are in the table. */
+static void pick_member(struct worker *w, const struct cluster *c, const struct endpoint_set *all, const struct endpoint *e, struct picked *out)
+{
+    struct endpoint_set *set = endpoint_set_of_members(all->members);
+    struct shown_set *shown;
+
+    set->endpoints = ARENA_NEW(&set->part.arena, struct endpoint);
+    set->endpoints[set->count++] = *e;
+    shown = shown_set_new(w->proxy->clusters, c->name, set);
+    *out = (struct picked){.endpoint = set->endpoints, .addr = e->addr, .block = shown->blocks[0], .from = shown};
+    part_unref(set);
+}
+
 /* One that has left meanwhile is dialled as if there were no mesh. */
 static bool choose_dialled(struct worker *w, const struct cluster *c, const struct cluster_view *v, const struct addr *original,
                            struct picked *out)
 {
-    const struct endpoint *e = original && v->set ? endpoint_set_find(v->set, original) : NULL;
+    struct endpoint e;
 
-    if (e)
-        pick_endpoint(out, v, (size_t)(e - v->set->endpoints));
+    if (original && v->set && endpoint_set_find(v->set, original, &e))
+        pick_member(w, c, v->set, &e, out);
     else if (original)
         pick_address(out, original, cluster_block(w->proxy->clusters, c->name, original));
     return original != NULL;
@@ -105,5 +118,5 @@ bool pick_has_dialled(struct worker *w, const struct cluster *c, const struct ad
 {
     const struct cluster_view *v = worker_view(w, c);
 
-    return v->set && endpoint_set_find(v->set, at);
+    return v->set && endpoint_set_has(v->set, at);
 }

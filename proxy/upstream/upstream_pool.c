@@ -165,13 +165,12 @@ static bool has_address(struct worker *w, const struct pool *p)
 {
     const struct cluster *c = snapshot_cluster(w->snap->root, p->cluster);
     struct endpoint_set *set;
-    bool found = false;
+    bool found;
 
     if (!c || !p->has_endpoint)
         return c != NULL;
     set = cluster_endpoints_now(w->proxy->clusters, c);
-    for (size_t i = 0; set && i < set->count && !found; i++)
-        found = addr_eq(&set->endpoints[i].addr, &p->addr);
+    found = set && endpoint_set_has(set, &p->addr);
     part_unref(set);
     return found;
 }

@@ -11,15 +11,6 @@ struct cluster_view *worker_view(struct worker *w, const struct cluster *c)
     return cluster_view_get(&w->views, w->proxy->clusters, c, w->rng, loop_now_ms(w->loop));
 }
 
-static bool has_endpoint(const struct cluster_view *v, const struct addr *a)
-{
-    for (size_t i = 0; i < v->set->count; i++) {
-        if (addr_eq(&v->set->endpoints[i].addr, a))
-            return true;
-    }
-    return false;
-}
-
 /* Nobody waits for a connection to an endpoint that has gone: there may be others. `v`: of that cluster; NULL: of all. */
 static void abandon_dials(struct worker *w, const struct cluster_view *v)
 {
@@ -30,7 +21,7 @@ static void abandon_dials(struct worker *w, const struct cluster_view *v)
 
         next = at->next;
         if (u->state < UPSTREAM_READY && u->view && (!v || u->view == v) && u->view->set &&
-            !has_endpoint(u->view, &u->addr))
+            !endpoint_set_has(u->view->set, &u->addr))
             upstream_abandon(u, STR("the endpoint has gone"));
     }
 }

@@ -1,12 +1,12 @@
 /* What a server may send: frames cut as an agent cuts them, each body read as a file of resources
- * and these as a catalog. What is taken must be written and read again with the same digest. */
+ * and these as a catalog. What is taken must have the same digest when it is written and read again, and when it is packed. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "cmd/frame.h"
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
-#include "mesh/catalog/sync.h"
+#include "mesh/catalog/known.h"
 #include "proxy/wire/bytes.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -67,6 +67,23 @@ static void check_catalog(const struct resources *r, struct arena *a)
     catalog_done(&c);
 }
 
+/* Packing does not change what is held. */
+static void check_packed(struct resources *r, struct arena *a)
+{
+    struct resource_sum before = {0}, after = {0};
+    struct buf x, y;
+
+    digest(r, &x);
+    resource_sum_add_all(&before, r);
+    resources_pack(r, STR("cluster.local"));
+    digest(r, &y);
+    resource_sum_add_all(&after, r);
+    must(str_eq(buf_str(&x), buf_str(&y)) && resource_sum_equal(&before, &after));
+    check_catalog(r, a);
+    buf_done(&x);
+    buf_done(&y);
+}
+
 static void check_body(struct str body)
 {
     struct resources r;
@@ -82,6 +99,7 @@ static void check_body(struct str body)
     if (resources_read(body, &r, &epoch, &revision, &a, &err) == 0) {
         check_round_trip(&r, epoch, revision, &a);
         check_catalog(&r, &a);
+        check_packed(&r, &a);
     }
     if (json_read(body, &a, &root, &err) == 0 && sync_read_registration(root, &a, &s, &err) == 0)
         must(s.ns.n && s.name.n && s.account.n && (s.is_gateway || (s.port && s.service_port)));

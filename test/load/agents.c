@@ -7,7 +7,7 @@
  *                               hundred and of the last
  *
  * and writes letters: 'q' for no pings until 'p'; 's' and agent 0 reads nothing more, until 'r'; 'e' and it registers its service with
- * another label; 'n' and it offers a second service, of a new name each time.
+ * another label; 'n' and it offers a second service, with a new name and port each time.
  *
  * Usage: agents TOKEN COUNT SUBSCRIPTIONS */
 #include <stdio.h>
@@ -104,7 +104,7 @@ static void write_services(const struct agent *a, struct buf *b)
     write_service("load", a->number, 8080, a->number ? 0 : a->load->label, b);
     if (a->number == 0 && a->load->extra) {
         buf_addc(b, ',');
-        write_service("extra", a->load->extra, 8081, 0, b);
+        write_service("extra", a->load->extra, 8081 + a->load->extra % 1000, 0, b);
     }
     buf_adds(b, "]}");
 }

@@ -1,38 +1,22 @@
-"""An agent that knows many services and calls a few: its memory, and its CPU for each change of a rule.
+"""An agent that knows many services and calls a few: its memory, and its CPU for each change.
 
-    known.py [SERVICES [CALLED]]        1000 and 20
+    known.py [SERVICES [CALLED]]        1000 and 20; after `make load`, which builds the light agents
 
-Of the figures, PSS is that of the agent's main process after a few seconds of rest. A change is a VirtualService of a service
-that the host calls, or of one that it does not.
+Each service has a host of its own, which is a light agent (test/load/agents.c). PSS is that of the agent's main process after a few
+seconds of rest.
 """
 
 import os
 import pathlib
 import re
+import subprocess
 import sys
 import time
 
-from mesh import Mesh
+from mesh import ROOT, Mesh, wait_until
 
 CHANGES = 10
-REST = 3  # seconds until a change is in force, and memory given back
-
-
-def service(i):
-    return f"""apiVersion: networking.istio.io/v1
-kind: ServiceEntry
-metadata: {{name: s{i}, namespace: default}}
-spec:
-  hosts: [{name(i)}]
-  location: MESH_INTERNAL
-  resolution: STATIC
-  ports: [{{number: 8080, name: http, protocol: HTTP}}]
-  endpoints: [{{address: 10.77.1.{i % 250 + 1}, serviceAccount: s{i}}}]
-"""
-
-
-def name(i):
-    return f"s{i}.default.svc.cluster.local"
+REST = 7  # seconds until a change is in force and saved, and memory given back
 
 
 def rule(i, seconds):
@@ -40,8 +24,8 @@ def rule(i, seconds):
 kind: VirtualService
 metadata: {{name: changing, namespace: default}}
 spec:
-  hosts: [{name(i)}]
-  http: [{{timeout: {seconds}s, route: [{{destination: {{host: {name(i)}}}}}]}}]
+  hosts: [load-{i}]
+  http: [{{timeout: {seconds}s, route: [{{destination: {{host: load-{i}}}}}]}}]
 """
 
 
@@ -62,34 +46,42 @@ def cpu_ms(pid):
     return sum(int((t / "schedstat").read_text().split()[0]) for t in tasks) / 1e6
 
 
-def change(m, pid, i):
-    """ms of CPU for each change, without what the agent does anyway."""
-    before = cpu_ms(pid)
+def measure(pid, title, change):
+    """ms of CPU for each change(k), without what the agent does anyway."""
+    change(CHANGES)
     time.sleep(REST)
-    idle = (cpu_ms(pid) - before) / REST
+    before = cpu_ms(pid)
+    time.sleep(5)
+    idle = (cpu_ms(pid) - before) / 5
     before, began = cpu_ms(pid), time.monotonic()
     for k in range(CHANGES):
-        m.apply(rule(i, k + 1))
-        time.sleep(0.4)
-    time.sleep(0.5)
-    return (cpu_ms(pid) - before - idle * (time.monotonic() - began)) / CHANGES
+        change(k)
+        time.sleep(0.5)
+    print(f"{title}: {(cpu_ms(pid) - before - idle * (time.monotonic() - began)) / CHANGES:.1f} ms of CPU", flush=True)
 
 
 def main(known, called):
     with Mesh() as m:
         m.server()
-        m.host("web").service("web", 8080).join()
-        m["web"].wait_ready()
-        pid = max(processes(m["web"].agent.pid), key=pss)
+        web = m.host("web").service("web", 8080).join()
+        pid = max(processes(web.agent.pid), key=pss)
+        time.sleep(REST)
         print(f"1 service: {pss(pid)} KB", flush=True)
-        m.apply("---\n".join(service(i) for i in range(known)))
+        others = m.control.start("agents", ROOT / "build/release/test/load/agents", m.token(uses=known), known, 0, stdin=subprocess.PIPE)
+        wait_until("all have joined", lambda: "joined" in others.text(), 600)
         time.sleep(REST)
         for i in range(called):
-            m["web"].resolve(name(i))
+            web.resolve(f"load-{i}")
         time.sleep(REST)
         print(f"{known} services, {called} called: {pss(pid)} KB", flush=True)
-        print(f"a change of one that is called: {change(m, pid, 0):.1f} ms of CPU", flush=True)
-        print(f"a change of another one: {change(m, pid, known - 1):.1f} ms of CPU", flush=True)
+
+        def order(letter):
+            return lambda _: os.write(others.popen.stdin.fileno(), letter)
+
+        measure(pid, "a rule of a service that it calls", lambda k: m.apply(rule(0, k + 1), sync=False))
+        measure(pid, "an endpoint of that service", order(b"e"))
+        measure(pid, "a new service that it does not call", order(b"n"))
+        print(f"in the end: {pss(pid)} KB", flush=True)
 
 
 if __name__ == "__main__":

@@ -278,12 +278,13 @@ TEST(scripts_call_other_services)
 /* LATE is a service that nobody here has called yet. */
 static void apply_without_rules(struct place *p, const char *code)
 {
-    const struct service late = {.key = STR("x/late.test"), .ns = STR("x"), .name = STR("late.test"), .fqdn = STR("late.test"), .since_s = 1};
-    const struct directory_port port = {.number = 80, .has_http = true};
+    struct service_port port = {.number = 80, .protocol = STR("HTTP")};
+    const struct service late = {
+        .key = STR("x/late.test"), .ns = STR("x"), .name = STR("late.test"), .fqdn = STR("late.test"), .since_s = 1, .ports = &port, .port_count = 1};
     struct snapshot *s = rules_of(p, code, NULL);
 
     s->directory = directory_new(STR("mesh.test"), STR("x"));
-    directory_add(s->directory, &late, &port, 1, true, false);
+    directory_add(s->directory, &late, true, false);
     directory_seal(s->directory);
     node_apply(&p->n, s);
 }

@@ -4,6 +4,7 @@
 #include "mesh/base/json.h"
 #include "mesh/base/limits.h"
 #include "mesh/document/decode.h"
+#include "mesh/snapshot/member_table.h"
 #include "test/test.h"
 
 /* ---- sets ---- */
@@ -303,9 +304,11 @@ static void print_members(const struct catalog *c, struct buf *out)
 {
     char text[ADDR_TEXT_MAX];
 
-    for (size_t i = 0; i < c->member_address_count; i++)
-        buf_printf(out, "%.*s %s %s\n", STR_ARG(c->member_addresses[i].identity), addr_format(&c->member_addresses[i].at, text),
-                   c->member_addresses[i].is_strict ? "strict" : "permissive");
+    for (size_t i = 0; i < member_table_count(c->members); i++) {
+        struct member_address m = member_table_at(c->members, i);
+
+        buf_printf(out, "%.*s %s %s\n", STR_ARG(m.identity), addr_format(&m.at, text), m.is_strict ? "strict" : "permissive");
+    }
 }
 
 TEST(members_are_those_who_take_mutual_tls_at_their_own_address)
@@ -333,11 +336,11 @@ TEST(members_are_those_who_take_mutual_tls_at_their_own_address)
     catalog_write_members(&s, &b);
     resources_put(&x.r, STR("members/" KEY), buf_str(&b));
     CHECK_INT(catalog_read(&x.r, &x.c, &x.f), 0);
-    CHECK(x.c.has_member_addresses);
+    CHECK(x.c.members);
     buf_clear(&b);
     print_members(&x.c, &b);
-    CHECK_STR(buf_str(&b), "a 10.0.0.1:83 strict\na [fd00::2]:83 strict\na 10.0.0.1:80 permissive\nb 10.0.0.3:80 permissive\n"
-                            "b 10.1.0.1:80 permissive\nb [fd00::1]:80 permissive\n");
+    CHECK_STR(buf_str(&b), "a 10.0.0.1:80 permissive\na 10.0.0.1:83 strict\nb 10.0.0.3:80 permissive\nb 10.1.0.1:80 permissive\n"
+                            "b [fd00::1]:80 permissive\na [fd00::2]:83 strict\n");
     buf_done(&b);
     reading_done(&x);
 }

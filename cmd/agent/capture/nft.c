@@ -10,6 +10,9 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <libmnl/libmnl.h>
+#include <linux/netfilter.h>
+#include <linux/netfilter/nf_tables.h>
+#include <linux/netfilter/nfnetlink.h>
 #include <linux/netlink.h>
 #include <nftables/libnftables.h>
 #include <stdlib.h>
@@ -22,8 +25,10 @@
 #define SCRIPT_MAX    (16u << 20)
 #define DNAT_PRIORITY "-101" /* before Docker's at -100, which would otherwise win unseen */
 #define SNAT_PRIORITY "99"
-#define GUARD_TABLE   "inet weft-guard"
-#define CAPTURE_TABLE "inet weft"
+#define GUARD_NAME    "weft-guard"
+#define CAPTURE_NAME  "weft"
+#define GUARD_TABLE   "inet " GUARD_NAME
+#define CAPTURE_TABLE "inet " CAPTURE_NAME
 
 #define RULE(chain) "add rule " CAPTURE_TABLE " " chain " "
 
@@ -669,28 +674,31 @@ static int nft_apply(void *b, const struct capture_plan *p, enum capture_state *
     return 0;
 }
 
-static void look(struct nft *n, bool *has_table, bool *has_guard)
+/* Of the family inet. For "list tables" the library would read every element of every set, and keep them. */
+static bool has_table(const char *name)
 {
-    struct str all, line;
+    _Alignas(struct nlmsghdr) char room[1024];
+    struct mnl_socket *s = mnl_socket_open2(NETLINK_NETFILTER, SOCK_CLOEXEC | SOCK_NONBLOCK); /* the answer is there when sending returns */
+    struct nlmsghdr *m = mnl_nlmsg_put_header(memset(room, 0, sizeof(room)));
+    struct nfgenmsg *head = mnl_nlmsg_put_extra_header(m, sizeof(*head));
+    bool has;
 
-    *has_table = *has_guard = false;
-    if (nft_run_cmd_from_buffer(n->ctx, "list tables inet") != 0)
-        return;
-    all = str_from(nft_ctx_get_output_buffer(n->ctx));
-    while (str_next(&all, '\n', &line)) {
-        if (str_eq(str_trim(line), STR("table " GUARD_TABLE)))
-            *has_guard = true;
-        else if (str_starts(line, STR("table " CAPTURE_TABLE)))
-            *has_table = true; /* nft adds a comment about the owner */
-    }
+    if (!s)
+        return false;
+    m->nlmsg_type = NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETTABLE;
+    m->nlmsg_flags = NLM_F_REQUEST;
+    head->nfgen_family = NFPROTO_INET;
+    mnl_attr_put_strz(m, NFTA_TABLE_NAME, name);
+    has = mnl_socket_sendto(s, m, m->nlmsg_len) > 0 && mnl_socket_recvfrom(s, room, sizeof(room)) >= (ssize_t)sizeof(*m) &&
+          m->nlmsg_type == (NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_NEWTABLE);
+    mnl_socket_close(s);
+    return has;
 }
 
 static bool nft_is_whole(void *b)
 {
-    bool has_table, has_guard;
-
-    look(b, &has_table, &has_guard);
-    return has_table && has_guard;
+    (void)b; /* capture_ops */
+    return has_table(CAPTURE_NAME) && has_table(GUARD_NAME);
 }
 
 static int remove_guard_table(struct nft *n, struct err *err)
@@ -716,20 +724,11 @@ static void nft_close(void *b, bool had_applied, bool remove_guard)
 /* An owned table is there exactly as long as its agent. */
 static bool nft_is_held(void)
 {
-    struct err ignored;
-    struct nft *n = open_context(&ignored);
-    bool has_table = false, has_guard;
-
-    if (n) {
-        look(n, &has_table, &has_guard);
-        nft_close_context(n);
-    }
-    return has_table;
+    return has_table(CAPTURE_NAME);
 }
 
 static int nft_release(bool with_guard, bool *removed, struct err *err)
 {
-    bool has_table, has_guard;
     struct err none;
     struct nft *n;
     int rc;
@@ -739,8 +738,7 @@ static int nft_release(bool with_guard, bool *removed, struct err *err)
     n = open_context(&none);
     if (!n) /* a kernel without nftables has no guard in it */
         return 0;
-    look(n, &has_table, &has_guard);
-    *removed |= has_guard;
+    *removed |= has_table(GUARD_NAME);
     rc = remove_guard_table(n, err);
     nft_close_context(n);
     return rc;

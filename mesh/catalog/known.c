@@ -1,0 +1,300 @@
+#include "mesh/catalog/known.h"
+
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/catalog/known_row.h"
+#include "mesh/snapshot/directory.h"
+#include "mesh/snapshot/member_table.h"
+
+#define ROW_ROOM 1024u /* on the stack, for what one row is unpacked to */
+
+struct known *known_ref(struct known *k)
+{
+    if (k)
+        k->refs++;
+    return k;
+}
+
+void known_unref(struct known *k)
+{
+    if (!k || --k->refs > 0)
+        return;
+    for (size_t i = 0; i < KNOWN_TABLES; i++)
+        packed_unref(k->tables[i]);
+    part_unref(k->directory);
+    part_unref(k->members);
+    map_done(&k->contested);
+    str_free(k->domain);
+    mem_free(k);
+}
+
+bool known_same(const struct known *a, const struct known *b, enum known_table table)
+{
+    static const struct resource_sum nothing;
+
+    return resource_sum_equal(a ? &a->sums[table] : &nothing, b ? &b->sums[table] : &nothing);
+}
+
+/* ---- reading ---- */
+
+size_t known_count(const struct known *k)
+{
+    return k ? packed_count(k->tables[KNOWN_SERVICES]) : 0;
+}
+
+static struct str up_to(struct str s, char end)
+{
+    struct str head;
+
+    return str_cut(&s, end, &head) ? head : s;
+}
+
+struct str known_label_of(struct str host)
+{
+    return up_to(host, '.');
+}
+
+struct str known_label(const struct known *k, size_t row)
+{
+    return up_to(packed_key(k->tables[KNOWN_SERVICES], row), '\0');
+}
+
+static struct known_rows group_at(const struct known *k, size_t first, struct str label)
+{
+    struct known_rows rows = {first, first};
+
+    while (rows.end < known_count(k) && str_eq(known_label(k, rows.end), label))
+        rows.end++;
+    return rows;
+}
+
+struct known_rows known_group(const struct known *k, struct str label)
+{
+    return group_at(k, k ? packed_seek(k->tables[KNOWN_SERVICES], label) : 0, label);
+}
+
+struct service *known_service(const struct known *k, size_t row, struct arena *a)
+{
+    const struct packed *t = k->tables[KNOWN_SERVICES];
+
+    return known_row_service(packed_key(t, row), packed_value(t, row), k->domain, a);
+}
+
+struct service *known_find(const struct known *k, struct str ns, struct str fqdn, struct arena *a)
+{
+    struct known_rows rows = known_group(k, known_label_of(fqdn));
+
+    for (size_t i = rows.first; i < rows.end; i++) {
+        struct service *s = known_service(k, i, a);
+
+        if (str_eq(s->fqdn, fqdn) && (ns.n == 0 || str_eq(s->ns, ns)))
+            return s;
+    }
+    return NULL;
+}
+
+void known_add_members(const struct known *k, struct member_table *to)
+{
+    const struct packed *t = k ? k->tables[KNOWN_MEMBERS] : NULL;
+
+    for (size_t i = 0; i < packed_count(t); i++)
+        known_row_members(packed_value(t, i), to);
+}
+
+static void tell_row(const struct known *k, enum known_table table, size_t row, struct buf *json, known_resource_fn *fn, void *arg)
+{
+    _Alignas(max_align_t) char room[ROW_ROOM];
+    struct arena a;
+    struct str key;
+
+    arena_init_with(&a, room, sizeof(room));
+    buf_clear(json);
+    key = known_row_resource(table, packed_key(k->tables[table], row), packed_value(k->tables[table], row), k->domain, &a, json);
+    fn(arg, key, buf_str(json));
+    arena_done(&a);
+}
+
+void known_each_resource(const struct known *k, known_resource_fn *fn, void *arg)
+{
+    struct buf json;
+
+    buf_init(&json, LIMIT_RESOURCE_BYTES);
+    for (enum known_table table = 0; k && table < KNOWN_TABLES; table++) {
+        for (size_t i = 0; i < packed_count(k->tables[table]); i++)
+            tell_row(k, table, i, &json, fn, arg);
+    }
+    buf_done(&json);
+}
+
+/* ---- what follows from the rows ---- */
+
+/* Only services of the mesh have short names, and only hosts of ServiceEntries can be defined twice. */
+static bool is_contested(const struct known *k, struct known_rows rows, struct service *const *services)
+{
+    size_t count = rows.end - rows.first, with_forms = 0;
+    struct map hosts;
+    bool is;
+
+    for (size_t i = rows.first; i < rows.end; i++)
+        with_forms += known_row_has_forms(packed_key(k->tables[KNOWN_SERVICES], i));
+    if (count == 1 || with_forms > 0)
+        return with_forms > 0 && with_forms < count;
+    map_init(&hosts);
+    for (size_t i = 0; i < count; i++)
+        map_put(&hosts, services[i]->fqdn, services[i]);
+    is = hosts.count < count;
+    map_done(&hosts);
+    return is;
+}
+
+/* NAME.mesh is the service with the first key, where callers have none of that name in their own namespace. */
+static void list_group(struct known *k, struct known_rows rows)
+{
+    _Alignas(max_align_t) char room[ROW_ROOM];
+    size_t count = rows.end - rows.first, first = 0;
+    struct service **services;
+    struct arena a;
+
+    arena_init_with(&a, room, sizeof(room));
+    services = ARENA_ARRAY(&a, count, struct service *);
+    for (size_t i = 0; i < count; i++) {
+        services[i] = known_service(k, rows.first + i, &a);
+        if (str_cmp(services[i]->key, services[first]->key) < 0)
+            first = i;
+    }
+    for (size_t i = 0; i < count; i++)
+        directory_add(k->directory, services[i], true, i == first);
+    if (is_contested(k, rows, services))
+        map_put(&k->contested, known_label(k, rows.first), k);
+    arena_done(&a);
+}
+
+static void list_services(struct known *k, const struct known *before)
+{
+    const struct map_entry *e;
+
+    if (before && before->tables[KNOWN_SERVICES] == k->tables[KNOWN_SERVICES]) {
+        k->directory = part_ref(before->directory);
+        for (size_t i = 0; (e = map_each(&before->contested, &i));)
+            map_put(&k->contested, e->key, k);
+        return;
+    }
+    k->directory = directory_new(k->domain, STR_NONE);
+    for (struct known_rows rows = {0}; rows.end < known_count(k);) {
+        rows = group_at(k, rows.end, known_label(k, rows.end));
+        list_group(k, rows);
+    }
+    directory_seal(k->directory);
+}
+
+static void list_members(struct known *k, const struct known *before)
+{
+    if (packed_count(k->tables[KNOWN_MEMBERS]) == 0)
+        return;
+    if (before && before->tables[KNOWN_MEMBERS] == k->tables[KNOWN_MEMBERS]) {
+        k->members = part_ref(before->members);
+        return;
+    }
+    k->members = member_table_new();
+    known_add_members(k, k->members);
+    member_table_seal(k->members);
+}
+
+/* ---- packing ---- */
+
+struct packing {
+    const struct known *before; /* or NULL */
+    struct str domain;
+    struct packed_change *changes[KNOWN_TABLES];
+    size_t counts[KNOWN_TABLES];
+    struct resource_sum sums[KNOWN_TABLES];
+    struct arena arena;
+    struct buf json;
+};
+
+static void remove_from_sum(void *sum, struct str key, struct str json)
+{
+    struct resource *r = resource_new(key, json);
+
+    resource_sum_remove(sum, r);
+    resource_unref(r);
+}
+
+/* Its row, if it has one, gives way to `r`, or goes. True: `r` is packed now. */
+static bool pack_one(struct packing *p, struct str resource_key, const struct resource *r)
+{
+    struct str service = resource_key, kind = STR_NONE;
+    bool has_kind = str_cut(&service, '/', &kind), had_row;
+    enum known_table table = str_eq(kind, STR("members")) ? KNOWN_MEMBERS : KNOWN_SERVICES;
+    struct packed_change change = {0};
+    size_t row;
+
+    if (has_kind && (table == KNOWN_MEMBERS || str_eq(kind, STR("service"))))
+        change.key = known_row_key(service, p->domain, &p->arena);
+    if (change.key.n == 0)
+        return false;
+    had_row = p->before && packed_find(p->before->tables[table], change.key, &row);
+    if (had_row)
+        tell_row(p->before, table, row, &p->json, remove_from_sum, &p->sums[table]);
+    change.is_gone = !r || !known_row_encode(table, change.key, r, p->domain, &p->arena, &change.value);
+    if (!change.is_gone)
+        resource_sum_add(&p->sums[table], r);
+    if (had_row || !change.is_gone)
+        p->changes[table][p->counts[table]++] = change;
+    return !change.is_gone;
+}
+
+static struct known *apply(struct packing *p)
+{
+    struct known *k = MEM_NEW(struct known);
+
+    k->refs = 1;
+    k->domain = str_copy(p->domain);
+    map_init(&k->contested);
+    for (size_t i = 0; i < KNOWN_TABLES; i++) {
+        k->tables[i] = packed_apply(p->before ? p->before->tables[i] : NULL, p->changes[i], p->counts[i]);
+        k->sums[i] = p->sums[i];
+    }
+    list_services(k, p->before);
+    list_members(k, p->before);
+    return k;
+}
+
+void resources_pack(struct resources *r, struct str domain)
+{
+    struct packing p = {.before = r->known, .domain = r->known ? r->known->domain : domain};
+    const struct map_entry *e;
+    struct map rest;
+
+    arena_init(&p.arena);
+    buf_init(&p.json, LIMIT_RESOURCE_BYTES);
+    for (size_t i = 0; i < KNOWN_TABLES; i++) {
+        p.changes[i] = ARENA_ARRAY(&p.arena, r->by_key.count + r->deleted.count + 1, struct packed_change);
+        p.sums[i] = r->known ? r->known->sums[i] : (struct resource_sum){0};
+    }
+    for (size_t i = 0; (e = map_each(&r->deleted, &i));) {
+        if (!map_get(&r->by_key, e->key))
+            (void)pack_one(&p, e->key, NULL);
+    }
+    map_init(&rest); /* a map does not shrink */
+    for (size_t i = 0; (e = map_each(&r->by_key, &i));) {
+        struct resource *one = e->value;
+
+        one->is_unpacked = one->is_unpacked || !pack_one(&p, e->key, one);
+        if (one->is_unpacked)
+            map_put(&rest, e->key, one);
+        else
+            resource_unref(one);
+    }
+    if (p.counts[KNOWN_SERVICES] + p.counts[KNOWN_MEMBERS] > 0) {
+        struct known *k = apply(&p);
+
+        known_unref(r->known);
+        r->known = k;
+    }
+    map_done(&r->deleted);
+    map_done(&r->by_key);
+    r->by_key = rest;
+    buf_done(&p.json);
+    arena_done(&p.arena);
+}

@@ -1,0 +1,307 @@
+#include "mesh/catalog/known_row.h"
+
+#include "mesh/base/json.h"
+#include "mesh/base/limits.h"
+#include "mesh/catalog/parts.h"
+#include "mesh/snapshot/directory.h"
+#include "mesh/snapshot/member_table.h"
+
+enum { HAS_IP4 = 1, HAS_IP6 = 2, IS_EXTERNAL = 4, IS_EXPORTED = 8 /* in so many words */ };
+
+static const char *const member_lists[] = {"strict", "permissive"};
+
+/* ---- bytes ---- */
+
+static void put_bytes(struct buf *b, const void *p, size_t n)
+{
+    buf_add(b, (struct str){p, n});
+}
+
+/* A longer one is cut, so that its resource is not packed. */
+static void put_text(struct buf *b, struct str text)
+{
+    text = str_sub(text, 0, UINT8_MAX);
+    buf_addc(b, (char)text.n);
+    buf_add(b, text);
+}
+
+static void put_ip(struct buf *b, const struct addr *a)
+{
+    put_bytes(b, a->ip, a->family == 6 ? 16 : 4);
+}
+
+static struct str take(struct str *row, size_t n)
+{
+    struct str head = {row->p, n};
+
+    assert(n <= row->n);
+    *row = (struct str){row->p + n, row->n - n};
+    return head;
+}
+
+static void take_bytes(struct str *row, void *to, size_t n)
+{
+    memcpy(to, take(row, n).p, n);
+}
+
+static uint8_t take_byte(struct str *row)
+{
+    return (uint8_t)*take(row, 1).p;
+}
+
+static struct str take_text(struct str *row)
+{
+    size_t n = take_byte(row);
+
+    return take(row, n);
+}
+
+static struct addr take_ip(struct str *row, uint8_t family)
+{
+    struct addr a = {.family = family};
+
+    take_bytes(row, a.ip, family == 6 ? 16 : 4);
+    return a;
+}
+
+/* ---- keys ---- */
+
+/* Every row is unpacked when a service comes or goes: without printf. */
+static struct str join(struct arena *a, const struct str *parts, size_t count)
+{
+    size_t n = 0;
+    char *text;
+
+    for (size_t i = 0; i < count; i++)
+        n += parts[i].n;
+    text = arena_alloc(a, n + 1);
+    n = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (parts[i].n)
+            memcpy(text + n, parts[i].p, parts[i].n);
+        n += parts[i].n;
+    }
+    text[n] = '\0';
+    return (struct str){text, n};
+}
+
+#define JOIN(a, ...) join(a, (const struct str[]){__VA_ARGS__}, sizeof((const struct str[]){__VA_ARGS__}) / sizeof(struct str))
+
+struct str known_row_key(struct str service, struct str domain, struct arena *a)
+{
+    struct str rest = service, ns, label, key;
+    size_t at;
+
+    if (str_has(service, '\0') || !str_cut(&rest, '/', &ns) || !str_cut(&rest, '.', &label) || rest.n == 0)
+        return STR_NONE;
+    if (str_eq(rest, JOIN(a, ns, STR(".svc."), domain)))
+        rest = STR_NONE;
+    else if (str_find(rest, STR(".svc."), &at))
+        return STR_NONE;
+    key = JOIN(a, label, STR("\0"), ns, STR("\0"), rest);
+    return key.n <= PACKED_KEY_MAX ? key : STR_NONE;
+}
+
+bool known_row_has_forms(struct str key)
+{
+    return key.p[key.n - 1] == '\0';
+}
+
+static void fill_names(struct str key, struct str domain, struct arena *a, struct service *s)
+{
+    struct str rest = key, label = STR_NONE;
+
+    (void)str_cut(&rest, '\0', &label); /* a key has both */
+    (void)str_cut(&rest, '\0', &s->ns);
+    s->key = rest.n ? JOIN(a, s->ns, STR("/"), label, STR("."), rest) : JOIN(a, s->ns, STR("/"), label, STR("."), s->ns, STR(".svc."), domain);
+    s->fqdn = str_sub(s->key, s->ns.n + 1, s->key.n);
+    s->name = rest.n ? s->fqdn : label;
+}
+
+/* ---- services ---- */
+
+static bool encode_service(struct str key, const struct resource *r, struct arena *a, struct buf *b)
+{
+    struct service s = {0};
+
+    if (!catalog_read_service(r, a, &s) || !directory_takes(&s))
+        return false;
+    buf_addc(b, (char)((s.vip4.family ? HAS_IP4 : 0) | (s.vip6.family ? HAS_IP6 : 0) | (s.is_external ? IS_EXTERNAL : 0) |
+                       (s.export_to.n ? IS_EXPORTED : 0)));
+    if (s.vip4.family)
+        put_bytes(b, s.vip4.ip, 4);
+    if (s.vip6.family)
+        put_bytes(b, s.vip6.ip, 16);
+    if (!known_row_has_forms(key))
+        put_bytes(b, &s.since_s, sizeof(s.since_s));
+    for (size_t i = 0; i < s.port_count; i++) {
+        put_bytes(b, &s.ports[i].number, sizeof(uint16_t));
+        put_bytes(b, &s.ports[i].target_port, sizeof(uint16_t));
+        put_text(b, s.ports[i].name);
+        put_text(b, s.ports[i].protocol);
+    }
+    return true;
+}
+
+static struct service_port take_port(struct str *row)
+{
+    struct service_port p = {0};
+
+    take_bytes(row, &p.number, sizeof(p.number));
+    take_bytes(row, &p.target_port, sizeof(p.target_port));
+    p.name = take_text(row);
+    p.protocol = take_text(row);
+    return p;
+}
+
+struct service *known_row_service(struct str key, struct str value, struct str domain, struct arena *a)
+{
+    struct service *s = ARENA_NEW(a, struct service);
+    uint8_t flags = take_byte(&value);
+
+    fill_names(key, domain, a, s);
+    s->is_external = flags & IS_EXTERNAL;
+    s->export_to = flags & IS_EXPORTED ? STR("*") : STR_NONE;
+    if (flags & HAS_IP4)
+        s->vip4 = take_ip(&value, 4);
+    if (flags & HAS_IP6)
+        s->vip6 = take_ip(&value, 6);
+    if (!known_row_has_forms(key))
+        take_bytes(&value, &s->since_s, sizeof(s->since_s));
+    for (struct str rest = value; rest.n; s->port_count++)
+        (void)take_port(&rest);
+    s->ports = ARENA_ARRAY(a, s->port_count, struct service_port);
+    for (size_t i = 0; i < s->port_count; i++)
+        s->ports[i] = take_port(&value);
+    return s;
+}
+
+/* ---- members ---- */
+
+static bool encode_addresses(const struct node *list, struct buf *b)
+{
+    uint32_t count = 0;
+    struct addr at;
+
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next)
+        count++;
+    put_bytes(b, &count, sizeof(count));
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        if (!addr_parse(n->text, &at))
+            return false;
+        buf_addc(b, (char)at.family);
+        put_ip(b, &at);
+        put_bytes(b, &at.port, sizeof(at.port));
+    }
+    return true;
+}
+
+static bool encode_members(const struct resource *r, struct arena *a, struct buf *b)
+{
+    struct node *root;
+    struct err ignored; /* catalog_read tells */
+
+    if (json_read((struct str){r->json, r->n}, a, &root, &ignored))
+        return false;
+    for (const struct node *who = root->first; who; who = who->next) {
+        put_text(b, who->key);
+        for (size_t i = 0; i < COUNT(member_lists); i++) {
+            if (!encode_addresses(node_get(who, str_from(member_lists[i])), b))
+                return false;
+        }
+    }
+    return true;
+}
+
+static uint32_t take_count(struct str *row)
+{
+    uint32_t count;
+
+    take_bytes(row, &count, sizeof(count));
+    return count;
+}
+
+static struct addr take_address(struct str *row)
+{
+    uint8_t family = take_byte(row);
+    struct addr at = take_ip(row, family);
+
+    take_bytes(row, &at.port, sizeof(at.port));
+    return at;
+}
+
+void known_row_members(struct str value, struct member_table *to)
+{
+    while (value.n) {
+        struct str identity = take_text(&value);
+
+        for (size_t i = 0; i < COUNT(member_lists); i++) {
+            for (uint32_t left = take_count(&value); left > 0; left--)
+                member_table_add(to, &(struct member_address){take_address(&value), identity, i == 0});
+        }
+    }
+}
+
+static void write_addresses(struct str *value, struct buf *json)
+{
+    char text[ADDR_TEXT_MAX];
+
+    for (uint32_t left = take_count(value); left > 0; left--) {
+        struct addr at = take_address(value);
+
+        buf_json(json, str_from(addr_format(&at, text)));
+        buf_adds(json, left > 1 ? "," : "");
+    }
+}
+
+/* As catalog_write_members. */
+static void write_members(struct str value, struct buf *json)
+{
+    buf_addc(json, '{');
+    while (value.n) {
+        buf_json(json, take_text(&value));
+        buf_adds(json, ":{\"strict\":[");
+        write_addresses(&value, json);
+        buf_adds(json, "],\"permissive\":[");
+        write_addresses(&value, json);
+        buf_adds(json, value.n ? "]}," : "]}");
+    }
+    buf_addc(json, '}');
+}
+
+/* ---- both ---- */
+
+struct str known_row_resource(enum known_table table, struct str key, struct str value, struct str domain, struct arena *a, struct buf *json)
+{
+    struct service names = {0};
+    const struct service *s;
+
+    if (table == KNOWN_MEMBERS) {
+        fill_names(key, domain, a, &names);
+        write_members(value, json);
+        return JOIN(a, STR("members/"), names.key);
+    }
+    s = known_row_service(key, value, domain, a);
+    catalog_write_service(s, json);
+    return JOIN(a, STR("service/"), s->key);
+}
+
+bool known_row_encode(enum known_table table, struct str key, const struct resource *r, struct str domain, struct arena *a, struct str *value)
+{
+    struct buf row, json;
+    struct arena nodes;
+    bool fits;
+
+    arena_init(&nodes);
+    buf_init(&row, LIMIT_RESOURCE_BYTES);
+    buf_init(&json, LIMIT_RESOURCE_BYTES);
+    fits = (table == KNOWN_MEMBERS ? encode_members(r, &nodes, &row) : encode_service(key, r, &nodes, &row)) && !row.failed;
+    if (fits)
+        fits = str_eq(known_row_resource(table, key, buf_str(&row), domain, &nodes, &json), resource_key(r)) && resource_is(r, buf_str(&json));
+    if (fits)
+        *value = arena_str(a, buf_str(&row));
+    buf_done(&json);
+    buf_done(&row);
+    arena_done(&nodes);
+    return fits;
+}

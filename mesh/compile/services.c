@@ -1,0 +1,255 @@
+/* Which services exist for a caller.
+ *
+ * One host name is one service; where several namespaces define it, that of the caller wins, then the oldest that it may see. All others
+ * of that name do not exist here, neither as listener nor as name. The caller's Sidecar bounds what it sees (scope.h), and what only rules
+ * send to is a cluster without listener or name.
+ *
+ * An agent has most services packed (known.h), and these stay so unless something is to be compiled of them. Services can take names from
+ * each other only if their host names have the same first label, so they are unpacked in such groups, and the result is the same as if
+ * all had been. */
+#include <stdlib.h>
+
+#include "mesh/catalog/known.h"
+#include "mesh/compile/parts.h"
+#include "mesh/kinds/common.h"
+
+/* ---- precedence ---- */
+
+/* The oldest first; what the mesh runs itself is older than every ServiceEntry. */
+static int compare_services(const void *x, const void *y)
+{
+    const struct service *const *a = x, *const *b = y;
+
+    if ((*a)->since_s != (*b)->since_s)
+        return (*a)->since_s < (*b)->since_s ? -1 : 1;
+    return str_cmp((*a)->key, (*b)->key);
+}
+
+/* Is it exported to the caller, or to a gateway of this host? The server sends what any service of
+ * the host may see, which can be more. */
+static bool is_visible(const struct compiler *b, const struct service *s)
+{
+    if (service_is_exported(s, b->ns))
+        return true;
+    for (size_t i = 0; i < b->self->service_count; i++) {
+        const struct local_service *own = &b->self->services[i];
+
+        if (own->is_gateway && service_is_exported(s, own->ns))
+            return true;
+    }
+    return false;
+}
+
+static void add_service(struct compiler *b, struct service *s)
+{
+    struct str fqdn = arena_lower(&b->tmp, s->fqdn);
+
+    if (map_get(&b->by_fqdn, fqdn))
+        return;
+    map_put(&b->by_fqdn, fqdn, s);
+    b->services[b->service_count++] = s;
+    if (!map_get(&b->mesh_names, s->name))
+        map_put(&b->mesh_names, s->name, s);
+}
+
+static void add_services(struct compiler *b, struct service *const *list, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (str_eq(list[i]->ns, b->ns))
+            add_service(b, list[i]);
+    }
+    for (size_t i = 0; i < count; i++)
+        add_service(b, list[i]);
+}
+
+/* A catalog has them by key, and most are of one age. */
+static void sort_services(struct service **list, size_t count)
+{
+    size_t i = 1;
+
+    while (i < count && compare_services(&list[i - 1], &list[i]) < 0)
+        i++;
+    if (i < count)
+        qsort(list, count, sizeof(struct service *), compare_services);
+}
+
+static void choose_services(struct compiler *b, struct service *const *all, size_t n)
+{
+    size_t seen = 0, others = 0;
+    struct service **sorted = ARENA_ARRAY(&b->tmp, n + 1, struct service *);
+    struct service **rest = ARENA_ARRAY(&b->tmp, n + 1, struct service *);
+
+    map_done(&b->by_fqdn);
+    map_done(&b->mesh_names);
+    map_done(&b->contested);
+    b->service_count = 0;
+    b->services = ARENA_ARRAY(&b->tmp, n + 1, struct service *);
+    for (size_t i = 0; i < n; i++) {
+        if (!is_visible(b, all[i]))
+            continue;
+        if (scope_sees(&b->scope, all[i]))
+            sorted[seen++] = all[i];
+        else
+            rest[others++] = all[i];
+    }
+    sort_services(sorted, seen);
+    sort_services(rest, others);
+    add_services(b, sorted, seen);
+    b->seen_count = b->service_count;
+    add_services(b, rest, others);
+    compile_find_contested(b);
+}
+
+/* ---- packed services ---- */
+
+struct service_list {
+    struct service **items;
+    size_t count, cap;
+};
+
+static void list_add(struct compiler *b, struct service_list *l, struct service *s)
+{
+    l->items = compile_room(&b->tmp, l->items, l->count, &l->cap, sizeof(struct service *));
+    l->items[l->count++] = s;
+}
+
+static void list_rows(struct compiler *b, struct service_list *l, struct known_rows rows)
+{
+    for (size_t i = rows.first; i < rows.end; i++)
+        list_add(b, l, known_service(b->c->known, i, &b->tmp));
+}
+
+static void unpack_group(struct compiler *b, struct service_list *l, struct str host)
+{
+    struct str label = arena_lower(&b->tmp, known_label_of(host));
+    struct known_rows rows = known_group(b->packed, label);
+
+    if (rows.first < rows.end && !map_put(&b->unpacked, label, b))
+        list_rows(b, l, rows);
+}
+
+static bool is_unpacked(const struct compiler *b, size_t row)
+{
+    return map_get(&b->unpacked, known_label(b->packed, row));
+}
+
+/* The order of add_services. */
+static bool comes_before(const struct compiler *b, const struct service *x, const struct service *y)
+{
+    bool is_own = str_eq(x->ns, b->ns);
+
+    return is_own != str_eq(y->ns, b->ns) ? is_own : compare_services(&x, &y) < 0;
+}
+
+/* Where calls to any address come here, the first service with a port makes the listener of that port (compile_unused_by_name). */
+static void unpack_port_owners(struct compiler *b, struct service_list *l)
+{
+    const struct map_entry *e;
+    struct map owners;
+    struct arena a;
+
+    map_init(&owners);
+    arena_init(&a);
+    for (size_t i = 0; i < known_count(b->packed); i++) {
+        const struct service *s = is_unpacked(b, i) ? NULL : known_service(b->packed, i, &a);
+
+        for (size_t k = 0; s && k < s->port_count; k++) {
+            struct str protocol = common_protocol_at(s->ports[k].protocol, s->ports[k].number);
+            struct str number = {(const char *)&s->ports[k].number, sizeof(uint16_t)};
+            const struct service *owner = map_get(&owners, number);
+
+            if ((app_protocol_of(protocol) != APP_TCP || app_is_tls(protocol)) && (!owner || comes_before(b, s, owner)))
+                map_put(&owners, number, known_service(b->packed, i, &b->tmp));
+        }
+        arena_done(&a);
+    }
+    for (size_t i = 0; (e = map_each(&owners, &i));)
+        unpack_group(b, l, ((const struct service *)e->value)->fqdn);
+    map_done(&owners);
+}
+
+static void unpack_needed(struct compiler *b, struct service_list *l)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; i < b->c->service_count; i++)
+        unpack_group(b, l, b->c->services[i]->fqdn);
+    for (size_t i = 0; (e = map_each(&b->c->subscribed, &i));) {
+        struct str fqdn = e->key, ns;
+
+        if (str_cut(&fqdn, '/', &ns))
+            unpack_group(b, l, fqdn);
+    }
+    for (size_t i = 0; (e = map_each(&b->packed->contested, &i));)
+        unpack_group(b, l, e->key);
+    for (size_t i = 0; i < b->self->listener_count; i++)
+        unpack_group(b, l, b->self->listeners[i].service);
+    if (compile_takes_unknown(b))
+        unpack_port_owners(b, l);
+}
+
+/* A Sidecar, and a listener for all hosts, say something of each service. */
+static bool needs_all(const struct compiler *b)
+{
+    bool needs = b->scope.entry_count > 0 || !str_eq(b->c->known->domain, b->c->domain);
+
+    for (size_t i = 0; i < b->self->listener_count; i++)
+        needs |= b->self->listeners[i].service.n == 0;
+    return needs;
+}
+
+static void find_services(struct compiler *b)
+{
+    struct service_list l = {b->c->services, b->c->service_count, b->c->service_count}; /* full: copied before it grows */
+
+    if (b->packed)
+        unpack_needed(b, &l);
+    else
+        list_rows(b, &l, (struct known_rows){0, known_count(b->c->known)});
+    choose_services(b, l.items, l.count);
+}
+
+void compile_find_services(struct compiler *b)
+{
+    b->packed = known_count(b->c->known) > 0 && !needs_all(b) ? b->c->known : NULL;
+    find_services(b);
+}
+
+void compile_unpack_services(struct compiler *b)
+{
+    if (!b->packed)
+        return;
+    b->packed = NULL;
+    find_services(b);
+}
+
+/* ---- looking up ---- */
+
+const struct service *compile_service_at(struct compiler *b, struct str fqdn)
+{
+    const struct service *s = map_get(&b->by_fqdn, fqdn);
+
+    return s || !b->packed || map_get(&b->unpacked, known_label_of(fqdn)) ? s : known_find(b->packed, STR_NONE, fqdn, &b->tmp);
+}
+
+const struct service *compile_service_in(struct compiler *b, struct str ns, struct str fqdn)
+{
+    const struct service *s = map_get(&b->c->by_service, model_service_key(&b->tmp, ns, fqdn));
+
+    return s ? s : known_find(b->c->known, ns, fqdn, &b->tmp);
+}
+
+bool compile_sees_below(const struct compiler *b, struct str wildcard)
+{
+    bool sees = false;
+    struct arena a;
+
+    for (size_t i = 0; i < b->seen_count && !sees; i++)
+        sees = match_host(wildcard, b->services[i]->fqdn);
+    arena_init(&a);
+    for (size_t i = 0; i < known_count(b->packed) && !sees; i++) {
+        sees = !is_unpacked(b, i) && match_host(wildcard, known_service(b->packed, i, &a)->fqdn);
+        arena_done(&a);
+    }
+    return sees;
+}

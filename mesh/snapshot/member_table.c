@@ -1,0 +1,178 @@
+#include "mesh/snapshot/member_table.h"
+
+#include <stdlib.h>
+
+#include "mesh/base/mem.h"
+
+struct row {
+    struct addr at;
+    uint32_t identity; /* its place in `identities` */
+    uint32_t identity_bytes : 31, is_strict : 1;
+};
+
+struct member_table {
+    struct part part;
+    struct row *rows;
+    size_t count, cap;
+    struct buf identities;
+};
+
+static void free_table(struct part *p)
+{
+    struct member_table *t = CONTAINER(p, struct member_table, part);
+
+    mem_free(t->rows);
+    buf_done(&t->identities);
+}
+
+struct member_table *member_table_new(void)
+{
+    struct member_table *t = part_new(sizeof(*t));
+
+    t->part.unref_children = free_table;
+    buf_init(&t->identities, INT32_MAX);
+    return t;
+}
+
+static struct str identity_of(const struct member_table *t, const struct row *r)
+{
+    return str_sub(buf_str(&t->identities), r->identity, r->identity_bytes);
+}
+
+void member_table_add(struct member_table *t, const struct member_address *m)
+{
+    struct row r = {m->at, (uint32_t)t->identities.n, m->identity.n & INT32_MAX, m->is_strict};
+
+    if (t->count > 0 && str_eq(identity_of(t, &t->rows[t->count - 1]), m->identity)) /* those of one service come together */
+        r.identity = t->rows[t->count - 1].identity;
+    else
+        buf_add(&t->identities, m->identity);
+    if (t->count == t->cap) {
+        t->cap = t->cap ? 2 * t->cap : 16;
+        t->rows = mem_realloc(t->rows, t->cap * sizeof(*t->rows));
+    }
+    t->rows[t->count++] = r;
+}
+
+/* Of one address the strict ones first, so that the order of adding does not count. */
+static int compare_rows(const void *x, const void *y, void *table)
+{
+    const struct row *a = x, *b = y;
+    int order = addr_order(&a->at, &b->at);
+
+    if (order == 0)
+        order = (int)b->is_strict - (int)a->is_strict;
+    return order ? order : str_cmp(identity_of(table, a), identity_of(table, b));
+}
+
+void member_table_seal(struct member_table *t)
+{
+    if (t->count == 0)
+        return;
+    t->rows = mem_realloc(t->rows, (t->cap = t->count) * sizeof(*t->rows));
+    qsort_r(t->rows, t->count, sizeof(*t->rows), compare_rows, t);
+}
+
+size_t member_table_count(const struct member_table *t)
+{
+    return t ? t->count : 0;
+}
+
+struct member_address member_table_at(const struct member_table *t, size_t row)
+{
+    const struct row *r = &t->rows[row];
+
+    return (struct member_address){r->at, identity_of(t, r), r->is_strict};
+}
+
+size_t member_table_seek(const struct member_table *t, const struct addr *at)
+{
+    size_t low = 0, high = member_table_count(t);
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (addr_order(&t->rows[middle].at, at) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+bool member_table_equal(const struct member_table *a, const struct member_table *b)
+{
+    bool is = member_table_count(a) == member_table_count(b);
+
+    for (size_t i = 0; is && a != b && i < member_table_count(a); i++) {
+        struct member_address x = member_table_at(a, i), y = member_table_at(b, i);
+
+        is = addr_eq(&x.at, &y.at) && x.is_strict == y.is_strict && str_eq(x.identity, y.identity);
+    }
+    return is;
+}
+
+/* ---- as endpoints ---- */
+
+struct endpoint member_endpoint(const struct member_address *m)
+{
+    struct str unknown = STR("unknown");
+
+    return (struct endpoint){.addr = m->at,
+                             .is_mesh = true,
+                             .takes_plaintext = !m->is_strict,
+                             .weight = 1,
+                             .identity = m->identity,
+                             .workload = unknown,
+                             .workload_ns = unknown,
+                             .app = unknown,
+                             .version = unknown,
+                             .canonical_service = unknown,
+                             .canonical_revision = STR("latest"),
+                             .host = unknown};
+}
+
+static void unref_members(struct part *p)
+{
+    part_unref(CONTAINER(p, struct endpoint_set, part)->members);
+}
+
+struct endpoint_set *endpoint_set_of_members(struct member_table *t)
+{
+    struct endpoint_set *set = part_new(sizeof(*set));
+
+    set->part.unref_children = unref_members;
+    set->members = t ? part_ref(t) : NULL;
+    return set;
+}
+
+bool endpoint_set_find(const struct endpoint_set *set, const struct addr *at, struct endpoint *out)
+{
+    size_t row = member_table_seek(set->members, at);
+    struct member_address m;
+
+    for (size_t i = 0; i < set->count; i++) {
+        if (!addr_eq(&set->endpoints[i].addr, at))
+            continue;
+        *out = set->endpoints[i];
+        return true;
+    }
+    for (size_t i = 0; i < set->own_address_count; i++) {
+        if (addr_same_ip(&set->own_addresses[i], at))
+            return false;
+    }
+    if (row == member_table_count(set->members))
+        return false;
+    m = member_table_at(set->members, row);
+    if (!addr_eq(&m.at, at))
+        return false;
+    *out = member_endpoint(&m);
+    return true;
+}
+
+bool endpoint_set_has(const struct endpoint_set *set, const struct addr *at)
+{
+    struct endpoint ignored;
+
+    return endpoint_set_find(set, at, &ignored);
+}
