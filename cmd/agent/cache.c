@@ -189,22 +189,34 @@ static int save_resources(const struct agent *a, struct buf *text, struct err *e
     return rc;
 }
 
-int cache_save(const struct agent *a, struct err *err)
+/* Unless the file says so already. */
+static int save_subscriptions(const struct agent *a, struct buf *text, struct err *err)
 {
     const struct map_entry *e;
+    struct buf saved;
+    char path[4096];
+    bool is_saved;
+
+    buf_addc(text, '[');
+    for (size_t i = 0; (e = map_each(&a->subscriptions, &i));) {
+        buf_adds(text, text->n > 1 ? "," : "");
+        buf_json(text, e->key);
+    }
+    buf_addc(text, ']');
+    cache_path(a, "subscriptions.json", path, sizeof(path));
+    buf_init(&saved, LIMIT_APPLY_BYTES);
+    is_saved = file_read(path, &saved, err) == 0 && str_eq(buf_str(&saved), buf_str(text));
+    buf_done(&saved);
+    return is_saved ? 0 : write_state(a, "subscriptions.json", text, err);
+}
+
+int cache_save(const struct agent *a, struct err *err)
+{
     struct buf text;
-    size_t n = 0;
     int rc;
 
     buf_init(&text, LIMIT_APPLY_BYTES * 4u);
-    buf_addc(&text, '[');
-    for (size_t i = 0; (e = map_each(&a->subscriptions, &i));) {
-        if (n++)
-            buf_addc(&text, ',');
-        buf_json(&text, e->key);
-    }
-    buf_addc(&text, ']');
-    rc = write_state(a, "subscriptions.json", &text, err);
+    rc = save_subscriptions(a, &text, err);
     buf_clear(&text);
     if (rc == 0)
         rc = save_resources(a, &text, err);

@@ -81,6 +81,7 @@ def main(known, called):
         measure(pid, "a rule of a service that it calls", lambda k: m.apply(rule(0, k + 1), sync=False))
         measure(pid, "an endpoint of that service", order(b"e"))
         measure(pid, "a new service that it does not call", order(b"n"))
+        time.sleep(REST)
         print(f"in the end: {pss(pid)} KB", flush=True)
 
 

@@ -564,6 +564,32 @@ TEST(others_changing_nftables_meanwhile_do_not_cost_the_ownership)
     world_done(&w);
 }
 
+/* A rule that is written again gets another handle. */
+TEST(addresses_come_and_go_without_new_rules_in_nftables)
+{
+    struct addr services[] = {address("10.9.0.2:8080"), address("[fd09::2]:8080"), address("10.9.0.3:80")};
+    struct world w;
+
+    use(&nftables);
+    world_init(&w);
+    w.plan.services = services;
+    w.plan.service_count = 1;
+    apply(&w);
+    CHECK(shell_says("test $(nft -a list chain inet weft output | sed -n 's/.*@services4.*handle //p') -lt 40"));
+    for (unsigned i = 0; i < 10; i++) {
+        w.plan.services = &services[i % 2];
+        w.plan.service_count = 2;
+        apply(&w);
+    }
+    CHECK(shell_says("test $(nft -a list chain inet weft output | sed -n 's/.*@services4.*handle //p') -lt 40"));
+    check_arrived(dial("10.9.0.2:8080"), w.peer_app, NULL);
+    check_arrived(dial("[fd09::2]:8080"), w.outbound6, "[fd09::2]:8080");
+    apply(&w);
+    CHECK(shell_says("test $(nft -a list chain inet weft output | sed -n 's/.*@services4.*handle //p') -ge 40"));
+    check_arrived(dial("[fd09::2]:8080"), w.outbound6, "[fd09::2]:8080");
+    world_done(&w);
+}
+
 EACH(a_changed_range_moves_its_route)
 {
     struct world w;

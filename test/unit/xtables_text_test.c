@@ -385,8 +385,8 @@ TEST(nftables_gets_one_transaction_for_redirects_and_guard)
     text = buf_steal(&b);
     CHECK(text != NULL);
     CHECK(strstr(text, "add table inet weft { flags owner; }\n") == text);
-    CHECK(strstr(text, "output ip daddr . tcp dport { 10.0.0.3 . 443, 10.0.0.7 . 80 } ct mark set 0x77656676 meta mark set ct "
-                       "mark\n") != NULL);
+    CHECK(strstr(text, "output ip daddr . tcp dport @services4 ct mark set 0x77656676 meta mark set ct mark\n") != NULL);
+    CHECK(strstr(text, "add element inet weft services4 { 10.0.0.3 . 443, 10.0.0.7 . 80 }\n") != NULL);
     CHECK(strstr(text, "add rule inet weft-guard input iifname != \"lo\" tcp dport { 8080 } jump strict\n") != NULL);
     free(text);
 }

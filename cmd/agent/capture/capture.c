@@ -169,7 +169,7 @@ struct addr *capture_services(const struct capture_plan *p, uint8_t family, size
             sorted[kept++] = sorted[i];
     }
     *count = kept;
-    return sorted;
+    return mem_realloc(sorted, (kept + 1) * sizeof(*sorted));
 }
 
 /* ---- opening ---- */

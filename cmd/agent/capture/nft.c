@@ -4,7 +4,11 @@
  * A plan becomes one text of nft commands, hence one netlink batch. Its chains stay registered and
  * are flushed and filled within the batch: each packet meets the old rules of a chain or the new
  * ones. Deleting and making the tables again was considered: then two hooks stand side by side for
- * a moment, and a packet between them can meet neither. For the same reason sets are anonymous.
+ * a moment, and a packet between them can meet neither. For the same reason sets are not flushed,
+ * but replaced with the rules that use them.
+ *
+ * In a large mesh addresses of hosts come and go all the time. A plan that differs from the last in
+ * nothing else only adds and deletes these elements.
  */
 #include <dirent.h>
 #include <fcntl.h>
@@ -20,6 +24,7 @@
 
 #include "cmd/agent/capture/backend.h"
 #include "cmd/agent/capture/exclude.h"
+#include "mesh/base/hash.h"
 #include "mesh/base/mem.h"
 
 #define SCRIPT_MAX    (16u << 20)
@@ -32,11 +37,22 @@
 
 #define RULE(chain) "add rule " CAPTURE_TABLE " " chain " "
 
+static const uint8_t families[] = {4, 6};
+
+struct service_set {
+    struct addr *items; /* as capture_services gives them */
+    size_t count;
+};
+
 struct nft {
     struct nft_ctx *ctx;
     bool has_dup; /* the kernel can do what containers need */
     int fd;       /* the context's socket, and its own */
     bool is_lent; /* another process may have asked by it */
+    /* The plan in force, if that is known: its text without the service addresses, and these for each of `families`. */
+    bool has_plan;
+    uint8_t rules_digest[HASH_BYTES];
+    struct service_set sets[COUNT(families)];
 };
 
 /* ---- a plan as text ---- */
@@ -80,23 +96,45 @@ static void add_blocks(struct buf *b, const struct capture_plan *p, const char *
     }
 }
 
-/* One set per family. */
-static void add_services(struct buf *b, const struct capture_plan *p, uint8_t family, const char *chain, void (*take)(struct buf *b))
+static void add_services(struct buf *b, const char *chain, void (*take)(struct buf *b))
 {
-    size_t count;
-    struct addr *services = capture_services(p, family, &count);
-    char text[ADDR_TEXT_MAX];
-
-    if (count > 0)
-        buf_printf(b, "add rule " CAPTURE_TABLE " %s %s daddr . tcp dport {", chain, header_of(family));
-    for (size_t i = 0; i < count; i++)
-        buf_printf(b, "%s %s . %u", i > 0 ? "," : "", addr_format_ip(&services[i], text),
-                   services[i].port);
-    if (count > 0) {
-        buf_adds(b, " }");
+    for (size_t i = 0; i < COUNT(families); i++) {
+        buf_printf(b, "add rule " CAPTURE_TABLE " %s %s daddr . tcp dport @services%u", chain, header_of(families[i]), families[i]);
         take(b);
     }
-    mem_free(services);
+}
+
+/* "add" first, so that a missing set is no error. */
+static void replace_sets(struct buf *b)
+{
+    for (size_t i = 0; i < COUNT(families); i++) {
+        for (unsigned again = 0; again < 2; again++) {
+            if (again)
+                buf_printf(b, "delete set " CAPTURE_TABLE " services%u\n", families[i]);
+            buf_printf(b, "add set " CAPTURE_TABLE " services%u { type ipv%u_addr . inet_service; }\n", families[i], families[i]);
+        }
+    }
+}
+
+/* `verb` the elements of `set` that `other` lacks. */
+static void change_elements(struct buf *b, const char *verb, const struct service_set *set, const struct service_set *other)
+{
+    char text[ADDR_TEXT_MAX];
+    size_t k = 0, written = 0;
+
+    for (size_t i = 0; i < set->count; i++) {
+        const struct addr *at = &set->items[i];
+
+        while (k < other->count && addr_order(&other->items[k], at) < 0)
+            k++;
+        if (k < other->count && addr_order(&other->items[k], at) == 0)
+            continue;
+        if (written++ == 0)
+            buf_printf(b, "%s element " CAPTURE_TABLE " services%u {", verb, at->family);
+        buf_printf(b, "%s %s . %u", written > 1 ? "," : "", addr_format_ip(at, text), at->port);
+    }
+    if (written > 0)
+        buf_adds(b, " }\n");
 }
 
 /* "{ 80, 8080 }" of all inbound ports or of the strict ones; false and nothing if there is none. */
@@ -272,8 +310,7 @@ static void add_containers(struct buf *b, const struct capture_plan *p)
                 RULE("containers") "ip6 daddr { " CAPTURE_LINK6 ", " CAPTURE_METADATA6 " } return\n");
     add_servers(b, p, "containers");
     add_excluded(b, p, "containers", false);
-    add_services(b, p, 4, "containers", add_take_packet);
-    add_services(b, p, 6, "containers", add_take_packet);
+    add_services(b, "containers", add_take_packet);
     add_blocks(b, p, "containers", add_take_packet);
     add_all(b, p, "containers", false, add_take_packet);
 }
@@ -322,8 +359,7 @@ static void add_output(struct buf *b, const struct capture_plan *p)
         return;
     add_servers(b, p, "output");
     add_excluded(b, p, "output", true);
-    add_services(b, p, 4, "output", add_take);
-    add_services(b, p, 6, "output", add_take);
+    add_services(b, "output", add_take);
     add_blocks(b, p, "output", add_take);
     add_all(b, p, "output", true, add_take);
 }
@@ -454,7 +490,8 @@ static const struct {
 };
 /* clang-format on */
 
-void capture_nft_format(const struct capture_plan *p, struct buf *out)
+/* All but the elements of the sets. */
+static void format_rules(const struct capture_plan *p, struct buf *out)
 {
     buf_adds(out, "add table " CAPTURE_TABLE " { flags owner; }\nadd table " GUARD_TABLE "\n");
     for (size_t i = 0; i < COUNT(chains); i++) {
@@ -463,6 +500,7 @@ void capture_nft_format(const struct capture_plan *p, struct buf *out)
             buf_printf(out, " { %s; policy accept; }", chains[i].hook);
         buf_printf(out, "\nflush chain %s %s\n", chains[i].table, chains[i].name);
     }
+    replace_sets(out);
     add_pulse(out, p);
     add_zone(out, p);
     add_containers(out, p);
@@ -471,6 +509,18 @@ void capture_nft_format(const struct capture_plan *p, struct buf *out)
     add_prerouting(out, p);
     add_nat(out, p);
     add_guard(out, p);
+}
+
+void capture_nft_format(const struct capture_plan *p, struct buf *out)
+{
+    format_rules(p, out);
+    for (size_t i = 0; i < COUNT(families); i++) {
+        struct service_set set;
+
+        set.items = capture_services(p, families[i], &set.count);
+        change_elements(out, "add", &set, &(struct service_set){0});
+        mem_free(set.items);
+    }
 }
 
 /* ---- libnftables ---- */
@@ -545,6 +595,8 @@ static int close_on_exec(void)
 static void nft_close_context(struct nft *n)
 {
     nft_ctx_free(n->ctx);
+    for (size_t i = 0; i < COUNT(families); i++)
+        mem_free(n->sets[i].items);
     mem_free(n);
 }
 
@@ -572,23 +624,57 @@ static struct nft *open_context(struct err *err)
     return NULL;
 }
 
-static int run_plan(struct nft *n, const struct capture_plan *wanted, struct err *err)
+/* Frees the script. */
+static int run_script(struct nft *n, struct buf *script, struct err *err)
 {
-    struct capture_plan p = *wanted;
-    struct buf script;
     int rc;
 
-    if (!n->has_dup)
-        p.bridge_count = 0;
-    buf_init(&script, SCRIPT_MAX);
-    capture_nft_format(&p, &script);
-    buf_addc(&script, '\0');
-    if (script.failed)
+    buf_addc(script, '\0');
+    if (script->failed)
         rc = err_set(err, ERR_LIMIT, "the capture rules are longer than %u bytes", SCRIPT_MAX);
     else
-        rc = run(n, script.p, err);
-    buf_done(&script);
+        rc = run(n, script->p, err);
+    buf_done(script);
     return rc;
+}
+
+static int run_plan(struct nft *n, const struct capture_plan *p, struct err *err)
+{
+    struct buf script;
+
+    buf_init(&script, SCRIPT_MAX);
+    capture_nft_format(p, &script);
+    return run_script(n, &script, err);
+}
+
+/* Remembers the plan. True: it differs from the last in service addresses alone, and is in force now. The same plan again is a repair. */
+static bool run_difference(struct nft *n, const struct capture_plan *p)
+{
+    uint8_t digest[HASH_BYTES];
+    struct err ignored; /* the whole plan follows */
+    struct buf script;
+    bool is_enough;
+
+    buf_init(&script, SCRIPT_MAX);
+    format_rules(p, &script);
+    hash_sha256(buf_str(&script), digest);
+    is_enough = n->has_plan && hash_eq(digest, n->rules_digest);
+    memcpy(n->rules_digest, digest, sizeof(digest));
+    buf_clear(&script);
+    for (size_t i = 0; i < COUNT(families); i++) {
+        struct service_set now;
+
+        now.items = capture_services(p, families[i], &now.count);
+        if (is_enough) {
+            change_elements(&script, "delete", &n->sets[i], &now);
+            change_elements(&script, "add", &now, &n->sets[i]);
+        }
+        mem_free(n->sets[i].items);
+        n->sets[i] = now;
+    }
+    is_enough = script.n > 0 && run_script(n, &script, &ignored) == 0;
+    buf_done(&script);
+    return is_enough;
 }
 
 /* The kernel judges a whole plan, then drops it: that tells about the tables, the owner flag and
@@ -615,6 +701,7 @@ static int try_kernel(struct nft *n, struct err *err)
     rc = run_plan(n, &p, &why);
     if (rc && why.code != ERR_CONFLICT) {
         n->has_dup = false;
+        p.bridge_count = 0;
         rc = run_plan(n, &p, &why);
     }
     nft_ctx_set_dry_run(n->ctx, false);
@@ -651,6 +738,7 @@ static int nft_lend(void *b)
     struct nft *n = b;
 
     n->is_lent = true;
+    n->has_plan = false;
     return fcntl(n->fd, F_DUPFD_CLOEXEC, 0);
 }
 
@@ -664,11 +752,17 @@ static void take_back(struct nft *n)
     n->is_lent = false;
 }
 
-static int nft_apply(void *b, const struct capture_plan *p, enum capture_state *state,
+static int nft_apply(void *b, const struct capture_plan *wanted, enum capture_state *state,
                      struct err *err)
 {
-    take_back(b);
-    if (run_plan(b, p, err) < 0)
+    struct capture_plan p = *wanted;
+    struct nft *n = b;
+
+    if (!n->has_dup)
+        p.bridge_count = 0;
+    take_back(n);
+    n->has_plan = run_difference(n, &p) || run_plan(n, &p, err) == 0;
+    if (!n->has_plan)
         return -1;
     *state = CAPTURE_IN_FORCE;
     return 0;
@@ -697,8 +791,11 @@ static bool has_table(const char *name)
 
 static bool nft_is_whole(void *b)
 {
-    (void)b; /* capture_ops */
-    return has_table(CAPTURE_NAME) && has_table(GUARD_NAME);
+    struct nft *n = b;
+    bool is_whole = has_table(CAPTURE_NAME) && has_table(GUARD_NAME);
+
+    n->has_plan &= is_whole;
+    return is_whole;
 }
 
 static int remove_guard_table(struct nft *n, struct err *err)
