@@ -178,42 +178,6 @@ static void delete_token(struct api_call *c)
 
 /* ---- what the mesh looks like ---- */
 
-static void get_services(struct api_call *c)
-{
-    const struct catalog *all = publish_catalog(c->server->publish);
-    struct buf out;
-
-    buf_init(&out, LIMIT_APPLY_BYTES);
-    api_list_begin(c, &out);
-    for (size_t i = 0; i < all->service_count; i++) {
-        if (i)
-            buf_addc(&out, ',');
-        catalog_write_service(all->services[i], &out);
-    }
-    api_list_end(c, &out);
-    buf_done(&out);
-}
-
-static void get_endpoints(struct api_call *c)
-{
-    const struct catalog *all = publish_catalog(c->server->publish);
-    struct buf out;
-
-    buf_init(&out, LIMIT_APPLY_BYTES);
-    api_list_begin(c, &out);
-    for (size_t i = 0; i < all->service_count; i++) {
-        const struct service *s = all->services[i];
-
-        buf_adds(&out, i ? ",{\"service\":" : "{\"service\":");
-        buf_json(&out, s->key);
-        buf_adds(&out, ",\"endpoints\":");
-        catalog_write_workloads(s->workloads, s->workload_count, &out);
-        buf_addc(&out, '}');
-    }
-    api_list_end(c, &out);
-    buf_done(&out);
-}
-
 static void get_certificates(struct api_call *c)
 {
     struct ledger_certificate *list;
@@ -375,8 +339,8 @@ static const struct {
     {"POST",   "/v1/hosts/{host}/undrain",          ADMIN,  api_undrain_host,  NULL           },
     {"POST",   "/v1/hosts/{host}/grant",            ADMIN,  api_grant_host,    NULL           },
     {"POST",   "/v1/hosts/{host}/revoke",           ADMIN,  api_revoke_host,   NULL           },
-    {"GET",    "/v1/services",                      VIEW,   get_services,      NULL           },
-    {"GET",    "/v1/endpoints",                     VIEW,   get_endpoints,     NULL           },
+    {"GET",    "/v1/services",                      VIEW,   api_list_services, NULL           },
+    {"GET",    "/v1/endpoints",                     VIEW,   api_list_endpoints, NULL           },
     {"GET",    "/v1/certificates",                  VIEW,   get_certificates,  NULL           },
     {"GET",    "/v1/authority",                     VIEW,   api_get_authority,      NULL      },
     {"POST",   "/v1/authority/rotate",              ADMIN,  api_rotate_authority,   NULL      },

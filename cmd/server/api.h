@@ -35,7 +35,7 @@ void api_undrain_host(struct api_call *c);
 void api_grant_host(struct api_call *c);
 void api_revoke_host(struct api_call *c);
 
-/* api_host_list.c */
+/* api_lists.c */
 struct host_totals {
     size_t hosts, away;
 };
@@ -43,6 +43,8 @@ typedef void host_list_end_fn(const struct server *s, const struct host_totals *
 /* `head` is a JSON object up to the opening bracket of the list; `end`, if not NULL, appends the members behind it. */
 void api_answer_hosts(struct api_call *c, struct str head, host_list_end_fn *end);
 void api_list_hosts(struct api_call *c);
+void api_list_services(struct api_call *c);
+void api_list_endpoints(struct api_call *c);
 
 /* api_authority.c */
 void api_get_authority(struct api_call *c);

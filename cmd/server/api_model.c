@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "cmd/credential.h"
-#include "cmd/server/api.h"
+#include "cmd/server/api_slices.h"
 #include "cmd/server/plain_callers.h"
 #include "cmd/server/publish.h"
 #include "mesh/base/json.h"
@@ -468,14 +468,19 @@ static struct node *stored_node(struct arena *a, const struct revision_object *o
     return root;
 }
 
+static bool wants_yaml(const struct api_call *c)
+{
+    struct str accept;
+
+    return http_get(c->r->head, STR("accept"), &accept) && str_starts(accept, STR("application/yaml"));
+}
+
 static void answer_node(struct api_call *c, const struct node *n)
 {
-    struct str accept = STR_NONE;
     struct buf out;
 
-    (void)http_get(c->r->head, STR("accept"), &accept);
     buf_init(&out, LIMIT_APPLY_BYTES);
-    if (str_starts(accept, STR("application/yaml"))) {
+    if (wants_yaml(c)) {
         yaml_write(n, &out);
         serve_answer(c->r, 200, "application/yaml", buf_str(&out));
     } else { /* bounded by what was applied */
@@ -537,27 +542,66 @@ static bool long_poll(struct api_call *c, const struct kind *k)
     return api_park(c, (int)k->id, revision, ns / 1000000);
 }
 
+/* Its lines, indented as an item of the list. */
+static void write_listed(struct api_slices *l, size_t i)
+{
+    const struct revision_object *rows = l->items;
+    bool is_yaml = wants_yaml(&l->call), is_first = true;
+    struct str rest, line;
+    struct buf text;
+    struct arena a;
+
+    arena_init(&a);
+    buf_init(&text, LIMIT_APPLY_BYTES);
+    if (is_yaml) {
+        yaml_write(stored_node(&a, &rows[i]), &text);
+    } else {
+        json_write(stored_node(&a, &rows[i]), 2, &text);
+        api_slices_comma(l);
+    }
+    for (rest = buf_str(&text); str_next(&rest, '\n', &line); is_first = false) {
+        buf_adds(&l->out, is_yaml && is_first ? "\n  - " : line.n ? "\n    " : "\n");
+        buf_add(&l->out, line);
+    }
+    buf_done(&text);
+    arena_done(&a);
+}
+
+static void end_list(struct api_slices *l)
+{
+    if (!wants_yaml(&l->call)) {
+        buf_adds(&l->out, l->count ? "\n  ]\n}" : "]\n}");
+    } else {
+        buf_adds(&l->out, l->count ? "\n" : " []\n");
+        if (!l->out.failed) {
+            serve_answer(l->call.r, 200, "application/yaml", buf_str(&l->out));
+            return;
+        }
+    }
+    reply_json(l->call.r, 200, &l->out); /* or that it is too large */
+}
+
+/* All are of one revision: they are copied first. */
 void api_list(struct api_call *c)
 {
     const struct kind *k = find_kind(c, c->params[0]);
     const struct revision_object **rows;
-    struct node *root, *items;
+    struct revision_object *copies;
     struct str ns = STR_NONE;
-    size_t n;
+    struct api_slices *l;
 
     if (!k || long_poll(c, k))
         return;
     (void)reply_query(c->r, STR("namespace"), &c->arena, &ns); /* none: all */
-    n = revision_list(c->server->revisions, str_from(k->name), ns, &c->arena, &rows);
-    root = node_new(&c->arena, NODE_MAP);
-    items = node_new(&c->arena, NODE_LIST);
-    node_set(root, STR("apiVersion"), node_string(&c->arena, STR("v1")));
-    node_set(root, STR("kind"), node_string(&c->arena, STR("List")));
-    node_set(root, STR("items"), items);
-    for (size_t i = 0; i < n; i++)
-        node_append(items, stored_node(&c->arena, rows[i]));
-    etag(c, revision_current(c->server->revisions));
-    answer_node(c, root);
+    l = api_slices_new(c);
+    l->count = revision_list(c->server->revisions, str_from(k->name), ns, &c->arena, &rows);
+    l->items = copies = ARENA_ARRAY(&l->call.arena, l->count + 1, struct revision_object);
+    for (size_t i = 0; i < l->count; i++)
+        copies[i] = (struct revision_object){
+            .object = arena_str(&l->call.arena, rows[i]->object), .created_ms = rows[i]->created_ms, .revision = rows[i]->revision};
+    buf_adds(&l->out, wants_yaml(c) ? "apiVersion: v1\nkind: List\nitems:" : "{\n  \"apiVersion\": \"v1\",\n  \"kind\": \"List\",\n  \"items\": [");
+    etag(&l->call, revision_current(c->server->revisions));
+    api_slices_run(l, write_listed, end_list);
 }
 
 /* ---- one object ---- */
