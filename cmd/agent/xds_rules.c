@@ -166,7 +166,7 @@ static const char *refuse_endpoints(const struct cluster *c, const struct endpoi
     return NULL;
 }
 
-/* Is its port declared to speak HTTP/2? On others an agent that is PERMISSIVE leaves gRPC's TLS to the application (conn.c). */
+/* Is its port declared to speak HTTP/2? On others an agent that is PERMISSIVE leaves gRPC's TLS to the application (conn_detect.c). */
 static bool takes_tls(const struct xds_view *v, const struct cluster *c)
 {
     struct str host, port;

@@ -2,7 +2,7 @@
  * which version of it.
  *
  * Flow:      mesh/compile/own_labels.c writes them for each identity of this host. upstream.c sends them once, as the first bytes
- *            behind a handshake of mutual TLS, where both sides have agreed on it by ALPN; conn.c of the other agent reads them.
+ *            behind a handshake of mutual TLS, where both sides have agreed on it by ALPN; conn_detect.c of the other agent reads them.
  * Format:    two bytes of length, then fields of Protocol Buffers: 1 workload, 2 app, 3 version, 4 canonical service,
  *            5 canonical revision, 6 network. Further ones are passed over. The first bit of the length asks the other agent to
  *            do the same, before anything else: behind a gateway of another network workloads of several names may answer.

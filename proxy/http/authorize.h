@@ -1,6 +1,6 @@
 /* Whether the AuthorizationPolicies of a listener let a request or a connection pass.
  *
- * Flow:      filter/authorization.c asks for each request and new connection, conn.c again for open ones after a change.
+ * Flow:      filter/authorization.c asks for each request and new connection, conns.c again for open ones after a change.
  * Threads:   the worker's.
  */
 #pragma once

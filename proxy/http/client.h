@@ -1,6 +1,6 @@
 /* A client's connection, as its requests see it.
  *
- * Flow:      conn.c finds out who calls, and where to; requests on the connection ask here which rules are theirs now.
+ * Flow:      conn_detect.c finds out who calls, and where to; requests on the connection ask here which rules are theirs now.
  * Ownership: a part of struct conn, which fills and frees it.
  * Threads:   the worker's.
  */
@@ -21,7 +21,7 @@ struct client {
     const struct snapshot *rules;   /* whose listener `current` is; NULL: it is to be looked for */
     const struct listener *current;
     struct owner owner;         /* the program that calls; asked for where it counts */
-    struct snap *snap;          /* its part of the worker's snapshot; NULL: it is to be looked for. conn.c clears it with the next one */
+    struct snap *snap;          /* its part of the worker's snapshot; NULL: it is to be looked for. conns.c clears it with the next one */
     struct codec *codec;        /* NULL: none yet, or it speaks no HTTP */
     struct list_node exchanges; /* under way */
 };
@@ -34,7 +34,7 @@ bool client_take_labels(struct client *c, struct str message) MUST_USE;
 struct snap *client_snap(struct client *c);
 /* The listener of this connection in a snapshot; NULL for none. */
 const struct listener *client_listener(const struct client *c, const struct snapshot *s);
-/* The same for a request: `s` is the worker's snapshot, and conn.c clears c->rules with the next one. */
+/* The same for a request: `s` is the worker's snapshot, and conns.c clears c->rules with the next one. */
 const struct listener *client_current_listener(struct client *c, const struct snapshot *s);
 /* At a gateway that has several TLS servers at one address: `host` is for another than `l`, the one that this connection has
  * named. It may ask for other certificates of clients, so it is not reached by way of this one. Source: RFC 9110 section

@@ -1,6 +1,6 @@
 /* One request and its response.
  *
- * Flow:      conn.c opens it when a request head is complete. It asks who calls, routes in the current snapshot,
+ * Flow:      conn_http.c opens it when a request head is complete. It asks who calls, routes in the current snapshot,
  *            asks the other filters (filter.h), tries endpoints (attempt.c), streams both bodies with back-pressure, and ends with one
  *            outcome, one access line and one count.
  * Ownership: belongs to its connection; frees itself through loop_reap. One arena for heads, the

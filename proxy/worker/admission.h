@@ -1,6 +1,6 @@
 /* Who may come in: how many connections there is room for, and how many of them one address may hold at the edge.
  *
- * Flow:      listener.c asks for room before it accepts; conn.c enters a gateway's client by its address and leaves with it.
+ * Flow:      listener.c asks for room before it accepts; a connection enters a gateway's client by its address and leaves with it.
  * Threads:   any worker's.
  * Source:    one client must not take the room of all others; of IPv6 a client has a /64.
  */

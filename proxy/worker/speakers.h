@@ -2,7 +2,7 @@
  * until it has spoken, and nobody waits for first bytes that do not come. And which addresses call by the mesh's mutual TLS: theirs do
  * come, however late.
  *
- * Flow:    tunnel.c notes who greets its clients, conn.c who speaks HTTP and who calls how; conn.c asks how long a client may be silent.
+ * Flow:    tunnel.c notes who greets its clients, conn_detect.c who speaks HTTP and who calls how, and asks how long a client may be silent.
  * Threads: any worker's. A note is one atomic word; two that meet in a slot replace each other, and what is lost is learned again.
  */
 #pragma once

@@ -1,0 +1,479 @@
+/* A new connection, until it is known who calls, which listener serves it, and whether it speaks HTTP. */
+#include "proxy/downstream/conn_parts.h"
+
+#include "mesh/base/limits.h"
+#include "mesh/base/log.h"
+#include "mesh/snapshot/directory.h"
+#include "proxy/downstream/origdst.h"
+#include "proxy/downstream/wasm_relay.h"
+#include "proxy/http/route.h"
+#include "proxy/wire/proxy_header.h"
+#include "proxy/wire/sniff.h"
+#include "proxy/wire/tls.h"
+#include "proxy/worker/alpn.h"
+
+#define EXTEND_SILENCE_MS 1000 /* at least, for first bytes: behind a module a wrong guess cannot be taken back */
+
+/* ---- where to ---- */
+
+/* A direct call of a capture port must not be relayed: it would come back to us for ever. */
+static bool find_original(struct conn *c)
+{
+    bool taken = origdst_get(c->io->watch.fd, &c->client.socket_at, &c->client.info.original);
+
+    return taken || (c->client.info.original.family != 0 && (c->client.socket == SOCKET_BOUND || c->client.worker->proxy->trust_local_addr));
+}
+
+static enum conn_state refuse(struct conn *c, enum outcome why)
+{
+    if (why == OUTCOME_STRICT_PLAINTEXT)
+        stat_add(&c->client.worker->live.strict_refused, 1);
+    io_reset(c->io);
+    return conn_end(c, why);
+}
+
+static bool knows_http(const struct conn *c)
+{
+    return c->client.info.kind == LISTENER_INBOUND || c->client.info.listener->http;
+}
+
+/* What to do with a stream of bytes whose protocol is not a question of TLS (any more). */
+static enum conn_state by_protocol(const struct conn *c, enum conn_state undecided)
+{
+    if (c->client.info.listener->protocol == APP_HTTP && knows_http(c))
+        return CONN_HTTP;
+    if (c->client.info.listener->protocol == APP_TCP || !knows_http(c))
+        return CONN_TUNNEL;
+    return undecided;
+}
+
+static enum conn_state park(struct conn *c, struct str service)
+{
+    c->woken = false;
+    snap_unref(c->snap);
+    c->snap = NULL;
+    c->client.info.listener = NULL;
+    worker_park(c->client.worker, &c->park, &c->task, N_WAKE, service);
+    return CONN_PARK;
+}
+
+static enum conn_state start_tls(struct conn *c);
+
+/* Once its address is known, the PROXY protocol's where there is one. */
+static bool is_let_in(struct conn *c)
+{
+    c->is_admitted = c->is_admitted || admission_enter(&c->client.worker->proxy->admission, &c->client.info.remote);
+    return c->is_admitted;
+}
+
+/* Who calls does not count where the workload wants no mutual TLS. */
+static void forget_peer(struct conn *c)
+{
+    c->client.info.is_mutual = false;
+    str_free(c->client.info.sni);
+    str_free(c->client.info.xfcc);
+    str_free(c->client.info.cert);
+    c->client.info.xfcc = c->client.info.cert = STR_NONE;
+}
+
+enum conn_state conn_on_accept(struct conn *c)
+{
+    struct snap *rules;
+
+    if (c->client.info.original.family == 0 && !find_original(c))
+        return refuse(c, OUTCOME_LOOP);
+    if (!c->client.worker->snap)
+        return park(c, STR_NONE);
+    rules = client_snap(&c->client);
+    if (!rules && c->client.owner.state == OWNER_GONE && owner_read_syn(c->io->watch.fd, &c->client.owner))
+        rules = client_snap(&c->client);
+    if (!rules)
+        return refuse(c, OUTCOME_NO_OWNER);
+    c->snap = snap_ref(rules);
+    c->client.info.listener = client_listener(&c->client, c->snap->root);
+    if (!c->client.info.listener)
+        return refuse(c, OUTCOME_NO_LISTENER);
+    c->client.info.kind = c->client.info.listener->kind;
+    if (c->client.info.listener->takes_proxy_header && !c->has_header)
+        return CONN_HEADER;
+    if (c->client.info.kind == LISTENER_GATEWAY && !is_let_in(c))
+        return refuse(c, OUTCOME_SOURCE_FULL);
+    if (c->client.info.listener->is_pending)
+        return park(c, snapshot_awaited(c->snap->root, c->client.info.listener, &c->client.info.original));
+    if (c->client.by_name) /* back from waiting for rules */
+        return c->client.info.listener->tls ? start_tls(c) : CONN_TUNNEL;
+    if (c->is_pair) {
+        if (c->client.info.listener->mtls == MTLS_DISABLE)
+            forget_peer(c);
+        if (c->client.info.listener->tls || (c->client.info.listener->mtls == MTLS_STRICT && !c->client.info.is_mutual))
+            return refuse(c, OUTCOME_STRICT_PLAINTEXT); /* there is no TLS but the mesh's in a pair */
+        return c->pair_http ? CONN_HTTP : by_protocol(c, CONN_TUNNEL); /* who dialled an address does not know what is spoken there */
+    }
+    if (c->client.info.kind == LISTENER_INBOUND && c->client.info.listener->tls)
+        return start_tls(c);
+    if (c->client.info.kind == LISTENER_INBOUND && c->client.info.listener->mtls != MTLS_DISABLE)
+        return CONN_SNIFF;
+    if (c->client.info.listener->reads_sni)
+        return CONN_SNIFF;
+    return by_protocol(c, CONN_SNIFF);
+}
+
+/* Who really calls, as the balancer before us says it. */
+enum conn_state conn_on_header(struct conn *c)
+{
+    uint8_t text[PROXY_HEADER_MAX];
+    struct addr to;
+    enum proxy_header_verdict v = PROXY_HEADER_MORE;
+    size_t n, used = 0;
+
+    snap_unref(c->snap); /* conn_on_accept takes the current one again */
+    c->snap = NULL;
+    c->client.info.listener = NULL;
+    while (v == PROXY_HEADER_MORE && c->first.n < sizeof(text)) {
+        enum io_step step = io_read(c->io, &c->first, sizeof(text) - c->first.n, &n);
+
+        if (step == IO_AGAIN)
+            return c->timed_out ? refuse(c, OUTCOME_NO_HEADER) : CONN_HEADER;
+        if (step != IO_OK)
+            return conn_end(c, OUTCOME_SNIFF_EOF);
+        v = proxy_header_parse(text, bytes_copy_out(&c->first, 0, text, sizeof(text)), &used, &c->client.info.remote, &to);
+    }
+    if (v != PROXY_HEADER_WHOLE)
+        return refuse(c, OUTCOME_NO_HEADER);
+    bytes_drop(&c->first, used);
+    c->has_header = true;
+    return CONN_ACCEPT;
+}
+
+enum conn_state conn_on_park(struct conn *c)
+{
+    if (c->woken)
+        return CONN_ACCEPT;
+    if (!c->timed_out)
+        return CONN_PARK;
+    worker_unpark(&c->park);
+    return refuse(c, c->client.worker->snap ? OUTCOME_PENDING_TIMEOUT : OUTCOME_NO_LISTENER);
+}
+
+/* ---- first bytes ---- */
+
+/* The mesh's certificate, but for a gateway's server, or a Sidecar's ingress, that has another. */
+static bool is_mesh_tls(const struct conn *c)
+{
+    return !c->client.info.listener->tls || c->client.info.listener->tls->client == TLS_CLIENT_MESH;
+}
+
+static enum conn_state start_tls(struct conn *c)
+{
+    const struct tls_termination *end = c->client.info.listener->tls;
+    struct str creds = is_mesh_tls(c) ? c->client.info.listener->identity : end->material.creds;
+    struct worker_identity *id = worker_identity(c->client.worker, creds);
+    struct tls_context *context = id ? worker_server_context(c->client.worker, id, is_mesh_tls(c) ? NULL : c->client.info.listener) : NULL;
+    struct err err;
+    struct tls *tls = context ? tls_new(context, STR_NONE, STR_NONE, &err) : NULL;
+
+    if (!tls) {
+        log_warn("refusing TLS at %.*s: there is no certificate %.*s yet", STR_ARG(c->client.info.listener->name),
+                 STR_ARG(creds));
+        return refuse(c, OUTCOME_HANDSHAKE_FAILED);
+    }
+    if (end) {
+        tls_expect(tls, end->client_names);
+        tls_expect_pins(tls, end->client_pins);
+    }
+    tls_tell(tls, c->client.info.kind == LISTENER_GATEWAY ? c->snap->root->headers.gateway_cert_parts : c->snap->root->headers.cert_parts);
+    if (c->snap->root->telemetry.wants_client_cert)
+        tls_show(tls);
+    c->client.info.is_tls = true;
+    io_start_tls(c->io, tls, &c->first);
+    return CONN_HANDSHAKE;
+}
+
+/* An ACME challenge that is not ours may be that of a server behind a passthrough. */
+static const struct listener *find_chain(const struct conn *c, const struct sniff_result *hello)
+{
+    const struct listener *l = NULL;
+
+    if (sniff_has_alpn(hello, STR(ACME_ALPN)))
+        l = snapshot_acme_chain(c->snap->root, &c->client.socket_at, c->client.info.sni);
+    return l ? l : snapshot_chain(c->snap->root, &c->client.socket_at, c->client.info.sni);
+}
+
+/* A fatal unrecognized_name (RFC 6066, section 3). After a reset the client could not tell a wrong name from a broken network. */
+static enum conn_state refuse_name(struct conn *c)
+{
+    c->outcome = OUTCOME_NO_LISTENER;
+    bytes_done(&c->first);
+    if (io_write_str(c->io, STR("\x15\x03\x03\x00\x02\x02\x70")) != IO_OK)
+        return CONN_CLOSED;
+    io_shutdown(c->io);
+    return CONN_ALERT;
+}
+
+/* What the client still sends is read, up to a limit: closing with unread bytes would reset the connection, and lose the alert. */
+enum conn_state conn_on_alert(struct conn *c)
+{
+    enum io_step step = IO_OK;
+    size_t n;
+
+    while (step == IO_OK && c->first.n < LIMIT_SNIFF_BYTES)
+        step = io_read(c->io, &c->first, LIMIT_SNIFF_BYTES - c->first.n, &n);
+    if (c->timed_out)
+        return CONN_CLOSED;
+    return step == IO_AGAIN || (step == IO_EOF && !io_is_shut(c->io)) ? CONN_ALERT : CONN_CLOSED;
+}
+
+/* The ClientHello names a server of the port. NULL: the bytes are no TLS, and belong to none. */
+static enum conn_state by_name(struct conn *c, const struct sniff_result *hello)
+{
+    const struct listener *l = hello ? find_chain(c, hello) : NULL;
+
+    if (!hello)
+        return refuse(c, OUTCOME_NO_LISTENER);
+    if (!l || (l->is_for_mesh && !sniff_is_mesh(hello)))
+        return refuse_name(c);
+    c->client.info.listener = l;
+    c->client.by_name = true;
+    if (l->is_pending)
+        return park(c, l->service);
+    return l->tls ? start_tls(c) : CONN_TUNNEL;
+}
+
+/* The service that has this server name must be subscribed to first; else empty. */
+static struct str pending_by_name(const struct conn *c)
+{
+    const struct connection_info *i = &c->client.info;
+    const struct listener *l = i->listener;
+    const struct tcp_route *r;
+    struct str awaited = STR_NONE;
+
+    if (l->kind != LISTENER_OUTBOUND || i->sni.n == 0)
+        return STR_NONE;
+    if (l->http && addr_is_any(&l->at)) /* at a known address the name does not count */
+        awaited = directory_awaited_host(c->snap->root->directory, i->sni, l->http->port);
+    r = awaited.n == 0 && l->reads_sni ? route_tcp(l, &i->original, i->sni) : NULL;
+    return r ? r->pending : awaited;
+}
+
+/* Does it go to an address without an entry, unchanged? */
+static bool passes_unknown(const struct conn *c)
+{
+    const struct listener *l = c->client.info.listener;
+    const struct tcp_route *r = NULL;
+    const struct cluster *to;
+
+    if (l->kind == LISTENER_OUTBOUND && l->protocol == APP_SNIFF && (l->takes_unknown || addr_is_any(&l->at)))
+        r = route_tcp(l, &c->client.info.original, STR_NONE);
+    to = r ? snapshot_cluster(c->snap->root, r->clusters[0].cluster) : NULL;
+    return to && to->kind == CLUSTER_ORIGINAL_DST;
+}
+
+static enum conn_state sniffed_plain(struct conn *c, enum sniff_verdict v)
+{
+    struct str pending = v == SNIFF_TLS ? pending_by_name(c) : STR_NONE;
+
+    if (pending.n)
+        return park(c, pending);
+    if (c->client.info.kind == LISTENER_INBOUND && c->client.info.listener->mtls == MTLS_STRICT && !c->client.info.is_mutual)
+        return refuse(c, OUTCOME_STRICT_PLAINTEXT);
+    if (v == SNIFF_TLS && c->client.info.kind == LISTENER_INBOUND && !c->client.info.is_tls)
+        return CONN_TUNNEL; /* PERMISSIVE: TLS of others is the application's */
+    if (v != SNIFF_HTTP1 && v != SNIFF_HTTP2_PREFACE)
+        return by_protocol(c, CONN_TUNNEL);
+    if (c->client.info.listener->protocol == APP_SNIFF) {
+        struct addr service = conn_service(c);
+
+        speakers_note(&c->client.worker->proxy->speakers, &service, SPEAKER_CLIENT);
+    }
+    return by_protocol(c, CONN_HTTP);
+}
+
+/* Of a client that speaks all is waited for that tells its protocol. */
+static enum conn_state await_rest(struct conn *c)
+{
+    int64_t limit_ms = c->snap->root->detection_ms;
+
+    c->may_be_silent = false;
+    timer_stop(&c->timer);
+    if (limit_ms > 0)
+        timer_in(&c->timer, limit_ms);
+    return CONN_SNIFF;
+}
+
+static void note_sni(struct conn *c, struct str sni)
+{
+    str_free(c->client.info.sni);
+    c->client.info.sni = sni.n > 0 ? str_copy(sni) : STR_NONE;
+}
+
+/* Mutual TLS of the mesh, or what only the application understands? gRPC programs that have no proxy know none of the mesh's
+ * protocols. Where the mesh has such, an application whose port is declared to speak HTTP/2 takes no TLS itself. */
+static bool is_mesh_hello(const struct conn *c, const struct sniff_result *r)
+{
+    const struct listener *l = c->client.info.listener;
+
+    return l->mtls == MTLS_STRICT || sniff_is_mesh(r) || (l->is_http2 && c->snap->root->has_direct_grpc && sniff_has_alpn(r, STR("h2")));
+}
+
+enum conn_state conn_on_sniff(struct conn *c)
+{
+    struct sniff_result r;
+    enum sniff_verdict v;
+    uint8_t text[LIMIT_SNIFF_BYTES];
+    size_t n, have;
+
+    while (c->first.n < LIMIT_SNIFF_BYTES) {
+        enum io_step step = io_read(c->io, &c->first, LIMIT_SNIFF_BYTES - c->first.n, &n);
+
+        if (step == IO_FAILED)
+            return conn_end(c, OUTCOME_SNIFF_EOF);
+        if (step == IO_EOF)
+            c->first_eof = true;
+        if (step != IO_OK)
+            break;
+    }
+    if (c->first_eof && c->first.n == 0)
+        return conn_end(c, OUTCOME_SNIFF_EOF);
+    have = bytes_copy_out(&c->first, 0, text, sizeof(text));
+    c->timed_out &= have == 0 || !c->may_be_silent;
+    v = sniff(text, have, !c->first_eof && !c->timed_out && have < LIMIT_SNIFF_BYTES, &r);
+    if (v == SNIFF_MORE)
+        return have > 0 && c->may_be_silent ? await_rest(c) : CONN_SNIFF;
+    c->is_guess = have == 0;
+    if (v == SNIFF_TLS && !c->client.info.is_tls) {
+        note_sni(c, sniff_sni(&r));
+        if (c->client.info.kind == LISTENER_INBOUND && c->client.info.listener->mtls != MTLS_DISABLE && is_mesh_hello(c, &r)) {
+            speakers_note_caller(&c->client.worker->proxy->speakers, &c->peer, CALLER_MESH);
+            return start_tls(c);
+        }
+    }
+    if (c->client.info.kind == LISTENER_GATEWAY && c->client.info.listener->reads_sni && !c->client.info.is_tls)
+        return by_name(c, v == SNIFF_TLS ? &r : NULL);
+    if (r.is_to_proxy && passes_unknown(c)) /* a forward proxy wants the whole URL, which is not sent on */
+        return CONN_TUNNEL;
+    return sniffed_plain(c, v);
+}
+
+static void keep_peer(struct conn *c)
+{
+    struct str uri = tls_peer_uri(c->io->tls), sni = tls_sni(c->io->tls);
+
+    if (is_mesh_tls(c)) { /* what other authorities sign is no identity of the mesh */
+        client_prove(&c->client, uri);
+    }
+    c->client.info.tls_version = tls_version(c->io->tls);
+    c->client.info.tls_cipher = tls_cipher(c->io->tls);
+    c->client.info.xfcc = tls_take_peer(c->io->tls);
+    c->client.info.cert = tls_take_shown(c->io->tls);
+    if (!c->client.by_name)
+        note_sni(c, sni);
+    stat_add(tls_is_resumed(c->io->tls) ? &c->client.worker->live.handshakes_resumed
+                                       : &c->client.worker->live.handshakes_full,
+             1);
+}
+
+/* The client's protocol decides between HTTP and TCP, except where it names none. */
+static enum conn_state by_alpn(struct conn *c)
+{
+    if (c->client.info.listener->is_for_acme) /* the handshake is the whole response */
+        return conn_end(c, OUTCOME_TUNNEL_DONE);
+    if (c->client.by_name)
+        return c->client.info.listener->http ? CONN_HTTP : CONN_TUNNEL;
+    switch (alpn_find(tls_alpn(c->io->tls)).protocol) {
+    case ALPN_HTTP1:
+    case ALPN_HTTP2:
+        return CONN_HTTP;
+    case ALPN_TCP:
+        if (c->client.info.sni.n > 0)
+            return CONN_TUNNEL;
+        break; /* a caller that names no service dialled an address, and does not know what is spoken there */
+    case ALPN_ANY:
+        break;
+    }
+    return by_protocol(c, CONN_SNIFF);
+}
+
+static void send_labels(struct conn *c)
+{
+    struct str own = worker_labels(c->client.worker, c->client.info.listener->identity);
+
+    (void)io_write_str(c->io, own.n ? own : STR("\0\0")); /* a dead io shows in what follows */
+}
+
+enum conn_state conn_on_labels(struct conn *c)
+{
+    char text[PEER_LABELS_MAX];
+    size_t n, size;
+
+    for (;;) {
+        enum io_step step;
+
+        n = bytes_copy_out(&c->first, 0, text, sizeof(text));
+        size = peer_labels_size(text, n);
+        if (size > sizeof(text))
+            return conn_end(c, OUTCOME_HANDSHAKE_FAILED);
+        if (size > 0 && size <= n)
+            break;
+        step = io_read(c->io, &c->first, sizeof(text) - n, &n);
+        if (step == IO_AGAIN)
+            return c->timed_out ? conn_end(c, OUTCOME_HANDSHAKE_TIMEOUT) : CONN_LABELS;
+        if (step != IO_OK)
+            return conn_end(c, OUTCOME_SNIFF_EOF);
+    }
+    if (!client_take_labels(&c->client, (struct str){text, size}))
+        return conn_end(c, OUTCOME_HANDSHAKE_FAILED);
+    if (text[0] & PEER_LABELS_ASK)
+        send_labels(c);
+    bytes_drop(&c->first, size);
+    return by_alpn(c);
+}
+
+enum conn_state conn_on_handshake(struct conn *c)
+{
+    switch (io_handshake(c->io)) {
+    case IO_AGAIN:
+        if (!c->timed_out)
+            return CONN_HANDSHAKE;
+        return conn_end(c, OUTCOME_HANDSHAKE_TIMEOUT);
+    case IO_OK:
+        break;
+    case IO_EOF:
+    case IO_FAILED:
+        stat_add(&c->client.worker->live.handshakes_failed, 1);
+        log_debug("TLS with a client failed: %.*s", STR_ARG(io_failure(c->io)));
+        return conn_end(c, OUTCOME_HANDSHAKE_FAILED);
+    }
+    keep_peer(c);
+    return alpn_find(tls_alpn(c->io->tls)).has_labels ? CONN_LABELS : by_alpn(c);
+}
+
+/* ---- silent clients ---- */
+
+struct addr conn_service(const struct conn *c)
+{
+    struct addr at = c->client.info.original;
+
+    return c->client.info.kind == LISTENER_INBOUND ? (struct addr){.port = at.port} : at;
+}
+
+int64_t conn_sniff_limit(struct conn *c)
+{
+    const struct listener *l = c->client.info.listener;
+    bool hello_may_come = l->kind == LISTENER_INBOUND && l->mtls != MTLS_DISABLE && !c->client.info.is_tls;
+    int64_t most = c->snap->root->detection_ms, silence = 0;
+    struct addr service = conn_service(c);
+
+    if (l->kind == LISTENER_GATEWAY) /* nobody at the edge of the mesh may be silent for as long as he likes */
+        return LIMIT_SNIFF_MS;
+    if (c->was_refused_silent) {
+        c->may_be_silent = false;
+        return most > 0 ? MIN(most, (int64_t)LIMIT_SNIFF_MS) : LIMIT_SNIFF_MS;
+    }
+    if (c->first.n == 0 && l->protocol != APP_HTTP && !l->reads_sni && !(hello_may_come && l->mtls == MTLS_STRICT))
+        silence = speakers_silence_ms(&c->client.worker->proxy->speakers, &service, l->protocol == APP_TCP,
+                                      hello_may_come ? &c->peer : NULL);
+    if (silence > 0 && wasm_relay_is_needed(l))
+        silence = MAX(silence, EXTEND_SILENCE_MS);
+    c->may_be_silent = silence > 0 && (most == 0 || silence < most);
+    return c->may_be_silent ? silence : most;
+}

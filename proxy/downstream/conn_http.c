@@ -1,0 +1,103 @@
+/* The HTTP codec of a connection: HTTP/1 or HTTP/2, and the change from one to the other. */
+#include "proxy/downstream/conn_parts.h"
+
+#include "mesh/base/limits.h"
+#include "proxy/http/exchange.h"
+#include "proxy/http/grpc_web.h"
+#include "proxy/wire/tls.h"
+#include "proxy/worker/alpn.h"
+
+static void on_stream(void *owner, struct stream *s)
+{
+    struct conn *c = owner;
+
+    exchange_open(&c->client, c->client.info.listener->is_grpc_web ? grpc_web_wrap(s) : s);
+}
+
+/* Whoever calls by the mesh has left already when a port drains; others are given time. */
+void conn_drain(struct conn *c)
+{
+    c->client.codec->drain_idle_ms = c->client.worker->retiring || !c->client.worker->draining ? LIMIT_RETIRE_IDLE_MS : 0;
+    codec_drain(c->client.codec);
+}
+
+static bool is_draining(const struct conn *c)
+{
+    return c->client.worker->draining || c->drained_port;
+}
+
+static void on_idle(void *owner)
+{
+    struct conn *c = owner;
+
+    if (is_draining(c))
+        conn_drain(c);
+}
+
+static void on_http2(void *owner)
+{
+    struct conn *c = owner;
+
+    c->speaks_http2 = true;
+    task_wake(&c->task, N_GO);
+}
+
+static void on_end(void *owner)
+{
+    task_wake(&((struct conn *)owner)->task, N_CHILD);
+}
+
+static const struct codec_owner_ops codec_ops = {
+    .on_stream = on_stream, .on_idle = on_idle, .on_end = on_end, .on_http2 = on_http2};
+static const struct codec_owner_ops http1_only_ops = {.on_stream = on_stream, .on_idle = on_idle, .on_end = on_end};
+
+static void codec_begin(struct conn *c, struct codec *codec)
+{
+    c->client.codec = codec;
+    c->client.is_http2 = c->http2 != NULL;
+    codec->tunnels = codec->connects = true;
+    codec->refuses_slow = c->client.info.kind == LISTENER_GATEWAY;
+    codec->server_name = client_server_name(&c->client);
+    if (is_draining(c))
+        conn_drain(c);
+}
+
+void conn_set_http1(struct conn *c)
+{
+    const struct own_headers *h = &c->client.worker->snap->root->headers;
+
+    c->http1.keeps_spelling = h->keeps_case;
+    c->http1.refuses_http10 = h->refuses_http10;
+}
+
+/* What was agreed on by ALPN is spoken (RFC 7301). Where nothing was, the preface tells an HTTP/2 client. */
+void conn_start_http(struct conn *c)
+{
+    enum alpn_protocol agreed = c->io->tls ? alpn_find(tls_alpn(c->io->tls)).protocol : ALPN_ANY;
+    bool is_http1 = agreed == ALPN_HTTP1;
+
+    if (agreed == ALPN_HTTP2) {
+        c->http2 = http2_server_new(c->client.worker->loop, c->io, &c->first, NULL, &codec_ops, c);
+        codec_begin(c, http2_codec(c->http2));
+        return;
+    }
+    http1_server_init(&c->http1, c->client.worker->loop, c->io, &c->first, is_http1 ? &http1_only_ops : &codec_ops, c);
+    c->http1.dialled = c->client.info.original;
+    c->http1.takes_h2c = c->client.info.listener->is_http2;
+    conn_set_http1(c);
+    codec_begin(c, &c->http1.codec);
+}
+
+void conn_change_to_http2(struct conn *c)
+{
+    struct stream *asked = c->http1.h2c_request;
+    struct io io;
+
+    c->speaks_http2 = false;
+    if (asked && !http1_upgrade(&c->http1, asked, STR("h2c")))
+        asked = NULL; /* the io has failed, which the next owner finds */
+    http1_take_io(&c->http1, &io, &c->task, 0, &c->first);
+    c->http2 = http2_server_new(c->client.worker->loop, &io, &c->first, asked ? &asked->in_head : NULL, &codec_ops, c);
+    http1_close(&c->http1);
+    codec_begin(c, http2_codec(c->http2));
+}

@@ -1,0 +1,38 @@
+/* What the files of a downstream connection share; everybody else wants proxy/downstream/conn.h.
+ *
+ * Flow:      conn.c has the state table, and opens and closes; conn_detect.c has the steps up to a codec or a tunnel; conn_http.c hosts
+ *            the codec; conns.c goes through all connections of a worker.
+ */
+#pragma once
+
+#include "proxy/downstream/conn.h"
+
+enum {
+    N_TIMER = 1 << IO_NOTE_BITS,
+    N_WAKE = 2 << IO_NOTE_BITS,
+    N_CHILD = 4 << IO_NOTE_BITS, /* the codec or the tunnel is over */
+    N_GO = 8 << IO_NOTE_BITS,
+};
+
+/* ---- conn.c ---- */
+
+enum conn_state conn_end(struct conn *c, enum outcome why); /* gives CONN_CLOSED; the first outcome wins */
+void conn_join_drain(struct conn *c);                       /* if its port drains */
+
+/* ---- conn_detect.c: steps of the table ---- */
+
+enum conn_state conn_on_accept(struct conn *c);
+enum conn_state conn_on_header(struct conn *c);
+enum conn_state conn_on_park(struct conn *c);
+enum conn_state conn_on_sniff(struct conn *c);
+enum conn_state conn_on_alert(struct conn *c);
+enum conn_state conn_on_handshake(struct conn *c);
+enum conn_state conn_on_labels(struct conn *c);
+int64_t conn_sniff_limit(struct conn *c); /* how long first bytes are waited for, in ms; 0: without end */
+
+/* ---- conn_http.c ---- */
+
+void conn_start_http(struct conn *c);
+void conn_change_to_http2(struct conn *c);
+void conn_set_http1(struct conn *c); /* options of the codec, as the mesh has them now */
+void conn_drain(struct conn *c);     /* begin no more requests */

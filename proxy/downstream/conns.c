@@ -1,0 +1,124 @@
+/* What happens to all connections of a worker: eviction, new rules, revoked hosts, draining. */
+#include "proxy/downstream/conn_parts.h"
+
+#include "mesh/base/limits.h"
+#include "mesh/base/log.h"
+#include "proxy/downstream/tunnel.h"
+#include "proxy/downstream/wasm_relay.h"
+#include "proxy/http/authorize.h"
+#include "proxy/wire/tls.h"
+
+/* At its next turn. */
+static void abort_conn(struct conn *c, enum outcome why)
+{
+    if (c->outcome == OUTCOME_NONE)
+        c->outcome = why;
+    if (why == OUTCOME_STRICT_PLAINTEXT)
+        stat_add(&c->client.worker->live.strict_refused, 1);
+    c->aborted = true;
+    task_wake(&c->task, N_GO);
+}
+
+static bool is_idle(const struct conn *c)
+{
+    return c->state == CONN_HTTP && !c->aborted && !c->is_pair && c->client.codec->streams == 0;
+}
+
+#define EVICTED_AT_ONCE 64u
+
+unsigned conn_evict(struct worker *w)
+{
+    unsigned count = 0;
+
+    for (struct list_node *at = w->conns.next; at != &w->conns && count < EVICTED_AT_ONCE; at = at->next) {
+        struct conn *c = CONTAINER(at, struct conn, link);
+
+        if (!is_idle(c))
+            continue;
+        abort_conn(c, OUTCOME_EVICTED);
+        count++;
+    }
+    if (count > 0)
+        log_debug("no room: closing %u idle connections", count);
+    return count;
+}
+
+/* What open connections may no longer do. Requests are judged one by one. */
+static enum outcome judge(struct conn *c)
+{
+    const struct listener *l = client_listener(&c->client, c->client.worker->snap->root);
+
+    if (!l || c->client.info.kind == LISTENER_OUTBOUND)
+        return OUTCOME_NONE;
+    if (c->client.info.kind == LISTENER_INBOUND && !c->client.info.is_mutual && l->mtls == MTLS_STRICT)
+        return OUTCOME_STRICT_PLAINTEXT;
+    if (c->state == CONN_TUNNEL && !authorize(l->policies, l->policy_count, &c->tunnel->info, NULL, NULL))
+        return OUTCOME_ACCESS_DENIED;
+    return OUTCOME_NONE;
+}
+
+/* New rules hold for open connections, too. */
+void conns_judge(struct worker *w)
+{
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
+        struct conn *c = CONTAINER(at, struct conn, link);
+        enum outcome why = c->state == CONN_HTTP || c->state == CONN_TUNNEL ? judge(c) : OUTCOME_NONE;
+
+        c->client.rules = NULL;
+        c->client.snap = NULL;
+        if (c->client.codec)
+            c->client.codec->server_name = client_server_name(&c->client);
+        conn_set_http1(c);
+        if (why != OUTCOME_NONE)
+            abort_conn(c, why);
+    }
+}
+
+/* Not while a helper has its TLS: the end of the handshake asks by itself. */
+static bool is_revoked(const struct io *io)
+{
+    return io->tls && !io->job && tls_peer_is_revoked(io->tls);
+}
+
+void conns_revoke(struct worker *w)
+{
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
+        struct conn *c = CONTAINER(at, struct conn, link);
+
+        if ((c->io && is_revoked(c->io)) || (c->client.codec && is_revoked(&c->client.codec->io)) ||
+            (c->relay && is_revoked(wasm_relay_client(c->relay))) ||
+            (c->tunnel && (is_revoked(&c->tunnel->down) || is_revoked(&c->tunnel->up))))
+            abort_conn(c, OUTCOME_EJECTED);
+    }
+}
+
+void conns_drain(struct worker *w)
+{
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
+        struct conn *c = CONTAINER(at, struct conn, link);
+
+        if (c->state == CONN_HTTP)
+            conn_drain(c);
+    }
+}
+
+void conns_drain_port(struct worker *w, uint16_t port, bool at_once)
+{
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
+        struct conn *c = CONTAINER(at, struct conn, link);
+
+        if ((c->state != CONN_HTTP && c->state != CONN_TUNNEL) || c->client.info.original.port != port)
+            continue;
+        conn_join_drain(c);
+        if (c->drained_port && at_once)
+            abort_conn(c, OUTCOME_DRAINED);
+        else if (c->drained_port && c->state == CONN_HTTP)
+            conn_drain(c);
+    }
+}
+
+void conns_abort_all(struct worker *w)
+{
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next)
+        abort_conn(CONTAINER(at, struct conn, link), OUTCOME_DRAINED);
+}
