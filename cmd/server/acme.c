@@ -125,7 +125,11 @@ static void load(struct item *i)
     arena_init(&a);
     n = get(i->all, arena_printf(&a, CERTIFICATES "%.*s", STR_ARG(i->name)), &a);
     set_text(&i->directory, node_text(n, "directory"));
-    if (n && take(i, node_text(n, "hosts"), node_text(n, "certificate"), node_text(n, "privateKey"),
+    if (str_int(node_text(n, "retryAfterMs"), 0, INT64_MAX, &i->allowed_ms)) {
+        set_text(&i->wanted_directory, node_text(n, "limitedBy"));
+        set_text(&i->problem, node_text(n, "problem"));
+    }
+    if (node_text(n, "certificate").n && take(i, node_text(n, "hosts"), node_text(n, "certificate"), node_text(n, "privateKey"),
                   &err))
         log_warn("the certificate of Credential %.*s cannot be used, asking for another: %s",
                  STR_ARG(i->name), err.text);
@@ -144,6 +148,11 @@ static void save(struct item *i)
     node_set(n, STR("directory"), node_string(&a, i->directory));
     node_set(n, STR("certificate"), node_string(&a, i->chain));
     node_set(n, STR("privateKey"), node_string(&a, i->key));
+    if (i->allowed_ms > loop_wall_ms(i->all->server->loop)) { /* a restart must not ask sooner, either */
+        node_set(n, STR("retryAfterMs"), node_string(&a, arena_printf(&a, "%lld", (long long)i->allowed_ms)));
+        node_set(n, STR("limitedBy"), node_string(&a, i->wanted_directory));
+        node_set(n, STR("problem"), node_string(&a, i->problem));
+    }
     if (put(i->all, arena_printf(&a, CERTIFICATES "%.*s", STR_ARG(i->name)), n, &err))
         log_error(
             "the certificate of Credential %.*s is not kept, a restart will ask for another: %s",
@@ -339,8 +348,10 @@ static void done(void *arg, struct str chain, struct str key, const struct err *
         i->next_ms = MAX(now_ms + i->wait_ms, i->allowed_ms);
         log_error("no certificate for Credential %.*s (%.*s), next try in %lld s: %s",
                   STR_ARG(i->name), STR_ARG(i->wanted), (long long)(i->next_ms - now_ms) / 1000, err->text);
+        if (retry_ms > 0)
+            save(i);
     } else {
-        i->wait_ms = 0;
+        i->wait_ms = i->allowed_ms = 0;
         i->next_ms = i->renew_ms > now_ms ? 0 : now_ms + LOOK_MS; /* a wrong clock must not cause one order after the other */
         set_text(&i->directory, i->wanted_directory);
         save(i);
@@ -434,7 +445,9 @@ static void update_wanted(struct item *i, const struct acme_scope *scope, const 
     if (i->revision != scope->credential->meta.revision || !str_eq(i->wanted, buf_str(&hosts))) {
         i->revision = scope->credential->meta.revision;
         i->wait_ms = 0;
-        i->next_ms = str_eq(i->wanted_directory, directory) ? i->allowed_ms : 0;
+        if (!str_eq(i->wanted_directory, directory))
+            i->allowed_ms = 0;
+        i->next_ms = i->allowed_ms;
         set_text(&i->wanted, buf_str(&hosts));
         set_text(&i->wanted_directory, directory);
     }

@@ -174,6 +174,10 @@ def test_a_rate_limit_is_kept(m):
     assert "next try in 172800 s" in m.server_process.text()
     for name in "abc":
         m.apply(credential(m, "bank", 14002).replace("ops@", f"{name}@"))
+    m.server_process.stop()
+    m.start_server()
+    m.wait_synced()
+    assert "too many new orders" in problems(m)
     assert limited.text().count("GET /dir") == 1
 
 
