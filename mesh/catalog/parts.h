@@ -55,10 +55,11 @@ bool catalog_has_address(const struct workload *w); /* one that older agents can
 struct resource;
 struct resources;
 
-/* A service as it was read, for all catalogs that have the resource. */
-struct read_service {
-    struct arena arena; /* begins behind the struct, where most have room enough */
-    struct service service;
+/* A service or document as it was read, for all catalogs that have the resource. */
+struct read_resource {
+    struct arena arena; /* that of a service begins behind the struct, where most have room enough */
+    struct service *service;
+    struct object *object; /* one of the two */
 };
 
 struct resource **resources_sorted(const struct resources *r); /* those of by_key, by their keys; the caller frees the list */

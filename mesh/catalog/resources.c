@@ -25,7 +25,7 @@ struct resource *resource_new(struct str key, struct str json)
     r->is_unpacked = false;
     r->n = json.n;
     r->key_n = key.n;
-    r->service = NULL;
+    r->read = NULL;
     if (json.n)
         memcpy(r->json, json.p, json.n);
     r->json[json.n] = 0;
@@ -45,9 +45,9 @@ void resource_unref(struct resource *r)
 {
     if (!r || --r->refs > 0)
         return;
-    if (r->service)
-        arena_done(&r->service->arena);
-    mem_free(r->service);
+    if (r->read)
+        arena_done(&r->read->arena);
+    mem_free(r->read);
     mem_free(r);
 }
 

@@ -203,19 +203,19 @@ static void add_service(struct catalog *c, struct service *s)
 static bool read_service(struct reading *r, struct str key, const struct node *n)
 {
     const struct node *ports = node_get(n, STR("ports"));
-    size_t room = SERVICE_ROOM + (ports ? ports->count : 0) * sizeof(struct service_port);
-    struct read_service *made = mem_zalloc(sizeof(*made) + room);
+    size_t room = sizeof(struct service) + SERVICE_ROOM + (ports ? ports->count : 0) * sizeof(struct service_port);
+    struct read_resource *made = mem_zalloc(sizeof(*made) + room);
 
     arena_init_with(&made->arena, made + 1, room);
-    r->from->service = made; /* goes with the resource */
     r->into = &made->arena;
-    if (!fill_service(r, &made->service, key, n)) {
+    made->service = ARENA_NEW(r->into, struct service);
+    if (!fill_service(r, made->service, key, n)) {
         arena_done(&made->arena);
         mem_free(made);
-        r->from->service = NULL;
         return false;
     }
-    add_service(r->c, &made->service);
+    r->from->read = made; /* goes with the resource */
+    add_service(r->c, made->service);
     return true;
 }
 
@@ -340,15 +340,24 @@ void catalog_add_members(struct catalog *c, struct str json)
     arena_done(&nodes);
 }
 
-/* Findings outlive the catalog, and may quote what was read. */
+/* Findings outlive the catalog, and may quote what was read. A document with any is read each time, so that they are told each time. */
 static bool read_object(struct reading *r, struct str key, struct findings *f)
 {
     const struct finding *last = f->last;
     struct object_list list = {0};
     bool good = documents_parse(r->text, arena_str(f->arena, key), SYNTAX_JSON, &r->nodes, &list, f) == 0 && list.count == 1;
 
-    if (good)
-        catalog_add_object(r->c, object_copy(list.items[0], &r->c->arena));
+    if (good && f->last == last && !f->full) {
+        r->from->read = MEM_NEW(struct read_resource);
+        r->into = &r->from->read->arena;
+    }
+    if (good) {
+        struct object *o = object_copy(list.items[0], r->into);
+
+        if (r->from->read)
+            r->from->read->object = o;
+        catalog_add_object(r->c, o);
+    }
     if (f->last != last)
         arena_join(f->arena, &r->nodes);
     return good;
@@ -412,8 +421,11 @@ static void read_resource(struct reading *r, struct findings *f)
     struct err err;
     bool good;
 
-    if (r->from->service) {
-        add_service(r->c, &r->from->service->service);
+    if (r->from->read) {
+        if (r->from->read->service)
+            add_service(r->c, r->from->read->service);
+        else
+            catalog_add_object(r->c, r->from->read->object);
         return;
     }
     (void)str_cut(&name, '/', &kind); /* "mesh" has none */

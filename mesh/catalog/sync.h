@@ -70,7 +70,7 @@ struct resource {
     bool is_unpacked;         /* resources_pack has left it as it is, and need not try again */
     uint8_t hash[HASH_BYTES]; /* of key and text */
     size_t n, key_n;
-    struct read_service *service; /* what catalog_read has made of it, so that it does so once; NULL: not yet, or it is another kind */
+    struct read_resource *read; /* what catalog_read has made of it, so that it does so once; NULL: not yet, or it is another kind */
     char json[];                  /* NUL-ended, and behind it the key */
 };
 struct resource *resource_new(struct str key, struct str json); /* copies; one reference, the caller's */
