@@ -11,7 +11,8 @@ struct cluster_view *worker_view(struct worker *w, const struct cluster *c)
     return cluster_view_get(&w->views, w->proxy->clusters, c, w->rng, loop_now_ms(w->loop));
 }
 
-/* Nobody waits for a connection to an endpoint that has gone: there may be others. `v`: of that cluster; NULL: of all. */
+/* Nobody waits for a connection to an endpoint that has gone: there may be others. But for a member, which is called at its
+ * address in any case. `v`: of that cluster; NULL: of all. */
 static void abandon_dials(struct worker *w, const struct cluster_view *v)
 {
     struct list_node *next;
@@ -20,7 +21,7 @@ static void abandon_dials(struct worker *w, const struct cluster_view *v)
         struct upstream *u = CONTAINER(at, struct upstream, link);
 
         next = at->next;
-        if (u->state < UPSTREAM_READY && u->view && (!v || u->view == v) && u->view->set &&
+        if (u->state < UPSTREAM_READY && u->view && (!v || u->view == v) && u->view->set && !u->view->set->members &&
             !endpoint_set_has(u->view->set, &u->addr))
             upstream_abandon(u, STR("the endpoint has gone"));
     }

@@ -1,12 +1,14 @@
 """Calls to hosts of the mesh by their own addresses, as configuration from before the mesh has them."""
 
 import json
+import os
+import signal
 import threading
 import time
 
 import conftest
 from conftest import APP
-from mesh import PYTHON, Mesh, wait_until
+from mesh import PATIENCE, PYTHON, Mesh, wait_until
 
 m = conftest.on_each_backend
 
@@ -83,6 +85,21 @@ def test_what_a_workload_wants_in_plaintext_stays_so(m, clean):
     m.apply(STRICT.replace("STRICT", "DISABLE").replace("istio-system", "default"))
     url = f"http://{m['vault'].ip4}:8081/"
     wait_until("nobody is known", lambda: caller(m["client"].http(url)) == "")
+
+
+def test_a_call_goes_on_when_its_address_leaves_the_mesh(m, clean):
+    client, web = m["client"], m["web-v1"]
+    at = f"{web.ip4}:8080"
+    wait_until("it is called as a member", lambda: "sa/client" in caller(client.http(f"http://{at}/")))
+    os.kill(web.agent.pid, signal.SIGSTOP)  # the handshake waits
+    try:
+        call = client.start("call", "curl", "-sS", f"http://{at}/")
+        wait_until("the agent has connected", lambda: len(client.run("ss", "-Htn", "state", "established", "dst", at).stdout.splitlines()) >= 2)
+        m.apply(STRICT.replace("STRICT", "DISABLE"), sync=False)
+        wait_until("the caller knows", lambda: f'"{at}"' not in client.page("/clusters")[1].partition("MembersCluster")[2].partition("]}")[0])
+    finally:
+        os.kill(web.agent.pid, signal.SIGCONT)
+    assert call.popen.wait(PATIENCE) == 0 and "web-v1" in call.text(), call.text()
 
 
 def test_nothing_fails_while_hosts_join_and_leave():
