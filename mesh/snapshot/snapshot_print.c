@@ -307,6 +307,15 @@ static bool are_same_members(const void *a, const void *b)
 
 static const struct custom member_table = {print_members, has_no_members, are_same_members};
 
+static void print_ip(struct buf *b, const void *value)
+{
+    char text[ADDR_TEXT_MAX];
+
+    buf_json(b, str_from(addr_format_ip(value, text)));
+}
+
+static const struct custom ip_address = {.print = print_ip};
+
 static const struct member endpoints_rows[] = {
     LIST("endpoints", struct endpoint_set, endpoints, count, AS_OBJECT, .of = &endpoint_shape),
     LIST("shares", struct endpoint_set, shares, share_count, AS_NUMBER),
@@ -316,7 +325,7 @@ static const struct member endpoints_rows[] = {
     NAMED("ring", struct endpoint_set, ring_kind, rings),
     MEMBER("ringSize", struct endpoint_set, ring_size),
     MEMBER_AS("members", struct endpoint_set, members, AS_CUSTOM, .custom = &member_table, .is_optional = true),
-    LIST("ownAddresses", struct endpoint_set, own_addresses, own_address_count, AS_ADDR, .is_optional = true),
+    LIST("ownAddresses", struct endpoint_set, own_addresses, own_address_count, AS_CUSTOM, .custom = &ip_address, .is_optional = true),
 };
 const struct shape snapshot_endpoints_shape = SHAPE(endpoints_rows);
 
