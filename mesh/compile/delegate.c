@@ -259,10 +259,10 @@ static const struct object *find_delegate(const struct compiler *b, const struct
 }
 
 static void add(struct compiler *b, struct rules *r, const struct http_rule *rule,
-                const struct object *from)
+                const struct object *from, size_t index)
 {
     r->http = compile_room(&b->tmp, r->http, r->http_count, &r->http_cap, sizeof(*r->http));
-    r->http[r->http_count++] = (struct sourced_rule){rule, from};
+    r->http[r->http_count++] = (struct sourced_rule){rule, from, (unsigned)index + 1};
 }
 
 static void add_delegated(struct compiler *b, struct rules *r, const struct http_rule *root)
@@ -283,7 +283,7 @@ static void add_delegated(struct compiler *b, struct rules *r, const struct http
         leaf->name = join_names(&b->tmp, root->name, leaf->name);
         inherit_rest(root, leaf);
         inherit_mirrors(b, r->object, root, leaf);
-        add(b, r, leaf, o);
+        add(b, r, leaf, o, i);
     }
 }
 
@@ -295,6 +295,6 @@ void compile_expand(struct compiler *b, struct rules *r)
         if (rule->delegate)
             add_delegated(b, r, rule);
         else
-            add(b, r, rule, r->object);
+            add(b, r, rule, r->object, i);
     }
 }

@@ -44,6 +44,7 @@ struct workload_labels {
 struct sourced_rule {
     const struct http_rule *rule;
     const struct object *from;
+    unsigned number; /* in that document, from 1 */
 };
 
 /* A VirtualService with its hosts completed, and delegates replaced by their rules. */

@@ -221,9 +221,11 @@ struct route *compile_new_route(struct vhost_builder *v)
     return &v->routes[v->count++];
 }
 
-static void add_route(struct vhost_builder *v, const struct object *o, const struct http_rule *rule,
-                      const struct http_rule_match *match, const struct route_scope *p)
+static void add_route(struct vhost_builder *v, const struct sourced_rule *source, const struct http_rule_match *match,
+                      const struct route_scope *p)
 {
+    const struct object *o = source->from;
+    const struct http_rule *rule = source->rule;
     struct arena *a = &v->vhost->part.arena;
     struct route *r = compile_new_route(v);
 
@@ -232,7 +234,7 @@ static void add_route(struct vhost_builder *v, const struct object *o, const str
                   : arena_str(a, rule->name);
     r->rule = arena_str(a, rule->name);
     r->document = object_label(a, &o->meta);
-    r->document_rule = (unsigned)(rule - ((const struct virtual_service *)o->spec)->http) + 1;
+    r->document_rule = source->number;
     if (match)
         fill_match(v, o, match, &r->match);
     compile_action(v, o, rule, p->port, r);
@@ -257,10 +259,9 @@ void compile_add_routes(struct vhost_builder *v, const struct rules *rules, cons
 {
     for (size_t i = 0; i < rules->http_count; i++) {
         const struct http_rule *rule = rules->http[i].rule;
-        const struct object *from = rules->http[i].from;
 
         if (rule->match_count == 0) {
-            add_route(v, from, rule, NULL, p);
+            add_route(v, &rules->http[i], NULL, p);
             return;
         }
         for (size_t k = 0; k < rule->match_count; k++) {
@@ -268,7 +269,7 @@ void compile_add_routes(struct vhost_builder *v, const struct rules *rules, cons
 
             if (!http_holds_here(v->b, p, rules->object, m))
                 continue;
-            add_route(v, from, rule, m, p);
+            add_route(v, &rules->http[i], m, p);
             if (compile_is_catch_all(&v->routes[v->count - 1]))
                 return;
         }

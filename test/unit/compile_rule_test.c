@@ -289,6 +289,8 @@ TEST(a_delegate_keeps_its_own_settings_and_takes_the_others_from_the_root)
     v = world_vhost(&w, "10.1.0.1:80", B_HOST);
     CHECK_INT(v->route_count, 1); /* the first takes all */
     CHECK_STR(v->routes[0].name, "root-leaf");
+    CHECK_STR(v->routes[0].document, "VirtualService client/d");
+    CHECK_INT(v->routes[0].document_rule, 1);
     CHECK_INT(v->routes[0].timeout_ms, 3000);
     CHECK_INT(v->routes[0].retry.attempts, 7);
     world_done(&w);
