@@ -19,7 +19,7 @@
 static const char *const namespaces[] = {"default", "shop", "shop-2", "mesh"};
 static const char *const labels[] = {"web", "db", "api", "mail", "auth"};
 /* Behind a label, in the host of a ServiceEntry. */
-static const char *const endings[] = {".example.com", ".example.org", "", ".shop", ".mesh", ".shop.svc", ".shop.svc." DOMAIN};
+static const char *const endings[] = {".example.com", ".example.org", "", ".shop", ".mesh", ".shop.svc", (".shop.svc." DOMAIN)};
 static const struct service_port ports[] = {
     {80,   8080, STR_INIT("http"), STR_INIT("HTTP"), false, false, false},
     {8080, 8080, STR_INIT("http"), STR_INIT("HTTP"), false, false, false},
@@ -168,7 +168,7 @@ static void print_entry(const struct directory *d, struct str name, struct buf *
 
 static void print_directory(struct run *r, const struct directory *d, struct buf *out)
 {
-    static const char *const forms[] = {"", ".svc", ".mesh", ".svc." DOMAIN};
+    static const char *const forms[] = {"", ".svc", ".mesh", (".svc." DOMAIN)};
     struct directory_entry e;
 
     for (size_t i = 0; i < COUNT(labels); i++) {
