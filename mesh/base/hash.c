@@ -3,6 +3,7 @@
 #include <nettle/hmac.h>
 #include <nettle/sha1.h>
 #include <nettle/sha2.h>
+#include <string.h>
 
 static const uint8_t *bytes_of(struct str s)
 {
@@ -54,4 +55,12 @@ bool hash_eq(const uint8_t a[HASH_BYTES], const uint8_t b[HASH_BYTES])
     for (size_t i = 0; i < HASH_BYTES; i++)
         difference |= (unsigned)(a[i] ^ b[i]);
     return difference == 0;
+}
+
+uint64_t hash_short(const uint8_t hash[HASH_BYTES])
+{
+    uint64_t first;
+
+    memcpy(&first, hash, sizeof(first));
+    return first;
 }

@@ -12,6 +12,7 @@ void hash_sha1(struct str s, uint8_t out[HASH_SHA1_BYTES]); /* FIPS 180-4; for w
 void hash_sha256(struct str s, uint8_t out[HASH_BYTES]);
 void hash_sha256_list(const struct str *parts, size_t count, uint8_t out[HASH_BYTES]); /* of all in a row */
 void hash_sha256_2(struct str a, struct str b, uint8_t out[HASH_BYTES]); /* of a followed by b */
+uint64_t hash_short(const uint8_t hash[HASH_BYTES]);                     /* 64 bits of it, for use in one process */
 /* HMAC-SHA256 (RFC 2104): only who has the key can say it of the text. */
 void hash_hmac(struct str key, struct str text, uint8_t out[HASH_BYTES]);
 bool hash_eq(const uint8_t a[HASH_BYTES], const uint8_t b[HASH_BYTES]);  /* constant time */

@@ -240,7 +240,8 @@ static struct workload *read_workload(struct reading *r, struct str service, con
                            .network = keep_text(r, n, "network"),
                            .is_gateway = node_is_true(n, "gateway"),
                            .is_relayed = node_is_true(n, "relayed"),
-                           .is_last_resort = node_is_true(n, "lastResort")};
+                           .is_last_resort = node_is_true(n, "lastResort"),
+                           .digest = hash_short(r->from->hash)};
     read_labels(r, node_get(n, STR("labels")), &w->labels);
     if (w->socket.n)
         w->address = addr_of_socket(w->socket);
@@ -354,6 +355,7 @@ static bool read_object(struct reading *r, struct str key, struct findings *f)
     if (good) {
         struct object *o = object_copy(list.items[0], r->into);
 
+        o->digest = hash_short(r->from->hash);
         if (r->from->read)
             r->from->read->object = o;
         catalog_add_object(r->c, o);

@@ -22,6 +22,25 @@ struct str compile_destination(struct compiler *b, struct arena *a, const struct
     return compile_cluster_name(a, port, d->subset, s ? arena_lower(&b->tmp, s->fqdn) : fqdn);
 }
 
+static void destination_inputs(struct compiler *b, const struct destination *d, struct str ns)
+{
+    const struct service *s = compile_service_at(b, model_fqdn(&b->tmp, d->host, ns, b->c->domain));
+
+    inputs_text(&b->inputs, s ? s->key : STR_NONE);
+    inputs_number(&b->inputs, s && s->port_count == 1 ? s->ports[0].number : 0);
+    inputs_number(&b->inputs, s && compile_is_subscribed(b, s));
+}
+
+void compile_action_inputs(struct compiler *b, const struct object *o, const struct http_rule *rule)
+{
+    for (size_t i = 0; i < rule->route_count; i++)
+        destination_inputs(b, &rule->route[i].destination, o->meta.ns);
+    if (rule->mirror)
+        destination_inputs(b, rule->mirror, o->meta.ns);
+    for (size_t i = 0; i < rule->mirrors_count; i++)
+        destination_inputs(b, &rule->mirrors[i].destination, o->meta.ns);
+}
+
 /* ---- header edits ---- */
 
 static bool is_authority(struct str name)

@@ -273,35 +273,72 @@ static void warn_header(struct compiler *b, const struct cluster *c)
     }
 }
 
-static void service_cluster(struct compiler *b, const struct member *m,
-                            const struct service_port *port, const struct subset *subset)
+/* Credentials and answers of nameservers are left out. So is a PROXY header, of which each compile has to warn. */
+static uint64_t cluster_inputs(struct compiler *b, const struct member *m, const struct service_port *port, struct str name,
+                               const struct blocks *blocks)
 {
     const struct service *s = m->service;
-    struct str fqdn = arena_lower(&b->tmp, s->fqdn),
-               subset_name = subset ? subset->name : STR_NONE;
-    struct str name = compile_cluster_name(&b->tmp, port->number, subset_name, fqdn);
-    struct cluster *c =
-        compile_new_cluster(b, name, s->is_original_dst || s->is_named ? CLUSTER_ORIGINAL_DST : CLUSTER_ENDPOINTS);
-    struct blocks blocks = {0};
+    const struct str texts[] = {s->key, s->name, s->sans, port->name, port->protocol};
+    struct inputs *in = &b->inputs;
+
+    inputs_begin(in, "cluster", name);
+    for (size_t i = 0; i < COUNT(texts); i++)
+        inputs_text(in, texts[i]);
+    inputs_number(in, port->target_port);
+    inputs_number(in, s->is_named);
+    inputs_number(in, s->is_original_dst);
+    inputs_number(in, m->policy.document_count);
+    for (size_t i = 0; i < m->policy.document_count; i++)
+        inputs_digest(in, m->policy.documents[i]->digest);
+    for (size_t i = 0; i < m->workload_count; i++)
+        inputs_digest(in, m->workloads[i]->dns_name.n ? 0 : m->workloads[i]->digest);
+    if (blocks->proxy || (blocks->tls && blocks->tls->credential_name.n))
+        inputs_unknown(in);
+    return inputs_end(in);
+}
+
+static void fill_cluster(struct compiler *b, struct cluster *c, const struct member *m, const struct service_port *port,
+                         const struct subset *subset, const struct blocks *blocks)
+{
+    const struct service *s = m->service;
+    struct str fqdn = arena_lower(&b->tmp, s->fqdn);
 
     c->protocol = app_protocol_of(port->protocol);
     c->http = compile_http_of(port->protocol);
     if (b->mesh && !b->mesh->auto_mtls)
         c->tls = CLUSTER_TLS_OFF; /* but where a rule asks for it */
-    merge_traffic_policy(m->policy.top, port->number, &blocks);
-    merge_traffic_policy(subset ? subset->traffic_policy : NULL, port->number, &blocks);
-    c->sni = passthrough_name(&c->part.arena, port->number, subset_name, fqdn);
+    c->sni = passthrough_name(&c->part.arena, port->number, subset ? subset->name : STR_NONE, fqdn);
     c->sans = arena_str(&c->part.arena, s->sans);
-    apply_blocks(b, c, &blocks);
-    if (is_upgraded(b, c, blocks.pool))
+    apply_blocks(b, c, blocks);
+    if (is_upgraded(b, c, blocks->pool))
         c->http = CLUSTER_HTTP2;
     compile_name_service(c, fqdn, s->name, s->ns);
     if (s->is_named)
         c->named_port = port->target_port ? port->target_port : port->number;
     if (c->kind == CLUSTER_ENDPOINTS) {
-        make_rule(b, c, s, port, subset ? &subset->labels : NULL, &blocks);
+        make_rule(b, c, s, port, subset ? &subset->labels : NULL, blocks);
         c->endpoints = compile_endpoints(c, m->workloads, m->workload_count, b->self->name_addresses);
         warn_header(b, c);
+    }
+}
+
+static void service_cluster(struct compiler *b, const struct member *m,
+                            const struct service_port *port, const struct subset *subset)
+{
+    const struct service *s = m->service;
+    struct str name = compile_cluster_name(&b->tmp, port->number, subset ? subset->name : STR_NONE, arena_lower(&b->tmp, s->fqdn));
+    struct blocks blocks = {0};
+    struct cluster *c;
+    uint64_t inputs;
+
+    merge_traffic_policy(m->policy.top, port->number, &blocks);
+    merge_traffic_policy(subset ? subset->traffic_policy : NULL, port->number, &blocks);
+    inputs = cluster_inputs(b, m, port, name, &blocks);
+    c = inputs_find(&b->inputs, inputs);
+    if (!c) {
+        c = compile_new_cluster(b, name, s->is_original_dst || s->is_named ? CLUSTER_ORIGINAL_DST : CLUSTER_ENDPOINTS);
+        c->part.inputs = inputs;
+        fill_cluster(b, c, m, port, subset, &blocks);
     }
     snapshot_add_cluster(b->out, c);
 }

@@ -332,6 +332,7 @@ void compile_begin(struct compiler *b, const struct catalog *c, const struct sel
                    struct findings *f)
 {
     *b = (struct compiler){.c = c, .self = self, .as = as, .f = f};
+    inputs_init(&b->inputs);
     arena_init(&b->tmp);
     map_init(&b->by_fqdn);
     map_init(&b->mesh_names);
@@ -379,6 +380,7 @@ void compile_end(struct compiler *b)
     map_done(&b->outbound);
     map_done(&b->awaited);
     scope_done(&b->scope);
+    inputs_done(&b->inputs);
     arena_done(&b->tmp);
 }
 
@@ -403,13 +405,32 @@ static void fill_root(struct compiler *b)
     compile_own_labels(b);
 }
 
+static void find_common_inputs(struct compiler *b)
+{
+    const struct object *mesh = catalog_object(b->c, KIND_MESH_CONFIG, b->c->root_namespace, STR(MESH_CONFIG_NAME));
+    const struct str texts[] = {b->c->domain, b->self->host_id, b->self->locality, b->self->network};
+    struct inputs *in = &b->inputs;
+
+    for (size_t i = 0; i < COUNT(texts); i++)
+        inputs_text(in, texts[i]);
+    inputs_labels(in, b->labels);
+    if (mesh)
+        inputs_digest(in, mesh->digest);
+    in->common = inputs_end(in);
+}
+
 /* For callers who speak as the service `as`, what they call alone; NULL: for all others, with what this host serves. Not sealed. */
-static struct snapshot *build(const struct catalog *c, const struct self *self, const struct local_service *as, struct findings *f)
+static struct snapshot *build(const struct catalog *c, const struct self *self, const struct local_service *as,
+                              const struct snapshot *previous, struct findings *f)
 {
     struct snapshot *out;
     struct compiler b;
 
     compile_begin(&b, c, self, as, f);
+    if (!as) /* else all is compiled: snapshot_add_caller renames clusters */
+        find_common_inputs(&b);
+    if (previous)
+        inputs_index(&b.inputs, previous);
     find_rules(&b);
     b.out = out = snapshot_new();
     fill_root(&b);
@@ -469,7 +490,7 @@ static void add_callers(struct snapshot *out, const struct catalog *c, const str
         if (!has_callers(self, i))
             continue;
         findings_init(&more, f->arena);
-        snapshot_add_caller(out, previous, s->key, &s->calls, build(c, self, s, &more));
+        snapshot_add_caller(out, previous, s->key, &s->calls, build(c, self, s, NULL, &more));
         for (const struct finding *x = more.first; x; x = x->next) {
             if (!is_told(f, x))
                 findings_take(f, x);
@@ -481,7 +502,7 @@ struct snapshot *compile(const struct catalog *c, const struct self *self,
                          const struct snapshot *previous, struct findings *f)
 {
     size_t errors = f->errors;
-    struct snapshot *out = build(c, self, NULL, f);
+    struct snapshot *out = build(c, self, NULL, previous, f);
 
     if (f->errors > errors)
         return snapshot_unref(out);

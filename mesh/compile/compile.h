@@ -3,7 +3,8 @@
  *
  * Flow:   link.c commits a catalog -> compile -> proxy_apply.
  * Errors: what cannot be built is a finding (nack); then there is no snapshot and the running one stays.
- * Sharing: parts equal to those of `previous` are taken from it.
+ * Sharing: routes and clusters whose inputs are those of `previous` are not compiled again (inputs.h); other parts that come out equal
+ *         to its own are taken from it too.
  */
 #pragma once
 

@@ -245,31 +245,42 @@ static enum rank rank_of(const struct compiler *b, const struct gate_host *host,
 }
 
 /* Routes of all VirtualServices of a host one after the other, those that take everything last. */
+static void gate_routes(struct vhost_builder *sorted, const struct gate_host *host, const struct route_scope *p)
+{
+    struct vhost_builder v = *sorted;
+
+    for (size_t i = 0; i < host->count; i++)
+        compile_add_routes(&v, host->rules[i], p);
+    for (enum rank rank = RANK_CHALLENGE; rank <= RANK_NONE; rank++) {
+        for (size_t i = 0; i < v.count; i++) {
+            if (rank_of(v.b, host, &v.routes[i]) != rank)
+                continue;
+            if (rank == RANK_NONE)
+                compile_drop_route(&v.routes[i]);
+            else
+                *compile_new_route(sorted) = v.routes[i];
+        }
+        if (rank == RANK_CHALLENGE && host->to_https)
+            redirect_to_https(v.b, sorted);
+    }
+}
+
 static void gate_vhost(struct compiler *b, struct table *t, const struct gate_host *host,
                        const struct route_scope *p)
 {
     struct vhost_builder v =
         compile_vhost_begin(b, arena_printf(&b->tmp, "%.*s:%u", STR_ARG(host->domain), p->port));
-    struct vhost_builder sorted = v;
 
     v.vhost->domains = ARENA_ARRAY(&v.vhost->part.arena, 1, struct str);
     v.vhost->domains[0] = arena_str(&v.vhost->part.arena, host->domain);
     v.vhost->domain_count = 1;
+    compile_vhost_inputs(&v, "gateway");
+    inputs_number(&b->inputs, host->to_https);
     for (size_t i = 0; i < host->count; i++)
-        compile_add_routes(&v, host->rules[i], p);
-    for (enum rank rank = RANK_CHALLENGE; rank <= RANK_NONE; rank++) {
-        for (size_t i = 0; i < v.count; i++) {
-            if (rank_of(b, host, &v.routes[i]) != rank)
-                continue;
-            if (rank == RANK_NONE)
-                compile_drop_route(&v.routes[i]);
-            else
-                *compile_new_route(&sorted) = v.routes[i];
-        }
-        if (rank == RANK_CHALLENGE && host->to_https)
-            redirect_to_https(b, &sorted);
-    }
-    compile_vhost_end(&sorted, t);
+        compile_routes_inputs(b, host->rules[i], p);
+    if (!compile_vhost_keep(&v))
+        gate_routes(&v, host, p);
+    compile_vhost_end(&v, t);
 }
 
 /* httpsRedirect: also of hosts that no VirtualService serves. */

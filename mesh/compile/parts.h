@@ -14,6 +14,7 @@
 #include "mesh/base/findings.h"
 #include "mesh/schema/model.h"
 #include "mesh/catalog/scope.h"
+#include "mesh/compile/inputs.h"
 #include "mesh/snapshot/snapshot.h"
 
 struct self;
@@ -63,6 +64,8 @@ struct policy {
     const struct traffic_policy *top; /* NULL: none */
     const struct subset **subsets;
     size_t subset_count;
+    const struct object **documents; /* that have a part in it */
+    size_t document_count;
 };
 
 /* The blocks that hold for one port of one subset. */
@@ -98,6 +101,7 @@ struct compiler {
     const struct self *self;
     struct findings *f;
     struct snapshot *out;
+    struct inputs inputs;
     struct arena tmp; /* everything that is not part of the result */
     const struct mesh_config *mesh; /* NULL: there is none */
     /* the caller */
@@ -211,6 +215,7 @@ struct vhost_builder {
     struct vhost *vhost;
     struct route *routes; /* in b->tmp */
     size_t count, cap;
+    bool is_kept; /* `vhost` is the previous snapshot's, and complete */
 };
 
 /* Where a rule sends to. */
@@ -239,6 +244,7 @@ struct route *compile_new_route(struct vhost_builder *v);
 void compile_match(struct vhost_builder *v, const struct object *o, const struct match_string *from,
                    struct match_string *to);
 void compile_add_routes(struct vhost_builder *v, const struct rules *rules, const struct route_scope *p);
+void compile_routes_inputs(struct compiler *b, const struct rules *rules, const struct route_scope *p); /* all that it reads */
 /* Of a request to the host's own application: tried again only where it never began. */
 void compile_inbound_retry(struct retry_policy *out);
 void compile_add_default_route(struct vhost_builder *v, const struct service *s, uint16_t port);
@@ -269,12 +275,15 @@ void compile_targets(struct compiler *b, struct arena *a, const struct rule_dest
 /* All of `r` but its name, match, timeout and retries. */
 void compile_action(struct vhost_builder *v, const struct object *o, const struct http_rule *rule,
                     uint16_t port, struct route *r);
+void compile_action_inputs(struct compiler *b, const struct object *o, const struct http_rule *rule); /* what it reads of services */
 
 /* ---- vhost.c: route tables and their virtual hosts ---- */
 
 struct table *compile_table_for(struct compiler *b, struct str name);
 void compile_tables_end(struct compiler *b);
 struct vhost_builder compile_vhost_begin(struct compiler *b, struct str name);
+void compile_vhost_inputs(struct vhost_builder *v, const char *kind); /* begins them, once it has its domains */
+bool compile_vhost_keep(struct vhost_builder *v); /* ends them. True: they have not changed, and it needs no routes */
 void compile_vhost_end(struct vhost_builder *v, struct table *t);
 void compile_service_routes(struct vhost_builder *v, const struct service *s,
                             const struct service_port *port);

@@ -97,8 +97,9 @@ static void merge_policies(struct compiler *b, struct str host, const struct she
     size_t room_for = 0;
 
     for (const struct policy_rule *r = map_get(&b->policies_by_host, host); r; r = r->next)
-        room_for += r->spec->subsets_count;
-    out->subsets = ARENA_ARRAY(&b->tmp, room_for + 1, const struct subset *);
+        room_for += r->spec->subsets_count + 1;
+    out->documents = ARENA_ARRAY(&b->tmp, room_for, const struct object *);
+    out->subsets = ARENA_ARRAY(&b->tmp, room_for, const struct subset *);
     for (const struct policy_rule *r = map_get(&b->policies_by_host, host); r; r = r->next) {
         if (!rule_usable(b, r, at) || (first && !exports_within(b, first, r)))
             continue;
@@ -107,6 +108,7 @@ static void merge_policies(struct compiler *b, struct str host, const struct she
         if (!out->top)
             out->top = r->spec->traffic_policy;
         add_subsets(out, r->spec);
+        out->documents[out->document_count++] = r->object;
     }
 }
 

@@ -276,6 +276,24 @@ void compile_add_routes(struct vhost_builder *v, const struct rules *rules, cons
     }
 }
 
+void compile_routes_inputs(struct compiler *b, const struct rules *rules, const struct route_scope *p)
+{
+    struct inputs *in = &b->inputs;
+
+    inputs_number(in, p->port);
+    inputs_text(in, p->ns);
+    inputs_labels(in, p->labels);
+    inputs_number(in, p->gateway_count);
+    for (size_t i = 0; i < p->gateway_count; i++)
+        inputs_text(in, p->gateways[i]);
+    inputs_digest(in, rules->object->digest);
+    inputs_number(in, rules->http_count);
+    for (size_t i = 0; i < rules->http_count; i++) {
+        inputs_digest(in, rules->http[i].from->digest);
+        compile_action_inputs(b, rules->http[i].from, rules->http[i].rule);
+    }
+}
+
 void compile_add_default_route(struct vhost_builder *v, const struct service *s, uint16_t port)
 {
     struct arena *a = &v->vhost->part.arena;

@@ -49,7 +49,31 @@ struct vhost_builder compile_vhost_begin(struct compiler *b, struct str name)
     return (struct vhost_builder){.b = b, .vhost = v};
 }
 
-void compile_vhost_end(struct vhost_builder *v, struct table *t)
+void compile_vhost_inputs(struct vhost_builder *v, const char *kind)
+{
+    struct inputs *in = &v->b->inputs;
+
+    inputs_begin(in, kind, v->vhost->name);
+    inputs_number(in, v->vhost->domain_count);
+    for (size_t i = 0; i < v->vhost->domain_count; i++)
+        inputs_text(in, v->vhost->domains[i]);
+}
+
+bool compile_vhost_keep(struct vhost_builder *v)
+{
+    struct vhost *kept;
+
+    v->vhost->part.inputs = inputs_end(&v->b->inputs);
+    kept = inputs_find(&v->b->inputs, v->vhost->part.inputs);
+    if (!kept)
+        return false;
+    part_unref(v->vhost);
+    v->vhost = kept;
+    v->is_kept = true;
+    return true;
+}
+
+static void settle_routes(struct vhost_builder *v)
 {
     struct vhost *made = v->vhost;
 
@@ -61,8 +85,14 @@ void compile_vhost_end(struct vhost_builder *v, struct table *t)
         v->b->spare_routes = v->routes;
         v->b->spare_route_cap = v->cap;
     }
+}
+
+void compile_vhost_end(struct vhost_builder *v, struct table *t)
+{
+    if (!v->is_kept)
+        settle_routes(v);
     t->vhosts = compile_room(&v->b->tmp, t->vhosts, t->count, &t->cap, sizeof(struct vhost *));
-    t->vhosts[t->count++] = made;
+    t->vhosts[t->count++] = v->vhost;
 }
 
 struct table *compile_table_for(struct compiler *b, struct str name)
@@ -138,8 +168,16 @@ void compile_service_routes(struct vhost_builder *v, const struct service *s, co
 {
     const struct rules *rules = compile_rules_for(v->b, arena_lower(&v->b->tmp, s->fqdn));
     struct route_scope place = compile_mesh_place(v->b, port->number);
+    bool is_subscribed = compile_is_subscribed(v->b, s);
 
-    if (!compile_is_subscribed(v->b, s))
+    compile_vhost_inputs(v, "service");
+    inputs_text(&v->b->inputs, s->key);
+    inputs_number(&v->b->inputs, is_subscribed ? port->number : 0);
+    if (is_subscribed && rules)
+        compile_routes_inputs(v->b, rules, &place);
+    if (compile_vhost_keep(v))
+        return;
+    if (!is_subscribed)
         compile_add_pending_route(v, s);
     else if (rules)
         compile_add_routes(v, rules, &place);
@@ -187,7 +225,10 @@ static void add_unregistered(struct compiler *b, struct table *t, const struct m
         add_domain(&d, e->key);
         v.vhost->domains = d.list;
         v.vhost->domain_count = d.count;
-        compile_add_routes(&v, e->value, &place);
+        compile_vhost_inputs(&v, "host without a service");
+        compile_routes_inputs(b, e->value, &place);
+        if (!compile_vhost_keep(&v))
+            compile_add_routes(&v, e->value, &place);
         compile_vhost_end(&v, t);
     }
 }

@@ -29,6 +29,7 @@ struct object {
     struct object_meta meta;
     void *spec;
     const struct node *node; /* the whole document, NULL if not read from text */
+    uint64_t digest;         /* of the resource that an agent has read it from; else 0 */
 };
 
 struct object_list {

@@ -100,6 +100,7 @@ struct workload {
     struct str locality;
     bool is_last_resort; /* used only while no other one of the service can be: its host may be gone */
     struct str withdrawn; /* why callers do not use it, as its agent says; empty: they may */
+    uint64_t digest;      /* of the resource that an agent has read it from; else 0 */
 };
 
 /* What a gateway does with headers that have '_' in their name. */

@@ -48,6 +48,15 @@ void part_unref(void *part)
     mem_free(p);
 }
 
+/* `old` takes the place of `made`, which is equal: from now on it is what those inputs come to. */
+static void *part_instead(struct part *old, struct part *made)
+{
+    if (made->inputs)
+        old->inputs = made->inputs;
+    part_unref(made);
+    return part_ref(old);
+}
+
 /* ---- route tables ---- */
 
 /* Keys: "name", ".suffix" for "*.suffix", "suffix" with a leading '*' kept for other wildcards,
@@ -417,10 +426,8 @@ static bool share_vhosts(struct route_table *t, const struct route_table *old)
     for (size_t i = 0; i < t->vhost_count; i++) {
         struct vhost *v = former_vhost(old, i, t->vhosts[i]->name, &by_name);
 
-        if (v && members_equal(&snapshot_vhost_shape, v, t->vhosts[i])) {
-            part_unref(t->vhosts[i]);
-            t->vhosts[i] = part_ref(v);
-        }
+        if (v && v != t->vhosts[i] && members_equal(&snapshot_vhost_shape, v, t->vhosts[i]))
+            t->vhosts[i] = part_instead(&v->part, &t->vhosts[i]->part);
         is_same = is_same && t->vhosts[i] == old->vhosts[i];
     }
     map_done(&by_name);
@@ -503,10 +510,8 @@ static void seal_clusters(struct snapshot *s, const struct snapshot *previous)
 
         if (c->endpoints && c != old)
             share_endpoints(c, old);
-        if (old && c != old && members_equal(&snapshot_cluster_shape, old, c)) {
-            s->clusters[i] = part_ref(old);
-            part_unref(c);
-        }
+        if (old && c != old && members_equal(&snapshot_cluster_shape, old, c))
+            s->clusters[i] = part_instead(&old->part, &c->part);
         map_put(&s->by_cluster, s->clusters[i]->name, s->clusters[i]);
     }
 }

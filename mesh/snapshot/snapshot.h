@@ -40,6 +40,7 @@ struct part {
     atomic_uint refs;
     struct arena arena;
     void (*unref_children)(struct part *p); /* releases parts it points to; NULL if none */
+    uint64_t inputs; /* digest of what it is compiled from, or 0 (mesh/compile/inputs.h); only the compiler's thread reads and writes it */
 };
 
 void *part_ref(void *part);   /* any struct that begins with a struct part */
@@ -375,6 +376,7 @@ struct vhost {
     struct route *routes; /* first match wins */
     size_t route_count;
     struct str service;   /* namespace/fqdn to subscribe to when a route is ROUTE_PENDING */
+    bool has_filters;     /* those of its routes are listed; snapshot_seal does it once */
 };
 
 /* Virtual hosts of one port; the index finds by Host: exact, then longest suffix, then "*". */
