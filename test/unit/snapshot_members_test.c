@@ -16,6 +16,7 @@ static const struct {
     {"endpoint_set",  "ring"   }, /* made of the endpoints */
     {"cluster",       "part"   },
     {"vhost",         "part"   },
+    {"vhost",         "has_filters"}, /* says that it is sealed */
     {"listener",      "part"   },
     {"listener",      "filters"}, /* made of `limits`, `tokens`, `policies` and `extensions` */
     {"extension",     "part"   },
