@@ -131,13 +131,12 @@ def test_the_operator_may_choose_open(g, web):
 
 
 def test_a_living_agent_is_left_alone(g, web):
+    wait_until("it has added the rule for its server", lambda: re.search(rf"-d {re.escape(g.control.ip4)}/32 .*--dport (?!53 )", rules(web)))
     before = rules(web)
     for flags in ((), ("--all",)):
         done = guard(web, *flags)
         assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
-    # An agent that has just started still adds rules, such as that for its server.
-    assert set(before.splitlines()) - set(rules(web).splitlines()) == set()
-    assert answers(g, 8080) == 200
+    assert rules(web) == before and answers(g, 8080) == 200
     done = web.weft("agent", "release")
     assert done.returncode == 5 and "alive" in done.stderr  # who asks by hand is told
 
