@@ -42,21 +42,9 @@ size_t known_count(const struct known *k)
     return k ? packed_count(k->tables[KNOWN_SERVICES]) : 0;
 }
 
-static struct str up_to(struct str s, char end)
-{
-    struct str head;
-
-    return str_cut(&s, end, &head) ? head : s;
-}
-
-struct str known_label_of(struct str host)
-{
-    return up_to(host, '.');
-}
-
 struct str known_label(const struct known *k, size_t row)
 {
-    return up_to(packed_key(k->tables[KNOWN_SERVICES], row), '\0');
+    return str_from(packed_key(k->tables[KNOWN_SERVICES], row).p); /* it ends at the first NUL of the key */
 }
 
 static struct known_rows group_at(const struct known *k, size_t first, struct str label)
@@ -82,7 +70,7 @@ struct service *known_service(const struct known *k, size_t row, struct arena *a
 
 struct service *known_find(const struct known *k, struct str ns, struct str fqdn, struct arena *a)
 {
-    struct known_rows rows = known_group(k, known_label_of(fqdn));
+    struct known_rows rows = known_group(k, directory_label(fqdn));
 
     for (size_t i = rows.first; i < rows.end; i++) {
         struct service *s = known_service(k, i, a);

@@ -43,7 +43,6 @@ void known_each_resource(const struct known *k, known_resource_fn *fn, void *arg
 void known_add_members(const struct known *k, struct member_table *to);
 
 size_t known_count(const struct known *k); /* of services */
-struct str known_label_of(struct str host);
 struct str known_label(const struct known *k, size_t row);
 struct known_rows known_group(const struct known *k, struct str label);
 struct service *known_service(const struct known *k, size_t row, struct arena *a); /* also borrows from `k` */

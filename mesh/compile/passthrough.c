@@ -140,21 +140,12 @@ void passthrough_routes(struct compiler *b, const struct local_service *gate, co
 static struct endpoint_set *gateways_of(const struct catalog *c, struct str network, struct str cluster)
 {
     struct endpoint_set *set = part_new(sizeof(struct endpoint_set));
-    struct str unknown = STR("unknown");
 
     set->cluster = arena_str(&set->part.arena, cluster);
     set->endpoints = ARENA_ARRAY(&set->part.arena, c->gateway_count, struct endpoint);
     for (size_t i = 0; i < c->gateway_count; i++) {
         if (str_eq(c->gateways[i].network, network))
-            set->endpoints[set->count++] = (struct endpoint){.addr = c->gateways[i].at,
-                                                             .weight = 1,
-                                                             .workload = unknown,
-                                                             .workload_ns = unknown,
-                                                             .app = unknown,
-                                                             .version = unknown,
-                                                             .canonical_service = unknown,
-                                                             .canonical_revision = STR("latest"),
-                                                             .host = unknown};
+            set->endpoints[set->count++] = endpoint_unlabelled(c->gateways[i].at);
     }
     return set;
 }

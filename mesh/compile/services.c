@@ -12,6 +12,7 @@
 #include "mesh/catalog/known.h"
 #include "mesh/compile/parts.h"
 #include "mesh/kinds/common.h"
+#include "mesh/snapshot/directory.h"
 
 /* ---- precedence ---- */
 
@@ -121,7 +122,7 @@ static void list_rows(struct compiler *b, struct service_list *l, struct known_r
 
 static void unpack_group(struct compiler *b, struct service_list *l, struct str host)
 {
-    struct str label = arena_lower(&b->tmp, known_label_of(host));
+    struct str label = arena_lower(&b->tmp, directory_label(host));
     struct known_rows rows = known_group(b->packed, label);
 
     if (rows.first < rows.end && !map_put(&b->unpacked, label, b))
@@ -229,7 +230,7 @@ const struct service *compile_service_at(struct compiler *b, struct str fqdn)
 {
     const struct service *s = map_get(&b->by_fqdn, fqdn);
 
-    return s || !b->packed || map_get(&b->unpacked, known_label_of(fqdn)) ? s : known_find(b->packed, STR_NONE, fqdn, &b->tmp);
+    return s || !b->packed || map_get(&b->unpacked, directory_label(fqdn)) ? s : known_find(b->packed, STR_NONE, fqdn, &b->tmp);
 }
 
 const struct service *compile_service_in(struct compiler *b, struct str ns, struct str fqdn)

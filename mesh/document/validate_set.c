@@ -32,7 +32,6 @@ struct world {
     const struct validate_scope *scope;
     const struct object_list *touched; /* applied or deleted by the change under examination; NULL: not known */
     bool wants_errors_only;            /* warnings need not be looked for */
-    struct str domain;
     struct arena scratch;
 };
 
@@ -245,7 +244,7 @@ static bool knows_host(struct world *w, struct str fqdn, struct str ns)
         const struct service_entry *e = o->spec;
 
         for (size_t i = 0; o->meta.kind->id == KIND_SERVICE_ENTRY && i < e->hosts_count; i++) {
-            struct str host = model_fqdn(&w->scratch, e->hosts[i], o->meta.ns, w->domain);
+            struct str host = model_fqdn(&w->scratch, e->hosts[i], o->meta.ns, w->index->domain);
 
             if (str_eq(host, fqdn) || (str_starts(host, STR("*")) && match_host(host, fqdn)))
                 return true;
@@ -262,17 +261,17 @@ static struct str name_hint(struct world *w, struct findings *f, struct str host
         return arena_printf(f->arena,
                             "a short name is a service of the namespace %.*s; one of another is named "
                             "%.*s.NAMESPACE.svc.%.*s",
-                            STR_ARG(ns), STR_ARG(host), STR_ARG(w->domain));
-    if (!str_ends(host, w->domain) && knows_host(w, arena_printf(&w->scratch, "%.*s.svc.%.*s", STR_ARG(host),
-                                                                 STR_ARG(w->domain)), ns))
+                            STR_ARG(ns), STR_ARG(host), STR_ARG(w->index->domain));
+    if (!str_ends(host, w->index->domain) && knows_host(w, arena_printf(&w->scratch, "%.*s.svc.%.*s", STR_ARG(host),
+                                                                 STR_ARG(w->index->domain)), ns))
         return arena_printf(f->arena, "only a short name is completed: write %.*s.svc.%.*s", STR_ARG(host),
-                            STR_ARG(w->domain));
+                            STR_ARG(w->index->domain));
     return STR_NONE;
 }
 
 static void check_policy_host(struct world *w, const struct check *c, const struct destination_rule *r)
 {
-    struct str fqdn = model_fqdn(&w->scratch, r->host, c->m->ns, w->domain);
+    struct str fqdn = model_fqdn(&w->scratch, r->host, c->m->ns, w->index->domain);
 
     if (w->scope && !str_has(fqdn, '*') && !knows_host(w, fqdn, c->m->ns))
         WARN(c, check_member(r->node, "host"), "no service is known as %.*s: the rule has no effect until there is one",
@@ -290,7 +289,7 @@ static const struct object *touched_policy(struct world *w, struct str fqdn)
         const struct destination_rule *r = o->spec;
 
         if (o->meta.kind->id == KIND_DESTINATION_RULE && r &&
-            match_host(model_fqdn(&w->scratch, r->host, o->meta.ns, w->domain), fqdn))
+            match_host(model_fqdn(&w->scratch, r->host, o->meta.ns, w->index->domain), fqdn))
             return o;
     }
     return NULL;
@@ -317,7 +316,7 @@ static void check_destination(struct world *w, const struct check *c, const stru
 
     if (w->wants_errors_only && d->subset.n == 0)
         return;
-    fqdn = model_fqdn(&w->scratch, d->host, c->m->ns, w->domain);
+    fqdn = model_fqdn(&w->scratch, d->host, c->m->ns, w->index->domain);
     if (d->subset.n && !declares_subset(w, fqdn, d->subset))
         fail_subset(w, c, d, fqdn);
     if (w->scope && !w->wants_errors_only && !knows_host(w, fqdn, c->m->ns))
@@ -394,7 +393,7 @@ static bool are_seen_together(const struct object *x, const struct object *y)
 static void check_short_hosts(struct world *w, const struct check *c, const struct virtual_service *vs)
 {
     for (size_t i = 0; w->scope && virtual_service_is_for_mesh(vs) && i < vs->hosts_count; i++) {
-        struct str host = vs->hosts[i], fqdn = model_fqdn(&w->scratch, host, c->m->ns, w->domain);
+        struct str host = vs->hosts[i], fqdn = model_fqdn(&w->scratch, host, c->m->ns, w->index->domain);
 
         if (str_has(host, '.') || str_has(host, '*') || knows_host(w, fqdn, c->m->ns))
             continue;
@@ -409,7 +408,7 @@ static void check_twin_hosts(struct world *w, const struct check *c, const struc
     const struct virtual_service *vs = o->spec;
 
     for (size_t i = 0; virtual_service_is_for_mesh(vs) && i < vs->hosts_count; i++) {
-        struct str fqdn = model_fqdn(&w->scratch, vs->hosts[i], o->meta.ns, w->domain);
+        struct str fqdn = model_fqdn(&w->scratch, vs->hosts[i], o->meta.ns, w->index->domain);
         struct multimap_list list = multimap_get(&w->index->mesh_hosts, fqdn);
         const struct object *twin = take_last(&list);
 
@@ -449,8 +448,8 @@ static const struct object *rival_of(struct world *w, const struct object *o, st
 static bool is_run_here(struct world *w, const struct object *o, struct str host)
 {
     const struct validate_scope *scope = w->scope;
-    struct str fqdn = model_fqdn(&w->scratch, host, o->meta.ns, w->domain);
-    struct str own = arena_printf(&w->scratch, ".%.*s.svc.%.*s", STR_ARG(o->meta.ns), STR_ARG(w->domain));
+    struct str fqdn = model_fqdn(&w->scratch, host, o->meta.ns, w->index->domain);
+    struct str own = arena_printf(&w->scratch, ".%.*s.svc.%.*s", STR_ARG(o->meta.ns), STR_ARG(w->index->domain));
 
     return str_ends(fqdn, own) && scope && scope->knows_host && scope->knows_host(scope->arg, fqdn, o->meta.ns);
 }
@@ -556,7 +555,7 @@ static void check_attached(struct world *w, const struct check *c, const struct 
 
         if (find_labelled(w->index, label) ||
             (str_eq(t->kind, STR("Service")) &&
-             knows_host(w, model_fqdn(&w->scratch, t->name, c->m->ns, w->domain), c->m->ns)))
+             knows_host(w, model_fqdn(&w->scratch, t->name, c->m->ns, w->index->domain), c->m->ns)))
             continue;
         WARN(c, check_member(t->node, "name"), "there is no %.*s: nothing is limited by it until there is one", STR_ARG(label))
             ->hint = STR("a gateway is no service: use selector with its labels");
@@ -693,7 +692,7 @@ static void check_all(struct world *w, const struct object_list *about, struct f
 void validate_set(const struct object_list *all, const struct validate_scope *scope, struct findings *f)
 {
     struct validate_index *index = validate_index_new(scope && scope->domain ? str_from(scope->domain) : STR("cluster.local"));
-    struct world w = {.index = index, .scope = scope, .domain = index->domain};
+    struct world w = {.index = index, .scope = scope};
 
     for (size_t i = 0; i < all->count; i++)
         validate_index_set(index, all->items[i], true);
@@ -742,7 +741,7 @@ static void check_bystanders(struct world *w, struct findings *f)
 void validate_change(struct validate_index *index, const struct object_list *touched, bool is_deletion, const struct validate_scope *scope,
                      struct findings *f)
 {
-    struct world w = {.index = index, .scope = scope, .touched = touched, .domain = index->domain};
+    struct world w = {.index = index, .scope = scope, .touched = touched};
     struct object **replaced = ARENA_ARRAY(&w.scratch, touched->count + 1, struct object *);
     size_t errors = f->errors;
 

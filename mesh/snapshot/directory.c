@@ -172,7 +172,7 @@ static struct str fqdn_of(const struct directory *d, const struct row *r)
     return str_sub(key_of(d, r), r->ns_bytes + 1u, r->key_bytes);
 }
 
-static struct str first_label(struct str name)
+struct str directory_label(struct str name)
 {
     const char *dot = name.n ? memchr(name.p, '.', name.n) : NULL;
 
@@ -233,7 +233,7 @@ void directory_seal(struct directory *d)
 
         slots_add(&d->by_name, fqdn, i);
         if (r->flags & SHORT_NAME)
-            slots_add(&d->by_short_name, first_label(fqdn), i);
+            slots_add(&d->by_short_name, directory_label(fqdn), i);
         if (r->flags & HAS_IP4)
             slots_add(&d->by_address, (struct str){(const char *)r->ip4, sizeof(r->ip4)}, i);
         if (r->flags & HAS_IP6)
@@ -257,7 +257,7 @@ static const struct row *find_short(const struct directory *d, struct str name)
     size_t at = (size_t)str_hash(name);
     const struct row *r;
 
-    while ((r = slots_next(d, &d->by_short_name, &at)) && !str_eq(first_label(fqdn_of(d, r)), name))
+    while ((r = slots_next(d, &d->by_short_name, &at)) && !str_eq(directory_label(fqdn_of(d, r)), name))
         ;
     return r;
 }
@@ -278,7 +278,7 @@ static const struct row *find_form(const struct directory *top, const struct dir
     const struct row *r = NULL;
 
     if (str_cut(&rest, '.', &name)) {
-        ns = first_label(rest);
+        ns = directory_label(rest);
         rest = str_sub(rest, ns.n, rest.n);
         if (rest.n == 0 && str_eq(ns, STR("mesh"))) {
             r = d != top ? find_service(d, name, top->ns) : NULL; /* which the rest cannot know to prefer */
@@ -297,7 +297,7 @@ struct found {
 
 static bool is_hidden(const struct directory *top, const struct row *of_rest)
 {
-    return map_get(&top->hidden, first_label(fqdn_of(top->rest, of_rest)));
+    return map_get(&top->hidden, directory_label(fqdn_of(top->rest, of_rest)));
 }
 
 static struct found found_in(const struct directory *top, const struct directory *d, const struct row *r)

@@ -22,6 +22,7 @@ struct directory_entry {
     bool is_awaited;      /* there are no rules for it yet */
 };
 
+struct str directory_label(struct str name);   /* the first one of a host name */
 bool directory_takes(const struct service *s); /* if no other service has one of its names */
 
 struct directory *directory_new(struct str domain, struct str ns); /* `ns`: of the callers, who leave it out */

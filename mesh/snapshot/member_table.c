@@ -116,20 +116,12 @@ bool member_table_equal(const struct member_table *a, const struct member_table 
 
 struct endpoint member_endpoint(const struct member_address *m)
 {
-    struct str unknown = STR("unknown");
+    struct endpoint e = endpoint_unlabelled(m->at);
 
-    return (struct endpoint){.addr = m->at,
-                             .is_mesh = true,
-                             .takes_plaintext = !m->is_strict,
-                             .weight = 1,
-                             .identity = m->identity,
-                             .workload = unknown,
-                             .workload_ns = unknown,
-                             .app = unknown,
-                             .version = unknown,
-                             .canonical_service = unknown,
-                             .canonical_revision = STR("latest"),
-                             .host = unknown};
+    e.is_mesh = true;
+    e.takes_plaintext = !m->is_strict;
+    e.identity = m->identity;
+    return e;
 }
 
 static void unref_members(struct part *p)

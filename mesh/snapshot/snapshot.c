@@ -57,6 +57,21 @@ static void *part_instead(struct part *old, struct part *made)
     return part_ref(old);
 }
 
+struct endpoint endpoint_unlabelled(struct addr at)
+{
+    struct str unknown = STR("unknown");
+
+    return (struct endpoint){.addr = at,
+                             .weight = 1,
+                             .workload = unknown,
+                             .workload_ns = unknown,
+                             .app = unknown,
+                             .version = unknown,
+                             .canonical_service = unknown,
+                             .canonical_revision = STR("latest"),
+                             .host = unknown};
+}
+
 /* ---- route tables ---- */
 
 /* Keys: "name", ".suffix" for "*.suffix", "suffix" with a leading '*' kept for other wildcards,

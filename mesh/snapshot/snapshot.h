@@ -615,6 +615,8 @@ bool endpoint_set_has(const struct endpoint_set *set, const struct addr *at);
 struct endpoint_set *endpoint_set_of_members(struct member_table *t); /* a new part without endpoints; it refers to `t`, if there is one */
 const struct listener *snapshot_members(const struct snapshot *s); /* for calls to hosts of the mesh by their own addresses; or NULL */
 
+struct endpoint endpoint_unlabelled(struct addr at); /* of which no more is known than its address */
+
 /* Makes the ring of the set, if it has one; snapshot_seal does it for what is new. */
 void endpoint_set_index(struct endpoint_set *set);
 

@@ -2,6 +2,7 @@
 #include "compile_world.h"
 
 #include "mesh/base/hash.h"
+#include "mesh/base/random.h"
 
 #define NETWORKING "apiVersion: networking.istio.io/v1\nkind: "
 
@@ -176,12 +177,6 @@ static struct snapshot *compile_to(const unsigned *is, bool has_fixed_digests, c
     return s;
 }
 
-static unsigned next_random(unsigned *state, unsigned limit)
-{
-    *state = *state * 1103515245u + 12345u;
-    return (*state >> 16) % limit;
-}
-
 static void compare(struct str after, struct str alone, unsigned step, unsigned input)
 {
     size_t at = 0;
@@ -197,7 +192,8 @@ static void compare(struct str after, struct str alone, unsigned step, unsigned 
 
 TEST(after_a_change_of_any_input_a_snapshot_equals_one_made_alone)
 {
-    unsigned is[INPUTS] = {0}, seed = 1, effects[INPUTS] = {0};
+    unsigned is[INPUTS] = {0}, effects[INPUTS] = {0};
+    uint64_t seed = 1;
     struct buf before, after, alone;
     struct snapshot *last;
 
@@ -206,10 +202,10 @@ TEST(after_a_change_of_any_input_a_snapshot_equals_one_made_alone)
     buf_init(&alone, SIZE_MAX / 2);
     last = compile_to(is, false, NULL, &before);
     for (unsigned step = 0; step < 40 * INPUTS; step++) {
-        unsigned i = next_random(&seed, INPUTS);
+        unsigned i = (unsigned)(random_next(&seed) % INPUTS);
         struct snapshot *next;
 
-        is[i] = is[i] ? 0 : 1 + next_random(&seed, 2);
+        is[i] = is[i] ? 0 : 1 + (unsigned)(random_next(&seed) % 2);
         next = compile_to(is, false, last, &after);
         snapshot_unref(compile_to(is, false, NULL, &alone));
         compare(buf_str(&after), buf_str(&alone), step, i);
