@@ -24,6 +24,7 @@
 #include "cmd/server/hosts/membership.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
@@ -196,6 +197,7 @@ static int open_parts(struct server *server, struct err *err)
     struct server_state *s = &server->state;
     struct api *api = &server->api;
 
+    s->peers = peers_new(s);
     if (label_grants_adopt(s, err))
         return -1;
     s->publish = publish_new(s, err);
@@ -288,6 +290,7 @@ static void close_parts(struct server *server)
     throttle_free(s->throttle);
     presence_free(s->presences);
     publish_free(s->publish);
+    peers_free(s->peers);
 }
 
 static void close_state(struct server_state *s)

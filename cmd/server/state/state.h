@@ -41,4 +41,5 @@ struct server_state {
     struct presences *presences;
     struct publish *publish;
     struct sessions *sessions;
+    struct peers *peers;
 };

@@ -1,0 +1,106 @@
+/* Calls between the servers of a mesh: to the writer, to one server, or to all.
+ *
+ * Flow:      a part registers a route by name, on every server. A call carries bytes, by convention
+ *            JSON, to that route on its target, and bytes or an error come back. A call to this
+ *            server goes through no socket, so a mesh with one server runs the same code.
+ *            Calls to one server reach their routes in the order in which they were made.
+ * Ownership: a route is embedded in its part, which removes it before it goes away. Bodies are
+ *            copied. `done` is called exactly once, later, from the loop, unless peers_cancel came
+ *            first; the handle is gone then.
+ * Errors:    the error of peer_refuse; ERR_IO if the route did not run; ERR_UNKNOWN if the call was
+ *            sent and no answer came, so that the route may have run. A call that may have run is
+ *            never sent again.
+ * Threads:   the server's loop.
+ * Limits:    PEERS_MAX, PEERS_BODY_BYTES.
+ */
+#pragma once
+
+#include "cmd/server/state/state.h"
+
+#define PEERS_MAX        64u         /* servers of a mesh */
+#define PEERS_BODY_BYTES (96u << 20) /* of a call or an answer */
+#define PEERS_ASK_MS     2000        /* default for peers_call and peers_ask_all */
+#define PEERS_WRITER_MS  10000       /* a call waits so long for a writer that it can reach */
+#define PEERS_WRITE_MS   60000       /* default for peers_call_writer */
+
+struct peer_call;
+
+struct peers *peers_new(struct server_state *s);
+void peers_free(struct peers *p); /* NULL is fine; open calls are cancelled */
+
+/* ---- the servers ---- */
+
+struct peer_server {
+    struct str id;        /* as the store names it */
+    struct str name;      /* of its machine, for messages */
+    struct str advertise; /* HOST:PORT[,...] for agents and operators */
+    struct str link;      /* HOST:PORT for other servers */
+    bool is_self, is_writer;
+    bool is_live;      /* it has a lease in etcd */
+    bool is_reachable; /* this server has a connection to it */
+};
+
+/* All servers of the mesh, this one first. They are valid until the end of the turn. */
+size_t peers_count(const struct peers *p);
+const struct peer_server *peers_at(const struct peers *p, size_t index);
+const struct peer_server *peers_find(const struct peers *p, struct str id);
+
+/* ---- answering ---- */
+
+struct peer_request {
+    struct str from; /* the id of the calling server */
+    struct str body;
+    void *owner; /* of the route */
+    void *user;  /* free for the route */
+    /* Set by a route that answers later: nobody waits any more, and the request is freed. */
+    void (*on_gone)(struct peer_request *r);
+};
+
+struct peer_route {
+    const char *name;
+    /* Answer at once or later, exactly once, by peer_answer or peer_refuse. */
+    void (*run)(struct peer_request *r);
+    void *owner;
+    bool needs_writer;     /* it runs only while this server is the writer */
+    struct list_node link; /* private */
+};
+
+void peers_add_route(struct peers *p, struct peer_route *route);
+void peers_remove_route(struct peer_route *route);
+
+/* Both free the request. */
+void peer_answer(struct peer_request *r, struct str body);
+void peer_refuse(struct peer_request *r, const struct err *err);
+
+/* ---- calling ---- */
+
+struct peer_question {
+    const char *route;
+    struct str body;
+    int64_t timeout_ms; /* for all of the call; 0: the default */
+    bool follows;       /* `done` waits until this server's copy of the store has the answer's seq */
+    bool skips_self;    /* peers_ask_all asks only the others */
+};
+
+/* Valid during `done`. */
+struct peer_answer {
+    struct str server, name; /* its id and its name; empty if no writer was found */
+    bool is_self;
+    const struct err *err; /* NULL: it answered */
+    struct str body;
+    int64_t seq; /* of its store when it answered */
+};
+
+typedef void peer_done_fn(void *arg, const struct peer_answer *answer);
+typedef void peers_done_fn(void *arg, const struct peer_answer *answers, size_t count);
+
+/* The call is repeated at the next writer if it was never sent, or met a server that is no longer
+ * the writer. `done` may be NULL here and in peers_call; no handle is returned then. */
+struct peer_call *peers_call_writer(struct peers *p, const struct peer_question *q,
+                                    peer_done_fn *done, void *arg);
+struct peer_call *peers_call(struct peers *p, struct str server, const struct peer_question *q,
+                             peer_done_fn *done, void *arg);
+/* One answer for each server of peers_at, live or not. A silent server has an error that names it. */
+struct peer_call *peers_ask_all(struct peers *p, const struct peer_question *q, peers_done_fn *done,
+                                void *arg);
+void peers_cancel(struct peer_call *call); /* NULL is fine; the route may still run */
