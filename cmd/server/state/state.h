@@ -8,6 +8,7 @@
  */
 #pragma once
 
+#include "cmd/server/state/jobs.h"
 #include "cmd/server/state/settings.h"
 #include "cmd/server/state/stats.h"
 #include "mesh/base/list.h"
@@ -36,6 +37,7 @@ struct server_state {
     struct creds *creds; /* the server's own certificate */
     struct control_stats stats;
     struct host_hooks host_hooks;
+    struct jobs jobs;
     /* The parts that nearly all others use. They are opaque to the folders below their own. */
     struct throttle *throttle;
     struct presences *presences;
