@@ -1,6 +1,7 @@
 /* What the server remembers, shaped like etcd: keys (bytes) with values (JSON text), one number per
- * transaction, compare-and-write, ordered watches, leases. sqlite.c is the engine; nothing above it
- * needs SQL, so that a second engine fits behind the same face.
+ * transaction, compare-and-write, ordered watches. Reads always come from the server's own file
+ * (store/sqlite). With one server that file is the truth. With several it is a copy of what etcd
+ * holds (store/etcd), and only one of the servers, the writer, may commit.
  *
  * Flow:      cmd/server opens it; revision.c, registry.c and ledger.c keep their records in it.
  * Ownership: struct store is opened and closed by its owner. Results are copied into the caller's
@@ -9,19 +10,23 @@
  *            read or written, nothing was changed. ERR_INVALID: a transaction against the rules.
  *            ERR_LIMIT: over the bounds below. ERR_MISSING from store_watch_open: the seq asked for
  *            was compacted. ERR_UNSUPPORTED from store_open: written by a newer weft.
+ *            ERR_NOT_WRITER: this server may not commit, nothing was changed. ERR_UNKNOWN: etcd did
+ *            not answer; if the transaction takes effect after all, the watchers hear of it.
  *            What returned 0 is on the disk (fsync) and survives kill -9.
  * Threads:   one owner, the control thread. Callbacks run on it.
- * Limits:    STORE_TXN_OPS, STORE_TXN_BYTES (etcd's, enforced on every engine), STORE_LOG_KEEP.
+ * Limits:    STORE_TXN_OPS, STORE_TXN_BYTES (on every engine), STORE_LOG_KEEP.
  * Units:     *_ms milliseconds; seq counts transactions from 1.
  */
 #pragma once
 
 #include "mesh/base/arena.h"
 #include "mesh/base/err.h"
+#include "mesh/base/list.h"
 #include "mesh/base/str.h"
 
-#define STORE_TXN_OPS   128u /* compares, and again operations, of one transaction */
-#define STORE_TXN_BYTES ((1u << 20) * 3u / 2u) /* keys and values of one transaction: 1.5 MiB */
+/* etcd's defaults are 128 operations and 1.5 MiB; the rest is room for the guard and the seals. */
+#define STORE_TXN_OPS   126u /* compares, and again operations, of one transaction */
+#define STORE_TXN_BYTES ((1u << 20) * 5u / 4u) /* keys and values of one transaction: 1.25 MiB */
 #define STORE_KEY_BYTES 1024u                  /* of a key */
 #define STORE_LOG_KEEP  10000 /* transactions that a late watcher can still replay */
 
@@ -51,7 +56,6 @@ struct store_kv {
     int64_t create_seq; /* transaction that made the key */
     int64_t mod_seq;    /* transaction that changed it last; 0: there is no such key */
     int64_t version;    /* changes since it was made, from 1 */
-    int64_t lease;      /* 0 if none */
 };
 
 /* An absent key is not an error: out->mod_seq is 0. */
@@ -85,7 +89,6 @@ enum store_op_kind { STORE_PUT, STORE_DELETE, STORE_DELETE_PREFIX };
 struct store_op {
     enum store_op_kind kind;
     struct str key, value;
-    int64_t lease; /* STORE_PUT: the key vanishes with this lease; 0 for none */
 };
 
 /* All compares must hold, then all operations happen, at one seq. As in etcd a key may be written
@@ -111,7 +114,6 @@ void store_txn_if(struct store_txn *t, enum store_test test, struct str key); /*
 void store_txn_if_seq(struct store_txn *t, struct str key, int64_t mod_seq);
 void store_txn_if_value(struct store_txn *t, struct str key, struct str value);
 void store_txn_put(struct store_txn *t, struct str key, struct str value);
-void store_txn_put_leased(struct store_txn *t, struct str key, struct str value, int64_t lease);
 void store_txn_delete(struct store_txn *t, struct str key); /* an absent key is fine */
 void store_txn_delete_prefix(struct store_txn *t,
                              struct str prefix); /* one operation, as in etcd */
@@ -147,17 +149,70 @@ void store_watch_close(struct store_watch *w); /* NULL is fine; no call after th
  * it by itself beyond STORE_LOG_KEEP. */
 int store_compact(struct store *s, int64_t seq, struct err *err);
 
-/* ------------------------------------------------------------------- leases */
+/* ---------------------------------------------------------- several servers */
 
-/* now_ms is any clock that does not go back (loop_now_ms). Expiry lives in memory: after a restart
- * every lease gets its whole life again, as in etcd, counted from the first store_expire. */
-int store_lease_grant(struct store *s, int64_t ttl_ms, int64_t now_ms, int64_t *id,
-                      struct err *err);
-int store_lease_keep(struct store *s, int64_t id, int64_t now_ms,
-                     struct err *err);                                /* ERR_MISSING */
-int store_lease_revoke(struct store *s, int64_t id, struct err *err); /* its keys go too */
-/* Revoke what ran out. Returns through *next_ms (may be NULL) when to call again, or -1. */
-int store_expire(struct store *s, int64_t now_ms, int64_t *next_ms, struct err *err);
+bool store_is_shared(const struct store *s); /* etcd holds the truth; false with one server */
+/* May this server commit? Always with one server. A server that becomes the writer has first
+ * heard, through its watchers, every transaction of the former writer. */
+bool store_is_writer(const struct store *s);
+/* The copy may lack acknowledged writes: no barrier has passed for 10 s, or none since the start.
+ * Never with one server. */
+bool store_is_stale(const struct store *s);
+
+/* A server that holds a lease in etcd. */
+struct store_server {
+    const char *id;      /* constant for the life of its state folder */
+    const char *name;    /* of its machine */
+    const char *address; /* HOST:PORT at which other servers reach it */
+    const char *version; /* of its program */
+    int format;          /* the newest format of rows that it can read */
+    int64_t since;       /* differs after each restart, and after each lost lease */
+    bool is_self, is_writer;
+};
+
+/* The live servers as last seen, in order of id; none with one server. The array is valid until the
+ * next commit or the end of the turn. */
+size_t store_servers(const struct store *s, const struct store_server **out);
+const struct store_server *store_writer(const struct store *s); /* one of them, or NULL */
+const char *store_server_id(const struct store *s);             /* of this one; "" if not shared */
+
+/* Give up the writer's role, if this server has it, and do not stand for election for `for_ms`.
+ * Does nothing with one server. */
+void store_resign(struct store *s, int64_t for_ms);
+
+/* `fn` is called after a change of anything above, in a turn of its own: never from a commit or a
+ * watcher. It may commit, and may remove its own observer. So a commit can fail with ERR_NOT_WRITER
+ * before the observers have heard. Embedded in its owner. */
+struct store_observer {
+    struct list_node link;
+    void (*fn)(struct store_observer *o);
+};
+
+void store_observe(struct store *s, struct store_observer *o, void (*fn)(struct store_observer *o));
+void store_unobserve(struct store_observer *o); /* also of one that is all zero */
+
+/* Somebody who waits for the copy. Embedded in its owner, all zero at first. `fn` is called once, in
+ * a later turn, after the watchers. `is_current` is false if the wait was given up, which takes
+ * STORE_WAIT_MS at most. */
+struct store_wait;
+typedef void store_wait_fn(struct store_wait *w, bool is_current);
+
+struct store_wait {
+    struct list_node link;
+    store_wait_fn *fn;
+    int64_t seq, round, deadline_ms; /* the engine's */
+};
+
+#define STORE_WAIT_MS 3000
+
+/* Wait until the copy has every write that was acknowledged before this call. Returns true, and
+ * never calls `fn`, if there is nothing to wait for: with one server, and on a stale one (ask
+ * store_is_stale). All who wait share one read of etcd. */
+bool store_barrier(struct store *s, struct store_wait *w, store_wait_fn *fn);
+/* Wait until store_seq() is at least `seq`. Returns true, and never calls `fn`, if it is already,
+ * and with one server. */
+bool store_await(struct store *s, int64_t seq, struct store_wait *w, store_wait_fn *fn);
+void store_wait_cancel(struct store_wait *w); /* harmless if it does not wait */
 
 /* -------------------------------------------------------------- maintenance */
 
@@ -191,5 +246,10 @@ int store_image_files(struct store_image *image, struct arena *a, struct store_f
 /* Makes the database `path`, which must not exist, with a new epoch. */
 int store_restore(struct store_image *from, const char *path, struct err *err);
 
+/* For tests: apply the transactions of `from` that `copy` lacks, one by one, as a server that follows
+ * the writer does. The copy takes the epoch of `from`, and is no writer from then on. */
+int store_follow(struct store *copy, struct store *from, struct err *err);
+/* For tests: become or cease to be the writer, or stale. The observers are called. */
+void store_set_role(struct store *s, bool is_writer, bool is_stale);
 /* For tests: no more than this many bytes, as if the disk were full there. 0 lifts it. */
 int store_limit_bytes(struct store *s, int64_t bytes, struct err *err);

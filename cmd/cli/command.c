@@ -317,6 +317,8 @@ int command_failed(const struct err *err)
     case ERR_DENIED:
         return EXIT_DENIED;
     case ERR_IO:
+    case ERR_UNKNOWN:
+    case ERR_NOT_WRITER:
     case ERR_NONE:
         return EXIT_UNREACHABLE;
     }

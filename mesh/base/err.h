@@ -26,6 +26,8 @@ enum err_code {
     ERR_LIMIT,       /* a limit in limits.h was reached (413 or 429) */
     ERR_FULL,        /* no room on the disk (507) */
     ERR_UNSUPPORTED, /* understood, but not built (422) */
+    ERR_UNKNOWN,     /* a write was sent and not answered: it may still take effect (504) */
+    ERR_NOT_WRITER,  /* another server makes the changes, or none yet; nothing was changed (503) */
 };
 
 struct err {

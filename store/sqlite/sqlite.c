@@ -157,7 +157,6 @@ void db_take_row(sqlite3_stmt *st, struct arena *a, struct store_kv *out)
     out->create_seq = sqlite3_column_int64(st, 2);
     out->mod_seq = sqlite3_column_int64(st, 3);
     out->version = sqlite3_column_int64(st, 4);
-    out->lease = sqlite3_column_int64(st, 5);
 }
 
 int store_get(struct store *s, struct str key, struct arena *a, struct store_kv *out,

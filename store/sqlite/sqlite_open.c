@@ -13,8 +13,8 @@
 
 #include "store/sqlite/migrate.h"
 
-#define ROW             "key, value, create_seq, mod_seq, version, lease"
-#define KEY             "key, '', create_seq, mod_seq, version, lease"
+#define ROW             "key, value, create_seq, mod_seq, version"
+#define KEY             "key, '', create_seq, mod_seq, version"
 #define BUSY_TIMEOUT_MS 2000       /* a person's sqlite3 shell may hold a lock for a moment */
 #define QUICK           "PRAGMA quick_check(1)" /* pages and rows; the other looks at indexes too */
 
@@ -29,11 +29,10 @@ static const char *const sql[SQL_COUNT] = {
     [SQL_KEYS] = "SELECT " KEY " FROM kv WHERE key >= ?1 AND key < ?2 ORDER BY key LIMIT ?3",
     [SQL_KEYS_DOWN] =
         "SELECT " KEY " FROM kv WHERE key >= ?1 AND key < ?2 ORDER BY key DESC LIMIT ?3",
-    [SQL_LEASED] = "SELECT " KEY " FROM kv WHERE lease = ?1 AND lease <> 0",
-    [SQL_INSERT] = "INSERT INTO kv (key, value, create_seq, mod_seq, version, lease) "
-                   "VALUES (?1, ?2, ?3, ?3, 1, ?4)",
-    [SQL_UPDATE] = "UPDATE kv SET value = ?2, mod_seq = ?3, version = version + 1, lease = ?4 "
-                   "WHERE key = ?1",
+    [SQL_INSERT] = "INSERT INTO kv (key, value, mod_seq, create_seq, version) "
+                   "VALUES (?1, ?2, ?3, ?4, ?5)",
+    [SQL_UPDATE] =
+        "UPDATE kv SET value = ?2, mod_seq = ?3, create_seq = ?4, version = ?5 WHERE key = ?1",
     [SQL_DELETE] = "DELETE FROM kv WHERE key = ?1",
     [SQL_LOG] = "INSERT INTO log (seq, key, deleted, create_seq, version) "
                 "VALUES (?1, ?2, ?3, ?4, ?5)",
@@ -47,9 +46,6 @@ static const char *const sql[SQL_COUNT] = {
     [SQL_META_GET] = "SELECT value FROM meta WHERE name = ?1",
     [SQL_META_SET] = "INSERT INTO meta (name, value) VALUES (?1, ?2) "
                      "ON CONFLICT (name) DO UPDATE SET value = excluded.value",
-    [SQL_LEASES] = "SELECT id, ttl_ms FROM lease",
-    [SQL_LEASE_ADD] = "INSERT INTO lease (id, ttl_ms) VALUES (?1, ?2)",
-    [SQL_LEASE_DEL] = "DELETE FROM lease WHERE id = ?1",
 };
 
 int db_exec(sqlite3 *db, const char *text, struct err *err)
@@ -220,22 +216,6 @@ int db_new_epoch(sqlite3 *db, struct err *err)
     return db_exec(db, text, err);
 }
 
-static int load_leases(struct store *s, struct err *err)
-{
-    sqlite3_stmt *st = db_stmt(s, SQL_LEASES);
-    int rc;
-
-    while ((rc = db_next_row(s, st, err)) > 0) {
-        if (s->lease_count == s->lease_cap) {
-            s->lease_cap = s->lease_cap ? s->lease_cap * 2 : 16;
-            s->leases = mem_realloc(s->leases, s->lease_cap * sizeof(*s->leases));
-        }
-        s->leases[s->lease_count++] =
-            (struct lease){sqlite3_column_int64(st, 0), sqlite3_column_int64(st, 1), -1};
-    }
-    return rc;
-}
-
 static int load_state(struct store *s, struct err *err)
 {
     int64_t epochs;
@@ -252,13 +232,11 @@ static int load_state(struct store *s, struct err *err)
     if (db_pragma(s->db, "SELECT count(*) FROM meta WHERE name = 'epoch'", &epochs, NULL, 0, err))
         return -1;
     if (epochs == 0 && sqlite3_db_readonly(s->db, "main"))
-        return load_leases(s, err); /* its first start was cut short; the next one names it */
+        return 0; /* its first start was cut short; the next one names it */
     if (epochs == 0 && db_new_epoch(s->db, err))
         return -1;
-    if (db_pragma(s->db, "SELECT value FROM meta WHERE name = 'epoch'", NULL, s->epoch,
-                  sizeof(s->epoch), err))
-        return -1;
-    return load_leases(s, err);
+    return db_pragma(s->db, "SELECT value FROM meta WHERE name = 'epoch'", NULL, s->epoch,
+                     sizeof(s->epoch), err);
 }
 
 /* The first bytes of a database: https://www.sqlite.org/fileformat.html, 1.3. */
@@ -372,6 +350,8 @@ static struct store *open_by(int (*prepare)(struct store *s, struct err *err), c
     s->lock_fd = -1;
     s->queue_end = &s->queue;
     s->next_id = 1;
+    s->role = (struct store_role){.is_writer = true, .id = ""};
+    list_init(&s->observers);
     s->replay_seq = INT64_MAX;
     s->path = str_dup(str_from(path));
     if (prepare(s, err)) {
@@ -401,6 +381,8 @@ void store_close(struct store *s)
     if (!s)
         return;
     assert(!s->delivering);
+    while (!list_is_empty(&s->observers))
+        list_remove(s->observers.next);
     while (s->watches) {
         struct store_watch *w = s->watches;
 
@@ -413,7 +395,6 @@ void store_close(struct store *s)
     sqlite3_close(s->db);
     if (s->lock_fd >= 0)
         close(s->lock_fd); /* the file stays: removing it would race with another opener */
-    mem_free(s->leases);
     mem_free(s->path);
     mem_free(s);
 }

@@ -2,8 +2,8 @@
  *
  * Flow:      sqlite_open.c opens and checks; sqlite.c runs statements and reads; sqlite_txn.c
  *            collects what a transaction is to do and sqlite_write.c does it, with events for
- *            sqlite_watch.c; sqlite_lease.c ends keys, sqlite_copy.c copies whole databases,
- *            sqlite_image.c reads those that must not change.
+ *            sqlite_watch.c; sqlite_role.c knows this server's place among several;
+ *            sqlite_copy.c copies whole databases, sqlite_image.c reads those that must not change.
  * Errors:    from SQLite by db_failed, which tells a full disk, a lock and damage apart.
  * Threads:   one, the control thread.
  */
@@ -13,6 +13,7 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
+#include "store/sqlite/replica.h"
 #include "store/store.h"
 
 #define PATH_BYTES 4096
@@ -31,7 +32,6 @@ enum statement {
     SQL_LIST_DOWN,
     SQL_KEYS,
     SQL_KEYS_DOWN,
-    SQL_LEASED,
     SQL_INSERT,
     SQL_UPDATE,
     SQL_DELETE,
@@ -42,15 +42,7 @@ enum statement {
     SQL_LOG_READ,
     SQL_META_GET,
     SQL_META_SET,
-    SQL_LEASES,
-    SQL_LEASE_ADD,
-    SQL_LEASE_DEL,
     SQL_COUNT
-};
-
-struct lease {
-    int64_t id, ttl_ms;
-    int64_t deadline_ms; /* -1: not known yet, counted from the next store_expire */
 };
 
 /* One transaction's events, or (replay set) what one new watcher has to be told first. */
@@ -83,8 +75,9 @@ struct store {
     char *path;
     char epoch[TEXT_ULID_MAX];
     int64_t seq, compacted;
-    struct lease *leases;
-    size_t lease_count, lease_cap;
+    struct store_role role;
+    struct list_node observers;
+    struct store_engine *engine; /* NULL: the file is the truth */
     struct store_watch *watches; /* in order of opening */
     struct batch *queue, **queue_end;
     uint64_t next_id;
@@ -157,8 +150,7 @@ int db_open_still(const char *path, sqlite3 **db, struct err *err);
 
 /* ---- sqlite_txn.c ---- */
 
-const struct lease *db_find_lease(const struct store *s, int64_t id);
-int db_check_txn(const struct store *s, const struct store_txn *t, struct err *err);
+int db_check_txn(const struct store_txn *t, struct err *err);
 /* *held: whether the compare is true now. */
 int db_test_compare(struct store *s, const struct store_compare *c, bool *held, struct err *err);
 
@@ -168,7 +160,8 @@ int db_test_compare(struct store *s, const struct store_compare *c, bool *held, 
 void db_note_event(struct batch *b, struct store_event e);
 struct batch *db_batch_new(void);
 void db_batch_free(struct batch *b);
-int db_delete_all(struct change *c, const struct store_kv *rows, size_t count, struct err *err);
+/* Make one key what the event says. */
+int db_apply_event(struct change *c, const struct store_event *e, struct err *err);
 /* Within a transaction of the caller's, who sets s->compacted when it is committed. */
 int db_trim_log(struct store *s, int64_t upto, struct err *err);
 void db_enqueue(struct store *s, struct batch *b); /* takes the batch */
@@ -180,6 +173,8 @@ int db_start(struct store *s, struct change *c, struct err *err); /* ends with d
 
 /* Calls the watchers for all that is queued; from within one, nothing: the call above goes on. */
 void db_deliver(struct store *s);
+/* Add the events of one transaction of the log to the batch. */
+int db_read_log(struct store *s, int64_t seq, struct batch *b, struct err *err);
 /* The log from here on is wanted by a replay, under way or queued. INT64_MAX if by none. */
 int64_t db_replay_floor(const struct store *s);
 

@@ -30,14 +30,13 @@ static void add_compare(struct store_txn *t, enum store_test test, struct str ke
         test, arena_str(&t->arena, key), arena_str(&t->arena, value), mod_seq};
 }
 
-static void add_op(struct store_txn *t, enum store_op_kind kind, struct str key, struct str value,
-                   int64_t lease)
+static void add_op(struct store_txn *t, enum store_op_kind kind, struct str key, struct str value)
 {
     t->bytes += key.n + value.n;
     if (t->op_count++ >= STORE_TXN_OPS)
         return;
     t->ops[t->op_count - 1] =
-        (struct store_op){kind, arena_str(&t->arena, key), arena_str(&t->arena, value), lease};
+        (struct store_op){kind, arena_str(&t->arena, key), arena_str(&t->arena, value)};
 }
 
 void store_txn_if(struct store_txn *t, enum store_test test, struct str key)
@@ -58,31 +57,17 @@ void store_txn_if_value(struct store_txn *t, struct str key, struct str value)
 
 void store_txn_put(struct store_txn *t, struct str key, struct str value)
 {
-    add_op(t, STORE_PUT, key, value, 0);
-}
-
-void store_txn_put_leased(struct store_txn *t, struct str key, struct str value, int64_t lease)
-{
-    add_op(t, STORE_PUT, key, value, lease);
+    add_op(t, STORE_PUT, key, value);
 }
 
 void store_txn_delete(struct store_txn *t, struct str key)
 {
-    add_op(t, STORE_DELETE, key, STR_NONE, 0);
+    add_op(t, STORE_DELETE, key, STR_NONE);
 }
 
 void store_txn_delete_prefix(struct store_txn *t, struct str prefix)
 {
-    add_op(t, STORE_DELETE_PREFIX, prefix, STR_NONE, 0);
-}
-
-const struct lease *db_find_lease(const struct store *s, int64_t id)
-{
-    for (size_t i = 0; i < s->lease_count; i++) {
-        if (s->leases[i].id == id)
-            return &s->leases[i];
-    }
-    return NULL;
+    add_op(t, STORE_DELETE_PREFIX, prefix, STR_NONE);
 }
 
 static bool overlap(const struct store_op *a, const struct store_op *b)
@@ -96,16 +81,13 @@ static bool overlap(const struct store_op *a, const struct store_op *b)
     return str_eq(a->key, b->key);
 }
 
-static int check_op(const struct store *s, const struct store_txn *t, size_t i, struct err *err)
+static int check_op(const struct store_txn *t, size_t i, struct err *err)
 {
     const struct store_op *op = &t->ops[i];
 
     if (op->key.n == 0 || op->key.n > STORE_KEY_BYTES)
         return err_set(err, ERR_INVALID, "a key has 1 to %u bytes, not %zu", STORE_KEY_BYTES,
                        op->key.n);
-    if (op->kind == STORE_PUT && op->lease && !db_find_lease(s, op->lease))
-        return err_set(err, ERR_MISSING, "lease %lld is not there or ran out",
-                       (long long)op->lease);
     for (size_t j = 0; j < i; j++) {
         if (overlap(&t->ops[j], op))
             return err_set(err, ERR_INVALID, "key %.*s is written twice in one transaction",
@@ -114,7 +96,7 @@ static int check_op(const struct store *s, const struct store_txn *t, size_t i, 
     return 0;
 }
 
-int db_check_txn(const struct store *s, const struct store_txn *t, struct err *err)
+int db_check_txn(const struct store_txn *t, struct err *err)
 {
     if (t->op_count > STORE_TXN_OPS || t->compare_count > STORE_TXN_OPS)
         return err_set(err, ERR_LIMIT,
@@ -124,7 +106,7 @@ int db_check_txn(const struct store *s, const struct store_txn *t, struct err *e
         return err_set(err, ERR_LIMIT, "a transaction has at most %u bytes, not %zu",
                        STORE_TXN_BYTES, t->bytes);
     for (size_t i = 0; i < t->op_count; i++) {
-        if (check_op(s, t, i, err))
+        if (check_op(t, i, err))
             return -1;
     }
     return 0;

@@ -16,8 +16,7 @@ static void call_watch(struct store_watch *w, struct batch *b)
     mem_free(mine);
 }
 
-/* The events of one transaction of the log. */
-static int read_log(struct store *s, int64_t seq, struct batch *b, struct err *err)
+int db_read_log(struct store *s, int64_t seq, struct batch *b, struct err *err)
 {
     sqlite3_stmt *st = db_stmt(s, SQL_LOG_READ);
     int rc;
@@ -66,7 +65,7 @@ static void replay(struct store *s, struct batch *item)
             break;
         b = db_batch_new();
         s->replay_seq = at;
-        if (read_log(s, at, b, &ignored))
+        if (db_read_log(s, at, b, &ignored))
             w->closed = true;
         else if (b->count)
             call_watch(w, b);

@@ -90,26 +90,33 @@ static int look_up(struct store *s, struct str key, int64_t *create_seq, int64_t
     return 0;
 }
 
-static int put_key(struct change *c, const struct store_op *op, struct err *err)
+/* `old_seq`: the mod_seq that the key has now, 0 if it is absent. */
+static int write_key(struct change *c, const struct store_event *e, int64_t old_seq, struct err *err)
 {
-    int64_t create_seq, mod_seq, version;
     sqlite3_stmt *st;
 
-    if (look_up(c->s, op->key, &create_seq, &mod_seq, &version, err))
+    if (old_seq && keep_old(c, e->key, old_seq, err))
         return -1;
-    if (mod_seq && keep_old(c, op->key, mod_seq, err))
+    st = db_stmt(c->s, old_seq ? SQL_UPDATE : SQL_INSERT);
+    db_bind_key(st, 1, e->key);
+    db_bind_value(st, 2, e->value);
+    sqlite3_bind_int64(st, 3, e->seq);
+    sqlite3_bind_int64(st, 4, e->create_seq);
+    sqlite3_bind_int64(st, 5, e->version);
+    return db_run(c->s, st, err) ? -1 : log_change(c, *e, err);
+}
+
+static int put_key(struct change *c, const struct store_op *op, struct err *err)
+{
+    struct store_event e = {.key = op->key, .value = op->value, .seq = c->seq};
+    int64_t mod_seq;
+
+    if (look_up(c->s, op->key, &e.create_seq, &mod_seq, &e.version, err))
         return -1;
-    st = db_stmt(c->s, mod_seq ? SQL_UPDATE : SQL_INSERT);
-    db_bind_key(st, 1, op->key);
-    db_bind_value(st, 2, op->value);
-    sqlite3_bind_int64(st, 3, c->seq);
-    sqlite3_bind_int64(st, 4, op->lease);
-    if (db_run(c->s, st, err))
-        return -1;
-    return log_change(c,
-                      (struct store_event){false, op->key, op->value, c->seq,
-                                           mod_seq ? create_seq : c->seq, version + 1},
-                      err);
+    if (!mod_seq)
+        e.create_seq = c->seq;
+    e.version++;
+    return write_key(c, &e, mod_seq, err);
 }
 
 static int delete_key(struct change *c, struct str key, struct err *err)
@@ -131,13 +138,15 @@ static int delete_key(struct change *c, struct str key, struct err *err)
                       err);
 }
 
-int db_delete_all(struct change *c, const struct store_kv *rows, size_t count, struct err *err)
+int db_apply_event(struct change *c, const struct store_event *e, struct err *err)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (delete_key(c, rows[i].key, err))
-            return -1;
-    }
-    return 0;
+    int64_t create_seq, mod_seq, version;
+
+    if (e->deleted)
+        return delete_key(c, e->key, err);
+    if (look_up(c->s, e->key, &create_seq, &mod_seq, &version, err))
+        return -1;
+    return write_key(c, e, mod_seq, err);
 }
 
 static int delete_prefix(struct change *c, struct str prefix, struct err *err)
@@ -150,8 +159,8 @@ static int delete_prefix(struct change *c, struct str prefix, struct err *err)
 
     arena_init(&a);
     rc = store_list(c->s, &range, &a, &rows, &count, NULL, err);
-    if (rc == 0)
-        rc = db_delete_all(c, rows, count, err);
+    for (size_t i = 0; rc == 0 && i < count; i++)
+        rc = delete_key(c, rows[i].key, err);
     arena_done(&a);
     return rc;
 }
@@ -236,7 +245,13 @@ int store_commit(struct store *s, const struct store_txn *t, struct store_result
     struct change c;
     int rc = 0;
 
-    if (db_check_txn(s, t, err) || db_start(s, &c, err))
+    if (db_check_txn(t, err))
+        return -1;
+    if (s->engine)
+        return s->engine->commit(s->engine, t, out, err);
+    if (!s->role.is_writer)
+        return err_set(err, ERR_NOT_WRITER, "this server is not the writer: nothing was changed");
+    if (db_start(s, &c, err))
         return -1;
     for (size_t i = 0; rc == 0 && result.succeeded && i < t->compare_count; i++) {
         rc = db_test_compare(s, &t->compares[i], &result.succeeded, err);

@@ -32,7 +32,10 @@ unsigned reply_status(enum err_code code)
     case ERR_DENIED:
         return 403;
     case ERR_IO:
+    case ERR_NOT_WRITER:
         return 503;
+    case ERR_UNKNOWN:
+        return 504;
     case ERR_LIMIT:
         return 413;
     case ERR_FULL:

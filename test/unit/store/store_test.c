@@ -415,73 +415,33 @@ TEST(what_was_compacted_cannot_be_replayed)
     world_close(&w);
 }
 
-/* ------------------------------------------------------------------- leases */
+/* ------------------------------------------------------------------- copies */
 
-TEST(leased_keys_vanish_with_their_lease_in_one_transaction)
+TEST(a_copy_that_follows_has_the_same_rows_and_events_and_does_not_commit)
 {
-    struct world w = world_open();
-    struct ear e = ear_open(&w);
-    int64_t id, other, next;
-    struct store_txn t;
-
-    OK(store_lease_grant(w.store, 1000, 5000, &id, &w.err));
-    OK(store_lease_grant(w.store, 9000, 5000, &other, &w.err));
-    store_txn_init(&t);
-    store_txn_put_leased(&t, STR("/l/1"), STR("1"), id);
-    store_txn_put_leased(&t, STR("/l/2"), STR("2"), id);
-    store_txn_put_leased(&t, STR("/l/3"), STR("3"), other);
-    store_txn_put_leased(&t, STR("/l/4"), STR("4"), id);
-    commit(&w, &t);
-    world_put(&w, "/l/4", "free again"); /* a put without the lease lets go of it */
-    e.watch = store_watch_open(w.store, STR("/l/"), 0, on_event, &e, &w.err);
-    OK(store_expire(w.store, 5999, &next, &w.err));
-    CHECK_INT(next, 6000);
-    OK(store_lease_keep(w.store, id, 5999, &w.err));
-    OK(store_expire(w.store, 6000, &next, &w.err));
-    CHECK_INT(next, 6999);
-    OK(store_expire(w.store, 6999, &next, &w.err));
-    CHECK_INT(next, 14000);
-    CHECK_STR(buf_str(&e.heard), "3:-/l/1= -/l/2=|");
-    CHECK_INT(world_count(&w, "/l/"), 2);
-    FAILS(store_lease_keep(w.store, id, 7000, &w.err), ERR_MISSING, "ran out");
-    OK(store_lease_revoke(w.store, other, &w.err));
-    CHECK_INT(world_count(&w, "/l/"), 1);
-    buf_done(&e.heard);
-    world_close(&w);
-}
-
-TEST(a_lease_gets_its_whole_life_again_after_a_restart)
-{
-    struct world w = world_open();
-    struct store_txn t;
-    int64_t id, next;
-
-    OK(store_lease_grant(w.store, 1000, 5000, &id, &w.err));
-    store_txn_init(&t);
-    store_txn_put_leased(&t, STR("/l"), STR("1"), id);
-    commit(&w, &t);
-    store_close(w.store);
-    w.store = store_open(w.path, &w.err);
-    CHECK(w.store);
-    OK(store_expire(w.store, 70000, &next, &w.err));
-    CHECK_INT(next, 71000);
-    CHECK_INT(world_count(&w, "/l"), 1);
-    OK(store_expire(w.store, 71000, &next, &w.err));
-    CHECK_INT(next, -1);
-    CHECK_INT(world_count(&w, "/l"), 0);
-    world_close(&w);
-}
-
-TEST(a_key_cannot_hang_on_a_lease_that_is_not_there)
-{
-    struct world w = world_open();
+    struct world w = world_open(), copy = world_open();
+    struct ear e = ear_open(&copy);
     struct store_result result;
     struct store_txn t;
 
+    e.watch = store_watch_open(copy.store, STR("/"), 0, on_event, &e, &w.err);
+    world_put(&w, "/a", "1");
+    world_put(&w, "/b", "2");
     store_txn_init(&t);
-    store_txn_put_leased(&t, STR("/l"), STR("1"), 42);
-    FAILS(store_commit(w.store, &t, &result, &w.err), ERR_MISSING, "lease 42");
-    store_txn_done(&t);
+    store_txn_put(&t, STR("/a"), STR("3"));
+    store_txn_delete(&t, STR("/b"));
+    commit(&w, &t);
+    OK(store_follow(copy.store, w.store, &w.err));
+    CHECK_STR(buf_str(&e.heard), "1:/a=1|2:/b=2|3:/a=3 -/b=|");
+    CHECK_INT(world_get(&copy, "/a").version, 2);
+    CHECK_STR(str_from(store_epoch(copy.store)), store_epoch(w.store));
+    store_txn_init(&t);
+    store_txn_put(&t, STR("/c"), STR("1"));
+    FAILS(store_commit(copy.store, &t, &result, &w.err), ERR_NOT_WRITER, "nothing was changed");
+    store_set_role(copy.store, true, false);
+    CHECK_INT(commit(&copy, &t).seq, 4);
+    buf_done(&e.heard);
+    world_close(&copy);
     world_close(&w);
 }
 
