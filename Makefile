@@ -66,7 +66,10 @@ WARN   := -Wall -Wextra -Wformat=2 -Wshadow -Wconversion -Wcast-qual -Wwrite-str
           -Wold-style-definition -Wnull-dereference -Wimplicit-fallthrough $(if $(CI),-Werror)
 HARDEN := -fstack-protector-strong -fstack-clash-protection -D_FORTIFY_SOURCE=3 -fPIE
 LINK   := -pie -Wl,-z,relro,-z,now,-z,noexecstack
-LDLIBS += $(MBEDLIBS) -levent_core -lcares -lsqlite3 -lyaml -lnghttp2 -linih -lpcre2-8 -lmnl -Wl$(comma)-Bstatic -lhogweed -lnettle -Wl$(comma)-Bdynamic -lgmp -lz -lzstd -lbrotlienc -lbrotlicommon -lluajit-5.1 -lpthread -lm
+# The libraries of systemd/libraries.txt whose column MAKE matches the pattern.
+libraries = $(addprefix -l,$(subst $(comma), ,$(shell awk '/^[A-Za-z]/ && $$4 ~ /$1/ { print $$3 }' systemd/libraries.txt)))
+LIBS   := -Wl,-Bstatic $(call libraries,static) -Wl,-Bdynamic $(call libraries,shared)
+LDLIBS += $(MBEDLIBS) $(LIBS) -lpthread -lm
 
 # Products of points that TLS 1.3 asks for go to pki/accel.c, too.
 override LDFLAGS += $(if $(STOCK),,-Wl$(comma)--wrap=mbedtls_ecp_mul)
@@ -238,15 +241,14 @@ build/weft_%.deb: $(B)/$(NAME) README.md LICENSE $(shell find docs systemd -type
 	$(Q)cp $(B)/deb/$(@F) $@
 
 # build/weft-VERSION-ARCH.tar.gz, to be unpacked below /usr/local: `tar -C /usr/local --strip-components=1 -xf ...`. It needs glibc, as new as
-# this machine's, and nothing else. Debian has no static libmnl, so that library is put into lib/weft.
+# this machine's, and nothing else.
 tarball: build-deps
 	$(Q)$(MAKE) --no-print-directory tarball-package
-UNARCHIVED := -lmnl
 PORTABLE   := weft-$(VERSION)-$(shell uname -m)
 $(B)/portable/bin/weft: $(OBJ)
 	@echo "  LINK  $@"; mkdir -p $(@D)
-	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) -Wl,--disable-new-dtags,-rpath,'$$ORIGIN/../lib/weft' -o $@ $(OBJ) \
-	    -Wl,-Bstatic $(filter-out $(UNARCHIVED) -lpthread -lm -Wl%,$(LDLIBS)) -Wl,-Bdynamic $(UNARCHIVED) -lpthread -lm
+	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) -o $@ $(OBJ) \
+	    -Wl,-Bstatic $(filter-out -lpthread -lm -Wl%,$(LDLIBS)) -Wl,-Bdynamic -lpthread -lm
 tarball-package: $(B)/portable/bin/weft
 	$(Q)$(MAKE) --no-print-directory PREFIX=/usr/local STAGE=$(B)/$(PORTABLE) stage
 	$(Q)systemd/bundle.sh $(B)/portable/bin/weft $(B)/$(PORTABLE)

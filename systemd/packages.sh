@@ -17,7 +17,10 @@ die() {
 
 members() { # GROUP
     case $1 in
-    build) echo build-essential ca-certificates; sed -n '/^Build-Depends:/,/^[A-Z]/s/^ \([^ ,]*\).*/\1/p' "$here/debian/control" ;;
+    build)
+        echo build-essential ca-certificates cmake debian-archive-keyring python3
+        awk '/^[^#]/ { print $2 }' "$here/libraries.txt"
+        ;;
     system-mbedtls) echo libmbedtls-dev ;;
     demo) echo curl iproute2 nftables procps python3 tcpdump util-linux ;;
     package) echo debhelper ;;

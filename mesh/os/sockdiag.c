@@ -1,12 +1,13 @@
 #include "mesh/os/sockdiag.h"
 
 #include <errno.h>
-#include <libmnl/libmnl.h>
 #include <linux/inet_diag.h>
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "mesh/os/netlink.h"
 
 #define RESPONSE_BYTES 32768u /* the most that the kernel puts into one datagram */
 #define RCV_SHUTDOWN   1u     /* the kernel's bit in INET_DIAG_SHUTDOWN */
@@ -66,30 +67,30 @@ static struct addr decode_address(uint8_t family, const uint32_t *ip, uint16_t p
 static int decode_attribute(const struct nlattr *attr, void *arg)
 {
     struct sockdiag_socket *s = arg;
-    uint16_t type = mnl_attr_get_type(attr), size = mnl_attr_get_payload_len(attr);
+    uint16_t type = nl_type(attr), size = nl_size(attr);
     struct inet_diag_sockopt options;
 
     if (type == INET_DIAG_CGROUP_ID && size == sizeof(uint64_t)) {
-        s->cgroup_id = mnl_attr_get_u64(attr);
+        s->cgroup_id = nl_u64(attr);
     } else if (type == INET_DIAG_MARK && size == sizeof(uint32_t)) {
-        s->mark = mnl_attr_get_u32(attr);
+        s->mark = nl_u32(attr);
     } else if (type == INET_DIAG_SHUTDOWN && size > 0) {
-        s->read_shutdown = mnl_attr_get_u8(attr) & RCV_SHUTDOWN ? SOCKDIAG_YES : SOCKDIAG_NO;
+        s->read_shutdown = nl_u8(attr) & RCV_SHUTDOWN ? SOCKDIAG_YES : SOCKDIAG_NO;
     } else if (type == INET_DIAG_SOCKOPT && size >= sizeof(options)) {
-        memcpy(&options, mnl_attr_get_payload(attr), sizeof(options));
+        memcpy(&options, nl_value(attr), sizeof(options));
         s->transparent = options.transparent ? SOCKDIAG_YES : SOCKDIAG_NO;
     }
-    return MNL_CB_OK;
+    return NL_MORE;
 }
 
 static int decode_socket(const struct nlmsghdr *h, void *arg)
 {
-    const struct inet_diag_msg *m = mnl_nlmsg_get_payload(h);
+    const struct inet_diag_msg *m = nl_body(h);
     const struct visitor *v = arg;
     struct sockdiag_socket s;
 
-    if (h->nlmsg_type != SOCK_DIAG_BY_FAMILY || mnl_nlmsg_get_payload_len(h) < sizeof(*m))
-        return MNL_CB_OK;
+    if (h->nlmsg_type != SOCK_DIAG_BY_FAMILY || nl_body_size(h) < sizeof(*m))
+        return NL_MORE;
     s = (struct sockdiag_socket){
         .local = decode_address(m->idiag_family, m->id.idiag_src, m->id.idiag_sport),
         .remote = decode_address(m->idiag_family, m->id.idiag_dst, m->id.idiag_dport),
@@ -99,24 +100,10 @@ static int decode_socket(const struct nlmsghdr *h, void *arg)
         .key.family = m->idiag_family,
     };
     memcpy(s.key.id, &m->id, sizeof(s.key.id));
-    (void)mnl_attr_parse(h, sizeof(*m), decode_attribute, &s); /* the callback never fails */
+    (void)nl_each_attribute(h, sizeof(*m), decode_attribute, &s); /* the callback never fails */
     if (v->each)
         v->each(&s, v->arg);
-    return MNL_CB_OK;
-}
-
-/* The kernel reports the failure of a dump, such as a missing tcp_diag module, in NLMSG_DONE. */
-static int decode_status(const struct nlmsghdr *h, void *arg)
-{
-    int status = 0;
-
-    (void)arg;
-    if (mnl_nlmsg_get_payload_len(h) >= sizeof(status))
-        memcpy(&status, mnl_nlmsg_get_payload(h), sizeof(status));
-    if (status >= 0)
-        return MNL_CB_STOP;
-    errno = -status;
-    return MNL_CB_ERROR;
+    return NL_MORE;
 }
 
 /* ---- requests ---- */
@@ -135,7 +122,6 @@ static struct request request_of(uint16_t type, uint16_t flags, uint8_t family)
  * the kernel refuses, or -1. The socket is closed whenever part of a response may be left in it. */
 static int exchange(struct sockdiag *d, struct request *r, struct visitor v, struct err *err)
 {
-    mnl_cb_t controls[] = {[NLMSG_ERROR] = decode_status, [NLMSG_DONE] = decode_status};
     bool is_dump = r->head.nlmsg_flags & NLM_F_DUMP;
     _Alignas(struct nlmsghdr) char response[RESPONSE_BYTES];
     int step;
@@ -152,12 +138,11 @@ static int exchange(struct sockdiag *d, struct request *r, struct visitor v, str
             sockdiag_close(d);
             return fail("read from NETLINK_SOCK_DIAG", err);
         }
-        step = mnl_cb_run2(response, (size_t)n, d->sequence, 0, decode_socket, &v, controls,
-                           COUNT(controls));
-    } while (step == MNL_CB_OK && is_dump);
-    if (step != MNL_CB_ERROR)
+        step = nl_each_message(response, (size_t)n, decode_socket, &v);
+    } while (step == NL_MORE && is_dump);
+    if (step != NL_FAILED)
         return 0;
-    if (is_dump || errno == EPROTO)
+    if (is_dump)
         sockdiag_close(d);
     return errno;
 }

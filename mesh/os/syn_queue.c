@@ -2,12 +2,13 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <libmnl/libmnl.h>
 #include <linux/netfilter.h>
 #include <linux/netfilter/nfnetlink.h>
 #include <linux/netfilter/nfnetlink_queue.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "mesh/os/netlink.h"
 
 #define COPY_BYTES    64u /* the longest IPv4 header, and two ports */
 #define REQUEST_BYTES 128u
@@ -30,10 +31,10 @@ static void begin(union request *r, uint16_t type, uint16_t number)
     struct nfgenmsg *g;
 
     *r = (union request){.room = {0}};
-    mnl_nlmsg_put_header(r->room);
+    nl_begin(r->room);
     r->head.nlmsg_type = (uint16_t)(NFNL_SUBSYS_QUEUE << 8 | type);
     r->head.nlmsg_flags = NLM_F_REQUEST;
-    g = mnl_nlmsg_put_extra_header(&r->head, sizeof(*g));
+    g = nl_add_header(&r->head, sizeof(*g));
     g->res_id = htons(number);
 }
 
@@ -47,17 +48,17 @@ static int configure(int fd, uint16_t number)
     union message m;
 
     begin(&r, NFQNL_MSG_CONFIG, number);
-    mnl_attr_put(&r.head, NFQA_CFG_CMD, sizeof(bind), &bind);
-    mnl_attr_put(&r.head, NFQA_CFG_PARAMS, sizeof(copy), &copy);
-    mnl_attr_put_u32(&r.head, NFQA_CFG_QUEUE_MAXLEN, htonl(QUEUE_PACKETS));
-    mnl_attr_put_u32(&r.head, NFQA_CFG_FLAGS, htonl(NFQA_CFG_F_FAIL_OPEN));
-    mnl_attr_put_u32(&r.head, NFQA_CFG_MASK, htonl(NFQA_CFG_F_FAIL_OPEN));
+    nl_add(&r.head, NFQA_CFG_CMD, sizeof(bind), &bind);
+    nl_add(&r.head, NFQA_CFG_PARAMS, sizeof(copy), &copy);
+    nl_add_u32(&r.head, NFQA_CFG_QUEUE_MAXLEN, htonl(QUEUE_PACKETS));
+    nl_add_u32(&r.head, NFQA_CFG_FLAGS, htonl(NFQA_CFG_F_FAIL_OPEN));
+    nl_add_u32(&r.head, NFQA_CFG_MASK, htonl(NFQA_CFG_F_FAIL_OPEN));
     if (send(fd, &r, r.head.nlmsg_len, 0) < 0)
         return errno;
     if (recv(fd, &m, sizeof(m), MSG_PEEK) < (ssize_t)NLMSG_LENGTH(sizeof(struct nlmsgerr)) ||
         m.head.nlmsg_type != NLMSG_ERROR)
         return 0;
-    return -((const struct nlmsgerr *)mnl_nlmsg_get_payload(&m.head))->error;
+    return -((const struct nlmsgerr *)nl_body(&m.head))->error;
 }
 
 int syn_queue_open(struct syn_queue *q, uint16_t number, struct err *err)
@@ -100,17 +101,17 @@ bool syn_parse(struct str packet, struct addr *from, struct addr *to)
 
 static int decode_attribute(const struct nlattr *attr, void *arg)
 {
-    struct str value = {mnl_attr_get_payload(attr), mnl_attr_get_payload_len(attr)};
+    struct str value = {nl_value(attr), nl_size(attr)};
     struct nfqnl_msg_packet_hdr header;
     struct syn *s = arg;
 
-    if (mnl_attr_get_type(attr) == NFQA_PACKET_HDR && value.n >= sizeof(header)) {
+    if (nl_type(attr) == NFQA_PACKET_HDR && value.n >= sizeof(header)) {
         memcpy(&header, value.p, sizeof(header));
         s->id = ntohl(header.packet_id);
-    } else if (mnl_attr_get_type(attr) == NFQA_PAYLOAD && !syn_parse(value, &s->from, &s->to)) {
+    } else if (nl_type(attr) == NFQA_PAYLOAD && !syn_parse(value, &s->from, &s->to)) {
         s->from = s->to = (struct addr){0};
     }
-    return MNL_CB_OK;
+    return NL_MORE;
 }
 
 /* Other messages are errors about verdicts for packets that the kernel has dropped meanwhile. */
@@ -120,11 +121,11 @@ bool syn_queue_read(const struct syn_queue *q, struct syn *out)
     ssize_t n;
 
     while ((n = recv(q->fd, &m, sizeof(m), 0)) > 0) {
-        if (!mnl_nlmsg_ok(&m.head, (int)n) ||
+        if (!nl_is_whole(&m.head, (size_t)n) ||
             m.head.nlmsg_type != (NFNL_SUBSYS_QUEUE << 8 | NFQNL_MSG_PACKET))
             continue;
         *out = (struct syn){0};
-        (void)mnl_attr_parse(&m.head, sizeof(struct nfgenmsg), decode_attribute, out);
+        (void)nl_each_attribute(&m.head, sizeof(struct nfgenmsg), decode_attribute, out);
         return true;
     }
     return false;
@@ -138,8 +139,8 @@ void syn_queue_answer(const struct syn_queue *q, uint32_t id, enum syn_verdict v
     union request r;
 
     begin(&r, NFQNL_MSG_VERDICT, q->number);
-    mnl_attr_put(&r.head, NFQA_VERDICT_HDR, sizeof(verdict), &verdict);
+    nl_add(&r.head, NFQA_VERDICT_HDR, sizeof(verdict), &verdict);
     if (v == SYN_MARK)
-        mnl_attr_put_u32(&r.head, NFQA_MARK, htonl(mark));
+        nl_add_u32(&r.head, NFQA_MARK, htonl(mark));
     (void)send(q->fd, &r, r.head.nlmsg_len, 0); /* if it fails, the client retransmits */
 }

@@ -4,7 +4,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <libmnl/libmnl.h>
 #include <linux/rtnetlink.h>
 #include <net/if.h>
 #include <netinet/tcp.h>
@@ -16,16 +15,16 @@
 
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/netlink.h"
 #include "mesh/os/sockdiag.h"
 
-#define ROOM_BYTES  8192u
 #define DEPTH_MAX   16u   /* of control groups in a unit, and of slices */
 #define GROUPS_MAX  4096u /* cache entries */
 #define DEVICES_MAX 64u
 
 struct owners {
     struct sockdiag sockets;
-    struct mnl_socket *routes; /* NULL: not open */
+    int routes; /* -1: not open */
     unsigned seq;
     struct map in_unit; /* cache: group and unit -> &yes or &no */
 };
@@ -34,40 +33,14 @@ static char yes, no;
 
 /* ---- the kernel ---- */
 
-static struct mnl_socket *open_routes(void)
+/* The reply is ready at once. False with errno on failure. */
+static bool query_routes(struct owners *o, struct nlmsghdr *h, nl_message_fn *on_reply, void *arg)
 {
-    struct mnl_socket *s = mnl_socket_open2(NETLINK_ROUTE, SOCK_CLOEXEC | SOCK_NONBLOCK);
-
-    if (s && mnl_socket_bind(s, 0, MNL_SOCKET_AUTOPID) == 0)
-        return s;
-    if (s)
-        (void)mnl_socket_close(s);
-    return NULL;
-}
-
-/* Send a netlink request and read its reply, which is ready at once. False with errno on failure.
- */
-static bool query_routes(struct owners *o, struct nlmsghdr *h, mnl_cb_t on_reply, void *arg)
-{
-    struct mnl_socket *s;
-    char room[ROOM_BYTES];
-    ssize_t n;
-
-    if (!o->routes) /* not opened yet, or that failed */
-        o->routes = open_routes();
-    s = o->routes;
-    if (!s)
-        return false;
+    if (o->routes < 0) /* not opened yet, or that failed */
+        o->routes = nl_open(NETLINK_ROUTE, false, 0);
     h->nlmsg_flags = NLM_F_REQUEST;
     h->nlmsg_seq = ++o->seq;
-    if (mnl_socket_sendto(s, h, h->nlmsg_len) < 0)
-        return false;
-    do {
-        n = mnl_socket_recvfrom(s, room, sizeof(room));
-        /* skip replies to earlier requests */
-    } while (n >= (ssize_t)sizeof(*h) && ((struct nlmsghdr *)(void *)room)->nlmsg_seq != o->seq);
-    return n > 0 && mnl_cb_run(room, (size_t)n, o->seq, mnl_socket_get_portid(s), on_reply, arg) >=
-                        MNL_CB_STOP;
+    return o->routes >= 0 && nl_request(o->routes, h, on_reply, arg) == 0;
 }
 
 /* The program's socket, which may be bound to a device. */
@@ -81,11 +54,11 @@ static bool find_socket(struct owners *o, const struct addr *caller, const struc
 
 static int note_route(const struct nlmsghdr *h, void *arg)
 {
-    const struct rtmsg *r = mnl_nlmsg_get_payload(h);
+    const struct rtmsg *r = nl_body(h);
 
-    if (h->nlmsg_type == RTM_NEWROUTE && mnl_nlmsg_get_payload_len(h) >= sizeof(*r))
+    if (h->nlmsg_type == RTM_NEWROUTE && nl_body_size(h) >= sizeof(*r))
         *(bool *)arg = r->rtm_type == RTN_LOCAL;
-    return MNL_CB_OK;
+    return NL_MORE;
 }
 
 /* Is the address local? True if that is unknown, so that the caller does not get the rights of a
@@ -93,15 +66,15 @@ static int note_route(const struct nlmsghdr *h, void *arg)
 static bool is_local_address(struct owners *o, const struct addr *a)
 {
     char room[256] = {0};
-    struct nlmsghdr *h = mnl_nlmsg_put_header(room);
-    struct rtmsg *q = mnl_nlmsg_put_extra_header(h, sizeof(*q));
+    struct nlmsghdr *h = nl_begin(room);
+    struct rtmsg *q = nl_add_header(h, sizeof(*q));
     size_t bytes = a->family == 6 ? 16 : 4;
     bool is = true;
 
     h->nlmsg_type = RTM_GETROUTE;
     q->rtm_family = a->family == 6 ? AF_INET6 : AF_INET;
     q->rtm_dst_len = (uint8_t)(8 * bytes);
-    mnl_attr_put(h, RTA_DST, bytes, a->ip);
+    nl_add(h, RTA_DST, bytes, a->ip);
     return !query_routes(o, h, note_route, &is) || is;
 }
 
@@ -350,6 +323,7 @@ struct owners *owners_new(void)
 {
     struct owners *o = MEM_NEW(struct owners);
 
+    o->routes = -1;
     map_init(&o->in_unit);
     return o;
 }
@@ -359,8 +333,8 @@ void owners_free(struct owners *o)
     if (!o)
         return;
     sockdiag_close(&o->sockets);
-    if (o->routes)
-        (void)mnl_socket_close(o->routes);
+    if (o->routes >= 0)
+        (void)close(o->routes);
     map_done(&o->in_unit);
     mem_free(o);
 }

@@ -2,11 +2,12 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <libmnl/libmnl.h>
 #include <linux/netfilter/nf_tables.h>
 #include <linux/netfilter/nfnetlink.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "mesh/os/netlink.h"
 
 #define DATAGRAM_BYTES (64u << 10) /* the kernel fills at most 32 KiB of a dump at a time */
 
@@ -15,10 +16,10 @@
 static struct nfgenmsg *put_headers(struct nft_message *m, unsigned type, uint16_t flags)
 {
     memset(m, 0, sizeof(*m));
-    mnl_nlmsg_put_header(m->room);
+    nl_begin(m->room);
     m->header.nlmsg_type = (uint16_t)type;
     m->header.nlmsg_flags = NLM_F_REQUEST | flags;
-    return mnl_nlmsg_put_extra_header(&m->header, sizeof(struct nfgenmsg));
+    return nl_add_header(&m->header, sizeof(struct nfgenmsg));
 }
 
 void nft_message_init(struct nft_message *m, unsigned type, uint16_t flags, uint8_t family,
@@ -38,7 +39,7 @@ static bool has_room(struct nft_message *m, size_t size)
 void nft_put(struct nft_message *m, uint16_t type, const void *value, size_t size)
 {
     if (has_room(m, size))
-        mnl_attr_put(&m->header, type, size, value);
+        nl_add(&m->header, type, size, value);
 }
 
 void nft_put_u32(struct nft_message *m, uint16_t type, uint32_t value)
@@ -70,13 +71,13 @@ void nft_put_data(struct nft_message *m, uint16_t type, const void *value, size_
 
 struct nlattr *nft_nest_begin(struct nft_message *m, uint16_t type)
 {
-    return has_room(m, 0) ? mnl_attr_nest_start(&m->header, type) : NULL;
+    return has_room(m, 0) ? nl_nest_begin(&m->header, type) : NULL;
 }
 
 void nft_nest_end(struct nft_message *m, struct nlattr *nest)
 {
     if (nest)
-        mnl_attr_nest_end(&m->header, nest);
+        nl_nest_end(&m->header, nest);
 }
 
 void nft_message_append(const struct nft_message *m, struct buf *out)
@@ -195,8 +196,8 @@ static int status_of(const struct nlmsghdr *m)
 {
     int status = 0;
 
-    if (mnl_nlmsg_get_payload_len(m) >= sizeof(status))
-        memcpy(&status, mnl_nlmsg_get_payload(m), sizeof(status));
+    if (nl_body_size(m) >= sizeof(status))
+        memcpy(&status, nl_body(m), sizeof(status));
     return -status;
 }
 

@@ -3,7 +3,6 @@
 #include <arpa/inet.h>
 #include <endian.h>
 #include <errno.h>
-#include <libmnl/libmnl.h>
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_tables.h>
 #include <linux/netfilter/nf_tables_compat.h>
@@ -17,6 +16,7 @@
 #include "cmd/agent/capture/nft_script.h"
 #include "mesh/base/arena.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/netlink.h"
 
 #define TABLE_NAME   NFT_CAPTURE_NAME "-trace"
 #define TABLE        "inet " TABLE_NAME
@@ -59,16 +59,17 @@ static int note_attribute(const struct nlattr *attr, void *arg)
 {
     struct attributes *all = arg;
 
-    if (mnl_attr_get_type(attr) < ATTRIBUTES)
-        all->of[mnl_attr_get_type(attr)] = attr;
-    return MNL_CB_OK;
+    if (nl_type(attr) < ATTRIBUTES)
+        all->of[nl_type(attr)] = attr;
+    return NL_MORE;
 }
 
 static struct attributes of_message(const struct nlmsghdr *m)
 {
     struct attributes all = {0};
 
-    (void)mnl_attr_parse(m, sizeof(struct nfgenmsg), note_attribute, &all); /* it cannot refuse */
+    (void)nl_each_attribute(m, sizeof(struct nfgenmsg), note_attribute,
+                            &all); /* it cannot refuse */
     return all;
 }
 
@@ -77,22 +78,18 @@ static struct attributes of_nest(const struct nlattr *nest)
     struct attributes all = {0};
 
     if (nest)
-        (void)mnl_attr_parse_nested(nest, note_attribute, &all); /* it cannot refuse */
+        (void)nl_each_nested(nest, note_attribute, &all); /* it cannot refuse */
     return all;
 }
 
 static uint32_t number(const struct nlattr *attr, uint32_t otherwise)
 {
-    return attr && mnl_attr_get_payload_len(attr) >= sizeof(uint32_t)
-               ? ntohl(mnl_attr_get_u32(attr))
-               : otherwise;
+    return attr && nl_size(attr) >= sizeof(uint32_t) ? ntohl(nl_u32(attr)) : otherwise;
 }
 
 static struct str name(const struct nlattr *attr)
 {
-    return attr && mnl_attr_validate(attr, MNL_TYPE_NUL_STRING) == 0
-               ? str_from(mnl_attr_get_str(attr))
-               : STR("");
+    return attr ? str_from(nl_text(attr)) : STR("");
 }
 
 /* ---- what a rule does ---- */
@@ -127,7 +124,7 @@ static int note_deed(const struct nlattr *element, void *arg)
         if (str_eq(kind, str_from(deeds[i].name)) && (!deeds[i].needs || fields.of[deeds[i].needs]))
             *(const char **)arg = deeds[i].deed;
     }
-    return MNL_CB_OK;
+    return NL_MORE;
 }
 
 /* NULL: the rule leaves packets as they are. */
@@ -148,7 +145,7 @@ static const char *read_deed(const struct nft_trace *t, const struct suspect *s)
         const struct nlattr *list = m ? of_message(m).of[NFTA_RULE_EXPRESSIONS] : NULL;
 
         if (list)
-            (void)mnl_attr_parse_nested(list, note_deed, &deed); /* it cannot refuse */
+            (void)nl_each_nested(list, note_deed, &deed); /* it cannot refuse */
     }
     buf_done(&answer);
     return deed;
@@ -201,15 +198,15 @@ static void take_event(struct nft_trace *t, const struct nlmsghdr *m)
     size_t flow = find_flow(t, &event);
     struct suspect s = {
         .drops = verdict == NF_DROP,
-        .family = ((const struct nfgenmsg *)mnl_nlmsg_get_payload(m))->nfgen_family,
+        .family = ((const struct nfgenmsg *)nl_body(m))->nfgen_family,
         .table = name(event.of[NFTA_TRACE_TABLE]),
         .chain = name(event.of[NFTA_TRACE_CHAIN]),
     };
 
     if (flow == t->flow_count || t->suspects[flow].drops || is_ours(&s))
         return;
-    if (handle && mnl_attr_validate(handle, MNL_TYPE_U64) == 0)
-        s.handle = be64toh(mnl_attr_get_u64(handle));
+    if (handle)
+        s.handle = be64toh(nl_u64(handle));
     s.deed = s.drops ? "drops the packets" : s.handle ? read_deed(t, &s) : NULL;
     if (!s.deed || (s.deed == translates && t->flows[flow].may_be_translated))
         return;
@@ -230,7 +227,7 @@ static void take_events(struct nft_trace *t)
 
         while ((m = nft_next_message(&rest))) {
             if (m->nlmsg_type == (NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_TRACE) &&
-                mnl_nlmsg_get_payload_len(m) >= sizeof(struct nfgenmsg))
+                nl_body_size(m) >= sizeof(struct nfgenmsg))
                 take_event(t, m);
         }
     }

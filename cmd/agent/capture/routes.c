@@ -4,15 +4,16 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <ifaddrs.h>
-#include <libmnl/libmnl.h>
 #include <linux/fib_rules.h>
 #include <linux/rtnetlink.h>
 #include <net/if.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "mesh/base/arena.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/netlink.h"
 
 #define ROUTE_TAG    119
 #define ROUTES_MAX   (64u + 2 * CAPTURE_BYPASS_MAX)
@@ -23,7 +24,7 @@
 static const uint8_t families[] = {AF_INET, AF_INET6};
 
 struct routes {
-    struct mnl_socket *socket;
+    int socket;
     unsigned seq;
     bool has_marked;
     struct capture_marks marks;
@@ -45,13 +46,11 @@ struct route_list {
 
 struct routes *routes_open(struct err *err)
 {
-    struct mnl_socket *s = mnl_socket_open2(NETLINK_ROUTE, SOCK_CLOEXEC);
+    int s = nl_open(NETLINK_ROUTE, true, 0);
     struct routes *r;
 
-    if (!s || mnl_socket_bind(s, 0, MNL_SOCKET_AUTOPID) < 0) {
+    if (s < 0) {
         err_errno(err, ERR_IO, "cannot open a netlink socket for routes");
-        if (s)
-            mnl_socket_close(s);
         return NULL;
     }
     r = MEM_NEW(struct routes);
@@ -64,7 +63,7 @@ void routes_close(struct routes *r)
 {
     if (!r)
         return;
-    mnl_socket_close(r->socket);
+    (void)close(r->socket);
     mem_free(r->loopback);
     mem_free(r->bypasses);
     mem_free(r);
@@ -73,34 +72,14 @@ void routes_close(struct routes *r)
 static struct nlmsghdr *route_request(struct routes *r, char *room, uint16_t type, uint16_t flags,
                                       uint8_t family, struct rtmsg **body)
 {
-    struct nlmsghdr *h = mnl_nlmsg_put_header(room);
+    struct nlmsghdr *h = nl_begin(room);
 
     h->nlmsg_type = type;
     h->nlmsg_flags = (uint16_t)(NLM_F_REQUEST | flags);
     h->nlmsg_seq = ++r->seq;
-    *body = mnl_nlmsg_put_extra_header(h, sizeof(**body));
+    *body = nl_add_header(h, sizeof(**body));
     (*body)->rtm_family = family;
     return h;
-}
-
-/* Send and take all answers; 0, or -1 with errno. */
-static int route_talk(struct routes *r, const struct nlmsghdr *h, mnl_cb_t each, void *arg)
-{
-    char room[32768];
-    unsigned port = mnl_socket_get_portid(r->socket);
-
-    if (mnl_socket_sendto(r->socket, h, h->nlmsg_len) < 0)
-        return -1;
-    for (;;) {
-        ssize_t n = mnl_socket_recvfrom(r->socket, room, sizeof(room));
-        int step;
-
-        if (n < 0)
-            return -1;
-        step = mnl_cb_run(room, (size_t)n, r->seq, port, each, arg);
-        if (step <= MNL_CB_STOP)
-            return step < 0 ? -1 : 0;
-    }
 }
 
 static int route_change(struct routes *r, const struct route_key *key, bool add)
@@ -118,14 +97,14 @@ static int route_change(struct routes *r, const struct route_key *key, bool add)
     body->rtm_protocol = ROUTE_TAG;
     body->rtm_scope = is_v4 ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE;
     body->rtm_type = RTN_UNICAST;
-    mnl_attr_put(h, RTA_DST, is_v4 ? 4 : 16, key->ip);
-    mnl_attr_put_u32(h, RTA_OIF, if_nametoindex("lo"));
+    nl_add(h, RTA_DST, is_v4 ? 4 : 16, key->ip);
+    nl_add_u32(h, RTA_OIF, if_nametoindex("lo"));
     /* A source that always exists: a host without an address to choose would refuse the connection.
      */
     if (add)
-        mnl_attr_put(h, RTA_PREFSRC, is_v4 ? 4 : 16,
+        nl_add(h, RTA_PREFSRC, is_v4 ? 4 : 16,
                      is_v4 ? (const void *)source4 : (const void *)&in6addr_loopback);
-    return route_talk(r, h, NULL, NULL);
+    return nl_request(r->socket, h, NULL, NULL);
 }
 
 /* It fails if the source has just gone; the next lookup of the name finds another one. */
@@ -147,37 +126,37 @@ static void add_bypass(struct routes *r, const struct capture_bypass *x, struct 
     body->rtm_protocol = ROUTE_TAG;
     body->rtm_scope = is_v4 ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE;
     body->rtm_type = RTN_UNICAST;
-    mnl_attr_put(h, RTA_DST, bytes, key->ip);
-    mnl_attr_put_u32(h, RTA_OIF, if_nametoindex("lo"));
-    mnl_attr_put(h, RTA_PREFSRC, bytes, x->source.ip);
-    metrics = mnl_attr_nest_start(h, RTA_METRICS);
-    mnl_attr_put_u32(h, RTAX_MTU, x->mtu);
-    mnl_attr_nest_end(h, metrics);
-    (void)route_talk(r, h, NULL, NULL);
+    nl_add(h, RTA_DST, bytes, key->ip);
+    nl_add_u32(h, RTA_OIF, if_nametoindex("lo"));
+    nl_add(h, RTA_PREFSRC, bytes, x->source.ip);
+    metrics = nl_nest_begin(h, RTA_METRICS);
+    nl_add_u32(h, RTAX_MTU, x->mtu);
+    nl_nest_end(h, metrics);
+    (void)nl_request(r->socket, h, NULL, NULL);
 }
 
 static int note_destination(const struct nlattr *attr, void *arg)
 {
     struct route_key *key = arg;
-    uint16_t n = mnl_attr_get_payload_len(attr);
+    uint16_t n = nl_size(attr);
 
-    if (mnl_attr_get_type(attr) == RTA_DST && (n == 4 || n == 16))
-        memcpy(key->ip, mnl_attr_get_payload(attr), n);
-    return MNL_CB_OK;
+    if (nl_type(attr) == RTA_DST && (n == 4 || n == 16))
+        memcpy(key->ip, nl_value(attr), n);
+    return NL_MORE;
 }
 
 static int note_route(const struct nlmsghdr *h, void *arg)
 {
     struct route_list *list = arg;
-    const struct rtmsg *body = mnl_nlmsg_get_payload(h);
+    const struct rtmsg *body = nl_body(h);
     struct route_key *key;
 
     if (h->nlmsg_type != RTM_NEWROUTE || body->rtm_protocol != ROUTE_TAG ||
         body->rtm_table != RT_TABLE_MAIN || list->count == ROUTES_MAX)
-        return MNL_CB_OK;
+        return NL_MORE;
     key = &list->keys[list->count++];
     *key = (struct route_key){.family = body->rtm_family, .bits = body->rtm_dst_len};
-    return mnl_attr_parse(h, sizeof(*body), note_destination, key);
+    return nl_each_attribute(h, sizeof(*body), note_destination, key);
 }
 
 static bool is_kept(const struct route_key *key, const struct route_key *keep, size_t keep_count)
@@ -201,7 +180,7 @@ static int list_ours(struct routes *r, struct route_list *list, struct err *err)
         struct nlmsghdr *h = route_request(r, room, RTM_GETROUTE, NLM_F_DUMP, families[i], &body);
 
         /* No IPv6 in this kernel: then there is no route of it either. */
-        if (route_talk(r, h, note_route, list) < 0 && families[i] == AF_INET)
+        if (nl_request(r->socket, h, note_route, list) < 0 && families[i] == AF_INET)
             rc = err_errno(err, ERR_IO, "cannot list routes");
     }
     return rc;
@@ -289,9 +268,9 @@ static int change_marked_route(struct routes *r, uint8_t family, bool add)
     body->rtm_protocol = ROUTE_TAG;
     body->rtm_scope = RT_SCOPE_HOST;
     body->rtm_type = RTN_LOCAL;
-    mnl_attr_put_u32(h, RTA_TABLE, MARKED_TABLE);
-    mnl_attr_put_u32(h, RTA_OIF, if_nametoindex("lo"));
-    return route_talk(r, h, NULL, NULL);
+    nl_add_u32(h, RTA_TABLE, MARKED_TABLE);
+    nl_add_u32(h, RTA_OIF, if_nametoindex("lo"));
+    return nl_request(r->socket, h, NULL, NULL);
 }
 
 /* Adds the route of this interface, or with index 0 deletes any one route of the table. */
@@ -306,12 +285,12 @@ static int change_card_route(struct routes *r, uint8_t family, unsigned index)
     body->rtm_protocol = RTPROT_KERNEL; /* systemd-networkd removes others from its links */
     body->rtm_scope = RT_SCOPE_HOST;
     body->rtm_type = RTN_LOCAL;
-    mnl_attr_put_u32(h, RTA_TABLE, MARKED_TABLE);
+    nl_add_u32(h, RTA_TABLE, MARKED_TABLE);
     if (index) {
-        mnl_attr_put_u32(h, RTA_OIF, index);
-        mnl_attr_put_u32(h, RTA_PRIORITY, CARD_METRIC + index);
+        nl_add_u32(h, RTA_OIF, index);
+        nl_add_u32(h, RTA_PRIORITY, CARD_METRIC + index);
     }
-    return route_talk(r, h, NULL, NULL);
+    return nl_request(r->socket, h, NULL, NULL);
 }
 
 /* A socket that is bound to an interface (SO_BINDTODEVICE) uses only the routes of that interface.
@@ -348,35 +327,35 @@ static int add_rule(struct routes *r, uint8_t family, uint32_t order, enum rule_
     static const uint8_t stand_in4[] = {192, 0, 0, 8}, stand_in6[16] = {1}, loopback[] = {127, 0, 0, 0};
     struct fib_rule_port_range ports = {port, port};
     char room[512] = {0};
-    struct nlmsghdr *h = mnl_nlmsg_put_header(room);
+    struct nlmsghdr *h = nl_begin(room);
     struct fib_rule_hdr *body;
 
     h->nlmsg_type = RTM_NEWRULE;
     h->nlmsg_flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL;
     h->nlmsg_seq = ++r->seq;
-    body = mnl_nlmsg_put_extra_header(h, sizeof(*body));
+    body = nl_add_header(h, sizeof(*body));
     body->family = family;
     body->action = FR_ACT_TO_TBL;
     switch (kind) {
     case RULE_MARK:
-        mnl_attr_put_u32(h, FRA_FWMARK, r->marks.here);
-        mnl_attr_put_u32(h, FRA_FWMASK, r->marks.mask);
+        nl_add_u32(h, FRA_FWMARK, r->marks.here);
+        nl_add_u32(h, FRA_FWMASK, r->marks.mask);
         break;
     case RULE_STAND_IN:
         body->dst_len = family == AF_INET ? 32 : 64;
-        mnl_attr_put(h, FRA_DST, family == AF_INET ? 4 : 16, family == AF_INET ? stand_in4 : stand_in6);
+        nl_add(h, FRA_DST, family == AF_INET ? 4 : 16, family == AF_INET ? stand_in4 : stand_in6);
         break;
     case RULE_LOOPBACK:
         body->src_len = 8;
-        mnl_attr_put(h, FRA_SRC, sizeof(loopback), loopback);
-        mnl_attr_put_u8(h, FRA_IP_PROTO, IPPROTO_TCP);
-        mnl_attr_put(h, FRA_SPORT_RANGE, sizeof(ports), &ports);
+        nl_add(h, FRA_SRC, sizeof(loopback), loopback);
+        nl_add_u8(h, FRA_IP_PROTO, IPPROTO_TCP);
+        nl_add(h, FRA_SPORT_RANGE, sizeof(ports), &ports);
         break;
     }
-    mnl_attr_put_u32(h, FRA_PRIORITY, order);
-    mnl_attr_put_u32(h, FRA_TABLE, MARKED_TABLE);
-    mnl_attr_put_u8(h, FRA_PROTOCOL, RTPROT_KERNEL); /* systemd-networkd removes others when it configures a link anew */
-    return route_talk(r, h, NULL, NULL) == 0 || errno == EEXIST ? 0 : -1;
+    nl_add_u32(h, FRA_PRIORITY, order);
+    nl_add_u32(h, FRA_TABLE, MARKED_TABLE);
+    nl_add_u8(h, FRA_PROTOCOL, RTPROT_KERNEL); /* systemd-networkd removes others when it configures a link anew */
+    return nl_request(r->socket, h, NULL, NULL) == 0 || errno == EEXIST ? 0 : -1;
 }
 
 /* ---- the rules that are there ---- */
@@ -396,8 +375,8 @@ struct rule_list {
 static int note_attribute(const struct nlattr *attr, void *arg)
 {
     struct listed_rule *rule = arg;
-    uint16_t type = mnl_attr_get_type(attr), size = mnl_attr_get_payload_len(attr);
-    uint32_t value = size == sizeof(value) ? mnl_attr_get_u32(attr) : 0;
+    uint16_t type = nl_type(attr), size = nl_size(attr);
+    uint32_t value = size == sizeof(value) ? nl_u32(attr) : 0;
 
     if (type == FRA_PRIORITY)
         rule->order = value;
@@ -409,9 +388,9 @@ static int note_attribute(const struct nlattr *attr, void *arg)
         rule->mask = value;
     if (type == FRA_SRC && (size == 4 || size == 16)) {
         rule->from.family = size == 4 ? 4 : 6;
-        memcpy(rule->from.ip, mnl_attr_get_payload(attr), size);
+        memcpy(rule->from.ip, nl_value(attr), size);
     }
-    return MNL_CB_OK;
+    return NL_MORE;
 }
 
 static int note_rule(const struct nlmsghdr *h, void *arg)
@@ -420,21 +399,21 @@ static int note_rule(const struct nlmsghdr *h, void *arg)
     struct listed_rule rule = {0};
 
     if (h->nlmsg_type != RTM_NEWRULE ||
-        mnl_attr_parse(h, sizeof(struct fib_rule_hdr), note_attribute, &rule) != MNL_CB_OK)
-        return MNL_CB_OK;
+        nl_each_attribute(h, sizeof(struct fib_rule_hdr), note_attribute, &rule) != NL_MORE)
+        return NL_MORE;
     if (list->count == list->room) {
         list->room = MAX(16, 2 * list->room);
         list->rules = mem_realloc(list->rules, list->room * sizeof(*list->rules));
     }
     rule.message = memcpy(arena_alloc(&list->arena, h->nlmsg_len), h, h->nlmsg_len);
     list->rules[list->count++] = rule;
-    return MNL_CB_OK;
+    return NL_MORE;
 }
 
 static void list_rules(struct routes *r, uint8_t family, struct rule_list *list)
 {
     char room[512] = {0};
-    struct nlmsghdr *h = mnl_nlmsg_put_header(room);
+    struct nlmsghdr *h = nl_begin(room);
     struct fib_rule_hdr *body;
 
     *list = (struct rule_list){0};
@@ -442,9 +421,9 @@ static void list_rules(struct routes *r, uint8_t family, struct rule_list *list)
     h->nlmsg_type = RTM_GETRULE;
     h->nlmsg_flags = NLM_F_REQUEST | NLM_F_DUMP;
     h->nlmsg_seq = ++r->seq;
-    body = mnl_nlmsg_put_extra_header(h, sizeof(*body));
+    body = nl_add_header(h, sizeof(*body));
     body->family = family;
-    (void)route_talk(r, h, note_rule, list); /* without IPv6 there are none */
+    (void)nl_request(r->socket, h, note_rule, list); /* without IPv6 there are none */
 }
 
 static void rule_list_done(struct rule_list *list)
@@ -458,7 +437,7 @@ static void delete_rule(struct routes *r, const struct listed_rule *rule)
     rule->message->nlmsg_type = RTM_DELRULE;
     rule->message->nlmsg_flags = NLM_F_REQUEST | NLM_F_ACK;
     rule->message->nlmsg_seq = ++r->seq;
-    (void)route_talk(r, rule->message, NULL, NULL); /* somebody else was faster */
+    (void)nl_request(r->socket, rule->message, NULL, NULL); /* somebody else was faster */
 }
 
 /* Our rules need not go before the kernel's first, which delivers to this host as well. */
@@ -579,7 +558,7 @@ void routes_remove_marked(struct routes *r)
 
 static void format_rule(const struct listed_rule *rule, struct buf *out)
 {
-    const struct fib_rule_hdr *body = mnl_nlmsg_get_payload(rule->message);
+    const struct fib_rule_hdr *body = nl_body(rule->message);
     char text[ADDR_TEXT_MAX];
 
     buf_printf(out, "%u: %sfrom ", rule->order, body->flags & FIB_RULE_INVERT ? "not " : "");

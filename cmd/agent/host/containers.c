@@ -2,18 +2,18 @@
 
 #include <errno.h>
 #include <ifaddrs.h>
-#include <libmnl/libmnl.h>
 #include <linux/if_link.h>
 #include <linux/rtnetlink.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cmd/agent/state/state.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
+#include "mesh/os/netlink.h"
 
-#define ROOM_BYTES   65536u
 #define NETWORKS_MAX ((size_t)2 * CAPTURE_BRIDGES_MAX)
 #define EVENTS                                                                                     \
     (RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR | RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_ROUTE)
@@ -37,7 +37,6 @@ struct containers {
     struct agent_state *agent;
     struct task task;
     struct watch changes;
-    struct mnl_socket *events;
     char bridges[CAPTURE_BRIDGES_MAX][CAPTURE_BRIDGE_NAME]; /* in force */
     size_t count;
     struct cidr networks[NETWORKS_MAX];
@@ -50,87 +49,77 @@ static int parse_kind(const struct nlattr *attr, void *arg)
 {
     struct link_row *row = arg;
 
-    if (mnl_attr_get_type(attr) == IFLA_INFO_KIND &&
-        mnl_attr_validate(attr, MNL_TYPE_NUL_STRING) >= 0) {
-        row->is_bridge = strcmp(mnl_attr_get_str(attr), "bridge") == 0;
-        row->is_veth = strcmp(mnl_attr_get_str(attr), "veth") == 0;
+    if (nl_type(attr) == IFLA_INFO_KIND) {
+        row->is_bridge = strcmp(nl_text(attr), "bridge") == 0;
+        row->is_veth = strcmp(nl_text(attr), "veth") == 0;
     }
-    return MNL_CB_OK;
+    return NL_MORE;
 }
 
 static int parse_attribute(const struct nlattr *attr, void *arg)
 {
     struct link_row *row = arg;
 
-    switch (mnl_attr_get_type(attr)) {
+    switch (nl_type(attr)) {
     case IFLA_IFNAME:
-        if (mnl_attr_get_payload_len(attr) <= sizeof(row->name))
-            memcpy(row->name, mnl_attr_get_payload(attr), mnl_attr_get_payload_len(attr));
+        if (nl_size(attr) <= sizeof(row->name))
+            memcpy(row->name, nl_value(attr), nl_size(attr));
         row->name[sizeof(row->name) - 1] = 0;
         break;
     case IFLA_MASTER:
-        row->bridge = mnl_attr_get_u32(attr);
+        row->bridge = nl_u32(attr);
         break;
     case IFLA_LINKINFO:
-        return mnl_attr_parse_nested(attr, parse_kind, row);
+        return nl_each_nested(attr, parse_kind, row);
     default:
         break;
     }
-    return MNL_CB_OK;
+    return NL_MORE;
 }
 
 static int parse_link(const struct nlmsghdr *h, void *arg)
 {
-    const struct ifinfomsg *body = mnl_nlmsg_get_payload(h);
+    const struct ifinfomsg *body = nl_body(h);
     struct link_list *list = arg;
     struct link_row *row;
 
     if (h->nlmsg_type != RTM_NEWLINK)
-        return MNL_CB_OK;
+        return NL_MORE;
     if (list->count == list->room) {
         list->room = MAX(64, 2 * list->room);
         list->rows = mem_realloc(list->rows, list->room * sizeof(*list->rows));
     }
     row = &list->rows[list->count++];
     *row = (struct link_row){.index = (uint32_t)body->ifi_index};
-    return mnl_attr_parse(h, sizeof(*body), parse_attribute, row);
+    return nl_each_attribute(h, sizeof(*body), parse_attribute, row);
 }
 
-/* Sends the request at the start of `room`, which has ROOM_BYTES, and parses the answer. */
-static bool ask_kernel(char *room, mnl_cb_t parse, struct link_list *links)
+static bool ask_kernel(const struct nlmsghdr *h, nl_message_fn *parse, struct link_list *links)
 {
-    struct mnl_socket *s = mnl_socket_open2(NETLINK_ROUTE, SOCK_CLOEXEC);
-    int step = -1;
+    int fd = nl_open(NETLINK_ROUTE, true, 0);
+    bool has_answered = fd >= 0 && nl_request(fd, h, parse, links) == 0;
 
-    if (s && mnl_socket_bind(s, 0, MNL_SOCKET_AUTOPID) == 0 &&
-        mnl_socket_sendto(s, room, ((struct nlmsghdr *)room)->nlmsg_len) > 0) {
-        do {
-            ssize_t n = mnl_socket_recvfrom(s, room, ROOM_BYTES);
-
-            step = n < 0 ? -1 : mnl_cb_run(room, (size_t)n, 0, 0, parse, links);
-        } while (step > MNL_CB_STOP);
-    }
-    if (s)
-        (void)mnl_socket_close(s);
-    return step == MNL_CB_STOP;
+    if (fd >= 0)
+        (void)close(fd);
+    return has_answered;
 }
 
 static int parse_route_attribute(const struct nlattr *attr, void *arg)
 {
     struct link_list *links = arg;
 
-    for (size_t i = 0; mnl_attr_get_type(attr) == RTA_OIF && i < links->count; i++)
-        links->rows[i].is_uplink |= links->rows[i].index == mnl_attr_get_u32(attr);
-    return MNL_CB_OK;
+    for (size_t i = 0; nl_type(attr) == RTA_OIF && i < links->count; i++)
+        links->rows[i].is_uplink |= links->rows[i].index == nl_u32(attr);
+    return NL_MORE;
 }
 
 static int parse_route(const struct nlmsghdr *h, void *arg)
 {
-    const struct rtmsg *body = mnl_nlmsg_get_payload(h);
+    const struct rtmsg *body = nl_body(h);
 
     if (h->nlmsg_type == RTM_NEWROUTE && body->rtm_dst_len == 0)
-        (void)mnl_attr_parse(h, sizeof(*body), parse_route_attribute, arg);
-    return MNL_CB_STOP;
+        (void)nl_each_attribute(h, sizeof(*body), parse_route_attribute, arg);
+    return NL_DONE;
 }
 
 /* A host can have a million routes, so the kernel is asked only for its route to one address for
@@ -138,18 +127,18 @@ static int parse_route(const struct nlmsghdr *h, void *arg)
 static void mark_default_route(char *room, uint8_t family, struct link_list *links)
 {
     static const uint8_t to4[4] = {203, 0, 113, 254}, to6[16] = {0x20, 1, 0x0d, 0xb8, 0xff, 0xfe};
-    struct nlmsghdr *h = mnl_nlmsg_put_header(room);
-    struct rtmsg *body = mnl_nlmsg_put_extra_header(h, sizeof(*body));
+    struct nlmsghdr *h = nl_begin(room);
+    struct rtmsg *body = nl_add_header(h, sizeof(*body));
 
     h->nlmsg_type = RTM_GETROUTE;
     h->nlmsg_flags = NLM_F_REQUEST;
     body->rtm_family = family;
     body->rtm_flags = RTM_F_FIB_MATCH;
     if (family == AF_INET)
-        mnl_attr_put(h, RTA_DST, sizeof(to4), to4);
+        nl_add(h, RTA_DST, sizeof(to4), to4);
     else
-        mnl_attr_put(h, RTA_DST, sizeof(to6), to6);
-    (void)ask_kernel(room, parse_route, links); /* it fails if there is no route */
+        nl_add(h, RTA_DST, sizeof(to6), to6);
+    (void)ask_kernel(h, parse_route, links); /* it fails if there is no route */
 }
 
 static bool mark_main_address(const struct addr *address, struct link_list *links)
@@ -173,18 +162,16 @@ static bool mark_main_address(const struct addr *address, struct link_list *link
 
 static bool read_links(const struct self *self, struct link_list *out)
 {
-    char *room = mem_zalloc(ROOM_BYTES);
-    struct nlmsghdr *h = mnl_nlmsg_put_header(room);
+    _Alignas(struct nlmsghdr) char room[128];
+    struct nlmsghdr *h = nl_begin(room);
     bool is_read;
 
     h->nlmsg_type = RTM_GETLINK;
     h->nlmsg_flags = NLM_F_REQUEST | NLM_F_DUMP;
-    mnl_nlmsg_put_extra_header(h, sizeof(struct ifinfomsg));
-    is_read =
-        ask_kernel(room, parse_link, out) && mark_main_address(model_local_address(self), out);
+    nl_add_header(h, sizeof(struct ifinfomsg));
+    is_read = ask_kernel(h, parse_link, out) && mark_main_address(model_local_address(self), out);
     mark_default_route(room, AF_INET, out);
     mark_default_route(room, AF_INET6, out);
-    mem_free(room);
     return is_read;
 }
 
@@ -328,22 +315,19 @@ bool containers_has_bridge(const struct containers *c, const char *name)
 
 struct containers *containers_new(struct agent_state *a)
 {
-    struct mnl_socket *events = mnl_socket_open2(NETLINK_ROUTE, SOCK_CLOEXEC | SOCK_NONBLOCK);
+    int events = nl_open(NETLINK_ROUTE, false, EVENTS);
     struct containers *c;
 
-    if (!events || mnl_socket_bind(events, EVENTS, MNL_SOCKET_AUTOPID) < 0) {
+    if (events < 0) {
         log_warn(
             "the links of this host cannot be watched, so containers do not reach the mesh: %s",
             strerror(errno));
-        if (events)
-            (void)mnl_socket_close(events);
         return NULL;
     }
     c = MEM_NEW(struct containers);
     c->agent = a;
-    c->events = events;
     task_init(&c->task, a->loop, run);
-    watch_init(&c->changes, &c->task, mnl_socket_get_fd(events), 1, 0);
+    watch_init(&c->changes, &c->task, events, 1, 0);
     watch_want(&c->changes, true, false);
     (void)refresh(c); /* the first plan comes later */
     (void)refresh_networks(c);
@@ -354,8 +338,7 @@ void containers_free(struct containers *c)
 {
     if (!c)
         return;
-    (void)watch_detach(&c->changes); /* libmnl closes the descriptor */
-    (void)mnl_socket_close(c->events);
+    watch_close(&c->changes);
     task_forget(&c->task);
     mem_free(c);
 }
