@@ -1,4 +1,4 @@
-"""The files of a newly installed Debian, of this machine's release and from its mirrors, for machines to boot from."""
+"""The files of a newly installed Debian, from this machine's mirrors, for machines to boot from."""
 
 import re
 import shutil
@@ -27,8 +27,9 @@ def depends(deb):
     return [alternatives.split()[0] for alternatives in done.stdout.split(",")]
 
 
-def install(name, packages):
-    """A folder below build/ with these packages; made when they change, in a minute or two."""
+def install(name, packages, release=None):
+    """A folder below build/ with these packages; made when they change, in a minute or two. The release, such as
+    "trixie", is this machine's by default."""
     root = ROOT / "build/machines" / name
     mark, wanted = root.with_suffix(".packages"), " ".join(sorted({*SYSTEM, *packages}))
     if mark.exists() and mark.read_text() == wanted:
@@ -36,7 +37,7 @@ def install(name, packages):
     mark.unlink(missing_ok=True)
     shutil.rmtree(root, ignore_errors=True)
     root.parent.mkdir(parents=True, exist_ok=True)
-    sources = mirrors()
+    sources = [(mirrors()[0][0], release)] if release else mirrors()
     done = subprocess.run(
         [
             "mmdebstrap",
