@@ -30,6 +30,8 @@ struct wasm_fetch {
     struct str basic;    /* the login as a header has it; empty: none */
     struct str last_url; /* the URL under way */
     unsigned redirects;
+    bool has_answered;
+    struct str tls_failure; /* why plain HTTP is tried; empty: it is not */
     struct wasm_reference image;
     struct wasm_layer layer;
 };
@@ -56,6 +58,8 @@ static void end(struct wasm_fetch *f, struct str module, const struct err *err)
 
 static void fail(struct wasm_fetch *f, struct err *err)
 {
+    if (f->tls_failure.n > 0)
+        err_wrap(err, "%.*s; without TLS", STR_ARG(f->tls_failure));
     err_wrap(err, "%.*s", STR_ARG(f->url));
     end(f, STR_NONE, err);
 }
@@ -205,6 +209,11 @@ static int check_digest(struct str what, struct str digits, const char *name, st
     return fits ? 0 : -1;
 }
 
+static struct str digits_of(struct str digest) /* of "sha256:..." */
+{
+    return str_sub(digest, 7, digest.n);
+}
+
 static int handle_token(struct wasm_fetch *f, struct str body, struct err *err)
 {
     struct node *root;
@@ -222,18 +231,24 @@ static int handle_token(struct wasm_fetch *f, struct str body, struct err *err)
     return repeat_request(f, err);
 }
 
+/* The pinned digest may be that of an index, or of the manifest that is chosen from it. */
+static int check_pin(const struct wasm_fetch *f, struct str manifest, struct err *err)
+{
+    if (str_starts(f->image.version, STR("sha256:")) &&
+        check_digest(manifest, digits_of(f->image.version), "the image", err))
+        return -1;
+    if (f->layer.is_manifest && str_eq(f->sha256, digits_of(f->layer.digest)))
+        return 0;
+    return check_digest(manifest, f->sha256, "the image", err);
+}
+
 static int handle_manifest(struct wasm_fetch *f, struct str body, struct err *err)
 {
     bool is_first = f->layer.digest.n == 0;
-    struct str expected = is_first ? f->sha256 : str_sub(f->layer.digest, 7, f->layer.digest.n);
 
-    if (is_first && str_starts(f->image.version, STR("sha256:"))) {
-        expected = str_sub(f->image.version, 7, f->image.version.n);
-        if (f->sha256.n > 0 && !str_eq(f->sha256, expected))
-            return err_set(err, ERR_INVALID, "the digest in the URL is not sha256");
-    }
-    if (check_digest(body, expected, "the image", err) ||
-        wasm_read_manifest(arena_str(&f->arena, body), &f->arena, &f->layer, err))
+    if ((!is_first && check_digest(body, digits_of(f->layer.digest), "the image", err)) ||
+        wasm_read_manifest(arena_str(&f->arena, body), &f->arena, &f->layer, err) ||
+        (is_first && check_pin(f, body, err)))
         return -1;
     if (f->layer.is_manifest && !is_first)
         return err_set(err, ERR_INVALID, "the image has manifests within manifests");
@@ -241,22 +256,19 @@ static int handle_manifest(struct wasm_fetch *f, struct str body, struct err *er
     return repeat_request(f, err);
 }
 
-/* Finish with the downloaded module. */
+/* Finish with the downloaded module. The pinned digest of a file may be that of the download, or of
+ * the module in it. */
 static int handle_module(struct wasm_fetch *f, struct str body, struct err *err)
 {
-    bool is_image = f->step == STEP_LAYER;
     struct buf module;
     int rc;
 
-    if (check_digest(body, is_image ? str_sub(f->layer.digest, 7, f->layer.digest.n) : f->sha256,
-                     is_image ? "the layer" : "the module", err))
+    if (f->step == STEP_LAYER && check_digest(body, digits_of(f->layer.digest), "the layer", err))
         return -1;
-    if (!is_image || !f->layer.is_packed) {
-        end(f, body, NULL);
-        return 0;
-    }
     buf_init(&module, WASM_MODULE_MAX);
     rc = wasm_unpack(body, &module, err);
+    if (rc == 0 && f->step == STEP_FILE && check_digest(body, f->sha256, "the file", err))
+        rc = check_digest(buf_str(&module), f->sha256, "the module", err);
     if (rc == 0)
         end(f, buf_str(&module), NULL);
     buf_done(&module);
@@ -283,14 +295,30 @@ static int handle_response(struct wasm_fetch *f, const struct fetch_answer *answ
     return handle_module(f, answer->body, err);
 }
 
+/* Istio falls back to plain HTTP for any registry. That is safe only if a digest pins the image and
+ * no login is sent. */
+static bool may_use_http(const struct wasm_fetch *f)
+{
+    return f->step == STEP_MANIFEST && !f->image.is_plain && !f->has_answered && f->basic.n == 0 &&
+           (f->sha256.n > 0 || str_starts(f->image.version, STR("sha256:")));
+}
+
 static void on_response(void *arg, const struct fetch_answer *answer, const struct err *failed)
 {
     struct wasm_fetch *f = arg;
     struct err err;
 
     f->fetch = NULL;
+    if (failed && may_use_http(f)) {
+        f->image.is_plain = true;
+        f->tls_failure = arena_str(&f->arena, str_from(failed->text));
+        if (repeat_request(f, &err))
+            fail(f, &err);
+        return;
+    }
     if (failed)
         err = *failed;
+    f->has_answered |= !failed;
     if (failed || handle_response(f, answer, &err))
         fail(f, &err);
 }

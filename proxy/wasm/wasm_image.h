@@ -1,7 +1,7 @@
-/* Finds a module in an image registry, and in an image.
+/* Finds a module in an image registry, in an image, and in an archive.
  *
  * Source:  OCI distribution and image specifications; the Wasm Image Specification of Solo.io, by
- *          which Istio reads images: either one layer that is the module, or one compressed layer
+ *          which Istio reads images: either a layer is the module, or the last layer is an archive
  *          with the file plugin.wasm.
  * Threads: pure.
  */
@@ -22,7 +22,6 @@ struct wasm_reference {
 
 struct wasm_layer {
     struct str digest; /* "sha256:..." */
-    bool is_packed;    /* a compressed archive */
     bool is_manifest;  /* not the module, but the manifest of the image for one platform */
 };
 
@@ -32,8 +31,9 @@ int wasm_read_reference(struct str url, struct arena *a, struct wasm_reference *
                         struct err *err) MUST_USE;
 int wasm_read_manifest(struct str json, struct arena *a, struct wasm_layer *out,
                        struct err *err) MUST_USE;
-/* The module in a packed layer, to `out`. */
-int wasm_unpack(struct str layer, struct buf *out, struct err *err) MUST_USE;
+/* Append the module that `packed` is, or has in gzip and tar, to `out`. In an archive that is the
+ * file plugin.wasm, or else the first module. */
+int wasm_unpack(struct str packed, struct buf *out, struct err *err) MUST_USE;
 /* A member of WWW-Authenticate, as registries send it: Bearer realm="...",service="...". Empty:
  * there is none. */
 struct str wasm_challenge(struct str header, struct str name);

@@ -23,6 +23,8 @@ TEST(images_are_named_as_by_docker)
          /* the tag says nothing more */
          false},
         {"user/plugin:v2", "index.docker.io", "user/plugin", "v2", false},
+        {"oci://docker.io/user/plugin:v2", "index.docker.io", "user/plugin", "v2", false},
+        {"docker.io/plugin", "index.docker.io", "library/plugin", "latest", false},
         {"plugin", "index.docker.io", "library/plugin", "latest", false},
     };
     struct arena a;
@@ -45,27 +47,30 @@ TEST(a_manifest_says_which_layer_is_the_module)
 {
     static const struct {
         const char *json, *error; /* NULL: none */
-        bool is_packed, is_manifest;
+        bool is_manifest;
     } rows[] = {
         {"{\"layers\":[{\"mediaType\":\"application/"
          "vnd.module.wasm.content.layer.v1+wasm\",\"digest\":\"" DIGEST "\"}]}",
-         NULL, false, false},
+         NULL, false},
         {"{\"layers\":[{\"mediaType\":\"application/"
          "vnd.module.wasm.config.v1+json\",\"digest\":\"x\"},"
          "{\"mediaType\":\"application/vnd.module.wasm.content.layer.v1+wasm\",\"digest\":\"" DIGEST
          "\"}]}",
-         NULL, false, false},
+         NULL, false},
         {"{\"layers\":[{\"mediaType\":\"application/"
          "vnd.docker.image.rootfs.diff.tar.gzip\",\"digest\":\"" DIGEST "\"}]}",
-         NULL, true, false},
-        {"{\"manifests\":[{\"digest\":\"" DIGEST "\"}]}", NULL, false, true},
-        {"{\"layers\":[{\"mediaType\":\"a.tar.gzip\",\"digest\":\"" DIGEST
-         "\"},{\"mediaType\":\"b.tar.gzip\"}]}",
-         "has 2 layers", false, false},
+         NULL, false},
+        {"{\"manifests\":[{\"digest\":\"" DIGEST "\"}]}", NULL, true},
+        {"{\"layers\":[{\"mediaType\":\"a.tar.gzip\"},{\"mediaType\":\"b.tar\",\"digest\":\"" DIGEST "\"}]}", NULL, false},
+        {"{\"manifests\":[{\"platform\":{\"os\":\"linux\",\"architecture\":\"arm64\"}},"
+         "{\"platform\":{\"os\":\"linux\",\"architecture\":\"amd64\"},\"digest\":\"" DIGEST "\"}]}", NULL, true},
+        {"{\"manifests\":[{\"platform\":{\"os\":\"unknown\"}},"
+         "{\"platform\":{\"os\":\"wasip1\"},\"digest\":\"" DIGEST "\"}]}", NULL, true},
+        {"{\"layers\":[{\"mediaType\":\"a.tar+zstd\"}]}", "of type \"a.tar+zstd\"", false},
         {"{\"layers\":[{\"mediaType\":\"a+wasm\",\"digest\":\"md5:1\"}]}", "no digest of SHA-256",
-         false, false},
-        {"{}", "no layers", false, false},
-        {"nothing", "manifest", false, false},
+         false},
+        {"{}", "no layers", false},
+        {"nothing", "manifest", false},
     };
     struct arena a;
 
@@ -81,7 +86,6 @@ TEST(a_manifest_says_which_layer_is_the_module)
             continue;
         }
         CHECK_STR(l.digest, DIGEST);
-        CHECK_INT(l.is_packed, rows[i].is_packed);
         CHECK_INT(l.is_manifest, rows[i].is_manifest);
     }
     arena_done(&a);
@@ -99,44 +103,68 @@ TEST(the_token_challenge_is_parsed)
     CHECK_STR(wasm_challenge(STR("Basic realm=\"x\""), STR("realm")), "");
 }
 
-/* An archive of one file, packed. */
-static size_t pack(const char *name, const char *content, char *to, size_t room)
-{
-    char tar[2048] = "";
-    z_stream z = {0};
+#define MODULE STR("\0asm one")
 
-    memcpy(tar, name, strlen(name));
-    snprintf(tar + 124, 12, "%011o", (unsigned)strlen(content));
+static struct str tar_of(struct arena *a, const char *name, struct str content, struct str rest)
+{
+    size_t size = 512 + (content.n + 511) / 512 * 512;
+    char *tar = arena_zalloc(a, size + rest.n);
+
+    memcpy(tar, name, strlen(name) + 1);
+    snprintf(tar + 124, 12, "%011o", (unsigned)content.n);
     tar[156] = '0';
-    memcpy(tar + 512, content, strlen(content));
-    CHECK_INT(deflateInit2(&z, 9, Z_DEFLATED, 16 + MAX_WBITS, 8, Z_DEFAULT_STRATEGY), Z_OK);
-    z.next_in = (Bytef *)tar;
-    z.avail_in = sizeof(tar);
-    z.next_out = (Bytef *)to;
-    z.avail_out = (uInt)room;
-    CHECK_INT(deflate(&z, Z_FINISH), Z_STREAM_END);
-    CHECK_INT(deflateEnd(&z), Z_OK);
-    return room - z.avail_out;
+    memcpy(tar + 512, content.p, content.n);
+    memcpy(tar + size, rest.p, rest.n);
+    return (struct str){tar, size + rest.n};
 }
 
-TEST(a_packed_layer_has_the_module_as_plugin_wasm)
+static struct str gzip_of(struct arena *a, struct str content, struct str rest)
 {
-    char packed[4096];
+    const uInt room = 4096;
+    char *to = arena_zalloc(a, room + rest.n);
+    z_stream z = {0};
+
+    CHECK_INT(deflateInit2(&z, 9, Z_DEFLATED, 16 + MAX_WBITS, 8, Z_DEFAULT_STRATEGY), Z_OK);
+    z.next_in = (Bytef *)(uintptr_t)content.p;
+    z.avail_in = (uInt)content.n;
+    z.next_out = (Bytef *)to;
+    z.avail_out = room;
+    CHECK_INT(deflate(&z, Z_FINISH), Z_STREAM_END);
+    CHECK_INT(deflateEnd(&z), Z_OK);
+    memcpy(z.next_out, rest.p, rest.n);
+    return (struct str){to, room - z.avail_out + rest.n};
+}
+
+static void check_unpacks(struct str packed, const char *error)
+{
     struct err err;
     struct buf out;
 
     buf_init(&out, 4096);
-    CHECK_INT(
-        wasm_unpack((struct str){packed, pack("./plugin.wasm", "module", packed, sizeof(packed))},
-                    &out, &err),
-        0);
-    CHECK_STR(buf_str(&out), "module");
-    CHECK_INT(
-        wasm_unpack((struct str){packed, pack("other.wasm", "module", packed, sizeof(packed))},
-                    &out, &err),
-        -1);
-    CHECK(strstr(err.text, "plugin.wasm") != NULL);
-    CHECK_INT(wasm_unpack(STR("no archive"), &out, &err), -1);
-    CHECK(strstr(err.text, "damaged") != NULL);
+    CHECK_INT(wasm_unpack(packed, &out, &err), error ? -1 : 0);
+    CHECK(error ? strstr(err.text, error) != NULL : str_eq(buf_str(&out), MODULE));
     buf_done(&out);
+}
+
+TEST(a_module_is_found_in_gzip_and_tar)
+{
+    const struct str end = STR("");
+    struct str deep = MODULE, plugin;
+    struct arena a;
+
+    arena_init(&a);
+    plugin = tar_of(&a, "./plugin.wasm", MODULE, end);
+    check_unpacks(MODULE, NULL);
+    check_unpacks(plugin, NULL);
+    check_unpacks(gzip_of(&a, MODULE, end), NULL);
+    check_unpacks(gzip_of(&a, STR("\0as"), gzip_of(&a, STR("m one"), end)), NULL);
+    check_unpacks(gzip_of(&a, tar_of(&a, "a.wasm", STR("\0asm two"), plugin), end), NULL);
+    check_unpacks(tar_of(&a, "LICENSE", STR("text"), tar_of(&a, "a.wasm", MODULE, end)), NULL);
+    check_unpacks(tar_of(&a, "LICENSE", STR("text"), end), "plugin.wasm");
+    check_unpacks(STR("<html></html>"), "neither a WebAssembly module");
+    check_unpacks(str_sub(gzip_of(&a, plugin, end), 0, 20), "damaged");
+    for (int i = 0; i < 5; i++)
+        deep = gzip_of(&a, deep, end);
+    check_unpacks(deep, "within archives");
+    arena_done(&a);
 }
