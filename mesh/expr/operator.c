@@ -122,10 +122,46 @@ static bool find_member(struct str name, struct str *argument, struct attribute_
     return false;
 }
 
+/* ---- what extensions leave for logs ---- */
+
+/* Those of Envoy's and Istio's other filters would always be empty. */
+static bool is_of_extensions(struct str metadata)
+{
+    if (str_starts(metadata, STR("envoy.filters.")))
+        return str_starts(metadata, STR("envoy.filters.http.lua")) ||
+               str_starts(metadata, STR("envoy.filters.http.jwt_authn"));
+    return metadata.n > 0 && metadata.p[0] != ':' && !str_starts(metadata, STR("istio_authn"));
+}
+
+static bool find_fact(struct str name, struct str *argument, struct attribute_ref *out)
+{
+    static const struct str dynamic = STR_INIT("DYNAMIC:"), plain = STR_INIT(":PLAIN");
+    struct str key = *argument;
+
+    if (str_eq(name, STR("FILTER_STATE"))) {
+        if (str_ends(key, plain))
+            key.n -= plain.n;
+        if (!str_starts(key, STR("wasm.")) || str_has(key, ':'))
+            return false;
+        *out = (struct attribute_ref){.id = ATTRIBUTE_FILTER_STATE};
+    } else {
+        if (str_eq(name, STR("METADATA")) && str_starts(key, dynamic))
+            key = str_sub(key, dynamic.n, key.n);
+        else if (!str_eq(name, STR("DYNAMIC_METADATA")))
+            return false;
+        if (!is_of_extensions(key))
+            return false;
+        *out = (struct attribute_ref){.id = ATTRIBUTE_METADATA};
+    }
+    *argument = key;
+    return true;
+}
+
 bool operator_find(struct str name, struct str *argument, struct attribute_ref *out)
 {
     return find_by_argument(name, argument, out) || find_spelling(name, argument, out) ||
-           find_member(name, argument, out) || attribute_find(BY_OPERATOR, name, out);
+           find_member(name, argument, out) || find_fact(name, argument, out) ||
+           attribute_find(BY_OPERATOR, name, out);
 }
 
 /* ---- those that cannot work ---- */
@@ -141,7 +177,8 @@ bool operator_find(struct str name, struct str *argument, struct attribute_ref *
     "it is kept by filters of Envoy. What Istio's leave there are "                                \
     "FILTER_STATE(upstream_peer:FIELD:workload), also of downstream_peer, "                        \
     "UPSTREAM_METADATA(istio:workload) and "                                                       \
-    "DYNAMIC_METADATA(envoy.filters.http.jwt_authn:payload:CLAIM)"
+    "DYNAMIC_METADATA(envoy.filters.http.jwt_authn:payload:CLAIM); extensions leave "              \
+    "DYNAMIC_METADATA(FILTER:KEY) and FILTER_STATE(wasm.NAME:PLAIN)"
 #define ODD_NAMES                                                                                  \
     "of certificates URIs and DNS names are told; the others are in the certificate, "             \
     "%DOWNSTREAM_PEER_CERT% or %UPSTREAM_PEER_CERT%"

@@ -170,6 +170,12 @@ enum script_result script_resume(struct script *s, lua_State *coroutine, int arg
     return result == LUA_YIELD ? SCRIPT_YIELDED : result ? SCRIPT_FAILED : SCRIPT_DONE;
 }
 
+int script_stop(lua_State *l, const char *limit)
+{
+    reach_limit(script_of(l), limit);
+    return luaL_error(l, "a limit is reached");
+}
+
 const char *script_limit(const struct script *s)
 {
     return s->limit;

@@ -53,5 +53,7 @@ enum script_result script_resume(struct script *s, struct lua_State *coroutine, 
                                  unsigned *steps);
 /* After SCRIPT_SPENT: the limit that it has reached, such as "steps". */
 const char *script_limit(const struct script *s);
+/* From a C function of the script: stop it at a limit of that function, which is a literal. */
+int script_stop(struct lua_State *l, const char *limit);
 bool script_is_broken(const struct script *s); /* it has run out of memory and must be replaced */
 size_t script_bytes(const struct script *s);

@@ -242,6 +242,7 @@ static void op_release(struct stream *s)
     bytes_done(&f->raw);
     bytes_done(&f->given);
     bytes_done(&f->ready);
+    facts_done(&f->facts);
     stream_free(s);
 }
 
@@ -328,6 +329,7 @@ struct extension_run *extension_begin(struct filter_run *filter, const struct ex
     r->engine = engine;
     r->flow = f;
     r->filter = filter;
+    filter->chain->info->facts = &f->facts;
     r->body_bytes_max = LIMIT_EXTENSION_BODY_BYTES;
     stage_init(&r->request, r, false);
     stage_init(&r->response, r, true);

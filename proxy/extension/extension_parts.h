@@ -6,6 +6,7 @@
 #pragma once
 
 #include "proxy/extension/extension.h"
+#include "proxy/telemetry/facts.h"
 
 struct extension_flow {
     struct stream s; /* first: a stream is cast back */
@@ -14,6 +15,7 @@ struct extension_flow {
     struct stream *real;
     struct filter_chain *chain;
     struct extension_run *first, *last;
+    struct facts facts;
     /* the request */
     struct bytes raw;   /* input for the next run; empty once the flow is open */
     struct bytes given; /* a reference to all input before the flow is open */

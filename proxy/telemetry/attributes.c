@@ -7,6 +7,7 @@
 #include "mesh/base/text.h"
 #include "mesh/expr/time_form.h"
 #include "pki/cert.h"
+#include "proxy/telemetry/facts.h"
 
 typedef struct attribute_value getter(const struct stream_info *s, const struct attribute_ref *a,
                                       char *scratch);
@@ -536,6 +537,17 @@ GETTER(audiences)
 GETTER(presenter)
 {
     return claim(s, STR("azp"));
+}
+
+GETTER(filter_state)
+{
+    const struct node *value = facts_get(s, STR_NONE, a->name);
+
+    return value ? text(value->text) : absent;
+}
+GETTER(metadata)
+{
+    return text(facts_metadata_text(s, a->name));
 }
 
 /* ---- the response ---- */

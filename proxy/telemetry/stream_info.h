@@ -60,6 +60,7 @@ struct stream_info {
     /* its name, and that of the VirtualService's rule, which may have none */
     struct str route, rule;
     const struct token_facts *token; /* NULL: absent or not verified */
+    struct facts *facts;             /* of extensions (facts.h); NULL: it has none */
     struct str policy;               /* what refused it, as Envoy names it; empty: nothing did */
     struct str allowed_by;           /* rule of an ALLOW policy; empty: there is none */
     const struct cluster *cluster;

@@ -1,6 +1,8 @@
 """TrafficExtensions in Lua through real agents: scripts as documentation shows them, at the application, at its callers
 and at both."""
 
+import json
+
 from mesh import PATIENCE, wait_until
 from test_routing import virtual_service
 
@@ -133,3 +135,36 @@ def test_code_that_does_not_compile_is_refused_with_its_line(m, clean):
     )
     assert "script.yaml:9:" in done.stderr and "TrafficExtension default/script" in done.stderr
     assert all(a.status == 200 for a in m["client"].many(BANK, 5))
+
+
+def test_scripts_and_header_templates_share_metadata(m, clean):
+    writer = """
+function envoy_on_request(handle)
+  local metadata, do_ = handle:streamInfo():dynamicMetadata(), handle:headers():get("x-do")
+  local cycle = {}
+  cycle.self = cycle
+  metadata:set("my.filter", "User", "nobody")
+  metadata:set("my.filter", "User", {name = "ann", roles = {"a", 2.5, true}})
+  assert(not pcall(metadata.set, metadata, "my.filter", "f", print))
+  if do_ == "deep" then pcall(metadata.set, metadata, "my.filter", "cycle", cycle) end
+  for i = 1, do_ == "many" and 256 or 0 do metadata:set("my.filter", i, i) end
+  for i = 1, do_ == "large" and 9 or 0 do metadata:set("my.filter", i, ("x"):rep(2^20)) end
+  for i = 1, do_ == "again" and 9 or 0 do metadata:set("other", "k", ("x"):rep(2^20)) end
+end
+"""
+    reader = """
+function envoy_on_response(handle)
+  handle:headers():add("x-read", handle:streamInfo():dynamicMetadata():get("my.filter").User.roles[2])
+end
+"""
+    templates = {"x-name": "%DYNAMIC_METADATA(my.filter:User:name)%", "x-all": "%DYNAMIC_METADATA(my.filter)%"}
+    at = "match: [{mode: CLIENT, ports: [{number: 8081}]}]"
+    rule = {"route": [{"destination": {"host": "bank"}}], "headers": {"response": {"set": templates}}}
+    routes = {"apiVersion": "networking.istio.io/v1", "kind": "VirtualService", "metadata": {"name": "bank"}}
+    routes["spec"] = {"hosts": ["bank"], "http": [rule]}
+    m.apply(extension(writer, "writer", at) + extension(reader, "reader", at) + "---\n" + json.dumps(routes))
+    headers = ask(m, BANK).headers
+    assert (headers["x-read"], headers["x-name"]) == ("2.5", "ann")
+    assert json.loads(headers["x-all"]) == {"User": {"name": "ann", "roles": ["a", 2.5, True]}}
+    statuses = [ask(m, BANK, **{"x-do": do}).status for do in ("deep", "many", "large", "again")]
+    assert statuses == [503, 503, 503, 200]

@@ -1,10 +1,7 @@
 /* streamInfo() and connection(): the attributes that logs and policies also use. */
 #include "proxy/extension/lua/lua_parts.h"
 
-#include "mesh/format/node.h"
 #include "proxy/telemetry/attributes.h"
-
-#define JWT_FILTER "envoy.filters.http.jwt_authn"
 
 /* The attribute is the second upvalue of the method. */
 static struct attribute_value value_of(lua_State *l, const char *type,
@@ -89,145 +86,16 @@ static int get_info_ssl(lua_State *l)
     return push_ssl(l, lua_this(l, "streamInfo"));
 }
 
-/* ---- metadata: verified claims, and values that a script keeps for the response ---- */
-
 static int get_dynamic_metadata(lua_State *l)
 {
     lua_push_object(lua_this(l, "streamInfo"), l, "dynamicMetadata");
     return 1;
 }
 
-/* The JSON reader has bounded the depth. */
-static void push_node(lua_State *l, const struct node *n)
+static int get_filter_state(lua_State *l)
 {
-    double number = 0;
-    int index = 0;
-
-    luaL_checkstack(l, 3, "too many nested calls");
-    switch (n->kind) {
-    case NODE_NULL:
-        lua_pushnil(l);
-        break;
-    case NODE_BOOL:
-        lua_pushboolean(l, str_eq(n->text, STR("true")));
-        break;
-    case NODE_NUMBER:
-        lua_pushnumber(l, str_double(n->text, &number) ? number : 0);
-        break;
-    case NODE_STRING:
-        lua_push(l, n->text);
-        break;
-    case NODE_LIST:
-    case NODE_MAP:
-        lua_newtable(l);
-        for (const struct node *child = n->first; child; child = child->next) {
-            if (n->kind == NODE_MAP)
-                lua_push(l, child->key);
-            else
-                lua_pushinteger(l, ++index);
-            push_node(l, child);
-            lua_rawset(l, -3);
-        }
-        break;
-    }
-}
-
-/* Space-delimited claims such as "scope" become lists, as Istio configures Envoy to do. */
-static void push_claims(lua_State *l, const struct token_facts *token)
-{
-    push_node(l, token->claims);
-    for (size_t i = 0; i < token->list_count; i++) {
-        const struct node *claim = node_get(token->claims, token->lists[i]);
-        int count = 0;
-
-        if (!claim || claim->kind != NODE_STRING)
-            continue;
-        lua_push(l, claim->key);
-        lua_newtable(l);
-        for (struct str rest = claim->text, word; str_next(&rest, ' ', &word);) {
-            if (word.n == 0)
-                continue;
-            lua_push(l, word);
-            lua_rawseti(l, -2, ++count);
-        }
-        lua_rawset(l, -3);
-    }
-}
-
-static void push_store(lua_State *l, const char *type)
-{
-    const struct extension_run *run = lua_this(l, type)->stage->run;
-    const struct token_facts *token = extension_info(run)->token;
-    struct lua_run *r = lua_run_of(run);
-
-    if (r->metadata == LUA_NOREF) {
-        lua_newtable(l);
-        r->metadata = luaL_ref(l, LUA_REGISTRYINDEX);
-    }
-    lua_rawgeti(l, LUA_REGISTRYINDEX, r->metadata);
-    if (!token || r->has_claims)
-        return;
-    lua_createtable(l, 0, 1);
-    push_claims(l, token);
-    lua_setfield(l, -2, "payload");
-    lua_setfield(l, -2, JWT_FILTER);
-    r->has_claims = true;
-}
-
-static int get_stored(lua_State *l)
-{
-    luaL_checkstring(l, 2);
-    push_store(l, "dynamicMetadata");
-    lua_pushvalue(l, 2);
-    lua_rawget(l, -2);
+    lua_push_object(lua_this(l, "streamInfo"), l, "filterState");
     return 1;
-}
-
-/* metadata:set(filter, key, value) */
-static int set_stored(lua_State *l)
-{
-    luaL_checkstring(l, 2);
-    luaL_checkstring(l, 3);
-    lua_settop(l, 4);
-    push_store(l, "dynamicMetadata");
-    lua_pushvalue(l, 2);
-    lua_rawget(l, 5);
-    if (lua_isnil(l, -1)) {
-        lua_pop(l, 1);
-        lua_newtable(l);
-        lua_pushvalue(l, 2);
-        lua_pushvalue(l, -2);
-        lua_rawset(l, 5);
-    }
-    lua_pushvalue(l, 3);
-    lua_pushvalue(l, 4);
-    lua_rawset(l, -3);
-    return 0;
-}
-
-static int all_stored(lua_State *l)
-{
-    lua_getglobal(l, "next");
-    push_store(l, "dynamicMetadata");
-    lua_pushnil(l);
-    return 3;
-}
-
-/* Istio's routes have no metadata. */
-static int get_nothing(lua_State *l)
-{
-    (void)lua_this(l, "metadata"); /* reports misuse */
-    lua_pushnil(l);
-    return 1;
-}
-
-static int all_nothing(lua_State *l)
-{
-    (void)lua_this(l, "metadata"); /* likewise */
-    lua_getglobal(l, "next");
-    lua_newtable(l);
-    lua_pushnil(l);
-    return 3;
 }
 
 /* ---- tables ---- */
@@ -256,14 +124,13 @@ static void add_attribute_methods(lua_State *l, struct lua_script *s, const char
 void lua_add_info(lua_State *l, struct lua_script *s)
 {
     static const luaL_Reg info[] = {{"dynamicMetadata", get_dynamic_metadata},
+                                    {"filterState", get_filter_state},
                                     {"downstreamSslConnection", get_info_ssl},
                                     {NULL, NULL}};
     static const luaL_Reg connection[] = {{"ssl", get_connection_ssl}, {NULL, NULL}};
     static const luaL_Reg ssl[] = {{"peerCertificatePresented", has_certificate},
                                    {"peerCertificateValidated", has_certificate},
                                    {NULL, NULL}};
-    static const luaL_Reg dynamic[] = {{"get", get_stored}, {"set", set_stored}, {NULL, NULL}};
-    static const luaL_Reg metadata[] = {{"get", get_nothing}, {NULL, NULL}};
     static const struct attribute_method info_rows[] = {
         {"protocol", get_text, ATTRIBUTE_PROTOCOL},
         {"routeName", get_text, ATTRIBUTE_ROUTE_NAME},
@@ -293,8 +160,7 @@ void lua_add_info(lua_State *l, struct lua_script *s)
     lua_add_type(l, s, "streamInfo", info, NULL);
     lua_add_type(l, s, "connection", connection, NULL);
     lua_add_type(l, s, "ssl", ssl, NULL);
-    lua_add_type(l, s, "dynamicMetadata", dynamic, all_stored);
-    lua_add_type(l, s, "metadata", metadata, all_nothing);
+    lua_add_metadata(l, s);
     add_attribute_methods(l, s, "streamInfo", info_rows, COUNT(info_rows));
     add_attribute_methods(l, s, "ssl", ssl_rows, COUNT(ssl_rows));
 }

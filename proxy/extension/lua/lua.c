@@ -333,10 +333,8 @@ static enum extension_verdict on_head(struct extension_stage *stage)
     struct lua_side *x = stage->is_response ? &r->response : &r->request;
     const char *function = stage->is_response ? "envoy_on_response" : "envoy_on_request";
 
-    if (!r->script) {
+    if (!r->script)
         r->script = script_for(extension_worker(stage->run), stage->run->extension);
-        r->metadata = LUA_NOREF;
-    }
     if (!r->script->code)
         return EXTENSION_FAIL;
     if (!script_has(r->script->code, function))
@@ -391,8 +389,6 @@ static void on_end(struct extension_run *run)
         side_end(&r->request);
     if (r->response.l)
         side_end(&r->response);
-    if (r->script->code)
-        luaL_unref(script_state(r->script->code), LUA_REGISTRYINDEX, r->metadata);
     script_unref(r->script);
 }
 

@@ -1,7 +1,7 @@
 /* Private to the Lua engine; the public interface is lua.h.
  *
- * Flow:    lua.c runs scripts. handle.c has the stream handle, fields.c headers and trailers, and
- *          info.c the stream info and the connection.
+ * Flow:    lua.c runs scripts. handle.c has the stream handle, fields.c headers and trailers,
+ *          info.c the stream info and the connection, and metadata.c the request's facts.
  * Objects: a script can keep an object beyond its request. So an object holds the id of its message
  *          instead of a pointer, and works only while the function for that message runs.
  */
@@ -56,8 +56,6 @@ struct lua_script {
 struct lua_run {
     struct lua_script *script;
     struct lua_side request, response;
-    int metadata;    /* dynamicMetadata(); LUA_NOREF: none yet */
-    bool has_claims; /* the verified token is in `metadata` */
 };
 
 struct lua_object {
@@ -86,6 +84,7 @@ void lua_add_type(lua_State *l, struct lua_script *s, const char *type, const lu
 void lua_add_handle(lua_State *l, struct lua_script *s);
 void lua_add_fields(lua_State *l, struct lua_script *s);
 void lua_add_info(lua_State *l, struct lua_script *s);
+void lua_add_metadata(lua_State *l, struct lua_script *s);
 
 /* Fields from a table {name = value, or a list of values}; ":status" and the like, too. Errors are
  * Lua's. */

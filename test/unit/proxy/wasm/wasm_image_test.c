@@ -61,11 +61,15 @@ TEST(a_manifest_says_which_layer_is_the_module)
          "vnd.docker.image.rootfs.diff.tar.gzip\",\"digest\":\"" DIGEST "\"}]}",
          NULL, false},
         {"{\"manifests\":[{\"digest\":\"" DIGEST "\"}]}", NULL, true},
-        {"{\"layers\":[{\"mediaType\":\"a.tar.gzip\"},{\"mediaType\":\"b.tar\",\"digest\":\"" DIGEST "\"}]}", NULL, false},
+        {"{\"layers\":[{\"mediaType\":\"a.tar.gzip\"},{\"mediaType\":\"b.tar\",\"digest\":\"" DIGEST
+         "\"}]}",
+         NULL, false},
         {"{\"manifests\":[{\"platform\":{\"os\":\"linux\",\"architecture\":\"arm64\"}},"
-         "{\"platform\":{\"os\":\"linux\",\"architecture\":\"amd64\"},\"digest\":\"" DIGEST "\"}]}", NULL, true},
+         "{\"platform\":{\"os\":\"linux\",\"architecture\":\"amd64\"},\"digest\":\"" DIGEST "\"}]}",
+         NULL, true},
         {"{\"manifests\":[{\"platform\":{\"os\":\"unknown\"}},"
-         "{\"platform\":{\"os\":\"wasip1\"},\"digest\":\"" DIGEST "\"}]}", NULL, true},
+         "{\"platform\":{\"os\":\"wasip1\"},\"digest\":\"" DIGEST "\"}]}",
+         NULL, true},
         {"{\"layers\":[{\"mediaType\":\"a.tar+zstd\"}]}", "of type \"a.tar+zstd\"", false},
         {"{\"layers\":[{\"mediaType\":\"a+wasm\",\"digest\":\"md5:1\"}]}", "no digest of SHA-256",
          false},
