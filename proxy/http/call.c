@@ -144,6 +144,8 @@ static void run(struct task *t, unsigned notes)
         end(c, OUTCOME_ANSWERED);
     else if (c->stream->reset != STREAM_RESET_NONE)
         end(c, outcome_of(c->stream));
+    else if (c->is_streamed)
+        task_wake(c->owner, c->note);
 }
 
 static void begin(struct call *c, const struct call_options *o)
@@ -179,6 +181,7 @@ struct call *call_open(struct worker *w, const struct call_options *o)
     c->owner = o->owner;
     c->note = o->note;
     c->answer_max = o->answer_max;
+    c->is_streamed = o->is_streamed;
     arena_init(&c->arena);
     bytes_init(&c->body);
     bytes_init(&c->answer);
@@ -200,7 +203,7 @@ struct call *call_open(struct worker *w, const struct call_options *o)
 
 bool call_feed(struct call *c, const struct bytes *from, size_t n)
 {
-    if (c->body.n + n > LIMIT_STREAM_HIGH) {
+    if (c->body.n + n > (c->is_streamed ? c->answer_max : LIMIT_STREAM_HIGH)) {
         end(c, OUTCOME_OVERFLOW);
         return false;
     }

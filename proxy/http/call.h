@@ -21,7 +21,10 @@ struct call_options {
     const struct http_head *head;  /* copied */
     const struct bytes *body;      /* shared; NULL: none */
     bool has_more;                 /* the body goes on, by call_feed */
-    int64_t timeout_ms;            /* for the whole call */
+    /* the owner is also woken while the response arrives, and takes it from `answer`; the body may
+     * be answer_max bytes behind */
+    bool is_streamed;
+    int64_t timeout_ms; /* for the whole call */
     size_t answer_max;
     enum upstream_protocol protocol;
     struct str host;     /* for SNI */
@@ -53,7 +56,7 @@ struct call {
     struct http_head head;
     struct bytes body; /* what waits to be sent */
     bool complete;     /* nothing will be added to `body` */
-    bool done;
+    bool is_streamed, done;
     enum outcome outcome; /* once done: OUTCOME_ANSWERED, or why there is no whole answer */
     struct bytes answer;
     size_t answer_max;
