@@ -11,6 +11,7 @@
 #include "cmd/cli/command.h"
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/control_metrics.h"
+#include "cmd/server/api/forward.h"
 #include "cmd/server/auth/lapses.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/certs/acme.h"
@@ -95,7 +96,8 @@ static int certify(void *server, struct err *err)
 {
     struct server *s = server;
 
-    if (own_certificate_issue(&s->state, err) || use_own(s, err))
+    if (own_certificate_issue(&s->state, err) || use_own(s, err) ||
+        peers_certify(s->state.peers, err))
         return -1;
     return metrics_port_certify(s->metrics_port, err);
 }
@@ -208,6 +210,7 @@ static int open_parts(struct server *server, struct err *err)
     s->throttle = throttle_new();
     s->sessions = sessions_new(s);
     api->server = s;
+    api->forwarding = forwarding_new(api);
     api->gossip_zones = gossip_zones_new(s, err);
     if (!api->gossip_zones)
         return -1;
@@ -266,6 +269,8 @@ static void close_parts(struct server *server)
 
     problem_clear(&server->not_swept);
     retention_free(server->retention);
+    if (s->peers)
+        peers_stop_answering(s->peers);
     if (s->presences)
         presence_save(s->presences);
     if (s->sessions)
@@ -279,6 +284,7 @@ static void close_parts(struct server *server)
     tls_tickets_unref(server->tickets);
     change_queue_free(api->changes);
     change_log_free(api->change_log);
+    forwarding_free(api->forwarding);
     acme_free(api->acme);
     rotation_free(api->rotation);
     questions_free(api->questions);
@@ -359,6 +365,8 @@ static int run_server(const struct args *a)
         log_level = LOG_DEBUG;
     if (server_settings_read(server_config_path(a, &arena), &arena, &s.state.settings, &err))
         goto out;
+    if (s.state.settings.name)
+        str_fit(s.state.name, sizeof(s.state.name), str_from(s.state.settings.name));
     (void)umask(077); /* what others may read says so when it is made */
     s.state.loop = loop_new(&err);
     fd = s.state.loop ? catch_signals(&err) : -1;

@@ -48,6 +48,15 @@ struct request {
     struct reap reap;
 };
 
+/* A request without a connection and a stream. */
+struct relayed {
+    struct request request; /* first: it is freed as such */
+    struct loop *loop;
+    struct arena arena;
+    serve_relay_fn *fn;
+    void *arg;
+};
+
 struct conn {
     struct serve *serve;
     struct conn *next, *prev;
@@ -91,10 +100,25 @@ static void request_reap(struct reap *reap)
     mem_free(q);
 }
 
+static struct relayed *relayed_of(struct request *q)
+{
+    return CONTAINER(q, struct relayed, request);
+}
+
+static void relayed_reap(struct reap *reap)
+{
+    arena_done(&relayed_of(CONTAINER(reap, struct request, reap))->arena);
+    request_reap(reap);
+}
+
 /* The caller's pointer stays good until the end of the turn. */
 static void request_drop(struct request *q)
 {
     q->over = true;
+    if (!q->conn) {
+        loop_reap(relayed_of(q)->loop, &q->reap, relayed_reap);
+        return;
+    }
     stream_release(q->stream);
     q->stream = NULL;
     if (q->conn->request == q)
@@ -135,8 +159,11 @@ static void answer(struct request *q, unsigned status, const char *content_type,
     q->answer.content_length = body.n;
     if (content_type)
         http_add(&q->answer, STR("content-type"), str_from(content_type));
-    send_head(q, body.n == 0);
-    if (body.n > 0) {
+    if (q->conn)
+        send_head(q, body.n == 0);
+    else
+        relayed_of(q)->fn(relayed_of(q)->arg, &q->answer, body);
+    if (q->conn && body.n > 0) {
         bytes_init(&out);
         bytes_append(&out, body);
         stream_send_data(q->stream, &out, true);
@@ -641,6 +668,10 @@ void serve_begin(struct serve_request *r, unsigned status, const char *content_t
 
     if (q->over || q->begun)
         return;
+    if (!q->conn) {
+        answer(q, 501, NULL, STR_NONE);
+        return;
+    }
     q->begun = true;
     q->answer.status = status;
     q->answer.framing = HTTP_BODY_CHUNKED;
@@ -687,4 +718,24 @@ void serve_upgrade(struct serve_request *r, const char *protocol, struct io *to,
     if (!q->over)
         request_drop(q);
     task_wake(&c->task, CONN_END);
+}
+
+/* Relayed requests */
+
+struct serve_request *serve_relayed_new(struct loop *l, serve_relay_fn *fn, void *arg,
+                                        struct arena **arena)
+{
+    struct relayed *x = MEM_NEW(struct relayed);
+
+    *x = (struct relayed){.request.handled = true, .loop = l, .fn = fn, .arg = arg};
+    x->request.r.uid = x->request.r.gid = x->request.r.pid = -1;
+    arena_init(&x->arena);
+    http_head_init(&x->request.answer, &x->arena, false);
+    *arena = &x->arena;
+    return &x->request.r;
+}
+
+void serve_relayed_cancel(struct serve_request *r)
+{
+    request_gone(request_of(r));
 }

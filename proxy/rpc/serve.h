@@ -13,6 +13,7 @@
 #include "mesh/base/err.h"
 #include "proxy/wire/http1.h"
 
+struct request_origin;
 struct serve;
 struct tls_context;
 
@@ -26,6 +27,7 @@ struct serve_request {
     struct str peer_fingerprint;
     int64_t peer_not_after_ms; /* when its certificate ends */
     unsigned *peer_memo; /* free for the handler; 0 at first, and kept with the connection */
+    const struct request_origin *origin; /* set and defined by whoever relays it; else NULL */
     void *owner; /* of serve_options */
     void *user;  /* free for the handler (kept between calls) */
     void (*on_gone)(
@@ -91,3 +93,10 @@ void serve_end(struct serve_request *r);
  * already read in `first`). The request is gone afterwards. */
 void serve_upgrade(struct serve_request *r, const char *protocol, struct io *to, struct task *task,
                    unsigned note_shift, struct bytes *first);
+
+/* A request that another process has accepted. The caller fills it in, with texts in *arena, and
+ * passes it to a handler. The answer goes to `fn`; it can be neither streamed nor an upgrade. */
+typedef void serve_relay_fn(void *arg, const struct http_head *answer, struct str body);
+struct serve_request *serve_relayed_new(struct loop *l, serve_relay_fn *fn, void *arg,
+                                        struct arena **arena);
+void serve_relayed_cancel(struct serve_request *r); /* its client has left */

@@ -11,6 +11,7 @@
 /* The parts that requests are passed to; the owner of serve_options. server.c fills it in. */
 struct api {
     struct server_state *server;
+    struct forwarding *forwarding;
     struct change_log *change_log;
     struct change_queue *changes;
     struct watches *watches;
@@ -26,6 +27,13 @@ struct api {
 
 struct api_call;
 
+/* Which of several servers answers a route (forward.h). */
+enum api_place {
+    API_BY_METHOD,  /* GET: the one that is asked; any other method: the writer */
+    API_AT_WRITER,  /* a GET that needs what the writer alone knows */
+    API_ANY_SERVER, /* it writes nothing, although its method is not GET */
+};
+
 /* A row of the table of routes. Dispatch, access control and the OpenAPI description read it. */
 struct api_route {
     const char *method; /* NULL ends the table */
@@ -38,6 +46,7 @@ struct api_route {
     bool takes_documents;              /* the body is documents instead */
     unsigned status;                   /* of success; 0: 200 */
     const char *media_type;            /* of success; NULL: JSON */
+    enum api_place place;
 };
 extern const struct api_route api_routes[];
 

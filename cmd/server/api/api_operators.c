@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "cmd/server/api/api.h"
+#include "cmd/server/hosts/enrol.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
 #include "pki/ca.h"
@@ -96,13 +97,11 @@ static int check_request(const struct server_state *s, const struct new_operator
 
 static int mint(struct api_call *c, struct operator_row *row, struct buf *text, struct err *err)
 {
-    struct str endpoints[TOKEN_ENDPOINTS_MAX], rest = str_from(c->server->settings.advertise), one;
+    struct str endpoints[TOKEN_ENDPOINTS_MAX];
     struct token token;
-    size_t count = 0;
+    size_t count = enrol_endpoints(c->server, endpoints);
     int rc;
 
-    while (count < TOKEN_ENDPOINTS_MAX && str_next(&rest, ',', &one))
-        endpoints[count++] = str_trim(one);
     if (token_mint(ca_pin(c->server->ca), endpoints, count, &token, err))
         return -1;
     token.is_of_operator = true;

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "cmd/server/api/api.h"
+#include "cmd/server/api/forward.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/limits.h"
@@ -147,6 +148,8 @@ void api_handle(struct serve_request *r)
         refuse_path(r, &allowed);
     else if (!role_has_access(c.caller.role, c.route->access))
         refuse_role(&c);
+    else if (forward_is_needed(&c))
+        forward_request(&c);
     else if (!reply_unknown_query(r, c.route->query ? c.route->query : none) && decode_params(&c))
         c.route->run(&c);
     buf_done(&c.out);

@@ -2,6 +2,7 @@
 
 #include <grp.h>
 #include <pwd.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "cmd/server/auth/throttle.h"
@@ -95,11 +96,20 @@ static bool in_group(const struct serve_request *r, const char *name)
            has_group(groups, (size_t)count, want);
 }
 
-static enum role local_role(const struct serve_request *r)
+static enum role find_local_role(const struct serve_request *r)
 {
     if (r->uid == 0 || r->uid == (int64_t)geteuid() || in_group(r, "weft-admin"))
         return ROLE_ADMIN;
     return in_group(r, "weft-view") ? ROLE_VIEW : ROLE_NONE;
+}
+
+static enum role local_role(const struct serve_request *r)
+{
+    if (r->origin)
+        return r->origin->local.role;
+    if (*r->peer_memo == 0)
+        *r->peer_memo = (unsigned)find_local_role(r) + 1;
+    return (enum role)(*r->peer_memo - 1);
 }
 
 /* Empty if there is none. The socket ignores other tokens, which a proxy may pass on. */
@@ -210,11 +220,8 @@ struct api_caller caller_of(const struct server_state *s, const struct serve_req
 
     if (role_has_token(r))
         return (struct api_caller){.role = token_role(s, r)};
-    if (r->uid >= 0) {
-        if (*r->peer_memo == 0)
-            *r->peer_memo = (unsigned)local_role(r) + 1;
-        return (struct api_caller){.role = (enum role)(*r->peer_memo - 1)};
-    }
+    if (r->uid >= 0)
+        return (struct api_caller){.role = local_role(r)};
     if (r->peer_uri.n == 0 || identity_parse(r->peer_uri, &id, &err) || id.kind != IDENTITY_HOST ||
         !str_eq(id.trust_domain, str_from(s->settings.trust_domain)))
         return (struct api_caller){.role = ROLE_NONE};
@@ -237,6 +244,23 @@ static struct str sudo_user(const struct serve_request *r)
     return str_sub(name, 0, SUDO_USER_MAX);
 }
 
+void role_of_local(const struct serve_request *r, struct local_caller *out)
+{
+    const struct passwd *user;
+    struct str sudo;
+
+    if (r->origin) {
+        *out = r->origin->local;
+        return;
+    }
+    out->role = local_role(r);
+    user = getpwuid((uid_t)r->uid);
+    sudo = sudo_user(r);
+    (void)snprintf(out->actor, sizeof(out->actor), "uid %lld (%s) pid %lld%s%.*s",
+                   (long long)r->uid, user ? user->pw_name : "?", (long long)r->pid,
+                   sudo.n ? ", sudo by " : "", STR_ARG(sudo));
+}
+
 void role_audit(const struct server_state *s, const struct serve_request *r, const char *action,
                 struct arena *a, struct ledger_audit *out)
 {
@@ -246,13 +270,12 @@ void role_audit(const struct server_state *s, const struct serve_request *r, con
 
     *out = (struct ledger_audit){.now_ms = loop_wall_ms(s->loop), .action = str_from(action)};
     if (r->uid >= 0) {
-        const struct passwd *user = getpwuid((uid_t)r->uid);
-        struct str sudo = sudo_user(r);
+        struct local_caller local;
 
-        out->actor = arena_printf(a, "uid %lld (%s) pid %lld%s%.*s", (long long)r->uid,
-                                  user ? user->pw_name : "?", (long long)r->pid,
-                                  sudo.n ? ", sudo by " : "", STR_ARG(sudo));
-        out->source = STR("local");
+        role_of_local(r, &local);
+        out->actor = arena_str(a, str_from(local.actor));
+        out->source = r->origin ? arena_printf(a, "local on %.*s", STR_ARG(r->origin->server))
+                                : STR("local");
     } else {
         out->actor = r->peer_uri.n ? arena_str(a, r->peer_uri) : STR("anonymous");
         out->source = arena_str(a, str_from(addr_format_ip(&r->peer, text)));

@@ -29,6 +29,20 @@ struct api_caller {
     struct str host_id; /* of ROLE_AGENT; valid as long as the request */
 };
 
+/* A caller on the Unix socket, whom only the server of that machine can identify. */
+struct local_caller {
+    enum role role;
+    char actor[256]; /* for the audit log */
+};
+
+/* Of a request that another server has forwarded. */
+struct request_origin {
+    struct str server;         /* its name */
+    struct local_caller local; /* if the request has a uid */
+};
+
+void role_of_local(const struct serve_request *r, struct local_caller *out);
+
 /* The groups of a local caller are looked up once for each connection, because that may block. */
 struct api_caller caller_of(const struct server_state *s, const struct serve_request *r);
 

@@ -110,6 +110,19 @@ static int csr_pin(struct str csr, struct buf *hex, struct err *err)
     return 0;
 }
 
+static void write_servers(const struct server_state *s, struct json_writer *w)
+{
+    struct str endpoints[TOKEN_ENDPOINTS_MAX];
+    size_t count = enrol_endpoints(s, endpoints);
+    struct buf list;
+
+    buf_init(&list, TOKEN_MAX);
+    for (size_t i = 0; i < count; i++)
+        buf_printf(&list, "%s%.*s", i ? "," : "", STR_ARG(endpoints[i]));
+    json_str(w, "servers", buf_str(&list));
+    buf_done(&list);
+}
+
 static void write_host(const struct server_state *s, const struct registry_host *h,
                        struct str chain, struct str key_text, struct buf *out)
 {
@@ -123,7 +136,7 @@ static void write_host(const struct server_state *s, const struct registry_host 
     json_cstr(&w, "domain", s->settings.domain);
     json_cstr(&w, "rootNamespace", s->settings.root_namespace);
     json_cstr(&w, "server", s->name);
-    json_cstr(&w, "servers", s->settings.advertise);
+    write_servers(s, &w);
     json_int(&w, "joins", h->joins);
     json_int(&w, "serverTime", loop_wall_ms(s->loop));
     json_str(&w, "certificate", chain);

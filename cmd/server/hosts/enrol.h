@@ -22,6 +22,8 @@ void enrol_recover(struct server_state *s, struct serve_request *r);
 struct key_pub;
 int enrol_issue(struct server_state *s, struct str host_id, struct str identity,
                 const struct key_pub *key, struct buf *chain, struct err *err) MUST_USE;
+/* The addresses of the servers, for a token. `out` has room for TOKEN_ENDPOINTS_MAX. */
+size_t enrol_endpoints(const struct server_state *s, struct str *out);
 /* Mint a token, store its hash, print the join string into `out`. */
 struct enrol_token {
     int64_t uses, ttl_ms;

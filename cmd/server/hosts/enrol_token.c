@@ -1,5 +1,6 @@
 /* Join tokens: their restrictions, and the join string that is printed once. */
 #include "cmd/server/hosts/enrol.h"
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/text.h"
@@ -55,18 +56,28 @@ static int parse_sources(struct str list, struct str *out, size_t *count, struct
     return 0;
 }
 
+size_t enrol_endpoints(const struct server_state *s, struct str *out)
+{
+    struct str rest = str_from(s->settings.advertise), one;
+    size_t count = 0;
+
+    if (s->peers)
+        return peers_addresses(s->peers, 0, out, TOKEN_ENDPOINTS_MAX);
+    while (count < TOKEN_ENDPOINTS_MAX && str_next(&rest, ',', &one)) /* weft server init */
+        out[count++] = str_trim(one);
+    return count;
+}
+
 int enrol_token_create(struct server_state *s, const struct enrol_token *want,
                        const struct ledger_audit *audit, struct buf *join, struct buf *id,
                        struct err *err)
 {
     struct registry_grant grants[ENROL_GRANTS_MAX];
-    struct str sources[ENROL_GRANTS_MAX], endpoints[TOKEN_ENDPOINTS_MAX],
-        rest = str_from(s->settings.advertise), item;
+    struct str sources[ENROL_GRANTS_MAX], endpoints[TOKEN_ENDPOINTS_MAX];
     struct ledger_token row = {.grants = grants, .sources = sources};
     struct token token;
     uint8_t hash[HASH_BYTES];
     struct buf hex;
-    size_t count = 0;
     int rc = -1;
 
     if (want->uses < 1 || want->uses > 1000000)
@@ -80,9 +91,7 @@ int enrol_token_create(struct server_state *s, const struct enrol_token *want,
         parse_sources(want->from, sources, &row.source_count, err) ||
         label_grants_of_token(s, &row, want->labels, NULL, err))
         return -1;
-    while (count < TOKEN_ENDPOINTS_MAX && str_next(&rest, ',', &item))
-        endpoints[count++] = str_trim(item);
-    if (token_mint(ca_pin(s->ca), endpoints, count, &token, err))
+    if (token_mint(ca_pin(s->ca), endpoints, enrol_endpoints(s, endpoints), &token, err))
         return -1;
     buf_init(&hex, 2 * HASH_BYTES + 1);
     token_hash(token.secret, hash);

@@ -1,67 +1,392 @@
-/* The servers of the mesh, and the routes of this one. */
+/* The list of servers: those with a row in the store, and those with a lease in etcd. */
 #include "cmd/server/peers/peers_parts.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/log.h"
+#include "mesh/os/problems.h"
+#include "mesh/schema/identity.h"
+#include "pki/token.h"
+#include "proxy/wire/tls.h"
+
+/* ---- reading the list ---- */
+
+size_t peers_count(const struct peers *p)
+{
+    return p->count;
+}
+
+const struct peer_server *peers_at(const struct peers *p, size_t index)
+{
+    return &p->all[index]->server;
+}
+
+static struct peer *find_among(struct peer *const *all, size_t count, struct str id)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (str_eq(all[i]->server.id, id))
+            return all[i];
+    }
+    return NULL;
+}
+
+struct peer *peer_of(const struct peers *p, struct str id)
+{
+    return find_among(p->all, p->count, id);
+}
+
+const struct peer_server *peers_find(const struct peers *p, struct str id)
+{
+    const struct peer *x = peer_of(p, id);
+
+    return x ? &x->server : NULL;
+}
+
+struct peer *peer_writer(const struct peers *p)
+{
+    const struct store_server *writer = store_writer(p->server->store);
+
+    if (store_is_writer(p->server->store))
+        return p->all[0];
+    return writer && !writer->is_self ? peer_of(p, str_from(writer->id)) : NULL;
+}
+
+bool peers_reach_writer(const struct peers *p)
+{
+    const struct peer *x = peer_writer(p);
+
+    return x && x->server.is_reachable;
+}
+
+static struct str address_at(const struct peer_server *s, size_t index)
+{
+    struct str rest = s->advertise, one = STR_NONE;
+
+    for (size_t i = 0; i <= index; i++) {
+        if (!str_next(&rest, ',', &one))
+            return STR_NONE;
+    }
+    return str_trim(one);
+}
+
+static bool has_address(const struct str *all, size_t count, struct str one)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (str_eq(all[i], one))
+            return true;
+    }
+    return false;
+}
+
+size_t peers_addresses(const struct peers *p, size_t first, struct str *out, size_t max)
+{
+    size_t count = 0;
+
+    for (size_t round = 0; round < TOKEN_ENDPOINTS_MAX; round++) {
+        for (size_t i = 0; i < p->count && count < max; i++) {
+            struct str one = address_at(peers_at(p, (first + i) % p->count), round);
+
+            if (one.n > 0 && !has_address(out, count, one))
+                out[count++] = one;
+        }
+    }
+    return count;
+}
+
+struct str peers_identity(const struct peers *p, struct arena *a)
+{
+    struct buf uri;
+    struct str text;
+
+    buf_init(&uri, 4096);
+    identity_server(&uri, str_from(p->server->settings.trust_domain));
+    text = arena_str(a, buf_str(&uri));
+    buf_done(&uri);
+    return text;
+}
+
+/* ---- keeping the list ---- */
+
+static struct peer *peer_new(struct peers *p)
+{
+    struct peer *x = MEM_NEW(struct peer);
+
+    x->peers = p;
+    list_init(&x->sent);
+    return x;
+}
+
+static void reap_peer(struct reap *reap)
+{
+    mem_free(CONTAINER(reap, struct peer, reap));
+}
+
+static void peer_free(struct peer *x)
+{
+    outbound_close(x, "it is no server of this mesh any more");
+    loop_reap(x->peers->server->loop, &x->reap, reap_peer);
+}
+
+static void reap_names(struct reap *reap)
+{
+    struct peer_names *names = CONTAINER(reap, struct peer_names, reap);
+
+    arena_done(&names->arena);
+    mem_free(names);
+}
+
+/* The list that is being replaced. */
+struct former {
+    struct peer *all[PEERS_MAX];
+    size_t count;
+};
+
+/* A server that was listed before keeps its connection. */
+static struct peer *add_server(struct peers *p, const struct former *former, struct str id)
+{
+    const struct server_row *row = map_get(&p->rows, id);
+    struct peer *x = peer_of(p, id);
+
+    if (x || (row && row->is_removed) || p->count == PEERS_MAX)
+        return x;
+    x = find_among(former->all + 1, former->count - 1, id);
+    if (!x)
+        x = peer_new(p);
+    x->server.id = arena_str(&p->names->arena, id);
+    x->server.name = row ? row->name : STR_NONE;
+    x->server.version = row ? row->version : STR_NONE;
+    x->server.advertise = row ? row->advertise : STR_NONE;
+    x->server.link = row ? arena_str(&p->names->arena, row->link) : STR_NONE;
+    x->server.is_live = x->server.is_writer = false;
+    p->all[p->count++] = x;
+    return x;
+}
+
+static void add_live_servers(struct peers *p, const struct former *former)
+{
+    const struct store_server *live;
+    size_t count = store_servers(p->server->store, &live);
+    struct arena *a = &p->names->arena;
+
+    for (size_t i = 0; i < count; i++) {
+        struct peer *x = add_server(p, former, str_from(live[i].id));
+
+        if (!x)
+            continue;
+        x->server.is_live = true;
+        if (x->server.is_self)
+            continue;
+        x->server.is_writer = live[i].is_writer;
+        x->server.name = arena_str(a, str_from(live[i].name));
+        x->server.version = arena_str(a, str_from(live[i].version));
+        x->server.link = arena_str(a, str_from(live[i].address));
+    }
+}
+
+static void describe_self(struct peers *p)
+{
+    const struct server_state *s = p->server;
+    struct peer_server *self = &p->all[0]->server;
+    bool is_shared = store_is_shared(s->store);
+
+    self->id =
+        arena_str(&p->names->arena, is_shared ? str_from(store_server_id(s->store)) : STR("self"));
+    self->name = str_from(s->name);
+    self->version = STR(WEFT_VERSION);
+    self->advertise = str_from(s->settings.advertise);
+    self->link = str_from(server_link_address(&s->settings, &p->names->arena));
+    self->is_self = self->is_reachable = true;
+    self->is_writer = store_is_writer(s->store);
+    self->is_live = !is_shared;
+}
+
+static void read_rows(struct peers *p)
+{
+    struct server_row *rows;
+    struct err err;
+    size_t count = 0;
+
+    map_done(&p->rows);
+    map_init(&p->rows);
+    if (server_row_list(p->server->store, &p->names->arena, &rows, &count, &err))
+        log_error("only live servers are known: %s", err.text);
+    for (size_t i = 0; i < count; i++)
+        (void)map_put(&p->rows, rows[i].id, &rows[i]);
+}
+
+static void refresh_list(struct peers *p)
+{
+    struct former former = {.count = p->count};
+    const struct map_entry *e;
+
+    memcpy(former.all, p->all, sizeof(former.all));
+    if (p->names)
+        loop_reap(p->server->loop, &p->names->reap, reap_names);
+    p->names = MEM_NEW(struct peer_names);
+    arena_init(&p->names->arena);
+    p->count = 1;
+    describe_self(p);
+    read_rows(p);
+    for (size_t i = 0; store_is_shared(p->server->store) && (e = map_each(&p->rows, &i));)
+        (void)add_server(p, &former, e->key);
+    add_live_servers(p, &former);
+    for (size_t i = 1; i < former.count; i++) {
+        if (peer_of(p, former.all[i]->server.id) != former.all[i])
+            peer_free(former.all[i]);
+    }
+}
+
+static void keep_port(struct peers *p)
+{
+    struct err err;
+
+    if (!store_is_shared(p->server->store)) {
+        inbound_close(p);
+        problem_clear(&p->port_problem);
+    } else if (p->port || inbound_listen(p, &err) == 0) {
+        problem_clear(&p->port_problem);
+    } else {
+        if (!p->port_problem)
+            log_error("other servers cannot reach this one, trying again: %s", err.text);
+        problem_raise(&p->port_problem, "link-port",
+                      "other servers cannot reach server %s: %s (link_listen in server.ini)",
+                      p->server->name, err.text);
+    }
+}
+
+bool peers_is_removed(const struct peers *p)
+{
+    const struct server_row *row = map_get(&p->rows, p->all[0]->server.id);
+
+    return row && row->is_removed;
+}
+
+static void refresh(struct peers *p)
+{
+    refresh_list(p);
+    keep_port(p);
+    for (size_t i = 1; i < p->count; i++)
+        outbound_dial(p->all[i]);
+    if (store_is_shared(p->server->store) && !p->tick.at_ms)
+        timer_in(&p->tick, PEERS_TICK_MS);
+    enlist_step(p);
+    task_wake(&p->task, PEERS_SEND);
+}
+
+/* ---- beats ---- */
+
+void peers_set_standing(struct peers *p, const struct peer_standing *standing)
+{
+    p->all[0]->server.standing = *standing;
+}
+
+void peers_send_beat(struct peers *p, struct channel *c)
+{
+    const struct peer_standing *own = &p->all[0]->server.standing;
+    struct buf b;
+    struct json_writer w = channel_begin(&b, "beat");
+
+    json_uint(&w, "sessions", own->sessions);
+    json_flag(&w, "stale", own->is_stale);
+    json_flag(&w, "well", own->is_well);
+    channel_send(c, &w, STR_NONE);
+}
+
+static void tick(struct peers *p)
+{
+    if (!store_is_shared(p->server->store))
+        return;
+    timer_in(&p->tick, PEERS_TICK_MS);
+    keep_port(p);
+    inbound_tick(p);
+    for (size_t i = 1; i < p->count; i++)
+        outbound_tick(p->all[i]);
+    enlist_step(p);
+}
+
+static void run(struct task *t, unsigned notes)
+{
+    struct peers *p = CONTAINER(t, struct peers, task);
+
+    if (notes & PEERS_REFRESH)
+        refresh(p);
+    if (notes & PEERS_TICK)
+        tick(p);
+    calls_send(p);
+}
+
+static void on_role(struct store_observer *o)
+{
+    refresh(CONTAINER(o, struct peers, observer));
+}
+
+static void on_rows(void *arg, const struct store_event *events, size_t count, int64_t seq)
+{
+    (void)events;
+    (void)count;
+    (void)seq;
+    refresh_list(arg);
+    task_wake(&((struct peers *)arg)->task, PEERS_REFRESH);
+}
+
+int peers_certify(struct peers *p, struct err *err)
+{
+    return p->port ? inbound_certify(p, err) : 0;
+}
 
 struct peers *peers_new(struct server_state *s)
 {
     struct peers *p = MEM_NEW(struct peers);
+    struct err err;
 
     p->server = s;
-    p->self = (struct peer_server){.id = STR("self"),
-                                   .name = str_from(s->name),
-                                   .advertise = str_from(s->settings.advertise),
-                                   .is_self = true,
-                                   .is_writer = true,
-                                   .is_live = true,
-                                   .is_reachable = true};
+    p->all[p->count++] = peer_new(p);
+    map_init(&p->rows);
     list_init(&p->routes);
-    list_init(&p->calls);
+    list_init(&p->queued);
+    list_init(&p->held);
     list_init(&p->gatherings);
+    list_init(&p->inbound);
+    task_init(&p->task, s->loop, run);
+    timer_init(&p->tick, &p->task, PEERS_TICK);
+    store_observe(s->store, &p->observer, on_role);
+    /* Only a watch of the past can fail. */
+    p->watch = store_watch_open(s->store, STR(SERVER_ROWS_PREFIX), 0, on_rows, p, &err);
+    enlist_init(p);
+    refresh_list(p);
+    task_wake(&p->task, PEERS_REFRESH);
     return p;
+}
+
+void peers_stop_answering(struct peers *p)
+{
+    inbound_close(p);
+    calls_abandon_own(p);
+}
+
+static void cancel_all(struct list_node *calls)
+{
+    while (!list_is_empty(calls))
+        peers_cancel(CONTAINER(calls->next, struct peer_call, link));
 }
 
 void peers_free(struct peers *p)
 {
     if (!p)
         return;
-    while (!list_is_empty(&p->gatherings))
-        peers_cancel(CONTAINER(p->gatherings.next, struct peer_call, link));
-    while (!list_is_empty(&p->calls))
-        peers_cancel(CONTAINER(p->calls.next, struct peer_call, link));
+    inbound_close(p);
+    cancel_all(&p->gatherings);
+    for (size_t i = 0; i < p->count; i++)
+        peer_free(p->all[i]);
+    cancel_all(&p->queued);
+    cancel_all(&p->held);
     while (!list_is_empty(&p->routes))
         list_remove(p->routes.next);
+    problem_clear(&p->port_problem);
+    store_watch_close(p->watch);
+    store_unobserve(&p->observer);
+    timer_stop(&p->tick);
+    task_forget(&p->task);
+    tls_context_unref(p->dial_tls);
+    map_done(&p->rows);
+    loop_reap(p->server->loop, &p->names->reap, reap_names);
     mem_free(p);
-}
-
-size_t peers_count(const struct peers *p)
-{
-    (void)p;
-    return 1;
-}
-
-const struct peer_server *peers_at(const struct peers *p, size_t index)
-{
-    return index == 0 ? &p->self : NULL;
-}
-
-const struct peer_server *peers_find(const struct peers *p, struct str id)
-{
-    return str_eq(id, p->self.id) ? &p->self : NULL;
-}
-
-void peers_add_route(struct peers *p, struct peer_route *route)
-{
-    list_push(&p->routes, &route->link);
-}
-
-void peers_remove_route(struct peer_route *route)
-{
-    if (route->link.next)
-        list_remove(&route->link);
-}
-
-void peers_cancel(struct peer_call *call)
-{
-    if (call)
-        call->cancel(call);
 }

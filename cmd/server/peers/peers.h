@@ -26,24 +26,44 @@
 struct peer_call;
 
 struct peers *peers_new(struct server_state *s);
+/* Before the parts go away: routes hear that their requests are gone, and get no new ones. */
+void peers_stop_answering(struct peers *p);
 void peers_free(struct peers *p); /* NULL is fine; open calls are cancelled */
+/* Use the server's present certificate for the links, which are made anew once they are idle. */
+int peers_certify(struct peers *p, struct err *err) MUST_USE;
 
 /* ---- the servers ---- */
 
+/* What a server says of itself, twice a second. */
+struct peer_standing {
+    size_t sessions;
+    bool is_stale; /* its copy of the store is */
+    bool is_well;  /* it is current, reaches the writer, and accepts agents */
+};
+
 struct peer_server {
-    struct str id;        /* as the store names it */
-    struct str name;      /* of its machine, for messages */
+    struct str id;   /* as the store names it */
+    struct str name; /* of its machine, for messages */
+    struct str version;
     struct str advertise; /* HOST:PORT[,...] for agents and operators */
     struct str link;      /* HOST:PORT for other servers */
     bool is_self, is_writer;
-    bool is_live;      /* it has a lease in etcd */
-    bool is_reachable; /* this server has a connection to it */
+    bool is_live;                  /* it has a lease in etcd */
+    bool is_reachable;             /* this server has a connection to it */
+    const char *failure;           /* why it has none; NULL before the first attempt has ended */
+    struct peer_standing standing; /* valid while it is reachable */
 };
 
 /* All servers of the mesh, this one first. They are valid until the end of the turn. */
 size_t peers_count(const struct peers *p);
 const struct peer_server *peers_at(const struct peers *p, size_t index);
 const struct peer_server *peers_find(const struct peers *p, struct str id);
+/* Up to `max` addresses for agents: one of each server, beginning with the server at index `first`
+ * modulo their number, then their second ones, and so on. Returns how many there are. */
+size_t peers_addresses(const struct peers *p, size_t first, struct str *out, size_t max);
+bool peers_reach_writer(const struct peers *p); /* this server is the writer, or is linked to it */
+bool peers_is_removed(const struct peers *p);   /* by weft server remove */
+void peers_set_standing(struct peers *p, const struct peer_standing *standing);
 
 /* ---- answering ---- */
 
@@ -78,8 +98,8 @@ struct peer_question {
     const char *route;
     struct str body;
     int64_t timeout_ms; /* for all of the call; 0: the default */
-    bool follows;       /* `done` waits until this server's copy of the store has the answer's seq */
-    bool skips_self;    /* peers_ask_all asks only the others */
+    bool follows;    /* `done` waits until this server's copy of the store has the answer's seq */
+    bool skips_self; /* peers_ask_all asks only the others */
 };
 
 /* Valid during `done`. */
@@ -100,7 +120,8 @@ struct peer_call *peers_call_writer(struct peers *p, const struct peer_question 
                                     peer_done_fn *done, void *arg);
 struct peer_call *peers_call(struct peers *p, struct str server, const struct peer_question *q,
                              peer_done_fn *done, void *arg);
-/* One answer for each server of peers_at, live or not. A silent server has an error that names it. */
+/* One answer for each server of peers_at, live or not. A silent server has an error that names it.
+ */
 struct peer_call *peers_ask_all(struct peers *p, const struct peer_question *q, peers_done_fn *done,
                                 void *arg);
 void peers_cancel(struct peer_call *call); /* NULL is fine; the route may still run */

@@ -1,7 +1,26 @@
-/* What the files of this folder share. */
+/* What the files of this folder share. docs/protocol.md describes the messages.
+ *
+ * Flow: peers.c keeps the list of servers, and enlist.c this server's row. Each server dials every
+ *       other (outbound.c) and sends its calls there (call.c). inbound.c accepts the connections of
+ *       the others, and request.c runs their calls. gather.c asks all.
+ */
 #pragma once
 
+#include "cmd/server/peers/channel.h"
 #include "cmd/server/peers/peers.h"
+#include "mesh/base/map.h"
+#include "store/records/server_rows.h"
+#include "store/store.h"
+
+#define PEERS_PROTOCOL "weft-peers/1"
+#define PEERS_PATH     "/v1/peers/link"
+
+/* Both ends of a connection send a beat at each tick. Silence is counted in ticks instead of time,
+ * so that a pause of this server is not held against the others. */
+#define PEERS_TICK_MS  500
+#define TICKS_DOUBT    3u  /* calls are held back, since their fate would be unknown */
+#define TICKS_NO_LEASE 6u  /* the connection to a server without a lease is given up */
+#define TICKS_DEAD     30u /* any connection is given up */
 
 /* What a call and a question to all servers have in common. */
 struct peer_call {
@@ -9,9 +28,96 @@ struct peer_call {
     struct list_node link;
 };
 
+/* A server, with the connection that carries the calls to it. */
+struct peer {
+    struct peer_server server; /* its texts are in the arena of struct peers */
+    struct peers *peers;
+    struct channel channel;
+    struct fetch *dialling;
+    bool should_renew;          /* the connection is older than a certificate of either end */
+    char failure[ERR_TEXT_MAX]; /* why there is no connection; "" before the first attempt */
+    struct list_node sent;      /* calls that await its answer */
+    struct reap reap;
+};
+
+struct peer_names {
+    struct arena arena;
+    struct reap reap;
+};
+
 struct peers {
     struct server_state *server;
-    struct peer_server self;
+    struct task task;
+    struct timer tick;
+    struct store_observer observer;
+    struct store_watch *watch;
+
+    struct peer *all[PEERS_MAX]; /* this server is the first */
+    size_t count;
+    struct peer_names *names;
+    struct map rows; /* id -> struct server_row *, with those that were removed */
+
     struct list_node routes;
-    struct list_node calls, gatherings;
+    struct list_node queued; /* calls that are not sent yet, in order */
+    struct list_node held;   /* calls whose route runs here, or that have their answer */
+    struct list_node gatherings;
+    int64_t last_number;
+
+    struct serve *port; /* NULL with one server */
+    struct list_node inbound;
+    struct tls_context *dial_tls;
+    struct problem *port_problem;
+
+    struct peer_route enlist_route;
+    struct peer_call *enlisting;
 };
+
+enum { PEERS_REFRESH = 1, PEERS_SEND = 2, PEERS_TICK = 4 };
+
+/* ---- peers.c ---- */
+
+struct peer *peer_of(const struct peers *p, struct str id);
+struct peer *peer_writer(const struct peers *p);
+void peers_send_beat(struct peers *p, struct channel *c);
+/* The SPIFFE URI that all servers have. */
+struct str peers_identity(const struct peers *p, struct arena *a);
+
+/* ---- enlist.c ---- */
+
+void enlist_init(struct peers *p);
+/* Bring this server's row up to date; with one server, delete all rows. */
+void enlist_step(struct peers *p);
+
+/* ---- outbound.c ---- */
+
+void outbound_dial(struct peer *x); /* unless there is a connection or an attempt */
+void outbound_tick(struct peer *x);
+void outbound_close(struct peer *x, const char *why);
+bool outbound_is_ready(const struct peer *x);
+
+/* ---- inbound.c ---- */
+
+int inbound_listen(struct peers *p, struct err *err) MUST_USE;
+int inbound_certify(struct peers *p, struct err *err) MUST_USE;
+void inbound_tick(struct peers *p);
+void inbound_close(struct peers *p);
+
+/* ---- call.c ---- */
+
+void calls_send(struct peers *p); /* those of the queue whose server can be reached */
+void calls_on_answer(struct peer *x, const struct envelope *e);
+void calls_on_broken(struct peer *x);
+void calls_abandon_own(struct peers *p); /* those whose route runs on this server */
+
+/* ---- request.c ---- */
+
+/* Whoever brought a request, and takes its answer. Embedded in its owner. */
+struct requester {
+    /* `err` is NULL or `body` is empty. The request is gone by then. */
+    void (*on_answer)(struct requester *who, const struct err *err, struct str body);
+    struct request *request; /* NULL unless a route has it */
+};
+
+void request_run(struct peers *p, struct requester *who, struct str from, struct str route,
+                 struct str body);
+void request_abandon(struct requester *who); /* harmless without a request */

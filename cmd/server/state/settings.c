@@ -8,6 +8,9 @@
 #include "mesh/document/settings.h"
 #include "mesh/os/file.h"
 #include "mesh/schema/identity.h"
+#include "pki/token.h"
+#include "proxy/wire/http.h"
+#include "store/records/registry.h"
 
 #define SETTINGS_BYTES (64u << 10)
 #define MINUTE         60000000000ll
@@ -23,6 +26,22 @@ static int check_trust_domain(struct str s, struct err *err)
                          STR_ARG(s));
 }
 
+static int check_name(struct str s, struct err *err)
+{
+    if (registry_host_name_ok(s))
+        return 0;
+    return err_set(err, ERR_INVALID,
+                   "name \"%.*s\": write lower-case letters, digits and '-', in parts separated by '.'",
+                   STR_ARG(s));
+}
+
+static int check_link_advertise(struct str s, struct err *err)
+{
+    if (token_is_endpoint(s))
+        return 0;
+    return err_set(err, ERR_INVALID, "link_advertise \"%.*s\": write HOST:PORT", STR_ARG(s));
+}
+
 /* Rows of designated initialisers, which clang-format 14 cannot lay out (it even crashes). */
 /* clang-format off */
 static const struct field rows[] = {
@@ -36,6 +55,12 @@ static const struct field rows[] = {
      .meaning = "Address of metrics and targets for a Prometheus on another host, such as 0.0.0.0:15014: HTTPS, with the token in state_dir/metrics.token."},
     {"advertise", FIELD_TEXT, SCHEMA_AT(server_settings, advertise), .flags = FIELD_REQUIRED,
      .meaning = "Addresses at which hosts reach this server, printed in join tokens: HOST:PORT[,HOST:PORT]."},
+    {"name", FIELD_TEXT, SCHEMA_AT(server_settings, name), .check = check_name,
+     .meaning = "Name of this server in weft status and weft server list. The default is the name of the machine."},
+    {"link_listen", FIELD_ADDRESS, SCHEMA_AT(server_settings, link_listen),
+     .meaning = "Address where the other servers of a mesh on etcd connect, by mutual TLS. The default is port 15013 at the address of listen."},
+    {"link_advertise", FIELD_TEXT, SCHEMA_AT(server_settings, link_advertise), .check = check_link_advertise,
+     .meaning = "HOST:PORT at which the other servers reach link_listen. The default is its port at the first host of advertise."},
     {"trust_domain", FIELD_TEXT, SCHEMA_AT(server_settings, trust_domain), .flags = FIELD_REQUIRED,
      .check = check_trust_domain, .meaning = "Trust domain of SPIFFE identities. It cannot be changed later."},
     {"domain", FIELD_TEXT, SCHEMA_AT(server_settings, domain), .flags = FIELD_REQUIRED,
@@ -166,6 +191,26 @@ int server_settings_write(const char *path, const struct server_settings *s, str
     rc = file_write(path, buf_str(&b), 0644, err);
     buf_done(&b);
     return rc;
+}
+
+struct addr server_link_listen(const struct server_settings *s)
+{
+    struct addr at = s->listen;
+
+    at.port = SERVER_LINK_PORT;
+    return s->link_listen.family ? s->link_listen : at;
+}
+
+const char *server_link_address(const struct server_settings *s, struct arena *a)
+{
+    struct str all = str_from(s->advertise), first = STR_NONE;
+
+    if (s->link_advertise)
+        return s->link_advertise;
+    (void)str_next(&all, ',', &first);
+    return arena_printf(a, "%.*s:%u", STR_ARG(http_host_only(str_trim(first))),
+                        server_link_listen(s).port)
+        .p;
 }
 
 const char *server_path(struct arena *a, const char *dir, const char *name)

@@ -12,12 +12,15 @@ struct settings_section;
 
 /* server.ini; the table in settings.c says what each key means. */
 struct server_settings {
-    const struct node *node; /* NULL after reading */
-    const char *state_dir;   /* holds weft.db and ca/ */
-    const char *socket_path; /* the Unix socket */
-    struct addr listen;      /* TLS port */
-    struct addr metrics;     /* for a Prometheus elsewhere; family 0: none */
-    const char *advertise;   /* HOST:PORT[,...] in join strings */
+    const struct node *node;    /* NULL after reading */
+    const char *state_dir;      /* holds weft.db and ca/ */
+    const char *socket_path;    /* the Unix socket */
+    struct addr listen;         /* TLS port */
+    struct addr metrics;        /* for a Prometheus elsewhere; family 0: none */
+    const char *advertise;      /* HOST:PORT[,...] in join strings */
+    const char *name;           /* NULL: that of the machine */
+    struct addr link_listen;    /* for other servers; family 0: see server_link_listen */
+    const char *link_advertise; /* NULL: see server_link_address */
     const char *trust_domain, *domain, *root_namespace;
     const char *ca_passphrase_file;          /* NULL: none */
     bool harden_gateways;                    /* of meshes that release 8ef624f set up: no */
@@ -34,6 +37,7 @@ struct server_settings {
 #define SERVER_REMOVE_NS   (2160 * SERVER_HOUR_NS) /* 90 days */
 #define SERVER_FORGET_NS   (168 * SERVER_HOUR_NS)  /* a week */
 
+#define SERVER_LINK_PORT  15013
 #define SERVER_CONFIG_DIR "/etc/weft" /* by default */
 
 /* Below the state folder. */
@@ -46,6 +50,10 @@ extern const struct settings_file server_ini; /* for the manual */
 
 const char *server_config_path(const struct args *a, struct arena *arena);   /* of server.ini */
 const char *server_path(struct arena *a, const char *dir, const char *name); /* DIR/NAME */
+
+/* Where this server accepts other servers, and the HOST:PORT at which they reach it. */
+struct addr server_link_listen(const struct server_settings *s);
+const char *server_link_address(const struct server_settings *s, struct arena *a);
 
 /* DIR/server.ini, written by init, edited by people. Texts live in the arena. Every
  * problem of the file is printed to standard error; err has the first. */

@@ -1,0 +1,144 @@
+/* The connection to another server, which carries this one's calls and brings that one's beats. */
+#include "cmd/server/peers/peers_parts.h"
+#include "mesh/format/json.h"
+#include "mesh/os/log.h"
+#include "proxy/rpc/fetch.h"
+
+#define DIAL_MS       4000
+#define REFUSAL_BYTES 4096u
+
+static void note_failure(struct peer *x, const char *why)
+{
+    if (!x->failure[0])
+        log_warn("no link to a server, trying again server=%.*s: %s", STR_ARG(x->server.name), why);
+    str_fit(x->failure, sizeof(x->failure), str_from(why));
+    x->server.failure = x->failure;
+    x->server.is_reachable = false;
+    task_wake(&x->peers->task, PEERS_SEND);
+}
+
+void outbound_close(struct peer *x, const char *why)
+{
+    if (x->dialling)
+        fetch_cancel(x->dialling);
+    x->dialling = NULL;
+    channel_close(&x->channel);
+    str_fit(x->failure, sizeof(x->failure), str_from(why));
+    calls_on_broken(x);
+}
+
+static void on_broken(struct channel *c, const char *why)
+{
+    struct peer *x = CONTAINER(c, struct peer, channel);
+
+    note_failure(x, why);
+    outbound_close(x, why);
+}
+
+static void take_beat(struct peer *x, const struct envelope *e)
+{
+    x->server.is_reachable = true;
+    x->server.standing =
+        (struct peer_standing){.sessions = (size_t)MAX(envelope_number(e, "sessions", 0), 0),
+                               .is_stale = node_is_true(e->head, "stale"),
+                               .is_well = node_is_true(e->head, "well")};
+    if (!list_is_empty(&x->peers->queued))
+        task_wake(&x->peers->task, PEERS_SEND);
+}
+
+static void on_message(struct channel *c, struct str type, const struct envelope *e)
+{
+    struct peer *x = CONTAINER(c, struct peer, channel);
+
+    if (str_eq(type, STR("answer")))
+        calls_on_answer(x, e);
+    else if (str_eq(type, STR("beat")))
+        take_beat(x, e);
+    else if (str_eq(type, STR("renew")))
+        x->should_renew = true;
+}
+
+static void note_refusal(struct peer *x, const struct fetch_answer *answer)
+{
+    struct node *problem = NULL;
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    if (json_read(answer->body, &a, &problem, &err))
+        problem = NULL;
+    note_failure(x, arena_printf(&a, "it answered %u: %.*s", answer->status,
+                                 STR_ARG(node_text(problem, "detail")))
+                        .p);
+    arena_done(&a);
+}
+
+static void on_dialled(void *arg, const struct fetch_answer *answer, const struct err *err)
+{
+    static const struct channel_ops ops = {on_message, on_broken};
+    struct peer *x = arg;
+
+    x->dialling = NULL;
+    if (err) {
+        note_failure(x, err->text);
+        return;
+    }
+    if (!answer->io) {
+        note_refusal(x, answer);
+        return;
+    }
+    if (!x->server.is_reachable)
+        log_info("linked to a server server=%.*s", STR_ARG(x->server.name));
+    channel_open(&x->channel, x->peers->server->loop, &ops);
+    io_move(&x->channel.io, answer->io, &x->channel.task, 0);
+    bytes_move(&x->channel.in, answer->first, answer->first->n);
+    x->failure[0] = 0;
+    x->server.failure = NULL;
+    x->should_renew = false;
+    task_wake(&x->peers->task, PEERS_SEND);
+}
+
+void outbound_dial(struct peer *x)
+{
+    const struct peers *p = x->peers;
+    const struct http_field fields[] = {
+        {STR("weft-from"), p->all[0]->server.id},
+        {STR("weft-to"), x->server.id},
+        {STR("weft-epoch"), str_from(store_epoch(p->server->store))},
+    };
+    struct fetch_request r = {.server = {.name = x->server.link.p},
+                              .tls = p->dial_tls,
+                              .path = STR(PEERS_PATH),
+                              .host = STR("weft-server"),
+                              .fields = fields,
+                              .field_count = COUNT(fields),
+                              .upgrade = PEERS_PROTOCOL,
+                              .answer_max = REFUSAL_BYTES,
+                              .timeout_ms = DIAL_MS};
+    struct arena a;
+
+    if (x->channel.is_open || x->dialling || !p->dial_tls)
+        return;
+    arena_init(&a);
+    r.expect_uris = peers_identity(p, &a);
+    x->dialling = fetch_start(p->server->loop, &r, on_dialled, x);
+    arena_done(&a);
+}
+
+bool outbound_is_ready(const struct peer *x)
+{
+    return x->channel.is_open && x->channel.silent_ticks < TICKS_DOUBT;
+}
+
+void outbound_tick(struct peer *x)
+{
+    struct channel *c = &x->channel;
+
+    if (c->is_open && ++c->silent_ticks > (x->server.is_live ? TICKS_DEAD : TICKS_NO_LEASE))
+        on_broken(c, "it does not respond");
+    else if (c->is_open && x->should_renew && list_is_empty(&x->sent))
+        channel_close(c);
+    else if (c->is_open)
+        peers_send_beat(x->peers, c);
+    outbound_dial(x);
+}
