@@ -117,6 +117,8 @@ if [ -n "$want" ]; then
     # An old keyring cannot verify the suite that has the source of mbedTLS.
     # shellcheck disable=SC2086
     apt_get install debian-archive-keyring $want || die "apt-get failed; check its sources and the network, and repeat"
+    # The tests start their own etcd; the package's would listen from the next boot on.
+    case " $want " in *" etcd-server "*) systemctl --quiet disable etcd 2>/dev/null || true ;; esac
 fi
 
 case " $* " in *" test "*) [ "$action" = check ] || [ "$(id -u)" != 0 ] || download_for_tests ;; esac

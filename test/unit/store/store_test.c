@@ -146,7 +146,7 @@ TEST(transactions_keep_to_the_limits_of_etcd)
     }
     OK(store_commit(w.store, t, &result, &w.err));
     store_txn_put(t, STR("/one/more"), STR("1"));
-    FAILS(store_commit(w.store, t, &result, &w.err), ERR_LIMIT, "at most 128");
+    FAILS(store_commit(w.store, t, &result, &w.err), ERR_LIMIT, "at most 126");
     store_txn_clear(t);
     store_txn_put(t, STR("/big"), (struct str){big, STORE_TXN_BYTES - 4});
     OK(store_commit(w.store, t, &result, &w.err));
@@ -432,7 +432,7 @@ TEST(a_copy_that_follows_has_the_same_rows_and_events_and_does_not_commit)
     store_txn_delete(&t, STR("/b"));
     commit(&w, &t);
     OK(store_follow(copy.store, w.store, &w.err));
-    CHECK_STR(buf_str(&e.heard), "1:/a=1|2:/b=2|3:/a=3 -/b=|");
+    CHECK_STR(buf_str(&e.heard), "1:+/a=1|2:+/b=2|3:+/a=3 -/b=|");
     CHECK_INT(world_get(&copy, "/a").version, 2);
     CHECK_STR(str_from(store_epoch(copy.store)), store_epoch(w.store));
     store_txn_init(&t);
