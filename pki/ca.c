@@ -22,14 +22,15 @@ static int refuse_existing(const char *dir, struct err *err)
     static const char *const names[] = {"root.crt", "root.key", "issuer.crt", "issuer.key"};
 
     for (size_t i = 0; i < COUNT(names); i++) {
-        if (ca_has_file(dir, "", names[i]))
+        if (ca_has_file(dir, names[i]))
             return err_set(err, ERR_CONFLICT, "%s/%s exists: there is an authority here already", dir, names[i]);
     }
     return 0;
 }
 
-int ca_create_from(const char *dir, const struct ca_source *s, int64_t now_ms, struct err *err)
+int ca_create(const char *dir, const struct ca_source *s, int64_t now_ms, struct buf *record, struct err *err)
 {
+    struct ca_state state = {.stage = CA_STEADY};
     struct ca_material m;
     int rc;
 
@@ -40,14 +41,12 @@ int ca_create_from(const char *dir, const struct ca_source *s, int64_t now_ms, s
         return -1;
     if (ca_make(s, NULL, now_ms, &m, err) != 0)
         return -1;
-    rc = file_mkdirs(dir, 0700, err) != 0 ? -1 : ca_write_material(dir, "", &m, s->passphrase, err);
+    ca_put_material(&state, CA_ROOTS, &m);
+    rc = ca_encode(&state, record, err);
+    if (rc == 0 && m.root_key)
+        rc = ca_write_key(dir, CA_ROOT_KEY, m.root_key, s->passphrase, err);
     ca_material_done(&m);
     return rc;
-}
-
-int ca_create(const char *dir, struct str trust_domain, int64_t now_ms, struct err *err)
-{
-    return ca_create_from(dir, &(struct ca_source){.trust_domain = trust_domain}, now_ms, err);
 }
 
 /* ---- opening ---- */
@@ -55,22 +54,6 @@ int ca_create(const char *dir, struct str trust_domain, int64_t now_ms, struct e
 struct str ca_passphrase(const struct ca *ca)
 {
     return (struct str){ca->passphrase, ca->passphrase_bytes};
-}
-
-/* A file that may be absent. */
-static int read_optional(const char *dir, const char *name, char **out, struct err *err)
-{
-    struct buf text;
-
-    if (!ca_has_file(dir, "", name))
-        return 0;
-    buf_init(&text, CA_PEM_MAX);
-    if (ca_read_text(dir, "", name, &text, err) != 0) {
-        buf_done(&text);
-        return -1;
-    }
-    *out = buf_steal(&text);
-    return 0;
 }
 
 static char *join(const char *a, const char *b)
@@ -98,31 +81,45 @@ static int find_anchor(struct ca *ca, struct err *err)
     return 0;
 }
 
+/* `first` is CA_ROOTS or CA_NEXT_ROOTS. */
+static struct authority *open_authority(const struct ca *ca, enum ca_text first, bool may_be_locked, struct err *err)
+{
+    const struct str *texts = &ca->state.texts[first];
+    const struct authority_texts t = {.certificate = {"issuer.crt", texts[CA_ISSUER]},
+                                      .chain = {"issuer.crt", STR_NONE},
+                                      .roots = {"root.crt", texts[CA_ROOTS]},
+                                      .key = {"issuer.key", texts[CA_ISSUER_KEY]},
+                                      .passphrase = ca_passphrase(ca)};
+
+    return authority_new(&t, may_be_locked, err);
+}
+
 static int open_parts(struct ca *ca, bool may_be_locked, struct err *err)
 {
-    if (ca_read_state(ca->dir, &ca->state, err) != 0 || (ca->state.installing && ca_install(ca->dir, &ca->state, err) != 0))
+    if (ca_decode(ca->record, &ca->arena, &ca->state, err) != 0)
         return -1;
-    ca->current = ca_read_authority(ca->dir, "", ca_passphrase(ca), may_be_locked, err);
+    ca->current = open_authority(ca, CA_ROOTS, may_be_locked, err);
     if (!ca->current || find_anchor(ca, err) != 0)
         return -1;
     if (ca->state.stage != CA_STEADY) {
-        ca->next = ca_read_authority(ca->dir, CA_NEXT, ca_passphrase(ca), may_be_locked, err);
+        ca->next = open_authority(ca, CA_NEXT_ROOTS, may_be_locked, err);
         if (!ca->next)
             return err_wrap(err, "of the rotation");
     }
-    if (read_optional(ca->dir, "former-root.crt", &ca->former_pem, err) != 0 ||
-        read_optional(ca->dir, "cross.crt", &ca->cross_pem, err) != 0)
-        return -1;
+    if (ca->state.texts[CA_FORMER_ROOT].n)
+        ca->former_pem = str_dup(ca->state.texts[CA_FORMER_ROOT]);
     ca->roots_pem = join(ca->current->roots_pem, ca->next && ca->state.new_root ? ca->next->roots_pem : NULL);
     ca->accepted_pem = join(ca->roots_pem, ca->former_pem);
     return 0;
 }
 
-static struct ca *open_in(const char *dir, struct str passphrase, bool may_be_locked, struct err *err)
+static struct ca *open_in(const char *dir, struct str record, struct str passphrase, bool may_be_locked, struct err *err)
 {
     struct ca *ca = MEM_NEW(struct ca);
 
     ca->dir = str_dup(str_from(dir));
+    arena_init(&ca->arena);
+    ca->record = arena_str(&ca->arena, record);
     if (passphrase.n > sizeof(ca->passphrase)) {
         (void)err_set(err, ERR_LIMIT, "the passphrase has more than %u bytes", CA_PASSPHRASE_MAX);
         return ca_close(ca);
@@ -131,25 +128,20 @@ static struct ca *open_in(const char *dir, struct str passphrase, bool may_be_lo
         memcpy(ca->passphrase, passphrase.p, passphrase.n);
     ca->passphrase_bytes = passphrase.n;
     if (open_parts(ca, may_be_locked, err) != 0) {
-        (void)err_wrap(err, "the certificate authority in %s", dir);
+        (void)err_wrap(err, "the certificate authority");
         return ca_close(ca);
     }
     return ca;
 }
 
-struct ca *ca_open(const char *dir, struct err *err)
+struct ca *ca_open(const char *dir, struct str record, struct str passphrase, struct err *err)
 {
-    return open_in(dir, STR_NONE, false, err);
+    return open_in(dir, record, passphrase, false, err);
 }
 
-struct ca *ca_open_with(const char *dir, struct str passphrase, struct err *err)
+struct ca *ca_look(const char *dir, struct str record, struct str passphrase, struct err *err)
 {
-    return open_in(dir, passphrase, false, err);
-}
-
-struct ca *ca_look(const char *dir, struct str passphrase, struct err *err)
-{
-    return open_in(dir, passphrase, true, err);
+    return open_in(dir, record, passphrase, true, err);
 }
 
 static void free_parts(struct ca *ca)
@@ -158,11 +150,13 @@ static void free_parts(struct ca *ca)
     authority_free(ca->next);
     mem_free(ca->dir);
     mem_free(ca->former_pem);
-    mem_free(ca->cross_pem);
     mem_free(ca->anchor_pem);
     mem_free(ca->roots_pem);
     mem_free(ca->accepted_pem);
     key_wipe(ca->passphrase, sizeof(ca->passphrase));
+    ca_state_wipe(&ca->state);
+    key_wipe((char *)(uintptr_t)ca->record.p, ca->record.n);
+    arena_done(&ca->arena);
 }
 
 struct ca *ca_close(struct ca *ca)
@@ -174,9 +168,14 @@ struct ca *ca_close(struct ca *ca)
     return NULL;
 }
 
-int ca_reopen(struct ca *ca, struct err *err)
+struct str ca_record(const struct ca *ca)
 {
-    struct ca *fresh = ca_open_with(ca->dir, ca_passphrase(ca), err);
+    return ca->record;
+}
+
+int ca_load(struct ca *ca, struct str record, struct err *err)
+{
+    struct ca *fresh = ca_open(ca->dir, record, ca_passphrase(ca), err);
 
     if (!fresh)
         return -1;
@@ -345,6 +344,7 @@ int ca_sign(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, str
  * too: no host accepts that, but the server starts, and its operator can make a new one. */
 int ca_sign_server(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, struct buf *chain_pem, struct err *err)
 {
+    const struct str cross = ca->state.texts[CA_CROSS];
     struct ca_leaf permitted = *leaf;
     struct str dns[CA_NAMES_MAX];
     struct addr ips[CA_NAMES_MAX];
@@ -352,11 +352,11 @@ int ca_sign_server(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_
     keep_permitted_names(ca->current, &permitted, now_ms, dns, ips);
     if (sign(ca->current, &permitted, now_ms, chain_pem, NULL, err) != 0)
         return -1;
-    if (ca->cross_pem) /* it has the root's key, which tokens name */
-        buf_adds(chain_pem, ca->cross_pem);
+    if (cross.n) /* it has the root's key, which tokens name */
+        buf_add(chain_pem, cross);
     else
         buf_adds(chain_pem, ca->anchor_pem);
-    if (ca->cross_pem && ca->former_pem)
+    if (cross.n && ca->former_pem)
         buf_adds(chain_pem, ca->former_pem);
     return 0;
 }
@@ -409,7 +409,7 @@ void ca_view(const struct ca *ca, struct ca_view *out)
                             .change = ca->state.change,
                             .current = ca->current,
                             .next = ca->next,
-                            .has_root_key = ca_has_file(ca->dir, "", "root.key"),
+                            .has_root_key = ca_has_file(ca->dir, CA_ROOT_KEY),
                             .is_locked = ca_signer(ca)->key == NULL,
                             .former_pem = ca->former_pem};
 }

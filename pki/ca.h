@@ -8,13 +8,13 @@
  * Limits:    CA_NAMES_MAX DNS and IP names per leaf; a leaf ends when its issuer does.
  * Units:     *_ms are milliseconds.
  *
- * The folder holds root.crt, root.key, issuer.crt (with intermediates above it, if there are any) and issuer.key. After creation
- * root.key is needed only to make a new issuer and to certify a new root: an operator may move it to a safe place. Besides:
- *   request.key         of `weft ca csr`, until its certificate comes
- *   next-*              what a rotation brings
- *   former-root.crt     the root before; hosts that were away are let in with its certificates
- *   cross.crt           the present root certified by that one, so that these hosts know the server
- *   state.json          the stage of a rotation; written last, whole
+ * The authority is one JSON text, its record: certificates, the issuer's key under its passphrase, and the stage of a rotation. The
+ * caller stores it. A change only writes a new record; it takes effect when the caller has stored that and passes it to ca_load.
+ *
+ * Each server also has a folder:
+ *   root.key              only where the root was made. It signs issuers and certifies a new root; it may be moved to a safe place
+ *   next-root-*.key       the same of a new root, until its rotation ends
+ *   root.crt, issuer.crt  copies for people and other programs
  */
 #pragma once
 
@@ -34,13 +34,14 @@ struct ca;
 #define CA_LEAF_MS        (3 * CA_DAY_MS)    /* default life of a leaf */
 #define CA_NAMES_MAX      16u
 #define CA_PASSPHRASE_MAX 1024u /* bytes */
+#define CA_RECORD_MAX     (1u << 20)
 
 /* ---- making and opening ---- */
 
 /* Where root and issuer come from. */
 struct ca_source {
     struct str trust_domain;
-    struct str passphrase; /* that protects the keys in the folder; empty: nothing does */
+    struct str passphrase; /* that protects the keys; empty: nothing does */
     bool new_root;         /* of a rotation: a new root too, not only an issuer */
     /* What an operator brings, or NULL: an issuer, or a root, below which an issuer is made. The key may be empty if it is that of
      * the last ca_request. */
@@ -51,20 +52,30 @@ struct ca_source {
     bool by_hand;       /* the stages wait for somebody */
 };
 
-/* Make root and issuer in `dir` (made 0700). Fails if there is an authority already. */
-int ca_create(const char *dir, struct str trust_domain, int64_t now_ms, struct err *err);
-int ca_create_from(const char *dir, const struct ca_source *s, int64_t now_ms, struct err *err) MUST_USE;
+/* Make root and issuer, and append their record. The root's key goes to `dir` (made 0700), which must hold no authority. */
+int ca_create(const char *dir, const struct ca_source *s, int64_t now_ms, struct buf *record, struct err *err) MUST_USE;
 
-/* Checks that the parts fit each other. ERR_DENIED: the keys are encrypted. */
-struct ca *ca_open(const char *dir, struct err *err);
-struct ca *ca_open_with(const char *dir, struct str passphrase, struct err *err);
+/* Checks that the parts fit each other. ERR_DENIED: the keys are encrypted, and the passphrase is empty or wrong. */
+struct ca *ca_open(const char *dir, struct str record, struct str passphrase, struct err *err);
 /* The same without the issuer's key, if that is encrypted: to look, not to sign. */
-struct ca *ca_look(const char *dir, struct str passphrase, struct err *err);
+struct ca *ca_look(const char *dir, struct str record, struct str passphrase, struct err *err);
 struct ca *ca_close(struct ca *ca); /* NULL is fine; returns NULL */
+/* Continue with another record. On failure nothing changes. */
+int ca_load(struct ca *ca, struct str record, struct err *err) MUST_USE;
+struct str ca_record(const struct ca *ca); /* the one in use */
+/* Bring the folder up to the record in use. Cut short, it can be repeated. */
+int ca_write_folder(const struct ca *ca, struct err *err) MUST_USE;
 
-/* Write every key of the folder anew, protected by `to`, or by nothing if that is empty. Keys may have the one or the other
- * passphrase: cut short, it can be repeated. *changed counts files. */
-int ca_protect(const char *dir, struct str from, struct str to, size_t *changed, struct err *err) MUST_USE;
+/* Protect keys by `to`, or by nothing if that is empty: those of a record, which is appended to `out`, and those in a folder. Keys may
+ * have the one or the other passphrase, so that it can be repeated. The number of keys that were changed is added to *changed. */
+int ca_protect_record(struct str record, struct str from, struct str to, struct buf *out, size_t *changed, struct err *err) MUST_USE;
+int ca_protect_folder(const char *dir, struct str from, struct str to, size_t *changed, struct err *err) MUST_USE;
+
+/* Store formats 1 and 2 have the whole authority in the folder. ca_import appends its record. When that is stored, ca_import_finish
+ * moves the files that the record replaces to the folder `kept`; cut short, it can be repeated. */
+bool ca_can_import(const char *dir);
+int ca_import(const char *dir, struct buf *record, struct err *err) MUST_USE;
+int ca_import_finish(const char *dir, const char *kept, struct err *err) MUST_USE;
 
 /* ---- signing ---- */
 
@@ -123,9 +134,10 @@ struct ca_view {
 void ca_view(const struct ca *ca, struct ca_view *out);
 const char *ca_stage_name(enum ca_stage stage);
 
-/* Each takes effect on disk as a whole, or not at all. */
-int ca_begin(struct ca *ca, const struct ca_source *s, int64_t now_ms, struct err *err) MUST_USE;
-int ca_advance(struct ca *ca, int64_t now_ms, struct err *err) MUST_USE; /* to the next stage; the last one ends the exchange */
-int ca_retreat(struct ca *ca, int64_t now_ms, struct err *err) MUST_USE; /* to the one before */
-/* A request (PEM) for an issuer that another authority signs. Its key stays here, and is the same until the certificate came. */
-int ca_request(const struct ca *ca, struct str trust_domain, struct buf *pem, struct err *err) MUST_USE;
+/* Each appends the record that follows. */
+int ca_begin(const struct ca *ca, const struct ca_source *s, int64_t now_ms, struct buf *record, struct err *err) MUST_USE;
+/* To the next stage; the last one ends the exchange. */
+int ca_advance(const struct ca *ca, int64_t now_ms, struct buf *record, struct err *err) MUST_USE;
+int ca_retreat(const struct ca *ca, int64_t now_ms, struct buf *record, struct err *err) MUST_USE; /* to the one before */
+/* A request (PEM) for an issuer that another authority signs. Its key is in the record, and is the same until the certificate came. */
+int ca_request(const struct ca *ca, struct str trust_domain, struct buf *pem, struct buf *record, struct err *err) MUST_USE;

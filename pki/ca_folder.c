@@ -1,303 +1,246 @@
-/* The authority's folder: names, texts, keys, and the state of a rotation. */
+/* The authority's folder on one server: the root's key, and copies of the certificates. */
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
-#include "mesh/format/json.h"
-#include "mesh/format/json_writer.h"
+#include "mesh/base/text.h"
 #include "mesh/os/file.h"
 #include "pki/ca_parts.h"
 #include "pki/key_lock.h"
 
-#define STATE     "state.json"
-#define STATE_MAX 4096u
+#define NEXT_KEY       "next-root-" /* CHANGE-PIN.key */
+#define NAME_PIN_BYTES 8u
 
-static const char *const parts[] = {"root.key", "issuer.key", "issuer.crt", "root.crt"};
+static const char *const key_suffixes[] = {".key", NULL};
 
-int ca_path(char out[CA_PATH_MAX], const char *dir, const char *prefix, const char *name,
-            struct err *err)
+int ca_path(char out[CA_PATH_MAX], const char *dir, const char *name, struct err *err)
 {
-    if (snprintf(out, CA_PATH_MAX, "%s/%s%s", dir, prefix, name) >= CA_PATH_MAX)
+    if (snprintf(out, CA_PATH_MAX, "%s/%s", dir, name) >= CA_PATH_MAX)
         return err_set(err, ERR_INVALID, "the folder's name is too long");
     return 0;
 }
 
-bool ca_has_file(const char *dir, const char *prefix, const char *name)
+bool ca_has_file(const char *dir, const char *name)
 {
     char path[CA_PATH_MAX];
     struct err ignored; /* too long: nothing is there */
 
-    return ca_path(path, dir, prefix, name, &ignored) == 0 && file_exists(path);
+    return ca_path(path, dir, name, &ignored) == 0 && file_exists(path);
 }
 
-int ca_read_text(const char *dir, const char *prefix, const char *name, struct buf *out,
-                 struct err *err)
+int ca_read_text(const char *dir, const char *name, struct buf *out, struct err *err)
 {
     char path[CA_PATH_MAX];
 
-    return ca_path(path, dir, prefix, name, err) != 0 ? -1 : file_read(path, out, err);
+    return ca_path(path, dir, name, err) != 0 ? -1 : file_read(path, out, err);
 }
 
-int ca_write_text(const char *dir, const char *prefix, const char *name, struct str text,
-                  struct err *err)
+int ca_write_text(const char *dir, const char *name, struct str text, struct err *err)
 {
     char path[CA_PATH_MAX];
 
-    return ca_path(path, dir, prefix, name, err) != 0 ? -1 : file_write(path, text, 0644, err);
+    if (ca_path(path, dir, name, err) || file_mkdirs(dir, 0700, err))
+        return -1;
+    return file_write(path, text, str_ends(str_from(name), STR(".key")) ? 0600 : 0644, err);
 }
 
-void ca_remove(const char *dir, const char *prefix, const char *name)
+int ca_remove(const char *dir, const char *name, struct err *err)
 {
     char path[CA_PATH_MAX];
-    struct err ignored;
 
-    if (ca_path(path, dir, prefix, name, &ignored) == 0)
-        (void)unlink(path);
+    if (ca_path(path, dir, name, err))
+        return -1;
+    return unlink(path) && errno != ENOENT ? err_errno(err, ERR_IO, "cannot remove %s", path) : 0;
 }
 
-void ca_remove_next(const char *dir)
+int ca_move(const char *dir, const char *name, const char *to_dir, const char *to_name,
+            struct err *err)
 {
-    for (size_t i = 0; i < COUNT(parts); i++)
-        ca_remove(dir, CA_NEXT, parts[i]);
-    ca_remove(dir, CA_NEXT, "cross.crt");
+    char from[CA_PATH_MAX], to[CA_PATH_MAX];
+
+    if (ca_path(from, dir, name, err) || ca_path(to, to_dir, to_name, err))
+        return -1;
+    if (file_exists(from) && rename(from, to))
+        return err_errno(err, ERR_IO, "cannot move %s to %s", from, to);
+    return 0;
 }
 
 /* ---- keys ---- */
 
-static int read_key_text(const char *dir, const char *prefix, const char *name, char *text,
-                         size_t *n, struct err *err)
+static int read_key_text(const char *dir, const char *name, char *text, size_t *n, struct err *err)
 {
     char path[CA_PATH_MAX];
 
-    return ca_path(path, dir, prefix, name, err) != 0
-               ? -1
-               : key_read(path, text, KEY_LOCK_PEM_MAX, n, err);
+    return ca_path(path, dir, name, err) ? -1 : key_read(path, text, KEY_LOCK_PEM_MAX, n, err);
 }
 
-struct key *ca_read_key(const char *dir, const char *prefix, const char *name,
-                        struct str passphrase, struct err *err)
+struct key *ca_read_root_key(const struct ca *ca, struct err *err)
 {
     char *text = mem_zalloc(KEY_LOCK_PEM_MAX);
     struct key *k = NULL;
     size_t n = 0;
 
-    if (read_key_text(dir, prefix, name, text, &n, err) == 0) {
-        k = key_unlock((struct str){text, n}, passphrase, err);
+    if (read_key_text(ca->dir, CA_ROOT_KEY, text, &n, err) == 0) {
+        k = key_unlock((struct str){text, n}, ca_passphrase(ca), err);
         if (!k)
-            (void)err_wrap(err, "%s%s", prefix, name);
+            (void)err_wrap(err, CA_ROOT_KEY);
     }
     key_wipe(text, KEY_LOCK_PEM_MAX);
     mem_free(text);
     return k;
 }
 
-int ca_write_key(const char *dir, const char *prefix, const char *name, const struct key *k,
-                 struct str passphrase, struct err *err)
+int ca_write_key(const char *dir, const char *name, const struct key *k, struct str passphrase,
+                 struct err *err)
 {
-    char path[CA_PATH_MAX];
     struct buf pem;
     int rc;
 
     buf_init(&pem, KEY_LOCK_PEM_MAX);
-    rc = key_lock(k, passphrase, &pem, err) != 0 || ca_path(path, dir, prefix, name, err) != 0
-             ? -1
-             : file_write(path, buf_str(&pem), 0600, err);
+    rc = key_lock(k, passphrase, &pem, err) ? -1 : ca_write_text(dir, name, buf_str(&pem), err);
     key_wipe(pem.p, pem.cap);
     buf_done(&pem);
     return rc;
 }
 
-/* Has the key the new passphrase already? */
-static bool is_protected_by(struct str pem, struct str passphrase)
-{
-    struct err ignored;
-    struct key *k = passphrase.n ? key_unlock(pem, passphrase, &ignored) : NULL;
-
-    key_free(k);
-    return k != NULL;
-}
-
-/* One key of the folder under another passphrase. What is encrypted stays as it is where nobody
- * says by what. */
-static int protect_one(const char *dir, const char *name, struct str from, struct str to,
-                       size_t *changed, struct err *err)
+static int protect_file(const char *dir, const char *name, struct str from, struct str to,
+                        size_t *changed, struct err *err)
 {
     char *text = mem_zalloc(KEY_LOCK_PEM_MAX);
-    struct key *k = NULL;
+    struct buf pem;
     size_t n = 0;
-    int rc = read_key_text(dir, "", name, text, &n, err);
-    bool is_locked = rc == 0 && key_is_locked((struct str){text, n});
+    int rc = 0;
 
-    if (rc == 0 && (is_locked ? from.n : to.n) > 0) {
-        k = key_unlock((struct str){text, n}, from, err);
-        if (k)
-            rc = ca_write_key(dir, "", name, k, to, err);
-        else
-            rc = is_locked && is_protected_by((struct str){text, n}, to) ? 0 : -1;
-        *changed += k && rc == 0;
-    }
-    if (rc)
-        (void)err_wrap(err, "%s/%s", dir, name);
-    key_free(k);
+    buf_init(&pem, KEY_LOCK_PEM_MAX);
+    if (read_key_text(dir, name, text, &n, err) ||
+        ca_protect_key((struct str){text, n}, from, to, &pem, err) ||
+        (pem.n && ca_write_text(dir, name, buf_str(&pem), err)))
+        rc = err_wrap(err, "%s/%s", dir, name);
+    else if (pem.n)
+        ++*changed;
+    key_wipe(pem.p, pem.cap);
+    buf_done(&pem);
     key_wipe(text, KEY_LOCK_PEM_MAX);
     mem_free(text);
     return rc;
 }
 
-int ca_protect(const char *dir, struct str from, struct str to, size_t *changed, struct err *err)
+int ca_protect_folder(const char *dir, struct str from, struct str to, size_t *changed,
+                      struct err *err)
 {
-    static const char *const keys[] = {".key", NULL};
-    char **names;
-    size_t count;
-    int rc = file_list(dir, keys, &names, &count, err);
+    char **names = NULL;
+    size_t count = 0;
+    int rc = file_exists(dir) ? file_list(dir, key_suffixes, &names, &count, err) : 0;
 
-    *changed = 0;
-    if (rc)
-        return -1;
     for (size_t i = 0; i < count && rc == 0; i++)
-        rc = protect_one(dir, names[i], from, to, changed, err);
+        rc = protect_file(dir, names[i], from, to, changed, err);
     file_list_free(names, count);
     return rc;
 }
 
-/* ---- an authority ---- */
+/* ---- following the record ---- */
 
-struct authority *ca_read_authority(const char *dir, const char *prefix, struct str passphrase,
-                                    bool may_be_locked, struct err *err)
+void ca_next_key_name(char out[CA_NEXT_KEY_NAME_MAX], uint64_t change,
+                      const uint8_t pin[HASH_BYTES])
 {
-    char *key = mem_zalloc(KEY_LOCK_PEM_MAX);
-    struct authority *a = NULL;
-    struct buf roots, chain;
-    size_t n = 0;
+    struct buf hex;
 
-    buf_init(&roots, CA_PEM_MAX);
-    buf_init(&chain, CA_PEM_MAX);
-    if (ca_read_text(dir, prefix, "root.crt", &roots, err) == 0 &&
-        ca_read_text(dir, prefix, "issuer.crt", &chain, err) == 0 &&
-        read_key_text(dir, prefix, "issuer.key", key, &n, err) == 0) {
-        const struct authority_texts t = {.certificate = {"issuer.crt", buf_str(&chain)},
-                                          .chain = {"issuer.crt", STR_NONE},
-                                          .roots = {"root.crt", buf_str(&roots)},
-                                          .key = {"issuer.key", {key, n}},
-                                          .passphrase = passphrase};
-
-        a = authority_new(&t, may_be_locked, err);
-    }
-    key_wipe(key, KEY_LOCK_PEM_MAX);
-    mem_free(key);
-    buf_done(&roots);
-    buf_done(&chain);
-    return a;
+    buf_init(&hex, 2 * NAME_PIN_BYTES + 1);
+    hex_encode(&hex, pin, NAME_PIN_BYTES);
+    (void)snprintf(out, CA_NEXT_KEY_NAME_MAX, NEXT_KEY "%llu-%.*s.key", (unsigned long long)change,
+                   STR_ARG(buf_str(&hex)));
+    buf_done(&hex);
 }
 
-/* ---- the state ---- */
-
-static const char *const stages[] = {
-    [CA_STEADY] = "steady", [CA_TRUST] = "trust", [CA_ISSUE] = "issue", [CA_RETURN] = "return"};
-
-const char *ca_stage_name(enum ca_stage stage)
+bool ca_first_pin(struct str pem, uint8_t pin[HASH_BYTES])
 {
-    return stages[stage];
+    struct err ignored;
+    struct cert_chain *chain = cert_parse(pem, &ignored);
+    struct cert_info info;
+    bool has = chain && cert_describe(chain, 0, &info, &ignored) == 0;
+
+    if (has)
+        memcpy(pin, info.pin, HASH_BYTES);
+    cert_free(chain);
+    return has;
 }
 
-static int decode_state(struct str text, struct ca_state *out, struct err *err)
+static bool is_retired(const struct ca *ca, const uint8_t pin[HASH_BYTES])
 {
-    struct node *root;
-    struct arena a;
-    int rc = -1;
+    const size_t digits = 2 * (size_t)HASH_BYTES;
+    uint8_t one[HASH_BYTES];
 
-    arena_init(&a);
-    *out = (struct ca_state){.stage = CA_STEADY};
-    if (json_read(text, &a, &root, err) == 0) {
-        struct str stage = node_text(root, "stage");
-
-        for (size_t i = 0; i < COUNT(stages); i++) {
-            if (str_eq(stage, str_from(stages[i]))) {
-                out->stage = (enum ca_stage)i;
-                rc = 0;
-            }
-        }
-        out->installing = node_is_true(root, "installing");
-        out->by_hand = node_is_true(root, "byHand");
-        out->new_root = node_is_true(root, "newRoot");
-        out->next_root_key = node_is_true(root, "nextRootKey");
-        out->next_cross = node_is_true(root, "nextCross");
-        if (!str_int(node_text(root, "since"), 0, INT64_MAX, &out->since_ms) ||
-            !str_uint(node_text(root, "change"), 0, UINT64_MAX, &out->change))
-            rc = -1;
-        if (rc)
-            (void)err_set(err, ERR_INVALID, "it is not what weft writes; restore it from a backup");
+    for (size_t at = 0; at + digits <= ca->state.retired.n; at += digits) {
+        if (hex_decode((struct str){ca->state.retired.p + at, digits}, one, sizeof(one)) &&
+            hash_eq(one, pin))
+            return !hash_eq(pin, ca->current->root.pin);
     }
-    arena_done(&a);
+    return false;
+}
+
+/* The copy of root.crt says whose key root.key is. So a replaced root's key goes before it. */
+static int write_copy(const struct ca *ca, enum ca_text which, struct err *err)
+{
+    const char *name = ca_text_names[which];
+    uint8_t pin[HASH_BYTES];
+    struct err absent;
+    struct buf old;
+    int rc = 0;
+
+    buf_init(&old, CA_PEM_MAX);
+    if (ca_read_text(ca->dir, name, &old, &absent))
+        buf_clear(&old);
+    if (!str_eq(buf_str(&old), ca->state.texts[which])) {
+        if (which == CA_ROOTS && ca_first_pin(buf_str(&old), pin) && is_retired(ca, pin))
+            rc = ca_remove(ca->dir, CA_ROOT_KEY, err);
+        if (rc == 0)
+            rc = ca_write_text(ca->dir, name, ca->state.texts[which], err);
+    }
+    buf_done(&old);
     return rc;
 }
 
-/* Absent: an authority that was never rotated. */
-int ca_read_state(const char *dir, struct ca_state *out, struct err *err)
+static bool is_key_of(const struct authority *a, const char *name, uint64_t change)
 {
-    struct buf text;
-    int rc;
+    char wanted[CA_NEXT_KEY_NAME_MAX];
 
-    *out = (struct ca_state){.stage = CA_STEADY};
-    if (!ca_has_file(dir, "", STATE))
+    if (!a)
+        return false;
+    ca_next_key_name(wanted, change, a->root.pin);
+    return strcmp(name, wanted) == 0;
+}
+
+/* A key whose change is still to come stays: its record may be on the way to the store. */
+static int settle_next_key(const struct ca *ca, const char *name, struct err *err)
+{
+    struct str rest = str_from(name), number;
+    uint64_t change;
+
+    if (!str_starts(rest, STR(NEXT_KEY)))
         return 0;
-    buf_init(&text, STATE_MAX);
-    rc =
-        ca_read_text(dir, "", STATE, &text, err) != 0 ? -1 : decode_state(buf_str(&text), out, err);
-    buf_done(&text);
-    return rc ? err_wrap(err, "%s/" STATE, dir) : 0;
+    rest = str_sub(rest, strlen(NEXT_KEY), rest.n);
+    if (!str_cut(&rest, '-', &number) || !str_uint(number, 0, UINT64_MAX, &change))
+        return 0;
+    if (is_key_of(ca->current, name, change))
+        return ca_move(ca->dir, name, ca->dir, CA_ROOT_KEY, err);
+    if (is_key_of(ca->next, name, change) || change > ca->state.change)
+        return 0;
+    return ca_remove(ca->dir, name, err);
 }
 
-int ca_write_state(const char *dir, const struct ca_state *s, struct err *err)
+int ca_write_folder(const struct ca *ca, struct err *err)
 {
-    struct buf text;
-    struct json_writer w;
-    int rc;
+    char **names = NULL;
+    size_t count = 0;
+    int rc = 0;
 
-    buf_init(&text, STATE_MAX);
-    w = json_writer(&text);
-    json_object(&w, NULL);
-    json_cstr(&w, "stage", stages[s->stage]);
-    json_bool(&w, "installing", s->installing);
-    json_bool(&w, "byHand", s->by_hand);
-    json_bool(&w, "newRoot", s->new_root);
-    json_bool(&w, "nextRootKey", s->next_root_key);
-    json_bool(&w, "nextCross", s->next_cross);
-    json_int(&w, "since", s->since_ms);
-    json_uint(&w, "change", s->change);
-    json_end(&w);
-    buf_addc(&text, '\n');
-    rc = ca_write_text(dir, "", STATE, buf_str(&text), err);
-    buf_done(&text);
+    if (write_copy(ca, CA_ROOTS, err) || write_copy(ca, CA_ISSUER, err) ||
+        file_list(ca->dir, key_suffixes, &names, &count, err))
+        return -1;
+    for (size_t i = 0; i < count && rc == 0; i++)
+        rc = settle_next_key(ca, names[i], err);
+    file_list_free(names, count);
     return rc;
-}
-
-static int move_next(const char *dir, const char *name, struct err *err)
-{
-    char from[CA_PATH_MAX], to[CA_PATH_MAX];
-
-    if (ca_path(from, dir, CA_NEXT, name, err) != 0 || ca_path(to, dir, "", name, err) != 0)
-        return -1;
-    if (file_exists(from) && rename(from, to) != 0)
-        return err_errno(err, ERR_IO, "cannot move %s to %s", from, to);
-    return 0;
-}
-
-int ca_install(const char *dir, struct ca_state *s, struct err *err)
-{
-    if (s->new_root && !s->next_root_key)
-        ca_remove(dir, "", "root.key"); /* of the former root */
-    if (s->new_root && !s->next_cross) {
-        ca_remove(dir, "", "cross.crt");
-        ca_remove(dir, "", "former-root.crt");
-    }
-    if (move_next(dir, "cross.crt", err) != 0)
-        return -1;
-    for (size_t i = 0; i < COUNT(parts); i++) {
-        if (move_next(dir, parts[i], err) != 0)
-            return -1;
-    }
-    *s = (struct ca_state){.stage = CA_STEADY, .since_ms = s->since_ms, .change = s->change + 1};
-    return ca_write_state(dir, s, err);
 }

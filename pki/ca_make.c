@@ -1,5 +1,5 @@
-/* New roots and issuers, generated here or supplied by an operator. Nothing is written to the
- * folder until all of it is checked. */
+/* New roots and issuers, generated here or supplied by an operator. Nothing is written until all
+ * of it is checked. */
 #include <stdio.h>
 #include <string.h>
 
@@ -20,8 +20,7 @@
  * signature of a cross-certificate. */
 #define CHAIN_BYTES_MAX (12u << 10)
 /* During a rotation, hosts trust the present, the next and the former roots. */
-#define ROOTS_MAX   ((CERT_ROOTS_MAX - 1) / 2)
-#define REQUEST_KEY "request.key"
+#define ROOTS_MAX ((CERT_ROOTS_MAX - 1) / 2)
 #define NO_ROOT_KEY                                                                                \
     "the root's key is needed to sign a new issuer: put root.key into %s for that time, or let "   \
     "whoever keeps it sign a request: weft "                                                       \
@@ -104,9 +103,9 @@ static int make_issuer(struct ca_material *m, int64_t now_ms, struct err *err)
 /* Keeps the current root, whose key may be stored offline. */
 static int keep_root(const struct ca *now, struct ca_material *m, struct err *err)
 {
-    if (!ca_has_file(now->dir, "", "root.key"))
+    if (!ca_has_file(now->dir, CA_ROOT_KEY))
         return err_set(err, ERR_MISSING, NO_ROOT_KEY, now->dir);
-    m->root_key = ca_read_key(now->dir, "", "root.key", ca_passphrase(now), err);
+    m->root_key = ca_read_root_key(now, err);
     if (!m->root_key)
         return -1;
     buf_adds(&m->roots, now->current->roots_pem);
@@ -169,25 +168,21 @@ static int import_supplied(const struct ca_source *s, const struct ca *now, int6
 {
     struct authority_texts t = *s->given;
     struct cert_chain *own = cert_parse(t.certificate.text, err);
-    struct buf key;
     int rc = -1;
 
-    buf_init(&key, KEY_LOCK_PEM_MAX);
     if (!own) {
         (void)err_wrap(err, "%s", t.certificate.name);
         goto out;
     }
     if (t.key.text.n == 0) {
-        if (!now || !ca_has_file(now->dir, "", REQUEST_KEY)) {
+        if (!now || now->state.texts[CA_REQUEST_KEY].n == 0) {
             (void)err_set(
                 err, ERR_MISSING,
                 "%s is missing, and no request is open here whose key it could be (weft ca csr)",
                 t.key.name);
             goto out;
         }
-        if (ca_read_text(now->dir, "", REQUEST_KEY, &key, err) != 0)
-            goto out;
-        t.key = (struct authority_text){"the key of the request", buf_str(&key)};
+        t.key = (struct authority_text){"the key of the request", now->state.texts[CA_REQUEST_KEY]};
         t.passphrase = ca_passphrase(now);
     }
     if (t.roots.text.n == 0 && !authority_is_root(own))
@@ -197,8 +192,6 @@ static int import_supplied(const struct ca_source *s, const struct ca *now, int6
                                     : import_issuer(&t, m, err);
 out:
     cert_free(own);
-    key_wipe(key.p, key.cap);
-    buf_done(&key);
     return rc;
 }
 
@@ -210,6 +203,8 @@ void ca_material_done(struct ca_material *m)
     key_free(m->issuer_key);
     buf_done(&m->roots);
     buf_done(&m->chain);
+    key_wipe(m->issuer_pem.p, m->issuer_pem.cap);
+    buf_done(&m->issuer_pem);
 }
 
 static int check_trust_domain(const struct authority *a, struct str trust_domain, int64_t now_ms,
@@ -297,6 +292,7 @@ int ca_make(const struct ca_source *s, const struct ca *now, int64_t now_ms,
     *out = (struct ca_material){0};
     buf_init(&out->roots, CA_PEM_MAX);
     buf_init(&out->chain, CA_PEM_MAX);
+    buf_init(&out->issuer_pem, KEY_LOCK_PEM_MAX);
     if (s->given) {
         rc = import_supplied(s, now, now_ms, out, err);
     } else {
@@ -314,20 +310,19 @@ int ca_make(const struct ca_source *s, const struct ca *now, int64_t now_ms,
                      "the roots have more than %u bytes: keep those that hosts need", CA_PEM_MAX);
     if (rc == 0)
         rc = check_material(out, now, s->trust_domain, now_ms, err);
+    if (rc == 0)
+        rc = key_lock(out->issuer_key, now ? ca_passphrase(now) : s->passphrase, &out->issuer_pem,
+                      err);
     if (rc)
         ca_material_done(out);
     return rc;
 }
 
-int ca_write_material(const char *dir, const char *prefix, const struct ca_material *m,
-                      struct str passphrase, struct err *err)
+void ca_put_material(struct ca_state *s, enum ca_text first, const struct ca_material *m)
 {
-    if (m->root_key && ca_write_key(dir, prefix, "root.key", m->root_key, passphrase, err) != 0)
-        return -1;
-    if (ca_write_key(dir, prefix, "issuer.key", m->issuer_key, passphrase, err) != 0 ||
-        ca_write_text(dir, prefix, "issuer.crt", buf_str(&m->chain), err) != 0)
-        return -1;
-    return ca_write_text(dir, prefix, "root.crt", buf_str(&m->roots), err);
+    s->texts[first + CA_ROOTS] = buf_str(&m->roots);
+    s->texts[first + CA_ISSUER] = buf_str(&m->chain);
+    s->texts[first + CA_ISSUER_KEY] = buf_str(&m->issuer_pem);
 }
 
 int ca_make_cross(const struct ca *ca, const struct cert_chain *root, int64_t now_ms,
@@ -335,7 +330,7 @@ int ca_make_cross(const struct ca *ca, const struct cert_chain *root, int64_t no
 {
     const struct authority *own = ca->current;
     struct cert_chain *issuer = cert_find_pin(own->roots, own->root.pin, err);
-    struct key *k = issuer ? ca_read_key(ca->dir, "", "root.key", ca_passphrase(ca), err) : NULL;
+    struct key *k = issuer ? ca_read_root_key(ca, err) : NULL;
     struct cert_info info;
     int rc = -1;
 
@@ -391,20 +386,24 @@ static int write_request(const struct key *k, struct str trust_domain, struct bu
     return 0;
 }
 
-int ca_request(const struct ca *ca, struct str trust_domain, struct buf *pem, struct err *err)
+int ca_request(const struct ca *ca, struct str trust_domain, struct buf *pem, struct buf *record,
+               struct err *err)
 {
-    struct key *k;
-    int rc;
+    struct ca_state s = ca->state;
+    struct str *stored = &s.texts[CA_REQUEST_KEY];
+    struct key *k = stored->n ? key_unlock(*stored, ca_passphrase(ca), err) : key_new();
+    struct buf locked;
+    int rc = k ? 0 : -1;
 
-    if (ca_has_file(ca->dir, "", REQUEST_KEY)) {
-        k = ca_read_key(ca->dir, "", REQUEST_KEY, ca_passphrase(ca), err);
-        rc = k ? 0 : -1;
-    } else {
-        k = key_new();
-        rc = ca_write_key(ca->dir, "", REQUEST_KEY, k, ca_passphrase(ca), err);
+    buf_init(&locked, KEY_LOCK_PEM_MAX);
+    if (rc == 0 && stored->n == 0) {
+        rc = key_lock(k, ca_passphrase(ca), &locked, err);
+        *stored = buf_str(&locked);
     }
     if (rc == 0)
-        rc = write_request(k, trust_domain, pem, err);
+        rc = write_request(k, trust_domain, pem, err) ? -1 : ca_encode(&s, record, err);
+    key_wipe(locked.p, locked.cap);
+    buf_done(&locked);
     key_free(k);
     return rc;
 }

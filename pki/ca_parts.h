@@ -1,76 +1,98 @@
 /* What the files pki/ca*.c share. */
 #pragma once
 
+#include "mesh/base/arena.h"
 #include "pki/ca.h"
 
 #define CA_PEM_MAX  (256u << 10)
 #define CA_PATH_MAX 4096
-#define CA_NEXT     "next-" /* files of a rotation */
+#define CA_ROOT_KEY "root.key"
 
-/* state.json */
+/* The PEM texts of a record. Those of one authority follow each other in the same order. */
+enum ca_text {
+    CA_ROOTS,
+    CA_ISSUER, /* with the intermediates above it */
+    CA_ISSUER_KEY,
+    CA_NEXT_ROOTS, /* what a rotation brings */
+    CA_NEXT_ISSUER,
+    CA_NEXT_ISSUER_KEY,
+    CA_NEXT_CROSS,
+    CA_FORMER_ROOT, /* hosts that were away are let in with its certificates */
+    CA_CROSS,       /* the present root certified by that one, so that they know the server */
+    CA_REQUEST_KEY, /* of `weft ca csr`, until its certificate comes */
+    CA_TEXTS,
+};
+
+/* A record, decoded. It owns nothing. */
 struct ca_state {
     enum ca_stage stage;
-    /* the new files are being put in place: opening the folder resumes this */
-    bool installing;
-    bool by_hand, new_root, next_root_key, next_cross;
+    bool by_hand, new_root;
     int64_t since_ms;
     uint64_t change;
+    struct str texts[CA_TEXTS]; /* empty: there is none */
+    struct str retired;         /* pins of replaced roots in hex, one after the other */
 };
 
 struct ca {
     char *dir;
     char passphrase[CA_PASSPHRASE_MAX];
     size_t passphrase_bytes;
+    struct arena arena; /* of the record and the state */
+    struct str record;
     struct ca_state state;
     struct authority *current, *next;
-    char *former_pem, *cross_pem; /* NULL: none */
-    char *anchor_pem;             /* the present root */
+    char *former_pem; /* NULL: none */
+    char *anchor_pem; /* the present root */
     char *roots_pem, *accepted_pem;
 };
 
-/* ca.c: reloads the folder. On failure nothing changes. */
-int ca_reopen(struct ca *ca, struct err *err) MUST_USE;
-/* Signs the leaf on trial and verifies it, which name constraints can make fail. */
+/* ca.c: signs the leaf on trial and verifies it, which name constraints can make fail. */
 int ca_try_leaf(const struct authority *a, const struct ca_leaf *leaf, int64_t now_ms,
                 struct err *err) MUST_USE;
+struct str ca_passphrase(const struct ca *ca);
+
+/* ca_record.c */
+extern const char *const ca_text_names[CA_TEXTS]; /* members of the record */
+int ca_decode(struct str record, struct arena *a, struct ca_state *out, struct err *err) MUST_USE;
+int ca_encode(const struct ca_state *s, struct buf *record, struct err *err) MUST_USE;
+void ca_state_wipe(const struct ca_state *s); /* the keys; only of a state whose texts one owns */
+/* Appends the key under another passphrase; nothing if it is to stay as it is. */
+int ca_protect_key(struct str pem, struct str from, struct str to, struct buf *out,
+                   struct err *err) MUST_USE;
 
 /* ca_folder.c */
-int ca_path(char out[CA_PATH_MAX], const char *dir, const char *prefix, const char *name,
+int ca_path(char out[CA_PATH_MAX], const char *dir, const char *name, struct err *err) MUST_USE;
+bool ca_has_file(const char *dir, const char *name);
+int ca_read_text(const char *dir, const char *name, struct buf *out, struct err *err) MUST_USE;
+int ca_write_text(const char *dir, const char *name, struct str text, struct err *err) MUST_USE;
+/* A missing file is not an error. */
+int ca_remove(const char *dir, const char *name, struct err *err) MUST_USE;
+int ca_move(const char *dir, const char *name, const char *to_dir, const char *to_name,
             struct err *err) MUST_USE;
-bool ca_has_file(const char *dir, const char *prefix, const char *name);
-int ca_read_text(const char *dir, const char *prefix, const char *name, struct buf *out,
+struct key *ca_read_root_key(const struct ca *ca, struct err *err) MUST_USE;
+int ca_write_key(const char *dir, const char *name, const struct key *k, struct str passphrase,
                  struct err *err) MUST_USE;
-int ca_write_text(const char *dir, const char *prefix, const char *name, struct str text,
-                  struct err *err) MUST_USE;
-struct key *ca_read_key(const char *dir, const char *prefix, const char *name,
-                        struct str passphrase, struct err *err) MUST_USE;
-int ca_write_key(const char *dir, const char *prefix, const char *name, const struct key *k,
-                 struct str passphrase, struct err *err) MUST_USE;
-void ca_remove(const char *dir, const char *prefix,
-               const char *name); /* a missing file is not an error */
-void ca_remove_next(const char *dir);
-struct authority *ca_read_authority(const char *dir, const char *prefix, struct str passphrase,
-                                    bool may_be_locked, struct err *err) MUST_USE;
-int ca_read_state(const char *dir, struct ca_state *out, struct err *err) MUST_USE;
-int ca_write_state(const char *dir, const struct ca_state *s, struct err *err) MUST_USE;
-/* next-* take the place of the present files */
-int ca_install(const char *dir, struct ca_state *s, struct err *err) MUST_USE;
+/* The file for the key of a new root, whose rotation begins with this change of the record. */
+#define CA_NEXT_KEY_NAME_MAX 64
+void ca_next_key_name(char out[CA_NEXT_KEY_NAME_MAX], uint64_t change,
+                      const uint8_t pin[HASH_BYTES]);
+/* The pin of the first certificate; false if there is none. */
+bool ca_first_pin(struct str pem, uint8_t pin[HASH_BYTES]);
 
-/* ca_make.c: root and issuer, not yet in the folder. */
+/* ca_make.c: root and issuer, not yet in a record. */
 struct ca_material {
     struct buf roots, chain; /* PEM; chain: the issuer first */
     struct key *root_key;    /* NULL: the key is stored offline */
     struct key *issuer_key;
+    struct buf issuer_pem;   /* that key under the passphrase */
     uint8_t pin[HASH_BYTES]; /* of the root that the chain leads to: there may be others */
 };
 /* `now` is the current authority in a rotation, and NULL otherwise. */
 int ca_make(const struct ca_source *s, const struct ca *now, int64_t now_ms,
             struct ca_material *out, struct err *err) MUST_USE;
 void ca_material_done(struct ca_material *m);
-int ca_write_material(const char *dir, const char *prefix, const struct ca_material *m,
-                      struct str passphrase, struct err *err) MUST_USE;
+/* `first` is CA_ROOTS or CA_NEXT_ROOTS. The state points into the material. */
+void ca_put_material(struct ca_state *s, enum ca_text first, const struct ca_material *m);
 /* `root` certified by the authority's present root. */
 int ca_make_cross(const struct ca *ca, const struct cert_chain *root, int64_t now_ms,
                   struct buf *pem, struct err *err) MUST_USE;
-
-struct str ca_passphrase(const struct ca *ca);

@@ -1,72 +1,74 @@
 /* Rotates the issuer and the root without a failed request.
  *
- *              begin                    every host has it            nothing of the old one is
- * valid STEADY ---------> TRUST ----------------------------> ISSUE
- * --------------------------------> STEADY, with the new ones |    (new root)   | back: forgotten,
- * nothing          | ^ |                 v was signed                   back v | forth | STEADY
- * RETURN --------------------------------> STEADY, with the old ones
- *       +------------------------------------------------> ISSUE      nothing of the new one is
- * valid (the same root: every host trusts it already)
+ *   stage    ca_advance, when                      ca_retreat
+ *   STEADY   (ca_begin: TRUST with a new root, else ISSUE)
+ *   TRUST    ISSUE: every host has the new root    STEADY: nothing was signed
+ *   ISSUE    STEADY with the new issuer: no        RETURN
+ *            certificate of the old one is in use
+ *   RETURN   STEADY with the old issuer: no        ISSUE
+ *            certificate of the new one is in use
  *
  * cmd/server/certs/rotation.c decides when the next stage begins. */
-#include <string.h>
-
+#include "mesh/base/text.h"
 #include "pki/ca_parts.h"
 
-/* Certificates signed before the returned second may belong to the previous stage. */
-static int64_t next_second(int64_t now_ms)
-{
-    return (now_ms / 1000 + 1) * 1000;
-}
-
-static int enter_stage(struct ca *ca, enum ca_stage stage, int64_t now_ms, struct err *err)
+/* Certificates signed before since_ms may belong to the previous stage. */
+static struct ca_state entered(const struct ca *ca, enum ca_stage stage, int64_t now_ms)
 {
     struct ca_state s = ca->state;
 
     s.stage = stage;
-    s.since_ms = next_second(now_ms);
+    s.since_ms = (now_ms / 1000 + 1) * 1000;
     s.change++;
-    return ca_write_state(ca->dir, &s, err) != 0 ? -1 : ca_reopen(ca, err);
+    if (stage != CA_STEADY)
+        return s;
+    s.by_hand = s.new_root = false;
+    for (size_t i = CA_NEXT_ROOTS; i <= CA_NEXT_CROSS; i++)
+        s.texts[i] = STR_NONE;
+    return s;
 }
 
-static int discard_next(struct ca *ca, int64_t now_ms, struct err *err)
+static int enter_stage(const struct ca *ca, enum ca_stage stage, int64_t now_ms, struct buf *record,
+                       struct err *err)
 {
-    struct ca_state s = {
-        .stage = CA_STEADY, .since_ms = next_second(now_ms), .change = ca->state.change + 1};
+    const struct ca_state s = entered(ca, stage, now_ms);
 
-    if (ca_write_state(ca->dir, &s, err) != 0)
-        return -1;
-    ca_remove_next(ca->dir);
-    return ca_reopen(ca, err);
+    return ca_encode(&s, record, err);
 }
 
-/* Replaces the old files with the new ones. If interrupted, the next open resumes.
- */
-static int install(struct ca *ca, int64_t now_ms, struct err *err)
+/* The new texts take the place of the old ones. */
+static int install(const struct ca *ca, int64_t now_ms, struct buf *record, struct err *err)
 {
-    struct ca_state s = ca->state;
+    const struct str *old = ca->state.texts;
+    struct ca_state s = entered(ca, CA_STEADY, now_ms);
+    struct buf retired;
+    int rc;
 
-    s.installing = true;
-    s.since_ms = next_second(now_ms);
-    if ((s.next_cross &&
-         ca_write_text(ca->dir, "", "former-root.crt", str_from(ca->anchor_pem), err) != 0) ||
-        ca_write_state(ca->dir, &s, err) != 0)
-        return -1;
-    ca_remove(ca->dir, "", "request.key"); /* the signing request is answered or superseded */
-    return ca_reopen(ca, err);
+    for (size_t i = 0; i <= CA_ISSUER_KEY; i++)
+        s.texts[i] = old[CA_NEXT_ROOTS + i];
+    s.texts[CA_REQUEST_KEY] = STR_NONE; /* the signing request is answered or superseded */
+    if (ca->state.new_root) {
+        s.texts[CA_CROSS] = old[CA_NEXT_CROSS];
+        s.texts[CA_FORMER_ROOT] = old[CA_NEXT_CROSS].n ? str_from(ca->anchor_pem) : STR_NONE;
+    }
+    buf_init(&retired, CA_RECORD_MAX);
+    buf_add(&retired, s.retired);
+    if (!hash_eq(ca->current->root.pin, ca->next->root.pin))
+        hex_encode(&retired, ca->current->root.pin, HASH_BYTES);
+    s.retired = buf_str(&retired);
+    rc = ca_encode(&s, record, err);
+    buf_done(&retired);
+    return rc;
 }
 
 /* Cross-signs the new root with the old one, for hosts that are offline during the rotation. */
-static int write_cross(const struct ca *ca, const struct ca_source *s, const struct ca_material *m,
-                       struct ca_state *state, int64_t now_ms, struct err *err)
+static int make_cross(const struct ca *ca, const struct ca_material *m, int64_t now_ms,
+                      struct buf *pem, struct err *err)
 {
     struct cert_chain *all, *root;
-    struct buf pem;
     int rc;
 
-    if (s->without_cross)
-        return 0;
-    if (!ca_has_file(ca->dir, "", "root.key"))
+    if (!ca_has_file(ca->dir, CA_ROOT_KEY))
         return err_set(err, ERR_MISSING,
                        "root.key of the present root is not in %s. It certifies the new root for "
                        "hosts that are away during the rotation: "
@@ -75,66 +77,67 @@ static int write_cross(const struct ca *ca, const struct ca_source *s, const str
                        ca->dir);
     all = cert_parse(buf_str(&m->roots), err);
     root = all ? cert_find_pin(all, m->pin, err) : NULL;
+    rc = root ? ca_make_cross(ca, root, now_ms, pem, err) : -1;
     cert_free(all);
-    if (!root)
-        return -1;
-    buf_init(&pem, CA_PEM_MAX);
-    rc = ca_make_cross(ca, root, now_ms, &pem, err) != 0
-             ? -1
-             : ca_write_text(ca->dir, CA_NEXT, "cross.crt", buf_str(&pem), err);
-    state->next_cross = rc == 0;
-    buf_done(&pem);
     cert_free(root);
     return rc;
 }
 
-int ca_begin(struct ca *ca, const struct ca_source *s, int64_t now_ms, struct err *err)
+int ca_begin(const struct ca *ca, const struct ca_source *s, int64_t now_ms, struct buf *record,
+             struct err *err)
 {
-    struct ca_state state = {
-        .by_hand = s->by_hand, .since_ms = next_second(now_ms), .change = ca->state.change + 1};
+    struct ca_state state = entered(ca, CA_ISSUE, now_ms);
+    char name[CA_NEXT_KEY_NAME_MAX];
     struct ca_material m;
-    int rc = -1;
+    struct buf cross;
+    int rc = 0;
 
     if (ca->state.stage != CA_STEADY)
         return err_set(err, ERR_CONFLICT, "a rotation is under way already: weft ca status");
     if (ca_make(s, ca, now_ms, &m, err) != 0)
         return -1;
-    ca_remove_next(ca->dir); /* left over from an interrupted rotation */
+    buf_init(&cross, CA_PEM_MAX);
+    state.by_hand = s->by_hand;
     state.new_root = !str_eq(buf_str(&m.roots), str_from(ca->current->roots_pem));
-    state.next_root_key = m.root_key != NULL;
     state.stage = state.new_root ? CA_TRUST : CA_ISSUE;
-    if ((!state.new_root || write_cross(ca, s, &m, &state, now_ms, err) == 0) &&
-        ca_write_material(ca->dir, CA_NEXT, &m, ca_passphrase(ca), err) == 0 &&
-        ca_write_state(ca->dir, &state, err) == 0)
-        rc = ca_reopen(ca, err);
+    if (state.new_root && !s->without_cross)
+        rc = make_cross(ca, &m, now_ms, &cross, err);
+    ca_put_material(&state, CA_NEXT_ROOTS, &m);
+    state.texts[CA_NEXT_CROSS] = buf_str(&cross);
+    if (rc == 0)
+        rc = ca_encode(&state, record, err);
+    ca_next_key_name(name, state.change, m.pin);
+    if (rc == 0 && m.root_key && (s->given || s->new_root))
+        rc = ca_write_key(ca->dir, name, m.root_key, ca_passphrase(ca), err);
+    buf_done(&cross);
     ca_material_done(&m);
     return rc;
 }
 
-int ca_advance(struct ca *ca, int64_t now_ms, struct err *err)
+int ca_advance(const struct ca *ca, int64_t now_ms, struct buf *record, struct err *err)
 {
     switch (ca->state.stage) {
     case CA_TRUST:
-        return enter_stage(ca, CA_ISSUE, now_ms, err);
+        return enter_stage(ca, CA_ISSUE, now_ms, record, err);
     case CA_ISSUE:
-        return install(ca, now_ms, err);
+        return install(ca, now_ms, record, err);
     case CA_RETURN:
-        return discard_next(ca, now_ms, err);
+        return enter_stage(ca, CA_STEADY, now_ms, record, err);
     case CA_STEADY:
         break;
     }
     return err_set(err, ERR_CONFLICT, "no rotation is under way");
 }
 
-int ca_retreat(struct ca *ca, int64_t now_ms, struct err *err)
+int ca_retreat(const struct ca *ca, int64_t now_ms, struct buf *record, struct err *err)
 {
     switch (ca->state.stage) {
     case CA_TRUST:
-        return discard_next(ca, now_ms, err);
+        return enter_stage(ca, CA_STEADY, now_ms, record, err);
     case CA_ISSUE:
-        return enter_stage(ca, CA_RETURN, now_ms, err);
+        return enter_stage(ca, CA_RETURN, now_ms, record, err);
     case CA_RETURN:
-        return enter_stage(ca, CA_ISSUE, now_ms, err);
+        return enter_stage(ca, CA_ISSUE, now_ms, record, err);
     case CA_STEADY:
         break;
     }

@@ -49,11 +49,19 @@ static void print_stage(const struct node *root)
 
 static void print_waiting(const struct node *root)
 {
-    const struct node *list = node_get(root, STR("waiting"));
+    const struct node *list = node_get(root, STR("waiting")),
+                      *servers = node_get(root, STR("waitingServers"));
 
     if (str_eq(node_text(root, "stage"), STR("steady")))
         return;
+    for (const struct node *n = servers ? servers->first : NULL; n; n = n->next) {
+        printf("waiting for the server ");
+        screen_print(n->text);
+        putchar('\n');
+    }
     if (!list || !list->first) {
+        if (servers && servers->first)
+            return;
         printf("waiting for nobody%s\n", node_is_true(root, "byHand") ? "; go on with: weft ca next"
                                                                       : "; it goes on by itself");
         return;
@@ -80,9 +88,15 @@ static void print_status(const struct node *root)
     print_certificate("next issuer", node_get(root, STR("nextIssuer")));
     if (node_is_true(root, "newRoot"))
         print_certificate("next root", node_get(root, STR("nextRoot")));
-    printf("keys        %s; the root's key is %s\n",
-           node_is_true(root, "encrypted") ? "encrypted" : "not encrypted",
-           node_is_true(root, "rootKey") ? "here" : "elsewhere");
+    printf("keys        %s; the root's key is ",
+           node_is_true(root, "encrypted") ? "encrypted" : "not encrypted");
+    if (node_is_true(root, "rootKey")) {
+        printf("here");
+    } else {
+        printf("%s", node_text(root, "rootKeyServer").n ? "on the server " : "elsewhere");
+        screen_print(node_text(root, "rootKeyServer"));
+    }
+    putchar('\n');
     print_stage(root);
     print_waiting(root);
     for (const struct node *n = problems ? problems->first : NULL; n; n = n->next) {

@@ -15,6 +15,7 @@
 #include "cmd/server/auth/lapses.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/certs/acme.h"
+#include "cmd/server/certs/authority_row.h"
 #include "cmd/server/certs/own_certificate.h"
 #include "cmd/server/certs/rotation.h"
 #include "cmd/server/change/change_log.h"
@@ -26,6 +27,7 @@
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/peers/peers.h"
+#include "cmd/server/peers/settings_follower.h"
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
@@ -34,6 +36,8 @@
 #include "cmd/server/session/plain_callers.h"
 #include "cmd/server/session/requests.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/state/audit_trim.h"
+#include "cmd/server/state/mesh_settings.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
@@ -65,6 +69,8 @@ struct server {
     struct server_state state;
     struct api api;
     struct retention *retention;
+    struct audit_trim *audit_trim;
+    struct settings_follower *settings_follower;
     struct session_handler membership;
     struct task task;
     struct timer renew_timer, report_timer;
@@ -161,12 +167,15 @@ static int open_ca(struct server_state *s, const char *dir, struct err *err)
 
     buf_init(&passphrase, CA_PASSPHRASE_MAX);
     if (passphrase_find(NULL, &s->settings, &passphrase, err) == 0)
-        s->ca = ca_open_with(dir, buf_str(&passphrase), err);
+        s->ca = authority_row_open(s->store, dir, buf_str(&passphrase), err);
     s->has_ca_passphrase = passphrase.n > 0;
-    if (s->ca && s->has_ca_passphrase && ca_protect(dir, STR_NONE, buf_str(&passphrase), &changed, &unchanged))
+    if (s->ca && s->has_ca_passphrase && authority_row_protect(s->store, dir, STR_NONE, buf_str(&passphrase), &changed, &unchanged))
         log_warn("a key of the certificate authority is stored without its passphrase: %s", unchanged.text);
-    if (changed)
-        log_info("keys of the certificate authority are encrypted now files=%zu", changed);
+    if (changed) {
+        log_info("keys of the certificate authority are encrypted now keys=%zu", changed);
+        ca_close(s->ca);
+        s->ca = authority_row_open(s->store, dir, buf_str(&passphrase), err);
+    }
     cacerts_wipe(&passphrase);
     return s->ca ? 0 : -1;
 }
@@ -188,10 +197,23 @@ static int open_state(struct server_state *s, struct err *err)
     if (s->revisions)
         revision_keep(s->revisions, s->settings.keep_revisions);
     s->registry = s->revisions ? registry_open(s->store, str_from(s->settings.domain), err) : NULL;
-    if (s->registry && open_ca(s, server_path(&a, dir, SERVER_CA), err) == 0)
+    if (s->registry && open_ca(s, dir, err) == 0)
         rc = own_certificate_issue(s, err);
     arena_done(&a);
     return rc;
+}
+
+static int open_settings(struct server *server, struct err *err)
+{
+    struct server_state *s = &server->state;
+    struct str proposal;
+    struct arena a;
+
+    arena_init(&a);
+    if (mesh_settings_open(s->store, &s->settings, &a, &proposal, err) == 0)
+        server->settings_follower = settings_follower_new(s, proposal, err);
+    arena_done(&a);
+    return server->settings_follower ? 0 : -1;
 }
 
 static int open_parts(struct server *server, struct err *err)
@@ -200,6 +222,8 @@ static int open_parts(struct server *server, struct err *err)
     struct api *api = &server->api;
 
     s->peers = peers_new(s);
+    if (open_settings(server, err))
+        return -1;
     if (label_grants_adopt(s, err))
         return -1;
     s->publish = publish_new(s, err);
@@ -207,6 +231,7 @@ static int open_parts(struct server *server, struct err *err)
     if (!s->presences)
         return -1;
     server->retention = retention_new(s);
+    server->audit_trim = audit_trim_new(s);
     s->throttle = throttle_new();
     s->sessions = sessions_new(s);
     api->server = s;
@@ -223,7 +248,9 @@ static int open_parts(struct server *server, struct err *err)
     api->member_callers = member_callers_new(s);
     api->questions = questions_new(s);
     api->envoys = envoys_new(s);
-    api->rotation = rotation_new(s, &(struct rotation_options){api->envoys, certify, server});
+    api->rotation = rotation_new(s, &(struct rotation_options){api->envoys, certify, server}, err);
+    if (!api->rotation)
+        return -1;
     api->acme = acme_new(s);
     api->change_log = change_log_new(revision_current(s->revisions));
     api->changes =
@@ -271,6 +298,8 @@ static void close_parts(struct server *server)
     retention_free(server->retention);
     if (s->peers)
         peers_stop_answering(s->peers);
+    audit_trim_free(server->audit_trim);
+    settings_follower_free(server->settings_follower);
     if (s->presences)
         presence_save(s->presences);
     if (s->sessions)
@@ -444,7 +473,7 @@ const struct command server_commands[] = {
     {"server run", "[flags]", "Run the control plane in the foreground.", NULL, run_flags, COUNT(run_flags), 0, 0, run_server},
     {"server check", "[flags]", "Verify database and CA integrity. The server must be stopped.",
      "Reads every page of the database, every object of every stored revision, the hash chain of the audit log, the hosts with\n"
-     "their keys, the tokens with their uses, and checks that the files of the CA belong together. It changes nothing. The exit\n"
+     "their keys, the tokens with their uses, and checks that the parts of the CA belong together. It changes nothing. The exit\n"
      "code is 1 if there is an inconsistency.\n\n"
      "  systemctl stop weft-server\n  weft server check",
      check_flags, COUNT(check_flags), 0, 0, server_check},

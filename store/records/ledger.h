@@ -57,7 +57,10 @@ int ledger_audit_write(struct store *s, const struct ledger_audit *audit, struct
 /* Newest first, those below `before` (0: from the newest). */
 int ledger_audit_list(struct store *s, int64_t before, size_t limit, struct arena *a,
                       struct ledger_row **rows, size_t *count, struct err *err);
-/* Walks the whole log. ERR_CONFLICT names the first row that was changed, added or removed. */
+/* Remove the oldest rows beyond `keep`, one transaction of them; *has_more says that there are more. The number and the hash of the
+ * last row removed stay, and the chain continues from there. */
+int ledger_audit_trim(struct store *s, int64_t keep, bool *has_more, struct err *err);
+/* Walks the rows that are kept, and counts them. ERR_CONFLICT names the first row that was changed, added or removed. */
 int ledger_audit_verify(struct store *s, int64_t *rows, struct err *err);
 
 /* ------------------------------------------------------------------- tokens */
@@ -123,17 +126,15 @@ struct ledger_certificate {
     int64_t issued_ms, not_after_ms;
 };
 
-/* Several at once: the batch that one renewal of a host signs. More than 60 take several
- * transactions; the audit row is in the last. */
+/* Several at once, of any hosts, whose expired certificates are forgotten. More than a hundred hosts take several transactions; the
+ * audit row is in the last. */
 int ledger_certificate_add(struct store *s, const struct ledger_certificate *certs, size_t count,
                            const struct ledger_audit *audit, struct err *err);
-/* An empty host means all. In order of serial; from behind serial `after`, which may be empty. */
+/* An empty host means all. In order of host and serial; from behind `after`, which may be empty: a serial, or HOST/SERIAL for all. */
 int ledger_certificate_list(struct store *s, struct str host, struct str after, size_t limit,
                             struct arena *a, struct ledger_certificate **out, size_t *count,
                             struct err *err);
-int ledger_certificate_find(struct store *s, struct str serial, struct arena *a,
-                            struct ledger_certificate *out, struct err *err); /* ERR_MISSING */
-/* Forget those that expired more than keep_ms ago. */
+/* Forget the rows whose certificates all expired more than keep_ms ago. */
 int ledger_certificate_sweep(struct store *s, int64_t now_ms, int64_t keep_ms, size_t *removed,
                              struct err *err);
 

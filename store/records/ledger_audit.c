@@ -5,7 +5,9 @@
 
 #include "mesh/base/text.h"
 
-#define PAGE 500u
+#define PAGE       500u
+#define TRIM_BATCH 100 /* rows in a transaction */
+#define TAIL       "/audit-tail"
 
 static const char zeros[] = "0000000000000000000000000000000000000000000000000000000000000000";
 
@@ -140,7 +142,7 @@ int ledger_audit_list(struct store *s, int64_t before, size_t limit, struct aren
 
 /* Where the chain stands while it is walked. */
 struct chain {
-    int64_t n; /* rows seen */
+    int64_t n; /* the last row seen */
     char hash[HEX + 1];
     char last_key[64];
     size_t last_key_bytes;
@@ -152,11 +154,11 @@ static int broken(int64_t n, const char *how, struct err *err)
                    how);
 }
 
-static int walk_page(struct store *s, struct chain *c, bool *more, struct err *err)
+static int walk_page(struct store *s, struct chain *c, size_t limit, bool *more, struct err *err)
 {
     struct store_range range = {
         .prefix = STR("/audit/"), .after = {c->last_key, c->last_key_bytes},
-             .limit = PAGE
+             .limit = limit
     };
     struct store_kv *kvs;
     struct arena a;
@@ -186,19 +188,71 @@ static int walk_page(struct store *s, struct chain *c, bool *more, struct err *e
     return rc;
 }
 
+/* Where the rows that are kept begin. */
+static int read_tail(struct store *s, struct chain *c, struct arena *a, struct err *err)
+{
+    struct node *tail;
+    int64_t seq;
+
+    *c = (struct chain){0};
+    memcpy(c->hash, zeros, HEX);
+    if (ledger_get_row(s, STR(TAIL), "the start of the audit log", a, &tail, &seq, err))
+        return -1;
+    if (!tail)
+        return 0;
+    c->n = row_number(tail, "n");
+    if (!ledger_is_hash(node_text(tail, "hash")))
+        return broken(c->n, "was changed", err);
+    memcpy(c->hash, node_text(tail, "hash").p, HEX);
+    return 0;
+}
+
+/* Only rows that fit the chain are removed, so that no trace of tampering is. */
+int ledger_audit_trim(struct store *s, int64_t keep, bool *has_more, struct err *err)
+{
+    struct store_txn t;
+    struct node *head = NULL;
+    struct chain c;
+    int64_t seq, excess = 0, first;
+    bool more;
+    int rc;
+
+    store_txn_init(&t);
+    rc = read_tail(s, &c, &t.arena, err) || ledger_get_row(s, STR("/audit-head"), "the head of the audit log", &t.arena, &head, &seq, err)
+             ? -1
+             : 0;
+    first = c.n + 1;
+    if (rc == 0 && head && keep > 0)
+        excess = row_number(head, "n") - c.n - keep;
+    *has_more = excess > TRIM_BATCH;
+    if (excess > 0)
+        rc = walk_page(s, &c, (size_t)MIN(excess, TRIM_BATCH), &more, err);
+    if (rc == 0 && excess > 0 && c.n < first)
+        rc = broken(first, "is missing", err);
+    if (rc == 0 && excess > 0) {
+        for (int64_t n = first; n <= c.n; n++)
+            store_txn_delete(&t, row_number_key(&t.arena, "/audit/", n));
+        store_txn_put(&t, STR(TAIL), encode_head(c.n, str_from(c.hash), &t.arena));
+        rc = ledger_write_txn(s, &t, NULL, err);
+    }
+    store_txn_done(&t);
+    return rc;
+}
+
 int ledger_audit_verify(struct store *s, int64_t *rows, struct err *err)
 {
-    struct chain c = {0};
+    struct chain c;
     struct node *head;
     struct arena a;
     bool more = true;
-    int64_t seq;
-    int rc = 0;
+    int64_t seq, removed;
+    int rc;
 
-    memcpy(c.hash, zeros, HEX);
-    while (rc == 0 && more)
-        rc = walk_page(s, &c, &more, err);
     arena_init(&a);
+    rc = read_tail(s, &c, &a, err);
+    removed = c.n;
+    while (rc == 0 && more)
+        rc = walk_page(s, &c, PAGE, &more, err);
     if (rc == 0)
         rc = ledger_get_row(s, STR("/audit-head"), "the head of the audit log", &a, &head, &seq,
                             err);
@@ -208,6 +262,6 @@ int ledger_audit_verify(struct store *s, int64_t *rows, struct err *err)
         rc = broken(c.n, "was changed", err);
     arena_done(&a);
     if (rc == 0)
-        *rows = c.n;
+        *rows = c.n - removed;
     return rc;
 }

@@ -1,200 +1,316 @@
-/* Certificates that were issued: which there are, and whose. */
+/* Certificates that were issued: which there are, and whose.
+ *
+ * A host has one row, and further ones only if it holds more than ROW_CERTIFICATES. A renewal
+ * rewrites its last row without the certificates that have expired. */
 #include "store/records/ledger_parts.h"
 
+#include <stdlib.h>
 #include <string.h>
 
+#include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 
-#define CERTS_BATCH 60u
+#define PREFIX           "/certs/"
+#define ROW_CERTIFICATES 64u
+#define EXPIRED_KEEP_MS  3600000 /* for hosts whose clocks are slow */
+#define PAGE             100u
 
-static struct str cert_path(struct arena *a, struct str serial)
+struct certificates {
+    struct ledger_certificate *items;
+    size_t count, cap;
+};
+
+static void append(struct certificates *l, const struct ledger_certificate *c, struct arena *a)
 {
-    return arena_printf(a, "/cert/%.*s", STR_ARG(serial));
+    if (l->count == l->cap) {
+        const struct ledger_certificate *old = l->items;
+
+        l->cap = 2 * l->cap + 16;
+        l->items = ARENA_ARRAY(a, l->cap, struct ledger_certificate);
+        for (size_t i = 0; i < l->count; i++)
+            l->items[i] = old[i];
+    }
+    l->items[l->count++] = *c;
 }
 
-static struct str host_cert_path(struct arena *a, struct str host, struct str serial)
+/* ---- rows ---- */
+
+static struct str host_prefix(struct arena *a, struct str host)
 {
-    return arena_printf(a, "/host-cert/%.*s/%.*s", STR_ARG(host), STR_ARG(serial));
+    return arena_printf(a, PREFIX "%.*s/", STR_ARG(host));
 }
 
-static struct str encode_cert(const struct ledger_certificate *c, struct arena *a)
+static struct str encode_row(const struct ledger_certificate *certs, size_t count, int64_t number, struct arena *a)
 {
     struct row_writer row;
     struct json_writer *w = row_begin(&row, ROW_BYTES);
 
-    json_str(w, "serial", c->serial);
-    json_str(w, "identity", c->identity);
-    json_str(w, "host", c->host);
-    json_str_if(w, "pin", c->pin);
-    json_int(w, "issued_ms", c->issued_ms);
-    json_int(w, "not_after_ms", c->not_after_ms);
+    json_str(w, "host", certs[0].host);
+    json_int(w, "n", number);
+    json_array(w, "certificates");
+    for (const struct ledger_certificate *c = certs; c < certs + count; c++) {
+        json_object(w, NULL);
+        json_str(w, "serial", c->serial);
+        json_str(w, "identity", c->identity);
+        json_str_if(w, "pin", c->pin);
+        json_int(w, "issued_ms", c->issued_ms);
+        json_int(w, "not_after_ms", c->not_after_ms);
+        json_end(w);
+    }
+    json_end(w);
     return row_end(&row, a);
 }
 
-static void decode_cert(const struct node *m, struct arena *a, struct ledger_certificate *out)
+/* Append the certificates of a row that end after `after_ms`. *number (may be NULL): the row's among those of its host. */
+static int decode_row(const struct store_kv *kv, int64_t after_ms, struct arena *a, struct certificates *out, int64_t *number,
+                      struct err *err)
 {
-    *out = (struct ledger_certificate){
-        .serial = arena_str(a, node_text(m, "serial")),
-        .identity = arena_str(a, node_text(m, "identity")),
-        .host = arena_str(a, node_text(m, "host")),
-        .pin = arena_str(a, node_text(m, "pin")),
-        .issued_ms = row_number(m, "issued_ms"),
-        .not_after_ms = row_number(m, "not_after_ms"),
-    };
+    const struct node *list;
+    struct node *row;
+
+    if (row_parse(kv->value, "a row of certificates", a, &row, err))
+        return -1;
+    list = node_get(row, STR("certificates"));
+    for (const struct node *m = list ? list->first : NULL; m; m = m->next) {
+        const struct ledger_certificate c = {.serial = node_text(m, "serial"),
+                                             .identity = node_text(m, "identity"),
+                                             .host = node_text(row, "host"),
+                                             .pin = node_text(m, "pin"),
+                                             .issued_ms = row_number(m, "issued_ms"),
+                                             .not_after_ms = row_number(m, "not_after_ms")};
+
+        if (c.not_after_ms > after_ms)
+            append(out, &c, a);
+    }
+    if (number)
+        *number = row_number(row, "n");
+    return 0;
 }
 
-static int put_certs(struct store *s, const struct ledger_certificate *certs, size_t count,
-                     const struct ledger_audit *audit, struct err *err)
+/* ---- adding ---- */
+
+/* `certs[0]` is the first of its host; the others of that host are among the rest. A full transaction is committed. */
+static int put_host(struct store *s, struct store_txn *t, const struct ledger_certificate *certs, size_t count, struct err *err)
 {
-    struct store_txn *t = MEM_NEW(struct store_txn);
+    struct store_range range = {.limit = 1, .descending = true};
+    struct certificates all = {0};
+    struct store_kv *last;
+    struct arena a;
+    int64_t number = 0;
+    size_t n = 0;
     int rc;
 
-    store_txn_init(t);
+    arena_init(&a);
+    range.prefix = host_prefix(&a, certs[0].host);
+    rc = store_list(s, &range, &a, &last, &n, NULL, err);
+    if (rc == 0 && n)
+        rc = decode_row(last, certs[0].issued_ms - EXPIRED_KEEP_MS, &a, &all, &number, err);
     for (size_t i = 0; i < count; i++) {
-        store_txn_put(t, cert_path(&t->arena, certs[i].serial), encode_cert(&certs[i], &t->arena));
-        store_txn_put(t, host_cert_path(&t->arena, certs[i].host, certs[i].serial), STR("{}"));
+        if (str_eq(certs[i].host, certs[0].host))
+            append(&all, &certs[i], &a);
     }
-    rc = ledger_write_txn(s, t, audit, err);
-    store_txn_done(t);
-    mem_free(t);
+    for (size_t i = 0; rc == 0 && i < all.count; i += ROW_CERTIFICATES, number++) {
+        if (t->op_count >= STORE_TXN_OPS - 2 || t->bytes >= STORE_TXN_BYTES / 2) {
+            rc = ledger_write_txn(s, t, NULL, err);
+            store_txn_clear(t);
+        }
+        store_txn_put(t, arena_printf(&a, "%.*s%010lld", STR_ARG(range.prefix), (long long)number),
+                      encode_row(all.items + i, MIN(all.count - i, ROW_CERTIFICATES), number, &a));
+    }
+    arena_done(&a);
     return rc;
 }
 
 int ledger_certificate_add(struct store *s, const struct ledger_certificate *certs, size_t count,
                            const struct ledger_audit *audit, struct err *err)
 {
+    struct store_txn *t;
+    struct map hosts;
+    int rc = 0;
+
     for (size_t i = 0; i < count; i++) {
         if (certs[i].serial.n == 0 || certs[i].serial.n > HEX || str_has(certs[i].serial, '/'))
             return err_set(err, ERR_INVALID, "a certificate needs its serial number in hex");
     }
-    for (size_t i = 0; i < count; i += CERTS_BATCH) {
-        size_t n = MIN(count - i, CERTS_BATCH);
-
-        if (put_certs(s, certs + i, n, i + n == count ? audit : NULL, err))
-            return -1;
+    t = MEM_NEW(struct store_txn);
+    store_txn_init(t);
+    map_init(&hosts);
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        if (!map_put(&hosts, certs[i].host, t))
+            rc = put_host(s, t, certs + i, count - i, err);
     }
-    return 0;
+    if (rc == 0 && count)
+        rc = ledger_write_txn(s, t, audit, err);
+    map_done(&hosts);
+    store_txn_done(t);
+    mem_free(t);
+    return rc;
 }
 
-int ledger_certificate_find(struct store *s, struct str serial, struct arena *a,
-                            struct ledger_certificate *out, struct err *err)
+/* ---- listing ---- */
+
+static int by_host_and_serial(const void *x, const void *y)
 {
-    struct node *m;
-    int64_t seq;
+    const struct ledger_certificate *a = x, *b = y;
+    int order = str_cmp(a->host, b->host);
 
-    if (ledger_get_row(s, cert_path(a, serial), "a certificate", a, &m, &seq, err))
-        return -1;
-    if (!m)
-        return err_set(err, ERR_MISSING, "no certificate %.*s was issued here", STR_ARG(serial));
-    decode_cert(m, a, out);
-    return 0;
+    return order ? order : str_cmp(a->serial, b->serial);
 }
 
+/* Rows are read until there are `limit` certificates of hosts whose rows are all known. */
 int ledger_certificate_list(struct store *s, struct str host, struct str after, size_t limit,
                             struct arena *a, struct ledger_certificate **out, size_t *count,
                             struct err *err)
 {
-    struct str prefix = host.n ? host_cert_path(a, host, STR("")) : STR("/cert/");
-    struct store_range range = {.prefix = prefix, .limit = limit, .keys_only = true};
-    struct ledger_certificate *list;
-    struct store_kv *kvs;
-    size_t n;
+    struct store_range range = {.prefix = host.n ? host_prefix(a, host) : STR(PREFIX), .limit = PAGE};
+    struct ledger_certificate last = {.host = host, .serial = after};
+    struct certificates all = {0};
+    bool more = true;
 
-    if (after.n)
-        range.after = arena_printf(a, "%.*s%.*s", STR_ARG(prefix), STR_ARG(after));
-    if (store_list(s, &range, a, &kvs, &n, NULL, err))
-        return -1;
-    list = ARENA_ARRAY(a, n, struct ledger_certificate);
-    *out = list;
-    *count = 0;
-    for (size_t i = 0; i < n; i++) {
-        struct str serial = str_sub(kvs[i].key, prefix.n, kvs[i].key.n);
+    if (!host.n && str_cut(&last.serial, '/', &last.host))
+        range.after = host_prefix(a, last.host);
+    while (more && !(limit && all.count > limit && !str_eq(all.items[limit - 1].host, all.items[all.count - 1].host))) {
+        struct certificates page = {0};
+        struct store_kv *kvs;
+        size_t n;
 
-        if (ledger_certificate_find(s, serial, a, &list[*count], err) == 0)
-            ++*count;
-        else if (err->code != ERR_MISSING) /* after a restore, the sweep may miss a moved one */
+        if (store_list(s, &range, a, &kvs, &n, &more, err))
             return -1;
+        for (size_t i = 0; i < n; i++) {
+            range.after = kvs[i].key;
+            if (decode_row(&kvs[i], INT64_MIN, a, &page, NULL, err))
+                return -1;
+        }
+        for (size_t i = 0; i < page.count; i++) {
+            if (by_host_and_serial(&page.items[i], &last) > 0)
+                append(&all, &page.items[i], a);
+        }
+    }
+    if (all.count)
+        qsort(all.items, all.count, sizeof(*all.items), by_host_and_serial);
+    *out = all.items;
+    *count = limit ? MIN(all.count, limit) : all.count;
+    return 0;
+}
+
+/* ---- moving ---- */
+
+/* Append those of `from` that the store lacks, for `to` unless that is empty. */
+static int add_missing(struct store *s, const struct certificates *from, struct str to, struct arena *a, struct certificates *out,
+                       struct err *err)
+{
+    struct ledger_certificate *known = NULL;
+    struct str host = STR_NONE;
+    size_t n = 0;
+
+    for (size_t i = 0; i < from->count; i++) {
+        struct ledger_certificate c = from->items[i];
+
+        c.host = to.n ? to : c.host;
+        if (!str_eq(c.host, host) && ledger_certificate_list(s, c.host, STR_NONE, 0, a, &known, &n, err))
+            return -1;
+        host = c.host;
+        if (!n || !bsearch(&c, known, n, sizeof(*known), by_host_and_serial))
+            append(out, &c, a);
     }
     return 0;
+}
+
+static int copy_rows(struct store *s, struct store *from, struct str prefix, struct str to, struct err *err)
+{
+    struct store_range range = {.prefix = prefix, .limit = PAGE};
+    struct arena keys, a;
+    bool more = true;
+    int rc = 0;
+
+    arena_init(&keys);
+    while (rc == 0 && more) {
+        struct certificates page = {0}, missing = {0};
+        struct store_kv *kvs;
+        size_t n = 0;
+
+        arena_init(&a);
+        rc = store_list(from, &range, &a, &kvs, &n, &more, err);
+        for (size_t i = 0; rc == 0 && i < n; i++)
+            rc = decode_row(&kvs[i], INT64_MIN, &a, &page, NULL, err);
+        if (rc == 0 && n) {
+            range.after = arena_str(&keys, kvs[n - 1].key);
+            rc = add_missing(s, &page, to, &a, &missing, err) ? -1 : ledger_certificate_add(s, missing.items, missing.count, NULL, err);
+        }
+        arena_done(&a);
+    }
+    arena_done(&keys);
+    return rc;
+}
+
+int ledger_certificate_merge(struct store *s, struct store *from, struct err *err)
+{
+    return copy_rows(s, from, STR(PREFIX), STR_NONE, err);
 }
 
 int ledger_certificate_move(struct store *s, struct str from, struct str to, struct err *err)
 {
     struct store_txn *t = MEM_NEW(struct store_txn);
-    struct ledger_certificate *list;
-    size_t n = 1;
-    int rc = 0;
+    struct str prefix;
+    int rc;
 
-    while (rc == 0 && n) {
-        store_txn_init(t);
-        rc = ledger_certificate_list(s, from, STR_NONE, STORE_TXN_OPS / 3, &t->arena, &list, &n, err);
-        for (size_t i = 0; rc == 0 && i < n; i++) {
-            list[i].host = to;
-            store_txn_put(t, cert_path(&t->arena, list[i].serial), encode_cert(&list[i], &t->arena));
-            store_txn_put(t, host_cert_path(&t->arena, to, list[i].serial), STR("{}"));
-            store_txn_delete(t, host_cert_path(&t->arena, from, list[i].serial));
-        }
-        if (rc == 0 && n)
-            rc = ledger_write_txn(s, t, NULL, err);
-        store_txn_done(t);
-    }
+    store_txn_init(t);
+    prefix = host_prefix(&t->arena, from);
+    store_txn_delete_prefix(t, prefix);
+    rc = copy_rows(s, s, prefix, to, err) ? -1 : ledger_write_txn(s, t, NULL, err);
+    store_txn_done(t);
     mem_free(t);
     return rc;
 }
 
-/* One page of certificates: delete what is over. */
-static int sweep_certs(struct store *s, int64_t before_ms, char *last, size_t *last_bytes,
-                       bool *more, size_t *gone, struct err *err)
+/* ---- sweeping ---- */
+
+/* One page of rows: delete those in which everything is over. */
+static int sweep_page(struct store *s, struct store_range *range, int64_t before_ms, struct arena *keys, bool *more, size_t *gone,
+                      struct err *err)
 {
-    struct store_range range = {
-        .prefix = STR("/cert/"), .after = {last, *last_bytes},
-             .limit = SWEEP_BATCH
-    };
     struct store_txn *t = MEM_NEW(struct store_txn);
     struct store_kv *kvs;
-    struct arena a;
     size_t n = 0;
     int rc;
 
-    arena_init(&a);
     store_txn_init(t);
-    rc = store_list(s, &range, &a, &kvs, &n, more, err);
+    rc = store_list(s, range, &t->arena, &kvs, &n, more, err);
     for (size_t i = 0; rc == 0 && i < n; i++) {
-        struct ledger_certificate c;
-        struct node *m;
+        struct certificates row = {0};
+        bool is_over = true;
 
-        rc = row_parse(kvs[i].value, "a certificate", &a, &m, err);
-        if (rc)
-            break;
-        decode_cert(m, &a, &c);
-        *last_bytes = kvs[i].key.n;
-        memcpy(last, kvs[i].key.p, kvs[i].key.n);
-        if (c.not_after_ms >= before_ms)
-            continue;
-        store_txn_delete(t, kvs[i].key);
-        store_txn_delete(t, host_cert_path(&a, c.host, c.serial));
-        *gone += 1;
+        rc = decode_row(&kvs[i], INT64_MIN, &t->arena, &row, NULL, err);
+        for (size_t k = 0; k < row.count; k++)
+            is_over = is_over && row.items[k].not_after_ms < before_ms;
+        if (rc == 0 && is_over) {
+            store_txn_delete(t, kvs[i].key);
+            *gone += row.count;
+        }
     }
+    if (rc == 0 && n)
+        range->after = arena_str(keys, kvs[n - 1].key);
     if (rc == 0 && t->op_count)
         rc = ledger_write_txn(s, t, NULL, err);
     store_txn_done(t);
     mem_free(t);
-    arena_done(&a);
     return rc;
 }
 
 int ledger_certificate_sweep(struct store *s, int64_t now_ms, int64_t keep_ms, size_t *removed,
                              struct err *err)
 {
-    char last[STORE_KEY_BYTES];
-    size_t last_bytes = 0, gone = 0;
+    struct store_range range = {.prefix = STR(PREFIX), .limit = PAGE};
+    struct arena keys;
+    size_t gone = 0;
     bool more = true;
+    int rc = 0;
 
-    while (more) {
-        if (sweep_certs(s, now_ms - keep_ms, last, &last_bytes, &more, &gone, err))
-            return -1;
-    }
+    arena_init(&keys);
+    while (rc == 0 && more)
+        rc = sweep_page(s, &range, now_ms - keep_ms, &keys, &more, &gone, err);
+    arena_done(&keys);
     if (removed)
         *removed = gone;
-    return 0;
+    return rc;
 }

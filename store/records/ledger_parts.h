@@ -3,9 +3,10 @@
  * How it lies in the store:
  *
  *     /audit/N           a row of the audit log; /audit-head says how many and the hash of the last
+ *     /audit-tail        the same of the last row that was removed
  *     /token/ID          a join token
  *     /spent/ID/PIN      who spent it, and when: makes the replay of a lost answer possible
- *     /cert/SERIAL       a certificate; /host-cert/HOST/SERIAL finds those of a host
+ *     /certs/HOST/N      the certificates of a host
  *     /eject/HOST        an ejection; /eject-pin/PIN refuses the key
  *     /eject/HOST.ULID   a revocation, in the form of an ejection
  *     /secret/ejections  seals what agents are told of them, and of their own host
@@ -45,6 +46,8 @@ int ledger_write_txn(struct store *s, struct store_txn *t, const struct ledger_a
 
 /* ---- ledger_certificate.c ---- */
 
+/* Add the certificates of another store that `s` lacks. */
+int ledger_certificate_merge(struct store *s, struct store *from, struct err *err);
 int ledger_certificate_move(struct store *s, struct str from, struct str to, struct err *err);
 
 /* ---- ledger_ejection.c ---- */

@@ -191,59 +191,30 @@ static int merge_host(struct store *s, struct str row, const struct ledger_audit
     return rc;
 }
 
-/* A page of rows at `prefix` that `s` does not have; hosts with what belongs to them. */
-static int merge_page(struct store *s, struct store *before, struct store_range *range,
-                      struct arena *keep, const struct ledger_audit *audit,
-                      struct ledger_carried *out, bool *more, struct err *err)
-{
-    struct store_txn *t = MEM_NEW(struct store_txn);
-    struct store_kv *rows;
-    struct arena a;
-    size_t n = 0;
-    int rc;
-
-    arena_init(&a);
-    store_txn_init(t);
-    rc = store_list(before, range, &a, &rows, &n, more, err);
-    for (size_t i = 0; rc == 0 && i < n; i++) {
-        bool found = false;
-
-        if (audit) {
-            rc = merge_host(s, rows[i].value, audit, &a, out, err);
-            continue;
-        }
-        rc = has_row(s, rows[i].key, &a, &found, err);
-        if (rc == 0 && !found)
-            store_txn_put(t, rows[i].key, rows[i].value);
-    }
-    if (rc == 0 && t->op_count)
-        rc = ledger_write_txn(s, t, NULL, err);
-    if (n)
-        range->after = arena_str(keep, rows[n - 1].key);
-    store_txn_done(t);
-    mem_free(t);
-    arena_done(&a);
-    return rc;
-}
-
 /* Certificates are merged too, because an ejection names their keys. */
 static int merge_hosts(struct store *s, struct store *before, const struct ledger_audit *audit,
                        struct ledger_carried *out, struct err *err)
 {
-    static const char *const prefixes[] = {"/reg/host/", "/cert/", "/host-cert/"};
-    struct arena keep;
+    struct store_range range = {.prefix = STR("/reg/host/"), .limit = PAGE};
+    struct arena keys, a;
+    bool more = true;
     int rc = 0;
 
-    arena_init(&keep);
-    for (size_t i = 0; i < COUNT(prefixes); i++) {
-        struct store_range range = {.prefix = str_from(prefixes[i]), .limit = PAGE};
-        bool more = true;
+    arena_init(&keys);
+    while (rc == 0 && more) {
+        struct store_kv *rows;
+        size_t n = 0;
 
-        while (rc == 0 && more)
-            rc = merge_page(s, before, &range, &keep, i == 0 ? audit : NULL, out, &more, err);
+        arena_init(&a);
+        rc = store_list(before, &range, &a, &rows, &n, &more, err);
+        for (size_t i = 0; rc == 0 && i < n; i++)
+            rc = merge_host(s, rows[i].value, audit, &a, out, err);
+        if (rc == 0 && n)
+            range.after = arena_str(&keys, rows[n - 1].key);
+        arena_done(&a);
     }
-    arena_done(&keep);
-    return rc;
+    arena_done(&keys);
+    return rc ? -1 : ledger_certificate_merge(s, before, err);
 }
 
 /* ---- when it was restored ---- */

@@ -54,6 +54,24 @@ static const char *const steps[] = {
     "  value->>'source' AS source, value->>'action' AS action, value->>'object' AS object,"
     "  value->>'verdict' AS verdict, value->>'revision' AS revision, value->>'message' AS message"
     "  FROM keys WHERE key GLOB '/audit/*';",
+
+    /* 3: certificates by host, 64 in a row. The log cannot be replayed across this. */
+    "INSERT INTO kv (key, value, create_seq, mod_seq, version)"
+    "  SELECT CAST(printf('/certs/%s/%010d', host, n) AS BLOB),"
+    "    json_object('host', host, 'n', n, 'certificates', json_group_array(json_remove(value, '$.host'))),"
+    "    max(mod_seq), max(mod_seq), 1"
+    "  FROM (SELECT value, mod_seq, value->>'host' AS host,"
+    "      (row_number() OVER (PARTITION BY value->>'host' ORDER BY mod_seq) - 1) / 64 AS n"
+    "    FROM kv WHERE key > CAST('/cert/' AS BLOB) AND key < CAST('/cert0' AS BLOB))"
+    "  GROUP BY host, n;"
+    "DELETE FROM kv WHERE key > CAST('/cert/' AS BLOB) AND key < CAST('/cert0' AS BLOB);"
+    "DELETE FROM kv WHERE key > CAST('/host-cert/' AS BLOB) AND key < CAST('/host-cert0' AS BLOB);"
+    "DELETE FROM log;"
+    "UPDATE meta SET value = (SELECT value FROM meta WHERE name = 'seq') WHERE name = 'compacted';"
+    "DROP VIEW certificates;"
+    "CREATE VIEW certificates AS SELECT c.value->>'serial' AS serial, c.value->>'identity' AS identity,"
+    "  k.value->>'host' AS host, datetime((c.value->>'not_after_ms') / 1000, 'unixepoch') AS not_after"
+    "  FROM keys AS k, json_each(k.value, '$.certificates') AS c WHERE k.key GLOB '/certs/*';",
 };
 /* clang-format on */
 

@@ -17,6 +17,9 @@ struct migrate_engine {
     void *arg;
 };
 
+/* From this schema on, the engine's tables can be read without a migration. */
+#define MIGRATE_OLDEST_READ 2
+
 int migrate_latest(void);
 
 /* Bring the file from `version` to the newest. `path` names the copies. Version 0 is an empty file:

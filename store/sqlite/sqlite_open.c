@@ -332,7 +332,7 @@ static int whole_file(struct store *s, struct err *err)
     rc = db_open_still(s->path, &s->db, err);
     if (rc == 0)
         rc = db_check(s->db, THOROUGH, &version, err);
-    if (rc == 0 && version != migrate_latest())
+    if (rc == 0 && (version < MIGRATE_OLDEST_READ || version > migrate_latest()))
         rc = err_set(err, ERR_UNSUPPORTED, "it has schema %lld, this weft %d: %s",
                      (long long)version, migrate_latest(),
                      version < migrate_latest() ? "start its server once, which migrates it"

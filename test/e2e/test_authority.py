@@ -1,7 +1,10 @@
 """The certificate authority: issuer and root are exchanged under load, an operator brings one, keys are encrypted."""
 
+import contextlib
 import json
 import pathlib
+import re
+import sqlite3
 import subprocess
 
 import pytest
@@ -357,7 +360,10 @@ def weft(s, *argv, code=0, says="", env=None):
 
 
 def is_encrypted(s):
-    return {"ENCRYPTED" in f.read_text() for f in (s.state / "ca").glob("*.key")}
+    with contextlib.closing(sqlite3.connect(s.state / "weft.db")) as db:
+        record = json.loads(db.execute("SELECT value FROM keys WHERE key = '/ca'").fetchone()[0])
+    keys = [text for name, text in record.items() if name.endswith(".key")]
+    return {"ENCRYPTED" in text for text in keys + [f.read_text() for f in s.state.glob("ca*/*.key")]}
 
 
 def test_keys_are_encrypted_from_the_first_day_or_later(s, tmp_path):
@@ -399,6 +405,10 @@ def test_keys_are_encrypted_from_the_first_day_or_later(s, tmp_path):
     assert is_encrypted(s) == {False}
     s.start()  # and encrypts them again
     assert is_encrypted(s) == {True}
+    weft(s, "backup", s.dir / "encrypted.backup")
+    s.kill(15)
+    for file in [s.dir / "encrypted.backup", *s.state.glob("weft.db*")]:
+        assert not re.search(b"BEGIN (EC )?PRIVATE KEY", file.read_bytes()), file
 
 
 def test_an_expiring_issuer_is_reported_and_can_still_be_replaced(s, tmp_path):

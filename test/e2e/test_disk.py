@@ -444,11 +444,15 @@ def test_check_names_what_does_not_fit(s, sql, part, words):
     assert done.returncode == 1 and words in line, done.stdout
 
 
-def test_check_notices_files_of_two_authorities(s):
+def test_check_notices_parts_of_two_authorities(s):
     s.kill(15)
     with Lone() as other:
         assert other.init().returncode == 0
-        shutil.copy(other.state / "ca" / "issuer.key", s.state / "ca" / "issuer.key")
+        member = """'$."issuer.key"'"""
+        sql = f"""ATTACH '{other.state}/weft.db' AS other;
+            UPDATE kv SET value = json_set(value, {member}, (SELECT value->>{member} FROM other.keys WHERE key = '/ca'))
+            WHERE CAST(key AS TEXT) = '/ca'"""
+        subprocess.run(["sqlite3", s.state / "weft.db", sql], check=True)
     done = s.weft("server", "check")
     assert done.returncode == 1 and "issuer.key is not the key of issuer.crt" in done.stdout, done.stdout
     done = s.weft("server", "run")

@@ -31,7 +31,7 @@ struct api_call;
 enum api_place {
     API_BY_METHOD,  /* GET: the one that is asked; any other method: the writer */
     API_AT_WRITER,  /* a GET that needs what the writer alone knows */
-    API_ANY_SERVER, /* it writes nothing, although its method is not GET */
+    API_ANY_SERVER, /* it writes nothing, or calls the writer itself */
 };
 
 /* A row of the table of routes. Dispatch, access control and the OpenAPI description read it. */

@@ -1,15 +1,19 @@
-/* /v1/authority: the mesh's certificate authority, and the exchange of its certificates. */
+/* /v1/authority: the mesh's certificate authority, and the exchange of its certificates.
+ *
+ * These requests are not forwarded: the server that is asked makes the new record, because it may
+ * have root.key, and hands it to the writer. The response has the state of all servers. */
 #include <string.h>
 
 #include "cmd/server/api/api.h"
+#include "cmd/server/certs/authority_row.h"
 #include "cmd/server/certs/rotation.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
-#include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "pki/ca.h"
+#include "pki/cacerts.h"
 #include "store/records/ledger.h"
 
 static void write_certificate(struct json_writer *w, const char *name, const struct cert_info *c)
@@ -38,7 +42,7 @@ static void write_list(struct json_writer *w, const char *name, struct str pem)
     cert_free(all);
 }
 
-void api_get_authority(struct api_call *c)
+static void reply_state(struct api_call *c, const struct rotation_survey *survey)
 {
     const struct ca *ca = c->server->ca;
     struct json_writer *w = api_begin(c);
@@ -62,35 +66,121 @@ void api_get_authority(struct api_call *c)
     write_list(w, "trusted", ca_roots_pem(ca));
     if (v.former_pem)
         write_list(w, "former", str_from(v.former_pem));
-    rotation_write_waiting(c->api->rotation, w);
+    rotation_survey_write(survey, w);
     rotation_problems(c->server, &p);
     json_strs(w, "problems", p.problems.items, p.problems.count);
     problems_done(&p);
     api_end(c, 200);
 }
 
-/* ---- changes ---- */
+/* ---- requests that wait for other servers ---- */
 
-static void audit(struct api_call *c, const char *action)
+struct pending {
+    struct api_call c;
+    struct peer_call *call;
+    struct ledger_audit audit;
+    struct str request; /* PEM, the response instead of the state */
+    struct err missing; /* what ca_begin lacked */
+    uint64_t change;    /* of the authority when the request came */
+};
+
+static void pending_free(struct pending *p)
 {
-    struct ledger_audit row;
-    struct err err;
-
-    role_audit(c->server, c->r, action, &c->arena, &row);
-    row.object = STR("certificate authority");
-    if (ledger_audit_write(c->server->store, &row, &err))
-        log_error("%s is done, but not in the audit log: %s", action, err.text);
+    peers_cancel(p->call);
+    buf_done(&p->c.out);
+    arena_done(&p->c.arena);
+    mem_free(p);
 }
 
-/* Respond with the resulting state, or with the error. */
-static void reply_change(struct api_call *c, const char *action, int rc, const struct err *err)
+static void on_gone(struct serve_request *r)
 {
-    if (rc) {
-        reply_err(c->r, err);
-        return;
+    pending_free(r->user);
+}
+
+/* `action` is for the audit log; NULL for a read. */
+static struct pending *pending_new(const struct api_call *c, const char *action)
+{
+    struct pending *p = MEM_NEW(struct pending);
+    struct ca_view v;
+
+    p->c = (struct api_call){.api = c->api, .server = c->server, .r = c->r};
+    arena_init(&p->c.arena);
+    if (action)
+        role_audit(c->server, c->r, action, &p->c.arena, &p->audit);
+    ca_view(c->server->ca, &v);
+    p->change = v.change;
+    c->r->user = p;
+    c->r->on_gone = on_gone;
+    return p;
+}
+
+static void fail(struct pending *p, const struct err *err)
+{
+    p->c.r->on_gone = NULL;
+    reply_err(p->c.r, err);
+    pending_free(p);
+}
+
+static void on_state(void *arg, const struct peer_answer *answers, size_t count)
+{
+    struct pending *p = arg;
+    struct rotation_survey *survey = rotation_survey_new(p->c.api->rotation, answers, count);
+
+    p->call = NULL;
+    p->c.r->on_gone = NULL;
+    reply_state(&p->c, survey);
+    rotation_survey_free(survey);
+    pending_free(p);
+}
+
+void api_get_authority(struct api_call *c)
+{
+    struct pending *p = pending_new(c, NULL);
+
+    p->call = rotation_ask(c->api->rotation, on_state, p);
+}
+
+/* ---- changes ---- */
+
+static void on_stored(void *arg, const struct peer_answer *answer)
+{
+    struct pending *p = arg;
+
+    p->call = NULL;
+    if (answer->err) {
+        fail(p, answer->err);
+    } else if (p->request.n) {
+        p->c.r->on_gone = NULL;
+        json_str(api_begin(&p->c), "request", p->request);
+        api_end(&p->c, 200);
+        pending_free(p);
+    } else {
+        p->call = rotation_ask(p->c.api->rotation, on_state, p);
     }
-    audit(c, action);
-    api_get_authority(c);
+}
+
+/* Store the record, or respond with the error. The record is wiped. */
+static void hand_in(struct pending *p, int rc, struct buf *record, const struct err *err)
+{
+    if (rc)
+        fail(p, err);
+    else
+        p->call = authority_hand_in(p->c.server, buf_str(record), &p->audit, on_stored, p);
+    cacerts_wipe(record);
+}
+
+static void on_root_key_sought(void *arg, const struct peer_answer *answers, size_t count)
+{
+    struct pending *p = arg;
+    struct rotation_survey *survey = rotation_survey_new(p->c.api->rotation, answers, count);
+    struct str holder = rotation_survey_root_key(survey);
+
+    p->call = NULL;
+    if (holder.n)
+        (void)err_set(&p->missing, ERR_MISSING,
+                      "root.key is on the server %.*s: run this command there", STR_ARG(holder));
+    rotation_survey_free(survey);
+    fail(p, &p->missing);
 }
 
 struct rotate_request {
@@ -120,52 +210,99 @@ void api_rotate_authority(struct api_call *c)
                   .key = {.name = "ca-key.pem"},
                   .chain = {.name = "cert-chain.pem"},
                   .roots = {.name = "root-cert.pem"}}};
+    struct pending *p = pending_new(c, "authority.rotate");
+    struct buf record;
+    struct ca_view v;
     struct err err;
     int rc = api_read(c, &r, &err);
 
+    buf_init(&record, CA_RECORD_MAX);
     if (r.given.certificate.text.n)
         r.source.given = &r.given;
     else if (rc == 0 && (r.given.key.text.n || r.given.chain.text.n || r.given.roots.text.n))
         rc = err_set(&err, ERR_INVALID, "certificate is missing");
     if (rc == 0)
-        rc = rotation_begin(c->api->rotation, &r.source, &err);
-    reply_change(c, "authority.rotate", rc, &err);
+        rc = ca_begin(c->server->ca, &r.source, loop_wall_ms(c->server->loop), &record, &err);
+    ca_view(c->server->ca, &v);
+    if (rc && err.code == ERR_MISSING && !v.has_root_key && strstr(err.text, "root.key")) {
+        p->missing = err;
+        p->call = rotation_ask(c->api->rotation, on_root_key_sought, p);
+        cacerts_wipe(&record);
+    } else {
+        hand_in(p, rc, &record, &err);
+    }
+}
+
+static void advance(struct pending *p)
+{
+    const struct server_state *s = p->c.server;
+    struct buf record;
+    struct err err;
+
+    buf_init(&record, CA_RECORD_MAX);
+    hand_in(p, ca_advance(s->ca, loop_wall_ms(s->loop), &record, &err), &record, &err);
+}
+
+static void on_readiness(void *arg, const struct peer_answer *answers, size_t count)
+{
+    struct pending *p = arg;
+    struct rotation_survey *survey = rotation_survey_new(p->c.api->rotation, answers, count);
+    struct ca_view v;
+    struct err err;
+    int rc = rotation_survey_check(survey, &err);
+
+    p->call = NULL;
+    rotation_survey_free(survey);
+    ca_view(p->c.server->ca, &v);
+    if (v.change != p->change)
+        rc = err_set(&err, ERR_CONFLICT, "the stage has just changed: see weft ca status");
+    if (rc)
+        fail(p, &err);
+    else
+        advance(p);
 }
 
 const struct request_member api_advance_body[] = {{"force", REQUEST_BOOL, .offset = 0}, {0}};
 
 void api_advance_authority(struct api_call *c)
 {
+    struct pending *p = pending_new(c, "authority.next");
     bool force = false;
     struct err err;
-    int rc = api_read(c, &force, &err);
 
-    if (rc == 0)
-        rc = rotation_advance(c->api->rotation, force, &err);
-    reply_change(c, "authority.next", rc, &err);
+    if (api_read(c, &force, &err))
+        fail(p, &err);
+    else if (force)
+        advance(p);
+    else
+        p->call = rotation_ask(c->api->rotation, on_readiness, p);
 }
 
 void api_retreat_authority(struct api_call *c)
 {
+    const struct server_state *s = c->server;
+    struct buf record;
     struct err err;
-    int rc = api_read(c, NULL, &err) || rotation_retreat(c->api->rotation, &err);
+    int rc;
 
-    reply_change(c, "authority.back", rc, &err);
+    buf_init(&record, CA_RECORD_MAX);
+    rc = api_read(c, NULL, &err) || ca_retreat(s->ca, loop_wall_ms(s->loop), &record, &err);
+    hand_in(pending_new(c, "authority.back"), rc, &record, &err);
 }
 
 void api_request_authority(struct api_call *c)
 {
-    struct buf pem;
+    const struct server_state *s = c->server;
+    struct pending *p = pending_new(c, "authority.request");
+    struct buf pem, record;
     struct err err;
+    int rc;
 
     buf_init(&pem, LIMIT_API_BODY_BYTES);
-    if (api_read(c, NULL, &err) ||
-        ca_request(c->server->ca, str_from(c->server->settings.trust_domain), &pem, &err)) {
-        reply_err(c->r, &err);
-    } else {
-        audit(c, "authority.request");
-        json_str(api_begin(c), "request", buf_str(&pem));
-        api_end(c, 200);
-    }
+    buf_init(&record, CA_RECORD_MAX);
+    rc = api_read(c, NULL, &err) ||
+         ca_request(s->ca, str_from(s->settings.trust_domain), &pem, &record, &err);
+    p->request = arena_str(&p->c.arena, buf_str(&pem));
     buf_done(&pem);
+    hand_in(p, rc, &record, &err);
 }

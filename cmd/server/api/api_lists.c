@@ -163,8 +163,13 @@ void api_list_certificates(struct api_call *c)
         reply_err(c->r, &err);
         return;
     }
-    if (count > page.limit)
-        api_page_continue(c, &page, list[--count - 1].serial);
+    if (count > page.limit) {
+        const struct ledger_certificate *last = &list[--count - 1];
+
+        api_page_continue(
+            c, &page,
+            arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(last->host), STR_ARG(last->serial)));
+    }
     w = api_page_begin(c, &page);
     for (size_t i = 0; i < count; i++) {
         json_object(w, NULL);

@@ -5,6 +5,7 @@
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/state/mesh_settings.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -12,7 +13,6 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/encoding.h"
 #include "mesh/format/json_writer.h"
-#include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "pki/ca.h"
@@ -23,8 +23,6 @@
 #include "store/records/registry.h"
 #include "store/records/revision.h"
 
-#define TOKEN_BYTES 32u
-#define TOKEN_TEXT  256u /* of the file, with blanks around it */
 #define CONNECTIONS 64
 
 /* ---- text ---- */
@@ -238,20 +236,30 @@ static void reply_targets(const struct server_state *s, struct serve_request *r)
 struct metrics_port {
     const struct api *api;
     struct serve *serve;
-    uint8_t token[HASH_BYTES]; /* the hash of the token */
 };
 
 /* Hashes are compared, so that timing reveals nothing about the token. */
 static bool may_read(const struct metrics_port *p, const struct serve_request *r)
 {
-    struct str value = STR_NONE, scheme;
-    uint8_t hash[HASH_BYTES];
+    struct str value = STR_NONE, scheme, token;
+    uint8_t shown[HASH_BYTES], wanted[HASH_BYTES];
+    struct arena a;
+    struct err err;
+    bool may = false;
 
     (void)http_get(r->head, STR("authorization"), &value); /* absent is empty */
     if (!str_cut(&value, ' ', &scheme) || !str_eq_nocase(scheme, STR("bearer")))
         return false;
-    hash_sha256(str_trim(value), hash);
-    return hash_eq(hash, p->token);
+    arena_init(&a);
+    if (mesh_settings_token(p->api->server->store, &a, &token, &err) == 0) {
+        hash_sha256(str_trim(value), shown);
+        hash_sha256(token, wanted);
+        may = hash_eq(shown, wanted);
+    } else {
+        log_error("a request for metrics is refused: %s", err.text);
+    }
+    arena_done(&a);
+    return may;
 }
 
 static void handle(struct serve_request *r)
@@ -273,41 +281,6 @@ static void handle(struct serve_request *r)
     } else {
         reply_problem(r, 404, "Not Found", "there are /metrics, and /targets for http_sd");
     }
-}
-
-static int make_token(const char *path, struct buf *out, struct err *err)
-{
-    uint8_t secret[TOKEN_BYTES];
-
-    text_random(secret, sizeof(secret));
-    hex_encode(out, secret, sizeof(secret));
-    buf_addc(out, '\n');
-    if (file_write(path, buf_str(out), 0600, err))
-        return -1;
-    log_info("metrics can be read with the token in %s", path);
-    return 0;
-}
-
-static int read_token(struct metrics_port *p, struct err *err)
-{
-    struct arena a;
-    struct buf text;
-    const char *path;
-    int rc;
-
-    arena_init(&a);
-    buf_init(&text, TOKEN_TEXT);
-    path = server_path(&a, p->api->server->settings.state_dir, SERVER_METRICS_TOKEN);
-    rc = file_exists(path) ? file_read(path, &text, err) : make_token(path, &text, err);
-    if (rc == 0 && str_trim(buf_str(&text)).n < TOKEN_BYTES / 2)
-        rc = err_set(err, ERR_INVALID,
-                     "%s holds no token of at least %u characters; remove it for a new one", path,
-                     TOKEN_BYTES / 2);
-    if (rc == 0)
-        hash_sha256(str_trim(buf_str(&text)), p->token);
-    buf_done(&text);
-    arena_done(&a);
-    return rc;
 }
 
 int metrics_port_certify(struct metrics_port *p, struct err *err)
@@ -338,7 +311,7 @@ struct metrics_port *metrics_port_new(const struct api *api, struct err *err)
     p = MEM_NEW(struct metrics_port);
     p->api = api;
     o.owner = p;
-    fd = read_token(p, err) ? -1 : serve_listen_tcp(&s->settings.metrics, err);
+    fd = serve_listen_tcp(&s->settings.metrics, err);
     if (fd >= 0)
         p->serve = serve_new(s->loop, fd, &o, err);
     if (p->serve && metrics_port_certify(p, err) == 0)

@@ -2,7 +2,7 @@
  *
  * Flow:      api.c answers /metrics on the server's socket with control_metrics_reply. The address
  *            `metrics` of server.ini is for a Prometheus on another host: HTTPS with the server's
- *            certificate, and the credential in SERVER_METRICS_TOKEN as a bearer token. It has
+ *            certificate, and the token of mesh_settings.h as a bearer token. It has
  *            /metrics and /targets, for http_sd.
  * Ownership: server.c owns the port.
  * Threads:   the server's one.
@@ -13,9 +13,6 @@
 #include "cmd/server/api/api.h"
 
 struct metrics_port;
-
-#define SERVER_METRICS_TOKEN                                                                       \
-    "metrics.token" /* below the state folder; made at the first start, mode 0600 */
 
 void control_metrics_reply(const struct api *api, struct serve_request *r);
 

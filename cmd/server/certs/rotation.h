@@ -1,8 +1,9 @@
 /* Rotation of the mesh's issuer and root while traffic continues.
  *
  * Flow:      pki/ca.h defines the stages. Agents are sent the roots and the issuer to use, and
- *            report the ones in use. The next stage begins when no host uses others. For hosts that
- *            cannot report, or are away, the ledger shows what was issued.
+ *            report the ones in use. The writer asks all servers for these reports, and begins the
+ *            next stage when each live server has applied the present one and no host uses others.
+ *            For hosts that cannot report, or are away, the ledger shows what was issued.
  * Ownership: server.c owns it.
  * Threads:   the server's loop.
  */
@@ -10,11 +11,13 @@
 
 #include "mesh/base/err.h"
 
-struct ca_source;
 struct envoys;
 struct json_writer;
+struct peer_answer;
+struct peer_call;
 struct problems;
 struct rotation;
+struct rotation_survey;
 struct server_state;
 
 struct rotation_options {
@@ -24,16 +27,25 @@ struct rotation_options {
     void *arg;
 };
 
-struct rotation *rotation_new(struct server_state *s, const struct rotation_options *o);
+struct rotation *rotation_new(struct server_state *s, const struct rotation_options *o,
+                              struct err *err) MUST_USE;
 void rotation_free(struct rotation *r); /* NULL is fine */
 
-/* Each change of stage is sent to the agents and logged. */
-int rotation_begin(struct rotation *r, const struct ca_source *s, struct err *err) MUST_USE;
-/* ERR_CONFLICT while hosts use what the stage leaves behind, unless `force`. */
-int rotation_advance(struct rotation *r, bool force, struct err *err) MUST_USE;
-int rotation_retreat(struct rotation *r, struct err *err) MUST_USE;
+/* Ask all servers how far they and their hosts are; any server may. `done` makes a survey of the
+ * answers, which is valid until it returns. */
+struct peer_call *
+rotation_ask(struct rotation *r,
+             void (*done)(void *arg, const struct peer_answer *answers, size_t count), void *arg);
+struct rotation_survey *rotation_survey_new(const struct rotation *r,
+                                            const struct peer_answer *answers, size_t count);
+void rotation_survey_free(struct rotation_survey *v);
 
-/* Write the members "waiting" and "waitingCount" into an open object. */
-void rotation_write_waiting(const struct rotation *r, struct json_writer *w);
+/* ERR_CONFLICT while servers or hosts use what the stage leaves behind. */
+int rotation_survey_check(const struct rotation_survey *v, struct err *err) MUST_USE;
+/* The name of a server that has root.key; empty if none that answered has. */
+struct str rotation_survey_root_key(const struct rotation_survey *v);
+/* Write "waiting", "waitingCount", "waitingServers" and "rootKeyServer" into an open object. */
+void rotation_survey_write(const struct rotation_survey *v, struct json_writer *w);
+
 /* Add a problem if the root or the issuer expires soon. */
 void rotation_problems(const struct server_state *s, struct problems *p);

@@ -20,6 +20,7 @@
 
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
+#include "cmd/server/certs/authority_row.h"
 #include "cmd/server/offline/carry_over.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
@@ -98,7 +99,7 @@ static int add_authority(struct files *f, const char *dir, struct arena *a, stru
     static const char *const any[] = {"", NULL};
     char **names = NULL;
     size_t count = 0;
-    int rc = file_list(dir, any, &names, &count, err);
+    int rc = file_exists(dir) ? file_list(dir, any, &names, &count, err) : 0;
 
     for (size_t i = 0; rc == 0 && i < count; i++)
         rc = add_file(f, server_path(a, dir, names[i]), arena_printf(a, CA_PREFIX "%s", names[i]),
@@ -107,38 +108,43 @@ static int add_authority(struct files *f, const char *dir, struct arena *a, stru
     return rc;
 }
 
-/* Read the state file that shows whether a rotation is in progress: pki/ca.h. */
-static struct str authority_state(const char *dir, struct arena *a)
+static bool are_same(const struct files *a, const struct files *b)
 {
-    struct str text;
-    struct err ignored; /* there is none before the first rotation */
-    struct buf b;
+    bool are = a->count == b->count;
 
-    buf_init(&b, FILE_BYTES);
-    text = file_read(server_path(a, dir, "state.json"), &b, &ignored) == 0
-               ? arena_str(a, buf_str(&b))
-               : STR_NONE;
-    buf_done(&b);
-    return text;
+    for (size_t i = 0; are && i < a->count; i++)
+        are = str_eq(a->list[i].name, b->list[i].name) && str_eq(a->list[i].data, b->list[i].data);
+    return are;
 }
 
-/* The server may exchange its files meanwhile: then they are read again. */
-static int add_whole_authority(struct files *f, const char *dir, struct arena *a, struct err *err)
+/* A rotation may change the files meanwhile: they must be the same before and after the database
+ * was opened, or the key of a root could be missing. */
+static struct store_image *open_with_authority(const char *dir, bool shared, struct files *f,
+                                               struct arena *a, struct err *err)
 {
-    size_t before = f->count;
-    struct str state;
-    int rc = -1;
+    const char *ca_dir = server_path(a, dir, SERVER_CA);
+    const size_t others = f->count;
 
     for (unsigned tries = 0; tries < 5; tries++) {
-        f->count = before;
-        state = authority_state(dir, a);
-        rc = add_authority(f, dir, a, err);
-        if (str_eq(state, authority_state(dir, a)))
-            return rc;
+        struct store_image *image;
+        struct files after;
+        bool is_read;
+
+        f->count = others;
+        after = *f;
+        is_read = add_authority(f, ca_dir, a, err) == 0;
+        image = store_image_open(server_path(a, dir, SERVER_DATABASE), shared, err);
+        if (!image)
+            return NULL;
+        is_read = is_read && add_authority(&after, ca_dir, a, err) == 0;
+        if (is_read && are_same(f, &after))
+            return image;
+        store_image_close(image);
+        if (is_read)
+            (void)err_set(err, ERR_CONFLICT,
+                          "the certificate authority changes all the time: try again");
     }
-    return rc ? rc
-              : err_set(err, ERR_CONFLICT,
-                        "the certificate authority changes all the time: try again");
+    return NULL;
 }
 
 /* Switch to the owner of the folder. */
@@ -156,14 +162,13 @@ static int owner_of(const char *dir, struct owner *o, struct err *err)
 static struct store_image *read_state(const char *dir, bool shared, struct files *f,
                                       struct arena *a, struct err *err)
 {
-    struct store_image *image = NULL;
+    struct store_image *image;
     struct owner owner;
     struct err ignored;
 
     if (owner_of(dir, &owner, err) || owner_become(&owner, err))
         return NULL;
-    if (add_whole_authority(f, server_path(a, dir, SERVER_CA), a, err) == 0)
-        image = store_image_open(server_path(a, dir, SERVER_DATABASE), shared, err);
+    image = open_with_authority(dir, shared, f, a, err);
     if (owner_return(&owner, image ? err : &ignored)) {
         store_image_close(image);
         return NULL;
@@ -251,8 +256,9 @@ struct restore {
     struct arena arena;
     struct store_image *image;
     struct files files;
-    bool has_authority; /* in `files` */
-    bool has_ini;       /* on this machine */
+    bool has_authority;   /* in `files` */
+    bool keeps_authority; /* that of this machine stays */
+    bool has_ini;         /* on this machine */
     bool needs_passphrase;
     const char *ini; /* path */
     struct server_settings settings;
@@ -387,7 +393,8 @@ static const char *database_before(struct restore *r)
 }
 
 /* The next start reads ca_passphrase_file. On a new machine it may be put there later. */
-static int check_passphrase(struct restore *r, const char *ca_dir, struct err *err)
+static int check_passphrase(struct restore *r, const char *ca_dir, struct str record,
+                            struct err *err)
 {
     const char *path = r->settings.ca_passphrase_file;
     struct buf passphrase;
@@ -401,7 +408,7 @@ static int check_passphrase(struct restore *r, const char *ca_dir, struct err *e
     if (cacerts_passphrase(path, &passphrase, &unread)) {
         r->needs_passphrase = true;
     } else {
-        ca = ca_look(ca_dir, buf_str(&passphrase), err);
+        ca = ca_look(ca_dir, record, buf_str(&passphrase), err);
         if (!ca)
             rc = err_wrap(err,
                           "the server would not start; first write the passphrase of the "
@@ -413,16 +420,41 @@ static int check_passphrase(struct restore *r, const char *ca_dir, struct err *e
     return rc;
 }
 
+static int check_authority(struct restore *r, const char *ca_dir, struct err *err)
+{
+    struct store *s = store_open(server_path(&r->arena, r->fresh, SERVER_DATABASE), err);
+    struct ca *ca = NULL;
+    struct ca_view view;
+    struct buf record;
+    int rc;
+
+    if (!s)
+        return -1;
+    buf_init(&record, CA_RECORD_MAX);
+    if (authority_row_read(s, ca_dir, &record, err) == 0)
+        ca = ca_look(ca_dir, buf_str(&record), STR_NONE, err);
+    if (ca) {
+        ca_view(ca, &view);
+        r->needs_passphrase = view.is_locked;
+        rc = check_passphrase(r, ca_dir, buf_str(&record), err);
+    } else {
+        rc = err_wrap(err, r->has_authority ? "the authority of the backup"
+                                            : "the backup has no authority, and the one here");
+    }
+    ca_close(ca);
+    cacerts_wipe(&record);
+    store_close(s);
+    return rc;
+}
+
 static int write_fresh(struct restore *r, struct err *err)
 {
     const char *ca_dir = server_path(&r->arena, r->has_authority ? r->fresh : r->state, SERVER_CA);
-    struct ca_view view;
-    struct ca *ca;
 
     if (file_mkdirs(r->fresh, 0700, err) || file_mkdirs(r->old, 0700, err) ||
         store_restore(r->image, server_path(&r->arena, r->fresh, SERVER_DATABASE), err) ||
         carry_over(server_path(&r->arena, r->fresh, SERVER_DATABASE), database_before(r), r->fresh,
-                   &r->carried, err))
+                   r->has_authority ? NULL : ca_dir, &r->carried, &r->keeps_authority, err))
         return -1;
     if (r->has_authority && file_mkdirs(server_path(&r->arena, r->fresh, SERVER_CA), 0700, err))
         return -1;
@@ -439,14 +471,7 @@ static int write_fresh(struct restore *r, struct err *err)
                        str_ends(name, STR(".key")) ? 0600 : 0644, err))
             return -1;
     }
-    ca = ca_look(ca_dir, STR_NONE, err);
-    if (!ca)
-        return err_wrap(err, r->has_authority ? "the authority of the backup"
-                                              : "the backup has no authority, and the one here");
-    ca_view(ca, &view);
-    r->needs_passphrase = view.is_locked;
-    ca_close(ca);
-    return check_passphrase(r, ca_dir, err);
+    return check_authority(r, ca_dir, err);
 }
 
 static int put_away(struct restore *r, const char *name, struct err *err)
@@ -539,7 +564,7 @@ static void report_json(const struct restore *r)
     json_str_if(w, "made", made ? made->data : STR_NONE);
     json_cstr(w, "stateDir", r->state);
     json_cstr(w, "settings", r->ini);
-    json_bool(w, "authorityRestored", r->has_authority);
+    json_bool(w, "authorityRestored", !r->keeps_authority);
     json_uint(w, "keptHosts", r->carried.hosts);
     json_uint(w, "keptEjections", r->carried.ejections);
     json_uint(w, "revokedLabels", r->carried.revoked_labels);
@@ -558,7 +583,7 @@ static void report(const struct restore *r)
     if (made)
         printf("  backup    of %.*s\n", STR_ARG(made->data));
     printf("  restored  %s/%s%s\n", r->state, SERVER_DATABASE,
-           r->has_authority ? " and " SERVER_CA "/" : "; the authority stays as it was");
+           r->keeps_authority ? "; the authority stays as it was" : " and " SERVER_CA "/");
     printf("  %s   %s\n", r->has_ini ? "kept   " : "created", r->ini);
     if (r->carried.hosts)
         printf("  joined    %zu host(s) after the backup was made: they stay members\n",

@@ -3,9 +3,13 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "cmd/server/certs/authority_row.h"
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
+#include "pki/ca.h"
+#include "pki/cacerts.h"
 #include "store/records/ledger.h"
+#include "store/records/row.h"
 #include "store/store.h"
 
 /* A copy, for opening a database writes to it; NULL: there is none, or it is damaged, which may be
@@ -24,8 +28,29 @@ static struct store *open_copy(const char *before, const char *copy)
     return s;
 }
 
-int carry_over(const char *restored, const char *before, const char *work,
-               struct ledger_carried *out, struct err *err)
+/* If the authority of this machine cannot be read, the restored database keeps its own. */
+static int keep_authority(struct store *s, struct store *old, const char *ca_dir, bool *is_kept,
+                          struct err *err)
+{
+    struct store_txn t;
+    struct buf record;
+    struct err lost;
+    int rc = 0;
+
+    buf_init(&record, CA_RECORD_MAX);
+    store_txn_init(&t);
+    *is_kept = authority_row_read(old, ca_dir, &record, &lost) == 0;
+    if (*is_kept) {
+        store_txn_put(&t, STR(AUTHORITY_ROW), buf_str(&record));
+        rc = row_commit(s, &t, "", err);
+    }
+    store_txn_done(&t);
+    cacerts_wipe(&record);
+    return rc;
+}
+
+int carry_over(const char *restored, const char *before, const char *work, const char *ca_dir,
+               struct ledger_carried *out, bool *keeps_authority, struct err *err)
 {
     static const char *const left[] = {"", "-wal", "-shm", ".lock"};
     const struct ledger_audit audit = {.now_ms = text_wall_ms(),
@@ -42,6 +67,8 @@ int carry_over(const char *restored, const char *before, const char *work,
     (void)snprintf(copy, sizeof(copy), "%s/before.db", work);
     old = open_copy(before, copy);
     rc = ledger_carry_over(s, old, &audit, out, err);
+    if (rc == 0 && ca_dir)
+        rc = keep_authority(s, old, ca_dir, keeps_authority, err);
     store_close(old);
     store_close(s);
     for (size_t i = 0; i < COUNT(left); i++) {

@@ -4,6 +4,7 @@
 
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
+#include "cmd/server/certs/authority_row.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/state/settings.h"
@@ -60,10 +61,10 @@ static bool check_rows(struct json_writer *w, struct store *s, struct arena *a)
 }
 
 /* Without the passphrase an encrypted key cannot be compared: no inconsistency. */
-static bool check_ca(struct json_writer *w, const char *dir, const struct args *args,
+static bool check_ca(struct json_writer *w, struct store *s, const char *dir, const struct args *args,
                      const struct server_settings *settings, struct arena *a)
 {
-    struct buf until, passphrase;
+    struct buf until, passphrase, record;
     struct ca_view v = {.stage = CA_STEADY};
     struct err err, ignored;
     struct ca *ca;
@@ -73,7 +74,9 @@ static bool check_ca(struct json_writer *w, const char *dir, const struct args *
     buf_init(&passphrase, CA_PASSPHRASE_MAX);
     if (passphrase_find(args, settings, &passphrase, &ignored))
         buf_clear(&passphrase);
-    ca = ca_look(dir, buf_str(&passphrase), &err);
+    buf_init(&record, CA_RECORD_MAX);
+    ca = authority_row_read(s, dir, &record, &err) ? NULL : ca_look(dir, buf_str(&record), buf_str(&passphrase), &err);
+    cacerts_wipe(&record);
     if (ca) {
         ca_view(ca, &v);
         time_format(&until, ca_issuer_not_after_ms(ca), false);
@@ -120,7 +123,7 @@ int server_check(const struct args *a)
                     ? arena_printf(&arena, "%s, whole, at %lld", db, (long long)store_seq(store)).p
                     : "");
             good &= store ? check_rows(w, store, &arena) : false;
-            good &= check_ca(w, server_path(&arena, state, SERVER_CA), a, &settings, &arena);
+            good &= store && check_ca(w, store, server_path(&arena, state, SERVER_CA), a, &settings, &arena);
             if (w) {
                 json_end(w);
                 output_end(&o);

@@ -21,6 +21,7 @@
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/unit.h"
+#include "cmd/server/certs/authority_row.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
@@ -185,6 +186,7 @@ static int read_init(const struct args *a, struct server_settings *s, struct are
     s->harden_gateways = true;
     s->direct_grpc = true;
     s->keep_revisions = 1000;
+    s->keep_audit_rows = 500000;
     s->leaf_ns = 72 * SERVER_HOUR_NS;
     s->withdraw_ns = SERVER_WITHDRAW_NS;
     s->remove_ns = SERVER_REMOVE_NS;
@@ -327,11 +329,15 @@ static int create_state(struct server_state *s, const struct own_ca *own, const 
     const struct ca_source source = {.trust_domain = str_from(s->settings.trust_domain),
                                      .passphrase = buf_str(&own->passphrase),
                                      .given = own->is_given ? &own->texts : NULL};
+    struct buf record;
 
-    if (claim_folder(state, ini, a, err) || ca_create_from(ca, &source, text_wall_ms(), err))
-        return -1;
-    s->ca = ca_look(ca, STR_NONE, err); /* for the pin of the first token */
+    buf_init(&record, CA_RECORD_MAX);
+    if (claim_folder(state, ini, a, err) == 0 && ca_create(ca, &source, text_wall_ms(), &record, err) == 0)
+        s->ca = ca_look(ca, buf_str(&record), STR_NONE, err); /* for the pin of the first token */
+    cacerts_wipe(&record);
     s->store = s->ca ? store_create(server_path(a, state, SERVER_DATABASE), err) : NULL;
+    if (s->store && (authority_row_write(s->store, STR_NONE, ca_record(s->ca), NULL, err) || ca_write_folder(s->ca, err)))
+        return -1;
     return s->store ? first_token(s, creator, join, err) : -1;
 }
 

@@ -7,6 +7,7 @@
 
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
+#include "cmd/server/certs/authority_row.h"
 #include "cmd/server/state/settings.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
@@ -40,27 +41,27 @@ int passphrase_find(const struct args *a, const struct server_settings *s, struc
 static int protect(const char *state, struct str from, struct str to, size_t *changed,
                    struct arena *a, struct err *err)
 {
-    const char *dir = server_path(a, state, SERVER_CA);
     struct owner owner;
     struct stat st;
     struct ca *ca = NULL;
-    int lock, rc;
+    struct store *store;
+    int rc;
 
     if (stat(state, &st))
         return err_errno(err, ERR_MISSING, "%s", state);
     owner = (struct owner){geteuid() == 0 && st.st_uid != 0, st.st_uid, st.st_gid};
     if (owner_become(&owner, err))
         return -1;
-    lock = store_lock(server_path(a, state, SERVER_DATABASE), err);
-    if (lock < 0)
+    store = store_open(server_path(a, state, SERVER_DATABASE), err);
+    if (!store)
         return -1;
-    rc = ca_protect(dir, from, to, changed, err);
-    if (rc == 0 && *changed == 0) { /* done before, or nobody gave the old one */
-        ca = ca_open_with(dir, to, err);
+    rc = authority_row_protect(store, state, from, to, changed, err);
+    if (rc == 0) { /* keys stay as they are if nobody gave their passphrase */
+        ca = authority_row_open(store, state, to, err);
         rc = ca ? 0 : -1;
     }
     ca_close(ca);
-    close(lock);
+    store_close(store);
     return rc;
 }
 
@@ -77,7 +78,7 @@ static void print_json(size_t changed, bool is_encrypted)
 /* The server's own file is left alone: it may be all that opens the keys of older backups. */
 static void print_changed(const struct server_settings *s, const char *path, size_t changed)
 {
-    output_text("%zu keys in %s/%s have the new passphrase\n", changed, s->state_dir, SERVER_CA);
+    output_text("%zu keys in %s have the new passphrase\n", changed, s->state_dir);
     if (!s->ca_passphrase_file) {
         output_text("The server needs it at its start: ca_passphrase_file in server.ini, or the "
                     "credential " PASSPHRASE_CREDENTIAL " of its unit\n");
@@ -112,11 +113,10 @@ static int passphrase_run(const struct args *args)
     else if (rc == 0 && path)
         print_changed(&settings, path, changed);
     else if (rc == 0)
-        output_text(
-            "%zu keys in %s/%s are stored without a passphrase now\nTake it out of server.ini "
-            "and of the unit, or the next start encrypts them "
-            "again\n",
-            changed, settings.state_dir, SERVER_CA);
+        output_text("%zu keys in %s are stored without a passphrase now\nTake it out of server.ini "
+                    "and of the unit, or the next start encrypts them "
+                    "again\n",
+                    changed, settings.state_dir);
     cacerts_wipe(&from);
     cacerts_wipe(&to);
     arena_done(&a);

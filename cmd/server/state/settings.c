@@ -46,7 +46,7 @@ static int check_link_advertise(struct str s, struct err *err)
 /* clang-format off */
 static const struct field rows[] = {
     {"state_dir", FIELD_TEXT, SCHEMA_AT(server_settings, state_dir), .flags = FIELD_REQUIRED,
-     .meaning = "Folder of the database (weft.db) and the certificate authority (ca/)."},
+     .meaning = "Folder of the database (weft.db), and of the root's key and certificate (ca/)."},
     {"socket", FIELD_TEXT, SCHEMA_AT(server_settings, socket_path), .flags = FIELD_REQUIRED,
      .meaning = "Socket of the API on this machine."},
     {"listen", FIELD_ADDRESS, SCHEMA_AT(server_settings, listen), .flags = FIELD_REQUIRED,
@@ -73,6 +73,8 @@ static const struct field rows[] = {
      .meaning = "gRPC programs may connect to services themselves, by mutual TLS. Applications on ports declared grpc or http2 then get no TLS. weft server init turns it on."},
     {"keep_revisions", FIELD_UINT32, SCHEMA_AT(server_settings, keep_revisions), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 100000000),
      .meaning = "How many revisions of the configuration are kept; older ones are removed now and then. 0: all. weft server init sets it to 1000."},
+    {"keep_audit_rows", FIELD_UINT32, SCHEMA_AT(server_settings, keep_audit_rows), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 1000000000),
+     .meaning = "How many rows of the audit log are kept; older ones are removed now and then. 0: all. weft server init sets it to 500000."},
     {"leaf_lifetime", FIELD_DURATION, SCHEMA_AT(server_settings, leaf_ns),
      .flags = FIELD_BOUNDED, .def = 72 * HOUR, SCHEMA_BOUNDS(MINUTE, 2160 * HOUR),
      .meaning = "How long certificates are valid. They are renewed after a sixth of it."},
@@ -87,6 +89,8 @@ static const struct field rows[] = {
     {"forget_after", FIELD_DURATION, SCHEMA_AT(server_settings, forget_ns),
      .flags = FIELD_BOUNDED, .def = SERVER_FORGET_NS, SCHEMA_BOUNDS(MINUTE / 60, 87600 * HOUR),
      .meaning = "A service that no host has offered for this time is no longer listed. A virtual address that no service has had for this time is released."},
+    {"settings_serial", FIELD_UINT32, SCHEMA_AT(server_settings, serial),
+     .meaning = "With the store on etcd, raise this number to change a setting that all servers share, or the metrics token."},
 };
 /* clang-format on */
 

@@ -26,6 +26,8 @@ struct server_settings {
     bool harden_gateways;                    /* of meshes that release 8ef624f set up: no */
     bool direct_grpc;                        /* the same */
     uint32_t keep_revisions;                 /* 0: all, as in meshes that release 8ef624f set up */
+    uint32_t keep_audit_rows;                /* 0: all, as in meshes that earlier releases set up */
+    uint32_t serial;                         /* of the shared settings: mesh_settings.h */
     int64_t leaf_ns;                         /* life of leaves */
     int64_t withdraw_ns, remove_ns;          /* hosts without a session: presence.h */
     int64_t forget_ns;                       /* unused names: retention.h */

@@ -1,5 +1,6 @@
 /* An authority is exchanged, stage by stage, and what an operator brings is checked. */
 #include "mesh/base/mem.h"
+#include "pki/ca_parts.h"
 #include "pki/key_lock.h"
 #include "test/unit/fixtures/pki_world.h"
 
@@ -99,25 +100,21 @@ static enum ca_stage stage_of(const struct pki_world *w)
     return v.stage;
 }
 
-static void reopen(struct pki_world *w)
+static int step(struct pki_world *w, bool forth, struct err *err)
 {
-    struct err err = {0};
+    struct buf record;
 
-    ca_close(w->ca);
-    w->ca = ca_open(w->dir, &err);
-    if (!w->ca)
-        print_error("%s\n", err.text);
-    CHECK(w->ca != NULL);
+    buf_init(&record, CA_RECORD_MAX);
+    return pki_world_apply(w, (forth ? ca_advance : ca_retreat)(w->ca, w->now_ms, &record, err),
+                           &record, err);
 }
 
 static void begin(struct pki_world *w, const struct ca_source *s, enum ca_stage stage)
 {
     struct err err = {0};
 
-    if (ca_begin(w->ca, s, w->now_ms, &err) != 0)
+    if (pki_world_begin(w, s, w->now_ms, &err) != 0)
         print_error("%s\n", err.text);
-    CHECK_INT(stage_of(w), stage);
-    reopen(w);
     CHECK_INT(stage_of(w), stage);
 }
 
@@ -125,10 +122,20 @@ static void move(struct pki_world *w, bool forth, enum ca_stage stage)
 {
     struct err err = {0};
 
-    CHECK_INT(forth ? ca_advance(w->ca, w->now_ms, &err) : ca_retreat(w->ca, w->now_ms, &err), 0);
+    CHECK_INT(step(w, forth, &err), 0);
     CHECK_INT(stage_of(w), stage);
-    reopen(w);
-    CHECK_INT(stage_of(w), stage);
+}
+
+static size_t key_files(const char *dir)
+{
+    static const char *const keys[] = {".key", NULL};
+    char **names;
+    size_t count;
+    struct err err;
+
+    CHECK_INT(file_list(dir, keys, &names, &count, &err), 0);
+    file_list_free(names, count);
+    return count;
 }
 
 TEST(hosts_trust_each_other_and_the_server_in_every_stage_of_a_new_root)
@@ -179,10 +186,10 @@ TEST(stages_can_be_reverted)
 
     pki_world_init(&w, TD);
     issue_host(&before, &w);
-    CHECK_INT(ca_advance(w.ca, w.now_ms, &err), -1);
-    CHECK_INT(ca_retreat(w.ca, w.now_ms, &err), -1);
+    CHECK_INT(step(&w, true, &err), -1);
+    CHECK_INT(step(&w, false, &err), -1);
     begin(&w, &new_root, CA_TRUST);
-    CHECK_INT(ca_begin(w.ca, &new_root, w.now_ms, &err), -1);
+    CHECK_INT(pki_world_begin(&w, &new_root, w.now_ms, &err), -1);
     CHECK_INT(err.code, ERR_CONFLICT);
     move(&w, false, CA_STEADY);
     CHECK_STR(ca_roots_pem(w.ca), before.roots);
@@ -223,96 +230,178 @@ TEST(a_new_issuer_below_the_same_root_changes_no_trust)
     pki_world_done(&w);
 }
 
-static void install_one(const struct pki_world *w, const char *name)
-{
-    char a[512], b[512];
+/* ---- the folders of several servers ---- */
 
-    snprintf(a, sizeof(a), "%s/next-%s", w->dir, name);
-    snprintf(b, sizeof(b), "%s/%s", w->dir, name);
-    CHECK_INT(rename(a, b), 0);
+TEST(the_key_of_a_root_stays_where_it_was_made_until_the_root_is_replaced)
+{
+    struct pki_world first, second = {.dir = "/tmp/weft-ca-test-XXXXXX"};
+    struct ca_source without = new_root;
+    struct err err = {0};
+
+    pki_world_init(&first, TD);
+    CHECK(mkdtemp(second.dir) != NULL);
+    second.now_ms = first.now_ms;
+    second.ca = ca_open(second.dir, ca_record(first.ca), STR_NONE, &err);
+    CHECK(second.ca && ca_write_folder(second.ca, &err) == 0);
+    CHECK_INT(key_files(second.dir), 0);
+    CHECK_INT(pki_world_begin(&second, &new_issuer, second.now_ms, &err), -1);
+    without.without_cross = true;
+    begin(&second, &without, CA_TRUST);
+    move(&second, false, CA_STEADY);
+    CHECK_INT(key_files(second.dir), 0);
+    begin(&second, &without, CA_TRUST);
+    CHECK(ca_load(first.ca, ca_record(second.ca), &err) == 0 &&
+          ca_write_folder(first.ca, &err) == 0);
+    move(&first, true, CA_ISSUE);
+    CHECK_INT(key_files(first.dir), 1);
+    move(&first, true, CA_STEADY);
+    CHECK_INT(key_files(first.dir), 0);
+    /* The second server has slept through the stages. */
+    CHECK(ca_load(second.ca, ca_record(first.ca), &err) == 0 &&
+          ca_write_folder(second.ca, &err) == 0);
+    begin(&second, &new_issuer, CA_ISSUE);
+    CHECK_INT(key_files(second.dir), 1);
+    pki_world_done(&first);
+    pki_world_done(&second);
 }
 
-/* The state is written first, then the files move one by one: after each of them the power may go.
- */
-TEST(an_interrupted_rotation_is_finished_by_the_next_start)
+TEST(the_key_of_a_new_root_survives_until_its_record_is_stored)
+{
+    struct pki_world w;
+    struct err err = {0};
+    struct buf late, refused;
+
+    pki_world_init(&w, TD);
+    buf_init(&late, CA_RECORD_MAX);
+    buf_init(&refused, CA_RECORD_MAX);
+    CHECK_INT(ca_begin(w.ca, &new_root, w.now_ms, &late, &err), 0);
+    CHECK_INT(ca_begin(w.ca, &new_root, w.now_ms, &refused, &err), 0);
+    CHECK_INT(ca_write_folder(w.ca, &err), 0);
+    CHECK_INT(key_files(w.dir), 3);
+    CHECK_INT(pki_world_apply(&w, 0, &late, &err), 0);
+    CHECK_INT(key_files(w.dir), 2);
+    move(&w, true, CA_ISSUE);
+    move(&w, true, CA_STEADY);
+    begin(&w, &new_issuer, CA_ISSUE);
+    buf_done(&refused);
+    pki_world_done(&w);
+}
+
+/* ---- store formats 1 and 2 ---- */
+
+/* Write the folder as these formats have it, from an authority in the stage CA_ISSUE. */
+static void write_old_folder(const struct pki_world *w, bool is_installing)
+{
+    char name[CA_NEXT_KEY_NAME_MAX], state[256];
+    struct err err;
+
+    for (size_t i = 0; i < CA_TEXTS; i++) {
+        if (w->ca->state.texts[i].n)
+            CHECK_INT(ca_write_text(w->dir, ca_text_names[i], w->ca->state.texts[i], &err), 0);
+    }
+    ca_next_key_name(name, 1, w->ca->next->root.pin);
+    CHECK_INT(ca_move(w->dir, name, w->dir, "next-root.key", &err), 0);
+    if (is_installing)
+        CHECK_INT(ca_write_text(w->dir, "former-root.crt", str_from(w->ca->anchor_pem), &err), 0);
+    snprintf(state, sizeof(state),
+             "{\"stage\":\"issue\",\"installing\":%s,\"byHand\":false,\"newRoot\":true,"
+             "\"nextRootKey\":true,\"nextCross\":true,\"since\":1000,\"change\":2}\n",
+             is_installing ? "true" : "false");
+    CHECK_INT(ca_write_text(w->dir, "state.json", str_from(state), &err), 0);
+}
+
+/* These formats end a rotation by renaming files, and the power may have gone after each. */
+TEST(a_folder_is_imported_at_any_point_of_a_rotation)
 {
     static const char *const order[] = {"cross.crt", "root.key", "issuer.key", "issuer.crt",
                                         "root.crt"};
 
-    for (size_t moved = 0; moved <= COUNT(order); moved++) {
+    for (int moved = -1; moved <= (int)COUNT(order); moved++) {
         struct host away = {0};
         struct pki_world w;
         struct err err = {0};
-        struct buf written, text;
-        char path[512], *at;
+        struct buf record;
+        char name[64], kept[128];
 
         pki_world_init(&w, TD);
         issue_host(&away, &w);
         begin(&w, &new_root, CA_TRUST);
         move(&w, true, CA_ISSUE);
-        snprintf(path, sizeof(path), "%s/former-root.crt", w.dir);
-        CHECK_INT(file_write(path, str_from(away.roots), 0644, &err), 0);
-        snprintf(path, sizeof(path), "%s/state.json", w.dir);
-        buf_init(&written, 4096);
-        buf_init(&text, 4096);
-        CHECK_INT(file_read(path, &written, &err), 0);
-        at = strstr(buf_str(&written).p, "\"installing\":false");
-        CHECK(at != NULL);
-        buf_add(&text, (struct str){written.p, (size_t)(at - written.p)});
-        buf_adds(&text, "\"installing\":true");
-        buf_add(&text,
-                str_sub(buf_str(&written),
-                        (size_t)(at - written.p) + strlen("\"installing\":false"), written.n));
-        CHECK_INT(file_write(path, buf_str(&text), 0600, &err), 0);
-        for (size_t i = 0; i < moved; i++) {
-            install_one(&w, order[i]);
+        write_old_folder(&w, moved >= 0);
+        for (int i = 0; i < moved; i++) {
+            snprintf(name, sizeof(name), "next-%s", order[i]);
+            CHECK_INT(ca_move(w.dir, name, w.dir, order[i], &err), 0);
         }
-        reopen(&w);
+        buf_init(&record, CA_RECORD_MAX);
+        snprintf(kept, sizeof(kept), "%s.kept", w.dir);
+        CHECK(ca_can_import(w.dir));
+        CHECK_INT(ca_import(w.dir, &record, &err), 0);
+        CHECK_INT(ca_import_finish(w.dir, kept, &err), 0);
+        CHECK(!ca_can_import(w.dir) && ca_can_import(kept) && !ca_has_file(kept, "root.key"));
+        CHECK_INT(pki_world_apply(&w, 0, &record, &err), 0);
+        if (moved < 0)
+            move(&w, true, CA_STEADY);
         CHECK_INT(stage_of(&w), CA_STEADY);
         CHECK(trusts_server(&away, &w));
         CHECK(!verifies(away.chain, ca_roots_pem(w.ca), w.now_ms));
         CHECK(verifies(away.chain, ca_accepted_pem(w.ca), w.now_ms));
-        buf_done(&written);
-        buf_done(&text);
+        CHECK_INT(key_files(w.dir), 1);
+        begin(&w, &new_issuer, CA_ISSUE); /* root.key is that of the new root */
         host_done(&away);
+        pki_world_remove(kept);
         pki_world_done(&w);
     }
 }
 
 /* ---- keys under a passphrase ---- */
 
+static size_t protect(const struct pki_world *w, struct buf *record, const char *from,
+                      const char *to)
+{
+    struct err err = {0};
+    struct buf out;
+    size_t changed = 0;
+
+    buf_init(&out, CA_RECORD_MAX);
+    CHECK_INT(
+        ca_protect_record(buf_str(record), str_from(from), str_from(to), &out, &changed, &err), 0);
+    CHECK_INT(ca_protect_folder(w->dir, str_from(from), str_from(to), &changed, &err), 0);
+    buf_done(record);
+    *record = out;
+    return changed;
+}
+
 TEST(encrypted_keys_need_their_passphrase)
 {
     struct pki_world w;
     struct err err = {0};
+    struct buf record;
     struct ca *ca;
-    size_t changed = 0;
     char command[512];
 
     pki_world_init(&w, TD);
-    CHECK_INT(ca_protect(w.dir, STR_NONE, STR("correct horse"), &changed, &err), 0);
-    CHECK_INT(changed, 2);
-    CHECK_INT(ca_protect(w.dir, STR_NONE, STR("correct horse"), &changed, &err), 0);
-    CHECK_INT(changed, 0);
-    CHECK(ca_open(w.dir, &err) == NULL);
+    buf_init(&record, CA_RECORD_MAX);
+    buf_add(&record, ca_record(w.ca));
+    CHECK_INT(protect(&w, &record, "", "correct horse"), 2);
+    CHECK_INT(protect(&w, &record, "", "correct horse"), 0);
+    CHECK(ca_open(w.dir, buf_str(&record), STR_NONE, &err) == NULL);
     CHECK_INT(err.code, ERR_DENIED);
     CHECK(strstr(err.text, "passphrase") != NULL);
-    CHECK(ca_open_with(w.dir, STR("wrong"), &err) == NULL);
+    CHECK(ca_open(w.dir, buf_str(&record), STR("wrong"), &err) == NULL);
     CHECK_INT(err.code, ERR_DENIED);
-    ca = ca_look(w.dir, STR_NONE, &err);
+    ca = ca_look(w.dir, buf_str(&record), STR_NONE, &err);
     CHECK(ca != NULL);
     ca_close(ca);
-    ca = ca_open_with(w.dir, STR("correct horse"), &err);
+    ca = ca_open(w.dir, buf_str(&record), STR("correct horse"), &err);
     CHECK(ca != NULL);
     ca_close(ca);
     if (access("/usr/bin/openssl", X_OK) == 0) { /* a standard form */
         snprintf(command, sizeof(command),
-                 "openssl pkey -in %s/issuer.key -passin 'pass:correct horse' -noout", w.dir);
+                 "openssl pkey -in %s/root.key -passin 'pass:correct horse' -noout", w.dir);
         CHECK_INT(system(command), 0);
     }
-    CHECK_INT(ca_protect(w.dir, STR("correct horse"), STR_NONE, &changed, &err), 0);
-    CHECK_INT(changed, 2);
-    reopen(&w);
+    CHECK_INT(protect(&w, &record, "correct horse", ""), 2);
+    CHECK_INT(pki_world_apply(&w, 0, &record, &err), 0);
     pki_world_done(&w);
 }
 
@@ -447,8 +536,8 @@ TEST(mismatched_input_is_refused_with_its_reason_and_changes_nothing)
         struct err err = {0};
 
         company_texts(&c, rows[i].cert, rows[i].key, rows[i].chain, rows[i].roots, &t);
-        CHECK_INT(ca_begin(w.ca, &(struct ca_source){.trust_domain = STR(TD), .given = &t},
-                           text_wall_ms() + 2000, &err),
+        CHECK_INT(pki_world_begin(&w, &(struct ca_source){.trust_domain = STR(TD), .given = &t},
+                                  text_wall_ms() + 2000, &err),
                   -1);
         if (!strstr(err.text, rows[i].says))
             print_error("row %zu: %s\n", i, err.text);
@@ -610,7 +699,7 @@ TEST(a_request_is_signed_by_others_and_its_key_never_leaves)
     struct company c;
     struct pki_world w;
     struct authority_texts t;
-    struct buf first, second;
+    struct buf first, second, record;
     struct err err = {0};
     char command[1024], path[512];
 
@@ -619,10 +708,13 @@ TEST(a_request_is_signed_by_others_and_its_key_never_leaves)
     pki_world_init(&w, TD);
     buf_init(&first, 1 << 14);
     buf_init(&second, 1 << 14);
-    CHECK_INT(ca_request(w.ca, STR(TD), &first, &err), 0);
-    CHECK_INT(ca_request(w.ca, STR(TD), &second, &err), 0);
+    for (size_t i = 0; i < 2; i++) {
+        buf_init(&record, CA_RECORD_MAX);
+        CHECK_INT(ca_request(w.ca, STR(TD), i ? &second : &first, &record, &err), 0);
+        CHECK_INT(pki_world_apply(&w, 0, &record, &err), 0);
+    }
     snprintf(path, sizeof(path), "%s/own.csr", c.dir);
-    CHECK_INT(file_write(path, buf_str(&second), 0600, &err), 0);
+    CHECK_INT(file_write(path, buf_str(&first), 0600, &err), 0);
     snprintf(command, sizeof(command),
              "cd %s && openssl x509 -req -in own.csr -copy_extensions copyall -CA root.pem -CAkey "
              "root.key -CAcreateserial -days 9 -out own.pem 2>/dev/null",
@@ -633,8 +725,7 @@ TEST(a_request_is_signed_by_others_and_its_key_never_leaves)
     begin(&w, &(struct ca_source){.trust_domain = STR(TD), .given = &t}, CA_TRUST);
     move(&w, true, CA_ISSUE);
     move(&w, true, CA_STEADY);
-    snprintf(path, sizeof(path), "%s/request.key", w.dir);
-    CHECK(access(path, F_OK) != 0);
+    CHECK_INT(w.ca->state.texts[CA_REQUEST_KEY].n, 0);
     buf_done(&first);
     buf_done(&second);
     pki_world_done(&w);
@@ -652,7 +743,7 @@ TEST(a_new_root_without_the_old_ones_key_is_a_choice)
     pki_world_init(&w, TD);
     snprintf(path, sizeof(path), "%s/root.key", w.dir);
     CHECK_INT(unlink(path), 0);
-    CHECK_INT(ca_begin(w.ca, &s, w.now_ms, &err), -1);
+    CHECK_INT(pki_world_begin(&w, &s, w.now_ms, &err), -1);
     CHECK_INT(err.code, ERR_MISSING);
     CHECK_INT(stage_of(&w), CA_STEADY);
     s.without_cross = true;

@@ -17,7 +17,7 @@ TEST(keys_of_a_new_authority_are_only_the_owners)
 
     pki_world_init(&w, "cluster.local");
     CHECK_INT(mode_of(&w, "root.key"), 0600);
-    CHECK_INT(mode_of(&w, "issuer.key"), 0600);
+    CHECK_INT(mode_of(&w, "issuer.crt"), 0644);
     CHECK_INT(mode_of(&w, "root.crt"), 0644);
     pki_world_done(&w);
 }
@@ -28,7 +28,7 @@ TEST(an_authority_is_never_overwritten)
     struct err err;
 
     pki_world_init(&w, "cluster.local");
-    CHECK_INT(ca_create(w.dir, STR("cluster.local"), w.now_ms, &err), -1);
+    CHECK_INT(ca_create(w.dir, &(struct ca_source){.trust_domain = STR("cluster.local")}, w.now_ms, NULL, &err), -1);
     CHECK_INT(err.code, ERR_CONFLICT);
     pki_world_done(&w);
 }
@@ -37,7 +37,7 @@ TEST(a_bad_trust_domain_is_refused)
 {
     struct err err;
 
-    CHECK_INT(ca_create("/tmp/weft-never-made", STR("Not/OK"), 0, &err), -1);
+    CHECK_INT(ca_create("/tmp/weft-never-made", &(struct ca_source){.trust_domain = STR("Not/OK")}, 0, NULL, &err), -1);
     CHECK_INT(err.code, ERR_INVALID);
     CHECK(access("/tmp/weft-never-made", F_OK) != 0);
 }
@@ -186,7 +186,7 @@ TEST(a_rotated_issuer_signs_and_old_leaves_stay_valid)
     buf_init(&before, 1 << 16);
     buf_init(&after, 1 << 16);
     pki_world_chain(&w, k, WEB_URI, w.now_ms, &before, NULL);
-    CHECK_INT(ca_begin(w.ca, &(struct ca_source){.trust_domain = STR("cluster.local")}, w.now_ms, &err), 0);
+    CHECK_INT(pki_world_begin(&w, &(struct ca_source){.trust_domain = STR("cluster.local")}, w.now_ms, &err), 0);
     pki_world_chain(&w, k, WEB_URI, w.now_ms, &after, NULL);
     old = cert_parse(buf_str(&before), &err);
     new = cert_parse(buf_str(&after), &err);
@@ -197,7 +197,7 @@ TEST(a_rotated_issuer_signs_and_old_leaves_stay_valid)
     CHECK_INT(cert_describe(old, 1, &old_issuer, &err), 0);
     CHECK_INT(cert_describe(new, 1, &new_issuer, &err), 0);
     CHECK(strcmp(old_issuer.subject, new_issuer.subject) != 0);
-    again = ca_open(w.dir, &err); /* the folder fits itself */
+    again = ca_open(w.dir, ca_record(w.ca), STR_NONE, &err); /* the record fits itself */
     CHECK(again != NULL);
     ca_close(again);
     cert_free(old);
@@ -219,9 +219,9 @@ TEST(the_root_key_may_be_away_but_not_for_rotation)
     pki_world_init(&w, "cluster.local");
     snprintf(path, sizeof(path), "%s/root.key", w.dir);
     CHECK_INT(unlink(path), 0);
-    again = ca_open(w.dir, &err);
+    again = ca_open(w.dir, ca_record(w.ca), STR_NONE, &err);
     CHECK(again != NULL);
-    CHECK_INT(ca_begin(again, &(struct ca_source){.trust_domain = STR("cluster.local")}, w.now_ms, &err), -1);
+    CHECK_INT(pki_world_begin(&w, &(struct ca_source){.trust_domain = STR("cluster.local")}, w.now_ms, &err), -1);
     CHECK_INT(err.code, ERR_MISSING);
     ca_close(again);
     pki_world_done(&w);
@@ -232,12 +232,16 @@ TEST(parts_that_do_not_fit_are_refused)
     struct pki_world w;
     struct key *other = key_new();
     struct err err = {0};
+    struct buf record;
     char path[128];
 
     pki_world_init(&w, "cluster.local");
     snprintf(path, sizeof(path), "%s/issuer.key", w.dir);
     CHECK_INT(key_save(other, path, &err), 0);
-    CHECK(ca_open(w.dir, &err) == NULL);
+    buf_init(&record, CA_RECORD_MAX);
+    CHECK_INT(ca_import(w.dir, &record, &err), 0);
+    CHECK(ca_open(w.dir, buf_str(&record), STR_NONE, &err) == NULL);
+    buf_done(&record);
     CHECK(strstr(err.text, "issuer.key is not the key of issuer.crt") != NULL);
     key_free(other);
     pki_world_done(&w);

@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "mesh/os/file.h"
+#include "store/records/ledger.h"
 #include "store/sqlite/migrate.h"
 
 static struct store_result commit(struct world *w, struct store_txn *t)
@@ -512,11 +513,11 @@ TEST(a_database_of_a_newer_weft_is_refused_and_not_touched)
  */
 TEST(a_migration_that_fails_leaves_the_old_version_and_a_copy)
 {
-    static const unsigned char older[4] = {0, 0, 0, 1}, latest[4] = {0, 0, 0, 2};
+    static const unsigned char older[4] = {0, 0, 0, 1}, latest[4] = {0, 0, 0, 3};
     struct world w = world_open();
     char copy[128];
 
-    CHECK_INT(migrate_latest(), 2);
+    CHECK_INT(migrate_latest(), 3);
     world_put(&w, "/a", "1");
     patch(&w, 60, older, sizeof(older));
     CHECK(!store_open(w.path, &w.err));
@@ -527,6 +528,31 @@ TEST(a_migration_that_fails_leaves_the_old_version_and_a_copy)
     w.store = store_open(w.path, &w.err);
     CHECK(w.store);
     CHECK_STR(world_get(&w, "/a").value, "1");
+    world_close(&w);
+}
+
+TEST(schema_3_gathers_the_certificates_of_each_host)
+{
+    static const unsigned char older[4] = {0, 0, 0, 2};
+    struct world w = world_open();
+    struct ledger_certificate *list;
+    size_t n;
+
+    for (int i = 0; i < 70; i++) {
+        const char *host = i < 66 ? "A" : "B";
+
+        world_put(&w, arena_printf(&w.arena, "/cert/%02d", i).p,
+                  arena_printf(&w.arena, "{\"serial\":\"%02d\",\"identity\":\"x\",\"host\":\"%s\",\"pin\":\"p\",\"not_after_ms\":%d}", i, host, i).p);
+        world_put(&w, arena_printf(&w.arena, "/host-cert/%s/%02d", host, i).p, "{}");
+    }
+    patch(&w, 60, older, sizeof(older));
+    w.store = store_open(w.path, &w.err);
+    CHECK(w.store);
+    CHECK_INT(world_count(&w, "/"), 3);
+    OK(ledger_certificate_list(w.store, STR("A"), STR_NONE, 0, &w.arena, &list, &n, &w.err));
+    CHECK(n == 66 && str_eq(list[65].serial, STR("65")) && str_eq(list[65].pin, STR("p")) && list[65].not_after_ms == 65);
+    OK(ledger_certificate_list(w.store, STR("B"), STR_NONE, 0, &w.arena, &list, &n, &w.err));
+    CHECK_INT(n, 4);
     world_close(&w);
 }
 

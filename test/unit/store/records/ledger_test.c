@@ -307,36 +307,70 @@ TEST(tokens_are_listed_checked_and_swept)
     world_close(&w);
 }
 
-TEST(certificates_are_found_by_serial_and_by_host)
+TEST(certificates_are_listed_by_host_and_in_pages)
 {
-    enum { N = 150 }; /* more than one transaction holds */
+    enum { N = 150 }; /* more than one row holds */
     struct world w = world_open();
-    struct ledger_certificate *certs = calloc(N, sizeof(*certs)), *list, one;
-    size_t n;
+    struct ledger_certificate *certs = calloc(N, sizeof(*certs)), *list;
+    struct str after = STR_NONE;
+    size_t n, seen = 0;
 
     for (size_t i = 0; i < N; i++)
-        certs[i] = (struct ledger_certificate){.serial = arena_printf(&w.arena, "%04zx", i),
+        certs[i] = (struct ledger_certificate){.serial = arena_printf(&w.arena, "%04zx", N - i),
                                                .identity = STR("spiffe://mesh/ns/shop/sa/web"),
                                                .host = i % 3 ? STR("A") : STR("B"),
                                                .issued_ms = NOW,
                                                .not_after_ms = NOW + (int64_t)i};
     OK(ledger_certificate_add(w.store, certs, N, &by_alice, &w.err));
     CHECK_INT(world_count(&w, "/audit/"), 1);
-    OK(ledger_certificate_find(w.store, STR("0007"), &w.arena, &one, &w.err));
-    CHECK_INT(one.not_after_ms, NOW + 7);
-    FAILS(ledger_certificate_find(w.store, STR("ffff"), &w.arena, &one, &w.err), ERR_MISSING,
-          "no certificate ffff");
+    CHECK_INT(world_count(&w, "/certs/"), 3);
     OK(ledger_certificate_list(w.store, STR("B"), STR(""), 0, &w.arena, &list, &n, &w.err));
     CHECK_INT(n, 50);
     OK(ledger_certificate_list(w.store, STR("B"), list[47].serial, 0, &w.arena, &list, &n, &w.err));
     CHECK_INT(n, 2);
-    CHECK_STR(list[1].host, "B");
-    OK(ledger_certificate_list(w.store, STR(""), STR(""), 10, &w.arena, &list, &n, &w.err));
-    CHECK_INT(n, 10);
+    CHECK(str_eq(list[1].host, STR("B")) && list[1].not_after_ms == NOW);
+    do {
+        OK(ledger_certificate_list(w.store, STR(""), after, 7, &w.arena, &list, &n, &w.err));
+        for (size_t i = 0; i < n; i++, seen++) {
+            struct str key = arena_printf(&w.arena, "%.*s/%.*s", STR_ARG(list[i].host), STR_ARG(list[i].serial));
+
+            CHECK(str_cmp(key, after) > 0);
+            after = key;
+        }
+    } while (n == 7);
+    CHECK_INT(seen, N);
     OK(ledger_certificate_sweep(w.store, NOW + 1100, 1000, &n, &w.err));
-    CHECK_INT(n, 100);
-    CHECK_INT(world_count(&w, "/cert/"), 50);
-    CHECK_INT(world_count(&w, "/host-cert/"), 50);
+    CHECK_INT(n, 64);
+    CHECK_INT(world_count(&w, "/certs/"), 2);
+    free(certs);
+    world_close(&w);
+}
+
+TEST(a_host_that_renews_keeps_one_row_and_many_hosts_share_transactions)
+{
+    enum { HOSTS = 200, HOUR = 3600000 };
+    struct world w = world_open();
+    struct ledger_certificate *certs = calloc(HOSTS, sizeof(*certs)), *list;
+    int64_t seq;
+    size_t n;
+
+    for (int64_t i = 0; i < 100; i++) {
+        certs[0] = (struct ledger_certificate){.serial = arena_printf(&w.arena, "%04llx", (long long)i),
+                                               .host = STR("A"),
+                                               .issued_ms = NOW + i * 12 * HOUR,
+                                               .not_after_ms = NOW + (i * 12 + 72) * HOUR};
+        OK(ledger_certificate_add(w.store, certs, 1, NULL, &w.err));
+    }
+    CHECK_INT(world_count(&w, "/certs/"), 1);
+    OK(ledger_certificate_list(w.store, STR("A"), STR(""), 0, &w.arena, &list, &n, &w.err));
+    CHECK_INT(n, 7);
+    for (size_t i = 0; i < HOSTS; i++)
+        certs[i] = (struct ledger_certificate){.serial = STR("01"), .host = arena_printf(&w.arena, "H%03zu", i)};
+    seq = store_seq(w.store);
+    OK(ledger_certificate_add(w.store, certs, HOSTS, &by_alice, &w.err));
+    CHECK_INT(store_seq(w.store), seq + 2);
+    OK(ledger_certificate_list(w.store, STR(""), STR("H049/01"), 120, &w.arena, &list, &n, &w.err));
+    CHECK(n == 120 && str_eq(list[119].host, STR("H169")));
     free(certs);
     world_close(&w);
 }
@@ -634,6 +668,34 @@ TEST(audit_rows_are_chained_and_listed_newest_first)
     CHECK_STR(rows[0].audit.message, "row 3 \"quoted\"\n");
     CHECK_STR(rows[0].audit.verdict, "ok");
     CHECK_INT(rows[0].audit.now_ms, NOW);
+    world_close(&w);
+}
+
+TEST(the_audit_log_is_trimmed_and_its_chain_goes_on)
+{
+    struct world w = world_open();
+    struct ledger_row *rows;
+    int64_t verified;
+    bool more;
+    size_t n;
+
+    write_rows(&w, 130);
+    OK(ledger_audit_trim(w.store, 0, &more, &w.err));
+    CHECK_INT(world_count(&w, "/audit/"), 130);
+    OK(ledger_audit_trim(w.store, 5, &more, &w.err));
+    CHECK(more);
+    OK(ledger_audit_trim(w.store, 5, &more, &w.err));
+    CHECK(!more);
+    write_rows(&w, 1);
+    OK(ledger_audit_verify(w.store, &verified, &w.err));
+    CHECK_INT(verified, 6);
+    OK(ledger_audit_list(w.store, 0, 0, &w.arena, &rows, &n, &w.err));
+    CHECK(n == 6 && rows[0].number == 131 && rows[5].number == 126);
+    /* The oldest row that is kept is bound to the one before, and trimming hides no change. */
+    world_put(&w, "/audit/00000000000000000126", "{\"n\":126,\"previous\":\"\"}");
+    FAILS(ledger_audit_verify(w.store, &verified, &w.err), ERR_CONFLICT, "row 125 was changed");
+    FAILS(ledger_audit_trim(w.store, 1, &more, &w.err), ERR_CONFLICT, "row 125 was changed");
+    CHECK_INT(world_count(&w, "/audit/"), 6);
     world_close(&w);
 }
 

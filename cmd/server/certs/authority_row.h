@@ -1,0 +1,46 @@
+/* The certificate authority in the store: the row /ca holds its record (pki/ca.h).
+ *
+ * Flow:      any server may make a new record, because root.key is a file on one of them. It hands
+ *            the record to the writer, which stores it if the row is still the one that it was made
+ *            from. A watcher then loads it on every server, and updates the folder.
+ * Ownership: server.c owns the server's `ca`; rotation.c owns the follower.
+ * Errors:    a record that cannot be loaded raises a problem, and the previous one stays in use.
+ * Threads:   the server's loop. Commands use the first part on a stopped server.
+ */
+#pragma once
+
+#include "cmd/server/peers/peers.h"
+
+struct ledger_audit;
+
+#define AUTHORITY_ROW "/ca"
+
+/* Append the record: that of the row or, if there is none or `s` is NULL, that of a folder of store
+ * format 1 or 2. Initialize `record` with CA_RECORD_MAX, and end it with cacerts_wipe. */
+int authority_row_read(struct store *s, const char *ca_dir, struct buf *record,
+                       struct err *err) MUST_USE;
+/* ERR_CONFLICT if the row is not `before`, which is empty for a new one. `audit` may be NULL. */
+int authority_row_write(struct store *s, struct str before, struct str record,
+                        const struct ledger_audit *audit, struct err *err) MUST_USE;
+/* Give all keys of a state folder and its store another passphrase. On etcd the new record waits in
+ * a file until this server runs. */
+int authority_row_protect(struct store *s, const char *state_dir, struct str from, struct str to,
+                          size_t *changed, struct err *err) MUST_USE;
+/* Open the authority of a state folder, which is migrated if it is of store format 1 or 2. */
+struct ca *authority_row_open(struct store *s, const char *state_dir, struct str passphrase,
+                              struct err *err) MUST_USE;
+
+/* ---- a running server ---- */
+
+struct authority_follower;
+
+/* `on_change` is called from the watcher when the server's `ca` has another record. */
+struct authority_follower *authority_follower_new(struct server_state *s, void (*on_change)(void *),
+                                                  void *arg, struct err *err) MUST_USE;
+void authority_follower_free(struct authority_follower *f); /* NULL is fine */
+
+/* Have the writer store a record that was made from the one in use, with its audit row. After
+ * success it is in use here when `done` is called. */
+struct peer_call *authority_hand_in(struct server_state *s, struct str record,
+                                    const struct ledger_audit *audit, peer_done_fn *done,
+                                    void *arg);

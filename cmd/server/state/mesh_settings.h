@@ -1,0 +1,37 @@
+/* The settings that must be equal on all servers, and the metrics token: the row /settings.
+ *
+ * Flow:      with the store in SQLite, server.ini and metrics.token are the truth, and the row
+ *            follows them at each start. On etcd the row is the truth, and a server whose files
+ *            contradict it does not start, unless its settings_serial is higher than the row's.
+ *            settings_follower.h then has the writer store its values.
+ * Ownership: texts live in the caller's arena.
+ * Errors:    ERR_CONFLICT names the setting, both values and the remedy.
+ */
+#pragma once
+
+#include "cmd/server/state/settings.h"
+
+struct ledger_audit;
+struct store;
+
+#define MESH_SETTINGS_ROW    "/settings"
+#define SERVER_METRICS_TOKEN "metrics.token" /* below the state folder, mode 0600 */
+
+/* At the start. *proposal is the row that the writer has to store; empty if there is none. */
+int mesh_settings_open(struct store *s, const struct server_settings *settings, struct arena *a,
+                       struct str *proposal, struct err *err) MUST_USE;
+/* For a server that joins: replace the shared settings by those of the row. */
+int mesh_settings_take(struct store *s, struct server_settings *settings, struct arena *a,
+                       struct err *err) MUST_USE;
+/* ERR_CONFLICT if the row has other values. */
+int mesh_settings_compare(struct store *s, const struct server_settings *settings, struct arena *a,
+                          struct err *err) MUST_USE;
+/* On the writer. Nothing changes unless the proposal has a higher serial than the row. */
+int mesh_settings_store(struct store *s, struct str proposal, const struct ledger_audit *audit,
+                        struct err *err) MUST_USE;
+
+int mesh_settings_token(struct store *s, struct arena *a, struct str *token,
+                        struct err *err) MUST_USE;
+/* Write the row's token to metrics.token, if this server has that file or serves metrics. */
+int mesh_settings_write_token(struct store *s, const struct server_settings *settings,
+                              struct arena *a, struct err *err) MUST_USE;
