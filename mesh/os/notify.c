@@ -51,12 +51,19 @@ void notify_open(struct notify *n)
     (void)unsetenv("WATCHDOG_PID");
 }
 
-bool notify_is_of_unit(void)
+static bool names_us(const char *variable)
 {
-    const char *pid = getenv("SYSTEMD_EXEC_PID");
     uint64_t whose;
 
-    return pid && str_uint(str_from(pid), 1, INT32_MAX, &whose) && whose == (uint64_t)getpid();
+    return str_uint(str_from(getenv(variable)), 1, INT32_MAX, &whose) && whose == (uint64_t)getpid();
+}
+
+bool notify_is_of_unit(void)
+{
+    if (getenv("SYSTEMD_EXEC_PID"))
+        return names_us("SYSTEMD_EXEC_PID");
+    /* systemd before 248 names only a main process that has a watchdog. */
+    return getenv("INVOCATION_ID") && (names_us("WATCHDOG_PID") || getppid() == 1);
 }
 
 bool notify_is_service(void)

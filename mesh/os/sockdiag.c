@@ -5,6 +5,7 @@
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "mesh/os/netlink.h"
@@ -224,4 +225,47 @@ int sockdiag_destroy(struct sockdiag *d, const struct sockdiag_socket *s, struct
 
     memcpy(&r.body.id, s->key.id, sizeof(r.body.id));
     return check_result(exchange(d, &r, (struct visitor){0}, err), "SOCK_DESTROY", err);
+}
+
+/* ---- features ---- */
+
+struct trial {
+    uint64_t inode;
+    struct sockdiag_features found;
+};
+
+static void note_features(const struct sockdiag_socket *s, void *arg)
+{
+    struct trial *t = arg;
+
+    if (s->inode == t->inode)
+        t->found =
+            (struct sockdiag_features){.has_sockets = true,
+                                       .has_cgroup_id = s->cgroup_id != 0,
+                                       .has_transparent = s->transparent != SOCKDIAG_UNKNOWN};
+}
+
+struct sockdiag_features sockdiag_features(void)
+{
+    const struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), on = 1;
+    struct sockdiag d = {0};
+    struct trial t = {0};
+    struct err ignored;
+    struct stat s;
+
+    if (fd < 0)
+        return t.found;
+    (void)setsockopt(fd, SOL_IP, IP_FREEBIND, &on, sizeof(on)); /* loopback may be down */
+    if (bind(fd, (const struct sockaddr *)&at, sizeof(at)) == 0 && listen(fd, 1) == 0 &&
+        fstat(fd, &s) == 0) {
+        struct request r = request_of(SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, AF_INET);
+
+        t.inode = s.st_ino;
+        r.body.idiag_states = SOCKDIAG_STATE(LISTEN);
+        (void)exchange(&d, &r, (struct visitor){note_features, &t}, &ignored);
+    }
+    sockdiag_close(&d);
+    (void)close(fd);
+    return t.found;
 }

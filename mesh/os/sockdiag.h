@@ -63,6 +63,15 @@ int sockdiag_find(struct sockdiag *d, const struct addr *local, const struct add
 int sockdiag_refresh(struct sockdiag *d, const struct sockdiag_socket *s,
                      struct sockdiag_socket *out, struct err *err) MUST_USE;
 
+struct sockdiag_features {
+    bool has_sockets;     /* the module tcp_diag */
+    bool has_cgroup_id;   /* Linux 5.8 */
+    bool has_transparent; /* Linux 5.10 */
+};
+
+/* What this kernel reports about a socket that is made for the purpose. Any thread may ask. */
+struct sockdiag_features sockdiag_features(void);
+
 /* Reset a connection at both ends. This needs CAP_NET_ADMIN. errno is ENOENT if the socket is gone,
  * and EOPNOTSUPP if the kernel lacks CONFIG_INET_DIAG_DESTROY. */
 int sockdiag_destroy(struct sockdiag *d, const struct sockdiag_socket *s, struct err *err) MUST_USE;

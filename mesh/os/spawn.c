@@ -3,12 +3,15 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
+#include <pthread.h>
 #include <signal.h>
 #include <spawn.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
+
+#include "mesh/base/mem.h"
 
 #define STREAMS 3
 #define POLL_MS 1 /* between calls of waitpid, where the kernel has no pidfd */
@@ -115,11 +118,54 @@ int spawn_start(const struct spawn *s, pid_t *pid, struct err *err)
     return error ? fail(error, "cannot start", s->argv[0], err) : 0;
 }
 
-int spawn_pidfd(pid_t pid, struct err *err)
-{
-    int fd = (int)syscall(SYS_pidfd_open, pid, 0);
+struct waiter {
+    pid_t pid;
+    int fd; /* the writing end of a pipe */
+};
 
-    return fd < 0 ? fail(errno, "cannot watch a child process:", "pidfd_open", err) : fd;
+static void *close_at_exit(void *arg)
+{
+    struct waiter *w = arg;
+    siginfo_t how;
+
+    /* It fails if the child has been reaped meanwhile. */
+    while (waitid(P_PID, (id_t)w->pid, &how, WEXITED | WNOWAIT) < 0 && errno == EINTR)
+        ;
+    (void)close(w->fd);
+    mem_free(w);
+    return NULL;
+}
+
+/* Linux before 5.3 has no pidfd, and the system call filter of systemd before 243 refuses it. */
+static int watch_by_thread(pid_t pid, struct err *err)
+{
+    sigset_t all, before;
+    struct waiter *w;
+    pthread_t thread;
+    int ends[2], error;
+
+    if (pipe2(ends, O_CLOEXEC))
+        return fail(errno, "cannot watch", "a child process", err);
+    w = MEM_NEW(struct waiter);
+    *w = (struct waiter){pid, ends[1]};
+    sigfillset(&all);
+    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
+    error = pthread_create(&thread, NULL, close_at_exit, w);
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (error) {
+        mem_free(w);
+        close_all(ends, 2);
+        return fail(error, "cannot watch", "a child process", err);
+    }
+    (void)pthread_detach(thread);
+    return ends[0];
+}
+
+int spawn_watch(pid_t pid, struct err *err)
+{
+    int fd = (int)syscall(__NR_pidfd_open, pid, 0);
+
+    return fd >= 0 ? fd : watch_by_thread(pid, err);
 }
 
 void spawn_kill(pid_t pid)
@@ -136,7 +182,7 @@ void spawn_kill(pid_t pid)
 /* Returns an error number. After ETIMEDOUT the child still runs. */
 static int reap(pid_t pid, int64_t deadline_ms, int *status)
 {
-    struct pollfd end = {.fd = (int)syscall(SYS_pidfd_open, pid, 0), .events = POLLIN};
+    struct pollfd end = {.fd = (int)syscall(__NR_pidfd_open, pid, 0), .events = POLLIN};
     int error = 0;
 
     while (!error) {

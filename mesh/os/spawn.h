@@ -36,8 +36,9 @@ struct spawn spawn_command(const char *const *argv);
 
 int spawn_start(const struct spawn *s, pid_t *pid, struct err *err) MUST_USE;
 
-/* Return a descriptor that becomes readable when the child has ended, or -1. */
-int spawn_pidfd(pid_t pid, struct err *err) MUST_USE;
+/* Return a descriptor that becomes readable when the child has ended, or -1. On a kernel without
+ * pidfd, a thread waits for that. */
+int spawn_watch(pid_t pid, struct err *err) MUST_USE;
 
 /* Reap the child and store its status as waitpid(2) does. A child that still runs after the timeout
  * is killed and reaped; that is an error, with errno ETIMEDOUT. */

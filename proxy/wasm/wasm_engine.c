@@ -74,17 +74,23 @@ static struct jsc jsc; /* a library is loaded once */
 static int load(struct err *err)
 {
     void *library = dlopen("libjavascriptcoregtk-4.1.so.0", RTLD_NOW | RTLD_LOCAL);
+    char why[256] = "";
 
+    if (!library) { /* RHEL 8 and 9 and Ubuntu 20.04 have the same engine under this name */
+        str_fit(why, sizeof(why), str_from(dlerror()));
+        library = dlopen("libjavascriptcoregtk-4.0.so.18", RTLD_NOW | RTLD_LOCAL);
+    }
     if (!library)
         return err_set(err, ERR_MISSING,
-                       "WebAssembly needs the package libjavascriptcoregtk-4.1-0 on this host: %s",
-                       dlerror());
+                       "WebAssembly needs the package libjavascriptcoregtk-4.1-0 on this host, or "
+                       "webkit2gtk3-jsc on RHEL: %s",
+                       why);
     for (size_t i = 0; i < COUNT(functions); i++) {
         void *f = dlsym(library, functions[i].name);
 
         if (!f)
             return err_set(err, ERR_UNSUPPORTED,
-                           "the library libjavascriptcoregtk-4.1 of this host has no %s",
+                           "the library libjavascriptcoregtk of this host has no %s",
                            functions[i].name);
         memcpy((char *)&jsc + functions[i].at, &f, sizeof(f));
     }

@@ -864,7 +864,7 @@ struct str io_failure(const struct io *io)
         return tls_failure(io->tls);
     if (io->error == EAGAIN)
         return STR("too many TLS handshakes wait for a helper");
-    return str_from(strerrordesc_np(io->error));
+    return str_from(strerror(io->error));
 }
 
 bool io_local_addr(const struct io *io, struct addr *out)

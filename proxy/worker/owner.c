@@ -7,6 +7,7 @@
 #include <linux/rtnetlink.h>
 #include <net/if.h>
 #include <netinet/tcp.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -305,9 +306,18 @@ bool owner_is_told(void)
     return is;
 }
 
-bool owner_has_units(void)
+const char *owner_why_no_units(void)
 {
-    return groups() != NULL;
+    static atomic_bool is_known_to_work;
+
+    if (!groups())
+        return "this host has no control groups of version 2: use run_as instead, or boot with "
+               "systemd.unified_cgroup_hierarchy=1";
+    if (!is_known_to_work && !sockdiag_features().has_cgroup_id)
+        return "this kernel does not report the control group of a socket: use run_as instead, or "
+               "Linux 5.8 or later";
+    is_known_to_work = true;
+    return NULL;
 }
 
 bool owner_has_unit(struct str unit)

@@ -50,6 +50,6 @@ unsigned owner_fits(struct owners *o, const struct owner *w, const struct addr *
                     const struct caller_key *k);
 
 bool owner_is_told(void); /* does the kernel report the owner of a socket? */
-/* Can units be identified? That requires cgroup v2, alone or beside v1. */
-bool owner_has_units(void);
+/* NULL if the unit of a connection can be identified; else the reason, with a remedy. */
+const char *owner_why_no_units(void);
 bool owner_has_unit(struct str unit); /* is the unit running? */

@@ -233,11 +233,6 @@ void caller_key_read(const struct caller_values *w, struct str file,
             settings_report(f, file, at, "unit", FIND_VALUE,
                             "service %.*s: \"%.*s\" is not the name of a unit", STR_ARG(at->name),
                             STR_ARG(w->unit));
-        else if (!owner_has_units())
-            settings_report(f, file, at, "unit", FIND_UNSUPPORTED,
-                            "service %.*s: without control groups of version 2 the kernel does not "
-                            "tell the unit of a connection: use run_as",
-                            STR_ARG(at->name));
         else if (!find_unit(a, &out->unit))
             settings_report(f, file, at, "unit", FIND_REFERENCE,
                             "service %.*s: this host has no unit %.*s", STR_ARG(at->name),

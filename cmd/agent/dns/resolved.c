@@ -131,6 +131,24 @@ bool resolved_is_used(const struct dns_resolv_conf *c)
     return false;
 }
 
+bool resolved_is_too_old(void)
+{
+    struct str rest = STR_NONE, line;
+    bool is_asked = false;
+    struct buf text;
+    struct err err;
+
+    if (!file_exists(RESOLVED_CONF) || file_exists(SOCKET))
+        return false;
+    buf_init(&text, RESOLV_CONF_MAX);
+    if (file_read("/etc/nsswitch.conf", &text, &err) == 0)
+        rest = buf_str(&text);
+    while (str_next(&rest, '\n', &line))
+        is_asked |= str_starts(line, STR("hosts:")) && str_has_word(line, STR("resolve"));
+    buf_done(&text);
+    return is_asked;
+}
+
 struct order {
     char *domain;
     uint16_t dns_port;

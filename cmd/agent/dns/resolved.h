@@ -28,6 +28,13 @@ bool resolved_is_used(const struct dns_resolv_conf *c);
  * must be looked up at the nameservers of RESOLVED_CONF. */
 bool resolved_is_in_front(const char *resolv_conf);
 
+/* Return true if programs ask a systemd-resolved before 247 through nsswitch. It cannot be told the
+ * agent's port, so they do not find the mesh's names. */
+bool resolved_is_too_old(void);
+#define RESOLVED_TOO_OLD "programs ask a systemd-resolved that is too old for the names of the mesh"
+#define RESOLVED_TOO_OLD_REMEDY                                                                    \
+    "in /etc/nsswitch.conf, replace resolve with dns in the line \"hosts:\""
+
 /* Configure the link with the mesh's domain and the agent's port. This is idempotent. */
 int resolved_configure(const char *domain, uint16_t dns_port, struct err *err) MUST_USE;
 

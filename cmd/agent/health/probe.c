@@ -279,7 +279,7 @@ static void run_program(struct probe *p, const char *const *argv)
     s.out = s.errors = out[1];
     s.has_own_group = true;
     rc = spawn_start(&s, &p->pid, &err);
-    fd = rc == 0 ? spawn_pidfd(p->pid, &err) : -1;
+    fd = rc == 0 ? spawn_watch(p->pid, &err) : -1;
     if (fd < 0) {
         fail_soon(p, argv[0], errno);
         if (rc == 0)
@@ -355,7 +355,7 @@ static void on_program_exit(struct probe *p)
     struct str line;
     siginfo_t how = {0};
 
-    if (waitid(P_PIDFD, (id_t)p->program.fd, &how, WEXITED | WNOWAIT | WNOHANG) || how.si_pid == 0)
+    if (waitid(P_PID, (id_t)p->pid, &how, WEXITED | WNOWAIT | WNOHANG) || how.si_pid == 0)
         return; /* it is still running */
     read_output(p);
     line = last_line(p->tail, p->tail_bytes);

@@ -2,11 +2,13 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "mesh/base/addr.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
+#include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
 #include "proxy/worker/plaintext.h"
 
@@ -26,6 +28,7 @@ struct direct {
     struct capture_inbound *ports;
     size_t port_count;
     struct tcp_sockets open;
+    struct problem *blind;
 };
 
 /* ---- the socket table ---- */
@@ -41,10 +44,26 @@ static void add_socket(const struct sockdiag_socket *s, void *arg)
     all->list[all->count++] = *s;
 }
 
-/* Only the agent's sockets are transparent. One without that information is left alone. */
+/* Only the agent's sockets are transparent. Linux before 5.10 does not report that, and there the
+ * user decides; a socket that no process has accepted yet has none, and is left alone. */
 static bool is_agents(const struct sockdiag_socket *s)
 {
-    return s->transparent != SOCKDIAG_NO;
+    if (s->transparent == SOCKDIAG_UNKNOWN)
+        return s->inode == 0 || s->uid == geteuid();
+    return s->transparent == SOCKDIAG_YES;
+}
+
+static bool reset(struct direct *d, const struct sockdiag_socket *s, uint16_t port)
+{
+    struct err err;
+
+    if (sockdiag_destroy(&d->table, s, &err) == 0 || errno == ENOENT)
+        return true;
+    problem_raise_on(STR("direct"), NULL,
+                     "connections from before the guard of port %u cannot be reset (%s): restart "
+                     "the application to close them",
+                     port, err.text);
+    return false;
 }
 
 static bool is_open(struct direct *d, const struct sockdiag_socket *s)
@@ -166,10 +185,8 @@ static void scan(struct direct *d, int64_t wall_ms)
     for (size_t i = 0; i < open.count; i++) {
         const struct sockdiag_socket *s = &open.list[i];
 
-        if (is_local_bypass(d, &all, &listeners, s) && sockdiag_destroy(&d->table, s, &err) &&
-            errno != ENOENT)
-            log_warn("a local connection to guarded port %u stays open: %s", s->remote.port,
-                     err.text);
+        if (is_local_bypass(d, &all, &listeners, s))
+            (void)reset(d, s, s->remote.port);
         if (is_agents(s) || !port_of(d, s->local.port) ||
             !is_listening(&listeners, s->local.port) || is_from_here(&all, s) ||
             find(&d->open, &s->local, &s->remote))
@@ -190,6 +207,7 @@ static void scan(struct direct *d, int64_t wall_ms)
 struct direct *direct_new(struct plaintext *p)
 {
     struct direct *d = MEM_NEW(struct direct);
+    struct sockdiag_features features;
     struct err err;
 
     if (sockdiag_open(&d->table, &err)) {
@@ -200,6 +218,15 @@ struct direct *direct_new(struct plaintext *p)
         return NULL;
     }
     d->plaintext = p;
+    features = sockdiag_features();
+    if (!features.has_sockets)
+        problem_raise_note(&d->blind, "STRICT neither counts nor resets connections from before "
+                                      "the agent's start: the kernel needs the module tcp_diag");
+    else if (!features.has_transparent && geteuid() == 0)
+        problem_raise_note(&d->blind,
+                           "STRICT neither counts nor resets the connections that root's programs "
+                           "had before the agent's start: run the agent by its unit, or use Linux "
+                           "5.10 or later");
     return d;
 }
 
@@ -210,6 +237,7 @@ void direct_free(struct direct *d, int64_t wall_ms)
     for (size_t i = 0; i < d->open.count; i++)
         plaintext_leave(d->plaintext, &d->open.list[i].remote, d->open.list[i].local.port, wall_ms);
     sockdiag_close(&d->table);
+    problem_clear(&d->blind);
     mem_free(d->ports);
     mem_free(d->open.list);
     mem_free(d);
@@ -242,7 +270,6 @@ void direct_set_plan(struct direct *d, const struct capture_plan *p)
 void direct_poll(struct direct *d, int64_t wall_ms)
 {
     size_t kept = 0;
-    struct err err;
 
     if (!d)
         return;
@@ -254,8 +281,7 @@ void direct_poll(struct direct *d, int64_t wall_ms)
         const struct sockdiag_socket *s = &d->open.list[i];
         const struct capture_inbound *port = port_of(d, s->local.port);
 
-        if (port && !(must_close(port) && sockdiag_destroy(&d->table, s, &err) == 0) &&
-            is_open(d, s))
+        if (port && !(must_close(port) && reset(d, s, port->port)) && is_open(d, s))
             d->open.list[kept++] = *s;
         else
             plaintext_leave(d->plaintext, &s->remote, s->local.port, wall_ms);

@@ -1,6 +1,7 @@
 #include "cmd/agent/local/host_problems.h"
 
 #include "cmd/agent/certs/certs.h"
+#include "cmd/agent/dns/resolved.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
@@ -21,6 +22,7 @@
 #include "pki/lifetime.h"
 #include "proxy/proxy.h"
 #include "proxy/upstream/cluster_health.h"
+#include "proxy/worker/owner.h"
 
 struct cluster_check {
     const struct agent_parts *agent;
@@ -47,6 +49,25 @@ static void check_sshd(const struct agent_parts *a, struct problems *p)
                          "which is never captured: register another port",
                          STR_ARG(s->ns), STR_ARG(s->name), s->port);
     }
+}
+
+static void check_units(const struct agent_parts *a, struct problems *p)
+{
+    for (size_t i = 0; i < a->state->local.service_count; i++) {
+        const struct local_service *s = &a->state->local.services[i];
+        const char *why = s->calls.unit.n ? owner_why_no_units() : NULL;
+
+        if (why)
+            problems_add(p, "unit-unidentified",
+                         "%.*s calls without the identity of service %.*s/%.*s, because %s",
+                         STR_ARG(s->calls.unit), STR_ARG(s->ns), STR_ARG(s->name), why);
+    }
+}
+
+static void check_resolved(const struct agent_parts *a, struct problems *p)
+{
+    if (a->state->capture && a->state->settings.dns && resolved_is_too_old())
+        problems_add(p, "resolved-too-old", RESOLVED_TOO_OLD ": " RESOLVED_TOO_OLD_REMEDY);
 }
 
 /* Certificates are renewed after a sixth of their lifetime, so at half of it many attempts have
@@ -189,6 +210,8 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     check_capture(a, p);
     outbound_problems(a->outbound, a->state, p);
     check_sshd(a, p);
+    check_units(a, p);
+    check_resolved(a, p);
     check_certificates(a, p);
     supplied_certs_problems(a, p);
     check_reload(a, p);

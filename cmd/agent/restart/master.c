@@ -13,11 +13,13 @@
 #include "cmd/agent/restart/handover.h"
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
+#include "mesh/os/problems.h"
 #include "mesh/os/spawn.h"
 
 #define JOBS_BYTES_MAX 65536u /* of the output of systemctl list-jobs */
 
 static pid_t master; /* 0: there is none */
+static struct problem *no_master;
 
 /* ---- the master ---- */
 
@@ -69,8 +71,14 @@ void master_begin(void)
     pid_t agent;
 
     notify_drop_stored();
-    if (!getenv("WEFT_AGENT_MASTER") || !notify_is_service())
+    if (!getenv("WEFT_AGENT_MASTER"))
         return;
+    if (!notify_is_service()) {
+        problem_raise_note(&no_master,
+                           "a restart of the agent will close connections, because it is not the "
+                           "main process of a unit of Type=notify: let ExecStart run weft itself");
+        return;
+    }
     (void)unsetenv("WEFT_AGENT_MASTER"); /* not for children */
     sigfillset(&signals);
     (void)sigprocmask(SIG_BLOCK, &signals, &before);

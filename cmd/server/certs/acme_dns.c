@@ -214,7 +214,7 @@ static int start_program(struct acme_dns *d, struct err *err)
     if (rc)
         return -1;
     d->pid = pid;
-    fd = spawn_pidfd(pid, err);
+    fd = spawn_watch(pid, err);
     if (fd < 0)
         return -1;
     watch_init(&d->exit, &d->task, fd, NOTE_EXIT, 0);

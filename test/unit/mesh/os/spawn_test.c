@@ -151,7 +151,7 @@ TEST(a_pidfd_reports_the_end)
     pid_t pid;
 
     CHECK_INT(spawn_start(&s, &pid, &err), 0);
-    end.fd = spawn_pidfd(pid, &err);
+    end.fd = spawn_watch(pid, &err);
     CHECK_INT(poll(&end, 1, LONG_MS), 1);
     CHECK_INT(spawn_wait(pid, SPAWN_NO_TIMEOUT, &status, &err), 0);
     CHECK_INT(WEXITSTATUS(status), 7);

@@ -785,6 +785,15 @@ TEST(many_sessions_take_turns_with_few_buffers)
 #if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
 #include <malloc.h>
 
+static size_t allocated_bytes(void)
+{
+#if __GLIBC_PREREQ(2, 33)
+    return mallinfo2().uordblks;
+#else
+    return (size_t)mallinfo().uordblks;
+#endif
+}
+
 /* 6 KB a side, where mbedTLS would keep 39. */
 TEST(an_idle_session_holds_no_buffers)
 {
@@ -795,12 +804,12 @@ TEST(an_idle_session_holds_no_buffers)
     mesh_init(&m);
     for (size_t i = 0; i < COUNT(p); i++) {
         if (i == 10) /* the thread's stock is full */
-            before = mallinfo2().uordblks;
+            before = allocated_bytes();
         pair_init(&p[i], m.client, m.server, "", "");
         CHECK(pair_shake(&p[i]));
         buf_done(&p[i].up.b), buf_done(&p[i].down.b);
     }
-    each = (mallinfo2().uordblks - before) / (2 * (COUNT(p) - 10));
+    each = (allocated_bytes() - before) / (2 * (COUNT(p) - 10));
     if (each > 6000)
         print_error("%zu bytes each\n", each);
     CHECK(each <= 6000);
