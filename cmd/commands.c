@@ -6,6 +6,7 @@
 
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
+#include "cmd/host/installation.h"
 #include "cmd/server/offline/passphrase.h"
 #include "mesh/base/version.h"
 #include "pki/library.h"
@@ -70,16 +71,33 @@ static int wasm_host_command(const struct args *a)
 
 static const struct flag flags[] = {JSON_FLAG};
 
+#define INSTALL_FLAGS                                                                              \
+    {"prefix", 0, FLAG_TEXT, "DIR", "/usr/local (the default) or /usr; with --root, any folder."}, \
+    {"root", 0, FLAG_TEXT, "DIR", "Change only the files below this folder, and not the host."},   \
+    JSON_FLAG
+static const struct flag install_flags[] = {INSTALL_FLAGS};
+static const struct flag uninstall_flags[] = {
+    INSTALL_FLAGS, {"purge", 0, FLAG_SWITCH, NULL, "Also remove settings, state and logs."}};
+
 static const struct command own_commands[] = {
+    {"install", "[flags]", "Install this file, with its account, units and manual pages.",
+     "It enables no unit. In an upgrade it restarts the server and the agent if they run. A second "
+     "run changes nothing. It refuses a host that has the package.\n\n  sudo ./weft install",
+     install_flags, COUNT(install_flags), 0, 0, install_run},
+    {"uninstall", "[flags]", "Remove what weft install, make install or a tarball put in place.",
+     "It stops the units, removes the agent's rules and opens the guarded ports. The account is "
+     "removed unless state or logs remain. If the package is installed as well, only the files go, "
+     "and the daemons restart with those of the package.",
+     uninstall_flags, COUNT(uninstall_flags), 0, 0, uninstall_run},
     {"version", "", "Print the version, as weft --version does.", NULL, flags, COUNT(flags),
      0, 0, version_run},
     {"exit-codes", "", "List the exit codes and their meaning.", NULL, flags, COUNT(flags),
      0, 0, exit_codes_run},
     {"completion", "SHELL", "Print the completion script of a shell: bash, zsh or fish.",
-     "make install installs the scripts. To load one by hand:\n\n  . <(weft completion bash)", NULL, 0, 1, 1,
+     "weft install installs the scripts. To load one by hand:\n\n  . <(weft completion bash)", NULL, 0, 1, 1,
      completion_run},
     {"man", "[PAGE]", "Print a manual page, or list the pages.",
-     "make install installs the pages. To read one by hand:\n\n  weft man weft-apply.1 | man -l -", NULL, 0, 0,
+     "weft install installs the pages. To read one by hand:\n\n  weft man weft-apply.1 | man -l -", NULL, 0, 0,
      1, manual_run},
     {"complete", "-- WORD...", "", NULL, NULL, 0, 0, ARGS_MAX, complete_run},
     {WASM_HOST_COMMAND, "", "", NULL, NULL, 0, 0, 0, wasm_host_command},

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "cmd/agent/config/settings.h"
@@ -20,9 +21,9 @@
 #define SERVER_SOCKET_PATH "/run/weft/api.sock"
 
 static void (*const checks[])(struct doctor *d) = {
-    doctor_kernel,    doctor_capture, doctor_clock, doctor_names,         doctor_firewall,
-    doctor_conntrack, doctor_ports,   doctor_files, doctor_mtu,           doctor_meshes,
-    doctor_server,    doctor_paths,   doctor_agent, doctor_control_plane,
+    doctor_kernel,   doctor_installation, doctor_capture, doctor_clock, doctor_names,
+    doctor_firewall, doctor_conntrack,    doctor_ports,   doctor_files, doctor_mtu,
+    doctor_meshes,   doctor_server,       doctor_paths,   doctor_agent, doctor_control_plane,
 };
 
 /* ---- findings ---- */
@@ -64,6 +65,36 @@ void doctor_remedy(struct doctor *d, const char *fmt, ...)
     va_start(ap, fmt);
     d->last->remedy = format(d, fmt, ap);
     va_end(ap);
+}
+
+static bool has_program(const char *name)
+{
+    struct str folders = str_from(getenv("PATH")), folder;
+    char path[4096];
+
+    while (str_next(&folders, ':', &folder)) {
+        (void)snprintf(path, sizeof(path), "%.*s/%s", STR_ARG(folder), name);
+        if (access(path, X_OK) == 0)
+            return true;
+    }
+    return false;
+}
+
+const char *doctor_installer(void)
+{
+    static const struct {
+        const char *program, *command;
+    } managers[] = {{"apt", "apt install"},
+                    {"dnf", "dnf install"},
+                    {"yum", "yum install"},
+                    {"zypper", "zypper install"},
+                    {"pacman", "pacman -S"}};
+
+    for (size_t i = 0; i < COUNT(managers); i++) {
+        if (has_program(managers[i].program))
+            return managers[i].command;
+    }
+    return "install the package";
 }
 
 /* ---- the state of the host ---- */
@@ -225,7 +256,8 @@ const struct command doctor_command = {
     "doctor",
     "[flags]",
     "Check this host before and after the installation, and say what to do.",
-    "Looks at kernel, nftables, clock, name resolution, firewall, connection tracking, ports, open "
+    "Tries what weft needs of the kernel, and looks at the installed files, clock, name "
+    "resolution, firewall, connection tracking, ports, open "
     "files, disk, MTU and other meshes; on a\n"
     "member of a mesh also at the connection to its server and at the agent. It needs no "
     "configuration and changes nothing; as root it\n"

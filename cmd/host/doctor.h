@@ -38,11 +38,15 @@ void doctor_report(struct doctor *d, enum doctor_severity severity, const char *
 /* Set the remedy of the last finding. */
 void doctor_remedy(struct doctor *d, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
+/* The command of this host's package manager that installs a package: "dnf install". */
+const char *doctor_installer(void);
+
 /* Get a JSON page from a socket; NULL after an error. */
 struct node *doctor_fetch(struct doctor *d, const char *socket, const char *path, struct err *err);
 
 /* doctor_host.c: the machine. */
 void doctor_kernel(struct doctor *d);
+void doctor_installation(struct doctor *d);
 void doctor_clock(struct doctor *d);
 void doctor_names(struct doctor *d);
 void doctor_conntrack(struct doctor *d);

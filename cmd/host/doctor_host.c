@@ -8,12 +8,16 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "cmd/agent/dns/resolved.h"
 #include "cmd/host/doctor.h"
+#include "cmd/host/installation.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
+#include "mesh/os/sockdiag.h"
 #include "proxy/rpc/fetch.h"
+#include "proxy/worker/owner.h"
 
 #define FILE_BYTES     (256u << 10)
 #define DISK_LOW_BYTES (100ull << 20)
@@ -46,20 +50,41 @@ static bool read_number(struct doctor *d, const char *path, uint64_t *out)
 
 /* ---- kernel ---- */
 
+/* The version says little, because distributions backport features. doctor_capture tries the rest.
+ */
 void doctor_kernel(struct doctor *d)
 {
-    struct utsname u;
-    unsigned major, minor;
+    struct sockdiag_features sockets = sockdiag_features();
+    const char *no_units = owner_why_no_units();
+    struct utsname u = {0};
 
-    if (uname(&u) || sscanf(u.release, "%u.%u", &major, &minor) != 2) {
-        doctor_report(d, DOCTOR_WARNING, "kernel", "the kernel does not tell its version");
-        doctor_remedy(d, "weft needs Linux 5.10 or later");
-    } else if (major < 5 || (major == 5 && minor < 10)) {
-        doctor_report(d, DOCTOR_ERROR, "kernel", "Linux %s is too old", u.release);
-        doctor_remedy(d, "install Linux 5.10 or later: Debian 12 has 6.1");
-    } else {
-        doctor_report(d, DOCTOR_FINE, "kernel", "Linux %s", u.release);
+    (void)uname(&u); /* it fails only for a bad pointer */
+    if (!sockets.has_sockets) {
+        doctor_report(d, DOCTOR_WARNING, "kernel",
+                      "Linux %s does not list sockets, so run_as, unit and containers do not work, "
+                      "and STRICT does not reset older connections",
+                      u.release);
+        doctor_remedy(d, "modprobe tcp_diag, or install a kernel that has it");
+        return;
     }
+    doctor_report(d, DOCTOR_FINE, "kernel", "Linux %s lists sockets with their users", u.release);
+    if (no_units)
+        doctor_report(d, DOCTOR_SKIPPED, "units",
+                      "callers cannot be identified by unit, because %s", no_units);
+    else
+        doctor_report(d, DOCTOR_FINE, "units", "callers can be identified by unit");
+}
+
+void doctor_installation(struct doctor *d)
+{
+    const char *hiding = installation_hiding_file(&d->arena);
+
+    if (!hiding) {
+        doctor_report(d, DOCTOR_FINE, "installation", "none hides another");
+        return;
+    }
+    doctor_report(d, DOCTOR_ERROR, "installation", "%s hides the installation below /usr", hiding);
+    doctor_remedy(d, INSTALLATION_REMEDY);
 }
 
 /* ---- clock ---- */
@@ -73,11 +98,12 @@ void doctor_clock(struct doctor *d)
         doctor_report(d, DOCTOR_ERROR, "clock",
                       "the clock shows a day before the release of this program: no certificate is "
                       "valid yet");
-        doctor_remedy(d, "apt install systemd-timesyncd, or timedatectl set-time");
+        doctor_remedy(d, "%s chrony, or timedatectl set-time", doctor_installer());
     } else if (adjtimex(&t) == TIME_ERROR || (t.status & STA_UNSYNC)) {
         doctor_report(d, DOCTOR_WARNING, "clock",
                       "nothing keeps the clock right: certificates begin and end by it");
-        doctor_remedy(d, "apt install systemd-timesyncd or chrony");
+        doctor_remedy(d, "%s chrony, or start the time service that this host has",
+                      doctor_installer());
     } else {
         doctor_report(d, DOCTOR_FINE, "clock", "it is kept right by a time server");
     }
@@ -110,6 +136,9 @@ void doctor_names(struct doctor *d)
             "programs ask no nameserver, so they do not find services by name: hosts: %.*s",
             STR_ARG(hosts));
         doctor_remedy(d, "add dns to the line \"hosts:\" of /etc/nsswitch.conf");
+    } else if (resolved_is_too_old()) {
+        doctor_report(d, DOCTOR_ERROR, "nsswitch", RESOLVED_TOO_OLD);
+        doctor_remedy(d, RESOLVED_TOO_OLD_REMEDY);
     } else {
         doctor_report(d, DOCTOR_FINE, "nsswitch", "programs ask nameservers");
     }

@@ -46,10 +46,14 @@ void doctor_capture(struct doctor *d)
     }
     doctor_report(d, err.code == ERR_DENIED && geteuid() ? DOCTOR_SKIPPED : DOCTOR_ERROR, "capture",
                   "%s", err.text);
-    doctor_remedy(d, "%s",
-                  geteuid() ? "run weft doctor as root"
-                            : "apt install nftables, and a kernel that has nf_tables; or capture = "
-                              "off in agent.ini");
+    if (geteuid())
+        doctor_remedy(d, "run weft doctor as root");
+    else
+        doctor_remedy(
+            d,
+            "%s iptables, or use Linux 5.12 or later with nf_tables; or set capture = off "
+            "in agent.ini",
+            doctor_installer());
 }
 
 /* ---- firewall ---- */
@@ -246,7 +250,7 @@ static void compare_clocks(struct doctor *d, const char *server)
     clock_compare_wait(&at, &difference);
     if (difference.n > 0) {
         doctor_report(d, DOCTOR_ERROR, "server-clock", "%.*s", STR_ARG(buf_str(&difference)));
-        doctor_remedy(d, "apt install systemd-timesyncd or chrony, on both machines");
+        doctor_remedy(d, "run a time service on both machines: %s chrony", doctor_installer());
     }
     buf_done(&difference);
 }

@@ -21,8 +21,9 @@ POLICY = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata:
 
 
 def weft(*argv, **more):
-    return subprocess.run([binary(), *argv], capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=60,
-                          **more)
+    return subprocess.run(
+        [binary(), *argv], capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=60, **more
+    )
 
 
 @pytest.fixture(scope="module")
@@ -30,11 +31,16 @@ def table():
     """{command: {flag: the name of its value, or ""}}"""
     names = re.findall(r"(?m)^  ([a-z][a-z-]*(?: [a-z-]+)?)  +[A-Z]", weft("help").stdout)
     assert {f"weft-{name.replace(' ', '-')}.1" for name in names} == set(re.findall(r"weft-.*\.1", weft("man").stdout))
-    return {name: dict(re.findall(r"(?m)^  (?:-\w,|   ) --([a-z-]+)(?: (\S+(?: \S+)?))?  ",
-                                  weft(*name.split(), "--help").stdout)) for name in names}
+    return {
+        name: dict(
+            re.findall(r"(?m)^  (?:-\w,|   ) --([a-z-]+)(?: (\S+(?: \S+)?))?  ", weft(*name.split(), "--help").stdout)
+        )
+        for name in names
+    }
 
 
 # ---- help ----
+
 
 def test_help_is_in_groups_and_fits_100_columns(table):
     overview = weft("--help").stdout
@@ -54,39 +60,109 @@ def test_version_is_a_flag_too():
 
 # The ways to call a command. One that is not listed is called without arguments.
 FORMS = {
-    "apply": ["-f docs", "-f docs --owner git", "-f docs --dry-run"], "diff": ["-f docs", "1 2"],
-    "delete": ["ap/a", "ap a", "ap -l app=a", "-f docs"], "edit": ["ap/a"], "rollback": ["1"], "confirm": ["1"],
-    "history": ["", "ap/a"], "show": ["1"], "describe": ["ap", "ap/a", "host a", "host/a"],
+    "apply": ["-f docs", "-f docs --owner git", "-f docs --dry-run"],
+    "diff": ["-f docs", "1 2"],
+    "delete": ["ap/a", "ap a", "ap -l app=a", "-f docs"],
+    "edit": ["ap/a"],
+    "rollback": ["1"],
+    "confirm": ["1"],
+    "history": ["", "ap/a"],
+    "show": ["1"],
+    "describe": ["ap", "ap/a", "host a", "host/a"],
     "get": ["ap", "ap/a", "ap a", "all", "hosts", "hosts a", "services", "endpoints", "tokens", "audit"],
-    "secure": ["", "web"], "lint": ["-f docs"], "convert": ["-f docs"], "explain-field": ["", "vs"],
-    "explain": ["a web", "request-1"], "failures": ["", "--all"], "tap": ["--count 1", "--waiting"],
-    "top": ["--count 1 --interval 100ms"], "policy suggest": ["web", "shop/web"],
-    "token revoke": ["a"], "operator create": ["a --role edit"], "operator revoke": ["a"], "context use": ["local"],
-    "host eject": ["a"], "host approve": ["a"], "host refuse": ["a"], "host bundle": ["a a.bundle"],
-    "host remove": ["a"], "host drain": ["a"], "host undrain": ["a"], "host rename": ["a b"], "host grant": ["a web"],
-    "host revoke": ["a web"], "service add": ["web port=80"], "service remove": ["web"], "drain": ["web", "--all"],
-    "undrain": ["web", "--all"], "heartbeat": ["web"], "grpc-bootstrap": ["web"], "completion": ["bash"],
+    "secure": ["", "web"],
+    "lint": ["-f docs"],
+    "convert": ["-f docs"],
+    "explain-field": ["", "vs"],
+    "explain": ["a web", "request-1"],
+    "failures": ["", "--all"],
+    "tap": ["--count 1", "--waiting"],
+    "top": ["--count 1 --interval 100ms"],
+    "policy suggest": ["web", "shop/web"],
+    "token revoke": ["a"],
+    "operator create": ["a --role edit"],
+    "operator revoke": ["a"],
+    "context use": ["local"],
+    "host eject": ["a"],
+    "host approve": ["a"],
+    "host refuse": ["a"],
+    "host bundle": ["a a.bundle"],
+    "host remove": ["a"],
+    "host drain": ["a"],
+    "host undrain": ["a"],
+    "host rename": ["a b"],
+    "host grant": ["a web"],
+    "host revoke": ["a web"],
+    "service add": ["web port=80"],
+    "service remove": ["web"],
+    "drain": ["web", "--all"],
+    "undrain": ["web", "--all"],
+    "heartbeat": ["web"],
+    "grpc-bootstrap": ["web"],
+    "completion": ["bash"],
 }
-VALUES = {"N": "2", "DURATION": "45s", "PORT": "81", "NAME: VALUE": "a: b", "PATH": "{folder}/other/api.sock",
-          "ignore": "WEFT2101", "file": "more.yaml", "skip-kinds": "all"}
+VALUES = {
+    "N": "2",
+    "DURATION": "45s",
+    "PORT": "81",
+    "NAME: VALUE": "a: b",
+    "PATH": "{folder}/other/api.sock",
+    "ignore": "WEFT2101",
+    "file": "more.yaml",
+    "skip-kinds": "all",
+}
 # These need a real host or state folder. Each of their flags must be used by another test.
-NOT_MOCKED = {"server init", "server run", "server check", "backup", "restore", "ca passphrase", "join", "agent run",
-              "agent guard", "agent release", "agent resolved", "agent hand-over", "doctor", "envoy-bootstrap",
-              "export xds", "service check", "service discover", "login"}
+NOT_MOCKED = {
+    "server init",
+    "server run",
+    "server check",
+    "backup",
+    "restore",
+    "ca passphrase",
+    "join",
+    "agent run",
+    "agent guard",
+    "agent release",
+    "agent resolved",
+    "agent hand-over",
+    "doctor",
+    "envoy-bootstrap",
+    "export xds",
+    "service check",
+    "service discover",
+    "install",
+    "uninstall",
+    "login",
+}
 # So must these, whose effect shows only with time or with particular data.
-NOT_SEEN = {("status", "watch"), ("ca rotate", "wait"), ("lint", "allow-not-yet"), ("lint", "fail-on"),
-            ("lint", "ignore"), ("lint", "skip-kinds"), ("analyze", "fail-on"), ("tap", "count")}
+NOT_SEEN = {
+    ("status", "watch"),
+    ("ca rotate", "wait"),
+    ("lint", "allow-not-yet"),
+    ("lint", "fail-on"),
+    ("lint", "ignore"),
+    ("lint", "skip-kinds"),
+    ("analyze", "fail-on"),
+    ("tap", "count"),
+}
 # The list has all namespaces without the flag, too.
-ALWAYS_TRUE = {("get", form, "all-namespaces")
-               for form in ("hosts", "hosts a", "services", "endpoints", "tokens", "audit")}
+ALWAYS_TRUE = {
+    ("get", form, "all-namespaces") for form in ("hosts", "hosts a", "services", "endpoints", "tokens", "audit")
+}
 
 
 class Recorder(http.server.BaseHTTPRequestHandler):
     """Stands for a server and an agent: it records each request, and answers all alike."""
 
-    ANSWER = {"revision": 1, "stage": "steady", "results": [], "items": [
-        {"name": "web", "namespace": ns, "callers": ["spiffe://cluster.local/ns/a/sa/a"]}
-        for ns in ("default", "shop")]}
+    ANSWER = {
+        "revision": 1,
+        "stage": "steady",
+        "results": [],
+        "items": [
+            {"name": "web", "namespace": ns, "callers": ["spiffe://cluster.local/ns/a/sa/a"]}
+            for ns in ("default", "shop")
+        ],
+    }
 
     def answer(self):
         body = self.rfile.read(int(self.headers.get("content-length", 0)))
@@ -107,15 +183,23 @@ def observe(tmp_path_factory):
     (folder / "other").mkdir()
     for name, path in (("a", "docs/a.yaml"), ("b", "docs/sub/b.yaml"), ("c", "more.yaml")):
         (folder / path).write_text(POLICY % name + ("" if name == "a" else "wrong: 1\n"))
-    servers = [socketserver.UnixStreamServer(str(folder / f"{name}.sock"), Recorder)
-               for name in ("api", "agent", "other/api")]
+    servers = [
+        socketserver.UnixStreamServer(str(folder / f"{name}.sock"), Recorder) for name in ("api", "agent", "other/api")
+    ]
     for server in servers:
         server.seen = seen
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
-    env = {"PATH": os.environ["PATH"], "HOME": str(folder), "TMPDIR": str(folder), "EDITOR": "echo >>",
-           "WEFT_SOCKET": str(folder / "api.sock"), "WEFT_AGENT_SOCKET": str(folder / "agent.sock"),
-           "WEFT_CONFIG_DIR": str(folder / "etc"), "WEFT_STATE_DIR": str(folder / "state"),
-           **{k: v for k, v in os.environ.items() if k.endswith("SAN_OPTIONS")}}
+    env = {
+        "PATH": os.environ["PATH"],
+        "HOME": str(folder),
+        "TMPDIR": str(folder),
+        "EDITOR": "echo >>",
+        "WEFT_SOCKET": str(folder / "api.sock"),
+        "WEFT_AGENT_SOCKET": str(folder / "agent.sock"),
+        "WEFT_CONFIG_DIR": str(folder / "etc"),
+        "WEFT_STATE_DIR": str(folder / "state"),
+        **{k: v for k, v in os.environ.items() if k.endswith("SAN_OPTIONS")},
+    }
 
     def run(*argv):
         seen.clear()
@@ -123,6 +207,7 @@ def observe(tmp_path_factory):
         done = weft(*(word.format(folder=folder) for word in argv), cwd=folder, env=env)
         assert 0 <= done.returncode <= 8, (argv, done.stderr)
         return done.returncode, done.stdout, done.stderr, list(seen)
+
     yield run
     for server in servers:
         server.shutdown()
@@ -156,17 +241,22 @@ def test_a_flag_that_the_recorder_cannot_show_has_a_test_elsewhere(table):
     here = pathlib.Path(__file__)
     texts = [p.read_text() for p in [*here.parent.glob("*.py"), *here.parent.parent.glob("netns/*.py")]]
     texts += [p.read_text() for p in here.parent.parent.parent.glob("systemd/*.service*")]
-    wanted = NOT_SEEN | {(name, flag) for name in NOT_MOCKED for flag in table[name]
-                         if flag not in ("output", "config-dir", "state-dir")}  # see below
-    untested = [f"{name} --{flag}" for name, flag in sorted(wanted)
-                if not any(f"--{flag}" in text and name.split()[-1] in text for text in texts)]
+    wanted = NOT_SEEN | {
+        (name, flag) for name in NOT_MOCKED for flag in table[name] if flag not in ("output", "config-dir", "state-dir")
+    }  # see below
+    untested = [
+        f"{name} --{flag}"
+        for name, flag in sorted(wanted)
+        if not any(f"--{flag}" in text and name.split()[-1] in text for text in texts)
+    ]
     assert not untested, "\n".join(untested)
 
 
 def test_lint_obeys_the_flags_that_depend_on_the_documents(tmp_path):
     (tmp_path / "a.yaml").write_text("apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}\n")
-    (tmp_path / "b.yaml").write_text("apiVersion: networking.istio.io/v1beta1\nkind: ProxyConfig\n"
-                                     "metadata: {name: a}\nspec: {}\n")
+    (tmp_path / "b.yaml").write_text(
+        "apiVersion: networking.istio.io/v1beta1\nkind: ProxyConfig\n" "metadata: {name: a}\nspec: {}\n"
+    )
     for file, *flags in (("a.yaml", "--skip-kinds", "all"), ("b.yaml", "--allow-not-yet")):
         assert [weft("lint", "-f", tmp_path / file, *more).returncode for more in ([], flags)] == [4, 0]
 
@@ -185,8 +275,12 @@ def test_an_empty_or_unknown_value_is_refused_before_anything_is_done(table, obs
 
 
 def test_flags_that_contradict_each_other_are_refused(observe):
-    for line in ("get ap -n a -A", "status --agent a --socket b", "ca rotate --wait --by-hand",
-                 "ca status --json -o text"):
+    for line in (
+        "get ap -n a -A",
+        "status --agent a --socket b",
+        "ca rotate --wait --by-hand",
+        "ca status --json -o text",
+    ):
         code, _, _, requests = observe(*line.split())
         assert (code, requests) == (2, []), line
     listed = json.loads(observe(*"get services -n shop -o json".split())[1])["items"]
@@ -194,6 +288,7 @@ def test_flags_that_contradict_each_other_are_refused(observe):
 
 
 # ---- with a real mesh ----
+
 
 @pytest.fixture(scope="module")
 def s():
@@ -208,10 +303,12 @@ def s():
 
 
 def test_long_work_shows_progress_on_a_terminal_only(s):
-    for host, line, says in ((s.control, "backup one.backup", "backup, step 2 of 2"),
-                             (s.host("spare"), f"restore {s.control.dir}/one.backup", "restore, step 3 of 3"),
-                             (s["client"], "drain client", "draining: "),
-                             (s.control, "ca rotate --wait --timeout 40s", "rotating: stage ")):
+    for host, line, says in (
+        (s.control, "backup one.backup", "backup, step 2 of 2"),
+        (s.host("spare"), f"restore {s.control.dir}/one.backup", "restore, step 3 of 3"),
+        (s["client"], "drain client", "draining: "),
+        (s.control, "ca rotate --wait --timeout 40s", "rotating: stage "),
+    ):
         code, text = on_terminal(host, line)
         assert code == 0 and says in text, text
         assert says not in text.rpartition("\r\033[K")[2]
@@ -230,8 +327,13 @@ def test_commands_look_in_the_folders_that_flags_name(table, s):
     for name in ("agent.ini", "server.ini", "agent/agent.json", "agent/guard.json", "agent/services/a.ini"):
         (wrong / name).write_text("{[")
     assert s.control.weft("backup", host.dir / "a.backup").returncode == 0
-    arguments = {"backup": "b.backup", "restore": "a.backup", "envoy-bootstrap": ".", "export xds": ".",
-                 "join": f"--again --name second {s.token()}"}
+    arguments = {
+        "backup": "b.backup",
+        "restore": "a.backup",
+        "envoy-bootstrap": ".",
+        "export xds": ".",
+        "join": f"--again --name second {s.token()}",
+    }
     # `agent resolved` reads nothing where systemd-resolved does not run.
     left_out = {("agent resolved", "config-dir"), ("agent resolved", "state-dir"), ("join", "config-dir")}
     ignored = []
@@ -258,8 +360,9 @@ def test_debug_makes_the_server_and_the_agent_log_more(s):
 
 def test_documents_take_on_and_off_in_ini_but_no_days():
     def convert(text):
-        return subprocess.run([binary(), "convert", "-f", "-", "-o", "json"], input=text, capture_output=True,
-                              text=True)
+        return subprocess.run(
+            [binary(), "convert", "-f", "-", "-o", "json"], input=text, capture_output=True, text=True
+        )
 
     ini = "[VirtualService a]\nhosts = a\nhttp.route.destination.host = a\nhttp.%s\n"
     assert '"allowCredentials": true' in convert(ini % "corsPolicy.allowCredentials = on").stdout
@@ -269,8 +372,14 @@ def test_documents_take_on_and_off_in_ini_but_no_days():
 def on_terminal(host, line):
     """(exit code, what a terminal without a size shows)"""
     ours, theirs = pty.openpty()
-    process = subprocess.Popen(["ip", "netns", "exec", host.ns, binary(), *shlex.split(line)], stdin=subprocess.DEVNULL,
-                               stdout=theirs, stderr=theirs, env=host.env, cwd=host.dir)
+    process = subprocess.Popen(
+        ["ip", "netns", "exec", host.ns, binary(), *shlex.split(line)],
+        stdin=subprocess.DEVNULL,
+        stdout=theirs,
+        stderr=theirs,
+        env=host.env,
+        cwd=host.dir,
+    )
     os.close(theirs)
     text = b""
     try:
@@ -284,9 +393,21 @@ def on_terminal(host, line):
 
 def test_screens_fit_100_columns(s):
     s.apply(s.control.dir / "a.yaml")
-    lines = ["status", "history", "describe ap/a", "analyze", "ca status", "token list", "explain-field",
-             "explain client web", "explain-field vs.http", "top --count 1 --interval 100ms", "failures --all",
-             "gossip list", "doctor"]
+    lines = [
+        "status",
+        "history",
+        "describe ap/a",
+        "analyze",
+        "ca status",
+        "token list",
+        "explain-field",
+        "explain client web",
+        "explain-field vs.http",
+        "top --count 1 --interval 100ms",
+        "failures --all",
+        "gossip list",
+        "doctor",
+    ]
     lines += [f"get {kind}" for kind in "all hosts services endpoints certificates revisions audit".split()]
     screens = {line: on_terminal(s.control, line)[1] for line in lines}
     screens |= {f"{line} on a host": on_terminal(s["web"], line)[1] for line in ("status", "service list", "doctor")}
@@ -316,7 +437,9 @@ def test_every_command_that_prints_has_json(table, s):
             run(host, line.strip(), codes)
 
     c, web, other = s.control, s["web"], s.host("other")
-    each(c, """version, exit-codes, schema vs, explain-field, lint -f a.yaml, convert -f a.yaml, apply -f a.yaml,
+    each(
+        c,
+        """version, exit-codes, schema vs, explain-field, lint -f a.yaml, convert -f a.yaml, apply -f a.yaml,
             get ap, describe ap/a, history, show 1, delete ap/a --confirm 1h, confirm, rollback 1, token list,
             operator list, whoami, context list, gossip enable a/b, gossip list, gossip rotate a/b,
             gossip disable a/b, host crl,
@@ -324,7 +447,9 @@ def test_every_command_that_prints_has_json(table, s):
             host bundle b b.bundle --address 192.0.2.1, host rename b c, host eject c,
             host bundle d d.bundle --address 192.0.2.2,
             host remove d, ca status, ca csr, ca rotate --root --by-hand, ca back, failures --all, tap --count 1,
-            top --count 1 --interval 100ms""")
+            top --count 1 --interval 100ms""",
+    )
+    each(c, "install --root files, uninstall --root files")
     each(c, "diff -f a.yaml, status, analyze, secure --check, doctor, explain client web", codes=(0, 1))
     run(c, "apply -f a.yaml")
     run(c, "edit ap/a", env={"EDITOR": "echo >>"})
@@ -336,9 +461,12 @@ def test_every_command_that_prints_has_json(table, s):
     (c.dir / "token").write_text(run(c, "operator create ann --role view --ttl 7d")["token"])
     assert run(c, "login --name here --token-file token")["name"] == "ann"
     each(c, "context use local, logout here, operator revoke ann")
-    each(web, """service list, service check, service discover, service add job port=9 'check=heartbeat 1d',
+    each(
+        web,
+        """service list, service check, service discover, service add job port=9 'check=heartbeat 1d',
               heartbeat job, drain job, undrain job, drain job --no-wait, service remove job, agent reload,
-              grpc-bootstrap""")
+              grpc-bootstrap""",
+    )
     each(other, f"agent guard, agent release, join --name other {s.token()}")
     (other.dir / "envoy").mkdir()
     each(other, "envoy-bootstrap envoy, export xds envoy")

@@ -45,7 +45,7 @@ mkdir "$DIR/disk/new" "$DIR/disk/work"
 mount -t overlay overlay -o "lowerdir=$BELOW,upperdir=$DIR/disk/new,workdir=$DIR/disk/work" "$DIR/root"
 cd "$DIR/root"
 rm -rf etc/systemd/system/*.wants etc/systemd/system/*.requires etc/systemd/system/weft* etc/rc?.d/* etc/weft \
-var/lib/weft var/log/journal
+var/lib/weft var/log/journal usr/local/bin/weft usr/local/lib/systemd/system/weft*
 rm -f etc/resolv.conf etc/hostname etc/fstab usr/sbin/policy-rc.d var/lib/man-db/auto-update
 : >etc/machine-id
 : >etc/fstab
@@ -207,7 +207,7 @@ class Machine(Host):
         if len(argv) == 1 and " " in argv[0]:
             argv = ("sh", "-c", argv[0])
         known = {
-            "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
+            "PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
             "LANG": "C.UTF-8",
             "HOME": "/root",
             "DEBIAN_FRONTEND": "noninteractive",
@@ -220,6 +220,10 @@ class Machine(Host):
             timeout=seconds,
             env={**known, **(env or {})},
         )
+
+    def path(self, inside):
+        """How this process reaches a file of the machine."""
+        return pathlib.Path(f"/proc/{self.leader}/root{inside}")
 
     def written(self):
         """Every path of its disk that is not this machine's, with its own files in /run and /tmp left out."""
@@ -281,12 +285,12 @@ class Machine(Host):
 
 class Site(Mesh):
     """A mesh of machines. Each gets the package of this tree. root: the files that they see, instead of this
-    machine's."""
+    machine's. installs=False: they get no package."""
 
-    def __init__(self, root="/", **more):
+    def __init__(self, root="/", installs=True, **more):
         super().__init__(**more)
-        self.root, self.package = root, package()
-        if root != "/":  # once for all
+        self.root, self.installs, self.package = root, installs, package()
+        if installs and root != "/":  # once for all
             shutil.copy(self.package, f"{root}/root/weft.deb")
             done = subprocess.run(
                 ["chroot", root, "dpkg", "--install", "/root/weft.deb"], capture_output=True, text=True
@@ -306,7 +310,7 @@ class Site(Mesh):
             self.hosts[name] = Machine(self, name, 9 + self.number)
         for name in names:
             self.hosts[name].wait_booted()
-            if self.root == "/":
+            if self.installs and self.root == "/":
                 self.hosts[name].install(self.package)
         return [self.hosts[name] for name in names]
 

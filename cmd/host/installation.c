@@ -1,0 +1,358 @@
+#include "cmd/host/installation.h"
+
+#include <grp.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cmd/agent/config/settings.h"
+#include "cmd/cli/output.h"
+#include "cmd/host/installation_files.h"
+#include "mesh/os/file.h"
+#include "mesh/os/owner.h"
+#include "mesh/os/spawn.h"
+
+#define LOCAL         "/usr/local"
+#define SYSTEM        "/usr"
+#define PROGRAM_MS    120000
+#define ANSWER_BYTES  4096u
+#define RELEASE_TRIES 10u /* seconds; an agent whose restart had failed ends within 5 */
+
+#define ARGV(...) ((const char *const[]){__VA_ARGS__, NULL})
+
+/* In the order in which they are stopped. */
+static const char *const units[] = {
+    "weft-agent.service", "weft-server.service", "weft-guard.timer",       "weft-guard.service",
+    "weft-wasm.socket",   "weft-wasm.service",   "weft-guard-boot.service"};
+static const char *const daemons[] = {"weft-server.service", "weft-agent.service"};
+
+struct job {
+    struct arena arena;
+    const char *prefix, *top;
+    bool is_live; /* this host, and not a folder given by --root */
+    size_t changes;
+};
+
+/* ---- the host ---- */
+
+static int run(const char *const *argv, struct err *err)
+{
+    struct spawn s = spawn_command(argv);
+    int status;
+
+    s.in = s.out = SPAWN_NULL;
+    if (spawn_run(&s, PROGRAM_MS, NULL, NULL, &status, err))
+        return -1;
+    if (status != 0)
+        return err_set(err, ERR_IO, "%s %s%s%s failed", argv[0], argv[1], argv[2] ? " " : "",
+                       argv[2] ? argv[2] : "");
+    return 0;
+}
+
+/* Run a program that may be absent, in silence. Returns true if it succeeded; `out` may be NULL. */
+static bool ask(const char *const *argv, struct buf *out)
+{
+    struct spawn s = spawn_command(argv);
+    struct err ignored;
+    int status;
+
+    s.in = s.out = s.errors = SPAWN_NULL;
+    return spawn_run(&s, PROGRAM_MS, out, NULL, &status, &ignored) == 0 && status == 0;
+}
+
+static bool has_systemd(void)
+{
+    return file_exists("/run/systemd/system"); /* sd_booted(3) */
+}
+
+static bool is_packaged(void)
+{
+    return file_exists(SYSTEM "/bin/weft") &&
+           (ask(ARGV("dpkg-query", "--search", SYSTEM "/bin/weft"), NULL) ||
+            ask(ARGV("rpm", "--query", "--file", SYSTEM "/bin/weft"), NULL));
+}
+
+static bool is_same_file(const char *a, const char *b)
+{
+    struct stat x, y;
+
+    return stat(a, &x) == 0 && stat(b, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
+}
+
+const char *installation_hiding_file(struct arena *a)
+{
+    if (!file_exists(SYSTEM "/bin/weft"))
+        return NULL;
+    if (file_exists(LOCAL "/bin/weft") && !is_same_file(LOCAL "/bin/weft", SYSTEM "/bin/weft"))
+        return LOCAL "/bin/weft";
+    for (size_t i = 0; i < COUNT(units); i++) {
+        const char *path = arena_printf(a, LOCAL "/lib/systemd/system/%s", units[i]).p;
+
+        if (file_exists(path))
+            return path;
+    }
+    return NULL;
+}
+
+static bool runs_other_file(struct job *j, const char *unit, const char *prefix)
+{
+    uint64_t pid = 0;
+    struct buf out;
+    bool is_running;
+
+    buf_init(&out, ANSWER_BYTES);
+    is_running = ask(ARGV("systemctl", "show", "--property=MainPID", "--value", unit), &out) &&
+                 str_uint(str_trim(buf_str(&out)), 1, INT32_MAX, &pid);
+    buf_done(&out);
+    return is_running && !is_same_file(arena_printf(&j->arena, "/proc/%u/exe", (unsigned)pid).p,
+                                       arena_printf(&j->arena, "%s/bin/weft", prefix).p);
+}
+
+/* Restart the daemons that do not run the program below `prefix`. */
+static int restart_daemons(struct job *j, const char *prefix, struct err *err)
+{
+    if (!has_systemd())
+        return 0;
+    if (run(ARGV("systemctl", "daemon-reload"), err))
+        return -1;
+    for (size_t i = 0; i < COUNT(daemons); i++) {
+        if (!runs_other_file(j, daemons[i], prefix))
+            continue;
+        if (run(ARGV("systemctl", "try-restart", daemons[i]), err))
+            return err_wrap(err, "the files are in place; see journalctl -u %s", daemons[i]);
+        j->changes++;
+        output_text("Restarted %s.\n", daemons[i]);
+    }
+    return 0;
+}
+
+/* ---- both commands ---- */
+
+static bool is_plain_path(const char *path)
+{
+    static const char allowed[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._+-";
+
+    return path[0] == '/' && path[strspn(path, allowed)] == 0;
+}
+
+static int perform(const struct args *a,
+                   int (*work)(struct job *, const struct args *, struct err *))
+{
+    struct job j = {.prefix = args_text(a, "prefix", LOCAL), .is_live = !args_has(a, "root")};
+    struct output_object o;
+    struct json_writer *w;
+    struct err err;
+    int rc;
+
+    if (j.is_live ? strcmp(j.prefix, LOCAL) != 0 && strcmp(j.prefix, SYSTEM) != 0
+                  : !is_plain_path(j.prefix)) {
+        fprintf(stderr, "weft: --prefix %s: %s\n", j.prefix,
+                j.is_live ? "systemd finds units only below " LOCAL " and " SYSTEM
+                          : "write an absolute path without spaces or special characters");
+        return EXIT_USAGE;
+    }
+    output_divert(a);
+    arena_init(&j.arena);
+    j.top = arena_printf(&j.arena, "%s%s", args_text(a, "root", ""), j.prefix).p;
+    rc = j.is_live && geteuid() != 0
+             ? err_set(&err, ERR_DENIED, "weft %s needs root; use sudo", a->command->name)
+             : work(&j, a, &err);
+    arena_done(&j.arena);
+    if (rc)
+        return command_failed(&err);
+    if (output_is_json(a)) {
+        w = output_begin(&o);
+        json_cstr(w, "prefix", j.prefix);
+        json_bool(w, "changed", j.changes > 0);
+        output_end(&o);
+    }
+    return EXIT_DONE;
+}
+
+/* ---- weft install ---- */
+
+static int check_host(struct job *j, struct err *err)
+{
+    bool is_local = strcmp(j->prefix, LOCAL) == 0;
+
+    if (is_packaged())
+        return err_set(err, ERR_CONFLICT,
+                       "weft is installed by a package, which these files would %s: upgrade the "
+                       "package, or remove it first",
+                       is_local ? "hide" : "overwrite");
+    if (is_local && file_exists(SYSTEM "/bin/weft"))
+        return err_set(err, ERR_CONFLICT,
+                       "weft is installed below " SYSTEM ": add --prefix " SYSTEM " to upgrade it");
+    if (!ask(ARGV("systemd-sysusers", "--version"), NULL))
+        return err_set(err, ERR_UNSUPPORTED,
+                       "the account and the units need systemd, which this host lacks; "
+                       "--root / writes only the files");
+    return 0;
+}
+
+static int set_up_host(struct job *j, struct err *err)
+{
+    const char *hiding = installation_hiding_file(&j->arena);
+
+    j->changes += !getpwnam(OWNER_ACCOUNT);
+    if (run(ARGV("systemd-sysusers",
+                 arena_printf(&j->arena, "%s/lib/sysusers.d/weft.conf", j->top).p),
+            err) ||
+        run(ARGV("systemd-tmpfiles", "--create",
+                 arena_printf(&j->arena, "%s/lib/tmpfiles.d/weft.conf", j->top).p),
+            err))
+        return -1;
+    /* SELinux labels, where the host has them. */
+    (void)ask(ARGV("restorecon", "-R", arena_printf(&j->arena, "%s/bin/weft", j->top).p,
+                   arena_printf(&j->arena, "%s/lib/systemd/system", j->top).p),
+              NULL);
+    if (hiding)
+        return err_set(err, ERR_CONFLICT,
+                       "the files are in place, but %s hides them; " INSTALLATION_REMEDY, hiding);
+    return restart_daemons(j, j->prefix, err);
+}
+
+static int install(struct job *j, const struct args *a, struct err *err)
+{
+    (void)a;
+    if ((j->is_live && check_host(j, err)) ||
+        installation_write(j->top, j->prefix, &j->changes, err) ||
+        (j->is_live && set_up_host(j, err)))
+        return -1;
+    output_text("weft " WEFT_VERSION " is %sinstalled in %s.\n", j->changes ? "" : "already ",
+                j->top);
+    return 0;
+}
+
+int install_run(const struct args *a)
+{
+    return perform(a, install);
+}
+
+/* ---- weft uninstall ---- */
+
+/* What closes guarded ports outlives the agent, and nothing would be left to open them. */
+static int release_host(struct err *err)
+{
+    const char *const *release = ARGV(SPAWN_SELF, "agent", "release", "--all");
+
+    if (!file_exists(STATE_DIR "/agent"))
+        return 0;
+    for (unsigned i = 0; i < RELEASE_TRIES && !ask(release, NULL); i++)
+        (void)sleep(1);
+    if (run(release, err) || run(ARGV(SPAWN_SELF, "agent", "resolved", "--remove"), err))
+        return err_set(err, ERR_CONFLICT,
+                       "the agent's rules cannot be removed, so weft stays installed: stop any "
+                       "agent that was started by hand, and repeat");
+    return 0;
+}
+
+static int stop_units(struct job *j, struct err *err)
+{
+    for (size_t i = 0; i < COUNT(units); i++) {
+        if (!file_exists(arena_printf(&j->arena, "%s/lib/systemd/system/%s", j->top, units[i]).p))
+            continue;
+        if (has_systemd() && run(ARGV("systemctl", "stop", units[i]), err))
+            return -1;
+        (void)ask(ARGV("systemctl", "disable", units[i]), NULL); /* some cannot be enabled */
+    }
+    return release_host(err);
+}
+
+/* The links that enable units point to the files that are gone. */
+static int hand_over_units(struct job *j, const char *prefix, struct err *err)
+{
+    static const char *const targets[] = {"multi-user", "timers", "sockets"};
+    struct stat s;
+
+    for (size_t i = 0; i < COUNT(units) * COUNT(targets); i++) {
+        const char *unit = units[i / COUNT(targets)],
+                   *link = arena_printf(&j->arena, "/etc/systemd/system/%s.target.wants/%s",
+                                        targets[i % COUNT(targets)], unit)
+                               .p;
+
+        if (lstat(link, &s) == 0 && stat(link, &s) != 0 &&
+            (installation_remove_tree(link, err) ||
+             run(ARGV("systemctl", "enable", unit, "--quiet"), err)))
+            return -1;
+    }
+    return restart_daemons(j, prefix, err);
+}
+
+static int remove_accounts(struct job *j, struct err *err)
+{
+    static const char *const groups[] = {OWNER_ACCOUNT, "weft-admin", "weft-view"};
+
+    j->changes += getpwnam(OWNER_ACCOUNT) != NULL;
+    if (getpwnam(OWNER_ACCOUNT) && run(ARGV("userdel", OWNER_ACCOUNT), err))
+        return -1;
+    for (size_t i = 0; i < COUNT(groups); i++) {
+        if (getgrnam(groups[i]) && run(ARGV("groupdel", groups[i]), err))
+            return -1;
+    }
+    return 0;
+}
+
+/* The account stays as long as it owns files, so that its number goes to nobody else. */
+static int remove_data(struct job *j, bool purges, struct err *err)
+{
+    static const char *const owned[] = {STATE_DIR, "/var/log/weft"};
+    bool has_data = false;
+
+    if (installation_remove_tree("/run/weft", err) ||
+        (purges && installation_remove_tree(CONFIG_DIR, err)))
+        return -1;
+    (void)rmdir(CONFIG_DIR "/services.d"); /* only if they are empty */
+    (void)rmdir(CONFIG_DIR);
+    for (size_t i = 0; i < COUNT(owned); i++) {
+        if (purges && installation_remove_tree(owned[i], err))
+            return -1;
+        has_data |= !purges && rmdir(owned[i]) && file_exists(owned[i]);
+    }
+    if (!has_data)
+        return remove_accounts(j, err);
+    output_text("Settings, state, logs and the account weft remain; --purge removes them.\n");
+    return 0;
+}
+
+static int uninstall_host(struct job *j, bool purges, struct err *err)
+{
+    bool is_local = strcmp(j->prefix, LOCAL) == 0, exists = installation_exists(j->top);
+    const char *other = is_local ? SYSTEM : LOCAL;
+    const char *program = arena_printf(&j->arena, "%s/bin/weft", other).p;
+
+    if ((!is_local || !exists) && is_packaged())
+        return err_set(err, ERR_CONFLICT,
+                       "weft is installed by a package: remove it with the package manager");
+    if (file_exists(program) && (purges || !exists))
+        return err_set(err, ERR_CONFLICT, "weft is installed below %s: %s", other,
+                       exists ? "it needs the state, so leave out --purge"
+                              : "name that folder with --prefix");
+    if (file_exists(program)) /* that installation takes over */
+        return installation_remove(j->top, &j->changes, err) ? -1 : hand_over_units(j, other, err);
+    if (!exists && !purges)
+        return 0;
+    if (stop_units(j, err) || remove_data(j, purges, err) ||
+        installation_remove(j->top, &j->changes, err))
+        return -1;
+    return has_systemd() ? run(ARGV("systemctl", "daemon-reload"), err) : 0;
+}
+
+static int uninstall(struct job *j, const struct args *a, struct err *err)
+{
+    if (j->is_live ? uninstall_host(j, args_has(a, "purge"), err)
+                   : installation_remove(j->top, &j->changes, err))
+        return -1;
+    output_text("weft is %s %s.\n", j->changes ? "removed from" : "not installed in", j->top);
+    return 0;
+}
+
+int uninstall_run(const struct args *a)
+{
+    if (args_has(a, "root") && args_refuse(a, "purge", "with --root"))
+        return EXIT_USAGE;
+    return perform(a, uninstall);
+}

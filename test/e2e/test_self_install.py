@@ -1,0 +1,74 @@
+"""weft install and weft uninstall, in a folder and on a host with systemd."""
+
+import json
+import shutil
+import subprocess
+
+import pytest
+from conftest import APP
+from machine import Site
+from mesh import ROOT, binary
+
+
+def weft(*argv):
+    return subprocess.run([binary(), *map(str, argv)], capture_output=True, text=True, umask=0o077)
+
+
+def files(root):
+    return {str(p.relative_to(root)): p.stat().st_mode & 0o777 for p in root.rglob("*") if p.is_file()}
+
+
+def test_files_are_written_once_and_only_ours_are_removed(tmp_path):
+    root = tmp_path / "a [b]"
+
+    def changes(command):
+        return json.loads(weft(command, "--root", root, "--prefix", "/opt/x", "-o", "json").stdout)["changed"]
+
+    assert [changes("install"), changes("install")] == [True, False]
+    top = root / "opt/x"
+    assert {name: mode for name, mode in files(top).items() if mode != 0o644} == {"bin/weft": 0o755}
+    assert {p.stat().st_mode & 0o777 for p in root.rglob("*") if p.is_dir()} == {0o755}
+    units = {p.name: p.read_text().replace("@BIN@", "/opt/x/bin") for p in (ROOT / "systemd").glob("weft-*")}
+    assert {p.name: p.read_text() for p in (top / "lib/systemd/system").iterdir()} == units
+    (top / "share/man/man1/weft.1").write_text("damaged")
+    assert changes("install") and (top / "share/man/man1/weft.1").read_text() == weft("man", "weft").stdout
+    (top / "share/man/man1/weftx.1").write_text("somebody else's")
+    assert weft("uninstall", "--root", root, "--purge").returncode == 2
+    assert weft("install", "--root", root, "--prefix", "/a b").returncode == 2
+    assert [changes("uninstall"), changes("uninstall")] == [True, False]
+    assert list(files(top)) == ["share/man/man1/weftx.1"]
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_a_host_is_installed_upgraded_and_left_clean():
+    with Site(installs=False) as m:
+        h = m.control = m.host("single").app("web", 8080, APP, NAME="web")
+        shutil.copy(binary(), h.path("/root/weft"))
+        assert h.run("install /root/weft /tmp/weft && setpriv --reuid=1 /tmp/weft install").returncode == 6
+        assert h.run("/root/weft", "install", "--prefix", "/opt").returncode == 2
+        assert "is installed in /usr/local" in h.must("umask 077; /root/weft install")
+        h.must("weft", "server", "init", "--start")
+        h.must("weft", "join", h.must("weft", "token", "create").strip(), "--service", "web:8080:http", "--start")
+        h.agent = h.unit("weft-agent")
+        m.wait_service(h, "http://web:8080/")
+        m.apply((ROOT / "docs/examples/strict.yaml").read_text())
+        pid, load = h.agent.show("MainPID"), h.load("http://web:8080/")
+        assert "already installed" in h.must("/root/weft", "install") and h.agent.show("MainPID") == pid
+        assert "Restarted weft-agent" in h.must("echo >>/root/weft; /root/weft install")
+        load.wait_for(50)
+        seen = load.stop()
+        assert list(seen["statuses"]) == ["200"] and not seen["errors"] and h.agent.show("MainPID") != pid, seen
+
+        assert "remain" in h.must("weft", "uninstall")
+        assert not h.agent.alive() and "weft" not in h.must("nft list ruleset; systemctl list-unit-files")
+        assert (h.state / "weft.db").exists() and h.run("id", "weft").returncode == 0
+        h.must("/root/weft", "uninstall", "--purge")
+        assert [p for p in h.written() if "weft" in p] == ["/root/weft"]
+        assert "weft" not in h.must("cat /etc/passwd /etc/group")
+
+        h.must("/root/weft install && weft uninstall")
+        assert "weft" not in h.must("cat /etc/passwd /etc/group")
+        h.install(m.package)
+        for command in ("install", "install --prefix /usr", "uninstall", "uninstall --prefix /usr"):
+            done = h.run(f"/root/weft {command}")
+            assert done.returncode == 5 and "by a package" in done.stderr, done
