@@ -9,6 +9,7 @@
 # make uninstall    remove them
 # make deb          build/weft_VERSION_ARCH.deb, for this release of Debian and later ones; installs what it needs (root)
 # make tarball      build/weft-VERSION-ARCH.tar.gz, for Linux with a glibc as new as this machine's
+# make dist         a release in build/dist, for x86-64 and arm64 with glibc 2.28 (docs/releasing.md); installs what it needs (root)
 #
 # make unit         unit tests and fuzz corpora; make asan and make tsan run them under sanitizers
 # make stories      simulation tests of connections (test/world/world.h)
@@ -37,6 +38,13 @@ STOCK  := $(if $(SYSTEM_MBEDTLS)$(filter 0,$(ACCEL)),1)
 DEPS   ?= build/deps
 B      := build/$(MODE)$(if $(STOCK),-stock)
 V      ?= 0
+# FOR=x86_64 or aarch64 builds with the toolchain of make dist, and links all libraries statically.
+ifdef FOR
+override DEPS := build/dist-work/$(FOR)
+override CC   := $(CURDIR)/$(DEPS)/toolchain/cc
+export CC
+B := $(DEPS)/objects
+endif
 Q      := $(if $(filter 0,$(V)),@,)
 
 VERSION := 0.3.0
@@ -64,11 +72,13 @@ MBEDLIBS := $(if $(MBEDTLS),$(addprefix $(MBEDTLS)/lib/lib,mbedtls.a mbedx509.a 
 WARN   := -Wall -Wextra -Wformat=2 -Wshadow -Wconversion -Wcast-qual -Wwrite-strings \
           -Wpointer-arith -Wundef -Wvla -Wstrict-prototypes -Wmissing-prototypes \
           -Wold-style-definition -Wnull-dereference -Wimplicit-fallthrough $(if $(CI),-Werror)
-HARDEN := -fstack-protector-strong -fstack-clash-protection -D_FORTIFY_SOURCE=3 -fPIE
+HARDEN  = -fstack-protector-strong -fstack-clash-protection $(if $(filter -O0,$(OPTIMIZE)),,-D_FORTIFY_SOURCE=3) -fPIE
 LINK   := -pie -Wl,-z,relro,-z,now,-z,noexecstack
 # The libraries of systemd/libraries.txt whose column MAKE matches the pattern.
-libraries = $(addprefix -l,$(subst $(comma), ,$(shell awk '/^[A-Za-z]/ && $$4 ~ /$1/ { print $$3 }' systemd/libraries.txt)))
-LIBS   := -Wl,-Bstatic $(call libraries,static) -Wl,-Bdynamic $(call libraries,shared)
+libraries = $(addprefix -l,$(subst $(comma), ,$(shell systemd/libraries.sh $(FOR) | awk '$$4 ~ /$1/ { print $$3 }')))
+OLD_GLIBC := $(if $(FOR),$(B)/systemd/dist/old_glibc.o)
+ALL_LIBS  := -Wl,-Bstatic $(call libraries,.) -Wl,-Bdynamic $(OLD_GLIBC) -static-libgcc -ldl
+LIBS   := $(if $(FOR),$(ALL_LIBS),-Wl,-Bstatic $(call libraries,static) -Wl,-Bdynamic $(call libraries,shared))
 LDLIBS += $(MBEDLIBS) $(LIBS) -lpthread -lm
 
 # Products of points that TLS 1.3 asks for go to pki/accel.c, too.
@@ -76,7 +86,8 @@ override LDFLAGS += $(if $(STOCK),,-Wl$(comma)--wrap=mbedtls_ecp_mul)
 # What mbedTLS has no option for: pki/cert_path.c and proxy/wire/tls_protocol.c.
 override LDFLAGS += $(foreach f,x509_crt_parse_der ssl_read_record ssl_write_sig_alg_ext,-Wl$(comma)--wrap=mbedtls_$f)
 
-FLAGS_release := -O2 -g $(HARDEN)
+OPTIMIZE      ?= -O2 -g
+FLAGS_release := $(OPTIMIZE) $(HARDEN)
 FLAGS_asan    := -O1 -g -fno-omit-frame-pointer -fsanitize=address,undefined -fno-sanitize-recover=all
 FLAGS_tsan    := -O1 -g -fno-omit-frame-pointer -fsanitize=thread
 FLAGS_fuzz    := -O1 -g -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all -DFUZZING
@@ -84,7 +95,7 @@ CFLAGS_ALL     = -std=gnu17 -D_GNU_SOURCE -DWEFT_VERSION='"$(VERSION)"' -DWEFT_R
 
 all: $(B)/$(NAME)
 
-$(B)/$(NAME): $(OBJ)
+$(B)/$(NAME): $(OBJ) $(OLD_GLIBC)
 	@echo "  LINK  $@"; mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) -o $@ $(OBJ) $(LDLIBS)
 
@@ -106,6 +117,7 @@ $(B)/commit-%:
 $(TESTLIB): $(filter-out $(B)/cmd/main.o,$(OBJ))
 	@echo "  AR    $@"; rm -f $@
 	$(Q)ar rcsT $@ $^
+$(B)/cmd/host/installation_files.o: $(wildcard systemd/weft-* systemd/*.conf)
 # A text in its object file; a module for tests, which is not linked with them.
 $(B)/proxy/wasm/wasm_engine.o: proxy/wasm/wasm_abi.js
 build/tester.wasm: test/wasm/tester.c test/wasm/proxy_wasm.h
@@ -208,17 +220,8 @@ fresh:
 # Units are installed disabled: `systemctl enable --now weft-server` after init, weft-agent after join.
 STAGE := $(B)/stage
 stage: all
-	$(Q)rm -rf $(STAGE); mkdir -p $(addprefix $(STAGE)/,bin lib/systemd/system lib/sysusers.d lib/tmpfiles.d \
-	    share/bash-completion/completions share/zsh/site-functions share/fish/vendor_completions.d \
-	    share/man/man1 share/man/man5 share/doc/weft)
-	$(Q)cp $(B)/$(NAME) $(STAGE)/bin/
-	$(Q)for u in systemd/weft-*; do sed 's,@BIN@,$(PREFIX)/bin,' $$u >$(STAGE)/lib/systemd/system/$${u##*/}; done
-	$(Q)cp systemd/sysusers.conf $(STAGE)/lib/sysusers.d/weft.conf
-	$(Q)cp systemd/tmpfiles.conf $(STAGE)/lib/tmpfiles.d/weft.conf
-	$(Q)$(B)/$(NAME) completion bash >$(STAGE)/share/bash-completion/completions/weft
-	$(Q)$(B)/$(NAME) completion zsh >$(STAGE)/share/zsh/site-functions/_weft
-	$(Q)$(B)/$(NAME) completion fish >$(STAGE)/share/fish/vendor_completions.d/weft.fish
-	$(Q)for p in $$($(B)/$(NAME) man); do $(B)/$(NAME) man $$p >$(STAGE)/share/man/man$${p##*.}/$$p; done
+	$(Q)rm -rf $(STAGE) $(STAGE).root; $(B)/$(NAME) install --root $(STAGE).root --prefix $(PREFIX) >/dev/null
+	$(Q)mv $(STAGE).root$(PREFIX) $(STAGE); rm -rf $(STAGE).root; mkdir -p $(STAGE)/share/doc/weft
 	$(Q)cp -r LICENSE README.md docs $(STAGE)/share/doc/weft/
 
 install: stage
@@ -230,13 +233,15 @@ deb:
 	$(Q)$(PACKAGES) install $(BUILD) package
 	$(Q)$(MAKE) --no-print-directory $(JOBS) deb-package
 DEB     := $(B)/deb/weft
+COMPONENTS := systemd/dist/components.py $(VERSION) $(or $(MBEDTLS),/usr)
 PACKAGE  = build/weft_$(VERSION)_$(shell dpkg --print-architecture).deb
 deb-package: all
 	$(Q)$(MAKE) --no-print-directory PREFIX=/usr STAGE=$(DEB)/stage $(PACKAGE); echo $(PACKAGE)
 build/weft_%.deb: $(B)/$(NAME) README.md LICENSE $(shell find docs systemd -type f)
 	$(Q)[ "$$(dpkg-parsechangelog -l systemd/debian/changelog -S Version)" = $(VERSION) ] || \
 	    { echo "systemd/debian/changelog has no entry for $(VERSION)"; exit 1; }
-	$(Q)rm -rf $(B)/deb; $(MAKE) --no-print-directory stage; cp -r systemd/debian $(DEB)/debian
+	$(Q)rm -rf $(B)/deb; $(MAKE) --no-print-directory stage && cp -r systemd/debian $(DEB)/debian
+	$(Q)$(COMPONENTS) $(STAGE)/share/doc/weft
 	$(Q)cd $(DEB) && env -u MAKEFLAGS -u MAKELEVEL -u MFLAGS dpkg-buildpackage -b --no-sign >../log 2>&1 || { cat ../log; exit 1; }
 	$(Q)cp $(B)/deb/$(@F) $@
 
@@ -245,14 +250,21 @@ build/weft_%.deb: $(B)/$(NAME) README.md LICENSE $(shell find docs systemd -type
 tarball: build-deps
 	$(Q)$(MAKE) --no-print-directory tarball-package
 PORTABLE   := weft-$(VERSION)-$(shell uname -m)
-$(B)/portable/bin/weft: $(OBJ)
+$(B)/portable/weft: $(OBJ)
 	@echo "  LINK  $@"; mkdir -p $(@D)
-	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) -o $@ $(OBJ) \
-	    -Wl,-Bstatic $(filter-out -lpthread -lm -Wl%,$(LDLIBS)) -Wl,-Bdynamic -lpthread -lm
-tarball-package: $(B)/portable/bin/weft
+	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) -s -o $@ $(OBJ) -Wl,-Bstatic $(MBEDLIBS) $(ALL_LIBS) -lpthread -lm
+tarball-package: $(B)/portable/weft
 	$(Q)$(MAKE) --no-print-directory PREFIX=/usr/local STAGE=$(B)/$(PORTABLE) stage
-	$(Q)systemd/bundle.sh $(B)/portable/bin/weft $(B)/$(PORTABLE)
+	$(Q)cp $< $(B)/$(PORTABLE)/bin/weft
+	$(Q)$(COMPONENTS) --all $(B)/$(PORTABLE)/share/doc/weft
 	$(Q)tar -C $(B) --owner=0 --group=0 -czf build/$(PORTABLE).tar.gz $(PORTABLE); echo build/$(PORTABLE).tar.gz
+
+ARCHES ?= x86_64 aarch64
+dist:
+	$(Q)$(PACKAGES) install $(BUILD) package dist
+	$(Q)$(MAKE) --no-print-directory $(JOBS) dist-files
+dist-files:
+	+$(Q)MAKE="$(MAKE)" VERSION=$(VERSION) RELEASED=$(RELEASED) ARCHES="$(ARCHES)" SIGNING_KEY="$(SIGNING_KEY)" systemd/dist/dist.sh
 
 # Folders that are not ours alone go only from a DESTDIR, and only empty ones.
 uninstall: stage
@@ -293,6 +305,6 @@ format:
 
 clean: ; rm -rf build/release build/asan build/tsan build/fuzz
 
-.PHONY: reference all bench load unit unit-programs test-objects stories soak soaks check check-long has-packages build-deps asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package install uninstall lint layers format clean
+.PHONY: reference all bench load unit unit-programs test-objects stories soak soaks check check-long has-packages build-deps asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
 .SECONDARY: $(addsuffix .o,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS)) $(REPLAY) $(B)/test/world/chaos.o
 -include $(OBJ:.o=.d) $(TESTS:=.d) $(STORIES:=.d) $(SOAKS:=.d) $(LOAD).d $(MEMBER).d $(FUZZ:=.d)

@@ -19,11 +19,15 @@ members() { # GROUP
     case $1 in
     build)
         echo build-essential ca-certificates cmake debian-archive-keyring python3
-        awk '/^[^#]/ { print $2 }' "$here/libraries.txt"
+        "$here/libraries.sh" | awk '{ print $2 }'
         ;;
     system-mbedtls) echo libmbedtls-dev ;;
     demo) echo curl iproute2 nftables procps python3 tcpdump util-linux ;;
     package) echo debhelper ;;
+    dist)
+        echo apt-utils createrepo-c gnupg rpm
+        [ "$(uname -m)" = aarch64 ] && echo gcc-x86-64-linux-gnu || echo gcc-aarch64-linux-gnu
+        ;;
     test)
         echo clang lld libclang-rt-dev libcmocka-dev clang-tidy clang-format-19 black flake8 mypy
         echo python3-cryptography python3-h2 python3-pytest python3-pytest-rerunfailures python3-pytest-xdist

@@ -137,8 +137,8 @@ def test_the_tarball_needs_glibc_alone_and_runs_a_mesh(tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
     assert run("tar", "-C", tmp_path, "--strip-components=1", "-xf", ROOT / done.stdout.split()[-1]).returncode == 0
     libraries = dict(re.findall(r"(\S+) => (\S+)", run("ldd", tmp_path / "bin/weft").stdout))
-    outside = {name for name, path in libraries.items() if not path.startswith(str(tmp_path))}
-    assert outside <= {"linux-vdso.so.1", "libc.so.6", "libm.so.6"}, libraries
+    assert set(libraries) <= {"libc.so.6", "libm.so.6"}, libraries
+    assert "GNU LESSER GENERAL PUBLIC LICENSE" in (tmp_path / "share/doc/weft/NOTICES").read_text()
     done = run(ROOT / "test/smoke.sh", env={**os.environ, "PATH": f"{tmp_path}/bin:{os.environ['PATH']}"})
     assert done.returncode == 0 and "smoke: ok" in done.stdout, done.stdout + done.stderr
 

@@ -1,0 +1,110 @@
+#!/usr/bin/python3
+"""Writes NOTICES and components.cdx.json (CycloneDX) for the libraries that are part of a weft executable."""
+
+import argparse
+import dataclasses
+import json
+import pathlib
+import re
+import subprocess
+import urllib.parse
+
+LIBRARIES = pathlib.Path(__file__).resolve().parent.parent / "libraries.sh"
+LICENSES = pathlib.Path("/usr/share/common-licenses")
+
+PREFACE = """\
+weft is licensed under the Apache License, Version 2.0. Its executable contains the libraries
+below. Their notices follow, and then the full texts of the licenses that these refer to.
+
+{table}
+
+You may modify the libraries that are under the GNU LGPL, and link weft with your version of them.
+The release that this file belongs to has their source in the folder "sources", and weft's source
+in weft-{version}-source.tar.gz. They are also Debian's source packages of the versions above.
+docs/releasing.md in weft's source describes how to link it again.
+"""
+
+MBEDTLS = """\
+Copyright The Mbed TLS Contributors
+
+Mbed TLS is available under the Apache License, Version 2.0, or the GNU General Public License,
+version 2 or later. weft uses it under the former: /usr/share/common-licenses/Apache-2.0.
+"""
+
+
+@dataclasses.dataclass
+class Component:
+    name: str
+    version: str
+    license: str
+    purl: str
+    notice: str
+
+
+def source_of(package: str, toolchain: pathlib.Path | None) -> list[str]:
+    """The name and the version of a package's source."""
+    if toolchain:
+        rows = [line.split() for line in (toolchain / "versions").read_text().splitlines()]
+        return next(row[1:] for row in rows if row[0] == package)
+    query = ["dpkg-query", "--show", "--showformat", "${source:Package} ${source:Version}\n", package]
+    return subprocess.run(query, check=True, capture_output=True, text=True).stdout.split()[:2]
+
+
+def find_components(args: argparse.Namespace) -> list[Component]:
+    header = (args.mbedtls / "include/mbedtls/build_info.h").read_text()
+    version = re.findall(r'#define MBEDTLS_VERSION_STRING +"(.*)"', header)[0]
+    found = [Component("Mbed TLS", version, "Apache-2.0", f"pkg:github/mbed-tls/mbedtls@mbedtls-{version}", MBEDTLS)]
+    root = args.toolchain / "debian" if args.toolchain else pathlib.Path("/")
+    arch = (args.toolchain / "arch").read_text().split() if args.toolchain else []
+    for line in subprocess.run([LIBRARIES, *arch], check=True, capture_output=True, text=True).stdout.splitlines():
+        name, package, _, linkage, license = line.split()[:5]
+        if args.all or linkage == "static":
+            source, version = source_of(package, args.toolchain)
+            purl = f"pkg:deb/debian/{source}@{urllib.parse.quote(version)}?arch=source"
+            notice = (root / "usr/share/doc" / package / "copyright").read_text(encoding="utf-8")
+            found.append(Component(name, version, license, purl, notice))
+    return found
+
+
+def notices(components: list[Component], version: str) -> str:
+    table = "\n".join(f"    {c.name:12} {c.version:40} {c.license}" for c in components)
+    parts = [(c.name, c.notice) for c in components]
+    named = set(re.findall(r"common-licenses/([\w.-]*\w)", "".join(c.notice for c in components)))
+    for name in sorted({(LICENSES / n).resolve().name for n in named | {"GPL-3", "LGPL-3"} if (LICENSES / n).exists()}):
+        parts.append((str(LICENSES / name), (LICENSES / name).read_text(encoding="utf-8")))
+    sections = (f"\n{'=' * 80}\n{title}\n{'=' * 80}\n\n{text}" for title, text in parts)
+    return PREFACE.format(table=table, version=version) + "".join(sections)
+
+
+def bill(components: list[Component], version: str) -> str:
+    def entry(kind: str, name: str, version: str, license: str, purl: str) -> dict[str, object]:
+        licenses = [{"expression": license}]
+        return {"type": kind, "bom-ref": purl, "name": name, "version": version, "licenses": licenses, "purl": purl}
+
+    own = f"pkg:generic/weft@{version}"
+    document = {
+        "bomFormat": "CycloneDX",
+        "specVersion": "1.5",
+        "version": 1,
+        "metadata": {"component": entry("application", "weft", version, "Apache-2.0", own)},
+        "components": [entry("library", c.name, c.version, c.license, c.purl) for c in components],
+        "dependencies": [{"ref": own, "dependsOn": [c.purl for c in components]}],
+    }
+    return json.dumps(document, indent=2) + "\n"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--all", action="store_true", help="all libraries are linked statically")
+    parser.add_argument("--toolchain", type=pathlib.Path, help="a folder of toolchain.sh, instead of this machine")
+    parser.add_argument("version")
+    parser.add_argument("mbedtls", type=pathlib.Path, help="the folder in which mbedTLS is installed")
+    parser.add_argument("folder", type=pathlib.Path)
+    args = parser.parse_args()
+    components = find_components(args)
+    (args.folder / "NOTICES").write_text(notices(components, args.version), encoding="utf-8")
+    (args.folder / "components.cdx.json").write_text(bill(components, args.version), encoding="utf-8")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,104 @@
+#!/bin/sh
+# systemd/dist/toolchain.sh ARCH FOLDER - a compiler for programs that need only glibc 2.28.
+#
+# ARCH is x86_64 or aarch64. It needs no root and installs nothing. FOLDER gets:
+#
+#   cc            this machine's gcc or cross compiler, with the following two
+#   glibc/        the headers and libraries of RHEL 8, as conda-forge packages them
+#   debian/       the packages of systemd/libraries.txt from Debian 12, unpacked
+#   versions      for each of them: package, source package, version
+#   sources/      the source packages of those under the LGPL
+#
+# A folder is made anew when this script or the list changes. Remove it to get Debian's updates.
+set -eu
+GLIBC=2.28
+SUITE=bookworm
+
+die() {
+    echo "toolchain: $*" >&2
+    exit 1
+}
+
+[ $# -eq 2 ] || die "usage: systemd/dist/toolchain.sh x86_64|aarch64 FOLDER"
+arch=$1
+case $arch in
+x86_64) debian_arch=amd64 conda_arch=64 ;;
+aarch64) debian_arch=arm64 conda_arch=aarch64 ;;
+*) die "$arch is neither x86_64 nor aarch64" ;;
+esac
+tree=$(cd "$(dirname "$0")/../.." && pwd)
+list=$("$tree/systemd/libraries.sh" "$arch")
+triplet=$arch-linux-gnu
+out=$(realpath -m "$2")
+mark="$out $(echo "$list" | cat "$0" - | cksum)"
+[ "$(cat "$out/stamp" 2>/dev/null)" != "$mark" ] || exit 0
+
+command -v "$triplet-gcc" >/dev/null || die "$triplet-gcc is missing: systemd/packages.sh install dist"
+command -v micromamba >/dev/null ||
+    die "glibc $GLIBC comes from conda-forge, by micromamba, which is missing: see docs/releasing.md"
+echo "toolchain: fetching glibc $GLIBC and Debian's libraries for $arch" >&2
+[ ! -e "$out" ] || [ -e "$out/stamp" ] || die "$out is not a folder of this script; remove it"
+rm -rf "$out"
+mkdir -p "$out/apt/lists/partial" "$out/apt/archives/partial" "$out/debs" "$out/sources" "$out/kernel"
+: >"$out/stamp"
+log=$out/log
+quietly() {
+    "$@" >"$log" 2>&1 || {
+        tail -n 20 "$log" >&2
+        die "$1 failed; check the network and repeat"
+    }
+}
+
+quietly micromamba create --yes --prefix "$out/conda" --override-channels --channel conda-forge \
+    "sysroot_linux-$conda_arch=$GLIBC"
+ln -s "conda/$arch-conda-linux-gnu/sysroot" "$out/glibc"
+
+# --- Debian's packages, by apt with directories of its own ---
+# shellcheck disable=SC2016 # apt expands them
+apt-get indextargets --format '$(LABEL)|$(COMPONENT)|$(REPO_URI)' 'Created-By: Packages' |
+    awk -F'|' -v suite=$SUITE '$2 == "main" && $1 ~ /^Debian(-Security)?$/ && !seen[$1]++ {
+        rest = "[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] " $3 " " suite ($1 == "Debian" ? "" : "-security")
+        print "deb", rest, "main"; print "deb-src", rest, "main" }' >"$out/apt/sources.list"
+[ -s "$out/apt/sources.list" ] || die "apt knows no Debian mirror; run 'sudo apt-get update' and repeat"
+apt_get() {
+    apt-get -q -o Dir::Etc::SourceList="$out/apt/sources.list" -o Dir::Etc::SourceParts=/dev/null \
+        -o Dir::State::Lists="$out/apt/lists" -o Dir::State::status=/dev/null -o Dir::Cache="$out/apt" \
+        -o APT::Architecture=$debian_arch -o APT::Architectures=$debian_arch -o Acquire::Languages=none \
+        -o APT::Sandbox::User="$(id -un)" "$@"
+}
+unpack() { # PACKAGE...
+    quietly apt_get download "$@"
+    for package; do
+        dpkg-deb --extract "$package"_*.deb "$out/debian"
+        # shellcheck disable=SC2016 # dpkg expands them
+        dpkg-deb --show --showformat '${Package} ${source:Package} ${source:Version}\n' "$package"_*.deb >>"$out/versions"
+    done
+}
+quietly apt_get --error-on=any update
+cd "$out/debs"
+packages=$(echo "$list" | awk '{ print $2 }')
+# shellcheck disable=SC2086 # a list of words
+unpack $packages linux-libc-dev libcmocka-dev libcmocka0 # cmocka is for the unit tests
+for name in $packages; do # a package may keep its notice in another one
+    [ -e "$out/debian/usr/share/doc/$name/copyright" ] || unpack "$(readlink "$out/debian/usr/share/doc/$name")"
+done
+cd "$out/sources"
+for name in $(echo "$list" | awk '$5 ~ /GPL/ { print $2 }'); do
+    quietly apt_get source --download-only --only-source "$(awk -v p="$name" '$1 == p { print $2 "=" $3 }' "$out/versions")"
+done
+rm -rf "$out/apt" "$out/debs"
+
+# The kernel's headers that come with glibc 2.28 lack what weft uses of later kernels.
+ln -s ../debian/usr/include/linux ../debian/usr/include/asm-generic "../debian/usr/include/$triplet/asm" "$out/kernel"
+
+cat >"$out/cc" <<END
+#!/bin/sh
+exec $triplet-gcc --sysroot="$out/glibc" -nostdinc -isystem "$out/kernel" \\
+    -isystem "$("$triplet-gcc" -print-file-name=include)" -isystem "$out/glibc/usr/include" \\
+    -isystem "$out/debian/usr/include" -isystem "$out/debian/usr/include/$triplet" \\
+    -B"$out/glibc/usr/lib64" -L"$out/glibc/usr/lib64" -L"$out/glibc/lib64" -L"$out/debian/usr/lib/$triplet" \\
+    -ffile-prefix-map="$tree"=. -ffile-prefix-map="$out"=toolchain "\$@"
+END
+chmod +x "$out/cc"
+echo "$arch" >"$out/arch"
+echo "$mark" >"$out/stamp"
