@@ -65,6 +65,19 @@ static int send_remote(struct call *c, const struct fetch_request *r, struct err
     return remote_send(x, r, &c->status, &c->body, err);
 }
 
+/* The field is `299 - "TEXT"`. A command that polls prints it once. */
+static void print_warning(const struct http_head *answer)
+{
+    static bool has_warned;
+    struct str field, before, text;
+
+    if (has_warned || !http_get(answer, STR("warning"), &field) || !str_cut(&field, '"', &before) ||
+        !str_cut(&field, '"', &text))
+        return;
+    has_warned = true;
+    fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(text));
+}
+
 int call_send(struct call *c, const char *method, struct str path, const char *accept,
               const char *type, struct str body, struct err *err)
 {
@@ -79,7 +92,8 @@ int call_send(struct call *c, const char *method, struct str path, const char *a
                               .body = body,
                               .content_type = str_from(type),
                               .answer_max = LIMIT_APPLY_BYTES * 2u,
-                              .timeout_ms = CALL_MS};
+                              .timeout_ms = CALL_MS,
+                              .on_head = print_warning};
     struct err ignored;
 
     if (user.n > 0 && http_is_value(user) && c->socket != call_remote)
@@ -170,6 +184,8 @@ static int exit_of(unsigned status)
         return EXIT_CONFLICT;
     case 503:
         return EXIT_UNREACHABLE;
+    case 504:
+        return EXIT_TIMEOUT;
     default:
         return EXIT_REFUSED;
     }
@@ -186,6 +202,10 @@ int call_refused(const struct call *c)
         call_print_findings(node_get(c->root, STR("errors")));
         fprintf(stderr, "weft: %.*s\n", STR_ARG(detail.n ? detail : title));
     }
+    if (c->status == 504)
+        fprintf(stderr, "weft: it is unknown whether the change was made. When weft status shows a "
+                        "writer, look for it with weft history or weft get audit before you repeat "
+                        "it\n");
     return exit_of(c->status);
 }
 

@@ -106,6 +106,7 @@ struct attempt {
     const uint8_t *pin;
     struct loop *loop;
     struct buf *body;
+    void (*on_head)(const struct http_head *answer); /* of the request */
     unsigned status;
     struct context_roots roots; /* none if the response names none */
     bool has_failed;
@@ -123,6 +124,8 @@ static void on_answer(void *arg, const struct fetch_answer *answer, const struct
         t->err = *err;
         return;
     }
+    if (t->on_head)
+        t->on_head(answer->head);
     t->status = answer->status;
     buf_add(t->body, answer->body);
     if (!http_get(answer->head, STR("weft-roots"), &roots) ||
@@ -211,7 +214,7 @@ static void follow_roots(struct context *x, const struct context_roots *roots)
 int remote_send(struct context *x, const struct fetch_request *r, unsigned *status,
                 struct buf *body, struct err *err)
 {
-    struct attempt t = {.body = body};
+    struct attempt t = {.body = body, .on_head = r->on_head};
     struct fetch_request with_token = *r;
     struct http_field *fields;
     struct arena a;

@@ -10,6 +10,7 @@
 
 #include "cmd/cli/command.h"
 #include "cmd/server/api/api.h"
+#include "cmd/server/api/barrier.h"
 #include "cmd/server/api/control_metrics.h"
 #include "cmd/server/api/forward.h"
 #include "cmd/server/auth/lapses.h"
@@ -71,6 +72,7 @@ struct server {
     struct retention *retention;
     struct audit_trim *audit_trim;
     struct settings_follower *settings_follower;
+    struct store_observer role;
     struct session_handler membership;
     struct task task;
     struct timer renew_timer, report_timer;
@@ -118,7 +120,9 @@ static void renew(struct server *s)
     if (certify(s, &err))
         log_error("the server's certificate was not renewed, the old one stays until it ends: %s",
                   err.text);
-    if (ledger_token_sweep(s->state.store, text_wall_ms(), TOKEN_KEEP_MS, &removed, &err) ||
+    if (!store_is_writer(s->state.store)) {
+        problem_clear(&s->not_swept);
+    } else if (ledger_token_sweep(s->state.store, text_wall_ms(), TOKEN_KEEP_MS, &removed, &err) ||
         operator_rows_sweep(s->state.store, text_wall_ms() - TOKEN_KEEP_MS, &err) ||
         ledger_certificate_sweep(s->state.store, text_wall_ms(), TOKEN_KEEP_MS, &removed, &err)) {
         log_warn("old rows were not swept, will try again in an hour: %s", err.text);
@@ -216,11 +220,19 @@ static int open_settings(struct server *server, struct err *err)
     return server->settings_follower ? 0 : -1;
 }
 
+static void follow_role(struct store_observer *o)
+{
+    struct server_state *s = &CONTAINER(o, struct server, role)->state;
+
+    jobs_set_writer(&s->jobs, store_is_writer(s->store));
+}
+
 static int open_parts(struct server *server, struct err *err)
 {
     struct server_state *s = &server->state;
     struct api *api = &server->api;
 
+    jobs_set_writer(&s->jobs, store_is_writer(s->store));
     s->peers = peers_new(s);
     if (open_settings(server, err))
         return -1;
@@ -233,7 +245,9 @@ static int open_parts(struct server *server, struct err *err)
     server->retention = retention_new(s);
     server->audit_trim = audit_trim_new(s);
     s->throttle = throttle_new();
-    s->sessions = sessions_new(s);
+    s->sessions = sessions_new(s, err);
+    if (!s->sessions)
+        return -1;
     api->server = s;
     api->forwarding = forwarding_new(api);
     api->gossip_zones = gossip_zones_new(s, err);
@@ -252,16 +266,18 @@ static int open_parts(struct server *server, struct err *err)
     if (!api->rotation)
         return -1;
     api->acme = acme_new(s);
-    api->change_log = change_log_new(revision_current(s->revisions));
-    api->changes =
-        change_queue_new(&(struct change_target){s, api->plain_callers, api->change_log});
+    api->change_log = change_log_new(s);
+    api->changes = change_queue_new(&(struct change_target){s, api->plain_callers}, err);
+    if (!api->changes)
+        return -1;
     api->watches = api_watches_new(api);
+    store_observe(s->store, &server->role, follow_role);
     return publish_now(s->publish, err);
 }
 
 static int open_faces(struct server *s, struct err *err)
 {
-    struct serve_options o = {.handle = api_handle,
+    struct serve_options o = {.handle = barrier_handle,
                               .owner = &s->api,
                               .body_max = BODY_BYTES,
                               .body_limit = api_body_limit,
@@ -294,6 +310,7 @@ static void close_parts(struct server *server)
     struct server_state *s = &server->state;
     struct api *api = &server->api;
 
+    store_unobserve(&server->role);
     problem_clear(&server->not_swept);
     retention_free(server->retention);
     if (s->peers)

@@ -633,6 +633,7 @@ void fetch_cancel(struct fetch *f)
 /* Blocking */
 
 struct wait {
+    void (*on_head)(const struct http_head *answer);
     struct loop *loop;
     unsigned *status;
     struct buf *body;
@@ -650,13 +651,15 @@ static void wait_done(void *arg, const struct fetch_answer *answer, const struct
         w->result = -1;
         return;
     }
+    if (w->on_head)
+        w->on_head(answer->head);
     *w->status = answer->status;
     buf_add(w->body, answer->body);
 }
 
 int fetch_wait(const struct fetch_request *r, unsigned *status, struct buf *body, struct err *err)
 {
-    struct wait w = {.status = status, .body = body, .err = err};
+    struct wait w = {.status = status, .body = body, .err = err, .on_head = r->on_head};
     struct fetch_request bounded = *r;
 
     w.loop = loop_new(err);

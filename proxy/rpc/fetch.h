@@ -71,6 +71,7 @@ struct fetch_request {
     size_t answer_max;   /* bytes of body kept; more is an error */
     int64_t timeout_ms;  /* for everything, from the lookup on; 0 for none */
     void (*on_data)(void *arg, struct str part); /* takes the body in parts, which are not kept then */
+    void (*on_head)(const struct http_head *answer); /* for fetch_wait, which keeps no fields */
     bool takes_redirects; /* one is an answer, and no error */
 };
 

@@ -3,8 +3,6 @@
 #include "store/records/ledger.h"
 #include "store/records/row.h"
 
-#define PREFIX    "/labels/"
-#define RESERVED  "/labels-reserved/"
 #define ADOPTED   "/labels-adopted"
 #define CONFLICT  "the labels were changed meanwhile: try again"
 #define ROW_BYTES (1u << 20)
@@ -65,12 +63,12 @@ bool label_row_revoke(struct label_row *row, struct str label, struct arena *a)
 
 static struct str reservation_key(struct arena *a, struct str label)
 {
-    return arena_printf(a, RESERVED "%.*s", STR_ARG(label));
+    return arena_printf(a, LABEL_RESERVATIONS "%.*s", STR_ARG(label));
 }
 
 static struct str key_of(struct arena *a, struct str ns, struct str service)
 {
-    return arena_printf(a, PREFIX "%.*s/%.*s", STR_ARG(ns), STR_ARG(service));
+    return arena_printf(a, LABEL_ROWS_PREFIX "%.*s/%.*s", STR_ARG(ns), STR_ARG(service));
 }
 
 static struct label_list decode_list(const struct node *m, const char *name, struct arena *a)
@@ -119,7 +117,7 @@ static int list_rows(struct store *s, struct str prefix, struct arena *a, struct
     for (size_t i = 0; i < *count; i++) {
         struct label_row *row = &(*rows)[i];
 
-        row->service = str_sub(list[i].key, sizeof(PREFIX) - 1, list[i].key.n);
+        row->service = str_sub(list[i].key, sizeof(LABEL_ROWS_PREFIX) - 1, list[i].key.n);
         (void)str_cut(&row->service, '/', &row->ns);
         if (decode(list[i].value, a, row, err))
             return -1;
@@ -224,7 +222,7 @@ int label_rows_carry_over(struct store *s, struct store *before, int64_t backup_
     int rc;
 
     arena_init(&a);
-    rc = list_rows(before, STR(PREFIX), &a, &rows, &count, err);
+    rc = list_rows(before, STR(LABEL_ROWS_PREFIX), &a, &rows, &count, err);
     for (size_t i = 0; rc == 0 && i < count; i++) {
         const struct label_row *row = &rows[i];
 

@@ -10,6 +10,9 @@
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
 
+#define LABEL_ROWS_PREFIX  "/labels/"          /* and NAMESPACE/SERVICE */
+#define LABEL_RESERVATIONS "/labels-reserved/" /* and KEY=VALUE */
+
 #define LABEL_ROW_MAX   512u /* labels of a service in one role */
 #define LABEL_TOKEN_MAX 64u  /* those of tokens; their reservations fit into one transaction */
 

@@ -171,9 +171,10 @@ int ledger_ejection_list(struct store *s, struct arena *a, struct ledger_ejectio
 /* By id of the host or by pin of its key. */
 bool ledger_ejected(struct store *s, struct str host_or_pin);
 
-/* By which this mesh's servers know what one of them has said to agents: made when first asked for, the same ever after, and in
- * backups. */
+/* By which this mesh's servers know what one of them has said to agents: the same for ever, and in backups. ERR_IO if the
+ * writer has not made it yet. */
 int ledger_secret(struct store *s, uint8_t out[HASH_BYTES], struct err *err);
+int ledger_secret_make(struct store *s, struct err *err); /* unless there is one */
 
 /* -------------------------------------------------------------- revocations */
 

@@ -206,20 +206,35 @@ int ledger_ejection_list(struct store *s, struct arena *a, struct ledger_ejectio
 
 int ledger_secret(struct store *s, uint8_t out[HASH_BYTES], struct err *err)
 {
-    struct store_txn t;
+    struct arena a;
     struct node *m;
-    struct buf hex;
     int64_t seq;
+    int rc;
+
+    arena_init(&a);
+    rc = ledger_get_row(s, STR(LEDGER_SECRET), "a secret", &a, &m, &seq, err);
+    if (rc == 0 && !seq)
+        rc = err_set(err, ERR_IO, LEDGER_SECRET " has not been written yet");
+    else if (rc == 0 && !hex_decode(node_text(m, "key"), out, HASH_BYTES))
+        rc = err_set(err, ERR_IO, LEDGER_SECRET " cannot be read: restore a backup");
+    arena_done(&a);
+    return rc;
+}
+
+int ledger_secret_make(struct store *s, struct err *err)
+{
+    uint8_t secret[HASH_BYTES];
+    struct store_txn t;
+    struct store_kv kv;
+    struct buf hex;
     int rc;
 
     store_txn_init(&t);
     buf_init(&hex, HEX + 1);
-    rc = ledger_get_row(s, STR(LEDGER_SECRET), "a secret", &t.arena, &m, &seq, err);
-    if (rc == 0 && seq && !hex_decode(node_text(m, "key"), out, HASH_BYTES))
-        rc = err_set(err, ERR_IO, LEDGER_SECRET " cannot be read: restore a backup");
-    if (rc == 0 && !seq) {
-        text_random(out, HASH_BYTES);
-        hex_encode(&hex, out, HASH_BYTES);
+    rc = store_get(s, STR(LEDGER_SECRET), &t.arena, &kv, err);
+    if (rc == 0 && !kv.mod_seq) {
+        text_random(secret, HASH_BYTES);
+        hex_encode(&hex, secret, HASH_BYTES);
         store_txn_if(&t, STORE_ABSENT, STR(LEDGER_SECRET));
         store_txn_put(&t, STR(LEDGER_SECRET), row_of_str(&t.arena, "key", buf_str(&hex)));
         rc = ledger_write_txn(s, &t, NULL, err);

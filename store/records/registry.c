@@ -125,3 +125,12 @@ const struct registry_host *registry_offering_host(const struct registry *r, str
 
     return o->count > 0 ? registry_host(r, o->list[0]->host) : NULL;
 }
+
+const struct registry_workload *const *registry_offers(const struct registry *r, struct str ns,
+                                                       struct str name, size_t *count)
+{
+    const struct offers *o = registry_find_offers(r, ns, name);
+
+    *count = o->count;
+    return o->list;
+}

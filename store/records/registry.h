@@ -21,6 +21,9 @@
 #include "mesh/format/json_writer.h"
 
 #define REGISTRY_PREFIX "/reg/" /* watch this prefix of the store to hear of changes */
+#define REGISTRY_HOSTS     "/reg/host/"      /* and the id */
+#define REGISTRY_WORKLOADS "/reg/workloads/" /* and the id of the host */
+#define REGISTRY_VIPS      "/reg/vip/"       /* and NAMESPACE/FQDN */
 #define REGISTRY_ID_MAX 27      /* a ULID with its NUL */
 
 struct node;
@@ -143,6 +146,17 @@ int registry_host_delete(struct registry *r, struct str id, const struct ledger_
 int registry_register(struct registry *r, struct str host,
                       const struct registry_workload *workloads, size_t count, int64_t now_ms,
                       const struct ledger_audit *audit, bool *changed, struct err *err);
+/* What registry_register would write for a set that it takes. */
+enum registry_need {
+    REGISTRY_NEEDS_NOTHING,
+    REGISTRY_NEEDS_ROW,  /* the host's workloads only, in a way that no other such write affects */
+    REGISTRY_NEEDS_MORE,
+};
+/* Find that out. A REGISTRY_NEEDS_ROW is added to `batch`, unless that is NULL. The caller commits
+ * the batch before any other write, with one entry for a host at most. */
+int registry_prepare(struct registry *r, struct str host, const struct registry_workload *workloads,
+                     size_t count, struct store_txn *batch, enum registry_need *need,
+                     struct err *err);
 /* Would registry_register take this set? If not, *which is the first workload that it refuses. Writes
  * nothing. */
 int registry_judge(struct registry *r, struct str host, const struct registry_workload *workloads,
@@ -159,6 +173,9 @@ bool registry_may_be(const struct registry *r, const struct registry_host *h, st
 const struct registry_service *registry_service(const struct registry *r, struct str ns,
                                                 struct str name);
 const struct registry_service *registry_service_each(const struct registry *r, size_t *i);
+/* The workloads that offer a service. */
+const struct registry_workload *const *registry_offers(const struct registry *r, struct str ns,
+                                                       struct str name, size_t *count);
 /* One of the hosts that offer a service, or NULL. */
 const struct registry_host *registry_offering_host(const struct registry *r, struct str ns,
                                                    struct str name);
@@ -182,6 +199,8 @@ const struct registry_workload *registry_workloads_of(const struct registry *r, 
  * registry_sweep releases them. For Services and ServiceEntries of the configuration too. */
 int registry_vip(struct registry *r, struct str ns, struct str fqdn, struct addr *vip4,
                  struct addr *vip6, struct err *err);
+/* Those that the name "NAMESPACE/FQDN" has already. False: none. */
+bool registry_find_vip(struct registry *r, struct str key, struct addr *vip4, struct addr *vip6);
 /* Make those of many names, the keys "NAMESPACE/FQDN" of the map, in few transactions. A name that
  * this leaves without addresses gets them from registry_vip. */
 int registry_reserve_vips(struct registry *r, const struct map *names, struct err *err);
@@ -197,6 +216,8 @@ struct registry_sweep {
     void *arg;
 };
 
+/* Read for how long servers have run. Call it before the first sweep of a new writer. */
+int registry_load_clock(struct registry *r, struct err *err);
 /* Forget the services that no host has offered for keep_ms, and release the addresses that no
  * service has had for keep_ms. Beyond VIP_CROWDED addresses, those that have been unused longest go
  * earlier. The work is bounded; with *has_more, call it again soon. */

@@ -377,13 +377,13 @@ static void apply_event(struct registry *r, const struct store_event *e)
 {
     struct str rest;
 
-    if (under(e->key, "/reg/host/", &rest))
+    if (under(e->key, REGISTRY_HOSTS, &rest))
         apply_host(r, rest, e);
     else if (under(e->key, "/reg/service/", &rest))
         apply_service(r, rest, e);
-    else if (under(e->key, "/reg/workloads/", &rest))
+    else if (under(e->key, REGISTRY_WORKLOADS, &rest))
         apply_workloads(r, rest, e);
-    else if (under(e->key, "/reg/vip/", &rest))
+    else if (under(e->key, REGISTRY_VIPS, &rest))
         apply_vip(r, rest, e);
 }
 
@@ -405,7 +405,7 @@ static int load(struct registry *r, struct err *err)
 
     arena_init(&a);
     /* Addresses first: a service takes its own when it appears. */
-    range.prefix = STR("/reg/vip/");
+    range.prefix = STR(REGISTRY_VIPS);
     rc = store_list(r->store, &range, &a, &rows, &n, NULL, err);
     for (size_t i = 0; rc == 0 && i < n; i++)
         apply_event(r, &(struct store_event){false, rows[i].key, rows[i].value, rows[i].mod_seq,
@@ -416,7 +416,7 @@ static int load(struct registry *r, struct err *err)
     for (size_t i = 0; rc == 0 && i < n; i++) {
         struct str rest;
 
-        if (!under(rows[i].key, "/reg/vip/", &rest))
+        if (!under(rows[i].key, REGISTRY_VIPS, &rest))
             apply_event(r, &(struct store_event){false, rows[i].key, rows[i].value, rows[i].mod_seq,
                                                  rows[i].create_seq, rows[i].version});
     }

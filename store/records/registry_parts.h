@@ -119,7 +119,6 @@ void registry_put_vip(struct store_txn *t, struct str key, const struct vip *v);
 void registry_delete_vip(struct store_txn *t, struct str key, const struct vip *v);
 /* Delete a service with the labels that were granted to it. */
 void registry_delete_service_rows(struct store_txn *t, struct str ns, struct str name);
-int registry_load_clock(struct registry *r, struct err *err);
 
 /* ---- registry_host.c ---- */
 

@@ -311,6 +311,23 @@ static int write_registration(struct registration *g, struct str row, const stru
     return rc;
 }
 
+/* *row is empty if the host has these workloads already. */
+static int make_row(struct registration *g, const struct registry_workload *workloads,
+                    const struct host_set *old, struct str *row, struct err *err)
+{
+    if (check_all(g, workloads, err))
+        return -1;
+    *row = registry_encode_workloads(&g->arena, g->list, g->count);
+    if (row->n == 0)
+        return err_set(err, ERR_LIMIT,
+                       "host %.*s registers more than %u bytes: leave some labels "
+                       "out",
+                       STR_ARG(g->host->seen.name), ROW_BYTES);
+    if (old ? str_eq(old->row, *row) : g->count == 0)
+        *row = STR_NONE;
+    return 0;
+}
+
 static int register_all(struct registration *g, const struct registry_workload *workloads,
                         int64_t now_ms, const struct ledger_audit *audit, bool *changed,
                         struct err *err)
@@ -318,15 +335,9 @@ static int register_all(struct registration *g, const struct registry_workload *
     const struct host_set *old = map_get(&g->r->sets, g->host->seen.id);
     struct str row;
 
-    if (check_all(g, workloads, err))
+    if (make_row(g, workloads, old, &row, err))
         return -1;
-    row = registry_encode_workloads(&g->arena, g->list, g->count);
-    if (row.n == 0)
-        return err_set(err, ERR_LIMIT,
-                       "host %.*s registers more than %u bytes: leave some labels "
-                       "out",
-                       STR_ARG(g->host->seen.name), ROW_BYTES);
-    *changed = old ? !str_eq(old->row, row) : g->count > 0;
+    *changed = row.n > 0;
     if (!*changed)
         return 0;
     if (note_services(g, old, now_ms, err) || give_addresses(g, err))
@@ -352,6 +363,55 @@ int registry_register(struct registry *r, struct str host,
     arena_done(&g.arena);
     if (rc == 0 && changed)
         *changed = wrote;
+    return rc;
+}
+
+/* Registrations that only add to services with other offers give the same result in any order. Two
+ * that each drop a port, or take a vacant name, do not. */
+static bool is_independent(const struct registration *g, const struct host_set *old)
+{
+    for (size_t i = 0; i < g->count; i++) {
+        if (registry_find_offers(g->r, g->list[i].ns, g->list[i].service)->count == 0)
+            return false;
+    }
+    for (size_t i = 0; old && i < old->count; i++) {
+        const struct registry_workload *was = &old->list[i];
+
+        if (i >= g->count || !is_of(&g->list[i], was->ns, was->service) ||
+            !registry_same_ports(was->ports, was->port_count, g->list[i].ports, g->list[i].port_count))
+            return false;
+    }
+    return g->service_count == 0;
+}
+
+static int prepare(struct registration *g, const struct registry_workload *workloads,
+                   struct store_txn *batch, enum registry_need *need, struct err *err)
+{
+    const struct host_set *old = map_get(&g->r->sets, g->host->seen.id);
+    struct str row;
+
+    if (make_row(g, workloads, old, &row, err) || (row.n && note_services(g, old, 0, err)))
+        return -1;
+    *need = row.n == 0               ? REGISTRY_NEEDS_NOTHING
+            : is_independent(g, old) ? REGISTRY_NEEDS_ROW
+                                     : REGISTRY_NEEDS_MORE;
+    if (batch && *need == REGISTRY_NEEDS_ROW)
+        store_txn_put(batch, registry_workloads_path(&g->arena, g->host->seen.id), row);
+    return 0;
+}
+
+int registry_prepare(struct registry *r, struct str host, const struct registry_workload *workloads,
+                     size_t count, struct store_txn *batch, enum registry_need *need,
+                     struct err *err)
+{
+    struct registration g = {.r = r, .host = registry_find_host(r, host), .count = count};
+    int rc;
+
+    if (!g.host)
+        return registry_no_host(host, err);
+    arena_init(&g.arena);
+    rc = prepare(&g, workloads, batch, need, err);
+    arena_done(&g.arena);
     return rc;
 }
 

@@ -13,7 +13,7 @@ static bool is_used(const struct registry *r, const struct addr *a)
 
 static struct str vip_path(struct arena *a, struct str key)
 {
-    return arena_printf(a, "/reg/vip/%.*s", STR_ARG(key));
+    return arena_printf(a, REGISTRY_VIPS "%.*s", STR_ARG(key));
 }
 
 static struct str address_path(struct arena *a, const struct addr *ip)
@@ -125,10 +125,21 @@ static int allocate_vip(struct registry *r, struct str key, struct arena *a, str
     return 0;
 }
 
+bool registry_find_vip(struct registry *r, struct str key, struct addr *vip4, struct addr *vip6)
+{
+    struct vip *known = map_get(&r->vips, key);
+
+    if (!known)
+        return false;
+    known->was_asked = true;
+    *vip4 = known->v4;
+    *vip6 = known->v6;
+    return true;
+}
+
 int registry_vip(struct registry *r, struct str ns, struct str fqdn, struct addr *vip4,
                  struct addr *vip6, struct err *err)
 {
-    struct vip *known;
     struct vip v = {0};
     struct arena a;
     struct str key;
@@ -138,13 +149,8 @@ int registry_vip(struct registry *r, struct str ns, struct str fqdn, struct addr
         return err_set(err, ERR_INVALID, "the name %.*s is too long", STR_ARG(fqdn));
     arena_init(&a);
     key = registry_pair(&a, ns, fqdn);
-    known = map_get(&r->vips, key);
-    if (known) {
-        known->was_asked = true;
-        v = *known;
-    } else {
+    if (!registry_find_vip(r, key, &v.v4, &v.v6))
         rc = allocate_vip(r, key, &a, &v, err);
-    }
     arena_done(&a);
     if (rc)
         return -1;

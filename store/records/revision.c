@@ -13,7 +13,6 @@
  */
 #include "store/records/revision_parts.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -237,92 +236,6 @@ int revision_page_each(struct store *s, struct str ref, object_fn *fn, void *arg
     return rc;
 }
 
-static int each_object(struct store *s, const struct node *manifest, object_fn *fn, void *arg,
-                       struct err *err)
-{
-    const struct node *pages = node_get(manifest, STR("pages"));
-
-    for (const struct node *p = pages ? pages->first : NULL; p; p = p->next) {
-        if (revision_page_each(s, p->text, fn, arg, err))
-            return -1;
-    }
-    return 0;
-}
-
-static int into_head(void *arg, const struct object *o, struct err *err)
-{
-    (void)err; /* memory cannot be refused */
-    revision_put_object(arg, o);
-    return 0;
-}
-
-static int read_pages(struct revisions *r, const struct node *manifest, struct err *err)
-{
-    const struct node *pages = node_get(manifest, STR("pages"));
-
-    memset(r->pages, 0, sizeof(r->pages));
-    for (const struct node *p = pages ? pages->first : NULL; p; p = p->next) {
-        uint64_t page;
-
-        if (!str_hex(p->key, PAGES - 1, &page) || p->text.n >= REF_MAX)
-            return err_set(err, ERR_IO, "the database is damaged: revision %lld; restore a backup",
-                           (long long)row_number(manifest, "revision"));
-        snprintf(r->pages[page], REF_MAX, "%.*s", STR_ARG(p->text));
-    }
-    return 0;
-}
-
-/* A release without confirmation may have committed since the row was written. */
-static int read_undo(struct revisions *r, int64_t revision, struct arena *a, struct err *err)
-{
-    struct store_kv kv;
-    struct node *row = NULL;
-
-    if (store_get(r->store, STR(UNDO_KEY), a, &kv, err) ||
-        (kv.mod_seq && row_parse(kv.value, UNDO_KEY, a, &row, err)))
-        return -1;
-    r->undo_ms = row && row_number(row, "revision") == revision ? row_number(row, "undo_ms") : 0;
-    return 0;
-}
-
-int revision_load_head(struct revisions *r, struct err *err)
-{
-    struct revision_head fresh = {0};
-    struct node *head, *manifest;
-    struct store_kv kv;
-    struct arena a;
-    int rc;
-
-    map_init(&fresh.objects);
-    arena_init(&a);
-    rc = store_get(r->store, STR(REVISION_HEAD_KEY), &a, &kv, err);
-    if (rc == 0 && kv.mod_seq) {
-        rc = row_parse(kv.value, REVISION_HEAD_KEY, &a, &head, err);
-        if (rc == 0) {
-            fresh.revision = row_number(head, "revision");
-            rc = revision_read_manifest(r->store, fresh.revision, &a, &manifest, err);
-        }
-        if (rc == 0)
-            rc = each_object(r->store, manifest, into_head, &fresh, err);
-        if (rc == 0)
-            rc = read_pages(r, manifest, err);
-        if (rc == 0)
-            rc = read_undo(r, fresh.revision, &a, err);
-    }
-    if (rc == 0) {
-        clear_head(&r->head);
-        map_done(&r->head.objects);
-        r->head = fresh;
-        r->head_seq = kv.mod_seq;
-        r->stale = false;
-    } else {
-        clear_head(&fresh);
-        map_done(&fresh.objects);
-    }
-    arena_done(&a);
-    return rc;
-}
-
 int64_t revision_current(const struct revisions *r)
 {
     return r->head.revision;
@@ -386,17 +299,21 @@ struct revisions *revision_open(struct store *store, struct err *err)
 
     r->store = store;
     map_init(&r->head.objects);
-    r->littered = revision_sweep(store, err) != 0; /* a full disk is no reason to stand still */
-    if ((r->littered && err->code != ERR_FULL) || revision_load_head(r, err)) {
-        revision_close(r);
-        return NULL;
-    }
-    r->watch = store_watch_open(store, STR(REVISION_HEAD_KEY), 0, revision_on_head, r, err);
-    if (!r->watch) {
+    if (revision_load_head(r, err) == 0)
+        r->watch = store_watch_open(store, STR(REVISION_HEAD_KEY), 0, revision_on_head, r, err);
+    if (r->watch)
+        r->undo_watch = store_watch_open(store, STR(REVISION_UNDO_KEY), 0, revision_on_undo, r, err);
+    if (!r->undo_watch) {
         revision_close(r);
         return NULL;
     }
     return r;
+}
+
+int revision_tidy(struct revisions *r, struct err *err)
+{
+    r->littered = revision_sweep(r->store, err) != 0;
+    return r->littered ? -1 : 0;
 }
 
 void revision_close(struct revisions *r)
@@ -404,6 +321,7 @@ void revision_close(struct revisions *r)
     if (!r)
         return;
     store_watch_close(r->watch);
+    store_watch_close(r->undo_watch);
     clear_head(&r->head);
     map_done(&r->head.objects);
     mem_free(r);

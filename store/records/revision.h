@@ -2,7 +2,7 @@
  *
  * A commit writes immutable records under /obj/TXID/ in small batches. The last one, a
  * transaction that compares /head, also puts /head, /rev/N and the audit row. What no kept revision
- * reaches is not there: whatever a crash leaves behind is swept at the next open. A revision's
+ * reaches is not there: whatever a crash leaves behind is swept by revision_tidy. A revision's
  * manifest is 256 pages, chosen by the hash of an object's key; unchanged pages are shared with the
  * revision before.
  *
@@ -24,6 +24,7 @@
 #include "mesh/base/str.h"
 
 #define REVISION_HEAD_KEY "/head" /* watch this key of the store to hear of commits */
+#define REVISION_UNDO_KEY "/undo" /* and this one, to hear of confirmations */
 
 struct store;
 struct revisions;
@@ -79,10 +80,25 @@ struct revision_entry {
     const struct node *documents;
 };
 
-/* Loads the head and sweeps what an unfinished commit left; on a full disk, the next commit does.
- */
+/* Loads the head, and follows it from then on. It writes nothing. */
 struct revisions *revision_open(struct store *store, struct err *err);
 void revision_close(struct revisions *r); /* NULL is fine */
+/* Sweep what unfinished commits left. For the writer, while no commit is under way. After a failure
+ * the next commit tries again. */
+int revision_tidy(struct revisions *r, struct err *err);
+/* Fails if the store has a newer head, which still cannot be read. */
+int revision_catch_up(struct revisions *r, struct err *err);
+
+/* Hears of each commit, whichever server made it, from within a watcher of the store. */
+struct revision_listener {
+    /* `c` has the names and the canonical JSON. The head may not be complete yet. */
+    void (*on_object)(void *arg, int64_t revision, const struct revision_change *c,
+                      enum revision_result result);
+    /* The head is complete. With `has_skipped`, several revisions were told as the last of them. */
+    void (*on_head)(void *arg, bool has_skipped);
+    void *arg;
+};
+void revision_listen(struct revisions *r, const struct revision_listener *l); /* one, or NULL */
 
 int64_t revision_current(const struct revisions *r);
 const struct revision_head *revision_head(const struct revisions *r);

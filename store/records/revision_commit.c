@@ -16,12 +16,15 @@
 struct writer {
     struct store *store;
     struct store_txn *txn;
+    struct str *first_key; /* of the first batch; owned */
 };
 
 static int flush(struct writer *w, struct err *err)
 {
     int rc = 0;
 
+    if (w->txn->op_count && !w->first_key->n)
+        *w->first_key = str_copy(w->txn->ops[0].key);
     if (w->txn->op_count)
         rc = row_commit(w->store, w->txn, "another server changed the configuration", err);
     store_txn_clear(w->txn);
@@ -107,6 +110,7 @@ struct commit {
     const struct ledger_audit *audit;
     int64_t undo_ms;
     struct store_txn txn;
+    struct str first_key;
     bool is_needed, is_done;
     struct arena arena;
     struct object *objects; /* one per change; unused ones are empty */
@@ -352,10 +356,12 @@ static int write_head(struct commit *k, struct store_txn *t, struct err *err)
     audit.revision = k->revision;
     name_documents(k, &audit);
     if (k->undo_ms)
-        store_txn_put(t, STR(UNDO_KEY), undo_text(k));
+        store_txn_put(t, STR(REVISION_UNDO_KEY), undo_text(k));
     else if (k->r->undo_ms)
-        store_txn_delete(t, STR(UNDO_KEY));
+        store_txn_delete(t, STR(REVISION_UNDO_KEY));
     store_txn_if_seq(t, STR(REVISION_HEAD_KEY), k->r->head_seq);
+    if (k->first_key.n) /* another writer may have swept the earlier batches */
+        store_txn_if(t, STORE_EXISTS, k->first_key);
     store_txn_put(t, STR(REVISION_HEAD_KEY),
                   row_of_int(&k->arena, "revision", k->revision));
     store_txn_put(t, row_number_key(&k->arena, "/rev/", k->revision),
@@ -382,11 +388,26 @@ static void become_head(struct commit *k, int64_t seq)
             revision_put_object(&r->head, &k->objects[i]);
         else if (k->results[i] == REVISION_DELETED)
             mem_free(map_del(&r->head.objects, revision_key(&k->arena, c->kind, c->ns, c->name)));
+        else
+            continue;
+        revision_tell(r, k->revision, c, k->results[i]);
     }
     r->head.revision = k->revision;
     r->head_seq = seq;
     r->undo_ms = k->undo_ms;
     memcpy(r->pages, k->pages, sizeof(r->pages));
+    revision_tell_done(r, false);
+}
+
+/* A commit that loses against another writer's hears of that one before it returns. */
+static bool is_head(struct commit *k, const struct store_event *head)
+{
+    struct store_kv mark;
+    struct err ignored;
+
+    return store_get(k->r->store, arena_printf(&k->arena, "/tx/%s", k->txid), &k->arena, &mark,
+                     &ignored) == 0 &&
+           mark.mod_seq == head->seq;
 }
 
 void revision_on_head(void *arg, const struct store_event *events, size_t count, int64_t seq)
@@ -394,20 +415,19 @@ void revision_on_head(void *arg, const struct store_event *events, size_t count,
     struct revisions *r = arg;
     struct err ignored;
 
-    (void)events; /* one key: that it changed is all there is to know */
-    (void)count;
-    if (seq <= r->head_seq)
+    (void)count; /* one key */
+    (void)seq;
+    if (events->seq <= r->head_seq)
         return;
-    if (r->pending) {
-        become_head(r->pending, seq);
-        r->pending = NULL;
-    } else if (revision_load_head(r, &ignored)) {
-        r->stale = true; /* told by the next commit */
-    }
+    if (r->pending && is_head(r->pending, events))
+        become_head(r->pending, events->seq);
+    else
+        (void)revision_load_head(r, &ignored); /* told by revision_catch_up */
+    r->pending = NULL;
 }
 
-/* The records of a commit that did not happen. If this fails too, the next commit or the next open
- * sweeps them. */
+/* The records of a commit that did not happen. If this fails too, the next commit or the next
+ * writer sweeps them. */
 static void discard(struct revisions *r, const char *txid)
 {
     struct store_result result;
@@ -451,7 +471,7 @@ static int check_changes(const struct revision_change *changes, size_t count, st
 /* Reads the head again first if it is stale. */
 static int check_expected(struct revisions *r, int64_t expect_revision, struct err *err)
 {
-    if (r->stale && revision_load_head(r, err))
+    if (revision_catch_up(r, err))
         return -1;
     if (expect_revision < 0 || expect_revision == r->head.revision)
         return 0;
@@ -486,9 +506,8 @@ struct commit *revision_begin(struct revisions *r, const struct revision_change 
 
     if ((!terms->is_unbounded && check_limits(changes, count, err)) ||
         check_changes(changes, count, err) || check_expected(r, terms->expect_revision, err) ||
-        (r->littered && revision_sweep(r->store, err)))
+        (r->littered && revision_tidy(r, err)))
         return NULL;
-    r->littered = false;
     k = MEM_NEW(struct commit);
     k->r = r;
     k->changes = changes;
@@ -527,7 +546,7 @@ static int finish(struct commit *k, struct err *err)
 
 int revision_step(struct commit *k, bool *is_done, struct err *err)
 {
-    struct writer w = {k->r->store, &k->txn};
+    struct writer w = {k->r->store, &k->txn, &k->first_key};
 
     *is_done = !k->is_needed || k->next > k->count;
     if (!k->is_needed)
@@ -546,6 +565,7 @@ void revision_end(struct commit *k)
     if (k->is_needed && !k->is_done)
         discard(k->r, k->txid);
     store_txn_done(&k->txn);
+    str_free(k->first_key);
     arena_done(&k->arena);
     mem_free(k);
 }
@@ -577,12 +597,10 @@ int revision_confirm(struct revisions *r, const struct ledger_audit *audit, stru
 
     store_txn_init(t);
     store_txn_if_seq(t, STR(REVISION_HEAD_KEY), r->head_seq);
-    store_txn_delete(t, STR(UNDO_KEY));
+    store_txn_delete(t, STR(REVISION_UNDO_KEY));
     rc = ledger_audit_add(r->store, t, audit, err);
     if (rc == 0)
         rc = row_commit(r->store, t, "the configuration was changed meanwhile", err);
-    if (rc == 0)
-        r->undo_ms = 0;
     store_txn_done(t);
     mem_free(t);
     return rc;

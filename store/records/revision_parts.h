@@ -1,6 +1,7 @@
 /* What the files of the configuration's revisions share; everybody else wants store/records/revision.h.
  *
  * Flow:      revision.c holds the head in memory and reads; revision_commit.c makes a new one;
+ *            revision_follow.c reads what another server has committed;
  *            revision_history.c tells of old ones; revision_trim.c removes what nothing reaches.
  * Errors:    as in store/records/revision.h; a row that is missing or cannot be read is ERR_IO.
  */
@@ -21,14 +22,14 @@
 #define TRIM_AT_ONCE 64u /* revisions go */
 #define RECORD_MAX (1u << 29)
 #define REF_MAX    64
-#define UNDO_KEY   "/undo"
 
 struct revisions {
     struct store *store;
     struct revision_head head; /* values are struct object */
     char pages[PAGES][REF_MAX];
     int64_t head_seq; /* mod_seq of /head; 0 if there was no commit yet */
-    struct store_watch *watch;
+    struct store_watch *watch, *undo_watch;
+    struct revision_listener listener;
     struct commit *pending; /* becomes the head when the store says that it happened */
     int64_t undo_ms;        /* of the head; 0: it needs no confirmation */
     int64_t keep;           /* revisions; 0: all */
@@ -55,9 +56,6 @@ int revision_read_page(struct store *s, struct str ref, struct arena *a, const s
 /* ERR_MISSING: there is no such revision, or not any more. */
 int revision_read_manifest(struct store *s, int64_t revision, struct arena *a, struct node **out,
                            struct err *err);
-/* Memory as the store has it. On failure the old objects stay in view, but the pages may not:
- * nothing is committed until it has succeeded. */
-int revision_load_head(struct revisions *r, struct err *err);
 /* In the head; NULL if it is not there. */
 struct object *revision_find_object(const struct revisions *r, struct str kind, struct str ns,
                                     struct str name);
@@ -67,6 +65,17 @@ struct object *revision_find_object(const struct revisions *r, struct str kind, 
 /* /head changed. Our own watch is the oldest on it, so that the head in memory is new before any
  * other watcher is called. */
 void revision_on_head(void *arg, const struct store_event *events, size_t count, int64_t seq);
+
+/* ---- revision_follow.c ---- */
+
+/* Bring memory to the store's head. On failure it stays at an earlier revision and is `stale`:
+ * nothing is committed until this has succeeded. */
+int revision_load_head(struct revisions *r, struct err *err);
+void revision_on_undo(void *arg, const struct store_event *events, size_t count, int64_t seq);
+/* Call the listener, if there is one. */
+void revision_tell(const struct revisions *r, int64_t revision, const struct revision_change *c,
+                   enum revision_result result);
+void revision_tell_done(const struct revisions *r, bool has_skipped);
 
 /* ---- revision_trim.c ---- */
 

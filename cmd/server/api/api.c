@@ -26,7 +26,9 @@ static void get_health(struct api_call *c)
 /* Without a valid certificate no agent talks to it. */
 static void get_readiness(struct api_call *c)
 {
-    if (MIN(creds_not_after_ms(c->server->creds), ca_issuer_not_after_ms(c->server->ca)) > loop_wall_ms(c->server->loop))
+    if (store_is_stale(c->server->store))
+        serve_answer(c->r, 503, "text/plain", STR("the server has lost contact with etcd: weft status\n"));
+    else if (MIN(creds_not_after_ms(c->server->creds), ca_issuer_not_after_ms(c->server->ca)) > loop_wall_ms(c->server->loop))
         get_health(c);
     else
         serve_answer(c->r, 503, "text/plain", STR("a certificate of the server has ended: weft ca status\n"));

@@ -1,10 +1,10 @@
 /* /v1/hosts: the hosts of the mesh, and operations on one. */
 #include "cmd/server/api/api.h"
 #include "cmd/server/envoy/envoys.h"
-#include "cmd/server/hosts/ejections.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
+#include "cmd/server/publish/registration.h"
 #include "cmd/server/session/receipt.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
@@ -156,8 +156,6 @@ void api_eject_host(struct api_call *c)
         reply_err(c->r, &err);
         return;
     }
-    session_eject(c->server, audit.object, "ejected by an operator");
-    ejections_add(c->api->ejections, audit.object);
     json_bool(api_begin(c), "ejected", true);
     json_uint(&c->writer, "away", count_away(c->server));
     api_end(c, 200);
@@ -204,7 +202,6 @@ void api_remove_host(struct api_call *c)
         reply_err(c->r, &err);
         return;
     }
-    session_eject(c->server, id, "removed by an operator; join again with a new token");
     json_bool(api_begin(c), "removed", true);
     api_end(c, 200);
 }
@@ -285,8 +282,6 @@ void api_rename_host(struct api_call *c)
         audit.message = arena_printf(&c->arena, "to %.*s", STR_ARG(name));
         rc = registry_host_rename(c->server->registry, id, name, &audit, &err);
     }
-    if (rc == 0)
-        session_renamed(c->server, id);
     reply_host(c, id, rc, &err);
 }
 
@@ -440,10 +435,7 @@ static int change_labels(struct api_call *c, struct str id, struct label_request
     struct server_state *s = c->server;
 
     audit->message = r->list;
-    if (label_grants_change(s, registry_host(s->registry, id), r, audit, err))
-        return -1;
-    sessions_relabel(s, r->ns, r->service);
-    return 0;
+    return label_grants_change(s, registry_host(s->registry, id), r, audit, err);
 }
 
 static void change_grants(struct api_call *c, const char *action, change_fn *change)
@@ -470,8 +462,8 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
     }
     if (rc == 0)
         rc = change(c->server->registry, id, grants, count, &audit, &err);
-    if (rc == 0)
-        session_regrant(c->server, id);
+    if (rc == 0) /* now, so that the response shows it */
+        registration_recheck(c->server, id);
     reply_host(c, id, rc, &err);
 }
 

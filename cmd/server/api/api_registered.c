@@ -1,7 +1,6 @@
 /* Deleting a service that hosts have registered and no longer offer. It is not a document, so this
  * makes no revision. */
 #include "cmd/server/api/api.h"
-#include "cmd/server/session/session.h"
 #include "mesh/kinds/kinds.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
@@ -85,6 +84,5 @@ void api_delete_registered(struct api_call *c)
         reply_err(c->r, &err);
         return;
     }
-    sessions_name_freed(c->server);
     answer_deleted(c);
 }

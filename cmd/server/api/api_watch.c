@@ -100,14 +100,19 @@ static void answer_parked(struct watcher *w, bool changed)
     arena_done(&c.arena);
 }
 
+static void end_stream(struct watcher *w)
+{
+    w->r->on_gone = NULL;
+    serve_end(w->r);
+    unlink_watcher(w);
+}
+
 /* False: it does not read, and is no more. */
 static bool send_event(struct watcher *w, struct str text)
 {
     if (serve_more(w->r, text) <= SLOW_BYTES_MAX)
         return true;
-    w->r->on_gone = NULL;
-    serve_end(w->r);
-    unlink_watcher(w);
+    end_stream(w);
     return false;
 }
 
@@ -144,6 +149,8 @@ static void on_commit(void *arg, uint64_t first, uint64_t kinds)
             continue;
         if (w->parked)
             answer_parked(w, true);
+        else if (kinds == UINT64_MAX) /* events are lost; its next request gets 410 */
+            end_stream(w);
         else
             send_events(w, first, 0);
     }

@@ -1,7 +1,6 @@
 #include "cmd/server/change/change.h"
 
 #include "cmd/server/auth/confine.h"
-#include "cmd/server/change/change_log.h"
 #include "cmd/server/change/owner.h"
 #include "cmd/server/change/registered.h"
 #include "cmd/server/publish/documents.h"
@@ -475,29 +474,12 @@ static enum change_outcome examine(struct change *x)
 
 /* ---- committing ---- */
 
-static void record_commit(const struct change_target *to, const struct change_result *r)
-{
-    static const enum change_event events[] = {[REVISION_CREATED] = EVENT_ADD,
-                                               [REVISION_CHANGED] = EVENT_UPDATE,
-                                               [REVISION_DELETED] = EVENT_DELETE};
-
-    to->server->stats.applies++;
-    for (size_t i = 0; i < r->count; i++) {
-        const struct kind *k = kind_find(r->changes[i].kind);
-
-        if (!k || r->results[i] == REVISION_UNCHANGED || r->results[i] == REVISION_ABSENT)
-            continue;
-        to->server->stats.documents[k->id][events[r->results[i]]]++;
-        change_log_add(to->log, r->revision, k->id, &r->changes[i]);
-    }
-    change_log_notify(to->log);
-}
-
+/* Other servers publish a revision as soon as they see it, so its addresses are stored first. */
 static enum change_outcome reserve(struct change *x)
 {
     size_t count = x->objects.count - x->deletion_count, end = step_end(x, count);
 
-    if (count <= STEP_OBJECTS)
+    if (count == 0)
         return next_stage(x);
     publish_reserve(x->to->server->publish, x->objects.items + x->next, end - x->next);
     x->next = end;
@@ -538,7 +520,7 @@ static enum change_outcome commit(struct change *x)
         return CHANGE_GOING;
     x->is_committed = x->result->revision != revision_current(x->to->server->revisions);
     x->result->revision = revision_current(x->to->server->revisions);
-    record_commit(x->to, x->result);
+    x->to->server->stats.applies++;
     return CHANGE_DONE;
 }
 
@@ -564,6 +546,13 @@ enum change_outcome change_step(struct change *x)
     enum change_outcome outcome;
     size_t stage;
 
+    /* Another server has committed, or a commit of unknown outcome has arrived. */
+    if (x->result->revision != revision_current(x->to->server->revisions)) {
+        (void)err_set(&x->result->err, ERR_IO,
+                      "the configuration changed while this change was being checked; nothing was "
+                      "changed: try again");
+        return CHANGE_FAILED;
+    }
     do {
         stage = x->stage;
         outcome = stages[stage](x);

@@ -15,14 +15,12 @@
 
 #define CHANGE_CONFIRM_MAX_MS 3600000 /* other changes are refused for so long at most */
 
-struct change_log;
 struct plain_callers;
 
 /* What changes are applied to. */
 struct change_target {
     struct server_state *server;
     const struct plain_callers *plain_callers;
-    struct change_log *log;
 };
 
 struct change {

@@ -1,5 +1,6 @@
 #include "cmd/server/change/change_log.h"
 
+#include "cmd/server/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/document/redact.h"
@@ -8,6 +9,7 @@
 #include "store/records/revision.h"
 
 struct change_log {
+    struct server_state *server;
     struct change_log_event events[CHANGE_LOG_EVENTS]; /* a ring; it owns the texts */
     uint64_t first, end; /* positions count all events that were ever added */
     size_t bytes;
@@ -18,16 +20,6 @@ struct change_log {
     void *arg;
 };
 
-struct change_log *change_log_new(int64_t revision)
-{
-    struct change_log *log = MEM_NEW(struct change_log);
-
-    log->base = revision;
-    for (size_t i = 0; i < KIND_COUNT; i++)
-        log->last_change[i] = revision;
-    return log;
-}
-
 static void drop_oldest(struct change_log *log)
 {
     struct change_log_event *e = &log->events[log->first++ % CHANGE_LOG_EVENTS];
@@ -36,13 +28,6 @@ static void drop_oldest(struct change_log *log)
     log->bytes -= e->json.n + e->view_json.n;
     str_free(e->view_json);
     str_free(e->json);
-}
-
-void change_log_free(struct change_log *log)
-{
-    while (log && log->first < log->end)
-        drop_oldest(log);
-    mem_free(log);
 }
 
 void change_log_listen(struct change_log *log, change_log_fn *fn, void *arg)
@@ -87,8 +72,8 @@ static void add_deletion(struct buf *b, const struct revision_change *c)
     json_end(&w);
 }
 
-void change_log_add(struct change_log *log, int64_t revision, enum kind_id kind,
-                    const struct revision_change *c)
+static void add_event(struct change_log *log, int64_t revision, enum kind_id kind,
+                      const struct revision_change *c)
 {
     struct change_log_event e = {.revision = revision, .kind = kind, .is_deletion = c->deleted};
     struct buf b;
@@ -111,14 +96,63 @@ void change_log_add(struct change_log *log, int64_t revision, enum kind_id kind,
         drop_oldest(log);
 }
 
-void change_log_notify(struct change_log *log)
+static void on_object(void *arg, int64_t revision, const struct revision_change *c,
+                      enum revision_result result)
 {
+    static const enum change_event events[] = {[REVISION_CREATED] = EVENT_ADD,
+                                               [REVISION_CHANGED] = EVENT_UPDATE,
+                                               [REVISION_DELETED] = EVENT_DELETE};
+    struct change_log *log = arg;
+    const struct kind *k = kind_find(c->kind);
+
+    if (!k)
+        return;
+    log->server->stats.documents[k->id][events[result]]++;
+    add_event(log, revision, k->id, c);
+}
+
+/* Drop all events, and begin at the head. */
+static void reset(struct change_log *log)
+{
+    while (log->first < log->end)
+        drop_oldest(log);
+    log->base = revision_current(log->server->revisions);
+    for (size_t i = 0; i < KIND_COUNT; i++)
+        log->last_change[i] = log->base;
+}
+
+static void on_head(void *arg, bool has_skipped)
+{
+    struct change_log *log = arg;
     uint64_t first = log->notified, kinds = log->new_kinds;
 
+    if (has_skipped)
+        reset(log);
+    if (has_skipped || first < log->first)
+        kinds = UINT64_MAX;
     log->notified = log->end;
     log->new_kinds = 0;
     if (kinds && log->listener)
         log->listener(log->arg, first, kinds);
+}
+
+struct change_log *change_log_new(struct server_state *s)
+{
+    struct change_log *log = MEM_NEW(struct change_log);
+
+    log->server = s;
+    reset(log);
+    revision_listen(s->revisions, &(struct revision_listener){on_object, on_head, log});
+    return log;
+}
+
+void change_log_free(struct change_log *log)
+{
+    if (!log)
+        return;
+    revision_listen(log->server->revisions, NULL);
+    reset(log);
+    mem_free(log);
 }
 
 const struct change_log_event *change_log_each(const struct change_log *log, uint64_t *at)

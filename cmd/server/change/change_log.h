@@ -1,7 +1,7 @@
 /* The recent changes of documents, in memory, for those who wait for changes.
  *
- * Flow:      change.c adds the events of a commit and then notifies the listener.
- * Ownership: an event is valid until the next change_log_add.
+ * Flow:      it follows the revisions, and notifies its listener after each commit of any server.
+ * Ownership: an event is valid until the next commit.
  * Limits:    CHANGE_LOG_EVENTS and CHANGE_LOG_BYTES; the oldest events are dropped.
  * Threads:   the server's loop.
  */
@@ -14,7 +14,7 @@
 #define CHANGE_LOG_BYTES  (64u << 20)
 
 struct change_log;
-struct revision_change;
+struct server_state;
 
 struct change_log_event {
     int64_t revision;
@@ -24,16 +24,13 @@ struct change_log_event {
     struct str view_json; /* what the view role gets instead; empty: the same */
 };
 
-/* `first` is the position of the commit's first event; `kinds` has a bit for each kind_id in it. */
+/* `first` is the position of the commit's first event; `kinds` has a bit for each kind_id in it.
+ * Events before change_log_base are lost, and then all bits are set. */
 typedef void change_log_fn(void *arg, uint64_t first, uint64_t kinds);
 
-struct change_log *change_log_new(int64_t revision);
+struct change_log *change_log_new(struct server_state *s);
 void change_log_free(struct change_log *log);                                 /* NULL is fine */
 void change_log_listen(struct change_log *log, change_log_fn *fn, void *arg); /* one, or NULL */
-
-void change_log_add(struct change_log *log, int64_t revision, enum kind_id kind,
-                    const struct revision_change *c);
-void change_log_notify(struct change_log *log);
 
 /* for (uint64_t at = 0; (e = change_log_each(log, &at));) { ... }  Oldest first. */
 const struct change_log_event *change_log_each(const struct change_log *log, uint64_t *at);

@@ -3,13 +3,16 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
+#include "store/store.h"
 
 #define UNDO_RETRY_MS 5000
 
-enum { NOTE_STEP = 1, NOTE_UNDO = 2 };
+enum { NOTE_STEP = 1, NOTE_UNDO = 2, NOTE_HEAD = 4 };
 
 struct change_queue {
     struct change_target to;
+    struct job job;
+    struct store_watch *undo_watch;
     struct task task;
     struct timer step_timer, undo_timer;
     struct list_node waiting;
@@ -27,7 +30,8 @@ struct change_queue {
 static void follow_head(struct change_queue *q)
 {
     const struct server_state *s = q->to.server;
-    int64_t undo_ms = revision_undo_ms(s->revisions), head = revision_current(s->revisions);
+    int64_t undo_ms = q->job.is_running ? revision_undo_ms(s->revisions) : 0;
+    int64_t head = revision_current(s->revisions);
 
     if (!undo_ms) {
         timer_stop(&q->undo_timer);
@@ -88,10 +92,15 @@ int change_queue_confirm(struct change_queue *q, int64_t revision, const struct 
                        "weft history",
                        (long long)revision);
     audit.revision_before = audit.revision = revision;
-    if (revision_undo_ms(r) && revision_confirm(r, &audit, err))
-        return -1;
-    follow_head(q);
-    return 0;
+    return revision_undo_ms(r) ? revision_confirm(r, &audit, err) : 0;
+}
+
+static void on_undo_row(void *arg, const struct store_event *events, size_t count, int64_t seq)
+{
+    (void)events;
+    (void)count;
+    (void)seq;
+    task_wake(&((struct change_queue *)arg)->task, NOTE_HEAD);
 }
 
 /* ---- jobs ---- */
@@ -112,7 +121,7 @@ static void step(struct change_queue *q)
     if (outcome != CHANGE_GOING) {
         change_end(&job->change);
         q->current = NULL;
-        follow_head(q);
+        follow_head(q); /* `done` of the undoing looks at the result */
         job->done(job, outcome);
     }
     if (q->current || !list_is_empty(&q->waiting))
@@ -123,6 +132,7 @@ static void run(struct task *t, unsigned notes)
 {
     struct change_queue *q = CONTAINER(t, struct change_queue, task);
 
+    follow_head(q);
     if ((notes & NOTE_UNDO) && q->timed_revision && !q->is_undoing)
         begin_undo(q);
     step(q);
@@ -146,7 +156,22 @@ void change_queue_cancel(struct change_queue *q, struct change_job *job)
     q->current = NULL;
 }
 
-struct change_queue *change_queue_new(const struct change_target *to)
+static void start_writing(void *arg)
+{
+    struct change_queue *q = arg;
+    struct err err;
+
+    if (revision_tidy(q->to.server->revisions, &err))
+        log_warn("the records of unfinished changes stay until the next change: %s", err.text);
+    follow_head(q);
+}
+
+static void stop_writing(void *arg)
+{
+    follow_head(arg);
+}
+
+struct change_queue *change_queue_new(const struct change_target *to, struct err *err)
 {
     struct change_queue *q = MEM_NEW(struct change_queue);
 
@@ -156,7 +181,14 @@ struct change_queue *change_queue_new(const struct change_target *to)
     timer_init(&q->undo_timer, &q->task, NOTE_UNDO);
     list_init(&q->waiting);
     arena_init(&q->undo_arena);
-    follow_head(q);
+    q->undo_watch =
+        store_watch_open(to->server->store, STR(REVISION_UNDO_KEY), 0, on_undo_row, q, err);
+    if (!q->undo_watch) {
+        change_queue_free(q);
+        return NULL;
+    }
+    q->job = (struct job){.start = start_writing, .stop = stop_writing, .arg = q};
+    jobs_add(&to->server->jobs, &q->job);
     return q;
 }
 
@@ -164,6 +196,8 @@ void change_queue_free(struct change_queue *q)
 {
     if (!q)
         return;
+    jobs_remove(&q->to.server->jobs, &q->job);
+    store_watch_close(q->undo_watch);
     if (q->is_undoing)
         change_queue_cancel(q, &q->undo);
     arena_done(&q->undo_arena);

@@ -1,9 +1,11 @@
 /* Changes of documents take their turn, and a large one is made in many turns of the loop, so that
- * the server keeps answering. The queue also undoes a change that is not confirmed in time.
+ * the server keeps answering. On the writer, the queue also undoes a change that is not confirmed
+ * in time, and sweeps what unfinished commits have left.
  *
  * Flow:      the API adds a job; `done` is called once, possibly before change_queue_add returns.
  * Ownership: server.c owns the queue. A job is the caller's, and lives until it is done or
- * canceled. Threads:   the server's loop.
+ *            canceled.
+ * Threads:   the server's loop.
  */
 #pragma once
 
@@ -17,7 +19,7 @@ struct change_job {
     struct list_node link; /* private */
 };
 
-struct change_queue *change_queue_new(const struct change_target *to);
+struct change_queue *change_queue_new(const struct change_target *to, struct err *err);
 void change_queue_free(struct change_queue *q); /* after its callers' jobs; NULL is fine */
 
 void change_queue_add(struct change_queue *q, struct change_job *job);

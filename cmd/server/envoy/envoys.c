@@ -60,10 +60,8 @@ static int register_services(struct envoy *e, struct err *err)
     }
     registration_done(&e->registration);
     e->registration = taken;
-    sessions_relabel_claimed(s, &taken);
     if (!changed)
         return 0;
-    sessions_recheck_refused(s, NULL);
     /* policies that name its services must not come later than its listeners */
     return publish_now(s->publish, err);
 }

@@ -1,6 +1,8 @@
 #include "cmd/server/hosts/ejections.h"
 
 #include "cmd/server/hosts/gossip_zones.h"
+#include "cmd/server/peers/peers.h"
+#include "cmd/server/publish/registration.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -20,6 +22,10 @@
  * hosts are short-lived and would fill their table, so their "until" is sent this much earlier. */
 #define EARLIER_MS (EJECTIONS_KEEP_MS - MARGIN_MS)
 
+/* The values of the map of news point to these. */
+enum { NEWS_EJECTED, NEWS_REVOKED, NEWS_DELETED, NEWS_KINDS };
+static char news_kinds[NEWS_KINDS];
+
 struct item {
     int64_t until_ms; /* as sent */
     bool is_revocation, has_keys;
@@ -27,16 +33,25 @@ struct item {
     struct str json;      /* owned */
 };
 
+struct returned {
+    struct str from, json; /* owned */
+    bool is_sent;          /* in the open call */
+};
+
 struct ejections {
     struct server_state *server;
     struct gossip_zones *gossip_zones;
     struct session_handler handler;
+    struct job job;
+    struct peer_route route;
+    struct peer_call *call; /* hands `returned` to the writer */
     uint8_t secret[HASH_BYTES];
     bool is_loaded;
-    bool is_reviewed; /* once since the start */
-    bool has_warned;  /* about an invalid seal */
-    struct map items; /* id of the host -> struct item * */
-    struct map news;  /* ids of the revocations that were written and not yet sent */
+    bool is_reviewed;    /* once since this server became the writer */
+    bool has_warned;     /* about an invalid seal */
+    struct map items;    /* id of the host -> struct item * */
+    struct map news;     /* ids of the rows that were written and not yet sent */
+    struct map returned; /* id -> struct returned *: what agents have and the store lacks */
     struct problem *problem;
     struct store_watch *row_watch, *registry_watch;
     struct task task;
@@ -51,6 +66,15 @@ static void item_free(struct item *i)
     str_free(i->pin);
     str_free(i->json);
     mem_free(i);
+}
+
+static void returned_free(struct returned *r)
+{
+    if (!r)
+        return;
+    str_free(r->from);
+    str_free(r->json);
+    mem_free(r);
 }
 
 static bool is_expired(const struct ejections *e, const struct item *i)
@@ -129,6 +153,12 @@ void ejections_free(struct ejections *e)
         return;
     for (size_t i = 0; (entry = map_each(&e->items, &i));)
         item_free(entry->value);
+    for (size_t i = 0; (entry = map_each(&e->returned, &i));)
+        returned_free(entry->value);
+    jobs_remove(&e->server->jobs, &e->job);
+    peers_remove_route(&e->route);
+    peers_cancel(e->call);
+    map_done(&e->returned);
     map_done(&e->items);
     map_done(&e->news);
     problem_clear(&e->problem);
@@ -151,7 +181,8 @@ static bool load(struct ejections *e)
     if (e->is_loaded)
         return true;
     arena_init(&a);
-    e->is_loaded = ledger_secret(e->server->store, e->secret, &err) == 0 &&
+    e->is_loaded = (!e->job.is_running || ledger_secret_make(e->server->store, &err) == 0) &&
+                   ledger_secret(e->server->store, e->secret, &err) == 0 &&
                    ledger_ejection_list(e->server->store, &a, &list, &count, &err) == 0;
     if (!e->is_loaded)
         log_error("agents are not told which hosts were ejected, will try again: %s", err.text);
@@ -247,15 +278,6 @@ static bool announce(struct ejections *e, struct str id)
     return is_read;
 }
 
-void ejections_add(struct ejections *e, struct str host_id)
-{
-    if (!announce(e, host_id)) {
-        map_put(&e->news, host_id, e);
-        timer_in(&e->timer, RETRY_MS);
-    }
-    gossip_zones_ejected(e->gossip_zones, host_id); /* it knows the key */
-}
-
 /* ---- revocations ---- */
 
 /* Lift a revocation if its host has regained what it lost. Otherwise withdraw the services that a
@@ -273,7 +295,7 @@ static int review(struct ejections *e, struct str id, const struct item *one, st
         return 0;
     if (!what.is_removal && !registry_may_be(s->registry, h, what.ns, what.account)) {
         if (!e->is_reviewed)
-            session_regrant(s, h->id);
+            registration_recheck(s, h->id);
         return 0;
     }
     arena_init(&a);
@@ -297,7 +319,6 @@ static int review_all(struct ejections *e, struct err *err)
         if (one->until_ms + EARLIER_MS + EJECTIONS_KEEP_MS < now_ms) {
             if (ledger_revocation_delete(e->server->store, entry->key, err))
                 return -1;
-            item_free(map_del(&e->items, entry->key));
         } else if (one->has_keys && review(e, entry->key, one, err)) {
             return -1;
         }
@@ -305,6 +326,184 @@ static int review_all(struct ejections *e, struct err *err)
     e->is_reviewed = true;
     return 0;
 }
+
+/* ---- from agents ---- */
+
+static int revoke_again(struct ejections *e, struct ledger_ejection row,
+                        const struct ledger_audit *audit, struct err *err)
+{
+    const struct ledger_revoked what = ledger_revoked_of(&row);
+
+    row.reason = STR_NONE;
+    row.until_ms += EARLIER_MS;
+    if (ledger_revoke_again(e->server->store, &row, audit, err)) {
+        log_error("a revocation that is newer than the database was not repeated id=%.*s "
+                  "revoked=%.*s: %s",
+                  STR_ARG(what.host), STR_ARG(row.name), err->text);
+        return -1;
+    }
+    log_warn("a revocation is newer than the database and was repeated id=%.*s revoked=%.*s",
+             STR_ARG(what.host), STR_ARG(row.name));
+    return 0;
+}
+
+static int eject_again(struct ejections *e, const struct ejection *one, struct str from,
+                       struct arena *a, struct err *err)
+{
+    const struct ledger_ejection row = {.host = one->host,
+                                        .name = one->name,
+                                        .reason = STR("ejected before the database was restored"),
+                                        .pin = one->pin,
+                                        .at_ms = one->at_ms,
+                                        .until_ms = one->until_ms,
+                                        .keys = one->keys,
+                                        .key_count = one->key_count};
+    struct ledger_audit audit = {
+        .now_ms = loop_wall_ms(e->server->loop),
+        .actor = STR("server"),
+        .source = arena_printf(a, "host %.*s", STR_ARG(from)),
+        .action = STR("host.eject"),
+        .object = one->host,
+        .message = STR("agents know that it was ejected, and this database did not")};
+
+    if (ledger_is_revocation(&row))
+        return revoke_again(e, row, &audit, err);
+    if (ledger_eject_again(e->server->store, &row, &audit, err)) {
+        log_error("host %.*s was ejected before the database was restored, and is a member again: "
+                  "weft host eject %.*s: %s",
+                  STR_ARG(one->name), STR_ARG(one->name), err->text);
+        return -1;
+    }
+    log_warn("host ejected again, for the database is older than its ejection host=%.*s id=%.*s",
+             STR_ARG(one->name), STR_ARG(one->host));
+    return 0;
+}
+
+static bool is_known(const struct ejections *e, struct str id)
+{
+    return map_get(&e->items, id) || map_get(&e->news, id);
+}
+
+/* A failure that will not go away is only logged, so that it does not hold up the others. */
+static int repeat_all(struct ejections *e, struct str body, struct arena *a, struct err *err)
+{
+    struct node *list;
+
+    if (!load(e))
+        return err_set(err, ERR_IO, "the writer cannot read the ejections");
+    if (json_read(body, a, &list, err))
+        return -1;
+    for (const struct node *n = list->first; n; n = n->next) {
+        const struct node *item = node_get(n, STR("item"));
+        struct ejection one;
+
+        if (!item || ejection_read(item, a, &one, err) || !has_valid_seal(e, &one) ||
+            is_known(e, one.host) || eject_again(e, &one, node_text(n, "from"), a, err) == 0)
+            continue;
+        if (err->code == ERR_IO || err->code == ERR_FULL || err->code == ERR_UNKNOWN ||
+            err->code == ERR_NOT_WRITER)
+            return -1;
+    }
+    return 0;
+}
+
+static void on_returned(struct peer_request *r)
+{
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    if (repeat_all(r->owner, r->body, &a, &err))
+        peer_refuse(r, &err);
+    else
+        peer_answer(r, STR_NONE);
+    arena_done(&a);
+}
+
+static void on_handed_over(void *arg, const struct peer_answer *answer)
+{
+    struct ejections *e = arg;
+    const struct map_entry *entry;
+
+    e->call = NULL;
+    for (size_t i = 0; !answer->err && (entry = map_each(&e->returned, &i));) {
+        if (((const struct returned *)entry->value)->is_sent)
+            returned_free(map_del(&e->returned, entry->key));
+    }
+    if (e->returned.count > 0)
+        timer_in(&e->timer, answer->err ? RETRY_MS : 0);
+}
+
+static void hand_over(struct ejections *e)
+{
+    const struct map_entry *entry;
+    struct buf b;
+    struct json_writer w = json_writer(&b);
+
+    if (e->call || e->returned.count == 0)
+        return;
+    buf_init(&b, PEERS_BODY_BYTES);
+    json_array(&w, NULL);
+    for (size_t i = 0; (entry = map_each(&e->returned, &i));) {
+        struct returned *r = entry->value;
+
+        r->is_sent = b.n < MESSAGE_BYTES;
+        if (!r->is_sent)
+            continue;
+        json_object(&w, NULL);
+        json_str(&w, "from", r->from);
+        json_raw(&w, "item", r->json);
+        json_end(&w);
+    }
+    json_end(&w);
+    e->call = peers_call_writer(
+        e->server->peers,
+        &(struct peer_question){.route = e->route.name, .body = buf_str(&b), .follows = true},
+        on_handed_over, e);
+    buf_done(&b);
+}
+
+static void keep_returned(struct ejections *e, const struct ejection *one, struct str from)
+{
+    struct returned *r = MEM_NEW(struct returned);
+    struct buf json;
+
+    buf_init(&json, LIMIT_API_BODY_BYTES);
+    ejection_write(one, &json);
+    *r = (struct returned){.from = str_copy(from), .json = str_copy(buf_str(&json))};
+    map_put(&e->returned, one->host, r);
+    buf_done(&json);
+}
+
+static void on_message(void *arg, struct str from, const struct node *msg)
+{
+    struct ejections *e = arg;
+    const struct node *items = node_get(msg, STR("items"));
+    size_t unsealed = 0;
+    struct arena a;
+
+    if (!load(e))
+        return;
+    arena_init(&a);
+    for (const struct node *n = items ? items->first : NULL; n; n = n->next) {
+        struct ejection one;
+        struct err err;
+
+        if (ejection_read(n, &a, &one, &err) || !has_valid_seal(e, &one))
+            unsealed++;
+        else if (!is_known(e, one.host) && !map_get(&e->returned, one.host))
+            keep_returned(e, &one, from);
+    }
+    hand_over(e);
+    if (unsealed && !e->has_warned)
+        log_warn("an agent tells of ejections that this server did not make, they are not believed "
+                 "host=%.*s count=%zu",
+                 STR_ARG(from), unsealed);
+    e->has_warned = e->has_warned || unsealed;
+    arena_done(&a);
+}
+
+/* ---- following the store ---- */
 
 static void run(struct task *t, unsigned notes)
 {
@@ -315,11 +514,17 @@ static void run(struct task *t, unsigned notes)
 
     (void)notes;
     for (size_t i = 0; is_done && (entry = map_each(&e->news, &i));) {
-        is_done = announce(e, entry->key);
+        if (entry->value == &news_kinds[NEWS_DELETED])
+            item_free(map_del(&e->items, entry->key));
+        else
+            is_done = announce(e, entry->key);
+        if (is_done && entry->value == &news_kinds[NEWS_EJECTED] && e->gossip_zones)
+            gossip_zones_ejected(e->gossip_zones, entry->key); /* it knows the key */
         if (is_done)
             map_del(&e->news, entry->key);
     }
-    if (is_done && review_all(e, &err)) {
+    hand_over(e);
+    if (is_done && e->job.is_running && review_all(e, &err)) {
         log_error("revoked certificates stay refused, will try again: %s", err.text);
         is_done = false;
     }
@@ -342,8 +547,10 @@ static void on_rows(void *arg, const struct store_event *events, size_t count, i
         const struct ledger_ejection row = {
             .host = str_sub(events[i].key, sizeof(LEDGER_EJECTIONS) - 1, events[i].key.n)};
 
-        if (!events[i].deleted && ledger_is_revocation(&row))
-            map_put(&e->news, row.host, e);
+        map_put(&e->news, row.host,
+                &news_kinds[events[i].deleted            ? NEWS_DELETED
+                            : ledger_is_revocation(&row) ? NEWS_REVOKED
+                                                         : NEWS_EJECTED]);
     }
     task_wake(&e->task, 1);
 }
@@ -355,94 +562,17 @@ static void on_registry(void *arg, const struct store_event *events, size_t coun
     (void)events;
     (void)count;
     (void)seq;
-    task_wake(&e->task, 1);
+    if (e->job.is_running)
+        task_wake(&e->task, 1);
 }
 
-/* ---- from agents ---- */
-
-static void revoke_again(struct ejections *e, struct ledger_ejection row,
-                         const struct ledger_audit *audit)
-{
-    const struct ledger_revoked what = ledger_revoked_of(&row);
-    struct err err;
-
-    row.reason = STR_NONE;
-    row.until_ms += EARLIER_MS;
-    if (ledger_revoke_again(e->server->store, &row, audit, &err)) {
-        log_error("a revocation that is newer than the database was not repeated id=%.*s "
-                  "revoked=%.*s: %s",
-                  STR_ARG(what.host), STR_ARG(row.name), err.text);
-        return;
-    }
-    log_warn("a revocation is newer than the database and was repeated id=%.*s revoked=%.*s",
-             STR_ARG(what.host), STR_ARG(row.name));
-    if (what.is_removal)
-        session_eject(e->server, what.host, "removed by an operator; join again with a new token");
-    else
-        session_regrant(e->server, what.host);
-}
-
-static void eject_again(struct ejections *e, const struct ejection *one, struct str from,
-                        struct arena *a)
-{
-    const struct ledger_ejection row = {.host = one->host,
-                                        .name = one->name,
-                                        .reason = STR("ejected before the database was restored"),
-                                        .pin = one->pin,
-                                        .at_ms = one->at_ms,
-                                        .until_ms = one->until_ms,
-                                        .keys = one->keys,
-                                        .key_count = one->key_count};
-    struct ledger_audit audit = {
-        .now_ms = loop_wall_ms(e->server->loop),
-        .actor = STR("server"),
-        .source = arena_printf(a, "host %.*s", STR_ARG(from)),
-        .action = STR("host.eject"),
-        .object = one->host,
-        .message = STR("agents know that it was ejected, and this database did not")};
-    struct err err;
-
-    if (ledger_is_revocation(&row)) {
-        revoke_again(e, row, &audit);
-        return;
-    }
-    if (ledger_eject_again(e->server->store, &row, &audit, &err)) {
-        log_error("host %.*s was ejected before the database was restored, and is a member again: "
-                  "weft host eject %.*s: %s",
-                  STR_ARG(one->name), STR_ARG(one->name), err.text);
-        return;
-    }
-    log_warn("host ejected again, for the database is older than its ejection host=%.*s id=%.*s",
-             STR_ARG(one->name), STR_ARG(one->host));
-    session_eject(e->server, one->host, "ejected by an operator");
-    ejections_add(e, one->host);
-}
-
-static void on_message(void *arg, struct str from, const struct node *msg)
+static void start_writing(void *arg)
 {
     struct ejections *e = arg;
-    const struct node *items = node_get(msg, STR("items"));
-    size_t unsealed = 0;
-    struct arena a;
 
-    if (!load(e))
-        return;
-    arena_init(&a);
-    for (const struct node *n = items ? items->first : NULL; n; n = n->next) {
-        struct ejection one;
-        struct err err;
-
-        if (ejection_read(n, &a, &one, &err) || !has_valid_seal(e, &one))
-            unsealed++;
-        else if (!map_get(&e->items, one.host) && !map_get(&e->news, one.host))
-            eject_again(e, &one, from, &a);
-    }
-    if (unsealed && !e->has_warned)
-        log_warn("an agent tells of ejections that this server did not make, they are not believed "
-                 "host=%.*s count=%zu",
-                 STR_ARG(from), unsealed);
-    e->has_warned = e->has_warned || unsealed;
-    arena_done(&a);
+    e->is_reviewed = false;
+    (void)load(e); /* which makes the secret; the task reports a failure */
+    task_wake(&e->task, 1);
 }
 
 struct ejections *ejections_new(struct server_state *s, struct gossip_zones *zones, struct err *err)
@@ -456,6 +586,10 @@ struct ejections *ejections_new(struct server_state *s, struct gossip_zones *zon
         .type = MESSAGE_EJECTIONS, .on_message = on_message, .on_hello = on_hello, .arg = e};
     sessions_add_handler(s, &e->handler);
     map_init(&e->news);
+    map_init(&e->returned);
+    e->route = (struct peer_route){
+        .name = "ejections.returned", .run = on_returned, .owner = e, .needs_writer = true};
+    peers_add_route(s->peers, &e->route);
     task_init(&e->task, s->loop, run);
     timer_init(&e->timer, &e->task, 1);
     e->row_watch = store_watch_open(s->store, STR(LEDGER_EJECTIONS), 0, on_rows, e, err);
@@ -466,6 +600,8 @@ struct ejections *ejections_new(struct server_state *s, struct gossip_zones *zon
         ejections_free(e);
         return NULL;
     }
+    e->job = (struct job){.start = start_writing, .arg = e};
+    jobs_add(&s->jobs, &e->job);
     task_wake(&e->task, 1);
     return e;
 }

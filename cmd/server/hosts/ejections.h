@@ -2,8 +2,9 @@
  *
  * Flow:      each agent gets all ejections after its hello, and new ones as they happen. An agent
  *            returns those that the server lacks, as after a restore; the host is then ejected
- *            again. Revocations (store/records/ledger.h) travel in the same way. They are sent
- *            when the store gets them, and lifted when the registry gives the right back.
+ *            again. Revocations (store/records/ledger.h) travel in the same way. Every server sends
+ *            what the store gets. The writer repeats what agents return, and lifts a revocation
+ *            when the registry gives the right back.
  * Ownership: server.c owns it.
  * Safety:    a returned ejection counts only with this mesh's seal (mesh/catalog/ejection.h), whose
  *            secret is in the store.
@@ -24,5 +25,3 @@ struct server_state;
 struct ejections *ejections_new(struct server_state *s, struct gossip_zones *zones,
                                 struct err *err);
 void ejections_free(struct ejections *e); /* NULL is fine */
-/* Announce an ejection that the store has to all agents, and rotate the host's gossip key. */
-void ejections_add(struct ejections *e, struct str host_id);

@@ -8,7 +8,6 @@
 #include "cmd/server/auth/role.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/hosts/enrol.h"
-#include "cmd/server/session/session.h"
 #include "cmd/server/state/reply.h"
 #include "cmd/server/state/request.h"
 #include "mesh/base/limits.h"
@@ -270,7 +269,6 @@ static int join(struct server_state *s, struct serve_request *r, struct arena *a
         rc = 0;
         goto out;
     }
-    session_regrant(s, host.id); /* its agent may run: it was a member already */
     rc = answer_host(s, r, &host, node_text(body, "csr"), STR_NONE, a, err);
     if (rc == 0)
         log_info("host joined host=%.*s id=%.*s token=%.*s replayed=%d", STR_ARG(host.name),

@@ -2,7 +2,6 @@
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/label_grants.h"
-#include "cmd/server/session/session.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
 #include "pki/ca.h"
@@ -111,8 +110,6 @@ int enrol_token_create(struct server_state *s, const struct enrol_token *want,
         buf_adds(id, token.id);
         rc = 0;
     }
-    for (size_t i = 0; want->labels.n && i < row.grant_count; i++)
-        sessions_relabel(s, grants[i].ns, grants[i].service);
     key_wipe(&token, sizeof(token));
     buf_done(&hex);
     return rc;

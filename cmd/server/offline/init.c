@@ -336,7 +336,8 @@ static int create_state(struct server_state *s, const struct own_ca *own, const 
         s->ca = ca_look(ca, buf_str(&record), STR_NONE, err); /* for the pin of the first token */
     cacerts_wipe(&record);
     s->store = s->ca ? store_create(server_path(a, state, SERVER_DATABASE), err) : NULL;
-    if (s->store && (authority_row_write(s->store, STR_NONE, ca_record(s->ca), NULL, err) || ca_write_folder(s->ca, err)))
+    if (s->store && (authority_row_write(s->store, STR_NONE, ca_record(s->ca), NULL, err) || ca_write_folder(s->ca, err) ||
+                     ledger_secret_make(s->store, err)))
         return -1;
     return s->store ? first_token(s, creator, join, err) : -1;
 }

@@ -21,18 +21,23 @@
 #define DEBOUNCE_MS     50   /* quiet time wanted before a rebuild */
 #define DEBOUNCE_MAX_MS 1000 /* but no longer than this after the first change */
 #define CHECK_MS        600000
+#define RETRY_MS        5000
+
+enum { NOTE_PUBLISH = 1, NOTE_ADDRESSES = 2 };
 
 struct publish {
     struct server_state *server;
     struct task task;
-    struct timer timer;
+    struct timer timer, address_timer;
+    struct job job;
+    struct map unaddressed;     /* "NAMESPACE/FQDN" of services of the catalog without a virtual address */
     int64_t first_ms;           /* of the changes waiting to be pushed, 0: none */
     bool stale;                 /* the catalog lacks changes, */
     bool is_distrusted;         /* and has to be built from nothing */
     bool is_building;           /* what the registry reports meanwhile is no news */
     struct problem *problem;
     bool lacks_addresses;       /* a service of the catalog got no virtual address */
-    struct store_watch *head_watch;
+    struct store_watch *head_watch, *vip_watch;
     struct list_node listeners;
     publish_complete_fn *complete;
     void *complete_arg;
@@ -215,15 +220,58 @@ static void read_registry(struct publish *p)
 static void vip_of(void *arg, struct str ns, struct str fqdn, struct addr *vip4, struct addr *vip6)
 {
     struct publish *p = arg;
+    struct arena a;
+    struct str key;
+
+    arena_init(&a);
+    key = model_service_key(&a, ns, fqdn);
+    *vip4 = *vip6 = (struct addr){0};
+    if (!registry_find_vip(p->server->registry, key, vip4, vip6)) {
+        map_put(&p->unaddressed, key, p);
+        task_wake(&p->task, NOTE_ADDRESSES);
+    }
+    arena_done(&a);
+}
+
+static void on_vips(void *arg, const struct store_event *events, size_t count, int64_t seq)
+{
+    struct publish *p = arg;
+
+    (void)seq;
+    for (size_t i = 0; i < count; i++) {
+        if (map_get(&p->unaddressed, str_sub(events[i].key, sizeof(REGISTRY_VIPS) - 1, events[i].key.n)))
+            publish_rebuild_soon(p);
+    }
+}
+
+/* For the services whose addresses could not be stored before they were. */
+static void give_addresses(struct publish *p)
+{
+    const struct map_entry *e;
+    struct addr vip4, vip6;
     struct err err;
 
-    *vip4 = *vip6 = (struct addr){0};
-    if (registry_vip(p->server->registry, ns, fqdn, vip4, vip6, &err) == 0)
-        return;
-    if (err.code != ERR_LIMIT || !p->lacks_addresses)
-        log_warn("no virtual address for %.*s, it is reachable by Host header only: %s",
-                 STR_ARG(fqdn), err.text);
-    p->lacks_addresses |= err.code == ERR_LIMIT;
+    for (size_t i = 0; p->job.is_running && !p->lacks_addresses && (e = map_each(&p->unaddressed, &i));) {
+        struct str ns = STR_NONE, fqdn = e->key;
+
+        (void)str_cut(&fqdn, '/', &ns);
+        if (registry_vip(p->server->registry, ns, fqdn, &vip4, &vip6, &err) == 0)
+            continue;
+        log_warn("no virtual address for %.*s, it is reachable by Host header only: %s", STR_ARG(fqdn), err.text);
+        p->lacks_addresses = err.code == ERR_LIMIT;
+        if (err.code != ERR_LIMIT && err.code != ERR_INVALID) {
+            timer_in(&p->address_timer, RETRY_MS);
+            return;
+        }
+    }
+}
+
+static void start_writing(void *arg)
+{
+    struct publish *p = arg;
+
+    p->lacks_addresses = false;
+    task_wake(&p->task, NOTE_ADDRESSES);
 }
 
 bool publish_lacks_addresses(const struct publish *p)
@@ -239,6 +287,11 @@ uint64_t publish_revision(const struct publish *p)
 bool publish_is_settled(const struct publish *p)
 {
     return !p->stale && change_set_is_empty(&p->touched);
+}
+
+bool publish_is_pending(const struct publish *p)
+{
+    return p->first_ms != 0;
 }
 
 /* Sessions have what they need of the catalog, or are on the list for it. */
@@ -325,6 +378,15 @@ static void collect_name(void *names, struct str ns, struct str fqdn, struct add
     *vip4 = *vip6 = (struct addr){0};
 }
 
+static bool defines_services(struct object *const *documents, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (documents[i]->meta.kind->id == KIND_SERVICE || documents[i]->meta.kind->id == KIND_SERVICE_ENTRY)
+            return true;
+    }
+    return false;
+}
+
 /* A catalog of these documents alone tells which names need addresses. */
 void publish_reserve(struct publish *p, struct object *const *documents, size_t count)
 {
@@ -333,6 +395,8 @@ void publish_reserve(struct publish *p, struct object *const *documents, size_t 
     struct err ignored;
     struct map names;
 
+    if (!defines_services(documents, count))
+        return;
     map_init(&names);
     catalog_init(&part);
     in.objects = documents;
@@ -340,7 +404,7 @@ void publish_reserve(struct publish *p, struct object *const *documents, size_t 
     in.vip = collect_name;
     in.vip_arg = &names;
     catalog_build(&in, &part);
-    (void)registry_reserve_vips(p->server->registry, &names, &ignored); /* vip_of tries again */
+    (void)registry_reserve_vips(p->server->registry, &names, &ignored); /* give_addresses tries again */
     catalog_done(&part);
     map_done(&names);
 }
@@ -348,15 +412,16 @@ void publish_reserve(struct publish *p, struct object *const *documents, size_t 
 int publish_now(struct publish *p, struct err *err)
 {
     const struct server_state *s = p->server;
-    struct catalog_input in = input_of(p);
+    struct catalog_input in;
     struct object **objects;
     struct arena made;
     bool is_current;
 
     if (!p->stale)
         return 0;
-    if (documents_follow(p->documents, s->revisions, err))
+    if (revision_catch_up(s->revisions, err) || documents_follow(p->documents, s->revisions, err))
         return -1;
+    in = input_of(p);
     problem_clear(&p->problem);
     p->is_building = true;
     in.objects = documents_all(p->documents, &in.object_count);
@@ -372,6 +437,7 @@ int publish_now(struct publish *p, struct err *err)
         read_registry(p);
     if (!is_current || p->is_distrusted) {
         p->lacks_addresses = false;
+        map_done(&p->unaddressed);
         live_catalog_build(&p->current, &in, &p->touched);
     }
     arena_done(&p->made_arena);
@@ -383,14 +449,12 @@ int publish_now(struct publish *p, struct err *err)
     return 0;
 }
 
-static void run(struct task *t, unsigned notes)
+static void publish_changes(struct publish *p)
 {
-    struct publish *p = CONTAINER(t, struct publish, task);
     int64_t now = loop_now_ms(p->server->loop);
     bool is_check = now - p->checked_ms >= CHECK_MS;
     struct err err;
 
-    (void)notes; /* the timer's alone */
     stats_published(&p->server->stats, revision_current(p->server->revisions) != p->config_revision,
                     p->first_ms);
     p->config_revision = revision_current(p->server->revisions);
@@ -414,6 +478,16 @@ static void run(struct task *t, unsigned notes)
         l->on_published(l->arg, &p->touched, is_check);
     }
     settle(p);
+}
+
+static void run(struct task *t, unsigned notes)
+{
+    struct publish *p = CONTAINER(t, struct publish, task);
+
+    if (notes & NOTE_ADDRESSES)
+        give_addresses(p);
+    if (notes & NOTE_PUBLISH)
+        publish_changes(p);
 }
 
 void publish_soon(struct publish *p)
@@ -484,7 +558,9 @@ struct publish *publish_new(struct server_state *s, struct err *err)
     p->stale = p->is_distrusted = true;
     p->checked_ms = loop_now_ms(s->loop);
     task_init(&p->task, s->loop, run);
-    timer_init(&p->timer, &p->task, 1);
+    timer_init(&p->timer, &p->task, NOTE_PUBLISH);
+    timer_init(&p->address_timer, &p->task, NOTE_ADDRESSES);
+    map_init(&p->unaddressed);
     arena_init(&p->made_arena);
     map_init(&p->hosts);
     map_init(&p->names);
@@ -493,6 +569,10 @@ struct publish *publish_new(struct server_state *s, struct err *err)
     list_init(&p->listeners);
     p->head_watch = store_watch_open(s->store, STR(REVISION_HEAD_KEY), 0, on_head, p, err);
     if (p->head_watch)
+        p->vip_watch = store_watch_open(s->store, STR(REGISTRY_VIPS), 0, on_vips, p, err);
+    p->job = (struct job){.start = start_writing, .arg = p};
+    jobs_add(&s->jobs, &p->job);
+    if (p->vip_watch)
         return p;
     publish_free(p);
     return NULL;
@@ -503,7 +583,11 @@ void publish_free(struct publish *p)
     if (!p)
         return;
     problem_clear(&p->problem);
+    jobs_remove(&p->server->jobs, &p->job);
     store_watch_close(p->head_watch);
+    store_watch_close(p->vip_watch);
+    map_done(&p->unaddressed);
+    timer_stop(&p->address_timer);
     registry_listen(p->server->registry, NULL);
     map_done(&p->hosts);
     map_done(&p->names);

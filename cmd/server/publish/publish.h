@@ -50,13 +50,17 @@ struct view_cache *publish_views(const struct publish *p); /* what views of the 
 /* The catalog that these documents would give with the hosts of the current one. Nothing is stored
  * or sent. `out` is initialized, and borrows the documents. */
 void publish_forecast(struct publish *p, const struct object_list *documents, struct catalog *out);
-/* Store the virtual addresses that these documents need, so that publishing them is quick. */
+/* Store the virtual addresses that these documents need. Publishing only reads them; the writer
+ * gives those that are still missing afterwards. */
 void publish_reserve(struct publish *p, struct object *const *documents, size_t count);
 /* The revision of which the listeners were last told. */
 uint64_t publish_revision(const struct publish *p);
 /* Has nothing changed since then? */
 bool publish_is_settled(const struct publish *p);
-/* Has a service got no virtual address, because all were taken? A rebuild tries again. */
+/* Is a publication scheduled? */
+bool publish_is_pending(const struct publish *p);
+/* Has a service got no virtual address, because all were taken? A rebuild tries again. Only
+ * the writer knows. */
 bool publish_lacks_addresses(const struct publish *p);
 
 /* The services of all hosts that are not withdrawn, and those of one. Both return the count. */

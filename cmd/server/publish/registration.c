@@ -5,6 +5,7 @@
 #include "mesh/catalog/sync.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/os/log.h"
 #include "store/records/registry.h"
 
 #define TEXT_BYTES_MAX 1000 /* of a name in a refusal */
@@ -114,8 +115,10 @@ static void leave_out(struct registration *o, struct registry_workload *rows, si
 static int check_labels(struct server_state *s, const struct registry_host *h,
                         struct registration *o, struct err *err)
 {
+    bool has_claims = false;
+
     for (size_t i = 0; i < o->service_count; i++) {
-        if (label_grants_claim(s, h, &o->services[i], &o->has_new_labels, err))
+        if (label_grants_claim(s, h, &o->services[i], &has_claims, err))
             return -1;
     }
     for (size_t i = 0; i < o->service_count; i++)
@@ -188,13 +191,13 @@ void registration_write_refusals(struct json_writer *w, const char *name,
     json_end(w);
 }
 
-int registration_recheck(struct server_state *s, struct str host_id, struct err *err)
+void registration_recheck(struct server_state *s, struct str host_id)
 {
     size_t n = 0, all;
     const struct registry_workload *w = registry_workloads_of(s->registry, host_id, &all);
     struct registry_workload *rows;
     struct arena a;
-    int rc = 0;
+    struct err err;
 
     arena_init(&a);
     rows = ARENA_ARRAY(&a, all + 1, struct registry_workload);
@@ -204,9 +207,8 @@ int registration_recheck(struct server_state *s, struct str host_id, struct err 
         if (registry_may(s->registry, host_id, w[i].ns, w[i].service, w[i].account, &ignored) == 0)
             rows[n++] = w[i];
     }
-    if (n < all)
-        rc = registry_register(s->registry, host_id, rows, n, loop_wall_ms(s->loop), NULL, NULL,
-                               err);
+    if (n < all &&
+        registry_register(s->registry, host_id, rows, n, loop_wall_ms(s->loop), NULL, NULL, &err))
+        log_error("a host keeps services that it may not offer any more: %s", err.text);
     arena_done(&a);
-    return rc;
 }

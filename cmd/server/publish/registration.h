@@ -23,7 +23,6 @@ struct registration {
     size_t service_count;
     struct refusal *refusals;
     size_t refusal_count;
-    bool has_new_labels; /* its services were granted labels, which other hosts may have, too */
 };
 
 void registration_init(struct registration *g);
@@ -37,5 +36,5 @@ bool registration_same_refusals(const struct registration *a, const struct regis
 /* Write the refused services as an array. */
 void registration_write_refusals(struct json_writer *w, const char *name,
                                  const struct registration *g);
-/* Remove the services that a disconnected host may no longer offer. */
-int registration_recheck(struct server_state *s, struct str host_id, struct err *err);
+/* Remove the services that a host may no longer offer. For the writer. A failure is logged. */
+void registration_recheck(struct server_state *s, struct str host_id);

@@ -12,6 +12,8 @@
 
 struct retention {
     struct server_state *server;
+    struct job job;
+    bool has_clock; /* it was read since this server became the writer */
     struct task task;
     struct timer timer;
     int64_t swept_ms;
@@ -65,8 +67,11 @@ static void run(struct task *t, unsigned notes)
     struct err err;
 
     (void)notes; /* the timer's alone */
+    if (!r->job.is_running)
+        return;
+    r->has_clock = r->has_clock || registry_load_clock(s->registry, &err) == 0;
     /* An outdated catalog does not show what is in use. publish.c reports that failure. */
-    if (publish_now(s->publish, &err)) {
+    if (!r->has_clock || publish_now(s->publish, &err)) {
         schedule(r, false);
         return;
     }
@@ -86,15 +91,33 @@ static void run(struct task *t, unsigned notes)
     schedule(r, has_more && !r->failure);
 }
 
+static void start(void *arg)
+{
+    struct retention *r = arg;
+
+    r->has_clock = false;
+    r->swept_ms = loop_now_ms(r->server->loop);
+    schedule(r, false);
+}
+
+static void stop(void *arg)
+{
+    struct retention *r = arg;
+
+    timer_stop(&r->timer);
+    problem_clear(&r->failure);
+    problem_clear(&r->shortage);
+}
+
 struct retention *retention_new(struct server_state *s)
 {
     struct retention *r = MEM_NEW(struct retention);
 
     r->server = s;
-    r->swept_ms = loop_now_ms(s->loop);
     task_init(&r->task, s->loop, run);
     timer_init(&r->timer, &r->task, 1);
-    schedule(r, false);
+    r->job = (struct job){.start = start, .stop = stop, .arg = r};
+    jobs_add(&s->jobs, &r->job);
     return r;
 }
 
@@ -102,9 +125,7 @@ void retention_free(struct retention *r)
 {
     if (!r)
         return;
-    timer_stop(&r->timer);
+    jobs_remove(&r->server->jobs, &r->job);
     task_forget(&r->task);
-    problem_clear(&r->failure);
-    problem_clear(&r->shortage);
     mem_free(r);
 }

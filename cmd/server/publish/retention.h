@@ -1,7 +1,7 @@
 /* Forgets the names that have been unused for forget_after: first a service that no host offers,
  * and after as long again its virtual addresses. It also reports a lack of addresses.
  *
- * Flow:      a timer sweeps the registry (registry_sweep).
+ * Flow:      on the writer, a timer sweeps the registry (registry_sweep).
  * Ownership: server.c owns it.
  * Threads:   the server's loop.
  */

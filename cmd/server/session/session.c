@@ -118,7 +118,7 @@ void session_close(struct session *x, const char *why)
     loop_reap(s->loop, &x->reap, reaped);
 }
 
-struct sessions *sessions_new(struct server_state *s)
+struct sessions *sessions_new(struct server_state *s, struct err *err)
 {
     struct sessions *all = MEM_NEW(struct sessions);
 
@@ -129,7 +129,10 @@ struct sessions *sessions_new(struct server_state *s)
     multimap_init(&all->readers);
     sessions_init_pushes(all, s);
     reserves_init(&all->reserves, s);
-    return all;
+    if (session_news_init(&all->news, s, err) == 0)
+        return all;
+    sessions_free(all);
+    return NULL;
 }
 
 void sessions_close_all(struct server_state *s)
@@ -143,6 +146,7 @@ void sessions_free(struct sessions *all)
 {
     if (!all)
         return;
+    session_news_done(&all->news);
     reserves_done(&all->reserves);
     list_remove(&all->listener.link);
     timer_stop(&all->push_timer);
@@ -271,7 +275,7 @@ void session_admit(struct server_state *s, struct serve_request *r, struct str h
     const struct registry_host *h = registry_host(s->registry, host_id);
     struct session *x, *old = session_of(s, host_id);
 
-    if (!h) { /* removed while it waited */
+    if (!h || h->state != REGISTRY_ACTIVE) { /* removed or ejected while it waited */
         reply_problem(r, 403, "Forbidden", NO_MEMBER);
         return;
     }
@@ -314,7 +318,7 @@ void session_eject(struct server_state *s, struct str host_id, const char *why)
     struct buf b;
 
     evict_envoy(s, host_id, why);
-    if (!x)
+    if (!x || x->ejected)
         return;
     buf_init(&b, 4096);
     w = message_begin(&b, MESSAGE_EJECTED);
@@ -325,31 +329,6 @@ void session_eject(struct server_state *s, struct str host_id, const char *why)
     io_want_read(&x->io, false);
     x->ejected = true;
     timer_in(&x->silence, EJECT_MS);
-}
-
-void session_regrant(struct server_state *s, struct str host_id)
-{
-    struct session *x = session_of(s, host_id);
-    struct err err;
-
-    if (s->host_hooks.on_regranted)
-        s->host_hooks.on_regranted(s->host_hooks.arg, host_id);
-    if (x)
-        task_wake(&x->task, SESSION_RECHECK);
-    else if (registration_recheck(s, host_id, &err))
-        log_error("a host that is away keeps services that it may not offer any more: %s", err.text);
-}
-
-void session_renamed(struct server_state *s, struct str host_id)
-{
-    const struct registry_host *h = registry_host(s->registry, host_id);
-    struct session *x = session_of(s, host_id);
-
-    if (!x || !h)
-        return;
-    mem_free(x->host_name);
-    x->host_name = str_dup(h->name);
-    session_send_name(x);
 }
 
 struct session *session_of(const struct server_state *s, struct str host_id)

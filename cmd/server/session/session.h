@@ -26,7 +26,7 @@ struct session_handler {
     void *arg;
 };
 
-struct sessions *sessions_new(struct server_state *s);
+struct sessions *sessions_new(struct server_state *s, struct err *err);
 void sessions_close_all(struct server_state *s);
 void sessions_free(struct sessions *all); /* after its handlers have gone; NULL is fine */
 void sessions_add_handler(struct server_state *s, struct session_handler *h);
@@ -35,14 +35,6 @@ bool sessions_are_synced(const struct server_state *s); /* every agent has what 
 
 /* GET /v1/agent/stream */
 void session_start(struct server_state *s, struct serve_request *r, struct str host_id);
-void session_eject(struct server_state *s, struct str host_id, const char *why);
-/* The host's grants changed: its services are checked again, whether it is connected or not. */
-void session_regrant(struct server_state *s, struct str host_id);
-/* The labels granted to a service changed: the hosts that offer it are checked again. */
-void sessions_relabel(struct server_state *s, struct str ns, struct str service);
-/* A name has become free: the services that were refused are checked again. */
-void sessions_name_freed(struct server_state *s);
-void session_renamed(struct server_state *s, struct str host_id);
 struct session *session_of(const struct server_state *s, struct str host_id);
 void session_json(const struct session *session, struct json_writer *w); /* for status and hosts */
 /* Iterate over the sessions that are past the hello. Pass NULL to start; NULL is returned at the

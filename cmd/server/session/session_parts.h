@@ -2,7 +2,7 @@
  *
  * Flow:      session.c opens, reads and closes a session. session_messages.c handles the agent's
  *            messages, and session_services.c its registrations. session_push.c sends its view.
- *            session_status.c describes it to the API.
+ *            session_status.c describes it to the API. session_follow.c watches the store.
  * Ownership: session.c creates and frees a session. After session_close() it stays valid until the
  *            end of the turn, with `closed` set.
  */
@@ -16,6 +16,7 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/os/problems.h"
 #include "proxy/rpc/serve.h"
+#include "store/store.h"
 
 enum {
     SESSION_IO = IO_NOTE_READ | IO_NOTE_WRITE | IO_NOTE_ROOM,
@@ -37,6 +38,16 @@ struct reserves {
     int64_t paid_ms; /* when the rate permits the next reserve */
 };
 
+/* What has changed in the store, until it has had its effects: session_follow.c. */
+struct session_news {
+    struct server_state *server;
+    struct task task;
+    struct store_watch *watches[3];
+    struct map hosts;     /* ids */
+    struct map relabeled; /* "NAMESPACE/SERVICE" */
+    struct map reserved;  /* "KEY=VALUE" */
+};
+
 struct sessions {
     struct session *first;
     struct map by_host;       /* host id -> struct session * */
@@ -47,6 +58,7 @@ struct sessions {
     struct timer push_timer;
     struct publish_listener listener;
     struct reserves reserves;
+    struct session_news news;
     struct list_node handlers;
     struct contest *contests; /* hosts that connect while they have a session */
     struct {
@@ -104,7 +116,9 @@ struct session {
 /* ---- session.c ---- */
 
 void session_close(struct session *x, const char *why); /* does nothing if it is closed */
-void session_watch_peer(int fd);                        /* enable TCP keep-alive */
+/* Tell the agent or Envoy of a host that it is no member, and close. */
+void session_eject(struct server_state *s, struct str host_id, const char *why);
+void session_watch_peer(int fd);                                    /* enable TCP keep-alive */
 void session_send_empty(struct session *x, enum message_type type); /* one without members */
 void session_send_aside(struct session *x, struct buf *body); /* not counted as part of a push */
 /* Record that another machine tried to take this session. Returns false if it was known already. */
@@ -115,6 +129,11 @@ void session_admit(struct server_state *s, struct serve_request *r, struct str h
 /* The handler after `before` (NULL: the first); NULL past the last. */
 const struct session_handler *session_next_handler(const struct server_state *s,
                                                    const struct session_handler *before);
+
+/* ---- session_follow.c ---- */
+
+int session_news_init(struct session_news *n, struct server_state *s, struct err *err) MUST_USE;
+void session_news_done(struct session_news *n);
 
 /* ---- contest.c ---- */
 
@@ -137,14 +156,10 @@ char *session_clean_text(struct str s);
  * sent if the results are unchanged. */
 void session_register_services(struct session *x, const struct node *list, bool is_again);
 void session_handle_register(struct session *x, const struct node *msg);
-/* Check the last registration again, because grants or the services of other hosts have changed. */
 /* Tell the agent which grants of labels it lacks, if that has changed. */
 void session_send_withheld(struct session *x);
+/* Check the last registration again, because grants or the services of other hosts have changed. */
 void session_recheck_services(struct session *x);
-/* Queue that check for every session with a refused service. */
-void sessions_recheck_refused(struct server_state *s, const struct session *but);
-/* Queue it for the hosts of the services that got new labels with this registration. */
-void sessions_relabel_claimed(struct server_state *s, const struct registration *g);
 void session_leaving(struct session *x);
 void session_handle_ping(struct session *x);
 

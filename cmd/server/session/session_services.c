@@ -32,47 +32,6 @@ static void send_refusal(struct session *x, const struct refusal *one)
     session_send(x, &b);
 }
 
-/* A name that one host has released may now be free for another. */
-void sessions_recheck_refused(struct server_state *s, const struct session *but)
-{
-    for (struct list_node *at = s->sessions->refused.next; at != &s->sessions->refused;
-         at = at->next) {
-        struct session *x = CONTAINER(at, struct session, refused);
-
-        if (!but || at != &but->refused)
-            task_wake(&x->task, SESSION_RECHECK);
-    }
-}
-
-void sessions_name_freed(struct server_state *s)
-{
-    sessions_recheck_refused(s, NULL);
-}
-
-void sessions_relabel(struct server_state *s, struct str ns, struct str service)
-{
-    const struct registry_workload *w;
-
-    for (size_t i = 0; (w = registry_workload_each(s->registry, &i));) {
-        struct session *x;
-
-        if (!str_eq(w->ns, ns) || !str_eq(w->service, service))
-            continue;
-        publish_host_soon(s->publish, w->host);
-        if (s->host_hooks.on_regranted)
-            s->host_hooks.on_regranted(s->host_hooks.arg, w->host);
-        x = session_of(s, w->host);
-        if (x)
-            task_wake(&x->task, SESSION_RECHECK);
-    }
-}
-
-void sessions_relabel_claimed(struct server_state *s, const struct registration *g)
-{
-    for (size_t i = 0; g->has_new_labels && i < g->service_count; i++)
-        sessions_relabel(s, g->services[i].ns, g->services[i].name);
-}
-
 static bool lacks_grants(const struct registration *g)
 {
     for (size_t i = 0; i < g->service_count; i++) {
@@ -122,11 +81,8 @@ void session_register_services(struct session *x, const struct node *list, bool 
         session_close(x, err.text); /* the agent reconnects and registers again */
         return;
     }
-    sessions_relabel_claimed(x->server, &new);
-    if (changed) {
+    if (changed)
         session_await_publish(x);
-        sessions_recheck_refused(x->server, x);
-    }
     if (is_again && registration_same_refusals(&new, &x->registration)) {
         registration_done(&new);
         return;

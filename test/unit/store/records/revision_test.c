@@ -423,7 +423,8 @@ TEST(a_full_disk_changes_nothing)
     CHECK_STR(get(r, "web")->object, "{\"a\":1}");
     OK(store_limit_bytes(w.store, 0, &w.err));
     revision_close(r);
-    r = open_revisions(&w); /* sweeps what was left, if anything */
+    r = open_revisions(&w);
+    OK(revision_tidy(r, &w.err));
     CHECK_INT(world_count(&w, "/obj/"), 2);
     OK(revision_commit(r, &c, 1, 1, &by_alice, &revision, NULL, &w.err));
     CHECK_INT(revision, 2);
@@ -447,6 +448,8 @@ TEST(orphans_of_a_commit_that_never_happened_are_swept)
     CHECK_INT(world_count(&w, "/obj/"), 5);
     revision_close(r);
     r = open_revisions(&w);
+    CHECK_INT(world_count(&w, "/obj/"), 5);
+    OK(revision_tidy(r, &w.err));
     CHECK_INT(world_count(&w, "/obj/"), 2);
     CHECK_STR(get(r, "web")->object, "{\"a\":1}");
     revision_close(r);
@@ -645,6 +648,7 @@ TEST(kill_9_loses_no_acknowledged_revision_and_leaves_none_half_done)
         w.store = store_open(w.path, &w.err);
         OK(w.store ? 0 : -1);
         r = open_revisions(&w);
+        OK(revision_tidy(r, &w.err));
         CHECK(revision_current(r) >= acknowledged);
         CHECK(revision_current(r) <= acknowledged + 1); /* done, but not told any more */
         check_whole(&w, r);

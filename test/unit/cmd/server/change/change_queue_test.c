@@ -19,7 +19,7 @@ static void on_done(struct change_job *job, enum change_outcome outcome)
 
 static struct change_queue *open_queue(struct server_world *m)
 {
-    return change_queue_new(&(struct change_target){&m->state, m->plain_callers, m->log});
+    return change_queue_new(&(struct change_target){&m->state, m->plain_callers}, &m->w.err);
 }
 
 /* `count` VirtualServices whose names begin with `prefix`. */

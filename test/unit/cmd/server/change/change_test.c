@@ -146,13 +146,22 @@ TEST(the_log_has_changes_and_deletions_but_no_repetitions)
 
 TEST(a_full_log_drops_its_oldest_events_and_raises_its_base)
 {
-    const struct revision_change c = {.kind = STR("Gateway"), .deleted = true};
-    struct change_log *log = change_log_new(10);
+    struct revision_change *changes;
+    struct server_world m;
+    int64_t revision;
     uint64_t at = 0;
 
-    for (int64_t i = 1; i <= CHANGE_LOG_EVENTS + 2; i++)
-        change_log_add(log, 10 + i, KIND_GATEWAY, &c);
-    CHECK_INT(change_log_base(log), 12);
-    CHECK_INT(change_log_each(log, &at)->revision, 13);
-    change_log_free(log);
+    server_open(&m);
+    changes = ARENA_ARRAY(&m.w.arena, CHANGE_LOG_EVENTS + 1, struct revision_change);
+    for (size_t i = 0; i <= CHANGE_LOG_EVENTS; i++)
+        changes[i] = (struct revision_change){.kind = STR("Gateway"),
+                                              .name = arena_printf(&m.w.arena, "g%zu", i),
+                                              .object = STR("{}")};
+    WORLD_OK(&m.w, revision_commit(m.state.revisions, changes, 1, -1, &m.alice, &revision, NULL,
+                                   &m.w.err));
+    WORLD_OK(&m.w, revision_commit(m.state.revisions, changes + 1, CHANGE_LOG_EVENTS, -1, &m.alice,
+                                   &revision, NULL, &m.w.err));
+    CHECK_INT(change_log_base(m.log), 1);
+    CHECK_INT(change_log_each(m.log, &at)->revision, 2);
+    server_close(&m);
 }

@@ -1,0 +1,90 @@
+#include "cmd/server/api/barrier.h"
+
+#include "cmd/server/api/api.h"
+#include "mesh/base/mem.h"
+#include "store/records/ledger.h"
+#include "store/records/registry.h"
+#include "store/store.h"
+
+#define WARNING                                                                                    \
+    "299 - \"this server has lost contact with etcd, so its answer may be out of date; see weft "  \
+    "status\""
+
+struct waiting {
+    struct store_wait wait;
+    struct serve_request *r;
+};
+
+/* Probes and scrapes describe the server itself, and must not wait for etcd. */
+static bool is_exempt(const struct serve_request *r)
+{
+    return str_eq(r->path, STR("/healthz")) || str_eq(r->path, STR("/readyz")) ||
+           str_eq(r->path, STR("/metrics"));
+}
+
+/* The host may have joined, or been approved, since the copy was last current. */
+static bool is_unknown_host(const struct server_state *s, const struct serve_request *r)
+{
+    const struct api_caller caller = caller_of(s, r);
+    const struct registry_host *h;
+
+    if (caller.role != ROLE_AGENT)
+        return false;
+    h = registry_host(s->registry, caller.host_id);
+    return h ? h->state == REGISTRY_PENDING : !ledger_ejected(s->store, caller.host_id);
+}
+
+static void pass(struct serve_request *r, bool is_current)
+{
+    const struct api *api = r->owner;
+    struct err err;
+
+    if (!is_current && is_unknown_host(api->server, r)) {
+        (void)err_set(&err, ERR_IO,
+                      "this server has lost contact with etcd, and cannot tell whether this host "
+                      "is a member; try again, or another server");
+        reply_err(r, &err);
+        return;
+    }
+    if (!is_current)
+        serve_header(r, "warning", STR(WARNING));
+    api_handle(r);
+}
+
+static void on_passed(struct store_wait *wait, bool is_current)
+{
+    struct waiting *w = CONTAINER(wait, struct waiting, wait);
+    struct serve_request *r = w->r;
+
+    mem_free(w);
+    r->user = NULL;
+    r->on_gone = NULL;
+    pass(r, is_current);
+}
+
+static void on_gone(struct serve_request *r)
+{
+    struct waiting *w = r->user;
+
+    store_wait_cancel(&w->wait);
+    mem_free(w);
+}
+
+void barrier_handle(struct serve_request *r)
+{
+    struct store *store = ((const struct api *)r->owner)->server->store;
+    struct waiting *w;
+
+    if (is_exempt(r)) {
+        api_handle(r);
+        return;
+    }
+    w = MEM_NEW(struct waiting);
+    w->r = r;
+    if (store_barrier(store, &w->wait, on_passed)) {
+        on_passed(&w->wait, !store_is_stale(store));
+        return;
+    }
+    r->user = w;
+    r->on_gone = on_gone;
+}
