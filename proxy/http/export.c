@@ -1,15 +1,20 @@
 #include "proxy/http/export.h"
 
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/format/protobuf.h"
+#include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/snapshot/trace_rule.h"
 #include "proxy/http/call.h"
+#include "proxy/http/export_answer.h"
 #include "proxy/http/grpc.h"
 #include "proxy/telemetry/otlp_json.h"
 #include "proxy/wire/forward_proxy.h"
@@ -18,6 +23,8 @@
 enum { N_CALL = 1, N_SEND = 2 };
 
 #define ANSWER_BYTES    (64u << 10)
+#define BACKOFF_MS      1000 /* at most, before the second try; it doubles */
+#define PAUSES_MAX      16u
 #define RECORD_HEAD_MAX 8u /* protobuf tag and length of a record */
 
 /* ExportTraceServiceRequest and ExportLogsServiceRequest have the same numbers. */
@@ -34,11 +41,51 @@ struct export_batch {
     struct str resource;
     struct buf waiting, sent; /* records; `sent` is kept until the collector accepts it */
     uint64_t waiting_count, sent_count;
-    unsigned tries;      /* attempts to deliver `sent` */
+    unsigned tries;     /* attempts to deliver `sent` */
+    int64_t retry_ms;   /* when the next one is due */
+    uint64_t collector; /* a hash of where and with which headers it is sent */
+    uint64_t logged;    /* a hash of the last reason that was logged */
+    int64_t logged_ms;
     int64_t failed_ms;   /* when it last raised a problem; 0: never */
     bool has_overflowed; /* since the last report */
     struct call *call;
 };
+
+/* ---- collectors that have asked for a pause, which all workers keep ---- */
+
+static struct {
+    pthread_mutex_t lock;
+    struct pause {
+        uint64_t collector;
+        int64_t until_ms;
+    } all[PAUSES_MAX];
+} pauses = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+/* In a full table it replaces the pause that ends first. */
+static void begin_pause(const struct export_batch *b, int64_t for_ms)
+{
+    struct pause *slot = pauses.all;
+
+    (void)pthread_mutex_lock(&pauses.lock);
+    for (size_t i = 1; i < PAUSES_MAX && slot->collector != b->collector; i++) {
+        if (pauses.all[i].collector == b->collector || pauses.all[i].until_ms < slot->until_ms)
+            slot = &pauses.all[i];
+    }
+    *slot = (struct pause){b->collector, loop_now_ms(b->worker->loop) + for_ms};
+    (void)pthread_mutex_unlock(&pauses.lock);
+}
+
+static bool is_paused(const struct export_batch *b)
+{
+    bool is = false;
+
+    (void)pthread_mutex_lock(&pauses.lock);
+    for (size_t i = 0; i < PAUSES_MAX && !is; i++)
+        is = pauses.all[i].collector == b->collector &&
+             loop_now_ms(b->worker->loop) < pauses.all[i].until_ms;
+    (void)pthread_mutex_unlock(&pauses.lock);
+    return is;
+}
 
 /* ---- a request ---- */
 
@@ -204,6 +251,7 @@ static void forget_sent(struct export_batch *b, atomic_ullong *counter)
     buf_clear(&b->sent);
     b->sent_count = 0;
     b->tries = 0;
+    b->retry_ms = 0;
 }
 
 static bool is_same_target(const struct export_target *a, const struct export_target *b)
@@ -238,22 +286,49 @@ static bool is_in_force(const struct export_batch *b)
     return is;
 }
 
-static void give_up(struct export_batch *b, const char *why)
+static const char *records_of(const struct export_batch *b)
 {
-    forget_sent(b, &b->worker->live.export_dropped);
+    return b->to.has_logs ? "access logs" : "spans";
+}
+
+/* The same status is logged once a minute, whatever words the collector adds. */
+static void log_answer(struct export_batch *b, const char *what, const char *why)
+{
+    int64_t now_ms = loop_now_ms(b->worker->loop);
+    uint64_t reason = str_hash((struct str){why, strcspn(why, ":")});
+
+    if (reason == b->logged && now_ms - b->logged_ms < PROBLEM_RECENT_MS)
+        return;
+    b->logged = reason;
+    b->logged_ms = now_ms;
+    log_warn("%s for provider %.*s %s: %s", records_of(b), STR_ARG(b->to.provider), what, why);
+}
+
+static void report_loss(struct export_batch *b, const char *why)
+{
     if (!is_in_force(b))
         return;
     b->failed_ms = loop_now_ms(b->worker->loop);
+    log_answer(b, "are lost", why);
     problem_raise_on(
         b->to.provider, "export-failed",
         "%s for provider %.*s are lost, because %.*s does not take them (%s): check the "
         "collector, and the provider in MeshConfig",
-        b->to.has_logs ? "access logs" : "spans", STR_ARG(b->to.provider), STR_ARG(b->to.authority),
-        why);
+        records_of(b), STR_ARG(b->to.provider), STR_ARG(b->to.authority), why);
+}
+
+static void give_up(struct export_batch *b, const char *why)
+{
+    forget_sent(b, &b->worker->live.export_dropped);
+    report_loss(b, why);
 }
 
 static void failed(struct export_batch *b, const char *why)
 {
+    uint64_t most_ms = (uint64_t)BACKOFF_MS << b->tries;
+
+    b->retry_ms =
+        loop_now_ms(b->worker->loop) + (int64_t)(most_ms / 2 + text_random_u64() % (most_ms / 2));
     if (++b->tries >= EXPORT_TRIES)
         give_up(b, why);
 }
@@ -264,7 +339,7 @@ static void send_batch(struct export_batch *b)
     struct buf empty;
     struct err err;
 
-    if (b->call || !b->worker->snap || b->sent_count + b->waiting_count == 0)
+    if (b->call || !b->worker->snap || b->sent_count + b->waiting_count == 0 || is_paused(b))
         return;
     if (b->sent_count == 0) {
         empty = b->sent;
@@ -282,33 +357,59 @@ static void send_batch(struct export_batch *b)
         failed(b, err.text);
 }
 
-static bool is_retryable(unsigned status, int grpc)
+static struct export_answer answer_of(const struct export_batch *b)
 {
-    return status == 429 || (status >= 502 && status <= 504) || grpc == GRPC_UNAVAILABLE;
+    struct call *c = b->call;
+    struct export_answer none = {.verdict = EXPORT_RETRY};
+    struct export_response r = {.is_grpc = b->to.protocol == EXPORT_OTLP_GRPC,
+                                .wall_ms = loop_wall_ms(b->worker->loop)};
+    char *body;
+
+    if (c->outcome != OUTCOME_ANSWERED || !c->stream) {
+        str_fit(none.reason, sizeof(none.reason), str_from(outcome_details(c->outcome)));
+        return none;
+    }
+    body = arena_alloc(&c->arena, c->answer.n + 1);
+    r.head = &c->stream->in_head;
+    r.trailers = c->stream->in_trailers;
+    r.trailer_count = c->stream->in_trailer_count;
+    r.body = (struct str){body, bytes_copy_out(&c->answer, 0, body, c->answer.n)};
+    return export_answer_read(&r);
+}
+
+static void accepted(struct export_batch *b, const struct export_answer *a)
+{
+    uint64_t rejected = MIN(a->rejected, b->sent_count);
+
+    stat_add(&b->worker->live.export_dropped, rejected);
+    b->sent_count -= rejected;
+    forget_sent(b, &b->worker->live.exported);
+    if (rejected > 0) {
+        report_loss(b, a->reason);
+        return;
+    }
+    problem_clear_on(b->to.provider, "export-failed");
+    if (a->reason[0])
+        log_answer(b, "were accepted", a->reason);
 }
 
 static void handle_response(struct export_batch *b)
 {
-    const struct stream *s = b->call->outcome == OUTCOME_ANSWERED ? b->call->stream : NULL;
-    unsigned status = s ? s->in_head.status : 503;
-    int grpc = GRPC_OK;
-    char why[32];
+    const struct export_answer a = answer_of(b);
 
-    if (s && b->to.protocol == EXPORT_OTLP_GRPC) {
-        grpc = grpc_status(s->in_trailers, s->in_trailer_count);
-        grpc = grpc < 0 ? grpc_status(s->in_head.fields, s->in_head.count) : grpc;
+    if (a.wait_ms > 0) {
+        char what[64];
+
+        (void)snprintf(what, sizeof(what), "wait for %lld s", (long long)(a.wait_ms + 999) / 1000);
+        log_answer(b, what, a.reason);
+        begin_pause(b, a.wait_ms);
     }
-    if (status / 100 == 2 && grpc == GRPC_OK) {
-        problem_clear_on(b->to.provider, "export-failed");
-        forget_sent(b, &b->worker->live.exported);
-    } else {
-        (void)snprintf(why, sizeof(why), "%s %d", status == 200 ? "gRPC status" : "status",
-                       status == 200 ? grpc : (int)status);
-        if (is_retryable(status, grpc))
-            failed(b, s ? why : outcome_details(b->call->outcome));
-        else
-            give_up(b, why);
-    }
+    if (a.verdict == EXPORT_ACCEPTED)
+        accepted(b, &a);
+    else if (a.verdict == EXPORT_RETRY)
+        failed(b, a.reason);
+    else
+        give_up(b, a.reason);
     call_close(b->call);
     b->call = NULL;
 }
@@ -373,6 +474,7 @@ static struct export_batch *batch_for(struct worker *w, const struct export_targ
     b = map_get(w->slots[SLOT_EXPORTS], buf_str(&key));
     if (!b) {
         b = new_batch(w, to, resource);
+        b->collector = str_hash(str_sub(buf_str(&key), 0, key.n - resource.n));
         map_put(w->slots[SLOT_EXPORTS], buf_str(&key), b);
     }
     /* It becomes known with the collector's endpoints, which may be after the first record. */
@@ -452,14 +554,17 @@ static void review_problems(struct export_batch *b)
 /* Empty batches without a problem are freed, since their collector may no longer be configured. */
 void export_report(struct worker *w)
 {
+    int64_t now_ms = loop_now_ms(w->loop);
     const struct map_entry *e;
 
     for (size_t i = 0; (e = map_each(w->slots[SLOT_EXPORTS], &i));) {
         struct export_batch *b = e->value;
 
         review_problems(b);
-        if (b->call || b->waiting_count + b->sent_count > 0 || b->failed_ms) {
-            send_batch(b);
+        if (b->call || b->waiting_count + b->sent_count > 0 || b->failed_ms ||
+            (b->logged && now_ms - b->logged_ms < PROBLEM_RECENT_MS)) {
+            if (now_ms >= b->retry_ms)
+                send_batch(b);
             continue;
         }
         (void)map_del(w->slots[SLOT_EXPORTS], e->key);

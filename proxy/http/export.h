@@ -2,7 +2,8 @@
  * mesh.
  *
  * Flow:      a batch is sent every few seconds, or when it reaches EXPORT_BATCH_BYTES. After a
- *            retryable failure it is sent again with the next report, up to EXPORT_TRIES times.
+ *            retryable failure it is sent again with exponential backoff, up to EXPORT_TRIES times.
+ *            While a collector has asked for a pause, no worker sends to it (export_answer.h).
  * Ownership: the worker's; records are copied.
  * Threads:   the worker's.
  * Limits:    EXPORT_BYTES_MAX per collector and service; further records are dropped and counted.

@@ -164,7 +164,7 @@ def test_lost_spans_and_log_lines_are_problems_while_their_provider_is_in_force(
 
     m.apply(TELEMETRY % (400, "/dev/full"))
     wait_codes(edge, {"export-failed", "access-log-lost"}, call)
-    assert "does not take them (status 400)" in edge.weft("status").stdout
+    assert "does not take them (status 400: status 400 by v" in edge.weft("status").stdout
     m.apply(TELEMETRY % (202, "/nowhere/access.log"))
     wait_codes(edge, {"access-log-closed"})
     m.clear()

@@ -407,6 +407,45 @@ def test_spans_wait_for_a_busy_collector(t):
     wait_until("it took them", lambda: t.client.metric("weft_exported_total") > before)
 
 
+@pytest.fixture
+def answer(t):
+    """Sets what the collector responds."""
+    t.config("http")
+    file = t.file.with_suffix(".json.answer")
+    t.file.with_suffix(".json.refused").write_text("")
+    yield lambda **what: (
+        t.file.with_suffix(".new").write_text(json.dumps(what)),
+        t.file.with_suffix(".new").rename(file),
+    )
+    file.unlink()
+
+
+@pytest.mark.parametrize(
+    "response, reason", [({"status": 401}, "status 401"), ({"status": 200, "rejected": 99}, "partial success: too old")]
+)
+def test_spans_that_are_refused_are_counted_and_reported(t, answer, response, reason):
+    answer(**response)
+    before = t.client.metric("weft_export_dropped_total")
+    t.call("/refused")
+    wait_until("they count as dropped", lambda: t.client.metric("weft_export_dropped_total") > before)
+    wait_until("status has the reason", lambda: reason in t.mesh.control.weft("status").stdout)
+    assert f"are lost: {reason}" in t.client.agent.text()
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_a_collector_gets_the_pause_that_it_asks_for(t, answer):
+    refused = t.file.with_suffix(".json.refused")
+    answer(status=429, headers={"retry-after": "8"})
+    t.call("/paused")
+
+    def times():
+        ms = [int(x.split()[0]) for x in refused.read_text().splitlines() if x.endswith("/sa/client")]
+        return [x - ms[0] for x in ms]
+
+    wait_until("it has tried again", lambda: any(x > 3000 for x in times()))
+    assert not [x for x in times() if 3000 < x < 7900]  # the batch of another worker may be on its way at first
+
+
 def test_without_tracing_headers_pass_as_they_are(t):
     t.mesh.clear()
     mine = {"traceparent": f"00-{TRACE}-{PARENT}-01", "x-request-id": "my-own"}

@@ -1,6 +1,7 @@
 // A collector of traces and logs for tests, by OpenTelemetry's own code for the messages: node collector.js GRPC-PORT HTTP-PORT FILE.
 // It takes OTLP over gRPC, and on the other port OTLP over HTTP (/v1/traces, /v1/logs; protobuf or JSON) and Zipkin (/api/v2/spans). FILE gets a line
 // of JSON for each message: {way, headers, message}. While FILE.busy exists every message is answered "not now", and FILE.refused made.
+// While FILE.answer exists, HTTP requests get what it says, {status, headers, rejected}, and FILE.refused a line with their time and sender.
 const fs = require('fs');
 const http = require('http');
 const path = require('path');
@@ -52,6 +53,13 @@ http.createServer((request, response) => {
   request.on('end', () => {
     const body = Buffer.concat(parts);
     if (isBusy()) { response.writeHead(503).end(); return; }
+    if (fs.existsSync(`${file}.answer`)) {
+      const { status, headers, rejected } = JSON.parse(fs.readFileSync(`${file}.answer`));
+      const partial = { partialSuccess: { rejectedSpans: rejected, errorMessage: 'too old' } };
+      fs.appendFileSync(`${file}.refused`, `${Date.now()} ${/URI=([^;]*)/.exec(request.headers['x-forwarded-client-cert'])?.[1]}\n`);
+      response.writeHead(status, headers).end(rejected ? trace.v1.ExportTraceServiceResponse.encode(partial).finish() : '');
+      return;
+    }
     const isJson = request.headers['content-type'] === 'application/json';
     const way = isJson ? 'json http' : 'http';
     if (request.url === '/api/v2/spans') keep('zipkin', request.headers, JSON.parse(body));
