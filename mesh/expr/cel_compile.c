@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "mesh/base/buf.h"
+#include "mesh/expr/cel_names.h"
 #include "mesh/expr/match.h"
 
 #define TEXT_MAX  4096u
@@ -154,39 +155,23 @@ static bool read_number(struct reader *r, struct expression *out)
 
 /* ---- names ---- */
 
-/* Names of headers are found in lower case. */
-static bool find_attribute(struct reader *r, struct str path, struct attribute_ref *out)
-{
-    if (!attribute_find(BY_PATH, path, out))
-        return false;
-    out->name = arena_lower(r->arena, out->name);
-    return true;
-}
-
-/* "request.host"; "request.headers[x-user]", also written as a member. */
 static bool resolve_path(struct reader *r, struct expression *e)
 {
     struct str path = e->text;
-    size_t dot = path.n;
+    size_t at;
 
     if (e->op != CEL_PATH)
         return true;
-    if (find_attribute(r, path, &e->attribute)) {
+    if (cel_attribute(r->arena, path, &e->attribute)) {
         e->op = CEL_ATTRIBUTE;
         return true;
     }
-    while (dot > 0 && path.p[dot - 1] != '.')
-        dot--;
-    if (dot > 0 && find_attribute(r,
-                                  arena_printf(r->arena, "%.*s[%.*s]", (int)(dot - 1), path.p,
-                                               (int)(path.n - dot), path.p + dot),
-                                  &e->attribute)) {
-        e->op = CEL_ATTRIBUTE;
-        return true;
-    }
-    return fail(r, dot > 0
-                       ? path
-                       : arena_printf(r->arena, "%.*s (a text stands in quotes)", STR_ARG(path)));
+    if (str_find(path, STR("_peer"), &at) && str_find(path, STR("labels"), &at))
+        path = arena_printf(r->arena, "%.*s (of a peer's labels, app and version are known)",
+                            STR_ARG(path));
+    else if (!str_has(path, '.') && !str_has(path, '['))
+        path = arena_printf(r->arena, "%.*s (a text stands in quotes)", STR_ARG(path));
+    return fail(r, path);
 }
 
 /* Arguments up to the ')'; a target, if any, is the first operand. */

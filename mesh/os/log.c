@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "mesh/base/buf.h"
+#include "mesh/base/printable.h"
 #include "mesh/os/unix_socket.h"
 
 #define LINE_MAX_BYTES 4096 /* with the newline; PIPE_BUF, so that lines of threads do not mix */
@@ -207,9 +208,12 @@ static size_t add_escaped(char *line, size_t n, const char *text)
 
     for (; *text && n + 5 < LINE_MAX_BYTES; text++) {
         unsigned char c = (unsigned char)*text;
+        size_t size = printable_size((struct str){text, strnlen(text, 4)});
 
-        if (c >= 0x20 && c != 0x7F) {
-            line[n++] = *text;
+        if (size > 0) {
+            memcpy(line + n, text, size);
+            n += size;
+            text += size - 1;
             continue;
         }
         line[n++] = '\\';

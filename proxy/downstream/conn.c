@@ -188,6 +188,12 @@ static void log_refusal(struct conn *c)
         .ended_ms = loop_now_ms(w->loop),
     };
 
+    /* The current rules say where it is logged, as for a request. */
+    if (w->snap) {
+        const struct snap *part = client_snap(&c->client);
+
+        s.rules = (part ? part : w->snap)->root;
+    }
     if (c->outcome == OUTCOME_HANDSHAKE_FAILED && c->io)
         (void)snprintf(s.failure, sizeof(s.failure), "%.*s", STR_ARG(io_failure(c->io)));
     worker_record_end(w, &s);

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/printable.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "proxy/telemetry/evaluate.h"
@@ -33,12 +34,20 @@ static const struct {
     {"WEFT_REQUEST_ID", ATTRIBUTE_REQUEST_ID},
 };
 
-/* A newline in the value would let a client inject a field. */
+/* A newline in the value would let a client inject a field, and other controls would reach the
+ * terminal of whoever reads the journal. */
 static void add_field(struct buf *b, const char *name, struct str value)
 {
     buf_printf(b, "%s=", name);
-    for (size_t i = 0; i < value.n; i++)
-        buf_addc(b, value.p[i] == '\n' ? ' ' : value.p[i]);
+    for (size_t i = 0, n; i < value.n; i += MAX(n, 1)) {
+        n = value.p[i] == '\t' ? 1 : printable_size(str_sub(value, i, 4));
+        if (n > 0)
+            buf_add(b, str_sub(value, i, n));
+        else if (value.p[i] == '\n')
+            buf_addc(b, ' ');
+        else
+            buf_printf(b, "\\x%02x", (unsigned char)value.p[i]);
+    }
     buf_addc(b, '\n');
 }
 

@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "mesh/base/printable.h"
 #include "proxy/telemetry/evaluate.h"
 
 /* Envoy's default format, except that the host and the path are those of the client's request.
@@ -56,7 +57,7 @@ static inline void put(struct buf *b, struct str s)
 
 static bool is_plain(char c)
 {
-    return (unsigned char)c >= 0x20 && c != 0x7f && c != '"' && c != '\\';
+    return (unsigned char)c >= 0x20 && (unsigned char)c < 0x7f && c != '"' && c != '\\';
 }
 
 #define EACH(byte) (UINT64_MAX / 255 * (byte))
@@ -103,11 +104,14 @@ static void add_text(struct buf *b, struct str s)
     size_t n = has_room(b, s.n) ? copy_plain(b->p + b->n, s) : 0;
 
     b->n += n;
-    for (; n < s.n; n++) {
-        if (is_plain(s.p[n]))
-            buf_addc(b, s.p[n]);
+    while (n < s.n) {
+        size_t size = s.p[n] == '"' || s.p[n] == '\\' ? 0 : printable_size(str_sub(s, n, 4));
+
+        if (size > 0)
+            buf_add(b, str_sub(s, n, size));
         else
             buf_printf(b, "\\x%02x", (unsigned char)s.p[n]);
+        n += MAX(size, 1);
     }
 }
 

@@ -603,6 +603,11 @@ GETTER(response_flags)
     return text(str_from(response_flags_format(outcome_flag(s->outcome) | s->flags, scratch)));
 }
 
+GETTER(response_flag_bits)
+{
+    return number(response_flags_of_envoy(outcome_flag(s->outcome) | s->flags));
+}
+
 GETTER(response_flags_long)
 {
     return text(str_from(response_flags_format_long(outcome_flag(s->outcome) | s->flags, scratch,

@@ -327,8 +327,11 @@ static struct value literal(IGNORED struct evaluator *w, const struct expression
                              : (struct value){.kind = kinds[e->op], .number = e->number};
 }
 
+/* Without a response, response.code is not set, and reads as 0 like an unset field of a message. */
 static struct value has(struct evaluator *w, const struct expression *e)
 {
+    if (e->attribute.id == ATTRIBUTE_RESPONSE_CODE)
+        return of_bool(w->s->status != 0);
     return of_bool(attribute(w, e).kind != NOTHING);
 }
 
@@ -378,7 +381,10 @@ const struct telemetry_rules *telemetry_of(const struct stream_info *s)
 {
     const struct listener *l = s->listener ? s->listener : s->client->listener;
 
-    return s->rules && l ? snapshot_telemetry(s->rules, l) : NULL;
+    if (!s->rules)
+        return NULL;
+    /* A connection that found no listener goes by the rules of the host. */
+    return l ? snapshot_telemetry(s->rules, l) : s->rules->telemetry.caller;
 }
 
 int64_t telemetry_report_ms(const struct stream_info *s)

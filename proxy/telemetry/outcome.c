@@ -17,29 +17,30 @@ static const struct {
 /* By the bits of enum response_flag. */
 static const struct {
     const char *name, *long_name;
+    unsigned of_envoy; /* its CoreResponseFlag */
 } flag_names[] = {
-    {"UH", "NoHealthyUpstream"},
-    {"UT", "UpstreamRequestTimeout"},
-    {"LR", "LocalReset"},
-    {"UR", "UpstreamRemoteReset"},
-    {"UF", "UpstreamConnectionFailure"},
-    {"UC", "UpstreamConnectionTermination"},
-    {"UO", "UpstreamOverflow"},
-    {"NR", "NoRouteFound"},
-    {"DC", "DownstreamConnectionTermination"},
-    {"URX", "UpstreamRetryLimitExceeded"},
-    {"SI", "StreamIdleTimeout"},
-    {"IH", "InvalidEnvoyRequestHeaders"},
-    {"DPE", "DownstreamProtocolError"},
-    {"UPE", "UpstreamProtocolError"},
-    {"NC", "NoClusterFound"},
-    {"UDO", "UnconditionalDropOverload"},
-    {"DI", "DelayInjected"},
-    {"FI", "FaultInjected"},
-    {"DT", "DurationTimeout"},
-    {"RL", "RateLimited"},
-    {"UAEX", "UnauthorizedExternalService"},
-    {"FO", "FailedOpen"},
+    {"UH", "NoHealthyUpstream", BIT(1)},
+    {"UT", "UpstreamRequestTimeout", BIT(2)},
+    {"LR", "LocalReset", BIT(3)},
+    {"UR", "UpstreamRemoteReset", BIT(4)},
+    {"UF", "UpstreamConnectionFailure", BIT(5)},
+    {"UC", "UpstreamConnectionTermination", BIT(6)},
+    {"UO", "UpstreamOverflow", BIT(7)},
+    {"NR", "NoRouteFound", BIT(8)},
+    {"DC", "DownstreamConnectionTermination", BIT(14)},
+    {"URX", "UpstreamRetryLimitExceeded", BIT(15)},
+    {"SI", "StreamIdleTimeout", BIT(16)},
+    {"IH", "InvalidEnvoyRequestHeaders", BIT(17)},
+    {"DPE", "DownstreamProtocolError", BIT(18)},
+    {"UPE", "UpstreamProtocolError", BIT(23)},
+    {"NC", "NoClusterFound", BIT(24)},
+    {"UDO", "UnconditionalDropOverload", BIT(29)},
+    {"DI", "DelayInjected", BIT(9)},
+    {"FI", "FaultInjected", BIT(10)},
+    {"DT", "DurationTimeout", BIT(22)},
+    {"RL", "RateLimited", BIT(11)},
+    {"UAEX", "UnauthorizedExternalService", BIT(12)},
+    {"FO", "FailedOpen", 0},
 };
 
 unsigned outcome_flag(enum outcome o)
@@ -105,4 +106,13 @@ const char *response_flags_format(unsigned flags, char *text)
 const char *response_flags_format_long(unsigned flags, char *text, size_t room)
 {
     return join(flags, true, text, room);
+}
+
+unsigned response_flags_of_envoy(unsigned flags)
+{
+    unsigned bits = 0;
+
+    for (size_t i = 0; i < COUNT(flag_names); i++)
+        bits |= flags & BIT(i) ? flag_names[i].of_envoy : 0;
+    return bits;
 }

@@ -56,3 +56,5 @@ const char *outcome_text(enum outcome o);
 const char *response_flags_format(unsigned flags, char *text);
 /* The same with Envoy's long names, "UpstreamConnectionFailure"; those that do not fit into `room` bytes are left out. */
 const char *response_flags_format_long(unsigned flags, char *text, size_t room);
+/* The same flags with the bits that Envoy gives them, for the attribute response.flags. */
+unsigned response_flags_of_envoy(unsigned flags);

@@ -262,6 +262,7 @@ static const struct {
     [ATTRIBUTE_RESPONSE_CODE]                    = {"", "200", "0"},
     [ATTRIBUTE_RESPONSE_CODE_DETAILS]            = {"", "via_upstream", "stream_idle_timeout"},
     [ATTRIBUTE_RESPONSE_FLAGS]                   = {"", "URX,DI", "SI"},
+    [ATTRIBUTE_RESPONSE_FLAG_BITS]               = {"", "33280", "65536"},
     [ATTRIBUTE_TERMINATION_DETAILS]              = {"", "", ""},
     [ATTRIBUTE_RESPONSE_FLAGS_LONG]              = {"", "UpstreamRetryLimitExceeded,DelayInjected", "StreamIdleTimeout"},
     [ATTRIBUTE_GRPC_STATUS]                      = {"", "NotFound", ""},

@@ -5,7 +5,8 @@
 
 static struct http_field fields[] = {{STR_INIT("x-user"), STR_INIT("ann")},
                                      {STR_INIT("x-count"), STR_INIT("12")}};
-static struct connection_info connection = {.is_mutual = true};
+static struct connection_info connection = {.kind = LISTENER_OUTBOUND, .is_mutual = true};
+static struct endpoint endpoint = {.workload = STR_INIT("web-v1"), .app = STR_INIT("web")};
 
 /* GET /shop/cart?x=1 to web, answered 503 after 1500 ms. */
 static struct str work_out(const char *text)
@@ -19,6 +20,8 @@ static struct str work_out(const char *text)
                                          .count = COUNT(fields)}};
     struct stream_info s = {.client = &connection,
                             .stream = &request,
+                            .endpoint = &endpoint,
+                            .flags = RF_UF | RF_URX,
                             .status = 503,
                             .started_ms = 1,
                             .ended_ms = 1501,
@@ -71,6 +74,16 @@ TEST(expressions_are_worked_out)
         {"request.path.matches('^/shop/[a-z]+')", "true"},
         {"request.path.contains('nothing')", "false"},
         {"r'\\d' + '\\x41\\u00e9\\''", "\\dA\xc3\xa9'"},
+        /* the spellings of Istio's releases */
+        {"filter_state.upstream_peer.app", "web"},
+        {"filter_state['wasm.upstream_peer'].workload_name", "web-v1"},
+        {"upstream_peer.labels['app'].value", "web"},
+        {"filter_state.upstream_peer.labels['app']", "web"},
+        {"'upstream_peer' in filter_state && !has(filter_state.downstream_peer)", "true"},
+        {"has(request.auth.claims.sub)", "false"},
+        {"metadata.filter_metadata['envoy.filters.http.jwt_authn']['payload']['sub']", ""},
+        {"response.flags", "32800"},
+        {"has(response.code)", "true"},
         /* what has no value leaves the decision to the other side */
         {"request.headers['none'] == 'a'", ""},
         {"request.headers['none'] == 'a' || true", "true"},

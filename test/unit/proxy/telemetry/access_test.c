@@ -223,6 +223,7 @@ TEST(the_journal_gets_fields_that_nobody_can_forge)
 
     tell(&l);
     l.request.in_head.path = STR("/a\nWEFT_STATUS=200");
+    l.request.in_head.authority = STR("\302\233[2J\233\033\342\200\250\303\251");
     CHECK_INT(socketpair(AF_UNIX, SOCK_DGRAM, 0, ends), 0);
     CHECK_INT(access_start(&a, 1, ends[0], &err), 0);
     access_write(&a, 0, &l.s);
@@ -234,6 +235,8 @@ TEST(the_journal_gets_fields_that_nobody_can_forge)
     CHECK(strstr(got, "\nWEFT_STATUS=418\n") != NULL);
     CHECK(strstr(got, "\nWEFT_PATH=/a WEFT_STATUS=200\n") != NULL);
     CHECK(strstr(got, "\nMESSAGE=[2026-01-05T10:11:12.345Z] \"GET /a\\x0aWEFT_STATUS=200 HTTP/1.1\" 418 ") != NULL);
+    CHECK(strstr(got, "\nWEFT_HOST=\\xc2\\x9b[2J\\x9b\\x1b\\xe2\\x80\\xa8\303\251\n") != NULL);
+    CHECK(strstr(got, " \"\\xc2\\x9b[2J\\x9b\\x1b\\xe2\\x80\\xa8\303\251\" ") != NULL);
     CHECK(strstr(got, "\n\nPRIORITY=6\n") != NULL); /* the second one */
     CHECK(strcmp(got + n - 2, "\n\n") == 0);
     close(ends[0]);
