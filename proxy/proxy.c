@@ -47,6 +47,7 @@ struct proxy {
     struct list_node bound; /* struct bound_socket: addresses of bound listeners whose sockets are open */
     struct blocked blocked; /* of those that have none */
     struct need_box *needs; /* NULL: nobody is asked */
+    struct retired_series *retired;
     int64_t started_wall_s;
     uint64_t endpoint_updates;
     bool is_retired;
@@ -362,11 +363,13 @@ static int start(struct proxy *p, struct err *err)
         return -1;
     p->shared.access.export = export_line;
     p->shared.access.export_arg = &p->shared;
+    p->retired = retired_series_new();
     for (size_t i = 0; i < o->workers; i++) {
         p->shared.worker_count = i + 1; /* what proxy_free must undo */
         if (worker_init(&p->shared.workers[i], &p->shared, (unsigned)i, err) < 0)
             return -1;
         p->shared.workers[i].holding = o->is_held;
+        p->shared.workers[i].metrics.retired = p->retired;
     }
     if (open_capture(p, &o->outbound4, SOCKET_OUTBOUND, err) < 0 ||
         open_capture(p, &o->outbound6, SOCKET_OUTBOUND, err) < 0 ||
@@ -484,6 +487,7 @@ void proxy_free(struct proxy *p)
     crypto_stop(); /* before the loops go: its jobs come back by post */
     for (size_t i = 0; i < p->shared.worker_count; i++)
         worker_done(&p->shared.workers[i]);
+    retired_series_free(p->retired);
     access_stop(&p->shared.access);
     while (!list_is_empty(&p->bound)) {
         struct bound_socket *g = CONTAINER(p->bound.next, struct bound_socket, link);
@@ -966,12 +970,12 @@ void proxy_member_callers(struct proxy *p, metrics_caller_fn *fn, void *arg)
     metrics_callers(tables, count, fn, arg);
 }
 
-struct metrics_sum *proxy_metrics_sum(struct proxy *p)
+struct metrics_sum *proxy_metrics_sum(struct proxy *p, struct str scraper)
 {
     struct metrics *tables[LIMIT_WORKERS];
     size_t count = find_tables(p, tables);
 
-    return metrics_sum_new(tables, count);
+    return metrics_sum_new(tables, count, scraper, clock_ms());
 }
 
 void proxy_metrics(struct proxy *p, struct buf *out)

@@ -118,7 +118,7 @@ unsigned proxy_port_connections(const struct proxy *p, uint16_t port); /* that a
 /* In Prometheus' text format. */
 void proxy_metrics(struct proxy *p, struct buf *out);
 /* The same in two pieces: Istio's metrics, which may be long, and the others. */
-struct metrics_sum *proxy_metrics_sum(struct proxy *p);
+struct metrics_sum *proxy_metrics_sum(struct proxy *p, struct str scraper);
 void proxy_other_metrics(struct proxy *p, struct buf *out);
 size_t proxy_series(struct proxy *p); /* of them, since the start */
 void proxy_member_callers(struct proxy *p, metrics_caller_fn *fn, void *arg); /* metrics_callers of all workers */

@@ -17,6 +17,26 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.destination_service }} fail"
           action: "On the server: weft failures --all. REASON says whether the endpoint sent the error, or why there was no response; weft explain ID shows one request on all hosts."
+      - alert: WeftGrpcServiceFails
+        # UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS, which come with HTTP status 200
+        expr: |
+          sum by (destination_service) (rate(istio_requests_total{reporter="source", grpc_response_status=~"2|4|12|13|14|15", response_code!~"5.."}[5m]))
+            / sum by (destination_service) (rate(istio_requests_total{reporter="source", request_protocol="grpc"}[5m])) > 0.05
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the gRPC calls to {{ $labels.destination_service }} fail"
+          action: "The label grpc_response_status of istio_requests_total has the codes. On the server: weft failures --all; weft explain ID shows one call on all hosts."
+      - alert: WeftTcpServiceFails
+        # The service's agent accepts a connection before it finds that the application is down, so both reporters count.
+        expr: |
+          sum by (destination_service, reporter) (rate(istio_tcp_connections_closed_total{response_flags=~".*(UF|UH|UO|NR|NC).*"}[5m]))
+            / sum by (destination_service, reporter) (rate(istio_tcp_connections_opened_total[5m])) > 0.05
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the TCP connections to {{ $labels.destination_service }} fail at the {{ $labels.reporter }}"
+          action: "On the server: weft failures --all. REASON says why there was no connection; weft status shows whether the service has healthy endpoints."
       - alert: WeftCertificateEnds
         expr: weft_certificate_expiry_seconds < 86400 or weft_server_certificate_expiry_seconds < 86400
         for: 10m

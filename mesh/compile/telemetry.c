@@ -106,12 +106,31 @@ static bool has_default_prometheus(const struct compiler *b)
     return found;
 }
 
+/* Make a valid Prometheus label name: other characters become '_'. */
+static struct str label_name(struct arena *a, struct str name)
+{
+    struct str copy = arena_printf(
+        a, "%s%.*s", name.n > 0 && name.p[0] >= '0' && name.p[0] <= '9' ? "_" : "", STR_ARG(name));
+    char *p = arena_alloc(a, copy.n + 1);
+
+    for (size_t i = 0; i < copy.n; i++) {
+        char c = copy.p[i];
+        bool fits = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
+
+        p[i] = (char)(fits ? c : '_');
+    }
+    return (struct str){p, copy.n};
+}
+
+/* Keys that become the same name are one label: Prometheus refuses a page that repeats one. */
 static void choose_tag(struct compiler *b, struct metric_choice *c,
                        const struct named_override *from)
 {
-    struct tag_choice tag = {from->key,
+    struct tag_choice tag = {label_name(&b->tmp, from->key),
                              from->value.operation == TAG_REMOVE ? STR_NONE : from->value.value};
 
+    if (telemetry_is_reserved_label(tag.name))
+        return;
     for (size_t i = 0; i < c->count; i++) {
         if (str_eq(c->tags[i].name, tag.name)) {
             c->tags[i] = tag;
@@ -177,22 +196,6 @@ static bool read_metrics(struct subject *x, struct metric_choice *choices, int64
     return uses_prometheus;
 }
 
-/* Make a valid Prometheus label name: other characters become '_'. */
-static struct str label_name(struct arena *a, struct str name)
-{
-    struct str copy = arena_printf(
-        a, "%s%.*s", name.n > 0 && name.p[0] >= '0' && name.p[0] <= '9' ? "_" : "", STR_ARG(name));
-    char *p = arena_alloc(a, copy.n + 1);
-
-    for (size_t i = 0; i < copy.n; i++) {
-        char c = copy.p[i];
-        bool fits = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
-
-        p[i] = (char)(fits ? c : '_');
-    }
-    return (struct str){p, copy.n};
-}
-
 /* A label whose expression does not compile stays unchanged, as the warning at apply says. */
 static size_t make_tags(struct compiler *b, const struct metric_choice *c, struct metric_tag **out)
 {
@@ -202,7 +205,7 @@ static size_t make_tags(struct compiler *b, const struct metric_choice *c, struc
     size_t n = 0;
 
     for (size_t i = 0; i < c->count; i++) {
-        struct metric_tag tag = {.name = label_name(a, c->tags[i].name)};
+        struct metric_tag tag = {.name = arena_str(a, c->tags[i].name)};
 
         tag.text = arena_str(a, c->tags[i].value);
         if (tag.text.n > 0)

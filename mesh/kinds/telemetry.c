@@ -235,6 +235,16 @@ static void check_tracing(const struct check *c, const struct telemetry *t)
     }
 }
 
+static bool is_alphanumeric(char c)
+{
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
+}
+
+bool telemetry_is_reserved_label(struct str name)
+{
+    return str_eq(name, STR("le")) || (name.n >= 2 && !is_alphanumeric(name.p[0]) && !is_alphanumeric(name.p[1]));
+}
+
 static void check_label(const struct check *c, const struct node *override, const struct named_override *x)
 {
     const struct tag_override *g = &x->value;
@@ -243,6 +253,8 @@ static void check_label(const struct check *c, const struct node *override, cons
 
     if (x->key.n == 0)
         WARN(c, at, "a label without a name is never set");
+    if (telemetry_is_reserved_label(x->key))
+        WARN(c, at, "the label \"%.*s\" is never set, because Prometheus reserves le and names that begin with __", STR_ARG(x->key));
     if (g->operation == TAG_UPSERT && !g->value.n)
         FAIL(c, at, FIND_REQUIRED, "operation UPSERT needs value");
     if (g->operation == TAG_REMOVE && check_given(g->node, "value"))

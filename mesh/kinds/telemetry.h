@@ -121,3 +121,5 @@ struct telemetry {
 
 extern const struct schema telemetry_schema;
 void telemetry_validate(const struct check *c, const void *spec);
+/* Is it "le", or does it begin with "__" once it is made a name for Prometheus? */
+bool telemetry_is_reserved_label(struct str name);

@@ -13,38 +13,42 @@ static const struct {
     enum attribute value;
     struct str unknown;
     unsigned kinds;
-    const char *other; /* the value in the overflow series; NULL: unchanged */
+    enum label_detail kept; /* the least detail that has its value */
 } rows[] = {
-    {"reporter", ATTRIBUTE_REPORTER, STR_INIT(""), ALL, NULL},
-    {"source_workload", ATTRIBUTE_SOURCE_WORKLOAD, STR_INIT("unknown"), ALL, "other"},
-    {"source_canonical_service", ATTRIBUTE_SOURCE_SERVICE, STR_INIT("unknown"), ALL, "other"},
-    {"source_canonical_revision", ATTRIBUTE_SOURCE_REVISION, STR_INIT("latest"), ALL, "other"},
-    {"source_workload_namespace", ATTRIBUTE_SOURCE_NAMESPACE, STR_INIT("unknown"), ALL, "other"},
-    {"source_principal", ATTRIBUTE_SOURCE_PRINCIPAL, STR_INIT("unknown"), ALL, "other"},
-    {"source_app", ATTRIBUTE_SOURCE_APP, STR_INIT("unknown"), ALL, "other"},
-    {"source_version", ATTRIBUTE_SOURCE_VERSION, STR_INIT("unknown"), ALL, "other"},
-    {"source_cluster", ATTRIBUTE_SOURCE_CLUSTER, STR_INIT("unknown"), ALL, "other"},
-    {"destination_workload", ATTRIBUTE_DESTINATION_WORKLOAD, STR_INIT("unknown"), ALL, "other"},
+    {"reporter", ATTRIBUTE_REPORTER, STR_INIT(""), ALL, DETAIL_STATUS},
+    {"source_workload", ATTRIBUTE_SOURCE_WORKLOAD, STR_INIT("unknown"), ALL, DETAIL_PEERS},
+    {"source_canonical_service", ATTRIBUTE_SOURCE_SERVICE, STR_INIT("unknown"), ALL, DETAIL_PEERS},
+    {"source_canonical_revision", ATTRIBUTE_SOURCE_REVISION, STR_INIT("latest"), ALL, DETAIL_PEERS},
+    {"source_workload_namespace", ATTRIBUTE_SOURCE_NAMESPACE, STR_INIT("unknown"), ALL,
+     DETAIL_PEERS},
+    {"source_principal", ATTRIBUTE_SOURCE_PRINCIPAL, STR_INIT("unknown"), ALL, DETAIL_PEERS},
+    {"source_app", ATTRIBUTE_SOURCE_APP, STR_INIT("unknown"), ALL, DETAIL_PEERS},
+    {"source_version", ATTRIBUTE_SOURCE_VERSION, STR_INIT("unknown"), ALL, DETAIL_PEERS},
+    {"source_cluster", ATTRIBUTE_SOURCE_CLUSTER, STR_INIT("unknown"), ALL, DETAIL_PEERS},
+    {"destination_workload", ATTRIBUTE_DESTINATION_WORKLOAD, STR_INIT("unknown"), ALL,
+     DETAIL_PEERS},
     {"destination_workload_namespace", ATTRIBUTE_DESTINATION_NAMESPACE, STR_INIT("unknown"), ALL,
-     "other"},
-    {"destination_principal", ATTRIBUTE_DESTINATION_PRINCIPAL, STR_INIT("unknown"), ALL, "other"},
-    {"destination_app", ATTRIBUTE_DESTINATION_APP, STR_INIT("unknown"), ALL, "other"},
-    {"destination_version", ATTRIBUTE_DESTINATION_VERSION, STR_INIT("unknown"), ALL, "other"},
-    {"destination_service", ATTRIBUTE_DESTINATION_HOST, STR_INIT("unknown"), ALL, "other"},
+     DETAIL_PEERS},
+    {"destination_principal", ATTRIBUTE_DESTINATION_PRINCIPAL, STR_INIT("unknown"), ALL,
+     DETAIL_PEERS},
+    {"destination_app", ATTRIBUTE_DESTINATION_APP, STR_INIT("unknown"), ALL, DETAIL_PEERS},
+    {"destination_version", ATTRIBUTE_DESTINATION_VERSION, STR_INIT("unknown"), ALL, DETAIL_PEERS},
+    {"destination_service", ATTRIBUTE_DESTINATION_HOST, STR_INIT("unknown"), ALL, DETAIL_SERVICE},
     {"destination_canonical_service", ATTRIBUTE_DESTINATION_SERVICE, STR_INIT("unknown"), ALL,
-     "other"},
+     DETAIL_PEERS},
     {"destination_canonical_revision", ATTRIBUTE_DESTINATION_REVISION, STR_INIT("latest"), ALL,
-     "other"},
+     DETAIL_PEERS},
     {"destination_service_name", ATTRIBUTE_DESTINATION_HOST_NAME, STR_INIT("unknown"), ALL,
-     "other"},
+     DETAIL_SERVICE},
     {"destination_service_namespace", ATTRIBUTE_DESTINATION_HOST_NAMESPACE, STR_INIT("unknown"),
-     ALL, "other"},
-    {"destination_cluster", ATTRIBUTE_DESTINATION_CLUSTER, STR_INIT("unknown"), ALL, "other"},
-    {"request_protocol", ATTRIBUTE_REQUEST_PROTOCOL, STR_INIT("unknown"), ALL, NULL},
-    {"response_code", ATTRIBUTE_RESPONSE_CODE, STR_INIT(""), OF(HTTP), "0"},
-    {"grpc_response_status", ATTRIBUTE_GRPC_STATUS_NUMBER, STR_INIT(""), OF(HTTP), ""},
-    {"response_flags", ATTRIBUTE_RESPONSE_FLAGS, STR_INIT("-"), OF(HTTP) | OF(TCP), "-"},
-    {"connection_security_policy", ATTRIBUTE_SECURITY_POLICY, STR_INIT("unknown"), ALL, NULL},
+     ALL, DETAIL_SERVICE},
+    {"destination_cluster", ATTRIBUTE_DESTINATION_CLUSTER, STR_INIT("unknown"), ALL, DETAIL_PEERS},
+    {"request_protocol", ATTRIBUTE_REQUEST_PROTOCOL, STR_INIT("unknown"), ALL, DETAIL_STATUS},
+    {"response_code", ATTRIBUTE_RESPONSE_CODE, STR_INIT(""), OF(HTTP), DETAIL_STATUS},
+    {"grpc_response_status", ATTRIBUTE_GRPC_STATUS_NUMBER, STR_INIT(""), OF(HTTP), DETAIL_STATUS},
+    {"response_flags", ATTRIBUTE_RESPONSE_FLAGS, STR_INIT("-"), OF(HTTP) | OF(TCP), DETAIL_STATUS},
+    {"connection_security_policy", ATTRIBUTE_SECURITY_POLICY, STR_INIT("unknown"), ALL,
+     DETAIL_STATUS},
 };
 
 /* Some values come from clients, and Prometheus drops a whole page for invalid UTF-8. */
@@ -66,14 +70,19 @@ static void add_escaped(struct buf *b, struct str value)
     }
 }
 
-static void add_label(struct buf *b, struct str name, struct str value)
+/* Returns the label's part of the identity. */
+static uint64_t add_label(struct buf *b, struct str name, struct str value)
 {
+    size_t from;
+
     if (b->n > 0)
         buf_addc(b, ',');
+    from = b->n;
     buf_add(b, name);
     buf_adds(b, "=\"");
     add_escaped(b, value);
     buf_addc(b, '"');
+    return value.n > 0 ? str_hash(str_sub(buf_str(b), from, b->n)) : 0;
 }
 
 static const struct metric_tag *tag_of(const struct metric_group *g, const char *name)
@@ -85,13 +94,12 @@ static const struct metric_tag *tag_of(const struct metric_group *g, const char 
     return NULL;
 }
 
-static void add_tag(struct buf *b, const struct stream_info *s, const struct metric_tag *tag,
-                    bool is_other)
+static struct str tag_value(const struct stream_info *s, const struct metric_tag *tag,
+                            char *scratch)
 {
-    char scratch[ATTRIBUTE_TEXT_MAX];
-    struct str value = is_other ? STR("other") : expression_text(tag->value, s, scratch);
+    struct str value = expression_text(tag->value, s, scratch);
 
-    add_label(b, tag->name, value.n ? value : STR("unknown"));
+    return value.n ? str_sub(value, 0, ATTRIBUTE_TEXT_MAX) : STR("unknown");
 }
 
 static bool is_standard(const struct metric_tag *tag, enum series_kind kind)
@@ -103,31 +111,33 @@ static bool is_standard(const struct metric_tag *tag, enum series_kind kind)
     return false;
 }
 
-void metric_labels(const struct stream_info *s, enum series_kind kind, const struct metric_group *g,
-                   bool is_other, struct buf *b)
+uint64_t metric_labels(const struct stream_info *s, enum series_kind kind,
+                       const struct metric_group *g, enum label_detail detail, struct buf *b)
 {
     char scratch[ATTRIBUTE_TEXT_MAX];
+    uint64_t identity = kind;
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         const struct metric_tag *tag = tag_of(g, rows[i].name);
         struct attribute_ref a = {.id = rows[i].value};
-        struct str value = STR_NONE;
+        struct str value;
 
-        if (!(rows[i].kinds & BIT(kind)))
+        if (!(rows[i].kinds & BIT(kind)) || (tag && !tag->value))
             continue;
-        if (tag) {
-            if (tag->value)
-                add_tag(b, s, tag, is_other);
-            continue;
-        }
-        if (is_other && rows[i].other)
-            value = str_from(rows[i].other);
-        else if (a.id != ATTRIBUTE_NONE)
+        if (detail > rows[i].kept)
+            value = STR("other");
+        else if (tag && detail == DETAIL_ALL)
+            value = tag_value(s, tag, scratch);
+        else
             value = attribute_text(s, &a, scratch);
-        add_label(b, str_from(rows[i].name), value.n ? value : rows[i].unknown);
+        identity += add_label(b, str_from(rows[i].name), value.n ? value : rows[i].unknown);
     }
     for (size_t i = 0; i < g->tag_count; i++) {
-        if (g->tags[i].value && !is_standard(&g->tags[i], kind))
-            add_tag(b, s, &g->tags[i], is_other);
+        const struct metric_tag *tag = &g->tags[i];
+
+        if (tag->value && !is_standard(tag, kind))
+            identity += add_label(b, tag->name,
+                                  detail == DETAIL_ALL ? tag_value(s, tag, scratch) : STR("other"));
     }
+    return identity;
 }

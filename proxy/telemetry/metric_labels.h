@@ -7,6 +7,15 @@
 
 struct metric_group;
 
-/* `is_other` selects the overflow series, which is used when there are too many. */
-void metric_labels(const struct stream_info *s, enum series_kind kind, const struct metric_group *g,
-                   bool is_other, struct buf *out);
+/* Which labels keep their values. The others say "other", so that a full table still counts. */
+enum label_detail {
+    DETAIL_ALL,
+    DETAIL_PEERS,   /* all standard labels, but not those that Telemetry adds or sets */
+    DETAIL_SERVICE, /* the called service, and those below */
+    DETAIL_STATUS,  /* reporter, protocol, status, flags and security policy */
+};
+
+/* Returns the identity of the series. As in Prometheus, it depends neither on the order of labels
+ * nor on empty ones. */
+uint64_t metric_labels(const struct stream_info *s, enum series_kind kind,
+                       const struct metric_group *g, enum label_detail detail, struct buf *out);

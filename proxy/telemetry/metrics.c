@@ -1,22 +1,19 @@
 #include "proxy/telemetry/metrics.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/xxh64.h"
 #include "mesh/os/problems.h"
 #include "proxy/telemetry/attributes.h"
 #include "proxy/telemetry/evaluate.h"
 #include "proxy/telemetry/metric_labels.h"
+#include "proxy/telemetry/metrics_parts.h"
 
 #define LABELS_MAX (16u << 10)
 
 /* Envoy's default buckets. */
-static const struct {
-    uint64_t twice; /* twice the bound: the first is 0.5 */
-    const char *text;
-} bounds[METRICS_BUCKETS] = {
+const struct bucket_bound bucket_bounds[METRICS_BUCKETS] = {
     {1, "0.5"},
     {2, "1"},
     {10, "5"},
@@ -39,22 +36,12 @@ static const struct {
     {UINT64_MAX, "+Inf"},
 };
 
-static void add(atomic_ullong *counter, uint64_t n)
-{
-    atomic_store_explicit(counter, atomic_load_explicit(counter, memory_order_relaxed) + n,
-                          memory_order_relaxed);
-}
-
-static uint64_t get(atomic_ullong *counter)
-{
-    return atomic_load_explicit(counter, memory_order_relaxed);
-}
-
 void metrics_init(struct metrics *m)
 {
     memset(m, 0, sizeof(*m));
     map_init(&m->by_labels);
     map_init(&m->callers);
+    map_init(&m->shapes);
     (void)pthread_mutex_init(&m->reading, NULL);
 }
 
@@ -70,6 +57,7 @@ void metrics_done(struct metrics *m)
     }
     map_done(&m->by_labels);
     map_done(&m->callers);
+    map_done(&m->shapes);
     (void)pthread_mutex_destroy(&m->reading);
     problem_clear(&m->full);
 }
@@ -77,17 +65,6 @@ void metrics_done(struct metrics *m)
 void metrics_forget(struct metrics *m)
 {
     memset(m->cache, 0, sizeof(m->cache));
-}
-
-/* Return the head of the list, for reader threads. */
-static struct series *first_of(struct metrics *m)
-{
-    return atomic_load_explicit(&m->first, memory_order_acquire);
-}
-
-static struct series *next_of(struct series *s)
-{
-    return atomic_load_explicit(&s->next, memory_order_acquire);
 }
 
 /* Report whether any request of the series passed authorization. */
@@ -143,53 +120,90 @@ static void caller_format(const struct stream_info *s, struct buf *b)
     buf_add(b, s->client->peer_uri);
 }
 
-/* Series with the same labels may show different metrics, while the rules change. */
-static struct series *find_by(struct metrics *m, const struct buf *labels, unsigned shown,
-                              struct buf *key)
+static const struct metric_group usual = {.metrics = BIT(STANDARD_METRICS) - 1};
+
+static const unsigned metrics_of[] = {
+    [SERIES_HTTP] = BIT(STANDARD_REQUESTS) | BIT(STANDARD_DURATION) | BIT(STANDARD_REQUEST_BYTES) |
+                    BIT(STANDARD_RESPONSE_BYTES),
+    [SERIES_MESSAGES] = BIT(STANDARD_REQUEST_MESSAGES) | BIT(STANDARD_RESPONSE_MESSAGES),
+    [SERIES_TCP] = BIT(STANDARD_TCP_OPENED) | BIT(STANDARD_TCP_CLOSED) | BIT(STANDARD_TCP_SENT) |
+                   BIT(STANDARD_TCP_RECEIVED),
+};
+
+/* A digest of the rule that makes a series: whose it is, which metrics it shows, and what it does
+ * to their labels. `l` is NULL for the calls of this host. */
+static uint64_t shape_of(const struct listener *l, const struct metric_group *g, unsigned shown)
 {
-    buf_clear(key);
-    buf_add(key, buf_str(labels));
-    buf_printf(key, "\n%x", shown);
-    return map_get(&m->by_labels, buf_str(key));
+    uint64_t h = shown;
+
+    if (l && l->kind != LISTENER_OUTBOUND)
+        h = xxh64(l->workload, xxh64(l->workload_ns, h));
+    for (size_t i = 0; i < g->tag_count; i++)
+        h = xxh64(g->tags[i].text, xxh64(g->tags[i].name, h));
+    return h;
+}
+
+static bool is_outdated(const struct metrics *m, const struct series *s)
+{
+    return m->has_shapes &&
+           !map_get(&m->shapes, (struct str){(const char *)&s->shape, sizeof(s->shape)});
+}
+
+static void report_full(struct metrics *m)
+{
+    if (m->full)
+        return;
+    problem_raise(&m->full, "metrics-full",
+                  "a worker has %u series of metrics, and counts further ones under labels that "
+                  "say \"other\": remove labels with many values from the tagOverrides of "
+                  "Telemetry documents",
+                  METRICS_SERIES_MAX);
+}
+
+/* Each step down in detail has room of its own, so that the step before cannot use it up. The last
+ * has few possible series and needs no limit. */
+static bool has_room(const struct metrics *m, enum label_detail detail)
+{
+    return detail == DETAIL_STATUS || m->count < METRICS_SERIES_MAX + detail * METRICS_SPARE;
 }
 
 static struct series *series_find(struct metrics *m, enum series_kind kind,
-                                  const struct metric_group *g, unsigned shown,
-                                  const struct stream_info *info)
+                                  const struct metric_group *g, const struct stream_info *info)
 {
-    bool is_other = false;
-    struct buf text, key, caller;
-    struct series *s;
+    unsigned shown = g->metrics & metrics_of[kind];
+    uint64_t shape = shape_of(info->listener ? info->listener : info->client->listener, g, shown);
+    struct series *s = NULL;
+    struct buf key, caller;
 
-    buf_init(&text, LABELS_MAX);
-    buf_init(&key, LABELS_MAX + 16);
-    buf_init(&caller, LABELS_MAX);
-    metric_labels(info, kind, g, false, &text);
-    s = text.failed ? NULL : find_by(m, &text, shown, &key);
-    if (!s && (text.failed || m->count >= METRICS_SERIES_MAX)) {
-        is_other = true;
-        if (!text.failed && !m->full)
-            problem_raise(
-                &m->full, "metrics-full",
-                "a worker has %u series of metrics, and counts further ones under labels "
-                "that say \"other\": remove labels with many values from the tagOverrides "
-                "of Telemetry documents",
-                METRICS_SERIES_MAX);
-        buf_clear(&text);
-        metric_labels(info, kind, g, true, &text);
-        s = find_by(m, &text, shown, &key);
-    }
-    if (!s) {
-        if (!is_other)
+    buf_init(&key, SIZE_MAX / 2);
+    buf_init(&caller, SIZE_MAX / 2);
+    for (enum label_detail detail = DETAIL_ALL; !s; detail++) {
+        uint64_t identity;
+        size_t labels;
+
+        buf_clear(&key);
+        identity = metric_labels(info, kind, g, detail, &key);
+        labels = key.n;
+        buf_add(&key, (struct str){(const char *)&shape, sizeof(shape)});
+        s = map_get(&m->by_labels, buf_str(&key));
+        if (s || (labels > LABELS_MAX && detail != DETAIL_STATUS))
+            continue;
+        if (!has_room(m, detail)) {
+            report_full(m);
+            continue;
+        }
+        if (detail <= DETAIL_PEERS)
             caller_format(info, &caller);
-        s = series_new(m, buf_str(&key), text.n, buf_str(&caller));
+        s = series_new(m, buf_str(&key), labels, buf_str(&caller));
         s->kind = kind;
         s->metrics = shown;
+        s->shape = shape;
+        s->identity = identity;
+        m->has_outdated = m->has_outdated || is_outdated(m, s); /* it began under earlier rules */
         series_add(m, s);
     }
     buf_done(&caller);
     buf_done(&key);
-    buf_done(&text);
     return s;
 }
 
@@ -210,18 +224,9 @@ static size_t key_slot(const struct metric_key *k)
     return (size_t)((h ^ (h >> 17) ^ (h >> 41)) % METRICS_CACHE);
 }
 
-static const unsigned metrics_of[] = {
-    [SERIES_HTTP] = BIT(STANDARD_REQUESTS) | BIT(STANDARD_DURATION) | BIT(STANDARD_REQUEST_BYTES) |
-                    BIT(STANDARD_RESPONSE_BYTES),
-    [SERIES_MESSAGES] = BIT(STANDARD_REQUEST_MESSAGES) | BIT(STANDARD_RESPONSE_MESSAGES),
-    [SERIES_TCP] = BIT(STANDARD_TCP_OPENED) | BIT(STANDARD_TCP_CLOSED) | BIT(STANDARD_TCP_SENT) |
-                   BIT(STANDARD_TCP_RECEIVED),
-};
-
 struct series_set metrics_series(struct metrics *m, const struct metric_key *key,
                                  enum series_kind kind, const struct stream_info *info)
 {
-    static const struct metric_group usual = {.metrics = BIT(STANDARD_METRICS) - 1};
     size_t slot = key ? key_slot(key) : 0, count = 1, n = 0;
     const struct telemetry_rules *rules;
     const struct metric_group *groups = &usual;
@@ -235,10 +240,8 @@ struct series_set metrics_series(struct metrics *m, const struct metric_key *key
         count = rules->group_count;
     }
     for (size_t i = 0; i < count && n < METRICS_GROUPS; i++) {
-        unsigned shown = groups[i].metrics & metrics_of[kind];
-
-        if (shown)
-            set.at[n++] = series_find(m, kind, &groups[i], shown, info);
+        if (groups[i].metrics & metrics_of[kind])
+            set.at[n++] = series_find(m, kind, &groups[i], info);
     }
     if (key && (!rules || !rules->has_values)) {
         m->cache[slot].key = *key;
@@ -247,7 +250,36 @@ struct series_set metrics_series(struct metrics *m, const struct metric_key *key
     return set;
 }
 
-/* ---- peers that have gone ---- */
+/* ---- series that are idle or outdated ---- */
+
+static void add_shapes(struct metrics *m, const struct listener *l, const struct telemetry_rules *r)
+{
+    for (size_t i = 0; i < (r ? r->group_count : 1); i++) {
+        const struct metric_group *g = r ? &r->groups[i] : &usual;
+
+        for (size_t kind = 0; kind < COUNT(metrics_of); kind++) {
+            uint64_t shape = shape_of(l, g, g->metrics & metrics_of[kind]);
+
+            map_put(&m->shapes, (struct str){(const char *)&shape, sizeof(shape)}, m);
+        }
+    }
+}
+
+void metrics_follow(struct metrics *m, const struct snapshot *s)
+{
+    map_done(&m->shapes);
+    map_init(&m->shapes);
+    m->has_shapes = true;
+    add_shapes(m, NULL, s->telemetry.caller);
+    for (size_t i = 0; i < s->caller_count; i++)
+        add_shapes(m, NULL, s->callers[i].rules->telemetry.caller);
+    for (size_t i = 0; i < s->listener_count; i++) {
+        if (s->listeners[i]->kind != LISTENER_OUTBOUND)
+            add_shapes(m, s->listeners[i], snapshot_telemetry(s, s->listeners[i]));
+    }
+    m->has_outdated = true; /* the sweep finds out */
+    metrics_forget(m);
+}
 
 static uint64_t total(struct series *s)
 {
@@ -262,64 +294,82 @@ static uint64_t total(struct series *s)
     return get(&s->tcp.opened) + get(&s->tcp.closed) + get(&s->tcp.sent) + get(&s->tcp.received);
 }
 
-static bool is_idle(struct series *s, int64_t now_ms)
+static bool is_idle(struct series *s, int64_t now_ms, int64_t for_ms)
 {
     uint64_t now = total(s);
 
-    if (now == s->seen && s->users == 0)
-        return now_ms - s->changed_ms >= METRICS_IDLE_MS;
+    if (now == s->seen)
+        return now_ms - s->changed_ms >= for_ms;
     s->seen = now;
     s->changed_ms = now_ms;
     return false;
 }
 
 /* The caller is remembered after its series is dropped, because policies may have to allow it. */
-static void drop(struct metrics *m, struct series *s)
+static void drop(struct metrics *m, struct series *s, int64_t now_ms)
 {
     struct str key = {s->labels.p, (size_t)(s->caller.p - s->labels.p)};
 
     if (was_served(s))
         map_put(&m->callers, s->caller, m);
+    if (m->retired)
+        retired_add(m->retired, s, now_ms);
     map_del(&m->by_labels, key);
     mem_free(s);
     m->count--;
 }
 
-void metrics_sweep(struct metrics *m, int64_t now_ms)
+static void drop_unused(struct metrics *m, int64_t now_ms)
 {
+    int64_t idle_ms = m->count < METRICS_SERIES_MAX ? METRICS_IDLE_MS : METRICS_SWEEP_MS;
     struct series *s = m->first, *kept = NULL;
 
-    if (now_ms < m->sweep_ms || pthread_mutex_trylock(&m->reading) != 0)
-        return;
-    m->sweep_ms = now_ms + METRICS_SWEEP_MS;
+    m->has_outdated = false;
     while (s) {
         struct series *next = s->next;
+        bool is_old = is_outdated(m, s);
 
-        if (!is_idle(s, now_ms)) {
+        if (s->users > 0 || !(is_old || is_idle(s, now_ms, idle_ms))) {
+            m->has_outdated = m->has_outdated || is_old;
             kept = s;
         } else {
             if (kept)
                 kept->next = next;
             else
                 m->first = next;
-            drop(m, s);
+            drop(m, s, now_ms);
         }
         s = next;
     }
     m->last = kept;
+}
+
+void metrics_sweep(struct metrics *m, int64_t now_ms)
+{
+    size_t before = m->count;
+
+    if ((now_ms < m->sweep_ms && !m->has_outdated) || pthread_mutex_trylock(&m->reading) != 0)
+        return;
+    if (!m->retired || retired_try_lock(m->retired)) {
+        m->sweep_ms = now_ms + METRICS_SWEEP_MS;
+        drop_unused(m, now_ms);
+        if (m->retired)
+            retired_unlock(m->retired);
+    }
+    (void)pthread_mutex_unlock(&m->reading);
+    if (m->count < before)
+        metrics_forget(m);
     if (m->count < METRICS_SERIES_MAX)
         problem_clear(&m->full);
-    metrics_forget(m);
-    (void)pthread_mutex_unlock(&m->reading);
 }
 
 /* ---- counting ---- */
 
-static size_t bucket_of(uint64_t value)
+size_t bucket_of(uint64_t value)
 {
     size_t i = 0;
 
-    while (i < METRICS_BUCKETS - 1 && value > bounds[i].twice / 2)
+    while (i < METRICS_BUCKETS - 1 && value > bucket_bounds[i].twice / 2)
         i++;
     return i == 0 && value > 0 ? 1 : i; /* 0.5 is not 0 */
 }
@@ -343,8 +393,8 @@ void metrics_request(const struct series_set *set, uint64_t duration_ms, uint64_
     }
 }
 
-static void put_exemplar(struct exemplar *e, const uint64_t id[EXEMPLAR_WORDS], uint64_t value,
-                         uint64_t wall_ms)
+void exemplar_put(struct exemplar *e, const uint64_t id[EXEMPLAR_WORDS], uint64_t value,
+                  uint64_t wall_ms)
 {
     unsigned changes = atomic_load_explicit(&e->changes, memory_order_relaxed);
 
@@ -357,9 +407,8 @@ static void put_exemplar(struct exemplar *e, const uint64_t id[EXEMPLAR_WORDS], 
     atomic_store_explicit(&e->changes, changes + 2, memory_order_release);
 }
 
-/* False: there is none, or it is being written. */
-static bool read_exemplar(struct exemplar *e, uint64_t id[EXEMPLAR_WORDS], uint64_t *value,
-                          uint64_t *wall_ms)
+bool exemplar_read(struct exemplar *e, uint64_t id[EXEMPLAR_WORDS], uint64_t *value,
+                   uint64_t *wall_ms)
 {
     unsigned changes = atomic_load_explicit(&e->changes, memory_order_acquire);
 
@@ -381,7 +430,7 @@ void metrics_exemplar(const struct series_set *set, uint64_t duration_ms, struct
         return;
     memcpy(id, trace_id.p, sizeof(id));
     for (size_t i = 0; i < METRICS_GROUPS && set->at[i]; i++)
-        put_exemplar(&set->at[i]->http.traced, id, duration_ms, (uint64_t)wall_ms);
+        exemplar_put(&set->at[i]->http.traced, id, duration_ms, (uint64_t)wall_ms);
 }
 
 void metrics_messages(const struct series_set *set, uint64_t requests, uint64_t responses)
@@ -404,212 +453,6 @@ void metrics_tcp(const struct series_set *set, unsigned opened, unsigned closed,
         add(&s->tcp.sent, sent);
         add(&s->tcp.received, received);
     }
-}
-
-/* ---- printing ---- */
-
-/* In the order of enum standard_metric. */
-static const struct {
-    const char *name, *help;
-    enum series_kind kind;
-    bool is_histogram;
-    size_t at;
-} families[STANDARD_METRICS] = {
-    {"istio_requests_total", "HTTP requests that ended.", SERIES_HTTP, false,
-     offsetof(struct series, http.requests)},
-    {"istio_request_duration_milliseconds", "Duration of HTTP requests.", SERIES_HTTP, true,
-     offsetof(struct series, http.duration_ms)},
-    {"istio_request_bytes", "Sizes of HTTP requests with their heads.", SERIES_HTTP, true,
-     offsetof(struct series, http.request_bytes)},
-    {"istio_response_bytes", "Sizes of responses with their heads.", SERIES_HTTP, true,
-     offsetof(struct series, http.response_bytes)},
-    {"istio_request_messages_total", "Messages that clients of gRPC sent.", SERIES_MESSAGES, false,
-     offsetof(struct series, messages.requests)},
-    {"istio_response_messages_total", "Messages that servers of gRPC sent.", SERIES_MESSAGES, false,
-     offsetof(struct series, messages.responses)},
-    {"istio_tcp_connections_opened_total", "TCP connections that were opened.", SERIES_TCP, false,
-     offsetof(struct series, tcp.opened)},
-    {"istio_tcp_connections_closed_total", "TCP connections that were closed.", SERIES_TCP, false,
-     offsetof(struct series, tcp.closed)},
-    {"istio_tcp_sent_bytes_total", "Bytes that servers sent over TCP.", SERIES_TCP, false,
-     offsetof(struct series, tcp.sent)},
-    {"istio_tcp_received_bytes_total", "Bytes that servers received over TCP.", SERIES_TCP, false,
-     offsetof(struct series, tcp.received)},
-};
-
-static bool shows(const struct series *s, size_t family)
-{
-    return (s->metrics & BIT(family)) != 0;
-}
-
-static void sum_histogram(struct histogram *to, struct histogram *from)
-{
-    for (size_t i = 0; i < METRICS_BUCKETS; i++)
-        add(&to->buckets[i], get(&from->buckets[i]));
-    add(&to->sum, get(&from->sum));
-}
-
-static void sum_series(struct metrics *sum, struct series *s)
-{
-    struct series *to = map_get(&sum->by_labels, s->labels);
-    uint64_t id[EXEMPLAR_WORDS], value, wall_ms;
-
-    if (!to) {
-        to = series_new(sum, s->labels, s->labels.n, STR_NONE);
-        series_add(sum, to);
-    }
-    for (size_t f = 0; f < STANDARD_METRICS; f++) {
-        char *at = (char *)to + families[f].at, *from = (char *)s + families[f].at;
-
-        if (!shows(s, f))
-            continue;
-        if (families[f].is_histogram)
-            sum_histogram((struct histogram *)(void *)at, (struct histogram *)(void *)from);
-        else
-            add((atomic_ullong *)(void *)at, get((atomic_ullong *)(void *)from));
-    }
-    if (s->kind == SERIES_HTTP && read_exemplar(&s->http.traced, id, &value, &wall_ms) &&
-        wall_ms > get(&to->http.traced.wall_ms))
-        put_exemplar(&to->http.traced, id, value, wall_ms);
-    to->metrics |= s->metrics;
-}
-
-static void print_exemplar(struct buf *out, struct exemplar *e)
-{
-    uint64_t id[EXEMPLAR_WORDS], value, wall_ms;
-
-    if (read_exemplar(e, id, &value, &wall_ms))
-        buf_printf(out, " # {trace_id=\"%.*s\"} %" PRIu64 " %" PRIu64 ".%03" PRIu64,
-                   (int)sizeof(id), (const char *)id, value, wall_ms / 1000, wall_ms % 1000);
-}
-
-/* Print a sample without the newline; `le` may be empty. printf is too slow for 63 lines in each of
- * thousands of series. */
-static void print_value(struct buf *out, struct str name, const char *suffix, struct str labels,
-                        struct str le, uint64_t value)
-{
-    char number[STR_UINT_MAX];
-
-    buf_add(out, name);
-    buf_adds(out, suffix);
-    buf_addc(out, '{');
-    buf_add(out, labels);
-    if (le.n > 0) {
-        buf_add(out, STR(",le=\""));
-        buf_add(out, le);
-        buf_addc(out, '"');
-    }
-    buf_add(out, STR("} "));
-    buf_add(out, str_of_uint(value, number));
-}
-
-/* `traced` NULL: there is no exemplar. */
-static void print_histogram(struct buf *out, struct str name, struct str labels,
-                            struct histogram *h, struct exemplar *traced)
-{
-    size_t traced_in = traced ? bucket_of(get(&traced->value)) : METRICS_BUCKETS;
-    uint64_t count = 0;
-
-    for (size_t i = 0; i < METRICS_BUCKETS; i++) {
-        count += get(&h->buckets[i]);
-        print_value(out, name, "_bucket", labels, str_from(bounds[i].text), count);
-        if (i == traced_in)
-            print_exemplar(out, traced);
-        buf_addc(out, '\n');
-    }
-    print_value(out, name, "_sum", labels, STR_NONE, get(&h->sum));
-    buf_addc(out, '\n');
-    print_value(out, name, "_count", labels, STR_NONE, count);
-    buf_addc(out, '\n');
-}
-
-struct metrics_sum {
-    struct metrics kinds[SERIES_TCP + 1];
-    size_t family;       /* being printed, */
-    struct series *next; /* from this one on; NULL: it has not begun */
-};
-
-struct metrics_sum *metrics_sum_new(struct metrics *const *tables, size_t count)
-{
-    struct metrics_sum *m = MEM_NEW(struct metrics_sum);
-
-    for (size_t i = 0; i < COUNT(m->kinds); i++)
-        metrics_init(&m->kinds[i]);
-    for (size_t i = 0; i < count; i++) {
-        (void)pthread_mutex_lock(&tables[i]->reading);
-        for (struct series *s = first_of(tables[i]); s; s = next_of(s))
-            sum_series(&m->kinds[s->kind], s);
-        (void)pthread_mutex_unlock(&tables[i]->reading);
-    }
-    return m;
-}
-
-void metrics_sum_free(struct metrics_sum *m)
-{
-    if (!m)
-        return;
-    for (size_t i = 0; i < COUNT(m->kinds); i++)
-        metrics_done(&m->kinds[i]);
-    mem_free(m);
-}
-
-static struct series *shown_from(struct series *s, size_t family)
-{
-    while (s && !shows(s, family))
-        s = s->next;
-    return s;
-}
-
-/* OpenMetrics names a counter without its "_total". */
-static void print_head(size_t family, bool is_open, struct buf *out)
-{
-    struct str name = str_from(families[family].name);
-
-    if (is_open && !families[family].is_histogram)
-        name.n -= strlen("_total");
-    buf_printf(out, "# HELP %.*s %s\n# TYPE %.*s %s\n", STR_ARG(name), families[family].help,
-               STR_ARG(name), families[family].is_histogram ? "histogram" : "counter");
-}
-
-static void print_series(struct series *s, size_t family, bool is_open, struct buf *out)
-{
-    struct str name = str_from(families[family].name);
-    char *value = (char *)s + families[family].at;
-
-    if (families[family].is_histogram) {
-        print_histogram(out, name, s->labels, (struct histogram *)(void *)value,
-                        is_open && family == STANDARD_DURATION ? &s->http.traced : NULL);
-    } else {
-        print_value(out, name, "", s->labels, STR_NONE, get((atomic_ullong *)(void *)value));
-        buf_addc(out, '\n');
-    }
-}
-
-bool metrics_sum_print(struct metrics_sum *m, bool is_open, size_t bytes, struct buf *out)
-{
-    while (m->family < STANDARD_METRICS && out->n < bytes && !out->failed) {
-        if (!m->next) {
-            m->next = shown_from(m->kinds[families[m->family].kind].first, m->family);
-            if (m->next)
-                print_head(m->family, is_open, out);
-        }
-        if (m->next) {
-            print_series(m->next, m->family, is_open, out);
-            m->next = shown_from(m->next->next, m->family);
-        }
-        if (!m->next)
-            m->family++;
-    }
-    return m->family < STANDARD_METRICS && !out->failed;
-}
-
-void metrics_print(struct metrics *const *tables, size_t count, struct buf *out)
-{
-    struct metrics_sum *m = metrics_sum_new(tables, count);
-
-    while (metrics_sum_print(m, false, SIZE_MAX, out))
-        continue;
-    metrics_sum_free(m);
 }
 
 /* ---- who has called ---- */
@@ -637,13 +480,4 @@ void metrics_callers(struct metrics *const *tables, size_t count, metrics_caller
         }
         (void)pthread_mutex_unlock(&tables[i]->reading);
     }
-}
-
-void metrics_print_one(struct buf *out, const char *name, const char *type, const char *help,
-                       const char *labels, uint64_t value)
-{
-    buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n%s", name, help, name, type, name);
-    if (*labels)
-        buf_printf(out, "{%s}", labels);
-    buf_printf(out, " %" PRIu64 "\n", value);
 }

@@ -7,10 +7,12 @@
  * Threads:   one writer (the worker; relaxed stores). Others may read at the same time: series are
  *            appended with release stores and never move. They are freed by the worker alone, when
  *            nobody reads.
- * Limits:    METRICS_SERIES_MAX per worker; what comes later is counted under labels that all say
- *            "other". A series that did not change for METRICS_IDLE_MS is dropped: its peer has
- *            gone.
- * Units:     durations in milliseconds, sizes in bytes.
+ * Retiring:  a worker drops a series that a change of rules has outdated, or that did not change
+ * for METRICS_IDLE_MS. Its counts go to the retired series, which all workers share. They stay on
+ * the page until each scraper has read them, and a series that returns goes on from them. Limits:
+ * METRICS_SERIES_MAX per worker; what comes later is counted in less detail (metric_labels.h).
+ * METRICS_RETIRED_MAX, each for METRICS_RETIRED_MS. Units:     durations in milliseconds, sizes in
+ * bytes.
  */
 #pragma once
 
@@ -21,6 +23,8 @@
 #include "mesh/base/map.h"
 #include "mesh/base/str.h"
 
+struct retired_series;
+struct snapshot;
 struct stream_info;
 
 #define METRICS_SERIES_MAX 4000u
@@ -29,6 +33,11 @@ struct stream_info;
 #define METRICS_GROUPS     4u /* of metrics that differ in their labels: a request has four */
 #define METRICS_SWEEP_MS   600000
 #define METRICS_IDLE_MS    (24ll * 3600 * 1000)
+#define METRICS_SPARE      500u /* further series, for each step down in detail */
+
+#define METRICS_RETIRED_MAX 16000u
+#define METRICS_RETIRED_MS  (3600ll * 1000)
+#define METRICS_SCRAPER_MS  300000 /* one that has not asked for so long is not waited for */
 
 enum series_kind {
     SERIES_HTTP,
@@ -63,6 +72,8 @@ struct histogram {
 struct series {
     struct series *_Atomic next;
     struct str labels; /* `reporter="source",...` */
+    uint64_t identity; /* of the labels, as Prometheus tells series apart */
+    uint64_t shape;    /* of the rule that made it */
     unsigned metrics;  /* bits of enum standard_metric: those that are shown */
     /* "NAMESPACE/SERVICE SPIFFE-URI" of a call by mutual TLS to a service of this host; else empty
      */
@@ -105,13 +116,21 @@ struct metrics {
     int64_t sweep_ms;        /* the next sweep */
     pthread_mutex_t reading; /* held by readers; series are freed under it */
     struct map callers;      /* of series that were dropped; under it, too */
+    struct map shapes;       /* those of the rules in force */
+    bool has_shapes, has_outdated;
+    struct retired_series *retired; /* set by the owner; NULL: dropped counts are forgotten */
     struct problem *full;
 };
+
+struct retired_series *retired_series_new(void);
+void retired_series_free(struct retired_series *r); /* NULL is fine */
 
 void metrics_init(struct metrics *m);
 void metrics_done(struct metrics *m);
 void metrics_forget(struct metrics *m); /* clears the cache */
-/* Drop idle series. Call it periodically. */
+/* These rules are now in force. It clears the cache; the next sweep retires what they outdate. */
+void metrics_follow(struct metrics *m, const struct snapshot *s);
+/* Retire idle and outdated series. Call it periodically. */
 void metrics_sweep(struct metrics *m, int64_t now_ms);
 
 /* `key` may be NULL: not cached. */
@@ -134,9 +153,12 @@ size_t metrics_made(struct metrics *const *tables, size_t count);
 typedef void metrics_caller_fn(void *arg, struct str caller);
 void metrics_callers(struct metrics *const *tables, size_t count, metrics_caller_fn *fn, void *arg);
 /* The sum of the workers' tables at one moment. It is printed in parts, since it may have hundreds
- * of megabytes. */
+ * of megabytes. `scraper` is any text that tells readers apart. */
 struct metrics_sum;
-struct metrics_sum *metrics_sum_new(struct metrics *const *tables, size_t count);
+struct metrics_sum *metrics_sum_new(struct metrics *const *tables, size_t count, struct str scraper,
+                                    int64_t now_ms);
+/* The scraper has got all of it. */
+void metrics_sum_delivered(const struct metrics_sum *m);
 void metrics_sum_free(struct metrics_sum *m); /* NULL is fine */
 /* Append about `bytes` of OpenMetrics or Prometheus text. Returns false at the end. */
 bool metrics_sum_print(struct metrics_sum *m, bool is_open, size_t bytes, struct buf *out);

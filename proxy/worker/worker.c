@@ -130,7 +130,8 @@ void worker_apply(struct worker *w, struct snapshot *s)
 
     w->snap = snap_new(s);
     snap_unref(old);
-    metrics_forget(&w->metrics);
+    metrics_follow(&w->metrics, s);
+    metrics_sweep(&w->metrics, loop_now_ms(w->loop));
     limiters_trim(&w->limiters, s);
     dispatch(w, WORKER_APPLY);
     worker_wake_parked(w);

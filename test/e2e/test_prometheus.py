@@ -1,7 +1,10 @@
 """Debian's Prometheus reads a running mesh by the configuration in docs/monitoring, evaluates the rules there, and has
 data for the panels of its dashboards and of Istio's."""
 
+import collections
+import gzip
 import json
+import random
 import re
 import shutil
 import time
@@ -9,7 +12,8 @@ import urllib.parse
 
 import pytest
 from conftest import APP
-from mesh import CORPUS, ROOT, Failed, wait_until
+from mesh import CORPUS, PYTHON, ROOT, Failed, wait_until
+from test_telemetry import telemetry
 
 DOCS = ROOT / "docs" / "monitoring"
 QUERIES = CORPUS / "istio" / "observability" / "dashboard_queries.tsv"
@@ -124,7 +128,7 @@ def talk(m):
 
 def test_prometheus_finds_the_server_and_the_agents(m, p):
     done = m["outsider"].run("promtool", "check", "config", str(p.folder / "prometheus.yml"))
-    assert done.returncode == 0 and "8 rules found" in done.stdout, done.stdout + done.stderr
+    assert done.returncode == 0 and "10 rules found" in done.stdout, done.stdout + done.stderr
 
     def up():
         return {x["metric"].get("host", x["metric"]["job"]): x["value"][1] for x in p.ask("up")}
@@ -201,3 +205,111 @@ def test_istios_dashboards_have_data(m, p):
         {re.sub(r"^query_result\((.*)\)$", r"\1", q) for _, panel, q in rows if "variable:" not in panel or "(" in q}
     )
     wait_for_data(m, p, queries, is_absent)
+
+
+def test_the_page_is_compressed_on_request(m, p):
+    file = m["client"].dir / "page.gz"
+    talk(m)
+    m["client"].curl("-H", "Accept-Encoding: gzip", "-o", str(file), "http://127.0.0.1:15020/metrics")
+    page = gzip.decompress(file.read_bytes())
+    assert b"istio_requests_total{" in page and b"weft_revision " in page and len(page) > 10 * file.stat().st_size
+
+
+def test_alerts_fire_for_each_protocol(m, tmp_path):
+    def series(name, step, **labels):
+        text = ",".join(f'{k}="{v}"' for k, v in {"reporter": "source", **labels}.items())
+        return {"series": f"istio_{name}_total{{{text}}}", "values": f"0+{step}x15"}
+
+    grpc = {"request_protocol": "grpc", "response_code": 200}
+    rows = [
+        series("requests", 9, destination_service="http", response_code=503),
+        series("requests", 9, destination_service="grpc", grpc_response_status=14, **grpc),
+        series("requests", 9, destination_service="found-nothing", grpc_response_status=5, **grpc),
+    ] + [
+        series(f"tcp_connections_{what}", 9, destination_service=service, response_flags=flags)
+        for what in ("opened", "closed")
+        for service, flags in (("tcp", "UF,URX"), ("fine", "-"))
+    ]
+    alerts = {"http": "WeftServiceFails", "grpc": "WeftGrpcServiceFails", "tcp": "WeftTcpServiceFails"}
+    check = {
+        "expr": 'count by (alertname, destination_service) (ALERTS{alertstate="firing"})',
+        "eval_time": "12m",
+        "exp_samples": [
+            {"labels": f'{{alertname="{name}",destination_service="{service}"}}', "value": 1}
+            for service, name in alerts.items()
+        ],
+    }
+    tests = [{"interval": "1m", "input_series": rows, "promql_expr_test": [check]}]
+    (tmp_path / "t.json").write_text(json.dumps({"rule_files": [str(DOCS / "alerts.yml")], "tests": tests}))
+    done = m["outsider"].run("promtool", "test", "rules", str(tmp_path / "t.json"))
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+# Requests with two statuses that nothing else has, on several connections, until the file "stop" exists.
+LOAD = """
+import collections, http.client, json, os, time
+sent, connections = collections.Counter(), [http.client.HTTPConnection("bank", 8081) for _ in range(4)]
+while not os.path.exists("stop"):
+    for i, c in enumerate(connections * 3):
+        c.request("GET", f"/status/{(202, 507)[i % 3 == 0]}", headers={"x-kind": str(i % 2)})
+        response = c.getresponse()
+        response.read()
+        sent[response.status] += 1
+    time.sleep(0.05)
+print("sent", json.dumps(sent))
+"""
+
+
+def random_override(r):
+    remove, kind = {"operation": "REMOVE"}, {"value": "request.headers['x-kind']"}
+    tags = [
+        ("grpc_response_status", remove),
+        ("source_principal", remove),
+        ("destination_version", {"value": "'fixed'"}),
+        ("kind", kind),
+        ("a.b", kind),
+        ("a_b", {"value": "request.method"}),
+        ("le", kind),
+        ("__name__", kind),
+        ("peer", {"value": "filter_state.upstream_peer.app"}),
+    ]
+    match = {
+        "metric": r.choice(["ALL_METRICS", "REQUEST_COUNT", "REQUEST_DURATION"]),
+        "mode": r.choice(["CLIENT_AND_SERVER", "CLIENT", "SERVER"]),
+    }
+    return {"match": match, "tagOverrides": dict(r.sample(tags, r.randint(1, 4)))}
+
+
+def test_prometheus_counts_what_was_sent_while_telemetry_changes(m, p, clean):
+    r, client = random.Random(30), m["client"]
+    first = {"match": {"metric": "REQUEST_COUNT"}, "tagOverrides": {"grpc_response_status": {"operation": "REMOVE"}}}
+    ours = 'response_code=~"202|507"'
+
+    def counted(name):
+        """Each series counts from 0, and from 0 again where it falls."""
+        sums = collections.Counter()
+        for series in p.ask(f"{name}{{{ours}}}[10m]"):
+            values = [0] + [int(v) for _, v in series["values"]]
+            key = series["metric"]["reporter"], series["metric"]["response_code"]
+            sums[key] += sum(b - a if b >= a else b for a, b in zip(values, values[1:]))
+        return dict(sums)
+
+    def wait_for_more():
+        before = sum(counted("istio_requests_total").values())
+        wait_until("the counter rises", lambda: sum(counted("istio_requests_total").values()) > before)
+
+    load = client.start("load", PYTHON, "-c", LOAD)
+    for overrides in [[first]] + [[random_override(r) for _ in range(r.randint(0, 3))] for _ in range(8)]:
+        wait_for_more()
+        m.apply(telemetry("changing", {"metrics": [{"overrides": overrides}]}))
+    m.clear()
+    wait_for_more()
+    (client.dir / "stop").touch()
+    sent = json.loads(wait_until("the load ends", lambda: re.search("sent (.*)\n", load.text()))[1])
+    want = {(reporter, code): count for reporter in ("source", "destination") for code, count in sent.items()}
+    for name in ("istio_requests_total", "istio_request_duration_milliseconds_count"):
+        try:
+            wait_until(f"{name} has all", lambda: counted(name) == want)
+        except Failed:
+            assert counted(name) == want
+    assert p.ask('istio_requests_total{kind="1"}[10m]')

@@ -5,7 +5,7 @@ import re
 
 import pytest
 from conftest import APP
-from mesh import wait_until
+from mesh import PYTHON, wait_until
 from npm import node, npm_modules  # noqa: F401
 
 
@@ -59,12 +59,8 @@ def test_labels_are_added_and_metrics_disabled_for_one_side(m, clean):
     )
     assert line.startswith("istio_requests_total{") and "source_app=" not in line and 'source_workload="client"' in line
     assert 'istio_request_bytes_count{reporter="source"' in m["client"].metrics()
-    before = m["vault"].metric("istio_request_bytes_count", reporter="destination"), m["vault"].metric(
-        "istio_requests_total", reporter="destination"
-    )
-    m["client"].http("http://bank:8081/")
-    wait_until("it is counted", lambda: m["vault"].metric("istio_requests_total", reporter="destination") > before[1])
-    assert m["vault"].metric("istio_request_bytes_count", reporter="destination") == before[0]
+    wait_until("the disabled one is retired", lambda: "istio_request_bytes" not in m["vault"].metrics())
+    assert m["vault"].metric("istio_requests_total", reporter="destination") > 0
 
 
 def test_a_filter_says_what_is_logged(m, clean):
@@ -85,6 +81,31 @@ def test_a_filter_says_what_is_logged(m, clean):
         lambda: m["client"].access_log.read_text() if "/status/418" in m["client"].access_log.read_text() else None,
     )
     assert "/filtered" not in log and "/status/404" not in log
+
+
+UNPARSABLE = """
+import socket
+s = socket.create_connection(("bank", 8081), 30)
+s.sendall(b"GET /a b HTTP/1.1\\r\\nHost: bank\\r\\n\\r\\n")
+s.recv(99)
+"""
+
+
+def test_requests_that_are_unparsable_or_unanswered_follow_the_rules(m, clean):
+    client, path = m["client"], m["client"].dir / "failures.log"
+    log = {"path": str(path), "logFormat": {"text": "%RESPONSE_CODE% %RESPONSE_FLAGS% %CEL(response.flags)%"}}
+    rule = {
+        "match": {"mode": "CLIENT"},
+        "providers": [{"name": "failures"}],
+        "filter": {"expression": "!has(response.code) || response.code == 400"},
+    }
+    m.apply(mesh_config({"extensionProviders": [{"name": "failures", "envoyFileAccessLog": log}]}))
+    m.apply(telemetry("failures", {"accessLogging": [rule]}))
+    client.http("http://bank:8081/")
+    client.run(PYTHON, "-c", UNPARSABLE)
+    client.http("http://bank:8081/delay/10", timeout=1)
+    wait_until("both are logged", lambda: path.read_text().count("\n") >= 2)
+    assert sorted(path.read_text().splitlines()) == [f"0 DC {1 << 14}", f"400 DPE {1 << 18}"]
 
 
 def test_a_workload_has_a_log_of_its_own(m, clean):

@@ -25,6 +25,7 @@
 #include "proxy/proxy.h"
 #include "proxy/rpc/fetch.h"
 #include "proxy/telemetry/exposition.h"
+#include "proxy/wire/encoder.h"
 
 #define DAY_S 86400
 
@@ -191,6 +192,8 @@ struct scrape {
     struct timer timer;
     struct metrics_sum *sum; /* NULL: not started */
     enum exposition_form form;
+    struct encoder *encoder; /* NULL: the page is not compressed */
+    struct bytes unsent;     /* what the encoder gets next */
     struct reap reap;
 };
 
@@ -211,6 +214,8 @@ static void free_scrape(struct reap *r)
     }
     mem_free(s->pages);
     metrics_sum_free(s->sum);
+    encoder_free(s->encoder);
+    bytes_done(&s->unsent);
     mem_free(s);
 }
 
@@ -241,9 +246,31 @@ static void print_scrapes(const struct scrapes *all, struct buf *out)
         3, out);
 }
 
-static void send_part(void *arg, struct str part)
+/* Returns the size of the queue, which the size of the page bounds. */
+static size_t flush(struct scrape *s, bool is_last)
 {
-    (void)serve_more(arg, part); /* the size of the page bounds the queue */
+    struct bytes encoded, *out = s->encoder ? &encoded : &s->unsent;
+    size_t pending = 0;
+
+    bytes_init(&encoded);
+    /* A scraper notices that a gzip stream lacks a part. */
+    if (s->encoder && !encoder_write(s->encoder, &s->unsent, is_last, &encoded))
+        bytes_done(&s->unsent);
+    while (out->n > 0) {
+        struct str front = bytes_front(out);
+
+        pending = serve_more(s->request, front);
+        bytes_drop(out, front.n);
+    }
+    bytes_done(&encoded);
+    return pending;
+}
+
+static void add_part(void *arg, struct str part)
+{
+    struct scrape *s = arg;
+
+    bytes_append(&s->unsent, part);
 }
 
 /* Send everything but Istio's metrics. */
@@ -264,7 +291,8 @@ static void send_others(struct scrape *s)
 
         s->all->lines_left_out += exposition_add(&e, s->pages[i].text, labels, COUNT(labels));
     }
-    exposition_each(&e, send_part, s->request);
+    exposition_each(&e, add_part, s);
+    (void)flush(s, true);
     exposition_done(&e);
     buf_done(&own);
 }
@@ -279,7 +307,8 @@ static void send_more(struct scrape *s)
     while (has_more && sent < TURN_BYTES && pending < PENDING_BYTES) {
         buf_clear(&part);
         has_more = metrics_sum_print(s->sum, s->form == EXPOSITION_OPEN, PART_BYTES, &part);
-        pending = serve_more(s->request, buf_str(&part));
+        add_part(s, buf_str(&part));
+        pending = flush(s, false);
         sent += part.n;
     }
     buf_done(&part);
@@ -288,6 +317,7 @@ static void send_more(struct scrape *s)
         return;
     }
     send_others(s);
+    metrics_sum_delivered(s->sum);
     s->request->on_gone = NULL;
     serve_end(s->request);
     end_scrape(s);
@@ -299,10 +329,35 @@ static void run(struct task *t, unsigned notes)
     send_more(CONTAINER(t, struct scrape, task));
 }
 
+static void choose_encoding(struct scrape *s)
+{
+    struct str accepted = STR_NONE;
+
+    (void)http_get(s->request->head, STR("accept-encoding"), &accepted); /* may stay empty */
+    if (content_coding_choose(STR("gzip"), accepted) == CODING_GZIP)
+        s->encoder = encoder_new(CODING_GZIP);
+    if (s->encoder)
+        serve_header(s->request, "content-encoding", STR("gzip"));
+    serve_header(s->request, "vary", STR("accept, accept-encoding"));
+}
+
+/* Scrapers are told apart by their address and their User-Agent. */
+static struct metrics_sum *sum_for(const struct scrape *s)
+{
+    char ip[ADDR_TEXT_MAX], name[256];
+    struct str agent = STR_NONE;
+
+    (void)http_get(s->request->head, STR("user-agent"), &agent); /* may stay empty */
+    (void)snprintf(name, sizeof(name), "%s %.*s", addr_format_ip(&s->request->peer, ip),
+                   STR_ARG(agent));
+    return proxy_metrics_sum(s->all->agent->state->proxy, str_from(name));
+}
+
 static void begin(struct scrape *s)
 {
     s->form = form_of(s->request);
-    s->sum = proxy_metrics_sum(s->all->agent->state->proxy);
+    s->sum = sum_for(s);
+    choose_encoding(s);
     serve_begin(s->request, 200, exposition_type(s->form));
     timer_in(&s->timer, 0);
 }
@@ -362,6 +417,7 @@ void metrics_page(struct scrapes *all, struct serve_request *r, bool with_applic
 
     s->all = all;
     s->request = r;
+    bytes_init(&s->unsent);
     s->pages = mem_array(a->state->self.service_count, sizeof(*s->pages));
     task_init(&s->task, a->state->loop, run);
     timer_init(&s->timer, &s->task, NOTE_MORE);

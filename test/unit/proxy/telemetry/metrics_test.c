@@ -158,15 +158,18 @@ TEST(too_many_series_end_in_other_and_nothing_is_lost)
     struct stream_info l = some_request(&c);
     char name[32];
 
-    for (unsigned i = 0; i < METRICS_SERIES_MAX + 500; i++) {
+    for (unsigned i = 0; i < METRICS_SERIES_MAX + 2 * METRICS_SPARE + 500; i++) {
         snprintf(name, sizeof(name), "svc-%u", i);
         c.service_fqdn = str_from(name);
         count(m, &l, 1, 1, 1);
     }
-    CHECK(m->count <= METRICS_SERIES_MAX + 1);
+    CHECK(m->count <= METRICS_SERIES_MAX + 2 * METRICS_SPARE + 1);
     l = some_request(&c);
     c.service_fqdn = STR("one-more");
     CHECK_INT(series_of(m, SERIES_HTTP, &l)->http.requests, 500);
+    l.status = 503;
+    count(m, &l, 1, 1, 1);
+    CHECK(str_ends(series_of(m, SERIES_HTTP, &l)->labels, STR("response_code=\"503\",grpc_response_status=\"\",response_flags=\"-\",connection_security_policy=\"unknown\"")));
     CHECK(is_reported_full());
     metrics_sweep(m, 1000);
     CHECK(is_reported_full());
@@ -264,7 +267,7 @@ TEST(a_traced_request_is_the_exemplar_of_its_bucket)
         metrics_request(&s, 7, 1, 1);
         metrics_exemplar(&s, 7, i ? STR("4bf92f3577b34da6a3ce929d0e0e4736") : STR("00000000000000000000000000000001"), 1767607872345 + (int64_t)i);
     }
-    sum = metrics_sum_new(tables, 2);
+    sum = metrics_sum_new(tables, 2, STR_NONE, 0);
     buf_init(&text, 1 << 20);
     while (metrics_sum_print(sum, true, text.n + 100, &text)) /* in small parts */
         continue;
@@ -343,6 +346,115 @@ TEST(telemetry_changes_labels_and_leaves_metrics_out)
         CHECK(prints(&m, 1, "istio_request_duration_milliseconds_count{reporter=\"source\",source_workload=\"caller\""));
         CHECK(!prints(&m, 1, "istio_request_bytes"));
     }
+    table_free(m);
+    arena_done(&a);
+}
+
+/* The values of istio_requests_total that a scraper gets, separated by blanks. */
+static struct str scrape(struct metrics *const *tables, size_t count, const char *scraper, int64_t now_ms)
+{
+    static char values[64];
+    struct metrics_sum *sum = metrics_sum_new(tables, count, str_from(scraper), now_ms);
+    struct buf text;
+    size_t n = 0, at;
+
+    buf_init(&text, 1 << 20);
+    CHECK(!metrics_sum_print(sum, false, SIZE_MAX, &text));
+    metrics_sum_delivered(sum);
+    for (struct str rest = buf_str(&text), line; str_next(&rest, '\n', &line);) {
+        if (str_starts(line, STR("istio_requests_total{")) && str_find(line, STR("} "), &at))
+            n += (size_t)snprintf(values + n, sizeof(values) - n, "%s%.*s", n ? " " : "", STR_ARG(str_sub(line, at + 2, line.n)));
+    }
+    buf_done(&text);
+    metrics_sum_free(sum);
+    return (struct str){values, n};
+}
+
+TEST(a_counter_does_not_fall_when_one_worker_drops_its_part)
+{
+    struct metrics *tables[2] = {table_new(), table_new()};
+    struct retired_series *retired = tables[0]->retired = tables[1]->retired = retired_series_new();
+    struct cluster c;
+    struct stream_info l = some_request(&c);
+
+    count(tables[0], &l, 1, 1, 1);
+    count(tables[1], &l, 1, 1, 1);
+    metrics_sweep(tables[0], 1);
+    metrics_sweep(tables[0], 2 * METRICS_IDLE_MS);
+    CHECK_INT(tables[0]->count, 0);
+    for (int i = 0; i < 3; i++)
+        CHECK_STR(scrape(tables, 2, "a", (3 + i) * METRICS_IDLE_MS), "2");
+    table_free(tables[0]);
+    table_free(tables[1]);
+    retired_series_free(retired);
+}
+
+static void follow(struct metrics *m, struct snapshot *s, struct telemetry_rules *r, struct stream_info *l)
+{
+    set_rules(s, r, l);
+    metrics_follow(m, s);
+    metrics_sweep(m, 1);
+}
+
+TEST(outdated_series_leave_when_each_scraper_has_them_and_go_on_when_they_return)
+{
+    const struct metric_tag empty = {.name = STR("grpc_response_status")}, app = {.name = STR("source_app")};
+    struct telemetry_rules without_empty = {.groups = &(struct metric_group){BIT(STANDARD_REQUESTS), &empty, 1}, .group_count = 1};
+    struct telemetry_rules without_app = {.groups = &(struct metric_group){BIT(STANDARD_REQUESTS), &app, 1}, .group_count = 1};
+    struct metrics *m = table_new();
+    struct retired_series *retired = m->retired = retired_series_new();
+    struct snapshot rules = {0};
+    struct cluster c;
+    struct stream_info l = some_request(&c);
+
+    count(m, &l, 1, 1, 1);
+    follow(m, &rules, &without_empty, &l);
+    count(m, &l, 1, 1, 1);
+    CHECK_STR(scrape(&m, 1, "a", 1), "2"); /* to Prometheus the labels are the same */
+    CHECK_STR(scrape(&m, 1, "b", 1), "2");
+    follow(m, &rules, &without_app, &l);
+    count(m, &l, 1, 1, 1);
+    CHECK_INT(m->count, 1);
+    CHECK_STR(scrape(&m, 1, "a", 2), "1 2");
+    CHECK_STR(scrape(&m, 1, "a", 2), "1 2");
+    CHECK_STR(scrape(&m, 1, "b", 2), "1 2");
+    CHECK_STR(scrape(&m, 1, "b", 2), "1");
+    follow(m, &rules, NULL, &l);
+    count(m, &l, 1, 1, 1);
+    CHECK_STR(scrape(&m, 1, "a", 3), "3 1");
+    CHECK_STR(scrape(&m, 1, "a", 3 + METRICS_SCRAPER_MS), "3"); /* b has gone */
+    table_free(m);
+    retired_series_free(retired);
+}
+
+TEST(a_label_with_too_many_values_costs_only_itself)
+{
+    struct arena a;
+    struct err err;
+    struct metric_tag tag = {.name = STR("route"), .text = STR("xds.route_name")};
+    struct telemetry_rules r = {.groups = &(struct metric_group){BIT(STANDARD_REQUESTS), &tag, 1}, .group_count = 1, .has_values = true};
+    struct metrics *m = table_new();
+    struct snapshot rules = {0};
+    struct cluster c;
+    struct stream_info l = some_request(&c);
+    struct str labels;
+    size_t at;
+
+    arena_init(&a);
+    tag.value = cel_compile(&a, tag.text, &err);
+    follow(m, &rules, &r, &l);
+    for (unsigned i = 0; i <= METRICS_SERIES_MAX; i++) {
+        l.route = arena_printf(&a, "%u", i);
+        count(m, &l, 1, 1, 1);
+    }
+    l.status = 500;
+    labels = series_of(m, SERIES_HTTP, &l)->labels;
+    CHECK(str_ends(labels, STR(",route=\"other\"")) && str_find(labels, STR("response_code=\"500\""), &at));
+    CHECK(str_find(labels, STR("source_workload=\"caller\""), &at) && str_find(labels, STR("destination_service_name=\"web\""), &at));
+    CHECK(is_reported_full());
+    follow(m, &rules, NULL, &l);
+    CHECK_INT(m->count, 0);
+    CHECK(!is_reported_full());
     table_free(m);
     arena_done(&a);
 }
