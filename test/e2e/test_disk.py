@@ -319,21 +319,21 @@ def test_init_killed_at_each_step_can_be_repeated():
 @pytest.mark.parametrize("error", [errno.ENOSPC, errno.EIO])
 def test_init_on_a_failing_disk_says_so_and_can_be_repeated(error):
     with Lone() as s:
-        number, ended = 0, None
-        while ended != 0:
+        number = 0
+        while True:  # SQLite survives some failures, so a success is not the end
             shutil.rmtree(s.state, ignore_errors=True)
             shutil.rmtree(s.config, ignore_errors=True)
             number += 1
             s.disk.fail(error, at=number, until=number)
             done = s.init()
-            ended = done.returncode
+            ended, steps = done.returncode, s.disk.seen
             s.disk.heal()
             if ended != 0:
                 assert ended in (3, 4) and done.stderr.startswith("weft: ") and not done.stdout, (number, ended, done.stderr)
                 assert not (s.config / "server.ini").exists()
                 assert s.init().returncode == 0
             check(s)
-            if s.disk.seen < number:
+            if steps < number:
                 break
         assert number > 20
 
