@@ -9,7 +9,7 @@
 #include "store/records/ledger.h"
 #include "store/records/row.h"
 
-#define PREFIX    "/secret/gossip/"
+#define PREFIX    GOSSIP_KEYS_PREFIX
 #define ROW_BYTES 4096u
 
 static void wipe(struct buf *b)
@@ -31,6 +31,7 @@ static bool read_keys(struct str text, struct arena *a, struct gossip_keys *out)
         !str_int(node_text(row, "step"), GOSSIP_STEP_DONE, GOSSIP_STEP_USED, &step) ||
         !str_int(node_text(row, "rotated"), 0, INT64_MAX, &out->rotated_ms))
         return false;
+    out->made_ms = row_number(row, "made");
     keys = node_get(row, STR("keys"));
     buf_init(&key, GOSSIP_KEY_BYTES);
     for (const struct node *k = keys ? keys->first : NULL; k && out->key_count < COUNT(out->keys);
@@ -44,6 +45,15 @@ static bool read_keys(struct str text, struct arena *a, struct gossip_keys *out)
     return out->key_count == (step == GOSSIP_STEP_DONE ? 1 : 2);
 }
 
+int gossip_keys_read(struct str key, struct str value, struct arena *a, struct gossip_keys_row *out,
+                     struct err *err)
+{
+    *out = (struct gossip_keys_row){.zone = str_sub(key, sizeof(PREFIX) - 1, key.n)};
+    if (!read_keys(value, a, &out->keys))
+        return err_set(err, ERR_IO, "%.*s cannot be read: restore a backup", STR_ARG(key));
+    return 0;
+}
+
 int gossip_keys_list(struct store *s, struct arena *a, struct gossip_keys_row **rows, size_t *count,
                      struct err *err)
 {
@@ -54,10 +64,9 @@ int gossip_keys_list(struct store *s, struct arena *a, struct gossip_keys_row **
         return -1;
     *rows = ARENA_ARRAY(a, *count + 1, struct gossip_keys_row);
     for (size_t i = 0; i < *count; i++) {
-        (*rows)[i].zone = str_sub(list[i].key, sizeof(PREFIX) - 1, list[i].key.n);
-        if (!read_keys(list[i].value, a, &(*rows)[i].keys))
-            return err_set(err, ERR_IO, "%.*s cannot be read: restore a backup",
-                           STR_ARG(list[i].key));
+        if (gossip_keys_read(list[i].key, list[i].value, a, &(*rows)[i], err))
+            return -1;
+        (*rows)[i].seq = list[i].mod_seq;
     }
     return 0;
 }
@@ -80,6 +89,7 @@ static void put_keys(struct store_txn *t, struct str key, const struct gossip_ke
     json_end(&w);
     json_int(&w, "step", keys->step);
     json_int(&w, "rotated", keys->rotated_ms);
+    json_int(&w, "made", keys->made_ms);
     json_end(&w);
     store_txn_put(t, key, buf_str(&row));
     wipe(&text);

@@ -7,7 +7,8 @@
 
 #include "store/store.h"
 
-#define GOSSIP_KEY_BYTES 32u
+#define GOSSIP_KEY_BYTES   32u
+#define GOSSIP_KEYS_PREFIX "/secret/gossip/"
 
 struct ledger_audit;
 
@@ -23,13 +24,18 @@ struct gossip_keys {
     size_t key_count;
     enum gossip_step step;
     int64_t rotated_ms; /* wall clock */
+    int64_t made_ms;    /* the same, of the newest key; 0 in rows of store format 2 */
 };
 
 struct gossip_keys_row {
     struct str zone;
     struct gossip_keys keys;
+    int64_t seq; /* of its last change */
 };
 
+/* Decode a row, as a watcher gets it. */
+int gossip_keys_read(struct str key, struct str value, struct arena *a, struct gossip_keys_row *out,
+                     struct err *err) MUST_USE;
 int gossip_keys_list(struct store *s, struct arena *a, struct gossip_keys_row **rows, size_t *count,
                      struct err *err) MUST_USE;
 /* With `keys` NULL, the row is deleted. `audit` may be NULL. */

@@ -1,5 +1,6 @@
 #include "cmd/server/hosts/gossip_zones.h"
 
+#include "cmd/server/hosts/gossip_servers.h"
 #include "cmd/server/hosts/suspects.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
@@ -20,6 +21,7 @@
 
 struct zone {
     struct gossip_keys stored;
+    int64_t seq;    /* of its row */
     bool again;     /* an ejection calls for another rotation */
     int64_t due_ms; /* of the next step, on the loop's clock */
 };
@@ -34,6 +36,9 @@ struct place {
 struct gossip_zones {
     struct server_state *server;
     struct suspects *suspects;
+    struct gossip_servers *others;
+    struct store_watch *watch;
+    struct job job;
     struct session_handler handler;
     struct map zones;  /* '/' and the name, which may be empty -> struct zone * */
     struct map places; /* id of the host -> struct place * */
@@ -77,8 +82,8 @@ static void free_zone(struct zone *zone)
     mem_free(zone);
 }
 
-/* A server that stopped soon after an ejection, or whose database is an older one, still has keys
- * that the host knows. */
+/* If the writer stopped soon after an ejection, or the database is an older one, the host still
+ * knows the keys. */
 static void check_past_ejections(struct gossip_zones *z, struct arena *a)
 {
     struct ledger_ejection *list;
@@ -95,21 +100,39 @@ static void check_past_ejections(struct gossip_zones *z, struct arena *a)
         last_ms = MAX(last_ms, ledger_is_revocation(&list[i]) ? 0 : list[i].at_ms);
     for (size_t i = 0; (e = map_each(&z->zones, &i));) {
         struct zone *zone = e->value;
+        /* One step allows for the clocks of two writers. A row without `made_ms` got its key two
+         * steps before the rotation ended. */
+        int64_t safe_ms = zone->stored.made_ms ? zone->stored.made_ms - GOSSIP_STEP_MS
+                                               : zone->stored.rotated_ms - 2 * GOSSIP_STEP_MS;
 
-        /* The key was distributed two steps before the rotation ended. */
-        zone->again = last_ms > 0 && last_ms >= zone->stored.rotated_ms - 2 * GOSSIP_STEP_MS;
+        zone->again = last_ms > 0 && last_ms >= safe_ms;
     }
 }
 
-static void add_zone(struct gossip_zones *z, struct str name, struct zone *zone)
+/* With `row` NULL, the zone is removed. The row's keys are wiped. */
+static void set_zone(struct gossip_zones *z, struct str name, struct gossip_keys_row *row)
 {
+    struct zone *zone = zone_of(z, name);
     struct buf key;
 
     buf_init(&key, STORE_KEY_BYTES);
     buf_addc(&key, '/');
     buf_add(&key, name);
-    map_put(&z->zones, buf_str(&key), zone);
+    if (row) {
+        zone = zone ? zone : MEM_NEW(struct zone);
+        zone->stored = row->keys;
+        zone->seq = row->seq;
+        zone->due_ms = loop_now_ms(z->server->loop) + GOSSIP_STEP_MS;
+        if (zone->stored.step == GOSSIP_STEP_GIVEN) /* a key that no ejected host knows */
+            zone->again = false;
+        key_wipe(&row->keys, sizeof(row->keys));
+        if (!zone_of(z, name))
+            map_put(&z->zones, buf_str(&key), zone);
+    } else {
+        free_zone(map_del(&z->zones, buf_str(&key)));
+    }
     buf_done(&key);
+    gossip_servers_enable(z->others, z->zones.count > 0);
 }
 
 static int load(struct gossip_zones *z, struct err *err)
@@ -121,17 +144,8 @@ static int load(struct gossip_zones *z, struct err *err)
 
     arena_init(&a);
     rc = gossip_keys_list(z->server->store, &a, &rows, &count, err);
-    for (size_t i = 0; rc == 0 && i < count; i++) {
-        struct zone *zone = MEM_NEW(struct zone);
-
-        zone->stored = rows[i].keys;
-        key_wipe(&rows[i].keys, sizeof(rows[i].keys));
-        /* The delay lets agents connect again first. */
-        zone->due_ms = loop_now_ms(z->server->loop) + GOSSIP_STEP_MS;
-        add_zone(z, rows[i].zone, zone);
-    }
-    if (rc == 0 && z->zones.count)
-        check_past_ejections(z, &a);
+    for (size_t i = 0; rc == 0 && i < count; i++)
+        set_zone(z, rows[i].zone, &rows[i]);
     arena_done(&a);
     return rc;
 }
@@ -152,12 +166,23 @@ static void write_label(const struct gossip_zones *z, struct str name, struct js
     buf_done(&label);
 }
 
+static bool address_of(const struct gossip_zones *z, const struct map_entry *place, struct addr *at)
+{
+    const struct registry_host *h = registry_host(z->server->registry, place->key);
+
+    if (!h || h->state != REGISTRY_ACTIVE || !addr_parse_ip(h->address, at))
+        return false;
+    at->port = ((const struct place *)place->value)->port;
+    return true;
+}
+
 /* Write some other hosts of the zone. The start is random, to spread the load when all agents get a
  * new key. */
 static void write_places(const struct gossip_zones *z, struct str own_id, struct str name,
                          struct json_writer *w)
 {
-    size_t start = z->places.used ? text_random_u64() % z->places.used : 0, written = 0;
+    size_t start = z->places.used ? text_random_u64() % z->places.used : 0;
+    size_t written = gossip_servers_write_seeds(z->others, name, PLACES / 2, w);
     char text[ADDR_TEXT_MAX];
 
     for (int from_start = 1; from_start >= 0; from_start--) {
@@ -167,15 +192,10 @@ static void write_places(const struct gossip_zones *z, struct str own_id, struct
         /* `i` is behind `e` */
         while (written < PLACES && (e = map_each(&z->places, &i)) && i <= end) {
             const struct place *p = e->value;
-            const struct registry_host *h;
             struct addr at;
 
-            if (!str_eq(p->zone, name) || str_eq(e->key, own_id))
+            if (!str_eq(p->zone, name) || str_eq(e->key, own_id) || !address_of(z, e, &at))
                 continue;
-            h = registry_host(z->server->registry, e->key);
-            if (!h || h->state != REGISTRY_ACTIVE || !addr_parse_ip(h->address, &at))
-                continue;
-            at.port = p->port;
             json_cstr(w, NULL, addr_format(&at, text));
             written++;
         }
@@ -202,15 +222,18 @@ static void send_zone(const struct gossip_zones *z, struct session *x, const str
     session_send(x, &b);
 }
 
-static void send_zone_to_all(const struct gossip_zones *z, struct str name)
+/* To at most that many hosts. */
+static void send_zone_to(const struct gossip_zones *z, struct str name, size_t most)
 {
     const struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(&z->places, &i));) {
+    for (size_t i = 0; most && (e = map_each(&z->places, &i));) {
         struct session *x = session_of(z->server, e->key);
 
-        if (x && str_eq(((const struct place *)e->value)->zone, name))
+        if (x && str_eq(((const struct place *)e->value)->zone, name)) {
             send_zone(z, x, e->value);
+            most--;
+        }
     }
 }
 
@@ -240,18 +263,30 @@ static void drop_removed_hosts(struct gossip_zones *z)
 }
 
 /* Reports about hosts of another zone are ignored. */
+static void on_away(void *arg, struct str zone, struct str host_id)
+{
+    struct gossip_zones *z = arg;
+    const struct place *p = map_get(&z->places, host_id);
+
+    if (p && str_eq(p->zone, zone))
+        suspects_probe(z->suspects, host_id);
+}
+
 static void probe_reported(struct gossip_zones *z, struct str host_id, const struct node *list)
 {
     const struct place *own = map_get(&z->places, host_id);
-    size_t count = 0;
+    struct str elsewhere[GOSSIP_AWAY_MAX];
+    size_t count = 0, passed = 0;
 
-    for (const struct node *n = list ? list->first : NULL; own && n && count < GOSSIP_AWAY_MAX;
-         n = n->next, count++) {
-        const struct place *p = map_get(&z->places, n->text);
-
-        if (p && str_eq(p->zone, own->zone))
-            suspects_probe(z->suspects, n->text);
+    if (!own || !list)
+        return;
+    for (const struct node *n = list->first; n && count < GOSSIP_AWAY_MAX; n = n->next, count++) {
+        if (session_of(z->server, n->text))
+            on_away(z, own->zone, n->text);
+        else if (registry_host(z->server->registry, n->text))
+            elsewhere[passed++] = n->text;
     }
+    gossip_servers_send(z->others, own->zone, false, elsewhere, passed);
 }
 
 /* An agent reports its zone and port, and the neighbours that do not answer. */
@@ -291,11 +326,30 @@ void gossip_zones_ping(struct session *x)
     session_send(x, &b);
 }
 
+static void on_alive(void *arg, struct str zone, struct str host_id)
+{
+    const struct gossip_zones *z = arg;
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&z->places, &i));) {
+        struct session *x = session_of(z->server, e->key);
+        struct json_writer w;
+        struct buf b;
+
+        if (!x || str_eq(e->key, host_id) || !str_eq(((const struct place *)e->value)->zone, zone))
+            continue;
+        buf_init(&b, LIMIT_API_BODY_BYTES);
+        w = message_begin(&b, MESSAGE_GOSSIP);
+        json_str(&w, "alive", host_id);
+        json_end(&w);
+        session_send(x, &b);
+    }
+}
+
 void gossip_zones_announce_alive(struct gossip_zones *z, struct str host_id)
 {
     const struct place *own = map_get(&z->places, host_id);
     const struct session *lives = session_of(z->server, host_id);
-    const struct map_entry *e;
 
     if (!own || !lives)
         return;
@@ -306,19 +360,58 @@ void gossip_zones_announce_alive(struct gossip_zones *z, struct str host_id)
                      "%s is alive, but its neighbours got no answer by gossip: let them reach its "
                      "port %u by UDP and TCP",
                      session_host_name(lives), own->port);
-    for (size_t i = 0; (e = map_each(&z->places, &i));) {
-        struct session *x = session_of(z->server, e->key);
-        struct json_writer w;
-        struct buf b;
+    on_alive(z, own->zone, host_id);
+    gossip_servers_send(z->others, own->zone, true, &host_id, 1);
+}
 
-        if (!x || x == lives || !str_eq(((const struct place *)e->value)->zone, own->zone))
+/* ---- for other servers ---- */
+
+/* The same hosts are named each time, so that a change means something. */
+static void write_zones(void *arg, struct json_writer *w)
+{
+    const struct gossip_zones *z = arg;
+    const struct map_entry *e;
+    struct summary {
+        size_t hosts, seed_count;
+        struct addr seeds[GOSSIP_SERVER_SEEDS];
+    } *summary;
+    char text[ADDR_TEXT_MAX];
+    struct map zones;
+    struct arena a;
+
+    arena_init(&a);
+    map_init(&zones);
+    for (size_t i = 0; (e = map_each(&z->places, &i));) {
+        struct str name = ((const struct place *)e->value)->zone;
+
+        if (!session_of(z->server, e->key) || !zone_of(z, name))
             continue;
-        buf_init(&b, LIMIT_API_BODY_BYTES);
-        w = message_begin(&b, MESSAGE_GOSSIP);
-        json_str(&w, "alive", host_id);
-        json_end(&w);
-        session_send(x, &b);
+        summary = map_get(&zones, name);
+        if (!summary)
+            map_put(&zones, name, summary = ARENA_NEW(&a, struct summary));
+        summary->hosts++;
+        if (summary->seed_count < GOSSIP_SERVER_SEEDS)
+            summary->seed_count += address_of(z, e, &summary->seeds[summary->seed_count]);
     }
+    for (size_t i = 0; (e = map_each(&zones, &i));) {
+        summary = e->value;
+        json_key(w, e->key);
+        json_object(w, NULL);
+        json_uint(w, "hosts", summary->hosts);
+        json_array(w, "seeds");
+        for (size_t k = 0; k < summary->seed_count; k++)
+            json_cstr(w, NULL, addr_format(&summary->seeds[k], text));
+        json_end(w);
+        json_end(w);
+    }
+    map_done(&zones);
+    arena_done(&a);
+}
+
+/* Hosts of different servers may not know each other yet. A few that join are enough. */
+static void on_seeds(void *arg, struct str zone)
+{
+    send_zone_to(arg, zone, GOSSIP_SERVER_SEEDS);
 }
 
 /* ---- keys ---- */
@@ -335,53 +428,87 @@ static void set_timer(struct gossip_zones *z)
             (due_ms == 0 || zone->due_ms < due_ms))
             due_ms = zone->due_ms;
     }
-    if (due_ms)
+    if (due_ms && z->job.is_running)
         timer_set(&z->timer, due_ms);
 }
 
-/* The zone as it is after one more step. */
-static struct zone next_step(const struct gossip_zones *z, const struct zone *zone)
+static void on_events(void *arg, const struct store_event *events, size_t count, int64_t seq)
 {
-    struct zone next = *zone;
+    struct gossip_zones *z = arg;
+    struct arena a;
 
-    switch (zone->stored.step) {
+    (void)seq;
+    arena_init(&a);
+    for (const struct store_event *e = events; e < events + count; e++) {
+        struct str name = str_sub(e->key, strlen(GOSSIP_KEYS_PREFIX), e->key.n);
+        struct gossip_keys_row row;
+        struct err err;
+
+        if (!e->deleted && gossip_keys_read(e->key, e->value, &a, &row, &err)) {
+            problem_raise_for(PROBLEM_HOLD_MS, "gossip-key", "%s", err.text);
+            continue;
+        }
+        row.seq = e->seq;
+        set_zone(z, name, e->deleted ? NULL : &row);
+        send_zone_to(z, name, SIZE_MAX);
+    }
+    arena_done(&a);
+    set_timer(z);
+}
+
+/* The keys as they are after one more step. */
+static struct gossip_keys next_step(const struct gossip_keys *keys, int64_t now_ms)
+{
+    struct gossip_keys next = *keys;
+
+    switch (keys->step) {
     case GOSSIP_STEP_DONE:
-        text_random(next.stored.keys[1], GOSSIP_KEY_BYTES);
-        next.stored.key_count = 2;
-        next.stored.step = GOSSIP_STEP_GIVEN;
-        next.again = false;
+        text_random(next.keys[1], GOSSIP_KEY_BYTES);
+        next.key_count = 2;
+        next.step = GOSSIP_STEP_GIVEN;
+        next.made_ms = now_ms;
         break;
     case GOSSIP_STEP_GIVEN:
-        memcpy(next.stored.keys[0], zone->stored.keys[1], GOSSIP_KEY_BYTES);
-        memcpy(next.stored.keys[1], zone->stored.keys[0], GOSSIP_KEY_BYTES);
-        next.stored.step = GOSSIP_STEP_USED;
+        memcpy(next.keys[0], keys->keys[1], GOSSIP_KEY_BYTES);
+        memcpy(next.keys[1], keys->keys[0], GOSSIP_KEY_BYTES);
+        next.step = GOSSIP_STEP_USED;
         break;
     case GOSSIP_STEP_USED:
-        key_wipe(next.stored.keys[1], GOSSIP_KEY_BYTES);
-        next.stored.key_count = 1;
-        next.stored.step = GOSSIP_STEP_DONE;
-        next.stored.rotated_ms = loop_wall_ms(z->server->loop);
+        key_wipe(next.keys[1], GOSSIP_KEY_BYTES);
+        next.key_count = 1;
+        next.step = GOSSIP_STEP_DONE;
+        next.rotated_ms = now_ms;
         break;
     }
-    next.due_ms = loop_now_ms(z->server->loop) + GOSSIP_STEP_MS;
     return next;
 }
 
-static int advance_rotation(struct gossip_zones *z, struct str name, struct zone *zone,
+static int advance_rotation(struct gossip_zones *z, struct str name, const struct zone *zone,
                             const struct ledger_audit *audit, struct err *err)
 {
-    struct zone next = next_step(z, zone);
-    int rc = gossip_keys_write(z->server->store, name, &next.stored, audit, err);
+    struct gossip_keys next = next_step(&zone->stored, loop_wall_ms(z->server->loop));
+    int rc = gossip_keys_write(z->server->store, name, &next, audit, err);
 
-    if (rc == 0) {
-        *zone = next;
-        send_zone_to_all(z, name);
-    } else {
-        zone->due_ms = next.due_ms; /* the next attempt */
-    }
     key_wipe(&next, sizeof(next));
-    set_timer(z);
     return rc;
+}
+
+/* A new key may be given at any time. Its use, and the end of the old one, wait for all servers. */
+static bool waits_for_server(const struct gossip_zones *z, struct str key, struct zone *zone)
+{
+    struct str behind = zone->stored.step == GOSSIP_STEP_DONE
+                            ? STR_NONE
+                            : gossip_servers_behind(z->others, zone->seq);
+
+    if (!behind.n)
+        return false;
+    problem_raise_on(
+        key, "gossip-key",
+        "the rotation of the gossip key of zone \"%.*s\" waits for the server %.*s: see "
+        "weft server list",
+        STR_ARG(str_sub(key, 1, key.n)), STR_ARG(behind));
+    zone->due_ms = loop_now_ms(z->server->loop) + GOSSIP_POLL_MS;
+    return true;
 }
 
 static void run(struct task *t, unsigned notes)
@@ -391,13 +518,15 @@ static void run(struct task *t, unsigned notes)
     struct err err;
 
     (void)notes;
-    for (size_t i = 0; (e = map_each(&z->zones, &i));) {
+    for (size_t i = 0; z->job.is_running && (e = map_each(&z->zones, &i));) {
         struct str name = str_sub(e->key, 1, e->key.n);
         struct zone *zone = e->value;
 
         if (zone->due_ms > loop_now_ms(z->server->loop) ||
-            (zone->stored.step == GOSSIP_STEP_DONE && !zone->again))
+            (zone->stored.step == GOSSIP_STEP_DONE && !zone->again) ||
+            waits_for_server(z, e->key, zone))
             continue;
+        zone->due_ms = loop_now_ms(z->server->loop) + GOSSIP_STEP_MS;
         if (advance_rotation(z, name, zone, NULL, &err)) {
             log_error("the gossip key of zone \"%.*s\" is not rotated, will try again: %s",
                       STR_ARG(name), err.text);
@@ -419,7 +548,8 @@ static void run(struct task *t, unsigned notes)
 int gossip_zones_enable(struct gossip_zones *z, struct str name, struct ledger_audit *audit,
                         struct err *err)
 {
-    struct zone *zone;
+    struct gossip_keys keys = {.key_count = 1};
+    int rc;
 
     if (locality_check(name, err))
         return -1;
@@ -428,18 +558,12 @@ int gossip_zones_enable(struct gossip_zones *z, struct str name, struct ledger_a
     if (z->zones.count == ZONES_MAX)
         return err_set(err, ERR_LIMIT, "%u zones have gossip, which is all that there may be",
                        ZONES_MAX);
-    zone = MEM_NEW(struct zone);
-    text_random(zone->stored.keys[0], GOSSIP_KEY_BYTES);
-    zone->stored.key_count = 1;
-    zone->stored.rotated_ms = loop_wall_ms(z->server->loop);
+    text_random(keys.keys[0], GOSSIP_KEY_BYTES);
+    keys.rotated_ms = keys.made_ms = loop_wall_ms(z->server->loop);
     audit->object = name;
-    if (gossip_keys_write(z->server->store, name, &zone->stored, audit, err)) {
-        free_zone(zone);
-        return -1;
-    }
-    add_zone(z, name, zone);
-    send_zone_to_all(z, name);
-    return 0;
+    rc = gossip_keys_write(z->server->store, name, &keys, audit, err);
+    key_wipe(&keys, sizeof(keys));
+    return rc;
 }
 
 static struct zone *find(const struct gossip_zones *z, struct str name, struct err *err)
@@ -455,19 +579,8 @@ static struct zone *find(const struct gossip_zones *z, struct str name, struct e
 int gossip_zones_disable(struct gossip_zones *z, struct str name, struct ledger_audit *audit,
                          struct err *err)
 {
-    struct zone *zone = find(z, name, err);
-    const struct map_entry *e;
-
     audit->object = name;
-    if (!zone || gossip_keys_write(z->server->store, name, NULL, audit, err))
-        return -1;
-    for (size_t i = 0; (e = map_each(&z->zones, &i));) {
-        if (e->value == zone)
-            (void)map_del(&z->zones, e->key);
-    }
-    free_zone(zone);
-    send_zone_to_all(z, name);
-    return 0;
+    return find(z, name, err) ? gossip_keys_write(z->server->store, name, NULL, audit, err) : -1;
 }
 
 int gossip_zones_rotate(struct gossip_zones *z, struct str name, struct ledger_audit *audit,
@@ -484,13 +597,14 @@ int gossip_zones_rotate(struct gossip_zones *z, struct str name, struct ledger_a
     return advance_rotation(z, name, zone, audit, err);
 }
 
-/* The zone of a host that has not connected since the start is unknown: all keys are rotated. */
+/* All keys are rotated if the zone of the host is unknown: it has not connected since the start, or
+ * may have been at another server. */
 void gossip_zones_ejected(struct gossip_zones *z, struct str host_id)
 {
-    const struct place *p = map_get(&z->places, host_id);
+    const struct place *p = store_is_shared(z->server->store) ? NULL : map_get(&z->places, host_id);
     const struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(&z->zones, &i));) {
+    for (size_t i = 0; z->job.is_running && (e = map_each(&z->zones, &i));) {
         struct zone *zone = e->value;
 
         if (p && !p->has_moved && !str_eq(p->zone, str_sub(e->key, 1, e->key.n)))
@@ -509,7 +623,7 @@ void gossip_zones_json(const struct gossip_zones *z, struct json_writer *w)
     for (size_t i = 0; (e = map_each(&z->zones, &i));) {
         struct str name = str_sub(e->key, 1, e->key.n);
         const struct zone *zone = e->value;
-        size_t hosts = 0;
+        size_t hosts = gossip_servers_hosts(z->others, name);
 
         for (size_t k = 0; (host = map_each(&z->places, &k));)
             hosts += str_eq(((const struct place *)host->value)->zone, name) &&
@@ -525,12 +639,31 @@ void gossip_zones_json(const struct gossip_zones *z, struct json_writer *w)
 
 /* ---- start and stop ---- */
 
+static void start_job(void *arg)
+{
+    struct gossip_zones *z = arg;
+    const struct map_entry *e;
+    struct arena a;
+
+    /* The delay lets agents connect again first. */
+    for (size_t i = 0; (e = map_each(&z->zones, &i));)
+        ((struct zone *)e->value)->due_ms = loop_now_ms(z->server->loop) + GOSSIP_STEP_MS;
+    arena_init(&a);
+    if (z->zones.count)
+        check_past_ejections(z, &a);
+    arena_done(&a);
+    set_timer(z);
+}
+
 void gossip_zones_free(struct gossip_zones *z)
 {
     const struct map_entry *e;
 
     if (!z)
         return;
+    jobs_remove(&z->server->jobs, &z->job);
+    store_watch_close(z->watch);
+    gossip_servers_free(z->others);
     for (size_t i = 0; (e = map_each(&z->zones, &i));)
         free_zone(e->value);
     for (size_t i = 0; (e = map_each(&z->places, &i));)
@@ -557,10 +690,14 @@ struct gossip_zones *gossip_zones_new(struct server_state *s, struct err *err)
     map_init(&z->places);
     task_init(&z->task, s->loop, run);
     timer_init(&z->timer, &z->task, 1);
-    if (load(z, err)) {
+    z->others = gossip_servers_new(
+        s, &(struct gossip_servers_options){write_zones, on_seeds, on_away, on_alive, z});
+    z->watch = store_watch_open(s->store, STR(GOSSIP_KEYS_PREFIX), 0, on_events, z, err);
+    if (!z->watch || load(z, err)) {
         gossip_zones_free(z);
         return NULL;
     }
-    set_timer(z);
+    z->job = (struct job){.start = start_job, .arg = z};
+    jobs_add(&s->jobs, &z->job);
     return z;
 }

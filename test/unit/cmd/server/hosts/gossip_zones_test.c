@@ -107,3 +107,37 @@ TEST(a_server_that_was_killed_after_an_ejection_rotates_the_key_when_it_starts)
     CHECK(rotates_after_start(0));
     CHECK(!rotates_after_start(3600000));
 }
+
+TEST(a_new_writer_continues_the_rotation_and_repeats_it_for_an_ejection_that_it_only_heard_of)
+{
+    struct ledger_audit audit = {
+        .now_ms = text_wall_ms(), .actor = STR("alice"), .action = STR("gossip.rotate")};
+    struct ledger_ejection e = {.host = STR("h"), .name = STR("web"), .pin = STR(PIN)};
+    struct world w = world_open();
+    struct server_state s;
+    struct gossip_zones *zones;
+    struct str known, before;
+    size_t at;
+
+    state_open(&w, &s);
+    zones = gossip_zones_new(&s, &w.err);
+    CHECK(zones != NULL);
+    OK(gossip_zones_enable(zones, STR(ZONE), &audit, &w.err));
+    OK(gossip_zones_rotate(zones, STR(ZONE), &audit, &w.err));
+    known = newest_key(&w);
+    before = row(&w);
+    jobs_set_writer(&s.jobs, false);
+    pass(&s);
+    e.at_ms = loop_wall_ms(s.loop);
+    OK(ledger_eject_again(w.store, &e, &audit, &w.err));
+    gossip_zones_ejected(zones, e.host);
+    pass(&s);
+    CHECK(str_eq(row(&w), before));
+    jobs_set_writer(&s.jobs, true);
+    for (int i = 0; i < 5; i++)
+        pass(&s);
+    CHECK(!is_rotating(&w) && !str_find(row(&w), known, &at));
+    gossip_zones_free(zones);
+    state_close(&s);
+    world_close(&w);
+}
