@@ -265,7 +265,9 @@ static int open_parts(struct server *server, struct err *err)
     api->rotation = rotation_new(s, &(struct rotation_options){api->envoys, certify, server}, err);
     if (!api->rotation)
         return -1;
-    api->acme = acme_new(s);
+    api->acme = acme_new(s, err);
+    if (!api->acme)
+        return -1;
     api->change_log = change_log_new(s);
     api->changes = change_queue_new(&(struct change_target){s, api->plain_callers}, err);
     if (!api->changes)

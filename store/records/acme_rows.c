@@ -9,12 +9,11 @@
 #include "mesh/format/json_writer.h"
 
 #define ACCOUNTS           "/acme/account/"
-#define CERTIFICATES       "/acme/certificate/"
 #define ACCOUNT_HASH_BYTES 16u
 
 static struct str certificate_key(struct arena *a, struct str name)
 {
-    return arena_printf(a, CERTIFICATES "%.*s", STR_ARG(name));
+    return arena_printf(a, ACME_CERTIFICATES "%.*s", STR_ARG(name));
 }
 
 static struct str account_key(struct arena *a, struct str directory)
@@ -137,18 +136,23 @@ int acme_row_delete(struct store *s, struct str name, struct err *err)
     return rc;
 }
 
-int acme_row_names(struct store *s, struct arena *a, struct str **names, size_t *count,
-                   struct err *err)
+int acme_challenge_write(struct store *s, struct str name, struct str document, struct err *err)
 {
-    const struct store_range range = {.prefix = STR(CERTIFICATES), .keys_only = true};
-    struct store_kv *rows;
+    struct store_result result;
+    struct store_txn t;
+    struct str key;
+    int rc;
 
-    if (store_list(s, &range, a, &rows, count, NULL, err))
-        return -1;
-    *names = ARENA_ARRAY(a, *count + 1, struct str);
-    for (size_t i = 0; i < *count; i++)
-        (*names)[i] = str_sub(rows[i].key, sizeof(CERTIFICATES) - 1, rows[i].key.n);
-    return 0;
+    store_txn_init(&t);
+    key = arena_printf(&t.arena, ACME_CHALLENGES "%.*s", STR_ARG(name));
+    if (document.n)
+        store_txn_put(&t, key, document);
+    else
+        store_txn_delete(&t, key);
+    rc = store_commit(s, &t, &result, err);
+    wipe(t.ops[0].value);
+    store_txn_done(&t);
+    return rc;
 }
 
 int acme_account_read(struct store *s, struct str directory, struct arena *a, struct str *key,

@@ -1,5 +1,5 @@
-/* What ACME keeps: /acme/account/HASH for each authority, and /acme/certificate/NAMESPACE/NAME for
- * each Credential.
+/* What ACME keeps: /acme/account/HASH for each authority, /acme/certificate/NAMESPACE/NAME for
+ * each Credential, and /acme/challenge/NAMESPACE/NAME while gateways respond to a challenge for it.
  *
  * Ownership: results live in the caller's arena. The caller wipes the private keys that it reads.
  * Errors:    as in store.h. A row that is absent, or is not JSON, is read as empty.
@@ -7,6 +7,9 @@
 #pragma once
 
 #include "store/store.h"
+
+#define ACME_CERTIFICATES "/acme/certificate/"
+#define ACME_CHALLENGES   "/acme/challenge/"
 
 struct acme_row {
     struct str hosts;      /* separated by commas */
@@ -23,8 +26,9 @@ int acme_row_read(struct store *s, struct str name, struct arena *a, struct acme
 int acme_row_write(struct store *s, struct str name, const struct acme_row *row,
                    struct err *err) MUST_USE;
 int acme_row_delete(struct store *s, struct str name, struct err *err) MUST_USE;
-int acme_row_names(struct store *s, struct arena *a, struct str **names, size_t *count,
-                   struct err *err) MUST_USE;
+/* The value of a challenge's row is the JSON document that answers it; empty: delete the row. */
+int acme_challenge_write(struct store *s, struct str name, struct str document,
+                         struct err *err) MUST_USE;
 
 /* The private key of the account with that authority, as PEM. */
 int acme_account_read(struct store *s, struct str directory, struct arena *a, struct str *key,

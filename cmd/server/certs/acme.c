@@ -3,6 +3,7 @@
 #include "cmd/server/certs/acme_challenge.h"
 #include "cmd/server/certs/acme_dns.h"
 #include "cmd/server/certs/acme_renewal.h"
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/backoff.h"
@@ -20,18 +21,20 @@
 #include "proxy/wire/tls.h"
 #include "store/records/acme_rows.h"
 
-#define DIRECTORY         "https://acme-v02.api.letsencrypt.org/directory"
-#define HOSTS_MAX         100u
-#define CHECK_MS          3600000 /* between checks for renewals */
-#define RETRY_MS          60000
-#define RETRY_MIN_MS      1000
-#define RETRY_MAX_MS      21600000
-#define ASK_MS            21600000 /* between requests for renewal information, by default */
-#define ASK_MIN_MS        60000
-#define ASK_MAX_MS        86400000
-#define SLOW_ORDER_MS     3600000 /* after which an order is reported */
-#define SERVED_MS         500     /* between checks whether gateways have the response */
-#define SERVED_CHECKS_MAX 40u
+#define DIRECTORY      "https://acme-v02.api.letsencrypt.org/directory"
+#define HOSTS_MAX      100u
+#define CHECK_MS       3600000 /* between checks for renewals */
+#define RETRY_MS       60000
+#define RETRY_MIN_MS   1000
+#define RETRY_MAX_MS   21600000
+#define ASK_MS         21600000 /* between requests for renewal information, by default */
+#define ASK_MIN_MS     60000
+#define ASK_MAX_MS     86400000
+#define SLOW_ORDER_MS  3600000 /* after which an order is reported */
+#define SERVED_MS      500     /* between checks whether gateways have the response */
+#define SERVED_WAIT_MS 20000
+#define STORE_RETRY_MS 5000
+#define ROUTE          "acme.pushed"
 
 enum { NOTE_CHECK = 1, NOTE_SERVED = 2, NOTE_UNSERVED = 4 };
 
@@ -58,7 +61,9 @@ struct item {
     bool is_subset; /* `ordered` was `subset` */
     struct key *account;
     /* the open challenge has a document for gateways, or a record */
-    struct str response;
+    struct str response; /* as its row has it */
+    int64_t response_seq, served_by_ms;
+    struct peer_call *call; /* asks whether it was pushed */
     struct acme_record *record;
     int64_t wait_ms;     /* for the record to spread */
     struct err unserved; /* with NOTE_UNSERVED */
@@ -71,13 +76,16 @@ struct item {
     int64_t allowed_ms; /* Retry-After: a change of documents does not shorten it */
     struct task task;
     struct timer timer;
-    unsigned sync_checks;
     bool is_present;
+    bool is_unsaved; /* the row is older */
 };
 
 struct acme {
     struct server_state *server;
     struct publish_listener listener;
+    struct store_watch *watch;
+    struct peer_route route;
+    struct job job;
     struct resolver *resolver;
     struct acme_dns *dns;
     struct task task;
@@ -150,6 +158,7 @@ static void load(struct item *i)
     arena_done(&a);
 }
 
+/* A failure is repaired by a later check. */
 static void save(struct item *i)
 {
     const struct server_state *s = i->all->server;
@@ -162,10 +171,20 @@ static void save(struct item *i)
         row.limited_by = i->wanted_directory;
         row.problem = i->problem;
     }
-    if (acme_row_write(s->store, i->name, &row, &err))
-        log_error(
-            "the certificate of Credential %.*s is not kept, a restart will ask for another: %s",
-            STR_ARG(i->name), err.text);
+    i->is_unsaved = acme_row_write(s->store, i->name, &row, &err) != 0;
+    if (i->is_unsaved)
+        log_error("the certificate of Credential %.*s is not stored, trying again: %s",
+                  STR_ARG(i->name), err.text);
+}
+
+/* The same. */
+static void delete_challenge(const struct item *i)
+{
+    struct err err;
+
+    if (i->response.n && acme_challenge_write(i->all->server->store, i->name, STR_NONE, &err))
+        log_warn("the challenge for Credential %.*s stays, trying again: %s", STR_ARG(i->name),
+                 err.text);
 }
 
 static void delete_row(const struct item *i)
@@ -402,9 +421,8 @@ static void ask_for_advice(struct item *i, const struct credential_acme *c, int6
 
 static void stop_serving(struct item *i)
 {
-    if (i->response.n > 0)
-        publish_soon(i->all->server->publish);
-    set_secret(&i->response, STR_NONE);
+    peers_cancel(i->call);
+    i->call = NULL;
     acme_dns_remove(i->record);
     i->record = NULL;
     timer_stop(&i->timer);
@@ -435,10 +453,11 @@ static int publish_response(struct item *i, const struct acme_challenge *c, stru
         return err_set(err, ERR_INVALID, "the Credential changed during the order");
     buf_init(&text, LIMIT_OBJECT_BYTES);
     rc = acme_write_response(&scope, c, loop_wall_ms(s->loop), &text, err);
+    if (rc == 0)
+        rc = acme_challenge_write(s->store, i->name, buf_str(&text), err);
     if (rc == 0) {
-        set_secret(&i->response, buf_str(&text));
-        i->sync_checks = 0;
-        publish_soon(s->publish);
+        i->response_seq = store_seq(s->store);
+        i->served_by_ms = loop_now_ms(s->loop) + SERVED_WAIT_MS;
         timer_in(&i->timer, SERVED_MS);
     }
     wipe(buf_str(&text));
@@ -455,6 +474,7 @@ static void serve(void *arg, const struct acme_challenge *c)
         const struct acme_zone *zone =
             acme_zone_find(i->all->server->settings.sections, c->host->name);
 
+        delete_challenge(i);
         i->wait_ms = zone->wait_ns / 1000000;
         i->record = acme_dns_add(i->all->dns, zone, c->host->name, c->key_authorization,
                                  on_record_added, i);
@@ -463,8 +483,35 @@ static void serve(void *arg, const struct acme_challenge *c)
     }
 }
 
+static void answer_pushed(struct peer_request *r)
+{
+    const struct acme *a = r->owner;
+
+    peer_answer(r, sessions_are_synced(a->server) ? STR("true") : STR("false"));
+}
+
 /* The authority validates at once, so all gateways must have the response first. The wait for a
- * gateway that does not acknowledge is bounded. */
+ * gateway that does not acknowledge, or a server that does not answer, is bounded. */
+static void on_pushed(void *arg, const struct peer_answer *answers, size_t count)
+{
+    struct item *i = arg;
+    const struct server_state *s = i->all->server;
+    bool is_pushed = true;
+
+    i->call = NULL;
+    for (const struct peer_answer *one = answers; one < answers + count; one++) {
+        const struct peer_server *server = peers_find(s->peers, one->server);
+
+        if (server && server->is_live &&
+            (one->err || one->seq < i->response_seq || !str_eq(one->body, STR("true"))))
+            is_pushed = false;
+    }
+    if (is_pushed || loop_now_ms(s->loop) >= i->served_by_ms)
+        acme_order_served(i->order, NULL);
+    else
+        timer_in(&i->timer, SERVED_MS);
+}
+
 static void item_run(struct task *t, unsigned notes)
 {
     struct item *i = CONTAINER(t, struct item, task);
@@ -473,11 +520,11 @@ static void item_run(struct task *t, unsigned notes)
         return;
     if (notes & NOTE_UNSERVED)
         acme_order_served(i->order, &i->unserved);
-    else if (i->record || sessions_are_synced(i->all->server) ||
-             ++i->sync_checks > SERVED_CHECKS_MAX)
+    else if (i->record)
         acme_order_served(i->order, NULL);
     else
-        timer_in(&i->timer, SERVED_MS);
+        i->call = peers_ask_all(i->all->server->peers, &(struct peer_question){.route = ROUTE},
+                                on_pushed, i);
 }
 
 /* ---- orders ---- */
@@ -620,9 +667,11 @@ void acme_problems(const struct acme *a, struct problems *p)
 {
     const struct map_entry *e;
 
-    for (size_t k = 0; (e = map_each(&a->items, &k));) {
+    for (size_t k = 0; a->job.is_running && (e = map_each(&a->items, &k));) {
         const struct item *i = e->value;
 
+        if (i->is_unsaved)
+            add_problem(i, STR("it cannot be stored; check the server's disk"), p);
         add_problem(i, i->problem, p);
         add_problem(i, i->unfit, p);
         if (i->order && loop_wall_ms(a->server->loop) - i->ordered_ms > SLOW_ORDER_MS)
@@ -726,7 +775,7 @@ static void order_if_due(struct item *i, const struct acme_scope *scope,
 static int64_t next_check_ms(const struct item *i, int64_t now_ms)
 {
     const int64_t moments[] = {i->next_ms, i->renew_ms, last_resort_ms(i), i->ask_ms};
-    int64_t next_ms = now_ms + CHECK_MS;
+    int64_t next_ms = now_ms + (i->is_unsaved || i->response.n ? STORE_RETRY_MS : CHECK_MS);
 
     for (size_t k = 0; k < COUNT(moments); k++)
         next_ms = moments[k] > now_ms ? MIN(next_ms, moments[k]) : next_ms;
@@ -747,6 +796,10 @@ static void check_credential(struct acme *a, const struct acme_scope *scope,
     buf_done(&name);
     i->is_present = true;
     update_wanted(i, scope, acme);
+    if (i->is_unsaved)
+        save(i);
+    if (!i->order)
+        delete_challenge(i);
     if (!i->order)
         order_if_due(i, scope, acme, now_ms);
     if (!i->order)
@@ -766,6 +819,7 @@ static void item_free(struct item *i)
     str_free(i->hosts);
     str_free(i->chain);
     set_secret(&i->key, STR_NONE);
+    set_secret(&i->response, STR_NONE);
     str_free(i->directory);
     str_free(i->wanted);
     str_free(i->wanted_directory);
@@ -779,10 +833,11 @@ static void run(struct task *t, unsigned notes)
     struct map_entry *e;
     int64_t next_ms = CHECK_MS, now_ms = loop_wall_ms(a->server->loop);
     size_t count;
-    struct object *const *objects = publish_objects(a->server->publish, &count);
+    struct object *const *objects;
 
-    if (!notes)
+    if (!notes || !a->job.is_running)
         return;
+    objects = publish_objects(a->server->publish, &count);
     for (size_t i = 0; (e = map_each(&a->items, &i));)
         ((struct item *)e->value)->is_present = false;
     for (size_t i = 0; i < count; i++) {
@@ -797,8 +852,9 @@ static void run(struct task *t, unsigned notes)
         struct item *item = e->value;
 
         if (!item->is_present) {
-            map_del(&a->items, e->key);
+            delete_challenge(item);
             delete_row(item);
+            map_del(&a->items, e->key);
             item_free(item);
         } else {
             next_ms = MIN(next_ms, next_check_ms(item, now_ms) - now_ms);
@@ -814,26 +870,105 @@ static void on_published(void *arg, const struct change_set *touched, bool is_ch
     task_wake(&((struct acme *)arg)->task, NOTE_CHECK);
 }
 
+/* ---- following the store ---- */
+
+/* The writer has its certificates before the rows do. */
+static void follow_row(struct acme *a, struct str key, struct str value)
+{
+    bool is_challenge = str_starts(key, STR(ACME_CHALLENGES));
+    struct str name;
+    struct item *i;
+
+    if (!is_challenge && (a->job.is_running || !str_starts(key, STR(ACME_CERTIFICATES))))
+        return;
+    name = str_sub(key, strlen(is_challenge ? ACME_CHALLENGES : ACME_CERTIFICATES), key.n);
+    i = map_get(&a->items, name);
+    if (i && !is_challenge) {
+        set_text(&i->chain, STR_NONE);
+        load(i);
+    }
+    i = i ? i : item_for(a, name);
+    if (is_challenge)
+        set_secret(&i->response, value);
+    if (!a->job.is_running && !i->chain.n && !i->response.n && !value.n)
+        item_free(map_del(&a->items, name));
+    publish_soon(a->server->publish);
+}
+
+static void on_events(void *arg, const struct store_event *events, size_t count, int64_t seq)
+{
+    (void)seq;
+    for (size_t i = 0; i < count; i++)
+        follow_row(arg, events[i].key, events[i].value);
+}
+
+static void free_items(struct acme *a)
+{
+    struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&a->items, &i));)
+        item_free(e->value);
+    map_done(&a->items);
+}
+
+/* Forget orders and their history: only the rows count. */
 static void load_all(struct acme *a)
 {
-    struct str *names;
+    static const char *const prefixes[] = {ACME_CERTIFICATES, ACME_CHALLENGES};
     struct arena arena;
-    struct err err;
-    size_t count;
 
+    free_items(a);
+    map_init(&a->items);
     arena_init(&arena);
-    if (acme_row_names(a->server->store, &arena, &names, &count, &err))
-        count = 0; /* each is loaded when its Credential is checked */
-    for (size_t i = 0; i < count; i++)
-        (void)item_for(a, names[i]);
+    for (size_t k = 0; k < COUNT(prefixes); k++) {
+        const struct store_range range = {.prefix = str_from(prefixes[k]), .keys_only = k == 0};
+        struct store_kv *rows;
+        struct err err;
+        size_t count;
+
+        if (store_list(a->server->store, &range, &arena, &rows, &count, NULL, &err)) {
+            log_error("the rows of ACME cannot be read: %s", err.text);
+            count = 0; /* the writer loads each when it checks its Credential */
+        }
+        for (size_t i = 0; i < count; i++) {
+            struct item *item = item_for(a, str_sub(rows[i].key, range.prefix.n, rows[i].key.n));
+
+            set_secret(&item->response, rows[i].value);
+            wipe(rows[i].value);
+        }
+    }
     arena_done(&arena);
 }
 
-struct acme *acme_new(struct server_state *s)
+static void start_job(void *arg)
+{
+    struct acme *a = arg;
+
+    load_all(a);
+    task_wake(&a->task, NOTE_CHECK);
+}
+
+static void stop_job(void *arg)
+{
+    struct acme *a = arg;
+    bool had_items = a->items.count > 0;
+
+    timer_stop(&a->timer);
+    load_all(a);
+    if (had_items || a->items.count > 0)
+        publish_soon(a->server->publish);
+}
+
+struct acme *acme_new(struct server_state *s, struct err *err)
 {
     struct acme *a = MEM_NEW(struct acme);
 
     a->server = s;
+    a->watch = store_watch_open(s->store, STR("/acme/"), 0, on_events, a, err);
+    if (!a->watch) {
+        mem_free(a);
+        return NULL;
+    }
     a->resolver = resolver_new(s->loop, "/etc/resolv.conf", 0);
     a->dns = acme_dns_new(s->loop);
     map_init(&a->items);
@@ -843,19 +978,21 @@ struct acme *acme_new(struct server_state *s)
     a->listener = (struct publish_listener){.on_published = on_published, .arg = a};
     publish_listen(s->publish, &a->listener);
     publish_set_complete(s->publish, complete, a);
-    task_wake(&a->task, NOTE_CHECK);
+    a->route = (struct peer_route){.name = ROUTE, .run = answer_pushed, .owner = a};
+    peers_add_route(s->peers, &a->route);
+    a->job = (struct job){.start = start_job, .stop = stop_job, .arg = a};
+    jobs_add(&s->jobs, &a->job);
     return a;
 }
 
 void acme_free(struct acme *a)
 {
-    struct map_entry *e;
-
     if (!a)
         return;
-    for (size_t i = 0; (e = map_each(&a->items, &i));)
-        item_free(e->value);
-    map_done(&a->items);
+    jobs_remove(&a->server->jobs, &a->job);
+    peers_remove_route(&a->route);
+    store_watch_close(a->watch);
+    free_items(a);
     acme_dns_free(a->dns);
     list_remove(&a->listener.link);
     publish_set_complete(a->server->publish, NULL, NULL);

@@ -221,7 +221,7 @@ static void mock_open(struct mock *k)
     WORLD_OK(w, !(tls = tls_server_context(k->m.state.creds, NULL, &options, &w->err)));
     serve_set_tls(k->serve, tls);
     tls_context_unref(tls);
-    k->acme = acme_new(&k->m.state);
+    k->acme = acme_new(&k->m.state, &k->m.w.err);
 }
 
 static void mock_close(struct mock *k)
@@ -236,7 +236,7 @@ static void mock_close(struct mock *k)
 static void restart(struct mock *k)
 {
     acme_free(k->acme);
-    k->acme = acme_new(&k->m.state);
+    k->acme = acme_new(&k->m.state, &k->m.w.err);
     publish_soon(k->m.state.publish);
     server_pass(&k->m, QUIET_MS);
 }
@@ -522,5 +522,51 @@ TEST(renewal_information_moves_the_renewal_and_the_order_names_what_it_replaces)
     RUN_UNTIL(&k.m, str_eq(k.asked, acme_renewal_id(k.chain, &k.m.w.arena)) || k.issued > 3);
     idle(&k);
     CHECK_INT(k.issued, 3);
+    mock_close(&k);
+}
+
+TEST(a_new_writer_drops_the_open_challenge_and_orders_again)
+{
+    struct mock k;
+
+    mock_open(&k);
+    apply_gateway(&k);
+    server_apply(&k.m, credential_yaml(&k, "a@shop.test"));
+    RUN_UNTIL(&k.m, world_count(&k.m.w, ACME_CHALLENGES) == 1);
+    jobs_set_writer(&k.m.state.jobs, false);
+    server_pass(&k.m, QUIET_MS);
+    idle(&k);
+    CHECK(published(&k, KIND_VIRTUAL_SERVICE) && !k.is_accepted && k.orders == 1);
+    jobs_set_writer(&k.m.state.jobs, true);
+    RUN_UNTIL(&k.m, published_chain(&k).n);
+    CHECK(k.was_response_published && k.orders == 2);
+    CHECK_INT(world_count(&k.m.w, ACME_CHALLENGES), 0);
+    mock_close(&k);
+}
+
+TEST(a_server_that_is_not_the_writer_publishes_the_rows_and_obeys_them_later)
+{
+    struct acme_row row;
+    struct mock k;
+
+    mock_open(&k);
+    order(&k);
+    WORLD_OK(&k.m.w,
+             acme_row_read(k.m.w.store, STR("default/shop"), &k.m.w.arena, &row, &k.m.w.err));
+    jobs_set_writer(&k.m.state.jobs, false);
+    WORLD_OK(&k.m.w, acme_row_delete(k.m.w.store, STR("default/shop"), &k.m.w.err));
+    RUN_UNTIL(&k.m, !published_chain(&k).n);
+    row.retry_after_ms = loop_wall_ms(k.m.state.loop) + 25 * HOUR_MS;
+    row.limited_by = row.directory;
+    row.problem = STR("too many orders");
+    WORLD_OK(&k.m.w, acme_row_write(k.m.w.store, STR("default/shop"), &row, &k.m.w.err));
+    RUN_UNTIL(&k.m, str_eq(published_chain(&k), row.chain));
+    server_pass(&k.m, 24 * HOUR_MS); /* it is due */
+    CHECK(!has_problem(&k, "too many orders"));
+    jobs_set_writer(&k.m.state.jobs, true);
+    idle(&k);
+    CHECK(has_problem(&k, "too many orders") && k.orders == 1);
+    server_pass(&k.m, 2 * HOUR_MS);
+    RUN_UNTIL(&k.m, k.orders == 2);
     mock_close(&k);
 }
