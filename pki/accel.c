@@ -1,4 +1,4 @@
-/* AES-GCM, P-256 and X25519 for mbedTLS, by nettle and hogweed.
+/* AES-GCM, P-256 and X25519 for mbedTLS, by nettle and hogweed; records of AES-128-GCM by pki/gcm_vector.h where it can.
  *
  * mbedTLS's portable primitives are ten times slower than the processor allows, so our build of it
  * (pki/mbedtls.sh) leaves these functions out by its MBEDTLS_*_ALT options and the linker finds them here. For mbedtls_ecp_mul, which
@@ -30,6 +30,7 @@
 #include <nettle/memops.h>
 
 #include "mesh/base/base.h"
+#include "pki/gcm_vector.h"
 
 /* ---- AES-GCM ---- */
 
@@ -72,6 +73,7 @@ void mbedtls_gcm_free(mbedtls_gcm_context *g)
     if (!g)
         return;
     stream_free(g);
+    gcm_vector_forget(g->id);
     if (here.id == g->id)
         explicit_bzero(&here, sizeof(here));
     explicit_bzero(g, sizeof(*g));
@@ -159,8 +161,14 @@ int mbedtls_gcm_crypt_and_tag(mbedtls_gcm_context *g, int mode, size_t length,
                               size_t add_bytes, const unsigned char *in, unsigned char *out,
                               size_t tag_bytes, unsigned char *tag)
 {
+    const struct gcm_message record = {g->id, g->key, iv, add, in, add_bytes, length, out, tag};
+
     if (g->id == 0 || !gcm_lengths_ok(iv_bytes, tag_bytes))
         return MBEDTLS_ERR_GCM_BAD_INPUT;
+    if (g->key_bytes == GCM_VECTOR_KEY_BYTES && iv_bytes == GCM_VECTOR_NONCE_BYTES &&
+        tag_bytes == GCM_VECTOR_TAG_BYTES && in == out && length > 0 &&
+        gcm_vector_crypt(&record, mode == MBEDTLS_GCM_ENCRYPT))
+        return 0;
     gcm_key(&here, g);
     gcm_begin(&here, mode, iv, iv_bytes);
     gcm_authenticate(&here, add, add_bytes);

@@ -168,6 +168,48 @@ TEST(every_way_of_calling_aes_gcm_agrees)
     }
 }
 
+/* A record in place takes pki/gcm_vector.c, and one that is copied takes nettle. */
+TEST(both_implementations_of_aes_gcm_agree_on_records)
+{
+    static unsigned char plain[16400], in_place[sizeof(plain)];
+    static struct sealed copied;
+    unsigned char key[16], iv[12], aad[13], tag[16];
+    mbedtls_gcm_context keys[7];
+    uint64_t seed = 1;
+
+    for (size_t i = 0; i < COUNT(keys); i++) {
+        draw_seeded(&seed, key, sizeof(key));
+        mbedtls_gcm_init(&keys[i]);
+        CHECK_INT(mbedtls_gcm_setkey(&keys[i], MBEDTLS_CIPHER_ID_AES, key, 128), 0);
+    }
+    for (size_t n = 1; n <= sizeof(plain); n += n < 1100 || n > 16370 ? 1 : 509) {
+        mbedtls_gcm_context *g = &keys[(seed >> 40) % COUNT(keys)];
+        size_t aad_bytes = n % 2 ? 5 : sizeof(aad);
+
+        draw_seeded(&seed, plain, n);
+        draw_seeded(&seed, iv, sizeof(iv));
+        draw_seeded(&seed, aad, sizeof(aad));
+        seal(g, (struct str){(char *)iv, sizeof(iv)}, (struct str){(char *)aad, aad_bytes},
+             (struct str){(char *)plain, n}, &copied);
+        memcpy(in_place, plain, n);
+        CHECK_INT(mbedtls_gcm_crypt_and_tag(g, MBEDTLS_GCM_ENCRYPT, n, iv, sizeof(iv), aad,
+                                            aad_bytes, in_place, in_place, sizeof(tag), tag),
+                  0);
+        assert_memory_equal(in_place, copied.text, n);
+        assert_memory_equal(tag, copied.tag, sizeof(tag));
+        CHECK_INT(mbedtls_gcm_auth_decrypt(g, n, iv, sizeof(iv), aad, aad_bytes, tag, sizeof(tag),
+                                           in_place, in_place),
+                  0);
+        assert_memory_equal(in_place, plain, n);
+        copied.text[n / 2] ^= 1;
+        CHECK_INT(mbedtls_gcm_auth_decrypt(g, n, iv, sizeof(iv), aad, aad_bytes, tag, sizeof(tag),
+                                           copied.text, copied.text),
+                  MBEDTLS_ERR_GCM_AUTH_FAILED);
+    }
+    for (size_t i = 0; i < COUNT(keys); i++)
+        mbedtls_gcm_free(&keys[i]);
+}
+
 TEST(aes_gcm_refuses_what_it_cannot_do)
 {
     unsigned char key[32] = {0}, iv[12] = {0}, text[16] = {0}, tag[16];
