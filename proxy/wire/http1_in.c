@@ -161,7 +161,7 @@ static bool asks_for_h2c(const struct http1 *c, const struct http_head *h)
 {
     uint8_t settings[HTTP_H2C_SETTINGS_MAX];
 
-    return c->takes_h2c && !c->codec.io.tls && c->codec.to->on_http2 && str_eq_nocase(h->upgrade, STR("h2c")) &&
+    return c->takes_h2c && !io_is_encrypted(&c->codec.io) && c->codec.to->on_http2 && str_eq_nocase(h->upgrade, STR("h2c")) &&
            !http_has_body(h) && http_h2c_settings(h->http2_settings, settings) > 0;
 }
 
@@ -216,7 +216,7 @@ enum state http1_take_request(struct http1 *c)
     if (c->keeps_spelling)
         p->s.in_head.spelling = http1_note_spelling(bytes_flat(&c->in, end), &p->s.arena);
     bytes_drop(&c->in, end);
-    if (c->codec.io.tls)
+    if (io_is_encrypted(&c->codec.io))
         p->s.in_head.scheme = STR("https");
     p->is_head = str_eq(p->s.in_head.method, STR("HEAD"));
     if (c->codec.tunnels && !http_has_body(&p->s.in_head) && http_may_change_to(p->s.in_head.upgrade))

@@ -364,7 +364,7 @@ static void put_pseudo(struct fields *f, struct http2_stream *h, const struct ht
 
     put_pair(f, STR(":method"), h->is_tunnel ? STR("CONNECT") : head->method);
     if (!is_connect)
-        put_pair(f, STR(":scheme"), h->c->codec.io.tls ? STR("https") : STR("http"));
+        put_pair(f, STR(":scheme"), io_is_encrypted(&h->c->codec.io) ? STR("https") : STR("http"));
     if (head->authority.n > 0) /* HTTP/1.0 may have none */
         put_pair(f, STR(":authority"), head->authority);
     if (!is_connect)

@@ -134,7 +134,7 @@ void http2_request_done(struct http2 *c, struct http2_stream *h, bool ended)
 
     if (head->method.n > LIMIT_METHOD_BYTES)
         http2_is_bad(h, 501, "method not supported");
-    head->scheme = c->codec.io.tls ? STR("https") : STR("http");
+    head->scheme = io_is_encrypted(&c->codec.io) ? STR("https") : STR("http");
     if (head->framing != HTTP_BODY_LENGTH)
         head->framing = ended ? HTTP_BODY_NONE : HTTP_BODY_CHUNKED;
     settle_authority(h);

@@ -21,6 +21,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/unix_socket.h"
 #include "proxy/wire/crypto.h"
+#include "proxy/wire/mux_parts.h"
 #include "proxy/wire/tls.h"
 
 enum { PUMP_READ = 1, PUMP_WRITE = 2, PUMP_FLUSH = 4 };
@@ -32,16 +33,15 @@ enum { PUMP_READ = 1, PUMP_WRITE = 2, PUMP_FLUSH = 4 };
 #define READ_TRIES    4u /* reads without a plain byte before others get a turn */
 
 static void pump(struct task *t, unsigned notes);
-static void push_out(struct io *io);
 static void flush_fn(struct flush *f);
 
-static void note(struct io *io, unsigned bits)
+void io_note(struct io *io, unsigned bits)
 {
     if (io->task)
         task_wake(io->task, bits << io->note_shift);
 }
 
-static void fail(struct io *io, int error)
+void io_fail(struct io *io, int error)
 {
     if (io->failed)
         return;
@@ -49,23 +49,24 @@ static void fail(struct io *io, int error)
     io->error = error;
     if (io->watch.fd >= 0)
         watch_want(&io->watch, false, false);
-    note(io, IO_NOTE_READ | IO_NOTE_WRITE);
+    io_note(io, IO_NOTE_READ | IO_NOTE_WRITE);
 }
 
 static void want(struct io *io, bool read, bool write)
 {
     io->want_read = read;
     if (io->watch.fd >= 0)
-        watch_want(&io->watch, read && !io->eof_in && !io->failed, write && !io->failed);
+        watch_want(&io->watch, read && !io->eof_in && !io->failed && !io->stream,
+                   write && !io->failed);
 }
 
-static void prepare(struct io *io, struct task *task, unsigned note_shift, struct loop *l)
+void io_prepare(struct io *io, struct task *task, unsigned note_shift)
 {
     memset(io, 0, sizeof(*io));
     io->watch.fd = -1;
     io->task = task;
     io->note_shift = note_shift;
-    task_init(&io->pump, l, pump);
+    task_init(&io->pump, task->loop, pump);
     flush_init(&io->flush, flush_fn);
 }
 
@@ -73,7 +74,7 @@ void io_init(struct io *io, struct task *task, unsigned note_shift, int fd)
 {
     int one = 1;
 
-    prepare(io, task, note_shift, task->loop);
+    io_prepare(io, task, note_shift);
     watch_init(&io->watch, &io->pump, fd, PUMP_READ, PUMP_WRITE);
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one,
                      sizeof(one)); /* a Unix socket has no such thing */
@@ -82,8 +83,8 @@ void io_init(struct io *io, struct task *task, unsigned note_shift, int fd)
 void io_pair(struct io *a, struct task *a_task, unsigned a_shift, struct io *b, struct task *b_task,
              unsigned b_shift)
 {
-    prepare(a, a_task, a_shift, a_task->loop);
-    prepare(b, b_task, b_shift, b_task->loop);
+    io_prepare(a, a_task, a_shift);
+    io_prepare(b, b_task, b_shift);
     a->paired = b->paired = true;
     a->peer = b;
     b->peer = a;
@@ -118,6 +119,8 @@ void io_move(struct io *to, struct io *from, struct task *task, unsigned note_sh
         loop_flush(task->loop, &to->flush);
     if (to->peer)
         to->peer->peer = to;
+    if (to->stream)
+        to->stream->io = to;
     if (to->tls)
         tls_set_sink(to->tls, tls_sink, to);
     want(to, reading, writing);
@@ -133,7 +136,7 @@ void io_move(struct io *to, struct io *from, struct task *task, unsigned note_sh
 enum io_step io_connecting(struct io *io, struct task *task, unsigned note_shift, int fd, int error)
 {
     if (fd < 0) {
-        prepare(io, task, note_shift, task->loop);
+        io_prepare(io, task, note_shift);
         io->failed = true;
         io->error = error;
         return IO_FAILED;
@@ -142,7 +145,7 @@ enum io_step io_connecting(struct io *io, struct task *task, unsigned note_shift
     if (error == 0)
         return IO_OK;
     if (error != EINPROGRESS) {
-        fail(io, error);
+        io_fail(io, error);
         return IO_FAILED;
     }
     io->connecting = true;
@@ -202,17 +205,19 @@ enum io_step io_connected(struct io *io)
         return IO_FAILED;
     if (!io->connecting)
         return IO_OK;
+    if (io->stream)
+        return IO_AGAIN;
     if (getsockopt(io->watch.fd, SOL_SOCKET, SO_ERROR, &error, &n) < 0)
         error = errno;
     if (error) {
-        fail(io, error);
+        io_fail(io, error);
         return IO_FAILED;
     }
     if (getpeername(io->watch.fd, (struct sockaddr *)&sa, &sa_bytes) < 0)
         return IO_AGAIN; /* woken for nothing */
     io->connecting = false;
     want(io, io->want_read, false);
-    push_out(io);
+    io_push(io);
     return io->failed ? IO_FAILED : IO_OK;
 }
 
@@ -247,7 +252,7 @@ static enum io_step read_cipher(struct io *io)
         want(io, true, io->watch.writing);
         return IO_AGAIN;
     }
-    fail(io, errno);
+    io_fail(io, errno);
     return IO_FAILED;
 }
 
@@ -268,8 +273,8 @@ static void job_done(struct crypto_job *job)
             bytes_move(&io->cipher_in, &behind, behind.n);
         }
         bytes_append(&io->out, buf_str(&job->out));
-        push_out(io);
-        note(io, IO_NOTE_READ);
+        io_push(io);
+        io_note(io, IO_NOTE_READ);
     } else {
         tls_free(job->tls);
     }
@@ -304,7 +309,7 @@ static enum io_step submit(struct io *io)
     buf_done(&job->in);
     buf_done(&job->out);
     mem_free(job);
-    fail(io, EAGAIN);
+    io_fail(io, EAGAIN);
     return IO_FAILED;
 }
 
@@ -321,7 +326,7 @@ static enum tls_step shake_inline(struct io *io)
     bytes_drop(&io->cipher_in, n - in.n);
     if (io->cipher_in.n == 0)
         bytes_done(&io->cipher_in);
-    push_out(io);
+    io_push(io);
     return step;
 }
 
@@ -330,17 +335,17 @@ static enum io_step handshake_result(struct io *io, enum tls_step step)
     switch (step) {
     case TLS_OK:
         if (!io->failed && tls_peer_is_revoked(io->tls)) /* while a helper was at it */
-            fail(io, 0);
+            io_fail(io, 0);
         return io->failed ? IO_FAILED : IO_OK;
     case TLS_AGAIN:
         return IO_AGAIN;
     case TLS_EOF:
-        fail(io, ECONNRESET);
+        io_fail(io, ECONNRESET);
         return IO_FAILED;
     case TLS_FAILED:
         if (!io->failed) {
-            push_out(io); /* the alert */
-            fail(io, 0);
+            io_push(io); /* the alert */
+            io_fail(io, 0);
         }
         return IO_FAILED;
     }
@@ -369,11 +374,11 @@ enum io_step io_handshake(struct io *io)
         if (io->cipher_in.n < CIPHER_IN_MAX - LOOP_SCRATCH_BYTES)
             read = read_cipher(io);
         else
-            fail(io, EMSGSIZE);
+            io_fail(io, EMSGSIZE);
         if (read == IO_EOF) {
             tls_transport_eof(io->tls);
             (void)handshake_result(io, shake_inline(io)); /* the end is a failure in any case */
-            fail(io, ECONNRESET);                         /* if TLS has not said better */
+            io_fail(io, ECONNRESET);                         /* if TLS has not said better */
         }
         if (io->failed)
             return IO_FAILED;
@@ -430,7 +435,7 @@ static enum io_step fill_scratch(struct io *io, struct tls_input *in)
     if (io->eof_in)
         return IO_EOF;
     if (have == LOOP_SCRATCH_BYTES) { /* no record is that long */
-        fail(io, EMSGSIZE);
+        io_fail(io, EMSGSIZE);
         return IO_FAILED;
     }
     n = recv(io->watch.fd, scratch + have, LOOP_SCRATCH_BYTES - have, 0);
@@ -449,7 +454,7 @@ static enum io_step fill_scratch(struct io *io, struct tls_input *in)
         want(io, true, io->watch.writing);
         return IO_AGAIN;
     }
-    fail(io, errno);
+    io_fail(io, errno);
     return IO_FAILED;
 }
 
@@ -489,7 +494,7 @@ static enum io_step read_tls(struct io *io, struct bytes *into, size_t max, size
     }
     keep_rest(io, taken, in, from_socket);
     if (io->out.n > 0) /* TLS itself had something to say: an alert, a ticket */
-        push_out(io);
+        io_push(io);
     /* close_notify or an alert behind data is reported by the next call. */
     io->more = (step != TLS_AGAIN && *n > 0) || full || !from_socket;
     if (*n > 0)
@@ -500,19 +505,23 @@ static enum io_step read_tls(struct io *io, struct bytes *into, size_t max, size
         return IO_EOF;
     }
     if (step == TLS_FAILED)
-        fail(io, 0);
+        io_fail(io, 0);
     if (got == IO_EOF)
-        fail(io, ECONNRESET);
+        io_fail(io, ECONNRESET);
     if (!io->failed)
         want(io, true, io->watch.writing);
     return io->failed ? IO_FAILED : IO_AGAIN;
 }
 
-static void note_room(struct io *io)
+void io_note_room(struct io *io)
 {
     if (io->above_high && io_pending(io) < LIMIT_STREAM_LOW) {
         io->above_high = false;
-        note(io, IO_NOTE_ROOM);
+        io_note(io, IO_NOTE_ROOM);
+    }
+    if (io->notes_empty && io_pending(io) == 0) {
+        io->notes_empty = false;
+        io_note(io, IO_NOTE_ROOM);
     }
 }
 
@@ -541,11 +550,11 @@ static enum io_step read_pair(struct io *io, struct bytes *into, size_t max, siz
     io->bytes_in += *n;
     io->more = from->n > 0;
     if (io->peer) {
-        note_room(io->peer);
+        io_note_room(io->peer);
         end_pair(io->peer);
     }
     if (from->n == 0 && (!io->peer || io->peer->eof_sent)) /* let it come back for the end */
-        note(io, IO_NOTE_READ);
+        io_note(io, IO_NOTE_READ);
     return IO_OK;
 }
 
@@ -571,8 +580,19 @@ static enum io_step read_plain(struct io *io, struct bytes *into, size_t max, si
         want(io, true, io->watch.writing);
         return IO_AGAIN;
     }
-    fail(io, errno);
+    io_fail(io, errno);
     return IO_FAILED;
+}
+
+/* A stream that has moved continues on its own socket. */
+static enum io_step read_stream(struct io *io, struct bytes *into, size_t max, size_t *n)
+{
+    enum io_step step = mux_stream_read(io->stream, into, max, n);
+
+    if (io->stream)
+        return step;
+    want(io, true, io->watch.writing);
+    return read_tls(io, into, max, n);
 }
 
 enum io_step io_read(struct io *io, struct bytes *into, size_t max, size_t *n)
@@ -585,11 +605,12 @@ enum io_step io_read(struct io *io, struct bytes *into, size_t max, size_t *n)
         return IO_FAILED;
     if (io->job || io->connecting || max == 0)
         return IO_AGAIN;
-    step = io->paired ? read_pair(io, into, max, n)
-           : io->tls  ? read_tls(io, into, max, n)
-                      : read_plain(io, into, max, n);
+    step = io->stream   ? read_stream(io, into, max, n)
+           : io->paired ? read_pair(io, into, max, n)
+           : io->tls    ? read_tls(io, into, max, n)
+                        : read_plain(io, into, max, n);
     if (io->write_error && (step == IO_AGAIN || step == IO_EOF)) {
-        fail(io, io->write_error);
+        io_fail(io, io->write_error);
         return IO_FAILED;
     }
     return step;
@@ -599,12 +620,15 @@ enum io_step io_read(struct io *io, struct bytes *into, size_t max, size_t *n)
 
 static void flush_fn(struct flush *f)
 {
-    push_out(CONTAINER(f, struct io, flush));
+    io_push(CONTAINER(f, struct io, flush));
 }
 
 static void queue_flush(struct io *io)
 {
-    loop_flush(io->pump.loop, &io->flush);
+    if (io->stream && !io->tls)
+        mux_stream_write(io->stream);
+    else
+        loop_flush(io->pump.loop, &io->flush);
 }
 
 /* Plain bytes into records: long runs directly, short ones gathered. */
@@ -622,7 +646,7 @@ static void encrypt(struct io *io)
             from = scratch;
         }
         if (tls_write(io->tls, from, n) != TLS_OK)
-            fail(io, 0);
+            io_fail(io, 0);
         else
             bytes_drop(&io->plain_out, n);
     }
@@ -635,16 +659,16 @@ static void drop_output(struct io *io)
 }
 
 /* Nothing can be written any more; the peer's last bytes may still be read, unless its end was. */
-static void fail_output(struct io *io, int error)
+void io_fail_output(struct io *io, int error)
 {
     drop_output(io);
     if (io->eof_in) {
-        fail(io, error);
+        io_fail(io, error);
         return;
     }
     io->write_error = error;
     want(io, true, false);
-    note(io, IO_NOTE_READ | IO_NOTE_WRITE);
+    io_note(io, IO_NOTE_READ | IO_NOTE_WRITE);
 }
 
 static void write_socket(struct io *io)
@@ -662,7 +686,7 @@ static void write_socket(struct io *io)
             want(io, io->want_read, true);
             return;
         } else if (errno != EINTR) {
-            fail_output(io, errno);
+            io_fail_output(io, errno);
             return;
         }
     }
@@ -675,14 +699,14 @@ static void push_pair(struct io *io)
 {
     if (!io->peer) {
         if (io->out.n > 0) {
-            fail(io, EPIPE);
+            io_fail(io, EPIPE);
             drop_output(io);
         }
         end_pair(io); /* nobody will read: the end has arrived */
         return;
     }
     end_pair(io);
-    note(io->peer, IO_NOTE_READ);
+    io_note(io->peer, IO_NOTE_READ);
 }
 
 static bool shaking(const struct io *io)
@@ -690,7 +714,7 @@ static bool shaking(const struct io *io)
     return io->tls && (io->job || !tls_is_established(io->tls));
 }
 
-static void push_out(struct io *io)
+void io_push(struct io *io)
 {
     if (io->failed || io->write_error) {
         drop_output(io);
@@ -717,7 +741,7 @@ static void push_out(struct io *io)
         io->shutdown_wanted = false;
         (void)shutdown(io->watch.fd, SHUT_WR); /* the peer may be gone already */
     }
-    note_room(io);
+    io_note_room(io);
 }
 
 static void pump(struct task *t, unsigned notes)
@@ -731,10 +755,10 @@ static void pump(struct task *t, unsigned notes)
         if (io->connecting)
             bits |= IO_NOTE_WRITE;
         else
-            push_out(io);
+            io_push(io);
     }
     if (bits)
-        note(io, bits);
+        io_note(io, bits);
 }
 
 enum io_step io_write(struct io *io, struct bytes *from)
@@ -771,9 +795,11 @@ void io_want_read(struct io *io, bool wanted)
     if (io->want_read == wanted)
         return;
     want(io, wanted, io->watch.fd >= 0 && io->watch.writing);
+    if (wanted && io->stream && mux_stream_is_readable(io->stream))
+        io_note(io, IO_NOTE_READ);
     if (wanted && io->paired &&
         (io->cipher_in.n > 0 || !io->peer || io->peer->out.n > 0 || io->peer->eof_sent))
-        note(io, IO_NOTE_READ);
+        io_note(io, IO_NOTE_READ);
 }
 
 void io_shutdown(struct io *io)
@@ -800,7 +826,7 @@ static void leave_pair(struct io *io)
     bytes_move(&peer->cipher_in, &io->out, io->out.n); /* sent is sent */
     bytes_done(&peer->out);
     end_pair(peer);
-    note(peer, IO_NOTE_READ);
+    io_note(peer, IO_NOTE_READ);
 }
 
 void io_close(struct io *io)
@@ -808,6 +834,8 @@ void io_close(struct io *io)
     if (!io->pump.loop) /* never opened, or moved away */
         return;
     leave_pair(io);
+    if (io->stream)
+        mux_stream_close(io->stream);
     flush_forget(&io->flush);
     if (io->job)
         io->job->owner = NULL; /* the session is the job's until it comes back */
@@ -829,6 +857,35 @@ void io_close(struct io *io)
     }
 }
 
+void io_attach(struct io *io, struct mux_socket socket)
+{
+    watch_init(&io->watch, &io->pump, socket.fd, PUMP_READ, PUMP_WRITE);
+    io_start_tls(io, socket.tls, NULL);
+    io->plain_out = io->out;
+    bytes_init(&io->out);
+    queue_flush(io);
+}
+
+struct mux_socket io_detach(struct io *io)
+{
+    struct mux_socket socket = {.fd = -1};
+
+    if (!io->failed && !io->write_error && io_pending(io) == 0 && io->cipher_in.n == 0 &&
+        io->tls && !tls_read_pending(io->tls)) {
+        socket = (struct mux_socket){watch_detach(&io->watch), io->tls};
+        tls_set_sink(io->tls, NULL, NULL);
+        io->tls = NULL;
+    }
+    io_close(io);
+    return socket;
+}
+
+bool io_is_revoked(const struct io *io)
+{
+    io = io_carrier(io);
+    return io->tls && !io->job && tls_peer_is_revoked(io->tls);
+}
+
 void io_reset(struct io *io)
 {
     struct linger now = {.l_onoff = 1, .l_linger = 0};
@@ -838,7 +895,7 @@ void io_reset(struct io *io)
                          sizeof(now)); /* else it is a plain close */
     if (io->peer) { /* what it has not read is lost, as on a socket */
         drop_output(io);
-        fail_output(io->peer, ECONNRESET);
+        io_fail_output(io->peer, ECONNRESET);
     }
     io_close(io);
 }

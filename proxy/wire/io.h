@@ -1,4 +1,5 @@
-/* Bytes to and from one peer: a non-blocking socket, plain or TLS, or one end of an in-memory pair.
+/* Bytes to and from one peer: a non-blocking socket, plain or TLS, one end of an in-memory pair,
+ * or a stream of a multiplexed connection (mux.h).
  *
  * Flow:      readiness is noted to the owner's task; the owner's step then calls io_read /
  *            io_write. Output is queued and written once per turn (the loop's flush list), many
@@ -18,6 +19,7 @@
 
 struct tls;
 struct crypto_job;
+struct mux_stream;
 
 enum io_step { IO_OK, IO_AGAIN, IO_EOF, IO_FAILED };
 
@@ -32,6 +34,7 @@ struct io {
     struct flush flush;     /* private: writes at the end of the turn */
     struct tls *tls;        /* owned; NULL for plain */
     struct io *peer;        /* other end of an in-memory pair, or NULL */
+    struct mux_stream *stream; /* owned; NULL unless input comes from a multiplexed connection */
     struct crypto_job *job; /* handshake under way on a helper */
     struct bytes cipher_in; /* partial records only; a pair: what its closed peer left */
     struct bytes plain_out; /* TLS: becomes records at the end of the turn */
@@ -40,6 +43,7 @@ struct io {
     bool connecting, eof_in, eof_sent, shutdown_wanted, failed, above_high, want_read;
     bool paired;      /* one end of a pair, also after the peer has closed */
     bool more;        /* the last io_read stopped at `max`: ask again without waiting for a note */
+    bool notes_empty; /* note IO_NOTE_ROOM once when nothing is pending any more */
     bool job_done;    /* a helper's result waits for io_handshake */
     uint8_t job_step; /* that result, enum tls_step */
     int error;        /* errno of the failure, 0 for TLS */
@@ -99,6 +103,15 @@ void io_keepalive(struct io *io, int idle_s, int interval_s, int probes);
  * and a process of this host; another host's is known to have left when it answers with a reset. `dialled`: where the peer
  * connected to, if a redirect made it another address than ours. */
 bool io_peer_has_left(const struct io *io, const struct addr *dialled);
+
+/* The io whose socket and TLS session carry this one: itself, unless it is a stream. */
+const struct io *io_carrier(const struct io *io);
+static inline bool io_is_encrypted(const struct io *io)
+{
+    return io->tls || io->stream;
+}
+/* Has the key of the peer been revoked? A handshake on a helper checks this itself when it ends. */
+bool io_is_revoked(const struct io *io);
 
 struct str io_failure(const struct io *io); /* a sentence: errno or TLS reason */
 bool io_local_addr(const struct io *io, struct addr *out);

@@ -32,7 +32,8 @@ bool io_peer_has_left(const struct io *io, const struct addr *dialled)
         return true;
     if (io->paired)
         return !io->peer;
-    if (io->tls && tls_peer_uri(io->tls).n > 0) /* proxies of a mesh end both ways at once */
+    /* proxies of a mesh end both ways at once */
+    if (io->stream || (io->tls && tls_peer_uri(io->tls).n > 0))
         return true;
     if (poll(&p, 1, 0) == 1 && (p.revents & (POLLHUP | POLLERR)))
         return true;

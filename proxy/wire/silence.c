@@ -15,6 +15,7 @@ bool io_is_silent(const struct io *io)
     struct tcp_info info = {0};
     socklen_t bytes = sizeof(info);
 
+    io = io_carrier(io);
     if (io->paired || io->watch.fd < 0 ||
         getsockopt(io->watch.fd, IPPROTO_TCP, TCP_INFO, &info, &bytes) < 0)
         return false;
@@ -24,5 +25,5 @@ bool io_is_silent(const struct io *io)
 
 void io_give_up(const struct io *io)
 {
-    (void)shutdown(io->watch.fd, SHUT_RDWR);
+    (void)shutdown(io_carrier(io)->watch.fd, SHUT_RDWR);
 }

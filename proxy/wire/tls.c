@@ -474,6 +474,11 @@ struct str tls_sni(const struct tls *t)
     return str_from(t->sni ? t->sni : "");
 }
 
+struct tls_context *tls_context_of(const struct tls *t)
+{
+    return t->context;
+}
+
 bool tls_is_resumed(const struct tls *t)
 {
     return t->resumed;

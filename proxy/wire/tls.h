@@ -124,6 +124,7 @@ int64_t tls_peer_not_after_ms(const struct tls *t);
 bool tls_peer_is_revoked(struct tls *t);
 struct str tls_alpn(const struct tls *t);             /* chosen protocol or empty */
 struct str tls_sni(const struct tls *t);              /* server: what the client asked for */
+struct tls_context *tls_context_of(const struct tls *t);
 bool tls_is_resumed(const struct tls *t);
 const char *tls_version(const struct tls *t);         /* "TLSv1.2" */
 const char *tls_cipher(const struct tls *t);

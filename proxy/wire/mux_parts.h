@@ -1,0 +1,91 @@
+/* What io.c and the files of a multiplexed connection share; others include proxy/wire/mux.h.
+ *
+ * Flow:      mux.c reads and writes frames; mux_stream.c is the side of a stream that its io sees.
+ */
+#pragma once
+
+#include "proxy/wire/mux.h"
+
+#define MUX_HEADER_BYTES 8u /* type, zero, length in two bytes, id in four */
+#define MUX_DATA_MAX     16384u
+
+enum mux_frame {
+    MUX_DATA,
+    MUX_OPEN,   /* from the client */
+    MUX_ACCEPT, /* from the server, with its struct mux_name */
+    MUX_CREDIT, /* four bytes: so many more may be sent */
+    MUX_END,    /* no more data in this direction */
+    MUX_CLOSE,  /* the stream is gone, or was refused */
+    MUX_RETIRE, /* no further streams */
+    MUX_JOIN,   /* the only frame of a connection for a bulk stream, with a struct mux_name */
+    MUX_MOVED,  /* further data comes on that connection */
+    MUX_FRAMES
+};
+
+struct mux_stream {
+    struct mux *mux; /* NULL once that has ended */
+    struct io *io;
+    struct list_node link;  /* in mux->streams */
+    struct list_node queue; /* in mux->ready or mux->ending */
+    struct bytes in;
+    struct mux_socket joined; /* client: waits for MUX_MOVED */
+    uint32_t id;
+    uint32_t credit; /* bytes that may be sent */
+    uint32_t taken;  /* bytes that were read since the last MUX_CREDIT */
+    uint32_t bulk;   /* bytes in long frames, up to MUX_BULK_BYTES */
+    int error;       /* not 0: the other end is gone */
+    bool has_slot;
+    bool end_in, end_out, moved_in, moved_out;
+};
+
+struct mux {
+    struct io io;
+    struct task task;
+    struct timer timer; /* for the peer to close */
+    struct flush flush;
+    struct reap reap;
+    const struct mux_ops *ops;
+    void *owner;
+    struct bytes in;      /* an incomplete frame */
+    struct bytes control; /* frames other than data and ends, which they precede */
+    struct mux_stream **slots;
+    size_t slot_count, used;
+    struct list_node streams; /* also those without a slot */
+    struct list_node ready;   /* with something to send */
+    struct list_node ending;  /* whose MUX_END has not reached the socket */
+    struct mux_name name;
+    uint32_t serial; /* of the last stream */
+    const char *fault;
+    bool is_server, has_opened, is_retired, is_over;
+};
+
+/* ---- mux.c ---- */
+
+void mux_send(struct mux *m, enum mux_frame type, uint32_t id, const void *payload, size_t n);
+void mux_release(struct mux_stream *s); /* frees its slot */
+void mux_schedule(struct mux_stream *s);
+
+/* ---- mux_stream.c ---- */
+
+struct mux_stream *mux_stream_new(struct mux *m, uint32_t id, struct io *io, struct task *task,
+                                  unsigned note_shift);
+void mux_stream_fail(struct mux_stream *s, int error);
+void mux_stream_move(struct mux_stream *s, struct mux_socket socket);
+/* For io.c. After mux_stream_read the io may have no stream any more. */
+enum io_step mux_stream_read(struct mux_stream *s, struct bytes *into, size_t max, size_t *n);
+bool mux_stream_is_readable(const struct mux_stream *s);
+void mux_stream_write(struct mux_stream *s);
+void mux_stream_close(struct mux_stream *s);
+
+/* ---- io.c ---- */
+
+void io_prepare(struct io *io, struct task *task, unsigned note_shift);
+void io_note(struct io *io, unsigned bits);
+void io_note_room(struct io *io);
+void io_fail(struct io *io, int error);
+void io_fail_output(struct io *io, int error);
+void io_push(struct io *io); /* write now */
+/* Gives an io without a descriptor this connection, for its output at first. */
+void io_attach(struct io *io, struct mux_socket socket);
+/* Takes the connection of an io that has nothing buffered, or gives fd -1. The io is closed. */
+struct mux_socket io_detach(struct io *io);
