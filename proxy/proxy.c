@@ -69,7 +69,8 @@ static const struct worker_module modules[] = {
     {{[WORKER_APPLY] = listeners_trim,   [WORKER_DRAIN] = listeners_drain,
       [WORKER_CLOSE] = listeners_close_all}},
     {{[WORKER_APPLY] = conns_apply,      [WORKER_REVOKE] = conns_revoke,
-      [WORKER_DRAIN] = conns_drain,      [WORKER_STOP] = conns_abort_all}},
+      [WORKER_DRAIN] = conns_drain,      [WORKER_STOP] = conns_abort_all,
+      [WORKER_CREDS] = conns_review}},
     {{[WORKER_APPLY] = tunnels_apply,    [WORKER_REPORT] = tunnels_report}},
     {{[WORKER_REPORT] = exchanges_report}},
     {{[WORKER_INIT] = tokens_init,       [WORKER_APPLY] = tokens_trim,
@@ -407,6 +408,8 @@ struct proxy *proxy_new(const struct proxy_options *o, struct err *err)
     p->shared.mark = o->mark;
     p->shared.syn_queue = o->mark ? o->outbound4.port : 0;
     p->shared.mesh_tls13 = o->mesh_tls13;
+    p->shared.prefers_tls13 = o->prefers_tls13;
+    p->shared.multiplexes = o->multiplexes;
     p->shared.trust_local_addr = o->trust_local_addr;
     p->shared.clusters = &p->clusters;
     p->started_wall_s = (int64_t)time(NULL);

@@ -193,14 +193,12 @@ static int find_one(struct sockdiag *d, struct request *r, struct sockdiag_socke
     return 1;
 }
 
-int sockdiag_find(struct sockdiag *d, const struct addr *local, const struct addr *remote,
-                  uint32_t device, struct sockdiag_socket *out, struct err *err)
+static int look_up(struct sockdiag *d, const struct addr *local, const struct addr *remote,
+                   uint32_t device, struct sockdiag_socket *out, struct err *err)
 {
     struct request r = request_of(SOCK_DIAG_BY_FAMILY, 0, local->family == 6 ? AF_INET6 : AF_INET);
     struct inet_diag_sockid *id = &r.body.id;
 
-    if (remote->port == 0)
-        return 0;
     id->idiag_sport = htons(local->port);
     id->idiag_dport = htons(remote->port);
     memcpy(id->idiag_src, local->ip, sizeof(local->ip));
@@ -208,6 +206,19 @@ int sockdiag_find(struct sockdiag *d, const struct addr *local, const struct add
     id->idiag_if = device;
     id->idiag_cookie[0] = id->idiag_cookie[1] = INET_DIAG_NOCOOKIE;
     return find_one(d, &r, out, err);
+}
+
+int sockdiag_find(struct sockdiag *d, const struct addr *local, const struct addr *remote,
+                  uint32_t device, struct sockdiag_socket *out, struct err *err)
+{
+    return remote->port ? look_up(d, local, remote, device, out, err) : 0;
+}
+
+int sockdiag_has_listener(struct sockdiag *d, const struct addr *at, struct err *err)
+{
+    struct sockdiag_socket s;
+
+    return look_up(d, at, &(struct addr){.family = at->family}, 0, &s, err);
 }
 
 int sockdiag_refresh(struct sockdiag *d, const struct sockdiag_socket *s,

@@ -58,6 +58,9 @@ int sockdiag_list(struct sockdiag *d, uint32_t states, sockdiag_fn *each, void *
 int sockdiag_find(struct sockdiag *d, const struct addr *local, const struct addr *remote,
                   uint32_t device, struct sockdiag_socket *out, struct err *err) MUST_USE;
 
+/* Would a connection to `at` find a listening socket? Returns 1, 0 or -1. */
+int sockdiag_has_listener(struct sockdiag *d, const struct addr *at, struct err *err) MUST_USE;
+
 /* Read the present state of a socket that was listed or found. Returns 1, 0 if it is gone, or -1.
  */
 int sockdiag_refresh(struct sockdiag *d, const struct sockdiag_socket *s,

@@ -23,6 +23,8 @@ static step_fn on_extend, on_http, on_tunnel, on_flush, on_closed;
 
 #define ALERT_MS  1000  /* for a client to read why it is refused, and close */
 #define EXTEND_MS 30000 /* for modules to let a connection go on */
+/* then it takes no further stream, so that firewalls and balancers see the caller again */
+#define MUX_AGE_MS 600000
 
 /* clang-format off */
 static const struct {
@@ -37,10 +39,11 @@ static const struct {
     [CONN_SNIFF]     = {"sniff",     conn_on_sniff,     TO(PARK) | TO(ALERT) | TO(HANDSHAKE) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_SNIFF_MS},
     [CONN_ALERT]     = {"alert",     conn_on_alert,     TO(CLOSED),                                       ALERT_MS},
     [CONN_HANDSHAKE] = {"handshake", conn_on_handshake, TO(ALERT) | TO(LABELS) | TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_HANDSHAKE_MS},
-    [CONN_LABELS]    = {"labels",    conn_on_labels,    TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED),   LIMIT_HANDSHAKE_MS},
+    [CONN_LABELS]    = {"labels",    conn_on_labels,    TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(MUX) | TO(CLOSED), LIMIT_HANDSHAKE_MS},
     [CONN_EXTEND]    = {"extend",    on_extend,         TO(HTTP) | TO(TUNNEL) | TO(CLOSED),               EXTEND_MS},
     [CONN_HTTP]      = {"http",      on_http,           TO(FLUSH) | TO(CLOSED),                           0},
     [CONN_TUNNEL]    = {"tunnel",    on_tunnel,         TO(SNIFF) | TO(FLUSH) | TO(CLOSED),               0},
+    [CONN_MUX]       = {"mux",       conn_on_mux,       TO(CLOSED),                                       MUX_AGE_MS},
     [CONN_FLUSH]     = {"flush",     on_flush,          TO(CLOSED),                                       LIMIT_WRITE_STALL_MS},
     [CONN_CLOSED]    = {"closed",    on_closed,         0,                                                0},
 };
@@ -276,6 +279,7 @@ static void close_conn(struct conn *c)
     if (c->state != CONN_FLUSH)
         close_inside(c);
     wasm_relay_close(c->relay);
+    conn_end_mux(c);
     if (outcome_is_error(c->outcome))
         stat_add(&w->live.refused, 1);
     if (c->io)
@@ -342,12 +346,16 @@ static void enter(struct conn *c, enum conn_state next)
         conn_join_drain(c);
         probe_client(c);
     }
-    if (next == CONN_HTTP)
+    if (next == CONN_MUX) {
+        probe_client(c);
+        conn_start_mux(c);
+    } else if (next == CONN_HTTP) {
         conn_start_http(c);
-    else if (next == CONN_TUNNEL)
+    } else if (next == CONN_TUNNEL) {
         c->tunnel = tunnel_open(c, c->io, &c->first, c->first_eof, N_CHILD);
-    else
+    } else {
         return;
+    }
     mem_free(c->io); /* it was moved */
     c->io = NULL;
 }
@@ -369,7 +377,7 @@ static void run(struct task *t, unsigned notes)
     }
 }
 
-static struct conn *conn_new(struct worker *w, enum socket_kind socket)
+struct conn *conn_new(struct worker *w, enum socket_kind socket)
 {
     struct conn *c = MEM_NEW(struct conn);
 

@@ -14,7 +14,9 @@
 #include "proxy/http/client.h"
 #include "proxy/wire/http1.h"
 #include "proxy/wire/http2.h"
+#include "proxy/worker/alpn.h"
 
+struct conn_mux;
 struct tunnel;
 struct wasm_relay;
 
@@ -29,6 +31,7 @@ enum conn_state {
     CONN_EXTEND, /* modules of type NETWORK decide whether it goes on */
     CONN_HTTP,
     CONN_TUNNEL,
+    CONN_MUX,   /* it carries streams, each of which is a connection */
     CONN_FLUSH, /* its last bytes pass these modules */
     CONN_CLOSED,
     CONN_STATES
@@ -49,6 +52,8 @@ struct conn {
     struct bytes first;   /* read while sniffing */
     enum app_protocol pair_protocol; /* APP_SNIFF: the caller dialled an address */
     bool is_pair;                    /* from this very worker's upstream */
+    bool is_stream;                  /* of a multiplexed connection */
+    uint8_t alpn;                    /* enum alpn_protocol: what TLS agreed on */
     bool timed_out, woken, child_done, first_eof;
     bool may_be_silent;      /* protocol detection may end early if no byte arrives */
     bool is_wait_brief;      /* it ends early unless the first bytes turn out to be TLS */
@@ -64,6 +69,7 @@ struct conn {
     struct http1 http1;
     struct http2 *http2; /* one of the two is the client's codec */
     struct tunnel *tunnel;
+    struct conn_mux *mux;
     struct wasm_relay *relay; /* has the client's io; NULL: there is no such module */
     int64_t started_ms, started_wall_ms;
 };
@@ -89,6 +95,7 @@ unsigned conn_evict(struct worker *w);
 /* Worker events. conns_apply evaluates open connections and requests against a new snapshot. */
 void conns_apply(struct worker *w);
 void conns_revoke(struct worker *w); /* closes connections with ejected hosts */
+void conns_review(struct worker *w); /* retires multiplexed connections of an old certificate */
 void conns_drain(struct worker *w);
 /* Drain the connections to one local port. */
 void conns_drain_port(struct worker *w, uint16_t port, bool at_once);

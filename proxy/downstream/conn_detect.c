@@ -62,6 +62,7 @@ static enum conn_state park(struct conn *c, struct str service)
 }
 
 static enum conn_state start_tls(struct conn *c);
+static enum conn_state by_alpn(struct conn *c);
 
 /* Apply the limit per source address, which is that of the PROXY header if there is one. */
 static bool admit(struct conn *c)
@@ -120,6 +121,8 @@ enum conn_state conn_on_accept(struct conn *c)
     if (c->client.info.listener->is_pending)
         return park(
             c, snapshot_awaited(c->snap->root, c->client.info.listener, &c->client.info.original));
+    if (c->is_stream)
+        return by_alpn(c);
     if (c->client.by_name) /* back from waiting for rules */
         return c->client.info.listener->tls ? start_tls(c) : CONN_TUNNEL;
     if (c->is_pair) {
@@ -438,6 +441,7 @@ static void keep_peer(struct conn *c)
     if (is_mesh_tls(c)) { /* certificates of other authorities are not mesh identities */
         client_set_identity(&c->client, uri);
     }
+    c->alpn = (uint8_t)alpn_find(tls_alpn(c->io->tls)).protocol;
     c->client.info.tls_version = tls_version(c->io->tls);
     c->client.info.tls_cipher = tls_cipher(c->io->tls);
     c->client.info.xfcc = tls_take_peer(c->io->tls);
@@ -456,7 +460,7 @@ static enum conn_state by_alpn(struct conn *c)
         return conn_end(c, OUTCOME_TUNNEL_DONE);
     if (c->client.by_name)
         return c->client.info.listener->http ? CONN_HTTP : CONN_TUNNEL;
-    switch (alpn_find(tls_alpn(c->io->tls)).protocol) {
+    switch ((enum alpn_protocol)c->alpn) {
     case ALPN_HTTP1:
     case ALPN_HTTP2:
         return CONN_HTTP;
@@ -503,7 +507,7 @@ enum conn_state conn_on_labels(struct conn *c)
     if (text[0] & PEER_LABELS_ASK)
         send_labels(c);
     bytes_drop(&c->first, size);
-    return by_alpn(c);
+    return alpn_find(tls_alpn(c->io->tls)).is_multiplexed ? CONN_MUX : by_alpn(c);
 }
 
 enum conn_state conn_on_handshake(struct conn *c)

@@ -5,7 +5,6 @@
 #include "proxy/http/compress.h"
 #include "proxy/http/exchange.h"
 #include "proxy/http/grpc_web.h"
-#include "proxy/wire/tls.h"
 #include "proxy/worker/alpn.h"
 
 static void on_stream(void *owner, struct stream *s)
@@ -92,7 +91,7 @@ static struct http2 *new_http2(struct conn *c)
 /* Use the protocol agreed by ALPN (RFC 7301). Without one, HTTP/2 is detected by its preface. */
 void conn_start_http(struct conn *c)
 {
-    enum alpn_protocol agreed = c->io->tls ? alpn_find(tls_alpn(c->io->tls)).protocol : ALPN_ANY;
+    enum alpn_protocol agreed = io_is_encrypted(c->io) ? (enum alpn_protocol)c->alpn : ALPN_ANY;
     bool is_http1 = agreed == ALPN_HTTP1;
 
     if (agreed == ALPN_HTTP2) {

@@ -1,12 +1,13 @@
 /* What the files of a downstream connection share; other code includes proxy/downstream/conn.h.
  *
  * Flow:      conn.c has the state table, and opens and closes; conn_detect.c has the steps up to a
- *            codec or a tunnel; conn_http.c hosts the codec; conns.c goes through all connections
- *            of a worker.
+ *            codec or a tunnel; conn_http.c hosts the codec, and conn_mux.c streams; conns.c goes
+ *            through all connections of a worker.
  */
 #pragma once
 
 #include "proxy/downstream/conn.h"
+#include "proxy/wire/mux.h"
 
 enum {
     N_TIMER = 1 << IO_NOTE_BITS,
@@ -17,6 +18,7 @@ enum {
 
 /* ---- conn.c ---- */
 
+struct conn *conn_new(struct worker *w, enum socket_kind socket); /* its io is still to be set */
 /* gives CONN_CLOSED; the first outcome wins */
 enum conn_state conn_end(struct conn *c, enum outcome why);
 void conn_join_drain(struct conn *c); /* if its port drains */
@@ -39,6 +41,16 @@ void conn_start_http(struct conn *c);
 void conn_change_to_http2(struct conn *c);
 void conn_set_http1(struct conn *c); /* options of the codec, as the mesh has them now */
 void conn_drain(struct conn *c);     /* begin no more requests */
+
+/* ---- conn_mux.c ---- */
+
+void conn_start_mux(struct conn *c);
+enum conn_state conn_on_mux(struct conn *c);
+/* These take any connection. */
+struct mux *conn_mux(const struct conn *c); /* or NULL */
+void conn_review_mux(struct conn *c);       /* retire it unless a new handshake would be the same */
+bool conn_mux_is_idle(const struct conn *c);
+void conn_end_mux(struct conn *c);
 
 /* ---- conns.c ---- */
 

@@ -6,7 +6,6 @@
 #include "proxy/downstream/tunnel.h"
 #include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/exchange.h"
-#include "proxy/wire/tls.h"
 
 /* The connection closes at its next turn. */
 static void abort_conn(struct conn *c, enum outcome why)
@@ -21,7 +20,8 @@ static void abort_conn(struct conn *c, enum outcome why)
 
 static bool is_idle(const struct conn *c)
 {
-    return c->state == CONN_HTTP && !c->aborted && !c->is_pair && c->client.codec->streams == 0;
+    return !c->aborted && (conn_mux_is_idle(c) ||
+                           (c->state == CONN_HTTP && !c->is_pair && c->client.codec->streams == 0));
 }
 
 #define EVICTED_AT_ONCE 64u
@@ -72,6 +72,7 @@ void conns_apply(struct worker *w)
         if (c->client.codec)
             c->client.codec->server_name = client_server_name(&c->client);
         conn_set_http1(c);
+        conn_review_mux(c);
         if ((c->state == CONN_HTTP || c->state == CONN_TUNNEL) && conn_violates_strict(c))
             abort_conn(c, OUTCOME_STRICT_PLAINTEXT);
         else
@@ -79,10 +80,10 @@ void conns_apply(struct worker *w)
     }
 }
 
-/* A handshake that runs on a helper thread checks this itself when it ends. */
-static bool is_revoked(const struct io *io)
+void conns_review(struct worker *w)
 {
-    return io->tls && !io->job && tls_peer_is_revoked(io->tls);
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next)
+        conn_review_mux(CONTAINER(at, struct conn, link));
 }
 
 void conns_revoke(struct worker *w)
@@ -90,9 +91,11 @@ void conns_revoke(struct worker *w)
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
         struct conn *c = CONTAINER(at, struct conn, link);
 
-        if ((c->io && is_revoked(c->io)) || (c->client.codec && is_revoked(&c->client.codec->io)) ||
-            (c->relay && is_revoked(wasm_relay_client(c->relay))) ||
-            (c->tunnel && (is_revoked(&c->tunnel->down) || is_revoked(&c->tunnel->up))))
+        if ((c->io && io_is_revoked(c->io)) ||
+            (c->client.codec && io_is_revoked(&c->client.codec->io)) ||
+            (c->mux && io_is_revoked(mux_io(conn_mux(c)))) ||
+            (c->relay && io_is_revoked(wasm_relay_client(c->relay))) ||
+            (c->tunnel && (io_is_revoked(&c->tunnel->down) || io_is_revoked(&c->tunnel->up))))
             abort_conn(c, OUTCOME_EJECTED);
     }
 }
@@ -102,6 +105,7 @@ void conns_drain(struct worker *w)
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
         struct conn *c = CONTAINER(at, struct conn, link);
 
+        conn_review_mux(c);
         if (c->state == CONN_HTTP)
             conn_drain(c);
     }

@@ -84,7 +84,7 @@ static void dispatch(struct listener_socket *l, int fd)
     loop_post(to->loop, &h->post);
 }
 
-static bool is_full(const struct worker *w)
+bool listener_is_full(const struct worker *w)
 {
     return atomic_load_explicit(&w->load, memory_order_relaxed) >= w->proxy->admission.per_worker || overload_is_closed(&w->proxy->overload);
 }
@@ -104,7 +104,7 @@ static void run(struct task *t, unsigned notes)
     for (int i = 0; i < ACCEPTS_PER_TURN; i++) {
         int fd;
 
-        if (is_full(l->worker)) {
+        if (listener_is_full(l->worker)) {
             pause_accept(l, conn_evict(l->worker) ? ROOM_MS : PAUSE_MS);
             return;
         }
@@ -179,7 +179,7 @@ void listeners_drain(struct worker *w)
         const struct listener_socket *l = CONTAINER(at, struct listener_socket, link);
         int fd;
 
-        while (!is_full(w) && (fd = accept4(l->watch.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
+        while (!listener_is_full(w) && (fd = accept4(l->watch.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
             atomic_fetch_add_explicit(&w->load, 1, memory_order_relaxed);
             stat_add(&w->live.accepted, 1);
             conn_open(w, fd, l->kind, &l->at);

@@ -31,6 +31,7 @@ int listener_bind(const struct addr *at, struct err *err) MUST_USE;
 /* Let the socket accept connections to any address (TPROXY); accepted sockets inherit that. */
 void listener_set_transparent(int fd);
 /* Worker's thread, or before it runs: takes the descriptor. */
+bool listener_is_full(const struct worker *w); /* no further connection is accepted */
 void listener_open(struct worker *w, int fd, enum socket_kind kind, const struct addr *at);
 /* Start accepting, if the worker was held. */
 void listeners_begin(struct worker *w);

@@ -28,6 +28,14 @@ bool client_set_labels(struct client *c, struct str message)
     return peer_labels_parse((struct str){l->text, message.n}, &l->parsed);
 }
 
+void client_copy_labels(struct client *c, const struct client *from)
+{
+    const struct client_labels *l = from->info.labels;
+
+    if (l && !client_set_labels(c, (struct str){l->text, peer_labels_size(l->text, 2)}))
+        c->info.labels->parsed = (struct peer_labels){0};
+}
+
 /* Is this a connection from a local program or container to another service? */
 static bool is_outbound(const struct client *c, const struct snapshot *s)
 {

@@ -33,6 +33,7 @@ struct client {
 void client_set_identity(struct client *c, struct str uri);
 /* Store a copy of the client's labels (peer_labels.h). False if they are malformed. */
 bool client_set_labels(struct client *c, struct str message) MUST_USE;
+void client_copy_labels(struct client *c, const struct client *from);
 /* The worker's snapshot, or this caller's part of it. NULL if the caller closed its socket before
  * it could be identified. */
 struct snap *client_snap(struct client *c);

@@ -22,11 +22,11 @@
 
 typedef enum upstream_state step_fn(struct upstream *u);
 
-static step_fn on_connect, on_handshake, on_labels, on_ask, on_ready, on_carry, on_closed;
+static step_fn on_connect, on_handshake, on_labels, on_open, on_ask, on_ready, on_carry, on_closed;
 
 #define TO(state) BIT(UPSTREAM_##state)
 
-/* The deadline of the first four is one: the cluster's connect timeout. */
+/* The deadline of the first five is one: the cluster's connect timeout. */
 /* clang-format off */
 static const struct {
     const char *name;
@@ -34,8 +34,9 @@ static const struct {
     unsigned to;
 } steps[UPSTREAM_STATES] = {
     [UPSTREAM_CONNECT]   = {"connect",   on_connect,   TO(HANDSHAKE) | TO(ASK) | TO(READY) | TO(CLOSED)},
-    [UPSTREAM_HANDSHAKE] = {"handshake", on_handshake, TO(LABELS) | TO(ASK) | TO(READY) | TO(CLOSED)},
+    [UPSTREAM_HANDSHAKE] = {"handshake", on_handshake, TO(LABELS) | TO(STREAM) | TO(ASK) | TO(READY) | TO(CLOSED)},
     [UPSTREAM_LABELS]    = {"labels",    on_labels,    TO(ASK) | TO(READY) | TO(CLOSED)},
+    [UPSTREAM_STREAM]    = {"stream",    on_open,      TO(CONNECT) | TO(READY) | TO(CLOSED)},
     [UPSTREAM_ASK]       = {"ask",       on_ask,       TO(HANDSHAKE) | TO(READY) | TO(CLOSED)},
     [UPSTREAM_READY]     = {"ready",     on_ready,     TO(CARRY) | TO(CLOSED)},
     [UPSTREAM_CARRY]     = {"carry",     on_carry,     TO(CLOSED)},
@@ -246,7 +247,7 @@ static enum upstream_state established(struct upstream *u)
     timer_stop(&u->timer);
     reach_worked(u->view, &u->addr);
     u->ready_ms = now(u);
-    if (!io_local_addr(u->codec ? &u->codec->io : &u->io, &u->local))
+    if (!u->io.stream && !io_local_addr(u->codec ? &u->codec->io : &u->io, &u->local))
         u->local = (struct addr){0};
     return UPSTREAM_READY;
 }
@@ -308,20 +309,73 @@ static enum upstream_state greeted(struct upstream *u)
     return fail(u, OUTCOME_UPSTREAM_TLS, io_failure(&u->io));
 }
 
-/* Who calls comes first. */
+/* Of the one who waits for a connection that may be multiplexed. NULL: it has been answered. */
+static struct upstream_wait *find_transport(struct upstream *u, struct transport *transport)
+{
+    struct upstream_wait *wait = CONTAINER(u->waits.next, struct upstream_wait, link);
+
+    if (transport_find(wait, transport) && transport->is_tls)
+        return wait;
+    tell_failed(u, OUTCOME_UPSTREAM_TLS, STR("the caller's certificate has gone"));
+    return NULL;
+}
+
+/* Who calls comes first. In TLS 1.3 a client does not know yet whether its certificate was
+ * accepted, so it waits for an answer: to its labels, or to its stream. */
 static enum upstream_state introduce(struct upstream *u)
 {
+    struct alpn agreed = alpn_find(tls_alpn(u->io.tls));
     char text[PEER_LABELS_MAX] = {0, 0};
     size_t n = MAX(u->labels.n, (size_t)2);
+    bool asks = agreed.has_labels && !agreed.is_multiplexed &&
+                (u->asks_labels || strcmp(u->tls_version, "TLSv1.2") != 0);
+    struct upstream_wait *wait = NULL;
+    struct transport transport;
 
-    if (!alpn_find(tls_alpn(u->io.tls)).has_labels)
+    if (u->offers_mux && !(wait = find_transport(u, &transport)))
+        return UPSTREAM_CLOSED;
+    if (wait && !agreed.is_multiplexed)
+        upstream_note_declined(u, &transport);
+    if (!agreed.has_labels)
         return secured(u);
     if (u->labels.n)
         memcpy(text, u->labels.p, u->labels.n);
-    if (u->asks_labels)
+    if (asks)
         text[0] = (char)(text[0] | PEER_LABELS_ASK);
     (void)io_write_str(&u->io, (struct str){text, n}); /* a dead io shows in what follows */
-    return u->asks_labels ? UPSTREAM_LABELS : secured(u);
+    if (!wait || !agreed.is_multiplexed)
+        return asks ? UPSTREAM_LABELS : secured(u);
+    u->is_first_stream = upstream_multiplex(u, &wait->target, &transport);
+    return UPSTREAM_STREAM;
+}
+
+static bool connect_to(struct upstream *u, const struct upstream_target *t,
+                       const struct transport *transport);
+
+/* Nothing has been sent on a stream that was not accepted. A kept connection may have been retired
+ * or lost meanwhile, which says nothing about the endpoint. */
+static enum upstream_state on_open(struct upstream *u)
+{
+    enum io_step step = io_connected(&u->io);
+    struct upstream_wait *wait;
+    struct transport transport;
+
+    if (step == IO_OK)
+        return established(u);
+    if (step == IO_AGAIN && !u->timed_out)
+        return UPSTREAM_STREAM;
+    if (step == IO_AGAIN) {
+        upstream_stream_timed_out(u);
+        return unreachable(u, OUTCOME_CONNECT_TIMEOUT, STR("connecting took too long"));
+    }
+    if (u->is_first_stream)
+        return unreachable(u, OUTCOME_UPSTREAM_TLS, io_failure(&u->io));
+    wait = find_transport(u, &transport);
+    if (!wait)
+        return UPSTREAM_CLOSED;
+    io_close(&u->io);
+    u->is_retry = true;
+    return connect_to(u, &wait->target, &transport) ? UPSTREAM_CONNECT : UPSTREAM_CLOSED;
 }
 
 /* Not a byte more than these, for what follows is read by others. */
@@ -346,7 +400,8 @@ static enum upstream_state on_labels(struct upstream *u)
             return unreachable(u, OUTCOME_UPSTREAM_TLS, io_failure(&u->io));
     }
     bytes_done(&u->early);
-    u->peer_labels = str_copy((struct str){text, size});
+    if (u->asks_labels)
+        u->peer_labels = str_copy((struct str){text, size});
     return secured(u);
 }
 
@@ -367,6 +422,9 @@ static enum upstream_state on_handshake(struct upstream *u)
                    ? unreachable(u, OUTCOME_CONNECT_TIMEOUT, STR("the TLS handshake took too long"))
                    : UPSTREAM_HANDSHAKE;
     case IO_OK:
+        str_free(u->peer_uri);
+        str_free(u->peer_cert);
+        u->peer_cert = STR_NONE;
         u->peer_uri = str_copy(tls_peer_uri(u->io.tls));
         if (!is_expected(u))
             return unreachable(u, OUTCOME_UPSTREAM_TLS,
@@ -460,7 +518,7 @@ static void run(struct task *t, unsigned notes)
 
 #define ALL_PARTS (CERT_PART_PEM | CERT_PART_SUBJECT | CERT_PART_URI | CERT_PART_DNS)
 
-static bool shows_cert(const struct worker *w)
+bool upstream_shows_cert(const struct worker *w)
 {
     const struct telemetry_set *t = &w->snap->root->telemetry;
 
@@ -515,7 +573,7 @@ static void open_pair(struct upstream *u, const struct upstream_target *t)
     if (who.n == 0)
         return;
     u->peer_uri = str_copy(t->endpoint->identity);
-    if (shows_cert(u->worker))
+    if (upstream_shows_cert(u->worker))
         u->peer_cert = tell_own(u->worker, t->endpoint->identity);
 }
 
@@ -588,13 +646,6 @@ static bool is_for_inbound(const struct upstream_target *t)
 
 static void dial(struct upstream *u, const struct upstream_target *t)
 {
-    struct worker *w = u->worker;
-    int64_t limit =
-        t->cluster->connect_timeout_ms > 0 ? t->cluster->connect_timeout_ms : LIMIT_CONNECT_MS;
-
-    if (t->endpoint && t->endpoint->is_last_resort)
-        limit = MIN(limit, (int64_t)LAST_RESORT_MS);
-    stat_add(&w->live.connects, 1);
     if (transport_is_local(t)) {
         open_pair(u, t);
     } else {
@@ -614,10 +665,33 @@ static void dial(struct upstream *u, const struct upstream_target *t)
             (void)io_write_str(&u->io, t->tunnel_request); /* a dead io shows in on_connect */
         if (transport_has_header(t))
             (void)io_write_str(&u->io, prelude_proxy_header(t, text)); /* before TLS; likewise */
-        limits_probe(&u->io, t->cluster, &t->addr);
+        limits_probe(&u->io, &t->cluster->probes, &t->addr);
     }
-    timer_in(&u->timer, limit);
     task_wake(&u->task, IO_NOTE_WRITE);
+}
+
+/* False: the waiters were answered. */
+static bool connect_to(struct upstream *u, const struct upstream_target *t,
+                       const struct transport *transport)
+{
+    dial(u, t);
+    if (!transport->is_tls || u->io.failed)
+        return true;
+    if (!transport_start_tls(u, t, transport)) {
+        tell_failed(u, OUTCOME_UPSTREAM_TLS, STR("TLS cannot be set up"));
+        return false;
+    }
+    if (u->io.tls && upstream_shows_cert(u->worker))
+        tls_tell(u->io.tls, ALL_PARTS);
+    return true;
+}
+
+static int64_t connect_limit_ms(const struct upstream_target *t)
+{
+    int64_t limit =
+        t->cluster->connect_timeout_ms > 0 ? t->cluster->connect_timeout_ms : LIMIT_CONNECT_MS;
+
+    return t->endpoint && t->endpoint->is_last_resort ? MIN(limit, (int64_t)LAST_RESORT_MS) : limit;
 }
 
 static struct upstream *upstream_new(struct upstream_wait *wait, struct pool *pool)
@@ -665,13 +739,13 @@ bool upstream_dial(struct upstream_wait *wait)
     u->asks_labels = wait->target.endpoint && wait->target.endpoint->is_mixed;
     if (wait->target.endpoint && wait->target.endpoint->is_floating)
         u->floating_holder = str_copy(wait->target.endpoint->identity);
-    dial(u, &wait->target);
-    if (transport.is_tls && !u->io.failed && !transport_start_tls(u, &wait->target, &transport)) {
-        tell_failed(u, OUTCOME_UPSTREAM_TLS, STR("TLS cannot be set up"));
+    stat_add(&u->worker->live.connects, 1);
+    timer_in(&u->timer, connect_limit_ms(&wait->target));
+    u->offers_mux = upstream_may_multiplex(u, &wait->target, &transport);
+    if (u->offers_mux && upstream_take_stream(u, &wait->target, &transport))
+        u->state = UPSTREAM_STREAM;
+    else if (!connect_to(u, &wait->target, &transport))
         upstream_close(u);
-    } else if (transport.is_tls && u->io.tls && shows_cert(u->worker)) {
-        tls_tell(u->io.tls, ALL_PARTS);
-    }
     return true;
 }
 

@@ -24,6 +24,7 @@ enum upstream_state {
     UPSTREAM_CONNECT,
     UPSTREAM_HANDSHAKE,
     UPSTREAM_LABELS, /* reading the labels of the other agent */
+    UPSTREAM_STREAM, /* waiting for the other agent to accept a stream */
     UPSTREAM_ASK,    /* waiting for a forward proxy to open a tunnel */
     UPSTREAM_READY,
     UPSTREAM_CARRY, /* relaying through a forward proxy by POST */
@@ -97,6 +98,9 @@ struct upstream {
     struct http1 http1;
     struct http2 *http2;
     bool timed_out, is_tls;
+    bool offers_mux;
+    bool is_first_stream; /* of its connection */
+    bool is_retry;        /* a stream of an earlier connection was not accepted */
     struct connection_limits limits;
     struct addr addr, local;
     int64_t began_ms, ready_ms;           /* when connecting began and ended */

@@ -25,11 +25,11 @@ struct connection_limits limits_of(const struct cluster *c, bool has_caller)
         .streams_max = c->streams_per_connection};
 }
 
-void limits_probe(struct io *io, const struct cluster *c, const struct addr *to)
+void limits_probe(struct io *io, const struct tcp_probes *configured, const struct addr *to)
 {
-    const struct tcp_probes *p = c->probes.is_on ? &c->probes : &default_probes;
+    const struct tcp_probes *p = configured->is_on ? configured : &default_probes;
 
-    if (c->probes.is_on || !addr_is_loopback(to))
+    if (configured->is_on || !addr_is_loopback(to))
         io_probe(io, (int)p->after_s, (int)p->every_s, (int)p->count);
 }
 

@@ -14,6 +14,7 @@ struct upstream_slot {
     struct pool_memo *pool_memos;
     size_t caller_idle;  /* idle connections in pools that belong to one caller */
     size_t dialled_idle; /* idle connections to addresses that are not endpoints */
+    struct map mux_peers; /* transport key -> upstream_mux.c's */
     struct map views;    /* cluster name -> struct cluster_view * */
     struct list_node waiting_clusters; /* views whose requests wait for a connection */
 };
@@ -45,6 +46,8 @@ bool upstream_is_quiet(const struct upstream *u); /* no request under way, or ab
 void upstream_answer(struct upstream_wait *wait, struct upstream *up, enum outcome why,
                      struct str failure);
 
+bool upstream_shows_cert(const struct worker *w); /* a log has the certificates of servers */
+
 /* ---- upstream_limits.c ---- */
 
 /* `has_caller`: the application sees one caller on it, so that few others can use it. */
@@ -52,7 +55,7 @@ struct connection_limits limits_of(const struct cluster *c, bool has_caller);
 void limits_start(struct upstream *u); /* its codec is there */
 void limits_renew(struct upstream *u, const struct cluster *c); /* as they are now */
 /* The kernel's probes of a silent connection. */
-void limits_probe(struct io *io, const struct cluster *c, const struct addr *to);
+void limits_probe(struct io *io, const struct tcp_probes *configured, const struct addr *to);
 
 /* ---- upstream_transport.c ---- */
 
@@ -73,6 +76,25 @@ bool transport_find(struct upstream_wait *wait, struct transport *transport);
 bool transport_has_header(const struct upstream_target *t); /* of the PROXY protocol */
 bool transport_is_local(const struct upstream_target *t); /* on this very host: an in-memory pair */
 bool transport_start_tls(struct upstream *u, const struct upstream_target *t, const struct transport *transport);
+
+/* ---- upstream_mux.c ---- */
+
+bool upstream_may_multiplex(const struct upstream *u, const struct upstream_target *t,
+                            const struct transport *transport);
+/* Make u->io a stream of a connection that is there. False: there is none. */
+bool upstream_take_stream(struct upstream *u, const struct upstream_target *t,
+                          const struct transport *transport);
+/* u->io has agreed to multiplex: keep it, and make u->io a stream. False: that is a stream of
+ * another connection, which was ready first. */
+bool upstream_multiplex(struct upstream *u, const struct upstream_target *t,
+                        const struct transport *transport);
+void upstream_note_declined(struct upstream *u, const struct transport *transport);
+void upstream_stream_timed_out(struct upstream *u);
+void muxes_retire(struct worker *w);
+void muxes_revoke(struct worker *w);
+void muxes_sweep(struct worker *w);
+void muxes_close(struct worker *w);
+void muxes_done(struct worker *w);
 
 /* ---- upstream_prelude.c ---- */
 

@@ -179,7 +179,7 @@ bool transport_start_tls(struct upstream *u, const struct upstream_target *t,
     struct tls_context *context =
         t->cluster->tls == CLUSTER_TLS_ORIGINATE
             ? worker_web_context(u->worker, transport->id, t->protocol, o->skip_verify)
-            : worker_client_context(u->worker, transport->id, t->protocol);
+            : worker_client_context(u->worker, transport->id, t->protocol, u->offers_mux);
     struct err err;
     struct tls *tls = context ? tls_new(context, transport->sni, transport->key, &err) : NULL;
 

@@ -14,10 +14,12 @@ enum alpn_protocol { ALPN_ANY, ALPN_TCP, ALPN_HTTP1, ALPN_HTTP2 };
 struct alpn {
     enum alpn_protocol protocol;
     bool has_labels;
+    bool is_multiplexed; /* streams of that protocol follow the labels (proxy/wire/mux.h) */
 };
 
 struct alpn alpn_find(struct str name); /* unknown or empty: ALPN_ANY */
 
 /* NULL-terminated, in order of preference. */
-extern const char *const alpn_server[];
+extern const char *const alpn_server[], *const alpn_server_mux[];
 extern const char *const alpn_client_tcp[], *const alpn_client_http1[], *const alpn_client_http2[];
+extern const char *const alpn_client_tcp_mux[], *const alpn_client_http1_mux[];

@@ -21,11 +21,11 @@ enum { N_REPORT = 1, N_STOP = 2, N_SERVE = 4 };
 
 /* What a client asks for: of agents, and of servers outside of the mesh. */
 static const struct client_alpn {
-    const char *const *mesh, *const *web;
+    const char *const *mesh, *const *mux, *const *web;
 } client_alpn[UPSTREAM_PROTOCOLS] = {
-    [UPSTREAM_TCP]   = {alpn_client_tcp, NULL},
-    [UPSTREAM_HTTP1] = {alpn_client_http1, (const char *const[]){"http/1.1", NULL}},
-    [UPSTREAM_HTTP2] = {alpn_client_http2, (const char *const[]){"h2", NULL}},
+    [UPSTREAM_TCP]   = {alpn_client_tcp, alpn_client_tcp_mux, NULL},
+    [UPSTREAM_HTTP1] = {alpn_client_http1, alpn_client_http1_mux, (const char *const[]){"http/1.1", NULL}},
+    [UPSTREAM_HTTP2] = {alpn_client_http2, NULL, (const char *const[]){"h2", NULL}},
 };
 
 static void dispatch(struct worker *w, enum worker_event event)
@@ -169,7 +169,8 @@ static void drop_contexts(struct worker_identity *id)
     for (size_t i = 0; i < UPSTREAM_PROTOCOLS; i++) {
         tls_context_unref(id->client[i]);
         tls_context_unref(id->web[i]);
-        id->client[i] = id->web[i] = NULL;
+        tls_context_unref(id->multiplexed[i]);
+        id->client[i] = id->web[i] = id->multiplexed[i] = NULL;
     }
 }
 
@@ -278,7 +279,7 @@ struct tls_context *worker_server_context(struct worker *w, struct worker_identi
 {
     struct tls_authority authorities[TLS_RULE_AUTHORITIES_MAX];
     struct tls_options options = {.peer = TLS_PEER_REQUIRED,
-                                  .alpn = alpn_server,
+                                  .alpn = w->proxy->multiplexes ? alpn_server_mux : alpn_server,
                                   .min_version = mesh_version(w),
                                   .max_version = 13,
                                   .revoked = w->proxy->revoked};
@@ -311,18 +312,24 @@ static struct tls_context *client_context(struct worker *w, struct worker_identi
     return *slot;
 }
 
+/* TLS 1.3 is not resumed, so it is offered where connections are kept. A list of cipher suites
+ * applies to TLS 1.2 alone. */
 struct tls_context *worker_client_context(struct worker *w, struct worker_identity *id,
-                                          unsigned protocol)
+                                          unsigned protocol, bool offers_mux)
 {
+    const struct client_alpn *alpn = &client_alpn[protocol];
     struct tls_authority authorities[TLS_RULE_AUTHORITIES_MAX];
     struct tls_options options = {.peer = TLS_PEER_REQUIRED,
-                                  .alpn = client_alpn[protocol].mesh,
+                                  .alpn = offers_mux ? alpn->mux : alpn->mesh,
                                   .min_version = mesh_version(w),
                                   .max_version = mesh_version(w),
                                   .revoked = w->proxy->revoked};
 
     tls_choice_mesh(tls_rules(w), &options, authorities);
-    return client_context(w, id, &id->client[protocol], &options);
+    if (w->proxy->prefers_tls13 && !options.ciphers.n && (offers_mux || protocol == UPSTREAM_HTTP2))
+        options.max_version = 13;
+    return client_context(w, id, offers_mux ? &id->multiplexed[protocol] : &id->client[protocol],
+                          &options);
 }
 
 struct tls_context *worker_web_context(struct worker *w, struct worker_identity *id, unsigned protocol,
@@ -485,6 +492,7 @@ void worker_join(struct worker *w)
 
 void worker_done(struct worker *w)
 {
+    sockdiag_close(&w->sockets);
     if (!w->loop)
         return;
     w->stopping = true; /* what still arrives by post is turned away */

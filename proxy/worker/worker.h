@@ -16,6 +16,7 @@
 #include "mesh/base/list.h"
 #include "mesh/base/map.h"
 #include "mesh/os/loop.h"
+#include "mesh/os/sockdiag.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/telemetry/metrics.h"
@@ -71,6 +72,7 @@ struct worker_identity {
     struct creds *creds;
     struct tls_tickets *tickets;
     struct tls_context *server, *client[UPSTREAM_PROTOCOLS], *web[UPSTREAM_PROTOCOLS];
+    struct tls_context *multiplexed[UPSTREAM_PROTOCOLS]; /* of a client that offers to multiplex */
     struct map gates; /* tls_termination.key -> struct tls_context * */
 };
 
@@ -134,6 +136,7 @@ struct proxy_shared {
     uint32_t mark;                     /* SO_MARK of own sockets, 0: none */
     uint16_t syn_queue;                /* see proxy/upstream/predial.h; 0: none */
     bool mesh_tls13, trust_local_addr; /* as in struct proxy_options */
+    bool prefers_tls13, multiplexes;   /* likewise */
     struct admission admission;
     struct overload overload;
     struct callers callers;
@@ -181,7 +184,8 @@ struct worker {
     struct recorder recorder;
     unsigned refused_share; /* of new requests, of OVERLOAD_ALL */
     struct overload_watch watch;
-    struct owners *owners; /* NULL until the first look-up of an owner */
+    struct sockdiag sockets; /* opened by the first multiplexed connection */
+    struct owners *owners;   /* NULL until the first look-up of an owner */
 };
 
 static inline void stat_add(atomic_ullong *n, uint64_t by)
@@ -232,7 +236,7 @@ struct worker_identity *worker_identity(struct worker *w, struct str uri);
 struct tls_context *worker_server_context(struct worker *w, struct worker_identity *id,
                                           const struct listener *chain);
 struct tls_context *worker_client_context(struct worker *w, struct worker_identity *id,
-                                          unsigned protocol);
+                                          unsigned protocol, bool offers_mux);
 /* As the client of a server outside of the mesh. */
 struct tls_context *worker_web_context(struct worker *w, struct worker_identity *id,
                                        unsigned protocol, bool skip_verify);

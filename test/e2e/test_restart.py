@@ -196,8 +196,8 @@ def test_nothing_is_lost(m):
 
 
 def test_tls_sessions_are_resumed(m):
-    def call():  # by each worker of the caller
-        assert {a.status for a in m["shop"].many("http://web:8080/", 60, threads=16)} == {200}
+    def call():  # by each worker of the caller; calls by address use TLS 1.2
+        assert {a.status for a in m["shop"].many(f"http://{m['web'].ip4}:8080/", 60, threads=16)} == {200}
 
     call()
     replace(m["web"])

@@ -43,11 +43,13 @@
 #define CLUSTER   "outbound|80||svc.test"
 #define OTHER_URI "spiffe://cluster.local/ns/default/sa/other"
 
-enum world_shape { SHAPE_PLAIN, SHAPE_MTLS, SHAPE_PAIR, SHAPES };
+enum world_shape { SHAPE_PLAIN, SHAPE_MTLS, SHAPE_MUX, SHAPE_PAIR, SHAPES };
 
 enum where {
     IN_PLAIN = 1 << SHAPE_PLAIN,
-    IN_MTLS = 1 << SHAPE_MTLS, /* two proxies */
+    IN_OWN_TLS = 1 << SHAPE_MTLS, /* two proxies, with a TLS connection for each of the caller's */
+    IN_MUX = 1 << SHAPE_MUX,      /* two proxies that multiplex */
+    IN_MTLS = IN_OWN_TLS | IN_MUX,
     IN_PAIR = 1 << SHAPE_PAIR, /* caller and application on one host: the proxies meet in memory */
     EVERYWHERE = IN_PLAIN | IN_MTLS | IN_PAIR,
     AS_TCP = 1 << SHAPES, /* the ports are declared tcp */
@@ -123,7 +125,7 @@ static struct pki_world world_pki;
 static struct creds *world_creds[3];
 static struct world *telling; /* now; NULL: none */
 
-static const char *const shape_names[SHAPES] = {"plain", "mtls", "pair"};
+static const char *const shape_names[SHAPES] = {"plain", "mtls", "mux", "pair"};
 static const char *const mode_names[CHAOS_MODES] = {"as it is", "dripped", "coalesced", "seeded", "torn"};
 
 static const char *const live_names[] = {"weft_connections", "weft_requests", "weft_attempts", "weft_tunnels",
@@ -622,7 +624,7 @@ static struct snapshot *world_snapshot(struct world *w, struct side *n, bool cal
         struct cluster *c = cluster_part(CLUSTER, CLUSTER_ENDPOINTS);
         struct listener *l = listener_part(LISTENER_OUTBOUND, n->outbound, protocol);
         uint16_t port = w->shape == SHAPE_PLAIN  ? w->app_port[w->rules.app]
-                        : w->shape == SHAPE_MTLS ? w->host.inbound
+                        : w->has_host             ? w->host.inbound
                                                  : n->inbound;
         struct route *r;
 
@@ -806,6 +808,7 @@ static void world_node(struct world *w, struct side *n)
     struct proxy_options o = {
         .workers = 1, .trust_local_addr = true, .access_log_fd = -1, .need = on_world_need, .need_arg = w};
 
+    o.multiplexes = o.prefers_tls13 = w->shape == SHAPE_MUX;
     n->control = o.control = loop_new(&err);
     n->outbound = free_port();
     n->inbound = free_port();
@@ -823,7 +826,7 @@ static void world_start(struct world *w)
 {
     w->fds_before = open_fds();
     w->slices_before = bytes_pool_live();
-    w->has_host = w->shape == SHAPE_MTLS;
+    w->has_host = w->shape == SHAPE_MTLS || w->shape == SHAPE_MUX;
     w->bulk = w->mode == CHAOS_DRIPPED ? 500 : 200000; /* a byte each way costs a turn of all loops */
     w->rules.identity = DB_URI;
     for (size_t i = 0; i < COUNT(w->app_fd); i++) {

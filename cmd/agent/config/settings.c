@@ -34,7 +34,8 @@ static const struct field_value outbound_captures[] = {
 };
 
 static const struct field_value mesh_versions[] = {
-    {.name = "1.2", .value = 0}, {.name = "1.3", .value = 1}, {.name = NULL}};
+    {.name = "auto", .value = MESH_TLS_AUTO}, {.name = "1.2", .value = MESH_TLS_12},
+    {.name = "1.3", .value = MESH_TLS_13}, {.name = NULL}};
 
 /* Rows of designated initialisers, which clang-format 14 cannot lay out (it even crashes). */
 /* clang-format off */
@@ -77,8 +78,10 @@ static const struct field rows[] = {
      .meaning = "Connections of these groups' programs are not captured; names or numbers."},
     {"exclude_inbound_ports", FIELD_TEXT, SCHEMA_AT(agent_settings, exclude_texts.inbound_ports),
      .meaning = "Ports of this host that are not captured, even if documents of the mesh name them."},
-    {"mesh_tls", FIELD_ENUM, SCHEMA_AT(agent_settings, mesh_tls13), .values = mesh_versions,
-     .meaning = "Version of mutual TLS as a client. 1.2 resumes sessions; 1.3 is for peers that accept nothing else."},
+    {"mesh_tls", FIELD_ENUM, SCHEMA_AT(agent_settings, mesh_tls), .values = mesh_versions,
+     .meaning = "Version of mutual TLS. auto: 1.3 on connections that are kept, 1.2 on others. 1.2: always, as a client. 1.3: no other, in either direction."},
+    {"multiplex", FIELD_SWITCH, SCHEMA_AT(agent_settings, multiplex), .def = 1,
+     .meaning = "Connections to and from other agents carry many streams."},
     {"dns_port", FIELD_PORT, SCHEMA_AT(agent_settings, dns_port), .def = CAPTURE_DNS,
      .meaning = "Port for the first nameserver; the next ones follow."},
     {"gossip_port", FIELD_UINT32, SCHEMA_AT(agent_settings, gossip_port), .flags = FIELD_BOUNDED, .def = GOSSIP_PORT,

@@ -21,6 +21,7 @@ struct agent_member {
 };
 
 enum outbound_capture { OUTBOUND_CAPTURE_AUTO, OUTBOUND_CAPTURE_ALL, OUTBOUND_CAPTURE_MESH };
+enum mesh_tls_choice { MESH_TLS_AUTO, MESH_TLS_12, MESH_TLS_13 };
 
 /* agent.ini; every key has a default. The table in settings.c says what each means. */
 struct agent_settings {
@@ -45,7 +46,8 @@ struct agent_settings {
     struct capture_exclude exclude; /* parsed from exclude_texts */
     int64_t confirm_within_ns;
     bool dns, has_capture, has_dns, containers;
-    int mesh_tls13; /* mutual TLS uses only TLS 1.3 */
+    int mesh_tls; /* enum mesh_tls_choice */
+    bool multiplex;
     struct addr outbound,
         inbound; /* capture ports, on wildcard and loopback addresses of both families */
     struct addr admin, metrics, health, xds; /* family 0: off */
