@@ -7,6 +7,8 @@
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/firewall.h"
 #include "cmd/agent/state/clock.h"
+#include "cmd/agent/state/learned_servers.h"
+#include "cmd/agent/state/state_file.h"
 #include "cmd/cli/command.h"
 #include "cmd/host/doctor.h"
 #include "mesh/os/file.h"
@@ -280,10 +282,20 @@ static void check_server(struct doctor *d, const char *server)
 
 void doctor_server(struct doctor *d)
 {
+    struct learned_servers learned;
+    struct state_dir *files;
+
     if (!d->is_member && !d->is_denied)
         doctor_report(d, DOCTOR_SKIPPED, "server",
                       "this host has joined no mesh yet: weft join TOKEN");
-    for (size_t i = 0; d->is_member && i < d->member.server_count; i++)
+    if (!d->is_member)
+        return;
+    files = state_dir_new(d->settings.state_dir);
+    learned_servers_load(files, d->member.host_id, &learned);
+    state_dir_free(files);
+    for (size_t i = 0; i < learned.count; i++)
+        check_server(d, learned.addresses[i]);
+    for (size_t i = 0; learned.count == 0 && i < d->member.server_count; i++)
         check_server(d, d->member.servers[i]);
 }
 

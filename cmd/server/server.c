@@ -37,6 +37,7 @@
 #include "cmd/server/session/plain_callers.h"
 #include "cmd/server/session/requests.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/session/steering.h"
 #include "cmd/server/state/audit_trim.h"
 #include "cmd/server/state/mesh_settings.h"
 #include "mesh/base/mem.h"
@@ -81,6 +82,7 @@ struct server {
     struct tls_tickets *tickets;
     struct serve *unix_face, *tls_face;
     struct lapses *lapses;
+    struct steering *steering;
     struct metrics_port *metrics_port; /* NULL: none is wanted */
 };
 
@@ -277,6 +279,24 @@ static int open_parts(struct server *server, struct err *err)
     return publish_now(s->publish, err);
 }
 
+static int set_agent_port(void *server, bool is_open, struct err *err)
+{
+    struct server *s = server;
+    int fd = is_open ? serve_listen_tcp(&s->state.settings.listen, err) : -1;
+
+    if (is_open && fd < 0)
+        return -1;
+    serve_set_listener(s->tls_face, fd);
+    if (!is_open)
+        envoys_disconnect(s->api.envoys, "this server is cut off");
+    return 0;
+}
+
+static size_t count_envoys(void *server)
+{
+    return envoys_count(((const struct server *)server)->api.envoys);
+}
+
 static int open_faces(struct server *s, struct err *err)
 {
     struct serve_options o = {.handle = barrier_handle,
@@ -300,6 +320,7 @@ static int open_faces(struct server *s, struct err *err)
     s->lapses = s->tls_face ? lapses_new(&s->state, s->unix_face, s->tls_face, err) : NULL;
     if (!s->lapses)
         return -1;
+    s->steering = steering_new(&s->state, &(struct steering_options){set_agent_port, count_envoys, s});
     s->tickets = tls_tickets_new();
     if (use_own(s, err))
         return -1;
@@ -326,6 +347,7 @@ static void close_parts(struct server *server)
     envoys_free(api->envoys);
     api_watches_free(api->watches);
     lapses_free(server->lapses);
+    steering_free(server->steering);
     serve_free(server->unix_face);
     serve_free(server->tls_face);
     metrics_port_free(server->metrics_port);

@@ -13,7 +13,8 @@ static const struct {
         {"hello",
          {"version:string features:array host:string address:string addressIsSet:boolean "
           "network:string metricsPort:number epoch:string revision:number stamp:string "
-          "digest:string sum:string ejections:string subscriptions:array services:array",
+          "storeSeq:number digest:string sum:string ejections:string subscriptions:array "
+          "services:array",
           NULL}},
     [MESSAGE_REGISTER] = {"register", {"services:array", NULL}},
     [MESSAGE_SUBSCRIBE] = {"subscribe", {"services:array", NULL}},
@@ -29,21 +30,25 @@ static const struct {
     [MESSAGE_CALLERS] = {"callers", {"callers:array", NULL}},
     [MESSAGE_RECEIPT] = {"receipt", {"number:number", NULL}},
     [MESSAGE_PING] = {"ping", {"", NULL}},
-    [MESSAGE_WELCOME] =
-        {"welcome",
-         {NULL, "epoch:string server:string reset:boolean diverged:boolean stamp:string"}},
+    [MESSAGE_WELCOME] = {"welcome",
+                         {NULL, "epoch:string server:string reset:boolean diverged:boolean "
+                                "stamp:string storeSeq:number"}},
     [MESSAGE_NAME] = {"name", {NULL, "name:string"}},
     [MESSAGE_REFUSED] = {"refused", {NULL, "namespace:string service:string detail:string"}},
     [MESSAGE_REGISTERED] = {"registered", {NULL, ""}},
     [MESSAGE_WITHHELD] = {"withheld", {NULL, "items:array"}},
     [MESSAGE_CHANGES] = {"changes", {NULL, "items:array"}},
-    [MESSAGE_COMMIT] = {"commit",
-                        {NULL, "seq:number revision:number stamp:string sum:string digest:string"}},
+    [MESSAGE_COMMIT] =
+        {"commit",
+         {NULL,
+          "seq:number revision:number stamp:string storeSeq:number sum:string digest:string"}},
     [MESSAGE_DRAIN] = {"drain", {NULL, "service:string deadlineMs:number number:number"}},
     [MESSAGE_UNDRAIN] = {"undrain", {NULL, "service:string deadlineMs:number number:number"}},
     [MESSAGE_EJECTED] = {"ejected", {NULL, "detail:string"}},
     [MESSAGE_MEMBERSHIP] = {"membership", {NULL, "epoch:string row:string seal:string"}},
     [MESSAGE_PONG] = {"pong", {NULL, "revision:number stamp:string"}},
+    [MESSAGE_SERVERS] = {"servers", {NULL, "addresses:array several:boolean"}},
+    [MESSAGE_MOVE] = {"move", {NULL, "to:string"}},
     [MESSAGE_EJECTIONS] = {"ejections", {"items:array", "items:array complete:boolean"}},
     [MESSAGE_GOSSIP] =
         {"gossip",
@@ -66,6 +71,7 @@ static const struct {
     {"drain", FEATURE_DRAIN},       {"sum", FEATURE_SUM},
     {"leaving", FEATURE_LEAVING},   {"extensions", FEATURE_EXTENSIONS},
     {"receipts", FEATURE_RECEIPTS}, {"withheld", FEATURE_WITHHELD},
+    {"servers", FEATURE_SERVERS},
 };
 
 static const char *const json_types[] = {

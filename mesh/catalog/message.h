@@ -45,6 +45,8 @@ enum message_type {
     MESSAGE_EJECTED,
     MESSAGE_MEMBERSHIP,
     MESSAGE_PONG,
+    MESSAGE_SERVERS,
+    MESSAGE_MOVE,
     /* from both */
     MESSAGE_EJECTIONS,
     MESSAGE_GOSSIP,
@@ -66,6 +68,7 @@ enum message_feature {
     FEATURE_EXTENSIONS = 1 << 5,
     FEATURE_RECEIPTS = 1 << 6,
     FEATURE_WITHHELD = 1 << 7,
+    FEATURE_SERVERS = 1 << 8,
 };
 
 struct message {

@@ -525,6 +525,18 @@ struct serve *serve_new(struct loop *l, int listen_fd, const struct serve_option
     return s;
 }
 
+void serve_set_listener(struct serve *s, int listen_fd)
+{
+    if (s->watch.fd >= 0)
+        watch_close(&s->watch);
+    s->watch.fd = -1;
+    timer_stop(&s->timer);
+    task_forget(&s->task);
+    if (listen_fd >= 0)
+        watch_init(&s->watch, &s->task, listen_fd, ACCEPT_READY, 0);
+    accept_more(s);
+}
+
 void serve_adopt(struct serve *s, struct io *io)
 {
     struct sockaddr_storage sa = {0};

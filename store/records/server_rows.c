@@ -15,6 +15,7 @@ int server_row_put(struct store *s, const struct server_row *row, const struct l
     json_str(w, "version", row->version);
     json_str(w, "advertise", row->advertise);
     json_str(w, "link", row->link);
+    json_int(w, "enlisted_ms", row->enlisted_ms);
     json_flag(w, "removed", row->is_removed);
     store_txn_init(&t);
     store_txn_put(&t, arena_printf(&t.arena, SERVER_ROWS_PREFIX "%.*s", STR_ARG(row->id)),
@@ -45,6 +46,7 @@ int server_row_list(struct store *s, struct arena *a, struct server_row **rows, 
                                       .version = node_text(m, "version"),
                                       .advertise = node_text(m, "advertise"),
                                       .link = node_text(m, "link"),
+                                      .enlisted_ms = row_number(m, "enlisted_ms"),
                                       .is_removed = node_is_true(m, "removed")};
     }
     *rows = list;

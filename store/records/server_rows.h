@@ -20,6 +20,7 @@ struct server_row {
     struct str id, name, version;
     struct str advertise; /* HOST:PORT[,...] for agents and operators */
     struct str link;      /* HOST:PORT for other servers */
+    int64_t enlisted_ms;  /* when the row was first written, on the wall clock */
     bool is_removed;
 };
 

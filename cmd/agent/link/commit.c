@@ -30,6 +30,7 @@ void commit_write_state(const struct link *l, struct json_writer *w)
     json_cstr(w, "epoch", a->epoch ? a->epoch : "");
     json_uint(w, "revision", a->revision);
     json_str_if(w, "stamp", l->stamp.text);
+    json_uint(w, "storeSeq", stamp_store_seq(&l->stamp, str_from(a->epoch)));
     buf_init(&hex, RESOURCE_SUM_HEX);
     resources_digest(&a->held, &hex); /* for servers of release 8ef624f */
     json_str(w, "digest", buf_str(&hex));
@@ -57,6 +58,25 @@ static void mark_diverged(struct link *l)
     agent_notify(l->agent, AGENT_STATUS_CHANGED);
 }
 
+/* 0 from a server that is the only one. */
+static uint64_t store_seq_of(const struct node *msg)
+{
+    uint64_t seq;
+
+    return str_uint(node_text(msg, "storeSeq"), 0, UINT64_MAX, &seq) ? seq : 0;
+}
+
+static uint64_t own_store_seq(const struct link *l)
+{
+    return stamp_store_seq(&l->stamp, str_from(l->epoch));
+}
+
+/* Health, ejections and the like change no revision, so revisions alone do not show this. */
+static bool is_behind(const struct link *l, const struct node *commit)
+{
+    return store_seq_of(commit) && store_seq_of(commit) < own_store_seq(l);
+}
+
 void commit_on_welcome(struct link *l, const struct node *msg)
 {
     mem_free(l->epoch);
@@ -74,8 +94,9 @@ void commit_on_welcome(struct link *l, const struct node *msg)
     log_info("server connected server=%s in_sync=%d", l->server_name, !node_is_true(msg, "reset"));
     if (node_is_true(msg, "diverged") && is_same_epoch(l))
         mark_diverged(l);
-    else if (node_get(msg, STR("stamp")))
-        stamp_set(&l->stamp, node_text(msg, "stamp"));
+    else if (node_get(msg, STR("stamp")) && !is_behind(l, msg))
+        stamp_set_with_seq(&l->stamp, node_text(msg, "stamp"), str_from(l->epoch),
+                           store_seq_of(msg));
     if (!node_is_true(msg, "reset") && !l->uplink.is_diverged &&
         coverage_confirm(l->agent->coverage))
         agent_notify(l->agent, AGENT_REFUSALS_CHANGED);
@@ -184,6 +205,8 @@ void commit_on_commit(struct link *l, const struct node *msg)
     if (!str_uint(node_text(msg, "seq"), 0, UINT64_MAX, &seq) ||
         !str_uint(node_text(msg, "revision"), 0, UINT64_MAX, &revision) || !is_complete(l, msg)) {
         link_fail(l, "the server and this agent do not agree on what was sent; asking again");
+    } else if (is_behind(l, msg)) {
+        link_fail(l, "the server has older state than this host; trying another");
     } else if (is_rollback(l, revision)) {
         refuse_rollback(l, seq, revision);
     } else {
@@ -200,7 +223,8 @@ void commit_on_commit(struct link *l, const struct node *msg)
             resources_done(&copy);
             answer_commit(l, seq, revision, &f);
         } else {
-            stamp_set(&l->stamp, node_text(msg, "stamp"));
+            stamp_set_with_seq(&l->stamp, node_text(msg, "stamp"), str_from(l->epoch),
+                               store_seq_of(msg));
             l->ack.is_due = true;
             l->ack.seq = seq;
             l->ack.revision = revision;

@@ -1,7 +1,10 @@
 /* The connection of the session: it is made over mutual TLS, upgraded to weft-sync/1, kept alive,
  * and made again when it is lost. session.h lists the other parts. */
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/socket.h>
 
 #include "cmd/agent/certs/revoked_hosts.h"
 #include "cmd/agent/link/membership.h"
@@ -16,6 +19,7 @@
 #include "proxy/wire/tls.h"
 
 #define PING_MS     15000
+#define PONG_MS     5000 /* if there is another server to go to */
 #define SILENCE_MS  45000
 #define BACKOFF_MIN 250
 #define SHOW_EVERY  20u /* refusals */
@@ -53,6 +57,7 @@ static void close_session(struct link *l)
         l->since_ms = loop_wall_ms(l->agent->loop);
     }
     timer_stop(&l->ping);
+    timer_stop(&l->pong);
     timer_stop(&l->report);
     timer_stop(&l->silence);
 }
@@ -62,6 +67,16 @@ void link_fail(struct link *l, const char *why)
     link_retry_later(l, why);
     close_session(l);
     servers_next(l);
+}
+
+void link_move(struct link *l, struct str to)
+{
+    if (l->withdrawn)
+        return;
+    log_info("moving to another server, as this one asks server=%s", l->server_name);
+    close_session(l);
+    servers_prefer(l, to);
+    link_connect(l);
 }
 
 /* See coverage.h. */
@@ -131,6 +146,16 @@ static void show_membership(struct link *l)
         l->showing = membership_present(l->agent, shown, l);
 }
 
+/* A machine without power says nothing: the kernel asks it, and ends the connection after 6 s. */
+static void watch_server(struct io *io)
+{
+    const int timeout_ms = 6000;
+
+    io_keepalive(io, 3, 1, 3);
+    /* Keep-alive rests while data is unacknowledged. Without this, a ping finds out later. */
+    (void)setsockopt(io->watch.fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof(timeout_ms));
+}
+
 static void connected(void *arg, const struct fetch_answer *answer, const struct err *err)
 {
     struct link *l = arg;
@@ -145,7 +170,7 @@ static void connected(void *arg, const struct fetch_answer *answer, const struct
         return;
     }
     l->uplink.clock_skew[0] = 0;
-    l->at = answer->at;
+    servers_reached(l, &answer->at);
     if (answer->status != 101 || !answer->io) {
         (void)snprintf(why, sizeof(why), "the server answered %u: %.*s", answer->status,
                        (int)MIN(answer->body.n, 300), answer->body.p);
@@ -158,6 +183,7 @@ static void connected(void *arg, const struct fetch_answer *answer, const struct
     bytes_init(&l->in);
     io_move(&l->io, answer->io, &l->task, 0);
     bytes_move(&l->in, answer->first, answer->first->n);
+    watch_server(&l->io);
     l->up = true;
     l->since_ms = loop_wall_ms(l->agent->loop);
     resources_done(&l->pending);
@@ -181,7 +207,7 @@ void link_connect(struct link *l)
                               .answer_max = LIMIT_API_BODY_BYTES,
                               .timeout_ms = CONNECT_MS};
 
-    if (l->withdrawn || l->fetch || l->up || l->lookup || !servers_resolve(l))
+    if (l->withdrawn || l->fetch || l->up || !servers_resolve(l))
         return;
     r.server = servers_current(l);
     l->fetch = servers_fetch(l, &r, connected, l);
@@ -207,8 +233,10 @@ static void read_some(struct link *l)
     size_t n = 0;
     enum io_step step = io_read(&l->io, &l->in, LIMIT_TURN_BYTES, &n);
 
-    if (n)
+    if (n) {
         timer_in(&l->silence, SILENCE_MS);
+        timer_stop(&l->pong);
+    }
     take_frames(l);
     if (!l->up || step == IO_AGAIN)
         return;
@@ -216,6 +244,24 @@ static void read_some(struct link *l)
         task_wake(&l->task, IO_NOTE_READ); /* the others first */
     else
         link_fail(l, step == IO_EOF ? "the server closed the session" : "the session broke");
+}
+
+static void send_ping(struct link *l)
+{
+    link_send_empty(l, MESSAGE_PING);
+    timer_in(&l->ping, PING_MS);
+    if (l->learned.are_several && l->uplink.is_up)
+        timer_in(&l->pong, PONG_MS);
+}
+
+/* The pong may have come while this thread was busy. */
+static void check_pong(struct link *l)
+{
+    uint64_t before = l->io.bytes_in;
+
+    read_some(l);
+    if (l->up && l->io.bytes_in == before)
+        link_fail(l, "the server does not answer a ping");
 }
 
 static void run(struct task *t, unsigned notes)
@@ -228,10 +274,10 @@ static void run(struct task *t, unsigned notes)
         link_connect(l);
     if (l->up && (notes & NOTE_SILENCE))
         link_fail(l, "nothing heard from the server for 45 s");
-    if (l->up && (notes & NOTE_PING)) {
-        link_send_empty(l, MESSAGE_PING);
-        timer_in(&l->ping, PING_MS);
-    }
+    if (l->up && (notes & NOTE_NO_PONG))
+        check_pong(l);
+    if (l->up && (notes & NOTE_PING))
+        send_ping(l);
     if (l->up && (notes & NOTE_REPORT))
         announce_changes(l);
     if (l->up && (notes & NOTE_IO))
@@ -261,6 +307,10 @@ void link_json(const struct link *l, struct json_writer *w, const char *name)
     json_bool(w, "connected", l->uplink.is_up);
     json_cstr(w, "server", l->server_name);
     json_cstr(w, "address", l->at.family ? addr_format(&l->at, at) : "");
+    json_array(w, "servers");
+    for (size_t i = 0; i < l->server_count; i++)
+        json_cstr(w, NULL, l->servers[i]->name);
+    json_end(w);
     json_time(w, "since", l->since_ms);
     json_cstr(w, "problem", l->uplink.problem);
     json_end(w);
@@ -282,12 +332,13 @@ struct link *link_new(struct agent_state *a, const struct link_options *o, struc
     task_init(&l->task, a->loop, run);
     timer_init(&l->retry, &l->task, NOTE_RETRY);
     timer_init(&l->ping, &l->task, NOTE_PING);
+    timer_init(&l->pong, &l->task, NOTE_NO_PONG);
     timer_init(&l->silence, &l->task, NOTE_SILENCE);
     timer_init(&l->report, &l->task, NOTE_REPORT);
     l->resolver = resolver_new(a->loop, a->settings.resolv_conf, a->settings.marks.own);
     l->revoked_hosts = revoked_hosts_new(a);
     stamp_load(&l->stamp, a->files);
-    l->server_next = (size_t)(text_random_u64() % a->member.server_count);
+    servers_init(l);
     if (servers_make_tls(l, err)) {
         link_free(l);
         return NULL;
@@ -303,6 +354,7 @@ void link_free(struct link *l)
         return;
     l->agent->uplink = NULL;
     map_done(&l->refusing);
+    servers_done(l);
     resolver_free(l->resolver);
     if (l->clock)
         clock_cancel(l->clock);
@@ -315,6 +367,7 @@ void link_free(struct link *l)
     bytes_done(&l->in);
     timer_stop(&l->retry);
     timer_stop(&l->ping);
+    timer_stop(&l->pong);
     timer_stop(&l->report);
     timer_stop(&l->silence);
     task_forget(&l->task);

@@ -188,6 +188,12 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
     case MESSAGE_PONG:
         commit_on_pong(l, msg);
         break;
+    case MESSAGE_SERVERS:
+        servers_learn(l, msg);
+        break;
+    case MESSAGE_MOVE:
+        link_move(l, node_text(msg, "to"));
+        break;
     case MESSAGE_EJECTED:
         handle_ejected(l, msg);
         break;

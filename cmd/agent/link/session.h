@@ -8,9 +8,11 @@
 
 #include "cmd/agent/link/link.h"
 #include "cmd/agent/link/stamp.h"
+#include "cmd/agent/state/learned_servers.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/backoff.h"
 #include "mesh/catalog/message.h"
+#include "mesh/os/dial.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/resolver.h"
 #include "proxy/wire/io.h"
@@ -25,13 +27,17 @@ enum {
     NOTE_SILENCE = 32,
     NOTE_REPORT = 64,
     NOTE_RENEW = 128,
+    NOTE_NO_PONG = 256,
 };
 
-/* One of agent.json. A name is looked up when its time is over, and after each failure: it may have
+/* One HOST:PORT. A name is looked up when its time is over, and after each failure: it may have
  * other addresses by now. */
 struct server {
+    struct link *link;
+    char name[TOKEN_ENDPOINT_MAX];
     struct resolver_answer found; /* the last that there was */
     int64_t until_ms;
+    struct lookup *lookup; /* under way */
 };
 
 struct link {
@@ -40,7 +46,7 @@ struct link {
     struct uplink uplink;
     struct map refusing; /* the refusals of the answer under way; see state.refused */
     struct task task;
-    struct timer retry, ping, silence, report;
+    struct timer retry, ping, pong, silence, report;
     struct fetch *fetch;   /* connecting */
     struct fetch *showing; /* what the server once said of this host */
     unsigned strange;      /* times in a row that it was said to be no member */
@@ -49,16 +55,19 @@ struct link {
     bool up;        /* the connection is upgraded */
     bool withdrawn; /* this agent stops: nothing new is taken */
     struct resolver *resolver;
-    struct lookup *lookup; /* under way */
-    struct clock *clock;   /* a comparison under way */
+    struct clock *clock; /* a comparison under way */
     struct revoked_hosts *revoked_hosts;
-    struct server servers[AGENT_SERVERS_MAX];
-    size_t server_next;           /* the one to try, or that we talk to */
-    struct addr at;               /* which of its addresses answered last */
-    struct tls_context *tls;      /* with the host certificate */
-    struct tls_context *tls_bare; /* without: to come back after expiry */
-    struct resources pending;     /* held plus changes since the last commit */
-    char *epoch;                  /* of the server */
+    struct learned_servers learned;
+    struct server *servers[2 * AGENT_SERVERS_MAX]; /* the learned ones, then those of the join */
+    size_t server_count;
+    size_t server_next;                  /* the one to try first, or that we talk to */
+    struct addr dialled[DIAL_ADDRS_MAX]; /* of servers_current() */
+    int64_t lookups_until_ms;            /* an attempt waits for a slow name; 0: none does */
+    struct addr at;                      /* which of its addresses answered last */
+    struct tls_context *tls;             /* with the host certificate */
+    struct tls_context *tls_bare;        /* without: to come back after expiry */
+    struct resources pending;            /* held plus changes since the last commit */
+    char *epoch;                         /* of the server */
     struct stamp stamp;
     struct backoff backoff;
     int64_t since_ms;
@@ -83,6 +92,8 @@ void link_connect(struct link *l);
 void link_retry_later(struct link *l, const char *why);
 /* End the session and try the next server. */
 void link_fail(struct link *l, const char *why);
+/* The same at the request of the server, without delay. */
+void link_move(struct link *l, struct str to);
 /* Send a message and release `body`. Without a session the message is lost. */
 void link_send(struct link *l, struct buf *body);
 /* Initialize `body` and open a message in it; link_end_message() sends it. */
@@ -92,11 +103,20 @@ void link_send_empty(struct link *l, enum message_type type);
 
 /* ---- servers.c ---- */
 
+void servers_init(struct link *l);
+void servers_done(struct link *l);
+/* Take the addresses of the message `servers`. */
+void servers_learn(struct link *l, const struct node *msg);
 int servers_make_tls(struct link *l, struct err *err);
 void servers_next(struct link *l);
-/* Return true if the addresses of the current server are fresh. Otherwise look them up, and call
- * link_connect() or link_retry_later() with the result. */
+/* Try this HOST:PORT first, or if it is not known, the next server. */
+void servers_prefer(struct link *l, struct str name);
+/* Note the address that has answered. */
+void servers_reached(struct link *l, const struct addr *at);
+/* Return true if there are addresses to dial. Otherwise names are looked up, and link_connect() or
+ * link_retry_later() follows. */
 bool servers_resolve(struct link *l);
+/* The addresses of all servers, those of the current one first. */
 struct fetch_server servers_current(struct link *l);
 /* Start a request whose peer must have the identity of a server. Returns NULL without an address.
  */

@@ -17,12 +17,16 @@ void stamp_load(struct stamp *s, struct state_dir *files)
 
     *s = (struct stamp){.files = files};
     s->text = str_copy(root ? node_text(root, "stamp") : STR_NONE);
+    s->epoch = str_copy(node_text(root, "epoch"));
+    if (!str_uint(node_text(root, "storeSeq"), 0, UINT64_MAX, &s->store_seq))
+        s->store_seq = 0;
     state_json_done(&saved);
 }
 
 void stamp_done(struct stamp *s)
 {
     str_free(s->text);
+    str_free(s->epoch);
 }
 
 void stamp_retry(struct stamp *s)
@@ -36,6 +40,10 @@ void stamp_retry(struct stamp *s)
     w = json_writer(&text);
     json_object(&w, NULL);
     json_str(&w, "stamp", s->text);
+    if (s->store_seq) {
+        json_str(&w, "epoch", s->epoch);
+        json_uint(&w, "storeSeq", s->store_seq);
+    }
     json_end(&w);
     s->is_unsaved = state_file_save(s->files, &file, &text, NULL) != 0;
     buf_done(&text);
@@ -49,4 +57,23 @@ void stamp_set(struct stamp *s, struct str text)
     s->text = str_copy(text);
     s->is_unsaved = true;
     stamp_retry(s);
+}
+
+uint64_t stamp_store_seq(const struct stamp *s, struct str epoch)
+{
+    return str_eq(epoch, s->epoch) ? s->store_seq : 0;
+}
+
+void stamp_set_with_seq(struct stamp *s, struct str text, struct str epoch, uint64_t store_seq)
+{
+    if (store_seq != s->store_seq || (store_seq && !str_eq(epoch, s->epoch))) {
+        str_free(s->epoch);
+        s->epoch = str_copy(epoch);
+        s->store_seq = store_seq;
+        s->is_unsaved = true;
+    }
+    if (str_eq(text, s->text))
+        stamp_retry(s);
+    else
+        stamp_set(s, text);
 }

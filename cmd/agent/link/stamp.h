@@ -1,5 +1,6 @@
 /* The stamp of the newest revision that this agent has accepted (docs/protocol.md). By it a server
  * finds out that its database lacks that revision. The text is opaque to the agent.
+ * With several servers, the place of its configuration in their store is kept too.
  *
  * Threads: the control thread.
  */
@@ -11,7 +12,9 @@ struct state_dir;
 
 struct stamp {
     struct state_dir *files;
-    struct str text; /* owned; empty if there is none */
+    struct str text;  /* owned; empty if there is none */
+    struct str epoch; /* owned; of `store_seq` */
+    uint64_t store_seq;
     bool is_unsaved;
 };
 
@@ -19,5 +22,9 @@ void stamp_load(struct stamp *s, struct state_dir *files);
 void stamp_done(struct stamp *s);
 /* Replace the stamp, and save it if it has changed. */
 void stamp_set(struct stamp *s, struct str text);
+/* The same, together with the place in the store; 0 if the server names none. */
+void stamp_set_with_seq(struct stamp *s, struct str text, struct str epoch, uint64_t store_seq);
+/* The place in the store of that epoch; 0 if it is not known. */
+uint64_t stamp_store_seq(const struct stamp *s, struct str epoch);
 /* Repeat a save that has failed. */
 void stamp_retry(struct stamp *s);

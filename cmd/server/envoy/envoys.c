@@ -455,6 +455,14 @@ static void on_evicted(void *arg, struct str host_id, const char *why)
         forget(e, why);
 }
 
+void envoys_disconnect(struct envoys *all, const char *why)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&all->by_host, &i));)
+        forget(e->value, why);
+}
+
 static void on_regranted(void *arg, struct str host_id)
 {
     const struct envoys *all = arg;

@@ -24,7 +24,8 @@ void envoys_free(struct envoys *all); /* NULL is fine */
 
 /* A connection of HTTP/2 to the TLS port, as for serve_options.on_http2. */
 void envoys_accept(struct envoys *all, const struct serve_request *who, struct io *io);
-void envoys_recertify(struct envoys *all);     /* call when the issuer or the roots have changed */
+void envoys_recertify(struct envoys *all); /* call when the issuer or the roots have changed */
+void envoys_disconnect(struct envoys *all, const char *why);
 size_t envoys_count(const struct envoys *all); /* that are connected */
 
 /* NULL unless it is connected */

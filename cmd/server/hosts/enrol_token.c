@@ -61,7 +61,7 @@ size_t enrol_endpoints(const struct server_state *s, struct str *out)
     size_t count = 0;
 
     if (s->peers)
-        return peers_addresses(s->peers, 0, out, TOKEN_ENDPOINTS_MAX);
+        return peers_addresses(s->peers, STR_NONE, out, TOKEN_ENDPOINTS_MAX);
     while (count < TOKEN_ENDPOINTS_MAX && str_next(&rest, ',', &one)) /* weft server init */
         out[count++] = str_trim(one);
     return count;

@@ -13,30 +13,19 @@ static bool is_same(const struct server_row *row, const struct peer_server *s)
            str_eq(row->link, s->link) && str_eq(row->version, s->version);
 }
 
-/* The list in memory follows the store in a later turn, and may lack a removal. */
-static int check_not_removed(struct store *s, struct str id, struct arena *a, struct err *err)
-{
-    struct server_row *rows;
-    size_t count;
-
-    if (server_row_list(s, a, &rows, &count, err))
-        return -1;
-    for (size_t i = 0; i < count; i++) {
-        if (str_eq(rows[i].id, id) && rows[i].is_removed)
-            return err_set(err, ERR_DENIED, "this server was removed from the mesh");
-    }
-    return 0;
-}
-
 static int store_row(struct peers *p, const struct peer_request *r, struct arena *a,
                      struct err *err)
 {
     struct ledger_audit audit = {.now_ms = loop_wall_ms(p->server->loop),
                                  .action = STR("server.enlist")};
-    struct server_row row = {.id = r->from};
+    const struct server_row *before = map_get(&p->rows, r->from);
+    struct server_row row = {.id = r->from,
+                             .enlisted_ms = before ? before->enlisted_ms : audit.now_ms};
     struct node *body;
 
-    if (json_read(r->body, a, &body, err) || check_not_removed(p->server->store, row.id, a, err))
+    if (before && before->is_removed)
+        return err_set(err, ERR_DENIED, "this server was removed from the mesh");
+    if (json_read(r->body, a, &body, err))
         return -1;
     row.name = node_text(body, "name");
     row.version = node_text(body, "version");

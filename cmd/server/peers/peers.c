@@ -1,6 +1,7 @@
 /* The list of servers: those with a row in the store, and those with a lease in etcd. */
 #include "cmd/server/peers/peers_parts.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/xxh64.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/schema/identity.h"
@@ -76,13 +77,30 @@ static bool has_address(const struct str *all, size_t count, struct str one)
     return false;
 }
 
-size_t peers_addresses(const struct peers *p, size_t first, struct str *out, size_t max)
+/* Rendezvous hashing: a server that comes or goes leaves the order of the others as it is. */
+static void rank_servers(const struct peers *p, struct str host_id, const struct peer_server **out)
 {
+    uint64_t seed = xxh64(host_id, 0);
+
+    for (size_t i = 0; i < p->count; i++) {
+        const struct peer_server *s = peers_at(p, i);
+        size_t at = i;
+
+        for (; host_id.n && at > 0 && xxh64(out[at - 1]->id, seed) < xxh64(s->id, seed); at--)
+            out[at] = out[at - 1];
+        out[at] = s;
+    }
+}
+
+size_t peers_addresses(const struct peers *p, struct str host_id, struct str *out, size_t max)
+{
+    const struct peer_server *ranked[PEERS_MAX];
     size_t count = 0;
 
+    rank_servers(p, host_id, ranked);
     for (size_t round = 0; round < TOKEN_ENDPOINTS_MAX; round++) {
         for (size_t i = 0; i < p->count && count < max; i++) {
-            struct str one = address_at(peers_at(p, (first + i) % p->count), round);
+            struct str one = address_at(ranked[i], round);
 
             if (one.n > 0 && !has_address(out, count, one))
                 out[count++] = one;
@@ -155,6 +173,7 @@ static struct peer *add_server(struct peers *p, const struct former *former, str
     x->server.version = row ? row->version : STR_NONE;
     x->server.advertise = row ? row->advertise : STR_NONE;
     x->server.link = row ? arena_str(&p->names->arena, row->link) : STR_NONE;
+    x->server.enlisted_ms = row ? row->enlisted_ms : 0;
     x->server.is_live = x->server.is_writer = false;
     p->all[p->count++] = x;
     return x;
@@ -186,6 +205,7 @@ static void describe_self(struct peers *p)
     const struct server_state *s = p->server;
     struct peer_server *self = &p->all[0]->server;
     bool is_shared = store_is_shared(s->store);
+    const struct server_row *row = map_get(&p->rows, str_from(store_server_id(s->store)));
 
     self->id =
         arena_str(&p->names->arena, is_shared ? str_from(store_server_id(s->store)) : STR("self"));
@@ -193,6 +213,7 @@ static void describe_self(struct peers *p)
     self->version = STR(WEFT_VERSION);
     self->advertise = str_from(s->settings.advertise);
     self->link = str_from(server_link_address(&s->settings, &p->names->arena));
+    self->enlisted_ms = row ? row->enlisted_ms : 0;
     self->is_self = self->is_reachable = true;
     self->is_writer = store_is_writer(s->store);
     self->is_live = !is_shared;
@@ -223,8 +244,8 @@ static void refresh_list(struct peers *p)
     p->names = MEM_NEW(struct peer_names);
     arena_init(&p->names->arena);
     p->count = 1;
-    describe_self(p);
     read_rows(p);
+    describe_self(p);
     for (size_t i = 0; store_is_shared(p->server->store) && (e = map_each(&p->rows, &i));)
         (void)add_server(p, &former, e->key);
     add_live_servers(p, &former);
@@ -286,6 +307,7 @@ void peers_send_beat(struct peers *p, struct channel *c)
 
     json_uint(&w, "sessions", own->sessions);
     json_flag(&w, "stale", own->is_stale);
+    json_flag(&w, "cutOff", own->is_cut_off);
     json_flag(&w, "well", own->is_well);
     channel_send(c, &w, STR_NONE);
 }

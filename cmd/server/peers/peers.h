@@ -37,8 +37,9 @@ int peers_certify(struct peers *p, struct err *err) MUST_USE;
 /* What a server says of itself, twice a second. */
 struct peer_standing {
     size_t sessions;
-    bool is_stale; /* its copy of the store is */
-    bool is_well;  /* it is current, reaches the writer, and accepts agents */
+    bool is_stale;   /* its copy of the store is */
+    bool is_cut_off; /* from etcd, or for long from the writer */
+    bool is_well;    /* it is current, reaches the writer, and accepts agents */
 };
 
 struct peer_server {
@@ -47,6 +48,7 @@ struct peer_server {
     struct str version;
     struct str advertise; /* HOST:PORT[,...] for agents and operators */
     struct str link;      /* HOST:PORT for other servers */
+    int64_t enlisted_ms;  /* when it became a server of the mesh; 0 until it has its row */
     bool is_self, is_writer;
     bool is_live;                  /* it has a lease in etcd */
     bool is_reachable;             /* this server has a connection to it */
@@ -58,9 +60,10 @@ struct peer_server {
 size_t peers_count(const struct peers *p);
 const struct peer_server *peers_at(const struct peers *p, size_t index);
 const struct peer_server *peers_find(const struct peers *p, struct str id);
-/* Up to `max` addresses for agents: one of each server, beginning with the server at index `first`
- * modulo their number, then their second ones, and so on. Returns how many there are. */
-size_t peers_addresses(const struct peers *p, size_t first, struct str *out, size_t max);
+/* Up to `max` addresses for agents: the first one of each server, then the second, and so on. The
+ * order of the servers follows from a hash of `host_id` and is the same on all of them; without a
+ * host, this server is the first. Returns how many addresses there are. */
+size_t peers_addresses(const struct peers *p, struct str host_id, struct str *out, size_t max);
 bool peers_reach_writer(const struct peers *p); /* this server is the writer, or is linked to it */
 bool peers_is_removed(const struct peers *p);   /* by weft server remove */
 void peers_set_standing(struct peers *p, const struct peer_standing *standing);

@@ -64,7 +64,8 @@ struct sessions {
     struct {
         uint64_t revision;
         int64_t at_ms;
-    } stamp; /* the commit time that was looked up last */
+    } stamp;               /* the commit time that was looked up last */
+    int64_t published_seq; /* the views have everything of the store up to here */
 };
 
 struct session {
@@ -102,9 +103,10 @@ struct session {
     struct {
         char *epoch, *sum; /* NULL once the welcome is sent */
         uint64_t revision;
-        bool is_diverged; /* the database lacks that revision */
-    } hello;              /* the state that the agent reported */
-    unsigned features;    /* enum message_feature */
+        int64_t store_seq; /* 0: the agent does not say */
+        bool is_diverged;  /* the database lacks that revision */
+    } hello;               /* the state that the agent reported */
+    unsigned features;     /* enum message_feature */
     bool said_hello, closed, dirty, ejected;
     bool awaits_publish;          /* nothing is sent until the catalog has the host's services */
     bool is_leaving;              /* the agent is stopping; its endpoints stay, and are used last */
@@ -179,6 +181,10 @@ void session_cancel_reserve(struct session *x);
 
 /* Add the member "stamp" of a revision to a message. */
 void session_write_stamp(const struct session *x, uint64_t revision, struct json_writer *w);
+/* With several servers, add the member "storeSeq": the place of the views in the store. */
+void session_write_store_seq(const struct session *x, struct json_writer *w);
+/* Might the view of this server, which differs from the agent's, be the older of the two? */
+bool session_may_be_behind(const struct session *x);
 /* Find out whether the agent has a revision of this epoch that the database lacks. Fails if the
  * history cannot be read. */
 int session_check_history(const struct server_state *s, const struct node *hello, bool *is_diverged,

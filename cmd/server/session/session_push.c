@@ -54,6 +54,7 @@ static void send_commit(struct session *x, uint64_t revision)
     json_uint(&w, "seq", ++x->seq_sent);
     json_uint(&w, "revision", revision);
     session_write_stamp(x, revision, &w);
+    session_write_store_seq(x, &w);
     json_cstr(&w, has_sum ? "sum" : "digest", held_digest(&x->held, has_sum));
     json_end(&w);
     session_send(x, &b);
@@ -99,16 +100,24 @@ static void welcome(struct session *x)
     bool same;
 
     make_view(x, &x->held);
+    if (store_is_stale(s->store)) /* what it lacks says nothing of the mesh */
+        x->hello.is_diverged = false;
     same = !x->hello.is_diverged && str_eq(str_from(x->hello.epoch), epoch) &&
            strcmp(x->hello.sum, held_digest(&x->held, x->features & FEATURE_SUM)) == 0;
+    if (!same && session_may_be_behind(x)) {
+        session_close(x, "this server may have older state than the agent");
+        return;
+    }
     buf_init(&b, 1024);
     w = message_begin(&b, MESSAGE_WELCOME);
     json_str(&w, "epoch", epoch);
     json_cstr(&w, "server", s->name);
     json_bool(&w, "reset", !same);
     json_flag(&w, "diverged", x->hello.is_diverged);
-    if (same)
+    if (same) {
         session_write_stamp(x, publish_catalog(s->publish)->revision, &w);
+        session_write_store_seq(x, &w);
+    }
     json_end(&w);
     session_send(x, &b);
     session_send_name(x);
@@ -140,6 +149,8 @@ void session_push(struct session *x)
     x->dirty = false;
     if (is_first)
         welcome(x);
+    if (x->closed)
+        return;
     session_send_withheld(x);
     before = x->held;
     make_view(x, &x->held);
@@ -198,6 +209,8 @@ void session_welcome(struct session *x, const struct node *hello)
     x->hello.sum = str_dup(node_text(hello, x->features & FEATURE_SUM ? "sum" : "digest"));
     if (!str_uint(node_text(hello, "revision"), 0, UINT64_MAX, &x->hello.revision))
         x->hello.revision = NEVER;
+    if (!str_int(node_text(hello, "storeSeq"), 0, INT64_MAX, &x->hello.store_seq))
+        x->hello.store_seq = 0;
     x->said_hello = true;
     presence_gained(x->server->presences, str_from(x->host_id));
     if (session_check_history(x->server, hello, &x->hello.is_diverged, &err)) {
@@ -274,6 +287,8 @@ static void on_published(void *arg, const struct change_set *touched, bool is_ch
 {
     struct sessions *all = arg;
 
+    if (all->first)
+        all->published_seq = store_seq(all->first->server->store);
     for (struct session *x = all->first; is_check && x; x = x->next) {
         x->is_checked |= list_is_empty(&x->waiting) && !x->dirty;
         enqueue(x);

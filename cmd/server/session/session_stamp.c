@@ -42,6 +42,32 @@ void session_write_stamp(const struct session *x, uint64_t revision, struct json
         log_error("a revision is sent without its stamp host=%s: %s", x->host_name, err.text);
 }
 
+static int64_t published_seq(const struct server_state *s)
+{
+    if (publish_is_settled(s->publish))
+        s->sessions->published_seq = store_seq(s->store);
+    return s->sessions->published_seq;
+}
+
+void session_write_store_seq(const struct session *x, struct json_writer *w)
+{
+    if (store_is_shared(x->server->store))
+        json_int(w, "storeSeq", published_seq(x->server));
+}
+
+/* A server that is current has passed a barrier since the hello. An agent without an epoch has
+ * nothing to lose. */
+bool session_may_be_behind(const struct session *x)
+{
+    const struct server_state *s = x->server;
+
+    if (!store_is_shared(s->store) || !x->hello.epoch[0])
+        return false;
+    if (strcmp(x->hello.epoch, store_epoch(s->store)) != 0 || x->hello.store_seq == 0)
+        return store_is_stale(s->store);
+    return x->hello.store_seq > published_seq(s);
+}
+
 int session_check_history(const struct server_state *s, const struct node *hello, bool *is_diverged,
                           struct err *err)
 {

@@ -29,7 +29,7 @@ TEST(each_message_is_decoded_from_its_sender_only)
         json_bool(&w, "ofALaterRelease", true);
         json_end(&w);
         CHECK_INT(decode(buf_str(&b), MESSAGE_FROM_AGENT),
-                  type < MESSAGE_WELCOME || type > MESSAGE_PONG ? type : MESSAGE_UNKNOWN);
+                  type < MESSAGE_WELCOME || type > MESSAGE_MOVE ? type : MESSAGE_UNKNOWN);
         CHECK_INT(decode(buf_str(&b), MESSAGE_FROM_SERVER),
                   type >= MESSAGE_WELCOME ? type : MESSAGE_UNKNOWN);
         buf_done(&b);
@@ -74,7 +74,8 @@ TEST(the_features_of_each_release_are_recognized)
     w = message_begin(&b, MESSAGE_HELLO);
     message_write_features(&w);
     json_end(&w);
-    CHECK_INT(features_of(buf_str(&b)), all | FEATURE_RECEIPTS | FEATURE_WITHHELD);
+    CHECK_INT(features_of(buf_str(&b)),
+              all | FEATURE_RECEIPTS | FEATURE_WITHHELD | FEATURE_SERVERS);
     buf_done(&b);
 }
 

@@ -1,0 +1,75 @@
+#include "cmd/server/session/standing.h"
+
+/* The other servers. */
+struct others {
+    size_t live, reachable, well;
+    size_t sessions; /* of those that are well */
+    const struct peer_server *best;
+};
+
+static struct others count_others(const struct standing_facts *f)
+{
+    struct others o = {0};
+
+    for (size_t i = 1; i < f->count; i++) {
+        const struct peer_server *x = f->servers[i];
+
+        o.live += x->is_live;
+        o.reachable += x->is_reachable;
+        if (!x->is_reachable || !x->standing.is_well)
+            continue;
+        o.well++;
+        o.sessions += x->standing.sessions;
+        if (!o.best || x->standing.sessions < o.best->standing.sessions)
+            o.best = x;
+    }
+    return o;
+}
+
+/* For how long a condition has held, or -1. */
+static int64_t held_for(int64_t *since_ms, bool holds, int64_t now_ms)
+{
+    if (!holds) {
+        *since_ms = 0;
+        return -1;
+    }
+    if (!*since_ms)
+        *since_ms = now_ms;
+    return now_ms - *since_ms;
+}
+
+/* Balancing begins at 20% above the share, and goes on down to the share. */
+static size_t find_surplus(struct standing *s, const struct standing_facts *f,
+                           const struct others *o, bool may_balance)
+{
+    size_t own = f->servers[0]->standing.sessions;
+    size_t share = (own + o->sessions + o->well) / (o->well + 1);
+    size_t surplus = may_balance && own > share ? own - share : 0;
+    bool is_uneven = surplus >= STANDING_MOVE_MIN && surplus > share / 5;
+
+    if (held_for(&s->uneven_ms, is_uneven, f->now_ms) >= STANDING_UNEVEN_MS)
+        s->is_balancing = true;
+    if (surplus == 0)
+        s->is_balancing = false;
+    return s->is_balancing ? surplus : 0;
+}
+
+struct standing_verdict standing_judge(struct standing *s, const struct standing_facts *f)
+{
+    const struct peer_server *self = f->servers[0];
+    const struct others o = count_others(f);
+    int64_t no_writer_ms = held_for(&s->no_writer_ms, !f->reaches_writer, f->now_ms);
+    int64_t alone_ms = held_for(&s->alone_ms, f->count > 1 && o.reachable == 0, f->now_ms);
+    struct standing_verdict v = {
+        .is_cut_off = self->standing.is_stale || no_writer_ms >= STANDING_WRITER_MS,
+        .best = o.best,
+    };
+    int64_t trial_ms =
+        held_for(&s->trial_ms, v.is_cut_off && alone_ms >= STANDING_ALONE_MS, f->now_ms);
+
+    v.closes = (v.is_cut_off && o.well > 0) ||
+               (trial_ms >= 0 && trial_ms % STANDING_ROUND_MS < STANDING_TRIAL_MS);
+    v.resigns = self->is_writer && o.live >= 2 && alone_ms >= STANDING_ALONE_MS;
+    v.surplus = find_surplus(s, f, &o, !v.is_cut_off && f->reaches_writer);
+    return v;
+}

@@ -1,0 +1,230 @@
+#include "cmd/server/session/steering.h"
+
+#include "cmd/server/session/session_parts.h"
+#include "cmd/server/session/standing.h"
+#include "mesh/base/mem.h"
+#include "mesh/base/xxh64.h"
+#include "mesh/os/log.h"
+#include "pki/token.h"
+#include "store/store.h"
+
+#define TICK_MS       500
+#define CLOSED_A_TICK 250u
+#define MOVED_A_TICK  25u
+#define RESIGN_MS     60000
+#define MESSAGE_BYTES (2 * (size_t)TOKEN_MAX)
+
+struct steering {
+    struct server_state *server;
+    struct steering_options options;
+    struct session_handler handler;
+    struct store_observer observer;
+    struct task task;
+    struct timer tick;
+    struct standing standing;
+    uint64_t told; /* a hash of the addresses that the agents know */
+    bool is_closed;
+    struct map moving; /* a set of the ids of hosts that were asked to move */
+    struct problem *cut_off, *no_port;
+};
+
+/* ---- addresses ---- */
+
+static void send_servers(void *arg, struct session *x)
+{
+    const struct peers *peers = ((const struct steering *)arg)->server->peers;
+    struct str addresses[TOKEN_ENDPOINTS_MAX];
+    struct json_writer w;
+    struct buf b;
+
+    if (!session_has_feature(x, FEATURE_SERVERS))
+        return;
+    buf_init(&b, MESSAGE_BYTES);
+    w = message_begin(&b, MESSAGE_SERVERS);
+    json_strs(&w, "addresses", addresses,
+              peers_addresses(peers, str_from(x->host_id), addresses, COUNT(addresses)));
+    json_flag(&w, "several", peers_count(peers) > 1);
+    json_end(&w);
+    session_send_aside(x, &b);
+}
+
+static uint64_t hash_addresses(const struct peers *peers)
+{
+    uint64_t sum = 0;
+
+    for (size_t i = 0; i < peers_count(peers); i++)
+        sum += xxh64(peers_at(peers, i)->advertise, 0);
+    return sum;
+}
+
+static void tell_addresses(struct steering *g)
+{
+    uint64_t now = hash_addresses(g->server->peers);
+
+    for (struct session *x = NULL; now != g->told && (x = session_each(g->server, x));)
+        send_servers(g, x);
+    g->told = now;
+}
+
+/* ---- moving sessions ---- */
+
+/* Returns false if the agent cannot be asked, or was asked before. */
+static bool ask_to_move(struct steering *g, struct session *x, const struct peer_server *to)
+{
+    struct str rest = to ? to->advertise : STR_NONE, address = STR_NONE;
+    struct json_writer w;
+    struct buf b;
+
+    if (!session_has_feature(x, FEATURE_SERVERS) || map_put(&g->moving, str_from(x->host_id), g))
+        return false;
+    (void)str_next(&rest, ',', &address);
+    buf_init(&b, MESSAGE_BYTES);
+    w = message_begin(&b, MESSAGE_MOVE);
+    json_str_if(&w, "to", str_trim(address));
+    json_end(&w);
+    session_send_aside(x, &b);
+    return true;
+}
+
+static void on_close(void *arg, struct str host_id)
+{
+    (void)map_del(&((struct steering *)arg)->moving, host_id);
+}
+
+static void pass_on(struct steering *g, size_t surplus, const struct peer_server *to)
+{
+    size_t left = MIN(surplus, MOVED_A_TICK);
+
+    for (struct session *x = NULL; left > 0 && (x = session_each(g->server, x));)
+        left -= ask_to_move(g, x, to);
+}
+
+/* An agent that does not follow the request loses its session at the next tick. */
+static void send_away(struct steering *g)
+{
+    struct session *x = g->server->sessions->first, *next;
+
+    for (size_t left = CLOSED_A_TICK; x && left > 0; x = next, left--) {
+        next = x->next;
+        if (!x->said_hello || !ask_to_move(g, x, NULL))
+            session_close(x, "this server is cut off");
+    }
+}
+
+/* ---- the port ---- */
+
+static void set_closed(struct steering *g, bool closes)
+{
+    struct err err;
+
+    if (closes == g->is_closed)
+        return;
+    if (g->options.set_port(g->options.arg, !closes, &err)) {
+        problem_raise(&g->no_port, "server-cut-off", "server %s cannot accept agents again: %s",
+                      g->server->name, err.text);
+        return;
+    }
+    problem_clear(&g->no_port);
+    g->is_closed = closes;
+    if (closes)
+        log_warn("this server is cut off, and sends its agents to the others");
+    else
+        log_info("this server accepts agents again");
+}
+
+static void report(struct steering *g, const struct standing_verdict *v)
+{
+    const struct server_state *s = g->server;
+
+    if (!v->closes)
+        problem_clear(&g->cut_off);
+    else
+        problem_raise(&g->cut_off, "server-cut-off",
+                      "server %s does not reach %s, and accepts no agents: check the network "
+                      "between them",
+                      s->name, store_is_stale(s->store) ? "etcd" : "the writer");
+}
+
+static struct standing_verdict judge(struct steering *g, struct peer_standing *own)
+{
+    const struct server_state *s = g->server;
+    const struct peer_server *servers[PEERS_MAX];
+    const struct standing_facts facts = {.now_ms = loop_now_ms(s->loop),
+                                         .servers = servers,
+                                         .count = peers_count(s->peers),
+                                         .reaches_writer = peers_reach_writer(s->peers)};
+
+    *own = peers_at(s->peers, 0)->standing;
+    own->sessions = sessions_count(s) + g->options.count_envoys(g->options.arg);
+    own->is_stale = store_is_stale(s->store);
+    peers_set_standing(s->peers, own);
+    for (size_t i = 0; i < facts.count; i++)
+        servers[i] = peers_at(s->peers, i);
+    return standing_judge(&g->standing, &facts);
+}
+
+static void tick(struct task *t, unsigned notes)
+{
+    struct steering *g = CONTAINER(t, struct steering, task);
+    struct server_state *s = g->server;
+    struct peer_standing own;
+    const struct standing_verdict v = judge(g, &own);
+
+    (void)notes;
+    tell_addresses(g);
+    set_closed(g, v.closes);
+    report(g, &v);
+    own.is_cut_off = v.is_cut_off || g->is_closed;
+    own.is_well = !own.is_cut_off && peers_reach_writer(s->peers);
+    peers_set_standing(s->peers, &own);
+    if (g->is_closed)
+        send_away(g);
+    else if (v.surplus > 0)
+        pass_on(g, v.surplus, v.best);
+    if (v.resigns) {
+        log_warn("the writer reaches no other server, and resigns");
+        store_resign(s->store, RESIGN_MS);
+    }
+    if (store_is_shared(s->store) || g->is_closed)
+        timer_in(&g->tick, TICK_MS);
+}
+
+static void on_role(struct store_observer *o)
+{
+    struct steering *g = CONTAINER(o, struct steering, observer);
+
+    if (!g->tick.at_ms)
+        timer_in(&g->tick, 0);
+}
+
+struct steering *steering_new(struct server_state *s, const struct steering_options *o)
+{
+    struct steering *g = MEM_NEW(struct steering);
+
+    g->server = s;
+    g->options = *o;
+    g->told = hash_addresses(s->peers);
+    map_init(&g->moving);
+    g->handler =
+        (struct session_handler){.on_welcome = send_servers, .on_close = on_close, .arg = g};
+    sessions_add_handler(s, &g->handler);
+    store_observe(s->store, &g->observer, on_role);
+    task_init(&g->task, s->loop, tick);
+    timer_init(&g->tick, &g->task, 1);
+    timer_in(&g->tick, TICK_MS);
+    return g;
+}
+
+void steering_free(struct steering *g)
+{
+    if (!g)
+        return;
+    problem_clear(&g->cut_off);
+    problem_clear(&g->no_port);
+    list_remove(&g->handler.link);
+    store_unobserve(&g->observer);
+    timer_stop(&g->tick);
+    task_forget(&g->task);
+    map_done(&g->moving);
+    mem_free(g);
+}
