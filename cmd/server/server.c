@@ -25,6 +25,7 @@
 #include "cmd/server/hosts/ejections.h"
 #include "cmd/server/hosts/gossip_zones.h"
 #include "cmd/server/hosts/membership.h"
+#include "cmd/server/hosts/renewal_queue.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/peers/peers.h"
@@ -263,6 +264,7 @@ static int open_parts(struct server *server, struct err *err)
     api->plain_callers = plain_callers_new(s);
     api->member_callers = member_callers_new(s);
     api->questions = questions_new(s);
+    api->renewals = renewal_queue_new(s);
     api->envoys = envoys_new(s);
     api->rotation = rotation_new(s, &(struct rotation_options){api->envoys, certify, server}, err);
     if (!api->rotation)
@@ -357,6 +359,7 @@ static void close_parts(struct server *server)
     forwarding_free(api->forwarding);
     acme_free(api->acme);
     rotation_free(api->rotation);
+    renewal_queue_free(api->renewals);
     questions_free(api->questions);
     member_callers_free(api->member_callers);
     plain_callers_free(api->plain_callers);

@@ -7,6 +7,7 @@
 #include "cmd/server/api/control_metrics.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/hosts/membership.h"
+#include "cmd/server/hosts/renewal_queue.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
@@ -58,7 +59,7 @@ static void post_recover(struct api_call *c)
 
 static void post_certificates(struct api_call *c)
 {
-    enrol_certificates(c->server, c->r, c->caller.host_id);
+    renewal_queue_add(c->api->renewals, c->r, c->caller.host_id);
 }
 
 static void post_membership(struct api_call *c)

@@ -21,6 +21,7 @@ struct api {
     struct gossip_zones *gossip_zones;
     struct ejections *ejections;
     struct envoys *envoys;
+    struct renewal_queue *renewals;
     struct rotation *rotation;
     struct acme *acme;
 };

@@ -11,6 +11,7 @@
 #include "cmd/server/state/reply.h"
 #include "cmd/server/state/request.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
@@ -465,59 +466,69 @@ static bool answer_request(struct server_state *s, const struct node *want, stru
     return good;
 }
 
-static int certificates(struct server_state *s, struct serve_request *r, struct str host_id,
-                        const struct node *list, struct arena *a, struct err *err)
+/* Sign what the request asks for, and write the response. Returns false after it has refused the request. */
+static bool prepare_renewal(struct server_state *s, const struct enrol_renewal *renewal, struct ledger_certificate *rows, size_t *count,
+                            struct buf *body, struct arena *a)
 {
-    struct ledger_certificate rows[REQUESTS_MAX];
-    struct json_writer w;
-    struct buf body;
-    size_t count = 0;
-    int rc;
+    const struct registry_host *h = registry_host(s->registry, renewal->host_id);
+    struct json_writer w = json_writer(body);
+    const struct node *list = NULL;
+    struct node *root;
+    struct err err;
 
-    buf_init(&body, LIMIT_APPLY_BYTES);
-    w = json_writer(&body);
+    if (!h || h->state != REGISTRY_ACTIVE) {
+        (void)err_set(&err, ERR_DENIED,
+                      "this host is no member (any more); join it again with a new token");
+    } else if (json_read(renewal->request->body, a, &root, &err) == 0) {
+        list = node_get(root, STR("requests"));
+        if (!list || list->kind != NODE_LIST || list->count == 0 || list->count > REQUESTS_MAX) {
+            (void)err_set(&err, ERR_INVALID, "requests must be a list of 1 to %d", REQUESTS_MAX);
+            list = NULL;
+        }
+    }
+    if (!list) {
+        reply_err(renewal->request, &err);
+        return false;
+    }
+    if (too_often(s, renewal->request, renewal->host_id, (unsigned)list->count, SIGNED_MINUTE))
+        return false;
     json_object(&w, NULL);
     json_array(&w, "certificates");
-    for (const struct node *n = list->first; n; n = n->next) {
-        if (answer_request(s, n, host_id, &w, a, &rows[count]))
-            count++;
-    }
+    for (const struct node *n = list->first; n; n = n->next)
+        *count += answer_request(s, n, renewal->host_id, &w, a, &rows[*count]);
     json_end(&w);
     json_str(&w, "roots", ca_roots_pem(s->ca));
     json_int(&w, "serverTime", loop_wall_ms(s->loop));
     json_end(&w);
-    rc = remember(s, rows, count, err);
-    if (rc == 0)
-        reply_json(r, 200, &body);
-    buf_done(&body);
-    return rc;
+    return true;
 }
 
-void enrol_certificates(struct server_state *s, struct serve_request *r, struct str host_id)
+/* Hosts are checked in the same turn as the commit, so that no certificate follows an ejection. */
+void enrol_certificates(struct server_state *s, const struct enrol_renewal *renewals, size_t count)
 {
-    const struct registry_host *h = registry_host(s->registry, host_id);
-    const struct node *list;
-    struct node *root;
+    struct buf bodies[ENROL_RENEWALS_MAX];
+    bool is_signed[ENROL_RENEWALS_MAX];
+    struct ledger_certificate *rows = mem_alloc(count * REQUESTS_MAX * sizeof(*rows));
+    size_t row_count = 0;
     struct arena a;
     struct err err;
-    int rc = -1;
+    int rc;
 
     arena_init(&a);
-    if (!h || h->state != REGISTRY_ACTIVE) {
-        (void)err_set(&err, ERR_DENIED,
-                      "this host is no member (any more); join it again with a new token");
-    } else if (json_read(r->body, &a, &root, &err) == 0) {
-        list = node_get(root, STR("requests"));
-        if (!list || list->kind != NODE_LIST || list->count == 0 || list->count > REQUESTS_MAX)
-            (void)err_set(&err, ERR_INVALID, "requests must be a list of 1 to %d", REQUESTS_MAX);
-        else if (too_often(s, r, host_id, (unsigned)list->count, SIGNED_MINUTE))
-            rc = 0; /* answered */
-        else
-            rc = certificates(s, r, host_id, list, &a, &err);
+    for (size_t i = 0; i < count; i++) {
+        buf_init(&bodies[i], LIMIT_APPLY_BYTES);
+        is_signed[i] = prepare_renewal(s, &renewals[i], rows, &row_count, &bodies[i], &a);
     }
-    if (rc)
-        reply_err(r, &err);
+    rc = remember(s, rows, row_count, &err);
+    for (size_t i = 0; i < count; i++) {
+        if (is_signed[i] && rc)
+            reply_err(renewals[i].request, &err);
+        else if (is_signed[i])
+            reply_json(renewals[i].request, 200, &bodies[i]);
+        buf_done(&bodies[i]);
+    }
     arena_done(&a);
+    mem_free(rows);
 }
 
 static bool has_envoy(const struct server_state *s, struct str host_id)

@@ -15,7 +15,13 @@ void enrol_join(struct server_state *s, struct serve_request *r);
 void enrol_add_host(struct server_state *s,
                     struct serve_request *r); /* an operator joins for a host */
 extern const struct request_member enrol_host_body[];
-void enrol_certificates(struct server_state *s, struct serve_request *r, struct str host_id);
+/* Requests of members for further certificates. Those of one call share a commit. */
+struct enrol_renewal {
+    struct serve_request *request;
+    struct str host_id;
+};
+#define ENROL_RENEWALS_MAX 32u
+void enrol_certificates(struct server_state *s, const struct enrol_renewal *renewals, size_t count);
 void enrol_recover(struct server_state *s, struct serve_request *r);
 /* A certificate for a key that the server holds on behalf of a host. The caller has checked that
  * the host may have the identity. */

@@ -151,3 +151,48 @@ TEST(a_host_gets_the_identities_of_its_grants_and_the_ledger_has_them)
     CHECK_INT(count, 2); /* with that of the host */
     server_close(&m);
 }
+
+TEST(renewals_that_wait_together_share_a_commit_and_an_ejection_meanwhile_counts)
+{
+    static const char *const names[] = {"one", "two", "three"};
+    struct client clients[COUNT(names)];
+    struct str hosts[COUNT(names)];
+    struct server_world m;
+    int64_t seq;
+
+    server_open(&m);
+    for (size_t i = 0; i < COUNT(names); i++)
+        hosts[i] = server_add_host(&m, names[i], "");
+    server_pass(&m, 2000);
+    for (size_t i = 0; i < COUNT(names); i++) {
+        struct buf body;
+        struct json_writer w = server_body(&body);
+
+        json_array(&w, "requests");
+        json_object(&w, NULL);
+        json_cstr(&w, "kind", "host");
+        json_str(&w, "csr", server_csr(&m));
+        json_end(&w);
+        json_end(&w);
+        json_end(&w);
+        client_open(&m, &clients[i],
+                    arena_printf(&m.w.arena,
+                                 "POST /certificates?%.*s HTTP/1.1\r\nHost: weft\r\nConnection: "
+                                 "close\r\nContent-Length: %zu\r\n\r\n%.*s",
+                                 STR_ARG(hosts[i]), body.n, STR_ARG(buf_str(&body))));
+        buf_done(&body);
+    }
+    WORLD_OK(&m.w, ledger_eject(m.w.store, hosts[1], STR("stolen"), &m.alice, &m.w.err));
+    for (size_t i = 0; i < COUNT(names); i++) {
+        RUN_UNTIL(&m, client_has_ended(&clients[i]));
+        CHECK_STR(str_sub(buf_str(&clients[i].in), 9, 3), i == 1 ? "403" : "200");
+        client_close(&clients[i]);
+    }
+    seq = world_get(&m.w, arena_printf(&m.w.arena, "/certs/%.*s/0000000000", STR_ARG(hosts[0])).p)
+              .mod_seq;
+    CHECK_INT(
+        world_get(&m.w, arena_printf(&m.w.arena, "/certs/%.*s/0000000000", STR_ARG(hosts[2])).p)
+            .mod_seq,
+        seq);
+    server_close(&m);
+}
