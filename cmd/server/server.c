@@ -14,6 +14,7 @@
 #include "cmd/server/api/control_metrics.h"
 #include "cmd/server/api/forward.h"
 #include "cmd/server/auth/lapses.h"
+#include "cmd/server/auth/refusals.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/certs/acme.h"
 #include "cmd/server/certs/authority_row.h"
@@ -33,6 +34,7 @@
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/publish/registrar.h"
 #include "cmd/server/publish/retention.h"
 #include "cmd/server/session/member_callers.h"
 #include "cmd/server/session/plain_callers.h"
@@ -72,6 +74,8 @@ struct server {
     struct server_state state;
     struct api api;
     struct retention *retention;
+    struct registrar *registrar;
+    struct peer_route drain_route, refusal_route;
     struct audit_trim *audit_trim;
     struct settings_follower *settings_follower;
     struct store_observer role;
@@ -245,6 +249,7 @@ static int open_parts(struct server *server, struct err *err)
     s->presences = s->publish ? presence_new(s, err) : NULL;
     if (!s->presences)
         return -1;
+    server->registrar = registrar_new(s);
     server->retention = retention_new(s);
     server->audit_trim = audit_trim_new(s);
     s->throttle = throttle_new();
@@ -252,6 +257,8 @@ static int open_parts(struct server *server, struct err *err)
     if (!s->sessions)
         return -1;
     api->server = s;
+    refusals_add_route(s, &server->refusal_route);
+    api_add_drain_route(api, &server->drain_route);
     api->forwarding = forwarding_new(api);
     api->gossip_zones = gossip_zones_new(s, err);
     if (!api->gossip_zones)
@@ -338,6 +345,9 @@ static void close_parts(struct server *server)
     store_unobserve(&server->role);
     problem_clear(&server->not_swept);
     retention_free(server->retention);
+    registrar_free(server->registrar);
+    peers_remove_route(&server->drain_route);
+    peers_remove_route(&server->refusal_route);
     if (s->peers)
         peers_stop_answering(s->peers);
     audit_trim_free(server->audit_trim);

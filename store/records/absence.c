@@ -3,36 +3,47 @@
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
+#include "store/records/row.h"
 
-#define PREFIX       "/away/"
 #define ROWS_PER_TXN 100u
-#define ROW_BYTES    64u
+#define ROW_BYTES    128u
+
+struct absence_row absence_read(struct str key, struct str value)
+{
+    struct absence_row row = {.host = str_sub(key, sizeof(ABSENCE_PREFIX) - 1, key.n),
+                              .is_over = value.n == 0};
+    struct err ignored; /* the writer replaces a row that cannot be read */
+    struct arena a;
+    struct node *n;
+
+    arena_init(&a);
+    if (value.n && json_read(value, &a, &n, &ignored) == 0 &&
+        str_int(node_text(n, "ms"), 0, INT64_MAX / 2, &row.away_ms)) {
+        row.written_ms = row_number(n, "written_ms");
+        row.has_left = node_is_true(n, "left");
+        row.is_withdrawn = node_is_true(n, "withdrawn");
+    }
+    arena_done(&a);
+    return row;
+}
 
 int absence_list(struct store *s, struct arena *a, struct absence_row **rows, size_t *count,
                  struct err *err)
 {
-    const struct store_range range = {.prefix = STR(PREFIX)};
+    const struct store_range range = {.prefix = STR(ABSENCE_PREFIX)};
     struct store_kv *list;
 
     if (store_list(s, &range, a, &list, count, NULL, err))
         return -1;
     *rows = ARENA_ARRAY(a, *count + 1, struct absence_row);
-    for (size_t i = 0; i < *count; i++) {
-        struct absence_row *row = &(*rows)[i];
-        struct node *n;
-
-        if (json_read(list[i].value, a, &n, err))
-            return -1;
-        row->host = str_sub(list[i].key, sizeof(PREFIX) - 1, list[i].key.n);
-        if (str_int(node_text(n, "ms"), 0, INT64_MAX / 2, &row->away_ms))
-            row->has_left = node_is_true(n, "left");
-    }
+    for (size_t i = 0; i < *count; i++)
+        (*rows)[i] = absence_read(list[i].key, list[i].value);
     return 0;
 }
 
 static void add_row(struct store_txn *t, const struct absence_row *row)
 {
-    struct str key = arena_printf(&t->arena, PREFIX "%.*s", STR_ARG(row->host));
+    struct str key = arena_printf(&t->arena, ABSENCE_PREFIX "%.*s", STR_ARG(row->host));
     struct json_writer w;
     struct buf text;
 
@@ -44,8 +55,9 @@ static void add_row(struct store_txn *t, const struct absence_row *row)
     w = json_writer(&text);
     json_object(&w, NULL);
     json_int(&w, "ms", row->away_ms);
-    if (row->has_left)
-        json_bool(&w, "left", true);
+    json_int(&w, "written_ms", row->written_ms);
+    json_flag(&w, "left", row->has_left);
+    json_flag(&w, "withdrawn", row->is_withdrawn);
     json_end(&w);
     store_txn_put(t, key, buf_str(&text));
     buf_done(&text);
@@ -58,12 +70,11 @@ int absence_write(struct store *s, const struct absence_row *rows, size_t count,
     int rc = 0;
 
     store_txn_init(t);
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; rc == 0 && i < count; i++) {
         add_row(t, &rows[i]);
         if (t->op_count < ROWS_PER_TXN && i + 1 < count)
             continue;
-        if (store_commit(s, t, &result, err))
-            rc = -1;
+        rc = store_commit(s, t, &result, err);
         store_txn_clear(t);
     }
     store_txn_done(t);

@@ -1,4 +1,5 @@
-/* How long hosts have been without a session: /away/HOST.
+/* The hosts whose endpoints are not in normal use, and for how long they have been without a
+ * session.
  *
  * Ownership: results live in the caller's arena.
  * Errors:    as in store.h.
@@ -7,15 +8,21 @@
 
 #include "store/store.h"
 
+#define ABSENCE_PREFIX "/away/" /* and the id of the host */
+
 struct absence_row {
     struct str host; /* its id */
     int64_t away_ms;
-    bool has_left; /* its agent said that it stops */
-    bool is_over;  /* for absence_write: delete the row */
+    int64_t written_ms; /* by the wall clock; 0 in rows of releases before 0.3.0 */
+    bool is_withdrawn;  /* else its endpoints are the last resort */
+    bool has_left;      /* its agent said that it stops */
+    bool is_over;       /* the row is deleted */
 };
 
+/* `host` points into the key. An empty value is a deletion. */
+struct absence_row absence_read(struct str key, struct str value);
 int absence_list(struct store *s, struct arena *a, struct absence_row **rows, size_t *count,
                  struct err *err) MUST_USE;
-/* Any number of rows, in several transactions. One that fails does not stop the others. */
+/* Any number of rows, in several transactions. It stops at the first that fails. */
 int absence_write(struct store *s, const struct absence_row *rows, size_t count,
                   struct err *err) MUST_USE;

@@ -166,7 +166,7 @@ const struct api_route api_routes[] = {
     {"GET", "/v1/analysis", ACCESS_VIEW, api_analysis,
      .summary = "List the findings of all documents", .query = api_analysis_query},
     {"POST", "/v1/explain", ACCESS_VIEW, api_explain,
-     .summary = "Predict how a call would be handled", .place = API_ANY_SERVER, .body = api_explain_body},
+     .summary = "Predict how a call would be handled", .place = API_PREFERS_WRITER, .body = api_explain_body},
     {"GET", "/v1/status", ACCESS_VIEW, api_status,
      .summary = "Read the state of the server and its hosts"},
     {"GET", "/v1/watch", ACCESS_VIEW, api_watch,

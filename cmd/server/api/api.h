@@ -32,6 +32,7 @@ struct api_call;
 enum api_place {
     API_BY_METHOD,  /* GET: the one that is asked; any other method: the writer */
     API_AT_WRITER,  /* a GET that needs what the writer alone knows */
+    API_PREFERS_WRITER, /* the writer knows more, but any server answers without it */
     API_ANY_SERVER, /* it writes nothing, or calls the writer itself */
 };
 
@@ -99,18 +100,25 @@ void api_openapi(struct api_call *c);
 struct registry_host;
 /* Write the members of a host's object. */
 void api_write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h);
+/* Find the host of the path, copy its ID, which outlives the row, and prepare the audit row. False
+ * after it has responded. */
+bool api_begin_host_change(struct api_call *c, const char *action, struct str *id, struct ledger_audit *audit);
 void api_get_host(struct api_call *c);
 void api_remove_host(struct api_call *c);
 void api_eject_host(struct api_call *c);
 void api_approve_host(struct api_call *c);
 void api_refuse_host(struct api_call *c);
 void api_rename_host(struct api_call *c);
-void api_drain_host(struct api_call *c);
-void api_undrain_host(struct api_call *c);
 void api_grant_host(struct api_call *c);
 void api_revoke_host(struct api_call *c);
-extern const struct request_member api_approve_body[], api_rename_body[], api_drain_body[],
-    api_grant_body[];
+extern const struct request_member api_approve_body[], api_rename_body[], api_grant_body[];
+
+/* api_drain.c */
+struct peer_route;
+void api_drain_host(struct api_call *c);
+void api_undrain_host(struct api_call *c);
+void api_add_drain_route(struct api *api, struct peer_route *route); /* the caller keeps `route` */
+extern const struct request_member api_drain_body[];
 
 /* api_lists.c */
 struct host_totals {

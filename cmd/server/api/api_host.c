@@ -5,10 +5,8 @@
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/registration.h"
-#include "cmd/server/session/receipt.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
-#include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/schema/service_name.h"
@@ -120,7 +118,7 @@ static size_t count_away(const struct server_state *s)
     size_t n = 0;
 
     for (size_t i = 0; (h = registry_host_each(s->registry, &i));)
-        n += h->state == REGISTRY_ACTIVE && !session_of(s, h->id);
+        n += h->state == REGISTRY_ACTIVE && !presence_has_agent(s->presences, h->id);
     return n;
 }
 
@@ -163,10 +161,8 @@ void api_eject_host(struct api_call *c)
 
 /* ---- changes ---- */
 
-/* Find the host of the path, copy its ID, which outlives the row, and prepare the audit row.
- */
-static bool begin_change(struct api_call *c, const char *action, struct str *id,
-                         struct ledger_audit *audit)
+bool api_begin_host_change(struct api_call *c, const char *action, struct str *id,
+                           struct ledger_audit *audit)
 {
     const struct registry_host *h = find_host(c);
 
@@ -196,7 +192,7 @@ void api_remove_host(struct api_call *c)
     struct str id;
     struct err err;
 
-    if (!begin_change(c, "host.remove", &id, &audit))
+    if (!api_begin_host_change(c, "host.remove", &id, &audit))
         return;
     if (registry_host_delete(c->server->registry, id, &audit, &err)) {
         reply_err(c->r, &err);
@@ -236,7 +232,7 @@ void api_approve_host(struct api_call *c)
     struct str id;
     struct err err;
 
-    if (begin_change(c, "host.approve", &id, &audit))
+    if (api_begin_host_change(c, "host.approve", &id, &audit))
         reply_host(c, id, approve(c, id, &audit, &err), &err);
 }
 
@@ -248,7 +244,7 @@ void api_refuse_host(struct api_call *c)
     struct err err;
     int rc;
 
-    if (!begin_change(c, "host.refuse", &id, &audit))
+    if (!api_begin_host_change(c, "host.refuse", &id, &audit))
         return;
     h = registry_host(c->server->registry, id);
     if (h->state == REGISTRY_PENDING)
@@ -275,7 +271,7 @@ void api_rename_host(struct api_call *c)
     struct err err;
     int rc;
 
-    if (!begin_change(c, "host.rename", &id, &audit))
+    if (!api_begin_host_change(c, "host.rename", &id, &audit))
         return;
     rc = api_read(c, &name, &err);
     if (rc == 0) {
@@ -283,142 +279,6 @@ void api_rename_host(struct api_call *c)
         rc = registry_host_rename(c->server->registry, id, name, &audit, &err);
     }
     reply_host(c, id, rc, &err);
-}
-
-/* ---- maintenance ---- */
-
-/* An empty `text` matches any service. */
-static bool offers(const struct registry *reg, struct str host, struct str text)
-{
-    const struct service_name name = service_name_read(text);
-    size_t count;
-    const struct registry_workload *list = registry_workloads_of(reg, host, &count);
-
-    for (size_t i = 0; i < count; i++) {
-        const struct local_service s = service_of(&list[i]);
-
-        if (!text.n || service_name_is(&name, &s))
-            return true;
-    }
-    return false;
-}
-
-struct drain_request {
-    struct str service;
-    int64_t deadline_ms;
-};
-
-const struct request_member api_drain_body[] = {
-    {"service", REQUEST_TEXT, .offset = offsetof(struct drain_request, service)},
-    {"deadline", REQUEST_DURATION, offsetof(struct drain_request, deadline_ms),
-     .may_be_empty = true},
-    {.name = NULL},
-};
-
-/* A response that waits for the agent's confirmation. */
-struct held_reply {
-    struct serve_request *r;
-    struct receipt *receipt;
-    struct buf body;
-};
-
-static void free_reply(struct held_reply *h)
-{
-    buf_done(&h->body);
-    mem_free(h);
-}
-
-static void on_client_gone(struct serve_request *r)
-{
-    struct held_reply *h = r->user;
-
-    receipt_cancel(h->receipt);
-    free_reply(h);
-}
-
-static void on_receipt(void *arg, bool is_confirmed)
-{
-    struct held_reply *h = arg;
-
-    h->r->on_gone = NULL;
-    if (is_confirmed)
-        reply_json(h->r, 200, &h->body);
-    else
-        reply_problem(h->r, 503, "Service Unavailable",
-                      "the agent has not confirmed the command; it may be restarting: try again");
-    free_reply(h);
-}
-
-/* Respond with the host once its agent has confirmed the open message. */
-static void hold_reply(struct api_call *c, struct str id, const struct session *x,
-                       struct json_writer *message)
-{
-    struct held_reply *h = MEM_NEW(struct held_reply);
-    struct json_writer w = json_writer(&h->body);
-
-    buf_init(&h->body, LIMIT_APPLY_BYTES);
-    json_object(&w, NULL);
-    api_write_host(c, &w, registry_host(c->server->registry, id));
-    json_end(&w);
-    h->r = c->r;
-    h->receipt = receipt_request(c->server, x, message, on_receipt, h);
-    c->r->user = h;
-    c->r->on_gone = on_client_gone;
-}
-
-/* It responds unless it fails. */
-static int send_drain(struct api_call *c, struct str id, bool is_end, struct ledger_audit *audit,
-                      struct err *err)
-{
-    struct session *x = session_of(c->server, id);
-    struct drain_request drain = {.deadline_ms = 30000};
-    struct json_writer w;
-    struct buf b;
-
-    if (api_read(c, &drain, err))
-        return -1;
-    if (!offers(c->server->registry, id, drain.service))
-        return err_set(err, ERR_MISSING, "the host offers no such service");
-    if (envoy_of(c->api->envoys, id))
-        return err_set(err, ERR_CONFLICT, "this host has an Envoy, and only agents can be drained");
-    if (!x || !session_has_feature(x, FEATURE_DRAIN))
-        return err_set(err, ERR_CONFLICT,
-                       x ? "the agent of this host is too old to be drained from here: upgrade it"
-                         : "the host is not connected: run weft drain there");
-    audit->message = drain.service;
-    if (ledger_audit_write(c->server->store, audit, err))
-        return -1;
-    buf_init(&b, LIMIT_API_BODY_BYTES);
-    w = message_begin(&b, is_end ? MESSAGE_UNDRAIN : MESSAGE_DRAIN);
-    json_int(&w, "deadlineMs", drain.deadline_ms);
-    json_str(&w, "service", drain.service);
-    if (session_has_feature(x, FEATURE_RECEIPTS))
-        hold_reply(c, id, x, &w);
-    else
-        reply_host(c, id, 0, err);
-    json_end(&w);
-    session_send(x, &b);
-    return 0;
-}
-
-static void change_drain(struct api_call *c, const char *action, bool is_end)
-{
-    struct ledger_audit audit;
-    struct str id;
-    struct err err;
-
-    if (begin_change(c, action, &id, &audit) && send_drain(c, id, is_end, &audit, &err))
-        reply_err(c->r, &err);
-}
-
-void api_drain_host(struct api_call *c)
-{
-    change_drain(c, "host.drain", false);
-}
-
-void api_undrain_host(struct api_call *c)
-{
-    change_drain(c, "host.undrain", true);
 }
 
 /* ---- grants ---- */
@@ -447,7 +307,7 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
     size_t count;
     int rc;
 
-    if (!begin_change(c, action, &id, &audit))
+    if (!api_begin_host_change(c, action, &id, &audit))
         return;
     rc = api_read(c, &list, &err);
     if (rc == 0 && label_grants_are_named(list)) {

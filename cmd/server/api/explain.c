@@ -12,8 +12,8 @@
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/explain_allow.h"
 #include "cmd/server/publish/host_view.h"
+#include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
-#include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/compile/compile.h"
@@ -79,9 +79,7 @@ struct explanation {
 static int make_view(const struct explanation *e, const struct registry_host *h, struct str service,
                      struct host_view *out, struct err *err)
 {
-    const struct session *x = session_of(e->server, h->id);
-
-    return host_view_make(e->server, e->all, h, x ? str_from(session_network(x)) : STR_NONE,
+    return host_view_make(e->server, e->all, h, presence_network(e->server->presences, h->id),
                           service, out, err);
 }
 

@@ -1,5 +1,6 @@
 #include "cmd/server/api/forward.h"
 
+#include "cmd/server/api/barrier.h"
 #include "cmd/server/peers/envelope.h"
 #include "cmd/server/peers/peers.h"
 #include "mesh/base/mem.h"
@@ -37,6 +38,9 @@ bool forward_is_needed(const struct api_call *c)
     enum api_place place = c->route->place;
     bool is_read = str_eq(str_from(c->route->method), STR("GET"));
 
+    if (place == API_PREFERS_WRITER)
+        return !store_is_writer(c->server->store) && peers_reach_writer(c->server->peers) &&
+               !store_is_stale(c->server->store);
     return (place == API_AT_WRITER || (place == API_BY_METHOD && !is_read)) &&
            !store_is_writer(c->server->store);
 }
@@ -186,7 +190,7 @@ static void on_forwarded(struct peer_request *q)
         read_request(&e, r, texts);
         q->user = r;
         q->on_gone = on_server_gone;
-        api_handle(r);
+        barrier_handle(r);
     }
     arena_done(&scratch);
 }

@@ -2,6 +2,7 @@
 
 #include "cmd/server/api/explain.h"
 #include "cmd/server/publish/host_view.h"
+#include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/text.h"
@@ -78,12 +79,14 @@ static void list_hosts(struct impact *m, const struct server_state *s, struct ar
 
     m->host_ids = ARENA_ARRAY(a, registry_host_count(s->registry) + 1, struct str);
     for (size_t i = 0; m->scope != IMPACT_NO_HOSTS && (h = registry_host_each(s->registry, &i));) {
-        if (h->state == REGISTRY_ACTIVE && (m->scope == IMPACT_ALL_HOSTS || !session_of(s, h->id)))
+        if (h->state == REGISTRY_ACTIVE &&
+            (m->scope == IMPACT_ALL_HOSTS || !presence_has_agent(s->presences, h->id)))
             m->host_ids[m->host_count++] = arena_str(a, h->id);
     }
 }
 
-/* It is not known which services a host without a session calls, so it is taken to call all. */
+/* It is not known which services a host without a session on this server calls, so it is taken to
+ * call all. */
 static struct viewer guess_viewer(const struct impact *m, const struct server_state *s,
                                   const struct registry_host *h, struct arena *a)
 {

@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "cmd/server/auth/refusals.h"
 #include "cmd/server/auth/throttle.h"
 #include "mesh/base/text.h"
-#include "mesh/os/log.h"
 #include "mesh/schema/identity.h"
 #include "pki/key.h"
 #include "pki/token.h"
@@ -299,8 +299,7 @@ void role_audit_refusal(const struct server_state *s, const struct serve_request
         audit.object = arena_printf(&a, "%.*s %.*s", STR_ARG(r->method),
                                     STR_ARG(str_sub(r->path, 0, 200)));
         audit.verdict = why;
-        if (ledger_audit_write(s->store, &audit, &err))
-            log_warn("a refused request was not audited: %s", err.text);
+        refusals_write(s, &audit);
     }
     arena_done(&a);
 }

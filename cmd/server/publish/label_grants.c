@@ -138,6 +138,7 @@ struct claim {
     struct label_row row;
     struct label_row *others; /* of the namespace; read on first use */
     size_t other_count;
+    bool is_trial;
 };
 
 static bool is_of_group(const struct claim *c, struct label l)
@@ -216,13 +217,14 @@ static int claim_labels(struct claim *c, bool *changed, struct err *err)
     if (own->count == before)
         return 0;
     *changed = true;
-    return label_row_put(c->server->store, &c->row, NULL, err);
+    return c->is_trial ? 0 : label_row_put(c->server->store, &c->row, NULL, err);
 }
 
 int label_grants_claim(struct server_state *s, const struct registry_host *h,
-                       const struct local_service *svc, bool *changed, struct err *err)
+                       const struct local_service *svc, bool is_trial, bool *changed,
+                       struct err *err)
 {
-    struct claim c = {.server = s, .host = h, .svc = svc};
+    struct claim c = {.server = s, .host = h, .svc = svc, .is_trial = is_trial};
     int rc;
 
     arena_init(&c.arena);

@@ -27,9 +27,11 @@ struct registry_host;
 
 /* Grant the registered workloads their labels, if the store is from an earlier release. */
 int label_grants_adopt(struct server_state *s, struct err *err);
-/* Record the labels that an accepted service may take. *changed is set if there are new ones. */
+/* Record the labels that an accepted service may take, unless `is_trial`. *changed is set if there
+ * are new ones. */
 int label_grants_claim(struct server_state *s, const struct registry_host *h,
-                       const struct local_service *svc, bool *changed, struct err *err);
+                       const struct local_service *svc, bool is_trial, bool *changed,
+                       struct err *err);
 /* Fill svc->ungranted. */
 void label_grants_mark(const struct server_state *s, const struct registry_host *h,
                        struct local_service *svc, struct arena *a);

@@ -1,13 +1,15 @@
-/* The presence of hosts. A host without a session may be dead, unreachable from the server, or
+/* The presence of hosts. A host without a session may be dead, unreachable from the servers, or
  * briefly stopped. Its endpoints become the last resort and are then withdrawn; finally the host is
  * removed.
  *
  *     connected -> (10 s without a session, or stopped) last resort -> withdraw_after -> withdrawn
  *               -> remove_after -> removed, as by `weft host remove`
  *
- * Flow:      sessions report hosts that connect and leave; publish.c reads the result.
- * Ownership: server.c owns it. Absence counts only while a server runs, and is stored (absence.h),
- *            so neither a pause of the server nor a jump of the clock removes a host.
+ * Flow:      each server tells the writer of its sessions. The writer judges, and stores each
+ * change of a verdict (absence.h). Every server publishes from these rows, so a host that moves
+ *            between servers causes no write.
+ * Ownership: server.c owns it. Absence counts only while there is a writer, and is stored, so
+ *            neither a pause of the servers nor a jump of the clock removes a host.
  * Threads:   the server's loop.
  */
 #pragma once
@@ -18,6 +20,19 @@ enum presence { PRESENCE_IN_USE, PRESENCE_LAST_RESORT, PRESENCE_WITHDRAWN, PRESE
 
 #define PRESENCE_LOST_MS    10000  /* without a session, until the endpoints are used last */
 #define PRESENCE_AWAITED_MS 120000 /* after a start of the server, for hosts to connect again */
+/* The hosts of a server that has vanished, and all hosts under a new writer, keep their verdict for
+ * so long. */
+#define PRESENCE_GRACE_MS 90000
+
+/* Routes between servers, which the sessions of every server answer. Both get "host" and "address",
+ * that of a second session. */
+#define PRESENCE_CONTEST_ROUTE "session.contest" /* ERR_CONFLICT, or the first one is closed */
+#define PRESENCE_EVICT_ROUTE   "session.evict"   /* close the second one */
+#define PRESENCE_CONTEST_MS    5000
+
+/* The writer's route for "who has the session of this host?". It takes the id of the host, and
+ * answers with that of a server, or with nothing. */
+#define PRESENCE_WHERE_ROUTE "presence.where"
 
 struct absence {
     int64_t away_ms;
@@ -25,18 +40,46 @@ struct absence {
 };
 /* The state of a host after this absence. */
 enum presence presence_classify(const struct absence *a, int64_t withdraw_ms, int64_t remove_ms);
+const char *presence_name(enum presence presence);
 
-struct presences *presence_new(struct server_state *s,
-                               struct err *err); /* after the registry is open */
-void presence_free(struct presences *p);         /* NULL is fine */
+/* After the registry is open. */
+struct presences *presence_new(struct server_state *s, struct err *err);
+void presence_free(struct presences *p); /* NULL is fine */
+
+/* ---- the sessions of this server ---- */
+
+/* `network` is the one that the agent declares, or empty. */
+void presence_connected(struct presences *p, struct str host_id, const struct addr *from,
+                        struct str network);
+/* An Envoy has connected, or an agent that seemed to stop goes on. */
 void presence_gained(struct presences *p, struct str host_id);
 /* The agent announced a stop; its session is still open. */
 void presence_left(struct presences *p, struct str host_id);
 void presence_lost(struct presences *p, struct str host_id);
+/* Send what the writer has not been told, so that it precedes the next call to the writer. */
+void presence_report(struct presences *p);
+
+/* ---- the verdicts, on any server ---- */
+
 enum presence presence_of(const struct presences *p, struct str host_id);
-int64_t presence_away_ms(const struct presences *p, struct str host_id); /* -1: it has a session */
-/* True if the server has just started, and the host has had little time to connect again. */
+/* -1: it has a session. Other servers than the writer know only their own sessions, and give 0 for
+ * a host that is in use. */
+int64_t presence_away_ms(const struct presences *p, struct str host_id);
+/* True if a server has just started or vanished, and the host has had little time to connect again.
+ */
 bool presence_is_awaited(const struct presences *p, struct str host_id);
-void presence_save(struct presences *p); /* write what has changed to the store */
-const char *presence_name(enum presence presence);
+/* Is an agent of the host connected, and which network does it declare? Other servers than the
+ * writer know their own sessions. */
+bool presence_has_agent(const struct presences *p, struct str host_id);
+struct str presence_network(const struct presences *p, struct str host_id);
 void presence_count(const struct presences *p, size_t counts[PRESENCE_GONE]); /* active hosts */
+
+/* ---- on the writer ---- */
+
+/* The id of the server with the host's session of record, which is its oldest. Empty if it has
+ * none, and on other servers than the writer. */
+struct str presence_server_of(const struct presences *p, struct str host_id);
+/* False for a moment after an election, until the other servers have told their sessions. */
+bool presence_is_complete(const struct presences *p);
+/* Store for how long hosts have been away. Does nothing on other servers. */
+void presence_save(struct presences *p);

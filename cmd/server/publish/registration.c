@@ -113,12 +113,10 @@ static void leave_out(struct registration *o, struct registry_workload *rows, si
 /* Record the labels that the accepted services may take, and mark those that stay without a grant.
  */
 static int check_labels(struct server_state *s, const struct registry_host *h,
-                        struct registration *o, struct err *err)
+                        struct registration *o, bool is_trial, bool *has_claims, struct err *err)
 {
-    bool has_claims = false;
-
     for (size_t i = 0; i < o->service_count; i++) {
-        if (label_grants_claim(s, h, &o->services[i], &has_claims, err))
+        if (label_grants_claim(s, h, &o->services[i], is_trial, has_claims, err))
             return -1;
     }
     for (size_t i = 0; i < o->service_count; i++)
@@ -126,16 +124,20 @@ static int check_labels(struct server_state *s, const struct registry_host *h,
     return 0;
 }
 
-int registration_apply(struct server_state *s, struct str host_id, const struct node *registration,
-                       struct registration *out, bool *changed, struct err *err)
+/* Returns the rows of the accepted services, or NULL after a failure. */
+static struct registry_workload *select_services(struct server_state *s,
+                                                 const struct registry_host *h,
+                                                 const struct node *registration,
+                                                 struct registration *out, struct err *err)
 {
-    const struct registry_host *h = registry_host(s->registry, host_id);
     size_t room = registration ? registration->count : 0, which = 0;
     struct registry_workload *rows = ARENA_ARRAY(&out->arena, room + 1, struct registry_workload);
     struct buf text;
 
-    if (!h)
-        return err_set(err, ERR_MISSING, "this host is no member any more");
+    if (!h) {
+        (void)err_set(err, ERR_MISSING, "this host is no member any more");
+        return NULL;
+    }
     buf_init(&text, LIMIT_SYNC_FRAME_BYTES);
     if (registration)
         json_write(registration, 0, &text);
@@ -145,16 +147,55 @@ int registration_apply(struct server_state *s, struct str host_id, const struct 
     out->refusals = ARENA_ARRAY(&out->arena, room + 1, struct refusal);
     read_services(s, h, registration, out, rows);
     /* The registry accepts a set only as a whole. */
-    while (registry_judge(s->registry, host_id, rows, out->service_count, &which, err)) {
+    while (registry_judge(s->registry, h->id, rows, out->service_count, &which, err)) {
         if (err->code == ERR_IO || err->code == ERR_FULL || which >= out->service_count)
-            return -1;
+            return NULL;
         refuse(out, rows[which].ns, rows[which].service, err->text);
         leave_out(out, rows, which);
     }
-    if (check_labels(s, h, out, err))
+    return rows;
+}
+
+int registration_apply(struct server_state *s, struct str host_id, const struct node *registration,
+                       struct registration *out, bool *changed, struct err *err)
+{
+    const struct registry_host *h = registry_host(s->registry, host_id);
+    const struct registry_workload *rows = select_services(s, h, registration, out, err);
+    bool has_claims = false;
+
+    if (!rows || check_labels(s, h, out, false, &has_claims, err))
         return -1;
     return registry_register(s->registry, host_id, rows, out->service_count, loop_wall_ms(s->loop),
                              NULL, changed, err);
+}
+
+int registration_judge(struct server_state *s, struct str host_id, const struct node *registration,
+                       struct registration *out, struct store_txn *batch, enum registry_need *need,
+                       struct err *err)
+{
+    const struct registry_host *h = registry_host(s->registry, host_id);
+    const struct registry_workload *rows = select_services(s, h, registration, out, err);
+    bool has_claims = false;
+
+    if (!rows || check_labels(s, h, out, true, &has_claims, err) ||
+        registry_prepare(s->registry, host_id, rows, out->service_count, has_claims ? NULL : batch,
+                         need, err))
+        return -1;
+    if (has_claims)
+        *need = REGISTRY_NEEDS_MORE;
+    return 0;
+}
+
+int registration_set_address(struct server_state *s, struct str host_id, struct str address,
+                             struct err *err)
+{
+    const struct registry_host *h = registry_host(s->registry, host_id);
+
+    if (!h || address.n == 0 || str_eq(address, h->address))
+        return 0;
+    log_info("host has another address host=%.*s was=%.*s now=%.*s", STR_ARG(h->name),
+             STR_ARG(h->address), STR_ARG(address));
+    return registry_host_set(s->registry, host_id, address, h->labels, h->label_count, NULL, err);
 }
 
 bool registration_same_refusals(const struct registration *a, const struct registration *b)

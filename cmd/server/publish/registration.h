@@ -2,13 +2,14 @@
  * are refused one by one; the others are accepted.
  *
  * Flow:      sessions and Envoys apply each registration, and apply it again when grants or the
- *            services of other hosts change.
+ *            services of other hosts change. With several servers they go through registrar.h.
  * Ownership: everything lives in the registration's arena.
  * Threads:   the server's loop.
  */
 #pragma once
 
 #include "cmd/server/state/state.h"
+#include "store/records/registry.h"
 
 struct json_writer;
 
@@ -31,6 +32,14 @@ void registration_done(struct registration *g);
  * that changed a row. After a failure the agent must not be sent a result. */
 int registration_apply(struct server_state *s, struct str host_id, const struct node *registration,
                        struct registration *out, bool *changed, struct err *err);
+/* The same without writing: *need says what registration_apply would write. See registry_prepare
+ * for `batch`. */
+int registration_judge(struct server_state *s, struct str host_id, const struct node *registration,
+                       struct registration *out, struct store_txn *batch, enum registry_need *need,
+                       struct err *err);
+/* Store a new address of the host; an empty one changes nothing. */
+int registration_set_address(struct server_state *s, struct str host_id, struct str address,
+                             struct err *err);
 /* Compare the refused services, and the labels without a grant. */
 bool registration_same_refusals(const struct registration *a, const struct registration *b);
 /* Write the refused services as an array. */

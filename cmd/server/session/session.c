@@ -2,10 +2,8 @@
  * session_parts.h. */
 #include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <stdio.h>
 #include <sys/socket.h>
 
-#include "cmd/server/auth/throttle.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/session/session_parts.h"
 #include "cmd/server/state/reply.h"
@@ -18,7 +16,6 @@
 #define SILENCE_MS       45000         /* agents ping every 15 s */
 #define OUT_BYTES_MAX    (64u << 20)   /* an agent that reads nothing is cut here */
 #define EJECT_MS         1000          /* to read why; then it is cut */
-#define TAKEOVERS_MINUTE 5             /* of one host, from one address */
 #define NO_MEMBER        "this host is no member (any more); join it again with a new token"
 
 void session_send_aside(struct session *x, struct buf *body)
@@ -67,6 +64,7 @@ static void reaped(struct reap *r)
     struct session *x = CONTAINER(r, struct session, reap);
 
     held_done(&x->held);
+    str_free(x->held_hello);
     mem_free(x->hello.epoch);
     mem_free(x->hello.sum);
     map_done(&x->subscriptions);
@@ -99,6 +97,8 @@ void session_close(struct session *x, const char *why)
     list_remove(&x->waiting);
     list_remove(&x->refused);
     session_cancel_reserve(x);
+    session_drop_unstored(x);
+    store_wait_cancel(&x->barrier);
     problem_clear(&x->subscription_problem);
     view_reader_drop(&s->sessions->readers, &x->reader);
     if (x->prev)
@@ -108,8 +108,9 @@ void session_close(struct session *x, const char *why)
     if (x->next)
         x->next->prev = x->prev;
     (void)map_del(&s->sessions->by_host, str_from(x->host_id)); /* this one: each host has one at a time */
-    if (x->said_hello) {
+    if (x->is_present)
         presence_lost(s->presences, str_from(x->host_id));
+    if (x->said_hello) {
         for (const struct session_handler *h = NULL; (h = session_next_handler(s, h));) {
             if (h->on_close)
                 h->on_close(h->arg, str_from(x->host_id));
@@ -128,6 +129,7 @@ struct sessions *sessions_new(struct server_state *s, struct err *err)
     list_init(&all->handlers);
     multimap_init(&all->readers);
     sessions_init_pushes(all, s);
+    contests_init(&all->contests, s);
     reserves_init(&all->reserves, s);
     if (session_news_init(&all->news, s, err) == 0)
         return all;
@@ -137,7 +139,7 @@ struct sessions *sessions_new(struct server_state *s, struct err *err)
 
 void sessions_close_all(struct server_state *s)
 {
-    contest_end_all(s);
+    contests_done(&s->sessions->contests);
     while (s->sessions->first)
         session_close(s->sessions->first, "the server stops");
 }
@@ -146,6 +148,7 @@ void sessions_free(struct sessions *all)
 {
     if (!all)
         return;
+    contests_done(&all->contests);
     session_news_done(&all->news);
     reserves_done(&all->reserves);
     list_remove(&all->listener.link);
@@ -174,7 +177,7 @@ const struct session_handler *session_next_handler(const struct server_state *s,
     return at == all ? NULL : CONTAINER(at, struct session_handler, link);
 }
 
-static void evict_envoy(struct server_state *s, struct str host_id, const char *why)
+void session_evict_envoy(struct server_state *s, struct str host_id, const char *why)
 {
     if (s->host_hooks.on_evicted)
         s->host_hooks.on_evicted(s->host_hooks.arg, host_id, why);
@@ -186,7 +189,7 @@ static void take_frames(struct session *x)
     int rc;
 
     buf_init(&body, LIMIT_SYNC_FRAME_BYTES);
-    while (!x->closed && (rc = frame_next(&x->in, &body))) {
+    while (!x->closed && x->held_hello.n == 0 && (rc = frame_next(&x->in, &body))) {
         if (rc < 0)
             session_close(x, "its message is too long");
         else
@@ -205,6 +208,8 @@ static void read_some(struct session *x)
         timer_in(&x->silence, SILENCE_MS);
     }
     take_frames(x);
+    if (x->held_hello.n > 0 && x->in.n > LIMIT_SYNC_FRAME_BYTES)
+        session_close(x, "it sends too much before its welcome");
     if (x->closed || step == IO_AGAIN)
         return;
     if (step == IO_OK)
@@ -227,30 +232,19 @@ static void run(struct task *t, unsigned notes)
         return; /* nothing more for it or from it; the timer ends it */
     if (notes & SESSION_IO)
         read_some(x);
-    if (!x->closed && (notes & SESSION_RECHECK) && x->said_hello)
+    if (!x->closed && (notes & SESSION_RECHECK))
         session_recheck_services(x);
+    if (!x->closed && (notes & SESSION_RETRY))
+        session_retry_registration(x);
     if (!x->closed && (notes & SESSION_PUSH) && x->said_hello)
         session_push(x);
     if (!x->closed && io_pending(&x->io) > OUT_BYTES_MAX)
         session_close(x, "it does not read");
 }
 
-/* From its own address a host takes over at once: its agent was restarted. Not again and again: behind
- * one address there may be two machines. */
-static bool is_contested(struct server_state *s, const struct session *old, const struct serve_request *r)
-{
-    char who[64];
-
-    if (!addr_same_ip(&old->peer, &r->peer))
-        return true;
-    (void)snprintf(who, sizeof(who), "take over %s", old->host_id);
-    return !throttle_take(s->throttle, str_from(who), 1, TAKEOVERS_MINUTE, loop_now_ms(s->loop));
-}
-
 void session_start(struct server_state *s, struct serve_request *r, struct str host_id)
 {
     const struct registry_host *h = registry_host(s->registry, host_id);
-    struct session *old = session_of(s, host_id);
 
     if (!h || h->state != REGISTRY_ACTIVE) {
         reply_problem(r, 403, "Forbidden", NO_MEMBER);
@@ -266,7 +260,9 @@ void session_start(struct server_state *s, struct serve_request *r, struct str h
         reply_problem(r, 426, "Upgrade Required", "this is the stream of agents: weft-sync/1");
         return;
     }
-    if (!old || !is_contested(s, old, r) || !contest_begin(s, old, r, host_id))
+    if (session_of(s, host_id) || store_is_shared(s->store))
+        contest_begin(s, r, host_id);
+    else
         session_admit(s, r, host_id);
 }
 
@@ -281,7 +277,7 @@ void session_admit(struct server_state *s, struct serve_request *r, struct str h
     }
     if (old)
         session_close(old, "the same host connected again");
-    evict_envoy(s, host_id, "an agent takes its place");
+    session_evict_envoy(s, host_id, "an agent takes its place");
     x = mem_zalloc(sizeof(*x));
     x->peer = r->peer;
     x->server = s;
@@ -299,6 +295,7 @@ void session_admit(struct server_state *s, struct serve_request *r, struct str h
     bytes_init(&x->in);
     task_init(&x->task, s->loop, run);
     timer_init(&x->silence, &x->task, SESSION_SILENCE);
+    timer_init(&x->unstored.timer, &x->task, SESSION_RETRY);
     timer_in(&x->silence, SILENCE_MS);
     x->next = s->sessions->first;
     if (s->sessions->first)
@@ -317,7 +314,7 @@ void session_eject(struct server_state *s, struct str host_id, const char *why)
     struct json_writer w;
     struct buf b;
 
-    evict_envoy(s, host_id, why);
+    session_evict_envoy(s, host_id, why);
     if (!x || x->ejected)
         return;
     buf_init(&b, 4096);
@@ -328,6 +325,8 @@ void session_eject(struct server_state *s, struct str host_id, const char *why)
     io_shutdown(&x->io);
     io_want_read(&x->io, false);
     x->ejected = true;
+    session_drop_unstored(x);
+    store_wait_cancel(&x->barrier);
     timer_in(&x->silence, EJECT_MS);
 }
 
@@ -358,11 +357,6 @@ const char *session_host_id(const struct session *x)
 const char *session_host_name(const struct session *x)
 {
     return x->host_name;
-}
-
-const char *session_network(const struct session *x)
-{
-    return x->network;
 }
 
 const struct addr *session_peer(const struct session *x)

@@ -44,7 +44,6 @@ void session_send(struct session *x, struct buf *body); /* send a message and fr
 bool session_has_feature(const struct session *x, enum message_feature feature);
 const char *session_host_id(const struct session *x);
 const char *session_host_name(const struct session *x);
-const char *session_network(const struct session *x); /* of the host, or empty */
 const struct addr *session_peer(const struct session *x);
 struct viewer session_viewer(const struct session *x); /* valid until the end of the turn */
 int session_fd(const struct session *x);

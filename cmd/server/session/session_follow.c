@@ -15,6 +15,15 @@ static bool is_under(struct str key, const char *prefix, struct str *rest)
     return str_starts(key, str_from(prefix));
 }
 
+/* With several servers, the write may be a late one, or that of an earlier session. */
+static void verify_registration(const struct server_state *s, struct str host_id)
+{
+    struct session *x = store_is_shared(s->store) ? session_of(s, host_id) : NULL;
+
+    if (x)
+        task_wake(&x->task, SESSION_RECHECK);
+}
+
 static void on_rows(void *arg, const struct store_event *events, size_t count, int64_t seq)
 {
     struct session_news *n = arg;
@@ -26,6 +35,8 @@ static void on_rows(void *arg, const struct store_event *events, size_t count, i
 
         if (is_under(key, REGISTRY_HOSTS, &rest))
             map_put(&n->hosts, rest, n);
+        else if (is_under(key, REGISTRY_WORKLOADS, &rest))
+            verify_registration(n->server, rest);
         else if (is_under(key, LABEL_ROWS_PREFIX, &rest))
             map_put(&n->relabeled, rest, n);
         else if (is_under(key, LABEL_RESERVATIONS, &rest))

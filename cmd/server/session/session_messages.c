@@ -1,6 +1,9 @@
 /* Messages from an agent (docs/protocol.md). */
+#include "cmd/server/publish/presence.h"
+#include "cmd/server/publish/registrar.h"
 #include "cmd/server/session/session_parts.h"
 #include "mesh/base/mem.h"
+#include "mesh/format/json.h"
 #include "mesh/os/log.h"
 #include "store/records/registry.h"
 
@@ -19,22 +22,17 @@ char *session_clean_text(struct str s)
 /* The address of a host can change, for example with a new DHCP lease. An address that the agent
  * detected is used only if it connects from there, because behind a NAT it does not know its own.
  */
-static void update_address(struct session *x, const struct node *msg)
+static struct str new_address(const struct session *x, const struct node *msg)
 {
     struct str text = node_text(msg, "address");
-    struct registry *reg = x->server->registry;
-    const struct registry_host *h = registry_host(reg, str_from(x->host_id));
+    const struct registry_host *h = registry_host(x->server->registry, str_from(x->host_id));
     struct addr ip;
-    struct err err;
 
     if (text.n == 0 || !h || str_eq(text, h->address) || !addr_parse_ip(text, &ip) ||
         addr_is_any(&ip) || addr_is_loopback(&ip) ||
         (!node_is_true(msg, "addressIsSet") && !addr_same_ip(&ip, &x->peer)))
-        return;
-    log_info("host has another address host=%s was=%.*s now=%.*s", x->host_name,
-             STR_ARG(h->address), STR_ARG(text));
-    if (registry_host_set(reg, h->id, text, h->labels, h->label_count, NULL, &err))
-        log_error("the address stays as it was: %s", err.text);
+        return STR_NONE;
+    return text;
 }
 
 /* The host may have been renamed, also while it was disconnected. */
@@ -50,23 +48,18 @@ void session_send_name(struct session *x)
     session_send(x, &b);
 }
 
-static void handle_hello(struct session *x, const struct node *msg)
+void session_set_present(struct session *x)
 {
-    struct server_state *s = x->server;
-    uint64_t metrics_port;
+    if (!x->is_present)
+        presence_connected(x->server->presences, str_from(x->host_id), &x->peer,
+                           str_from(x->network));
+    x->is_present = true;
+}
 
-    mem_free(x->version);
-    x->version = session_clean_text(node_text(msg, "version"));
-    mem_free(x->network);
-    x->network = str_dup(str_sub(node_text(msg, "network"), 0, TEXT_BYTES_MAX));
-    if (str_uint(node_text(msg, "metricsPort"), 0, UINT16_MAX, &metrics_port))
-        stats_set_target(&s->stats, str_from(x->host_id), (uint16_t)metrics_port);
-    x->features = message_read_features(msg);
-    session_subscribe(x, node_get(msg, STR("subscriptions")));
-    update_address(x, msg);
-    session_register_services(x, node_get(msg, STR("services")), false);
-    if (x->closed)
-        return;
+static void greet(struct session *x, const struct node *msg)
+{
+    const struct server_state *s = x->server;
+
     for (const struct session_handler *h = NULL; (h = session_next_handler(s, h));) {
         if (h->on_hello)
             h->on_hello(h->arg, x, msg);
@@ -76,6 +69,95 @@ static void handle_hello(struct session *x, const struct node *msg)
         if (h->on_welcome)
             h->on_welcome(h->arg, x);
     }
+}
+
+/* Returns NULL after closing the session. */
+static const struct node *read_held_hello(struct session *x, struct arena *a)
+{
+    struct node *msg;
+    struct err err;
+
+    if (json_read(arena_str(a, x->held_hello), a, &msg, &err) == 0)
+        return msg;
+    session_close(x, err.text);
+    return NULL;
+}
+
+void session_resume_hello(struct session *x)
+{
+    const struct node *msg;
+    struct arena a;
+
+    if (x->held_hello.n == 0)
+        return;
+    arena_init(&a);
+    msg = read_held_hello(x, &a);
+    str_free(x->held_hello);
+    x->held_hello = STR_NONE;
+    if (msg) {
+        task_wake(&x->task, IO_NOTE_READ);
+        if (publish_is_pending(x->server->publish)) /* the agent may have seen that change */
+            session_await_publish(x);
+        greet(x, msg);
+    }
+    arena_done(&a);
+}
+
+/* A barrier that is given up is tried again, until the server knows that it is stale. */
+static void on_barrier(struct store_wait *w, bool is_current)
+{
+    struct session *x = CONTAINER(w, struct session, barrier);
+    const struct node *msg;
+    struct arena a;
+
+    if (!is_current && !store_barrier(x->server->store, w, on_barrier))
+        return;
+    arena_init(&a);
+    msg = read_held_hello(x, &a);
+    if (msg) {
+        x->unstored.address = str_copy(new_address(x, msg));
+        session_register_services(x, node_get(msg, STR("services")), false);
+    }
+    arena_done(&a);
+}
+
+/* With several servers, the welcome waits until this one has all that the agent can have seen at
+ * another, and then until the writer has stored the registration. */
+static void hold_hello(struct session *x, const struct node *msg)
+{
+    struct buf text;
+
+    buf_init(&text, SIZE_MAX);
+    json_write(msg, 0, &text);
+    x->held_hello = str_copy(buf_str(&text));
+    buf_done(&text);
+    session_set_present(x);
+    on_barrier(&x->barrier, false);
+}
+
+static void handle_hello(struct session *x, const struct node *msg)
+{
+    struct server_state *s = x->server;
+    uint64_t metrics_port;
+    struct err err;
+
+    mem_free(x->version);
+    x->version = session_clean_text(node_text(msg, "version"));
+    mem_free(x->network);
+    x->network = str_dup(str_sub(node_text(msg, "network"), 0, TEXT_BYTES_MAX));
+    if (str_uint(node_text(msg, "metricsPort"), 0, UINT16_MAX, &metrics_port))
+        stats_set_target(&s->stats, str_from(x->host_id), (uint16_t)metrics_port);
+    x->features = message_read_features(msg);
+    session_subscribe(x, node_get(msg, STR("subscriptions")));
+    if (registrar_is_needed(s)) {
+        hold_hello(x, msg);
+        return;
+    }
+    if (registration_set_address(s, str_from(x->host_id), new_address(x, msg), &err))
+        log_error("the address stays as it was: %s", err.text);
+    session_register_services(x, node_get(msg, STR("services")), false);
+    if (!x->closed)
+        greet(x, msg);
 }
 
 /* Join the texts, a line each. Returns NULL if there are none. */

@@ -8,6 +8,7 @@
  */
 #pragma once
 
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/held.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/publish/registration.h"
@@ -22,7 +23,8 @@ enum {
     SESSION_IO = IO_NOTE_READ | IO_NOTE_WRITE | IO_NOTE_ROOM,
     SESSION_SILENCE = 8,
     SESSION_PUSH = 16,
-    SESSION_RECHECK = 32
+    SESSION_RECHECK = 32,
+    SESSION_RETRY = 64
 };
 
 /* The requests for a reserve: session_reserve.c. */
@@ -48,6 +50,25 @@ struct session_news {
     struct map reserved;  /* "KEY=VALUE" */
 };
 
+/* Hosts that connect while they have a session: contest.c. */
+struct contests {
+    struct list_node all;
+    struct peer_route contest_route, evict_route;
+};
+
+/* A registration that the writer has yet to store: session_services.c. */
+struct unstored {
+    struct str services, address; /* owned; `services` is empty if there is none */
+    struct peer_call *call;
+    struct timer timer; /* after a failure */
+    int64_t since_ms;
+    unsigned failures;
+    bool is_outdated;  /* it or the store has changed since the call began */
+    bool owes_result;  /* the agent has sent it, and has no response yet */
+    bool is_contested; /* the host has an older session */
+    bool has_written;
+};
+
 struct sessions {
     struct session *first;
     struct map by_host;       /* host id -> struct session * */
@@ -60,7 +81,7 @@ struct sessions {
     struct reserves reserves;
     struct session_news news;
     struct list_node handlers;
-    struct contest *contests; /* hosts that connect while they have a session */
+    struct contests contests;
     struct {
         uint64_t revision;
         int64_t at_ms;
@@ -96,6 +117,9 @@ struct session {
     struct list_node reserve_request; /* in a list of struct reserves */
     uint64_t reserve_publication;     /* of the reserve that it got last */
     struct registration registration;
+    struct unstored unstored;
+    struct str held_hello; /* owned; while it waits, no other message is read */
+    struct store_wait barrier;
     uint64_t seq_sent, seq_acked, revision_sent, revision_acked;
     int64_t connected_ms, seen_ms;
     int64_t pushed_ms; /* the time of the last commit */
@@ -107,6 +131,7 @@ struct session {
         bool is_diverged;  /* the database lacks that revision */
     } hello;               /* the state that the agent reported */
     unsigned features;     /* enum message_feature */
+    bool is_present;       /* presence.h has been told */
     bool said_hello, closed, dirty, ejected;
     bool awaits_publish;          /* nothing is sent until the catalog has the host's services */
     bool is_leaving;              /* the agent is stopping; its endpoints stay, and are used last */
@@ -120,6 +145,7 @@ struct session {
 void session_close(struct session *x, const char *why); /* does nothing if it is closed */
 /* Tell the agent or Envoy of a host that it is no member, and close. */
 void session_eject(struct server_state *s, struct str host_id, const char *why);
+void session_evict_envoy(struct server_state *s, struct str host_id, const char *why);
 void session_watch_peer(int fd);                                    /* enable TCP keep-alive */
 void session_send_empty(struct session *x, enum message_type type); /* one without members */
 void session_send_aside(struct session *x, struct buf *body); /* not counted as part of a push */
@@ -139,15 +165,17 @@ void session_news_done(struct session_news *n);
 
 /* ---- contest.c ---- */
 
-/* Find out whether the machine of the `old` session is alive, and then refuse or admit `r`. Returns
- * false if the old connection is dead already. */
-bool contest_begin(struct server_state *s, struct session *old, struct serve_request *r,
-                   struct str host_id);
-void contest_end_all(struct server_state *s);
+/* Admit `r`, unless the host has a session on some server whose machine proves to be alive. */
+void contest_begin(struct server_state *s, struct serve_request *r, struct str host_id);
+void contests_init(struct contests *all, struct server_state *s);
+void contests_done(struct contests *all); /* may be called twice */
 
 /* ---- session_messages.c ---- */
 
 void session_handle_message(struct session *x, struct str body);
+/* Go on with a hello that has waited for its registration; else do nothing. */
+void session_resume_hello(struct session *x);
+void session_set_present(struct session *x);
 void session_send_name(struct session *x);
 /* Copy a text of the agent, shortened and without control characters. */
 char *session_clean_text(struct str s);
@@ -155,8 +183,11 @@ char *session_clean_text(struct str s);
 /* ---- session_services.c ---- */
 
 /* Store the services in the registry and send the results to the agent. With `is_again`, nothing is
- * sent if the results are unchanged. */
+ * sent if the results are unchanged. With several servers, that may happen after it has returned.
+ */
 void session_register_services(struct session *x, const struct node *list, bool is_again);
+void session_retry_registration(struct session *x);
+void session_drop_unstored(struct session *x);
 void session_handle_register(struct session *x, const struct node *msg);
 /* Tell the agent which grants of labels it lacks, if that has changed. */
 void session_send_withheld(struct session *x);

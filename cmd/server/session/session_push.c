@@ -8,7 +8,6 @@
  * the response to its next ping. */
 #include <string.h>
 
-#include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session_parts.h"
 #include "mesh/base/mem.h"
@@ -212,7 +211,7 @@ void session_welcome(struct session *x, const struct node *hello)
     if (!str_int(node_text(hello, "storeSeq"), 0, INT64_MAX, &x->hello.store_seq))
         x->hello.store_seq = 0;
     x->said_hello = true;
-    presence_gained(x->server->presences, str_from(x->host_id));
+    session_set_present(x);
     if (session_check_history(x->server, hello, &x->hello.is_diverged, &err)) {
         session_close(x, err.text);
         return;

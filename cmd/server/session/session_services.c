@@ -6,6 +6,7 @@
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/publish/registrar.h"
 #include "cmd/server/session/session_parts.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
@@ -15,6 +16,9 @@
 
 #define REGISTERS_MINUTE 60    /* registrations of one host; then the session is closed */
 #define LEAVE_MS         30000 /* a stop takes less */
+#define RETRY_MIN_MS     100
+#define RETRY_MAX_MS     2000
+#define QUIET_MS         15000 /* of failures, until they are a problem; an election takes less */
 
 static void send_refusal(struct session *x, const struct refusal *one)
 {
@@ -69,20 +73,9 @@ void session_send_withheld(struct session *x)
     session_send(x, &b);
 }
 
-void session_register_services(struct session *x, const struct node *list, bool is_again)
+/* Takes `new`. */
+static void send_results(struct session *x, struct registration new, bool is_again)
 {
-    struct registration new;
-    struct err err;
-    bool changed = false;
-
-    registration_init(&new);
-    if (registration_apply(x->server, str_from(x->host_id), list, &new, &changed, &err)) {
-        registration_done(&new);
-        session_close(x, err.text); /* the agent reconnects and registers again */
-        return;
-    }
-    if (changed)
-        session_await_publish(x);
     if (is_again && registration_same_refusals(&new, &x->registration)) {
         registration_done(&new);
         return;
@@ -98,12 +91,166 @@ void session_register_services(struct session *x, const struct node *list, bool 
     session_send_empty(x, MESSAGE_REGISTERED);
 }
 
+/* ---- through the writer ---- */
+
+void session_drop_unstored(struct session *x)
+{
+    struct unstored *u = &x->unstored;
+
+    peers_cancel(u->call);
+    timer_stop(&u->timer);
+    str_free(u->services);
+    str_free(u->address);
+    *u = (struct unstored){.timer = u->timer};
+}
+
+static int judge_unstored(struct session *x, struct registration *out, enum registry_need *need,
+                          struct err *err)
+{
+    struct node *list;
+    struct arena a;
+    int rc;
+
+    arena_init(&a);
+    rc = json_read(arena_str(&a, x->unstored.services), &a, &list, err);
+    if (rc == 0)
+        rc = registration_judge(x->server, str_from(x->host_id), list, out, NULL, need, err);
+    if (x->unstored.address.n > 0)
+        *need = REGISTRY_NEEDS_MORE;
+    arena_done(&a);
+    return rc;
+}
+
+/* While nothing can be written, an agent is not kept out for a change of health. */
+static bool may_come_in(const struct session *x, enum registry_need need)
+{
+    return x->held_hello.n > 0 && need == REGISTRY_NEEDS_ROW && !x->unstored.is_contested &&
+           (x->unstored.failures > 0 || store_is_stale(x->server->store));
+}
+
+static void on_stored(void *arg, const struct peer_answer *answer);
+
+/* With `is_stored`, the writer has seen this very registration, and its word counts. */
+static void advance(struct session *x, bool is_stored)
+{
+    struct unstored *u = &x->unstored;
+    bool is_again = !u->owes_result, has_written = u->has_written;
+    enum registry_need need = REGISTRY_NEEDS_MORE;
+    struct registration new;
+    struct err err;
+
+    registration_init(&new);
+    if (judge_unstored(x, &new, &need, &err)) {
+        registration_done(&new);
+        session_close(x, err.text);
+        return;
+    }
+    if (need == REGISTRY_NEEDS_NOTHING || is_stored) {
+        session_drop_unstored(x);
+    } else {
+        u->is_outdated = false;
+        timer_stop(&u->timer);
+        u->call = registrar_call(
+            x->server, &(struct registrar_request){str_from(x->host_id), u->address, u->services},
+            on_stored, x);
+        if (!may_come_in(x, need)) {
+            registration_done(&new);
+            return;
+        }
+    }
+    if (has_written) {
+        publish_host_soon(x->server->publish, str_from(x->host_id));
+        session_await_publish(x);
+    }
+    send_results(x, new, is_again);
+    if (x->said_hello)
+        task_wake(&x->task, SESSION_PUSH);
+    session_resume_hello(x);
+}
+
+static void on_stored(void *arg, const struct peer_answer *answer)
+{
+    struct session *x = arg;
+    struct unstored *u = &x->unstored;
+
+    u->call = NULL;
+    if (!answer->err && store_seq(x->server->store) >= answer->seq) {
+        str_free(u->address);
+        u->address = STR_NONE;
+        u->has_written = true;
+        advance(x, !u->is_outdated);
+        return;
+    }
+    u->is_contested = answer->err && answer->err->code == ERR_CONFLICT;
+    timer_in(&u->timer, MIN(RETRY_MIN_MS << MIN(u->failures, 8u), RETRY_MAX_MS));
+    u->failures++;
+    if (answer->err && !u->is_contested && loop_now_ms(x->server->loop) - u->since_ms > QUIET_MS)
+        problem_raise_for(2 * PEERS_WRITER_MS, "registration-not-stored",
+                          "the services and the health of host %s are not stored, and callers see "
+                          "the former state: %s; see weft server list",
+                          x->host_name, answer->err->text);
+}
+
+void session_retry_registration(struct session *x)
+{
+    if (x->unstored.services.n > 0 && !x->unstored.call)
+        advance(x, false);
+}
+
+/* One call is open at a time; a newer registration replaces the one that waits. */
+static void register_later(struct session *x, const struct node *list, bool is_again)
+{
+    struct unstored *u = &x->unstored;
+    struct buf text;
+
+    buf_init(&text, SIZE_MAX);
+    if (list)
+        json_write(list, 0, &text);
+    if (u->services.n == 0)
+        u->since_ms = loop_now_ms(x->server->loop);
+    str_free(u->services);
+    u->services = str_copy(list ? buf_str(&text) : STR("[]"));
+    buf_done(&text);
+    u->owes_result |= !is_again;
+    u->is_outdated = true;
+    session_retry_registration(x);
+}
+
+/* ---- registrations ---- */
+
+void session_register_services(struct session *x, const struct node *list, bool is_again)
+{
+    struct registration new;
+    struct err err;
+    bool changed = false;
+
+    if (registrar_is_needed(x->server) || x->unstored.services.n > 0 || x->held_hello.n > 0) {
+        register_later(x, list, is_again);
+        return;
+    }
+    registration_init(&new);
+    if (registration_apply(x->server, str_from(x->host_id), list, &new, &changed, &err)) {
+        registration_done(&new);
+        session_close(x, err.text); /* the agent reconnects and registers again */
+        return;
+    }
+    if (changed)
+        session_await_publish(x);
+    send_results(x, new, is_again);
+}
+
 void session_recheck_services(struct session *x)
 {
     struct arena a;
     struct node *list;
     struct err err;
 
+    if (x->unstored.services.n > 0) {
+        x->unstored.is_outdated = true;
+        return;
+    }
+    if (!x->said_hello)
+        return;
     arena_init(&a);
     if (json_read(arena_str(&a, x->registration.text), &a, &list, &err) == 0)
         session_register_services(x, list, true);

@@ -94,6 +94,7 @@ TEST(endpoints_of_an_absent_host_are_withdrawn_until_it_returns)
     server_open(&m);
     host = server_add_host(&m, "one", "web");
     offer_web(&m, host);
+    presence_gained(m.state.presences, host);
     presence_lost(m.state.presences, host);
     server_pass(&m, SERVER_WITHDRAW_NS / 1000000);
     server_pass(&m, QUIET_MS);

@@ -1,0 +1,285 @@
+/* /v1/hosts/{host}/drain and undrain. The writer asks the server with the host's session whether
+ * the agent can be drained, writes the audit row, and then has that server send the command. */
+#include "cmd/server/api/api.h"
+#include "cmd/server/envoy/envoys.h"
+#include "cmd/server/peers/peers.h"
+#include "cmd/server/publish/presence.h"
+#include "cmd/server/session/receipt.h"
+#include "cmd/server/session/session.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/format/json.h"
+#include "mesh/schema/service_name.h"
+#include "store/records/ledger.h"
+#include "store/records/registry.h"
+
+#define ROUTE       "host.drain"
+#define UNCONFIRMED "the agent has not confirmed the command; it may be restarting: try again"
+
+/* ---- at the server with the session ---- */
+
+/* An answer that waits for the agent's confirmation. */
+struct held_answer {
+    struct peer_request *r;
+    struct receipt *receipt;
+    struct buf body;
+};
+
+static void free_answer(struct held_answer *h)
+{
+    buf_done(&h->body);
+    mem_free(h);
+}
+
+static void on_writer_gone(struct peer_request *r)
+{
+    struct held_answer *h = r->user;
+
+    receipt_cancel(h->receipt);
+    free_answer(h);
+}
+
+static void on_receipt(void *arg, bool is_confirmed)
+{
+    struct held_answer *h = arg;
+    struct err err;
+
+    h->r->on_gone = NULL;
+    (void)err_set(&err, ERR_IO, UNCONFIRMED);
+    if (is_confirmed)
+        peer_answer(h->r, buf_str(&h->body));
+    else
+        peer_refuse(h->r, &err);
+    free_answer(h);
+}
+
+/* The answer is the host's object. */
+static void send_command(struct peer_request *r, struct session *x,
+                         const struct registry_host *host, const struct node *command)
+{
+    struct api *api = r->owner;
+    struct api_call c = {.api = api, .server = api->server};
+    struct held_answer *h = MEM_NEW(struct held_answer);
+    struct json_writer w = json_writer(&h->body);
+    struct buf b;
+
+    h->r = r;
+    buf_init(&h->body, LIMIT_APPLY_BYTES);
+    arena_init(&c.arena);
+    json_object(&w, NULL);
+    api_write_host(&c, &w, host);
+    json_end(&w);
+    arena_done(&c.arena);
+    buf_init(&b, LIMIT_API_BODY_BYTES);
+    w = message_begin(&b, node_is_true(command, "end") ? MESSAGE_UNDRAIN : MESSAGE_DRAIN);
+    json_raw(&w, "deadlineMs", node_text(command, "deadlineMs"));
+    json_str(&w, "service", node_text(command, "service"));
+    if (session_has_feature(x, FEATURE_RECEIPTS)) {
+        h->receipt = receipt_request(api->server, x, &w, on_receipt, h);
+        r->user = h;
+        r->on_gone = on_writer_gone;
+    } else {
+        on_receipt(h, true);
+    }
+    json_end(&w);
+    session_send(x, &b);
+}
+
+/* It answers unless it fails. */
+static int take_command(struct peer_request *r, struct arena *a, struct err *err)
+{
+    const struct api *api = r->owner;
+    const struct registry_host *h;
+    struct node *command;
+    struct session *x;
+
+    if (json_read(arena_str(a, r->body), a, &command, err))
+        return -1;
+    h = registry_host(api->server->registry, node_text(command, "host"));
+    x = h ? session_of(api->server, h->id) : NULL;
+    if (h && envoy_of(api->envoys, h->id))
+        return err_set(err, ERR_CONFLICT, "this host has an Envoy, and only agents can be drained");
+    if (!x || !session_has_feature(x, FEATURE_DRAIN))
+        return err_set(err, ERR_CONFLICT,
+                       x ? "the agent of this host is too old to be drained from here: upgrade it"
+                         : "the host is not connected: run weft drain there");
+    if (node_is_true(command, "trial"))
+        peer_answer(r, STR_NONE);
+    else
+        send_command(r, x, h, command);
+    return 0;
+}
+
+static void on_command(struct peer_request *r)
+{
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    if (take_command(r, &a, &err))
+        peer_refuse(r, &err);
+    arena_done(&a);
+}
+
+void api_add_drain_route(struct api *api, struct peer_route *route)
+{
+    *route = (struct peer_route){.name = ROUTE, .run = on_command, .owner = api};
+    peers_add_route(api->server->peers, route);
+}
+
+/* ---- at the writer ---- */
+
+struct drain_request {
+    struct str service;
+    int64_t deadline_ms;
+};
+
+const struct request_member api_drain_body[] = {
+    {"service", REQUEST_TEXT, .offset = offsetof(struct drain_request, service)},
+    {"deadline", REQUEST_DURATION, offsetof(struct drain_request, deadline_ms),
+     .may_be_empty = true},
+    {.name = NULL},
+};
+
+struct drain {
+    struct server_state *server;
+    struct serve_request *r;
+    struct arena arena;
+    struct str host_id, server_id;
+    struct drain_request request;
+    struct ledger_audit audit;
+    bool is_end, is_trial;
+    struct peer_call *call;
+};
+
+static void free_drain(struct drain *d)
+{
+    d->r->on_gone = NULL;
+    peers_cancel(d->call);
+    arena_done(&d->arena);
+    mem_free(d);
+}
+
+static void on_client_gone(struct serve_request *r)
+{
+    free_drain(r->user);
+}
+
+static void on_answer(void *arg, const struct peer_answer *answer);
+
+static void ask(struct drain *d, bool is_trial)
+{
+    struct buf b;
+    struct json_writer w = json_writer(&b);
+
+    d->is_trial = is_trial;
+    buf_init(&b, PEERS_BODY_BYTES);
+    json_object(&w, NULL);
+    json_str(&w, "host", d->host_id);
+    json_str(&w, "service", d->request.service);
+    json_int(&w, "deadlineMs", d->request.deadline_ms);
+    json_flag(&w, "end", d->is_end);
+    json_flag(&w, "trial", is_trial);
+    json_end(&w);
+    d->call = peers_call(d->server->peers, d->server_id,
+                         &(struct peer_question){.route = ROUTE,
+                                                 .body = buf_str(&b),
+                                                 .timeout_ms = RECEIPT_MS + PEERS_ASK_MS},
+                         on_answer, d);
+    buf_done(&b);
+}
+
+static void on_answer(void *arg, const struct peer_answer *answer)
+{
+    struct drain *d = arg;
+    struct serve_request *r = d->r;
+    struct err err;
+    struct buf out;
+
+    d->call = NULL;
+    if (answer->err)
+        err = *answer->err;
+    if (answer->err && err.code == ERR_UNKNOWN) /* the command is safe to repeat */
+        err.code = ERR_IO;
+    if (answer->err || (d->is_trial && ledger_audit_write(d->server->store, &d->audit, &err))) {
+        free_drain(d);
+        reply_err(r, &err);
+    } else if (d->is_trial) {
+        ask(d, false);
+    } else {
+        free_drain(d);
+        buf_init(&out, LIMIT_APPLY_BYTES);
+        buf_add(&out, answer->body);
+        reply_json(r, 200, &out);
+        buf_done(&out);
+    }
+}
+
+/* An empty `text` matches any service. */
+static bool offers(const struct registry *reg, struct str host, struct str text)
+{
+    const struct service_name name = service_name_read(text);
+    size_t count;
+    const struct registry_workload *list = registry_workloads_of(reg, host, &count);
+
+    for (size_t i = 0; i < count; i++) {
+        const struct local_service s = {
+            .ns = list[i].ns, .name = list[i].service, .instance = list[i].instance};
+
+        if (!text.n || service_name_is(&name, &s))
+            return true;
+    }
+    return false;
+}
+
+static int read_request(struct api_call *c, struct str id, struct drain_request *out,
+                        struct err *err)
+{
+    if (api_read(c, out, err))
+        return -1;
+    if (!offers(c->server->registry, id, out->service))
+        return err_set(err, ERR_MISSING, "the host offers no such service");
+    return 0;
+}
+
+static void change_drain(struct api_call *c, const char *action, bool is_end)
+{
+    struct drain_request request = {.deadline_ms = 30000};
+    struct ledger_audit audit;
+    struct str id, server;
+    struct drain *d;
+    struct err err;
+
+    if (!api_begin_host_change(c, action, &id, &audit))
+        return;
+    if (read_request(c, id, &request, &err)) {
+        reply_err(c->r, &err);
+        return;
+    }
+    server = presence_server_of(c->server->presences, id);
+    audit.message = request.service;
+    d = MEM_NEW(struct drain);
+    *d = (struct drain){
+        .server = c->server,
+        .r = c->r,
+        .host_id = id,
+        .server_id = arena_str(&c->arena, server.n ? server : peers_at(c->server->peers, 0)->id),
+        .request = request,
+        .audit = audit,
+        .is_end = is_end};
+    d->arena = c->arena; /* with the texts above */
+    arena_init(&c->arena);
+    c->r->user = d;
+    c->r->on_gone = on_client_gone;
+    ask(d, true);
+}
+
+void api_drain_host(struct api_call *c)
+{
+    change_drain(c, "host.drain", false);
+}
+
+void api_undrain_host(struct api_call *c)
+{
+    change_drain(c, "host.undrain", true);
+}

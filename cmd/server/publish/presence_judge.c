@@ -1,0 +1,324 @@
+/* On the writer: the verdicts on hosts as time passes, their rows, and the removal of hosts. */
+#include "cmd/server/publish/presence_parts.h"
+#include "cmd/server/publish/publish.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/log.h"
+#include "mesh/os/problems.h"
+#include "store/records/absence.h"
+#include "store/records/ledger.h"
+#include "store/records/registry.h"
+
+#define START_MS     20000 /* grace after a start of a single server: agents reconnect within 15 s */
+#define CHECK_MAX_MS 60000 /* between two checks */
+#define CHECK_MIN_MS 100
+/* Verdicts within this time share their commits. A single server publishes before it stores. */
+#define SAVE_SHARED_MS 10
+#define SAVE_ALONE_MS  1000
+#define SAVE_RETRY_MS  2000
+#define SAVE_ROWS      500u /* in one turn of the loop */
+/* How long a host may wait for approval, by the wall clock. */
+#define APPROVAL_MS (24ll * 3600 * 1000)
+
+enum { NOTE_CHECK = 1, NOTE_SAVE = 2 };
+
+int64_t judge_away_ms(const struct presences *p, const struct member *m)
+{
+    return m->claims ? 0 : m->before_ms + MAX(loop_now_ms(p->server->loop) - m->since_ms, 0);
+}
+
+struct member *judge_member(struct presences *p, struct str host_id)
+{
+    struct member *m = map_get(&p->judge.members, host_id);
+
+    if (!m) {
+        m = MEM_NEW(struct member);
+        m->since_ms = loop_now_ms(p->server->loop);
+        map_put(&p->judge.members, host_id, m);
+    }
+    return m;
+}
+
+/* ---- in the store ---- */
+
+static void save_soon(struct presences *p, struct str host_id)
+{
+    map_put(&p->judge.unsaved, host_id, p);
+    if (p->judge.save_timer.at_ms == 0)
+        timer_in(&p->judge.save_timer,
+                 store_is_shared(p->server->store) ? SAVE_SHARED_MS : SAVE_ALONE_MS);
+}
+
+void judge_check_row(struct presences *p, struct str host_id)
+{
+    const struct member *m = map_get(&p->judge.members, host_id);
+    const struct verdict *v = map_get(&p->verdicts, host_id);
+    enum presence judged = m ? MIN(m->state, PRESENCE_WITHDRAWN) : PRESENCE_IN_USE;
+
+    if (p->judge.job.is_running && judged != (v ? v->state : PRESENCE_IN_USE))
+        save_soon(p, host_id);
+}
+
+static struct absence_row row_of(const struct presences *p, struct str host_id)
+{
+    const struct member *m = map_get(&p->judge.members, host_id);
+
+    if (!m || m->state == PRESENCE_IN_USE)
+        return (struct absence_row){.host = host_id, .is_over = true};
+    return (struct absence_row){.host = host_id,
+                                .away_ms = judge_away_ms(p, m),
+                                .written_ms = loop_wall_ms(p->server->loop),
+                                .has_left = m->has_left,
+                                .is_withdrawn = m->state >= PRESENCE_WITHDRAWN};
+}
+
+static void save(struct presences *p, size_t max)
+{
+    struct judge *j = &p->judge;
+    const struct map_entry *e;
+    struct absence_row *rows;
+    size_t count = 0;
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    rows = ARENA_ARRAY(&a, MIN(j->unsaved.count, max) + 1, struct absence_row);
+    for (size_t i = 0; count < max && (e = map_each(&j->unsaved, &i));)
+        rows[count++] = row_of(p, arena_str(&a, e->key));
+    if (absence_write(p->server->store, rows, count, &err) == 0) {
+        problem_clear(&j->problem);
+        for (size_t i = 0; i < count; i++)
+            map_del(&j->unsaved, rows[i].host);
+    } else {
+        if (!j->problem)
+            log_warn("which hosts are away is not stored, will try again: %s", err.text);
+        problem_raise(&j->problem, "presence-not-stored",
+                      "which hosts are away cannot be stored: %s; check the disk of the server, "
+                      "or etcd",
+                      err.text);
+    }
+    if (j->unsaved.count > 0)
+        timer_in(&j->save_timer, j->problem ? SAVE_RETRY_MS : 0);
+    arena_done(&a);
+}
+
+void presence_save(struct presences *p)
+{
+    const struct map_entry *e;
+
+    if (!p->judge.job.is_running)
+        return;
+    for (size_t i = 0; (e = map_each(&p->verdicts, &i));)
+        map_put(&p->judge.unsaved, e->key, p);
+    save(p, SIZE_MAX);
+}
+
+/* ---- timeouts ---- */
+
+static void remove_host(struct presences *p, struct str id)
+{
+    const struct registry_host *h = registry_host(p->server->registry, id);
+    struct ledger_audit audit = {.now_ms = loop_wall_ms(p->server->loop),
+                                 .actor = STR("server"),
+                                 .source = STR("local"),
+                                 .action = STR("host.remove")};
+    struct arena a;
+    struct err err;
+
+    if (!h)
+        return;
+    arena_init(&a);
+    audit.message = h->state == REGISTRY_PENDING ? STR("nobody has approved it within a day")
+                                                 : STR("no session for longer than remove_after");
+    audit.object = arena_printf(&a, "host %.*s (%.*s)", STR_ARG(h->name), STR_ARG(id));
+    if (registry_host_delete(p->server->registry, id, &audit, &err))
+        log_error("%.*s is not removed, will try again: %s", STR_ARG(audit.object), err.text);
+    else
+        log_warn("host removed: %.*s: %.*s", STR_ARG(audit.object), STR_ARG(audit.message));
+    arena_done(&a);
+}
+
+/* The delay until the state of an absent host may change. */
+static int64_t next_ms(const struct server_settings *s, int64_t remove_ms, int64_t away)
+{
+    const int64_t steps[] = {PRESENCE_LOST_MS, s->withdraw_ns / 1000000, remove_ms};
+    int64_t next = CHECK_MAX_MS;
+
+    for (size_t i = 0; i < COUNT(steps); i++) {
+        if (away < steps[i])
+            next = MIN(next, steps[i] - away);
+    }
+    return MAX(next, CHECK_MIN_MS);
+}
+
+static void update_host(struct presences *p, const struct registry_host *h, struct member *m,
+                        int64_t *next)
+{
+    const struct server_settings *s = &p->server->settings;
+    const struct absence a = {judge_away_ms(p, m), m->has_left};
+    int64_t remove_ms = h->remove_after_ms ? h->remove_after_ms : s->remove_ns / 1000000;
+    int64_t grace_ms = m->grace_ms - loop_now_ms(p->server->loop);
+    enum presence was = m->state;
+
+    if (grace_ms > 0) {
+        *next = MIN(*next, MAX(grace_ms, CHECK_MIN_MS));
+        return;
+    }
+    m->state = presence_classify(&a, s->withdraw_ns / 1000000, remove_ms);
+    if (!m->claims)
+        *next = MIN(*next, next_ms(s, remove_ms, a.away_ms));
+    if (m->state == was)
+        return;
+    judge_check_row(p, h->id);
+    if (!store_is_shared(p->server->store))
+        publish_host_soon(p->server->publish, h->id);
+    if (m->state != PRESENCE_GONE)
+        log_info("endpoints are %s host=%.*s%s", presence_name(m->state), STR_ARG(h->name),
+                 m->has_left ? " (it stopped)"
+                 : m->claims ? ""
+                             : " (no session)");
+}
+
+static void drop_removed_hosts(struct presences *p)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&p->judge.members, &i));) {
+        if (registry_host(p->server->registry, e->key) || ((struct member *)e->value)->claims)
+            continue;
+        if (map_get(&p->verdicts, e->key))
+            save_soon(p, e->key);
+        mem_free(map_del(&p->judge.members, e->key));
+    }
+}
+
+static void update_all(struct presences *p)
+{
+    const struct registry_host *h;
+    int64_t next = CHECK_MAX_MS;
+    struct arena a;
+    struct str *gone;
+    size_t gone_count = 0;
+
+    arena_init(&a);
+    gone = ARENA_ARRAY(&a, registry_host_count(p->server->registry) + 1, struct str);
+    for (size_t i = 0; (h = registry_host_each(p->server->registry, &i));) {
+        struct member *m = judge_member(p, h->id);
+
+        if (h->state == REGISTRY_PENDING &&
+            loop_wall_ms(p->server->loop) - h->last_join_ms > APPROVAL_MS)
+            gone[gone_count++] = arena_str(&a, h->id);
+        if (h->state != REGISTRY_ACTIVE)
+            continue;
+        update_host(p, h, m, &next);
+        if (m->state == PRESENCE_GONE)
+            gone[gone_count++] = arena_str(&a, h->id);
+    }
+    for (size_t i = 0; i < gone_count; i++)
+        remove_host(p, gone[i]);
+    arena_done(&a);
+    drop_removed_hosts(p);
+    timer_in(&p->judge.timer, next);
+}
+
+/* All hosts are checked only when a timeout expires or a host is to be removed. */
+void judge_host(struct presences *p, struct str host_id, struct member *m)
+{
+    const struct registry_host *h = registry_host(p->server->registry, host_id);
+    bool is_member = h && h->state == REGISTRY_ACTIVE;
+    struct timer *timer = &p->judge.timer;
+    int64_t next = CHECK_MAX_MS;
+
+    if (is_member)
+        update_host(p, h, m, &next);
+    if (!is_member || m->state == PRESENCE_GONE)
+        next = 1;
+    if (timer->at_ms == 0 || loop_now_ms(p->server->loop) + next < timer->at_ms)
+        timer_in(timer, next);
+}
+
+static void run(struct task *t, unsigned notes)
+{
+    struct presences *p = CONTAINER(t, struct presences, judge.task);
+
+    if (p->judge.job.is_running && (notes & NOTE_CHECK))
+        update_all(p);
+    if (p->judge.job.is_running && (notes & NOTE_SAVE))
+        save(p, SAVE_ROWS);
+}
+
+/* ---- the job ---- */
+
+static void adopt(struct presences *p, struct str host_id)
+{
+    const struct verdict *v = map_get(&p->verdicts, host_id);
+    struct member *m = judge_member(p, host_id);
+
+    m->is_unseen = true;
+    if (v) {
+        m->before_ms = v->absence.away_ms;
+        m->has_left = v->absence.has_left;
+        m->state = v->state;
+    }
+    if (store_is_shared(p->server->store)) {
+        m->grace_ms = m->since_ms + PRESENCE_GRACE_MS;
+    } else if (!v) {
+        m->since_ms += START_MS;
+    } else { /* withdraw_after may have changed, and earlier releases stored no verdict */
+        m->state =
+            presence_classify(&v->absence, p->server->settings.withdraw_ns / 1000000, INT64_MAX);
+        judge_check_row(p, host_id);
+    }
+}
+
+static void start(void *arg)
+{
+    struct presences *p = arg;
+    const struct registry_host *h;
+    const struct map_entry *e;
+
+    p->judge.started_ms = loop_now_ms(p->server->loop);
+    timer_in(&p->judge.timer, PRESENCE_LOST_MS);
+    for (size_t i = 0; (h = registry_host_each(p->server->registry, &i));)
+        adopt(p, h->id);
+    for (size_t i = 0; (e = map_each(&p->verdicts, &i));)
+        judge_check_row(p, e->key); /* its host may have been removed */
+    for (size_t i = 0; (e = map_each(&p->reporter.sessions, &i));)
+        claims_take(p, &p->claims.self, e->key, e->value);
+    reporter_follow_writer(p);
+}
+
+static void stop(void *arg)
+{
+    struct presences *p = arg;
+    struct judge *j = &p->judge;
+    const struct map_entry *e;
+
+    claims_clear(p);
+    for (size_t i = 0; (e = map_each(&j->members, &i));)
+        mem_free(e->value);
+    map_done(&j->members);
+    map_done(&j->unsaved);
+    timer_stop(&j->timer);
+    timer_stop(&j->save_timer);
+    problem_clear(&j->problem);
+    reporter_follow_writer(p);
+}
+
+void judge_init(struct presences *p)
+{
+    struct judge *j = &p->judge;
+
+    map_init(&j->members);
+    map_init(&j->unsaved);
+    task_init(&j->task, p->server->loop, run);
+    timer_init(&j->timer, &j->task, NOTE_CHECK);
+    timer_init(&j->save_timer, &j->task, NOTE_SAVE);
+    j->job = (struct job){.start = start, .stop = stop, .arg = p};
+    jobs_add(&p->server->jobs, &j->job);
+}
+
+void judge_done(struct presences *p)
+{
+    jobs_remove(&p->server->jobs, &p->judge.job);
+    task_forget(&p->judge.task);
+}

@@ -1,0 +1,124 @@
+/* Private to the files of presence; other parts include presence.h.
+ *
+ * Flow:      presence_report.c keeps the sessions of this server and tells the writer.
+ *            presence_claims.c collects those of all servers there, and presence_judge.c turns them
+ *            into rows. presence.c follows the rows.
+ */
+#pragma once
+
+#include "cmd/server/peers/peers.h"
+#include "cmd/server/publish/presence.h"
+#include "store/store.h"
+
+/* A report is {"whole": BOOL, "hosts": [{"id", "address", "network", "ageMs", "left", "over"}]}.
+ * Changes are refused with ERR_MISSING if the writer lacks the whole. */
+#define REPORT_ROUTE     "presence.report"
+#define REPORT_EVERY_MS  2000  /* without changes too */
+#define REPORT_SILENT_MS 10000 /* then the server has vanished */
+
+/* A session, or an Envoy. */
+struct attendance {
+    struct addr from; /* family 0: an Envoy */
+    char network[64]; /* a label's value; empty if it declares none */
+    int64_t since_ms; /* by this server's loop */
+    bool has_left;
+    bool is_over;
+};
+
+/* presence_report.c */
+struct reporter {
+    struct task task;
+    struct timer timer;
+    struct map sessions; /* host id -> struct attendance, owned; ended ones until they are told */
+    struct map changed;  /* host ids */
+    struct list_node calls;
+    struct str writer; /* the id of the one that has been sent the whole; owned */
+};
+
+/* What the writer knows of one server. */
+struct source {
+    struct str id; /* owned; empty for the writer itself */
+    int64_t heard_ms;
+};
+
+/* A server says that it has a session of the host. */
+struct claim {
+    struct claim *next; /* agents before Envoys, and the oldest first */
+    const struct source *source;
+    struct attendance session;
+};
+
+/* What the writer knows of one host. */
+struct member {
+    struct claim *claims;
+    bool has_left;
+    bool is_unseen;    /* it has not connected since its server or the writer was lost */
+    int64_t since_ms;  /* loop time at which the last session ended */
+    int64_t before_ms; /* absence before this server became the writer */
+    int64_t grace_ms;  /* loop time until which `state` stays */
+    enum presence state;
+};
+
+/* presence_judge.c; it is empty unless the job runs. */
+struct judge {
+    struct job job;
+    struct task task;
+    struct timer timer, save_timer;
+    int64_t started_ms;
+    struct map members; /* host id -> struct member, owned */
+    struct map unsaved; /* host ids whose rows may be outdated */
+    struct problem *problem;
+};
+
+/* presence_claims.c; likewise. */
+struct claims {
+    struct task task;
+    struct timer timer;
+    struct peer_route report_route, where_route;
+    struct source self;
+    struct map sources;  /* server id -> struct source, owned */
+    struct map disputes; /* host id -> struct dispute, owned */
+};
+
+/* A row of the store. */
+struct verdict {
+    enum presence state;
+    struct absence absence;
+    int64_t written_ms; /* by the wall clock */
+};
+
+struct presences {
+    struct server_state *server;
+    struct store_watch *watch;
+    struct store_observer observer;
+    struct map verdicts; /* host id -> struct verdict, owned; none for a host in use */
+    int64_t upset_ms;    /* loop time at which the servers or their roles last changed */
+    struct reporter reporter;
+    struct claims claims;
+    struct judge judge;
+};
+
+/* ---- presence_report.c ---- */
+
+void reporter_init(struct presences *p);
+void reporter_done(struct presences *p);
+void reporter_follow_writer(struct presences *p); /* the writer may be another one */
+
+/* ---- presence_claims.c ---- */
+
+void claims_init(struct presences *p);
+void claims_done(struct presences *p);
+void claims_clear(struct presences *p);
+/* Note the beginning, the announced stop or the end of a session. */
+void claims_take(struct presences *p, const struct source *source, struct str host_id,
+                 const struct attendance *session);
+
+/* ---- presence_judge.c ---- */
+
+void judge_init(struct presences *p); /* adds the job */
+void judge_done(struct presences *p);
+struct member *judge_member(struct presences *p, struct str host_id); /* made if it is new */
+int64_t judge_away_ms(const struct presences *p, const struct member *m);
+void judge_host(struct presences *p, struct str host_id, struct member *m); /* after a change */
+/* The row of the host has changed, perhaps by a commit of unknown outcome. */
+void judge_check_row(struct presences *p, struct str host_id);
