@@ -119,7 +119,7 @@ $(TESTLIB): $(filter-out $(B)/cmd/main.o,$(OBJ))
 	$(Q)ar rcsT $@ $^
 $(B)/cmd/host/installation_files.o: $(wildcard systemd/weft-* systemd/*.conf)
 # A text in its object file; a module for tests, which is not linked with them.
-$(B)/proxy/wasm/wasm_engine.o: proxy/wasm/wasm_abi.js
+$(B)/proxy/wasm/wasm_engine.o: $(wildcard proxy/wasm/*.js)
 build/tester.wasm: test/wasm/tester.c test/wasm/proxy_wasm.h
 	@echo "  WASM  $<"; mkdir -p $(@D)
 	$(Q)clang --target=wasm32 -O2 -nostdlib -ffreestanding -Wall -Wextra -Wl,--no-entry -o $@ $<

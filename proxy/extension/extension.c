@@ -438,6 +438,12 @@ void extension_await_rules(struct extension_stage *s, struct str service, int64_
     s->is_parked = true;
 }
 
+void extension_yield(struct extension_stage *s)
+{
+    s->is_parked = true;
+    task_wake(&s->run->flow->task, N_RULES);
+}
+
 void extension_ready(struct extension_stage *s)
 {
     s->is_ready = true;

@@ -101,6 +101,8 @@ bool extension_call(struct extension_stage *s, const struct call_options *o);
 bool extension_send(struct extension_stage *s, const struct call_options *o);
 /* Request the rules of a service. `resume` is called at the next snapshot, or at `until_ms`. */
 void extension_await_rules(struct extension_stage *s, struct str service, int64_t until_ms);
+/* `resume` is called when the running task has passed on what it has, such as the body. */
+void extension_yield(struct extension_stage *s);
 void extension_ready(struct extension_stage *s); /* of a stage that waits; on the worker's thread */
 static inline struct stream_info *extension_info(const struct extension_run *r)
 {

@@ -4,12 +4,16 @@
 #include "mesh/base/mem.h"
 #include "proxy/extension/wasm_attributes.h"
 #include "proxy/extension/wasm_link.h"
+#include "proxy/telemetry/facts.h"
 #include "proxy/worker/worker.h"
+
+#define ATTACHED_BYTES (16u << 10) /* a whole body up to this size goes with the headers */
 
 /* The state of the last event of one message. */
 struct event_state {
     enum wasm_event event; /* 0: none yet */
     bool is_sent, is_answered, is_paused, is_resumed;
+    bool has_yielded, has_attached_body;
     bool is_waiting; /* the stage waits for extension_ready */
     int64_t since_ms;
 };
@@ -61,39 +65,58 @@ static void put_head(const struct http_head *h, struct buf *to, uint32_t *count)
         wasm_put_field(to, count, h->fields[i].name, h->fields[i].value);
 }
 
-static bool send_event(struct extension_stage *s, enum wasm_event event)
+static bool is_body(enum wasm_event event)
+{
+    return event == WASM_REQUEST_BODY || event == WASM_RESPONSE_BODY;
+}
+
+static void put_attributes(const struct module_run *m, struct wasm_frame *f)
+{
+    struct wasm_link *l = m->request.link;
+
+    buf_clear(&l->attributes);
+    if (l->sees & WASM_SEES_ATTRIBUTES)
+        wasm_put_attributes(extension_info(m->run), &l->attributes, &f->more_fields.count);
+    f->more_fields.bytes = buf_str(&l->attributes);
+}
+
+/* True if the whole body has arrived behind the head, and is short. */
+static bool can_attach_body(const struct extension_stage *s)
+{
+    return s->sees_body && !s->is_last && s->queue_is_last && s->queue.n <= ATTACHED_BYTES &&
+           s->trailers->count == 0;
+}
+
+static bool send_event(struct extension_stage *s, uint32_t flags)
 {
     struct module_run *m = state_of(s->run);
-    bool is_body = event == WASM_REQUEST_BODY || event == WASM_RESPONSE_BODY;
-    struct wasm_frame f = {
-        .kind = event, .context = m->request.context, .number = s->is_last ? WASM_LAST : 0};
-    struct buf fields, attributes;
-    char *body = NULL;
+    struct wasm_link *l = m->request.link;
+    const struct bytes *body = flags & WASM_WITH_BODY ? &s->queue : &s->body;
+    struct wasm_frame f = {.kind = m->events[s->is_response].event,
+                           .context = m->request.context,
+                           .number = flags | (s->is_last ? WASM_LAST : 0)};
+    char *copy = NULL;
     bool is_sent;
 
-    buf_init(&fields, WASM_FRAME_MAX);
-    buf_init(&attributes, WASM_FRAME_MAX);
-    if (is_body) {
-        body = mem_alloc(s->body.n);
-        f.body = (struct str){body, bytes_copy_out(&s->body, 0, body, s->body.n)};
-        if (s->is_last && s->trailers && s->trailers->count > 0) {
-            f.number |= WASM_TRAILERS;
-            for (size_t i = 0; i < s->trailers->count; i++)
-                wasm_put_field(&fields, &f.fields.count, s->trailers->fields[i].name,
-                               s->trailers->fields[i].value);
-        }
-    } else {
-        put_head(s->head, &fields, &f.fields.count);
-        if (m->request.link->sees & WASM_SEES_ATTRIBUTES)
-            wasm_put_attributes(extension_info(s->run), s->run->extension->name, &attributes,
-                                &f.more_fields.count);
+    buf_clear(&l->fields);
+    if (!is_body(f.kind)) {
+        put_head(s->head, &l->fields, &f.fields.count);
+        put_attributes(m, &f);
+    } else if (s->is_last && s->trailers->count > 0) {
+        f.number |= WASM_TRAILERS;
+        for (size_t i = 0; i < s->trailers->count; i++)
+            wasm_put_field(&l->fields, &f.fields.count, s->trailers->fields[i].name,
+                           s->trailers->fields[i].value);
     }
-    f.fields.bytes = buf_str(&fields);
-    f.more_fields.bytes = buf_str(&attributes);
-    is_sent = !fields.failed && !attributes.failed && wasm_link_send(m->request.link, &f);
-    buf_done(&fields);
-    buf_done(&attributes);
-    mem_free(body);
+    f.fields.bytes = buf_str(&l->fields);
+    if (body->n > 0)
+        f.body = bytes_front(body);
+    if (f.body.n < body->n) {
+        copy = mem_alloc(body->n);
+        f.body = (struct str){copy, bytes_copy_out(body, 0, copy, body->n)};
+    }
+    is_sent = !l->fields.failed && !l->attributes.failed && wasm_link_send(l, &f);
+    mem_free(copy);
     return is_sent;
 }
 
@@ -247,13 +270,46 @@ static void set_reply(struct module_run *m, const struct wasm_frame *f)
     m->has_reply = true;
 }
 
+/* The module has gone on from the headers to the body that came with them. */
+static void take_attached_body(struct module_run *m, bool is_response)
+{
+    struct extension_stage *s = stage_of(m, is_response);
+    struct event_state *w = &m->events[is_response];
+
+    if (!w->has_attached_body)
+        return;
+    w->has_attached_body = false;
+    w->event = is_response ? WASM_RESPONSE_BODY : WASM_REQUEST_BODY;
+    bytes_move(&s->body, &s->queue, s->queue.n);
+    s->is_last = true;
+    s->queue_is_last = false;
+}
+
 static void handle_action(struct module_run *m, const struct wasm_frame *f)
 {
     bool is_response = f->more == WASM_RESPONSE_HEADERS || f->more == WASM_RESPONSE_BODY;
 
+    if (is_body(f->more))
+        take_attached_body(m, is_response);
+    m->events[is_response].has_attached_body = false;
     m->events[is_response].is_answered = true;
     m->events[is_response].is_paused = f->number != 0;
     wake(m, is_response);
+}
+
+/* Envoy keeps it in the filter state, under this prefix. */
+static void set_property(struct module_run *m, struct str name, struct str value)
+{
+    const struct node text = {.kind = NODE_STRING, .text = value};
+    struct buf key;
+
+    buf_init(&key, WASM_FRAME_MAX);
+    buf_adds(&key, "wasm.");
+    buf_add(&key, name);
+    if (!facts_set(extension_info(m->run)->facts, STR_NONE, buf_str(&key), &text))
+        fail_request(m, "it has set too many or too long properties, so failStrategy applies to "
+                        "the request");
+    buf_done(&key);
 }
 
 static void on_command(struct wasm_request *r, const struct wasm_frame *f)
@@ -280,10 +336,15 @@ static void on_command(struct wasm_request *r, const struct wasm_frame *f)
         break;
     case WASM_BODY:
         s = stage_of(m, f->number == 1);
+        take_attached_body(m, f->number == 1);
         if (m->events[f->number == 1].is_waiting)
             set_body(s, f->body);
         break;
+    case WASM_PROPERTY:
+        set_property(m, f->text, f->body);
+        break;
     case WASM_CALL:
+    case WASM_STREAM:
         m->calls++;
         break;
     case WASM_REPLY:
@@ -319,10 +380,21 @@ static enum extension_verdict wait(struct event_state *w)
  * resizes it. */
 static enum extension_verdict pass(const struct extension_stage *s, const struct event_state *w)
 {
-    bool is_head = w->event == WASM_REQUEST_HEADERS || w->event == WASM_RESPONSE_HEADERS;
+    return !is_body(w->event) && s->sees_body && s->keeps_length && has_sized_body(s)
+               ? EXTENSION_PEEK
+               : EXTENSION_GO;
+}
 
-    return is_head && s->sees_body && s->keeps_length && has_sized_body(s) ? EXTENSION_PEEK
-                                                                           : EXTENSION_GO;
+/* A module without a callback for these headers may read them in a later one. */
+static enum extension_verdict pass_unseen(struct extension_stage *s, const struct event_state *w)
+{
+    const unsigned later =
+        s->is_response ? WASM_SEES_RESPONSE_BODY | WASM_SEES_END : ~(unsigned)WASM_SEES_ATTRIBUTES;
+
+    if (!is_body(w->event) && state_of(s->run)->request.link->sees & later &&
+        !send_event(s, WASM_UNANSWERED))
+        return EXTENSION_FAIL;
+    return pass(s, w);
 }
 
 /* Send the pending event as soon as the link is ready. */
@@ -342,13 +414,19 @@ static enum extension_verdict try_send(struct extension_stage *s)
         return loop_now_ms(extension_worker(s->run)->loop) - w->since_ms < WASM_READY_MS
                    ? wait(w)
                    : EXTENSION_FAIL;
-    if (w->event == WASM_REQUEST_HEADERS || w->event == WASM_RESPONSE_HEADERS)
+    if (!is_body(w->event))
         s->sees_body =
             (l->sees & (s->is_response ? WASM_SEES_RESPONSE_BODY : WASM_SEES_REQUEST_BODY)) != 0;
     if (!(l->sees & callbacks[w->event]))
-        return pass(s, w);
+        return pass_unseen(s, w);
+    if (w->event == WASM_RESPONSE_HEADERS && s->sees_body && !s->is_last && !w->has_yielded) {
+        w->has_yielded = true; /* a short body has usually arrived with its head */
+        extension_yield(s);
+        return wait(w);
+    }
     m->calls = 0;
-    if (!send_event(s, w->event))
+    w->has_attached_body = !is_body(w->event) && can_attach_body(s);
+    if (!send_event(s, w->has_attached_body ? WASM_WITH_BODY : 0))
         return EXTENSION_FAIL;
     w->is_sent = true;
     return wait(w);
@@ -386,7 +464,6 @@ static enum extension_verdict on_resume(struct extension_stage *s)
 {
     struct module_run *m = state_of(s->run);
     struct event_state *w = &m->events[s->is_response];
-    bool is_body = w->event == WASM_REQUEST_BODY || w->event == WASM_RESPONSE_BODY;
 
     w->is_waiting = false;
     if (m->has_reply) {
@@ -402,24 +479,19 @@ static enum extension_verdict on_resume(struct extension_stage *s)
     if (!w->is_paused || w->is_resumed)
         return pass(s, w);
     /* A pause asks for more of the body, unless the module waits for a call. */
-    return is_body && !s->is_last && m->calls == 0 ? EXTENSION_MORE : wait(w);
+    return is_body(w->event) && !s->is_last && m->calls == 0 ? EXTENSION_MORE : wait(w);
 }
 
 static void on_end(struct extension_run *r)
 {
     struct module_run *m = state_of(r);
     struct wasm_frame f = {.kind = WASM_END};
-    struct buf attributes;
 
     if (!m->request.link)
         return;
-    buf_init(&attributes, WASM_FRAME_MAX);
-    if (m->request.link->sees & WASM_SEES_ATTRIBUTES && m->request.link->sees & WASM_SEES_END)
-        wasm_put_attributes(extension_info(r), r->extension->name, &attributes,
-                            &f.more_fields.count);
-    f.more_fields.bytes = buf_str(&attributes);
+    if (m->request.link->sees & WASM_SEES_END)
+        put_attributes(m, &f);
     wasm_link_leave(&m->request, &f);
-    buf_done(&attributes);
 }
 
 const struct extension_engine extension_wasm = {

@@ -1,18 +1,51 @@
 #include "proxy/extension/wasm_attributes.h"
 
+#include <string.h>
+
 #include "proxy/telemetry/attributes.h"
+#include "proxy/telemetry/facts.h"
 #include "proxy/wasm/wasm_message.h"
 
-static void put_number(struct str path, int64_t v, struct buf *to, uint32_t *count)
-{
-    char text[STR_UINT_MAX];
+#define PATH_MAX_BYTES  1024u /* of a fact; one with a longer path or value is left out */
+#define VALUE_MAX_BYTES (64u << 10)
+#define FACTS_BYTES     (1u << 20) /* no further facts are added to a list of this size */
 
-    wasm_put_attribute(to, count, path, 'n', str_of_uint((uint64_t)MAX(v, 0), text));
+struct list {
+    struct buf *bytes;
+    uint32_t *count;
+};
+
+static void put(struct list to, struct str path, struct str value)
+{
+    wasm_put_field(to.bytes, to.count, path, value);
 }
 
-/* Durations and times are of nanoseconds, as with Envoy. */
-static void put_attribute(const struct stream_info *s, enum attribute id, struct str path,
-                          struct buf *to, uint32_t *count)
+static void put_text(struct list to, struct str path, struct str text)
+{
+    if (text.n > 0)
+        put(to, path, text);
+}
+
+/* Numbers are little-endian, like the module's memory. */
+static struct str encode(uint64_t v, char out[8])
+{
+    for (size_t i = 0; i < 8; i++)
+        out[i] = (char)(v >> 8 * i);
+    return (struct str){out, 8};
+}
+
+static void put_number(struct list to, struct str path, int64_t v)
+{
+    char bytes[8];
+
+    put(to, path, encode((uint64_t)MAX(v, 0), bytes));
+}
+
+/* ---- attributes ---- */
+
+/* Durations and times are in nanoseconds, as in Envoy. */
+static void put_attribute(struct list to, struct str path, const struct stream_info *s,
+                          enum attribute id)
 {
     const struct attribute_ref a = {.id = id};
     char scratch[ATTRIBUTE_TEXT_MAX];
@@ -21,54 +54,153 @@ static void put_attribute(const struct stream_info *s, enum attribute id, struct
     if (!v.is_there)
         return;
     switch (attribute_kind(id)) {
+    case VALUE_TEXT:
+        put(to, path, v.text);
+        break;
     case VALUE_NUMBER:
-        put_number(path, v.number, to, count);
+        put_number(to, path, v.number);
         break;
     case VALUE_MS:
     case VALUE_TIME:
-        put_number(path, v.number * 1000000, to, count);
+        put_number(to, path, v.number * 1000000);
         break;
     case VALUE_BOOL:
-        wasm_put_attribute(to, count, path, 'b', v.number ? STR("\1") : STR("\0"));
+        put(to, path, v.number ? STR("\1") : STR("\0"));
         break;
     case VALUE_PORT:
-        put_number(path, v.address->port, to, count);
+        put_number(to, path, v.address->port);
         break;
     default:
-        wasm_put_attribute(to, count, path, 't', attribute_text(s, &a, scratch));
+        put(to, path, attribute_text(s, &a, scratch));
         break;
     }
-}
-
-static void put_text(struct str path, struct str text, struct buf *to, uint32_t *count)
-{
-    if (text.n > 0)
-        wasm_put_attribute(to, count, path, 't', text);
 }
 
 /* Properties that Envoy provides only to modules. */
-static void put_surroundings(const struct stream_info *s, struct buf *to, uint32_t *count)
+static void put_surroundings(struct list to, const struct stream_info *s)
 {
     const struct listener *l = s->listener;
 
-    put_text(STR("route_name"), s->route, to, count);
-    put_text(STR("cluster_name"), s->cluster ? s->cluster->name : STR_NONE, to, count);
+    put_text(to, STR("route_name"), s->route);
+    put_text(to, STR("cluster_name"), s->cluster ? s->cluster->name : STR_NONE);
     if (!l)
         return;
-    put_text(STR("node.metadata.WORKLOAD_NAME"), l->workload, to, count);
-    put_text(STR("node.metadata.NAMESPACE"), l->workload_ns, to, count);
-    put_number(STR("listener_direction"), l->kind == LISTENER_OUTBOUND ? 2 : 1, to, count);
+    put_text(to, STR("node.metadata.WORKLOAD_NAME"), l->workload);
+    put_text(to, STR("node.metadata.NAMESPACE"), l->workload_ns);
+    put_number(to, STR("listener_direction"), l->kind == LISTENER_OUTBOUND ? 2 : 1);
 }
 
-void wasm_put_attributes(const struct stream_info *s, struct str plugin_name, struct buf *to,
-                         uint32_t *count)
+/* ---- facts ---- */
+
+static void add_value(struct buf *b, const struct node *n);
+
+static void set_word(struct buf *b, size_t at, size_t v)
 {
+    char bytes[8];
+
+    if (!b->failed)
+        memcpy(b->p + at, encode(v, bytes).p, 4);
+}
+
+/* A map has the form of a list of headers. So has a list, whose items are the names. */
+static void add_pairs(struct buf *b, const struct node *n)
+{
+    size_t at = b->n;
+
+    for (size_t i = 0; i <= 2 * n->count; i++)
+        buf_add(b, STR("\0\0\0\0"));
+    set_word(b, at, n->count);
+    for (const struct node *child = n->first; child && !b->failed; child = child->next) {
+        for (int is_value = 0; is_value < 2; is_value++) {
+            size_t from = b->n;
+
+            if (is_value == (n->kind == NODE_MAP))
+                add_value(b, child);
+            else if (!is_value)
+                buf_add(b, child->key);
+            at += 4;
+            set_word(b, at, b->n - from);
+            buf_addc(b, '\0');
+        }
+    }
+}
+
+/* As Envoy serializes the values of metadata. The JSON reader or Lua has bounded the depth. */
+static void add_value(struct buf *b, const struct node *n)
+{
+    double number = 0;
+    uint64_t bits;
+    char bytes[8];
+
+    if (n->kind == NODE_MAP || n->kind == NODE_LIST) {
+        add_pairs(b, n);
+    } else if (n->kind == NODE_BOOL) {
+        buf_addc(b, str_eq(n->text, STR("true")) ? '\1' : '\0');
+    } else if (n->kind == NODE_NUMBER && str_double(n->text, &number)) {
+        memcpy(&bits, &number, sizeof(bits));
+        buf_add(b, encode(bits, bytes));
+    } else if (n->kind == NODE_STRING) {
+        buf_add(b, n->text);
+    }
+}
+
+/* Put a value, and the members of a map, at `parent` followed by `key`. */
+static void put_node(struct list to, struct str parent, struct str key, const struct node *n)
+{
+    struct buf path, value;
+
+    if (to.bytes->n >= FACTS_BYTES || parent.n + 1 + key.n > PATH_MAX_BYTES)
+        return;
+    buf_init(&path, PATH_MAX_BYTES + 1);
+    buf_init(&value, VALUE_MAX_BYTES);
+    buf_add(&path, parent);
+    if (parent.n > 0)
+        buf_addc(&path, '.');
+    buf_add(&path, key);
+    add_value(&value, n);
+    if (!value.failed)
+        put(to, buf_str(&path), buf_str(&value));
+    buf_done(&value);
+    for (const struct node *m = n->kind == NODE_MAP ? n->first : NULL; m; m = m->next)
+        put_node(to, buf_str(&path), m->key, m);
+    buf_done(&path);
+}
+
+/* The first of two equal paths counts, so the token comes first, and the names that modules have
+ * chosen come last. */
+static void put_facts(struct list to, const struct stream_info *s)
+{
+    static const struct str own = STR_INIT("wasm.");
+    struct buf filter;
+
+    buf_init(&filter, PATH_MAX_BYTES);
+    if (s->token)
+        put_node(to, STR("metadata.filter_metadata." FACTS_TOKEN_FILTER), STR(FACTS_TOKEN_KEY),
+                 s->token->claims);
+    for (const struct fact *f = facts_first(s); f; f = f->next) {
+        buf_clear(&filter);
+        buf_adds(&filter, f->filter.n > 0 ? "metadata.filter_metadata." : "filter_state");
+        buf_add(&filter, f->filter);
+        if (!filter.failed)
+            put_node(to, buf_str(&filter), f->key, f->value);
+    }
+    for (const struct fact *f = facts_first(s); f; f = f->next) {
+        if (f->filter.n == 0 && str_starts(f->key, own))
+            put_node(to, STR_NONE, str_sub(f->key, own.n, f->key.n), f->value);
+    }
+    buf_done(&filter);
+}
+
+void wasm_put_attributes(const struct stream_info *s, struct buf *bytes, uint32_t *count)
+{
+    const struct list to = {bytes, count};
+
     for (enum attribute id = ATTRIBUTE_NONE + 1; id < ATTRIBUTES; id++) {
         struct str path = attribute_name(BY_PATH, id);
 
-        if (path.n > 0 && !str_ends(path, STR("[")))
-            put_attribute(s, id, path, to, count);
+        if (path.n > 0 && path.p[path.n - 1] != '[')
+            put_attribute(to, path, s, id);
     }
-    put_text(STR("plugin_name"), plugin_name, to, count);
-    put_surroundings(s, to, count);
+    put_surroundings(to, s);
+    put_facts(to, s);
 }

@@ -1,10 +1,10 @@
-/* The attributes of a request or a connection, as properties for a WebAssembly module. */
+/* What a module reads with proxy_get_property: the attributes that logs also use, and the request's
+ * facts (proxy/telemetry/facts.h). They are sent with events, because the module cannot wait for
+ * them. Each is a field: its path with dots, and the bytes that the module gets. */
 #pragma once
 
 #include "mesh/base/buf.h"
+#include "proxy/telemetry/stream_info.h"
 
-struct stream_info;
-
-/* Appends all that have a value to a list of fields (proxy/wasm/wasm_message.h), by their paths. */
-void wasm_put_attributes(const struct stream_info *s, struct str plugin_name, struct buf *to,
-                         uint32_t *count);
+/* Append them to an encoded list of fields (proxy/wasm/wasm_message.h). */
+void wasm_put_attributes(const struct stream_info *s, struct buf *bytes, uint32_t *count);

@@ -9,6 +9,11 @@
 
 enum { N_CALL = 1, N_RULES = 2, N_TIMER = 4, N_FAILED = 8 };
 
+enum { GRPC_DEADLINE = 4, GRPC_NO_ROOM = 8, GRPC_NO_SERVICE = 14 }; /* of a failed stream */
+
+#define STREAM_BYTES (WASM_FRAME_MAX / 2) /* that either side has not taken */
+#define STREAM_MS    INT32_MAX            /* without a timeout: 24 days */
+
 struct module_call {
     struct task task;
     struct timer timer; /* for rules */
@@ -19,9 +24,12 @@ struct module_call {
     struct call *call; /* NULL: none yet */
     struct arena arena;
     struct http_head head;
-    struct str cluster, body;
+    struct str cluster;
+    struct bytes body; /* until there is a call */
     int64_t timeout_ms;
     uint32_t id;
+    bool is_stream, has_more;
+    bool has_sent_head; /* of a stream's response, to the module */
 };
 
 /* ---- the end ---- */
@@ -39,6 +47,7 @@ static void end(struct module_call *c)
     timer_stop(&c->timer);
     task_forget(&c->task);
     list_remove(&c->node);
+    bytes_done(&c->body);
     arena_done(&c->arena);
     loop_reap(c->link->worker->loop, &c->reap, free_call);
 }
@@ -55,29 +64,34 @@ static void put_fields(struct buf *to, uint32_t *count, const struct http_field 
         wasm_put_field(to, count, fields[i].name, fields[i].value);
 }
 
-/* The event of a failed call has no fields. */
-static void send_result(struct module_call *c)
+/* Send an event with what has arrived of the response, or with nothing if `has_response` is false.
+ */
+static void send_response(struct module_call *c, struct wasm_frame *f, bool has_response)
 {
-    struct wasm_frame f = {.kind = WASM_CALL_ENDED, .context = WASM_ROOT, .number = c->id};
     struct buf fields, trailers;
     char status[STR_UINT_MAX];
     char *body = NULL;
 
     buf_init(&fields, WASM_FRAME_MAX / 4);
     buf_init(&trailers, WASM_FRAME_MAX / 4);
-    if (c->call && c->call->outcome == OUTCOME_ANSWERED && !extension_call_is_too_long(c->call)) {
+    if (has_response) {
         const struct stream *s = c->call->stream;
+        struct bytes *answer = &c->call->answer;
 
-        wasm_put_field(&fields, &f.fields.count, STR(":status"),
-                       str_of_uint(s->in_head.status, status));
-        put_fields(&fields, &f.fields.count, s->in_head.fields, s->in_head.count);
-        put_fields(&trailers, &f.more_fields.count, s->in_trailers, s->in_trailer_count);
-        body = mem_alloc(c->call->answer.n);
-        f.body = (struct str){body, bytes_copy_out(&c->call->answer, 0, body, c->call->answer.n)};
-        f.fields.bytes = buf_str(&fields);
-        f.more_fields.bytes = buf_str(&trailers);
+        if (!c->has_sent_head) {
+            wasm_put_field(&fields, &f->fields.count, STR(":status"),
+                           str_of_uint(s->in_head.status, status));
+            put_fields(&fields, &f->fields.count, s->in_head.fields, s->in_head.count);
+        }
+        c->has_sent_head = true;
+        put_fields(&trailers, &f->more_fields.count, s->in_trailers, s->in_trailer_count);
+        body = mem_alloc(answer->n);
+        f->body = (struct str){body, bytes_copy_out(answer, 0, body, answer->n)};
+        bytes_done(answer);
+        f->fields.bytes = buf_str(&fields);
+        f->more_fields.bytes = buf_str(&trailers);
     }
-    if (!wasm_link_send(c->link, &f))
+    if (!wasm_link_send(c->link, f))
         log_debug("extension=%.*s: cannot deliver the response to a call",
                   STR_ARG(c->link->extension->name));
     buf_done(&fields);
@@ -85,10 +99,68 @@ static void send_result(struct module_call *c)
     mem_free(body);
 }
 
+/* The event of a failed call has no fields. */
+static void end_call(struct module_call *c)
+{
+    struct wasm_frame f = {.kind = WASM_CALL_ENDED, .context = WASM_ROOT, .number = c->id};
+
+    send_response(c, &f,
+                  c->call && c->call->outcome == OUTCOME_ANSWERED &&
+                      !extension_call_is_too_long(c->call));
+    end(c);
+}
+
+static void fail_stream(struct module_call *c, unsigned status, const char *why)
+{
+    struct wasm_frame f = {.kind = WASM_STREAM_DATA,
+                           .context = WASM_ROOT,
+                           .number = c->id,
+                           .value = status,
+                           .text = str_from(why)};
+
+    send_response(c, &f, false);
+    end(c);
+}
+
+static void report_stream(struct module_call *c)
+{
+    struct wasm_frame f = {.kind = WASM_STREAM_DATA, .context = WASM_ROOT, .number = c->id};
+    const struct call *call = c->call;
+    bool is_whole = call->done && call->outcome == OUTCOME_ANSWERED;
+
+    if (wasm_link_is_behind(c->link) || call->answer.n == call->answer_max) {
+        fail_stream(c, GRPC_NO_ROOM, "the module does not keep up with the response");
+        return;
+    }
+    f.more = is_whole ? WASM_LAST : 0;
+    if (call->stream && call->stream->in_has_head &&
+        (is_whole || !c->has_sent_head || call->answer.n > 0))
+        send_response(c, &f, true);
+    if (is_whole)
+        end(c);
+    else if (call->done)
+        fail_stream(c,
+                    call->outcome == OUTCOME_REQUEST_TIMEOUT ? GRPC_DEADLINE
+                    : call->outcome == OUTCOME_OVERFLOW      ? GRPC_NO_ROOM
+                                                             : GRPC_NO_SERVICE,
+                    outcome_text(call->outcome));
+}
+
 /* ---- the beginning ---- */
 
-/* Build a request head from headers and pseudo-headers. Returns false if one is invalid. */
-static bool read_head(struct wasm_fields list, struct http_head *h)
+/* Return the last part of "outbound|PORT|SUBSET|HOST". */
+static struct str host_of(struct str cluster)
+{
+    struct str part;
+
+    while (str_cut(&cluster, '|', &part)) {
+    }
+    return cluster;
+}
+
+/* Build a request head from headers and pseudo-headers. `host` replaces an empty authority. Returns
+ * false if one is invalid. */
+static bool read_head(struct wasm_fields list, struct str host, struct http_head *h)
 {
     static const struct str own[] = {STR_INIT("content-length"), STR_INIT("transfer-encoding"),
                                      STR_INIT("connection"), STR_INIT("upgrade")};
@@ -106,7 +178,7 @@ static bool read_head(struct wasm_fields list, struct http_head *h)
         } else if (str_eq(f.name, STR(":path"))) {
             h->path = arena_str(h->arena, f.value);
         } else if (str_eq(f.name, STR(":authority")) || str_eq(f.name, STR("host"))) {
-            struct str copy = arena_str(h->arena, f.value);
+            struct str copy = arena_str(h->arena, f.value.n > 0 ? f.value : host);
 
             if (http_check_authority((char *)(uintptr_t)copy.p, copy.n, &h->authority))
                 return false;
@@ -134,19 +206,19 @@ static void start(struct module_call *c, const struct cluster *cluster)
                              .cluster = cluster,
                              .head = &c->head,
                              .timeout_ms = c->timeout_ms,
-                             .answer_max = EXTENSION_CALL_BYTES,
-                             .protocol =
-                                 cluster->http == CLUSTER_HTTP2 ? UPSTREAM_HTTP2 : UPSTREAM_HTTP1,
+                             .body = &c->body,
+                             .has_more = c->has_more,
+                             .is_streamed = c->is_stream,
+                             .answer_max = c->is_stream ? STREAM_BYTES : EXTENSION_CALL_BYTES,
+                             .protocol = c->is_stream || cluster->http == CLUSTER_HTTP2
+                                             ? UPSTREAM_HTTP2
+                                             : UPSTREAM_HTTP1,
                              .host = http_host_name(c->head.authority),
                              .owner = &c->task,
                              .note = N_CALL};
-    struct bytes body;
 
-    bytes_init(&body);
-    bytes_append(&body, c->body);
-    o.body = &body;
     c->call = call_open(w, &o);
-    bytes_done(&body);
+    bytes_done(&c->body);
     if (!c->call)
         fail(c);
 }
@@ -173,10 +245,12 @@ static void run(struct task *t, unsigned notes)
         }
         notes |= N_FAILED;
     }
-    if (notes & (N_FAILED | N_TIMER) || (c->call && c->call->done)) {
-        send_result(c);
-        end(c);
-    }
+    if (c->is_stream && c->call)
+        report_stream(c);
+    else if (c->is_stream && notes & (N_FAILED | N_TIMER))
+        fail_stream(c, GRPC_NO_SERVICE, "the cluster is unknown or empty, or the call is invalid");
+    else if (notes & (N_FAILED | N_TIMER) || (c->call && c->call->done))
+        end_call(c);
 }
 
 void wasm_call_begin(struct wasm_link *l, const struct wasm_frame *f)
@@ -188,19 +262,24 @@ void wasm_call_begin(struct wasm_link *l, const struct wasm_frame *f)
 
     c->link = l;
     c->id = f->number;
-    c->timeout_ms = f->more > 0 ? f->more : WASM_CALL_MS;
+    c->is_stream = f->kind == WASM_STREAM;
+    c->has_more = c->is_stream && f->value != WASM_LAST;
+    c->timeout_ms = f->more > 0 ? f->more : c->is_stream ? STREAM_MS : WASM_CALL_MS;
     arena_init(&c->arena);
     c->cluster = arena_str(&c->arena, f->text);
-    c->body = arena_str(&c->arena, f->body);
+    bytes_init(&c->body);
+    bytes_append(&c->body, f->body);
     list_init(&c->park.link);
     task_init(&c->task, l->worker->loop, run);
     timer_init(&c->timer, &c->task, N_TIMER);
     list_push(&l->calls, &c->node);
     http_head_init(&c->head, &c->arena, true);
     c->head.scheme = STR("http");
-    c->head.framing = f->body.n > 0 ? HTTP_BODY_LENGTH : HTTP_BODY_NONE;
-    c->head.content_length = f->body.n;
-    if (!read_head(f->fields, &c->head)) {
+    c->head.framing = c->is_stream    ? HTTP_BODY_CHUNKED
+                      : f->body.n > 0 ? HTTP_BODY_LENGTH
+                                      : HTTP_BODY_NONE;
+    c->head.content_length = c->is_stream ? 0 : f->body.n;
+    if (!read_head(f->fields, host_of(c->cluster), &c->head)) {
         fail(c);
     } else if (cluster) {
         start(c, cluster);
@@ -211,5 +290,36 @@ void wasm_call_begin(struct wasm_link *l, const struct wasm_frame *f)
         log_debug("extension=%.*s: there is no cluster %.*s", STR_ARG(l->extension->name),
                   STR_ARG(f->text));
         fail(c);
+    }
+}
+
+/* ---- the rest of a stream's request ---- */
+
+static void feed(struct module_call *c, struct str piece, bool is_last)
+{
+    bytes_append(&c->body, piece);
+    c->has_more = !is_last;
+    if (!c->call) {
+        if (c->body.n > STREAM_BYTES)
+            fail_stream(c, GRPC_NO_ROOM, outcome_text(OUTCOME_OVERFLOW));
+        return;
+    }
+    if (!c->call->done && call_feed(c->call, &c->body, c->body.n) && is_last)
+        call_finish(c->call);
+    bytes_done(&c->body);
+}
+
+void wasm_call_continue(struct wasm_link *l, const struct wasm_frame *f)
+{
+    for (struct list_node *n = l->calls.next; n != &l->calls; n = n->next) {
+        struct module_call *c = CONTAINER(n, struct module_call, node);
+
+        if (c->id != f->number || !c->is_stream)
+            continue;
+        if (f->kind == WASM_STREAM_CANCEL)
+            end(c);
+        else if (c->has_more)
+            feed(c, f->body, f->more == WASM_LAST);
+        return;
     }
 }

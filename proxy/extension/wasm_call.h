@@ -1,12 +1,12 @@
-/* HTTP calls that a WebAssembly module makes (proxy_http_call).
+/* The calls of a WebAssembly module: HTTP calls, and the HTTP/2 streams that carry gRPC.
  *
  * Flow:      wasm_link.c passes on the command, and the module gets the response as
- *            WASM_CALL_ENDED. For a service that this host has not called yet, the rules are
- *            requested first.
- * Ownership: the link's: calls end with it.
+ *            WASM_CALL_ENDED, or piece by piece as WASM_STREAM_DATA. For a service that this host
+ * has not called yet, the rules are requested first. Ownership: the link's: calls end with it.
  * Threads:   the worker's.
  * Limits:    the module's timeout, or WASM_CALL_MS; LIMIT_PENDING_MS for the rules;
- *            LIMIT_EXTENSION_BODY_BYTES of a response body. Beyond these the call fails.
+ *            LIMIT_EXTENSION_BODY_BYTES of a response body; 2 MiB of a stream that
+ *            either side has not taken. Beyond these the call fails.
  */
 #pragma once
 
@@ -15,4 +15,5 @@
 #define WASM_CALL_MS 30000
 
 void wasm_call_begin(struct wasm_link *l, const struct wasm_frame *f);
+void wasm_call_continue(struct wasm_link *l, const struct wasm_frame *f); /* to send or cancel */
 void wasm_calls_end(struct wasm_link *l); /* cancels them without an event */

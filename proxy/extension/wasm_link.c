@@ -8,17 +8,30 @@
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "proxy/extension/wasm_call.h"
+#include "proxy/extension/wasm_queue.h"
 #include "proxy/wasm/wasm_store.h"
 #include "proxy/worker/worker.h"
 
-enum { N_IO = IO_NOTE_READ | IO_NOTE_WRITE | IO_NOTE_ROOM, N_TIMER = 1 << IO_NOTE_BITS };
+enum {
+    N_IO = IO_NOTE_READ | IO_NOTE_WRITE | IO_NOTE_ROOM,
+    N_TIMER = 1 << IO_NOTE_BITS,
+    N_DEFERRED = 2 << IO_NOTE_BITS
+};
 
 #define POLL_MS    50 /* for a module that is being fetched */
 #define READ_BYTES (256u << 10)
+#define KEPT_BYTES (64u << 10) /* a larger buffer is freed after use */
 
 static int64_t now(const struct wasm_link *l)
 {
     return loop_now_ms(l->worker->loop);
+}
+
+static void recycle(struct buf *b)
+{
+    if (b->cap > KEPT_BYTES)
+        buf_done(b);
+    buf_clear(b);
 }
 
 /* ---- notifying requests ---- */
@@ -58,12 +71,21 @@ static void disconnect(struct wasm_link *l)
     l->is_open = false;
     l->awaited = 0;
     bytes_done(&l->in);
+    buf_done(&l->events);
+    timer_stop(&l->defer_timer);
+    map_done(&l->queues);
+    map_init(&l->queues);
+}
+
+static const char *effect_of(const struct extension *e)
+{
+    return e->failure == EXTENSION_PASSES ? "pass without it" : "are refused";
 }
 
 static void fail(struct wasm_link *l, struct str why, int64_t restart_delay_ms)
 {
     const struct extension *e = l->extension;
-    const char *effect = e->failure == EXTENSION_PASSES ? "pass without it" : "are refused";
+    const char *effect = effect_of(e);
 
     LOG_AT(l->worker->index == 0 ? LOG_WARN : LOG_DEBUG,
            "extension=%.*s: %.*s; its requests %s, and it is tried again in %d s", STR_ARG(e->name),
@@ -78,6 +100,17 @@ static void fail(struct wasm_link *l, struct str why, int64_t restart_delay_ms)
     set_state(l, WASM_LINK_FAILED);
 }
 
+static void fail_without_engine(struct wasm_link *l, struct str why)
+{
+    fail(l, why, WASM_RETRY_MS);
+    problem_raise(&l->problem, "wasm-engine",
+                  "%.*s cannot run on this host (%.*s), and its requests %s: install the package "
+                  "libjavascriptcoregtk-4.1-0 or libjavascriptcoregtk-4.0-18 (Debian, Ubuntu) or "
+                  "webkit2gtk3-jsc (RHEL 8 and 9); the agent needs no restart",
+                  STR_ARG(l->extension->name), (int)MIN(why.n, 300), why.p,
+                  effect_of(l->extension));
+}
+
 static int64_t restart_delay_ms(const struct wasm_link *l)
 {
     return l->extension->failure == EXTENSION_RELOADS ? WASM_RELOAD_MS : WASM_RESTART_MS;
@@ -85,19 +118,43 @@ static int64_t restart_delay_ms(const struct wasm_link *l)
 
 /* ---- events ---- */
 
+static bool write_events(struct wasm_link *l)
+{
+    bool is_written = io_write_str(&l->io, buf_str(&l->events)) != IO_FAILED;
+
+    recycle(&l->events);
+    return is_written;
+}
+
+static bool is_headers(const struct wasm_frame *f)
+{
+    return f->kind == WASM_REQUEST_HEADERS || f->kind == WASM_RESPONSE_HEADERS;
+}
+
+static bool is_deferred(const struct wasm_frame *f)
+{
+    return f->kind == WASM_END || (is_headers(f) && f->number & WASM_UNANSWERED);
+}
+
+bool wasm_link_is_behind(const struct wasm_link *l)
+{
+    return io_pending(&l->io) > WASM_FRAME_MAX;
+}
+
 bool wasm_link_send(struct wasm_link *l, const struct wasm_frame *f)
 {
-    bool is_sent = false;
-    struct buf b;
-
-    buf_init(&b, WASM_FRAME_MAX);
-    wasm_put_frame(&b, f);
-    if (l->is_open && !b.failed)
-        is_sent = io_write_str(&l->io, buf_str(&b)) != IO_FAILED;
-    buf_done(&b);
-    if (!is_sent)
+    if (!l->is_open || wasm_frame_size(f) > WASM_FRAME_MAX)
         return false;
-    if (f->kind != WASM_END && f->kind != WASM_CALL_ENDED && ++l->awaited == 1) {
+    wasm_put_frame(&l->events, f);
+    if (is_deferred(f) && l->events.n < KEPT_BYTES) {
+        if (l->defer_timer.at_ms == 0)
+            timer_in(&l->defer_timer, WASM_DEFER_MS);
+        return true;
+    }
+    timer_stop(&l->defer_timer);
+    if (!write_events(l))
+        return false;
+    if (!is_deferred(f) && f->context != WASM_ROOT && ++l->awaited == 1) {
         l->since_ms = now(l);
         timer_in(&l->timer, WASM_SILENT_MS);
     }
@@ -167,7 +224,10 @@ static bool handle_command(struct wasm_link *l, const struct wasm_frame *f)
         set_state(l, WASM_LINK_READY);
         return true;
     case WASM_FAILED:
-        fail(l, f->text, restart_delay_ms(l));
+        if (f->number == WASM_NO_ENGINE)
+            fail_without_engine(l, f->text);
+        else
+            fail(l, f->text, restart_delay_ms(l));
         return false;
     case WASM_LOG:
         wasm_link_log(l, levels[MIN(f->number, COUNT(levels) - 1)], f->text);
@@ -175,7 +235,18 @@ static bool handle_command(struct wasm_link *l, const struct wasm_frame *f)
     case WASM_METRIC:
         wasm_store_count(l->worker->proxy->wasm, f->text, f->number == 1, f->value);
         return true;
+    case WASM_QUEUE:
+        wasm_queue_register(l, f->text);
+        return true;
+    case WASM_ENQUEUE:
+        wasm_queue_send(l, f->text, f->body);
+        return true;
+    case WASM_STREAM_SEND:
+    case WASM_STREAM_CANCEL:
+        wasm_call_continue(l, f);
+        return true;
     case WASM_CALL:
+    case WASM_STREAM:
         wasm_call_begin(l, f);
         break; /* the request counts its calls */
     default:
@@ -191,41 +262,54 @@ static bool handle_command(struct wasm_link *l, const struct wasm_frame *f)
     return true;
 }
 
+/* Return the first `n` bytes of the input, which are copied only if they are not contiguous. */
+static struct str peek(struct wasm_link *l, size_t n)
+{
+    struct str front = bytes_front(&l->in);
+    char some[4096];
+
+    if (front.n >= n)
+        return str_sub(front, 0, n);
+    buf_clear(&l->frame);
+    for (size_t got; l->frame.n < MIN(n, l->in.n) && !l->frame.failed;) {
+        got = bytes_copy_out(&l->in, l->frame.n, some, MIN(sizeof(some), n - l->frame.n));
+        buf_add(&l->frame, (struct str){some, got});
+    }
+    return buf_str(&l->frame);
+}
+
+/* Returns false if the link has failed. */
+static bool handle_commands(struct wasm_link *l)
+{
+    while (l->in.n >= 4) {
+        size_t n = wasm_frame_bytes(peek(l, 4));
+        struct wasm_frame f;
+
+        if (n <= WASM_FRAME_MAX && n > l->in.n)
+            break;
+        if (n > WASM_FRAME_MAX || !wasm_read_frame(peek(l, n), &f)) {
+            fail(l, STR("its process has sent an invalid message"), restart_delay_ms(l));
+            return false;
+        }
+        if (!handle_command(l, &f))
+            return false;
+        bytes_drop(&l->in, n);
+    }
+    recycle(&l->frame);
+    return true;
+}
+
 static void read_commands(struct wasm_link *l)
 {
-    for (;;) {
-        enum io_step step = io_read(&l->io, &l->in, READ_BYTES, &(size_t){0});
-        char head[4];
+    enum io_step step;
 
-        for (;;) {
-            size_t n =
-                wasm_frame_bytes((struct str){head, bytes_copy_out(&l->in, 0, head, sizeof(head))});
-            struct wasm_frame f;
-
-            if (n == 0 || (n <= WASM_FRAME_MAX && n > l->in.n))
-                break;
-            buf_clear(&l->frame);
-            if (n <= WASM_FRAME_MAX) {
-                char *p = mem_alloc(n);
-
-                buf_add(&l->frame, (struct str){p, bytes_copy_out(&l->in, 0, p, n)});
-                mem_free(p);
-                bytes_drop(&l->in, n);
-            }
-            if (!wasm_read_frame(buf_str(&l->frame), &f)) {
-                fail(l, STR("its process has sent an invalid message"), restart_delay_ms(l));
-                return;
-            }
-            if (!handle_command(l, &f))
-                return;
-        }
-        if (step == IO_OK)
-            continue;
-        if (step != IO_AGAIN)
-            fail(l, STR("its process has ended"),
-                 WASM_RELOAD_MS); /* a fault of the module would have sent WASM_FAILED */
-        return;
-    }
+    do {
+        step = io_read(&l->io, &l->in, READ_BYTES, &(size_t){0});
+        if (!handle_commands(l))
+            return;
+    } while (step == IO_OK && (l->io.more || l->io.write_error));
+    if (step != IO_OK && step != IO_AGAIN) /* a fault of the module would have sent WASM_FAILED */
+        fail(l, STR("its process has ended"), WASM_RELOAD_MS);
 }
 
 /* ---- beginning ---- */
@@ -243,7 +327,6 @@ static void send_start(struct wasm_link *l)
     struct wasm_frame f = {.kind = WASM_START,
                            .context = WASM_CONTEXT(l->worker->index, 0),
                            .number = levels[log_level],
-                           .text = m->plugin,
                            .body = m->config};
     struct buf environment;
 
@@ -254,6 +337,14 @@ static void send_start(struct wasm_link *l)
                            variable(&m->variables[i]));
     }
     f.fields.bytes = buf_str(&environment);
+    buf_clear(&l->attributes);
+    wasm_put_field(&l->attributes, &f.more_fields.count, STR("plugin_name"), l->extension->name);
+    wasm_put_field(&l->attributes, &f.more_fields.count, STR("plugin_root_id"), m->plugin);
+    wasm_put_field(&l->attributes, &f.more_fields.count, STR("plugin_vm_id"), STR_NONE);
+    wasm_put_field(&l->attributes, &f.more_fields.count, STR("node.id"),
+                   l->worker->snap->root->node);
+    f.more_fields.bytes = buf_str(&l->attributes);
+    wasm_queues_introduce(l);
     if (!wasm_link_send(l, &f))
         fail(l, STR("its environment or its pluginConfig is too long"), restart_delay_ms(l));
     buf_done(&environment);
@@ -299,6 +390,8 @@ static void run(struct task *t, unsigned notes)
 {
     struct wasm_link *l = CONTAINER(t, struct wasm_link, task);
 
+    if (notes & N_DEFERRED && l->is_open)
+        (void)write_events(l); /* a failed link is handled by the reader */
     if (!l->is_used && list_is_empty(&l->requests)) {
         release(l);
         return;
@@ -335,7 +428,12 @@ struct wasm_link *wasm_link_get(struct worker *w, const struct extension *e)
     task_init(&l->task, w->loop, run);
     timer_init(&l->timer, &l->task, N_TIMER);
     bytes_init(&l->in);
+    timer_init(&l->defer_timer, &l->task, N_DEFERRED);
     buf_init(&l->frame, WASM_FRAME_MAX);
+    buf_init(&l->events, 2 * (size_t)WASM_FRAME_MAX);
+    buf_init(&l->fields, WASM_FRAME_MAX);
+    buf_init(&l->attributes, WASM_FRAME_MAX);
+    map_init(&l->queues);
     map_init(&l->contexts);
     list_init(&l->requests);
     list_init(&l->calls);
@@ -361,6 +459,9 @@ static void release(struct wasm_link *l)
     if (map_get(w->slots[SLOT_WASM], l->extension->digest) == l)
         map_del(w->slots[SLOT_WASM], l->extension->digest);
     buf_done(&l->frame);
+    buf_done(&l->fields);
+    buf_done(&l->attributes);
+    map_done(&l->queues);
     map_done(&l->contexts);
     part_unref(l->extension);
     loop_reap(w->loop, &l->reap, free_link);

@@ -2,8 +2,9 @@
  *
  * Flow:      made with the first snapshot that has the extension, so that it is ready when
  *            requests come; they wait for it up to WASM_READY_MS. Events are sent at the end of
- *            the turn; a request's `on_command` is called for each of its commands. HTTP
- *            calls, log lines and metrics of the module are handled here.
+ *            the turn; a request's `on_command` is called for each of its commands. Calls,
+ *            queues, log lines and metrics of the module are handled here. An event that is not
+ *            answered waits up to WASM_DEFER_MS for one that is, which saves waking the process.
  * Failures:  a module that has failed is restarted after WASM_RELOAD_MS with failStrategy
  *            FAIL_RELOAD, else after WASM_RESTART_MS. Until then failStrategy applies, as it does
  *            when the process is silent for WASM_SILENT_MS.
@@ -21,6 +22,7 @@
 #include "proxy/wire/io.h"
 
 #define WASM_READY_MS   10000
+#define WASM_DEFER_MS   2
 #define WASM_RELOAD_MS  1000
 #define WASM_RESTART_MS 60000
 #define WASM_SILENT_MS  30000
@@ -43,7 +45,7 @@ struct wasm_request {
 
 struct wasm_link {
     struct task task;
-    struct timer timer;
+    struct timer timer, defer_timer;
     struct reap reap;
     struct io io;
     struct worker *worker;
@@ -59,8 +61,11 @@ struct wasm_link {
     int64_t log_second; /* when the lines were logged that are counted here */
     unsigned log_count;
     struct bytes in;
-    struct buf frame;
-    struct map contexts; /* four bytes -> struct wasm_request * */
+    struct buf frame;              /* the command that is being handled */
+    struct buf events;             /* not yet written to `io` */
+    struct buf fields, attributes; /* for the sender of an event to use */
+    struct map queues;             /* the names of those that the module has registered */
+    struct map contexts;           /* four bytes -> struct wasm_request * */
     struct list_node requests, calls;
     uint32_t last_context;
 };
@@ -72,6 +77,8 @@ void wasm_link_join(struct wasm_link *l, struct wasm_request *r);
 void wasm_link_leave(struct wasm_request *r, const struct wasm_frame *last);
 /* Returns false if the frame is too long or the link is not connected. */
 bool wasm_link_send(struct wasm_link *l, const struct wasm_frame *f);
+/* True if the process has left so much unread that optional events should be refused. */
+bool wasm_link_is_behind(const struct wasm_link *l);
 /* Log a line about the module, within WASM_LOG_LINES. */
 void wasm_link_log(struct wasm_link *l, enum log_level at, struct str text);
 

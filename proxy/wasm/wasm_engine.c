@@ -1,16 +1,25 @@
 #include "proxy/wasm/wasm_engine.h"
 
 #include <dlfcn.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/random.h>
+#include <zlib.h>
 
-/* The text of wasm_abi.js, with a NUL behind. */
+/* The scripts as the body of one function, with a NUL behind. */
 __asm__(".section .rodata\n"
         ".global wasm_abi_text\n"
         "wasm_abi_text:\n"
+        ".ascii \"(function (input, output, scratch, progress, code, native) {'use strict';\"\n"
+        ".ascii \"if (typeof WebAssembly !== 'object') throw 'it has no WebAssembly';\"\n"
+        ".incbin \"proxy/wasm/wasm_frames.js\"\n"
         ".incbin \"proxy/wasm/wasm_abi.js\"\n"
-        ".byte 0\n"
+        ".incbin \"proxy/wasm/wasm_calls.js\"\n"
+        ".incbin \"proxy/wasm/wasm_shared.js\"\n"
+        ".incbin \"proxy/wasm/wasm_wasi.js\"\n"
+        ".incbin \"proxy/wasm/wasm_events.js\"\n"
+        ".asciz \"return handle;})\"\n"
         ".previous\n");
 extern const char wasm_abi_text[];
 
@@ -37,10 +46,7 @@ struct jsc {
     js (*JSObjectMakeFunctionWithCallback)(js context, js name, js_function *f);
     js (*JSObjectCallAsFunction)(js context, js function, js this, size_t count,
                                  const js arguments[], js *exception);
-    void *(*JSObjectGetTypedArrayBytesPtr)(js context, js array, js *exception);
-    size_t (*JSObjectGetTypedArrayByteLength)(js context, js array, js *exception);
     js (*JSValueMakeNumber)(js context, double number);
-    js (*JSValueMakeUndefined)(js context);
     double (*JSValueToNumber)(js context, js value, js *exception);
     js (*JSValueToStringCopy)(js context, js value, js *exception);
     void (*JSValueProtect)(js context, js value);
@@ -60,10 +66,7 @@ static const struct {
     FUNCTION(JSObjectMakeArrayBufferWithBytesNoCopy),
     FUNCTION(JSObjectMakeFunctionWithCallback),
     FUNCTION(JSObjectCallAsFunction),
-    FUNCTION(JSObjectGetTypedArrayBytesPtr),
-    FUNCTION(JSObjectGetTypedArrayByteLength),
     FUNCTION(JSValueMakeNumber),
-    FUNCTION(JSValueMakeUndefined),
     FUNCTION(JSValueToNumber),
     FUNCTION(JSValueToStringCopy),
     FUNCTION(JSValueProtect),
@@ -71,52 +74,102 @@ static const struct {
 
 static struct jsc jsc; /* a library is loaded once */
 
+/* The library sizes its heap and its pools of threads for a browser. It reads these variables when
+ * it starts, and ignores those that its version lacks. */
+static void set_options(void)
+{
+    static const char *const options[][2] = {
+        /* Collect after each megabyte. Otherwise the heap grows with the host's memory. */
+        {"JSC_gcMaxHeapSize", "1048576"},
+        {"JSC_forceRAMSize", "16777216"},
+        {"JSC_useConcurrentGC", "0"},
+        {"JSC_numberOfGCMarkers", "1"},
+        {"JSC_numberOfDFGCompilerThreads", "1"},
+        {"JSC_numberOfWasmCompilerThreads", "1"},
+        /* The last tiers of both compilers cost 7 MB, and gain little on short callbacks. */
+        {"JSC_useFTLJIT", "0"},
+        {"JSC_useOMGJIT", "0"},
+    };
+
+    for (size_t i = 0; i < COUNT(options); i++)
+        (void)setenv(options[i][0], options[i][1], 0); /* without it the process is larger */
+}
+
+/* The builds differ only in parts that are not used here. */
+static int open_library(void **library, struct err *err)
+{
+    static const char *const names[] = {"libjavascriptcoregtk-4.1.so.0",
+                                        "libjavascriptcoregtk-4.0.so.18",
+                                        "libjavascriptcoregtk-6.0.so.1"};
+
+    err_set(err, ERR_MISSING, "the library JavaScriptCore is not installed");
+    for (size_t i = 0; i < COUNT(names); i++) {
+        struct str why;
+
+        *library = dlopen(names[i], RTLD_LAZY | RTLD_LOCAL);
+        if (*library)
+            return 0;
+        why = str_from(dlerror());
+        if (!str_starts(why, str_from(names[i]))) /* it is there, but broken */
+            err_set(err, ERR_MISSING, "JavaScriptCore cannot be loaded: %.*s", STR_ARG(why));
+    }
+    return -1;
+}
+
 static int load(struct err *err)
 {
-    void *library = dlopen("libjavascriptcoregtk-4.1.so.0", RTLD_NOW | RTLD_LOCAL);
-    char why[256] = "";
+    void *library;
 
-    if (!library) { /* RHEL 8 and 9 and Ubuntu 20.04 have the same engine under this name */
-        str_fit(why, sizeof(why), str_from(dlerror()));
-        library = dlopen("libjavascriptcoregtk-4.0.so.18", RTLD_NOW | RTLD_LOCAL);
-    }
-    if (!library)
-        return err_set(err, ERR_MISSING,
-                       "WebAssembly needs the package libjavascriptcoregtk-4.1-0 on this host, or "
-                       "webkit2gtk3-jsc on RHEL: %s",
-                       why);
+    set_options();
+    if (open_library(&library, err))
+        return -1;
     for (size_t i = 0; i < COUNT(functions); i++) {
         void *f = dlsym(library, functions[i].name);
 
         if (!f)
-            return err_set(err, ERR_UNSUPPORTED,
-                           "the library libjavascriptcoregtk of this host has no %s",
+            return err_set(err, ERR_UNSUPPORTED, "JavaScriptCore has no function %s",
                            functions[i].name);
         memcpy((char *)&jsc + functions[i].at, &f, sizeof(f));
     }
     return 0;
 }
 
-/* Fills an array with random bytes: the engine has none that are fit for keys. */
-static js fill_random(js context, js function, js this, size_t count, const js arguments[],
+/* ---- what scripts cannot do ---- */
+
+enum native { NATIVE_RANDOM, NATIVE_COMPRESS, NATIVE_UNCOMPRESS };
+
+#define SCRATCH_HALF (WASM_BUFFER_BYTES / 2)
+
+static char *scratch; /* the argument of a native function, then its result */
+
+/* Returns the size of the result, or -1. */
+static long run_native(enum native which, size_t n)
+{
+    Bytef *from = (Bytef *)scratch, *to = from + SCRATCH_HALF;
+    uLongf size = SCRATCH_HALF;
+    int rc;
+
+    if (which == NATIVE_RANDOM)
+        return getrandom(to, n, 0);
+    rc = which == NATIVE_COMPRESS ? compress(to, &size, from, n) : uncompress(to, &size, from, n);
+    return rc == Z_OK ? (long)size : -1;
+}
+
+/* native(which, n) */
+static js call_native(js context, js function, js this, size_t count, const js arguments[],
                       js *exception)
 {
-    char *p =
-        count > 0 ? jsc.JSObjectGetTypedArrayBytesPtr(context, arguments[0], exception) : NULL;
-    size_t n = p ? jsc.JSObjectGetTypedArrayByteLength(context, arguments[0], exception) : 0;
+    double which = count == 2 ? jsc.JSValueToNumber(context, arguments[0], exception) : -1,
+           n = count == 2 ? jsc.JSValueToNumber(context, arguments[1], exception) : -1;
+    bool is_valid = which >= 0 && which <= NATIVE_UNCOMPRESS && n >= 0 && n <= SCRATCH_HALF;
 
     (void)function;
     (void)this;
-    while (n > 0) {
-        ssize_t got = getrandom(p, n, 0);
-
-        if (got > 0) {
-            p += got;
-            n -= (size_t)got;
-        }
-    }
-    return jsc.JSValueMakeUndefined(context);
+    return jsc.JSValueMakeNumber(context,
+                                 is_valid ? (double)run_native((enum native)which, (size_t)n) : -1);
 }
+
+/* ---- the engine ---- */
 
 static void keep_buffer(void *bytes, void *arg)
 {
@@ -144,13 +197,20 @@ static char *new_buffer(void)
     return p == MAP_FAILED ? NULL : p;
 }
 
+static js share(js context, const void *bytes, size_t n, js *exception)
+{
+    return jsc.JSObjectMakeArrayBufferWithBytesNoCopy(context, (void *)(uintptr_t)bytes, n,
+                                                      keep_buffer, NULL, exception);
+}
+
 int wasm_engine_open(struct wasm_engine *e, struct str code, struct err *err)
 {
-    js context, script, factory, arguments[4], exception = NULL;
+    js context, script, factory, arguments[6], exception = NULL;
 
     e->input = new_buffer();
     e->output = new_buffer();
-    if (!e->input || !e->output)
+    scratch = new_buffer();
+    if (!e->input || !e->output || !scratch)
         return err_errno(err, ERR_LIMIT, "no memory for extensions");
     if (load(err))
         return -1;
@@ -160,14 +220,12 @@ int wasm_engine_open(struct wasm_engine *e, struct str code, struct err *err)
     jsc.JSStringRelease(script);
     if (!factory)
         return report_exception(context, exception, err);
-    arguments[0] = jsc.JSObjectMakeArrayBufferWithBytesNoCopy(context, e->input, WASM_BUFFER_BYTES,
-                                                              keep_buffer, NULL, &exception);
-    arguments[1] = jsc.JSObjectMakeArrayBufferWithBytesNoCopy(context, e->output, WASM_BUFFER_BYTES,
-                                                              keep_buffer, NULL, &exception);
-    /* The library takes a mutable pointer, but does not write through it. */
-    arguments[2] = jsc.JSObjectMakeArrayBufferWithBytesNoCopy(
-        context, (void *)(uintptr_t)code.p, code.n, keep_buffer, NULL, &exception);
-    arguments[3] = jsc.JSObjectMakeFunctionWithCallback(context, NULL, fill_random);
+    arguments[0] = share(context, e->input, WASM_BUFFER_BYTES, &exception);
+    arguments[1] = share(context, e->output, WASM_BUFFER_BYTES, &exception);
+    arguments[2] = share(context, scratch, WASM_BUFFER_BYTES, &exception);
+    arguments[3] = share(context, &e->progress, sizeof(e->progress), &exception);
+    arguments[4] = share(context, code.p, code.n, &exception); /* it is not written */
+    arguments[5] = jsc.JSObjectMakeFunctionWithCallback(context, NULL, call_native);
     if (exception)
         return report_exception(context, exception, err);
     e->handle =
@@ -175,17 +233,19 @@ int wasm_engine_open(struct wasm_engine *e, struct str code, struct err *err)
     if (!e->handle || exception)
         return report_exception(context, exception, err);
     jsc.JSValueProtect(context, e->handle);
-    e->library = &jsc;
     e->context = context;
     return 0;
 }
 
-long wasm_engine_handle(const struct wasm_engine *e, long at)
+bool wasm_engine_handle(struct wasm_engine *e, size_t at, size_t end)
 {
-    js argument = e->library->JSValueMakeNumber(e->context, (double)at), exception = NULL;
-    js result =
-        e->library->JSObjectCallAsFunction(e->context, e->handle, NULL, 1, &argument, &exception);
+    const js arguments[] = {jsc.JSValueMakeNumber(e->context, (double)at),
+                            jsc.JSValueMakeNumber(e->context, (double)end)};
+    js exception = NULL;
 
-    /* wasm_abi.js catches all exceptions except exhaustion of the stack or the memory. */
-    return result && !exception ? (long)e->library->JSValueToNumber(e->context, result, NULL) : -1;
+    e->progress.serial++;
+    /* The scripts catch all exceptions except exhaustion of the stack or the memory. */
+    return jsc.JSObjectCallAsFunction(e->context, e->handle, NULL, COUNT(arguments), arguments,
+                                      &exception) &&
+           !exception;
 }

@@ -1,9 +1,9 @@
-/* JavaScriptCore, which runs a WebAssembly module and the functions that it calls (wasm_abi.js),
- * behind one call for each event.
+/* JavaScriptCore, which runs a WebAssembly module and the functions that it calls (the scripts of
+ * this folder), behind one call for all events that have arrived.
  *
- * Flow:           wasm_engine_open loads the library at run time, from the package
- *                 libjavascriptcoregtk-4.1-0. An event is put into `input`; after
- *                 wasm_engine_handle, `output` holds the module's commands (wasm_message.h).
+ * Flow:           wasm_engine_open loads the library at run time, in any of the three builds that
+ *                 distributions have. Events are put into `input`; after wasm_engine_handle,
+ *                 `output` holds the module's commands (wasm_message.h).
  * Why JavaScript: the library's C interface gives no access to the memory of a module; code that
  *                 runs in the engine has it.
  * Ownership:      of the process, which has one engine in its life.
@@ -17,17 +17,24 @@
 
 #define WASM_BUFFER_BYTES (16u << 20) /* for events, and for commands */
 
+/* Written by the scripts. */
+struct wasm_progress {
+    volatile uint32_t serial; /* changes with each event; a signal handler may read it */
+    uint32_t read, written;   /* the offsets in `input` and `output` at which a call has stopped */
+};
+
 struct wasm_engine {
     char *input, *output;
-    const struct jsc *library;
+    struct wasm_progress progress;
     const void *context, *handle; /* of the library */
 };
 
-/* A digest of wasm_abi.js. An agent and a module's process must have the same one. */
+/* A digest of the scripts. An agent and a module's process must have the same one. */
 void wasm_engine_version(uint8_t out[HASH_BYTES]);
 
-/* Load the engine. `code` is the module, and must stay valid. */
+/* Load the engine. `code` is the module; it and `e` must stay valid. The error is ERR_MISSING or
+ * ERR_UNSUPPORTED if this host has no usable library. */
 int wasm_engine_open(struct wasm_engine *e, struct str code, struct err *err) MUST_USE;
-/* Handle the event at offset `at` of the input, or the module's timer if `at` is -1. Returns the
- * number of bytes written to the output, or -1 if the engine has failed. */
-long wasm_engine_handle(const struct wasm_engine *e, long at);
+/* Handle the first events between these offsets of the input, at least one, or the module's timer
+ * if there are none. Returns false if the engine has failed. */
+bool wasm_engine_handle(struct wasm_engine *e, size_t at, size_t end) MUST_USE;

@@ -4,6 +4,7 @@
 #include <grp.h>
 #include <linux/capability.h>
 #include <poll.h>
+#include <pthread.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -24,6 +25,7 @@
 
 #define GREETING_S  5     /* for the key of a new connection */
 #define SEND_S      5     /* for an agent to read commands */
+#define WATCH_MS    100   /* of CPU time, between two looks at the running event */
 #define NOBODY      65534 /* user and group */
 #define CONNECTIONS 64u   /* of one module: the workers of an agent */
 
@@ -80,18 +82,40 @@ struct module {
     size_t count;
     uint32_t tick_ms;
     int64_t tick_at_ms;
+    bool has_started;
 };
 
-/* For the signal handler: the connections to notify, and the encoded WASM_FAILED frame. */
-static struct module *running;
-static char timeout_frame[256];
-static size_t timeout_frame_bytes;
+/* For the signal handler. */
+static struct {
+    struct module *module;
+    clockid_t clock;               /* of the module's thread; the engine compiles on others */
+    volatile sig_atomic_t limit_s; /* 0: no event runs */
+    volatile uint32_t serial;      /* of the event at the last look */
+    volatile int64_t since_ms;     /* when that event was first seen */
+    char frame[256];               /* WASM_FAILED */
+    size_t frame_bytes;
+} watch;
+
+static int64_t clock_ms(clockid_t clock)
+{
+    struct timespec t = {0};
+
+    (void)clock_gettime(clock, &t); /* both clocks exist */
+    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+static int64_t now_ms(void)
+{
+    return clock_ms(CLOCK_MONOTONIC);
+}
 
 static void send_all(int fd, const char *p, size_t n)
 {
     while (n > 0) {
         ssize_t sent = send(fd, p, n, MSG_NOSIGNAL);
 
+        if (sent < 0 && errno == EINTR)
+            continue;
         if (sent <= 0)
             return; /* the agent is gone or stalled; the next read handles that */
         p += sent;
@@ -105,16 +129,28 @@ static void broadcast(const struct module *m, const char *p, size_t n)
         send_all(m->connections[i].fd, p, n);
 }
 
-static void on_deadline(int signal_number)
+/* End the process if one event runs for too long. A periodic timer saves a system call for each. */
+static void on_watch(int signal_number)
 {
+    const int limit_s = watch.limit_s;
+    const uint32_t serial = watch.module->engine.progress.serial;
+
     (void)signal_number; /* SIGPROF */
-    broadcast(running, timeout_frame, timeout_frame_bytes);
-    _exit(1);
+    if (limit_s == 0)
+        return;
+    if (serial != watch.serial) {
+        watch.since_ms = clock_ms(watch.clock);
+        watch.serial = serial;
+    } else if (clock_ms(watch.clock) - watch.since_ms >= (int64_t)limit_s * 1000) {
+        broadcast(watch.module, watch.frame, watch.frame_bytes);
+        _exit(1);
+    }
 }
 
-static void fail(const struct module *m, const char *why)
+static void fail(const struct module *m, uint32_t cause, const char *why)
 {
-    const struct wasm_frame f = {.kind = WASM_FAILED, .context = WASM_ROOT, .text = str_from(why)};
+    const struct wasm_frame f = {
+        .kind = WASM_FAILED, .context = WASM_ROOT, .number = cause, .text = str_from(why)};
     struct buf b;
 
     buf_init(&b, WASM_FRAME_MAX);
@@ -123,29 +159,25 @@ static void fail(const struct module *m, const char *why)
     buf_done(&b);
 }
 
-static void prepare_timeout_frame(struct module *m)
+static bool start_watch(struct module *m)
 {
     const struct wasm_frame f = {.kind = WASM_FAILED,
                                  .context = WASM_ROOT,
                                  .text =
                                      STR("it has used more processor time than an event may take")};
+    const struct timeval period = {.tv_usec = (suseconds_t)WATCH_MS * 1000};
+    const struct sigaction action = {.sa_handler = on_watch, .sa_flags = SA_RESTART};
     struct buf b;
 
-    buf_init(&b, sizeof(timeout_frame));
+    buf_init(&b, sizeof(watch.frame));
     wasm_put_frame(&b, &f);
-    memcpy(timeout_frame, b.p, b.n);
-    timeout_frame_bytes = b.n;
+    memcpy(watch.frame, b.p, b.n);
+    watch.frame_bytes = b.n;
     buf_done(&b);
-    running = m;
-    (void)signal(SIGPROF, on_deadline);
-}
-
-static int64_t now_ms(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+    watch.module = m;
+    return pthread_getcpuclockid(pthread_self(), &watch.clock) == 0 &&
+           sigaction(SIGPROF, &action, NULL) == 0 &&
+           setitimer(ITIMER_PROF, &(struct itimerval){period, period}, NULL) == 0;
 }
 
 static void drop_connection(struct module *m, size_t i)
@@ -180,7 +212,7 @@ static bool deliver(struct module *m, struct str commands, size_t from)
 
         n = wasm_frame_bytes(str_sub(commands, at, commands.n));
         if (!wasm_read_frame(str_sub(commands, at, n), &f)) {
-            fail(m, "its process has written an invalid message");
+            fail(m, 0, "its process has written an invalid message");
             return false;
         }
         if (f.kind == WASM_FAILED) {
@@ -193,7 +225,10 @@ static bool deliver(struct module *m, struct str commands, size_t from)
             m->tick_ms = f.number;
             m->tick_at_ms = now_ms() + f.number;
         }
-        next = f.kind == WASM_TICK ? -1 : receiver(m, &f, from);
+        if (f.kind == WASM_QUEUE)
+            broadcast(m, commands.p + at, n);
+        m->has_started |= f.kind == WASM_STARTED;
+        next = f.kind == WASM_TICK || f.kind == WASM_QUEUE ? -1 : receiver(m, &f, from);
         if (next != to) {
             if (to >= 0)
                 send_all(to, commands.p + sent, at - sent);
@@ -206,18 +241,45 @@ static bool deliver(struct module *m, struct str commands, size_t from)
     return true;
 }
 
-/* Handle one event, or the timer if `at` is -1, under a limit of CPU time. */
-static bool run_event(struct module *m, long at, int limit_s, size_t from)
+/* Handle the events in the first `end` bytes of the input, or the timer if there are none. */
+static bool run_events(struct module *m, size_t end, size_t from)
 {
-    const struct itimerval limit = {.it_value = {.tv_sec = limit_s}};
-    long n;
+    struct wasm_engine *e = &m->engine;
+    size_t at = 0;
 
-    (void)setitimer(ITIMER_PROF, &limit, NULL); /* the arguments are valid */
-    n = wasm_engine_handle(&m->engine, at);
-    if (n >= 0)
-        return deliver(m, (struct str){m->engine.output, (size_t)n}, from);
-    fail(m, "it has used up its stack or its memory");
-    return false;
+    do {
+        bool has_run;
+
+        watch.limit_s = m->has_started ? LIMIT_WASM_EVENT_S : LIMIT_WASM_START_S;
+        has_run = wasm_engine_handle(e, at, end);
+        watch.limit_s = 0;
+        if (!has_run) {
+            fail(m, 0, "it has used up its stack or its memory");
+            return false;
+        }
+        if (!deliver(m, (struct str){e->output, e->progress.written}, from))
+            return false;
+        at = e->progress.read;
+    } while (at < end);
+    return true;
+}
+
+/* Find the end of the complete frames in `input`. Returns false if one is invalid. */
+static bool scan_events(struct connection *c, struct str input, size_t *end)
+{
+    for (*end = 0;;) {
+        const struct str rest = str_sub(input, *end, input.n);
+        size_t n = wasm_frame_bytes(rest);
+        struct wasm_frame f;
+
+        if (n == 0 || (n <= WASM_FRAME_MAX && n > rest.n))
+            return true;
+        if (n > WASM_FRAME_MAX || !wasm_read_frame(str_sub(rest, 0, n), &f))
+            return false;
+        if (f.kind == WASM_START)
+            c->worker = f.context >> 24;
+        *end += n;
+    }
 }
 
 /* Handle all events that have arrived, and wait for the rest of an incomplete one. Returns false if
@@ -225,37 +287,22 @@ static bool run_event(struct module *m, long at, int limit_s, size_t from)
 static bool read_events(struct module *m, size_t i)
 {
     struct connection *c = &m->connections[i];
-    size_t have = 0, at = 0;
+    char *input = m->engine.input;
+    size_t have = 0, end;
 
     do {
-        ssize_t got = recv(c->fd, m->engine.input + have, WASM_BUFFER_BYTES - have, 0);
+        ssize_t got = recv(c->fd, input + have, WASM_BUFFER_BYTES - have, 0);
 
-        if (got <= 0) {
+        if (got < 0 && errno == EINTR)
+            continue;
+        if (got <= 0 || !scan_events(c, (struct str){input, have + (size_t)got}, &end)) {
             drop_connection(m, i);
             return m->count > 0;
         }
-        have += (size_t)got;
-        for (;;) {
-            const struct str rest = {m->engine.input + at, have - at};
-            size_t n = wasm_frame_bytes(rest);
-            struct wasm_frame f;
-
-            if (n == 0 || (n <= WASM_FRAME_MAX && n > rest.n))
-                break;
-            if (n > WASM_FRAME_MAX || !wasm_read_frame(str_sub(rest, 0, n), &f)) {
-                drop_connection(m, i);
-                return m->count > 0;
-            }
-            if (f.kind == WASM_START)
-                c->worker = f.context >> 24;
-            if (!run_event(m, (long)at,
-                           f.kind == WASM_START ? LIMIT_WASM_START_S : LIMIT_WASM_EVENT_S, i))
-                return false;
-            at += n;
-        }
-        memmove(m->engine.input, m->engine.input + at, have - at);
-        have -= at;
-        at = 0;
+        if (end > 0 && !run_events(m, end, i))
+            return false;
+        have += (size_t)got - end;
+        memmove(input, input + end, have);
     } while (have > 0);
     return true;
 }
@@ -293,7 +340,7 @@ static void run_module(struct module *m, int control)
             return;
         if (m->tick_ms > 0 && now_ms() >= m->tick_at_ms) {
             m->tick_at_ms = now_ms() + m->tick_ms;
-            if (!run_event(m, -1, LIMIT_WASM_EVENT_S, 0))
+            if (!run_events(m, 0, 0))
                 return;
         }
         for (size_t i = count; i-- > 0;) { /* backwards, because dropping moves the last entry */
@@ -343,16 +390,18 @@ static void module_main(int control, int first, int file)
             ? mmap(NULL, (size_t)s.st_size, PROT_READ | PROT_WRITE, MAP_PRIVATE, file, 0)
             : MAP_FAILED;
     if (p == MAP_FAILED) {
-        fail(m, "its file cannot be read");
+        fail(m, 0, "its file cannot be read");
         return;
     }
     code = (struct str){p, (size_t)s.st_size};
     if (wasm_engine_open(&m->engine, code, &err)) {
-        fail(m, err.text);
+        fail(m, err.code == ERR_LIMIT ? 0 : WASM_NO_ENGINE, err.text);
         return;
     }
-    prepare_timeout_frame(m);
-    run_module(m, control);
+    if (start_watch(m))
+        run_module(m, control);
+    else
+        fail(m, 0, "its processor time cannot be limited");
 }
 
 /* ---- the process that starts them ---- */

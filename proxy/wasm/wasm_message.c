@@ -24,22 +24,15 @@ void wasm_put_field(struct buf *list, uint32_t *count, struct str name, struct s
     ++*count;
 }
 
-void wasm_put_attribute(struct buf *list, uint32_t *count, struct str path, char kind,
-                        struct str value)
+size_t wasm_frame_size(const struct wasm_frame *f)
 {
-    wasm_put_str(list, path);
-    put_word(list, (uint32_t)value.n + 1);
-    buf_addc(list, kind);
-    buf_add(list, value);
-    ++*count;
+    return HEAD_BYTES + 4 + f->text.n + 4 + f->body.n + 4 + f->fields.bytes.n + 4 +
+           f->more_fields.bytes.n;
 }
 
 void wasm_put_frame(struct buf *out, const struct wasm_frame *f)
 {
-    size_t bytes = HEAD_BYTES + 4 + f->text.n + 4 + f->body.n + 4 + f->fields.bytes.n + 4 +
-                   f->more_fields.bytes.n;
-
-    put_word(out, (uint32_t)bytes);
+    put_word(out, (uint32_t)wasm_frame_size(f));
     put_word(out, f->kind);
     put_word(out, f->context);
     put_word(out, f->number);

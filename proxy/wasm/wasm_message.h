@@ -2,7 +2,7 @@
  *
  * Flow:    the agent sends events. The process answers each with the commands that the module has
  *          issued, and finally with WASM_ACTION. Commands from the module's timer come at any time.
- *          wasm_abi.js is the other side, and has the same numbers.
+ *          wasm_frames.js is the other side, and has the same numbers.
  * Form:    a frame of little-endian words and texts, the same for both directions. Fields that a
  *          kind does not use are empty.
  * Errors:  an invalid frame ends the connection.
@@ -20,12 +20,12 @@
 #define WASM_ROOT               1u
 #define WASM_CONTEXT(worker, n) ((uint32_t)((worker) << 24) | ((n) & 0xffffffu))
 
-/* To the module. With the first event of a request come the attributes in `more_fields`, by their
- * paths. */
+/* To the module. With headers, WASM_CONNECTION and WASM_END come the attributes in `more_fields`
+ * (proxy/extension/wasm_attributes.h). */
 enum wasm_event {
-    WASM_START = 1,        /* text: root id; body: configuration; fields: environment; more_fields:
+    WASM_START = 1,        /* body: configuration; fields: environment; more_fields:
                               attributes; number: log level */
-    WASM_REQUEST_HEADERS,  /* fields; number: WASM_LAST or 0 */
+    WASM_REQUEST_HEADERS,  /* fields; number: WASM_LAST, WASM_WITH_BODY, WASM_UNANSWERED */
     WASM_REQUEST_BODY,     /* body: what is kept of it, with the piece that has come; number: also
                               WASM_TRAILERS, which `fields` are */
     WASM_RESPONSE_HEADERS, /* as of the request */
@@ -38,9 +38,22 @@ enum wasm_event {
        not pass */
     WASM_DOWNSTREAM_DATA,
     WASM_UPSTREAM_DATA, /* the same of those for the client */
+    /* of the root; number: the stream's; fields: the response's head, once; body: its next bytes;
+       more: WASM_LAST, with the trailers in more_fields; value: a gRPC status if the stream has
+       failed, and text: why */
+    WASM_STREAM_DATA,
+    WASM_QUEUE_KNOWN, /* text: a queue of another module; it may come before WASM_START */
+    WASM_QUEUE_ITEM,  /* text: a queue of this module; body: an item from another */
 };
 
-enum { WASM_LAST = 1 /* nothing follows */, WASM_TRAILERS = 2 /* but these */ };
+enum {
+    WASM_LAST = 1,     /* nothing follows */
+    WASM_TRAILERS = 2, /* but these */
+    /* `body` is the whole body. If the module lets the headers pass, it gets that at once, and the
+       WASM_ACTION answers the body's event */
+    WASM_WITH_BODY = 4,
+    WASM_UNANSWERED = 8 /* the module has no callback for them, but may read them later */
+};
 
 /* The callbacks that a module exports. */
 enum {
@@ -55,7 +68,7 @@ enum {
 /* From the module. */
 enum wasm_command {
     WASM_STARTED = 1, /* the module is ready; number: WASM_SEES_* */
-    WASM_FAILED,      /* text: why; the process ends */
+    WASM_FAILED,      /* text: why; number: WASM_NO_ENGINE or 0; the process ends */
     WASM_ACTION, /* number: 0 go on, 1 wait for WASM_CONTINUE or WASM_REPLY; more: the event that it
                     answers */
     WASM_CONTINUE, /* number: 0 request, 1 response */
@@ -72,9 +85,18 @@ enum wasm_command {
     WASM_TICK,   /* number: ms between calls of proxy_on_tick, 0 for none; for the process itself */
     WASM_PASS, /* of a connection. number: 0 from the client, 1 to it; body: goes on in place of the
                   next `value` bytes; more: WASM_LAST or 0 */
+    WASM_PROPERTY, /* text: a name; body: its value, for the request's filter state */
+    /* an HTTP/2 call whose response comes as WASM_STREAM_DATA. As WASM_CALL, but more: 0 for no
+       timeout; value: WASM_LAST, or 0 if WASM_STREAM_SEND follows */
+    WASM_STREAM,
+    WASM_STREAM_SEND,   /* number: the stream's; body; more: WASM_LAST or 0 */
+    WASM_STREAM_CANCEL, /* number; it may have ended already */
+    WASM_QUEUE,         /* text: a queue that the module has registered; for all workers */
+    WASM_ENQUEUE,       /* text: a queue of another module; body: an item */
 };
 
-#define WASM_NO_GRPC UINT32_MAX
+#define WASM_NO_ENGINE 1u /* the host lacks the library, and the module is not at fault */
+#define WASM_NO_GRPC   UINT32_MAX
 
 struct wasm_field {
     struct str name, value;
@@ -97,9 +119,7 @@ struct wasm_frame {
 void wasm_put_str(struct buf *out, struct str s);
 /* Append a field to an encoded list. */
 void wasm_put_field(struct buf *list, uint32_t *count, struct str name, struct str value);
-/* Append an attribute. A letter in front of its value gives the kind: t text, n number, b byte. */
-void wasm_put_attribute(struct buf *list, uint32_t *count, struct str path, char kind,
-                        struct str value);
+size_t wasm_frame_size(const struct wasm_frame *f); /* when it is encoded */
 void wasm_put_frame(struct buf *out, const struct wasm_frame *f);
 
 /* Return the size of the frame at the start of `in`: 0 if the length is incomplete, and more than

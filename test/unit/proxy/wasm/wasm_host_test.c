@@ -115,7 +115,7 @@ static void begin(int s, const char *configuration)
                                  .body = str_from(configuration)};
 
     send_event(s, &f);
-    if (receive_command(s) == WASM_FAILED && strstr(received.f.text.p, "libjavascriptcoregtk") &&
+    if (receive_command(s) == WASM_FAILED && strstr(received.f.text.p, "is not installed") &&
         !test_is_ci())
         skip(); /* the engine is not installed */
 }
@@ -144,7 +144,7 @@ static void request(int s, uint32_t context, const char *what)
     wasm_put_field(&fields, &f.fields.count, STR("x-cluster"),
                    STR("outbound|80||auth.default.svc.cluster.local"));
     wasm_put_field(&fields, &f.fields.count, STR("x-secret"), STR("1"));
-    wasm_put_field(&attributes, &f.more_fields.count, STR("source.address"), STR("t10.0.0.1:99"));
+    wasm_put_field(&attributes, &f.more_fields.count, STR("source.address"), STR("10.0.0.1:99"));
     f.fields.bytes = buf_str(&fields);
     f.more_fields.bytes = buf_str(&attributes);
     send_event(s, &f);
@@ -176,11 +176,11 @@ TEST(header_changes_come_in_one_command)
     CHECK_STR(field("x-source"), "10.0.0.1:99");
     CHECK_STR(field("x-secret"), "");
     CHECK_STR(field(":path"), "/");
+    CHECK_INT(receive_command(s), WASM_ACTION);
+    CHECK_INT(received.f.number, 0);
     CHECK_INT(receive_command(s), WASM_METRIC);
     CHECK_STR(received.f.text, "tester_requests");
     CHECK_INT(received.f.value, 1);
-    CHECK_INT(receive_command(s), WASM_ACTION);
-    CHECK_INT(received.f.number, 0);
     close(s);
 }
 
@@ -194,9 +194,9 @@ TEST(a_module_answers_requests_itself)
     CHECK_STR(received.f.body, "no entry");
     CHECK_INT(received.f.more, WASM_NO_GRPC);
     CHECK_INT(received.f.fields.count, 1);
-    CHECK_INT(receive_command(s), WASM_METRIC);
     CHECK_INT(receive_command(s), WASM_ACTION);
     CHECK_INT(received.f.number, 1);
+    CHECK_INT(receive_command(s), WASM_METRIC);
     close(s);
 }
 
@@ -236,9 +236,9 @@ TEST(a_request_waits_for_a_call_of_the_module)
     CHECK_STR(field(":authority"), "auth");
     CHECK_INT(received.f.more, 30000);
     f.number = received.f.number;
-    CHECK_INT(receive_command(s), WASM_METRIC);
     CHECK_INT(receive_command(s), WASM_ACTION);
     CHECK_INT(received.f.number, 1);
+    CHECK_INT(receive_command(s), WASM_METRIC);
     buf_init(&fields, 100);
     wasm_put_field(&fields, &f.fields.count, STR(":status"), STR("200"));
     f.fields.bytes = buf_str(&fields);
