@@ -119,19 +119,24 @@ static int certify(void *server, struct err *err)
 
 /* ---- housekeeping ---- */
 
-static void renew(struct server *s)
+static int sweep(struct store *store, struct err *err)
 {
     size_t removed;
+
+    if (ledger_token_sweep(store, text_wall_ms(), TOKEN_KEEP_MS, &removed, err) ||
+        operator_rows_sweep(store, text_wall_ms() - TOKEN_KEEP_MS, err))
+        return -1;
+    return ledger_certificate_sweep(store, text_wall_ms(), TOKEN_KEEP_MS, &removed, err);
+}
+
+static void renew(struct server *s)
+{
     struct err err;
 
     if (certify(s, &err))
         log_error("the server's certificate was not renewed, the old one stays until it ends: %s",
                   err.text);
-    if (!store_is_writer(s->state.store)) {
-        problem_clear(&s->not_swept);
-    } else if (ledger_token_sweep(s->state.store, text_wall_ms(), TOKEN_KEEP_MS, &removed, &err) ||
-        operator_rows_sweep(s->state.store, text_wall_ms() - TOKEN_KEEP_MS, &err) ||
-        ledger_certificate_sweep(s->state.store, text_wall_ms(), TOKEN_KEEP_MS, &removed, &err)) {
+    if (store_is_writer(s->state.store) && sweep(s->state.store, &err)) {
         log_warn("old rows were not swept, will try again in an hour: %s", err.text);
         problem_raise_note(&s->not_swept, "old tokens and certificates were not removed from the database: %s; check the disk", err.text);
     } else {
