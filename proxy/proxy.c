@@ -950,7 +950,7 @@ uint64_t proxy_live(struct proxy *p, const char *name)
     return 0;
 }
 
-static size_t find_tables(struct proxy *p, struct metrics *tables[LIMIT_WORKERS])
+size_t proxy_metric_tables(struct proxy *p, struct metrics *tables[LIMIT_WORKERS])
 {
     for (size_t i = 0; i < p->shared.worker_count; i++)
         tables[i] = &p->shared.workers[i].metrics;
@@ -960,7 +960,7 @@ static size_t find_tables(struct proxy *p, struct metrics *tables[LIMIT_WORKERS]
 size_t proxy_series(struct proxy *p)
 {
     struct metrics *tables[LIMIT_WORKERS];
-    size_t count = find_tables(p, tables);
+    size_t count = proxy_metric_tables(p, tables);
 
     return metrics_made(tables, count);
 }
@@ -968,7 +968,7 @@ size_t proxy_series(struct proxy *p)
 void proxy_member_callers(struct proxy *p, metrics_caller_fn *fn, void *arg)
 {
     struct metrics *tables[LIMIT_WORKERS];
-    size_t count = find_tables(p, tables);
+    size_t count = proxy_metric_tables(p, tables);
 
     metrics_callers(tables, count, fn, arg);
 }
@@ -976,7 +976,7 @@ void proxy_member_callers(struct proxy *p, metrics_caller_fn *fn, void *arg)
 struct metrics_sum *proxy_metrics_sum(struct proxy *p, struct str scraper)
 {
     struct metrics *tables[LIMIT_WORKERS];
-    size_t count = find_tables(p, tables);
+    size_t count = proxy_metric_tables(p, tables);
 
     return metrics_sum_new(tables, count, scraper, clock_ms());
 }
@@ -984,7 +984,7 @@ struct metrics_sum *proxy_metrics_sum(struct proxy *p, struct str scraper)
 void proxy_metrics(struct proxy *p, struct buf *out)
 {
     struct metrics *tables[LIMIT_WORKERS];
-    size_t count = find_tables(p, tables);
+    size_t count = proxy_metric_tables(p, tables);
 
     metrics_print(tables, count, out);
     proxy_other_metrics(p, out);

@@ -132,6 +132,7 @@ void proxy_clusters(struct proxy *p, struct buf *json);
 void proxy_health(struct proxy *p, cluster_health_fn *fn, void *arg); /* cluster_health of what is in force */
 void proxy_calls(struct proxy *p, cluster_calls_fn *fn, void *arg);
 /* What each worker keeps of its last requests; returns how many there are. */
+size_t proxy_metric_tables(struct proxy *p, struct metrics *out[LIMIT_WORKERS]);
 size_t proxy_recorders(struct proxy *p, struct recorder *out[LIMIT_WORKERS]);
 /* Have all workers, and the helpers of handshakes, turned since the last call? For the watchdog. */
 bool proxy_is_alive(struct proxy *p);

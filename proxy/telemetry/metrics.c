@@ -481,3 +481,22 @@ void metrics_callers(struct metrics *const *tables, size_t count, metrics_caller
         (void)pthread_mutex_unlock(&tables[i]->reading);
     }
 }
+
+void metrics_open_connections(struct metrics *const *tables, size_t count, metrics_open_fn *fn,
+                              void *arg)
+{
+    for (size_t i = 0; i < count; i++) {
+        (void)pthread_mutex_lock(&tables[i]->reading);
+        for (struct series *s = first_of(tables[i]); s; s = next_of(s)) {
+            uint64_t opened, closed;
+
+            if (s->kind != SERIES_TCP || !(s->metrics & BIT(STANDARD_TCP_OPENED)))
+                continue;
+            opened = get(&s->tcp.opened);
+            closed = get(&s->tcp.closed);
+            if (opened > closed)
+                fn(arg, s->labels, opened - closed);
+        }
+        (void)pthread_mutex_unlock(&tables[i]->reading);
+    }
+}

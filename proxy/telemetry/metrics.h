@@ -152,6 +152,10 @@ size_t metrics_made(struct metrics *const *tables, size_t count);
  * series.caller, once for each series. */
 typedef void metrics_caller_fn(void *arg, struct str caller);
 void metrics_callers(struct metrics *const *tables, size_t count, metrics_caller_fn *fn, void *arg);
+/* List the series that have open TCP connections. */
+typedef void metrics_open_fn(void *arg, struct str labels, uint64_t open);
+void metrics_open_connections(struct metrics *const *tables, size_t count, metrics_open_fn *fn,
+                              void *arg);
 /* The sum of the workers' tables at one moment. It is printed in parts, since it may have hundreds
  * of megabytes. `scraper` is any text that tells readers apart. */
 struct metrics_sum;

@@ -265,6 +265,11 @@ static bool is_refusal(enum outcome why)
     return false;
 }
 
+bool record_was_refused(const struct record *r)
+{
+    return is_refusal((enum outcome)r->outcome);
+}
+
 bool record_was_served(const struct record *r)
 {
     return !r->has_failed &&

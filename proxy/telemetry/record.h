@@ -62,7 +62,8 @@ static inline int64_t record_end_ms(const struct record *r)
 /* A kind of call (call_kinds.h) has the destination that the client asked for, before any rule: the
  * Host or server name as its service, and the original address as its endpoint. */
 size_t record_fill_kind(struct record *r, size_t room, const struct stream_info *s);
-bool record_was_served(const struct record *r); /* it has neither failed nor been refused */
+bool record_was_refused(const struct record *r); /* by a policy, a rate limit or STRICT */
+bool record_was_served(const struct record *r);  /* it has neither failed nor been refused */
 void record_print_kind(const struct record *r, bool with_path, struct json_writer *w);
 
 /* Write a record as an object. `with_path`: the reader may see request paths. */

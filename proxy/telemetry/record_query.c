@@ -75,6 +75,7 @@ static int read_member(const struct node *n, struct record_query *out, struct er
     bool *flag = str_eq(n->key, STR("failed"))    ? &out->only_failed
                  : str_eq(n->key, STR("waiting")) ? &out->only_waiting
                  : str_eq(n->key, STR("summary")) ? &out->is_summary
+                 : str_eq(n->key, STR("edges"))   ? &out->wants_edges
                  : str_eq(n->key, STR("kinds"))   ? &out->wants_kinds
                                                   : NULL;
 
@@ -99,7 +100,7 @@ static int read_member(const struct node *n, struct record_query *out, struct er
     }
     return err_set(err, ERR_INVALID,
                    "\"%.*s\" is not known here: id, service, path, method, caller, status, failed, "
-                   "waiting, after, limit, summary, kinds",
+                   "waiting, after, limit, summary, edges, kinds",
                    STR_ARG(n->key));
 }
 
@@ -112,6 +113,8 @@ int record_query_read(const struct node *n, struct record_query *out, struct err
         if (read_member(one, out, err))
             return -1;
     }
+    if (out->wants_edges && !out->is_summary)
+        return err_set(err, ERR_INVALID, "edges needs summary");
     return 0;
 }
 
@@ -181,7 +184,7 @@ static int compare_found(const void *a, const void *b)
 }
 
 /* A cursor beyond the end is from before a restart of the agent. */
-static uint64_t cursor_of(const struct record_query *q, const struct recorder *r, size_t i)
+uint64_t record_query_cursor(const struct record_query *q, const struct recorder *r, size_t i)
 {
     return q->after[i] > recorder_count(r) ? 0 : q->after[i];
 }
@@ -237,7 +240,7 @@ static size_t print_requests(const struct record_query *q, struct recorder *cons
 
     arena_init(&s.arena);
     for (size_t i = 0; i < count; i++)
-        search_one(&s, of[i], cursor_of(q, of[i], i), to[i]);
+        search_one(&s, of[i], record_query_cursor(q, of[i], i), to[i]);
     drop_ended(&s);
     qsort(s.found, s.count, sizeof(*s.found), compare_found);
     shown = MIN(s.count, q->limit);
@@ -312,14 +315,22 @@ static uint64_t print_kinds(const struct record_query *q, struct recorder *const
 
 /* ---- summaries ---- */
 
-/* The latency buckets, in milliseconds. */
-static const uint32_t bounds[] = {
+const uint32_t record_latency_bounds[RECORD_LATENCY_BUCKETS] = {
     0,    1,    2,    3,    4,    5,    6,    8,    10,   12,    16,    20,    25,        32,
     40,   50,   64,   80,   100,  125,  160,  200,  250,  320,   400,   500,   640,       800,
     1000, 1250, 1600, 2000, 2500, 3200, 4000, 5000, 8000, 16000, 32000, 64000, UINT32_MAX};
 
+size_t record_latency_bucket(uint32_t ms)
+{
+    size_t i = 0;
+
+    while (record_latency_bounds[i] < ms)
+        i++;
+    return i;
+}
+
 struct traffic {
-    uint64_t requests, failed, latency[COUNT(bounds)];
+    uint64_t requests, failed, latency[RECORD_LATENCY_BUCKETS];
 };
 
 struct summary {
@@ -349,7 +360,6 @@ static void count_one(void *arg, const struct record *r)
 {
     struct summary *s = arg;
     struct traffic *t;
-    size_t i = 0;
 
     s->seen++;
     if (!record_matches(r, s->query))
@@ -357,9 +367,7 @@ static void count_one(void *arg, const struct record *r)
     t = find_traffic(s, r);
     t->requests++;
     t->failed += r->has_failed;
-    while (bounds[i] < r->duration_ms)
-        i++;
-    t->latency[i]++;
+    t->latency[record_latency_bucket(r->duration_ms)]++;
 }
 
 /* Counts are scaled by all / seen, to estimate the records that were overwritten. */
@@ -377,11 +385,11 @@ static void print_traffic(struct str key, const struct traffic *t, uint64_t all,
     json_uint(w, "requests", t->requests * all / seen);
     json_uint(w, "failed", t->failed * all / seen);
     json_array(w, "latency");
-    for (size_t i = 0; i < COUNT(bounds); i++) {
+    for (size_t i = 0; i < RECORD_LATENCY_BUCKETS; i++) {
         if (t->latency[i] == 0)
             continue;
         json_array(w, NULL);
-        json_uint(w, NULL, bounds[i]);
+        json_uint(w, NULL, record_latency_bounds[i]);
         json_uint(w, NULL, t->latency[i] * all / seen);
         json_end(w);
     }
@@ -398,7 +406,7 @@ static void print_summary(const struct record_query *q, struct recorder *const *
     arena_init(&s.arena);
     map_init(&s.services);
     for (size_t i = 0; i < count; i++)
-        recorder_each(&of[i]->all, cursor_of(q, of[i], i), to[i], count_one, &s);
+        recorder_each(&of[i]->all, record_query_cursor(q, of[i], i), to[i], count_one, &s);
     json_array(w, "services");
     for (size_t i = 0; (e = map_each(&s.services, &i));)
         print_traffic(e->key, e->value, s.seen + lost, s.seen, w);
@@ -408,7 +416,7 @@ static void print_summary(const struct record_query *q, struct recorder *const *
 }
 
 /* The cursor is the record count of each worker, joined by dots. */
-static void print_cursor(const uint64_t *next, size_t count, struct json_writer *w)
+void record_query_print_cursor(const uint64_t *next, size_t count, struct json_writer *w)
 {
     struct buf text;
 
@@ -428,7 +436,7 @@ void record_query_run(const struct record_query *q, struct recorder *const *of, 
 
     for (size_t i = 0; i < count; i++) { /* later records belong to the next query */
         next[i] = recorder_count(of[i]);
-        lost += q->has_after ? recorder_lost(of[i], cursor_of(q, of[i], i)) : 0;
+        lost += q->has_after ? recorder_lost(of[i], record_query_cursor(q, of[i], i)) : 0;
     }
     json_object(&w, NULL);
     if (q->is_summary) {
@@ -440,7 +448,7 @@ void record_query_run(const struct record_query *q, struct recorder *const *of, 
         more = print_requests(q, of, count, next, with_paths, &w);
         lost += q->has_after ? more : 0;
     }
-    print_cursor(next, count, &w);
+    record_query_print_cursor(next, count, &w);
     json_uint(&w, "missed", lost);
     json_end(&w);
 }

@@ -11,6 +11,7 @@
  *   after           the "next" of an earlier response: only what has ended since
  *   limit           the most records to return, the latest first (RECORD_QUERY_LIMIT)
  *   summary         true: totals for each service instead of the requests
+ *   edges           true, with summary: totals for each caller and service (edge_summary.h)
  *   kinds           true: the kinds of calls of the last hour (call_kinds.h) instead of requests
  *
  * The response is {"items":[...], "next":"...", "missed":N}, where "missed" counts the records that
@@ -33,7 +34,7 @@
 struct record_query {
     struct str id, service, path, method, caller;
     uint32_t status_from, status_to; /* 0: any */
-    bool only_failed, only_waiting, is_summary, wants_kinds, has_after;
+    bool only_failed, only_waiting, is_summary, wants_edges, wants_kinds, has_after;
     uint64_t after[LIMIT_WORKERS];
     size_t limit;
 };
@@ -44,6 +45,15 @@ bool record_matches(const struct record *r, const struct record_query *q);
 /* `with_paths`: the reader may see request paths. */
 void record_query_run(const struct record_query *q, struct recorder *const *of, size_t count,
                       bool with_paths, struct buf *json);
+/* The first record of worker `i` that the query wants, and the member "next" of its response. */
+uint64_t record_query_cursor(const struct record_query *q, const struct recorder *r, size_t i);
+void record_query_print_cursor(const uint64_t *next, size_t count, struct json_writer *w);
+
+/* The upper bounds of the latency buckets of summaries, in milliseconds. */
+#define RECORD_LATENCY_BUCKETS 41u
+extern const uint32_t record_latency_bounds[RECORD_LATENCY_BUCKETS];
+size_t record_latency_bucket(uint32_t ms);
+
 #define RECORD_QUERY_FAILURES 50u /* of each worker */
 /* The last failures, as a list, the latest first. */
 void record_query_failures(struct recorder *const *of, size_t count, bool with_paths,

@@ -5,7 +5,7 @@
 #include "mesh/catalog/message.h"
 #include "mesh/format/json.h"
 #include "proxy/proxy.h"
-#include "proxy/telemetry/record_query.h"
+#include "proxy/telemetry/edge_summary.h"
 
 static void respond_json(struct serve_request *r, struct buf *b)
 {
@@ -18,8 +18,12 @@ static void write_result(struct agent_state *a, const struct record_query *q, bo
 {
     struct recorder *recorders[LIMIT_WORKERS];
     size_t count = proxy_recorders(a->proxy, recorders);
+    struct metrics *tables[LIMIT_WORKERS];
 
-    record_query_run(q, recorders, count, with_paths, out);
+    if (q->wants_edges)
+        edge_summary_run(q, recorders, tables, proxy_metric_tables(a->proxy, tables), out);
+    else
+        record_query_run(q, recorders, count, with_paths, out);
 }
 
 void requests_page(struct agent_state *a, struct serve_request *r)
