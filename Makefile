@@ -21,7 +21,7 @@
 # make fresh        demo and check in new Debian 12 and 13 roots (root, debootstrap); FRESH=trixie selects one
 # make bench        weft beside HAProxy and nginx; BENCH_ONLY="rps idle" selects rows
 # make load         a server with many agents; AGENTS and CHANGES set the size
-# make lint         clang-tidy, clang-format, flake8, mypy, eslint; F="FILE ..." selects files
+# make lint         clang-tidy, clang-format, flake8, mypy, eslint, tsc; F="FILE ..." selects files
 # make format       format the files that make lint checks; F="FILE ..." selects files
 # make layers       check includes against test/lint/layers.txt; V=1 prints the graph
 # make reference    write docs/reference from the tables of fields
@@ -120,6 +120,11 @@ $(TESTLIB): $(filter-out $(B)/cmd/main.o,$(OBJ))
 $(B)/cmd/host/installation_files.o: $(wildcard systemd/weft-* systemd/*.conf)
 # A text in its object file; a module for tests, which is not linked with them.
 $(B)/proxy/wasm/wasm_engine.o: $(wildcard proxy/wasm/*.js)
+# The files of the console; its folders change when one is removed. The sum is for compiler caches, which overlook .incbin.
+PAGE := $(sort $(shell find cmd/console/page -type f ! -name '.*' ! -name '*.ts'))
+$(B)/cmd/console/files.o: $(PAGE) $(sort $(dir $(PAGE)))
+$(B)/cmd/console/files.o: CFLAGS_ALL += -DCONSOLE_SUM=$(firstword $(shell cat $(PAGE) | cksum))
+$(B)/cmd/console/files.o $(B)/cmd/console/files.tidy: CFLAGS_ALL += -DCONSOLE_FILES='"$(subst $() ,$(comma),$(PAGE:cmd/console/page/%=%))"'
 build/tester.wasm: test/wasm/tester.c test/wasm/proxy_wasm.h
 	@echo "  WASM  $<"; mkdir -p $(@D)
 	$(Q)clang --target=wasm32 -O2 -nostdlib -ffreestanding -Wall -Wextra -Wl,--no-entry -o $@ $<

@@ -125,6 +125,7 @@ const struct command *command_at(size_t i)
                   {&explain_command, 1},  {&failures_command, 1},  {&tap_command, 1},  {&top_command, 1},
                   {&policy_suggest_command, 1},
                   {&analyze_command, 1},
+                  {&console_command, 1},
                   {&schema_command, 1},
                   {own_commands, COUNT(own_commands)}};
 

@@ -13,7 +13,7 @@ static const struct {
     {"Set up and run", "install uninstall server join agent doctor backup restore"},
     {"Change the configuration", "apply diff delete edit rollback confirm history show secure"},
     {"Read and check documents", "get describe analyze lint convert explain-field schema policy"},
-    {"Watch and troubleshoot", "status top tap failures explain"},
+    {"Watch and troubleshoot", "console status top tap failures explain"},
     {"Services of this host",
      "service drain undrain heartbeat grpc-bootstrap envoy-bootstrap export"},
     {"Hosts of the mesh", "token host gossip"},

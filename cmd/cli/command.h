@@ -127,7 +127,7 @@ extern const struct command service_commands[];
 extern const size_t service_command_count;
 extern const struct command explain_command, schema_command, failures_command, policy_suggest_command, doctor_command, status_command, tap_command,
     top_command;
-extern const struct command analyze_command;
+extern const struct command analyze_command, console_command;
 
 /* What `get` shows besides documents; NULL past the end. */
 const char *ctl_list_name(size_t i);

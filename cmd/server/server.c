@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "cmd/cli/command.h"
+#include "cmd/console/gate.h"
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/barrier.h"
 #include "cmd/server/api/control_metrics.h"
@@ -43,6 +44,7 @@
 #include "cmd/server/session/steering.h"
 #include "cmd/server/state/audit_trim.h"
 #include "cmd/server/state/mesh_settings.h"
+#include "cmd/server/traffic/traffic.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
@@ -277,6 +279,8 @@ static int open_parts(struct server *server, struct err *err)
     api->member_callers = member_callers_new(s);
     api->questions = questions_new(s);
     api->renewals = renewal_queue_new(s);
+    api->traffic = traffic_new(s, api->questions);
+    api->gate = gate_new(s->loop, true);
     api->envoys = envoys_new(s);
     api->rotation = rotation_new(s, &(struct rotation_options){api->envoys, certify, server}, err);
     if (!api->rotation)
@@ -329,6 +333,8 @@ static int open_faces(struct server *s, struct err *err)
     if (fd < 0)
         return -1;
     o.connections_max = CONNECTIONS;
+    o.handle = api_handle_with_console;
+    o.body_limit = api_body_limit_with_console;
     o.on_http2 = api_accept_http2;
     s->tls_face = serve_new(s->state.loop, fd, &o, err);
     s->lapses = s->tls_face ? lapses_new(&s->state, s->unix_face, s->tls_face, err) : NULL;
@@ -375,6 +381,8 @@ static void close_parts(struct server *server)
     acme_free(api->acme);
     rotation_free(api->rotation);
     renewal_queue_free(api->renewals);
+    gate_free(api->gate);
+    traffic_free(api->traffic);
     questions_free(api->questions);
     member_callers_free(api->member_callers);
     plain_callers_free(api->plain_callers);

@@ -658,6 +658,13 @@ size_t serve_peer_groups(const struct serve_request *r, unsigned *out, size_t ro
     return count < 0 ? 0 : (size_t)count;
 }
 
+void serve_replace_field(const struct serve_request *r, struct str name, struct str value)
+{
+    struct request *q = request_of((struct serve_request *)(uintptr_t)r); /* the stream changes */
+
+    http_set(&q->stream->in_head, name, value);
+}
+
 /* Answers */
 
 void serve_answer(struct serve_request *r, unsigned status, const char *content_type,

@@ -81,6 +81,9 @@ int serve_listen_unix(const char *path, unsigned mode, struct err *err);
  * there are, of which at most `room` are in `out`. 0 on TCP, and where the kernel does not tell. */
 size_t serve_peer_groups(const struct serve_request *r, unsigned *out, size_t room);
 
+/* Set a field of the request, as if the client had sent it. For body_limit and handlers. */
+void serve_replace_field(const struct serve_request *r, struct str name, struct str value);
+
 void serve_answer(struct serve_request *r, unsigned status, const char *content_type,
                   struct str body);
 /* More fields for the answer to come (ETag, Retry-After, ...); before serve_answer or serve_begin.

@@ -10,6 +10,7 @@ import pathlib
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -18,6 +19,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 sys.path.insert(0, str(ROOT / "test" / "netns"))
 
+from browser import Console  # noqa: E402
 from mesh import PYTHON, Capture, Failed, Mesh, binary, sweep, wait_until  # noqa: E402
 
 SHOP = HERE / "bookshop"
@@ -389,8 +391,17 @@ def stay(mesh):
     env = " ".join(f"{k}={v}" for k, v in c.env.items() if k.startswith("WEFT_"))
     weft.write_text(f"#!/bin/sh\nexec ip netns exec {c.ns} env {env} {binary()} \"$@\"\n")
     weft.chmod(0o755)
+    mesh["outsider"].start("visitors", PYTHON, SHOP / "visitors.py", 0.5, f"http://{mesh['edge'].ip4}/productpage")
+    console = Console(c, within=[])  # on this machine's loopback, where its browser is
+    (mesh.dir / "console.pid").write_text(str(console.process.pid))
     print(f"""
-The mesh is still running (KEEP=1). Try:
+The mesh is still running (KEEP=1), and has visitors. This link opens its console, once:
+
+  {console.link}
+
+For another link, run {binary()} console --socket {c.socket}
+
+Or try:
 
   ip netns exec wt-demo-front curl http://details:9080/details/0
   ip netns exec wt-demo-front curl http://127.0.0.1:15000/clusters
@@ -407,9 +418,18 @@ Settings, keys and logs of each host are under {mesh.dir}/HOST. Stop it with:
 """)
 
 
+def stop_console(folder):
+    """It runs outside the namespaces. Its process ID may belong to another program by now."""
+    with contextlib.suppress(OSError, ValueError):
+        pid = int((folder / "console.pid").read_text())
+        if pathlib.Path(f"/proc/{pid}/cwd").resolve() == folder / "control":
+            os.kill(pid, signal.SIGTERM)
+
+
 def stop():
     sweep(r"wt-demo-.*")
     for d in pathlib.Path("/tmp").glob("wt-demo-*"):
+        stop_console(d)
         shutil.rmtree(d, ignore_errors=True)
     print("The demo's hosts are gone.")
 
@@ -423,6 +443,8 @@ def main():
         for tool in ("curl", "tcpdump", "nft", "ss"):
             if not shutil.which(tool):
                 raise Failed(f"{tool} is missing: make deps")
+        for earlier in pathlib.Path("/tmp").glob("wt-demo-*") if KEEP else ():
+            stop_console(earlier)
         mesh = Mesh(keep=KEEP, tag="demo" if KEEP else None)
         version = subprocess.run([binary(), "version"], capture_output=True, text=True).stdout.strip()
         print(f"{stage.bold}{version}: a bookshop on a service mesh{stage.plain}")
@@ -437,10 +459,15 @@ def main():
     except KeyboardInterrupt:
         print("\ndemo: interrupted, cleaning up", file=sys.stderr)
     if mesh and KEEP:
-        stay(mesh)
+        try:
+            stay(mesh)
+        except Failed as e:
+            print(f"demo: {e}; test/demo/demo.sh stop ends the mesh", file=sys.stderr)
+            return 1
     elif mesh:
         mesh.close()
     return 1 if wrong else 0
 
 
-sys.exit(main())
+if __name__ == "__main__":
+    sys.exit(main())

@@ -8,24 +8,36 @@ import pytest
 from mesh import HERE, ROOT, wait_until
 
 MODULES = ("@grpc/grpc-js@1.14", "@grpc/grpc-js-xds@1.14", "ws@8", "@opentelemetry/otlp-transformer@0.203")
+BROWSER_MODULES = ("playwright-core@1.56", "axe-core@4.11")
 WHERE = ROOT / "build" / "npm"
 NODE = HERE
 ENV = {"NODE_PATH": str(WHERE / "node_modules")}
 
 
-@pytest.fixture(scope="session")
-def npm_modules():
+def install(modules, where, without):
     if shutil.which("npm") is None:
         if os.environ.get("CI") == "true":
-            pytest.fail("npm is missing; CI=true make deps installs it")
-        pytest.skip("npm is missing (apt-get install npm): no peers by grpc-js and ws")
-    if not all((WHERE / "node_modules" / m.rsplit("@", 1)[0] / "package.json").exists() for m in MODULES):
-        WHERE.mkdir(parents=True, exist_ok=True)
-        done = subprocess.run(["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", str(WHERE), *MODULES],
+            pytest.fail("npm is missing; make deps installs it")
+        pytest.skip(f"npm is missing (apt-get install npm): {without}")
+    if not all((where / "node_modules" / m.rsplit("@", 1)[0] / "package.json").exists() for m in modules):
+        where.mkdir(parents=True, exist_ok=True)
+        done = subprocess.run(["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", str(where), *modules],
                               capture_output=True, text=True, timeout=180)
         if done.returncode:
-            pytest.fail(f"npm install {' '.join(MODULES)}: {done.stderr[-1500:]}; is its registry in reach?")
-    return WHERE
+            pytest.fail(f"npm install {' '.join(modules)}: {done.stderr[-1500:]}; is its registry in reach?")
+    return where
+
+
+@pytest.fixture(scope="session")
+def npm_modules():
+    return install(MODULES, WHERE, "no peers by grpc-js and ws")
+
+
+@pytest.fixture(scope="session")
+def browser_modules():
+    if shutil.which("chromium") is None:
+        pytest.fail("chromium is missing; make deps installs it")
+    return install(BROWSER_MODULES, ROOT / "build" / "npm-browser", "no tests of the console in a browser")
 
 
 def node(host, script, *argv, port):

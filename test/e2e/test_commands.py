@@ -113,6 +113,7 @@ VALUES = {
 }
 # These need a real host or state folder. Each of their flags must be used by another test.
 NOT_MOCKED = {
+    "console",
     "server init",
     "server run",
     "server check",

@@ -41,12 +41,13 @@ ADDRESSES = {
 # In the order in which an operator reads them: each builds on those before.
 PAGES = (
     "first-mesh services health moving-in canary changes gateway public-api external-services sites strict-mtls "
-    "authorization troubleshooting tracing certificates hosts operators upgrade lua wasm grpc envoy"
+    "authorization troubleshooting tracing certificates hosts operators console upgrade lua wasm grpc envoy"
 ).split()
 # Commands that stand without a prompt, and why the test cannot run them.
 NOT_RUN = {
     "systemd-ask-password": "it asks at a terminal, and systemd-creds would use this machine's key",
     "systemctl edit": "it opens an editor",
+    "weft console": "it runs until it is interrupted; test_console.py runs it",
     "weft tap": "it runs until it is interrupted",
     "weft explain 6f1c": "the ID is an example",
 }

@@ -48,6 +48,11 @@ elif [ -n "$scripts" ]; then
     [ -x $eslint ] || npm install --silent --no-audit --no-fund --ignore-scripts --prefix build/eslint \
         eslint@9.39 @eslint/js@9.39 globals@16
     run "$scripts" . env NODE_PATH=build/eslint/node_modules $eslint -c test/lint/eslint.config.js || code=1
+    if echo "$scripts" | grep -q '^cmd/console/'; then
+        tsc=build/typescript/node_modules/.bin/tsc
+        [ -x $tsc ] || npm install --silent --no-audit --no-fund --ignore-scripts --prefix build/typescript typescript@5.9
+        $tsc -p test/lint/tsconfig.json || code=1
+    fi
 fi
 [ $code = 0 ] || echo "make format corrects the format" >&2
 exit $code

@@ -24,6 +24,8 @@ struct api {
     struct renewal_queue *renewals;
     struct rotation *rotation;
     struct acme *acme;
+    struct traffic *traffic;
+    struct gate *gate;
 };
 
 struct api_call;
@@ -79,6 +81,13 @@ int api_read(struct api_call *c, void *out, struct err *err) MUST_USE;
 void api_handle(struct serve_request *r);
 void api_body_limit(const struct serve_request *r, size_t *max);
 void api_accept_http2(const struct serve_request *who, struct io *io);
+
+/* api_console.c */
+void api_handle_with_console(struct serve_request *r); /* these two are for the TLS port */
+void api_body_limit_with_console(const struct serve_request *r, size_t *max);
+void api_create_link(struct api_call *c);
+void api_traffic(struct api_call *c);
+extern const char *const api_traffic_query[];
 
 /* api_tokens.c */
 void api_create_token(struct api_call *c);

@@ -75,6 +75,8 @@ static const struct field rows[] = {
      .meaning = "How many revisions of the configuration are kept; older ones are removed now and then. 0: all. weft server init sets it to 1000."},
     {"keep_audit_rows", FIELD_UINT32, SCHEMA_AT(server_settings, keep_audit_rows), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 1000000000),
      .meaning = "How many rows of the audit log are kept; older ones are removed now and then. 0: all. weft server init sets it to 500000."},
+    {"keep_traffic", FIELD_BOOL, SCHEMA_AT(server_settings, keeps_traffic),
+     .meaning = "Collect the last hour of traffic for the console also while nobody has it open."},
     {"leaf_lifetime", FIELD_DURATION, SCHEMA_AT(server_settings, leaf_ns),
      .flags = FIELD_BOUNDED, .def = 72 * HOUR, SCHEMA_BOUNDS(MINUTE, 2160 * HOUR),
      .meaning = "How long certificates are valid. They are renewed after a sixth of it."},

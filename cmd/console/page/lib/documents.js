@@ -1,0 +1,96 @@
+// Which documents concern a service, and where a rule stands in a document.
+
+const BY_SELECTOR = [
+  "AuthorizationPolicy", "PeerAuthentication", "RequestAuthentication", "RateLimit", "Sidecar",
+  "Telemetry", "TrafficExtension", "WasmPlugin",
+];
+/** Of these kinds only the most specific document applies. */
+const EXCLUSIVE = ["PeerAuthentication", "Sidecar"];
+const SCOPES = ["selects it", "whole namespace", "whole mesh"];
+
+/** @typedef {{namespace: string, name: string, fqdn: string, isGateway: boolean, labels: Record<string, string>[]}} Subject */
+/** @typedef {{document: MeshDocument, why: string}} Concern */
+
+/** @param {MeshDocument} d @returns {DocumentName} */
+export function nameOfDocument(d) {
+  return { kind: d.kind, namespace: d.metadata.namespace, name: d.metadata.name };
+}
+
+/** "KIND NAMESPACE/NAME", as findings and steps have it. @param {string} label @returns {DocumentName | undefined} */
+export function parseLabel(label) {
+  const [, kind, namespace, name] = label.match(/^(\w+) ([^/]+)\/(.+)$/) ?? [];
+  return kind ? { kind, namespace, name } : undefined;
+}
+
+/** The rule that a hop's `policy` names; rules count from 1. @param {string} policy */
+export function parsePolicy(policy) {
+  const [, namespace, name, rule] = policy.match(/ns\[(.+?)\]-policy\[(.+?)\]-rule\[(\d+)\]/) ?? [];
+  return name ? { document: `AuthorizationPolicy ${namespace}/${name}`, rule: Number(rule) + 1 } : undefined;
+}
+
+/** @param {string} host as `d` has it @param {MeshDocument} d @param {Subject} s */
+function namesService(host, d, s) {
+  if (host.startsWith("*")) return s.fqdn.endsWith(host.slice(1));
+  return host === s.fqdn || (!host.includes(".") && host === s.name && d.metadata.namespace === s.namespace);
+}
+
+/** @param {Record<string, string>} wanted @param {Subject} s */
+function selects(wanted, s) {
+  return s.labels.some((labels) => Object.entries(wanted).every(([name, value]) => labels[name] === value));
+}
+
+/** @param {MeshDocument} d @param {Subject} s @param {string} rootNamespace */
+function scopeOf(d, s, rootNamespace) {
+  const isLocal = d.metadata.namespace === s.namespace;
+  const wanted = d.spec?.selector?.matchLabels ?? d.spec?.workloadSelector?.labels ?? {};
+  const targets = d.spec?.targetRefs ?? (d.spec?.targetRef ? [d.spec.targetRef] : []);
+  if (!isLocal && d.metadata.namespace !== rootNamespace) return "";
+  if (targets.length > 0) return isLocal && targets.some((/** @type {Party} */ t) => t.name === s.name) ? SCOPES[0] : "";
+  if (Object.keys(wanted).length > 0) return selects(wanted, s) ? SCOPES[0] : "";
+  return isLocal ? SCOPES[1] : SCOPES[2];
+}
+
+/** @param {MeshDocument} d @param {Subject} s @param {string[]} gateways NAMESPACE/NAME of those that select it */
+function routeOf(d, s, gateways) {
+  const { hosts = [], gateways: bound = ["mesh"], http = [], tcp = [], tls = [] } = d.spec ?? {};
+  const full = bound.map((/** @type {string} */ g) => (g.includes("/") ? g : `${d.metadata.namespace}/${g}`));
+  if (s.isGateway) return gateways.some((g) => full.includes(g)) ? "routes at it" : "";
+  if (bound.includes("mesh") && hosts.some((/** @type {string} */ host) => namesService(host, d, s))) return "routes its calls";
+  const routes = [...http, ...tcp, ...tls].flatMap((rule) => rule.route ?? []);
+  return routes.some((route) => namesService(route.destination?.host ?? "", d, s)) ? "leads to it" : "";
+}
+
+/** @param {MeshDocument[]} all @param {Subject} s @param {string} rootNamespace @returns {Concern[]} */
+export function documentsOf(all, s, rootNamespace) {
+  const gateways = all.filter((d) => s.isGateway && d.kind === "Gateway" && selects(d.spec?.selector ?? {}, s));
+  const gatewayNames = gateways.map((d) => `${d.metadata.namespace}/${d.metadata.name}`);
+  /** @param {MeshDocument} d */
+  const why = (d) => {
+    if (gateways.includes(d)) return "opens its ports";
+    if (d.kind === "VirtualService") return routeOf(d, s, gatewayNames);
+    if (d.kind === "DestinationRule") return namesService(d.spec?.host ?? "", d, s) ? "sets how it is called" : "";
+    if (d.kind === "ServiceEntry") return d.spec?.hosts?.includes(s.fqdn) ? "defines it" : "";
+    if (d.kind === "Service") return namesService(d.metadata.name, d, s) ? "defines it" : "";
+    return BY_SELECTOR.includes(d.kind) ? scopeOf(d, s, rootNamespace) : "";
+  };
+  const found = all.map((document) => ({ document, why: why(document) })).filter((concern) => concern.why);
+  const yields = (/** @type {Concern} */ c) =>
+    EXCLUSIVE.includes(c.document.kind) &&
+    found.some((other) => other.document.kind === c.document.kind && SCOPES.indexOf(other.why) < SCOPES.indexOf(c.why));
+  return found.map((c) => (yields(c) ? { ...c, why: `${c.why}, unless a more specific one applies` } : c));
+}
+
+/**
+ * The first and last line of a rule, in YAML as the server writes it. Rules and lines count from 1.
+ * @param {string} yaml @param {number} rule @returns {[number, number] | undefined}
+ */
+export function linesOfRule(yaml, rule) {
+  const lines = yaml.split("\n");
+  const list = lines.findIndex((line) => /^ {2}(rules|http):$/.test(line));
+  const starts = [];
+  let end = list + 1;
+  for (; list >= 0 && lines[end]?.startsWith("    "); end++) {
+    if (lines[end].startsWith("    - ")) starts.push(end);
+  }
+  return rule >= 1 && rule <= starts.length ? [starts[rule - 1] + 1, starts[rule] ?? end] : undefined;
+}

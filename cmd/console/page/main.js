@@ -1,0 +1,150 @@
+// Chooses the view by the address, keeps it loaded while the tab is visible, and shows the states
+// that all views share: loading, stale and failed.
+import { showEntry } from "./entry/start.js";
+import { ended, get, getRecent } from "./lib/api.js";
+import { h, patch } from "./lib/dom.js";
+import { clock, sentence } from "./lib/format.js";
+import { problemsOf } from "./lib/problems.js";
+import { page, segments } from "./lib/route.js";
+import { caller } from "./lib/session.js";
+import { button, empty, header, linkButton, notice } from "./parts/blocks.js";
+import { explainError } from "./parts/errors.js";
+import { sidebar } from "./parts/shell.js";
+import { certificatesView } from "./views/certificates.js";
+import { checkView } from "./views/check.js";
+import { documentsView, documentView } from "./views/documents.js";
+import { editorView } from "./views/editor.js";
+import { historyView, revisionView } from "./views/history.js";
+import { hostsView, hostView } from "./views/hosts.js";
+import { mapView } from "./views/map.js";
+import { problemsView } from "./views/problems.js";
+import { requestView } from "./views/request.js";
+import { requestsView } from "./views/requests.js";
+import { serversView } from "./views/servers.js";
+import { serviceView } from "./views/service.js";
+import { servicesView } from "./views/services.js";
+
+const RETRY_MS = 3000;
+const STATUS_MS = 15000;
+
+/** By section and the number of segments that follow it. @type {Record<string, (...segments: string[]) => View>} */
+const VIEWS = {
+  "map 0": mapView,
+  "services 0": servicesView,
+  "services 2": serviceView,
+  "requests 0": requestsView,
+  "requests 1": requestView,
+  "check 0": checkView,
+  "hosts 0": hostsView,
+  "hosts 1": hostView,
+  "servers 0": serversView,
+  "certificates 0": certificatesView,
+  "problems 0": problemsView,
+  "history 0": historyView,
+  "history 1": revisionView,
+  "documents 0": documentsView,
+  "documents 3": documentView,
+  "editor 0": editorView,
+  "editor 3": editorView,
+};
+
+/** @type {View} */
+const missingView = {
+  title: "Not found",
+  load: async () => {},
+  render: () => [header("Not found"), empty("unknown", "The console has no such view", "Check the address.", linkButton("#/map", "Open the map"))],
+};
+
+const side = h("aside", { class: "sidebar" });
+const main = h("main", { tabindex: -1 });
+
+/** @type {{view: View, section: string, key: number, loadedAt?: number, error?: unknown, loads: number}} */
+let shown = { view: missingView, section: "", key: 0, loads: 0 };
+let summary = { problems: 0, mesh: "" };
+let timer = 0;
+
+function content() {
+  const { view, loadedAt, error } = shown;
+  const { title, detail, remedy } = explainError(error);
+  const retry = () => button("Try again", load);
+  if (loadedAt) {
+    const stale = Boolean(error) && notice("warn", title, `What you see is from ${clock(loadedAt)}. ${remedy} `, h("span", { class: "muted" }, detail));
+    return [h("div", { role: "alert", class: "stale", "data-key": "stale" }, stale), view.render()];
+  }
+  if (error) return [header(view.title), h("div", { class: "card", role: "alert" }, empty("bad", title, `${detail} ${remedy}`, retry()))];
+  return [header(view.title), h("div", { class: "card loading", role: "status", "data-key": "loading" }, "Loading…")];
+}
+
+function draw() {
+  const state = shown.error ? (shown.loadedAt ? "stale" : "failed") : shown.loadedAt ? "ready" : "loading";
+  patch(side, sidebar(shown.section, summary.problems, summary.mesh));
+  patch(main, h("div", { class: "view", "data-key": shown.key, "data-state": state }, content()));
+}
+
+async function load() {
+  const mine = shown;
+  const number = ++mine.loads;
+  let error;
+  clearTimeout(timer);
+  if (ended.signal.aborted) return;
+  try {
+    if (!caller.name) Object.assign(caller, await get("/v1/whoami"));
+    await mine.view.load();
+  } catch (caught) {
+    error = caught;
+  }
+  if (mine !== shown || number !== mine.loads) return;
+  Object.assign(mine, error ? { error } : { error, loadedAt: Date.now() });
+  const pause = error ? RETRY_MS : mine.view.every;
+  if (pause) timer = setTimeout(() => document.hidden || load(), pause);
+  draw();
+  loadSummary();
+}
+
+async function loadSummary() {
+  /** @type {Status | undefined} */
+  const status = await getRecent("/v1/status", STATUS_MS).catch(() => {}); // the view reports a lost server
+  if (!status) return;
+  summary = { problems: problemsOf(status).filter((problem) => problem.tone === "bad").length, mesh: status.trustDomain };
+  patch(side, sidebar(shown.section, summary.problems, summary.mesh));
+}
+
+function open() {
+  let [section, view] = ["", missingView];
+  try {
+    const [first = "map", ...rest] = segments();
+    [section, view] = [first, VIEWS[`${first} ${rest.length}`]?.(...rest) ?? missingView];
+  } catch (error) {
+    if (!(error instanceof URIError)) throw error;
+  }
+  if (ended.signal.aborted) return;
+  document.querySelector("dialog")?.close();
+  document.title = `${view.title} · weft`;
+  shown = { view, section, key: shown.key + 1, loads: 0 };
+  draw();
+  load();
+}
+
+/** @param {KeyboardEvent} event */
+function onKey(event) {
+  const box = main.querySelector("input[type=search]");
+  const isTyping = event.target instanceof Element && event.target.matches("input, textarea, select");
+  if (event.key !== "/" || isTyping || !(box instanceof HTMLElement)) return;
+  event.preventDefault();
+  box.focus();
+}
+
+export function run() {
+  Object.assign(page, { redraw: draw, reload: load });
+  const skip = h("button", { type: "button", class: "button skip", onclick: () => main.focus() }, "Skip to the view");
+  document.body.replaceChildren(h("div", { class: "shell" }, skip, side, main));
+  ended.signal.addEventListener("abort", () => showEntry("The session has ended", sentence(String(ended.signal.reason))));
+  addEventListener("hashchange", () => {
+    open();
+    main.focus({ preventScroll: true });
+    scrollTo(0, 0);
+  });
+  addEventListener("keydown", onKey);
+  document.addEventListener("visibilitychange", () => !document.hidden && (shown.view.every || shown.error) && load());
+  open();
+}

@@ -1,0 +1,112 @@
+// Draws a graph at the places of its layout. Nodes and labels are buttons that select.
+import { svg } from "../lib/dom.js";
+import { describeLoad, isPlaintext, judge, nameOf } from "../lib/flow.js";
+import { cut, plural } from "../lib/format.js";
+import { icon } from "../parts/icons.js";
+import { sparkline } from "../parts/plot.js";
+import { healthOf } from "../parts/traffic.js";
+import { LABEL, NODE } from "./layout.js";
+
+/** @typedef {{selected?: string, select(id: string): void}} Selection */
+
+/** @param {string} id @param {Point} center @param {{width: number, height: number}} size @param {Selection} selection */
+function asButton(id, center, size, selection) {
+  return {
+    "data-key": id,
+    transform: `translate(${center.x - size.width / 2} ${center.y - size.height / 2})`,
+    role: "button",
+    tabindex: 0,
+    "aria-pressed": String(selection.selected === id),
+    onclick: () => selection.select(id),
+    onkeydown(/** @type {KeyboardEvent} */ event) {
+      if (event.key !== "Enter" && event.key !== " ") return;
+      event.preventDefault();
+      selection.select(id);
+    },
+  };
+}
+
+/** @param {GraphNode} node @returns {[Tone, string]} */
+export function captionOf(node) {
+  /** @type {Record<string, string>} */
+  const kinds = { address: "outside the mesh", unknown: "not a service", host: "host" };
+  const [tone, health] = healthOf(node);
+  const flow = judge(node.flow);
+  if (node.kind === "namespace") {
+    if (flow.tone === "bad") return ["bad", flow.text];
+    return node.serving === node.instances ? ["plain", plural(node.members ?? 0, "service")] : ["warn", health];
+  }
+  if (node.kind in kinds) return ["plain", kinds[node.kind]];
+  return node.kind === "gateway" && tone === "good" ? [tone, `gateway · ${health}`] : [tone, health];
+}
+
+/** @param {GraphNode} node @param {Point} center @param {Selection} selection */
+function drawNode(node, center, selection) {
+  const [tone, caption] = captionOf(node);
+  const isTroubled = tone === "bad" || tone === "warn";
+  return svg("g", { ...asButton(node.id, center, NODE, selection), class: `node ${node.kind} ${tone}`, "aria-label": `${nameOf(node)}, ${caption}` },
+    svg("title", {}, nameOf(node)),
+    svg("rect", { class: "box", ...NODE, rx: 10 }),
+    svg("rect", { class: "tile", x: 10, y: 10, width: 24, height: 24, rx: 6 }),
+    icon(node.kind, { x: 14, y: 14 }),
+    svg("text", { class: "name", x: 42, y: 27 }, cut(nameOf(node), 14)),
+    svg("g", { class: "caption" },
+      isTroubled && icon(tone, { x: 10, y: 38 }),
+      svg("text", { x: isTroubled ? 30 : 11, y: 50 }, cut(caption, 24))));
+}
+
+/** @param {GraphEdge} edge */
+function classOf(edge) {
+  const { state } = judge(edge.flow);
+  return `${state}${isPlaintext(edge) ? " plaintext" : ""}`;
+}
+
+/** @param {GraphEdge} edge @param {Point} center @param {Selection} selection */
+function drawLabel(edge, center, selection) {
+  const { state, tone, text } = judge(edge.flow);
+  const [mark, words] = tone === "bad" ? [state === "refused" ? state : tone, text] : isPlaintext(edge) ? ["plaintext", "plaintext"] : [];
+  const description = [`${nameOf(edge.from)} calls ${nameOf(edge.to)}: ${text}`, isPlaintext(edge) && "plaintext", describeLoad(edge.flow)];
+  const plotBox = mark ? { x: 9, y: 35, width: LABEL.width - 18, height: 7 } : { x: 9, y: 23, width: LABEL.width - 18, height: 16 };
+  return svg("g", { ...asButton(edge.id, center, LABEL, selection), class: `label ${classOf(edge)}`, "aria-label": description.filter(Boolean).join(", ") },
+    svg("rect", { class: "box", ...LABEL, rx: 8 }),
+    svg("text", { x: 9, y: mark ? 15 : edge.flow.history ? 17 : 27 }, describeLoad(edge.flow)),
+    mark && svg("g", { class: "mark" }, icon(mark, { x: 7, y: 18 }), svg("text", { x: 26, y: 30 }, words)),
+    sparkline(edge.flow.history, plotBox));
+}
+
+function arrows() {
+  const arrow = (/** @type {string} */ name) =>
+    svg("marker", { id: `arrow-${name}`, class: `arrow ${name}`, viewBox: "0 0 8 8", refX: 1, refY: 4, markerWidth: 8, markerHeight: 8, markerUnits: "userSpaceOnUse", orient: "auto" },
+      svg("path", { d: "M0 0L8 4L0 8z" }));
+  return svg("defs", {}, ["ok", "idle", "failing", "refused", "plaintext"].map(arrow));
+}
+
+/** @param {GraphEdge} edge @param {string} path @param {string | undefined} selected */
+function drawLine(edge, path, selected) {
+  const { state } = judge(edge.flow);
+  const isChosen = [edge.id, edge.from.id, edge.to.id].includes(selected ?? "");
+  const arrow = state === "ok" && isPlaintext(edge) ? "plaintext" : state;
+  return svg("path", { d: path, class: `edge ${classOf(edge)}${isChosen ? " chosen" : ""}`, "marker-end": `url(#arrow-${arrow})` });
+}
+
+/** @param {Graph} graph @param {Layout} layout @param {Selection} selection @param {boolean} fits scales it to the width of the page */
+export function draw(graph, layout, selection, fits) {
+  const { width, height, isDense } = layout;
+  const placed = graph.edges.flatMap((edge) => {
+    const place = layout.edges.get(edge.id);
+    return place ? [{ edge, ...place }] : [];
+  });
+  const labelled = placed.filter(({ edge }) => !isDense || judge(edge.flow).tone === "bad" || isPlaintext(edge));
+  const buttons = [
+    ...graph.nodes.flatMap((node) => {
+      const at = layout.nodes.get(node.id);
+      return at ? [{ at, element: drawNode(node, at, selection) }] : [];
+    }),
+    ...labelled.map(({ edge, label }) => ({ at: label, element: drawLabel(edge, label, selection) })),
+  ];
+  const attributes = { width, height, viewBox: `0 0 ${width} ${height}`, role: "group", "aria-label": "Map of the calls" };
+  return svg("svg", { ...attributes, class: `map${fits ? " fits" : ""}${isDense ? " dense" : ""}` },
+    arrows(),
+    svg("g", {}, placed.map(({ edge, path }) => drawLine(edge, path, selection.selected))),
+    svg("g", {}, buttons.sort((a, b) => a.at.x - b.at.x || a.at.y - b.at.y).map(({ element }) => element)));
+}

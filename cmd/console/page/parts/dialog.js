@@ -1,0 +1,77 @@
+// The confirmation before each action: what will happen, and the command that does the same.
+import { ApiError } from "../lib/api.js";
+import { h, patch } from "../lib/dom.js";
+import { page } from "../lib/route.js";
+import { button, command, notice, valuesOf } from "./blocks.js";
+import { findingList } from "./code.js";
+import { explainError, isUndecided } from "./errors.js";
+
+/**
+ * @typedef {object} Action
+ * @property {string} title
+ * @property {string} verb on the button
+ * @property {boolean} [isDangerous]
+ * @property {boolean} [isWide]
+ * @property {() => Promise<boolean>} [prepare] runs first; false: there is nothing to confirm
+ * @property {() => Child} body what will happen, and the fields
+ * @property {(values: Record<string, string>) => string} command
+ * @property {(values: Record<string, string>) => Promise<Child | void>} run what it returns is shown
+ */
+
+/** @param {unknown} error @param {boolean} wasSent */
+export function errorNotice(error, wasSent = false) {
+  const { title, detail, remedy } = explainError(error);
+  const doubt = wasSent && isUndecided(error) && " The change may have been made: look before you repeat it.";
+  return [notice("bad", title, detail, " ", remedy, doubt), error instanceof ApiError && findingList(error.findings)];
+}
+
+/** @param {Action} action */
+export async function confirm(action) {
+  const form = h("form", { onsubmit: submit, oninput: draw });
+  const dialog = h("dialog", { "aria-labelledby": "dialog-title", class: action.isWide && "wide", onclose: () => dialog.remove() }, form);
+  /** @type {"preparing" | "ready" | "running" | "blocked" | "done"} */
+  let state = action.prepare ? "preparing" : "ready";
+  /** @type {() => Child} */
+  let outcome = () => null;
+
+  function draw() {
+    const isOver = state === "done" || state === "blocked";
+    const go = h("button", { class: `button ${action.isDangerous ? "danger" : "primary"}`, disabled: state !== "ready" }, action.verb);
+    patch(form, [
+      h("h2", { id: "dialog-title" }, action.title),
+      h("div", { class: "dialog-body", tabindex: 0 },
+        state === "preparing" ? h("p", { class: "muted" }, "Working out what would happen…") : state !== "done" && action.body(),
+        h("div", { role: "alert", "data-key": "outcome" }, outcome())),
+      !isOver && command(action.command(valuesOf(form))),
+      h("div", { class: "actions", "data-key": "actions" }, button(isOver ? "Close" : "Cancel", () => dialog.close()), !isOver && go),
+    ]);
+  }
+
+  /** @param {Event} event */
+  async function submit(event) {
+    event.preventDefault();
+    state = "running";
+    draw();
+    try {
+      const result = await action.run(valuesOf(form));
+      [state, outcome] = ["done", () => result ?? null];
+      if (!result) dialog.close();
+    } catch (error) {
+      [state, outcome] = ["ready", () => errorNotice(error, true)];
+    }
+    draw();
+    page.reload();
+  }
+
+  draw();
+  draw(); // the command needs the fields
+  document.body.append(dialog);
+  dialog.showModal();
+  if (!action.prepare) return;
+  try {
+    state = (await action.prepare()) ? "ready" : "blocked";
+  } catch (error) {
+    [state, outcome] = ["blocked", () => errorNotice(error)];
+  }
+  draw();
+}

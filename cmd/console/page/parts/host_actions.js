@@ -1,0 +1,134 @@
+// What an administrator can do with hosts and join tokens.
+import { change, path } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { commandLine, plural, relative, someOf } from "../lib/format.js";
+import { button, command, field, notice } from "./blocks.js";
+import { confirm } from "./dialog.js";
+
+/** @param {Host} host @param {string} verb @param {object} [body] */
+async function act(host, verb, body = {}) {
+  await change("POST", path`/v1/hosts/${host.id}/${verb}`, body);
+}
+
+/** @param {Host} host */
+function approve(host) {
+  const granted = [...host.grants, ...(host.unrestricted ? ["any name that no other host offers"] : [])];
+  confirm({
+    title: `Approve ${host.name}?`,
+    verb: "Approve",
+    body: () => [
+      h("p", {}, `The machine at ${host.address || "an unknown address"} becomes a member. It gets certificates, and can call the services of the mesh.`),
+      field("Services that it may offer", "services", { placeholder: someOf(granted) || "those of its token" }),
+    ],
+    command: ({ services = "" }) => commandLine(["host", "approve", host.name, ...services.split(/[\s,]+/).filter(Boolean)]),
+    run: ({ services }) => act(host, "approve", services ? { services: services.split(/[\s,]+/).filter(Boolean) } : {}),
+  });
+}
+
+/** @param {Host} host */
+function refuse(host) {
+  confirm({
+    title: `Refuse ${host.name}?`,
+    verb: "Refuse",
+    isDangerous: true,
+    body: () => h("p", {}, "The host does not become a member. It needs a token to ask again."),
+    command: () => commandLine(["host", "refuse", host.name]),
+    run: () => act(host, "refuse"),
+  });
+}
+
+/** Warns of the services that no other host serves. @param {Host} host @param {Host[]} hosts */
+function lastInstances(host, hosts) {
+  const serving = (/** @type {Host} */ x) => x.services.filter((s) => !x.withdrawn.some((w) => w.name === s)).map((s) => s.split("@")[0]);
+  const elsewhere = new Set(hosts.filter((other) => other.id !== host.id && other.connected).flatMap(serving));
+  const alone = serving(host).filter((name) => !elsewhere.has(name));
+  return alone.length > 0 && notice("warn", `No other host serves ${someOf(alone)}.`, "Calls to it will fail.");
+}
+
+/** @param {Host} host @param {Host[]} hosts */
+function drain(host, hosts) {
+  confirm({
+    title: `Drain ${host.name}?`,
+    verb: "Drain",
+    body: () => [
+      h("p", {}, `Callers stop sending new calls to ${someOf(host.services)} on this host. Connections that are still open at the deadline are closed.`),
+      lastInstances(host, hosts),
+      field("Deadline", "deadline", { value: "30s", required: true }),
+    ],
+    command: ({ deadline }) => commandLine(["host", "drain", host.name], { deadline }),
+    run: ({ deadline }) => act(host, "drain", { deadline }),
+  });
+}
+
+/** @param {Host} host */
+function undrain(host) {
+  confirm({
+    title: `End the drain of ${host.name}?`,
+    verb: "End the drain",
+    body: () => h("p", {}, "Callers use its healthy services again."),
+    command: () => commandLine(["host", "undrain", host.name]),
+    run: () => act(host, "undrain"),
+  });
+}
+
+/** @param {Host} host @param {Host[]} hosts */
+function eject(host, hosts) {
+  confirm({
+    title: `Eject ${host.name}?`,
+    verb: "Eject",
+    isDangerous: true,
+    body: () => [
+      h("p", {}, `The server and all agents reject its key and close its connections at once, and its ${plural(host.services.length, "service")} will be withdrawn.`),
+      h("p", {}, h("strong", {}, "This cannot be undone."), " The machine can come back only with a new key and a new token."),
+      lastInstances(host, hosts),
+    ],
+    command: () => commandLine(["host", "eject", host.name]),
+    run: () => act(host, "eject"),
+  });
+}
+
+/** @param {Host} host @param {Host[]} hosts all of the mesh */
+export function hostActions(host, hosts) {
+  if (host.state === "pending") return [button("Approve", () => approve(host), "primary"), button("Refuse", () => refuse(host))];
+  if (host.state !== "active") return [];
+  const drained = host.withdrawn.filter((w) => /drain/.test(w.reason)).length;
+  return [
+    host.connected && drained < host.services.length && button("Drain", () => drain(host, hosts)),
+    host.connected && drained > 0 && button("End the drain", () => undrain(host)),
+    button("Eject", () => eject(host, hosts), "caution"),
+  ];
+}
+
+export function createToken() {
+  confirm({
+    title: "Create a join token?",
+    verb: "Create",
+    body: () => [
+      h("p", {}, "Anyone who has the token can add hosts to the mesh, until it is used up, expires or is revoked."),
+      h("div", { class: "filters" },
+        field("Hosts", "uses", { type: "number", min: 1, value: 1, required: true }),
+        field("Valid for", "ttl", { value: "1h", required: true })),
+      field("Services that they may offer", "services", { placeholder: "any name that no other host offers" }),
+      field("Hosts wait for approval", "approval", { type: "checkbox" }),
+    ],
+    command: ({ uses, ttl, services, approval }) => commandLine(["token", "create"], { uses, ttl, service: services, approval: Boolean(approval) }),
+    async run({ uses, ttl, services, approval }) {
+      const made = await change("POST", "/v1/tokens", { uses, ttl, services: services || undefined, approval: Boolean(approval) });
+      return h("div", { class: "stack" },
+        notice("good", "The token is shown only now.", `It expires ${relative(made.expires)}. Run this on the new host:`),
+        command(commandLine(["join", made.token])));
+    },
+  });
+}
+
+/** @param {JoinToken} token */
+export function revokeToken(token) {
+  confirm({
+    title: `Revoke the token ${token.id}?`,
+    verb: "Revoke",
+    isDangerous: true,
+    body: () => h("p", {}, "No further host can join with it. Hosts that have joined stay members."),
+    command: () => commandLine(["token", "revoke", token.id]),
+    run: async () => void (await change("DELETE", path`/v1/tokens/${token.id}`)),
+  });
+}

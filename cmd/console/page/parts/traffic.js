@@ -1,0 +1,76 @@
+// What the map and the views of services show of traffic.
+import { h } from "../lib/dom.js";
+import { isPlaintext, judge, nameOf, quantile } from "../lib/flow.js";
+import { count, duration, percent, plural, rate, someOf } from "../lib/format.js";
+import { to } from "../lib/route.js";
+import { badge, figure, link, notice } from "./blocks.js";
+import { icon } from "./icons.js";
+import { plot, SERIES, sparkline } from "./plot.js";
+
+/** @param {Party} party */
+export function addressOf(party) {
+  if (party.kind === "host") return to.host(party.name);
+  if (party.kind === "namespace") return to.map({ namespace: party.name });
+  return party.namespace ? to.service(party) : undefined;
+}
+
+/** @param {Party} party */
+export function partyLink(party) {
+  const href = addressOf(party);
+  return h(href ? "a" : "span", { href, class: "party" }, icon(party.kind), nameOf(party));
+}
+
+/** @param {Flow} flow */
+export function stateBadge(flow) {
+  const { state, tone, text } = judge(flow);
+  return badge(tone, text, state === "refused" ? state : tone);
+}
+
+/** @param {{from: Party, to: Party, flow: Flow}} edge */
+export function edgeBadges(edge) {
+  return [stateBadge(edge.flow), isPlaintext(edge) && [" ", badge("warn", "plaintext", "plaintext")]];
+}
+
+/** @param {{kind: string, instances?: number, serving?: number}} service @returns {[Tone, string]} */
+export function healthOf({ kind, instances = 0, serving = 0 }) {
+  if (instances === 0) return kind === "external" ? ["plain", "outside the mesh"] : ["warn", "no instance"];
+  if (serving === instances) return ["good", plural(instances, "instance")];
+  return [serving === 0 ? "bad" : "warn", `${serving} of ${instances} serving`];
+}
+
+/** @type {Column<{flow: Flow}>[]} */
+export const FLOW_COLUMNS = [
+  { title: "Rate", class: "numeric", cell: ({ flow }) => (flow.tcp && flow.open ? `${flow.open} open` : rate(flow.rate.requests)) },
+  { title: "p50", class: "numeric", cell: ({ flow }) => duration(quantile(flow, 0.5)) },
+  { title: "p95", class: "numeric", cell: ({ flow }) => duration(quantile(flow, 0.95)) },
+  { title: "Calls, 1 h", class: "numeric", cell: ({ flow }) => count(flow.hour.requests) },
+  { title: "Failed, 1 h", class: "numeric", cell: ({ flow }) => percent(flow.hour.failed + flow.hour.refused, flow.hour.requests) },
+  { title: "Last hour", cell: ({ flow }) => sparkline(flow.history) ?? "–" },
+];
+
+/** Rate, failures and latency, each with its plot. @param {Flow} flow */
+export function figures(flow) {
+  const { requests, failed, refused } = flow.rate;
+  return [
+    figure(flow.tcp ? "Connections that end" : "Requests", rate(requests), plot(flow.history, SERIES.requests)),
+    figure("Failed or refused", percent(failed + refused, requests), plot(flow.history, SERIES.failures)),
+    flow.tcp
+      ? figure("Open connections", count(flow.open))
+      : figure("Latency, p95 (the plot shows the mean)", duration(quantile(flow, 0.95)), plot(flow.history, SERIES.latency)),
+  ];
+}
+
+/** @param {{silent: string[], silentServers?: string[]}} response */
+export function silenceNotice({ silent, silentServers = [] }) {
+  return (silent.length > 0 || silentServers.length > 0) && notice("warn", "Some calls are missing.",
+    silentServers.length > 0 && [`The server ${someOf(silentServers)} does not answer; see `, link("#/servers", "Servers"), ". "],
+    silent.length > 0 && `No report from ${someOf(silent)}. These hosts are slow, or their agents need an upgrade.`);
+}
+
+/** @param {Traffic} traffic */
+export function gapNotices(traffic) {
+  return [
+    silenceNotice(traffic),
+    traffic.incomplete && notice("warn", "Some edges are missing.", "There are more than are kept. The agents' metrics have all of them."),
+  ];
+}

@@ -1,0 +1,90 @@
+// What the API returns (docs/api.md), and the contracts between the modules. Only tsc reads this.
+
+type Child = Node | string | number | false | null | undefined | Child[];
+type Tone = "good" | "warn" | "bad" | "info" | "plain";
+
+/** A view is made for each address. The shell calls `load` and then `render`, again `every` ms. */
+interface View {
+  title: string;
+  every?: number;
+  load(): Promise<void>;
+  render(): Child;
+}
+
+interface Column<Row> {
+  title: string;
+  cell(row: Row): Child;
+  class?: string;
+}
+
+interface Caller { name: string; role: "view" | "edit" | "admin"; namespaces?: string[]; expires?: string }
+
+// ---- traffic ----
+
+interface Party { kind: string; namespace?: string; name: string }
+interface MeshService extends Party { instances: number; serving: number }
+interface Counts { requests: number; failed: number; refused: number; plaintext: number }
+/** Requests, failures and refusals per second, and the mean milliseconds; null if unknown. */
+type Minute = [number, number, number, number] | null;
+interface Flow { tcp?: boolean; open: number; rate: Counts; hour: Counts; latency: [number, number][]; history?: Minute[] }
+interface Edge extends Flow { from: Party; to: Party; version?: string }
+interface Traffic { services: MeshService[]; edges: Edge[]; silent: string[]; silentServers?: string[]; estimated: boolean; incomplete: boolean }
+
+interface GraphNode extends Party { id: string; instances?: number; serving?: number; members?: number; flow: Flow }
+interface GraphEdge { id: string; from: GraphNode; to: GraphNode; flow: Flow }
+interface Graph { nodes: GraphNode[]; edges: GraphEdge[] }
+interface Point { x: number; y: number }
+interface Layout { width: number; height: number; isDense: boolean; nodes: Map<string, Point>; edges: Map<string, { path: string; label: Point }> }
+
+interface Hop {
+  time: string; host: string; reporter: string; caller: string; callerAddress: string; service: string;
+  method: string; path?: string; status: number; grpcStatus: string; flags: string; details: string;
+  endpoint: string; tries: number; durationMs: number; reason: string; requestId: string; route: string;
+  rule: string; allowed: boolean; policy: string; failedTries: string; sentMs: number | null;
+  answeredMs: number | null; mutualTls: boolean; failed: boolean; waiting: boolean;
+}
+interface Hops { items: Hop[]; next: object; missed: number; silent: string[]; silentServers?: string[] }
+interface Step { name: string; result: string; document?: string; rule?: number; file?: string; line?: number }
+interface Explanation { allowed: boolean; steps: Step[] }
+
+// ---- hosts ----
+
+interface Host {
+  id: string; name: string; address: string; state: string; joined: string; endpoints: string;
+  connected: boolean; awaited?: boolean; unknown?: boolean; server?: string; version?: string; revision?: number; inSync?: boolean;
+  lastSeen?: string; capture?: string; certificateNotAfter?: string; source?: string; rival?: string;
+  refused?: string; problems?: string[]; problemCodes?: string[]; notes?: string[];
+  refusedServices?: { namespace: string; name: string; detail: string }[]; refusedLabels?: string[];
+  services: string[]; withdrawn: { name: string; reason: string }[]; grants: string[];
+  labelGrants?: string[]; unrestricted: boolean;
+}
+interface Status {
+  server: string; version: string; revision: number; trustDomain: string; rootNamespace: string;
+  services: number; objects: number; connected: number; certificateNotAfter: string; hosts: Host[];
+  problems: string[]; problemCodes: string[]; notes: string[];
+}
+interface Server { id: string; name: string; version?: string; advertise: string; writer?: boolean; self?: boolean; state: string; sessions?: number; detail?: string }
+interface Problem { tone: Tone; where: string; host?: string; code?: string; text: string; remedy?: string }
+interface Instance {
+  name: string; host?: string; address?: string; dnsName?: string; socket?: string; identity?: string;
+  labels?: Record<string, string>; locality?: string; withdrawn?: string; lastResort?: boolean;
+}
+interface ServiceRow { namespace: string; name: string; fqdn: string; vip4?: string; ports?: { number: number; protocol?: string }[] }
+interface JoinToken { id: string; state: string; uses: number; usesLeft: number; expires: string; creator: string; services: string[]; approval: boolean }
+interface Certificate { subject: string; fingerprint: string; notAfter: string }
+interface Authority { stage: string; issuer: Certificate; root: Certificate; encrypted: boolean; waitingCount: number; problems: string[] }
+interface IssuedCertificate { serial: string; identity: string; host: string; notAfter: string }
+
+// ---- documents ----
+
+interface DocumentName { kind: string; namespace: string; name: string }
+interface MeshDocument { kind: string; metadata: { name: string; namespace: string; resourceVersion: string; creationTimestamp: string }; spec?: any }
+interface Finding { code: string; severity: string; line?: number; column?: number; object?: string; detail: string; hint?: string }
+interface Result extends DocumentName { result: string; diff?: string; secretChanged?: boolean }
+interface Revision { revision: number; at: string; who: string; action?: string; message: string; confirmBy?: string; documents?: Result[]; results?: Result[]; file?: string; line?: number }
+interface AffectedCall { effect: string; caller: string; service: string; method?: string; path?: string; before: string; after: string }
+interface Change {
+  revision: number; results: Result[]; warnings: Finding[]; hosts?: string[];
+  calls?: { examined: number; skipped: number; incomplete: boolean; silent: string[]; affected: AffectedCall[] };
+  refused?: { callers: { address: string; host?: string; namespace: string; service: string; port: number }[]; unknown: string[] };
+}

@@ -1,0 +1,160 @@
+// Write documents, see findings at their lines and the effect on recent calls, and apply them.
+import { ApiError, change, getYaml, withQuery } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { commandLine, plural } from "../lib/format.js";
+import { go, page, to } from "../lib/route.js";
+import { caller, mayEdit } from "../lib/session.js";
+import { badge, button, card, command, empty, field, header } from "../parts/blocks.js";
+import { findingList } from "../parts/code.js";
+import { confirm, errorNotice } from "../parts/dialog.js";
+import { changesAnything, effect, effectSummary, PREVIEW } from "../parts/effect.js";
+
+const FILE = "console.yaml";
+const CHECK_MS = 700;
+const LEAST_LINES = 18;
+
+/** Texts that were not applied, by address. They may have secrets, so they are only in memory. @type {Map<string, string>} */
+const drafts = new Map();
+addEventListener("beforeunload", (event) => drafts.size > 0 && event.preventDefault());
+
+const EXAMPLE = `apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata:
+  name: web
+  namespace: default
+spec:
+  hosts: [web]
+  http:
+    - route:
+        - destination: {host: web}
+      timeout: 2s`;
+
+/** @param {Finding} finding */
+function goToLine({ line = 1, column = 1 }) {
+  const box = /** @type {HTMLTextAreaElement} */ (document.querySelector("textarea"));
+  const lines = box.value.split("\n");
+  const start = lines.slice(0, line - 1).reduce((sum, text) => sum + text.length + 1, 0);
+  box.focus();
+  box.setSelectionRange(start + column - 1, start + (lines[line - 1]?.length ?? 0));
+}
+
+/** @param {number} lines @param {Finding[]} findings */
+function gutter(lines, findings) {
+  return h("div", { class: "gutter", "aria-hidden": "true" }, Array.from({ length: lines }, (_, i) => {
+    const found = findings.find((finding) => finding.line === i + 1);
+    const isError = found?.severity === "error";
+    return h("div", { class: found && (isError ? "bad" : "warn"), title: found?.detail }, found && (isError ? "✕ " : "! "), i + 1);
+  }));
+}
+
+/** @param {string} [kind] @param {string} [namespace] @param {string} [name] @returns {View} */
+export function editorView(kind, namespace, name) {
+  const edited = kind && namespace && name ? { kind, namespace, name } : undefined;
+  const address = edited ? to.editor(edited) : "#/editor";
+  /** @type {string | undefined} */
+  let original;
+  /** What the server has said about `text`. @type {{text: string, findings: Finding[], preview?: Change, error?: unknown} | undefined} */
+  let verdict;
+  let [text, timer, isPreviewing, resets] = ["", 0, false, 0];
+
+  /** A dry run; the full one also tries the change on recent calls. @param {boolean} isFull */
+  async function check(isFull) {
+    const sent = text;
+    clearTimeout(timer);
+    if (!sent.trim()) return;
+    isPreviewing ||= isFull;
+    page.redraw();
+    /** @type {NonNullable<typeof verdict>} */
+    let found;
+    try {
+      /** @type {Change} */
+      const result = await change("POST", withQuery("/v1/apply", { file: FILE, ...(isFull ? PREVIEW : { dryRun: true }) }), sent);
+      found = { text: sent, findings: result.warnings, preview: isFull ? result : undefined };
+    } catch (error) {
+      const findings = error instanceof ApiError ? error.findings : [];
+      found = { text: sent, findings, error: findings.length ? undefined : error };
+    }
+    if (sent === text && (isFull || verdict?.text !== sent || !verdict.preview)) verdict = found;
+    if (isFull) isPreviewing = false;
+    page.redraw();
+  }
+
+  /** @param {string} value */
+  function setText(value) {
+    text = value;
+    if (text === original) drafts.delete(address);
+    else drafts.set(address, text);
+    clearTimeout(timer);
+    timer = setTimeout(check, CHECK_MS, false);
+    page.redraw();
+  }
+
+  /** @param {Change} preview of `text` */
+  function apply(preview) {
+    const sent = text;
+    const changed = preview.results.filter((r) => r.result !== "unchanged");
+    confirm({
+      title: `Apply ${plural(changed.length, "document")}?`,
+      verb: "Apply",
+      body: () => [
+        h("ul", {}, changed.map((r) => h("li", {}, `${r.kind} ${r.namespace}/${r.name} will be ${r.result}.`))),
+        effectSummary(preview),
+        field("Message for the history", "message"),
+      ],
+      command: ({ message }) => commandLine(["apply"], { file: FILE, message, "expect-revision": String(preview.revision) }),
+      async run({ message }) {
+        const made = await change("POST", withQuery("/v1/apply", { file: FILE, message, expectRevision: preview.revision }), sent);
+        drafts.delete(address);
+        go(to.revision(made.revision));
+      },
+    });
+  }
+
+  function discard() {
+    resets++;
+    verdict = undefined;
+    setText(original ?? "");
+  }
+
+  function render() {
+    if (!mayEdit()) {
+      const advice = "Ask an administrator for a credential with the role edit.";
+      return [header("Editor"), h("div", { class: "card" }, empty("lock", `The role ${caller.role} cannot change documents`, advice))];
+    }
+    const current = verdict?.text === text ? verdict : undefined;
+    const findings = verdict?.findings ?? [];
+    const errors = findings.filter((finding) => finding.severity === "error").length;
+    const lines = Math.max(LEAST_LINES, text.split("\n").length + 1);
+    const preview = current?.preview;
+    const state = !current || current.error ? null : errors ? badge("bad", plural(errors, "error")) : badge("good", "valid");
+    const box = h("textarea", {
+      "data-key": `text ${resets}`, "aria-label": "Documents", rows: lines, wrap: "off", spellcheck: "false", autocapitalize: "off", placeholder: EXAMPLE,
+      oninput: (/** @type {{target: HTMLTextAreaElement}} */ event) => setText(event.target.value),
+      onkeydown: (/** @type {KeyboardEvent} */ event) => event.key === "Enter" && (event.ctrlKey || event.metaKey) && check(true),
+    }, text);
+    return [
+      header(edited ? `Edit ${edited.name}` : "Editor", edited ? `${edited.kind} in ${edited.namespace}` : "One or more documents in YAML, JSON or INI",
+        text !== original && button("Discard", discard, "quiet"),
+        button("Preview", () => check(true), preview ? "" : "primary"),
+        h("button", { type: "button", "data-key": "apply", class: "button primary", disabled: !preview || !changesAnything(preview), onclick: () => preview && apply(preview) }, "Apply…")),
+      h("div", { class: "columns", "data-key": "columns" },
+        card(FILE, [h("div", { class: "editor" }, gutter(lines, findings), box), h("div", { "aria-live": "polite" }, findingList(findings, goToLine))], state),
+        card("Effect", h("div", { class: "padded stack", "aria-live": "polite" },
+          current?.error ? errorNotice(current.error)
+          : preview ? effect(preview)
+          : isPreviewing ? h("p", { class: "muted" }, "Trying the change on recent calls…")
+          : empty("check", errors ? "Correct the errors first" : "Preview before you apply", "The preview (Ctrl+Enter) shows the difference, and the recent calls that would be refused or rerouted.")))),
+      command(commandLine(["apply"], { file: FILE, "dry-run": true })),
+    ];
+  }
+
+  return {
+    title: "Editor",
+    async load() {
+      if (original !== undefined) return;
+      original = edited ? await getYaml(edited) : "";
+      text = drafts.get(address) ?? original;
+    },
+    render,
+  };
+}

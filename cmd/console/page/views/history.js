@@ -1,0 +1,85 @@
+// The revisions of the configuration, and what one of them changed.
+import { get, path, withQuery } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { commandLine, cut, person, relative } from "../lib/format.js";
+import { parameters, to } from "../lib/route.js";
+import { mayEdit } from "../lib/session.js";
+import { badge, button, command, empty, header, link, linkButton, notice, table, time } from "../parts/blocks.js";
+import { keepRevision, rollBack } from "../parts/change_actions.js";
+import { diffList } from "../parts/code.js";
+
+const PAGE = 50;
+
+/** @param {Revision} r */
+function documentsCell({ documents = [] }) {
+  return [
+    documents.slice(0, 3).map((d) => h("div", {}, h("span", { class: "kind" }, d.kind), ` ${d.namespace}/${d.name} `, h("span", { class: "tag" }, d.result))),
+    documents.length > 3 && h("div", { class: "muted" }, `and ${documents.length - 3} more`),
+  ];
+}
+
+/** @type {Column<Revision>[]} */
+export const REVISION_COLUMNS = [
+  { title: "Revision", cell: (r) => [link(to.revision(r.revision), `Revision ${r.revision}`), r.confirmBy && [" ", badge("warn", "unconfirmed")]] },
+  { title: "When", cell: (r) => time(r.at) },
+  { title: "Who", cell: (r) => person(r.who) },
+  { title: "Action", cell: (r) => r.action ?? "–" },
+  { title: "Message", class: "wraps", cell: (r) => cut(r.message, 160) || "–" },
+];
+
+/** @returns {View} */
+export function historyView() {
+  /** @type {{revision: number, items: Revision[], continue?: string}} */
+  let list;
+
+  const render = () => [
+    header("History", `The mesh is at revision ${list.revision}.`, mayEdit() && linkButton("#/editor", "New change", "primary")),
+    h("div", { class: "card", "data-key": "list" }, list.items.length
+      ? table("Revisions", [...REVISION_COLUMNS, { title: "Documents", cell: documentsCell }], list.items, (r) => String(r.revision))
+      : empty("history", "Nothing has been applied yet", "Each change of the documents becomes a revision that can be taken back.")),
+    list.continue && h("div", { class: "actions" }, linkButton(withQuery("#/history", { page: list.continue }), "Older revisions")),
+    command("weft history"),
+  ];
+
+  return {
+    title: "History",
+    every: 5000,
+    async load() {
+      list = await get("/v1/revisions", { limit: PAGE, continue: parameters().page });
+    },
+    render,
+  };
+}
+
+/** @param {string} number @returns {View} */
+export function revisionView(number) {
+  /** @type {Revision} */
+  let r;
+  let current = 0;
+
+  function render() {
+    const { revision, results = [] } = r;
+    const isCurrent = revision === current;
+    return [
+      header([`Revision ${revision} `, isCurrent && badge("good", "in force")], [`${r.action ?? "change"} by ${person(r.who)}, `, time(r.at)],
+        mayEdit() && [
+          r.confirmBy && button("Keep it", () => keepRevision(revision), "primary"),
+          !isCurrent && button("Roll back to this revision", () => rollBack(revision)),
+          button(`Roll back to revision ${revision - 1}`, () => rollBack(revision - 1), "caution"),
+        ]),
+      r.confirmBy && notice("warn", "This change awaits confirmation.", `Unless it is kept, it is undone ${relative(r.confirmBy)}.`),
+      r.message && h("p", { class: "card padded" }, r.message),
+      results.length ? diffList(results) : h("div", { class: "card" }, empty("history", "No difference to show", "The revision before it is no longer kept.")),
+      command(commandLine(["show", revision])),
+    ];
+  }
+
+  return {
+    title: `Revision ${number}`,
+    every: 10000,
+    async load() {
+      [r, { revision: current }] = await Promise.all([get(path`/v1/revisions/${number}`), get("/v1/revisions", { limit: 1 })]);
+    },
+    render,
+  };
+}

@@ -1,0 +1,136 @@
+// The hosts with the tokens that let new ones in, and one host.
+import { ApiError, get, getRecent } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { byText, commandLine, person, plural, someOf } from "../lib/format.js";
+import { conditionOf, problemsOfHost } from "../lib/problems.js";
+import { to } from "../lib/route.js";
+import { isAdmin } from "../lib/session.js";
+import { badge, button, card, command, empty, facts, header, link, linkButton, nothingFound, padded, search, searched, table, time } from "../parts/blocks.js";
+import { createToken, hostActions, revokeToken } from "../parts/host_actions.js";
+import { problemList } from "./problems.js";
+
+/** @param {Host} host */
+const conditionBadge = (host) => badge(...conditionOf(host));
+
+/** @type {Column<Host>[]} */
+const HOST_COLUMNS = [
+  { title: "Name", cell: (host) => link(to.host(host.name), host.name) },
+  { title: "State", cell: conditionBadge },
+  { title: "Address", cell: (host) => h("code", {}, host.address) },
+  { title: "Services", class: "wraps", cell: (host) => someOf(host.services.map((name) => name.replace(/^default\//, "")), 4) || "–" },
+  { title: "Agent", cell: (host) => host.version ?? "–" },
+  { title: "Revision", class: "numeric", cell: (host) => host.revision ?? "–" },
+  { title: "Last seen", cell: (host) => time(host.lastSeen) },
+];
+
+/** @param {JoinToken[]} tokens */
+function tokensCard(tokens) {
+  /** @type {Column<JoinToken>[]} */
+  const columns = [
+    { title: "ID", cell: (token) => h("code", {}, token.id) },
+    { title: "Uses left", cell: (token) => `${token.usesLeft} of ${token.uses}${token.approval ? ", with approval" : ""}` },
+    { title: "Services", class: "wraps", cell: (token) => someOf(token.services, 4) || "any free name" },
+    { title: "Expires", cell: (token) => time(token.expires) },
+    { title: "Created by", cell: (token) => person(token.creator) },
+  ];
+  if (isAdmin()) columns.push({ title: "Action", cell: (token) => button("Revoke", () => revokeToken(token), "quiet") });
+  return card("Valid join tokens", tokens.length
+    ? table("Join tokens", columns, tokens, (token) => token.id)
+    : h("p", { class: "padded muted" }, "None. No host can join until an administrator creates one."));
+}
+
+/** A list of many hosts is read less often. @param {Status} status */
+export function pauseFor(status) {
+  return Math.max(3000, status.hosts.length * 3);
+}
+
+/** @returns {View} */
+export function hostsView() {
+  /** @type {Status} */
+  let status;
+  /** @type {JoinToken[]} */
+  let tokens;
+
+  function render() {
+    const order = ["info", "bad", "warn", "good", "plain"];
+    const rank = (/** @type {Host} */ host) => order.indexOf(conditionOf(host)[0]);
+    const rows = searched(status.hosts, (host) => `${host.name} ${host.address} ${host.services}`)
+      .toSorted((a, b) => rank(a) - rank(b) || byText(a.name, b.name));
+    const none = status.hosts.length > 0
+      ? nothingFound()
+      : empty("host", "No host has joined yet", "Create a token, and run weft join with it on the host.", command("weft token create"));
+    return [
+      header("Hosts", `${plural(status.hosts.length, "host")}, ${status.hosts.filter((host) => host.connected).length} connected`,
+        search("Find a host"), isAdmin() && button("Create a token", createToken, "primary")),
+      h("div", { class: "card", "data-key": "list" }, rows.length ? table("Hosts", HOST_COLUMNS, rows, (host) => host.id) : none),
+      tokensCard(tokens.filter((token) => token.state === "valid")),
+    ];
+  }
+
+  return {
+    title: "Hosts",
+    async load() {
+      [status, { items: tokens }] = await Promise.all([getRecent("/v1/status", 0), get("/v1/tokens")]);
+      this.every = pauseFor(status);
+    },
+    render,
+  };
+}
+
+/** @param {Host} host */
+function servicesCard(host) {
+  /** @param {string} key NAMESPACE/NAME[@INSTANCE] */
+  const row = (key) => {
+    const [namespace, name] = key.split(/[/@]/);
+    const withdrawn = host.withdrawn.find((w) => w.name === key);
+    const state = withdrawn ? badge("warn", withdrawn.reason) : host.connected ? badge("good", "serving") : badge("warn", host.endpoints);
+    return h("li", {}, state, link(to.service({ kind: "service", namespace, name }), key));
+  };
+  return card("Services", host.services.length ? h("ul", { class: "list" }, host.services.map(row)) : h("p", { class: "padded muted" }, "It offers none."));
+}
+
+/** @param {string} name @returns {View} */
+export function hostView(name) {
+  /** @type {Host[]} */
+  let hosts;
+  /** @type {Host} */
+  let host;
+
+  function render() {
+    const problems = problemsOfHost(host);
+    return [
+      header([host.name, " ", conditionBadge(host)], host.address,
+        host.connected && linkButton(to.requests({ host: host.name }), "Requests"), isAdmin() && hostActions(host, hosts)),
+      problems.length > 0 && card("Problems", problemList(problems, false)),
+      h("div", { class: "columns", "data-key": "columns" },
+        card("Agent", padded(facts([
+          ["ID", h("code", {}, host.id)],
+          ["Joined", time(host.joined)],
+          ["Last seen", time(host.lastSeen)],
+          ["Server", host.server],
+          ["Version", host.version],
+          ["Revision", host.revision !== undefined && link(to.revision(host.revision), String(host.revision))],
+          ["Capture", host.capture],
+          ["Endpoints", host.endpoints],
+          ["Certificate ends", host.certificateNotAfter && time(host.certificateNotAfter)],
+          ["May offer", [...host.grants, ...(host.unrestricted ? ["any free name"] : [])].join(", ")],
+          ["Granted labels", host.labelGrants?.join(", ")],
+        ]))),
+        servicesCard(host)),
+      command(commandLine(["describe", "host", host.name])),
+    ];
+  }
+
+  return {
+    title: name,
+    async load() {
+      /** @type {Status} */
+      const status = await getRecent("/v1/status", 0);
+      const named = status.hosts.filter((x) => x.name === name || x.id === name);
+      if (named.length === 0) throw new ApiError(404, { detail: `no host has the name ${name}` });
+      [hosts, host] = [status.hosts, named.find((x) => x.state !== "ejected") ?? named[0]];
+      this.every = pauseFor(status);
+    },
+    render,
+  };
+}

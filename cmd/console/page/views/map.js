@@ -1,0 +1,139 @@
+// The map: who calls whom, and how that goes.
+import { get } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { isPlaintext, judge, nameOf } from "../lib/flow.js";
+import { plural } from "../lib/format.js";
+import { go, parameters, setParameters, to } from "../lib/route.js";
+import { draw } from "../map/drawing.js";
+import { buildGraph, isByNamespace } from "../map/graph.js";
+import { layOut } from "../map/layout.js";
+import { panel } from "../map/panel.js";
+import { badge, button, card, command, empty, header, link, nothingFound, search, searched, table } from "../parts/blocks.js";
+import { icon } from "../parts/icons.js";
+import { addressOf, edgeBadges, FLOW_COLUMNS, gapNotices, partyLink } from "../parts/traffic.js";
+
+const MOST_PLOTS = 300; // edges
+const MOST_DRAWN = 400; // nodes
+const MOST_CHIPS = 120;
+const WIDEST_FITTED = 1700;
+
+/** @type {Column<GraphEdge>[]} */
+const COLUMNS = [
+  { title: "Caller", cell: (edge) => partyLink(edge.from) },
+  { title: "Destination", cell: (edge) => partyLink(edge.to) },
+  { title: "State", cell: edgeBadges },
+  ...FLOW_COLUMNS,
+];
+
+/** @param {Party[]} parties @param {(party: Party) => string | undefined} target */
+function chips(parties, target) {
+  return h("div", { class: "chips padded" },
+    parties.slice(0, MOST_CHIPS).map((party) => h("a", { class: "chip", href: target(party) }, icon(party.kind), nameOf(party))),
+    parties.length > MOST_CHIPS && h("span", { class: "muted" }, `and ${parties.length - MOST_CHIPS} more; use the search`));
+}
+
+/** @param {Party} service */
+function focusOn(service) {
+  return to.map({ namespace: service.namespace, focus: service.name });
+}
+
+/** @param {Graph} graph */
+function summary({ edges }) {
+  const failing = edges.filter((edge) => judge(edge.flow).tone === "bad").length;
+  const plain = edges.filter((edge) => isPlaintext(edge)).length;
+  return h("div", { class: "actions" },
+    failing > 0 ? badge("bad", `${plural(failing, "edge")} failing`) : badge("good", "No edge is failing"),
+    plain > 0 && badge("warn", `${plain} in plaintext`, "plaintext"));
+}
+
+/** @param {boolean} isEstimated */
+function legend(isEstimated) {
+  const sample = (/** @type {string} */ kind, /** @type {string} */ text) => h("span", {}, h("i", { class: `sample ${kind}` }), text);
+  return h("div", { class: "legend muted" },
+    sample("ok", "OK"), sample("failing", "failing or refused"), sample("plaintext", "plaintext"), sample("idle", "idle"),
+    h("span", { class: "legend-note" }, `Rate and p95 of the last 15 seconds${isEstimated ? ", estimated from samples" : ""}; plots of the last hour`));
+}
+
+/** @returns {View} */
+export function mapView() {
+  const { namespace, focus } = parameters();
+  const scope = { namespace, focus };
+  /** @type {Traffic} */
+  let traffic;
+  /** @type {Graph} */
+  let graph;
+  /** @type {{shape: string, layout: Layout} | undefined} */
+  let placed;
+
+  /** @param {Graph} part */
+  function layoutOf(part) {
+    const shape = part.edges.map((edge) => edge.id).join("\n");
+    if (placed?.shape !== shape) placed = { shape, layout: layOut(part) };
+    return placed.layout;
+  }
+
+  function namespaceChoice() {
+    const names = [...new Set(traffic.services.map((s) => s.namespace ?? ""))].sort();
+    const onchange = (/** @type {{target: HTMLSelectElement}} */ event) => go(to.map({ namespace: event.target.value }));
+    return h("select", { "aria-label": "Namespace", onchange },
+      h("option", { value: "" }, "All namespaces"), names.map((name) => h("option", { value: name, selected: name === namespace }, name)));
+  }
+
+  /** @param {Graph} part the nodes that have edges */
+  function canvas(part) {
+    if (part.edges.length === 0) {
+      return traffic.services.length === 0
+        ? empty("map", "The mesh has no service yet", "Create a token, and run weft join with it on a host.", command("weft token create"))
+        : empty("map", "No calls in the last hour", "An edge appears a few seconds after the first call.");
+    }
+    if (part.nodes.length > MOST_DRAWN) {
+      return empty("map", `${plural(part.nodes.length, "service")} are too many for one picture`, "Search for one to see it with its neighbours. Failing calls come first below.");
+    }
+    const { selected, fit } = parameters();
+    const layout = layoutOf(part);
+    const fits = fit ? fit === "yes" : layout.width <= WIDEST_FITTED;
+    const select = (/** @type {string} */ id) => setParameters({ selected: id === selected ? "" : id });
+    return [
+      h("div", { class: "card-head" }, summary(graph), button(fits ? "Actual size" : "Fit to width", () => setParameters({ fit: fits ? "no" : "yes" }), "quiet")),
+      h("div", { class: "canvas scrolls" }, draw(part, layout, { selected, select }, fits)),
+      legend(traffic.estimated),
+    ];
+  }
+
+  function render() {
+    const { selected, q } = parameters();
+    const linked = new Set(graph.edges.flatMap((edge) => [edge.from, edge.to]));
+    const idle = graph.nodes.filter((node) => !linked.has(node));
+    const chosen = [...graph.nodes, ...graph.edges].find((item) => item.id === selected);
+    const found = q ? searched(traffic.services, (s) => `${s.name}.${s.namespace}`) : [];
+    const isFailing = (/** @type {GraphEdge} */ edge) => Number(judge(edge.flow).tone === "bad");
+    const rows = graph.edges.length > 30 ? graph.edges.toSorted((a, b) => isFailing(b) - isFailing(a)) : graph.edges;
+    const byNamespace = isByNamespace(traffic, scope);
+    const subtitle = focus
+      ? [`${focus} with its callers and destinations · `, link(to.map(), "whole mesh")]
+      : `${plural(traffic.services.filter((s) => !namespace || s.namespace === namespace).length, "service")}${byNamespace ? ", by namespace" : ""} · live`;
+    const close = () => setParameters({ selected: "" });
+    return h("div", { class: "stack", onkeydown: (/** @type {KeyboardEvent} */ event) => event.key === "Escape" && close() },
+      header("Map", subtitle, search("Find a service"), namespaceChoice()),
+      q && card("Focus on a service", found.length ? chips(found, focusOn) : nothingFound()),
+      h("section", { class: "card", "data-key": "canvas", "aria-label": "Map" }, canvas({ nodes: graph.nodes.filter((node) => linked.has(node)), edges: graph.edges })),
+      chosen && panel(chosen, close),
+      gapNotices(traffic),
+      rows.length > 0 && card("Calls", table("Calls", COLUMNS, rows, (edge) => edge.id)),
+      idle.length > 0 && card(byNamespace ? "Without calls to other namespaces" : "Without calls in the last hour", chips(idle, addressOf)));
+  }
+
+  return {
+    title: "Map",
+    every: 2000,
+    async load() {
+      const read = (/** @type {boolean} */ history) => get("/v1/traffic", { namespace, service: focus, history });
+      traffic ??= await read(false);
+      const hasPlots = traffic.edges.length <= MOST_PLOTS;
+      if (graph || hasPlots) traffic = await read(hasPlots);
+      graph = buildGraph(traffic, scope);
+      this.every = hasPlots ? 2000 : 5000;
+    },
+    render,
+  };
+}

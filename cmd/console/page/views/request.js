@@ -1,0 +1,134 @@
+// One request across all hosts, like `weft explain ID`: a waterfall, and the rule behind each verdict.
+import { ask } from "../lib/api.js";
+import { parsePolicy } from "../lib/documents.js";
+import { h, svg } from "../lib/dom.js";
+import { byText, clock, commandLine, duration, plural, sentence, shortName } from "../lib/format.js";
+import { to } from "../lib/route.js";
+import { card, command, empty, facts, header, link, linkButton, notice, padded } from "../parts/blocks.js";
+import { decisionBlock, loadDecision, placeLine } from "../parts/decision.js";
+import { requestLine, resultBadge, sideOf, toneOf } from "../parts/hop.js";
+import { silenceNotice } from "../parts/traffic.js";
+
+const MOST_CAUSES = 4;
+
+/** @typedef {{hop: Hop, decision?: import("../parts/decision.js").Decision}} Cause */
+
+/** Of two hops that begin in the same millisecond, the caller's is the longer one. @param {Hop} a @param {Hop} b */
+function byStart(a, b) {
+  return byText(a.time, b.time) || b.durationMs - a.durationMs || Number(b.reporter === "source") - Number(a.reporter === "source");
+}
+
+/** The hops that failed by themselves. If all only passed on a response, the innermost. @param {Hop[]} hops */
+function origins(hops) {
+  const failed = hops.filter((hop) => toneOf(hop) === "bad");
+  const own = failed.filter((hop) => hop.details !== "via_upstream");
+  return (own.length ? own : failed.slice(-1)).slice(0, MOST_CAUSES);
+}
+
+/**
+ * A hop names the rule of a policy. For its line, and for a route, the server is asked how it would
+ * handle the call now.
+ * @param {Hop} hop @returns {Promise<Cause>}
+ */
+async function findCause(hop) {
+  const policy = parsePolicy(hop.policy);
+  const byRoute = ["fault_filter_abort", "direct_response", "response_timeout", "no_healthy_upstream", "cluster_not_found"].includes(hop.details);
+  if (hop.allowed && !byRoute) return { hop };
+  const question = { caller: hop.caller, service: hop.service.replace(/:\d+$/, ""), method: hop.method || undefined, path: hop.path || undefined };
+  /** @type {Step[]} */
+  const steps = (await ask("/v1/explain", question).catch(() => ({ steps: [] }))).steps;
+  const wanted = byRoute ? ["fault", "route"] : ["policy", "no match", "token", "mTLS"];
+  const place = policy
+    ? (steps.find((step) => step.document === policy.document && step.rule === policy.rule) ?? policy)
+    : wanted.map((name) => steps.find((step) => step.name === name && step.document)).find(Boolean);
+  return { hop, decision: place && (await loadDecision(place)) };
+}
+
+/** @param {Cause} cause */
+function causeBlock({ hop, decision }) {
+  const isGuess = decision && !parsePolicy(hop.policy);
+  return [
+    notice("bad", `${hop.caller} → ${shortName(hop.service)}, on ${hop.host}:`,
+      hop.details === "via_upstream" ? `The application has answered ${hop.status}. See its log.` : sentence(hop.reason),
+      isGuess && ` The rule below is the one that takes such a call now${hop.path === undefined ? ", with the path /" : ""}.`),
+    decision && decisionBlock(decision),
+  ];
+}
+
+/** @param {Hop} hop */
+function verdicts(hop) {
+  const policy = parsePolicy(hop.policy);
+  return facts([
+    ["Result", sentence(hop.reason)],
+    ["Request", h("code", {}, requestLine(hop))],
+    ["Caller", `${hop.caller} (${hop.callerAddress})`],
+    ["Host", link(to.host(hop.host), hop.host)],
+    ["Mutual TLS", hop.mutualTls ? "yes" : (hop.endpoint || hop.reporter !== "source") && "no"],
+    ["Policy", policy ? [hop.allowed ? "allowed by " : "refused by ", placeLine(policy)] : hop.policy],
+    ["Route", [hop.route, hop.rule].filter(Boolean).join(", rule ")],
+    ["Endpoint", hop.endpoint && `${hop.endpoint}, ${plural(hop.tries, "attempt")}`],
+    ["Failed attempts", hop.failedTries],
+    ["Sent on after", hop.sentMs !== null && duration(hop.sentMs)],
+    ["Answered after", hop.answeredMs !== null && duration(hop.answeredMs)],
+    ["Details", h("code", {}, `${hop.flags} ${hop.details}`)],
+  ]);
+}
+
+/** @param {Hop[]} hops in their order */
+function waterfall(hops) {
+  const start = Date.parse(hops[0].time);
+  const total = Math.max(1, ...hops.map((hop) => Date.parse(hop.time) + hop.durationMs - start));
+  const share = (/** @type {number} */ ms) => (100 * ms) / total;
+  /** @param {Hop} hop @param {number} i */
+  const row = (hop, i) => {
+    const width = Math.max(share(hop.durationMs), 0.8);
+    const x = Math.min(share(Date.parse(hop.time) - start), 100 - width);
+    return h("details", { "data-key": `hop ${i}` },
+      h("summary", { class: "hop" },
+        h("span", { class: "hop-name" }, `${hop.caller} → ${shortName(hop.service)}`, h("span", { class: "muted" }, ` ${hop.host}, ${sideOf(hop)}`)),
+        h("span", {}, resultBadge(hop)),
+        svg("svg", { class: `bar ${toneOf(hop)} ${sideOf(hop)}`, width: "100%", height: 12, "aria-hidden": "true" },
+          svg("rect", { class: "track", width: "100%", height: 12, rx: 3 }),
+          svg("rect", { x: `${x}%`, width: `${width}%`, height: 12, rx: 3 })),
+        h("span", { class: "numeric" }, duration(hop.durationMs))),
+      padded(verdicts(hop)));
+  };
+  return card("Hops", hops.map(row), `${duration(total)} in all, by the clocks of the hosts`);
+}
+
+/** @param {string} id @returns {View} */
+export function requestView(id) {
+  /** @type {Hop[]} */
+  let hops = [];
+  /** @type {Cause[]} */
+  let causes = [];
+  /** @type {Hops} */
+  let found;
+
+  function render() {
+    const [first] = hops;
+    if (!first) {
+      const text = "Each keeps its last 1024 requests for each thread, and its last 200 failures for longer.";
+      return [header("Request", id), silenceNotice(found),
+        h("div", { class: "card" }, empty("requests", "No agent remembers this request", text, linkButton(to.requests(), "Recent requests")))];
+    }
+    return [
+      header([requestLine(first), " ", resultBadge(first)], `${clock(first.time)} · ${id}`),
+      silenceNotice(found),
+      causes.length > 0 && card("Why it failed", h("div", { class: "padded stack" }, causes.map(causeBlock))),
+      waterfall(hops),
+      command(commandLine(["explain", id])),
+    ];
+  }
+
+  return {
+    title: "Request",
+    async load() {
+      found = await ask("/v1/requests", { id });
+      hops = found.items.sort(byStart);
+      causes = await Promise.all(origins(hops).map(findCause));
+      this.every = hops.some((hop) => hop.waiting) ? 2000 : undefined;
+    },
+    render,
+  };
+}

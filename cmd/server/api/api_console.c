@@ -1,0 +1,70 @@
+/* What the console needs of the server: /v1/traffic, and sessions on the TLS port. A request of a
+ * session becomes one with the token of the operator who asked for the link. */
+#include "cmd/console/gate.h"
+#include "cmd/server/api/api.h"
+#include "cmd/server/traffic/traffic.h"
+#include "mesh/base/limits.h"
+
+const char *const api_traffic_query[] = {"namespace", "service", "history", NULL};
+
+void api_traffic(struct api_call *c)
+{
+    struct edges_filter filter = {0};
+    struct str history = STR("false");
+
+    (void)reply_query(c->r, STR("namespace"), &c->arena, &filter.ns);
+    (void)reply_query(c->r, STR("service"), &c->arena, &filter.name);
+    if (reply_query(c->r, STR("history"), &c->arena, &history) && !str_eq(history, STR("false"))) {
+        filter.with_history = true;
+        if (!str_eq(history, STR("true"))) {
+            reply_problem(c->r, 400, "Bad Request", "history: write true or false");
+            return;
+        }
+    }
+    traffic_reply(c->api->traffic, c->r, &filter);
+}
+
+void api_create_link(struct api_call *c)
+{
+    struct str authorization;
+    struct buf url;
+    struct err err;
+
+    if (api_read(c, NULL, &err)) {
+        reply_err(c->r, &err);
+        return;
+    }
+    if (c->r->uid >= 0 || !http_get(c->r->head, STR("authorization"), &authorization)) {
+        reply_problem(c->r, 409, "Conflict",
+                      "a link to the server's port belongs to an operator's credential: use weft "
+                      "login, or run weft console without --direct");
+        return;
+    }
+    buf_init(&url, LIMIT_API_BODY_BYTES);
+    if (gate_link(c->api->gate, c->r->head->authority, authorization, &url, &err)) {
+        reply_err(c->r, &err);
+    } else {
+        json_str(api_begin(c), "url", buf_str(&url));
+        json_time(&c->writer, "expires", loop_wall_ms(c->server->loop) + GATE_LINK_MS);
+        api_end(c, 201);
+    }
+    buf_done(&url);
+}
+
+void api_body_limit_with_console(const struct serve_request *r, size_t *max)
+{
+    const struct api *api = r->owner;
+    struct str authorization;
+
+    if (gate_is_for_console(r) && gate_admits(api->gate, r, &authorization))
+        serve_replace_field(r, STR("authorization"), authorization);
+    api_body_limit(r, max);
+}
+
+void api_handle_with_console(struct serve_request *r)
+{
+    const struct api *api = r->owner;
+
+    if (!gate_is_for_console(r) || gate_handle(api->gate, r))
+        api_handle(r);
+}

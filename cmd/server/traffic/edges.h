@@ -1,0 +1,54 @@
+/* The calls between the parties of a mesh: their rates now, and for each minute of the last hour.
+ *
+ * Both agents of a call report it. The caller's report counts, since it includes the calls that
+ * never arrived. The destination's adds what it has refused, and the calls of those who do not
+ * report: machines outside the mesh, Envoys, and gRPC programs without a proxy.
+ *
+ * Ownership: the table copies all texts.
+ * Limits:    EDGES_MAX edges. Beyond EDGES_STRANGERS_MAX edges with an address or an unknown name,
+ *            which clients choose, further ones are called "other".
+ * Units:     *_ms are of a monotonic clock.
+ */
+#pragma once
+
+#include "mesh/format/json_writer.h"
+#include "mesh/format/node.h"
+
+#define EDGES_MAX           20000u
+#define EDGES_STRANGERS_MAX 500u
+
+enum party_kind {
+    PARTY_SERVICE,
+    PARTY_GATEWAY,
+    PARTY_EXTERNAL, /* a service outside the mesh */
+    PARTY_HOST,     /* a host that calls as itself */
+    PARTY_ADDRESS,  /* a caller outside the mesh */
+    PARTY_UNKNOWN,  /* a destination that is no service */
+};
+
+struct party {
+    enum party_kind kind;
+    struct str ns, name; /* the last three kinds have no namespace */
+};
+
+/* Write the members kind, namespace and name. */
+void party_write(const struct party *p, struct json_writer *w);
+
+struct edges_filter {
+    struct str ns, name; /* of either end; empty: any */
+    bool with_history;
+};
+
+struct edges;
+struct edges *edges_new(void);
+void edges_free(struct edges *all); /* NULL is fine */
+
+/* Begin a round of reports: forget the edges without a call in the last hour, and what was open. */
+void edges_begin(struct edges *all, int64_t now_ms);
+/* Add a row of proxy/telemetry/edge_summary.h. The rows of sources must come first in a round.
+ * Returns false if there is no room. */
+bool edges_add(struct edges *all, struct party from, struct party to, const struct node *row);
+/* Has the caller's agent reported such calls? */
+bool edges_is_reported(const struct edges *all, const struct party *from, const struct party *to);
+/* Write an object for each edge, as of the last round. */
+void edges_write(const struct edges *all, const struct edges_filter *filter, struct json_writer *w);

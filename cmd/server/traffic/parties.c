@@ -1,0 +1,229 @@
+#include "cmd/server/traffic/parties.h"
+
+#include "cmd/server/publish/publish.h"
+#include "proxy/wire/http.h"
+#include "store/records/registry.h"
+
+struct namesake {
+    struct party party;
+    struct namesake *next;
+};
+
+static struct party party_of_workload(const struct registry_workload *w)
+{
+    return (struct party){w->port_count ? PARTY_SERVICE : PARTY_GATEWAY, w->ns, w->service};
+}
+
+static void add_namesake(struct parties *p, const struct registry_workload *w)
+{
+    struct namesake *first = map_get(&p->namesakes, w->service), *n = first;
+
+    while (n && !str_eq(n->party.ns, w->ns))
+        n = n->next;
+    if (n)
+        return;
+    n = ARENA_NEW(&p->arena, struct namesake);
+    *n = (struct namesake){party_of_workload(w), first};
+    map_put(&p->namesakes, w->service, n);
+}
+
+void parties_init(struct parties *p, const struct server_state *s, const struct edges *edges)
+{
+    const struct registry_workload *w;
+    const struct registry_host *h;
+
+    p->server = s;
+    p->edges = edges;
+    map_init(&p->hosts);
+    map_init(&p->namesakes);
+    arena_init(&p->arena);
+    for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
+        if (h->state == REGISTRY_ACTIVE && h->address.n)
+            map_put(&p->hosts, h->address, (void *)(uintptr_t)h);
+    }
+    for (size_t i = 0; (w = registry_workload_each(s->registry, &i));)
+        add_namesake(p, w);
+}
+
+void parties_done(struct parties *p)
+{
+    map_done(&p->hosts);
+    map_done(&p->namesakes);
+    arena_done(&p->arena);
+}
+
+static struct party party_of_service(const struct service *s)
+{
+    return (struct party){s->is_external ? PARTY_EXTERNAL : PARTY_SERVICE, s->ns, s->name};
+}
+
+/* A host with one service calls as that service; on any other, `name` may be one of them. */
+static struct party caller_at(const struct parties *p, const struct registry_host *h,
+                              struct str name)
+{
+    size_t count;
+    const struct registry_workload *w = registry_workloads_of(p->server->registry, h->id, &count);
+
+    for (size_t i = 0; i < count; i++) {
+        if (count == 1 || str_eq(name, w[i].service))
+            return party_of_workload(&w[i]);
+    }
+    return (struct party){PARTY_HOST, STR_NONE, h->name};
+}
+
+/* A call that a rule has ended names its service as the client wrote it, perhaps in short. */
+static const struct service *find_service(struct parties *p, struct str authority, struct str ns)
+{
+    const struct catalog *all = publish_catalog(p->server->publish);
+    struct str name = arena_lower(&p->arena, http_host_only(authority));
+    const struct service *s = map_get(&all->services_by_fqdn, name);
+
+    if (!s)
+        s = map_get(&all->services_by_fqdn,
+                    arena_printf(&p->arena, "%.*s.%.*s.svc.%.*s", STR_ARG(name),
+                                 STR_ARG(ns.n ? ns : STR("default")), STR_ARG(all->domain)));
+    if (!s)
+        s = map_get(&all->services_by_fqdn,
+                    arena_printf(&p->arena, "%.*s.svc.%.*s", STR_ARG(name), STR_ARG(all->domain)));
+    return s;
+}
+
+/* A connection that was refused at once has only the address that it was made to. */
+static bool find_by_port(const struct parties *p, const struct registry_host *h, struct str address,
+                         struct party *out)
+{
+    size_t count;
+    const struct registry_workload *w = registry_workloads_of(p->server->registry, h->id, &count);
+    struct addr to;
+
+    if (!addr_parse(address, &to))
+        return false;
+    for (size_t i = 0; i < count; i++) {
+        for (size_t k = 0; k < w[i].port_count; k++) {
+            if (w[i].ports[k].port != to.port)
+                continue;
+            *out = party_of_workload(&w[i]);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A destination knows the name of a member that calls, but not its namespace. The address may be
+ * that of a gateway's client, or of a NAT. */
+static struct party caller_of_destination(const struct parties *p, const struct node *row,
+                                          const struct party *to)
+{
+    struct str name = node_text(row, "caller"), address = node_text(row, "address");
+    const struct registry_host *h = map_get(&p->hosts, address);
+    const struct namesake *best = map_get(&p->namesakes, name);
+    struct party there = {PARTY_ADDRESS, STR_NONE, address.n ? address : STR("other")};
+
+    if (h)
+        there = caller_at(p, h, name);
+    if (h && (name.n == 0 || str_eq(there.name, name)))
+        return there;
+    for (const struct namesake *n = best; n; n = n->next) {
+        if (edges_is_reported(p->edges, &n->party, to))
+            return n->party;
+        best = str_eq(n->party.ns, to->ns) ? n : best;
+    }
+    if (best)
+        return best->party;
+    h = name.n ? registry_host_named(p->server->registry, name) : NULL;
+    return h ? caller_at(p, h, name) : there;
+}
+
+bool parties_of_row(struct parties *p, const struct node *row, struct party *from, struct party *to)
+{
+    const struct registry_host *h =
+        registry_host_named(p->server->registry, node_text(row, "host"));
+    struct str called = node_text(row, "service");
+    const struct service *s;
+
+    if (!h)
+        return false;
+    if (!str_eq(node_text(row, "reporter"), STR("source"))) {
+        s = find_service(p, called, STR_NONE);
+        if (s)
+            *to = party_of_service(s);
+        else if (!find_by_port(p, h, called, to))
+            return false;
+        *from = caller_of_destination(p, row, to);
+        return true;
+    }
+    *from = caller_at(p, h, node_text(row, "caller"));
+    s = find_service(p, called, from->ns);
+    if (s)
+        *to = party_of_service(s);
+    else /* what a gateway's clients ask for is up to them */
+        *to = (struct party){PARTY_UNKNOWN, STR_NONE,
+                             from->kind == PARTY_GATEWAY || called.n == 0 ? STR("no service")
+                                                                          : called};
+    return true;
+}
+
+static void write_node(const struct party *p, size_t instances, size_t serving,
+                       struct json_writer *w)
+{
+    json_object(w, NULL);
+    party_write(p, w);
+    json_uint(w, "instances", instances);
+    json_uint(w, "serving", serving);
+    json_end(w);
+}
+
+struct gateway_count {
+    struct party party;
+    size_t instances, serving;
+};
+
+static void write_gateways(const struct registry *r, struct json_writer *w)
+{
+    const struct registry_workload *one;
+    const struct map_entry *e;
+    struct map gateways;
+    struct arena a;
+
+    arena_init(&a);
+    map_init(&gateways);
+    for (size_t i = 0; (one = registry_workload_each(r, &i));) {
+        struct gateway_count *g;
+        struct str key;
+
+        if (one->port_count > 0)
+            continue;
+        key = model_service_key(&a, one->ns, one->service);
+        g = map_get(&gateways, key);
+        if (!g) {
+            g = ARENA_NEW(&a, struct gateway_count);
+            g->party = party_of_workload(one);
+            map_put(&gateways, key, g);
+        }
+        g->instances++;
+        g->serving += one->withdrawn.n == 0;
+    }
+    for (size_t i = 0; (e = map_each(&gateways, &i));) {
+        const struct gateway_count *g = e->value;
+
+        write_node(&g->party, g->instances, g->serving, w);
+    }
+    map_done(&gateways);
+    arena_done(&a);
+}
+
+void parties_write(const struct server_state *s, struct json_writer *w)
+{
+    const struct catalog *all = publish_catalog(s->publish);
+
+    write_gateways(s->registry, w);
+    for (size_t i = 0; i < all->service_count; i++) {
+        const struct service *one = all->services[i];
+        const struct party p = party_of_service(one);
+        size_t serving = 0;
+
+        for (size_t k = 0; k < one->workload_count; k++)
+            serving += one->workloads[k]->withdrawn.n == 0 && !one->workloads[k]->is_last_resort;
+        write_node(&p, one->workload_count, serving, w);
+    }
+}

@@ -1,0 +1,25 @@
+/* Names the two ends of a call that an agent has reported, by the registry and the catalog.
+ *
+ * Ownership: an index and the parties that it returns are valid for one turn of the loop.
+ */
+#pragma once
+
+#include "cmd/server/state/state.h"
+#include "cmd/server/traffic/edges.h"
+
+struct parties {
+    const struct server_state *server;
+    const struct edges *edges;
+    struct map hosts;     /* address -> struct registry_host */
+    struct map namesakes; /* name of a service -> its list, with one for each namespace */
+    struct arena arena;
+};
+
+void parties_init(struct parties *p, const struct server_state *s, const struct edges *edges);
+void parties_done(struct parties *p);
+/* `row` is one of proxy/telemetry/edge_summary.h, with "host". Returns false if it is about no
+ * service, as a connection to an unused port is. */
+bool parties_of_row(struct parties *p, const struct node *row, struct party *from,
+                    struct party *to);
+/* Write an object for each service and gateway, with its `instances` and how many are `serving`. */
+void parties_write(const struct server_state *s, struct json_writer *w);

@@ -1,0 +1,398 @@
+"""The console in Chromium, against the bookshop of the demo."""
+
+import contextlib
+import json
+import os
+import re
+import sys
+
+import pytest
+from browser import Browser, Console
+from mesh import PYTHON, ROOT, Mesh, binary, wait_until
+from npm import browser_modules  # noqa: F401
+from test_console_api import credential
+
+sys.path.insert(0, str(ROOT / "test" / "demo"))
+
+from demo import EXAMPLES, SHOP, Bookshop  # noqa: E402
+
+LONG = pytest.mark.takes_long("CONSOLE")
+BAD_RULE = """apiVersion: security.istio.io/v1
+kind: AuthorizationPolicy
+metadata: {name: tighten}
+spec:
+  selector: {matchLabels: {app: details}}
+  action: DENY
+  rules:
+  - to: [{operation: {methods: [DELETE], ports: ["9080"]}}]
+  - from: [{source: {principals: [cluster.local/ns/default/sa/front]}}]
+"""
+MARKUP = """<img/src="planted"/onerror=alert(1)><b/id='planted'>"""
+EDGE = "[role=button][aria-label^='front calls details']"
+
+
+@pytest.fixture(scope="module")
+def shop(browser_modules):  # noqa: F811
+    with Mesh() as m:
+        Bookshop(None, m).hosts()
+        m.server("control")
+        members = [h for h in m.hosts.values() if h.offered]
+        token = m.token(uses=len(members), services=",".join({name for h in members for name in h.offered}))
+        m.browser = Browser(m.host("laptop"), browser_modules)
+        for h in members:
+            h.join(token)
+        m.control.weft("host", "grant", "edge", "edge:istio=ingressgateway")
+        m.apply("\n---\n".join((EXAMPLES / f"{n}.yaml").read_text() for n in ("gateway", "reviews-subsets")))
+        m.apply(EXAMPLES / "reviews-90-10.yaml")
+        m.page = f"http://{m['edge'].ip4}/productpage"
+        m.wait_service(m["outsider"], m.page)
+        m["outsider"].start(
+            "visitors", PYTHON, SHOP / "visitors.py", 0.5, m.page, f"http://{m['details'].ip4}:9080/details/0"
+        )
+        yield m
+        m.browser.close()
+
+
+@contextlib.contextmanager
+def signed_in(m, name, role="admin", **more):
+    """A tab on the laptop. No script of it may fail, and it may load nothing from elsewhere."""
+    console = Console(m["laptop"], env={"WEFT_TOKEN": credential(m, name, role, **more)})
+    tab = m.browser.tab().sign_in(console.link)
+    tab.console = console
+    yield tab
+    assert tab.errors() == []
+    assert [
+        url for url in tab.requests() if not url.startswith(console.origin + "/") or "planted" in url.split("/")[-1:]
+    ] == []
+    tab.close()
+    console.stop()
+
+
+@pytest.fixture(scope="module")
+def admin(shop):
+    with signed_in(shop, "alice") as tab:
+        yield tab
+
+
+def a_request(m, **query):
+    items = wait_until(
+        "a request", lambda: [x for x in m.api("POST", "/v1/requests", query)[1]["items"] if x["requestId"]]
+    )
+    return items[0]["requestId"]
+
+
+def views(m):
+    """Address -> texts that the view must show."""
+    return {
+        "#/map": ["edge", "front", "details", "plaintext", m["outsider"].ip4],
+        "#/services": ["reviews", "3 instances"],
+        "#/services/default/reviews": [
+            "v1",
+            "v3",
+            "reviews2",
+            "front",
+            "VirtualService default/reviews",
+            "DestinationRule",
+        ],
+        "#/services/default/details": [f"{m['outsider'].ip4} · ", "weft secure details"],
+        "#/services/default/edge": ["Gateway default/bookshop-gateway", "VirtualService default/bookshop"],
+        "#/requests?service=details": ["GET /details/0", "weft tap --service details"],
+        f"#/requests/{a_request(m, service='reviews')}": ["edge → front", "front → details", "front → reviews"],
+        "#/check?caller=front&service=reviews": ["Yes, front may call reviews", "subset v2 (10%)"],
+        "#/hosts": ["ratings2", "Valid join tokens"],
+        "#/hosts/details": ["default/till", m["details"].ip4],
+        "#/servers": ["writer", f"{m.control.ip4}:15012"],
+        "#/certificates": ["weft ROOT", "spiffe://cluster.local/ns/default/sa/front"],
+        "#/problems": ["No problems"],
+        "#/history": ["Revision 2", "VirtualService default/reviews"],
+        "#/history/2": ["weight: 90"],
+        "#/documents": ["bookshop-gateway"],
+        "#/documents/VirtualService/default/reviews": ["subset: v2", "Revision 2"],
+        "#/editor/VirtualService/default/reviews": ["Edit reviews"],
+        "#/nowhere": ["no such view"],
+    }
+
+
+def inspect(tab, name):
+    """No serious finding of axe-core, and nothing wider than the window."""
+    if "CONSOLE_SHOTS" in os.environ:
+        tab.screenshot(f"{os.environ['CONSOLE_SHOTS']}/{re.sub(r'[^a-zA-Z0-9]+', '-', name)[:48]}.png", True)
+    assert [v for v in tab.axe() if v["impact"] in ("serious", "critical")] == [], name
+    assert tab.evaluate("document.documentElement.scrollWidth <= innerWidth"), name
+
+
+@pytest.mark.parametrize(
+    "theme, width", [("light", 1440), pytest.param("dark", 1440, marks=LONG), pytest.param("light", 820, marks=LONG)]
+)
+def test_each_view(shop, admin, theme, width):
+    admin.theme(theme)
+    admin.resize(width, 900)
+    for address, texts in views(shop).items():
+        admin.show(address)
+        for text in texts:
+            admin.sees(text, "main")
+        inspect(admin, f"{theme} {width} {address}")
+    admin.resize(1440, 900)
+
+
+def test_a_bad_rule_turns_an_edge_red_the_request_names_the_line_and_a_rollback_turns_it_green(shop, admin):
+    def places():
+        return admin.evaluate("[...document.querySelectorAll('.node')].map((n) => n.getAttribute('transform'))")
+
+    before = shop.revision()
+    admin.show("#/editor")
+    admin.fill("textarea", BAD_RULE.replace("action:", "actoin:"))
+    admin.sees('Did you mean "action"', ".findings")
+    assert admin.text(".gutter .bad") == "✕ 6"
+    inspect(admin, "story 1 finding")
+    admin.fill("textarea", BAD_RULE)
+    admin.press("Control+Enter")
+    admin.sees("front → details", "[aria-label='Affected calls']")
+    inspect(admin, "story 2 preview")
+    admin.press_button("Apply…")
+    admin.fill("dialog [name=message]", "keep out strangers")
+    admin.sees("weft apply --file console.yaml --message 'keep out strangers'", "dialog")
+    assert shop.revision() == before
+    admin.press_button("Apply", "dialog")
+    admin.sees(f"Revision {before + 1}", "h1")
+
+    admin.follow("Map", "nav")
+    admin.wait(f"{EDGE}.refused:has-text('% refused')")
+    admin.click(EDGE)
+    inspect(admin, "story 3 red")
+    admin.follow("Failed requests")
+    admin.click("tbody a")
+    admin.sees("AuthorizationPolicy default/tighten, rule 2 · console.yaml:9", ".decision")
+    assert "principals" in "".join(admin.evaluate("[...document.querySelectorAll('mark')].map((m) => m.textContent)"))
+    assert "DELETE" not in "".join(admin.evaluate("[...document.querySelectorAll('mark')].map((m) => m.textContent)"))
+    inspect(admin, "story 4 request")
+
+    admin.follow(f"revision {before + 1}")
+    admin.press_button(f"Roll back to revision {before}")
+    admin.sees("AuthorizationPolicy default/tighten", "dialog")
+    admin.sees(f"weft rollback {before}", "dialog")
+    inspect(admin, "story 5 rollback")
+    admin.press_button("Roll back", "dialog")
+    admin.sees(f"Revision {before + 2}", "h1")
+    admin.follow("Map", "nav")
+    admin.wait(EDGE)
+    shape, still = admin.count(".edge"), places()
+    admin.wait(f"{EDGE}.ok")
+    assert admin.count(".edge") != shape or places() == still
+    assert shop.api("GET", "/v1/revisions")[1]["items"][0]["who"].startswith("alice")
+
+
+def test_the_keyboard_reaches_a_service_and_its_panel(admin):
+    admin.show("#/map")
+    admin.press("/")
+    admin.type("revi")
+    for _ in range(2):  # past the choice of a namespace
+        admin.press("Tab")
+    admin.press("Enter")
+    admin.sees("reviews with its callers")
+    assert admin.count(".node[aria-label^=edge]") == 0
+    for _ in range(10):
+        admin.press("Tab")
+        if admin.count(".node:focus"):
+            break
+    admin.press("Enter")
+    admin.sees("Open service", ".panel")
+    admin.reload()  # the address has the selection
+    admin.sees("Open service", ".panel")
+
+
+def test_markup_stays_text(shop, admin):
+    quoted = json.dumps(MARKUP)
+    document = f"""
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {{name: marked, annotations: {{note: {quoted}}}}}
+spec:
+  hosts: [ratings]
+  http:
+  - name: {quoted}
+    fault: {{abort: {{httpStatus: 500, percentage: {{value: 100}}}}}}
+    match: [{{headers: {{x-note: {{exact: {quoted}}}}}}}]
+    route: [{{destination: {{host: ratings}}}}]
+  - route: [{{destination: {{host: ratings}}}}]
+"""
+    file = shop.control.dir / "<b id=planted>.yaml"
+    file.write_text(document)
+    done = shop.control.weft("apply", "-f", file.name, "-m", MARKUP, env={"SUDO_USER": MARKUP})
+    assert done.returncode == 0, done.stderr
+    shop.wait_synced()
+    headers = {"x-note": MARKUP, "x-request-id": MARKUP}
+    shop.wait_service(shop["front"], "http://ratings:9080/health")
+    assert shop["front"].http(f"http://ratings:9080/{MARKUP}", headers=headers).status == 500
+    quote = admin.evaluate(f"encodeURIComponent({quoted})")
+    for address in (
+        "#/history",
+        f"#/history/{shop.revision()}",
+        "#/documents/VirtualService/default/marked",
+        "#/requests?service=ratings&failed=true",
+        f"#/requests/{quote}",
+        f"#/requests?status={quote}",
+        f"#/check?caller={quote}&service={quote}",
+        f"#/map?focus={quote}&q={quote}",
+    ):
+        admin.show(address)
+        admin.sees("planted", "main")
+        assert admin.count("main img, main b") == 0, address
+    admin.show(f"#/hosts/{quote}", "failed")
+    admin.sees(MARKUP, "main")
+    admin.show("#/editor")
+    admin.fill("textarea", document.replace("hosts:", f"{quoted}:"))
+    admin.sees("planted", ".findings")
+    admin.press_button("Discard")
+    assert admin.count("main img, main b") == 0
+    shop.delete("virtualservice", "marked")
+
+
+def marked(value, key=""):
+    """A response with markup after every text that is not a time or a fixed word."""
+    if isinstance(value, dict):
+        return {k: marked(v, k) for k, v in value.items()}
+    if isinstance(value, list):
+        return [marked(v, key) for v in value]
+    if not isinstance(value, str) or key in ("kind", "state", "reporter", "namespace") or re.match(r"20\d\d-", value):
+        return value
+    return value + MARKUP
+
+
+def test_markup_stays_text_in_fields_that_the_server_would_refuse(shop):
+    """Agents report names, versions and problems, so the page must not rely on their form."""
+    with signed_in(shop, "mocked") as tab:
+        status = shop.api("GET", "/v1/status")[1]
+        status["hosts"][0].update(problems=["broken"], problemCodes=["code"], refused="why", rival="there")
+        tab.mock("/v1/status", marked(status))
+        tab.mock("/v1/requests", marked(shop.api("POST", "/v1/requests", {"limit": 5})[1]))
+        for route in ("traffic", "services", "endpoints", "all", "tokens", "certificates", "authority", "servers"):
+            tab.mock(f"/v1/{route}", marked(shop.api("GET", f"/v1/{route}")[1]))
+        tab.reload()
+        tab.wait(".view[data-state=ready]")
+        quote = tab.evaluate(f"encodeURIComponent({json.dumps(MARKUP)})")
+        sections = "map services hosts servers certificates problems documents requests requests/any"
+        for address in [*sections.split(), f"services/default/reviews{quote}", f"hosts/edge{quote}"]:
+            tab.show(f"#/{address}")
+            tab.sees("<img", "main")
+            assert tab.count("main img, main b") == 0, address
+
+
+def test_a_viewer_sees_no_secret_no_path_and_no_action(shop, admin):
+    config = "apiVersion: weft/v1\nkind: Credential\nmetadata: {name: site}\nspec:\n"
+    made = shop.control.run(
+        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=site -keyout key -out cert"
+    )
+    assert made.returncode == 0, made.stderr
+    key, cert = ((shop.control.dir / name).read_text() for name in ("key", "cert"))
+    shop.apply(f"{config}  certificate: {json.dumps(cert)}\n  privateKey: {json.dumps(key)}\n")
+    secret = key.splitlines()[1]
+    admin.show("#/documents/Credential/default/site")
+    admin.sees(secret)
+    with signed_in(shop, "victor", "view") as tab:
+        for address, text in {
+            "#/documents/Credential/default/site": "(redacted)",
+            f"#/history/{shop.revision()}": "Credential default/site",
+            "#/requests?service=details": "GET",
+            f"#/requests/{a_request(shop, service='reviews')}": "front → details",
+            "#/hosts": "ratings2",
+            "#/hosts/front": "default/front",
+            "#/editor": "cannot change documents",
+        }.items():
+            tab.show(address)
+            tab.sees(text, "main")
+            everything = tab.evaluate("document.body.outerHTML")
+            assert not re.search(rf"{re.escape(secret)}|/details/0|/productpage", everything), address
+            assert not re.search(r">(Edit|Delete|Roll back.*?|Drain|Eject|Create a token|Revoke)<", everything), address
+        shop.api("DELETE", "/v1/operators/victor")
+        tab.evaluate("location.hash = '#/map'")
+        tab.sees("was revoked", "#entry")
+        inspect(tab, "ended")
+    shop.delete("credential", "site")
+
+
+def test_an_editor_changes_only_its_namespace(shop):
+    with signed_in(shop, "eve", "edit", namespaces=["store"]) as tab:
+        tab.sees("edit in store")
+        tab.show("#/documents/VirtualService/default/reviews")
+        assert tab.count("main >> text=Delete") == 0
+        tab.show("#/editor")
+        tab.fill("textarea", BAD_RULE)
+        tab.sees("WEFT1701", ".findings")
+        tab.fill("textarea", BAD_RULE.replace("{name: tighten}", "{name: tighten, namespace: store}"))
+        tab.press_button("Preview")
+        tab.press_button("Apply…")
+        shop.apply(EXAMPLES / "till-tcp.yaml")  # somebody else comes first
+        tab.press_button("Apply", "dialog")
+        tab.sees("Somebody else has made a change", "dialog")
+        tab.press_button("Cancel", "dialog")
+        tab.press_button("Preview")
+        tab.press_button("Apply…")
+        tab.press_button("Apply", "dialog")
+        tab.sees("apply by eve")
+        tab.show("#/documents/AuthorizationPolicy/store/tighten")
+        tab.press_button("Delete")
+        tab.press_button("Delete", "dialog")
+        tab.sees("delete by eve")
+        tab.press_button("Sign out", "body")
+        tab.press_button("Sign out", "dialog")
+        tab.sees("Signed out")
+        tab.goto(tab.console.link)
+        tab.sees("This link was used before")
+
+
+def test_an_administrator_lets_a_host_in_drains_it_and_ejects_it(shop, admin):
+    def host():
+        return shop.api("GET", "/v1/hosts/spare")[1]
+
+    admin.show("#/hosts")
+    admin.press_button("Create a token")
+    admin.click("dialog [name=approval]")
+    admin.sees("weft token create --uses 1 --ttl 1h --approval", "dialog")
+    inspect(admin, "token")
+    admin.press_button("Create", "dialog")
+    admin.sees("shown only now", "dialog")
+    token = admin.text("dialog code").split()[-1]
+    spare = shop.host("spare").service("extra", 9080)
+    joining = spare.start("join", binary(), "join", "--name", "spare", token)
+    wait_until("the host waits", lambda: host()["state"] == "pending")
+    admin.show("#/hosts/spare")
+    admin.press_button("Approve")
+    admin.press_button("Approve", "dialog")
+    wait_until("it has joined", lambda: not joining.alive())
+    spare.start_agent()
+    wait_until("it offers its service", lambda: host()["services"])
+    admin.show("#/hosts/spare")
+    admin.press_button("Drain")
+    admin.sees("No other host serves default/extra", "dialog")
+    admin.press_button("Drain", "dialog")
+    wait_until("it is drained", lambda: host()["withdrawn"])
+    spare.agent.kill()
+    admin.show("#/problems")
+    admin.sees("systemctl status weft-agent", "main")
+    inspect(admin, "problems")
+    admin.follow("spare")
+    admin.press_button("Eject")
+    admin.sees("weft host eject spare", "dialog")
+    admin.press("Escape")
+    assert host()["state"] == "active"
+    admin.press_button("Eject")
+    admin.press_button("Eject", "dialog")
+    wait_until(
+        "it is ejected",
+        lambda: all(h["state"] == "ejected" for h in shop.api("GET", "/v1/hosts")[1]["items"] if h["name"] == "spare"),
+    )
+
+
+def test_a_lost_server_leaves_the_view_and_says_what_to_do(shop, admin):
+    admin.show("#/map")
+    shop.server_process.kill()
+    admin.wait(".view[data-state=stale]")
+    admin.sees("systemctl status weft-server", "[role=alert]")
+    assert admin.count(EDGE) == 1
+    inspect(admin, "stale")
+    admin.show("#/history", "failed")
+    admin.sees("The server does not answer")
+    inspect(admin, "failed")
+    shop.start_server()
+    admin.wait(".view[data-state=ready]")
