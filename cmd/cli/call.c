@@ -78,11 +78,22 @@ static void print_warning(const struct http_head *answer)
     fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(text));
 }
 
+static int explain_lost_response(struct err *err)
+{
+    const struct err cause = *err;
+
+    return err_set(err, ERR_UNKNOWN,
+                   "%s; it is unknown whether the request was carried out: before you repeat a "
+                   "change, look for it with weft history or weft get audit",
+                   cause.text);
+}
+
 int call_send(struct call *c, const char *method, struct str path, const char *accept,
               const char *type, struct str body, struct err *err)
 {
     struct str user = str_from(getenv("SUDO_USER")); /* for the history and the audit log */
     struct http_field fields[3] = {{STR("accept"), str_from(accept)}};
+    bool is_sent = false;
     struct fetch_request r = {.server = {.unix_path = c->socket},
                               .method = str_from(method),
                               .path = path,
@@ -93,7 +104,8 @@ int call_send(struct call *c, const char *method, struct str path, const char *a
                               .content_type = str_from(type),
                               .answer_max = LIMIT_APPLY_BYTES * 2u,
                               .timeout_ms = CALL_MS,
-                              .on_head = print_warning};
+                              .on_head = print_warning,
+                              .is_sent = &is_sent};
     struct err ignored;
 
     if (user.n > 0 && http_is_value(user) && c->socket != call_remote)
@@ -102,8 +114,10 @@ int call_send(struct call *c, const char *method, struct str path, const char *a
         fields[r.field_count++] = (struct http_field){STR("if-match"), c->if_match};
     if (c->socket == call_remote) {
         if (send_remote(c, &r, err))
-            return -1;
+            return err->code == ERR_UNKNOWN ? explain_lost_response(err) : -1;
     } else if (fetch_wait(&r, &c->status, &c->body, err)) {
+        if (is_sent && strcmp(method, "GET") != 0)
+            return explain_lost_response(err);
         (void)err_wrap(
             err,
             "no server at %s (is it running here? weft server run, --socket PATH, or weft login)",

@@ -121,6 +121,7 @@ int context_load(const char *name, struct arena *a, struct context *out, struct 
         return err_wrap(err, "%s is damaged; repeat weft login", path);
     if (!context_parse_roots(node_text(root, "roots"), &out->roots))
         return err_set(err, ERR_INVALID, "%s names no root; repeat weft login", path);
+    str_fit(out->learned, sizeof(out->learned), node_text(root, "servers"));
     out->name = arena_str(a, str_from(name)).p;
     return 0;
 }
@@ -142,6 +143,7 @@ int context_save(const struct context *x, struct err *err)
     json_object(&w, NULL);
     json_str(&w, "token", x->token_text);
     json_str_if(&w, "server", x->server);
+    json_str_if(&w, "servers", str_from(x->learned));
     json_str(&w, "roots", buf_str(&roots));
     json_end(&w);
     buf_addc(&text, '\n');

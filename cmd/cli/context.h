@@ -1,6 +1,6 @@
 /* Contexts: what `weft login` keeps of a mesh, in the user's configuration directory.
  *
- *     $XDG_CONFIG_HOME/weft/contexts/NAME.json    token, roots and address; mode 0600
+ *     $XDG_CONFIG_HOME/weft/contexts/NAME.json    token, roots and addresses; mode 0600
  *     $XDG_CONFIG_HOME/weft/context               the name of the current one
  *
  * Ownership: texts live in the caller's arena.
@@ -24,6 +24,7 @@ struct context {
     struct token token;
     struct str server; /* HOST:PORT that replaces the token's addresses, or empty */
     struct context_roots roots;
+    char learned[TOKEN_MAX]; /* HOST:PORT[,...] of all servers, as one has named them; or empty */
 };
 
 /* Fill in a context without a name. `server` may begin with "https://". */

@@ -4,12 +4,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cmd/cli/server_choice.h"
 #include "mesh/os/file.h"
+#include "mesh/os/log.h"
 #include "mesh/os/loop.h"
-#include "pki/creds.h"
 #include "proxy/wire/tls.h"
 
-#define PROBE_MS 10000
+#define TRIES 3 /* of a request, each with a new choice of the server */
 
 /* ---- choosing ---- */
 
@@ -102,21 +103,21 @@ int remote_context(const struct args *a, struct arena *arena, struct context *ou
 /* ---- calling ---- */
 
 struct attempt {
-    const char *endpoint;
-    const uint8_t *pin;
+    struct server_choice to;
     struct loop *loop;
     struct buf *body;
     void (*on_head)(const struct http_head *answer); /* of the request */
     unsigned status;
     struct context_roots roots; /* none if the response names none */
-    bool has_failed;
+    char servers[TOKEN_MAX];    /* empty if it names none */
+    bool is_sent, has_failed;
     struct err err;
 };
 
 static void on_answer(void *arg, const struct fetch_answer *answer, const struct err *err)
 {
     struct attempt *t = arg;
-    struct str roots;
+    struct str roots, servers;
 
     loop_stop(t->loop);
     t->has_failed = err != NULL;
@@ -131,17 +132,16 @@ static void on_answer(void *arg, const struct fetch_answer *answer, const struct
     if (!http_get(answer->head, STR("weft-roots"), &roots) ||
         !context_parse_roots(roots, &t->roots))
         t->roots.count = 0;
+    if (http_get(answer->head, STR("weft-servers"), &servers) && servers.n < sizeof(t->servers))
+        str_fit(t->servers, sizeof(t->servers), servers);
 }
 
 static int attempt(struct attempt *t, struct fetch_request r)
 {
-    struct tls_options options = {.peer = TLS_PEER_PINNED, .min_version = 12, .max_version = 12};
-    struct creds *none = creds_new(STR_NONE, STR_NONE, STR_NONE, &t->err);
-
-    memcpy(options.pin, t->pin, sizeof(options.pin));
-    r.server = (struct fetch_server){.name = t->endpoint};
-    r.host = str_from(t->endpoint);
-    r.tls = none ? tls_client_context(none, &options, &t->err) : NULL;
+    r.server = (struct fetch_server){.name = t->to.endpoint};
+    r.host = str_from(t->to.endpoint);
+    r.is_sent = &t->is_sent;
+    r.tls = server_choice_tls(t->to.pin, &t->err);
     t->loop = r.tls ? loop_new(&t->err) : NULL;
     t->has_failed = true;
     if (t->loop) {
@@ -150,33 +150,24 @@ static int attempt(struct attempt *t, struct fetch_request r)
         loop_free(t->loop);
     }
     tls_context_unref(r.tls);
-    creds_unref(none);
     return t->has_failed ? -1 : 0;
 }
 
-/* A request that may have arrived must not be repeated. So if there is a choice of addresses or
- * roots, it is made with a request that changes nothing. */
-static int find_server(const struct context *x, struct attempt *t)
+static bool is_read(const struct fetch_request *r)
 {
-    static size_t last; /* commands that poll begin with the address that answered */
-    const struct fetch_request probe = {
-        .path = STR("/healthz"), .answer_max = 4096, .timeout_ms = PROBE_MS};
-    size_t count = x->server.n ? 1 : x->token.endpoint_count;
+    return r->method.n == 0 || str_eq(r->method, STR("GET"));
+}
 
-    for (size_t i = 0; i < count; i++) {
-        size_t at = (last + i) % count;
-
-        t->endpoint = x->server.n ? x->server.p : x->token.endpoints[at];
-        for (size_t k = 0; k < x->roots.count; k++) {
-            t->pin = x->roots.pins[k];
-            if ((count == 1 && x->roots.count == 1) || attempt(t, probe) == 0) {
-                last = at;
-                buf_clear(t->body);
-                return 0;
-            }
-            if (t->err.code != ERR_DENIED)
-                break;
-        }
+static int send_to_any(const struct context *x, struct attempt *t, const struct fetch_request *r)
+{
+    for (int i = 0; i < TRIES; i++) {
+        t->is_sent = false;
+        if (server_choose(x, &t->to, &t->err))
+            return -1;
+        if (attempt(t, *r) == 0)
+            return 0;
+        if (!t->to.has_others || (t->is_sent && !is_read(r)))
+            return -1;
     }
     return -1;
 }
@@ -211,6 +202,32 @@ static void follow_roots(struct context *x, const struct context_roots *roots)
     }
 }
 
+static bool has_all(struct str list, struct str of)
+{
+    for (struct str wanted, one; str_next(&of, ',', &wanted);) {
+        bool has = false;
+
+        for (struct str rest = list; !has && str_next(&rest, ',', &one);)
+            has = str_eq(one, wanted);
+        if (!has)
+            return false;
+    }
+    return true;
+}
+
+/* Each server names itself first, which is no reason to save the context again. */
+static void follow_servers(struct context *x, struct str servers)
+{
+    struct err err;
+
+    if (servers.n == 0 ||
+        (has_all(servers, str_from(x->learned)) && has_all(str_from(x->learned), servers)))
+        return;
+    str_fit(x->learned, sizeof(x->learned), servers);
+    if (x->name && context_save(x, &err))
+        log_debug("the addresses of the servers were not saved: %s", err.text);
+}
+
 int remote_send(struct context *x, const struct fetch_request *r, unsigned *status,
                 struct buf *body, struct err *err)
 {
@@ -227,8 +244,10 @@ int remote_send(struct context *x, const struct fetch_request *r, unsigned *stat
     fields[with_token.field_count++] = (struct http_field){
         STR("authorization"), arena_printf(&a, "Bearer %.*s", STR_ARG(x->token_text))};
     with_token.fields = fields;
-    rc = find_server(x, &t) ? -1 : attempt(&t, with_token);
+    rc = send_to_any(x, &t, &with_token);
     arena_done(&a);
+    if (rc && t.is_sent && !is_read(r))
+        return err_set(err, ERR_UNKNOWN, "%s", t.err.text);
     if (rc && t.err.code == ERR_DENIED)
         return err_set(err, ERR_DENIED,
                        "%s; if the mesh's root was replaced, log in with a new token", t.err.text);
@@ -237,5 +256,6 @@ int remote_send(struct context *x, const struct fetch_request *r, unsigned *stat
                        x->name ? "context " : "the token", x->name ? x->name : "", t.err.text);
     *status = t.status;
     follow_roots(x, &t.roots);
+    follow_servers(x, str_from(t.servers));
     return 0;
 }

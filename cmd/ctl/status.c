@@ -89,7 +89,10 @@ static void print_problems(const struct node *host, struct str server_version)
                rival = node_text(host, "rival");
     bool is_envoy = str_eq(node_text(host, "version"), STR("envoy"));
 
-    if (!node_is_true(host, "connected"))
+    if (node_is_true(host, "unknown"))
+        printf("%.*s is connected to no server that answers; it may be at a silent one\n",
+               STR_ARG(name));
+    else if (!node_is_true(host, "connected"))
         printf("%.*s is away since %.*s (endpoints: %.*s)\n"
                "  see systemctl status weft-agent and weft doctor there\n"
                "  if the machine is gone: weft host remove %.*s\n",
@@ -190,6 +193,8 @@ static struct str condition_of(const struct node *host)
 {
     if (!str_eq(node_text(host, "state"), STR("active")))
         return node_text(host, "state");
+    if (node_is_true(host, "unknown"))
+        return STR("unknown");
     if (!node_is_true(host, "connected"))
         return node_is_true(host, "awaited") ? STR("awaited") : STR("away");
     if (is_behind(host))
@@ -339,7 +344,7 @@ static const char *good_verdict(const struct node *root)
     bool has_notes = has_any(root, "notes");
 
     for (const struct node *n = hosts ? hosts->first : NULL; n && !has_notes; n = n->next)
-        has_notes = has_any(n, "notes") || needs_attention(n);
+        has_notes = has_any(n, "notes") || needs_attention(n) || node_is_true(n, "knowsOneServer");
     return has_notes ? "OK, but see the notes below" : "OK: nothing needs attention";
 }
 
@@ -436,6 +441,34 @@ static void print_notes(const struct node *hosts)
     map_done(&counts);
 }
 
+static void print_servers(const struct node *servers)
+{
+    for (const struct node *n = servers ? servers->first : NULL; n; n = n->next) {
+        printf("%s", n == servers->first ? "servers     " : "            ");
+        screen_print(node_text(n, "name"));
+        printf(": %.*s%s", STR_ARG(node_text(n, "state")),
+               node_is_true(n, "writer") ? ", writer" : "");
+        if (node_get(n, STR("sessions")))
+            printf(", hosts: %.*s", STR_ARG(node_text(n, "sessions")));
+        putchar('\n');
+    }
+}
+
+static void print_hosts_with_one_server(const struct node *hosts)
+{
+    size_t count = 0;
+
+    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
+        if (node_is_true(n, "knowsOneServer") && count++ < HOST_ROWS_MIN)
+            printf("%s%.*s", count == 1 ? "note: " : ", ", STR_ARG(node_text(n, "name")));
+    }
+    if (count > HOST_ROWS_MIN)
+        printf(" and %zu more hosts", count - HOST_ROWS_MIN);
+    if (count > 0)
+        printf(": no second server is known there: upgrade the agent; give an Envoy a name that "
+               "leads to all servers\n");
+}
+
 static int server_status(struct call *c)
 {
     const struct node *hosts = node_get(c->root, STR("hosts"));
@@ -444,6 +477,7 @@ static int server_status(struct call *c)
     print_verdict(c->root);
     printf("server      %.*s, ", STR_ARG(node_text(c->root, "server")));
     print_version(c->root);
+    print_servers(node_get(c->root, STR("servers")));
     printf("revision    %.*s (%.*s documents, %.*s services)\n",
            STR_ARG(node_text(c->root, "revision")), STR_ARG(node_text(c->root, "objects")),
            STR_ARG(node_text(c->root, "services")));
@@ -461,6 +495,7 @@ static int server_status(struct call *c)
     print_pending(hosts);
     print_lines("note: ", STR("server"), node_get(c->root, STR("notes")));
     print_notes(hosts);
+    print_hosts_with_one_server(hosts);
     return has_problem ? EXIT_FINDINGS : EXIT_DONE;
 }
 

@@ -8,10 +8,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cmd/cli/call.h"
 #include "cmd/cli/command.h"
 #include "cmd/console/gate.h"
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/barrier.h"
+#include "cmd/server/api/census.h"
 #include "cmd/server/api/control_metrics.h"
 #include "cmd/server/api/forward.h"
 #include "cmd/server/auth/lapses.h"
@@ -37,6 +39,7 @@
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/publish/registrar.h"
 #include "cmd/server/publish/retention.h"
+#include "cmd/server/server_commands.h"
 #include "cmd/server/session/member_callers.h"
 #include "cmd/server/session/plain_callers.h"
 #include "cmd/server/session/requests.h"
@@ -241,6 +244,16 @@ static void follow_role(struct store_observer *o)
     jobs_set_writer(&s->jobs, store_is_writer(s->store));
 }
 
+static int check_membership(const struct server_state *s, struct err *err)
+{
+    if (!peers_is_removed(s->peers))
+        return 0;
+    return err_set(err, ERR_MISSING,
+                   "this server was removed from the mesh; to add it again, delete server.ini and "
+                   "%s, and run weft server join",
+                   s->settings.state_dir);
+}
+
 static int open_parts(struct server *server, struct err *err)
 {
     struct server_state *s = &server->state;
@@ -248,6 +261,8 @@ static int open_parts(struct server *server, struct err *err)
 
     jobs_set_writer(&s->jobs, store_is_writer(s->store));
     s->peers = peers_new(s);
+    if (check_membership(s, err))
+        return -1;
     if (open_settings(server, err))
         return -1;
     if (label_grants_adopt(s, err))
@@ -267,6 +282,7 @@ static int open_parts(struct server *server, struct err *err)
     refusals_add_route(s, &server->refusal_route);
     api_add_drain_route(api, &server->drain_route);
     api->forwarding = forwarding_new(api);
+    api->census_route = census_route_new(api);
     api->gossip_zones = gossip_zones_new(s, err);
     if (!api->gossip_zones)
         return -1;
@@ -378,6 +394,7 @@ static void close_parts(struct server *server)
     change_queue_free(api->changes);
     change_log_free(api->change_log);
     forwarding_free(api->forwarding);
+    census_route_free(api->census_route);
     acme_free(api->acme);
     rotation_free(api->rotation);
     renewal_queue_free(api->renewals);
@@ -472,7 +489,7 @@ static int run_server(const struct args *a)
     if (open_state(&s.state, &err) == 0 && open_parts(&s, &err) == 0 &&
         open_faces(&s, &err) == 0) {
         serve_until_stopped(&s, fd);
-        rc = 0;
+        rc = check_membership(&s.state, &err);
     }
     close_parts(&s);
     close_state(&s.state);
@@ -519,6 +536,14 @@ static const struct flag run_flags[] = {
     {"debug",      0, FLAG_SWITCH, NULL,  "Log every step."                                   },
 };
 
+static const struct flag list_flags[] = {JSON_FLAG, CALL_SOCKET_FLAG};
+
+static const struct flag remove_flags[] = {
+    {"force", 0, FLAG_SWITCH, NULL, "Remove it although hosts may know no other server."},
+    JSON_FLAG,
+    CALL_SOCKET_FLAG,
+};
+
 static const struct flag backup_flags[] = {
     JSON_FLAG,
     {"config-dir", 0, FLAG_TEXT, "DIR", "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."},
@@ -538,6 +563,15 @@ const struct command server_commands[] = {
      "  weft server init --advertise 10.0.0.5:15012 --start",
      init_flags, COUNT(init_flags), 0, 0, server_init},
     {"server run", "[flags]", "Run the control plane in the foreground.", NULL, run_flags, COUNT(run_flags), 0, 0, run_server},
+    {"server list", "[flags]", "List the servers of the mesh, with their state and the writer.",
+     "A server is up; stale, without contact with etcd; cut-off, long without contact with the writer; unreachable from the\n"
+     "server that is asked; or down.",
+     list_flags, COUNT(list_flags), 0, 0, server_list},
+    {"server remove", "SERVER [flags]", "Remove one of several servers from the mesh.",
+     "SERVER is a name or an ID. The server stops if it runs, and its agents go to the others. The command is refused if a host\n"
+     "may know no other server: one that is away, an Envoy, or an agent of an earlier release, that joined before the others did.\n\n"
+     "  weft server remove control-3",
+     remove_flags, COUNT(remove_flags), 1, 1, server_remove},
     {"server check", "[flags]", "Verify database and CA integrity. The server must be stopped.",
      "Reads every page of the database, every object of every stored revision, the hash chain of the audit log, the hosts with\n"
      "their keys, the tokens with their uses, and checks that the parts of the CA belong together. It changes nothing. The exit\n"

@@ -58,6 +58,27 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has had no session to a server for 10 minutes"
           action: "Traffic follows the last configuration; changes do not arrive. On the host: weft status. On the server: systemctl status weft-server, and its port 15012."
+      - alert: WeftNoWriter
+        expr: max by (job) (weft_server_writer) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "no server is the writer, so nothing can change, join or renew its certificate"
+          action: "On any server: weft status. Check that a majority of etcd's members runs."
+      - alert: WeftServerMissing
+        expr: max by (job, state) (weft_servers{state!="up"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} of the servers are {{ $labels.state }}"
+          action: "On any server: weft status names them. Start a server that is down, or remove it with weft server remove."
+      - alert: WeftHostsCannotFailOver
+        expr: sum by (job) (weft_hosts_with_one_server) > 0
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $value }} hosts know only one of the servers"
+          action: "weft status lists them. Upgrade their agents; give an Envoy a name that leads to all servers."
       - alert: WeftConfigurationRejected
         expr: weft_revision{job="weft-agents"} < scalar(max(weft_revision{job="weft-server"})) and weft_control_plane_connected == 1
         for: 5m

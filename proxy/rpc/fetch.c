@@ -223,6 +223,8 @@ static bool is_http2(const struct fetch *f)
 static void speak(struct fetch *f)
 {
     f->state = FETCH_EXCHANGE;
+    if (f->r.is_sent)
+        *f->r.is_sent = true;
     if (is_http2(f)) {
         f->codec = http2_codec(http2_client_new(f->loop, &f->io, 1, &http_ops, f));
     } else {

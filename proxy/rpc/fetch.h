@@ -72,6 +72,7 @@ struct fetch_request {
     int64_t timeout_ms;  /* for everything, from the lookup on; 0 for none */
     void (*on_data)(void *arg, struct str part); /* takes the body in parts, which are not kept then */
     void (*on_head)(const struct http_head *answer); /* for fetch_wait, which keeps no fields */
+    bool *is_sent; /* unless NULL, it is set when the server may have got the request */
     bool takes_redirects; /* one is an answer, and no error */
 };
 

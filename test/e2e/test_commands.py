@@ -79,6 +79,7 @@ FORMS = {
     "tap": ["--count 1", "--waiting"],
     "top": ["--count 1 --interval 100ms"],
     "policy suggest": ["web", "shop/web"],
+    "server remove": ["a"],
     "token revoke": ["a"],
     "operator create": ["a --role edit"],
     "operator revoke": ["a"],
@@ -424,7 +425,7 @@ WITHOUT_JSON = {"server run", "agent run", "agent hand-over", "agent resolved", 
 
 def test_every_command_that_prints_has_json(table, s):
     assert {name for name in table if "output" not in table[name]} == WITHOUT_JSON
-    left = set(table) - WITHOUT_JSON
+    left = set(table) - WITHOUT_JSON - {"server join", "server remove"}  # they need etcd: test_servers.py
 
     def run(host, line, codes=(0,), **more):
         done = host.weft(*shlex.split(line), "-o", "json", **more)
@@ -443,7 +444,7 @@ def test_every_command_that_prints_has_json(table, s):
         """version, exit-codes, schema vs, explain-field, lint -f a.yaml, convert -f a.yaml, apply -f a.yaml,
             get ap, describe ap/a, history, show 1, delete ap/a --confirm 1h, confirm, rollback 1, token list,
             operator list, whoami, context list, gossip enable a/b, gossip list, gossip rotate a/b,
-            gossip disable a/b, host crl,
+            gossip disable a/b, host crl, server list,
             host grant web api, host revoke web api, host drain web, host undrain web, backup three.backup,
             host bundle b b.bundle --address 192.0.2.1, host rename b c, host eject c,
             host bundle d d.bundle --address 192.0.2.2,

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cmd/server/api/api.h"
+#include "cmd/server/api/census.h"
 #include "cmd/server/api/control_metrics.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/hosts/membership.h"
@@ -96,11 +97,11 @@ const struct api_route api_routes[] = {
     {"GET", "/v1/openapi.json", ACCESS_VIEW, api_openapi,
      .summary = "Read this description of the API"},
     {"GET", "/v1/hosts", ACCESS_VIEW, api_list_hosts,
-     .summary = "List hosts", .query = api_page_query},
+     .summary = "List hosts", .census = CENSUS_STATES, .query = api_page_query},
     {"POST", "/v1/hosts", ACCESS_ADMIN, post_host,
      .summary = "Create a host that has not connected yet", .body = enrol_host_body, .status = 201},
     {"GET", "/v1/hosts/{host}", ACCESS_VIEW, api_get_host,
-     .summary = "Read a host"},
+     .summary = "Read a host", .census = CENSUS_STATES},
     {"DELETE", "/v1/hosts/{host}", ACCESS_ADMIN, api_remove_host,
      .summary = "Forget a host and revoke its certificates"},
     {"POST", "/v1/hosts/{host}/eject", ACCESS_ADMIN, api_eject_host,
@@ -119,6 +120,10 @@ const struct api_route api_routes[] = {
      .summary = "Grant services or labels to a host", .body = api_grant_body},
     {"POST", "/v1/hosts/{host}/revoke", ACCESS_ADMIN, api_revoke_host,
      .summary = "Revoke services or labels of a host", .body = api_grant_body},
+    {"GET", "/v1/servers", ACCESS_VIEW, api_list_servers, .summary = "List the servers"},
+    {"DELETE", "/v1/servers/{server}", ACCESS_ADMIN, api_remove_server,
+     .summary = "Remove a server from the mesh", .query = api_remove_server_query,
+     .census = CENSUS_CONNECTED},
     {"GET", "/v1/services", ACCESS_VIEW, api_list_services,
      .summary = "List services", .query = api_page_query},
     {"GET", "/v1/endpoints", ACCESS_VIEW, api_list_endpoints,
@@ -152,7 +157,7 @@ const struct api_route api_routes[] = {
     {"POST", "/v1/revisions/{revision}/confirm", ACCESS_EDIT, api_confirm,
      .summary = "Keep a revision that awaits confirmation"},
     {"GET", "/v1/callers", ACCESS_VIEW, api_list_callers,
-     .summary = "List the mutual TLS callers of each service"},
+     .summary = "List the mutual TLS callers of each service", .census = CENSUS_CALLERS},
     {"GET", "/v1/traffic", ACCESS_VIEW, api_traffic,
      .summary = "List who calls whom, with the last hour", .query = api_traffic_query},
     {"POST", "/v1/console/links", ACCESS_VIEW, api_create_link,
@@ -173,7 +178,7 @@ const struct api_route api_routes[] = {
     {"POST", "/v1/explain", ACCESS_VIEW, api_explain,
      .summary = "Predict how a call would be handled", .place = API_PREFERS_WRITER, .body = api_explain_body},
     {"GET", "/v1/status", ACCESS_VIEW, api_status,
-     .summary = "Read the state of the server and its hosts"},
+     .summary = "Read the state of the server and its hosts", .census = CENSUS_STATES | CENSUS_PROBLEMS},
     {"GET", "/v1/watch", ACCESS_VIEW, api_watch,
      .summary = "Stream changes of documents", .query = api_watch_query,
      .media_type = "text/event-stream"},

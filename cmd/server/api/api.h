@@ -12,6 +12,7 @@
 struct api {
     struct server_state *server;
     struct forwarding *forwarding;
+    struct census_route *census_route;
     struct change_log *change_log;
     struct change_queue *changes;
     struct watches *watches;
@@ -51,6 +52,7 @@ struct api_route {
     unsigned status;                   /* of success; 0: 200 */
     const char *media_type;            /* of success; NULL: JSON */
     enum api_place place;
+    unsigned census; /* the topics on which the other servers are asked first (census.h) */
 };
 extern const struct api_route api_routes[];
 
@@ -63,6 +65,7 @@ struct api_call {
     struct str params[4]; /* segments of the path */
     size_t param_count;
     struct api_caller caller;
+    struct census *census; /* NULL: none was needed */
     bool waited;        /* a list request that was parked is answered now */
     struct buf out;     /* the body of the response */
     struct json_writer writer;
@@ -134,7 +137,7 @@ struct host_totals {
     size_t hosts, away;
 };
 typedef struct json_writer *host_list_begin_fn(struct api_call *c);
-typedef void host_list_end_fn(const struct api *api, const struct host_totals *totals,
+typedef void host_list_end_fn(const struct api_call *c, const struct host_totals *totals,
                               struct json_writer *w);
 /* Respond with all hosts. `begin` starts the response and opens the array; `end`, unless it is NULL,
  * writes the members that follow the array. */
@@ -191,6 +194,11 @@ extern const char *const api_analysis_query[];
 /* Does the path name a service that hosts have registered, and no document? */
 bool api_names_registered(const struct api_call *c);
 void api_delete_registered(struct api_call *c);
+
+/* api_servers.c */
+void api_list_servers(struct api_call *c);
+void api_remove_server(struct api_call *c);
+extern const char *const api_remove_server_query[];
 
 /* api_status.c */
 void api_status(struct api_call *c);

@@ -11,6 +11,7 @@
 
 #include "cmd/server/api/api_model.h"
 #include "cmd/server/api/api_slices.h"
+#include "cmd/server/api/census.h"
 #include "cmd/server/api/impact.h"
 #include "cmd/server/change/change_queue.h"
 #include "cmd/server/session/requests.h"
@@ -29,7 +30,13 @@ const char *const api_put_query[] = {CHANGE_QUERY, NULL};
 const char *const api_delete_query[] = {CHANGE_QUERY, "namespace", "labelSelector", NULL};
 const char *const api_rollback_query[] = {CHANGE_QUERY, NULL};
 
-enum request_state { REQUEST_NEW, REQUEST_READING, REQUEST_ASKING, REQUEST_QUEUED };
+enum request_state {
+    REQUEST_NEW,
+    REQUEST_READING,
+    REQUEST_ASKING,
+    REQUEST_GATHERING,
+    REQUEST_QUEUED
+};
 
 /* It lives in the arena of its response. */
 struct change_request {
@@ -59,6 +66,10 @@ static void abandon(struct change_request *q)
         (void)pthread_join(q->reader, NULL);
     if (q->state == REQUEST_ASKING)
         question_cancel(q->question);
+    if (q->state == REQUEST_GATHERING) {
+        census_unref(q->response->call.census);
+        q->response->call.census = NULL;
+    }
     if (q->state == REQUEST_QUEUED)
         change_queue_cancel(q->response->call.api->changes, &q->job);
     stop(q);
@@ -223,11 +234,36 @@ static bool examine(struct change *x)
     return impact_step(&q->impact, q->response->call.server, x, &q->job.result);
 }
 
-static void enqueue(struct change_request *q)
+static void on_gathered(void *arg)
 {
+    struct change_request *q = arg;
+    struct census *census = q->response->call.census;
+
     q->state = REQUEST_QUEUED;
+    q->impact.census = census;
+    q->job.change.plaintext = census_rows(census, CENSUS_PLAINTEXT);
     q->job.change.examine = examine;
     change_queue_add(q->response->call.api->changes, &q->job);
+}
+
+static unsigned topics_of(const struct change_request *q)
+{
+    unsigned topics = change_may_refuse_callers(&q->job.change) ? CENSUS_PLAINTEXT : 0;
+
+    if (q->job.change.findings.errors)
+        return 0;
+    return q->impact.scope == IMPACT_ALL_HOSTS ? topics | CENSUS_VIEWERS : topics;
+}
+
+/* The other servers, too, are asked before the change takes its turn. */
+static void enqueue(struct change_request *q)
+{
+    struct api_call *c = &q->response->call;
+
+    q->state = REQUEST_GATHERING;
+    c->census = census_start(c->api, topics_of(q), STR_NONE, on_gathered, q);
+    if (!c->census)
+        on_gathered(q);
 }
 
 static void on_calls(void *arg, const struct node *answer)

@@ -1,7 +1,10 @@
 /* /v1/hosts: the hosts of the mesh, and operations on one. */
 #include "cmd/server/api/api.h"
+#include "cmd/server/api/api_servers.h"
+#include "cmd/server/api/census.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/hosts/enrol.h"
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/registration.h"
@@ -52,11 +55,33 @@ static void write_services(struct json_writer *w, const struct registry *reg, st
     json_end(w);
 }
 
+/* A stale server cannot know whether its agents have the newest state. */
+static void write_state_elsewhere(const struct census_host *there, struct json_writer *w)
+{
+    for (const struct node *n = there->state ? there->state->first : NULL; n; n = n->next) {
+        json_key(w, n->key);
+        if (there->is_server_stale && str_eq(n->key, STR("inSync")))
+            json_bool(w, NULL, false);
+        else
+            json_node(w, NULL, n);
+    }
+}
+
+static void write_server(const struct api_call *c, const struct registry_host *h,
+                         const struct peer_server *at, bool learns_servers, struct json_writer *w)
+{
+    if (!at || peers_count(c->server->peers) == 1)
+        return;
+    json_str(w, "server", at->name);
+    json_flag(w, "knowsOneServer", host_has_one_server(c->api, h, at->id, learns_servers));
+}
+
 void api_write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h)
 {
     const struct server_state *s = c->server;
     const struct session *x = session_of(s, h->id);
     const struct envoy *envoy = envoy_of(c->api->envoys, h->id);
+    const struct census_host *there = census_host(c->census, h->id);
 
     json_str(w, "id", h->id);
     json_str(w, "name", h->name);
@@ -66,10 +91,19 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
     json_cstr(w, "endpoints",
               h->state == REGISTRY_ACTIVE ? presence_name(presence_of(s->presences, h->id))
                                           : "none");
-    json_bool(w, "connected", x || envoy);
+    json_bool(w, "connected", x || envoy || there);
+    json_flag(w, "unknown",
+              h->state == REGISTRY_ACTIVE && !x && !envoy && !there &&
+                  census_is_partial(c->census));
     json_flag(w, "awaited",
               h->state == REGISTRY_ACTIVE && presence_is_awaited(s->presences, h->id));
-    if (x)
+    if (there)
+        write_server(c, h, peers_find(s->peers, there->server_id), there->learns_servers, w);
+    else if (x || envoy)
+        write_server(c, h, peers_at(s->peers, 0), x && session_has_feature(x, FEATURE_SERVERS), w);
+    if (there)
+        write_state_elsewhere(there, w);
+    else if (x)
         session_json(x, w);
     else if (envoy)
         envoy_json(envoy, w);

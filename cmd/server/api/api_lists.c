@@ -2,6 +2,7 @@
  * state when its slice is written. */
 #include "cmd/server/api/api_page.h"
 #include "cmd/server/api/api_slices.h"
+#include "cmd/server/api/census.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
@@ -32,7 +33,8 @@ static void write_host(struct api_slices *l, size_t i)
     json_end(&l->call.writer);
     hosts->totals.hosts++;
     hosts->totals.away += h->state == REGISTRY_ACTIVE && !session_of(s, h->id) &&
-                          !envoy_of(l->call.api->envoys, h->id);
+                          !envoy_of(l->call.api->envoys, h->id) &&
+                          !census_host(l->call.census, h->id);
 }
 
 static void end_hosts(struct api_slices *l)
@@ -40,8 +42,9 @@ static void end_hosts(struct api_slices *l)
     const struct host_list *hosts = l->items;
 
     json_end(&l->call.writer);
+    census_write_silent(l->call.census, &l->call.writer);
     if (hosts->end)
-        hosts->end(l->call.api, &hosts->totals, &l->call.writer);
+        hosts->end(&l->call, &hosts->totals, &l->call.writer);
     api_end(&l->call, 200);
 }
 

@@ -1,5 +1,6 @@
 #include "cmd/server/api/api_slices.h"
 
+#include "cmd/server/api/census.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 
@@ -9,6 +10,7 @@ static void reaped(struct reap *r)
 {
     struct api_slices *l = CONTAINER(r, struct api_slices, reap);
 
+    census_unref(l->call.census);
     arena_done(&l->call.arena);
     buf_done(&l->call.out);
     mem_free(l);
@@ -58,6 +60,7 @@ struct api_slices *api_slices_new(const struct api_call *c)
     struct api_slices *l = MEM_NEW(struct api_slices);
 
     l->call = (struct api_call){.api = c->api, .server = c->server, .r = c->r, .caller = c->caller};
+    l->call.census = census_ref(c->census);
     arena_init(&l->call.arena);
     buf_init(&l->call.out, LIMIT_APPLY_BYTES);
     task_init(&l->task, c->server->loop, write_slice);

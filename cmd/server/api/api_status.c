@@ -1,5 +1,7 @@
 /* GET /v1/status: the server and its hosts, as `weft status` shows them. */
 #include "cmd/server/api/api.h"
+#include "cmd/server/api/api_servers.h"
+#include "cmd/server/api/census.h"
 #include "cmd/server/api/server_problems.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/publish/publish.h"
@@ -14,11 +16,13 @@
 #include "store/records/revision.h"
 #include "store/store.h"
 
-static void write_problems(const struct api *api, struct json_writer *w)
+static void write_problems(const struct api_call *c, struct json_writer *w)
 {
     struct problems p = {0};
 
-    server_problems(api, &p);
+    server_problems(c->api, &p);
+    api_servers_problems(c->api, c->census, &p);
+    census_add_problems(c->census, &p);
     json_strs(w, "problems", p.problems.items, p.problems.count);
     json_strs(w, "problemCodes", p.problems.codes, p.problems.count);
     json_strs(w, "notes", p.notes.items, p.notes.count);
@@ -39,18 +43,24 @@ static struct json_writer *begin_status(struct api_call *c)
     json_cstr(w, "rootNamespace", s->settings.root_namespace);
     json_uint(w, "services", publish_catalog(s->publish)->service_count);
     json_uint(w, "objects", revision_head(s->revisions)->objects.count);
-    json_uint(w, "connected", sessions_count(s) + envoys_count(c->api->envoys));
+    json_uint(w, "connected",
+              sessions_count(s) + envoys_count(c->api->envoys) + census_host_count(c->census));
     json_time(w, "certificateNotAfter", creds_not_after_ms(s->creds));
+    if (store_is_shared(s->store)) {
+        json_array(w, "servers");
+        api_write_servers(c, w);
+        json_end(w);
+    }
     json_array(w, "hosts");
     return w;
 }
 
-static void end_status(const struct api *api, const struct host_totals *totals,
+static void end_status(const struct api_call *c, const struct host_totals *totals,
                        struct json_writer *w)
 {
     json_uint(w, "hostCount", totals->hosts);
     json_uint(w, "hostsAway", totals->away);
-    write_problems(api, w);
+    write_problems(c, w);
 }
 
 void api_status(struct api_call *c)

@@ -1,5 +1,6 @@
 /* What agents know of the traffic: /v1/requests and /v1/callers. */
 #include "cmd/server/api/api.h"
+#include "cmd/server/api/census.h"
 #include "cmd/server/session/member_callers.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/limits.h"
@@ -88,6 +89,10 @@ void api_requests(struct api_call *c)
 
 void api_list_callers(struct api_call *c)
 {
-    member_callers_list(c->api->member_callers, &c->arena, api_begin_list(c));
+    const struct elsewhere elsewhere = census_rows(c->census, CENSUS_CALLERS);
+
+    member_callers_list(c->api->member_callers, &elsewhere, &c->arena, api_begin_list(c));
+    json_end(&c->writer);
+    census_write_silent(c->census, &c->writer);
     api_end(c, 200);
 }

@@ -1,7 +1,10 @@
 #include "cmd/server/api/control_metrics.h"
 
+#include "cmd/server/api/api_servers.h"
+#include "cmd/server/api/census.h"
 #include "cmd/server/api/server_problems.h"
 #include "cmd/server/envoy/envoys.h"
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
@@ -85,11 +88,30 @@ static void print_hosts(const struct server_state *s, struct buf *out)
                    counts[i]);
 }
 
+static void print_servers(const struct api *api, struct buf *out)
+{
+    const struct server_state *s = api->server;
+    size_t counts[SERVER_CONDITIONS] = {0};
+
+    for (size_t i = 0; i < peers_count(s->peers); i++)
+        counts[server_condition(s, peers_at(s->peers, i), NULL)]++;
+    head(out, "weft_servers", "gauge", "Servers of the mesh, by their state as this one sees it.");
+    for (int i = 0; i < SERVER_CONDITIONS; i++)
+        buf_printf(out, "weft_servers{state=\"%s\"} %zu\n",
+                   server_condition_name((enum server_condition)i), counts[i]);
+    head(out, "weft_server_writer", "gauge", "1 if this server is the writer.");
+    buf_printf(out, "weft_server_writer %d\n", peers_at(s->peers, 0)->is_writer);
+    head(out, "weft_hosts_with_one_server", "gauge",
+         "Hosts that are connected to this one of several servers, and know no other.");
+    buf_printf(out, "weft_hosts_with_one_server %zu\n", hosts_with_one_server(api));
+}
+
 static void print_problems(const struct api *api, struct buf *out)
 {
     struct problems p = {0};
 
     server_problems(api, &p);
+    api_servers_problems(api, NULL, &p);
     problems_metric(&p, out);
     problems_done(&p);
 }
@@ -164,6 +186,7 @@ static void print(const struct api *api, struct buf *out)
         "weft_joins_total{result=\"joined\"} %llu\nweft_joins_total{result=\"refused\"} %llu\n",
         (unsigned long long)s->stats.joins, (unsigned long long)s->stats.joins_refused);
     print_hosts(s, out);
+    print_servers(api, out);
     print_problems(api, out);
     print_events(t, out);
     print_timing(out, "pilot_xds_push_time",
@@ -231,6 +254,54 @@ static void reply_targets(const struct server_state *s, struct serve_request *r)
     buf_done(&out);
 }
 
+struct targets_request {
+    struct server_state *server;
+    struct serve_request *r;
+    struct census *census;
+};
+
+static void drop_targets_request(struct serve_request *r)
+{
+    struct targets_request *q = r->user;
+
+    r->on_gone = NULL;
+    census_unref(q->census);
+    mem_free(q);
+}
+
+/* The ports are kept, so that the hosts of a server that falls silent stay targets. */
+static void on_targets(void *arg)
+{
+    const struct targets_request *q = arg;
+    const struct elsewhere elsewhere = census_rows(q->census, CENSUS_TARGETS);
+    struct server_state *s = q->server;
+    struct serve_request *r = q->r;
+
+    for (size_t i = 0; i < elsewhere.count; i++) {
+        const struct node *row = elsewhere.rows[i];
+        struct str id = node_text(row, "host");
+        uint64_t port;
+
+        if (str_uint(node_text(row, "port"), 0, UINT16_MAX, &port) && !session_of(s, id) &&
+            (node_is_true(row, "connected") || !map_get(&s->stats.targets, id)))
+            stats_set_target(&s->stats, id, (uint16_t)port);
+    }
+    drop_targets_request(r);
+    reply_targets(s, r);
+}
+
+static void gather_targets(const struct api *api, struct serve_request *r)
+{
+    struct targets_request *q = MEM_NEW(struct targets_request);
+
+    *q = (struct targets_request){.server = api->server, .r = r};
+    r->user = q;
+    r->on_gone = drop_targets_request;
+    q->census = census_start(api, CENSUS_TARGETS, STR_NONE, on_targets, q);
+    if (!q->census)
+        on_targets(q);
+}
+
 /* ---- the port ---- */
 
 struct metrics_port {
@@ -277,7 +348,7 @@ static void handle(struct serve_request *r)
     } else if (str_eq(r->path, STR("/metrics"))) {
         control_metrics_reply(p->api, r);
     } else if (str_eq(r->path, STR("/targets"))) {
-        reply_targets(p->api->server, r);
+        gather_targets(p->api, r);
     } else {
         reply_problem(r, 404, "Not Found", "there are /metrics, and /targets for http_sd");
     }

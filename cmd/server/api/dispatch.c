@@ -2,12 +2,15 @@
 #include <string.h>
 
 #include "cmd/server/api/api.h"
+#include "cmd/server/api/census.h"
 #include "cmd/server/api/forward.h"
 #include "cmd/server/envoy/envoys.h"
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "pki/ca.h"
+#include "pki/token.h"
 #include "store/records/operator_rows.h"
 #include "store/records/revision.h"
 
@@ -99,6 +102,18 @@ static void name_roots(const struct api_call *c)
     buf_done(&pins);
 }
 
+/* The client tries these when this server does not answer. */
+static void name_servers(struct api_call *c)
+{
+    struct str all[TOKEN_ENDPOINTS_MAX], list = STR("");
+    size_t count = peers_addresses(c->server->peers, STR_NONE, all, COUNT(all));
+
+    for (size_t i = 0; i < count; i++)
+        list = arena_printf(&c->arena, "%.*s%s%.*s", STR_ARG(list), i ? "," : "", STR_ARG(all[i]));
+    if (http_is_value(list))
+        serve_header(c->r, "weft-servers", list);
+}
+
 static bool decode_params(struct api_call *c)
 {
     for (size_t i = 0; i < c->param_count; i++) {
@@ -141,8 +156,10 @@ void api_handle(struct serve_request *r)
 
     buf_init(&allowed, 64);
     arena_init(&c.arena);
-    if (c.caller.role != ROLE_NONE && role_has_token(r))
+    if (c.caller.role != ROLE_NONE && role_has_token(r)) {
         name_roots(&c);
+        name_servers(&c);
+    }
     c.route = find_route(&c, r, &allowed);
     if (!c.route)
         refuse_path(r, &allowed);
@@ -151,7 +168,7 @@ void api_handle(struct serve_request *r)
     else if (forward_is_needed(&c))
         forward_request(&c);
     else if (!reply_unknown_query(r, c.route->query ? c.route->query : none) && decode_params(&c))
-        c.route->run(&c);
+        census_run(&c);
     buf_done(&c.out);
     arena_done(&c.arena);
     buf_done(&allowed);

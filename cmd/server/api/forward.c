@@ -109,9 +109,9 @@ void forward_request(const struct api_call *c)
     struct err err;
 
     if (r->origin) {
-        (void)err_set(&err, ERR_IO, "nothing was changed: server %s has ceased to be the writer",
-                      c->server->name);
-        reply_err(r, &err);
+        (void)err_set(&err, ERR_NOT_WRITER, "server %s is not the writer", c->server->name);
+        peer_refuse(r->origin->call, &err); /* its server tries the next one */
+        serve_relayed_cancel(r);
         return;
     }
     w = envelope_begin(&text, PEERS_BODY_BYTES);
@@ -148,7 +148,8 @@ static void on_server_gone(struct peer_request *q)
     serve_relayed_cancel(q->user);
 }
 
-static void read_request(const struct envelope *e, struct serve_request *r, struct arena *a)
+static void read_request(struct peer_request *q, const struct envelope *e, struct serve_request *r,
+                         struct arena *a)
 {
     struct http_head *head = ARENA_NEW(a, struct http_head);
     struct request_origin *origin = ARENA_NEW(a, struct request_origin);
@@ -170,6 +171,7 @@ static void read_request(const struct envelope *e, struct serve_request *r, stru
     origin->server = arena_str(a, node_text(e->head, "server"));
     origin->local.role = role_of_operator(node_text(e->head, "role"));
     str_fit(origin->local.actor, sizeof(origin->local.actor), node_text(e->head, "actor"));
+    origin->call = q;
     r->origin = origin;
 }
 
@@ -187,7 +189,7 @@ static void on_forwarded(struct peer_request *q)
     } else {
         r = serve_relayed_new(api->server->loop, return_response, q, &texts);
         r->owner = api;
-        read_request(&e, r, texts);
+        read_request(q, &e, r, texts);
         q->user = r;
         q->on_gone = on_server_gone;
         barrier_handle(r);

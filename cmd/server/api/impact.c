@@ -1,5 +1,6 @@
 #include "cmd/server/api/impact.h"
 
+#include "cmd/server/api/census.h"
 #include "cmd/server/api/explain.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
@@ -73,6 +74,13 @@ static void add_side(struct impact *m, struct server_state *s, const struct chan
 
 /* ---- hosts ---- */
 
+static const struct census_host *agent_elsewhere(const struct impact *m, struct str host_id)
+{
+    const struct census_host *there = census_host(m->census, host_id);
+
+    return there && !there->is_envoy ? there : NULL;
+}
+
 static void list_hosts(struct impact *m, const struct server_state *s, struct arena *a)
 {
     const struct registry_host *h;
@@ -116,16 +124,32 @@ static struct viewer guess_viewer(const struct impact *m, const struct server_st
                            .subscriptions = &m->all_services};
 }
 
+static void refine_viewer(const struct census_host *there, struct map *subscriptions,
+                          struct viewer *v)
+{
+    for (const struct node *n = there->subscriptions ? there->subscriptions->first : NULL; n;
+         n = n->next)
+        map_put(subscriptions, n->text, subscriptions);
+    v->subscriptions = subscriptions;
+    v->network = there->network;
+    v->lacks_extensions = there->lacks_extensions;
+}
+
 static bool is_concerned(const struct impact *m, const struct server_state *s,
                          const struct registry_host *h)
 {
-    const struct session *session = session_of(s, h->id);
+    const struct census_host *there = agent_elsewhere(m, h->id);
+    const struct session *session = there ? NULL : session_of(s, h->id);
+    struct map subscriptions;
     struct resource_sum sums[SIDES];
     struct viewer viewer;
     struct arena a;
 
     arena_init(&a);
     viewer = session ? session_viewer(session) : guess_viewer(m, s, h, &a);
+    map_init(&subscriptions);
+    if (there)
+        refine_viewer(there, &subscriptions, &viewer);
     for (size_t i = 0; i < SIDES; i++) {
         struct view view;
 
@@ -134,6 +158,7 @@ static bool is_concerned(const struct impact *m, const struct server_state *s,
         view_sum(&view, &sums[i]);
         view_done(&view);
     }
+    map_done(&subscriptions);
     arena_done(&a);
     return !resource_sum_equal(&sums[BEFORE], &sums[AFTER]);
 }

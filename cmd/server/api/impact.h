@@ -26,6 +26,7 @@ struct impact {
     enum impact_scope scope;
     const struct node *calls; /* the agents' response about kinds of calls; NULL: none are judged */
     bool shows_paths;
+    const struct census *census; /* of the hosts at other servers; may be NULL */
     /* private */
     struct forecast_side *sides; /* before and after; NULL until they are needed */
     size_t side_count;

@@ -13,6 +13,7 @@
 
 struct ledger_audit;
 struct operator_row;
+struct peer_request;
 struct token;
 
 enum role { ROLE_NONE, ROLE_VIEW, ROLE_EDIT, ROLE_ADMIN, ROLE_AGENT };
@@ -37,6 +38,7 @@ struct local_caller {
 
 /* Of a request that another server has forwarded. */
 struct request_origin {
+    struct peer_request *call;
     struct str server;         /* its name */
     struct local_caller local; /* if the request has a uid */
 };

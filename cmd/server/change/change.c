@@ -187,6 +187,15 @@ static bool is_peer_policy(const struct object *o)
     return o->meta.kind->id == KIND_PEER_AUTHENTICATION;
 }
 
+bool change_may_refuse_callers(const struct change *x)
+{
+    bool may = x->prunes || x->restore >= 0;
+
+    for (size_t i = 0; i < x->objects.count && !may; i++)
+        may = is_peer_policy(x->objects.items[i]);
+    return may;
+}
+
 /* The PeerAuthentications as they are, and as they would be after the change. */
 static void find_peer_policies(struct publish *p, const struct change *x,
                                struct object_list *before, struct object_list *after)
@@ -232,8 +241,8 @@ static struct str find_refused(const struct change_target *to, const struct chan
         return STR_NONE;
     find_peer_policies(to->server->publish, x, &before, &after);
     buf_init(&b, LIMIT_APPLY_BYTES);
-    plain_callers_refused(to->plain_callers, before.items, before.count, after.items, after.count,
-                          &b);
+    plain_callers_refused(to->plain_callers, &x->plaintext, before.items, before.count, after.items,
+                          after.count, &b);
     refused = b.failed ? STR_NONE : arena_str(x->arena, buf_str(&b));
     buf_done(&b);
     return refused;

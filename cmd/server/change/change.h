@@ -8,6 +8,7 @@
  */
 #pragma once
 
+#include "cmd/server/session/elsewhere.h"
 #include "cmd/server/state/state.h"
 #include "mesh/document/decode.h"
 #include "store/records/ledger.h"
@@ -43,6 +44,7 @@ struct change {
     int64_t confirm_ms;    /* undo the change unless it is confirmed within this time; 0: never */
     struct str namespaces; /* of an editor who is limited to them (confine.h); empty: no limit */
     bool is_undo;          /* the server's own rollback at that time */
+    struct elsewhere plaintext; /* the callers that the agents of other servers report */
     /* Called when the change is known to be valid, once in each step until it returns true. */
     bool (*examine)(struct change *x);
     /* private */
@@ -81,6 +83,8 @@ void change_init(struct change *x, struct arena *a);
 void change_read(struct change *x, struct str text, struct str file, enum syntax syntax);
 /* Add the deletion of the document of that kind and name, after all texts have been read. */
 void change_add_deletion(struct change *x, const struct object_meta *m);
+/* Might it write or delete a PeerAuthentication? For a change that has all its documents. */
+bool change_may_refuse_callers(const struct change *x);
 bool change_deletes(const struct change *x, size_t i); /* is objects.items[i] a deletion? */
 
 /* `who` has the time, the actor and the source for the audit log. */

@@ -16,22 +16,23 @@ struct member_callers {
     struct map hosts; /* host id -> struct map *: "NAMESPACE/SERVICE PRINCIPAL" -> non-NULL */
 };
 
-static void free_callers(struct map *callers)
+static void hosts_done(struct map *hosts)
 {
-    map_done(callers);
-    mem_free(callers);
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(hosts, &i));) {
+        map_done(e->value);
+        mem_free(e->value);
+    }
+    map_done(hosts);
 }
 
 void member_callers_free(struct member_callers *m)
 {
-    const struct map_entry *e;
-
-    for (size_t i = 0; m && (e = map_each(&m->hosts, &i));)
-        free_callers(e->value);
     if (!m)
         return;
     list_remove(&m->handler.link);
-    map_done(&m->hosts);
+    hosts_done(&m->hosts);
     mem_free(m);
 }
 
@@ -66,7 +67,33 @@ struct member_callers *member_callers_new(struct server_state *s)
     return m;
 }
 
+void member_callers_export(const struct member_callers *m, struct json_writer *w, const char *name)
+{
+    const struct map_entry *e, *caller;
+
+    json_array(w, name);
+    for (size_t i = 0; (e = map_each(&m->hosts, &i));) {
+        json_object(w, NULL);
+        json_str(w, "host", e->key);
+        json_flag(w, "connected", session_of(m->server, e->key));
+        json_array(w, "callers");
+        for (size_t k = 0; (caller = map_each(e->value, &k));)
+            json_str(w, NULL, caller->key);
+        json_end(w);
+        json_end(w);
+    }
+    json_end(w);
+}
+
 /* ---- asking ---- */
+
+/* What the agents have told this server and the others. */
+struct reports {
+    const struct member_callers *own;
+    struct member_callers others;
+    struct map connected; /* a set of the hosts that are connected to the others */
+    bool is_partial;
+};
 
 static int compare_text(const void *x, const void *y)
 {
@@ -77,7 +104,7 @@ static void add_callers(const struct map *callers, struct str service, struct ma
 {
     const struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(callers, &i));) {
+    for (size_t i = 0; callers && (e = map_each(callers, &i));) {
         struct str principal = e->key, name;
 
         if (str_cut(&principal, ' ', &name) && str_eq(name, service))
@@ -98,7 +125,7 @@ static void write_sorted(const char *name, const struct map *found, struct arena
     json_strs(w, name, list, n);
 }
 
-static void write_service(const struct member_callers *m, struct arena *a,
+static void write_service(const struct reports *r, struct arena *a,
                           const struct registry_service *s, const struct registered *rows,
                           size_t count, struct json_writer *w)
 {
@@ -108,13 +135,17 @@ static void write_service(const struct member_callers *m, struct arena *a,
     map_init(&found);
     map_init(&unknown);
     for (size_t i = 0; i < count; i++) {
-        const struct map *callers = map_get(&m->hosts, rows[i].host_id);
+        struct str id = rows[i].host_id;
+        const struct map *here, *there;
 
         if (!str_eq(rows[i].service.ns, s->ns) || !str_eq(rows[i].service.name, s->name))
             continue;
-        if (callers)
-            add_callers(callers, name, &found);
-        else
+        here = map_get(&r->own->hosts, id);
+        there = map_get(&r->others.hosts, id);
+        add_callers(here, name, &found);
+        add_callers(there, name, &found);
+        if ((!here && !there) ||
+            (r->is_partial && !session_of(r->own->server, id) && !map_get(&r->connected, id)))
             map_put(&unknown, rows[i].host, &unknown);
     }
     json_object(w, NULL);
@@ -127,13 +158,25 @@ static void write_service(const struct member_callers *m, struct arena *a,
     map_done(&unknown);
 }
 
-void member_callers_list(const struct member_callers *m, struct arena *a, struct json_writer *w)
+void member_callers_list(const struct member_callers *m, const struct elsewhere *elsewhere,
+                         struct arena *a, struct json_writer *w)
 {
+    struct reports r = {.own = m, .is_partial = elsewhere->is_partial};
     const struct registry_service *s;
     struct registered *rows;
     size_t count = publish_registered(m->server->publish, a, &rows);
 
-    for (size_t i = 0; (s = registry_service_each(m->server->registry, &i));) {
-        write_service(m, a, s, rows, count, w);
+    map_init(&r.others.hosts);
+    map_init(&r.connected);
+    for (size_t i = 0; i < elsewhere->count; i++) {
+        const struct node *row = elsewhere->rows[i];
+
+        on_message(&r.others, node_text(row, "host"), row);
+        if (node_is_true(row, "connected"))
+            map_put(&r.connected, node_text(row, "host"), &r);
     }
+    for (size_t i = 0; (s = registry_service_each(m->server->registry, &i));)
+        write_service(&r, a, s, rows, count, w);
+    hosts_done(&r.others.hosts);
+    map_done(&r.connected);
 }

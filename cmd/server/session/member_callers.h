@@ -8,6 +8,7 @@
  */
 #pragma once
 
+#include "cmd/server/session/elsewhere.h"
 #include "cmd/server/state/state.h"
 #include "mesh/format/json_writer.h"
 
@@ -15,6 +16,9 @@ struct member_callers;
 
 struct member_callers *member_callers_new(struct server_state *s);
 void member_callers_free(struct member_callers *m); /* NULL is fine */
+/* Write what this server knows as an array, for `elsewhere` on another. */
+void member_callers_export(const struct member_callers *m, struct json_writer *w, const char *name);
 /* Append, as the elements of a JSON list, every service with its callers and with those of its
  * hosts that have not reported. */
-void member_callers_list(const struct member_callers *m, struct arena *a, struct json_writer *w);
+void member_callers_list(const struct member_callers *m, const struct elsewhere *elsewhere,
+                         struct arena *a, struct json_writer *w);

@@ -18,11 +18,13 @@ struct plain_caller {
     struct addr at; /* the caller's address, with the port that it calls */
     unsigned open;
     int64_t last_ms;
+    bool is_mutual; /* by now; it is kept because another server may remember it otherwise */
 };
 
 /* One host that has reported since the server started. */
 struct plain_host {
     char *id;
+    bool is_connected;
     struct map callers; /* "IP:PORT" -> struct plain_caller * */
 };
 
@@ -44,16 +46,21 @@ static void host_free(struct plain_host *h)
     mem_free(h);
 }
 
-void plain_callers_free(struct plain_callers *p)
+static void hosts_done(struct map *hosts)
 {
     const struct map_entry *e;
 
-    for (size_t i = 0; p && (e = map_each(&p->hosts, &i));)
+    for (size_t i = 0; (e = map_each(hosts, &i));)
         host_free(e->value);
+    map_done(hosts);
+}
+
+void plain_callers_free(struct plain_callers *p)
+{
     if (!p)
         return;
     list_remove(&p->handler.link);
-    map_done(&p->hosts);
+    hosts_done(&p->hosts);
     mem_free(p);
 }
 
@@ -84,16 +91,16 @@ static void sweep(struct plain_callers *p, int64_t now_ms)
     }
 }
 
-static struct plain_host *host_for(struct plain_callers *p, struct str id)
+static struct plain_host *host_for(struct map *hosts, struct str id)
 {
-    struct plain_host *h = map_get(&p->hosts, id);
+    struct plain_host *h = map_get(hosts, id);
 
     if (h)
         return h;
     h = MEM_NEW(struct plain_host);
     h->id = str_dup(id);
     map_init(&h->callers);
-    map_put(&p->hosts, id, h);
+    map_put(hosts, id, h);
     return h;
 }
 
@@ -107,20 +114,13 @@ static void make_room(struct plain_host *h)
          h->callers.count >= LIMIT_PLAINTEXT_CALLERS && (e = map_each(&h->callers, &i));) {
         const struct plain_caller *c = e->value;
 
-        if (c->open == 0 && c->last_ms < last_ms) {
-            last_ms = c->last_ms;
+        if (c->open == 0 && (c->is_mutual ? 0 : c->last_ms) < last_ms) {
+            last_ms = c->is_mutual ? 0 : c->last_ms;
             oldest = e;
         }
     }
     if (oldest)
         mem_free(map_del(&h->callers, oldest->key));
-}
-
-static void forget(struct plain_host *h, const struct addr *at)
-{
-    char text[ADDR_TEXT_MAX];
-
-    mem_free(map_del(&h->callers, str_from(addr_format(at, text))));
 }
 
 /* Returns NULL if the table is full. */
@@ -141,15 +141,10 @@ static struct plain_caller *caller_for(struct plain_host *h, const struct addr *
     return c;
 }
 
-static void on_message(void *arg, struct str host_id, const struct node *msg)
+static void take_report(struct plain_host *h, const struct node *report, int64_t now_ms)
 {
-    struct plain_callers *p = arg;
-    const struct node *list = node_get(msg, STR("callers"));
-    int64_t now_ms = loop_wall_ms(p->server->loop);
-    struct plain_host *h;
+    const struct node *list = node_get(report, STR("callers"));
 
-    sweep(p, now_ms);
-    h = host_for(p, host_id);
     for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
         uint64_t port, open;
         struct plain_caller *c;
@@ -162,25 +157,36 @@ static void on_message(void *arg, struct str host_id, const struct node *msg)
             !str_int(node_text(n, "agoMs"), 0, INT64_MAX, &ago_ms))
             continue;
         at.port = (uint16_t)port;
-        if (node_is_true(n, "mutual")) {
-            forget(h, &at);
-            continue;
-        }
         c = caller_for(h, &at);
         if (!c)
             continue;
-        c->open = (unsigned)open;
+        c->is_mutual = node_is_true(n, "mutual");
+        c->open = c->is_mutual ? 0 : (unsigned)open;
         c->last_ms = MAX(now_ms - ago_ms, c->last_ms);
     }
+}
+
+static void on_message(void *arg, struct str host_id, const struct node *msg)
+{
+    struct plain_callers *p = arg;
+    int64_t now_ms = loop_wall_ms(p->server->loop);
+    struct plain_host *h;
+
+    sweep(p, now_ms);
+    h = host_for(&p->hosts, host_id);
+    h->is_connected = true;
+    take_report(h, msg, now_ms);
 }
 
 /* Without a session it is not known which connections are open. */
 static void on_close(void *arg, struct str host_id)
 {
     const struct plain_callers *p = arg;
-    const struct plain_host *h = map_get(&p->hosts, host_id);
+    struct plain_host *h = map_get(&p->hosts, host_id);
     const struct map_entry *e;
 
+    if (h)
+        h->is_connected = false;
     for (size_t i = 0; h && (e = map_each(&h->callers, &i));) {
         struct plain_caller *c = e->value;
 
@@ -200,10 +206,81 @@ struct plain_callers *plain_callers_new(struct server_state *s)
     return p;
 }
 
+/* ---- several servers ---- */
+
+/* A row has the form of an agent's report. */
+void plain_callers_export(const struct plain_callers *p, struct json_writer *w, const char *name)
+{
+    int64_t now_ms = loop_wall_ms(p->server->loop);
+    const struct map_entry *e, *one;
+    char text[ADDR_TEXT_MAX];
+
+    json_array(w, name);
+    for (size_t i = 0; (e = map_each(&p->hosts, &i));) {
+        const struct plain_host *h = e->value;
+
+        json_object(w, NULL);
+        json_str(w, "host", e->key);
+        json_flag(w, "connected", h->is_connected);
+        json_array(w, "callers");
+        for (size_t k = 0; (one = map_each(&h->callers, &k));) {
+            const struct plain_caller *c = one->value;
+
+            json_object(w, NULL);
+            json_cstr(w, "address", addr_format_ip(&c->at, text));
+            json_uint(w, "port", c->at.port);
+            json_uint(w, "open", c->open);
+            json_int(w, "agoMs", MAX(now_ms - c->last_ms, (int64_t)0));
+            json_flag(w, "mutual", c->is_mutual);
+            json_end(w);
+        }
+        json_end(w);
+        json_end(w);
+    }
+    json_end(w);
+}
+
+static void copy_hosts(const struct map *from, bool is_connected, struct map *to)
+{
+    const struct map_entry *e, *one;
+
+    for (size_t i = 0; (e = map_each(from, &i));) {
+        const struct plain_host *h = e->value;
+        struct plain_host *copy = h->is_connected == is_connected ? host_for(to, e->key) : NULL;
+
+        if (!copy)
+            continue;
+        copy->is_connected |= is_connected;
+        for (size_t k = 0; (one = map_each(&h->callers, &k));) {
+            const struct plain_caller *c = one->value;
+            struct plain_caller *same = caller_for(copy, &c->at);
+
+            if (same)
+                *same = (struct plain_caller){c->at, c->open, MAX(c->last_ms, same->last_ms),
+                                              c->is_mutual};
+        }
+    }
+}
+
+/* What the server of a host's session says comes last, and prevails. */
+static void merge_hosts(const struct plain_callers *p, const struct elsewhere *elsewhere,
+                        struct map *out)
+{
+    copy_hosts(&p->hosts, false, out);
+    for (size_t i = 0; i < elsewhere->count; i++) {
+        struct plain_host *h = host_for(out, node_text(elsewhere->rows[i], "host"));
+
+        h->is_connected |= node_is_true(elsewhere->rows[i], "connected");
+        take_report(h, elsewhere->rows[i], loop_wall_ms(p->server->loop));
+    }
+    copy_hosts(&p->hosts, true, out);
+}
+
 /* ---- callers that a change refuses ---- */
 
 struct refusal_report {
-    const struct plain_callers *all;
+    struct map reported; /* host id -> struct plain_host *, of all servers */
+    bool is_partial;
     const struct server_state *server;
     struct object *const *before, *const *after;
     size_t before_count, after_count;
@@ -303,9 +380,16 @@ static void write_callers(struct refusal_report *r, const struct plain_host *h)
 
         if (!w) /* a port that a document adds to those of the host */
             w = map_get(&r->workloads, workload_key(id, 0, key));
-        if (w && is_recent(c, now_ms) && becomes_strict(r, w, c->at.port))
+        if (w && !c->is_mutual && is_recent(c, now_ms) && becomes_strict(r, w, c->at.port))
             write_caller(r, id, w, c);
     }
+}
+
+static bool has_reported(const struct refusal_report *r, struct str host_id)
+{
+    const struct plain_host *h = map_get(&r->reported, host_id);
+
+    return h && (h->is_connected || !r->is_partial);
 }
 
 /* Write the hosts that have not reported, so that silence is not read as "no callers". Returns how
@@ -321,7 +405,7 @@ static size_t write_unknown(struct refusal_report *r)
         if (w->port_count == 0 || !becomes_strict(r, w, w->ports[0].port))
             continue;
         ports++;
-        if (map_get(&r->all->hosts, w->host) || map_get(&unknown, w->host))
+        if (has_reported(r, w->host) || map_get(&unknown, w->host))
             continue;
         json_str(&r->w, NULL, host_name(r, w->host));
         map_put(&unknown, w->host, r);
@@ -330,11 +414,11 @@ static size_t write_unknown(struct refusal_report *r)
     return ports;
 }
 
-void plain_callers_refused(const struct plain_callers *p, struct object *const *before,
-                           size_t before_count, struct object *const *after, size_t after_count,
-                           struct buf *json)
+void plain_callers_refused(const struct plain_callers *p, const struct elsewhere *elsewhere,
+                           struct object *const *before, size_t before_count,
+                           struct object *const *after, size_t after_count, struct buf *json)
 {
-    struct refusal_report r = {.all = p,
+    struct refusal_report r = {.is_partial = elsewhere->is_partial,
                                .server = p->server,
                                .before = before,
                                .before_count = before_count,
@@ -347,10 +431,12 @@ void plain_callers_refused(const struct plain_callers *p, struct object *const *
     arena_init(&r.arena);
     map_init(&r.hosts);
     map_init(&r.workloads);
+    map_init(&r.reported);
+    merge_hosts(p, elsewhere, &r.reported);
     index_registry(&r);
     json_object(&r.w, NULL);
     json_array(&r.w, "callers");
-    for (size_t i = 0; (e = map_each(&p->hosts, &i));)
+    for (size_t i = 0; (e = map_each(&r.reported, &i));)
         write_callers(&r, e->value);
     json_end(&r.w);
     json_array(&r.w, "unknown");
@@ -359,6 +445,7 @@ void plain_callers_refused(const struct plain_callers *p, struct object *const *
     json_uint(&r.w, "connections", r.connections);
     json_uint(&r.w, "ports", ports);
     json_end(&r.w);
+    hosts_done(&r.reported);
     map_done(&r.hosts);
     map_done(&r.workloads);
     arena_done(&r.arena);

@@ -10,8 +10,8 @@
  */
 #pragma once
 
-#include "mesh/base/buf.h"
-#include "mesh/format/node.h"
+#include "cmd/server/session/elsewhere.h"
+#include "mesh/format/json_writer.h"
 
 #define PLAIN_CALLERS_KEEP_MS (7 * 86400000ll)
 
@@ -22,14 +22,18 @@ struct server_state;
 struct plain_callers *plain_callers_new(struct server_state *s);
 void plain_callers_free(struct plain_callers *p); /* NULL is fine */
 
+/* Write what this server knows as an array, for `elsewhere` on the writer. */
+void plain_callers_export(const struct plain_callers *p, struct json_writer *w, const char *name);
+
 /* Write a JSON object about the change from the documents `before` to those `after`:
  *
  *   callers      those that it refuses; "at" is the called host, and "host" the caller if it is one
  *                of the mesh
- *   unknown      hosts whose agents have not reported since the server started
+ *   unknown      hosts whose agents have not reported since the server started, or may report to a
+ *                server that is silent
  *   connections  the number of open connections of these callers
  *   ports        the number of service ports that become strict
  */
-void plain_callers_refused(const struct plain_callers *p, struct object *const *before,
-                           size_t before_count, struct object *const *after, size_t after_count,
-                           struct buf *json);
+void plain_callers_refused(const struct plain_callers *p, const struct elsewhere *elsewhere,
+                           struct object *const *before, size_t before_count,
+                           struct object *const *after, size_t after_count, struct buf *json);

@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "cmd/server/peers/envelope.h"
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/map.h"
@@ -10,9 +12,13 @@
 #include "proxy/telemetry/record_query.h"
 #include "store/records/registry.h"
 
+#define ROUTE    "requests"
+#define RELAY_MS 500 /* another server gets this much more time than its agents */
+
 struct questions {
     struct server_state *server;
     struct session_handler handler;
+    struct peer_route route;
     struct question *first;
     uint64_t number; /* of the last */
 };
@@ -31,6 +37,10 @@ struct question {
     struct node *rows;   /* a list: requests, or services of a summary */
     struct node *after;  /* a map: host id -> the cursor for its next query */
     struct node *silent; /* a list of names */
+    struct node *silent_servers;
+    const struct node *named; /* the hosts that are asked for; NULL: all */
+    struct peer_call *others; /* under way */
+    bool is_for_server;       /* another server has asked, and will add the rest */
     size_t limit;
     uint64_t missed;
     bool is_summary, has_after;
@@ -47,6 +57,7 @@ static void reaped(struct reap *reap)
 
 void question_cancel(struct question *q)
 {
+    peers_cancel(q->others);
     timer_stop(&q->timer);
     task_forget(&q->task);
     if (q->prev)
@@ -91,25 +102,63 @@ static void put_silent(struct question *q)
         node_append(q->silent, node_string(&q->arena, *(const struct str *)e->value));
 }
 
+static bool is_selected(const struct node *hosts, struct str id, struct str name)
+{
+    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
+        if (str_eq(n->text, id) || str_eq(n->text, name))
+            return true;
+    }
+    return !hosts;
+}
+
+/* A host that is asked for by name must not look idle because it is away, and no host because its
+ * server is silent. */
+static void put_absent(struct question *q)
+{
+    const struct registry_host *h;
+    struct map heard;
+
+    if (q->is_for_server || (!q->named && q->silent_servers->count == 0))
+        return;
+    map_init(&heard);
+    for (const struct node *n = q->after->first; n; n = n->next)
+        map_put(&heard, n->key, q);
+    for (const struct node *n = q->silent->first; n; n = n->next)
+        map_put(&heard, n->text, q);
+    for (size_t i = 0; (h = registry_host_each(q->all->server->registry, &i));) {
+        if ((q->named || h->state == REGISTRY_ACTIVE) && is_selected(q->named, h->id, h->name) &&
+            !map_get(&heard, h->id) && !map_get(&heard, h->name))
+            node_append(q->silent, node_string(&q->arena, arena_str(&q->arena, h->name)));
+    }
+    map_done(&heard);
+}
+
 static void reply(struct question *q)
 {
     struct node *root = node_new(&q->arena, NODE_MAP);
     uint64_t more = q->is_summary ? 0 : sort_rows(q);
 
     put_silent(q);
+    put_absent(q);
+    node_drop_twins(q->after); /* of a host that was moving between servers */
     node_set(root, q->is_summary ? STR("services") : STR("items"), q->rows);
     node_set(root, STR("next"), q->after);
     node_set(root, STR("missed"),
              node_number(&q->arena, (int64_t)(q->missed + (q->has_after ? more : 0))));
     node_set(root, STR("silent"), q->silent);
+    if (q->silent_servers->count > 0)
+        node_set(root, STR("silentServers"), q->silent_servers);
     q->done(q->arg, root);
     question_cancel(q);
 }
 
 static void run(struct task *t, unsigned notes)
 {
-    (void)notes; /* all have answered, or the time is over */
-    reply(CONTAINER(t, struct question, task));
+    struct question *q = CONTAINER(t, struct question, task);
+
+    (void)notes; /* all agents or all servers have answered, or the time is over */
+    if (!q->others && (q->waiting.count == 0 || !q->timer.at_ms))
+        reply(q);
 }
 
 /* The server sets "host" in each row, so that an agent cannot report for another host. */
@@ -183,15 +232,6 @@ static void on_close(void *arg, struct str host_id)
 
 /* ---- the question ---- */
 
-static bool is_selected(const struct node *hosts, struct str id, struct str name)
-{
-    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
-        if (str_eq(n->text, id) || str_eq(n->text, name))
-            return true;
-    }
-    return !hosts;
-}
-
 /* The members of the query that are the same for all hosts. */
 static struct node *common_part(struct arena *a, const struct node *body)
 {
@@ -228,20 +268,6 @@ static void send_to(struct question *q, struct session *x, const struct node *co
     session_send(x, &b);
 }
 
-/* A host that is asked for by name must not look idle because it is away. */
-static void note_absent(struct question *q, const struct node *hosts)
-{
-    const struct server_state *s = q->all->server;
-
-    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
-        const struct registry_host *h = registry_host(s->registry, n->text);
-
-        h = h ? h : registry_host_named(s->registry, n->text);
-        if (h && !session_of(s, h->id))
-            node_append(q->silent, node_string(&q->arena, arena_str(&q->arena, h->name)));
-    }
-}
-
 static void send_to_all(struct question *q, const struct node *body, bool with_paths)
 {
     const struct node *hosts = node_get(body, STR("hosts")), *after = node_get(body, STR("after"));
@@ -249,7 +275,6 @@ static void send_to_all(struct question *q, const struct node *body, bool with_p
     size_t share =
         MIN(MAX(REQUESTS_ITEMS_MAX / (sessions_count(q->all->server) + 1), 1), RECORD_QUERY_LIMIT);
 
-    note_absent(q, hosts);
     for (struct session *x = NULL; (x = session_each(q->all->server, x));) {
         struct str id = arena_str(&q->arena, str_from(session_host_id(x))),
                    name = str_from(session_host_name(x));
@@ -268,6 +293,67 @@ static void send_to_all(struct question *q, const struct node *body, bool with_p
         send_to(q, x, common, begin ? begin->text : STR_NONE, MIN(q->limit, share), with_paths);
     }
 }
+
+/* ---- the other servers ---- */
+
+static void move_members(struct node *to, const struct node *from)
+{
+    for (struct node *n = from ? from->first : NULL, *next; n; n = next) {
+        next = n->next;
+        n->next = NULL;
+        node_append(to, n);
+    }
+}
+
+static void add_server(struct question *q, const struct peer_answer *answer)
+{
+    struct node *root;
+    uint64_t missed;
+    struct err err;
+
+    if (answer->err || json_read(arena_str(&q->arena, answer->body), &q->arena, &root, &err)) {
+        node_append(q->silent_servers, node_string(&q->arena, arena_str(&q->arena, answer->name)));
+        return;
+    }
+    move_members(q->rows, node_get(root, q->is_summary ? STR("services") : STR("items")));
+    move_members(q->after, node_get(root, STR("next")));
+    move_members(q->silent, node_get(root, STR("silent")));
+    if (str_uint(node_text(root, "missed"), 0, UINT32_MAX, &missed))
+        q->missed += missed;
+}
+
+static void on_servers(void *arg, const struct peer_answer *answers, size_t count)
+{
+    struct question *q = arg;
+
+    q->others = NULL;
+    for (size_t i = 0; i < count; i++)
+        add_server(q, &answers[i]);
+    task_wake(&q->task, 1);
+}
+
+static void ask_servers(struct question *q, const struct node *body, bool with_paths)
+{
+    struct buf text;
+    struct json_writer w = envelope_begin(&text, PEERS_BODY_BYTES);
+
+    json_flag(&w, "paths", with_paths);
+    json_flag(&w, "summary", q->is_summary);
+    json_flag(&w, "continues", q->has_after);
+    json_uint(&w, "limit", q->limit);
+    envelope_end(&w, STR_NONE);
+    if (body)
+        json_write(body, 0, &text);
+    q->others = peers_ask_all(q->all->server->peers,
+                              &(struct peer_question){.route = ROUTE,
+                                                      .body = buf_str(&text),
+                                                      .timeout_ms = REQUESTS_MS + RELAY_MS,
+                                                      .skips_self = true},
+                              on_servers, q);
+    buf_done(&text);
+}
+
+/* ---- asking ---- */
 
 /* The query is checked by the parser that agents use. */
 int question_read(struct str text, struct arena *a, struct node **body, struct record_query *query,
@@ -306,9 +392,9 @@ static size_t count_questions(const struct questions *all)
     return n;
 }
 
-struct question *question_ask(struct questions *all, const struct node *body,
-                              const struct record_query *query, bool with_paths,
-                              question_done_fn *done, void *arg)
+static struct question *ask_agents(struct questions *all, const struct node *body,
+                                   const struct record_query *query, bool with_paths,
+                                   question_done_fn *done, void *arg)
 {
     struct question *q;
 
@@ -327,6 +413,9 @@ struct question *question_ask(struct questions *all, const struct node *body,
     q->rows = node_new(&q->arena, NODE_LIST);
     q->after = node_new(&q->arena, NODE_MAP);
     q->silent = node_new(&q->arena, NODE_LIST);
+    q->silent_servers = node_new(&q->arena, NODE_LIST);
+    if (node_get(body, STR("hosts")))
+        q->named = node_copy(&q->arena, node_get(body, STR("hosts")));
     task_init(&q->task, all->server->loop, run);
     timer_init(&q->timer, &q->task, 1);
     q->next = all->first;
@@ -341,6 +430,64 @@ struct question *question_ask(struct questions *all, const struct node *body,
     return q;
 }
 
+struct question *question_ask(struct questions *all, const struct node *body,
+                              const struct record_query *query, bool with_paths,
+                              question_done_fn *done, void *arg)
+{
+    struct question *q = ask_agents(all, body, query, with_paths, done, arg);
+
+    if (q && peers_count(all->server->peers) > 1)
+        ask_servers(q, body, with_paths);
+    return q;
+}
+
+static void answer_server(void *arg, const struct node *answer)
+{
+    struct buf text;
+
+    buf_init(&text, SIZE_MAX);
+    json_write(answer, 0, &text);
+    peer_answer(arg, buf_str(&text));
+    buf_done(&text);
+}
+
+static void on_server_gone(struct peer_request *r)
+{
+    question_cancel(r->user);
+}
+
+static int ask_for_server(struct peer_request *r, struct arena *a, struct err *err)
+{
+    struct record_query query = {0};
+    struct node *body = NULL;
+    struct question *q;
+    struct envelope e;
+
+    if (envelope_read(r->body, a, &e, err) || (e.body.n > 0 && json_read(e.body, a, &body, err)))
+        return -1;
+    query.limit = (size_t)MAX(envelope_number(&e, "limit", 1), 1);
+    query.is_summary = node_is_true(e.head, "summary");
+    query.has_after = node_is_true(e.head, "continues");
+    q = ask_agents(r->owner, body, &query, node_is_true(e.head, "paths"), answer_server, r);
+    if (!q)
+        return err_set(err, ERR_LIMIT, "too many questions to agents at a time");
+    q->is_for_server = true;
+    r->user = q;
+    r->on_gone = on_server_gone;
+    return 0;
+}
+
+static void on_server_question(struct peer_request *r)
+{
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    if (ask_for_server(r, &a, &err))
+        peer_refuse(r, &err);
+    arena_done(&a);
+}
+
 struct questions *questions_new(struct server_state *s)
 {
     struct questions *all = MEM_NEW(struct questions);
@@ -349,6 +496,8 @@ struct questions *questions_new(struct server_state *s)
     all->handler = (struct session_handler){
         .type = MESSAGE_REQUESTS, .on_message = on_message, .on_close = on_close, .arg = all};
     sessions_add_handler(s, &all->handler);
+    all->route = (struct peer_route){.name = ROUTE, .run = on_server_question, .owner = all};
+    peers_add_route(s->peers, &all->route);
     return all;
 }
 
@@ -359,5 +508,6 @@ void questions_free(struct questions *all)
     while (all->first)
         question_cancel(all->first);
     list_remove(&all->handler.link);
+    peers_remove_route(&all->route);
     mem_free(all);
 }

@@ -4,6 +4,8 @@
  * Query:     as in proxy/telemetry/record_query.h, plus "hosts", the names or IDs of the hosts to
  *            query. "after" is the "next" of an earlier response.
  * Response:  as there, plus "host" in each item, and "silent", the hosts that did not respond.
+ * Servers:   each of the others asks its own agents. "silentServers" names those that did not
+ *            respond; every host that is not heard of is silent then.
  * Ownership: a query lives until it is answered or its client disconnects.
  * Threads:   the server's loop.
  * Limits:    REQUESTS_QUESTIONS_MAX at a time, then 503. Each host gets a share of

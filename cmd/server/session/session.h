@@ -42,6 +42,7 @@ void session_json(const struct session *session, struct json_writer *w); /* for 
 struct session *session_each(const struct server_state *s, const struct session *before);
 void session_send(struct session *x, struct buf *body); /* send a message and free the buffer */
 bool session_has_feature(const struct session *x, enum message_feature feature);
+int64_t session_since_ms(const struct session *x); /* on the wall clock */
 const char *session_host_id(const struct session *x);
 const char *session_host_name(const struct session *x);
 const struct addr *session_peer(const struct session *x);

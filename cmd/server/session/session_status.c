@@ -22,6 +22,11 @@ bool session_note_rival(struct session *x, const struct addr *rival)
     return is_new;
 }
 
+int64_t session_since_ms(const struct session *x)
+{
+    return x->connected_ms;
+}
+
 static void write_lines(struct json_writer *w, const char *name, const char *lines)
 {
     struct str rest = str_from(lines), line;

@@ -185,6 +185,8 @@ static void tick(struct task *t, unsigned notes)
         log_warn("the writer reaches no other server, and resigns");
         store_resign(s->store, RESIGN_MS);
     }
+    if (peers_is_removed(s->peers))
+        loop_stop(s->loop);
     if (store_is_shared(s->store) || g->is_closed)
         timer_in(&g->tick, TICK_MS);
 }

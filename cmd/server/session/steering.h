@@ -2,7 +2,8 @@
  * off sends its agents away; and one that has more than its share passes some on.
  *
  * Flow:      twice a second the server compares its standing with that of the others (standing.h).
- *            With one server it only names its own addresses to each agent.
+ *            With one server it only names its own addresses to each agent. A server that was
+ *            removed stops its loop.
  * Ownership: server.c owns it.
  * Threads:   the server's loop.
  * Limits:    500 sessions a second are sent away, and 50 are passed on.

@@ -1,0 +1,248 @@
+/* /v1/servers: listing and removing the servers of a mesh on etcd. */
+#include "cmd/server/api/api_servers.h"
+
+#include "cmd/server/api/census.h"
+#include "cmd/server/envoy/envoys.h"
+#include "cmd/server/peers/peers.h"
+#include "cmd/server/session/session.h"
+#include "mesh/os/problems.h"
+#include "store/records/ledger.h"
+#include "store/records/registry.h"
+#include "store/records/server_rows.h"
+#include "store/store.h"
+
+#define NAMES_SHOWN 5u /* of hosts, in a sentence */
+
+/* ---- listing ---- */
+
+const char *server_condition_name(enum server_condition condition)
+{
+    static const char *const names[SERVER_CONDITIONS] = {"up", "stale", "cut-off", "unreachable",
+                                                         "down"};
+
+    return names[condition];
+}
+
+enum server_condition server_condition(const struct server_state *s, const struct peer_server *x,
+                                       const struct census *census)
+{
+    if (!x->is_reachable || census_silence(census, x->id))
+        return x->is_live ? SERVER_UNREACHABLE : SERVER_DOWN;
+    if (x->is_self ? store_is_stale(s->store) : x->standing.is_stale)
+        return SERVER_STALE;
+    return x->standing.is_cut_off ? SERVER_CUT_OFF : SERVER_UP;
+}
+
+static const char *why_silent(const struct peer_server *x)
+{
+    return x->failure ? x->failure : "it does not respond";
+}
+
+void api_write_servers(const struct api_call *c, struct json_writer *w)
+{
+    const struct server_state *s = c->server;
+
+    for (size_t i = 0; i < peers_count(s->peers); i++) {
+        const struct peer_server *x = peers_at(s->peers, i);
+        enum server_condition condition = server_condition(s, x, c->census);
+
+        json_object(w, NULL);
+        json_str(w, "id", x->id);
+        json_str(w, "name", x->name);
+        json_cstr(w, "state", server_condition_name(condition));
+        json_bool(w, "writer", x->is_writer);
+        json_bool(w, "self", x->is_self);
+        json_str(w, "version", x->version);
+        json_str(w, "advertise", x->advertise);
+        json_str(w, "link", x->link);
+        if (condition >= SERVER_UNREACHABLE)
+            json_cstr(w, "detail", why_silent(x));
+        else
+            json_uint(w, "sessions",
+                      x->is_self ? sessions_count(s) + envoys_count(c->api->envoys)
+                                 : x->standing.sessions);
+        json_end(w);
+    }
+}
+
+void api_list_servers(struct api_call *c)
+{
+    api_write_servers(c, api_begin_list(c));
+    api_end(c, 200);
+}
+
+/* ---- hosts that depend on one server ---- */
+
+/* The answer to a join names the servers of that moment. */
+static bool joined_with_other(const struct peers *peers, const struct registry_host *h,
+                              struct str but)
+{
+    for (size_t i = 0; i < peers_count(peers); i++) {
+        const struct peer_server *x = peers_at(peers, i);
+
+        if (!str_eq(x->id, but) && x->enlisted_ms && x->enlisted_ms <= h->last_join_ms)
+            return true;
+    }
+    return false;
+}
+
+bool host_has_one_server(const struct api *api, const struct registry_host *h, struct str at,
+                         bool learns_servers)
+{
+    const struct peers *peers = api->server->peers;
+
+    return peers_count(peers) > 1 && !learns_servers && !joined_with_other(peers, h, at);
+}
+
+size_t hosts_with_one_server(const struct api *api)
+{
+    const struct server_state *s = api->server;
+    const struct registry_host *h;
+    size_t count = 0;
+
+    for (size_t i = 0; peers_count(s->peers) > 1 && (h = registry_host_each(s->registry, &i));) {
+        const struct session *x = session_of(s, h->id);
+
+        count += (x || envoy_of(api->envoys, h->id)) &&
+                 host_has_one_server(api, h, peers_at(s->peers, 0)->id,
+                                     x && session_has_feature(x, FEATURE_SERVERS));
+    }
+    return count;
+}
+
+/* ---- problems ---- */
+
+void api_servers_problems(const struct api *api, const struct census *census, struct problems *p)
+{
+    const struct server_state *s = api->server;
+    bool has_writer = false;
+
+    for (size_t i = 0; i < peers_count(s->peers); i++) {
+        const struct peer_server *x = peers_at(s->peers, i);
+        enum server_condition condition = server_condition(s, x, census);
+
+        has_writer |= x->is_writer;
+        if (condition == SERVER_DOWN)
+            problems_add(p, "server-down",
+                         "server %.*s is down: start it, or if it is gone: weft server remove %.*s",
+                         STR_ARG(x->name), STR_ARG(x->name));
+        else if (condition == SERVER_UNREACHABLE)
+            problems_add(p, "server-unreachable",
+                         "server %.*s runs, but server %s does not reach it at %.*s (%s): open "
+                         "that port between the servers",
+                         STR_ARG(x->name), s->name, STR_ARG(x->link), why_silent(x));
+    }
+    if (!has_writer && !store_is_stale(s->store))
+        problems_add(p, "no-writer",
+                     "no server is the writer, so nothing can change or join: if that lasts, "
+                     "check etcd with etcdctl endpoint health and etcdctl alarm list");
+}
+
+/* ---- removing ---- */
+
+const char *const api_remove_server_query[] = {"force", NULL};
+
+static const struct peer_server *find_server(const struct peers *peers, struct str word,
+                                             struct err *err)
+{
+    const struct peer_server *found = peers_find(peers, word);
+    size_t matches = found != NULL;
+
+    for (size_t i = 0; !peers_find(peers, word) && i < peers_count(peers); i++) {
+        if (str_eq(peers_at(peers, i)->name, word)) {
+            found = peers_at(peers, i);
+            matches++;
+        }
+    }
+    if (matches == 1)
+        return found;
+    (void)err_set(err, matches ? ERR_CONFLICT : ERR_MISSING,
+                  matches ? "several servers have the name %.*s; give the ID: weft server list"
+                          : "no server has the name or ID %.*s: weft server list",
+                  STR_ARG(str_sub(word, 0, 255)));
+    return NULL;
+}
+
+/* Of a host that is connected nowhere, only its join is known. */
+static bool is_stranded(const struct api_call *c, const struct registry_host *h, struct str leaving)
+{
+    const struct server_state *s = c->server;
+    const struct census_host *there = census_host(c->census, h->id);
+    const struct session *x = session_of(s, h->id);
+    struct str at = there ? there->server_id : leaving;
+
+    if (!there && (x || envoy_of(c->api->envoys, h->id)))
+        at = peers_at(s->peers, 0)->id;
+    return h->state == REGISTRY_ACTIVE && str_eq(at, leaving) &&
+           host_has_one_server(c->api, h, leaving,
+                               there ? there->learns_servers
+                                     : x && session_has_feature(x, FEATURE_SERVERS));
+}
+
+static int check_hosts(struct api_call *c, const struct peer_server *leaving, struct err *err)
+{
+    const struct registry_host *h;
+    struct str names = STR("");
+    size_t count = 0;
+
+    for (size_t i = 0; (h = registry_host_each(c->server->registry, &i));) {
+        if (is_stranded(c, h, leaving->id) && count++ < NAMES_SHOWN)
+            names = arena_printf(&c->arena, "%.*s%s%.*s", STR_ARG(names), names.n ? ", " : "",
+                                 STR_ARG(h->name));
+    }
+    if (count == 0)
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "%zu %s know no other server than %.*s (%.*s%s): connect them, upgrade their "
+                   "agents or join them again; or, if a name of theirs leads to another server, "
+                   "add --force",
+                   count, count == 1 ? "host may" : "hosts may", STR_ARG(leaving->name),
+                   STR_ARG(names), count > NAMES_SHOWN ? " and others" : "");
+}
+
+static int check_successor(const struct api_call *c, const struct peer_server *leaving,
+                           struct err *err)
+{
+    const struct peers *peers = c->server->peers;
+
+    for (size_t i = 0; i < peers_count(peers); i++) {
+        const struct peer_server *x = peers_at(peers, i);
+
+        if (x != leaving && server_condition(c->server, x, c->census) == SERVER_UP)
+            return 0;
+    }
+    return err_set(err, ERR_CONFLICT, "%.*s is the only server that is up, and cannot be removed",
+                   STR_ARG(leaving->name));
+}
+
+static int remove_server(struct api_call *c, struct server_row *row, struct err *err)
+{
+    const struct peer_server *x = find_server(c->server->peers, c->params[0], err);
+    struct ledger_audit audit;
+    struct str force = STR("false");
+
+    (void)reply_query(c->r, STR("force"), &c->arena, &force);
+    if (force.n && !str_eq(force, STR("true")) && !str_eq(force, STR("false")))
+        return err_set(err, ERR_INVALID, "force is true or false");
+    if (!x || check_successor(c, x, err) || (str_eq(force, STR("false")) && check_hosts(c, x, err)))
+        return -1;
+    *row = (struct server_row){.id = x->id, .name = x->name, .is_removed = true};
+    role_audit(c->server, c->r, "server.remove", &c->arena, &audit);
+    audit.object = arena_printf(&c->arena, "%.*s (%.*s)", STR_ARG(x->name), STR_ARG(x->id));
+    return server_row_put(c->server->store, row, &audit, err);
+}
+
+void api_remove_server(struct api_call *c)
+{
+    struct server_row row;
+    struct err err;
+
+    if (remove_server(c, &row, &err)) {
+        reply_err(c->r, &err);
+        return;
+    }
+    json_bool(api_begin(c), "removed", true);
+    json_str(&c->writer, "id", row.id);
+    json_str(&c->writer, "name", row.name);
+    api_end(c, 200);
+}
