@@ -243,7 +243,7 @@ int store_image_backup(struct store_image *image, const struct store_file *files
 /* The files that were given to store_image_backup; none in a plain copy of a database. */
 int store_image_files(struct store_image *image, struct arena *a, struct store_file **files,
                       size_t *count, struct err *err);
-/* Makes the database `path`, which must not exist, with a new epoch. */
+/* Makes the database `path`, which must not exist, with a new epoch. It does not use etcd. */
 int store_restore(struct store_image *from, const char *path, struct err *err);
 
 /* For tests: apply the transactions of `from` that `copy` lacks, one by one, as a server that follows

@@ -469,6 +469,16 @@ static void print_hosts_with_one_server(const struct node *hosts)
                "leads to all servers\n");
 }
 
+static void print_etcd(const struct node *storage)
+{
+    if (!str_eq(node_text(storage, "engine"), STR("etcd")))
+        return;
+    printf("etcd        %.*s, prefix %.*s, seq %.*s, %s\n",
+           STR_ARG(node_text(storage, "endpoints")), STR_ARG(node_text(storage, "prefix")),
+           STR_ARG(node_text(storage, "seq")),
+           node_is_true(storage, "stale") ? "STALE" : "current");
+}
+
 static int server_status(struct call *c)
 {
     const struct node *hosts = node_get(c->root, STR("hosts"));
@@ -481,6 +491,7 @@ static int server_status(struct call *c)
     printf("revision    %.*s (%.*s documents, %.*s services)\n",
            STR_ARG(node_text(c->root, "revision")), STR_ARG(node_text(c->root, "objects")),
            STR_ARG(node_text(c->root, "services")));
+    print_etcd(node_get(c->root, STR("storage")));
     print_certificates(c->root);
     printf("hosts       %.*s, %.*s connected\n", STR_ARG(node_text(c->root, "hostCount")),
            STR_ARG(node_text(c->root, "connected")));

@@ -47,6 +47,7 @@
 #include "cmd/server/session/steering.h"
 #include "cmd/server/state/audit_trim.h"
 #include "cmd/server/state/mesh_settings.h"
+#include "cmd/server/storage/storage.h"
 #include "cmd/server/traffic/traffic.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
@@ -201,8 +202,9 @@ static int open_ca(struct server_state *s, const char *dir, struct err *err)
     return s->ca ? 0 : -1;
 }
 
-static int open_state(struct server_state *s, struct err *err)
+static int open_state(struct server *server, struct err *err)
 {
+    struct server_state *s = &server->state;
     const char *dir = s->settings.state_dir;
     struct arena a;
     int rc = -1;
@@ -214,7 +216,9 @@ static int open_state(struct server_state *s, struct err *err)
     if (!s->store && err->code == ERR_MISSING &&
         file_exists(server_path(&a, dir, SERVER_RESTORING)))
         (void)err_wrap(err, "a restore was cut short here: repeat it (weft restore)");
-    s->revisions = s->store ? revision_open(s->store, err) : NULL;
+    server->api.storage = s->store ? storage_open(s, err) : NULL;
+    if (server->api.storage && !storage_has_ended(server->api.storage, err))
+        s->revisions = revision_open(s->store, err);
     if (s->revisions)
         revision_keep(s->revisions, s->settings.keep_revisions);
     s->registry = s->revisions ? registry_open(s->store, str_from(s->settings.domain), err) : NULL;
@@ -486,12 +490,15 @@ static int run_server(const struct args *a)
     if (fd < 0 || crypto_start(1, 4096, &err))
         goto out;
     s.state.stats.started_ms = loop_now_ms(s.state.loop);
-    if (open_state(&s.state, &err) == 0 && open_parts(&s, &err) == 0 &&
+    if (open_state(&s, &err) == 0 && open_parts(&s, &err) == 0 &&
         open_faces(&s, &err) == 0) {
         serve_until_stopped(&s, fd);
         rc = check_membership(&s.state, &err);
     }
     close_parts(&s);
+    if (storage_has_ended(s.api.storage, &err))
+        rc = -1;
+    storage_close(s.api.storage);
     close_state(&s.state);
     crypto_stop();
 out:

@@ -19,6 +19,8 @@ static struct {
     struct crypto_job *first, *last;
 } helpers = {.lock = PTHREAD_MUTEX_INITIALIZER, .some = PTHREAD_COND_INITIALIZER};
 
+static _Thread_local bool works_alone;
+
 static void sink(void *arg, const void *bytes, size_t n)
 {
     struct crypto_job *job = arg;
@@ -113,7 +115,12 @@ void crypto_stop(void)
 
 bool crypto_has_threads(void)
 {
-    return helpers.thread_count > 0;
+    return helpers.thread_count > 0 && !works_alone;
+}
+
+void crypto_work_alone(void)
+{
+    works_alone = true;
 }
 
 bool crypto_is_alive(void)

@@ -29,6 +29,8 @@ struct crypto_job {
 int crypto_start(unsigned threads, unsigned queue_max, struct err *err);
 void crypto_stop(void);
 bool crypto_has_threads(void);                       /* any thread */
+/* The calling thread makes its handshakes itself from now on, so that no crowd can delay them. */
+void crypto_work_alone(void);
 /* Has every helper come back to its queue since the last call? The first says yes. For the
  * watchdog; one thread asks. */
 bool crypto_is_alive(void);

@@ -214,7 +214,8 @@ static int finish_database(sqlite3 *copy, void *arg, struct err *err)
     (void)arg; /* db_finish_fn */
     (void)snprintf(mark, sizeof(mark), "PRAGMA application_id = %d", DATABASE_ID);
     return db_exec(copy, "PRAGMA secure_delete = ON; DROP TABLE IF EXISTS backup_file", err) ||
-                   db_exec(copy, mark, err) || db_new_epoch(copy, err)
+                   db_exec(copy, mark, err) || db_forget_source(copy, err) ||
+                   db_new_epoch(copy, err)
                ? -1
                : 0;
 }

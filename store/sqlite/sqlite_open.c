@@ -229,7 +229,8 @@ static int load_state(struct store *s, struct err *err)
     }
     if (db_meta_get(s, "seq", &s->seq, err) || db_meta_get(s, "compacted", &s->compacted, err))
         return -1;
-    if (db_pragma(s->db, "SELECT count(*) FROM meta WHERE name = 'epoch'", &epochs, NULL, 0, err))
+    if (db_load_kind(s, err) ||
+        db_pragma(s->db, "SELECT count(*) FROM meta WHERE name = 'epoch'", &epochs, NULL, 0, err))
         return -1;
     if (epochs == 0 && sqlite3_db_readonly(s->db, "main"))
         return 0; /* its first start was cut short; the next one names it */
@@ -350,7 +351,6 @@ static struct store *open_by(int (*prepare)(struct store *s, struct err *err), c
     s->lock_fd = -1;
     s->queue_end = &s->queue;
     s->next_id = 1;
-    s->role = (struct store_role){.is_writer = true, .id = ""};
     list_init(&s->observers);
     s->replay_seq = INT64_MAX;
     s->path = str_dup(str_from(path));

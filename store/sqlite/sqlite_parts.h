@@ -77,7 +77,8 @@ struct store {
     int64_t seq, compacted;
     struct store_role role;
     struct list_node observers;
-    struct store_engine *engine; /* NULL: the file is the truth */
+    bool is_copy;
+    struct store_engine *engine; /* of a copy; may be NULL */
     struct store_watch *watches; /* in order of opening */
     struct batch *queue, **queue_end;
     uint64_t next_id;
@@ -91,6 +92,8 @@ struct change {
     struct batch *batch;
     int64_t seq;    /* that this transaction gets if it changes something */
     size_t touched; /* keys */
+    bool notes_all; /* also the events that nobody watches */
+    bool forgets_log;
 };
 
 /* ---- sqlite.c ---- */
@@ -165,7 +168,12 @@ int db_apply_event(struct change *c, const struct store_event *e, struct err *er
 /* Within a transaction of the caller's, who sets s->compacted when it is committed. */
 int db_trim_log(struct store *s, int64_t upto, struct err *err);
 void db_enqueue(struct store *s, struct batch *b); /* takes the batch */
-/* Commit what the change did, or (rc not 0) undo it; tell the watchers. Takes the batch. */
+/* Test the compares and, if they hold, do the operations. */
+int db_run_txn(struct change *c, const struct store_txn *t, struct store_result *out,
+               struct err *err);
+/* Commit what the change did, or (rc not 0) undo it. Takes the batch, and queues it. */
+int db_end(struct change *c, int rc, struct err *err);
+/* The same, and tell the watchers. */
 int db_finish(struct change *c, int rc, struct err *err);
 int db_start(struct store *s, struct change *c, struct err *err); /* ends with db_finish */
 
@@ -177,6 +185,11 @@ void db_deliver(struct store *s);
 int db_read_log(struct store *s, int64_t seq, struct batch *b, struct err *err);
 /* The log from here on is wanted by a replay, under way or queued. INT64_MAX if by none. */
 int64_t db_replay_floor(const struct store *s);
+
+/* ---- replica.c ---- */
+
+int db_load_kind(struct store *s, struct err *err); /* is it a copy? */
+int db_forget_source(sqlite3 *db, struct err *err); /* it is a copy no more */
 
 /* sqlite_memory.c: call this before a database is opened. */
 void db_wipe_freed_memory(void);

@@ -5,7 +5,7 @@
 
 bool store_is_shared(const struct store *s)
 {
-    return s->engine != NULL;
+    return s->is_copy;
 }
 
 bool store_is_writer(const struct store *s)
@@ -85,7 +85,8 @@ bool store_barrier(struct store *s, struct store_wait *w, store_wait_fn *fn)
         return true;
     store_wait_cancel(w);
     *w = (struct store_wait){.fn = fn};
-    return s->engine->wait(s->engine, w);
+    s->engine->wait(s->engine, w);
+    return false;
 }
 
 bool store_await(struct store *s, int64_t seq, struct store_wait *w, store_wait_fn *fn)
@@ -94,7 +95,8 @@ bool store_await(struct store *s, int64_t seq, struct store_wait *w, store_wait_
         return true;
     store_wait_cancel(w);
     *w = (struct store_wait){.fn = fn, .seq = seq};
-    return s->engine->wait(s->engine, w);
+    s->engine->wait(s->engine, w);
+    return false;
 }
 
 void store_wait_cancel(struct store_wait *w)

@@ -67,7 +67,7 @@ static int log_change(struct change *c, struct store_event e, struct err *err)
     if (db_run(c->s, st, err))
         return -1;
     c->touched++;
-    if (watched(c->s, e.key))
+    if (c->notes_all || watched(c->s, e.key))
         db_note_event(c->batch, e);
     return 0;
 }
@@ -193,15 +193,16 @@ void db_enqueue(struct store *s, struct batch *b)
     s->queue_end = &b->next;
 }
 
-int db_finish(struct change *c, int rc, struct err *err)
+int db_end(struct change *c, int rc, struct err *err)
 {
     struct store *s = c->s;
     int64_t compacted = s->compacted;
 
     if (rc == 0 && c->touched) {
         rc = db_meta_set(s, "seq", c->seq, err);
-        if (rc == 0 && c->seq % TRIM_EVERY == 0) {
-            int64_t upto = MIN(c->seq - STORE_LOG_KEEP, db_replay_floor(s) - 1);
+        if (rc == 0 && (c->forgets_log || c->seq % TRIM_EVERY == 0)) {
+            int64_t keep = c->forgets_log ? 0 : STORE_LOG_KEEP;
+            int64_t upto = MIN(c->seq - keep, db_replay_floor(s) - 1);
 
             if (upto > compacted) {
                 rc = db_trim_log(s, upto, err);
@@ -226,7 +227,15 @@ int db_finish(struct change *c, int rc, struct err *err)
     }
     c->batch->seq = c->seq;
     db_enqueue(s, c->batch);
-    db_deliver(s);
+    return 0;
+}
+
+int db_finish(struct change *c, int rc, struct err *err)
+{
+    if (db_end(c, rc, err))
+        return -1;
+    if (c->s->queue)
+        db_deliver(c->s);
     return 0;
 }
 
@@ -234,16 +243,33 @@ int db_start(struct store *s, struct change *c, struct err *err)
 {
     if (db_begin(s, err))
         return -1;
-    *c = (struct change){s, db_batch_new(), s->seq + 1, 0};
+    *c = (struct change){.s = s, .batch = db_batch_new(), .seq = s->seq + 1};
     return 0;
+}
+
+int db_run_txn(struct change *c, const struct store_txn *t, struct store_result *out,
+               struct err *err)
+{
+    int rc = 0;
+
+    *out = (struct store_result){.succeeded = true};
+    for (size_t i = 0; rc == 0 && out->succeeded && i < t->compare_count; i++) {
+        rc = db_test_compare(c->s, &t->compares[i], &out->succeeded, err);
+        out->failed = i;
+    }
+    for (size_t i = 0; rc == 0 && out->succeeded && i < t->op_count; i++)
+        rc = apply_op(c, &t->ops[i], err);
+    out->seq = c->touched ? c->seq : c->s->seq;
+    if (out->succeeded)
+        out->failed = 0;
+    return rc;
 }
 
 int store_commit(struct store *s, const struct store_txn *t, struct store_result *out,
                  struct err *err)
 {
-    struct store_result result = {.succeeded = true};
+    struct store_result result;
     struct change c;
-    int rc = 0;
 
     if (db_check_txn(t, err))
         return -1;
@@ -251,18 +277,7 @@ int store_commit(struct store *s, const struct store_txn *t, struct store_result
         return s->engine->commit(s->engine, t, out, err);
     if (!s->role.is_writer)
         return err_set(err, ERR_NOT_WRITER, "this server is not the writer: nothing was changed");
-    if (db_start(s, &c, err))
-        return -1;
-    for (size_t i = 0; rc == 0 && result.succeeded && i < t->compare_count; i++) {
-        rc = db_test_compare(s, &t->compares[i], &result.succeeded, err);
-        result.failed = i;
-    }
-    for (size_t i = 0; rc == 0 && result.succeeded && i < t->op_count; i++)
-        rc = apply_op(&c, &t->ops[i], err);
-    result.seq = c.touched ? c.seq : s->seq;
-    if (result.succeeded)
-        result.failed = 0;
-    if (db_finish(&c, rc, err))
+    if (db_start(s, &c, err) || db_finish(&c, db_run_txn(&c, t, &result, err), err))
         return -1;
     *out = result;
     return 0;

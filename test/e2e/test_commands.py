@@ -472,9 +472,10 @@ def test_every_command_that_prints_has_json(table, s):
     each(other, f"agent guard, agent release, join --name other {s.token()}")
     (other.dir / "envoy").mkdir()
     each(other, "envoy-bootstrap envoy, export xds envoy")
+    each(s.control, "server upgrade")
     fresh = s.host("fresh")
     assert run(fresh, f"server init --advertise {fresh.ip4}:15012")["token"].startswith("weft1.")
     assert all(part["ok"] for part in run(fresh, "server check")["items"])
     each(fresh, "ca passphrase, backup own.backup, restore own.backup")
     # These need a state that takes long to set up. The recorder shows that they obey -o json.
-    assert left == {"host approve", "host refuse", "ca next", "agent confirm"}
+    assert left == {"host approve", "host refuse", "ca next", "agent confirm", "server move"}

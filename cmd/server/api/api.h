@@ -27,6 +27,7 @@ struct api {
     struct acme *acme;
     struct traffic *traffic;
     struct gate *gate;
+    struct storage *storage;
 };
 
 struct api_call;
@@ -104,6 +105,11 @@ void api_list_operators(struct api_call *c);
 void api_revoke_operator(struct api_call *c);
 void api_whoami(struct api_call *c);
 extern const struct request_member api_operator_body[];
+
+/* api_storage.c */
+void api_move_storage(struct api_call *c);
+void api_upgrade_storage(struct api_call *c);
+extern const struct request_member api_move_body[];
 
 /* openapi.c */
 void api_openapi(struct api_call *c);

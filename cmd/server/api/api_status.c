@@ -6,6 +6,7 @@
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/storage/storage.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/base/version.h"
@@ -39,6 +40,9 @@ static struct json_writer *begin_status(struct api_call *c)
     json_cstr(w, "commit", version_commit);
     json_int(w, "revision", revision_current(s->revisions));
     json_cstr(w, "epoch", store_epoch(s->store));
+    json_object(w, "storage");
+    storage_write_status(c->api->storage, w);
+    json_end(w);
     json_cstr(w, "trustDomain", s->settings.trust_domain);
     json_cstr(w, "rootNamespace", s->settings.root_namespace);
     json_uint(w, "services", publish_catalog(s->publish)->service_count);

@@ -9,6 +9,7 @@
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/state/mesh_settings.h"
+#include "cmd/server/storage/storage.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -188,6 +189,7 @@ static void print(const struct api *api, struct buf *out)
     print_hosts(s, out);
     print_servers(api, out);
     print_problems(api, out);
+    storage_metrics(api->storage, out);
     print_events(t, out);
     print_timing(out, "pilot_xds_push_time",
                  "Seconds from sending a configuration until the agent has it in force.",

@@ -1,0 +1,143 @@
+/* /v1/storage: moving the truth to etcd and back, and the format of its rows. */
+#include "cmd/server/api/api.h"
+#include "cmd/server/storage/storage.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/log.h"
+#include "store/etcd/etcd_settings.h"
+#include "store/records/ledger.h"
+#include "store/store.h"
+
+struct move_body {
+    struct str to, endpoints, prefix, ca, cert, key;
+};
+
+const struct request_member api_move_body[] = {
+    {"to", REQUEST_TEXT, offsetof(struct move_body, to), .is_required = true},
+    {"endpoints", REQUEST_LIST, .offset = offsetof(struct move_body, endpoints)},
+    {"prefix", REQUEST_TEXT, .offset = offsetof(struct move_body, prefix)},
+    {"ca", REQUEST_TEXT, .offset = offsetof(struct move_body, ca)},
+    {"cert", REQUEST_TEXT, .offset = offsetof(struct move_body, cert)},
+    {"key", REQUEST_TEXT, .offset = offsetof(struct move_body, key)},
+    {0},
+};
+
+/* A move goes on if its caller leaves. */
+struct move {
+    struct api *api;
+    struct serve_request *r; /* NULL: the caller has left */
+    struct arena arena;
+    struct ledger_audit audit;
+};
+
+static void on_gone(struct serve_request *r)
+{
+    ((struct move *)r->user)->r = NULL;
+}
+
+static void answer(struct move *m)
+{
+    struct buf body;
+    struct json_writer w = json_writer(&body);
+
+    buf_init(&body, 1u << 16);
+    json_object(&w, NULL);
+    storage_write_status(m->api->storage, &w);
+    json_end(&w);
+    reply_json(m->r, 200, &body);
+    buf_done(&body);
+}
+
+static void on_moved(void *arg, const struct err *failure)
+{
+    struct move *m = arg;
+    struct store *store = m->api->server->store;
+    struct err err;
+
+    /* New settings of a server that is not the writer change nothing of the mesh. */
+    if (!failure && store_is_writer(store) && ledger_audit_write(store, &m->audit, &err))
+        log_warn("the move is not in the audit log: %s", err.text);
+    if (m->r && failure)
+        reply_err(m->r, failure);
+    else if (m->r)
+        answer(m);
+    arena_done(&m->arena);
+    mem_free(m);
+}
+
+static const char *text_or(struct api_call *c, struct str given, const char *otherwise)
+{
+    return given.n > 0 ? arena_str(&c->arena, given).p : otherwise;
+}
+
+/* What is not given stays as it is on a server that uses etcd. */
+static int start_move(struct api_call *c, const struct move_body *b, struct move *m,
+                      struct err *err)
+{
+    struct etcd_settings s = {.prefix = ETCD_PREFIX_DEFAULT};
+
+    if (store_is_shared(c->server->store) &&
+        etcd_settings_load(c->server->store, &c->arena, &s, err))
+        return -1;
+    s = (struct etcd_settings){text_or(c, b->endpoints, s.endpoints),
+                               text_or(c, b->prefix, s.prefix), text_or(c, b->ca, s.ca_file),
+                               text_or(c, b->cert, s.cert_file), text_or(c, b->key, s.key_file)};
+    m->audit.object =
+        arena_printf(&m->arena, "etcd %.*s %s", STR_ARG(str_from(s.endpoints)), s.prefix);
+    return storage_move_to_etcd(c->api->storage, &s, on_moved, m, err);
+}
+
+static int read_move(struct api_call *c, struct move_body *b, struct err *err)
+{
+    if (api_read(c, b, err))
+        return -1;
+    if (str_eq(b->to, STR("etcd")))
+        return 0;
+    if (!str_eq(b->to, STR("sqlite")))
+        return err_set(err, ERR_INVALID, "to: must be etcd or sqlite");
+    if (b->endpoints.n || b->prefix.n || b->ca.n || b->cert.n || b->key.n)
+        return err_set(err, ERR_INVALID, "a move to sqlite takes no settings of etcd");
+    return 0;
+}
+
+void api_move_storage(struct api_call *c)
+{
+    struct move *m = MEM_NEW(struct move);
+    struct move_body b = {0};
+    struct err err;
+
+    m->api = c->api;
+    m->r = c->r;
+    arena_init(&m->arena);
+    role_audit(c->server, c->r, "server.move", &m->arena, &m->audit);
+    m->audit.actor = arena_str(&m->arena, m->audit.actor);
+    m->audit.source = arena_str(&m->arena, m->audit.source);
+    m->audit.object = STR("sqlite");
+    if (read_move(c, &b, &err)) {
+        on_moved(m, &err);
+    } else if (str_eq(b.to, STR("sqlite"))) {
+        on_moved(m, storage_move_to_sqlite(c->api->storage, &err) ? &err : NULL);
+    } else if (start_move(c, &b, m, &err)) {
+        on_moved(m, &err);
+    } else {
+        c->r->user = m;
+        c->r->on_gone = on_gone;
+    }
+}
+
+void api_upgrade_storage(struct api_call *c)
+{
+    struct ledger_audit audit;
+    struct json_writer *w;
+    struct err err;
+    int before;
+
+    role_audit(c->server, c->r, "server.upgrade", &c->arena, &audit);
+    if (storage_upgrade(c->api->storage, &audit, &before, &err)) {
+        reply_err(c->r, &err);
+        return;
+    }
+    w = api_begin(c);
+    json_int(w, "previousFormat", before);
+    json_int(w, "format", MAX(before, STORAGE_FORMAT));
+    api_end(c, 200);
+}

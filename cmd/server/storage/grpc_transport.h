@@ -1,0 +1,9 @@
+/* The store's way to etcd: gRPC over TLS with the operator's certificates, never the mesh's. */
+#pragma once
+
+#include "store/etcd/transport.h"
+
+extern const struct etcd_transport grpc_transport;
+
+/* Can the files of the settings be read, and do they belong together? */
+int grpc_transport_check(const struct etcd_settings *s, struct err *err);

@@ -1,0 +1,491 @@
+#include "cmd/server/storage/storage.h"
+
+#include <unistd.h>
+
+#include "cmd/server/state/state.h"
+#include "cmd/server/storage/grpc_transport.h"
+#include "mesh/base/mem.h"
+#include "mesh/base/text.h"
+#include "mesh/format/json_writer.h"
+#include "mesh/os/file.h"
+#include "mesh/os/log.h"
+#include "mesh/os/problems.h"
+#include "store/etcd/etcd_move.h"
+#include "store/etcd/etcd_store.h"
+#include "store/records/ledger.h"
+
+#define START_MS       2000 /* the server starts without etcd after so long */
+#define MOVED_MS       4000
+#define JOIN_MS        600000
+#define LOOK_MS        1000
+#define KEY_FILE_BYTES 256u
+
+struct storage {
+    struct server_state *server;
+    struct etcd_store *etcd; /* NULL: the file is the truth */
+    struct aead_key key;
+    struct task task;
+    struct timer timer;
+    struct store_observer observer;
+    enum etcd_trouble logged_trouble;
+    bool logged_as_writer;
+
+    struct etcd_move *move;
+    struct arena move_arena;
+    struct etcd_settings move_settings;
+    storage_moved_fn *moved; /* NULL: the move is over */
+    void *moved_arg;
+};
+
+/* ---- store.key ---- */
+
+static int parse_key(struct str text, struct aead_key *out, struct err *err)
+{
+    out->size = AEAD_KEY_MAX;
+    if (hex_decode(str_trim(text), out->bytes, out->size))
+        return 0;
+    return err_set(err, ERR_INVALID, STORAGE_KEY_FILE " must have %u hex digits", 2 * AEAD_KEY_MAX);
+}
+
+static int read_key(const char *dir, struct aead_key *out, struct err *err)
+{
+    struct buf text;
+    struct arena a;
+    int rc;
+
+    arena_init(&a);
+    buf_init(&text, KEY_FILE_BYTES);
+    rc = file_read(server_path(&a, dir, STORAGE_KEY_FILE), &text, err);
+    if (rc == 0)
+        rc = parse_key(buf_str(&text), out, err);
+    buf_done(&text);
+    arena_done(&a);
+    return rc ? err_set(
+                    err, err->code,
+                    "%s: this server uses etcd, and needs that key; copy it from another server "
+                    "of the mesh, or restore a backup",
+                    err->text)
+              : 0;
+}
+
+static int write_key(const char *dir, const struct aead_key *key, struct err *err)
+{
+    struct buf text;
+    struct arena a;
+    int rc;
+
+    arena_init(&a);
+    buf_init(&text, KEY_FILE_BYTES);
+    hex_encode(&text, key->bytes, key->size);
+    buf_addc(&text, '\n');
+    rc = file_write(server_path(&a, dir, STORAGE_KEY_FILE), buf_str(&text), 0600, err);
+    buf_done(&text);
+    arena_done(&a);
+    return rc;
+}
+
+/* ---- the engine ---- */
+
+static int open_engine(struct storage *st, int64_t wait_ms, struct err *err)
+{
+    const struct server_state *s = st->server;
+    struct arena a;
+
+    arena_init(&a);
+    st->etcd = etcd_store_open(
+        &(struct etcd_store_options){.store = s->store,
+                                     .loop = s->loop,
+                                     .transport = &grpc_transport,
+                                     .key = st->key,
+                                     .name = s->name,
+                                     .address = server_link_address(&s->settings, &a),
+                                     .version = WEFT_VERSION,
+                                     .format = STORAGE_FORMAT},
+        err);
+    arena_done(&a);
+    if (!st->etcd)
+        return -1;
+    (void)etcd_store_catch_up(st->etcd, wait_ms); /* a stale server serves what it has */
+    task_wake(&st->task, 1);
+    return 0;
+}
+
+static void close_engine(struct storage *st)
+{
+    etcd_store_close(st->etcd);
+    st->etcd = NULL;
+}
+
+static bool is_final(enum etcd_trouble trouble)
+{
+    return trouble == ETCD_TROUBLE_CLOSED || trouble == ETCD_TROUBLE_TOO_OLD;
+}
+
+static void log_changes(struct storage *st)
+{
+    bool is_writer = store_is_writer(st->server->store);
+    struct etcd_status status;
+
+    etcd_store_status(st->etcd, &status);
+    if (is_final(status.trouble))
+        loop_stop(st->server->loop);
+    else if (status.trouble && status.trouble != st->logged_trouble)
+        log_error("%s", status.why.text);
+    else if (!status.trouble && st->logged_trouble)
+        log_info("etcd is in order again");
+    if (is_writer != st->logged_as_writer)
+        log_info("this server is %s writer seq=%lld", is_writer ? "the" : "no longer the",
+                 (long long)store_seq(st->server->store));
+    st->logged_trouble = status.trouble;
+    st->logged_as_writer = is_writer;
+}
+
+static void run(struct task *t, unsigned notes)
+{
+    struct storage *st = CONTAINER(t, struct storage, task);
+
+    (void)notes; /* everything is looked at */
+    if (st->move && !st->moved) {
+        etcd_move_free(st->move);
+        st->move = NULL;
+    }
+    if (st->etcd && !store_is_shared(st->server->store)) {
+        close_engine(st);
+        log_info("the mesh has left etcd: this server's file is the truth");
+    }
+    if (!st->etcd)
+        return;
+    log_changes(st);
+    timer_in(&st->timer, LOOK_MS);
+}
+
+static void on_role(struct store_observer *o)
+{
+    task_wake(&CONTAINER(o, struct storage, observer)->task, 1);
+}
+
+struct storage *storage_open(struct server_state *s, struct err *err)
+{
+    struct storage *st = MEM_NEW(struct storage);
+
+    st->server = s;
+    arena_init(&st->move_arena);
+    task_init(&st->task, s->loop, run);
+    timer_init(&st->timer, &st->task, 1);
+    store_observe(s->store, &st->observer, on_role);
+    if (store_is_shared(s->store) &&
+        (read_key(s->settings.state_dir, &st->key, err) || open_engine(st, START_MS, err))) {
+        storage_close(st);
+        return NULL;
+    }
+    return st;
+}
+
+void storage_close(struct storage *st)
+{
+    struct err stopped;
+
+    if (!st)
+        return;
+    (void)err_set(&stopped, ERR_IO, "the server has stopped; nothing was changed");
+    if (st->moved)
+        st->moved(st->moved_arg, &stopped);
+    etcd_move_free(st->move);
+    store_unobserve(&st->observer);
+    close_engine(st);
+    timer_stop(&st->timer);
+    task_forget(&st->task);
+    arena_done(&st->move_arena);
+    mem_free(st);
+}
+
+bool storage_has_ended(const struct storage *st, struct err *why)
+{
+    struct etcd_status status = {0};
+
+    if (st && st->etcd)
+        etcd_store_status(st->etcd, &status);
+    if (is_final(status.trouble))
+        (void)err_set(why, ERR_MISSING, "%s", status.why.text);
+    return is_final(status.trouble);
+}
+
+/* ---- a new copy ---- */
+
+static int fill(struct etcd_store_options *o, struct err *err)
+{
+    struct etcd_status status = {0};
+    struct etcd_store *e;
+    bool is_current = false;
+
+    o->loop = loop_new(err);
+    e = o->loop ? etcd_store_open(o, err) : NULL;
+    for (int ms = 0; e && !is_current && !status.trouble && ms < JOIN_MS; ms += MOVED_MS) {
+        is_current = etcd_store_catch_up(e, MOVED_MS);
+        etcd_store_status(e, &status);
+    }
+    if (status.trouble)
+        *err = status.why;
+    else if (e && !is_current)
+        (void)err_set(err, ERR_IO, "etcd did not send the mesh's rows in time: check its load");
+    etcd_store_close(e);
+    loop_free(o->loop);
+    return is_current && !status.trouble ? 0 : -1;
+}
+
+int storage_create_copy(const char *state_dir, const struct etcd_settings *settings, struct str key,
+                        struct err *err)
+{
+    struct etcd_store_options o = {
+        .transport = &grpc_transport, .format = STORAGE_FORMAT, .only_follows = true};
+    const char *path;
+    struct arena a;
+    int rc = -1;
+
+    if (parse_key(key, &o.key, err) || etcd_settings_check(settings, err) ||
+        grpc_transport_check(settings, err))
+        return -1;
+    arena_init(&a);
+    path = server_path(&a, state_dir, SERVER_DATABASE);
+    o.store = store_create(path, err);
+    if (o.store && etcd_store_point(o.store, settings, err) == 0 && fill(&o, err) == 0)
+        rc = write_key(state_dir, &o.key, err);
+    store_close(o.store);
+    if (rc && o.store)
+        (void)unlink(path); /* else the next try says that it exists */
+    arena_done(&a);
+    return rc;
+}
+
+/* ---- moves ---- */
+
+static int keep_key(void *arg, const struct aead_key *key, struct err *err)
+{
+    struct storage *st = arg;
+
+    st->key = *key;
+    return write_key(st->server->settings.state_dir, key, err);
+}
+
+static int go_on_with_etcd(struct storage *st, struct err *err)
+{
+    struct store *store = st->server->store;
+    struct etcd_status status;
+    int rc = 0;
+
+    if (st->etcd) {
+        close_engine(st);
+        rc = etcd_store_point(store, &st->move_settings, err);
+    }
+    if (open_engine(st, MOVED_MS, err)) {
+        log_error("%s", err->text);
+        loop_stop(st->server->loop); /* its service manager starts it again */
+        return -1;
+    }
+    if (rc || !store_is_stale(store))
+        return rc;
+    etcd_store_status(st->etcd, &status);
+    return err_set(
+        err, ERR_UNKNOWN,
+        "the move is noted, and the server ends it by itself as soon as it can (see weft "
+        "status)%s%s",
+        status.trouble ? ": " : "", status.trouble ? status.why.text : "");
+}
+
+static void on_moved(void *arg, const struct err *failure)
+{
+    struct storage *st = arg;
+    storage_moved_fn *moved = st->moved;
+    struct err err;
+
+    st->moved = NULL;
+    task_wake(&st->task, 1);
+    if (failure) {
+        err = *failure;
+        (void)err_wrap(&err, "nothing was changed");
+    } else if (go_on_with_etcd(st, &err) == 0) {
+        log_info("this server uses etcd endpoints=%s prefix=%s", st->move_settings.endpoints,
+                 st->move_settings.prefix);
+        moved(st->moved_arg, NULL);
+        return;
+    }
+    log_warn("the move to etcd has not ended: %s", err.text);
+    moved(st->moved_arg, &err);
+}
+
+static int refuse_second_move(struct err *err)
+{
+    return err_set(err, ERR_CONFLICT, "a move is under way: wait for its end (weft status)");
+}
+
+int storage_move_to_etcd(struct storage *st, const struct etcd_settings *settings,
+                         storage_moved_fn *done, void *arg, struct err *err)
+{
+    struct etcd_move_options o = {.store = st->server->store,
+                                  .loop = st->server->loop,
+                                  .transport = &grpc_transport,
+                                  .settings = *settings,
+                                  .key = st->key,
+                                  .keep_key = keep_key,
+                                  .done = on_moved,
+                                  .arg = st};
+
+    if (st->move)
+        return refuse_second_move(err);
+    if (etcd_settings_check(settings, err) || grpc_transport_check(settings, err))
+        return -1;
+    if (!store_is_shared(o.store)) {
+        close_engine(st); /* of a mesh that has left etcd in this turn */
+        o.key.size = AEAD_KEY_MAX;
+        text_random(o.key.bytes, o.key.size);
+    }
+    st->move = etcd_move_start(&o, err);
+    if (!st->move)
+        return -1;
+    arena_done(&st->move_arena);
+    arena_init(&st->move_arena);
+    st->move_settings = etcd_settings_copy(settings, &st->move_arena);
+    st->moved = done;
+    st->moved_arg = arg;
+    return 0;
+}
+
+int storage_move_to_sqlite(struct storage *st, struct err *err)
+{
+    const struct store_server *writer = store_writer(st->server->store);
+
+    if (st->moved)
+        return refuse_second_move(err);
+    if (!store_is_shared(st->server->store))
+        return err_set(err, ERR_CONFLICT, "this server does not use etcd");
+    if (writer && !writer->is_self)
+        return err_set(err, ERR_CONFLICT,
+                       "the server that goes on alone must be the writer: run this on %s, or stop "
+                       "the other servers first",
+                       writer->name);
+    task_wake(&st->task, 1);
+    return etcd_store_leave(st->etcd, err);
+}
+
+int storage_upgrade(struct storage *st, const struct ledger_audit *audit, int *before,
+                    struct err *err)
+{
+    struct store *store = st->server->store;
+    struct store_txn *t;
+    int rc;
+
+    if (etcd_store_format(store, before, err))
+        return -1;
+    if (*before >= STORAGE_FORMAT)
+        return 0;
+    t = MEM_NEW(struct store_txn);
+    store_txn_init(t);
+    rc = ledger_audit_add(store, t, audit, err);
+    if (rc == 0)
+        rc = etcd_store_raise_format(store, STORAGE_FORMAT, t, err);
+    store_txn_done(t);
+    mem_free(t);
+    return rc;
+}
+
+/* ---- status ---- */
+
+void storage_write_status(struct storage *st, struct json_writer *w)
+{
+    struct store *store = st->server->store;
+    struct etcd_status status;
+
+    json_cstr(w, "engine", store_is_shared(store) ? "etcd" : "sqlite");
+    json_int(w, "seq", store_seq(store));
+    json_flag(w, "moving", st->moved != NULL);
+    if (!store_is_shared(store))
+        return;
+    etcd_store_status(st->etcd, &status);
+    etcd_settings_write(status.settings, w);
+    json_bool(w, "writer", store_is_writer(store));
+    json_bool(w, "stale", store_is_stale(store));
+    json_int(w, "etcdRevision", status.revision);
+    if (status.current_ms >= 0)
+        json_time(w, "currentAt", text_wall_ms() - status.current_ms);
+}
+
+void storage_problems(struct storage *st, struct problems *p)
+{
+    struct store *store = st->server->store;
+    struct etcd_status status;
+    const char *why = status.why.text;
+
+    if (!store_is_shared(store))
+        return;
+    etcd_store_status(st->etcd, &status);
+    switch (status.trouble) {
+    case ETCD_TROUBLE_NONE:
+        if (store_is_stale(store))
+            problems_add(p, "etcd-behind",
+                         "this server's copy has not caught up with etcd: wait, and if that lasts, "
+                         "check the load of this machine and of etcd");
+        break;
+    case ETCD_TROUBLE_UNREACHABLE:
+        problems_add(p, "etcd-unreachable", "%s", why);
+        break;
+    case ETCD_TROUBLE_DENIED:
+        problems_add(p, "etcd-denied", "%s", why);
+        break;
+    case ETCD_TROUBLE_FULL:
+        problems_add(p, "etcd-full", "%s", why);
+        break;
+    case ETCD_TROUBLE_SET_BACK:
+        problems_add(p, "etcd-set-back", "%s", why);
+        break;
+    case ETCD_TROUBLE_FOREIGN:
+    case ETCD_TROUBLE_TWIN:
+    case ETCD_TROUBLE_CLOSED:
+    case ETCD_TROUBLE_TOO_OLD:
+        problems_add(p, "etcd-mismatch", "%s", why);
+        break;
+    case ETCD_TROUBLE_COPY:
+        problems_add(p, "etcd-copy", "%s", why);
+        break;
+    }
+}
+
+static void print_metrics(struct store *store, const struct etcd_status *s, struct buf *out)
+{
+    const struct {
+        const char *name, *type, *help;
+        double value;
+    } rows[] = {
+        {"weft_store_writer", "gauge", "1 if this server is the writer.", store_is_writer(store)},
+        {"weft_store_stale", "gauge", "1 if this server's copy may be out of date.",
+         store_is_stale(store)},
+        {"weft_store_seq", "gauge", "Number of the last transaction in the copy.",
+         (double)store_seq(store)},
+        {"weft_etcd_commits_total", "counter", "Transactions that were sent to etcd.",
+         (double)s->commits},
+        {"weft_etcd_commit_seconds_total", "counter", "Time spent waiting for them.",
+         (double)s->commit_ms / 1000},
+        {"weft_etcd_unknown_commits_total", "counter",
+         "Transactions that etcd did not answer in time.", (double)s->unknown_commits},
+        {"weft_etcd_elections_total", "counter", "Elections in which this server stood.",
+         (double)s->elections},
+        {"weft_etcd_listings_total", "counter",
+         "Times that the copy was compared with all of etcd's rows.", (double)s->listings},
+        {"weft_etcd_member_failures_total", "counter",
+         "Connections to a member of etcd that failed or were given up.",
+         (double)s->member_failures},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++)
+        buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n%s %.15g\n", rows[i].name, rows[i].help,
+                   rows[i].name, rows[i].type, rows[i].name, rows[i].value);
+}
+
+void storage_metrics(struct storage *st, struct buf *out)
+{
+    struct etcd_status status;
+
+    if (!store_is_shared(st->server->store))
+        return;
+    etcd_store_status(st->etcd, &status);
+    print_metrics(st->server->store, &status, out);
+}

@@ -1,0 +1,51 @@
+/* Where the server's truth is: in its own file, or in etcd.
+ *
+ * Flow:      storage_open starts the engine of a store that is a copy, and does nothing for any
+ * other. A move changes that while the server runs. The engine's troubles become problems and lines
+ * of the log; if the server cannot go on, the loop is stopped. Ownership: server.c opens it right
+ * after the store, and closes it right before. Threads:   the server's loop.
+ */
+#pragma once
+
+#include "mesh/base/err.h"
+#include "mesh/base/str.h"
+
+#define STORAGE_KEY_FILE "store.key" /* in the state folder: seals what etcd holds */
+
+/* Of the rows that this program writes. Raise it when an older server would misread them. */
+#define STORAGE_FORMAT 1
+
+struct buf;
+struct etcd_settings;
+struct json_writer;
+struct ledger_audit;
+struct problems;
+struct server_state;
+struct storage;
+
+struct storage *storage_open(struct server_state *s, struct err *err);
+void storage_close(struct storage *st); /* NULL is fine */
+/* Returns true if this server cannot go on. The reason is ERR_MISSING, for which its service
+ * manager does not start it again. */
+bool storage_has_ended(const struct storage *st, struct err *why);
+
+/* For a server that joins: make store.key, whose contents `key` is, and weft.db in the folder, and
+ * fill the database from etcd. It blocks, and leaves neither file behind if it fails. */
+int storage_create_copy(const char *state_dir, const struct etcd_settings *settings, struct str key,
+                        struct err *err);
+
+/* Called once, from the loop. `err` is NULL on success. */
+typedef void storage_moved_fn(void *arg, const struct err *err);
+
+/* On a server that uses etcd already, this replaces its settings. One move at a time. */
+int storage_move_to_etcd(struct storage *st, const struct etcd_settings *settings,
+                         storage_moved_fn *done, void *arg, struct err *err);
+int storage_move_to_sqlite(struct storage *st, struct err *err);
+/* Raise the format of the rows to STORAGE_FORMAT. *before is what it was. */
+int storage_upgrade(struct storage *st, const struct ledger_audit *audit, int *before,
+                    struct err *err);
+
+/* The members of an open object. */
+void storage_write_status(struct storage *st, struct json_writer *w);
+void storage_problems(struct storage *st, struct problems *p);
+void storage_metrics(struct storage *st, struct buf *out);

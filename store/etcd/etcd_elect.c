@@ -1,0 +1,262 @@
+/* The lease, the key that says that this server is live, and the election.
+ *
+ * Safety rests on none of this, but on the guard: an election is a transaction like any other, so
+ * it voids whatever the former writer has under way. Every decision is made on a new summary.
+ */
+#include "store/etcd/etcd_parts.h"
+
+#define LEASE_SECONDS 3
+#define PROBE_MS      2000 /* while etcd refuses writes, the live key is put again so often */
+
+static bool is_resting(const struct etcd_store *e)
+{
+    return etcd_now_ms() < e->candidacy.rest_until_ms;
+}
+
+static struct layout_server self(const struct etcd_store *e)
+{
+    const struct etcd_store_options *o = &e->options;
+
+    return (struct layout_server){.server = {.id = e->id,
+                                             .name = o->name,
+                                             .address = o->address,
+                                             .version = o->version,
+                                             .format = o->format},
+                                  .lease = e->candidacy.lease,
+                                  .is_resting = is_resting(e)};
+}
+
+bool etcd_has_won(const struct etcd_store *e)
+{
+    return e->candidacy.term && e->candidacy.term == e->copy.term;
+}
+
+/* ---- the lease ---- */
+
+void etcd_drop_lease(struct etcd_store *e)
+{
+    struct candidacy *c = &e->candidacy;
+    struct buf request;
+
+    etcd_call_end(&c->grant);
+    etcd_call_end(&c->announce);
+    c->term = 0;
+    c->announced_round = 0;
+    if (!c->lease)
+        return;
+    buf_init(&request, ETCD_REQUEST_MAX);
+    etcd_write_lease(&request, c->lease);
+    etcd_call_end(&c->revoke);
+    c->revoke = etcd_call_start(e->client, ETCD_LEASE_REVOKE, buf_str(&request));
+    buf_done(&request);
+    c->lease = 0;
+    etcd_client_keep(e->client, 0);
+}
+
+void etcd_resign(struct store_engine *engine, int64_t for_ms)
+{
+    struct etcd_store *e = CONTAINER(engine, struct etcd_store, engine);
+
+    e->candidacy.rest_until_ms = etcd_now_ms() + for_ms;
+    if (e->candidacy.term)
+        etcd_drop_lease(e);
+    etcd_update_role(e);
+    task_wake(&e->task, 1);
+}
+
+static void note_refusal(struct etcd_store *e, const struct etcd_answer *answer)
+{
+    etcd_fault_of_answer(&e->write_fault, &e->settings, answer);
+    e->candidacy.retry_ms = etcd_now_ms() + PROBE_MS;
+}
+
+static void grant_step(struct etcd_store *e)
+{
+    struct candidacy *c = &e->candidacy;
+    const struct etcd_answer *answer;
+    struct etcd_reply reply;
+    struct buf request;
+
+    if (!c->grant) {
+        buf_init(&request, ETCD_REQUEST_MAX);
+        etcd_write_grant(&request, LEASE_SECONDS);
+        c->grant = etcd_call_start(e->client, ETCD_LEASE_GRANT, buf_str(&request));
+        buf_done(&request);
+    }
+    answer = etcd_call_answer(c->grant);
+    if (!answer)
+        return;
+    if (answer->status == ETCD_OK && etcd_read_grant(answer->text, &reply)) {
+        c->lease = reply.lease;
+        etcd_client_keep(e->client, c->lease);
+    } else {
+        note_refusal(e, answer);
+    }
+    etcd_call_end(&c->grant);
+}
+
+/* ---- the live key ---- */
+
+/* A prefix without a mesh must stay empty, for the move that fills it again. */
+static void announce(struct etcd_store *e)
+{
+    struct layout_server me = self(e);
+    struct buf txn;
+    struct arena a;
+
+    arena_init(&a);
+    buf_init(&txn, ETCD_REQUEST_MAX);
+    etcd_if_present(&txn, layout_key(&e->layout, LAYOUT_LAST, STR_NONE, &a));
+    layout_put_live(&e->layout, &me, &txn);
+    e->candidacy.announce = etcd_call_start(e->client, ETCD_TXN, buf_str(&txn));
+    e->candidacy.announced_resting = me.is_resting;
+    buf_done(&txn);
+    arena_done(&a);
+}
+
+static void announce_step(struct etcd_store *e)
+{
+    struct candidacy *c = &e->candidacy;
+    const struct etcd_answer *answer;
+
+    if (!c->announce &&
+        (!c->announced_round || c->announced_resting != is_resting(e) || e->write_fault.trouble))
+        announce(e);
+    answer = c->announce ? etcd_call_answer(c->announce) : NULL;
+    if (!answer)
+        return;
+    if (answer->status == ETCD_OK) {
+        c->announced_round = e->round;
+        e->write_fault.trouble = ETCD_TROUBLE_NONE;
+        e->wants_read = true;
+    } else if (answer->status == ETCD_NOT_FOUND) {
+        etcd_drop_lease(e);
+    } else {
+        note_refusal(e, answer);
+    }
+    etcd_call_end(&c->announce);
+}
+
+static const struct layout_server *find_self(const struct etcd_store *e)
+{
+    for (size_t i = 0; i < e->summary.live_count; i++) {
+        if (strcmp(e->summary.live[i].server.id, e->id) == 0)
+            return &e->summary.live[i];
+    }
+    return NULL;
+}
+
+/* A process takes its key over from the one before it. If it loses the key in that way, it has a
+ * twin, and waits until that one is gone. Returns whether this server is live. */
+static bool check_live(struct etcd_store *e)
+{
+    const struct layout_server *mine = find_self(e);
+    struct candidacy *c = &e->candidacy;
+
+    if (!mine)
+        e->twin_fault.trouble = ETCD_TROUBLE_NONE;
+    if (!c->announced_round || e->summary_round <= c->announced_round)
+        return false;
+    if (mine && mine->lease == c->lease) {
+        c->was_ever_live = true;
+        return true;
+    }
+    if (mine)
+        etcd_fault(
+            &e->twin_fault, ETCD_TROUBLE_TWIN,
+            "the server %s at %s has this server's id, so a state folder was copied: stop one "
+            "of the two, and add it with weft server join",
+            mine->server.name, mine->server.address);
+    etcd_drop_lease(e);
+    return false;
+}
+
+/* ---- the election ---- */
+
+/* By format, and then by version, whose numbers compare as numbers. */
+static bool is_older(const struct store_server *a, const struct store_server *b)
+{
+    return a->format != b->format ? a->format < b->format : strverscmp(a->version, b->version) < 0;
+}
+
+/* What the oldest program writes, all can read. */
+static bool is_oldest(const struct etcd_store *e)
+{
+    struct layout_server me = self(e);
+
+    for (size_t i = 0; i < e->summary.live_count; i++) {
+        const struct layout_server *other = &e->summary.live[i];
+
+        if (!other->is_resting && is_older(&other->server, &me.server))
+            return false;
+    }
+    return true;
+}
+
+static void stand(struct etcd_store *e)
+{
+    const struct layout_summary *s = &e->summary;
+    struct candidacy *c = &e->candidacy;
+    struct layout_server me = self(e);
+    struct proposal *p;
+    struct str key;
+
+    text_random(&c->term, sizeof(c->term));
+    c->term |= 1;
+    p = etcd_propose(e, c->term, s->sealed_last);
+    key = layout_key(&e->layout, LAYOUT_WRITER, STR_NONE, &p->arena);
+    if (s->sealed_writer.n > 0)
+        etcd_if_value(&p->request, key, s->sealed_writer);
+    else
+        etcd_if_absent(&p->request, (struct etcd_span){.key = key});
+    str_free(c->sealed_writer);
+    c->sealed_writer = str_copy(layout_put_writer(&e->layout, &me, &p->arena, &p->request));
+    layout_put_terms(&e->layout, s->terms, s->term_count,
+                     (struct layout_term){c->term, p->last.seq}, &p->request);
+    etcd_send_proposal(e);
+    e->counts.elections++;
+}
+
+/* A summary that was read before the election says nothing about it. */
+static void check_term(struct etcd_store *e)
+{
+    const struct layout_summary *s = &e->summary;
+
+    if (etcd_has_won(e) && s->last.seq >= e->copy.seq &&
+        !str_eq(s->sealed_writer, e->candidacy.sealed_writer))
+        e->candidacy.term = 0;
+    else if (etcd_has_won(e) && !is_oldest(e))
+        etcd_resign(&e->engine, 0);
+}
+
+/* The key of this server's former process need not be waited for. */
+static bool may_stand(const struct etcd_store *e)
+{
+    const struct layout_summary *s = &e->summary;
+
+    return !etcd_has_won(e) && !e->proposal.is_open && !is_resting(e) && !e->write_fault.trouble &&
+           is_oldest(e) && (!s->writer.lease || strcmp(s->writer.server.id, e->id) == 0);
+}
+
+void etcd_elect_step(struct etcd_store *e)
+{
+    struct candidacy *c = &e->candidacy;
+
+    if (c->revoke && etcd_call_answer(c->revoke))
+        etcd_call_end(&c->revoke);
+    if (e->options.only_follows || !e->summary_round || !etcd_is_sound(e)) {
+        etcd_drop_lease(e);
+        return;
+    }
+    if (e->has_new_summary) {
+        check_term(e);
+        if (check_live(e) && may_stand(e) && e->summary.last.seq == e->copy.seq)
+            stand(e);
+    }
+    if (e->twin_fault.trouble || etcd_now_ms() < c->retry_ms)
+        return;
+    if (!c->lease)
+        grant_step(e);
+    if (c->lease)
+        announce_step(e);
+}

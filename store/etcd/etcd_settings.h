@@ -1,0 +1,35 @@
+/* Where a mesh's etcd is, and how this server proves itself there. A copy keeps them in its own
+ * file, so that one transaction makes it a copy and says of what.
+ *
+ * Ownership: texts that are read live in the caller's arena.
+ */
+#pragma once
+
+#include "mesh/base/arena.h"
+#include "mesh/base/err.h"
+
+#define ETCD_ENDPOINTS_MAX  9u
+#define ETCD_PREFIX_MAX     128u /* bytes */
+#define ETCD_PREFIX_DEFAULT "/weft"
+
+struct json_writer;
+struct node;
+struct store;
+
+struct etcd_settings {
+    const char *endpoints;                      /* URL[,...] */
+    const char *prefix;                         /* the mesh's keys are PREFIX/... */
+    const char *ca_file, *cert_file, *key_file; /* PEM, on this machine */
+};
+
+/* Of an operator: https only, a prefix without a slash at its end, and absolute paths. */
+int etcd_settings_check(const struct etcd_settings *s, struct err *err);
+struct etcd_settings etcd_settings_copy(const struct etcd_settings *s, struct arena *a);
+
+/* As the members endpoints, prefix, ca, cert and key of an open object, and back. */
+void etcd_settings_write(const struct etcd_settings *s, struct json_writer *w);
+struct etcd_settings etcd_settings_read(const struct node *object, struct arena *a);
+
+/* ERR_MISSING if the store is not a copy. */
+int etcd_settings_load(struct store *store, struct arena *a, struct etcd_settings *out,
+                       struct err *err);

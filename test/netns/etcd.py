@@ -1,0 +1,334 @@
+"""A real etcd for tests: members in hosts of a Mesh, with mutual TLS, and faults to inflict on them.
+
+    etcd = Etcd(mesh, 3)                   # three new hosts; or Etcd(mesh, [host, ...])
+    etcd.move(mesh.control)                # weft server move --to etcd
+    etcd.leader().kill()                   # also stop, start, pause, resume, cut_off, reconnect
+    relay = Relay(etcd.members[0])         # give relay.url to a server as its endpoint
+
+WEFT_TEST_ETCD names another etcd program. Mesh.close() ends everything.
+"""
+import ctypes
+import datetime
+import ipaddress
+import json
+import os
+import pathlib
+import shutil
+import signal
+import socket
+import threading
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from mesh import Failed, wait_until
+
+CLIENT_PORT, PEER_PORT, RELAY_PORT = 2379, 2380, 2389
+CLONE_NEWNET = 0x40000000
+
+
+def program():
+    wanted = os.environ.get("WEFT_TEST_ETCD", "etcd")
+    found = shutil.which(wanted)
+    if not found:
+        raise Failed(f"there is no {wanted}: make deps installs etcd-server")
+    return found
+
+
+class Authority:
+    """An operator's own PKI, in a folder that every account can read."""
+
+    def __init__(self, folder):
+        self.dir = pathlib.Path(folder)
+        self.dir.mkdir(mode=0o755)
+        self.key = ec.generate_private_key(ec.SECP256R1())
+        self.name = f"{self.dir.name} authority"
+        self.cert = self._sign("ca", self.name, self.key, x509.BasicConstraints(ca=True, path_length=None))
+
+    def _sign(self, file, name, key, extension):
+        def distinguished(common):
+            return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, common)])
+
+        now, day = datetime.datetime.now(datetime.timezone.utc), datetime.timedelta(days=1)
+        cert = (
+            x509.CertificateBuilder()
+            .subject_name(distinguished(name))
+            .issuer_name(distinguished(self.name))
+            .public_key(key.public_key())
+            .serial_number(x509.random_serial_number())
+            .not_valid_before(now - day)
+            .not_valid_after(now + 30 * day)
+            .add_extension(extension, critical=False)
+            .sign(self.key, hashes.SHA256())
+        )
+        path = self.dir / f"{file}.pem"
+        path.write_bytes(cert.public_bytes(serialization.Encoding.PEM))
+        return path
+
+    def issue(self, name, *addresses):
+        """The paths of a new certificate and its key."""
+        key = ec.generate_private_key(ec.SECP256R1())
+        names = [x509.DNSName(name), *(x509.IPAddress(ipaddress.ip_address(a)) for a in addresses)]
+        path = self.dir / f"{name}.key"
+        path.write_bytes(
+            key.private_bytes(
+                serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+            )
+        )
+        return self._sign(name, name, key, x509.SubjectAlternativeName(names)), path
+
+
+class Member:
+    def __init__(self, etcd, host):
+        self.etcd, self.host, self.name = etcd, host, host.name
+        self.url, self.peer_url = f"https://{host.ip4}:{CLIENT_PORT}", f"https://{host.ip4}:{PEER_PORT}"
+        self.data = host.dir / "etcd"
+        self.cert, self.key = etcd.authority.issue(f"etcd-{host.name}", host.ip4)
+        self.process = None
+
+    def identity(self):
+        return [
+            "--name",
+            self.name,
+            "--data-dir",
+            self.data,
+            "--initial-advertise-peer-urls",
+            self.peer_url,
+            "--initial-cluster",
+            ",".join(f"{m.name}={m.peer_url}" for m in self.etcd.members),
+        ]
+
+    def start(self):
+        """Does not wait: see Etcd.wait_ready()."""
+        tls = [
+            word
+            for side in ("--", "--peer-")
+            for word in (
+                f"{side}cert-file",
+                self.cert,
+                f"{side}key-file",
+                self.key,
+                f"{side}trusted-ca-file",
+                self.etcd.authority.cert,
+                f"{side}client-cert-auth",
+            )
+        ]
+        self.process = self.host.start(
+            "etcd",
+            self.etcd.program,
+            *self.identity(),
+            "--listen-peer-urls",
+            self.peer_url,
+            "--listen-client-urls",
+            self.url,
+            "--advertise-client-urls",
+            self.url,
+            "--pre-vote",
+            *tls,
+            *self.etcd.options,
+            end=signal.SIGKILL,
+        )
+
+    def kill(self):
+        self.process.kill()
+
+    def stop(self):
+        self.process.stop(signal.SIGTERM)
+
+    def pause(self):
+        self.process.popen.send_signal(signal.SIGSTOP)
+
+    def resume(self):
+        self.process.popen.send_signal(signal.SIGCONT)
+
+    def _nft(self, text):
+        done = self.host.run("nft", "-f", "-", text=text)
+        if done.returncode:
+            raise Failed(f"nft: {done.stderr}")
+
+    def cut_off(self, clients=True):
+        """Drop the packets between it and the other members, and those of its clients unless that is False."""
+        ports = f"{{ {PEER_PORT}, {CLIENT_PORT} }}" if clients else PEER_PORT
+        self._nft(
+            "table inet etcd_cut {\nchain in {\ntype filter hook input priority -10\n"
+            f"tcp dport {ports} drop\ntcp sport {PEER_PORT} drop\n}}\n}}\n"
+        )
+
+    def reconnect(self):
+        self._nft("table inet etcd_cut\ndelete table inet etcd_cut\n")
+
+
+class Etcd:
+    def __init__(self, mesh, hosts=1, options=(), etcd=None):
+        """`options` are further flags of every member, and `etcd` is another program than that of program()."""
+        self.program, self.options = etcd or program(), list(options)
+        self.authority = Authority(mesh.dir / "etcd-pki")
+        self.cert, self.key = self.authority.issue("weft")
+        if isinstance(hosts, int):
+            hosts = [mesh.host(f"etcd{n + 1}") for n in range(hosts)]
+        self.members = [Member(self, h) for h in hosts]
+        self.endpoints = ",".join(m.url for m in self.members)
+        for m in self.members:
+            m.start()
+        self.wait_ready()
+
+    def files(self):
+        """The flags --ca, --cert and --key of weft's commands."""
+        return ["--ca", str(self.authority.cert), "--cert", str(self.cert), "--key", str(self.key)]
+
+    def move(self, host, *flags, endpoints=None):
+        """Move the server of `host` here."""
+        done = host.weft(
+            "server", "move", "--to", "etcd", "--endpoints", endpoints or self.endpoints, *self.files(), *flags
+        )
+        if done.returncode:
+            raise Failed(f"weft server move: {done.stdout}{done.stderr}")
+
+    def ctl(self, *argv, member=None, text=None):
+        """The output of etcdctl."""
+        running = [m for m in self.members if m.process.alive()]
+        endpoints = member.url if member else ",".join(m.url for m in running)
+        done = (member or running[0] if running else self.members[0]).host.run(
+            "etcdctl",
+            *(["--endpoints", endpoints] if running else []),
+            "--cacert",
+            self.authority.cert,
+            "--cert",
+            self.cert,
+            "--key",
+            self.key,
+            *argv,
+            env={"ETCDCTL_API": "3"},
+            text=text,
+        )
+        if done.returncode:
+            raise Failed(f"etcdctl {argv[0]}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    def keys(self, prefix="/weft/"):
+        return self.ctl("get", "--prefix", "--keys-only", prefix).split()
+
+    def revision(self):
+        return json.loads(self.ctl("get", "-w", "json", "/"))["header"]["revision"]
+
+    def wait_ready(self):
+        wait_until("etcd has a leader", self.revision, every=0.1)
+
+    def leader(self):
+        def find():
+            for m in self.members:
+                if m.process.alive():
+                    status = json.loads(self.ctl("endpoint", "status", "-w", "json", member=m))[0]["Status"]
+                    if status.get("leader") == status["header"]["member_id"]:
+                        return m
+
+        return wait_until("etcd has a leader", find, every=0.1)
+
+    def snapshot(self, path):
+        self.ctl("snapshot", "save", path, member=self.leader())
+
+    def restore(self, path):
+        """Set the whole cluster back to a snapshot."""
+        for m in self.members:
+            m.kill()
+        for m in self.members:
+            shutil.rmtree(m.data)
+            self.ctl("snapshot", "restore", path, *m.identity())
+        for m in self.members:
+            m.start()
+        self.wait_ready()
+
+
+class Relay:
+    """Passes TCP on to a member, in threads of the test. It cannot read TLS, so it knows a transaction by its size:
+    a fault begins on the first connection whose client sends `size` bytes at once behind the handshake. While a
+    fault lasts, new connections are closed, unless `others` is true."""
+
+    HANDSHAKE_READS = 3
+
+    def __init__(self, member, port=RELAY_PORT):
+        self.member, self.port = member, port
+        self.url = f"https://{member.host.ip4}:{port}"
+        self.fault, self.size, self.others = None, 0, True
+        self.struck, self.released, listening = threading.Event(), threading.Event(), threading.Event()
+        threading.Thread(target=self._accept, args=(listening,), daemon=True).start()
+        if not listening.wait(30):
+            raise Failed("the relay does not listen")
+
+    def hold_request(self, size=600, others=False):
+        """Keep a request until release(), and deliver it then, even if its client has left."""
+        self._arm("hold", size, others)
+
+    def drop_answer(self, size=600, others=False):
+        """Deliver a request, and nothing that etcd sends on that connection from then on."""
+        self._arm("drop", size, others)
+
+    def release(self):
+        self.fault = None
+        self.released.set()
+
+    def close(self):
+        self.release()
+        self.listener.shutdown(socket.SHUT_RDWR)
+
+    def _arm(self, fault, size, others):
+        self.struck, self.released = threading.Event(), threading.Event()
+        self.size, self.others, self.fault = size, others, fault
+
+    def _accept(self, listening):
+        with open(f"/run/netns/{self.member.host.ns}") as ns:
+            if ctypes.CDLL(None).setns(ns.fileno(), CLONE_NEWNET):
+                return
+        self.listener = socket.create_server((self.member.host.ip4, self.port))
+        listening.set()
+        with self.listener:
+            while True:
+                try:
+                    client, _ = self.listener.accept()
+                except OSError:
+                    return
+                threading.Thread(target=self._serve, args=(client,), daemon=True).start()
+
+    def _serve(self, client):
+        with client:
+            if self.fault and self.struck.is_set() and not self.others:
+                return
+            try:
+                with socket.create_connection((self.member.host.ip4, CLIENT_PORT)) as server:
+                    for s in (client, server):
+                        s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                    muted = threading.Event()
+                    answers = threading.Thread(target=self._answers, args=(server, client, muted), daemon=True)
+                    answers.start()
+                    self._requests(client, server, muted)
+                    server.shutdown(socket.SHUT_RDWR)
+            except OSError:
+                pass
+
+    def _requests(self, client, server, muted):
+        reads = 0
+        while data := client.recv(1 << 20):
+            reads += 1
+            fault = self.fault
+            if fault and reads > self.HANDSHAKE_READS and len(data) >= self.size and not self.struck.is_set():
+                released = self.released
+                muted.set()
+                self.struck.set()
+                if fault == "hold":
+                    released.wait()
+                server.sendall(data)
+                released.wait()
+                threading.Event().wait(2)  # etcd cancels the calls of a connection that ends
+                return
+            server.sendall(data)
+
+    @staticmethod
+    def _answers(server, client, muted):
+        try:
+            while data := server.recv(1 << 20):
+                if not muted.is_set():
+                    client.sendall(data)
+            client.shutdown(socket.SHUT_RDWR)
+        except OSError:
+            pass

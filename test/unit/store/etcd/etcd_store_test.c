@@ -1,0 +1,538 @@
+/* Several stores on one real etcd: following, barriers, elections, lost answers, and moves. */
+#include "test/unit/fixtures/etcd_world.h"
+
+#include "mesh/format/protobuf.h"
+#include "store/etcd/layout.h"
+
+/* Static, so that a test that fails leaves nothing on the loop that points into a dead stack. */
+static struct node nodes[64];
+static size_t nodes_used;
+
+static struct node *new_node(void)
+{
+    CHECK(nodes_used < COUNT(nodes));
+    return &nodes[nodes_used++];
+}
+
+static struct node *new_writer(void)
+{
+    struct node *n = new_node();
+
+    node_begin(n);
+    node_move(n);
+    return n;
+}
+
+static size_t live_count(struct node *n)
+{
+    const struct store_server *servers;
+
+    return store_servers(n->w.store, &servers);
+}
+
+static struct node *new_follower(struct node *writer)
+{
+    struct node *n = new_node();
+
+    node_join(n, 1);
+    UNTIL(live_count(writer) == 2 && live_count(n) == 2);
+    return n;
+}
+
+/* With a value of NULL, delete the key. */
+static int try_write(struct node *n, const char *key, const char *value)
+{
+    struct store_result result;
+    struct store_txn t;
+    int rc;
+
+    store_txn_init(&t);
+    if (value)
+        store_txn_put(&t, str_from(key), str_from(value));
+    else
+        store_txn_delete(&t, str_from(key));
+    rc = store_commit(n->w.store, &t, &result, &n->w.err);
+    store_txn_done(&t);
+    return rc;
+}
+
+#define WRITE_FAILS(n, key, code, words)                                                           \
+    test_fails(try_write((n), (key), "x"), &(n)->w.err, (code), (words), __FILE__, __LINE__)
+
+static void put_many(struct node *n, unsigned transactions, size_t value_bytes)
+{
+    struct str value = {memset(arena_alloc(&n->w.arena, value_bytes), 'v', value_bytes),
+                        value_bytes};
+    struct store_result result;
+    struct store_txn t;
+
+    for (unsigned i = 0; i < transactions; i++) {
+        store_txn_init(&t);
+        for (unsigned k = 0; k < 100; k++)
+            store_txn_put(&t, arena_printf(&t.arena, "/many/%u/%u", i, k), value);
+        test_ok(store_commit(n->w.store, &t, &result, &n->w.err), &n->w.err, __FILE__, __LINE__);
+        store_txn_done(&t);
+    }
+}
+
+static void count_events(void *arg, const struct store_event *events, size_t count, int64_t seq)
+{
+    (void)events;
+    (void)seq;
+    *(size_t *)arg += count;
+}
+
+static struct etcd_reply raw_range(struct node *n)
+{
+    const struct layout l = {.prefix = str_from(cluster.prefix)};
+    struct etcd_reply reply;
+    struct buf request;
+    struct str text;
+
+    buf_init(&request, 4096);
+    etcd_write_range(&request, layout_span(&l, "", STR_NONE, &n->w.arena), 0, 0);
+    CHECK_INT(cluster_call("/etcdserverpb.KV/Range", buf_str(&request), &n->w.arena, &text),
+              ETCD_OK);
+    CHECK(etcd_read_range(text, &n->w.arena, &reply));
+    buf_done(&request);
+    return reply;
+}
+
+/* As another program would; with an empty value, delete. */
+static void raw_write(struct node *n, const char *name, struct str value)
+{
+    struct str key = arena_printf(&n->w.arena, "%s/%s", cluster.prefix, name);
+    struct buf txn;
+
+    buf_init(&txn, 4096);
+    if (value.n > 0)
+        etcd_then_put(&txn, key, value, 0);
+    else
+        etcd_then_delete(&txn, (struct etcd_span){.key = key});
+    CHECK_INT(cluster_call("/etcdserverpb.KV/Txn", buf_str(&txn), NULL, NULL), ETCD_OK);
+    buf_done(&txn);
+}
+
+static void compact(int64_t revision)
+{
+    struct buf request;
+
+    buf_init(&request, 64);
+    protobuf_uint(&request, 1, (uint64_t)revision);
+    protobuf_uint(&request, 2, true); /* answer when it is done */
+    CHECK_INT(cluster_call("/etcdserverpb.KV/Compact", buf_str(&request), NULL, NULL), ETCD_OK);
+    buf_done(&request);
+}
+
+/* Returns whether its guard held. */
+static bool deliver_kept(struct node *n)
+{
+    struct etcd_reply reply;
+    struct str text;
+
+    CHECK_INT(cluster_call("/etcdserverpb.KV/Txn", cluster.nodes[0].kept, &n->w.arena, &text),
+              ETCD_OK);
+    str_free(cluster.nodes[0].kept);
+    CHECK(etcd_read_txn(text, &n->w.arena, &reply));
+    return reply.succeeded;
+}
+
+/* ---- following ---- */
+
+struct barrier {
+    struct store_wait wait;
+    int passed; /* 1, or -1 if it was given up */
+};
+
+static void on_barrier(struct store_wait *w, bool is_current)
+{
+    CONTAINER(w, struct barrier, wait)->passed = is_current ? 1 : -1;
+}
+
+TEST(behind_a_barrier_a_follower_has_every_acknowledged_write)
+{
+    struct node *a = new_writer(), *b = new_follower(a);
+
+    WRITE_FAILS(b, "/k", ERR_NOT_WRITER, "nothing was changed");
+    CHECK_TEXT(store_writer(b->w.store)->id, store_server_id(a->w.store));
+    for (int i = 0; i < 50; i++) {
+        struct barrier barrier = {0};
+        int64_t seq = world_put(&a->w, "/k", "v");
+
+        CHECK(!store_barrier(b->w.store, &barrier.wait, on_barrier));
+        UNTIL(barrier.passed);
+        CHECK_INT(barrier.passed, 1);
+        CHECK_INT(store_seq(b->w.store), seq);
+    }
+    node_close(b);
+    node_close(a);
+}
+
+TEST(a_follower_that_is_cut_off_passes_no_barrier)
+{
+    struct node *a = new_writer(), *b = new_follower(a);
+    struct barrier barrier = {0};
+
+    cluster.nodes[1].is_cut_off = true;
+    world_put(&a->w, "/k", "v");
+    CHECK(!store_barrier(b->w.store, &barrier.wait, on_barrier));
+    UNTIL(barrier.passed);
+    CHECK_INT(barrier.passed, -1);
+    cluster.nodes[1].is_cut_off = false;
+    check_equal(a, b);
+    node_close(b);
+    node_close(a);
+}
+
+TEST(a_long_absence_is_replayed_in_fragments)
+{
+    struct node *a = new_writer(), *b = new_follower(a);
+
+    node_stop(b);
+    put_many(a, 8, 10000);
+    node_start(b);
+    check_equal(a, b);
+    CHECK_INT(status_of(b).listings, 0);
+    node_close(b);
+    node_close(a);
+}
+
+/* From exactly that revision, etcd 3.4 replays the transaction without its delete. */
+TEST(a_delete_at_the_compacted_revision_is_not_missed)
+{
+    struct node *a = new_writer(), *b = new_follower(a);
+    size_t events = 0;
+
+    world_put(&a->w, "/stays", "1");
+    node_stop(b);
+    b->options.only_follows = true; /* so that no revision lies between the put and the delete */
+    node_start(b);
+    UNTIL(live_count(a) == 1 && !store_is_stale(b->w.store));
+    world_put(&a->w, "/goes", "1");
+    check_equal(a, b);
+    node_stop(b);
+    CHECK_INT(try_write(a, "/goes", NULL), 0);
+    compact(raw_range(a).revision);
+    CHECK(store_watch_open(b->w.store, STR("/"), 0, count_events, &events, &b->w.err));
+    node_start(b);
+    check_equal(a, b);
+    CHECK_INT(events, 1);
+    node_close(b);
+    node_close(a);
+}
+
+TEST(a_listing_has_pages_and_tells_the_watchers_only_the_difference)
+{
+    struct node *a = new_writer(), *b;
+    size_t events = 0;
+
+    put_many(a, 101, 1);
+    b = new_follower(a);
+    check_equal(a, b);
+    node_stop(b);
+    world_put(&a->w, "/many/0/0", "changed");
+    world_put(&a->w, "/new", "1");
+    CHECK_INT(try_write(a, "/many/99/99", NULL), 0);
+    world_put(&a->w, "/new", "2");
+    compact(raw_range(a).revision);
+    CHECK(store_watch_open(b->w.store, STR("/"), 0, count_events, &events, &b->w.err));
+    node_start(b);
+    check_equal(a, b);
+    CHECK_INT(events, 3);
+    CHECK_INT(store_compacted(b->w.store), store_seq(b->w.store));
+    node_close(b);
+    node_close(a);
+}
+
+TEST(a_follower_with_a_full_disk_is_stale_until_there_is_room)
+{
+    struct node *a = new_writer(), *b = new_follower(a);
+
+    CHECK_INT(store_limit_bytes(b->w.store, 4096, &b->w.err), 0);
+    put_many(a, 1, 1000);
+    UNTIL(status_of(b).trouble == ETCD_TROUBLE_COPY && live_count(a) == 1);
+    CHECK(store_is_stale(b->w.store));
+    CHECK(strstr(status_of(b).why.text, "free some space"));
+    CHECK_INT(store_limit_bytes(b->w.store, 0, &b->w.err), 0);
+    check_equal(a, b);
+    UNTIL(!store_is_stale(b->w.store) && live_count(a) == 2);
+    node_close(b);
+    node_close(a);
+}
+
+/* ---- seals ---- */
+
+TEST(etcd_sees_no_value_and_another_key_opens_nothing)
+{
+    struct node *a = new_writer(), *b = new_node();
+    struct etcd_reply all;
+    size_t at;
+
+    world_put(&a->w, "/k", "a private key");
+    all = raw_range(a);
+    CHECK(all.count > 1);
+    for (size_t i = 0; i < all.count; i++)
+        CHECK(!str_find(all.kvs[i].value, STR("private"), &at));
+    node_point(b, 1);
+    b->options.key.bytes[0]++;
+    node_start(b);
+    UNTIL(status_of(b).trouble == ETCD_TROUBLE_FOREIGN);
+    CHECK(strstr(status_of(b).why.text, "store.key"));
+    CHECK_INT(raw_range(a).count, all.count);
+    node_close(b);
+    node_close(a);
+}
+
+TEST(a_row_that_another_program_deletes_swaps_or_sets_back_reaches_no_copy)
+{
+    for (int way = 0; way < 3; way++) {
+        struct node *a = new_writer(), *b = new_node();
+        struct str old;
+
+        world_put(&a->w, "/k", "old");
+        old = raw_range(a).kvs[0].value;
+        world_put(&a->w, "/k", "new");
+        raw_write(a, way == 1 ? "@data/other" : "@data/k", way == 0 ? STR_NONE : old);
+        UNTIL(status_of(a).trouble == ETCD_TROUBLE_FOREIGN);
+        CHECK_STR(world_get(&a->w, "/k").value, "new");
+        world_put(&a->w, "/goes-on", "1");
+        node_point(b, 1);
+        node_start(b);
+        UNTIL(status_of(b).trouble == ETCD_TROUBLE_FOREIGN);
+        CHECK_INT(store_seq(b->w.store), 0);
+        node_close(b);
+        node_close(a);
+    }
+}
+
+/* ---- commits ---- */
+
+TEST(a_commit_whose_answer_is_lost_succeeds_once)
+{
+    struct node *a = new_writer(), *b = new_follower(a);
+    int64_t revision = raw_range(a).revision;
+
+    cluster.nodes[0].mishap = MISHAP_LOSE_ANSWER;
+    world_put(&a->w, "/k", "v");
+    CHECK_INT(raw_range(a).revision, revision + 1);
+    check_equal(a, b);
+    node_close(b);
+    node_close(a);
+}
+
+TEST(an_unknown_commit_that_took_effect_reaches_the_watchers_once)
+{
+    struct node *a = new_writer();
+    size_t events = 0;
+
+    CHECK(store_watch_open(a->w.store, STR("/k"), 0, count_events, &events, &a->w.err));
+    cluster.nodes[0].mishap = MISHAP_LOSE_ANSWER_AND_CUT;
+    WRITE_FAILS(a, "/k", ERR_UNKNOWN, "may or may not");
+    WRITE_FAILS(a, "/other", ERR_IO, "nothing was changed");
+    CHECK_INT(events, 0);
+    cluster.nodes[0].is_cut_off = false;
+    UNTIL(try_write(a, "/next", "1") == 0);
+    CHECK_INT(events, 1);
+    CHECK_INT(world_get(&a->w, "/k").version, 1);
+    CHECK_INT(world_get(&a->w, "/other").mod_seq, 0);
+    node_close(a);
+}
+
+TEST(a_request_that_arrives_after_an_election_is_void)
+{
+    struct node *a = new_writer(), *b = new_follower(a);
+
+    cluster.nodes[0].mishap = MISHAP_KEEP_REQUEST;
+    WRITE_FAILS(a, "/k", ERR_UNKNOWN, "may or may not");
+    UNTIL(store_is_writer(b->w.store));
+    CHECK(!deliver_kept(a));
+    world_put(&b->w, "/by-b", "1");
+    cluster.nodes[0].is_cut_off = false;
+    check_equal(a, b);
+    CHECK(!store_is_writer(a->w.store));
+    CHECK_INT(world_get(&a->w, "/k").mod_seq, 0);
+    node_close(b);
+    node_close(a);
+}
+
+/* ---- elections ---- */
+
+TEST(a_writer_that_resigns_or_stops_is_replaced)
+{
+    struct node *a = new_writer(), *b = new_follower(a);
+
+    world_put(&a->w, "/k", "1");
+    store_resign(a->w.store, 1000);
+    WRITE_FAILS(a, "/k", ERR_NOT_WRITER, "nothing was changed");
+    UNTIL(store_is_writer(b->w.store));
+    world_put(&b->w, "/k", "2");
+    node_close(b);
+    UNTIL(store_is_writer(a->w.store));
+    CHECK_STR(world_get(&a->w, "/k").value, "2");
+    node_close(a);
+}
+
+TEST(a_writer_with_a_full_disk_resigns)
+{
+    struct node *a = new_writer(), *b = new_follower(a);
+    char *large = memset(arena_zalloc(&a->w.arena, 100001), 'v', 100000);
+
+    CHECK_INT(store_limit_bytes(a->w.store, 4096, &a->w.err), 0);
+    test_fails(try_write(a, "/k", large), &a->w.err, ERR_FULL, "nothing was changed", __FILE__,
+               __LINE__);
+    UNTIL(store_is_writer(b->w.store));
+    CHECK_INT(world_get(&b->w, "/k").mod_seq, 0);
+    node_close(b);
+    node_close(a);
+}
+
+static int raise_format(struct node *n)
+{
+    struct store_txn t;
+    int rc;
+
+    store_txn_init(&t);
+    rc = etcd_store_raise_format(n->w.store, 2, &t, &n->w.err);
+    store_txn_done(&t);
+    return rc;
+}
+
+TEST(the_oldest_version_writes_until_the_format_is_raised)
+{
+    struct node *a = new_writer(), *b = new_node();
+    int format;
+
+    node_point(b, 1);
+    b->options.version = "0.9.0";
+    node_start(b);
+    UNTIL(store_is_writer(b->w.store));
+    node_stop(a);
+    a->options.format = 2;
+    node_start(a);
+    test_fails(raise_format(b), &b->w.err, ERR_CONFLICT, "upgrade it first", __FILE__, __LINE__);
+    node_stop(b);
+    UNTIL(store_is_writer(a->w.store) && live_count(a) == 1);
+    CHECK_INT(raise_format(a), 0);
+    node_start(b);
+    UNTIL(status_of(b).trouble == ETCD_TROUBLE_TOO_OLD);
+    CHECK_INT(etcd_store_format(b->w.store, &format, &b->w.err), 0);
+    CHECK_INT(format, 1);
+    node_stop(a);
+    a->options.format = 1;
+    node_start(a);
+    CHECK_INT(status_of(a).trouble, ETCD_TROUBLE_TOO_OLD);
+    node_close(b);
+    node_close(a);
+}
+
+TEST(of_two_servers_with_one_id_only_the_later_is_live)
+{
+    struct node *a = new_writer(), *twin = new_node();
+
+    node_init(twin, 1);
+    store_close(twin->w.store);
+    CHECK_INT(unlink(twin->w.path), 0);
+    CHECK_INT(store_backup(a->w.store, twin->w.path, &a->w.err), 0);
+    twin->w.store = store_open(twin->w.path, &twin->w.err);
+    node_start(twin);
+    UNTIL(store_is_writer(twin->w.store) && status_of(a).trouble == ETCD_TROUBLE_TWIN);
+    WRITE_FAILS(a, "/k", ERR_NOT_WRITER, "a state folder was copied");
+    node_close(twin);
+    UNTIL(store_is_writer(a->w.store));
+    node_close(a);
+}
+
+/* ---- moves ---- */
+
+TEST(a_move_takes_along_what_is_written_meanwhile)
+{
+    struct node *a = new_node(), *b;
+    char key[32];
+
+    node_begin(a);
+    put_many(a, 30, 100);
+    node_start_move(a);
+    for (unsigned i = 0; !a->has_moved; i++) {
+        snprintf(key, sizeof(key), "/many/%u/%u", i % 30, i % 97);
+        CHECK_INT(try_write(a, key, i % 3 ? key : NULL), 0);
+        loop_turn(cluster.loop, 1);
+    }
+    CHECK_INT(a->w.err.code, ERR_NONE);
+    node_start(a);
+    b = new_follower(a);
+    check_equal(a, b);
+    node_close(b);
+    node_close(a);
+}
+
+/* The process ends after each of its transactions in turn, with the next one still on its way. */
+TEST(a_move_that_is_cut_short_leaves_one_truth)
+{
+    for (int spared = 0; spared < 5; spared++) {
+        struct node *a = new_node(), *b;
+
+        node_begin(a);
+        put_many(a, 2, 10);
+        cluster.nodes[0].spared = spared;
+        cluster.nodes[0].mishap = MISHAP_KEEP_REQUEST;
+        node_start_move(a);
+        UNTIL(a->has_moved || cluster.nodes[0].is_cut_off);
+        if (a->has_moved)
+            node_start(a);
+        UNTIL(cluster.nodes[0].is_cut_off);
+        node_stop(a);
+        cluster.nodes[0].is_cut_off = false;
+        CHECK_INT(store_is_shared(a->w.store), spared >= 3);
+        if (store_is_shared(a->w.store)) {
+            WRITE_FAILS(a, "/k", ERR_NOT_WRITER, "nothing was changed");
+            node_start(a);
+            UNTIL(store_is_writer(a->w.store));
+        } else {
+            CHECK_INT(try_write(a, "/many/0/0", NULL), 0);
+            node_move(a);
+        }
+        CHECK(!deliver_kept(a) || spared == 4); /* the last one only says that it is live */
+        UNTIL(live_count(a) == 1);
+        b = new_node();
+        node_join(b, 1);
+        check_equal(a, b);
+        node_close(b);
+        node_close(a);
+    }
+}
+
+TEST(a_prefix_that_has_any_key_is_left_alone)
+{
+    struct node *a = new_node();
+
+    node_begin(a);
+    raw_write(a, "of/somebody", STR("else"));
+    node_start_move(a);
+    UNTIL(a->has_moved);
+    CHECK_INT(a->w.err.code, ERR_CONFLICT);
+    CHECK_INT(raw_range(a).count, 1);
+    world_put(&a->w, "/k", "v");
+    node_close(a);
+}
+
+TEST(a_move_back_ends_after_a_restart_and_stops_the_others)
+{
+    struct node *a = new_writer(), *b = new_follower(a);
+
+    world_put(&a->w, "/k", "v");
+    cluster.nodes[0].mishap = MISHAP_LOSE_ANSWER_AND_CUT;
+    test_fails(etcd_store_leave(a->etcd, &a->w.err), &a->w.err, ERR_UNKNOWN, "may or may not",
+               __FILE__, __LINE__);
+    node_stop(a);
+    CHECK(store_is_shared(a->w.store));
+    UNTIL(status_of(b).trouble == ETCD_TROUBLE_CLOSED);
+    CHECK(!store_is_writer(b->w.store));
+    cluster.nodes[0].is_cut_off = false;
+    node_start(a);
+    UNTIL(!store_is_shared(a->w.store));
+    check_equal(a, b);
+    node_stop(a);
+    world_put(&a->w, "/k", "alone");
+    node_close(b);
+    node_close(a);
+}
