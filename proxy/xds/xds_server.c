@@ -30,6 +30,7 @@ struct xds_server {
     size_t name_count; /* subscriptions of all calls */
     size_t scale;      /* of the limits */
     int64_t warned_ms;
+    bool is_held;
 };
 
 /* ---- calls ---- */
@@ -138,7 +139,7 @@ static void on_writable(struct grpc_call *grpc)
     struct buf message;
 
     buf_init(&message, XDS_MESSAGE_MAX * s->scale + XDS_NAME_MAX);
-    while (grpc_call_has_room(grpc) && xds_stream_next(c->xds, &message)) {
+    while (!s->is_held && grpc_call_has_room(grpc) && xds_stream_next(c->xds, &message)) {
         if (message.failed)
             log_error("what %s asks for does not fit into a message of %zu bytes", s->o.clients,
                       XDS_MESSAGE_MAX * s->scale);
@@ -185,6 +186,15 @@ void xds_server_invalidate(struct xds_server *s)
         xds_stream_invalidate(c->xds);
         grpc_call_wake(c->grpc);
     }
+}
+
+void xds_server_hold(struct xds_server *s, bool is_held)
+{
+    bool is_released = s->is_held && !is_held;
+
+    s->is_held = is_held;
+    if (is_released)
+        xds_server_invalidate(s);
 }
 
 struct xds_state xds_server_state(const struct xds_server *s)

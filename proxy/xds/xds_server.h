@@ -50,6 +50,8 @@ struct xds_server *xds_server_new(struct loop *l, int listen_fd,
 /* Take over an established connection, unless the limit is reached. */
 void xds_server_adopt(struct xds_server *s, struct io *io);
 struct xds_state xds_server_state(const struct xds_server *s);
+/* While it is held, the server takes requests but sends nothing. */
+void xds_server_hold(struct xds_server *s, bool is_held);
 /* Look up all subscribed resources again and send those that have changed. */
 void xds_server_invalidate(struct xds_server *s);
 /* Call `fn` for each listener, "HOST:PORT", to which a client is subscribed. */

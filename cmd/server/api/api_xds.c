@@ -111,10 +111,10 @@ void api_discovery(struct api_call *c)
         e = envoy_poll(c->api->envoys, c->caller.host_id, c->r,
                        node_text(request, "node.metadata." XDS_METADATA),
                        (struct envoy_source){.api = ENVOY_REST}, POLL_LEASE_MS, &err);
-    if (e)
-        answer_poll(c, e, type, request);
-    else
+    if (!e)
         reply_err(c->r, &err);
+    else if (!envoy_defer_poll(e, c->r, api_handle))
+        answer_poll(c, e, type, request);
 }
 
 /* ---- files ---- */
@@ -172,6 +172,8 @@ void api_export_xds(struct api_call *c)
         reply_err(c->r, &err);
         return;
     }
+    if (envoy_defer_poll(e, c->r, api_handle))
+        return;
     w = api_begin(c);
     for (size_t i = 0; i < XDS_TYPES; i++)
         write_files(&c->arena, xds_type_at(i), &e->config.resources[xds_type_at(i)], w);

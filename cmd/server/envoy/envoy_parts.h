@@ -2,6 +2,7 @@
 #pragma once
 
 #include "cmd/server/envoy/envoys.h"
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/registration.h"
 #include "proxy/xds/envoy/config.h"
 #include "proxy/xds/envoy/node.h"
@@ -36,6 +37,13 @@ struct envoy {
     uint64_t revision; /* of `config` */
     /* polled resources that are not confirmed yet -> the reason for a rejection, or ""; owned */
     struct map unconfirmed;
+
+    /* With several servers, a configuration may have to wait for the writer. */
+    bool is_preparing;             /* the last attempt lacked a registration or a certificate */
+    bool has_config;               /* one that this Envoy can read; until then it is sent nothing */
+    struct peer_call *registering; /* NULL: none is open */
+    bool is_registered;            /* the writer has just taken the present node */
+    struct list_node polls;        /* that wait */
 };
 
 /* ---- envoys.c ---- */
@@ -44,11 +52,17 @@ struct envoy {
 struct envoy *envoy_poll(struct envoys *all, struct str host_id, const struct serve_request *r,
                          struct str metadata, struct envoy_source source, int64_t lease_ms,
                          struct err *err) MUST_USE;
+/* If the Envoy is being prepared, keep the poll and return true. It is passed to `again` later, or
+ * answered with an error. */
+bool envoy_defer_poll(struct envoy *e, struct serve_request *r,
+                      void (*again)(struct serve_request *r));
+void envoy_reconfigure_soon(struct envoy *e);
 void envoy_confirm(struct envoy *e, struct str what, bool has_it, struct str rejection);
 
 /* ---- envoy_certs.c: keys of its services, in memory alone ---- */
 
-/* envoy_input.certify */
+struct peer_route envoy_certs_route(struct server_state *s); /* by which the writer signs */
+/* envoy_input.certify. While the writer signs a first certificate, it sets `is_preparing`. */
 int envoy_certify(void *envoy, struct str identity, struct str *chain, struct str *key,
                   struct err *err);
 void envoy_certs_expire(struct envoy *e); /* the next use renews them */

@@ -7,22 +7,33 @@
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/publish/registrar.h"
 #include "cmd/server/session/session_parts.h"
+#include "cmd/server/state/reply.h"
 #include "mesh/base/mem.h"
+#include "mesh/format/json.h"
 #include "mesh/os/log.h"
 #include "pki/ca.h"
 #include "proxy/xds/xds_server.h"
 #include "store/records/registry.h"
 
-#define FORGET_MS     600000 /* without a connection; until then it gets the same keys again */
-#define RETRY_MS      10000
-#define STARTS_MINUTE 60 /* of one host: each costs a compile */
+#define FORGET_MS       600000 /* without a connection; until then it gets the same keys again */
+#define RETRY_MS        10000
+#define RETRY_WRITER_MS 1000
+#define STARTS_MINUTE   60 /* of one host: each costs a compile */
 
-enum { NOTE_CHECK = 1, NOTE_RENEW = 2 };
+enum { NOTE_CHECK = 1, NOTE_RENEW = 2, NOTE_POLLS = 4 };
+
+struct deferred_poll {
+    struct list_node link;
+    struct serve_request *request;
+    void (*again)(struct serve_request *r);
+};
 
 struct envoys {
     struct server_state *server;
     struct publish_listener listener;
+    struct peer_route sign_route;
     struct map by_host; /* host id -> struct envoy * */
     struct list_node waiting;
     size_t connected;
@@ -47,23 +58,75 @@ void envoy_confirm(struct envoy *e, struct str what, bool has_it, struct str rej
                     : map_put(&e->unconfirmed, what, session_clean_text(rejection)));
 }
 
+static void fail(struct envoy *e, int64_t retry_ms)
+{
+    log_error("%s gets no new configuration, trying again: %s", e->label, e->failure.text);
+    e->is_preparing = false;
+    timer_in(&e->renew_timer, retry_ms);
+    task_wake(&e->task, NOTE_POLLS);
+}
+
+static void on_registered(void *arg, const struct peer_answer *answer)
+{
+    struct envoy *e = arg;
+
+    e->registering = NULL;
+    if (answer->err) {
+        e->failure = *answer->err;
+        fail(e, answer->err->code == ERR_IO ? RETRY_WRITER_MS : RETRY_MS);
+        return;
+    }
+    e->is_registered = true;
+    envoy_reconfigure_soon(e);
+}
+
+static void cancel_registration(struct envoy *e)
+{
+    peers_cancel(e->registering);
+    e->registering = NULL;
+    e->is_registered = false;
+}
+
+static int register_with_writer(struct envoy *e, struct registration *out, struct err *err)
+{
+    enum registry_need need;
+    struct buf list;
+
+    if (registration_judge(e->server, e->host_id, e->node.registrations, out, NULL, &need, err))
+        return -1;
+    e->is_preparing = need != REGISTRY_NEEDS_NOTHING && !e->is_registered;
+    e->is_registered = false;
+    if (!e->is_preparing || e->registering)
+        return 0;
+    buf_init(&list, PEERS_BODY_BYTES);
+    if (e->node.registrations)
+        json_write(e->node.registrations, 0, &list);
+    e->registering = registrar_call(
+        e->server, &(struct registrar_request){.host_id = e->host_id, .services = buf_str(&list)},
+        on_registered, e);
+    buf_done(&list);
+    return 0;
+}
+
 static int register_services(struct envoy *e, struct err *err)
 {
     struct server_state *s = e->server;
     struct registration taken;
-    bool changed = false;
+    bool changed = e->is_registered;
+    int rc;
 
     registration_init(&taken);
-    if (registration_apply(s, e->host_id, e->node.registrations, &taken, &changed, err)) {
+    rc = registrar_is_needed(s)
+             ? register_with_writer(e, &taken, err)
+             : registration_apply(s, e->host_id, e->node.registrations, &taken, &changed, err);
+    if (rc || e->is_preparing) {
         registration_done(&taken);
-        return -1;
+        return rc;
     }
     registration_done(&e->registration);
     e->registration = taken;
-    if (!changed)
-        return 0;
     /* policies that name its services must not come later than its listeners */
-    return publish_now(s->publish, err);
+    return changed ? publish_now(s->publish, err) : 0;
 }
 
 static const struct local_service *find_registered(const struct envoy *e,
@@ -125,17 +188,25 @@ static int make_config(struct envoy *e, struct envoy_config *out, struct err *er
 /* On failure the Envoy keeps its previous configuration. */
 static void reconfigure(struct envoy *e)
 {
-    struct envoy_config config;
+    struct envoy_config config = {0};
     int64_t renew_ms;
     bool is_same;
 
     list_remove(&e->waiting);
-    if (register_services(e, &e->failure) || make_config(e, &config, &e->failure)) {
-        log_error("%s gets no new configuration, trying again: %s", e->label, e->failure.text);
-        timer_in(&e->renew_timer, RETRY_MS);
+    e->is_preparing = false;
+    if (register_services(e, &e->failure) ||
+        (!e->is_preparing && make_config(e, &config, &e->failure))) {
+        fail(e, RETRY_MS);
+        return;
+    }
+    if (e->is_preparing) {
+        envoy_config_done(&config);
         return;
     }
     e->failure.code = ERR_NONE;
+    e->has_config = true;
+    xds_server_hold(e->streams, false);
+    task_wake(&e->task, NOTE_POLLS);
     is_same = envoy_config_same(&e->config, &config);
     envoy_config_done(&e->config);
     e->config = config;
@@ -151,7 +222,7 @@ static void reconfigure(struct envoy *e)
     xds_server_invalidate(e->streams);
 }
 
-static void reconfigure_soon(struct envoy *e)
+void envoy_reconfigure_soon(struct envoy *e)
 {
     struct envoys *all = e->all;
 
@@ -172,6 +243,49 @@ static void reconfigure_next(struct task *t, unsigned notes)
     timer_in(&all->timer, 0); /* the next turn */
 }
 
+/* ---- polls that wait ---- */
+
+static void on_poll_gone(struct serve_request *r)
+{
+    struct deferred_poll *poll = r->user;
+
+    list_remove(&poll->link);
+    mem_free(poll);
+}
+
+bool envoy_defer_poll(struct envoy *e, struct serve_request *r,
+                      void (*again)(struct serve_request *r))
+{
+    struct deferred_poll *poll;
+
+    if (!e->is_preparing)
+        return false;
+    poll = MEM_NEW(struct deferred_poll);
+    *poll = (struct deferred_poll){.request = r, .again = again};
+    list_push(&e->polls, &poll->link);
+    r->user = poll;
+    r->on_gone = on_poll_gone;
+    return true;
+}
+
+/* With `err`, they are refused. */
+static void resume_polls(struct envoy *e, const struct err *err)
+{
+    while (!list_is_empty(&e->polls) && (err || !e->is_preparing)) {
+        struct deferred_poll *first = CONTAINER(e->polls.next, struct deferred_poll, link);
+        const struct deferred_poll poll = *first;
+
+        list_remove(&first->link);
+        mem_free(first);
+        poll.request->user = NULL;
+        poll.request->on_gone = NULL;
+        if (err)
+            reply_err(poll.request, err);
+        else
+            poll.again(poll.request);
+    }
+}
+
 /* ---- coming and going ---- */
 
 static int read_node(struct envoy *e, struct str metadata, struct envoy_source source,
@@ -188,6 +302,7 @@ static int read_node(struct envoy *e, struct str metadata, struct envoy_source s
     e->source = (struct envoy_source){source.api, arena_str(&a, source.directory)};
     arena_done(&e->arena);
     e->arena = a;
+    cancel_registration(e);
     map_done(&e->subscriptions);
     forget_unconfirmed(e);
     return 0;
@@ -195,6 +310,11 @@ static int read_node(struct envoy *e, struct str metadata, struct envoy_source s
 
 static void disconnect(struct envoy *e, const char *why)
 {
+    struct err gone;
+
+    (void)err_set(&gone, ERR_IO, "%s is not served: %s", e->label, why);
+    resume_polls(e, &gone);
+    cancel_registration(e);
     if (!e->is_connected)
         return;
     log_info("%s is gone why=\"%s\"", e->label, why);
@@ -224,6 +344,12 @@ static int handle_request(struct envoy *e, struct str metadata, struct envoy_sou
         return err_set(err, ERR_IO, "this host registers too often; try again in a minute");
     if (read_node(e, metadata, source, err))
         return -1;
+    if (!is_same_source) {
+        e->has_config = false;
+        e->failure.code = ERR_NONE;
+        envoy_config_done(&e->config);
+        xds_server_hold(e->streams, true);
+    }
     reconfigure(e);
     if (e->failure.code && !is_same_source) { /* there is none that it could read */
         disconnect(e, "it has no configuration");
@@ -244,7 +370,6 @@ static void reaped(struct reap *r)
 {
     struct envoy *e = CONTAINER(r, struct envoy, reap);
 
-    (void)envoy_certs_sweep(e, &(struct map){0}); /* all of them */
     map_done(&e->certificates);
     map_done(&e->subscriptions);
     forget_unconfirmed(e);
@@ -258,6 +383,7 @@ static void forget(struct envoy *e, const char *why)
 {
     xds_server_free(e->streams);
     disconnect(e, why);
+    (void)envoy_certs_sweep(e, &(struct map){0}); /* all of them */
     timer_stop(&e->check_timer);
     timer_stop(&e->renew_timer);
     task_forget(&e->task);
@@ -269,8 +395,10 @@ static void run(struct task *t, unsigned notes)
 {
     struct envoy *e = CONTAINER(t, struct envoy, task);
 
+    if (notes & NOTE_POLLS)
+        resume_polls(e, e->failure.code && !e->is_preparing && !e->has_config ? &e->failure : NULL);
     if (notes & NOTE_RENEW)
-        reconfigure_soon(e);
+        envoy_reconfigure_soon(e);
     if (!(notes & NOTE_CHECK) || xds_server_state(e->streams).calls > 0)
         return;
     if (!e->is_connected)
@@ -338,6 +466,7 @@ static struct envoy *envoy_new(struct envoys *all, const struct registry_host *h
     arena_init(&e->arena);
     registration_init(&e->registration);
     list_init(&e->waiting);
+    list_init(&e->polls);
     task_init(&e->task, s->loop, run);
     timer_init(&e->check_timer, &e->task, NOTE_CHECK);
     timer_init(&e->renew_timer, &e->task, NOTE_RENEW);
@@ -418,7 +547,10 @@ struct envoy *envoy_poll(struct envoys *all, struct str host_id, const struct se
         reconfigure(e);
     e->lease_ms = loop_now_ms(all->server->loop) + lease_ms;
     timer_set(&e->check_timer, e->lease_ms);
-    return e;
+    if (e->has_config || e->is_preparing)
+        return e;
+    *err = e->failure;
+    return NULL;
 }
 
 /* ---- all of them ---- */
@@ -431,9 +563,9 @@ static void follow(struct envoys *all, const struct change_set *touched)
     for (size_t i = 0; (one = map_each(&all->by_host, &i));) {
         struct envoy *e = one->value;
 
-        if (!touched || e->failure.code || e->registration.refusal_count ||
+        if (!touched || e->failure.code || e->is_preparing || e->registration.refusal_count ||
             change_set_affects(touched, &e->config.view.names))
-            reconfigure_soon(e);
+            envoy_reconfigure_soon(e);
     }
 }
 
@@ -469,7 +601,7 @@ static void on_regranted(void *arg, struct str host_id)
     struct envoy *e = map_get(&all->by_host, host_id);
 
     if (e)
-        reconfigure_soon(e);
+        envoy_reconfigure_soon(e);
 }
 
 static void on_certified(void *arg, struct str host_id, int64_t not_after_ms)
@@ -517,6 +649,8 @@ struct envoys *envoys_new(struct server_state *s)
     all->listener = (struct publish_listener){
         .on_published = on_published, .has_readers = has_readers, .arg = all};
     publish_listen(s->publish, &all->listener);
+    all->sign_route = envoy_certs_route(s);
+    peers_add_route(s->peers, &all->sign_route);
     s->host_hooks = (struct host_hooks){.on_evicted = on_evicted,
                                         .on_regranted = on_regranted,
                                         .on_certified = on_certified,
@@ -536,6 +670,7 @@ void envoys_free(struct envoys *all)
     for (size_t i = 0; (one = map_each(&all->by_host, &i));)
         forget(one->value, "the server stops");
     list_remove(&all->listener.link);
+    peers_remove_route(&all->sign_route);
     all->server->host_hooks = (struct host_hooks){0};
     timer_stop(&all->timer);
     task_forget(&all->task);

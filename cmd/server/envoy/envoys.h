@@ -6,6 +6,8 @@
  *            each turn of the loop reconfigures one affected Envoy (proxy/xds/envoy/config.h).
  * Agents:    a host has either an agent or an Envoy. The agent takes precedence, so starting it is
  *            enough to migrate.
+ * Servers:   keys stay with the server that the Envoy is connected to. The writer stores the
+ *            registration and signs; the Envoy keeps its configuration until both are done.
  * Ownership: the server's. Only registrations and the ledger of certificates are stored.
  * Threads:   the server's loop.
  */

@@ -84,20 +84,6 @@ static int remember(struct server_state *s, const struct ledger_certificate *row
     return 0;
 }
 
-int enrol_issue(struct server_state *s, struct str host_id, struct str identity, const struct key_pub *key, struct buf *chain, struct err *err)
-{
-    struct ledger_certificate row;
-    struct arena a;
-    int rc;
-
-    if (!throttle_take(s->throttle, host_id, 1, SIGNED_MINUTE, loop_now_ms(s->loop)))
-        return err_set(err, ERR_LIMIT, "too many certificates for this host; try again in a minute");
-    arena_init(&a);
-    rc = sign_key(s, key, identity, host_id, chain, &a, &row, err) || remember(s, &row, 1, err) ? -1 : 0;
-    arena_done(&a);
-    return rc;
-}
-
 static int csr_pin(struct str csr, struct buf *hex, struct err *err)
 {
     struct key_pub pub;
@@ -436,6 +422,28 @@ static int identity_for(struct server_state *s, const struct node *want, struct 
         return -1;
     identity_service(uri, td, ns, account);
     return 0;
+}
+
+int enrol_issue(struct server_state *s, struct str host_id, const struct node *want, const struct key_pub *key, struct buf *chain, struct err *err)
+{
+    const struct registry_host *h = registry_host(s->registry, host_id);
+    struct ledger_certificate row;
+    struct arena a;
+    struct buf uri;
+    int rc = 0;
+
+    if (!h || h->state != REGISTRY_ACTIVE)
+        return err_set(err, ERR_DENIED, "this host is no member (any more); join it again with a new token");
+    if (!throttle_take(s->throttle, host_id, 1, SIGNED_MINUTE, loop_now_ms(s->loop)))
+        return err_set(err, ERR_LIMIT, "too many certificates for this host; try again in a minute");
+    arena_init(&a);
+    buf_init(&uri, 4096);
+    if (identity_for(s, want, host_id, &uri, err) || sign_key(s, key, buf_str(&uri), host_id, chain, &a, &row, err) ||
+        remember(s, &row, 1, err))
+        rc = -1;
+    buf_done(&uri);
+    arena_done(&a);
+    return rc;
 }
 
 /* One item of the answer: a certificate, or why there is none. One that may not be must not cost

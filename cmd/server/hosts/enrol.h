@@ -23,10 +23,10 @@ struct enrol_renewal {
 #define ENROL_RENEWALS_MAX 32u
 void enrol_certificates(struct server_state *s, const struct enrol_renewal *renewals, size_t count);
 void enrol_recover(struct server_state *s, struct serve_request *r);
-/* A certificate for a key that the server holds on behalf of a host. The caller has checked that
- * the host may have the identity. */
+/* A certificate for a key that a server holds on behalf of a host, if the host may have it. `want`
+ * has the members of an agent's request: kind, namespace, service and account. */
 struct key_pub;
-int enrol_issue(struct server_state *s, struct str host_id, struct str identity,
+int enrol_issue(struct server_state *s, struct str host_id, const struct node *want,
                 const struct key_pub *key, struct buf *chain, struct err *err) MUST_USE;
 /* The addresses of the servers, for a token. `out` has room for TOKEN_ENDPOINTS_MAX. */
 size_t enrol_endpoints(const struct server_state *s, struct str *out);
