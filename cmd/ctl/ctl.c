@@ -42,6 +42,7 @@ static int token_create(const struct args *a)
     /* Servers of release 8ef624f refuse this member, so it is sent only if it is wanted. */
     if (args_has(a, "approval"))
         json_bool(&w, "approval", true);
+    json_flag(&w, "server", args_has(a, "server"));
     json_end(&w);
     code =
         call_ask(&c, "POST", STR("/v1/tokens"), "application/json", "application/json", buf_str(&body));
@@ -49,8 +50,10 @@ static int token_create(const struct args *a)
         struct str token = node_text(c.root, "token");
 
         /* The token alone on standard output, so that $(weft token create) works. */
-        fprintf(stderr, "valid until %.*s, %.*s use(s); on the host:\n  weft join TOKEN\n",
-                STR_ARG(node_text(c.root, "expires")), STR_ARG(node_text(c.root, "uses")));
+        fprintf(stderr, "valid until %.*s, %.*s use(s); on the %s\n",
+                STR_ARG(node_text(c.root, "expires")), STR_ARG(node_text(c.root, "uses")),
+                args_has(a, "server") ? "new server:\n  weft server join TOKEN --advertise HOST:PORT"
+                                      : "host:\n  weft join TOKEN");
         printf("%.*s\n", STR_ARG(token));
     }
     buf_done(&body);
@@ -119,6 +122,7 @@ static const struct flag token_flags[] = {
      "Grant these labels to the token's services, and reserve them in the mesh."},
     {"from",    0, FLAG_TEXT, "CIDR[,...]", "Addresses from which the host may join (default: any)."},
     {"approval", 0, FLAG_SWITCH, NULL, "Hosts wait until an operator approves them: weft host approve HOST."},
+    {"server", 0, FLAG_SWITCH, NULL, "For one further server instead of hosts: weft server join. It gives all keys of the mesh."},
     {"remove-after", 0, FLAG_TEXT, "DURATION",
      "Remove a host that has been away so long (default: remove_after of server.ini)."},
     JSON_FLAG,

@@ -531,6 +531,25 @@ static const struct flag init_flags[] = {
     {"start", 0, FLAG_SWITCH, NULL, "Enable and start weft-server.service."},
 };
 
+static const struct flag join_flags[] = {
+    JSON_FLAG,
+    {"advertise", 'a', FLAG_TEXT, "HOST:PORT[,...]", "How hosts reach this server."},
+    {"listen", 'l', FLAG_TEXT, "IP:PORT", "Where agents connect (default port 15012 of all addresses)."},
+    {"name", 0, FLAG_TEXT, "NAME", "Name of this server (default: that of the machine)."},
+    {"link-listen", 0, FLAG_TEXT, "IP:PORT", "Where the other servers connect (default port 15013 at the address of --listen)."},
+    {"link-advertise", 0, FLAG_TEXT, "HOST:PORT", "How they reach it (default: its port at the first host of --advertise)."},
+    {"ca", 0, FLAG_TEXT, "FILE", "Authority of etcd's certificates (default: the same path as on the writer)."},
+    {"cert", 0, FLAG_TEXT, "FILE", "Client certificate for etcd (default: the same path as on the writer)."},
+    {"key", 0, FLAG_TEXT, "FILE", "Its key (default: the same path as on the writer)."},
+    {"token-file", 0, FLAG_TEXT, "FILE", "Read the token from a file."},
+    {"ca-passphrase-file", 0, FLAG_TEXT, "FILE", "Passphrase of the authority's keys, if they have one: the first line of FILE."},
+    {"state-dir", 0, FLAG_TEXT, "DIR", "Database and CA (default /var/lib/weft, or $WEFT_STATE_DIR)."},
+    OWNER_FLAG,
+    {"config-dir", 0, FLAG_TEXT, "DIR", "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."},
+    {"socket", 0, FLAG_TEXT, "PATH", "Local API (default /run/weft/api.sock, or $WEFT_SOCKET)."},
+    {"start", 0, FLAG_SWITCH, NULL, "Enable and start weft-server.service."},
+};
+
 static const struct flag check_flags[] = {
     JSON_FLAG,
     {"config-dir", 0, FLAG_TEXT, "DIR", "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."},
@@ -570,6 +589,11 @@ const struct command server_commands[] = {
      "  weft server init --advertise 10.0.0.5:15012 --start",
      init_flags, COUNT(init_flags), 0, 0, server_init},
     {"server run", "[flags]", "Run the control plane in the foreground.", NULL, run_flags, COUNT(run_flags), 0, 0, run_server},
+    {"server join", "[TOKEN] [flags]", "Make this machine a further server of a mesh on etcd.",
+     "The token comes from weft token create --server. The machine needs a client certificate for etcd, and port 15013 must be\n"
+     "open between the servers. Agents learn of the new server by themselves.\n\n"
+     "  weft server join TOKEN --advertise 10.0.0.6:15012 --start",
+     join_flags, COUNT(join_flags), 0, 1, server_join},
     {"server list", "[flags]", "List the servers of the mesh, with their state and the writer.",
      "A server is up; stale, without contact with etcd; cut-off, long without contact with the writer; unreachable from the\n"
      "server that is asked; or down.",

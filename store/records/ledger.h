@@ -76,6 +76,7 @@ struct ledger_token {
     bool unrestricted; /* else `grants`, possibly none: a host without services */
     bool pending;      /* hosts wait for approval */
     int64_t remove_after_ms; /* given to the host; 0: none */
+    bool is_for_server;      /* it admits a server, and no host */
     bool revoked;
     struct registry_grant *grants;
     size_t grant_count;
@@ -115,6 +116,12 @@ struct ledger_join {
 int ledger_spend_token(struct store *s, const struct ledger_join *join,
                        const struct ledger_audit *audit, struct arena *a, struct registry_host *out,
                        bool *replayed, struct err *err);
+
+/* The same for a server's token, which has one use and no replay. Of `join`, the token, its secret,
+ * the source and the time count. The first function spends nothing. */
+int ledger_check_server_token(struct store *s, const struct ledger_join *join, struct err *err);
+int ledger_spend_server_token(struct store *s, const struct ledger_join *join,
+                              const struct ledger_audit *audit, struct err *err);
 
 /* ------------------------------------------------------------- certificates */
 

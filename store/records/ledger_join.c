@@ -47,6 +47,20 @@ static int check_bearer(const struct ledger_token *t, const struct ledger_join *
     return 0;
 }
 
+static int find_token(struct store *s, const struct ledger_join *j, struct arena *a,
+                      struct ledger_token *out, int64_t *seq, struct err *err)
+{
+    if (ledger_get_token(s, j->token, a, out, seq, err))
+        return -1;
+    if (!*seq)
+        return err_set(
+            err, ERR_DENIED,
+            "there is no token %.*s on this server: it was made elsewhere or is long over; "
+            "make a new one",
+            STR_ARG(j->token));
+    return check_bearer(out, j, err);
+}
+
 static int check_life(const struct ledger_token *t, const struct ledger_join *j, struct err *err)
 {
     if (j->now_ms >= t->expires_ms)
@@ -261,16 +275,11 @@ static int spend_once(struct store *s, const struct ledger_join *j,
     struct store_txn t;
     int rc;
 
-    if (ledger_get_token(s, j->token, a, &x.token, &x.token_seq, err))
+    if (find_token(s, j, a, &x.token, &x.token_seq, err))
         return -1;
-    if (!x.token_seq)
-        return err_set(
-            err, ERR_DENIED,
-            "there is no token %.*s on this server: it was made elsewhere or is long over; "
-            "make a new one",
-            STR_ARG(j->token));
-    if (check_bearer(&x.token, j, err))
-        return -1;
+    if (x.token.is_for_server)
+        return err_set(err, ERR_DENIED, "token %.*s is for a server: weft server join",
+                       STR_ARG(j->token));
     if (ledger_ejected(s, j->pin))
         return err_set(
             err, ERR_DENIED,
@@ -321,4 +330,55 @@ int ledger_spend_token(struct store *s, const struct ledger_join *join,
     if (replayed)
         *replayed = again;
     return 0;
+}
+
+/* ---- servers ---- */
+
+static int find_server_token(struct store *s, const struct ledger_join *j, struct arena *a,
+                             struct ledger_token *out, int64_t *seq, struct err *err)
+{
+    if (j->token.n > 64)
+        return err_set(err, ERR_INVALID, "that is not the id of a token");
+    if (find_token(s, j, a, out, seq, err))
+        return -1;
+    if (!out->is_for_server)
+        return err_set(err, ERR_DENIED,
+                       "token %.*s is for hosts; make one with: weft token create --server",
+                       STR_ARG(j->token));
+    return check_life(out, j, err);
+}
+
+int ledger_check_server_token(struct store *s, const struct ledger_join *join, struct err *err)
+{
+    struct ledger_token token = {0};
+    struct arena a;
+    int64_t seq;
+    int rc;
+
+    arena_init(&a);
+    rc = find_server_token(s, join, &a, &token, &seq, err);
+    arena_done(&a);
+    return rc;
+}
+
+int ledger_spend_server_token(struct store *s, const struct ledger_join *join,
+                              const struct ledger_audit *audit, struct err *err)
+{
+    struct ledger_token token = {0};
+    struct store_txn t;
+    int64_t seq;
+    int rc;
+
+    store_txn_init(&t);
+    rc = find_server_token(s, join, &t.arena, &token, &seq, err);
+    if (rc == 0) {
+        struct str path = ledger_token_path(&t.arena, join->token);
+
+        token.uses_left = 0;
+        store_txn_if_seq(&t, path, seq);
+        store_txn_put(&t, path, ledger_encode_token(&token, &t.arena));
+        rc = ledger_write_txn(s, &t, audit, err);
+    }
+    store_txn_done(&t);
+    return rc;
 }

@@ -32,6 +32,7 @@ struct str ledger_encode_token(const struct ledger_token *t, struct arena *a)
     json_flag(w, "pending", t->pending);
     if (t->remove_after_ms)
         json_int(w, "remove_after_ms", t->remove_after_ms);
+    json_flag(w, "server", t->is_for_server);
     json_flag(w, "revoked", t->revoked);
     registry_encode_grants(w, t->grants, t->grant_count);
     registry_encode_labels(w, t->labels, t->label_count);
@@ -52,6 +53,7 @@ static void decode_token(const struct node *m, struct arena *a, struct ledger_to
         .unrestricted = node_is_true(m, "unrestricted"),
         .pending = node_is_true(m, "pending"),
         .remove_after_ms = row_number(m, "remove_after_ms"),
+        .is_for_server = node_is_true(m, "server"),
         .revoked = node_is_true(m, "revoked"),
     };
 

@@ -117,6 +117,7 @@ NOT_MOCKED = {
     "console",
     "server init",
     "server run",
+    "server join",
     "server check",
     "backup",
     "restore",

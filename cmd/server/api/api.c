@@ -53,6 +53,11 @@ static void post_host(struct api_call *c)
     enrol_add_host(c->server, c->r);
 }
 
+static void post_server(struct api_call *c)
+{
+    enrol_server(c->server, c->r);
+}
+
 static void post_recover(struct api_call *c)
 {
     enrol_recover(c->server, c->r);
@@ -121,6 +126,8 @@ const struct api_route api_routes[] = {
     {"POST", "/v1/hosts/{host}/revoke", ACCESS_ADMIN, api_revoke_host,
      .summary = "Revoke services or labels of a host", .body = api_grant_body},
     {"GET", "/v1/servers", ACCESS_VIEW, api_list_servers, .summary = "List the servers"},
+    {"POST", "/v1/servers/join", ACCESS_ANYONE, post_server,
+     .summary = "Exchange a server's token for the key of the store", .body = enrol_server_body},
     {"DELETE", "/v1/servers/{server}", ACCESS_ADMIN, api_remove_server,
      .summary = "Remove a server from the mesh", .query = api_remove_server_query,
      .census = CENSUS_CONNECTED},

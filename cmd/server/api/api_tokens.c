@@ -13,8 +13,19 @@ const struct request_member api_token_body[] = {
     {"from", REQUEST_LIST, .offset = offsetof(struct enrol_token, from)},
     {"removeAfter", REQUEST_DURATION, .offset = offsetof(struct enrol_token, remove_after_ms)},
     {"approval", REQUEST_BOOL, .offset = offsetof(struct enrol_token, needs_approval)},
+    {"server", REQUEST_BOOL, .offset = offsetof(struct enrol_token, is_for_server)},
     {0},
 };
+
+static int create_token(struct api_call *c, struct enrol_token *want, struct ledger_audit *audit,
+                        struct buf *join, struct buf *id, struct err *err)
+{
+    if (api_read(c, want, err))
+        return -1;
+    if (want->is_for_server)
+        audit->message = STR("for a server");
+    return enrol_token_create(c->server, want, audit, join, id, err);
+}
 
 void api_create_token(struct api_call *c)
 {
@@ -26,8 +37,7 @@ void api_create_token(struct api_call *c)
     buf_init(&join, 4096);
     buf_init(&id, 64);
     role_audit(c->server, c->r, "token.create", &c->arena, &audit);
-    if (api_read(c, &want, &err) ||
-        enrol_token_create(c->server, &want, &audit, &join, &id, &err)) {
+    if (create_token(c, &want, &audit, &join, &id, &err)) {
         reply_err(c->r, &err);
     } else {
         struct json_writer *w = api_begin(c);
@@ -65,6 +75,7 @@ static void write_token(struct api_call *c, struct json_writer *w, const struct 
     json_end(w);
     json_bool(w, "unrestricted", t->unrestricted);
     json_bool(w, "approval", t->pending);
+    json_cstr(w, "admits", t->is_for_server ? "server" : "hosts");
     json_strs(w, "from", t->sources, t->source_count);
     json_int(w, "removeAfterSeconds", t->remove_after_ms / 1000);
     json_end(w);

@@ -23,6 +23,10 @@ struct enrol_renewal {
 #define ENROL_RENEWALS_MAX 32u
 void enrol_certificates(struct server_state *s, const struct enrol_renewal *renewals, size_t count);
 void enrol_recover(struct server_state *s, struct serve_request *r);
+/* POST /v1/servers/join */
+void enrol_server(struct server_state *s, struct serve_request *r);
+extern const struct request_member enrol_server_body[];
+int enrol_check_shared(const struct server_state *s, struct err *err) MUST_USE; /* is the store? */
 /* A certificate for a key that a server holds on behalf of a host, if the host may have it. `want`
  * has the members of an agent's request: kind, namespace, service and account. */
 struct key_pub;
@@ -38,6 +42,7 @@ struct enrol_token {
     struct str from;         /* comma list of CIDRs; empty: anywhere */
     int64_t remove_after_ms; /* hosts that are away so long are removed; 0: remove_after of
                                 server.ini */
+    bool is_for_server;      /* it admits one further server, and no host */
     bool needs_approval;     /* hosts wait for an operator */
 };
 #define ENROL_GRANTS_MAX 64u

@@ -67,6 +67,16 @@ size_t enrol_endpoints(const struct server_state *s, struct str *out)
     return count;
 }
 
+static int check_for_server(const struct server_state *s, const struct enrol_token *want,
+                            struct err *err)
+{
+    if (want->uses != 1 || want->services.n || want->labels.n || want->needs_approval ||
+        want->remove_after_ms)
+        return err_set(err, ERR_INVALID,
+                       "a token for a server has one use, and can be limited only by ttl and from");
+    return enrol_check_shared(s, err);
+}
+
 int enrol_token_create(struct server_state *s, const struct enrol_token *want,
                        const struct ledger_audit *audit, struct buf *join, struct buf *id,
                        struct err *err)
@@ -86,6 +96,8 @@ int enrol_token_create(struct server_state *s, const struct enrol_token *want,
     if (want->remove_after_ms < 0 ||
         (want->remove_after_ms && want->remove_after_ms < REMOVE_AFTER_MS_MIN))
         return err_set(err, ERR_INVALID, "removeAfter must be at least 10s");
+    if (want->is_for_server && check_for_server(s, want, err))
+        return -1;
     if (enrol_read_grants(want->services, false, grants, &row.grant_count, err) ||
         parse_sources(want->from, sources, &row.source_count, err) ||
         label_grants_of_token(s, &row, want->labels, NULL, err))
@@ -101,7 +113,8 @@ int enrol_token_create(struct server_state *s, const struct enrol_token *want,
     row.created_ms = audit->now_ms;
     row.expires_ms = audit->now_ms + want->ttl_ms;
     row.creator = audit->actor;
-    row.unrestricted = row.grant_count == 0;
+    row.is_for_server = want->is_for_server;
+    row.unrestricted = row.grant_count == 0 && !want->is_for_server;
     row.pending = want->needs_approval;
     row.remove_after_ms = want->remove_after_ms;
     if (ledger_token_add(s->store, &row, audit, err) == 0 &&

@@ -23,6 +23,7 @@
 #include "cmd/cli/unit.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/hosts/enrol.h"
+#include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
 #include "mesh/base/limits.h"
@@ -40,7 +41,6 @@
 
 #define STATE_DIR   "/var/lib/weft"
 #define SOCKET_PATH "/run/weft/api.sock"
-#define UNIT        "weft-server"
 
 /* ---- what is wanted ---- */
 
@@ -117,7 +117,7 @@ static const char *advertise_default(const char *listen, const struct addr *at, 
 }
 
 /* The server starts in another working directory. */
-static const char *make_absolute(const char *path, struct arena *a)
+const char *init_make_absolute(const char *path, struct arena *a)
 {
     char here[PATH_MAX];
 
@@ -148,7 +148,7 @@ static bool is_domain(struct str name)
 }
 
 /* Refuse what a start would refuse, and names that no document or call could use. */
-static int check_init(const struct server_settings *s, struct arena *a, struct err *err)
+int init_check_settings(const struct server_settings *s, struct arena *a, struct err *err)
 {
     char at[ADDR_TEXT_MAX];
 
@@ -167,7 +167,7 @@ static int check_init(const struct server_settings *s, struct arena *a, struct e
     return server_settings_check(s, a, err);
 }
 
-static int read_init(const struct args *a, struct server_settings *s, struct arena *arena,
+int init_read_settings(const struct args *a, struct server_settings *s, struct arena *arena,
                      struct err *err)
 {
     const char *state = args_path(a, "state-dir", "WEFT_STATE_DIR", STATE_DIR);
@@ -177,8 +177,8 @@ static int read_init(const struct args *a, struct server_settings *s, struct are
 
     if (!addr_parse(str_from(listen), &s->listen) || !s->listen.port)
         return err_set(err, ERR_INVALID, "--listen %s: write IP:PORT", listen);
-    s->state_dir = make_absolute(state, arena);
-    s->socket_path = make_absolute(socket, arena);
+    s->state_dir = init_make_absolute(state, arena);
+    s->socket_path = init_make_absolute(socket, arena);
     s->advertise = advertise ? advertise : advertise_default(listen, &s->listen, arena);
     s->trust_domain = args_text(a, "trust-domain", "cluster.local");
     s->domain = args_text(a, "domain", "cluster.local");
@@ -217,7 +217,7 @@ static int first_token(struct server_state *s, struct str creator, struct buf *j
 /* ---- the state folder ---- */
 
 /* One init at a time; the lock goes with the descriptor. */
-static int lock_folder(const char *dir, struct err *err)
+int init_lock_folder(const char *dir, struct err *err)
 {
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
@@ -257,7 +257,7 @@ static int remove_files(const char *dir, struct str prefix, struct arena *a, str
 }
 
 /* Refuses a folder that holds more than what an init left that was cut short; empties that. */
-static int claim_folder(const char *state, const char *ini, struct arena *a, struct err *err)
+int init_claim_folder(const char *state, const char *ini, struct arena *a, struct err *err)
 {
     const char *mark = server_path(a, state, SERVER_UNFINISHED);
     const char *ca = server_path(a, state, SERVER_CA), *db = server_path(a, state, SERVER_DATABASE);
@@ -332,7 +332,7 @@ static int create_state(struct server_state *s, const struct own_ca *own, const 
     struct buf record;
 
     buf_init(&record, CA_RECORD_MAX);
-    if (claim_folder(state, ini, a, err) == 0 && ca_create(ca, &source, text_wall_ms(), &record, err) == 0)
+    if (init_claim_folder(state, ini, a, err) == 0 && ca_create(ca, &source, text_wall_ms(), &record, err) == 0)
         s->ca = ca_look(ca, buf_str(&record), STR_NONE, err); /* for the pin of the first token */
     cacerts_wipe(&record);
     s->store = s->ca ? store_create(server_path(a, state, SERVER_DATABASE), err) : NULL;
@@ -342,15 +342,14 @@ static int create_state(struct server_state *s, const struct own_ca *own, const 
     return s->store ? first_token(s, creator, join, err) : -1;
 }
 
-/* As the server's account, which has to read it at each start. */
-static int check_passphrase_file(const char *path, struct err *err)
+int init_check_readable(const char *flag, const char *path, struct err *err)
 {
     if (!path || faccessat(AT_FDCWD, path, R_OK, AT_EACCESS) == 0)
         return 0;
     return err_set(err, ERR_INVALID,
-                   "--ca-passphrase-file %s: the account of the server (user %u) cannot read it: "
+                   "--%s %s: the account of the server (user %u) cannot read it: "
                    "chown %u %s",
-                   path, (unsigned)geteuid(), (unsigned)geteuid(), path);
+                   flag, path, (unsigned)geteuid(), (unsigned)geteuid(), path);
 }
 
 /* The settings are whose who runs the command. */
@@ -359,7 +358,7 @@ static int create(struct server_state *s, const struct own_ca *own, const struct
 {
     const char *state = s->settings.state_dir;
 
-    if (owner_become(owner, err) || check_passphrase_file(s->settings.ca_passphrase_file, err) ||
+    if (owner_become(owner, err) || init_check_readable("ca-passphrase-file", s->settings.ca_passphrase_file, err) ||
         create_state(s, own, ini, creator, join, a, err) ||
         owner_return(owner, err) || server_settings_write(ini, &s->settings, err))
         return -1;
@@ -379,11 +378,11 @@ static int start_and_report(const struct args *a, const struct server_state *s, 
     printf("  created   %s/%s\n  created   root and issuing CA of %s (P-256) in %s/%s\n"
            "  created   %s\n",
            state, SERVER_DATABASE, s->settings.trust_domain, state, SERVER_CA, ini);
-    rc = starts ? unit_start(UNIT, "start", err) : 0;
+    rc = starts ? unit_start(SERVER_UNIT, "start", err) : 0;
     if (starts && rc == 0)
-        printf("  started   " UNIT ", which also starts at boot\n");
+        printf("  started   " SERVER_UNIT ", which also starts at boot\n");
     else
-        printf("\n  Start the server:\n    %s\n", command_start_hint(UNIT, "weft server run"));
+        printf("\n  Start the server:\n    %s\n", command_start_hint(SERVER_UNIT, "weft server run"));
     if (output_is_json(a)) {
         struct output_object o;
         struct json_writer *w = output_begin(&o);
@@ -414,13 +413,13 @@ int server_init(const struct args *a)
     arena_init(&arena);
     buf_init(&join, 4096);
     ini = server_config_path(a, &arena);
-    if (read_init(a, &s.settings, &arena, &err) == 0 && read_own_ca(a, &s.settings, &own, &err) == 0 &&
-        check_init(&s.settings, &arena, &err) == 0 && unit_check(a, UNIT, &err) == 0 &&
+    if (init_read_settings(a, &s.settings, &arena, &err) == 0 && read_own_ca(a, &s.settings, &own, &err) == 0 &&
+        init_check_settings(&s.settings, &arena, &err) == 0 && unit_check(a, SERVER_UNIT, &err) == 0 &&
         file_mkdirs(dir, 0755, &err) == 0 &&
         owner_open(args_text(a, "user", NULL), s.settings.state_dir,
                    args_path_is_default(a, "state-dir", "WEFT_STATE_DIR"), &owner, &err) == 0) {
         (void)umask(077); /* what others may read says so when it is made */
-        lock = lock_folder(s.settings.state_dir, &err);
+        lock = init_lock_folder(s.settings.state_dir, &err);
         if (lock >= 0)
             rc = create(&s, &own, &owner, ini, arena_printf(&arena, "uid %u", getuid()), &join, &arena, &err);
     }

@@ -1,0 +1,281 @@
+/* `weft server join`: make this machine a further server of a mesh on etcd.
+ *
+ * A server of the mesh is asked twice. The first request spends nothing, and tells where etcd is,
+ * so that a missing file does not cost the token. The second brings the key of the store. The
+ * database is then filled from etcd, and server.ini is written last, as by init.c. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cmd/cli/command.h"
+#include "cmd/cli/output.h"
+#include "cmd/cli/server_choice.h"
+#include "cmd/cli/unit.h"
+#include "cmd/server/certs/authority_row.h"
+#include "cmd/server/offline/init_parts.h"
+#include "cmd/server/offline/offline.h"
+#include "cmd/server/offline/passphrase.h"
+#include "cmd/server/state/mesh_settings.h"
+#include "cmd/server/storage/storage.h"
+#include "mesh/base/limits.h"
+#include "mesh/format/json.h"
+#include "mesh/os/file.h"
+#include "mesh/os/owner.h"
+#include "pki/ca.h"
+#include "pki/cacerts.h"
+#include "pki/key.h"
+#include "proxy/rpc/fetch.h"
+#include "proxy/wire/tls.h"
+#include "store/etcd/etcd_settings.h"
+#include "store/store.h"
+
+#define REQUEST_MS 60000
+
+struct joining {
+    const struct args *args;
+    struct arena arena;
+    const char *ini;
+    struct server_settings settings;
+    struct context mesh; /* the token, as the choice of a server takes it */
+    struct server_choice server;
+    struct etcd_settings etcd;
+    struct buf passphrase;
+    char name[256];
+};
+
+/* ---- what is wanted ---- */
+
+static int read_token(struct joining *j, struct err *err)
+{
+    const char *file = args_text(j->args, "token-file", NULL);
+    struct buf text;
+    int rc = 0;
+
+    if ((file != NULL) == (j->args->rest_count > 0))
+        return err_set(err, ERR_INVALID,
+                       "give TOKEN or --token-file; a server makes one with: weft token create "
+                       "--server");
+    buf_init(&text, 2 * (size_t)TOKEN_MAX);
+    if (file)
+        rc = file_read(file, &text, err);
+    else
+        buf_adds(&text, j->args->rest[0]);
+    if (rc == 0)
+        rc = token_parse(buf_str(&text), &j->mesh.token, err);
+    memcpy(j->mesh.roots.pins[0], j->mesh.token.pin, HASH_BYTES);
+    j->mesh.roots.count = 1;
+    buf_done(&text);
+    return rc;
+}
+
+static int read_settings(struct joining *j, struct err *err)
+{
+    struct server_settings *s = &j->settings;
+    const char *link = args_text(j->args, "link-listen", NULL);
+    const char *passphrase = args_text(j->args, "ca-passphrase-file", NULL);
+
+    if (init_read_settings(j->args, s, &j->arena, err))
+        return -1;
+    if (link && (!addr_parse(str_from(link), &s->link_listen) || !s->link_listen.port))
+        return err_set(err, ERR_INVALID, "--link-listen %s: write IP:PORT", link);
+    s->link_advertise = args_text(j->args, "link-advertise", NULL);
+    s->name = args_text(j->args, "name", NULL);
+    s->ca_passphrase_file = passphrase ? init_make_absolute(passphrase, &j->arena) : NULL;
+    if (s->name || gethostname(j->name, sizeof(j->name) - 1))
+        str_fit(j->name, sizeof(j->name), str_from(s->name ? s->name : "server"));
+    return init_check_settings(s, &j->arena, err) || passphrase_find(NULL, s, &j->passphrase, err)
+               ? -1
+               : 0;
+}
+
+/* ---- asking ---- */
+
+static void write_request(struct joining *j, bool is_check, struct buf *out)
+{
+    struct json_writer w = json_writer(out);
+    struct buf secret;
+
+    buf_init(&secret, TOKEN_MAX);
+    token_format_secret(j->mesh.token.secret, &secret);
+    json_object(&w, NULL);
+    json_cstr(&w, "token", j->mesh.token.id);
+    json_str(&w, "secret", buf_str(&secret));
+    json_cstr(&w, "name", j->name);
+    json_cstr(&w, "advertise", j->settings.advertise);
+    json_flag(&w, "check", is_check);
+    json_end(&w);
+    buf_done(&secret);
+}
+
+static int read_response(struct joining *j, unsigned status, struct str text, struct node **out,
+                         struct err *err)
+{
+    if (json_read(arena_str(&j->arena, text), &j->arena, out, err))
+        return err_wrap(err, "the response of %s", j->server.endpoint);
+    if (status == 200)
+        return 0;
+    return err_set(err,
+                   status == 409   ? ERR_CONFLICT
+                   : status == 403 ? ERR_DENIED
+                   : status >= 500 ? ERR_IO
+                                   : ERR_INVALID,
+                   "the server refused (%u): %.*s", status, STR_ARG(node_text(*out, "detail")));
+}
+
+static int ask(struct joining *j, bool is_check, struct node **out, struct err *err)
+{
+    struct fetch_request r = {.server = {.name = j->server.endpoint},
+                              .tls = server_choice_tls(j->server.pin, err),
+                              .method = STR("POST"),
+                              .path = STR("/v1/servers/join"),
+                              .host = STR("weft-server"),
+                              .content_type = STR("application/json"),
+                              .timeout_ms = REQUEST_MS};
+    struct buf body, response;
+    unsigned status = 0;
+    int rc = -1;
+
+    buf_init(&body, LIMIT_API_BODY_BYTES);
+    buf_init(&response, LIMIT_API_BODY_BYTES);
+    write_request(j, is_check, &body);
+    r.body = buf_str(&body);
+    if (r.tls && fetch_wait(&r, &status, &response, err) == 0)
+        rc = read_response(j, status, buf_str(&response), out, err);
+    tls_context_unref(r.tls);
+    buf_done(&body);
+    buf_done(&response);
+    return rc;
+}
+
+/* Without a flag, the file is where the server that answered has it. */
+static int choose_file(struct joining *j, const char *flag, const char **path, struct err *err)
+{
+    const char *given = args_text(j->args, flag, NULL);
+
+    if (given)
+        *path = init_make_absolute(given, &j->arena);
+    if (file_exists(*path))
+        return init_check_readable(flag, *path, err);
+    return err_set(err, ERR_INVALID,
+                   "there is no file %s for the connection to etcd: copy it there, or name another "
+                   "with --%s",
+                   *path, flag);
+}
+
+static int prepare(struct joining *j, struct err *err)
+{
+    struct node *root;
+
+    if (server_choose(&j->mesh, &j->server, err) || ask(j, true, &root, err))
+        return -1;
+    j->etcd = etcd_settings_read(node_get(root, STR("etcd")), &j->arena);
+    if (node_is_true(root, "needsPassphrase") != (j->passphrase.n > 0))
+        return err_set(err, ERR_INVALID, "the keys of the certificate authority have %s",
+                       j->passphrase.n ? "no passphrase: leave out --ca-passphrase-file"
+                                       : "a passphrase: name its file with --ca-passphrase-file");
+    if (choose_file(j, "ca", &j->etcd.ca_file, err) ||
+        choose_file(j, "cert", &j->etcd.cert_file, err) ||
+        choose_file(j, "key", &j->etcd.key_file, err))
+        return -1;
+    return init_check_readable("ca-passphrase-file", j->settings.ca_passphrase_file, err);
+}
+
+/* ---- the state folder ---- */
+
+static int read_copy(struct joining *j, struct err *err)
+{
+    const char *state = j->settings.state_dir;
+    struct store *store = store_open(server_path(&j->arena, state, SERVER_DATABASE), err);
+    struct ca *ca = store ? authority_row_open(store, state, buf_str(&j->passphrase), err) : NULL;
+    int rc = ca ? mesh_settings_take(store, &j->settings, &j->arena, err) : -1;
+
+    ca_close(ca);
+    store_close(store);
+    return rc;
+}
+
+/* As the state folder's owner. */
+static int create_state(struct joining *j, struct err *err)
+{
+    struct node *root;
+
+    if (init_claim_folder(j->settings.state_dir, j->ini, &j->arena, err) || prepare(j, err) ||
+        ask(j, false, &root, err))
+        return -1;
+    if (storage_create_copy(j->settings.state_dir, &j->etcd, node_text(root, "storeKey"), err) ||
+        read_copy(j, err))
+        return err_wrap(err, "the token is used up, so the next attempt needs a new one");
+    return 0;
+}
+
+static int create(struct joining *j, struct err *err)
+{
+    const struct args *a = j->args;
+    const char *state = j->settings.state_dir;
+    struct owner owner;
+    int lock, rc;
+
+    if (file_mkdirs(args_path(a, "config-dir", "WEFT_CONFIG_DIR", SERVER_CONFIG_DIR), 0755, err) ||
+        owner_open(args_text(a, "user", NULL), state,
+                   args_path_is_default(a, "state-dir", "WEFT_STATE_DIR"), &owner, err))
+        return -1;
+    (void)umask(077); /* what others may read says so when it is made */
+    lock = init_lock_folder(state, err);
+    if (lock < 0)
+        return -1;
+    rc = owner_become(&owner, err) || create_state(j, err) || owner_return(&owner, err) ||
+                 server_settings_write(j->ini, &j->settings, err)
+             ? -1
+             : 0;
+    if (rc == 0)
+        (void)unlink(server_path(&j->arena, state, SERVER_UNFINISHED)); /* or at the first start */
+    close(lock);
+    return rc;
+}
+
+static int start_and_report(const struct joining *j, struct err *err)
+{
+    const bool starts = args_has(j->args, "start");
+    struct output_object o;
+    struct json_writer *w;
+    int rc;
+
+    output_divert(j->args);
+    printf("  created   %s/%s, a copy of %s at %s\n  created   %s\n", j->settings.state_dir,
+           SERVER_DATABASE, j->etcd.prefix, j->etcd.endpoints, j->ini);
+    rc = starts ? unit_start(SERVER_UNIT, "start", err) : 0;
+    if (starts && rc == 0)
+        printf("  started   " SERVER_UNIT ", which also starts at boot\n");
+    else
+        printf("\n  Start the server:\n    %s\n",
+               command_start_hint(SERVER_UNIT, "weft server run"));
+    printf("\n  The sections for ACME and the address of metrics in server.ini are each server's "
+           "own.\n");
+    if (!output_is_json(j->args))
+        return rc;
+    w = output_begin(&o);
+    json_cstr(w, "name", j->name);
+    json_cstr(w, "stateDir", j->settings.state_dir);
+    json_cstr(w, "settings", j->ini);
+    json_bool(w, "started", starts && rc == 0);
+    output_end(&o);
+    return rc;
+}
+
+int server_join(const struct args *a)
+{
+    struct joining j = {.args = a};
+    struct err err;
+    bool has_failed;
+
+    arena_init(&j.arena);
+    buf_init(&j.passphrase, CA_PASSPHRASE_MAX);
+    j.ini = server_config_path(a, &j.arena);
+    has_failed = read_token(&j, &err) || read_settings(&j, &err) ||
+                 unit_check(a, SERVER_UNIT, &err) || create(&j, &err) || start_and_report(&j, &err);
+    key_wipe(&j.mesh.token, sizeof(j.mesh.token));
+    cacerts_wipe(&j.passphrase);
+    arena_done(&j.arena);
+    return has_failed ? command_failed(&err) : EXIT_DONE;
+}
