@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cmd/cli/command.h"
+#include "cmd/ctl/envoy_filter.h"
 #include "cmd/ctl/files.h"
 #include "mesh/base/limits.h"
 #include "mesh/document/decode.h"
@@ -22,7 +23,7 @@ struct conversion {
 static int read_file(void *arg, struct str name, struct str text, struct err *err)
 {
     struct conversion *c = arg;
-    const struct documents_how how = {.takes_not_yet = true};
+    const struct documents_how how = {.takes_not_yet = true, .translate = envoy_filter_translate};
     int rc = documents_read(arena_str(&c->arena, text), arena_str(&c->arena, name), &how, &c->arena,
                             &c->objects, &c->findings);
 

@@ -139,7 +139,8 @@ const struct command ctl_commands[] = {
     {"convert", "-f FILE... [flags]", "Convert documents between YAML, JSON and INI.",
      "The syntax of a file is detected by its name (.yaml, .yml, .json, .ini), that of standard input by its first characters.\n"
      "The output is the canonical form that get prints: without comments and default values, with namespaces. Documents that\n"
-     "are not supported yet are converted as well. If there is an error, nothing is printed. No server is needed.\n\n"
+     "are not supported yet are converted as well. An EnvoyFilter that only inserts Lua filters becomes TrafficExtensions.\n"
+     "If there is an error, nothing is printed. No server is needed.\n\n"
      "  weft convert -f rules.yaml -o ini\n  weft convert -f rules/ -o json\n  cat x.ini | weft convert -f -",
      convert_flags, COUNT(convert_flags), 0, ARGS_MAX, convert_run},
     {"explain-field", "[FIELD] [flags]", "Describe a field of a document.",

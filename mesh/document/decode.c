@@ -467,6 +467,18 @@ static void take_object(const struct intake *in, const struct node *root,
         object_list_add(in->out, in->a, o);
 }
 
+static void take_translated(const struct intake *in, const struct node *root,
+                            const struct node_document *doc)
+{
+    const struct node *list =
+        in->how->translate ? in->how->translate(root, doc, in->a, in->f) : NULL;
+
+    if (!list)
+        take_object(in, root, doc);
+    for (const struct node *c = list ? list->first : NULL; c; c = c->next)
+        take_object(in, c, doc);
+}
+
 static void take_list(const struct intake *in, const struct node_document *doc)
 {
     struct object_meta m = {.file = doc->file,
@@ -489,7 +501,7 @@ static void take_list(const struct intake *in, const struct node_document *doc)
         !decode_is(&d, items, NODE_LIST, "a list of documents"))
         return;
     for (const struct node *c = items->first; c; c = c->next)
-        take_object(in, c, doc);
+        take_translated(in, c, doc);
 }
 
 const char *const document_endings[] = {".yaml", ".yml", ".json", ".ini", NULL};
@@ -550,7 +562,7 @@ int documents_read(struct str text, struct str file, const struct documents_how 
         if (is_list(doc->root))
             take_list(&in, doc);
         else
-            take_object(&in, doc->root, doc);
+            take_translated(&in, doc->root, doc);
     }
     return rc == 0 && errors_that_count(&in) == before ? 0 : -1;
 }

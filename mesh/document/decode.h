@@ -35,6 +35,10 @@ struct documents_how {
     /* Kinds to skip, by comma, or "all": those that we do not know or cannot mean anything by.
      * A kind of ours is never skipped. Each skipped document is a warning. */
     struct str skip_kinds;
+    /* May replace a document of another kind by a list of ours, or report why it cannot; it returns
+     * NULL to leave the document alone. */
+    const struct node *(*translate)(const struct node *root, const struct node_document *doc,
+                                    struct arena *a, struct findings *f);
 };
 int documents_read(struct str text, struct str file, const struct documents_how *how,
                    struct arena *a, struct object_list *out, struct findings *f) MUST_USE;

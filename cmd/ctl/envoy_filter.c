@@ -1,0 +1,289 @@
+#include "cmd/ctl/envoy_filter.h"
+
+#include "mesh/kinds/object.h"
+
+#define PATCHES_MAX  100 /* so many priorities lie between those of two EnvoyFilters */
+#define PRIORITY_MAX 1000000
+
+struct source {
+    struct arena *a;
+    struct findings *f;
+    struct object_meta meta;
+    const struct node *root, *spec;
+    int64_t priority;
+};
+
+#define REFUSE(s, at, ...)                                                                         \
+    object_report((s)->f, &(s)->meta, at, FIND_UNSUPPORTED, SEVERITY_ERROR, __VA_ARGS__)
+#define CAUTION(s, at, ...)                                                                        \
+    object_report((s)->f, &(s)->meta, at, FIND_WARNING, SEVERITY_WARNING, __VA_ARGS__)
+
+/* ---- reading; a field of a proto may be written in either of its spellings ---- */
+
+static bool is_named(struct str key, struct str camel)
+{
+    size_t k = 0;
+
+    for (size_t i = 0; i < key.n; i++) {
+        if (key.p[i] != '_' && !str_eq_nocase(str_sub(key, i, 1), str_sub(camel, k++, 1)))
+            return false;
+    }
+    return k == camel.n;
+}
+
+/* `path` has names between dots. `n` may be NULL. */
+static const struct node *find(const struct node *n, const char *path)
+{
+    for (struct str rest = str_from(path), name; n && str_next(&rest, '.', &name);) {
+        n = n->kind == NODE_MAP ? n->first : NULL;
+        while (n && !is_named(n->key, name))
+            n = n->next;
+    }
+    return n && n->kind != NODE_NULL ? n : NULL;
+}
+
+static struct str text_at(const struct node *n, const char *path)
+{
+    n = find(n, path);
+    return n ? n->text : STR_NONE;
+}
+
+/* Refuse the members of `n` that are not among `known`, which are separated by blanks. */
+static void allow_only(struct source *s, const struct node *n, const char *known)
+{
+    if (n && n->kind != NODE_MAP) {
+        REFUSE(s, n, "%s cannot be converted here; a map belongs there", node_kind_name(n->kind));
+        return;
+    }
+    for (const struct node *c = n ? n->first : NULL; c; c = c->next) {
+        bool is_known = false;
+
+        for (struct str rest = str_from(known), name; str_next(&rest, ' ', &name);)
+            is_known = is_known || is_named(c->key, name);
+        if (!is_known)
+            REFUSE(s, c, "%.*s cannot be converted: a TrafficExtension has nothing like it",
+                   STR_ARG(c->key));
+    }
+}
+
+/* ---- writing; new nodes have the place of their origin, for findings ---- */
+
+static struct node *add(struct node *to, const char *key, struct node *child)
+{
+    if (child->line == 0) {
+        child->line = to->line;
+        child->column = to->column;
+    }
+    child->key_line = child->line;
+    child->key_column = child->column;
+    if (key)
+        node_set(to, str_from(key), child);
+    else
+        node_append(to, child);
+    return child;
+}
+
+static void add_copy(struct source *s, struct node *to, const char *key, const struct node *from)
+{
+    if (from)
+        add(to, key, node_copy(s->a, from));
+}
+
+static void add_word(struct source *s, struct node *to, const char *key, const char *word)
+{
+    add(to, key, node_string(s->a, str_from(word)));
+}
+
+/* ---- a patch ---- */
+
+static const struct node *code_of(struct source *s, const struct node *item)
+{
+    const struct node *value = find(item, "patch.value"), *config = find(value, "typedConfig"),
+                      *code;
+    struct str type = text_at(config, "@type");
+
+    if (!str_eq(text_at(item, "applyTo"), STR("HTTP_FILTER")) || !str_ends(type, STR(".Lua"))) {
+        REFUSE(s, item,
+               "a patch of %.*s cannot be converted unless it inserts the filter "
+               "envoy.filters.http.lua",
+               STR_ARG(text_at(item, "applyTo")))
+            ->hint =
+            str_eq(text_at(item, "applyTo"), STR("CLUSTER"))
+                ? STR("write a ServiceEntry for the cluster, and give its host to httpCall")
+                : STR("docs/guides/lua.md lists what replaces other patches");
+        return NULL;
+    }
+    allow_only(s, value, "name typedConfig");
+    allow_only(s, config, "@type inlineCode defaultSourceCode statPrefix");
+    allow_only(s, find(config, "defaultSourceCode"), "inlineString");
+    code = find(config, "inlineCode") ? find(config, "inlineCode")
+                                      : find(config, "defaultSourceCode.inlineString");
+    if (!code)
+        REFUSE(s, config,
+               "a Lua filter without inlineCode or defaultSourceCode.inlineString cannot be "
+               "converted");
+    return code;
+}
+
+/* The phase before and after a filter, by the end of its name. "": none; NULL: there is no place.
+ */
+static const struct {
+    const char *filter, *before, *after;
+} neighbours[] = {
+    {".metadata_exchange", "AUTHN", "AUTHN"},
+    {".ext_authz", NULL, "AUTHN"},
+    {".jwt_authn", "AUTHN", "AUTHZ"},
+    {"istio_authn", "AUTHZ", "AUTHZ"},
+    {".rbac", "AUTHZ", "STATS"},
+    {".grpc_stats", "STATS", "STATS"},
+    {".fault", "STATS", "STATS"},
+    {".cors", "STATS", "STATS"},
+    {"istio.stats", "STATS", ""},
+    {".router", "", NULL},
+};
+
+/* `is_reversed` is set if a later patch of the same kind comes to stand before this one. */
+static const char *phase_of(struct source *s, const struct node *item, bool *is_reversed)
+{
+    struct str operation = text_at(item, "patch.operation"),
+               class = text_at(item, "patch.filterClass"),
+               next_to = text_at(item, "match.listener.filterChain.filter.subFilter.name");
+    bool is_before = str_eq(operation, STR("INSERT_BEFORE")),
+         is_after = str_eq(operation, STR("INSERT_AFTER"));
+    const char *phase = NULL;
+
+    *is_reversed = is_after;
+    if (str_eq(operation, STR("INSERT_FIRST")) || (is_before && next_to.n == 0)) {
+        *is_reversed = true;
+        return "AUTHN";
+    }
+    if (str_eq(operation, STR("ADD")))
+        phase = str_eq(class, STR("AUTHN"))                                  ? "AUTHZ"
+                : str_eq(class, STR("AUTHZ")) || str_eq(class, STR("STATS")) ? "STATS"
+                                                                             : "";
+    for (size_t i = 0; (is_before || is_after) && i < COUNT(neighbours); i++) {
+        if (str_ends(next_to, str_from(neighbours[i].filter)))
+            phase = is_before ? neighbours[i].before : neighbours[i].after;
+    }
+    if (!phase)
+        REFUSE(s, item, "the operation %.*s%s%.*s cannot be converted: no phase has that place",
+               STR_ARG(operation), next_to.n ? " at " : "", STR_ARG(next_to));
+    return phase;
+}
+
+static void check_conditions(struct source *s, const struct node *match)
+{
+    allow_only(s, match, "context listener proxy");
+    allow_only(s, find(match, "proxy"), "proxyVersion");
+    allow_only(s, find(match, "listener"), "portNumber filterChain");
+    allow_only(s, find(match, "listener.filterChain"), "filter");
+    allow_only(s, find(match, "listener.filterChain.filter"), "name subFilter");
+    allow_only(s, find(match, "listener.filterChain.filter.subFilter"), "name");
+    if (find(match, "proxy.proxyVersion"))
+        CAUTION(s, find(match, "proxy.proxyVersion"),
+                "proxyVersion is left out: the script runs on agents of every version");
+}
+
+static void add_match(struct source *s, const struct node *match, struct node *spec)
+{
+    const struct node *context = find(match, "context"), *port = find(match, "listener.portNumber");
+    bool is_selected = find(spec, "selector.matchLabels") || find(spec, "targetRefs");
+    struct str name = context ? context->text : STR("ANY");
+    struct node *one;
+
+    if (str_eq(name, STR("ANY")) && !port)
+        return;
+    one = add(add(spec, "match", node_new(s->a, NODE_LIST)), NULL, node_new(s->a, NODE_MAP));
+    if (port)
+        add_copy(s,
+                 add(add(one, "ports", node_new(s->a, NODE_LIST)), NULL, node_new(s->a, NODE_MAP)),
+                 "number", port);
+    if (str_eq(name, STR("SIDECAR_INBOUND")))
+        add_word(s, one, "mode", "SERVER");
+    else if (str_eq(name, STR("SIDECAR_OUTBOUND")) || (str_eq(name, STR("GATEWAY")) && is_selected))
+        add_word(s, one, "mode", "CLIENT");
+    else if (str_eq(name, STR("GATEWAY")))
+        REFUSE(s, context,
+               "context GATEWAY cannot be converted without a workloadSelector: the script would "
+               "see all calls of all hosts");
+    else if (!str_eq(name, STR("ANY")))
+        REFUSE(s, context, "context %.*s cannot be converted", STR_ARG(name));
+    if (str_eq(name, STR("SIDECAR_OUTBOUND")) && !is_selected)
+        CAUTION(s, context, "without a selector, mode CLIENT also matches gateways");
+}
+
+static void add_metadata(struct source *s, struct node *root, size_t number)
+{
+    struct node *meta = add(root, "metadata", node_new(s->a, NODE_MAP));
+
+    add(meta, "name",
+        node_string(s->a, number ? arena_printf(s->a, "%.*s-%zu", STR_ARG(s->meta.name), number)
+                                 : s->meta.name));
+    add_copy(s, meta, "namespace", find(s->root, "metadata.namespace"));
+    add_copy(s, meta, "labels", find(s->root, "metadata.labels"));
+}
+
+/* `index` is that of the patch, and `count` the number of patches. */
+static struct node *extension_of(struct source *s, const struct node *item, size_t index,
+                                 size_t count)
+{
+    struct node *root = node_new(s->a, NODE_MAP), *spec;
+    const struct node *code = code_of(s, item), *labels = find(s->spec, "workloadSelector.labels");
+    int64_t turn = s->priority * PATCHES_MAX + (int64_t)index; /* the lowest is applied first */
+    bool is_reversed;
+    const char *phase = code ? phase_of(s, item, &is_reversed) : NULL;
+
+    if (!phase)
+        return NULL;
+    allow_only(s, item, "applyTo match patch");
+    allow_only(s, find(item, "patch"), "operation value filterClass");
+    check_conditions(s, find(item, "match"));
+    root->line = item->line;
+    root->column = item->column;
+    add_word(s, root, "apiVersion", "extensions.istio.io/v1alpha1");
+    add_word(s, root, "kind", "TrafficExtension");
+    add_metadata(s, root, count > 1 ? index + 1 : 0);
+    spec = add(root, "spec", node_new(s->a, NODE_MAP));
+    if (labels && (labels->kind != NODE_MAP || labels->count > 0))
+        add_copy(s, add(spec, "selector", node_new(s->a, NODE_MAP)), "matchLabels", labels);
+    add_copy(s, spec, "targetRefs", find(s->spec, "targetRefs"));
+    add_match(s, find(item, "match"), spec);
+    if (phase[0])
+        add_word(s, spec, "phase", phase);
+    if (turn != 0)
+        add(spec, "priority", node_number(s->a, is_reversed ? turn : -turn));
+    add_copy(s, add(spec, "lua", node_new(s->a, NODE_MAP)), "inlineCode", code);
+    return root;
+}
+
+const struct node *envoy_filter_translate(const struct node *root, const struct node_document *doc,
+                                          struct arena *a, struct findings *f)
+{
+    struct source s = {.a = a, .f = f, .root = root, .spec = find(root, "spec")};
+    const struct node *patches = find(s.spec, "configPatches"),
+                      *priority = find(s.spec, "priority");
+    size_t errors = f->errors, index = 0;
+    struct node *list;
+
+    if (!str_eq(text_at(root, "kind"), STR("EnvoyFilter")) || !patches ||
+        patches->kind != NODE_LIST || patches->count == 0 || patches->count > PATCHES_MAX)
+        return NULL;
+    s.meta = (struct object_meta){.file = doc->file,
+                                  .document = doc->number,
+                                  .line = root->line,
+                                  .column = root->column,
+                                  .name = text_at(root, "metadata.name")};
+    allow_only(&s, s.spec, "workloadSelector targetRefs configPatches priority");
+    allow_only(&s, find(s.spec, "workloadSelector"), "labels");
+    if (priority && !str_int(priority->text, -PRIORITY_MAX, PRIORITY_MAX, &s.priority))
+        REFUSE(&s, priority, "only a priority from -%d to %d can be converted", PRIORITY_MAX,
+               PRIORITY_MAX);
+    list = node_new(a, NODE_LIST);
+    for (const struct node *item = patches->first; item; item = item->next) {
+        struct node *one = extension_of(&s, item, index++, patches->count);
+
+        if (one)
+            node_append(list, one);
+    }
+    return f->errors == errors ? list : node_new(a, NODE_LIST);
+}

@@ -1,0 +1,72 @@
+"""weft convert of EnvoyFilters that insert Lua filters."""
+
+import json
+
+import pytest
+
+LUA = "type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua"
+
+
+def patch(word="a", operation="INSERT_BEFORE", next_to="router", context="SIDECAR_INBOUND", config=None, **listener):
+    """Its script appends the word to the header x-order."""
+    code = (
+        "function envoy_on_request(h) "
+        f"h:headers():replace('x-order', (h:headers():get('x-order') or '') .. '{word}') end"
+    )
+    manager = {"name": "envoy.filters.network.http_connection_manager"}
+    if next_to:
+        manager["subFilter"] = {"name": f"envoy.filters.http.{next_to}"}
+    typed = {"@type": LUA, **({"default_source_code": {"inline_string": code}} if config is None else config)}
+    return {
+        "applyTo": "HTTP_FILTER",
+        "match": {"context": context, "listener": {"filterChain": {"filter": manager}, **listener}},
+        "patch": {"operation": operation, "value": {"name": "envoy.filters.http.lua", "typed_config": typed}},
+    }
+
+
+def convert(m, patches, **spec):
+    document = {
+        "apiVersion": "networking.istio.io/v1alpha3",
+        "kind": "EnvoyFilter",
+        "metadata": {"name": "order"},
+        "spec": {"configPatches": patches, **spec},
+    }
+    return m.control.weft("convert", "-f", "-", text=json.dumps(document))
+
+
+def test_scripts_run_where_envoy_would_have_them(m, clean):
+    done = convert(
+        m,
+        [
+            patch("f"),
+            patch("g", portNumber=8081),
+            patch("x", portNumber=1),
+            patch("c", "INSERT_FIRST", None),
+            patch("b", "INSERT_FIRST", None),
+            patch("e", "INSERT_AFTER", "rbac"),
+            patch("d", "INSERT_BEFORE", "rbac"),
+            patch("y", context="SIDECAR_OUTBOUND"),
+        ],
+        workloadSelector={"labels": {"app": "bank"}},
+    )
+    assert done.returncode == 0 and done.stderr == "", done.stderr
+    m.apply(done.stdout)
+    assert 'abcdefg"' in m["client"].http("http://bank:8081/", headers={"x-order": "a"}).body
+
+
+@pytest.mark.parametrize(
+    "item, named",
+    [
+        ({"applyTo": "CLUSTER", "patch": {"operation": "ADD", "value": {"name": "c"}}}, "ServiceEntry"),
+        (patch(operation="REPLACE"), "REPLACE"),
+        (patch(operation="INSERT_AFTER"), "INSERT_AFTER at envoy.filters.http.router"),
+        (patch(context="GATEWAY"), "GATEWAY"),
+        (patch(name="virtualInbound"), "name cannot be converted"),
+        (patch(config={"source_codes": {}}), "source_codes"),
+        (patch(config={"inlineCode": "function ("}), "inlineCode"),
+        ("text", "cannot be converted"),
+    ],
+)
+def test_anything_else_is_refused_by_name(m, item, named):
+    done = convert(m, [patch(), item])
+    assert done.returncode == 4 and done.stdout == "" and named in done.stderr, done.stderr
