@@ -136,6 +136,7 @@ static void subscribe_ahead(struct agent *a, const struct snapshot *s)
 static void adopt(struct agent *a, struct snapshot *s)
 {
     problem_clear(&a->not_built);
+    concurrency_follow(&a->concurrency, &a->state.settings, s->telemetry.concurrency);
     subscribe_ahead(a, s);
     access_log_follow(&a->access_log, s);
     snapshot_unref(a->state.snapshot);
@@ -691,7 +692,7 @@ static void open_endpoint_names(struct agent *a)
 static int open_proxy(struct agent *a, struct err *err)
 {
     struct proxy_options o = {.control = a->state.loop,
-                              .workers = a->state.settings.workers,
+                              .workers = concurrency_open(&a->concurrency, &a->state.settings),
                               .crypto_threads = CRYPTO_THREADS,
                               .mark = a->state.settings.marks.own,
                               .connections_per_source = a->state.settings.connections_per_source,
@@ -927,6 +928,7 @@ static void close_parts(struct agent *a)
     direct_free(a->direct, loop_wall_ms(a->state.loop));
     endpoint_names_free(a->endpoint_names);
     issuers_free(a->issuers);
+    concurrency_done(&a->concurrency);
     problem_clear(&a->not_built);
     problems_done(&a->parts.warnings);
     tls_files_free(a->parts.tls_files);

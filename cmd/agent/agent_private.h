@@ -10,6 +10,7 @@
 #include "cmd/agent/host/app_ports.h"
 #include "cmd/agent/host/host_addresses.h"
 #include "cmd/agent/local/parts.h"
+#include "cmd/agent/state/concurrency.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/hash.h"
 
@@ -21,6 +22,7 @@ struct agent {
 
     /* Parts that the pages do not report on. */
     struct problem *not_built;
+    struct concurrency concurrency;
     struct issuers *issuers;
     struct app_ports app_ports;
     struct host_addresses addresses;

@@ -91,7 +91,7 @@ static void set_selector(struct validate_index *x, struct object *o, bool is_add
     enum kind_id kind = o->meta.kind->id;
 
     if (kind != KIND_SIDECAR && kind != KIND_PEER_AUTHENTICATION && kind != KIND_TELEMETRY &&
-        kind != KIND_REQUEST_AUTHENTICATION && kind != KIND_SERVICE &&
+        kind != KIND_PROXY_CONFIG && kind != KIND_REQUEST_AUTHENTICATION && kind != KIND_SERVICE &&
         (kind != KIND_SERVICE_ENTRY || !s))
         return;
     multimap_set(&x->selectors, namespace_key(kind, o->meta.ns, a), o, is_added);

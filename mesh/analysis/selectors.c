@@ -194,7 +194,8 @@ void selectors_check(struct world *w, const struct check *c, const struct object
         return;
     }
     check_selected(w, c, o);
-    if (kind != KIND_SIDECAR && kind != KIND_TELEMETRY && kind != KIND_PEER_AUTHENTICATION)
+    if (kind != KIND_SIDECAR && kind != KIND_TELEMETRY && kind != KIND_PEER_AUTHENTICATION &&
+        kind != KIND_PROXY_CONFIG)
         return;
     if (labels_of(o)->count == 0)
         check_alone(w, c, o);

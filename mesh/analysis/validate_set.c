@@ -43,6 +43,7 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_REQUEST_AUTHENTICATION] = {selectors_check, policies_check_protocols},
     [KIND_AUTHORIZATION_POLICY] = {selectors_check, policies_check},
     [KIND_TELEMETRY] = {selectors_check, policies_check_providers},
+    [KIND_PROXY_CONFIG] = {selectors_check},
     [KIND_WASM_PLUGIN] = {selectors_check},
     [KIND_TRAFFIC_EXTENSION] = {selectors_check},
     [KIND_RATE_LIMIT] = {rate_limits_check, selectors_check},

@@ -4,6 +4,7 @@
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/peer_authentication.h"
+#include "mesh/kinds/proxy_config.h"
 #include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/service.h"
@@ -22,6 +23,8 @@ const struct policy_target *catalog_policy_target(const struct object *o)
         return &((const struct authorization_policy *)o->spec)->target;
     if (o->meta.kind->id == KIND_TELEMETRY)
         return &((const struct telemetry *)o->spec)->target;
+    if (o->meta.kind->id == KIND_PROXY_CONFIG)
+        return &((const struct proxy_config *)o->spec)->target;
     if (o->meta.kind->id == KIND_TRAFFIC_EXTENSION)
         return &((const struct traffic_extension *)o->spec)->target;
     if (o->meta.kind->id == KIND_WASM_PLUGIN)

@@ -1,6 +1,6 @@
-/* Compile Telemetry documents and the MeshConfig into rules for this host's workloads: metrics with
- * their labels, and access logs. One document applies at each level (mesh, namespace, workload),
- * and overrides the level before it.
+/* Compile Telemetry and ProxyConfig documents and the MeshConfig into rules for this host's
+ * workloads: metrics with their labels, access logs and variables. One document of a kind applies
+ * at each level (mesh, namespace, workload), and overrides the level before it.
  */
 #include "mesh/compile/parts.h"
 
@@ -8,6 +8,7 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/proxy_config.h"
 #include "mesh/kinds/telemetry.h"
 
 static const struct str mesh_log_name = STR_INIT("envoy"), prometheus_name = STR_INIT("prometheus");
@@ -24,20 +25,20 @@ struct subject {
 static int level_of(const struct compiler *b, const struct object *o, const struct local_service *s,
                     struct str ns, const struct labels *labels)
 {
-    const struct telemetry *t = o->spec;
-    bool is_attached = policy_target_at(&t->target, 0) != NULL;
+    const struct policy_target *target = catalog_policy_target(o);
+    bool is_attached = policy_target_at(target, 0) != NULL;
 
-    if (!is_attached && t->target.selector.labels.count == 0)
+    if (!is_attached && target->selector.labels.count == 0)
         return str_eq(o->meta.ns, b->c->root_namespace) ? 0 : str_eq(o->meta.ns, ns) ? 1 : -1;
     if (!str_eq(o->meta.ns, ns))
         return -1;
     if (is_attached)
-        return s && catalog_is_for(b->c, o->meta.ns, &t->target, s) ? 2 : -1;
-    return labels_match(labels, &t->target.selector.labels) ? 2 : -1;
+        return s && catalog_is_for(b->c, o->meta.ns, target, s) ? 2 : -1;
+    return labels_match(labels, &target->selector.labels) ? 2 : -1;
 }
 
-void compile_telemetry_levels(const struct compiler *b, const struct local_service *s,
-                              const struct object *out[TELEMETRY_LEVELS])
+static void find_levels(const struct compiler *b, enum kind_id kind, const struct local_service *s,
+                        const struct object *out[TELEMETRY_LEVELS])
 {
     struct str ns = s ? s->ns : b->ns;
     const struct labels *labels = s ? &s->labels : b->labels;
@@ -46,11 +47,17 @@ void compile_telemetry_levels(const struct compiler *b, const struct local_servi
         out[i] = NULL;
     for (size_t i = 0; i < b->c->object_count; i++) {
         const struct object *o = b->c->objects[i];
-        int level = o->meta.kind->id == KIND_TELEMETRY ? level_of(b, o, s, ns, labels) : -1;
+        int level = o->meta.kind->id == kind ? level_of(b, o, s, ns, labels) : -1;
 
         if (level >= 0 && (!out[level] || object_older_first(o, out[level]) < 0))
             out[level] = o;
     }
+}
+
+void compile_telemetry_levels(const struct compiler *b, const struct local_service *s,
+                              const struct object *out[TELEMETRY_LEVELS])
+{
+    find_levels(b, KIND_TELEMETRY, s, out);
 }
 
 static bool matches_mode(const struct subject *x, enum telemetry_mode mode)
@@ -411,6 +418,44 @@ static void make_logs(struct subject *x, struct telemetry_rules *out)
     out->uses = uses;
 }
 
+/* ---- ProxyConfig ---- */
+
+/* The most specific level comes first, and so wins. */
+static struct labels make_variables(struct compiler *b,
+                                    const struct object *const levels[TELEMETRY_LEVELS])
+{
+    struct arena *a = &b->out->arena;
+    struct labels all = {0};
+    size_t cap = 0;
+
+    for (size_t l = TELEMETRY_LEVELS; l-- > 0;) {
+        const struct proxy_config *p = levels[l] ? levels[l]->spec : NULL;
+
+        for (size_t i = 0; p && i < p->environment.count; i++) {
+            const struct label *v = &p->environment.items[i];
+
+            all.items = compile_room(a, all.items, all.count, &cap, sizeof(*all.items));
+            all.items[all.count++] = (struct label){arena_str(a, v->key), arena_str(a, v->value)};
+        }
+    }
+    return all;
+}
+
+/* All workloads of a host share its agent, which gets the most threads that one asks for. */
+static void add_concurrency(struct telemetry_set *t,
+                            const struct object *const levels[TELEMETRY_LEVELS])
+{
+    for (size_t l = TELEMETRY_LEVELS; l-- > 0;) {
+        const struct proxy_config *p = levels[l] ? levels[l]->spec : NULL;
+
+        if (p && p->has_concurrency) {
+            t->concurrency =
+                MAX(t->concurrency, p->concurrency ? (uint32_t)p->concurrency : UINT32_MAX);
+            return;
+        }
+    }
+}
+
 /* ---- rules ---- */
 
 static bool is_default(const struct compiler *b,
@@ -427,11 +472,17 @@ static bool make_rules(struct compiler *b, const struct local_service *s,
                        struct telemetry_rules *out)
 {
     struct subject x = {.b = b, .mode = s && !s->is_gateway ? TELEMETRY_SERVER : TELEMETRY_CLIENT};
+    const struct object *proxy[TELEMETRY_LEVELS];
+    struct labels variables;
 
     compile_telemetry_levels(b, s, x.levels);
-    if (is_default(b, x.levels))
+    find_levels(b, KIND_PROXY_CONFIG, s, proxy);
+    if (s || b->self->service_count == 0) /* else a default would override the services' own */
+        add_concurrency(&b->out->telemetry, proxy);
+    variables = make_variables(b, proxy);
+    if (is_default(b, x.levels) && variables.count == 0)
         return false;
-    *out = (struct telemetry_rules){0};
+    *out = (struct telemetry_rules){.variables = variables};
     if (s) {
         out->workload = arena_str(&b->out->arena, s->name);
         out->ns = arena_str(&b->out->arena, s->ns);

@@ -101,7 +101,7 @@ static const struct kind kinds[KIND_COUNT] = {
     [KIND_TELEMETRY] = {KIND_TELEMETRY, "Telemetry", "telemetry", "telemetries", {NULL}, TELEMETRY, true, &telemetry_schema, FIELD_BUILT,
         telemetry_validate,
         "Traces, metrics and access logs of workloads."},
-    [KIND_PROXY_CONFIG] = {KIND_PROXY_CONFIG, "ProxyConfig", "proxyconfig", "proxyconfigs", {NULL}, PROXY_CONFIG, true, &proxy_config_schema, FIELD_NOT_YET,
+    [KIND_PROXY_CONFIG] = {KIND_PROXY_CONFIG, "ProxyConfig", "proxyconfig", "proxyconfigs", {NULL}, PROXY_CONFIG, true, &proxy_config_schema, FIELD_BUILT,
         proxy_config_validate,
         "Settings of the proxies of workloads."},
     [KIND_WASM_PLUGIN] = {KIND_WASM_PLUGIN, "WasmPlugin", "wasmplugin", "wasmplugins", {NULL}, EXTENSIONS, true, &wasm_plugin_schema, FIELD_BUILT,
@@ -207,7 +207,7 @@ const char *kind_refused(struct str name)
         const char *name;
         const char *why;
     } refused[] = {
-        {"EnvoyFilter", "it patches the configuration that Istio makes for Envoy, which weft does not have. For Lua write a TrafficExtension, for local rate limits a RateLimit, "
+        {"EnvoyFilter", "it patches the configuration that Istio makes for Envoy, which weft does not have. For Lua write a TrafficExtension (weft convert makes it), for local rate limits a RateLimit, "
          "for settings of proxies the defaultConfig of a MeshConfig (a ProxyConfig), for timeouts and connections a DestinationRule"},
         {"Secret", NO_CLUSTER "; use a Credential of apiVersion weft/v1. For a TLS Secret, convert it with `"
          "kubectl get secret NAME -o json | jq '(.data | map_values(@base64d)) as $d | "

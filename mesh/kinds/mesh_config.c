@@ -212,7 +212,7 @@ static const struct field proxy_headers_fields[] = {
 static SCHEMA(proxy_headers_schema, "ProxyHeaders", proxy_headers, proxy_headers_fields);
 
 static const struct field proxy_fields[] = {
-    {"concurrency", FIELD_ANY, SCHEMA_UNSUPPORTED("write `workers` in agent.ini"), .meaning = "Worker threads."},
+    {"concurrency", FIELD_ANY, SCHEMA_UNSUPPORTED("write it in a ProxyConfig document, or `workers` in agent.ini"), .meaning = "Worker threads."},
     {"drainDuration", FIELD_ANY, SCHEMA_UNSUPPORTED("connections of a listener that goes last until a side ends them"),
      .meaning = "How long connections of a listener that goes may end by themselves."},
     {"terminationDrainDuration", FIELD_DURATION, SCHEMA_AT(proxy_defaults, termination_drain_ns), SCHEMA_BOUNDS(0, 3600000000000),

@@ -6,7 +6,7 @@
 
 struct proxy_config {
     const struct node *node;
-    struct label_selector selector;
+    struct policy_target target; /* only its selector */
     bool has_concurrency;
     int32_t concurrency; /* worker threads; 0: one per core */
     struct labels environment;

@@ -31,6 +31,17 @@ void telemetry_done(struct telemetry_set *t)
         free_rules(&t->servers[i]);
 }
 
+bool telemetry_variable(const struct telemetry_rules *r, struct str name, struct str *out)
+{
+    for (size_t i = 0; r && i < r->variables.count; i++) {
+        if (str_eq(r->variables.items[i].key, name)) {
+            *out = r->variables.items[i].value;
+            return true;
+        }
+    }
+    return false;
+}
+
 /* ---- JSON ---- */
 
 static void print_group(const struct metric_group *g, struct json_writer *w)
@@ -85,6 +96,12 @@ static void print_rules(const struct telemetry_set *t, const struct telemetry_ru
         json_end(w);
     }
     json_end(w);
+    if (r->variables.count > 0) {
+        json_array(w, "variables");
+        for (size_t i = 0; i < r->variables.count; i++)
+            json_str(w, NULL, r->variables.items[i].key);
+        json_end(w);
+    }
     json_end(w);
 }
 

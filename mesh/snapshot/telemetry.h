@@ -10,6 +10,7 @@
 #include "mesh/base/buf.h"
 #include "mesh/expr/cel.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/schema/model.h"
 #include "mesh/snapshot/access_log.h"
 
 /* Istio's, in the order in which they are printed. */
@@ -57,6 +58,7 @@ struct telemetry_rules {
     bool has_values;   /* some label is evaluated for each request */
     const struct log_use *uses;
     size_t use_count;
+    struct labels variables; /* of ProxyConfigs; they come before the agent's environment */
 };
 
 struct telemetry_set {
@@ -68,8 +70,12 @@ struct telemetry_set {
     /* the first is that of MeshConfig's accessLogFile, or of the agent's settings */
     struct access_log_target *logs;
     size_t log_count;
+    /* threads that ProxyConfigs ask for; 0: none does; UINT32_MAX: one for each core */
+    uint32_t concurrency;
     bool wants_client_cert; /* some log shows certificates of clients, which are kept only then */
 };
 
+/* Find a variable that a ProxyConfig sets. `r` may be NULL. */
+bool telemetry_variable(const struct telemetry_rules *r, struct str name, struct str *out);
 void telemetry_done(struct telemetry_set *t); /* what the arena does not free */
 void telemetry_print(const struct telemetry_set *t, struct json_writer *w);

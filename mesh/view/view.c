@@ -326,13 +326,14 @@ static bool is_for_own(const struct view_builder *x, const struct object *o,
     return wanted;
 }
 
-/* Telemetry and extensions also apply to calls that come from no service. */
+/* Telemetry, ProxyConfig and extensions also apply to calls that come from no service. */
 static bool is_for_callers(const struct view_builder *x, const struct object *o,
                            const struct policy_target *target)
 {
     enum kind_id kind = o->meta.kind->id;
 
-    return (kind == KIND_TELEMETRY || kind == KIND_TRAFFIC_EXTENSION || kind == KIND_WASM_PLUGIN) &&
+    return (kind == KIND_TELEMETRY || kind == KIND_PROXY_CONFIG || kind == KIND_TRAFFIC_EXTENSION ||
+            kind == KIND_WASM_PLUGIN) &&
            !policy_target_at(target, 0) && target->selector.labels.count == 0 &&
            (str_eq(o->meta.ns, x->all->root_namespace) || view_is_own_namespace(x, o->meta.ns));
 }

@@ -1,6 +1,5 @@
 #include "proxy/http/trace.h"
 
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -8,7 +7,7 @@
 #include "mesh/snapshot/trace_rule.h"
 #include "proxy/http/exchange.h"
 #include "proxy/http/export.h"
-#include "proxy/telemetry/attributes.h"
+#include "proxy/telemetry/evaluate.h"
 #include "proxy/telemetry/span.h"
 
 #define UUID_BYTES 36u
@@ -233,7 +232,8 @@ static struct str url_of(const struct stream_info *s, size_t path_max)
 
 static struct str custom_value(const struct stream_info *s, const struct trace_tag *t)
 {
-    struct str value = t->variable.n ? str_from(getenv(t->variable.p)) : header_value(s, &t->value);
+    struct str value =
+        t->variable.n ? telemetry_environment(s, t->variable) : header_value(s, &t->value);
 
     return value.n ? value : t->otherwise;
 }
@@ -293,8 +293,8 @@ static bool is_error(const struct stream_info *s)
 }
 
 /* Source: OpenTelemetry, "Resource Semantic Conventions". */
-static void put_resource(const struct trace_rule *r, const struct listener *own, struct str host,
-                         struct buf *out)
+static void put_resource(const struct stream_info *s, const struct trace_rule *r,
+                         const struct listener *own, struct str host, struct buf *out)
 {
     span_put_resource(r->has_usual_names ? own->canonical_service : r->service, host, out);
     if (r->has_usual_names) {
@@ -303,7 +303,7 @@ static void put_resource(const struct trace_rule *r, const struct listener *own,
         span_put_attribute(STR("service.instance.id"), host, out);
     }
     if (r->has_environment)
-        span_put_environment(str_from(getenv("OTEL_RESOURCE_ATTRIBUTES")), out);
+        span_put_environment(telemetry_environment(s, STR("OTEL_RESOURCE_ATTRIBUTES")), out);
 }
 
 static void report(struct worker *w, const struct trace_rule *r, const struct span *span,
@@ -316,7 +316,7 @@ static void report(struct worker *w, const struct trace_rule *r, const struct sp
     if (r->target.protocol == EXPORT_ZIPKIN) {
         span_put_zipkin(span, &record);
     } else {
-        put_resource(r, s->listener, s->rules->node, &resource);
+        put_resource(s, r, s->listener, s->rules->node, &resource);
         span_put_otlp(span, &record);
     }
     export_add(w, &r->target, buf_str(&resource), buf_str(&record));

@@ -1,12 +1,12 @@
 #include "proxy/telemetry/attributes.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/expr/time_form.h"
 #include "pki/cert.h"
+#include "proxy/telemetry/evaluate.h"
 #include "proxy/telemetry/facts.h"
 
 typedef struct attribute_value getter(const struct stream_info *s, const struct attribute_ref *a,
@@ -859,7 +859,7 @@ GETTER(log_type)
 }
 GETTER(environment)
 {
-    return text(str_from(a->name.n ? getenv(a->name.p) : NULL));
+    return a->name.n ? text(telemetry_environment(s, a->name)) : absent;
 }
 GETTER(expression)
 {

@@ -2,6 +2,7 @@
 
 #include <math.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "mesh/base/limits.h"
@@ -392,4 +393,11 @@ int64_t telemetry_report_ms(const struct stream_info *s)
     const struct telemetry_rules *r = telemetry_of(s);
 
     return r ? r->report_ms : LIMIT_REPORT_MS;
+}
+
+struct str telemetry_environment(const struct stream_info *s, struct str name)
+{
+    struct str value;
+
+    return telemetry_variable(telemetry_of(s), name, &value) ? value : str_from(getenv(name.p));
 }

@@ -22,3 +22,5 @@ struct str expression_text(const struct expression *e, const struct stream_info 
 const struct telemetry_rules *telemetry_of(const struct stream_info *s);
 /* Return the interval at which an open stream is reported. */
 int64_t telemetry_report_ms(const struct stream_info *s);
+/* A variable of the workload's ProxyConfigs, or else of this process. `name` ends with a NUL. */
+struct str telemetry_environment(const struct stream_info *s, struct str name);

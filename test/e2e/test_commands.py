@@ -258,7 +258,8 @@ def test_a_flag_that_the_recorder_cannot_show_has_a_test_elsewhere(table):
 def test_lint_obeys_the_flags_that_depend_on_the_documents(tmp_path):
     (tmp_path / "a.yaml").write_text("apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}\n")
     (tmp_path / "b.yaml").write_text(
-        "apiVersion: networking.istio.io/v1beta1\nkind: ProxyConfig\n" "metadata: {name: a}\nspec: {}\n"
+        "apiVersion: mesh.istio.io/v1alpha1\nkind: MeshConfig\nmetadata: {name: default, namespace: istio-system}\n"
+        "spec: {outboundTrafficPolicy: {mode: ALLOW_ANY_DYNAMIC_DNS}}\n"
     )
     for file, *flags in (("a.yaml", "--skip-kinds", "all"), ("b.yaml", "--allow-not-yet")):
         assert [weft("lint", "-f", tmp_path / file, *more).returncode for more in ([], flags)] == [4, 0]

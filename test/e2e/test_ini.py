@@ -20,7 +20,7 @@ uri.prefix = /a
 headers["x-user.name"].exact = "10"
 """
 
-LATER = "[ProxyConfig nobody]\nconcurrency = 2\n"
+LATER = "[MeshConfig istio-system/default]\noutboundTrafficPolicy.mode = ALLOW_ANY_DYNAMIC_DNS\n"
 
 
 @pytest.fixture(scope="module")
@@ -86,7 +86,7 @@ def test_convert_goes_round(s):
 
 def test_convert_takes_what_is_not_supported_yet(s):
     done = s.control.weft("convert", "-f", "-", text=LATER)
-    assert done.returncode == 0 and "concurrency: 2\n" in done.stdout and "WEFT1601" not in done.stderr, done.stderr
+    assert done.returncode == 0 and "ALLOW_ANY_DYNAMIC_DNS" in done.stdout and "WEFT1601" not in done.stderr, done.stderr
     assert s.control.weft("lint", "-f", "-", text=LATER).returncode == 4
 
 

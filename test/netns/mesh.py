@@ -576,7 +576,7 @@ class Mesh:
         """Delete every document, for the next test."""
         for kind in ("virtualservice", "gateway", "destinationrule", "serviceentry", "workloadentry", "peerauthentication", "sidecar",
                      "authorizationpolicy", "requestauthentication", "ratelimit", "telemetry", "trafficextension", "wasmplugin",
-                     "credential", "meshconfig"):
+                     "proxyconfig", "credential", "meshconfig"):
             for o in self.api("GET", f"/v1/{kind}")[1]["items"]:
                 self.delete(kind, o["metadata"]["name"], o["metadata"]["namespace"], sync=False)
         self.wait_synced()

@@ -46,7 +46,7 @@ static const struct field rows[] = {
      .meaning = "Location of this host, as region/zone/subzone, for localityLbSetting."},
     {"network", FIELD_STRING, SCHEMA_AT(agent_settings, network), .check = common_check_label_value,
      .meaning = "Name of the network of this host. Hosts of other networks are reached through their gateways."},
-    {"workers", FIELD_UINT32, SCHEMA_AT(agent_settings, workers), .flags = FIELD_BOUNDED, .def = 2,
+    {"workers", FIELD_UINT32, SCHEMA_HAS(agent_settings, workers), .flags = FIELD_BOUNDED, .def = 2,
      SCHEMA_BOUNDS(1, LIMIT_WORKERS), .meaning = "Threads of the proxy."},
     {"connections_per_source", FIELD_UINT32, SCHEMA_AT(agent_settings, connections_per_source),
      .meaning = "Connections that gateways accept from one address (IPv6: one /64). 0 is half of what there is room for."},

@@ -310,9 +310,6 @@ TEST(envelopes_are_checked)
                   2, "not a cluster");
     CHECK_REFUSED("apiVersion: networking.istio.io/v1alpha3\nkind: EnvoyFilter\n", FIND_UNSUPPORTED,
                   2, "EnvoyFilter");
-    CHECK_REFUSED("apiVersion: networking.istio.io/v1beta1\nkind: ProxyConfig\nmetadata: {name: a}\n"
-                  "spec: {concurrency: 1}\n",
-                  FIND_NOT_YET, 2, "ProxyConfig");
     CHECK_REFUSED("apiVersion: gateway.networking.k8s.io/v1\nkind: Gateway\nmetadata: {name: a}\n",
                   FIND_UNSUPPORTED, 1, "Gateway API");
     CHECK_REFUSED("apiVersion: v1\nkind: Service\nspec: {ports: [{port: 1}]}\n", FIND_REQUIRED, 1,

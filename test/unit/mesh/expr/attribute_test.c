@@ -310,6 +310,8 @@ static const struct {
     [ATTRIBUTE_FILTER_CHAIN_NAME]                = {"", "0.0.0.0_80", "0.0.0.0_80"},
     [ATTRIBUTE_ACCESS_LOG_TYPE]                  = {"", "DownstreamEnd", "TcpConnectionEnd"},
     [ATTRIBUTE_ENVIRONMENT]                      = {"WEFT_TEST", "rack 7", "rack 7"},
+    [ATTRIBUTE_FILTER_STATE]                     = {"wasm.none", "", ""},
+    [ATTRIBUTE_METADATA]                         = {"none:none", "", ""},
     [ATTRIBUTE_EXPRESSION]                       = {"", "", ""},
     [ATTRIBUTE_HOSTNAME]                         = {"", "host-1", "host-1"},
     [ATTRIBUTE_DOWNSTREAM_PEER_WORKLOAD]         = {"", "cart", ""},

@@ -113,6 +113,8 @@ TEST(proxy_config)
     check_wrong(PC("  concurrency: -1\n"), FIND_VALUE, 1, "concurrency must be from 0 to 2147483647, not -1");
     check_wrong(PC("  image: {imageType: debug}\n"), FIND_UNSUPPORTED, 1, "image is not supported: the proxy is the program weft itself, not a container's image; "
                 "leave it out");
+    check_wrong(PC("  environmentVariables: {ISTIO_META_HTTP10: '1'}\n"), FIND_UNSUPPORTED, 1,
+                "the variable ISTIO_META_HTTP10 is not supported: set it in defaultConfig.proxyMetadata of the MeshConfig");
     check_wrong(PC("  concurrency: two\n"), FIND_TYPE, 1, "concurrency must be a whole number, not \"two\"");
 }
 
