@@ -5,7 +5,7 @@ metadata: {name: default, namespace: istio-system}
 spec:
   trustDomainAliases: [old.example]
   accessLogFile: /dev/stdout
-  accessLogFormat: "%RESPONSE_CODE%"
+  accessLogFormat: "%RESPONSE_CODE% %PATH(NQ)% %CEL(request.method)%"
   pathNormalization: {normalization: DECODE_AND_MERGE_SLASHES}
   tlsDefaults: {ecdhCurves: [P-256]}
   defaultConfig:

@@ -80,17 +80,21 @@ def sidecar(mesh, name):
     return mesh.host(name).service(name, 8081, listen="0.0.0.0:8080", protocol="http").settings(locality="eu/a")
 
 
+def add_envoy_hosts(mesh):
+    shop = sidecar(mesh, "shop").join(start=False)
+    (shop.config / "services.d" / "calls.ini").write_text(
+        "[listener all]\nbind = 127.0.0.1:9000\n[listener any]\nbind = 127.0.0.1:9001\nservice = many.test:83\n"
+    )
+    mesh.host("door").service("door", None, kind="gateway", proxy_protocol="true").join(start=False)
+
+
 @pytest.fixture(scope="module")
 def m(npm_modules):  # noqa: F811
     with Mesh() as mesh:
         mesh.server()
         mesh.host("web").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web").join()
         mesh.wait_service(mesh.host("client").service("client", 8080, protocol="http").join(), "http://web:8080/")
-        shop = sidecar(mesh, "shop").join(start=False)
-        (shop.config / "services.d" / "calls.ini").write_text(
-            "[listener all]\nbind = 127.0.0.1:9000\n[listener any]\nbind = 127.0.0.1:9001\nservice = many.test:83\n"
-        )
-        mesh.host("door").service("door", None, kind="gateway", proxy_protocol="true").join(start=False)
+        add_envoy_hosts(mesh)
         yield mesh
 
 

@@ -72,20 +72,35 @@ function checkBounds(rules, n, where) {
         need(!(name in rules) || holds(number(rules[name])), where, `${n} is not ${name} ${JSON.stringify(rules[name])}`);
 }
 
+/* A rule that is not in this list fails the check, so that none is passed over when the protos or the resources change. */
+const KNOWN_RULES = new Set(['gt', 'gte', 'lt', 'lte', 'const', 'required', 'defined_only', 'min_len', 'max_len', 'min_bytes', 'max_bytes',
+                             'ignore_empty', 'well_known_regex', 'strict', 'min_items', 'max_items', 'items', 'min_pairs', 'keys', 'not_in']);
+const RANGES = {uint32: [0, 2 ** 32 - 1], int32: [-(2 ** 31), 2 ** 31 - 1], uint64: [0, 2 ** 64]};
+
+function checkText(rules, v, where) {
+    need(typeof v === 'string', where, 'no string');
+    if (rules.ignore_empty && v === '')
+        return;
+    need([...v].length >= (rules.min_len || 0) && Buffer.byteLength(v) >= (rules.min_bytes || 0), where, 'too short');
+    need([...v].length <= (rules.max_len || Infinity) && Buffer.byteLength(v) <= (rules.max_bytes || Infinity), where, 'too long');
+    need(!rules.well_known_regex || rules.strict === false || v === '', where, 'the strict form of headers is not implemented');
+    need(!rules.well_known_regex || !['\0', '\r', '\n'].some((c) => v.includes(c)), where, 'not fit for a header');
+}
+
 function checkValue(f, all, v, where) {
     const type = f.resolvedType, rules = Object.values(all)[0] || {};
     const scalar = !type ? f.type : WRAPPER.test(type.fullName) ? type.fields.value.type : null;
     if (scalar === 'string' || scalar === 'bytes') {
-        need(typeof v === 'string', where, 'no string');
-        need((rules.ignore_empty && v === '') || v.length >= (rules.min_len || rules.min_bytes || 0), where, 'too short');
-        need(v.length <= (rules.max_bytes || rules.max_len || Infinity), where, 'too long');
+        checkText(rules, v, where);
     } else if (scalar === 'bool') {
         need(v === (rules.const ?? Boolean(v)), where, 'no valid boolean');
     } else if (scalar) {
         need(typeof v === 'number' && (scalar === 'double' || Number.isInteger(v)), where, `no ${scalar}`);
         checkBounds(rules, v, where);
+        checkBounds(RANGES[scalar] ? {gte: RANGES[scalar][0], lte: RANGES[scalar][1]} : {}, v, where);
     } else if (type instanceof protobuf.Enum) {
         need(v in type.values || v in type.valuesById, where, `no value ${v}`);
+        need(![rules.not_in ?? []].flat().includes(type.values[v] ?? v), where, `${v} is excluded`);
     } else if (type.fullName === '.google.protobuf.Duration') {
         need(/^\d+(\.\d{3})?s$/.test(v), where, 'no duration');
         checkBounds(rules, parseFloat(v), where);
@@ -104,9 +119,14 @@ function checkField(f, v, where) {
         return;
     }
     used.add(`${f.parent.fullName.slice(1)} ${f.name}`);
+    for (const rules of [...Object.values(all), ...Object.values(all.repeated?.items || {})])
+        Object.keys(rules).forEach((name) => need(KNOWN_RULES.has(name), where, `the rule ${name} is not implemented`));
     need(!f.getOption('deprecated'), where, 'deprecated');
     need(Array.isArray(v) === f.repeated, where, f.repeated ? 'no list' : 'a list');
     need(!f.repeated || v.length >= (all.repeated?.min_items || 0), where, 'too few');
+    need(!f.repeated || v.length <= (all.repeated?.max_items || Infinity), where, 'too many');
+    need(!f.map || Object.keys(v).length >= (all.map?.min_pairs || 0), where, 'too few');
+    Object.keys(f.map ? v : {}).forEach((key) => checkText(all.map?.keys?.string || {}, key, where));
     for (const one of f.map ? Object.values(v) : f.repeated ? v : [v])
         checkValue(f, f.map ? {} : f.repeated ? all.repeated?.items || {} : all, one, where);
 }
@@ -123,3 +143,16 @@ function check(type, json, where = type.name) {
 }
 
 module.exports = {typeOf, toJson, check, used};
+
+/* node envoy_protos.js FILE...: prints what is wrong with the resources in files of `weft export xds`. */
+if (require.main === module) {
+    for (const file of process.argv.slice(2)) {
+        for (const resource of JSON.parse(fs.readFileSync(file)).resources || []) {
+            try {
+                check(typeOf(resource['@type']), resource);
+            } catch (e) {
+                console.log(`${path.basename(path.dirname(file))}: ${e.message}`);
+            }
+        }
+    }
+}

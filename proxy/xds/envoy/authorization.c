@@ -272,7 +272,7 @@ static void add_names(struct msg m, const char *path, const struct name_patterns
         envoy_pattern(msg_at(msg_at(m, path), "patterns[]"), &names->items[i], true);
 }
 
-static void add_http_service(struct msg filter, const struct authorizer *a)
+static void add_http_service(struct translator *t, struct msg filter, const struct authorizer *a)
 {
     struct msg m = msg_at(filter, "http_service");
 
@@ -280,7 +280,7 @@ static void add_http_service(struct msg filter, const struct authorizer *a)
                    a->cluster, a->timeout_ms);
     msg_opt_text(m, "path_prefix", a->path_prefix);
     for (size_t i = 0; i < a->added_count; i++)
-        envoy_header_value(msg_at(m, "authorization_request.headers_to_add[]"), a->added[i].name,
+        envoy_header_value(t, msg_at(m, "authorization_request.headers_to_add[]"), a->added[i].name,
                            &a->added[i].value);
     add_names(filter, "allowed_headers", &a->request_headers);
     add_names(m, "authorization_response.allowed_upstream_headers", &a->upstream_headers);
@@ -288,14 +288,16 @@ static void add_http_service(struct msg filter, const struct authorizer *a)
     add_names(m, "authorization_response.allowed_client_headers_on_success", &a->allow_headers);
 }
 
-static struct msg add_ext_authz(struct msg m, const struct authorizer *a, bool is_tcp)
+static struct msg add_ext_authz(struct translator *t, struct msg m, const struct authorizer *a,
+                                bool is_tcp)
 {
     if (is_tcp) {
         m = msg_extension(m, "filters[]", "envoy.filters.network.ext_authz", MSG_NETWORK_EXT_AUTHZ);
         msg_word(m, "stat_prefix", "tcp.");
     } else {
         m = msg_extension(m, "http_filters[]", "envoy.filters.http.ext_authz", MSG_HTTP_EXT_AUTHZ);
-        msg_uint(m, "status_on_error.code", a->error_status);
+        envoy_status(t, msg_at(m, "status_on_error"), a->error_status, 403,
+                     arena_printf(m.arena, "provider %.*s", STR_ARG(a->name)));
     }
     if (!is_tcp && a->body_max) {
         msg_uint(m, "with_request_body.max_request_bytes", a->body_max);
@@ -307,7 +309,7 @@ static struct msg add_ext_authz(struct msg m, const struct authorizer *a, bool i
     if (a->protocol == AUTHORIZER_GRPC)
         envoy_grpc_service(msg_at(m, "grpc_service"), a->cluster, a->host, a->timeout_ms);
     else
-        add_http_service(m, a);
+        add_http_service(t, m, a);
     return m;
 }
 
@@ -321,7 +323,7 @@ static void add_authorizer(struct translator *t, struct msg m, const struct list
 
     fill_rules(t, msg_at(rbac, "shadow_rules"), l, set);
     msg_text(rbac, "shadow_rules_stat_prefix", prefix);
-    when = msg_at(add_ext_authz(m, a, set->is_tcp), "filter_enabled_metadata");
+    when = msg_at(add_ext_authz(t, m, a, set->is_tcp), "filter_enabled_metadata");
     msg_word(when, "filter", rbac_name(set->is_tcp));
     msg_text(when, "path[].key", arena_printf(m.arena, "%sshadow_effective_policy_id", prefix.p));
     msg_word(when, "value.string_match.prefix", "ns[");

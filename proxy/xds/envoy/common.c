@@ -123,19 +123,37 @@ void envoy_claim(struct msg m, struct str claim, struct msg string_match)
     msg_put(m, "value.or_match.value_matchers[].list_match.one_of.string_match", string_match.node);
 }
 
-void envoy_header_value(struct msg m, struct str name, const struct header_format *value)
+/* Source: envoy.type.v3.StatusCode. */
+static bool is_defined(unsigned status)
 {
-    struct buf text;
+    static const unsigned ranges[][2] = {{100, 100}, {200, 208}, {226, 226}, {300, 305},
+                                         {307, 308}, {400, 417}, {421, 424}, {426, 426},
+                                         {428, 429}, {431, 431}, {500, 508}, {510, 511}};
 
-    buf_init(&text, SIZE_MAX / 2);
-    for (size_t i = 0; i < value->text.n; i++) {
-        if (value->text.p[i] == '%' && value->count == 0) /* a literal */
-            buf_addc(&text, '%');
-        buf_addc(&text, value->text.p[i]);
+    for (size_t i = 0; i < COUNT(ranges); i++) {
+        if (status >= ranges[i][0] && status <= ranges[i][1])
+            return true;
     }
-    msg_text(m, "key", name);
-    msg_text(m, "value", arena_str(m.arena, buf_str(&text)));
-    buf_done(&text);
+    return false;
+}
+
+void envoy_status(struct translator *t, struct msg m, unsigned status, unsigned otherwise,
+                  struct str subject)
+{
+    if (!is_defined(status))
+        envoy_problem(
+            t, "%.*s: Envoy does not know the status %u, and responds with %u; use a common one",
+            STR_ARG(subject), status, otherwise);
+    msg_uint(m, "code", is_defined(status) ? status : otherwise);
+}
+
+uint64_t envoy_at_most(struct translator *t, uint64_t value, uint64_t max, struct str subject,
+                       const char *field)
+{
+    if (value > max)
+        envoy_problem(t, "%.*s: for Envoy, %s is lowered to its limit of %llu; write no more",
+                      STR_ARG(subject), field, (unsigned long long)max);
+    return MIN(value, max);
 }
 
 void envoy_fraction(struct msg m, uint32_t ppm)

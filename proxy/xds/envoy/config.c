@@ -170,6 +170,12 @@ static void translate(struct translator *t)
     if (rules) {
         envoy_listeners(t);
         envoy_clusters(t);
+        envoy_check_texts(t);
+        if (rules->telemetry.concurrency)
+            map_put(&t->out->notes,
+                    STR("Envoy does not get the concurrency of a ProxyConfig; start it with "
+                        "--concurrency"),
+                    t->in->subscriptions);
     }
     for (enum xds_type type = 0; type < XDS_TYPES; type++) {
         if (!t->is_incomplete && !t->err.code)

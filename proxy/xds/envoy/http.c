@@ -27,7 +27,8 @@ static void add_limit(struct translator *t, struct msg manager, const struct lim
     m = msg_extension(manager, "http_filters[]", "envoy.filters.http.local_ratelimit",
                       MSG_LOCAL_RATE_LIMIT);
     msg_text(m, "stat_prefix", limit->object);
-    msg_uint(m, "status.code", limit->status);
+    envoy_status(t, msg_at(m, "status"), limit->status, 429,
+                 arena_printf(m.arena, "RateLimit %.*s", STR_ARG(limit->object)));
     /* Envoy fills it once in an interval */
     msg_uint(m, "token_bucket.max_tokens", MAX(limit->burst, limit->requests));
     msg_uint(m, "token_bucket.tokens_per_fill", limit->requests);
@@ -112,6 +113,7 @@ void envoy_http(struct translator *t, struct msg chain, const struct listener *l
     enum path_mode mode = snapshot_path_mode(t->rules, l->kind);
     struct msg m;
 
+    t->listener = l;
     envoy_extensions(t, chain, l, BIT(EXTENSION_PHASES) - 1, true);
     m = msg_extension(chain, "filters[]", "envoy.filters.network.http_connection_manager",
                       MSG_HTTP_CONNECTION_MANAGER);

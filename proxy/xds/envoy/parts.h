@@ -17,6 +17,7 @@ struct translator {
     const struct envoy_input *in;
     const struct catalog *catalog; /* the host's view */
     const struct snapshot *rules;
+    const struct listener *listener; /* the one that is being translated */
     struct arena arena;
     struct map made[XDS_TYPES]; /* name -> struct node * */
     /* bytes of a placeholder address -> struct workload *, whose name Envoy resolves */
@@ -44,7 +45,13 @@ void envoy_pattern(struct msg m, const struct pattern *p, bool ignores_case); /*
 /* A MetadataMatcher of a claim that is, or has, a text that `string_match` matches; members of
  * members follow "][". */
 void envoy_claim(struct msg m, struct str claim, struct msg string_match);
-void envoy_header_value(struct msg m, struct str name, const struct header_format *value);
+/* An HttpStatus. One that Envoy does not define is a problem of `subject`, and becomes `otherwise`.
+ */
+void envoy_status(struct translator *t, struct msg m, unsigned status, unsigned otherwise,
+                  struct str subject);
+/* Returns `value`, or else `max` with a problem that names the field. */
+uint64_t envoy_at_most(struct translator *t, uint64_t value, uint64_t max, struct str subject,
+                       const char *field);
 void envoy_fraction(struct msg m, uint32_t ppm);
 void envoy_grpc_service(struct msg m, struct str cluster, struct str authority, int64_t timeout_ms);
 void envoy_http_uri(struct msg m, struct str uri, struct str cluster, int64_t timeout_ms);
@@ -52,6 +59,15 @@ struct msg envoy_http_options(struct msg cluster);
 /* Appends the regular expression of a text, in which each '*' stands for `star` unless that is
  * NULL. */
 void envoy_regex(struct buf *out, struct str text, const char *star);
+
+/* ---- format.c: command operators, as Envoy 1.31 spells them ---- */
+
+void envoy_header_value(struct translator *t, struct msg m, struct str name,
+                        const struct header_format *value);
+/* Fill a SubstitutionFormatString. */
+void envoy_log_format(struct translator *t, struct msg m, const struct access_log_format *f);
+/* Does Envoy have all attributes of this expression? If not, that is a problem. */
+bool envoy_has_attributes(struct translator *t, const struct expression *e, struct str text);
 
 /* ---- the others ---- */
 
@@ -68,6 +84,9 @@ void envoy_extensions(struct translator *t, struct msg m, const struct listener 
                       bool is_tcp);
 void envoy_access_logs(struct translator *t, struct msg proxy, const struct listener *l);
 void envoy_tracing(struct translator *t, struct msg manager, const struct listener *l);
+
+/* Replace the texts of all resources that Envoy would reject. */
+void envoy_check_texts(struct translator *t);
 
 void envoy_clusters(struct translator *t);
 /* The cluster by which Envoy fetches a URL; empty: there can be none. Without `authorities` (PEM)

@@ -5,6 +5,7 @@
 #include "mesh/snapshot/retry_word.h"
 
 #define RESELECTIONS       5u /* as struct retry_policy has it */
+#define EDITS_MAX          1000u
 #define TRIES_PER_PRIORITY 2u
 
 /* ---- matches ---- */
@@ -69,31 +70,25 @@ static void fill_match(struct msg m, const struct route_match *from)
 
 /* ---- headers ---- */
 
-static void add_values(struct msg m, const char *path, const struct header_edit *edits,
-                       size_t count, const char *action)
+static void add_edits(struct translator *t, struct msg m, const struct route *r,
+                      const struct header_edits *e, bool is_request)
 {
-    for (size_t i = 0; i < count; i++) {
-        struct msg one = msg_at(m, path);
+    size_t count = envoy_at_most(t, e->set_count + e->add_count, EDITS_MAX, r->document,
+                                 "the number of added headers");
 
-        envoy_header_value(msg_at(one, "header"), edits[i].name, &edits[i].value);
-        msg_word(one, "append_action", action);
+    for (size_t i = 0; i < e->remove_count; i++) {
+        msg_text(m, is_request ? "request_headers_to_remove[]" : "response_headers_to_remove[]",
+                 e->remove[i]);
     }
-}
+    for (size_t i = 0; i < count; i++) {
+        const struct header_edit *edit = i < e->set_count ? &e->set[i] : &e->add[i - e->set_count];
+        struct msg one =
+            msg_at(m, is_request ? "request_headers_to_add[]" : "response_headers_to_add[]");
 
-static void add_edits(struct msg m, const struct header_edits *e, const char *to_add,
-                      const char *to_remove)
-{
-    for (size_t i = 0; i < e->remove_count; i++)
-        msg_text(m, to_remove, e->remove[i]);
-    add_values(m, to_add, e->set, e->set_count, "OVERWRITE_IF_EXISTS_OR_ADD");
-    add_values(m, to_add, e->add, e->add_count, "APPEND_IF_EXISTS_OR_ADD");
-}
-
-static void add_both_edits(struct msg m, const struct header_edits *request,
-                           const struct header_edits *response)
-{
-    add_edits(m, request, "request_headers_to_add[]", "request_headers_to_remove[]");
-    add_edits(m, response, "response_headers_to_add[]", "response_headers_to_remove[]");
+        envoy_header_value(t, msg_at(one, "header"), edit->name, &edit->value);
+        msg_word(one, "append_action",
+                 i < e->set_count ? "OVERWRITE_IF_EXISTS_OR_ADD" : "APPEND_IF_EXISTS_OR_ADD");
+    }
 }
 
 static void add_authority(struct translator *t, struct msg m, const struct route *r,
@@ -129,7 +124,8 @@ static void add_destinations(struct translator *t, struct msg m, const struct ro
 
         msg_text(one, "name", w->cluster);
         msg_uint(one, "weight", r->cluster_count == 1 ? 1 : w->weight);
-        add_both_edits(one, &w->request, &w->response);
+        add_edits(t, one, r, &w->request, true);
+        add_edits(t, one, r, &w->response, false);
         if (!r->rewrite.authority.text.n)
             add_authority(t, one, r, &w->authority);
     }
@@ -322,7 +318,8 @@ static void fill_route(struct translator *t, struct msg m, const struct vhost *v
             msg_bytes(m, "direct_response.body.inline_bytes", r->answer.body);
         break;
     }
-    add_both_edits(m, &r->request, &r->response);
+    add_edits(t, m, r, &r->request, true);
+    add_edits(t, m, r, &r->response, false);
     if (r->fault)
         fill_fault(per_filter(m, STR("envoy.filters.http.fault"), MSG_HTTP_FAULT), r->fault);
     if (r->cors)

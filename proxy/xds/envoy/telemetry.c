@@ -8,22 +8,12 @@
 
 /* ---- access logs ---- */
 
-static void fill_file_log(struct msg m, const struct access_log_target *log)
+static void fill_file_log(struct translator *t, struct msg m, const struct access_log_target *log)
 {
-    const struct node *format = log->format.source;
-
     msg_text(m, "path",
              log->file.n && !str_eq(log->file, JOURNAL) ? log->file : STR("/dev/stdout"));
-    if (!format)
-        return;
-    msg_bool(m, "log_format.omit_empty_values", log->format.omits_empty);
-    if (format->kind == NODE_MAP)
-        msg_put(m, "log_format.json_format", node_copy(m.arena, format));
-    else
-        msg_text(m, "log_format.text_format_source.inline_string",
-                 str_ends(format->text, STR("\n"))
-                     ? format->text
-                     : arena_printf(m.arena, "%.*s\n", STR_ARG(format->text)));
+    if (log->format.source)
+        envoy_log_format(t, msg_at(m, "log_format"), &log->format);
 }
 
 static void add_log(struct translator *t, struct msg proxy, const struct log_use *use)
@@ -40,8 +30,8 @@ static void add_log(struct translator *t, struct msg proxy, const struct log_use
     if (log->file.n == 0 && (use->log > 0 || !use->is_asked))
         return;
     m = msg_at(proxy, "access_log[]");
-    fill_file_log(msg_extension(m, "", "envoy.access_loggers.file", MSG_FILE_ACCESS_LOG), log);
-    if (use->filter)
+    fill_file_log(t, msg_extension(m, "", "envoy.access_loggers.file", MSG_FILE_ACCESS_LOG), log);
+    if (use->filter && envoy_has_attributes(t, use->filter, use->text))
         msg_text(msg_extension(m, "filter.extension_filter",
                                "envoy.access_loggers.extension_filters.cel", MSG_EXPRESSION_FILTER),
                  "expression", use->text);
@@ -90,6 +80,14 @@ static void add_otlp(struct translator *t, struct msg tracing, const struct trac
         const struct export_header *h = &to->headers[i];
         struct msg header;
 
+        if (str_eq(h->name, STR("content-type"))) { /* it would mislabel what Envoy sends */
+            if (to->is_json)
+                envoy_problem(t,
+                              "provider %.*s: Envoy sends spans as protobuf, not as JSON; remove "
+                              "the header Content-Type",
+                              STR_ARG(to->provider));
+            continue;
+        }
         if (h->variable.n) {
             envoy_problem(t,
                           "provider %.*s: Envoy does not read the header %.*s from the "
@@ -108,8 +106,12 @@ static void add_tag(struct translator *t, struct msg tracing, const struct trace
 {
     const struct attribute_ref *a = tag->value.count == 1 ? &tag->value.pieces[0].attribute : NULL;
     struct msg m = msg_new(tracing.arena);
+    struct str value;
 
-    if (tag->variable.n) {
+    if (telemetry_variable(snapshot_telemetry(t->rules, t->listener), tag->variable, &value) &&
+        tag->variable.n) {
+        msg_opt_text(m, "literal.value", value.n ? value : tag->otherwise);
+    } else if (tag->variable.n) {
         msg_text(m, "environment.name", tag->variable);
         msg_opt_text(m, "environment.default_value", tag->otherwise);
     } else if (a && a->id == ATTRIBUTE_REQ && !a->other.n) {

@@ -39,6 +39,24 @@ static bool use_secret(struct translator *t, struct msg reference, struct str na
     return envoy_resource(t, XDS_SECRET, name, secret);
 }
 
+/* What every BoringSSL has. Envoy rejects any other name and a repeated curve; agents leave them
+ * out, as `weft apply` says. */
+#define CIPHERS                                                                                    \
+    "ECDHE-ECDSA-AES128-GCM-SHA256 ECDHE-RSA-AES128-GCM-SHA256 ECDHE-ECDSA-AES256-GCM-SHA384 "     \
+    "ECDHE-RSA-AES256-GCM-SHA384 ECDHE-ECDSA-CHACHA20-POLY1305 ECDHE-RSA-CHACHA20-POLY1305 "       \
+    "ECDHE-ECDSA-AES128-SHA ECDHE-RSA-AES128-SHA ECDHE-ECDSA-AES256-SHA ECDHE-RSA-AES256-SHA "     \
+    "AES128-GCM-SHA256 AES256-GCM-SHA384 AES128-SHA AES256-SHA"
+#define CURVES "X25519 P-256 P-384 P-521"
+
+static void add_known(struct msg m, const char *path, struct str words, struct str known)
+{
+    for (struct str rest = words, one; str_next(&rest, ' ', &one);) {
+        if (one.n > 0 && str_has_word(known, one) &&
+            !str_has_word(str_sub(words, 0, (size_t)(one.p - words.p)), one))
+            msg_text(m, path, one);
+    }
+}
+
 static void add_parameters(struct msg common, unsigned min_version, unsigned max_version,
                            struct str ciphers, struct str curves)
 {
@@ -46,8 +64,8 @@ static void add_parameters(struct msg common, unsigned min_version, unsigned max
 
     msg_word(m, "tls_minimum_protocol_version", min_version == 13 ? "TLSv1_3" : "TLSv1_2");
     msg_word(m, "tls_maximum_protocol_version", max_version == 12 ? "TLSv1_2" : "TLSv1_3");
-    add_words(m, "cipher_suites[]", ciphers);
-    add_words(m, "ecdh_curves[]", curves);
+    add_known(m, "cipher_suites[]", ciphers, STR(CIPHERS));
+    add_known(m, "ecdh_curves[]", curves, STR(CURVES));
 }
 
 /* Names of which the peer's certificate must have one, separated by blanks; a URI may end in '*'.

@@ -65,8 +65,12 @@ void envoy_tokens(struct translator *t, struct msg manager, const struct listene
     m = msg_extension(manager, "http_filters[]", ENVOY_JWT_FILTER, MSG_JWT_AUTHENTICATION);
     rule = msg_at(m, "rules[]");
     msg_word(rule, "match.prefix", "");
-    msg_at(rule, "requires.allow_missing"); /* of all providers */
-    for (size_t i = 0; i < l->token_count; i++)
-        fill_provider(t, msg_entry(msg_at(m, "providers"), arena_printf(m.arena, "rule-%zu", i)),
-                      &l->tokens[i]);
+    /* With allow_missing alone, Envoy would try only the first provider of a token's issuer. */
+    for (size_t i = 0; i < l->token_count; i++) {
+        struct str name = arena_printf(m.arena, "rule-%zu", i);
+
+        fill_provider(t, msg_entry(msg_at(m, "providers"), name), &l->tokens[i]);
+        msg_text(rule, "requires.requires_any.requirements[].provider_name", name);
+    }
+    msg_at(rule, "requires.requires_any.requirements[].allow_missing");
 }

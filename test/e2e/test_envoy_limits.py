@@ -1,0 +1,190 @@
+"""Whatever weft accepts, Envoy must load: each value of envoy_rules.yaml is driven to extremes, and all that is
+exported is checked against the constraints in the published protos."""
+
+import copy
+import json
+import os
+import pathlib
+import random
+import re
+import subprocess
+
+import pytest
+from mesh import HERE, Mesh
+from npm import ENV, npm_modules  # noqa: F401 (a fixture)
+from test_envoy import add_envoy_hosts, document, sidecar
+from test_telemetry import mesh_config, telemetry
+
+# These tie the documents together; other values would leave nothing to translate.
+LINKS = {
+    "host",
+    "hosts",
+    "service",
+    "port",
+    "number",
+    "protocol",
+    "subset",
+    "gateways",
+    "selector",
+    "labels",
+    "address",
+}
+LINKS |= {"provider", "providers", "expression", "endpoints"}
+NAMED_LISTS = {"extensionProviders", "subsets"}
+
+# For a number, a duration and any other text.
+EXTREMES = {
+    "nothing": (0, "0s", ""),
+    "least": (1, "1ms", " "),
+    "tiny": (199, "1ns", "host"),
+    "odd": (420, "49ms", "a\nb"),
+    "large": (599, "24h", "x" * 300),
+    "larger": (10000019, "87600h", "/" + "x" * 2000),
+    "int32": (2**31 - 1, "2000000h", "x" * 17000),
+    "uint32": (2**32 - 1, "1500us", ":path"),
+}
+
+
+@pytest.fixture(scope="module")
+def m(npm_modules):  # noqa: F811
+    with Mesh() as mesh:
+        mesh.server()
+        sidecar(mesh, "web").join(start=False)
+        add_envoy_hosts(mesh)
+        export(mesh["web"], "registers")
+        yield mesh
+
+
+@pytest.fixture
+def clean(m):
+    yield
+    m.clear()
+
+
+def leaves(value, path=()):
+    if isinstance(value, (dict, list)):
+        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+            if key not in LINKS and not (key == "name" and NAMED_LISTS & set(path[-2:])):
+                yield from leaves(item, (*path, key))
+    elif not isinstance(value, bool):
+        yield path, value
+
+
+def changed(doc, changes):
+    doc = copy.deepcopy(doc)
+    for path, value in changes:
+        at = doc["spec"]
+        for key in path[:-1]:
+            at = at[key]
+        at[path[-1]] = value
+    return doc
+
+
+def accepted(host, docs):
+    """For each document, whether it is valid by itself."""
+    done = host.weft("convert", "-f", "-", text="".join(f"---\n{json.dumps(d)}\n" for d in docs))
+    lines = {int(x[1]) for x in re.finditer(r"^\(stdin\):(\d+):\d+: WEFT\d+ (?!warning)", done.stderr, re.M)}
+    assert bool(lines) == (done.returncode != 0), done.stderr[:500]
+    return [2 * i + 2 not in lines for i in range(len(docs))]
+
+
+def extreme(host, doc, values, r):
+    """The document with as many of these values as weft takes together, and their number."""
+    number, duration, text = values
+    changes = [
+        (path, number if not isinstance(old, str) else duration if re.fullmatch(r"\d+(ms|s|m|h)", old) else text)
+        for path, old in leaves(doc["spec"])
+    ]
+    valid = []
+    for i in range(0, len(changes), 10):  # findings are limited in number
+        some = changes[i : i + 10]
+        valid += [c for c, ok in zip(some, accepted(host, [changed(doc, [c]) for c in some])) if ok]
+    while not accepted(host, [changed(doc, valid)])[0]:
+        valid = r.sample(valid, len(valid) * 3 // 4)
+    return changed(doc, valid), len(valid)
+
+
+def export(host, name):
+    folder = host.dir / f"{host.name}-{name}"
+    folder.mkdir()
+    done = host.weft("export", "xds", folder)
+    assert done.returncode == 0, done.stderr
+    return sorted(folder.glob("*.json"))
+
+
+def violations(files):
+    done = subprocess.run(
+        ["node", HERE / "envoy_protos.js", *files], capture_output=True, text=True, env=os.environ | ENV
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout.splitlines()
+
+
+@pytest.mark.parametrize(
+    "name", [n if n == "odd" else pytest.param(n, marks=pytest.mark.takes_long("CHECK_LONG")) for n in EXTREMES]
+)
+def test_extreme_values_meet_the_constraints_of_the_protos(m, clean, name):
+    rules = pathlib.Path(__file__).with_name("envoy_rules.yaml")
+    docs = json.loads(m.control.weft("convert", "-f", rules, "-o", "json").stdout)["items"]
+    results = [extreme(m.control, d, EXTREMES[name], random.Random(name)) for d in docs]
+    assert sum(count for _, count in results) >= 20
+    m.apply("".join(f"---\n{json.dumps(d)}\n" for d, _ in results), sync=False)
+    assert violations(export(m["shop"], name) + export(m["door"], name)) == []
+    if name in ("odd", "int32"):
+        assert 'Envoy gets "-" for' in m.control.weft("status").stdout
+
+
+def members(files, key):
+    found = []
+    for f in files:
+        json.loads(f.read_text(), object_hook=lambda d: found.append(d[key]) or d if key in d else d)
+    return found
+
+
+def test_what_envoy_rejects_beyond_its_protos_is_left_out_and_reported(m, clean):
+    text = "%PATH(NQ)% %REQUEST_HEADER(A):5% %UPSTREAM_CLUSTER_RAW% %QUERY_PARAM(a)% %ENVIRONMENT(RACK)% 1%%"
+    json_type = [{"name": "Content-Type", "value": "application/json"}]
+    spans = {"service": "web.default.svc.cluster.local", "port": 8080, "http": {"path": "/", "headers": json_type}}
+    keys = json.dumps({"keys": [{"kty": "oct", "k": "a" * 43}]})
+    edits = {"request": {"set": {"x-path": "%REQ_WITHOUT_QUERY(:PATH)%"}}}
+    documents = [
+        mesh_config(
+            {
+                "accessLogFile": "/dev/stdout",
+                "accessLogFormat": text,
+                "meshMTLS": {"cipherSuites": ["TLS_AES_128_GCM_SHA256", "ECDHE-ECDSA-AES128-GCM-SHA256"]},
+                "defaultProviders": {"tracing": ["spans"]},
+                "extensionProviders": [{"name": "spans", "opentelemetry": spans}],
+            }
+        ),
+        telemetry("peers", {"accessLogging": [{"filter": {"expression": "downstream_peer.app == 'a'"}}]}),
+        "{apiVersion: weft/v1, kind: RateLimit, metadata: {name: a}, spec: {limits: [{name: a, requests: 5, status: 420}]}}",
+        "{apiVersion: networking.istio.io/v1beta1, kind: ProxyConfig, metadata: {name: a}, "
+        "spec: {environmentVariables: {RACK: '7%'}}}",
+        document(
+            "VirtualService",
+            "web",
+            {"hosts": ["web"], "http": [{"headers": edits, "route": [{"destination": {"host": "web"}}]}]},
+        )
+        + document(
+            "RequestAuthentication", "a", {"jwtRules": [{"issuer": "i", "jwks": keys, "audiences": [a]} for a in "ab"]}
+        ),
+    ]
+    m.apply("".join(f"---\n{d}\n" for d in documents), sync=False)
+    files = export(m["shop"], "odd-rules")
+    assert violations(files) == []
+    log = members(files, "log_format")[0]
+    want = "%REQ_WITHOUT_QUERY(x-envoy-original-path?:path)% %REQ(a):5% %UPSTREAM_CLUSTER% - 7%% 1%%\n"
+    assert log["text_format_source"]["inline_string"] == want
+    assert [x["name"] for x in log["formatters"]] == ["envoy.formatter.req_without_query"]
+    assert {tuple(x) for x in members(files, "cipher_suites")} == {("ECDHE-ECDSA-AES128-GCM-SHA256",)}
+    assert members(files, "requirements")[0] == [
+        {"provider_name": "rule-0"},
+        {"provider_name": "rule-1"},
+        {"allow_missing": {}},
+    ]
+    assert members(files, "header") == [{"key": "x-path", "value": "-"}]
+    assert members(files, "extension_filter") == []
+    status = m.control.weft("status").stdout
+    for part in ("%QUERY_PARAM%", "%REQ_WITHOUT_QUERY% in headers", "status 420", "not as JSON", "labels of peers"):
+        assert part in status
