@@ -20,7 +20,7 @@ uri.prefix = /a
 headers["x-user.name"].exact = "10"
 """
 
-LATER = "[MeshConfig istio-system/default]\noutboundTrafficPolicy.mode = ALLOW_ANY_DYNAMIC_DNS\n"
+LATER = "[MeshConfig default]\nmetadata.namespace = istio-system\noutboundTrafficPolicy.mode = ALLOW_ANY_DYNAMIC_DNS\n"
 
 
 @pytest.fixture(scope="module")

@@ -36,11 +36,6 @@ static void check_taken(const char *text, bool later)
     docs_done(&d);
 }
 
-static void check_right(const char *text)
-{
-    check_taken(text, true);
-}
-
 /* One error besides WEFT1601: this one, at this line of the spec. */
 static void check_wrong(const char *text, enum finding_code code, unsigned line, const char *detail)
 {
@@ -108,8 +103,8 @@ TEST(rate_limit)
 
 TEST(proxy_config)
 {
-    check_right(PC("  selector: {matchLabels: {app: web}}\n  concurrency: 0\n"
-                   "  environmentVariables: {A_B: c}\n"));
+    check_taken(PC("  selector: {matchLabels: {app: web}}\n  concurrency: 0\n"
+                   "  environmentVariables: {A_B: c}\n"), false);
     check_wrong(PC("  concurrency: -1\n"), FIND_VALUE, 1, "concurrency must be from 0 to 2147483647, not -1");
     check_wrong(PC("  image: {imageType: debug}\n"), FIND_UNSUPPORTED, 1, "image is not supported: the proxy is the program weft itself, not a container's image; "
                 "leave it out");
