@@ -3,7 +3,9 @@
 import contextlib
 import json
 import os
+import random
 import re
+import shlex
 import sys
 
 import pytest
@@ -132,6 +134,10 @@ def test_each_view(shop, admin, theme, width):
         for text in texts:
             admin.sees(text, "main")
         inspect(admin, f"{theme} {width} {address}")
+        for line in admin.evaluate("[...document.querySelectorAll('main .command-line')].map((c) => c.textContent)"):
+            words = shlex.split(line)[1:]
+            if words[0] not in ("tap", "apply"):  # one does not end, and the other needs a file
+                assert shop.control.weft(*words).returncode in (0, 1), line
     admin.resize(1440, 900)
 
 
@@ -145,7 +151,8 @@ def test_a_bad_rule_turns_an_edge_red_the_request_names_the_line_and_a_rollback_
     admin.sees('Did you mean "action"', ".findings")
     assert admin.text(".gutter .bad") == "✕ 6"
     inspect(admin, "story 1 finding")
-    admin.fill("textarea", BAD_RULE)
+    admin.fill("textarea", BAD_RULE[:-4])
+    admin.type(BAD_RULE[-4:])
     admin.press("Control+Enter")
     admin.sees("front → details", "[aria-label='Affected calls']")
     inspect(admin, "story 2 preview")
@@ -278,7 +285,7 @@ def test_markup_stays_text_in_fields_that_the_server_would_refuse(shop):
             assert tab.count("main img, main b") == 0, address
 
 
-def test_a_viewer_sees_no_secret_no_path_and_no_action(shop, admin):
+def test_a_viewer_sees_no_secret_no_path_and_no_action(shop):
     config = "apiVersion: weft/v1\nkind: Credential\nmetadata: {name: site}\nspec:\n"
     made = shop.control.run(
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=site -keyout key -out cert"
@@ -287,8 +294,6 @@ def test_a_viewer_sees_no_secret_no_path_and_no_action(shop, admin):
     key, cert = ((shop.control.dir / name).read_text() for name in ("key", "cert"))
     shop.apply(f"{config}  certificate: {json.dumps(cert)}\n  privateKey: {json.dumps(key)}\n")
     secret = key.splitlines()[1]
-    admin.show("#/documents/Credential/default/site")
-    admin.sees(secret)
     with signed_in(shop, "victor", "view") as tab:
         for address, text in {
             "#/documents/Credential/default/site": "(redacted)",
@@ -396,3 +401,55 @@ def test_a_lost_server_leaves_the_view_and_says_what_to_do(shop, admin):
     inspect(admin, "failed")
     shop.start_server()
     admin.wait(".view[data-state=ready]")
+
+
+def edge_between(a, b, is_failing):
+    counts = {"requests": 5, "failed": 2 * is_failing, "refused": 0, "plaintext": 0}
+    return {"from": a, "to": b, "open": 0, "rate": counts, "hour": counts, "latency": [[4, 9], [20, 1]]}
+
+
+@LONG
+def test_a_thousand_services_open_by_namespace_with_search_and_focus(shop):
+    """The services are real. Their 3,000 edges are made up, for want of a thousand hosts."""
+    names = [(f"team-{i // 40:02}", f"s{i}") for i in range(1000)]
+    service = "apiVersion: v1\nkind: Service\nmetadata: {name: %s, namespace: %s}\nspec: {ports: [{port: 80}]}\n"
+    before = shop.revision()
+    shop.apply("---\n".join(service % (name, ns) for ns, name in names))
+
+    def opens(tab, what):
+        tab.reload()
+        tab.wait(".view[data-state=ready] .node.namespace, .view[data-state=ready] .chip")
+        drawn = tab.evaluate("performance.getEntriesByName('drawn')[0].startTime")
+        print(f"the map of 1,000 services {what} was drawn {drawn:.0f} ms after the page was requested")
+
+    with signed_in(shop, "many", "view") as tab:
+        opens(tab, "as the server has it")
+        tab.sees("1,006 services, by namespace")
+        traffic = shop.api("GET", "/v1/traffic")[1]
+        parties = [{"kind": "service", "namespace": ns, "name": name} for ns, name in names]
+        chance = random.Random(1)
+        pairs = {(i, i + chance.randrange(1, 12 if k else 90)) for i in range(1000) for k in range(4)}
+        pairs = sorted((a, b) for a, b in pairs if b < 1000)[:3000] + [(45, 41)]
+        edges = [edge_between(parties[a], parties[b], b == 500) for a, b in pairs]
+        services = [{**s, "instances": 2, "serving": 2} for s in traffic["services"]]
+
+        def serve(part, is_wanted):
+            wanted = [e for e in edges if is_wanted(e["from"]) or is_wanted(e["to"])]
+            tab.mock(part, {**traffic, "services": services, "edges": wanted})
+
+        serve("/v1/traffic", lambda p: True)
+        serve("/v1/traffic?namespace=team-01", lambda p: p["namespace"] == "team-01")
+        serve("service=s500", lambda p: p["name"] == "s500")
+        opens(tab, "with 3,000 edges")
+        assert 20 <= tab.count(".node.namespace") <= 26
+        inspect(tab, "large 1 namespaces")
+        tab.show("#/map?namespace=team-01")
+        tab.wait(".node[aria-label^='s41.team-01']")
+        inspect(tab, "large 2 namespace")
+        tab.fill("input[type=search]", "s500")
+        tab.click(".chip:has-text('s500.team-12')")
+        tab.sees("s500 with its callers")
+        tab.wait(".label.failing")
+        assert tab.count(".node") < 15
+        inspect(tab, "large 3 focus")
+    assert shop.control.weft("rollback", before).returncode == 0

@@ -54,10 +54,10 @@ class Tab:
         self.wait(f".view[data-state={state}]")
 
     def press_button(self, name, within="main"):
-        self.click(f"{within} >> role=button[name={json.dumps(name)}]")
+        self.click(f"{within} >> role=button[name={json.dumps(name, ensure_ascii=False)}]")
 
     def follow(self, name, within="main"):
-        self.click(f"{within} >> role=link[name={json.dumps(name)}]")
+        self.click(f"{within} >> role=link[name={json.dumps(name, ensure_ascii=False)}]")
 
     def sees(self, text, within="body"):
         self.wait(f"{within}:has-text({json.dumps(text, ensure_ascii=False)})")

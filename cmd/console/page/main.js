@@ -7,7 +7,7 @@ import { clock, sentence } from "./lib/format.js";
 import { problemsOf } from "./lib/problems.js";
 import { page, segments } from "./lib/route.js";
 import { caller } from "./lib/session.js";
-import { button, empty, header, linkButton, notice } from "./parts/blocks.js";
+import { button, empty, header, link, linkButton, notice } from "./parts/blocks.js";
 import { explainError } from "./parts/errors.js";
 import { sidebar } from "./parts/shell.js";
 import { certificatesView } from "./views/certificates.js";
@@ -60,25 +60,39 @@ const main = h("main", { tabindex: -1 });
 
 /** @type {{view: View, section: string, key: number, loadedAt?: number, error?: unknown, loads: number}} */
 let shown = { view: missingView, section: "", key: 0, loads: 0 };
-let summary = { problems: 0, mesh: "" };
+let summary = { problems: 0, mesh: "", isCopy: false };
 let timer = 0;
+
+/** @param {unknown} error */
+function failure(error) {
+  const { title, detail, remedy } = explainError(error);
+  const advice = [remedy, detail && h("span", { class: "detail" }, detail)];
+  return [header(shown.view.title), h("div", { class: "card", role: "alert" }, empty("bad", title, advice, button("Try again", load)))];
+}
 
 function content() {
   const { view, loadedAt, error } = shown;
   const { title, detail, remedy } = explainError(error);
-  const retry = () => button("Try again", load);
   if (loadedAt) {
     const stale = Boolean(error) && notice("warn", title, `What you see is from ${clock(loadedAt)}. ${remedy} `, h("span", { class: "muted" }, detail));
-    return [h("div", { role: "alert", class: "stale", "data-key": "stale" }, stale), view.render()];
+    const copy = summary.isCopy && notice("warn", "This server cannot reach etcd.", "It shows its last copy, and cannot change anything. See ", link("#/servers", "Servers"), ".");
+    return [h("div", { role: "alert", class: "stale", "data-key": "stale" }, stale || copy), view.render()];
   }
-  if (error) return [header(view.title), h("div", { class: "card", role: "alert" }, empty("bad", title, `${detail} ${remedy}`, retry()))];
+  if (error) return failure(error);
   return [header(view.title), h("div", { class: "card loading", role: "status", "data-key": "loading" }, "Loading…")];
 }
 
 function draw() {
   const state = shown.error ? (shown.loadedAt ? "stale" : "failed") : shown.loadedAt ? "ready" : "loading";
   patch(side, sidebar(shown.section, summary.problems, summary.mesh));
-  patch(main, h("div", { class: "view", "data-key": shown.key, "data-state": state }, content()));
+  const show = (/** @type {string} */ name, /** @type {Child} */ children) =>
+    patch(main, h("div", { class: "view", "data-key": shown.key, "data-state": name }, children));
+  try {
+    show(state, content());
+  } catch (error) {
+    show("failed", failure(error));
+    reportError(error);
+  }
 }
 
 async function load() {
@@ -98,6 +112,7 @@ async function load() {
   const pause = error ? RETRY_MS : mine.view.every;
   if (pause) timer = setTimeout(() => document.hidden || load(), pause);
   draw();
+  if (mine.key === 1 && number === 1) performance.mark("drawn");
   loadSummary();
 }
 
@@ -105,8 +120,14 @@ async function loadSummary() {
   /** @type {Status | undefined} */
   const status = await getRecent("/v1/status", STATUS_MS).catch(() => {}); // the view reports a lost server
   if (!status) return;
-  summary = { problems: problemsOf(status).filter((problem) => problem.tone === "bad").length, mesh: status.trustDomain };
-  patch(side, sidebar(shown.section, summary.problems, summary.mesh));
+  const fresh = {
+    problems: problemsOf(status).filter((problem) => problem.tone === "bad").length,
+    mesh: status.trustDomain,
+    isCopy: status.servers?.some((server) => server.self && server.state === "stale") ?? false,
+  };
+  if (JSON.stringify(fresh) === JSON.stringify(summary)) return;
+  summary = fresh;
+  draw();
 }
 
 function open() {

@@ -61,7 +61,7 @@ interface Host {
 interface Status {
   server: string; version: string; revision: number; trustDomain: string; rootNamespace: string;
   services: number; objects: number; connected: number; certificateNotAfter: string; hosts: Host[];
-  problems: string[]; problemCodes: string[]; notes: string[];
+  problems: string[]; problemCodes: string[]; notes: string[]; servers?: Server[];
 }
 interface Server { id: string; name: string; version?: string; advertise: string; writer?: boolean; self?: boolean; state: string; sessions?: number; detail?: string }
 interface Problem { tone: Tone; where: string; host?: string; code?: string; text: string; remedy?: string }

@@ -17,7 +17,8 @@ function flatten(child) {
 function fill(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) {
     if (typeof value === "function") {
-      Reflect.set(element, name, value);
+      // A handler that returned false would cancel the event.
+      Reflect.set(element, name, (/** @type {Event} */ event) => void value(event));
       handlers.set(element, [...(handlers.get(element) ?? []), name]);
     } else if (value !== false && value !== null && value !== undefined) {
       element.setAttribute(name, value === true ? "" : String(value));

@@ -66,11 +66,11 @@ function drawLabel(edge, center, selection) {
   const { state, tone, text } = judge(edge.flow);
   const [mark, words] = tone === "bad" ? [state === "refused" ? state : tone, text] : isPlaintext(edge) ? ["plaintext", "plaintext"] : [];
   const description = [`${nameOf(edge.from)} calls ${nameOf(edge.to)}: ${text}`, isPlaintext(edge) && "plaintext", describeLoad(edge.flow)];
-  const plotBox = mark ? { x: 9, y: 35, width: LABEL.width - 18, height: 7 } : { x: 9, y: 23, width: LABEL.width - 18, height: 16 };
+  const plotBox = mark ? { x: 9, y: 36, width: LABEL.width - 18, height: 8 } : { x: 9, y: 25, width: LABEL.width - 18, height: 17 };
   return svg("g", { ...asButton(edge.id, center, LABEL, selection), class: `label ${classOf(edge)}`, "aria-label": description.filter(Boolean).join(", ") },
     svg("rect", { class: "box", ...LABEL, rx: 8 }),
-    svg("text", { x: 9, y: mark ? 15 : edge.flow.history ? 17 : 27 }, describeLoad(edge.flow)),
-    mark && svg("g", { class: "mark" }, icon(mark, { x: 7, y: 18 }), svg("text", { x: 26, y: 30 }, words)),
+    svg("text", { x: 9, y: mark ? 16 : edge.flow.history ? 18 : 29 }, describeLoad(edge.flow)),
+    mark && svg("g", { class: "mark" }, icon(mark, { x: 7, y: 19 }), svg("text", { x: 26, y: 31 }, words)),
     sparkline(edge.flow.history, plotBox));
 }
 

@@ -4,7 +4,7 @@
 // The result depends only on which nodes and edges there are, so the map stays still.
 
 export const NODE = { width: 148, height: 60 };
-export const LABEL = { width: 112, height: 46 };
+export const LABEL = { width: 116, height: 50 };
 const GAP = { x: 34, y: 28 };
 const MARGIN = 28;
 /** With more edges than this, they go straight and have no places of their own. */

@@ -23,7 +23,7 @@ function previewAndConfirm({ title, verb, text, method, target, words, flags }) 
       preview = await change(method, withQuery(target, PREVIEW));
       return preview !== undefined && changesAnything(preview);
     },
-    body: () => preview && [h("p", {}, text), effect(preview), changesAnything(preview) && field("Message for the history", "message")],
+    body: () => preview && [h("p", {}, text), changesAnything(preview) && field("Message for the history", "message"), effect(preview)],
     command: ({ message }) => commandLine(words, { ...flags, message }),
     async run({ message }) {
       const made = await change(method, withQuery(target, { message, expectRevision: preview?.revision }));

@@ -16,14 +16,18 @@ function block(label, lines) {
   return h("div", { class: "code scrolls", tabindex: 0, role: "group", "aria-label": label }, h("div", { class: "lines" }, lines));
 }
 
-/** A document with its line numbers, and one rule marked. @param {string} yaml @param {number} [rule] */
+/**
+ * A document with one rule marked. An excerpt has no line numbers, since it stands beside the line of
+ * the file that was applied, which is laid out differently.
+ * @param {string} yaml @param {number} [rule]
+ */
 export function yamlBlock(yaml, rule, isExcerpt = false) {
   const [first, last] = linesOfRule(yaml, rule ?? 0) ?? [0, 0];
   const lines = yaml.trimEnd().split("\n").map((line, i) => {
     const isMarked = i + 1 >= first && i + 1 <= last;
     if (isExcerpt && first > 0 && (i + 1 < first - 3 || i + 1 > last + 2)) return null;
     return h("div", { class: isMarked ? "line marked" : "line" },
-      h("span", { class: "number" }, i + 1 === first ? `▶ ${first}` : i + 1), h(isMarked ? "mark" : "span", {}, highlight(line)));
+      h("span", { class: "number" }, i + 1 === first && "▶ ", !isExcerpt && i + 1), h(isMarked ? "mark" : "span", {}, highlight(line)));
   });
   return block("Document", lines);
 }

@@ -29,10 +29,13 @@ export function effectSummary({ calls, refused, hosts = [] }) {
   const reroutes = (calls?.affected.length ?? 0) - refusals;
   const silent = [...new Set([...(calls?.silent ?? []), ...(refused?.unknown ?? [])])];
   const reach = `${plural(hosts.length, "host")} will get the change${hosts.length ? `: ${someOf(hosts)}` : ""}.`;
+  const outcomes = Object.entries({ refused: refusals, rerouted: reroutes })
+    .filter(([, n]) => n > 0)
+    .map(([word, n]) => `${plural(n, "kind")} of recent calls would be ${word}`);
   const lockedOut = (refused?.callers ?? []).map((c) => `${c.host ?? c.address} → ${c.service}:${c.port}`);
   return [
     calls && (refusals + reroutes > 0
-      ? notice(refusals ? "bad" : "warn", `Of the recent kinds of calls, ${refusals} would be refused and ${reroutes} rerouted.`, reach)
+      ? notice(refusals ? "bad" : "warn", `${outcomes.join(", and ")}.`, reach)
       : notice("good", `No recent call is refused or rerouted (${plural(calls.examined, "kind")} examined).`, reach)),
     lockedOut.length > 0 && notice("bad", "Plaintext callers would be refused:", someOf(lockedOut)),
     (silent.length > 0 || calls?.incomplete || Boolean(calls?.skipped)) &&

@@ -111,7 +111,7 @@ export function mapView() {
     const byNamespace = isByNamespace(traffic, scope);
     const subtitle = focus
       ? [`${focus} with its callers and destinations · `, link(to.map(), "whole mesh")]
-      : `${plural(traffic.services.filter((s) => !namespace || s.namespace === namespace).length, "service")}${byNamespace ? ", by namespace" : ""} · live`;
+      : `${plural(traffic.services.filter((s) => !namespace || s.namespace === namespace).length, "service")}${byNamespace ? ", by namespace" : ""}`;
     const close = () => setParameters({ selected: "" });
     return h("div", { class: "stack", onkeydown: (/** @type {KeyboardEvent} */ event) => event.key === "Escape" && close() },
       header("Map", subtitle, search("Find a service"), namespaceChoice()),

@@ -4,7 +4,7 @@ import { parsePolicy } from "../lib/documents.js";
 import { h, svg } from "../lib/dom.js";
 import { byText, clock, commandLine, duration, plural, sentence, shortName } from "../lib/format.js";
 import { to } from "../lib/route.js";
-import { card, command, empty, facts, header, link, linkButton, notice, padded } from "../parts/blocks.js";
+import { badge, card, command, empty, facts, header, link, linkButton, notice, padded } from "../parts/blocks.js";
 import { decisionBlock, loadDecision, placeLine } from "../parts/decision.js";
 import { requestLine, resultBadge, sideOf, toneOf } from "../parts/hop.js";
 import { silenceNotice } from "../parts/traffic.js";
@@ -50,7 +50,8 @@ function causeBlock({ hop, decision }) {
   return [
     notice("bad", `${hop.caller} → ${shortName(hop.service)}, on ${hop.host}:`,
       hop.details === "via_upstream" ? `The application has answered ${hop.status}. See its log.` : sentence(hop.reason),
-      isGuess && ` The rule below is the one that takes such a call now${hop.path === undefined ? ", with the path /" : ""}.`),
+      isGuess && ` The rule below is the one that takes such a call now${hop.path === undefined ? ", with the path /" : ""}.`,
+      decision?.revision && Date.parse(decision.revision.at) > Date.parse(hop.time) && " The document has changed since this request."),
     decision && decisionBlock(decision),
   ];
 }
@@ -74,6 +75,14 @@ function verdicts(hop) {
   ]);
 }
 
+/** @param {Hop} hop */
+function brief(hop) {
+  const place = `${hop.reporter === "source" ? "leaves" : "arrives at"} ${hop.host}`;
+  const security = hop.mutualTls ? "mutual TLS" : hop.reporter !== "source" && "plaintext";
+  const policy = hop.allowed ? hop.policy && "allowed by a policy" : "refused";
+  return [place, security, policy, hop.tries > 1 && plural(hop.tries, "attempt")].filter(Boolean).join(" · ");
+}
+
 /** @param {Hop[]} hops in their order */
 function waterfall(hops) {
   const start = Date.parse(hops[0].time);
@@ -85,7 +94,7 @@ function waterfall(hops) {
     const x = Math.min(share(Date.parse(hop.time) - start), 100 - width);
     return h("details", { "data-key": `hop ${i}` },
       h("summary", { class: "hop" },
-        h("span", { class: "hop-name" }, `${hop.caller} → ${shortName(hop.service)}`, h("span", { class: "muted" }, ` ${hop.host}, ${sideOf(hop)}`)),
+        h("span", { class: "hop-name" }, h("strong", {}, `${hop.caller} → ${shortName(hop.service)}`), h("div", { class: "muted" }, brief(hop))),
         h("span", {}, resultBadge(hop)),
         svg("svg", { class: `bar ${toneOf(hop)} ${sideOf(hop)}`, width: "100%", height: 12, "aria-hidden": "true" },
           svg("rect", { class: "track", width: "100%", height: 12, rx: 3 }),
@@ -113,9 +122,9 @@ export function requestView(id) {
         h("div", { class: "card" }, empty("requests", "No agent remembers this request", text, linkButton(to.requests(), "Recent requests")))];
     }
     return [
-      header([requestLine(first), " ", resultBadge(first)], `${clock(first.time)} · ${id}`),
+      header([requestLine(first), " ", resultBadge(first), causes.length > 0 && toneOf(first) !== "bad" && badge("bad", "a later hop failed")], `${clock(first.time)} · ${id}`),
       silenceNotice(found),
-      causes.length > 0 && card("Why it failed", h("div", { class: "padded stack" }, causes.map(causeBlock))),
+      causes.length > 0 && card("What failed", h("div", { class: "padded stack" }, causes.map(causeBlock))),
       waterfall(hops),
       command(commandLine(["explain", id])),
     ];

@@ -10,7 +10,8 @@ import { isUndecided } from "../parts/errors.js";
 import { requestLine, resultBadge, sideOf, toneOf } from "../parts/hop.js";
 import { silenceNotice } from "../parts/traffic.js";
 
-const KEPT = 200;
+const FIRST = 25;
+const KEPT = 100;
 
 /** @type {Column<Hop & {key: string}>[]} */
 const COLUMNS = [
@@ -47,7 +48,7 @@ export function requestsView() {
   const given = parameters();
   const { service, caller, method, path, status, host } = given;
   const [failed, waiting] = [Boolean(given.failed), Boolean(given.waiting)];
-  const question = { service, caller, method, path, status, failed, waiting, hosts: host ? [host] : undefined, limit: KEPT };
+  const question = { service, caller, method, path, status, failed, waiting, hosts: host ? [host] : undefined };
   /** @type {(Hop & {key: string})[]} */
   let hops = [];
   /** @type {Hops | undefined} */
@@ -72,7 +73,7 @@ export function requestsView() {
     if (isLoading || (last && (isPaused || isHeld()))) return;
     isLoading = true;
     try {
-      last = /** @type {Hops} */ (await ask("/v1/requests", { ...question, after: waiting ? undefined : after }));
+      last = /** @type {Hops} */ (await ask("/v1/requests", { ...question, ...(waiting ? { limit: KEPT } : { after, limit: after ? KEPT : FIRST }) }));
       after = { ...after, ...last.next }; // a silent host keeps its cursor
       hops = [...last.items.map((hop) => ({ ...hop, key: String(keys++) })), ...(waiting ? [] : hops)].slice(0, KEPT);
       refusal = undefined;
