@@ -157,7 +157,7 @@ static void begin(struct stage *s)
     }
     buf_init(&attributes, WASM_FRAME_MAX);
     if (link->sees & WASM_SEES_ATTRIBUTES)
-        wasm_put_attributes(&s->relay->info, &attributes, &f.more_fields.count);
+        wasm_put_attributes(&s->relay->info, true, &attributes, &f.more_fields.count);
     f.more_fields.bytes = buf_str(&attributes);
     s->has_begun = true;
     send_event(s, &s->lanes[FROM_CLIENT], &f);

@@ -76,7 +76,8 @@ static void put_attributes(const struct module_run *m, struct wasm_frame *f)
 
     buf_clear(&l->attributes);
     if (l->sees & WASM_SEES_ATTRIBUTES)
-        wasm_put_attributes(extension_info(m->run), &l->attributes, &f->more_fields.count);
+        wasm_put_attributes(extension_info(m->run), f->kind == WASM_REQUEST_HEADERS, &l->attributes,
+                            &f->more_fields.count);
     f->more_fields.bytes = buf_str(&l->attributes);
 }
 

@@ -1,5 +1,6 @@
 #include "proxy/extension/wasm_attributes.h"
 
+#include <pthread.h>
 #include <string.h>
 
 #include "proxy/telemetry/attributes.h"
@@ -191,15 +192,42 @@ static void put_facts(struct list to, const struct stream_info *s)
     buf_done(&filter);
 }
 
-void wasm_put_attributes(const struct stream_info *s, struct buf *bytes, uint32_t *count)
+/* ---- all ---- */
+
+/* The attributes that have a path, each without an argument. */
+static struct row {
+    enum attribute id;
+    struct str path;
+    bool is_constant; /* during a request */
+} rows[ATTRIBUTES];
+static size_t row_count;
+
+static void collect_rows(void)
 {
-    const struct list to = {bytes, count};
+    static const struct str constant[] = {STR_INIT("source."), STR_INIT("destination.address"),
+                                          STR_INIT("connection."), STR_INIT("downstream_peer.")};
 
     for (enum attribute id = ATTRIBUTE_NONE + 1; id < ATTRIBUTES; id++) {
-        struct str path = attribute_name(BY_PATH, id);
+        struct row r = {.id = id, .path = attribute_name(BY_PATH, id)};
 
-        if (path.n > 0 && path.p[path.n - 1] != '[')
-            put_attribute(to, path, s, id);
+        for (size_t i = 0; i < COUNT(constant); i++)
+            r.is_constant |= str_starts(r.path, constant[i]);
+        r.is_constant &= !str_ends(r.path, STR("_details")) && !str_ends(r.path, STR("_reason"));
+        if (r.path.n > 0 && !str_ends(r.path, STR("[")))
+            rows[row_count++] = r;
+    }
+}
+
+void wasm_put_attributes(const struct stream_info *s, bool is_first, struct buf *bytes,
+                         uint32_t *count)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    const struct list to = {bytes, count};
+
+    pthread_once(&once, collect_rows);
+    for (size_t i = 0; i < row_count; i++) {
+        if (is_first || !rows[i].is_constant)
+            put_attribute(to, rows[i].path, s, rows[i].id);
     }
     put_surroundings(to, s);
     put_facts(to, s);

@@ -6,5 +6,7 @@
 #include "mesh/base/buf.h"
 #include "proxy/telemetry/stream_info.h"
 
-/* Append them to an encoded list of fields (proxy/wasm/wasm_message.h). */
-void wasm_put_attributes(const struct stream_info *s, struct buf *bytes, uint32_t *count);
+/* Append them to an encoded list of fields (proxy/wasm/wasm_message.h). Those of the client's
+ * connection go only with the first event, and the process keeps them. */
+void wasm_put_attributes(const struct stream_info *s, bool is_first, struct buf *bytes,
+                         uint32_t *count);

@@ -82,33 +82,38 @@ static const char *effect_of(const struct extension *e)
     return e->failure == EXTENSION_PASSES ? "pass without it" : "are refused";
 }
 
-static void fail(struct wasm_link *l, struct str why, int64_t restart_delay_ms)
+/* `why` may point into the input, which this frees. */
+static void stop(struct wasm_link *l, struct str why, int64_t restart_delay_ms)
 {
-    const struct extension *e = l->extension;
-    const char *effect = effect_of(e);
-
     LOG_AT(l->worker->index == 0 ? LOG_WARN : LOG_DEBUG,
-           "extension=%.*s: %.*s; its requests %s, and it is tried again in %d s", STR_ARG(e->name),
-           STR_ARG(why), effect, (int)(restart_delay_ms / 1000));
-    problem_raise(&l->problem, "wasm-module",
-                  "the module of %.*s has failed (%.*s), and its requests %s: correct the module "
-                  "or the document; journalctl -u weft-agent has the module's log",
-                  STR_ARG(e->name), (int)MIN(why.n, 300), why.p, effect);
+           "extension=%.*s: %.*s; its requests %s, and it is tried again in %d s",
+           STR_ARG(l->extension->name), STR_ARG(why), effect_of(l->extension),
+           (int)(restart_delay_ms / 1000));
     disconnect(l);
     l->retry_ms = now(l) + restart_delay_ms;
     timer_in(&l->timer, restart_delay_ms);
     set_state(l, WASM_LINK_FAILED);
 }
 
+static void fail(struct wasm_link *l, struct str why, int64_t restart_delay_ms)
+{
+    problem_raise(&l->problem, "wasm-module",
+                  "the module of %.*s has failed (%.*s), and its requests %s: correct the module "
+                  "or the document; journalctl -u weft-agent has the module's log",
+                  STR_ARG(l->extension->name), (int)MIN(why.n, 300), why.p,
+                  effect_of(l->extension));
+    stop(l, why, restart_delay_ms);
+}
+
 static void fail_without_engine(struct wasm_link *l, struct str why)
 {
-    fail(l, why, WASM_RETRY_MS);
     problem_raise(&l->problem, "wasm-engine",
                   "%.*s cannot run on this host (%.*s), and its requests %s: install the package "
                   "libjavascriptcoregtk-4.1-0 or libjavascriptcoregtk-4.0-18 (Debian, Ubuntu) or "
                   "webkit2gtk3-jsc (RHEL 8 and 9); the agent needs no restart",
                   STR_ARG(l->extension->name), (int)MIN(why.n, 300), why.p,
                   effect_of(l->extension));
+    stop(l, why, WASM_RETRY_MS);
 }
 
 static int64_t restart_delay_ms(const struct wasm_link *l)

@@ -133,7 +133,8 @@ class Context {
         /* the headers and trailers of the request, then those of the response */
         this.maps = [new Bytes(), new Bytes(), new Bytes(), new Bytes()];
         this.bodies = [new Bytes(), new Bytes()]; /* from the client, and to it */
-        this.attributes = new Bytes();
+        this.attributes = new Bytes(); /* of the first event */
+        this.later = new Bytes();      /* those that can change, of the last event */
         this.next = null;     /* in its bucket */
         this.isDirty = false; /* it is in `dirty` */
         this.reset();
@@ -144,6 +145,7 @@ class Context {
         this.bodies[0].shrink();
         this.bodies[1].shrink();
         this.attributes.shrink();
+        this.later.shrink();
         this.id = 0;
         this.present = this.changed = 0; /* bits of maps and bodies */
         this.resumed = this.closed = 0;  /* bits of the two directions */
@@ -263,6 +265,8 @@ function giveProperty(dataAt, sizeAt) {
     let field;
     if (context.properties && context.properties.has(name))
         return giveBytes(context.properties.get(name), dataAt, sizeAt);
+    if ((field = findAttribute(context.later)) >= 0)
+        return giveValue(context.later, field, dataAt, sizeAt);
     if ((field = findAttribute(context.attributes)) >= 0)
         return giveValue(context.attributes, field, dataAt, sizeAt);
     if (root.properties && root.properties.has(name))

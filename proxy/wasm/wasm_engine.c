@@ -138,7 +138,7 @@ static int load(struct err *err)
 
 enum native { NATIVE_RANDOM, NATIVE_COMPRESS, NATIVE_UNCOMPRESS };
 
-#define SCRATCH_HALF (WASM_BUFFER_BYTES / 2)
+#define SCRATCH_HALF (WASM_BUFFER_BYTES >> 1)
 
 static char *scratch; /* the argument of a native function, then its result */
 

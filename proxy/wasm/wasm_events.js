@@ -231,7 +231,7 @@ function onContextEvent() {
         contexts.add(context);
     }
     if (event.moreFields.count > 0)
-        event.moreFields.into(context.attributes);
+        event.moreFields.into(isNew ? context.attributes : context.later);
     current = context;
     if (isNew && on.proxy_on_context_create)
         on.proxy_on_context_create(context.id, ROOT);

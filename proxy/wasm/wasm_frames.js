@@ -202,7 +202,7 @@ const event = {
     text: new Part(), body: new Part(), fields: new Part(), moreFields: new Part(),
 };
 
-/* Read the frame at `at`, which the process has validated, and return its end. */
+/* Read the frame at `at`, whose length the process has checked, and return its end. */
 function readEvent(at) {
     const end = at + wordAt(eventBytes, at);
     event.kind = wordAt(eventBytes, at + 4);

@@ -73,7 +73,8 @@ int wasm_host_connect(struct str name, const uint8_t key[HASH_BYTES], int file, 
 
 struct connection {
     int fd;
-    uint32_t worker; /* by its first event */
+    uint32_t worker; /* by its WASM_START */
+    bool has_started;
 };
 
 struct module {
@@ -264,20 +265,23 @@ static bool run_events(struct module *m, size_t end, size_t from)
     return true;
 }
 
-/* Find the end of the complete frames in `input`. Returns false if one is invalid. */
+/* Find the end of the complete frames in `input`. Returns false if one is invalid. After
+ * WASM_START only lengths are checked, since the scripts cannot read out of bounds. */
 static bool scan_events(struct connection *c, struct str input, size_t *end)
 {
     for (*end = 0;;) {
         const struct str rest = str_sub(input, *end, input.n);
         size_t n = wasm_frame_bytes(rest);
-        struct wasm_frame f;
+        struct wasm_frame f = {0};
 
         if (n == 0 || (n <= WASM_FRAME_MAX && n > rest.n))
             return true;
-        if (n > WASM_FRAME_MAX || !wasm_read_frame(str_sub(rest, 0, n), &f))
+        if (n > WASM_FRAME_MAX || (!c->has_started && !wasm_read_frame(str_sub(rest, 0, n), &f)))
             return false;
-        if (f.kind == WASM_START)
+        if (!c->has_started && f.kind == WASM_START) {
             c->worker = f.context >> 24;
+            c->has_started = true;
+        }
         *end += n;
     }
 }

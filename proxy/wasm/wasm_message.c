@@ -1,13 +1,32 @@
 #include "proxy/wasm/wasm_message.h"
 
+#include <string.h>
+
 #define HEAD_BYTES 28u /* length, kind, context, number, more, value */
 
 /* ---- writing ---- */
 
-static void put_word(struct buf *out, uint32_t v)
+static char *set_word(char *at, uint32_t v)
 {
     const char bytes[4] = {(char)v, (char)(v >> 8), (char)(v >> 16), (char)(v >> 24)};
 
+    memcpy(at, bytes, sizeof(bytes));
+    return at + sizeof(bytes);
+}
+
+static char *set_str(char *at, struct str s)
+{
+    at = set_word(at, (uint32_t)s.n);
+    if (s.n > 0)
+        memcpy(at, s.p, s.n);
+    return at + s.n;
+}
+
+static void put_word(struct buf *out, uint32_t v)
+{
+    char bytes[4];
+
+    set_word(bytes, v);
     buf_add(out, (struct str){bytes, sizeof(bytes)});
 }
 
@@ -19,8 +38,16 @@ void wasm_put_str(struct buf *out, struct str s)
 
 void wasm_put_field(struct buf *list, uint32_t *count, struct str name, struct str value)
 {
-    wasm_put_str(list, name);
-    wasm_put_str(list, value);
+    size_t n = 8 + name.n + value.n;
+
+    /* A request has about a hundred fields, and the buffer is used again. */
+    if (!list->failed && list->n + n < MIN(list->cap, list->max)) {
+        set_str(set_str(list->p + list->n, name), value);
+        list->n += n;
+    } else {
+        wasm_put_str(list, name);
+        wasm_put_str(list, value);
+    }
     ++*count;
 }
 

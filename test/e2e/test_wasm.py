@@ -16,7 +16,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from mesh import PATIENCE, wait_until
+from mesh import PATIENCE, PYTHON, wait_until
 from test_standalone import ENTRY, Edge, apps, free_port  # noqa: F401 (a fixture)
 
 MODULE = Path(__file__).parents[2] / "build/tester.wasm"
@@ -273,6 +273,27 @@ def test_modules_come_from_servers_and_stay_on_disk(edge, registry):
     edge.wait_revision(5)
     assert ask(edge.port)[0] == 503
     wait_until("the log tells", lambda: "has the SHA-256" in edge.log.read_text())
+
+
+def test_a_registry_without_tls_serves_only_pinned_images(m, clean):
+    def put(kind, data, name=None):
+        digest = "sha256:" + hashlib.sha256(data).hexdigest()
+        (folder / kind).mkdir(parents=True, exist_ok=True)
+        (folder / kind / (name or digest)).write_bytes(data)
+        return digest
+
+    def status(**more):
+        m.apply(plugin(f"oci://{m.control.ip4}:5000/a:1", selector={"matchLabels": {"app": "bank"}}, **more))
+        return m["client"].http("http://bank:8081/", headers={"x-do": "deny"}).status
+
+    folder = m.control.dir / "v2/a"
+    layer = {"mediaType": "application/wasm", "digest": put("blobs", MODULE.read_bytes())}
+    manifest = put("manifests", json.dumps({"layers": [layer]}).encode())
+    index = put("manifests", json.dumps({"manifests": [{"digest": manifest}]}).encode(), "1")
+    m.control.start("registry", PYTHON, "-m", "http.server", "-d", m.control.dir, "5000")
+    wait_until("the registry listens", lambda: m.control.listens(5000))
+    assert [status(sha256=digest[7:]) for digest in (manifest, index, layer["digest"])] == [403, 403, 503]
+    assert status() == 503
 
 
 @pytest.mark.takes_long("WASM")

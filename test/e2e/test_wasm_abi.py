@@ -146,9 +146,9 @@ def test_modules_scripts_and_logs_share_facts(edge, url, tmp_path):  # noqa: F81
     }
     assert {path: do(edge, "property", path) for path in expected} == expected
     wait_until("the log has both", lambda: log.exists() and "acme ann\n" in log.read_text())
-    assert "has answered" not in edge.log.read_text()
+    assert "answered;" not in edge.log.read_text()
     do(edge, "pass")
-    wait_until("proxy_on_log has the response", lambda: "tester: an application has answered" in edge.log.read_text())
+    wait_until("proxy_on_log has the response", lambda: "tester: answered;200;127.0.0.1:" in edge.log.read_text())
 
 
 def test_foreign_functions_and_the_limit_of_shared_data(edge, url):  # noqa: F811

@@ -202,13 +202,18 @@ CALLBACK(uint32_t, proxy_on_request_headers, uint32_t context, uint32_t count, u
 /* It has no callback for the response's headers, and reads them here. */
 CALLBACK(void, proxy_on_log, uint32_t context)
 {
-    struct text app;
+    struct text app, code, source;
 
     (void)context;
-    used = 0;
+    used = report_n = 0;
     app = field(RESPONSE_HEADERS, TEXT("x-app"));
-    if (app.n > 0)
-        proxy_log(2, TEXT("an application has answered"));
+    if (app.n == 0 || proxy_get_property(TEXT("response\0code"), &code.p, &code.n) ||
+        proxy_get_property(TEXT("source\0address"), &source.p, &source.n))
+        return;
+    say(TEXT("answered"));
+    say_number((uint8_t)code.p[0]);
+    say(source.p, source.n);
+    proxy_log(2, report, report_n);
 }
 
 CALLBACK(void, proxy_on_grpc_receive_initial_metadata, uint32_t context, uint32_t id, uint32_t n)

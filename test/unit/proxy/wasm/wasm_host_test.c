@@ -271,6 +271,35 @@ TEST(bodies_are_changed)
     close(s);
 }
 
+TEST(a_body_that_comes_with_headers_is_seen_only_if_they_pass)
+{
+    struct wasm_frame f = {.kind = WASM_REQUEST_HEADERS,
+                           .context = WASM_CONTEXT(0, 2),
+                           .number = WASM_WITH_BODY,
+                           .body = STR("hello")};
+    int s = started(13);
+    struct buf fields;
+
+    send_event(s, &f);
+    CHECK_INT(receive_command(s), WASM_HEADERS);
+    CHECK_INT(receive_command(s), WASM_BODY);
+    CHECK_STR(received.f.body, "hello!");
+    CHECK_INT(receive_command(s), WASM_ACTION);
+    CHECK_INT(received.f.more, WASM_REQUEST_BODY);
+    CHECK_INT(receive_command(s), WASM_METRIC);
+    buf_init(&fields, 100);
+    wasm_put_field(&fields, &f.fields.count, STR("x-do"), STR("deny"));
+    f.fields.bytes = buf_str(&fields);
+    f.context = WASM_CONTEXT(0, 2 + 4096); /* in the same bucket of the process */
+    send_event(s, &f);
+    buf_done(&fields);
+    CHECK_INT(receive_command(s), WASM_REPLY);
+    CHECK_INT(received.f.context, f.context);
+    CHECK_INT(receive_command(s), WASM_ACTION);
+    CHECK_INT(received.f.more, WASM_REQUEST_HEADERS);
+    close(s);
+}
+
 TEST(a_module_may_refuse_its_configuration)
 {
     int s = join(7);
