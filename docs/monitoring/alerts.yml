@@ -79,6 +79,19 @@ groups:
         annotations:
           summary: "{{ $value }} hosts know only one of the servers"
           action: "weft status lists them. Upgrade their agents; give an Envoy a name that leads to all servers."
+      - alert: WeftServerStale
+        expr: weft_store_stale == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not follow etcd"
+          action: "On that server: weft status names the cause and its remedy. While all servers are stale nothing changes, and no certificate is renewed."
+      - alert: WeftEtcdFull
+        expr: weft_problems{code="etcd-full"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "etcd's quota is used up: nothing changes, and no certificate is renewed"
+          action: "Run etcdctl compact and etcdctl defrag, or raise --quota-backend-bytes. Then run etcdctl alarm disarm."
       - alert: WeftConfigurationRejected
         expr: weft_revision{job="weft-agents"} < scalar(max(weft_revision{job="weft-server"})) and weft_control_plane_connected == 1
         for: 5m

@@ -22,7 +22,7 @@ struct grpc_channel {
     struct dial *dial;
     struct io io; /* during the handshake */
     struct codec *codec;
-    bool is_over;
+    bool has_replied, is_over;
     struct list_node calls;
     struct reap reap;
 };
@@ -38,6 +38,32 @@ struct grpc_client_call {
     void *arg;
     struct reap reap;
 };
+
+static void fail(struct grpc_channel *c, const struct err *err)
+{
+    if (c->is_over)
+        return;
+    c->is_over = true;
+    c->fn(c->arg, err);
+}
+
+/* With TLS 1.3 a server refuses the client's certificate after the handshake, and the reset of the
+ * connection may overtake its alert. */
+static void fail_with_io(struct grpc_channel *c, const struct io *io)
+{
+    struct str why = io->failed ? io_failure(io) : STR("the server has closed it");
+    struct err err;
+
+    if (!c->codec)
+        (void)err_set(&err, ERR_DENIED, "%.*s", STR_ARG(why));
+    else if (c->codec->failure)
+        (void)err_set(&err, ERR_IO, "no valid HTTP/2: %s", c->codec->failure);
+    else if (c->to.tls && !c->has_replied)
+        (void)err_set(&err, ERR_DENIED, "the connection ended right after the handshake");
+    else
+        (void)err_set(&err, ERR_IO, "the connection has ended: %.*s", STR_ARG(why));
+    fail(c, &err);
+}
 
 /* ---- calls ---- */
 
@@ -150,8 +176,11 @@ static void run_call(struct task *t, unsigned notes)
     struct stream *s = call->stream;
 
     (void)notes; /* the stream has the facts */
+    call->channel->has_replied |= s->in_has_head;
     if (s->in_has_head && s->in.n > 0 && !receive(call))
         return;
+    if (!s->in_ended && s->reset != STREAM_RESET_NONE && call->channel->codec->ended)
+        fail_with_io(call->channel, &call->channel->codec->io); /* it has the better reason */
     if (s->in_ended)
         end_with_trailers(call);
     else if (s->reset != STREAM_RESET_NONE)
@@ -210,27 +239,6 @@ struct grpc_client_call *grpc_call_start(struct grpc_channel *c, const char *met
 }
 
 /* ---- the channel ---- */
-
-static void fail(struct grpc_channel *c, const struct err *err)
-{
-    if (c->is_over)
-        return;
-    c->is_over = true;
-    c->fn(c->arg, err);
-}
-
-/* With TLS 1.3 a server refuses the client's certificate after the handshake. */
-static void fail_with_io(struct grpc_channel *c, const struct io *io)
-{
-    bool is_tls = !c->codec || (io->tls && io->failed && io->error == 0);
-    struct str why = c->codec && c->codec->failure ? str_from(c->codec->failure) : io_failure(io);
-    struct err err;
-
-    (void)err_set(&err, is_tls ? ERR_DENIED : ERR_IO, "%s%s%.*s",
-                  is_tls ? "no secure connection" : "the connection has ended", why.n ? ": " : "",
-                  STR_ARG(why));
-    fail(c, &err);
-}
 
 static void on_stream(void *owner, struct stream *s)
 {

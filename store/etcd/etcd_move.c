@@ -217,11 +217,9 @@ static int step(struct etcd_move *m, struct err *err)
     struct arena a;
     int rc = -1;
 
-    if (!answer && etcd_now_ms() < m->deadline_ms)
-        return 0;
     if (!answer) {
         etcd_client_explain(m->client, err);
-        return -1;
+        return etcd_now_ms() >= m->deadline_ms || (is_looking && err->code == ERR_DENIED) ? -1 : 0;
     }
     m->call = NULL;
     arena_init(&a);

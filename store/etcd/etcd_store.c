@@ -291,7 +291,7 @@ static void aim_at(struct etcd_store *e, int64_t seq)
 /* Takes the arena if it keeps the summary. */
 static void take_summary(struct etcd_store *e, const struct layout_summary *s, struct arena *a)
 {
-    if (s->sealed_last.n == 0 && e->claim.n > 0 && str_eq(s->moving, e->claim)) {
+    if (s->sealed_last.n == 0 && !e->revision && e->claim.n > 0 && str_eq(s->moving, e->claim)) {
         if (!e->opening)
             open_mesh(e);
         return;

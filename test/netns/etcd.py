@@ -5,7 +5,8 @@
     etcd.leader().kill()                   # also stop, start, pause, resume, cut_off, reconnect
     relay = Relay(etcd.members[0])         # give relay.url to a server as its endpoint
 
-WEFT_TEST_ETCD names another etcd program. Mesh.close() ends everything.
+WEFT_TEST_ETCD is the path of another etcd, or "trixie" for that of Debian 13.
+Mesh.close() ends everything.
 """
 import ctypes
 import datetime
@@ -16,21 +17,52 @@ import pathlib
 import shutil
 import signal
 import socket
+import subprocess
+import tempfile
 import threading
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from mesh import Failed, wait_until
+from debian import mirrors
+from mesh import ROOT, Failed, wait_until
 
 CLIENT_PORT, PEER_PORT, RELAY_PORT = 2379, 2380, 2389
 CLONE_NEWNET = 0x40000000
 
 
-def program():
-    wanted = os.environ.get("WEFT_TEST_ETCD", "etcd")
-    found = shutil.which(wanted)
+def unpack(suite):
+    """The etcd of a release of Debian, below build/. apt checks the package, and nothing is installed."""
+    folder = ROOT / "build/etcd" / suite
+    if not folder.exists():
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=folder.parent) as name:
+            work = pathlib.Path(name)
+            (work / "lists/partial").mkdir(parents=True)
+            (work / "sources.list").write_text(
+                f"deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirrors()[0][0]} {suite} main\n"
+            )
+            apt = [
+                "apt-get",
+                f"-oDir::Etc::SourceList={work}/sources.list",
+                "-oDir::Etc::SourceParts=/dev/null",
+                f"-oDir::State::Lists={work}/lists",
+                f"-oDir::Cache={work}",
+                "-oDir::State::Status=/dev/null",
+            ]
+            for argv in ([*apt, "update"], [*apt, "download", "etcd-server"], ["sh", "-c", "dpkg -x *.deb files"]):
+                done = subprocess.run(argv, cwd=work, capture_output=True, text=True)
+                if done.returncode:
+                    raise Failed(f"etcd of {suite}: {done.stderr[-2000:]}")
+            if not folder.exists():  # another test may have been faster
+                (work / "files").rename(folder)
+    return str(folder / "usr/bin/etcd")
+
+
+def program(wanted=None):
+    wanted = wanted or os.environ.get("WEFT_TEST_ETCD", "etcd")
+    found = unpack(wanted) if wanted == "trixie" else shutil.which(wanted)
     if not found:
         raise Failed(f"there is no {wanted}: make deps installs etcd-server")
     return found
@@ -161,8 +193,8 @@ class Member:
 
 class Etcd:
     def __init__(self, mesh, hosts=1, options=(), etcd=None):
-        """`options` are further flags of every member, and `etcd` is another program than that of program()."""
-        self.program, self.options = etcd or program(), list(options)
+        """`options` are further flags of every member, and `etcd` takes the place of WEFT_TEST_ETCD."""
+        self.program, self.options = program(etcd), list(options)
         self.authority = Authority(mesh.dir / "etcd-pki")
         self.cert, self.key = self.authority.issue("weft")
         if isinstance(hosts, int):
@@ -242,27 +274,27 @@ class Etcd:
 
 class Relay:
     """Passes TCP on to a member, in threads of the test. It cannot read TLS, so it knows a transaction by its size:
-    a fault begins on the first connection whose client sends `size` bytes at once behind the handshake. While a
-    fault lasts, new connections are closed, unless `others` is true."""
+    a fault begins on the first connection whose client sends `size` bytes at once behind the handshake, and after
+    `spared` such requests. While a fault lasts, new connections are closed, unless `others` is true."""
 
     HANDSHAKE_READS = 3
 
     def __init__(self, member, port=RELAY_PORT):
         self.member, self.port = member, port
         self.url = f"https://{member.host.ip4}:{port}"
-        self.fault, self.size, self.others = None, 0, True
+        self.fault, self.size, self.others, self.spared = None, 0, True, 0
         self.struck, self.released, listening = threading.Event(), threading.Event(), threading.Event()
         threading.Thread(target=self._accept, args=(listening,), daemon=True).start()
         if not listening.wait(30):
             raise Failed("the relay does not listen")
 
-    def hold_request(self, size=600, others=False):
+    def hold_request(self, size=600, others=False, spared=0):
         """Keep a request until release(), and deliver it then, even if its client has left."""
-        self._arm("hold", size, others)
+        self._arm("hold", size, others, spared)
 
-    def drop_answer(self, size=600, others=False):
+    def drop_answer(self, size=600, others=False, spared=0):
         """Deliver a request, and nothing that etcd sends on that connection from then on."""
-        self._arm("drop", size, others)
+        self._arm("drop", size, others, spared)
 
     def release(self):
         self.fault = None
@@ -272,9 +304,9 @@ class Relay:
         self.release()
         self.listener.shutdown(socket.SHUT_RDWR)
 
-    def _arm(self, fault, size, others):
+    def _arm(self, fault, size, others, spared):
         self.struck, self.released = threading.Event(), threading.Event()
-        self.size, self.others, self.fault = size, others, fault
+        self.size, self.others, self.spared, self.fault = size, others, spared, fault
 
     def _accept(self, listening):
         with open(f"/run/netns/{self.member.host.ns}") as ns:
@@ -311,7 +343,10 @@ class Relay:
         while data := client.recv(1 << 20):
             reads += 1
             fault = self.fault
-            if fault and reads > self.HANDSHAKE_READS and len(data) >= self.size and not self.struck.is_set():
+            fits = fault and reads > self.HANDSHAKE_READS and len(data) >= self.size and not self.struck.is_set()
+            if fits and self.spared:
+                self.spared -= 1
+            elif fits:
                 released = self.released
                 muted.set()
                 self.struck.set()

@@ -25,6 +25,7 @@
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/state/settings.h"
+#include "cmd/server/storage/storage.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
@@ -43,7 +44,7 @@
 #define CA_PREFIX  SERVER_CA "/"
 
 struct files {
-    struct store_file list[FILES_MAX + 2];
+    struct store_file list[FILES_MAX + 3];
     size_t count;
 };
 
@@ -158,17 +159,19 @@ static int owner_of(const char *dir, struct owner *o, struct err *err)
     return 0;
 }
 
-/* Database and authority of a state folder. */
+/* Database, authority and store.key of a state folder. */
 static struct store_image *read_state(const char *dir, bool shared, struct files *f,
                                       struct arena *a, struct err *err)
 {
-    struct store_image *image;
+    const char *key = server_path(a, dir, STORAGE_KEY_FILE);
+    struct store_image *image = NULL;
     struct owner owner;
     struct err ignored;
 
     if (owner_of(dir, &owner, err) || owner_become(&owner, err))
         return NULL;
-    image = open_with_authority(dir, shared, f, a, err);
+    if (!file_exists(key) || add_file(f, key, STR(STORAGE_KEY_FILE), a, err) == 0)
+        image = open_with_authority(dir, shared, f, a, err);
     if (owner_return(&owner, image ? err : &ignored)) {
         store_image_close(image);
         return NULL;
@@ -236,7 +239,8 @@ int server_backup(const struct args *args)
         json_bool(w, "rootKey", find_file(&f, CA_PREFIX "root.key") != NULL);
         output_end(&o);
     } else if (rc == 0) {
-        printf("  saved     %s: database, certificate authority, server.ini\n", path);
+        printf("  saved     %s: database, certificate authority, server.ini%s\n", path,
+               find_file(&f, STORAGE_KEY_FILE) ? ", " STORAGE_KEY_FILE : "");
         if (!find_file(&f, CA_PREFIX "root.key"))
             printf("  without   root.key, which is not in %s/%s\n", settings.state_dir, SERVER_CA);
         printf("\n  Whoever has this file can be any host of the mesh: keep it as safe as the "
@@ -260,6 +264,7 @@ struct restore {
     bool keeps_authority; /* that of this machine stays */
     bool has_ini;         /* on this machine */
     bool needs_passphrase;
+    bool used_etcd;  /* the backup, or the state that it replaces */
     const char *ini; /* path */
     struct server_settings settings;
     const char *state, *work, *fresh, *old, *kept;
@@ -450,6 +455,7 @@ static int check_authority(struct restore *r, const char *ca_dir, struct err *er
 static int write_fresh(struct restore *r, struct err *err)
 {
     const char *ca_dir = server_path(&r->arena, r->has_authority ? r->fresh : r->state, SERVER_CA);
+    const struct store_file *key = find_file(&r->files, STORAGE_KEY_FILE);
 
     if (file_mkdirs(r->fresh, 0700, err) || file_mkdirs(r->old, 0700, err) ||
         store_restore(r->image, server_path(&r->arena, r->fresh, SERVER_DATABASE), err) ||
@@ -471,6 +477,8 @@ static int write_fresh(struct restore *r, struct err *err)
                        str_ends(name, STR(".key")) ? 0600 : 0644, err))
             return -1;
     }
+    if (key && file_write(server_path(&r->arena, r->fresh, STORAGE_KEY_FILE), key->data, 0600, err))
+        return -1;
     return check_authority(r, ca_dir, err);
 }
 
@@ -488,9 +496,9 @@ static int put_away(struct restore *r, const char *name, struct err *err)
 static int swap(struct restore *r, struct err *err)
 {
     /* The database first, so that no server finds it without its log. */
-    static const char *const names[] = {SERVER_DATABASE, SERVER_DATABASE "-wal",
+    static const char *const names[] = {SERVER_DATABASE,        SERVER_DATABASE "-wal",
                                         SERVER_DATABASE "-shm", SERVER_DATABASE "-journal",
-                                        SERVER_CA};
+                                        STORAGE_KEY_FILE,       SERVER_CA};
     struct arena *a = &r->arena;
 
     for (size_t i = 0; i < COUNT(names); i++) {
@@ -500,6 +508,10 @@ static int swap(struct restore *r, struct err *err)
     (void)unlink(server_path(a, r->state, SERVER_UNFINISHED)); /* or an init would begin anew */
     if (r->has_authority &&
         move(server_path(a, r->fresh, SERVER_CA), server_path(a, r->state, SERVER_CA), err))
+        return -1;
+    if (find_file(&r->files, STORAGE_KEY_FILE) &&
+        move(server_path(a, r->fresh, STORAGE_KEY_FILE), server_path(a, r->state, STORAGE_KEY_FILE),
+             err))
         return -1;
     if (move(server_path(a, r->fresh, SERVER_DATABASE), server_path(a, r->state, SERVER_DATABASE),
              err))
@@ -522,6 +534,8 @@ static int restore_state(struct restore *r, struct err *err)
     r->fresh = server_path(&r->arena, r->work, "new");
     r->old = server_path(&r->arena, r->work, "old");
     output_progress("restore, step 2 of 3: writing and checking the new files");
+    r->used_etcd = find_file(&r->files, STORAGE_KEY_FILE) ||
+                   file_exists(server_path(&r->arena, r->state, STORAGE_KEY_FILE));
     rc = clear_work(r, err);
     if (rc == 0 && write_fresh(r, err)) {
         struct err ignored;
@@ -571,6 +585,7 @@ static void report_json(const struct restore *r)
     json_uint(w, "revokedTokens", r->carried.revoked_tokens);
     json_uint(w, "revokedOperators", r->carried.revoked_operators);
     json_str_if(w, "replaced", str_from(r->kept));
+    json_bool(w, "usedEtcd", r->used_etcd);
     json_bool(w, "needsPassphrase", r->needs_passphrase);
     json_cstr(w, "advertise", r->settings.advertise);
     output_end(&o);
@@ -602,6 +617,9 @@ static void report(const struct restore *r)
                r->carried.revoked_operators);
     if (r->kept)
         printf("  before    %s, the way back: weft restore %s\n", r->kept, r->kept);
+    if (r->used_etcd)
+        printf("  alone     the mesh used etcd, and this server does not: stop all other servers\n"
+               "            first. Then: weft server move --to etcd, with an empty prefix\n");
     if (r->needs_passphrase)
         printf("  needs     the passphrase of the authority's keys at its start: "
                "ca_passphrase_file in %s, or the credential\n"

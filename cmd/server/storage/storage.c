@@ -13,6 +13,7 @@
 #include "store/etcd/etcd_move.h"
 #include "store/etcd/etcd_store.h"
 #include "store/records/ledger.h"
+#include "store/records/server_rows.h"
 
 #define START_MS       2000 /* the server starts without etcd after so long */
 #define MOVED_MS       4000
@@ -140,6 +141,18 @@ static void log_changes(struct storage *st)
     st->logged_as_writer = is_writer;
 }
 
+/* Without the key, nobody can read what remains in etcd. */
+static void end_move_back(struct storage *st)
+{
+    struct arena a;
+
+    close_engine(st);
+    arena_init(&a);
+    (void)unlink(server_path(&a, st->server->settings.state_dir, STORAGE_KEY_FILE));
+    arena_done(&a);
+    log_info("the mesh has left etcd: this server's file is the truth");
+}
+
 static void run(struct task *t, unsigned notes)
 {
     struct storage *st = CONTAINER(t, struct storage, task);
@@ -150,8 +163,7 @@ static void run(struct task *t, unsigned notes)
         st->move = NULL;
     }
     if (st->etcd && !store_is_shared(st->server->store)) {
-        close_engine(st);
-        log_info("the mesh has left etcd: this server's file is the truth");
+        end_move_back(st);
     }
     if (!st->etcd)
         return;
@@ -164,6 +176,20 @@ static void on_role(struct store_observer *o)
     task_wake(&CONTAINER(o, struct storage, observer)->task, 1);
 }
 
+static int check_format(struct store *store, struct err *err)
+{
+    int format;
+
+    if (etcd_store_format(store, &format, err))
+        return -1;
+    if (format > STORAGE_FORMAT)
+        return err_set(err, ERR_MISSING,
+                       "the database has rows of format %d, and this weft reads up to %d: install "
+                       "the version that wrote them",
+                       format, STORAGE_FORMAT);
+    return 0;
+}
+
 struct storage *storage_open(struct server_state *s, struct err *err)
 {
     struct storage *st = MEM_NEW(struct storage);
@@ -173,8 +199,9 @@ struct storage *storage_open(struct server_state *s, struct err *err)
     task_init(&st->task, s->loop, run);
     timer_init(&st->timer, &st->task, 1);
     store_observe(s->store, &st->observer, on_role);
-    if (store_is_shared(s->store) &&
-        (read_key(s->settings.state_dir, &st->key, err) || open_engine(st, START_MS, err))) {
+    if (check_format(s->store, err) ||
+        (store_is_shared(s->store) &&
+         (read_key(s->settings.state_dir, &st->key, err) || open_engine(st, START_MS, err)))) {
         storage_close(st);
         return NULL;
     }
@@ -367,6 +394,29 @@ int storage_move_to_sqlite(struct storage *st, struct err *err)
     return etcd_store_leave(st->etcd, err);
 }
 
+/* A server that is down may have any version. */
+static int check_all_live(struct store *store, struct arena *a, struct err *err)
+{
+    const struct store_server *live;
+    size_t live_count = store_servers(store, &live), count;
+    struct server_row *rows;
+
+    if (server_row_list(store, a, &rows, &count, err))
+        return -1;
+    for (size_t i = 0; store_is_shared(store) && i < count; i++) {
+        bool is_awaited = !rows[i].is_removed;
+
+        for (size_t j = 0; j < live_count; j++)
+            is_awaited &= !str_eq(rows[i].id, str_from(live[j].id));
+        if (is_awaited)
+            return err_set(err, ERR_CONFLICT,
+                           "the server %.*s is not running, so its version is not known: start it, "
+                           "or remove it with weft server remove",
+                           STR_ARG(rows[i].name));
+    }
+    return 0;
+}
+
 int storage_upgrade(struct storage *st, const struct ledger_audit *audit, int *before,
                     struct err *err)
 {
@@ -376,13 +426,13 @@ int storage_upgrade(struct storage *st, const struct ledger_audit *audit, int *b
 
     if (etcd_store_format(store, before, err))
         return -1;
-    if (*before >= STORAGE_FORMAT)
-        return 0;
     t = MEM_NEW(struct store_txn);
     store_txn_init(t);
-    rc = ledger_audit_add(store, t, audit, err);
-    if (rc == 0)
-        rc = etcd_store_raise_format(store, STORAGE_FORMAT, t, err);
+    rc = check_all_live(store, &t->arena, err);
+    if (rc == 0 && *before < STORAGE_FORMAT &&
+        (ledger_audit_add(store, t, audit, err) ||
+         etcd_store_raise_format(store, STORAGE_FORMAT, t, err)))
+        rc = -1;
     store_txn_done(t);
     mem_free(t);
     return rc;

@@ -385,7 +385,7 @@ TEST(what_a_queued_replay_wants_is_not_compacted)
     CHECK(store_watch_open(w.store, STR("/a/"), 0, on_first_open_and_compact, &e, &w.err));
     world_put(&w, "/a/1", "x");
     CHECK_STR(buf_str(&e.heard), "1:+/a/1=x|2:+/a/2=y|");
-    CHECK_INT(store_compacted(w.store), 0);
+    CHECK_INT(store_compacted(w.store), SEQ(0));
     OK(store_compact(w.store, SEQ(2), &w.err));
     CHECK_INT(store_compacted(w.store), SEQ(2));
     buf_done(&e.heard);
