@@ -1,4 +1,4 @@
-"""One server on a real etcd: moves in both directions, and what can go wrong with etcd.
+"""Servers on a real etcd: moves in both directions, and what can go wrong with etcd.
 
 test/unit/store/etcd has the tests of several stores on one etcd.
 """
@@ -12,6 +12,7 @@ import pytest
 
 from etcd import Authority, Etcd, Relay, program
 from mesh import ROOT, Failed, Mesh, binary, wait_until
+from servers import Servers
 
 long = pytest.mark.takes_long("CHECK_LONG")
 
@@ -199,6 +200,24 @@ def test_writes_outlast_a_member_and_resume_after_a_lost_quorum(mesh, version):
     wait_well(mesh)
     mesh.apply(document("again"))
     assert names(mesh) == ["again", "two-members"]
+
+
+def test_after_a_move_back_the_other_servers_stop_and_stay_stopped():
+    with Mesh() as mesh:
+        servers = Servers(mesh)
+        writer, (away, other) = servers.writer().use(), servers.followers()
+        assert f"run this on {writer.name}" in other.weft("server", "move", "--to", "sqlite").stderr
+        away.stop()
+        wait_until("upgrade refuses", lambda: f"{away.name} is not running" in other.weft("server", "upgrade").stderr)
+        assert move(mesh, "--to", "sqlite").returncode == 0
+        wait_until("the other server stops", lambda: not other.process.alive())
+        assert "has left etcd" in other.process.text()
+        for server in (away, other):
+            done = server.weft("server", "run")
+            assert done.returncode == other.process.popen.returncode != 0 and "has left etcd" in done.stderr
+        mesh.apply(document("alone"))
+        servers.etcd.move(writer.host, "--prefix", "/again")
+        wait_well(mesh)
 
 
 @long

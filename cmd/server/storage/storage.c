@@ -21,6 +21,9 @@
 #define LOOK_MS        1000
 #define KEY_FILE_BYTES 256u
 
+/* The engine of a mesh that has left etcd stays until it has told the observers. */
+enum { NOTE_LOOK = 1, NOTE_ROLE = 2 };
+
 struct storage {
     struct server_state *server;
     struct etcd_store *etcd; /* NULL: the file is the truth */
@@ -107,7 +110,7 @@ static int open_engine(struct storage *st, int64_t wait_ms, struct err *err)
     if (!st->etcd)
         return -1;
     (void)etcd_store_catch_up(st->etcd, wait_ms); /* a stale server serves what it has */
-    task_wake(&st->task, 1);
+    task_wake(&st->task, NOTE_LOOK);
     return 0;
 }
 
@@ -157,15 +160,14 @@ static void run(struct task *t, unsigned notes)
 {
     struct storage *st = CONTAINER(t, struct storage, task);
 
-    (void)notes; /* everything is looked at */
     if (st->move && !st->moved) {
         etcd_move_free(st->move);
         st->move = NULL;
     }
-    if (st->etcd && !store_is_shared(st->server->store)) {
+    if ((notes & NOTE_ROLE) && st->etcd && !store_is_shared(st->server->store)) {
         end_move_back(st);
     }
-    if (!st->etcd)
+    if (!store_is_shared(st->server->store) || !st->etcd)
         return;
     log_changes(st);
     timer_in(&st->timer, LOOK_MS);
@@ -173,7 +175,7 @@ static void run(struct task *t, unsigned notes)
 
 static void on_role(struct store_observer *o)
 {
-    task_wake(&CONTAINER(o, struct storage, observer)->task, 1);
+    task_wake(&CONTAINER(o, struct storage, observer)->task, NOTE_ROLE);
 }
 
 static int check_format(struct store *store, struct err *err)
@@ -197,7 +199,7 @@ struct storage *storage_open(struct server_state *s, struct err *err)
     st->server = s;
     arena_init(&st->move_arena);
     task_init(&st->task, s->loop, run);
-    timer_init(&st->timer, &st->task, 1);
+    timer_init(&st->timer, &st->task, NOTE_LOOK);
     store_observe(s->store, &st->observer, on_role);
     if (check_format(s->store, err) ||
         (store_is_shared(s->store) &&
@@ -326,7 +328,7 @@ static void on_moved(void *arg, const struct err *failure)
     struct err err;
 
     st->moved = NULL;
-    task_wake(&st->task, 1);
+    task_wake(&st->task, NOTE_LOOK);
     if (failure) {
         err = *failure;
         (void)err_wrap(&err, "nothing was changed");
@@ -357,12 +359,11 @@ int storage_move_to_etcd(struct storage *st, const struct etcd_settings *setting
                                   .done = on_moved,
                                   .arg = st};
 
-    if (st->move)
+    if (st->move || (st->etcd && !store_is_shared(o.store)))
         return refuse_second_move(err);
     if (etcd_settings_check(settings, err) || grpc_transport_check(settings, err))
         return -1;
     if (!store_is_shared(o.store)) {
-        close_engine(st); /* of a mesh that has left etcd in this turn */
         o.key.size = AEAD_KEY_MAX;
         text_random(o.key.bytes, o.key.size);
     }
@@ -390,7 +391,6 @@ int storage_move_to_sqlite(struct storage *st, struct err *err)
                        "the server that goes on alone must be the writer: run this on %s, or stop "
                        "the other servers first",
                        writer->name);
-    task_wake(&st->task, 1);
     return etcd_store_leave(st->etcd, err);
 }
 
