@@ -27,6 +27,7 @@ struct authority_follower {
     struct task task;
     struct timer timer;
     struct peer_call *call;
+    int64_t replaced_seq; /* the store's log has former keys up to here; 0: it has none */
     struct problem *unreadable, *folder_failure;
 };
 
@@ -339,6 +340,9 @@ static void catch_up(struct task *t, unsigned notes)
 
     (void)notes;
     write_folder(f);
+    if (f->replaced_seq && store_compact(s->store, f->replaced_seq, &err))
+        log_warn("former keys of the authority stay in the database for now: %s", err.text);
+    f->replaced_seq = 0;
     arena_init(&a);
     buf_init(&row, CA_RECORD_MAX);
     if (read_row(s->store, &row, &err))
@@ -371,10 +375,14 @@ static void load(struct authority_follower *f, struct str record)
 
 static void on_events(void *arg, const struct store_event *events, size_t count, int64_t seq)
 {
-    (void)seq;
+    struct authority_follower *f = arg;
+
     for (size_t i = 0; i < count; i++) {
-        if (str_eq(events[i].key, STR(AUTHORITY_ROW)))
-            load(arg, events[i].value);
+        if (!str_eq(events[i].key, STR(AUTHORITY_ROW)))
+            continue;
+        load(f, events[i].value);
+        f->replaced_seq = seq;
+        timer_in(&f->timer, 0);
     }
 }
 
