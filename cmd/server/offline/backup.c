@@ -22,6 +22,7 @@
 #include "cmd/cli/output.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/offline/carry_over.h"
+#include "cmd/server/offline/copy_check.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/state/settings.h"
@@ -215,6 +216,7 @@ int server_backup(const struct args *args)
     struct arena a;
     struct err err;
     const char *ini, *path = NULL;
+    bool is_current = true;
     int rc = -1;
 
     arena_init(&a);
@@ -222,8 +224,10 @@ int server_backup(const struct args *args)
     ini = server_config_path(args, &a);
     output_progress("backup, step 1 of 2: reading the certificate authority and the database");
     if (server_settings_read(ini, &a, &settings, &err) == 0 &&
-        add_file(&f, ini, STR(INI), &a, &err) == 0)
+        add_file(&f, ini, STR(INI), &a, &err) == 0) {
+        is_current = copy_make_current(&settings, &a);
         image = read_state(settings.state_dir, true, &f, &a, &err);
+    }
     if (image) {
         f.list[f.count++] = (struct store_file){STR(MADE), made_text(&a)};
         path = backup_path(args->rest[0], &a);
@@ -237,12 +241,16 @@ int server_backup(const struct args *args)
 
         json_cstr(w, "file", path);
         json_bool(w, "rootKey", find_file(&f, CA_PREFIX "root.key") != NULL);
+        json_bool(w, "current", is_current);
         output_end(&o);
     } else if (rc == 0) {
         printf("  saved     %s: database, certificate authority, server.ini%s\n", path,
                find_file(&f, STORAGE_KEY_FILE) ? ", " STORAGE_KEY_FILE : "");
         if (!find_file(&f, CA_PREFIX "root.key"))
             printf("  without   root.key, which is not in %s/%s\n", settings.state_dir, SERVER_CA);
+        if (!is_current)
+            printf("  outdated  perhaps: this server does not run, or has lost contact with etcd; "
+                   "use another one if you can\n");
         printf("\n  Whoever has this file can be any host of the mesh: keep it as safe as the "
                "server.\n  Bring the server back, here or on another machine:\n"
                "    weft restore %s\n",
@@ -425,6 +433,22 @@ static int check_passphrase(struct restore *r, const char *ca_dir, struct str re
     return rc;
 }
 
+/* Of several servers only one has root.key. It stays there if the backup of another is restored. */
+static int keep_root_key(struct restore *r, struct err *err)
+{
+    const struct store_file *root = find_file(&r->files, CA_PREFIX "root.crt");
+    const char *key = server_path(&r->arena, r->state, CA_PREFIX "root.key");
+    struct files here = {.count = 0};
+    struct err absent;
+
+    if (!root || find_file(&r->files, CA_PREFIX "root.key") || !file_exists(key) ||
+        add_file(&here, server_path(&r->arena, r->state, CA_PREFIX "root.crt"), STR_NONE, &r->arena,
+                 &absent) ||
+        !str_eq(here.list[0].data, root->data))
+        return 0;
+    return add_file(&r->files, key, STR(CA_PREFIX "root.key"), &r->arena, err);
+}
+
 static int check_authority(struct restore *r, const char *ca_dir, struct err *err)
 {
     struct store *s = store_open(server_path(&r->arena, r->fresh, SERVER_DATABASE), err);
@@ -461,6 +485,8 @@ static int write_fresh(struct restore *r, struct err *err)
         store_restore(r->image, server_path(&r->arena, r->fresh, SERVER_DATABASE), err) ||
         carry_over(server_path(&r->arena, r->fresh, SERVER_DATABASE), database_before(r), r->fresh,
                    r->has_authority ? NULL : ca_dir, &r->carried, &r->keeps_authority, err))
+        return -1;
+    if (keep_root_key(r, err))
         return -1;
     if (r->has_authority && file_mkdirs(server_path(&r->arena, r->fresh, SERVER_CA), 0700, err))
         return -1;
