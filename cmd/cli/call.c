@@ -1,5 +1,6 @@
 #include "cmd/cli/call.h"
 
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -78,6 +79,19 @@ static void print_warning(const struct http_head *answer)
     fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(text));
 }
 
+/* A command that polls prints it once. */
+static void warn_of_silent_servers(const struct node *root)
+{
+    static atomic_bool has_warned;
+    const struct node *silent = node_get(root, STR("silentServers"));
+
+    if (!silent || atomic_exchange(&has_warned, true))
+        return;
+    for (const struct node *n = silent->first; n; n = n->next)
+        fprintf(stderr, "weft: warning: server %.*s does not answer; its hosts are unknown\n",
+                STR_ARG(n->text));
+}
+
 static int explain_lost_response(struct err *err)
 {
     const struct err cause = *err;
@@ -128,6 +142,7 @@ int call_send(struct call *c, const char *method, struct str path, const char *a
     c->root = NULL;
     if (json_read(arena_str(&c->arena, buf_str(&c->body)), &c->arena, &c->root, &ignored))
         c->root = NULL; /* YAML or text: printed as it is */
+    warn_of_silent_servers(c->root);
     return 0;
 }
 

@@ -58,6 +58,7 @@ const struct table_column table_tokens[] = {
     {"EXPIRES",   "expires" },
     {"SERVICES",  "services"},
     {"CREATOR",   "creator" },
+    {"ADMITS",    "admits"  },
     {NULL,        NULL      }
 };
 const struct table_column table_revisions[] = {

@@ -71,8 +71,7 @@ static void write_query(struct buf *b, const struct args *a, const struct reques
 
 static void report_silent_hosts(struct requests *r, const struct call *c)
 {
-    const struct node *silent = node_get(c->root, STR("silent")),
-                      *servers = node_get(c->root, STR("silentServers"));
+    const struct node *silent = node_get(c->root, STR("silent"));
 
     if (r->has_reported_silent || !silent || !silent->first)
         return;
@@ -81,8 +80,6 @@ static void report_silent_hosts(struct requests *r, const struct call *c)
     for (const struct node *n = silent->first; n; n = n->next)
         fprintf(stderr, "%s %.*s", n == silent->first ? "" : ",", STR_ARG(n->text));
     fprintf(stderr, " (not connected, an older release, or overloaded)\n");
-    for (const struct node *n = servers ? servers->first : NULL; n; n = n->next)
-        fprintf(stderr, "weft: no answer from server %.*s\n", STR_ARG(n->text));
 }
 
 int requests_unreachable(const struct requests *r, const struct err *err)

@@ -13,6 +13,7 @@
 #include "cmd/agent/state/clock.h"
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
+#include "cmd/cli/server_choice.h"
 #include "cmd/cli/unit.h"
 #include "cmd/host/join.h"
 #include "cmd/host/join_services.h"
@@ -328,14 +329,37 @@ static struct str token_servers(struct join *j)
     return all;
 }
 
-/* Try each server of the token. Return the one that answered, or NULL. */
+/* The index of a server that is ready, so that one without power costs no timeout; else 0. */
+static size_t choose_endpoint(const struct join *j)
+{
+    struct context mesh = {.token = j->token, .roots.count = 1};
+    struct server_choice choice;
+    struct err ignored; /* the request itself finds the same */
+    size_t at = j->token.endpoint_count - 1;
+
+    memcpy(mesh.roots.pins[0], j->token.pin, HASH_BYTES);
+    if (server_choose(&mesh, &choice, &ignored))
+        at = 0;
+    while (at > 0 && strcmp(j->token.endpoints[at], choice.endpoint) != 0)
+        at--;
+    key_wipe(&mesh.token, sizeof(mesh.token));
+    return at;
+}
+
+/* Try each server of the token. Return the one that answered, or NULL. A join may be repeated, so the
+ * next server is also tried after one that reaches no writer. */
 static const char *call_any(struct join *j, const char *path, struct str body, unsigned *status,
                             struct buf *answer, struct err *err)
 {
-    for (size_t i = 0; i < j->token.endpoint_count; i++) {
+    size_t count = j->token.endpoint_count, first = choose_endpoint(j);
+
+    for (size_t i = 0; i < count; i++) {
+        const char *endpoint = j->token.endpoints[(first + i) % count];
+
         buf_clear(answer);
-        if (call(j, j->token.endpoints[i], path, body, status, answer, err) == 0)
-            return j->token.endpoints[i];
+        if (call(j, endpoint, path, body, status, answer, err) == 0 &&
+            (i + 1 == count || (*status != 503 && *status != 504)))
+            return endpoint;
     }
     return NULL;
 }

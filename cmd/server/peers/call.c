@@ -117,11 +117,12 @@ void calls_on_answer(struct peer *x, const struct envelope *e)
 {
     int64_t number = envelope_number(e, "number", 0);
     struct err err;
+    bool has_failed = envelope_read_error(e, &err);
 
+    x->refusals += has_failed && err.code == ERR_NOT_WRITER;
     for (struct list_node *n = x->sent.next; n != &x->sent; n = n->next) {
         if (call_at(n)->number == number) {
-            settle(call_at(n), envelope_read_error(e, &err) ? &err : NULL, e->body,
-                   envelope_number(e, "seq", 0));
+            settle(call_at(n), has_failed ? &err : NULL, e->body, envelope_number(e, "seq", 0));
             return;
         }
     }
@@ -216,6 +217,8 @@ static void send_to(struct call *c, struct peer *x)
     w = channel_begin(&b, "call");
     json_int(&w, "number", c->number);
     json_str(&w, "route", c->route);
+    if (c->is_for_writer)
+        json_int(&w, "refusals", x->refusals);
     channel_send(&x->channel, &w, c->body);
 }
 
@@ -254,6 +257,7 @@ void calls_send(struct peers *p)
             !(c->is_for_writer && is_writer_barred) && resend_ms <= loop_now_ms(c->task.loop) &&
             (!resend_ms || may_wait(c, x))) {
             send_to(c, x);
+            is_writer_barred |= c->state == CALL_QUEUED; /* this server has refused it */
         } else if (may_wait(c, x)) {
             is_writer_barred |= c->is_for_writer;
             list_remove(&c->handle.link);

@@ -16,7 +16,9 @@ struct inbound {
     struct peers *peers;
     struct channel channel;
     char *from;
+    bool is_removed;
     int64_t until_ms; /* 0: no renewal is due */
+    int64_t refusals; /* answers "not the writer" */
     struct list_node calls;
     struct reap reap;
 };
@@ -45,18 +47,26 @@ static void on_answer(struct requester *who, const struct err *err, struct str b
     json_int(&w, "seq", store_seq(call->inbound->peers->server->store));
     if (err)
         envelope_write_error(&w, err);
+    call->inbound->refusals += err && err->code == ERR_NOT_WRITER;
     channel_send(&call->inbound->channel, &w, body);
     drop_call(call);
 }
 
+/* A call that was sent before its server heard of a refusal must not overtake the refused one. */
 static void take_call(struct inbound *in, const struct envelope *e)
 {
     struct inbound_call *call = MEM_NEW(struct inbound_call);
+    struct err err;
 
     call->inbound = in;
     call->number = envelope_number(e, "number", 0);
     call->requester.on_answer = on_answer;
     list_push(&in->calls, &call->link);
+    if (envelope_number(e, "refusals", INT64_MAX) < in->refusals) {
+        (void)err_set(&err, ERR_NOT_WRITER, "an earlier call has to be repeated first");
+        on_answer(&call->requester, &err, STR_NONE);
+        return;
+    }
     request_run(in->peers, &call->requester, str_from(in->from), node_text(e->head, "route"),
                 e->body);
 }
@@ -230,7 +240,11 @@ void inbound_tick(struct peers *p)
         struct inbound *in = CONTAINER(n, struct inbound, link);
 
         next = n->next;
-        if (++in->channel.silent_ticks > TICKS_DEAD || is_removed(p, str_from(in->from)) ||
+        if (is_removed(p, str_from(in->from)) && !in->is_removed) {
+            in->is_removed = true; /* it may wait for the answer to its own removal */
+            in->until_ms = loop_now_ms(p->server->loop) + PEERS_TICK_MS;
+        }
+        if (++in->channel.silent_ticks > TICKS_DEAD ||
             (in->until_ms && in->until_ms < loop_now_ms(p->server->loop)))
             drop(in);
         else

@@ -96,6 +96,7 @@ static void on_dialled(void *arg, const struct fetch_answer *answer, const struc
     x->failure[0] = 0;
     x->server.failure = NULL;
     x->should_renew = false;
+    x->refusals = 0;
     task_wake(&x->peers->task, PEERS_SEND);
 }
 

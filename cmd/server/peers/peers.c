@@ -129,18 +129,44 @@ static struct peer *peer_new(struct peers *p)
 
     x->peers = p;
     list_init(&x->sent);
+    list_init(&x->link);
     return x;
 }
 
 static void reap_peer(struct reap *reap)
 {
-    mem_free(CONTAINER(reap, struct peer, reap));
+    struct peer *x = CONTAINER(reap, struct peer, reap);
+
+    mem_free(x->former_name);
+    mem_free(x);
 }
 
 static void peer_free(struct peer *x)
 {
     outbound_close(x, "it is no server of this mesh any more");
+    list_remove(&x->link);
     loop_reap(x->peers->server->loop, &x->reap, reap_peer);
+}
+
+static void peer_retire(struct peer *x)
+{
+    x->former_name = str_dup(x->server.name);
+    x->server = (struct peer_server){.name = str_from(x->former_name)};
+    list_push(&x->peers->leaving, &x->link);
+    if (list_is_empty(&x->sent) || !store_is_shared(x->peers->server->store))
+        peer_free(x);
+}
+
+/* Every call ends by its timeout, if not before. */
+static void free_leaving(struct peers *p, bool waits)
+{
+    for (struct list_node *n = p->leaving.next, *next; n != &p->leaving; n = next) {
+        struct peer *x = CONTAINER(n, struct peer, link);
+
+        next = n->next;
+        if (!waits || list_is_empty(&x->sent))
+            peer_free(x);
+    }
 }
 
 static void reap_names(struct reap *reap)
@@ -251,7 +277,7 @@ static void refresh_list(struct peers *p)
     add_live_servers(p, &former);
     for (size_t i = 1; i < former.count; i++) {
         if (peer_of(p, former.all[i]->server.id) != former.all[i])
-            peer_free(former.all[i]);
+            peer_retire(former.all[i]);
     }
 }
 
@@ -314,6 +340,7 @@ void peers_send_beat(struct peers *p, struct channel *c)
 
 static void tick(struct peers *p)
 {
+    free_leaving(p, store_is_shared(p->server->store));
     if (!store_is_shared(p->server->store))
         return;
     timer_in(&p->tick, PEERS_TICK_MS);
@@ -367,6 +394,7 @@ struct peers *peers_new(struct server_state *s)
     list_init(&p->held);
     list_init(&p->gatherings);
     list_init(&p->inbound);
+    list_init(&p->leaving);
     task_init(&p->task, s->loop, run);
     timer_init(&p->tick, &p->task, PEERS_TICK);
     store_observe(s->store, &p->observer, on_role);
@@ -398,6 +426,7 @@ void peers_free(struct peers *p)
     cancel_all(&p->gatherings);
     for (size_t i = 0; i < p->count; i++)
         peer_free(p->all[i]);
+    free_leaving(p, false);
     cancel_all(&p->queued);
     cancel_all(&p->held);
     while (!list_is_empty(&p->routes))

@@ -36,7 +36,10 @@ struct peer {
     struct fetch *dialling;
     bool should_renew;          /* the connection is older than a certificate of either end */
     char failure[ERR_TEXT_MAX]; /* why there is no connection; "" before the first attempt */
+    int64_t refusals;           /* answers "not the writer" on this connection */
     struct list_node sent;      /* calls that await its answer */
+    struct list_node link;      /* in peers.leaving */
+    char *former_name;          /* while it is there */
     struct reap reap;
 };
 
@@ -54,6 +57,7 @@ struct peers {
 
     struct peer *all[PEERS_MAX]; /* this server is the first */
     size_t count;
+    struct list_node leaving; /* no longer listed, but they owe answers: to their removal, say */
     struct peer_names *names;
     struct map rows; /* id -> struct server_row *, with those that were removed */
 

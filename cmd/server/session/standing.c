@@ -38,7 +38,7 @@ static int64_t held_for(int64_t *since_ms, bool holds, int64_t now_ms)
     return now_ms - *since_ms;
 }
 
-/* Balancing begins at 20% above the share, and goes on down to the share. */
+/* The counts of the others lag, so the surplus is judged once, not while sessions are moving. */
 static size_t find_surplus(struct standing *s, const struct standing_facts *f,
                            const struct others *o, bool may_balance)
 {
@@ -47,11 +47,10 @@ static size_t find_surplus(struct standing *s, const struct standing_facts *f,
     size_t surplus = may_balance && own > share ? own - share : 0;
     bool is_uneven = surplus >= STANDING_MOVE_MIN && surplus > share / 5;
 
-    if (held_for(&s->uneven_ms, is_uneven, f->now_ms) >= STANDING_UNEVEN_MS)
-        s->is_balancing = true;
-    if (surplus == 0)
-        s->is_balancing = false;
-    return s->is_balancing ? surplus : 0;
+    if (held_for(&s->uneven_ms, is_uneven, f->now_ms) < STANDING_UNEVEN_MS)
+        return 0;
+    s->uneven_ms = 0;
+    return surplus;
 }
 
 struct standing_verdict standing_judge(struct standing *s, const struct standing_facts *f)
@@ -67,8 +66,9 @@ struct standing_verdict standing_judge(struct standing *s, const struct standing
     int64_t trial_ms =
         held_for(&s->trial_ms, v.is_cut_off && alone_ms >= STANDING_ALONE_MS, f->now_ms);
 
-    v.closes = (v.is_cut_off && o.well > 0) ||
-               (trial_ms >= 0 && trial_ms % STANDING_ROUND_MS < STANDING_TRIAL_MS);
+    v.closes =
+        held_for(&s->better_ms, v.is_cut_off && o.well > 0, f->now_ms) >= STANDING_BETTER_MS ||
+        (trial_ms >= 0 && trial_ms % STANDING_ROUND_MS < STANDING_TRIAL_MS);
     v.resigns = self->is_writer && o.live >= 2 && alone_ms >= STANDING_ALONE_MS;
     v.surplus = find_surplus(s, f, &o, !v.is_cut_off && f->reaches_writer);
     return v;

@@ -18,6 +18,7 @@
 
 #define STANDING_WRITER_MS 20000
 #define STANDING_ALONE_MS  10000 /* silence of the others before conclusions are drawn from it */
+#define STANDING_BETTER_MS 5000  /* servers lose and regain etcd a moment apart */
 #define STANDING_TRIAL_MS  30000
 #define STANDING_ROUND_MS  300000
 #define STANDING_UNEVEN_MS 10000 /* an uneven load lasts so long before sessions move */
@@ -25,8 +26,7 @@
 
 /* Since when each condition has held; 0 if it does not. It starts zeroed. */
 struct standing {
-    int64_t no_writer_ms, alone_ms, trial_ms, uneven_ms;
-    bool is_balancing;
+    int64_t no_writer_ms, better_ms, alone_ms, trial_ms, uneven_ms;
 };
 
 struct standing_facts {
@@ -40,7 +40,7 @@ struct standing_verdict {
     bool is_cut_off;
     bool closes;
     bool resigns;   /* it is the writer, and reaches none of two or more live servers */
-    size_t surplus; /* sessions to pass on */
+    size_t surplus; /* sessions to pass on, from now on; 0: no new verdict */
     const struct peer_server *best; /* the other server that is well and has the fewest, or NULL */
 };
 

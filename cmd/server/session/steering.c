@@ -11,6 +11,7 @@
 #define TICK_MS       500
 #define CLOSED_A_TICK 250u
 #define MOVED_A_TICK  25u
+#define ASK_AGAIN_MS  600000 /* an agent that came back may reach no other server */
 #define RESIGN_MS     60000
 #define MESSAGE_BYTES (2 * (size_t)TOKEN_MAX)
 
@@ -23,8 +24,10 @@ struct steering {
     struct timer tick;
     struct standing standing;
     uint64_t told; /* a hash of the addresses that the agents know */
-    bool is_closed;
-    struct map moving; /* a set of the ids of hosts that were asked to move */
+    bool is_closed, is_removed;
+    struct map asked; /* a set of the ids of hosts that were asked to move */
+    int64_t asked_until_ms;
+    size_t surplus; /* sessions that are still to be passed on */
     struct problem *cut_off, *no_port;
 };
 
@@ -75,7 +78,7 @@ static bool ask_to_move(struct steering *g, struct session *x, const struct peer
     struct json_writer w;
     struct buf b;
 
-    if (!session_has_feature(x, FEATURE_SERVERS) || map_put(&g->moving, str_from(x->host_id), g))
+    if (!session_has_feature(x, FEATURE_SERVERS) || map_put(&g->asked, str_from(x->host_id), g))
         return false;
     (void)str_next(&rest, ',', &address);
     buf_init(&b, MESSAGE_BYTES);
@@ -86,15 +89,20 @@ static bool ask_to_move(struct steering *g, struct session *x, const struct peer
     return true;
 }
 
-static void on_close(void *arg, struct str host_id)
+static void forget_asked(struct steering *g)
 {
-    (void)map_del(&((struct steering *)arg)->moving, host_id);
+    map_done(&g->asked);
+    map_init(&g->asked);
+    g->asked_until_ms = loop_now_ms(g->server->loop) + ASK_AGAIN_MS;
 }
 
-static void pass_on(struct steering *g, size_t surplus, const struct peer_server *to)
+static void pass_on(struct steering *g, const struct peer_server *to)
 {
-    size_t left = MIN(surplus, MOVED_A_TICK);
+    size_t left = MIN(g->surplus, MOVED_A_TICK);
 
+    g->surplus -= left;
+    if (g->asked_until_ms <= loop_now_ms(g->server->loop))
+        forget_asked(g);
     for (struct session *x = NULL; left > 0 && (x = session_each(g->server, x));)
         left -= ask_to_move(g, x, to);
 }
@@ -126,6 +134,7 @@ static void set_closed(struct steering *g, bool closes)
     }
     problem_clear(&g->no_port);
     g->is_closed = closes;
+    forget_asked(g);
     if (closes)
         log_warn("this server is cut off, and sends its agents to the others");
     else
@@ -177,16 +186,19 @@ static void tick(struct task *t, unsigned notes)
     own.is_cut_off = v.is_cut_off || g->is_closed;
     own.is_well = !own.is_cut_off && peers_reach_writer(s->peers);
     peers_set_standing(s->peers, &own);
+    if (v.surplus > 0 || !v.best)
+        g->surplus = v.surplus;
     if (g->is_closed)
         send_away(g);
-    else if (v.surplus > 0)
-        pass_on(g, v.surplus, v.best);
+    else if (g->surplus > 0)
+        pass_on(g, v.best);
     if (v.resigns) {
         log_warn("the writer reaches no other server, and resigns");
         store_resign(s->store, RESIGN_MS);
     }
-    if (peers_is_removed(s->peers))
+    if (g->is_removed) /* a tick late, so that the response to the removal gets out */
         loop_stop(s->loop);
+    g->is_removed = peers_is_removed(s->peers);
     if (store_is_shared(s->store) || g->is_closed)
         timer_in(&g->tick, TICK_MS);
 }
@@ -206,9 +218,8 @@ struct steering *steering_new(struct server_state *s, const struct steering_opti
     g->server = s;
     g->options = *o;
     g->told = hash_addresses(s->peers);
-    map_init(&g->moving);
-    g->handler =
-        (struct session_handler){.on_welcome = send_servers, .on_close = on_close, .arg = g};
+    map_init(&g->asked);
+    g->handler = (struct session_handler){.on_welcome = send_servers, .arg = g};
     sessions_add_handler(s, &g->handler);
     store_observe(s->store, &g->observer, on_role);
     task_init(&g->task, s->loop, tick);
@@ -227,6 +238,6 @@ void steering_free(struct steering *g)
     store_unobserve(&g->observer);
     timer_stop(&g->tick);
     task_forget(&g->task);
-    map_done(&g->moving);
+    map_done(&g->asked);
     mem_free(g);
 }

@@ -43,7 +43,8 @@ TEST(a_stale_server_closes_while_another_is_well)
     CHECK(!after(&s, 0).closes);
     s.servers[0].standing.is_stale = true;
     s.servers[1].standing.is_well = false;
-    CHECK(after(&s, 500).closes);
+    CHECK(!after(&s, 500).closes);
+    CHECK(after(&s, STANDING_BETTER_MS).closes);
     s.servers[0].standing.is_stale = false;
     CHECK(!after(&s, 500).closes);
 }
@@ -52,8 +53,10 @@ TEST(all_keep_serving_when_etcd_is_down)
 {
     struct scene s = scene_of(5, 5, 5);
 
-    for (size_t i = 0; i < 3; i++)
+    for (size_t i = 0; i < 3; i++) {
         s.servers[i].standing = (struct peer_standing){.is_stale = true};
+        CHECK(!after(&s, 1000).closes);
+    }
     CHECK(after(&s, 0).is_cut_off);
     CHECK(!after(&s, STANDING_ROUND_MS).closes);
 }
@@ -74,8 +77,9 @@ TEST(an_election_is_no_reason_to_close)
 
     s.reaches_writer = false;
     CHECK(!after(&s, 0).closes);
-    CHECK(!after(&s, STANDING_WRITER_MS - 1).closes);
-    CHECK(after(&s, 1).closes);
+    CHECK(!after(&s, STANDING_WRITER_MS - 1).is_cut_off);
+    CHECK(after(&s, 1).is_cut_off);
+    CHECK(after(&s, STANDING_BETTER_MS).closes);
 }
 
 TEST(a_server_that_hears_nobody_closes_for_a_while_in_each_round)
@@ -103,7 +107,7 @@ TEST(a_writer_resigns_only_if_two_live_servers_are_out_of_reach)
     CHECK(!after(&s, 500).resigns);
 }
 
-TEST(a_lasting_surplus_goes_to_the_server_with_the_fewest_until_the_share_is_reached)
+TEST(a_lasting_surplus_goes_to_the_server_with_the_fewest_and_is_judged_once)
 {
     struct scene s = scene_of(150, 140, 10);
     struct standing_verdict v;
@@ -112,11 +116,6 @@ TEST(a_lasting_surplus_goes_to_the_server_with_the_fewest_until_the_share_is_rea
     v = after(&s, STANDING_UNEVEN_MS);
     CHECK_INT(v.surplus, 50);
     CHECK(v.best == &s.servers[2]);
-    s.servers[0].standing.sessions = 105;
-    s.servers[2].standing.sessions = 55;
-    CHECK_INT(after(&s, 500).surplus, 5);
-    s.servers[0].standing.sessions = 100;
-    s.servers[2].standing.sessions = 60;
     CHECK_INT(after(&s, 500).surplus, 0);
 }
 
