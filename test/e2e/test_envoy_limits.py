@@ -158,7 +158,8 @@ def test_what_envoy_rejects_beyond_its_protos_is_left_out_and_reported(m, clean)
             }
         ),
         telemetry("peers", {"accessLogging": [{"filter": {"expression": "downstream_peer.app == 'a'"}}]}),
-        "{apiVersion: weft/v1, kind: RateLimit, metadata: {name: a}, spec: {limits: [{name: a, requests: 5, status: 420}]}}",
+        "{apiVersion: weft/v1, kind: RateLimit, metadata: {name: a}, "
+        "spec: {limits: [{name: a, requests: 5, status: 420}]}}",
         "{apiVersion: networking.istio.io/v1beta1, kind: ProxyConfig, metadata: {name: a}, "
         "spec: {environmentVariables: {RACK: '7%'}}}",
         document(
