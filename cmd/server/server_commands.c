@@ -24,8 +24,9 @@ static void print_removal(const struct node *root)
 {
     output_text(
         "server %.*s was removed; if it runs, it stops\n"
-        "It has known the issuer's key and the key of the store. Delete its state folder, and "
-        "revoke its certificate for etcd. If the machine is not trusted any more, replace the "
+        "It has known the issuer's key and the key of the store. Save ca/root.key if it has "
+        "that file, delete its state folder, and revoke its certificate for etcd. If the machine "
+        "is not trusted any more, replace the "
         "issuer: weft ca rotate\n",
         STR_ARG(node_text(root, "name")));
 }
