@@ -250,13 +250,16 @@ def test_any_current_copy_gives_a_backup(s):
 # ---- Envoys ----
 
 
-def test_a_server_that_is_not_the_writer_exports_an_envoys_files(s):
+def test_an_envoy_may_poll_any_server(s):
     host = sidecar(s.mesh, "files").join(start=False)
-    confine(host, s.followers()[0])
     (host.dir / "xds").mkdir()
-    weft(host, "export", "xds", host.dir / "xds")
-    texts = [f.read_text() for f in (host.dir / "xds").iterdir()]
-    assert any("sa/files" in text and "PRIVATE KEY" in text and "BEGIN CERTIFICATE" in text for text in texts)
+    keys = set()
+    for server in *s.followers(), s.writer(), s.followers()[0]:
+        confine(host, server)
+        weft(host, "export", "xds", host.dir / "xds")
+        texts = [f.read_text() for f in (host.dir / "xds").iterdir()]
+        keys |= {text for text in texts if "sa/files" in text and "PRIVATE KEY" in text and "BEGIN CERTIFICATE" in text}
+    assert len(keys) == 3 and "files" not in problems(s.writer())
     issued = {c["identity"] for c in s.writer().get("/v1/certificates")["items"]}
     assert "spiffe://cluster.local/ns/default/sa/files" in issued
     weft(s.writer(), "host", "eject", "files")
