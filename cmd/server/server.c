@@ -12,7 +12,6 @@
 #include "cmd/cli/command.h"
 #include "cmd/console/gate.h"
 #include "cmd/server/api/api.h"
-#include "cmd/server/api/barrier.h"
 #include "cmd/server/api/census.h"
 #include "cmd/server/api/control_metrics.h"
 #include "cmd/server/api/forward.h"
@@ -337,7 +336,7 @@ static size_t count_envoys(void *server)
 
 static int open_faces(struct server *s, struct err *err)
 {
-    struct serve_options o = {.handle = barrier_handle,
+    struct serve_options o = {.handle = api_handle,
                               .owner = &s->api,
                               .body_max = BODY_BYTES,
                               .body_limit = api_body_limit,

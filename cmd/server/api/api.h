@@ -81,8 +81,11 @@ void api_end(struct api_call *c, unsigned status);
 /* Read the body of the request by the table of its route. */
 int api_read(struct api_call *c, void *out, struct err *err) MUST_USE;
 
+/* Only for a request that has come through api_handle. */
+void api_dispatch(struct serve_request *r);
+
 /* For serve_options. */
-void api_handle(struct serve_request *r);
+void api_handle(struct serve_request *r); /* barrier.c */
 void api_body_limit(const struct serve_request *r, size_t *max);
 void api_accept_http2(const struct serve_request *who, struct io *io);
 

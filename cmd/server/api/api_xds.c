@@ -113,7 +113,7 @@ void api_discovery(struct api_call *c)
                        (struct envoy_source){.api = ENVOY_REST}, POLL_LEASE_MS, &err);
     if (!e)
         reply_err(c->r, &err);
-    else if (!envoy_defer_poll(e, c->r, api_handle))
+    else if (!envoy_defer_poll(e, c->r, api_dispatch))
         answer_poll(c, e, type, request);
 }
 
@@ -172,7 +172,7 @@ void api_export_xds(struct api_call *c)
         reply_err(c->r, &err);
         return;
     }
-    if (envoy_defer_poll(e, c->r, api_handle))
+    if (envoy_defer_poll(e, c->r, api_dispatch))
         return;
     w = api_begin(c);
     for (size_t i = 0; i < XDS_TYPES; i++)

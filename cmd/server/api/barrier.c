@@ -1,5 +1,10 @@
-#include "cmd/server/api/barrier.h"
-
+/* The entrance of the API. A request waits until this server's copy of the store has every write
+ * that was acknowledged before it arrived. With a single server nothing waits.
+ *
+ * Errors:  if that cannot be established, the request is served from the copy with a Warning field,
+ *          but no host is told that it is not a member.
+ * Threads: the server's loop.
+ */
 #include "cmd/server/api/api.h"
 #include "mesh/base/mem.h"
 #include "store/records/ledger.h"
@@ -48,7 +53,7 @@ static void pass(struct serve_request *r, bool is_current)
     }
     if (!is_current)
         serve_header(r, "warning", STR(WARNING));
-    api_handle(r);
+    api_dispatch(r);
 }
 
 static void on_passed(struct store_wait *wait, bool is_current)
@@ -70,13 +75,13 @@ static void on_gone(struct serve_request *r)
     mem_free(w);
 }
 
-void barrier_handle(struct serve_request *r)
+void api_handle(struct serve_request *r)
 {
     struct store *store = ((const struct api *)r->owner)->server->store;
     struct waiting *w;
 
     if (is_exempt(r)) {
-        api_handle(r);
+        api_dispatch(r);
         return;
     }
     w = MEM_NEW(struct waiting);

@@ -146,7 +146,7 @@ static const struct api_route *find_route(struct api_call *c, const struct serve
     return NULL;
 }
 
-void api_handle(struct serve_request *r)
+void api_dispatch(struct serve_request *r)
 {
     static const char *const none[] = {NULL};
     struct api *api = r->owner;

@@ -1,6 +1,5 @@
 #include "cmd/server/api/forward.h"
 
-#include "cmd/server/api/barrier.h"
 #include "cmd/server/peers/envelope.h"
 #include "cmd/server/peers/peers.h"
 #include "mesh/base/mem.h"
@@ -192,7 +191,7 @@ static void on_forwarded(struct peer_request *q)
         read_request(q, &e, r, texts);
         q->user = r;
         q->on_gone = on_server_gone;
-        barrier_handle(r);
+        api_handle(r);
     }
     arena_done(&scratch);
 }
