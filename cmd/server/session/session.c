@@ -65,6 +65,7 @@ static void reaped(struct reap *r)
 
     held_done(&x->held);
     str_free(x->held_hello);
+    str_free(x->address);
     mem_free(x->hello.epoch);
     mem_free(x->hello.sum);
     map_done(&x->subscriptions);

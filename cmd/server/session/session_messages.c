@@ -5,7 +5,6 @@
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
 #include "mesh/os/log.h"
-#include "store/records/registry.h"
 
 #define TEXT_BYTES_MAX     1000 /* of a text that an agent reports */
 #define PROBLEMS_BYTES_MAX 20000u
@@ -22,14 +21,12 @@ char *session_clean_text(struct str s)
 /* The address of a host can change, for example with a new DHCP lease. An address that the agent
  * detected is used only if it connects from there, because behind a NAT it does not know its own.
  */
-static struct str new_address(const struct session *x, const struct node *msg)
+static struct str read_address(const struct session *x, const struct node *msg)
 {
     struct str text = node_text(msg, "address");
-    const struct registry_host *h = registry_host(x->server->registry, str_from(x->host_id));
     struct addr ip;
 
-    if (text.n == 0 || !h || str_eq(text, h->address) || !addr_parse_ip(text, &ip) ||
-        addr_is_any(&ip) || addr_is_loopback(&ip) ||
+    if (!addr_parse_ip(text, &ip) || addr_is_any(&ip) || addr_is_loopback(&ip) ||
         (!node_is_true(msg, "addressIsSet") && !addr_same_ip(&ip, &x->peer)))
         return STR_NONE;
     return text;
@@ -114,10 +111,8 @@ static void on_barrier(struct store_wait *w, bool is_current)
         return;
     arena_init(&a);
     msg = read_held_hello(x, &a);
-    if (msg) {
-        x->unstored.address = str_copy(new_address(x, msg));
+    if (msg)
         session_register_services(x, node_get(msg, STR("services")), false);
-    }
     arena_done(&a);
 }
 
@@ -149,11 +144,12 @@ static void handle_hello(struct session *x, const struct node *msg)
         stats_set_target(&s->stats, str_from(x->host_id), (uint16_t)metrics_port);
     x->features = message_read_features(msg);
     session_subscribe(x, node_get(msg, STR("subscriptions")));
+    x->address = str_copy(read_address(x, msg));
     if (registrar_is_needed(s)) {
         hold_hello(x, msg);
         return;
     }
-    if (registration_set_address(s, str_from(x->host_id), new_address(x, msg), &err))
+    if (registration_set_address(s, str_from(x->host_id), x->address, &err))
         log_error("the address stays as it was: %s", err.text);
     session_register_services(x, node_get(msg, STR("services")), false);
     if (!x->closed)

@@ -58,7 +58,7 @@ struct contests {
 
 /* A registration that the writer has yet to store: session_services.c. */
 struct unstored {
-    struct str services, address; /* owned; `services` is empty if there is none */
+    struct str services; /* owned; empty if there is none */
     struct peer_call *call;
     struct timer timer; /* after a failure */
     int64_t since_ms;
@@ -106,7 +106,8 @@ struct session {
     char *capture; /* the capture back end or "off"; NULL if the agent does not report it */
     char *certificates_end; /* the earliest expiry of its certificates, or NULL */
     struct addr peer;
-    struct addr rival; /* another machine with the same identity; family 0 if there is none */
+    struct str address; /* of the host, by its hello; owned, and empty if it is not believed */
+    struct addr rival;  /* another machine with the same identity; family 0 if there is none */
     int64_t rival_ms;
     struct held held;
     struct view_reader reader; /* in sessions.readers */

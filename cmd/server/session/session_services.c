@@ -100,8 +100,15 @@ void session_drop_unstored(struct session *x)
     peers_cancel(u->call);
     timer_stop(&u->timer);
     str_free(u->services);
-    str_free(u->address);
     *u = (struct unstored){.timer = u->timer};
+}
+
+/* Also long after the hello: a clone may have stored its own while this server was cut off. */
+static struct str new_address(const struct session *x)
+{
+    const struct registry_host *h = registry_host(x->server->registry, str_from(x->host_id));
+
+    return h && !str_eq(h->address, x->address) ? x->address : STR_NONE;
 }
 
 static int judge_unstored(struct session *x, struct registration *out, enum registry_need *need,
@@ -115,7 +122,7 @@ static int judge_unstored(struct session *x, struct registration *out, enum regi
     rc = json_read(arena_str(&a, x->unstored.services), &a, &list, err);
     if (rc == 0)
         rc = registration_judge(x->server, str_from(x->host_id), list, out, NULL, need, err);
-    if (x->unstored.address.n > 0)
+    if (new_address(x).n > 0)
         *need = REGISTRY_NEEDS_MORE;
     arena_done(&a);
     return rc;
@@ -151,7 +158,8 @@ static void advance(struct session *x, bool is_stored)
         u->is_outdated = false;
         timer_stop(&u->timer);
         u->call = registrar_call(
-            x->server, &(struct registrar_request){str_from(x->host_id), u->address, u->services},
+            x->server,
+            &(struct registrar_request){str_from(x->host_id), new_address(x), u->services},
             on_stored, x);
         if (!may_come_in(x, need)) {
             registration_done(&new);
@@ -175,8 +183,6 @@ static void on_stored(void *arg, const struct peer_answer *answer)
 
     u->call = NULL;
     if (!answer->err && store_seq(x->server->store) >= answer->seq) {
-        str_free(u->address);
-        u->address = STR_NONE;
         u->has_written = true;
         advance(x, !u->is_outdated);
         return;

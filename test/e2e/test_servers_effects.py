@@ -1,0 +1,346 @@
+"""Several servers: what one of them commits has the same effects on all, and sessions write through the writer."""
+
+import json
+import re
+import shutil
+import time
+
+import pytest
+from conftest import APP
+from etcd import Etcd, Relay
+from mesh import PORT, Mesh, UnixHTTP, ask, wait_until
+from servers import LINK_PORT, Servers
+
+URL = "http://web:8080/"
+
+
+def entry(name, port=80):
+    return (
+        "apiVersion: networking.istio.io/v1\nkind: ServiceEntry\n"
+        f"metadata: {{name: {name}}}\nspec:\n  hosts: [{name}.example.com]\n  resolution: DNS\n"
+        f"  ports: [{{number: {port}, name: http, protocol: HTTP}}]\n"
+    )
+
+
+def weft(server, *argv, code=0, says="", **more):
+    done = server.weft(*argv, **more)
+    assert done.returncode == code and says in done.stdout + done.stderr, (
+        argv,
+        done.returncode,
+        done.stdout,
+        done.stderr,
+    )
+    return done.stdout
+
+
+def apply(server, text, *flags, **more):
+    return weft(server, "apply", "-f", "-", *flags, text=text, **more)
+
+
+def row(server, host):
+    return server.get(f"/v1/hosts/{host.name}")
+
+
+def workloads(server, service):
+    items = server.get("/v1/endpoints")["items"]
+    return next((e["endpoints"]["workloads"] for e in items if f"/{service}." in e["service"]), [])
+
+
+def connections(server, host):
+    """Whether the agent had the server's view, for each of its sessions there."""
+    return re.findall(rf"agent connected host={host.name} .* in_sync=(\d)", server.process.text())
+
+
+def confine(servers, host, server):
+    """Let the host reach no other server."""
+    others = ", ".join(s.host.ip4 for s in servers if s is not server)
+    rules = (
+        "table inet confined\ndelete table inet confined\n"
+        "table inet confined {\nchain out {\ntype filter hook output priority -10\n"
+        f"ip daddr {{ {others} }} tcp dport {PORT} reject with tcp reset\n}}\n}}\n"
+    )
+    assert host.run("nft", "-f", "-", text=rules).returncode == 0
+
+
+def join(servers, host, server, **limits):
+    host.join(start=False, **limits)
+    confine(servers, host, server)
+    return host.start_agent()
+
+
+def move(servers, host, server):
+    """Its old server is not told that the connection has ended."""
+    before = len(connections(server, host))
+    confine(servers, host, server)
+    wait_until("it has moved", lambda: len(connections(server, host)) > before)
+
+
+def wait_quiet(host):
+    """Until the agent has the certificates of its host and its services."""
+    wait_until("it has its certificates", lambda: host.agent.text().count("certificate renewed") > len(host.offered))
+
+
+def forget(servers, host):
+    """Remove a host, so that its absence causes no write in a later test."""
+    if host.agent:
+        host.agent.kill()
+    servers.writer().api("DELETE", f"/v1/hosts/{host.name}")
+
+
+def copy_of(mesh, host):
+    clone = mesh.host(f"{host.name}-copy")
+    shutil.copytree(
+        host.state / "agent", clone.state / "agent", dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.tmp-*")
+    )
+    return clone.service("planted", 8080)
+
+
+@pytest.fixture(scope="module")
+def servers():
+    with Mesh() as mesh:
+        yield Servers(mesh, 3)
+
+
+@pytest.fixture
+def host(servers):
+    h = servers.mesh.host(f"h{servers.mesh.number + 1}")
+    yield h
+    forget(servers, h)
+
+
+def test_a_change_is_read_and_watched_at_every_server(servers):
+    one, other = servers.followers()
+    start = one.get("/v1/status")["revision"]
+    for port in range(80, 90):
+        assert one.api("POST", "/v1/apply", entry("seen", port))[0] == 200
+        assert other.get("/v1/namespaces/default/serviceentries/seen")["spec"]["ports"][0]["number"] == port
+    assert other.api("DELETE", "/v1/namespaces/default/serviceentries/seen")[0] == 200
+
+    def events(server):
+        connection = UnixHTTP(server.host.socket)
+        connection.request("GET", f"/v1/watch?from={start}")
+        response, lines = connection.getresponse(), []
+        while len(lines) < 3 * 11:
+            line = response.readline().decode().strip()
+            lines += [line] if line and not line.startswith(":") else []
+        connection.close()
+        return lines
+
+    first = events(servers.writer())
+    assert first[-3:-1] == [f"id: {start + 11}", "event: deleted"]
+    assert events(one) == first and events(other) == first
+
+
+def test_a_host_registers_is_drained_and_is_ejected_through_other_servers(servers, host):
+    mesh, (one, other) = servers.mesh, servers.followers()
+    join(servers, host.service("web", 8080, protocol="http").app("web", 8080, APP), one, services="web")
+    caller = join(servers, mesh.host("caller"), other)
+    mesh.wait_service(caller, URL)
+    weft(one, "explain", "caller", "web:8080", says="web.default")
+
+    weft(other, "host", "drain", host.name, "--deadline", "10ms")
+    wait_until("the drain is stored", lambda: row(servers.writer(), host)["withdrawn"])
+    weft(other, "host", "undrain", host.name)
+    wait_until("its end is stored", lambda: not row(servers.writer(), host)["withdrawn"])
+
+    host.service("db", 5432).weft("agent", "reload")
+    wait_until("db is refused", lambda: "db" in json.dumps(row(one, host)["refusedServices"]))
+    weft(other, "host", "grant", host.name, "db")
+    wait_until("db is registered", lambda: all(workloads(s, "db") for s in servers.all))
+    weft(other, "host", "revoke", host.name, "db")
+    wait_until("db is withdrawn", lambda: not any(workloads(s, "db") for s in servers.all))
+
+    mesh.wait_service(caller, URL)
+    weft(other, "host", "rename", host.name, "renamed")
+    wait_until("the agent knows its name", lambda: host.status()["host"] == "renamed")
+    weft(servers.writer(), "host", "eject", "renamed")
+    wait_until("the agent is told", lambda: "ejected" in json.dumps(host.status()))
+    mesh.wait_service(caller, URL, good=lambda a: a.status != 200)
+    forget(servers, caller)
+
+
+def test_a_host_that_moves_causes_no_write_and_is_sent_nothing(servers, host):
+    one, other = servers.followers()
+    apply(one, entry("constant"))
+    join(servers, host.service(host.name, 8080, label_tier="gold"), one)
+    wait_until("it is in sync", lambda: row(one, host).get("inSync") and workloads(other, host.name))
+    wait_quiet(host)
+    for server in (other, servers.writer(), one):
+        before = servers.etcd.revision()
+        move(servers, host, server)
+        assert connections(server, host)[-1] == "1"
+        assert servers.etcd.revision() == before
+
+
+def test_a_host_that_stops_is_the_last_resort_on_every_server(servers, host):
+    one, other = servers.followers()
+    join(servers, host.service(host.name, 8080), one)
+    wait_until("it is in use", lambda: workloads(other, host.name))
+    host.agent.stop()
+    wait_until("it is the last resort", lambda: all(workloads(s, host.name)[0].get("lastResort") for s in servers.all))
+    confine(servers, host, other)
+    host.start_agent()
+    wait_until("it is in use", lambda: not any(workloads(s, host.name)[0].get("lastResort") for s in servers.all))
+
+
+def test_a_clone_at_another_server_is_named_and_stays_out(servers, host):
+    one, other = servers.followers()
+    join(servers, host, one)
+    wait_until("it is connected", lambda: connections(one, host))
+    clone = copy_of(servers.mesh, host)
+    confine(servers, clone, other)
+    clone.start_agent(ready=False)
+    wait_until("the clone is told", lambda: "two machines have the identity" in clone.status()["link"]["problem"])
+    assert row(one, host)["rival"] == clone.ip4 and row(one, host)["services"] == []
+    assert len(connections(one, host)) == 1 and not connections(other, host)
+    host.agent.kill()
+    wait_until("alone, it is let in", lambda: row(one, host)["services"] and row(one, host)["address"] == clone.ip4)
+    clone.agent.kill()
+
+
+def test_a_refused_operator_is_audited_by_any_server(servers):
+    one = servers.followers()[0]
+    status, made = one.api("POST", "/v1/operators", {"name": "reader", "role": "view"})
+    assert status == 201, made
+    assert ask(one.host.socket, "POST", "/v1/tokens", "{}", {"authorization": f"Bearer {made['token']}"})[0] == 403
+    wait_until("it is audited", lambda: "role too low" in json.dumps(one.get("/v1/audit")))
+
+
+def test_the_next_writer_undoes_what_was_not_confirmed(servers):
+    writer = servers.writer()
+    apply(writer, entry("doubtful"), "--confirm", "3s")
+    writer.stop()
+    path = "/v1/namespaces/default/serviceentries/doubtful"
+    wait_until("it is undone", lambda: all(s.api("GET", path)[0] == 404 for s in servers.working()))
+    writer.start().use()
+    assert writer.api("GET", path)[0] == 404
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_hosts_of_a_lost_writer_keep_their_verdict_for_90_s():
+    with Mesh() as mesh:
+        servers = Servers(mesh, 3)
+        writer, one = servers.writer(), servers.followers()[0]
+        stuck = join(servers, mesh.host("stuck").service("stuck", 8080), writer)
+        stays = join(servers, mesh.host("stays").service("stays", 8080), one)
+        dies = join(servers, mesh.host("dies").service("dies", 8080), one)
+        wait_until("all are in use", lambda: all(workloads(one, h.name) for h in (stuck, stays, dies)))
+        writer.kill()
+        lost = time.monotonic()
+        servers.writer()
+        stays.service("more", 9090).weft("agent", "reload")
+        wait_until("the new writer takes registrations", lambda: workloads(one, "more"))
+        dies.agent.kill()
+        wait_until("a host that dies is noticed", lambda: workloads(one, "dies")[0].get("lastResort"))
+        wait_until("the grace ends", lambda: workloads(one, "stuck")[0].get("lastResort"), seconds=180, every=0.5)
+        assert time.monotonic() - lost >= 90
+        assert not workloads(one, "stays")[0].get("lastResort")
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_without_etcd_reads_warn_and_nobody_is_withdrawn():
+    with Mesh() as mesh:
+        servers = Servers(mesh, 2)
+        writer, (one,) = servers.writer(), servers.followers()
+        web = join(servers, mesh.host("web").service("web", 8080), one)
+        gone = join(servers, mesh.host("gone").service("gone", 8080), one)
+        wait_until("all are in sync", lambda: workloads(one, "gone") and row(one, web).get("inSync"))
+        servers.etcd.members[0].pause()
+        gone.agent.kill()
+        wait_until("no server is ready", lambda: all(s.api("GET", "/readyz")[0] == 503 for s in servers.all), every=0.2)
+        weft(one, "get", "serviceentries", says="warning: this server has lost contact with etcd")
+        move(servers, web, writer)
+        assert connections(writer, web) == ["1"]
+
+        web.service("later", 9090).weft("agent", "reload")
+        wait_until(
+            "it is a problem",
+            lambda: "registration-not-stored" in writer.api("GET", "/metrics")[1],
+            seconds=90,
+            every=0.5,
+        )
+        assert not any(workloads(s, "gone")[0].get("lastResort") for s in servers.all)
+
+        servers.etcd.members[0].resume()
+        wait_until("the registration is stored", lambda: workloads(one, "later"), seconds=60)
+        assert connections(writer, web) == ["1"]
+        assert "warning" not in one.weft("get", "serviceentries").stderr
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_what_a_clone_did_during_a_partition_is_undone():
+    with Mesh() as mesh:
+        servers = Servers(mesh, 2)
+        writer, (one,) = servers.writer(), servers.followers()
+        host = join(servers, mesh.host("original"), one)
+        wait_until("it is in sync", lambda: row(writer, host).get("inSync"))
+        clone = copy_of(mesh, host)
+        confine(servers, clone, writer)
+        one.block(LINK_PORT)
+        clone.start_agent(ready=False)
+        wait_until("the clone has registered", lambda: workloads(writer, "planted"))
+        one.unblock()
+        wait_until("the clone is told", lambda: "two machines" in clone.status()["link"]["problem"], seconds=60)
+        wait_until(
+            "it is undone", lambda: not workloads(writer, "planted") and row(writer, host)["address"] == host.ip4
+        )
+        assert len(connections(one, host)) == 1
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_a_change_of_unknown_outcome_is_reported_so_and_has_its_effects_later():
+    with Mesh() as mesh:
+        mesh.server()
+        etcd = Etcd(mesh)
+        relay = Relay(etcd.members[0])
+        etcd.move(mesh.control, endpoints=relay.url)
+        host = mesh.host("web").join()
+        wait_quiet(host)
+        relay.drop_answer()
+        weft(mesh.control, "host", "rename", "web", "late", code=8, says="it is unknown whether the change was made")
+        assert mesh.api("POST", "/v1/apply", entry("refused"))[0] == 503
+        relay.release()
+        wait_until("the agent knows its name", lambda: host.status()["host"] == "late")
+        assert mesh.api("GET", "/v1/serviceentries")[1]["items"] == []
+        relay.close()
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_a_stale_server_tells_no_host_that_it_is_not_a_member():
+    with Mesh() as mesh:
+        servers = Servers(mesh, 2)
+        writer, (one,) = servers.writer(), servers.followers()
+        one.stop()
+        late = mesh.host("late").join(start=False)
+        servers.etcd.members[0].pause()
+        wait_until("the writer is stale", lambda: writer.api("GET", "/readyz")[0] == 503, every=0.2)
+        one.start(ready=False)
+        confine(servers, late, one)
+        late.start_agent(ready=False)
+        wait_until("it is put off", lambda: "cannot tell whether this host is a member" in late.agent.text())
+        servers.etcd.members[0].resume()
+        wait_until("it is let in", lambda: connections(one, late), seconds=60)
+        assert "no member" not in late.agent.text()
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_an_ejection_that_a_restore_lost_is_handed_back_at_any_server():
+    with Mesh() as mesh:
+        servers = Servers(mesh, 1)
+        first = servers[0]
+        witness, stolen = mesh.host("witness").join(), mesh.host("stolen").join(start=False)
+        weft(first, "backup", "before")
+        weft(first, "host", "eject", "stolen")
+        mesh.apply(entry("behind-the-ejection"))
+        witness.agent.stop()
+        first.stop()
+        for file in first.host.state.glob("weft.db*"):
+            file.unlink()
+        weft(first, "restore", "before")
+        first.start().use()
+        servers.etcd.move(first.host, "--prefix", "/again")
+        second = servers.add()
+        assert row(second, stolen)["state"] == "active"
+        confine(servers, witness, second)
+        servers.pin(witness, second)
+        wait_until("it is ejected again", lambda: row(first, stolen)["state"] == "ejected")
