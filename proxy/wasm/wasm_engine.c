@@ -86,7 +86,7 @@ static void set_options(void)
         {"JSC_numberOfGCMarkers", "1"},
         {"JSC_numberOfDFGCompilerThreads", "1"},
         {"JSC_numberOfWasmCompilerThreads", "1"},
-        /* The last tiers of both compilers cost 7 MB, and gain little on short callbacks. */
+        /* The last tiers of both compilers cost 5 MB, and gain little on short callbacks. */
         {"JSC_useFTLJIT", "0"},
         {"JSC_useOMGJIT", "0"},
     };

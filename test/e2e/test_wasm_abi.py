@@ -1,6 +1,8 @@
 """The rest of the proxy-wasm ABI through a real agent, with test/wasm/services.c and runtime.go."""
 
+import base64
 import contextlib
+import hmac
 import json
 import os
 import re
@@ -28,6 +30,18 @@ spec:
         h:streamInfo():dynamicMetadata():set("my.filter", "user", {name = "ann"})
         h:headers():add("x-tenant", h:streamInfo():filterState():get("wasm.tenant"))
       end
+"""
+TAGS = """---
+apiVersion: telemetry.istio.io/v1
+kind: Telemetry
+metadata: {name: tags, namespace: istio-system}
+spec:
+  metrics:
+  - providers: [{name: prometheus}]
+    overrides:
+    - tagOverrides:
+        tenant: {value: "filter_state['wasm.tenant']"}
+        user: {value: "metadata.filter_metadata['my.filter'].user.name"}
 """
 
 
@@ -127,13 +141,13 @@ def test_queues_within_and_between_modules(edge, url):  # noqa: F811
     wait_until("an item is dropped", lambda: do(edge, "enqueue", "jobs") and "is dropped" in edge.log.read_text())
 
 
-def test_modules_scripts_and_logs_share_facts(edge, url, tmp_path):  # noqa: F811
+def test_modules_scripts_logs_and_metrics_share_facts(edge, url, tmp_path):  # noqa: F811
     log = tmp_path / "access.log"
     settings = {"accessLogFormat": "%FILTER_STATE(wasm.tenant:PLAIN)% %DYNAMIC_METADATA(my.filter:user:name)%\n"}
     config = {"apiVersion": "mesh.istio.io/v1alpha1", "kind": "MeshConfig", "spec": settings}
     edge.write("mesh.yaml", json.dumps({**config, "metadata": {"name": "default", "namespace": "istio-system"}}))
     edge.write("agent.ini", (edge.dir / "agent.ini").read_text() + f"access_log = {log}\n")
-    edge.write("plugin.yaml", plugin(url) + owner(url) + SCRIPT)
+    edge.write("plugin.yaml", plugin(url) + owner(url) + SCRIPT + TAGS)
     edge.start()
     expected = {
         "tenant": "acme;",
@@ -148,7 +162,27 @@ def test_modules_scripts_and_logs_share_facts(edge, url, tmp_path):  # noqa: F81
     wait_until("the log has both", lambda: log.exists() and "acme ann\n" in log.read_text())
     assert "answered;" not in edge.log.read_text()
     do(edge, "pass")
+    wait_until("metrics have both", lambda: 'tenant="acme",user="ann"' in edge.page("/metrics")[1])
     wait_until("proxy_on_log has the response", lambda: "tester: answered;200;127.0.0.1:" in edge.log.read_text())
+
+
+def test_a_module_reads_the_claims_of_a_verified_token(m, clean, url):
+    def encode(data):
+        return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+
+    def claim(name, **headers):
+        path = f"metadata/filter_metadata/envoy.filters.http.jwt_authn/payload/{name}"
+        return m["client"].http("http://bank:8081/", headers={"x-do": "property", "x-with": path, **headers}).body
+
+    key, at = b"k" * 32, {"matchLabels": {"app": "bank"}}
+    rule = {"issuer": "idp", "jwks": json.dumps({"keys": [{"kty": "oct", "alg": "HS256", "k": encode(key)}]})}
+    tokens = {"apiVersion": "security.istio.io/v1", "kind": "RequestAuthentication", "metadata": {"name": "idp"}}
+    m.apply(plugin(url, selector=at) + "---\n" + json.dumps({**tokens, "spec": {"selector": at, "jwtRules": [rule]}}))
+    claims = {"iss": "idp", "exp": int(time.time()) + 900, "sub": "ann", "org": {"name": "acme"}}
+    text = encode(b'{"alg":"HS256"}') + "." + encode(json.dumps(claims).encode())
+    token = f"Bearer {text}.{encode(hmac.digest(key, text.encode(), 'sha256'))}"
+    assert [claim(name, authorization=token) for name in ("sub", "org/name")] == ["ann;", "acme;"]
+    assert claim("sub") == ""
 
 
 def test_foreign_functions_and_the_limit_of_shared_data(edge, url):  # noqa: F811
