@@ -7,9 +7,9 @@ import signal
 
 import pytest
 from conftest import APP
-from etcd import CLIENT_PORT
+from etcd import CLIENT_PORT, Authority
 from mesh import PORT, Mesh, binary, wait_until
-from servers import LINK_PORT, Servers
+from servers import LINK_PORT, Server, Servers
 
 long = pytest.mark.takes_long("CHECK_LONG")
 
@@ -393,6 +393,27 @@ def test_a_host_follows_when_all_servers_are_replaced():
         stays.start_agent()
         wait_until("it finds the server after a restart", lambda: servers.server_of(stays) is second)
         assert "does not answer" not in stays.weft("doctor").stdout
+
+
+@long
+def test_a_join_that_fails_at_etcd_can_be_repeated_with_a_passphrase_and_an_account():
+    with Mesh() as m:
+        passphrase = m.dir / "passphrase"
+        passphrase.write_text("a long passphrase\n")
+        servers = Servers(m, count=1, init_flags=["--ca-passphrase-file", passphrase])
+        new = Server(m, m.host("s2").account(4711))
+        flags = ["--name", "s2", "--advertise", new.address, "--user", "4711", "--config-dir", new.host.config]
+        flags += ["--state-dir", new.host.state / "server", "--socket", new.host.socket]
+        token = servers.token()
+        assert "have a passphrase" in new.weft("server", "join", token, *flags).stderr
+        flags += ["--ca-passphrase-file", passphrase]
+        cert, key = Authority(m.dir / "other-pki").issue("weft")
+        failed = new.weft("server", "join", token, *flags, "--cert", cert, "--key", key)
+        assert "the token is used up" in failed.stderr and "certificate" in failed.stderr, failed.stderr
+        succeed(new.weft("server", "join", servers.token(), *flags))
+        assert {f.stat().st_uid for f in (new.host.state / "server").rglob("*")} == {4711}
+        servers.all.append(new.start())
+        servers.wait_linked()
 
 
 @long

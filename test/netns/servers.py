@@ -97,12 +97,12 @@ class Server:
 
 
 class Servers:
-    def __init__(self, mesh, count=3, members=1, etcd=None):
+    def __init__(self, mesh, count=3, members=1, etcd=None, init_flags=()):
         """`members` is what Etcd takes as its hosts. With a count of 1, add() brings further servers later."""
         self.mesh = mesh
         first = Server(mesh, mesh.host("s1"))
         self.all = [first]
-        done = first.weft("server", "init", "--advertise", first.address)
+        done = first.weft("server", "init", "--advertise", first.address, *init_flags)
         if done.returncode:
             raise Failed(f"weft server init: {done.stdout}{done.stderr}")
         ini = first.host.config / "server.ini"
