@@ -337,9 +337,11 @@ def test_commands_look_in_the_folders_that_flags_name(table, s):
         "envoy-bootstrap": ".",
         "export xds": ".",
         "join": f"--again --name second {s.token()}",
+        "server join": s.token(),
     }
     # `agent resolved` reads nothing where systemd-resolved does not run.
     left_out = {("agent resolved", "config-dir"), ("agent resolved", "state-dir"), ("join", "config-dir")}
+    left_out.add(("server join", "state-dir"))
     ignored = []
     for name, flag in ((name, flag) for name in table for flag in ("config-dir", "state-dir") if flag in table[name]):
         if (name, flag) not in left_out:
