@@ -7,6 +7,7 @@ import json
 import os
 import shutil
 import subprocess
+import time
 
 import pytest
 
@@ -218,6 +219,26 @@ def test_after_a_move_back_the_other_servers_stop_and_stay_stopped():
         mesh.apply(document("alone"))
         servers.etcd.move(writer.host, "--prefix", "/again")
         wait_well(mesh)
+
+
+@long
+@pytest.mark.parametrize("fault", ["pause", "cut_off", "cut_from_its_peers"])
+def test_a_server_leaves_a_member_that_is_silent_or_alone(mesh, version, fault):
+    etcd = Etcd(mesh, 3, etcd=version)
+    first = etcd.leader()
+    etcd.move(mesh.control, endpoints=",".join(m.url for m in sorted(etcd.members, key=lambda m: m is not first)))
+    wait_well(mesh)
+    if fault == "pause":
+        first.pause()
+    else:
+        first.cut_off(clients=fault == "cut_off")
+    start = time.monotonic()
+    wait_until("a write succeeds", lambda: mesh.apply_raw(document("meanwhile")).returncode == 0, 60)
+    print(f"writes resumed after {time.monotonic() - start:.1f} s")
+    first.resume()
+    first.reconnect()
+    wait_well(mesh)
+    assert names(mesh) == ["meanwhile"] and mesh.revision() == 1
 
 
 @long

@@ -104,6 +104,7 @@ void api_move_storage(struct api_call *c)
     struct move *m = MEM_NEW(struct move);
     struct move_body b = {0};
     struct err err;
+    int rc;
 
     m->api = c->api;
     m->r = c->r;
@@ -112,11 +113,10 @@ void api_move_storage(struct api_call *c)
     m->audit.actor = arena_str(&m->arena, m->audit.actor);
     m->audit.source = arena_str(&m->arena, m->audit.source);
     m->audit.object = STR("sqlite");
-    if (read_move(c, &b, &err)) {
-        on_moved(m, &err);
-    } else if (str_eq(b.to, STR("sqlite"))) {
+    rc = read_move(c, &b, &err);
+    if (rc == 0 && str_eq(b.to, STR("sqlite"))) {
         on_moved(m, storage_move_to_sqlite(c->api->storage, &err) ? &err : NULL);
-    } else if (start_move(c, &b, m, &err)) {
+    } else if (rc || start_move(c, &b, m, &err)) {
         on_moved(m, &err);
     } else {
         c->r->user = m;
