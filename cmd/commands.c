@@ -109,7 +109,6 @@ const struct command *command_at(size_t i)
         const struct command *rows;
         size_t count;
     } tables[] = {{server_commands, server_command_count},
-                  {storage_commands, storage_command_count},
                   {agent_commands, agent_command_count},
                   {envoy_commands, envoy_command_count},
                   {change_commands, change_command_count},

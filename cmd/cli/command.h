@@ -123,8 +123,6 @@ extern const struct command host_commands[];
 extern const size_t host_command_count;
 extern const struct command gossip_commands[];
 extern const size_t gossip_command_count;
-extern const struct command storage_commands[];
-extern const size_t storage_command_count;
 extern const struct command service_commands[];
 extern const size_t service_command_count;
 extern const struct command explain_command, schema_command, failures_command, policy_suggest_command, doctor_command, status_command, tap_command,

@@ -47,6 +47,7 @@
 #include "cmd/server/state/audit_trim.h"
 #include "cmd/server/state/mesh_settings.h"
 #include "cmd/server/storage/storage.h"
+#include "cmd/server/storage/storage_commands.h"
 #include "cmd/server/traffic/traffic.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
@@ -582,6 +583,19 @@ static const struct flag restore_flags[] = {
     OWNER_FLAG,
 };
 
+static const struct flag move_flags[] = {
+    JSON_FLAG,
+    {"to", 0, FLAG_TEXT, "etcd|sqlite", "Where the mesh's state is kept from now on."},
+    {"endpoints", 0, FLAG_TEXT, "URL[,...]", "The members of etcd, as https://HOST:PORT."},
+    {"ca", 0, FLAG_TEXT, "FILE", "The authorities that signed etcd's certificates."},
+    {"cert", 0, FLAG_TEXT, "FILE", "This server's client certificate for etcd."},
+    {"key", 0, FLAG_TEXT, "FILE", "The key of that certificate."},
+    {"prefix", 0, FLAG_TEXT, "PATH", "An unused prefix of keys in etcd (default /weft)."},
+    CALL_SOCKET_FLAG,
+};
+
+static const struct flag upgrade_flags[] = {JSON_FLAG, CALL_SOCKET_FLAG};
+
 const struct command server_commands[] = {
     {"server init", "[flags]", "Create the certificate authority, database and settings of a new mesh, and print a join command.",
      "Run it once, on the machine that will be the control plane:\n\n"
@@ -602,6 +616,20 @@ const struct command server_commands[] = {
      "may know no other server: one that is away, an Envoy, or an agent of an earlier release, that joined before the others did.\n\n"
      "  weft server remove control-3",
      remove_flags, COUNT(remove_flags), 1, 1, server_remove},
+    {"server move", "--to etcd|sqlite [flags]",
+     "Move the mesh's state to etcd, for several servers, or back.",
+     "The server keeps serving. It reads the three files at every connection to etcd, so its\n"
+     "account must be able to. On a server that uses etcd already, the command changes the\n"
+     "endpoints or files that are given. With --to sqlite the writer goes on alone, and the\n"
+     "other servers stop.\n\n"
+     "  weft server move --to etcd --endpoints https://10.0.0.5:2379,https://10.0.0.6:2379 \\\n"
+     "      --ca /etc/weft/etcd-ca.pem --cert /etc/weft/etcd.pem --key /etc/weft/etcd.key\n"
+     "  weft server move --to sqlite",
+     move_flags, COUNT(move_flags), 0, 0, server_move},
+    {"server upgrade", "[flags]", "End a rolling upgrade of the servers.",
+     "Run it when all servers have the new version. It allows the newest format of rows that they\n"
+     "all read. Until then a server can be downgraded; afterwards an older one may not start.",
+     upgrade_flags, COUNT(upgrade_flags), 0, 0, server_upgrade},
     {"server check", "[flags]", "Verify database and CA integrity. The server must be stopped.",
      "Reads every page of the database, every object of every stored revision, the hash chain of the audit log, the hosts with\n"
      "their keys, the tokens with their uses, and checks that the parts of the CA belong together. It changes nothing. The exit\n"
@@ -609,7 +637,7 @@ const struct command server_commands[] = {
      "  systemctl stop weft-server\n  weft server check",
      check_flags, COUNT(check_flags), 0, 0, server_check},
     {"backup", "FILE [flags]", "Back up the whole server to one file.",
-     "A consistent copy of the database, the certificate authority with its keys, and server.ini. The server may be running.\n"
+     "A consistent copy of the database, the certificate authority with its keys, server.ini and any store.key. The server may be running.\n"
      "FILE must not exist; if it is a folder, the file in it is named after the machine and the time. Only the owner can read\n"
      "the file (0600), because anyone who has it can impersonate any host of the mesh.\n\n"
      "  weft backup /root/weft.backup\n  weft backup /var/backups",

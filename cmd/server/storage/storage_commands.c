@@ -1,4 +1,5 @@
-/* weft server move and weft server upgrade. */
+#include "cmd/server/storage/storage_commands.h"
+
 #include <limits.h>
 #include <unistd.h>
 
@@ -31,7 +32,7 @@ static void write_path(struct json_writer *w, const struct args *a, const char *
         json_str_if(w, flag, str_from(path));
 }
 
-static int run_move(const struct args *a)
+int server_move(const struct args *a)
 {
     struct buf body;
     struct json_writer w = json_writer(&body);
@@ -62,39 +63,7 @@ static void print_upgraded(const struct node *answer)
         output_text("the rows have format %.*s now; older servers no longer start\n", STR_ARG(now));
 }
 
-static int run_upgrade(const struct args *a)
+int server_upgrade(const struct args *a)
 {
     return call_and_print(a, "POST", STR("/v1/storage/upgrade"), STR_NONE, print_upgraded);
 }
-
-static const struct flag move_flags[] = {
-    JSON_FLAG,
-    {"to", 0, FLAG_TEXT, "etcd|sqlite", "Where the mesh's state is kept from now on."},
-    {"endpoints", 0, FLAG_TEXT, "URL[,...]", "The members of etcd, as https://HOST:PORT."},
-    {"ca", 0, FLAG_TEXT, "FILE", "The authorities that signed etcd's certificates."},
-    {"cert", 0, FLAG_TEXT, "FILE", "This server's client certificate for etcd."},
-    {"key", 0, FLAG_TEXT, "FILE", "The key of that certificate."},
-    {"prefix", 0, FLAG_TEXT, "PATH", "An unused prefix of keys in etcd (default /weft)."},
-    CALL_SOCKET_FLAG,
-};
-
-static const struct flag upgrade_flags[] = {JSON_FLAG, CALL_SOCKET_FLAG};
-
-const struct command storage_commands[] = {
-    {"server move", "--to etcd|sqlite [flags]",
-     "Move the mesh's state to etcd, for several servers, or back.",
-     "The server keeps serving. It reads the three files at every connection to etcd, so its\n"
-     "account must be able to. On a server that uses etcd already, the command changes the\n"
-     "endpoints or files that are given. With --to sqlite the writer goes on alone, and the\n"
-     "other servers stop.\n\n"
-     "  weft server move --to etcd --endpoints https://10.0.0.5:2379,https://10.0.0.6:2379 \\\n"
-     "      --ca /etc/weft/etcd-ca.pem --cert /etc/weft/etcd.pem --key /etc/weft/etcd.key\n"
-     "  weft server move --to sqlite",
-     move_flags, COUNT(move_flags), 0, 0, run_move},
-    {"server upgrade", "[flags]", "End a rolling upgrade of the servers.",
-     "Run it when all servers have the new version. It allows the newest format of rows that they\n"
-     "all read. Until then a server can be downgraded; afterwards an older one may not start.",
-     upgrade_flags, COUNT(upgrade_flags), 0, 0, run_upgrade},
-};
-
-const size_t storage_command_count = COUNT(storage_commands);
