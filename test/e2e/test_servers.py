@@ -198,7 +198,8 @@ def test_every_server_shows_the_agents_of_all(mesh, servers):
         status = s.get("/v1/status")
         assert {h["name"]: h["server"] for h in status["hosts"]} == {"client": "s1", "web": "s3"}
         assert status["connected"] == 2 and status["hostsAway"] == 0 and status["problems"] == []
-        assert s.get("/v1/hosts/web")["inSync"]
+        assert s.get("/v1/hosts/web")["inSync"] and not any(h.get("awaited") for h in status["hosts"])
+        assert [x["name"] for x in status["servers"]] == ["s1", "s2", "s3"]
     s2 = servers["s2"]
     shown = succeed(s2.weft("status"))
     assert "s3: up, hosts: 1" in shown and ": up, writer" in shown
@@ -316,10 +317,10 @@ def test_a_write_whose_answer_is_lost_is_reported_as_unknown_and_not_repeated(me
         env = {"WEFT_TOKEN": succeed(writer.weft("operator", "create", "carol", "--role", "admin")).strip()}
         process = follower.host.start("token", binary(), "token", "create", env=env | {"WEFT_SERVER": follower.address})
         wait_until("the writer has made it", lambda: len(writer.get("/v1/tokens")["items"]) > before)
-    finally:
         writer.kill()
+        wait_until("the command ends", lambda: not process.alive())
+    finally:
         follower.unblock()
-    wait_until("the command ends", lambda: not process.alive())
     assert process.popen.returncode == 8 and "unknown whether" in process.text()
     assert len(servers.writer().get("/v1/tokens")["items"]) == before + 1
 

@@ -96,7 +96,7 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
               h->state == REGISTRY_ACTIVE && !x && !envoy && !there &&
                   census_is_partial(c->census));
     json_flag(w, "awaited",
-              h->state == REGISTRY_ACTIVE && presence_is_awaited(s->presences, h->id));
+              h->state == REGISTRY_ACTIVE && !there && presence_is_awaited(s->presences, h->id));
     if (there)
         write_server(c, h, peers_find(s->peers, there->server_id), there->learns_servers, w);
     else if (x || envoy)

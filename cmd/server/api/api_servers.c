@@ -1,6 +1,8 @@
 /* /v1/servers: listing and removing the servers of a mesh on etcd. */
 #include "cmd/server/api/api_servers.h"
 
+#include <stdlib.h>
+
 #include "cmd/server/api/census.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/peers/peers.h"
@@ -38,12 +40,24 @@ static const char *why_silent(const struct peer_server *x)
     return x->failure ? x->failure : "it does not respond";
 }
 
+static int by_name(const void *a, const void *b)
+{
+    const struct peer_server *const *x = a, *const *y = b;
+
+    return str_cmp((*x)->name, (*y)->name);
+}
+
 void api_write_servers(const struct api_call *c, struct json_writer *w)
 {
     const struct server_state *s = c->server;
+    const struct peer_server *all[PEERS_MAX];
+    size_t count = peers_count(s->peers);
 
-    for (size_t i = 0; i < peers_count(s->peers); i++) {
-        const struct peer_server *x = peers_at(s->peers, i);
+    for (size_t i = 0; i < count; i++)
+        all[i] = peers_at(s->peers, i);
+    qsort(all, count, sizeof(const struct peer_server *), by_name);
+    for (size_t i = 0; i < count; i++) {
+        const struct peer_server *x = all[i];
         enum server_condition condition = server_condition(s, x, c->census);
 
         json_object(w, NULL);
