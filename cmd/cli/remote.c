@@ -183,7 +183,7 @@ static bool has_pin(const struct context_roots *roots, const uint8_t pin[HASH_BY
 
 static void follow_roots(struct context *x, const struct context_roots *roots)
 {
-    static bool has_warned;
+    static _Atomic bool has_warned;
     struct err err;
 
     if (roots->count == 0 || (roots->count == x->roots.count &&

@@ -207,6 +207,8 @@ static bool is_open_to_sessions(const struct serve_request *r)
                                           "/v1/tokens",     "/v1/revisions/", "/v1/hosts/",
                                           "/v1/namespaces/"};
 
+    if (str_ends(r->path, STR("/"))) /* the API would take /v1/hosts/ for /v1/hosts */
+        return false;
     if (is_method(r, "GET"))
         return str_starts(r->path, STR("/v1/")) && !str_eq(r->path, STR("/v1/watch"));
     for (size_t i = 0; i < COUNT(changes); i++) {

@@ -10,8 +10,10 @@ import sys
 
 import pytest
 from browser import Browser, Console
+from conftest import APP
 from mesh import PYTHON, ROOT, Mesh, binary, wait_until
 from npm import browser_modules  # noqa: F401
+from servers import Servers
 from test_console_api import credential
 
 sys.path.insert(0, str(ROOT / "test" / "demo"))
@@ -266,6 +268,7 @@ def marked(value, key=""):
     return value + MARKUP
 
 
+@LONG
 def test_markup_stays_text_in_fields_that_the_server_would_refuse(shop):
     """Agents report names, versions and problems, so the page must not rely on their form."""
     with signed_in(shop, "mocked") as tab:
@@ -364,6 +367,7 @@ def test_an_administrator_lets_a_host_in_drains_it_and_ejects_it(shop, admin):
     admin.show("#/hosts/spare")
     admin.press_button("Approve")
     admin.press_button("Approve", "dialog")
+    admin.wait("dialog", "detached")
     wait_until("it has joined", lambda: not joining.alive())
     spare.start_agent()
     wait_until("it offers its service", lambda: host()["services"])
@@ -442,6 +446,8 @@ def test_a_thousand_services_open_by_namespace_with_search_and_focus(shop):
         serve("service=s500", lambda p: p["name"] == "s500")
         opens(tab, "with 3,000 edges")
         assert 20 <= tab.count(".node.namespace") <= 26
+        tab.wait(".node.bad[aria-label^='team-12']")
+        tab.sees("s500.team-12", "[aria-label='Failing calls']")
         inspect(tab, "large 1 namespaces")
         tab.show("#/map?namespace=team-01")
         tab.wait(".node[aria-label^='s41.team-01']")
@@ -453,3 +459,41 @@ def test_a_thousand_services_open_by_namespace_with_search_and_focus(shop):
         assert tab.count(".node") < 15
         inspect(tab, "large 3 focus")
     assert shop.control.weft("rollback", before).returncode == 0
+
+
+@LONG
+def test_with_several_servers_the_console_sees_all_hosts_and_outlives_its_server(browser_modules):  # noqa: F811
+    with Mesh() as m:
+        servers = Servers(m)
+        m.browser = Browser(m.host("laptop"), browser_modules)
+        web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web").join(start=False)
+        shop = m.host("shop").service("shop", 8080).join(start=False)
+        used, other = servers.followers()
+        servers.pin(web, other)
+        servers.pin(shop, servers.writer())
+        m.wait_service(shop, "http://web:8080/")
+        env = {"WEFT_TOKEN": credential(m, "direct"), "WEFT_SERVER": used.address}
+        link = m["laptop"].weft("console", "--direct", env=env).stdout.strip()
+        direct = m.browser.tab(ignoreHTTPSErrors=True).sign_in(link)  # test_console_api.py verifies the certificate
+        direct.wait("[aria-label^='shop calls web']")  # neither agent is connected to this server
+        direct.show("#/editor")
+        direct.fill("textarea", BAD_RULE)
+        direct.press_button("Preview")
+        direct.press_button("Apply…")
+        direct.press_button("Apply", "dialog")  # which is not the writer
+        direct.sees("apply by direct")
+
+        with signed_in(m, "roaming") as tab:
+            tab.show("#/servers")
+            tab.sees("3 servers")
+            answering = servers[tab.text("tr:has-text('answers this page') strong")]
+            for server in {answering, used}:
+                server.kill()
+            tab.sees(f"{answering.name} is down")
+            tab.sees("systemctl status weft-server", "main")
+            inspect(tab, "servers")
+            tab.show("#/map")
+            tab.wait("[aria-label^='shop calls web']")
+        direct.sees("weft console --direct prints a link", "[role=alert]")
+        assert direct.errors() == []
+        m.browser.close()

@@ -124,7 +124,7 @@ def test_a_session_has_the_rights_of_its_credential_and_ends_with_it(clean, link
     assert m.api("GET", "/v1/revisions")[1]["items"][0]["who"].startswith("team")
     token = credential(m, "smuggled")
     assert editor.ask("POST", "/v1/tokens", "{}", authorization=f"Bearer {token}").status == 403
-    for target in ("/v1/operators", "/v1/console/links", "/v1/hosts", "/v1/authority/rotate"):
+    for target in ("/v1/operators", "/v1/console/links", "/v1/hosts", "/v1/hosts/", "/v1/authority/rotate"):
         response = admin.ask("POST", target, "{}")
         assert response.status == 403 and "command line" in response.text, target
     m.api("DELETE", "/v1/operators/team")

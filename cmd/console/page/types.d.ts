@@ -30,7 +30,10 @@ interface Flow { tcp?: boolean; open: number; rate: Counts; hour: Counts; latenc
 interface Edge extends Flow { from: Party; to: Party; version?: string }
 interface Traffic { services: MeshService[]; edges: Edge[]; silent: string[]; silentServers?: string[]; estimated: boolean; incomplete: boolean }
 
-interface GraphNode extends Party { id: string; instances?: number; serving?: number; members?: number; flow: Flow }
+interface Call { from: Party; to: Party; flow: Flow }
+
+/** `failing` counts the edges that fail at it, or at its members. */
+interface GraphNode extends Party { id: string; label: string; failing: number; instances?: number; serving?: number; members?: number; flow: Flow }
 interface GraphEdge { id: string; from: GraphNode; to: GraphNode; flow: Flow }
 interface Graph { nodes: GraphNode[]; edges: GraphEdge[] }
 interface Point { x: number; y: number }

@@ -69,7 +69,7 @@ export function judge(flow) {
     : { state: "idle", tone: "plain", text: "idle" };
 }
 
-/** Does a service of the mesh get calls without mutual TLS? @param {{from: Party, to: Party, flow: Flow}} edge */
+/** Does a service of the mesh get calls without mutual TLS? @param {Call} edge */
 export function isPlaintext({ from, to, flow }, period = /** @type {"rate" | "hour"} */ ("rate")) {
   if (to.kind !== "service") return false;
   return flow[period].plaintext > 0 || (from.kind === "address" && flow.open > 0);

@@ -26,7 +26,7 @@ export function problemsOfHost(host) {
   /** @param {Tone} tone @param {string} text @param {string} [remedy] */
   const add = (tone, text, remedy) => found.push({ tone, text: sentence(text), remedy });
 
-  if (host.state === "pending") add("info", "This host awaits approval", "Approve or refuse it on its page.");
+  if (host.state === "pending") add("info", "This host awaits approval", `An administrator can approve it on its page, or with ${commandLine(["host", "approve", host.name])}`);
   if (host.unknown) {
     add("warn", "It may be connected to a server that does not answer", "See Servers.");
   } else if (host.state === "active" && !host.connected && host.awaited) {

@@ -31,9 +31,8 @@ export function captionOf(node) {
   /** @type {Record<string, string>} */
   const kinds = { address: "outside the mesh", unknown: "not a service", host: "host" };
   const [tone, health] = healthOf(node);
-  const flow = judge(node.flow);
   if (node.kind === "namespace") {
-    if (flow.tone === "bad") return ["bad", flow.text];
+    if (node.failing > 0) return ["bad", `${plural(node.failing, "edge")} failing`];
     return node.serving === node.instances ? ["plain", plural(node.members ?? 0, "service")] : ["warn", health];
   }
   if (node.kind in kinds) return ["plain", kinds[node.kind]];
@@ -49,7 +48,7 @@ function drawNode(node, center, selection) {
     svg("rect", { class: "box", ...NODE, rx: 10 }),
     svg("rect", { class: "tile", x: 10, y: 10, width: 24, height: 24, rx: 6 }),
     icon(node.kind, { x: 14, y: 14 }),
-    svg("text", { class: "name", x: 42, y: 27 }, cut(nameOf(node), 14)),
+    svg("text", { class: "name", x: 42, y: 27 }, cut(node.label, 14)),
     svg("g", { class: "caption" },
       isTroubled && icon(tone, { x: 10, y: 38 }),
       svg("text", { x: isTroubled ? 30 : 11, y: 50 }, cut(caption, 24))));

@@ -1,6 +1,6 @@
 // Chooses what the map shows of a mesh: all services, its namespaces, one namespace, or one service
 // with its neighbours. The order of nodes and edges depends only on their names.
-import { groupBy, idOf, sumFlows } from "../lib/flow.js";
+import { groupBy, idOf, judge, nameOf, sumFlows } from "../lib/flow.js";
 import { byText } from "../lib/format.js";
 
 /** A larger mesh is shown by namespace. */
@@ -34,7 +34,15 @@ function folding(traffic, scope) {
   };
 }
 
-/** @param {Traffic} traffic for this scope @param {Scope} scope @returns {Graph} */
+/** These are judged service by service: in the sum of a namespace they would not show. @param {Traffic} traffic @returns {Call[]} */
+function failingCalls({ edges }) {
+  return [...groupBy(edges, (edge) => `${idOf(edge.from)} ${idOf(edge.to)}`)]
+    .map(([id, group]) => ({ id, from: group[0].from, to: group[0].to, flow: sumFlows(group) }))
+    .filter((call) => judge(call.flow).tone === "bad")
+    .sort((a, b) => byText(a.id, b.id));
+}
+
+/** @param {Traffic} traffic for this scope @param {Scope} scope @returns {Graph & {failing: Call[]}} */
 export function buildGraph(traffic, scope) {
   const fold = folding(traffic, scope);
   /** @type {Map<string, GraphNode>} */
@@ -42,7 +50,8 @@ export function buildGraph(traffic, scope) {
   const nodeOf = (/** @type {Party} */ party) => {
     const { kind, namespace, name } = fold(party);
     const id = idOf({ kind, namespace, name });
-    const node = nodes.get(id) ?? { id, kind, namespace, name, flow: sumFlows([]) };
+    const label = namespace === scope.namespace ? name : nameOf({ kind, namespace, name });
+    const node = nodes.get(id) ?? { id, kind, namespace, name, label, failing: 0, flow: sumFlows([]) };
     nodes.set(id, node);
     return node;
   };
@@ -64,8 +73,11 @@ export function buildGraph(traffic, scope) {
     node.flow = sumFlows((received.get(node.id) ?? made.get(node.id) ?? []).map((call) => call.flow));
   }
 
+  const failing = failingCalls(traffic);
+  for (const call of failing) nodeOf(call.to).failing++;
+
   const edges = [...groupBy(calls.filter((call) => call.from !== call.to), (call) => `${call.from.id} ${call.to.id}`)].map(
     ([id, group]) => ({ id, from: group[0].from, to: group[0].to, flow: sumFlows(group.map((call) => call.flow)) }),
   );
-  return { nodes: [...nodes.values()].sort((a, b) => byText(a.id, b.id)), edges: edges.sort((a, b) => byText(a.id, b.id)) };
+  return { nodes: [...nodes.values()].sort((a, b) => byText(a.id, b.id)), edges: edges.sort((a, b) => byText(a.id, b.id)), failing };
 }

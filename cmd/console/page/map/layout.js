@@ -9,6 +9,8 @@ const GAP = { x: 34, y: 28 };
 const MARGIN = 28;
 /** With more edges than this, they go straight and have no places of their own. */
 const MOST_ROUTED = 120;
+/** The same holds for a third as many, if they would need more ranks than this. */
+const MOST_RANKS = 8;
 
 /** @typedef {{height: number, column: number, y: number, before: Place[], after: Place[]}} Place */
 
@@ -111,6 +113,11 @@ function centerOf(column) {
 
 /** A curve through the places, level within each. @param {Place[]} places */
 function pathThrough(places) {
+  const [first, second] = places;
+  if (first.column === second.column) {
+    const x = centerOf(first.column) + NODE.width / 2;
+    return `M${x},${first.y}C${x + 2 * GAP.x},${first.y} ${x + 2 * GAP.x},${second.y} ${x + 7},${second.y}`;
+  }
   const direction = places[0].column <= places[places.length - 1].column ? 1 : -1;
   const side = (/** @type {Place} */ p, /** @type {number} */ sign) => centerOf(p.column) + (sign * direction * widthOf(p.column)) / 2;
   let path = `M${side(places[0], 1)},${places[0].y}`;
@@ -126,7 +133,8 @@ function pathThrough(places) {
 
 /** @param {Graph} graph @returns {Layout} */
 export function layOut(graph) {
-  const isDense = graph.edges.length > MOST_ROUTED;
+  const isLong = Math.max(...rankNodes(graph, false).values()) >= MOST_RANKS;
+  const isDense = graph.edges.length > (isLong ? MOST_ROUTED / 3 : MOST_ROUTED);
   const ranks = rankNodes(graph, isDense);
   /** @type {Place[][]} */
   const columns = Array.from({ length: 2 * Math.max(0, ...ranks.values()) + 1 }, () => []);

@@ -6,7 +6,7 @@ import { button, command, field, notice } from "./blocks.js";
 import { confirm } from "./dialog.js";
 
 /** @param {Host} host @param {string} verb @param {object} [body] */
-async function act(host, verb, body = {}) {
+async function act(host, verb, body) {
   await change("POST", path`/v1/hosts/${host.id}/${verb}`, body);
 }
 
@@ -21,7 +21,7 @@ function approve(host) {
       field("Services that it may offer", "services", { placeholder: someOf(granted) || "those of its token" }),
     ],
     command: ({ services = "" }) => commandLine(["host", "approve", host.name, ...services.split(/[\s,]+/).filter(Boolean)]),
-    run: ({ services }) => act(host, "approve", services ? { services: services.split(/[\s,]+/).filter(Boolean) } : {}),
+    run: ({ services }) => act(host, "approve", services ? { services: services.split(/[\s,]+/).filter(Boolean) } : undefined),
   });
 }
 

@@ -26,7 +26,7 @@ export function stateBadge(flow) {
   return badge(tone, text, state === "refused" ? state : tone);
 }
 
-/** @param {{from: Party, to: Party, flow: Flow}} edge */
+/** @param {Call} edge */
 export function edgeBadges(edge) {
   return [stateBadge(edge.flow), isPlaintext(edge) && [" ", badge("warn", "plaintext", "plaintext")]];
 }

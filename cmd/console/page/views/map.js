@@ -1,7 +1,7 @@
 // The map: who calls whom, and how that goes.
 import { get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { isPlaintext, judge, nameOf } from "../lib/flow.js";
+import { isPlaintext, nameOf, requestFilter } from "../lib/flow.js";
 import { plural } from "../lib/format.js";
 import { go, parameters, setParameters, to } from "../lib/route.js";
 import { draw } from "../map/drawing.js";
@@ -14,10 +14,11 @@ import { addressOf, edgeBadges, FLOW_COLUMNS, gapNotices, partyLink } from "../p
 
 const MOST_PLOTS = 300; // edges
 const MOST_DRAWN = 400; // nodes
+const MOST_LISTED = 40;
 const MOST_CHIPS = 120;
 const WIDEST_FITTED = 1700;
 
-/** @type {Column<GraphEdge>[]} */
+/** @type {Column<Call>[]} */
 const COLUMNS = [
   { title: "Caller", cell: (edge) => partyLink(edge.from) },
   { title: "Destination", cell: (edge) => partyLink(edge.to) },
@@ -37,9 +38,13 @@ function focusOn(service) {
   return to.map({ namespace: service.namespace, focus: service.name });
 }
 
-/** @param {Graph} graph */
-function summary({ edges }) {
-  const failing = edges.filter((edge) => judge(edge.flow).tone === "bad").length;
+/** @param {Call} call */
+function failedRequests({ from, to: callee }) {
+  return link(to.requests({ service: callee.namespace && requestFilter(callee), caller: from.name, failed: true }), "Requests");
+}
+
+/** @param {GraphEdge[]} edges @param {number} failing */
+function summary(edges, failing) {
   const plain = edges.filter((edge) => isPlaintext(edge)).length;
   return h("div", { class: "actions" },
     failing > 0 ? badge("bad", `${plural(failing, "edge")} failing`) : badge("good", "No edge is failing"),
@@ -60,7 +65,7 @@ export function mapView() {
   const scope = { namespace, focus };
   /** @type {Traffic} */
   let traffic;
-  /** @type {Graph} */
+  /** @type {ReturnType<typeof buildGraph>} */
   let graph;
   /** @type {{shape: string, layout: Layout} | undefined} */
   let placed;
@@ -87,14 +92,14 @@ export function mapView() {
         : empty("map", "No calls in the last hour", "An edge appears a few seconds after the first call.");
     }
     if (part.nodes.length > MOST_DRAWN) {
-      return empty("map", `${plural(part.nodes.length, "service")} are too many for one picture`, "Search for one to see it with its neighbours. Failing calls come first below.");
+      return empty("map", `${plural(part.nodes.length, "service")} are too many for one picture`, "Search for one to see it with its neighbours. Failing calls are listed below.");
     }
     const { selected, fit } = parameters();
     const layout = layoutOf(part);
     const fits = fit ? fit === "yes" : layout.width <= WIDEST_FITTED;
     const select = (/** @type {string} */ id) => setParameters({ selected: id === selected ? "" : id });
     return [
-      h("div", { class: "card-head" }, summary(graph), button(fits ? "Actual size" : "Fit to width", () => setParameters({ fit: fits ? "no" : "yes" }), "quiet")),
+      h("div", { class: "card-head" }, summary(graph.edges, graph.failing.length), button(fits ? "Actual size" : "Fit to width", () => setParameters({ fit: fits ? "no" : "yes" }), "quiet")),
       h("div", { class: "canvas scrolls" }, draw(part, layout, { selected, select }, fits)),
       legend(traffic.estimated),
     ];
@@ -106,8 +111,8 @@ export function mapView() {
     const idle = graph.nodes.filter((node) => !linked.has(node));
     const chosen = [...graph.nodes, ...graph.edges].find((item) => item.id === selected);
     const found = q ? searched(traffic.services, (s) => `${s.name}.${s.namespace}`) : [];
-    const isFailing = (/** @type {GraphEdge} */ edge) => Number(judge(edge.flow).tone === "bad");
-    const rows = graph.edges.length > 30 ? graph.edges.toSorted((a, b) => isFailing(b) - isFailing(a)) : graph.edges;
+    const isCrowded = graph.edges.length > MOST_LISTED || graph.nodes.some((node) => node.kind === "namespace");
+    const rows = graph.edges.slice(0, MOST_LISTED);
     const byNamespace = isByNamespace(traffic, scope);
     const subtitle = focus
       ? [`${focus} with its callers and destinations · `, link(to.map(), "whole mesh")]
@@ -119,7 +124,10 @@ export function mapView() {
       h("section", { class: "card", "data-key": "canvas", "aria-label": "Map" }, canvas({ nodes: graph.nodes.filter((node) => linked.has(node)), edges: graph.edges })),
       chosen && panel(chosen, close),
       gapNotices(traffic),
-      rows.length > 0 && card("Calls", table("Calls", COLUMNS, rows, (edge) => edge.id)),
+      isCrowded && graph.failing.length > 0 &&
+        card("Failing calls", table("Failing calls", [...COLUMNS, { title: "Open", cell: failedRequests }], graph.failing)),
+      rows.length > 0 && card("Calls", table("Calls", COLUMNS, rows),
+        rows.length < graph.edges.length && `${rows.length} of ${graph.edges.length}; focus on a service for the others`),
       idle.length > 0 && card(byNamespace ? "Without calls to other namespaces" : "Without calls in the last hour", chips(idle, addressOf)));
   }
 
@@ -128,11 +136,10 @@ export function mapView() {
     every: 2000,
     async load() {
       const read = (/** @type {boolean} */ history) => get("/v1/traffic", { namespace, service: focus, history });
-      traffic ??= await read(false);
-      const hasPlots = traffic.edges.length <= MOST_PLOTS;
-      if (graph || hasPlots) traffic = await read(hasPlots);
+      const hadPlots = Boolean(traffic) && traffic.edges.length <= MOST_PLOTS;
+      traffic = await read(hadPlots);
       graph = buildGraph(traffic, scope);
-      this.every = hasPlots ? 2000 : 5000;
+      this.every = traffic.edges.length > MOST_PLOTS ? 5000 : hadPlots ? 2000 : 1; // the plots follow the first picture
     },
     render,
   };

@@ -35,7 +35,7 @@ function filterForm(given) {
   const text = (/** @type {string} */ label, /** @type {string} */ name, /** @type {string} */ placeholder) =>
     field(label, name, { value: given[name], placeholder });
   return h("form", { class: "card padded filters", "data-key": "filters", "aria-label": "Filter", onsubmit },
-    text("Service", "service", "web.shop"), text("Caller", "caller", "name or address"), text("Method", "method", "GET"),
+    text("Service", "service", "web.shop"), text("Caller", "caller", "name or IP"), text("Method", "method", "GET"),
     isAdmin() && text("Path begins with", "path", "/cart"), text("Status", "status", "503 or 5xx"), text("Host", "host", "any"),
     text("Request or trace ID", "id", "opens it"),
     field("Failed", "failed", { type: "checkbox", value: "true", checked: Boolean(given.failed) }),

@@ -12,8 +12,6 @@ import { explainError } from "../parts/errors.js";
 import { sparkline } from "../parts/plot.js";
 import { edgeBadges, figures, FLOW_COLUMNS, gapNotices, healthOf, partyLink, stateBadge } from "../parts/traffic.js";
 
-/** @typedef {{from: Party, to: Party, flow: Flow}} Call */
-
 /** @type {Column<Instance>[]} */
 const INSTANCE_COLUMNS = [
   { title: "Host", cell: (i) => (i.host ? link(to.host(i.host), i.host) : i.name) },
