@@ -10,43 +10,20 @@ import { caller } from "./lib/session.js";
 import { button, empty, header, link, linkButton, notice } from "./parts/blocks.js";
 import { explainError } from "./parts/errors.js";
 import { sidebar } from "./parts/shell.js";
-import { certificatesView } from "./views/certificates.js";
-import { checkView } from "./views/check.js";
-import { documentsView, documentView } from "./views/documents.js";
-import { editorView } from "./views/editor.js";
-import { historyView, revisionView } from "./views/history.js";
-import { hostsView, hostView } from "./views/hosts.js";
 import { mapView } from "./views/map.js";
-import { problemsView } from "./views/problems.js";
-import { requestView } from "./views/request.js";
-import { requestsView } from "./views/requests.js";
-import { serversView } from "./views/servers.js";
-import { serviceView } from "./views/service.js";
-import { servicesView } from "./views/services.js";
 
 const RETRY_MS = 3000;
 const STATUS_MS = 15000;
 
-/** By section and the number of segments that follow it. @type {Record<string, (...segments: string[]) => View>} */
-const VIEWS = {
-  "map 0": mapView,
-  "services 0": servicesView,
-  "services 2": serviceView,
-  "requests 0": requestsView,
-  "requests 1": requestView,
-  "check 0": checkView,
-  "hosts 0": hostsView,
-  "hosts 1": hostView,
-  "servers 0": serversView,
-  "certificates 0": certificatesView,
-  "problems 0": problemsView,
-  "history 0": historyView,
-  "history 1": revisionView,
-  "documents 0": documentsView,
-  "documents 3": documentView,
-  "editor 0": editorView,
-  "editor 3": editorView,
-};
+/** Those of views/index.js, once they are loaded. @type {typeof import("./views/index.js").VIEWS | undefined} */
+let views;
+
+async function loadViews() {
+  views ??= (await import("./views/index.js")).VIEWS;
+}
+
+/** Stands in until then. @type {View} */
+const waitingView = { title: "weft", load: () => loadViews().then(open), render: () => null };
 
 /** @type {View} */
 const missingView = {
@@ -102,8 +79,8 @@ async function load() {
   clearTimeout(timer);
   if (ended.signal.aborted) return;
   try {
-    if (!caller.name) Object.assign(caller, await get("/v1/whoami"));
-    await mine.view.load();
+    const [who] = await Promise.all([caller.name ? caller : get("/v1/whoami"), mine.view.load()]);
+    Object.assign(caller, who);
   } catch (caught) {
     error = caught;
   }
@@ -114,6 +91,7 @@ async function load() {
   draw();
   if (mine.key === 1 && number === 1) performance.mark("drawn");
   loadSummary();
+  loadViews().catch(() => {}); // a view that needs them reports it
 }
 
 async function loadSummary() {
@@ -134,7 +112,9 @@ function open() {
   let [section, view] = ["", missingView];
   try {
     const [first = "map", ...rest] = segments();
-    [section, view] = [first, VIEWS[`${first} ${rest.length}`]?.(...rest) ?? missingView];
+    section = first;
+    if (first === "map") view = mapView();
+    else view = views ? (views[`${first} ${rest.length}`]?.(...rest) ?? missingView) : waitingView;
   } catch (error) {
     if (!(error instanceof URIError)) throw error;
   }

@@ -11,6 +11,7 @@ const MARGIN = 28;
 const MOST_ROUTED = 120;
 /** The same holds for a third as many, if they would need more ranks than this. */
 const MOST_RANKS = 8;
+const DENSE_RANKS = 5;
 
 /** @typedef {{height: number, column: number, y: number, before: Place[], after: Place[]}} Place */
 
@@ -37,19 +38,21 @@ function sortByFlow(graph, callees) {
   return finished.reverse();
 }
 
-/** The longest path from a caller; in a dense graph the shortest, which needs fewer columns. @param {Graph} graph @param {boolean} isDense */
+/** The longest path from a caller. A dense graph fills a few columns in the order of its calls. @param {Graph} graph @param {boolean} isDense */
 function rankNodes(graph, isDense) {
   const callees = new Map(graph.nodes.map((node) => [node, /** @type {GraphNode[]} */ ([])]));
   for (const edge of graph.edges) callees.get(edge.from)?.push(edge.to);
+  const order = sortByFlow(graph, callees);
+  if (isDense) return new Map(order.map((node, i) => [node, Math.floor((i * DENSE_RANKS) / order.length)]));
   /** @type {Map<GraphNode, number>} */
   const ranks = new Map();
   const done = new Set();
-  for (const node of sortByFlow(graph, callees)) {
+  for (const node of order) {
     const rank = ranks.get(node) ?? 0;
     ranks.set(node, rank);
     done.add(node);
     for (const callee of callees.get(node) ?? []) {
-      if (!done.has(callee)) ranks.set(callee, (isDense ? Math.min : Math.max)(ranks.get(callee) ?? rank + 1, rank + 1));
+      if (!done.has(callee)) ranks.set(callee, Math.max(ranks.get(callee) ?? 0, rank + 1));
     }
   }
   // A caller that nobody calls moves up to its nearest callee. Gateways stay at the left.
@@ -157,15 +160,16 @@ export function layOut(graph) {
     return route;
   });
   arrange(columns);
+  if (isDense) columns.forEach((column) => settle(column, new Map())); // side by side, without gaps
 
   const all = columns.flat();
   const top = Math.min(...all.map((place) => place.y - place.height / 2));
   for (const place of all) place.y = Math.round(place.y - top + MARGIN);
   const labelOf = (/** @type {Place[]} */ [a, b, c]) =>
-    c ? { x: centerOf(b.column), y: b.y } : { x: centerOf(a.column + (a.column <= b.column ? 1 : -1)), y: (a.y + b.y) / 2 };
+    c ? { x: centerOf(b.column), y: b.y } : { x: centerOf(a.column + (a.column <= b.column && a.column < columns.length - 1 ? 1 : -1)), y: (a.y + b.y) / 2 };
   return {
     isDense,
-    width: centerOf(columns.length - 1) + NODE.width / 2 + MARGIN + (isDense ? LABEL.width : 0),
+    width: centerOf(columns.length - 1) + NODE.width / 2 + MARGIN + (isDense ? GAP.x : 0),
     height: Math.max(...all.map((place) => place.y + place.height / 2)) + MARGIN,
     nodes: new Map([...places].map(([node, place]) => [node.id, { x: centerOf(place.column), y: place.y }])),
     edges: new Map(routes.map((route, i) => [graph.edges[i].id, { path: pathThrough(route), label: labelOf(route) }])),

@@ -56,5 +56,5 @@ export function plot(history, series) {
   return h("div", { class: "chart" },
     frame({ width: "100%", height: 44, role: "img", "aria-label": `${series.name} in the last hour: up to ${series.format(peak)}` },
       peak > 0 && steps(history, series, peak), tips),
-    h("div", { class: "axis" }, h("span", {}, "1 h ago"), h("span", {}, peak > 0 ? `peak ${series.format(peak)}` : "none"), h("span", {}, "now")));
+    h("div", { class: "axis" }, h("span", {}, "1 h ago"), h("span", {}, peak > 0 ? `${series === SERIES.latency ? "mean " : ""}up to ${series.format(peak)}` : "none"), h("span", {}, "now")));
 }

@@ -56,7 +56,7 @@ export function figures(flow) {
     figure("Failed or refused", percent(failed + refused, requests), plot(flow.history, SERIES.failures)),
     flow.tcp
       ? figure("Open connections", count(flow.open))
-      : figure("Latency, p95 (the plot shows the mean)", duration(quantile(flow, 0.95)), plot(flow.history, SERIES.latency)),
+      : figure("Latency, p95", duration(quantile(flow, 0.95)), plot(flow.history, SERIES.latency)),
   ];
 }
 

@@ -1,7 +1,7 @@
 // The servers of the mesh, like `weft server list`.
 import { get, getRecent } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { count, plural, sentence } from "../lib/format.js";
+import { byText, count, plural, sentence } from "../lib/format.js";
 import { problemsOf } from "../lib/problems.js";
 import { to } from "../lib/route.js";
 import { badge, card, command, facts, header, link, notice, padded, table, time } from "../parts/blocks.js";
@@ -22,7 +22,7 @@ const STATES = {
 const COLUMNS = [
   { title: "Name", cell: (s) => [h("strong", {}, s.name), s.self && [" ", h("span", { class: "tag" }, "answers this page")]] },
   { title: "State", cell: (s) => badge(STATES[s.state]?.[0] ?? "warn", s.state) },
-  { title: "Role", cell: (s) => (s.writer ? "writer" : "follower") },
+  { title: "Role", cell: (s) => (s.writer ? "writer" : s.state === "down" ? "–" : "follower") },
   { title: "Address", class: "wraps", cell: (s) => h("code", {}, s.advertise) },
   { title: "Version", cell: (s) => s.version || "–" },
   { title: "Agents", class: "numeric", cell: (s) => (s.sessions === undefined ? "–" : count(s.sessions)) },
@@ -67,6 +67,7 @@ export function serversView() {
     every: 3000,
     async load() {
       [{ items: servers }, status] = await Promise.all([get("/v1/servers"), getRecent("/v1/status")]);
+      servers.sort((a, b) => byText(a.name, b.name));
     },
     render,
   };

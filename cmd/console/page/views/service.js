@@ -51,7 +51,8 @@ function versionsCard(edges, instances) {
       sparkline(flow.history ?? [], { width: "100%", height: 32 }),
       facts([
         ["Rate", rate(flow.rate.requests)],
-        ["p50 · p95 · p99", flow.latency.length ? [0.5, 0.95, 0.99].map((share) => duration(quantile(flow, share))).join(" · ") : "–"],
+        ["Median", duration(quantile(flow, 0.5))],
+        ["p95", duration(quantile(flow, 0.95))],
         ["Failed, 1 h", `${percent(flow.hour.failed + flow.hour.refused, flow.hour.requests)} of ${count(flow.hour.requests)}`],
         ["Instances", String(hosts.get(name)?.length ?? 0)],
       ]));
