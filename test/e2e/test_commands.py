@@ -482,4 +482,5 @@ def test_every_command_that_prints_has_json(table, s):
     assert all(part["ok"] for part in run(fresh, "server check")["items"])
     each(fresh, "ca passphrase, backup own.backup, restore own.backup")
     # These need a state that takes long to set up. The recorder shows that they obey -o json.
+    left.remove("console")  # it does not end; test_console_api.py reads its JSON
     assert left == {"host approve", "host refuse", "ca next", "agent confirm", "server move"}
