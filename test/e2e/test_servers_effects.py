@@ -3,12 +3,14 @@
 import json
 import re
 import shutil
+import signal
+import subprocess
 import time
 
 import pytest
 from conftest import APP
 from etcd import Etcd, Relay
-from mesh import PORT, Mesh, UnixHTTP, ask, wait_until
+from mesh import PORT, ROOT, Mesh, UnixHTTP, ask, wait_until
 from servers import LINK_PORT, Servers
 
 URL = "http://web:8080/"
@@ -245,8 +247,13 @@ def test_without_etcd_reads_warn_and_nobody_is_withdrawn():
         web = join(servers, mesh.host("web").service("web", 8080), one)
         gone = join(servers, mesh.host("gone").service("gone", 8080), one)
         wait_until("all are in sync", lambda: workloads(one, "gone") and row(one, web).get("inSync"))
+        watch = UnixHTTP(one.host.socket)
+        watch.request("GET", "/v1/watch")
+        stream = watch.getresponse()
         servers.etcd.members[0].pause()
         gone.agent.kill()
+        assert any(stream.readline() == b"" for _ in range(6)), "the watch stays open"
+        watch.close()
         wait_until("no server is ready", lambda: all(s.api("GET", "/readyz")[0] == 503 for s in servers.all), every=0.2)
         weft(one, "get", "serviceentries", says="warning: this server has lost contact with etcd")
         move(servers, web, writer)
@@ -344,3 +351,44 @@ def test_an_ejection_that_a_restore_lost_is_handed_back_at_any_server():
         confine(servers, witness, second)
         servers.pin(witness, second)
         wait_until("it is ejected again", lambda: row(first, stolen)["state"] == "ejected")
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_a_host_that_a_neighbor_at_another_server_reports_is_probed():
+    with Mesh() as mesh:
+        servers = Servers(mesh, 3)
+        one, other = servers.followers()
+        hosts = [mesh.host(name).service(name, 8080).settings(locality="eu/a") for name in ("hangs", "sees")]
+        hangs, sees = join(servers, hosts[0], one), join(servers, hosts[1], other)
+        weft(one, "gossip", "enable", "eu/a")
+        wait_until("they gossip", lambda: (sees.status()["gossip"] or {}).get("alive") == 2, 60, every=0.2)
+        hangs.agent.popen.send_signal(signal.SIGSTOP)
+        wait_until("it is probed", lambda: "nor the server host=hangs" in one.process.text(), 60, every=0.2)
+        wait_until("it is the last resort", lambda: all(workloads(s, "hangs")[0].get("lastResort") for s in servers))
+        hangs.agent.kill()
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_a_crowd_that_vanishes_takes_few_commits():
+    count, program = 300, "build/release/test/load/agents"
+    if not (ROOT / program).exists():
+        subprocess.run(["make", "-s", "-C", ROOT, program], check=True)
+    with Mesh() as mesh:
+        servers = Servers(mesh, 3)
+        crowd = mesh.host("crowd").start(
+            "agents", ROOT / program, mesh.token(uses=count), count, 2, stdin=subprocess.PIPE
+        )
+
+        def everywhere(state):
+            line = f'weft_hosts{{endpoints="{state}"}} {count}\n'
+            return all(line in s.api("GET", "/metrics")[1] for s in servers)
+
+        def in_sync():
+            return sum(bool(h.get("inSync")) for h in servers[0].get("/v1/status")["hosts"]) == count
+
+        wait_until("all are in sync", in_sync, 120, every=1)
+        before = servers.etcd.revision()
+        crowd.kill()
+        wait_until("all are the last resort", lambda: everywhere("last resort"), 60, every=0.5)
+        print(f"{servers.etcd.revision() - before} commits")
+        assert servers.etcd.revision() - before < count / 4

@@ -11,6 +11,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/kinds/kinds.h"
 #include "store/records/revision.h"
+#include "store/store.h"
 
 #define HEARTBEAT_MS   15000
 #define SLOW_BYTES_MAX (8u << 20) /* a watcher that reads nothing is cut here */
@@ -23,6 +24,7 @@ struct watcher {
     struct serve_request *r;
     uint64_t kinds; /* bits of kind_id; parked: one */
     bool parked;    /* a list request; else a stream */
+    bool is_warned; /* the server was stale when it began */
     struct api_caller caller;
     int64_t until_ms;
 };
@@ -31,6 +33,7 @@ struct watches {
     struct api *api;
     struct task task;
     struct timer timer;
+    struct store_observer observer;
     struct watcher *first;
     size_t count;
 };
@@ -62,6 +65,7 @@ static struct watcher *add_watcher(const struct api_call *c, uint64_t kinds)
     w->r = r;
     w->caller = c->caller;
     w->kinds = kinds;
+    w->is_warned = store_is_stale(c->server->store);
     w->next = ws->first;
     if (ws->first)
         ws->first->prev = w;
@@ -177,6 +181,23 @@ static void run(struct task *t, unsigned notes)
     timer_set(&ws->timer, nearest);
 }
 
+/* Silence would tell the clients that nothing changes. Their next request gets a warning, or goes to another server. */
+static void on_role(struct store_observer *o)
+{
+    struct watches *ws = CONTAINER(o, struct watches, observer);
+    struct watcher *next;
+
+    for (struct watcher *w = store_is_stale(ws->api->server->store) ? ws->first : NULL; w; w = next) {
+        next = w->next;
+        if (w->is_warned)
+            continue;
+        if (w->parked)
+            answer_parked(w, false);
+        else
+            end_stream(w);
+    }
+}
+
 struct watches *api_watches_new(struct api *api)
 {
     struct watches *ws = mem_zalloc(sizeof(*ws));
@@ -186,6 +207,7 @@ struct watches *api_watches_new(struct api *api)
     task_init(&ws->task, api->server->loop, run);
     timer_init(&ws->timer, &ws->task, 1);
     timer_in(&ws->timer, HEARTBEAT_MS);
+    store_observe(api->server->store, &ws->observer, on_role);
     return ws;
 }
 
@@ -197,6 +219,7 @@ void api_watches_free(struct watches *ws)
         ws->first->r->on_gone = NULL;
         unlink_watcher(ws->first);
     }
+    store_unobserve(&ws->observer);
     timer_stop(&ws->timer);
     task_forget(&ws->task);
     change_log_listen(ws->api->change_log, NULL, NULL);
