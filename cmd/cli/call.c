@@ -69,7 +69,7 @@ static int send_remote(struct call *c, const struct fetch_request *r, struct err
 /* The field is `299 - "TEXT"`. A command that polls prints it once. */
 static void print_warning(const struct http_head *answer)
 {
-    static bool has_warned;
+    static atomic_bool has_warned;
     struct str field, before, text;
 
     if (has_warned || !http_get(answer, STR("warning"), &field) || !str_cut(&field, '"', &before) ||

@@ -128,7 +128,8 @@ def talk(m):
 
 def test_prometheus_finds_the_server_and_the_agents(m, p):
     done = m["outsider"].run("promtool", "check", "config", str(p.folder / "prometheus.yml"))
-    assert done.returncode == 0 and "10 rules found" in done.stdout, done.stdout + done.stderr
+    alerts = (DOCS / "alerts.yml").read_text().count("- alert:")
+    assert done.returncode == 0 and f"{alerts} rules found" in done.stdout, done.stdout + done.stderr
 
     def up():
         return {x["metric"].get("host", x["metric"]["job"]): x["value"][1] for x in p.ask("up")}
