@@ -1,5 +1,6 @@
 """Several servers: what one of them commits has the same effects on all, and sessions write through the writer."""
 
+import base64
 import json
 import re
 import shutil
@@ -89,6 +90,11 @@ def forget(servers, host):
     servers.writer().api("DELETE", f"/v1/hosts/{host.name}")
 
 
+def written_since(etcd, revision):
+    rows = json.loads(etcd.ctl("get", "--prefix", "--keys-only", "-w", "json", "/weft/"))["kvs"]
+    return [base64.b64decode(r["key"]) for r in rows if r["mod_revision"] > revision]
+
+
 def copy_of(mesh, host):
     clone = mesh.host(f"{host.name}-copy")
     shutil.copytree(
@@ -108,6 +114,20 @@ def host(servers):
     h = servers.mesh.host(f"h{servers.mesh.number + 1}")
     yield h
     forget(servers, h)
+
+
+def test_a_host_that_moves_causes_no_write_and_is_sent_nothing(servers, host):
+    """It comes first, because the sweep of names that other tests leave unused is a write."""
+    one, other = servers.followers()
+    apply(one, entry("constant"))
+    join(servers, host.service(host.name, 8080, label_tier="gold"), one)
+    wait_until("it is in sync", lambda: row(one, host).get("inSync") and workloads(other, host.name))
+    wait_quiet(host)
+    for server in (other, servers.writer(), one):
+        before = servers.etcd.revision()
+        move(servers, host, server)
+        assert connections(server, host)[-1] == "1"
+        assert servers.etcd.revision() == before, written_since(servers.etcd, before)
 
 
 def test_a_change_is_read_and_watched_at_every_server(servers):
@@ -159,19 +179,6 @@ def test_a_host_registers_is_drained_and_is_ejected_through_other_servers(server
     wait_until("the agent is told", lambda: "ejected" in json.dumps(host.status()))
     mesh.wait_service(caller, URL, good=lambda a: a.status != 200)
     forget(servers, caller)
-
-
-def test_a_host_that_moves_causes_no_write_and_is_sent_nothing(servers, host):
-    one, other = servers.followers()
-    apply(one, entry("constant"))
-    join(servers, host.service(host.name, 8080, label_tier="gold"), one)
-    wait_until("it is in sync", lambda: row(one, host).get("inSync") and workloads(other, host.name))
-    wait_quiet(host)
-    for server in (other, servers.writer(), one):
-        before = servers.etcd.revision()
-        move(servers, host, server)
-        assert connections(server, host)[-1] == "1"
-        assert servers.etcd.revision() == before
 
 
 def test_a_host_that_stops_is_the_last_resort_on_every_server(servers, host):
