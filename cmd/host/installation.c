@@ -14,11 +14,12 @@
 #include "mesh/os/owner.h"
 #include "mesh/os/spawn.h"
 
-#define LOCAL         "/usr/local"
-#define SYSTEM        "/usr"
-#define PROGRAM_MS    120000
-#define ANSWER_BYTES  4096u
-#define RELEASE_TRIES 10u /* seconds; an agent whose restart had failed ends within 5 */
+#define LOCAL          "/usr/local"
+#define SYSTEM         "/usr"
+#define SYSTEM_PROGRAM "/usr/bin/weft"
+#define PROGRAM_MS     120000
+#define ANSWER_BYTES   4096u
+#define RELEASE_TRIES  10u /* seconds; an agent whose restart had failed ends within 5 */
 
 #define ARGV(...) ((const char *const[]){__VA_ARGS__, NULL})
 
@@ -69,9 +70,9 @@ static bool has_systemd(void)
 
 static bool is_packaged(void)
 {
-    return file_exists(SYSTEM "/bin/weft") &&
-           (ask(ARGV("dpkg-query", "--search", SYSTEM "/bin/weft"), NULL) ||
-            ask(ARGV("rpm", "--query", "--file", SYSTEM "/bin/weft"), NULL));
+    return file_exists(SYSTEM_PROGRAM) &&
+           (ask(ARGV("dpkg-query", "--search", SYSTEM_PROGRAM), NULL) ||
+            ask(ARGV("rpm", "--query", "--file", SYSTEM_PROGRAM), NULL));
 }
 
 static bool is_same_file(const char *a, const char *b)
@@ -83,9 +84,9 @@ static bool is_same_file(const char *a, const char *b)
 
 const char *installation_hiding_file(struct arena *a)
 {
-    if (!file_exists(SYSTEM "/bin/weft"))
+    if (!file_exists(SYSTEM_PROGRAM))
         return NULL;
-    if (file_exists(LOCAL "/bin/weft") && !is_same_file(LOCAL "/bin/weft", SYSTEM "/bin/weft"))
+    if (file_exists(LOCAL "/bin/weft") && !is_same_file(LOCAL "/bin/weft", SYSTEM_PROGRAM))
         return LOCAL "/bin/weft";
     for (size_t i = 0; i < COUNT(units); i++) {
         const char *path = arena_printf(a, LOCAL "/lib/systemd/system/%s", units[i]).p;
@@ -183,7 +184,7 @@ static int check_host(struct job *j, struct err *err)
                        "weft is installed by a package, which these files would %s: upgrade the "
                        "package, or remove it first",
                        is_local ? "hide" : "overwrite");
-    if (is_local && file_exists(SYSTEM "/bin/weft"))
+    if (is_local && file_exists(SYSTEM_PROGRAM))
         return err_set(err, ERR_CONFLICT,
                        "weft is installed below " SYSTEM ": add --prefix " SYSTEM " to upgrade it");
     if (!ask(ARGV("systemd-sysusers", "--version"), NULL))

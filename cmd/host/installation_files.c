@@ -198,7 +198,7 @@ static int remove_entry(const char *path, const struct stat *s, int type, struct
 
 int installation_remove_tree(const char *path, struct err *err)
 {
-    if (nftw(path, remove_entry, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) == 0 || errno == ENOENT)
+    if (nftw(path, remove_entry, 16, FTW_DEPTH | FTW_PHYS) == 0 || errno == ENOENT)
         return 0;
     return err_errno(err, errno == EACCES || errno == EPERM ? ERR_DENIED : ERR_IO,
                      "cannot remove %s", path);
