@@ -1,0 +1,22 @@
+# The role installs weft, sets up a server, and joins a host with its services: docs/fleet.md.
+
+# The single file, as a path on the control node. Without it, weft_package is installed.
+weft_binary: ""
+weft_package: weft
+
+# Whether this host is the server, and further arguments of `weft server init`.
+weft_server: false
+weft_server_arguments: []
+
+# Whether this host runs an agent, and its name in the mesh.
+weft_agent: true
+weft_name: "{{ inventory_hostname_short | lower }}"
+
+# The inventory host of the server, on which the role creates a token for each new host and grants
+# it its services. Without it, hosts join with weft_token.
+weft_server_host: ""
+weft_token: ""
+
+# The keys of agent.ini, and a map from the name of a service to its keys in services.d.
+weft_agent_settings: {}
+weft_services: {}

@@ -1,0 +1,55 @@
+- name: Write agent.ini
+  ansible.builtin.template:
+    src: agent.ini.j2
+    dest: /etc/weft/agent.ini
+    mode: "0644"
+    validate: "{{ weft_validate }} agent.ini %s"
+  when: weft_agent_settings | length > 0
+  notify: Restart the weft agent
+
+- name: Write the services
+  ansible.builtin.template:
+    src: services.ini.j2
+    dest: /etc/weft/services.d/ansible.ini
+    mode: "0644"
+    validate: "{{ weft_validate }} services.d/ansible.ini %s"
+  notify:
+    - Grant the weft services
+    - Reload the weft agent
+
+- name: Find out whether the host has joined
+  ansible.builtin.stat:
+    path: /var/lib/weft/agent/agent.json
+    get_checksum: false
+  register: weft_member
+
+- name: Join the mesh
+  when: not weft_member.stat.exists and not ansible_check_mode
+  block:
+    - name: Create a token
+      ansible.builtin.command:
+        argv: "{{ [weft_program, 'token', 'create'] + (['--service', weft_grants | join(',')] if weft_grants else []) }}"
+      delegate_to: "{{ weft_server_host }}"
+      when: weft_server_host | length > 0
+      register: weft_new_token
+      no_log: true
+
+    - name: Run weft join
+      ansible.builtin.command:
+        argv: ["{{ weft_program }}", join, --token-file, "-", --name, "{{ weft_name }}"]
+        stdin: "{{ weft_new_token.stdout | default(weft_token) }}"
+      register: weft_joined
+      failed_when: false
+      no_log: true
+
+    - name: Report a failure to join
+      ansible.builtin.fail:
+        msg: "{{ weft_joined.stderr | default(weft_joined.msg) }}"
+      when: weft_joined.rc != 0
+
+- name: Start the agent
+  ansible.builtin.systemd:
+    name: weft-agent
+    enabled: true
+    state: started
+  register: weft_started

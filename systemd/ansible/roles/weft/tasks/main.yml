@@ -1,0 +1,46 @@
+- name: Install the package
+  ansible.builtin.package:
+    name: "{{ weft_package }}"
+  when: not weft_binary
+
+- name: Install the single file
+  when: weft_binary | length > 0
+  block:
+    - name: Copy it
+      ansible.builtin.copy:
+        src: "{{ weft_binary }}"
+        dest: /var/cache/weft/
+        mode: "0755"
+        directory_mode: "0755"
+
+    - name: Run weft install
+      ansible.builtin.command:
+        argv: ["/var/cache/weft/{{ weft_binary | basename }}", install, --output, json]
+      register: weft_installed
+      changed_when: weft_installed.rc == 0 and (weft_installed.stdout | from_json).changed
+
+- name: Set up the server
+  when: weft_server | bool
+  block:
+    - name: Create the mesh
+      ansible.builtin.command:
+        argv: "{{ [weft_program, 'server', 'init'] + weft_server_arguments }}"
+        creates: /etc/weft/server.ini
+      register: weft_created
+      failed_when: false
+      no_log: true # it prints a token
+
+    - name: Report a failure to create the mesh
+      ansible.builtin.fail:
+        msg: "{{ weft_created.stderr | default(weft_created.msg) }}"
+      when: weft_created.rc | default(0) != 0
+
+    - name: Start the server
+      ansible.builtin.systemd:
+        name: weft-server
+        enabled: true
+        state: started
+
+- name: Set up the agent
+  ansible.builtin.import_tasks: agent.yml
+  when: weft_agent | bool

@@ -1,0 +1,26 @@
+#cloud-config
+# Installs weft at the first boot, and joins a mesh: docs/fleet.md. Replace the three values
+# in capitals: the URL of a folder that make dist wrote, the SHA-256 of the file there for this
+# machine's architecture, and a join token.
+write_files:
+  - path: /etc/weft/services.d/web.ini
+    content: |
+      [service web]
+      port = 8080
+      protocol = http
+  - path: /run/weft-join-token
+    permissions: "0600"
+    content: JOIN_TOKEN
+
+runcmd:
+  - |
+    set -e
+    cd "$(mktemp -d -p /root)"
+    curl -fsS --retry 10 --retry-connrefused -o weft "RELEASE_URL/weft-0.3.0-$(uname -m)"
+    echo "FILE_SHA256  weft" | sha256sum --check
+    chmod +x weft
+    ./weft install
+    /usr/local/bin/weft join --token-file /run/weft-join-token --wait 1h
+    rm -r "$PWD" /run/weft-join-token
+    # Without --no-block, this would wait for a unit that may be waiting for the boot.
+    systemctl enable --now --no-block weft-agent

@@ -1,0 +1,93 @@
+"""The Ansible role and the cloud-init example of the folder systemd, run by the real programs."""
+
+import hashlib
+import json
+import os
+import re
+import shutil
+import subprocess
+
+import pytest
+from conftest import APP
+from machine import Site
+from mesh import PATIENCE, PYTHON, ROOT, binary, wait_until
+
+pytestmark = pytest.mark.takes_long("CHECK_LONG")
+VERSION = re.search(r"VERSION := (\S+)", (ROOT / "Makefile").read_text())[1]
+
+
+def test_the_role_makes_a_mesh_and_its_second_run_changes_nothing():
+    with Site(installs=False) as m:
+        m.control, web = control, _ = m.host_list("control", "web")
+        control.install("ansible-core", "openssh-client")
+        web.install("openssh-server", "sudo").app("web", 8080, APP, NAME="web").app("api", 8081, APP, NAME="api")
+        control.must("rm -rf /root/.ssh; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519")
+        key = control.must("cat /root/.ssh/id_ed25519.pub")
+        web.must("rm -rf /root/.ssh; mkdir /root/.ssh; cat >/root/.ssh/authorized_keys; systemctl start ssh", text=key)
+        shutil.copytree(ROOT / "systemd/ansible", control.path("/root/ansible"))
+        shutil.copy(binary(), control.path("/root/weft"))
+        shared = {
+            "weft_binary": "/root/weft",
+            "weft_server_arguments": ["--advertise", f"{control.ip4}:15012"],
+            "ansible_python_interpreter": PYTHON,
+            "ansible_ssh_common_args": "-o StrictHostKeyChecking=accept-new",
+            "ansible_pipelining": True,
+        }
+
+        def play(services, *flags, **settings):
+            """{host: (changed, failed)}, and the output."""
+            hosts = {"web": {"ansible_host": web.ip4, "weft_services": services, "weft_agent_settings": settings}}
+            server = {"hosts": {"control": {"ansible_connection": "local"}}}
+            inventory = {"all": {"vars": shared, "hosts": hosts, "children": {"weft_server": server}}}
+            control.path("/root/inventory.json").write_text(json.dumps(inventory))
+            argv = ("ansible-playbook", "-vi", "/root/inventory.json", "/root/ansible/site.yml", *flags)
+            out = control.run(*argv, text="", seconds=30 * PATIENCE)
+            recap = re.findall(r"(?m)^(\w+) +: ok=.* changed=(\d+) .* failed=(\d+)", out.stdout)
+            assert "weft1." not in out.stdout
+            return {host: (int(changed), int(failed)) for host, changed, failed in recap}, out.stdout + out.stderr
+
+        services = {"web": {"port": 8080, "protocol": "http", "check": "http /"}}
+        recap, said = play(services, workers=1, shed_load=False)
+        assert all(changed and not failed for changed, failed in recap.values()) and len(recap) == 2, said
+        m.wait_service(control, "http://web:8080/")
+        recap, said = play(services, workers=1, shed_load=False)
+        assert recap == {"control": (0, 0), "web": (0, 0)}, said
+
+        services["api"] = {"port": 8081, "namespace": "shop"}
+        recap, said = play(services, "--limit", "web", workers=2)
+        assert recap["web"][1] == 0, said
+        m.wait_service(control, "http://api.shop:8081/")
+        recap, said = play({"web": {"prot": 1}}, "--limit", "web", workers=2)
+        assert recap == {"web": (0, 1)} and "prot" in said and "8081" in web.must("cat /etc/weft/services.d/*"), said
+
+
+def test_cloud_init_installs_and_joins_at_the_first_boot():
+    with Site(installs=False) as m:
+        m.control, web = control, _ = m.host_list("control", "web")
+        control.install(m.package)
+        m.server()
+        control.join()
+        release = control.dir / "release"
+        release.mkdir()
+        file = release / f"weft-{VERSION}-{os.uname().machine}"
+        subprocess.run(["strip", "-o", file, binary()], check=True)
+        control.app("release", 8000, "-m", "http.server", "-d", release, "8000")
+
+        # First of all: without this, cloud-init asks the metadata addresses of all clouds.
+        web.must("mkdir -p /etc/cloud/cloud.cfg.d /var/lib/cloud/seed/nocloud")
+        settings = "datasource_list: [NoCloud, None]\nnetwork: {config: disabled}\nlocale: false\n"
+        web.path("/etc/cloud/cloud.cfg.d/99-test.cfg").write_text(settings)
+        web.install("cloud-init")
+        data = (ROOT / "systemd/cloud-init.yaml").read_text().replace("RELEASE_URL", f"http://{control.ip4}:8000")
+        data = data.replace("FILE_SHA256", hashlib.sha256(file.read_bytes()).hexdigest())
+        web.path("/var/lib/cloud/seed/nocloud/user-data").write_text(data.replace("JOIN_TOKEN", m.token()))
+        web.path("/var/lib/cloud/seed/nocloud/meta-data").write_text("instance-id: web\nlocal-hostname: web\n")
+        web.must("cloud-init", "schema", "--config-file", "/var/lib/cloud/seed/nocloud/user-data")
+        web.must("systemctl", "enable", "cloud-init-local", "cloud-init", "cloud-config", "cloud-final")
+        web.app("web", 8080, APP, NAME="web")
+        web.reboot()
+        web.wait_booted()
+        wait_until("cloud-init has ended", lambda: web.must("cat /run/cloud-init/result.json"), 5 * PATIENCE)
+        assert web.unit("weft-agent").show("UnitFileState") == "enabled", web.must("cat /var/log/cloud-init-output.log")
+        assert "spiffe://" in m.wait_service(control, "http://web:8080/").body
+        assert not web.path("/run/weft-join-token").exists()
