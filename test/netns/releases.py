@@ -1,0 +1,63 @@
+"""Earlier releases, built from this repository's history without optimization, and the files of make dist.
+
+$WEFT_329FC86 or $WEFT_8EF624F may name a program of that release, which is then not built.
+"""
+
+import fcntl
+import functools
+import os
+import shutil
+import subprocess
+
+from mesh import ROOT, Failed
+
+DEPS = (ROOT / os.environ.get("DEPS", "build/deps")).resolve()
+
+
+def make(tree, *words):
+    env = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "CI")}
+    argv = ["make", "-s", f"-j{os.cpu_count()}", "-C", tree, *words]
+    done = subprocess.run(argv, capture_output=True, text=True, env=env)
+    if done.returncode:
+        raise Failed(f"make {' '.join(words)} in {tree}: {done.stdout[-2000:]}{done.stderr[-3000:]}")
+    return done.stdout
+
+
+def tree_of(commit):
+    """The source of a release, with build/release/weft."""
+    tree = ROOT / "build/releases" / commit
+    program = tree / "build/release/weft"
+    if program.exists():
+        return tree
+    program.parent.mkdir(parents=True, exist_ok=True)
+    source = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True)
+    if source.returncode:
+        raise Failed(f"release {commit} needs a clone with the whole history: {source.stderr.decode()}")
+    subprocess.run(["tar", "-x", "-C", tree], input=source.stdout, check=True)
+    if given := os.environ.get(f"WEFT_{commit.upper()}"):
+        shutil.copy(given, program)
+    else:
+        make(tree, f"DEPS={DEPS}", "FLAGS_release=-O0 -fPIE -w")
+    return tree
+
+
+def make_old(commit, *words):
+    return make(tree_of(commit), "-o", "build/release/weft", "MAKE=make -o build/release/weft", *words)
+
+
+def old_package(commit):
+    return tree_of(commit) / make_old(commit, "deb-package").split()[-1]
+
+
+@functools.cache
+def dist():
+    """build/dist, as made for this run of the tests. With $WEFT_DIST=keep it is taken as it is."""
+    run = os.environ.get("PYTEST_XDIST_TESTRUNUID", str(os.getpid()))
+    with open(ROOT / "build/dist.lock", "a+") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        lock.seek(0)
+        if os.environ.get("WEFT_DIST") != "keep" and lock.read() != run:
+            make(ROOT, "dist-files")
+            lock.truncate(0)
+            lock.write(run)
+    return ROOT / "build/dist"
