@@ -200,6 +200,7 @@ check: deps
 
 check-long:
 	$(Q)CI=true $(MAKE) --no-print-directory deps
+	$(Q)$(PACKAGES) install dist long
 	$(Q)$(MAKE) --no-print-directory $(JOBS) all
 	$(Q)test/check.sh --long
 

@@ -42,6 +42,8 @@ members() { # GROUP
         echo keepalived knot libjavascriptcoregtk-4.1-0 lintian pebble prometheus python3-grpcio serf varnish
         echo tinyproxy-bin wireguard-go wireguard-tools
         ;;
+    # For make check-long: virtual machines, dnf, and the libraries of earlier releases.
+    long) echo cpio dnf e2fsprogs git kmod libmnl-dev libnftables-dev patchelf qemu-system-arm qemu-system-x86 qemu-user-static ;;
     *) die "unknown group $1" ;;
     esac
 }

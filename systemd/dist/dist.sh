@@ -93,6 +93,7 @@ if [ -z "$SIGNING_KEY" ]; then
     GNUPGHOME=$(mktemp -d)
     export GNUPGHOME
     trap 'gpgconf --kill gpg-agent; rm -rf "$GNUPGHOME"' EXIT
+    trap 'exit 130' INT TERM
     SIGNING_KEY=trial@weft.invalid
     gpg --batch --quiet --passphrase '' --quick-generate-key "weft trial build <$SIGNING_KEY>" rsa3072 sign never 2>/dev/null
     say "signing with a key that is discarded afterwards; for a release, set SIGNING_KEY"

@@ -1,0 +1,186 @@
+"""What make dist writes: the executables, the packages and the repositories."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+
+import pytest
+from conftest import APP
+from machine import Site
+from mesh import PYTHON, ROOT
+from releases import dist, make
+
+pytestmark = pytest.mark.takes_long("CHECK_LONG")
+NATIVE = os.uname().machine
+WORK = ROOT / "build/dist-work"
+NSS_MODULE = """
+#include <nss.h>
+#include <pwd.h>
+#include <string.h>
+enum nss_status _nss_far_getpwnam_r(const char *name, struct passwd *user, char *room, size_t size, int *error)
+{
+    *user = (struct passwd){"far-away", "x", 54321, 54321, "", "/", "/bin/false"};
+    return strcmp(name, "far-away") ? NSS_STATUS_NOTFOUND : NSS_STATUS_SUCCESS;
+}
+"""
+# What the package needs of RHEL. The machine's own files stand in for it.
+BASE = """Name: base
+Version: 1
+Release: 1
+Summary: base
+License: none
+Provides: systemd = 239, %s
+%%description
+%%files
+"""
+
+
+def must(*argv, **more):
+    done = subprocess.run(argv, capture_output=True, text=True, **more)
+    assert done.returncode == 0, done.stdout[-6000:] + done.stderr[-3000:]
+    return done.stdout
+
+
+def one(pattern):
+    (path,) = dist().glob(pattern)
+    return path
+
+
+def pytest_with(program, *files):
+    argv = [PYTHON, "-m", "pytest", "-q", "-p", "no:cacheprovider", *(ROOT / "test/e2e" / f for f in files)]
+    env = {name: value for name, value in os.environ.items() if not re.match("PYTEST_|CHECK_LONG", name)}
+    must(*argv, env={**env, "WEFT_BIN": str(program)})
+
+
+@pytest.mark.parametrize("arch,debian", [("x86_64", "amd64"), ("aarch64", "arm64")])
+def test_one_executable_needs_only_glibc_and_every_package_has_it_with_its_notices(arch, debian, tmp_path):
+    program = one(f"*-{arch}")
+    dynamic = must("readelf", "--dynamic", "--version-info", program)
+    assert all(re.match(r"lib(c|m|dl|pthread)\.so|ld-linux", n) for n in re.findall(r"NEEDED.*\[(.*)\]", dynamic))
+    assert max(map(int, re.findall(r"GLIBC_2\.(\d+)", dynamic))) <= 28 and "BIND_NOW" in dynamic
+    libraries = [row.split()[0] for row in must(ROOT / "systemd/libraries.sh", arch).splitlines()]
+    components = json.loads(one(f"*-{arch}.cdx.json").read_text())["components"]
+    assert [c["name"] for c in components] == ["Mbed TLS", *libraries] and all(c["version"] for c in components)
+    notices = one(f"*-{arch}.NOTICES").read_text()
+    assert all(f"\n{name}\n====" in notices for name in libraries) and "GNU LESSER GENERAL PUBLIC LICENSE" in notices
+    for c in components:
+        if "GPL" in c["licenses"][0]["expression"]:
+            assert one(f"sources/{c['name'].lower()}_{c['version'].split(':')[-1]}.dsc")
+    for pattern, unpack in (
+        (f"*-{arch}.tar.gz", 'tar -xf "$0"'),
+        (f"*_{debian}.deb", 'dpkg-deb -x "$0" .'),
+        (f"*.{arch}.rpm", 'rpm2cpio "$0" | cpio -id'),
+    ):
+        folder = tmp_path / pattern[-3:]
+        folder.mkdir()
+        must("sh", "-c", unpack, one(pattern), cwd=folder)
+        assert next(folder.rglob("bin/weft")).read_bytes() == program.read_bytes()
+        assert next(folder.rglob("NOTICES")).read_text() == notices and list(folder.rglob("components.cdx.json"))
+
+
+def test_checksums_are_signed_and_complete(tmp_path):
+    must("sha256sum", "--check", "SHA256SUMS", cwd=dist())
+    listed = {line.split()[1] for line in one("SHA256SUMS").read_text().splitlines()}
+    assert {p.name for p in dist().iterdir() if p.is_file()} - listed == {"SHA256SUMS", "SHA256SUMS.asc", "weft.asc"}
+    must("gpg", "--homedir", tmp_path, "--dearmor", "--output", tmp_path / "key.gpg", one("weft.asc"))
+    must("gpgv", "--keyring", tmp_path / "key.gpg", one("SHA256SUMS.asc"), one("SHA256SUMS"))
+
+
+@pytest.fixture(scope="module")
+def under_old_glibc(tmp_path_factory):
+    """A copy of the executable that differs in the paths of its loader and its libraries."""
+    libraries, program = WORK / NATIVE / "toolchain/glibc/lib64", tmp_path_factory.mktemp("bin") / "weft"
+    shutil.copy(one(f"*-{NATIVE}"), program)
+    must("patchelf", "--set-interpreter", libraries / "ld-2.28.so", program)
+    must("patchelf", "--force-rpath", "--set-rpath", libraries, program)
+    assert f"{libraries}/libc.so.6" in must(program, env={"LD_TRACE_LOADED_OBJECTS": "1"})
+    return program
+
+
+def test_it_runs_a_mesh_and_scripts_under_glibc_2_28(under_old_glibc):
+    path = f"{under_old_glibc.parent}:{os.environ['PATH']}"
+    assert "smoke: ok" in must(ROOT / "test/smoke.sh", env={**os.environ, "PATH": path})
+    pytest_with(under_old_glibc, "test_lua.py")
+
+
+def test_users_come_from_nss(under_old_glibc, tmp_path):
+    compiler = WORK / NATIVE / "toolchain/cc"
+    must(compiler, "-shared", "-fPIC", "-o", tmp_path / "libnss_far.so.2", "-xc", "-", input=NSS_MODULE)
+    (tmp_path / "services.d").mkdir()
+    (tmp_path / "services.d/a.ini").write_text("[service a]\nrun_as = far-away\n")
+    script = 'mount --bind nsswitch.conf /etc/nsswitch.conf && "$0" service check --config-dir . --state-dir .'
+    for program in (under_old_glibc, one(f"*-{NATIVE}")):
+        for sources, code in (("files", 4), ("files far", 0)):
+            (tmp_path / "nsswitch.conf").write_text(f"passwd: {sources}\n")
+            env = {**os.environ, "LD_LIBRARY_PATH": str(tmp_path)}
+            argv = ["unshare", "--mount", "sh", "-c", script, program]
+            assert subprocess.run(argv, cwd=tmp_path, env=env).returncode == code
+
+
+def test_apt_installs_from_the_repository_only_with_its_key():
+    with Site(installs=False) as m:
+        h = m.host("debian")
+        shutil.copytree(one("apt"), h.path("/srv/apt"))
+        h.must("rm -rf /etc/apt/sources.list.d/* /var/lib/apt/lists/*")
+        h.path("/etc/apt/sources.list").write_text("deb [signed-by=/etc/apt/keyrings/weft.asc] file:/srv/apt ./\n")
+        assert h.run("apt-get", "update").returncode != 0
+        shutil.copy(one("weft.asc"), h.path("/etc/apt/keyrings"))
+        h.must("apt-get update && apt-get -y --no-install-recommends install weft", seconds=300)
+        assert h.path("/usr/bin/weft").read_bytes() == one(f"*-{NATIVE}").read_bytes()
+
+
+def test_dnf_installs_upgrades_and_removes_the_package(tmp_path):
+    package = one(f"*.{NATIVE}.rpm")
+    version = package.name.split("-")[1]
+    must(ROOT / "systemd/dist/rpm.sh", WORK / NATIVE / "usr", NATIVE, version, "0", tmp_path)
+    needs = [n for n in must("rpm", "-qp", "--requires", package).splitlines() if not re.match("rpmlib|systemd|con", n)]
+    (tmp_path / "base.spec").write_text(BASE % ", ".join(sorted(set(needs))))
+    must("rpmbuild", "-bb", "-D", f"_topdir {tmp_path}", "-D", f"_dbpath {tmp_path}/db", tmp_path / "base.spec")
+    with Site(installs=False) as m:
+        h = m.host("web")
+        shutil.copytree(one("dnf"), h.path("/srv/dnf"))
+        for file in (one("weft.asc"), *tmp_path.rglob("*.rpm")):
+            shutil.copy(file, h.path("/srv"))
+        h.must("mkdir -p /etc/yum.repos.d")
+        h.path("/etc/yum.repos.d/weft.repo").write_text(
+            "[weft]\nname=weft\nbaseurl=file:///srv/dnf\ngpgkey=file:///srv/weft.asc\ngpgcheck=1\nrepo_gpgcheck=1\n"
+        )
+
+        def dnf(words):
+            return h.must(f"dnf -y --releasever=8 {words} 2>&1", seconds=300)
+
+        dnf("install /srv/base-*.rpm /srv/weft-*.rpm")
+        m.server("web")
+        h.service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web").join()
+        m.apply((ROOT / "docs/examples/strict.yaml").read_text())
+        m.wait_service(h, "http://web:8080/")
+        pid, load = h.agent.show("MainPID"), h.load("http://web:8080/")
+        assert "Key imported successfully" in dnf("upgrade weft")
+        load.wait_for(50)
+        seen = load.stop()
+        assert list(seen["statuses"]) == ["200"] and not seen["errors"] and h.agent.show("MainPID") != pid, seen
+        assert h.must("rpm -q weft; rpm --verify weft") == f"weft-{version}-1.{NATIVE}\n"
+        dnf("--noautoremove remove weft")
+        assert not h.agent.alive() and "weft" not in h.must("nft list ruleset; ls -R /etc/systemd/system")
+        assert not [p for p in h.written() if p.startswith("/usr/") and "weft" in p] and (h.state / "weft.db").exists()
+
+
+def test_a_clone_in_another_folder_gives_the_same_bytes(tmp_path):
+    """It builds the last commit, so it fails in a tree with other changes."""
+    ours = set(one("SHA256SUMS").read_text().splitlines())
+    must("git", "clone", "--quiet", f"file://{ROOT}", tmp_path / "another-folder")
+    make(tmp_path / "another-folder", "dist-files", f"ARCHES={NATIVE}")
+    theirs = set((tmp_path / "another-folder/build/dist/SHA256SUMS").read_text().splitlines())
+    assert len(theirs) > 8 and theirs <= ours
+    shutil.rmtree(tmp_path / "another-folder")
+
+
+def test_arm64_serves_under_glibc_2_28(tmp_path):
+    program = tmp_path / "weft"
+    program.write_text(
+        f'#!/bin/sh\nexec qemu-aarch64-static -L {WORK}/aarch64/toolchain/glibc {one("*-aarch64")} "$@"\n'
+    )
+    program.chmod(0o755)
+    pytest_with(program, "test_standalone.py")
