@@ -223,6 +223,9 @@ spec:
     fault: {{abort: {{httpStatus: 500, percentage: {{value: 100}}}}}}
     match: [{{headers: {{x-note: {{exact: {quoted}}}}}}}]
     route: [{{destination: {{host: ratings}}}}]
+  - match: [{{uri: {{prefix: /broken}}}}]
+    fault: {{abort: {{httpStatus: 503, percentage: {{value: 100}}}}}}
+    route: [{{destination: {{host: ratings}}}}]
   - route: [{{destination: {{host: ratings}}}}]
 """
     file = shop.control.dir / "<b id=planted>.yaml"
@@ -247,6 +250,11 @@ spec:
         admin.show(address)
         admin.sees("planted", "main")
         assert admin.count("main img, main b") == 0, address
+    admin.show(f"#/requests/{quote}")
+    assert "rule" not in admin.text(".place")  # a header has chosen it, and none is recorded
+    assert shop["front"].http("http://ratings:9080/broken", headers={"x-request-id": "broken"}).status == 503
+    admin.show("#/requests/broken")
+    admin.sees("VirtualService default/marked, rule 2 · <b id=planted>.yaml:12", ".place")
     admin.show(f"#/hosts/{quote}", "failed")
     admin.sees(MARKUP, "main")
     admin.show("#/editor")

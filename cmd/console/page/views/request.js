@@ -41,7 +41,9 @@ async function findCause(hop) {
   const place = policy
     ? (steps.find((step) => step.document === policy.document && step.rule === policy.rule) ?? policy)
     : wanted.map((name) => steps.find((step) => step.name === name && step.document)).find(Boolean);
-  return { hop, decision: place && (await loadDecision(place)) };
+  // No header is recorded, so the prediction may lead to another rule of the document.
+  const isOtherRule = hop.details === "fault_filter_abort" && !steps.some((step) => step.name === "fault");
+  return { hop, decision: place && (await loadDecision(isOtherRule ? { document: place.document } : place)) };
 }
 
 /** @param {Cause} cause */
@@ -50,7 +52,7 @@ function causeBlock({ hop, decision }) {
   return [
     notice("bad", `${hop.caller} → ${shortName(hop.service)}, on ${hop.host}:`,
       hop.details === "via_upstream" ? `The application has answered ${hop.status}. See its log.` : sentence(hop.reason),
-      isGuess && ` The rule below is the one that takes such a call now${hop.path === undefined ? ", with the path /" : ""}.`,
+      isGuess && ` The document below decides such a call now, judged without its headers${hop.path === undefined ? " and its path" : ""}.`,
       decision?.revision && Date.parse(decision.revision.at) > Date.parse(hop.time) && " The document has changed since this request."),
     decision && decisionBlock(decision),
   ];
