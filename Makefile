@@ -1,6 +1,7 @@
 # make              build build/release/weft; installs nothing, and names the packages that are missing
 # make build-deps   install the packages that a build needs (root)
-# make demo         install what it needs, build, and show a mesh of several hosts (root); KEEP=1 leaves it running
+# make demo         install what it needs, build, and show a mesh of several hosts (root); KEEP=1 leaves it running,
+#                   SERVERS=3 runs three servers on etcd
 # make check        install what the tests need, and run lint and tests (root; CI runs this)
 # make check-long   the tests that take longer or need more programs (root)
 # make deps         install what make check needs (root)
@@ -98,6 +99,12 @@ all: $(B)/$(NAME)
 $(B)/$(NAME): $(OBJ) $(OLD_GLIBC)
 	@echo "  LINK  $@"; mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) -o $@ $(OBJ) $(LDLIBS)
+
+# $(B)/weft-OMIT_GUARD and so on lack a safeguard of store/etcd/etcd_parts.h, for test/e2e/test_histories.py.
+$(B)/$(NAME)-OMIT_%: $(OBJ)
+	@echo "  LINK  $@"
+	$(Q)$(CC) $(filter-out -MMD -MP,$(CFLAGS_ALL)) -DETCD_OMIT=OMIT_$* $(LINK) $(LDFLAGS) -o $@ \
+	    $(filter store/etcd/%,$(SRC)) $(filter-out $(B)/store/etcd/%,$(OBJ)) $(LDLIBS)
 
 $(B)/%.o: %.c $(if $(MBEDTLS),$(MBEDTLS)/stamp) | has-packages
 	@echo "  CC    $<"; mkdir -p $(@D)
@@ -215,9 +222,9 @@ moving-in: all
 	$(Q)MOVING_IN=all /usr/bin/python3 -m pytest -q -p no:cacheprovider test/e2e/test_moving_in.py
 
 demo:
-	$(Q)$(PACKAGES) install $(BUILD) demo
+	$(Q)$(PACKAGES) install $(BUILD) demo $(if $(filter-out 1,$(SERVERS)),etcd)
 	$(Q)$(MAKE) --no-print-directory $(JOBS) all
-	$(Q)KEEP=$(KEEP) test/demo/demo.sh
+	$(Q)KEEP=$(KEEP) SERVERS=$(SERVERS) test/demo/demo.sh
 
 fresh:
 	$(Q)test/fresh.sh

@@ -37,6 +37,7 @@ end_to_end() { # PYTEST-ARGUMENT...
     summary=$(tail -n 1 "$log")
     e2e=$(grep -o '[0-9]* passed' <<<"$summary" | cut -d' ' -f1)
     sed -n 's/^SKIPPED \[[0-9]*\] [^ ]* //p' "$log" >>"$left_out"
+    grep '^figure: ' "$log"
     if grep -q '^RERUN' "$log"; then
         sed -n '/needed a second run =*$/,/needed a second run, end =*$/p' "$log" | cut -c 1-400
         grep '^RERUN' "$log"

@@ -308,7 +308,7 @@ def test_agents_and_commands_go_on_when_the_writer_loses_its_power(mesh, servers
 
 def test_a_write_whose_answer_is_lost_is_reported_as_unknown_and_not_repeated(mesh, servers):
     follower, writer = servers.followers()[0], servers.writer()
-    follower._nft(
+    follower.nft(
         "table inet blocked {\nchain in {\ntype filter hook input priority -10\n"
         f"ip saddr {writer.host.ip4} tcp sport {LINK_PORT} ip length > 400 drop\n}}\n}}\n"
     )

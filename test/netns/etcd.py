@@ -8,7 +8,6 @@
 WEFT_TEST_ETCD is the path of another etcd, or "trixie" for that of Debian 13.
 Mesh.close() ends everything.
 """
-import ctypes
 import datetime
 import ipaddress
 import json
@@ -29,7 +28,6 @@ from debian import mirrors
 from mesh import ROOT, Failed, wait_until
 
 CLIENT_PORT, PEER_PORT, RELAY_PORT = 2379, 2380, 2389
-CLONE_NEWNET = 0x40000000
 
 
 def unpack(suite):
@@ -296,6 +294,11 @@ class Relay:
         """Deliver a request, and nothing that etcd sends on that connection from then on."""
         self._arm("drop", size, others, spared)
 
+    def refuse(self):
+        """Close new connections until release(), and leave the others alone."""
+        self.struck.set()
+        self.others, self.fault = False, self.fault or "refuse"
+
     def release(self):
         self.fault = None
         self.released.set()
@@ -309,9 +312,7 @@ class Relay:
         self.size, self.others, self.spared, self.fault = size, others, spared, fault
 
     def _accept(self, listening):
-        with open(f"/run/netns/{self.member.host.ns}") as ns:
-            if ctypes.CDLL(None).setns(ns.fileno(), CLONE_NEWNET):
-                return
+        self.member.host.enter()
         self.listener = socket.create_server((self.member.host.ip4, self.port))
         listening.set()
         with self.listener:

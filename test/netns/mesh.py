@@ -37,6 +37,7 @@ NAMESERVER = "10.77.0.254"
 PORT = 15012
 NETNS_ETC = pathlib.Path("/etc/netns")
 PR_SET_PDEATHSIG = 1
+CLONE_NEWNET = 0x40000000
 PATIENCE = 30  # seconds for what has to happen: a busy machine stands still for some of them, and who waits in vain fails anyway
 
 
@@ -287,6 +288,12 @@ class Host:
             argv = ("sh", "-c", argv[0])
         return subprocess.run(["ip", "netns", "exec", self.ns, *map(str, argv)], input=text, capture_output=True, text=True,
                               errors="replace", timeout=seconds, env={**self.env, **(env or {})}, cwd=str(self.dir))
+
+    def enter(self):
+        """Move the calling thread into this host's network."""
+        with open(f"/run/netns/{self.ns}") as ns:
+            if ctypes.CDLL(None).setns(ns.fileno(), CLONE_NEWNET):
+                raise Failed(f"cannot enter {self.ns}")
 
     def weft(self, *argv, **more):
         return self.run(binary(), *argv, **more)

@@ -79,7 +79,7 @@ class Server:
         self.is_unplugged = False
         ip("-n", self.mesh.lan.ns, "link", "set", "dev", self.name, "master", "br0")
 
-    def _nft(self, text):
+    def nft(self, text):
         done = self.host.run("nft", "-f", "-", text=text)
         if done.returncode:
             raise Failed(f"nft: {done.stderr}")
@@ -87,13 +87,13 @@ class Server:
     def block(self, *ports):
         """Drop what arrives from or for these TCP ports, such as LINK_PORT or etcd.CLIENT_PORT."""
         listed = ", ".join(map(str, ports))
-        self._nft(
+        self.nft(
             "table inet blocked {\nchain in {\ntype filter hook input priority -10\n"
             f"tcp dport {{ {listed} }} drop\ntcp sport {{ {listed} }} drop\n}}\n}}\n"
         )
 
     def unblock(self):
-        self._nft("table inet blocked\ndelete table inet blocked\n")
+        self.nft("table inet blocked\ndelete table inet blocked\n")
 
 
 class Servers:

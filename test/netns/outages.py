@@ -1,0 +1,156 @@
+"""Outages of servers and of etcd, drawn from a seed. Each is a context manager that repairs what it did.
+
+Servers must reach etcd through `relays`. Victims are chosen by their role before a round begins.
+"""
+
+import contextlib
+import itertools
+import random
+import threading
+import time
+
+from etcd import CLIENT_PORT, RELAY_PORT
+from mesh import PORT, Failed, wait_until
+from servers import LINK_PORT
+
+RECOVERY = 120  # seconds; how long it really takes is reported and not judged
+ETCD_PORTS = (CLIENT_PORT, RELAY_PORT)
+tables = itertools.count()
+
+
+@contextlib.contextmanager
+def between(begin, end):
+    begin()
+    try:
+        yield
+    finally:
+        end()
+
+
+def killed(victim):
+    return between(victim.kill, victim.start)
+
+
+def paused(victim):
+    return between(victim.pause, victim.resume)
+
+
+def cut(server, ports, hooks=("input", "output")):
+    table, listed = f"inet cut{next(tables)}", ", ".join(map(str, ports))
+    rules = f"tcp dport {{ {listed} }} drop\ntcp sport {{ {listed} }} drop"
+    chains = "".join(f"chain {h} {{\ntype filter hook {h} priority -10\n{rules}\n}}\n" for h in hooks)
+    return between(lambda: server.nft(f"table {table} {{\n{chains}}}\n"), lambda: server.nft(f"delete table {table}\n"))
+
+
+SERVER_OUTAGES = {
+    "killed": killed,
+    "paused": paused,
+    "stopped": lambda s: between(s.stop, s.start),
+    "unplugged": lambda s: between(s.unplug, s.plug),
+    "cut from etcd": lambda s: cut(s, ETCD_PORTS),
+    "deaf to etcd": lambda s: cut(s, ETCD_PORTS, ["input"]),
+    "cut from the servers": lambda s: cut(s, [LINK_PORT]),
+    "deaf to the servers": lambda s: cut(s, [LINK_PORT], ["input"]),
+    "cut from etcd and the servers": lambda s: cut(s, [*ETCD_PORTS, LINK_PORT]),
+    "cut from the agents": lambda s: cut(s, [PORT]),
+}
+MEMBER_OUTAGES = {
+    "killed": killed,
+    "paused": paused,
+    "cut off": lambda m: between(m.cut_off, m.reconnect),
+    "cut from the members": lambda m: between(lambda: m.cut_off(clients=False), m.reconnect),
+}
+# Each of these needs a safeguard that random outages seldom call on.
+DIRECTED = ["request held", "answer dropped", "follower: cut from etcd", "compaction at a delete"]
+SINGLE = [
+    *(f"{role}: {what}" for role in ("writer", "follower") for what in SERVER_OUTAGES),
+    *(f"{role}: {what}" for role in ("etcd leader", "etcd follower") for what in MEMBER_OUTAGES),
+]
+SEVERAL = [
+    ["writer: killed", "etcd leader: killed"],
+    ["writer: unplugged", "etcd leader: cut off"],
+    ["etcd leader: killed", "etcd follower: paused"],
+    ["writer: killed", "follower: killed", "other follower: killed"],
+    ["writer: killed", "follower: killed", "other follower: killed", "etcd leader: killed", "etcd follower: killed"],
+]
+
+
+def plan(seed):
+    """Endless rounds of (outages, seconds). Every outage comes once before any comes again, the writer's first."""
+    rng = random.Random(seed)
+    while True:
+        first = [[name] for name in ("writer: killed", "writer: paused", *DIRECTED)]
+        pairs = [p for p in (rng.sample(SINGLE, 2) for _ in range(12)) if p[0].split(":")[0] != p[1].split(":")[0]]
+        rest = [[name] for name in SINGLE if [name] not in first] + SEVERAL + pairs
+        rng.shuffle(first)
+        rng.shuffle(rest)
+        mixed = [r for pair in zip(first, rest) for r in pair] + rest[len(first) :]
+        for n, names in enumerate(mixed):
+            yield names, rng.choice([1, 4, 6] if n < 2 * len(first) else [1, 4, 6, 12, 25])
+
+
+class Outages:
+    def __init__(self, servers, relays, clients):
+        self.servers, self.etcd, self.relays, self.clients = servers, servers.etcd, relays, clients
+        self.rounds = []  # (names, start, end)
+
+    def play(self, names, seconds):
+        """One round, until writes succeed again."""
+        if ended := [s.name for s in self.servers if not s.process.alive()]:
+            raise Failed(f"{ended} ended without being told to")
+        writer, leader = self.servers.writer(), self.etcd.leader()
+        followers = [s for s in self.servers if s is not writer]
+        victims = {
+            "writer": writer,
+            "follower": followers[len(self.rounds) % 2],
+            "other follower": followers[1 - len(self.rounds) % 2],
+            "etcd leader": leader,
+            "etcd follower": next(m for m in self.etcd.members if m is not leader),
+        }
+        start = time.monotonic()
+        with contextlib.ExitStack() as stack:
+            for name in names:
+                stack.enter_context(self._outage(name, victims))
+            threading.Event().wait(seconds)
+        self.clients.wait_for_write(RECOVERY)
+        self.rounds.append((names, start, time.monotonic()))
+
+    def _outage(self, name, victims):
+        if name == "request held":
+            return self._lost(lambda relay: relay.hold_request())
+        if name == "answer dropped":
+            return self._lost(lambda relay: relay.drop_answer())
+        if name == "compaction at a delete":
+            return self._compaction(victims["writer"], victims["follower"])
+        role, what = name.split(": ")
+        return (MEMBER_OUTAGES if role.startswith("etcd") else SERVER_OUTAGES)[what](victims[role])
+
+    @contextlib.contextmanager
+    def _lost(self, arm):
+        """A transaction or its answer is held back, and the writer reaches no other member, until another writes."""
+        for relay in self.relays:
+            arm(relay)
+        try:
+            wait_until("a transaction is caught", lambda: any(r.struck.is_set() for r in self.relays), RECOVERY)
+            for relay in self.relays:
+                relay.refuse()
+            with contextlib.suppress(Failed):  # the others may have lost their connections too
+                self.clients.wait_for_write(15)
+            yield
+        finally:
+            for relay in self.relays:
+                relay.release()
+
+    @contextlib.contextmanager
+    def _compaction(self, writer, follower):
+        """The first revision that a server misses deletes rows, and is the oldest that etcd keeps."""
+        host = {"name": f"spare{len(self.rounds)}", "address": "192.0.2.1"}
+        with self.clients.held():
+            writer.api("POST", "/v1/hosts", host)
+            follower.api("GET", "/v1/tokens")
+            follower.kill()
+            writer.api("DELETE", f"/v1/hosts/{host['name']}")
+            with contextlib.suppress(Failed):  # on a busy machine etcd may be electing
+                self.etcd.ctl("compact", "--physical", self.etcd.revision())
+        follower.start()
+        yield
