@@ -23,6 +23,7 @@ members() { # GROUP
         ;;
     system-mbedtls) echo libmbedtls-dev ;;
     demo) echo curl iproute2 nftables procps python3 tcpdump util-linux ;;
+    etcd) echo etcd-client etcd-server python3-cryptography ;; # for the demo with three servers
     package) echo debhelper ;;
     dist)
         echo apt-utils createrepo-c gnupg rpm

@@ -20,11 +20,12 @@ ROOT = HERE.parent.parent
 sys.path.insert(0, str(ROOT / "test" / "netns"))
 
 from browser import Console  # noqa: E402
-from mesh import PYTHON, Capture, Failed, Mesh, binary, sweep, wait_until  # noqa: E402
+from mesh import PORT, PYTHON, Capture, Failed, Mesh, binary, sweep, wait_until  # noqa: E402
 
 SHOP = HERE / "bookshop"
 EXAMPLES = ROOT / "docs" / "examples"
 KEEP = bool(os.environ.get("KEEP"))
+SERVERS = os.environ.get("SERVERS") or "1"
 MARKER = "my-secret-marker-4711"
 WIDTH = 110
 
@@ -85,6 +86,7 @@ class Stage:
 class Bookshop:
     def __init__(self, stage, mesh):
         self.s, self.m = stage, mesh
+        self.servers = {}  # with several: their processes, by host
 
     # ---- the scene ----
 
@@ -349,6 +351,69 @@ class Bookshop:
         s.check("when it is back, changes flow again", m["front"].http("http://reviews:9080/reviews/0").json()["version"] == "v1",
                 "all hosts connected, a new rule in force")
 
+    def grow(self):
+        from etcd import Etcd  # needs python3-cryptography, unlike the demo with one server
+
+        s, m = self.s, self.m
+        s.act("From one server to three, under traffic")
+        first, others = m.control, [m.host(f"control{n}") for n in (2, 3)]
+        ini = first.config / "server.ini"  # namespaces share the machine's name, which is the default
+        ini.write_text(ini.read_text().replace("[server]\n", "[server]\nname = control\n"))
+        m.server_process.stop()
+        m.start_server()
+        self.servers[first] = m.server_process
+        s.say("Two more machines, and on each of the three a member of etcd, with mutual TLS (docs/guides/servers.md).\n")
+        self.etcd = Etcd(m, [first, *others])
+        load = m["front"].load("http://reviews:9080/reviews/0", threads=1)
+        s.run(first, f"weft server move --to etcd --endpoints {self.etcd.endpoints} {shlex.join(self.etcd.files())}",
+              shown="weft server move --to etcd --endpoints ... --ca ... --cert ... --key ...", lines=3)
+        for host in others:
+            s.command("control", "weft token create --server")
+            token = first.weft("token", "create", "--server").stdout.strip()
+            flags = f"--name {host.name} --advertise {host.ip4}:{PORT}"
+            s.run(host, f"weft server join {token} {flags}", shown=f"weft server join weft1.... {flags}", only="created")
+            s.command(host.name, "weft server run")
+            self.servers[host] = host.start("server", binary(), "server", "run")
+        wait_until("all agents know three servers", lambda: all(len(h.status()["link"]["servers"]) == 3 for h in m.agents()))
+        wait_until("all are up", lambda: first.weft("status").returncode == 0, every=0.2)
+        print()
+        s.run(first, "weft server list")
+        seen = load.stop()
+        failed = seen["total"] - seen["statuses"].get("200", 0)
+        s.check("a mesh grows to three servers under traffic", failed == 0, f"{seen['total']:,} requests, {failed} failed")
+
+    def failover(self):
+        s, m = self.s, self.m
+        s.act("The writer dies, and changes go on")
+        writer = m[next(x["name"] for x in m.api("GET", "/v1/servers")[1]["items"] if x["writer"])]
+        member = next(x for x in self.etcd.members if x.host is writer)
+        load = m["front"].load("http://reviews:9080/reviews/0", threads=1)
+        load.wait_for(100)
+        s.say("The server that makes the changes is killed, and so is the member of etcd on its machine.\n")
+        s.command(writer.name, f"kill -9 {self.servers[writer].pid} {member.process.pid}")
+        self.servers[writer].kill()
+        member.kill()
+        begin = time.monotonic()
+        m.control = next(host for host in self.servers if host is not writer)
+        wait_until("another server writes", lambda: any(
+            x["writer"] and x["name"] != writer.name for x in m.api("GET", "/v1/servers")[1]["items"]), every=0.1)
+        self.apply("reviews-v1.yaml")
+        took = time.monotonic() - begin
+        s.run(m.control, "weft server list")
+        version = m["front"].http("http://reviews:9080/reviews/0").json()["version"]
+        seen = load.stop()
+        failed = seen["total"] - seen["statuses"].get("200", 0)
+        s.check("another server takes over from the writer", version == "v1" and failed == 0,
+                f"a new rule on all hosts after {took:.1f} s; {seen['total']:,} requests, {failed} failed")
+        print()
+        s.command(writer.name, "etcd & weft server run")
+        member.start()
+        self.servers[writer] = writer.start("server", binary(), "server", "run")
+        wait_until("it has caught up", lambda: writer.weft("status").returncode == 0, every=0.2)
+        s.run(writer, "weft server list")
+        revision, m.control = m.revision(), m["control"]
+        s.check("when it is back, it has the change", m.revision() == revision, f"revision {revision}")
+
     def trace(self):
         s, m = self.s, self.m
         s.act("It takes nothing more when it is stopped, and opens nothing")
@@ -377,8 +442,9 @@ class Bookshop:
 
     def play(self):
         self.build()
+        outage = (self.alone,) if SERVERS == "1" else (self.grow, self.failover)
         for act in (self.names, self.door, self.wire, self.split, self.header, self.retries, self.timeout, self.follow, self.till, self.strict,
-                    self.live, self.alone, self.trace):
+                    self.live, *outage, self.trace):
             try:
                 act()
             except (Failed, OSError, ValueError, subprocess.SubprocessError) as e:
@@ -440,6 +506,8 @@ def main():
         return 0
     stage, mesh, wrong = Stage(), None, 1
     try:
+        if SERVERS not in ("1", "3"):
+            raise Failed(f"SERVERS is 1 or 3, not {SERVERS}")
         for tool in ("curl", "tcpdump", "nft", "ss"):
             if not shutil.which(tool):
                 raise Failed(f"{tool} is missing: make deps")
