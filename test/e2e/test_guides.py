@@ -1,8 +1,8 @@
 """The commands of docs/guides are run as they stand there, and print what the pages say.
 
 A line `HOST# COMMAND` in an indented block is a command of that host. The lines below it, up to the next command, are
-its output, in which `…` stands for anything. Addresses and directories are replaced by those of the test's mesh, and
-the test does what systemctl would do.
+its output, in which `…` stands for anything. The host `each` is the three servers. Addresses and directories are
+replaced by those of the test's mesh, and the test does what systemctl would do.
 """
 
 import ctypes.util
@@ -13,6 +13,7 @@ import signal
 
 import pytest
 
+import etcd
 import nginx
 from mesh import HERE, PYTHON, ROOT, Mesh, binary, wait_until
 from npm import ENV, npm_modules  # noqa: F401 (a fixture)
@@ -20,6 +21,8 @@ from npm import ENV, npm_modules  # noqa: F401 (a fixture)
 GUIDES = ROOT / "docs" / "guides"
 ADDRESSES = {
     "control": "10.0.0.5",
+    "control2": "10.0.0.6",
+    "control3": "10.0.0.7",
     "web": "10.0.0.11",
     "shop": "10.0.0.12",
     "web2": "10.0.0.13",
@@ -43,6 +46,7 @@ PAGES = (
     "first-mesh services health moving-in canary changes gateway public-api external-services sites strict-mtls "
     "authorization troubleshooting tracing certificates hosts operators console upgrade lua wasm grpc envoy"
 ).split()
+SERVERS = ("control", "control2", "control3")
 # Commands that stand without a prompt, and why the test cannot run them.
 NOT_RUN = {
     "systemd-ask-password": "it asks at a terminal, and systemd-creds would use this machine's key",
@@ -93,6 +97,8 @@ def steps(page):
         if here_end:
             found[-1][1] += "\n" + text
             here_end = None if text == here_end else here_end
+        elif found and found[-1][1].endswith("\\"):
+            found[-1][1] += "\n" + text
         elif prompt:
             found.append([prompt[1], prompt[2], []])
             here = re.search(r"<<'?(\w+)'?$", prompt[2])
@@ -110,6 +116,7 @@ class Reader:
 
     def __init__(self, mesh):
         self.mesh, self.token, self.last_revision = mesh, None, 0
+        self.units = {}  # the processes of servers and of etcd, by host and unit
         for host in [mesh.host(name) for name in ADDRESSES]:
             (host.dir / "bin").mkdir()
             (host.dir / "bin" / "weft").symlink_to(binary())
@@ -131,6 +138,9 @@ class Reader:
             ("/run/weft/agent.sock", host.agent_socket),
             ("/run/weft/grpc", host.dir / "grpc"),
             ("/etc/cron.d", host.dir),
+            ("/etc/default/etcd", host.dir / "etcd.env"),
+            ("/etc/etcd", host.dir / "etcd-pki"),
+            ("/var/lib/etcd", host.dir),
             ("/srv", host.dir / "srv"),
             ("/var/backups", host.dir),
         ):
@@ -138,26 +148,39 @@ class Reader:
         return REVISION.sub(lambda found: f"{found[1]} {int(found[2]) - 40 + self.last_revision}", text)
 
     def systemctl(self, host, what):
-        if what == "enable --now weft-server":
-            self.mesh.control = host
-            self.mesh.start_server()
-        elif what in ("enable --now weft-agent", "start weft-agent"):
+        verb, *_, unit = what.split()
+        if what in ("enable --now weft-agent", "start weft-agent"):
             host.start_agent()
         elif what == "reload weft-agent":
             host.agent.popen.send_signal(signal.SIGHUP)
         elif what == "stop weft-agent":
             host.agent.stop()
-        elif what == "stop weft-server":
-            self.mesh.server_process.stop()
-        elif what == "start weft-server":
-            self.mesh.start_server()
-        elif what == "restart weft-server":
-            self.mesh.server_process.stop()
-            self.mesh.start_server()
+        elif unit in ("weft-server", "etcd") and verb in ("enable", "start", "stop", "restart"):
+            if (host, unit) in self.units:
+                self.units.pop((host, unit)).stop()
+            if verb != "stop":
+                self.units[host, unit] = self.start_etcd(host) if unit == "etcd" else self.start_server(host)
         else:
             raise AssertionError(f"systemctl {what}: this test does not know it")
 
+    def start_server(self, host):
+        """All hosts here have the same name, which is the default for a server's."""
+        ini = host.config / "server.ini"
+        if not re.search(r"^name =", ini.read_text(), re.M):
+            ini.write_text(ini.read_text().replace("[server]\n", f"[server]\nname = {host.name}\n"))
+        self.mesh.control = host
+        self.mesh.start_server()
+        return self.mesh.server_process
+
+    def start_etcd(self, host):
+        settings = dict(line.split("=", 1) for line in (host.dir / "etcd.env").read_text().splitlines())
+        return host.start("etcd", etcd.program(), env=settings, end=signal.SIGKILL)
+
     def do(self, name, command, expected):
+        if name == "each":
+            for server in SERVERS:
+                self.do(server, command, expected)
+            return
         host = self.mesh[name]
         if command.startswith("apt install "):
             return
@@ -166,17 +189,17 @@ class Reader:
             return
         if command.startswith("weft ") and command.endswith(" --start"):
             self.do(name, command.removesuffix(" --start"), expected)
-            self.systemctl(host, "enable --now weft-" + ("server" if "server init" in command else "agent"))
+            self.systemctl(host, "enable --now weft-" + ("server" if "weft server" in command else "agent"))
             return
-        if copy := re.fullmatch(r"scp (\S+) (\w+):", command):
-            shutil.copy(host.dir / copy[1], self.mesh[copy[2]].dir)
-            return
+        command = re.sub(r"\bscp (.+) (\$?\w+):", rf"cp \1 {self.mesh.dir}/\2", command)
         command = (
             self.here(host, command)
             .replace("weft1.…", self.token or "weft1.…")
             .replace("weft join weft1", f"weft join --name {name} weft1")
+            .replace("weft server join", f"weft server join --name {name}")
             .replace("python3", PYTHON)
             .replace("-o weft", "-o root")  # the daemons run as root here
+            .replace("-o etcd -g weft", "-o root")
             .replace("-g envoy", "-g root")
         )
         if command.endswith(" &"):
@@ -197,8 +220,10 @@ class Reader:
                 raise ValueError(f"{name}# {command} printed\n{text}\nand not\n{want.pattern}")
             return True
 
-        # These are repeated until they succeed: rules, endpoints and requests to join take a moment to arrive.
-        if re.match(r"(curl|for|ls|weft (get|status|ca status|host approve|host refuse))\b", command):
+        # These are repeated until they succeed: rules, endpoints, requests to join and elections take a moment.
+        if re.match(
+            r"(curl|for|ls|weft (get|status|ca status|host approve|host refuse|server (list|move)))\b", command
+        ):
             wait_until(f"{name}# {command}", said)
         else:
             said()
@@ -268,9 +293,17 @@ def test_the_commands_of_a_guide_do_what_it_says(reader, page, request):
         reader.do(host, command, expected)
 
 
+def test_the_guide_to_three_servers_does_what_it_says():
+    """In a mesh of its own, since it stops and restores servers."""
+    with Mesh() as m:
+        reader = Reader(m)
+        for step in steps(GUIDES / "first-mesh.md") + steps(GUIDES / "servers.md"):
+            reader.do(*step)
+
+
 def test_every_guide_with_commands_is_read():
     guides = {p.stem: p for p in GUIDES.glob("*.md")}
-    assert set(guides) == set(PAGES), "PAGES must list every guide"
+    assert set(guides) == {*PAGES, "servers"}, "PAGES must list every guide"
     for name, page in guides.items():
         todo = steps(page)
         assert todo, f"{name}.md has no command with a prompt"
