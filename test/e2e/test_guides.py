@@ -54,6 +54,7 @@ NOT_RUN = {
     "weft console": "it runs until it is interrupted; test_console.py runs it",
     "weft tap": "it runs until it is interrupted",
     "weft explain 6f1c": "the ID is an example",
+    "weft restore /root/back": "it needs an earlier release; test_store_format.py runs it",
 }
 PROMPT = re.compile(r"(\w+)# (.*)")
 # In a page, revision 41 is the first that the page makes.
