@@ -82,7 +82,7 @@ def load(host, protocol, address, port, arguments, unit, seconds):
         out = host.run(
             "h2load", *arguments.split(), "-D", seconds, "-H", ":authority: h2", f"http://{address}:{port}/"
         ).stdout
-        done = re.search(r"(\d+) succeeded, 0 failed", out) or sys.exit(out)
+        done = re.search(r" ([1-9]\d*) succeeded, 0 failed", out) or sys.exit(out)
         return int(done[1])
     where = ("-h", address, "-p", port, "-d", seconds, "-H", "http")
     done = host.run(TOOLS / "hload", *arguments.split(), *where, env={"HLOAD_NETNS_OK": "1"})
