@@ -82,8 +82,8 @@ ALL_LIBS  := -Wl,-Bstatic $(call libraries,.) -Wl,-Bdynamic $(OLD_GLIBC) -static
 LIBS   := $(if $(FOR),$(ALL_LIBS),-Wl,-Bstatic $(call libraries,static) -Wl,-Bdynamic $(call libraries,shared))
 LDLIBS += $(MBEDLIBS) $(LIBS) -lpthread -lm
 
-# Products of points that TLS 1.3 asks for go to pki/accel.c, too.
-override LDFLAGS += $(if $(STOCK),,-Wl$(comma)--wrap=mbedtls_ecp_mul)
+# Products of points that TLS 1.3 asks for, and the powers of RSA, go to pki/accel.c, too.
+override LDFLAGS += $(if $(STOCK),,-Wl$(comma)--wrap=mbedtls_ecp_mul -Wl$(comma)--wrap=mbedtls_mpi_exp_mod)
 # What mbedTLS has no option for: pki/cert_path.c and proxy/wire/tls_protocol.c.
 override LDFLAGS += $(foreach f,x509_crt_parse_der ssl_read_record ssl_write_sig_alg_ext,-Wl$(comma)--wrap=mbedtls_$f)
 

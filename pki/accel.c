@@ -1,4 +1,4 @@
-/* AES-GCM, P-256 and X25519 for mbedTLS, by nettle and hogweed; records of AES-128-GCM by pki/gcm_vector.h where it can.
+/* AES-GCM, P-256, X25519 and the powers of RSA for mbedTLS, by nettle, hogweed and GMP; records of AES-128-GCM by pki/gcm_vector.h where it can.
  *
  * mbedTLS's portable primitives are ten times slower than the processor allows, so our build of it
  * (pki/mbedtls.sh) leaves these functions out by its MBEDTLS_*_ALT options and the linker finds them here. For mbedtls_ecp_mul, which
@@ -437,6 +437,39 @@ int __wrap_mbedtls_ecp_mul(mbedtls_ecp_group *grp, mbedtls_ecp_point *r, const m
     if (is_p256(grp) && p == &grp->G)
         return generate_p256(grp, r, m);
     return __real_mbedtls_ecp_mul(grp, r, m, p, f_rng, p_rng);
+}
+
+/* ---- RSA ---- */
+
+_Static_assert(sizeof(mbedtls_mpi_uint) == sizeof(mp_limb_t), "numbers are passed as they are");
+
+int __real_mbedtls_mpi_exp_mod(mbedtls_mpi *x, const mbedtls_mpi *a, const mbedtls_mpi *e, const mbedtls_mpi *n, mbedtls_mpi *rr);
+int __wrap_mbedtls_mpi_exp_mod(mbedtls_mpi *x, const mbedtls_mpi *a, const mbedtls_mpi *e, const mbedtls_mpi *n, mbedtls_mpi *rr);
+
+/* x = a ^ e mod n, by GMP's function for secret operands, whose time depends on their sizes alone. */
+int __wrap_mbedtls_mpi_exp_mod(mbedtls_mpi *x, const mbedtls_mpi *a, const mbedtls_mpi *e, const mbedtls_mpi *n, mbedtls_mpi *rr)
+{
+    size_t limbs = (mbedtls_mpi_size(n) + LIMB_BYTES - 1) / LIMB_BYTES, room;
+    mp_bitcnt_t bits = (mp_bitcnt_t)e->n * GMP_NUMB_BITS;
+    mp_limb_t *result;
+    int rc;
+
+    if (mbedtls_mpi_cmp_int(a, 0) <= 0 || mbedtls_mpi_cmp_int(e, 0) <= 0 || mbedtls_mpi_cmp_int(n, 1) <= 0 ||
+        mbedtls_mpi_get_bit(n, 0) == 0 || mbedtls_mpi_bitlen(n) > MBEDTLS_MPI_MAX_BITS || mbedtls_mpi_bitlen(e) > MBEDTLS_MPI_MAX_BITS)
+        return __real_mbedtls_mpi_exp_mod(x, a, e, n, rr);
+    room = limbs + (size_t)mpn_sec_powm_itch(a->n, bits, (mp_size_t)limbs);
+    result = calloc(room, sizeof(*result));
+    if (!result)
+        return MBEDTLS_ERR_MPI_ALLOC_FAILED;
+    mpn_sec_powm(result, (const mp_limb_t *)a->p, a->n, (const mp_limb_t *)e->p, bits, (const mp_limb_t *)n->p, (mp_size_t)limbs,
+                 result + limbs);
+    rc = mbedtls_mpi_lset(x, 0); /* it may be one of the others */
+    rc = rc ? rc : mbedtls_mpi_grow(x, limbs);
+    if (rc == 0)
+        memcpy(x->p, result, limbs * sizeof(*result));
+    explicit_bzero(result, room * sizeof(*result));
+    free(result);
+    return rc;
 }
 
 /* ---- ECDH ---- */

@@ -491,3 +491,32 @@ TEST(nothing_is_signed_without_randomness_or_a_key)
         mbedtls_ecp_group_free(&g);
     }
 }
+
+/* ---- RSA ---- */
+
+TEST(powers_agree_with_repeated_multiplication)
+{
+    mbedtls_mpi a, e, n, power, want;
+    mbedtls_mpi *const all[] = {&a, &e, &n, &power, &want};
+    uint64_t seed = 1;
+
+    for (size_t i = 0; i < COUNT(all); i++)
+        mbedtls_mpi_init(all[i]);
+    for (size_t bytes = 1; bytes <= 260; bytes += 7) {
+        CHECK_INT(mbedtls_mpi_fill_random(&a, bytes % 2 ? 2 * bytes : bytes / 2, draw_seeded, &seed), 0);
+        CHECK_INT(mbedtls_mpi_fill_random(&e, 1 + bytes % 20, draw_seeded, &seed), 0);
+        CHECK_INT(mbedtls_mpi_fill_random(&n, bytes, draw_seeded, &seed), 0);
+        CHECK_INT(mbedtls_mpi_set_bit(&n, 0, 1) | mbedtls_mpi_grow(&n, 40) | mbedtls_mpi_lset(&want, 1), 0);
+        for (size_t bit = mbedtls_mpi_bitlen(&e); bit-- > 0;) {
+            CHECK_INT(mbedtls_mpi_mul_mpi(&want, &want, &want), 0);
+            CHECK_INT(mbedtls_mpi_get_bit(&e, bit) ? mbedtls_mpi_mul_mpi(&want, &want, &a) : 0, 0);
+            CHECK_INT(mbedtls_mpi_mod_mpi(&want, &want, &n), 0);
+        }
+        CHECK_INT(mbedtls_mpi_exp_mod(&power, &a, &e, &n, NULL), 0);
+        CHECK_INT(mbedtls_mpi_exp_mod(&a, &a, &e, &n, NULL), 0);
+        CHECK_INT(mbedtls_mpi_cmp_mpi(&power, &want), 0);
+        CHECK_INT(mbedtls_mpi_cmp_mpi(&a, &want), 0);
+    }
+    for (size_t i = 0; i < COUNT(all); i++)
+        mbedtls_mpi_free(all[i]);
+}
