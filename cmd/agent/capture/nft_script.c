@@ -195,6 +195,18 @@ static void add_answers(struct script *s, const char *chain)
     rule(s, chain, "ct mark & %#x == %#x ct direction reply %s return", bit, bit, s->here.set);
 }
 
+/* Most packets belong to open connections that are not the mesh's. No later rule would change them.
+ */
+static void skip_others(struct script *s, const char *ports)
+{
+    const char *open = "ct mark 0 " SYN_FLAGS " != syn";
+
+    rule(s, SAVE, "ct mark 0 meta mark 0 return");
+    rule(s, OUTPUT, "%s return", open);
+    rule(s, PREROUTING, "%s ct state established%s%s return", open, ports ? " tcp dport != " : "",
+         ports ? ports : "");
+}
+
 /* ---- what earlier releases have marked ---- */
 
 static void add_former_sockets(struct script *s)
@@ -631,7 +643,7 @@ static void add_prerouting(struct script *s, const char *bridges, const char *po
     /* On lo, rules do not find a socket that is bound to a card, so its SYN was not captured. */
     rule(s, PREROUTING, "iifname \"lo\" tcp dport %s " SYN_FLAGS " != syn jump listener", ports);
     /* `fib` keeps out what this host merely forwards. */
-    rule(s, PREROUTING, "fib daddr type local tcp dport %s tproxy to :%u accept", ports,
+    rule(s, PREROUTING, "tcp dport %s fib daddr type local tproxy to :%u accept", ports,
          s->plan->inbound_port);
 }
 
@@ -830,6 +842,7 @@ void nft_script_rules(const struct capture_plan *p, struct buf *out)
         reset_chain(&s, chains[i].name, chains[i].hook);
     for (size_t i = 0; i < COUNT(families); i++)
         replace_set(&s, families[i]);
+    skip_others(&s, ports);
     add_former_sockets(&s);
     add_former_connections(&s);
     add_tracking(&s);
