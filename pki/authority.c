@@ -149,8 +149,7 @@ static int read_key(struct authority *a, const struct authority_texts *t, bool m
     a->key = key_unlock(t->key.text, t->passphrase, err);
     if (!a->key)
         return err_wrap(err, "%s", t->key.name);
-    if (mbedtls_pk_check_pair(&cert_mbedtls(a->chain)->pk, key_mbedtls(a->key), key_random, NULL) !=
-        0)
+    if (!mbed_is_pair(&cert_mbedtls(a->chain)->pk, key_mbedtls(a->key)))
         return err_set(err, ERR_INVALID, "%s is not the key of %s", t->key.name,
                        t->certificate.name);
     return 0;

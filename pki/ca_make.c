@@ -81,7 +81,7 @@ static int sign_issuer(const struct cert_chain *root, const struct key *root_key
 static int check_root_key(const struct cert_chain *root, const struct key *k, const char *key_name,
                           const char *root_name, struct err *err)
 {
-    if (mbedtls_pk_check_pair(&cert_mbedtls(root)->pk, key_mbedtls(k), key_random, NULL) != 0)
+    if (!mbed_is_pair(&cert_mbedtls(root)->pk, key_mbedtls(k)))
         return err_set(err, ERR_INVALID, "%s is not the key of %s", key_name, root_name);
     return 0;
 }
@@ -378,7 +378,7 @@ static int write_request(const struct key *k, struct str trust_domain, struct bu
         rc = mbedtls_x509write_csr_set_key_usage(&csr, MBEDTLS_X509_KU_KEY_CERT_SIGN |
                                                            MBEDTLS_X509_KU_CRL_SIGN);
     if (rc == 0)
-        rc = mbedtls_x509write_csr_pem(&csr, text, sizeof(text), key_random, NULL);
+        rc = mbedtls_x509write_csr_pem(&csr, text, sizeof(text) MBED_AND_RANDOM);
     mbedtls_x509write_csr_free(&csr);
     if (rc != 0)
         return mbed_err(err, ERR_INVALID, rc, "cannot write a certificate request");

@@ -16,6 +16,7 @@
 #include "mesh/format/pem.h"
 #include "pki/cert_path.h"
 #include "pki/der.h"
+#include "pki/library.h"
 #include "pki/mbed.h"
 
 struct cert_chain {
@@ -60,6 +61,7 @@ static struct cert_chain *chain_alloc(void)
 {
     struct cert_chain *c = mem_zalloc(sizeof(*c));
 
+    (void)pki_library_start(); /* if it fails, so does parsing */
     mbedtls_x509_crt_init(&c->x);
     return c;
 }
@@ -630,7 +632,7 @@ static bool proves_possession(mbedtls_x509_csr *csr)
         return false;
     if (mbedtls_md(md, csr->cri.p, csr->cri.len, digest) != 0)
         return false;
-    return mbedtls_pk_verify_ext(csr->MBEDTLS_PRIVATE(sig_pk), csr->MBEDTLS_PRIVATE(sig_opts),
+    return mbedtls_pk_verify_ext(MBED_SIGNATURE_KIND(csr),
                                  &csr->pk, csr->MBEDTLS_PRIVATE(sig_md), digest,
                                  mbedtls_md_get_size(md), csr->MBEDTLS_PRIVATE(sig).p,
                                  csr->MBEDTLS_PRIVATE(sig).len) == 0;
@@ -661,6 +663,7 @@ int cert_csr_key(struct str s, struct key_pub *out, struct err *err)
     if (s.n == 0 || s.n > CERT_CSR_MAX)
         return err_set(err, ERR_LIMIT, "a certificate request is 1 to %u bytes, this is %zu",
                        CERT_CSR_MAX, s.n);
+    (void)pki_library_start(); /* if it fails, so does parsing */
     mbedtls_x509_csr_init(&csr);
     parsed = parse_csr(&csr, s);
     if (parsed != 0)

@@ -20,13 +20,11 @@
 
 static void put_type(struct buf *out, const mbedtls_x509_buf *oid)
 {
+    const mbedtls_x509_name empty = {.oid = *oid, .val = {.tag = MBEDTLS_ASN1_UTF8_STRING}};
     char text[128];
-    const char *name;
 
-    if (mbedtls_oid_get_attr_short_name(oid, &name) == 0)
-        buf_adds(out, name);
-    else if (mbedtls_oid_get_numeric_string(text, sizeof(text), oid) > 0)
-        buf_adds(out, text);
+    if (mbedtls_x509_dn_gets(text, sizeof(text), &empty) > 0) /* its name or its numbers, and "=" */
+        buf_add(out, (struct str){text, strcspn(text, "=")});
     else
         buf_adds(out, "?");
 }

@@ -173,7 +173,7 @@ int cert_write(const struct cert_draft *d, struct buf *pem, struct err *err)
     if (rc == 0)
         rc = set_fields(&w, &subject, d);
     if (rc == 0)
-        rc = mbedtls_x509write_crt_pem(&w, text, sizeof(text), key_random, NULL);
+        rc = mbedtls_x509write_crt_pem(&w, text, sizeof(text) MBED_AND_RANDOM);
     mbedtls_pk_free(&subject);
     mbedtls_x509write_crt_free(&w);
     if (rc != 0)

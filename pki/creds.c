@@ -12,6 +12,7 @@
 #include "pki/cert.h"
 #include "pki/crl.h"
 #include "pki/key.h"
+#include "pki/mbed.h"
 
 struct creds {
     atomic_uint refs;
@@ -55,7 +56,7 @@ static int parse_shown(struct creds *c, size_t i, struct str chain_pem, struct s
     c->shown[i].key = key_parse_any(key_pem, err);
     if (!c->shown[i].key)
         return -1;
-    if (mbedtls_pk_check_pair(&cert_mbedtls(chain)->pk, key_mbedtls(c->shown[i].key), key_random, NULL) != 0)
+    if (!mbed_is_pair(&cert_mbedtls(chain)->pk, key_mbedtls(c->shown[i].key)))
         return err_set(err, ERR_INVALID, "the key is not the one of the certificate of %s",
                        leaf->uri[0] ? leaf->uri : leaf->subject);
     return 0;

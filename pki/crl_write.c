@@ -142,7 +142,7 @@ static size_t sign(struct der *d, const struct crl_draft *c, size_t n)
     hash_sha256((struct str){(const char *)list, n}, hash);
     check_length(d,
                  mbedtls_pk_sign(key_mbedtls(c->issuer_key), MBEDTLS_MD_SHA256, hash, sizeof(hash),
-                                 signature, sizeof(signature), &size, key_random, NULL));
+                                 signature, sizeof(signature), &size MBED_AND_RANDOM));
     if (d->failed)
         return 0;
     d->start = list + n;

@@ -1,16 +1,21 @@
 #include "pki/jwk.h"
 
-#include <mbedtls/ecdsa.h>
 #include <mbedtls/md.h>
-#include <mbedtls/rsa.h>
 #include <mbedtls/x509_crt.h>
+#include <nettle/asn1.h>
 #include <nettle/eddsa.h>
+#include <nettle/hmac.h>
+#include <nettle/memops.h>
+#include <nettle/rsa.h>
+#include <psa/crypto.h>
 #include <string.h>
 
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "pki/cert.h"
+#include "pki/library.h"
+#include "pki/mbed.h"
 
 #define RSA_BITS_MIN 2048u
 #define NUMBER_BYTES 1024u /* of a key's longest number, RSA of 8192 bits */
@@ -22,29 +27,29 @@ static const struct algorithm {
     enum key_kind kind;
     mbedtls_md_type_t hash;
     bool is_pss;
-    mbedtls_ecp_group_id curve;
+    size_t curve_bits;
 } algorithms[] = {
-    {STR_INIT("RS256"), KEY_RSA, MBEDTLS_MD_SHA256, false, MBEDTLS_ECP_DP_NONE},
-    {STR_INIT("RS384"), KEY_RSA, MBEDTLS_MD_SHA384, false, MBEDTLS_ECP_DP_NONE},
-    {STR_INIT("RS512"), KEY_RSA, MBEDTLS_MD_SHA512, false, MBEDTLS_ECP_DP_NONE},
-    {STR_INIT("PS256"), KEY_RSA, MBEDTLS_MD_SHA256, true, MBEDTLS_ECP_DP_NONE},
-    {STR_INIT("PS384"), KEY_RSA, MBEDTLS_MD_SHA384, true, MBEDTLS_ECP_DP_NONE},
-    {STR_INIT("PS512"), KEY_RSA, MBEDTLS_MD_SHA512, true, MBEDTLS_ECP_DP_NONE},
-    {STR_INIT("ES256"), KEY_EC, MBEDTLS_MD_SHA256, false, MBEDTLS_ECP_DP_SECP256R1},
-    {STR_INIT("ES384"), KEY_EC, MBEDTLS_MD_SHA384, false, MBEDTLS_ECP_DP_SECP384R1},
-    {STR_INIT("ES512"), KEY_EC, MBEDTLS_MD_SHA512, false, MBEDTLS_ECP_DP_SECP521R1},
-    {STR_INIT("EdDSA"), KEY_ED25519, MBEDTLS_MD_NONE, false, MBEDTLS_ECP_DP_NONE},
-    {STR_INIT("HS256"), KEY_SECRET, MBEDTLS_MD_SHA256, false, MBEDTLS_ECP_DP_NONE},
-    {STR_INIT("HS384"), KEY_SECRET, MBEDTLS_MD_SHA384, false, MBEDTLS_ECP_DP_NONE},
-    {STR_INIT("HS512"), KEY_SECRET, MBEDTLS_MD_SHA512, false, MBEDTLS_ECP_DP_NONE},
+    {STR_INIT("RS256"), KEY_RSA, MBEDTLS_MD_SHA256, false, 0},
+    {STR_INIT("RS384"), KEY_RSA, MBEDTLS_MD_SHA384, false, 0},
+    {STR_INIT("RS512"), KEY_RSA, MBEDTLS_MD_SHA512, false, 0},
+    {STR_INIT("PS256"), KEY_RSA, MBEDTLS_MD_SHA256, true, 0},
+    {STR_INIT("PS384"), KEY_RSA, MBEDTLS_MD_SHA384, true, 0},
+    {STR_INIT("PS512"), KEY_RSA, MBEDTLS_MD_SHA512, true, 0},
+    {STR_INIT("ES256"), KEY_EC, MBEDTLS_MD_SHA256, false, 256},
+    {STR_INIT("ES384"), KEY_EC, MBEDTLS_MD_SHA384, false, 384},
+    {STR_INIT("ES512"), KEY_EC, MBEDTLS_MD_SHA512, false, 521},
+    {STR_INIT("EdDSA"), KEY_ED25519, MBEDTLS_MD_NONE, false, 0},
+    {STR_INIT("HS256"), KEY_SECRET, MBEDTLS_MD_SHA256, false, 0},
+    {STR_INIT("HS384"), KEY_SECRET, MBEDTLS_MD_SHA384, false, 0},
+    {STR_INIT("HS512"), KEY_SECRET, MBEDTLS_MD_SHA512, false, 0},
 };
 
 struct jwk {
     struct str kid, alg; /* may be empty */
     enum key_kind kind;
-    mbedtls_rsa_context rsa;
-    mbedtls_ecp_group group;
-    mbedtls_ecp_point point;
+    struct rsa_public_key rsa;
+    psa_key_id_t point; /* 0: none */
+    size_t curve_bits;
     struct str bytes; /* Ed25519, secrets */
 };
 
@@ -75,17 +80,15 @@ static const uint8_t *octets(struct str s)
 
 /* Detects the keys that ROCA can factor (CVE-2017-15361): modulo each small prime such a
  * modulus is a power of 65537. */
-static bool is_weak(const mbedtls_rsa_context *rsa)
+static bool is_weak(const struct rsa_public_key *rsa)
 {
     static const unsigned char primes[] = {
         3,  5,  7,  11, 13, 17,  19,  23,  29,  31,  37,  41,  43,  47,  53,  59,  61,  67,  71,
         73, 79, 83, 89, 97, 101, 103, 107, 109, 113, 127, 131, 137, 139, 149, 151, 157, 163, 167};
 
     for (size_t i = 0; i < COUNT(primes); i++) {
-        mbedtls_mpi_uint power = 1, rest = 0;
+        unsigned long power = 1, rest = mpz_fdiv_ui(rsa->n, primes[i]);
 
-        if (mbedtls_mpi_mod_int(&rest, &rsa->MBEDTLS_PRIVATE(N), primes[i]))
-            return true; /* out of memory: the key is not used */
         for (unsigned k = 1; k < primes[i] && power != rest; k++)
             power = power * 65537 % primes[i];
         if (power != rest)
@@ -94,61 +97,66 @@ static bool is_weak(const mbedtls_rsa_context *rsa)
     return true;
 }
 
-static bool rsa_is_usable(mbedtls_rsa_context *rsa)
+static bool rsa_is_usable(struct rsa_public_key *rsa)
 {
-    return mbedtls_rsa_complete(rsa) == 0 && mbedtls_rsa_check_pubkey(rsa) == 0 &&
-           mbedtls_rsa_get_len(rsa) * 8 >= RSA_BITS_MIN && !is_weak(rsa);
+    return rsa_public_key_prepare(rsa) && rsa->size * 8 >= RSA_BITS_MIN && mpz_odd_p(rsa->e) &&
+           mpz_cmp_ui(rsa->e, 1) > 0 && mpz_cmp(rsa->e, rsa->n) < 0 && !is_weak(rsa);
 }
 
 static bool read_rsa(struct arena *a, const struct node *n, struct jwk *k)
 {
     struct str modulus, exponent;
 
-    mbedtls_rsa_init(&k->rsa);
-    return read_bytes(a, n, "n", &modulus) && read_bytes(a, n, "e", &exponent) &&
-           mbedtls_rsa_import_raw(&k->rsa, octets(modulus), modulus.n, NULL, 0, NULL, 0, NULL, 0,
-                                  octets(exponent), exponent.n) == 0 &&
-           rsa_is_usable(&k->rsa);
+    rsa_public_key_init(&k->rsa);
+    if (!read_bytes(a, n, "n", &modulus) || !read_bytes(a, n, "e", &exponent))
+        return false;
+    nettle_mpz_set_str_256_u(k->rsa.n, modulus.n, octets(modulus));
+    nettle_mpz_set_str_256_u(k->rsa.e, exponent.n, octets(exponent));
+    return rsa_is_usable(&k->rsa);
 }
 
-static mbedtls_ecp_group_id curve_of(struct str name)
+static size_t curve_bits_of(struct str name)
 {
-    return str_eq(name, STR("P-256"))   ? MBEDTLS_ECP_DP_SECP256R1
-           : str_eq(name, STR("P-384")) ? MBEDTLS_ECP_DP_SECP384R1
-           : str_eq(name, STR("P-521")) ? MBEDTLS_ECP_DP_SECP521R1
-                                        : MBEDTLS_ECP_DP_NONE;
+    return str_eq(name, STR("P-256"))   ? 256
+           : str_eq(name, STR("P-384")) ? 384
+           : str_eq(name, STR("P-521")) ? 521
+                                        : 0;
+}
+
+/* False unless it is an uncompressed point on the curve of k->curve_bits. */
+static bool import_point(struct jwk *k, const uint8_t *point, size_t n)
+{
+    psa_key_attributes_t a = psa_key_attributes_init();
+
+    psa_set_key_type(&a, PSA_KEY_TYPE_ECC_PUBLIC_KEY(PSA_ECC_FAMILY_SECP_R1));
+    psa_set_key_bits(&a, k->curve_bits);
+    psa_set_key_usage_flags(&a, PSA_KEY_USAGE_VERIFY_HASH);
+    psa_set_key_algorithm(&a, PSA_ALG_ECDSA(PSA_ALG_ANY_HASH));
+    return psa_import_key(&a, point, n, &k->point) == PSA_SUCCESS;
 }
 
 /* Each coordinate has the length of the curve's numbers (RFC 7518, 6.2.1.2). */
 static bool read_ec(struct arena *a, const struct node *n, struct jwk *k)
 {
-    mbedtls_ecp_group_id curve = curve_of(node_text(n, "crv"));
     uint8_t point[1 + 2 * 66] = {4};
     struct str x, y;
     size_t bytes;
 
-    mbedtls_ecp_group_init(&k->group);
-    mbedtls_ecp_point_init(&k->point);
-    if (curve == MBEDTLS_ECP_DP_NONE || mbedtls_ecp_group_load(&k->group, curve) ||
-        !read_bytes(a, n, "x", &x) || !read_bytes(a, n, "y", &y))
-        return false;
-    bytes = (k->group.pbits + 7) / 8;
-    if (x.n != bytes || y.n != bytes)
+    k->curve_bits = curve_bits_of(node_text(n, "crv"));
+    bytes = (k->curve_bits + 7) / 8;
+    if (!read_bytes(a, n, "x", &x) || !read_bytes(a, n, "y", &y) || x.n != bytes || y.n != bytes)
         return false;
     memcpy(point + 1, x.p, bytes);
     memcpy(point + 1 + bytes, y.p, bytes);
-    return mbedtls_ecp_point_read_binary(&k->group, &k->point, point, 1 + 2 * bytes) == 0 &&
-           mbedtls_ecp_check_pubkey(&k->group, &k->point) == 0;
+    return import_point(k, point, 1 + 2 * bytes);
 }
 
 static void free_key(struct jwk *k)
 {
     if (k->kind == KEY_RSA)
-        mbedtls_rsa_free(&k->rsa);
-    if (k->kind == KEY_EC) {
-        mbedtls_ecp_group_free(&k->group);
-        mbedtls_ecp_point_free(&k->point);
-    }
+        rsa_public_key_clear(&k->rsa);
+    if (k->point)
+        (void)psa_destroy_key(k->point); /* it is in memory alone */
 }
 
 static bool read_numbers(struct arena *a, const struct node *n, struct jwk *k)
@@ -189,24 +197,36 @@ static bool is_for_signatures(const struct node *n)
     return false;
 }
 
+/* The BIT STRING of a SubjectPublicKeyInfo, without its count of unused bits. */
+static bool find_public_key(const mbedtls_x509_buf *info, struct str *out)
+{
+    struct asn1_der_iterator i;
+
+    if (asn1_der_iterator_first(&i, info->len, info->p) != ASN1_ITERATOR_CONSTRUCTED ||
+        asn1_der_decode_constructed_last(&i) != ASN1_ITERATOR_CONSTRUCTED ||
+        asn1_der_iterator_next(&i) != ASN1_ITERATOR_PRIMITIVE || i.length == 0)
+        return false;
+    *out = (struct str){(const char *)i.data + 1, i.length - 1};
+    return true;
+}
+
 /* Only the key of the certificate counts, not its issuer or its validity. */
 static bool read_certificate(struct str pem, struct jwk *k)
 {
     struct err err;
     struct cert_chain *chain = cert_parse(pem, &err);
-    const mbedtls_pk_context *pk = chain ? &cert_mbedtls(chain)->pk : NULL;
-    bool is_usable = false;
+    const mbedtls_x509_crt *x = chain ? cert_mbedtls(chain) : NULL;
+    struct str key = STR_NONE;
+    bool is_usable = x && find_public_key(&x->pk_raw, &key);
 
-    if (pk && mbedtls_pk_get_type(pk) == MBEDTLS_PK_ECKEY) {
-        k->kind = KEY_EC;
-        mbedtls_ecp_group_init(&k->group);
-        mbedtls_ecp_point_init(&k->point);
-        is_usable = mbedtls_ecp_export(mbedtls_pk_ec(*pk), &k->group, NULL, &k->point) == 0;
-    } else {
-        k->kind = KEY_RSA;
-        mbedtls_rsa_init(&k->rsa);
-        is_usable = pk && mbedtls_pk_get_type(pk) == MBEDTLS_PK_RSA &&
-                    mbedtls_rsa_copy(&k->rsa, mbedtls_pk_rsa(*pk)) == 0 && rsa_is_usable(&k->rsa);
+    k->kind = is_usable && MBED_IS_RSA(&x->pk) ? KEY_RSA : KEY_EC;
+    if (k->kind == KEY_RSA) {
+        rsa_public_key_init(&k->rsa);
+        is_usable = rsa_keypair_from_der(&k->rsa, NULL, NUMBER_BYTES * 8, key.n, octets(key)) &&
+                    rsa_is_usable(&k->rsa);
+    } else if (is_usable) {
+        k->curve_bits = mbedtls_pk_get_bitlen(&x->pk);
+        is_usable = import_point(k, octets(key), key.n);
     }
     cert_free(chain);
     return is_usable;
@@ -247,6 +267,7 @@ struct jwk_set *jwk_set_new(struct str json, struct err *err)
     struct node *root;
     const struct node *list;
 
+    (void)pki_library_start(); /* if it fails, no token is verified */
     arena_init(&s->arena);
     if (json.n > JWK_SET_BYTES_MAX) {
         (void)err_set(err, ERR_INVALID, "it has more than %u bytes", JWK_SET_BYTES_MAX);
@@ -297,49 +318,64 @@ size_t jwk_set_count(const struct jwk_set *s)
 
 /* ---- verifying ---- */
 
-static bool verify_rsa(struct jwk *k, const struct algorithm *a, const uint8_t *hash,
-                       unsigned hash_bytes, struct str signature)
+/* RFC 8017, 9.2: the DigestInfo of a hash of SHA-2. */
+static bool verify_pkcs1(const struct jwk *k, const uint8_t *hash, uint8_t n, const mpz_t signature)
 {
-    if (signature.n != mbedtls_rsa_get_len(&k->rsa))
+    uint8_t info[19 + MBEDTLS_MD_MAX_SIZE] =
+        "\x30?\x30\x0d\x06\x09\x60\x86\x48\x01\x65\x03\x04\x02?"
+        "\x05\x00\x04";
+
+    info[1] = (uint8_t)(17 + n);
+    info[14] = (uint8_t)(n / 16 - 1);
+    info[18] = n;
+    memcpy(info + 19, hash, n);
+    return rsa_pkcs1_verify(&k->rsa, 19u + n, info, signature);
+}
+
+static bool verify_rsa(const struct jwk *k, const struct algorithm *a, const uint8_t *hash,
+                       uint8_t hash_bytes, struct str signature)
+{
+    mpz_t number;
+    bool good;
+
+    if (signature.n != k->rsa.size)
         return false;
-    if (a->is_pss)
-        return mbedtls_rsa_rsassa_pss_verify_ext(&k->rsa, a->hash, hash_bytes, hash, a->hash,
-                                                 (int)hash_bytes, octets(signature)) == 0;
-    return mbedtls_rsa_rsassa_pkcs1_v15_verify(&k->rsa, a->hash, hash_bytes, hash,
-                                               octets(signature)) == 0;
+    nettle_mpz_init_set_str_256_u(number, signature.n, octets(signature));
+    if (!a->is_pss)
+        good = verify_pkcs1(k, hash, hash_bytes, number);
+    else if (a->hash == MBEDTLS_MD_SHA256)
+        good = rsa_pss_sha256_verify_digest(&k->rsa, hash_bytes, hash, number);
+    else if (a->hash == MBEDTLS_MD_SHA384)
+        good = rsa_pss_sha384_verify_digest(&k->rsa, hash_bytes, hash, number);
+    else
+        good = rsa_pss_sha512_verify_digest(&k->rsa, hash_bytes, hash, number);
+    mpz_clear(number);
+    return good;
 }
 
 /* The signature is r followed by s (RFC 7518, 3.4). */
-static bool verify_ec(struct jwk *k, const uint8_t *hash, unsigned hash_bytes, struct str signature)
+static bool verify_ec(const struct jwk *k, const struct algorithm *a, const uint8_t *hash,
+                      uint8_t hash_bytes, struct str signature)
 {
-    size_t bytes = (k->group.nbits + 7) / 8;
-    mbedtls_mpi r, s;
-    bool good;
-
-    if (signature.n != 2 * bytes)
-        return false;
-    mbedtls_mpi_init(&r);
-    mbedtls_mpi_init(&s);
-    good = mbedtls_mpi_read_binary(&r, octets(signature), bytes) == 0 &&
-           mbedtls_mpi_read_binary(&s, octets(signature) + bytes, bytes) == 0 &&
-           mbedtls_ecdsa_verify(&k->group, hash, hash_bytes, &k->point, &r, &s) == 0;
-    mbedtls_mpi_free(&r);
-    mbedtls_mpi_free(&s);
-    return good;
+    return psa_verify_hash(k->point, PSA_ALG_ECDSA(mbedtls_md_psa_alg_from_type(a->hash)), hash,
+                           hash_bytes, octets(signature), signature.n) == PSA_SUCCESS;
 }
 
 static bool verify_secret(const struct jwk *k, const struct algorithm *a, struct str text,
                           struct str signature)
 {
-    const mbedtls_md_info_t *md = mbedtls_md_info_from_type(a->hash);
-    uint8_t mac[MBEDTLS_MD_MAX_SIZE], differs = 0;
+    const struct nettle_hash *h = a->hash == MBEDTLS_MD_SHA256   ? &nettle_sha256
+                                  : a->hash == MBEDTLS_MD_SHA384 ? &nettle_sha384
+                                                                 : &nettle_sha512;
+    struct sha512_ctx outer, inner, state; /* the largest of the three */
+    uint8_t mac[SHA512_DIGEST_SIZE];
 
-    if (signature.n != mbedtls_md_get_size(md) || k->bytes.n < signature.n ||
-        mbedtls_md_hmac(md, octets(k->bytes), k->bytes.n, octets(text), text.n, mac))
+    if (signature.n != h->digest_size || k->bytes.n < signature.n)
         return false;
-    for (size_t i = 0; i < signature.n; i++)
-        differs |= (uint8_t)(mac[i] ^ octets(signature)[i]);
-    return differs == 0;
+    hmac_set_key(&outer, &inner, &state, h, k->bytes.n, octets(k->bytes));
+    hmac_update(&state, h, text.n, octets(text));
+    hmac_digest(&outer, &inner, &state, h, signature.n, mac);
+    return memeql_sec(mac, signature.p, signature.n);
 }
 
 static bool verify(struct jwk *k, const struct algorithm *a, struct str text, struct str signature)
@@ -355,7 +391,7 @@ static bool verify(struct jwk *k, const struct algorithm *a, struct str text, st
     if (mbedtls_md(md, octets(text), text.n, hash))
         return false;
     return k->kind == KEY_RSA ? verify_rsa(k, a, hash, mbedtls_md_get_size(md), signature)
-                              : verify_ec(k, hash, mbedtls_md_get_size(md), signature);
+                              : verify_ec(k, a, hash, mbedtls_md_get_size(md), signature);
 }
 
 static const struct algorithm *find_algorithm(struct str name)
@@ -369,7 +405,7 @@ static const struct algorithm *find_algorithm(struct str name)
 
 static bool fits(const struct jwk *k, const struct algorithm *a, struct str kid)
 {
-    return k->kind == a->kind && (k->kind != KEY_EC || k->group.id == a->curve) &&
+    return k->kind == a->kind && (k->kind != KEY_EC || k->curve_bits == a->curve_bits) &&
            (k->alg.n == 0 || str_eq(k->alg, a->name)) &&
            (k->kid.n == 0 || kid.n == 0 || str_eq(k->kid, kid));
 }

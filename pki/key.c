@@ -7,8 +7,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <mbedtls/ecdsa.h>
-#include <mbedtls/ecp.h>
 #include <mbedtls/pk.h>
 #include <mbedtls/x509_csr.h>
 
@@ -16,6 +14,7 @@
 #include "mesh/base/text.h"
 #include "mesh/format/pem.h"
 #include "mesh/os/file.h"
+#include "pki/library.h"
 #include "pki/mbed.h"
 
 struct key {
@@ -48,18 +47,25 @@ static struct key *key_alloc(void)
 {
     struct key *k = mem_zalloc(sizeof(*k));
 
+    (void)pki_library_start(); /* if it fails, so does what follows */
     mbedtls_pk_init(&k->pk);
     return k;
 }
 
+/* An ECPrivateKey of P-256 (RFC 5915) around a random number. */
 struct key *key_new(void)
 {
+    uint8_t der[51] = {0x30, 0x31, 0x02, 0x01, 0x01, 0x04, 0x20, [39] = 0xa0, 0x0a, 0x06,
+                       0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01,        0x07};
     struct key *k = key_alloc();
 
-    /* These fail only when memory or the random source is gone. */
-    if (mbedtls_pk_setup(&k->pk, mbedtls_pk_info_from_type(MBEDTLS_PK_ECKEY)) != 0 ||
-        mbedtls_ecp_gen_key(MBEDTLS_ECP_DP_SECP256R1, mbedtls_pk_ec(k->pk), key_random, NULL) != 0)
+    do
+        text_random(der + 7, 32);
+    while (memcmp(der + 7, "\xff\xff\xff\xff", 4) == 0); /* it might not be below the order */
+    /* This fails only when memory or the random source is gone. */
+    if (mbedtls_pk_parse_key(&k->pk, der, sizeof(der), NULL, 0 MBED_AND_RANDOM) != 0)
         abort();
+    key_wipe(der, sizeof(der));
     return k;
 }
 
@@ -123,7 +129,7 @@ static struct key *parse_any(struct str pem, struct str passphrase, struct err *
     }
     rc = mbedtls_pk_parse_key(&k->pk, (const unsigned char *)text.p, text.n,
                               passphrase.n ? (const unsigned char *)passphrase.p : NULL,
-                              passphrase.n, key_random, NULL);
+                              passphrase.n MBED_AND_RANDOM);
     key_wipe(tidy, is_pem ? text.n : 0);
     free(tidy);
     if (rc != 0) {
@@ -135,7 +141,7 @@ static struct key *parse_any(struct str pem, struct str passphrase, struct err *
             mbed_err(err, ERR_INVALID, rc, "not a PEM private key without passphrase");
         return key_free(k);
     }
-    if (mbedtls_pk_can_do(&k->pk, MBEDTLS_PK_RSA) && mbedtls_pk_get_bitlen(&k->pk) < RSA_BITS_MIN) {
+    if (MBED_IS_RSA(&k->pk) && mbedtls_pk_get_bitlen(&k->pk) < RSA_BITS_MIN) {
         err_set(err, ERR_INVALID, "the RSA key has %zu bits; use %d or more, or P-256",
                 mbedtls_pk_get_bitlen(&k->pk), RSA_BITS_MIN);
         return key_free(k);
@@ -256,7 +262,7 @@ int key_csr(const struct key *k, struct buf *out, struct err *err)
     mbedtls_x509write_csr_set_key(&csr, key_mbedtls(k));
     rc = mbedtls_x509write_csr_set_subject_name(&csr, "O=weft"); /* an empty name is refused */
     if (rc == 0)
-        rc = mbedtls_x509write_csr_pem(&csr, pem, sizeof(pem), key_random, NULL);
+        rc = mbedtls_x509write_csr_pem(&csr, pem, sizeof(pem) MBED_AND_RANDOM);
     mbedtls_x509write_csr_free(&csr);
     if (rc != 0)
         return mbed_err(err, ERR_INVALID, rc, "cannot write a certificate request");
@@ -284,7 +290,7 @@ int key_csr_for(const struct key *k, const struct str *names, size_t count, stru
     if (rc == 0)
         rc = mbedtls_x509write_csr_set_subject_alternative_name(&csr, list);
     if (rc == 0)
-        rc = mbedtls_x509write_csr_der(&csr, text, sizeof(text), key_random, NULL);
+        rc = mbedtls_x509write_csr_der(&csr, text, sizeof(text) MBED_AND_RANDOM);
     mbedtls_x509write_csr_free(&csr);
     mem_free(list);
     if (rc < 0)
@@ -295,27 +301,14 @@ int key_csr_for(const struct key *k, const struct str *names, size_t count, stru
 
 int key_sign(const struct key *k, struct str text, uint8_t out[KEY_SIGNATURE_BYTES], struct err *err)
 {
-    mbedtls_ecp_keypair *pair = mbedtls_pk_ec(k->pk);
-    mbedtls_ecp_group group;
-    mbedtls_mpi d, r, s;
-    uint8_t hash[HASH_BYTES];
+    uint8_t hash[HASH_BYTES], der[MBEDTLS_PK_SIGNATURE_MAX_SIZE];
+    size_t n = 0;
     int rc;
 
     hash_sha256(text, hash);
-    mbedtls_ecp_group_init(&group);
-    mbedtls_mpi_init(&d);
-    mbedtls_mpi_init(&r);
-    mbedtls_mpi_init(&s);
-    rc = mbedtls_ecp_export(pair, &group, &d, NULL);
+    rc = mbedtls_pk_sign(key_mbedtls(k), MBEDTLS_MD_SHA256, hash, sizeof(hash), der, sizeof(der),
+                         &n MBED_AND_RANDOM);
     if (rc == 0)
-        rc = mbedtls_ecdsa_sign(&group, &r, &s, &d, hash, sizeof(hash), key_random, NULL);
-    if (rc == 0)
-        rc = mbedtls_mpi_write_binary(&r, out, KEY_SIGNATURE_BYTES / 2);
-    if (rc == 0)
-        rc = mbedtls_mpi_write_binary(&s, out + KEY_SIGNATURE_BYTES / 2, KEY_SIGNATURE_BYTES / 2);
-    mbedtls_mpi_free(&s);
-    mbedtls_mpi_free(&r);
-    mbedtls_mpi_free(&d);
-    mbedtls_ecp_group_free(&group);
+        rc = mbedtls_ecdsa_der_to_raw(256, der, n, out, KEY_SIGNATURE_BYTES, &n);
     return rc ? mbed_err(err, ERR_INVALID, rc, "cannot sign") : 0;
 }

@@ -6,7 +6,9 @@
 #include <mbedtls/oid.h>
 #include <mbedtls/pem.h>
 #include <mbedtls/pk.h>
-#include <mbedtls/pkcs5.h>
+#include <nettle/aes.h>
+#include <nettle/cbc.h>
+#include <nettle/pbkdf2.h>
 
 #include "mesh/base/buf.h"
 #include "mesh/base/mem.h"
@@ -19,6 +21,12 @@
 #define IV_BYTES    16u
 #define SEQUENCE    (MBEDTLS_ASN1_CONSTRUCTED | MBEDTLS_ASN1_SEQUENCE)
 #define LOCKED_HEAD "-----BEGIN ENCRYPTED PRIVATE KEY-----"
+
+/* RFC 8018, appendix C. */
+#define OID_PBKDF2      "\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0c"
+#define OID_PBES2       "\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d"
+#define OID_HMAC_SHA512 "\x2a\x86\x48\x86\xf7\x0d\x02\x0b"
+#define OID_AES_256_CBC "\x60\x86\x48\x01\x65\x03\x04\x01\x2a"
 
 /* DER is written from its end, as mbedTLS does: a cursor and its first failure. */
 struct der {
@@ -61,18 +69,18 @@ static void put_params(struct der *d, const unsigned char *salt, const unsigned 
     const unsigned char *end = d->p;
 
     put_octets(d, iv, IV_BYTES);
-    PUT_OID(d, MBEDTLS_OID_AES_256_CBC);
+    PUT_OID(d, OID_AES_256_CBC);
     close_element(d, end, SEQUENCE);
     end = d->p;
     if (d->rc == 0)
         check_result(d, mbedtls_asn1_write_null(&d->p, d->start));
-    PUT_OID(d, MBEDTLS_OID_HMAC_SHA512);
+    PUT_OID(d, OID_HMAC_SHA512);
     close_element(d, end, SEQUENCE);
     if (d->rc == 0)
         check_result(d, mbedtls_asn1_write_int(&d->p, d->start, (int)KEY_LOCK_ITERATIONS));
     put_octets(d, salt, SALT_BYTES);
     close_element(d, end, SEQUENCE);
-    PUT_OID(d, MBEDTLS_OID_PKCS5_PBKDF2);
+    PUT_OID(d, OID_PBKDF2);
     close_element(d, end, SEQUENCE);
 }
 
@@ -106,6 +114,25 @@ static void put_private(struct der *d, const struct key *k)
     close_element(d, end, SEQUENCE);
 }
 
+/* PBES2 with the parameters above (RFC 8018, 6.2.1). `out` has room for a block more than `n`. */
+static size_t seal(struct str passphrase, const unsigned char *salt, const unsigned char *iv,
+                   const unsigned char *plain, size_t n, unsigned char *out)
+{
+    size_t padding = AES_BLOCK_SIZE - n % AES_BLOCK_SIZE;
+    uint8_t key[AES256_KEY_SIZE], chain[IV_BYTES];
+    struct aes256_ctx aes;
+
+    pbkdf2_hmac_sha512(passphrase.n, (const uint8_t *)passphrase.p, KEY_LOCK_ITERATIONS, SALT_BYTES,
+                       salt, sizeof(key), key);
+    aes256_set_encrypt_key(&aes, key);
+    memcpy(chain, iv, sizeof(chain));
+    memset((unsigned char *)mempcpy(out, plain, n), (int)padding, padding);
+    cbc_aes256_encrypt(&aes, chain, n + padding, out, out);
+    key_wipe(key, sizeof(key));
+    key_wipe(&aes, sizeof(aes));
+    return n + padding;
+}
+
 /* EncryptedPrivateKeyInfo, at the end of `out`. */
 static int encrypt(const struct key *k, struct str passphrase, struct der *out)
 {
@@ -113,8 +140,7 @@ static int encrypt(const struct key *k, struct str passphrase, struct der *out)
         iv[IV_BYTES];
     struct der p = {.start = plain, .p = plain + sizeof(plain)},
                s = {.start = params, .p = params + sizeof(params)};
-    const unsigned char *end = out->p, *params_end = s.p;
-    mbedtls_asn1_buf kind = {.tag = SEQUENCE};
+    const unsigned char *end = out->p, *params_end;
     size_t n = 0;
 
     text_random(salt, sizeof(salt));
@@ -123,22 +149,15 @@ static int encrypt(const struct key *k, struct str passphrase, struct der *out)
     put_private(&p, k);
     check_result(out, s.rc);
     check_result(out, p.rc);
-    if (out->rc == 0) {
-        unsigned char *at = s.p;
-
-        kind.p = at;
-        kind.len = (size_t)(params_end - at);
-        check_result(out, mbedtls_pkcs5_pbes2_ext(&kind, MBEDTLS_PKCS5_ENCRYPT,
-                                                  (const unsigned char *)passphrase.p, passphrase.n,
-                                                  p.p, (size_t)(plain + sizeof(plain) - p.p),
-                                                  cipher, sizeof(cipher), &n));
-    }
+    if (out->rc == 0)
+        n = seal(passphrase, salt, iv, p.p, (size_t)(plain + sizeof(plain) - p.p), cipher);
     put_octets(out, cipher, n);
     params_end = out->p;
     if (out->rc == 0)
-        check_result(out, mbedtls_asn1_write_raw_buffer(&out->p, out->start, s.p, kind.len));
+        check_result(out, mbedtls_asn1_write_raw_buffer(&out->p, out->start, s.p,
+                                                        (size_t)(params + sizeof(params) - s.p)));
     close_element(out, params_end, SEQUENCE);
-    PUT_OID(out, MBEDTLS_OID_PKCS5_PBES2);
+    PUT_OID(out, OID_PBES2);
     close_element(out, params_end, SEQUENCE);
     close_element(out, end, SEQUENCE);
     key_wipe(plain, sizeof(plain));

@@ -67,6 +67,7 @@ if [ "${1:-}" = --long ]; then
     units=$(passed)
     step "soak under TSan" make -s "$jobs" soak
     step "fuzzers" make -s "$jobs" fuzz
+    step "with mbedTLS 4" test/mbedtls4.sh
     CI=true CHECK_LONG=1 ACME=long CONSOLE=long GOSSIP=long GRPC_XDS=long WASM=long MOVING_IN=all end_to_end test/e2e
     finish $((units + e2e)) "$units unit tests under TSan, soak, fuzzers"
 fi

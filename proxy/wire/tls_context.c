@@ -7,6 +7,7 @@
 #include "pki/creds.h"
 #include "pki/crl.h"
 #include "pki/key.h"
+#include "pki/library.h"
 #include "pki/mbed.h"
 #include "proxy/wire/revoked.h"
 #include "proxy/wire/tls_parts.h"
@@ -36,30 +37,6 @@ static const int edge_suites[] = {MBEDTLS_TLS1_3_AES_128_GCM_SHA256,
 static const uint16_t groups[] = {MBEDTLS_SSL_IANA_TLS_GROUP_SECP256R1, MBEDTLS_SSL_IANA_TLS_GROUP_X25519,
                                   MBEDTLS_SSL_IANA_TLS_GROUP_SECP384R1, MBEDTLS_SSL_IANA_TLS_GROUP_SECP521R1,
                                   MBEDTLS_SSL_IANA_TLS_GROUP_NONE};
-
-/* --- once per process --- */
-
-static pthread_once_t library_once = PTHREAD_ONCE_INIT;
-static bool library_ok;
-
-static void library_init(void)
-{
-    mbedtls_aes_context aes;
-    unsigned char key[16] = {0}, block[16] = {0};
-
-    /* mbedTLS finds out what the processor can do at the first AES operation, without a lock. */
-    mbedtls_aes_init(&aes);
-    library_ok = mbedtls_aes_setkey_enc(&aes, key, 128) == 0 &&
-                 mbedtls_aes_crypt_ecb(&aes, MBEDTLS_AES_ENCRYPT, block, block) == 0 &&
-                 psa_crypto_init() == PSA_SUCCESS; /* for TLS 1.3 */
-    mbedtls_aes_free(&aes);
-}
-
-bool tls_library_start(void)
-{
-    pthread_once(&library_once, library_init);
-    return library_ok;
-}
 
 /* --- contexts --- */
 
@@ -226,7 +203,7 @@ static int fill(struct tls_context *c, const struct tls_options *o, struct err *
                                      MBEDTLS_SSL_TRANSPORT_STREAM, MBEDTLS_SSL_PRESET_DEFAULT);
     if (rc != 0)
         return mbed_err(err, ERR_INVALID, rc, "cannot set TLS up");
-    mbedtls_ssl_conf_rng(conf, key_random, NULL);
+    MBED_CONFIGURE_RANDOM(conf);
     mbedtls_ssl_conf_authmode(conf, authmode(o->peer));
     mbedtls_ssl_conf_cert_profile(conf, cert_profile());
     mbedtls_ssl_conf_ciphersuites(conf, choose_suites(c, o, is_mesh && creds_uri(c->creds).n > 0));
@@ -263,7 +240,7 @@ static struct tls_context *context_new(bool is_server, struct creds *creds,
 {
     struct tls_context *c;
 
-    if (!tls_library_start()) {
+    if (!pki_library_start()) {
         err_set(err, ERR_IO, "the TLS library could not start");
         return NULL;
     }

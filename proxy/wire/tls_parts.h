@@ -11,7 +11,6 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include <mbedtls/aes.h>
 #include <mbedtls/error.h>
 #include <mbedtls/ssl.h>
 #include <mbedtls/ssl_ciphersuites.h>
@@ -94,9 +93,6 @@ struct tls {
     struct str shown; /* owned */
     char *sni, *failure; /* NULL: none */
 };
-
-
-bool tls_library_start(void); /* once per process; false: it cannot be used */
 
 /* ---- who is acceptable ---- */
 

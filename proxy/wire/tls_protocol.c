@@ -1,4 +1,4 @@
-/* The parts of TLS that mbedTLS 3.6 lacks: KeyUpdate, handshake messages longer than a record, and
+/* The parts of TLS that mbedTLS lacks: KeyUpdate, handshake messages longer than a record, and
  * the authorities and alerts of client authentication.
  *
  * This file uses mbedTLS's private fields and internal functions, and the linker redirects two of
@@ -11,7 +11,11 @@
 #include "mesh/base/mem.h"
 #include "proxy/wire/tls_parts.h"
 
-_Static_assert(MBEDTLS_VERSION_NUMBER >> 16 == 0x0306, "the declarations below are those of 3.6");
+#if MBEDTLS_VERSION_NUMBER >> 16 == 0x0306
+#define in_hsfraglen badmac_seen_or_in_hsfraglen
+#elif MBEDTLS_VERSION_NUMBER >> 16 != 0x0401
+#error "the declarations below are those of mbedTLS 3.6 and 4.1"
+#endif
 
 #define KEY_UPDATE            24 /* RFC 8446, 4 */
 #define KEY_UPDATE_BYTES      5
@@ -133,7 +137,7 @@ static bool make_room(struct tls *t)
 {
     mbedtls_ssl_context *ssl = &t->ssl;
     unsigned char *payload = ssl->in_buf + PAYLOAD_OFFSET;
-    size_t have = ssl->badmac_seen_or_in_hsfraglen, moved = have - 1;
+    size_t have = ssl->in_hsfraglen, moved = have - 1;
     struct tls_long_message *m = t->long_message;
 
     if (have <= 1 || ssl->in_hdr != payload + have)
@@ -148,7 +152,7 @@ static bool make_room(struct tls *t)
     m->n += moved;
     memmove(payload, payload + moved, 1 + ssl->in_left); /* with the next record's header */
     ssl->in_hslen -= moved;
-    ssl->badmac_seen_or_in_hsfraglen = 1;
+    ssl->in_hsfraglen = 1;
     ssl->in_hdr = payload + 1;
     mbedtls_ssl_update_in_pointers(ssl);
     return true;

@@ -11,6 +11,8 @@
 #include "mesh/base/text.h"
 #include "pki/cert.h"
 #include "pki/key.h"
+#include "pki/library.h"
+#include "pki/mbed.h"
 #include "proxy/wire/tls_parts.h"
 
 #define TICKET_LIFE_S (4u * 3600) /* a ticket key seals this long and opens twice as long */
@@ -118,14 +120,13 @@ struct tls_tickets *tls_tickets_new(void)
 {
     struct tls_tickets *t;
 
-    (void)tls_library_start(); /* if it fails, making a context says so */
+    (void)pki_library_start(); /* if it fails, making a context says so */
     t = MEM_NEW(struct tls_tickets);
     atomic_init(&t->refs, 1);
     (void)pthread_mutex_init(&t->lock, NULL); /* cannot fail on Linux */
     mbedtls_ssl_ticket_init(&t->keys);
     /* Fails only without memory or a random source. */
-    if (mbedtls_ssl_ticket_setup(&t->keys, key_random, NULL, MBEDTLS_CIPHER_AES_256_GCM,
-                                 TICKET_LIFE_S) != 0)
+    if (mbedtls_ssl_ticket_setup(&t->keys, MBED_TICKET_CIPHER, TICKET_LIFE_S) != 0)
         abort();
     return t;
 }

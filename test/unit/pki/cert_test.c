@@ -1,8 +1,9 @@
-#include <mbedtls/ecp.h>
 #include <mbedtls/x509_csr.h>
 
 #include "mesh/schema/cert_parts.h"
 #include "test/unit/fixtures/odd_pki.h"
+#include "pki/mbed.h"
+#include "test/unit/fixtures/generated_key.h"
 
 struct odd_world {
     struct key *root_key, *issuer_key, *leaf_key;
@@ -306,7 +307,7 @@ static struct str odd_csr(mbedtls_pk_context *pk, unsigned char *der, size_t max
     CHECK_INT(mbedtls_x509write_csr_set_subject_name(&w, "CN=spiffe://cluster.local/weft/server"),
               0);
     CHECK_INT(mbedtls_x509write_csr_set_key_usage(&w, MBEDTLS_X509_KU_KEY_CERT_SIGN), 0);
-    n = mbedtls_x509write_csr_der(&w, der, max, key_random, NULL);
+    n = mbedtls_x509write_csr_der(&w, der, max MBED_AND_RANDOM);
     CHECK(n > 0);
     mbedtls_x509write_csr_free(&w);
     return (struct str){(const char *)der + max - n, (size_t)n};
@@ -352,8 +353,12 @@ TEST(a_request_that_its_key_did_not_sign_is_refused)
 
 TEST(requests_of_other_kinds_of_key_are_refused)
 {
-    static const mbedtls_ecp_group_id curves[] = {
-        MBEDTLS_ECP_DP_SECP192R1, MBEDTLS_ECP_DP_SECP256K1, MBEDTLS_ECP_DP_SECP384R1};
+    static const struct {
+        psa_ecc_family_t family;
+        size_t bits;
+    } curves[] = {{PSA_ECC_FAMILY_BRAINPOOL_P_R1, 256},
+                  {PSA_ECC_FAMILY_SECP_K1, 256},
+                  {PSA_ECC_FAMILY_SECP_R1, 384}};
     unsigned char der[4096];
     struct key_pub got;
     struct err err;
@@ -361,9 +366,7 @@ TEST(requests_of_other_kinds_of_key_are_refused)
     for (size_t i = 0; i < COUNT(curves); i++) {
         mbedtls_pk_context pk;
 
-        mbedtls_pk_init(&pk);
-        CHECK_INT(mbedtls_pk_setup(&pk, mbedtls_pk_info_from_type(MBEDTLS_PK_ECKEY)), 0);
-        CHECK_INT(mbedtls_ecp_gen_key(curves[i], mbedtls_pk_ec(pk), key_random, NULL), 0);
+        generated_key(&pk, PSA_KEY_TYPE_ECC_KEY_PAIR(curves[i].family), curves[i].bits);
         CHECK_INT(cert_csr_key(odd_csr(&pk, der, sizeof(der)), &got, &err), -1);
         CHECK(strstr(err.text, "not P-256") != NULL);
         mbedtls_pk_free(&pk);

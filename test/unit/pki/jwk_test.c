@@ -160,6 +160,7 @@ TEST(signatures_of_our_keys_are_good)
 {
     struct key *key = key_new();
     uint8_t signature[KEY_SIGNATURE_BYTES];
+    unsigned number = 0;
     struct jwk_set *set;
     struct key_pub pub;
     struct err err;
@@ -173,12 +174,14 @@ TEST(signatures_of_our_keys_are_good)
     base64url_encode(&b, pub.der + KEY_PUB_BYTES - 32, 32);
     buf_adds(&b, "\"}");
     set = jwk_set_new(buf_str(&b), &err);
-    /* Signing is randomized, so it is repeated until r and s have each begun with a zero byte. */
+    /* Other texts are signed until r and s have each begun with a zero byte. */
     for (bool short_r = false, short_s = false; !short_r || !short_s;) {
         struct str signed_by = {(const char *)signature, sizeof(signature)};
+        struct str text = {(const char *)&number, sizeof(number)};
 
-        CHECK_INT(key_sign(key, STR("text"), signature, &err), 0);
-        CHECK_INT(jwk_set_verify(set, STR("ES256"), STR_NONE, STR("text"), signed_by), JWK_GOOD);
+        number++;
+        CHECK_INT(key_sign(key, text, signature, &err), 0);
+        CHECK_INT(jwk_set_verify(set, STR("ES256"), STR_NONE, text, signed_by), JWK_GOOD);
         short_r = short_r || signature[0] == 0;
         short_s = short_s || signature[KEY_SIGNATURE_BYTES / 2] == 0;
     }

@@ -2,6 +2,7 @@
 #include "pki/crl.h"
 #include "test/unit/fixtures/odd_pki.h"
 #include "test/unit/fixtures/tls_world.h"
+#include "test/unit/fixtures/generated_key.h"
 
 #define SIGNS  MBEDTLS_X509_KU_DIGITAL_SIGNATURE
 #define NOW    .from = "20250101000000", .to = "20481231000000"
@@ -237,9 +238,7 @@ static struct key *rsa_key(struct buf *pem)
     struct err err;
     struct key *k;
 
-    mbedtls_pk_init(&pk);
-    CHECK_INT(mbedtls_pk_setup(&pk, mbedtls_pk_info_from_type(MBEDTLS_PK_RSA)), 0);
-    CHECK_INT(mbedtls_rsa_gen_key(mbedtls_pk_rsa(pk), key_random, NULL, 2048, 65537), 0);
+    generated_key(&pk, PSA_KEY_TYPE_RSA_KEY_PAIR, 2048);
     CHECK_INT(mbedtls_pk_write_key_pem(&pk, text, sizeof(text)), 0);
     mbedtls_pk_free(&pk);
     buf_adds(pem, (const char *)text);

@@ -1,0 +1,42 @@
+#!/bin/bash
+# Builds weft with conda-forge's mbedTLS 4 as build/mbedtls4/weft, and runs the tests of certificates
+# and TLS with it. Arguments go to make. It needs root and micromamba.
+#
+# That library is built without support for threads, so each call of its PSA interface is made to take
+# one lock. The program is therefore for tests alone.
+set -eu
+cd "$(dirname "$0")/.."
+out=build/mbedtls4 lib=$PWD/build/mbedtls4/conda
+[ -f "$lib/lib/libmbedtls.a" ] ||
+    micromamba create --quiet --yes --prefix "$lib" --override-channels --channel conda-forge mbedtls=4.1
+archives="$lib/lib/libmbedtls.a $lib/lib/libmbedx509.a $lib/lib/libtfpsacrypto.a"
+
+# shellcheck disable=SC2086 # lists of words
+calls=$(nm -u $archives | awk '$2 ~ /^psa_/ { print $2 }' | sort -u |
+    grep -xFf <(grep -oE '\bpsa_[a-z_0-9]+\(' "$lib/include/psa/crypto.h" | tr -d '('))
+{
+    echo '#include <pthread.h>'
+    echo 'static pthread_mutex_t lock = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;'
+    # None has more than twelve arguments, and all of them are integers or pointers.
+    for call in $calls; do
+        echo "long __real_$call($(printf 'long, %.0s' {1..11})long);"
+        echo "long __wrap_$call($(printf 'long %s, ' {a..k})long l) { pthread_mutex_lock(&lock);"
+        echo "    long r = __real_$call($(printf '%s, ' {a..k})l); pthread_mutex_unlock(&lock); return r; }"
+    done
+} | cc -O1 -fPIC -D_GNU_SOURCE -x c -c -o $out/psa_lock.o -
+rm -f $out/libpsa_lock.a
+ar rcs $out/libpsa_lock.a $out/psa_lock.o
+
+programs=$(find test/unit/pki test/unit/proxy/wire -name '*_test.c' ! -name accel_test.c |
+    grep -E 'pki/|/(tls|io|mux)' | sed "s,^,$out/,; s,\.c$,,")
+# shellcheck disable=SC2086
+${MAKE:-make} -s -j"$(nproc)" ACCEL=0 MBEDTLS= B=$out MBEDINC="-isystem $lib/include -DWEFT_PSA_LOCK" \
+    MBEDLIBS="$(printf -- '-Wl,--wrap=%s ' $calls) -Wl,--start-group $archives $out/libpsa_lock.a -Wl,--end-group" \
+    "$@" all $programs
+failed=0
+for program in $programs; do
+    $program || failed=1
+done
+WEFT_BIN=$PWD/$out/weft /usr/bin/python3 -B -m pytest -q -p no:cacheprovider \
+    test/e2e/test_{mtls,multiplex,authority,gateway_tls,origination,tokens,pem_forms}.py || failed=1
+exit $failed
