@@ -331,7 +331,7 @@ static void give_up_if_revoked(struct carrier *c)
 
 static void give_up_if_silent(struct carrier *c)
 {
-    if (!mux_has_room(c->mux) && io_is_silent(mux_io(c->mux)))
+    if ((!mux_is_empty(c->mux) || !mux_has_room(c->mux)) && io_is_silent(mux_io(c->mux)))
         io_give_up(mux_io(c->mux));
 }
 

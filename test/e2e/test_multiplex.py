@@ -122,6 +122,15 @@ def test_calls_go_on_when_a_kept_connection_was_lost(t):
     call(t, "echo", 3)
 
 
+def test_calls_go_on_when_a_firewall_has_forgotten_a_kept_connection(t):
+    call(t, "echo", 1)
+    kept = t["client"].run("ss", "-Htn", "state", "established", "dst", f"{t['one'].ip4}:9002").stdout
+    ports = ", ".join(line.split()[2].rsplit(":", 1)[1] for line in kept.splitlines())
+    rule = f"type filter hook prerouting priority -400; tcp dport 9002 tcp sport {{ {ports} }} drop;"
+    assert t["one"].run("nft", "-f", "-", text=f"table inet forgot {{ chain in {{ {rule} }}; }}").returncode == 0
+    call(t, "echo", 1)
+
+
 def test_calls_go_to_another_endpoint_when_an_application_has_stopped(t):
     next(p for p in t["two"].processes if "banner" in p.name).kill()
     assert {banner(t) for _ in range(10)} == {"220 one"}
