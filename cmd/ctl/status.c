@@ -286,7 +286,10 @@ static void print_hosts(struct arena *a, const struct node *hosts)
         printf("No host needs attention. weft get hosts lists all %zu.\n", hosts->count);
         return;
     }
-    print_table(a, rows);
+    if (screen_columns() == SIZE_MAX) /* scripts depend on these columns */
+        table_print(NULL, rows, table_hosts);
+    else
+        print_table(a, rows);
     if (rows->count < hosts->count)
         printf("and %zu more: weft get hosts\n", hosts->count - rows->count);
 }

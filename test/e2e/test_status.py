@@ -93,6 +93,10 @@ def green(m):
     return wait_until("status is green", lambda: (done := m.control.weft("status")).returncode == 0 and done.stdout)
 
 
+def on_terminal(host, *words):
+    return host.run("script", "-qc", " ".join([binary(), "status", *words]), "/dev/null").stdout.replace("\r\n", "\n")
+
+
 def credential(folder, name, begins, ends):
     """The times are arguments of date -d."""
     (folder / "ca.cnf").write_text(
@@ -111,13 +115,20 @@ def credential(folder, name, begins, ends):
 
 
 def test_status_opens_with_its_verdict_and_shows_versions(m):
-    lines = green(m).splitlines()
+    green(m)
+    lines = on_terminal(m.control).splitlines()
     release, commit = m.control.weft("version").stdout.replace(",", "").split()[1:4:2]
     assert lines[0].startswith("status      OK") and f"weft {release} ({commit})" in lines[1]
     assert f"versions    {release} on 3" in lines
     assert ["web-v1", "ok", release] in [line.split()[:3] for line in lines]
     own = m["web-v1"].weft("status").stdout.splitlines()
     assert own[0].startswith("status      OK") and max(map(len, lines + own)) <= 100
+
+
+def test_a_script_gets_the_columns_of_earlier_releases(m):
+    rows = [line.split() for line in green(m).splitlines()]
+    assert "NAME ADDRESS STATE CONNECTED IN SYNC REVISION LAST SEEN ENDPOINTS SERVICES NOT USED ID".split() in rows
+    assert ["active", "true", "true"] in [row[2:5] for row in rows if row[:1] == ["web-v1"]]
 
 
 def test_failures_in_the_background_are_problems_while_they_last(m, tmp_path):
@@ -144,7 +155,7 @@ def test_failures_in_the_background_are_problems_while_they_last(m, tmp_path):
     said = " ".join(edge.weft("status").stdout.split())
     assert "any HTTPS_PROXY" in said and "ACME certificate is not issued yet" in said, said
     for host in (m.control, edge):  # a terminal gets the long sentences wrapped
-        screen = host.run("script", "-qc", f"{binary()} status", "/dev/null").stdout
+        screen = on_terminal(host)
         assert "expired" in screen and max(map(len, screen.splitlines())) <= 100, screen
 
     m.apply(credential(tmp_path, "old", "-1 day", "+89 days"))
@@ -257,7 +268,9 @@ socketserver.UnixStreamServer(sys.argv[1], Page).serve_forever()"""
     out = wait_until("it answers", lambda: m.control.weft("status", "--socket", str(socket)).stdout)
     assert out.startswith("status      NOT OK: 1 of 21 hosts needs attention\n") and "0.3.0 on 20, 0.2.0 on 1" in out
     assert out.count("the same") == 1 and "-0 and 20 more hosts: the same" in out
-    assert out.count("h" * 55) == 3 and "and 20 more:" in out and max(map(len, out.splitlines())) <= 100, out
+    assert out.count("h" * 55) == 3 and "and 20 more:" in out, out
+    screen = on_terminal(m.control, "--socket", str(socket))
+    assert screen.count("h" * 55) == 3 and max(map(len, screen.splitlines())) <= 100, screen
 
 
 @pytest.mark.parametrize(
