@@ -31,6 +31,7 @@
 #include "mesh/catalog/vip.h"
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
+#include "mesh/kinds/message_text.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/schema/identity.h"
@@ -135,6 +136,7 @@ static void check_documents(struct load *l)
                                          .arg = &l->s->agent->state.self};
 
     validate_duplicates(&l->objects, &l->findings);
+    message_text_check(&l->objects, l->objects.count, &l->findings);
     validate_set(&l->objects, &scope, &l->findings);
 }
 

@@ -8,6 +8,7 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/message_text.h"
 
 /* ---- the provider ---- */
 
@@ -41,7 +42,10 @@ static void fill_headers(struct arena *a, const struct ext_authz *from, struct a
     to->added = ARENA_ARRAY(a, from->additional_headers.count, struct added_header);
     for (size_t i = 0; i < from->additional_headers.count; i++) {
         const struct label *l = &from->additional_headers.items[i];
+        struct err ignored;
 
+        if (common_check_token(l->key, &ignored) || !message_text_is_safe(l->value))
+            continue; /* stored by an earlier release */
         to->added[to->added_count++] =
             (struct added_header){arena_lower(a, l->key), header_format_compile(a, l->value)};
     }

@@ -2,6 +2,7 @@
 #include "mesh/compile/parts.h"
 
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/message_text.h"
 #include "mesh/snapshot/export_target.h"
 
 #define EXPORT_MS 10000 /* the default timeout of a call to a collector */
@@ -92,7 +93,7 @@ bool compile_export_target(struct compiler *b, struct arena *a, struct str provi
     const struct service *s = compile_provider_service(b, from->service);
     struct str host;
 
-    if (!s)
+    if (!s || !message_text_is_safe(from->http ? from->http->path : from->path))
         return false;
     host = arena_lower(a, s->fqdn);
     *to = *usual;

@@ -44,9 +44,11 @@ static void fill_locations(struct arena *a, const struct jwt_rule *from, struct 
 static void fill_outputs(struct arena *a, const struct jwt_rule *from, struct token_rule *to)
 {
     static const struct str always[] = {STR_INIT("scope"), STR_INIT("permission")};
+    struct err ignored;
 
     to->is_forwarded = from->forward_token;
-    to->payload_header = arena_lower(a, from->payload_header);
+    if (!common_check_token(from->payload_header, &ignored)) /* earlier releases stored any text */
+        to->payload_header = arena_lower(a, from->payload_header);
     to->outputs = ARENA_ARRAY(a, from->claim_headers_count, struct token_output);
     for (size_t i = 0; i < from->claim_headers_count; i++) {
         to->outputs[to->output_count++] =

@@ -220,8 +220,22 @@ static bool is_http2(const struct fetch *f)
     return alpn.n > 0 ? str_eq(alpn, STR("h2")) : f->r.http2;
 }
 
+static bool has_control_character(const struct fetch_request *r)
+{
+    bool is_clean = http_is_value(r->path) && http_is_value(r->host);
+
+    for (size_t i = 0; is_clean && i < r->field_count; i++)
+        is_clean = http_is_value(r->fields[i].name) && http_is_value(r->fields[i].value);
+    return !is_clean;
+}
+
 static void speak(struct fetch *f)
 {
+    if (has_control_character(&f->r)) {
+        fail_text(f, ERR_INVALID, "no request is sent to",
+                  STR("its path or a header has a control character"));
+        return;
+    }
     f->state = FETCH_EXCHANGE;
     if (f->r.is_sent)
         *f->r.is_sent = true;

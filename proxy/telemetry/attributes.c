@@ -1115,6 +1115,12 @@ struct str header_value(const struct stream_info *s, const struct header_format 
         buf_add(&b, p->attribute.id == ATTRIBUTE_NONE ? p->text
                                                       : attribute_text(s, &p->attribute, scratch));
     }
+    /* Clients choose some attributes, such as the server name, and a line break would end the
+     * field. */
+    for (size_t i = 0; i < b.n; i++) {
+        if (((uint8_t)b.p[i] < ' ' && b.p[i] != '\t') || b.p[i] == 0x7f)
+            b.p[i] = '_';
+    }
     if (!b.failed)
         out = arena_str(s->arena, buf_str(&b));
     buf_done(&b);

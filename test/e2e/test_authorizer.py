@@ -4,7 +4,7 @@ import json
 
 import pytest
 from conftest import APP
-from mesh import Mesh, wait_until
+from mesh import Failed, Mesh, wait_until
 from npm import node, npm_modules  # noqa: F401
 from test_tokens import document
 
@@ -105,6 +105,11 @@ def t(module):
 
 
 SAY = {"includeRequestHeadersInCheck": ["x-say", "x-team-*"]}
+
+
+def test_a_line_break_in_an_added_header_is_refused(t):
+    with pytest.raises(Failed, match="may not hold control characters or line ends"):
+        t.provide(includeAdditionalHeadersInCheck={"x-from": "weft\r\nx-more: 1"})
 
 
 def test_a_service_decides_over_http(t):

@@ -11,6 +11,7 @@
 #include "mesh/document/encode.h"
 #include "mesh/document/validate.h"
 #include "mesh/format/json.h"
+#include "mesh/kinds/message_text.h"
 #include "store/records/ledger.h"
 
 #define STEP_OBJECTS 200u /* a change of no more documents is made in one turn of the loop */
@@ -155,6 +156,8 @@ static enum change_outcome complete(struct change *x)
 
     if (x->findings.errors == 0)
         validate_duplicates(&x->objects, &x->findings);
+    if (x->findings.errors == 0 && !x->is_undo)
+        message_text_check(&x->objects, x->objects.count - x->deletion_count, &x->findings);
     if (x->findings.errors)
         return CHANGE_INVALID;
     if (x->restore < 0)

@@ -372,6 +372,16 @@ TEST(every_attribute_has_its_value_for_a_request_and_for_a_connection)
     facts_free(f);
 }
 
+TEST(a_line_break_in_an_attribute_does_not_reach_a_header)
+{
+    struct facts *f = facts_new();
+    struct header_format format = header_format_compile(&f->arena, STR("%REQUESTED_SERVER_NAME%"));
+
+    f->inbound.sni = STR("web.test\r\nx-more: 1");
+    CHECK_STR(header_value(&f->http, &format), "web.test__x-more: 1");
+    facts_free(f);
+}
+
 TEST(peer_labels_take_precedence_over_the_certificate)
 {
     static const struct {

@@ -192,6 +192,25 @@ TEST(a_request_is_answered)
     finish();
 }
 
+TEST(a_request_with_a_line_break_is_not_sent)
+{
+    static const struct http_field extra = {STR_INIT("x-extra"), STR_INIT("e\r\nx-more: 1")};
+
+    for (size_t in_field = 0; in_field < 2; in_field++) {
+        struct fetch_request r;
+
+        begin();
+        r = request(in_field ? "/echo" : "/echo HTTP/1.1\r\nx-more:");
+        r.fields = &extra;
+        r.field_count = in_field;
+        go(&r);
+        await();
+        CHECK_INT(got.err.code, ERR_INVALID);
+        CHECK_INT(got.status, 0);
+        finish();
+    }
+}
+
 TEST(a_large_body_goes_out_whole)
 {
     struct fetch_request r;
