@@ -16,7 +16,7 @@
 
 struct soak {
     struct pki_world pki;
-    struct node client, server;
+    struct proxy_node client, server;
     struct origin apps[2];
     uint16_t dead; /* nobody listens there */
     atomic_bool stop;
@@ -161,7 +161,7 @@ static struct snapshot *server_rules(struct soak *s, unsigned tick)
     return snap;
 }
 
-static void apply(struct node *n, struct snapshot *snap)
+static void apply(struct proxy_node *n, struct snapshot *snap)
 {
     snapshot_seal(snap, NULL);
     proxy_apply(n->proxy, snap);
@@ -180,7 +180,7 @@ static void change_endpoints(struct soak *s, unsigned tick)
     part_unref(c);
 }
 
-static void renew(struct soak *s, struct node *n, const char *uri)
+static void renew(struct soak *s, struct proxy_node *n, const char *uri)
 {
     struct creds *c = pki_world_creds(&s->pki, uri, s->pki.now_ms);
 
@@ -207,7 +207,7 @@ static void *log_run(void *arg)
 {
     char text[65536];
 
-    while (read(((struct node *)arg)->log[0], text, sizeof(text)) > 0)
+    while (read(((struct proxy_node *)arg)->log[0], text, sizeof(text)) > 0)
         ;
     return NULL;
 }
@@ -258,7 +258,7 @@ TEST(nothing_is_lost_while_everything_changes)
     CHECK(node_is_quiet(&s.server));
     proxy_free(s.server.proxy);
     for (size_t i = 0; i < COUNT(logs); i++) {
-        struct node *n = i ? &s.server : &s.client;
+        struct proxy_node *n = i ? &s.server : &s.client;
 
         loop_free(n->control);
         close(n->log[1]);

@@ -45,7 +45,7 @@ static void expect_answer(uint16_t port)
 
 TEST(a_taken_address_leaves_one_listener_out_until_it_is_free)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct heard h = {0};
     uint16_t ports[3] = {free_port(), 0, free_port()};
@@ -74,7 +74,7 @@ TEST(a_taken_address_leaves_one_listener_out_until_it_is_free)
 
 TEST(a_listener_that_nobody_wants_any_more_is_not_blocked)
 {
-    struct node n;
+    struct proxy_node n;
     struct heard h = {0};
     uint16_t port;
     int blocker = listen_any(&port);

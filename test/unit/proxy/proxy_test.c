@@ -9,7 +9,7 @@ static bool has(const char *text, const char *part)
 }
 
 /* A caller's host with one service in plaintext at `ports`. */
-static struct snapshot *plain_snapshot(const struct node *n, const uint16_t *ports, size_t count,
+static struct snapshot *plain_snapshot(const struct proxy_node *n, const uint16_t *ports, size_t count,
                                        enum app_protocol protocol, struct route **route)
 {
     struct snapshot *s = snapshot_new();
@@ -28,7 +28,7 @@ static struct snapshot *plain_snapshot(const struct node *n, const uint16_t *por
     return s;
 }
 
-static void start_plain(struct node *n, struct origin *o, enum origin_mode mode,
+static void start_plain(struct proxy_node *n, struct origin *o, enum origin_mode mode,
                         enum app_protocol protocol)
 {
     origin_start(o, "one", mode);
@@ -36,7 +36,7 @@ static void start_plain(struct node *n, struct origin *o, enum origin_mode mode,
     node_apply(n, plain_snapshot(n, &o->port, 1, protocol, NULL));
 }
 
-static void stop_plain(struct node *n, struct origin *o)
+static void stop_plain(struct proxy_node *n, struct origin *o)
 {
     CHECK(node_is_quiet(n));
     node_stop(n);
@@ -45,7 +45,7 @@ static void stop_plain(struct node *n, struct origin *o)
 
 TEST(a_request_is_carried_with_the_headers_of_the_mesh)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     char log[4096];
@@ -70,7 +70,7 @@ TEST(a_request_is_carried_with_the_headers_of_the_mesh)
 
 TEST(a_hundred_requests_ride_one_connection_each_side)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     struct buf text;
@@ -107,7 +107,7 @@ TEST(a_hundred_requests_ride_one_connection_each_side)
 
 TEST(bodies_stream_both_ways_whatever_their_framing)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     static char big[400000];
@@ -171,7 +171,7 @@ TEST(an_answer_that_comes_early_does_not_cut_the_rest_of_the_request)
 {
     static char rest[300000];
     char head[160];
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     int fd, h;
@@ -194,7 +194,7 @@ TEST(an_answer_that_comes_early_does_not_cut_the_rest_of_the_request)
 
 TEST(a_swap_under_load_fails_nothing)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct load l = {0};
     pthread_t threads[4];
@@ -216,7 +216,7 @@ TEST(a_swap_under_load_fails_nothing)
 
 TEST(a_try_that_finds_nobody_goes_to_another_endpoint)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     struct route *r;
@@ -253,7 +253,7 @@ TEST(a_try_that_finds_nobody_goes_to_another_endpoint)
 
 TEST(answers_are_retried_when_the_policy_says_so_and_the_last_one_is_passed_on)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     struct route *r;
@@ -274,7 +274,7 @@ TEST(answers_are_retried_when_the_policy_says_so_and_the_last_one_is_passed_on)
 
 TEST(a_named_header_of_the_answer_asks_for_another_try)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     struct route *r;
@@ -303,7 +303,7 @@ TEST(a_named_header_of_the_answer_asks_for_another_try)
 
 TEST(failures_have_envoys_answers)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     struct snapshot *s;
@@ -357,7 +357,7 @@ TEST(where_no_host_helps_the_dialled_address_does)
         {"GET /headers HTTP/1.1\r\nHost: other.test\r\n\r\n", "other.test\r", 200},
         {"GET / HTTP/1.1\r\n\r\n",                            "",             400},
     };
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct snapshot *s;
 
@@ -381,7 +381,7 @@ TEST(where_no_host_helps_the_dialled_address_does)
 
 TEST(a_slow_answer_meets_the_routes_timeout)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     struct route *r;
@@ -409,7 +409,7 @@ TEST(a_slow_answer_meets_the_routes_timeout)
 
 TEST(a_client_that_leaves_ends_its_request)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     char log[4096];
     int fd;
@@ -426,7 +426,7 @@ TEST(a_client_that_leaves_ends_its_request)
 
 TEST(an_answer_that_is_cut_is_cut_for_the_client)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     char log[4096];
@@ -440,7 +440,7 @@ TEST(an_answer_that_is_cut_is_cut_for_the_client)
 
 TEST(a_tunnel_keeps_half_a_connection_open)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     char text[64] = "", log[4096];
     struct buf numbers;
@@ -473,7 +473,7 @@ TEST(a_tunnel_keeps_half_a_connection_open)
 
 TEST(a_server_may_speak_first)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     char text[16] = "";
     int fd;
@@ -488,7 +488,7 @@ TEST(a_server_may_speak_first)
 
 TEST(a_tunnel_looks_for_an_endpoint_that_is_there)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     uint16_t ports[2];
 
@@ -802,7 +802,7 @@ TEST(tcp_rides_mutual_tls_with_its_half_close)
 
 TEST(two_services_of_one_host_meet_in_memory_with_their_identities)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     struct snapshot *s;
@@ -846,7 +846,7 @@ TEST(two_services_of_one_host_meet_in_memory_with_their_identities)
 /* ---- subscriptions ---- */
 
 struct asked {
-    struct node *n;
+    struct proxy_node *n;
     uint16_t app;
     int count;
     char service[64];
@@ -872,7 +872,7 @@ static void *get_in_thread(void *arg)
 
 TEST(a_request_waits_for_rules_that_are_asked_for)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct asked a = {0};
     struct route *r;
@@ -899,7 +899,7 @@ TEST(a_request_waits_for_rules_that_are_asked_for)
 
 TEST(a_drain_lets_requests_finish_and_takes_no_new_ones)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     int fd;
@@ -922,7 +922,7 @@ TEST(a_drain_lets_requests_finish_and_takes_no_new_ones)
 }
 
 /* The end comes with the first bytes, and is read while the protocol is still being found out. */
-static int dial_and_end(struct node *n, const char *text)
+static int dial_and_end(struct proxy_node *n, const char *text)
 {
     int fd = dial(n->outbound);
 
@@ -938,7 +938,7 @@ TEST(a_client_that_ends_with_its_first_bytes_leaves_nothing_behind)
         "POST / HTTP/1.1\r\nHost: svc.test\r\nContent-Length: 100\r\n\r\nabc",
         "POST / HTTP/1.1\r\nHost: svc.test\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nabc",
     };
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     int fd;
@@ -969,7 +969,7 @@ static struct listener *bound_part(uint16_t port)
 
 TEST(an_outbound_listener_may_own_its_socket)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     struct snapshot *s;
@@ -988,7 +988,7 @@ TEST(an_outbound_listener_may_own_its_socket)
 /* It would call itself, and again, until there is no descriptor left. */
 TEST(a_bound_listener_never_dials_where_the_client_was_going)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     struct snapshot *s;
@@ -1007,7 +1007,7 @@ TEST(a_bound_listener_never_dials_where_the_client_was_going)
 
 TEST(gateway_ports_come_and_go_with_the_snapshot)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     struct snapshot *s;

@@ -4,7 +4,7 @@
 #define CLUSTER "outbound|80||svc.test"
 #define CROWD   12
 
-static struct node n;
+static struct proxy_node n;
 static struct origin o;
 static struct cluster *cluster; /* of the snapshot that is being made */
 static struct route *route;

@@ -4,7 +4,7 @@
 
 #define LOCAL "inbound|80||"
 
-static void start(struct node *n, struct origin *o)
+static void start(struct proxy_node *n, struct origin *o)
 {
     struct snapshot *s = snapshot_new();
     struct cluster *c = cluster_part(LOCAL, CLUSTER_LOCAL);
@@ -21,14 +21,14 @@ static void start(struct node *n, struct origin *o)
     node_apply(n, s);
 }
 
-static void stop(struct node *n, struct origin *o)
+static void stop(struct proxy_node *n, struct origin *o)
 {
     CHECK(node_is_quiet(n));
     node_stop(n);
     origin_stop(o);
 }
 
-static bool has_left(struct node *n, unsigned want)
+static bool has_left(struct proxy_node *n, unsigned want)
 {
     for (int i = 0; i < PATIENCE_MS / 10 && proxy_port_connections(n->proxy, n->inbound) != want;
          i++)
@@ -50,7 +50,7 @@ static bool keeps(int fd)
 
 TEST(connections_to_a_drained_port_end_after_their_next_answer)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     int old, new;
 
@@ -75,7 +75,7 @@ TEST(connections_to_a_drained_port_end_after_their_next_answer)
 
 TEST(what_is_left_of_a_drain_is_closed_when_its_time_is_over)
 {
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     char byte;
     int fd;

@@ -56,7 +56,7 @@ static void forward_stop(struct forward *f)
     close(f->fd);
 }
 
-static void start(struct node *n, uint16_t port)
+static void start(struct proxy_node *n, uint16_t port)
 {
     struct snapshot *s;
     struct cluster *c = cluster_part(CLUSTER, CLUSTER_ENDPOINTS);
@@ -87,7 +87,7 @@ static bool read_all(int fd, char *text, size_t max)
     return some == 0;
 }
 
-static bool is_quiet(struct node *n)
+static bool is_quiet(struct proxy_node *n)
 {
     return node_shows(n, "weft_upstream_connections", 0) && node_is_quiet(n);
 }
@@ -117,7 +117,7 @@ TEST(whatever_frames_the_answer_its_bytes_come_and_a_cut_is_a_cut)
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct forward f;
-        struct node n;
+        struct proxy_node n;
         char text[256];
         int fd;
 
@@ -146,7 +146,7 @@ TEST(each_direction_ends_by_itself)
 
     for (size_t i = 0; i < COUNT(answers); i++) {
         struct forward f;
-        struct node n;
+        struct proxy_node n;
         char text[64];
         int fd;
 
@@ -170,7 +170,7 @@ TEST(a_client_that_cuts_leaves_no_end_behind)
 {
     struct linger now = {.l_onoff = 1, .l_linger = 0};
     struct forward f;
-    struct node n;
+    struct proxy_node n;
     int fd;
     char text[8];
 
@@ -191,7 +191,7 @@ TEST(a_client_that_cuts_leaves_no_end_behind)
 TEST(a_proxy_that_stops_cuts_what_it_carries)
 {
     struct forward f;
-    struct node n;
+    struct proxy_node n;
     int fd;
     char text[8];
 

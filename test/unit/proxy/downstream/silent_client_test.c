@@ -4,7 +4,7 @@
 #include "mesh/base/limits.h"
 #include "test/unit/fixtures/mesh_world.h"
 
-static void apply(struct node *n, struct snapshot *s)
+static void apply(struct proxy_node *n, struct snapshot *s)
 {
     s->detection_ms = 0;
     node_apply(n, s);
@@ -73,7 +73,7 @@ TEST(a_late_request_is_still_detected_as_http)
 /* ---- policy ---- */
 
 /* As `apply`, with a policy that allows HTTP requests and nothing else. */
-static void apply_http_only(struct node *n, uint16_t app, int64_t detection_ms)
+static void apply_http_only(struct proxy_node *n, uint16_t app, int64_t detection_ms)
 {
     struct snapshot *s = inbound_snapshot(n, app, MTLS_PERMISSIVE, APP_SNIFF);
     struct listener *l = s->listeners[0];
@@ -85,7 +85,7 @@ static void apply_http_only(struct node *n, uint16_t app, int64_t detection_ms)
     node_apply(n, s);
 }
 
-static void check_refusals(struct node *n, unsigned count)
+static void check_refusals(struct proxy_node *n, unsigned count)
 {
     char line[96];
     struct buf b;

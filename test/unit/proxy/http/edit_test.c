@@ -3,7 +3,7 @@
 
 #define CLUSTER "outbound|80||svc.test"
 
-static struct node n;
+static struct proxy_node n;
 static struct origin o;
 static struct route *route;
 static struct vhost *vhost;

@@ -62,7 +62,7 @@ static void app_stop(struct app *app)
 }
 
 /* One agent in front of it, with the route that the compiler makes for requests from outside. */
-static void start(struct node *n, uint16_t port)
+static void start(struct proxy_node *n, uint16_t port)
 {
     struct snapshot *s;
     struct cluster *c = cluster_part(LOCAL, CLUSTER_LOCAL);
@@ -88,7 +88,7 @@ static int post(int fd, struct message *m)
 TEST(an_application_that_closes_idle_connections_is_no_trouble_to_callers)
 {
     struct message m;
-    struct node n;
+    struct proxy_node n;
     struct app app;
     int fd;
 
@@ -112,7 +112,7 @@ TEST(a_request_that_cannot_begin_is_tried_twice_more)
     uint16_t nobody = free_port();
     char log[4096];
     struct message m;
-    struct node n;
+    struct proxy_node n;
     int fd;
 
     start(&n, nobody);
@@ -131,7 +131,7 @@ TEST(a_request_that_began_is_not_tried_again)
 {
     struct message m;
     struct origin o;
-    struct node n;
+    struct proxy_node n;
     int fd;
 
     origin_start(&o, "app", ORIGIN_HTTP);

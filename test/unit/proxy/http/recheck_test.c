@@ -9,7 +9,7 @@
     "GET /chat HTTP/1.1\r\nHost: svc.test\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n"
 
 struct place {
-    struct node n;
+    struct proxy_node n;
     struct origin app, authorizer;
     enum app_protocol protocol;
 };

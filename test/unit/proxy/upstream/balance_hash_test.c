@@ -138,7 +138,7 @@ TEST(a_cookie_is_made_only_where_none_came_and_leads_to_the_same_place_when_it_c
 
 /* ---- through a proxy ---- */
 
-static struct node n;
+static struct proxy_node n;
 static struct origin origins[3];
 static uint16_t ports[4];
 static struct route *route;

@@ -6,7 +6,7 @@
 #define WORKERS 4u
 #define CALLERS 8u
 
-static struct snapshot *snapshot_of(const struct node *n, const uint16_t *ports, size_t count, enum app_protocol protocol,
+static struct snapshot *snapshot_of(const struct proxy_node *n, const uint16_t *ports, size_t count, enum app_protocol protocol,
                                     uint32_t errors)
 {
     struct snapshot *s = snapshot_new();
@@ -29,7 +29,7 @@ static struct snapshot *snapshot_of(const struct node *n, const uint16_t *ports,
 }
 
 /* A number of METRIC's, -1: it is not there. */
-static int number(struct node *n, const char *name)
+static int number(struct proxy_node *n, const char *name)
 {
     char key[200];
     struct buf text;
@@ -70,7 +70,7 @@ static void *call_many(void *arg)
 }
 
 /* CALLERS at a time, `count` requests each; what they saw, summed. */
-static struct caller crowd(struct node *n, const char *path, int count)
+static struct caller crowd(struct proxy_node *n, const char *path, int count)
 {
     struct caller callers[CALLERS], sum = {0};
     pthread_t threads[CALLERS];
@@ -93,7 +93,7 @@ TEST(four_workers_count_together_and_eject_once)
     struct origin good, bad;
     struct caller seen;
     uint16_t ports[2];
-    struct node n;
+    struct proxy_node n;
     int requests;
 
     origin_start(&good, "good", ORIGIN_HTTP);
@@ -126,7 +126,7 @@ TEST(one_that_cannot_be_reached_is_left_out_by_all_workers)
     struct origin good;
     struct caller seen;
     uint64_t retries;
-    struct node n;
+    struct proxy_node n;
 
     origin_start(&good, "good", ORIGIN_HTTP);
     ports[1] = good.port;
@@ -144,7 +144,7 @@ TEST(one_that_cannot_be_reached_is_left_out_by_all_workers)
     origin_stop(&good);
 }
 
-static void echo(struct node *n)
+static void echo(struct proxy_node *n)
 {
     char text[8];
     int fd = dial(n->outbound);
@@ -159,7 +159,7 @@ TEST(connections_that_are_relayed_count_too)
     uint16_t ports[2] = {free_port(), 0};
     struct origin good;
     uint64_t retries;
-    struct node n;
+    struct proxy_node n;
 
     origin_start(&good, "good", ORIGIN_ECHO);
     ports[1] = good.port;
@@ -182,7 +182,7 @@ TEST(an_answer_that_breaks_off_is_a_failure)
 {
     struct origin bad;
     struct message m;
-    struct node n;
+    struct proxy_node n;
 
     origin_start(&bad, "bad", ORIGIN_HTTP);
     node_start(&n, 1, 0, NULL, NULL);

@@ -13,7 +13,7 @@ static struct cluster *cluster_at(const uint16_t *ports, size_t count)
     return c;
 }
 
-static struct snapshot *snapshot_of(const struct node *n, struct cluster *c)
+static struct snapshot *snapshot_of(const struct proxy_node *n, struct cluster *c)
 {
     struct snapshot *s = snapshot_new();
     struct listener *l = listener_part(LISTENER_OUTBOUND, n->outbound, APP_HTTP);
@@ -24,7 +24,7 @@ static struct snapshot *snapshot_of(const struct node *n, struct cluster *c)
     return s;
 }
 
-static void set_endpoints(struct node *n, const uint16_t *ports, size_t count)
+static void set_endpoints(struct proxy_node *n, const uint16_t *ports, size_t count)
 {
     struct cluster *c = cluster_at(ports, count);
 
@@ -33,7 +33,7 @@ static void set_endpoints(struct node *n, const uint16_t *ports, size_t count)
 }
 
 /* Until so many requests in a row, each by a connection of its own, are answered by `name`. */
-static bool all_go_to(struct node *n, const char *name, int times)
+static bool all_go_to(struct proxy_node *n, const char *name, int times)
 {
     char want[40];
     int row = 0;
@@ -54,7 +54,7 @@ TEST(new_endpoints_reach_all_workers_without_a_snapshot)
     struct origin one, two;
     char at[40];
     struct buf text;
-    struct node n;
+    struct proxy_node n;
 
     origin_start(&one, "one", ORIGIN_HTTP);
     origin_start(&two, "two", ORIGIN_HTTP);
@@ -97,7 +97,7 @@ TEST(a_request_ends_at_an_endpoint_that_has_left)
     char log[8192], want[40];
     struct origin one, two;
     pthread_t thread;
-    struct node n;
+    struct proxy_node n;
     void *status;
 
     origin_start(&one, "one", ORIGIN_HTTP);
@@ -125,7 +125,7 @@ TEST(an_endpoint_that_refuses_is_used_last)
 {
     uint16_t ports[2] = {free_port(), 0};
     struct origin good;
-    struct node n;
+    struct proxy_node n;
 
     origin_start(&good, "good", ORIGIN_HTTP);
     ports[1] = good.port;
@@ -157,7 +157,7 @@ static void pool_and_apply(void (*rule)(struct cluster *c))
     struct message m;
     struct cluster *c;
     struct origin o;
-    struct node n;
+    struct proxy_node n;
 
     origin_start(&o, "one", ORIGIN_HTTP);
     node_start(&n, 1, 0, NULL, NULL);
@@ -198,7 +198,7 @@ TEST(limits_reach_connections_that_are_open)
     pool_and_apply(carry_one);
 }
 
-static struct snapshot *tunnel_of(const struct node *n, uint16_t port, int64_t idle_ms,
+static struct snapshot *tunnel_of(const struct proxy_node *n, uint16_t port, int64_t idle_ms,
                                   int64_t age_ms)
 {
     struct snapshot *s = snapshot_new();
@@ -219,7 +219,7 @@ TEST(limits_reach_tunnels_that_are_open)
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct origin o;
-        struct node n;
+        struct proxy_node n;
         char text[8];
         int fd;
 
@@ -243,7 +243,7 @@ TEST(idle_connections_beyond_a_new_limit_are_closed)
 {
     struct cluster *c;
     struct origin o;
-    struct node n;
+    struct proxy_node n;
     int fds[5];
 
     origin_start(&o, "one", ORIGIN_HTTP);
@@ -271,7 +271,7 @@ TEST(busy_connections_beyond_a_new_limit_are_closed_after_their_requests)
 {
     struct cluster *c;
     struct origin o;
-    struct node n;
+    struct proxy_node n;
     int fds[5];
 
     origin_start(&o, "one", ORIGIN_HTTP);

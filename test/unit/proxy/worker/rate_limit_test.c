@@ -44,7 +44,7 @@ static void set_limits(struct listener *l, const struct limit *limits, size_t co
 }
 
 /* An application behind its agent. */
-static void push(struct node *n, uint16_t app, const struct limit *limits, size_t count)
+static void push(struct proxy_node *n, uint16_t app, const struct limit *limits, size_t count)
 {
     struct snapshot *s = snapshot_new();
     struct cluster *c = cluster_part(LOCAL, CLUSTER_LOCAL);
@@ -58,21 +58,21 @@ static void push(struct node *n, uint16_t app, const struct limit *limits, size_
     node_apply(n, s);
 }
 
-static void start(struct node *n, struct origin *o, const struct limit *limits, size_t count)
+static void start(struct proxy_node *n, struct origin *o, const struct limit *limits, size_t count)
 {
     origin_start(o, "app", ORIGIN_HTTP);
     node_start(n, 2, 0, NULL, NULL);
     push(n, o->port, limits, count);
 }
 
-static void stop(struct node *n, struct origin *o)
+static void stop(struct proxy_node *n, struct origin *o)
 {
     CHECK(node_is_quiet(n));
     node_stop(n);
     origin_stop(o);
 }
 
-static int status_of(struct node *n, const char *path)
+static int status_of(struct proxy_node *n, const char *path)
 {
     struct message m;
     int status = get_once(n->inbound, path, &m);
@@ -81,7 +81,7 @@ static int status_of(struct node *n, const char *path)
     return status;
 }
 
-static int as_user(struct node *n, const char *user)
+static int as_user(struct proxy_node *n, const char *user)
 {
     struct message m;
     char text[160];
@@ -94,7 +94,7 @@ static int as_user(struct node *n, const char *user)
     return status;
 }
 
-static bool counts(struct node *n, const char *row)
+static bool counts(struct proxy_node *n, const char *row)
 {
     struct buf text;
     bool found;
@@ -112,7 +112,7 @@ static bool counts(struct node *n, const char *row)
 TEST(what_is_too_much_is_refused_in_envoys_words)
 {
     const struct limit all = limit("all", LIMIT_KEY_NONE, 3);
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     char log[8192];
@@ -149,7 +149,7 @@ TEST(what_is_too_much_is_refused_in_envoys_words)
 TEST(a_push_refills_nothing)
 {
     struct limit all = limit("all", LIMIT_KEY_NONE, 2), user = limit("user", LIMIT_KEY_HEADER, 1);
-    struct node n;
+    struct proxy_node n;
     struct origin o;
 
     start(&n, &o, &all, 1);
@@ -184,7 +184,7 @@ TEST(a_push_refills_nothing)
 TEST(each_value_of_a_header_has_a_bucket)
 {
     const struct limit user = limit("all", LIMIT_KEY_HEADER, 2);
-    struct node n;
+    struct proxy_node n;
     struct origin o;
 
     start(&n, &o, &user, 1);
@@ -200,7 +200,7 @@ TEST(each_value_of_a_header_has_a_bucket)
 }
 
 /* A request from another address of the loopback. */
-static int from_address(struct node *n, uint8_t last)
+static int from_address(struct proxy_node *n, uint8_t last)
 {
     struct sockaddr_in to = {.sin_family = AF_INET, .sin_port = htons(n->inbound)}, from = {.sin_family = AF_INET};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), status;
@@ -220,7 +220,7 @@ static int from_address(struct node *n, uint8_t last)
 TEST(each_address_has_a_bucket_and_all_without_identity_one)
 {
     const struct limit each = limit("each", LIMIT_KEY_ADDRESS, 1), peer = limit("peer", LIMIT_KEY_PRINCIPAL, 1);
-    struct node n;
+    struct proxy_node n;
     struct origin o;
 
     start(&n, &o, &each, 1);
@@ -237,7 +237,7 @@ TEST(each_address_has_a_bucket_and_all_without_identity_one)
 TEST(a_request_takes_from_all_limits_or_from_none)
 {
     struct limit two[] = {limit("all", LIMIT_KEY_NONE, 3), limit("user", LIMIT_KEY_HEADER, 1)};
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
 
@@ -258,7 +258,7 @@ TEST(a_request_takes_from_all_limits_or_from_none)
 TEST(answers_are_as_the_limit_says)
 {
     struct limit quiet = limit("all", LIMIT_KEY_NONE, 1);
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
 
@@ -277,7 +277,7 @@ TEST(answers_are_as_the_limit_says)
 TEST(grpc_is_told_in_its_own_way)
 {
     const struct limit all = limit("all", LIMIT_KEY_NONE, 1);
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct message m;
     int fd;
@@ -303,7 +303,7 @@ TEST(a_limit_may_be_for_the_routes_of_one_rule)
 {
     struct limit some = limit("some", LIMIT_KEY_NONE, 1);
     struct snapshot *s = snapshot_new();
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     struct cluster *c;
     struct listener *l;
@@ -374,7 +374,7 @@ TEST(behind_a_balancer_that_says_so_clients_are_told_apart)
     uint16_t port = free_port();
     struct listener *l = listener_part(LISTENER_GATEWAY, port, APP_HTTP);
     struct cluster *c = cluster_part("outbound|80||svc.test", CLUSTER_ENDPOINTS);
-    struct node n;
+    struct proxy_node n;
     struct origin o;
 
     origin_start(&o, "app", ORIGIN_HTTP);
@@ -397,7 +397,7 @@ TEST(behind_a_balancer_that_says_so_clients_are_told_apart)
 #define CALLS   60
 
 struct caller {
-    struct node *n;
+    struct proxy_node *n;
     int allowed;
 };
 
@@ -415,7 +415,7 @@ TEST(all_workers_together_allow_exactly_what_is_allowed)
     const struct limit all = limit("all", LIMIT_KEY_NONE, 100);
     struct caller callers[CALLERS];
     pthread_t threads[CALLERS];
-    struct node n;
+    struct proxy_node n;
     struct origin o;
     int allowed = 0;
 

@@ -34,7 +34,7 @@ static void add_script(struct listener *l, const char *code)
 }
 
 struct place {
-    struct node n;
+    struct proxy_node n;
     struct origin o, other;
 };
 
