@@ -147,7 +147,11 @@ def test_rules_of_others_are_left_alone(m):
 
 
 def test_flushed_rules_come_back(m, lone):
-    change(lone, "flush ruleset", "iptables -F", "iptables -X", "iptables -t nat -F", "ip6tables -t nat -F", "ip6tables -F")
+    lone.agent.popen.send_signal(signal.SIGSTOP)  # or it may repair its chains before they can be deleted
+    try:
+        change(lone, "flush ruleset", "iptables -F", "iptables -X", "iptables -t nat -F", "ip6tables -t nat -F", "ip6tables -F")
+    finally:
+        lone.agent.popen.send_signal(signal.SIGCONT)
     wait_until("the guard is there again", lambda: has_guard(lone))
     wait_until("the redirect is there", lambda: any(
         k.lower() == "x-request-id" for k, _ in m["outsider"].http(f"http://{lone.ip4}:8080/x").json()["headers"]))
