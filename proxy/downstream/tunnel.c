@@ -27,6 +27,7 @@ enum {
 
 #define TRIES_MAX      3
 #define READ_BYTES     (64u << 10)
+#define BULK_BYTES     (4u << 20)
 #define FINISH_POLL_MS 2
 #define TLS_HANDSHAKE  0x16  /* the first byte of a ClientHello */
 #define QUIET_MS       60000 /* liveness is checked for this long after the last byte */
@@ -356,10 +357,12 @@ static bool relay(struct io *from, struct io *to, bool *ended, bool *is_empty, u
                   int64_t *moved_ms, int64_t at_ms)
 {
     size_t budget = LIMIT_TURN_BYTES;
+    /* a receiver that keeps up gets larger writes, which make fewer packets */
+    size_t pending_max = io_pending(to) == 0 && *count >= BULK_BYTES ? budget : LIMIT_STREAM_HIGH;
     struct bytes b;
 
     bytes_init(&b);
-    while (!*ended && !*is_empty && budget > 0 && io_pending(to) < LIMIT_STREAM_HIGH) {
+    while (!*ended && !*is_empty && budget > 0 && io_pending(to) < pending_max) {
         size_t n = 0;
         enum io_step step = io_read(from, &b, MIN(budget, (size_t)READ_BYTES), &n);
 

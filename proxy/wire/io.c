@@ -27,7 +27,7 @@
 enum { PUMP_READ = 1, PUMP_WRITE = 2, PUMP_FLUSH = 4 };
 
 #define RECORD_BYTES  16384u /* plain bytes of one TLS record */
-#define WRITE_IOVS    16u
+#define WRITE_IOVS    32u
 #define JOB_BYTES     (64u << 10) /* of handshake in either direction */
 #define CIPHER_IN_MAX (128u << 10)
 #define READ_TRIES    4u /* reads without a plain byte before others get a turn */
