@@ -1,11 +1,11 @@
 #!/bin/bash
-# make bench: weft beside HAProxy and nginx on the same work, in one run; about 20 minutes. Installs what it compares with.
+# make bench: weft beside HAProxy and nginx on the same work, in one run; about 30 minutes. Installs what it compares with.
 # BENCH_ROUNDS, BENCH_SECONDS, BENCH_ONLY="rps idle ..." choose; BENCH_NICE=-10 goes ahead of other work (for latency). Tables and raw results go to build/bench; rows that are
 # not run again keep theirs, and the summary at the end is of all of them.
 set -u
 cd "$(dirname "$0")" || exit 1
 rounds=${BENCH_ROUNDS:-3} seconds=${BENCH_SECONDS:-3} out=../../build/bench
-peers="haproxy nginx libnginx-mod-stream nghttp2-client wrk libjavascriptcoregtk-4.1-0"
+peers="haproxy nginx libnginx-mod-stream nghttp2-client wrk mmdebstrap python3-grpcio libjavascriptcoregtk-4.1-0"
 missing=$(dpkg-query -W -f '${Package} ${db:Status-Status}\n' $peers 2>/dev/null | awk '$2 == "installed" {print $1}' |
     sort | comm -13 - <(printf '%s\n' $peers | sort))
 if [ -n "$missing" ]; then
@@ -28,6 +28,11 @@ row() { # row NAME SCENARIO ARGUMENT...
     BENCH_PORT=$port "${before[@]}" ./run "$@" --json "$out/$name.jsonl" 2>"$out/$name.err" | tee "$out/$name.txt"
     [ "${PIPESTATUS[0]}" -eq 0 ] || { echo "bench: $name failed:"; tail -5 "$out/$name.err"; failed=1; }
 }
+if [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" joined "* ]]; then
+    echo "== joined"
+    ./joined.py --rounds "$rounds" --seconds "$seconds" --release trixie | tee "$out/joined.md"
+    [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
+fi
 tls13="haproxy nginx weft"
 tls12="haproxy@tls12 nginx@tls12 weft@tls12"
 nice="--nice ${BENCH_NICE:-0}"
@@ -46,6 +51,7 @@ t="--rounds $rounds --dur $seconds $nice"
     row h2 h2 $tls12 $t
     row edge edge $tls13 $t
     row edge-tls12 edge $tls12 $t
+    BENCH_RSA=1 row edge-rsa edge nginx haproxy weft $t --certs "$(realpath "$out")/certs-rsa"
     row crowd crowd $tls12 $t --conns 100
     row mixed mixed $tls12 $t
     row latency latency direct $tls12 $t --rates 1000 --latconns 16
