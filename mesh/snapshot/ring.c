@@ -11,6 +11,7 @@
 
 #define NO_OWNER    UINT32_MAX
 #define POINT_BYTES 256 /* of an address and a number */
+#define SPREAD_MAX  16  /* small weights make a ring at most so many times as large */
 
 static int by_key(const void *a, const void *b)
 {
@@ -38,7 +39,8 @@ static int by_hash(const void *a, const void *b)
 }
 
 /* Points of one unit of weight: a power of two, so that it seldom changes with the owners and the points of those that
- * stay do not either. The least one that gives all of them `size` points and the lightest a whole one. */
+ * stay do not either. The least one that gives all of them `size` points and the lightest a whole one.
+ * An owner far below the mean weight gets its one point without making the ring larger. */
 static double points_per_weight(const struct ring_owner *owners, size_t count, uint64_t size)
 {
     double total = 0, least = owners[0].weight, points = 1;
@@ -47,6 +49,7 @@ static double points_per_weight(const struct ring_owner *owners, size_t count, u
         total += owners[i].weight;
         least = MIN(least, owners[i].weight);
     }
+    least = MAX(least, total / (SPREAD_MAX * (double)MAX(size, (uint64_t)count)));
     while (total * points < (double)size || least * points < 1)
         points *= 2;
     while (total * points / 2 >= (double)size && least * points / 2 >= 1)

@@ -5,7 +5,8 @@
  * Flow:      snapshot.c builds one with each new set of endpoints, off the workers; proxy/upstream/balance_hash.c looks up.
  * Ownership: lives in the arena that it was built in; immutable.
  * Threads:   may be read by any.
- * Limits:    LIMIT_RING_POINTS; a Maglev table has the size that was asked for.
+ * Limits:    LIMIT_RING_POINTS, and whatever the weights 33 times the greater of `size` and `count`; a Maglev
+ *            table has the size that was asked for.
  * Source:    Envoy's RING_HASH (points are XXH64 of "ADDRESS_N"; how many each gets differs) and MAGLEV (Eisenbud et
  *            al., NSDI 2016, section 3.4).
  */

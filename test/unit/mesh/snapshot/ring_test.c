@@ -125,13 +125,17 @@ TEST(a_ring_has_at_least_its_size_and_whole_numbers_of_points)
 {
     static const uint32_t who[] = {0, 1, 2};
     static const double skewed[] = {1, 100000000, 1};
+    unsigned light = 0;
     struct made m;
 
     make(&m, RING_POINTS, 1024, who, 3, NULL);
     CHECK_INT(m.ring.count, 1536); /* 512 of each */
     arena_done(&m.arena);
     make(&m, RING_POINTS, 1024, who, 3, skewed);
-    CHECK(m.ring.count <= LIMIT_RING_POINTS + 3);
+    CHECK(m.ring.count >= 1024 && m.ring.count <= 33 * 1024);
+    for (size_t i = 0; i < m.ring.count; i++)
+        light += m.ring.owners[i] != 1;
+    CHECK_INT(light, 2);
     arena_done(&m.arena);
 }
 
