@@ -7,7 +7,10 @@
 #include "mesh/base/xxh64.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/kinds/destination_rule.h"
+#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/peer_authentication.h"
+#include "mesh/kinds/sidecar.h"
 #include "mesh/kinds/virtual_service.h"
 
 static uint32_t hash_of(enum view_name kind, struct str a, struct str b)
@@ -45,6 +48,7 @@ static struct str bytes_of(const uint32_t *name)
 void change_set_clear(struct change_set *t)
 {
     map_done(&t->names);
+    map_done(&t->announced);
     t->all = false;
 }
 
@@ -55,18 +59,35 @@ void change_set_add(struct change_set *t, enum view_name kind, struct str a, str
     map_put(&t->names, bytes_of(&name), t);
 }
 
+void change_set_announce(struct change_set *t, struct str audience)
+{
+    uint32_t name = hash_of(VIEW_AUDIENCE, audience, STR_NONE);
+
+    map_put(&t->announced, bytes_of(&name), t);
+}
+
+void change_set_hasten(struct change_set *t)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&t->announced, &i));)
+        map_put(&t->names, e->key, t);
+    map_done(&t->announced);
+}
+
 bool change_set_affects(const struct change_set *t, const struct view_names *n)
 {
     bool has = t->all;
 
     for (size_t i = 0; !has && i < n->count; i++)
-        has = map_get(&t->names, bytes_of(&n->items[i]));
+        has = map_get(&t->names, bytes_of(&n->items[i])) ||
+              map_get(&t->announced, bytes_of(&n->items[i]));
     return has;
 }
 
 bool change_set_is_empty(const struct change_set *t)
 {
-    return !t->all && t->names.count == 0;
+    return !t->all && t->names.count == 0 && t->announced.count == 0;
 }
 
 /* ---- readers ---- */
@@ -147,6 +168,15 @@ void view_readers_each(const struct multimap *readers, const struct change_set *
         call_readers(readers, e->key, fn);
 }
 
+void view_readers_each_announced(const struct multimap *readers, const struct change_set *t,
+                                 void (*fn)(struct view_reader *r))
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; !t->all && (e = map_each(&t->announced, &i));)
+        call_readers(readers, e->key, fn);
+}
+
 /* ---- documents ---- */
 
 /* A hash table of pointers; `size` is a power of two, above their count. */
@@ -213,17 +243,25 @@ static void mark_host(struct change_set *t, struct str host, struct str ns, stru
     arena_done(&a);
 }
 
-static void mark_policy(struct change_set *t, const struct catalog *c, const struct object *o,
-                        const struct policy_target *target)
+/* The hosts with a workload that a document selects; `labels` may be NULL. */
+static void mark_selected(struct change_set *t, const struct catalog *c, const struct object *o,
+                          const struct labels *labels)
 {
-    const struct labels *labels = &target->selector.labels;
-
-    if (!policy_target_at(target, 0) && labels->count)
+    if (labels && labels->count)
         change_set_add(t, VIEW_LABEL, labels->items[0].key, labels->items[0].value);
-    else if (!policy_target_at(target, 0) && str_eq(o->meta.ns, c->root_namespace))
+    else if (str_eq(o->meta.ns, c->root_namespace))
         t->all = true;
     else
         change_set_add(t, VIEW_NAMESPACE, o->meta.ns, STR_NONE);
+}
+
+static void mark_policy(struct change_set *t, const struct catalog *c, const struct object *o,
+                        const struct policy_target *target)
+{
+    if (policy_target_at(target, 0))
+        change_set_add(t, VIEW_NAMESPACE, o->meta.ns, STR_NONE);
+    else
+        mark_selected(t, c, o, &target->selector.labels);
 }
 
 /* Report whether a VirtualService or one of its matches names a gateway. */
@@ -254,11 +292,40 @@ bool change_set_is_rule(const struct object *o)
            kind == KIND_VIRTUAL_SERVICE || kind == KIND_CREDENTIAL || kind == KIND_WORKLOAD_GROUP;
 }
 
-bool change_set_is_service(const struct object *o)
+static bool defines_services(const struct object *o)
 {
     enum kind_id kind = o->meta.kind->id;
 
     return kind == KIND_SERVICE || kind == KIND_SERVICE_ENTRY || kind == KIND_WORKLOAD_ENTRY;
+}
+
+bool change_set_affects_services(const struct object *o)
+{
+    enum kind_id kind = o->meta.kind->id;
+
+    return defines_services(o) || kind == KIND_PEER_AUTHENTICATION || kind == KIND_GATEWAY;
+}
+
+/* Other networks may reach any service through such a Gateway. */
+static bool joins_networks(const struct gateway *g)
+{
+    bool joins = false;
+
+    for (size_t i = 0; i < g->servers_count; i++)
+        joins |= g->servers[i].tls && g->servers[i].tls->mode == SERVER_TLS_AUTO_PASSTHROUGH;
+    return joins;
+}
+
+static bool needs_rebuild(const struct catalog *c, const struct object *o)
+{
+    const struct peer_authentication *p = o->spec;
+    enum kind_id kind = o->meta.kind->id;
+
+    if (kind == KIND_PEER_AUTHENTICATION)
+        return p->selector.labels.count == 0 && str_eq(o->meta.ns, c->root_namespace);
+    if (kind == KIND_GATEWAY)
+        return joins_networks(o->spec);
+    return !change_set_is_rule(o) && !defines_services(o) && kind != KIND_SIDECAR;
 }
 
 /* Hosts get the Services and ServiceEntries that offer their workloads. */
@@ -278,10 +345,18 @@ static void mark_object(struct change_set *t, const struct catalog *c, const str
     const struct virtual_service *vs = o->spec;
     const struct policy_target *target = catalog_policy_target(o);
 
-    if (change_set_is_service(o)) {
-        mark_offered(t, o);
-    } else if (!change_set_is_rule(o)) {
+    if (needs_rebuild(c, o)) {
         t->all = true;
+    } else if (defines_services(o)) {
+        mark_offered(t, o);
+    } else if (o->meta.kind->id == KIND_PEER_AUTHENTICATION) {
+        mark_selected(t, c, o, &((const struct peer_authentication *)o->spec)->selector.labels);
+    } else if (o->meta.kind->id == KIND_SIDECAR) {
+        const struct label_selector *s = ((const struct sidecar *)o->spec)->workload_selector;
+
+        mark_selected(t, c, o, s ? &s->labels : NULL);
+    } else if (o->meta.kind->id == KIND_GATEWAY) {
+        change_set_add(t, VIEW_GATEWAYS, STR_NONE, STR_NONE);
     } else if (target) {
         mark_policy(t, c, o, target);
     } else if (o->meta.kind->id == KIND_DESTINATION_RULE) {
@@ -304,11 +379,11 @@ bool change_set_add_objects(struct change_set *t, const struct catalog *c,
 
     for (size_t i = 0; i < change->gone_count; i++) {
         mark_object(t, c, change->gone[i]);
-        are_local &= change_set_is_rule(change->gone[i]) || change_set_is_service(change->gone[i]);
+        are_local &= !needs_rebuild(c, change->gone[i]);
     }
     for (size_t i = 0; i < change->come_count; i++) {
         mark_object(t, c, change->come[i]);
-        are_local &= change_set_is_rule(change->come[i]) || change_set_is_service(change->come[i]);
+        are_local &= !needs_rebuild(c, change->come[i]);
     }
     return !are_local;
 }

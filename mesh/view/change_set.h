@@ -35,10 +35,15 @@ void view_names_add(struct view_names *n, enum view_name kind, struct str a, str
 struct change_set {
     bool all;         /* every agent is affected */
     struct map names; /* their bytes -> non-NULL */
+    /* Audiences that differ only in their list of services. Hosts that call one of these services
+     * are also found by `names`, so the others can be told later. */
+    struct map announced;
 };
 
 void change_set_clear(struct change_set *t); /* frees, too */
 void change_set_add(struct change_set *t, enum view_name kind, struct str a, struct str b);
+void change_set_announce(struct change_set *t, struct str audience);
+void change_set_hasten(struct change_set *t); /* moves `announced` to `names` */
 bool change_set_affects(const struct change_set *t, const struct view_names *n);
 bool change_set_is_empty(const struct change_set *t);
 
@@ -54,6 +59,9 @@ void view_reader_drop(struct multimap *readers, struct view_reader *r);
 /* Call `fn` for each affected name of each reader. It must not change the index. */
 void view_readers_each(const struct multimap *readers, const struct change_set *t,
                        void (*fn)(struct view_reader *r));
+/* The same for `announced`, which the function above leaves out. */
+void view_readers_each_announced(const struct multimap *readers, const struct change_set *t,
+                                 void (*fn)(struct view_reader *r));
 
 /* Documents that are in one set and not in the other. A changed one is in both lists, as it was and
  * as it is. */
@@ -66,8 +74,8 @@ struct object_change {
 void object_change_find(struct object *const *from, size_t from_count, struct object *const *to,
                         size_t to_count, struct arena *a, struct object_change *out);
 bool change_set_is_rule(const struct object *o); /* it does not affect services or endpoints */
-/* Report whether a document affects only the services that it defines or that select it. */
-bool change_set_is_service(const struct object *o);
+/* Report whether a document may affect some services, which registrations_part() can find. */
+bool change_set_affects_services(const struct object *o);
 /* Add the names that the documents affect directly, without those of the services that change with
  * them. Returns true if the catalog must be rebuilt; every agent is then affected. */
 bool change_set_add_objects(struct change_set *t, const struct catalog *c,

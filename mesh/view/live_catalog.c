@@ -54,7 +54,7 @@ static bool has_service(struct object *const *list, size_t count)
     bool has = false;
 
     for (size_t i = 0; i < count && !has; i++)
-        has = change_set_is_service(list[i]);
+        has = change_set_affects_services(list[i]);
     return has;
 }
 
@@ -228,6 +228,8 @@ bool live_catalog_update(struct live_catalog *c, const struct catalog_input *in,
         update_documents(c, in, &change, touched);
         if (has_documents || c->registrations.changes)
             done = update_services(c, in, &change, touched);
+        if (has_documents) /* an operator waits for these */
+            change_set_hasten(touched);
         /* view_cache_renew finds only what registrations change */
         touched->all |= has_documents && !done;
     }

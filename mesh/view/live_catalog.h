@@ -1,11 +1,13 @@
 /* The server's live catalog of the whole mesh, with the parts of views that agents share.
  *
  * Flow:      publish.c records what hosts offer in `registrations`, and passes in the current
- *            documents. A change of rules leaves the services as they are. A change of
- *            registrations, Services, ServiceEntries or WorkloadEntries adds, replaces or removes
- *            only the affected services. The affected names are recorded for agents (change_set.h).
+ *            documents. A change of rules or Sidecars leaves the services as they are. A change of
+ *            registrations, Services, ServiceEntries, WorkloadEntries, PeerAuthentications or
+ *            Gateways adds, replaces or removes only the affected services. The affected names are
+ *            recorded for agents (change_set.h).
  * Ownership: live_catalog_done() frees everything. Documents are borrowed, and must live until they
- * are replaced. Threads:   one.
+ *            are replaced.
+ * Threads:   one.
  */
 #pragma once
 

@@ -6,6 +6,7 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/workload_entry.h"
 #include "mesh/view/change_set.h"
@@ -348,11 +349,66 @@ static void mark_row(struct part *p, const struct registration_row *one)
         mark_selecting(p, one->row.service.ns, &one->row.service.labels);
 }
 
+/* A PeerAuthentication is part of the endpoints that it selects, and a Gateway decides the ports of
+ * gateways that are endpoints. Labels are not indexed, so all rows are scanned. */
+static void mark_governed_rows(struct part *p, const struct object *o)
+{
+    const struct peer_authentication *policy = o->spec;
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&p->r->hosts, &i));) {
+        const struct registration_set *set = e->value;
+
+        for (size_t k = 0; k < set->count; k++) {
+            const struct local_service *s = &set->rows[k].row.service;
+
+            if (o->meta.kind->id == KIND_GATEWAY
+                    ? s->is_gateway
+                    : str_eq(s->ns, o->meta.ns) &&
+                          labels_match(&s->labels, &policy->selector.labels))
+                mark_row(p, &set->rows[k]);
+        }
+    }
+}
+
+static bool lists_endpoint(const struct service_entry *e, const struct labels *selector)
+{
+    bool lists = selector->count == 0; /* its host name may be the endpoint */
+
+    for (size_t i = 0; !lists && i < e->endpoints_count; i++)
+        lists = labels_match(&e->endpoints[i].labels, selector);
+    return lists;
+}
+
+static void mark_governed_entries(struct part *p, const struct object *policy)
+{
+    const struct labels *selector =
+        &((const struct peer_authentication *)policy->spec)->selector.labels;
+
+    for (size_t i = 0; i < p->source_count; i++) {
+        const struct object *o = p->sources[i];
+        const struct workload_entry *w = o->spec;
+
+        if (!str_eq(o->meta.ns, policy->meta.ns))
+            continue;
+        if (o->meta.kind->id == KIND_WORKLOAD_ENTRY && labels_match(&w->labels, selector))
+            mark_selecting(p, o->meta.ns, &w->labels);
+        if (o->meta.kind->id == KIND_SERVICE_ENTRY && lists_endpoint(o->spec, selector))
+            mark_defined(p, o);
+    }
+}
+
 static void mark_documents(struct part *p, struct object *const *list, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
+        enum kind_id kind = list[i]->meta.kind->id;
+
         mark_defined(p, list[i]);
-        if (list[i]->meta.kind->id == KIND_WORKLOAD_ENTRY)
+        if (kind == KIND_PEER_AUTHENTICATION || kind == KIND_GATEWAY)
+            mark_governed_rows(p, list[i]);
+        if (kind == KIND_PEER_AUTHENTICATION)
+            mark_governed_entries(p, list[i]);
+        if (kind == KIND_WORKLOAD_ENTRY)
             mark_selecting(p, list[i]->meta.ns,
                            &((const struct workload_entry *)list[i]->spec)->labels);
     }

@@ -4,7 +4,8 @@
  * A service is affected if one of its rows changed, or if it has a row on a host with the same
  * address as a changed row, because the rows of one address share its ports. Rows belong to
  * services by name, and by the selectors of Services and ServiceEntries. A changed Service,
- * ServiceEntry or WorkloadEntry affects its services too.
+ * ServiceEntry or WorkloadEntry affects its services too, and a changed PeerAuthentication or
+ * Gateway those of the workloads that it may apply to.
  *
  * Flow:      publish.c sets the rows of each host and registered name that changed. live_catalog.c
  *            builds a partial catalog from registrations_part(), whose services replace those of

@@ -52,6 +52,20 @@ static bool rule_has_credential(const struct destination_rule *r)
     return has;
 }
 
+static void index_sidecar(struct view_cache *x, struct object *o, bool is_added)
+{
+    size_t i = 0;
+
+    if (is_added) {
+        x->sidecars = mem_realloc(x->sidecars, (x->sidecar_count + 1) * sizeof(struct object *));
+        x->sidecars[x->sidecar_count++] = o;
+        return;
+    }
+    while (x->sidecars[i] != o)
+        i++;
+    x->sidecars[i] = x->sidecars[--x->sidecar_count];
+}
+
 void view_cache_index(struct view_cache *x, struct object *o, bool is_added)
 {
     const struct policy_target *target = catalog_policy_target(o);
@@ -59,6 +73,8 @@ void view_cache_index(struct view_cache *x, struct object *o, bool is_added)
     const struct target_ref *t;
     size_t targets = 0;
 
+    if (o->meta.kind->id == KIND_SIDECAR)
+        index_sidecar(x, o, is_added);
     if (o->meta.kind->id == KIND_GATEWAY)
         set_listed(x, list_key(LIST_GATEWAYS, STR_NONE, STR_NONE, STR_NONE), o, is_added);
     if (o->meta.kind->id == KIND_VIRTUAL_SERVICE)
@@ -77,17 +93,6 @@ void view_cache_index(struct view_cache *x, struct object *o, bool is_added)
         set_listed(x, list_key(LIST_NAMESPACE, o->meta.ns, STR_NONE, STR_NONE), o, is_added);
 }
 
-static void index_all(struct view_cache *x, const struct catalog *c)
-{
-    multimap_init(&x->documents);
-    x->sidecars = ARENA_ARRAY(&x->arena, c->object_count + 1, struct object *);
-    for (size_t i = 0; i < c->object_count; i++) {
-        view_cache_index(x, c->objects[i], true);
-        if (c->objects[i]->meta.kind->id == KIND_SIDECAR)
-            x->sidecars[x->sidecar_count++] = c->objects[i];
-    }
-}
-
 struct view_cache *view_cache_new(const struct catalog *c, struct view_cache *former)
 {
     struct view_cache *x = MEM_NEW(struct view_cache);
@@ -100,7 +105,9 @@ struct view_cache *view_cache_new(const struct catalog *c, struct view_cache *fo
     map_init(&x->texts);
     map_init(&x->audiences);
     arena_init(&x->arena);
-    index_all(x, c);
+    multimap_init(&x->documents);
+    for (size_t i = 0; i < c->object_count; i++)
+        view_cache_index(x, c->objects[i], true);
     x->has_networks = c->gateway_count > 0;
     for (size_t i = 0; i < c->service_count; i++)
         x->has_networks |= c->services[i]->has_networks;
@@ -129,6 +136,7 @@ void view_cache_free(struct view_cache *x)
     map_done(&x->audiences);
     arena_done(&x->arena);
     multimap_done(&x->documents);
+    mem_free(x->sidecars);
     mem_free(x);
 }
 

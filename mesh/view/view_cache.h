@@ -38,7 +38,7 @@ struct view_cache {
     struct map audiences;      /* audience key -> struct audience * */
     struct arena arena;
     struct multimap documents; /* see view_cache_documents */
-    struct object **sidecars;
+    struct object **sidecars;  /* on the heap, in any order */
     size_t sidecar_count;
     bool has_networks; /* hosts may see one service in different ways */
 };

@@ -63,8 +63,10 @@ static void renew_audiences(struct view_builder *x, struct change_set *t)
         if (from->view->refs == 1)
             continue;
         a = audience_renew(x, from);
-        if (a->view != from->view || !same_rules(a, from))
+        if (!same_rules(a, from))
             change_set_add(t, VIEW_AUDIENCE, a->key, STR_NONE);
+        else if (a->view != from->view)
+            change_set_announce(t, a->key);
     }
 }
 
@@ -217,24 +219,24 @@ static bool follow_orphan_rules(struct view_builder *x, struct audience *a, cons
     return differs;
 }
 
-/* Returns true if the audience's view has changed. */
-static bool follow_services(struct view_builder *x, struct audience *a,
-                            const struct service_change *changes, size_t count, struct str *ids)
+static void follow_services(struct view_builder *x, struct audience *a,
+                            const struct service_change *changes, size_t count, struct str *ids,
+                            struct change_set *t)
 {
     struct shared_view *before = a->view;
-    bool differs = false;
 
     select_audience(x, a);
     resources_done(x->to.set);
     for (size_t i = 0; i < count; i++) {
         if (!changes[i].is_gone)
             audience_put_service(x, changes[i].service);
-        differs |= follow_orphan_rules(x, a, changes[i].service);
+        if (follow_orphan_rules(x, a, changes[i].service))
+            change_set_add(t, VIEW_AUDIENCE, a->key, STR_NONE);
     }
     a->view = shared_view_replace(before, ids, 2 * count, x->to.set);
-    differs |= a->view != before;
+    if (a->view != before)
+        change_set_announce(t, a->key);
     shared_view_retire(before);
-    return differs;
 }
 
 void view_cache_update_services(struct view_cache *x, const struct catalog *all,
@@ -262,8 +264,8 @@ void view_cache_update_services(struct view_cache *x, const struct catalog *all,
 
         if (a->view->refs == 1) /* the audience has no members */
             audience_done(map_del(&x->audiences, e->key));
-        else if (follow_services(&b, a, changes, listed, ids))
-            change_set_add(t, VIEW_AUDIENCE, a->key, STR_NONE);
+        else
+            follow_services(&b, a, changes, listed, ids, t);
     }
     view_end(&b);
     resources_done(&set);
@@ -294,6 +296,21 @@ static bool follow_audience(struct view_builder *x, struct audience *a,
     return is_touched;
 }
 
+/* The audiences of a Sidecar are made again when their hosts ask for their views. */
+static void drop_audiences(struct view_cache *x, const struct object *sidecar, struct change_set *t)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&x->audiences, &i));) {
+        const struct audience *a = e->value;
+
+        if (a->scope.object != sidecar)
+            continue;
+        change_set_add(t, VIEW_AUDIENCE, a->key, STR_NONE);
+        audience_done(map_del(&x->audiences, a->key));
+    }
+}
+
 void view_cache_update_documents(struct view_cache *x, const struct catalog *all,
                                  const struct object_change *change, struct change_set *t)
 {
@@ -304,6 +321,8 @@ void view_cache_update_documents(struct view_cache *x, const struct catalog *all
     for (size_t i = 0; i < change->gone_count; i++) {
         forget_object(x, change->gone[i], &b.arena);
         view_cache_index(x, change->gone[i], false);
+        if (change->gone[i]->meta.kind->id == KIND_SIDECAR)
+            drop_audiences(x, change->gone[i], t);
     }
     for (size_t i = 0; i < change->come_count; i++)
         view_cache_index(x, change->come[i], true);

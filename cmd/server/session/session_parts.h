@@ -77,6 +77,8 @@ struct sessions {
     struct multimap readers;  /* which sessions a change concerns */
     struct task push_task;
     struct timer push_timer;
+    struct list_node announcing; /* those that only lack services which they do not call */
+    int64_t announced_us;        /* up to when the rate of announcements is used */
     struct publish_listener listener;
     struct reserves reserves;
     struct session_news news;
@@ -92,7 +94,7 @@ struct sessions {
 struct session {
     struct server_state *server;
     struct session *next, *prev;
-    struct list_node waiting; /* in sessions.waiting */
+    struct list_node waiting; /* in sessions.waiting or sessions.announcing */
     struct list_node refused; /* in sessions.refused */
     struct task task;
     struct io io;
@@ -135,6 +137,7 @@ struct session {
     bool is_present;       /* presence.h has been told */
     bool said_hello, closed, dirty, ejected;
     bool awaits_publish;          /* nothing is sent until the catalog has the host's services */
+    bool is_announcing;           /* `waiting` is in sessions.announcing */
     bool is_leaving;              /* the agent is stopping; its endpoints stay, and are used last */
     bool is_checked;              /* no change affects the view; it is compared to verify that */
     size_t checked_subscriptions; /* subscription_changes when that check was queued */

@@ -5,11 +5,16 @@
  * gets the latest state instead of every intermediate one.
  *
  * A change that does not affect a view causes no message. The agent learns the new revision from
- * the response to its next ping. */
+ * the response to its next ping.
+ *
+ * Every agent learns of every new service, which would make the pushes grow with the square of the
+ * hosts that join. These announcements therefore keep to a rate, and wait in a queue of their own.
+ * Any other push takes them along. */
 #include <string.h>
 
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session_parts.h"
+#include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
 #include "mesh/view/change_set.h"
@@ -18,6 +23,10 @@
 
 #define PUSHES_AT_ONCE 16         /* of a change to all, in one turn of the loop */
 #define NEVER          UINT64_MAX /* in place of a revision */
+
+/* 2,000 a second, which 100 hosts cannot reach. A quiet server has saved enough for all hosts. */
+#define ANNOUNCEMENT_US 500
+#define SAVED_US        ((int64_t)LIMIT_HOSTS * ANNOUNCEMENT_US)
 
 struct viewer session_viewer(const struct session *x)
 {
@@ -134,6 +143,13 @@ static void welcome(struct session *x)
              x->registration.service_count, same);
 }
 
+static void cancel_announcement(struct session *x)
+{
+    if (x->is_announcing)
+        list_remove(&x->waiting);
+    x->is_announcing = false;
+}
+
 void session_push(struct session *x)
 {
     uint64_t revision = publish_catalog(x->server->publish)->revision;
@@ -146,6 +162,7 @@ void session_push(struct session *x)
         return;
     }
     x->dirty = false;
+    cancel_announcement(x);
     if (is_first)
         welcome(x);
     if (x->closed)
@@ -265,6 +282,7 @@ static void enqueue(struct session *x)
 {
     struct list_node *all = &x->server->sessions->waiting;
 
+    cancel_announcement(x);
     x->awaits_publish = false;
     x->checked_subscriptions = x->subscription_changes;
     if (list_is_empty(&x->waiting))
@@ -277,6 +295,17 @@ static void mark_affected(struct view_reader *r)
 
     x->is_checked = false;
     enqueue(x);
+}
+
+static void mark_announced(struct view_reader *r)
+{
+    struct session *x = CONTAINER(r, struct session, reader);
+
+    x->is_checked = false;
+    if (!list_is_empty(&x->waiting))
+        return;
+    list_push(&x->server->sessions->announcing, &x->waiting);
+    x->is_announcing = true;
 }
 
 /* Queue a push for each affected session. A few run in each turn of the loop, so that the API stays
@@ -293,8 +322,8 @@ static void on_published(void *arg, const struct change_set *touched, bool is_ch
         enqueue(x);
     }
     view_readers_each(&all->readers, touched, mark_affected);
-    if (!list_is_empty(&all->waiting))
-        task_wake(&all->push_task, 1);
+    view_readers_each_announced(&all->readers, touched, mark_announced);
+    task_wake(&all->push_task, 1);
 }
 
 static bool has_readers(void *arg)
@@ -302,24 +331,46 @@ static bool has_readers(void *arg)
     return ((const struct sessions *)arg)->first != NULL;
 }
 
+/* Returns NULL if no session is due. */
+static struct session *next_to_push(struct sessions *all)
+{
+    struct session *x;
+    int64_t now_us;
+
+    if (!list_is_empty(&all->waiting))
+        return CONTAINER(all->waiting.next, struct session, waiting);
+    if (list_is_empty(&all->announcing))
+        return NULL;
+    x = CONTAINER(all->announcing.next, struct session, waiting);
+    now_us = loop_now_ms(x->server->loop) * 1000;
+    if (all->announced_us > now_us)
+        return NULL;
+    all->announced_us = MAX(all->announced_us, now_us - SAVED_US) + ANNOUNCEMENT_US;
+    return x;
+}
+
 static void push_some(struct task *t, unsigned notes)
 {
     struct sessions *all = CONTAINER(t, struct sessions, push_task);
+    struct session *x = NULL;
 
     (void)notes;
-    for (unsigned i = 0; i < PUSHES_AT_ONCE && !list_is_empty(&all->waiting); i++) {
-        struct session *x = CONTAINER(all->waiting.next, struct session, waiting);
-
+    for (unsigned i = 0; i < PUSHES_AT_ONCE && (x = next_to_push(all)); i++) {
         list_remove(&x->waiting);
+        x->is_announcing = false;
         x->dirty = true;
         task_wake(&x->task, SESSION_PUSH);
     }
-    if (!list_is_empty(&all->waiting))
+    if (x)
         timer_in(&all->push_timer, 0); /* the next turn */
+    else if (!list_is_empty(&all->announcing))
+        timer_in(&all->push_timer, PUSHES_AT_ONCE * ANNOUNCEMENT_US / 1000);
 }
 
 void sessions_init_pushes(struct sessions *all, struct server_state *s)
 {
+    list_init(&all->announcing);
+    all->announced_us = loop_now_ms(s->loop) * 1000 - SAVED_US;
     task_init(&all->push_task, s->loop, push_some);
     timer_init(&all->push_timer, &all->push_task, 1);
     all->listener = (struct publish_listener){

@@ -16,6 +16,7 @@
     "}\nspec: " spec "\n"
 #define ISTIO(kind, name, ns, spec) FORM("networking.istio.io/v1", kind, name, ns, spec)
 #define OUTSIDE(host)               "{hosts: [" host "], ports: [{number: 80, name: http, protocol: HTTP}]}"
+#define PEERS(name, ns, spec)       FORM("security.istio.io/v1", "PeerAuthentication", name, ns, spec)
 #define POLICY(name, ns, spec)      FORM("security.istio.io/v1", "AuthorizationPolicy", name, ns, spec)
 
 /* Each may be there or not, in one of its forms. The first RULES make no services. */
@@ -67,14 +68,34 @@ static const char *const forms[][3] = {
      ISTIO("ServiceEntry", "outside", "shop",
            "{hosts: [api.example], exportTo: [\".\"], ports: [{number: 81, name: http, protocol: "
            "HTTP}], resolution: DNS}")},
-    {FORM("security.istio.io/v1", "PeerAuthentication", "default", "shop",
-          "{mtls: {mode: STRICT}}")},
+    {ISTIO("Sidecar", "narrow", "shop",
+           "{workloadSelector: {labels: {app: reviews}}, egress: [{hosts: [\"*/api.example\"]}]}"),
+     ISTIO("Sidecar", "narrow", "shop",
+           "{workloadSelector: {labels: {app: details}}, egress: [{hosts: [\"./*\"]}]}"),
+     ISTIO("Sidecar", "narrow", "istio-system", "{egress: [{hosts: [\"./*\"]}]}")},
+    {PEERS("default", "shop", "{mtls: {mode: STRICT}}"),
+     PEERS("default", "shop", "{mtls: {mode: DISABLE}}"),
+     PEERS("default", "istio-system", "{mtls: {mode: STRICT}}")},
+    {PEERS("some", "shop", "{selector: {matchLabels: {app: details}}, mtls: {mode: DISABLE}}"),
+     PEERS("some", "shop", "{selector: {matchLabels: {version: v2}}, mtls: {mode: STRICT}}"),
+     PEERS("some", "shop",
+           "{selector: {matchLabels: {app: ratings}}, portLevelMtls: {9080: {mode: DISABLE}}}")},
+    {ISTIO("ServiceEntry", "listed", "shop",
+           "{hosts: [listed.example], location: MESH_INTERNAL, resolution: STATIC, ports: "
+           "[{number: 80, name: http, protocol: HTTP}], "
+           "endpoints: [{address: 10.9.9.7, labels: {app: details, security.istio.io/tlsMode: "
+           "istio}}]}")},
+    {FORM("v1", "Service", "door", "shop",
+          "{selector: {istio: edge}, ports: [{port: 80, targetPort: 8080, name: http}]}")},
     {ISTIO("Gateway", "edge", "shop",
            "{selector: {istio: edge}, servers: [{port: {number: 80, name: http, protocol: HTTP}, "
            "hosts: [\"*\"]}]}"),
      ISTIO("Gateway", "edge", "shop",
            "{selector: {istio: edge}, servers: [{port: {number: 15443, name: tls, protocol: TLS}, "
-           "hosts: [\"*.local\"], tls: {mode: AUTO_PASSTHROUGH}}]}")},
+           "hosts: [\"*.local\"], tls: {mode: AUTO_PASSTHROUGH}}]}"),
+     ISTIO("Gateway", "edge", "shop",
+           "{selector: {istio: edge}, servers: [{port: {number: 8080, name: http, protocol: HTTP}, "
+           "hosts: [\"*\"]}]}")},
     {FORM("v1", "Service", "ratings", "shop",
           "{selector: {app: ratings}, ports: [{port: 80, targetPort: 9081, name: web}, {port: 81, "
           "name: more}]}"),
@@ -84,7 +105,8 @@ static const char *const forms[][3] = {
            "{hosts: [chosen.example, api.example], location: MESH_INTERNAL, resolution: STATIC, "
            "ports: [{number: 80, name: http, protocol: HTTP}], workloadSelector: {labels: {app: "
            "details}}}")},
-    {ISTIO("WorkloadEntry", "old", "shop", "{address: 10.9.9.9, labels: {app: details}}"),
+    {ISTIO("WorkloadEntry", "old", "shop",
+           "{address: 10.9.9.9, labels: {app: details, security.istio.io/tlsMode: istio}}"),
      ISTIO("WorkloadEntry", "old", "shop", "{address: 10.9.9.8, labels: {app: ratings}}")},
     {ISTIO("ServiceEntry", "twin", "other", OUTSIDE("api.example")),
      ISTIO("ServiceEntry", "twin", "other", OUTSIDE("nobody.example")),
@@ -197,6 +219,9 @@ static void begin(struct run *r)
     add_agent(r, 3, "default", NULL, REVIEWS);
     add_agent(r, 4, "other", "front", "shop/details.shop.svc.cluster.local");
     add_agent(r, 5, "shop", "edge", NULL);
+    map_put(&r->agents[4].subscriptions, STR("shop/listed.example"), r);
+    map_put(&r->agents[4].subscriptions, STR("shop/chosen.example"), r);
+    map_put(&r->agents[4].subscriptions, STR("shop/door.shop.svc.cluster.local"), r);
     r->agents[5].labels[0] = (struct label){STR("istio"), STR("edge")};
     r->agents[5].services[0].is_gateway = true;
     r->agents[5].services[0].port = 0;
@@ -263,6 +288,16 @@ static void offer(struct run *r, struct world *w, size_t i)
     CHECK(addr_parse_ip(STR("10.0.1.1"), row->service.other_addresses));
 }
 
+static void offer_gateway(struct run *r, struct world *w)
+{
+    struct registered *row = &w->rows[w->in.registered_count];
+
+    registered(w, "shop", "edge", "10.0.9.1", 0, 0, "istio=edge");
+    row->host_id = STR("9");
+    row->service.is_gateway = true;
+    registrations_set_host(&r->current.registrations, row->host_id, row, 1);
+}
+
 static void fill(struct run *r, struct world *w, struct object **objects)
 {
     static const char *const known[NAMES] = {"reviews", "ratings", "details"};
@@ -283,6 +318,7 @@ static void fill(struct run *r, struct world *w, struct object **objects)
         registrations_set_host(&r->current.registrations, arena_printf(&w->arena, "%zu", host),
                                &w->rows[first], w->in.registered_count - first);
     }
+    offer_gateway(r, w);
     w->in.known = r->known;
     for (size_t i = 0; i < NAMES; i++) {
         struct local_service *port = &r->known[w->in.known_count];
@@ -361,6 +397,7 @@ static void find_touched(struct run *r, const struct change_set *t)
     for (size_t i = 0; i < AGENTS; i++)
         r->agents[i].is_found = r->agents[i].reader.names.count == 0;
     view_readers_each(&r->readers, t, found);
+    view_readers_each_announced(&r->readers, t, found);
     for (size_t i = 0; i < AGENTS; i++) {
         struct agent *a = &r->agents[i];
 
@@ -409,5 +446,76 @@ TEST(an_unaffected_agent_keeps_its_view)
     CHECK(r.added > STEPS / 100 && r.removed > STEPS / 100);
     change_set_clear(&touched);
     CHECK(r.spared > STEPS * AGENTS / 4);
+    end(&r);
+}
+
+/* Publish the present forms. Returns a bit for each agent that is told at once, and ALL_BUILT. */
+#define ALL_BUILT (1u << AGENTS)
+
+static unsigned told_at_once(struct run *r)
+{
+    struct object *objects[COUNT(forms)];
+    struct change_set t = {0};
+    unsigned told = 0;
+    struct world w;
+
+    fill(r, &w, objects);
+    if (!live_catalog_update(&r->current, &w.in, &t)) {
+        live_catalog_build(&r->current, &w.in, &t);
+        told = ALL_BUILT;
+    }
+    for (size_t i = 0; i < AGENTS; i++)
+        r->agents[i].is_found = false;
+    view_readers_each(&r->readers, &t, found);
+    for (size_t i = 0; i < AGENTS; i++) {
+        struct agent *a = &r->agents[i];
+
+        told |= (unsigned)a->is_found << i;
+        view_done(&a->view);
+        view_init(&a->view);
+        catalog_share_view(&r->current.catalog, &a->viewer, r->current.views, &a->view);
+        view_reader_set(&r->readers, &a->reader, &a->view.names, false);
+    }
+    change_set_clear(&t);
+    world_done(&w);
+    return told;
+}
+
+static unsigned told_of(struct run *r, const char *kind, const char *name, unsigned form)
+{
+    for (size_t i = 0; i < COUNT(forms); i++) {
+        const struct object *o = r->docs[i][0].objects.items[0];
+
+        if (str_eq(str_from(o->meta.kind->name), str_from(kind)) &&
+            str_eq(o->meta.name, str_from(name)))
+            r->form[i] = form;
+    }
+    return told_at_once(r);
+}
+
+TEST(sidecars_gateways_and_peer_authentications_concern_whom_they_select)
+{
+    static struct run r;
+
+    begin(&r);
+    CHECK_INT(told_at_once(&r), ALL_BUILT);
+    CHECK_INT(told_of(&r, "Sidecar", "narrow", 0), 1u << 0);
+    CHECK_INT(told_of(&r, "Sidecar", "narrow", 1), 1u << 0 | 1u << 2);
+    CHECK_INT(told_of(&r, "Gateway", "edge", 0), 1u << 5);
+    CHECK_INT(told_of(&r, "PeerAuthentication", "some", 0), 1u << 2);
+    CHECK(told_of(&r, "PeerAuthentication", "default", 2) & ALL_BUILT);
+    end(&r);
+}
+
+TEST(a_new_service_is_urgent_for_its_callers_and_for_all_if_a_document_defines_it)
+{
+    static struct run r;
+
+    begin(&r);
+    r.is_forgotten[1] = true;
+    (void)told_at_once(&r);
+    r.offers[1].address = 1; /* ratings: its caller, its host and the gateway */
+    CHECK_INT(told_at_once(&r), 1u << 0 | 1u << 1 | 1u << 5);
+    CHECK_INT(told_of(&r, "ServiceEntry", "outside", 0), ALL_BUILT - 1);
     end(&r);
 }

@@ -1,6 +1,7 @@
 /* Sessions, as an agent sees them on the wire. */
 #include "cmd/server/session/session.h"
 
+#include "cmd/server/session/session_parts.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/problems.h"
 #include "test/unit/fixtures/server_world.h"
@@ -93,6 +94,42 @@ TEST(the_next_push_waits_for_the_acknowledgement_and_has_the_latest_state)
     say(&c, "{\"type\":\"ack\",\"seq\":2}");
     ping(&m, &c);
     CHECK(sessions_are_synced(&m.state));
+    client_close(&c);
+    server_close(&m);
+}
+
+static void acknowledge(struct server_world *m, struct client *c, unsigned seq)
+{
+    say(c, arena_printf(&m->w.arena, "{\"type\":\"ack\",\"seq\":%u}", seq).p);
+    ping(m, c);
+}
+
+TEST(only_services_that_a_host_does_not_call_wait_for_the_rate_of_announcements)
+{
+    struct client c, db, web, mail;
+    struct server_world m;
+
+    server_open(&m);
+    greet(&m, &c, server_add_host(&m, "one", "shop"), HELLO(SERVICE("shop")));
+    acknowledge(&m, &c, 1);
+    m.state.sessions->announced_us = (loop_now_ms(m.state.loop) + 5 * QUIET_MS) * 1000;
+    greet(&m, &db, server_add_host(&m, "two", "db"), HELLO(SERVICE("db")));
+    server_pass(&m, QUIET_MS);
+    CHECK(!has(&c, "service/default/db."));
+    greet(&m, &web, server_add_host(&m, "three", "web"), HELLO(SERVICE("web")));
+    server_pass(&m, QUIET_MS);
+    CHECK(has(&c, "endpoints/default/web.") && has(&c, "service/default/db."));
+    acknowledge(&m, &c, 2);
+    CHECK(session_is_synced(
+        session_each(&m.state, session_each(&m.state, session_each(&m.state, NULL)))));
+    greet(&m, &mail, server_add_host(&m, "four", "mail"), HELLO(SERVICE("mail")));
+    server_pass(&m, QUIET_MS);
+    CHECK(!has(&c, "service/default/mail."));
+    server_pass(&m, 2 * QUIET_MS);
+    CHECK(has(&c, "service/default/mail."));
+    client_close(&mail);
+    client_close(&web);
+    client_close(&db);
     client_close(&c);
     server_close(&m);
 }
