@@ -1,8 +1,14 @@
 #include "mesh/catalog/message.h"
 
+#include <zstd.h>
+
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/base/text.h"
 #include "mesh/format/json.h"
 
-#define PROTOCOL "weft-sync/1"
+#define PROTOCOL   "weft-sync/1"
+#define ZSTD_LEVEL 1
 
 static const struct {
     const char *name;
@@ -37,7 +43,7 @@ static const struct {
     [MESSAGE_REFUSED] = {"refused", {NULL, "namespace:string service:string detail:string"}},
     [MESSAGE_REGISTERED] = {"registered", {NULL, ""}},
     [MESSAGE_WITHHELD] = {"withheld", {NULL, "items:array"}},
-    [MESSAGE_CHANGES] = {"changes", {NULL, "items:array"}},
+    [MESSAGE_CHANGES] = {"changes", {NULL, "items:array zstd:string"}},
     [MESSAGE_COMMIT] =
         {"commit",
          {NULL,
@@ -71,7 +77,7 @@ static const struct {
     {"drain", FEATURE_DRAIN},       {"sum", FEATURE_SUM},
     {"leaving", FEATURE_LEAVING},   {"extensions", FEATURE_EXTENSIONS},
     {"receipts", FEATURE_RECEIPTS}, {"withheld", FEATURE_WITHHELD},
-    {"servers", FEATURE_SERVERS},
+    {"servers", FEATURE_SERVERS},   {"zstd", FEATURE_ZSTD},
 };
 
 static const char *const json_types[] = {
@@ -107,8 +113,8 @@ static enum message_type find_type(struct str name, enum message_sender sender)
     return MESSAGE_UNKNOWN;
 }
 
-int message_decode(struct str body, enum message_sender sender, struct arena *a,
-                   struct message *out, struct err *err)
+static int decode_plain(struct str body, enum message_sender sender, struct arena *a,
+                        struct message *out, struct err *err)
 {
     struct str members, json_type, name;
     enum message_type type;
@@ -126,6 +132,65 @@ int message_decode(struct str body, enum message_sender sender, struct arena *a,
                            messages[type].name, STR_ARG(name), STR_ARG(json_type));
     }
     *out = (struct message){type, root};
+    return 0;
+}
+
+void message_compress_changes(struct buf *message)
+{
+    size_t room = message->n / 2; /* text that shrinks less stays as it is */
+    char *bytes = mem_alloc(room + 1);
+    size_t n = ZSTD_compress(bytes, room, message->p, message->n, ZSTD_LEVEL);
+    struct json_writer w;
+    struct buf text;
+
+    if (!ZSTD_isError(n)) {
+        buf_init(&text, SIZE_MAX);
+        base64_encode(&text, (struct str){bytes, n});
+        buf_clear(message);
+        w = message_begin(message, MESSAGE_CHANGES);
+        json_str(&w, "zstd", buf_str(&text));
+        json_end(&w);
+        buf_done(&text);
+    }
+    mem_free(bytes);
+}
+
+/* Returns empty unless `base64` is Zstandard data that states its size, within the limit. */
+static struct str decompress(struct str base64, struct arena *a)
+{
+    struct str out = STR_NONE;
+    unsigned long long size = 0;
+    struct buf bytes;
+
+    buf_init(&bytes, LIMIT_SYNC_FRAME_BYTES);
+    if (base64_decode(base64, &bytes) && bytes.n > 0)
+        size = ZSTD_getFrameContentSize(bytes.p, bytes.n); /* errors are above any limit */
+    if (size > 0 && size <= LIMIT_SYNC_FRAME_BYTES) {
+        char *text = ARENA_ARRAY(a, (size_t)size + 1, char);
+
+        if (ZSTD_decompress(text, (size_t)size, bytes.p, bytes.n) == size)
+            out = (struct str){text, (size_t)size};
+    }
+    buf_done(&bytes);
+    return out;
+}
+
+static bool is_compressed(const struct message *m)
+{
+    return m->type == MESSAGE_CHANGES && node_get(m->root, STR("zstd"));
+}
+
+int message_decode(struct str body, enum message_sender sender, struct arena *a,
+                   struct message *out, struct err *err)
+{
+    if (decode_plain(body, sender, a, out, err))
+        return -1;
+    if (!is_compressed(out))
+        return 0;
+    body = decompress(node_text(out->root, "zstd"), a);
+    if (body.n == 0 || decode_plain(body, sender, a, out, err) || out->type != MESSAGE_CHANGES ||
+        is_compressed(out))
+        return err_set(err, ERR_INVALID, "in the message changes, zstd does not hold changes");
     return 0;
 }
 

@@ -69,6 +69,7 @@ enum message_feature {
     FEATURE_RECEIPTS = 1 << 6,
     FEATURE_WITHHELD = 1 << 7,
     FEATURE_SERVERS = 1 << 8,
+    FEATURE_ZSTD = 1 << 9,
 };
 
 struct message {
@@ -78,6 +79,11 @@ struct message {
 
 /* Start a message in `out`. The caller adds the members and closes it with json_end(). */
 struct json_writer message_begin(struct buf *out, enum message_type type);
+
+/* Replace a finished message of type MESSAGE_CHANGES by its compressed form, for an agent with
+ * FEATURE_ZSTD. message_decode() undoes this. It must hold no secret, which its size could reveal.
+ */
+void message_compress_changes(struct buf *message);
 
 /* Decode a message from `sender`. Fails if it is not a JSON object, or if a member has the wrong
  * type. A type that this sender does not have becomes MESSAGE_UNKNOWN. */

@@ -6,10 +6,12 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
+#include "mesh/catalog/message.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/format/json_writer.h"
 
-#define CHANGES_BYTES (1u << 20) /* of one message, unless one resource is larger */
+#define CHANGES_BYTES  (1u << 20)  /* of one message, unless one resource is larger */
+#define COMPRESS_BYTES (16u << 10) /* smaller messages stay as they are */
 
 /* ---- what is shared ---- */
 
@@ -202,11 +204,13 @@ struct changes {
     struct buf *frames;
     struct buf message;   /* that is being filled */
     struct json_writer w; /* into `message` */
+    bool compresses;
 };
 
-static void changes_begin(struct changes *c, struct buf *frames)
+static void changes_begin(struct changes *c, bool compresses, struct buf *frames)
 {
     c->frames = frames;
+    c->compresses = compresses;
     buf_init(frames, SIZE_MAX);
     buf_init(&c->message, LIMIT_SYNC_FRAME_BYTES); /* enough for one of LIMIT_RESOURCE_BYTES */
 }
@@ -217,6 +221,8 @@ static void end_message(struct changes *c)
         return;
     json_end(&c->w);
     json_end(&c->w);
+    if (c->compresses && c->message.n >= COMPRESS_BYTES)
+        message_compress_changes(&c->message);
     sync_frame(c->frames, buf_str(&c->message));
     buf_clear(&c->message);
 }
@@ -246,12 +252,12 @@ static void add_change(struct changes *c, const struct resource *one, bool is_go
 }
 
 static void write_step(const struct shared_view *from, const struct shared_view *to,
-                       struct buf *frames)
+                       bool compresses, struct buf *frames)
 {
     struct changes c;
     size_t i = 0, k = 0;
 
-    changes_begin(&c, frames);
+    changes_begin(&c, compresses, frames);
     while (i < from->count || k < to->count) {
         int order = i == from->count                 ? 1
                     : k == to->count                 ? -1
@@ -268,7 +274,8 @@ static void write_step(const struct shared_view *from, const struct shared_view 
     changes_end(&c);
 }
 
-static struct str step_frames(const struct shared_view *from, struct shared_view *to)
+static struct str step_frames(const struct shared_view *from, struct shared_view *to,
+                              bool compresses)
 {
     static const struct shared_view nothing;
     struct shared_step *step;
@@ -276,12 +283,14 @@ static struct str step_frames(const struct shared_view *from, struct shared_view
     if (!from)
         from = &nothing;
     for (size_t i = 0; i < SHARED_STEPS; i++) {
-        if (to->steps[i].is_known && resource_sum_equal(&to->steps[i].from, &from->sum))
+        if (to->steps[i].is_known && to->steps[i].is_compressed == compresses &&
+            resource_sum_equal(&to->steps[i].from, &from->sum))
             return buf_str(&to->steps[i].frames);
     }
     step = &to->steps[to->next_step++ % SHARED_STEPS];
     buf_done(&step->frames);
-    write_step(from, to, &step->frames);
+    write_step(from, to, compresses, &step->frames);
+    step->is_compressed = compresses;
     step->from = from->sum;
     step->is_known = true;
     return buf_str(&step->frames);
@@ -293,7 +302,7 @@ static void write_own(const struct view *from, const struct view *to, struct buf
     const struct map_entry *e;
     struct changes c;
 
-    changes_begin(&c, frames);
+    changes_begin(&c, false, frames); /* these may hold secrets */
     for (size_t i = 0; (e = map_each(&from->own.by_key, &i));) {
         if (!map_get(&to->own.by_key, e->key) && !shared_view_has(to->shared, e->key))
             add_change(&c, e->value, true);
@@ -305,11 +314,11 @@ static void write_own(const struct view *from, const struct view *to, struct buf
     changes_end(&c);
 }
 
-bool view_send_changes(const struct view *from, const struct view *to, view_send_fn *send,
-                       void *arg)
+bool view_send_changes(const struct view *from, const struct view *to, bool compresses,
+                       view_send_fn *send, void *arg)
 {
     struct str shared =
-        from->shared == to->shared ? STR_NONE : step_frames(from->shared, to->shared);
+        from->shared == to->shared ? STR_NONE : step_frames(from->shared, to->shared, compresses);
     struct buf own;
     bool differs;
 

@@ -15,7 +15,7 @@
 
 /* The messages for agents that hold another shared view, or none. */
 struct shared_step {
-    bool is_known;
+    bool is_known, is_compressed;
     struct resource_sum from;
     struct buf frames;
 };
@@ -60,7 +60,7 @@ void view_sum(const struct view *v, struct resource_sum *out);
 void view_digest(const struct view *v, struct buf *hex); /* resources_digest of all */
 
 /* Call `send` with the framed "changes" messages that turn `from` into `to`. Returns false if the
- * views are equal. */
+ * views are equal. With `compresses`, large changes of the shared list are compressed. */
 typedef void view_send_fn(void *arg, struct str frames);
-bool view_send_changes(const struct view *from, const struct view *to, view_send_fn *send,
-                       void *arg);
+bool view_send_changes(const struct view *from, const struct view *to, bool compresses,
+                       view_send_fn *send, void *arg);

@@ -46,7 +46,7 @@ static void send_frames(void *io, struct str frames)
     (void)io_write_str(io, frames); /* a dead io is seen by the next read */
 }
 
-bool held_send(const struct held *from, const struct held *to, struct io *io)
+bool held_send(const struct held *from, const struct held *to, bool compresses, struct io *io)
 {
-    return view_send_changes(&from->view, &to->view, send_frames, io);
+    return view_send_changes(&from->view, &to->view, compresses, send_frames, io);
 }

@@ -23,4 +23,4 @@ void held_make(struct held *h, struct publish *p, const struct viewer *v); /* `h
 const char *held_digest(struct held *h, bool by_sum);
 
 /* Send what makes `from` become `to`; true if anything differed. */
-bool held_send(const struct held *from, const struct held *to, struct io *io);
+bool held_send(const struct held *from, const struct held *to, bool compresses, struct io *io);

@@ -170,7 +170,7 @@ void session_push(struct session *x)
     session_send_withheld(x);
     before = x->held;
     make_view(x, &x->held);
-    differs = held_send(&before, &x->held, &x->io);
+    differs = held_send(&before, &x->held, x->features & FEATURE_ZSTD, &x->io);
     held_done(&before);
     if (differs)
         report_missed_change(x);

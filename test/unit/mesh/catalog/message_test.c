@@ -47,6 +47,56 @@ TEST(a_malformed_message_is_refused_and_an_unknown_one_is_not)
               MESSAGE_UNKNOWN);
 }
 
+static void write_changes(struct buf *b, enum message_type type)
+{
+    struct json_writer w;
+
+    buf_init(b, SIZE_MAX);
+    w = message_begin(b, type);
+    json_array(&w, "items");
+    for (unsigned i = 0; i < 1000; i++)
+        json_strf(&w, NULL, "service/default/web-%u.default.svc.cluster.local", i);
+    json_end(&w);
+    json_end(&w);
+}
+
+TEST(compressed_changes_are_decoded_like_plain_ones)
+{
+    struct buf plain, compressed, again;
+    struct message m;
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    write_changes(&plain, MESSAGE_CHANGES);
+    write_changes(&compressed, MESSAGE_CHANGES);
+    message_compress_changes(&compressed);
+    CHECK(compressed.n < plain.n / 10);
+    CHECK_INT(message_decode(buf_str(&compressed), MESSAGE_FROM_SERVER, &a, &m, &err), 0);
+    buf_init(&again, SIZE_MAX);
+    json_write(m.root, 0, &again);
+    CHECK(str_eq(str_trim(buf_str(&again)), buf_str(&plain)));
+    buf_done(&again);
+    buf_done(&compressed);
+    buf_done(&plain);
+    arena_done(&a);
+}
+
+TEST(compressed_data_that_is_not_changes_is_refused)
+{
+    struct buf b;
+
+    write_changes(&b, MESSAGE_WITHHELD);
+    message_compress_changes(&b);
+    CHECK_INT(decode(buf_str(&b), MESSAGE_FROM_SERVER), -1);
+    buf_done(&b);
+    CHECK_INT(decode(STR("{\"type\":\"changes\",\"zstd\":\"\"}"), MESSAGE_FROM_SERVER), -1);
+    CHECK_INT(decode(STR("{\"type\":\"changes\",\"zstd\":\"AAAA\"}"), MESSAGE_FROM_SERVER), -1);
+    /* a header that promises 4 GiB */
+    CHECK_INT(decode(STR("{\"type\":\"changes\",\"zstd\":\"KLUv/aD/////\"}"), MESSAGE_FROM_SERVER),
+              -1);
+}
+
 static unsigned features_of(struct str hello)
 {
     struct node *root;
@@ -75,7 +125,7 @@ TEST(the_features_of_each_release_are_recognized)
     message_write_features(&w);
     json_end(&w);
     CHECK_INT(features_of(buf_str(&b)),
-              all | FEATURE_RECEIPTS | FEATURE_WITHHELD | FEATURE_SERVERS);
+              all | FEATURE_RECEIPTS | FEATURE_WITHHELD | FEATURE_SERVERS | FEATURE_ZSTD);
     buf_done(&b);
 }
 

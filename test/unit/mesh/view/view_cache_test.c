@@ -189,7 +189,7 @@ static void push(struct world *w, struct view_cache *cache, struct agent *a)
 
     view_init(&next);
     catalog_share_view(&w->c, &a->viewer, cache, &next);
-    (void)view_send_changes(&a->view, &next, take, a); /* the digest tells */
+    (void)view_send_changes(&a->view, &next, false, take, a); /* the digest tells */
     view_done(&a->view);
     a->view = next;
     resources_init(&want);
