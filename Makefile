@@ -21,7 +21,7 @@
 # make fuzz         run each fuzzer for FUZZ_SECONDS (20)
 # make fresh        demo and check in new Debian 12 and 13 roots (root, debootstrap); FRESH=trixie selects one
 # make bench        weft beside HAProxy and nginx; BENCH_ONLY="rps idle" selects rows
-# make load         a server with many agents; AGENTS and CHANGES set the size
+# make load         a server with many agents; AGENTS and CHANGES set the size, SERVERS=3 uses etcd (root)
 # make lint         clang-tidy, clang-format, flake8, mypy, eslint, tsc; F="FILE ..." selects files
 # make format       format the files that make lint checks; F="FILE ..." selects files
 # make layers       check includes against test/lint/layers.txt; V=1 prints the graph
@@ -285,7 +285,7 @@ uninstall: stage
 	$(Q)[ ! -d "$(DESTDIR)$(PREFIX)/share/doc/weft" ] || find "$(DESTDIR)$(PREFIX)/share/doc/weft" -type d -empty -delete
 	$(Q)[ -z "$(DESTDIR)" ] || find "$(DESTDIR)" -mindepth 1 -type d -empty -delete
 
-# What a server of many agents costs: AGENTS, CHANGES (test/load/run).
+# What a server of many agents costs: AGENTS, CHANGES, SERVERS (test/load/run).
 load: all $(LOAD)
 	$(Q)test/load/run
 

@@ -17,10 +17,14 @@
  *
  * Usage: agents TOKEN COUNT SUBSCRIPTIONS [FIRST]
  *
+ * Agents are spread over the servers of the token, and go to another after a failure.
  * Hosts and services are named load-N, where N counts from FIRST, by default 0. */
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "mesh/base/limits.h"
@@ -54,6 +58,7 @@ struct agent {
     struct timer ping, again;
     struct load *load;
     size_t number;
+    size_t server; /* among the token's */
     struct key *key;
     struct creds *creds;
     struct tls_context *tls;
@@ -62,7 +67,7 @@ struct agent {
     char sum[RESOURCE_SUM_HEX]; /* of the resources at that revision */
     struct io io;
     struct bytes in;
-    bool is_up;
+    bool is_up, is_welcome;
 };
 
 struct load {
@@ -220,6 +225,20 @@ static bool has_type(struct str body, enum message_type type)
     return is_same;
 }
 
+static void handle_welcome(struct agent *a, const struct node *msg)
+{
+    struct load *l = a->load;
+
+    if (!l->epoch)
+        l->epoch = str_dup(node_text(msg, "epoch"));
+    a->is_welcome = true;
+    if (++l->connected == l->count && l->was_whole) {
+        l->was_whole = false;
+        printf("back %lld\n", (long long)text_wall_ms());
+        (void)fflush(stdout);
+    }
+}
+
 /* Most bytes are changes, which a light agent does not need, so they are not parsed. */
 static void handle_message(struct agent *a, struct str body)
 {
@@ -227,7 +246,7 @@ static void handle_message(struct agent *a, struct str body)
     struct message m;
     struct err err;
 
-    if (!has_type(body, MESSAGE_COMMIT) && (a->load->epoch || !has_type(body, MESSAGE_WELCOME)))
+    if (!has_type(body, MESSAGE_COMMIT) && !has_type(body, MESSAGE_WELCOME))
         return;
     arena_init(&arena);
     if (message_decode(body, MESSAGE_FROM_SERVER, &arena, &m, &err))
@@ -235,7 +254,7 @@ static void handle_message(struct agent *a, struct str body)
     if (m.type == MESSAGE_COMMIT)
         handle_commit(a, m.root);
     else
-        a->load->epoch = str_dup(node_text(m.root, "epoch"));
+        handle_welcome(a, m.root);
     arena_done(&arena);
 }
 
@@ -243,15 +262,36 @@ static void begin_next(struct load *l);
 static void join(struct agent *a);
 static void connect_agent(struct agent *a);
 
+/* The agents of one server spread over all the others. */
+static void retry_elsewhere(struct agent *a)
+{
+    size_t count = a->load->token.endpoint_count;
+
+    if (count > 1)
+        a->server = (a->server + 1 + a->number / count % (count - 1)) % count;
+    timer_in(&a->again, RETRY_MS);
+}
+
+/* With several servers, the kernel notices a dead one within 6 s, as for a real agent. */
+static void watch_server(int fd)
+{
+    static const int on = 1, three = 3;
+
+    (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(int));
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &three, sizeof(int));
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &on, sizeof(int));
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &three, sizeof(int));
+}
+
 static void disconnect(struct agent *a)
 {
-    a->is_up = false;
-    a->load->connected--;
+    a->load->connected -= a->is_welcome;
+    a->is_up = a->is_welcome = false;
     a->load->was_whole |= a->load->joined == a->load->count;
     io_close(&a->io);
     bytes_done(&a->in);
     timer_stop(&a->ping);
-    timer_in(&a->again, RETRY_MS);
+    retry_elsewhere(a);
 }
 
 static void read_some(struct agent *a)
@@ -296,18 +336,15 @@ static void connected(void *arg, const struct fetch_answer *answer, const struct
     struct agent *a = arg;
 
     if (err || answer->status != 101 || !answer->io) {
-        timer_in(&a->again, RETRY_MS);
+        retry_elsewhere(a);
         return;
     }
     bytes_init(&a->in);
     io_move(&a->io, answer->io, &a->task, 0);
     bytes_move(&a->in, answer->first, answer->first->n);
     a->is_up = true;
-    if (++a->load->connected == a->load->count && a->load->was_whole) {
-        a->load->was_whole = false;
-        printf("back %lld\n", (long long)text_wall_ms());
-        (void)fflush(stdout);
-    }
+    if (a->load->token.endpoint_count > 1)
+        watch_server(a->io.watch.fd);
     io_want_read(&a->io, true);
     timer_in(&a->ping, PING_MS);
     send_hello(a);
@@ -317,7 +354,7 @@ static void connected(void *arg, const struct fetch_answer *answer, const struct
 static void connect_agent(struct agent *a)
 {
     const struct load *l = a->load;
-    struct fetch_request r = {.server = {.name = l->token.endpoints[0]},
+    struct fetch_request r = {.server = {.name = l->token.endpoints[a->server]},
                               .tls = a->tls,
                               .path = STR("/v1/agent/stream"),
                               .host = STR("weft-server"),
@@ -347,7 +384,7 @@ static void joined(void *arg, const struct fetch_answer *answer, const struct er
     struct node *root;
     struct err why;
 
-    if (err) { /* a busy server closes connections that wait too long */
+    if (err || answer->status == 503) { /* a busy server closes connections that wait too long */
         timer_in(&a->again, RETRY_MS);
         return;
     }
@@ -376,7 +413,7 @@ static void joined(void *arg, const struct fetch_answer *answer, const struct er
 static void join(struct agent *a)
 {
     const struct load *l = a->load;
-    struct fetch_request r = {.server = {.name = l->token.endpoints[0]},
+    struct fetch_request r = {.server = {.name = l->token.endpoints[a->server]},
                               .tls = l->joining,
                               .method = STR("POST"),
                               .path = STR("/v1/join"),
@@ -475,6 +512,7 @@ static void prepare(struct load *l, const char *token)
 
         a->load = l;
         a->number = i;
+        a->server = i % l->token.endpoint_count;
         task_init(&a->task, l->loop, run);
         timer_init(&a->ping, &a->task, NOTE_PING);
         timer_init(&a->again, &a->task, NOTE_AGAIN);
