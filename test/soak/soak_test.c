@@ -23,7 +23,7 @@ struct soak {
     atomic_size_t answered, failed, bad;
 };
 
-struct caller {
+struct client_thread {
     struct soak *s;
     pthread_t thread;
     unsigned seed;
@@ -33,7 +33,7 @@ struct caller {
 
 /* ---- callers ---- */
 
-static void leave(struct caller *c, bool reset)
+static void leave(struct client_thread *c, bool reset)
 {
     struct linger now = {.l_onoff = 1};
 
@@ -44,7 +44,7 @@ static void leave(struct caller *c, bool reset)
     c->fd = -1;
 }
 
-static void judge(struct caller *c, const char *what, int got, int want, bool same)
+static void judge(struct client_thread *c, const char *what, int got, int want, bool same)
 {
     if (got == want && same) {
         atomic_fetch_add(want == 200 ? &c->s->answered : &c->s->failed, 1);
@@ -55,7 +55,7 @@ static void judge(struct caller *c, const char *what, int got, int want, bool sa
     leave(c, false);
 }
 
-static void ask_status(struct caller *c, const char *path, int want)
+static void ask_status(struct client_thread *c, const char *path, int want)
 {
     struct message m;
 
@@ -63,7 +63,7 @@ static void ask_status(struct caller *c, const char *path, int want)
     message_free(&m);
 }
 
-static void ask_echo(struct caller *c)
+static void ask_echo(struct client_thread *c)
 {
     size_t n = (size_t)rand_r(&c->seed) % BODY_MAX;
     char head[160];
@@ -79,7 +79,7 @@ static void ask_echo(struct caller *c)
 }
 
 /* Goes away at some point of a request or an answer. */
-static void ask_and_leave(struct caller *c)
+static void ask_and_leave(struct client_thread *c)
 {
     static const char *const texts[] = {
         "GE", "POST /echo HTTP/1.1\r\nHost: svc.test\r\nContent-Length: 100\r\n\r\nhalf",
@@ -95,7 +95,7 @@ static void ask_and_leave(struct caller *c)
 
 static void *caller_run(void *arg)
 {
-    struct caller *c = arg;
+    struct client_thread *c = arg;
 
     while (!atomic_load(&c->s->stop)) {
         if (c->fd < 0)
@@ -222,7 +222,7 @@ static unsigned seconds(void)
 TEST(nothing_is_lost_while_everything_changes)
 {
     static struct soak s;
-    static struct caller callers[CALLERS];
+    static struct client_thread callers[CALLERS];
     pthread_t logs[2];
     unsigned ticks = seconds() * 1000 / TICK_MS;
 
@@ -239,7 +239,7 @@ TEST(nothing_is_lost_while_everything_changes)
     node_apply(&s.server, server_rules(&s, 0));
     node_apply(&s.client, client_rules(&s, 0));
     for (size_t i = 0; i < CALLERS; i++) {
-        callers[i] = (struct caller){.s = &s, .seed = (unsigned)i + 1, .fd = -1};
+        callers[i] = (struct client_thread){.s = &s, .seed = (unsigned)i + 1, .fd = -1};
         pthread_create(&callers[i].thread, NULL, caller_run, &callers[i]);
     }
     for (unsigned i = 1; i <= ticks; i++) {

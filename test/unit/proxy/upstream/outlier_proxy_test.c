@@ -47,7 +47,7 @@ static int number(struct proxy_node *n, const char *name)
     return value;
 }
 
-struct caller {
+struct client_thread {
     uint16_t port;
     const char *path;
     int count, status_500, status_200, others;
@@ -55,7 +55,7 @@ struct caller {
 
 static void *call_many(void *arg)
 {
-    struct caller *c = arg;
+    struct client_thread *c = arg;
 
     for (int i = 0; i < c->count; i++) { /* a connection each: all workers get some */
         struct message m;
@@ -70,13 +70,13 @@ static void *call_many(void *arg)
 }
 
 /* CALLERS at a time, `count` requests each; what they saw, summed. */
-static struct caller crowd(struct proxy_node *n, const char *path, int count)
+static struct client_thread crowd(struct proxy_node *n, const char *path, int count)
 {
-    struct caller callers[CALLERS], sum = {0};
+    struct client_thread callers[CALLERS], sum = {0};
     pthread_t threads[CALLERS];
 
     for (size_t i = 0; i < CALLERS; i++) {
-        callers[i] = (struct caller){.port = n->outbound, .path = path, .count = count};
+        callers[i] = (struct client_thread){.port = n->outbound, .path = path, .count = count};
         pthread_create(&threads[i], NULL, call_many, &callers[i]);
     }
     for (size_t i = 0; i < CALLERS; i++) {
@@ -91,7 +91,7 @@ static struct caller crowd(struct proxy_node *n, const char *path, int count)
 TEST(four_workers_count_together_and_eject_once)
 {
     struct origin good, bad;
-    struct caller seen;
+    struct client_thread seen;
     uint16_t ports[2];
     struct proxy_node n;
     int requests;
@@ -124,7 +124,7 @@ TEST(one_that_cannot_be_reached_is_left_out_by_all_workers)
 {
     uint16_t ports[2] = {free_port(), 0};
     struct origin good;
-    struct caller seen;
+    struct client_thread seen;
     uint64_t retries;
     struct proxy_node n;
 

@@ -396,14 +396,14 @@ TEST(behind_a_balancer_that_says_so_clients_are_told_apart)
 #define CALLERS 4
 #define CALLS   60
 
-struct caller {
+struct client_thread {
     struct proxy_node *n;
     int allowed;
 };
 
 static void *ask_often(void *arg)
 {
-    struct caller *c = arg;
+    struct client_thread *c = arg;
 
     for (int i = 0; i < CALLS; i++)
         c->allowed += status_of(c->n, "/") == 200;
@@ -413,7 +413,7 @@ static void *ask_often(void *arg)
 TEST(all_workers_together_allow_exactly_what_is_allowed)
 {
     const struct limit all = limit("all", LIMIT_KEY_NONE, 100);
-    struct caller callers[CALLERS];
+    struct client_thread callers[CALLERS];
     pthread_t threads[CALLERS];
     struct proxy_node n;
     struct origin o;
@@ -423,7 +423,7 @@ TEST(all_workers_together_allow_exactly_what_is_allowed)
     node_start(&n, 4, 0, NULL, NULL);
     push(&n, o.port, &all, 1);
     for (int i = 0; i < CALLERS; i++) {
-        callers[i] = (struct caller){.n = &n};
+        callers[i] = (struct client_thread){.n = &n};
         CHECK_INT(pthread_create(&threads[i], NULL, ask_often, &callers[i]), 0);
     }
     for (int i = 0; i < CALLERS; i++) {
