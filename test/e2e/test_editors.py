@@ -8,6 +8,7 @@ from mesh import Mesh, ask, wait_until
 
 GROUPS = {
     "networking.istio.io/v1": "Gateway VirtualService DestinationRule ServiceEntry WorkloadEntry WorkloadGroup Sidecar",
+    "networking.istio.io/v1beta1": "ProxyConfig",
     "security.istio.io/v1": "PeerAuthentication RequestAuthentication AuthorizationPolicy",
     "telemetry.istio.io/v1": "Telemetry",
     "extensions.istio.io/v1alpha1": "WasmPlugin TrafficExtension",
@@ -159,6 +160,7 @@ REFUSED = [
     (doc("Sidecar", {"egress": [{"port": {**PORTS[0], "protocol": "HTTP_PROXY"}, "hosts": ["*/*"]}]}), "protocol"),
     (doc("Sidecar", {"egress": [{"hosts": ["./*"]}]}, "default"), "needs a selector"),
     (doc("Telemetry", {"accessLogging": [{"disabled": True}]}, "default"), "needs a selector"),
+    (doc("ProxyConfig", {"concurrency": 2}), "configures the mesh or its agents"),
     (doc("WasmPlugin", {"url": WASM}, "default"), "needs a selector"),
     (doc("TrafficExtension", {"wasm": {"url": WASM}}, "default"), "needs a selector"),
     (tags({"environment": {"name": "A"}}), "environment"),
