@@ -630,7 +630,7 @@ TEST(settings_of_the_mesh_are_within_bounds)
         {"{caCertificates: [{spiffeBundleUrl: 'https://x'}]}",    REFUSED, "spiffeBundleUrl is not supported: write"},
         {"{defaultConfig: {terminationDrainDuration: 1500ms}}",   TAKEN,   NULL},
         {"{defaultConfig: {terminationDrainDuration: 2h}}",       REFUSED, "terminationDrainDuration must be from"},
-        {"{defaultConfig: {concurrency: 2}}",                     REFUSED, "concurrency is not supported: write `workers` in agent.ini"},
+        {"{defaultConfig: {concurrency: 2}}",                     REFUSED, "concurrency is not supported: write it in a ProxyConfig document, or `workers` in agent.ini"},
         {"{verifyCertificateAtClient: true}",                     TAKEN,   NULL},
         {"{verifyCertificateAtClient: false}",                    REFUSED, "servers are always verified"},
         {"{inboundTrafficPolicy: {mode: PASSTHROUGH}}",           TAKEN,   NULL},
