@@ -106,6 +106,12 @@ groups:
         annotations:
           summary: "connections of {{ $labels.instance }} do not go through the mesh"
           action: "Another program may have changed nftables, or the kernel lacks a module: journalctl -u weft-agent -e names it. The agent retries automatically."
+      - alert: WeftScriptFails
+        expr: increase(weft_script_failures_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "a Lua script fails on {{ $labels.instance }}: requests are refused, or pass without it"
+          action: "On that host: journalctl -u weft-agent -e names the script and its error. Correct the TrafficExtension."
       - alert: WeftProblem
         expr: weft_problems > 0
         for: 5m

@@ -4,6 +4,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/os/log.h"
+#include "mesh/os/problems.h"
 #include "mesh/snapshot/directory.h"
 #include "proxy/worker/worker.h"
 
@@ -171,6 +172,14 @@ static void push_failed_call(lua_State *l, const char *status, const char *body)
     lua_pushstring(l, body);
 }
 
+static void report_no_cluster(const struct lua_side *x, const struct pending_call *c)
+{
+    problem_raise_on(x->script->name, "lua-cluster",
+                     "the script of %.*s calls the cluster \"%.*s\", which does not exist, and "
+                     "gets 503: correct the name, or apply a ServiceEntry for it",
+                     STR_ARG(x->script->name), STR_ARG(lua_printable(c->cluster)));
+}
+
 /* handle:httpCall(cluster, headers, body, timeout_ms, asynchronous) */
 static int http_call(lua_State *l)
 {
@@ -194,17 +203,17 @@ static int http_call(lua_State *l)
     c->head.content_length = c->body.n;
     read_call_options(l, x, c);
     cluster = snapshot_cluster(w->snap->root, c->cluster);
-    if (!cluster) {
-        /* this host may not have subscribed to the service yet */
-        key = directory_awaited_cluster(w->snap->root->directory, c->cluster);
-        if (key.n == 0)
-            return luaL_error(l, "httpCall(): there is no cluster \"%s\"", c->cluster.p);
+    /* this host may not have subscribed to the service yet */
+    key = cluster ? STR_NONE : directory_awaited_cluster(w->snap->root->directory, c->cluster);
+    if (key.n > 0) {
         x->call = c;
         c->rules_until_ms = loop_now_ms(w->loop) + LIMIT_PENDING_MS;
         extension_await_rules(x->stage, key, c->rules_until_ms);
         return yield_for(x, l, LUA_WAITS_RULES);
     }
-    if (!start_call(x, cluster, c, w->snap) && !c->is_asynchronous) {
+    if (!cluster)
+        report_no_cluster(x, c);
+    if (!(cluster && start_call(x, cluster, c, w->snap)) && !c->is_asynchronous) {
         push_failed_call(l, "503", "no healthy upstream");
         return 2;
     }
@@ -225,6 +234,8 @@ bool lua_retry_call(struct lua_side *x)
         return true;
     }
     x->call = NULL;
+    if (!cluster)
+        report_no_cluster(x, c);
     if (!cluster || !start_call(x, cluster, c, w->snap) || c->is_asynchronous)
         return false;
     x->waits = LUA_WAITS_CALL;

@@ -3,11 +3,13 @@
 #include <stdlib.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/printable.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "proxy/worker/worker.h"
 
-#define REPORT_MS 1000 /* between two log lines about a script's failures */
+#define REPORT_MS  1000 /* between two log lines about a script's failures */
+#define QUOTED_MAX 256u /* bytes of a script's text in a problem */
 
 /* ---- scripts ---- */
 
@@ -133,6 +135,8 @@ void lua_trim(struct worker *w)
 
         if (is_used_by(w->snap->root, e->key))
             continue;
+        problem_clear_on(gone->name, "lua-fail-open");
+        problem_clear_on(gone->name, "lua-cluster");
         map_del(w->slots[SLOT_LUA], e->key);
         script_unref(gone);
     }
@@ -161,6 +165,15 @@ struct str lua_text(lua_State *l, int at)
     const char *p = luaL_checklstring(l, at, &n);
 
     return (struct str){p, n};
+}
+
+struct str lua_printable(struct str s)
+{
+    size_t n = 0, size;
+
+    while (n < MIN(s.n, QUOTED_MAX) && (size = printable_size(str_sub(s, n, 4))) > 0)
+        n += size;
+    return str_sub(s, 0, n);
 }
 
 void lua_push_object(struct lua_side *x, lua_State *l, const char *type)
@@ -251,6 +264,11 @@ static enum extension_verdict on_error(struct lua_side *x, const char *why)
     if (x->has_responded || x->missing || script_fails_closed(x->script->code))
         return fail_closed(x, why);
     report_failure(x, "passes", why);
+    /* A success does not end the problem: a guard may fail for some requests only. */
+    problem_raise_on(x->script->name, "lua-fail-open",
+                     "the script of %.*s fails, and messages pass without it (%.*s): correct the "
+                     "script, or set " SCRIPT_FAIL_STRATEGY " = \"FAIL_CLOSE\" to refuse them",
+                     STR_ARG(x->script->name), STR_ARG(lua_printable(str_from(why))));
     side_end(x);
     extension_info(x->stage->run)->flags |= RF_FO;
     return EXTENSION_GO;

@@ -96,3 +96,6 @@ const char *lua_edit_field(struct http_head *h, struct str name, struct str valu
 int lua_push_response(struct lua_side *x, const struct call *c);
 /* Retry the call that waited for rules. Returns true if it has started or still waits. */
 bool lua_retry_call(struct lua_side *x);
+
+/* The beginning of a text that is fit for a terminal. A script may have taken it from a client. */
+struct str lua_printable(struct str s);

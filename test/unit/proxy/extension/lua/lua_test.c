@@ -2,6 +2,7 @@
  * messages, and what becomes of those that fail. */
 #include "test/unit/fixtures/proxy_world.h"
 
+#include "mesh/os/problems.h"
 #include "mesh/snapshot/directory.h"
 #include "mesh/snapshot/extension.h"
 
@@ -375,6 +376,52 @@ TEST(a_call_waits_for_the_rules_of_its_service_but_not_for_ever)
     stop(&p);
 }
 
+static bool is_raised(const char *code)
+{
+    struct problems all = {0};
+    bool found = false;
+
+    problems_add_raised(&all);
+    for (size_t i = 0; i < all.problems.count; i++)
+        found = found || str_eq(all.problems.codes[i], str_from(code));
+    problems_done(&all);
+    return found;
+}
+
+static void check_problem(const char *code, int status, const char *problem)
+{
+    struct place p;
+    struct message m;
+
+    problem_clear_on(STR("TrafficExtension default/test"), problem);
+    start(&p, code, NULL);
+    CHECK_INT(request(&p, "GET /", NULL, &m), status);
+    message_free(&m);
+    CHECK(is_raised(problem));
+    node_apply(&p.n, rules_of(&p, "", NULL));
+    CHECK_INT(request(&p, "GET /", NULL, &m), 200);
+    message_free(&m);
+    CHECK(!is_raised(problem));
+    stop(&p);
+}
+
+TEST(a_call_to_a_cluster_that_does_not_exist_gets_503)
+{
+    check_problem("function envoy_on_request(h)\n"
+                  "  local head = {[':method'] = 'GET', [':path'] = '/', [':authority'] = 'x'}\n"
+                  "  h:httpCall('none', head, nil, 1000, true)\n"
+                  "  if h:httpCall('none', head)[':status'] == '503' then\n"
+                  "    h:respond({[':status'] = '403'})\n"
+                  "  end\n"
+                  "end\n",
+                  403, "lua-cluster");
+}
+
+TEST(a_script_that_fails_open_is_a_problem_until_it_is_replaced)
+{
+    check_problem("function envoy_on_request(h) error('x') end", 200, "lua-fail-open");
+}
+
 TEST(a_script_error_lets_the_message_pass)
 {
     struct place p;
@@ -471,7 +518,7 @@ static const struct {
     {OWN_ERROR, "coroutine.yield()"},
     {OWN_ERROR, "string.find('a', '[')"},
     {OWN_ERROR, "h:headers():replace('x-user', '\\n')"},
-    {OWN_ERROR, "h:httpCall('none', {[':method'] = 'GET', [':path'] = '/', [':authority'] = 'x'})"},
+    {OWN_ERROR, "h:httpCall('none', {[':method'] = 'GET'})"},
 };
 
 /* Ways to run the function `f`. All but the first catch its errors. */
