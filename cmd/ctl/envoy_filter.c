@@ -1,5 +1,6 @@
 #include "cmd/ctl/envoy_filter.h"
 
+#include "mesh/expr/script.h"
 #include "mesh/kinds/object.h"
 
 #define PATCHES_MAX  100 /* so many priorities lie between those of two EnvoyFilters */
@@ -101,6 +102,7 @@ static const struct node *code_of(struct source *s, const struct node *item)
     const struct node *value = find(item, "patch.value"), *config = find(value, "typedConfig"),
                       *code;
     struct str type = text_at(config, "@type");
+    const char *unsupported;
 
     if (!str_eq(text_at(item, "applyTo"), STR("HTTP_FILTER")) || !str_ends(type, STR(".Lua"))) {
         REFUSE(s, item,
@@ -122,6 +124,10 @@ static const struct node *code_of(struct source *s, const struct node *item)
         REFUSE(s, config,
                "a Lua filter without inlineCode or defaultSourceCode.inlineString cannot be "
                "converted");
+    unsupported = code ? script_unsupported_call(code->text) : NULL;
+    if (unsupported)
+        REFUSE(s, code, "a script that calls %s() cannot be converted: weft lacks that function",
+               unsupported);
     return code;
 }
 

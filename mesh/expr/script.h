@@ -57,3 +57,6 @@ const char *script_limit(const struct script *s);
 int script_stop(struct lua_State *l, const char *limit);
 bool script_is_broken(const struct script *s); /* it has run out of memory and must be replaced */
 size_t script_bytes(const struct script *s);
+
+/* Return a method of Envoy's that `code` calls and that always raises an error in weft, or NULL. */
+const char *script_unsupported_call(struct str code);

@@ -1,5 +1,7 @@
 #include "mesh/kinds/wasm.h"
 
+#include <string.h>
+
 #include "mesh/base/buf.h"
 #include "mesh/kinds/check.h"
 #include "mesh/expr/script.h"
@@ -242,15 +244,16 @@ static void check_script_settings(const struct check *c, const struct lua_code *
     for (size_t i = 0; i < COUNT(names); i++) {
         if (str_find(lua->code, str_from(names[i]), &at) && !script_defines(s, names[i]))
             WARN(c, check_member(lua->node, "inlineCode"),
-                 "%s is not set after loading, so its default applies; set it as a global, outside "
+                 "%s is not set after loading, so its default applies%s; set it as a global, outside "
                  "of any function",
-                 names[i]);
+                 names[i], strcmp(names[i], SCRIPT_FAIL_STRATEGY) == 0 ? " until a function has set that global" : "");
     }
 }
 
 /* What cannot run is refused here, and not with the first request. */
 static void check_script(const struct check *c, const struct lua_code *lua)
 {
+    const char *unsupported = script_unsupported_call(lua->code);
     struct err err;
     struct script *s;
 
@@ -263,6 +266,9 @@ static void check_script(const struct check *c, const struct lua_code *lua)
         WARN(c, check_member(lua->node, "inlineCode"), "the code has neither envoy_on_request nor envoy_on_response, and so does nothing");
     if (s)
         check_script_settings(c, lua, s);
+    if (s && unsupported)
+        WARN(c, check_member(lua->node, "inlineCode"), "%s() is not supported and always raises an error, so the message %s",
+             unsupported, script_fails_closed(s) ? "is refused" : "passes without the rest of the script");
     script_free(s);
 }
 

@@ -64,6 +64,7 @@ def test_scripts_run_where_envoy_would_have_them(m, clean):
         (patch(name="virtualInbound"), "name cannot be converted"),
         (patch(config={"source_codes": {}}), "source_codes"),
         (patch(config={"inlineCode": "function ("}), "inlineCode"),
+        (patch(config={"inlineCode": "function envoy_on_request(h) h:verifySignature() end"}), "verifySignature"),
         ("text", "cannot be converted"),
     ],
 )

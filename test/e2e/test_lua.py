@@ -126,6 +126,11 @@ def test_a_fail_strategy_without_effect_gets_a_warning(m, clean):
         assert done.returncode == 0 and ("is not set after loading" in done.stderr) == bool(prefix), done
 
 
+def test_a_call_of_an_unsupported_function_gets_a_warning(m, clean):
+    done = m.apply_raw(extension("function envoy_on_request(h) h:importPublicKey('', 0) end"))
+    assert done.returncode == 0 and "importPublicKey() is not supported" in done.stderr, done
+
+
 def test_code_that_does_not_compile_is_refused_with_its_line(m, clean):
     done = m.apply_raw(extension("function envoy_on_request(handle)\n  local x = = 1\nend"), name="script.yaml")
     assert (

@@ -178,3 +178,25 @@ TEST(looking_for_a_function_runs_no_code_of_the_script)
         script_free(s);
     }
 }
+
+TEST(calls_of_unsupported_methods_are_found_outside_of_comments_and_strings)
+{
+    static const struct {
+        const char *code, *found;
+    } rows[] = {
+        {"h:importPublicKey(k, #k)", "importPublicKey"},
+        {"x = '--\\'' h : --[[ ]]\n verifySignature()", "verifySignature"},
+        {"--[=[ ]] ]=] h:setUpstreamOverrideHost('a')", "setUpstreamOverrideHost"},
+        {"-- it's\nt[1]:headers():setHttp1ReasonPhrase('a')", "setHttp1ReasonPhrase"},
+        {"-- h:verifySignature()", ""},
+        {"--[==[ ]]\nh:verifySignature() ]==]", ""},
+        {"x = 'h:verifySignature()' .. [[h:verifySignature()]]", ""},
+        {"verifySignature() h:verifySignatures()", ""},
+        {"'\\", ""},
+        {"--", ""},
+        {"[=", ""},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++)
+        CHECK_STR(str_from(script_unsupported_call(str_from(rows[i].code))), rows[i].found);
+}
