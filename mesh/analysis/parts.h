@@ -166,3 +166,4 @@ void policies_check(struct world *w, const struct check *c, const struct object 
 void policies_check_protocols(struct world *w, const struct check *c, const struct object *o);
 void policies_check_providers(struct world *w, const struct check *c, const struct object *o);
 void rate_limits_check(struct world *w, const struct check *c, const struct object *o);
+void extensions_check(struct world *w, const struct check *c, const struct object *o);

@@ -177,7 +177,9 @@ static const struct finding_help codes[] = {
     {FIND_WORKLOAD_PORT, "",
      "A policy names a port on which no workload listens",
      "Ports in an AuthorizationPolicy and in `portLevelMtls` are those on which the application "
-     "listens, not those of its service. A rule for another port has no effect."},
+     "listens, not those of its service. A rule for another port has no effect.\n\n"
+     "The same holds for `match.ports` of a TrafficExtension or WasmPlugin in mode SERVER. An "
+     "extension for HTTP also gets this warning if its workloads have only TCP ports."},
     {FIND_ANY_SERVER_NAME, "IST0128 IST0129",
      "The name in a server's certificate is not checked",
      "With TLS mode SIMPLE or MUTUAL, the certificate must have one of `subjectAltNames`. Without "

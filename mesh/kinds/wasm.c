@@ -121,11 +121,18 @@ static const struct field vm_fields[] = {
 };
 static SCHEMA(vm_schema, "VmConfig", wasm_vm, vm_fields);
 
+static const struct field port_fields[] = {
+    {"number", FIELD_UINT32, SCHEMA_AT(port_selector, number), SCHEMA_BOUNDS(1, 65535),
+     .flags = FIELD_REQUIRED | FIELD_BOUNDED,
+     .meaning = "For SERVER, the port on which the application listens; for CLIENT, that of the called service or of the gateway."},
+};
+static SCHEMA(port_schema, "PortSelector", port_selector, port_fields);
+
 static const struct field match_fields[] = {
     {"mode", FIELD_ENUM, SCHEMA_AT(traffic_selector, mode), .values = mode_values,
      .def = PLUGIN_BOTH, .meaning = "Requests of the workload (CLIENT), to it (SERVER), or both."},
     {"ports", FIELD_MESSAGES, SCHEMA_LIST(traffic_selector, ports),
-     .message = &port_selector_schema, .meaning = "Ports that it is for; all when not given."},
+     .message = &port_schema, .meaning = "Ports that it is for; all when not given."},
 };
 static SCHEMA(match_schema, "TrafficSelector", traffic_selector, match_fields);
 

@@ -5,7 +5,7 @@
 #include "mesh/format/finding_codes.h"
 #include "test/unit/fixtures/doc_world.h"
 
-/* ---- the mesh: web (80 -> 8080, HTTP), db (5432 and 9187), and the gateway edge ---- */
+/* ---- the mesh: web (80 -> 8080, HTTP), db (5432, 9187), queue (TCP), the gateway edge ---- */
 
 static struct label web_labels[] = {{STR_INIT("app"), STR_INIT("web")},
                                     {STR_INIT("version"), STR_INIT("v1")}},
@@ -38,6 +38,13 @@ static struct known_workload mesh[] = {
      {edge_labels, 1},
      NULL,
      0},
+    {ROLE_OF_SERVICE,
+     STR_INIT("shop"),
+     STR_INIT("queue"),
+     STR_INIT("queue"),
+     {&(struct label){STR_INIT("app"), STR_INIT("queue")}, 1},
+     &(struct service_port){.number = 5672, .target_port = 5672, .protocol = STR_INIT("tcp")},
+     1},
 };
 static unsigned listings;
 
@@ -131,6 +138,13 @@ static const struct validate_scope online = {.knows_host = knows_host,
        "{trustDomainAliases: [" name "]}")
 #define TLS_TO(host, mode)                                                                         \
     NET("DestinationRule", "d", "{host: '" host "', trafficPolicy: {tls: {mode: " mode "}}}")
+#define PLUGIN(spec)                                                                               \
+    IN("extensions.istio.io/v1alpha1", "WasmPlugin", SHOP("x"), "{url: 'file:///m', " spec "}")
+#define SCRIPT(target, mode, port)                                                                 \
+    IN("extensions.istio.io/v1alpha1", "TrafficExtension", SHOP("x"),                              \
+       "{" target ", match: [{mode: " mode ", ports: [{number: " port "}]}], "                     \
+       "lua: {inlineCode: 'function envoy_on_request() end'}}")
+#define AT_WEB      "targetRefs: [{kind: Service, name: web}]"
 #define STRICT(app) PEER("p", FOR(app) ", mtls: {mode: STRICT}")
 #define CUSTOM      POLICY("action: CUSTOM, provider: {name: opa}, rules: [{}]")
 #define LOGS(provider)                                                                             \
@@ -254,6 +268,12 @@ static const struct row {
     {FIND_WORKLOAD_PORT, false, TO("ports: ['80']"), TO("ports: ['8080']"), "write 8080"},
     {FIND_WORKLOAD_PORT, false, PEER("p", FOR("web") ", portLevelMtls: {8008: {mode: STRICT}}"),
      PEER("p", FOR("web") ", portLevelMtls: {8080: {mode: STRICT}}"), "8008"},
+    {FIND_WORKLOAD_PORT, false, SCRIPT(FOR("web"), "SERVER", "80"),
+     SCRIPT(FOR("web"), "SERVER", "8080"), "write 8080"},
+    {FIND_WORKLOAD_PORT, false, SCRIPT(AT_WEB, "SERVER", "81"), SCRIPT(AT_WEB, "CLIENT", "81"),
+     "port 81"},
+    {FIND_WORKLOAD_PORT, false, PLUGIN(FOR("queue")), PLUGIN(FOR("queue") ", type: NETWORK"),
+     "only TCP"},
     {FIND_UNDECLARED_PROTOCOL, false, TOKENS(FOR("db")), TOKENS(FOR("web")),
      "port 5432 of shop/db"},
     {FIND_ANY_SERVER_NAME, true, API("HTTPS") ORIGINATE(""), API("HTTP") ORIGINATE(""), "any name"},

@@ -1,0 +1,100 @@
+/* TrafficExtensions and WasmPlugins that would never see a call to the workloads they select. */
+#include "mesh/analysis/parts.h"
+
+#include "mesh/catalog/catalog.h"
+#include "mesh/kinds/wasm.h"
+#include "mesh/snapshot/app_protocol.h"
+
+/* What the selected workloads have, in general and at one port number. */
+struct port_survey {
+    bool has_ports, has_http, is_listened_on;
+    uint16_t leads_to; /* where they listen, if callers address the number; else 0 */
+};
+
+static void add_workloads(struct world *w, struct workload_query q, uint32_t port,
+                          struct port_survey *to)
+{
+    struct selection s = workloads_select(w, q);
+
+    for (const struct known_workload *x; (x = selection_next(&s));) {
+        to->has_http = to->has_http || x->role == ROLE_OF_GATEWAY;
+        for (size_t i = 0; i < x->port_count; i++) {
+            to->has_ports = true;
+            to->has_http = to->has_http || app_protocol_of(x->ports[i].protocol) != APP_TCP;
+            to->is_listened_on = to->is_listened_on || x->ports[i].target_port == port;
+            if (x->ports[i].number == port)
+                to->leads_to = x->ports[i].target_port;
+        }
+    }
+}
+
+static struct port_survey survey_of(struct world *w, const struct object *o, uint32_t port)
+{
+    const struct policy_target *target = catalog_policy_target(o);
+    const struct target_ref *t;
+    struct port_survey found = {0};
+
+    if (!policy_target_at(target, 0))
+        add_workloads(w, selectors_query(w, o), port, &found);
+    for (size_t i = 0; (t = policy_target_at(target, i)); i++) {
+        const struct workload_query named = {
+            .roles = ROLE_OF_SERVICE, .ns = o->meta.ns, .name = t->name};
+
+        if (str_eq(t->kind, STR("Service")))
+            add_workloads(w, named, port, &found);
+    }
+    return found;
+}
+
+/* Outside of mode SERVER a port may be that of a called service, so only a likely mix-up counts. */
+static void check_port(struct world *w, const struct check *c, const struct object *o,
+                       enum plugin_mode mode, const struct port_selector *port)
+{
+    const struct port_survey found = survey_of(w, o, port->number);
+
+    if (!found.has_ports || found.is_listened_on || (mode != PLUGIN_SERVER && !found.leads_to))
+        return;
+    WARN_AS(c, FIND_WORKLOAD_PORT, port->node,
+            "no selected workload listens on port %u, so this matches no request to them",
+            port->number)
+        ->hint = found.leads_to ? arena_printf(c->f->arena,
+                                               "that is the port of the service; write %u, on "
+                                               "which the application listens",
+                                               found.leads_to)
+                                : STR_NONE;
+}
+
+static void check_matches(struct world *w, const struct check *c, const struct object *o,
+                          const struct traffic_selector *match, size_t count,
+                          const struct wasm_module *module)
+{
+    bool is_for_server = count == 0;
+    struct port_survey found;
+
+    for (size_t i = 0; i < count; i++) {
+        if (match[i].mode == PLUGIN_CLIENT)
+            continue;
+        is_for_server = true;
+        for (size_t k = 0; k < match[i].ports_count; k++)
+            check_port(w, c, o, match[i].mode, &match[i].ports[k]);
+    }
+    if (!is_for_server || (module && module->type == PLUGIN_NETWORK))
+        return;
+    found = survey_of(w, o, 0);
+    if (found.has_ports && !found.has_http)
+        WARN_AS(c, FIND_WORKLOAD_PORT, NULL,
+                "the selected workloads have only TCP ports, so this extension for HTTP sees no "
+                "call to them")
+            ->hint = STR("declare an HTTP port, or match mode CLIENT if it is for their own calls");
+}
+
+void extensions_check(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct traffic_extension *t = o->spec;
+    const struct wasm_plugin *p = o->spec;
+
+    if (o->meta.kind->id == KIND_WASM_PLUGIN)
+        check_matches(w, c, o, p->match, p->match_count, &p->module);
+    else
+        check_matches(w, c, o, t->match, t->match_count, t->wasm);
+}
