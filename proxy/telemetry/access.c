@@ -13,6 +13,8 @@
 
 /* ---- entries of the journal ---- */
 
+#define SHORT_FIELD_BYTES 512u /* in an entry that is too long otherwise */
+
 /* Journal fields, for searches such as journalctl WEFT_STATUS=503. */
 static const struct {
     const char *name;
@@ -36,10 +38,12 @@ static const struct {
 
 /* A newline in the value would let a client inject a field, and other controls would reach the
  * terminal of whoever reads the journal. */
-static void add_field(struct buf *b, const char *name, struct str value)
+static void add_field(struct buf *b, const char *name, struct str value, size_t max)
 {
+    const size_t start = b->n;
+
     buf_printf(b, "%s=", name);
-    for (size_t i = 0, n; i < value.n; i += MAX(n, 1)) {
+    for (size_t i = 0, n; i < value.n && b->n - start < max; i += MAX(n, 1)) {
         n = value.p[i] == '\t' ? 1 : printable_size(str_sub(value, i, 4));
         if (n > 0)
             buf_add(b, str_sub(value, i, n));
@@ -51,13 +55,14 @@ static void add_field(struct buf *b, const char *name, struct str value)
     buf_addc(b, '\n');
 }
 
-static void write_entry(const struct stream_info *s, const struct access_log_format *f,
-                        struct buf *b)
+static void put_entry(const struct stream_info *s, const struct access_log_format *f,
+                      size_t field_max, size_t line_max, struct buf *b)
 {
     char scratch[ATTRIBUTE_TEXT_MAX];
     struct buf line;
 
-    buf_init(&line, SINK_LINE_BYTES / 2);
+    buf_clear(b);
+    buf_init(&line, line_max);
     access_format(s, f, &line);
     buf_adds(b, outcome_is_error(s->outcome) ? "PRIORITY=4\n" : "PRIORITY=6\n");
     buf_adds(b, "SYSLOG_IDENTIFIER=weft-access\n");
@@ -66,11 +71,20 @@ static void write_entry(const struct stream_info *s, const struct access_log_for
         struct str value = attribute_text(s, &a, scratch);
 
         if (value.n > 0)
-            add_field(b, fields[i].name, value);
+            add_field(b, fields[i].name, value, field_max);
     }
-    add_field(b, "MESSAGE", str_trim(buf_str(&line)));
+    add_field(b, "MESSAGE", str_trim(buf_str(&line)), SIZE_MAX);
     buf_addc(b, '\n');
     buf_done(&line);
+}
+
+/* The fields give way to the message. That can grow fourfold by the journal's escapes. */
+static void write_entry(const struct stream_info *s, const struct access_log_format *f,
+                        struct buf *b)
+{
+    put_entry(s, f, SIZE_MAX, SINK_LINE_BYTES / 2, b);
+    for (size_t max = SINK_LINE_BYTES / 2; b->failed && max >= SINK_LINE_BYTES / 8; max /= 2)
+        put_entry(s, f, SHORT_FIELD_BYTES, max, b);
 }
 
 /* ---- which logs ---- */
@@ -88,11 +102,10 @@ static void send_record(struct access_log *a, size_t ring, const struct stream_i
     struct buf resource, record;
 
     buf_init(&resource, SINK_LINE_BYTES);
-    buf_init(&record, 2 * SINK_LINE_BYTES);
+    buf_init(&record, SIZE_MAX / 2); /* the exporter counts what it cannot take */
     log_record_put_resource(s, t, &resource);
     log_record_put(s, t, &record);
-    if (!record.failed)
-        a->export(a->export_arg, ring, t->collector, buf_str(&resource), buf_str(&record));
+    a->export(a->export_arg, ring, t->collector, buf_str(&resource), buf_str(&record));
     buf_done(&resource);
     buf_done(&record);
 }

@@ -7,6 +7,9 @@
 #include "mesh/base/printable.h"
 #include "proxy/telemetry/evaluate.h"
 
+#define CUT_MARK        "..."
+#define VALUE_BYTES_MIN 32u /* no number is longer */
+
 /* Envoy's default format, except that the host and the path are those of the client's request.
  * Source: Envoy, "Default format string". */
 static const struct access_log_piece default_format[] = {
@@ -183,7 +186,22 @@ static inline struct str value_of(const struct access_log_piece *p, const struct
     return p->max > 0 ? str_sub(value, 0, p->max) : value;
 }
 
-void access_format(const struct stream_info *s, const struct access_log_format *f, struct buf *b)
+/* Cut between characters, and mark the cut. */
+static struct str shorten(struct str value, size_t max, struct buf *room)
+{
+    size_t n = max - strlen(CUT_MARK);
+
+    while (n > 0 && ((unsigned char)value.p[n] & 0xc0) == 0x80)
+        n--;
+    buf_clear(room);
+    buf_add(room, str_sub(value, 0, n));
+    buf_adds(room, CUT_MARK);
+    return buf_str(room);
+}
+
+/* `room` is needed only for values that are longer than `value_max`. */
+static void put_line(const struct stream_info *s, const struct access_log_format *f,
+                     size_t value_max, struct buf *room, struct buf *b)
 {
     bool is_default = !f || f->count == 0;
     const struct access_log_piece *p = is_default ? default_format : f->pieces,
@@ -194,9 +212,29 @@ void access_format(const struct stream_info *s, const struct access_log_format *
     for (; p < end; p++) {
         struct str value = value_of(p, s, scratch);
 
+        if (room && value.n > value_max)
+            value = shorten(value, value_max, room);
         if (p->form == LOG_TEXT)
             add_plain(b, p, value, absent);
         else
             add_json(b, p, value, absent);
     }
+}
+
+/* A client's long header must not cost the end of the line, so the longest values give way. */
+void access_format(const struct stream_info *s, const struct access_log_format *f, struct buf *b)
+{
+    const size_t start = b->n;
+    struct buf room;
+
+    put_line(s, f, SIZE_MAX, NULL, b);
+    if (!b->failed)
+        return;
+    buf_init(&room, b->max);
+    for (size_t max = (b->max - start) / 2; b->failed && max >= VALUE_BYTES_MIN; max /= 2) {
+        buf_clear(b);
+        b->n = start;
+        put_line(s, f, max, &room, b);
+    }
+    buf_done(&room);
 }

@@ -7,6 +7,9 @@
 #include "proxy/telemetry/span.h"
 #include "proxy/telemetry/stream_info.h"
 
+#define LABELS_BYTES    (2 * SINK_LINE_BYTES)
+#define LABEL_BYTES_MIN 256u
+
 enum {
     RECORD_TIME = 1,
     RECORD_SEVERITY,
@@ -26,6 +29,26 @@ static struct str line_of(const struct stream_info *s, const struct access_log_f
     return str_trim(buf_str(line));
 }
 
+/* The longest labels are shortened until all of them fit LABELS_BYTES. */
+static void put_labels(const struct stream_info *s, const struct access_log_target *t,
+                       struct buf *out)
+{
+    const size_t start = out->n;
+
+    for (size_t max = SINK_LINE_BYTES; max >= LABEL_BYTES_MIN; max /= 2) {
+        struct buf line;
+
+        out->n = start;
+        buf_init(&line, max);
+        for (size_t i = 0; i < t->label_count; i++)
+            span_put_pair(out, RECORD_ATTRIBUTES, t->labels[i].name,
+                          line_of(s, &t->labels[i].value, &line));
+        buf_done(&line);
+        if (out->n - start <= LABELS_BYTES)
+            return;
+    }
+}
+
 void log_record_put(const struct stream_info *s, const struct access_log_target *t, struct buf *out)
 {
     uint64_t at_ns = (uint64_t)s->started_wall_ms * 1000000;
@@ -40,9 +63,7 @@ void log_record_put(const struct stream_info *s, const struct access_log_target 
     body = protobuf_begin(out, RECORD_BODY);
     protobuf_text(out, VALUE_STRING, line_of(s, &t->format, &line));
     protobuf_end(out, body);
-    for (size_t i = 0; i < t->label_count; i++)
-        span_put_pair(out, RECORD_ATTRIBUTES, t->labels[i].name,
-                      line_of(s, &t->labels[i].value, &line));
+    put_labels(s, t, out);
     if (s->trace_id.n == 2 * TRACE_ID_BYTES && hex_decode(s->trace_id, trace_id, sizeof(trace_id)))
         protobuf_bytes(out, RECORD_TRACE_ID,
                        (struct str){(const char *)trace_id, sizeof(trace_id)});

@@ -6,6 +6,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "mesh/format/json.h"
+#include "proxy/telemetry/log_record.h"
 #include "proxy/telemetry/stream_info.h"
 #include "test/test.h"
 
@@ -291,4 +293,67 @@ TEST(rules_say_which_log_gets_a_line)
     unlink(two);
     unlink(rotated);
     arena_done(&arena);
+}
+
+static struct str repeated(struct arena *a, char c)
+{
+    return (struct str){memset(arena_alloc(a, 17000), c, 17000), 17000};
+}
+
+TEST(long_values_are_shortened_so_that_the_line_keeps_its_end)
+{
+    struct access_log_piece pieces[] = {
+        {STR_INIT("{\"agent\":"), {.id = ATTRIBUTE_REQUEST_USERAGENT}, .form = LOG_JSON_VALUE},
+        {STR_INIT(",\"code\":"), {.id = ATTRIBUTE_RESPONSE_CODE}, .form = LOG_JSON_VALUE},
+        {STR_INIT("}\n"), .form = LOG_JSON_VALUE},
+    };
+    const struct access_log_format json = {.pieces = pieces, .count = COUNT(pieces)};
+    struct arena a;
+    struct told l;
+    struct buf b;
+
+    arena_init(&a);
+    buf_init(&b, SINK_LINE_BYTES);
+    tell(&l);
+    for (const char *c = "a\"\t\xff"; *c; c++) {
+        struct node *root;
+        struct err err;
+
+        l.fields[0].value = repeated(&a, *c);
+        buf_clear(&b);
+        access_format(&l.s, &json, &b);
+        CHECK_INT(json_read(buf_str(&b), &a, &root, &err), 0);
+        CHECK(str_ends(node_text(root, "agent"), STR("...")));
+        CHECK_STR(node_text(root, "code"), "418");
+        buf_clear(&b);
+        access_format(&l.s, NULL, &b);
+        CHECK(str_ends(buf_str(&b), STR(" default\n")));
+    }
+    buf_done(&b);
+    arena_done(&a);
+}
+
+TEST(a_record_with_long_labels_keeps_all_of_them)
+{
+    struct access_log_piece agent = {.attribute.id = ATTRIBUTE_REQUEST_USERAGENT};
+    struct access_log_label labels[9];
+    const struct access_log_target t = {.labels = labels, .label_count = COUNT(labels)};
+    struct arena a;
+    struct told l;
+    struct buf b;
+    size_t cuts = 0, at;
+
+    arena_init(&a);
+    buf_init(&b, SIZE_MAX / 2);
+    tell(&l);
+    l.fields[0].value = repeated(&a, 'a');
+    for (size_t i = 0; i < COUNT(labels); i++)
+        labels[i] = (struct access_log_label){STR("agent"), {.pieces = &agent, .count = 1}};
+    log_record_put(&l.s, &t, &b);
+    CHECK(b.n <= 3 * SINK_LINE_BYTES);
+    for (struct str rest = buf_str(&b); str_find(rest, STR("a..."), &at); cuts++)
+        rest = str_sub(rest, at + 1, rest.n);
+    CHECK_INT(cuts, COUNT(labels) + 1); /* and the body */
+    buf_done(&b);
+    arena_done(&a);
 }
