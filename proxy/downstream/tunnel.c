@@ -674,6 +674,19 @@ static void release(struct tunnel *t)
     loop_reap(t->worker->loop, &t->reap, free_tunnel);
 }
 
+/* A reset keeps the peer from mistaking a failure for the end of data. A drain cuts the stream as
+ * well, unless this side has been given all of it. */
+static void close_side(const struct tunnel *t, struct io *io)
+{
+    enum outcome why = t->info.outcome;
+
+    if (outcome_is_error(why) || why == OUTCOME_CLIENT_GONE ||
+        (why == OUTCOME_DRAINED && !io_is_shut(io)))
+        io_reset(io);
+    else
+        io_close(io);
+}
+
 void tunnel_close(struct tunnel *t)
 {
     if (t->info.outcome == OUTCOME_NONE)
@@ -684,14 +697,8 @@ void tunnel_close(struct tunnel *t)
     metrics_tcp(&t->series, 0, 1, 0, 0);
     t->info.ended_ms = now(t);
     worker_record_end(t->worker, &t->info);
-    /* a reset keeps the peer from mistaking a failure for the end of data */
-    if (outcome_is_error(t->info.outcome) || t->info.outcome == OUTCOME_CLIENT_GONE) {
-        io_reset(&t->down);
-        io_reset(&t->up);
-    } else {
-        io_close(&t->down);
-        io_close(&t->up);
-    }
+    close_side(t, &t->down);
+    close_side(t, &t->up);
     release(t);
 }
 

@@ -4,7 +4,7 @@
 
 #define LOCAL "inbound|80||"
 
-static void start(struct proxy_node *n, struct origin *o)
+static void start_as(struct proxy_node *n, struct origin *o, enum app_protocol protocol)
 {
     struct snapshot *s = snapshot_new();
     struct cluster *c = cluster_part(LOCAL, CLUSTER_LOCAL);
@@ -12,13 +12,18 @@ static void start(struct proxy_node *n, struct origin *o)
 
     origin_start(o, "app", ORIGIN_HTTP);
     node_start(n, 2, 0, NULL, NULL);
-    l = listener_part(LISTENER_INBOUND, n->inbound, APP_HTTP);
+    l = listener_part(LISTENER_INBOUND, n->inbound, protocol);
     c->local = loopback(o->port);
     l->cluster = STR(LOCAL);
     (void)listener_route(l, LOCAL); /* as it is */
     snapshot_add_cluster(s, c);
     snapshot_add_listener(s, l);
     node_apply(n, s);
+}
+
+static void start(struct proxy_node *n, struct origin *o)
+{
+    start_as(n, o, APP_HTTP);
 }
 
 static void stop(struct proxy_node *n, struct origin *o)
@@ -90,4 +95,27 @@ TEST(what_is_left_of_a_drain_is_closed_when_its_time_is_over)
     close(fd);
     CHECK(has_left(&n, 0));
     stop(&n, &o);
+}
+
+TEST(a_tcp_stream_that_a_drain_or_a_stop_cuts_is_reset)
+{
+    for (int is_drain = 0; is_drain < 2; is_drain++) {
+        struct proxy_node n;
+        struct origin o;
+        char byte;
+        int fd;
+
+        start_as(&n, &o, APP_TCP);
+        fd = dial(n.inbound);
+        CHECK(keeps(fd));
+        if (is_drain) {
+            proxy_drain_port(n.proxy, n.inbound);
+            proxy_end_port(n.proxy, n.inbound);
+            CHECK(has_left(&n, 0));
+        }
+        node_stop(&n);
+        CHECK(recv(fd, &byte, 1, 0) < 0 && errno == ECONNRESET);
+        close(fd);
+        origin_stop(&o);
+    }
 }
