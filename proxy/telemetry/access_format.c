@@ -6,6 +6,7 @@
 
 #include "mesh/base/printable.h"
 #include "proxy/telemetry/evaluate.h"
+#include "proxy/telemetry/facts.h"
 
 #define CUT_MARK        "..."
 #define VALUE_BYTES_MIN 32u /* no number is longer */
@@ -126,11 +127,23 @@ static inline bool is_own_text(enum attribute_value_kind kind)
     return (BIT(kind) & (NUMBERS | BIT(VALUE_ADDRESS) | BIT(VALUE_IP))) != 0;
 }
 
-static void add_json_value(struct buf *b, enum attribute_value_kind kind, struct str value)
+/* Is the value a number or a boolean, which JSON has without quotes? */
+static bool is_literal(const struct access_log_piece *p, const struct stream_info *s)
+{
+    const struct node *n;
+
+    if (p->attribute.id != ATTRIBUTE_METADATA)
+        return (BIT(attribute_kind(p->attribute.id)) & NUMBERS) != 0;
+    n = p->max == 0 ? facts_metadata(s, p->attribute.name) : NULL;
+    return n && (n->kind == NODE_NUMBER || n->kind == NODE_BOOL) && n->text.n <= VALUE_BYTES_MIN;
+}
+
+static void add_json_value(struct buf *b, const struct access_log_piece *p,
+                           const struct stream_info *s, struct str value)
 {
     if (value.n == 0)
         buf_adds(b, "null");
-    else if (BIT(kind) & NUMBERS)
+    else if (is_literal(p, s))
         put(b, value);
     else
         json_template_str(b, value);
@@ -142,10 +155,9 @@ static void begin_member(struct buf *b, struct str text)
     put(b, str_ends(buf_str(b), STR("{")) ? str_sub(text, 1, text.n) : text);
 }
 
-static void add_json(struct buf *b, const struct access_log_piece *p, struct str value,
-                     struct str absent)
+static void add_json(struct buf *b, const struct access_log_piece *p, const struct stream_info *s,
+                     struct str value, struct str absent)
 {
-    enum attribute_value_kind kind = attribute_kind(p->attribute.id);
     bool has_value = p->attribute.id != ATTRIBUTE_NONE;
 
     if (p->form != LOG_JSON_MEMBER)
@@ -157,7 +169,7 @@ static void add_json(struct buf *b, const struct access_log_piece *p, struct str
     if (has_value && p->form == LOG_JSON_TEXT)
         json_template_text(b, value.n ? value : absent);
     else if (has_value)
-        add_json_value(b, kind, value);
+        add_json_value(b, p, s, value);
 }
 
 static inline void add_plain(struct buf *b, const struct access_log_piece *p, struct str value,
@@ -217,7 +229,7 @@ static void put_line(const struct stream_info *s, const struct access_log_format
         if (p->form == LOG_TEXT)
             add_plain(b, p, value, absent);
         else
-            add_json(b, p, value, absent);
+            add_json(b, p, s, value, absent);
     }
 }
 

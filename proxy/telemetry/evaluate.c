@@ -7,6 +7,7 @@
 
 #include "mesh/base/limits.h"
 #include "mesh/expr/match.h"
+#include "proxy/telemetry/facts.h"
 
 #define IGNORED __attribute__((unused))
 
@@ -20,6 +21,7 @@ struct value {
         double real;
         struct str text;
     };
+    const struct node *source; /* of a number or boolean in metadata; else NULL */
 };
 
 struct evaluator {
@@ -83,6 +85,23 @@ static struct value join(struct evaluator *w, struct str a, struct str b)
     return of_text((struct str){before.text.p, a.n + b.n});
 }
 
+/* Metadata keeps the type that a script gave it. */
+static struct value metadata(const struct stream_info *s, struct str path, struct str text)
+{
+    const struct node *n = facts_metadata(s, path);
+    struct value v = {.source = n};
+
+    if (n && n->kind == NODE_BOOL) {
+        v.kind = BOOL;
+        v.number = str_eq(text, STR("true"));
+    } else if (n && n->kind == NODE_NUMBER && str_int(text, INT64_MIN, INT64_MAX, &v.number)) {
+        v.kind = INT;
+    } else if (n && n->kind == NODE_NUMBER && str_double(text, &v.real)) {
+        v.kind = REAL;
+    }
+    return v.kind == NOTHING ? of_text(text) : v;
+}
+
 static struct value attribute(struct evaluator *w, const struct expression *e)
 {
     const struct attribute_ref *a = &e->attribute;
@@ -92,6 +111,8 @@ static struct value attribute(struct evaluator *w, const struct expression *e)
 
     if (!v.is_there)
         return nothing;
+    if (a->id == ATTRIBUTE_METADATA)
+        return metadata(w->s, a->name, v.text);
     switch (attribute_kind(a->id)) {
     case VALUE_NUMBER:
         return of_int(v.number);
@@ -134,6 +155,11 @@ static double real_of(struct value v)
 /* False: they cannot be compared. */
 static bool compare(struct value a, struct value b, int *out)
 {
+    /* Expressions for earlier releases compare all metadata with strings. */
+    if (a.source && b.kind == TEXT)
+        a = of_text(a.source->text);
+    if (b.source && a.kind == TEXT)
+        b = of_text(b.source->text);
     if (a.kind == TEXT && b.kind == TEXT) {
         *out = str_cmp(a.text, b.text);
     } else if (a.kind == b.kind && a.kind != NOTHING && a.kind != REAL) {

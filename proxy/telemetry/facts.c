@@ -93,20 +93,28 @@ static struct str text_of(const struct node *n, struct arena *a)
     return text;
 }
 
+const struct node *facts_metadata(const struct stream_info *s, struct str path)
+{
+    struct str filter, key;
+    const struct node *n;
+
+    if (!str_next(&path, ':', &filter) || filter.n == 0 || !str_next(&path, ':', &key))
+        return NULL;
+    n = facts_get(s, filter, key);
+    while (n && str_next(&path, ':', &key))
+        n = node_get(n, key);
+    return n;
+}
+
 struct str facts_metadata_text(const struct stream_info *s, struct str path)
 {
-    struct str filter = STR_NONE, key, text;
-    const struct node *n;
+    struct str rest = path, filter = STR_NONE, key, text;
     struct arena a;
 
-    if ((!s->facts && !s->token) || !str_next(&path, ':', &filter) || filter.n == 0)
+    if ((!s->facts && !s->token) || !str_next(&rest, ':', &filter) || filter.n == 0)
         return STR_NONE;
-    if (str_next(&path, ':', &key)) {
-        n = facts_get(s, filter, key);
-        while (n && str_next(&path, ':', &key))
-            n = node_get(n, key);
-        return text_of(n, s->arena);
-    }
+    if (str_next(&rest, ':', &key))
+        return text_of(facts_metadata(s, path), s->arena);
     arena_init(&a);
     text = text_of(collect(s, filter, &a), s->arena);
     arena_done(&a);

@@ -44,6 +44,8 @@ static inline const struct fact *facts_first(const struct stream_info *s)
 {
     return s->facts ? s->facts->first : NULL;
 }
+/* Return the metadata at "FILTER:KEY[:MEMBER...]", or NULL. */
+const struct node *facts_metadata(const struct stream_info *s, struct str path);
 /* Format the metadata at "FILTER[:KEY[:MEMBER...]]": a scalar as its text, others as JSON in the
  * request's arena. The result is empty if there is none. */
 struct str facts_metadata_text(const struct stream_info *s, struct str path);

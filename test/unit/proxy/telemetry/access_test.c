@@ -7,6 +7,8 @@
 #include <unistd.h>
 
 #include "mesh/format/json.h"
+#include "proxy/telemetry/evaluate.h"
+#include "proxy/telemetry/facts.h"
 #include "proxy/telemetry/log_record.h"
 #include "proxy/telemetry/stream_info.h"
 #include "test/test.h"
@@ -354,6 +356,44 @@ TEST(a_record_with_long_labels_keeps_all_of_them)
     for (struct str rest = buf_str(&b); str_find(rest, STR("a..."), &at); cuts++)
         rest = str_sub(rest, at + 1, rest.n);
     CHECK_INT(cuts, COUNT(labels) + 1); /* and the body */
+    buf_done(&b);
+    arena_done(&a);
+}
+
+TEST(metadata_keeps_its_type_in_expressions_and_in_json)
+{
+    static const struct {
+        const char *json, *condition;
+    } rows[] = {
+        {"1", "== 1"},       {"1", "== '1'"},       {"1", "+ 1 == 2"},     {"1.5", "> 1"},
+        {"true", "== true"}, {"false", "== false"}, {"\"1\"", "== '1'"},
+    };
+    struct access_log_piece piece = {.attribute = {.id = ATTRIBUTE_METADATA, .name = STR_INIT("f:k")},
+                                     .form = LOG_JSON_VALUE};
+    struct facts facts = {0};
+    struct arena a;
+    struct told l;
+    struct buf b;
+
+    arena_init(&a);
+    buf_init(&b, 4096);
+    tell(&l);
+    l.s.facts = &facts;
+    l.s.arena = &a;
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const struct expression *e;
+        struct node *value;
+        struct err err;
+
+        CHECK_INT(json_read(str_from(rows[i].json), &a, &value, &err), 0);
+        CHECK(facts_set(&facts, STR("f"), STR("k"), value));
+        e = cel_compile(&a, arena_printf(&a, "metadata.filter_metadata['f']['k'] %s", rows[i].condition), &err);
+        CHECK(e && expression_is_true(e, &l.s));
+        buf_clear(&b);
+        access_format(&l.s, &(struct access_log_format){.pieces = &piece, .count = 1}, &b);
+        CHECK_STR(buf_str(&b), rows[i].json);
+    }
+    facts_done(&facts);
     buf_done(&b);
     arena_done(&a);
 }
