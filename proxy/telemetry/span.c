@@ -1,5 +1,7 @@
 #include "proxy/telemetry/span.h"
 
+#include <string.h>
+
 #include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/format/protobuf.h"
@@ -91,6 +93,32 @@ void span_put_attribute(struct str name, struct str value, struct buf *out)
         span_put_pair(out, RESOURCE_ATTRIBUTES, name, value);
 }
 
+static bool has_key(struct str pair, struct str name)
+{
+    struct protobuf p = protobuf_read(pair);
+
+    return protobuf_next(&p) && str_eq(p.text, name);
+}
+
+/* The keys of a Resource must be unique. */
+static void remove_attribute(struct str name, struct buf *resource)
+{
+    struct protobuf p = protobuf_read(buf_str(resource));
+    const char *start = resource->p;
+
+    while (protobuf_next(&p)) {
+        const char *end = p.text.p + p.text.n;
+
+        if (has_key(p.text, name)) {
+            memmove(resource->p + (start - resource->p), end,
+                    resource->n - (size_t)(end - resource->p));
+            resource->n -= (size_t)(end - start);
+            return;
+        }
+        start = end;
+    }
+}
+
 void span_put_environment(struct str pairs, struct buf *out)
 {
     struct str pair, name;
@@ -102,6 +130,8 @@ void span_put_environment(struct str pairs, struct buf *out)
             continue;
         buf_clear(&value);
         percent_decode(str_trim(pair), &value);
+        if (value.n > 0)
+            remove_attribute(str_trim(name), out);
         span_put_attribute(str_trim(name), buf_str(&value), out);
     }
     buf_done(&value);

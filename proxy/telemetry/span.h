@@ -30,7 +30,7 @@ struct span {
 void span_put_zipkin(const struct span *s, struct buf *out); /* a JSON object */
 void span_put_otlp(const struct span *s, struct buf *out);   /* the bytes of a Span */
 /* What the environment says of the host, by OpenTelemetry's "Resource SDK": "team=shop,note=a%20b".
- * What is no pair is left out. */
+ * What is no pair is left out. `out` is a Resource; a pair replaces its attribute of that name. */
 void span_put_environment(struct str pairs, struct buf *out);
 /* A KeyValue in that field of the message. */
 void span_put_pair(struct buf *out, uint32_t field, struct str name, struct str text);

@@ -77,6 +77,7 @@ TEST(the_environment_describes_the_host)
     } rows[] = {
         {"a=1", "a:1 "},
         {" a = 1 , b=x%20y%,c=", "a:1 b:x y% "}, /* a lone '%' stays; what is empty is left out */
+        {"a=1,b=2,c=3,b=4,a=5,c=", "c:3 b:4 a:5 "},
         {"a,=b,,", ""},
         {"", ""},
     };
