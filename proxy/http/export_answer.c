@@ -201,6 +201,8 @@ struct export_answer export_answer_read(const struct export_response *r)
         read_http_failure(r, &a, &out);
     else if (r->is_grpc)
         read_grpc(r, &a, &out);
+    else if (has_type(r->head, STR("text/html")) && r->body.n > 0) /* such as a login page */
+        set_reason(&out, "an HTML page instead of a collector's response", STR_NONE);
     else if (has_type(r->head, STR("text/"))) /* such as the "OK" of a gateway: it is no message */
         out.verdict = EXPORT_ACCEPTED;
     else

@@ -1,9 +1,9 @@
 /* What a collector's response says about a batch of records.
  *
  * Ownership: nothing of the response is kept.
- * Errors:    a body that cannot be read says nothing; the status decides.
- * Threads:   pure.
- * Source:    OpenTelemetry, "OTLP Specification": partial success, failures and throttling.
+ * Errors:    a body that cannot be read says nothing; the status decides. An HTML page is a
+ * refusal. Threads:   pure. Source:    OpenTelemetry, "OTLP Specification": partial success,
+ * failures and throttling.
  */
 #pragma once
 

@@ -20,6 +20,11 @@ TEST(responses_are_read_as_the_specification_says)
         struct export_answer want;
     } rows[] = {
         {false, 200, PROTOBUF, STR_INIT(""), {EXPORT_ACCEPTED, 0, 0, ""}},
+        {false,
+         200,
+         "content-type:text/html; charset=utf-8",
+         STR_INIT("<html>"),
+         {EXPORT_REFUSED, 0, 0, "an HTML page instead of a collector's response"}},
         {false, 202, "content-type:text/plain", STR_INIT(PARTIAL), {EXPORT_ACCEPTED, 0, 0, ""}},
         {false,
          200,
