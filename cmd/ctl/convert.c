@@ -14,22 +14,50 @@
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"
 
+struct input {
+    struct input *next;
+    struct str name, text;
+};
+
 struct conversion {
     struct arena arena;
     struct findings findings;
     struct object_list objects;
+    struct input *inputs, **inputs_end;
+    struct envoy_filters filters;
 };
 
-static int read_file(void *arg, struct str name, struct str text, struct err *err)
+static int survey_file(void *arg, struct str name, struct str text, struct err *err)
 {
     struct conversion *c = arg;
-    const struct documents_how how = {.takes_not_yet = true, .translate = envoy_filter_translate};
-    int rc = documents_read(arena_str(&c->arena, text), arena_str(&c->arena, name), &how, &c->arena,
-                            &c->objects, &c->findings);
+    const struct documents_how how = {.translate = envoy_filter_survey,
+                                      .translate_arg = &c->filters};
+    struct input *in = ARENA_NEW(&c->arena, struct input);
+    struct object_list none = {0};
+    struct findings ignored;
+    int rc;
 
+    in->name = arena_str(&c->arena, name);
+    in->text = arena_str(&c->arena, text);
+    *c->inputs_end = in;
+    c->inputs_end = &in->next;
+    findings_init(&ignored, &c->arena);
+    rc = documents_read(in->text, in->name, &how, &c->arena, &none, &ignored);
     (void)err;
-    (void)rc; /* the findings say it, of all files */
+    (void)rc; /* read_inputs() finds the same errors */
     return 0;
+}
+
+static void read_inputs(struct conversion *c)
+{
+    const struct documents_how how = {
+        .takes_not_yet = true, .translate = envoy_filter_translate, .translate_arg = &c->filters};
+
+    for (const struct input *in = c->inputs; in; in = in->next) {
+        int rc = documents_read(in->text, in->name, &how, &c->arena, &c->objects, &c->findings);
+
+        (void)rc; /* the findings say it, of all files */
+    }
 }
 
 /* ---- writers: of a List ---- */
@@ -140,7 +168,7 @@ static int print_converted(struct conversion *c, size_t output)
 int convert_run(const struct args *a)
 {
     const char *want = args_text(a, "output", "yaml");
-    struct conversion c = {0};
+    struct conversion c = {.inputs_end = &c.inputs};
     struct err err;
     size_t output = 0;
     int code;
@@ -154,9 +182,10 @@ int convert_run(const struct args *a)
     }
     arena_init(&c.arena);
     findings_init(&c.findings, &c.arena);
-    if (files_each(a, read_file, &c, &err)) {
+    if (files_each(a, survey_file, &c, &err)) {
         code = command_failed(&err);
     } else {
+        read_inputs(&c);
         print_findings(&c);
         if (c.findings.errors == 0 && c.objects.count == 0)
             fprintf(stderr, "weft: there is no document in what was given\n");

@@ -6,12 +6,24 @@
 #define PATCHES_MAX  100 /* so many priorities lie between those of two EnvoyFilters */
 #define PRIORITY_MAX 1000000
 
+#define ROOT_NAMESPACE "istio-system"
+
+/* An EnvoyFilter of the input, or a TrafficExtension of the input or the output. */
+struct surveyed {
+    struct surveyed *next;
+    struct str ns, name, created;
+    int64_t priority;
+    size_t patch_count; /* 0 for a TrafficExtension */
+};
+
 struct source {
+    struct envoy_filters *all;
+    struct surveyed self;
+    size_t earlier_count; /* patches of other EnvoyFilters with this priority that come first */
     struct arena *a;
     struct findings *f;
     struct object_meta meta;
     const struct node *root, *spec;
-    int64_t priority;
 };
 
 #define REFUSE(s, at, ...)                                                                         \
@@ -65,6 +77,83 @@ static void allow_only(struct source *s, const struct node *n, const char *known
             REFUSE(s, c, "%.*s cannot be converted: a TrafficExtension has nothing like it",
                    STR_ARG(c->key));
     }
+}
+
+/* ---- the other documents ---- */
+
+/* Return 0 unless `root` is an EnvoyFilter whose patches can be tried. */
+static size_t count_patches(const struct node *root)
+{
+    const struct node *patches = find(root, "spec.configPatches");
+
+    return str_eq(text_at(root, "kind"), STR("EnvoyFilter")) && patches &&
+                   patches->kind == NODE_LIST && patches->count <= PATCHES_MAX
+               ? patches->count
+               : 0;
+}
+
+static struct surveyed describe(const struct node *root)
+{
+    struct surveyed x = {.ns = text_at(root, "metadata.namespace"),
+                         .name = text_at(root, "metadata.name"),
+                         .created = text_at(root, "metadata.creationTimestamp"),
+                         .patch_count = count_patches(root)};
+
+    if (x.ns.n == 0)
+        x.ns = STR("default");
+    if (!str_int(text_at(root, "spec.priority"), -PRIORITY_MAX, PRIORITY_MAX, &x.priority))
+        x.priority = 0;
+    return x;
+}
+
+static void remember(struct envoy_filters *all, struct arena *a, struct surveyed x)
+{
+    x.next = all->first;
+    all->first = ARENA_NEW(a, struct surveyed);
+    *all->first = x;
+}
+
+const struct node *envoy_filter_survey(void *arg, const struct node *root,
+                                       const struct node_document *doc, struct arena *a,
+                                       struct findings *f)
+{
+    (void)doc;
+    (void)f;
+    if (count_patches(root) > 0 || str_eq(text_at(root, "kind"), STR("TrafficExtension")))
+        remember(arg, a, describe(root));
+    return node_new(a, NODE_LIST);
+}
+
+/* Within a priority, Istio applies those of the root namespace first, then by age and name. */
+static bool comes_before(const struct surveyed *a, const struct surveyed *b)
+{
+    int ages = str_cmp(a->created, b->created);
+
+    if (a->priority != b->priority)
+        return false;
+    if (!str_eq(a->ns, b->ns))
+        return str_eq(a->ns, STR(ROOT_NAMESPACE));
+    return (ages ? ages : str_cmp(a->name, b->name)) < 0;
+}
+
+/* An EnvoyFilter with one patch passes on its own name. */
+static bool is_taken(const struct source *s, struct str name)
+{
+    for (const struct surveyed *x = s->all->first; x; x = x->next) {
+        if (x->patch_count <= 1 && str_eq(x->ns, s->self.ns) && str_eq(x->name, name))
+            return true;
+    }
+    return false;
+}
+
+static struct str numbered_name(struct source *s, size_t number)
+{
+    struct str name = arena_printf(s->a, "%.*s-%zu", STR_ARG(s->self.name), number);
+
+    for (unsigned i = 2; is_taken(s, name); i++)
+        name = arena_printf(s->a, "%.*s-%zu-%u", STR_ARG(s->self.name), number, i);
+    remember(s->all, s->a, (struct surveyed){.ns = s->self.ns, .name = name});
+    return name;
 }
 
 /* ---- writing; new nodes have the place of their origin, for findings ---- */
@@ -222,9 +311,7 @@ static void add_metadata(struct source *s, struct node *root, size_t number)
 {
     struct node *meta = add(root, "metadata", node_new(s->a, NODE_MAP));
 
-    add(meta, "name",
-        node_string(s->a, number ? arena_printf(s->a, "%.*s-%zu", STR_ARG(s->meta.name), number)
-                                 : s->meta.name));
+    add(meta, "name", node_string(s->a, number ? numbered_name(s, number) : s->meta.name));
     add_copy(s, meta, "namespace", find(s->root, "metadata.namespace"));
     add_copy(s, meta, "labels", find(s->root, "metadata.labels"));
 }
@@ -235,7 +322,8 @@ static struct node *extension_of(struct source *s, const struct node *item, size
 {
     struct node *root = node_new(s->a, NODE_MAP), *spec;
     const struct node *code = code_of(s, item), *labels = find(s->spec, "workloadSelector.labels");
-    int64_t turn = s->priority * PATCHES_MAX + (int64_t)index; /* the lowest is applied first */
+    /* the lowest is applied first */
+    int64_t turn = s->self.priority * PATCHES_MAX + (int64_t)(s->earlier_count + index);
     bool is_reversed;
     const char *phase = code ? phase_of(s, item, &is_reversed) : NULL;
 
@@ -262,17 +350,22 @@ static struct node *extension_of(struct source *s, const struct node *item, size
     return root;
 }
 
-const struct node *envoy_filter_translate(const struct node *root, const struct node_document *doc,
-                                          struct arena *a, struct findings *f)
+const struct node *envoy_filter_translate(void *arg, const struct node *root,
+                                          const struct node_document *doc, struct arena *a,
+                                          struct findings *f)
 {
-    struct source s = {.a = a, .f = f, .root = root, .spec = find(root, "spec")};
+    struct source s = {.all = arg,
+                       .self = describe(root),
+                       .a = a,
+                       .f = f,
+                       .root = root,
+                       .spec = find(root, "spec")};
     const struct node *patches = find(s.spec, "configPatches"),
                       *priority = find(s.spec, "priority");
     size_t errors = f->errors, index = 0;
     struct node *list;
 
-    if (!str_eq(text_at(root, "kind"), STR("EnvoyFilter")) || !patches ||
-        patches->kind != NODE_LIST || patches->count == 0 || patches->count > PATCHES_MAX)
+    if (!patches || s.self.patch_count == 0)
         return NULL;
     s.meta = (struct object_meta){.file = doc->file,
                                   .document = doc->number,
@@ -281,9 +374,16 @@ const struct node *envoy_filter_translate(const struct node *root, const struct 
                                   .name = text_at(root, "metadata.name")};
     allow_only(&s, s.spec, "workloadSelector targetRefs configPatches priority");
     allow_only(&s, find(s.spec, "workloadSelector"), "labels");
-    if (priority && !str_int(priority->text, -PRIORITY_MAX, PRIORITY_MAX, &s.priority))
+    if (priority && !str_int(priority->text, -PRIORITY_MAX, PRIORITY_MAX, &s.self.priority))
         REFUSE(&s, priority, "only a priority from -%d to %d can be converted", PRIORITY_MAX,
                PRIORITY_MAX);
+    for (const struct surveyed *x = s.all->first; x; x = x->next)
+        s.earlier_count += comes_before(x, &s.self) ? x->patch_count : 0;
+    if (s.earlier_count + patches->count > PATCHES_MAX)
+        CAUTION(&s, patches,
+                "more than %d patches have this priority: check their order against EnvoyFilters "
+                "with a higher one",
+                PATCHES_MAX);
     list = node_new(a, NODE_LIST);
     for (const struct node *item = patches->first; item; item = item->next) {
         struct node *one = extension_of(&s, item, index++, patches->count);

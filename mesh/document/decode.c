@@ -471,7 +471,8 @@ static void take_translated(const struct intake *in, const struct node *root,
                             const struct node_document *doc)
 {
     const struct node *list =
-        in->how->translate ? in->how->translate(root, doc, in->a, in->f) : NULL;
+        in->how->translate ? in->how->translate(in->how->translate_arg, root, doc, in->a, in->f)
+                           : NULL;
 
     if (!list)
         take_object(in, root, doc);

@@ -37,8 +37,10 @@ struct documents_how {
     struct str skip_kinds;
     /* May replace a document of another kind by a list of ours, or report why it cannot; it returns
      * NULL to leave the document alone. */
-    const struct node *(*translate)(const struct node *root, const struct node_document *doc,
-                                    struct arena *a, struct findings *f);
+    const struct node *(*translate)(void *arg, const struct node *root,
+                                    const struct node_document *doc, struct arena *a,
+                                    struct findings *f);
+    void *translate_arg;
 };
 int documents_read(struct str text, struct str file, const struct documents_how *how,
                    struct arena *a, struct object_list *out, struct findings *f) MUST_USE;

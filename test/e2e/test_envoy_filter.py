@@ -54,6 +54,24 @@ def test_scripts_run_where_envoy_would_have_them(m, clean):
     assert 'abcdefg"' in m["client"].http("http://bank:8081/", headers={"x-order": "a"}).body
 
 
+def test_several_filters_keep_their_order_and_get_distinct_names(m, clean):
+    filters = {
+        "e-1": [patch("g")],
+        "f": [patch("h"), patch("i"), patch("c", "INSERT_FIRST", None), patch("b", "INSERT_FIRST", None)],
+        "e": [patch("e"), patch("f"), patch("d", "INSERT_FIRST", None)],
+    }
+    head = {"apiVersion": "networking.istio.io/v1alpha3", "kind": "EnvoyFilter"}
+    spec = {"workloadSelector": {"labels": {"app": "bank"}}}
+    text = "\n---\n".join(
+        json.dumps({**head, "metadata": {"name": name}, "spec": {**spec, "configPatches": patches}})
+        for name, patches in filters.items()
+    )
+    done = m.control.weft("convert", "-f", "-", text="---\n" + text)
+    assert done.returncode == 0 and "name: e-1-2\n" in done.stdout, done
+    m.apply(done.stdout)
+    assert 'abcdefghi"' in m["client"].http("http://bank:8081/", headers={"x-order": "a"}).body
+
+
 @pytest.mark.parametrize(
     "item, named",
     [
