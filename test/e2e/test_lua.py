@@ -131,6 +131,15 @@ def test_a_call_of_an_unsupported_function_gets_a_warning(m, clean):
     assert done.returncode == 0 and "importPublicKey() is not supported" in done.stderr, done
 
 
+def test_explain_names_the_scripts_on_both_sides(m, clean):
+    for name, mode in (("client", "CLIENT"), ("bank", "SERVER")):
+        spec = f"selector: {{matchLabels: {{app: {name}}}}}\n  match: [{{mode: {mode}}}]"
+        m.apply(extension("function envoy_on_request() end", name, spec))
+    steps = json.loads(m.control.weft("explain", "client", "bank:8081", "-o", "json").stdout)["steps"]
+    named = [s["document"] for s in steps if s["name"] == "extension"]
+    assert named == ["TrafficExtension default/client", "TrafficExtension default/bank"], steps
+
+
 def test_code_that_does_not_compile_is_refused_with_its_line(m, clean):
     done = m.apply_raw(extension("function envoy_on_request(handle)\n  local x = = 1\nend"), name="script.yaml")
     assert (

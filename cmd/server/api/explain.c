@@ -22,6 +22,7 @@
 #include "mesh/expr/url.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/snapshot/extension.h"
 #include "pki/jwk.h"
 #include "proxy/auth/authenticate.h"
 #include "proxy/auth/authorize.h"
@@ -546,6 +547,20 @@ static void explain_policies(struct explanation *e, const struct catalog *c,
     add_step(e, "policy", STR("allowed: no policy is against it"));
 }
 
+/* Their code is not run here, so the result holds only if they let the call pass. */
+static void explain_extensions(struct explanation *e, const struct listener *l, bool is_http)
+{
+    for (size_t i = 0; i < l->extension_count; i++) {
+        const struct extension *x = l->extensions[i];
+
+        if (is_http || x->module.is_network)
+            add_step(e, "extension",
+                     arena_printf(e->a, "a %s also decides: it may refuse or change the call",
+                                  x->kind == EXTENSION_LUA ? "script" : "module"))
+                ->document = arena_str(e->a, x->name);
+    }
+}
+
 static struct str label_of(struct explanation *e, const struct object *o)
 {
     return o ? object_label(e->a, &o->meta) : STR_NONE;
@@ -613,6 +628,8 @@ static void explain_call(struct explanation *e, const struct registry_host *h,
             check_tokens(e, l, &j);
         if (!e->is_refused)
             explain_policies(e, &v.catalog, s, l, &j);
+        if (!e->is_refused)
+            explain_extensions(e, l, j.info.stream != NULL);
         authentication_done(&j.tokens);
     }
     host_view_done(&v);
@@ -813,6 +830,7 @@ static void explain_listener(struct explanation *e, const struct listener *l)
         refuse(e, "route", STR("the path holds %00 or \"..;\": 400"), STR_NONE, 0);
         return;
     }
+    explain_extensions(e, l, is_http);
     if (is_http) {
         r = find_route(e, l);
         list = r ? r->clusters : NULL;
