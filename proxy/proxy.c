@@ -998,7 +998,7 @@ void proxy_other_metrics(struct proxy *p, struct buf *out)
         metrics_print_one(out, rows[i].name, rows[i].type, rows[i].help, "",
                           live_sum(p, rows[i].at));
     metrics_print_one(out, "weft_access_log_dropped_total", "counter",
-                      "Access lines that did not fit.", "", access_dropped(&p->shared.access));
+                      "Access log lines that were lost.", "", access_dropped(&p->shared.access));
     metrics_print_one(out, "weft_endpoint_updates_total", "counter", "Endpoints of a cluster changed alone.", "",
                       p->endpoint_updates);
     cluster_metrics(&p->clusters, p->snapshot, clock_ms(), out);

@@ -89,6 +89,7 @@ void access_log_follow(struct access_log_file *l, const struct snapshot *s)
     access_log_use(l, fd);
     if (!err.code)
         return;
+    proxy_log_access(l->agent->proxy, ACCESS_NOT_OPENED, l->is_asked);
     log_error("there is no access log: %s", err.text);
     problem_raise(&l->problem, "access-log-closed",
                   "there is no access log: %s; correct the path, or let the agent write there and "

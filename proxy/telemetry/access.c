@@ -110,23 +110,34 @@ static void send_record(struct access_log *a, size_t ring, const struct stream_i
     buf_done(&record);
 }
 
+/* A log that could not be opened is in use as well. */
+static bool is_in_use(const struct sink *k)
+{
+    return atomic_load_explicit(&k->fd, memory_order_relaxed) != -1;
+}
+
 static void write_use(struct access_log *a, size_t ring, const struct stream_info *s,
                       const struct log_use *use)
 {
     const struct access_log_target *t = target_of(s, use->log);
     size_t at = t ? t->sink : 0;
-    struct sink *k = &a->sinks[at];
+    bool has_sink = at < ACCESS_SINKS_MAX;
+    struct sink *k = &a->sinks[has_sink ? at : 0]; /* the first counts for those without one */
 
     if (t && t->collector) {
         if (a->export && (!use->filter || expression_is_true(use->filter, s)))
             send_record(a, ring, s, t);
         return;
     }
-    if (at >= ACCESS_SINKS_MAX || !sink_is_on(k) ||
+    if ((has_sink ? !is_in_use(k) : !t || t->file.n == 0) ||
         (use->log == 0 && !use->is_asked &&
          atomic_load_explicit(&a->asked_only, memory_order_relaxed)) ||
         (use->filter && !expression_is_true(use->filter, s)))
         return;
+    if (!has_sink || !sink_is_on(k)) {
+        atomic_fetch_add_explicit(&k->rings[ring].dropped, 1, memory_order_relaxed);
+        return;
+    }
     if (atomic_load_explicit(&k->is_journal, memory_order_relaxed))
         write_entry(s, t ? &t->format : NULL, sink_line(k, ring));
     else
@@ -139,8 +150,8 @@ void access_write(struct access_log *a, size_t ring, const struct stream_info *s
     static const struct log_use by_default = {0};
     const struct telemetry_rules *rules;
 
-    if (!sink_is_on(&a->sinks[0]) && atomic_load_explicit(&a->count, memory_order_acquire) <= 1 &&
-        !atomic_load_explicit(&a->has_collectors, memory_order_relaxed))
+    if (!is_in_use(&a->sinks[0]) && atomic_load_explicit(&a->count, memory_order_acquire) <= 1 &&
+        !atomic_load_explicit(&a->has_others, memory_order_relaxed))
         return;
     rules = telemetry_of(s);
     if (!rules)
@@ -259,14 +270,14 @@ static unsigned sink_for(struct access_log *a, const struct telemetry_set *t, st
 void access_follow(struct access_log *a, struct snapshot *s)
 {
     struct telemetry_set *t = &s->telemetry;
-    bool has_collectors = false;
+    bool has_others = false;
 
     problem_clear(&a->not_opened);
     for (size_t i = 1; i < t->log_count; i++) {
         struct access_log_target *log = &t->logs[i];
 
         log->sink = log->is_used && log->file.n > 0 ? sink_for(a, t, log->file) : ACCESS_SINKS_MAX;
-        has_collectors = has_collectors || (log->is_used && log->collector);
+        has_others = has_others || log->is_used;
         /* they have the same logs in the same order */
         for (size_t k = 0; k < s->caller_count; k++) {
             if (i < s->callers[k].rules->telemetry.log_count)
@@ -276,7 +287,7 @@ void access_follow(struct access_log *a, struct snapshot *s)
     for (size_t i = 1; i < a->count; i++)
         atomic_store_explicit(&a->sinks[i].is_unused, !is_named(t, a->files[i]),
                               memory_order_relaxed);
-    atomic_store_explicit(&a->has_collectors, has_collectors, memory_order_relaxed);
+    atomic_store_explicit(&a->has_others, has_others, memory_order_relaxed);
 }
 
 void access_reopen(struct access_log *a)

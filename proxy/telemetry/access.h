@@ -35,9 +35,9 @@ struct access_log {
     struct sink sinks[ACCESS_SINKS_MAX];
     char *files[ACCESS_SINKS_MAX]; /* of the others */
     size_t rings;
-    atomic_uint count;          /* of sinks that have been started */
-    atomic_bool has_collectors; /* some line goes to one */
-    access_export_fn *export;   /* set before workers start; NULL: nothing is sent */
+    atomic_uint count;        /* of sinks that have been started */
+    atomic_bool has_others;   /* a log besides the first is used */
+    access_export_fn *export; /* set before workers start; NULL: nothing is sent */
     void *export_arg;
     /* the first has no file of its own: only what documents ask for is written there */
     atomic_bool asked_only;
@@ -46,10 +46,12 @@ struct access_log {
 
 int access_start(struct access_log *a, size_t rings, int fd, struct err *err) MUST_USE;
 void access_stop(struct access_log *a); /* flushes pending lines */
+/* In place of a descriptor: the log cannot be opened, and its lines count as dropped. */
+#define ACCESS_NOT_OPENED (-2)
 /* Where lines of the first log go from now on; -1: nowhere. */
 void access_use(struct access_log *a, int fd, bool asked_only);
 /* Open the snapshot's log files, before any worker has it. A file that cannot be opened is reported
- * and gets no lines. */
+ * and its lines count as dropped. */
 void access_follow(struct access_log *a, struct snapshot *s);
 void access_reopen(struct access_log *a); /* files may have been renamed */
 

@@ -281,6 +281,11 @@ TEST(rules_say_which_log_gets_a_line)
         access_write(&a, 0, &l.s);
         l.s.status = 503;
         access_write(&a, 0, &l.s);
+        CHECK_INT(access_dropped(&a), 2); /* those of the log that cannot be opened */
+        access_use(&a, ACCESS_NOT_OPENED, false);
+        l.s.rules = NULL;
+        access_write(&a, 0, &l.s);
+        CHECK_INT(access_dropped(&a), 3);
         access_stop(&a);
     }
     CHECK_INT(lseek(fd, 0, SEEK_END), 0);
