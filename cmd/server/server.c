@@ -335,6 +335,11 @@ static size_t count_envoys(void *server)
     return envoys_count(((const struct server *)server)->api.envoys);
 }
 
+static bool is_superseded(void *server)
+{
+    return storage_is_superseded(((const struct server *)server)->api.storage);
+}
+
 static int open_faces(struct server *s, struct err *err)
 {
     struct serve_options o = {.handle = api_handle,
@@ -360,7 +365,8 @@ static int open_faces(struct server *s, struct err *err)
     s->lapses = s->tls_face ? lapses_new(&s->state, s->unix_face, s->tls_face, err) : NULL;
     if (!s->lapses)
         return -1;
-    s->steering = steering_new(&s->state, &(struct steering_options){set_agent_port, count_envoys, s});
+    s->steering = steering_new(
+        &s->state, &(struct steering_options){set_agent_port, count_envoys, is_superseded, s});
     s->tickets = tls_tickets_new();
     if (use_own(s, err))
         return -1;

@@ -193,22 +193,29 @@ static bool is_oldest(const struct etcd_store *e)
     return true;
 }
 
+static void if_unchanged(struct etcd_store *e, const char *name, struct str value)
+{
+    struct proposal *p = &e->proposal;
+    struct str key = layout_key(&e->layout, name, STR_NONE, &p->arena);
+
+    if (value.n > 0)
+        etcd_if_value(&p->request, key, value);
+    else
+        etcd_if_absent(&p->request, (struct etcd_span){.key = key});
+}
+
 static void stand(struct etcd_store *e)
 {
     const struct layout_summary *s = &e->summary;
     struct candidacy *c = &e->candidacy;
     struct layout_server me = self(e);
     struct proposal *p;
-    struct str key;
 
     text_random(&c->term, sizeof(c->term));
     c->term |= 1;
     p = etcd_propose(e, c->term, s->sealed_last);
-    key = layout_key(&e->layout, LAYOUT_WRITER, STR_NONE, &p->arena);
-    if (s->sealed_writer.n > 0)
-        etcd_if_value(&p->request, key, s->sealed_writer);
-    else
-        etcd_if_absent(&p->request, (struct etcd_span){.key = key});
+    if_unchanged(e, LAYOUT_WRITER, s->sealed_writer);
+    if_unchanged(e, LAYOUT_SET_BACK, s->sealed_set_back);
     str_free(c->sealed_writer);
     c->sealed_writer = str_copy(layout_put_writer(&e->layout, &me, &p->arena, &p->request));
     layout_put_terms(&e->layout, s->terms, s->term_count,
@@ -234,8 +241,17 @@ static bool may_stand(const struct etcd_store *e)
 {
     const struct layout_summary *s = &e->summary;
 
+    if (e->options.is_held || e->copy.seq < e->witness.seq)
+        return false;
     return !etcd_has_won(e) && !e->proposal.is_open && !is_resting(e) && !e->write_fault.trouble &&
            is_oldest(e) && (!s->writer.lease || strcmp(s->writer.server.id, e->id) == 0);
+}
+
+void etcd_store_release(struct etcd_store *e)
+{
+    e->options.is_held = false;
+    e->wants_read = true;
+    task_wake(&e->task, 1);
 }
 
 void etcd_elect_step(struct etcd_store *e)

@@ -3,6 +3,7 @@
  * Flow: one step looks at all open calls. etcd_store.c reads the summary and keeps the role;
  *       etcd_follow.c brings the copy up to date; etcd_commit.c sends transactions and learns their
  *       outcome; etcd_elect.c keeps the lease and stands. etcd_move.c fills an empty prefix.
+ *       etcd_set_back.c stops all servers when etcd has lost changes.
  */
 #pragma once
 
@@ -77,6 +78,13 @@ struct candidacy {
     struct str sealed_writer;
 };
 
+/* The other server with the highest seq. */
+struct witness {
+    char name[256];
+    int64_t seq;
+    int64_t round; /* of the last read that began before it was heard */
+};
+
 struct etcd_store {
     struct store_engine engine;
     struct etcd_store_options options;
@@ -96,7 +104,7 @@ struct etcd_store {
     int64_t revision;        /* of etcd, up to which the copy is complete */
 
     struct etcd_call *read; /* of the summary */
-    struct etcd_call *opening;
+    struct etcd_call *opening, *marking;
     int64_t round, read_ms, read_seq; /* its number, and the time and the copy's seq at its start */
     bool wants_read;
     struct arena summary_arena;
@@ -115,6 +123,7 @@ struct etcd_store {
     struct proposal proposal;
     struct following following;
     struct candidacy candidacy;
+    struct witness witness;
 
     struct fault read_fault;  /* of the last summary */
     struct fault copy_fault;  /* until the copy advances */
@@ -158,6 +167,12 @@ struct proposal *etcd_propose(struct etcd_store *e, uint64_t term, struct str se
 void etcd_send_proposal(struct etcd_store *e);
 void etcd_proposal_step(struct etcd_store *e);
 void etcd_drop_proposal(struct etcd_store *e);
+
+/* ---- etcd_set_back.c ---- */
+
+bool etcd_lacks_witness(const struct etcd_store *e, const struct layout_summary *s);
+/* `keeper` is the name of a server that has what the summary lacks. */
+void etcd_mark_set_back(struct etcd_store *e, const struct layout_summary *s, const char *keeper);
 
 /* ---- etcd_elect.c ---- */
 

@@ -16,10 +16,9 @@
 #define SOURCE_BYTES 32768u
 
 #define RECOVERY                                                                                   \
-    "This server keeps its copy. Take the server with the highest seq (weft status), and follow "  \
-    "\"etcd is lost\" in the guide to several servers: weft backup, weft restore, and weft "       \
-    "server "                                                                                      \
-    "move to an empty prefix"
+    "This server keeps its copy. Of the servers that say so, take the one with the highest seq "   \
+    "(weft status), and follow \"etcd is lost\" in the guide to several servers: weft backup, "    \
+    "weft restore, and weft server move to an empty prefix"
 
 enum { POSITION_LAST = 1, POSITION_REVISION };
 
@@ -246,6 +245,33 @@ static bool is_set_back(const struct etcd_store *e, const struct layout_summary 
     return e->copy.epoch[0] && layout_descent(s, &e->copy) == LAYOUT_DIVERGES;
 }
 
+static void judge_history(struct etcd_store *e, const struct layout_summary *s)
+{
+    struct fault *f = &e->read_fault;
+
+    if (is_set_back(e, s)) {
+        etcd_fault(
+            f, ETCD_TROUBLE_SET_BACK,
+            "etcd was set back, as by restoring a snapshot: it is at seq %lld, and lacks seq "
+            "%lld of this server. " RECOVERY,
+            (long long)s->last.seq, (long long)e->copy.seq);
+        etcd_mark_set_back(e, s, e->options.name);
+    } else if (s->keeper || etcd_lacks_witness(e, s)) {
+        const char *keeper = s->keeper ? s->keeper : e->witness.name;
+
+        etcd_fault(f, ETCD_TROUBLE_SUPERSEDED,
+                   "etcd was set back, and server %s has changes that etcd and this server lack, "
+                   "so this one accepts no changes and no agents. Do not use its copy, whatever "
+                   "its seq: run weft status on %s, and follow \"etcd is lost\" in the guide to "
+                   "several servers",
+                   keeper, keeper);
+        etcd_mark_set_back(e, s, keeper);
+    } else {
+        f->trouble = ETCD_TROUBLE_NONE;
+        etcd_call_end(&e->marking);
+    }
+}
+
 static void judge_summary(struct etcd_store *e, const struct layout_summary *s)
 {
     const char *prefix = e->settings.prefix;
@@ -262,14 +288,8 @@ static void judge_summary(struct etcd_store *e, const struct layout_summary *s)
             "store.key back, or, if the mesh was restored, join this server again (weft "
             "server join)",
             prefix);
-    else if (is_set_back(e, s))
-        etcd_fault(
-            f, ETCD_TROUBLE_SET_BACK,
-            "etcd was set back, as by restoring a snapshot: it is at seq %lld, and lacks seq "
-            "%lld of this server. " RECOVERY,
-            (long long)s->last.seq, (long long)e->copy.seq);
     else
-        f->trouble = ETCD_TROUBLE_NONE;
+        judge_history(e, s);
 }
 
 static void aim_at(struct etcd_store *e, int64_t seq)
@@ -350,6 +370,7 @@ static void stop_calls(struct etcd_store *e)
 {
     etcd_call_end(&e->read);
     etcd_call_end(&e->opening);
+    etcd_call_end(&e->marking);
     etcd_drop_proposal(e);
     etcd_follow_stop(e);
     etcd_drop_lease(e);
@@ -500,8 +521,9 @@ static bool has_caught_up(const struct etcd_store *e)
 {
     if (!store_is_shared(e->store) || !etcd_is_sound(e) || e->write_fault.trouble)
         return true;
-    return !e->role.is_stale &&
-           (e->options.only_follows || (store_writer(e->store) && e->candidacy.was_ever_live));
+    if (e->role.is_stale || e->options.only_follows)
+        return !e->role.is_stale;
+    return e->candidacy.was_ever_live && (e->options.is_held || store_writer(e->store));
 }
 
 bool etcd_store_catch_up(struct etcd_store *e, int64_t ms)

@@ -32,6 +32,7 @@ struct etcd_store_options {
     const char *name, *address, *version; /* as in struct store_server; copied */
     int format;
     bool only_follows; /* it takes no lease: no other server sees it */
+    bool is_held;      /* it does not stand for election before etcd_store_release */
 };
 
 /* Make an empty store a copy, which the engine then fills. Of a copy, replace the settings; no
@@ -44,6 +45,9 @@ struct etcd_store *etcd_store_open(const struct etcd_store_options *o, struct er
  * follows, there is a writer; or until waiting is of no use. The watchers are called. Returns
  * whether the copy is current. */
 bool etcd_store_catch_up(struct etcd_store *e, int64_t ms);
+/* Tell the highest seq among the other servers, or 0. If etcd lacks it, etcd was set back. */
+void etcd_store_hear(struct etcd_store *e, struct str name, int64_t seq);
+void etcd_store_release(struct etcd_store *e);
 /* Revokes the lease, so that another server takes over at once. NULL is fine. */
 void etcd_store_close(struct etcd_store *e);
 
@@ -62,6 +66,7 @@ enum etcd_trouble {
     ETCD_TROUBLE_DENIED,      /* a certificate or a permission */
     ETCD_TROUBLE_FULL,        /* etcd's quota */
     ETCD_TROUBLE_SET_BACK,    /* etcd lacks what the copy has */
+    ETCD_TROUBLE_SUPERSEDED,  /* etcd and the copy lack what another server has */
     ETCD_TROUBLE_FOREIGN,     /* another mesh or key, or keys that somebody else has changed */
     ETCD_TROUBLE_COPY,        /* the copy cannot be written */
     ETCD_TROUBLE_TWIN,        /* another process has this server's id */

@@ -319,6 +319,34 @@ static bool open_server(const struct layout *l, const struct etcd_kv *kv, struct
     return is_open;
 }
 
+void layout_put_set_back(const struct layout *l, const char *keeper, struct buf *txn)
+{
+    struct buf plain;
+    struct arena a;
+
+    arena_init(&a);
+    buf_init(&plain, VALUE_MAX);
+    protobuf_text(&plain, SERVER_NAME, str_from(keeper));
+    (void)put_sealed(l, layout_key(l, LAYOUT_SET_BACK, STR_NONE, &a), &plain, 0, &a, txn);
+    arena_done(&a);
+}
+
+static const char *open_set_back(const struct layout *l, const struct etcd_kv *kv, struct arena *a)
+{
+    const char *keeper = NULL;
+    struct buf plain;
+
+    if (unseal(l, kv, &plain)) {
+        keeper = "";
+        for (struct protobuf p = protobuf_read(buf_str(&plain)); protobuf_next(&p);) {
+            if (p.field == SERVER_NAME)
+                keeper = arena_str(a, p.text).p;
+        }
+    }
+    buf_done(&plain);
+    return keeper;
+}
+
 /* ---- the summary ---- */
 
 void layout_read_summary(const struct layout *l, const struct etcd_reply *reply, struct arena *a,
@@ -338,6 +366,9 @@ void layout_read_summary(const struct layout *l, const struct etcd_reply *reply,
             (void)open_server(l, kv, a, &out->writer); /* one that is not ours counts as none */
         } else if (layout_is(l, kv->key, LAYOUT_MOVING)) {
             out->moving = arena_str(a, kv->value);
+        } else if (layout_is(l, kv->key, LAYOUT_SET_BACK)) {
+            out->sealed_set_back = arena_str(a, kv->value);
+            out->keeper = open_set_back(l, kv, a);
         } else if (layout_is(l, kv->key, LAYOUT_TERMS)) {
             open_terms(l, kv, out);
         } else if (layout_is_below(l, kv->key, LAYOUT_LIVE, &id)) {

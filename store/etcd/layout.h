@@ -4,6 +4,7 @@
  *     PREFIX/@last      the last transaction; each one replaces it. Without it there is no mesh
  *     PREFIX/@live/ID   a running server, under its lease
  *     PREFIX/@moving    the claim of a move that is under way; the only value that is not sealed
+ *     PREFIX/@set-back  names a server whose copy has what etcd has lost; nobody writes any more
  *     PREFIX/@terms     where the terms of the recent writers begin
  *     PREFIX/@writer    the writer, under its lease
  *
@@ -21,13 +22,14 @@
 #include "store/etcd/wire.h"
 #include "store/store.h"
 
-#define LAYOUT_ALL    "@" /* no prefix has this character, so meshes may lie inside each other */
-#define LAYOUT_DATA   "@data"
-#define LAYOUT_LAST   "@last"
-#define LAYOUT_LIVE   "@live/"
-#define LAYOUT_MOVING "@moving"
-#define LAYOUT_TERMS  "@terms"
-#define LAYOUT_WRITER "@writer"
+#define LAYOUT_ALL      "@" /* no prefix has this character, so meshes may lie inside each other */
+#define LAYOUT_DATA     "@data"
+#define LAYOUT_LAST     "@last"
+#define LAYOUT_LIVE     "@live/"
+#define LAYOUT_MOVING   "@moving"
+#define LAYOUT_SET_BACK "@set-back"
+#define LAYOUT_TERMS    "@terms"
+#define LAYOUT_WRITER   "@writer"
 
 #define LAYOUT_TERMS_MAX 64u
 #define LAYOUT_ID_MAX    17u /* of a server: 16 hex digits and a NUL */
@@ -94,6 +96,7 @@ void layout_put_terms(const struct layout *l, const struct layout_term *old, siz
 void layout_put_live(const struct layout *l, const struct layout_server *s, struct buf *txn);
 struct str layout_put_writer(const struct layout *l, const struct layout_server *s, struct arena *a,
                              struct buf *txn);
+void layout_put_set_back(const struct layout *l, const char *keeper, struct buf *txn);
 
 /* ---- the summary ---- */
 
@@ -101,6 +104,8 @@ struct layout_summary {
     int64_t revision;
     struct str sealed_last, sealed_writer, moving; /* empty if absent */
     bool has_last;                                 /* it is there, and our key opens it */
+    struct str sealed_set_back;
+    const char *keeper; /* the name in @set-back; NULL if that is absent, or not ours */
     struct layout_last last;
     struct layout_term terms[LAYOUT_TERMS_MAX]; /* oldest first */
     size_t term_count;

@@ -332,6 +332,7 @@ void peers_send_beat(struct peers *p, struct channel *c)
     struct json_writer w = channel_begin(&b, "beat");
 
     json_uint(&w, "sessions", own->sessions);
+    json_int(&w, "seq", store_seq(p->server->store));
     json_flag(&w, "stale", own->is_stale);
     json_flag(&w, "cutOff", own->is_cut_off);
     json_flag(&w, "well", own->is_well);

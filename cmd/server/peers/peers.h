@@ -37,6 +37,7 @@ int peers_certify(struct peers *p, struct err *err) MUST_USE;
 /* What a server says of itself, twice a second. */
 struct peer_standing {
     size_t sessions;
+    int64_t seq;     /* of its copy; not set for this server */
     bool is_stale;   /* its copy of the store is */
     bool is_cut_off; /* from etcd, or for long from the writer */
     bool is_well;    /* it is current, reaches the writer, and accepts agents */

@@ -178,10 +178,11 @@ static void tick(struct task *t, unsigned notes)
     struct server_state *s = g->server;
     struct peer_standing own;
     const struct standing_verdict v = judge(g, &own);
+    bool is_superseded = g->options.is_superseded(g->options.arg);
 
     (void)notes;
     tell_addresses(g);
-    set_closed(g, v.closes);
+    set_closed(g, v.closes || is_superseded);
     report(g, &v);
     own.is_cut_off = v.is_cut_off || g->is_closed;
     own.is_well = !own.is_cut_off && peers_reach_writer(s->peers);
@@ -224,7 +225,7 @@ struct steering *steering_new(struct server_state *s, const struct steering_opti
     store_observe(s->store, &g->observer, on_role);
     task_init(&g->task, s->loop, tick);
     timer_init(&g->tick, &g->task, 1);
-    timer_in(&g->tick, TICK_MS);
+    timer_in(&g->tick, o->is_superseded(o->arg) ? 0 : TICK_MS);
     return g;
 }
 

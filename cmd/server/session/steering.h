@@ -16,6 +16,7 @@ struct steering_options {
     /* Open or close the port for agents. Closing it ends the streams of Envoys too. */
     int (*set_port)(void *arg, bool is_open, struct err *err);
     size_t (*count_envoys)(void *arg);
+    bool (*is_superseded)(void *arg); /* no agent may get this server's state */
     void *arg;
 };
 

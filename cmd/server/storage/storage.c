@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/state/state.h"
 #include "cmd/server/storage/grpc_transport.h"
 #include "mesh/base/mem.h"
@@ -19,6 +20,8 @@
 #define MOVED_MS       4000
 #define JOIN_MS        600000
 #define LOOK_MS        1000
+#define HEAR_MS        50
+#define HEAR_LOOKS     40 /* a server that starts waits so often for the others, before it stands */
 #define KEY_FILE_BYTES 256u
 
 /* The engine of a mesh that has left etcd stays until it has told the observers. */
@@ -33,6 +36,7 @@ struct storage {
     struct store_observer observer;
     enum etcd_trouble logged_trouble;
     bool logged_as_writer;
+    int looks_left; /* while the engine is held */
 
     struct etcd_move *move;
     struct arena move_arena;
@@ -104,7 +108,8 @@ static int open_engine(struct storage *st, int64_t wait_ms, struct err *err)
                                      .name = s->name,
                                      .address = server_link_address(&s->settings, &a),
                                      .version = WEFT_VERSION,
-                                     .format = STORAGE_FORMAT},
+                                     .format = STORAGE_FORMAT,
+                                     .is_held = st->looks_left > 0},
         err);
     arena_done(&a);
     if (!st->etcd)
@@ -144,6 +149,30 @@ static void log_changes(struct storage *st)
     st->logged_as_writer = is_writer;
 }
 
+/* Only the others can tell a server that was down that etcd was set back meanwhile. */
+static void hear_others(struct storage *st)
+{
+    const struct peers *peers = st->server->peers;
+    struct str name = STR_NONE;
+    bool has_heard_all = true;
+    int64_t seq = 0;
+
+    for (size_t i = 1; i < peers_count(peers); i++) {
+        const struct peer_server *x = peers_at(peers, i);
+
+        has_heard_all &= x->is_reachable || x->failure;
+        if (x->is_reachable && x->standing.seq > seq) {
+            seq = x->standing.seq;
+            name = x->name;
+        }
+    }
+    etcd_store_hear(st->etcd, name, seq);
+    if (st->looks_left > 0 && (has_heard_all || --st->looks_left == 0)) {
+        st->looks_left = 0;
+        etcd_store_release(st->etcd);
+    }
+}
+
 /* Without the key, nobody can read what remains in etcd. */
 static void end_move_back(struct storage *st)
 {
@@ -170,7 +199,8 @@ static void run(struct task *t, unsigned notes)
     if (!store_is_shared(st->server->store) || !st->etcd)
         return;
     log_changes(st);
-    timer_in(&st->timer, LOOK_MS);
+    hear_others(st);
+    timer_in(&st->timer, st->looks_left > 0 ? HEAR_MS : LOOK_MS);
 }
 
 static void on_role(struct store_observer *o)
@@ -192,11 +222,29 @@ static int check_format(struct store *store, struct err *err)
     return 0;
 }
 
+static bool lists_several_servers(struct store *store)
+{
+    struct server_row *rows;
+    size_t count = 0, listed = 0;
+    struct err unread;
+    struct arena a;
+
+    arena_init(&a);
+    if (server_row_list(store, &a, &rows, &count, &unread) == 0) {
+        for (size_t i = 0; i < count; i++)
+            listed += !rows[i].is_removed;
+    }
+    arena_done(&a);
+    return listed > 1;
+}
+
 struct storage *storage_open(struct server_state *s, struct err *err)
 {
     struct storage *st = MEM_NEW(struct storage);
 
     st->server = s;
+    if (store_is_shared(s->store) && lists_several_servers(s->store))
+        st->looks_left = HEAR_LOOKS;
     arena_init(&st->move_arena);
     task_init(&st->task, s->loop, run);
     timer_init(&st->timer, &st->task, NOTE_LOOK);
@@ -237,6 +285,15 @@ bool storage_has_ended(const struct storage *st, struct err *why)
     if (is_final(status.trouble))
         (void)err_set(why, ERR_MISSING, "%s", status.why.text);
     return is_final(status.trouble);
+}
+
+bool storage_is_superseded(const struct storage *st)
+{
+    struct etcd_status status = {0};
+
+    if (st->etcd)
+        etcd_store_status(st->etcd, &status);
+    return status.trouble == ETCD_TROUBLE_SUPERSEDED;
 }
 
 /* ---- a new copy ---- */
@@ -485,6 +542,7 @@ void storage_problems(struct storage *st, struct problems *p)
         problems_add(p, "etcd-full", "%s", why);
         break;
     case ETCD_TROUBLE_SET_BACK:
+    case ETCD_TROUBLE_SUPERSEDED:
         problems_add(p, "etcd-set-back", "%s", why);
         break;
     case ETCD_TROUBLE_FOREIGN:

@@ -28,6 +28,8 @@ void storage_close(struct storage *st); /* NULL is fine */
 /* Returns true if this server cannot go on. The reason is ERR_MISSING, for which its service
  * manager does not start it again. */
 bool storage_has_ended(const struct storage *st, struct err *why);
+/* etcd was set back, and another server has changes that this one lacks. */
+bool storage_is_superseded(const struct storage *st);
 
 /* For a server that joins: make store.key, whose contents `key` is, and weft.db in the folder, and
  * fill the database from etcd. It blocks, and leaves neither file behind if it fails. */

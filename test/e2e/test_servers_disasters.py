@@ -1,0 +1,89 @@
+"""Several servers, and the ways out of etcd: a restored snapshot, a move back, and a restored backup."""
+
+import pytest
+
+from etcd import CLIENT_PORT
+from mesh import Mesh, wait_until
+from servers import Servers
+
+pytestmark = pytest.mark.takes_long("CHECK_LONG")
+
+
+@pytest.fixture
+def mesh():
+    with Mesh() as m:
+        yield m
+        m.dump()  # shown if the test has failed
+
+
+def apply(server, name):
+    path = server.host.dir / "entry.yaml"
+    path.write_text(
+        f"apiVersion: networking.istio.io/v1\nkind: ServiceEntry\nmetadata: {{name: {name}}}\n"
+        f"spec:\n  hosts: [{name}.example.com]\n  ports: [{{number: 80, name: http, protocol: HTTP}}]\n"
+    )
+    return server.weft("apply", "-f", path)
+
+
+def wait_says(server, words):
+    wait_until(f"{server.name} says: {words}", lambda: words in server.process.text(), 60, every=0.2)
+
+
+def lose_a_change(mesh):
+    """The second server is stopped at the snapshot. Returns all servers, and what restores the snapshot."""
+    servers = Servers(mesh, 2)
+    servers[1].stop()
+    servers.etcd.snapshot(mesh.dir / "snapshot")
+    assert apply(servers[0], "acknowledged").returncode == 0
+    return servers, lambda: servers.etcd.restore(mesh.dir / "snapshot")
+
+
+def check_halted(server):
+    wait_says(server, "server s1 has changes that etcd and this server lack")
+    wait_says(server, "sends its agents to the others")
+    assert apply(server, "refused").returncode != 0
+    status = server.get("/v1/status")
+    assert status["storage"]["stale"] and not status["storage"]["writer"]
+    assert "etcd-set-back" in status["problemCodes"]
+    assert "This server keeps its copy" not in server.process.text()
+
+
+@pytest.mark.parametrize("told_by", ["etcd", "link"])
+def test_a_server_that_was_down_does_not_write_on_a_restored_snapshot(mesh, told_by):
+    servers, restore = lose_a_change(mesh)
+    ahead, behind = servers
+    if told_by == "link":
+        ahead.block(CLIENT_PORT)
+    restore()
+    if told_by == "etcd":
+        wait_says(ahead, "This server keeps its copy")
+        wait_until("etcd has the mark", lambda: "@set-back" in keys(servers))
+        ahead.stop()
+    else:
+        wait_until("no server is the writer", lambda: "@writer" not in keys(servers), 60)
+    behind.start(ready=False)
+    check_halted(behind)
+    assert "@writer" not in keys(servers) and "@set-back" in keys(servers)
+    assert "weft_etcd_elections_total 0\n" in behind.get("/metrics")
+
+
+def keys(servers):
+    return servers.etcd.ctl("get", "--prefix", "--keys-only", "/weft/@")
+
+
+def test_a_server_that_wrote_on_stops_when_a_newer_copy_returns(mesh):
+    servers, restore = lose_a_change(mesh)
+    ahead, behind = servers
+    ahead.stop()
+    restore()
+    behind.start()
+    for n in range(5):
+        wait_until("it writes", lambda n=n: apply(behind, f"after-{n}").returncode == 0, 60)
+    ahead.start(ready=False)
+    wait_says(ahead, "This server keeps its copy")
+    check_halted(behind)
+    assert behind.get("/v1/status")["storage"]["seq"] > ahead.get("/v1/status")["storage"]["seq"]
+
+    ahead.stop()
+    servers.etcd.ctl("del", "/weft/@set-back")
+    wait_until("the loss is accepted", lambda: apply(behind, "accepted").returncode == 0, 60)
