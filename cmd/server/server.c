@@ -597,6 +597,7 @@ static const struct flag move_flags[] = {
     {"cert", 0, FLAG_TEXT, "FILE", "This server's client certificate for etcd."},
     {"key", 0, FLAG_TEXT, "FILE", "The key of that certificate."},
     {"prefix", 0, FLAG_TEXT, "PATH", "An unused prefix of keys in etcd (default /weft)."},
+    {"force", 0, FLAG_SWITCH, NULL, "Move to sqlite although hosts may not know this server."},
     CALL_SOCKET_FLAG,
 };
 
@@ -627,7 +628,7 @@ const struct command server_commands[] = {
      "The server keeps serving. It reads the three files at every connection to etcd, so its\n"
      "account must be able to. On a server that uses etcd already, the command changes the\n"
      "endpoints or files that are given. With --to sqlite the writer goes on alone, and the\n"
-     "other servers stop.\n\n"
+     "other servers stop. That is refused if a host may know only those.\n\n"
      "  weft server move --to etcd --endpoints https://10.0.0.5:2379,https://10.0.0.6:2379 \\\n"
      "      --ca /etc/weft/etcd-ca.pem --cert /etc/weft/etcd.pem --key /etc/weft/etcd.key\n"
      "  weft server move --to sqlite",

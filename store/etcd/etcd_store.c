@@ -383,11 +383,7 @@ static void close_mesh(struct etcd_store *e)
 
     stop_calls(e);
     if (strcmp(e->copy.heir, e->id) != 0)
-        etcd_fault(
-            &e->final_fault, ETCD_TROUBLE_CLOSED,
-            "the mesh has left etcd, and goes on at the server with the id %s alone: disable "
-            "weft-server on this machine, and delete its state folder",
-            e->copy.heir);
+        etcd_fault(&e->final_fault, ETCD_TROUBLE_CLOSED, "the mesh has left etcd");
     else if (replica_leave(e->store, &err))
         etcd_fault(&e->copy_fault, ETCD_TROUBLE_COPY, "the move from etcd cannot end: %s",
                    err.text);
@@ -575,6 +571,7 @@ void etcd_store_status(struct etcd_store *e, struct etcd_status *out)
 
     *out = e->counts;
     out->settings = &e->settings;
+    out->heir = e->copy.heir;
     out->current_ms = e->current_ms ? now - e->current_ms : -1;
     out->revision = MAX(e->revision, e->summary.revision);
     out->member_failures = etcd_client_failures(e->client);

@@ -87,3 +87,25 @@ def test_a_server_that_wrote_on_stops_when_a_newer_copy_returns(mesh):
     ahead.stop()
     servers.etcd.ctl("del", "/weft/@set-back")
     wait_until("the loss is accepted", lambda: apply(behind, "accepted").returncode == 0, 60)
+
+
+def test_a_move_back_strands_no_host_unasked_and_speaks_of_the_root_key(mesh):
+    servers = Servers(mesh, 1)
+    mesh.host("early").join(start=False)
+    learns = mesh.host("learns").join()
+    first, second = servers[0], servers.add()
+    first.stop()
+    assert servers.writer() is second
+    first.start()
+    servers.wait_linked()
+    wait_until("the agent is connected", lambda: servers.server_of(learns), 60)
+    done = second.weft("server", "move", "--to", "sqlite")
+    assert done.returncode and "1 host may not know server s2 (early)" in done.stderr
+    assert second.get("/v1/status")["storage"]["engine"] == "etcd"
+    assert "only for a move to sqlite" in second.weft("server", "move", "--to", "etcd", "--force").stderr
+
+    done = second.weft("server", "move", "--to", "sqlite", "--force")
+    assert "server s1 stops" in done.stdout and "root.key is not on this server" in done.stdout
+    wait_until("the other server stops", lambda: not first.process.alive())
+    for text in first.process.text(), first.weft("server", "run").stderr:
+        assert "at server s2 alone" in text and f"{first.host.state}/ca/root.key may be the only copy" in text

@@ -193,6 +193,28 @@ static bool is_stranded(const struct api_call *c, const struct registry_host *h,
                                      : x && session_has_feature(x, FEATURE_SERVERS));
 }
 
+/* A host that joined before any server was listed knows the first one. */
+static bool joined_with_self(const struct peers *peers, const struct registry_host *h)
+{
+    int64_t own_ms = peers_at(peers, 0)->enlisted_ms;
+    bool is_first = true;
+
+    for (size_t i = 1; i < peers_count(peers); i++)
+        is_first &= !peers_at(peers, i)->enlisted_ms || peers_at(peers, i)->enlisted_ms > own_ms;
+    return own_ms && (is_first || own_ms <= h->last_join_ms);
+}
+
+static bool misses_self(const struct api_call *c, const struct registry_host *h)
+{
+    const struct census_host *there = census_host(c->census, h->id);
+
+    if (there ? there->learns_servers
+              : session_of(c->server, h->id) || envoy_of(c->api->envoys, h->id))
+        return false;
+    return h->state == REGISTRY_ACTIVE && !joined_with_self(c->server->peers, h);
+}
+
+/* `leaving` NULL: all servers but this one. */
 static int check_hosts(struct api_call *c, const struct peer_server *leaving, struct err *err)
 {
     const struct registry_host *h;
@@ -200,18 +222,24 @@ static int check_hosts(struct api_call *c, const struct peer_server *leaving, st
     size_t count = 0;
 
     for (size_t i = 0; (h = registry_host_each(c->server->registry, &i));) {
-        if (is_stranded(c, h, leaving->id) && count++ < NAMES_SHOWN)
+        if ((leaving ? is_stranded(c, h, leaving->id) : misses_self(c, h)) && count++ < NAMES_SHOWN)
             names = arena_printf(&c->arena, "%.*s%s%.*s", STR_ARG(names), names.n ? ", " : "",
                                  STR_ARG(h->name));
     }
     if (count == 0)
         return 0;
     return err_set(err, ERR_CONFLICT,
-                   "%zu %s know no other server than %.*s (%.*s%s): connect them, upgrade their "
-                   "agents or join them again; or, if a name of theirs leads to another server, "
-                   "add --force",
-                   count, count == 1 ? "host may" : "hosts may", STR_ARG(leaving->name),
-                   STR_ARG(names), count > NAMES_SHOWN ? " and others" : "");
+                   "%zu %s %s %.*s (%.*s%s): connect them, upgrade their agents or join them "
+                   "again; or, if a name of theirs leads to %s server, add --force",
+                   count, count == 1 ? "host may" : "hosts may",
+                   leaving ? "know no other server than" : "not know server",
+                   STR_ARG(leaving ? leaving->name : str_from(c->server->name)), STR_ARG(names),
+                   count > NAMES_SHOWN ? " and others" : "", leaving ? "another" : "this");
+}
+
+int api_check_going_alone(struct api_call *c, struct err *err)
+{
+    return peers_count(c->server->peers) > 1 ? check_hosts(c, NULL, err) : 0;
 }
 
 static int check_successor(const struct api_call *c, const struct peer_server *leaving,

@@ -23,6 +23,9 @@ enum server_condition server_condition(const struct server_state *s, const struc
 /* Write the servers as the elements of an open array. */
 void api_write_servers(const struct api_call *c, struct json_writer *w);
 void api_servers_problems(const struct api *api, const struct census *census, struct problems *p);
+/* ERR_CONFLICT if hosts may not find this server once it is the only one. Needs CENSUS_CONNECTED.
+ */
+int api_check_going_alone(struct api_call *c, struct err *err);
 
 /* An agent of an earlier release and an Envoy have only the addresses of their join. Is this host
  * one of them, connected to the server `at`, with no other server among those addresses? */

@@ -1,14 +1,18 @@
 /* /v1/storage: moving the truth to etcd and back, and the format of its rows. */
 #include "cmd/server/api/api.h"
+#include "cmd/server/api/api_servers.h"
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/storage/storage.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
+#include "pki/ca.h"
 #include "store/etcd/etcd_settings.h"
 #include "store/records/ledger.h"
 #include "store/store.h"
 
 struct move_body {
     struct str to, endpoints, prefix, ca, cert, key;
+    bool force;
 };
 
 const struct request_member api_move_body[] = {
@@ -18,6 +22,7 @@ const struct request_member api_move_body[] = {
     {"ca", REQUEST_TEXT, .offset = offsetof(struct move_body, ca)},
     {"cert", REQUEST_TEXT, .offset = offsetof(struct move_body, cert)},
     {"key", REQUEST_TEXT, .offset = offsetof(struct move_body, key)},
+    {"force", REQUEST_BOOL, .offset = offsetof(struct move_body, force)},
     {0},
 };
 
@@ -27,6 +32,8 @@ struct move {
     struct serve_request *r; /* NULL: the caller has left */
     struct arena arena;
     struct ledger_audit audit;
+    struct str stopped[PEERS_MAX]; /* the names of the servers that a move back ends */
+    size_t stopped_count;
 };
 
 static void on_gone(struct serve_request *r)
@@ -38,10 +45,16 @@ static void answer(struct move *m)
 {
     struct buf body;
     struct json_writer w = json_writer(&body);
+    struct ca_view ca;
 
     buf_init(&body, 1u << 16);
     json_object(&w, NULL);
     storage_write_status(m->api->storage, &w);
+    if (m->stopped_count > 0) {
+        ca_view(m->api->server->ca, &ca);
+        json_strs(&w, "stoppedServers", m->stopped, m->stopped_count);
+        json_bool(&w, "rootKey", ca.has_root_key);
+    }
     json_end(&w);
     reply_json(m->r, 200, &body);
     buf_done(&body);
@@ -86,12 +99,23 @@ static int start_move(struct api_call *c, const struct move_body *b, struct move
     return storage_move_to_etcd(c->api->storage, &s, on_moved, m, err);
 }
 
+static int move_back(struct api_call *c, const struct move_body *b, struct move *m, struct err *err)
+{
+    const struct peers *peers = c->server->peers;
+
+    if (!b->force && store_is_writer(c->server->store) && api_check_going_alone(c, err))
+        return -1;
+    for (size_t i = 1; i < peers_count(peers); i++)
+        m->stopped[m->stopped_count++] = arena_str(&m->arena, peers_at(peers, i)->name);
+    return storage_move_to_sqlite(c->api->storage, err);
+}
+
 static int read_move(struct api_call *c, struct move_body *b, struct err *err)
 {
     if (api_read(c, b, err))
         return -1;
     if (str_eq(b->to, STR("etcd")))
-        return 0;
+        return b->force ? err_set(err, ERR_INVALID, "force is only for a move to sqlite") : 0;
     if (!str_eq(b->to, STR("sqlite")))
         return err_set(err, ERR_INVALID, "to: must be etcd or sqlite");
     if (b->endpoints.n || b->prefix.n || b->ca.n || b->cert.n || b->key.n)
@@ -115,7 +139,7 @@ void api_move_storage(struct api_call *c)
     m->audit.object = STR("sqlite");
     rc = read_move(c, &b, &err);
     if (rc == 0 && str_eq(b.to, STR("sqlite"))) {
-        on_moved(m, storage_move_to_sqlite(c->api->storage, &err) ? &err : NULL);
+        on_moved(m, move_back(c, &b, m, &err) ? &err : NULL);
     } else if (rc || start_move(c, &b, m, &err)) {
         on_moved(m, &err);
     } else {

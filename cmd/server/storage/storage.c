@@ -276,13 +276,54 @@ void storage_close(struct storage *st)
     mem_free(st);
 }
 
+static struct str name_of(struct store *store, struct str id, struct arena *a)
+{
+    struct server_row *rows;
+    struct err unread;
+    size_t count;
+
+    if (server_row_list(store, a, &rows, &count, &unread))
+        return id;
+    for (size_t i = 0; i < count; i++) {
+        if (str_eq(rows[i].id, id))
+            return rows[i].name;
+    }
+    return id;
+}
+
+static void explain_closing(const struct server_state *s, const char *heir_id, struct err *why)
+{
+    const char *root_key;
+    struct str heir;
+    struct arena a;
+
+    arena_init(&a);
+    heir = name_of(s->store, str_from(heir_id), &a);
+    root_key = server_path(&a, s->settings.state_dir, SERVER_CA "/root.key");
+    (void)err_set(why, ERR_MISSING,
+                  "the mesh has left etcd, and goes on at server %.*s alone: disable weft-server "
+                  "on this machine. %s",
+                  STR_ARG(heir),
+                  file_exists(root_key)
+                      ? arena_printf(&a,
+                                     "%s may be the only copy of the root's key: save it, or copy "
+                                     "it to the same folder of %.*s, before you delete the state "
+                                     "folder",
+                                     root_key, STR_ARG(heir))
+                            .p
+                      : "Its state folder has no root.key, and can be deleted");
+    arena_done(&a);
+}
+
 bool storage_has_ended(const struct storage *st, struct err *why)
 {
     struct etcd_status status = {0};
 
     if (st && st->etcd)
         etcd_store_status(st->etcd, &status);
-    if (is_final(status.trouble))
+    if (status.trouble == ETCD_TROUBLE_CLOSED)
+        explain_closing(st->server, status.heir, why);
+    else if (is_final(status.trouble))
         (void)err_set(why, ERR_MISSING, "%s", status.why.text);
     return is_final(status.trouble);
 }

@@ -8,10 +8,26 @@
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 
+static void print_moved_back(const struct node *storage)
+{
+    const struct node *stopped = node_get(storage, STR("stoppedServers"));
+
+    output_text("this server goes on alone, without etcd\n");
+    if (!stopped)
+        return;
+    for (const struct node *name = stopped->first; name; name = name->next)
+        output_text("server %.*s stops\n", STR_ARG(name->text));
+    if (node_is_true(storage, "rootKey"))
+        output_text("root.key is on this server\n");
+    else
+        output_text("root.key is not on this server: if one of the others has ca/root.key, save "
+                    "that file before you delete its state folder\n");
+}
+
 static void print_moved(const struct node *storage)
 {
     if (str_eq(node_text(storage, "engine"), STR("sqlite")))
-        output_text("this server goes on alone, without etcd; the other servers stop\n");
+        print_moved_back(storage);
     else
         output_text("this server uses etcd at %.*s, prefix %.*s\n"
                     "add a server: weft token create --server\n",
@@ -46,6 +62,7 @@ int server_move(const struct args *a)
     write_path(&w, a, "ca");
     write_path(&w, a, "cert");
     write_path(&w, a, "key");
+    json_flag(&w, "force", args_has(a, "force"));
     json_end(&w);
     code = call_and_print(a, "POST", STR("/v1/storage/move"), buf_str(&body), print_moved);
     buf_done(&body);
