@@ -586,6 +586,7 @@ static const struct flag restore_flags[] = {
     {"config-dir", 0, FLAG_TEXT, "DIR", "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."},
     {"state-dir",  0, FLAG_TEXT, "DIR",
      "Database and CA, if there is no server.ini yet (default: as in the backup)."          },
+    {"force", 0, FLAG_SWITCH, NULL, "Restore although another server of the mesh is running."},
     OWNER_FLAG,
 };
 
@@ -653,6 +654,8 @@ const struct command server_commands[] = {
      "The server must be stopped. Existing files are moved to a folder, whose name is printed at the end; restore that folder to\n"
      "undo the command. An existing server.ini is kept; it must belong to the same mesh. If the replaced database can be read, hosts\n"
      "that joined after the backup stay members, ejected ones stay out, and used join tokens stay used.\n\n"
+     "A restored server runs alone, without etcd, so all other servers must be stopped too. It returns to them only by\n"
+     "weft server join.\n\n"
      "  systemctl stop weft-server\n  weft restore /root/weft.backup\n  systemctl start weft-server",
      restore_flags, COUNT(restore_flags), 1, 1, server_restore},
 };

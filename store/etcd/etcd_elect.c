@@ -6,6 +6,8 @@
 #include "store/etcd/etcd_parts.h"
 
 #define LEASE_SECONDS 3
+#define LOOK_MS       500
+#define ANSWER_MS     4000
 #define PROBE_MS      2000 /* while etcd refuses writes, the live key is put again so often */
 
 static bool is_resting(const struct etcd_store *e)
@@ -275,4 +277,48 @@ void etcd_elect_step(struct etcd_store *e)
         grant_step(e);
     if (c->lease)
         announce_step(e);
+}
+
+/* ---- from outside ---- */
+
+/* Leaves *name as it is if etcd does not tell. */
+static void look_for_live(struct etcd_client *c, const struct layout *l, struct arena *a,
+                          struct str *name)
+{
+    struct etcd_call *call = etcd_read_summary(c, l);
+    int64_t until = etcd_now_ms() + ANSWER_MS;
+    const struct etcd_answer *answer;
+    struct layout_summary s;
+    struct etcd_reply reply;
+
+    while (!(answer = etcd_call_answer(call)) && etcd_now_ms() < until)
+        (void)etcd_client_wait(c, until);
+    if (answer && answer->status == ETCD_OK && etcd_read_range(answer->text, a, &reply)) {
+        layout_read_summary(l, &reply, a, &s);
+        *name = s.live_count > 0 ? str_from(s.live[0].server.name) : STR_NONE;
+    }
+    etcd_call_end(&call);
+}
+
+struct str etcd_find_live_server(const struct etcd_transport *t,
+                                 const struct etcd_settings *settings, const struct aead_key *key,
+                                 struct arena *a)
+{
+    const struct layout l = {str_from(settings->prefix), *key};
+    int64_t until = etcd_now_ms() + (int64_t)LEASE_SECONDS * 2000;
+    struct str name = STR_NONE;
+    struct err unusable;
+    struct etcd_client *c = etcd_client_start(t, settings, &unusable);
+
+    while (c) {
+        int64_t next = etcd_now_ms() + LOOK_MS;
+
+        look_for_live(c, &l, a, &name);
+        if (name.n == 0 || etcd_now_ms() >= until)
+            break;
+        while (etcd_client_wait(c, next))
+            continue;
+    }
+    etcd_client_stop(c);
+    return name;
 }

@@ -99,3 +99,15 @@ int etcd_settings_load(struct store *store, struct arena *a, struct etcd_setting
     *out = etcd_settings_read(object, a);
     return 0;
 }
+
+bool etcd_settings_of_image(struct store_image *image, struct arena *a, struct etcd_settings *out)
+{
+    struct node *object;
+    struct err damaged;
+    struct str source;
+
+    if (!replica_image_source(image, a, &source) || json_read(source, a, &object, &damaged))
+        return false;
+    *out = etcd_settings_read(object, a);
+    return true;
+}

@@ -15,6 +15,7 @@
 struct json_writer;
 struct node;
 struct store;
+struct store_image;
 
 struct etcd_settings {
     const char *endpoints;                      /* URL[,...] */
@@ -33,3 +34,5 @@ struct etcd_settings etcd_settings_read(const struct node *object, struct arena 
 /* ERR_MISSING if the store is not a copy. */
 int etcd_settings_load(struct store *store, struct arena *a, struct etcd_settings *out,
                        struct err *err);
+/* The same of a backup, or of a database that is only read. Returns false if it is not a copy. */
+bool etcd_settings_of_image(struct store_image *image, struct arena *a, struct etcd_settings *out);

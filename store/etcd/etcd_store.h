@@ -56,6 +56,12 @@ void etcd_store_close(struct etcd_store *e);
  * shared and the engine does nothing more. The other servers get ETCD_TROUBLE_CLOSED. */
 int etcd_store_leave(struct etcd_store *e, struct err *err);
 
+/* Without an engine: the name of a server that holds a lease in that mesh; empty if there is none,
+ * or if etcd does not tell. It blocks, and waits for the lease of a server that was killed. */
+struct str etcd_find_live_server(const struct etcd_transport *t,
+                                 const struct etcd_settings *settings, const struct aead_key *key,
+                                 struct arena *a);
+
 int etcd_store_format(struct store *s, int *out, struct err *err); /* of ETCD_FORMAT_KEY */
 /* Commit `t` with the new format. ERR_CONFLICT if a live server cannot read that format. */
 int etcd_store_raise_format(struct store *s, int format, struct store_txn *t, struct err *err);

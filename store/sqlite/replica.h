@@ -34,6 +34,8 @@ int replica_leave(struct store *s, struct err *err);
 /* ERR_MISSING if the file is not a copy. */
 int replica_read(struct store *s, struct arena *a, struct str *source, struct str *position,
                  struct err *err);
+/* The source of a database that is only read. Returns false if it is not a copy. */
+bool replica_image_source(struct store_image *image, struct arena *a, struct str *source);
 
 /* NULL detaches: a copy is then stale and no writer. */
 void replica_attach(struct store *s, struct store_engine *engine);

@@ -220,6 +220,19 @@ static int finish_database(sqlite3 *copy, void *arg, struct err *err)
                : 0;
 }
 
+bool replica_image_source(struct store_image *image, struct arena *a, struct str *source)
+{
+    sqlite3_stmt *st = NULL;
+    bool is_copy = sqlite3_prepare_v2(image->db, "SELECT value FROM meta WHERE name = 'source'", -1,
+                                      &st, NULL) == SQLITE_OK &&
+                   sqlite3_step(st) == SQLITE_ROW;
+
+    if (is_copy)
+        *source = arena_str(a, db_column(st, 0));
+    sqlite3_finalize(st);
+    return is_copy;
+}
+
 int store_restore(struct store_image *from, const char *path, struct err *err)
 {
     char wal[PATH_BYTES];

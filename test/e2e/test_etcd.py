@@ -171,7 +171,7 @@ def test_after_a_snapshot_of_etcd_is_restored_the_copy_becomes_the_truth(mesh, v
     mesh.server_process.stop()
     (control.state / "store.key").unlink()
     assert "copy it from another server" in control.weft("server", "run").stderr
-    assert "stop all other servers" in control.weft("restore", "weft.backup").stdout
+    assert "all other servers must" in control.weft("restore", "weft.backup").stdout
     assert (control.state / "store.key").read_text() == key
     mesh.start_server()
     assert "is in use" in move(mesh, "--to", "etcd", "--endpoints", etcd.endpoints, *etcd.files()).stderr

@@ -238,7 +238,7 @@ def test_any_current_copy_gives_a_backup(s):
     token = s[0].api("POST", "/v1/tokens", {})[1]["id"]
     weft(server, "backup", spare.dir / "backup", says="without   root.key")
     shutil.copytree(s[0].host.state / "ca", spare.state / "ca")
-    weft(spare, "restore", spare.dir / "backup")
+    weft(spare, "restore", "--force", spare.dir / "backup")
     weft(spare, "server", "check", says="root, issuer and key fit")
     assert (spare.state / "ca/root.key").exists()
     with contextlib.closing(sqlite3.connect(spare.state / "weft.db")) as db:

@@ -4,7 +4,7 @@ import pytest
 
 from etcd import CLIENT_PORT
 from mesh import Mesh, wait_until
-from servers import Servers
+from servers import LINK_PORT, Servers
 
 pytestmark = pytest.mark.takes_long("CHECK_LONG")
 
@@ -109,3 +109,26 @@ def test_a_move_back_strands_no_host_unasked_and_speaks_of_the_root_key(mesh):
     wait_until("the other server stops", lambda: not first.process.alive())
     for text in first.process.text(), first.weft("server", "run").stderr:
         assert "at server s2 alone" in text and f"{first.host.state}/ca/root.key may be the only copy" in text
+
+
+def test_a_restore_is_refused_while_another_server_runs(mesh):
+    servers = Servers(mesh, 2)
+    first, second, spare = *servers, mesh.host("spare")
+    backup = spare.dir / "backup"
+    assert second.weft("backup", backup).returncode == 0
+    second.stop()
+    before = sorted(second.host.state.iterdir())
+    for host in second.host, spare:
+        done = host.weft("restore", backup)
+        assert done.returncode and f"server s1 is running at {first.host.ip4}:{LINK_PORT}" in done.stderr
+    first.block(LINK_PORT)
+    assert "server s1 is running, as /weft in etcd shows" in second.weft("restore", backup).stderr
+    first.unblock()
+    assert sorted(second.host.state.iterdir()) == before and not (spare.state / "weft.db").exists()
+    assert spare.weft("restore", "--force", backup).returncode == 0
+
+    first.kill()
+    done = second.weft("restore", backup)
+    assert (
+        done.returncode == 0 and "weft server join" in done.stdout and "the way back: weft restore" not in done.stdout
+    )

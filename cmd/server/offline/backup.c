@@ -24,6 +24,7 @@
 #include "cmd/server/offline/carry_over.h"
 #include "cmd/server/offline/copy_check.h"
 #include "cmd/server/offline/offline.h"
+#include "cmd/server/offline/other_servers.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/state/settings.h"
 #include "cmd/server/storage/storage.h"
@@ -272,7 +273,8 @@ struct restore {
     bool keeps_authority; /* that of this machine stays */
     bool has_ini;         /* on this machine */
     bool needs_passphrase;
-    bool used_etcd;  /* the backup, or the state that it replaces */
+    bool used_etcd; /* the backup, or the state that it replaces */
+    bool replaces_copy;
     const char *ini; /* path */
     struct server_settings settings;
     const char *state, *work, *fresh, *old, *kept;
@@ -476,12 +478,24 @@ static int check_authority(struct restore *r, const char *ca_dir, struct err *er
     return rc;
 }
 
+static int check_alone(struct restore *r, struct err *err)
+{
+    const struct store_file *key = find_file(&r->files, STORAGE_KEY_FILE);
+
+    r->replaces_copy = other_servers_share_folder(r->state);
+    if (args_has(r->args, "force"))
+        return 0;
+    if (r->replaces_copy && other_servers_check_folder(r->state, r->fresh, err))
+        return -1;
+    return other_servers_check(r->image, key ? key->data : STR_NONE, r->fresh, err);
+}
+
 static int write_fresh(struct restore *r, struct err *err)
 {
     const char *ca_dir = server_path(&r->arena, r->has_authority ? r->fresh : r->state, SERVER_CA);
     const struct store_file *key = find_file(&r->files, STORAGE_KEY_FILE);
 
-    if (file_mkdirs(r->fresh, 0700, err) || file_mkdirs(r->old, 0700, err) ||
+    if (file_mkdirs(r->fresh, 0700, err) || file_mkdirs(r->old, 0700, err) || check_alone(r, err) ||
         store_restore(r->image, server_path(&r->arena, r->fresh, SERVER_DATABASE), err) ||
         carry_over(server_path(&r->arena, r->fresh, SERVER_DATABASE), database_before(r), r->fresh,
                    r->has_authority ? NULL : ca_dir, &r->carried, &r->keeps_authority, err))
@@ -641,11 +655,17 @@ static void report(const struct restore *r)
     if (r->carried.revoked_operators)
         printf("  revoked   %zu operator credential(s), whose state is unknown: make new ones\n",
                r->carried.revoked_operators);
-    if (r->kept)
+    if (r->kept && r->replaces_copy)
+        printf("  before    %s, a copy of etcd. Restoring it gives a lone server too.\n"
+               "            The way back to the others: save any ca/root.key, remove %s\n"
+               "            and %s, and run weft server join\n",
+               r->kept, r->ini, r->state);
+    else if (r->kept)
         printf("  before    %s, the way back: weft restore %s\n", r->kept, r->kept);
     if (r->used_etcd)
-        printf("  alone     the mesh used etcd, and this server does not: stop all other servers\n"
-               "            first. Then: weft server move --to etcd, with an empty prefix\n");
+        printf(
+            "  alone     the mesh used etcd, and this server does not: all other servers must\n"
+            "            stay stopped. Then: weft server move --to etcd, with an empty prefix\n");
     if (r->needs_passphrase)
         printf("  needs     the passphrase of the authority's keys at its start: "
                "ca_passphrase_file in %s, or the credential\n"

@@ -384,6 +384,17 @@ int storage_create_copy(const char *state_dir, const struct etcd_settings *setti
     return rc;
 }
 
+struct str storage_find_live_server(const struct etcd_settings *settings, struct str key,
+                                    struct arena *a)
+{
+    struct aead_key parsed;
+    struct err unusable;
+
+    if (parse_key(key, &parsed, &unusable) || grpc_transport_check(settings, &unusable))
+        return STR_NONE;
+    return etcd_find_live_server(&grpc_transport, settings, &parsed, a);
+}
+
 /* ---- moves ---- */
 
 static int keep_key(void *arg, const struct aead_key *key, struct err *err)

@@ -15,6 +15,7 @@
 /* Of the rows that this program writes. Raise it when an older server would misread them. */
 #define STORAGE_FORMAT 1
 
+struct arena;
 struct buf;
 struct etcd_settings;
 struct json_writer;
@@ -35,6 +36,9 @@ bool storage_is_superseded(const struct storage *st);
  * fill the database from etcd. It blocks, and leaves neither file behind if it fails. */
 int storage_create_copy(const char *state_dir, const struct etcd_settings *settings, struct str key,
                         struct err *err);
+/* For a restore: etcd_find_live_server, with the contents of store.key. */
+struct str storage_find_live_server(const struct etcd_settings *settings, struct str key,
+                                    struct arena *a);
 
 /* Called once, from the loop. `err` is NULL on success. */
 typedef void storage_moved_fn(void *arg, const struct err *err);

@@ -1,0 +1,20 @@
+/* A restored server runs alone. While another server of its mesh runs, both would accept changes.
+ *
+ * Flow:   the backup and the database that it replaces each list servers, and name a prefix in
+ * etcd. A server runs if its port for the other servers is open, or if it has a lease there.
+ * Errors: ERR_CONFLICT names a server that runs. What cannot be read or reached shows none.
+ */
+#pragma once
+
+#include "mesh/base/err.h"
+#include "mesh/base/str.h"
+
+struct store_image;
+
+/* `key` is the contents of the image's store.key, or empty. `work` is a folder for a scratch file.
+ */
+int other_servers_check(struct store_image *image, struct str key, const char *work,
+                        struct err *err);
+/* The same for the state folder `dir`, whose store_lock the caller has. */
+int other_servers_check_folder(const char *dir, const char *work, struct err *err);
+bool other_servers_share_folder(const char *dir); /* its database is a copy of etcd */
