@@ -132,3 +132,29 @@ def test_a_restore_is_refused_while_another_server_runs(mesh):
     assert (
         done.returncode == 0 and "weft server join" in done.stdout and "the way back: weft restore" not in done.stdout
     )
+
+
+def test_the_steps_for_a_lost_etcd_work_as_written(mesh):
+    servers = Servers(mesh, 2)
+    first, second = servers
+    assert apply(second, "acknowledged").returncode == 0
+    servers.etcd.ctl("del", "--prefix", "/weft/")
+    wait_says(second, "This server keeps its copy")
+    first.stop()
+    assert second.weft("backup", "weft.backup").returncode == 0
+    second.stop()
+    assert second.weft("restore", "weft.backup").returncode == 0
+    second.start().use()
+    servers.etcd.move(second.host)
+
+    join = ["server", "join", servers.token(), "--advertise", first.address, "--name", "s1"]
+    old, ini = first.host.state.rename(first.host.dir / "old"), first.host.config / "server.ini"
+    assert f"{ini} is left from a server whose database is gone" in first.weft(*join).stderr
+    ini.rename(ini.with_suffix(".ini.old"))
+    assert first.weft(*join).returncode == 0
+    first.start()
+    (old / "ca/root.key").rename(first.host.state / "ca/root.key")
+    servers.wait_linked()
+    assert "acknowledged" in first.weft("get", "serviceentries").stdout
+    done = first.weft("ca", "rotate")
+    assert done.returncode == 0, done.stderr

@@ -262,6 +262,11 @@ int init_claim_folder(const char *state, const char *ini, struct arena *a, struc
     const char *mark = server_path(a, state, SERVER_UNFINISHED);
     const char *ca = server_path(a, state, SERVER_CA), *db = server_path(a, state, SERVER_DATABASE);
 
+    if (file_exists(ini) && !file_exists(db))
+        return err_set(err, ERR_CONFLICT,
+                       "%s is left from a server whose database is gone (%s): to begin anew, move "
+                       "it away first; to bring that server back, use weft restore",
+                       ini, db);
     if (file_exists(ini)) {
         (void)unlink(mark); /* of an init that was cut short after its last step */
         return err_set(err, ERR_CONFLICT,
