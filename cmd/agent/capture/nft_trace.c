@@ -82,9 +82,15 @@ static struct attributes of_nest(const struct nlattr *nest)
     return all;
 }
 
+/* The first four bytes: of a transport header, these are its ports. */
 static uint32_t number(const struct nlattr *attr, uint32_t otherwise)
 {
-    return attr && nl_size(attr) >= sizeof(uint32_t) ? ntohl(nl_u32(attr)) : otherwise;
+    uint32_t value;
+
+    if (!attr || nl_size(attr) < sizeof(value))
+        return otherwise;
+    memcpy(&value, nl_value(attr), sizeof(value));
+    return ntohl(value);
 }
 
 static struct str name(const struct nlattr *attr)
