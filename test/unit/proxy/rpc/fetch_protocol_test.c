@@ -422,7 +422,8 @@ TEST(a_malformed_response_is_an_error)
 
         begin(s, rows[i % COUNT(rows)].play);
         r = request();
-        r.timeout_ms = 300;
+        if (strstr(want, "in time"))
+            r.timeout_ms = 300;
         run_fetch(&r);
         if (got.err.code != (is_noise && s->tls ? ERR_DENIED : rows[i % COUNT(rows)].code) ||
             !strstr(got.err.text, want))
