@@ -68,7 +68,7 @@ def policy(name, value):
         "apiVersion": "security.istio.io/v1",
         "kind": "AuthorizationPolicy",
         "metadata": {"name": name, "annotations": {"value": value}},
-        "spec": {"action": "DENY", "rules": [{"to": [{"operation": {"paths": [f"/{value}/"]}}]}]},
+        "spec": {"action": "DENY", "rules": [{"to": [{"operation": {"ports": ["8080"], "paths": [f"/{value}/"]}}]}]},
     }
 
 
@@ -291,7 +291,10 @@ class Clients:
     # ---- hosts ----
 
     def token(self, rng):
-        call = self.call("token", rng.choice(self.servers), "POST", "/v1/tokens", {"uses": 1}, learn=lambda _, a: a)
+        """Its lifetime is unique, so that its row is recognized without an answer."""
+        ttl = 7200 + next(self.numbers)
+        body = {"uses": 1, "ttl": f"{ttl}s"}
+        call = self.call("token", rng.choice(self.servers), "POST", "/v1/tokens", body, learn=lambda _, a: a, ttl=ttl)
         return call if call.outcome == OK else None
 
     def join(self, rng, token, host):
@@ -341,7 +344,7 @@ class Clients:
 
     def enrol(self, rng, _):
         """Two hosts compete for a token, a name, a service or an account."""
-        prize, n = rng.choice(["token", "name", "service", "account"]), next(self.numbers)
+        prize, n = rng.choice(["token", "token", "name", "service", "account"]), next(self.numbers)
         tokens = [self.token(rng)] * 2 if prize == "token" else [self.token(rng), self.token(rng)]
         if not all(tokens):
             return 1
@@ -352,9 +355,9 @@ class Clients:
         if prize in ("service", "account") and all(ids):
             second = f"s{n}" if prize == "service" else f"t{n}"
             self.together(lambda: self.claim(one, a, f"s{n}", f"a{n}"), lambda: self.claim(other, b, second, f"a{n}"))
-        elif any(ids):
+        elif prize == "token" and any(ids):  # an ejection would free a name for a request that is late
             host = a if a.id else b
-            self.together(lambda: self.renew(one, host), lambda: self.eject(other, host, rng.uniform(0, 0.2)))
+            self.together(lambda: self.renew(one, host), lambda: self.eject(other, host, rng.uniform(0, 0.4)))
             self.renew(third, host)
         return 3
 

@@ -55,9 +55,12 @@ def fates(history, truth):
             yield f"the history has revisions {found} for {c}"
     for name in truth.final.keys() - {BATCH, *POLICIES}:
         yield f"the history has {name}"
-    for kind, prefix, key in (("token", "/token/", "id"), ("join", "/reg/host/", "host")):
-        rows = truth.copy.below(prefix)
-        yield from (f"no row is left of {c}" for c in history.of(kind, OK) if c[key] not in rows)
+    tokens = collections.Counter(t["expires_ms"] - t["created_ms"] for t in truth.copy.below("/token/").values())
+    for c in history.of("token"):
+        if not (c.outcome == OK) <= tokens[c["ttl"] * 1000] <= (c.outcome != REFUSED):
+            yield f"there are {tokens[c['ttl'] * 1000]} tokens for {c}"
+    hosts = truth.copy.below("/reg/host/")
+    yield from (f"no row is left of {c}" for c in history.of("join", OK) if c["host"] not in hosts)
     ejections = truth.copy.below("/eject/")
     for c in history.of("eject"):
         if c.outcome == (REFUSED if c["owner"] in ejections else OK):
