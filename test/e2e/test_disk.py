@@ -44,6 +44,7 @@ class Writes:
         answer = s.tls("POST", "/v1/join", join_request(token, "writer", self.key.csr))[1]
         self.key.chain.write_text(answer["certificate"])
         self.spare, self.joined = Key(s.dir, "spare"), 0
+        self.added = 0
 
     def _count(self, what):
         return len(self.s.api("GET", f"/v1/{what}")[1]["items"])
@@ -78,6 +79,15 @@ class Writes:
     def join(self):
         """The token is made before the fault: see sweep()."""
         status, answer = self.s.tls("POST", "/v1/join", join_request(self.prepared, f"h{self.joined}", self.spare.csr))
+        has_joined = self.s.api("GET", f"/v1/hosts/h{self.joined}")[0] == 200
+        assert has_joined == (status == 200 or "the host has joined" in answer["detail"]), answer
+        return status, answer
+
+    def add(self):
+        status, answer = self.s.api("POST", "/v1/hosts", {"name": f"a{self.added}", "address": "192.0.2.1"})
+        exists = self.s.api("GET", f"/v1/hosts/a{self.added}")[0] == 200
+        assert exists == (status == 200 or "the host exists" in answer["detail"]), answer
+        self.added += 1
         return status, answer
 
     def prepare(self, kind):
@@ -90,7 +100,7 @@ class Writes:
 @pytest.mark.parametrize("error,short,status", [(errno.ENOSPC, False, 507), (errno.ENOSPC, True, 507), (errno.EIO, False, 503)])
 def test_each_write_of_each_call_fails_once(s, error, short, status):
     w = Writes(s)
-    for kind in ("apply", "apply_many", "token", "renew", "join"):
+    for kind in ("apply", "apply_many", "token", "renew", "join", "add"):
         for number in range(1, 200):
             w.prepare(kind)
             s.disk.fail(error, at=number, until=number, short=short)

@@ -257,7 +257,9 @@ static int join(struct server_state *s, struct serve_request *r, struct arena *a
         goto out;
     }
     rc = answer_host(s, r, &host, node_text(body, "csr"), STR_NONE, a, err);
-    if (rc == 0)
+    if (rc)
+        (void)err_wrap(err, "the host has joined, but must repeat the join to get its certificate");
+    else
         log_info("host joined host=%.*s id=%.*s token=%.*s replayed=%d", STR_ARG(host.name),
                  STR_ARG(host.id), STR_ARG(want.token), replayed);
 out:
@@ -368,8 +370,12 @@ static int add_host(struct server_state *s, struct serve_request *r, struct aren
         csr_pin(buf_str(&csr), &pin, err) == 0) {
         audit.object = want.host_name;
         want.pin = buf_str(&pin);
-        if (spend_own_token(s, &limits, &want, &audit, a, &host, err) == 0)
+        if (spend_own_token(s, &limits, &want, &audit, a, &host, err) == 0) {
             rc = answer_host(s, r, &host, buf_str(&csr), (struct str){text, key_pem(key, text)}, a, err);
+            if (rc)
+                (void)err_wrap(err, "the host exists without a certificate, so remove it before you try again "
+                                    "(weft host remove %.*s)", STR_ARG(host.name));
+        }
         key_wipe(text, sizeof(text));
     }
     key_free(key);
