@@ -4,6 +4,7 @@
 
 #include "mesh/base/text.h"
 #include "proxy/telemetry/metrics.h"
+#include "proxy/wire/grpc_status.h"
 
 struct row_key {
     struct str caller, address, service, version;
@@ -13,9 +14,9 @@ struct row_key {
 
 struct row {
     struct row_key key;
-    double requests, failed, refused, plaintext, sum_ms;
+    double requests, failed, refused, plaintext, sum_ms, retries, broken;
     double *latency; /* RECORD_LATENCY_BUCKETS, or NULL */
-    uint64_t open;
+    uint64_t open, records;
     bool is_estimated;
 };
 
@@ -54,12 +55,13 @@ static struct row *find_row(struct summary *s, const struct row_key *k)
 
 /* ---- calls that have ended ---- */
 
-/* Older calls share a row for each 30 s. */
+/* Older calls share a row for each step. */
 static int64_t round_age(int64_t age_ms)
 {
     int64_t s = MAX(age_ms, 0) / 1000;
 
-    return s < EDGE_RECENT_S ? s : MAX(s / 30 * 30 + 15, EDGE_RECENT_S);
+    return s < EDGE_RECENT_S ? s
+                             : MAX(s / EDGE_STEP_S * EDGE_STEP_S + EDGE_STEP_S / 2, EDGE_RECENT_S);
 }
 
 /* A call that reached no endpoint has had no chance to use mutual TLS. */
@@ -67,6 +69,12 @@ static bool was_plaintext(const struct record *r)
 {
     return !r->is_mutual && (r->outcome == OUTCOME_ANSWERED || r->outcome == OUTCOME_TUNNEL_DONE ||
                              (r->is_inbound && r->is_request));
+}
+
+/* A refused connection is just closed, and some refusals have the status of a failure. */
+static bool looks_broken(const struct record *r)
+{
+    return !r->is_request || r->status >= 500 || r->grpc_status == GRPC_UNAVAILABLE;
 }
 
 static void count_record(void *arg, const struct record *r)
@@ -90,7 +98,12 @@ static void count_record(void *arg, const struct record *r)
     if (!row)
         return;
     row->is_estimated = row->is_estimated || s->weight > 1;
+    row->records++;
     row->requests += s->weight;
+    if (!r->is_inbound && r->tries > 1)
+        row->retries += s->weight * (r->tries - 1);
+    if (r->is_inbound && record_was_refused(r) && looks_broken(r))
+        row->broken += s->weight;
     if (record_was_refused(r))
         row->refused += s->weight;
     else if (r->has_failed)
@@ -144,9 +157,9 @@ static void count_open(void *arg, struct str labels, uint64_t open)
                           .is_tcp = true};
     struct row *row;
 
-    /* A member reports its own connections. Of other callers the labels have no address. */
+    /* The labels have no address, so a member without a name cannot be matched with its report. */
     key.is_inbound = !str_starts(labels, STR("reporter=\"source\""));
-    if (key.is_inbound &&
+    if (key.is_inbound && key.caller.n == 0 &&
         !str_eq(label_of(labels, STR(",connection_security_policy=\"")), STR("none")))
         return;
     if (key.service.n == 0)
@@ -180,9 +193,13 @@ static void write_row(const struct summary *s, const struct row *row, struct jso
     write_count(w, "failed", row->failed);
     write_count(w, "refused", row->refused);
     write_count(w, "plaintext", row->plaintext);
+    write_count(w, "retries", row->retries);
+    write_count(w, "broken", row->broken);
     write_count(w, "sumMs", row->sum_ms);
     write_count(w, "open", (double)row->open);
     json_flag(w, "estimated", row->is_estimated);
+    if (row->is_estimated)
+        json_uint(w, "records", row->records);
     json_array(w, "latency");
     for (size_t i = 0; row->latency && i < RECORD_LATENCY_BUCKETS; i++) {
         if (row->latency[i] < 0.5)

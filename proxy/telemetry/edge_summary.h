@@ -7,12 +7,15 @@
  *   reporter, caller, service, version   as in a record
  *   address            of the caller, if the reporter is the destination
  *   tcp                true: it counts connections, and has no latency
- *   age                seconds since its calls ended, rounded
+ *   age                seconds since its calls ended; from EDGE_RECENT_S on in steps of EDGE_STEP_S
  *   span               seconds for which the agent's records are complete; only without a cursor
  *   requests           all calls; of them, `refused`, `failed` otherwise, and `plaintext`
+ *   retries            the caller's further tries, each of which a destination may have counted
+ *   broken             the destination's refusals that the caller's agent takes for failures
  *   sumMs, latency     their durations; the histogram only up to the age of EDGE_RECENT_S
  *   open               connections that have not ended
  *   estimated          true: records were overwritten since the cursor, and the counts are scaled
+ *   records            if estimated: the number of calls before scaling
  *
  * "missed" counts the records that found no room in EDGE_ROWS_MAX rows.
  *
@@ -24,6 +27,7 @@
 
 #define EDGE_ROWS_MAX 2000u
 #define EDGE_RECENT_S 20
+#define EDGE_STEP_S   30
 #define EDGE_SPAN_S   3600
 
 struct metrics;

@@ -9,6 +9,7 @@ import urllib.parse
 
 import pytest
 from browser import Console
+from conftest import APP
 from mesh import PORT, PYTHON, ROOT, wait_until
 from test_api_routes import connect_from
 
@@ -18,6 +19,20 @@ apiVersion: security.istio.io/v1
 kind: AuthorizationPolicy
 metadata: {name: closed}
 spec: {selector: {matchLabels: {app: bank}}, action: DENY, rules: [{}]}
+"""
+STRICT = """
+apiVersion: security.istio.io/v1
+kind: PeerAuthentication
+metadata: {name: strict}
+spec: {mtls: {mode: STRICT}}
+"""
+MIRROR = """
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {name: web}
+spec:
+  hosts: [web]
+  http: [{route: [{destination: {host: web}}], mirror: {host: safe, port: {number: 8082}}}]
 """
 
 
@@ -220,3 +235,47 @@ def test_traffic_shows_open_connections(m):
     holder.stop()
     sink.stop()
     wait_until("it is closed", lambda: edges(m)["client", "sink", None]["open"] == 0, every=0.3)
+
+
+def wait_for_hour(m, key, **wanted):
+    def has_them():
+        hour = edges(m)[key]["hour"]
+        if not wanted.items() <= hour.items():
+            raise ValueError(hour)
+        return True
+
+    wait_until(f"{key} has {wanted}", has_them, every=0.3)
+
+
+def test_traffic_counts_a_refused_connection_once(clean):
+    m, client = clean, clean["client"]
+    m["vault"].service("db", 8084, protocol="tcp", version="v1").app("db", 8084, APP, NAME="db")
+    m["vault"].weft("agent", "reload")
+    wait_until("db has an address", lambda: client.run("getent", "hosts", "db").returncode == 0)
+    m.wait_synced()
+    assert [client.curl("http://db:8084/").returncode for _ in range(6)] == [0] * 6
+    m.apply(DENY.replace("bank", "db"))
+    assert all(client.curl("http://db:8084/").returncode for _ in range(2))
+    wait_for_hour(m, ("client", "db", "v1"), requests=8, refused=2, failed=0)
+    m.apply(STRICT)
+    assert m["outsider"].curl(f"http://{m['vault'].ip4}:8084/").returncode
+    wait_for_hour(m, (m["outsider"].ip4, "db", "v1"), requests=1, refused=1, failed=0)
+    assert [key for key in edges(m) if key[:2] == ("client", "db")] == [("client", "db", "v1")]
+
+
+def test_traffic_has_mirrored_requests(clean):
+    m, key = clean, ("client", "safe", None)
+    before = edges(m)[key]["hour"]
+    m.apply(MIRROR)
+    m["client"].many("http://web:8080/status/500", 5)
+    wait_for_hour(m, key, requests=before["requests"] + 5, failed=before["failed"] + 5)
+
+
+def test_traffic_names_a_host_that_is_away(m):
+    m["web-v2"].agent.kill()
+    for _ in range(2):  # also in rounds that began without it
+        seen = m.api("GET", "/v1/traffic")[1]["time"]
+        wait_until("a round has ended", lambda: m.api("GET", "/v1/traffic")[1]["time"] != seen, every=0.3)
+    assert m.api("GET", "/v1/traffic")[1]["silent"] == ["web-v2"]
+    m["web-v2"].start_agent()
+    wait_until("it reports again", lambda: m.api("GET", "/v1/traffic")[1]["silent"] == [], every=0.3)

@@ -43,7 +43,7 @@ struct question {
     bool is_for_server;       /* another server has asked, and will add the rest */
     size_t limit;
     uint64_t missed;
-    bool is_summary, has_after;
+    bool is_summary, has_after, wants_edges;
 };
 
 static void reaped(struct reap *reap)
@@ -112,13 +112,13 @@ static bool is_selected(const struct node *hosts, struct str id, struct str name
 }
 
 /* A host that is asked for by name must not look idle because it is away, and no host because its
- * server is silent. */
+ * server is silent, or among the edges. */
 static void put_absent(struct question *q)
 {
     const struct registry_host *h;
     struct map heard;
 
-    if (q->is_for_server || (!q->named && q->silent_servers->count == 0))
+    if (q->is_for_server || (!q->named && !q->wants_edges && q->silent_servers->count == 0))
         return;
     map_init(&heard);
     for (const struct node *n = q->after->first; n; n = n->next)
@@ -407,6 +407,7 @@ static struct question *ask_agents(struct questions *all, const struct node *bod
     q->limit = query->limit;
     q->is_summary = query->is_summary;
     q->has_after = query->has_after;
+    q->wants_edges = query->wants_edges;
     q->number = ++all->number;
     arena_init(&q->arena);
     map_init(&q->waiting);

@@ -11,12 +11,13 @@
 #define HOUR_MS        ((int64_t)MINUTES * MINUTE_MS)
 #define SLOTS          3 /* make up the present */
 #define SLOT_MS        5000
+#define PRESENT_MS     ((int64_t)SLOTS * SLOT_MS)
 #define KEY_MAX        2048u
 #define NAME_MAX_BYTES 256u
 
 struct counts {
-    int64_t period; /* which minute or slot they are of */
     float requests, failed, refused, plaintext, timed, sum_ms;
+    float retries, broken; /* see edge_summary.h */
 };
 
 struct slot {
@@ -24,16 +25,23 @@ struct slot {
     float latency[RECORD_LATENCY_BUCKETS];
 };
 
+/* What the agents at one end of an edge have reported. */
+struct end {
+    bool has_reported;
+    int64_t known_ms; /* one of them has forgotten what was before */
+    uint64_t open;
+    struct slot slots[SLOTS];
+    struct counts minutes[MINUTES];
+};
+
 /* The calls that one version has served. */
 struct edge {
     struct party from, to;
     struct str version;
     struct str pair; /* the key without the version; all texts lie behind the struct */
-    int64_t known_ms, seen_ms;
-    uint64_t open;
+    int64_t seen_ms;
     bool has_http, is_stranger;
-    struct slot slots[SLOTS];
-    struct counts minutes[MINUTES];
+    struct end source, destination;
 };
 
 struct edges {
@@ -76,15 +84,27 @@ void edges_free(struct edges *all)
     mem_free(all);
 }
 
+/* Clear the minutes and slots that begin between two rounds. */
+static void advance(struct end *end, int64_t from_ms, int64_t to_ms)
+{
+    for (int64_t i = 0; i < MIN(to_ms / MINUTE_MS - from_ms / MINUTE_MS, MINUTES); i++)
+        end->minutes[(to_ms / MINUTE_MS - i) % MINUTES] = (struct counts){0};
+    for (int64_t i = 0; i < MIN(to_ms / SLOT_MS - from_ms / SLOT_MS, SLOTS); i++)
+        end->slots[(to_ms / SLOT_MS - i) % SLOTS] = (struct slot){0};
+    end->open = 0;
+}
+
 void edges_begin(struct edges *all, int64_t now_ms)
 {
+    int64_t last_ms = all->now_ms;
     const struct map_entry *e;
 
-    all->now_ms = now_ms + 2 * HOUR_MS; /* so that no period is negative, or 0 as an unused one */
+    all->now_ms = now_ms + 2 * HOUR_MS; /* so that no time is negative */
     for (size_t i = 0; (e = map_each(&all->by_key, &i));) {
         struct edge *edge = e->value;
 
-        edge->open = 0;
+        advance(&edge->source, last_ms, all->now_ms);
+        advance(&edge->destination, last_ms, all->now_ms);
         if (edge->seen_ms > all->now_ms - HOUR_MS)
             continue;
         if (map_get(&all->reported, edge->pair) == edge)
@@ -175,81 +195,127 @@ static float count_of(const struct node *row, const char *name)
     return (float)number_of(node_text(row, name), INT64_MAX);
 }
 
-static void add_counts(struct counts *to, const struct counts *more)
+static void add_counts(struct counts *to, const struct counts *more, float share)
 {
-    to->requests += more->requests;
-    to->failed += more->failed;
-    to->refused += more->refused;
-    to->plaintext += more->plaintext;
-    to->timed += more->timed;
-    to->sum_ms += more->sum_ms;
+    to->requests += share * more->requests;
+    to->failed += share * more->failed;
+    to->refused += share * more->refused;
+    to->plaintext += share * more->plaintext;
+    to->timed += share * more->timed;
+    to->sum_ms += share * more->sum_ms;
+    to->retries += share * more->retries;
+    to->broken += share * more->broken;
 }
 
-static void add_latency(struct slot *slot, const struct node *list)
+static void add_slot(struct slot *to, const struct slot *more, float share)
 {
-    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+    add_counts(&to->counts, &more->counts, share);
+    for (size_t k = 0; k < RECORD_LATENCY_BUCKETS; k++)
+        to->latency[k] += share * more->latency[k];
+}
+
+static void read_calls(const struct node *row, struct slot *out)
+{
+    const struct node *latency = node_get(row, STR("latency"));
+
+    *out = (struct slot){.counts = {.requests = count_of(row, "requests"),
+                                    .failed = count_of(row, "failed"),
+                                    .refused = count_of(row, "refused"),
+                                    .plaintext = count_of(row, "plaintext"),
+                                    .sum_ms = count_of(row, "sumMs"),
+                                    .retries = count_of(row, "retries"),
+                                    .broken = count_of(row, "broken")}};
+    out->counts.timed = node_is_true(row, "tcp") ? 0 : out->counts.requests;
+    for (const struct node *n = latency ? latency->first : NULL; n; n = n->next) {
         if (n->kind != NODE_LIST || !n->first || !n->first->next)
             continue;
-        slot->latency[record_latency_bucket((uint32_t)number_of(n->first->text, UINT32_MAX))] +=
+        out->latency[record_latency_bucket((uint32_t)number_of(n->first->text, UINT32_MAX))] +=
             (float)number_of(n->first->next->text, INT64_MAX);
     }
 }
 
-static void add_at(struct edge *e, int64_t at_ms, const struct counts *counts,
-                   const struct node *latency)
-{
-    struct counts *minute = &e->minutes[at_ms / MINUTE_MS % MINUTES];
-    struct slot *slot = &e->slots[at_ms / SLOT_MS % SLOTS];
+struct interval {
+    int64_t from_ms, to_ms;
+};
 
-    if (minute->period < at_ms / MINUTE_MS)
-        *minute = (struct counts){.period = at_ms / MINUTE_MS};
-    if (minute->period == at_ms / MINUTE_MS)
-        add_counts(minute, counts);
-    if (slot->counts.period < at_ms / SLOT_MS)
-        *slot = (struct slot){.counts.period = at_ms / SLOT_MS};
-    if (slot->counts.period == at_ms / SLOT_MS) {
-        add_counts(&slot->counts, counts);
-        add_latency(slot, latency);
-    }
+/* The share of an interval that lies in the period with that number. */
+static float share_in(struct interval t, int64_t period, int64_t period_ms)
+{
+    int64_t ms = MIN(t.to_ms, (period + 1) * period_ms) - MAX(t.from_ms, period * period_ms);
+
+    return ms > 0 ? (float)ms / (float)(t.to_ms - t.from_ms) : 0;
 }
 
-static void add_row(struct edges *all, struct edge *e, const struct node *row)
+static void add_to_hour(struct end *end, int64_t now_ms, struct interval t, const struct counts *c,
+                        float weight)
 {
-    int64_t at_ms = all->now_ms - (int64_t)number_of(node_text(row, "age"), EDGE_SPAN_S) * 1000;
+    for (int64_t m = MAX(t.from_ms / MINUTE_MS, now_ms / MINUTE_MS - MINUTES + 1);
+         m <= t.to_ms / MINUTE_MS; m++)
+        add_counts(&end->minutes[m % MINUTES], c, weight * share_in(t, m, MINUTE_MS));
+}
+
+static void add_to_present(struct end *end, int64_t now_ms, struct interval t,
+                           const struct slot *calls, float weight)
+{
+    for (int64_t s = MAX(t.from_ms / SLOT_MS, now_ms / SLOT_MS - SLOTS + 1); s <= t.to_ms / SLOT_MS;
+         s++)
+        add_slot(&end->slots[s % SLOTS], calls, weight * share_in(t, s, SLOT_MS));
+}
+
+/* When the calls of a row have ended. */
+static struct interval interval_of(const struct node *row, int64_t now_ms)
+{
+    int64_t age_s = (int64_t)number_of(node_text(row, "age"), EDGE_SPAN_S);
+    int64_t step_s = age_s < EDGE_RECENT_S ? 1 : EDGE_STEP_S, least_s = age_s / step_s * step_s;
+
+    return (struct interval){now_ms - (least_s + step_s) * 1000,
+                             now_ms - MAX(least_s, MIN(age_s, EDGE_RECENT_S)) * 1000};
+}
+
+static void add_row(struct edges *all, struct edge *e, const struct node *row, bool is_late)
+{
+    bool is_source = str_eq(node_text(row, "reporter"), STR("source"));
+    struct end *end = is_source ? &e->source : &e->destination;
+    int64_t now_ms = all->now_ms;
     int64_t span_ms = (int64_t)number_of(node_text(row, "span"), EDGE_SPAN_S) * 1000;
-    struct counts counts = {.refused = count_of(row, "refused")};
+    struct interval t = interval_of(row, now_ms);
+    struct slot calls;
+    float weight = 1;
 
-    e->seen_ms = MAX(e->seen_ms, at_ms);
-    if (str_eq(node_text(row, "reporter"), STR("source"))) {
+    read_calls(row, &calls);
+    if (is_late && node_is_true(row, "estimated") && calls.counts.requests > 0)
+        weight = count_of(row, "records") / calls.counts.requests;
+    if (is_source)
         map_put(&all->reported, e->pair, e);
-    } else if (map_get(&all->reported, e->pair)) {
-        add_at(e, at_ms, &counts, NULL);
-        return;
-    }
-    if (span_ms > 0)
-        e->known_ms = MAX(e->known_ms, all->now_ms - span_ms);
+    e->seen_ms = MAX(e->seen_ms, t.to_ms);
     e->has_http = e->has_http || !node_is_true(row, "tcp");
-    e->open += number_of(node_text(row, "open"), UINT32_MAX);
-    counts.requests = count_of(row, "requests");
-    counts.failed = count_of(row, "failed");
-    counts.plaintext = count_of(row, "plaintext");
-    counts.timed = node_is_true(row, "tcp") ? 0 : counts.requests;
-    counts.sum_ms = count_of(row, "sumMs");
-    add_at(e, at_ms, &counts, node_get(row, STR("latency")));
+    end->has_reported = true;
+    end->open += number_of(node_text(row, "open"), UINT32_MAX);
+    add_to_hour(end, now_ms, t, &calls.counts, weight);
+    if (span_ms > 0) {
+        end->known_ms = MAX(end->known_ms, now_ms - span_ms);
+        if (t.to_ms <= now_ms - span_ms)
+            return;
+    }
+    add_to_present(end, now_ms, t, &calls, weight);
+    /* A busy agent remembers less than the present. The rest is taken to have been alike. */
+    if (span_ms > 0 && span_ms < PRESENT_MS)
+        add_to_present(end, now_ms, (struct interval){now_ms - PRESENT_MS, now_ms - span_ms},
+                       &calls, (float)(PRESENT_MS - span_ms) / (float)span_ms);
 }
 
-bool edges_add(struct edges *all, struct party from, struct party to, const struct node *row)
+bool edges_add(struct edges *all, struct edge_name name, const struct node *row, bool is_late)
 {
     struct edge *e;
     struct buf key;
 
     buf_init(&key, KEY_MAX);
-    from.name = str_sub(from.name, 0, NAME_MAX_BYTES);
-    to.name = str_sub(to.name, 0, NAME_MAX_BYTES);
-    e = find_edge(all, from, to, str_sub(node_text(row, "version"), 0, NAME_MAX_BYTES), &key);
+    name.from.name = str_sub(name.from.name, 0, NAME_MAX_BYTES);
+    name.to.name = str_sub(name.to.name, 0, NAME_MAX_BYTES);
+    e = find_edge(all, name.from, name.to, str_sub(name.version, 0, NAME_MAX_BYTES), &key);
     buf_done(&key);
     if (e)
-        add_row(all, e, row);
+        add_row(all, e, row, is_late);
     return e != NULL;
 }
 
@@ -267,10 +333,33 @@ bool edges_is_reported(const struct edges *all, const struct party *from, const 
 
 /* ---- writing ---- */
 
-/* For how long from `from_ms` to `to_ms` the edge has been observed; at least a second. */
-static double seconds_known(const struct edge *e, int64_t from_ms, int64_t to_ms)
+/* Durations cannot be combined. The caller's include the network, so they are preferred. */
+static bool is_timed_by_source(const struct counts *source, const struct counts *destination)
 {
-    return (double)MAX(to_ms - MAX(from_ms, e->known_ms), 1000) / 1000;
+    return 2 * source->timed >= destination->timed - source->retries;
+}
+
+/* The calls of a period, from what each end has reported of it. */
+static struct counts combine(const struct counts *source, const struct counts *destination)
+{
+    /* The caller counts a call once however often it tried, and what it refused never arrived. */
+    float arrived = destination->requests - source->retries;
+    const struct counts *timed = is_timed_by_source(source, destination) ? source : destination;
+    struct counts c = {.requests = MAX(source->requests, source->refused + MAX(arrived, 0)),
+                       .timed = timed->timed,
+                       .sum_ms = timed->sum_ms};
+
+    c.refused = MIN(source->refused + destination->refused, c.requests);
+    c.failed = MAX(source->failed - destination->broken, destination->failed - source->retries);
+    c.failed = MIN(MAX(c.failed, 0), c.requests - c.refused);
+    c.plaintext = MIN(MAX(source->plaintext, destination->plaintext), c.requests);
+    return c;
+}
+
+/* The length of the part of a period that has passed. */
+static double seconds_between(int64_t from_ms, int64_t to_ms)
+{
+    return (double)MAX(to_ms - from_ms, 1000) / 1000;
 }
 
 static void write_counts(struct json_writer *w, const struct counts *c, double seconds,
@@ -285,59 +374,60 @@ static void write_counts(struct json_writer *w, const struct counts *c, double s
 static void write_now(const struct edge *e, int64_t now_ms, struct json_writer *w)
 {
     int64_t first = now_ms / SLOT_MS - SLOTS + 1;
-    struct slot sum = {0};
+    struct slot source = {0}, destination = {0};
+    const struct slot *timed;
+    struct counts c;
 
     for (size_t i = 0; i < SLOTS; i++) {
-        if (e->slots[i].counts.period < first)
-            continue;
-        add_counts(&sum.counts, &e->slots[i].counts);
-        for (size_t k = 0; k < RECORD_LATENCY_BUCKETS; k++)
-            sum.latency[k] += e->slots[i].latency[k];
+        add_slot(&source, &e->source.slots[i], 1);
+        add_slot(&destination, &e->destination.slots[i], 1);
     }
+    c = combine(&source.counts, &destination.counts);
+    timed = is_timed_by_source(&source.counts, &destination.counts) ? &source : &destination;
     json_object(w, "rate");
-    write_counts(w, &sum.counts, seconds_known(e, first * SLOT_MS, now_ms), -1);
+    write_counts(w, &c, seconds_between(first * SLOT_MS, now_ms), -1);
     json_end(w);
     json_array(w, "latency");
     for (size_t k = 0; k < RECORD_LATENCY_BUCKETS; k++) {
-        if (sum.latency[k] < 1)
+        if (timed->latency[k] <= 0.5f)
             continue;
         json_array(w, NULL);
         json_uint(w, NULL, record_latency_bounds[k]);
-        json_real(w, NULL, sum.latency[k], 0);
+        json_real(w, NULL, timed->latency[k], 0);
         json_end(w);
     }
     json_end(w);
 }
 
-static struct counts minute_at(const struct edge *e, int64_t minute)
+/* The ends may put a call into different minutes, so their totals are combined. */
+static void write_hour(const struct edge *e, struct json_writer *w)
 {
-    const struct counts *c = &e->minutes[minute % MINUTES];
+    struct counts source = {0}, destination = {0}, sum;
 
-    return c->period == minute ? *c : (struct counts){0};
-}
-
-static void write_hour(const struct edge *e, int64_t now_ms, struct json_writer *w)
-{
-    struct counts sum = {0};
-
-    for (int64_t ago = 0; ago < MINUTES; ago++) {
-        struct counts c = minute_at(e, now_ms / MINUTE_MS - ago);
-
-        add_counts(&sum, &c);
+    for (size_t i = 0; i < MINUTES; i++) {
+        add_counts(&source, &e->source.minutes[i], 1);
+        add_counts(&destination, &e->destination.minutes[i], 1);
     }
+    sum = combine(&source, &destination);
     json_object(w, "hour");
     write_counts(w, &sum, 1, 0);
     json_end(w);
+}
+
+static bool knows(const struct end *end, int64_t minute)
+{
+    return end->has_reported && end->known_ms <= minute * MINUTE_MS;
 }
 
 static void write_history(const struct edge *e, int64_t now_ms, struct json_writer *w)
 {
     json_array(w, "history");
     for (int64_t m = now_ms / MINUTE_MS - MINUTES + 1; m <= now_ms / MINUTE_MS; m++) {
-        struct counts c = minute_at(e, m);
-        double seconds = seconds_known(e, m * MINUTE_MS, MIN((m + 1) * MINUTE_MS, now_ms));
+        struct counts c =
+            combine(&e->source.minutes[m % MINUTES], &e->destination.minutes[m % MINUTES]);
+        double seconds = seconds_between(m * MINUTE_MS, MIN((m + 1) * MINUTE_MS, now_ms));
 
-        if ((m + 1) * MINUTE_MS <= e->known_ms) {
+        if (!knows(&e->source, m) && !knows(&e->destination, m)) {
             json_null(w, NULL);
             continue;
         }
@@ -374,9 +464,9 @@ void edges_write(const struct edges *all, const struct edges_filter *filter, str
         json_end(w);
         json_str_if(w, "version", e->version);
         json_flag(w, "tcp", !e->has_http);
-        json_uint(w, "open", e->open);
+        json_uint(w, "open", MAX(e->source.open, e->destination.open));
         write_now(e, all->now_ms, w);
-        write_hour(e, all->now_ms, w);
+        write_hour(e, w);
         if (filter->with_history)
             write_history(e, all->now_ms, w);
         json_end(w);

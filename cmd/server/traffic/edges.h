@@ -1,8 +1,9 @@
 /* The calls between the parties of a mesh: their rates now, and for each minute of the last hour.
  *
- * Both agents of a call report it. The caller's report counts, since it includes the calls that
- * never arrived. The destination's adds what it has refused, and the calls of those who do not
- * report: machines outside the mesh, Envoys, and gRPC programs without a proxy.
+ * Both ends of a call report it, and either may lack calls. The destination lacks those that never
+ * arrived. The caller lacks mirrored requests, all that its agent has forgotten or cannot report,
+ * and everything if it has no agent. So the ends are summed apart, and each number of a period is
+ * the greater of the two: no call counts twice, and one end is enough.
  *
  * Ownership: the table copies all texts.
  * Limits:    EDGES_MAX edges. Beyond EDGES_STRANGERS_MAX edges with an address or an unknown name,
@@ -34,6 +35,12 @@ struct party {
 /* Write the members kind, namespace and name. */
 void party_write(const struct party *p, struct json_writer *w);
 
+/* Which edge a row is about. */
+struct edge_name {
+    struct party from, to;
+    struct str version;
+};
+
 struct edges_filter {
     struct str ns, name; /* of either end; empty: any */
     bool with_history;
@@ -45,9 +52,10 @@ void edges_free(struct edges *all); /* NULL is fine */
 
 /* Begin a round of reports: forget the edges without a call in the last hour, and what was open. */
 void edges_begin(struct edges *all, int64_t now_ms);
-/* Add a row of proxy/telemetry/edge_summary.h. The rows of sources must come first in a round.
- * Returns false if there is no room. */
-bool edges_add(struct edges *all, struct party from, struct party to, const struct node *row);
+/* Add a row of proxy/telemetry/edge_summary.h. `is_late`: its host has missed the last round, so
+ * what it has overwritten may be of any time, and is not estimated. Returns false if there is no
+ * room. */
+bool edges_add(struct edges *all, struct edge_name name, const struct node *row, bool is_late);
 /* Has the caller's agent reported such calls? */
 bool edges_is_reported(const struct edges *all, const struct party *from, const struct party *to);
 /* Write an object for each edge, as of the last round. */

@@ -88,9 +88,18 @@ static const struct service *find_service(struct parties *p, struct str authorit
     return s;
 }
 
+static struct str version_of(const struct registry_workload *w)
+{
+    for (size_t i = 0; i < w->label_count; i++) {
+        if (str_eq(w->labels[i].name, STR("version")))
+            return w->labels[i].value;
+    }
+    return STR_NONE;
+}
+
 /* A connection that was refused at once has only the address that it was made to. */
 static bool find_by_port(const struct parties *p, const struct registry_host *h, struct str address,
-                         struct party *out)
+                         struct edge_name *out)
 {
     size_t count;
     const struct registry_workload *w = registry_workloads_of(p->server->registry, h->id, &count);
@@ -102,7 +111,8 @@ static bool find_by_port(const struct parties *p, const struct registry_host *h,
         for (size_t k = 0; k < w[i].port_count; k++) {
             if (w[i].ports[k].port != to.port)
                 continue;
-            *out = party_of_workload(&w[i]);
+            out->to = party_of_workload(&w[i]);
+            out->version = version_of(&w[i]);
             return true;
         }
     }
@@ -134,8 +144,9 @@ static struct party caller_of_destination(const struct parties *p, const struct 
     return h ? caller_at(p, h, name) : there;
 }
 
-bool parties_of_row(struct parties *p, const struct node *row, struct party *from, struct party *to)
+bool parties_of_row(struct parties *p, const struct node *row, struct edge_name *out)
 {
+    struct party *from = &out->from, *to = &out->to;
     const struct registry_host *h =
         registry_host_named(p->server->registry, node_text(row, "host"));
     struct str called = node_text(row, "service");
@@ -143,14 +154,17 @@ bool parties_of_row(struct parties *p, const struct node *row, struct party *fro
 
     if (!h)
         return false;
+    out->version = node_text(row, "version");
     if (!str_eq(node_text(row, "reporter"), STR("source"))) {
         s = find_service(p, called, STR_NONE);
         if (s)
             *to = party_of_service(s);
-        else if (!find_by_port(p, h, called, to))
+        else if (!find_by_port(p, h, called, out))
             return false;
         *from = caller_of_destination(p, row, to);
-        return true;
+        /* Open connections have no address. One with an unknown name is not from outside. */
+        return from->kind != PARTY_ADDRESS || node_text(row, "address").n > 0 ||
+               node_text(row, "caller").n == 0;
     }
     *from = caller_at(p, h, node_text(row, "caller"));
     s = find_service(p, called, from->ns);

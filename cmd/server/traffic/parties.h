@@ -19,7 +19,6 @@ void parties_init(struct parties *p, const struct server_state *s, const struct 
 void parties_done(struct parties *p);
 /* `row` is one of proxy/telemetry/edge_summary.h, with "host". Returns false if it is about no
  * service, as a connection to an unused port is. */
-bool parties_of_row(struct parties *p, const struct node *row, struct party *from,
-                    struct party *to);
+bool parties_of_row(struct parties *p, const struct node *row, struct edge_name *out);
 /* Write an object for each service and gateway, with its `instances` and how many are `serving`. */
 void parties_write(const struct server_state *s, struct json_writer *w);

@@ -97,18 +97,39 @@ static int64_t pause_ms(const struct traffic *t, bool is_read)
 }
 
 static void add_rows(struct traffic *t, struct parties *parties, const struct node *rows,
-                     struct str reporter)
+                     struct str reporter, const struct map *late)
 {
     for (const struct node *row = rows ? rows->first : NULL; row; row = row->next) {
-        struct party from, to;
+        struct edge_name name;
 
-        if (!str_eq(node_text(row, "reporter"), reporter) ||
-            !parties_of_row(parties, row, &from, &to))
+        if (!str_eq(node_text(row, "reporter"), reporter) || !parties_of_row(parties, row, &name))
             continue;
         t->is_estimated = t->is_estimated || node_is_true(row, "estimated");
-        if (!edges_add(t->edges, from, to, row))
+        if (!edges_add(t->edges, name, row, map_get(late, node_text(row, "host")) != NULL))
             t->is_incomplete = true;
     }
+}
+
+static void index_names(struct map *out, const struct node *names)
+{
+    map_init(out);
+    for (const struct node *n = names ? names->first : NULL; n; n = n->next)
+        map_put(out, n->text, out);
+}
+
+/* The rows of sources come first: they tell callers of the same name apart. */
+static void add_round(struct traffic *t, const struct node *rows)
+{
+    struct parties parties;
+    struct map late;
+
+    index_names(&late, t->silent);
+    edges_begin(t->edges, t->round_ms);
+    parties_init(&parties, t->server, t->edges);
+    add_rows(t, &parties, rows, STR("source"), &late);
+    add_rows(t, &parties, rows, STR("destination"), &late);
+    parties_done(&parties);
+    map_done(&late);
 }
 
 /* A silent host keeps its cursor, or its calls would be counted again. */
@@ -132,9 +153,7 @@ static struct node *merge_cursors(const struct traffic *t, const struct node *ne
 static void on_answer(void *arg, const struct node *answer)
 {
     struct traffic *t = arg;
-    const struct node *rows = node_get(answer, STR("services"));
     const struct node *servers = node_get(answer, STR("silentServers"));
-    struct parties parties;
     struct arena a;
 
     t->question = NULL;
@@ -144,11 +163,7 @@ static void on_answer(void *arg, const struct node *answer)
     t->is_incomplete = !str_eq(node_text(answer, "missed"), STR("0"));
     if (!t->edges)
         t->edges = edges_new();
-    edges_begin(t->edges, t->round_ms);
-    parties_init(&parties, t->server, t->edges);
-    add_rows(t, &parties, rows, STR("source"));
-    add_rows(t, &parties, rows, STR("destination"));
-    parties_done(&parties);
+    add_round(t, node_get(answer, STR("services")));
 
     arena_init(&a);
     t->after = merge_cursors(t, node_get(answer, STR("next")), &a);

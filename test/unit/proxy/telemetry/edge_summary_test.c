@@ -87,8 +87,33 @@ TEST(overwritten_records_are_estimated_after_a_cursor_and_shorten_the_span_witho
     CHECK_INT(total(r, true, "refused", &row), 3 * RECORDS_KEPT / 4);
     CHECK_INT(total(r, true, "plaintext", &row), 3 * RECORDS_KEPT / 2);
     CHECK(node_is_true(row, "estimated"));
+    CHECK_INT(total(r, true, "records", &row), RECORDS_KEPT);
     CHECK_INT(total(r, false, "requests", &row), RECORDS_KEPT);
     CHECK(str_uint(node_text(row, "span"), 100, EDGE_SPAN_S - 1, &span));
+    rig_free(r);
+}
+
+TEST(rows_say_which_calls_the_other_end_counts_differently)
+{
+    struct connection_info in = {.kind = LISTENER_INBOUND}, out = {.kind = LISTENER_OUTBOUND};
+    struct stream request = {.in_head = {.method = STR("GET"), .path = STR("/")}};
+    struct stream_info calls[] = {
+        {.client = &in, .outcome = OUTCOME_ACCESS_DENIED},
+        {.client = &in, .outcome = OUTCOME_AUTHORIZER_FAILED, .stream = &request, .status = 503},
+        {.client = &in, .outcome = OUTCOME_ACCESS_DENIED, .stream = &request, .status = 403},
+        {.client = &in, .outcome = OUTCOME_TUNNEL_DONE, .tries = 2},
+        {.client = &out, .outcome = OUTCOME_ANSWERED, .stream = &request, .tries = 4},
+    };
+    struct rig *r = rig_new();
+    const struct node *row;
+
+    for (size_t i = 0; i < COUNT(calls); i++) {
+        calls[i].started_wall_ms = text_wall_ms();
+        recorder_add(&r->recorder, &calls[i]);
+    }
+    CHECK_INT(total(r, false, "refused", &row), 3);
+    CHECK_INT(total(r, false, "broken", &row), 2);
+    CHECK_INT(total(r, false, "retries", &row), 3);
     rig_free(r);
 }
 
