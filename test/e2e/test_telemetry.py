@@ -414,5 +414,5 @@ def test_lines_go_to_a_collector_as_log_records(m, clean, npm_modules):  # noqa:
         assert reported == (
             {"service.name": "client", "host.name": "client", "log_name": "mesh"},
             "GET /status/418",
-            {"status": "418", "tls": "TLSv1.2"},
+            {"status": "418", "tls": "TLSv1.3"},
         )
