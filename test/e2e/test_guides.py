@@ -223,7 +223,7 @@ class Reader:
 
         # These are repeated until they succeed: rules, endpoints, requests to join and elections take a moment.
         if re.match(
-            r"(curl|for|ls|weft (get|status|ca status|host approve|host refuse|server (list|move)))\b", command
+            r"(curl|for|ls|weft (get|status|ca status|host approve|host refuse|server (list|move|remove)))\b", command
         ):
             wait_until(f"{name}# {command}", said)
         else:
