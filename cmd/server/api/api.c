@@ -9,6 +9,7 @@
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/hosts/membership.h"
 #include "cmd/server/hosts/renewal_queue.h"
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
@@ -22,6 +23,8 @@
 
 static void get_health(struct api_call *c)
 {
+    if (store_is_shared(c->server->store))
+        serve_header(c->r, PEERS_ID_FIELD, str_from(store_server_id(c->server->store)));
     serve_answer(c->r, 200, "text/plain", STR("ok\n"));
 }
 

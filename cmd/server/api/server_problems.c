@@ -3,6 +3,7 @@
 #include "cmd/server/api/api.h"
 #include "cmd/server/certs/acme.h"
 #include "cmd/server/certs/rotation.h"
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/storage/storage.h"
 #include "mesh/base/text.h"
 #include "mesh/os/problems.h"
@@ -41,6 +42,7 @@ static void note_unconfirmed(const struct server_state *s, struct problems *p)
 void server_problems(const struct api *api, struct problems *p)
 {
     storage_problems(api->storage, p);
+    peers_problems(api->server->peers, p);
     rotation_problems(api->server, p);
     acme_problems(api->acme, p);
     check_own_certificate(api->server, p);

@@ -57,7 +57,7 @@ bool peers_reach_writer(const struct peers *p)
     return x && x->server.is_reachable;
 }
 
-static struct str address_at(const struct peer_server *s, size_t index)
+struct str peer_address_at(const struct peer_server *s, size_t index)
 {
     struct str rest = s->advertise, one = STR_NONE;
 
@@ -100,7 +100,7 @@ size_t peers_addresses(const struct peers *p, struct str host_id, struct str *ou
     rank_servers(p, host_id, ranked);
     for (size_t round = 0; round < TOKEN_ENDPOINTS_MAX; round++) {
         for (size_t i = 0; i < p->count && count < max; i++) {
-            struct str one = address_at(ranked[i], round);
+            struct str one = peer_address_at(ranked[i], round);
 
             if (one.n > 0 && !has_address(out, count, one))
                 out[count++] = one;
@@ -144,12 +144,14 @@ static void reap_peer(struct reap *reap)
 static void peer_free(struct peer *x)
 {
     outbound_close(x, "it is no server of this mesh any more");
+    advertised_forget(x);
     list_remove(&x->link);
     loop_reap(x->peers->server->loop, &x->reap, reap_peer);
 }
 
 static void peer_retire(struct peer *x)
 {
+    advertised_forget(x);
     x->former_name = str_dup(x->server.name);
     x->server = (struct peer_server){.name = str_from(x->former_name)};
     list_push(&x->peers->leaving, &x->link);
@@ -347,8 +349,10 @@ static void tick(struct peers *p)
     timer_in(&p->tick, PEERS_TICK_MS);
     keep_port(p);
     inbound_tick(p);
-    for (size_t i = 1; i < p->count; i++)
+    for (size_t i = 1; i < p->count; i++) {
         outbound_tick(p->all[i]);
+        advertised_tick(p->all[i]);
+    }
     enlist_step(p);
 }
 

@@ -23,7 +23,10 @@
 #define PEERS_WRITER_MS  10000       /* a call waits so long for a writer that it can reach */
 #define PEERS_WRITE_MS   60000       /* default for peers_call_writer */
 
+#define PEERS_ID_FIELD "weft-server-id" /* of the response to /healthz, on etcd */
+
 struct peer_call;
+struct problems;
 
 struct peers *peers_new(struct server_state *s);
 /* Before the parts go away: routes hear that their requests are gone, and get no new ones. */
@@ -68,6 +71,8 @@ size_t peers_addresses(const struct peers *p, struct str host_id, struct str *ou
 bool peers_reach_writer(const struct peers *p); /* this server is the writer, or is linked to it */
 bool peers_is_removed(const struct peers *p);   /* by weft server remove */
 void peers_set_standing(struct peers *p, const struct peer_standing *standing);
+/* Add the servers whose addresses for agents do not lead to them. */
+void peers_problems(const struct peers *p, struct problems *out);
 
 /* ---- answering ---- */
 

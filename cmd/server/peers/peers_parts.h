@@ -2,7 +2,8 @@
  *
  * Flow: peers.c keeps the list of servers, and enlist.c this server's row. Each server dials every
  *       other (outbound.c) and sends its calls there (call.c). inbound.c accepts the connections of
- *       the others, and request.c runs their calls. gather.c asks all.
+ *       the others, and request.c runs their calls. gather.c asks all. advertised.c tries the
+ *       others' addresses for agents.
  */
 #pragma once
 
@@ -28,12 +29,27 @@ struct peer_call {
     struct list_node link;
 };
 
+/* One try of each address that a server advertises. */
+struct advertised_round {
+    size_t tried;
+    bool has_led_there, has_failed; /* an address that leads to another server is neither */
+    struct err why;                 /* an address that did not lead there, with the reason */
+};
+
+struct advertised {
+    uint64_t hash; /* of the addresses */
+    struct fetch *fetch;
+    unsigned wait_ticks, bad_rounds;
+    struct advertised_round round, last;
+};
+
 /* A server, with the connection that carries the calls to it. */
 struct peer {
     struct peer_server server; /* its texts are in the arena of struct peers */
     struct peers *peers;
     struct channel channel;
     struct fetch *dialling;
+    struct advertised advertised;
     bool should_renew;          /* the connection is older than a certificate of either end */
     char failure[ERR_TEXT_MAX]; /* why there is no connection; "" before the first attempt */
     int64_t refusals;           /* answers "not the writer" on this connection */
@@ -82,6 +98,7 @@ enum { PEERS_REFRESH = 1, PEERS_SEND = 2, PEERS_TICK = 4 };
 
 struct peer *peer_of(const struct peers *p, struct str id);
 struct peer *peer_writer(const struct peers *p);
+struct str peer_address_at(const struct peer_server *s, size_t index); /* empty after the last */
 void peers_send_beat(struct peers *p, struct channel *c);
 /* The SPIFFE URI that all servers have. */
 struct str peers_identity(const struct peers *p, struct arena *a);
@@ -98,6 +115,11 @@ void outbound_dial(struct peer *x); /* unless there is a connection or an attemp
 void outbound_tick(struct peer *x);
 void outbound_close(struct peer *x, const char *why);
 bool outbound_is_ready(const struct peer *x);
+
+/* ---- advertised.c ---- */
+
+void advertised_tick(struct peer *x);
+void advertised_forget(struct peer *x);
 
 /* ---- inbound.c ---- */
 

@@ -1,0 +1,113 @@
+/* Tries the addresses that the other servers advertise, as an agent would after a fail-over.
+ *
+ * A network may let agents through and not servers, and an address may be that of a load balancer.
+ * So a server is a problem only if none of its addresses leads to it and it has no agent. */
+#include "cmd/server/peers/peers_parts.h"
+#include "mesh/base/xxh64.h"
+#include "mesh/os/problems.h"
+#include "proxy/rpc/fetch.h"
+
+#define TRY_MS        5000
+#define ANSWER_BYTES  4096u
+#define TICKS_GOOD    120u /* between rounds */
+#define TICKS_FAILING 10u
+#define ROUNDS_TOLD   2u /* a single failure may be a restart */
+
+void advertised_forget(struct peer *x)
+{
+    if (x->advertised.fetch)
+        fetch_cancel(x->advertised.fetch);
+    x->advertised = (struct advertised){0};
+}
+
+static void end_round(struct advertised *v)
+{
+    bool is_good = v->round.has_led_there && !v->round.has_failed;
+
+    v->bad_rounds = is_good ? 0 : v->bad_rounds + 1;
+    v->wait_ticks = is_good ? TICKS_GOOD : TICKS_FAILING;
+    v->last = v->round;
+    v->round = (struct advertised_round){0};
+}
+
+static void on_answer(void *arg, const struct fetch_answer *answer, const struct err *err)
+{
+    struct peer *x = arg;
+    struct advertised_round *r = &x->advertised.round;
+    struct str address = peer_address_at(&x->server, r->tried++), id = x->server.id;
+    const struct peer_server *other;
+
+    x->advertised.fetch = NULL;
+    if (!err)
+        (void)http_get(answer->head, STR(PEERS_ID_FIELD), &id);
+    if (!err && str_eq(id, x->server.id)) {
+        r->has_led_there = true;
+        return;
+    }
+    if (r->has_failed)
+        return;
+    r->has_failed = err != NULL;
+    other = peers_find(x->peers, id);
+    if (err)
+        (void)err_set(&r->why, ERR_IO, "%.*s, which does not lead to it (%s)", STR_ARG(address),
+                      err->text);
+    else
+        (void)err_set(&r->why, ERR_IO, "%.*s, which leads to server %.*s", STR_ARG(address),
+                      STR_ARG(other ? other->name : id));
+}
+
+static void try_address(struct peer *x, struct str address)
+{
+    struct fetch_request r = {.tls = x->peers->dial_tls,
+                              .path = STR("/healthz"),
+                              .host = STR("weft-server"),
+                              .answer_max = ANSWER_BYTES,
+                              .timeout_ms = TRY_MS};
+    struct arena a;
+
+    arena_init(&a);
+    r.server.name = arena_str(&a, address).p;
+    r.expect_uris = peers_identity(x->peers, &a);
+    x->advertised.fetch = fetch_start(x->peers->server->loop, &r, on_answer, x);
+    arena_done(&a);
+}
+
+void advertised_tick(struct peer *x)
+{
+    struct advertised *v = &x->advertised;
+    uint64_t hash = xxh64(x->server.advertise, 0);
+    /* A server that is cut off closes its port on purpose. */
+    bool should_accept = x->server.is_reachable && !x->server.standing.is_cut_off;
+    struct str address;
+
+    if (!should_accept || hash != v->hash)
+        advertised_forget(x);
+    v->hash = hash;
+    if (!should_accept || v->fetch || !x->peers->dial_tls || (v->wait_ticks && --v->wait_ticks))
+        return;
+    address = peer_address_at(&x->server, v->round.tried);
+    if (address.n > 0)
+        try_address(x, address);
+    else if (v->round.tried > 0)
+        end_round(v);
+}
+
+void peers_problems(const struct peers *p, struct problems *out)
+{
+    for (size_t i = 1; i < p->count; i++) {
+        const struct peer_server *s = &p->all[i]->server;
+        const struct advertised *v = &p->all[i]->advertised;
+
+        if (v->bad_rounds < ROUNDS_TOLD)
+            continue;
+        if (v->last.has_led_there || s->standing.sessions > 0)
+            problems_note(out, "server %.*s advertises %s; check that agents can use that address",
+                          STR_ARG(s->name), v->last.why.text);
+        else
+            problems_add(out, "server-address",
+                         "server %.*s advertises %s, so agents may not reach it: correct advertise "
+                         "in its server.ini and restart it, or open that port, also to the other "
+                         "servers",
+                         STR_ARG(s->name), v->last.why.text);
+    }
+}

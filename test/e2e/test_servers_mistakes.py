@@ -1,0 +1,54 @@
+"""What the commands say of an operator's mistakes with several servers, and of failures that need no action yet."""
+
+import pytest
+from mesh import PORT, Mesh, wait_until
+from servers import Server, Servers
+
+pytestmark = pytest.mark.takes_long("CHECK_LONG")
+
+
+@pytest.fixture
+def mesh():
+    with Mesh() as m:
+        yield m
+
+
+def problems(server, code):
+    status = server.get("/v1/status")
+    return "\n".join(text for c, text in zip(status["problemCodes"], status["problems"]) if c == code)
+
+
+def wait_problem(server, code, words=""):
+    wait_until(
+        f"{server.name} has the problem {code}", lambda: (t := problems(server, code)) and words in t, 90, every=0.5
+    )
+    return problems(server, code)
+
+
+def wait_well(server):
+    wait_until(f"{server.name} has no problem", lambda: not server.get("/v1/status")["problems"], 90, every=0.5)
+
+
+def test_an_advertised_address_that_does_not_lead_to_its_server_is_named(mesh):
+    servers = Servers(mesh, count=1)
+    first, second = servers[0], Server(mesh, mesh.host("s2"))
+    wrong = f"{second.host.ip4}:15099"
+    flags = ["--name", "s2", "--advertise", wrong, "--listen", f"0.0.0.0:{PORT}"]
+    flags += ["--link-advertise", f"{second.host.ip4}:15013"]
+    assert second.weft("server", "join", servers.token(), *flags).returncode == 0
+    second.start()
+    for server in first, second:
+        wait_problem(server, "server-address", f"server s2 advertises {wrong}, which does not lead to it")
+    assert first.weft("status").returncode == 1
+
+    def advertise(before, after):
+        ini = second.host.config / "server.ini"
+        second.stop()
+        ini.write_text(ini.read_text().replace(before, after))
+        second.start()
+
+    advertise(wrong, first.address)
+    wait_problem(first, "server-address", f"{first.address}, which leads to server s1")
+    advertise(first.address, f"{second.address},{wrong}")
+    wait_until("a note remains", lambda: any(wrong in n for n in first.get("/v1/status")["notes"]), 90, every=0.5)
+    wait_well(first)
