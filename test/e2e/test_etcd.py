@@ -67,6 +67,11 @@ def wait_well(mesh):
     wait_until("the server is the writer, and has no problem", is_well, 40, every=0.2)
 
 
+def one_member_missed(mesh):
+    s = status(mesh)
+    return s["problemCodes"] == ["etcd-member"] and s["problems"][0]
+
+
 def start_unready(mesh):
     mesh.server_process = mesh.control.start("server", binary(), "server", "run")
     wait_until("the server answers", lambda: mesh.api("GET", "/healthz")[0] == 200)
@@ -198,6 +203,8 @@ def test_writes_outlast_a_member_and_resume_after_a_lost_quorum(mesh, version):
     assert mesh.api("GET", "/readyz")[0] == 503
 
     first.start()
+    assert rest[0].url in wait_until("one member is missed", lambda: one_member_missed(mesh), 60, every=0.2)
+    rest[0].start()
     wait_well(mesh)
     mesh.apply(document("again"))
     assert names(mesh) == ["again", "two-members"]

@@ -52,3 +52,17 @@ def test_an_advertised_address_that_does_not_lead_to_its_server_is_named(mesh):
     advertise(first.address, f"{second.address},{wrong}")
     wait_until("a note remains", lambda: any(wrong in n for n in first.get("/v1/status")["notes"]), 90, every=0.5)
     wait_well(first)
+
+
+def test_a_mistyped_endpoint_of_etcd_is_named_by_the_move_and_by_status(mesh):
+    servers = Servers(mesh, count=1)
+    server, right = servers[0], servers.etcd.endpoints
+    wrong = right.rsplit(":", 1)[0] + ":2479"
+    done = server.weft("server", "move", "--to", "etcd", "--endpoints", f"{right},{wrong}")
+    assert done.returncode == 0 and f"warning: {wrong} does not answer" in done.stderr, done.stderr
+    assert f"{right} does not" not in done.stderr + wait_problem(server, "etcd-member", wrong)
+    server.stop()
+    wait_problem(server.start(), "etcd-member", wrong)
+    done = server.weft("server", "move", "--to", "etcd", "--endpoints", right)
+    assert done.returncode == 0 and "warning" not in done.stderr
+    wait_well(server)

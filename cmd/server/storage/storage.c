@@ -1,10 +1,12 @@
 #include "cmd/server/storage/storage.h"
 
+#include <string.h>
 #include <unistd.h>
 
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/state/state.h"
 #include "cmd/server/storage/grpc_transport.h"
+#include "cmd/server/storage/member_checks.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
@@ -23,13 +25,15 @@
 #define HEAR_MS        50
 #define HEAR_LOOKS     40 /* a server that starts waits so often for the others, before it stands */
 #define KEY_FILE_BYTES 256u
+#define ROUNDS_TOLD    2u /* a member that fails once may be restarting */
 
 /* The engine of a mesh that has left etcd stays until it has told the observers. */
-enum { NOTE_LOOK = 1, NOTE_ROLE = 2 };
+enum { NOTE_LOOK = 1, NOTE_ROLE = 2, NOTE_TRIED = 4 };
 
 struct storage {
     struct server_state *server;
-    struct etcd_store *etcd; /* NULL: the file is the truth */
+    struct etcd_store *etcd;      /* NULL: the file is the truth */
+    struct member_checks *checks; /* NULL with one endpoint, of which the engine tells */
     struct aead_key key;
     struct task task;
     struct timer timer;
@@ -38,6 +42,7 @@ struct storage {
     bool logged_as_writer;
     int looks_left; /* while the engine is held */
 
+    struct member_checks *trial; /* of the endpoints of a move, which begins after one round */
     struct etcd_move *move;
     struct arena move_arena;
     struct etcd_settings move_settings;
@@ -94,9 +99,17 @@ static int write_key(const char *dir, const struct aead_key *key, struct err *er
 
 /* ---- the engine ---- */
 
+static struct member_checks *start_checks(struct storage *st, const struct etcd_settings *settings)
+{
+    return strchr(settings->endpoints, ',')
+               ? member_checks_start(st->server->loop, settings, &st->task, NOTE_TRIED)
+               : NULL;
+}
+
 static int open_engine(struct storage *st, int64_t wait_ms, struct err *err)
 {
     const struct server_state *s = st->server;
+    struct etcd_status status;
     struct arena a;
 
     arena_init(&a);
@@ -115,6 +128,9 @@ static int open_engine(struct storage *st, int64_t wait_ms, struct err *err)
     if (!st->etcd)
         return -1;
     (void)etcd_store_catch_up(st->etcd, wait_ms); /* a stale server serves what it has */
+    etcd_store_status(st->etcd, &status);
+    st->checks = st->trial ? st->trial : start_checks(st, status.settings);
+    st->trial = NULL;
     task_wake(&st->task, NOTE_LOOK);
     return 0;
 }
@@ -123,6 +139,8 @@ static void close_engine(struct storage *st)
 {
     etcd_store_close(st->etcd);
     st->etcd = NULL;
+    member_checks_stop(st->checks);
+    st->checks = NULL;
 }
 
 static bool is_final(enum etcd_trouble trouble)
@@ -185,10 +203,15 @@ static void end_move_back(struct storage *st)
     log_info("the mesh has left etcd: this server's file is the truth");
 }
 
+static void begin_move(struct storage *st);
+
 static void run(struct task *t, unsigned notes)
 {
     struct storage *st = CONTAINER(t, struct storage, task);
 
+    if ((notes & NOTE_TRIED) && st->moved && !st->move &&
+        (!st->trial || member_checks_have_run(st->trial)))
+        begin_move(st);
     if (st->move && !st->moved) {
         etcd_move_free(st->move);
         st->move = NULL;
@@ -268,6 +291,7 @@ void storage_close(struct storage *st)
     if (st->moved)
         st->moved(st->moved_arg, &stopped);
     etcd_move_free(st->move);
+    member_checks_stop(st->trial);
     store_unobserve(&st->observer);
     close_engine(st);
     timer_stop(&st->timer);
@@ -415,6 +439,10 @@ static int go_on_with_etcd(struct storage *st, struct err *err)
         close_engine(st);
         rc = etcd_store_point(store, &st->move_settings, err);
     }
+    if (rc) { /* the former endpoints stay */
+        member_checks_stop(st->trial);
+        st->trial = NULL;
+    }
     if (open_engine(st, MOVED_MS, err)) {
         log_error("%s", err->text);
         loop_stop(st->server->loop); /* its service manager starts it again */
@@ -447,6 +475,8 @@ static void on_moved(void *arg, const struct err *failure)
         moved(st->moved_arg, NULL);
         return;
     }
+    member_checks_stop(st->trial);
+    st->trial = NULL;
     log_warn("the move to etcd has not ended: %s", err.text);
     moved(st->moved_arg, &err);
 }
@@ -456,34 +486,42 @@ static int refuse_second_move(struct err *err)
     return err_set(err, ERR_CONFLICT, "a move is under way: wait for its end (weft status)");
 }
 
-int storage_move_to_etcd(struct storage *st, const struct etcd_settings *settings,
-                         storage_moved_fn *done, void *arg, struct err *err)
+static void begin_move(struct storage *st)
 {
     struct etcd_move_options o = {.store = st->server->store,
                                   .loop = st->server->loop,
                                   .transport = &grpc_transport,
-                                  .settings = *settings,
+                                  .settings = st->move_settings,
                                   .key = st->key,
                                   .keep_key = keep_key,
                                   .done = on_moved,
                                   .arg = st};
+    struct err err;
 
-    if (st->move || (st->etcd && !store_is_shared(o.store)))
-        return refuse_second_move(err);
-    if (etcd_settings_check(settings, err) || grpc_transport_check(settings, err))
-        return -1;
     if (!store_is_shared(o.store)) {
         o.key.size = AEAD_KEY_MAX;
         text_random(o.key.bytes, o.key.size);
     }
-    st->move = etcd_move_start(&o, err);
+    st->move = etcd_move_start(&o, &err);
     if (!st->move)
+        on_moved(st, &err);
+}
+
+int storage_move_to_etcd(struct storage *st, const struct etcd_settings *settings,
+                         storage_moved_fn *done, void *arg, struct err *err)
+{
+    if (st->move || st->moved || (st->etcd && !store_is_shared(st->server->store)))
+        return refuse_second_move(err);
+    if (etcd_settings_check(settings, err) || grpc_transport_check(settings, err))
         return -1;
     arena_done(&st->move_arena);
     arena_init(&st->move_arena);
     st->move_settings = etcd_settings_copy(settings, &st->move_arena);
     st->moved = done;
     st->moved_arg = arg;
+    st->trial = start_checks(st, settings);
+    if (!st->trial)
+        task_wake(&st->task, NOTE_TRIED);
     return 0;
 }
 
@@ -549,6 +587,21 @@ int storage_upgrade(struct storage *st, const struct ledger_audit *audit, int *b
 
 /* ---- status ---- */
 
+static void write_failed_endpoints(const struct storage *st, struct json_writer *w)
+{
+    struct member_failure failures[ETCD_ENDPOINTS_MAX];
+    size_t count = member_checks_failures(st->checks, 1, failures);
+
+    json_array(w, "failedEndpoints");
+    for (size_t i = 0; i < count; i++) {
+        json_object(w, NULL);
+        json_str(w, "endpoint", failures[i].endpoint);
+        json_cstr(w, "detail", failures[i].why);
+        json_end(w);
+    }
+    json_end(w);
+}
+
 void storage_write_status(struct storage *st, struct json_writer *w)
 {
     struct store *store = st->server->store;
@@ -561,11 +614,25 @@ void storage_write_status(struct storage *st, struct json_writer *w)
         return;
     etcd_store_status(st->etcd, &status);
     etcd_settings_write(status.settings, w);
+    write_failed_endpoints(st, w);
     json_bool(w, "writer", store_is_writer(store));
     json_bool(w, "stale", store_is_stale(store));
     json_int(w, "etcdRevision", status.revision);
     if (status.current_ms >= 0)
         json_time(w, "currentAt", text_wall_ms() - status.current_ms);
+}
+
+static void add_failed_endpoints(const struct storage *st, struct problems *p)
+{
+    struct member_failure failures[ETCD_ENDPOINTS_MAX];
+    size_t count = member_checks_failures(st->checks, ROUNDS_TOLD, failures);
+
+    for (size_t i = 0; i < count; i++)
+        problems_add(p, "etcd-member",
+                     "etcd's member %.*s does not answer (%s), so a further failure may stop all "
+                     "changes: start it, or correct the list with weft server move --to etcd "
+                     "--endpoints",
+                     STR_ARG(failures[i].endpoint), failures[i].why);
 }
 
 void storage_problems(struct storage *st, struct problems *p)
@@ -577,6 +644,8 @@ void storage_problems(struct storage *st, struct problems *p)
     if (!store_is_shared(store))
         return;
     etcd_store_status(st->etcd, &status);
+    if (status.trouble != ETCD_TROUBLE_UNREACHABLE && status.trouble != ETCD_TROUBLE_DENIED)
+        add_failed_endpoints(st, p);
     switch (status.trouble) {
     case ETCD_TROUBLE_NONE:
         if (store_is_stale(store))

@@ -1,6 +1,7 @@
 #include "cmd/server/storage/storage_commands.h"
 
 #include <limits.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "cmd/cli/call.h"
@@ -26,6 +27,13 @@ static void print_moved_back(const struct node *storage)
 
 static void print_moved(const struct node *storage)
 {
+    const struct node *failed = node_get(storage, STR("failedEndpoints"));
+
+    for (const struct node *n = failed ? failed->first : NULL; n; n = n->next)
+        fprintf(stderr,
+                "warning: %.*s does not answer (%.*s): start that member, or repeat the command "
+                "with the right --endpoints\n",
+                STR_ARG(node_text(n, "endpoint")), STR_ARG(node_text(n, "detail")));
     if (str_eq(node_text(storage, "engine"), STR("sqlite")))
         print_moved_back(storage);
     else
