@@ -42,20 +42,26 @@ static bool has_any(const struct node *n, const char *list)
 
 /* ---- the server ---- */
 
+/* A host that has all that its stale server has lacks nothing that it could mend. */
+static bool lacks_revision(const struct node *host)
+{
+    return !node_is_true(host, "inSync") && !node_is_true(host, "syncUnknown");
+}
+
 static bool host_has_problem(const struct node *host)
 {
     if (!str_eq(node_text(host, "state"), STR("active")))
         return false;
-    return node_text(host, "rival").n || !node_is_true(host, "connected") ||
-           !node_is_true(host, "inSync") || has_any(host, "refusedServices") ||
-           has_any(host, "refusedLabels") || has_any(host, "problems");
+    return node_text(host, "rival").n || !node_is_true(host, "connected") || lacks_revision(host) ||
+           has_any(host, "refusedServices") || has_any(host, "refusedLabels") ||
+           has_any(host, "problems");
 }
 
 /* Every host is behind for a moment after a change. */
 static bool is_behind(const struct node *host)
 {
     return str_eq(node_text(host, "state"), STR("active")) && node_is_true(host, "connected") &&
-           !node_is_true(host, "inSync") && node_text(host, "refused").n == 0;
+           lacks_revision(host) && node_text(host, "refused").n == 0;
 }
 
 /* An agent that is connected reports these among its problems, unless it is an old one. */
@@ -98,7 +104,7 @@ static void print_problems(const struct node *host, struct str server_version)
                "  if the machine is gone: weft host remove %.*s\n",
                STR_ARG(name), STR_ARG(node_text(host, "lastSeen")),
                STR_ARG(node_text(host, "endpoints")), STR_ARG(name));
-    else if (revision.n == 0 && !node_is_true(host, "inSync"))
+    else if (revision.n == 0 && lacks_revision(host))
         printf("%.*s has not confirmed the newest revision yet: if that lasts, see %s there\n",
                STR_ARG(name), is_envoy ? "Envoy's log" : "journalctl -u weft-agent");
     if (revision.n > 0) {
@@ -144,9 +150,14 @@ static bool are_all_away(const struct tally *t)
     return t->active > 1 && t->away == t->active;
 }
 
-static void print_absences(const struct tally *t)
+static void print_absences(const struct tally *t, bool has_several_servers)
 {
-    if (t->awaited > 0)
+    if (t->awaited > 0 && has_several_servers)
+        printf("%zu %s not been seen since one of the servers came, went or changed its role\n"
+               "  traffic goes on, and agents try the other servers: if that lasts, run weft "
+               "doctor on such a host\n",
+               t->awaited, t->awaited == 1 ? "host has" : "hosts have");
+    else if (t->awaited > 0)
         printf("%zu %s not connected since the server started a moment ago\n"
                "  traffic goes on, and agents try again every 15 s: wait, then run weft status "
                "again\n",
@@ -157,13 +168,15 @@ static void print_absences(const struct tally *t)
 }
 
 /* A terminal gets as many hosts as fit; a pipe gets all. */
-static void print_all_problems(const struct node *hosts, struct str server_version)
+static void print_all_problems(const struct node *root)
 {
+    const struct node *hosts = node_get(root, STR("hosts")),
+                      *servers = node_get(root, STR("servers"));
     const struct tally t = count_hosts(hosts);
     size_t lines = screen_lines(),
            room = lines == SIZE_MAX ? SIZE_MAX : MAX(lines / 4, HOST_ROWS_MIN), left_out = 0;
 
-    print_absences(&t);
+    print_absences(&t, servers && servers->count > 1);
     for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
         if (!host_has_problem(n))
             continue;
@@ -175,7 +188,7 @@ static void print_all_problems(const struct node *hosts, struct str server_versi
             left_out++;
             continue;
         }
-        print_problems(n, server_version);
+        print_problems(n, node_text(root, "version"));
         room--;
     }
     if (left_out > 0)
@@ -505,7 +518,7 @@ static int server_status(struct call *c)
     if (has_problem)
         printf("\nProblems:\n");
     print_lines("", STR("server"), node_get(c->root, STR("problems")));
-    print_all_problems(hosts, node_text(c->root, "version"));
+    print_all_problems(c->root);
     print_pending(hosts);
     print_lines("note: ", STR("server"), node_get(c->root, STR("notes")));
     print_notes(hosts);

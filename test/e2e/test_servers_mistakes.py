@@ -6,6 +6,8 @@ from servers import Server, Servers
 
 pytestmark = pytest.mark.takes_long("CHECK_LONG")
 
+POLICY = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: %s, namespace: x}\nspec: {}\n"
+
 
 @pytest.fixture
 def mesh():
@@ -66,3 +68,28 @@ def test_a_mistyped_endpoint_of_etcd_is_named_by_the_move_and_by_status(mesh):
     done = server.weft("server", "move", "--to", "etcd", "--endpoints", right)
     assert done.returncode == 0 and "warning" not in done.stderr
     wait_well(server)
+
+
+def test_stale_servers_blame_neither_their_hosts_nor_a_healthy_etcd(mesh):
+    servers = Servers(mesh, count=2)
+    servers.pin(mesh.host("web").join(start=False), servers["s2"])
+    servers.etcd.snapshot(mesh.dir / "snapshot")
+    mesh.apply(POLICY % "acknowledged")
+    servers["s2"].get("/v1/status")
+    servers.etcd.restore(mesh.dir / "snapshot")
+    first = servers[0]
+    wait_until("web is at a stale server", lambda: first.get("/v1/hosts/web").get("syncUnknown"), 90, every=0.5)
+    wait_problem(first, "etcd-set-back")
+    shown = first.weft("status").stdout
+    assert "NOT OK: the server needs attention" in shown and "journalctl" not in shown, shown
+    refused = first.weft("apply", "-f", "-", text=POLICY % "never")
+    assert refused.returncode != 0 and "majority" not in refused.stderr, refused.stderr
+
+
+def test_the_hosts_of_a_server_that_went_down_are_not_blamed_on_a_start(mesh):
+    servers = Servers(mesh, count=2)
+    writer, (other,) = servers.writer(), servers.followers()
+    web = servers.pin(mesh.host("web").join(start=False), writer)
+    writer.kill()
+    web.agent.kill()
+    wait_until("it is awaited", lambda: "not been seen since one of the servers" in other.weft("status").stdout, 60)

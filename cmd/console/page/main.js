@@ -52,7 +52,7 @@ function content() {
   const { title, detail, remedy } = explainError(error);
   if (loadedAt) {
     const stale = Boolean(error) && notice("warn", title, `What you see is from ${clock(loadedAt)}. ${remedy} `, h("span", { class: "muted" }, detail));
-    const copy = summary.isCopy && notice("warn", "This server cannot reach etcd.", "It shows its last copy, and cannot change anything. See ", link("#/servers", "Servers"), ".");
+    const copy = summary.isCopy && notice("warn", "This server cannot follow etcd.", "It shows its last copy, and cannot change anything. See ", link("#/servers", "Servers"), ".");
     return [h("div", { role: "alert", class: "stale", "data-key": "stale" }, stale || copy), view.render()];
   }
   if (error) return failure(error);

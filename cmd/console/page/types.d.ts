@@ -54,7 +54,7 @@ interface Explanation { allowed: boolean; steps: Step[] }
 
 interface Host {
   id: string; name: string; address: string; state: string; joined: string; endpoints: string;
-  connected: boolean; awaited?: boolean; unknown?: boolean; server?: string; version?: string; revision?: number; inSync?: boolean;
+  connected: boolean; awaited?: boolean; unknown?: boolean; server?: string; version?: string; revision?: number; inSync?: boolean; syncUnknown?: boolean;
   lastSeen?: string; capture?: string; certificateNotAfter?: string; source?: string; rival?: string;
   refused?: string; problems?: string[]; problemCodes?: string[]; notes?: string[];
   refusedServices?: { namespace: string; name: string; detail: string }[]; refusedLabels?: string[];

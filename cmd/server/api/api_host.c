@@ -59,11 +59,13 @@ static void write_services(struct json_writer *w, const struct registry *reg, st
 static void write_state_elsewhere(const struct census_host *there, struct json_writer *w)
 {
     for (const struct node *n = there->state ? there->state->first : NULL; n; n = n->next) {
-        json_key(w, n->key);
-        if (there->is_server_stale && str_eq(n->key, STR("inSync")))
-            json_bool(w, NULL, false);
-        else
+        if (there->is_server_stale && str_eq(n->key, STR("inSync"))) {
+            json_bool(w, "inSync", false);
+            json_flag(w, "syncUnknown", node_is_true(there->state, "inSync"));
+        } else {
+            json_key(w, n->key);
             json_node(w, NULL, n);
+        }
     }
 }
 

@@ -159,8 +159,8 @@ static void explain_unsent(const struct call *c, struct err *err)
                       c->is_for_writer ? "the writer" : "server", STR_ARG(x->server.name),
                       c->peers->server->name, x->failure[0] ? x->failure : "it does not respond");
     else if (c->is_for_writer)
-        (void)err_set(err, ERR_IO,
-                      "no server is the writer; check that a majority of etcd's members runs");
+        (void)err_set(err, ERR_IO, "no server is the writer%s; weft status gives the reason",
+                      store_is_stale(c->peers->server->store) ? ", or this one is stale" : "");
     else
         (void)err_set(err, ERR_IO, "there is no server %.*s", STR_ARG(c->answer.server));
 }

@@ -147,11 +147,16 @@ static void report(struct steering *g, const struct standing_verdict *v)
 
     if (!v->closes)
         problem_clear(&g->cut_off);
+    else if (store_is_stale(s->store))
+        problem_raise(&g->cut_off, "server-cut-off",
+                      "server %s accepts no agents, because its copy is stale: solve its problem "
+                      "with etcd",
+                      s->name);
     else
         problem_raise(&g->cut_off, "server-cut-off",
-                      "server %s does not reach %s, and accepts no agents: check the network "
-                      "between them",
-                      s->name, store_is_stale(s->store) ? "etcd" : "the writer");
+                      "server %s does not reach the writer, and accepts no agents: check the "
+                      "network between them",
+                      s->name);
 }
 
 static struct standing_verdict judge(struct steering *g, struct peer_standing *own)

@@ -8,7 +8,7 @@ export function conditionOf(host) {
   if (host.unknown) return ["warn", "unknown"];
   if (!host.connected) return host.awaited ? ["warn", "awaited"] : ["bad", "away"];
   if (problemsOfHost(host).some((problem) => problem.tone === "bad")) return ["bad", "problem"];
-  if (!host.inSync) return ["warn", "behind"];
+  if (!host.inSync && !host.syncUnknown) return ["warn", "behind"];
   return host.withdrawn.length > 0 ? ["warn", "withdrawn"] : ["good", "OK"];
 }
 

@@ -12,7 +12,7 @@ const LOOK = "Run systemctl status weft-server on its machine.";
 /** What each state means, and what to do. @type {Record<string, [Tone, string]>} */
 const STATES = {
   up: ["good", ""],
-  stale: ["warn", "It cannot reach etcd, and serves its last copy. Check etcd, and the network to it."],
+  stale: ["warn", "It cannot follow etcd, and serves its last copy. Its problems give the reason."],
   "cut-off": ["bad", "It cannot reach the writer or etcd, so its agents move to other servers. Check its network."],
   unreachable: ["bad", `It does not answer the other servers. Check the port of their link. ${LOOK}`],
   down: ["bad", `Its agents move to the other servers. ${LOOK} If the machine is gone, remove it with weft server remove.`],
@@ -48,7 +48,7 @@ export function serversView() {
         ? `${plural(servers.length, "server")}. All serve agents, and the writer makes the changes.`
         : "One server. While it is down, traffic goes on, but nothing can be changed."),
       servers.map(trouble),
-      !servers.some((s) => s.writer) && notice("bad", "No server is the writer.", "Nothing can be changed. Check that a majority of etcd's members runs."),
+      !servers.some((s) => s.writer) && notice("bad", "No server is the writer.", "Nothing can be changed. The problems give the reason."),
       h("div", { class: "card", "data-key": "list" }, table("Servers", COLUMNS, servers, (s) => s.id)),
       command("weft server list"),
       problems.length > 0 && card("Problems", problemList(problems, false)),
