@@ -405,7 +405,7 @@ static bool has_sentence(const struct problem_list *list, struct str sentence)
     return false;
 }
 
-void census_add_problems(const struct census *c, struct problems *p)
+void census_add_problems(struct census *c, struct problems *p)
 {
     for (size_t i = 0; c && i < c->count; i++) {
         const struct census_answer *from = &c->answers[i];
@@ -413,11 +413,9 @@ void census_add_problems(const struct census *c, struct problems *p)
 
         for (const struct node *n = first_of(from->root, "problems"); n && code;
              n = n->next, code = code->next) {
-            char word[64];
-
-            str_fit(word, sizeof(word), code->text);
             if (!has_sentence(&p->problems, n->text))
-                problems_add(p, word, "on %.*s: %.*s", STR_ARG(from->name), STR_ARG(n->text));
+                problems_add(p, arena_str(&c->arena, code->text).p, "on %.*s: %.*s",
+                             STR_ARG(from->name), STR_ARG(n->text));
         }
         for (const struct node *n = first_of(from->root, "notes"); n; n = n->next) {
             if (!has_sentence(&p->notes, n->text))

@@ -59,8 +59,9 @@ size_t census_host_count(const struct census *c); /* of those */
 bool census_is_partial(const struct census *c);
 /* The rows of CENSUS_CALLERS, CENSUS_PLAINTEXT or CENSUS_TARGETS. */
 struct elsewhere census_rows(struct census *c, enum census_topic topic);
-/* Add those problems and notes of the other servers that `p` lacks, each with its server's name. */
-void census_add_problems(const struct census *c, struct problems *p);
+/* Add those problems and notes of the other servers that `p` lacks, each with its server's name.
+ * Their codes live as long as the census. */
+void census_add_problems(struct census *c, struct problems *p);
 /* The member "silentServers", if there are any. */
 void census_write_silent(const struct census *c, struct json_writer *w);
 /* Why a server is silent, or NULL. */
