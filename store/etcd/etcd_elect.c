@@ -148,8 +148,14 @@ static const struct layout_server *find_self(const struct etcd_store *e)
     return NULL;
 }
 
-/* A process takes its key over from the one before it. If it loses the key in that way, it has a
- * twin, and waits until that one is gone. Returns whether this server is live. */
+static bool is_elsewhere(const struct etcd_store *e, const struct store_server *s)
+{
+    return strcmp(s->name, e->options.name) != 0 || strcmp(s->address, e->options.address) != 0;
+}
+
+/* A process takes its key over from the one before it, unless that had another name or address. If
+ * it finds such a key, or loses its own, it has a twin, and waits until that one is gone. Returns
+ * whether this server is live. */
 static bool check_live(struct etcd_store *e)
 {
     const struct layout_server *mine = find_self(e);
@@ -157,18 +163,18 @@ static bool check_live(struct etcd_store *e)
 
     if (!mine)
         e->twin_fault.trouble = ETCD_TROUBLE_NONE;
-    if (!c->announced_round || e->summary_round <= c->announced_round)
+    if (c->announced_round ? e->summary_round <= c->announced_round
+                           : !mine || !is_elsewhere(e, &mine->server))
         return false;
     if (mine && mine->lease == c->lease) {
         c->was_ever_live = true;
         return true;
     }
     if (mine)
-        etcd_fault(
-            &e->twin_fault, ETCD_TROUBLE_TWIN,
-            "the server %s at %s has this server's id, so a state folder was copied: stop one "
-            "of the two, and add it with weft server join",
-            mine->server.name, mine->server.address);
+        etcd_fault(&e->twin_fault, ETCD_TROUBLE_TWIN,
+                   "server %s at %s has the id of server %s at %s, so a state folder was copied: "
+                   "stop the copy, empty its state folder, and add it with weft server join",
+                   e->options.name, e->options.address, mine->server.name, mine->server.address);
     etcd_drop_lease(e);
     return false;
 }

@@ -1,5 +1,7 @@
 """What the commands say of an operator's mistakes with several servers, and of failures that need no action yet."""
 
+import shutil
+
 import pytest
 from mesh import PORT, Mesh, wait_until
 from servers import Server, Servers
@@ -93,3 +95,24 @@ def test_the_hosts_of_a_server_that_went_down_are_not_blamed_on_a_start(mesh):
     writer.kill()
     web.agent.kill()
     wait_until("it is awaited", lambda: "not been seen since one of the servers" in other.weft("status").stdout, 60)
+
+
+def test_a_copied_state_folder_is_named_and_leaves_its_original_alone(mesh):
+    servers = Servers(mesh, count=2)
+    first, original, copy = servers[0], servers[1], Server(mesh, mesh.host("s4"))
+    original.stop()
+    shutil.copytree(original.host.state, copy.host.state, dirs_exist_ok=True)
+    ini = (original.host.config / "server.ini").read_text().replace(original.host.ip4, copy.host.ip4)
+    ini = ini.replace(str(original.host.dir), str(copy.host.dir)).replace("= s2", "= s4")
+    (copy.host.config / "server.ini").write_text(ini.replace(str(original.host.socket), str(copy.host.socket)))
+    original.start()
+    servers.wait_linked()
+    links = original.process.text().count("linked to a server")
+    copy.start()
+    for server in copy, first, original:
+        wait_problem(server, "etcd-mismatch", f"s4 at {copy.host.ip4}:15013 has the id of server s2 at")
+    assert copy.get("/v1/status")["problemCodes"] == ["etcd-mismatch"]
+    assert first.states() == {"s1": "up", "s2": "up"}
+    assert original.process.text().count("linked to a server") == links
+    copy.stop()
+    wait_well(first)

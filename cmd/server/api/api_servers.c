@@ -131,6 +131,8 @@ void api_servers_problems(const struct api *api, const struct census *census, st
     const struct server_state *s = api->server;
     bool has_writer = false;
 
+    if (peers_is_twin(s->peers)) /* the others refuse it, and etcd-mismatch says why */
+        return;
     for (size_t i = 0; i < peers_count(s->peers); i++) {
         const struct peer_server *x = peers_at(s->peers, i);
         enum server_condition condition = server_condition(s, x, census);

@@ -87,7 +87,7 @@ void enlist_step(struct peers *p)
         forget_all(p);
         return;
     }
-    if (p->enlisting || store_is_stale(p->server->store) ||
+    if (p->enlisting || p->is_twin || store_is_stale(p->server->store) ||
         (row && (row->is_removed || is_same(row, self))))
         return;
     buf_init(&body, ROW_BYTES_MAX);

@@ -3,9 +3,11 @@
 #include "cmd/server/peers/peers_parts.h"
 #include "cmd/server/state/reply.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/problems.h"
 #include "proxy/wire/tls.h"
 
 #define HANDSHAKES_MAX (4 * (size_t)PEERS_MAX)
+#define TWIN_MS        5000 /* a twin dials at every tick */
 #define IDLE_MS        5000
 /* A connection must not outlive the authority that vouched for it. After a new certificate its
  * server is asked to dial again, and has the time of the longest call for that. */
@@ -164,6 +166,23 @@ static void drop_former(struct peers *p, struct str from)
     }
 }
 
+/* Its link would displace that of the server whose id it has. */
+static const char *refuse_twin(const struct peers *p, const struct serve_request *r)
+{
+    const struct peer_server *first = peers_find(p, field(r, "weft-from"));
+
+    if (field(r, "weft-twin").n == 0)
+        return NULL;
+    if (first)
+        problem_raise_for(TWIN_MS, "etcd-mismatch",
+                          "server %.*s has the id of server %.*s at %.*s, so a state folder was "
+                          "copied: stop the copy, empty its state folder, and add it with weft "
+                          "server join",
+                          STR_ARG(field(r, "weft-twin")), STR_ARG(first->name),
+                          STR_ARG(first->link));
+    return "another server has the id of the calling one";
+}
+
 static void accept_link(struct serve_request *r)
 {
     static const struct channel_ops ops = {on_message, on_broken};
@@ -172,6 +191,8 @@ static void accept_link(struct serve_request *r)
     struct inbound *in;
     struct peer *x;
 
+    if (!objection)
+        objection = refuse_twin(p, r);
     if (objection) {
         reply_problem(r, 403, http_reason(403), objection);
         return;

@@ -104,17 +104,18 @@ static void on_dialled(void *arg, const struct fetch_answer *answer, const struc
 void outbound_dial(struct peer *x)
 {
     const struct peers *p = x->peers;
-    const struct http_field fields[] = {
+    struct http_field fields[] = {
         {STR("weft-from"), p->all[0]->server.id},
         {STR("weft-to"), x->server.id},
         {STR("weft-epoch"), str_from(store_epoch(p->server->store))},
+        {STR("weft-twin"), STR_NONE}, /* only if it is one */
     };
     struct fetch_request r = {.server = {.name = x->server.link.p},
                               .tls = p->dial_tls,
                               .path = STR(PEERS_PATH),
                               .host = STR("weft-server"),
                               .fields = fields,
-                              .field_count = COUNT(fields),
+                              .field_count = COUNT(fields) - !p->is_twin,
                               .upgrade = PEERS_PROTOCOL,
                               .answer_max = REFUSAL_BYTES,
                               .timeout_ms = DIAL_MS};
@@ -123,6 +124,8 @@ void outbound_dial(struct peer *x)
     if (x->channel.is_open || x->dialling || !p->dial_tls)
         return;
     arena_init(&a);
+    fields[COUNT(fields) - 1].value =
+        arena_printf(&a, "%s at %.*s", p->server->name, STR_ARG(p->all[0]->server.link));
     r.expect_uris = peers_identity(p, &a);
     x->dialling = fetch_start(p->server->loop, &r, on_dialled, x);
     arena_done(&a);

@@ -219,8 +219,11 @@ static void add_live_servers(struct peers *p, const struct former *former)
         if (!x)
             continue;
         x->server.is_live = true;
-        if (x->server.is_self)
+        if (x->server.is_self) {
+            p->is_twin = !str_eq(x->server.name, str_from(live[i].name)) ||
+                         !str_eq(x->server.link, str_from(live[i].address));
             continue;
+        }
         x->server.is_writer = live[i].is_writer;
         x->server.name = arena_str(a, str_from(live[i].name));
         x->server.version = arena_str(a, str_from(live[i].version));
@@ -272,6 +275,7 @@ static void refresh_list(struct peers *p)
     p->names = MEM_NEW(struct peer_names);
     arena_init(&p->names->arena);
     p->count = 1;
+    p->is_twin = false;
     read_rows(p);
     describe_self(p);
     for (size_t i = 0; store_is_shared(p->server->store) && (e = map_each(&p->rows, &i));)
@@ -306,6 +310,11 @@ bool peers_is_removed(const struct peers *p)
     const struct server_row *row = map_get(&p->rows, p->all[0]->server.id);
 
     return row && row->is_removed;
+}
+
+bool peers_is_twin(const struct peers *p)
+{
+    return p->is_twin;
 }
 
 static void refresh(struct peers *p)

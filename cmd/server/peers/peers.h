@@ -70,6 +70,8 @@ const struct peer_server *peers_find(const struct peers *p, struct str id);
 size_t peers_addresses(const struct peers *p, struct str host_id, struct str *out, size_t max);
 bool peers_reach_writer(const struct peers *p); /* this server is the writer, or is linked to it */
 bool peers_is_removed(const struct peers *p);   /* by weft server remove */
+/* Another live server has this one's id. The others do not link to this one then. */
+bool peers_is_twin(const struct peers *p);
 void peers_set_standing(struct peers *p, const struct peer_standing *standing);
 /* Add the servers whose addresses for agents do not lead to them. */
 void peers_problems(const struct peers *p, struct problems *out);

@@ -75,6 +75,7 @@ struct peers {
     size_t count;
     struct list_node leaving; /* no longer listed, but they owe answers: to their removal, say */
     struct peer_names *names;
+    bool is_twin;
     struct map rows; /* id -> struct server_row *, with those that were removed */
 
     struct list_node routes;

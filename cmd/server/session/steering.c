@@ -145,7 +145,7 @@ static void report(struct steering *g, const struct standing_verdict *v)
 {
     const struct server_state *s = g->server;
 
-    if (!v->closes)
+    if (!v->closes || peers_is_twin(s->peers))
         problem_clear(&g->cut_off);
     else if (store_is_stale(s->store))
         problem_raise(&g->cut_off, "server-cut-off",

@@ -425,16 +425,37 @@ TEST(the_oldest_version_writes_until_the_format_is_raised)
     node_close(a);
 }
 
-TEST(of_two_servers_with_one_id_only_the_later_is_live)
+static struct node *start_twin(struct node *a, bool has_its_name)
 {
-    struct node *a = new_writer(), *twin = new_node();
+    struct node *twin = new_node();
 
     node_init(twin, 1);
+    if (has_its_name)
+        memcpy(twin->number, a->number, sizeof(twin->number));
     store_close(twin->w.store);
     CHECK_INT(unlink(twin->w.path), 0);
     CHECK_INT(store_backup(a->w.store, twin->w.path, &a->w.err), 0);
     twin->w.store = store_open(twin->w.path, &twin->w.err);
     node_start(twin);
+    return twin;
+}
+
+TEST(a_copy_with_another_name_waits_until_its_original_is_gone)
+{
+    struct node *a = new_writer(), *twin = start_twin(a, false);
+
+    UNTIL(status_of(twin).trouble == ETCD_TROUBLE_TWIN);
+    CHECK_INT(try_write(a, "/k", "v"), 0);
+    CHECK_INT(status_of(a).trouble, ETCD_TROUBLE_NONE);
+    node_close(a);
+    UNTIL(store_is_writer(twin->w.store) && !status_of(twin).trouble);
+    node_close(twin);
+}
+
+TEST(of_two_servers_with_one_id_and_name_only_the_later_is_live)
+{
+    struct node *a = new_writer(), *twin = start_twin(a, true);
+
     UNTIL(store_is_writer(twin->w.store) && status_of(a).trouble == ETCD_TROUBLE_TWIN);
     WRITE_FAILS(a, "/k", ERR_NOT_WRITER, "a state folder was copied");
     node_close(twin);
