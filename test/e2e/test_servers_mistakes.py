@@ -116,3 +116,13 @@ def test_a_copied_state_folder_is_named_and_leaves_its_original_alone(mesh):
     assert original.process.text().count("linked to a server") == links
     copy.stop()
     wait_well(first)
+
+
+def test_an_unconfirmed_change_waits_for_a_writer(mesh):
+    servers = Servers(mesh, count=1)
+    server = servers[0]
+    assert server.weft("apply", "-f", "-", "--confirm", "1h", text=POLICY % "trial").returncode == 0
+    assert "weft confirm" in server.weft("status").stdout
+    servers.etcd.members[0].kill()
+    wait_until("it says so", lambda: "waits for a writer" in server.weft("status").stdout, 60, every=0.5)
+    assert "weft confirm" not in server.weft("status").stdout

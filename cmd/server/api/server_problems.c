@@ -10,6 +10,7 @@
 #include "pki/creds.h"
 #include "pki/lifetime.h"
 #include "store/records/revision.h"
+#include "store/store.h"
 
 static void check_own_certificate(const struct server_state *s, struct problems *p)
 {
@@ -22,6 +23,11 @@ static void check_own_certificate(const struct server_state *s, struct problems 
                      (long long)(MAX(left_ms, 0) / 60000));
 }
 
+static bool knows_writer(const struct store *store)
+{
+    return store_is_writer(store) || (!store_is_stale(store) && store_writer(store));
+}
+
 static void note_unconfirmed(const struct server_state *s, struct problems *p)
 {
     int64_t undo_ms = revision_undo_ms(s->revisions);
@@ -32,10 +38,16 @@ static void note_unconfirmed(const struct server_state *s, struct problems *p)
         return;
     buf_init(&at, 64);
     time_format(&at, undo_ms, false);
-    problems_note(p,
-                  "revision %lld awaits confirmation and is undone at %.*s; other changes are "
-                  "refused until then: weft confirm %lld, or weft rollback %lld",
-                  head, STR_ARG(buf_str(&at)), head, head - 1);
+    if (!knows_writer(s->store) || (store_is_shared(s->store) && undo_ms < loop_wall_ms(s->loop)))
+        problems_note(p,
+                      "revision %lld is not confirmed, and waits for a writer: it stays in effect "
+                      "until there is one, which undoes it if %.*s has passed",
+                      head, STR_ARG(buf_str(&at)));
+    else
+        problems_note(p,
+                      "revision %lld awaits confirmation and is undone at %.*s; other changes are "
+                      "refused until then: weft confirm %lld, or weft rollback %lld",
+                      head, STR_ARG(buf_str(&at)), head, head - 1);
     buf_done(&at);
 }
 
