@@ -410,8 +410,8 @@ def test_a_join_that_fails_at_etcd_can_be_repeated_with_a_passphrase_and_an_acco
         flags += ["--ca-passphrase-file", passphrase]
         cert, key = Authority(m.dir / "other-pki").issue("weft")
         failed = new.weft("server", "join", token, *flags, "--cert", cert, "--key", key)
-        assert "the token is used up" in failed.stderr and "certificate" in failed.stderr, failed.stderr
-        succeed(new.weft("server", "join", servers.token(), *flags))
+        assert "the token is still valid" in failed.stderr and "certificate" in failed.stderr, failed.stderr
+        succeed(new.weft("server", "join", token, *flags))
         assert {f.stat().st_uid for f in (new.host.state / "server").rglob("*")} == {4711}
         servers.all.append(new.start())
         servers.wait_linked()

@@ -1,7 +1,7 @@
 /* `weft server join`: make this machine a further server of a mesh on etcd.
  *
  * A server of the mesh is asked twice. The first request spends nothing, and tells where etcd is,
- * so that a missing file does not cost the token. The second brings the key of the store. The
+ * so that a wrong certificate does not cost the token. The second brings the key of the store. The
  * database is then filled from etcd, and server.ini is written last, as by init.c. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +17,7 @@
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/state/mesh_settings.h"
+#include "cmd/server/storage/member_checks.h"
 #include "cmd/server/storage/storage.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
@@ -178,6 +179,8 @@ static int prepare(struct joining *j, struct err *err)
         choose_file(j, "cert", &j->etcd.cert_file, err) ||
         choose_file(j, "key", &j->etcd.key_file, err))
         return -1;
+    if (member_checks_try(&j->etcd, err))
+        return err_wrap(err, "the token is still valid");
     return init_check_readable("ca-passphrase-file", j->settings.ca_passphrase_file, err);
 }
 

@@ -184,3 +184,44 @@ size_t member_checks_failures(const struct member_checks *c, unsigned rounds,
     }
     return count;
 }
+
+static void stop_loop(struct task *t, unsigned notes)
+{
+    (void)notes;
+    loop_stop(t->loop);
+}
+
+static int explain(const struct member_checks *c, struct err *err)
+{
+    for (size_t i = 0; i < c->count; i++) {
+        if (c->members[i].bad_rounds == 0)
+            return 0;
+    }
+    return err_set(err, ERR_IO,
+                   "no member of etcd serves this machine (%.*s: %s): check the network, that %s "
+                   "signed the members' certificates, and that etcd trusts %s and lets it read %s/",
+                   STR_ARG(c->members[0].endpoint), c->members[0].why.text, c->settings.ca_file,
+                   c->settings.cert_file, c->settings.prefix);
+}
+
+int member_checks_try(const struct etcd_settings *s, struct err *err)
+{
+    struct member_checks *c;
+    struct loop *loop;
+    struct task task;
+    int rc;
+
+    if (etcd_settings_check(s, err) || grpc_transport_check(s, err))
+        return -1;
+    loop = loop_new(err);
+    if (!loop)
+        return -1;
+    task_init(&task, loop, stop_loop);
+    c = member_checks_start(loop, s, &task, 1);
+    loop_run(loop);
+    rc = explain(c, err);
+    member_checks_stop(c);
+    task_forget(&task);
+    loop_free(loop);
+    return rc;
+}

@@ -26,6 +26,9 @@ struct member_checks *member_checks_start(struct loop *l, const struct etcd_sett
 void member_checks_stop(struct member_checks *c);           /* NULL is fine */
 bool member_checks_have_run(const struct member_checks *c); /* a round has ended */
 
+/* One round, which blocks. It fails unless a member lets these settings read. */
+int member_checks_try(const struct etcd_settings *s, struct err *err);
+
 /* The endpoints that have failed in the last `rounds` rounds; none if `c` is NULL. */
 size_t member_checks_failures(const struct member_checks *c, unsigned rounds,
                               struct member_failure out[ETCD_ENDPOINTS_MAX]);
