@@ -142,6 +142,8 @@ def test_the_port_for_servers_refuses_a_host(mesh, servers):
 
 def test_any_server_takes_a_change_and_the_audit_has_its_caller(mesh, servers):
     one, other = servers.followers()
+    succeed(servers.writer().weft("apply", "-f", "-", text=POLICY % "at-the-writer"))
+    assert f"local on {servers.writer().name}" in succeed(one.weft("history"))
     succeed(one.weft("apply", "-f", "-", text=POLICY % "local", env={"SUDO_USER": "bob"}))
     row = other.get("/v1/audit")["items"][0]
     assert row["source"] == f"local on {one.name}" and re.fullmatch(

@@ -13,6 +13,7 @@
 #include "pki/token.h"
 #include "store/records/ledger.h"
 #include "store/records/operator_rows.h"
+#include "store/store.h"
 
 #define SUDO_USER_MAX 64
 #define GROUPS_MAX          256
@@ -274,8 +275,12 @@ void role_audit(const struct server_state *s, const struct serve_request *r, con
 
         role_of_local(r, &local);
         out->actor = arena_str(a, str_from(local.actor));
-        out->source = r->origin ? arena_printf(a, "local on %.*s", STR_ARG(r->origin->server))
-                                : STR("local");
+        if (r->origin)
+            out->source = arena_printf(a, "local on %.*s", STR_ARG(r->origin->server));
+        else if (store_is_shared(s->store))
+            out->source = arena_printf(a, "local on %s", s->name);
+        else
+            out->source = STR("local");
     } else {
         out->actor = r->peer_uri.n ? arena_str(a, r->peer_uri) : STR("anonymous");
         out->source = arena_str(a, str_from(addr_format_ip(&r->peer, text)));
