@@ -252,9 +252,9 @@ static void judge_history(struct etcd_store *e, const struct layout_summary *s)
     if (is_set_back(e, s)) {
         etcd_fault(
             f, ETCD_TROUBLE_SET_BACK,
-            "etcd was set back, as by restoring a snapshot: it is at seq %lld, and lacks seq "
-            "%lld of this server. " RECOVERY,
-            (long long)s->last.seq, (long long)e->copy.seq);
+            "etcd was set back, as by restoring a snapshot: it lacks changes of this server, "
+            "which is at seq %lld. " RECOVERY,
+            (long long)e->copy.seq);
         etcd_mark_set_back(e, s, e->options.name);
     } else if (s->keeper || etcd_lacks_witness(e, s)) {
         const char *keeper = s->keeper ? s->keeper : e->witness.name;
