@@ -333,6 +333,16 @@ static bool is_asked(const struct http1 *c)
     return c->codec.is_server && c->stream && (c->parse == P_DONE || c->parse == P_UPGRADE);
 }
 
+/* In a tunnel, another agent passes on its caller's half-close, and resets the stream if it leaves. */
+static bool has_left(const struct http1 *c)
+{
+    const struct io *io = &c->codec.io;
+
+    if (c->out_framing == HTTP_BODY_TUNNEL && io->stream)
+        return io->failed || io->write_error;
+    return io_peer_has_left(io, &c->dialled);
+}
+
 /* The peer's end of data, or a dead io. */
 static enum state on_end_of_input(struct http1 *c)
 {
@@ -363,7 +373,7 @@ static enum state on_end_of_input(struct http1 *c)
         http1_detach(c);
         return ST_LINGER;
     }
-    if (is_asked(c) && !failed && !io_peer_has_left(&c->codec.io, &c->dialled)) {
+    if (is_asked(c) && !failed && !has_left(c)) {
         c->half_closed = true;
         io_keepalive(&c->codec.io, PROBE_S, PROBE_S, PROBE_COUNT);
         http1_wake_by(c, http1_now_ms(c) + HALF_CLOSED_MS);
@@ -415,7 +425,7 @@ static enum state on_timer(struct http1 *c)
             return ST_OVER;
         }
         if (c->half_closed && is_asked(c)) {
-            if (io_peer_has_left(&c->codec.io, &c->dialled)) {
+            if (has_left(c)) {
                 detach_reset(c, STREAM_RESET_CLOSED);
                 return ST_OVER;
             }
