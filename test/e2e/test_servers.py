@@ -261,7 +261,7 @@ def test_the_hosts_of_a_silent_server_are_unknown(mesh, servers):
         assert next(x for x in asked.get("/v1/callers")["items"] if x["name"] == "web")["unknown"] == ["web"]
         assert asked.api("POST", "/v1/apply?dryRun", STRICT)[1]["refused"]["unknown"] == ["web"]
         assert f"server {silent.name} does not answer" in asked.weft("get", "hosts").stderr
-        shown = asked.weft("status")
+        shown = asked.host.run("script", "-qec", f"{binary()} status", "/dev/null")  # the table of a terminal
         assert shown.returncode == 1 and re.search(r"^web +unknown", shown.stdout, re.M)
     finally:
         mesh["web"].agent.popen.send_signal(signal.SIGCONT)
