@@ -368,7 +368,25 @@ def test_an_administrator_lets_a_host_in_drains_it_and_ejects_it(shop, admin):
     inspect(admin, "token")
     admin.press_button("Create", "dialog")
     admin.sees("shown only now", "dialog")
+    assert admin.text("dialog h2") == "The new join token"
     token = admin.text("dialog code").split()[-1]
+    stranger = shop.host("stranger")
+    asking = stranger.start("join", binary(), "join", "--name", "stranger", shop.api("POST", "/v1/tokens", {"approval": True})[1]["token"])
+    wait_until("the stranger waits", lambda: shop.api("GET", "/v1/hosts/stranger")[0] == 200)
+    admin.show("#/hosts/stranger")
+    admin.press_button("Refuse")
+    admin.press_button("Refuse", "dialog")
+    admin.sees("stranger was refused", "dialog")
+    admin.press_button("Close", "dialog")
+    admin.sees("no longer listed", ".view[data-state=ready]")
+    assert not re.search("Not found|awaits approval|Approve", admin.text("main"))
+    asking.stop()
+
+    admin.show("#/hosts/reviews2")
+    admin.press_button("Drain")
+    admin.sees("No other host serves version v2 of reviews", "dialog")
+    admin.press_button("Cancel", "dialog")
+
     spare = shop.host("spare").service("extra", 9080)
     joining = spare.start("join", binary(), "join", "--name", "spare", token)
     wait_until("the host waits", lambda: host()["state"] == "pending")
@@ -383,7 +401,14 @@ def test_an_administrator_lets_a_host_in_drains_it_and_ejects_it(shop, admin):
     admin.press_button("Drain")
     admin.sees("No other host serves default/extra", "dialog")
     admin.press_button("Drain", "dialog")
-    wait_until("it is drained", lambda: host()["withdrawn"])
+    admin.sees("drained", "h1")
+    admin.sees("not in use", ".facts")
+    admin.sees("weft host undrain spare", "main")
+    assert "weft undrain" not in admin.text("main")
+    admin.press_button("End the drain")
+    admin.press_button("End the drain", "dialog")
+    admin.sees("serving", "main .list")
+    assert host()["withdrawn"] == []
     spare.agent.kill()
     admin.show("#/problems")
     admin.sees("systemctl status weft-agent", "main")
@@ -399,6 +424,8 @@ def test_an_administrator_lets_a_host_in_drains_it_and_ejects_it(shop, admin):
         "it is ejected",
         lambda: all(h["state"] == "ejected" for h in shop.api("GET", "/v1/hosts")[1]["items"] if h["name"] == "spare"),
     )
+    admin.sees("ejected", ".view[data-state=ready] h1")
+    assert admin.count("main >> role=button[name='Eject']") == 0
 
 
 def test_a_lost_server_leaves_the_view_and_says_what_to_do(shop, admin):

@@ -392,7 +392,7 @@ void drains_problems(const struct drains *d, struct problems *p)
                       is_all ? "all services of this host" : "service ",
                       STR_ARG(is_all ? STR_NONE : x->name), is_all ? "are" : "is",
                       x->state == DRAIN_DONE ? "" : " being", STR_ARG(buf_str(&since)),
-                      is_all ? "them" : "it", is_all ? "" : " ",
+                      is_all ? "them" : "it", is_all ? " --all" : " ",
                       STR_ARG(is_all ? STR_NONE : x->name), is_all ? "them" : "it");
         buf_done(&since);
     }

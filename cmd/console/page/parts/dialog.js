@@ -9,6 +9,7 @@ import { explainError, isUndecided } from "./errors.js";
 /**
  * @typedef {object} Action
  * @property {string} title
+ * @property {string} [doneTitle] above what `run` returns
  * @property {string} verb on the button
  * @property {boolean} [isDangerous]
  * @property {boolean} [isWide]
@@ -38,7 +39,7 @@ export async function confirm(action) {
     const isOver = state === "done" || state === "blocked";
     const go = h("button", { class: `button ${action.isDangerous ? "danger" : "primary"}`, disabled: state !== "ready" }, action.verb);
     patch(form, [
-      h("h2", { id: "dialog-title" }, action.title),
+      h("h2", { id: "dialog-title" }, (state === "done" && action.doneTitle) || action.title),
       h("div", { class: "dialog-body", tabindex: 0 },
         state === "preparing" ? h("p", { class: "muted" }, "Working out what would happen…") : state !== "done" && action.body(),
         h("div", { role: "alert", "data-key": "outcome" }, outcome())),
@@ -73,5 +74,6 @@ export async function confirm(action) {
   } catch (error) {
     [state, outcome] = ["blocked", () => errorNotice(error)];
   }
+  draw();
   draw();
 }

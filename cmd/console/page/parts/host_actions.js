@@ -1,9 +1,14 @@
 // What an administrator can do with hosts and join tokens.
-import { change, path } from "../lib/api.js";
+import { change, get, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { commandLine, plural, relative, someOf } from "../lib/format.js";
+import { commandLine, plural, relative, shortName, someOf } from "../lib/format.js";
 import { button, command, field, notice } from "./blocks.js";
 import { confirm } from "./dialog.js";
+
+/** Its services that are drained, by the reason that agents give. @param {Host} host */
+export function drainedOf(host) {
+  return host.withdrawn.filter((w) => w.reason === "in maintenance");
+}
 
 /** @param {Host} host @param {string} verb @param {object} [body] */
 async function act(host, verb, body) {
@@ -33,26 +38,53 @@ function refuse(host) {
     isDangerous: true,
     body: () => h("p", {}, "The host does not become a member. It needs a token to ask again."),
     command: () => commandLine(["host", "refuse", host.name]),
-    run: () => act(host, "refuse"),
+    doneTitle: `${host.name} was refused`,
+    async run() {
+      await act(host, "refuse");
+      return notice("good", "Its request is deleted.", "It needs a token to ask again.");
+    },
   });
 }
 
-/** Warns of the services that no other host serves. @param {Host} host @param {Host[]} hosts */
-function lastInstances(host, hosts) {
+/** The versions that only this host serves, of services that others serve too. @param {Host} host */
+async function lastVersions(host) {
+  /** @type {{items: {service: string, endpoints: {workloads?: Instance[]}}[]} | undefined} */
+  const list = await get("/v1/endpoints").catch(() => {}); // this must not keep a host from being ejected
+  return list?.items.flatMap(({ service, endpoints }) => {
+    const serving = (endpoints.workloads ?? []).filter((i) => !i.withdrawn && !i.lastResort);
+    const elsewhere = new Set(serving.filter((i) => i.host !== host.name).map((i) => i.labels?.version));
+    const alone = new Set(serving.map((i) => i.labels?.version).filter((version) => version && !elsewhere.has(version)));
+    return elsewhere.size > 0 ? [...alone].map((version) => `version ${version} of ${shortName(service.replace(/^.*\//, ""))}`) : [];
+  });
+}
+
+/** Warns of the services and versions that no other host serves. @param {Host} host @param {Host[]} hosts @param {string[]} [versions] */
+function lastInstances(host, hosts, versions) {
   const serving = (/** @type {Host} */ x) => x.services.filter((s) => !x.withdrawn.some((w) => w.name === s)).map((s) => s.split("@")[0]);
   const elsewhere = new Set(hosts.filter((other) => other.id !== host.id && other.connected).flatMap(serving));
   const alone = serving(host).filter((name) => !elsewhere.has(name));
-  return alone.length > 0 && notice("warn", `No other host serves ${someOf(alone)}.`, "Calls to it will fail.");
+  return [
+    alone.length > 0 && notice("warn", `No other host serves ${someOf(alone)}.`, "Calls to it will fail."),
+    versions
+      ? versions.length > 0 && notice("warn", `No other host serves ${someOf(versions)}.`, "Calls that a route sends only there will fail.")
+      : notice("info", "The endpoints could not be read.", "This host may be the only one that serves a version."),
+  ];
 }
 
 /** @param {Host} host @param {Host[]} hosts */
 function drain(host, hosts) {
+  /** @type {string[] | undefined} */
+  let versions;
   confirm({
     title: `Drain ${host.name}?`,
     verb: "Drain",
+    async prepare() {
+      versions = await lastVersions(host);
+      return true;
+    },
     body: () => [
       h("p", {}, `Callers stop sending new calls to ${someOf(host.services)} on this host. Connections that are still open at the deadline are closed.`),
-      lastInstances(host, hosts),
+      lastInstances(host, hosts, versions),
       field("Deadline", "deadline", { value: "30s", required: true }),
     ],
     command: ({ deadline }) => commandLine(["host", "drain", host.name], { deadline }),
@@ -73,14 +105,20 @@ function undrain(host) {
 
 /** @param {Host} host @param {Host[]} hosts */
 function eject(host, hosts) {
+  /** @type {string[] | undefined} */
+  let versions;
   confirm({
     title: `Eject ${host.name}?`,
     verb: "Eject",
     isDangerous: true,
+    async prepare() {
+      versions = await lastVersions(host);
+      return true;
+    },
     body: () => [
       h("p", {}, `The server and all agents reject its key and close its connections at once, and its ${plural(host.services.length, "service")} will be withdrawn.`),
       h("p", {}, h("strong", {}, "This cannot be undone."), " The machine can come back only with a new key and a new token."),
-      lastInstances(host, hosts),
+      lastInstances(host, hosts, versions),
     ],
     command: () => commandLine(["host", "eject", host.name]),
     run: () => act(host, "eject"),
@@ -91,10 +129,10 @@ function eject(host, hosts) {
 export function hostActions(host, hosts) {
   if (host.state === "pending") return [button("Approve", () => approve(host), "primary"), button("Refuse", () => refuse(host))];
   if (host.state !== "active") return [];
-  const drained = host.withdrawn.filter((w) => /drain/.test(w.reason)).length;
+  const drained = drainedOf(host).length;
   return [
     host.connected && drained < host.services.length && button("Drain", () => drain(host, hosts)),
-    host.connected && drained > 0 && button("End the drain", () => undrain(host)),
+    host.connected && drained > 0 && button("End the drain", () => undrain(host), "primary"),
     button("Eject", () => eject(host, hosts), "caution"),
   ];
 }
@@ -103,6 +141,7 @@ export function createToken() {
   confirm({
     title: "Create a join token?",
     verb: "Create",
+    doneTitle: "The new join token",
     body: () => [
       h("p", {}, "Anyone who has the token can add hosts to the mesh, until it is used up, expires or is revoked."),
       h("div", { class: "filters" },

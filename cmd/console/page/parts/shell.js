@@ -53,7 +53,7 @@ export function sidebar(current, problems, mesh) {
       Object.entries(SECTIONS).map(([group, items]) => [h("div", { class: "nav-group" }, group), items.map(item)])),
     h("div", { class: "account" },
       h("div", {}, h("strong", {}, person(caller.name)),
-        h("div", { class: "muted" }, caller.role, caller.namespaces?.length ? ` in ${caller.namespaces.join(", ")}` : "")),
+        h("div", { class: "muted" }, caller.name && caller.role, caller.namespaces?.length ? ` in ${caller.namespaces.join(", ")}` : "")),
       iconButton("Switch between light and dark", "theme", switchTheme),
       iconButton("Sign out", "leave", leave)),
   ];

@@ -6,11 +6,22 @@ import { conditionOf, problemsOfHost } from "../lib/problems.js";
 import { to } from "../lib/route.js";
 import { isAdmin } from "../lib/session.js";
 import { badge, button, card, command, empty, facts, header, link, linkButton, nothingFound, padded, search, searched, table, time } from "../parts/blocks.js";
-import { createToken, hostActions, revokeToken } from "../parts/host_actions.js";
+import { createToken, drainedOf, hostActions, revokeToken } from "../parts/host_actions.js";
 import { problemList } from "./problems.js";
 
 /** @param {Host} host */
-const conditionBadge = (host) => badge(...conditionOf(host));
+function conditionBadge(host) {
+  const [tone, text] = conditionOf(host);
+  const isDrained = text === "withdrawn" && drainedOf(host).length === host.withdrawn.length;
+  return badge(tone, !isDrained ? text : host.withdrawn.length < host.services.length ? "partly drained" : "drained");
+}
+
+/** The server's `endpoints` only says whether the host is present, whatever its services do. @param {Host} host */
+function endpointsOf({ endpoints, services, withdrawn }) {
+  if (services.length === 0) return "none";
+  if (endpoints !== "in use" || withdrawn.length === 0) return endpoints;
+  return withdrawn.length === services.length ? "not in use" : `${services.length - withdrawn.length} of ${services.length} in use`;
+}
 
 /** @type {Column<Host>[]} */
 const HOST_COLUMNS = [
@@ -95,8 +106,12 @@ export function hostView(name) {
   let hosts;
   /** @type {Host} */
   let host;
+  let isGone = false;
 
   function render() {
+    if (isGone) {
+      return [header(host.name), h("div", { class: "card" }, empty("host", "This host is no longer listed", "It was refused, removed or renamed.", linkButton("#/hosts", "All hosts")))];
+    }
     const problems = problemsOfHost(host);
     return [
       header([host.name, " ", conditionBadge(host)], host.address,
@@ -111,7 +126,7 @@ export function hostView(name) {
           ["Version", host.version],
           ["Revision", host.revision !== undefined && link(to.revision(host.revision), String(host.revision))],
           ["Capture", host.capture],
-          ["Endpoints", host.endpoints],
+          ["Endpoints", endpointsOf(host)],
           ["Certificate ends", host.certificateNotAfter && time(host.certificateNotAfter)],
           ["May offer", [...host.grants, ...(host.unrestricted ? ["any free name"] : [])].join(", ")],
           ["Granted labels", host.labelGrants?.join(", ")],
@@ -127,8 +142,9 @@ export function hostView(name) {
       /** @type {Status} */
       const status = await getRecent("/v1/status", 0);
       const named = status.hosts.filter((x) => x.name === name || x.id === name);
-      if (named.length === 0) throw new ApiError(404, { detail: `no host has the name ${name}` });
-      [hosts, host] = [status.hosts, named.find((x) => x.state !== "ejected") ?? named[0]];
+      isGone = named.length === 0;
+      if (isGone && !host) throw new ApiError(404, { detail: `no host has the name ${name}` });
+      [hosts, host] = [status.hosts, named.find((x) => x.state !== "ejected") ?? named[0] ?? host];
       this.every = pauseFor(status);
     },
     render,
