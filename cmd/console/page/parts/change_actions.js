@@ -9,9 +9,9 @@ import { changesAnything, effect, PREVIEW } from "./effect.js";
 
 /**
  * The change is made only if the configuration is still the one that was previewed.
- * @param {{title: string, verb: string, text: string, method: string, target: string, words: (string | number)[], flags?: Record<string, string>}} what
+ * @param {{title: string, verb: string, text: string, method: string, target: string, words: (string | number)[], flags?: Record<string, string>, otherwise?: () => Child}} what
  */
-function previewAndConfirm({ title, verb, text, method, target, words, flags }) {
+function previewAndConfirm({ title, verb, text, method, target, words, flags, otherwise }) {
   /** @type {Change | undefined} */
   let preview;
   confirm({
@@ -19,6 +19,7 @@ function previewAndConfirm({ title, verb, text, method, target, words, flags }) 
     verb,
     isDangerous: true,
     isWide: true,
+    otherwise,
     async prepare() {
       preview = await change(method, withQuery(target, PREVIEW));
       return preview !== undefined && changesAnything(preview);
@@ -32,12 +33,14 @@ function previewAndConfirm({ title, verb, text, method, target, words, flags }) 
   });
 }
 
-/** @param {number} revision */
-export function rollBack(revision) {
+/** @param {number} revision @param {number} current @param {() => Child} [otherwise] is offered if the server refuses */
+export function rollBack(revision, current, otherwise) {
+  const undone = current > revision + 1 ? `revisions ${revision + 1} to ${current}, whoever made them` : `revision ${revision + 1}`;
   previewAndConfirm({
     title: `Roll back to revision ${revision}?`,
     verb: "Roll back",
-    text: `All documents become what they were in revision ${revision}. This takes back every later change, as a new revision.`,
+    text: `All documents become what they were in revision ${revision}. This takes back ${undone}. The result is a new revision.`,
+    otherwise,
     method: "POST",
     target: `/v1/revisions/${revision}/rollback`,
     words: ["rollback", revision],

@@ -14,6 +14,7 @@ import { explainError, isUndecided } from "./errors.js";
  * @property {boolean} [isDangerous]
  * @property {boolean} [isWide]
  * @property {() => Promise<boolean>} [prepare] runs first; false: there is nothing to confirm
+ * @property {() => Child} [otherwise] what else can be done if the server refuses `prepare`
  * @property {() => Child} body what will happen, and the fields
  * @property {(values: Record<string, string>) => string} command
  * @property {(values: Record<string, string>) => Promise<Child | void>} run what it returns is shown
@@ -72,7 +73,7 @@ export async function confirm(action) {
   try {
     state = (await action.prepare()) ? "ready" : "blocked";
   } catch (error) {
-    [state, outcome] = ["blocked", () => errorNotice(error)];
+    [state, outcome] = ["blocked", () => [errorNotice(error), !isUndecided(error) && action.otherwise?.()]];
   }
   draw();
   draw();

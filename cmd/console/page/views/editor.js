@@ -1,10 +1,10 @@
 // Write documents, see findings at their lines and the effect on recent calls, and apply them.
-import { ApiError, change, getYaml, withQuery } from "../lib/api.js";
+import { ApiError, change, get, getYaml, path, withQuery } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { commandLine, plural } from "../lib/format.js";
-import { go, page, to } from "../lib/route.js";
+import { go, page, parameters, to } from "../lib/route.js";
 import { caller, mayEdit } from "../lib/session.js";
-import { badge, button, card, command, empty, field, header } from "../parts/blocks.js";
+import { badge, button, card, command, empty, field, header, notice } from "../parts/blocks.js";
 import { findingList } from "../parts/code.js";
 import { confirm, errorNotice } from "../parts/dialog.js";
 import { changesAnything, effect, effectSummary, PREVIEW } from "../parts/effect.js";
@@ -47,10 +47,26 @@ function gutter(lines, findings) {
   }));
 }
 
+/** Compared with the empty revision 0, a document's difference is all of its text. @param {DocumentName} d @param {string} revision */
+async function earlierText(d, revision) {
+  /** @type {Revision} */
+  const { results = [] } = await get(path`/v1/revisions/${revision}`, { from: 0 });
+  const diff = results.find((r) => r.kind === d.kind && r.namespace === d.namespace && r.name === d.name)?.diff;
+  if (!diff) throw new ApiError(404, { detail: `revision ${revision} has no ${d.kind} ${d.namespace}/${d.name}` });
+  return diff.split("\n").filter((line) => line.startsWith("+")).map((line) => `${line.slice(1)}\n`).join("");
+}
+
+/** A document that was deleted has no text. @param {unknown} error */
+function noText(error) {
+  if (error instanceof ApiError && error.status === 404) return "";
+  throw error;
+}
+
 /** @param {string} [kind] @param {string} [namespace] @param {string} [name] @returns {View} */
 export function editorView(kind, namespace, name) {
   const edited = kind && namespace && name ? { kind, namespace, name } : undefined;
-  const address = edited ? to.editor(edited) : "#/editor";
+  const { revision } = parameters();
+  const address = edited ? withQuery(to.editor(edited), { revision }) : "#/editor";
   /** @type {string | undefined} */
   let original;
   /** What the server has said about `text`. @type {{text: string, findings: Finding[], preview?: Change, error?: unknown} | undefined} */
@@ -137,6 +153,7 @@ export function editorView(kind, namespace, name) {
         text !== original && button("Discard", discard, "quiet"),
         button("Preview", () => check(true), preview ? "" : "primary"),
         h("button", { type: "button", "data-key": "apply", class: "button primary", disabled: !preview || !changesAnything(preview), onclick: () => preview && apply(preview) }, "Apply…")),
+      edited && revision && resets === 0 && notice("info", `This began as the text of revision ${revision}.`, "Applying it also takes back all later changes of this document. The preview shows them."),
       h("div", { class: "columns", "data-key": "columns" },
         card(FILE, [h("div", { class: "editor" }, gutter(lines, findings), box), h("div", { "aria-live": "polite" }, findingList(findings, goToLine))], state),
         card("Effect", h("div", { class: "padded stack", "aria-live": "polite" },
@@ -152,8 +169,9 @@ export function editorView(kind, namespace, name) {
     title: "Editor",
     async load() {
       if (original !== undefined) return;
-      original = edited ? await getYaml(edited) : "";
-      text = drafts.get(address) ?? original;
+      const earlier = edited && revision ? await earlierText(edited, revision) : undefined;
+      original = edited ? await getYaml(edited).catch(earlier ? noText : undefined) : "";
+      text = drafts.get(address) ?? earlier ?? original;
     },
     render,
   };

@@ -1,11 +1,11 @@
 // The revisions of the configuration, and what one of them changed.
 import { get, path, withQuery } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { commandLine, cut, person, relative } from "../lib/format.js";
+import { commandLine, cut, person, plural, relative } from "../lib/format.js";
 import { parameters, to } from "../lib/route.js";
 import { mayEdit } from "../lib/session.js";
-import { badge, button, command, empty, header, link, linkButton, notice, table, time } from "../parts/blocks.js";
-import { keepRevision, rollBack } from "../parts/change_actions.js";
+import { badge, button, card, command, empty, header, link, linkButton, notice, table, time } from "../parts/blocks.js";
+import { deleteDocument, keepRevision, rollBack } from "../parts/change_actions.js";
 import { diffList } from "../parts/code.js";
 
 const PAGE = 50;
@@ -51,6 +51,18 @@ export function historyView() {
   };
 }
 
+/** Ways to take back what a revision did to one document, and nothing else. @param {Revision} r */
+function singleDocuments({ revision, results = [] }) {
+  const own = results.filter((d) => d.result !== "unchanged" && mayEdit(d.namespace));
+  const row = (/** @type {Result} */ d) =>
+    h("li", {}, h("div", {}, `${d.kind} ${d.namespace}/${d.name}: `,
+      d.result === "created"
+        ? h("button", { type: "button", class: "link", onclick: () => deleteDocument(d) }, "delete it…")
+        : link(withQuery(to.editor(d), { revision: revision - 1 }), "open its earlier text in the editor")));
+  return own.length > 0 && card("Take back one document only", h("ul", { class: "list" }, own.slice(0, PAGE).map(row)),
+    own.length > PAGE ? `the first ${PAGE} of ${own.length}` : "other documents stay as they are");
+}
+
 /** @param {string} number @returns {View} */
 export function revisionView(number) {
   /** @type {Revision} */
@@ -60,16 +72,18 @@ export function revisionView(number) {
   function render() {
     const { revision, results = [] } = r;
     const isCurrent = revision === current;
+    const later = plural(current - revision, "later revision");
     return [
       header([`Revision ${revision} `, isCurrent && badge("good", "in force")], [`${r.action ?? "change"} by ${person(r.who)}, `, time(r.at)],
         mayEdit() && [
           r.confirmBy && button("Keep it", () => keepRevision(revision), "primary"),
-          !isCurrent && button("Roll back to this revision", () => rollBack(revision)),
-          button(`Roll back to revision ${revision - 1}`, () => rollBack(revision - 1), "caution"),
+          revision > 0 && button(isCurrent ? "Take this change back" : `Take back this change and ${later}`, () => rollBack(revision - 1, current, () => singleDocuments(r)), "caution"),
         ]),
       r.confirmBy && notice("warn", "This change awaits confirmation.", `Unless it is kept, it is undone ${relative(r.confirmBy)}.`),
       r.message && h("p", { class: "card padded" }, r.message),
       results.length ? diffList(results) : h("div", { class: "card" }, empty("history", "No difference to show", "The revision before it is no longer kept.")),
+      singleDocuments(r),
+      mayEdit() && !isCurrent && h("div", { class: "actions" }, button(`Keep this change, and take back the ${later}`, () => rollBack(revision, current), "quiet")),
       command(commandLine(["show", revision])),
     ];
   }
