@@ -191,6 +191,39 @@ def test_a_bad_rule_turns_an_edge_red_the_request_names_the_line_and_a_rollback_
     assert shop.api("GET", "/v1/revisions")[1]["items"][0]["who"].startswith("alice")
 
 
+@LONG
+def test_failures_that_name_no_rule_lead_to_the_documents(shop, admin):
+    before = shop.revision()
+    shop.apply("""
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {name: narrow}
+spec:
+  hosts: [ratings]
+  http: [{match: [{uri: {prefix: /ratings}}], route: [{destination: {host: ratings}}]}]
+---
+apiVersion: security.istio.io/v1
+kind: PeerAuthentication
+metadata: {name: strict}
+spec: {selector: {matchLabels: {app: details}}, mtls: {mode: STRICT}}
+""")
+    try:
+        shop.wait_synced()
+        assert shop["front"].http("http://ratings:9080/other", headers={"x-request-id": "unrouted"}).status == 404
+        admin.show("#/requests/unrouted")
+        admin.sees("VirtualService default/narrow", ".decision")
+        admin.show("#/requests?host=details&failed=true")
+        admin.wait("tr:has-text('STRICT') .leads")
+        inspect(admin, "leads")
+        admin.click("tr:has-text('STRICT') .leads a")
+        admin.sees("PeerAuthentication default/strict", "main")
+        admin.sees("Mutual TLS is required", "main")
+        inspect(admin, "strict")
+    finally:
+        assert shop.control.weft("rollback", before).returncode == 0
+        shop.wait_synced()
+
+
 def test_the_keyboard_reaches_a_service_and_its_panel(admin):
     admin.show("#/map")
     admin.press("/")

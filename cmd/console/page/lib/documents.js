@@ -28,6 +28,12 @@ export function parsePolicy(policy) {
   return name ? { document: `AuthorizationPolicy ${namespace}/${name}`, rule: Number(rule) + 1 } : undefined;
 }
 
+/** The service that a hop names, if it is one of the mesh. @param {string} name @returns {Party | undefined} */
+export function parseService(name) {
+  const [, service, namespace] = name.match(/^([^.]+)\.([^.]+)\.svc\./) ?? [];
+  return service ? { kind: "service", namespace, name: service } : undefined;
+}
+
 /** @param {string} host as `d` has it @param {MeshDocument} d @param {Subject} s */
 function namesService(host, d, s) {
   if (host.startsWith("*")) return s.fqdn.endsWith(host.slice(1));

@@ -1,5 +1,10 @@
 // The words for one agent's record of a request.
-import { badge } from "./blocks.js";
+import { parsePolicy, parseService } from "../lib/documents.js";
+import { h } from "../lib/dom.js";
+import { requestFilter } from "../lib/flow.js";
+import { to } from "../lib/route.js";
+import { badge, link } from "./blocks.js";
+import { placeLine } from "./decision.js";
 
 /** @param {Hop} hop @returns {Tone} */
 export function toneOf(hop) {
@@ -14,6 +19,20 @@ export function resultBadge(hop) {
   if (!hop.allowed) return badge("bad", hop.status ? `${hop.status} refused` : "refused", "refused");
   const status = [hop.status, hop.grpcStatus].filter(Boolean).join(" ");
   return badge(toneOf(hop), status || (hop.failed ? "failed" : "closed"));
+}
+
+/** Links to what is known about why a hop failed: the rule that it names, and the rules in force. @param {Hop} hop */
+export function leads(hop) {
+  const policy = !hop.allowed && parsePolicy(hop.policy);
+  const service = parseService(hop.service);
+  const isMember = hop.caller && !/^[\d.]+$|:/.test(hop.caller);
+  const port = hop.service.match(/:(\d+)$/)?.[1];
+  const links = [
+    policy && placeLine(policy),
+    service ? link(to.service(service), "Routes and policies of the service") : link(to.host(hop.host), `Host ${hop.host}`),
+    service && isMember && link(to.check({ caller: hop.caller, service: requestFilter(service), port, method: hop.method }), "Check this call"),
+  ];
+  return h("div", { class: "leads" }, links.filter(Boolean).map((one, i) => [i > 0 && " · ", one]));
 }
 
 /** Only administrators get paths. @param {Hop} hop */

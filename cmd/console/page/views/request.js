@@ -1,12 +1,12 @@
 // One request across all hosts, like `weft explain ID`: a waterfall, and the rule behind each verdict.
-import { ask } from "../lib/api.js";
-import { parsePolicy } from "../lib/documents.js";
+import { ask, getRecent } from "../lib/api.js";
+import { documentsOf, parsePolicy, parseService } from "../lib/documents.js";
 import { h, svg } from "../lib/dom.js";
 import { byText, clock, commandLine, duration, plural, sentence, shortName } from "../lib/format.js";
 import { to } from "../lib/route.js";
 import { badge, card, command, empty, facts, header, link, linkButton, notice, padded } from "../parts/blocks.js";
 import { decisionBlock, loadDecision, placeLine } from "../parts/decision.js";
-import { requestLine, resultBadge, sideOf, toneOf } from "../parts/hop.js";
+import { leads, requestLine, resultBadge, sideOf, toneOf } from "../parts/hop.js";
 import { silenceNotice } from "../parts/traffic.js";
 
 const MOST_CAUSES = 4;
@@ -25,12 +25,23 @@ function origins(hops) {
   return (own.length ? own : failed.slice(-1)).slice(0, MOST_CAUSES);
 }
 
+/** The VirtualService that routes the calls to a hop's service, if there is just one. @param {Hop} hop */
+async function routerOf(hop) {
+  const service = parseService(hop.service);
+  if (!service) return undefined;
+  const subject = { namespace: service.namespace ?? "", name: service.name, fqdn: hop.service.replace(/:\d+$/, ""), isGateway: false, labels: [] };
+  const { items } = await getRecent("/v1/all").catch(() => ({ items: [] }));
+  const [first, second] = documentsOf(items, subject, "").filter(({ why }) => why === "routes its calls").map(({ document }) => document.metadata);
+  return first && !second ? loadDecision({ document: `VirtualService ${first.namespace}/${first.name}` }) : undefined;
+}
+
 /**
  * A hop names the rule of a policy. For its line, and for a route, the server is asked how it would
  * handle the call now.
  * @param {Hop} hop @returns {Promise<Cause>}
  */
 async function findCause(hop) {
+  if (hop.details === "route_not_found") return { hop, decision: await routerOf(hop) };
   const policy = parsePolicy(hop.policy);
   const byRoute = ["fault_filter_abort", "direct_response", "response_timeout", "no_healthy_upstream", "cluster_not_found"].includes(hop.details);
   if (hop.allowed && !byRoute) return { hop };
@@ -48,13 +59,15 @@ async function findCause(hop) {
 
 /** @param {Cause} cause */
 function causeBlock({ hop, decision }) {
-  const isGuess = decision && !parsePolicy(hop.policy);
+  const isUnrouted = hop.details === "route_not_found";
+  const isGuess = decision && !isUnrouted && !parsePolicy(hop.policy);
   return [
     notice("bad", `${hop.caller} → ${shortName(hop.service)}, on ${hop.host}:`,
       hop.details === "via_upstream" ? `The application has answered ${hop.status}. See its log.` : sentence(hop.reason),
       isGuess && ` The document below decides such a call now, judged without its headers${hop.path === undefined ? " and its path" : ""}.`,
+      decision && isUnrouted && " The document below routes the calls to this service inside the mesh.",
       decision?.revision && Date.parse(decision.revision.at) > Date.parse(hop.time) && " The document has changed since this request."),
-    decision && decisionBlock(decision),
+    decision ? decisionBlock(decision) : hop.details !== "via_upstream" && leads(hop),
   ];
 }
 

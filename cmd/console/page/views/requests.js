@@ -7,7 +7,7 @@ import { isAdmin } from "../lib/session.js";
 import { button, command, empty, field, header, link, notice, table, valuesOf } from "../parts/blocks.js";
 import { errorNotice } from "../parts/dialog.js";
 import { isUndecided } from "../parts/errors.js";
-import { requestLine, resultBadge, sideOf, toneOf } from "../parts/hop.js";
+import { leads, requestLine, resultBadge, sideOf, toneOf } from "../parts/hop.js";
 import { silenceNotice } from "../parts/traffic.js";
 
 const FIRST = 25;
@@ -22,7 +22,7 @@ const COLUMNS = [
   { title: "Request", cell: (hop) => h("code", { title: hop.path }, cut(requestLine(hop), 48)) },
   { title: "Duration", class: "numeric", cell: (hop) => duration(hop.durationMs) },
   { title: "Seen by", cell: (hop) => [hop.host, " ", h("span", { class: "tag" }, sideOf(hop))] },
-  { title: "Reason", class: "wraps muted", cell: (hop) => (toneOf(hop) === "good" ? "" : hop.reason) },
+  { title: "Reason", class: "wraps muted", cell: (hop) => (toneOf(hop) === "good" ? "" : [hop.reason, !hop.requestId && toneOf(hop) === "bad" && leads(hop)]) },
 ];
 
 /** @param {Record<string, string>} given */
