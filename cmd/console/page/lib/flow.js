@@ -1,5 +1,5 @@
 // Sums and judges the traffic of edges (/v1/traffic).
-import { duration, percent, rate } from "./format.js";
+import { atMost, percent, rate } from "./format.js";
 
 const TROUBLE_SHARE = 0.01;
 
@@ -79,7 +79,7 @@ export function isPlaintext({ from, to, flow }, period = /** @type {"rate" | "ho
 export function describeLoad(flow) {
   if (flow.tcp) return `TCP · ${flow.open > 0 || flow.rate.requests === 0 ? `${flow.open} open` : rate(flow.rate.requests)}`;
   const p95 = quantile(flow, 0.95);
-  return p95 === undefined ? rate(flow.rate.requests) : `${rate(flow.rate.requests)} · ${duration(p95)}`;
+  return p95 === undefined ? rate(flow.rate.requests) : `${rate(flow.rate.requests)} · ${atMost(p95)}`;
 }
 
 /** @param {Party} party */

@@ -33,6 +33,11 @@ export function duration(ms) {
   return ms < 1000 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(1)} s`;
 }
 
+/** A percentile, which is only known as the upper bound of a bucket. @param {number | undefined} ms */
+export function atMost(ms) {
+  return duration(ms).replace(/^\d/, "≤\u202f$&");
+}
+
 /** @param {string | number} time */
 export function clock(time) {
   return new Date(time).toLocaleTimeString("en-GB");

@@ -1,7 +1,7 @@
 // What the map and the views of services show of traffic.
 import { h } from "../lib/dom.js";
 import { isPlaintext, judge, nameOf, quantile } from "../lib/flow.js";
-import { count, duration, percent, plural, rate, someOf } from "../lib/format.js";
+import { atMost, count, duration, percent, plural, rate, someOf } from "../lib/format.js";
 import { to } from "../lib/route.js";
 import { badge, figure, link, notice } from "./blocks.js";
 import { icon } from "./icons.js";
@@ -41,22 +41,29 @@ export function healthOf({ kind, instances = 0, serving = 0 }) {
 /** @type {Column<{flow: Flow}>[]} */
 export const FLOW_COLUMNS = [
   { title: "Rate", class: "numeric", cell: ({ flow }) => (flow.tcp && flow.open ? `${flow.open} open` : rate(flow.rate.requests)) },
-  { title: "p50", class: "numeric", cell: ({ flow }) => duration(quantile(flow, 0.5)) },
-  { title: "p95", class: "numeric", cell: ({ flow }) => duration(quantile(flow, 0.95)) },
+  { title: "p50", class: "numeric", cell: ({ flow }) => atMost(quantile(flow, 0.5)) },
+  { title: "p95", class: "numeric", cell: ({ flow }) => atMost(quantile(flow, 0.95)) },
   { title: "Calls, 1 h", class: "numeric", cell: ({ flow }) => count(flow.hour.requests) },
-  { title: "Failed, 1 h", class: "numeric", cell: ({ flow }) => percent(flow.hour.failed + flow.hour.refused, flow.hour.requests) },
-  { title: "Last hour", cell: ({ flow }) => sparkline(flow.history) ?? "–" },
+  { title: "Failed, 1 h", class: "numeric", cell: ({ flow }) => (flow.hour.requests ? percent(flow.hour.failed + flow.hour.refused, flow.hour.requests) : "–") },
+  { title: "Rate, 1 h", cell: ({ flow }) => sparkline(flow.history) ?? "–" },
 ];
+
+/** The history has only means, so the mean stands above its plot. @param {Flow} flow */
+function latencyFigure(flow) {
+  const p95 = quantile(flow, 0.95);
+  if (!flow.history) return figure("Latency, p95", atMost(p95));
+  const latest = flow.history.slice(-2).findLast((minute) => minute?.[0]);
+  return figure("Mean latency, latest minute", [duration(latest?.[3]), p95 !== undefined && h("span", { class: "muted" }, ` p95 now ${atMost(p95)}`)],
+    plot(flow.history, SERIES.latency));
+}
 
 /** Rate, failures and latency, each with its plot. @param {Flow} flow */
 export function figures(flow) {
   const { requests, failed, refused } = flow.rate;
   return [
     figure(flow.tcp ? "Connections that end" : "Requests", rate(requests), plot(flow.history, SERIES.requests)),
-    figure("Failed or refused", percent(failed + refused, requests), plot(flow.history, SERIES.failures)),
-    flow.tcp
-      ? figure("Open connections", count(flow.open))
-      : figure("Latency, p95", duration(quantile(flow, 0.95)), plot(flow.history, SERIES.latency)),
+    figure("Failed or refused", requests ? percent(failed + refused, requests) : "–", plot(flow.history, SERIES.failedShare)),
+    flow.tcp ? figure("Open connections", count(flow.open)) : latencyFigure(flow),
   ];
 }
 

@@ -65,7 +65,7 @@ function legend(isEstimated) {
   const sample = (/** @type {string} */ kind, /** @type {string} */ text) => h("span", {}, h("i", { class: `sample ${kind}` }), text);
   return h("div", { class: "legend muted" },
     sample("ok", "OK"), sample("failing", "failing or refused"), sample("plaintext", "plaintext"), sample("idle", "idle"),
-    h("span", { class: "legend-note" }, `Rate and p95 of the last 15 seconds${isEstimated ? ", estimated from samples" : ""}; plots of the last hour`));
+    h("span", { class: "legend-note" }, `Rate and p95 of the last 15 seconds${isEstimated ? ", estimated from samples" : ""}; plots of the rate in the last hour`));
 }
 
 /** @returns {View} */

@@ -3,13 +3,13 @@ import { ApiError, get, getRecent, getYaml } from "../lib/api.js";
 import { documentsOf, nameOfDocument } from "../lib/documents.js";
 import { h } from "../lib/dom.js";
 import { groupBy, idOf, isPlaintext, quantile, requestFilter, sumFlows } from "../lib/flow.js";
-import { byText, commandLine, count, duration, percent, plural, rate } from "../lib/format.js";
+import { atMost, byText, commandLine, count, percent, plural, rate } from "../lib/format.js";
 import { page, to } from "../lib/route.js";
 import { mayEdit } from "../lib/session.js";
 import { badge, card, command, facts, header, link, linkButton, padded, table } from "../parts/blocks.js";
 import { yamlBlock } from "../parts/code.js";
 import { explainError } from "../parts/errors.js";
-import { sparkline } from "../parts/plot.js";
+import { plot, shareOf } from "../parts/plot.js";
 import { edgeBadges, figures, FLOW_COLUMNS, gapNotices, healthOf, partyLink, stateBadge } from "../parts/traffic.js";
 
 /** @type {Column<Instance>[]} */
@@ -41,19 +41,19 @@ function versionsCard(edges, instances) {
   const flows = groupBy(edges, (edge) => edge.version ?? "");
   const hosts = groupBy(instances, (instance) => instance.labels?.version ?? "");
   const names = [...new Set([...hosts.keys(), ...flows.keys()])].sort((a, b) => Number(!a) - Number(!b) || byText(a, b));
-  const total = sumFlows(edges).rate.requests;
+  const whole = sumFlows(edges);
   /** @param {string} name */
   const version = (name) => {
     const flow = sumFlows(flows.get(name) ?? []);
     return h("div", { class: "version", "data-key": `version ${name}` },
       h("div", { class: "version-head" }, h("h3", {}, name || (hosts.has("") ? "No version" : "Reached no instance")), stateBadge(flow)),
-      h("div", { class: "figure-value" }, percent(flow.rate.requests, total), h("span", { class: "muted" }, " of the calls")),
-      sparkline(flow.history ?? [], { width: "100%", height: 32 }),
+      h("div", { class: "figure-value" }, whole.rate.requests ? percent(flow.rate.requests, whole.rate.requests) : "–", h("span", { class: "muted" }, " of the calls")),
+      plot(flow.history ?? [], shareOf(whole.history ?? [])),
       facts([
         ["Rate", rate(flow.rate.requests)],
-        ["Median", duration(quantile(flow, 0.5))],
-        ["p95", duration(quantile(flow, 0.95))],
-        ["Failed, 1 h", `${percent(flow.hour.failed + flow.hour.refused, flow.hour.requests)} of ${count(flow.hour.requests)}`],
+        ["Median", atMost(quantile(flow, 0.5))],
+        ["p95", atMost(quantile(flow, 0.95))],
+        ["Failed, 1 h", flow.hour.requests ? `${percent(flow.hour.failed + flow.hour.refused, flow.hour.requests)} of ${count(flow.hour.requests)}` : "no calls"],
         ["Instances", String(hosts.get(name)?.length ?? 0)],
       ]));
   };
