@@ -86,6 +86,17 @@ export function documentsOf(all, s, rootNamespace) {
   return found.map((c) => (yields(c) ? { ...c, why: `${c.why}, unless a more specific one applies` } : c));
 }
 
+/** Do PeerAuthentications require mutual TLS on all ports of all instances? @param {MeshDocument[]} all @param {Subject} s @param {string} rootNamespace */
+export function isStrict(all, s, rootNamespace) {
+  const policies = all.filter((d) => d.kind === "PeerAuthentication");
+  const isSet = (/** @type {{mode?: string} | undefined} */ mtls) => mtls?.mode && mtls.mode !== "UNSET";
+  return s.labels.length > 0 && s.labels.every((labels) => {
+    const specs = SCOPES.flatMap((scope) => policies.filter((d) => scopeOf(d, { ...s, labels: [labels] }, rootNamespace) === scope)).map((d) => d.spec ?? {});
+    const modes = [specs.map((spec) => spec.mtls).find(isSet), ...Object.values(specs[0]?.portLevelMtls ?? {}).filter(isSet)];
+    return modes.every((mtls) => mtls?.mode === "STRICT");
+  });
+}
+
 /**
  * The first and last line of a rule, in YAML as the server writes it. Rules and lines count from 1.
  * @param {string} yaml @param {number} rule @returns {[number, number] | undefined}

@@ -31,7 +31,7 @@ export function effectSummary({ calls, refused, hosts = [] }) {
   const reach = `${plural(hosts.length, "host")} will get the change${hosts.length ? `: ${someOf(hosts)}` : ""}.`;
   const outcomes = Object.entries({ refused: refusals, rerouted: reroutes })
     .filter(([, n]) => n > 0)
-    .map(([word, n]) => `${plural(n, "kind")} of recent calls would be ${word}`);
+    .map(([word, n]) => `${plural(n, "kind")} of recent ${n === 1 ? "call" : "calls"} would be ${word}`);
   const lockedOut = (refused?.callers ?? []).map((c) => `${c.host ?? c.address} → ${c.service}:${c.port}`);
   return [
     calls && (refusals + reroutes > 0
@@ -41,7 +41,7 @@ export function effectSummary({ calls, refused, hosts = [] }) {
     (silent.length > 0 || calls?.incomplete || Boolean(calls?.skipped)) &&
       notice("info", "This preview is not complete.",
         silent.length > 0 && `No report from ${someOf(silent)}. `,
-        Boolean(calls?.skipped) && `${plural(calls?.skipped ?? 0, "kind")} of calls could not be judged. `,
+        Boolean(calls?.skipped) && `${plural(calls?.skipped ?? 0, "kind")} of call could not be judged. `,
         calls?.incomplete && "Some agents have seen more kinds of calls than they keep."),
   ];
 }

@@ -1,6 +1,6 @@
 // One service or gateway: its traffic, versions, instances, callers and documents.
 import { ApiError, get, getRecent, getYaml } from "../lib/api.js";
-import { documentsOf, nameOfDocument } from "../lib/documents.js";
+import { documentsOf, isStrict, nameOfDocument } from "../lib/documents.js";
 import { h } from "../lib/dom.js";
 import { groupBy, idOf, isPlaintext, quantile, requestFilter, sumFlows } from "../lib/flow.js";
 import { atMost, byText, commandLine, count, percent, plural, rate } from "../lib/format.js";
@@ -60,16 +60,17 @@ function versionsCard(edges, instances) {
   return names.some(Boolean) && card("Versions", h("div", { class: "figures joined" }, names.map(version)));
 }
 
-/** @param {Call[]} callers @param {Party} service */
-function plaintextCard(callers, service) {
+/** @param {Call[]} callers @param {Party} service @param {boolean} requiresTls */
+function plaintextCard(callers, service, requiresTls) {
   const plain = callers.filter((call) => isPlaintext(call, "hour"));
   const row = (/** @type {Call} */ { from, flow }) =>
     h("li", {}, badge("warn", "plaintext", "plaintext"),
       h("div", {}, partyLink(from), ` · ${plural(flow.hour.plaintext, "call")} in the last hour`, flow.open > 0 && `, ${flow.open} open`));
+  const verdict = requiresTls ? "Mutual TLS is required, so such calls are refused." : plain.length > 0 && "Requiring mutual TLS on all its ports would refuse those that still get through.";
   return card("Callers in plaintext", [
     plain.length > 0 && h("ul", { class: "list" }, plain.map(row)),
     padded(
-      h("p", { class: "muted" }, plain.length ? "Requiring mutual TLS would refuse them." : "None was seen in the last hour.", " This command looks back a week:"),
+      h("p", { class: "muted" }, plain.length === 0 && "None was seen in the last hour. ", verdict, " This command looks back a week:"),
       command(commandLine(["secure", service.name], { namespace: service.namespace, check: true }))),
   ]);
 }
@@ -87,7 +88,7 @@ function gatewayInstances(hosts, key) {
 
 /** @param {string} namespace @param {string} name @returns {View} */
 export function serviceView(namespace, name) {
-  /** @type {{traffic: Traffic, service: MeshService, row?: ServiceRow, instances: Instance[], concerns: import("../lib/documents.js").Concern[]}} */
+  /** @type {{traffic: Traffic, service: MeshService, row?: ServiceRow, instances: Instance[], requiresTls: boolean, concerns: import("../lib/documents.js").Concern[]}} */
   let data;
   /** By name and revision. @type {Map<string, string>} */
   const texts = new Map();
@@ -128,7 +129,7 @@ export function serviceView(namespace, name) {
       card("Routes and policies", concerns.length
         ? concerns.map(documentRow)
         : h("p", { class: "padded muted" }, "No document concerns it: all callers are allowed, and all instances share the calls.")),
-      service.kind === "service" && plaintextCard(callers, service),
+      service.kind === "service" && plaintextCard(callers, service, data.requiresTls),
     ];
   }
 
@@ -149,7 +150,8 @@ export function serviceView(namespace, name) {
         ? gatewayInstances(status.hosts, `${namespace}/${name}`)
         : (endpoints.items.find((e) => e.service === `${namespace}/${row?.fqdn}`)?.endpoints.workloads ?? []);
       const subject = { namespace, name, isGateway, fqdn: row?.fqdn ?? "", labels: instances.map((instance) => instance.labels ?? {}) };
-      data = { traffic, service, row, instances, concerns: documentsOf(documents.items, subject, status.rootNamespace) };
+      const requiresTls = isStrict(documents.items, subject, status.rootNamespace);
+      data = { traffic, service, row, instances, requiresTls, concerns: documentsOf(documents.items, subject, status.rootNamespace) };
     },
     render,
   };
