@@ -71,7 +71,7 @@ export function figures(flow) {
 export function silenceNotice({ silent, silentServers = [] }) {
   return (silent.length > 0 || silentServers.length > 0) && notice("warn", "Some calls are missing.",
     silentServers.length > 0 && [`The server ${someOf(silentServers)} does not answer; see `, link("#/servers", "Servers"), ". "],
-    silent.length > 0 && `No report from ${someOf(silent)}. These hosts are slow, or their agents need an upgrade.`);
+    silent.length > 0 && `No report from ${someOf(silent)}. These hosts are away or slow, or their agents need an upgrade.`);
 }
 
 /** @param {Traffic} traffic */
