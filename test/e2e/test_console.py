@@ -194,7 +194,8 @@ def test_a_bad_rule_turns_an_edge_red_the_request_names_the_line_and_a_rollback_
 @LONG
 def test_failures_that_name_no_rule_lead_to_the_documents(shop, admin):
     before = shop.revision()
-    shop.apply("""
+    shop.apply(
+        """
 apiVersion: networking.istio.io/v1
 kind: VirtualService
 metadata: {name: narrow}
@@ -206,7 +207,8 @@ apiVersion: security.istio.io/v1
 kind: PeerAuthentication
 metadata: {name: strict}
 spec: {selector: {matchLabels: {app: details}}, mtls: {mode: STRICT}}
-""")
+"""
+    )
     try:
         shop.wait_synced()
         assert shop["front"].http("http://ratings:9080/other", headers={"x-request-id": "unrouted"}).status == 404
@@ -418,7 +420,9 @@ def test_an_administrator_lets_a_host_in_drains_it_and_ejects_it(shop, admin):
     assert admin.text("dialog h2") == "The new join token"
     token = admin.text("dialog code").split()[-1]
     stranger = shop.host("stranger")
-    asking = stranger.start("join", binary(), "join", "--name", "stranger", shop.api("POST", "/v1/tokens", {"approval": True})[1]["token"])
+    asking = stranger.start(
+        "join", binary(), "join", "--name", "stranger", shop.api("POST", "/v1/tokens", {"approval": True})[1]["token"]
+    )
     wait_until("the stranger waits", lambda: shop.api("GET", "/v1/hosts/stranger")[0] == 200)
     admin.show("#/hosts/stranger")
     admin.press_button("Refuse")
