@@ -69,9 +69,9 @@ export function figures(flow) {
 
 /** @param {{silent: string[], silentServers?: string[]}} response */
 export function silenceNotice({ silent, silentServers = [] }) {
-  return (silent.length > 0 || silentServers.length > 0) && notice("warn", "Some calls are missing.",
+  return (silent.length > 0 || silentServers.length > 0) && notice("warn", "Some calls may be missing.",
     silentServers.length > 0 && [`The server ${someOf(silentServers)} does not answer; see `, link("#/servers", "Servers"), ". "],
-    silent.length > 0 && `No report from ${someOf(silent)}. These hosts are away or slow, or their agents need an upgrade.`);
+    silent.length > 0 && `No report from ${someOf(silent)}. These hosts are away or slow, or their agents need an upgrade. Their calls show as far as the other end reports them.`);
 }
 
 /** @param {Traffic} traffic */

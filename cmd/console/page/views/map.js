@@ -1,14 +1,14 @@
 // The map: who calls whom, and how that goes.
-import { get, getRecent } from "../lib/api.js";
+import { get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { isPlaintext, nameOf, requestFilter } from "../lib/flow.js";
-import { plural, someOf } from "../lib/format.js";
+import { plural } from "../lib/format.js";
 import { go, parameters, setParameters, to } from "../lib/route.js";
 import { draw } from "../map/drawing.js";
 import { buildGraph, isByNamespace } from "../map/graph.js";
 import { layOut } from "../map/layout.js";
 import { panel } from "../map/panel.js";
-import { badge, button, card, command, empty, header, link, nothingFound, notice, search, searched, table } from "../parts/blocks.js";
+import { badge, button, card, command, empty, header, link, nothingFound, search, searched, table } from "../parts/blocks.js";
 import { icon } from "../parts/icons.js";
 import { addressOf, edgeBadges, FLOW_COLUMNS, gapNotices, partyLink } from "../parts/traffic.js";
 
@@ -43,12 +43,10 @@ function failedRequests({ from, to: callee }) {
   return link(to.requests({ service: callee.namespace && requestFilter(callee), caller: from.name, failed: true }), "Requests");
 }
 
-/** What the numbers lack, in a few words; empty if nothing. @param {Traffic} traffic @param {string[] | undefined} away hosts */
-function gapOf({ silent, silentServers = [], incomplete }, away) {
-  const hosts = new Set([...silent, ...(away ?? [])]).size;
-  if (hosts > 0) return `Numbers of ${plural(hosts, "host")} are missing`;
-  if (silentServers.length > 0 || incomplete) return "Some numbers are missing";
-  return away ? "" : "Not known whether all hosts report";
+/** What the numbers lack, in a few words; empty if nothing. @param {Traffic} traffic */
+function gapOf({ silent, silentServers = [], incomplete }) {
+  if (silent.length > 0) return `Numbers of ${plural(silent.length, "host")} are missing`;
+  return silentServers.length > 0 || incomplete ? "Some numbers are missing" : "";
 }
 
 /** @param {GraphEdge[]} edges @param {number} failing @param {string} gap */
@@ -78,15 +76,6 @@ export function mapView() {
   let graph;
   /** @type {{shape: string, layout: Layout} | undefined} */
   let placed;
-  /** The members that are not connected, once that is known. @type {string[] | undefined} */
-  let away;
-
-  /** The status of a large mesh takes longer than the map, which does not wait for it. */
-  async function loadAway() {
-    /** @type {Status | undefined} */
-    const status = await getRecent("/v1/status", traffic && traffic.edges.length > MOST_PLOTS ? 15000 : 4000).catch(() => {});
-    away = status?.hosts.filter((host) => host.state === "active" && !host.connected).map((host) => host.name);
-  }
 
   /** @param {Graph} part */
   function layoutOf(part) {
@@ -117,7 +106,7 @@ export function mapView() {
     const fits = fit ? fit === "yes" : layout.width <= WIDEST_FITTED;
     const select = (/** @type {string} */ id) => setParameters({ selected: id === selected ? "" : id });
     return [
-      h("div", { class: "card-head" }, summary(graph.edges, graph.failing.length, gapOf(traffic, away)), button(fits ? "Actual size" : "Fit to width", () => setParameters({ fit: fits ? "no" : "yes" }), "quiet")),
+      h("div", { class: "card-head" }, summary(graph.edges, graph.failing.length, gapOf(traffic)), button(fits ? "Actual size" : "Fit to width", () => setParameters({ fit: fits ? "no" : "yes" }), "quiet")),
       h("div", { class: "canvas scrolls" }, draw(part, layout, { selected, select }, fits)),
       legend(traffic.estimated),
     ];
@@ -142,7 +131,6 @@ export function mapView() {
       h("section", { class: "card", "data-key": "canvas", "aria-label": "Map" }, canvas({ nodes: graph.nodes.filter((node) => linked.has(node)), edges: graph.edges })),
       chosen && panel(chosen, close),
       gapNotices(traffic),
-      away && away.length > 0 && notice("warn", `Not connected: ${someOf(away)}.`, "The calls that only these hosts see are missing. See ", link("#/hosts", "Hosts"), "."),
       isCrowded && graph.failing.length > 0 &&
         card("Failing calls", table("Failing calls", [...COLUMNS, { title: "Open", cell: failedRequests }], graph.failing)),
       rows.length > 0 && card("Calls", table("Calls", COLUMNS, rows),
@@ -156,7 +144,6 @@ export function mapView() {
     async load() {
       const read = (/** @type {boolean} */ history) => get("/v1/traffic", { namespace, service: focus, history });
       const hadPlots = Boolean(traffic) && traffic.edges.length <= MOST_PLOTS;
-      loadAway();
       traffic = await read(hadPlots);
       graph = buildGraph(traffic, scope);
       this.every = traffic.edges.length > MOST_PLOTS ? 5000 : hadPlots ? 2000 : 1; // the plots follow the first picture
