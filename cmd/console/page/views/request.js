@@ -1,6 +1,6 @@
 // One request across all hosts, like `weft explain ID`: a waterfall, and the rule behind each verdict.
 import { ask, getRecent } from "../lib/api.js";
-import { documentsOf, parsePolicy, parseService } from "../lib/documents.js";
+import { documentsOf, parsePolicy } from "../lib/documents.js";
 import { h, svg } from "../lib/dom.js";
 import { byText, clock, commandLine, duration, plural, sentence, shortName } from "../lib/format.js";
 import { to } from "../lib/route.js";
@@ -25,14 +25,16 @@ function origins(hops) {
   return (own.length ? own : failed.slice(-1)).slice(0, MOST_CAUSES);
 }
 
-/** The VirtualService that routes the calls to a hop's service, if there is just one. @param {Hop} hop */
-async function routerOf(hop) {
-  const service = parseService(hop.service);
-  if (!service) return undefined;
-  const subject = { namespace: service.namespace ?? "", name: service.name, fqdn: hop.service.replace(/:\d+$/, ""), isGateway: false, labels: [] };
-  const { items } = await getRecent("/v1/all").catch(() => ({ items: [] }));
-  const [first, second] = documentsOf(items, subject, "").filter(({ why }) => why === "routes its calls").map(({ document }) => document.metadata);
-  return first && !second ? loadDecision({ document: `VirtualService ${first.namespace}/${first.name}` }) : undefined;
+/** A request that no route takes names its service as the caller wrote it. Nothing is guessed if several fit. @param {Hop} hop @returns {Promise<Cause>} */
+async function findUnrouted(hop) {
+  const written = hop.service.replace(/:\d+$/, "");
+  /** @type {[{items: ServiceRow[]}, {items: MeshDocument[]}]} */
+  const [services, documents] = await Promise.all([getRecent("/v1/services"), getRecent("/v1/all")]);
+  const fitting = services.items.filter((s) => s.vip4 === written || `${s.fqdn}.`.startsWith(`${written}.`));
+  if (fitting.length !== 1) return { hop };
+  const routers = documentsOf(documents.items, { ...fitting[0], isGateway: false, labels: [] }, "").filter(({ why }) => why === "routes its calls");
+  const only = routers.length === 1 ? routers[0].document.metadata : undefined;
+  return { hop: { ...hop, service: fitting[0].fqdn }, decision: only && (await loadDecision({ document: `VirtualService ${only.namespace}/${only.name}` })) };
 }
 
 /**
@@ -41,7 +43,7 @@ async function routerOf(hop) {
  * @param {Hop} hop @returns {Promise<Cause>}
  */
 async function findCause(hop) {
-  if (hop.details === "route_not_found") return { hop, decision: await routerOf(hop) };
+  if (hop.details === "route_not_found") return findUnrouted(hop).catch(() => ({ hop }));
   const policy = parsePolicy(hop.policy);
   const byRoute = ["fault_filter_abort", "direct_response", "response_timeout", "no_healthy_upstream", "cluster_not_found"].includes(hop.details);
   if (hop.allowed && !byRoute) return { hop };
