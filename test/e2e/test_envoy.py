@@ -482,3 +482,10 @@ def test_certificates_follow_a_restart_a_rotation_and_an_ejection(m):
         assert m.control.weft("host", "eject", "shop").returncode == 0
         wait_until("agents refuse each of its keys", lambda: call_web(shop, first) == call_web(shop, third) == "")
         assert not e.status()["connected"] and shop.weft("envoy-bootstrap", e.folder).returncode == 6
+
+
+def test_a_host_whose_envoy_is_connected_is_not_silent_in_the_traffic(m):
+    with Envoy(m["door"], "grpc") as e:
+        e.wait()
+        wait_until("door is not named", lambda: "door" not in m.api("GET", "/v1/traffic")[1]["silent"], every=0.3)
+    wait_until("door is named", lambda: "door" in m.api("GET", "/v1/traffic")[1]["silent"], every=0.3)

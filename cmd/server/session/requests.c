@@ -294,6 +294,18 @@ static void send_to_all(struct question *q, const struct node *body, bool with_p
     }
 }
 
+/* An Envoy reports no edges, but its host is not away. An empty cursor marks it as heard of. */
+static void put_envoys(struct question *q)
+{
+    const struct server_state *s = q->all->server;
+    const struct registry_host *h;
+
+    for (size_t i = 0; s->host_hooks.has_envoy && (h = registry_host_each(s->registry, &i));) {
+        if (!session_of(s, h->id) && s->host_hooks.has_envoy(s->host_hooks.arg, h->id))
+            node_set(q->after, arena_str(&q->arena, h->id), node_string(&q->arena, STR("")));
+    }
+}
+
 /* ---- the other servers ---- */
 
 static void move_members(struct node *to, const struct node *from)
@@ -407,7 +419,7 @@ static struct question *ask_agents(struct questions *all, const struct node *bod
     q->limit = query->limit;
     q->is_summary = query->is_summary;
     q->has_after = query->has_after;
-    q->wants_edges = query->wants_edges;
+    q->wants_edges = node_is_true(body, "edges");
     q->number = ++all->number;
     arena_init(&q->arena);
     map_init(&q->waiting);
@@ -424,6 +436,8 @@ static struct question *ask_agents(struct questions *all, const struct node *bod
         all->first->prev = q;
     all->first = q;
     send_to_all(q, body, with_paths);
+    if (q->wants_edges && !q->named)
+        put_envoys(q);
     if (q->waiting.count == 0)
         task_wake(&q->task, 1);
     else
