@@ -2,6 +2,7 @@
 # other end must speak it: haproxy@tls12), accesslog, traces (one request in a hundred, reported to the origin), policies (ten
 # AuthorizationPolicies), teams (a thousand more), tokens (a RequestAuthentication; requests need the header of policies/token),
 # lua (a script that edits each request and response), wasm (a module that does). Without tls12 every TLS 1.3 handshake is full, tcp-resume too.
+# The mode tcp measures full handshakes, so it does not multiplex.
 # Key exchange is P-256 whatever GROUP says; GROUP=P-256 makes the others do the same.
 : "${WEFT_BIN:=$BENCH/../../build/release/weft}"
 c_version() { "$WEFT_BIN" version; }
@@ -98,6 +99,7 @@ admin = off
 metrics = off
 health = off
 mesh_tls = $(has tls12 && echo 1.2 || echo 1.3)
+$([ "$MODE" != tcp ] || echo multiplex = off)
 access_log = $(has accesslog && echo "$RUN/access.log" || echo off)
 D
   ! has traces || _traces > "$RUN/dir/traces.yaml"
