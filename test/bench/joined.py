@@ -131,7 +131,8 @@ def start_haproxy(mesh, name, command, first_port, tls):
         clear = "proto h2" if tls and version else ""
         origin = f"{UNDECLARED + 1} {clear}" if protocol == "grpc" else UNDECLARED
         far += f"{head}  bind :{port} {secure}\n  server s 127.0.0.1:{origin}\n"
-        near += f"{head}  bind 127.0.0.1:{port} {clear}\n  server s {web.ip4}:{port} {secure and secure + ' sni str(peer)'}\n"
+        near += f"{head}  bind 127.0.0.1:{port} {clear}\n"
+        near += f"  server s {web.ip4}:{port} {secure and secure + ' sni str(peer)'}\n"
         if tls or protocol != "h2":  # the origin speaks HTTP/1.1
             ports[protocol] = ("127.0.0.1", port)
     (shop.dir / f"{name}.cfg").write_text(near)

@@ -18,7 +18,7 @@ ECHO = textwrap.dedent(
     threading.Thread(target=s.sendall, args=(text,)).start()
     reader = s.makefile("rb")
     assert reader.read(len(text)) == text
-    print(subprocess.run(["ss", "-Htni", "state", "established", "dst", sys.argv[1]], capture_output=True, text=True).stdout)
+    subprocess.run(["ss", "-Htni", "state", "established", "dst", sys.argv[1]])
     s.shutdown(socket.SHUT_WR)
     assert reader.read() == b""
     idle.sendall(b"b")
