@@ -205,11 +205,12 @@ CALLBACK(void, proxy_on_log, uint32_t context)
     struct text app, code, source;
 
     (void)context;
-    used = report_n = 0;
+    used = 0;
     app = field(RESPONSE_HEADERS, TEXT("x-app"));
     if (app.n == 0 || proxy_get_property(TEXT("response\0code"), &code.p, &code.n) ||
         proxy_get_property(TEXT("source\0address"), &source.p, &source.n))
         return;
+    report_n = 0; /* not earlier: the next request may be writing its report by now */
     say(TEXT("answered"));
     say_number((uint8_t)code.p[0]);
     say(source.p, source.n);
