@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/text.h"
 #include "mesh/os/log.h"
-#include "pki/key.h"
 #include "proxy/downstream/listener.h"
 #include "proxy/wire/tls.h"
 
@@ -27,8 +27,8 @@ struct conn_mux {
     struct mux *mux;
     struct mux_name name; /* its first byte is the index of the worker */
     bool has_served;
-    int64_t
-        listened_ms; /* when an application last listened where the caller connected; 0: never */
+    /* when an application last listened where the caller connected; 0: never */
+    int64_t listened_ms;
 };
 
 static bool is_current(const struct conn *c)
@@ -162,7 +162,7 @@ void conn_start_mux(struct conn *c)
         .on_open = on_open, .on_join = on_join, .on_change = on_change};
     struct conn_mux *m = c->mux = MEM_NEW(struct conn_mux);
 
-    c->aborted |= key_random(NULL, m->name.bytes, sizeof(m->name.bytes)) != 0;
+    text_random(m->name.bytes, sizeof(m->name.bytes));
     m->name.bytes[0] = (uint8_t)c->client.worker->index;
     m->mux = mux_server_new(c->io, &c->first, &m->name, &ops, c);
 }
@@ -174,7 +174,7 @@ enum conn_state conn_on_mux(struct conn *c)
 
     if (c->timed_out)
         mux_retire(c->mux->mux);
-    if (!c->child_done && !c->aborted)
+    if (!c->child_done)
         return CONN_MUX;
     if (fault)
         log_warn("closing the multiplexed connection of %s: %s", addr_format(&c->peer, from),
