@@ -1,4 +1,4 @@
-# weft agent run --standalone (WEFT_BIN to pick a binary). Features: tls12 (mutual TLS 1.2 with tickets, weft's own way; the
+# weft agent run --standalone (WEFT_BIN to pick a binary). Features: tls12 (mutual TLS 1.2 with tickets; the
 # other end must speak it: haproxy@tls12), accesslog, traces (one request in a hundred, reported to the origin), policies (ten
 # AuthorizationPolicies), teams (a thousand more), tokens (a RequestAuthentication; requests need the header of policies/token),
 # lua (a script that edits each request and response), wasm (a module that does). Without tls12 every TLS 1.3 handshake is full, tcp-resume too.
