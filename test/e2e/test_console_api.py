@@ -255,7 +255,8 @@ def test_traffic_counts_a_refused_connection_once(clean):
     m.wait_synced()
     assert [client.curl("http://db:8084/").returncode for _ in range(6)] == [0] * 6
     m.apply(DENY.replace("bank", "db"))
-    assert all(client.curl("http://db:8084/").returncode for _ in range(2))
+    # curl takes an early reset for a failure to connect, and would try the IPv6 address, too.
+    assert all(client.curl("http://db:8084/", "-4").returncode for _ in range(2))
     wait_for_hour(m, ("client", "db", "v1"), requests=8, refused=2, failed=0)
     m.apply(STRICT)
     assert m["outsider"].curl(f"http://{m['vault'].ip4}:8084/").returncode
