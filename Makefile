@@ -53,7 +53,7 @@ RELEASED := 2026-12-25
 # git archive writes the commit into .commit. Other copies without git can say: make COMMIT=...
 COMMIT  := $(shell { grep -E '^[0-9a-f]{40}' .commit || { test -e .git && git rev-parse HEAD; } || echo unknown; } 2>/dev/null | cut -c1-12)
 SRC     := $(sort $(shell find mesh store pki proxy cmd -name '*.c'))
-SRC     := $(if $(STOCK),$(filter-out pki/accel.c,$(SRC)),$(SRC))
+SRC     := $(if $(STOCK),$(filter-out pki/accel%,$(SRC)),$(SRC))
 OBJ     := $(SRC:%.c=$(B)/%.o)
 TESTLIB := $(B)/libweft-test.a
 TESTS   := $(patsubst test/%.c,$(B)/test/%,$(sort $(shell find test/unit -name '*_test.c')))
@@ -82,8 +82,9 @@ ALL_LIBS  := -Wl,-Bstatic $(call libraries,.) -Wl,-Bdynamic $(OLD_GLIBC) -static
 LIBS   := $(if $(FOR),$(ALL_LIBS),-Wl,-Bstatic $(call libraries,static) -Wl,-Bdynamic $(call libraries,shared))
 LDLIBS += $(MBEDLIBS) $(LIBS) -lpthread -lm
 
-# Products of points that TLS 1.3 asks for, and the powers of RSA, go to pki/accel.c, too.
-override LDFLAGS += $(if $(STOCK),,-Wl$(comma)--wrap=mbedtls_ecp_mul -Wl$(comma)--wrap=mbedtls_mpi_exp_mod)
+# Products of points that TLS 1.3 asks for, the powers of RSA and ChaCha20 go to pki/accel*.c, too.
+ACCELERATED := $(if $(STOCK),,ecp_mul mpi_exp_mod chachapoly_encrypt_and_tag chachapoly_auth_decrypt)
+override LDFLAGS += $(ACCELERATED:%=-Wl$(comma)--wrap=mbedtls_%)
 # What mbedTLS has no option for: pki/cert_path.c and proxy/wire/tls_protocol.c.
 override LDFLAGS += $(foreach f,x509_crt_parse_der ssl_read_record ssl_write_sig_alg_ext,-Wl$(comma)--wrap=mbedtls_$f)
 
@@ -137,8 +138,8 @@ build/tester.wasm: test/wasm/tester.c test/wasm/proxy_wasm.h
 	$(Q)clang --target=wasm32 -O2 -nostdlib -ffreestanding -Wall -Wextra -Wl,--no-entry -o $@ $<
 $(B)/test/unit/proxy/wasm/wasm_host_test: | build/tester.wasm
 
-# Named twice, for pki/accel.o has what mbedTLS calls.
-TESTLIBS = $(MBEDLIBS) $(TESTLIB) $(LDLIBS)
+# A group, because pki/accel*.o have what mbedTLS calls.
+TESTLIBS = -Wl,--start-group $(MBEDLIBS) $(TESTLIB) -Wl,--end-group $(LDLIBS)
 
 # A NULL ends the test that meets it, so this warning says nothing there.
 $(B)/test/%.o: CFLAGS += -Wno-null-dereference

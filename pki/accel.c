@@ -1,4 +1,5 @@
-/* AES-GCM, P-256, X25519 and the powers of RSA for mbedTLS, by nettle, hogweed and GMP; records of AES-128-GCM by pki/gcm_vector.h where it can.
+/* AES-GCM, P-256, X25519 and the powers of RSA for mbedTLS, by nettle, hogweed, libsodium and GMP; records of AES-128-GCM by
+ * pki/gcm_vector.h where it can.
  *
  * mbedTLS's portable primitives are ten times slower than the processor allows, so our build of it
  * (pki/mbedtls.sh) leaves these functions out by its MBEDTLS_*_ALT options and the linker finds them here. For mbedtls_ecp_mul, which
@@ -21,13 +22,13 @@
 #include <mbedtls/ecdsa.h>
 #include <mbedtls/ecp.h>
 #include <mbedtls/gcm.h>
-#include <nettle/curve25519.h>
 #include <nettle/dsa.h>
 #include <nettle/ecc-curve.h>
 #include <nettle/ecc.h>
 #include <nettle/ecdsa.h>
 #include <nettle/gcm.h>
 #include <nettle/memops.h>
+#include <sodium.h>
 
 #include "mesh/base/base.h"
 #include "pki/gcm_vector.h"
@@ -404,18 +405,13 @@ static int generate_p256(mbedtls_ecp_group *grp, mbedtls_ecp_point *q, const mbe
 /* RFC 7748. A point of small order, whose product is 0, is refused (6.1). */
 static int multiply_x25519(mbedtls_ecp_group *grp, mbedtls_ecp_point *r, const mbedtls_mpi *m, const mbedtls_ecp_point *p)
 {
-    static const uint8_t zero[CURVE25519_SIZE];
-    uint8_t n[CURVE25519_SIZE], u[CURVE25519_SIZE], out[CURVE25519_SIZE];
+    uint8_t n[crypto_scalarmult_SCALARBYTES], u[crypto_scalarmult_BYTES], out[crypto_scalarmult_BYTES];
     int rc = mbedtls_ecp_check_privkey(grp, m);
 
     rc = rc ? rc : mbedtls_ecp_check_pubkey(grp, p);
     rc = rc ? rc : mbedtls_mpi_write_binary_le(m, n, sizeof(n));
     rc = rc ? rc : mbedtls_mpi_write_binary_le(&p->X, u, sizeof(u));
-    if (rc == 0 && p == &grp->G)
-        curve25519_mul_g(out, n);
-    else if (rc == 0)
-        curve25519_mul(out, n, u);
-    if (rc == 0 && memeql_sec(out, zero, sizeof(out)))
+    if (rc == 0 && (p == &grp->G ? crypto_scalarmult_base(out, n) : crypto_scalarmult(out, n, u)) != 0)
         rc = MBEDTLS_ERR_ECP_INVALID_KEY;
     rc = rc ? rc : mbedtls_ecp_point_read_binary(grp, r, out, sizeof(out));
     explicit_bzero(n, sizeof(n));

@@ -3,7 +3,7 @@
 #
 #   pki/mbedtls.sh [--stock] DEPSDIR
 #
-# The library leaves AES-GCM and P-256 to pki/accel.c and goes to DEPSDIR/mbedtls-accel; with --stock it
+# The library leaves AES-GCM, P-256 and SHA-256 to pki/accel*.c and goes to DEPSDIR/mbedtls-accel; with --stock it
 # keeps its own and goes to DEPSDIR/mbedtls. The stamp is written last and only by a new build.
 # Debian 13 has a package, but this build has the same options and structure layout everywhere.
 set -eu
@@ -11,7 +11,7 @@ set -eu
 SUITES="trixie forky" # the newest source package of the 3.6 LTS branch in these is used
 LOWEST=3.6.7          # 3.6.6 offers RSA-PSS as a TLS 1.2 client and then refuses it, so it reaches no server with an RSA key
 LOWEST_SHA256=a7e8bcbec0e6f761b4af24f25677626b35f762f68eef79c08677a363212d11f6 # of its upstream archive
-RECIPE=3              # raise to make every stamp stale
+RECIPE=4              # raise to make every stamp stale
 
 say() { echo "mbedtls: $*" >&2; }
 die() {
@@ -123,7 +123,7 @@ rm -rf "$prefix" "$prefix.new"
 if [ -z "$stock" ]; then
     # What pki/accel.c has instead; its GCM is AES only, so ciphers that would want another go.
     configure set MBEDTLS_GCM_ALT MBEDTLS_ECDH_GEN_PUBLIC_ALT MBEDTLS_ECDH_COMPUTE_SHARED_ALT \
-        MBEDTLS_ECDSA_SIGN_ALT MBEDTLS_ECDSA_VERIFY_ALT
+        MBEDTLS_ECDSA_SIGN_ALT MBEDTLS_ECDSA_VERIFY_ALT MBEDTLS_SHA256_PROCESS_ALT
     configure unset MBEDTLS_CAMELLIA_C MBEDTLS_ARIA_C
     mkdir -p "$prefix.new/include"
     cp "$here/pki/gcm_alt.h" "$prefix.new/include/"

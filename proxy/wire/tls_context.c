@@ -33,6 +33,7 @@ static const int edge_suites[] = {MBEDTLS_TLS1_3_AES_128_GCM_SHA256,
                                   MBEDTLS_TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
                                   MBEDTLS_TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
                                   0};
+_Static_assert(sizeof(edge_suites) <= sizeof(((struct tls_context *)0)->suites), "a context holds a copy");
 /* In TLS 1.2 they bound the keys of certificates too: every curve of cert_profile() is here, the slow ones last. */
 static const uint16_t groups[] = {MBEDTLS_SSL_IANA_TLS_GROUP_SECP256R1, MBEDTLS_SSL_IANA_TLS_GROUP_X25519,
                                   MBEDTLS_SSL_IANA_TLS_GROUP_SECP384R1, MBEDTLS_SSL_IANA_TLS_GROUP_SECP521R1,
@@ -121,6 +122,21 @@ static int set_identity(struct tls_context *c, struct err *err)
     return rc == 0 ? 0 : mbed_err(err, ERR_INVALID, rc, "cannot use the certificate");
 }
 
+/* On a processor without AES instructions, move ChaCha20 to the front. */
+static void prefer_chacha(int *suites, size_t count)
+{
+    if (pki_has_aes_instructions())
+        return;
+    for (size_t i = 0, moved = 0; i < count; i++) {
+        int suite = suites[i];
+
+        if (!strstr(mbedtls_ssl_get_ciphersuite_name(suite), "CHACHA20"))
+            continue;
+        memmove(suites + moved + 1, suites + moved, (i - moved) * sizeof(*suites));
+        suites[moved++] = suite;
+    }
+}
+
 /* Those of TLS 1.2 that are asked for and spoken here, in the order asked for; 1.3 has its own. Keys of the mesh are of ECDSA: there
  * a cipher with RSA means its twin. Those of other meshes may be of RSA: then it means both. */
 static const int *choose_suites(struct tls_context *c, const struct tls_options *o, bool is_mesh)
@@ -151,8 +167,15 @@ static const int *choose_suites(struct tls_context *c, const struct tls_options 
                 c->suites[n++] = known[i | 1].suite;
         }
     }
+    if (n > TLS13_SUITES) {
+        prefer_chacha(c->suites, TLS13_SUITES);
+    } else {
+        for (n = 0; ours[n]; n++)
+            c->suites[n] = ours[n];
+        prefer_chacha(c->suites, n);
+    }
     c->suites[n] = 0;
-    return n > TLS13_SUITES ? c->suites : ours;
+    return c->suites;
 }
 
 static void add_group(struct tls_context *c, size_t *n, uint16_t group)
