@@ -16,7 +16,7 @@
 # make stories      simulation tests of connections (test/world/world.h)
 # make e2e          the real binary in network namespaces (root)
 # make moving-in    thirteen hosts with programs of Debian join a mesh under load (root; ten minutes)
-# make programs     download those of them that make check needs
+# make programs     after make deps, download all else that make check needs; it then runs without a network
 # make soak         threads under load for SOAK_SECONDS (30), under ThreadSanitizer or with SOAK_MODE=asan
 # make fuzz         run each fuzzer for FUZZ_SECONDS (20)
 # make fresh        demo and check in new Debian 12 and 13 roots (root, debootstrap); FRESH=trixie selects one
@@ -215,9 +215,10 @@ check-long:
 e2e: all build/tester.wasm
 	$(Q)/usr/bin/python3 -m pytest -q -p no:cacheprovider test/e2e
 
-# What the small form of it, in make e2e, takes from the network.
 programs: all
 	$(Q)/usr/bin/python3 test/netns/programs.py
+	$(Q)PYTHONPATH=test/netns /usr/bin/python3 test/e2e/npm.py
+	$(Q)test/lint/style.sh --install
 
 moving-in: all
 	$(Q)MOVING_IN=all /usr/bin/python3 -m pytest -q -p no:cacheprovider test/e2e/test_moving_in.py

@@ -4,17 +4,19 @@
 #
 #   FRESH="bookworm trixie" test/fresh.sh      which releases (both is the default); needs root and debootstrap
 #   FRESH_TESTS=no test/fresh.sh               without make check
+#   FRESH_KEEP=1 test/fresh.sh                 keeps the root in which a step failed
+#   test/fresh.sh --in trixie "make -k lint"   updates the clone in that root and runs a command there; ONLINE=1 gives it the network
 #
 # What this shows and `make check` cannot: a package that systemd/packages.sh forgets, a tool that is only on the developer's machine,
 # another release's compiler, libraries and python. Each root is unpacked from a tarball that is made once
 # (build/fresh/SUITE.tar, remove it to make it anew), lives in mount and process namespaces of its own and is deleted at
-# the end: whatever happens, no mount and no process stays. What installs packages reaches nothing but the Debian mirrors, whose
-# names alone resolve; all else runs without any network.
+# the end: whatever happens, no mount and no process stays. What installs packages reaches nothing but the Debian mirrors and npm's
+# registry, whose names alone resolve; all else runs without any network.
 # A log per release: build/fresh/SUITE.log.
 set -eu
 cd "$(dirname "$0")/.."
 cache=$PWD/build/fresh
-LIMIT=${FRESH_LIMIT:-3600} # seconds for one release
+LIMIT=${FRESH_LIMIT:-7200} # seconds for one step
 
 die() {
     echo "fresh: $*" >&2
@@ -83,20 +85,25 @@ remove_root() { # SUITE
     rm -rf --one-file-system "$cache/$1.root"
 }
 
+resolve() { # SUITE URI...: enters their hosts into the root's /etc/hosts
+    local uri host
+    for uri in "${@:2}"; do
+        host=${uri#*://}
+        host=${host%%[/:]*}
+        getent ahosts "$host" | awk -v h="$host" '$2 == "STREAM" { print $1, h }'
+    done >>"$cache/$1.root/etc/hosts"
+}
+
 new_root() { # SUITE: with an empty /src
     local root=$cache/$1.root
     remove_root "$1"
     mkdir -p "$root"
     tar -C "$root" -xf "$cache/$1.tar"
     : >"$root/etc/resolv.conf"
-    {
-        echo "127.0.0.1 localhost $(hostname)"
-        for uri in "$mirror" "$security"; do
-            host=${uri#*://}
-            host=${host%%[/:]*}
-            [ -z "$host" ] || getent ahosts "$host" | awk -v h="$host" '$2 == "STREAM" { print $1, h }'
-        done
-    } >"$root/etc/hosts"
+    echo "127.0.0.1 localhost $(hostname)" >"$root/etc/hosts"
+    resolve "$1" "$mirror" ${security:+"$security"}
+    # This machine may be behind a proxy that has a CA of its own.
+    [ ! -d /usr/local/share/ca-certificates ] || cp -rL /usr/local/share/ca-certificates "$root/usr/local/share"
     mkdir "$root/src"
 }
 
@@ -122,8 +129,8 @@ repository() { # FOLDER
     GIT_INDEX_FILE=$index git add --all
     tree=$(GIT_INDEX_FILE=$index git write-tree)
     rm -f "$index"
-    git init -q --bare --initial-branch=main "$1"
-    git push -q "$1" "$(echo "the tree as it stands" | git commit-tree "$tree"):refs/heads/main"
+    [ -d "$1" ] || git init -q --bare --initial-branch=main "$1"
+    git push -q --force "$1" "$(echo "the tree as it stands" | git commit-tree "$tree"):refs/heads/main"
 }
 
 # Builds in one root, and leaves package and tarball in build/fresh/SUITE.made.
@@ -138,6 +145,7 @@ build() { # SUITE
         step "$suite" "make demo" "make demo" || return 1
     ONLINE=1 step "$suite" "make deps" "make deps && make -j$(nproc) && apt-get -q=2 -y --no-install-recommends install lintian" || return 1
     if [ "${FRESH_TESTS:-}" != no ]; then
+        resolve "$suite" "$(run "$suite" "npm config get registry")"
         ONLINE=1 step "$suite" "make programs" "make programs" || return 1
         step "$suite" "make check" "make check" || return 1
     fi
@@ -178,7 +186,7 @@ release() { # SUITE
     if build "$1" && installs "$1"; then
         remove_root "$1"
     else
-        remove_root "$1"
+        [ -n "${FRESH_KEEP:-}" ] || remove_root "$1"
         return 1
     fi
 }
@@ -188,6 +196,13 @@ if [ "${1:-}" = --inside ]; then
     inside "$@"
 fi
 [ "$(id -u)" = 0 ] || die "needs root: it mounts and runs debootstrap"
+if [ "${1:-}" = --in ]; then
+    [ $# = 3 ] || die "usage: test/fresh.sh --in SUITE COMMAND"
+    [ -d "$cache/$2.root/src/.git" ] || die "no root of $2 with a clone; FRESH_KEEP=1 keeps one"
+    repository "$cache/$2.root/srv/weft.git"
+    run "$2" "git fetch -q && git reset -q --hard origin/main && $3"
+    exit
+fi
 command -v debootstrap >/dev/null || die "debootstrap is missing: apt-get install debootstrap"
 mkdir -p "$cache"
 rm -rf "$cache"/*.made

@@ -1,4 +1,4 @@
-"""Peers that are written for Node.js: their modules are installed by npm into build/npm, once."""
+"""Peers that are written for Node.js: their modules are installed by npm into build/npm, once. `make programs` does it ahead."""
 
 import os
 import shutil
@@ -10,6 +10,7 @@ from mesh import HERE, ROOT, wait_until
 MODULES = ("@grpc/grpc-js@1.14", "@grpc/grpc-js-xds@1.14", "ws@8", "@opentelemetry/otlp-transformer@0.203")
 BROWSER_MODULES = ("playwright-core@1.56", "axe-core@4.11")
 WHERE = ROOT / "build" / "npm"
+BROWSER_WHERE = ROOT / "build" / "npm-browser"
 NODE = HERE
 ENV = {"NODE_PATH": str(WHERE / "node_modules")}
 
@@ -37,7 +38,7 @@ def npm_modules():
 def browser_modules():
     if shutil.which("chromium") is None:
         pytest.fail("chromium is missing; make deps installs it")
-    return install(BROWSER_MODULES, ROOT / "build" / "npm-browser", "no tests of the console in a browser")
+    return install(BROWSER_MODULES, BROWSER_WHERE, "no tests of the console in a browser")
 
 
 def node(host, script, *argv, port):
@@ -45,3 +46,8 @@ def node(host, script, *argv, port):
     p = host.start(f"node-{port}", "node", NODE / script, *argv, env=ENV)
     wait_until(f"{script} listens on {port}", lambda: p.alive() and host.listens(port))
     return p
+
+
+if __name__ == "__main__":
+    install(MODULES, WHERE, "make deps installs it")
+    install(BROWSER_MODULES, BROWSER_WHERE, "make deps installs it")

@@ -2,12 +2,27 @@
 # Checks the format, line length and types of the sources that unformatted.txt does not list.
 #
 #   test/lint/style.sh [--fix] [FILE...]     --fix formats them; without FILE, all sources are taken
+#   test/lint/style.sh --install             only installs the tools from npm, which a check otherwise does when it needs them
 set -eu
 cd "$(dirname "$0")/../.."
 old=test/lint/unformatted.txt
 # Versions of clang-format disagree. Debian 12 and 13 both have this one.
 clang_format=clang-format-19
 
+eslint=build/eslint/node_modules/.bin/eslint
+tsc=build/typescript/node_modules/.bin/tsc
+
+# Debian's eslint is too old for the syntax of these scripts.
+install_tools() {
+    npm_install="npm install --loglevel=error --no-audit --no-fund --ignore-scripts --prefix"
+    [ -x $eslint ] || $npm_install build/eslint eslint@9.39 @eslint/js@9.39 globals@16
+    [ -x $tsc ] || $npm_install build/typescript typescript@5.9
+}
+
+if [ "${1:-}" = --install ]; then
+    install_tools
+    exit
+fi
 fix=
 [ "${1:-}" != --fix ] || { fix=1; shift; }
 if [ $# -gt 0 ]; then
@@ -43,14 +58,9 @@ scripts=$(echo "$new" | grep '\.js$' || true)
 if [ -n "$scripts" ] && ! command -v npm >/dev/null; then
     echo "skipped: eslint needs npm (apt-get install npm)"
 elif [ -n "$scripts" ]; then
-    # Debian's eslint is too old for the syntax of these scripts.
-    eslint=build/eslint/node_modules/.bin/eslint
-    [ -x $eslint ] || npm install --silent --no-audit --no-fund --ignore-scripts --prefix build/eslint \
-        eslint@9.39 @eslint/js@9.39 globals@16
+    install_tools
     run "$scripts" . env NODE_PATH=build/eslint/node_modules $eslint -c test/lint/eslint.config.js || code=1
     if echo "$scripts" | grep -q '^cmd/console/'; then
-        tsc=build/typescript/node_modules/.bin/tsc
-        [ -x $tsc ] || npm install --silent --no-audit --no-fund --ignore-scripts --prefix build/typescript typescript@5.9
         $tsc -p test/lint/tsconfig.json || code=1
     fi
 fi
