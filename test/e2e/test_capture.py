@@ -37,7 +37,8 @@ def has_guard(host):
 
 def change(host, nft, *iptables):
     """Do as somebody else on the host does, with the tool that this host uses."""
-    for command in [f"nft '{nft}'"] if by_nft(host) else iptables:
+    waiting = [c.replace("tables ", "tables -w ", 1) for c in iptables]  # all namespaces share the lock of legacy iptables
+    for command in [f"nft '{nft}'"] if by_nft(host) else waiting:
         done = host.run(command)
         assert done.returncode == 0, done.stderr
 

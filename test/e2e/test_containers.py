@@ -63,7 +63,7 @@ def m(request):
         mesh.docker = Docker(box, engine.removeprefix("docker-"))
         shop = mesh.docker.container("shop", publish={8080: 8080, 8081: 8080}).app("shop", 8080, APP, NAME="shop")
         mesh.docker.container("inner")
-        assert box.run("iptables-restore", "--noflush", text=CLOSED).returncode == 0
+        assert box.run("iptables-restore", "-w", "--noflush", text=CLOSED).returncode == 0
         mesh.before = published(mesh)
         for h in (web, box):
             h.join()

@@ -385,7 +385,7 @@ def kind_of(edge, name, *more):
 def test_of_two_certificates_each_client_gets_what_it_understands(edge, version):
     shows = client(edge, "foreign")
     for name, more in (("files.two.test", []), ("names.two.test", ["-cert", shows[1], "-key", shows[3]])):
-        assert kind_of(edge, name, version, "-sigalgs", "RSA-PSS+SHA256:RSA+SHA256", *more) in ("RSA", "rsa_pss_rsae_sha256")
+        assert kind_of(edge, name, version, "-sigalgs", "RSA-PSS+SHA256:RSA+SHA256", *more) in ("RSA", "rsa_pss_rsae_sha256", "rsa_pkcs1_sha256")
         assert kind_of(edge, name, version, "-sigalgs", "ECDSA+SHA256", *more) in ("ECDSA", "ecdsa_secp256r1_sha256")
 
 

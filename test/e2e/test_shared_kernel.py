@@ -179,7 +179,7 @@ def test_the_agent_names_the_rule_that_breaks_capture(m, site, back_end):
     wait_until("the problem is gone", lambda: not h.status()["problems"])
 
     # No event tells of legacy iptables, so only the doctor's own test finds this at once.
-    must(h, "iptables-legacy -A INPUT -i lo -p udp --dport 53 -j DROP")
+    must(h, "iptables-legacy -w -A INPUT -i lo -p udp --dport 53 -j DROP")
     done = h.weft("doctor")
     assert done.returncode == 1 and "queries for names of the mesh" in " ".join(done.stdout.split())
 

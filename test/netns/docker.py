@@ -119,7 +119,7 @@ class Docker:
             raise Failed(f"{' '.join(argv)}: {done.stderr}")
 
     def _rules(self, text):
-        self._must(*(["nft", "-f", "-"] if self.is_nft else ["iptables-restore", "--noflush"]), text=text)
+        self._must(*(["nft", "-f", "-"] if self.is_nft else ["iptables-restore", "-w", "--noflush"]), text=text)
 
     def network(self, bridge):
         """A separate network, as `docker compose` makes one for each project."""

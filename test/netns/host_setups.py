@@ -95,7 +95,7 @@ def nat(s: Site) -> None:
         f"chain a {{ type nat hook prerouting priority -100; ip daddr {public} dnat ip to {s.host.ip4}; }}\n"
         "chain b { type nat hook postrouting priority 100; ct status dnat masquerade; }",
     )
-    must(s.host, "iptables -t nat -A POSTROUTING -s 10.77.0.0/24 -j MASQUERADE")
+    must(s.host, "iptables -w -t nat -A POSTROUTING -s 10.77.0.0/24 -j MASQUERADE")
     s.ways.append((public, router.ip4))
 
 
@@ -169,7 +169,7 @@ COMMIT
 COMMIT
 """
     for program in ("iptables-restore", "ip6tables-restore"):
-        must(s.host, f"{program} --noflush", text=rules)
+        must(s.host, f"{program} -w --noflush", text=rules)
     must(
         s.host,
         "ip rule add priority 99 not fwmark 0x100000/0x100000 lookup 1; ip route add 10.77.0.0/24 dev eth0 table 1",
@@ -203,9 +203,9 @@ def connection_marks(s: Site) -> None:
     for program in ("iptables", "ip6tables"):
         must(
             s.host,
-            f"for chain in PREROUTING OUTPUT; do {program} -t mangle -A $chain -j CONNMARK --restore-mark; done;"
-            f"{program} -t mangle -A OUTPUT -p tcp --dport 8081 -j MARK --set-mark 5;"
-            f"{program} -t mangle -A POSTROUTING -j CONNMARK --save-mark",
+            f"for chain in PREROUTING OUTPUT; do {program} -w -t mangle -A $chain -j CONNMARK --restore-mark; done;"
+            f"{program} -w -t mangle -A OUTPUT -p tcp --dport 8081 -j MARK --set-mark 5;"
+            f"{program} -w -t mangle -A POSTROUTING -j CONNMARK --save-mark",
         )
 
 
