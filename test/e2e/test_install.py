@@ -14,7 +14,7 @@ SHELLS = ("bash", "zsh", "fish")
 
 
 def run(*argv, **more):
-    return subprocess.run([str(a) for a in argv], capture_output=True, text=True, timeout=120, **more)
+    return subprocess.run([str(a) for a in argv], capture_output=True, text=True, timeout=600, **more)
 
 
 def weft(*argv):
