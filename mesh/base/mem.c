@@ -5,7 +5,79 @@
 #include <string.h>
 #include <unistd.h>
 
+#define CLASS_BYTES  16u /* blocks of class c have room for 16 c + 8 bytes, as glibc's do */
+#define CLASS_MAX    512u
+#define CACHED_BYTES (2u << 20)
+
+/* Sanitizers must see every block being freed. */
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__) || defined(FUZZING)
+#define CAN_CACHE false
+#else
+#define CAN_CACHE true
+#endif
+
+/* Links are masked with their own address, so that a stray write cannot choose the next block. */
+struct cached {
+    uintptr_t masked_next;
+};
+
+struct cache {
+    struct cached *first[CLASS_MAX + 1];
+    size_t bytes;
+};
+
 static _Thread_local bool is_wiping = true;
+static _Thread_local struct cache *cache;
+
+static uintptr_t mask_of(const struct cached *block)
+{
+    return (uintptr_t)block >> 12;
+}
+
+static void *take_cached(size_t bytes)
+{
+    size_t class = bytes / CLASS_BYTES + (bytes % CLASS_BYTES > 8);
+    struct cached *block;
+
+    class = MAX(class, (size_t)1);
+    block = cache && class <= CLASS_MAX ? cache->first[class] : NULL;
+    if (!block)
+        return NULL;
+    cache->first[class] = (struct cached *)(block->masked_next ^ mask_of(block));
+    cache->bytes -= class * CLASS_BYTES;
+    assert((uintptr_t)cache->first[class] % CLASS_BYTES == 0);
+    return block;
+}
+
+static bool put_cached(struct cached *block)
+{
+    size_t class = (malloc_usable_size(block) - 8) / CLASS_BYTES;
+
+    if (class < 1 || class > CLASS_MAX || cache->bytes >= CACHED_BYTES)
+        return false;
+    assert(block != cache->first[class]); /* freed twice */
+    block->masked_next = (uintptr_t)cache->first[class] ^ mask_of(block);
+    cache->first[class] = block;
+    cache->bytes += class * CLASS_BYTES;
+    return true;
+}
+
+void mem_trim_cache(void)
+{
+    for (size_t class = 1; cache && cache->bytes > 0; class++) {
+        while (cache->first[class])
+            free(take_cached(class * CLASS_BYTES));
+    }
+}
+
+void mem_set_caching(bool on)
+{
+    mem_trim_cache();
+    free(cache);
+    cache = NULL;
+    if (on && CAN_CACHE)
+        cache = MEM_NEW(struct cache);
+}
 
 __attribute__((noreturn)) static void out_of_memory(void)
 {
@@ -18,8 +90,10 @@ __attribute__((noreturn)) static void out_of_memory(void)
 
 void *mem_alloc(size_t bytes)
 {
-    void *p = malloc(bytes ? bytes : 1);
+    void *p = take_cached(bytes);
 
+    if (!p)
+        p = malloc(bytes ? bytes : 1);
     if (!p)
         out_of_memory();
     return p;
@@ -27,7 +101,9 @@ void *mem_alloc(size_t bytes)
 
 void *mem_zalloc(size_t bytes)
 {
-    return mem_array(1, bytes);
+    void *p = take_cached(bytes);
+
+    return p ? memset(p, 0, bytes) : mem_array(1, bytes);
 }
 
 void *mem_array(size_t count, size_t size)
@@ -61,5 +137,6 @@ __attribute__((noinline)) void mem_free(void *p)
 {
     if (is_wiping && p)
         explicit_bzero(p, malloc_usable_size(p));
-    free(p);
+    if (!cache || !p || !put_cached(p))
+        free(p);
 }

@@ -19,4 +19,9 @@ void mem_free(void *p);                     /* NULL is fine */
  * the proxy's workers turn it off, because they free memory with every request. */
 bool mem_set_wiping(bool on);
 
+/* Whether this thread keeps up to 2 MB of freed blocks for reuse; turn it off before the thread
+ * ends. glibc keeps 7 of a size, and a worker begins and ends a hundred requests in one turn. */
+void mem_set_caching(bool on);
+void mem_trim_cache(void); /* free what this thread keeps */
+
 #define MEM_NEW(type) ((type *)mem_zalloc(sizeof(type)))

@@ -385,6 +385,7 @@ void worker_serve(struct worker *w)
 static void report(struct worker *w)
 {
     dispatch(w, WORKER_REPORT);
+    mem_trim_cache();
     timer_in(&w->report, REPORT_MS);
 }
 
@@ -466,8 +467,10 @@ static void *thread(void *arg)
 
     mem_set_wiping(false);
     bytes_pool_skip_wiping();
+    mem_set_caching(true);
     loop_run(w->loop);
     bytes_pool_trim();
+    mem_set_caching(false);
     return NULL;
 }
 

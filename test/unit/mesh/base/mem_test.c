@@ -1,6 +1,7 @@
 #include "test/test.h"
 
 #include <fcntl.h>
+#include <malloc.h>
 #include <unistd.h>
 
 #include "mesh/base/arena.h"
@@ -58,4 +59,36 @@ TEST(arenas_are_wiped_when_freed)
     CHECK(secret_remains(address));
     arena_done(&a);
     CHECK(!secret_remains(address));
+}
+
+TEST(a_thread_that_caches_gets_whole_and_cleared_blocks_of_every_size)
+{
+    enum { BLOCKS = 200 };
+    struct {
+        unsigned char *p;
+        size_t n;
+    } blocks[BLOCKS] = {{0}};
+    uint64_t seed = 1;
+
+    mem_set_caching(true);
+    for (unsigned round = 0; round < 20000; round++) {
+        size_t at, n;
+
+        seed = seed * 6364136223846793005u + 1442695040888963407u;
+        at = (seed >> 20) % BLOCKS;
+        n = (seed >> 40) % (round % 4 ? 200 : 9000);
+        for (size_t i = 0; i < blocks[at].n; i++)
+            CHECK_INT(blocks[at].p[i], at + 1);
+        mem_free(blocks[at].p);
+        blocks[at].p = mem_zalloc(blocks[at].n = n);
+        CHECK(malloc_usable_size(blocks[at].p) >= n);
+        for (size_t i = 0; i < n; i++)
+            CHECK_INT(blocks[at].p[i], 0);
+        memset(blocks[at].p, (int)at + 1, n);
+        if (round % 5000 == 0)
+            mem_trim_cache();
+    }
+    for (size_t at = 0; at < BLOCKS; at++)
+        mem_free(blocks[at].p);
+    mem_set_caching(false);
 }
