@@ -132,26 +132,6 @@ static bool push(struct http2 *c, const void *p, size_t n)
                                                 : "this is not HTTP/2");
 }
 
-/* The head goes on when it is whole: nghttp2 counts the calls in which it waits for that of a CONTINUATION. */
-static bool feed_head(struct http2 *c, struct str front)
-{
-    struct http2_frame *f = &c->frame;
-    size_t n = MIN(sizeof(f->head) - f->have, front.n);
-
-    memcpy(f->head + f->have, front.p, n);
-    f->have += (uint8_t)n;
-    bytes_drop(&c->in, n);
-    if (f->have < sizeof(f->head))
-        return true;
-    f->have = 0;
-    f->left = be32(f->head) >> 8;
-    f->hd = (nghttp2_frame_hd){.length = f->left,
-                               .type = f->head[3],
-                               .flags = f->head[4],
-                               .stream_id = (int32_t)(be32(f->head + 5) & INT32_MAX)};
-    return begin_frame(c, &f->hd) && push(c, f->head, sizeof(f->head));
-}
-
 static bool feed_payload(struct http2 *c, struct str front)
 {
     size_t n = MIN(c->frame.left, front.n);
@@ -161,6 +141,34 @@ static bool feed_payload(struct http2 *c, struct str front)
         return false;
     bytes_drop(&c->in, n);
     return true;
+}
+
+/* The head goes on when it is whole: nghttp2 counts the calls in which it waits for that of a CONTINUATION. */
+static bool feed_head(struct http2 *c, struct str front)
+{
+    struct http2_frame *f = &c->frame;
+    size_t n = MIN(sizeof(f->head) - f->have, front.n);
+
+    memcpy(f->head + f->have, front.p, n);
+    f->have += (uint8_t)n;
+    if (f->have < sizeof(f->head)) {
+        bytes_drop(&c->in, n);
+        return true;
+    }
+    f->have = 0;
+    f->left = be32(f->head) >> 8;
+    f->hd = (nghttp2_frame_hd){.length = f->left,
+                               .type = f->head[3],
+                               .flags = f->head[4],
+                               .stream_id = (int32_t)(be32(f->head + 5) & INT32_MAX)};
+    if (!begin_frame(c, &f->hd))
+        return false;
+    if (n == sizeof(f->head)) { /* in one piece with its payload */
+        f->left += n;
+        return feed_payload(c, front);
+    }
+    bytes_drop(&c->in, n);
+    return push(c, f->head, sizeof(f->head));
 }
 
 void http2_expect_preface(struct http2 *c)

@@ -43,13 +43,22 @@ struct fields {
     size_t count;
 };
 
+/* These differ in every request. In HPACK's table they would only evict the fields that repeat. */
+static bool is_unique(struct str name)
+{
+    return str_eq(name, STR("x-request-id")) || str_eq(name, STR("traceparent")) ||
+           str_eq(name, STR("x-b3-traceid")) || str_eq(name, STR("x-b3-spanid")) ||
+           str_eq(name, STR("x-b3-parentspanid")) || str_eq(name, STR("b3")) ||
+           str_eq(name, STR("grpc-timeout")) || str_eq(name, STR("grpc-trace-bin"));
+}
+
 /* Secrets that an attacker might guess by the size of compressed heads (RFC 7541 7.1). */
 static uint8_t flags_of(const struct http_field *f)
 {
     bool secret = str_eq(f->name, STR("authorization")) ||
                   (str_eq(f->name, STR("cookie")) && f->value.n < 20);
 
-    return secret ? NGHTTP2_NV_FLAG_NO_INDEX : NGHTTP2_NV_FLAG_NONE;
+    return secret || is_unique(f->name) ? NGHTTP2_NV_FLAG_NO_INDEX : NGHTTP2_NV_FLAG_NONE;
 }
 
 static void put(struct fields *to, const struct http_field *f)
@@ -63,11 +72,13 @@ static void put(struct fields *to, const struct http_field *f)
     };
 }
 
+/* `name` is a literal in lower case. */
 static void put_pair(struct fields *to, struct str name, struct str value)
 {
     struct http_field f = {name, value};
 
     put(to, &f);
+    to->at[to->count - 1].flags |= NGHTTP2_NV_FLAG_NO_COPY_NAME;
 }
 
 static void put_all(struct fields *to, const struct http_field *f, size_t count, bool is_tunnel)
