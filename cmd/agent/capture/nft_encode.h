@@ -8,8 +8,8 @@
  *     flush chain FAMILY TABLE CHAIN
  *     add set FAMILY TABLE SET { type T [. T]; [flags dynamic, timeout; timeout SECONDSs;] }
  *     delete set FAMILY TABLE SET
- *     add element FAMILY TABLE SET { KEY, ... }         delete element FAMILY TABLE SET { KEY, ...
- * } add rule FAMILY TABLE CHAIN RULE
+ *     add element FAMILY TABLE SET { KEY, ... }         delete element FAMILY TABLE SET { ... }
+ *     add rule FAMILY TABLE CHAIN RULE
  *
  * The tables `selectors` and `statements` of nft_rule.c list what a rule consists of.
  *

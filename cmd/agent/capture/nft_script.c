@@ -197,10 +197,12 @@ static void add_answers(struct script *s, const char *chain)
 
 /* Most packets belong to open connections that are not the mesh's. No later rule would change them.
  */
-static void skip_others(struct script *s, const char *ports)
+static void skip_others(struct script *s, const char *bridges, const char *ports)
 {
     const char *open = "ct mark 0 " SYN_FLAGS " != syn";
 
+    if (!bridges)
+        rule(s, NAMES, "meta mark 0 th dport != 53 return");
     rule(s, SAVE, "ct mark 0 meta mark 0 return");
     rule(s, OUTPUT, "%s return", open);
     rule(s, PREROUTING, "%s ct state established%s%s return", open, ports ? " tcp dport != " : "",
@@ -218,7 +220,9 @@ static void add_former_sockets(struct script *s)
 /* These connections keep their marks, because their agent goes on if the upgrade fails. */
 static void skip_former_connections(struct script *s, const char *chain)
 {
-    rule(s, chain, "ct mark { %#x, %#x } return", CAPTURE_FORMER_CALLER, CAPTURE_FORMER_HERE);
+    /* The first comparison spares all other packets the lookup. */
+    rule(s, chain, "ct mark & 0xffffff00 == %#x ct mark { %#x, %#x } return",
+         CAPTURE_FORMER_HERE & 0xffffff00, CAPTURE_FORMER_CALLER, CAPTURE_FORMER_HERE);
 }
 
 static void add_former_connections(struct script *s)
@@ -788,6 +792,16 @@ static void skip_translated_bypasses(struct script *s, const char *chain)
     }
 }
 
+/* The guard lets pass what leaves the host for a real address. */
+static void skip_remote(struct script *s, const struct cidr *virtual)
+{
+    char text[ADDR_TEXT_MAX];
+
+    if (virtual->base.family)
+        rule(s, GUARD_OUTPUT, "oifname != \"lo\" %s daddr != %s/%u return",
+             header(virtual->base.family), addr_format_ip(&virtual->base, text), virtual->bits);
+}
+
 static void add_guard(struct script *s)
 {
     const char *ports = inbound_ports(s, CAPTURE_PROTECTED);
@@ -803,6 +817,8 @@ static void add_guard(struct script *s)
     skip_translated_bypasses(s, GUARD_FORWARD);
     add_published_ports(s, held, "drop");
     add_published_ports(s, ports, "reject with tcp reset");
+    skip_remote(s, &s->plan->range4);
+    skip_remote(s, &s->plan->range6);
     rule(s, GUARD_OUTPUT, "%s return", s->here.is);
     add_virtual_ranges(s, GUARD_OUTPUT, "meta l4proto tcp reject with tcp reset");
     add_virtual_ranges(s, GUARD_OUTPUT, "reject");
@@ -842,7 +858,7 @@ void nft_script_rules(const struct capture_plan *p, struct buf *out)
         reset_chain(&s, chains[i].name, chains[i].hook);
     for (size_t i = 0; i < COUNT(families); i++)
         replace_set(&s, families[i]);
-    skip_others(&s, ports);
+    skip_others(&s, bridges, ports);
     add_former_sockets(&s);
     add_former_connections(&s);
     add_tracking(&s);
