@@ -240,7 +240,7 @@ void conn_join_drain(struct conn *c)
 
 /* An application's own keep-alive probes reach only this agent, which must therefore notice a dead
  * client. Another agent is probed as it probes this one. Other clients keep the patient probes of
- * conn_open(), unless tcpKeepalive is set. */
+ * io_set_listener(), unless tcpKeepalive is set. */
 static void probe_client(struct conn *c)
 {
     const struct listener *l = c->client.info.listener;
@@ -409,8 +409,7 @@ void conn_open(struct worker *w, int fd, enum socket_kind socket, const struct a
     }
     c = conn_new(w, socket);
     c->client.socket_at = *socket_at;
-    io_init(c->io, &c->task, 0, fd);
-    io_keepalive(c->io, 300, 60, 5);
+    io_accepted(c->io, &c->task, 0, fd);
     if (socket_at->family == ADDR_SOCKET) { /* a local program, on a Unix socket */
         c->peer = (struct addr){.family = 4, .ip = {127, 0, 0, 1}};
         c->client.info.original = *socket_at;

@@ -404,7 +404,7 @@ enum conn_state conn_on_sniff(struct conn *c)
             return conn_end(c, OUTCOME_SNIFF_EOF);
         if (step == IO_EOF)
             c->first_eof = true;
-        if (step != IO_OK)
+        if (step != IO_OK || !c->io->more)
             break;
     }
     if (c->first_eof && c->first.n == 0 && !relays_empty(c))
@@ -414,8 +414,10 @@ enum conn_state conn_on_sniff(struct conn *c)
     waits_anew = have > 0 && (c->may_be_silent || (c->is_wait_brief && is_hello));
     c->timed_out &= !waits_anew;
     v = sniff(text, have, !c->first_eof && !c->timed_out && have < LIMIT_SNIFF_BYTES, &r);
-    if (v == SNIFF_MORE)
+    if (v == SNIFF_MORE) {
+        io_want_read(c->io, true);
         return waits_anew ? await_rest(c, is_hello) : CONN_SNIFF;
+    }
     c->is_guess = have == 0;
     if (v == SNIFF_TLS && !c->client.info.is_tls && !c->is_pair) {
         note_sni(c, sniff_sni(&r));

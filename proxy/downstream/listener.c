@@ -35,6 +35,7 @@ int listener_bind(const struct addr *at, struct err *err)
     addr_format(at, text);
     if (fd < 0)
         return err_errno(err, ERR_IO, "listen on %s", text);
+    io_set_listener(fd);
     if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)) < 0 ||
         setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &one, sizeof(one)) < 0 ||
         (at->family == 6 && setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof(one)) < 0) ||
@@ -127,6 +128,7 @@ void listener_open(struct worker *w, int fd, enum socket_kind kind, const struct
     l->worker = w;
     l->kind = kind;
     l->at = *at;
+    io_set_listener(fd); /* an agent of an earlier release may have bound it */
     task_init(&l->task, w->loop, run);
     timer_init(&l->pause, &l->task, N_PAUSE);
     watch_init(&l->watch, &l->task, fd, N_ACCEPT, 0);

@@ -375,7 +375,7 @@ static enum state on_end_of_input(struct http1 *c)
     }
     if (is_asked(c) && !failed && !has_left(c)) {
         c->half_closed = true;
-        io_keepalive(&c->codec.io, PROBE_S, PROBE_S, PROBE_COUNT);
+        io_probe(&c->codec.io, PROBE_S, PROBE_S, PROBE_COUNT);
         http1_wake_by(c, http1_now_ms(c) + HALF_CLOSED_MS);
         return ST_EXCHANGE;
     }

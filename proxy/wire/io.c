@@ -70,14 +70,40 @@ void io_prepare(struct io *io, struct task *task, unsigned note_shift)
     flush_init(&io->flush, flush_fn);
 }
 
-void io_init(struct io *io, struct task *task, unsigned note_shift, int fd)
+/* Options are best effort: a Unix socket has none of them. */
+static void set_option(int fd, int level, int name, int value)
 {
-    int one = 1;
+    (void)setsockopt(fd, level, name, &value, sizeof(value));
+}
 
+/* Values of 0 keep the system's defaults. */
+static void set_keepalive(int fd, int after_s, int every_s, int count)
+{
+    set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
+    if (after_s > 0)
+        set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, after_s);
+    if (every_s > 0)
+        set_option(fd, IPPROTO_TCP, TCP_KEEPINTVL, every_s);
+    if (count > 0)
+        set_option(fd, IPPROTO_TCP, TCP_KEEPCNT, count);
+}
+
+void io_set_listener(int fd)
+{
+    set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
+    set_keepalive(fd, 300, 60, 5);
+}
+
+void io_accepted(struct io *io, struct task *task, unsigned note_shift, int fd)
+{
     io_prepare(io, task, note_shift);
     watch_init(&io->watch, &io->pump, fd, PUMP_READ, PUMP_WRITE);
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one,
-                     sizeof(one)); /* a Unix socket has no such thing */
+}
+
+void io_init(struct io *io, struct task *task, unsigned note_shift, int fd)
+{
+    io_accepted(io, task, note_shift, fd);
+    set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
 }
 
 void io_pair(struct io *a, struct task *a_task, unsigned a_shift, struct io *b, struct task *b_task,
@@ -176,22 +202,8 @@ enum io_step io_connect_socket(struct io *io, struct task *task, unsigned note_s
 
 void io_probe(struct io *io, int after_s, int every_s, int count)
 {
-    const struct {
-        int level, name, value;
-    } options[] = {
-        {SOL_SOCKET,  SO_KEEPALIVE,  1      },
-        {IPPROTO_TCP, TCP_KEEPIDLE,  after_s},
-        {IPPROTO_TCP, TCP_KEEPINTVL, every_s},
-        {IPPROTO_TCP, TCP_KEEPCNT,   count  },
-    };
-
-    if (io->watch.fd < 0)
-        return;
-    for (size_t i = 0; i < COUNT(options); i++) {
-        if (options[i].value > 0)
-            (void)setsockopt(io->watch.fd, options[i].level, options[i].name, &options[i].value,
-                             sizeof(options[i].value)); /* the connection works without, too */
-    }
+    if (io->watch.fd >= 0)
+        set_keepalive(io->watch.fd, after_s, every_s, count);
 }
 
 enum io_step io_connected(struct io *io)
@@ -364,7 +376,7 @@ enum io_step io_handshake(struct io *io)
         if (io->job_done) {
             io->job_done = false;
             step = handshake_result(io, (enum tls_step)io->job_step);
-        } else if (io->cipher_in.n > 0 && crypto_has_threads()) {
+        } else if (io->cipher_in.n > 0 && crypto_has_threads() && !tls_awaits_finished(io->tls)) {
             return submit(io);
         } else {
             step = handshake_result(io, shake_inline(io));
@@ -898,19 +910,6 @@ void io_reset(struct io *io)
         io_fail_output(io->peer, ECONNRESET);
     }
     io_close(io);
-}
-
-void io_keepalive(struct io *io, int idle_s, int interval_s, int probes)
-{
-    int on = 1, fd = io->watch.fd;
-
-    if (fd < 0)
-        return;
-    /* Best effort: a Unix socket has no keep-alive. */
-    (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle_s, sizeof(idle_s));
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof(interval_s));
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof(probes));
 }
 
 struct str io_failure(const struct io *io)

@@ -53,6 +53,10 @@ struct io {
 
 /* Takes the descriptor (non-blocking, CLOEXEC). Reading is not armed until io_want_read. */
 void io_init(struct io *io, struct task *task, unsigned note_shift, int fd);
+/* Gives a listening socket the options that its connections inherit: no delay, and a keep-alive
+ * probe after five minutes. For these, io_accepted is io_init without a system call. */
+void io_set_listener(int fd);
+void io_accepted(struct io *io, struct task *task, unsigned note_shift, int fd);
 /* Two ends in memory on one loop; no descriptor. Each owner has its own task. */
 void io_pair(struct io *a, struct task *a_task, unsigned a_shift, struct io *b, struct task *b_task,
              unsigned b_shift);
@@ -97,7 +101,6 @@ void io_close(struct io *io);         /* now; unsent bytes are lost */
 /* Close with RST (SO_LINGER 0), for refusals and cuts that must be seen as such; the other end of a pair fails with
  * ECONNRESET. */
 void io_reset(struct io *io);
-void io_keepalive(struct io *io, int idle_s, int interval_s, int probes);
 
 /* The peer has ended its way: does it take no more from us either? Always known of a pair, a Unix socket, a proxy of the mesh
  * and a process of this host; another host's is known to have left when it answers with a reset. `dialled`: where the peer

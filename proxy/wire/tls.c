@@ -414,6 +414,15 @@ bool tls_is_established(const struct tls *t)
     return t->established;
 }
 
+bool tls_awaits_finished(const struct tls *t)
+{
+    int state = t->ssl.MBEDTLS_PRIVATE(state);
+
+    if (t->context->is_server)
+        return state == MBEDTLS_SSL_CLIENT_CHANGE_CIPHER_SPEC || state == MBEDTLS_SSL_CLIENT_FINISHED;
+    return state == MBEDTLS_SSL_SERVER_CHANGE_CIPHER_SPEC;
+}
+
 bool tls_was_greeted(const struct tls *t)
 {
     return t->was_greeted;

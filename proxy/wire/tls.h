@@ -110,6 +110,8 @@ void tls_transport_eof(struct tls *t); /* the peer's FIN came: no input after wh
 enum tls_step tls_write(struct tls *t, const void *plain, size_t n);
 void tls_close(struct tls *t);         /* close_notify into the sink; reading goes on */
 bool tls_is_established(const struct tls *t);
+/* The rest of the handshake needs no public-key operation. */
+bool tls_awaits_finished(const struct tls *t);
 bool tls_was_greeted(const struct tls *t); /* client: the server's first bytes were no TLS */
 bool tls_read_pending(const struct tls *t); /* tls_read has data, the end or a failure to give */
 

@@ -151,7 +151,7 @@ static void watch_server(struct io *io)
 {
     const int timeout_ms = 6000;
 
-    io_keepalive(io, 3, 1, 3);
+    io_probe(io, 3, 1, 3);
     /* Keep-alive rests while data is unacknowledged. Without this, a ping finds out later. */
     (void)setsockopt(io->watch.fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof(timeout_ms));
 }
