@@ -10,7 +10,6 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
-#include "mesh/os/log.h"
 #include "proxy/downstream/listener.h"
 #include "proxy/wire/tls.h"
 
@@ -169,17 +168,12 @@ void conn_start_mux(struct conn *c)
 
 enum conn_state conn_on_mux(struct conn *c)
 {
-    const char *fault = mux_fault(c->mux->mux);
-    char from[ADDR_TEXT_MAX];
-
     if (c->timed_out)
         mux_retire(c->mux->mux);
     if (!c->child_done)
         return CONN_MUX;
-    if (fault)
-        log_warn("closing the multiplexed connection of %s: %s", addr_format(&c->peer, from),
-                 fault);
-    return conn_end(c, fault ? OUTCOME_HANDSHAKE_FAILED : OUTCOME_TUNNEL_DONE);
+    mux_report_fault(c->mux->mux, &c->peer);
+    return conn_end(c, mux_fault(c->mux->mux) ? OUTCOME_HANDSHAKE_FAILED : OUTCOME_TUNNEL_DONE);
 }
 
 struct mux *conn_mux(const struct conn *c)

@@ -10,7 +10,6 @@
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/os/log.h"
 #include "proxy/upstream/upstream_parts.h"
 #include "proxy/wire/mux.h"
 #include "proxy/wire/silence.h"
@@ -126,11 +125,7 @@ static void free_carrier(struct reap *r)
 
 static void carrier_close(struct carrier *c)
 {
-    char to[ADDR_TEXT_MAX];
-
-    if (mux_fault(c->mux))
-        log_warn("closing the multiplexed connection to %s: %s", addr_format(&c->addr, to),
-                 mux_fault(c->mux));
+    mux_report_fault(c->mux, &c->addr);
     while (!list_is_empty(&c->movers))
         mover_close(CONTAINER(c->movers.next, struct mover, link));
     mux_close(c->mux);

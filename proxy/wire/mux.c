@@ -10,6 +10,8 @@
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/log.h"
+#include "mesh/os/problems.h"
 #include "proxy/wire/mux_parts.h"
 
 enum { N_TIMER = 1 << IO_NOTE_BITS, N_GO = 2 << IO_NOTE_BITS };
@@ -510,6 +512,20 @@ bool mux_is_over(const struct mux *m)
 const char *mux_fault(const struct mux *m)
 {
     return m->fault;
+}
+
+void mux_report_fault(const struct mux *m, const struct addr *peer)
+{
+    char text[ADDR_TEXT_MAX];
+
+    if (!m->fault)
+        return;
+    addr_format_ip(peer, text);
+    log_warn("closing the multiplexed connection with %s: %s", text, m->fault);
+    problem_raise_for(PROBLEM_HOLD_MS, "multiplexing",
+                      "the agent at %s has broken the protocol of a multiplexed connection (%s), "
+                      "so its calls were cut: if it recurs, set multiplex = off in agent.ini",
+                      text, m->fault);
 }
 
 struct io *mux_io(struct mux *m)

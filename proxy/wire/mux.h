@@ -59,6 +59,8 @@ bool mux_has_room(const struct mux *m);
 bool mux_is_empty(const struct mux *m);
 bool mux_is_over(const struct mux *m);
 const char *mux_fault(const struct mux *m); /* the rule that the peer broke, or NULL */
+/* Logs that fault, if there is one, and raises it as a problem. */
+void mux_report_fault(const struct mux *m, const struct addr *peer);
 struct io *mux_io(struct mux *m);
 struct mux *mux_of(const struct io *stream); /* NULL: it is no stream, or the mux has ended */
 

@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 
 #include "mesh/base/random.h"
+#include "mesh/os/problems.h"
 #include "proxy/wire/mux.h"
 #include "proxy/wire/tls.h"
 #include "test/unit/fixtures/pki_world.h"
@@ -327,6 +328,27 @@ TEST(streams_fail_with_their_connection)
     w.server = NULL;
     AWAIT(near->failed && w.far[0].failed && mux_is_over(w.client));
     CHECK(!near->ended && !w.far[0].ended);
+    finish();
+}
+
+TEST(a_frame_against_the_rules_ends_the_connection_and_is_a_problem)
+{
+    const struct addr peer = {.family = 4, .ip = {10, 0, 0, 7}};
+    struct problems found = {0};
+
+    begin();
+    mux_report_fault(w.server, &peer);
+    problems_add_raised(&found);
+    CHECK_INT(found.problems.count, 0);
+    CHECK_INT(io_write_str(mux_io(w.client), STR("no frame")), IO_OK);
+    AWAIT(mux_is_over(w.server));
+    mux_report_fault(w.server, &peer);
+    problems_add_raised(&found);
+    CHECK_STR(found.problems.codes[0], "multiplexing");
+    CHECK(str_starts(found.problems.items[0], STR("the agent at 10.0.0.7 has broken")));
+    problems_done(&found);
+    mux_close(w.server);
+    w.server = NULL;
     finish();
 }
 
