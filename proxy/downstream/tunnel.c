@@ -353,8 +353,8 @@ static enum tunnel_state on_connect(struct tunnel *t)
 /* ---- relay ---- */
 
 /* Relay bytes in one direction. False if either side has failed. */
-static bool relay(struct io *from, struct io *to, bool *ended, bool *is_empty, uint64_t *count,
-                  int64_t *moved_ms, int64_t at_ms)
+static bool relay(struct tunnel *t, struct io *from, struct io *to, bool *ended, bool *is_empty,
+                  uint64_t *count)
 {
     size_t budget = LIMIT_TURN_BYTES;
     /* a receiver that keeps up gets larger writes, which make fewer packets */
@@ -363,8 +363,10 @@ static bool relay(struct io *from, struct io *to, bool *ended, bool *is_empty, u
 
     bytes_init(&b);
     while (!*ended && !*is_empty && budget > 0 && io_pending(to) < pending_max) {
-        size_t n = 0;
-        enum io_step step = io_read(from, &b, MIN(budget, (size_t)READ_BYTES), &n);
+        size_t n = *count >= BULK_BYTES ? splice_move(&t->worker->pipe, from, to, budget) : 0;
+        bool was_spliced = n > 0;
+        enum io_step step =
+            was_spliced ? IO_OK : io_read(from, &b, MIN(budget, (size_t)READ_BYTES), &n);
 
         if (step == IO_EOF) {
             *ended = true;
@@ -373,10 +375,10 @@ static bool relay(struct io *from, struct io *to, bool *ended, bool *is_empty, u
             bytes_done(&b);
             return false;
         }
-        *is_empty = step == IO_AGAIN || (step == IO_OK && !from->more);
+        *is_empty = step == IO_AGAIN || (step == IO_OK && (was_spliced ? n < budget : !from->more));
         if (n > 0) {
             *count += n;
-            *moved_ms = at_ms;
+            t->moved_ms = now(t);
             budget -= n;
             if (io_write(to, &b) != IO_OK)
                 return false;
@@ -510,11 +512,9 @@ static enum tunnel_state on_relay(struct tunnel *t)
         return end(t, OUTCOME_UPSTREAM_CUT);
     if (t->is_guess && read_first_bytes(t) == TUNNEL_OVER)
         return TUNNEL_OVER;
-    if (!relay(&t->down, &t->up, &t->down_ended, &t->down_empty, &t->info.bytes_received,
-               &t->moved_ms, now(t)))
+    if (!relay(t, &t->down, &t->up, &t->down_ended, &t->down_empty, &t->info.bytes_received))
         return end(t, t->up.failed && !t->down.failed ? OUTCOME_UPSTREAM_CUT : OUTCOME_CLIENT_GONE);
-    if (!relay(&t->up, &t->down, &t->up_ended, &t->up_empty, &t->info.bytes_sent, &t->moved_ms,
-               now(t))) {
+    if (!relay(t, &t->up, &t->down, &t->up_ended, &t->up_empty, &t->info.bytes_sent)) {
         if (t->is_guess && was_refused_there(t) && return_silent(t))
             return TUNNEL_OVER;
         return end(t, t->down.failed && !t->up.failed ? OUTCOME_CLIENT_GONE : upstream_failure(t));

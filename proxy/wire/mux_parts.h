@@ -4,6 +4,7 @@
  */
 #pragma once
 
+#include "proxy/wire/io_parts.h"
 #include "proxy/wire/mux.h"
 
 #define MUX_HEADER_BYTES 8u /* type, zero, length in two bytes, id in four */
@@ -79,12 +80,6 @@ void mux_stream_close(struct mux_stream *s);
 
 /* ---- io.c ---- */
 
-void io_prepare(struct io *io, struct task *task, unsigned note_shift);
-void io_note(struct io *io, unsigned bits);
-void io_note_room(struct io *io);
-void io_fail(struct io *io, int error);
-void io_fail_output(struct io *io, int error);
-void io_push(struct io *io); /* write now */
 /* Gives an io without a descriptor this connection, for its output at first. */
 void io_attach(struct io *io, struct mux_socket socket);
 /* Takes the connection of an io that has nothing buffered, or gives fd -1. The io is closed. */

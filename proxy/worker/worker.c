@@ -496,6 +496,7 @@ void worker_join(struct worker *w)
 void worker_done(struct worker *w)
 {
     sockdiag_close(&w->sockets);
+    splice_close(&w->pipe);
     if (!w->loop)
         return;
     w->stopping = true; /* what still arrives by post is turned away */

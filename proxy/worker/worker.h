@@ -21,6 +21,7 @@
 #include "proxy/telemetry/access.h"
 #include "proxy/telemetry/metrics.h"
 #include "proxy/telemetry/recorder.h"
+#include "proxy/wire/splice.h"
 #include "proxy/worker/admission.h"
 #include "proxy/worker/callers.h"
 #include "proxy/worker/overload.h"
@@ -185,6 +186,7 @@ struct worker {
     unsigned refused_share; /* of new requests, of OVERLOAD_ALL */
     struct overload_watch watch;
     struct sockdiag sockets; /* opened by the first multiplexed connection */
+    struct splice_pipe pipe; /* for plaintext in bulk */
     struct owners *owners;   /* NULL until the first look-up of an owner */
 };
 

@@ -5,7 +5,7 @@ import textwrap
 
 import pytest
 from conftest import APP
-from mesh import Capture, Mesh, wait_until
+from mesh import PYTHON, Capture, Mesh, wait_until
 
 # Sends seeded bytes while it reads their echo, and prints the connections of this host to the echo's host meanwhile.
 ECHO = textwrap.dedent(
@@ -134,3 +134,15 @@ def test_calls_go_on_when_a_firewall_has_forgotten_a_kept_connection(t):
 def test_calls_go_to_another_endpoint_when_an_application_has_stopped(t):
     next(p for p in t["two"].processes if "banner" in p.name).kill()
     assert {banner(t) for _ in range(10)} == {"220 one"}
+
+
+def test_plaintext_in_bulk_passes_whole_and_is_counted(t):
+    """The agent splices it."""
+
+    def counted():
+        labels = {"destination_service_name": "old", "connection_security_policy": "none"}
+        return [t["plain"].metric(f"istio_tcp_{way}_bytes_total", **labels) for way in ("sent", "received")]
+
+    done = t.host("outsider").run(PYTHON, "-c", ECHO.replace('"echo"', repr(t["plain"].ip4)), t["plain"].ip4)
+    assert done.returncode == 0, done.stderr
+    wait_until("all bytes are counted", lambda: counted() == [24_000_002] * 2)

@@ -1,0 +1,11 @@
+/* What io.c offers to the other ways of moving an io's bytes: mux.c and splice.c. */
+#pragma once
+
+#include "proxy/wire/io.h"
+
+void io_prepare(struct io *io, struct task *task, unsigned note_shift);
+void io_note(struct io *io, unsigned bits);
+void io_note_room(struct io *io);
+void io_fail(struct io *io, int error);
+void io_fail_output(struct io *io, int error);
+void io_push(struct io *io); /* write now */
