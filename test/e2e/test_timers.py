@@ -104,7 +104,8 @@ def test_an_agent_probes_its_clients_as_the_mesh_says(m):
 
     def held_is_probed_soon(client):
         held = Held(client, m["db"].ip4, 5433)
-        wait_until("all is acknowledged", lambda: "timer:(on" not in m["db"].run("ss", "-Htno", "sport = :5433").stdout)
+        sockets = "ss -Htno state established sport = :5433"  # the agent's self-test leaves half-open ones
+        wait_until("all is acknowledged", lambda: "timer:(on" not in m["db"].run(sockets).stdout)
         is_soon = is_probed_soon(client)
         held.process.stop()
         wait_until("it has ended", lambda: m["db"].metric("weft_tunnels") == 0)
