@@ -12,7 +12,7 @@ from mesh import free_port, wait_until
 from test_standalone import ENTRY, Edge, apps, front  # noqa: F401 (a fixture)
 
 V1 = pathlib.Path("/sys/fs/cgroup/memory")
-ROOM = 48 << 20
+ROOM = 32 << 20
 HEAD = b"POST /stalled HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n"
 RULES = """  - match: [{uri: {prefix: /stalled}}]
     route: [{destination: {host: stalled.test}}]
@@ -102,7 +102,7 @@ def test_requests_are_refused_before_the_memory_is_gone(limited):
     try:
         while (answer := ask(limited))[0] == 200:
             assert len(clients) < 3000
-            clients.append(fill(limited))
+            clients += [fill(limited) for _ in range(10)]  # quickly, for stalled requests time out
         status, text = answer
         assert status == 503 and "\r\nretry-after: 5\r\n" in text and text.endswith("envoy overloaded"), text
         assert metric(limited, "weft_overload_memory") > 0 and metric(limited, "weft_overload_refused_total") > 0
