@@ -70,7 +70,11 @@ inside() { # ROOT SUITE COMMAND
         >"$root/etc/apt/apt.conf.d/keep"
     rm -f "$root/etc/apt/apt.conf.d/docker-clean"
     echo force-unsafe-io >"$root/etc/dpkg/dpkg.cfg.d/fresh" # the root does not outlive the run
-    exec chroot "$root" /usr/bin/env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TERM=dumb \
+    # Not chroot, after which the kernel refuses user namespaces; units with PrivateUsers= need them.
+    cd "$root"
+    pivot_root . mnt
+    umount --lazy /mnt
+    exec /usr/bin/env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TERM=dumb \
         /bin/sh -c "cd /src && $3"
 }
 
