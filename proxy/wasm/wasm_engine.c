@@ -161,7 +161,7 @@ static js call_native(js context, js function, js this, size_t count, const js a
 {
     double which = count == 2 ? jsc.JSValueToNumber(context, arguments[0], exception) : -1,
            n = count == 2 ? jsc.JSValueToNumber(context, arguments[1], exception) : -1;
-    bool is_valid = which >= 0 && which <= NATIVE_UNCOMPRESS && n >= 0 && n <= SCRATCH_HALF;
+    bool is_valid = which >= 0 && which <= (int)NATIVE_UNCOMPRESS && n >= 0 && n <= SCRATCH_HALF;
 
     (void)function;
     (void)this;
