@@ -42,7 +42,7 @@ struct free_slices {
 struct pool {
     struct free_slices small, slices;
     struct piece *pieces;
-    size_t live;
+    size_t live, peak;
     bool skips_wiping;
 };
 
@@ -68,6 +68,7 @@ static struct slice *slice_new(size_t cap)
         s->cap = cap;
     }
     pool.live++;
+    pool.peak = MAX(pool.peak, pool.live);
     s->next = NULL;
     s->refs = 1;
     s->used = 0;
@@ -426,4 +427,12 @@ void bytes_pool_skip_wiping(void)
 size_t bytes_pool_live(void)
 {
     return pool.live;
+}
+
+size_t bytes_pool_take_peak(void)
+{
+    size_t peak = pool.peak;
+
+    pool.peak = pool.live;
+    return peak;
 }

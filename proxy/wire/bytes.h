@@ -53,6 +53,7 @@ ssize_t bytes_readv(struct bytes *b, int fd, size_t max);
 void bytes_pool_trim(void);
 /* Slices in use by the calling thread: the leak ledger. */
 size_t bytes_pool_live(void);
+size_t bytes_pool_take_peak(void); /* the most that were in use since the last call */
 /* Slices are wiped when they return to the pool, because documents with private keys pass through
  * them. A thread that only proxies traffic calls this to save that work. */
 void bytes_pool_skip_wiping(void);

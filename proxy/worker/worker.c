@@ -1,5 +1,6 @@
 #include "proxy/worker/worker.h"
 
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/random.h>
@@ -17,6 +18,7 @@
 
 enum { N_REPORT = 1, N_STOP = 2, N_SERVE = 4 };
 
+#define BURST_SLICES 64
 #define REPORT_MS 2000 /* TCP bytes of open tunnels, endpoints that are back or gone */
 
 /* What a client asks for: of agents, and of servers outside of the mesh. */
@@ -382,10 +384,24 @@ void worker_serve(struct worker *w)
     task_wake(&w->task, N_SERVE);
 }
 
+/* glibc would keep the memory of a burst for as long as one block behind it is in use. */
+static void release_memory(struct worker *w)
+{
+    size_t peak = bytes_pool_take_peak();
+
+    mem_trim_cache();
+    w->slices_peak = MAX(w->slices_peak, peak);
+    if (w->slices_peak < BURST_SLICES || peak > w->slices_peak / 4)
+        return;
+    w->slices_peak = peak;
+    bytes_pool_trim();
+    malloc_trim(0);
+}
+
 static void report(struct worker *w)
 {
     dispatch(w, WORKER_REPORT);
-    mem_trim_cache();
+    release_memory(w);
     timer_in(&w->report, REPORT_MS);
 }
 

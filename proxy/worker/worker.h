@@ -187,6 +187,7 @@ struct worker {
     struct overload_watch watch;
     struct sockdiag sockets; /* opened by the first multiplexed connection */
     struct splice_pipe pipe; /* for plaintext in bulk */
+    size_t slices_peak;      /* since memory was last returned to the kernel */
     struct owners *owners;   /* NULL until the first look-up of an owner */
 };
 

@@ -37,7 +37,7 @@ def hold(c, n, path=None):
     p = subprocess.Popen(cmd + (["-u", path] if path else []), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     procs.append(p)
     p.stdout.readline()                   # {"ready":N}
-    time.sleep(1.0)
+    time.sleep(5.0)                       # the burst of their first requests is over
     now = {k: mem(q) for k, q in c.pids().items()}
     p.stdin.write("x\n")
     p.stdin.flush()
