@@ -30,6 +30,7 @@
 struct loop {
     struct event_base *base;
     struct event *wheel_event; /* when the earliest occupied slot comes due, or the wait ends */
+    int64_t armed_ms;          /* that moment on the real clock; 0: the event is not pending */
     struct event *mail_event;
     int mail_fd; /* eventfd */
 
@@ -343,7 +344,10 @@ static void run_wheel(struct loop *l)
 
 static void on_wheel(evutil_socket_t fd, short what, void *arg)
 {
-    (void)fd, (void)what, (void)arg; /* it only wakes the loop: run_wheel comes in every turn */
+    struct loop *l = arg;
+
+    (void)fd, (void)what; /* it only wakes the loop: run_wheel comes in every turn */
+    l->armed_ms = 0;
 }
 
 /* ---- mail ---- */
@@ -464,10 +468,8 @@ static void run_reaps(struct loop *l)
 /* ---- turns ---- */
 
 /* How long this turn may sleep; 0 while work remains, INT64_MAX if nothing is due ever. */
-static int64_t sleep_ms(const struct loop *l, int64_t wait_ms)
+static int64_t sleep_ms(const struct loop *l, int64_t now, int64_t wait_ms)
 {
-    int64_t now = monotonic_ms() + l->ahead_ms; /* the turn's own clock is old by now */
-
     if (l->first || !list_is_empty(&l->flushes) || atomic_load_explicit(&l->mail, memory_order_relaxed))
         return 0;
     if (l->timer_count)
@@ -475,18 +477,29 @@ static int64_t sleep_ms(const struct loop *l, int64_t wait_ms)
     return MAX(wait_ms, 0);
 }
 
+/* Most turns end before the next deadline, and find the event set already. */
+static void arm_wheel(struct loop *l, int64_t real_ms, int64_t sleep)
+{
+    struct timeval tv = {.tv_sec = sleep / 1000, .tv_usec = sleep % 1000 * 1000};
+    int64_t at_ms = sleep < INT64_MAX / 2000 ? real_ms + sleep : 0;
+
+    if (at_ms == l->armed_ms)
+        return;
+    l->armed_ms = at_ms;
+    if (at_ms > 0)
+        must_add(l->wheel_event, &tv);
+    else
+        event_del(l->wheel_event);
+}
+
 void loop_turn(struct loop *l, int64_t wait_ms)
 {
-    int64_t sleep = sleep_ms(l, wait_ms);
+    int64_t real_ms = monotonic_ms(); /* the turn's own clock is old by now */
+    int64_t sleep = sleep_ms(l, real_ms + l->ahead_ms, wait_ms);
 
-    if (sleep > 0 && sleep < INT64_MAX / 2000) {
-        struct timeval tv = {.tv_sec = sleep / 1000, .tv_usec = sleep % 1000 * 1000};
-
-        must_add(l->wheel_event, &tv);
-    }
+    if (sleep > 0)
+        arm_wheel(l, real_ms, sleep);
     event_base_loop(l->base, sleep > 0 ? EVLOOP_ONCE : EVLOOP_ONCE | EVLOOP_NONBLOCK);
-    if (sleep > 0 && sleep < INT64_MAX / 2000)
-        event_del(l->wheel_event);
     update_clock(l);
     run_posts(l);
     run_wheel(l);

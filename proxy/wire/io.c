@@ -753,6 +753,8 @@ void io_push(struct io *io)
         io->shutdown_wanted = false;
         (void)shutdown(io->watch.fd, SHUT_WR); /* the peer may be gone already */
     }
+    if (io_pending(io) == 0 && !io->shutdown_wanted)
+        flush_forget(&io->flush); /* it would cost the loop another turn */
     io_note_room(io);
 }
 
