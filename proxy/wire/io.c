@@ -683,13 +683,16 @@ void io_fail_output(struct io *io, int error)
     io_note(io, IO_NOTE_READ | IO_NOTE_WRITE);
 }
 
-static void write_socket(struct io *io)
+/* `is_last`: the shutdown follows, and can share the last packet. */
+static void write_socket(struct io *io, bool is_last)
 {
+    int flags = MSG_NOSIGNAL | (is_last ? MSG_MORE : 0);
+
     while (io->out.n > 0) {
         struct iovec iov[WRITE_IOVS];
         struct msghdr msg = {.msg_iov = iov, .msg_iovlen = bytes_iov(&io->out, iov, WRITE_IOVS)};
-        ssize_t n = msg.msg_iovlen == 1 ? send(io->watch.fd, iov[0].iov_base, iov[0].iov_len, MSG_NOSIGNAL) /* the cheaper of the two */
-                                        : sendmsg(io->watch.fd, &msg, MSG_NOSIGNAL);
+        ssize_t n = msg.msg_iovlen == 1 ? send(io->watch.fd, iov[0].iov_base, iov[0].iov_len, flags) /* the cheaper of the two */
+                                        : sendmsg(io->watch.fd, &msg, flags);
 
         if (n >= 0) {
             bytes_drop(&io->out, (size_t)n);
@@ -745,7 +748,7 @@ void io_push(struct io *io)
             io->eof_sent = true;
         }
     }
-    write_socket(io);
+    write_socket(io, io->shutdown_wanted && !shaking(io) && io->out.n <= BYTES_SLICE);
     if (io->failed || io->write_error)
         return;
     if (io->shutdown_wanted && io_pending(io) == 0 && !shaking(io)) {

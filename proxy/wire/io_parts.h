@@ -1,4 +1,4 @@
-/* What io.c offers to the other ways of moving an io's bytes: mux.c and splice.c. */
+/* What io.c offers to the other files of this folder. */
 #pragma once
 
 #include "proxy/wire/io.h"
