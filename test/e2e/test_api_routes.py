@@ -18,7 +18,7 @@ import pytest
 import yaml
 from mesh import PATIENCE, PORT, ROOT, Mesh, UnixHTTP, binary
 
-OPENAPI_SCHEMA = pathlib.Path("/usr/share/openapi-specification/schemas/v3.0/schema.json")
+OPENAPI_SCHEMA = pathlib.Path("/usr/share/openapi-specification/schemas/v3.0/schema.yaml")
 CLONE_NEWNET = 0x40000000
 # The least roles that each caller satisfies.
 CALLERS = {
@@ -126,7 +126,7 @@ def client_for(mesh, caller):
 
 
 def test_the_description_is_valid_openapi(mesh):
-    jsonschema.validate(mesh.spec, json.loads(OPENAPI_SCHEMA.read_text()))
+    jsonschema.validate(mesh.spec, yaml.safe_load(OPENAPI_SCHEMA.read_text()))
     references = set(re.findall(r'"#/components/schemas/(\w+)"', json.dumps(mesh.spec)))
     assert references == set(mesh.spec["components"]["schemas"])
     assert len({op["operationId"] for _, _, op in mesh.operations}) == len(mesh.operations)
