@@ -150,7 +150,9 @@ def test_rules_of_others_are_left_alone(m):
 def test_flushed_rules_come_back(m, lone):
     lone.agent.popen.send_signal(signal.SIGSTOP)  # or it may repair its chains before they can be deleted
     try:
-        change(lone, "flush ruleset", "iptables -F", "iptables -X", "iptables -t nat -F", "ip6tables -t nat -F", "ip6tables -F")
+        if not by_nft(lone):  # its keeper may still be applying an earlier request
+            wait_until("the chains are deleted", lambda: lone.run("iptables -w -F && iptables -w -X").returncode == 0)
+        change(lone, "flush ruleset", "iptables -t nat -F", "ip6tables -t nat -F", "ip6tables -F")
     finally:
         lone.agent.popen.send_signal(signal.SIGCONT)
     wait_until("the guard is there again", lambda: has_guard(lone))
