@@ -41,7 +41,7 @@ __attribute__((unused)) static char *corpus_file(const char *name)
     CHECK(f);
     fseek(f, 0, SEEK_END);
     size = ftell(f);
-    rewind(f);
+    fseek(f, 0, SEEK_SET);
     text = mem_alloc((size_t)size + 1);
     text[fread(text, 1, (size_t)size, f)] = '\0';
     fclose(f);

@@ -148,7 +148,7 @@ static struct str logged(char *out, size_t room, const char *text)
     log_debug("%s", "below the level");
     dup2(saved, STDERR_FILENO);
     close(saved);
-    rewind(f);
+    fseek(f, 0, SEEK_SET);
     n = fread(out, 1, room, f);
     fclose(f);
     return (struct str){out, n};

@@ -57,6 +57,7 @@ static void add_member(struct layout *l, const char *struct_name)
 {
     if (l->count == l->cap) {
         l->cap = l->cap ? 2 * l->cap : 1024;
+        // NOLINTNEXTLINE(bugprone-suspicious-realloc-usage): NULL ends the test
         l->items = realloc(l->items, l->cap * sizeof(*l->items));
         assert_non_null(l->items);
     }

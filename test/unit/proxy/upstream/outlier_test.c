@@ -283,10 +283,10 @@ static size_t count_lines(FILE *log, const char *what)
     char line[512];
     size_t n = 0;
 
-    rewind(log);
+    fseek(log, 0, SEEK_SET);
     while (fgets(line, sizeof(line), log))
         n += strstr(line, what) != NULL;
-    rewind(log);
+    fseek(log, 0, SEEK_SET);
     CHECK_INT(ftruncate(fileno(log), 0), 0);
     return n;
 }
