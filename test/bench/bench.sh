@@ -4,8 +4,9 @@
 # not run again keep theirs, and the summary at the end is of all of them.
 set -u
 cd "$(dirname "$0")" || exit 1
-rounds=${BENCH_ROUNDS:-3} seconds=${BENCH_SECONDS:-3} out=../../build/bench
-peers="haproxy nginx libnginx-mod-stream nghttp2-client wrk mmdebstrap python3-grpcio libjavascriptcoregtk-4.1-0"
+rounds=${BENCH_ROUNDS:-9} seconds=${BENCH_SECONDS:-1} out=../../build/bench
+few=$(((rounds + 2) / 3)) # for rows with long rounds
+peers="haproxy nginx libnginx-mod-stream nghttp2-client wrk mmdebstrap nftables python3-grpcio libjavascriptcoregtk-4.1-0"
 missing=$(dpkg-query -W -f '${Package} ${db:Status-Status}\n' $peers 2>/dev/null | awk '$2 == "installed" {print $1}' |
     sort | comm -13 - <(printf '%s\n' $peers | sort))
 if [ -n "$missing" ]; then
@@ -59,12 +60,13 @@ t="--rounds $rounds --dur $seconds $nice"
     row resume handshake-resume $tls12 $t
     row bulk bulk $tls12 $t
     row bulk-http bulk-http $tls12 $t
-    row idle idle $tls12 --rounds "$rounds" --modes tcp-resume,http --counts 1000,9000
+    row bulk-plain bulk-plain $tls13 $t
+    row idle idle $tls12 --rounds 1 --modes tcp-resume,http --counts 1000,9000
     [ "$(id -u)" != 0 ] || before=(env -u BENCH_PORT ./in-netns) # an agent of a mesh captures; its ports are fixed
-    row memory memory $tls13 $([ "$(id -u)" != 0 ] || echo weft@member) --rounds "$rounds"
+    row memory memory $tls13 $([ "$(id -u)" != 0 ] || echo weft@member) --rounds 1
     before=()
-    row scale scale $tls13 --rounds "$rounds" --dur 2 --routes 1000,10000 --reload $nice
-    row push push $tls13 --rounds "$rounds" --dur 16 --rates 1000 --routes 10000 $nice
+    row scale scale $tls13 --rounds "$few" --dur 2 --routes 1000,10000 --reload $nice
+    row push push $tls13 --rounds "$few" --dur 16 --rates 1000 --routes 10000 $nice
 }
 if [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" load "* ]]; then
     echo "== load"

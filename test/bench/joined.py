@@ -18,6 +18,7 @@ import tempfile
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "netns"))
 import debian  # noqa: E402
+from lib.table import span  # noqa: E402
 from mesh import ROOT, Mesh, binary, wait_until  # noqa: E402
 
 TOOLS = ROOT / "build/bench"
@@ -56,6 +57,8 @@ kind: AuthorizationPolicy
 metadata: {name: members}
 spec: {rules: [{from: [{source: {namespaces: [default]}}]}]}
 """
+# The least that a stateful firewall has.
+FIREWALL = "table inet f { chain input { type filter hook input priority 0; ct state established accept; }; }"
 GLOBAL = """global
   nbthread 2
   maxconn 4000
@@ -163,8 +166,7 @@ def measure(ways, rounds, cost):
 
 
 def ratio(ours, theirs):
-    each = [a / b for a, b in zip(ours, theirs)]
-    return f"{statistics.median(each):.2f} ({min(each):.2f}..{max(each):.2f})"
+    return span([a / b for a, b in zip(ours, theirs)])
 
 
 def compare_proxies(ways, rows, a):
@@ -186,15 +188,25 @@ def compare_proxies(ways, rows, a):
         print(f"| `{row}` | {unit} | {' | '.join(cells)} |", flush=True)
 
 
+def start_plain(mesh, name, rules):
+    """A client and a server on hosts that have not joined."""
+    shop, web = mesh.host(f"{name}-shop"), mesh.host(f"{name}-web")
+    for host in (shop, web) if rules else ():
+        host.run("nft", rules).check_returncode()
+    origin = start_origin(web, UNDECLARED)
+    wait_until("the origin listens", lambda: web.listens(UNDECLARED))
+    return shop, origin, web.ip4
+
+
 def compare_hosts(mesh, origin, rows, a):
     """Traffic that is not the mesh's: the CPU time of client and server on joined hosts, and on hosts without weft."""
-    plain = mesh.host("plain-web")
     ways = {
-        "not joined": (mesh.host("plain-shop"), start_origin(plain, UNDECLARED), plain.ip4),
+        "no rules": start_plain(mesh, "plain", ""),
+        "firewall": start_plain(mesh, "firewall", FIREWALL),
         "joined": (mesh["shop"], origin, mesh["web"].ip4),
     }
-    wait_until("the origin listens", lambda: plain.listens(UNDECLARED))
-    print("\n| row | µs for a | not joined | joined | ratio |\n|---|---|---|---|---|")
+    print(f"\n| row | µs for a | {' | '.join(ways)} | firewall / no rules | joined / no rules | joined / firewall |")
+    print("|---" * 8 + "|")
     for row in rows:
         arguments, unit = OUTSIDE[row]
 
@@ -204,16 +216,17 @@ def compare_hosts(mesh, origin, rows, a):
             units = load(caller, "http", address, UNDECLARED, arguments, unit, a.seconds)
             return (cpu_us([server]) - before + (sum(os.times()[2:4]) - children) * 1e6) / units
 
-        costs = measure(ways, 3 * a.rounds, cost)
-        cells = " | ".join(f"{statistics.median(c):.1f}" for c in costs.values())
-        print(f"| `{row}` | {unit} | {cells} | {ratio(costs['joined'], costs['not joined'])} |", flush=True)
+        plain, firewall, joined = costs = measure(ways, a.rounds, cost).values()
+        cells = [f"{statistics.median(c):.1f}" for c in costs]
+        cells += [ratio(firewall, plain), ratio(joined, plain), ratio(joined, firewall)]
+        print(f"| `{row}` | {unit} | {' | '.join(cells)} |", flush=True)
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("rows", nargs="*", metavar="ROW", help=" ".join([*ROWS, *OUTSIDE]))
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=int, default=2)
+    parser.add_argument("--rounds", type=int, default=9)
+    parser.add_argument("--seconds", type=int, default=1)
     parser.add_argument("--release", help="also the HAProxy of this release of Debian, such as trixie")
     parser.add_argument("--before", metavar="WEFT", help="also another build of weft")
     a = parser.parse_args()

@@ -3,7 +3,7 @@
 # AuthorizationPolicies), teams (a thousand more), tokens (a RequestAuthentication; requests need the header of policies/token),
 # lua (a script that edits each request and response), wasm (a module that does). Without tls12 every TLS 1.3 handshake is full, tcp-resume too.
 # The mode tcp measures full handshakes, so it does not multiplex.
-# Key exchange is P-256 whatever GROUP says; GROUP=P-256 makes the others do the same.
+# Between agents the key exchange is P-256 whatever GROUP says; GROUP=P-256 makes the others do the same.
 : "${WEFT_BIN:=$BENCH/../../build/release/weft}"
 c_version() { "$WEFT_BIN" version; }
 c_supports() {

@@ -165,7 +165,7 @@ def run_std(name, a):
     for rnd in range(a.rounds):
         for case, fn in cases:
             for c in chains if rnd % 2 == 0 else chains[::-1]:
-                if warm:
+                if warm and rnd == 0:
                     d, a.dur = a.dur, 1 if mode in ("edge", "http2") else warm
                     fn(c)
                     a.dur = d

@@ -30,7 +30,11 @@ def ratios(results, case, contender, base, key=None):
 
 
 def span(v):
-    return f"{statistics.median(v):.2f} ({min(v):.2f}..{max(v):.2f})" if v else "-"
+    """The median, and the quartiles in brackets."""
+    if not v:
+        return "-"
+    low, median, high = statistics.quantiles(v, method="inclusive") if len(v) > 1 else v * 3
+    return f"{median:.2f} ({low:.2f}..{high:.2f})"
 
 
 def pick_base(results, base):
@@ -46,7 +50,7 @@ def table(title, results, base=None):
         mine = [r for r in results if r["case"] == case]
         keys = unique(k for r in mine for k in r["row"])
         print(f"case **{case}**: medians of {1 + max(r['round'] for r in mine)} rounds; ratio: {mine[0]['key']} to that of {base}"
-              f" in the same round, median (min..max)\n")
+              f" in the same round, median (quartiles)\n")
         print("| contender | " + " | ".join(keys) + " | ratio |")
         print("|---" * (len(keys) + 2) + "|")
         for name in unique(r["contender"] for r in mine):
