@@ -35,3 +35,8 @@ int64_t lifetime_retry_ms(int64_t last_ms, int64_t longest_ms)
 {
     return MIN(MAX(2 * last_ms, LIFETIME_RETRY_MIN_MS), longest_ms);
 }
+
+bool lifetime_ends_soon(int64_t not_before_ms, int64_t not_after_ms, int64_t now_ms)
+{
+    return not_after_ms - now_ms < MIN((not_after_ms - not_before_ms) / 6, 14 * 86400000ll);
+}

@@ -29,3 +29,7 @@ int64_t lifetime_pause_ms(int64_t not_before_ms, int64_t not_after_ms);
 
 /* Twice the last pause (0: there was none), at most `longest_ms`. */
 int64_t lifetime_retry_ms(int64_t last_ms, int64_t longest_ms);
+
+/* For certificates that operators supply: is this the last sixth of its lifetime, with less than
+ * two weeks left? Clients of ACME renew earlier than that. */
+bool lifetime_ends_soon(int64_t not_before_ms, int64_t not_after_ms, int64_t now_ms);

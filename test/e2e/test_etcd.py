@@ -100,6 +100,11 @@ def test_a_mesh_moves_to_etcd_and_back_while_it_serves(mesh, version):
     assert "nothing to do" in control.weft("server", "upgrade").stdout
     mesh.host("late").join()
 
+    etcd.authority.issue("weft", days=0.1)
+    assert f"replace {etcd.cert}" in wait_problem(mesh, "etcd-certificate")
+    etcd.authority.issue("weft")
+    wait_well(mesh)
+
     mesh.server_process.kill()
     assert control.weft("server", "check").returncode == 0
     mesh.start_server()

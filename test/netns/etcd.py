@@ -76,7 +76,7 @@ class Authority:
         self.name = f"{self.dir.name} authority"
         self.cert = self._sign("ca", self.name, self.key, x509.BasicConstraints(ca=True, path_length=None))
 
-    def _sign(self, file, name, key, extension):
+    def _sign(self, file, name, key, extension, days=30):
         def distinguished(common):
             return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, common)])
 
@@ -88,7 +88,7 @@ class Authority:
             .public_key(key.public_key())
             .serial_number(x509.random_serial_number())
             .not_valid_before(now - day)
-            .not_valid_after(now + 30 * day)
+            .not_valid_after(now + days * day)
             .add_extension(extension, critical=False)
             .sign(self.key, hashes.SHA256())
         )
@@ -96,7 +96,7 @@ class Authority:
         path.write_bytes(cert.public_bytes(serialization.Encoding.PEM))
         return path
 
-    def issue(self, name, *addresses):
+    def issue(self, name, *addresses, days=30):
         """The paths of a new certificate and its key."""
         key = ec.generate_private_key(ec.SECP256R1())
         names = [x509.DNSName(name), *(x509.IPAddress(ipaddress.ip_address(a)) for a in addresses)]
@@ -106,7 +106,7 @@ class Authority:
                 serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
             )
         )
-        return self._sign(name, name, key, x509.SubjectAlternativeName(names)), path
+        return self._sign(name, name, key, x509.SubjectAlternativeName(names), days), path
 
 
 class Member:

@@ -6,11 +6,7 @@
 #include "mesh/os/problems.h"
 #include "pki/cert.h"
 #include "pki/creds.h"
-
-/* A certificate is reported in the last sixth of its lifetime, but for two weeks at most. Clients
- * of ACME renew earlier than that. */
-#define WARN_SHARE  6
-#define WARN_MAX_MS (14 * 86400000ll)
+#include "pki/lifetime.h"
 
 struct survey {
     int64_t now_ms, earliest_ms;
@@ -20,7 +16,6 @@ struct survey {
 
 static void check_validity(const struct survey *s, struct str source, const struct cert_info *c)
 {
-    int64_t warn_ms = MIN((c->not_after_ms - c->not_before_ms) / WARN_SHARE, WARN_MAX_MS);
     bool is_early = s->now_ms < c->not_before_ms;
     struct buf when;
 
@@ -36,7 +31,7 @@ static void check_validity(const struct survey *s, struct str source, const stru
             s->problems, "tls-not-valid",
             "the certificate of %.*s (%s) expired at %.*s, and peers refuse it: replace it",
             STR_ARG(source), c->subject, STR_ARG(buf_str(&when)));
-    else if (c->not_after_ms - s->now_ms < warn_ms)
+    else if (lifetime_ends_soon(c->not_before_ms, c->not_after_ms, s->now_ms))
         problems_add(s->problems, "tls-expires-soon",
                      "the certificate of %.*s (%s) expires at %.*s: replace it before then",
                      STR_ARG(source), c->subject, STR_ARG(buf_str(&when)));

@@ -1,6 +1,7 @@
 #include "cmd/server/storage/grpc_transport.h"
 
 #include "mesh/os/file.h"
+#include "pki/cert.h"
 #include "pki/creds.h"
 #include "proxy/rpc/grpc_client.h"
 #include "proxy/wire/bytes.h"
@@ -51,6 +52,22 @@ int grpc_transport_check(const struct etcd_settings *s, struct err *err)
                        err->text);
     tls_context_unref(tls);
     return 0;
+}
+
+bool grpc_transport_certificate(const struct etcd_settings *s, struct cert_info *out)
+{
+    struct cert_chain *chain = NULL;
+    struct err ignored; /* the next connection reports it */
+    struct buf pem;
+    bool is_read;
+
+    buf_init(&pem, PEM_BYTES);
+    if (file_read(s->cert_file, &pem, &ignored) == 0)
+        chain = cert_parse_chain(buf_str(&pem), &ignored);
+    is_read = chain && cert_describe(chain, 0, out, &ignored) == 0;
+    cert_free(chain);
+    buf_done(&pem);
+    return is_read;
 }
 
 /* Without the field, a member that is cut off from the others keeps calls and watches waiting. */

@@ -13,6 +13,8 @@
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
+#include "pki/cert.h"
+#include "pki/lifetime.h"
 #include "store/etcd/etcd_move.h"
 #include "store/etcd/etcd_store.h"
 #include "store/records/ledger.h"
@@ -635,6 +637,23 @@ static void add_failed_endpoints(const struct storage *st, struct problems *p)
                      STR_ARG(failures[i].endpoint), failures[i].why);
 }
 
+static void add_expiry(const struct etcd_settings *s, struct problems *p)
+{
+    struct cert_info c;
+    struct buf when;
+
+    if (!grpc_transport_certificate(s, &c) ||
+        !lifetime_ends_soon(c.not_before_ms, c.not_after_ms, text_wall_ms()))
+        return;
+    buf_init(&when, 64);
+    time_format(&when, c.not_after_ms, false);
+    problems_add(p, "etcd-certificate",
+                 "this server's certificate for etcd is valid until %.*s, and nothing can change "
+                 "after that: replace %s, and the members' certificates if they end then, too",
+                 STR_ARG(buf_str(&when)), s->cert_file);
+    buf_done(&when);
+}
+
 void storage_problems(struct storage *st, struct problems *p)
 {
     struct store *store = st->server->store;
@@ -644,6 +663,7 @@ void storage_problems(struct storage *st, struct problems *p)
     if (!store_is_shared(store))
         return;
     etcd_store_status(st->etcd, &status);
+    add_expiry(status.settings, p);
     if (status.trouble != ETCD_TROUBLE_UNREACHABLE && status.trouble != ETCD_TROUBLE_DENIED)
         add_failed_endpoints(st, p);
     switch (status.trouble) {
