@@ -88,7 +88,9 @@ pack_source() {
     archive "$folder"
 }
 
+is_trial=
 if [ -z "$SIGNING_KEY" ]; then
+    is_trial=1
     # gpg's agent has its socket there, and the path of a socket must be short.
     GNUPGHOME=$(mktemp -d)
     export GNUPGHOME
@@ -103,6 +105,8 @@ gpg --batch --list-secret-keys "$SIGNING_KEY" >/dev/null 2>&1 || {
     exit 1
 }
 
+# What an earlier run left may lack Debian's security updates, or have been compiled with other flags.
+[ -n "$is_trial" ] || rm -rf "$work"
 rm -rf "$out"
 mkdir -p "$out/sources"
 build "$native"
