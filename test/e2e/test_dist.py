@@ -170,11 +170,16 @@ def test_dnf_installs_upgrades_and_removes_the_package(tmp_path):
 def test_a_clone_in_another_folder_gives_the_same_bytes(tmp_path):
     """It builds the last commit, so it fails in a tree with other changes."""
     ours = set(one("SHA256SUMS").read_text().splitlines())
-    must("git", "clone", "--quiet", f"file://{ROOT}", tmp_path / "another-folder")
-    make(tmp_path / "another-folder", "dist-files", f"ARCHES={NATIVE}")
-    theirs = set((tmp_path / "another-folder/build/dist/SHA256SUMS").read_text().splitlines())
-    assert len(theirs) > 8 and theirs <= ours
-    shutil.rmtree(tmp_path / "another-folder")
+    clone, toolchain = tmp_path / "another-folder", f"build/dist-work/{NATIVE}/toolchain"
+    must("git", "clone", "--quiet", f"file://{ROOT}", clone)
+    must("systemd/dist/toolchain.sh", NATIVE, toolchain, cwd=clone)
+    for name in ("debian", "sources", "versions"):  # Debian may have updated a library since the first build
+        must("rm", "-r", clone / toolchain / name)
+        must("cp", "-a", ROOT / toolchain / name, clone / toolchain)
+    make(clone, "dist-files", f"ARCHES={NATIVE}")
+    theirs = set((clone / "build/dist/SHA256SUMS").read_text().splitlines())
+    assert len(theirs) > 8 and sorted(theirs - ours) == []
+    shutil.rmtree(clone)
 
 
 def test_arm64_serves_under_glibc_2_28(tmp_path):

@@ -289,7 +289,7 @@ class Site(Mesh):
 
     def __init__(self, root="/", installs=True, **more):
         super().__init__(**more)
-        self.root, self.installs, self.package = root, installs, package()
+        self.root, self.installs = root, installs
         if installs and root != "/":  # once for all
             shutil.copy(self.package, f"{root}/root/weft.deb")
             done = subprocess.run(
@@ -297,6 +297,10 @@ class Site(Mesh):
             )
             if done.returncode:
                 raise Failed(f"dpkg in {root}: {done.stdout}{done.stderr}")
+
+    @property
+    def package(self):
+        return package()
 
     def host(self, name):
         return self.host_list(name)[0]
