@@ -34,7 +34,8 @@ for file in /usr/local/bin/weft /usr/local/lib/systemd/system/weft-*; do
 done
 
 %preun
-if [ "$1" = 0 ]; then
+# Units in /usr/local hide those of this package, and then the daemons are not ours to stop.
+if [ "$1" = 0 ] && [ ! -e /usr/local/lib/systemd/system/weft-agent.service ]; then
     systemctl --quiet --no-reload disable weft-agent.service weft-server.service weft-guard.timer weft-wasm.socket || :
     if [ -d /run/systemd/system ]; then
         systemctl stop weft-agent.service weft-server.service || :

@@ -162,6 +162,12 @@ def test_dnf_installs_upgrades_and_removes_the_package(tmp_path):
         seen = load.stop()
         assert list(seen["statuses"]) == ["200"] and not seen["errors"] and h.agent.show("MainPID") != pid, seen
         assert h.must("rpm -q weft; rpm --verify weft") == f"weft-{version}-1.{NATIVE}\n"
+        pid = h.agent.show("MainPID")
+        h.must("weft install --root / && systemctl daemon-reload")  # these files hide the package
+        dnf("--noautoremove remove weft")
+        assert h.agent.show("MainPID") == pid and h.agent.show("UnitFileState") == "enabled"
+        dnf("install weft")
+        h.must("/usr/bin/weft", "uninstall")
         dnf("--noautoremove remove weft")
         assert not h.agent.alive() and "weft" not in h.must("nft list ruleset; ls -R /etc/systemd/system")
         assert not [p for p in h.written() if p.startswith("/usr/") and "weft" in p] and (h.state / "weft.db").exists()

@@ -72,3 +72,16 @@ def test_a_host_is_installed_upgraded_and_left_clean():
         for command in ("install", "install --prefix /usr", "uninstall", "uninstall --prefix /usr"):
             done = h.run(f"/root/weft {command}")
             assert done.returncode == 5 and "by a package" in done.stderr, done
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_removing_the_package_leaves_another_installation_alone():
+    with Site(installs=False) as m:
+        h = m.host("both")
+        shutil.copy(binary(), h.path("/root/weft"))
+        h.must("/root/weft install && weft server init --start && weft join --start $(weft token create)")
+        h.install(m.package)
+        state = "systemctl show -p MainPID,UnitFileState weft-server weft-agent; id weft; cat /var/lib/weft/ca/root.key"
+        before = h.must(state)
+        assert "/usr/local/bin/weft is installed" in h.must("dpkg --purge weft 2>&1")
+        assert h.must(state) == before and not h.path("/usr/bin/weft").exists()
