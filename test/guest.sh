@@ -9,7 +9,7 @@ await() { # COMMAND...
     until "$@"; do
         tries=$((tries - 1))
         [ $tries -gt 0 ]
-        sleep 0.5
+        sleep 2 # under emulation, each try takes much of the one processor
     done
 }
 other() {

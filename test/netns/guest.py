@@ -54,7 +54,7 @@ def run(release, folder, package, kernel_options=""):
     with tarfile.open(files, "w") as tar:
         tar.add(ROOT / "test/guest.sh", "guest.sh")
         tar.add(package, "weft.deb")
-    options = "root=/dev/vda rw console=ttyS0 quiet panic=-1 systemd.wants=test.service systemd.getty_auto=no"
+    options = "root=/dev/vda rw console=ttyS0 quiet mitigations=off panic=-1 systemd.wants=test.service systemd.getty_auto=no"
     options += f" systemd.mask=serial-getty@ttyS0.service {kernel_options}"
     drives = [word for f in (disk, files) for word in ("-drive", f"file={f},format=raw,if=virtio,cache=unsafe")]
     try:
@@ -84,6 +84,6 @@ def run_arm64(folder, script, files):
     must("sh", "-c", 'find . ! -path "./usr/share/*" ! -path "./boot/*" | cpio -o -H newc >"$0"', initrd, cwd=root)
     try:
         machine = ["-M", "virt", "-cpu", "cortex-a72", "-initrd", initrd]
-        return qemu("aarch64", root, folder, *machine, "-append", "console=ttyAMA0 quiet panic=-1")
+        return qemu("aarch64", root, folder, *machine, "-append", "console=ttyAMA0 quiet mitigations=off panic=-1")
     finally:
         initrd.unlink()
