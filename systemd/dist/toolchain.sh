@@ -5,7 +5,7 @@
 #
 #   cc            this machine's gcc or cross compiler, with the following two
 #   glibc/        the headers and libraries of RHEL 8, as conda-forge packages them
-#   debian/       the packages of systemd/libraries.txt from Debian 12, unpacked
+#   debian/       the packages of systemd/libraries.txt from Debian 12 and 13, unpacked
 #   versions      for each of them: package, source package, version
 #   sources/      the source packages of those under the LGPL
 #
@@ -58,10 +58,14 @@ ln -s "conda/$arch-conda-linux-gnu/sysroot" "$out/glibc"
 apt-get indextargets --format '$(LABEL)|$(COMPONENT)|$(REPO_URI)' 'Created-By: Packages' |
     awk -F'|' -v suite=$SUITE '$2 == "main" && $1 ~ /^Debian(-Security)?$/ && !seen[$1]++ {
         rest = "[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] " $3 " " suite ($1 == "Debian" ? "" : "-security")
-        print "deb", rest, "main"; print "deb-src", rest, "main" }' >"$out/apt/sources.list"
+        print "deb", rest, "main"; print "deb-src", rest, "main"
+        sub(" " suite, " trixie", rest); print "deb", rest, "main" }' >"$out/apt/sources.list"
+# Only ipsec-mb is Debian 13's: that version encrypts twice as fast with VAES, and its assembly needs no glibc.
+printf 'Package: %s\nPin: release n=trixie*\nPin-Priority: %s\n\n' libipsec-mb-dev 990 '*' -1 >"$out/apt/preferences"
 [ -s "$out/apt/sources.list" ] || die "apt knows no Debian mirror; run 'sudo apt-get update' and repeat"
 apt_get() {
     apt-get -q -o Dir::Etc::SourceList="$out/apt/sources.list" -o Dir::Etc::SourceParts=/dev/null \
+        -o Dir::Etc::Preferences="$out/apt/preferences" \
         -o Dir::State::Lists="$out/apt/lists" -o Dir::State::status=/dev/null -o Dir::Cache="$out/apt" \
         -o APT::Architecture=$debian_arch -o APT::Architectures=$debian_arch -o Acquire::Languages=none \
         -o APT::Sandbox::User="$(id -un)" "$@"
