@@ -112,6 +112,18 @@ TEST(a_closed_connection_has_no_owner)
     owners_free(o);
 }
 
+/* Without a route, the kernel does not say whether an address is local. No packet is sent. */
+static enum owner_state state_of_foreign(const struct addr *a)
+{
+    struct sockaddr_storage sa;
+    socklen_t n = addr_to_sockaddr(a, &sa);
+    int fd = socket(sa.ss_family, SOCK_DGRAM, 0);
+    bool has_route = connect(fd, (struct sockaddr *)&sa, n) == 0;
+
+    close(fd);
+    return has_route ? OWNER_ELSEWHERE : OWNER_GONE;
+}
+
 /* An address of documentation, which no host has. */
 TEST(a_caller_with_a_foreign_address_is_not_local)
 {
@@ -119,9 +131,9 @@ TEST(a_caller_with_a_foreign_address_is_not_local)
     struct addr caller, called;
 
     CHECK(addr_parse(STR("192.0.2.9:4000"), &caller) && addr_parse(STR("127.0.0.1:80"), &called));
-    CHECK_INT(owner_find(o, &caller, &called).state, OWNER_ELSEWHERE);
+    CHECK_INT(owner_find(o, &caller, &called).state, state_of_foreign(&caller));
     CHECK(addr_parse(STR("[2001:db8::9]:4000"), &caller) && addr_parse(STR("[::1]:80"), &called));
-    CHECK_INT(owner_find(o, &caller, &called).state, OWNER_ELSEWHERE);
+    CHECK_INT(owner_find(o, &caller, &called).state, state_of_foreign(&caller));
     owners_free(o);
 }
 
