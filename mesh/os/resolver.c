@@ -13,6 +13,10 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/loop.h"
 
+#ifndef ARES_OPT_QUERY_CACHE
+#define ARES_OPT_QUERY_CACHE (1 << 21) /* older versions ignore it */
+#endif
+
 #define SYSTEM_CONF "/etc/resolv.conf"
 #define HOST_MAX    256u
 #define MOVES_MAX   3u /* of one lookup, so that it ends even if resolv.conf keeps changing */
@@ -154,19 +158,26 @@ static bool has_changed(const struct resolver *r)
 static int open_channel(struct resolver *r)
 {
     char lookups[] = "fb"; /* files, then nameservers */
-    struct ares_options o = {.timeout = RESOLVER_TRY_MS,
-                             .tries = RESOLVER_TRIES,
-                             .lookups = lookups,
-                             .sock_state_cb = on_socket,
-                             .sock_state_cb_data = r,
-                             .resolvconf_path = r->conf};
-    int flags = ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_SOCK_STATE_CB, rc;
+    /* Since 1.31, c-ares keeps answers unless qcache_max_ttl is 0; here the callers decide when to
+     * ask again. The library may be newer than its header, so zeros follow the known members. */
+    struct {
+        struct ares_options known;
+        char newer[128];
+    } o = {.known = {.timeout = RESOLVER_TRY_MS,
+                     .tries = RESOLVER_TRIES,
+                     .lookups = lookups,
+                     .sock_state_cb = on_socket,
+                     .sock_state_cb_data = r,
+                     .resolvconf_path = r->conf}};
+    int flags = ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_SOCK_STATE_CB |
+                ARES_OPT_QUERY_CACHE | (r->conf ? ARES_OPT_RESOLVCONF : 0);
+    int rc;
 
     if (r->channel)
         return ARES_SUCCESS;
     r->read_conf = (struct stat){0};
     (void)stat(conf_of(r), &r->read_conf);
-    rc = ares_init_options(&r->channel, &o, flags | (r->conf ? ARES_OPT_RESOLVCONF : 0));
+    rc = ares_init_options(&r->channel, &o.known, flags);
     if (rc != ARES_SUCCESS)
         r->channel = NULL;
     else if (r->mark)
