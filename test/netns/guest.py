@@ -54,8 +54,8 @@ def run(release, folder, package, kernel_options=""):
     with tarfile.open(files, "w") as tar:
         tar.add(ROOT / "test/guest.sh", "guest.sh")
         tar.add(package, "weft.deb")
-    options = "root=/dev/vda rw console=ttyS0 quiet mitigations=off panic=-1 systemd.wants=test.service systemd.getty_auto=no"
-    options += f" systemd.mask=serial-getty@ttyS0.service {kernel_options}"
+    options = "root=/dev/vda rw console=ttyS0 quiet mitigations=off panic=-1 systemd.wants=test.service"
+    options += f" systemd.getty_auto=no systemd.mask=serial-getty@ttyS0.service {kernel_options}"
     drives = [word for f in (disk, files) for word in ("-drive", f"file={f},format=raw,if=virtio,cache=unsafe")]
     try:
         return qemu("x86_64", root, folder, "-initrd", max(root.glob("boot/initrd.img-*")), "-append", options, *drives)
