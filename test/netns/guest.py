@@ -76,6 +76,8 @@ def run_arm64(folder, script, files):
         must("depmod", "-b", root, max(root.glob("boot/vmlinuz-*")).name.removeprefix("vmlinuz-"))
     (root / "init").write_text(INIT % script)
     (root / "init").chmod(0o755)
+    must("cp", "/etc/passwd", "/etc/group", root / "etc")  # unit tests name users such as nobody
+    (root / "etc/hosts").write_text("127.0.0.1 localhost\n::1 localhost\n")
     must("rm", "-rf", root / "test")
     for name, path in files.items():
         (root / "test" / name).parent.mkdir(parents=True, exist_ok=True)
