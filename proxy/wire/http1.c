@@ -24,7 +24,6 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
-#include "proxy/wire/io_parts.h"
 
 enum { N_TIMER = 1 << IO_NOTE_BITS, N_KICK = 2 << IO_NOTE_BITS };
 
@@ -197,7 +196,6 @@ void http1_conclude(struct http1 *c)
 {
     if (!c->stream->in_head.keep_alive)
         c->close_after = true;
-    c->was_last = !c->stream->in_head.keep_alive && c->stream->in_head.framing == HTTP_BODY_NONE;
     http1_detach(c);
 }
 
@@ -249,25 +247,10 @@ static enum state on_upgraded_step(struct http1 *c)
     return ST_UPGRADED;
 }
 
-/* A plaintext client that has asked to close after a request without a body sends nothing more
- * (RFC 9112 9.6). A short response is not held up by its window either. */
-static bool can_close_at_once(const struct http1 *c)
-{
-    const struct io *io = &c->codec.io;
-
-    return c->codec.is_server && c->was_last && c->linger_bytes == 0 && !c->readable &&
-           io->watch.fd >= 0 && !io->tls && io->bytes_out + io_pending(io) <= BYTES_SLICE;
-}
-
 static enum state on_linger_step(struct http1 *c)
 {
     c->linger_bytes += c->in.n;
     bytes_done(&c->in);
-    if (can_close_at_once(c)) {
-        io_push(&c->codec.io);
-        if (io_is_shut(&c->codec.io))
-            return ST_OVER;
-    }
     return c->codec.io.failed ? ST_OVER : ST_LINGER;
 }
 

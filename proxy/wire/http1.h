@@ -29,7 +29,6 @@ struct http1 {
     uint8_t state, parse;    /* private to http1.c, as all of these */
     uint8_t chunk;           /* where in a chunk's line */
     bool close_after;
-    bool was_last;         /* the last message that arrived had no body, and asked to close */
     bool half_closed;      /* server: the client has ended its side, and was still there */
     bool readable;         /* reading may give something without a note */
     bool allow_upgrade;    /* client, settable: a request with `upgrade` is sent as such and 101 is
