@@ -342,6 +342,8 @@ static enum tunnel_state on_connect(struct tunnel *t)
         t->down_ended = true;
         io_shutdown(&t->up);
     }
+    io_reset_at_crash(&t->down);
+    io_reset_at_crash(&t->up);
     t->moved_ms = t->began_ms = now(t);
     (void)update_limits(t, t->info.cluster);
     wait_for_limits(t);
@@ -674,14 +676,21 @@ static void release(struct tunnel *t)
     loop_reap(t->worker->loop, &t->reap, free_tunnel);
 }
 
-/* A reset keeps the peer from mistaking a failure for the end of data. A drain cuts the stream as
- * well, unless this side has been given all of it. */
+/* An idle stream is cut only if data waits for a reader that has paused.
+ */
+static bool is_cut(const struct tunnel *t, const struct io *io)
+{
+    if (t->info.outcome == OUTCOME_IDLE_TIMEOUT)
+        return io_pending(&t->up) + io_pending(&t->down) > 0;
+    return t->info.outcome != OUTCOME_TUNNEL_DONE && !io_is_shut(io);
+}
+
+/* A reset keeps the peer from mistaking a failure or a cut for the end of data. */
 static void close_side(const struct tunnel *t, struct io *io)
 {
     enum outcome why = t->info.outcome;
 
-    if (outcome_is_error(why) || why == OUTCOME_CLIENT_GONE ||
-        (why == OUTCOME_DRAINED && !io_is_shut(io)))
+    if (outcome_is_error(why) || why == OUTCOME_CLIENT_GONE || is_cut(t, io))
         io_reset(io);
     else
         io_close(io);

@@ -235,6 +235,7 @@ static void op_send_head(struct stream *s, const struct http_head *h, bool end)
         write_head(c, h, &f);
         s->out_head_sent = true;
         c->out_framing = HTTP_BODY_TUNNEL;
+        io_reset_at_crash(&c->codec.io);
         c->parse = P_TUNNEL;
         c->close_after = true;
         http1_kick(c);
@@ -261,6 +262,8 @@ static void op_send_head(struct stream *s, const struct http_head *h, bool end)
     s->out_head_sent = true;
     c->out_framing = (uint8_t)f.kind;
     c->out_left = f.length;
+    if (f.kind == HTTP_BODY_CLOSE || f.kind == HTTP_BODY_TUNNEL)
+        io_reset_at_crash(&c->codec.io);
     if (end)
         out_end(c, s);
 }

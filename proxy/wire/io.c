@@ -846,6 +846,13 @@ static void leave_pair(struct io *io)
     io_note(peer, IO_NOTE_READ);
 }
 
+static void set_abortive_close(int fd, bool on)
+{
+    struct linger linger = {.l_onoff = on, .l_linger = 0};
+
+    (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger)); /* best effort */
+}
+
 void io_close(struct io *io)
 {
     if (!io->pump.loop) /* never opened, or moved away */
@@ -861,6 +868,8 @@ void io_close(struct io *io)
     io->job = NULL;
     io->tls = NULL;
     task_forget(&io->pump);
+    if (io->watch.fd >= 0 && io->resets_at_crash)
+        set_abortive_close(io->watch.fd, false);
     if (io->watch.fd >= 0)
         watch_close(&io->watch);
     io->watch.fd = -1;
@@ -903,13 +912,19 @@ bool io_is_revoked(const struct io *io)
     return io->tls && !io->job && tls_peer_is_revoked(io->tls);
 }
 
+void io_reset_at_crash(struct io *io)
+{
+    if (io->watch.fd < 0 || io->tls || io->resets_at_crash)
+        return;
+    io->resets_at_crash = true;
+    set_abortive_close(io->watch.fd, true);
+}
+
 void io_reset(struct io *io)
 {
-    struct linger now = {.l_onoff = 1, .l_linger = 0};
-
+    io->resets_at_crash = false;
     if (io->watch.fd >= 0)
-        (void)setsockopt(io->watch.fd, SOL_SOCKET, SO_LINGER, &now,
-                         sizeof(now)); /* else it is a plain close */
+        set_abortive_close(io->watch.fd, true);
     if (io->peer) { /* what it has not read is lost, as on a socket */
         drop_output(io);
         io_fail_output(io->peer, ECONNRESET);

@@ -41,6 +41,7 @@ struct io {
     struct bytes out;       /* to the socket, or for the peer of a pair */
     uint64_t bytes_in, bytes_out;
     bool connecting, eof_in, eof_sent, shutdown_wanted, failed, above_high, want_read;
+    bool resets_at_crash;
     bool paired;      /* one end of a pair, also after the peer has closed */
     bool more;        /* the last io_read stopped at `max`: ask again without waiting for a note */
     bool notes_empty; /* note IO_NOTE_ROOM once when nothing is pending any more */
@@ -101,6 +102,9 @@ void io_close(struct io *io);         /* now; unsent bytes are lost */
 /* Close with RST (SO_LINGER 0), for refusals and cuts that must be seen as such; the other end of a pair fails with
  * ECONNRESET. */
 void io_reset(struct io *io);
+/* If this process dies, the kernel resets a plaintext connection instead of ending it cleanly. For
+ * data that only the close delimits. */
+void io_reset_at_crash(struct io *io);
 
 /* The peer has ended its way: does it take no more from us either? Always known of a pair, a Unix socket, a proxy of the mesh
  * and a process of this host; another host's is known to have left when it answers with a reset. `dialled`: where the peer
