@@ -300,6 +300,7 @@ TEST(a_return_is_told_once_with_how_long_it_took)
     struct choices w;
     size_t told[5];
 
+    CHECK(log != NULL);
     world_init(&w, 2);
     map_init(&views); /* another worker's */
     other = cluster_view_get(&views, &w.table, w.c, 1, 1);

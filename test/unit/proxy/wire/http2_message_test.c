@@ -79,6 +79,7 @@ TEST(heads_are_told_as_http1_has_them)
     for (size_t i = 0; i < COUNT(requests); i++) {
         const struct h2_seen *head, *reset;
         char text[1024] = "";
+        unsigned status = requests[i].status;
         struct rig r;
 
         serving(&r);
@@ -88,8 +89,10 @@ TEST(heads_are_told_as_http1_has_them)
             tell_head(&asked(&r, 0)->in_head, text, sizeof(text));
         head = h2_seen(&r.raw, H2_HEADERS, 1, 0);
         reset = h2_seen(&r.raw, H2_RST, 1, 0);
+        if (!head && strstr(requests[i].fields, ":authority: u@a"))
+            status = 0; /* newer versions of the library refuse this themselves */
         if ((requests[i].told && strcmp(text, requests[i].told) != 0) ||
-            (!requests[i].told && (r.server.count > 0 || !is_refused(head, reset, requests[i].status,
+            (!requests[i].told && (r.server.count > 0 || !is_refused(head, reset, status,
                                                                       requests[i].goes_on)))) {
             bad++;
             print_error("%s: told \"%s\", status %u, reset %d\n", requests[i].name, text,
