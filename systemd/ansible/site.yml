@@ -8,6 +8,7 @@
 
 - hosts: all
   become: true
+  force_handlers: true # a later failure must not keep a changed file from the agent
   roles:
     - role: weft
       weft_server_host: "{{ groups.weft_server[0] }}"

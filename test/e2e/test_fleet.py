@@ -47,6 +47,8 @@ def test_the_role_makes_a_mesh_and_its_second_run_changes_nothing():
             return {host: (int(changed), int(failed)) for host, changed, failed in recap}, out.stdout + out.stderr
 
         services = {"web": {"port": 8080, "protocol": "http", "check": "http /"}}
+        recap, said = play(services, "--check", workers=1)
+        assert [failed for _, failed in recap.values()] == [0, 0], said
         recap, said = play(services, workers=1, shed_load=False)
         assert all(changed and not failed for changed, failed in recap.values()) and len(recap) == 2, said
         m.wait_service(control, "http://web:8080/")
@@ -54,6 +56,10 @@ def test_the_role_makes_a_mesh_and_its_second_run_changes_nothing():
         assert recap == {"control": (0, 0), "web": (0, 0)}, said
 
         services["api"] = {"port": 8081, "namespace": "shop"}
+        control.must("systemctl stop weft-server")
+        recap, said = play(services, "--limit", "web", workers=2)
+        assert recap["web"][1] == 1, said
+        control.must("systemctl start weft-server")
         recap, said = play(services, "--limit", "web", workers=2)
         assert recap["web"][1] == 0, said
         m.wait_service(control, "http://api.shop:8081/")

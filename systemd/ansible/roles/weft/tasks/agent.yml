@@ -1,3 +1,34 @@
+- name: Find out whether the host has joined
+  ansible.builtin.stat:
+    path: /var/lib/weft/agent/agent.json
+    get_checksum: false
+  register: weft_member
+
+# The grant comes before the file, so that the next run repeats one that has failed.
+- name: Grant changed services
+  when: weft_server_host | length > 0 and weft_grants | length > 0 and weft_member.stat.exists
+  block:
+    - name: Check the services
+      ansible.builtin.template:
+        src: services.ini.j2
+        dest: /run/weft-ansible.ini
+        mode: "0600"
+        validate: "{{ weft_validate }} services.d/ansible.ini %s"
+      changed_when: false
+
+    - name: Compare the services
+      ansible.builtin.template:
+        src: services.ini.j2
+        dest: /etc/weft/services.d/ansible.ini
+      check_mode: true
+      register: weft_compared
+
+    - name: Run weft host grant
+      ansible.builtin.command:
+        argv: "{{ [weft_program, 'host', 'grant', weft_name] + weft_grants }}"
+      delegate_to: "{{ weft_server_host }}"
+      when: weft_compared is changed
+
 - name: Write agent.ini
   ansible.builtin.template:
     src: agent.ini.j2
@@ -13,15 +44,7 @@
     dest: /etc/weft/services.d/ansible.ini
     mode: "0644"
     validate: "{{ weft_validate }} services.d/ansible.ini %s"
-  notify:
-    - Grant the weft services
-    - Reload the weft agent
-
-- name: Find out whether the host has joined
-  ansible.builtin.stat:
-    path: /var/lib/weft/agent/agent.json
-    get_checksum: false
-  register: weft_member
+  notify: Reload the weft agent
 
 - name: Join the mesh
   when: not weft_member.stat.exists and not ansible_check_mode
@@ -53,3 +76,4 @@
     enabled: true
     state: started
   register: weft_started
+  ignore_errors: "{{ ansible_check_mode }}" # weft may not be installed yet

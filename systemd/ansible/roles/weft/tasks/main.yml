@@ -3,6 +3,12 @@
     name: "{{ weft_package }}"
   when: not weft_binary
 
+- name: Remove a single file that hides the package
+  ansible.builtin.command:
+    argv: [/usr/bin/weft, uninstall]
+    removes: /usr/local/lib/systemd/system/weft-agent.service
+  when: not weft_binary
+
 - name: Install the single file
   when: weft_binary | length > 0
   block:
@@ -40,6 +46,7 @@
         name: weft-server
         enabled: true
         state: started
+      ignore_errors: "{{ ansible_check_mode }}" # weft may not be installed yet
 
 - name: Set up the agent
   ansible.builtin.import_tasks: agent.yml
