@@ -1,6 +1,7 @@
 #include "cmd/cli/unit.h"
 
 #include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "mesh/os/spawn.h"
@@ -15,6 +16,7 @@ int unit_check(const struct args *a, const char *unit, struct err *err)
         {"config-dir", "WEFT_CONFIG_DIR", "/etc/weft"},
         {"state-dir", "WEFT_STATE_DIR", "/var/lib/weft"},
     };
+    struct stat s;
 
     if (!args_has(a, "start"))
         return 0;
@@ -27,10 +29,15 @@ int unit_check(const struct args *a, const char *unit, struct err *err)
                 "--start: %s.service uses %s, not %s; leave out --start, or --%s and $%s", unit,
                 folders[i].path, path, folders[i].flag, folders[i].variable);
     }
+    if (lstat(folders[1].path, &s) == 0 && S_ISLNK(s.st_mode))
+        return err_set(err, ERR_INVALID,
+                       "%s is a symbolic link, with which systemd does not start %s.service: "
+                       "mount the folder there instead (mount --bind)",
+                       folders[1].path, unit);
     if (!command_start_hint(unit, NULL))
         return err_set(err, ERR_INVALID,
-                       "--start needs systemd and %s.service: install the package, or leave out "
-                       "--start",
+                       "--start needs systemd and %s.service: run weft install or install the "
+                       "package, or leave out --start",
                        unit);
     return geteuid() == 0 ? 0 : err_set(err, ERR_DENIED, "--start needs root; use sudo");
 }

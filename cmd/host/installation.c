@@ -14,12 +14,13 @@
 #include "mesh/os/owner.h"
 #include "mesh/os/spawn.h"
 
-#define LOCAL          "/usr/local"
-#define SYSTEM         "/usr"
-#define SYSTEM_PROGRAM "/usr/bin/weft"
-#define PROGRAM_MS     120000
-#define ANSWER_BYTES   4096u
-#define RELEASE_TRIES  10u /* seconds; an agent whose restart had failed ends within 5 */
+#define LOCAL           "/usr/local"
+#define SYSTEM          "/usr"
+#define SYSTEM_PROGRAM  "/usr/bin/weft"
+#define ACCOUNT_COMMENT "weft service mesh" /* as in sysusers.d */
+#define PROGRAM_MS      120000
+#define ANSWER_BYTES    4096u
+#define RELEASE_TRIES   10u /* seconds; an agent whose restart had failed ends within 5 */
 
 #define ARGV(...) ((const char *const[]){__VA_ARGS__, NULL})
 
@@ -97,21 +98,38 @@ const char *installation_hiding_file(struct arena *a)
     return NULL;
 }
 
+static struct str unit_property(struct job *j, const char *unit, const char *name)
+{
+    struct str value = STR_NONE;
+    struct buf out;
+
+    buf_init(&out, ANSWER_BYTES);
+    if (ask(ARGV("systemctl", "show", "--property", name, "--value", unit), &out))
+        value = arena_str(&j->arena, str_trim(buf_str(&out)));
+    buf_done(&out);
+    return value;
+}
+
 static bool runs_other_file(struct job *j, const char *unit, const char *prefix)
 {
     uint64_t pid = 0;
-    struct buf out;
-    bool is_running;
 
-    buf_init(&out, ANSWER_BYTES);
-    is_running = ask(ARGV("systemctl", "show", "--property=MainPID", "--value", unit), &out) &&
-                 str_uint(str_trim(buf_str(&out)), 1, INT32_MAX, &pid);
-    buf_done(&out);
-    return is_running && !is_same_file(arena_printf(&j->arena, "/proc/%u/exe", (unsigned)pid).p,
-                                       arena_printf(&j->arena, "%s/bin/weft", prefix).p);
+    return str_uint(unit_property(j, unit, "MainPID"), 1, INT32_MAX, &pid) &&
+           !is_same_file(arena_printf(&j->arena, "/proc/%u/exe", (unsigned)pid).p,
+                         arena_printf(&j->arena, "%s/bin/weft", prefix).p);
 }
 
-/* Restart the daemons that do not run the program below `prefix`. */
+/* An earlier upgrade may have left it so. Status 66 is that of a host that has not joined. */
+static bool fails_to_start(struct job *j, const char *unit)
+{
+    struct str state = unit_property(j, unit, "ActiveState");
+
+    return str_eq(state, STR("activating")) ||
+           (str_eq(state, STR("failed")) &&
+            !str_eq(unit_property(j, unit, "ExecMainStatus"), STR("66")));
+}
+
+/* Restart the daemons that should run the program below `prefix`, and do not. */
 static int restart_daemons(struct job *j, const char *prefix, struct err *err)
 {
     if (!has_systemd())
@@ -119,14 +137,34 @@ static int restart_daemons(struct job *j, const char *prefix, struct err *err)
     if (run(ARGV("systemctl", "daemon-reload"), err))
         return -1;
     for (size_t i = 0; i < COUNT(daemons); i++) {
-        if (!runs_other_file(j, daemons[i], prefix))
+        if (!fails_to_start(j, daemons[i]) && !runs_other_file(j, daemons[i], prefix))
             continue;
-        if (run(ARGV("systemctl", "try-restart", daemons[i]), err))
+        if (run(ARGV("systemctl", "restart", daemons[i]), err))
             return err_wrap(err, "the files are in place; see journalctl -u %s", daemons[i]);
         j->changes++;
         output_text("Restarted %s.\n", daemons[i]);
     }
     return 0;
+}
+
+/* The links that enable units may point to the files of an installation that is gone. */
+static int hand_over_units(struct job *j, const char *prefix, struct err *err)
+{
+    static const char *const targets[] = {"multi-user", "timers", "sockets"};
+    struct stat s;
+
+    for (size_t i = 0; i < COUNT(units) * COUNT(targets); i++) {
+        const char *unit = units[i / COUNT(targets)],
+                   *link = arena_printf(&j->arena, "/etc/systemd/system/%s.target.wants/%s",
+                                        targets[i % COUNT(targets)], unit)
+                               .p;
+
+        if (lstat(link, &s) == 0 && stat(link, &s) != 0 &&
+            (installation_remove_tree(link, err) ||
+             run(ARGV("systemctl", "enable", unit, "--quiet"), err)))
+            return -1;
+    }
+    return restart_daemons(j, prefix, err);
 }
 
 /* ---- both commands ---- */
@@ -213,7 +251,7 @@ static int set_up_host(struct job *j, struct err *err)
     if (hiding)
         return err_set(err, ERR_CONFLICT,
                        "the files are in place, but %s hides them; " INSTALLATION_REMEDY, hiding);
-    return restart_daemons(j, j->prefix, err);
+    return hand_over_units(j, j->prefix, err);
 }
 
 static int install(struct job *j, const struct args *a, struct err *err)
@@ -263,35 +301,22 @@ static int stop_units(struct job *j, struct err *err)
     return release_host(err);
 }
 
-/* The links that enable units point to the files that are gone. */
-static int hand_over_units(struct job *j, const char *prefix, struct err *err)
-{
-    static const char *const targets[] = {"multi-user", "timers", "sockets"};
-    struct stat s;
-
-    for (size_t i = 0; i < COUNT(units) * COUNT(targets); i++) {
-        const char *unit = units[i / COUNT(targets)],
-                   *link = arena_printf(&j->arena, "/etc/systemd/system/%s.target.wants/%s",
-                                        targets[i % COUNT(targets)], unit)
-                               .p;
-
-        if (lstat(link, &s) == 0 && stat(link, &s) != 0 &&
-            (installation_remove_tree(link, err) ||
-             run(ARGV("systemctl", "enable", unit, "--quiet"), err)))
-            return -1;
-    }
-    return restart_daemons(j, prefix, err);
-}
-
-static int remove_accounts(struct job *j, struct err *err)
+static int remove_accounts(struct job *j, bool purges, struct err *err)
 {
     static const char *const groups[] = {OWNER_ACCOUNT, "weft-admin", "weft-view"};
+    const struct passwd *user = getpwnam(OWNER_ACCOUNT);
 
-    j->changes += getpwnam(OWNER_ACCOUNT) != NULL;
-    if (getpwnam(OWNER_ACCOUNT) && run(ARGV("userdel", OWNER_ACCOUNT), err))
+    if (user && strcmp(user->pw_gecos, ACCOUNT_COMMENT) != 0) {
+        output_text("The account weft and the groups remain, because weft has not created it.\n");
+        return 0;
+    }
+    j->changes += user != NULL;
+    if (user && run(ARGV("userdel", OWNER_ACCOUNT), err))
         return -1;
     for (size_t i = 0; i < COUNT(groups); i++) {
-        if (getgrnam(groups[i]) && run(ARGV("groupdel", groups[i]), err))
+        const struct group *group = getgrnam(groups[i]);
+
+        if (group && (purges || !group->gr_mem[0]) && run(ARGV("groupdel", groups[i]), err))
             return -1;
     }
     return 0;
@@ -302,6 +327,7 @@ static int remove_data(struct job *j, bool purges, struct err *err)
 {
     static const char *const owned[] = {STATE_DIR, "/var/log/weft"};
     bool has_data = false;
+    struct stat s;
 
     if (installation_remove_tree("/run/weft", err) ||
         (purges && installation_remove_tree(CONFIG_DIR, err)))
@@ -309,13 +335,20 @@ static int remove_data(struct job *j, bool purges, struct err *err)
     (void)rmdir(CONFIG_DIR "/services.d"); /* only if they are empty */
     (void)rmdir(CONFIG_DIR);
     for (size_t i = 0; i < COUNT(owned); i++) {
-        if (purges && installation_remove_tree(owned[i], err))
+        bool is_link = lstat(owned[i], &s) == 0 && S_ISLNK(s.st_mode);
+
+        if (purges && is_link)
+            output_text("%s is a symbolic link. What it leads to remains, and so does the account "
+                        "weft.\n",
+                        owned[i]);
+        else if (purges && installation_remove_tree(owned[i], err))
             return -1;
-        has_data |= !purges && rmdir(owned[i]) && file_exists(owned[i]);
+        has_data |= is_link || (!purges && rmdir(owned[i]) && file_exists(owned[i]));
     }
     if (!has_data)
-        return remove_accounts(j, err);
-    output_text("Settings, state, logs and the account weft remain; --purge removes them.\n");
+        return remove_accounts(j, purges, err);
+    if (!purges)
+        output_text("Settings, state, logs and the account weft remain; --purge removes them.\n");
     return 0;
 }
 
@@ -332,6 +365,8 @@ static int uninstall_host(struct job *j, bool purges, struct err *err)
         return err_set(err, ERR_CONFLICT, "weft is installed below %s: %s", other,
                        exists ? "it needs the state, so leave out --purge"
                               : "name that folder with --prefix");
+    if (exists && access(j->top, W_OK) != 0)
+        return err_errno(err, ERR_IO, "nothing was removed from %s", j->top);
     if (file_exists(program)) /* that installation takes over */
         return installation_remove(j->top, &j->changes, err) ? -1 : hand_over_units(j, other, err);
     if (!exists && !purges)

@@ -59,6 +59,12 @@ def test_a_host_is_installed_upgraded_and_left_clean():
         seen = load.stop()
         assert list(seen["statuses"]) == ["200"] and not seen["errors"] and h.agent.show("MainPID") != pid, seen
 
+        h.must("printf '[agent]\\nbogus = 1\\n' >/etc/weft/agent.ini; echo >>/root/weft")
+        assert [h.run("/root/weft", "install").returncode for _ in range(2)] == [3, 3]
+        h.must("rm /etc/weft/agent.ini; /root/weft install && systemctl is-active weft-agent")
+        read_only = "unshare -m sh -c 'mount --bind -o ro /usr/local /usr/local && weft uninstall'"
+        assert "nothing was removed" in h.run(read_only).stderr and h.agent.alive()
+
         assert "remain" in h.must("weft", "uninstall")
         assert not h.agent.alive() and "weft" not in h.must("nft list ruleset; systemctl list-unit-files")
         assert (h.state / "weft.db").exists() and h.run("id", "weft").returncode == 0
@@ -85,3 +91,35 @@ def test_removing_the_package_leaves_another_installation_alone():
         before = h.must(state)
         assert "/usr/local/bin/weft is installed" in h.must("dpkg --purge weft 2>&1")
         assert h.must(state) == before and not h.path("/usr/bin/weft").exists()
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_purging_removes_only_what_is_ours_and_never_under_a_running_daemon():
+    with Site(installs=False) as m:
+        h = m.host("odd")
+        shutil.copy(binary(), h.path("/root/weft"))
+        ways = {
+            "/root/weft uninstall --purge 2>&1": lambda: h.must("/root/weft install"),
+            "dpkg --purge weft 2>&1": lambda: h.install(m.package),
+        }
+        for purge, install in ways.items():
+            h.must("useradd --create-home weft")
+            install()
+            assert "has not created it" in h.must(purge)
+            h.must("userdel --remove weft")
+
+            install()
+            h.must("mv /var/lib/weft /srv/state && ln -s /srv/state /var/lib/weft && touch /srv/state/kept")
+            assert "mount --bind" in h.run("weft server init --start").stderr
+            assert "symbolic link" in h.must(purge)
+            h.must("id weft && rm /srv/state/kept /var/lib/weft")
+
+            h.must("mkdir /var/lib/weft && mount --bind /srv/state /var/lib/weft")
+            install()
+            h.must("weft server init --start")
+            if "dpkg" in purge:
+                h.must("printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d")
+                assert "still run" in h.run(purge).stdout
+                h.must("weft status && rm /usr/sbin/policy-rc.d")
+            h.must(purge)
+            h.must("! id weft && umount /var/lib/weft && rmdir /srv/state /var/lib/weft")
