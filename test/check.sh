@@ -61,6 +61,8 @@ finish() { # PASSED TEXT
 }
 
 jobs=-j$(nproc)
+# Tests of bridges set its options in their namespaces, which does not load it.
+[ -d /proc/sys/net/bridge ] || modprobe br_netfilter
 
 if [ "${1:-}" = --long ]; then
     step "unit tests under TSan" make -s "$jobs" tsan

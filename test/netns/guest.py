@@ -18,7 +18,7 @@ INIT = """#!/bin/sh
 export PATH=/test:/usr/sbin:/usr/bin:/sbin:/bin
 mount -t proc proc /proc; mount -t sysfs sysfs /sys; mount -t devtmpfs dev /dev; mount -t tmpfs run /run
 ln -s /run /var/run; : >/etc/resolv.conf; echo 'hosts: files dns' >/etc/nsswitch.conf
-ip link set lo up; ip route add default dev lo; cd /test; uname -m
+modprobe br_netfilter; ip link set lo up; ip route add default dev lo; cd /test; uname -m
 %s
 echo "ended with $?"; sleep 1
 """
