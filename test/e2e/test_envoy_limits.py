@@ -10,7 +10,7 @@ import re
 import subprocess
 
 import pytest
-from mesh import HERE, Mesh
+from mesh import HERE, Mesh, wait_until
 from npm import ENV, npm_modules  # noqa: F401 (a fixture)
 from test_envoy import add_envoy_hosts, document, sidecar
 from test_telemetry import mesh_config, telemetry
@@ -109,7 +109,7 @@ def extreme(host, doc, values, r):
 
 def export(host, name):
     folder = host.dir / f"{host.name}-{name}"
-    folder.mkdir()
+    folder.mkdir(exist_ok=True)
     done = host.weft("export", "xds", folder)
     assert done.returncode == 0, done.stderr
     return sorted(folder.glob("*.json"))
@@ -175,6 +175,7 @@ def test_what_envoy_rejects_beyond_its_protos_is_left_out_and_reported(m, clean)
         ),
     ]
     m.apply("".join(f"---\n{d}\n" for d in documents), sync=False)
+    wait_until("the rules are published", lambda: members(export(m["shop"], "odd-rules"), "text_format_source"))
     files = export(m["shop"], "odd-rules")
     assert violations(files) == []
     log = members(files, "log_format")[0]
