@@ -676,8 +676,7 @@ static void release(struct tunnel *t)
     loop_reap(t->worker->loop, &t->reap, free_tunnel);
 }
 
-/* An idle stream is cut only if data waits for a reader that has paused.
- */
+/* An idle stream is cut only if data waits for a reader that has paused. */
 static bool is_cut(const struct tunnel *t, const struct io *io)
 {
     if (t->info.outcome == OUTCOME_IDLE_TIMEOUT)
