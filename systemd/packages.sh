@@ -31,7 +31,7 @@ members() { # GROUP
         ;;
     test)
         echo clang lld libclang-rt-dev libcmocka-dev clang-tidy clang-format-19 black flake8 mypy
-        echo python3-cryptography python3-h2 python3-pytest python3-pytest-rerunfailures python3-pytest-xdist
+        echo python3-cryptography python3-h2 python3-pytest python3-pytest-xdist
         echo openapi-specification python3-jsonschema python3-yaml
         echo dbus etcd-client etcd-server iptables iputils-ping jq mandoc mmdebstrap nghttp2-client nghttp2-server openssl sqlite3 sslscan
         echo systemd systemd-container systemd-sysv

@@ -7,7 +7,9 @@ export PYTHONDONTWRITEBYTECODE=1
 start=$SECONDS
 log=$(mktemp)
 left_out=$(mktemp)
-trap 'rm -f "$log" "$left_out"' EXIT
+first=$(mktemp)
+good=$(mktemp)
+trap 'rm -f "$log" "$left_out" "$first" "$good"' EXIT
 
 step() { # step NAME COMMAND...
     local name=$1 began=$SECONDS
@@ -19,7 +21,7 @@ step() { # step NAME COMMAND...
         printf 'FAILED\n\n'
         tail -n 200 "$log" | cut -c 1-400
         printf '\ncheck: what failed, in short:\n'
-        grep -aE '^(FAILED|ERROR|RERUN|E  +|\[  (FAILED|ERROR) )|: (fatal )?error: |ERROR: .*Sanitizer' "$log" | cut -c 1-300 | tail -n 40
+        grep -aE '^(FAILED|ERROR|E  +|\[  (FAILED|ERROR) )|: (fatal )?error: |ERROR: .*Sanitizer' "$log" | cut -c 1-300 | tail -n 40
         printf '\ncheck: FAILED at "%s": %s\n' "$name" "$*"
         exit 1
     fi
@@ -29,22 +31,40 @@ passed() { # the number of cmocka tests that passed in the last step
     sed -n 's/.*PASSED  \] \([0-9]*\) test(s).*/\1/p' "$log" | awk '{n += $1} END {print n + 0}'
 }
 
-# A test that fails runs once more, because a busy machine stalls real clocks and kernels. More than two such tests
-# are a failure. Test files run side by side, since they mostly wait.
-end_to_end() { # PYTEST-ARGUMENT...
-    step "end to end, in network namespaces" /usr/bin/python3 -m pytest -q -p no:cacheprovider -n 4 --dist loadfile \
-        --reruns 1 --tb=short --strict-markers -rfERs "$@"
-    summary=$(tail -n 1 "$log")
-    e2e=$(grep -o '[0-9]* passed' <<<"$summary" | cut -d' ' -f1)
-    sed -n 's/^SKIPPED \[[0-9]*\] [^ ]* //p' "$log" >>"$left_out"
-    grep '^figure: ' "$log"
-    if grep -q '^RERUN' "$log"; then
-        sed -n '/needed a second run =*$/,/needed a second run, end =*$/p' "$log" | cut -c 1-400
-        grep '^RERUN' "$log"
-        if [ "$(grep -c '^RERUN' "$log")" -gt 2 ]; then
-            echo "check: FAILED: more than two tests needed a second run"
-            exit 1
-        fi
+# The names of the tests that pass go to $good, all else to the standard output.
+pytest() { # ARGUMENT...
+    /usr/bin/python3 -m pytest -q -p no:cacheprovider --tb=short --strict-markers -rpsfE "$@" 2>&1 |
+        awk -v good="$good" '/^PASSED / { print >>good; next } { print }'
+    return "${PIPESTATUS[0]}"
+}
+
+# Test files run side by side, since they mostly wait. A busy machine stalls real clocks and kernels, so a file with a
+# failure runs once more, alone and from its start: its tests share a mesh, in which the failed one has left its traces.
+# More than two such files are a failure.
+with_second_run() { # PATH...
+    local code files
+    pytest -n 4 --dist loadfile "$@" >"$first"
+    code=$?
+    mapfile -t files < <(sed -nE 's/^(FAILED|ERROR) (test\/e2e\/[^: ]+\.py).*/\2/p' "$first" | sort -u)
+    if [ "$code" != 1 ] || [ "${#files[@]}" = 0 ] || [ "${#files[@]}" -gt 2 ]; then
+        cat "$first"
+        return "$code"
+    fi
+    repeated=("${files[@]}")
+    pytest "${files[@]}"
+}
+
+end_to_end() { # PATH...
+    repeated=()
+    step "end to end, in network namespaces" with_second_run "$@"
+    e2e=$(sort -u "$good" | wc -l)
+    summary="$e2e passed"
+    sed -n 's/^SKIPPED \[[0-9]*\] [^ ]* //p' "$first" >>"$left_out"
+    grep -a '^figure: ' "$first"
+    if [ "${#repeated[@]}" -gt 0 ]; then
+        summary="$summary, of which $(grep -acE '^(FAILED|ERROR) test/' "$first") only in a second run"
+        grep -aE '^(_+ .* _+$|test/[^ ]*: in |E  +)' "$first" | cut -c 1-400 | head -n 60
+        sed -nE 's/^(FAILED|ERROR) (test\/[^ ]*).*/check: needed a second run: \2/p' "$first"
     fi
 }
 

@@ -43,16 +43,10 @@ def pytest_runtest_makereport(item, call):
 
 
 def pytest_terminal_summary(terminalreporter):
-    """What tests have measured, and what a test said that failed and was told again."""
+    """What tests have measured."""
     for report in terminalreporter.stats.get("passed", []):
         for text in (value for name, value in report.user_properties if name == "figure"):
             terminalreporter.write_line(f"figure: {report.head_line}: {text}")
-    first = terminalreporter.stats.get("rerun", [])
-    if first:
-        terminalreporter.section("needed a second run")
-        for report in first:
-            terminalreporter.write_line(f"{report.nodeid}\n{report.longreprtext}")
-        terminalreporter.section("needed a second run, end")
 
 
 class Tail:
