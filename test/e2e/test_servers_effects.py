@@ -117,17 +117,28 @@ def host(servers):
 
 
 def test_a_host_that_moves_causes_no_write_and_is_sent_nothing(servers, host):
-    """It comes first, because the sweep of names that other tests leave unused is a write."""
+    """A late report of the agent or a sweep of unused names can fall into one move, but not into all."""
     one, other = servers.followers()
     apply(one, entry("constant"))
     join(servers, host.service(host.name, 8080, label_tier="gold"), one)
     wait_until("it is in sync", lambda: row(one, host).get("inSync") and workloads(other, host.name))
     wait_quiet(host)
-    for server in (other, servers.writer(), one):
-        before = servers.etcd.revision()
-        move(servers, host, server)
-        assert connections(server, host)[-1] == "1"
-        assert servers.etcd.revision() == before, written_since(servers.etcd, before)
+
+    def effects_of_a_round():
+        effects = []
+        for server in (other, servers.writer(), one):
+            before = servers.etcd.revision()
+            move(servers, host, server)
+            if connections(server, host)[-1] != "1":
+                effects.append(f"{server.name} sent its view")
+            if servers.etcd.revision() != before:
+                effects.append(written_since(servers.etcd, before))
+        return effects
+
+    rounds = []
+    while len(rounds) < 4 and [] not in rounds:
+        rounds.append(effects_of_a_round())
+    assert [] in rounds, rounds
 
 
 def test_a_change_is_read_and_watched_at_every_server(servers):

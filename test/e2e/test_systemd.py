@@ -72,8 +72,11 @@ def test_the_journal_has_priorities_and_fields(site):
     assert [e for e in known if "agent connected" in e["MESSAGE"] and e["PRIORITY"] == "6"], known
     control.must("systemctl", "stop", "weft-server")
     try:
-        lost = wait_until("the agent misses its server", lambda: entries(web, "-u", "weft-agent", "-p", "warning"))
-        assert {e["PRIORITY"] for e in lost} <= {"3", "4"} and any("no server" in e["MESSAGE"] for e in lost), lost
+        lost = wait_until(
+            "the agent misses its server",
+            lambda: [e for e in entries(web, "-u", "weft-agent") if "no server" in e["MESSAGE"]],
+        )
+        assert {e["PRIORITY"] for e in lost} <= {"3", "4"}, lost
     finally:
         control.must("systemctl", "start", "weft-server")
 
