@@ -2,6 +2,7 @@
 
 #include <pthread.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <time.h>
 
 #include "mesh/base/buf.h"
@@ -19,7 +20,13 @@ struct problem {
 static struct {
     pthread_mutex_t lock;
     struct problem *first, **end;
-} raised = {PTHREAD_MUTEX_INITIALIZER, NULL, &raised.first};
+    atomic_uint changes;
+} raised = {.lock = PTHREAD_MUTEX_INITIALIZER, .end = &raised.first};
+
+unsigned problems_changes(void)
+{
+    return atomic_load_explicit(&raised.changes, memory_order_relaxed);
+}
 
 static int64_t now_ms(void)
 {
@@ -58,6 +65,7 @@ static struct problem *put(struct problem *p, const char *code, struct str text)
         p->from = raised.end;
         *raised.end = p;
         raised.end = &p->next;
+        raised.changes++;
     }
     p->code = code;
     p->text = text;
@@ -74,6 +82,7 @@ static void drop(struct problem *p)
     str_free(p->text);
     str_free(p->subject);
     mem_free(p);
+    raised.changes++;
 }
 
 PRINTF_LIKE(3, 0)

@@ -38,6 +38,9 @@ void problem_raise_for(int64_t hold_ms, const char *code, const char *fmt, ...) 
 void problem_raise_on(struct str subject, const char *code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 void problem_clear_on(struct str subject, const char *code);
 
+/* How often a problem or a note has begun or ended. It takes no lock. */
+unsigned problems_changes(void);
+
 struct problem_list {
     struct str items[PROBLEMS_MAX]; /* owned */
     struct str codes[PROBLEMS_MAX]; /* empty for notes */

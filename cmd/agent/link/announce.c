@@ -10,6 +10,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/service_table.h"
+#include "mesh/os/problems.h"
 #include "proxy/proxy.h"
 #include "proxy/worker/plaintext.h"
 
@@ -106,6 +107,7 @@ void link_send_problems(struct link *l)
 
     if (!l || !l->up)
         return;
+    l->problem_changes = problems_changes();
     w = link_begin_message(&b, MESSAGE_PROBLEMS);
     json_cstr(&w, "capture", l->agent->capture ? capture_backend(l->agent->capture) : "off");
     expiry_ms = certs_earliest_ms(l->options.certs);
@@ -205,6 +207,8 @@ void announce_changes(struct link *l)
     if (l->agent->is_ready && !l->withdrawn &&
         count_members(l) != l->members) /* certificates have come */
         link_register(l);
+    if (l->problem_changes != problems_changes())
+        link_send_problems(l);
 }
 
 void link_register(struct link *l)

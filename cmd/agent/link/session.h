@@ -73,6 +73,7 @@ struct link {
     int64_t since_ms;
     size_t series_reported; /* of metrics, when the server was told last who calls by mutual TLS */
     uint64_t callers_reported; /* the last change of plaintext callers that the server knows */
+    unsigned problem_changes;  /* when problems were collected last */
     bool has_reported;         /* in this session */
     size_t members;            /* services that the server was told to be such (is_member) */
     char *told_problems;       /* the last message about them in this session; NULL: none */

@@ -43,6 +43,20 @@ TEST(a_problem_lasts_until_its_slot_is_cleared)
     assert_raised("");
 }
 
+TEST(the_beginning_and_the_end_of_a_problem_are_changes_and_a_repetition_is_not)
+{
+    struct problem *a = NULL;
+    unsigned before = problems_changes();
+
+    problem_raise(&a, "a", "attempt 1");
+    assert_int_equal(problems_changes(), before + 1);
+    problem_raise(&a, "a", "attempt 2");
+    assert_int_equal(problems_changes(), before + 1);
+    problem_clear(&a);
+    problem_clear(&a);
+    assert_int_equal(problems_changes(), before + 2);
+}
+
 TEST(the_same_problem_of_two_owners_is_shown_once_until_both_clear_it)
 {
     struct problem *a = NULL, *b = NULL;
