@@ -331,6 +331,7 @@ struct wasm_relay *wasm_relay_open(struct client *client, const struct stream_in
     }
     bytes_move(&r->stages[0].lanes[FROM_CLIENT].in.bytes, first, first->n);
     io_move(&r->ends[FROM_CLIENT], io, &r->task, 0);
+    io_reset_at_crash(&r->ends[FROM_CLIENT]); /* the owner has only the pair from now on */
     io_pair(&r->ends[TO_CLIENT], &r->task, 0, io, r->owner, shift);
     task_wake(&r->task, N_GO);
     return r;

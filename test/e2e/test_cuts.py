@@ -4,6 +4,7 @@ import subprocess
 
 import pytest
 from mesh import PYTHON, Mesh, wait_until
+from test_wasm import engine, plugin  # noqa: F401 (a fixture)
 
 # Answers each connection without end. The head makes it a response that only the close delimits.
 SOURCE = r"""
@@ -91,3 +92,8 @@ def test_a_killed_agent_resets_the_streams_of_its_neighbours(m, caller, agent):
         assert [how_it_ends(reader) for reader in readers] == ["reset", "reset"]
     finally:
         m[agent].start_agent()
+
+
+def test_a_killed_agent_resets_a_stream_behind_a_network_filter(clean):
+    clean.apply(plugin(type="NETWORK", match=[{"mode": "SERVER"}]))
+    test_a_killed_agent_resets_the_streams_of_its_neighbours(clean, "outsider", "source")
