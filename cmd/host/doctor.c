@@ -127,15 +127,16 @@ static void read_host(struct doctor *d, const struct args *a)
     const char *state = args_path(a, "state-dir", "WEFT_STATE_DIR", STATE_DIR),
                *config = args_path(a, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR);
     const char *dir = arena_printf(&d->arena, "%s/agent", state).p;
+    const char *agent_socket = args_path(a, "agent", "WEFT_AGENT_SOCKET", SOCKET_PATH);
     struct err err;
 
     d->config_dir = config;
     d->server_socket = args_path(a, "socket", "WEFT_SOCKET", SERVER_SOCKET_PATH);
-    if (agent_settings_read(config, dir, args_path(a, "agent", "WEFT_AGENT_SOCKET", SOCKET_PATH),
-                            NULL, &d->settings, &err)) {
+    if (agent_settings_read(config, dir, agent_socket, NULL, &d->settings, &err)) {
         bool is_hidden =
             access(arena_printf(&d->arena, "%s/agent.ini", config).p, R_OK) && errno == EACCES;
 
+        d->settings.socket_path = agent_socket; /* an agent may run with its earlier settings */
         doctor_report(d, is_hidden ? DOCTOR_SKIPPED : DOCTOR_ERROR, "settings", "%s", err.text);
         if (is_hidden)
             doctor_remedy(d, "run weft doctor as root");

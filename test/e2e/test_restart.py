@@ -393,6 +393,21 @@ def test_a_restart_that_fails_leaves_the_agent_serving_until_the_unit_is_stopped
     h.start_agent()
 
 
+def test_a_restart_that_fails_is_a_problem_until_one_succeeds(unit):
+    h = unit["web"]
+    settings = h.config / "agent.ini"
+    settings.write_text("[agent]\nwrokers = 1\n")
+    try:
+        assert h.run("systemctl", "restart", "weft-agent").returncode != 0
+        wait_until("the server knows", lambda: "the new one does not start" in unit.control.weft("status").stdout)
+        said = h.weft("doctor").stdout
+        assert "wrokers" in said and "the new one does not start" in said and "no agent runs" not in said, said
+    finally:
+        settings.unlink()
+    wait_until("it is started again", lambda: h.agent.show("ActiveState") == "active")
+    wait_until("the problem ends", lambda: "does not start" not in unit.control.weft("status").stdout)
+
+
 def test_by_hand_the_agent_of_a_unit_is_not_replaced(unit):
     done = unit["web"].weft("agent", "run", "--replace")
     assert done.returncode == 5 and "restart its unit instead" in done.stderr, done

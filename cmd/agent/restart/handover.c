@@ -17,6 +17,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/inherit.h"
 #include "mesh/os/log.h"
+#include "mesh/os/problems.h"
 #include "mesh/os/unix_socket.h"
 #include "pki/key.h"
 #include "proxy/proxy.h"
@@ -26,13 +27,15 @@
 #define FDS_MAX      64u /* in a packet */
 #define LISTEN_QUEUE 8
 #define TICKETS_MAX  (16u << 20)
+#define OVERDUE_MS   5000 /* after the unit's stop, without a successor that is starting */
 
 enum {
     NOTE_LISTENER = 1,
     NOTE_SUCCESSOR = 2,
     NOTE_UNIT = 4,
     NOTE_PREDECESSORS = 8,
-    NOTE_SYNC = 16
+    NOTE_SYNC = 16,
+    NOTE_OVERDUE = 32
 };
 
 enum state {
@@ -56,7 +59,8 @@ struct handover {
     struct map predecessor_callers[HANDOVER_PREDECESSORS];
     struct predecessor_drain drains[HANDOVER_PREDECESSORS];
     unsigned unconfirmed[HANDOVER_PREDECESSORS]; /* saved configurations, for each predecessor */
-    struct timer sync_timer;
+    struct timer sync_timer, overdue_timer;
+    struct problem *overdue;
     bool is_syncing, awaits_save;
     uint64_t given_revision; /* of the state that the successor has loaded */
     uint64_t callers_sent;   /* the last change that the successor has */
@@ -216,6 +220,7 @@ struct handover *handover_connect(struct agent_state *a, const struct handover_h
     buf_init(&h->tickets, TICKETS_MAX);
     task_init(&h->task, a->loop, run);
     timer_init(&h->sync_timer, &h->task, NOTE_SYNC);
+    timer_init(&h->overdue_timer, &h->task, NOTE_OVERDUE);
     watch_init(&h->listener, &h->task, -1, NOTE_LISTENER, 0);
     watch_init(&h->successor, &h->task, -1, NOTE_SUCCESSOR, 0);
     watch_init(&h->unit, &h->task, -1, NOTE_UNIT, 0);
@@ -570,9 +575,17 @@ static bool await(struct handover *h)
     watch_init(&h->unit, &h->task, pair[0], NOTE_UNIT, 0);
     watch_want(&h->unit, true, false);
     h->state = EXPECTING;
+    timer_in(&h->overdue_timer, OVERDUE_MS);
     log_info("serving until the next agent does");
     master_dismiss();
     return true;
+}
+
+static void report_overdue(struct handover *h)
+{
+    problem_raise(&h->overdue, "restart-failed",
+                  "the agent was restarted, but the new one does not start, so the old one still "
+                  "serves: journalctl -u weft-agent gives the reason");
 }
 
 static void send_reply(struct handover *h, int to, bool good, const char *otherwise)
@@ -605,6 +618,8 @@ static void lose_successor(struct handover *h)
     if (before == LENDING)
         log_warn("the next agent has ended before it served: going on");
     h->state = h->unit.fd >= 0 ? EXPECTING : ALONE;
+    if (before == LENDING && h->state == EXPECTING)
+        report_overdue(h);
     if (before == LENDING)
         h->hooks->resume(a->owner);
 }
@@ -633,6 +648,7 @@ static void serve_successor(struct handover *h, const struct packet *p)
         if (is_changed)
             h->hooks->save_state(h->agent->owner);
         h->state = REPLACED;
+        problem_clear(&h->overdue);
         watch_close(&h->listener);
         watch_close(&h->unit);
         for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++)
@@ -761,6 +777,10 @@ static void run(struct task *t, unsigned notes)
         watch_close(&h->unit);
         h->is_unit_over = true;
     }
+    if (notes & NOTE_OVERDUE && h->state == EXPECTING && h->successor.fd < 0)
+        report_overdue(h);
+    else if (notes & NOTE_OVERDUE && h->state != REPLACED)
+        timer_in(&h->overdue_timer, OVERDUE_MS);
     if (h->is_unit_over && h->state == EXPECTING) {
         log_info("the unit has stopped");
         h->state = ALONE;
@@ -797,6 +817,8 @@ void handover_free(struct handover *h)
     for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++)
         forget_predecessor(h, i);
     timer_stop(&h->sync_timer);
+    timer_stop(&h->overdue_timer);
+    problem_clear(&h->overdue);
     task_forget(&h->task);
     buf_done(&h->tickets);
     mem_free(h);
