@@ -86,7 +86,7 @@ static const struct command own_commands[] = {
      install_flags, COUNT(install_flags), 0, 0, install_run},
     {"uninstall", "[flags]", "Remove what weft install, make install or a tarball put in place.",
      "It stops the units, removes the agent's rules and opens the guarded ports. The account is "
-     "removed unless state or logs remain. If the package is installed as well, only the files go, "
+     "removed if weft created it and no state or logs remain. If the package is installed as well, only the files go, "
      "and the daemons restart with those of the package.",
      uninstall_flags, COUNT(uninstall_flags), 0, 0, uninstall_run},
     {"version", "", "Print the version, as weft --version does.", NULL, flags, COUNT(flags),
