@@ -256,12 +256,13 @@ class Redis(Program):
             )
 
     def fail_over(self):
-        """The master goes, and the replica takes over. The old master comes back, and is a replica some seconds
-        later."""
+        """The master goes, and the replica takes over. The old master comes back, and takes writes until the
+        sentinels make it a replica."""
         old = wait_until("the sentinels agree", self.master)
         old.must("systemctl", "stop", "redis-server")
         wait_until("another master is chosen", lambda: self.master() not in (None, old), 60)
         old.must("systemctl", "start", "redis-server")
+        wait_until("the old master is a replica", lambda: self.info(old)["role"] == "slave", 60)
 
     def renew(self):
         for h in (self.rd1, self.rd2, self.web):
@@ -448,6 +449,12 @@ class Web(Program):
     services = {"web": {"www": (80, "http")}, "app": {"app": (8000, "http")}}
     application = """import psycopg2
 def app(environ, start):
+    try:
+        return answer(environ, start)
+    except psycopg2.Error as e:
+        start("500 Internal Server Error", [])
+        return [repr(e).encode()]
+def answer(environ, start):
     c = psycopg2.connect(host="DATABASE", user="shop", dbname="shop")
     with c.cursor() as cursor:
         cursor.execute("select max(id) from orders")
