@@ -125,6 +125,8 @@ static int started(uint8_t key)
     int s = join(key);
 
     begin(s, "{}");
+    if (received.f.kind == WASM_FAILED)
+        fail_msg("the module does not start: %.*s", STR_ARG(received.f.text));
     CHECK_INT(received.f.kind, WASM_METRIC); /* it has defined one */
     CHECK_INT(receive_command(s), WASM_STARTED);
     CHECK_INT(received.f.number, WASM_SEES_REQUEST | WASM_SEES_REQUEST_BODY | WASM_SEES_RESPONSE |
@@ -372,7 +374,7 @@ TEST(the_starter_exits_for_another_version)
 
 TEST(other_users_start_nothing)
 {
-    int s = started(11), file = open(MODULE, O_RDONLY | O_CLOEXEC), status;
+    int s = started(14), file = open(MODULE, O_RDONLY | O_CLOEXEC), status;
     pid_t other = geteuid() == 0 ? fork() : -1;
 
     if (other == 0) {
