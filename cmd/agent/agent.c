@@ -27,6 +27,7 @@
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/outbound.h"
 #include "cmd/agent/host/ports.h"
+#include "cmd/agent/host/reversed_flows.h"
 #include "cmd/agent/host/self_test.h"
 #include "cmd/agent/host/ssh_ports.h"
 #include "cmd/agent/link/link.h"
@@ -804,6 +805,7 @@ static int open_capture(struct agent *a, struct err *err)
         a->containers = containers_new(&a->state);
     a->parts.self_test = self_test_new(&a->state, a->containers);
     a->direct = direct_new(proxy_plaintext(a->state.proxy));
+    a->reversed_flows = reversed_flows_new(a->state.loop);
     return 0;
 }
 
@@ -926,6 +928,7 @@ static void close_parts(struct agent *a)
     containers_free(a->containers);
     app_ports_done(&a->app_ports);
     direct_free(a->direct, loop_wall_ms(a->state.loop));
+    reversed_flows_free(a->reversed_flows);
     endpoint_names_free(a->endpoint_names);
     issuers_free(a->issuers);
     concurrency_done(&a->concurrency);

@@ -30,6 +30,7 @@ struct agent {
     struct standalone *standalone; /* NULL: a member of a mesh */
     struct containers *containers; /* NULL: containers are not captured */
     struct direct *direct;         /* connections that bypass the agent; NULL: not known */
+    struct reversed_flows *reversed_flows;
     struct report *report;
     struct handover *handover;
     struct access_log_file access_log;

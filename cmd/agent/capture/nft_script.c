@@ -65,6 +65,9 @@ static const struct {
 #define SYN_FLAGS "tcp flags & (fin|syn|rst|ack)"
 #define DNS_QUERY "meta l4proto { tcp, udp } th dport 53"
 #define TRACK     "ct zone set 0"
+/* A SYN without a connection cannot be captured, and must not go past the agent. Its retransmission
+ * gets one: see reversed_flows.h. */
+#define DROP_INVALID "ct state invalid drop"
 
 static const uint8_t families[] = {4, 6};
 
@@ -418,6 +421,8 @@ static void add_all_outbound(struct script *s, const char *chain, bool has_users
     /* The kernel's own connections, as those of NFS and iSCSI, have no user: a program that relays
      * them could wait for its own memory. */
     rule(s, chain, "meta l4proto tcp %s%s", has_users ? "meta skuid != 4294967295 " : "", capture);
+    if (has_users)
+        rule(s, chain, "meta skuid != 4294967295 " DROP_INVALID);
 }
 
 static void add_entries(struct script *s, const char *chain, const char *rest)
@@ -437,6 +442,8 @@ static void add_destinations(struct script *s, const char *chain, bool has_users
 {
     add_exclusions(s, chain, has_users);
     add_entries(s, chain, capture);
+    if (has_users)
+        add_entries(s, chain, DROP_INVALID);
     if (s->plan->takes_all)
         add_all_outbound(s, chain, has_users, capture);
 }

@@ -54,6 +54,7 @@ static const struct {
     {"ack",         NFT_TYPE_TCP_FLAGS,    TH_ACK},
     {"established", NFT_TYPE_CT_STATE,     NF_CT_STATE_BIT(IP_CT_ESTABLISHED)},
     {"new",         NFT_TYPE_CT_STATE,     NF_CT_STATE_BIT(IP_CT_NEW)},
+    {"invalid",     NFT_TYPE_CT_STATE,     NF_CT_STATE_INVALID_BIT},
     {"untracked",   NFT_TYPE_CT_STATE,     NF_CT_STATE_UNTRACKED_BIT},
     {"dnat",        NFT_TYPE_CT_STATUS,    IPS_DST_NAT},
     {"original",    NFT_TYPE_CT_DIRECTION, IP_CT_DIR_ORIGINAL},

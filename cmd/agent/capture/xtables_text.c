@@ -815,6 +815,8 @@ void xtables_format(const struct capture_plan *p, uint8_t family, struct buf *ou
     buf_adds(out, "COMMIT\n");
     begin_table(out, XTABLES_MANGLE, mangle);
     buf_printf(&rules,
+               /* See DROP_INVALID of nft_script.c. */
+               "-A " PREFIX "TAKE -p tcp -m tcp --syn -m conntrack --ctstate INVALID -j DROP\n"
                "-A " PREFIX "TAKE -j CONNMARK --set-xmark %s\n"
                "-A " PREFIX "TAKE -j MARK --set-xmark %s\n",
                HERE(p), HERE(p));

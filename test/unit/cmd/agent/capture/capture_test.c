@@ -613,17 +613,17 @@ TEST(addresses_come_and_go_without_new_rules_in_nftables)
     w.plan.services = services;
     w.plan.service_count = 1;
     apply(&w);
-    CHECK(shell_says("test $(nft -a list chain inet weft output | sed -n 's/.*@services4.*handle //p') -lt 100"));
+    CHECK(shell_says("test $(nft -a list chain inet weft output | sed -n 's/.*@services4 ct mark.*handle //p') -lt 100"));
     for (unsigned i = 0; i < 10; i++) {
         w.plan.services = &services[i % 2];
         w.plan.service_count = 2;
         apply(&w);
     }
-    CHECK(shell_says("test $(nft -a list chain inet weft output | sed -n 's/.*@services4.*handle //p') -lt 100"));
+    CHECK(shell_says("test $(nft -a list chain inet weft output | sed -n 's/.*@services4 ct mark.*handle //p') -lt 100"));
     check_arrived(dial("10.9.0.2:8080"), w.peer_app, NULL);
     check_arrived(dial("[fd09::2]:8080"), w.outbound6, "[fd09::2]:8080");
     apply(&w);
-    CHECK(shell_says("test $(nft -a list chain inet weft output | sed -n 's/.*@services4.*handle //p') -ge 40"));
+    CHECK(shell_says("test $(nft -a list chain inet weft output | sed -n 's/.*@services4 ct mark.*handle //p') -ge 40"));
     check_arrived(dial("[fd09::2]:8080"), w.outbound6, "[fd09::2]:8080");
     world_done(&w);
 }

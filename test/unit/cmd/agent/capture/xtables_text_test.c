@@ -115,6 +115,7 @@ TEST(what_is_never_taken_comes_before_what_is)
                 "-A WEFT_SELECT -d 240.240.0.0/16 -p tcp -j WEFT_TAKE\n"
                 "-A WEFT_SELECT -d 10.0.0.7/32 -p tcp -m tcp --dport 5432 -j WEFT_TAKE\n");
     check_lines(text, "-A WEFT_TAKE",
+                "-A WEFT_TAKE -p tcp -m tcp --syn -m conntrack --ctstate INVALID -j DROP\n"
                 "-A WEFT_TAKE -j CONNMARK --set-xmark 0x1000/0x3000\n"
                 "-A WEFT_TAKE -j MARK --set-xmark 0x1000/0x3000\n");
     check_lines(text, "-A WEFT_OUTPUT",
