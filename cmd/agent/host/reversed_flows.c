@@ -54,7 +54,7 @@ static uint16_t read_port(const struct nlattr *a)
 {
     const uint8_t *p = nl_value(a);
 
-    return nl_size(a) == 2 ? (uint16_t)(p[0] << 8 | p[1]) : 0;
+    return (uint16_t)(nl_size(a) == 2 ? p[0] << 8 | p[1] : 0);
 }
 
 static int read_addresses(const struct nlattr *a, void *arg)

@@ -6,8 +6,8 @@
  * from the same local port is invalid until the entry expires, which may take minutes. Such a SYN
  * cannot be captured, so the rules drop it; its retransmission succeeds once the entry is gone.
  *
- * Flow:      the table is read at doubling intervals during the first minute. A connection that
- *            ends later was seen to end, so its entry is replaced or expires within 10 s.
+ * Flow:      the table is read at doubling intervals during the first minute. Tracking sees
+ *            the end of a connection that lasts longer, and replaces or expires its entry.
  * Ownership: the agent owns it.
  * Threads:   the control thread.
  * Limits:    REVERSED_FLOWS_READ_MAX.
