@@ -126,8 +126,12 @@ def test_calls_go_on_when_a_firewall_has_forgotten_a_kept_connection(t):
     call(t, "echo", 1)
     kept = t["client"].run("ss", "-Htn", "state", "established", "dst", f"{t['one'].ip4}:9002").stdout
     ports = ", ".join(line.split()[2].rsplit(":", 1)[1] for line in kept.splitlines())
-    rule = f"type filter hook prerouting priority -400; tcp dport 9002 tcp sport {{ {ports} }} drop;"
-    assert t["one"].run("nft", "-f", "-", text=f"table inet forgot {{ chain in {{ {rule} }}; }}").returncode == 0
+    # Both directions: a retransmission of the other agent would be a sign of life.
+    chains = "".join(
+        f"chain {hook} {{ type filter hook {hook} priority -400; tcp {own} 9002 tcp {other} {{ {ports} }} drop; }}; "
+        for hook, own, other in (("prerouting", "dport", "sport"), ("output", "sport", "dport"))
+    )
+    assert t["one"].run("nft", "-f", "-", text=f"table inet forgot {{ {chains}}}").returncode == 0
     call(t, "echo", 1)
 
 
