@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 from mesh import PYTHON, Mesh, wait_until
-from test_wasm import engine, plugin  # noqa: F401 (a fixture)
+from test_wasm import plugin, require_engine
 
 # Answers each connection without end. The head makes it a response that only the close delimits.
 SOURCE = r"""
@@ -95,5 +95,6 @@ def test_a_killed_agent_resets_the_streams_of_its_neighbours(m, caller, agent):
 
 
 def test_a_killed_agent_resets_a_stream_behind_a_network_filter(clean):
+    require_engine()
     clean.apply(plugin(type="NETWORK", match=[{"mode": "SERVER"}]))
     test_a_killed_agent_resets_the_streams_of_its_neighbours(clean, "outsider", "source")

@@ -38,6 +38,10 @@ spec:
 
 @pytest.fixture(scope="module", autouse=True)
 def engine():
+    require_engine()
+
+
+def require_engine():
     found = any(ctypes.util.find_library(f"javascriptcoregtk-{api}") for api in ("4.1", "4.0", "6.0"))
     if not found and os.environ.get("CI") != "true":
         pytest.skip("the package libjavascriptcoregtk-4.1-0 is not installed")
