@@ -40,13 +40,14 @@ pytest() { # ARGUMENT...
 
 # Test files run side by side, since they mostly wait. A busy machine stalls real clocks and kernels, so a file with a
 # failure runs once more, alone and from its start: its tests share a mesh, in which the failed one has left its traces.
-# More than two such files are a failure.
+# More than two such files, or more than two failed tests, are a failure.
 with_second_run() { # PATH...
     local code files
     pytest -n 4 --dist loadfile "$@" >"$first"
     code=$?
     mapfile -t files < <(sed -nE 's/^(FAILED|ERROR) (test\/e2e\/[^: ]+\.py).*/\2/p' "$first" | sort -u)
-    if [ "$code" != 1 ] || [ "${#files[@]}" = 0 ] || [ "${#files[@]}" -gt 2 ]; then
+    if [ "$code" != 1 ] || [ "${#files[@]}" = 0 ] || [ "${#files[@]}" -gt 2 ] ||
+        [ "$(grep -ac '^FAILED test/' "$first")" -gt 2 ]; then
         cat "$first"
         return "$code"
     fi
