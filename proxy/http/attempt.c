@@ -117,54 +117,77 @@ static void count_end(const struct attempt *a, enum outcome why)
         atomic_fetch_add_explicit(&a->to.block->errors, 1, memory_order_relaxed);
 }
 
-/* A trailers-only gRPC response has its status in the head. */
+/* ---- the verdict on the endpoint ---- */
+
+/* The status in HTTP's terms. gRPC has its own in the trailers, or in the head if that is all. */
 static unsigned answered_status(const struct attempt *a)
 {
-    const struct http_head *h = &a->stream->in_head;
-    int grpc = a->exchange->info.is_grpc ? grpc_status(h->fields, h->count) : -1;
+    const struct stream *s = a->stream;
+    int grpc = -1;
 
-    return grpc < 0 ? h->status : grpc_http_status(grpc);
+    if (a->exchange->info.is_grpc)
+        grpc = s->in_trailer_count > 0 ? grpc_status(s->in_trailers, s->in_trailer_count)
+                                       : grpc_status(s->in_head.fields, s->in_head.count);
+    return grpc < 0 ? s->in_head.status : grpc_http_status(grpc);
 }
 
-/* Report the result of the attempt to outlier detection. */
-static void report(struct attempt *a, enum outlier_result result, unsigned status)
+/* Each attempt has at most one verdict: OUTLIER_LOCAL, or OUTLIER_ANSWER with a status. */
+static void judge(struct attempt *a, enum outlier_result result, unsigned status)
 {
     const struct cluster *c = a->exchange->info.cluster;
+    int64_t now_ms = loop_now_ms(a->worker->loop);
+    struct cluster_view *v;
 
-    if (c->outlier.is_on && a->exchange->info.endpoint)
-        outlier_report(worker_view(a->worker, c), c, a->to.block, result, status,
-                       loop_now_ms(a->worker->loop));
+    a->is_judged = true;
+    if (!c->outlier.is_on || !a->exchange->info.endpoint)
+        return;
+    v = worker_view(a->worker, c);
+    if (result == OUTLIER_ANSWER)
+        outlier_report(v, c, a->to.block, OUTLIER_CONNECTED, 0, now_ms);
+    outlier_report(v, c, a->to.block, result, status, now_ms);
 }
 
 void attempt_answered(struct attempt *a)
 {
-    report(a, OUTLIER_CONNECTED, 0);
-    report(a, OUTLIER_ANSWER, answered_status(a));
+    const struct stream *s = a->stream;
+
+    a->is_answered = true;
+    if (s->in_ended || s->in_head.status >= 300 || s->in_head.framing == HTTP_BODY_TUNNEL)
+        judge(a, OUTLIER_ANSWER, answered_status(a));
 }
 
-/* Report an attempt without a complete response. A client that left and a local limit do not count
- * against the endpoint. */
-static void report_end(struct attempt *a, enum outcome why)
+/* Is the endpoint to blame for a timeout? Not if the client is slow to read or to send. */
+static bool is_awaited(const struct attempt *a)
+{
+    const struct stream *s = a->stream;
+
+    return !a->is_answered || (!s->in_ended && s->in.n == 0 && s->out_ended);
+}
+
+/* A client that left and a local limit do not count against the endpoint. */
+static void judge_end(struct attempt *a, enum outcome why)
 {
     static const bool broke[OUTCOMES] = {
-        [OUTCOME_CONNECT_FAILED] = true,    [OUTCOME_CONNECT_TIMEOUT] = true,
-        [OUTCOME_UPSTREAM_TLS] = true,      [OUTCOME_UPSTREAM_CLOSED] = true,
-        [OUTCOME_UPSTREAM_REFUSED] = true,  [OUTCOME_UPSTREAM_RESET] = true,
-        [OUTCOME_UPSTREAM_PROTOCOL] = true, [OUTCOME_UPSTREAM_CUT] = true,
+        [OUTCOME_CONNECT_FAILED] = true,     [OUTCOME_CONNECT_TIMEOUT] = true,
+        [OUTCOME_UPSTREAM_TLS] = true,       [OUTCOME_UPSTREAM_CLOSED] = true,
+        [OUTCOME_UPSTREAM_REFUSED] = true,   [OUTCOME_UPSTREAM_RESET] = true,
+        [OUTCOME_UPSTREAM_PROTOCOL] = true,  [OUTCOME_UPSTREAM_CUT] = true,
+        [OUTCOME_UPSTREAM_CUT_RESET] = true, [OUTCOME_UPSTREAM_CUT_WRONG] = true,
     };
-    bool answered = a->stream && a->stream->in_has_head;
     bool late = why == OUTCOME_REQUEST_TIMEOUT || why == OUTCOME_TRY_TIMEOUT;
 
-    if (a->stream && !answered)
-        report(a, OUTLIER_CONNECTED, 0);
-    if (broke[why] || (late && !answered))
-        report(a, OUTLIER_LOCAL, 0);
+    if (a->is_judged)
+        return;
+    if (broke[why] || (late && is_awaited(a)))
+        judge(a, OUTLIER_LOCAL, 0);
+    else if (a->is_answered)
+        judge(a, OUTLIER_ANSWER, answered_status(a));
 }
 
 void attempt_close(struct attempt *a, enum outcome why)
 {
     count_end(a, why);
-    report_end(a, why);
+    judge_end(a, why);
     a->exchange->attempt = NULL;
     a->exchange->info.upstream = NULL;
     if (a->stream)

@@ -21,6 +21,8 @@ struct attempt {
     struct stream *stream; /* NULL until connected */
     struct breaker *counted; /* for upstream_request_end */
     bool head_sent, reused, timed_out;
+    bool is_answered; /* the head of the application's response has arrived */
+    bool is_judged;   /* the verdict on the endpoint has been reported */
     int64_t started_ms;
 };
 
@@ -28,6 +30,7 @@ struct attempt {
 enum outcome attempt_open(struct exchange *x, bool fresh);
 /* The connection is there: open a stream. Not OUTCOME_NONE: it is gone again, or the cluster has too many requests. */
 enum outcome attempt_connect(struct attempt *a);
-/* The head of its answer is there: that says how the endpoint is, however long the rest takes. */
+/* The response head has arrived. A success is judged only at its end, because the body may break
+ * off or stall, and gRPC has its status in the trailers. */
 void attempt_answered(struct attempt *a);
 void attempt_close(struct attempt *a, enum outcome why);

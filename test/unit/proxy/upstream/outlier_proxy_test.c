@@ -177,26 +177,50 @@ TEST(connections_that_are_relayed_count_too)
     origin_stop(&good);
 }
 
-/* The endpoint is judged when its answer begins, and once more when that breaks off. */
-TEST(an_answer_that_breaks_off_is_a_failure)
+/* Send a gRPC request, and wait until the proxy has closed the connection. */
+static void ask_to_the_end(struct proxy_node *n, const char *path)
 {
+    char text[512];
+    int fd = dial(n->outbound);
+
+    snprintf(text, sizeof(text),
+             "GET %s HTTP/1.1\r\nhost: svc.test\r\ncontent-type: application/grpc\r\n"
+             "te: trailers\r\nconnection: close\r\nx-envoy-upstream-rq-timeout-ms: %d\r\n\r\n",
+             path, strcmp(path, "/stall") == 0 ? 200 : 0);
+    CHECK(put_all(fd, text, strlen(text)));
+    while (recv(fd, text, sizeof(text), 0) > 0)
+        ;
+    close(fd);
+    CHECK(node_is_quiet(n));
+}
+
+TEST(an_endpoint_is_judged_by_its_whole_answer)
+{
+    static const struct {
+        const char *first, *second, *third;
+        int ejected; /* by two failures in a row */
+    } rows[] = {
+        {"/",           "/cut",       "/cut",        1},
+        {"/",           "/stall",     "/stall",      1},
+        {"/",           "/trailer/2", "/trailer/14", 1},
+        {"/",           "/trailer/5", "/trailer/5",  0}, /* NOT_FOUND is no fault of the endpoint */
+        {"/cut",        "/trailer/0", "/cut",        0},
+        {"/status/500", "/",          "/status/500", 0},
+    };
     struct origin bad;
-    struct message m;
-    struct proxy_node n;
 
     origin_start(&bad, "bad", ORIGIN_HTTP);
-    node_start(&n, 1, 0, NULL, NULL);
-    node_apply(&n, snapshot_of(&n, &bad.port, 1, APP_HTTP, 2));
-    CHECK_INT(get_once(n.outbound, "/status/500", &m), 500);
-    message_free(&m);
-    get_once(n.outbound, "/cut", &m); /* its head is a 200, which ends the row; then one failure */
-    message_free(&m);
-    CHECK(node_is_quiet(&n));
-    CHECK_INT(number(&n, "active"), 0);
-    CHECK_INT(get_once(n.outbound, "/status/500", &m), 500);
-    message_free(&m);
-    CHECK(node_is_quiet(&n));
-    CHECK_INT(number(&n, "active"), 1);
-    node_stop(&n);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct proxy_node n;
+
+        node_start(&n, 1, 0, NULL, NULL);
+        node_apply(&n, snapshot_of(&n, &bad.port, 1, APP_HTTP, 2));
+        ask_to_the_end(&n, rows[i].first);
+        ask_to_the_end(&n, rows[i].second);
+        CHECK_INT(number(&n, "active"), 0);
+        ask_to_the_end(&n, rows[i].third);
+        CHECK_INT(number(&n, "active"), rows[i].ejected);
+        node_stop(&n);
+    }
     origin_stop(&bad);
 }
