@@ -105,14 +105,40 @@ static void end_runs(struct endpoint_block *block)
     atomic_store_explicit(&block->run_local, 0, memory_order_relaxed);
 }
 
+static bool is_failing(const struct endpoint_block *block)
+{
+    return atomic_load_explicit(&block->run_errors, memory_order_relaxed) > 0 ||
+           atomic_load_explicit(&block->run_gateway, memory_order_relaxed) > 0 ||
+           atomic_load_explicit(&block->run_local, memory_order_relaxed) > 0;
+}
+
+/* `failed` may not be ejected. If all others that are left fail too, the ejected are no worse. */
+static void recall_if_all_fail(struct cluster_view *v, const struct outlier_policy *p,
+                               const struct endpoint_block *failed, int64_t now_ms)
+{
+    struct outlier_detector *d = v->outlier_detector;
+
+    for (size_t i = 0; i < v->set->count; i++) {
+        const struct endpoint_block *b = v->blocks[i];
+
+        if (b != failed && !outlier_is_out(b, now_ms) && !is_failing(b))
+            return;
+    }
+    if (atomic_exchange(&d->recall_until_ms, now_ms + p->interval_ms) <= now_ms)
+        atomic_fetch_add_explicit(&d->generation, 1, memory_order_release);
+}
+
 /* Under the lock. All rows end, so that the endpoint begins anew when it is back. For how long; 0: it stays. */
 static int64_t eject(struct cluster_view *v, const struct outlier_policy *p, struct endpoint_block *block, int64_t now_ms)
 {
     int64_t for_ms, most_ms = MAX(p->base_ms, (int64_t)EJECTION_MS_MAX);
+    size_t out = count_out(v, now_ms);
     unsigned times;
 
-    if ((count_out(v, now_ms) + 1) * 100 > (size_t)p->max_percent * v->set->count) {
+    if ((out + 1) * 100 > (size_t)p->max_percent * v->set->count) {
         atomic_fetch_add_explicit(&v->outlier_detector->overflows, 1, memory_order_relaxed);
+        if (out > 0)
+            recall_if_all_fail(v, p, block, now_ms);
         return 0;
     }
     times = ejection_count(block, p, now_ms);
@@ -121,6 +147,8 @@ static int64_t eject(struct cluster_view *v, const struct outlier_policy *p, str
     block->ejection_count = times;
     for_ms = MIN(p->base_ms * times, most_ms);
     end_runs(block);
+    if (out + 1 == v->set->count)
+        atomic_store(&v->outlier_detector->all_out_until_ms, now_ms + for_ms);
     atomic_store_explicit(&block->out_since_ms, now_ms, memory_order_relaxed);
     atomic_store_explicit(&block->ejected_until_ms, now_ms + for_ms, memory_order_release);
     atomic_fetch_add_explicit(&v->outlier_detector->ejections, 1, memory_order_relaxed);
@@ -248,6 +276,41 @@ static enum endpoint_use use_of(struct cluster_view *v, size_t i, int64_t now_ms
     return last_until > now_ms ? ENDPOINT_LAST : ENDPOINT_USED;
 }
 
+/* Is the time still to come? Then the view is refreshed at that time. */
+static bool lasts(struct cluster_view *v, const atomic_llong *until, int64_t now_ms)
+{
+    int64_t until_ms = atomic_load_explicit(until, memory_order_acquire);
+
+    if (until_ms > now_ms)
+        v->refresh_ms = MIN(v->refresh_ms, until_ms);
+    return until_ms > now_ms;
+}
+
+static bool has_reachable(const struct cluster_view *v, int64_t now_ms)
+{
+    for (size_t i = 0; i < v->set->count; i++) {
+        const struct endpoint_block *b = v->blocks[i];
+
+        if (v->use[i] == ENDPOINT_USED && !atomic_load(&b->is_away) &&
+            atomic_load(&b->last_until_ms) <= now_ms)
+            return true;
+    }
+    return false;
+}
+
+static void recall_ejected(struct cluster_view *v, int64_t now_ms)
+{
+    const struct outlier_detector *d = v->outlier_detector;
+
+    if (lasts(v, &d->all_out_until_ms, now_ms) ||
+        (!lasts(v, &d->recall_until_ms, now_ms) && has_reachable(v, now_ms)))
+        return;
+    for (size_t i = 0; i < v->set->count; i++) {
+        if (outlier_is_out(v->blocks[i], now_ms))
+            v->use[i] = ENDPOINT_USED;
+    }
+}
+
 static void find_uses(struct cluster_view *v, int64_t now_ms)
 {
     size_t used = 0;
@@ -261,6 +324,7 @@ static void find_uses(struct cluster_view *v, int64_t now_ms)
         if (v->use[i] == ENDPOINT_LAST) /* its time has come */
             v->use[i] = ENDPOINT_USED;
     }
+    recall_ejected(v, now_ms);
 }
 
 void outlier_refresh(struct cluster_view *v, const struct cluster *c, int64_t now_ms)

@@ -5,6 +5,9 @@
  *            the outlier_detector's generation, and at the clock, before they choose (outlier_refresh).
  * Return:    nobody has to come by: an endpoint is out until a moment, and the next choice after it sees that. Workers
  *            look every few seconds as well, so that the log tells of a return where there are no choices.
+ * Recall:    an ejection assumes that other endpoints serve. Ejected endpoints are used again when the
+ *            others are gone, cannot be reached or all fail. The exception is a policy that has
+ *            ejected every endpoint (maxEjectionPercent 100), which asks for a circuit breaker.
  * Ownership: one outlier_detector per cluster, refcounted; it outlives snapshots, as blocks do.
  * Threads:   any worker's; all that is shared is atomic, or under the outlier_detector's lock.
  * Source:    DestinationRule outlierDetection; Envoy's outlier detection. An endpoint is out for baseEjectionTime times the
@@ -30,6 +33,8 @@ struct outlier_detector {
     struct str name; /* owned; of the cluster */
     pthread_mutex_t lock;
     atomic_uint generation; /* rises with every ejection, and when reach.c finds that an endpoint is gone or back */
+    atomic_llong all_out_until_ms; /* maxEjectionPercent allowed the ejection of the last endpoint */
+    atomic_llong recall_until_ms;  /* all that are not ejected fail, so the ejected are used too */
     atomic_ullong ejections, overflows; /* done; not done, since too many are out */
 };
 

@@ -4,6 +4,7 @@
 #include <pthread.h>
 
 #include "proxy/upstream/balance.h"
+#include "proxy/upstream/reach.h"
 #include "test/unit/fixtures/proxy_world.h"
 
 /* `count` endpoints, and a policy that leaves any of them out after three errors for 1 s. */
@@ -256,6 +257,66 @@ TEST(without_enough_healthy_ones_all_are_used)
     status(&w, 3, 500, 3);
     CHECK_INT(usable(&w), 0);
     CHECK_INT(balance_pick(w.v, BALANCE_RANDOM, &(uint64_t){1}, NULL, NULL), BALANCE_NONE);
+    choices_done(&w);
+}
+
+/* Replace the endpoints of the view by the first `count` of them. */
+static void keep_first(struct choices *w, size_t count)
+{
+    struct endpoint_set *set = part_new(sizeof(*set));
+
+    set->endpoints = w->c->endpoints->endpoints;
+    set->count = count;
+    cluster_view_show(w->v, &w->table, set, w->now);
+    part_unref(set);
+}
+
+TEST(an_ejected_endpoint_is_used_when_the_others_are_gone)
+{
+    for (uint32_t percent = 50; percent <= 100; percent += 50) {
+        struct choices w;
+
+        world_init(&w, 2);
+        w.c->outlier.max_percent = percent;
+        status(&w, 0, 500, 3);
+        CHECK_INT(usable(&w), 1);
+        keep_first(&w, 1);
+        CHECK_INT(usable(&w), 1);
+        keep_first(&w, 2);
+        CHECK_INT(usable(&w), 1);
+        CHECK_INT(w.v->use[0], ENDPOINT_EJECTED);
+        choices_done(&w);
+    }
+}
+
+TEST(an_ejected_endpoint_is_used_when_the_others_cannot_be_reached)
+{
+    struct choices w;
+
+    world_init(&w, 2);
+    status(&w, 0, 500, 3);
+    reach_failed(w.v, &w.v->set->endpoints[1].addr, w.now);
+    CHECK_INT(usable(&w), 2);
+    reach_worked(w.v, &w.v->set->endpoints[1].addr);
+    CHECK_INT(usable(&w), 1);
+    choices_done(&w);
+}
+
+TEST(ejected_endpoints_are_used_while_all_others_fail)
+{
+    struct choices w;
+
+    world_init(&w, 4);
+    w.c->outlier.max_percent = 50;
+    w.c->outlier.base_ms = 60000;
+    status(&w, 0, 500, 3);
+    status(&w, 1, 500, 3);
+    local(&w, 2, OUTLIER_LOCAL, 4);
+    CHECK_INT(usable(&w), 2); /* the fourth one serves */
+    local(&w, 3, OUTLIER_LOCAL, 3);
+    CHECK_INT(usable(&w), 4);
+    w.now += w.c->outlier.interval_ms;
+    CHECK_INT(usable(&w), 2);
     choices_done(&w);
 }
 
