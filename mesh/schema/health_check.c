@@ -1,8 +1,13 @@
 #include "mesh/schema/health_check.h"
 
+#include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
+
 #include "mesh/base/duration.h"
 
 #define WORDS_MAX    64u
+#define TEXT_MAX     1024u
 #define HEARTBEAT_NS 3600000000000ll
 
 static const char *const names[] = {
@@ -45,16 +50,6 @@ static int read_page(struct str text, struct health_check *c, struct arena *a, s
     return 0;
 }
 
-static int read_port(struct str text, struct health_check *c, struct err *err)
-{
-    uint64_t value = 0;
-
-    if (text.n && !str_uint(text, 1, UINT16_MAX, &value))
-        return err_set(err, ERR_INVALID, "\"%.*s\" is not a port", STR_ARG(text));
-    c->at.port = (uint16_t)value;
-    return 0;
-}
-
 /* The next word; one in double quotes may have blanks in it. False: none is left, or a quote is not
  * closed. */
 static bool next_word(struct str *rest, struct str *word)
@@ -71,6 +66,104 @@ static bool next_word(struct str *rest, struct str *word)
     *rest = str_sub(s, end + is_quoted, s.n);
     return true;
 }
+
+/* ---- tcp ---- */
+
+static const char escapes[] = "rnt\\\"", escaped[] = "\r\n\t\\\"";
+
+/* Take what follows a backslash. */
+static bool take_escape(struct str *rest, char *out)
+{
+    const char *known = rest->n > 0 ? memchr(escapes, rest->p[0], sizeof(escapes) - 1) : NULL;
+
+    if (known) {
+        *out = escaped[known - escapes];
+        *rest = str_sub(*rest, 1, rest->n);
+        return true;
+    }
+    if (rest->n < 3 || rest->p[0] != 'x' || !isxdigit((unsigned char)rest->p[1]) ||
+        !isxdigit((unsigned char)rest->p[2]))
+        return false;
+    *out = (char)strtoul((const char[]){rest->p[1], rest->p[2], 0}, NULL, 16);
+    *rest = str_sub(*rest, 3, rest->n);
+    return true;
+}
+
+/* Take `keyword "TEXT"` if the keyword comes next. */
+static int take_text(struct str *rest, const char *keyword, struct arena *a, struct str *out,
+                     struct err *err)
+{
+    struct str s = *rest, word;
+    char bytes[TEXT_MAX];
+    size_t n = 0;
+
+    if (!next_word(&s, &word) || !str_eq(word, str_from(keyword)))
+        return 0;
+    s = str_trim(s);
+    if (!str_starts(s, STR("\"")))
+        return err_set(err, ERR_INVALID, "%s needs a text in double quotes", keyword);
+    for (s = str_sub(s, 1, s.n); s.n > 0 && s.p[0] != '"' && n < TEXT_MAX; n++) {
+        bytes[n] = s.p[0];
+        s = str_sub(s, 1, s.n);
+        if (bytes[n] == '\\' && !take_escape(&s, &bytes[n]))
+            return err_set(err, ERR_INVALID,
+                           "%s: the escapes are \\r, \\n, \\t, \\\\, \\\" and \\xHH", keyword);
+    }
+    if (n == 0 || !str_starts(s, STR("\"")))
+        return err_set(err, ERR_INVALID, "%s needs 1 to %u bytes and a closing quote", keyword,
+                       TEXT_MAX);
+    *out = arena_str(a, (struct str){bytes, n});
+    *rest = str_sub(s, 1, s.n);
+    return 0;
+}
+
+static int read_tcp(struct str text, struct health_check *c, struct arena *a, struct err *err)
+{
+    struct str rest = text, word;
+    uint64_t port = 0;
+
+    if (next_word(&rest, &word) && !str_eq(word, STR("send")) && !str_eq(word, STR("expect"))) {
+        if (!str_uint(word, 1, UINT16_MAX, &port))
+            return err_set(err, ERR_INVALID, "\"%.*s\" is not a port", STR_ARG(word));
+        text = rest;
+    }
+    c->at.port = (uint16_t)port;
+    if (take_text(&text, "send", a, &c->send, err) ||
+        take_text(&text, "expect", a, &c->expect, err))
+        return -1;
+    if (str_trim(text).n > 0 || (c->send.n > 0 && c->expect.n == 0))
+        return err_set(
+            err, ERR_INVALID,
+            "write tcp PORT send \"TEXT\" expect \"TEXT\"; the port and send are optional");
+    return 0;
+}
+
+void health_check_quote(struct str bytes, struct buf *out)
+{
+    buf_addc(out, '"');
+    for (size_t i = 0; i < bytes.n; i++) {
+        const char *known = memchr(escaped, bytes.p[i], sizeof(escaped) - 1);
+        unsigned char byte = (unsigned char)bytes.p[i];
+
+        if (known)
+            buf_printf(out, "\\%c", escapes[known - escaped]);
+        else if (byte < ' ' || byte >= 0x7f)
+            buf_printf(out, "\\x%02x", byte);
+        else
+            buf_addc(out, bytes.p[i]);
+    }
+    buf_addc(out, '"');
+}
+
+static void print_text(const char *keyword, struct str bytes, struct buf *out)
+{
+    if (bytes.n == 0)
+        return;
+    buf_printf(out, " %s ", keyword);
+    health_check_quote(bytes, out);
+}
+
+/* ---- other kinds ---- */
 
 static bool has_control(struct str s)
 {
@@ -127,7 +220,7 @@ static int read_rest(struct str text, struct health_check *c, struct arena *a, s
     case CHECK_HTTPS:
         return read_page(text, c, a, err);
     case CHECK_TCP:
-        return read_port(text, c, err);
+        return read_tcp(text, c, a, err);
     case CHECK_GRPC:
         if (text.n > 255 || !is_plain(text))
             return err_set(err, ERR_INVALID, "\"%.*s\" is not the name of a gRPC service",
@@ -190,6 +283,8 @@ void health_check_print(const struct health_check *c, struct buf *out)
 
         buf_printf(out, " %s%.*s%s", quote, STR_ARG(c->command[i]), quote);
     }
+    print_text("send", c->send, out);
+    print_text("expect", c->expect, out);
     if (c->kind == CHECK_HEARTBEAT) {
         buf_addc(out, ' ');
         buf_duration(out, c->timeout_ms * 1000000);

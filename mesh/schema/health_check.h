@@ -17,7 +17,7 @@ enum check_kind {
     CHECK_NONE,      /* always healthy */
     CHECK_HTTP,      /* 2xx and 3xx */
     CHECK_HTTPS,     /* the same, whatever the certificate is */
-    CHECK_TCP,       /* a connection can be made */
+    CHECK_TCP,       /* a connection can be made, and what is expected arrives on it */
     CHECK_GRPC,      /* grpc.health.v1.Health/Check says SERVING */
     CHECK_EXEC,      /* a program ends with code 0 */
     CHECK_HEARTBEAT, /* the application sends heartbeats in time */
@@ -36,7 +36,8 @@ struct health_check {
     struct str host;            /* HTTP: the Host header; empty: the address */
     struct check_field *fields; /* HTTP: further headers, with names in lower case */
     size_t field_count;
-    struct str *command; /* of CHECK_EXEC, with its arguments */
+    struct str send, expect; /* TCP: bytes to send, and to find in the reply; empty: none */
+    struct str *command;     /* of CHECK_EXEC, with its arguments */
     size_t command_count;
     int64_t interval_ms, timeout_ms; /* of CHECK_HEARTBEAT timeout_ms is how long one counts */
     int64_t delay_ms;                /* before the first one */
@@ -57,10 +58,12 @@ struct health_run {
 bool health_run_record(struct health_run *r, const struct health_check *c, bool is_good);
 bool health_run_is_open(const struct health_run *r); /* the next results may change it */
 
-/* "http [PORT]/PATH", "https [PORT]/PATH", "tcp [PORT]", "grpc [SERVICE]", "exec COMMAND
- * [ARGUMENT...]", "heartbeat DURATION" or "unit NAME". Kind and target are set, and of a heartbeat
- * its time. */
+/* "http [PORT]/PATH", "https [PORT]/PATH", "tcp [PORT] [[send TEXT] expect TEXT]", "grpc
+ * [SERVICE]", "exec COMMAND [ARGUMENT...]", "heartbeat DURATION" or "unit NAME". Kind and target
+ * are set, and of a heartbeat its time. */
 int health_check_parse(struct str text, struct arena *a, struct health_check *out,
                        struct err *err) MUST_USE;
+/* Append bytes as a TEXT of a check: in double quotes, with escapes. */
+void health_check_quote(struct str bytes, struct buf *out);
 /* Describe a check for display, such as "http 10.0.0.5:8080/healthz". */
 void health_check_print(const struct health_check *c, struct buf *out);

@@ -244,6 +244,8 @@ static void copy_check(struct watched *w, const struct health_check *c, const st
 
     w->check = *c;
     w->check.target = arena_str(a, c->target);
+    w->check.send = arena_str(a, c->send);
+    w->check.expect = arena_str(a, c->expect);
     w->check.host = arena_str(a, c->host);
     w->check.server = arena_str(a, c->server);
     w->check.command = ARENA_ARRAY(a, c->command_count, struct str);

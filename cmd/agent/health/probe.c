@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -20,9 +21,10 @@
 #define ANSWER_MAX  1000 /* of a gRPC health response, which has a few bytes */
 #define GRPC_HEAD   5
 #define SERVING     1
-#define OUTPUT_KEPT 4096u /* the end of what a program writes */
+#define OUTPUT_KEPT 4096u /* the end of what a program writes, or the beginning of a reply */
+#define REPLY_SHOWN 40u
 
-enum { NOTE_TIMEOUT = 1, NOTE_EXIT = 2, NOTE_FAILED = 4, NOTE_OUTPUT = 8 };
+enum { NOTE_TIMEOUT = 1, NOTE_EXIT = 2, NOTE_FAILED = 4, NOTE_OUTPUT = 8, NOTE_SOCKET = 16 };
 
 struct probe {
     const struct health_check *check;
@@ -39,6 +41,8 @@ struct probe {
     struct watch output; /* of the program; fd -1: it has ended */
     char tail[OUTPUT_KEPT];
     size_t tail_bytes;
+    struct watch socket; /* of a TCP check that expects a reply; else fd -1 */
+    size_t sent_bytes;
     probe_fn *done;
     void *arg;
     char failure[FAILURE_MAX]; /* reported with NOTE_FAILED */
@@ -70,6 +74,8 @@ void probe_cancel(struct probe *p)
         resolver_cancel(p->lookup);
     if (p->dial)
         dial_cancel(p->dial);
+    if (p->socket.fd >= 0)
+        watch_close(&p->socket);
     end_program(p);
     timer_stop(&p->timer);
     task_forget(&p->task);
@@ -220,12 +226,56 @@ static void check_grpc(struct probe *p, const struct probe_tools *t)
 
 /* ---- TCP ---- */
 
+static void fail_reply(struct probe *p, const char *how)
+{
+    char text[FAILURE_MAX], at[ADDR_TEXT_MAX];
+    struct buf b;
+
+    buf_init(&b, ANSWER_MAX);
+    buf_printf(&b, "%s %s; expected ", format_target(p->check, at), how);
+    health_check_quote(str_sub(p->check->expect, 0, MIN(p->check->expect.n, REPLY_SHOWN)), &b);
+    buf_adds(&b, ", received ");
+    health_check_quote((struct str){p->tail, MIN(p->tail_bytes, REPLY_SHOWN)}, &b);
+    str_fit(text, sizeof(text), buf_str(&b));
+    buf_done(&b);
+    end(p, text);
+}
+
+/* A send that fails is left to the read, which finds the connection closed. */
+static void send_and_expect(struct probe *p)
+{
+    const struct health_check *c = p->check;
+    ssize_t n;
+    size_t at;
+
+    if (p->sent_bytes < c->send.n) {
+        n = send(p->socket.fd, c->send.p + p->sent_bytes, c->send.n - p->sent_bytes, MSG_NOSIGNAL);
+        p->sent_bytes += (size_t)MAX(n, 0);
+    }
+    watch_want(&p->socket, true, p->sent_bytes < c->send.n);
+    n = recv(p->socket.fd, p->tail + p->tail_bytes, OUTPUT_KEPT - p->tail_bytes, 0);
+    if (n < 0 && (errno == EAGAIN || errno == EINTR))
+        return;
+    p->tail_bytes += (size_t)MAX(n, 0);
+    if (str_find((struct str){p->tail, p->tail_bytes}, c->expect, &at))
+        end(p, NULL);
+    else if (n <= 0)
+        fail_reply(p, "closed the connection");
+    else if (p->tail_bytes == OUTPUT_KEPT)
+        fail_reply(p, "sent 4 KiB of another reply");
+}
+
 static void on_connected(void *arg, int fd, const struct addr *to, const struct err *err)
 {
     struct probe *p = arg;
 
     (void)to;
     p->dial = NULL;
+    if (!err && p->check->expect.n > 0) {
+        watch_init(&p->socket, &p->task, fd, NOTE_SOCKET, NOTE_SOCKET);
+        task_wake(&p->task, NOTE_SOCKET);
+        return;
+    }
     if (!err)
         (void)close(fd);
     end(p, err ? err->text : NULL);
@@ -377,6 +427,11 @@ static void time_out(struct probe *p)
     const struct health_check *c = p->check;
     char text[FAILURE_MAX], at[ADDR_TEXT_MAX];
 
+    if (p->socket.fd >= 0) {
+        (void)snprintf(text, sizeof(text), "did not pass within %lld ms", (long long)c->timeout_ms);
+        fail_reply(p, text);
+        return;
+    }
     if (c->kind == CHECK_TCP)
         (void)snprintf(text, sizeof(text), "%s accepted no connection within %lld ms",
                        format_target(c, at), (long long)c->timeout_ms);
@@ -399,6 +454,8 @@ static void run(struct task *t, unsigned notes)
         time_out(p);
     else if (notes & NOTE_OUTPUT)
         read_output(p);
+    else if (notes & NOTE_SOCKET)
+        send_and_expect(p);
 }
 
 struct probe *probe_start(const struct probe_tools *t, const struct health_check *c, probe_fn *done,
@@ -410,7 +467,7 @@ struct probe *probe_start(const struct probe_tools *t, const struct health_check
     p->loop = t->loop;
     p->done = done;
     p->arg = arg;
-    p->program.fd = -1;
+    p->program.fd = p->socket.fd = -1;
     task_init(&p->task, t->loop, run);
     timer_init(&p->timer, &p->task, NOTE_TIMEOUT);
     switch (c->kind) {

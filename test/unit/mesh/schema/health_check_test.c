@@ -103,3 +103,32 @@ TEST(a_state_changes_after_so_many_results_in_a_row)
         }
     }
 }
+
+TEST(the_texts_of_a_tcp_check_have_escapes)
+{
+    static const char *const wrong[] = {
+        "tcp send \"PING\"",  "tcp expect PONG",    "tcp expect \"\"",
+        "tcp expect \"open",  "tcp expect \"\\q\"", "tcp expect \"\\x4\"",
+        "tcp expect \"a\" b", "tcp 80 81",          "tcp expect \"a\" send \"b\"",
+    };
+    const struct str text = STR("tcp 6379 send \"a \\\"b\\\\\\r\\n\\x00\\xff\" expect \"+OK\"");
+    struct health_check c;
+    struct arena a;
+    struct buf b;
+    struct err err;
+
+    arena_init(&a);
+    buf_init(&b, 1000);
+    CHECK_INT(health_check_parse(text, &a, &c, &err), 0);
+    CHECK_INT(c.at.port, 6379);
+    CHECK(str_eq(c.send, STR("a \"b\\\r\n\0\xff")));
+    CHECK(str_eq(c.expect, STR("+OK")));
+    health_check_print(&c, &b);
+    CHECK(str_eq(buf_str(&b), text));
+    CHECK_INT(health_check_parse(STR("tcp expect \"220 \""), &a, &c, &err), 0);
+    CHECK(c.send.n == 0 && str_eq(c.expect, STR("220 ")));
+    for (size_t i = 0; i < COUNT(wrong); i++)
+        CHECK_INT(health_check_parse(str_from(wrong[i]), &a, &c, &err), -1);
+    buf_done(&b);
+    arena_done(&a);
+}

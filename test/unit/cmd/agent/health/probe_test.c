@@ -1,7 +1,9 @@
 /* Health checks against servers of this process, and programs. */
 #include "cmd/agent/health/probe.h"
 
+#include <fcntl.h>
 #include <netinet/in.h>
+#include <pthread.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -78,6 +80,59 @@ TEST(a_connection_is_enough_for_tcp)
     c.server = STR_NONE;
     CHECK_INT(close(fd), 0);
     check_probe(&c, "refused");
+    loop_free(loop);
+}
+
+struct replier {
+    int listener;
+    const char *first, *second; /* the parts of the reply; without the second, the server stalls */
+};
+
+static void *reply_to_ping(void *arg)
+{
+    const struct replier *r = arg;
+    char text[6];
+    int fd = accept(r->listener, NULL, NULL);
+
+    if (recv(fd, text, sizeof(text), MSG_WAITALL) == 6 && memcmp(text, "PING\r\n", 6) == 0)
+        (void)send(fd, r->first, strlen(r->first), MSG_NOSIGNAL);
+    if (r->second)
+        (void)send(fd, r->second, strlen(r->second), MSG_NOSIGNAL);
+    else
+        (void)recv(fd, text, 1, 0);
+    (void)close(fd);
+    return NULL;
+}
+
+TEST(tcp_sends_and_expects)
+{
+    static char flood[5000];
+    static const struct {
+        const char *first, *second, *words;
+    } rows[] = {
+        {"+PO", "NG\r\n", NULL},
+        {"hi\r\n+PONG", NULL, NULL},
+        {"", "", "closed the connection; expected \"+PONG\", received \"\""},
+        {"-LOADING\r\n", "", "received \"-LOADING\\r\\n\""},
+        {"", NULL, "did not pass within 300 ms"},
+        {flood, "+PONG", "sent 4 KiB of another reply"},
+    };
+    struct health_check c = {.kind = CHECK_TCP, .send = STR("PING\r\n"), .expect = STR("+PONG")};
+    int fd = listen_here(&c.at);
+
+    memset(flood, 'x', sizeof(flood) - 1);
+    CHECK_INT(fcntl(fd, F_SETFL, 0), 0);
+    open_loop();
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct replier r = {fd, rows[i].first, rows[i].second};
+        pthread_t thread;
+
+        c.timeout_ms = rows[i].words && !rows[i].second ? 300 : 10000;
+        CHECK_INT(pthread_create(&thread, NULL, reply_to_ping, &r), 0);
+        check_probe(&c, rows[i].words);
+        CHECK_INT(pthread_join(thread, NULL), 0);
+    }
+    CHECK_INT(close(fd), 0);
     loop_free(loop);
 }
 
