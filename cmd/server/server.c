@@ -1,4 +1,4 @@
-/* `weft server run`: assemble the parts, run the loop, stop in order. The API has two faces: a Unix
+/* `weft server run`: open the store, the parts and the listeners, run the loop, stop in order. The API has two faces: a Unix
  * socket, where peer credentials decide the role, and a TLS port for agents, enrolment and operators. */
 #include <signal.h>
 #include <stdio.h>
@@ -10,45 +10,22 @@
 
 #include "cmd/cli/call.h"
 #include "cmd/cli/command.h"
-#include "cmd/console/gate.h"
 #include "cmd/server/api/api.h"
-#include "cmd/server/api/census.h"
 #include "cmd/server/api/control_metrics.h"
-#include "cmd/server/api/forward.h"
 #include "cmd/server/auth/lapses.h"
-#include "cmd/server/auth/refusals.h"
-#include "cmd/server/auth/throttle.h"
-#include "cmd/server/certs/acme.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/certs/own_certificate.h"
-#include "cmd/server/certs/rotation.h"
-#include "cmd/server/change/change_log.h"
-#include "cmd/server/change/change_queue.h"
 #include "cmd/server/envoy/envoys.h"
-#include "cmd/server/hosts/ejections.h"
-#include "cmd/server/hosts/gossip_zones.h"
-#include "cmd/server/hosts/membership.h"
-#include "cmd/server/hosts/renewal_queue.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/peers/peers.h"
-#include "cmd/server/peers/settings_follower.h"
-#include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
-#include "cmd/server/publish/publish.h"
-#include "cmd/server/publish/registrar.h"
-#include "cmd/server/publish/retention.h"
 #include "cmd/server/server_commands.h"
-#include "cmd/server/session/member_callers.h"
-#include "cmd/server/session/plain_callers.h"
-#include "cmd/server/session/requests.h"
+#include "cmd/server/server_parts.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/session/steering.h"
-#include "cmd/server/state/audit_trim.h"
-#include "cmd/server/state/mesh_settings.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/storage/storage_commands.h"
-#include "cmd/server/traffic/traffic.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
@@ -78,14 +55,7 @@ enum { NOTE_SIGNAL = 1, NOTE_RENEW = 2, NOTE_REPORT = 4 };
 
 struct server {
     struct server_state state;
-    struct api api;
-    struct retention *retention;
-    struct registrar *registrar;
-    struct peer_route drain_route, refusal_route;
-    struct audit_trim *audit_trim;
-    struct settings_follower *settings_follower;
-    struct store_observer role;
-    struct session_handler membership;
+    struct server_parts parts;
     struct task task;
     struct timer renew_timer, report_timer;
     struct notify notify;
@@ -216,8 +186,8 @@ static int open_state(struct server *server, struct err *err)
     if (!s->store && err->code == ERR_MISSING &&
         file_exists(server_path(&a, dir, SERVER_RESTORING)))
         (void)err_wrap(err, "a restore was cut short here: repeat it (weft restore)");
-    server->api.storage = s->store ? storage_open(s, err) : NULL;
-    if (server->api.storage && !storage_has_ended(server->api.storage, err))
+    server->parts.api.storage = s->store ? storage_open(s, err) : NULL;
+    if (server->parts.api.storage && !storage_has_ended(server->parts.api.storage, err))
         s->revisions = revision_open(s->store, err);
     if (s->revisions)
         revision_keep(s->revisions, s->settings.keep_revisions);
@@ -226,95 +196,6 @@ static int open_state(struct server *server, struct err *err)
         rc = own_certificate_issue(s, err);
     arena_done(&a);
     return rc;
-}
-
-static int open_settings(struct server *server, struct err *err)
-{
-    struct server_state *s = &server->state;
-    struct str proposal;
-    struct arena a;
-
-    arena_init(&a);
-    if (mesh_settings_open(s->store, &s->settings, &a, &proposal, err) == 0)
-        server->settings_follower = settings_follower_new(s, proposal, err);
-    arena_done(&a);
-    return server->settings_follower ? 0 : -1;
-}
-
-static void follow_role(struct store_observer *o)
-{
-    struct server_state *s = &CONTAINER(o, struct server, role)->state;
-
-    jobs_set_writer(&s->jobs, store_is_writer(s->store));
-}
-
-static int check_membership(const struct server_state *s, struct err *err)
-{
-    if (!peers_is_removed(s->peers))
-        return 0;
-    return err_set(err, ERR_MISSING,
-                   "this server was removed from the mesh; to add it again, delete server.ini and "
-                   "%s, and run weft server join",
-                   s->settings.state_dir);
-}
-
-static int open_parts(struct server *server, struct err *err)
-{
-    struct server_state *s = &server->state;
-    struct api *api = &server->api;
-
-    jobs_set_writer(&s->jobs, store_is_writer(s->store));
-    s->peers = peers_new(s);
-    if (check_membership(s, err))
-        return -1;
-    if (open_settings(server, err))
-        return -1;
-    if (label_grants_adopt(s, err))
-        return -1;
-    s->publish = publish_new(s, err);
-    s->presences = s->publish ? presence_new(s, err) : NULL;
-    if (!s->presences)
-        return -1;
-    server->registrar = registrar_new(s);
-    server->retention = retention_new(s);
-    server->audit_trim = audit_trim_new(s);
-    s->throttle = throttle_new();
-    s->sessions = sessions_new(s, err);
-    if (!s->sessions)
-        return -1;
-    api->server = s;
-    refusals_add_route(s, &server->refusal_route);
-    api_add_drain_route(api, &server->drain_route);
-    api->forwarding = forwarding_new(api);
-    api->census_route = census_route_new(api);
-    api->gossip_zones = gossip_zones_new(s, err);
-    if (!api->gossip_zones)
-        return -1;
-    /* An agent learns first whom to refuse. */
-    api->ejections = ejections_new(s, api->gossip_zones, err);
-    if (!api->ejections)
-        return -1;
-    membership_add_handler(s, &server->membership);
-    api->plain_callers = plain_callers_new(s);
-    api->member_callers = member_callers_new(s);
-    api->questions = questions_new(s);
-    api->renewals = renewal_queue_new(s);
-    api->traffic = traffic_new(s, api->questions);
-    api->gate = gate_new(s->loop, true);
-    api->envoys = envoys_new(s);
-    api->rotation = rotation_new(s, &(struct rotation_options){api->envoys, certify, server}, err);
-    if (!api->rotation)
-        return -1;
-    api->acme = acme_new(s, err);
-    if (!api->acme)
-        return -1;
-    api->change_log = change_log_new(s);
-    api->changes = change_queue_new(&(struct change_target){s, api->plain_callers}, err);
-    if (!api->changes)
-        return -1;
-    api->watches = api_watches_new(api);
-    store_observe(s->store, &server->role, follow_role);
-    return publish_now(s->publish, err);
 }
 
 static int set_agent_port(void *server, bool is_open, struct err *err)
@@ -326,24 +207,24 @@ static int set_agent_port(void *server, bool is_open, struct err *err)
         return -1;
     serve_set_listener(s->tls_face, fd);
     if (!is_open)
-        envoys_disconnect(s->api.envoys, "this server is cut off");
+        envoys_disconnect(s->parts.api.envoys, "this server is cut off");
     return 0;
 }
 
 static size_t count_envoys(void *server)
 {
-    return envoys_count(((const struct server *)server)->api.envoys);
+    return envoys_count(((const struct server *)server)->parts.api.envoys);
 }
 
 static bool is_superseded(void *server)
 {
-    return storage_is_superseded(((const struct server *)server)->api.storage);
+    return storage_is_superseded(((const struct server *)server)->parts.api.storage);
 }
 
 static int open_faces(struct server *s, struct err *err)
 {
     struct serve_options o = {.handle = api_handle,
-                              .owner = &s->api,
+                              .owner = &s->parts.api,
                               .body_max = BODY_BYTES,
                               .body_limit = api_body_limit,
                               .idle_ms = IDLE_MS,
@@ -370,56 +251,20 @@ static int open_faces(struct server *s, struct err *err)
     s->tickets = tls_tickets_new();
     if (use_own(s, err))
         return -1;
-    s->metrics_port = metrics_port_new(&s->api, err);
+    s->metrics_port = metrics_port_new(&s->parts.api, err);
     return s->metrics_port || err->code == ERR_NONE ? 0 : -1;
 }
 
-static void close_parts(struct server *server)
+static void close_faces(void *server)
 {
-    struct server_state *s = &server->state;
-    struct api *api = &server->api;
+    struct server *s = server;
 
-    store_unobserve(&server->role);
-    problem_clear(&server->not_swept);
-    retention_free(server->retention);
-    registrar_free(server->registrar);
-    peers_remove_route(&server->drain_route);
-    peers_remove_route(&server->refusal_route);
-    if (s->peers)
-        peers_stop_answering(s->peers);
-    audit_trim_free(server->audit_trim);
-    settings_follower_free(server->settings_follower);
-    if (s->presences)
-        presence_save(s->presences);
-    if (s->sessions)
-        sessions_close_all(s);
-    envoys_free(api->envoys);
-    api_watches_free(api->watches);
-    lapses_free(server->lapses);
-    steering_free(server->steering);
-    serve_free(server->unix_face);
-    serve_free(server->tls_face);
-    metrics_port_free(server->metrics_port);
-    tls_tickets_unref(server->tickets);
-    change_queue_free(api->changes);
-    change_log_free(api->change_log);
-    forwarding_free(api->forwarding);
-    census_route_free(api->census_route);
-    acme_free(api->acme);
-    rotation_free(api->rotation);
-    renewal_queue_free(api->renewals);
-    gate_free(api->gate);
-    traffic_free(api->traffic);
-    questions_free(api->questions);
-    member_callers_free(api->member_callers);
-    plain_callers_free(api->plain_callers);
-    ejections_free(api->ejections);
-    gossip_zones_free(api->gossip_zones);
-    sessions_free(s->sessions);
-    throttle_free(s->throttle);
-    presence_free(s->presences);
-    publish_free(s->publish);
-    peers_free(s->peers);
+    lapses_free(s->lapses);
+    steering_free(s->steering);
+    serve_free(s->unix_face);
+    serve_free(s->tls_face);
+    metrics_port_free(s->metrics_port);
+    tls_tickets_unref(s->tickets);
 }
 
 static void close_state(struct server_state *s)
@@ -474,7 +319,8 @@ static void serve_until_stopped(struct server *s, int signal_fd)
 
 static int run_server(const struct args *a)
 {
-    struct server s = {0};
+    struct server s = {
+        .parts = {.state = &s.state, .certify = certify, .close_listeners = close_faces, .arg = &s}};
     struct arena arena;
     struct err err;
     int rc = -1, fd;
@@ -496,15 +342,16 @@ static int run_server(const struct args *a)
     if (fd < 0 || crypto_start(1, 4096, &err))
         goto out;
     s.state.stats.started_ms = loop_now_ms(s.state.loop);
-    if (open_state(&s, &err) == 0 && open_parts(&s, &err) == 0 &&
+    if (open_state(&s, &err) == 0 && server_parts_open(&s.parts, &err) == 0 &&
         open_faces(&s, &err) == 0) {
         serve_until_stopped(&s, fd);
-        rc = check_membership(&s.state, &err);
+        rc = server_check_membership(&s.state, &err);
     }
-    close_parts(&s);
-    if (storage_has_ended(s.api.storage, &err))
+    problem_clear(&s.not_swept);
+    server_parts_close(&s.parts);
+    if (storage_has_ended(s.parts.api.storage, &err))
         rc = -1;
-    storage_close(s.api.storage);
+    storage_close(s.parts.api.storage);
     close_state(&s.state);
     crypto_stop();
 out:

@@ -1,0 +1,160 @@
+#include "cmd/server/server_parts.h"
+
+#include "cmd/console/gate.h"
+#include "cmd/server/api/census.h"
+#include "cmd/server/api/forward.h"
+#include "cmd/server/auth/refusals.h"
+#include "cmd/server/auth/throttle.h"
+#include "cmd/server/certs/acme.h"
+#include "cmd/server/certs/rotation.h"
+#include "cmd/server/change/change_log.h"
+#include "cmd/server/change/change_queue.h"
+#include "cmd/server/envoy/envoys.h"
+#include "cmd/server/hosts/ejections.h"
+#include "cmd/server/hosts/gossip_zones.h"
+#include "cmd/server/hosts/membership.h"
+#include "cmd/server/hosts/renewal_queue.h"
+#include "cmd/server/peers/settings_follower.h"
+#include "cmd/server/publish/label_grants.h"
+#include "cmd/server/publish/presence.h"
+#include "cmd/server/publish/publish.h"
+#include "cmd/server/publish/registrar.h"
+#include "cmd/server/publish/retention.h"
+#include "cmd/server/session/member_callers.h"
+#include "cmd/server/session/plain_callers.h"
+#include "cmd/server/session/requests.h"
+#include "cmd/server/state/audit_trim.h"
+#include "cmd/server/state/mesh_settings.h"
+#include "cmd/server/traffic/traffic.h"
+
+static int open_settings(struct server_parts *p, struct err *err)
+{
+    struct server_state *s = p->state;
+    struct str proposal;
+    struct arena a;
+
+    arena_init(&a);
+    if (mesh_settings_open(s->store, &s->settings, &a, &proposal, err) == 0)
+        p->settings_follower = settings_follower_new(s, proposal, err);
+    arena_done(&a);
+    return p->settings_follower ? 0 : -1;
+}
+
+static void follow_role(struct store_observer *o)
+{
+    struct server_state *s = CONTAINER(o, struct server_parts, role)->state;
+
+    jobs_set_writer(&s->jobs, store_is_writer(s->store));
+}
+
+int server_check_membership(const struct server_state *s, struct err *err)
+{
+    if (!peers_is_removed(s->peers))
+        return 0;
+    return err_set(err, ERR_MISSING,
+                   "this server was removed from the mesh; to add it again, delete server.ini and "
+                   "%s, and run weft server join",
+                   s->settings.state_dir);
+}
+
+int server_parts_open(struct server_parts *p, struct err *err)
+{
+    struct server_state *s = p->state;
+    struct api *api = &p->api;
+
+    jobs_set_writer(&s->jobs, store_is_writer(s->store));
+    s->peers = peers_new(s);
+    if (server_check_membership(s, err))
+        return -1;
+    if (open_settings(p, err))
+        return -1;
+    if (label_grants_adopt(s, err))
+        return -1;
+    s->publish = publish_new(s, err);
+    s->presences = s->publish ? presence_new(s, err) : NULL;
+    if (!s->presences)
+        return -1;
+    p->registrar = registrar_new(s);
+    p->retention = retention_new(s);
+    p->audit_trim = audit_trim_new(s);
+    s->throttle = throttle_new();
+    s->sessions = sessions_new(s, err);
+    if (!s->sessions)
+        return -1;
+    api->server = s;
+    refusals_add_route(s, &p->refusal_route);
+    api_add_drain_route(api, &p->drain_route);
+    api->forwarding = forwarding_new(api);
+    api->census_route = census_route_new(api);
+    api->gossip_zones = gossip_zones_new(s, err);
+    if (!api->gossip_zones)
+        return -1;
+    /* An agent learns first whom to refuse. */
+    api->ejections = ejections_new(s, api->gossip_zones, err);
+    if (!api->ejections)
+        return -1;
+    membership_add_handler(s, &p->membership);
+    api->plain_callers = plain_callers_new(s);
+    api->member_callers = member_callers_new(s);
+    api->questions = questions_new(s);
+    api->renewals = renewal_queue_new(s);
+    api->traffic = traffic_new(s, api->questions);
+    api->gate = gate_new(s->loop, true);
+    api->envoys = envoys_new(s);
+    api->rotation =
+        rotation_new(s, &(struct rotation_options){api->envoys, p->certify, p->arg}, err);
+    if (!api->rotation)
+        return -1;
+    api->acme = acme_new(s, err);
+    if (!api->acme)
+        return -1;
+    api->change_log = change_log_new(s);
+    api->changes = change_queue_new(&(struct change_target){s, api->plain_callers}, err);
+    if (!api->changes)
+        return -1;
+    api->watches = api_watches_new(api);
+    store_observe(s->store, &p->role, follow_role);
+    return publish_now(s->publish, err);
+}
+
+void server_parts_close(struct server_parts *p)
+{
+    struct server_state *s = p->state;
+    struct api *api = &p->api;
+
+    store_unobserve(&p->role);
+    retention_free(p->retention);
+    registrar_free(p->registrar);
+    peers_remove_route(&p->drain_route);
+    peers_remove_route(&p->refusal_route);
+    if (s->peers)
+        peers_stop_answering(s->peers);
+    audit_trim_free(p->audit_trim);
+    settings_follower_free(p->settings_follower);
+    if (s->presences)
+        presence_save(s->presences);
+    if (s->sessions)
+        sessions_close_all(s);
+    envoys_free(api->envoys);
+    api_watches_free(api->watches);
+    p->close_listeners(p->arg);
+    change_queue_free(api->changes);
+    change_log_free(api->change_log);
+    forwarding_free(api->forwarding);
+    census_route_free(api->census_route);
+    acme_free(api->acme);
+    rotation_free(api->rotation);
+    renewal_queue_free(api->renewals);
+    gate_free(api->gate);
+    traffic_free(api->traffic);
+    questions_free(api->questions);
+    member_callers_free(api->member_callers);
+    plain_callers_free(api->plain_callers);
+    ejections_free(api->ejections);
+    gossip_zones_free(api->gossip_zones);
+    sessions_free(s->sessions);
+    throttle_free(s->throttle);
+    presence_free(s->presences);
+    publish_free(s->publish);
+    peers_free(s->peers);
+}
