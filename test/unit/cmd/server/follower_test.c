@@ -216,7 +216,7 @@ TEST(both_servers_have_the_same_events)
     server_apply(&p.first, entry_yaml(&p.first, 1, 81));
     delete_yaml(&p.first, entry_yaml(&p.first, 2, 80));
     follow(&p);
-    while ((ours = change_log_each(p.first.log, &at))) {
+    while ((ours = change_log_each(p.first.parts.api.change_log, &at))) {
         theirs = change_log_each(p.log, &other_at);
         CHECK(theirs && theirs->revision == ours->revision && str_eq(theirs->json, ours->json));
         CHECK_INT(theirs->is_deletion, ours->is_deletion);
@@ -283,8 +283,9 @@ static void check_undoing(bool is_confirmed)
     struct pair p;
 
     pair_open(&p);
-    WORLD_OK(&p.w, !(q = change_queue_new(&(struct change_target){&p.second, p.first.plain_callers},
-                                          &p.w.err)));
+    WORLD_OK(&p.w,
+             !(q = change_queue_new(
+                   &(struct change_target){&p.second, p.first.parts.api.plain_callers}, &p.w.err)));
     server_change(&p.first)->confirm_ms = 60000;
     CHECK_INT(server_commit(&p.first, entry_yaml(&p.first, 1, 80)), CHANGE_DONE);
     follow(&p);

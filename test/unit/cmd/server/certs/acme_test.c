@@ -22,7 +22,6 @@
 
 struct mock {
     struct server_world m;
-    struct acme *acme;
     struct serve *serve;
     const char *url;
     struct str chain;
@@ -221,22 +220,19 @@ static void mock_open(struct mock *k)
     WORLD_OK(w, !(tls = tls_server_context(k->m.state.creds, NULL, &options, &w->err)));
     serve_set_tls(k->serve, tls);
     tls_context_unref(tls);
-    k->acme = acme_new(&k->m.state, &k->m.w.err);
 }
 
 static void mock_close(struct mock *k)
 {
-    acme_free(k->acme);
     serve_free(k->serve);
     crypto_stop();
-    creds_unref(k->m.state.creds);
     server_close(&k->m);
 }
 
 static void restart(struct mock *k)
 {
-    acme_free(k->acme);
-    k->acme = acme_new(&k->m.state, &k->m.w.err);
+    acme_free(k->m.parts.api.acme);
+    k->m.parts.api.acme = acme_new(&k->m.state, &k->m.w.err);
     publish_soon(k->m.state.publish);
     server_pass(&k->m, QUIET_MS);
 }
@@ -283,7 +279,7 @@ static bool has_problem(struct mock *k, const char *text)
     struct problems p = {0};
     bool found;
 
-    acme_problems(k->acme, &p);
+    acme_problems(k->m.parts.api.acme, &p);
     found = p.problems.count > 0 && text_has(p.problems.items[0], text);
     problems_done(&p);
     return found;

@@ -12,7 +12,7 @@ static size_t count_events(const struct server_world *m)
 {
     size_t n = 0;
 
-    for (uint64_t at = 0; change_log_each(m->log, &at);)
+    for (uint64_t at = 0; change_log_each(m->parts.api.change_log, &at);)
         n++;
     return n;
 }
@@ -123,7 +123,7 @@ TEST(the_log_has_changes_and_deletions_but_no_repetitions)
     uint64_t at = 1;
 
     server_open(&m);
-    change_log_listen(m.log, count_commit, &commits);
+    change_log_listen(m.parts.api.change_log, count_commit, &commits);
     server_apply(&m, server_route_yaml(&m, "a", 200, ""));
     server_apply(&m, server_route_yaml(&m, "a", 200, ""));
     CHECK_INT(m.result.results[0], REVISION_UNCHANGED);
@@ -134,13 +134,13 @@ TEST(the_log_has_changes_and_deletions_but_no_repetitions)
     CHECK_INT(server_commit(&m, NULL), CHANGE_DONE);
     CHECK(!stored(&m, "a"));
     CHECK_INT(commits, 2);
-    e = change_log_each(m.log, &at);
+    e = change_log_each(m.parts.api.change_log, &at);
     CHECK(e && e->is_deletion && e->revision == 2);
     CHECK_STR(
         e->json,
         "{\"kind\":\"VirtualService\",\"metadata\":{\"namespace\":\"default\",\"name\":\"a\"}}");
-    CHECK_INT(change_log_last_change(m.log, KIND_VIRTUAL_SERVICE), 2);
-    CHECK_INT(change_log_last_change(m.log, KIND_GATEWAY), 0);
+    CHECK_INT(change_log_last_change(m.parts.api.change_log, KIND_VIRTUAL_SERVICE), 2);
+    CHECK_INT(change_log_last_change(m.parts.api.change_log, KIND_GATEWAY), 0);
     server_close(&m);
 }
 
@@ -161,7 +161,7 @@ TEST(a_full_log_drops_its_oldest_events_and_raises_its_base)
                                    &m.w.err));
     WORLD_OK(&m.w, revision_commit(m.state.revisions, changes + 1, CHANGE_LOG_EVENTS, -1, &m.alice,
                                    &revision, NULL, &m.w.err));
-    CHECK_INT(change_log_base(m.log), 1);
-    CHECK_INT(change_log_each(m.log, &at)->revision, 2);
+    CHECK_INT(change_log_base(m.parts.api.change_log), 1);
+    CHECK_INT(change_log_each(m.parts.api.change_log, &at)->revision, 2);
     server_close(&m);
 }

@@ -8,21 +8,6 @@
 static const struct registry_grant web = {STR_INIT("default"), STR_INIT("web"), STR_INIT("")};
 static const struct registry_grant any = {STR_INIT("*"), STR_INIT("*"), STR_INIT("")};
 
-static struct ejections *start(struct server_world *m)
-{
-    struct ejections *e;
-
-    server_open(m);
-    WORLD_OK(&m->w, !(e = ejections_new(&m->state, NULL, &m->w.err)));
-    return e;
-}
-
-static void stop(struct server_world *m, struct ejections *e)
-{
-    ejections_free(e);
-    server_close(m);
-}
-
 /* Record certificates of one account, each for another key. */
 static void issue(struct server_world *m, struct str host, const char *account, size_t count)
 {
@@ -58,9 +43,10 @@ static size_t refused_keys(struct server_world *m)
 TEST(only_the_keys_of_the_revoked_grant_are_refused_until_it_is_granted_again)
 {
     struct server_world m;
-    struct ejections *e = start(&m);
-    struct str host = server_add_host(&m, "one", "web,db");
+    struct str host;
 
+    server_open(&m);
+    host = server_add_host(&m, "one", "web,db");
     issue(&m, host, "web", LEDGER_EJECTED_KEYS + 1);
     issue(&m, host, "db", 2);
     issue(&m, host, "host-one", 1);
@@ -68,31 +54,34 @@ TEST(only_the_keys_of_the_revoked_grant_are_refused_until_it_is_granted_again)
     CHECK_INT(refused_keys(&m), LEDGER_EJECTED_KEYS + 1);
     WORLD_OK(&m.w, registry_host_grant(m.state.registry, host, &web, 1, &m.alice, &m.w.err));
     CHECK_INT(refused_keys(&m), 0);
-    stop(&m, e);
+    server_close(&m);
 }
 
 TEST(revoking_free_names_covers_more_identities_than_a_transaction_holds)
 {
     struct server_world m;
-    struct ejections *e = start(&m);
-    struct str host = server_add_host(&m, "one", "");
+    struct str host;
 
+    server_open(&m);
+    host = server_add_host(&m, "one", "");
     for (unsigned i = 0; i <= STORE_TXN_OPS; i++)
         issue(&m, host, arena_printf(&m.w.arena, "s%u", i).p, 1);
     issue(&m, host, "web", 1);
     WORLD_OK(&m.w, registry_host_grant(m.state.registry, host, &web, 1, &m.alice, &m.w.err));
     WORLD_OK(&m.w, registry_host_revoke(m.state.registry, host, &any, 1, &m.alice, &m.w.err));
     CHECK_INT(refused_keys(&m), STORE_TXN_OPS + 1);
-    stop(&m, e);
+    server_close(&m);
 }
 
 TEST(automatic_removal_revokes_and_the_rows_are_deleted_later)
 {
     struct server_world m;
-    struct ejections *e = start(&m);
-    const struct token token = server_token(&m, (struct enrol_token){.remove_after_ms = 3600000});
-    struct str host = node_text(server_join(&m, &token, "one", server_csr(&m), 0).body, "hostId");
+    struct token token;
+    struct str host;
 
+    server_open(&m);
+    token = server_token(&m, (struct enrol_token){.remove_after_ms = 3600000});
+    host = node_text(server_join(&m, &token, "one", server_csr(&m), 0).body, "hostId");
     issue(&m, host, "web", 1);
     for (int i = 0; i < 10 && registry_host(m.state.registry, host); i++)
         server_pass(&m, 3600000);
@@ -103,17 +92,19 @@ TEST(automatic_removal_revokes_and_the_rows_are_deleted_later)
     server_add_host(&m, "two", "db");
     server_pass(&m, 0);
     CHECK_INT(world_count(&m.w, LEDGER_EJECTIONS), 0);
-    stop(&m, e);
+    server_close(&m);
 }
 
 TEST(a_new_join_with_the_same_key_lifts_only_what_its_token_grants)
 {
     struct server_world m;
-    struct ejections *e = start(&m);
-    struct token token = server_token(&m, (struct enrol_token){.services = STR("web,db")});
-    struct str csr = server_csr(&m);
-    struct str host = node_text(server_join(&m, &token, "one", csr, 0).body, "hostId");
+    struct str csr, host;
+    struct token token;
 
+    server_open(&m);
+    token = server_token(&m, (struct enrol_token){.services = STR("web,db")});
+    csr = server_csr(&m);
+    host = node_text(server_join(&m, &token, "one", csr, 0).body, "hostId");
     issue(&m, host, "web", 2);
     issue(&m, host, "db", 4);
     WORLD_OK(&m.w, registry_host_delete(m.state.registry, host, &m.alice, &m.w.err));
@@ -123,5 +114,5 @@ TEST(a_new_join_with_the_same_key_lifts_only_what_its_token_grants)
     CHECK_INT(refused_keys(&m), 4);
     WORLD_OK(&m.w, registry_host_revoke(m.state.registry, host, &web, 1, &m.alice, &m.w.err));
     CHECK_INT(refused_keys(&m), 4 + 2 + 4); /* those of db are listed twice */
-    stop(&m, e);
+    server_close(&m);
 }

@@ -26,7 +26,7 @@ static struct response recover(struct server_world *m, struct str host, struct s
 
     json_str(&w, "host", host);
     json_str(&w, "csr", csr);
-    return server_post(m, "/recover", &w);
+    return server_post(m, SENDER_STRANGER, "/v1/agent/recover", &w);
 }
 
 static struct response request_services(struct server_world *m, struct str host, struct str csr)
@@ -46,7 +46,7 @@ static struct response request_services(struct server_world *m, struct str host,
         json_end(&w);
     }
     json_end(&w);
-    return server_post(m, arena_printf(&m->w.arena, "/certificates?%.*s", STR_ARG(host)).p, &w);
+    return server_post(m, sender_host(m, host), "/v1/agent/certificates", &w);
 }
 
 TEST(a_token_of_one_use_admits_one_key_which_may_repeat_its_request)
@@ -176,10 +176,8 @@ TEST(renewals_that_wait_together_share_a_commit_and_an_ejection_meanwhile_counts
         json_end(&w);
         json_end(&w);
         client_open(&m, &clients[i],
-                    arena_printf(&m.w.arena,
-                                 "POST /certificates?%.*s HTTP/1.1\r\nHost: weft\r\nConnection: "
-                                 "close\r\nContent-Length: %zu\r\n\r\n%.*s",
-                                 STR_ARG(hosts[i]), body.n, STR_ARG(buf_str(&body))));
+                    server_request(&m, sender_host(&m, hosts[i]), "POST", "/v1/agent/certificates",
+                                   buf_str(&body)));
         buf_done(&body);
     }
     WORLD_OK(&m.w, ledger_eject(m.w.store, hosts[1], STR("stolen"), &m.alice, &m.w.err));

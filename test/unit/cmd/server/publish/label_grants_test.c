@@ -355,6 +355,7 @@ TEST(labels_of_an_earlier_release_are_adopted_once)
     struct str edge, blog;
 
     server_open(&m);
+    world_delete(&m.w, "/labels-adopted"); /* as in the store of that release */
     edge = server_add_host(&m, "edge", "edge");
     blog = server_add_host(&m, "blog", "blog");
     server_apply(&m, GATEWAY);

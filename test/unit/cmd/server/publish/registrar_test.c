@@ -6,7 +6,6 @@
 
 struct crowd {
     struct server_world m;
-    struct registrar *registrar;
     struct str hosts[HOSTS];
     size_t open, failed;
 };
@@ -15,15 +14,8 @@ static void crowd_open(struct crowd *c, const char *grants)
 {
     *c = (struct crowd){0};
     server_open(&c->m);
-    c->registrar = registrar_new(&c->m.state);
     for (size_t i = 0; i < HOSTS; i++)
         c->hosts[i] = server_add_host(&c->m, arena_printf(&c->m.w.arena, "h%zu", i).p, grants);
-}
-
-static void crowd_close(struct crowd *c)
-{
-    registrar_free(c->registrar);
-    server_close(&c->m);
 }
 
 static void on_done(void *arg, const struct peer_answer *answer)
@@ -78,7 +70,7 @@ TEST(new_instances_and_changes_of_health_share_a_commit)
     ask(&c, 0, "web", 80, "unhealthy");
     CHECK_INT(finish(&c), 0);
     CHECK_INT(c.failed, 0);
-    crowd_close(&c);
+    server_close(&c.m);
 }
 
 TEST(the_later_registration_of_a_host_wins)
@@ -93,7 +85,7 @@ TEST(the_later_registration_of_a_host_wins)
     finish(&c);
     CHECK_INT(workload(&c, 0)->withdrawn.n, 0);
     CHECK_INT(c.failed, 0);
-    crowd_close(&c);
+    server_close(&c.m);
 }
 
 TEST(a_port_that_all_hosts_drop_at_once_leaves_the_row_of_the_service)
@@ -111,7 +103,7 @@ TEST(a_port_that_all_hosts_drop_at_once_leaves_the_row_of_the_service)
     WORLD_OK(&c.m.w, store_get(c.m.w.store, STR("/reg/service/default/web"), &c.m.w.arena, &row,
                                &c.m.w.err));
     CHECK(row.mod_seq && !text_has(row.value, "port\":7777"));
-    crowd_close(&c);
+    server_close(&c.m);
 }
 
 TEST(a_free_name_goes_to_one_of_the_hosts_that_ask_at_once)
@@ -125,5 +117,5 @@ TEST(a_free_name_goes_to_one_of_the_hosts_that_ask_at_once)
     finish(&c);
     CHECK(registry_offers(c.m.state.registry, STR("default"), STR("web"), &count));
     CHECK_INT(count, 1);
-    crowd_close(&c);
+    server_close(&c.m);
 }

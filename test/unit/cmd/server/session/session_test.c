@@ -31,11 +31,10 @@ static bool has(struct client *c, const char *text)
 
 static void dial(struct server_world *m, struct client *c, struct str host)
 {
-    client_open(m, c,
-                arena_printf(&m->w.arena,
-                             "GET /stream?%.*s HTTP/1.1\r\nHost: weft\r\nConnection: "
-                             "upgrade\r\nUpgrade: weft-sync/1\r\n\r\n",
-                             STR_ARG(host)));
+    struct sender agent = sender_host(m, host);
+
+    agent.fields = "Upgrade: weft-sync/1\r\n";
+    client_open(m, c, server_request(m, agent, "GET", "/v1/agent/stream", STR("")));
     RUN_UNTIL(m, has(c, "\r\n\r\n"));
 }
 
@@ -188,6 +187,7 @@ TEST(a_reserve_is_sent_on_request_and_again_only_after_a_change)
     greet(&m, &c, server_add_host(&m, "one", "web"), HELLO(SERVICE("web")));
     server_pass(&m, QUIET_MS);
     CHECK(!has(&c, "\"type\":\"reserve\""));
+    buf_clear(&c.in); /* the list of ejections is "complete", too */
     say(&c, "{\"type\":\"reserve\"}");
     RUN_UNTIL(&m, has(&c, "\"complete\":true"));
     say(&c, "{\"type\":\"reserve\"}");
