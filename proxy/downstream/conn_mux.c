@@ -164,6 +164,7 @@ void conn_start_mux(struct conn *c)
     text_random(m->name.bytes, sizeof(m->name.bytes));
     m->name.bytes[0] = (uint8_t)c->client.worker->index;
     m->mux = mux_server_new(c->io, &c->first, &m->name, &ops, c);
+    mux_set_workers(m->mux, (unsigned)c->client.worker->proxy->worker_count);
 }
 
 enum conn_state conn_on_mux(struct conn *c)

@@ -89,9 +89,8 @@ static void mover_run(struct task *t, unsigned notes)
     mover_close(v);
 }
 
-static void on_bulk(void *owner, uint32_t id)
+static void start_move(struct carrier *c, uint32_t id)
 {
-    struct carrier *c = owner;
     struct worker *w = c->worker;
     struct err err;
     struct tls *tls = tls_new(c->context, c->sni, STR_NONE, &err);
@@ -114,6 +113,12 @@ static void on_bulk(void *owner, uint32_t id)
     tls_expect(tls, tls_peer_uri(mux_io(c->mux)->tls));
     io_start_tls(&v->io, tls, NULL);
     task_wake(&v->task, IO_NOTE_WRITE);
+}
+
+static void on_traffic(void *owner, struct mux_traffic t)
+{
+    if (t.is_bulk && t.long_bytes > 0)
+        start_move(owner, t.id);
 }
 
 /* ---- connections ---- */
@@ -261,7 +266,7 @@ void upstream_note_declined(struct upstream *u, const struct transport *transpor
 bool upstream_multiplex(struct upstream *u, const struct upstream_target *t,
                         const struct transport *transport)
 {
-    static const struct mux_ops ops = {.on_bulk = on_bulk, .on_change = on_change};
+    static const struct mux_ops ops = {.on_traffic = on_traffic, .on_change = on_change};
     struct carrier *c = MEM_NEW(struct carrier);
     struct carrier *earlier = u->is_retry ? NULL : find_carrier(u, t, transport);
 

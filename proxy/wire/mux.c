@@ -13,6 +13,7 @@
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "proxy/wire/mux_parts.h"
+#include "proxy/wire/path.h"
 
 enum { N_TIMER = 1 << IO_NOTE_BITS, N_GO = 2 << IO_NOTE_BITS };
 
@@ -76,13 +77,17 @@ static void release_if_done(struct mux_stream *s)
         mux_release(s);
 }
 
-static void count_bulk(struct mux *m, struct mux_stream *s, size_t n)
+static void report_traffic(struct mux *m, struct mux_stream *s, size_t n)
 {
-    if (m->is_server || n < LONG_FRAME || s->bulk >= MUX_BULK_BYTES)
+    struct mux_traffic t = {.id = s->id};
+
+    if (m->is_server || s->joined.fd >= 0 || s->moved_out)
         return;
-    s->bulk += (uint32_t)n;
-    if (s->bulk >= MUX_BULK_BYTES)
-        m->ops->on_bulk(m->owner, s->id);
+    if (n >= LONG_FRAME && s->bulk < MUX_BULK_BYTES)
+        t.long_bytes = (uint32_t)n;
+    s->bulk += t.long_bytes;
+    t.is_bulk = s->bulk >= MUX_BULK_BYTES;
+    m->ops->on_traffic(m->owner, t);
 }
 
 /* ---- the end ---- */
@@ -129,6 +134,15 @@ void mux_send(struct mux *m, enum mux_frame type, uint32_t id, const void *paylo
     loop_flush(m->task.loop, &m->flush);
 }
 
+/* The greeting is credit for stream 0, which 0.3.0 ignores. A server only answers one: the
+ * connection of a MUX_JOIN must carry no frame. */
+static void greet(struct mux *m)
+{
+    uint8_t greeting[sizeof(uint32_t)] = {MUX_VERSION, m->workers};
+
+    mux_send(m, MUX_CREDIT, 0, greeting, sizeof(greeting));
+}
+
 static bool can_send(const struct mux_stream *s)
 {
     const struct io *io = s->io;
@@ -158,7 +172,7 @@ static void put_stream(struct mux *m, struct mux_stream *s, struct bytes *to)
         s->credit -= (uint32_t)n;
         io->bytes_out += n;
         io_note_room(io);
-        count_bulk(m, s, n);
+        report_traffic(m, s, n);
     }
     if (io->out.n > 0) {
         if (s->credit > 0)
@@ -226,11 +240,11 @@ static void take_data(struct mux *m, struct mux_stream *s, size_t n)
         refuse(m, "data on a stream that is not open");
         return;
     }
-    if (s->in.n + s->taken + n > MUX_WINDOW) {
+    if (s->in.n + s->taken + n > s->window) {
         refuse(m, "data beyond the window");
         return;
     }
-    count_bulk(m, s, n);
+    report_traffic(m, s, n);
     io_note(s->io, IO_NOTE_READ);
     if (s->in.n == 0 || n >= LONG_FRAME) {
         bytes_move(&s->in, &m->in, n);
@@ -254,6 +268,8 @@ static void take_open(struct mux *m, uint32_t id)
     }
     if (!m->is_retired)
         m->ops->on_open(m->owner, id);
+    if (!m->has_opened)
+        path_limit_unsent(&m->io); /* only now: after MUX_JOIN it would be an ordinary connection */
     m->has_opened = true;
     if (!find(m, id))
         mux_send(m, MUX_CLOSE, id, NULL, 0);
@@ -264,7 +280,7 @@ static void take_join(struct mux *m, uint32_t id, const uint8_t *payload)
     struct mux_socket socket;
     struct mux_name name;
 
-    if (m->has_opened || m->in.n > 0) {
+    if (m->has_opened || m->peer_version > 0 || m->in.n > 0) {
         refuse(m, "a request to join among other frames");
         return;
     }
@@ -281,7 +297,7 @@ static void take_credit(struct mux *m, struct mux_stream *s, const uint8_t *payl
 
     memcpy(&credit, payload, sizeof(credit));
     credit = ntohl(credit);
-    if (credit > MUX_WINDOW - s->credit) {
+    if (credit > MUX_WINDOW_MAX - s->credit) {
         refuse(m, "credit beyond the window");
         return;
     }
@@ -303,11 +319,24 @@ static void take_moved(struct mux *m, struct mux_stream *s)
     release_if_done(s);
 }
 
+static void take_greeting(struct mux *m, const uint8_t *payload)
+{
+    m->peer_version = payload[0];
+    if (m->is_server)
+        greet(m);
+    else
+        m->workers = payload[1];
+}
+
 static void take_control(struct mux *m, enum mux_frame type, uint32_t id, const uint8_t *payload)
 {
     struct mux_stream *s = find(m, id);
+    bool is_first = !m->has_heard;
 
-    if (type == MUX_OPEN) {
+    m->has_heard = true;
+    if (type == MUX_CREDIT && id == 0 && is_first) {
+        take_greeting(m, payload);
+    } else if (type == MUX_OPEN) {
         take_open(m, id);
     } else if (type == MUX_JOIN) {
         take_join(m, id, payload);
@@ -436,7 +465,7 @@ static void run(struct task *t, unsigned notes)
 
 /* ---- the owner ---- */
 
-struct mux *mux_client_new(struct io *io, const struct mux_ops *ops, void *owner)
+static struct mux *mux_new(struct io *io, const struct mux_ops *ops, void *owner)
 {
     struct mux *m = MEM_NEW(struct mux);
 
@@ -454,10 +483,19 @@ struct mux *mux_client_new(struct io *io, const struct mux_ops *ops, void *owner
     return m;
 }
 
+struct mux *mux_client_new(struct io *io, const struct mux_ops *ops, void *owner)
+{
+    struct mux *m = mux_new(io, ops, owner);
+
+    path_limit_unsent(&m->io);
+    greet(m);
+    return m;
+}
+
 struct mux *mux_server_new(struct io *io, struct bytes *first, const struct mux_name *name,
                            const struct mux_ops *ops, void *owner)
 {
-    struct mux *m = mux_client_new(io, ops, owner);
+    struct mux *m = mux_new(io, ops, owner);
 
     m->is_server = true;
     m->name = *name;
@@ -492,6 +530,21 @@ void mux_retire(struct mux *m)
     m->is_retired = true;
     mux_send(m, MUX_RETIRE, 0, NULL, 0);
     task_wake(&m->task, N_GO);
+}
+
+void mux_set_workers(struct mux *m, unsigned count)
+{
+    m->workers = (uint8_t)MIN(count, (unsigned)UINT8_MAX);
+}
+
+unsigned mux_workers(const struct mux *m)
+{
+    return m->workers;
+}
+
+size_t mux_stream_count(const struct mux *m)
+{
+    return m->used;
 }
 
 bool mux_has_room(const struct mux *m)

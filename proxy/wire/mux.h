@@ -3,9 +3,10 @@
  * Flow:      the client opens a stream, and the server accepts or refuses it. Each end of a stream
  *            is a struct io, so codecs and tunnels use it as they use a socket. All that the
  *            streams write in a turn goes out in one record and one system call.
- * Pressure:  a stream sends no more than the MUX_WINDOW that its reader has room for. The
- *            connection is therefore always read, and a stalled stream delays no other.
- * Bulk:      the client's owner is told of a stream that carries much. It connects again and
+ * Pressure:  a stream sends no more than the window that its reader has room for. The connection
+ *            is therefore always read, and a stalled stream delays no other. A window grows while
+ *            it limits a stream whose reader keeps up.
+ * Moving:    the client's owner is told of traffic, and may move a stream. It connects again and
  *            calls mux_join; the server's owner passes that socket to mux_adopt. The stream then
  *            continues there as an ordinary TLS connection. If any step fails, it stays.
  * Ownership: the owner frees the mux by mux_close. A stream belongs to its io and may outlive the
@@ -18,8 +19,9 @@
 #include "proxy/wire/io.h"
 
 #define MUX_STREAMS    256u         /* at a time; the low byte of an id is the stream's slot */
-#define MUX_WINDOW     (256u << 10) /* in each direction of a stream */
-#define MUX_BULK_BYTES (2u << 20)   /* in long frames: the stream is bulk */
+#define MUX_WINDOW     (256u << 10) /* in each direction of a stream, at first */
+#define MUX_WINDOW_MAX (4u << 20)
+#define MUX_BULK_BYTES (256u << 10) /* in long frames: the stream is bulk */
 #define MUX_NAME_BYTES 16u
 
 struct mux;
@@ -35,14 +37,21 @@ struct mux_socket {
     struct tls *tls;
 };
 
+/* A frame of data that was sent or received. */
+struct mux_traffic {
+    uint32_t id;
+    uint32_t long_bytes; /* its length if it is long, unless its stream was bulk before */
+    bool is_bulk;
+};
+
 /* None of these may close the mux. */
 struct mux_ops {
     /* Server: call mux_accept, or the stream is refused. */
     void (*on_open)(void *owner, uint32_t id);
     /* Server: this connection is for a stream of another. Takes the socket; on_change follows. */
     void (*on_join)(void *owner, struct mux_socket socket, const struct mux_name *of, uint32_t id);
-    /* Client: once for a stream. */
-    void (*on_bulk)(void *owner, uint32_t id);
+    /* Client: for each frame of data, until its stream is given to mux_join. */
+    void (*on_traffic)(void *owner, struct mux_traffic traffic);
     /* The last stream has gone, or mux_is_over has become true. */
     void (*on_change)(void *owner);
 };
@@ -55,6 +64,11 @@ void mux_close(struct mux *m); /* now; NULL is fine */
 /* No further streams. The connection ends after the last. */
 void mux_retire(struct mux *m);
 
+/* Server: the number of its workers, which the client is told. Call it before the next turn. */
+void mux_set_workers(struct mux *m, unsigned count);
+unsigned mux_workers(const struct mux *m); /* of the server; 0: it has not said */
+
+size_t mux_stream_count(const struct mux *m);
 bool mux_has_room(const struct mux *m);
 bool mux_is_empty(const struct mux *m);
 bool mux_is_over(const struct mux *m);

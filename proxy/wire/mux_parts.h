@@ -9,6 +9,7 @@
 
 #define MUX_HEADER_BYTES 8u /* type, zero, length in two bytes, id in four */
 #define MUX_DATA_MAX     16384u
+#define MUX_VERSION      1u /* in the greeting; 0.3.0 sends none */
 
 enum mux_frame {
     MUX_DATA,
@@ -31,10 +32,13 @@ struct mux_stream {
     struct bytes in;
     struct mux_socket joined; /* client: waits for MUX_MOVED */
     uint32_t id;
-    uint32_t credit; /* bytes that may be sent */
-    uint32_t taken;  /* bytes that were read since the last MUX_CREDIT */
-    uint32_t bulk;   /* bytes in long frames, up to MUX_BULK_BYTES */
-    int error;       /* not 0: the other end is gone */
+    uint32_t credit;   /* bytes that may be sent */
+    uint32_t taken;    /* bytes that were read since the last MUX_CREDIT */
+    uint32_t window;   /* of its input */
+    uint32_t credited; /* bytes since window_began_ms, up to a window */
+    int64_t window_began_ms;
+    uint32_t bulk; /* bytes in long frames, up to MUX_BULK_BYTES */
+    int error;     /* not 0: the other end is gone */
     bool has_slot;
     bool end_in, end_out, moved_in, moved_out;
 };
@@ -56,8 +60,10 @@ struct mux {
     struct list_node ending;  /* whose MUX_END has not reached the socket */
     struct mux_name name;
     uint32_t serial; /* of the last stream */
+    uint32_t growth; /* of all windows together */
+    uint8_t peer_version, workers;
     const char *fault;
-    bool is_server, has_opened, is_retired, is_over;
+    bool is_server, has_heard, has_opened, is_retired, is_over;
 };
 
 /* ---- mux.c ---- */

@@ -46,9 +46,9 @@ static void on_join(void *owner, struct mux_socket socket, const struct mux_name
     abort(); /* a pair has no socket */
 }
 
-static void on_bulk(void *owner, uint32_t id)
+static void on_traffic(void *owner, struct mux_traffic traffic)
 {
-    (void)owner, (void)id;
+    (void)owner, (void)traffic;
 }
 
 static void on_change(void *owner)
@@ -60,7 +60,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    static const struct mux_ops ops = {on_open, on_join, on_bulk, on_change};
+    static const struct mux_ops ops = {on_open, on_join, on_traffic, on_change};
     struct bytes first = {0};
     struct err err;
     struct loop *loop = size > 0 ? loop_new(&err) : NULL;

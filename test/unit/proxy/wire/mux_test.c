@@ -117,10 +117,11 @@ static void on_join(void *owner, struct mux_socket socket, const struct mux_name
     mux_adopt(w.server, id, socket);
 }
 
-static void on_bulk(void *owner, uint32_t id)
+static void on_traffic(void *owner, struct mux_traffic traffic)
 {
     (void)owner;
-    w.bulk_id = id;
+    if (traffic.is_bulk)
+        w.bulk_id = traffic.id;
 }
 
 static void on_change(void *owner)
@@ -133,7 +134,7 @@ static void ignore(struct task *t, unsigned notes)
     (void)t, (void)notes;
 }
 
-static const struct mux_ops ops = {on_open, on_join, on_bulk, on_change};
+static const struct mux_ops ops = {on_open, on_join, on_traffic, on_change};
 
 #define AWAIT(condition)                                                                           \
     do {                                                                                           \
@@ -232,6 +233,16 @@ TEST(each_direction_of_a_stream_ends_by_itself)
     AWAIT(near->ended);
     CHECK_INT(near->received, 3 * MUX_WINDOW);
     CHECK(!near->failed && !far->failed && mux_is_empty(w.client) && mux_is_empty(w.server));
+    finish();
+}
+
+TEST(the_client_learns_the_number_of_workers)
+{
+    begin();
+    mux_set_workers(w.server, 8);
+    CHECK_INT(mux_workers(w.client), 0);
+    open_stream();
+    CHECK_INT(mux_workers(w.client), 8);
     finish();
 }
 
@@ -356,7 +367,8 @@ TEST(a_frame_against_the_rules_ends_the_connection_and_is_a_problem)
 TEST(a_bulk_stream_moves_without_losing_a_byte)
 {
     for (uint64_t seed = 1, rng = 1; seed <= 12; seed++) {
-        size_t much = MUX_BULK_BYTES + 3 * MUX_WINDOW, little = seed % 3 == 0 ? much : seed % 3 - 1;
+        size_t much = MUX_BULK_BYTES + 10 * MUX_WINDOW,
+               little = seed % 3 == 0 ? much : seed % 3 - 1;
         struct end *near, *far = &w.far[0], *sender, *other;
         struct io io;
 
