@@ -215,6 +215,8 @@ static int rollback_run(const struct args *a)
         return usage("a revision is a number; weft history lists them");
     order_init(&o, a, "POST");
     buf_printf(&o.path, "/v1/revisions/%s/rollback", a->rest[0]);
+    if (args_has(a, "namespace"))
+        get_add_query(&o.path, "namespace", str_from(args_text(a, "namespace", "")));
     code = read_flags(&o);
     return order_done(&o, code < 0 ? submit(&o) : code);
 }
@@ -399,7 +401,9 @@ static const struct flag diff_flags[] = {FILES_FLAGS, OWNER_FLAGS, FILES_SKIP_FL
 static const struct flag delete_flags[] = {GET_NAMESPACE_FLAG, GET_SELECTOR_FLAGS, FILES_FLAGS,
                                            FILES_SKIP_FLAG, CHANGE_FLAGS};
 static const struct flag edit_flags[] = {GET_NAMESPACE_FLAG, CHANGE_FLAGS};
-static const struct flag rollback_flags[] = {CHANGE_FLAGS};
+static const struct flag rollback_flags[] = {
+    {"namespace", 'n', FLAG_TEXT, "NAME", "Restore only the documents of this namespace."},
+    CHANGE_FLAGS};
 
 const struct command change_commands[] = {
     {"apply", "-f FILE... [flags]", "Apply documents, all or none.",
@@ -427,8 +431,10 @@ const struct command change_commands[] = {
      "else has changed the document meanwhile, the file is kept.\n\n"
      "  weft edit vs/reviews -m \"longer timeout\"",
      edit_flags, COUNT(edit_flags), 1, 2, edit_run},
-    {"rollback", "REVISION [flags]", "Restore all documents as they were at a revision.",
-     "The result is a new revision, so a rollback can be rolled back.\n\n"
+    {"rollback", "REVISION [flags]", "Restore the documents as they were at a revision.",
+     "The result is a new revision, so a rollback can be rolled back. A credential that is "
+     "limited\n"
+     "to namespaces restores only these.\n\n"
      "  weft rollback 41 --dry-run\n  weft rollback 41 --wait",
      rollback_flags, COUNT(rollback_flags), 1, 1, rollback_run},
 };

@@ -21,6 +21,19 @@
 
 /* ---- tokens ---- */
 
+/* A namespace is the grant of all its services. An empty one is sent too, and refused. */
+static struct str token_services(const struct args *a, struct arena *arena)
+{
+    struct str list = STR(""), rest, ns;
+
+    if (!args_has(a, "namespace"))
+        return str_from(args_text(a, "service", ""));
+    rest = arena_printf(arena, "%s,", args_text(a, "namespace", ""));
+    while (str_cut(&rest, ',', &ns))
+        list = arena_printf(arena, "%.*s%s%.*s/*", STR_ARG(list), list.n ? "," : "", STR_ARG(ns));
+    return list;
+}
+
 static int token_create(const struct args *a)
 {
     struct call c;
@@ -28,12 +41,17 @@ static int token_create(const struct args *a)
     struct json_writer w = json_writer(&body);
     int code;
 
+    if (args_has(a, "namespace") && args_has(a, "service")) {
+        fprintf(stderr, "weft: give --namespace or --service; one service of a namespace is "
+                        "--service NAMESPACE/NAME\n");
+        return EXIT_USAGE;
+    }
     call_init(&c, a);
     buf_init(&body, 8192);
     json_object(&w, NULL);
     json_cstr(&w, "uses", args_text(a, "uses", "1"));
     json_cstr(&w, "ttl", args_text(a, "ttl", "1h"));
-    json_cstr(&w, "services", args_text(a, "service", ""));
+    json_str(&w, "services", token_services(a, &c.arena));
     json_cstr(&w, "from", args_text(a, "from", ""));
     if (args_has(a, "label"))
         json_cstr(&w, "labels", args_text(a, "label", ""));
@@ -118,6 +136,7 @@ static const struct flag token_flags[] = {
     {"ttl",     0, FLAG_TEXT, "DURATION",   "Validity period (default 1h)."              },
     {"service", 0, FLAG_TEXT, "NAME[,...]",
      "Services the host may offer, NAME or NAMESPACE/NAME (default: names that no other host has)."      },
+    {"namespace", 'n', FLAG_TEXT, "NAME[,...]", "The host may offer any service of these namespaces, and no other."},
     {"label", 0, FLAG_TEXT, "KEY=VALUE[,...]",
      "Grant these labels to the token's services, and reserve them in the mesh."},
     {"from",    0, FLAG_TEXT, "CIDR[,...]", "Addresses from which the host may join (default: any)."},
@@ -167,6 +186,7 @@ const struct command ctl_commands[] = {
      secure_flags, SECURE_FLAGS, 0, 1, secure_run},
     {"token create", "[flags]", "Create a join token. It is printed once; the server stores only its hash.",
      "  weft token create\n  weft token create --uses 20 --ttl 24h --service web,api --from 10.0.0.0/16\n"
+     "  weft token create --uses 20 --namespace shop\n"
      "  weft token create --uses 100 --ttl 30d --approval\n  weft token create --uses 1000 --ttl 365d --remove-after 1h", token_flags,
      COUNT(token_flags), 0, 0, token_create},
     {"token list", "[flags]", "List join tokens, without their secrets.", NULL, list_flags, COUNT(list_flags), 0, 0, token_list},

@@ -29,6 +29,7 @@ static void print_identity(const struct node *who)
         printf("%s", n == namespaces->first ? " in " : ", ");
         screen_print(n->text);
     }
+    printf("%s", node_is_true(who, "readOwn") ? " (reads nothing else)" : "");
     printf("%s", expires.n ? ", until " : "");
     screen_print(expires);
     putchar('\n');

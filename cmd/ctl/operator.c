@@ -44,6 +44,7 @@ static int create_run(const struct args *a)
         }
         json_end(&w);
     }
+    json_flag(&w, "readOwn", args_has(a, "read-own"));
     json_end(&w);
     code = call_and_print(a, "POST", STR("/v1/operators"), buf_str(&body), print_token);
     buf_done(&body);
@@ -91,7 +92,8 @@ static int revoke_run(const struct args *a)
 static const struct flag create_flags[] = {
     {"role", 0, FLAG_TEXT, "view|edit|admin", "What the operator may do; required."},
     {"namespace", 'n', FLAG_REPEATED, "NAME",
-     "A namespace of the role edit, or '*'; may be repeated."},
+     "Limit it to this namespace; may be repeated. The role edit needs one, or '*'."},
+    {"read-own", 0, FLAG_SWITCH, NULL, "Let an editor read nothing of other namespaces."},
     {"ttl", 0, FLAG_TEXT, "DURATION", "How long it is valid (default 30 days, at most 366)."},
     JSON_FLAG,
     CALL_SOCKET_FLAG,
@@ -105,7 +107,8 @@ const struct command operator_commands[] = {
      "role edit also changes the documents of its namespaces. The role admin may do everything.\n"
      "NAME appears in the audit log and the history.\n\n"
      "  weft operator create alice --role admin --ttl 8h\n"
-     "  weft operator create shop-ci --role edit --namespace shop",
+     "  weft operator create shop-ci --role edit --namespace shop\n"
+     "  weft operator create shop-reader --role view --namespace shop",
      create_flags, COUNT(create_flags), 1, 1, create_run},
     {"operator list", "", "List the credentials of operators.", NULL, flags, COUNT(flags), 0, 0,
      list_run},

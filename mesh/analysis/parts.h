@@ -66,8 +66,9 @@ struct world {
     struct str root_namespace;
     /* applied or deleted by the change under examination; NULL: there is no change */
     const struct object_list *touched;
-    bool wants_breaks_only; /* documents that the change does not touch are being checked */
-    struct map lost_hosts;  /* FQDNs that lose a Service or ServiceEntry by the change */
+    struct object **replaced; /* the stored version of each of these, or NULL */
+    bool wants_breaks_only;   /* documents that the change does not touch are being checked */
+    struct map lost_hosts;    /* FQDNs that lose a Service or ServiceEntry by the change */
     struct workload_table workloads;
     struct arena scratch;
 };

@@ -82,18 +82,20 @@ static struct str subsets_of(const struct world *w, struct str fqdn, struct aren
     return out;
 }
 
-/* A DestinationRule of the host that the change brings or deletes. */
+static bool is_policy_of(struct world *w, const struct object *o, struct str fqdn)
+{
+    const struct destination_rule *r = o ? o->spec : NULL;
+
+    return r && o->meta.kind->id == KIND_DESTINATION_RULE &&
+           match_host(model_fqdn(&w->scratch, r->host, o->meta.ns, w->index->domain), fqdn);
+}
+
+/* A DestinationRule of the host that the change replaces or deletes. */
 static const struct object *touched_policy(struct world *w, struct str fqdn)
 {
-    const struct object_list *touched = w->touched;
-
-    for (size_t i = 0; i < touched->count; i++) {
-        const struct object *o = touched->items[i];
-        const struct destination_rule *r = o->spec;
-
-        if (o->meta.kind->id == KIND_DESTINATION_RULE && r &&
-            match_host(model_fqdn(&w->scratch, r->host, o->meta.ns, w->index->domain), fqdn))
-            return o;
+    for (size_t i = 0; i < w->touched->count; i++) {
+        if (is_policy_of(w, w->replaced[i], fqdn))
+            return w->touched->items[i];
     }
     return NULL;
 }

@@ -4,6 +4,7 @@
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/service_entry.h"
+#include "mesh/schema/namespace_list.h"
 
 /* The MeshConfig's CA certificates get the same checks as a Credential's. */
 static void check_authorities(const struct validate_scope *scope, const struct check *c,
@@ -122,12 +123,21 @@ static void recheck(struct world *w, enum kind_id kind, check_fn *check, struct 
     for (size_t i = 0; i < list.count; i++) {
         const struct object *o = list.items[i];
         struct findings own;
+        const struct check c = {&o->meta, &own};
 
         findings_init(&own, found->arena);
-        check(w, &(struct check){&o->meta, &own}, o);
+        check(w, &c, o);
         for (struct finding *x = own.first; x; x = x->next) {
             if (x->severity == SEVERITY_WARNING && (o->node || x->code == FIND_NO_CREDENTIAL))
                 continue;
+            /* An error of the document itself is not due to this change. */
+            if (x->severity == SEVERITY_ERROR && x->object.n && world_is_bystander(w, &c))
+                continue;
+            if (x->severity == SEVERITY_ERROR && w->scope &&
+                !namespace_list_allows(w->scope->own_namespaces, o->meta.ns)) {
+                x->severity = SEVERITY_WARNING;
+                x->hint = STR("tell those who maintain it");
+            }
             if (x->severity == SEVERITY_WARNING) { /* the file may be anybody's */
                 x->file = STR_NONE;
                 x->line = x->column = x->document = 0;
@@ -161,7 +171,7 @@ void validate_change(struct validate_index *index, const struct object_list *tou
 
     world_init(&w, index, scope);
     w.touched = touched;
-    replaced = ARENA_ARRAY(&w.scratch, touched->count + 1, struct object *);
+    w.replaced = replaced = ARENA_ARRAY(&w.scratch, touched->count + 1, struct object *);
     for (size_t i = 0; i < touched->count; i++) {
         replaced[i] = validate_index_find(index, &touched->items[i]->meta);
         if (replaced[i])

@@ -35,6 +35,9 @@ struct validate_scope {
     /* The documents may be a part of a mesh: a missing one is only a warning, and any service may
      * be registered. */
     bool is_partial;
+    /* Of an editor, with commas: what its change breaks in other namespaces is only a warning, so
+     * that they cannot hold it up. Empty: all are its own. */
+    struct str own_namespaces;
     void *arg;
     bool (*knows_host)(void *arg, struct str fqdn, struct str ns); /* is the name registered? */
     /* These two allocate in `a`, and return the count. */

@@ -3,11 +3,24 @@
 #include "mesh/format/json.h"
 #include "mesh/kinds/kinds.h"
 
+#define FREE_TEXT (1u << 31) /* beside the flags of fields: every text that is not a name */
+
 static const unsigned hidden_flags[] = {
     [REDACT_FOR_VIEW] = FIELD_SECRET | FIELD_SENSITIVE | FIELD_KEY_SET,
     [REDACT_FOR_ADMIN] = FIELD_SECRET,
     [REDACT_FOR_AGENT] = 0,
+    [REDACT_FOR_OTHERS] = FIELD_SECRET | FIELD_SENSITIVE | FREE_TEXT,
 };
+
+/* The fields and annotations whose texts another namespace may read. */
+static const struct str naming_fields = STR_INIT(
+    "name namespace kind group host hosts sniHosts gateways exportTo subset service address "
+    "addresses bind protocol appProtocol network locality serviceAccount credentialName "
+    "labels matchLabels selector sourceLabels sourceNamespace principals notPrincipals namespaces "
+    "notNamespaces serviceAccounts notServiceAccounts ports notPorts methods notMethods key");
+static const struct str naming_annotations =
+    STR_INIT("weft/owner weft/gateway-scope weft/floor weft/floor-except weft/shared-providers "
+             "networking.istio.io/exportTo");
 
 static bool is_scalar(const struct node *n)
 {
@@ -59,6 +72,19 @@ bool redact_is_public_key_set(struct str text)
     return is_public;
 }
 
+static bool is_free_text(const struct field *f)
+{
+    static const enum field_type without_text[] = {
+        FIELD_WORD,   FIELD_BOOL,     FIELD_INT32, FIELD_UINT32,  FIELD_UINT64,
+        FIELD_DOUBLE, FIELD_DURATION, FIELD_ENUM,  FIELD_UINT32S, FIELD_NUMBERS};
+
+    for (size_t i = 0; i < COUNT(without_text); i++) {
+        if (f->type == without_text[i])
+            return false;
+    }
+    return !f->message && !str_has_word(naming_fields, str_from(f->name));
+}
+
 static bool redact_message(const struct schema *s, struct node *message, unsigned flags,
                            struct str with);
 
@@ -66,6 +92,8 @@ static bool redact_field(const struct field *f, struct node *n, unsigned flags, 
 {
     bool found = false;
 
+    if ((flags & FREE_TEXT) && is_free_text(f))
+        return replace_values(n, with);
     if (f->flags & flags)
         return !((f->flags & FIELD_KEY_SET) && redact_is_public_key_set(n->text)) &&
                replace_values(n, with);
@@ -131,7 +159,8 @@ static bool redact_annotations(const struct kind *k, struct node *annotations,
     bool found = false;
 
     for (struct node *c = annotations->first; c; c = c->next) {
-        if (has_private_key(c->text) || (is_copy(c) && (!k || has_field(k->spec, flags))))
+        if (has_private_key(c->text) || (is_copy(c) && (!k || has_field(k->spec, flags))) ||
+            (reader == REDACT_FOR_OTHERS && !str_has_word(naming_annotations, c->key)))
             found = replace_values(c, STR(SCHEMA_REDACTED)) || found;
     }
     return found;
@@ -151,7 +180,7 @@ static bool redact_spec(const struct kind *k, struct node *spec, enum redact_rea
         return true;
     }
     found = redact_message(k->spec, spec, hidden_flags[reader], STR(SCHEMA_REDACTED));
-    if (k->id == KIND_CREDENTIAL || reader == REDACT_FOR_VIEW)
+    if (k->id == KIND_CREDENTIAL || reader != REDACT_FOR_ADMIN)
         found = redact_private_keys(spec) || found;
     return found;
 }

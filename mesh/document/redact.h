@@ -4,6 +4,9 @@
  *   FIELD_SECRET       hidden       hidden      those that use the document
  *   FIELD_SENSITIVE    shown        hidden      those that use the document, or the provider
  *
+ * A reader who is limited to other namespaces gets less than the view role: any text may be a
+ * secret, so it sees only the numbers, the choices, and the fields that name things of the mesh.
+ *
  * A hidden value is replaced with SCHEMA_REDACTED, which decode refuses. Annotations in which a
  * tool has left a copy of the document are hidden like the fields that such a copy can contain.
  *
@@ -14,7 +17,7 @@
 #include "mesh/format/node.h"
 #include "mesh/schema/schema.h"
 
-enum redact_reader { REDACT_FOR_VIEW, REDACT_FOR_ADMIN, REDACT_FOR_AGENT };
+enum redact_reader { REDACT_FOR_VIEW, REDACT_FOR_ADMIN, REDACT_FOR_AGENT, REDACT_FOR_OTHERS };
 
 /* Returns true if it hid anything. A document of an unknown kind loses its spec. */
 bool redact_document(struct node *root, enum redact_reader reader);

@@ -109,3 +109,8 @@ struct finding *object_report(struct findings *f, const struct object_meta *m,
     va_end(ap);
     return x;
 }
+
+struct str object_namespace(const struct object_meta *m)
+{
+    return m->kind->id == KIND_NAMESPACE ? m->name : m->ns;
+}

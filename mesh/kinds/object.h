@@ -59,5 +59,8 @@ struct finding *object_report_v(struct findings *f, const struct object_meta *m,
  * The server and every agent order rules by this. */
 int object_older_first(const struct object *a, const struct object *b);
 
+/* The namespace to which it belongs. A Namespace belongs to itself. */
+struct str object_namespace(const struct object_meta *m);
+
 /* "VirtualService shop/reviews" */
 struct str object_label(struct arena *a, const struct object_meta *m);

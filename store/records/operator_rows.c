@@ -7,6 +7,9 @@ static struct str path_of(struct arena *a, struct str id)
     return arena_printf(a, OPERATOR_ROWS_PREFIX "%.*s", STR_ARG(id));
 }
 
+/* The limit is stored in the role, so that a server before 0.4.0 refuses such a credential. */
+#define READS_OWN ":own"
+
 static void put_row(struct store_txn *t, const struct operator_row *r)
 {
     struct row_writer row;
@@ -15,7 +18,7 @@ static void put_row(struct store_txn *t, const struct operator_row *r)
     json_str(w, "id", r->id);
     json_str(w, "name", r->name);
     json_str(w, "secret", r->secret);
-    json_str(w, "role", r->role);
+    json_strf(w, "role", "%.*s%s", STR_ARG(r->role), r->reads_own ? READS_OWN : "");
     json_str_if(w, "namespaces", r->namespaces);
     json_str_if(w, "creator", r->creator);
     json_int(w, "created_ms", r->created_ms);
@@ -52,6 +55,9 @@ static int read_row(struct str text, struct arena *a, struct operator_row *out, 
                                  .created_ms = row_number(m, "created_ms"),
                                  .expires_ms = row_number(m, "expires_ms"),
                                  .is_revoked = node_is_true(m, "revoked")};
+    out->reads_own = str_ends(out->role, STR(READS_OWN));
+    if (out->reads_own)
+        out->role.n -= sizeof(READS_OWN) - 1;
     return 0;
 }
 

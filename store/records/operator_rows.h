@@ -24,7 +24,8 @@ struct operator_row {
     struct str id, name;
     struct str secret;     /* its SHA-256, in hex */
     struct str role;       /* "view", "edit" or "admin" */
-    struct str namespaces; /* of the role edit, with commas */
+    struct str namespaces; /* with commas; empty or "*": all */
+    bool reads_own;        /* it reads nothing of other namespaces */
     struct str creator;
     int64_t created_ms, expires_ms;
     bool is_revoked;

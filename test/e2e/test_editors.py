@@ -297,14 +297,12 @@ def test_every_way_to_change_documents_obeys_the_namespaces(mesh):
         ("POST", "/v1/apply", policy("shop", "new"), policy("bank", "new")),
         ("POST", "/v1/apply?dryRun&diff", policy("bank")),
         ("POST", "/v1/apply?delete", policy("bank")),
-        ("POST", "/v1/apply?owner=git&prune", policy("shop")),
         ("POST", "/v1/apply?owner=mine&takeOver", policy("bank")),
         ("POST", "/v1/apply?confirm=1m", policy("shop", "new")),
         ("PUT", "/v1/namespaces/bank/ra/ways", policy("bank")),
         ("DELETE", "/v1/namespaces/bank/ra/ways"),
-        ("DELETE", "/v1/ra?labelSelector=ways%3Dall"),
-        ("POST", f"/v1/revisions/{first}/rollback"),
-        ("POST", f"/v1/revisions/{first}/rollback?dryRun&diff"),
+        ("DELETE", "/v1/ra?namespace=bank&labelSelector=ways%3Dall"),
+        ("POST", f"/v1/revisions/{first}/rollback?namespace=bank"),
         ("POST", f"/v1/revisions/{head}/confirm"),
     ):
         assert call(mesh, *request)[0] == 403, request

@@ -109,7 +109,7 @@ def test_another_mesh_never_gets_the_token(mesh):
         {"name": "a", "role": "edit"},
         {"name": "a", "role": "edit", "namespaces": ["istio-system"]},
         {"name": "a", "role": "edit", "namespaces": ["shop", "*"]},
-        {"name": "a", "role": "view", "namespaces": ["shop"]},
+        {"name": "a", "role": "admin", "namespaces": ["shop"]},
         {"name": "a", "role": "view", "ttl": "9000h"},
     ],
 )

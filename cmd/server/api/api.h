@@ -54,6 +54,7 @@ struct api_route {
     const char *media_type;            /* of success; NULL: JSON */
     enum api_place place;
     unsigned census; /* the topics on which the other servers are asked first (census.h) */
+    bool filters; /* it leaves out other namespaces for a caller who reads only its own */
 };
 extern const struct api_route api_routes[];
 
@@ -80,6 +81,9 @@ struct json_writer *api_begin_list(struct api_call *c);
 void api_end(struct api_call *c, unsigned status);
 /* Read the body of the request by the table of its route. */
 int api_read(struct api_call *c, void *out, struct err *err) MUST_USE;
+
+/* Respond that the caller may not read the namespace that it asks for. */
+void api_refuse_reading(struct api_call *c);
 
 /* Only for a request that has come through api_handle. */
 void api_dispatch(struct serve_request *r);

@@ -5,6 +5,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/document/decode.h"
 #include "mesh/format/finding_codes.h"
+#include "mesh/schema/namespace_list.h"
 #include "store/records/registry.h"
 #include "store/records/revision.h"
 
@@ -118,6 +119,10 @@ void api_analysis(struct api_call *c)
                       "ignore is a list of codes, such as WEFT2101,WEFT2105");
         return;
     }
+    if (ns.n && !namespace_list_allows(c->caller.namespaces, ns)) { /* findings quote documents */
+        api_refuse_reading(c);
+        return;
+    }
     if (ns.n && !is_namespace(c->server, ns)) {
         reply_problem(c->r, 404, "Not Found", "no document or workload is in that namespace");
         return;
@@ -133,7 +138,7 @@ void api_analysis(struct api_call *c)
     for (size_t i = 0; i < count; i++) {
         const struct object_meta *m = &all[i]->meta;
 
-        if (ns.n == 0 || str_eq(m->ns, ns))
+        if (ns.n ? str_eq(m->ns, ns) : namespace_list_allows(c->caller.namespaces, m->ns))
             x->names[l->count++] = (struct object_meta){
                 .kind = m->kind, .ns = arena_str(a, m->ns), .name = arena_str(a, m->name)};
     }

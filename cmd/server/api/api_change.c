@@ -13,9 +13,12 @@
 #include "cmd/server/api/api_slices.h"
 #include "cmd/server/api/census.h"
 #include "cmd/server/api/impact.h"
+#include "cmd/server/auth/reading.h"
 #include "cmd/server/change/change_queue.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/duration.h"
+#include "mesh/schema/identity.h"
+#include "mesh/schema/namespace_list.h"
 #include "proxy/telemetry/record_query.h"
 
 #define INLINE_BYTES (64u << 10) /* a larger body is parsed by a thread */
@@ -28,7 +31,7 @@ const char *const api_apply_query[] = {CHANGE_QUERY, "skipKinds", "file",     "d
                                        "owner",      "prune",     "takeOver", NULL};
 const char *const api_put_query[] = {CHANGE_QUERY, NULL};
 const char *const api_delete_query[] = {CHANGE_QUERY, "namespace", "labelSelector", NULL};
-const char *const api_rollback_query[] = {CHANGE_QUERY, NULL};
+const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace", NULL};
 
 enum request_state {
     REQUEST_NEW,
@@ -309,17 +312,14 @@ static void poll_reader(struct task *t, unsigned notes)
 }
 
 /* An unconfirmed change holds up the changes of all namespaces. */
-static int read_limits(struct api_call *c, bool needs_confirmation, struct str *namespaces,
-                       struct err *err)
+static int check_may_confirm(struct api_call *c, struct err *err)
 {
-    if (role_namespaces(c->server, c->r, c->caller.role, &c->arena, namespaces, err))
-        return -1;
-    if (!needs_confirmation || namespaces->n == 0)
+    if (c->caller.namespaces.n == 0)
         return 0;
     role_audit_refusal(c->server, c->r, STR("beyond its namespaces"));
     return err_set(err, ERR_DENIED,
                    "confirmation concerns the whole mesh, and the credential is limited to %.*s",
-                   STR_ARG(*namespaces));
+                   STR_ARG(c->caller.namespaces));
 }
 
 /* Returns NULL after responding, if the query is wrong. */
@@ -338,7 +338,9 @@ static struct change_request *change_request_new(struct api_call *caller)
         reply_problem(c->r, 400, "Bad Request", err.text);
         return NULL;
     }
-    if (read_limits(c, q->job.change.confirm_ms > 0, &q->job.change.namespaces, &err)) {
+    q->job.change.namespaces = c->caller.namespaces;
+    q->impact.reader = &c->caller;
+    if (q->job.change.confirm_ms > 0 && check_may_confirm(c, &err)) {
         api_slices_free(l);
         reply_err(c->r, &err);
         return NULL;
@@ -454,6 +456,11 @@ void api_put(struct api_call *c)
     struct change *x;
     int64_t expect;
 
+    if (k && !reading_allows(&c->caller, namespace_of_document(str_from(k->name), c->params[0],
+                                                               c->params[2]))) {
+        api_refuse_reading(c);
+        return;
+    }
     if (!k ||
         !if_match(c,
                   revision_get(c->server->revisions, str_from(k->name), c->params[0], c->params[2]),
@@ -506,11 +513,12 @@ void api_delete_selected(struct api_call *c)
 {
     struct object_list found = {0};
     struct change_request *q;
-    struct str selector = STR_NONE;
+    struct str selector = STR_NONE, ns = STR_NONE;
 
     if (!api_select(c, &c->arena, &found))
         return;
     (void)reply_query(c->r, STR("labelSelector"), &c->arena, &selector);
+    (void)reply_query(c->r, STR("namespace"), &c->arena, &ns); /* none: all of the caller's */
     if (str_trim(selector).n == 0) {
         reply_problem(c->r, 400, "Bad Request", "labelSelector is needed; nothing was deleted");
         return;
@@ -519,8 +527,11 @@ void api_delete_selected(struct api_call *c)
     if (!q)
         return;
     q->job.change.deleting = true;
-    for (size_t i = 0; i < found.count; i++)
-        change_add_deletion(&q->job.change, &found.items[i]->meta);
+    for (size_t i = 0; i < found.count; i++) {
+        if (ns.n ||
+            namespace_list_allows(c->caller.namespaces, object_namespace(&found.items[i]->meta)))
+            change_add_deletion(&q->job.change, &found.items[i]->meta);
+    }
     submit(q);
 }
 
@@ -537,21 +548,31 @@ static bool read_revision(struct api_call *c, int64_t *out)
 void api_rollback(struct api_call *c)
 {
     struct change_request *q;
+    struct str ns = STR_NONE;
     int64_t revision;
 
     if (!read_revision(c, &revision))
         return;
+    if (reply_query(c->r, STR("namespace"), &c->arena, &ns) && !identity_label_ok(ns)) {
+        reply_problem(c->r, 400, "Bad Request", "namespace is the name of one namespace");
+        return;
+    }
+    if (ns.n && !namespace_list_allows(c->caller.namespaces, ns)) {
+        api_refuse_reading(c);
+        return;
+    }
     q = change_request_new(c);
     if (!q)
         return;
     q->job.change.restore = revision;
+    q->job.change.restored_namespaces =
+        ns.n ? arena_str(q->job.change.arena, ns) : q->job.change.namespaces;
     submit(q);
 }
 
 void api_confirm(struct api_call *c)
 {
     struct ledger_audit who;
-    struct str namespaces;
     int64_t revision;
     struct err err;
 
@@ -559,8 +580,7 @@ void api_confirm(struct api_call *c)
         return;
     role_audit(c->server, c->r, "confirm", &c->arena, &who);
     who.object = arena_printf(&c->arena, "revision %lld", (long long)revision);
-    if (read_limits(c, true, &namespaces, &err) ||
-        change_queue_confirm(c->api->changes, revision, &who, &err)) {
+    if (check_may_confirm(c, &err) || change_queue_confirm(c->api->changes, revision, &who, &err)) {
         reply_err(c->r, &err);
         return;
     }

@@ -2,6 +2,8 @@
 #include "cmd/server/api/api_model.h"
 #include "cmd/server/api/api_page.h"
 #include "cmd/server/api/api_slices.h"
+#include "cmd/server/auth/reading.h"
+#include "mesh/schema/namespace_list.h"
 #include "store/records/ledger.h"
 
 #define ROWS_PAGE     500u /* of a request without a limit */
@@ -53,13 +55,38 @@ void api_list_audit(struct api_call *c)
 
 /* ---- the list of revisions ---- */
 
+/* The documents of a revision that the caller may read, or NULL. */
+static const struct node *readable_documents(struct api_call *c, const struct revision_entry *e)
+{
+    struct node *own;
+
+    if (!c->caller.reads_own || !e->documents)
+        return e->documents;
+    own = node_new(&c->arena, NODE_LIST);
+    for (const struct node *n = e->documents->first; n; n = n->next) {
+        if (reading_allows(&c->caller,
+                           namespace_of_document(node_text(n, "kind"), node_text(n, "namespace"),
+                                                 node_text(n, "name"))))
+            node_append(own, node_copy(&c->arena, n));
+    }
+    return own->count ? own : NULL;
+}
+
+static bool is_readable(struct api_call *c, const struct revision_entry *e)
+{
+    return !c->caller.reads_own || readable_documents(c, e);
+}
+
 static void write_entry(struct api_call *c, const struct revision_entry *e)
 {
     const struct revisions *r = c->server->revisions;
+    const struct node *documents = readable_documents(c, e);
     struct json_writer *w = &c->writer;
 
     json_int(w, "revision", e->revision);
     json_time(w, "at", e->at_ms);
+    if (!is_readable(c, e))
+        return;
     json_str(w, "who", e->who);
     json_str(w, "source", e->source);
     json_str_if(w, "action", e->action);
@@ -68,8 +95,8 @@ static void write_entry(struct api_call *c, const struct revision_entry *e)
     json_uint(w, "changed", e->changed);
     json_uint(w, "deleted", e->deleted);
     json_uint(w, "objects", e->objects);
-    if (e->documents)
-        json_node(w, "documents", e->documents);
+    if (documents)
+        json_node(w, "documents", documents);
     if (e->revision == revision_current(r) && revision_undo_ms(r))
         json_time(w, "confirmBy", revision_undo_ms(r));
 }
@@ -92,6 +119,10 @@ static bool read_document(struct api_call *c, struct str *key)
     k = str_cut(&name, '/', &kind) && str_cut(&name, '/', &ns) ? kind_find_any(kind) : NULL;
     if (!k) {
         reply_problem(c->r, 400, "Bad Request", "document is KIND/NAMESPACE/NAME");
+        return false;
+    }
+    if (!reading_allows(&c->caller, namespace_of_document(str_from(k->name), ns, name))) {
+        api_refuse_reading(c);
         return false;
     }
     *key = revision_key(&c->arena, str_from(k->name), k->is_namespaced ? ns : STR_NONE, name);
@@ -135,7 +166,7 @@ void api_list_revisions(struct api_call *c)
         continue_before(c, &page, list[--count - 1].revision);
     w = api_page_begin(c, &page);
     for (size_t i = 0; i < count; i++) {
-        if (key.n && effects[i].result == REVISION_UNCHANGED)
+        if (key.n ? effects[i].result == REVISION_UNCHANGED : !is_readable(c, &list[i]))
             continue;
         json_object(w, NULL);
         write_entry(c, &list[i]);
@@ -173,6 +204,9 @@ static void write_pair(struct api_slices *l, size_t i)
     const struct revision_pair *p = &comparison->pairs[i];
     struct json_writer *w = &l->call.writer;
 
+    if (!reading_allows(&l->call.caller,
+                        namespace_of_document(p->after.kind, p->after.ns, p->after.name)))
+        return;
     json_object(w, NULL);
     json_str(w, "kind", p->after.kind);
     json_str(w, "namespace", p->after.ns);

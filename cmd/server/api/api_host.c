@@ -2,6 +2,7 @@
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_servers.h"
 #include "cmd/server/api/census.h"
+#include "cmd/server/auth/reading.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/peers/peers.h"
@@ -132,9 +133,10 @@ static const struct registry_host *find_host(struct api_call *c)
 {
     const struct registry_host *h = lookup_host(c);
 
-    if (!h)
-        reply_problem(c->r, 404, "Not Found", "no host of that name or id (weft get hosts)");
-    return h;
+    if (h && reading_allows_host(&c->caller, c->server->registry, h->id))
+        return h;
+    reply_problem(c->r, 404, "Not Found", "no host of that name or id (weft get hosts)");
+    return NULL;
 }
 
 void api_get_host(struct api_call *c)

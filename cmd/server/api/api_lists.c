@@ -3,6 +3,7 @@
 #include "cmd/server/api/api_page.h"
 #include "cmd/server/api/api_slices.h"
 #include "cmd/server/api/census.h"
+#include "cmd/server/auth/reading.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
@@ -57,8 +58,10 @@ static struct api_slices *find_hosts(struct api_call *c, host_list_end_fn *end)
     hosts->end = end;
     hosts->ids =
         ARENA_ARRAY(&l->call.arena, registry_host_count(c->server->registry) + 1, struct str);
-    for (size_t i = 0; (h = registry_host_each(c->server->registry, &i));)
-        hosts->ids[l->count++] = arena_str(&l->call.arena, h->id);
+    for (size_t i = 0; (h = registry_host_each(c->server->registry, &i));) {
+        if (reading_allows_host(&c->caller, c->server->registry, h->id))
+            hosts->ids[l->count++] = arena_str(&l->call.arena, h->id);
+    }
     return l;
 }
 
@@ -132,8 +135,10 @@ static void answer_services(struct api_call *c, api_item_fn *write)
         return;
     l = api_slices_new(c);
     keys = ARENA_ARRAY(&l->call.arena, all->service_count + 1, struct str);
-    for (; l->count < all->service_count; l->count++)
-        keys[l->count] = arena_str(&l->call.arena, all->services[l->count]->key);
+    for (size_t i = 0; i < all->service_count; i++) {
+        if (reading_allows(&c->caller, all->services[i]->ns))
+            keys[l->count++] = arena_str(&l->call.arena, all->services[i]->key);
+    }
     l->items = keys + api_page_cut(c, &page, keys, &l->count);
     (void)api_page_begin(&l->call, &page);
     api_slices_run(l, write, end_services);

@@ -5,15 +5,16 @@
 
 #include "cmd/server/api/api_page.h"
 #include "cmd/server/api/api_slices.h"
+#include "cmd/server/auth/reading.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
-#include "mesh/document/redact.h"
 #include "mesh/format/diff.h"
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"
 #include "mesh/kinds/label_query.h"
+#include "mesh/schema/namespace_list.h"
 
 const char *const api_list_query[] = {"namespace", "labelSelector", "limit", "continue",
                                       "after",     "wait",          NULL};
@@ -34,8 +35,7 @@ static struct node *readable_node(const struct api_call *c, struct arena *a, str
 
     if (json_read(json, a, &root, &err)) /* cannot be: the store wrote it */
         return node_new(a, NODE_MAP);
-    (void)redact_document(root, c->caller.role == ROLE_ADMIN ? REDACT_FOR_ADMIN : REDACT_FOR_VIEW);
-    return root;
+    return reading_redact(&c->caller, root) ? root : node_new(a, NODE_MAP);
 }
 
 /* Secrets are hidden before the texts are compared, so the lines tell nothing about them. */
@@ -116,6 +116,11 @@ const struct revision_object *api_find_document(struct api_call *c)
 
     if (!k)
         return NULL;
+    if (!reading_allows(&c->caller,
+                        namespace_of_document(str_from(k->name), c->params[0], c->params[2]))) {
+        api_refuse_reading(c);
+        return NULL;
+    }
     o = revision_get(c->server->revisions, str_from(k->name), c->params[0], c->params[2]);
     if (!o) {
         struct str detail = arena_printf(&c->arena, "%s %.*s/%.*s is not there", k->name,
@@ -236,11 +241,16 @@ bool api_select(struct api_call *c, struct arena *a, struct object_list *out)
         reply_problem(c->r, 400, "Bad Request", err.text);
         return false;
     }
+    if (ns.n && !reading_allows(&c->caller, ns)) {
+        api_refuse_reading(c);
+        return false;
+    }
     all = publish_objects(c->server->publish, &count);
     for (size_t i = 0; i < count; i++) {
         const struct object_meta *m = &all[i]->meta;
 
         if ((is_all || m->kind == k) && (ns.n == 0 || str_eq(m->ns, ns)) &&
+            reading_allows(&c->caller, object_namespace(m)) &&
             label_query_matches(&query, &m->labels))
             object_list_add(out, a, all[i]);
     }

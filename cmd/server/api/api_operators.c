@@ -27,6 +27,7 @@ const struct request_member api_operator_body[] = {
     {"name", REQUEST_TEXT, AT(row.name), .is_required = true},
     {"role", REQUEST_TEXT, AT(row.role), .is_required = true},
     {"namespaces", REQUEST_LIST, .offset = AT(row.namespaces)},
+    {"readOwn", REQUEST_BOOL, .offset = AT(row.reads_own)},
     {"ttl", REQUEST_DURATION, .offset = AT(ttl_ms)},
     {0},
 };
@@ -71,6 +72,10 @@ static int check_namespaces(const struct server_state *s, struct str list, struc
                            "documents in the root namespace %.*s apply to the whole mesh; to allow "
                            "that, write '*'",
                            STR_ARG(ns));
+        if (str_eq(ns, STR("mesh")))
+            return err_set(err, ERR_INVALID,
+                           "the services of a namespace \"mesh\" would have the names NAME.mesh of "
+                           "all others; choose another");
         if (count > NAMESPACES_MAX)
             return err_set(err, ERR_LIMIT, "more than %u namespaces", NAMESPACES_MAX);
     }
@@ -88,11 +93,12 @@ static int check_request(const struct server_state *s, const struct new_operator
         return err_set(err, ERR_INVALID, "role must be view, edit or admin");
     if (o->ttl_ms < 1000 || o->ttl_ms > TTL_MS_MAX)
         return err_set(err, ERR_INVALID, "ttl must be between 1s and 366 days");
-    if (role == ROLE_EDIT)
-        return check_namespaces(s, o->row.namespaces, err);
-    if (o->row.namespaces.n)
-        return err_set(err, ERR_INVALID, "only the role edit is limited by namespaces");
-    return 0;
+    if (role == ROLE_ADMIN && (o->row.namespaces.n || o->row.reads_own))
+        return err_set(err, ERR_INVALID, "only the roles view and edit are limited by namespaces");
+    if (o->row.reads_own && (o->row.namespaces.n == 0 || str_eq(o->row.namespaces, STR("*"))))
+        return err_set(err, ERR_INVALID, "to limit reading, name the namespaces");
+    return role == ROLE_EDIT || o->row.namespaces.n ? check_namespaces(s, o->row.namespaces, err)
+                                                    : 0;
 }
 
 static int mint(struct api_call *c, struct operator_row *row, struct buf *text, struct err *err)
@@ -117,15 +123,19 @@ static int create(struct api_call *c, struct new_operator *o, struct buf *token,
     struct operator_row *row = &o->row;
     struct ledger_audit audit;
 
-    if (api_read(c, o, err) || check_request(c->server, o, err) || mint(c, row, token, err))
+    if (api_read(c, o, err))
+        return -1;
+    row->reads_own |= role_of_operator(row->role) == ROLE_VIEW && row->namespaces.n > 0;
+    if (check_request(c->server, o, err) || mint(c, row, token, err))
         return -1;
     role_audit(c->server, c->r, "operator.create", &c->arena, &audit);
     row->creator = audit.actor;
     row->created_ms = audit.now_ms;
     row->expires_ms = audit.now_ms + o->ttl_ms;
     audit.object = arena_printf(&c->arena, "%.*s (%.*s)", STR_ARG(row->name), STR_ARG(row->id));
-    audit.message = arena_printf(&c->arena, "role %.*s%s%.*s", STR_ARG(row->role),
-                                 row->namespaces.n ? " in " : "", STR_ARG(row->namespaces));
+    audit.message = arena_printf(&c->arena, "role %.*s%s%.*s%s", STR_ARG(row->role),
+                                 row->namespaces.n ? " in " : "", STR_ARG(row->namespaces),
+                                 row->reads_own ? ", reads only these" : "");
     return operator_row_add(c->server->store, row, &audit, err);
 }
 
@@ -140,6 +150,7 @@ static void write_members(struct json_writer *w, const struct operator_row *row)
     while (list.n && str_next(&list, ',', &ns))
         json_str(w, NULL, ns);
     json_end(w);
+    json_flag(w, "readOwn", row->reads_own);
     json_time(w, "expires", row->expires_ms);
 }
 

@@ -62,6 +62,7 @@ struct api_slices *api_slices_new(const struct api_call *c)
     l->call = (struct api_call){.api = c->api, .server = c->server, .r = c->r, .caller = c->caller};
     l->call.census = census_ref(c->census);
     arena_init(&l->call.arena);
+    l->call.caller.namespaces = arena_str(&l->call.arena, c->caller.namespaces);
     buf_init(&l->call.out, LIMIT_APPLY_BYTES);
     task_init(&l->task, c->server->loop, write_slice);
     timer_init(&l->timer, &l->task, 1);

@@ -6,9 +6,11 @@
 #include <string.h>
 
 #include "cmd/server/api/api.h"
+#include "cmd/server/auth/reading.h"
 #include "cmd/server/change/change_log.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/format/json.h"
 #include "mesh/kinds/kinds.h"
 #include "store/records/revision.h"
 #include "store/store.h"
@@ -47,6 +49,7 @@ static void unlink_watcher(struct watcher *w)
     if (w->next)
         w->next->prev = w->prev;
     w->owner->count--;
+    str_free(w->caller.namespaces);
     mem_free(w);
 }
 
@@ -64,6 +67,7 @@ static struct watcher *add_watcher(const struct api_call *c, uint64_t kinds)
     w->owner = ws;
     w->r = r;
     w->caller = c->caller;
+    w->caller.namespaces = str_copy(c->caller.namespaces);
     w->kinds = kinds;
     w->is_warned = store_is_stale(c->server->store);
     w->next = ws->first;
@@ -92,12 +96,14 @@ static void answer_parked(struct watcher *w, bool changed)
 
     w->r->on_gone = NULL;
     w->r->user = NULL;
-    unlink_watcher(w);
     if (!changed) {
+        unlink_watcher(w);
         serve_answer(c.r, 304, NULL, STR_NONE);
         return;
     }
     arena_init(&c.arena);
+    c.caller.namespaces = arena_str(&c.arena, w->caller.namespaces);
+    unlink_watcher(w);
     c.params[0] = str_sub(c.r->path, strlen("/v1/"), c.r->path.n);
     c.param_count = 1;
     api_list(&c);
@@ -120,6 +126,28 @@ static bool send_event(struct watcher *w, struct str text)
     return false;
 }
 
+/* Append the event's document as the caller may see it. Returns false if it may not. */
+static bool add_document(const struct api_caller *caller, const struct change_log_event *e,
+                         struct buf *text)
+{
+    struct str json = caller->role != ROLE_ADMIN && e->view_json.n ? e->view_json : e->json;
+    struct node *root;
+    struct err ignored;
+    struct arena a;
+    bool is_shown;
+
+    if (caller->namespaces.n == 0) {
+        buf_add(text, json);
+        return true;
+    }
+    arena_init(&a);
+    is_shown = json_read(json, &a, &root, &ignored) == 0 && reading_redact(caller, root);
+    if (is_shown)
+        json_write(root, 0, text);
+    arena_done(&a);
+    return is_shown;
+}
+
 /* The events from position `from` on that come after a revision. */
 static void send_events(struct watcher *w, uint64_t from, int64_t after)
 {
@@ -135,7 +163,8 @@ static void send_events(struct watcher *w, uint64_t from, int64_t after)
         buf_clear(&text);
         buf_printf(&text, "id: %lld\nevent: %s\ndata: ", (long long)e->revision,
                    e->is_deletion ? "deleted" : "modified");
-        buf_add(&text, w->caller.role != ROLE_ADMIN && e->view_json.n ? e->view_json : e->json);
+        if (!add_document(&w->caller, e, &text))
+            continue;
         buf_adds(&text, "\n\n");
         is_open = send_event(w, buf_str(&text));
     }

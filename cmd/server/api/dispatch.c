@@ -85,6 +85,31 @@ static void refuse_role(struct api_call *c)
     reply_problem(c->r, 403, http_reason(403), why.p);
 }
 
+/* Returns false after responding. */
+static bool read_limits(struct api_call *c)
+{
+    struct err err;
+
+    if (role_limits(c->server, c->r, &c->arena, &c->caller, &err)) {
+        reply_err(c->r, &err);
+        return false;
+    }
+    if (!c->caller.reads_own || c->route->filters || c->route->access == ACCESS_ANYONE)
+        return true;
+    api_refuse_reading(c);
+    return false;
+}
+
+void api_refuse_reading(struct api_call *c)
+{
+    role_audit_refusal(c->server, c->r, STR("beyond its namespaces"));
+    reply_problem(c->r, 403, http_reason(403),
+                  arena_printf(&c->arena,
+                               "this shows other namespaces, and the credential is limited to %.*s",
+                               STR_ARG(c->caller.namespaces))
+                      .p);
+}
+
 /* The client pins these roots from now on. During a rotation either may be the one that stays. */
 static void name_roots(const struct api_call *c)
 {
@@ -167,7 +192,8 @@ void api_dispatch(struct serve_request *r)
         refuse_role(&c);
     else if (forward_is_needed(&c))
         forward_request(&c);
-    else if (!reply_unknown_query(r, c.route->query ? c.route->query : none) && decode_params(&c))
+    else if (read_limits(&c) && !reply_unknown_query(r, c.route->query ? c.route->query : none) &&
+             decode_params(&c))
         census_run(&c);
     buf_done(&c.out);
     arena_done(&c.arena);

@@ -22,6 +22,7 @@
 #include "mesh/expr/url.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/schema/namespace_list.h"
 #include "mesh/snapshot/extension.h"
 #include "pki/jwk.h"
 #include "proxy/auth/authenticate.h"
@@ -899,6 +900,21 @@ static void print_place(struct explanation *e, const struct step *s, struct json
     json_uint(w, "line", line_of(e, o, s->rule));
 }
 
+/* What a rule needs follows a semicolon. Except for the source of a call, it may be a secret of the
+ * rule's namespace. */
+static struct str readable_result(const struct step *s, const struct api_caller *caller)
+{
+    struct str rest = s->document, kind, ns = STR_NONE, found;
+
+    if (str_cut(&rest, ' ', &kind))
+        (void)str_cut(&rest, '/', &ns);
+    if (strcmp(s->name, "no match") != 0 || namespace_list_allows(caller->namespaces, ns) ||
+        str_starts(s->result, STR("source.")))
+        return s->result;
+    rest = s->result;
+    return str_cut(&rest, ';', &found) ? found : s->result;
+}
+
 static void reply_steps(struct explanation *e, struct api_call *c)
 {
     struct json_writer *w = api_begin(c);
@@ -908,7 +924,7 @@ static void reply_steps(struct explanation *e, struct api_call *c)
     for (const struct step *s = e->first; s; s = s->next) {
         json_object(w, NULL);
         json_cstr(w, "name", s->name);
-        json_str(w, "result", s->result);
+        json_str(w, "result", readable_result(s, &c->caller));
         print_place(e, s, w);
         json_end(w);
     }

@@ -10,6 +10,7 @@
  */
 #pragma once
 
+#include "cmd/server/auth/reading.h"
 #include "cmd/server/change/change.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/json_writer.h"
@@ -26,7 +27,8 @@ struct impact {
     enum impact_scope scope;
     const struct node *calls; /* the agents' response about kinds of calls; NULL: none are judged */
     bool shows_paths;
-    const struct census *census; /* of the hosts at other servers; may be NULL */
+    const struct api_caller *reader; /* only the hosts that it may read are examined */
+    const struct census *census;     /* of the hosts at other servers; may be NULL */
     /* private */
     struct forecast_side *sides; /* before and after; NULL until they are needed */
     size_t side_count;

@@ -184,20 +184,20 @@ int role_credential(const struct server_state *s, const struct serve_request *r,
                    out->is_revoked ? "was revoked" : "has expired");
 }
 
-int role_namespaces(const struct server_state *s, const struct serve_request *r, enum role role,
-                    struct arena *a, struct str *out, struct err *err)
+int role_limits(const struct server_state *s, const struct serve_request *r, struct arena *a,
+                struct api_caller *caller, struct err *err)
 {
     struct operator_row row;
 
-    *out = STR_NONE;
-    if (role == ROLE_ADMIN)
+    if (!role_has_token(r) || (caller->role != ROLE_VIEW && caller->role != ROLE_EDIT))
         return 0;
     if (role_credential(s, r, a, &row, err))
         return -1;
-    if (row.namespaces.n == 0)
+    if (caller->role == ROLE_EDIT && row.namespaces.n == 0)
         return err_set(err, ERR_DENIED, "the credential has no namespaces");
     if (!str_eq(row.namespaces, STR("*")))
-        *out = row.namespaces;
+        caller->namespaces = row.namespaces;
+    caller->reads_own = row.reads_own;
     return 0;
 }
 
@@ -226,7 +226,7 @@ struct api_caller caller_of(const struct server_state *s, const struct serve_req
     if (r->peer_uri.n == 0 || identity_parse(r->peer_uri, &id, &err) || id.kind != IDENTITY_HOST ||
         !str_eq(id.trust_domain, str_from(s->settings.trust_domain)))
         return (struct api_caller){.role = ROLE_NONE};
-    return (struct api_caller){ROLE_AGENT, id.host};
+    return (struct api_caller){.role = ROLE_AGENT, .host_id = id.host};
 }
 
 /* The person behind sudo, as the command reports it. Only root and the server's own user are

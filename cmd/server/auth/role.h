@@ -28,6 +28,9 @@ enum role role_of_operator(struct str name); /* ROLE_NONE unless it is view, edi
 struct api_caller {
     enum role role;
     struct str host_id; /* of ROLE_AGENT; valid as long as the request */
+    /* Set by role_limits(). */
+    struct str namespaces; /* to which it is limited, with commas; empty: there is no limit */
+    bool reads_own;        /* see reading.h */
 };
 
 /* A caller on the Unix socket, whom only the server of that machine can identify. */
@@ -56,10 +59,9 @@ bool role_has_token(const struct serve_request *r);
 int role_credential(const struct server_state *s, const struct serve_request *r, struct arena *a,
                     struct operator_row *out, struct err *err) MUST_USE;
 
-/* The namespaces, with commas, to which the changes of a caller with that role are limited; empty
- * if there is no limit. */
-int role_namespaces(const struct server_state *s, const struct serve_request *r, enum role role,
-                    struct arena *a, struct str *out, struct err *err) MUST_USE;
+/* Add the limits of the request's credential, if it has one, to the caller. */
+int role_limits(const struct server_state *s, const struct serve_request *r, struct arena *a,
+                struct api_caller *caller, struct err *err) MUST_USE;
 
 /* Actor and source of a request for the audit log, printed into the arena. */
 void role_audit(const struct server_state *s, const struct serve_request *r, const char *action,

@@ -12,6 +12,7 @@
 #include "mesh/document/validate.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/message_text.h"
+#include "mesh/schema/namespace_list.h"
 #include "store/records/ledger.h"
 
 #define STEP_OBJECTS 200u /* a change of no more documents is made in one turn of the loop */
@@ -86,6 +87,21 @@ static size_t step_end(const struct change *x, size_t count)
 
 /* ---- the objects of a rollback ---- */
 
+static void keep_restored_pairs(struct change *x)
+{
+    struct revision_comparison *c = &x->comparison;
+    size_t count = 0;
+
+    for (size_t i = 0; i < c->count; i++) {
+        const struct revision_object *o = &c->pairs[i].after;
+
+        if (namespace_list_allows(x->restored_namespaces,
+                                  namespace_of_document(o->kind, o->ns, o->name)))
+            c->pairs[count++] = c->pairs[i];
+    }
+    c->count = count;
+}
+
 static enum change_outcome compare(struct change *x)
 {
     struct revisions *r = x->to->server->revisions;
@@ -98,7 +114,10 @@ static enum change_outcome compare(struct change *x)
                                                   &x->comparison, err)) ||
         revision_compare_step(r, &x->comparison, &is_done, err))
         return CHANGE_FAILED;
-    return is_done ? next_stage(x) : CHANGE_GOING;
+    if (!is_done)
+        return CHANGE_GOING;
+    keep_restored_pairs(x);
+    return next_stage(x);
 }
 
 static int restore_object(struct change *x, const struct revision_object *o)
@@ -145,6 +164,7 @@ static void check_set(struct server_state *s, struct change *x)
 {
     struct validate_scope scope = registered_scope(s);
 
+    scope.own_namespaces = x->namespaces;
     validate_change(publish_index(s->publish), &x->objects, x->deletion_count, &scope,
                     &x->findings);
 }
@@ -424,15 +444,16 @@ static void find_outdated(const struct server_state *s, const struct change *x,
     }
 }
 
-/* Undoing an unconfirmed change would also undo whatever followed it, so only a rollback may.
- * A request that changes nothing is refused too, unless it expects the undoing: what it finds in
- * place may be gone in a moment. */
+/* Undoing an unconfirmed change would also undo whatever followed it, so only a rollback of all
+ * namespaces may. A request that changes nothing is refused too, unless it expects the undoing:
+ * what it finds in place may be gone in a moment. */
 static void find_unconfirmed(struct change *x, bool changes)
 {
     const struct server_state *s = x->to->server;
     int64_t head = revision_current(s->revisions);
+    bool restores_all = x->restore >= 0 && x->restored_namespaces.n == 0;
 
-    if (!revision_undo_ms(s->revisions) || (x->confirm_ms ? !changes : x->restore >= 0))
+    if (!revision_undo_ms(s->revisions) || (x->confirm_ms ? !changes : restores_all))
         return;
     findings_add(x->dry_run ? &x->findings : &x->result->conflicts,
                  x->dry_run ? FIND_WARNING : FIND_CONFLICT,
@@ -514,7 +535,8 @@ static struct commit *begin_commit(struct change *x)
     x->audit.message = x->message;
     if (x->restore >= 0)
         x->audit.message =
-            arena_printf(x->arena, "back to revision %lld%s%.*s", (long long)x->restore,
+            arena_printf(x->arena, "back to revision %lld%s%.*s%s%.*s", (long long)x->restore,
+                         x->restored_namespaces.n ? " in " : "", STR_ARG(x->restored_namespaces),
                          x->message.n ? ": " : "", STR_ARG(x->message));
     return revision_begin(s->revisions, x->result->changes, x->result->count, &terms,
                           &x->result->err);

@@ -2,8 +2,9 @@
  *
  * The owner is an annotation, so it is part of the history and comes back with a rollback. A change
  * with an owner marks its documents, and may not take one from another owner unless it
- * `takes_over`. With `prunes`, it deletes the owner's documents that it does not list. A change
- * without an owner leaves the marks as they are, and may not bring a different one.
+ * `takes_over`. With `prunes`, it deletes the owner's documents that it does not list, within the
+ * namespaces to which it is limited. A change without an owner leaves the marks as they are, and
+ * may not bring a different one.
  */
 #pragma once
 

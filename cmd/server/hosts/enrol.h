@@ -47,8 +47,8 @@ struct enrol_token {
 };
 #define ENROL_GRANTS_MAX 64u
 struct registry_grant;
-/* Parse "[NS/]NAME,...", at most ENROL_GRANTS_MAX. With `may_be_any`, "*" stands for every name
- * that no host has claimed. */
+/* Parse "[NS/]NAME,...", at most ENROL_GRANTS_MAX. After a namespace, the name "*" stands for all
+ * of its services. With `may_be_any`, "*" alone stands for every name that no host has claimed. */
 int enrol_read_grants(struct str list, bool may_be_any, struct registry_grant *out, size_t *count,
                       struct err *err);
 int enrol_token_create(struct server_state *s, const struct enrol_token *want,

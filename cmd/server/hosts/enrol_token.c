@@ -21,15 +21,16 @@ int enrol_read_grants(struct str list, bool may_be_any, struct registry_grant *o
     *count = 0;
     while (str_next(&list, ',', &item)) {
         struct str ns = STR("default"), name = str_trim(item), head;
-        bool is_any = may_be_any && str_eq(name, STR("*"));
+        bool is_any = may_be_any && str_eq(name, STR("*")), is_whole;
 
         if (is_any)
             ns = name;
         else if (str_cut(&name, '/', &head))
             ns = head;
-        if (!is_any && (!identity_label_ok(ns) || !identity_label_ok(name)))
+        is_whole = !is_any && str_has(item, '/') && str_eq(name, STR("*"));
+        if (!is_any && (!identity_label_ok(ns) || !(is_whole || identity_label_ok(name))))
             return err_set(err, ERR_INVALID,
-                           "\"%.*s\" is not a service: write NAME or NAMESPACE/NAME%s",
+                           "\"%.*s\" is not a service: write NAME, NAMESPACE/NAME or NAMESPACE/*%s",
                            STR_ARG(item), may_be_any ? ", or '*' for every name nobody has" : "");
         if (*count == ENROL_GRANTS_MAX)
             return err_set(err, ERR_LIMIT, "more than %u services at once", ENROL_GRANTS_MAX);

@@ -1,0 +1,42 @@
+#include "cmd/server/auth/reading.h"
+
+#include "mesh/document/redact.h"
+#include "mesh/schema/namespace_list.h"
+#include "store/records/registry.h"
+
+bool reading_allows(const struct api_caller *c, struct str ns)
+{
+    return !c->reads_own || namespace_list_has(c->namespaces, ns);
+}
+
+bool reading_allows_host(const struct api_caller *c, const struct registry *r, struct str host_id)
+{
+    const struct registry_host *h = c->reads_own ? registry_host(r, host_id) : NULL;
+    const struct registry_workload *list;
+    bool allows = false;
+    size_t count;
+
+    if (!h)
+        return !c->reads_own;
+    list = registry_workloads_of(r, host_id, &count);
+    for (size_t i = 0; i < count && !allows; i++)
+        allows = reading_allows(c, list[i].ns);
+    for (size_t i = 0; i < h->grant_count && !allows; i++)
+        allows = reading_allows(c, h->grants[i].ns);
+    return allows;
+}
+
+bool reading_redact(const struct api_caller *c, struct node *document)
+{
+    struct str ns = namespace_of_document(node_text(document, "kind"),
+                                          node_text(document, "metadata.namespace"),
+                                          node_text(document, "metadata.name"));
+    enum redact_reader reader = REDACT_FOR_OTHERS;
+
+    if (c->role == ROLE_ADMIN)
+        reader = REDACT_FOR_ADMIN;
+    else if (namespace_list_allows(c->namespaces, ns))
+        reader = REDACT_FOR_VIEW;
+    (void)redact_document(document, reader);
+    return reading_allows(c, ns);
+}

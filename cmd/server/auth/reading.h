@@ -1,0 +1,20 @@
+/* What a credential that is limited to namespaces may read.
+ *
+ * It reads the documents of its namespaces as the view role does, and those of others without their
+ * texts (mesh/document/redact.h). With `reads_own` it reads nothing of other namespaces, and may
+ * call only the routes that filter their responses (`filters` of struct api_route).
+ *
+ * Threads: the server's loop.
+ */
+#pragma once
+
+#include "cmd/server/auth/role.h"
+
+struct node;
+struct registry;
+
+bool reading_allows(const struct api_caller *c, struct str ns);
+/* A host belongs to the namespaces in which it has a service or a grant. */
+bool reading_allows_host(const struct api_caller *c, const struct registry *r, struct str host_id);
+/* Hide what the caller may not see of a document. Returns false if it may see nothing of it. */
+bool reading_redact(const struct api_caller *c, struct node *document);
