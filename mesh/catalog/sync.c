@@ -454,6 +454,7 @@ static bool read_mesh(struct reading *r, const struct node *n)
     c->root_namespace = retain_text(r, n, "rootNamespace");
     c->hardens_gateways = node_is_true(n, "hardenGateways");
     c->has_direct_grpc = node_is_true(n, "directGrpc");
+    c->has_resilient_defaults = node_is_true(n, "resilientDefaults");
     return c->trust_domain.n && c->domain.n && c->root_namespace.n;
 }
 

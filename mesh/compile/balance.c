@@ -124,6 +124,8 @@ void compile_warmup(struct endpoint_rule *rule, const struct load_balancer *lb)
 
 void compile_balance(struct cluster *c, const struct load_balancer *lb)
 {
+    c->is_adaptive = c->has_resilient_defaults &&
+                     (!lb || (!lb->consistent_hash && lb->simple == LOAD_BALANCER_UNSPECIFIED));
     if (!lb)
         return;
     c->balance = lb->consistent_hash ? BALANCE_HASH : simple_kind(lb->simple);

@@ -233,6 +233,7 @@ struct cluster *compile_new_cluster(struct compiler *b, struct str name, enum cl
     c->part.unref_children = unref_cluster;
     c->name = arena_str(&c->part.arena, name);
     c->kind = kind;
+    c->has_resilient_defaults = b->c->has_resilient_defaults;
     c->connect_timeout_ms = connect_timeout_ms(b);
     if (b->mesh)
         compile_probes(b->mesh->tcp_keepalive, &c->probes);

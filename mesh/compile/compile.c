@@ -412,7 +412,8 @@ static void fill_root(struct compiler *b)
 static void find_common_inputs(struct compiler *b)
 {
     const struct object *mesh = catalog_object(b->c, KIND_MESH_CONFIG, b->c->root_namespace, STR(MESH_CONFIG_NAME));
-    const struct str texts[] = {b->c->domain, b->self->host_id, b->self->locality, b->self->network};
+    const struct str texts[] = {b->c->domain, b->self->host_id, b->self->locality, b->self->network,
+                                b->c->has_resilient_defaults ? STR("resilient") : STR_NONE};
     struct inputs *in = &b->inputs;
 
     for (size_t i = 0; i < COUNT(texts); i++)

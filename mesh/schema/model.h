@@ -210,6 +210,7 @@ struct catalog {
     struct str trust_domain, domain, root_namespace;
     bool hardens_gateways; /* what they do to paths and headers where nothing else is said */
     bool has_direct_grpc;  /* programs without a proxy may call PERMISSIVE services, too, by mutual TLS */
+    bool has_resilient_defaults; /* resilient_defaults of server.ini */
     struct service **services;
     size_t service_count;
     struct workload **workloads;

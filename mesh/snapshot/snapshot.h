@@ -183,6 +183,8 @@ struct cluster {
     enum cluster_kind kind;
     enum cluster_tls tls;
     enum balance_kind balance;
+    bool has_resilient_defaults; /* resilient_defaults of server.ini */
+    bool is_adaptive; /* no balancer is named: answers adjust the weights of least request */
     struct hash_rule hash; /* BALANCE_HASH */
     enum app_protocol protocol;
     int64_t connect_timeout_ms;

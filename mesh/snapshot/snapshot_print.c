@@ -383,6 +383,8 @@ static const struct member cluster_rows[] = {
     NAMED("kind", struct cluster, kind, cluster_kinds),
     NAMED("tls", struct cluster, tls, cluster_tls),
     NAMED("balance", struct cluster, balance, balances),
+    MEMBER("resilientDefaults", struct cluster, has_resilient_defaults, .is_optional = true),
+    MEMBER("adaptive", struct cluster, is_adaptive, .is_optional = true),
     OBJECT("hash", struct cluster, hash, hash_shape, .is_optional = true),
     NAMED("protocol", struct cluster, protocol, protocols),
     MEMBER("connectTimeoutMs", struct cluster, connect_timeout_ms),

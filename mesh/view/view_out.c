@@ -259,6 +259,7 @@ void view_put_mesh(struct view_out *x)
         x->picked->root_namespace = x->all->root_namespace;
         x->picked->hardens_gateways = x->all->hardens_gateways;
         x->picked->has_direct_grpc = x->all->has_direct_grpc;
+        x->picked->has_resilient_defaults = x->all->has_resilient_defaults;
         return;
     }
     if (put_cached(x, STR("mesh"), STR("mesh"), 0))
@@ -272,6 +273,8 @@ void view_put_mesh(struct view_out *x)
         json_bool(&w, "hardenGateways", true);
     if (x->all->has_direct_grpc)
         json_bool(&w, "directGrpc", true);
+    if (x->all->has_resilient_defaults)
+        json_bool(&w, "resilientDefaults", true);
     json_end(&w);
     put_text(x, STR("mesh"), STR("mesh"), 0);
 }

@@ -73,6 +73,23 @@ static void check_batch(struct api_slices *l, size_t last)
     arena_done(&a);
 }
 
+/* Settings that a new mesh has and this one lacks. They are not findings: the mesh works as it did,
+ * and a pipeline that runs weft analyze must not fail because of an upgrade. */
+static void write_suggestions(struct json_writer *w, const struct server_settings *s)
+{
+    json_array(w, "suggestions");
+    if (!s->resilient_defaults) {
+        json_object(w, NULL);
+        json_cstr(w, "setting", "resilient_defaults");
+        json_cstr(w, "detail",
+                  "callers do not avoid slow, failing or unreachable instances, and retries have "
+                  "no budget, unless documents say so");
+        json_cstr(w, "hint", "set resilient_defaults = true in server.ini and restart the server");
+        json_end(w);
+    }
+    json_end(w);
+}
+
 static void reply_analysis(struct api_slices *l)
 {
     const struct analysis *x = l->items;
@@ -84,6 +101,7 @@ static void reply_analysis(struct api_slices *l)
     json_uint(w, "warningCount", x->findings.warnings);
     findings_json(&x->findings, SEVERITY_ERROR, json_slot(w, "errors"));
     findings_json(&x->findings, SEVERITY_WARNING, json_slot(w, "warnings"));
+    write_suggestions(w, &l->call.server->settings);
     api_end(&l->call, 200);
 }
 

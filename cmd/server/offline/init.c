@@ -185,6 +185,7 @@ int init_read_settings(const struct args *a, struct server_settings *s, struct a
     s->root_namespace = args_text(a, "root-namespace", "istio-system");
     s->harden_gateways = true;
     s->direct_grpc = true;
+    s->resilient_defaults = true;
     s->keep_revisions = 1000;
     s->keep_audit_rows = 500000;
     s->leaf_ns = 72 * SERVER_HOUR_NS;

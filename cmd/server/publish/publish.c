@@ -322,6 +322,7 @@ static struct catalog_input input_of(struct publish *p)
                                .root_namespace = str_from(s->settings.root_namespace),
                                .hardens_gateways = s->settings.harden_gateways,
                                .has_direct_grpc = s->settings.direct_grpc,
+                               .has_resilient_defaults = s->settings.resilient_defaults,
                                .vip = vip_of,
                                .vip_arg = p};
 

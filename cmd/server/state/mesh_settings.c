@@ -31,6 +31,7 @@ static const struct shared shared[] = {
     {"root_namespace", AT(root_namespace), SHARED_TEXT, false},
     {"harden_gateways", AT(harden_gateways), SHARED_BOOL, false},
     {"direct_grpc", AT(direct_grpc), SHARED_BOOL, false},
+    {"resilient_defaults", AT(resilient_defaults), SHARED_BOOL, false},
     {"keep_revisions", AT(keep_revisions), SHARED_COUNT, false},
     {"keep_audit_rows", AT(keep_audit_rows), SHARED_COUNT, false},
     {"leaf_lifetime", AT(leaf_ns), SHARED_DURATION, false},
@@ -58,6 +59,14 @@ static struct str value_of(const struct shared *k, const struct server_settings 
         break;
     }
     return arena_printf(a, "%lld", (long long)*(const int64_t *)at);
+}
+
+/* A row of an earlier release lacks the switches that were added since. They are off. */
+static struct str stored_value(const struct shared *k, const struct node *row)
+{
+    struct str value = node_text(row, k->key);
+
+    return k->type == SHARED_BOOL && !value.n ? STR("false") : value;
 }
 
 static void take_value(const struct shared *k, const struct node *row, struct server_settings *s,
@@ -155,8 +164,7 @@ static int compare(const struct node *row, const struct server_settings *s, bool
 {
     for (size_t i = 0; i < COUNT(shared); i++) {
         const struct shared *k = &shared[i];
-        struct str here = shown(k, value_of(k, s, a), a),
-                   there = shown(k, node_text(row, k->key), a);
+        struct str here = shown(k, value_of(k, s, a), a), there = shown(k, stored_value(k, row), a);
 
         if (str_eq(here, there) || (only_fixed && !k->is_fixed))
             continue;

@@ -71,6 +71,8 @@ static const struct field rows[] = {
      .meaning = "Gateways merge '//' in paths and leave out headers with '_' in their name, where nothing else is said. weft server init turns it on."},
     {"direct_grpc", FIELD_BOOL, SCHEMA_AT(server_settings, direct_grpc),
      .meaning = "gRPC programs may connect to services themselves, by mutual TLS. Applications on ports declared grpc or http2 then get no TLS. weft server init turns it on."},
+    {"resilient_defaults", FIELD_BOOL, SCHEMA_AT(server_settings, resilient_defaults),
+     .meaning = "Where no document says otherwise, callers avoid slow, failing and unreachable instances, and retries have a budget. weft server init turns it on."},
     {"keep_revisions", FIELD_UINT32, SCHEMA_AT(server_settings, keep_revisions), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 100000000),
      .meaning = "How many revisions of the configuration are kept; older ones are removed now and then. 0: all. weft server init sets it to 1000."},
     {"keep_audit_rows", FIELD_UINT32, SCHEMA_AT(server_settings, keep_audit_rows), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 1000000000),

@@ -140,3 +140,30 @@ TEST(warmup_reaches_the_endpoints_of_balancers_that_have_one)
         world_done(&w);
     }
 }
+
+TEST(the_resilient_defaults_adapt_only_where_no_balancer_is_named)
+{
+    static const struct {
+        const char *policy;
+        bool is_adaptive;
+    } rows[] = {
+        {"subsets: []", true},
+        {"trafficPolicy: {loadBalancer: {warmup: {duration: 10s}}}", true},
+        {"trafficPolicy: {loadBalancer: {simple: LEAST_REQUEST}}", false},
+        {"trafficPolicy: {loadBalancer: {simple: ROUND_ROBIN}}", false},
+        {POLICY("useSourceIp: true"), false},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct world w;
+        const struct cluster *c = compiled(&w, rows[i].policy);
+
+        CHECK(!c->has_resilient_defaults && !c->is_adaptive);
+        w.c.has_resilient_defaults = true; /* the previous snapshot must not be reused */
+        world_compile(&w);
+        c = world_cluster(&w, "80||b.default");
+        CHECK(c->has_resilient_defaults);
+        CHECK_INT(c->is_adaptive, rows[i].is_adaptive);
+        world_done(&w);
+    }
+}
