@@ -918,6 +918,7 @@ static const struct {
     {"weft_handshakes_full_total",     "counter", "TLS handshakes with public-key work.",        offsetof(struct live, handshakes_full)},
     {"weft_handshakes_resumed_total",  "counter", "TLS handshakes resumed by a ticket.",         offsetof(struct live, handshakes_resumed)},
     {"weft_handshakes_failed_total",   "counter", "TLS handshakes that failed.",                 offsetof(struct live, handshakes_failed)},
+    {"weft_sharing_pauses_total",      "counter", "Times that calls stopped sharing.",           offsetof(struct live, sharing_pauses)},
     {"weft_retries_total",             "counter", "Extra tries made by retry policy.",           offsetof(struct live, retries)},
     {"weft_strict_refusals_total",     "counter", "Plaintext connections refused by STRICT.",    offsetof(struct live, strict_refused)},
     {"weft_refused_total",             "counter", "Downstream connections that ended in error.", offsetof(struct live, refused)},

@@ -22,6 +22,7 @@ static step_fn on_extend, on_http, on_tunnel, on_flush, on_closed;
 #define TO(state) BIT(CONN_##state)
 
 #define ALERT_MS  1000  /* for a client to read why it is refused, and close */
+#define READY_MS  90000 /* longer than the client keeps it */
 #define EXTEND_MS 30000 /* for modules to let a connection go on */
 /* then it takes no further stream, so that firewalls and balancers see the caller again */
 #define MUX_AGE_MS 600000
@@ -38,7 +39,8 @@ static const struct {
     [CONN_PARK]      = {"park",      conn_on_park,      TO(ACCEPT) | TO(CLOSED),                          LIMIT_PENDING_MS},
     [CONN_SNIFF]     = {"sniff",     conn_on_sniff,     TO(PARK) | TO(ALERT) | TO(HANDSHAKE) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_SNIFF_MS},
     [CONN_ALERT]     = {"alert",     conn_on_alert,     TO(CLOSED),                                       ALERT_MS},
-    [CONN_HANDSHAKE] = {"handshake", conn_on_handshake, TO(ALERT) | TO(LABELS) | TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_HANDSHAKE_MS},
+    [CONN_HANDSHAKE] = {"handshake", conn_on_handshake, TO(ALERT) | TO(READY) | TO(LABELS) | TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_HANDSHAKE_MS},
+    [CONN_READY]     = {"ready",     conn_on_ready,     TO(LABELS) | TO(CLOSED),                          READY_MS},
     [CONN_LABELS]    = {"labels",    conn_on_labels,    TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(MUX) | TO(CLOSED), LIMIT_HANDSHAKE_MS},
     [CONN_EXTEND]    = {"extend",    on_extend,         TO(HTTP) | TO(TUNNEL) | TO(CLOSED),               EXTEND_MS},
     [CONN_HTTP]      = {"http",      on_http,           TO(FLUSH) | TO(CLOSED),                           0},

@@ -27,6 +27,7 @@ enum conn_state {
     CONN_SNIFF,
     CONN_ALERT, /* its server name or its handshake was refused */
     CONN_HANDSHAKE,
+    CONN_READY,  /* another agent keeps it for a later call */
     CONN_LABELS, /* reading the client's labels */
     CONN_EXTEND, /* modules of type NETWORK decide whether it goes on */
     CONN_HTTP,
@@ -61,6 +62,7 @@ struct conn {
     bool was_refused_silent; /* by policy; the client gets LIMIT_SNIFF_MS more to send */
     bool speaks_http2;       /* its preface has come */
     bool relays_http;        /* what follows CONN_EXTEND */
+    bool had_application;    /* one listened when CONN_READY began */
     bool aborted;
     bool has_header;       /* the PROXY header has been read */
     bool is_admitted;      /* counted in the limit per source address */

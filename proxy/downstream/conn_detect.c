@@ -532,6 +532,8 @@ enum conn_state conn_on_handshake(struct conn *c)
         return CONN_ALERT;
     }
     keep_peer(c);
+    if (alpn_find(tls_alpn(c->io->tls)).is_kept_ready)
+        return conn_start_ready(c);
     return alpn_find(tls_alpn(c->io->tls)).has_labels ? CONN_LABELS : by_alpn(c);
 }
 

@@ -30,11 +30,10 @@ struct conn_mux {
     int64_t listened_ms;
 };
 
-static bool is_current(const struct conn *c)
+bool conn_is_current(const struct conn *c, const struct tls *tls)
 {
     struct worker *w = c->client.worker;
     const struct snapshot *then = c->snap->root, *now = w->snap->root;
-    struct tls *tls = mux_io(c->mux->mux)->tls;
     const struct worker_identity *id = worker_identity(w, c->client.info.listener->identity);
 
     return !w->draining && client_listener(&c->client, now) == c->client.info.listener &&
@@ -94,7 +93,8 @@ static void on_open(void *owner, uint32_t id)
 
     if (c->aborted || w->stopping)
         return;
-    if (has_application_stopped(c) || !is_current(c) || listener_is_full(w)) {
+    if (has_application_stopped(c) || !conn_is_current(c, mux_io(c->mux->mux)->tls) ||
+        listener_is_full(w)) {
         mux_retire(c->mux->mux);
         if (c->mux->has_served)
             return;
@@ -185,7 +185,8 @@ struct mux *conn_mux(const struct conn *c)
 /* One that has had no stream yet is about to get its first, which is served. */
 void conn_review_mux(struct conn *c)
 {
-    if (c->mux && c->mux->has_served && !mux_is_over(c->mux->mux) && !is_current(c))
+    if (c->mux && c->mux->has_served && !mux_is_over(c->mux->mux) &&
+        !conn_is_current(c, mux_io(c->mux->mux)->tls))
         mux_retire(c->mux->mux);
 }
 

@@ -51,6 +51,13 @@ struct mux *conn_mux(const struct conn *c); /* or NULL */
 void conn_review_mux(struct conn *c);       /* retire it unless a new handshake would be the same */
 bool conn_mux_is_idle(const struct conn *c);
 void conn_end_mux(struct conn *c);
+/* Would a new handshake be the same as that of `tls`? */
+bool conn_is_current(const struct conn *c, const struct tls *tls);
+
+/* ---- conn_ready.c ---- */
+
+enum conn_state conn_start_ready(struct conn *c);
+enum conn_state conn_on_ready(struct conn *c);
 
 /* ---- conns.c ---- */
 

@@ -18,9 +18,17 @@ static void abort_conn(struct conn *c, enum outcome why)
     task_wake(&c->task, N_GO);
 }
 
+/* For connections that another agent keeps for later calls. */
+static void review_kept(struct conn *c)
+{
+    if (c->state == CONN_READY)
+        task_wake(&c->task, N_GO);
+    conn_review_mux(c);
+}
+
 static bool is_idle(const struct conn *c)
 {
-    return !c->aborted && (conn_mux_is_idle(c) ||
+    return !c->aborted && (conn_mux_is_idle(c) || c->state == CONN_READY ||
                            (c->state == CONN_HTTP && !c->is_pair && c->client.codec->streams == 0));
 }
 
@@ -72,7 +80,7 @@ void conns_apply(struct worker *w)
         if (c->client.codec)
             c->client.codec->server_name = client_server_name(&c->client);
         conn_set_http1(c);
-        conn_review_mux(c);
+        review_kept(c);
         if ((c->state == CONN_HTTP || c->state == CONN_TUNNEL) && conn_violates_strict(c))
             abort_conn(c, OUTCOME_STRICT_PLAINTEXT);
         else
@@ -83,7 +91,7 @@ void conns_apply(struct worker *w)
 void conns_review(struct worker *w)
 {
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next)
-        conn_review_mux(CONTAINER(at, struct conn, link));
+        review_kept(CONTAINER(at, struct conn, link));
 }
 
 void conns_revoke(struct worker *w)
@@ -105,7 +113,7 @@ void conns_drain(struct worker *w)
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
         struct conn *c = CONTAINER(at, struct conn, link);
 
-        conn_review_mux(c);
+        review_kept(c);
         if (c->state == CONN_HTTP)
             conn_drain(c);
     }

@@ -8,11 +8,11 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
-#include "mesh/schema/cert_parts.h"
 #include "pki/creds.h"
 #include "mesh/snapshot/member_table.h"
 #include "proxy/upstream/predial.h"
 #include "proxy/upstream/reach.h"
+#include "proxy/wire/path.h"
 #include "proxy/wire/tls.h"
 #include "proxy/worker/alpn.h"
 
@@ -22,11 +22,12 @@
 
 typedef enum upstream_state step_fn(struct upstream *u);
 
-static step_fn on_connect, on_handshake, on_labels, on_open, on_ask, on_ready, on_carry, on_closed;
+static step_fn on_connect, on_handshake, on_labels, on_open, on_confirm, on_ask, on_ready, on_carry,
+    on_closed;
 
 #define TO(state) BIT(UPSTREAM_##state)
 
-/* The deadline of the first five is one: the cluster's connect timeout. */
+/* The deadline of the first six is one: the cluster's connect timeout. */
 /* clang-format off */
 static const struct {
     const char *name;
@@ -36,7 +37,8 @@ static const struct {
     [UPSTREAM_CONNECT]   = {"connect",   on_connect,   TO(HANDSHAKE) | TO(ASK) | TO(READY) | TO(CLOSED)},
     [UPSTREAM_HANDSHAKE] = {"handshake", on_handshake, TO(LABELS) | TO(STREAM) | TO(ASK) | TO(READY) | TO(CLOSED)},
     [UPSTREAM_LABELS]    = {"labels",    on_labels,    TO(ASK) | TO(READY) | TO(CLOSED)},
-    [UPSTREAM_STREAM]    = {"stream",    on_open,      TO(CONNECT) | TO(READY) | TO(CLOSED)},
+    [UPSTREAM_STREAM]    = {"stream",    on_open,      TO(CONNECT) | TO(LABELS) | TO(READY) | TO(CLOSED)},
+    [UPSTREAM_CONFIRM]   = {"confirm",   on_confirm,   TO(CONNECT) | TO(LABELS) | TO(READY) | TO(CLOSED)},
     [UPSTREAM_ASK]       = {"ask",       on_ask,       TO(HANDSHAKE) | TO(READY) | TO(CLOSED)},
     [UPSTREAM_READY]     = {"ready",     on_ready,     TO(CARRY) | TO(CLOSED)},
     [UPSTREAM_CARRY]     = {"carry",     on_carry,     TO(CLOSED)},
@@ -117,6 +119,7 @@ void upstream_close(struct upstream *u)
         u->pool->count--;
     }
     post_end(u);
+    peer_end_wait(u);
     if (u->codec)
         codec_close(u->codec);
     io_close(&u->io);
@@ -327,55 +330,77 @@ static enum upstream_state introduce(struct upstream *u)
     struct alpn agreed = alpn_find(tls_alpn(u->io.tls));
     char text[PEER_LABELS_MAX] = {0, 0};
     size_t n = MAX(u->labels.n, (size_t)2);
-    bool asks = agreed.has_labels && !agreed.is_multiplexed &&
+    bool asks = agreed.has_labels && !agreed.is_multiplexed && !agreed.is_kept_ready &&
                 (u->asks_labels || strcmp(u->tls_version, "TLSv1.2") != 0);
     struct upstream_wait *wait = NULL;
     struct transport transport;
 
-    if (u->offers_mux && !(wait = find_transport(u, &transport)))
+    if ((u->offers_mux || u->is_unshared) && !(wait = find_transport(u, &transport)))
         return UPSTREAM_CLOSED;
-    if (wait && !agreed.is_multiplexed)
-        upstream_note_declined(u, &transport);
-    if (!agreed.has_labels)
-        return secured(u);
     if (u->labels.n)
         memcpy(text, u->labels.p, u->labels.n);
     if (asks)
         text[0] = (char)(text[0] | PEER_LABELS_ASK);
-    (void)io_write_str(&u->io, (struct str){text, n}); /* a dead io shows in what follows */
-    if (!wait || !agreed.is_multiplexed)
-        return asks ? UPSTREAM_LABELS : secured(u);
-    u->is_first_stream = upstream_multiplex(u, &wait->target, &transport);
-    return UPSTREAM_STREAM;
+    if (agreed.has_labels)
+        (void)io_write_str(&u->io, (struct str){text, n}); /* a dead io shows in what follows */
+    if (wait && peer_note_handshake(u, &wait->target, &transport))
+        return UPSTREAM_STREAM;
+    return asks ? UPSTREAM_LABELS : secured(u);
 }
 
 static bool connect_to(struct upstream *u, const struct upstream_target *t,
                        const struct transport *transport);
 
-/* Nothing has been sent on a stream that was not accepted. A kept connection may have been retired
- * or lost meanwhile, which says nothing about the endpoint. */
-static enum upstream_state on_open(struct upstream *u)
+static enum upstream_state identify(struct upstream *u);
+
+/* Nothing of a call has been sent on a kept connection that has not answered. That may have been
+ * retired or lost meanwhile, which says nothing about the endpoint. `step` is not IO_OK. */
+static enum upstream_state await_kept(struct upstream *u, enum io_step step)
 {
-    enum io_step step = io_connected(&u->io);
+    bool has_failed = step != IO_AGAIN || u->kept.has_second_failed;
+    bool is_overdue = !has_failed && u->kept.is_due && peer_is_overdue(u);
     struct upstream_wait *wait;
     struct transport transport;
 
-    if (step == IO_OK)
-        return established(u);
-    if (step == IO_AGAIN && !u->timed_out)
-        return UPSTREAM_STREAM;
-    if (step == IO_AGAIN) {
-        upstream_stream_timed_out(u);
+    u->kept.is_due = false;
+    if (u->timed_out || u->kept.has_second_failed)
+        peer_stream_timed_out(u);
+    if (u->timed_out)
         return unreachable(u, OUTCOME_CONNECT_TIMEOUT, STR("connecting took too long"));
-    }
-    if (u->is_first_stream)
+    if (has_failed && u->is_first_stream)
         return unreachable(u, OUTCOME_UPSTREAM_TLS, io_failure(&u->io));
+    if (!has_failed && !is_overdue && !peer_has_second(u))
+        return u->state;
     wait = find_transport(u, &transport);
     if (!wait)
         return UPSTREAM_CLOSED;
+    if (peer_has_second(u)) {
+        peer_take_second(u, &transport);
+        return identify(u);
+    }
+    if (is_overdue) {
+        peer_dial_second(u, &wait->target, &transport);
+        return u->state;
+    }
     io_close(&u->io);
     u->is_retry = true;
     return connect_to(u, &wait->target, &transport) ? UPSTREAM_CONNECT : UPSTREAM_CLOSED;
+}
+
+static enum upstream_state on_open(struct upstream *u)
+{
+    enum io_step step = io_connected(&u->io);
+
+    return step == IO_OK ? established(u) : await_kept(u, step);
+}
+
+static enum upstream_state on_confirm(struct upstream *u)
+{
+    size_t n;
+    enum io_step step = io_read(&u->io, &u->early, 1, &n);
+
+    bytes_done(&u->early);
+    return step == IO_OK ? identify(u) : await_kept(u, step);
 }
 
 /* Not a byte more than these, for what follows is read by others. */
@@ -414,6 +439,28 @@ static bool is_expected(const struct upstream *u)
            (set && member_table_serves(set->members, u->peer_uri, u->addr.port));
 }
 
+void upstream_count_handshake(struct worker *w, const struct tls *established)
+{
+    stat_add(tls_is_resumed(established) ? &w->live.handshakes_resumed : &w->live.handshakes_full,
+             1);
+}
+
+/* u->io has finished its handshake. */
+static enum upstream_state identify(struct upstream *u)
+{
+    str_free(u->peer_uri);
+    str_free(u->peer_cert);
+    u->peer_cert = STR_NONE;
+    u->peer_uri = str_copy(tls_peer_uri(u->io.tls));
+    if (!is_expected(u))
+        return unreachable(u, OUTCOME_UPSTREAM_TLS,
+                           STR("the host at this address has no service at this port"));
+    u->tls_version = tls_version(u->io.tls);
+    u->tls_cipher = tls_cipher(u->io.tls);
+    u->peer_cert = tls_take_peer(u->io.tls);
+    return introduce(u);
+}
+
 static enum upstream_state on_handshake(struct upstream *u)
 {
     switch (io_handshake(&u->io)) {
@@ -422,20 +469,8 @@ static enum upstream_state on_handshake(struct upstream *u)
                    ? unreachable(u, OUTCOME_CONNECT_TIMEOUT, STR("the TLS handshake took too long"))
                    : UPSTREAM_HANDSHAKE;
     case IO_OK:
-        str_free(u->peer_uri);
-        str_free(u->peer_cert);
-        u->peer_cert = STR_NONE;
-        u->peer_uri = str_copy(tls_peer_uri(u->io.tls));
-        if (!is_expected(u))
-            return unreachable(u, OUTCOME_UPSTREAM_TLS,
-                               STR("the host at this address has no service at this port"));
-        u->tls_version = tls_version(u->io.tls);
-        u->tls_cipher = tls_cipher(u->io.tls);
-        u->peer_cert = tls_take_peer(u->io.tls);
-        stat_add(tls_is_resumed(u->io.tls) ? &u->worker->live.handshakes_resumed
-                                           : &u->worker->live.handshakes_full,
-                 1);
-        return introduce(u);
+        upstream_count_handshake(u->worker, u->io.tls);
+        return identify(u);
     case IO_EOF:
     case IO_FAILED:
         stat_add(&u->worker->live.handshakes_failed, 1);
@@ -491,6 +526,8 @@ static void enter(struct upstream *u, enum upstream_state next)
         upstream_close(u);
         return;
     }
+    if (u->state == UPSTREAM_STREAM || u->state == UPSTREAM_CONFIRM)
+        peer_end_wait(u);
     u->state = next;
     if (next != UPSTREAM_READY)
         return;
@@ -505,6 +542,7 @@ static void run(struct task *t, unsigned notes)
     enum upstream_state next;
 
     u->timed_out |= (notes & UPSTREAM_NOTE_TIMER) != 0;
+    u->kept.is_due |= (notes & UPSTREAM_NOTE_OVERDUE) != 0;
     next = steps[u->state].step(u);
     while (next != u->state) {
         enter(u, next);
@@ -515,8 +553,6 @@ static void run(struct task *t, unsigned notes)
 }
 
 /* ---- dialling ---- */
-
-#define ALL_PARTS (CERT_PART_PEM | CERT_PART_SUBJECT | CERT_PART_URI | CERT_PART_DNS)
 
 bool upstream_shows_cert(const struct worker *w)
 {
@@ -539,7 +575,7 @@ static struct str tell_own(struct worker *w, struct str identity)
     if (!id)
         return STR_NONE;
     buf_init(&told, PAIR_TOLD_MAX);
-    creds_format_xfcc(id->creds, ALL_PARTS, &told);
+    creds_format_xfcc(id->creds, UPSTREAM_CERT_PARTS, &told);
     out = str_copy(buf_str(&told));
     buf_done(&told);
     return out;
@@ -603,6 +639,8 @@ static void dial_remote(struct upstream *u, const struct upstream_target *t)
 
     if (t->cluster->balance == BALANCE_DIALLED)
         fd = predial_take(u->worker, &t->source, &t->addr);
+    else if (u->offers_mux)
+        fd = callers_dial_agent(&t->addr, p->mark, PATH_SAFE_SEGMENT_BYTES, &error);
     if (fd < 0)
         fd = callers_dial_out(&p->callers, is_for_one ? &t->source : &t->shown,
                               t->shown.family || addr_eq(&t->addr, &t->destination), &t->addr,
@@ -681,8 +719,6 @@ static bool connect_to(struct upstream *u, const struct upstream_target *t,
         tell_failed(u, OUTCOME_UPSTREAM_TLS, STR("TLS cannot be set up"));
         return false;
     }
-    if (u->io.tls && upstream_shows_cert(u->worker))
-        tls_tell(u->io.tls, ALL_PARTS);
     return true;
 }
 
@@ -712,6 +748,7 @@ static struct upstream *upstream_new(struct upstream_wait *wait, struct pool *po
     bytes_init(&u->early);
     task_init(&u->task, w->loop, run);
     timer_init(&u->timer, &u->task, UPSTREAM_NOTE_TIMER);
+    timer_init(&u->kept.overdue, &u->task, UPSTREAM_NOTE_OVERDUE);
     list_init(&u->waits);
     list_init(&u->idle_link);
     list_init(&u->view_link);
@@ -741,10 +778,8 @@ bool upstream_dial(struct upstream_wait *wait)
         u->floating_holder = str_copy(wait->target.endpoint->identity);
     stat_add(&u->worker->live.connects, 1);
     timer_in(&u->timer, connect_limit_ms(&wait->target));
-    u->offers_mux = upstream_may_multiplex(u, &wait->target, &transport);
-    if (u->offers_mux && upstream_take_stream(u, &wait->target, &transport))
-        u->state = UPSTREAM_STREAM;
-    else if (!connect_to(u, &wait->target, &transport))
+    u->state = peer_choose(u, &wait->target, &transport);
+    if (u->state == UPSTREAM_CONNECT && !connect_to(u, &wait->target, &transport))
         upstream_close(u);
     return true;
 }

@@ -23,9 +23,10 @@
 enum upstream_state {
     UPSTREAM_CONNECT,
     UPSTREAM_HANDSHAKE,
-    UPSTREAM_LABELS, /* reading the labels of the other agent */
-    UPSTREAM_STREAM, /* waiting for the other agent to accept a stream */
-    UPSTREAM_ASK,    /* waiting for a forward proxy to open a tunnel */
+    UPSTREAM_LABELS,  /* reading the labels of the other agent */
+    UPSTREAM_STREAM,  /* waiting for the other agent to accept a stream */
+    UPSTREAM_CONFIRM, /* waiting for it to confirm a connection that was kept ready */
+    UPSTREAM_ASK,     /* waiting for a forward proxy to open a tunnel */
     UPSTREAM_READY,
     UPSTREAM_CARRY, /* relaying through a forward proxy by POST */
     UPSTREAM_CLOSED,
@@ -49,6 +50,7 @@ struct upstream_target {
     bool fresh; /* not from the pool */
 };
 
+struct agent_dial;
 struct upstream;
 
 struct upstream_wait {
@@ -79,6 +81,15 @@ struct connection_limits {
     uint32_t requests_max, streams_max;      /* 0: no limit */
 };
 
+/* The wait for the answer on a kept connection, in UPSTREAM_STREAM or UPSTREAM_CONFIRM. */
+struct kept_wait {
+    struct timer overdue;
+    struct agent_dial *second; /* dialled because the answer is overdue, or NULL */
+    uint64_t heard_bytes;      /* of the kept connection, when the timer was set */
+    uint8_t waits;             /* for the timer */
+    bool is_due, has_second_failed;
+};
+
 struct upstream {
     struct task task;
     struct timer timer;
@@ -99,8 +110,10 @@ struct upstream {
     struct http2 *http2;
     bool timed_out, is_tls;
     bool offers_mux;
+    bool is_unshared;     /* it could be a stream, but sharing is paused */
     bool is_first_stream; /* of its connection */
     bool is_retry;        /* a stream of an earlier connection was not accepted */
+    struct kept_wait kept;
     struct connection_limits limits;
     struct addr addr, local;
     int64_t began_ms, ready_ms;           /* when connecting began and ended */

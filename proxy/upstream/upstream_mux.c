@@ -1,16 +1,13 @@
-/* The multiplexed connections of a worker to other agents (proxy/wire/mux.h).
+/* The shared connections of a worker to another agent (proxy/wire/mux.h).
  *
- * Flow:      an upstream takes a stream of a connection that has its transport key, so connections
- *            are never shared between identities or services. If there is none, it connects and
- *            offers to multiplex; the connection is then kept here. A peer that declines is not
- *            asked again for a while. A bulk stream gets a connection of its own.
+ * Flow:      a call takes a stream of the connection that has the fewest. Traffic makes a
+ *            connection sample its path, and what would delay calls pauses sharing. A bulk stream,
+ *            and during a pause any stream that carries data, moves to a connection of its own.
  * Limits:    IDLE_MS without a stream; the server limits the age.
  */
-#include <string.h>
-
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "proxy/upstream/upstream_parts.h"
+#include "proxy/upstream/upstream_peer.h"
 #include "proxy/wire/mux.h"
 #include "proxy/wire/silence.h"
 #include "proxy/wire/tls.h"
@@ -18,14 +15,13 @@
 
 enum { N_TIMER = 1 << IO_NOTE_BITS, N_CHANGE = 2 << IO_NOTE_BITS };
 
-#define IDLE_MS     120000
-#define DECLINED_MS 600000
-
-/* What is known under one transport key. */
-struct mux_peer {
-    struct list_node carriers;
-    int64_t declined_until_ms;
-};
+#define IDLE_MS           120000
+#define SAMPLE_MS         10
+#define MOVES_MAX         16u  /* at a time, from one connection */
+#define MOVE_RETRY_MIN_MS 1000 /* after one has failed; doubled each time */
+#define MOVE_RETRY_MAX_MS 600000
+#define WIDEN_STREAMS     4u /* on each connection, before another worker of the peer gets one */
+#define WIDEN_MS          1000
 
 /* One multiplexed connection, and what it takes to make another like it. */
 struct carrier {
@@ -33,92 +29,96 @@ struct carrier {
     struct timer idle;
     struct reap reap;
     struct list_node link;   /* in its peer's list */
-    struct list_node movers; /* its struct mover */
+    struct list_node movers; /* struct agent_dial */
+    struct agent_peer *peer;
     struct worker *worker;
     struct mux *mux;
     struct tls_context *context;
     struct str sni, labels, peer_cert; /* owned */
     struct addr addr, local;
     struct tcp_probes probes;
+    struct path_history path;
+    int64_t sampled_ms, moves_after_ms, move_retry_ms;
 };
 
-/* The connection for a bulk stream, until it is established. */
-struct mover {
-    struct task task;
-    struct timer timer;
-    struct reap reap;
-    struct list_node link;
-    struct carrier *carrier;
-    struct io io;
-    uint32_t id;
-};
-
-/* ---- bulk streams ---- */
-
-static void free_mover(struct reap *r)
+static int64_t now(const struct carrier *c)
 {
-    mem_free(CONTAINER(r, struct mover, reap));
+    return loop_now_ms(c->worker->loop);
 }
 
-static void mover_close(struct mover *v)
-{
-    io_close(&v->io);
-    timer_stop(&v->timer);
-    task_forget(&v->task);
-    list_remove(&v->link);
-    loop_reap(v->task.loop, &v->reap, free_mover);
-}
+/* ---- moving streams ---- */
 
-static void mover_run(struct task *t, unsigned notes)
+static void on_dialled(struct agent_dial *d)
 {
-    struct mover *v = CONTAINER(t, struct mover, task);
-    struct carrier *c = v->carrier;
-    enum io_step step = notes & N_TIMER ? IO_FAILED : io_connected(&v->io);
+    struct carrier *c = d->owner;
 
-    if (step == IO_OK)
-        step = io_handshake(&v->io);
-    if (step == IO_AGAIN)
-        return;
-    if (step == IO_OK && alpn_find(tls_alpn(v->io.tls)).is_multiplexed) {
-        stat_add(tls_is_resumed(v->io.tls) ? &c->worker->live.handshakes_resumed
-                                           : &c->worker->live.handshakes_full,
-                 1);
-        (void)io_write_str(&v->io, c->labels.n ? c->labels : STR("\0\0")); /* mux_join notices */
-        mux_join(c->mux, v->id, &v->io);
+    if (d->is_established && alpn_find(tls_alpn(d->io.tls)).is_multiplexed) {
+        (void)io_write_str(&d->io, c->labels.n ? c->labels : STR("\0\0")); /* mux_join notices */
+        mux_join(c->mux, d->stream_id, &d->io);
+        c->move_retry_ms = 0;
+    } else if (now(c) >= c->moves_after_ms) {
+        c->move_retry_ms =
+            MIN(MAX(2 * c->move_retry_ms, (int64_t)MOVE_RETRY_MIN_MS), (int64_t)MOVE_RETRY_MAX_MS);
+        c->moves_after_ms = now(c) + c->move_retry_ms;
     }
-    mover_close(v);
+    agent_dial_close(d);
+}
+
+static bool may_move(const struct carrier *c, uint32_t id)
+{
+    unsigned moving = 0;
+
+    for (struct list_node *at = c->movers.next; at != &c->movers; at = at->next, moving++) {
+        if (CONTAINER(at, struct agent_dial, link)->stream_id == id)
+            return false;
+    }
+    return moving < MOVES_MAX && now(c) >= c->moves_after_ms;
 }
 
 static void start_move(struct carrier *c, uint32_t id)
 {
-    struct worker *w = c->worker;
     struct err err;
-    struct tls *tls = tls_new(c->context, c->sni, STR_NONE, &err);
-    struct mover *v;
-    int error, fd;
+    struct tls *tls = may_move(c, id) ? tls_new(c->context, c->sni, STR_NONE, &err) : NULL;
+    struct agent_dial *d;
 
     if (!tls)
         return;
-    v = MEM_NEW(struct mover);
-    v->carrier = c;
-    v->id = id;
-    list_push(&c->movers, &v->link);
-    task_init(&v->task, w->loop, mover_run);
-    timer_init(&v->timer, &v->task, N_TIMER);
-    timer_in(&v->timer, LIMIT_CONNECT_MS);
-    fd = callers_dial_out(&w->proxy->callers, &(struct addr){0}, false, &c->addr, w->proxy->mark,
-                          &error);
-    (void)io_connecting(&v->io, &v->task, 0, fd, error); /* asked for in mover_run */
-    limits_probe(&v->io, &c->probes, &c->addr);
     tls_expect(tls, tls_peer_uri(mux_io(c->mux)->tls));
-    io_start_tls(&v->io, tls, NULL);
-    task_wake(&v->task, IO_NOTE_WRITE);
+    d = agent_dial_start(c->worker, &c->movers, &c->addr, &c->probes, tls);
+    d->on_done = on_dialled;
+    d->owner = c;
+    d->stream_id = id;
 }
 
+/* ---- watching the path ---- */
+
+/* Only calls and traffic cause samples, so an idle connection needs no timer. */
+static void sample_path(struct carrier *c)
+{
+    struct path_sample sample;
+    enum path_verdict verdict;
+
+    if (now(c) - c->sampled_ms < SAMPLE_MS)
+        return;
+    c->sampled_ms = now(c);
+    sample = path_read(mux_io(c->mux));
+    c->peer->rtt_us = sample.rtt_us;
+    verdict = path_judge(&c->path, &sample);
+    if (verdict != PATH_CLEAN)
+        peer_pause_sharing(c->peer, path_verdict_text(verdict));
+}
+
+/* The last stream of a retired connection has that to itself. */
 static void on_traffic(void *owner, struct mux_traffic t)
 {
-    if (t.is_bulk && t.long_bytes > 0)
-        start_move(owner, t.id);
+    struct carrier *c = owner;
+    struct sharing *sharing = &c->peer->sharing;
+
+    sample_path(c);
+    if (t.long_bytes > 0 && !sharing_admits(sharing, t.long_bytes, now(c)))
+        peer_pause_sharing(c->peer, "calls are large");
+    if (t.is_bulk || (sharing_is_paused(sharing, now(c)) && mux_stream_count(c->mux) > 1))
+        start_move(c, t.id);
 }
 
 /* ---- connections ---- */
@@ -131,8 +131,7 @@ static void free_carrier(struct reap *r)
 static void carrier_close(struct carrier *c)
 {
     mux_report_fault(c->mux, &c->addr);
-    while (!list_is_empty(&c->movers))
-        mover_close(CONTAINER(c->movers.next, struct mover, link));
+    agent_dials_close(&c->movers);
     mux_close(c->mux);
     timer_stop(&c->idle);
     task_forget(&c->task);
@@ -164,45 +163,53 @@ static void on_change(void *owner)
         timer_in(&c->idle, IDLE_MS);
 }
 
-static struct mux_peer *peer_of(struct worker *w, struct str key)
-{
-    struct mux_peer *p = map_get(&upstream_slot(w)->mux_peers, key);
-
-    if (p)
-        return p;
-    p = MEM_NEW(struct mux_peer);
-    list_init(&p->carriers);
-    map_put(&upstream_slot(w)->mux_peers, key, p);
-    return p;
-}
-
 static bool has_same_probes(const struct tcp_probes *a, const struct tcp_probes *b)
 {
     return a->is_on == b->is_on && a->after_s == b->after_s && a->every_s == b->every_s &&
            a->count == b->count;
 }
 
-/* Retires those that a new connection would differ from. */
-static struct carrier *find_carrier(const struct upstream *u, const struct upstream_target *t,
-                                    const struct transport *transport)
+/* Would a new connection be the same? */
+static bool is_current(struct carrier *c, const struct upstream *u, const struct upstream_target *t,
+                       const struct transport *transport)
 {
-    struct mux_peer *p = map_get(&upstream_slot(u->worker)->mux_peers, transport->key);
+    return c->context == transport->id->multiplexed[t->protocol] && str_eq(c->labels, u->labels) &&
+           has_same_probes(&c->probes, &t->cluster->probes) &&
+           (c->peer_cert.n > 0) == upstream_shows_cert(u->worker) &&
+           loop_wall_ms(u->worker->loop) < tls_peer_not_after_ms(mux_io(c->mux)->tls);
+}
 
-    for (struct list_node *at = p ? p->carriers.next : NULL; p && at != &p->carriers;
-         at = at->next) {
+struct choice {
+    struct carrier *best; /* with the fewest streams; NULL: none takes one */
+    bool wants_more;      /* some workers of the peer would have nothing to do for this host */
+};
+
+static struct choice choose(struct agent_peer *p, const struct upstream *u,
+                            const struct upstream_target *t, const struct transport *transport)
+{
+    struct carrier *best = NULL;
+    size_t usable = 0;
+
+    for (struct list_node *at = p->carriers.next; at != &p->carriers; at = at->next) {
         struct carrier *c = CONTAINER(at, struct carrier, link);
-        struct io *io = mux_io(c->mux);
 
         if (!mux_has_room(c->mux))
             continue;
-        if (c->context == transport->id->multiplexed[t->protocol] && str_eq(c->labels, u->labels) &&
-            has_same_probes(&c->probes, &t->cluster->probes) &&
-            (c->peer_cert.n > 0) == upstream_shows_cert(u->worker) &&
-            loop_wall_ms(u->worker->loop) < tls_peer_not_after_ms(io->tls))
-            return c;
-        mux_retire(c->mux);
+        if (!is_current(c, u, t, transport)) {
+            mux_retire(c->mux);
+            continue;
+        }
+        usable++;
+        if (!best || mux_stream_count(c->mux) < mux_stream_count(best->mux))
+            best = c;
     }
-    return NULL;
+    if (best)
+        sample_path(best);
+    if (!best || !mux_has_room(best->mux))
+        return (struct choice){0};
+    return (struct choice){best,
+                           mux_stream_count(best->mux) >= WIDEN_STREAMS &&
+                               usable * p->worker->proxy->worker_count < mux_workers(best->mux)};
 }
 
 static void open_stream(struct upstream *u, struct carrier *c)
@@ -219,57 +226,31 @@ static void open_stream(struct upstream *u, struct carrier *c)
     mux_open(c->mux, &u->io, &u->task, 0);
 }
 
-/* ---- for upstream.c ---- */
-
-/* A stream has no source address or port of its own, and a gateway would not balance streams. */
-static bool can_share(const struct upstream_target *t)
-{
-    const struct cluster *c = t->cluster;
-    const struct endpoint *e = t->endpoint;
-
-    return t->protocol != UPSTREAM_HTTP2 && c->tls != CLUSTER_TLS_ORIGINATE && e && e->is_mesh &&
-           !e->is_mixed && !e->is_floating && !e->socket.n && !e->sni.n && !e->relayed_to.n &&
-           c->balance != BALANCE_DIALLED && !c->keeps_clients_apart && !c->forward_to.n &&
-           !t->shown.family && !t->tunnel_request.n && !transport_has_header(t) &&
-           (t->protocol != UPSTREAM_TCP ||
-            (!callers_is_reserved(&t->source) && !addr_eq(&t->addr, &t->destination)));
-}
-
-bool upstream_may_multiplex(const struct upstream *u, const struct upstream_target *t,
-                            const struct transport *transport)
-{
-    struct worker *w = u->worker;
-    const struct mux_peer *p;
-
-    if (!w->proxy->multiplexes || w->draining || !transport->is_tls || !can_share(t))
-        return false;
-    p = map_get(&upstream_slot(w)->mux_peers, transport->key);
-    return !p || p->declined_until_ms <= loop_now_ms(w->loop);
-}
-
-bool upstream_take_stream(struct upstream *u, const struct upstream_target *t,
+bool carriers_take_stream(struct agent_peer *p, struct upstream *u, const struct upstream_target *t,
                           const struct transport *transport)
 {
-    struct carrier *c = find_carrier(u, t, transport);
+    struct choice found = choose(p, u, t, transport);
 
-    if (c)
-        open_stream(u, c);
-    return c != NULL;
+    if (!found.best)
+        return false;
+    if (found.wants_more && now(found.best) >= p->widening_until_ms) {
+        p->widening_until_ms = now(found.best) + WIDEN_MS;
+        return false;
+    }
+    open_stream(u, found.best);
+    return true;
 }
 
-void upstream_note_declined(struct upstream *u, const struct transport *transport)
-{
-    peer_of(u->worker, transport->key)->declined_until_ms =
-        loop_now_ms(u->worker->loop) + DECLINED_MS;
-}
-
-bool upstream_multiplex(struct upstream *u, const struct upstream_target *t,
-                        const struct transport *transport)
+bool carriers_add(struct agent_peer *p, struct upstream *u, const struct upstream_target *t,
+                  const struct transport *transport)
 {
     static const struct mux_ops ops = {.on_traffic = on_traffic, .on_change = on_change};
     struct carrier *c = MEM_NEW(struct carrier);
-    struct carrier *earlier = u->is_retry ? NULL : find_carrier(u, t, transport);
+    struct choice found = choose(p, u, t, transport);
+    struct carrier *earlier = u->is_retry || found.wants_more ? NULL : found.best;
 
+    p->widening_until_ms = 0;
+    c->peer = p;
     c->worker = u->worker;
     c->context = tls_context_ref(tls_context_of(u->io.tls));
     c->sni = str_copy(transport->sni);
@@ -281,40 +262,24 @@ bool upstream_multiplex(struct upstream *u, const struct upstream_target *t,
     task_init(&c->task, u->worker->loop, carrier_run);
     timer_init(&c->idle, &c->task, N_TIMER);
     list_init(&c->movers);
-    list_push(&peer_of(u->worker, transport->key)->carriers, &c->link);
+    list_push(&p->carriers, &c->link);
     c->mux = mux_client_new(&u->io, &ops, c);
     open_stream(u, earlier ? earlier : c);
-    if (earlier || u->worker->draining)
+    sample_path(c);
+    if (earlier || u->worker->draining || sharing_is_paused(&p->sharing, now(c)))
         mux_retire(c->mux);
     return !earlier;
 }
 
-void upstream_stream_timed_out(struct upstream *u)
-{
-    struct mux *m = mux_of(&u->io);
-
-    if (m)
-        mux_retire(m);
-}
-
 /* ---- worker events ---- */
 
-/* Calls `fn` for each connection, and forgets peers of which nothing is known any more. */
-static void each_carrier(struct worker *w, void (*fn)(struct carrier *c))
+static void each_carrier(struct agent_peer *p, void (*fn)(struct carrier *c))
 {
-    struct map *peers = &upstream_slot(w)->mux_peers;
-    struct map_entry *e;
+    struct list_node *next;
 
-    for (size_t i = 0; (e = map_each(peers, &i));) {
-        struct mux_peer *p = e->value;
-        struct list_node *next;
-
-        for (struct list_node *at = p->carriers.next; at != &p->carriers; at = next) {
-            next = at->next;
-            fn(CONTAINER(at, struct carrier, link));
-        }
-        if (list_is_empty(&p->carriers) && p->declined_until_ms <= loop_now_ms(w->loop))
-            mem_free(map_del(peers, e->key));
+    for (struct list_node *at = p->carriers.next; at != &p->carriers; at = next) {
+        next = at->next;
+        fn(CONTAINER(at, struct carrier, link));
     }
 }
 
@@ -335,31 +300,22 @@ static void give_up_if_silent(struct carrier *c)
         io_give_up(mux_io(c->mux));
 }
 
-void muxes_retire(struct worker *w)
+void carriers_retire(struct agent_peer *p)
 {
-    each_carrier(w, retire);
+    each_carrier(p, retire);
 }
 
-void muxes_revoke(struct worker *w)
+void carriers_revoke(struct agent_peer *p)
 {
-    each_carrier(w, give_up_if_revoked);
+    each_carrier(p, give_up_if_revoked);
 }
 
-void muxes_sweep(struct worker *w)
+void carriers_sweep(struct agent_peer *p)
 {
-    each_carrier(w, give_up_if_silent);
+    each_carrier(p, give_up_if_silent);
 }
 
-void muxes_close(struct worker *w)
+void carriers_close(struct agent_peer *p)
 {
-    each_carrier(w, carrier_close);
-}
-
-void muxes_done(struct worker *w)
-{
-    struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(&upstream_slot(w)->mux_peers, &i));)
-        mem_free(e->value);
-    map_done(&upstream_slot(w)->mux_peers);
+    each_carrier(p, carrier_close);
 }

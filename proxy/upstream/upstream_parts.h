@@ -6,6 +6,7 @@
  */
 #pragma once
 
+#include "mesh/schema/cert_parts.h"
 #include "proxy/upstream/upstream.h"
 
 /* The worker's SLOT_UPSTREAM. */
@@ -14,7 +15,7 @@ struct upstream_slot {
     struct pool_memo *pool_memos;
     size_t caller_idle;  /* idle connections in pools that belong to one caller */
     size_t dialled_idle; /* idle connections to addresses that are not endpoints */
-    struct map mux_peers; /* transport key -> upstream_mux.c's */
+    struct map agent_peers; /* transport key -> struct agent_peer * */
     struct map views;    /* cluster name -> struct cluster_view * */
     struct list_node waiting_clusters; /* views whose requests wait for a connection */
 };
@@ -29,7 +30,8 @@ static inline struct upstream_slot *upstream_slot(const struct worker *w)
 enum {
     UPSTREAM_NOTE_TIMER = 1 << IO_NOTE_BITS,
     UPSTREAM_NOTE_CODEC = 2 << IO_NOTE_BITS,
-    UPSTREAM_NOTE_BITS = IO_NOTE_BITS + 2
+    UPSTREAM_NOTE_OVERDUE = 4 << IO_NOTE_BITS,
+    UPSTREAM_NOTE_BITS = IO_NOTE_BITS + 3
 };
 
 /* The one close path. */
@@ -46,6 +48,9 @@ bool upstream_is_quiet(const struct upstream *u); /* no request under way, or ab
 void upstream_answer(struct upstream_wait *wait, struct upstream *up, enum outcome why,
                      struct str failure);
 
+#define UPSTREAM_CERT_PARTS (CERT_PART_PEM | CERT_PART_SUBJECT | CERT_PART_URI | CERT_PART_DNS)
+
+void upstream_count_handshake(struct worker *w, const struct tls *established);
 bool upstream_shows_cert(const struct worker *w); /* a log has the certificates of servers */
 
 /* ---- upstream_limits.c ---- */
@@ -75,26 +80,34 @@ struct transport {
 bool transport_find(struct upstream_wait *wait, struct transport *transport);
 bool transport_has_header(const struct upstream_target *t); /* of the PROXY protocol */
 bool transport_is_local(const struct upstream_target *t); /* on this very host: an in-memory pair */
+/* NULL: TLS cannot be set up. */
+struct tls *transport_new_tls(struct worker *w, const struct upstream_target *t,
+                              const struct transport *transport, enum client_offer offer);
 bool transport_start_tls(struct upstream *u, const struct upstream_target *t, const struct transport *transport);
 
-/* ---- upstream_mux.c ---- */
+/* ---- upstream_peer.c ---- */
 
-bool upstream_may_multiplex(const struct upstream *u, const struct upstream_target *t,
-                            const struct transport *transport);
-/* Make u->io a stream of a connection that is there. False: there is none. */
-bool upstream_take_stream(struct upstream *u, const struct upstream_target *t,
-                          const struct transport *transport);
-/* u->io has agreed to multiplex: keep it, and make u->io a stream. False: that is a stream of
- * another connection, which was ready first. */
-bool upstream_multiplex(struct upstream *u, const struct upstream_target *t,
-                        const struct transport *transport);
-void upstream_note_declined(struct upstream *u, const struct transport *transport);
-void upstream_stream_timed_out(struct upstream *u);
-void muxes_retire(struct worker *w);
-void muxes_revoke(struct worker *w);
-void muxes_sweep(struct worker *w);
-void muxes_close(struct worker *w);
-void muxes_done(struct worker *w);
+/* Returns UPSTREAM_STREAM or UPSTREAM_CONFIRM if u->io is now of a kept connection, and
+ * UPSTREAM_CONNECT if a new one is needed. */
+enum upstream_state peer_choose(struct upstream *u, const struct upstream_target *t,
+                                const struct transport *transport);
+/* For a connection that offers to multiplex, or is unshared. True: u->io is now a stream. */
+bool peer_note_handshake(struct upstream *u, const struct upstream_target *t,
+                         const struct transport *transport);
+/* After UPSTREAM_NOTE_OVERDUE. False: the note comes again. */
+bool peer_is_overdue(struct upstream *u);
+void peer_dial_second(struct upstream *u, const struct upstream_target *t,
+                      const struct transport *transport);
+bool peer_has_second(const struct upstream *u);
+/* Replace u->io by the second connection, which is established. */
+void peer_take_second(struct upstream *u, const struct transport *transport);
+void peer_end_wait(struct upstream *u); /* harmless if it waits for no kept connection */
+void peer_stream_timed_out(struct upstream *u);
+void peers_drain(struct worker *w);
+void peers_revoke(struct worker *w);
+void peers_sweep(struct worker *w);
+void peers_close(struct worker *w);
+void peers_done(struct worker *w);
 
 /* ---- upstream_prelude.c ---- */
 

@@ -247,7 +247,7 @@ void upstream_drain(struct worker *w)
 
     for (size_t i = 0; (e = map_each(&upstream_slot(w)->pools, &i));)
         close_idle(e->value);
-    muxes_retire(w);
+    peers_drain(w);
 }
 
 void pools_done(struct worker *w)

@@ -172,20 +172,33 @@ bool transport_find(struct upstream_wait *wait, struct transport *transport)
     return true;
 }
 
-bool transport_start_tls(struct upstream *u, const struct upstream_target *t,
-                         const struct transport *transport)
+struct tls *transport_new_tls(struct worker *w, const struct upstream_target *t,
+                              const struct transport *transport, enum client_offer offer)
 {
     const struct origination *o = t->cluster->origination;
     struct tls_context *context =
         t->cluster->tls == CLUSTER_TLS_ORIGINATE
-            ? worker_web_context(u->worker, transport->id, t->protocol, o->skip_verify)
-            : worker_client_context(u->worker, transport->id, t->protocol, u->offers_mux);
+            ? worker_web_context(w, transport->id, t->protocol, o->skip_verify)
+            : worker_client_context(w, transport->id, t->protocol, offer);
     struct err err;
     struct tls *tls = context ? tls_new(context, transport->sni, transport->key, &err) : NULL;
 
     if (!tls)
-        return false;
+        return NULL;
     tls_expect(tls, transport->expect);
+    if (t->tunnel_request.n == 0 && upstream_shows_cert(w))
+        tls_tell(tls, UPSTREAM_CERT_PARTS);
+    return tls;
+}
+
+bool transport_start_tls(struct upstream *u, const struct upstream_target *t,
+                         const struct transport *transport)
+{
+    struct tls *tls =
+        transport_new_tls(u->worker, t, transport, u->offers_mux ? OFFER_MUX : OFFER_NOTHING);
+
+    if (!tls)
+        return false;
     if (t->tunnel_request.n > 0)
         u->tunnel_tls = tls;
     else

@@ -13,7 +13,7 @@ void upstream_init(struct worker *w)
     struct upstream_slot *slot = MEM_NEW(struct upstream_slot);
 
     map_init(&slot->pools);
-    map_init(&slot->mux_peers);
+    map_init(&slot->agent_peers);
     map_init(&slot->views);
     list_init(&slot->waiting_clusters);
     w->slots[SLOT_UPSTREAM] = slot;
@@ -87,7 +87,8 @@ void upstream_set_endpoints(struct worker *w, struct endpoint_set *set)
 static void check_liveness(struct upstream *u, int64_t now_ms)
 {
     bool is_lost = u->codec && u->codec->streams > 0 && io_is_silent(&u->codec->io);
-    bool is_waiting = u->state == UPSTREAM_CONNECT || u->state == UPSTREAM_STREAM;
+    bool is_waiting =
+        u->state == UPSTREAM_CONNECT || u->state == UPSTREAM_STREAM || u->state == UPSTREAM_CONFIRM;
 
     if (u->view && (is_lost || (is_waiting && now_ms - u->began_ms > SLOW_MS)))
         reach_failed(u->view, &u->addr, now_ms);
@@ -104,13 +105,13 @@ void upstream_revoke(struct worker *w)
         if (io_is_revoked(io))
             io_give_up(io);
     }
-    muxes_revoke(w);
+    peers_revoke(w);
 }
 
 void upstream_report(struct worker *w)
 {
     pools_sweep(w);
-    muxes_sweep(w);
+    peers_sweep(w);
     for (struct list_node *at = w->upstreams.next; at != &w->upstreams; at = at->next)
         check_liveness(CONTAINER(at, struct upstream, link), loop_now_ms(w->loop));
     if (w->snap)
@@ -121,13 +122,13 @@ void upstream_close_all(struct worker *w)
 {
     while (!list_is_empty(&w->upstreams))
         upstream_close(CONTAINER(w->upstreams.next, struct upstream, link));
-    muxes_close(w);
+    peers_close(w);
 }
 
 void upstream_done(struct worker *w)
 {
     pools_done(w);
-    muxes_done(w);
+    peers_done(w);
     cluster_views_done(&upstream_slot(w)->views);
     mem_free(upstream_slot(w));
 }

@@ -65,9 +65,9 @@ const char *path_verdict_text(enum path_verdict v)
     return texts[v];
 }
 
-int64_t path_overdue_ms(const struct path_sample *s)
+int64_t path_overdue_ms(uint32_t rtt_us)
 {
-    return s->rtt_us / 1000 + DELAYED_ACK_MS;
+    return rtt_us / 1000 + DELAYED_ACK_MS;
 }
 
 void path_limit_unsent(const struct io *io)

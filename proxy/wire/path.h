@@ -39,7 +39,7 @@ struct path_sample path_read(const struct io *io);
 enum path_verdict path_judge(struct path_history *h, const struct path_sample *s);
 const char *path_verdict_text(enum path_verdict v);
 /* The time after which an answer, or at least an acknowledgement, is overdue. */
-int64_t path_overdue_ms(const struct path_sample *s);
+int64_t path_overdue_ms(uint32_t rtt_us);
 
 /* Keep little unsent data in the socket, so that the order of sending is decided late. */
 void path_limit_unsent(const struct io *io);

@@ -4,6 +4,7 @@
 #define HTTP1_LABELS "weft-http/1.1"
 #define HTTP2_LABELS "weft-h2"
 #define TCP_MUX      "weft-mux-tcp"
+#define TCP_READY    "weft-ready-tcp"
 #define HTTP1_MUX    "weft-mux-http/1.1"
 
 #define SERVER                                                                                     \
@@ -13,9 +14,10 @@
 #define CLIENT_HTTP1 HTTP1_LABELS, "istio-http/1.1", "istio", "http/1.1"
 
 const char *const alpn_server[] = {SERVER, NULL};
-const char *const alpn_server_mux[] = {HTTP1_MUX, TCP_MUX, SERVER, NULL};
+const char *const alpn_server_mux[] = {HTTP1_MUX, TCP_MUX, TCP_READY, SERVER, NULL};
 const char *const alpn_client_tcp[] = {CLIENT_TCP, NULL};
 const char *const alpn_client_tcp_mux[] = {TCP_MUX, CLIENT_TCP, NULL};
+const char *const alpn_client_tcp_ready[] = {TCP_READY, CLIENT_TCP, NULL};
 const char *const alpn_client_http1[] = {CLIENT_HTTP1, NULL};
 const char *const alpn_client_http1_mux[] = {HTTP1_MUX, CLIENT_HTTP1, NULL};
 const char *const alpn_client_http2[] = {HTTP2_LABELS, "istio-h2", "istio", "h2", NULL};
@@ -26,21 +28,22 @@ struct alpn alpn_find(struct str name)
         struct str name;
         struct alpn is;
     } rows[] = {
-        {STR_INIT(HTTP1_MUX), {ALPN_HTTP1, true, true}},
-        {STR_INIT(TCP_MUX), {ALPN_TCP, true, true}},
-        {STR_INIT(HTTP2_LABELS), {ALPN_HTTP2, true, false}},
-        {STR_INIT(HTTP1_LABELS), {ALPN_HTTP1, true, false}},
-        {STR_INIT(TCP_LABELS), {ALPN_TCP, true, false}},
-        {STR_INIT("istio-h2"), {ALPN_HTTP2, false, false}},
-        {STR_INIT("istio-http/1.1"), {ALPN_HTTP1, false, false}},
-        {STR_INIT("h2"), {ALPN_HTTP2, false, false}},
-        {STR_INIT("istio-peer-exchange"), {ALPN_TCP, false, false}},
-        {STR_INIT("http/1.1"), {ALPN_HTTP1, false, false}},
+        {STR_INIT(HTTP1_MUX), {ALPN_HTTP1, true, true, false}},
+        {STR_INIT(TCP_MUX), {ALPN_TCP, true, true, false}},
+        {STR_INIT(TCP_READY), {ALPN_TCP, true, false, true}},
+        {STR_INIT(HTTP2_LABELS), {ALPN_HTTP2, true, false, false}},
+        {STR_INIT(HTTP1_LABELS), {ALPN_HTTP1, true, false, false}},
+        {STR_INIT(TCP_LABELS), {ALPN_TCP, true, false, false}},
+        {STR_INIT("istio-h2"), {ALPN_HTTP2, false, false, false}},
+        {STR_INIT("istio-http/1.1"), {ALPN_HTTP1, false, false, false}},
+        {STR_INIT("h2"), {ALPN_HTTP2, false, false, false}},
+        {STR_INIT("istio-peer-exchange"), {ALPN_TCP, false, false, false}},
+        {STR_INIT("http/1.1"), {ALPN_HTTP1, false, false, false}},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         if (str_eq(rows[i].name, name))
             return rows[i].is;
     }
-    return (struct alpn){ALPN_ANY, false, false};
+    return (struct alpn){ALPN_ANY, false, false, false};
 }

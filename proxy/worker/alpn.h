@@ -15,7 +15,11 @@ struct alpn {
     enum alpn_protocol protocol;
     bool has_labels;
     bool is_multiplexed; /* streams of that protocol follow the labels (proxy/wire/mux.h) */
+    /* the labels follow once the client has sent ALPN_READY_BYTE, and the server has returned it */
+    bool is_kept_ready;
 };
+
+#define ALPN_READY_BYTE "R"
 
 struct alpn alpn_find(struct str name); /* unknown or empty: ALPN_ANY */
 
@@ -23,3 +27,4 @@ struct alpn alpn_find(struct str name); /* unknown or empty: ALPN_ANY */
 extern const char *const alpn_server[], *const alpn_server_mux[];
 extern const char *const alpn_client_tcp[], *const alpn_client_http1[], *const alpn_client_http2[];
 extern const char *const alpn_client_tcp_mux[], *const alpn_client_http1_mux[];
+extern const char *const alpn_client_tcp_ready[];

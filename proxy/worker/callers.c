@@ -4,6 +4,7 @@
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -337,6 +338,20 @@ int callers_dial(struct callers *c, const struct addr *source, const struct addr
                                 error);
     from.port = 0;
     return dial_own(&from, &to, mark, error);
+}
+
+int callers_dial_agent(const struct addr *to, uint32_t mark, int segment_bytes, int *error)
+{
+    int fd = new_socket(to->family, mark);
+
+    if (fd < 0) {
+        *error = errno;
+        return -1;
+    }
+    if (segment_bytes > 0) /* the connection works without it */
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_MAXSEG, &segment_bytes, sizeof(segment_bytes));
+    *error = connect_to(fd, to);
+    return fd;
 }
 
 int callers_dial_out(struct callers *c, const struct addr *caller, bool keeps_address,

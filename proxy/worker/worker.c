@@ -167,7 +167,8 @@ static void drop_contexts(struct worker_identity *id)
     map_done(&id->gates);
     map_init(&id->gates);
     tls_context_unref(id->server);
-    id->server = NULL;
+    tls_context_unref(id->ready);
+    id->server = id->ready = NULL;
     for (size_t i = 0; i < UPSTREAM_PROTOCOLS; i++) {
         tls_context_unref(id->client[i]);
         tls_context_unref(id->web[i]);
@@ -317,8 +318,9 @@ static struct tls_context *client_context(struct worker *w, struct worker_identi
 /* TLS 1.3 is not resumed, so it is offered where connections are kept. A list of cipher suites
  * applies to TLS 1.2 alone. */
 struct tls_context *worker_client_context(struct worker *w, struct worker_identity *id,
-                                          unsigned protocol, bool offers_mux)
+                                          unsigned protocol, enum client_offer offer)
 {
+    bool offers_mux = offer == OFFER_MUX;
     const struct client_alpn *alpn = &client_alpn[protocol];
     struct tls_authority authorities[TLS_RULE_AUTHORITIES_MAX];
     struct tls_options options = {.peer = TLS_PEER_REQUIRED,
@@ -330,6 +332,10 @@ struct tls_context *worker_client_context(struct worker *w, struct worker_identi
     tls_choice_mesh(tls_rules(w), &options, authorities);
     if (w->proxy->prefers_tls13 && !options.ciphers.n && (offers_mux || protocol == UPSTREAM_HTTP2))
         options.max_version = 13;
+    if (offer == OFFER_READY) {
+        options.alpn = alpn_client_tcp_ready;
+        return client_context(w, id, &id->ready, &options);
+    }
     return client_context(w, id, offers_mux ? &id->multiplexed[protocol] : &id->client[protocol],
                           &options);
 }

@@ -67,6 +67,9 @@ struct park {
 /* The protocol spoken to an endpoint. Each has its own ALPN list. */
 enum upstream_protocol { UPSTREAM_TCP, UPSTREAM_HTTP1, UPSTREAM_HTTP2, UPSTREAM_PROTOCOLS };
 
+/* What a client offers to another agent besides an ordinary connection (proxy/worker/alpn.h). */
+enum client_offer { OFFER_NOTHING, OFFER_MUX, OFFER_READY /* for UPSTREAM_TCP */ };
+
 /* The certificate of one local identity, and the TLS contexts created from it on demand. */
 struct worker_identity {
     struct str uri; /* owned */
@@ -74,6 +77,7 @@ struct worker_identity {
     struct tls_tickets *tickets;
     struct tls_context *server, *client[UPSTREAM_PROTOCOLS], *web[UPSTREAM_PROTOCOLS];
     struct tls_context *multiplexed[UPSTREAM_PROTOCOLS]; /* of a client that offers to multiplex */
+    struct tls_context *ready;                           /* of connections that are kept ready */
     struct map gates; /* tls_termination.key -> struct tls_context * */
 };
 
@@ -82,6 +86,7 @@ struct live {
     atomic_ullong conns, exchanges, attempts, tunnels, upstreams; /* gauges */
     atomic_ullong accepted, handshakes_full, handshakes_resumed, handshakes_failed, retries,
         strict_refused, refused, connects, reused;
+    atomic_ullong sharing_pauses;           /* see proxy/upstream/sharing.h */
     atomic_ullong script_failures;          /* see proxy/extension/lua/lua.c */
     atomic_ullong exported, export_dropped; /* spans and log records: see proxy/http/export.h */
 };
@@ -239,7 +244,7 @@ struct worker_identity *worker_identity(struct worker *w, struct str uri);
 struct tls_context *worker_server_context(struct worker *w, struct worker_identity *id,
                                           const struct listener *chain);
 struct tls_context *worker_client_context(struct worker *w, struct worker_identity *id,
-                                          unsigned protocol, bool offers_mux);
+                                          unsigned protocol, enum client_offer offer);
 /* As the client of a server outside of the mesh. */
 struct tls_context *worker_web_context(struct worker *w, struct worker_identity *id,
                                        unsigned protocol, bool skip_verify);

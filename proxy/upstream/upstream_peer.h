@@ -1,0 +1,59 @@
+/* What a worker knows and keeps of another agent, under one transport key. Connections are
+ * therefore never shared between identities or services.
+ *
+ * Flow:      upstream_peer.c chooses how a call travels (docs/agent-connections.md): as a stream of
+ *            a shared connection (upstream_mux.c), on a connection that was kept ready
+ *            (upstream_ready.c), or on a new one.
+ * Ownership: the worker's. A peer outlives all that is in its lists.
+ */
+#pragma once
+
+#include "proxy/upstream/agent_dial.h"
+#include "proxy/upstream/sharing.h"
+#include "proxy/upstream/upstream_parts.h"
+#include "proxy/wire/path.h"
+
+#define PEER_DECLINED_MS 600000 /* until a peer is asked again for what it does not offer */
+
+struct agent_peer {
+    struct worker *worker;
+    struct addr addr;
+    struct sharing sharing;
+    bool is_far; /* the last new connection had a long round trip */
+    /* upstream_mux.c's */
+    struct list_node carriers;
+    uint32_t rtt_us; /* at the last sample */
+    int64_t declined_until_ms;
+    int64_t widening_until_ms; /* a further shared connection is being made */
+    /* upstream_ready.c's */
+    struct list_node ready; /* struct agent_dial, also while it connects */
+    int64_t ready_declined_until_ms, called_ms;
+    /* upstream_peer.c's */
+    struct list_node second_dials;
+};
+
+/* ---- upstream_peer.c ---- */
+
+/* New calls get connections of their own for a while, and streams move when they carry data. */
+void peer_pause_sharing(struct agent_peer *p, const char *why);
+
+/* ---- upstream_mux.c ---- */
+
+/* Make u->io a stream of a connection that is there. False: a new connection is needed. */
+bool carriers_take_stream(struct agent_peer *p, struct upstream *u, const struct upstream_target *t,
+                          const struct transport *transport);
+/* u->io has agreed to multiplex: keep it, and make u->io a stream. False: that is a stream of
+ * another connection, which was ready first. */
+bool carriers_add(struct agent_peer *p, struct upstream *u, const struct upstream_target *t,
+                  const struct transport *transport);
+void carriers_retire(struct agent_peer *p);
+void carriers_revoke(struct agent_peer *p);
+void carriers_sweep(struct agent_peer *p);
+void carriers_close(struct agent_peer *p);
+
+/* ---- upstream_ready.c ---- */
+
+/* A TCP call to a far peer: prepare a connection for a later one, and return one for this call if
+ * there is one. */
+struct agent_dial *ready_take(struct agent_peer *p, const struct upstream_target *t,
+                              const struct transport *transport);
