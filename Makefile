@@ -32,10 +32,11 @@
 NAME   := weft
 MODE   ?= release
 PREFIX ?= /usr/local
-# mbedTLS 3.6 is built from Debian's source package into $(DEPS), with AES-GCM and P-256 by pki/accel.c. ACCEL=0: with its
-# own; SYSTEM_MBEDTLS=1: the system's library, as it is.
+# pki/mbedtls.sh builds mbedTLS in $(DEPS); MBEDTLS_ARCHIVE=FILE spares its download. pki/accel*.c replace its slowest
+# primitives, unless ACCEL=0.
 ACCEL  ?= 1
-STOCK  := $(if $(SYSTEM_MBEDTLS)$(filter 0,$(ACCEL)),1)
+STOCK  := $(filter 0,$(ACCEL))
+$(if $(SYSTEM_MBEDTLS),$(error SYSTEM_MBEDTLS is gone, because weft needs mbedTLS's internal headers; without a network, use MBEDTLS_ARCHIVE=FILE))
 DEPS   ?= build/deps
 B      := build/$(MODE)$(if $(STOCK),-stock)
 V      ?= 0
@@ -64,11 +65,11 @@ MEMBER  := $(B)/test/gossip/member
 FUZZ    := $(patsubst test/%.c,$(B)/test/%,$(wildcard test/fuzz/fuzz_*.c))
 
 comma    := ,
-MBEDTLS  := $(if $(SYSTEM_MBEDTLS),,$(DEPS)/mbedtls$(if $(STOCK),,-accel))
+MBEDTLS  := $(DEPS)/mbedtls$(if $(STOCK),,-accel)
 PACKAGES := systemd/packages.sh
-BUILD    := build $(if $(SYSTEM_MBEDTLS),system-mbedtls)
-MBEDINC  := $(if $(MBEDTLS),-isystem $(MBEDTLS)/include)
-MBEDLIBS := $(if $(MBEDTLS),$(addprefix $(MBEDTLS)/lib/lib,mbedtls.a mbedx509.a mbedcrypto.a),-lmbedtls -lmbedx509 -lmbedcrypto)
+BUILD    := build
+MBEDINC  := -isystem $(MBEDTLS)/include
+MBEDLIBS := $(addprefix $(MBEDTLS)/lib/lib,mbedtls.a mbedx509.a mbedcrypto.a)
 
 WARN   := -Wall -Wextra -Wformat=2 -Wshadow -Wconversion -Wcast-qual -Wwrite-strings \
           -Wpointer-arith -Wundef -Wvla -Wstrict-prototypes -Wmissing-prototypes \
@@ -82,8 +83,8 @@ ALL_LIBS  := -Wl,-Bstatic $(call libraries,.) -Wl,-Bdynamic $(OLD_GLIBC) -static
 LIBS   := $(if $(FOR),$(ALL_LIBS),-Wl,-Bstatic $(call libraries,static) -Wl,-Bdynamic $(call libraries,shared))
 LDLIBS += $(MBEDLIBS) $(LIBS) -lpthread -lm
 
-# Products of points that TLS 1.3 asks for, the powers of RSA and ChaCha20 go to pki/accel*.c, too.
-ACCELERATED := $(if $(STOCK),,ecp_mul mpi_exp_mod chachapoly_encrypt_and_tag chachapoly_auth_decrypt)
+# The primitives of pki/accel*.c for which mbedTLS has no _ALT option.
+ACCELERATED := $(if $(STOCK),,ecp_mul mpi_exp_mod)
 override LDFLAGS += $(ACCELERATED:%=-Wl$(comma)--wrap=mbedtls_%)
 # What mbedTLS has no option for: pki/cert_path.c and proxy/wire/tls_protocol.c.
 override LDFLAGS += $(foreach f,x509_crt_parse_der ssl_read_record ssl_write_sig_alg_ext,-Wl$(comma)--wrap=mbedtls_$f)
@@ -248,7 +249,7 @@ deb:
 	$(Q)$(PACKAGES) install $(BUILD) package
 	$(Q)$(MAKE) --no-print-directory $(JOBS) deb-package
 DEB     := $(B)/deb/weft
-COMPONENTS := systemd/dist/components.py $(VERSION) $(or $(MBEDTLS),/usr)
+COMPONENTS := systemd/dist/components.py $(VERSION) $(MBEDTLS)
 PACKAGE  = build/weft_$(VERSION)_$(shell dpkg --print-architecture).deb
 deb-package: all
 	$(Q)$(MAKE) --no-print-directory PREFIX=/usr STAGE=$(DEB)/stage $(PACKAGE); echo $(PACKAGE)

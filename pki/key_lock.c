@@ -2,12 +2,11 @@
 
 #include <string.h>
 
+#include <mbedtls/aes.h>
 #include <mbedtls/asn1write.h>
 #include <mbedtls/oid.h>
 #include <mbedtls/pem.h>
 #include <mbedtls/pk.h>
-#include <nettle/aes.h>
-#include <nettle/cbc.h>
 #include <nettle/pbkdf2.h>
 
 #include "mesh/base/buf.h"
@@ -18,7 +17,8 @@
 
 #define DER_MAX     12288u
 #define SALT_BYTES  16u
-#define IV_BYTES    16u
+#define IV_BYTES    16u /* a block of AES */
+#define KEY_BYTES   32u
 #define SEQUENCE    (MBEDTLS_ASN1_CONSTRUCTED | MBEDTLS_ASN1_SEQUENCE)
 #define LOCKED_HEAD "-----BEGIN ENCRYPTED PRIVATE KEY-----"
 
@@ -114,23 +114,28 @@ static void put_private(struct der *d, const struct key *k)
     close_element(d, end, SEQUENCE);
 }
 
-/* PBES2 with the parameters above (RFC 8018, 6.2.1). `out` has room for a block more than `n`. */
-static size_t seal(struct str passphrase, const unsigned char *salt, const unsigned char *iv,
-                   const unsigned char *plain, size_t n, unsigned char *out)
+/* PBES2 with the parameters above (RFC 8018, 6.2.1). `out` has room for a block more than *n, which
+ * becomes the length of the ciphertext. */
+static int seal(struct str passphrase, const unsigned char *salt, const unsigned char *iv,
+                const unsigned char *plain, size_t *n, unsigned char *out)
 {
-    size_t padding = AES_BLOCK_SIZE - n % AES_BLOCK_SIZE;
-    uint8_t key[AES256_KEY_SIZE], chain[IV_BYTES];
-    struct aes256_ctx aes;
+    size_t padding = IV_BYTES - *n % IV_BYTES;
+    uint8_t key[KEY_BYTES], chain[IV_BYTES];
+    mbedtls_aes_context aes;
+    int rc;
 
     pbkdf2_hmac_sha512(passphrase.n, (const uint8_t *)passphrase.p, KEY_LOCK_ITERATIONS, SALT_BYTES,
                        salt, sizeof(key), key);
-    aes256_set_encrypt_key(&aes, key);
     memcpy(chain, iv, sizeof(chain));
-    memset((unsigned char *)mempcpy(out, plain, n), (int)padding, padding);
-    cbc_aes256_encrypt(&aes, chain, n + padding, out, out);
+    memset((unsigned char *)mempcpy(out, plain, *n), (int)padding, padding);
+    *n += padding;
+    mbedtls_aes_init(&aes);
+    rc = mbedtls_aes_setkey_enc(&aes, key, KEY_BYTES * 8);
+    if (rc == 0)
+        rc = mbedtls_aes_crypt_cbc(&aes, MBEDTLS_AES_ENCRYPT, *n, chain, out, out);
+    mbedtls_aes_free(&aes);
     key_wipe(key, sizeof(key));
-    key_wipe(&aes, sizeof(aes));
-    return n + padding;
+    return rc;
 }
 
 /* EncryptedPrivateKeyInfo, at the end of `out`. */
@@ -141,7 +146,7 @@ static int encrypt(const struct key *k, struct str passphrase, struct der *out)
     struct der p = {.start = plain, .p = plain + sizeof(plain)},
                s = {.start = params, .p = params + sizeof(params)};
     const unsigned char *end = out->p, *params_end;
-    size_t n = 0;
+    size_t n;
 
     text_random(salt, sizeof(salt));
     text_random(iv, sizeof(iv));
@@ -149,8 +154,9 @@ static int encrypt(const struct key *k, struct str passphrase, struct der *out)
     put_private(&p, k);
     check_result(out, s.rc);
     check_result(out, p.rc);
+    n = (size_t)(plain + sizeof(plain) - p.p);
     if (out->rc == 0)
-        n = seal(passphrase, salt, iv, p.p, (size_t)(plain + sizeof(plain) - p.p), cipher);
+        check_result(out, seal(passphrase, salt, iv, p.p, &n, cipher));
     put_octets(out, cipher, n);
     params_end = out->p;
     if (out->rc == 0)

@@ -1,17 +1,26 @@
 #!/bin/sh
-# Builds mbedTLS 3.6 from Debian's source package, below DEPSDIR. It needs no root and installs nothing.
+# Builds the pinned release of mbedTLS below DEPSDIR. It needs no root and installs nothing.
 #
-#   pki/mbedtls.sh [--stock] DEPSDIR
+#   pki/mbedtls.sh DEPSDIR            DEPSDIR/mbedtls-accel, without what pki/accel*.c provide
+#   pki/mbedtls.sh --stock DEPSDIR    DEPSDIR/mbedtls, with all of its own primitives
+#   pki/mbedtls.sh --fetch DEPSDIR    only get the source archive, and print its path
 #
-# The library leaves AES-GCM, P-256 and SHA-256 to pki/accel*.c and goes to DEPSDIR/mbedtls-accel; with --stock it
-# keeps its own and goes to DEPSDIR/mbedtls. The stamp is written last and only by a new build.
-# Debian 13 has a package, but this build has the same options and structure layout everywhere.
+# The archive is the file $MBEDTLS_ARCHIVE, or else the first of these that has the right checksum:
+# a copy from an earlier run, the Debian mirrors that apt knows, and the addresses in $MBEDTLS_URLS
+# (by default upstream's release and deb.debian.org).
+#
+# The library's internal headers are installed in include/mbedtls/library. The stamp is written
+# last, and only by a new build.
 set -eu
 
-SUITES="trixie forky" # the newest source package of the 3.6 LTS branch in these is used
-LOWEST=3.6.7          # 3.6.6 offers RSA-PSS as a TLS 1.2 client and then refuses it, so it reaches no server with an RSA key
-LOWEST_SHA256=a7e8bcbec0e6f761b4af24f25677626b35f762f68eef79c08677a363212d11f6 # of its upstream archive
-RECIPE=4              # raise to make every stamp stale
+# docs/releasing.md describes how to change the version.
+VERSION=3.6.7
+SHA256=a7e8bcbec0e6f761b4af24f25677626b35f762f68eef79c08677a363212d11f6
+
+NAME=mbedtls-$VERSION.tar.bz2
+UPSTREAM=https://github.com/Mbed-TLS/mbedtls/releases/download/mbedtls-$VERSION/$NAME
+IN_DEBIAN=pool/main/m/mbedtls/mbedtls_$VERSION.orig.tar.bz2 # the same file
+TIMEOUT_SECONDS=20                                          # without a byte from a server
 
 say() { echo "mbedtls: $*" >&2; }
 die() {
@@ -19,131 +28,156 @@ die() {
     exit 1
 }
 
-stock=
-[ "${1:-}" != --stock ] || { stock=1; shift; }
-[ $# -eq 1 ] || die "usage: pki/mbedtls.sh [--stock] DEPSDIR"
+mode=
+case ${1:-} in --stock | --fetch) mode=$1 && shift ;; esac
+[ $# -eq 1 ] || die "usage: pki/mbedtls.sh [--stock|--fetch] DEPSDIR"
 here=$(cd "$(dirname "$0")/.." && pwd)
-command -v apt-get >/dev/null ||
-    die "the source is fetched by apt-get, which is not here; install mbedTLS 3.6 and run 'make SYSTEM_MBEDTLS=1'"
 mkdir -p "$1"
 deps=$(cd "$1" && pwd)
-work=$(mktemp -d)
+
+prefix=$deps/mbedtls-accel
+[ "$mode" != --stock ] || prefix=$deps/mbedtls
+mark="mbedTLS $VERSION $(uname -m) $(cat "$0" "$here/pki/gcm_alt.h" | cksum)"
+[ "$mode" = --fetch ] || [ "$(cat "$prefix/stamp" 2>/dev/null)" != "$mark" ] || exit 0
+
+work=$(mktemp -d "$deps/work.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
 
-# apt downloads as a user of its own, who may have no access to this machine's /tmp.
-chmod 755 "$work"
-mkdir -m 1777 "$work/tmp"
-export TMPDIR="$work/tmp"
+# --- the archive ---
 
-prefix=$deps/mbedtls-accel
-[ -z "$stock" ] || prefix=$deps/mbedtls
-mark="recipe $RECIPE $(dpkg --print-architecture) $(cksum <"$here/pki/gcm_alt.h")"
-if [ -f "$prefix/stamp" ] && [ "$(sed -n 1p "$prefix/stamp")" = "$mark" ] &&
-    dpkg --compare-versions "$(sed -n 's/^mbedTLS //p' "$prefix/stamp")" ge $LOWEST; then
+checksum() { sha256sum <"$1" | cut -d' ' -f1; }
+is_pinned() { [ -f "$1" ] && [ "$(checksum "$1")" = $SHA256 ]; }
+
+mirrors() {
+    command -v apt-get >/dev/null || return 0
+    # shellcheck disable=SC2016 # apt expands them
+    apt-get indextargets --format '$(LABEL)|$(COMPONENT)|$(REPO_URI)' 'Created-By: Packages' |
+        awk -F'|' '$1 == "Debian" && $2 == "main" && !seen[$3]++ { print $3 }'
+}
+
+# apt knows the proxies, passwords and transports of its mirrors.
+with_apt() { # URL FILE
+    /usr/lib/apt/apt-helper -q -o APT::Sandbox::User="$(id -un)" -o Acquire::Retries=1 \
+        -o Acquire::http::Timeout=$TIMEOUT_SECONDS download-file "$1" "$2" >/dev/null
+}
+
+with_python() { # URL FILE
+    python3 - "$1" "$2" $TIMEOUT_SECONDS <<'END'
+import sys, urllib.request
+try:
+    with urllib.request.urlopen(sys.argv[1], timeout=int(sys.argv[3])) as response, open(sys.argv[2], "wb") as out:
+        out.write(response.read(64 << 20))
+except Exception as error:
+    sys.exit(str(error))
+END
+}
+
+download() { # with_apt|with_python URL
+    say "fetching $2"
+    rm -f "$work/$NAME"
+    if ! "$1" "$2" "$work/$NAME" 2>"$work/log"; then
+        say "  failed: $(head -n 1 "$work/log")"
+        return 1
+    fi
+    if ! is_pinned "$work/$NAME"; then
+        say "  refused: its SHA-256 is $(checksum "$work/$NAME")"
+        return 1
+    fi
+    mv "$work/$NAME" "$archive"
+}
+
+copy() { cp "$1" "$work/$NAME" && mv "$work/$NAME" "$archive"; }
+
+fetch() {
+    if [ -n "${MBEDTLS_ARCHIVE:-}" ]; then
+        [ -f "$MBEDTLS_ARCHIVE" ] && [ -r "$MBEDTLS_ARCHIVE" ] || die "MBEDTLS_ARCHIVE: cannot read the file $MBEDTLS_ARCHIVE"
+        is_pinned "$MBEDTLS_ARCHIVE" ||
+            die "MBEDTLS_ARCHIVE: $MBEDTLS_ARCHIVE is not $NAME: its SHA-256 is $(checksum "$MBEDTLS_ARCHIVE"), not $SHA256"
+        copy "$MBEDTLS_ARCHIVE"
+        return
+    fi
+    ! is_pinned "$archive" || return 0
+    if is_pinned "$here/build/deps/$NAME"; then # make dist has a DEPSDIR for each architecture
+        copy "$here/build/deps/$NAME"
+        return
+    fi
+    for mirror in $(mirrors); do
+        ! download with_apt "${mirror%/}/$IN_DEBIAN" || return 0
+    done
+    for url in ${MBEDTLS_URLS-$UPSTREAM https://deb.debian.org/debian/$IN_DEBIAN}; do
+        ! download with_python "$url" || return 0
+    done
+    say "cannot get $NAME, whose SHA-256 is $SHA256"
+    die "download $UPSTREAM elsewhere, and run 'make MBEDTLS_ARCHIVE=FILE'"
+}
+
+archive=$deps/$NAME
+fetch
+if [ "$mode" = --fetch ]; then
+    echo "$archive"
     exit 0
 fi
 
-# --- the source package, by apt with directories of its own ---
-mkdir -p "$work/lists/partial" "$work/cache/archives/partial" "$work/source"
-keyring=/usr/share/keyrings/debian-archive-keyring.gpg
-[ -s "$keyring" ] || die "$keyring is missing; apt-get install debian-archive-keyring"
+# --- the build ---
 
-# Lines "SUITE-TO-USE URI" for the machine's own Debian mirrors.
-mirrors() {
-    # shellcheck disable=SC2016 # apt expands them
-    apt-get indextargets --format '$(LABEL)|$(COMPONENT)|$(REPO_URI)' 'Created-By: Packages' |
-        sort -u | awk -F'|' -v suites="$SUITES" '
-        BEGIN { n = split(suites, suite, " ") }
-        $2 == "main" && $1 == "Debian" { for (i = 1; i <= n; i++) print suite[i], $3 }
-        $2 == "main" && $1 == "Debian-Security" { for (i = 1; i <= n; i++) print suite[i] "-security", $3 }' | sort -u
-}
-found=$(mirrors)
-[ -n "$found" ] ||
-    die "apt knows no Debian mirror; run 'sudo apt-get update' (with a mirror in /etc/apt/sources.list) and repeat"
-echo "$found" | while read -r suite uri; do
-    echo "deb-src [signed-by=$keyring] $uri $suite main"
-done >"$work/sources.list"
+say "building mbedTLS $VERSION, about 20 s on two cores"
+tree=$work/tree new=$work/installed log=$deps/mbedtls.log
+flags="-fPIC -fstack-protector-strong -D_FORTIFY_SOURCE=2 -ffile-prefix-map=$work=mbedtls"
+mkdir -p "$tree" "$new/include/mbedtls/library"
+tar -C "$tree" --strip-components=1 --no-same-owner -xjf "$archive" || die "cannot unpack $archive"
+cd "$tree"
+: >"$log"
 
-private() { # apt-get|apt-cache ARGUMENT...
-    program=$1
-    shift
-    "$program" -q=2 -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=/dev/null \
-        -o Dir::State::Lists="$work/lists" -o Dir::Cache="$work/cache" \
-        -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= -o APT::Get::Only-Source=true "$@"
+logged() {
+    "$@" >>"$log" 2>&1 || {
+        tail -n 30 "$log" >&2
+        die "mbedTLS $VERSION did not build; see $log"
+    }
 }
-say "fetching mbedTLS's source package from Debian ($SUITES)"
-newest() { # APT-OPTION...
-    # A suite that fails does no harm if another one has the package.
-    private apt-get "$@" update >"$work/log" 2>&1 || true
-    private apt-cache "$@" showsrc --only-source mbedtls 2>>"$work/log" | sed -n 's/^Version: \(3\.6\..*\)/\1/p' | sort -V | tail -n 1
-}
-package=$(newest)
-# The index of a testing suite expires after a week, so apt refuses it from a mirror that lags. Its signature
-# still counts, and the source is then accepted only if it is the release whose checksum stands above.
-stale=
-if dpkg --compare-versions "$package" lt $LOWEST && grep 'is expired' "$work/log" >&2; then
-    say "the mirror's index has expired; looking for mbedTLS $LOWEST by its checksum"
-    stale=-oAcquire::Check-Valid-Until=false
-    package=$(newest $stale)
-fi
-dpkg --compare-versions "$package" ge $LOWEST || {
-    cat "$work/log" >&2
-    say "Debian ($SUITES) offers ${package:-no source} of mbedTLS 3.6, and weft needs $LOWEST or later"
-    die "if apt reports a signature above, upgrade debian-archive-keyring; otherwise check the network"
-}
-[ "$(id -u)" != 0 ] || chown _apt "$work/source" 2>/dev/null || true
-(cd "$work/source" && private apt-get $stale --download-only source "mbedtls=$package") >"$work/log" 2>&1 || {
-    cat "$work/log" >&2
-    die "cannot fetch the source package mbedtls $package; check the network and repeat"
-}
-[ -z "$stale" ] || sha256sum "$work"/source/mbedtls_*.orig.tar.* | grep -q "^$LOWEST_SHA256 " ||
-    die "the expired index offers $package, which is not the known release $LOWEST; use a current mirror"
-# apt has checked the files against the signed list, so dpkg-source need not.
-(cd "$work/source" && dpkg-source --no-check -x mbedtls_*.dsc tree) >"$work/log" 2>&1 || {
-    cat "$work/log" >&2
-    die "cannot unpack mbedTLS's source package (see above)"
-}
-tree=$work/source/tree
-version=$(sed -n 's/^#define MBEDTLS_VERSION_STRING  *"\(.*\)"/\1/p' "$tree/include/mbedtls/build_info.h")
 
-# --- build ---
-say "building mbedTLS $version, about 20 s on two cores"
-# Into the header itself, because structures depend on it and weft must see the same.
-configure() { # configure set|unset OPTION...
+# Options go into the header itself, because structures depend on them and weft must see the same.
+configure() { # set|unset OPTION...
     verb=$1
     shift
     for option; do
-        (cd "$tree" && python3 scripts/config.py "$verb" "$option") || die "cannot $verb $option in mbedTLS"
+        logged python3 scripts/config.py "$verb" "$option"
     done
 }
+
+# The _ALT options remove mbedTLS's ECDSA for all curves, but pki/accel_curves.c replaces only P-256.
+# So ecdsa.c is also compiled without them, and provides the two functions that they remove. Its
+# other functions are renamed.
+compile_own_ecdsa() {
+    renames=$(sed -nE 's/^(int|void) (mbedtls_ecdsa_[a-z_]+)\(.*/-D\2=unused_\2/p' library/ecdsa.c |
+        grep -vE '^-Dmbedtls_ecdsa_(sign|verify)_restartable=')
+    # shellcheck disable=SC2086 # lists of words
+    logged ${CC:-cc} -O2 $flags $renames -Iinclude -c library/ecdsa.c -o "$work/ecdsa_without_alt.o"
+}
+
 configure set MBEDTLS_THREADING_C MBEDTLS_THREADING_PTHREAD
-configure unset MBEDTLS_DEBUG_C # unused, and each message costs a call
-rm -rf "$prefix" "$prefix.new"
-if [ -z "$stock" ]; then
-    # What pki/accel.c has instead; its GCM is AES only, so ciphers that would want another go.
+configure set MBEDTLS_AES_ROM_TABLES # otherwise the first use computes them, without a lock
+configure unset MBEDTLS_DEBUG_C      # unused, and each message costs a call
+if [ "$mode" != --stock ]; then
+    compile_own_ecdsa
     configure set MBEDTLS_GCM_ALT MBEDTLS_ECDH_GEN_PUBLIC_ALT MBEDTLS_ECDH_COMPUTE_SHARED_ALT \
         MBEDTLS_ECDSA_SIGN_ALT MBEDTLS_ECDSA_VERIFY_ALT MBEDTLS_SHA256_PROCESS_ALT
-    configure unset MBEDTLS_CAMELLIA_C MBEDTLS_ARIA_C
-    mkdir -p "$prefix.new/include"
-    cp "$here/pki/gcm_alt.h" "$prefix.new/include/"
+    configure unset MBEDTLS_CAMELLIA_C MBEDTLS_ARIA_C # the replacement of GCM is for AES only
+    cp "$here/pki/gcm_alt.h" "$new/include/"
 fi
-{
-    cmake -S "$tree" -B "$work/build" -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_FLAGS_RELEASE="-O2" \
-        -DCMAKE_C_FLAGS="-fPIC -fstack-protector-strong -D_FORTIFY_SOURCE=2 -I$prefix.new/include" \
-        -DCMAKE_INSTALL_PREFIX="$prefix.new" -DCMAKE_INSTALL_LIBDIR=lib -DLIB_INSTALL_DIR=lib \
-        -DENABLE_PROGRAMS=OFF -DENABLE_TESTING=OFF -DGEN_FILES=OFF \
-        -DUSE_STATIC_MBEDTLS_LIBRARY=ON -DUSE_SHARED_MBEDTLS_LIBRARY=OFF -Wno-dev &&
-        cmake --build "$work/build" -j "$(nproc)" &&
-        cmake --install "$work/build"
-} >"$deps/mbedtls.log" 2>&1 || {
-    tail -n 30 "$deps/mbedtls.log" >&2
-    die "mbedTLS $version did not build; see $deps/mbedtls.log"
-}
-for l in mbedtls mbedx509 mbedcrypto; do
-    [ -s "$prefix.new/lib/lib$l.a" ] || die "the build made no lib$l.a; see $deps/mbedtls.log"
+logged cmake -S . -B "$work/build" -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_FLAGS_RELEASE=-O2 \
+    -DCMAKE_C_FLAGS="$flags -I$new/include" \
+    -DCMAKE_INSTALL_PREFIX="$new" -DCMAKE_INSTALL_LIBDIR=lib -DLIB_INSTALL_DIR=lib \
+    -DENABLE_PROGRAMS=OFF -DENABLE_TESTING=OFF -DGEN_FILES=OFF \
+    -DUSE_STATIC_MBEDTLS_LIBRARY=ON -DUSE_SHARED_MBEDTLS_LIBRARY=OFF -Wno-dev
+logged cmake --build "$work/build" -j "$(nproc)"
+logged cmake --install "$work/build"
+[ "$mode" = --stock ] || logged "$(${CC:-cc} -print-prog-name=ar)" rsD "$new/lib/libmbedcrypto.a" "$work/ecdsa_without_alt.o"
+cp library/*.h "$new/include/mbedtls/library/"
+for library in mbedtls mbedx509 mbedcrypto; do
+    [ -s "$new/lib/lib$library.a" ] || die "the build made no lib$library.a; see $log"
 done
-mv "$prefix.new" "$prefix"
-printf '%s\nmbedTLS %s\n' "$mark" "$version" >"$prefix/stamp.new"
-mv "$prefix/stamp.new" "$prefix/stamp"
-say "mbedTLS $version is in $prefix"
+echo "$mark" >"$new/stamp"
+rm -rf "$prefix"
+mv "$new" "$prefix"
+say "mbedTLS $VERSION is in $prefix"

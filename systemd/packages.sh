@@ -18,19 +18,18 @@ die() {
 members() { # GROUP
     case $1 in
     build)
-        echo build-essential ca-certificates cmake debian-archive-keyring python3
+        echo build-essential bzip2 ca-certificates cmake python3
         "$here/libraries.sh" | awk '{ print $2 }'
         ;;
-    system-mbedtls) echo libmbedtls-dev ;;
     demo) echo curl iproute2 nftables procps python3 tcpdump util-linux ;;
     etcd) echo etcd-client etcd-server python3-cryptography ;; # for the demo with three servers
     package) echo debhelper ;;
     dist)
-        echo apt-utils createrepo-c gnupg rpm
+        echo apt-utils createrepo-c debian-archive-keyring gnupg rpm
         [ "$(uname -m)" = aarch64 ] && echo gcc-x86-64-linux-gnu || echo gcc-aarch64-linux-gnu
         ;;
     test)
-        echo clang lld libclang-rt-dev libcmocka-dev clang-tidy clang-format-19 black flake8 mypy
+        echo clang lld libclang-rt-dev libcmocka-dev clang-tidy clang-format-19 black flake8 mypy valgrind
         echo python3-cryptography python3-h2 python3-pytest python3-pytest-xdist
         echo openapi-specification python3-jsonschema python3-yaml
         echo dbus etcd-client etcd-server iptables iputils-ping jq mandoc mmdebstrap nghttp2-client nghttp2-server openssl sqlite3 sslscan
@@ -122,18 +121,12 @@ fi
 if [ -n "$want" ]; then
     prepare_apt
     say "installing $want"
-    # An old keyring cannot verify the suite that has the source of mbedTLS.
+    # An old keyring cannot verify Debian 13, from which make dist takes a library.
+    case " $* " in *" dist "*) want="debian-archive-keyring $want" ;; esac
     # shellcheck disable=SC2086
-    apt_get install debian-archive-keyring $want || die "apt-get failed; check its sources and the network, and repeat"
+    apt_get install $want || die "apt-get failed; check its sources and the network, and repeat"
     # The tests start their own etcd; the package's would listen from the next boot on.
     case " $want " in *" etcd-server "*) systemctl --quiet disable etcd 2>/dev/null || true ;; esac
 fi
 
 case " $* " in *" test "*) [ "$action" = check ] || [ "$(id -u)" != 0 ] || download_for_tests ;; esac
-case " $* " in *" system-mbedtls "*)
-    version=$(dpkg-query -W -f '${source:Upstream-Version}' libmbedtls-dev)
-    # For 3.6.6, see pki/mbedtls.sh.
-    dpkg --compare-versions "$version" ge 3.6 && [ "$version" != 3.6.6 ] ||
-        die "the system has mbedTLS $version, and weft needs 3.6 other than 3.6.6; build without SYSTEM_MBEDTLS=1"
-    ;;
-esac

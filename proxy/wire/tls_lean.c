@@ -5,14 +5,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <mbedtls/ssl.h>
+#include <mbedtls/library/ssl_misc.h>
 
 #include "mesh/base/base.h"
 #include "mesh/base/mem.h"
-
-/* mbedTLS's own sizes are private, but it refuses to be compiled with more overhead than this. */
-#define IN_BYTES  (MBEDTLS_SSL_IN_CONTENT_LEN + 2048 + 64)
-#define OUT_BYTES (MBEDTLS_SSL_OUT_CONTENT_LEN + 2048 + 64)
 
 struct pair {
     unsigned char *in, *out;
@@ -30,8 +26,8 @@ static pthread_key_t at_exit; /* of the thread */
 /* Buffers in stock hold the last record that went through them; what is freed is wiped. */
 static void pair_free(struct pair p)
 {
-    explicit_bzero(p.in, MBEDTLS_SSL_IN_CONTENT_LEN);
-    explicit_bzero(p.out, MBEDTLS_SSL_OUT_CONTENT_LEN);
+    explicit_bzero(p.in, MBEDTLS_SSL_IN_BUFFER_LEN);
+    explicit_bzero(p.out, MBEDTLS_SSL_OUT_BUFFER_LEN);
     mem_free(p.in);
     mem_free(p.out);
 }
@@ -56,7 +52,8 @@ static struct pair pair_take(void)
     if (stock && stock->count > 0)
         return stock->pairs[--stock->count];
     /* calloc, because mbedTLS frees those of a session that ends in the middle of a call */
-    return (struct pair){mem_zalloc(IN_BYTES), mem_zalloc(OUT_BYTES)};
+    return (struct pair){mem_zalloc(MBEDTLS_SSL_IN_BUFFER_LEN),
+                         mem_zalloc(MBEDTLS_SSL_OUT_BUFFER_LEN)};
 }
 
 static void pair_give(struct pair p)
@@ -92,7 +89,8 @@ static void pointers(struct mbedtls_ssl_context *s, unsigned char **in[5], unsig
 #endif
 }
 
-/* No part of a record, no unread data, no second handshake message behind the one that was read last. */
+/* No part of a record, no unread data, no second handshake message behind the one that was read
+ * last. */
 static bool is_empty(const struct mbedtls_ssl_context *s)
 {
     return s->in_buf && s->out_buf && s->state == MBEDTLS_SSL_HANDSHAKE_OVER && s->in_left == 0 &&

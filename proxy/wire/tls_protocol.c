@@ -8,48 +8,23 @@
 #define MBEDTLS_ALLOW_PRIVATE_ACCESS
 #include <string.h>
 
+#include <mbedtls/library/ssl_misc.h>
+#include <mbedtls/library/ssl_tls13_keys.h>
+
 #include "mesh/base/mem.h"
 #include "proxy/wire/tls_parts.h"
 
-#if MBEDTLS_VERSION_NUMBER >> 16 == 0x0306
+#if MBEDTLS_VERSION_MAJOR < 4
 #define in_hsfraglen badmac_seen_or_in_hsfraglen
-#elif MBEDTLS_VERSION_NUMBER >> 16 != 0x0401
-#error "the declarations below are those of mbedTLS 3.6 and 4.1"
 #endif
 
-#define KEY_UPDATE            24 /* RFC 8446, 4 */
-#define KEY_UPDATE_BYTES      5
-#define EXTENSION_AUTHORITIES 47
-#define IV_BYTES              12
-#define PAYLOAD_OFFSET        13 /* in the input buffer: a sequence number, a record header */
+#define KEY_UPDATE       24 /* RFC 8446, 4 */
+#define KEY_UPDATE_BYTES 5
+#define NONCE_BYTES      12 /* of every cipher suite: RFC 8446, 5.3 */
 
-/* Opaque here; mbedTLS's has 112 bytes. */
-struct key_set {
-    size_t words[256 / sizeof(size_t)];
-};
-
-int mbedtls_ssl_tls13_hkdf_expand_label(psa_algorithm_t hash, const unsigned char *secret,
-                                        size_t secret_n, const unsigned char *label, size_t label_n,
-                                        const unsigned char *context, size_t context_n,
-                                        unsigned char *out, size_t out_n);
-int mbedtls_ssl_tls13_make_traffic_keys(psa_algorithm_t hash, const unsigned char *client,
-                                        const unsigned char *server, size_t secret_n, size_t key_n,
-                                        size_t iv_n, struct key_set *keys);
-int mbedtls_ssl_tls13_populate_transform(mbedtls_ssl_transform *transform, int endpoint, int suite,
-                                         const struct key_set *keys, mbedtls_ssl_context *ssl);
-void mbedtls_ssl_transform_free(mbedtls_ssl_transform *transform);
-void mbedtls_ssl_set_inbound_transform(mbedtls_ssl_context *ssl, mbedtls_ssl_transform *transform);
-void mbedtls_ssl_set_outbound_transform(mbedtls_ssl_context *ssl, mbedtls_ssl_transform *transform);
-void mbedtls_ssl_update_in_pointers(mbedtls_ssl_context *ssl);
-int mbedtls_ssl_update_handshake_status(mbedtls_ssl_context *ssl);
-int mbedtls_ssl_write_record(mbedtls_ssl_context *ssl, int flush);
-
-int __real_mbedtls_ssl_read_record(mbedtls_ssl_context *ssl, unsigned update_digest);
-int __wrap_mbedtls_ssl_read_record(mbedtls_ssl_context *ssl, unsigned update_digest);
-int __real_mbedtls_ssl_write_sig_alg_ext(mbedtls_ssl_context *ssl, unsigned char *out,
-                                         const unsigned char *end, size_t *n);
-int __wrap_mbedtls_ssl_write_sig_alg_ext(mbedtls_ssl_context *ssl, unsigned char *out,
-                                         const unsigned char *end, size_t *n);
+__typeof__(mbedtls_ssl_read_record) __real_mbedtls_ssl_read_record, __wrap_mbedtls_ssl_read_record;
+__typeof__(mbedtls_ssl_write_sig_alg_ext) __real_mbedtls_ssl_write_sig_alg_ext,
+    __wrap_mbedtls_ssl_write_sig_alg_ext;
 
 static bool is_tls13(const mbedtls_ssl_context *ssl)
 {
@@ -69,15 +44,15 @@ static int next_keys(struct tls *t, bool of_server)
     unsigned char *server = ssl->session->app_secrets.server_application_traffic_secret_N;
     unsigned char *secret = of_server ? server : client, next[PSA_HASH_MAX_SIZE];
     psa_algorithm_t hash = suite->mac == MBEDTLS_MD_SHA384 ? PSA_ALG_SHA_384 : PSA_ALG_SHA_256;
-    size_t n = hash == PSA_ALG_SHA_384 ? 48 : 32;
+    size_t n = PSA_HASH_LENGTH(hash);
     size_t key_bytes = mbedtls_ssl_ciphersuite_get_cipher_key_bitlen(suite) / 8;
-    struct key_set keys;
+    mbedtls_ssl_key_set keys;
     int rc = mbedtls_ssl_tls13_hkdf_expand_label(hash, secret, n, label, sizeof(label) - 1, NULL, 0,
                                                  next, n);
 
     if (rc == 0) {
         memcpy(secret, next, n);
-        rc = mbedtls_ssl_tls13_make_traffic_keys(hash, client, server, n, key_bytes, IV_BYTES,
+        rc = mbedtls_ssl_tls13_make_traffic_keys(hash, client, server, n, key_bytes, NONCE_BYTES,
                                                  &keys);
     }
     if (rc == 0) {
@@ -129,14 +104,14 @@ int tls_send_key_update(struct tls *t)
  * content moves here, and mbedTLS continues as if the message were shorter. */
 struct tls_long_message {
     size_t n; /* moved so far; 0 once the message is complete */
-    unsigned char bytes[TLS_MESSAGE_MAX + MBEDTLS_SSL_IN_CONTENT_LEN + 2048];
+    unsigned char bytes[TLS_MESSAGE_MAX + MBEDTLS_SSL_IN_BUFFER_LEN];
 };
 
 /* One byte stays, because mbedTLS would take an empty buffer for the start of a new message. */
 static bool make_room(struct tls *t)
 {
     mbedtls_ssl_context *ssl = &t->ssl;
-    unsigned char *payload = ssl->in_buf + PAYLOAD_OFFSET;
+    unsigned char *payload = ssl->in_buf + MBEDTLS_SSL_HEADER_LEN;
     size_t have = ssl->in_hsfraglen, moved = have - 1;
     struct tls_long_message *m = t->long_message;
 
@@ -256,7 +231,7 @@ int __wrap_mbedtls_ssl_write_sig_alg_ext(mbedtls_ssl_context *ssl, unsigned char
     bytes = tls_authority_names_bytes(ssl->conf->ca_chain);
     if (6 + bytes > (size_t)(end - out))
         return MBEDTLS_ERR_SSL_BUFFER_TOO_SMALL;
-    out = put_u16(put_u16(put_u16(out, EXTENSION_AUTHORITIES), 2 + bytes), bytes);
+    out = put_u16(put_u16(put_u16(out, MBEDTLS_TLS_EXT_CERT_AUTH), 2 + bytes), bytes);
     for (const mbedtls_x509_crt *x = ssl->conf->ca_chain; x; x = x->next)
         out = mempcpy(put_u16(out, x->subject_raw.len), x->subject_raw.p, x->subject_raw.len);
     *n += 6 + bytes;

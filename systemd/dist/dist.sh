@@ -109,6 +109,7 @@ gpg --batch --list-secret-keys "$SIGNING_KEY" >/dev/null 2>&1 || {
 [ -n "$is_trial" ] || rm -rf "$work"
 rm -rf "$out"
 mkdir -p "$out/sources"
+cp "$(pki/mbedtls.sh --fetch build/deps)" "$out/sources"
 build "$native"
 for arch in $ARCHES; do
     [ "$arch" = "$native" ] || build "$arch"

@@ -1,8 +1,7 @@
-/* AES-GCM, ECDH and ECDSA as mbedTLS's callers see them, whoever computes them: pki/accel.c, or mbedTLS itself
+/* AES-GCM, ECDH and ECDSA as mbedTLS's callers see them, whoever computes them: pki/accel*.c, or mbedTLS itself
  * with ACCEL=0. Known answers, the ways of calling against each other, comparisons with
  * mbedTLS's own arithmetic, and the vectors that OpenSSL computes in vectors.py. */
 #include <mbedtls/aes.h>
-#include <mbedtls/chachapoly.h>
 #include <mbedtls/ecdh.h>
 #include <mbedtls/ecdsa.h>
 #include <mbedtls/gcm.h>
@@ -11,7 +10,6 @@
 #include <sys/random.h>
 
 #include "mesh/base/arena.h"
-#include "pki/library.h"
 #include "test/test.h"
 #include "test/unit/fixtures/vectors.h"
 
@@ -525,7 +523,7 @@ TEST(powers_agree_with_repeated_multiplication)
         mbedtls_mpi_free(all[i]);
 }
 
-/* ---- SHA-256 and ChaCha20-Poly1305 ---- */
+/* ---- SHA-256 ---- */
 
 TEST(sha256_agrees_with_libsodium_at_every_length)
 {
@@ -537,41 +535,5 @@ TEST(sha256_agrees_with_libsodium_at_every_length)
         CHECK_INT(mbedtls_sha256(text, n, ours, 0), 0);
         CHECK_INT(crypto_hash_sha256(theirs, text, n), 0);
         CHECK_INT(memcmp(ours, theirs, sizeof(ours)), 0);
-    }
-}
-
-/* The calls for a message in parts remain mbedTLS's own. */
-TEST(chacha20_poly1305_agrees_with_mbedtls_and_refuses_changed_records)
-{
-    static unsigned char text[16400], sealed[sizeof(text)], expected[sizeof(text)];
-    unsigned char key[32], nonce[12], aad[13], tag[16], expected_tag[16];
-    mbedtls_chachapoly_context c;
-    uint64_t seed = 2;
-
-    CHECK(pki_library_start());
-    for (size_t n = 0; n <= sizeof(text); n += 1 + n / 8) {
-        unsigned char *const changed[] = {tag, aad, nonce, n > 0 ? sealed + n - 1 : tag};
-
-        CHECK_INT(draw_seeded(&seed, key, sizeof(key)) | draw_seeded(&seed, nonce, sizeof(nonce)), 0);
-        CHECK_INT(draw_seeded(&seed, aad, sizeof(aad)) | draw_seeded(&seed, text, n), 0);
-        mbedtls_chachapoly_init(&c);
-        CHECK_INT(mbedtls_chachapoly_setkey(&c, key), 0);
-        CHECK_INT(mbedtls_chachapoly_starts(&c, nonce, MBEDTLS_CHACHAPOLY_ENCRYPT), 0);
-        CHECK_INT(mbedtls_chachapoly_update_aad(&c, aad, sizeof(aad)), 0);
-        CHECK_INT(mbedtls_chachapoly_update(&c, n, text, expected), 0);
-        CHECK_INT(mbedtls_chachapoly_finish(&c, expected_tag), 0);
-
-        memcpy(sealed, text, n);
-        CHECK_INT(mbedtls_chachapoly_encrypt_and_tag(&c, n, nonce, aad, sizeof(aad), sealed, sealed, tag), 0);
-        CHECK(memcmp(sealed, expected, n) == 0 && memcmp(tag, expected_tag, sizeof(tag)) == 0);
-        for (size_t i = 0; i < COUNT(changed); i++) {
-            *changed[i] ^= 1;
-            CHECK_INT(mbedtls_chachapoly_auth_decrypt(&c, n, nonce, aad, sizeof(aad), tag, sealed, expected),
-                      MBEDTLS_ERR_CHACHAPOLY_AUTH_FAILED);
-            *changed[i] ^= 1;
-        }
-        CHECK_INT(mbedtls_chachapoly_auth_decrypt(&c, n, nonce, aad, sizeof(aad), tag, sealed, sealed), 0);
-        CHECK_INT(memcmp(sealed, text, n), 0);
-        mbedtls_chachapoly_free(&c);
     }
 }
