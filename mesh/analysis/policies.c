@@ -178,7 +178,7 @@ static bool lacks_authentication(struct world *w, const struct object *o)
     return has_workload;
 }
 
-/* Without a declared protocol, the caller chooses whether its tokens are verified. */
+/* Without a declared protocol, the agent must refuse what could hide a request. */
 void policies_check_protocols(struct world *w, const struct check *c, const struct object *o)
 {
     struct selection s = workloads_select(w, selectors_query(w, o));
@@ -188,8 +188,8 @@ void policies_check_protocols(struct world *w, const struct check *c, const stru
             if (app_protocol_of(x->ports[i].protocol) != APP_SNIFF)
                 continue;
             WARN_AS(c, FIND_UNDECLARED_PROTOCOL, NULL,
-                    "port %u of %.*s/%.*s has no declared protocol, so a caller can avoid the "
-                    "verification of tokens",
+                    "port %u of %.*s/%.*s has no declared protocol, so connections that could hide "
+                    "a request, such as TLS for the application, are refused",
                     x->ports[i].target_port, STR_ARG(x->ns), STR_ARG(x->name))
                 ->hint = STR("set protocol in the service's file in services.d");
             return;

@@ -194,10 +194,10 @@ static const struct finding_help codes[] = {
      "calls between them. Repeat the subsets and weights in the gateway's rule."},
     {FIND_UNDECLARED_PROTOCOL, "",
      "Tokens are verified at a port without a declared protocol",
-     "At such a port, the first bytes of a connection decide whether it is HTTP. A caller can "
-     "have its connection relayed as TCP, for example by sending them late. Its tokens are then "
-     "not verified, and headers of claims that it sends itself are not removed. A policy that "
-     "requires a token still refuses the connection.\n\n"
+     "Tokens can be verified only in HTTP that the agent reads. So the agent closes a connection "
+     "that it would relay as TCP if it begins with TLS, a PROXY header or a line that a server "
+     "could take for a request. Other protocols pass. An Envoy, or an agent before 0.4.0, relays "
+     "all of them, with unverified tokens and forged headers of claims.\n\n"
      "Set `protocol` in the service's file in services.d, on every host."},
     {FIND_TLS_REFUSED, "",
      "A DestinationRule turns off the mutual TLS that a service requires",

@@ -5,6 +5,7 @@
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
 #include "mesh/snapshot/directory.h"
+#include "proxy/auth/authenticate.h"
 #include "proxy/downstream/origdst.h"
 #include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/route.h"
@@ -134,7 +135,9 @@ enum conn_state conn_on_accept(struct conn *c)
             return refuse(c, OUTCOME_STRICT_PLAINTEXT);
         if (c->pair_protocol == APP_HTTP)
             return CONN_HTTP;
-        return by_protocol(c, c->pair_protocol == APP_SNIFF ? CONN_SNIFF : CONN_TUNNEL);
+        if (c->pair_protocol == APP_SNIFF || listener_verifies_tokens(c->client.info.listener))
+            return by_protocol(c, CONN_SNIFF);
+        return by_protocol(c, CONN_TUNNEL);
     }
     if (c->client.info.kind == LISTENER_INBOUND && c->client.info.listener->tls)
         return start_tls(c);
@@ -455,7 +458,8 @@ static void keep_peer(struct conn *c)
              1);
 }
 
-/* The client's protocol decides between HTTP and TCP, except where it names none. */
+/* The client's protocol decides between HTTP and TCP, except where it names none. It cannot choose
+ * TCP to avoid the verification of tokens. */
 static enum conn_state by_alpn(struct conn *c)
 {
     if (c->client.info.listener->is_for_acme) /* the handshake is the whole response */
@@ -467,7 +471,7 @@ static enum conn_state by_alpn(struct conn *c)
     case ALPN_HTTP2:
         return CONN_HTTP;
     case ALPN_TCP:
-        if (c->client.info.sni.n > 0)
+        if (c->client.info.sni.n > 0 && !listener_verifies_tokens(c->client.info.listener))
             return CONN_TUNNEL;
         /* a caller without SNI dialled an address, and does not know the protocol */
         break;

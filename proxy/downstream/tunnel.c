@@ -6,6 +6,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
+#include "proxy/auth/authenticate.h"
 #include "proxy/auth/authorize.h"
 #include "proxy/http/recheck.h"
 #include "proxy/http/route.h"
@@ -84,6 +85,33 @@ static bool is_allowed(struct tunnel *t)
     return authorize(l->policies, l->policy_count, &t->info, NULL, NULL);
 }
 
+/* Would its bytes take a request past the RequestAuthentications that are in force? */
+static bool evades_tokens(const struct tunnel *t)
+{
+    const struct listener *l;
+
+    if (t->screen.state != SCREEN_REQUEST)
+        return false;
+    l = client_listener(&t->conn->client, t->worker->snap->root);
+    return l && listener_verifies_tokens(l);
+}
+
+/* Takes each byte of the client once. False: these must not reach the application. */
+static bool screen(struct tunnel *t, const struct bytes *b)
+{
+    char text[256];
+
+    if (t->conn->client.info.kind != LISTENER_INBOUND || tunnel_screen_is_decided(&t->screen))
+        return true;
+    for (size_t at = 0; at < b->n && !tunnel_screen_is_decided(&t->screen); at += sizeof(text))
+        tunnel_screen_add(&t->screen,
+                          (struct str){text, bytes_copy_out(b, at, text, sizeof(text))});
+    if (!evades_tokens(t))
+        return true;
+    t->info.outcome = OUTCOME_TOKENS_EVADED;
+    return false;
+}
+
 static enum tunnel_state on_filter(struct tunnel *t)
 {
     struct filter_answer why;
@@ -102,6 +130,8 @@ static enum tunnel_state on_filter(struct tunnel *t)
     case FILTER_CONTINUE:
         break;
     }
+    if (!screen(t, &t->first))
+        return TUNNEL_OVER;
     /* The filters are those of the snapshot with which the connection was accepted. */
     if (!worker_has_snap(t->worker, t->conn->snap))
         recheck_begin(&t->filters, &t->conn->client);
@@ -373,7 +403,7 @@ static bool relay(struct tunnel *t, struct io *from, struct io *to, bool *ended,
         if (step == IO_EOF) {
             *ended = true;
             io_shutdown(to);
-        } else if (step == IO_FAILED) {
+        } else if (step == IO_FAILED || (from == &t->down && !screen(t, &b))) {
             bytes_done(&b);
             return false;
         }
@@ -451,6 +481,8 @@ static enum tunnel_state read_first_bytes(struct tunnel *t)
     open_series(t);
     if (is_late_mesh_hello(t))
         return end(t, OUTCOME_HANDSHAKE_FAILED);
+    if (!screen(t, &t->first))
+        return TUNNEL_OVER;
     conn_note_caller(t->conn);
     t->info.bytes_received += n;
     io_write(&t->up, &t->first); /* a failure shows in on_relay */
@@ -642,8 +674,13 @@ void tunnels_apply(struct worker *w)
 
         if (c && update_limits(t, c))
             task_wake(&t->task, N_TIMER);
-        if (t->state != TUNNEL_FILTER && t->state != TUNNEL_OVER)
-            recheck_begin(&t->filters, &t->conn->client);
+        if (t->state == TUNNEL_FILTER || t->state == TUNNEL_OVER)
+            continue;
+        if (evades_tokens(t)) {
+            t->filters.revoked = OUTCOME_TOKENS_EVADED;
+            task_wake(&t->task, N_GO);
+        }
+        recheck_begin(&t->filters, &t->conn->client);
     }
 }
 

@@ -16,6 +16,7 @@
  */
 #pragma once
 
+#include "proxy/auth/tunnel_screen.h"
 #include "proxy/downstream/conn.h"
 #include "proxy/http/filter.h"
 #include "proxy/upstream/pick.h"
@@ -48,6 +49,7 @@ struct tunnel {
     enum tunnel_state state;
     struct stream_info info;
     struct filter_chain filters;
+    struct tunnel_screen screen;
     struct arena arena; /* the filters' */
     unsigned done_note;
     struct io down, up;

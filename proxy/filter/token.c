@@ -36,6 +36,7 @@ static enum filter_verdict begin(struct filter_run *run, struct filter_answer *a
                                     .arg = c->worker};
     enum token_status status;
 
+    /* The client's own are gone already; these would be from an authorizer or an extension. */
     authentication_drop_outputs(a.rules, a.rule_count, c->head);
     status = authenticate(&a, c->head, result);
     if (status == TOKEN_KEYS_AWAITED)

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "mesh/base/text.h"
+#include "proxy/auth/authenticate.h"
 #include "proxy/http/edit.h"
 #include "proxy/http/envoy_headers.h"
 #include "proxy/http/exchange_parts.h"
@@ -169,6 +170,8 @@ void exchange_sanitize_head(struct exchange *x)
     struct http_head *h = &x->down->in_head;
     struct str value;
 
+    /* A request that has waited comes here again, possibly with other rules. */
+    authentication_drop_outputs(x->info.listener->tokens, x->info.listener->token_count, h);
     if (x->received)
         return;
     x->received = true;
@@ -303,11 +306,29 @@ bool exchange_hold_request(struct exchange *x, size_t max)
     return x->replay.n >= max || exchange_request_complete(x);
 }
 
+/* Some servers merge trailers into the header fields. */
+static void drop_forged_trailers(struct exchange *x)
+{
+    const struct listener *l = x->info.listener;
+    struct stream *s = x->down;
+    struct http_head kept;
+
+    if (s->in_trailer_count == 0 || l->token_count == 0)
+        return;
+    http_head_init(&kept, &x->arena, false);
+    for (size_t i = 0; i < s->in_trailer_count; i++)
+        http_add(&kept, s->in_trailers[i].name, s->in_trailers[i].value);
+    authentication_drop_outputs(l->tokens, l->token_count, &kept);
+    s->in_trailers = kept.fields;
+    s->in_trailer_count = kept.count;
+}
+
 static void end_request(struct exchange *x, struct stream *up)
 {
     struct bytes none;
 
     bytes_init(&none);
+    drop_forged_trailers(x);
     mirrors_finish(x);
     if (x->down->in_trailer_count > 0)
         stream_send_trailers(up, x->down->in_trailers, x->down->in_trailer_count);

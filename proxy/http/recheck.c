@@ -180,6 +180,8 @@ static void call_authorizers(struct filter_chain *c, const struct listener *l, i
     struct subject *s = &r->subject;
 
     subject_init(s, c, l, c->unedited ? c->unedited : c->head);
+    if (s->info.stream)
+        authentication_drop_outputs(l->tokens, l->token_count, &s->stream.in_head);
     r->authorizers.items = ARENA_ARRAY(&s->arena, l->authorizer_count, struct filter_instance);
     for (size_t i = 0; i < l->authorizer_count; i++) {
         if (must_call(c, &l->authorizers[i], &s->info))

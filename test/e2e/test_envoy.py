@@ -157,6 +157,7 @@ def test_a_gateway_has_its_servers_and_rules(everything):
     https = chain_for(tls, "example.com", "tls")
     assert https["transport_socket"]["typed_config"]["require_client_certificate"]
     assert [f["name"].split(".")[-1] for f in https["filters"][-1]["typed_config"]["http_filters"]] == [
+        "lua",  # removes the headers of claims
         "rbac",
         "ext_authz",
         "rbac",

@@ -5,12 +5,26 @@
 #include <stdlib.h>
 
 #include "mesh/base/limits.h"
+#include "proxy/auth/tunnel_screen.h"
 #include "proxy/wire/sniff.h"
 
 static void must(bool fact)
 {
     if (!fact)
         abort();
+}
+
+/* The screen of tunnels must not take for another protocol what detection takes for TLS or HTTP/2,
+ * and must not depend on how the bytes are divided. */
+static void check_screen(struct str bytes, enum sniff_verdict detected)
+{
+    struct tunnel_screen whole = {0}, parts = {0};
+
+    tunnel_screen_add(&whole, bytes);
+    tunnel_screen_add(&parts, str_sub(bytes, 0, bytes.n / 2));
+    tunnel_screen_add(&parts, str_sub(bytes, bytes.n / 2, bytes.n));
+    must(whole.state == parts.state);
+    must(whole.state == SCREEN_REQUEST || (detected != SNIFF_TLS && detected != SNIFF_HTTP2_PREFACE));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -29,6 +43,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     final = sniff(data, size, false, &part);
     must(final != SNIFF_MORE);
     must(whole == SNIFF_MORE || whole == final);
+    check_screen((struct str){(const char *)data, size}, whole);
     if (size > LIMIT_SNIFF_BYTES)
         return 0;
     early = sniff(data, size / 2, true, &part);

@@ -74,6 +74,7 @@ bool envoy_has_attributes(struct translator *t, const struct expression *e, stru
 void envoy_listeners(struct translator *t);
 void envoy_http(struct translator *t, struct msg chain, const struct listener *l);
 void envoy_routes(struct translator *t, struct msg manager, const struct listener *l);
+void envoy_drop_claim_headers(struct msg manager, const struct listener *l);
 void envoy_tokens(struct translator *t, struct msg manager, const struct listener *l);
 /* m: filter chain, or manager */
 void envoy_authorizers(struct translator *t, struct msg m, const struct listener *l, bool is_tcp);

@@ -56,6 +56,32 @@ static void fill_provider(struct translator *t, struct msg m, const struct token
     msg_bool(m, "clear_route_cache", true); /* claims may decide the route */
 }
 
+/* A name with a bracket would end the Lua string, and is that of no header. */
+static struct str add_removal(struct arena *a, struct str code, struct str header)
+{
+    return header.n && !str_has(header, ']')
+               ? arena_printf(a, "%.*s  h:headers():remove([[%.*s]])\n", STR_ARG(code),
+                              STR_ARG(header))
+               : code;
+}
+
+/* Envoy's JWT filter removes these headers too, but authorizers and extensions run before it. */
+void envoy_drop_claim_headers(struct msg manager, const struct listener *l)
+{
+    struct str code = STR_NONE;
+
+    for (const struct token_rule *r = l->tokens; r && r < l->tokens + l->token_count; r++) {
+        code = add_removal(manager.arena, code, r->payload_header);
+        for (size_t i = 0; i < r->output_count; i++)
+            code = add_removal(manager.arena, code, r->outputs[i].header);
+    }
+    if (code.n == 0 || l->authorizer_count + l->extension_count == 0)
+        return;
+    msg_text(msg_extension(manager, "http_filters[]", "envoy.filters.http.lua", MSG_LUA),
+             "default_source_code.inline_string",
+             arena_printf(manager.arena, "function envoy_on_request(h)\n%.*send\n", STR_ARG(code)));
+}
+
 void envoy_tokens(struct translator *t, struct msg manager, const struct listener *l)
 {
     struct msg m, rule;
