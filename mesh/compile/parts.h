@@ -68,16 +68,7 @@ struct policy {
     size_t document_count;
 };
 
-/* The traffic policy settings that apply to one port of one subset. */
-struct blocks {
-    const struct load_balancer *balance;
-    const struct connection_pool *pool;
-    const struct client_tls *tls;
-    const struct retry_budget *budget;
-    const struct tunnel_settings *tunnel;
-    const struct outlier_detection *outlier;
-    const struct proxy_protocol *proxy;
-};
+struct blocks;
 
 struct policy_rule {
     const struct object *object;
@@ -340,8 +331,6 @@ void compile_inbound(struct compiler *b, const struct local_service *s);
 /* Merge the DestinationRules of a service for callers in the namespace `caller`. */
 void compile_find_policy(struct compiler *b, const struct service *s, struct str caller,
                          struct policy *out);
-/* Override the settings in `out` with those that `p` has for the port. `p` may be NULL. */
-void merge_traffic_policy(const struct traffic_policy *p, uint16_t port, struct blocks *out);
 /* Return the connection pool that DestinationRules set for a service on its own host, or NULL. */
 const struct connection_pool *compile_own_pool(struct compiler *b, const struct inbound *in);
 /* Return the next Service or ServiceEntry that selects the workload, or NULL at the end. `after` is

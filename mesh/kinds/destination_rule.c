@@ -33,6 +33,49 @@ SCHEMA(destination_rule_schema, "DestinationRule", destination_rule, destination
 
 /* clang-format on */
 
+/* ---- blocks ---- */
+
+static const struct port_traffic_policy *port_entry(const struct traffic_policy *p, uint16_t port)
+{
+    for (size_t i = 0; i < p->port_level_count; i++) {
+        if (p->port_level[i].port.number == port)
+            return &p->port_level[i];
+    }
+    return NULL;
+}
+
+/* A policy's blocks go over those of the one before; an entry for the port counts alone, and what
+ * it omits is the default. A retry budget and what wraps connections are not among what it replaces. */
+void merge_traffic_policy(const struct traffic_policy *p, uint16_t port, struct blocks *out)
+{
+    const struct port_traffic_policy *l;
+
+    if (!p)
+        return;
+    if (p->retry_budget)
+        out->budget = p->retry_budget;
+    if (p->tunnel || p->proxy_protocol) { /* one excludes the other */
+        out->tunnel = p->tunnel;
+        out->proxy = p->proxy_protocol;
+    }
+    l = port_entry(p, port);
+    if (l) {
+        out->balance = l->load_balancer;
+        out->pool = l->connection_pool;
+        out->tls = l->tls;
+        out->outlier = l->outlier_detection;
+        return;
+    }
+    if (p->load_balancer)
+        out->balance = p->load_balancer;
+    if (p->connection_pool)
+        out->pool = p->connection_pool;
+    if (p->tls)
+        out->tls = p->tls;
+    if (p->outlier_detection)
+        out->outlier = p->outlier_detection;
+}
+
 /* ---- checks ---- */
 
 void destination_rule_validate(const struct check *c, const void *spec)

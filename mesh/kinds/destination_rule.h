@@ -23,5 +23,19 @@ struct destination_rule {
     struct label_selector *workload_selector; /* client workloads; NULL: all */
 };
 
+/* The traffic policy settings that apply to one port of one subset. */
+struct blocks {
+    const struct load_balancer *balance;
+    const struct connection_pool *pool;
+    const struct client_tls *tls;
+    const struct retry_budget *budget;
+    const struct tunnel_settings *tunnel;
+    const struct outlier_detection *outlier;
+    const struct proxy_protocol *proxy;
+};
+
+/* Put the blocks that `p` has for the port over those in `out`. `p` may be NULL. */
+void merge_traffic_policy(const struct traffic_policy *p, uint16_t port, struct blocks *out);
+
 extern const struct schema destination_rule_schema;
 void destination_rule_validate(const struct check *c, const void *spec);
