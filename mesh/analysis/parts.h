@@ -131,6 +131,11 @@ bool services_know(struct world *w, struct str fqdn, struct str ns);
 /* Is it certain that nothing defines the name? */
 bool services_lack(struct world *w, struct str fqdn, struct str ns);
 struct known_service services_find(struct world *w, struct str fqdn, struct str ns);
+/* Does the caller choose the address, as with resolution NONE? */
+bool services_is_unresolved(const struct known_service *s);
+/* Count the endpoints that have the labels. Returns 0 also if the number is not known. */
+size_t services_count_endpoints(struct world *w, const struct known_service *s,
+                                const struct labels *subset);
 struct str services_hint(struct world *w, struct findings *f, struct str host, struct str ns);
 void services_check_entry(struct world *w, const struct check *c, const struct object *o);
 
@@ -146,8 +151,18 @@ void destination_rules_check(struct world *w, const struct check *c, const struc
 /* Check the stored DestinationRules for the hosts of a ServiceEntry that is being applied. */
 void destination_rules_check_entry(struct world *w, const struct check *c, const struct object *o);
 
+/* ---- effects.c ---- */
+
+/* Take dotted paths from a list separated by blanks, and return the node of the next one that is
+ * written and is neither false nor empty; "." is the message itself. NULL at the end. */
+const struct node *effects_next_setting(const struct node *message, struct str *paths);
+void effects_warn(const struct check *c, const struct node *setting, const char *reason,
+                  const char *hint);
+
 /* ---- the checks of the other files ---- */
 
+void policy_effects_check(struct world *w, const struct check *c, const struct object *o);
+void route_effects_check(struct world *w, const struct check *c, const struct object *o);
 void routes_check(struct world *w, const struct check *c, const struct object *o);
 void routes_check_references(struct world *w, const struct check *c, const struct object *o);
 void gateways_check(struct world *w, const struct check *c, const struct object *o);

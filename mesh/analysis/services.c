@@ -87,6 +87,63 @@ struct known_service services_find(struct world *w, struct str fqdn, struct str 
     return s;
 }
 
+static const struct service_entry *entry_of(const struct object *o)
+{
+    return o->meta.kind->id == KIND_SERVICE_ENTRY ? o->spec : NULL;
+}
+
+bool services_is_unresolved(const struct known_service *s)
+{
+    for (size_t i = 0; i < s->documents.count; i++) {
+        const struct service_entry *e = entry_of(s->documents.items[i]);
+
+        if (!e || (e->resolution != RESOLUTION_NONE && e->resolution != RESOLUTION_DYNAMIC_DNS))
+            return false;
+    }
+    return !s->is_registered && s->documents.count > 0;
+}
+
+static void collect_members(struct world *w, struct workload_query q, const struct labels *subset,
+                            struct map *found)
+{
+    struct selection s = workloads_select(w, q);
+
+    for (const struct known_workload *x; (x = selection_next(&s));) {
+        uintptr_t key = (uintptr_t)x;
+
+        if (labels_match(&x->labels, subset))
+            map_put(found, (struct str){(const char *)&key, sizeof(key)}, w);
+    }
+}
+
+size_t services_count_endpoints(struct world *w, const struct known_service *s,
+                                const struct labels *subset)
+{
+    struct workload_query named = {.roles = ROLES_OF_AGENTS};
+    struct str rest = s->fqdn;
+    struct map found = {0};
+    size_t count = 0;
+    bool is_known = true;
+
+    if (s->is_registered && str_cut(&rest, '.', &named.name) && str_cut(&rest, '.', &named.ns))
+        collect_members(w, named, subset, &found);
+    for (size_t i = 0; i < s->documents.count; i++) {
+        const struct object *o = s->documents.items[i];
+        const struct service_entry *e = entry_of(o);
+        const struct workload_query selected = {
+            .roles = ROLES_ALL, .ns = o->meta.ns, .labels = catalog_service_selector(o)};
+
+        if (selected.labels)
+            collect_members(w, selected, subset, &found);
+        is_known = is_known && (!e || e->resolution == RESOLUTION_STATIC);
+        for (size_t k = 0; e && k < e->endpoints_count; k++)
+            count += labels_match(&e->endpoints[k].labels, subset);
+    }
+    count += found.count;
+    map_done(&found);
+    return is_known ? count : 0;
+}
+
 /* Return a hint for an unknown host. A short name is completed with the rule's namespace, not the
  * caller's (Istio, "Virtual Service", Destination.host). */
 struct str services_hint(struct world *w, struct findings *f, struct str host, struct str ns)

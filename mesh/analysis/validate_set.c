@@ -35,8 +35,8 @@ static void check_secrets(struct world *w, const struct check *c, const struct o
 
 static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_GATEWAY] = {gateways_check},
-    [KIND_VIRTUAL_SERVICE] = {routes_check},
-    [KIND_DESTINATION_RULE] = {destination_rules_check, selectors_check},
+    [KIND_VIRTUAL_SERVICE] = {routes_check, route_effects_check},
+    [KIND_DESTINATION_RULE] = {destination_rules_check, selectors_check, policy_effects_check},
     [KIND_SERVICE_ENTRY] = {services_check_entry, selectors_check, destination_rules_check_entry},
     [KIND_SERVICE] = {selectors_check},
     [KIND_SIDECAR] = {selectors_check},

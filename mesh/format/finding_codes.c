@@ -103,6 +103,13 @@ static const struct finding_help codes[] = {
      "even under REGISTRY_ONLY.\n\n"
      "List the `addresses`, or use resolution DNS with an exact host name. If the clients speak "
      "TLS or HTTP, declare that protocol."},
+    {FIND_NO_EFFECT, "",
+     "A setting has no effect",
+     "A field of a DestinationRule or VirtualService changes nothing: another field overrides it, "
+     "a field that it needs is missing, or it does not fit the ports, the protocol or the number "
+     "of endpoints of the service. The warning gives the reason and a remedy.\n\n"
+     "Ports and endpoints change as hosts join and leave, so `weft analyze` may report a setting "
+     "that `weft apply` did not."},
     {FIND_NO_WORKLOAD, "IST0101 IST0127",
      "A selector matches no workload",
      "No registered workload has the labels of the selector, or the namespace has no workloads. "
