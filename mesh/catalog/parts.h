@@ -47,7 +47,16 @@ struct workload **catalog_reach(const struct catalog *all, const struct service 
 
 /* ---- sync_write.c ---- */
 
-bool catalog_has_address(const struct workload *w); /* one that older agents can call too */
+/* The lists of a resource of endpoints, in their order. Older agents ignore those that they lack.
+ */
+enum endpoint_list {
+    ENDPOINTS_ADDRESSED,
+    ENDPOINTS_NAMED,
+    ENDPOINTS_UNHEALTHY,
+    ENDPOINTS_UNLISTED
+};
+
+enum endpoint_list catalog_endpoint_list(const struct workload *w);
 
 /* ---- resources.c ---- */
 

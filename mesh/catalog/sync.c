@@ -270,7 +270,8 @@ static void *grow_array(void *array, size_t count, size_t *cap, size_t size)
     return mem_realloc(array, *cap * size);
 }
 
-static bool read_workloads(struct reading *r, struct str service, const struct node *list)
+static bool read_workloads(struct reading *r, struct str service, const struct node *list,
+                           struct str withdrawn)
 {
     struct catalog *c = r->c;
 
@@ -279,6 +280,7 @@ static bool read_workloads(struct reading *r, struct str service, const struct n
 
         if (!one)
             return false;
+        one->withdrawn = withdrawn;
         c->workloads =
             grow_array(c->workloads, c->workload_count, &r->workload_cap, sizeof(*c->workloads));
         c->workloads[c->workload_count++] = one;
@@ -289,8 +291,9 @@ static bool read_workloads(struct reading *r, struct str service, const struct n
 static bool read_endpoints(struct reading *r, struct str service, const struct node *n)
 {
     map_put(&r->c->subscribed, service, r->c);
-    return read_workloads(r, service, node_get(n, STR("workloads"))) &&
-           read_workloads(r, service, node_get(n, STR("named")));
+    return read_workloads(r, service, node_get(n, STR("workloads")), STR_NONE) &&
+           read_workloads(r, service, node_get(n, STR("named")), STR_NONE) &&
+           read_workloads(r, service, node_get(n, STR("unhealthy")), STR(WITHDRAWN_UNHEALTHY));
 }
 
 static bool read_members(struct catalog *c, const struct node *n)

@@ -142,35 +142,37 @@ void catalog_write_workloads(struct workload *const *workloads, size_t count, st
     json_end(json);
 }
 
-bool catalog_has_address(const struct workload *w)
+enum endpoint_list catalog_endpoint_list(const struct workload *w)
 {
-    return !w->dns_name.n && !w->socket.n && !w->is_relayed;
+    if (w->withdrawn.n)
+        return workload_is_unhealthy(w) ? ENDPOINTS_UNHEALTHY : ENDPOINTS_UNLISTED;
+    return !w->dns_name.n && !w->socket.n && !w->is_relayed ? ENDPOINTS_ADDRESSED : ENDPOINTS_NAMED;
 }
 
-/* Workloads that need more than an address go into a separate list, which older agents ignore. A
- * withdrawn workload is no endpoint. */
+/* The reason for a withdrawal is left out, so that a new one causes no push. */
 void catalog_write_endpoints(struct workload *const *workloads, size_t count, struct buf *b)
 {
+    static const char *const names[] = {"workloads", "named", "unhealthy"};
     struct json_writer writer = json_writer(b), *json = &writer;
-    size_t named = 0;
+    enum endpoint_list open = ENDPOINTS_ADDRESSED;
 
     json_object(json, NULL);
-    json_array(json, "workloads");
-    for (size_t i = 0; i < count; i++) {
-        if (workloads[i]->withdrawn.n)
-            continue;
-        if (catalog_has_address(workloads[i]))
-            write_workload(workloads[i], json);
-        else
-            named++;
-    }
-    if (named) {
-        json_end(json);
-        json_array(json, "named");
-    }
-    for (size_t i = 0; named && i < count; i++) {
-        if (!workloads[i]->withdrawn.n && !catalog_has_address(workloads[i]))
-            write_workload(workloads[i], json);
+    json_array(json, names[open]);
+    for (enum endpoint_list list = open; list < ENDPOINTS_UNLISTED; list++) {
+        for (size_t i = 0; i < count; i++) {
+            struct workload w;
+
+            if (catalog_endpoint_list(workloads[i]) != list)
+                continue;
+            if (open != list) {
+                json_end(json);
+                json_array(json, names[list]);
+                open = list;
+            }
+            w = *workloads[i];
+            w.withdrawn = STR_NONE;
+            write_workload(&w, json);
+        }
     }
     json_end(json);
     json_end(json);

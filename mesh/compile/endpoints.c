@@ -227,6 +227,24 @@ static void add_endpoints(struct endpoint_set *set, const struct cluster *c,
     }
 }
 
+/* When most checks fail at once, they more likely test a common dependency than each instance. */
+static bool uses_unhealthy(const struct endpoint_rule *r, struct workload *const *workloads,
+                           size_t count)
+{
+    size_t all = 0, healthy = 0;
+
+    for (size_t i = 0; i < count && r->min_health_percent > 0; i++) {
+        const struct workload *w = workloads[i];
+
+        if (!is_selected(r, w, port_of(w, r->port)) ||
+            (r->locality.use == LOCALITY_SHARES && share_of(&r->locality, w->locality) == NOWHERE))
+            continue;
+        all += w->withdrawn.n == 0 || workload_is_unhealthy(w);
+        healthy += w->withdrawn.n == 0;
+    }
+    return healthy * 100 < all * r->min_health_percent;
+}
+
 static size_t count_addresses(struct workload *const *workloads, size_t count,
                               const struct map *names)
 {
@@ -243,6 +261,7 @@ struct endpoint_set *compile_endpoints(const struct cluster *c, struct workload 
 {
     const struct endpoint_rule *r = c->rule;
     struct endpoint_set *set = part_new(sizeof(struct endpoint_set));
+    bool fails_open = uses_unhealthy(r, workloads, count);
 
     set->cluster = arena_str(&set->part.arena, c->name);
     set->endpoints = ARENA_ARRAY(&set->part.arena, count_addresses(workloads, count, names) + 1,
@@ -250,8 +269,10 @@ struct endpoint_set *compile_endpoints(const struct cluster *c, struct workload 
     set->ring_kind = r->ring_kind;
     set->ring_size = r->ring_size;
     set->warmup = r->warmup;
-    for (size_t i = 0; i < count; i++)
-        add_endpoints(set, c, workloads[i], names);
+    for (size_t i = 0; i < count; i++) {
+        if (workloads[i]->withdrawn.n == 0 || (fails_open && workload_is_unhealthy(workloads[i])))
+            add_endpoints(set, c, workloads[i], names);
+    }
     if (r->locality.use == LOCALITY_SHARES)
         copy_shares(set, &r->locality);
     if (r->locality.use == LOCALITY_PRIORITIES)

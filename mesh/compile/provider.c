@@ -56,7 +56,7 @@ static const struct workload *only_workload(const struct catalog *c, const struc
     const struct workload *found = NULL;
 
     for (size_t i = 0; i < c->workload_count; i++) {
-        if (!str_eq(c->workloads[i]->service, s->key))
+        if (!str_eq(c->workloads[i]->service, s->key) || c->workloads[i]->withdrawn.n)
             continue;
         if (found)
             return NULL;

@@ -162,3 +162,9 @@ struct caller model_caller(const struct local_service *services, size_t count, s
     }
     return c;
 }
+
+bool workload_is_unhealthy(const struct workload *w)
+{
+    return w->withdrawn.n > 0 && !str_eq(w->withdrawn, STR(WITHDRAWN_DRAINED)) &&
+           !str_eq(w->withdrawn, STR(WITHDRAWN_UNCHECKED));
+}

@@ -255,6 +255,12 @@ bool model_has_callers(const struct local_service *s);
 /* `ns`: of a host that speaks as itself. Lives as long as the services. */
 struct caller model_caller(const struct local_service *services, size_t count, struct str ns);
 
+#define WITHDRAWN_DRAINED   "in maintenance"
+#define WITHDRAWN_UNCHECKED "not checked yet"
+#define WITHDRAWN_UNHEALTHY "unhealthy" /* or the failure of the check, in words */
+/* Is it withdrawn only because its health check fails? It may still be able to serve. */
+bool workload_is_unhealthy(const struct workload *w);
+
 /* Short names as Istio completes them: no dot, not "*", not an IP -> NAME.NS.svc.DOMAIN. */
 struct str model_fqdn(struct arena *a, struct str host, struct str ns, struct str domain);
 /* "ns/name" of the Gateway that a VirtualService in `ns` means: "name", "./name", "ns/name", or

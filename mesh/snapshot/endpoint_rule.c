@@ -42,6 +42,7 @@ static const struct member rule_rows[] = {
     LIST("subset", struct endpoint_rule, subset, subset_count, AS_OBJECT, .of = &label_shape,
          .is_optional = true),
     MEMBER("hostId", struct endpoint_rule, host_id),
+    MEMBER("minHealthPercent", struct endpoint_rule, min_health_percent, .is_optional = true),
     OBJECT("locality", struct endpoint_rule, locality, locality_shape),
     NAMED("ring", struct endpoint_rule, ring_kind, rings),
     MEMBER("ringSize", struct endpoint_rule, ring_size),

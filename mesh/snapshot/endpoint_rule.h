@@ -54,6 +54,7 @@ struct endpoint_rule {
     /* The cluster forwards mutual TLS from another network, so gateways and plaintext endpoints are
      * excluded. */
     bool is_passed;
+    uint32_t min_health_percent; /* below this share of passing checks, failing ones are used too */
     struct locality_rule locality;
     enum ring_kind ring_kind; /* BALANCE_HASH, else RING_NONE */
     uint64_t ring_size;

@@ -320,13 +320,12 @@ static int by_service_key(const void *x, const void *y)
     return str_cmp((*(struct service *const *)x)->key, (*(struct service *const *)y)->key);
 }
 
-/* Workloads without an address come last, as in catalog_write_endpoints(). */
+/* In the order of catalog_write_endpoints(). */
 static void pick_workloads(struct catalog *c, const struct endpoints *e)
 {
-    for (int pass = 0; pass < 2; pass++) {
+    for (enum endpoint_list list = 0; list < ENDPOINTS_UNLISTED; list++) {
         for (size_t i = 0; i < e->count; i++) {
-            if (!e->workloads[i]->withdrawn.n &&
-                catalog_has_address(e->workloads[i]) == (pass == 0))
+            if (catalog_endpoint_list(e->workloads[i]) == list)
                 c->workloads[c->workload_count++] = e->workloads[i];
         }
     }

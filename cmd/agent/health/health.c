@@ -365,12 +365,12 @@ struct str health_withdrawn(const struct health *h, const struct local_service *
     const struct watched *w = h && s->check ? find(h, s) : NULL;
 
     if (h && drains_has(h->drains, s))
-        return STR("in maintenance");
+        return STR(WITHDRAWN_DRAINED);
     if (!w || w->run.state == HEALTH_GOOD)
         return STR_NONE;
-    return w->run.state == HEALTH_STARTING ? STR("not checked yet")
+    return w->run.state == HEALTH_STARTING ? STR(WITHDRAWN_UNCHECKED)
            : *w->reason                    ? str_from(w->reason)
-                                           : STR("unhealthy");
+                                           : STR(WITHDRAWN_UNHEALTHY);
 }
 
 /* Return the service in the form that drains.h expects. */

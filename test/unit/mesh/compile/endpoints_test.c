@@ -130,3 +130,36 @@ TEST(endpoints_alone_come_out_as_by_a_full_compile)
         }
     }
 }
+
+static size_t count_endpoints(const struct world *w, const char *cluster)
+{
+    struct endpoint_set *set = compile_endpoints(snapshot_cluster(w->s, str_from(cluster)),
+                                                 w->c.workloads, w->c.workload_count, NULL);
+    size_t count = set->count;
+
+    part_unref(set);
+    return count;
+}
+
+TEST(unhealthy_workloads_are_used_only_below_min_health_percent)
+{
+    static const char all[] = "outbound|80||b.default.svc.cluster.local",
+                      v1[] = "outbound|80|v1|b.default.svc.cluster.local";
+    struct world w;
+
+    begin(&w, RULE("simple: RANDOM", ", outlierDetection: {minHealthPercent: 50}"), 6);
+    w.c.workloads[0]->withdrawn = w.c.workloads[3]->withdrawn = STR("answered 503");
+    CHECK_INT(count_endpoints(&w, all), 4);
+    CHECK_INT(count_endpoints(&w, v1), 2); /* all of the subset fail */
+    w.c.workloads[1]->withdrawn = STR(WITHDRAWN_DRAINED);
+    w.c.workloads[2]->withdrawn = STR(WITHDRAWN_UNCHECKED);
+    CHECK_INT(count_endpoints(&w, all), 2); /* half of those that count */
+    w.c.workloads[4]->withdrawn = STR(WITHDRAWN_UNHEALTHY);
+    CHECK_INT(count_endpoints(&w, all), 4);
+    world_done(&w);
+
+    begin(&w, RULE("simple: RANDOM", EJECTS), 1);
+    w.c.workloads[0]->withdrawn = STR(WITHDRAWN_UNHEALTHY);
+    CHECK_INT(count_endpoints(&w, all), 0);
+    world_done(&w);
+}
