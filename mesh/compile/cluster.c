@@ -93,6 +93,7 @@ static void apply_budget(struct cluster *c, const struct retry_budget *b)
     c->limits.has_retry_budget = true;
     c->limits.retry_share = (uint32_t)(b->percent * SHARE_PER_CENT);
     c->limits.retries = b->min_retry_concurrency;
+    c->limits.retry_window_ms = compile_ms_or(b->budget_interval_ns, 0);
 }
 
 /* Without a name that is expected, the server must have that of the request; but one who asks for
@@ -206,6 +207,7 @@ static void make_rule(const struct compiler *b, struct cluster *c, const struct 
     if (subset)
         use_subset(a, subset, r);
     compile_locality(b, a, blocks->balance, blocks->outlier != NULL, &r->locality);
+    r->min_health_percent = c->outlier.min_health_percent;
     compile_ring(r, blocks->balance);
     compile_warmup(r, blocks->balance);
 }

@@ -244,7 +244,7 @@ SCHEMA(connection_pool_schema, "ConnectionPoolSettings", connection_pool,
 
 static const struct field outlier_fields[] = {
     {"consecutiveErrors", FIELD_INT32, SCHEMA_AT(outlier_detection, consecutive_errors),
-     .status = FIELD_DEPRECATED, .reason = "use consecutiveGatewayErrors or consecutive5xxErrors",
+     .status = FIELD_DEPRECATED, .reason = "it has no effect; use consecutiveGatewayErrors or consecutive5xxErrors",
      .meaning = "Errors in a row."},
     {"splitExternalLocalOriginErrors", FIELD_BOOL,
      SCHEMA_AT(outlier_detection, split_external_local_origin_errors),
@@ -266,8 +266,8 @@ static const struct field outlier_fields[] = {
      .meaning = "Share of endpoints that may be out at once."},
     {"minHealthPercent", FIELD_INT32, SCHEMA_AT(outlier_detection, min_health_percent),
      SCHEMA_BOUNDS(0, 100), .flags = FIELD_BOUNDED,
-     .meaning = "Below this share of healthy endpoints in a priority, ejections are ignored there, unless other priorities "
-                "can take over."},
+     .meaning = "If fewer endpoints pass their health checks, those that fail are used too. If fewer in a priority "
+                "are not ejected, ejections are ignored there, unless other priorities can take over."},
     {"outlierDetectionHttpErrorCodes", FIELD_UINT32S,
      SCHEMA_LIST(outlier_detection, http_error_codes), SCHEMA_BOUNDS(100, 599),
      .flags = FIELD_BOUNDED, .meaning = "Statuses that count."},
@@ -364,11 +364,11 @@ static SCHEMA(proxy_protocol_schema, "ProxyProtocol", proxy_protocol, proxy_prot
 
 static const struct field retry_budget_fields[] = {
     {"percent", FIELD_DOUBLE, SCHEMA_HAS(retry_budget, percent), SCHEMA_BOUNDS(0, 100), .def = 20,
-     .flags = FIELD_BOUNDED, .meaning = "Retries as a share of requests under way."},
+     .flags = FIELD_BOUNDED, .meaning = "Retries as a share of requests."},
     {"minRetryConcurrency", FIELD_UINT32, SCHEMA_AT(retry_budget, min_retry_concurrency), .def = 3,
-     .meaning = "Retries that are always allowed."},
+     .meaning = "Retries that are always allowed, at a time or within budgetInterval."},
     {"budgetInterval", FIELD_DURATION, SCHEMA_AT(retry_budget, budget_interval_ns),
-     .flags = FIELD_ZERO, SCHEMA_UNSUPPORTED("retries are counted against the requests under way, without a window"), .meaning = "Window in which requests are counted."},
+     .flags = FIELD_ZERO, .meaning = "Window in which requests and retries are counted; without one, those under way count."},
 };
 static SCHEMA(retry_budget_schema, "RetryBudget", retry_budget, retry_budget_fields);
 
@@ -383,6 +383,6 @@ static const struct field traffic_policy_fields[] = {
      .message = &proxy_protocol_schema, .oneof = "wrapping",
      .meaning = "Send the PROXY protocol first."},
     {"retryBudget", FIELD_MESSAGE, SCHEMA_AT(traffic_policy, retry_budget),
-     .message = &retry_budget_schema, .meaning = "Bound retries by the requests under way."},
+     .message = &retry_budget_schema, .meaning = "Bound retries by a share of the requests. It replaces maxRetries and the default budget."},
 };
 SCHEMA(traffic_policy_schema, "TrafficPolicy", traffic_policy, traffic_policy_fields);

@@ -154,7 +154,8 @@ struct cluster_limits {
     uint32_t requests; /* that have one */
     uint32_t retries;  /* with a budget: those always allowed */
     bool has_retry_budget;
-    uint32_t retry_share; /* of requests under way, in parts of a million */
+    uint32_t retry_share;    /* of requests, in parts of a million */
+    int64_t retry_window_ms; /* in which the budget counts; 0: it counts what is under way */
 };
 
 /* Probes of the kernel on a silent connection; 0 leaves a value to the system. */

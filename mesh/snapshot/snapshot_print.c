@@ -403,6 +403,7 @@ static const struct member cluster_rows[] = {
     MEMBER("maxRetries", struct cluster, limits.retries),
     MEMBER("retryBudget", struct cluster, limits.has_retry_budget),
     MEMBER("retryShare", struct cluster, limits.retry_share),
+    MEMBER("retryWindowMs", struct cluster, limits.retry_window_ms, .is_optional = true),
     OBJECT("outlierDetection", struct cluster, outlier, outlier_shape, .is_optional = true),
     MEMBER("keepalive", struct cluster, probes.is_on),
     MEMBER("keepaliveProbes", struct cluster, probes.count),

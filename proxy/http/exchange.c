@@ -298,6 +298,7 @@ static enum exchange_state forward(struct exchange *x)
         why = attempt_open(x, false);
     if (why != OUTCOME_NONE)
         return exchange_fail(x, why);
+    retry_count_request(x);
     mirrors_start(x);
     return EXCHANGE_CONNECT;
 }
@@ -438,33 +439,6 @@ static bool is_stale(const struct exchange *x, enum outcome why)
            (why == OUTCOME_UPSTREAM_CLOSED && http_is_idempotent(x->request.method));
 }
 
-static void end_retry(struct exchange *x)
-{
-    if (!x->retry_breaker)
-        return;
-    breaker_leave(x->retry_breaker, BREAKER_RETRIES);
-    breaker_unref(x->retry_breaker);
-    x->retry_breaker = NULL;
-}
-
-/* Has the cluster room for one more retry? It counts until the next one, or the end. */
-static bool begin_retry(struct exchange *x)
-{
-    const struct cluster_limits *l = &x->info.cluster->limits;
-    struct breaker *b;
-
-    end_retry(x);
-    if (!breaker_counts(l, BREAKER_RETRIES))
-        return true;
-    b = worker_view(x->worker, x->info.cluster)->breaker;
-    if (!breaker_take(b, BREAKER_RETRIES, l)) {
-        x->info.flags |= RF_UO;
-        return false;
-    }
-    x->retry_breaker = breaker_ref(b);
-    return true;
-}
-
 static enum exchange_state retry(struct exchange *x, enum outcome why, const struct http_head *head)
 {
     exchange_note_try(x, why, head);
@@ -498,10 +472,12 @@ static enum exchange_state try_failed(struct exchange *x, enum outcome why,
         return EXCHANGE_BACKOFF;
     }
     if (can_repeat(x) && ((wanted && x->retries < policy->attempts) || may_go_elsewhere(x, why))) {
-        if (begin_retry(x))
+        if (retry_begin(x, why, head))
             return retry(x, why, head);
+        retry_give_up(x);
     } else if (wanted && policy->attempts > 0) {
         x->info.flags |= RF_URX;
+        retry_give_up(x);
     }
     if (head) /* the last answer is the answer */
         return EXCHANGE_RELAY;
@@ -714,7 +690,7 @@ static void close_exchange(struct exchange *x)
     log_end(x);
     exchange_report(x); /* logs may ask for trailers, which go with the try */
     close_try(x, x->info.outcome);
-    end_retry(x);
+    retry_end(x);
     worker_unpark(&x->park);
     filters_end(&x->filters);
     mirrors_abandon(x);

@@ -16,6 +16,7 @@
 #include "proxy/http/client.h"
 #include "proxy/http/filter.h"
 #include "proxy/http/grpc.h"
+#include "proxy/http/retry.h"
 
 enum exchange_state {
     EXCHANGE_BEGIN,
@@ -74,7 +75,7 @@ struct exchange {
     struct str set_cookie; /* the key that we made for it: told with the answer; or empty */
     struct str retry_names; /* of headers of an answer that ask for another try; in the arena */
     unsigned retries;
-    struct breaker *retry_breaker; /* this request counts in its retries; referenced */
+    struct retry_hold retry_hold;
     bool timed_out, waited, woken, armed, free_retry_used, want_fresh, hash_asked, has_hash, responded, replay_off,
         rest_awaited, cut_seen, received, continued, tells_deadline;
     bool is_body_replaced;    /* an error page was sent instead of the endpoint's body */

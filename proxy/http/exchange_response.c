@@ -192,6 +192,7 @@ void exchange_start_response(struct exchange *x)
     if (x->set_cookie.n)
         http_add(h, STR("set-cookie"), x->set_cookie);
     unsent_strip(x, h);
+    retry_mark(x, h);
     page = take_error_page(x, h, true);
     x->is_body_replaced = page.n > 0;
     edit_response(x, h);

@@ -18,6 +18,7 @@ struct breaker *breaker_new(struct str name)
     memset(b, 0, sizeof(*b));
     b->refs = 1;
     b->name = str_copy(name);
+    retry_window_init(&b->window);
     return b;
 }
 
@@ -31,6 +32,7 @@ void breaker_unref(struct breaker *b)
 {
     if (!b || atomic_fetch_sub_explicit(&b->refs, 1, memory_order_acq_rel) != 1)
         return;
+    retry_window_done(&b->window);
     str_free(b->name);
     free(b);
 }
@@ -67,18 +69,20 @@ static uint32_t limit_of(const struct breaker *b, enum breaker_kind kind,
 
 bool breaker_counts(const struct cluster_limits *l, enum breaker_kind kind)
 {
+    bool has_budget = l->has_retry_budget && l->retry_window_ms == 0; /* else retry_window.c counts */
+
     switch (kind) {
     case BREAKER_CONNECTIONS:
         return true;
     case BREAKER_PENDING:
-        return l->pending > 0 || l->has_retry_budget;
+        return l->pending > 0 || has_budget;
     case BREAKER_REQUESTS:
-        return l->requests > 0 || l->has_retry_budget;
+        return l->requests > 0 || has_budget;
     case BREAKER_RETRIES:
     case BREAKER_KINDS:
         break;
     }
-    return l->retries > 0 || l->has_retry_budget;
+    return l->has_retry_budget ? has_budget : l->retries > 0;
 }
 
 bool breaker_take(struct breaker *b, enum breaker_kind kind, const struct cluster_limits *l)

@@ -2,7 +2,7 @@
  * circuit breaker in Envoy's sense. Limits are the snapshot's, numbers live here and outlive it.
  *
  * Flow:      upstream_queue.c takes connections and pending requests, upstream_open requests,
- *            exchange.c retries. Whoever took gives back, once.
+ *            retry.c retries. Whoever took gives back, once.
  * Ownership: refcounted (atomic); the table of cluster.h finds it by the cluster's name.
  * Threads:   any. A limit holds exactly, however many workers there are.
  */
@@ -11,6 +11,7 @@
 #include <stdatomic.h>
 
 #include "mesh/base/str.h"
+#include "proxy/upstream/retry_window.h"
 
 struct cluster_limits;
 
@@ -28,6 +29,7 @@ struct breaker {
     atomic_uint now[BREAKER_KINDS];
     atomic_uint waiting;                      /* pending requests that found no connection free */
     atomic_ullong overflows[BREAKER_KINDS]; /* how often there was no room */
+    struct retry_window window;
 };
 
 struct breaker *breaker_new(struct str name); /* copied */

@@ -155,6 +155,7 @@ struct proxy_shared {
     struct worker *workers;
     size_t worker_count;
     struct cluster_table *clusters;
+    atomic_llong given_up_call_ms; /* start of the latest call that ran out of retries */
     struct limiter_table limiters;
     struct policy_counts policies;
     struct access_log access;

@@ -43,14 +43,20 @@ static void add_balance(struct msg m, const struct cluster *c)
 }
 
 /* Without a value Envoy applies a default limit. */
-static void fill_limits(struct msg m, const struct cluster_limits *l)
+static void fill_limits(struct translator *t, struct msg m, const struct cluster *c)
 {
+    const struct cluster_limits *l = &c->limits;
+
     msg_uint(m, "max_connections", l->connections ? l->connections : UINT32_MAX);
     msg_uint(m, "max_pending_requests", l->pending ? l->pending : UINT32_MAX);
     msg_uint(m, "max_requests", l->requests ? l->requests : UINT32_MAX);
     if (l->has_retry_budget) {
         msg_double(m, "retry_budget.budget_percent.value", l->retry_share / PPM_PER_CENT);
         msg_uint(m, "retry_budget.min_retry_concurrency", l->retries);
+        if (l->retry_window_ms > 0)
+            envoy_problem(t,
+                          "%.*s: Envoy is not given budgetInterval, and counts retries under way",
+                          STR_ARG(c->name));
     } else {
         msg_uint(m, "max_retries", l->retries ? l->retries : UINT32_MAX);
     }
@@ -178,7 +184,7 @@ static void fill_cluster(struct translator *t, struct msg m, const struct cluste
         add_balance(m, c);
     }
     msg_opt_duration(m, "connect_timeout", c->connect_timeout_ms);
-    fill_limits(msg_at(m, "circuit_breakers.thresholds[]"), &c->limits);
+    fill_limits(t, msg_at(m, "circuit_breakers.thresholds[]"), c);
     if (c->outlier.is_on)
         fill_outlier(t, msg_at(m, "outlier_detection"), c);
     if (c->probes.is_on) {

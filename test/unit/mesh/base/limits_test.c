@@ -335,6 +335,19 @@ TEST(retries_are_counted_against_the_limit_or_the_budget)
     end();
 }
 
+TEST(a_budget_with_an_interval_remembers_retries_that_have_ended)
+{
+    const struct cluster_limits limits = {
+        .has_retry_budget = true, .retries = 3, .retry_window_ms = 3600000};
+
+    begin(2, ORIGIN_HTTP);
+    expect_tries(limits, 3, " 503 URX via_upstream ");
+    expect_tries(limits, 2, " 503 UO via_upstream ");
+    expect_tries(limits, 1, " 503 UO via_upstream ");
+    CHECK(shows("\"retries_overflow\":2"));
+    end();
+}
+
 TEST(retries_of_a_crowd_stay_within_the_limit)
 {
     struct snapshot *s;
