@@ -15,6 +15,7 @@ import pytest
 
 import etcd
 import nginx
+from conftest import APP
 from mesh import HERE, PYTHON, ROOT, Mesh, binary, wait_until
 from npm import ENV, npm_modules  # noqa: F401 (a fixture)
 
@@ -86,6 +87,28 @@ server = grpc.server(concurrent.futures.ThreadPoolExecutor(2), handlers=[health]
 server.add_insecure_port("[::]:9000")
 server.start()
 server.wait_for_termination()
+"""
+# Each method hangs at its first call, and tells the number of a later one.
+RATINGS = """
+import collections, concurrent.futures, grpc, time
+calls = collections.Counter()
+def method(name):
+    def answer(request, context):
+        calls[name] += 1
+        number = calls[name]
+        time.sleep(3 if number == 1 else 0)
+        return b"%d" % number
+    return grpc.unary_unary_rpc_method_handler(answer)
+ratings = grpc.method_handlers_generic_handler("shop.Ratings", {name: method(name) for name in ("Get", "Put")})
+server = grpc.server(concurrent.futures.ThreadPoolExecutor(4), handlers=[ratings])
+server.add_insecure_port("[::]:9081")
+server.start()
+server.wait_for_termination()
+"""
+RATE = """
+import grpc
+channel = grpc.insecure_channel("ratings:9081")
+print(*(int(channel.unary_unary("/shop.Ratings/" + name)(b"")) > 1 for name in ("Get", "Put")))
 """
 
 
@@ -302,9 +325,28 @@ def test_the_guide_to_three_servers_does_what_it_says():
             reader.do(*step)
 
 
+def test_the_recipe_for_retries_repeats_only_reads():
+    """In a mesh of its own, since it adds a service."""
+    page, recipe = GUIDES / "retries.md", (ROOT / "docs/examples/ratings-retries.yaml").read_text()
+    assert all(f"    {line}\n" in page.read_text() for line in recipe.splitlines()[1:])
+    with Mesh() as m:
+        reader, shop, api = Reader(m), m["shop"], m["api"]
+        require(api.run(PYTHON, "-c", "import grpc").returncode == 0, "python3-grpcio")
+        for step in steps(GUIDES / "first-mesh.md"):
+            reader.do(*step)
+        api.app("http", 9080, APP).service("ratings", 9080, protocol="http").join()
+        m["web3"].app("grpc", 9081, "-c", RATINGS).service("ratings", 9081, protocol="grpc").join()
+        for step in steps(page):
+            reader.do(*step)
+        assert m.control.weft("analyze").returncode == 0
+        assert shop.http("http://ratings:9080/fail/2/read").status == 200
+        assert shop.http("http://ratings:9080/fail/1/write", method="POST", body="x").status == 503
+        assert shop.run(PYTHON, "-c", RATE).stdout.split() == ["True", "False"]
+
+
 def test_every_guide_with_commands_is_read():
     guides = {p.stem: p for p in GUIDES.glob("*.md")}
-    assert set(guides) == {*PAGES, "servers"}, "PAGES must list every guide"
+    assert set(guides) == {*PAGES, "servers", "retries"}, "PAGES must list every guide"
     for name, page in guides.items():
         todo = steps(page)
         assert todo, f"{name}.md has no command with a prompt"
