@@ -13,6 +13,7 @@
 # make dist         a release in build/dist, for x86-64 and arm64 with glibc 2.28 (docs/releasing.md); installs what it needs (root)
 #
 # make unit         unit tests and fuzz corpora; make asan and make tsan run them under sanitizers
+# make mutants      take each guard of test/mutants/guards.txt out of a copy; its test must fail. M=WORD selects rows
 # make stories      simulation tests of connections (test/world/world.h)
 # make e2e          the real binary in network namespaces (root)
 # make moving-in    thirteen hosts with programs of Debian join a mesh under load (root; ten minutes)
@@ -171,6 +172,11 @@ unit: $(TESTS) $(FUZZ)
 unit-programs: $(TESTS) $(FUZZ)
 test-objects: $(addsuffix .o,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS) $(LOAD) $(MEMBER))
 
+MUTANTS := /usr/bin/python3 -B test/mutants/mutants.py
+mutants:
+	$(Q)programs=$$($(MUTANTS) programs $(B) "$(M)") && $(MAKE) --no-print-directory $(JOBS) $$programs
+	$(Q)$(MUTANTS) run $(B) "$(M)" --compile $(CC) $(CFLAGS_ALL) --link $(LINK) $(LDFLAGS) --libraries $(TESTLIBS) -lcmocka
+
 stories: $(STORIES)
 	@printf '%s\n' $(STORIES) | $(IN_PARALLEL)
 
@@ -321,6 +327,6 @@ format:
 
 clean: ; rm -rf build/release build/asan build/tsan build/fuzz
 
-.PHONY: reference all bench load unit unit-programs test-objects stories soak soaks check check-long has-packages build-deps asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
+.PHONY: mutants reference all bench load unit unit-programs test-objects stories soak soaks check check-long has-packages build-deps asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
 .SECONDARY: $(addsuffix .o,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS)) $(REPLAY) $(B)/test/world/chaos.o
 -include $(OBJ:.o=.d) $(TESTS:=.d) $(STORIES:=.d) $(SOAKS:=.d) $(LOAD).d $(MEMBER).d $(FUZZ:=.d)

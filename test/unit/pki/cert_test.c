@@ -117,6 +117,40 @@ TEST(leaves_are_judged_by_the_rules_of_spiffe)
     odd_done(&w);
 }
 
+TEST(an_issuer_that_is_wrong_in_one_respect_spoils_a_good_leaf)
+{
+    static const struct odd leaf = {.names = {"URI:" WEB_URI, "DNS:a.test"}, .usage = SIGNS};
+    static const struct {
+        struct odd issuer;
+        const char *says; /* NULL: accepted */
+    } rows[] = {
+        {{.to = "20260116000000"}, NULL},
+        {{.to = "20260114000000"}, "expired"},
+        {{.critical_oid = STR_INIT(CERT_OID_ACME), .critical_value = STR_INIT("\x05\x00")},
+         "unsupported critical extension"},
+        /* the DNS names below "best", and then below "test", are excluded */
+        {{.critical_oid = STR_INIT(MBEDTLS_OID_NAME_CONSTRAINTS),
+          .critical_value = STR_INIT("\x30\x0a\xa1\x08\x30\x06\x82\x04" "best")}, NULL},
+        {{.critical_oid = STR_INIT(MBEDTLS_OID_NAME_CONSTRAINTS),
+          .critical_value = STR_INIT("\x30\x0a\xa1\x08\x30\x06\x82\x04" "test")}, "name constraints"},
+    };
+    struct odd_world w;
+
+    odd_init(&w);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct odd issuer = rows[i].issuer;
+        struct err err = {0};
+
+        issuer.is_ca = true;
+        issuer.usage = authority.usage;
+        buf_clear(&w.issuer_pem);
+        odd_sign("CN=issuer", w.issuer_key, "CN=root", w.root_key, &issuer, &w.issuer_pem);
+        CHECK_INT(odd_verify(&w, &leaf, CERT_SERVER, &err), rows[i].says ? -1 : 0);
+        CHECK(!rows[i].says || strstr(err.text, rows[i].says));
+    }
+    odd_done(&w);
+}
+
 TEST(a_leaf_cannot_issue)
 {
     static const struct odd leaf = {.names = {"URI:" WEB_URI}, .usage = SIGNS};
@@ -161,6 +195,8 @@ TEST(time_is_the_callers)
     CHECK(strstr(err.text, "not valid yet") != NULL);
     CHECK_INT(cert_verify(chain, roots, info.not_after_ms + 1, CERT_EITHER, NULL, &err), -1);
     CHECK(strstr(err.text, "expired") != NULL);
+    CHECK_INT(cert_check_time(&info, info.not_after_ms, &err), 0);
+    CHECK_INT(cert_check_time(&info, info.not_after_ms + 1, &err), -1);
     CHECK_INT(cert_verify(chain, roots, CERT_ANY_TIME, CERT_EITHER, NULL, &err), 0);
     cert_free(chain);
     cert_free(roots);

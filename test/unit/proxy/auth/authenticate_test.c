@@ -216,6 +216,32 @@ TEST(a_token_that_expired_at_the_epoch_is_expired)
     request_done(&r);
 }
 
+TEST(a_token_must_be_for_an_audience_of_the_rule)
+{
+    static const struct {
+        const char *claims;
+        enum token_status status;
+    } rows[] = {
+        {"{\"iss\":\"a\",\"aud\":\"shop\"}", TOKEN_VALID},
+        {"{\"iss\":\"a\",\"aud\":[\"bank\",\"shop\"]}", TOKEN_VALID},
+        {"{\"iss\":\"a\",\"aud\":\"shops\"}", TOKEN_BAD_AUDIENCE},
+        {"{\"iss\":\"a\",\"aud\":[\"bank\"]}", TOKEN_BAD_AUDIENCE},
+        {"{\"iss\":\"a\"}", TOKEN_BAD_AUDIENCE},
+    };
+    static struct str audience = STR_INIT("shop");
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct request r;
+
+        request_init(&r);
+        r.rules[0].audiences = &audience;
+        r.rules[0].audience_count = 1;
+        put(&r, &locations[0], sign(&r, SECRET, rows[i].claims));
+        CHECK_INT(run(&r), rows[i].status);
+        request_done(&r);
+    }
+}
+
 TEST(a_preflight_passes_without_its_tokens)
 {
     struct request r;

@@ -1,4 +1,4 @@
-/* agent.ini: the names under which the agent's pages can be reached. */
+/* agent.ini: the names and addresses at which the agent can be reached. */
 #include "cmd/agent/config/settings.h"
 #include "mesh/os/file.h"
 #include "test/test.h"
@@ -62,4 +62,15 @@ TEST(page_hosts_rejects_invalid_host_names)
         CHECK(strstr(err.text, "page_hosts: \"") && strstr(err.text, "is not a host name"));
         CHECK(s.page_hosts == NULL); /* nothing was stored */
     }
+}
+
+TEST(xds_listens_only_on_loopback)
+{
+    struct agent_settings s;
+    struct err err;
+
+    CHECK_INT(read_settings("[agent]\nxds = 127.0.0.1:15010\n", &s, &err), 0);
+    agent_settings_done(&s);
+    CHECK_INT(read_settings("[agent]\nxds = 0.0.0.0:15010\n", &s, &err), -1);
+    CHECK(strstr(err.text, "loopback"));
 }

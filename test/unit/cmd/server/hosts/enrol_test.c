@@ -91,6 +91,41 @@ TEST(a_refused_join_does_not_spend_the_token)
     server_close(&m);
 }
 
+/* A token with a known secret, as only a mesh on etcd makes it for a server. */
+static struct token stored_token(struct server_world *m, const char *id, bool is_for_server,
+                                 struct ledger_join *join)
+{
+    struct token token = {.secret = {1}};
+    struct ledger_token row = {.id = str_from(id),
+                               .secret = role_secret_hash(&token, &m->w.arena),
+                               .uses_max = 1,
+                               .created_ms = m->alice.now_ms,
+                               .expires_ms = m->alice.now_ms + 3600000,
+                               .is_for_server = is_for_server};
+
+    str_fit(token.id, sizeof(token.id), row.id);
+    WORLD_OK(&m->w, ledger_token_add(m->w.store, &row, &m->alice, &m->w.err));
+    *join =
+        (struct ledger_join){.token = row.id, .secret_hash = row.secret, .now_ms = row.created_ms};
+    return token;
+}
+
+TEST(a_token_admits_either_hosts_or_a_server)
+{
+    struct ledger_join join;
+    struct server_world m;
+    struct token token;
+
+    server_open(&m);
+    token = stored_token(&m, "00000001", true, &join);
+    CHECK_INT(server_join(&m, &token, "one", server_csr(&m), 0).status, 403);
+    CHECK_INT(ledger_check_server_token(m.w.store, &join, &m.w.err), 0);
+    token = stored_token(&m, "00000002", false, &join);
+    CHECK_INT(ledger_check_server_token(m.w.store, &join, &m.w.err), -1);
+    CHECK_INT(server_join(&m, &token, "one", server_csr(&m), 0).status, 200);
+    server_close(&m);
+}
+
 TEST(an_address_with_too_many_refusals_waits_a_minute)
 {
     struct server_world m;
@@ -121,10 +156,13 @@ TEST(a_pending_host_gets_a_certificate_after_approval_and_by_its_own_key)
     CHECK_INT(r.status, 202);
     CHECK_INT(recover(&m, host, csr).status, 202);
     CHECK_INT(request_services(&m, host, csr).status, 403);
+    CHECK_INT(
+        registry_may(m.state.registry, host, STR("default"), STR("web"), STR("web"), &m.w.err), -1);
     CHECK_INT(m.state.stats.certificates, 0);
     WORLD_OK(&m.w,
              registry_host_approve(m.state.registry, host, true, NULL, 0, &m.alice, &m.w.err));
     CHECK_INT(recover(&m, host, server_csr(&m)).status, 403);
+    CHECK_INT(recover(&m, server_add_host(&m, "two", ""), csr).status, 403);
     CHECK(str_ends(identity_of(&m, recover(&m, host, csr).body, csr), host));
     WORLD_OK(&m.w, ledger_eject(m.state.store, host, STR("stolen"), &m.alice, &m.w.err));
     CHECK_INT(recover(&m, host, csr).status, 403);

@@ -1,0 +1,90 @@
+/* What each role reads of documents, by every route that shows them. */
+#include "cmd/server/api/api_model.h"
+
+#include "test/unit/fixtures/server_world.h"
+
+static const char *credential(struct server_world *m, const char *team, const char *password)
+{
+    return arena_printf(&m->w.arena,
+                        "---\napiVersion: weft/v1\nkind: Credential\n"
+                        "metadata: {name: registry, namespace: shop, labels: {team: %s}}\n"
+                        "spec: {registry: {username: ann, password: %s}}\n",
+                        team, password)
+        .p;
+}
+
+static const char *plugin(struct server_world *m, const char *team, const char *key)
+{
+    return arena_printf(&m->w.arena,
+                        "---\napiVersion: extensions.istio.io/v1alpha1\nkind: WasmPlugin\n"
+                        "metadata: {name: check, namespace: shop, labels: {team: %s}}\n"
+                        "spec: {url: 'https://example.test/a.wasm', pluginConfig: {key: %s}}\n",
+                        team, key)
+        .p;
+}
+
+/* The response, or the events so far of a watch. */
+static struct str read_path(struct server_world *m, struct sender who, const char *path)
+{
+    struct client c;
+    struct str text;
+
+    client_open(m, &c, server_request(m, who, "GET", path, STR("")));
+    RUN_UNTIL(m, client_has_ended(&c) || text_has(buf_str(&c.in), "event: modified"));
+    server_pass(m, 0);
+    text = arena_str(&m->w.arena, client_read(&c));
+    client_close(&c);
+    CHECK_STR(str_sub(text, 9, 3), "200");
+    return text;
+}
+
+TEST(nobody_reads_a_secret_and_only_an_administrator_a_sensitive_field)
+{
+    static const char *const paths[] = {
+        "/v1/namespaces/shop/wasmplugins/check",
+        "/v1/namespaces/shop/credentials/registry",
+        "/v1/wasmplugins",
+        "/v1/credentials",
+        "/v1/all",
+        "/v1/revisions/2?from=0",
+        "/v1/watch?from=0",
+    };
+    struct sender admin, viewer, editor;
+    struct server_world m;
+
+    server_open(&m);
+    server_apply(&m, credential(&m, "a", "the-password"));
+    server_apply(&m, plugin(&m, "a", "the-key"));
+    admin = server_operator(&m, "a", "admin", NULL);
+    viewer = server_operator(&m, "v", "view", NULL);
+    editor = server_operator(&m, "e", "edit", "shop");
+    for (size_t i = 0; i < COUNT(paths); i++) {
+        struct str text = read_path(&m, admin, paths[i]);
+
+        CHECK(!text_has(text, "the-password"));
+        CHECK_INT(text_has(text, "the-key"), !strstr(paths[i], "credentials"));
+        for (size_t k = 0; k < 2; k++) {
+            text = read_path(&m, k ? editor : viewer, paths[i]);
+            CHECK(text_has(text, "redacted"));
+            CHECK(!text_has(text, "the-password") && !text_has(text, "the-key"));
+        }
+    }
+    server_close(&m);
+}
+
+TEST(an_editor_changes_only_its_namespaces)
+{
+    struct server_world m;
+    const char *yaml;
+
+    server_open(&m);
+    yaml = credential(&m, "a", "x");
+    CHECK_INT(
+        server_call(&m, server_operator(&m, "e", "edit", "bank"), "POST", "/v1/apply", yaml).status,
+        403);
+    CHECK_INT(revision_current(m.state.revisions), 0);
+    CHECK_INT(
+        server_call(&m, server_operator(&m, "f", "edit", "shop"), "POST", "/v1/apply", yaml).status,
+        200);
+    server_close(&m);
+}
