@@ -124,7 +124,7 @@ int cacerts_passphrase(const char *path, struct buf *out, struct err *err)
     int rc;
 
     buf_init(&text, CA_PASSPHRASE_MAX + 2);
-    rc = file_read(path, &text, err);
+    rc = file_read_input(path, &text, err);
     if (rc == 0) {
         rest = buf_str(&text);
         (void)str_next(&rest, '\n', &line); /* an empty file has none */

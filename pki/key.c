@@ -177,7 +177,7 @@ struct key *key_parse(struct str pem, struct err *err)
  * freed memory. */
 int key_read(const char *path, char *out, size_t max, size_t *n, struct err *err)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
     struct stat st;
     size_t have = 0;
     int rc = -1;

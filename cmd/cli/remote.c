@@ -83,7 +83,7 @@ static int context_of_environment(struct arena *arena, struct context *out, stru
     if (!token && !file)
         return err_set(err, ERR_DENIED, "$WEFT_TOKEN is empty; set it to an operator's token");
     buf_init(&text, 2 * TOKEN_MAX);
-    rc = file ? file_read(file, &text, err) : 0;
+    rc = file ? file_read_input(file, &text, err) : 0;
     if (rc == 0)
         rc = context_of_token(file ? buf_str(&text) : str_from(token),
                               str_from(variable("WEFT_SERVER")), arena, out, err);

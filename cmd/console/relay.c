@@ -1,14 +1,11 @@
 #include "cmd/console/relay.h"
 
-#include <pthread.h>
-
 #include "cmd/console/gate.h"
 #include "mesh/base/mem.h"
-#include "mesh/os/loop.h"
+#include "mesh/os/offload.h"
 
-/* Between its start and its post, the thread owns all but `r`. */
+/* The thread uses all but `r`. */
 struct relayed {
-    struct post post;
     struct relay *relay;
     struct serve_request *r; /* NULL: the browser has left */
     struct call call;
@@ -35,34 +32,42 @@ static int load_context(struct relayed *x)
                    first->name);
 }
 
-static void *send_call(void *arg)
+static void send_call(void *data)
 {
-    struct relayed *x = arg;
+    struct relayed *x = data;
 
     if (x->call.socket == call_remote && load_context(x))
         x->failure = 401;
     else if (call_send(&x->call, x->method.p, x->target, x->accept.p, x->type.p, x->body, &x->err))
         x->failure = 502;
-    loop_post(x->relay->loop, &x->post);
-    return NULL;
 }
 
-static void respond(struct post *post)
+static void relayed_free(void *data)
 {
-    struct relayed *x = CONTAINER(post, struct relayed, post);
+    struct relayed *x = data;
 
-    if (x->r) {
-        x->r->on_gone = NULL;
-        if (x->failure)
-            gate_refuse(x->r, x->failure, x->err.text);
-        else
-            serve_answer(x->r, x->call.status,
-                         x->call.root ? "application/json" : "text/plain; charset=utf-8",
-                         buf_str(&x->call.body));
-    }
-    x->relay->calls--;
     (void)call_done(&x->call, 0);
     mem_free(x);
+}
+
+/* The call has deadlines of its own, so the job needs none. */
+static void respond(void *owner, void *data, const struct err *failure)
+{
+    struct relayed *x = owner;
+
+    (void)data; /* the same */
+    x->relay->calls--;
+    if (!x->r)
+        return;
+    x->r->on_gone = NULL;
+    if (failure)
+        gate_refuse(x->r, 503, failure->text);
+    else if (x->failure)
+        gate_refuse(x->r, x->failure, x->err.text);
+    else
+        serve_answer(x->r, x->call.status,
+                     x->call.root ? "application/json" : "text/plain; charset=utf-8",
+                     buf_str(&x->call.body));
 }
 
 static void on_gone(struct serve_request *r)
@@ -83,7 +88,6 @@ static struct str copy_header(struct relayed *x, struct str name)
 void relay_send(struct relay *relay, struct serve_request *r)
 {
     struct relayed *x;
-    pthread_t thread;
 
     if (relay->calls == RELAY_CALLS_MAX) {
         gate_refuse(r, 503, "too many requests are waiting for the server");
@@ -91,7 +95,6 @@ void relay_send(struct relay *relay, struct serve_request *r)
     }
     relay->calls++;
     x = MEM_NEW(struct relayed);
-    x->post.fn = respond;
     x->relay = relay;
     x->r = r;
     call_init(&x->call, relay->args);
@@ -103,11 +106,7 @@ void relay_send(struct relay *relay, struct serve_request *r)
     x->body = arena_str(&x->call.arena, r->body);
     r->user = x;
     r->on_gone = on_gone;
-    if (pthread_create(&thread, NULL, send_call, x) == 0) {
-        (void)pthread_detach(thread);
-        return;
-    }
-    x->failure = 503;
-    (void)err_set(&x->err, ERR_LIMIT, "weft console cannot start another thread");
-    respond(&x->post);
+    (void)offload_start(relay->loop,
+                        &(struct offload_job){STR("the server"), x, send_call, relayed_free}, 0,
+                        respond, x); /* it is never cancelled: the loop ends with the process */
 }

@@ -1,7 +1,7 @@
 /* Passes the page's requests on to the server, as any command would send them (cmd/cli/call.h): by
  * the socket, or with the token of a context, which the browser never gets.
  *
- * Threads:   such a call blocks, so each has a thread, which posts the response to the loop.
+ * Threads:   such a call blocks, so each runs on a thread (mesh/os/offload.h).
  * Limits:    RELAY_CALLS_MAX at a time, then 503.
  * Errors:    502 if no server answers; 401 once the context is gone or has another token.
  */

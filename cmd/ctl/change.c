@@ -312,7 +312,7 @@ static int edit_file(struct order *o, const struct node *stored, const char *fil
     int code = EXIT_DONE;
 
     if (file_write(file, buf_str(&o->call.body), 0600, &err) || run_editor(file, &err) ||
-        file_read(file, &o->body, &err)) {
+        file_read_input(file, &o->body, &err)) {
         code = command_failed(&err);
     } else if (str_eq(buf_str(&o->body), buf_str(&o->call.body))) {
         fprintf(stderr, "the document was not edited; nothing was changed\n");

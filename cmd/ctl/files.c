@@ -34,7 +34,7 @@ static int read_one(struct walk *w, const char *path, struct err *err)
     if (!w->visit)
         return 0;
     buf_init(&text, LIMIT_APPLY_BYTES);
-    rc = file_read(path, &text, err);
+    rc = file_read_input(path, &text, err);
     if (rc == 0)
         rc = w->visit(w->arg, strcmp(path, "-") == 0 ? STR("(stdin)") : str_from(path),
                       buf_str(&text), err);

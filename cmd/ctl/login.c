@@ -43,7 +43,7 @@ static int ask_token(struct buf *out, struct err *err)
     int c;
 
     if (tcgetattr(STDIN_FILENO, &before))
-        return file_read("-", out, err);
+        return file_read_input("-", out, err);
     quiet = before;
     quiet.c_lflag &= ~(tcflag_t)(ECHO | ISIG); /* a signal would leave the echo off */
     quiet.c_cc[VEOL] = before.c_cc[VINTR];
@@ -69,7 +69,7 @@ static int read_context(const struct args *a, struct arena *arena, struct contex
     if (a->rest_count)
         buf_adds(&text, a->rest[0]);
     else
-        rc = file ? file_read(file, &text, err) : ask_token(&text, err);
+        rc = file ? file_read_input(file, &text, err) : ask_token(&text, err);
     if (rc == 0)
         rc =
             context_of_token(buf_str(&text), str_from(args_text(a, "server", "")), arena, out, err);

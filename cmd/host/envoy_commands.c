@@ -50,7 +50,7 @@ static int read_text(struct envoy_host *h, const char *path, struct str *out, st
     int rc;
 
     buf_init(&text, LIMIT_APPLY_BYTES);
-    rc = file_read(path, &text, err);
+    rc = file_read_input(path, &text, err);
     *out = arena_str(&h->arena, buf_str(&text));
     buf_done(&text);
     return rc;

@@ -81,7 +81,7 @@ static int read_token(const struct args *a, struct join *j, struct err *err)
     buf_init(&text, TOKEN_BYTES);
     if (a->rest_count)
         buf_adds(&text, a->rest[0]);
-    else if (file && file_read(file, &text, err))
+    else if (file && file_read_input(file, &text, err))
         goto out;
     else if (!file && variable)
         buf_adds(&text, variable);
@@ -571,7 +571,7 @@ static int join_by_bundle(const struct args *a, struct join *j, struct err *err)
     int rc;
 
     buf_init(&text, LIMIT_API_BODY_BYTES);
-    rc = file_read(args_text(a, "bundle", ""), &text, err); /* before the state folder's owner is who reads */
+    rc = file_read_input(args_text(a, "bundle", ""), &text, err); /* before the state folder's owner is who reads */
     if (rc || json_read(buf_str(&text), &j->arena, &root, err) || open_state(a, &j->owner, err))
         rc = -1;
     else if (!is_repeated(a, j, &j->arena))

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/offload.h"
 
 static enum err_code code_of(int number)
 {
@@ -63,6 +64,21 @@ static int read_all(int fd, const char *path, struct buf *out, struct err *err)
 
 int file_read(const char *path, struct buf *out, struct err *err)
 {
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY), result;
+    struct stat st;
+
+    if (fd < 0)
+        return fail(err, "cannot open", path);
+    if (fstat(fd, &st) == 0 && S_ISFIFO(st.st_mode))
+        result = err_set(err, ERR_INVALID, "%s is a pipe; it must be a regular file", path);
+    else
+        result = read_all(fd, path, out, err);
+    close(fd);
+    return result;
+}
+
+int file_read_input(const char *path, struct buf *out, struct err *err)
+{
     int fd, result;
 
     if (strcmp(path, "-") == 0)
@@ -73,6 +89,48 @@ int file_read(const char *path, struct buf *out, struct err *err)
     result = read_all(fd, path, out, err);
     close(fd);
     return result;
+}
+
+struct opening {
+    char *path;
+    int flags, fd, error;
+    mode_t mode;
+};
+
+static void open_file(void *data)
+{
+    struct opening *o = data;
+
+    o->fd = open(o->path, o->flags | O_CLOEXEC | O_NONBLOCK | O_NOCTTY, o->mode);
+    o->error = errno;
+}
+
+static void opening_free(void *data)
+{
+    struct opening *o = data;
+
+    if (o->fd >= 0)
+        close(o->fd);
+    mem_free(o->path);
+    mem_free(o);
+}
+
+int file_open_within(const char *path, int flags, mode_t mode, struct err *err)
+{
+    struct opening *o = MEM_NEW(struct opening);
+    const struct offload_job job = {str_from(path), o, open_file, opening_free};
+    int fd;
+
+    *o = (struct opening){.path = str_dup(job.subject), .flags = flags, .fd = -1, .mode = mode};
+    if (offload_call(&job, FILE_OPEN_MS, err))
+        return -1;
+    fd = o->fd;
+    errno = o->error;
+    if (fd < 0)
+        (void)err_errno(err, ERR_IO, "%s", path); /* always -1 */
+    o->fd = -1;
+    opening_free(o);
+    return fd;
 }
 
 static bool write_all(int fd, struct str s)
@@ -259,4 +317,9 @@ bool file_flag_is_on(const char *path)
 bool file_exists(const char *path)
 {
     return access(path, F_OK) == 0;
+}
+
+bool file_is_absent(const char *path)
+{
+    return access(path, F_OK) != 0 && code_of(errno) == ERR_MISSING;
 }

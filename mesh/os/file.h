@@ -1,5 +1,9 @@
-/* Bounded reads and atomic writes of whole files. Blocking: only at start-up, on the control
- * thread for small files, and in tools. Descriptors are CLOEXEC. */
+/* Bounded reads and atomic writes of whole files. Descriptors are CLOEXEC.
+ *
+ * Threads:   these calls wait for the file system. A loop uses them for small files in weft's own
+ *            folders, /etc and /proc. A path that a document names may be on a mount that hangs,
+ *            and goes through mesh/os/offload.h or file_open_within().
+ */
 #pragma once
 
 #include <sys/types.h>
@@ -7,8 +11,16 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 
-/* Append the file to `out` (its own maximum is the bound: ERR_LIMIT past it). "-" is stdin. */
+#define FILE_OPEN_MS 2000
+
+/* Append the file to `out`, whose maximum is the bound: ERR_LIMIT past it. It never waits for
+ * another process, so a pipe is ERR_INVALID. */
 int file_read(const char *path, struct buf *out, struct err *err);
+/* The same for an argument of a command: it may be a pipe, and "-" is the standard input. */
+int file_read_input(const char *path, struct buf *out, struct err *err);
+/* open(2), non-blocking, within FILE_OPEN_MS. While such a call hangs, further ones for the path
+ * fail at once. Returns the descriptor, or -1. */
+int file_open_within(const char *path, int flags, mode_t mode, struct err *err) MUST_USE;
 
 /* Replace `path` whole: temporary file beside it, fsync, rename, fsync of the folder. The file
  * has `mode` before its first byte is written. */
@@ -23,6 +35,9 @@ int file_list(const char *dir, const char *const *suffixes, char ***names, size_
               struct err *err);
 void file_list_free(char **names, size_t count);
 
+/* Both are false if the question has no answer, as behind a folder that may not be searched. Where
+ * an optional file is skipped, ask file_is_absent(), so that the read reports such an error. */
 bool file_exists(const char *path);
+bool file_is_absent(const char *path);
 /* Reads a switch of /proc/sys. False if it is 0 or cannot be read. */
 bool file_flag_is_on(const char *path);

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/file.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/unix_socket.h"
 
@@ -313,7 +314,6 @@ int sink_open(const char *path, struct err *err)
     else if (strcmp(path, "/dev/stderr") == 0)
         fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
     else
-        /* a FIFO may have no reader */
-        fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NONBLOCK | O_NOCTTY, 0640);
+        return file_open_within(path, O_WRONLY | O_CREAT | O_APPEND, 0640, err);
     return fd < 0 ? err_errno(err, ERR_IO, "%s", path) : fd;
 }

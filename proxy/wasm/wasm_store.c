@@ -267,11 +267,11 @@ static void start_fetch(struct post *p)
 
 static int open_module(const char *path, struct err *err)
 {
-    int file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    int file = file_open_within(path, O_RDONLY, 0, err);
     struct stat s;
 
     if (file < 0)
-        return err_errno(err, ERR_IO, "cannot open the module %s", path);
+        return err_wrap(err, "cannot open the module");
     if (fstat(file, &s) == 0 && S_ISREG(s.st_mode) && s.st_size > 0 && s.st_size <= WASM_MODULE_MAX)
         return file;
     (void)close(file);

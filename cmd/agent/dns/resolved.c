@@ -1,17 +1,18 @@
 #include "cmd/agent/dns/resolved.h"
 
 #include <net/if.h>
-#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "cmd/agent/config/settings.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
+#include "mesh/os/offload.h"
 #include "mesh/os/spawn.h"
 #include "mesh/os/unix_socket.h"
 
@@ -23,6 +24,7 @@
 #define WORDS_MAX       12
 #define TRIES           20 /* until systemd-resolved has noticed the new link */
 #define TRY_MS          100
+#define NOT_CONFIGURED  "programs that ask systemd-resolved may not find mesh names: %s"
 
 /* ---- programs ---- */
 
@@ -154,34 +156,35 @@ struct order {
     uint16_t dns_port;
 };
 
-static void *run_thread(void *arg)
+static void run_order(void *data)
 {
-    struct order *o = arg;
+    const struct order *o = data;
     struct err err;
 
     if (is_in_our_namespace() && resolved_configure(o->domain, o->dns_port, &err))
-        log_warn("programs that ask systemd-resolved may not find mesh names: %s", err.text);
+        log_warn(NOT_CONFIGURED, err.text);
+}
+
+static void order_free(void *data)
+{
+    struct order *o = data;
+
     mem_free(o->domain);
     mem_free(o);
-    return NULL;
 }
 
 void resolved_configure_async(const char *domain, uint16_t dns_port)
 {
     struct order *o;
-    pthread_t thread;
+    struct err err;
 
     if (geteuid() != 0)
         return;
     o = MEM_NEW(struct order);
-    o->domain = str_dup(str_from(domain));
-    o->dns_port = dns_port;
-    if (pthread_create(&thread, NULL, run_thread, o) == 0) {
-        (void)pthread_detach(thread);
-        return;
-    }
-    mem_free(o->domain);
-    mem_free(o);
+    *o = (struct order){str_dup(str_from(domain)), dns_port};
+    if (offload_detached(&(struct offload_job){STR("systemd-resolved"), o, run_order, order_free},
+                         &err))
+        log_warn(NOT_CONFIGURED, err.text);
 }
 
 /* ---- the command ---- */

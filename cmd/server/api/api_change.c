@@ -7,8 +7,6 @@
  *     ASKING    a dry run waits for the agents' calls of the last hour
  *     QUEUED    the change waits for its turn, or is being made
  *     then the response is written in slices */
-#include <pthread.h>
-
 #include "cmd/server/api/api_model.h"
 #include "cmd/server/api/api_slices.h"
 #include "cmd/server/api/census.h"
@@ -17,12 +15,13 @@
 #include "cmd/server/change/change_queue.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/duration.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/offload.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/namespace_list.h"
 #include "proxy/telemetry/record_query.h"
 
 #define INLINE_BYTES (64u << 10) /* a larger body is parsed by a thread */
-#define POLL_MS      2           /* for the end of that thread */
 #define FILES_TYPE   "application/vnd.weft.files+json"
 
 #define CHANGE_QUERY "dryRun", "diff", "message", "expectRevision", "confirm", "hosts", "calls"
@@ -46,27 +45,20 @@ struct change_request {
     struct change_job job;
     struct api_slices *response;
     enum request_state state;
-    struct task task;
-    struct timer timer;
-    pthread_t reader; /* while it runs, it alone uses the arena and the change */
+    struct offload *reader; /* while it runs, it alone uses the arena and the change */
     struct str body, type, file;
     struct question *question;
     bool wants_calls;
     struct impact impact;
 };
 
-/* Leave the request's task. The memory stays until the response is freed. */
-static void stop(struct change_request *q)
-{
-    timer_stop(&q->timer);
-    task_forget(&q->task);
-    impact_done(&q->impact);
-}
-
 static void abandon(struct change_request *q)
 {
-    if (q->state == REQUEST_READING)
-        (void)pthread_join(q->reader, NULL);
+    if (q->state == REQUEST_READING) {
+        q->response->call.r->on_gone = NULL;
+        offload_cancel(q->reader); /* release_reader frees the rest */
+        return;
+    }
     if (q->state == REQUEST_ASKING)
         question_cancel(q->question);
     if (q->state == REQUEST_GATHERING) {
@@ -75,7 +67,7 @@ static void abandon(struct change_request *q)
     }
     if (q->state == REQUEST_QUEUED)
         change_queue_cancel(q->response->call.api->changes, &q->job);
-    stop(q);
+    impact_done(&q->impact);
     api_slices_free(q->response);
 }
 
@@ -139,7 +131,7 @@ static void on_done(struct change_job *job, enum change_outcome outcome)
     struct api_call *c = &q->response->call;
     bool is_denied = findings_errors_besides(f, FIND_DENIED) < f->errors;
 
-    stop(q);
+    impact_done(&q->impact);
     if (outcome == CHANGE_DONE) {
         answer_done(q);
         return;
@@ -300,17 +292,6 @@ static void submit(struct change_request *q)
     reply_problem(c->r, 503, "Service Unavailable", "too many questions to agents at a time");
 }
 
-static void poll_reader(struct task *t, unsigned notes)
-{
-    struct change_request *q = CONTAINER(t, struct change_request, task);
-
-    (void)notes;
-    if (pthread_tryjoin_np(q->reader, NULL))
-        timer_in(&q->timer, POLL_MS);
-    else
-        submit(q);
-}
-
 /* An unconfirmed change holds up the changes of all namespaces. */
 static int check_may_confirm(struct api_call *c, struct err *err)
 {
@@ -346,8 +327,6 @@ static struct change_request *change_request_new(struct api_call *caller)
         return NULL;
     }
     role_audit(c->server, c->r, "apply", &c->arena, &q->job.who);
-    task_init(&q->task, c->server->loop, poll_reader);
-    timer_init(&q->timer, &q->task, 1);
     c->r->user = q;
     c->r->on_gone = on_gone;
     return q;
@@ -383,9 +362,8 @@ static void read_files(struct str body, struct change *x)
         findings_add(&x->findings, FIND_PARSE, SEVERITY_ERROR, "%s", err.text);
 }
 
-static void *read_body(void *arg)
+static void read_body(struct change_request *q)
 {
-    struct change_request *q = arg;
     struct change *x = &q->job.change;
 
     if (str_starts(q->type, STR(FILES_TYPE)))
@@ -396,7 +374,56 @@ static void *read_body(void *arg)
     if (x->findings.errors == 0 && x->objects.count == 0)
         findings_add(&x->findings, FIND_ENVELOPE, SEVERITY_ERROR,
                      "there is no document in what was sent");
-    return NULL;
+}
+
+/* The thread has the request until it has ended in time. */
+struct body_reader {
+    struct change_request *q;
+};
+
+static void run_reader(void *data)
+{
+    read_body(((struct body_reader *)data)->q);
+}
+
+static void release_reader(void *data)
+{
+    struct body_reader *reader = data;
+
+    if (reader->q)
+        api_slices_destroy(reader->q->response);
+    mem_free(reader);
+}
+
+static void on_read(void *owner, void *data, const struct err *failure)
+{
+    struct change_request *q = owner;
+    struct serve_request *r = q->response->call.r;
+
+    if (failure) {
+        r->on_gone = NULL;
+        reply_err(r, failure);
+        return;
+    }
+    ((struct body_reader *)data)->q = NULL;
+    submit(q);
+}
+
+/* The client may leave meanwhile, so the thread gets copies of what the request holds. */
+static void start_reader(struct change_request *q)
+{
+    struct api_call *c = &q->response->call;
+    struct body_reader *reader = MEM_NEW(struct body_reader);
+    const struct offload_job job = {STR("the parser"), reader, run_reader, release_reader};
+
+    reader->q = q;
+    q->body = arena_str(&c->arena, q->body);
+    q->type = arena_str(&c->arena, q->type);
+    q->file = arena_str(&c->arena, q->file);
+    census_unref(c->census);
+    c->census = NULL;
+    q->state = REQUEST_READING;
+    q->reader = offload_start(c->server->loop, &job, 0, on_read, q);
 }
 
 void api_apply(struct api_call *c)
@@ -410,12 +437,11 @@ void api_apply(struct api_call *c)
     /* Without a type it is YAML, which includes JSON. */
     (void)http_get(c->r->head, STR("content-type"), &q->type);
     (void)reply_query(c->r, STR("file"), q->job.change.arena, &q->file);
-    if (q->body.n > INLINE_BYTES && pthread_create(&q->reader, NULL, read_body, q) == 0) {
-        q->state = REQUEST_READING;
-        timer_in(&q->timer, POLL_MS);
+    if (q->body.n > INLINE_BYTES) {
+        start_reader(q);
         return;
     }
-    (void)read_body(q);
+    read_body(q);
     submit(q);
 }
 

@@ -6,14 +6,17 @@
 
 #define SLICE_ITEMS 250u
 
-static void reaped(struct reap *r)
+void api_slices_destroy(struct api_slices *l)
 {
-    struct api_slices *l = CONTAINER(r, struct api_slices, reap);
-
     census_unref(l->call.census);
     arena_done(&l->call.arena);
     buf_done(&l->call.out);
     mem_free(l);
+}
+
+static void reaped(struct reap *r)
+{
+    api_slices_destroy(CONTAINER(r, struct api_slices, reap));
 }
 
 void api_slices_free(struct api_slices *l)

@@ -88,7 +88,7 @@ static int add_file(struct files *f, const char *path, struct str name, struct a
     if (f->count == COUNT(f->list))
         return err_set(err, ERR_LIMIT, "%s: more than %u files", path, FILES_MAX);
     buf_init(&b, FILE_BYTES);
-    rc = file_read(path, &b, err);
+    rc = file_read_input(path, &b, err);
     if (rc == 0)
         f->list[f->count++] = (struct store_file){name, arena_str(a, buf_str(&b))};
     key_wipe(b.p, b.cap);

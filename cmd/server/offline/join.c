@@ -59,7 +59,7 @@ static int read_token(struct joining *j, struct err *err)
                        "--server");
     buf_init(&text, 2 * (size_t)TOKEN_MAX);
     if (file)
-        rc = file_read(file, &text, err);
+        rc = file_read_input(file, &text, err);
     else
         buf_adds(&text, j->args->rest[0]);
     if (rc == 0)
