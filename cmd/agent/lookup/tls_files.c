@@ -1,5 +1,6 @@
 #include "cmd/agent/lookup/tls_files.h"
 
+#include "mesh/os/offload.h"
 #include "proxy/rpc/web_client.h"
 
 #include <stdio.h>
@@ -20,7 +21,11 @@
 
 #define UNUSED_MAX 2u /* then it is dropped */
 
-enum { N_LOOK = 1 };
+#define READ_MS    5000
+#define FIRST_READ_MS 500 /* that a new snapshot waits for its files */
+#define READS_MAX  8u /* at a time */
+
+enum { N_LOOK = 1, N_READ = 2 };
 
 /* How a file looked when it was read; all zero: it was not there. */
 struct look {
@@ -31,6 +36,11 @@ struct look {
 };
 
 struct entry {
+    struct tls_files *files;
+    struct str key; /* owned */
+    struct offload *reader; /* NULL: none runs */
+    bool is_due;
+    bool is_read; /* `looks` are those of a complete read */
     char *paths[TLS_TEXTS]; /* NULL: none */
     struct look looks[TLS_TEXTS];
     struct str texts[TLS_TEXTS]; /* owned; of Credentials, in their place */
@@ -44,6 +54,17 @@ struct tls_files {
     struct timer timer;
     struct proxy *proxy;
     struct map entries; /* key of the credentials -> struct entry * */
+    size_t reader_count;
+    bool is_slow; /* a first read for this snapshot was late, so the others are not awaited */
+};
+
+/* What a thread reads. */
+struct file_texts {
+    char *paths[TLS_TEXTS];
+    struct look looks[TLS_TEXTS];
+    bool has_changed;
+    struct buf texts[TLS_TEXTS];
+    struct err err; /* ERR_NONE: all were read */
 };
 
 static struct look look_at(const char *path)
@@ -67,14 +88,33 @@ static size_t most_bytes(enum tls_text_kind kind)
     return kind == TLS_TEXT_CRL ? CRL_TEXT_MAX : CERT_TEXT_MAX;
 }
 
-static int read_texts(const struct entry *e, struct buf texts[TLS_TEXTS], struct err *err)
+static void read_texts(void *data)
 {
+    struct file_texts *t = data;
+
     for (size_t i = 0; i < TLS_TEXTS; i++) {
-        if (e->paths[i] && file_read(e->paths[i], &texts[i], err))
-            return -1;
-        buf_add(&texts[i], e->texts[i]);
+        const struct look now = look_at(t->paths[i]);
+
+        t->has_changed |= !same_look(&now, &t->looks[i]);
+        t->looks[i] = now;
     }
-    return 0;
+    for (size_t i = 0; i < TLS_TEXTS && t->has_changed; i++) {
+        if (t->paths[i] && file_read(t->paths[i], &t->texts[i], &t->err))
+            return;
+    }
+}
+
+static void file_texts_free(void *data)
+{
+    struct file_texts *t = data;
+
+    for (size_t i = 0; i < TLS_TEXTS; i++) {
+        if (t->texts[i].p)
+            key_wipe(t->texts[i].p, t->texts[i].n); /* only keys need it */
+        buf_done(&t->texts[i]);
+        mem_free(t->paths[i]);
+    }
+    mem_free(t);
 }
 
 static const char *name_of(const struct entry *e)
@@ -93,49 +133,87 @@ static const char *roots_name(const struct entry *e)
     return e->paths[TLS_TEXT_CA] ? e->paths[TLS_TEXT_CA] : "a Credential";
 }
 
-static struct creds *read_creds(const struct entry *e, struct err *err)
+static void fail(struct entry *e, const char *why)
 {
-    struct buf texts[TLS_TEXTS];
-    struct creds *c = NULL;
-
-    for (size_t i = 0; i < TLS_TEXTS; i++)
-        buf_init(&texts[i], most_bytes((enum tls_text_kind)i));
-    if (read_texts(e, texts, err) == 0) {
-        c = creds_make(&(struct creds_texts){.shown = {{buf_str(&texts[TLS_TEXT_CERT]), buf_str(&texts[TLS_TEXT_KEY])},
-                                                       {buf_str(&texts[TLS_TEXT_CERT_2]), buf_str(&texts[TLS_TEXT_KEY_2])}},
-                                             .roots = buf_str(&texts[TLS_TEXT_CA]),
-                                             .crl = buf_str(&texts[TLS_TEXT_CRL])},
-                       err);
-        if (!c)
-            (void)err_wrap(err, "%s", name_of(e));
-    }
-    for (size_t i = 0; i < TLS_TEXTS; i++) {
-        if (texts[i].p)
-            key_wipe(texts[i].p, texts[i].n); /* only keys need it */
-        buf_done(&texts[i]);
-    }
-    return c;
+    if (e->failure && strcmp(e->failure, why) == 0)
+        return;
+    log_error("tls of a rule: %s", why);
+    mem_free(e->failure);
+    e->failure = str_dup(str_from(why));
 }
 
-static void load(struct tls_files *f, struct str key, struct entry *e)
+/* `from_files` is NULL if the entry has no files. */
+static void install(struct entry *e, const struct file_texts *from_files)
 {
+    struct str texts[TLS_TEXTS];
     struct creds *c;
     struct err err;
 
     for (size_t i = 0; i < TLS_TEXTS; i++)
-        e->looks[i] = look_at(e->paths[i]);
-    c = read_creds(e, &err);
-    mem_free(e->failure);
-    e->failure = c ? NULL : str_dup(str_from(err.text));
+        texts[i] = from_files && e->paths[i] ? buf_str(&from_files->texts[i]) : e->texts[i];
+    c = creds_make(&(struct creds_texts){.shown = {{texts[TLS_TEXT_CERT], texts[TLS_TEXT_KEY]},
+                                                   {texts[TLS_TEXT_CERT_2], texts[TLS_TEXT_KEY_2]}},
+                                         .roots = texts[TLS_TEXT_CA],
+                                         .crl = texts[TLS_TEXT_CRL]},
+                   &err);
     if (!c) {
-        log_error("tls of a rule: %s", err.text);
+        (void)err_wrap(&err, "%s", name_of(e));
+        fail(e, err.text);
         return;
     }
+    mem_free(e->failure);
+    e->failure = NULL;
     if (creds_unread_roots(c).n > 0)
         log_warn("tls of a rule: %s: authorities that cannot be read are left out: %.*s", roots_name(e), STR_ARG(creds_unread_roots(c)));
-    proxy_set_creds(f->proxy, key, c);
+    proxy_set_creds(e->files->proxy, e->key, c);
     creds_unref(e->creds);
     e->creds = c;
+}
+
+static void end_reader(struct entry *e)
+{
+    e->reader = NULL;
+    e->files->reader_count--;
+    task_wake(&e->files->task, N_READ);
+}
+
+static void on_read(void *owner, void *data, const struct err *failure)
+{
+    const struct file_texts *t = data;
+    struct entry *e = owner;
+
+    end_reader(e);
+    e->is_read = !failure && t->err.code == ERR_NONE;
+    if (!e->is_read) {
+        fail(e, failure ? failure->text : t->err.text);
+    } else if (t->has_changed) {
+        memcpy(e->looks, t->looks, sizeof(e->looks));
+        install(e, t);
+    }
+}
+
+static void start_reader(struct entry *e)
+{
+    struct file_texts *t = MEM_NEW(struct file_texts);
+    struct offload_job job = {.data = t, .work = read_texts, .release = file_texts_free};
+    struct buf subject;
+
+    buf_init(&subject, ERR_TEXT_MAX / 2);
+    buf_adds(&subject, "the file system of");
+    t->has_changed = !e->is_read;
+    for (size_t i = 0; i < TLS_TEXTS; i++) {
+        t->looks[i] = e->looks[i];
+        buf_init(&t->texts[i], most_bytes((enum tls_text_kind)i));
+        if (!e->paths[i])
+            continue;
+        t->paths[i] = str_dup(str_from(e->paths[i]));
+        buf_printf(&subject, " %s", e->paths[i]);
+    }
+    job.subject = buf_str(&subject);
+    e->is_due = false;
+    e->files->reader_count++;
+    e->reader = offload_start(e->files->task.loop, &job, READ_MS, on_read, e);
+    buf_done(&subject);
 }
 
 static void drop_texts(struct entry *e)
@@ -157,10 +235,12 @@ static bool has_files(const struct entry *e)
     return false;
 }
 
-static struct entry *entry_new(const struct tls_material *m)
+static struct entry *entry_new(struct tls_files *f, const struct tls_material *m)
 {
     struct entry *e = MEM_NEW(struct entry);
 
+    e->files = f;
+    e->key = str_copy(m->creds);
     for (size_t i = 0; i < TLS_TEXTS; i++) {
         e->paths[i] = m->texts[i].file.n ? str_dup(m->texts[i].file) : NULL;
         e->texts[i] = str_copy(m->texts[i].pem);
@@ -172,6 +252,11 @@ static struct entry *entry_new(const struct tls_material *m)
 
 static void entry_free(struct entry *e)
 {
+    if (e->reader) {
+        offload_cancel(e->reader);
+        end_reader(e);
+    }
+    str_free(e->key);
     creds_unref(e->creds);
     mem_free(e->failure);
     drop_texts(e);
@@ -202,15 +287,24 @@ static void need(struct tls_files *f, const struct tls_material *m)
 
     if (m->creds.n == 0 || map_get(&f->entries, m->creds)) /* there is none, as the compiler has told; or it was read */
         return;
-    e = entry_new(m);
+    e = entry_new(f, m);
     map_put(&f->entries, m->creds, e);
-    load(f, m->creds, e);
-    if (!has_files(e)) /* it is not read again: another text has another key */
+    if (!has_files(e)) { /* it is not read again: another text has another key */
+        install(e, NULL);
         drop_texts(e);
+    } else if (f->is_slow) {
+        e->is_due = true;
+        task_wake(&f->task, N_READ);
+    } else {
+        start_reader(e);
+        offload_hurry(e->reader, FIRST_READ_MS);
+        f->is_slow = e->reader != NULL;
+    }
 }
 
 void tls_files_need(struct tls_files *f, const struct snapshot *s)
 {
+    f->is_slow = false;
     each_material(f, s, need);
 }
 
@@ -238,28 +332,10 @@ void tls_files_keep(struct tls_files *f, const struct snapshot *s)
         map_del(&f->entries, m->key);
         entry_free(e);
     }
-    if (f->entries.count > 0)
-        timer_in(&f->timer, TLS_FILES_LOOK_MS);
-    else
+    if (f->entries.count == 0)
         timer_stop(&f->timer);
-}
-
-void tls_files_look(struct tls_files *f)
-{
-    struct map_entry *m;
-
-    for (size_t i = 0; (m = map_each(&f->entries, &i));) {
-        struct entry *e = m->value;
-        bool changed = false;
-
-        for (size_t k = 0; k < TLS_TEXTS; k++) {
-            struct look now = look_at(e->paths[k]);
-
-            changed = changed || !same_look(&now, &e->looks[k]);
-        }
-        if (changed)
-            load(f, m->key, e);
-    }
+    else if (!f->timer.at_ms) /* frequent snapshots must not put it off */
+        timer_in(&f->timer, TLS_FILES_LOOK_MS);
 }
 
 /* The key of what Credentials hold begins with "credential:USE:NAMESPACE/NAME ". */
@@ -298,10 +374,17 @@ void tls_files_each(const struct tls_files *f, tls_files_fn *fn, void *arg)
 static void run(struct task *t, unsigned notes)
 {
     struct tls_files *f = CONTAINER(t, struct tls_files, task);
+    const struct map_entry *m;
 
-    (void)notes; /* N_LOOK, the only one */
-    tls_files_look(f);
-    timer_in(&f->timer, TLS_FILES_LOOK_MS);
+    for (size_t i = 0; (m = map_each(&f->entries, &i));) {
+        struct entry *e = m->value;
+
+        e->is_due |= (notes & N_LOOK) && has_files(e);
+        if (e->is_due && !e->reader && f->reader_count < READS_MAX)
+            start_reader(e);
+    }
+    if (notes & N_LOOK)
+        timer_in(&f->timer, TLS_FILES_LOOK_MS);
 }
 
 struct tls_files *tls_files_new(struct loop *l, struct proxy *p)
@@ -322,9 +405,9 @@ void tls_files_free(struct tls_files *f)
     if (!f)
         return;
     timer_stop(&f->timer);
-    task_forget(&f->task);
     for (size_t i = 0; (m = map_each(&f->entries, &i));)
         entry_free(m->value);
+    task_forget(&f->task);
     map_done(&f->entries);
     mem_free(f);
 }

@@ -5,7 +5,8 @@
  *            goes to proxy_set_creds under the material's key, and is dropped when two in force did not need it.
  * Errors:    are logged once, with the file; requests that need it fail until it is there. A file
  *            that becomes unusable leaves the last good one in force.
- * Threads:   the control thread.
+ * Threads:   the control thread. Files are examined every TLS_FILES_LOOK_MS and read on other threads, because
+ *            their mount may hang.
  */
 #pragma once
 
@@ -26,8 +27,6 @@ void tls_files_need(struct tls_files *f, const struct snapshot *s);
 /* It is in force: look after what it needs. What neither it nor the one before it needs is dropped: requests under way may
  * still try again by the one before. */
 void tls_files_keep(struct tls_files *f, const struct snapshot *s);
-/* Look whether a file has changed; the timer does it every TLS_FILES_LOOK_MS. */
-void tls_files_look(struct tls_files *f);
 
 /* `source` names the file or the Credential. `c` is in force, and NULL if nothing could ever be read.
  * `failure` says why the last read has failed, or is NULL. */
