@@ -3,14 +3,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
-#include <pwd.h>
 #include <unistd.h>
 
 #include "mesh/base/arena.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/account.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
-
-#define GROUPS_MAX 256
 
 /* A path that does not exist is fine. */
 static int try_path(const char *path, int mode, struct err *err)
@@ -49,15 +48,17 @@ static int try_all(const char *config_dir, struct arena *a, struct err *err)
 /* Like owner_become(), but with the further groups that systemd gives the account. */
 static int become(const struct owner *o, struct err *err)
 {
-    const struct passwd *user = getpwuid(o->uid);
-    gid_t groups[GROUPS_MAX];
-    int count = GROUPS_MAX;
+    struct account_ids groups = {0};
+    struct account user;
+    struct err unknown; /* a folder may belong to a number without an account */
+    int rc = 0;
 
-    if (!user || getgrouplist(user->pw_name, o->gid, groups, &count) < 0)
-        count = 0;
-    if (setgroups((size_t)count, groups) || setegid(o->gid) || seteuid(o->uid))
-        return err_errno(err, ERR_DENIED, "cannot act as user %u", (unsigned)o->uid);
-    return 0;
+    if (account_find_uid(o->uid, &user, &unknown) == 0)
+        groups = account_find_groups(&user);
+    if (setgroups(groups.count, groups.items) || setegid(o->gid) || seteuid(o->uid))
+        rc = err_errno(err, ERR_DENIED, "cannot act as user %u", (unsigned)o->uid);
+    mem_free(groups.items);
+    return rc;
 }
 
 int readable_check(const char *config_dir, const char *state_dir, struct err *err)

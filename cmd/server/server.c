@@ -13,6 +13,7 @@
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/control_metrics.h"
 #include "cmd/server/auth/lapses.h"
+#include "cmd/server/auth/local_user.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/certs/own_certificate.h"
 #include "cmd/server/envoy/envoys.h"
@@ -227,6 +228,7 @@ static int open_faces(struct server *s, struct err *err)
                               .owner = &s->parts.api,
                               .body_max = BODY_BYTES,
                               .body_limit = api_body_limit,
+                              .identify = local_user_identify,
                               .idle_ms = IDLE_MS,
                               .server_name = "weft"};
     int fd = serve_listen_unix(s->state.settings.socket_path, 0666, err);

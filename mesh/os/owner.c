@@ -2,21 +2,26 @@
 
 #include <fcntl.h>
 #include <grp.h>
-#include <pwd.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "mesh/os/account.h"
 #include "mesh/os/file.h"
 
 static int find_account(const char *name, bool is_asked, struct owner *out, struct err *err)
 {
-    const struct passwd *user = getpwnam(name);
+    struct account user;
+    struct err lookup;
     uint64_t uid;
 
-    if (user) {
-        *out = (struct owner){user->pw_uid != 0, user->pw_uid, user->pw_gid};
+    if (account_local_user(name, &user, &lookup) == 0 ||
+        account_find_user(name, &user, &lookup) == 0) {
+        *out = (struct owner){user.uid != 0, user.uid, user.gid};
+    } else if (lookup.code != ERR_MISSING && !str_uint(str_from(name), 0, UINT32_MAX - 1, &uid)) {
+        if (is_asked)
+            return err_set(err, ERR_IO, "--user %s: %s", name, lookup.text);
     } else if (is_asked) {
         if (!str_uint(str_from(name), 0, UINT32_MAX - 1, &uid))
             return err_set(err, ERR_INVALID,

@@ -1,12 +1,12 @@
 #include "mesh/os/port_holder.h"
 
 #include <dirent.h>
-#include <pwd.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "mesh/base/str.h"
+#include "mesh/os/account.h"
 #include "mesh/os/log.h"
 #include "mesh/os/sockdiag.h"
 
@@ -112,17 +112,13 @@ static void print_process(int process, struct buf *out)
 /* Read only /etc/passwd: a directory service may be down, or be reached through the mesh. */
 static void print_account(unsigned uid, struct buf *out)
 {
-    FILE *f = fopen("/etc/passwd", "re");
-    const struct passwd *user = NULL;
+    struct account user;
+    struct err err;
 
-    while (f && (user = fgetpwent(f)) && user->pw_uid != uid)
-        ;
-    if (user)
-        buf_printf(out, "the account %s", user->pw_name);
+    if (account_local_uid(uid, &user, &err) == 0)
+        buf_printf(out, "the account %s", user.name);
     else
         buf_printf(out, "the account %u", uid);
-    if (f)
-        (void)fclose(f);
 }
 
 bool port_is_open(const struct addr *at)

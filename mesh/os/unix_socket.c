@@ -1,4 +1,6 @@
 #include "mesh/os/unix_socket.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/account.h"
 
 #include <errno.h>
 #include <stddef.h>
@@ -226,13 +228,25 @@ int unix_peer(int fd, struct ucred *out, struct err *err)
     return 0;
 }
 
-ssize_t unix_peer_groups(int fd, gid_t *out, size_t room, struct err *err)
+int unix_peer_groups(int fd, struct account_ids *out, struct err *err)
 {
-    socklen_t size = (socklen_t)(room * sizeof(*out));
+    struct ucred peer;
+    socklen_t size = 0;
+    gid_t *groups;
 
-    if (getsockopt(fd, SOL_SOCKET, SO_PEERGROUPS, out, &size))
+    /* The kernel reports the size that it needs with ERANGE. */
+    if (getsockopt(fd, SOL_SOCKET, SO_PEERGROUPS, NULL, &size) && errno != ERANGE)
         return fail("getsockopt SO_PEERGROUPS", err);
-    return (ssize_t)(size / sizeof(*out));
+    if (unix_peer(fd, &peer, err))
+        return -1;
+    groups = mem_alloc(sizeof(*groups) + size);
+    groups[0] = peer.gid;
+    if (getsockopt(fd, SOL_SOCKET, SO_PEERGROUPS, groups + 1, &size)) {
+        mem_free(groups);
+        return fail("getsockopt SO_PEERGROUPS", err);
+    }
+    *out = (struct account_ids){groups, 1 + size / sizeof(*groups)};
+    return 0;
 }
 
 int unix_send(int fd, struct str bytes, const int *fds, size_t count, int flags, struct err *err)

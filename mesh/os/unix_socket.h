@@ -43,8 +43,9 @@ int unix_name(int fd, char out[UNIX_NAME_MAX], struct err *err) MUST_USE;
 
 /* Store the process, user and group of the peer, as they were at its connect or listen. */
 int unix_peer(int fd, struct ucred *out, struct err *err) MUST_USE;
-/* Store the peer's supplementary groups and return their count. Fails if they do not fit. */
-ssize_t unix_peer_groups(int fd, gid_t *out, size_t room, struct err *err) MUST_USE;
+/* Store the peer's group and all its supplementary groups. */
+struct account_ids;
+int unix_peer_groups(int fd, struct account_ids *out, struct err *err) MUST_USE;
 
 /* Send all of `bytes` in one message, with copies of `count` descriptors. `flags` are those of
  * sendmsg(2); SIGPIPE is never raised. */

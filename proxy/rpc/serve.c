@@ -67,7 +67,8 @@ struct conn {
     struct codec *codec; /* that of `http`, or an HTTP/2 codec; NULL during the handshake */
     struct addr peer, local;
     int64_t uid, gid, pid;
-    unsigned peer_memo;
+    struct serve_peer local_peer;
+    bool is_held; /* by `identify` */
     struct request *request;
     struct reap reap;
 };
@@ -204,7 +205,7 @@ static void fill_peer(struct serve_request *r, struct conn *c, const struct tls 
     r->uid = c->uid;
     r->gid = c->gid;
     r->pid = c->pid;
-    r->peer_memo = &c->peer_memo;
+    r->local_peer = c->uid >= 0 ? &c->local_peer : NULL;
     r->owner = c->serve->o.owner;
     if (tls) {
         r->peer_uri = tls_peer_uri(tls);
@@ -316,6 +317,8 @@ static void conn_close(struct conn *c)
 
     if (c->request)
         request_gone(c->request);
+    if (c->local_peer.on_close)
+        c->local_peer.on_close(&c->local_peer);
     if (c->codec)
         codec_close(c->codec);
     io_close(&c->io);
@@ -388,6 +391,8 @@ static void conn_run(struct task *t, unsigned notes)
     struct conn *c = CONTAINER(t, struct conn, task);
     struct serve *s = c->serve;
 
+    if (c->is_held)
+        return;
     if (!c->codec) {
         enum io_step step = (notes & CONN_TIMER) ? IO_FAILED : io_handshake(&c->io);
 
@@ -455,7 +460,10 @@ static void conn_accept(struct serve *s, int fd, const struct sockaddr_storage *
 
     io_init(&c->io, &c->task, CONN_IO_SHIFT, fd);
     if (!s->tls) {
-        conn_speak(c);
+        c->local_peer = (struct serve_peer){.loop = s->loop, .uid = (uint32_t)c->uid};
+        c->is_held = c->uid >= 0 && s->o.identify && !s->o.identify(&c->local_peer);
+        if (!c->is_held)
+            conn_speak(c);
         return;
     }
     tls = tls_new(s->tls, STR(""), STR(""), &err);
@@ -646,16 +654,17 @@ int serve_listen_unix(const char *path, unsigned mode, struct err *err)
     return unix_listen(name, SOCK_STREAM | SOCK_NONBLOCK, (mode_t)mode, BACKLOG, err);
 }
 
-size_t serve_peer_groups(const struct serve_request *r, unsigned *out, size_t room)
+int serve_peer_groups(struct serve_peer *p, struct account_ids *out, struct err *err)
 {
-    const struct request *q = request_of((struct serve_request *)(uintptr_t)r); /* only read */
-    struct err err;
-    ssize_t count;
+    return unix_peer_groups(CONTAINER(p, const struct conn, local_peer)->io.watch.fd, out, err);
+}
 
-    if (r->uid < 0)
-        return 0;
-    count = unix_peer_groups(q->conn->http.codec.io.watch.fd, out, room, &err);
-    return count < 0 ? 0 : (size_t)count;
+void serve_peer_resume(struct serve_peer *p)
+{
+    struct conn *c = CONTAINER(p, struct conn, local_peer);
+
+    c->is_held = false;
+    conn_speak(c);
 }
 
 void serve_replace_field(const struct serve_request *r, struct str name, struct str value)

@@ -13,9 +13,18 @@
 #include "mesh/base/err.h"
 #include "proxy/wire/http1.h"
 
+struct account_ids;
 struct request_origin;
 struct serve;
 struct tls_context;
+
+/* The process behind a connection to a Unix socket. */
+struct serve_peer {
+    struct loop *loop;
+    uint32_t uid;
+    void *user;                             /* free for `identify` */
+    void (*on_close)(struct serve_peer *p); /* may be set by `identify` */
+};
 
 struct serve_request {
     const struct http_head *head;
@@ -26,7 +35,7 @@ struct serve_request {
     struct str peer_uri;            /* TLS: the proven SPIFFE URI, or empty */
     struct str peer_fingerprint;
     int64_t peer_not_after_ms; /* when its certificate ends */
-    unsigned *peer_memo; /* free for the handler; 0 at first, and kept with the connection */
+    const struct serve_peer *local_peer; /* NULL on TCP, and for a relayed request */
     const struct request_origin *origin; /* set and defined by whoever relays it; else NULL */
     void *owner; /* of serve_options */
     void *user;  /* free for the handler (kept between calls) */
@@ -49,6 +58,9 @@ struct serve_options {
     const char *server_name;
     /* May change the bound once the head is known, by path and caller; NULL: body_max. */
     void (*body_limit)(const struct serve_request *r, size_t *max);
+    /* Called for each new connection to a Unix socket. If it returns false, nothing is read until
+     * serve_peer_resume(). */
+    bool (*identify)(struct serve_peer *p);
     int64_t idle_ms; /* a connection without a request is closed; 0: LIMIT_IDLE_MS */
     /* TLS has agreed on HTTP/2: `who` has the peer alone. It may take the connection by io_move; else that is closed. */
     void (*on_http2)(const struct serve_request *who, struct io *io);
@@ -77,9 +89,9 @@ void serve_free(struct serve *s); /* closes the socket and every connection */
 int serve_listen_tcp(const struct addr *at, struct err *err);
 int serve_listen_unix(const char *path, unsigned mode, struct err *err);
 
-/* Groups of the process behind a Unix socket, as they were when it connected (SO_PEERGROUPS); how many
- * there are, of which at most `room` are in `out`. 0 on TCP, and where the kernel does not tell. */
-size_t serve_peer_groups(const struct serve_request *r, unsigned *out, size_t room);
+/* For `identify`: the groups that the process had when it connected. */
+int serve_peer_groups(struct serve_peer *p, struct account_ids *out, struct err *err) MUST_USE;
+void serve_peer_resume(struct serve_peer *p);
 
 /* Set a field of the request, as if the client had sent it. For body_limit and handlers. */
 void serve_replace_field(const struct serve_request *r, struct str name, struct str value);

@@ -4,6 +4,7 @@
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/census.h"
 #include "cmd/server/api/forward.h"
+#include "cmd/server/auth/local_user.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/requests.h"
@@ -79,6 +80,13 @@ static void refuse_role(struct api_call *c)
         why = arena_printf(&c->arena, "this needs the role %s, and the credential has the role %s",
                            access_name(c->route->access), role_name(c->caller.role));
         role_audit_refusal(c->server, r, STR("role too low"));
+    } else if (r->uid >= 0 && local_user_failure(r)) {
+        why = arena_printf(&c->arena,
+                           "the server cannot tell whether user %lld is in the group weft-admin or "
+                           "weft-view: %s; try again, or use sudo",
+                           (long long)r->uid, local_user_failure(r));
+        reply_problem(c->r, 503, http_reason(503), why.p);
+        return;
     } else if (r->uid >= 0) {
         why = STR("only root and members of the group weft-admin (to read: weft-view) may do this");
     }

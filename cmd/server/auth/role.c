@@ -1,10 +1,9 @@
 #include "cmd/server/auth/role.h"
 
-#include <grp.h>
-#include <pwd.h>
 #include <stdio.h>
 #include <unistd.h>
 
+#include "cmd/server/auth/local_user.h"
 #include "cmd/server/auth/refusals.h"
 #include "cmd/server/auth/throttle.h"
 #include "mesh/base/text.h"
@@ -16,7 +15,6 @@
 #include "store/store.h"
 
 #define SUDO_USER_MAX 64
-#define GROUPS_MAX          256
 #define REFUSALS_PER_MINUTE 20u /* audit rows of one credential */
 
 const char *role_name(enum role role)
@@ -67,50 +65,9 @@ bool role_has_access(enum role role, enum access access)
     return false;
 }
 
-static bool has_group(const unsigned *groups, size_t count, unsigned want)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (groups[i] == want)
-            return true;
-    }
-    return false;
-}
-
-/* Is the caller in the group of that name? By the groups of its process, which a unit may have
- * given to it (SupplementaryGroups=), or by those of its account, which may be younger than its
- * session. */
-static bool in_group(const struct serve_request *r, const char *name)
-{
-    const struct group *g = getgrnam(name);
-    const struct passwd *user;
-    unsigned groups[GROUPS_MAX], want;
-    int count = GROUPS_MAX;
-
-    if (!g)
-        return false;
-    want = g->gr_gid;
-    if ((unsigned)r->gid == want ||
-        has_group(groups, serve_peer_groups(r, groups, GROUPS_MAX), want))
-        return true;
-    user = getpwuid((uid_t)r->uid);
-    return user && getgrouplist(user->pw_name, (gid_t)r->gid, groups, &count) >= 0 &&
-           has_group(groups, (size_t)count, want);
-}
-
-static enum role find_local_role(const struct serve_request *r)
-{
-    if (r->uid == 0 || r->uid == (int64_t)geteuid() || in_group(r, "weft-admin"))
-        return ROLE_ADMIN;
-    return in_group(r, "weft-view") ? ROLE_VIEW : ROLE_NONE;
-}
-
 static enum role local_role(const struct serve_request *r)
 {
-    if (r->origin)
-        return r->origin->local.role;
-    if (*r->peer_memo == 0)
-        *r->peer_memo = (unsigned)find_local_role(r) + 1;
-    return (enum role)(*r->peer_memo - 1);
+    return r->origin ? r->origin->local.role : local_user_role(r);
 }
 
 /* Empty if there is none. The socket ignores other tokens, which a proxy may pass on. */
@@ -247,7 +204,7 @@ static struct str sudo_user(const struct serve_request *r)
 
 void role_of_local(const struct serve_request *r, struct local_caller *out)
 {
-    const struct passwd *user;
+    char name[ACCOUNT_NAME_MAX];
     struct str sudo;
 
     if (r->origin) {
@@ -255,10 +212,10 @@ void role_of_local(const struct serve_request *r, struct local_caller *out)
         return;
     }
     out->role = local_role(r);
-    user = getpwuid((uid_t)r->uid);
+    local_user_name(r, name);
     sudo = sudo_user(r);
-    (void)snprintf(out->actor, sizeof(out->actor), "uid %lld (%s) pid %lld%s%.*s",
-                   (long long)r->uid, user ? user->pw_name : "?", (long long)r->pid,
+    (void)snprintf(out->actor, sizeof(out->actor), "uid %lld (%.100s) pid %lld%s%.*s",
+                   (long long)r->uid, name, (long long)r->pid,
                    sudo.n ? ", sudo by " : "", STR_ARG(sudo));
 }
 

@@ -48,7 +48,6 @@ struct request_origin {
 
 void role_of_local(const struct serve_request *r, struct local_caller *out);
 
-/* The groups of a local caller are looked up once for each connection, because that may block. */
 struct api_caller caller_of(const struct server_state *s, const struct serve_request *r);
 
 /* What the store keeps of a token's secret. */

@@ -9,6 +9,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "mesh/base/mem.h"
+#include "mesh/os/account.h"
 #include "test/test.h"
 
 struct place {
@@ -34,7 +36,7 @@ TEST(a_listener_has_its_mode_name_and_credentials)
 {
     mode_t before = umask(077);
     char name[UNIX_NAME_MAX];
-    gid_t groups[256];
+    struct account_ids groups;
     struct ucred peer;
     struct place p;
     struct err err;
@@ -55,7 +57,10 @@ TEST(a_listener_has_its_mode_name_and_credentials)
     CHECK_INT(unix_peer(fd, &peer, &err), 0);
     CHECK_INT(peer.pid, getpid());
     CHECK_INT(peer.uid, geteuid());
-    CHECK_INT(unix_peer_groups(fd, groups, COUNT(groups), &err), getgroups(0, NULL));
+    CHECK_INT(unix_peer_groups(fd, &groups, &err), 0);
+    CHECK_INT(groups.count, 1 + getgroups(0, NULL));
+    CHECK_INT(groups.items[0], getegid());
+    mem_free(groups.items);
     close(fd);
     close(listener);
     place_close(&p);

@@ -1,0 +1,200 @@
+#include "mesh/os/account.h"
+
+#include <errno.h>
+#include <grp.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "mesh/base/mem.h"
+
+#define ENTRY_BYTES     4096u
+#define ENTRY_BYTES_MAX (64u << 20) /* a group's entry lists all its members */
+
+/* One question about a user or a group. */
+struct query {
+    const char *name; /* NULL: by `uid` */
+    uint32_t uid;
+    FILE *file;
+    struct account found; /* of a group, only `gid` */
+    bool is_found;
+};
+
+/* Returns 0, or an errno; ERANGE if it needs more room. */
+typedef int ask_fn(struct query *q, char *room, size_t size);
+
+static void take_user(struct query *q, const struct passwd *user)
+{
+    q->is_found = true;
+    q->found = (struct account){.uid = user->pw_uid, .gid = user->pw_gid};
+    (void)snprintf(q->found.name, sizeof(q->found.name), "%s", user->pw_name); /* may be cut */
+}
+
+static int ask_user(struct query *q, char *room, size_t size)
+{
+    struct passwd entry, *found = NULL;
+    int error = q->name ? getpwnam_r(q->name, &entry, room, size, &found)
+                        : getpwuid_r(q->uid, &entry, room, size, &found);
+
+    if (found)
+        take_user(q, found);
+    return error;
+}
+
+static int ask_group(struct query *q, char *room, size_t size)
+{
+    struct group entry, *found = NULL;
+    int error = getgrnam_r(q->name, &entry, room, size, &found);
+
+    q->is_found = found != NULL;
+    q->found.gid = found ? found->gr_gid : 0;
+    return error;
+}
+
+static int scan_users(struct query *q, char *room, size_t size)
+{
+    struct passwd entry, *found;
+    int error = 0;
+
+    rewind(q->file);
+    while (!q->is_found && (error = fgetpwent_r(q->file, &entry, room, size, &found)) == 0) {
+        if (q->name ? strcmp(entry.pw_name, q->name) == 0 : entry.pw_uid == q->uid)
+            take_user(q, &entry);
+    }
+    return error == ENOENT ? 0 : error;
+}
+
+static int scan_groups(struct query *q, char *room, size_t size)
+{
+    struct group entry, *found;
+    int error = 0;
+
+    rewind(q->file);
+    while (!q->is_found && (error = fgetgrent_r(q->file, &entry, room, size, &found)) == 0) {
+        q->is_found = strcmp(entry.gr_name, q->name) == 0;
+        q->found.gid = entry.gr_gid;
+    }
+    return error == ENOENT ? 0 : error;
+}
+
+static int answer(struct query *q, ask_fn *ask, const char *what, struct err *err)
+{
+    char digits[16];
+    const char *name = q->name ? q->name : digits;
+    int error = ERANGE;
+
+    for (size_t size = ENTRY_BYTES; error == ERANGE && size <= ENTRY_BYTES_MAX; size *= 4) {
+        char *room = mem_alloc(size);
+
+        error = ask(q, room, size);
+        mem_free(room);
+    }
+    if (q->is_found)
+        return 0;
+    (void)snprintf(digits, sizeof(digits), "%u", q->uid); /* it fits */
+    if (error == 0)
+        return err_set(err, ERR_MISSING, "this host has no %s \"%s\"", what, name);
+    errno = error;
+    return err_errno(err, ERR_IO, "cannot look up the %s \"%s\"", what, name);
+}
+
+static int answer_from(const char *path, struct query *q, ask_fn *scan, const char *what,
+                       struct err *err)
+{
+    int rc;
+
+    q->file = fopen(path, "re");
+    if (!q->file)
+        return err_errno(err, errno == ENOENT ? ERR_MISSING : ERR_IO, "cannot open %s", path);
+    rc = answer(q, scan, what, err);
+    (void)fclose(q->file); /* it was only read */
+    return rc;
+}
+
+static int find_user(struct query q, bool is_local, struct account *out, struct err *err)
+{
+    if (is_local ? answer_from("/etc/passwd", &q, scan_users, "user", err)
+                 : answer(&q, ask_user, "user", err))
+        return -1;
+    *out = q.found;
+    return 0;
+}
+
+static int find_group(struct query q, bool is_local, uint32_t *gid, struct err *err)
+{
+    if (is_local ? answer_from("/etc/group", &q, scan_groups, "group", err)
+                 : answer(&q, ask_group, "group", err))
+        return -1;
+    *gid = q.found.gid;
+    return 0;
+}
+
+int account_find_user(const char *name, struct account *out, struct err *err)
+{
+    return find_user((struct query){.name = name}, false, out, err);
+}
+
+int account_find_uid(uint32_t uid, struct account *out, struct err *err)
+{
+    return find_user((struct query){.uid = uid}, false, out, err);
+}
+
+int account_find_group(const char *name, uint32_t *gid, struct err *err)
+{
+    return find_group((struct query){.name = name}, false, gid, err);
+}
+
+int account_local_user(const char *name, struct account *out, struct err *err)
+{
+    return find_user((struct query){.name = name}, true, out, err);
+}
+
+int account_local_uid(uint32_t uid, struct account *out, struct err *err)
+{
+    return find_user((struct query){.uid = uid}, true, out, err);
+}
+
+int account_local_group(const char *name, uint32_t *gid, struct err *err)
+{
+    return find_group((struct query){.name = name}, true, gid, err);
+}
+
+struct account_ids account_find_groups(const struct account *user)
+{
+    gid_t *groups = NULL;
+    int count = 64, room;
+
+    do { /* a call that fails stores the number that it needs */
+        room = count;
+        groups = mem_realloc(groups, (size_t)room * sizeof(*groups));
+    } while (getgrouplist(user->name, user->gid, groups, &count) < 0 && count > room);
+    return (struct account_ids){groups, (size_t)MIN(count, room)};
+}
+
+struct account_ids account_local_uids(void)
+{
+    const size_t size = 16 * (size_t)ENTRY_BYTES;
+    FILE *file = fopen("/etc/passwd", "re");
+    struct account_ids ids = {0};
+    struct passwd entry, *found;
+    char *room = mem_alloc(size);
+
+    while (file && fgetpwent_r(file, &entry, room, size, &found) == 0) {
+        if ((ids.count & (ids.count + 1)) == 0) /* full at 0, 1, 3, 7, ... */
+            ids.items = mem_realloc(ids.items, (2 * ids.count + 1) * sizeof(*ids.items));
+        ids.items[ids.count++] = entry.pw_uid;
+    }
+    if (file)
+        (void)fclose(file); /* it was only read */
+    mem_free(room);
+    return ids;
+}
+
+bool account_ids_has(const struct account_ids *ids, uint32_t id)
+{
+    for (size_t i = 0; i < ids->count; i++) {
+        if (ids->items[i] == id)
+            return true;
+    }
+    return false;
+}
