@@ -16,6 +16,7 @@
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/certs/revoked_hosts.h"
+#include "cmd/agent/config/account_cache.h"
 #include "cmd/agent/config/caller_keys.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/endpoints.h"
@@ -585,8 +586,9 @@ static void check(struct agent *a)
             apply_services(a, true);
     }
     if (!a->standalone &&
-        caller_keys_find_users(a->state.local.services, a->state.local.service_count)) {
-        log_info("a user of services.d has come");
+        caller_keys_find_users(a->state.local.services, a->state.local.service_count,
+                               &a->services_arena)) {
+        log_info("the look-up of a run_as user has a new result");
         apply_services(a, false);
     }
     if (a->parts.link && agent_find_addresses(a))
@@ -996,6 +998,7 @@ static int serve_until_stopped(struct agent *a, struct err *err)
                  a->state.local.service_count,
                  a->state.capture ? capture_backend(a->state.capture) : "off",
                  a->parts.names ? "on" : "off");
+        account_cache_serve();
         loop_run(a->state.loop);
         err->code = ERR_NONE;
     } else {
@@ -1059,6 +1062,8 @@ int agent_run(const struct args *args)
     a->capture_watch.fd = -1;
     a->state.started_ms = text_wall_ms();
     (void)snprintf(path, sizeof(path), "%s/agent", state);
+    if (!alone)
+        account_cache_open(path);
     if (agent_settings_read(config, path,
                             args_path(args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH), alone,
                             &a->state.settings, &err) == 0 &&

@@ -145,7 +145,7 @@ static bool goes_without(const struct agent *a, const struct findings *f)
 
         buf_init(&text, ERR_TEXT_MAX);
         finding_print(x, &text);
-        log_error("nobody calls as this service: %.*s", STR_ARG(buf_str(&text)));
+        log_error("starting without the callers of a service: %.*s", STR_ARG(buf_str(&text)));
         buf_done(&text);
     }
     return true;

@@ -16,7 +16,11 @@ struct caller_key {
     bool has_user;
     uint32_t user;        /* CALLER_KEY_NOBODY: there is no such user yet */
     struct str user_name; /* as it is written */
-    struct str unit;      /* "orders.service"; empty: any */
+    /* The look-up has failed, so any caller but `other_users` may be this user, and is refused. */
+    bool is_user_unknown;
+    uint32_t *other_users;
+    size_t other_user_count;
+    struct str unit; /* "orders.service"; empty: any */
     struct cidr *containers;
     size_t container_count;
 };

@@ -64,6 +64,9 @@ static struct caller_key copy_key(struct arena *a, const struct caller_key *k)
 
     copy.user_name = arena_str(a, k->user_name);
     copy.unit = arena_str(a, k->unit);
+    copy.other_users = ARENA_ARRAY(a, k->other_user_count + 1, uint32_t);
+    for (size_t i = 0; i < k->other_user_count; i++)
+        copy.other_users[i] = k->other_users[i];
     copy.containers = ARENA_ARRAY(a, k->container_count + 1, struct cidr);
     for (size_t i = 0; i < k->container_count; i++)
         copy.containers[i] = k->containers[i];

@@ -54,7 +54,7 @@ static struct snap *find_part(struct client *c, struct snap *whole)
 {
     struct worker *w = c->worker;
     struct snap *best = whole;
-    unsigned closest = 0;
+    unsigned closest = 0, doubt = 0;
 
     if (!w->owners)
         w->owners = owners_new();
@@ -64,16 +64,16 @@ static struct snap *find_part(struct client *c, struct snap *whole)
         return NULL;
     for (size_t i = 0; i < whole->root->caller_count; i++) {
         const struct caller_rules *r = &whole->root->callers[i];
-        unsigned fits = owner_fits(w->owners, &c->owner, &c->info.remote, &r->who);
+        const struct owner_match m = owner_fits(w->owners, &c->owner, &c->info.remote, &r->who);
 
-        if (fits == OWNER_PERHAPS)
-            return NULL;
-        if (fits > closest && has_rules(c, r->rules)) {
-            closest = fits;
+        if (!m.is_certain) {
+            doubt = MAX(doubt, m.rank);
+        } else if (m.rank > closest && has_rules(c, r->rules)) {
+            closest = m.rank;
             best = &whole->callers[i];
         }
     }
-    return best;
+    return doubt > closest ? NULL : best;
 }
 
 struct snap *client_snap(struct client *c)

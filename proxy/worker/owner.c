@@ -16,6 +16,7 @@
 
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/account.h"
 #include "mesh/os/netlink.h"
 #include "mesh/os/sockdiag.h"
 
@@ -279,19 +280,30 @@ static unsigned fits_containers(const struct addr *caller, const struct caller_k
     return best;
 }
 
-unsigned owner_fits(struct owners *o, const struct owner *w, const struct addr *caller,
-                    const struct caller_key *k)
+static bool may_be_user(const struct owner *w, const struct caller_key *k)
 {
+    const struct account_ids others = {k->other_users, k->other_user_count};
+
+    if (k->is_user_unknown)
+        return !account_ids_has(&others, w->user);
+    return k->user == w->user && k->user != CALLER_KEY_NOBODY;
+}
+
+struct owner_match owner_fits(struct owners *o, const struct owner *w, const struct addr *caller,
+                              const struct caller_key *k)
+{
+    const unsigned rank = (k->unit.n ? 2u : 0) + k->has_user;
+
     if (w->state == OWNER_ELSEWHERE)
-        return fits_containers(caller, k);
+        return (struct owner_match){fits_containers(caller, k), true};
     if ((w->state != OWNER_KNOWN && w->state != OWNER_CLOSED) ||
-        (k->has_user && (k->user != w->user || k->user == CALLER_KEY_NOBODY)))
-        return 0;
+        (k->has_user && !may_be_user(w, k)))
+        return (struct owner_match){0, true};
     if (k->unit.n && w->state == OWNER_CLOSED)
-        return OWNER_PERHAPS;
+        return (struct owner_match){rank, false};
     if (k->unit.n && !is_in_unit(o, w->group, k->unit))
-        return 0;
-    return (k->unit.n ? 2u : 0) + k->has_user;
+        return (struct owner_match){0, true};
+    return (struct owner_match){rank, !k->is_user_unknown};
 }
 
 bool owner_is_told(void)

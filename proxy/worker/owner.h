@@ -14,8 +14,6 @@
  */
 #pragma once
 
-#include <limits.h>
-
 #include "mesh/schema/caller_key.h"
 
 enum owner_state {
@@ -26,7 +24,11 @@ enum owner_state {
     OWNER_GONE,      /* neither is known */
 };
 
-#define OWNER_PERHAPS UINT_MAX /* from owner_fits: the result depends on what is unknown */
+/* How a key matches an owner. */
+struct owner_match {
+    unsigned rank;   /* higher is more specific; 0: no match */
+    bool is_certain; /* false: that depends on a unit or a user that is not known */
+};
 
 struct owner {
     enum owner_state state;
@@ -45,9 +47,9 @@ struct owner owner_find(struct owners *o, const struct addr *caller, const struc
  * (cmd/agent/capture/nft.c). */
 bool owner_read_syn(int fd, struct owner *out) MUST_USE;
 void owner_keep_syn(int listening, bool keeps); /* set TCP_SAVE_SYN */
-/* How specifically the key matches the owner, who connected from `caller`; 0: no match. */
-unsigned owner_fits(struct owners *o, const struct owner *w, const struct addr *caller,
-                    const struct caller_key *k);
+/* The owner has connected from `caller`. */
+struct owner_match owner_fits(struct owners *o, const struct owner *w, const struct addr *caller,
+                              const struct caller_key *k);
 
 bool owner_is_told(void); /* does the kernel report the owner of a socket? */
 /* NULL if the unit of a connection can be identified; else the reason, with a remedy. */

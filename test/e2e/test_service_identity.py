@@ -246,5 +246,5 @@ def test_an_unknown_user_stops_a_reload_but_no_start(m):
     done = vault.weft("agent", "reload")
     assert done.returncode and "late.ini:2" in done.stderr and 'no user "no-such-user"' in done.stderr, done.stderr
     vault.start_agent("--replace")
-    wait_until("the next agent says so", lambda: "nobody calls as this service" in vault.agent.text())
+    wait_until("the next agent says so", lambda: "starting without the callers of a service" in vault.agent.text())
     assert who(curl(m["shop"], ORDERS, "http://vault:8080/")) == "orders"

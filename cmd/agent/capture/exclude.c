@@ -1,13 +1,7 @@
 #include "cmd/agent/capture/exclude.h"
 
-#include <grp.h>
-#include <pwd.h>
-
-#include "mesh/base/mem.h"
-
-#define ACCOUNT_BYTES 65536u /* of an entry of /etc/passwd or /etc/group, with all members */
-
-/* One list that is being read. `add` takes an item as element `i`; false: it is none. */
+/* One list that is being read. `add` takes an item as element `i`; false: it is none.
+ * Without `add`, the items are names of users or groups. */
 struct list_reader {
     const char *key, *wanted;
     size_t size;
@@ -34,38 +28,6 @@ static bool add_range(struct str item, void *element)
     return cidr_parse(item, element);
 }
 
-static bool add_user(struct str item, void *element)
-{
-    char *room = mem_alloc(ACCOUNT_BYTES), *name = str_dup(item);
-    struct passwd entry, *found = NULL;
-    uint64_t number;
-    bool is_number = str_uint(item, 0, UINT32_MAX - 1, &number);
-
-    if (is_number)
-        *(uint32_t *)element = (uint32_t)number;
-    else if (getpwnam_r(name, &entry, room, ACCOUNT_BYTES, &found) == 0 && found)
-        *(uint32_t *)element = entry.pw_uid;
-    mem_free(name);
-    mem_free(room);
-    return is_number || found;
-}
-
-static bool add_group(struct str item, void *element)
-{
-    char *room = mem_alloc(ACCOUNT_BYTES), *name = str_dup(item);
-    struct group entry, *found = NULL;
-    uint64_t number;
-    bool is_number = str_uint(item, 0, UINT32_MAX - 1, &number);
-
-    if (is_number)
-        *(uint32_t *)element = (uint32_t)number;
-    else if (getgrnam_r(name, &entry, room, ACCOUNT_BYTES, &found) == 0 && found)
-        *(uint32_t *)element = entry.gr_gid;
-    mem_free(name);
-    mem_free(room);
-    return is_number || found;
-}
-
 static const struct list_reader outbound_ports = {"exclude_outbound_ports",
                                                   "a port or a range such as 6000-6010",
                                                   sizeof(struct port_range), add_ports},
@@ -74,17 +36,17 @@ static const struct list_reader outbound_ports = {"exclude_outbound_ports",
                                                    sizeof(struct cidr), add_range},
                                 outbound_users = {"exclude_outbound_users",
                                                   "a user of this host, nor a number",
-                                                  sizeof(uint32_t), add_user},
+                                                  sizeof(uint32_t), NULL},
                                 outbound_groups = {"exclude_outbound_groups",
                                                    "a group of this host, nor a number",
-                                                   sizeof(uint32_t), add_group},
+                                                   sizeof(uint32_t), NULL},
                                 inbound_ports = {"exclude_inbound_ports",
                                                  "a port or a range such as 6000-6010",
                                                  sizeof(struct port_range), add_ports};
 
 /* *out and *count stay as they are where there is nothing. */
-static int read_list(const struct list_reader *r, const char *text, struct arena *a, void **out,
-                     size_t *count, struct err *err)
+static int read_list(const struct list_reader *r, const char *text, exclude_id_fn *find_id,
+                     struct arena *a, void **out, size_t *count, struct err *err)
 {
     struct str list = str_from(text), item;
     char *elements;
@@ -94,30 +56,38 @@ static int read_list(const struct list_reader *r, const char *text, struct arena
         return 0;
     elements = arena_array(a, EXCLUDE_MAX, r->size);
     while (str_next(&list, ',', &item)) {
+        void *element = elements + n * r->size;
+        struct err lookup = {0};
+
         item = str_trim(item);
         if (n == EXCLUDE_MAX)
             return err_set(err, ERR_LIMIT, "%s: more than %u entries", r->key, EXCLUDE_MAX);
-        if (item.n == 0 || !r->add(item, elements + n * r->size))
+        if (item.n > 0 && (r->add ? r->add(item, element) : !find_id(item, element, &lookup)))
+            n++;
+        else if (lookup.code == ERR_IO)
+            return err_set(err, ERR_IO, "%s: %s; try again, or write the number", r->key,
+                           lookup.text);
+        else
             return err_set(err, ERR_INVALID, "%s: \"%.*s\" is not %s", r->key, STR_ARG(item),
                            r->wanted);
-        n++;
     }
     *out = elements;
     *count = n;
     return 0;
 }
 
-int exclude_read(const struct exclude_texts *t, struct arena *a, struct capture_exclude *out,
-                 struct err *err)
+int exclude_read(const struct exclude_texts *t, exclude_id_fn *find_user, exclude_id_fn *find_group,
+                 struct arena *a, struct capture_exclude *out, struct err *err)
 {
     struct capture_exclude x = {0};
     void *ports = NULL, *ranges = NULL, *users = NULL, *groups = NULL, *inbound = NULL;
 
-    if (read_list(&outbound_ports, t->outbound_ports, a, &ports, &x.port_count, err) ||
-        read_list(&outbound_ranges, t->outbound_ranges, a, &ranges, &x.range_count, err) ||
-        read_list(&outbound_users, t->outbound_users, a, &users, &x.user_count, err) ||
-        read_list(&outbound_groups, t->outbound_groups, a, &groups, &x.group_count, err) ||
-        read_list(&inbound_ports, t->inbound_ports, a, &inbound, &x.inbound_count, err))
+    if (read_list(&outbound_ports, t->outbound_ports, NULL, a, &ports, &x.port_count, err) ||
+        read_list(&outbound_ranges, t->outbound_ranges, NULL, a, &ranges, &x.range_count, err) ||
+        read_list(&outbound_users, t->outbound_users, find_user, a, &users, &x.user_count, err) ||
+        read_list(&outbound_groups, t->outbound_groups, find_group, a, &groups, &x.group_count,
+                  err) ||
+        read_list(&inbound_ports, t->inbound_ports, NULL, a, &inbound, &x.inbound_count, err))
         return -1;
     x.ports = ports;
     x.ranges = ranges;

@@ -17,6 +17,9 @@
 #define EXCLUDE_MAX 256u
 
 /* As agent.ini has them, separated by commas; NULL or empty: none. */
+/* The id of a user or a group, by name or number. ERR_IO: the look-up has failed. */
+typedef int exclude_id_fn(struct str name, uint32_t *id, struct err *err);
+
 struct exclude_texts {
     const char *outbound_ports;  /* 25, 6000-6010 */
     const char *outbound_ranges; /* 10.0.0.0/8, fd00::1 */
@@ -32,8 +35,8 @@ struct capture_exclude {
     size_t port_count, inbound_count, range_count, user_count, group_count;
 };
 
-int exclude_read(const struct exclude_texts *t, struct arena *a, struct capture_exclude *out,
-                 struct err *err) MUST_USE;
+int exclude_read(const struct exclude_texts *t, exclude_id_fn *find_user, exclude_id_fn *find_group,
+                 struct arena *a, struct capture_exclude *out, struct err *err) MUST_USE;
 bool exclude_has_inbound(const struct capture_exclude *x, uint16_t port);
 
 /* The outbound ones as one line of text: equal text, equal meaning. */

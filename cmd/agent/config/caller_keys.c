@@ -1,10 +1,11 @@
 #include "cmd/agent/config/caller_keys.h"
 
-#include <pwd.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/agent/config/account_cache.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/account.h"
 #include "proxy/worker/owner.h"
 
 #define UNIT_MAX 255u /* systemd's limit */
@@ -22,50 +23,44 @@ static const char *const unit_kinds[] = {".service", ".scope", ".slice"};
 
 /* ---- users ---- */
 
-/* Resolve a user name, or a numeric id, which needs no account. */
-static uint32_t find_user(struct str name)
+/* The users in /etc/passwd, who cannot be one that the directory has not told us. */
+static void list_other_users(struct caller_key *k, struct arena *a)
 {
-    char text[256];
-    const struct passwd *user;
-    uint64_t number;
+    struct account_ids local = account_local_uids();
 
-    if (str_uint(name, 0, USER_MAX - 1, &number))
-        return (uint32_t)number;
-    if (name.n >= sizeof(text))
-        return CALLER_KEY_NOBODY;
-    (void)snprintf(text, sizeof(text), "%.*s", STR_ARG(name));
-    user = getpwnam(text);
-    return user ? user->pw_uid : CALLER_KEY_NOBODY;
+    k->other_users = ARENA_ARRAY(a, local.count + 1, uint32_t);
+    k->other_user_count = local.count;
+    for (size_t i = 0; i < local.count; i++)
+        k->other_users[i] = local.items[i];
+    mem_free(local.items);
 }
 
-static bool is_missing(const struct caller_key *k)
+static int find_user(struct caller_key *k, bool may_wait, struct arena *a, struct err *err)
 {
-    return k->has_user && k->user == CALLER_KEY_NOBODY;
+    const bool was_unknown = k->is_user_unknown;
+    int rc = (may_wait ? account_cache_user : account_cache_poll_user)(k->user_name, &k->user, err);
+
+    if (rc)
+        k->user = CALLER_KEY_NOBODY;
+    k->is_user_unknown = rc && err->code != ERR_MISSING;
+    if (k->is_user_unknown && !was_unknown)
+        list_other_users(k, a);
+    return rc;
 }
 
-bool caller_keys_find_users(struct local_service *services, size_t count)
+bool caller_keys_find_users(struct local_service *services, size_t count, struct arena *a)
 {
-    const struct passwd *user;
-    bool found = false;
-    size_t first = 0;
-    FILE *all;
+    bool has_changed = false;
 
-    while (first < count && !is_missing(&services[first].calls))
-        first++;
-    all = first < count ? fopen("/etc/passwd", "re") : NULL;
-    while (all && (user = fgetpwent(all))) {
-        for (size_t i = first; i < count; i++) {
-            struct caller_key *k = &services[i].calls;
+    for (size_t i = 0; i < count; i++) {
+        struct caller_key *k = &services[i].calls;
+        const bool was_unknown = k->is_user_unknown;
+        struct err err; /* `weft status` reports the state of the key */
 
-            if (!is_missing(k) || !str_eq(k->user_name, str_from(user->pw_name)))
-                continue;
-            k->user = user->pw_uid;
-            found = true;
-        }
+        if (k->has_user && k->user == CALLER_KEY_NOBODY)
+            has_changed |= find_user(k, false, a, &err) == 0 || k->is_user_unknown != was_unknown;
     }
-    if (all)
-        (void)fclose(all);
-    return found;
+    return has_changed;
 }
 
 static bool has_number(const uint32_t *list, size_t count, uint32_t x)
@@ -218,13 +213,15 @@ void caller_key_read(const struct caller_values *w, struct str file,
             FIND_UNSUPPORTED,
             "this kernel does not tell who owns a connection: it needs the module tcp_diag");
     if (w->run_as.n) {
+        struct err err;
+
         out->has_user = true;
-        out->user = find_user(w->run_as);
-        if (out->user == CALLER_KEY_NOBODY)
-            settings_report(f, file, at, "run_as", FIND_REFERENCE,
-                            "service %.*s: this host has no user \"%.*s\"", STR_ARG(at->name),
-                            STR_ARG(w->run_as))
-                ->hint = STR("for a unit with DynamicUser, write unit in place of run_as");
+        if (find_user(out, true, a, &err))
+            settings_report(f, file, at, "run_as", FIND_REFERENCE, "service %.*s: %s",
+                            STR_ARG(at->name), err.text)
+                ->hint = out->is_user_unknown
+                             ? STR("try again when the user directory answers, or write the number")
+                             : STR("for a unit with DynamicUser, write unit in place of run_as");
     }
     if (w->unit.n) {
         if (!has_kind(w->unit))

@@ -3,8 +3,8 @@
  *
  * Flow:      services.c reads the values and has them resolved here. proxy/worker/owner.h finds the
  *            service of each connection.
- * Errors:    findings with file and line. FIND_REFERENCE means that the user or the unit does not
- *            exist. A starting agent continues without it, so that a removed program does not keep
+ * Errors:    findings with file and line. FIND_REFERENCE means that the user or the unit was not
+ *            found. A starting agent continues without it, so that a removed program does not keep
  *            the whole host out of the mesh.
  * Threads:   the control thread.
  */
@@ -27,8 +27,8 @@ void caller_key_read(const struct caller_values *words, struct str file,
 void caller_key_compare(const struct local_service *s, const struct local_service *others,
                         size_t count, struct str file, const struct settings_section *at,
                         struct findings *f);
-/* Look up unknown users again, and return true if any now exists. Only /etc/passwd is read, because
- * a directory server could block. */
-bool caller_keys_find_users(struct local_service *services, size_t count);
+/* Look up again the users that were not found, and return true if a key has changed. `a` is the
+ * arena of the services. */
+bool caller_keys_find_users(struct local_service *services, size_t count, struct arena *a);
 /* List each user once. `out` has room for `count`. */
 size_t caller_keys_list_users(const struct local_service *services, size_t count, uint32_t *out);

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/capture.h"
+#include "cmd/agent/config/account_cache.h"
 #include "cmd/agent/config/settings.h"
 #include "cmd/cli/command.h"
 #include "mesh/base/limits.h"
@@ -224,7 +225,7 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
         rc = check_page_hosts(&s, path, err);
     if (rc == 0 && s.xds.family && !addr_is_loopback(&s.xds))
         rc = err_set(err, ERR_INVALID, "%s: xds: programs of this host alone may use it, so it is a loopback address, such as 127.0.0.1:15010", path);
-    if (rc == 0 && exclude_read(&s.exclude_texts, &a, &s.exclude, err))
+    if (rc == 0 && exclude_read(&s.exclude_texts, account_cache_user, account_cache_group, &a, &s.exclude, err))
         rc = err_wrap(err, "%s", path);
     if (rc == 0 && capture_marks_parse(str_from(s.mark_mask), &s.marks, err))
         rc = err_wrap(err, "%s: mark_mask", path);

@@ -51,12 +51,30 @@ static void check_sshd(const struct agent_parts *a, struct problems *p)
     }
 }
 
-static void check_units(const struct agent_parts *a, struct problems *p)
+static void check_user(const struct local_service *s, struct problems *p)
+{
+    const struct caller_key *k = &s->calls;
+
+    if (k->is_user_unknown)
+        problems_add(p, "user-unknown",
+                     "the user directory does not say who %.*s is, the run_as user of service "
+                     "%.*s/%.*s, so the mesh refuses calls from users that are not in /etc/passwd: "
+                     "repair the directory, or write the user's number in services.d",
+                     STR_ARG(k->user_name), STR_ARG(s->ns), STR_ARG(s->name));
+    else if (k->has_user && k->user == CALLER_KEY_NOBODY)
+        problems_add(p, "user-unknown",
+                     "this host has no user %.*s, so no program calls as service %.*s/%.*s: create "
+                     "the user, or correct run_as in services.d",
+                     STR_ARG(k->user_name), STR_ARG(s->ns), STR_ARG(s->name));
+}
+
+static void check_callers(const struct agent_parts *a, struct problems *p)
 {
     for (size_t i = 0; i < a->state->local.service_count; i++) {
         const struct local_service *s = &a->state->local.services[i];
         const char *why = s->calls.unit.n ? owner_why_no_units() : NULL;
 
+        check_user(s, p);
         if (why)
             problems_add(p, "unit-unidentified",
                          "%.*s calls without the identity of service %.*s/%.*s, because %s",
@@ -210,7 +228,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     check_capture(a, p);
     outbound_problems(a->outbound, a->state, p);
     check_sshd(a, p);
-    check_units(a, p);
+    check_callers(a, p);
     check_resolved(a, p);
     check_certificates(a, p);
     supplied_certs_problems(a, p);

@@ -50,10 +50,11 @@ static const struct caller_rules *find_caller(struct xds *x, const struct xds_pe
         return NULL;
     owner = owner_of(x, who);
     for (size_t i = 0; i < s->caller_count; i++) {
-        unsigned fits = owner_fits(x->owners, &owner, &who->remote, &s->callers[i].who);
+        const struct owner_match m =
+            owner_fits(x->owners, &owner, &who->remote, &s->callers[i].who);
 
-        if (fits > closest && fits != OWNER_PERHAPS) {
-            closest = fits;
+        if (m.rank > closest && m.is_certain) {
+            closest = m.rank;
             best = &s->callers[i];
         }
     }

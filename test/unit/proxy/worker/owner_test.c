@@ -154,16 +154,17 @@ TEST(the_most_specific_key_matches_the_caller)
     CHECK(cidr_parse(STR("172.20.0.0/16"), &blocks[0]) &&
           cidr_parse(STR("172.20.3.0/24"), &blocks[1]));
     CHECK(addr_parse_ip(STR("172.20.3.4"), &from));
-    CHECK_INT(owner_fits(o, &seven, &from, &user), 1);
-    CHECK_INT(owner_fits(o, &eight, &from, &user), 0);
-    CHECK_INT(owner_fits(o, &eight, &from, &unit), 0);
+    CHECK_INT(owner_fits(o, &seven, &from, &user).rank, 1);
+    CHECK_INT(owner_fits(o, &eight, &from, &user).rank, 0);
+    CHECK_INT(owner_fits(o, &eight, &from, &unit).rank, 0);
     /* a program of the host, whatever address it took */
-    CHECK_INT(owner_fits(o, &seven, &from, &containers), 0);
-    CHECK_INT(owner_fits(o, &away, &from, &containers), 25);
-    CHECK_INT(owner_fits(o, &away, &from, &user), 0);
-    CHECK_INT(owner_fits(o, &gone, &from, &user) + owner_fits(o, &gone, &from, &containers), 0);
-    CHECK_INT(owner_fits(o, &seven, &from, &nothing), 0);
+    CHECK_INT(owner_fits(o, &seven, &from, &containers).rank, 0);
+    CHECK_INT(owner_fits(o, &away, &from, &containers).rank, 25);
+    CHECK_INT(owner_fits(o, &away, &from, &user).rank, 0);
+    CHECK_INT(
+        owner_fits(o, &gone, &from, &user).rank + owner_fits(o, &gone, &from, &containers).rank, 0);
+    CHECK_INT(owner_fits(o, &seven, &from, &nothing).rank, 0);
     CHECK(addr_parse_ip(STR("172.20.9.4"), &from));
-    CHECK_INT(owner_fits(o, &away, &from, &containers), 17);
+    CHECK_INT(owner_fits(o, &away, &from, &containers).rank, 17);
     owners_free(o);
 }

@@ -5,6 +5,7 @@
 #include <sys/fsuid.h>
 
 #include "cmd/agent/capture/exclude.h"
+#include "cmd/agent/config/account_cache.h"
 
 #define EXCLUDED_PORT 9001
 #define SERVER_PORT   15012
@@ -86,7 +87,7 @@ EACH(ports_ranges_users_and_groups_are_excluded_but_not_from_virtual_addresses)
     int fd;
 
     arena_init(&a);
-    CHECK_INT(exclude_read(&texts, &a, &exclude, &err), 0);
+    CHECK_INT(exclude_read(&texts, account_cache_user, account_cache_group, &a, &exclude, &err), 0);
     world_init(&w);
     fd = at_peer(&w, EXCLUDED_PORT);
     enter(w.peer);
@@ -141,7 +142,9 @@ TEST(what_is_no_exclusion_is_told_with_its_key)
         struct arena a;
 
         arena_init(&a);
-        CHECK_INT(exclude_read(&rows[i].texts, &a, &x, &err), rows[i].words ? -1 : 0);
+        CHECK_INT(
+            exclude_read(&rows[i].texts, account_cache_user, account_cache_group, &a, &x, &err),
+            rows[i].words ? -1 : 0);
         if (rows[i].words && !strstr(err.text, rows[i].words))
             fail_msg("%s", err.text);
         arena_done(&a);

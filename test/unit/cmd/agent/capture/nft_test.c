@@ -9,6 +9,7 @@
 #include "cmd/agent/capture/exclude.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/nft_script.h"
+#include "cmd/agent/config/account_cache.h"
 #include "mesh/base/mem.h"
 #include "test/test.h"
 
@@ -135,7 +136,7 @@ TEST(every_kind_of_rule_is_listed_as_if_nft_had_installed_it)
     struct err err;
 
     arena_init(&a);
-    CHECK_INT(exclude_read(&texts, &a, &exclude, &err), 0);
+    CHECK_INT(exclude_read(&texts, account_cache_user, account_cache_group, &a, &exclude, &err), 0);
     capture_plan_init(&p);
     check_like_nft(&p);
     p.services = p.servers = services;
