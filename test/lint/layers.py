@@ -1,4 +1,4 @@
-"""Check every include of the product against layers.txt. With --graph, also count the includes between folders."""
+"""Check every include and every confined call of the product against layers.txt. With --graph, also count the includes between folders."""
 
 import collections
 import dataclasses
@@ -13,22 +13,28 @@ HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 TOP_FOLDERS = ("mesh", "store", "pki", "proxy", "cmd")
 INCLUDE = re.compile(r'\s*#\s*include\s*["<]([^">]*)[">]')
+CALL = re.compile(r"(?<![\w.>])([a-z_]\w*)\(")
+NOT_CODE = re.compile(r'/\*.*?\*/|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])\'', re.S)
 
 
 @dataclasses.dataclass
 class Layers:
     allowed: dict[str, set[str]]  # by folder or group: the folders that it may include, or stands for
     libraries: dict[str, list[str]]  # by pattern of a header: patterns of the files that may include it
+    calls: dict[str, list[str]]  # by pattern of a function: patterns of the files that may call it
 
 
 def parse(text: str) -> Layers:
-    layers = Layers({}, {})
+    layers = Layers({}, {}, {})
     for row in re.sub(r"\n[ \t]+", " ", re.sub(r"#.*", "", text)).split("\n"):
         if not row.strip():
             continue
         name, _, words = row.partition(":")
         if name.startswith("<"):
             layers.libraries[name.strip("<>")] = words.split()
+            continue
+        if name.endswith("()"):
+            layers.calls[name.removesuffix("()")] = words.split()
             continue
         if name in layers.allowed:
             raise ValueError(f"{name} has two rows")
@@ -63,8 +69,21 @@ def includes(root: pathlib.Path) -> Iterator[tuple[str, int, str]]:
                 yield str(path.relative_to(root)), number, found[1]
 
 
+def forbidden_calls(layers: Layers, root: pathlib.Path) -> Iterator[str]:
+    confined = re.compile("|".join(fnmatch.translate(pattern) for pattern in layers.calls) or "$^")
+    for path in sorted(p for top in TOP_FOLDERS for p in (root / top).rglob("*.c")):
+        file = str(path.relative_to(root))
+        code = NOT_CODE.sub(lambda found: "\n" * found[0].count("\n"), path.read_text())
+        for name in sorted(filter(confined.match, set(CALL.findall(code)))):
+            files = [f for pattern, some in layers.calls.items() if fnmatch.fnmatch(name, pattern) for f in some]
+            if not any(fnmatch.fnmatch(file, f) for f in files):
+                number = next(n for n, line in enumerate(code.split("\n"), 1) if name in CALL.findall(line))
+                yield f"{file}:{number}: {name}() can wait, and only {', '.join(files) or 'no file'} may call it"
+
+
 def check(layers: Layers, root: pathlib.Path) -> list[str]:
-    return [f"{f}:{n}: {header}: {why}" for f, n, header in includes(root) if (why := violation(layers, f, header))]
+    wrong = [f"{f}:{n}: {header}: {why}" for f, n, header in includes(root) if (why := violation(layers, f, header))]
+    return wrong + list(forbidden_calls(layers, root))
 
 
 def main() -> int:

@@ -55,3 +55,18 @@ def test_an_allowed_include_passes(tmp_path, header):
 def test_a_table_with_a_cycle_is_refused(table):
     with pytest.raises(ValueError):
         layers.parse(table)
+
+
+@pytest.mark.parametrize(
+    "file,line,is_allowed",
+    [
+        ("cmd/server/auth/role.c", "rc = account_find_uid(uid, &user, err);", False),
+        ("cmd/agent/link/link.c", "if (pthread_create(&t, NULL, run, x))", False),
+        ("proxy/upstream/pool.c", "(void)getaddrinfo(name, NULL, &hints, &all);", False),
+        ("cmd/ctl/ca.c", 'system("true");', False),
+        ("cmd/server/auth/local_user.c", "rc = account_find_uid(uid, &user, err);", True),
+        ("cmd/agent/link/link.c", 'log_info("sleep(1)"); /* sleep(1) */ x->sleep(1); deep_sleep(1);', True),
+    ],
+)
+def test_calls_that_can_wait_are_confined(tmp_path, file, line, is_allowed):
+    assert [e.split(" ")[0] for e in errors(tmp_path, file, line)] == ([] if is_allowed else [f"{file}:2:"])
