@@ -99,7 +99,7 @@ def test_only_the_user_who_needs_the_directory_waits_for_it(m):
     assert control.run(*as_user(NOBODY, ADMIN_GID), weft, "token", "create").returncode == 0
     control.directory.set("up")
     assert waiting.popen.wait(60) == 0, waiting.text()
-    assert f"uid {ORDERS} (orders)" in control.weft("audit", "-o", "json").stdout
+    assert f"uid {ORDERS} (orders)" in str(m.api("GET", "/v1/audit"))
 
 
 def test_a_failed_directory_is_not_taken_for_a_missing_group(m):
