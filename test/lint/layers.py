@@ -1,4 +1,4 @@
-"""Check every include and every confined call of the product against layers.txt. With --graph, also count the includes between folders."""
+"""Check the includes and calls of the product against layers.txt. --graph counts the includes between folders."""
 
 import collections
 import dataclasses
