@@ -1,5 +1,5 @@
 #!/bin/bash
-# make bench: weft beside HAProxy and nginx on the same work, in one run; about 30 minutes. Installs what it compares with.
+# make bench: weft beside HAProxy and nginx on the same work, in one run; about 40 minutes. Installs what it compares with.
 # BENCH_ROUNDS, BENCH_SECONDS, BENCH_ONLY="rps idle ..." choose; BENCH_NICE=-10 goes ahead of other work (for latency). Tables and raw results go to build/bench; rows that are
 # not run again keep theirs, and the summary at the end is of all of them.
 set -u
@@ -32,6 +32,11 @@ row() { # row NAME SCENARIO ARGUMENT...
 if [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" joined "* ]]; then
     echo "== joined"
     ./joined.py --rounds "$rounds" --seconds "$seconds" --release trixie | tee "$out/joined.md"
+    [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
+fi
+if [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" links "* ]]; then
+    echo "== links"
+    nice -n "${BENCH_NICE:-0}" ./links.py --control --seconds $((20 * seconds)) | tee "$out/links.md"
     [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
 fi
 tls13="haproxy nginx weft"

@@ -55,6 +55,7 @@ class Link:
         self.process = lan.start(
             f"link-{host.name}", program(), near, far, seed, stdin=subprocess.PIPE, stdout=subprocess.PIPE
         )
+        os.setpriority(os.PRIO_PROCESS, self.process.pid, -15)  # other work must not add to its delay
         self.restore()  # once it answers, its devices exist
         commands = [
             f"link add {bridge} type bridge forward_delay 0 stp_state 0",

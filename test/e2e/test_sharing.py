@@ -1,0 +1,231 @@
+"""When calls share a connection, over an emulated link (docs/agent-connections.md)."""
+
+import concurrent.futures
+import contextlib
+import re
+import socket
+import threading
+
+import pytest
+import releases
+from conftest import APP
+from link import Link, set_congestion
+from mesh import PATIENCE, Mesh, binary, wait_until
+from sockets import dial
+
+PORT = 9002
+FAR_MS = 30
+WINDOW = 256 << 10
+
+
+@pytest.fixture(scope="module")
+def hosts():
+    with Mesh() as mesh:
+        mesh.server()
+        caller = mesh.host("caller").service("caller", 8080)
+        mesh.link = Link(caller)
+        for name in ("one", "two"):
+            mesh.host(name).service("banner", 9001, protocol="tcp").app("banner", 9001, APP, NAME=name, MODE="banner")
+        mesh["one"].service("echo", PORT, protocol="tcp").app("echo", PORT, APP, MODE="echo").settings(workers=4)
+        for host in (caller, mesh["one"]):
+            set_congestion(host, "reno")  # the others are slow to trust a path whose round trip has grown
+        mesh["one"].join(services="echo,banner")
+        mesh["two"].join(services="banner")
+        caller.settings(workers=1).join()
+        mesh.address = wait_until("the name resolves", lambda: caller.resolve("echo"))[0]
+        wait_until("the other name resolves", lambda: caller.resolve("banner"))
+        yield mesh
+
+
+def restart(host, program=None):
+    host.agent.stop()
+    host.agent = host.start("agent", program or binary(), "agent", "run")
+    host.wait_ready()
+
+
+@pytest.fixture
+def t(hosts):
+    """The caller's agent knows nothing of the path, and `t.sessions` are closed afterwards."""
+    hosts.link.restore()
+    restart(hosts["caller"])
+    with contextlib.ExitStack() as hosts.sessions:
+        yield hosts
+        hosts.link.restore()
+
+
+def echo(s, size=1):
+    s.sendall(b"x" * size)
+    with s.makefile("rb") as reader:
+        assert reader.read(size) == b"x" * size
+
+
+def session(t):
+    s = t.sessions.enter_context(dial(t["caller"], t.address, PORT))
+    echo(s)
+    return s
+
+
+def connections(t):
+    """{local port: bytes sent} of the connections between the agents."""
+    out = t["caller"].run("ss", "-HtniO", "state", "established", "dst", f"{t['one'].ip4}:{PORT}").stdout
+    found = re.findall(r":(\d+) +\S+:\d+ .*?bytes_sent:(\d+)", out)
+    return {int(port): int(sent) for port, sent in found}
+
+
+def pauses(t):
+    return t["caller"].metric("weft_sharing_pauses_total")
+
+
+def shared_sessions(t, count=3):
+    sessions = [session(t) for _ in range(count)]
+    assert len(connections(t)) == 1 and pauses(t) == 0
+    return sessions
+
+
+def use_until_apart(t, sessions):
+    def are_apart():
+        before = connections(t)
+        with concurrent.futures.ThreadPoolExecutor(len(sessions)) as threads:
+            list(threads.map(echo, sessions))
+        return sum(sent > before.get(port, 0) for port, sent in connections(t).items()) >= len(sessions)
+
+    wait_until("each session has a connection of its own", are_apart)
+
+
+def fill_ready(t):
+    """Calls on a long path, until one finds its connection there."""
+    t.link.set(rtt_ms=FAR_MS)
+
+    def takes_an_earlier_connection():
+        before, s = connections(t), session(t)
+        echo(s, 3000)
+        return any(sent >= before.get(port, sent) + 3000 for port, sent in connections(t).items())
+
+    wait_until("a call takes a connection that was kept ready", takes_an_earlier_connection)
+
+
+def test_calls_on_a_long_path_do_not_share(t):
+    t.link.set(rtt_ms=FAR_MS)
+    sessions = [session(t) for _ in range(3)]
+    assert len(connections(t)) >= 3 and pauses(t) == 1
+    use_until_apart(t, sessions)
+
+
+@pytest.mark.parametrize("trouble", [{"loss_percent": 10}, {"rtt_ms": 80}], ids=["loss", "delay"])
+def test_sessions_move_apart_when_the_path_gets_worse(t, trouble):
+    sessions = shared_sessions(t)
+    t.link.set(**trouble)
+    wait_until("sharing pauses", lambda: [echo(s) for s in sessions] and pauses(t))
+    t.link.restore()
+    use_until_apart(t, sessions)
+
+
+def test_small_calls_leave_a_connection_that_carries_large_ones(t):
+    sessions = shared_sessions(t)
+
+    def call_large():
+        with session(t) as s:
+            echo(s, 60_000)
+        return pauses(t)
+
+    wait_until("sharing pauses", call_large)
+    use_until_apart(t, sessions)
+
+
+def test_a_packet_above_the_mtu_of_the_path_stops_no_shared_connection(t):
+    large, small, _ = shared_sessions(t)
+    t.link.set(mtu=1280)
+    echo(large, 20_000)
+    echo(small)
+
+
+@pytest.mark.parametrize("keep", [shared_sessions, fill_ready], ids=["shared", "ready"])
+def test_a_call_dials_again_within_its_connect_timeout_when_a_firewall_has_forgotten_the_flow(t, keep):
+    t.apply(
+        "apiVersion: networking.istio.io/v1\nkind: DestinationRule\nmetadata: {name: echo}\n"
+        "spec: {host: echo, trafficPolicy: {connectionPool: {tcp: {connectTimeout: 3s}}}}"
+    )
+    try:
+        keep(t)
+        t.link.forget_flows()
+        session(t)
+    finally:
+        t.link.set(rejects=1)  # ends the forgotten connections
+        t.sessions.close()
+        t.clear()
+
+
+def test_a_connection_that_was_kept_ready_obeys_a_later_policy(t):
+    fill_ready(t)
+    t.apply(
+        "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: nobody}\n"
+        "spec: {selector: {matchLabels: {app: echo}}, action: DENY, rules: [{}]}"
+    )
+    try:
+        assert t["caller"].tcp(f"echo:{PORT}", send="hello", shut=True)["got"] == ""
+    finally:
+        t.clear()
+
+
+def test_a_connection_that_was_kept_ready_is_not_used_when_the_application_has_stopped(t):
+    def banners():
+        return {t["caller"].tcp("banner:9001", first=7, timeout=PATIENCE)["got"] for _ in range(8)}
+
+    def is_ready():
+        return banners() and t["caller"].run("ss", "-Htn", "state", "established", "dst", t["two"].ip4).stdout
+
+    t.link.set(rtt_ms=FAR_MS)
+    wait_until("a connection to the second host is ready", is_ready)
+    t["two"].apps["banner"].kill()
+    assert banners() == {"220 one"}
+
+
+def test_many_sessions_use_a_connection_for_each_worker_of_the_called_agent(t):
+    for _ in range(24):
+        session(t)
+    assert len(connections(t)) == 4 and pauses(t) == 0
+
+
+def test_the_window_of_a_stream_that_cannot_move_grows(t):
+    def bytes_in_flight():
+        out = t["caller"].run("ss", "-HtniO", "dst", f"{t['one'].ip4}:{PORT}").stdout
+        return max((int(mss) * int(n) for mss, n in re.findall(r" mss:(\d+).* unacked:(\d+)", out)), default=0)
+
+    def until_shut(step):
+        with contextlib.suppress(OSError):
+            while step():
+                pass
+
+    (s,) = shared_sessions(t, 1)
+    old, before = t["one"].agent, t["one"].agent.text().count("took over")
+    t["one"].start_agent("--replace", ready=False)
+    wait_until("the new agent has taken over", lambda: t["one"].agent.text().count("took over") > before)
+    t.link.set(rtt_ms=200)
+    for step in (lambda: s.send(bytes(WINDOW)), lambda: s.recv(WINDOW)):
+        threading.Thread(target=until_shut, args=(step,), daemon=True).start()
+    try:
+        wait_until("two first windows are in flight", lambda: bytes_in_flight() > 2 * WINDOW)
+    finally:
+        t.link.restore()
+        s.shutdown(socket.SHUT_RDWR)
+        old.kill()
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.parametrize("older", ["caller", "one"])
+def test_an_agent_of_release_0_3_0_works_beside_this_one(t, older):
+    restart(t[older], releases.tree_of("6c98fc6") / "build/release/weft")
+    try:
+        wait_until("a call passes", lambda: t["caller"].tcp(f"echo:{PORT}", send="a", shut=True)["got"] == "a")
+        sessions = [session(t) for _ in range(3)]
+        assert len(connections(t)) == 1
+        t.link.set(rtt_ms=80)
+        for _ in range(10):
+            for s in (sessions[0], session(t)):
+                echo(s, 50_000)
+        assert len(connections(t)) > 1 or older == "caller"
+        assert not any(t[name].metric("weft_problems", code="multiplexing") for name in ("caller", "one"))
+    finally:
+        t.link.restore()
+        t.sessions.close()
+        restart(t[older])
