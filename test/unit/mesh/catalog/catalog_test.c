@@ -54,18 +54,23 @@ TEST(what_is_withdrawn_is_no_endpoint_but_still_a_member)
 {
     struct world w;
     const struct resource *r;
-    size_t at;
+    size_t at, unhealthy;
 
     world_init(&w, NOTHING);
     registered(&w, "shop", "reviews", "10.0.0.1", 80, 9080, "");
     registered(&w, "shop", "reviews", "10.0.0.2", 80, 9080, "");
-    w.rows[1].service.withdrawn = STR("it is unhealthy");
+    registered(&w, "shop", "reviews", "10.0.0.3", 80, 9080, "");
+    w.rows[1].service.withdrawn = STR("it answered 503");
+    w.rows[2].service.withdrawn = STR(WITHDRAWN_DRAINED);
     w.rows[1].service.is_member = true;
     subscribe(&w, REVIEWS);
     (void)seen(&w);
     r = map_get(&w.seen.by_key, STR("endpoints/" REVIEWS));
-    CHECK(str_find(str_from(r->json), STR("10.0.0.1"), &at));
-    CHECK(!str_find(str_from(r->json), STR("10.0.0.2"), &at));
+    CHECK(str_find(str_from(r->json), STR("\"unhealthy\":["), &unhealthy));
+    CHECK(str_find(str_from(r->json), STR("10.0.0.1"), &at) && at < unhealthy);
+    CHECK(str_find(str_from(r->json), STR("10.0.0.2"), &at) && at > unhealthy);
+    CHECK(!str_find(str_from(r->json), STR("10.0.0.3"), &at));
+    CHECK(!str_find(str_from(r->json), STR("answered"), &at));
     r = map_get(&w.seen.by_key, STR("members/" REVIEWS));
     CHECK(str_find(str_from(r->json), STR("10.0.0.2:9080"), &at));
     world_done(&w);
