@@ -240,6 +240,8 @@ static void print_reason(struct json_writer *w, const struct record *r)
              r->outcome == OUTCOME_NONE ? awaited(r) : outcome_text((enum outcome)r->outcome));
     if (more.n > 0 && (failure.n || r->grpc_status > 0))
         buf_printf(&text, ": %.*s", STR_ARG(more));
+    if ((r->flags & RF_UO) && r->outcome != OUTCOME_OVERFLOW)
+        buf_adds(&text, "; the retry budget or maxRetries allowed no retry");
     print_text(w, "reason", buf_str(&text));
     buf_done(&text);
 }

@@ -56,6 +56,13 @@ def test_retries_do_not_multiply_along_a_chain(mesh):
     assert tries(1, 502) < 10  # three attempts at each of three hops would be 27
     assert 100 < tries(100, 503) < 200
     assert mesh["second"].metric("envoy_cluster_upstream_rq_retry_overflow") > 0
+    call = {"x-request-id": "0b5d3c1e-7a42-4f6b-9c8d-2e1f0a9b8c7d"}
+
+    def explains():
+        mesh["second"].http("http://last:8080/status/503", headers=call)
+        return "allowed no retry" in mesh.control.weft("explain", call["x-request-id"]).stdout
+
+    wait_until("weft explain names the budget", explains)
 
 
 def test_a_rule_that_ejects_nobody_gets_a_warning(mesh):
