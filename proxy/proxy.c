@@ -15,6 +15,8 @@
 #include "proxy/auth/tokens.h"
 #include "proxy/downstream/conn.h"
 #include "proxy/downstream/listener.h"
+#include "proxy/downstream/pressure.h"
+#include "proxy/downstream/shares.h"
 #include "proxy/downstream/tunnel.h"
 #include "proxy/downstream/unix_listener.h"
 #include "proxy/extension/extension.h"
@@ -73,6 +75,7 @@ static const struct worker_module modules[] = {
       [WORKER_CREDS] = conns_review}},
     {{[WORKER_APPLY] = tunnels_apply,    [WORKER_REPORT] = tunnels_report}},
     {{[WORKER_REPORT] = exchanges_report}},
+    {{[WORKER_REPORT] = exchanges_check_silence}},
     {{[WORKER_INIT] = tokens_init,       [WORKER_APPLY] = tokens_trim,
       [WORKER_DONE] = tokens_done}},
     {{[WORKER_INIT] = lua_init,          [WORKER_APPLY] = lua_trim,
@@ -80,6 +83,9 @@ static const struct worker_module modules[] = {
     {{[WORKER_REPORT] = sweep_metrics}},
     {{[WORKER_DONE] = names_done}},
     {{[WORKER_CLOSE] = overload_stop}},
+    {{[WORKER_INIT] = pressure_init,     [WORKER_CLOSE] = pressure_close,
+      [WORKER_DONE] = pressure_done}},
+    {{[WORKER_INIT] = shares_init,       [WORKER_DONE] = shares_done}},
     {{[WORKER_INIT] = mirrors_init,      [WORKER_CLOSE] = mirrors_close_all,
       [WORKER_DONE] = mirrors_done}},
     {{[WORKER_INIT] = export_init,       [WORKER_REPORT] = export_report,
@@ -850,6 +856,18 @@ bool proxy_is_drained(const struct proxy *p)
             return false;
     }
     return true;
+}
+
+bool proxy_has_upstreams(const struct proxy *p)
+{
+    for (size_t i = 0; i < p->shared.worker_count; i++) {
+        const struct live *l = &p->shared.workers[i].live;
+
+        if (atomic_load_explicit(&l->upstreams, memory_order_relaxed) > 0 ||
+            atomic_load_explicit(&l->carriers, memory_order_relaxed) > 0)
+            return true;
+    }
+    return false;
 }
 
 static void do_nothing(struct post *p)

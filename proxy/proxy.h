@@ -106,6 +106,8 @@ struct plaintext *proxy_plaintext(struct proxy *p);
 /* Stop reusing connections and accept nothing new; `proxy_is_drained` when nothing is left. */
 void proxy_drain(struct proxy *p);
 bool proxy_is_drained(const struct proxy *p);
+/* Connections to endpoints may still be sending after the last client has gone. */
+bool proxy_has_upstreams(const struct proxy *p);
 /* The same where another process accepts what is new, at the same sockets: idle clients have LIMIT_RETIRE_IDLE_MS for one more
  * request, and snapshots that come open no sockets. */
 void proxy_retire(struct proxy *p);

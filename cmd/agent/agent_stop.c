@@ -19,6 +19,7 @@
 #include "cmd/agent/restart/handover.h"
 #include "cmd/agent/restart/report.h"
 #include "cmd/agent/state/uplink.h"
+#include "mesh/base/limits.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/os/log.h"
 #include "proxy/proxy.h"
@@ -90,6 +91,16 @@ static bool is_drained(const struct agent *a)
     return proxy_is_drained(a->state.proxy) && (!a->state.is_replaced || !a->parts.names);
 }
 
+/* After an exit, any input would make the kernel drop what it has not sent. So the connections to
+ * endpoints get time to end by themselves. */
+static bool is_finished(struct agent *a)
+{
+    if (!is_drained(a))
+        return false;
+    a->drain_until_ms = MIN(a->drain_until_ms, loop_now_ms(a->state.loop) + LIMIT_WRITE_STALL_MS);
+    return !proxy_has_upstreams(a->state.proxy);
+}
+
 void agent_drain(struct agent *a)
 {
     int64_t late_ms;
@@ -108,7 +119,7 @@ void agent_drain(struct agent *a)
         handover_send_callers(a->handover);
     late_ms = loop_now_ms(a->state.loop) - a->drain_until_ms;
     is_last = handover_end_predecessors(a->handover);
-    if ((is_last || late_ms >= PREDECESSORS_MS) && (late_ms >= 0 || is_drained(a)))
+    if ((is_last || late_ms >= PREDECESSORS_MS) && (late_ms >= 0 || is_finished(a)))
         loop_stop(a->state.loop);
     else
         timer_in(&a->drain_timer, a->drain_until_ms == INT64_MAX ? RETIRE_LOOK_MS : DRAIN_LOOK_MS);

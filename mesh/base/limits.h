@@ -68,11 +68,15 @@
 #define LIMIT_SCRIPT_CALL_MS       10000       /* of a call that names no time */
 
 /* proxy */
-/* Where no rule says otherwise, a silent connection of the mesh is probed after 10 s, and ended 6 s
- * later if nobody answers. */
+/* Where no rule says otherwise, an idle connection of the mesh is probed after 10 s, and ended ten
+ * minutes later if nobody answers. */
 #define LIMIT_PROBE_AFTER_S 10
-#define LIMIT_PROBE_EVERY_S 2
-#define LIMIT_PROBES        3
+#define LIMIT_PROBE_EVERY_S 5
+#define LIMIT_PROBES        120
+/* Silence of a host that is reported gone: its connections are reset. After an outage of 30 s, TCP
+ * may take another 30 s to retransmit. */
+#define LIMIT_GONE_MS 65000
+#define LIMIT_FLUSH_MS 5000 /* without progress, for the bytes that precede a reset: dropped */
 #define LIMIT_SNIFF_MS     5000  /* first bytes on a port of unknown protocol; then opaque */
 /* A client that says nothing, maybe since it waits for the server; then the server is connected, to hear whether it does. */
 #define LIMIT_SILENT_MS         100  /* where mutual TLS may come, too */

@@ -10,6 +10,7 @@
 #include "mesh/os/log.h"
 #include "pki/creds.h"
 #include "proxy/auth/authorize.h"
+#include "proxy/downstream/shares.h"
 #include "proxy/downstream/tunnel.h"
 #include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/exchange.h"
@@ -23,6 +24,7 @@ static step_fn on_extend, on_http, on_tunnel, on_flush, on_closed;
 
 #define ALERT_MS  1000  /* for a client to read why it is refused, and close */
 #define READY_MS  90000 /* longer than the client keeps it */
+#define QUEUE_MS  250   /* for other connections to end */
 #define EXTEND_MS 30000 /* for modules to let a connection go on */
 /* then it takes no further stream, so that firewalls and balancers see the caller again */
 #define MUX_AGE_MS 600000
@@ -34,8 +36,9 @@ static const struct {
     unsigned to;
     int64_t limit_ms; /* 0: the codec or tunnel has its own deadlines */
 } steps[CONN_STATES] = {
-    [CONN_ACCEPT]    = {"accept",    conn_on_accept,    TO(HEADER) | TO(PARK) | TO(HANDSHAKE) | TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), 0},
+    [CONN_ACCEPT]    = {"accept",    conn_on_accept,    TO(HEADER) | TO(QUEUE) | TO(PARK) | TO(HANDSHAKE) | TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), 0},
     [CONN_HEADER]    = {"header",    conn_on_header,    TO(ACCEPT) | TO(CLOSED),                          LIMIT_SNIFF_MS},
+    [CONN_QUEUE]     = {"queue",     conn_on_queue,     TO(ACCEPT) | TO(CLOSED),                          QUEUE_MS},
     [CONN_PARK]      = {"park",      conn_on_park,      TO(ACCEPT) | TO(CLOSED),                          LIMIT_PENDING_MS},
     [CONN_SNIFF]     = {"sniff",     conn_on_sniff,     TO(PARK) | TO(ALERT) | TO(HANDSHAKE) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_SNIFF_MS},
     [CONN_ALERT]     = {"alert",     conn_on_alert,     TO(CLOSED),                                       ALERT_MS},
@@ -299,6 +302,7 @@ static void close_conn(struct conn *c)
     mem_free(c->client.info.labels);
     if (c->is_admitted)
         admission_leave(&w->proxy->admission, &c->client.info.remote);
+    shares_leave(c);
     callers_leave(&w->proxy->callers, &c->peer);
     if (c->drained_port)
         draining_leave(w->proxy->draining, c->drained_port);

@@ -23,6 +23,7 @@ struct wasm_relay;
 enum conn_state {
     CONN_ACCEPT,
     CONN_HEADER, /* of the PROXY protocol */
+    CONN_QUEUE,  /* its service or its client has too many connections */
     CONN_PARK,
     CONN_SNIFF,
     CONN_ALERT, /* its server name or its handshake was refused */
@@ -64,8 +65,9 @@ struct conn {
     bool relays_http;        /* what follows CONN_EXTEND */
     bool had_application;    /* one listened when CONN_READY began */
     bool aborted;
-    bool has_header;       /* the PROXY header has been read */
-    bool is_admitted;      /* counted in the limit per source address */
+    bool has_header;  /* the PROXY header has been read */
+    bool is_admitted; /* counted in the limit per source address */
+    bool has_queued;
     bool is_plaintext;     /* counted as a plaintext caller */
     uint16_t drained_port; /* the draining port at which it is counted; 0: none */
     struct http1 http1;
@@ -73,6 +75,8 @@ struct conn {
     struct tunnel *tunnel;
     struct conn_mux *mux;
     struct wasm_relay *relay; /* has the client's io; NULL: there is no such module */
+    struct progress progress;
+    uint64_t share_keys[2]; /* where it counts (shares.c); 0: nowhere */
     int64_t started_ms, started_wall_ms;
 };
 

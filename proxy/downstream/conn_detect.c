@@ -7,6 +7,7 @@
 #include "mesh/snapshot/directory.h"
 #include "proxy/auth/authenticate.h"
 #include "proxy/downstream/origdst.h"
+#include "proxy/downstream/shares.h"
 #include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/route.h"
 #include "proxy/wire/proxy_header.h"
@@ -60,6 +61,25 @@ static enum conn_state park(struct conn *c, struct str service)
     c->client.info.listener = NULL;
     worker_park(c->client.worker, &c->park, &c->task, N_WAKE, service);
     return CONN_PARK;
+}
+
+/* A short wait lets a burst pass, and slows a client that reconnects at once. */
+static enum conn_state queue(struct conn *c)
+{
+    if (c->has_queued || !shares_allow_waiting(c->client.worker)) {
+        shares_report_refusal(c);
+        return refuse(c, OUTCOME_OVERLOAD);
+    }
+    c->has_queued = true;
+    snap_unref(c->snap); /* conn_on_accept takes the current one again */
+    c->snap = NULL;
+    c->client.info.listener = NULL;
+    return CONN_QUEUE;
+}
+
+enum conn_state conn_on_queue(struct conn *c)
+{
+    return c->timed_out ? CONN_ACCEPT : CONN_QUEUE;
 }
 
 static enum conn_state start_tls(struct conn *c);
@@ -119,6 +139,8 @@ enum conn_state conn_on_accept(struct conn *c)
         return CONN_HEADER;
     if (c->client.info.kind == LISTENER_GATEWAY && !admit(c))
         return refuse(c, OUTCOME_SOURCE_FULL);
+    if (c->client.info.kind != LISTENER_GATEWAY && !shares_enter(c))
+        return queue(c);
     if (c->client.info.listener->is_pending)
         return park(
             c, snapshot_awaited(c->snap->root, c->client.info.listener, &c->client.info.original));

@@ -27,6 +27,7 @@ void conn_join_drain(struct conn *c); /* if its port drains */
 
 enum conn_state conn_on_accept(struct conn *c);
 enum conn_state conn_on_header(struct conn *c);
+enum conn_state conn_on_queue(struct conn *c);
 enum conn_state conn_on_park(struct conn *c);
 enum conn_state conn_on_sniff(struct conn *c);
 enum conn_state conn_on_alert(struct conn *c);
@@ -61,5 +62,6 @@ enum conn_state conn_on_ready(struct conn *c);
 
 /* ---- conns.c ---- */
 
+void conn_abort(struct conn *c, enum outcome why); /* it closes at its next turn */
 /* Is it plaintext at a port that is STRICT in the current snapshot? */
 bool conn_violates_strict(const struct conn *c);

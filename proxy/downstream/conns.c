@@ -7,8 +7,7 @@
 #include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/exchange.h"
 
-/* The connection closes at its next turn. */
-static void abort_conn(struct conn *c, enum outcome why)
+void conn_abort(struct conn *c, enum outcome why)
 {
     if (c->outcome == OUTCOME_NONE)
         c->outcome = why;
@@ -44,7 +43,7 @@ unsigned conn_evict(struct worker *w)
 
         if (!is_idle(c))
             continue;
-        abort_conn(c, OUTCOME_EVICTED);
+        conn_abort(c, OUTCOME_EVICTED);
         count++;
     }
     if (count > 0)
@@ -82,7 +81,7 @@ void conns_apply(struct worker *w)
         conn_set_http1(c);
         review_kept(c);
         if ((c->state == CONN_HTTP || c->state == CONN_TUNNEL) && conn_violates_strict(c))
-            abort_conn(c, OUTCOME_STRICT_PLAINTEXT);
+            conn_abort(c, OUTCOME_STRICT_PLAINTEXT);
         else
             recheck_requests(c);
     }
@@ -104,7 +103,7 @@ void conns_revoke(struct worker *w)
             (c->mux && io_is_revoked(mux_io(conn_mux(c)))) ||
             (c->relay && io_is_revoked(wasm_relay_client(c->relay))) ||
             (c->tunnel && (io_is_revoked(&c->tunnel->down) || io_is_revoked(&c->tunnel->up))))
-            abort_conn(c, OUTCOME_EJECTED);
+            conn_abort(c, OUTCOME_EJECTED);
     }
 }
 
@@ -129,7 +128,7 @@ void conns_drain_port(struct worker *w, uint16_t port, bool at_once)
             continue;
         conn_join_drain(c);
         if (at_once && c->client.info.kind != LISTENER_OUTBOUND)
-            abort_conn(c, OUTCOME_DRAINED);
+            conn_abort(c, OUTCOME_DRAINED);
         else if (c->drained_port && c->state == CONN_HTTP)
             conn_drain(c);
     }
@@ -138,5 +137,5 @@ void conns_drain_port(struct worker *w, uint16_t port, bool at_once)
 void conns_abort_all(struct worker *w)
 {
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next)
-        abort_conn(CONTAINER(at, struct conn, link), OUTCOME_DRAINED);
+        conn_abort(CONTAINER(at, struct conn, link), OUTCOME_DRAINED);
 }

@@ -8,6 +8,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/port_bind.h"
 #include "proxy/downstream/conn.h"
+#include "proxy/downstream/shares.h"
 #include "proxy/worker/owner.h"
 
 enum { N_ACCEPT = 1, N_PAUSE = 2 };
@@ -90,10 +91,14 @@ bool listener_is_full(const struct worker *w)
     return atomic_load_explicit(&w->load, memory_order_relaxed) >= w->proxy->admission.per_worker || overload_is_closed(&w->proxy->overload);
 }
 
-static void pause_accept(struct listener_socket *l, int64_t ms)
+static void pause_accept(struct listener_socket *l)
 {
+    bool has_evicted = conn_evict(l->worker) > 0;
+
+    if (!has_evicted && !overload_is_closed(&l->worker->proxy->overload))
+        shares_report_full(l->worker);
     watch_want(&l->watch, false, false);
-    timer_in(&l->pause, ms);
+    timer_in(&l->pause, has_evicted ? ROOM_MS : PAUSE_MS);
 }
 
 static void run(struct task *t, unsigned notes)
@@ -106,14 +111,14 @@ static void run(struct task *t, unsigned notes)
         int fd;
 
         if (listener_is_full(l->worker)) {
-            pause_accept(l, conn_evict(l->worker) ? ROOM_MS : PAUSE_MS);
+            pause_accept(l);
             return;
         }
         fd = accept4(l->watch.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) {
             dispatch(l, fd);
         } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
-            pause_accept(l, conn_evict(l->worker) ? ROOM_MS : PAUSE_MS);
+            pause_accept(l);
             return;
         } else if (errno == EAGAIN) {
             return;

@@ -12,7 +12,9 @@
 #include "proxy/http/route.h"
 #include "proxy/telemetry/evaluate.h"
 #include "proxy/upstream/balance_hash.h"
+#include "proxy/upstream/gone.h"
 #include "proxy/upstream/pick.h"
+#include "proxy/wire/budget.h"
 #include "proxy/wire/silence.h"
 #include "proxy/wire/sniff.h"
 #include "proxy/worker/names.h"
@@ -29,13 +31,15 @@ enum {
 #define TRIES_MAX      3
 #define READ_BYTES     (64u << 10)
 #define BULK_BYTES     (4u << 20)
-#define FINISH_POLL_MS 2
+#define POLL_MS_MIN    2
+#define POLL_MS_MAX    250
+#define FAREWELL_BYTES 256u  /* a client's last message, which an endpoint may not wait for */
 #define TLS_HANDSHAKE  0x16  /* the first byte of a ClientHello */
-#define QUIET_MS       60000 /* liveness is checked for this long after the last byte */
+#define QUIET_MS       10000 /* without a byte: liveness is checked only this often */
 
 typedef enum tunnel_state step_fn(struct tunnel *t);
 
-static step_fn on_filter, on_choose, on_name, on_connect, on_relay, on_over;
+static step_fn on_filter, on_choose, on_name, on_connect, on_relay, on_flush, on_over;
 
 #define TO(state) BIT(TUNNEL_##state)
 
@@ -49,7 +53,8 @@ static const struct {
     [TUNNEL_CHOOSE]  = {"choose",  on_choose,  TO(NAME) | TO(CONNECT) | TO(OVER)},
     [TUNNEL_NAME]    = {"name",    on_name,    TO(CHOOSE) | TO(OVER)},             /* LIMIT_PENDING_MS */
     [TUNNEL_CONNECT] = {"connect", on_connect, TO(CHOOSE) | TO(RELAY) | TO(OVER)}, /* the upstream has the deadline */
-    [TUNNEL_RELAY]   = {"relay",   on_relay,   TO(OVER)},                          /* idle timer */
+    [TUNNEL_RELAY]   = {"relay",   on_relay,   TO(FLUSH) | TO(OVER)},              /* idle timer */
+    [TUNNEL_FLUSH]   = {"flush",   on_flush,   TO(OVER)},                          /* LIMIT_FLUSH_MS */
     [TUNNEL_OVER]    = {"over",    on_over,    0},
 };
 /* clang-format on */
@@ -384,18 +389,19 @@ static enum tunnel_state on_connect(struct tunnel *t)
 
 /* ---- relay ---- */
 
-/* Relay bytes in one direction. False if either side has failed. */
-static bool relay(struct tunnel *t, struct io *from, struct io *to, bool *ended, bool *is_empty,
+/* Relay bytes in one direction, until either side fails or the tunnel has an outcome. */
+static void relay(struct tunnel *t, struct io *from, struct io *to, bool *ended, bool *is_empty,
                   uint64_t *count)
 {
     size_t budget = LIMIT_TURN_BYTES;
     /* a receiver that keeps up gets larger writes, which make fewer packets */
-    size_t pending_max = io_pending(to) == 0 && *count >= BULK_BYTES ? budget : LIMIT_STREAM_HIGH;
+    bool is_bulk = *count >= BULK_BYTES && !budget_is_tight();
+    bool keeps_up = is_bulk && io_pending(to) == 0;
     struct bytes b;
 
     bytes_init(&b);
-    while (!*ended && !*is_empty && budget > 0 && io_pending(to) < pending_max) {
-        size_t n = *count >= BULK_BYTES ? splice_move(&t->worker->pipe, from, to, budget) : 0;
+    while (!*ended && !*is_empty && budget > 0 && !io_is_broken(to) && (keeps_up || io_room(to))) {
+        size_t n = is_bulk ? splice_move(&t->worker->pipe, from, to, budget) : 0;
         bool was_spliced = n > 0;
         enum io_step step =
             was_spliced ? IO_OK : io_read(from, &b, MIN(budget, (size_t)READ_BYTES), &n);
@@ -404,24 +410,21 @@ static bool relay(struct tunnel *t, struct io *from, struct io *to, bool *ended,
             *ended = true;
             io_shutdown(to);
         } else if (step == IO_FAILED || (from == &t->down && !screen(t, &b))) {
-            bytes_done(&b);
-            return false;
+            break;
         }
         *is_empty = step == IO_AGAIN || (step == IO_OK && (was_spliced ? n < budget : !from->more));
         if (n > 0) {
             *count += n;
             t->moved_ms = now(t);
             budget -= n;
-            if (io_write(to, &b) != IO_OK)
-                return false;
+            (void)io_write(to, &b); /* a failure ends the loop */
         }
     }
     bytes_done(&b);
     if (!*ended)
-        io_want_read(from, io_pending(to) < LIMIT_STREAM_HIGH);
+        io_want_read(from, io_room(to) > 0);
     if (budget == 0) /* more may be there: come back after the others */
         task_wake(from->task, N_GO);
-    return true;
 }
 
 /* Record a server-first protocol, so that later connections skip detection. */
@@ -500,17 +503,32 @@ static enum tunnel_state check_limits(struct tunnel *t)
     return TUNNEL_RELAY;
 }
 
-/* Both sides have ended. Poll until the last bytes are written, for which there is no event. */
+/* There is no event for acknowledgements. The longer nothing moves, the rarer the looks. */
+static void poll_progress(struct tunnel *t, size_t left)
+{
+    if (left != t->unconfirmed)
+        t->moved_ms = now(t);
+    t->unconfirmed = left;
+    timer_in(&t->timer, MIN(MAX((now(t) - t->moved_ms) / 2, POLL_MS_MIN), POLL_MS_MAX));
+}
+
+/* The kernel is not asked about a program of this host. */
+static size_t count_unconfirmed(struct tunnel *t)
+{
+    enum listener_kind kind = t->conn->client.info.kind;
+
+    return (kind == LISTENER_INBOUND ? io_pending(&t->up) : io_unconfirmed(&t->up)) +
+           (kind == LISTENER_OUTBOUND ? io_pending(&t->down) : io_unconfirmed(&t->down));
+}
+
+/* Both sides have ended. Wait until the last bytes have arrived. */
 static enum tunnel_state finish(struct tunnel *t)
 {
-    size_t left = io_pending(&t->up) + io_pending(&t->down);
+    size_t left = count_unconfirmed(t);
 
-    if (io_is_shut(&t->up) && io_is_shut(&t->down))
+    if (left == 0 && io_is_shut(&t->up) && io_is_shut(&t->down))
         return end(t, OUTCOME_TUNNEL_DONE);
-    if (left != t->unsent)
-        t->moved_ms = now(t);
-    t->unsent = left;
-    timer_in(&t->timer, FINISH_POLL_MS);
+    poll_progress(t, left);
     return TUNNEL_RELAY;
 }
 
@@ -527,12 +545,14 @@ static bool was_refused_there(const struct tunnel *t)
 }
 
 /* A caller that has had a response and has closed its socket misses nothing, however the endpoint
- * closes. Some reset the connection, and agents of release 329fc86 send no close_notify. */
-static enum outcome upstream_failure(const struct tunnel *t)
+ * closes, unless its own data is lost. Some endpoints reset the connection, and agents of release
+ * 0.2.0 send no close_notify. */
+static enum outcome upstream_failure(struct tunnel *t)
 {
     const struct connection_info *client = &t->conn->client.info;
 
     return client->kind == LISTENER_OUTBOUND && t->down_ended && t->info.bytes_sent > 0 &&
+                   io_unconfirmed(&t->up) <= FAREWELL_BYTES &&
                    io_peer_has_left(&t->down, &client->original)
                ? OUTCOME_TUNNEL_DONE
                : OUTCOME_UPSTREAM_CUT;
@@ -546,18 +566,44 @@ static enum tunnel_state on_relay(struct tunnel *t)
         return end(t, OUTCOME_UPSTREAM_CUT);
     if (t->is_guess && read_first_bytes(t) == TUNNEL_OVER)
         return TUNNEL_OVER;
-    if (!relay(t, &t->down, &t->up, &t->down_ended, &t->down_empty, &t->info.bytes_received))
-        return end(t, t->up.failed && !t->down.failed ? OUTCOME_UPSTREAM_CUT : OUTCOME_CLIENT_GONE);
-    if (!relay(t, &t->up, &t->down, &t->up_ended, &t->up_empty, &t->info.bytes_sent)) {
-        if (t->is_guess && was_refused_there(t) && return_silent(t))
-            return TUNNEL_OVER;
-        return end(t, t->down.failed && !t->up.failed ? OUTCOME_CLIENT_GONE : upstream_failure(t));
-    }
+    relay(t, &t->down, &t->up, &t->down_ended, &t->down_empty, &t->info.bytes_received);
+    if (t->info.outcome != OUTCOME_NONE)
+        return TUNNEL_OVER;
+    relay(t, &t->up, &t->down, &t->up_ended, &t->up_empty, &t->info.bytes_sent);
+    if (t->is_guess && was_refused_there(t) && return_silent(t))
+        return TUNNEL_OVER;
     if (!t->has_spoken)
         note_speaker(t);
-    if (t->up.failed || t->down.failed)
-        return end(t, t->up.failed ? upstream_failure(t) : OUTCOME_CLIENT_GONE);
-    return t->down_ended && t->up_ended ? finish(t) : TUNNEL_RELAY;
+    if (!io_is_broken(&t->up) && !io_is_broken(&t->down))
+        return t->down_ended && t->up_ended ? finish(t) : TUNNEL_RELAY;
+    t->is_up_broken = io_is_broken(&t->up);
+    t->moved_ms = now(t);
+    return TUNNEL_FLUSH;
+}
+
+/* A server may answer and close with unread input, which resets the connection. Its answer must
+ * arrive before the reset is passed on. */
+static enum tunnel_state on_flush(struct tunnel *t)
+{
+    struct io *from = t->is_up_broken ? &t->up : &t->down;
+    struct io *to = t->is_up_broken ? &t->down : &t->up;
+    size_t left;
+
+    io_want_read(to, false);
+    if (t->is_up_broken)
+        relay(t, from, to, &t->up_ended, &t->up_empty, &t->info.bytes_sent);
+    else
+        relay(t, from, to, &t->down_ended, &t->down_empty, &t->info.bytes_received);
+    if (t->info.outcome != OUTCOME_NONE)
+        return TUNNEL_OVER;
+    left = io_unconfirmed(to);
+    if ((left > 0 || !(from->failed || from->eof_in)) && !io_is_broken(to)) {
+        t->up_empty = t->down_empty = false; /* the next read reports the failure */
+        poll_progress(t, left);
+        if (now(t) - t->moved_ms < LIMIT_FLUSH_MS)
+            return TUNNEL_FLUSH;
+    }
+    return end(t, t->is_up_broken ? upstream_failure(t) : OUTCOME_CLIENT_GONE);
 }
 
 static enum tunnel_state on_over(struct tunnel *t)
@@ -641,15 +687,24 @@ static void report(struct tunnel *t)
     t->reported_ms = now(t);
 }
 
-/* Detect an endpoint that vanished without closing, within seconds of sending to it. */
+/* Detect an endpoint that does not answer, within seconds of sending to it. */
 static void check_liveness(struct tunnel *t)
 {
-    int64_t still_ms = now(t) - t->moved_ms;
+    const struct addr *to = &t->info.upstream_host;
+    int64_t silent_ms;
 
-    if (t->state != TUNNEL_RELAY || t->is_lost || still_ms > QUIET_MS || !io_is_silent(&t->up))
+    if (t->state != TUNNEL_RELAY ||
+        (now(t) - t->moved_ms > QUIET_MS && now(t) - t->checked_ms < QUIET_MS))
         return;
-    t->is_lost = true;
-    task_wake(&t->task, N_GO);
+    silent_ms = io_silent_ms(&t->up);
+    if (silent_ms == 0) {
+        t->checked_ms = now(t);
+        return;
+    }
+    t->is_lost =
+        gone_note_silence(t->view, t->info.endpoint ? to : NULL, &t->up, silent_ms, now(t));
+    if (t->is_lost)
+        task_wake(&t->task, N_GO);
 }
 
 void tunnels_report(struct worker *w)
@@ -736,6 +791,8 @@ void tunnel_close(struct tunnel *t)
 {
     if (t->info.outcome == OUTCOME_NONE)
         t->info.outcome = t->conn->outcome != OUTCOME_NONE ? t->conn->outcome : OUTCOME_DRAINED;
+    if (t->info.outcome == OUTCOME_DRAINED && count_unconfirmed(t) > 0)
+        t->info.flags |= RF_LR;
     t->info.flags |= t->conn->client.flags;
     open_series(t);
     report(t);

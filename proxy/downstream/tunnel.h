@@ -5,9 +5,10 @@
  *            both directions have ended.
  * Ownership: the connection's; it notes `done_note` to the connection's task when it is over, and
  *            tunnel_close frees it.
- * Pressure:  a side is not read while the other's output is above LIMIT_STREAM_HIGH; it goes on
- *            below LIMIT_STREAM_LOW. An end of data is passed on as such (half-close), per
- *            direction.
+ * Pressure:  a side is not read while the other has no room (io_room).
+ * Ends:      an end of data is passed on as such (half-close), per direction, and a failure as a
+ *            reset behind the data that preceded it. The tunnel lasts until other hosts have
+ *            acknowledged its data.
  * Guesses:   a client that was silent may be waiting for the server's greeting, or be late. If its
  *            bytes come first, conn.c gets the connection back to see what they are, and the server
  *            has had a connection without a byte. It gets it back as well, once, where policy
@@ -28,6 +29,7 @@ enum tunnel_state {
     TUNNEL_NAME,
     TUNNEL_CONNECT,
     TUNNEL_RELAY,
+    TUNNEL_FLUSH, /* one side has failed; what it sent before still goes to the other */
     TUNNEL_OVER,
     TUNNEL_STATES
 };
@@ -71,7 +73,9 @@ struct tunnel {
     int64_t idle_ms_max, age_ms_max; /* 0: no limit */
     bool is_lost;                    /* the endpoint's host does not answer any more */
     int64_t moved_ms, began_ms;      /* last time a byte moved; when both sides were connected */
-    size_t unsent;                   /* what waited to be written when both sides had ended */
+    int64_t checked_ms;              /* the last look for silence */
+    size_t unconfirmed;              /* bytes, at the last look */
+    bool is_up_broken;               /* TUNNEL_FLUSH: which side has failed */
 };
 
 /* Takes over the io and the bytes read so far. */

@@ -21,6 +21,7 @@ struct attempt {
     struct stream *stream; /* NULL until connected */
     struct breaker *counted; /* for upstream_request_end */
     bool head_sent, reused, timed_out;
+    bool is_silent; /* its connection is, and another endpoint is likely to answer */
     bool is_answered; /* the head of the application's response has arrived */
     bool is_judged;   /* the verdict on the endpoint has been reported */
     int64_t started_ms;

@@ -538,6 +538,13 @@ static enum outcome outcome_of_reset(enum stream_reset r)
     return OUTCOME_UPSTREAM_CLOSED;
 }
 
+static bool would_retry(const struct exchange *x, enum outcome why)
+{
+    return can_repeat(x) &&
+           (is_stale(x, why) || (x->retries < x->retry->attempts &&
+                                 route_retry_wanted(x->retry, why, NULL, x->retry_names, true)));
+}
+
 static enum exchange_state on_await(struct exchange *x)
 {
     struct attempt *a = x->attempt;
@@ -562,6 +569,8 @@ static enum exchange_state on_await(struct exchange *x)
         return try_failed(x, timeout_of(x), NULL);
     if (a->timed_out)
         return try_failed(x, OUTCOME_TRY_TIMEOUT, NULL);
+    if (a->is_silent && would_retry(x, OUTCOME_UPSTREAM_CLOSED))
+        return try_failed(x, OUTCOME_UPSTREAM_CLOSED, NULL);
     exchange_pump_request(x);
     return EXCHANGE_AWAIT;
 }

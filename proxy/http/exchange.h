@@ -86,6 +86,7 @@ struct exchange {
     struct grpc_frames up_messages, down_messages; /* of a gRPC call: the caller's, the endpoint's */
     uint64_t up_reported, down_reported;           /* how many of them are in the metrics */
     struct timer report;                           /* of the messages of a long call */
+    struct progress progress;
     struct arena arena;
     _Alignas(max_align_t) char first[LIMIT_HEAD_ARENA];
 };
@@ -99,3 +100,4 @@ void exchange_recheck(struct exchange *x);
 void exchange_abort(struct exchange *x, enum outcome why);
 /* Note those that wait for an answer for long, for people who ask why (recorder.h). */
 void exchanges_report(struct worker *w);
+void exchanges_check_silence(struct worker *w);

@@ -133,6 +133,7 @@ static void carrier_close(struct carrier *c)
     mux_report_fault(c->mux, &c->addr);
     agent_dials_close(&c->movers);
     mux_close(c->mux);
+    stat_sub(&c->worker->live.carriers, 1);
     timer_stop(&c->idle);
     task_forget(&c->task);
     list_remove(&c->link);
@@ -263,6 +264,7 @@ bool carriers_add(struct agent_peer *p, struct upstream *u, const struct upstrea
     timer_init(&c->idle, &c->task, N_TIMER);
     list_init(&c->movers);
     list_push(&p->carriers, &c->link);
+    stat_add(&u->worker->live.carriers, 1);
     c->mux = mux_client_new(&u->io, &ops, c);
     open_stream(u, earlier ? earlier : c);
     sample_path(c);
@@ -294,10 +296,11 @@ static void give_up_if_revoked(struct carrier *c)
         io_give_up(mux_io(c->mux));
 }
 
-static void give_up_if_silent(struct carrier *c)
+/* Its established streams wait for the path to return. */
+static void abandon_if_silent(struct carrier *c)
 {
-    if ((!mux_is_empty(c->mux) || !mux_has_room(c->mux)) && io_is_silent(mux_io(c->mux)))
-        io_give_up(mux_io(c->mux));
+    if (io_is_silent(mux_io(c->mux)))
+        mux_abandon(c->mux);
 }
 
 void carriers_retire(struct agent_peer *p)
@@ -312,7 +315,7 @@ void carriers_revoke(struct agent_peer *p)
 
 void carriers_sweep(struct agent_peer *p)
 {
-    each_carrier(p, give_up_if_silent);
+    each_carrier(p, abandon_if_silent);
 }
 
 void carriers_close(struct agent_peer *p)

@@ -2,6 +2,7 @@
  * shutdown.
  */
 #include "mesh/base/mem.h"
+#include "proxy/upstream/gone.h"
 #include "proxy/upstream/reach.h"
 #include "proxy/upstream/upstream_parts.h"
 #include "proxy/wire/silence.h"
@@ -83,17 +84,34 @@ void upstream_set_endpoints(struct worker *w, struct endpoint_set *set)
     abandon_dials(w, v);
 }
 
-/* Detect slow connects, and peers that vanished without closing. */
+/* A silent connection takes no further request. */
+static void check_silence(struct upstream *u, int64_t now_ms)
+{
+    int64_t silent_ms = io_silent_ms(&u->codec->io);
+    bool has_endpoint = u->pool && u->pool->has_endpoint;
+
+    if (silent_ms == 0)
+        return;
+    if (u->view && u->codec->streams > 0 &&
+        gone_note_silence(u->view, has_endpoint ? &u->addr : NULL, &u->codec->io, silent_ms,
+                          now_ms))
+        io_give_up(&u->codec->io);
+    if (u->state != UPSTREAM_READY || u->codec->draining)
+        return;
+    pool_leave(u);
+    codec_drain(u->codec);
+}
+
+/* Detect slow connects, and peers that do not answer. */
 static void check_liveness(struct upstream *u, int64_t now_ms)
 {
-    bool is_lost = u->codec && u->codec->streams > 0 && io_is_silent(&u->codec->io);
     bool is_waiting =
         u->state == UPSTREAM_CONNECT || u->state == UPSTREAM_STREAM || u->state == UPSTREAM_CONFIRM;
 
-    if (u->view && (is_lost || (is_waiting && now_ms - u->began_ms > SLOW_MS)))
+    if (u->view && is_waiting && now_ms - u->began_ms > SLOW_MS)
         reach_failed(u->view, &u->addr, now_ms);
-    if (is_lost)
-        io_give_up(&u->codec->io);
+    if (u->codec)
+        check_silence(u, now_ms);
 }
 
 void upstream_revoke(struct worker *w)

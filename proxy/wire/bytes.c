@@ -42,7 +42,8 @@ struct free_slices {
 struct pool {
     struct free_slices small, slices;
     struct piece *pieces;
-    size_t live, peak;
+    size_t live, peak; /* slices */
+    size_t held;       /* bytes */
     bool skips_wiping;
 };
 
@@ -68,6 +69,7 @@ static struct slice *slice_new(size_t cap)
         s->cap = cap;
     }
     pool.live++;
+    pool.held += s->cap;
     pool.peak = MAX(pool.peak, pool.live);
     s->next = NULL;
     s->refs = 1;
@@ -82,6 +84,7 @@ static void slice_unref(struct slice *s)
     if (--s->refs > 0)
         return;
     pool.live--;
+    pool.held -= s->cap;
     to = free_slices_of(s->cap);
     if (!to || to->count >= POOL_KEEP) {
         mem_free(s);
@@ -345,6 +348,15 @@ size_t bytes_copy_out(const struct bytes *b, size_t offset, void *out, size_t ma
     return done;
 }
 
+size_t bytes_footprint(const struct bytes *b)
+{
+    size_t sum = 0;
+
+    for (const struct piece *p = b->first; p && p->n > 0; p = p->next)
+        sum += MAX(p->slice->cap / p->slice->refs, (size_t)p->n);
+    return sum;
+}
+
 size_t bytes_iov(const struct bytes *b, struct iovec *iov, size_t max)
 {
     size_t count = 0;
@@ -427,6 +439,11 @@ void bytes_pool_skip_wiping(void)
 size_t bytes_pool_live(void)
 {
     return pool.live;
+}
+
+size_t bytes_pool_held(void)
+{
+    return pool.held;
 }
 
 size_t bytes_pool_take_peak(void)

@@ -38,6 +38,9 @@ struct str bytes_front(const struct bytes *b);
 struct str bytes_flat(struct bytes *b, size_t n);
 size_t bytes_copy_out(const struct bytes *b, size_t offset, void *out, size_t max);
 
+/* The memory that the chain's bytes occupy; a shared slice counts in part. */
+size_t bytes_footprint(const struct bytes *b);
+
 /* Room for reading into: a writable tail of at least 1 byte; then bytes_commit what was filled. */
 void *bytes_tail(struct bytes *b, size_t *room);
 /* Instead of bytes_init: room for `n` bytes in one run, and for little more. */
@@ -53,6 +56,7 @@ ssize_t bytes_readv(struct bytes *b, int fd, size_t max);
 void bytes_pool_trim(void);
 /* Slices in use by the calling thread: the leak ledger. */
 size_t bytes_pool_live(void);
+size_t bytes_pool_held(void);      /* their size in bytes */
 size_t bytes_pool_take_peak(void); /* the most that were in use since the last call */
 /* Slices are wiped when they return to the pool, because documents with private keys pass through
  * them. A thread that only proxies traffic calls this to save that work. */

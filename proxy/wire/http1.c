@@ -24,6 +24,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
+#include "proxy/wire/silence.h"
 
 enum { N_TIMER = 1 << IO_NOTE_BITS, N_KICK = 2 << IO_NOTE_BITS };
 
@@ -107,8 +108,21 @@ static void begin_idle(struct http1 *c)
     http1_wake_by(c, idle_until(c));
 }
 
-static void stop(struct http1 *c)
+/* Would a plain close look like the end of a body that is incomplete? */
+static bool is_cut(const struct http1 *c)
 {
+    bool ends_by_close = (c->codec.is_server && c->out_framing == HTTP_BODY_CLOSE) ||
+                         c->out_framing == HTTP_BODY_TUNNEL;
+
+    return ends_by_close && ((c->stream && c->stream->out_head_sent && !c->stream->out_ended) ||
+                             (!c->codec.io.paired && io_pending(&c->codec.io) > 0));
+}
+
+static void stop(struct http1 *c, enum stream_reset why)
+{
+    if (is_cut(c))
+        io_reset(&c->codec.io);
+    detach_reset(c, why);
     io_close(&c->codec.io);
     bytes_done(&c->in);
     c->readable = false;
@@ -117,14 +131,7 @@ static void stop(struct http1 *c)
 /* Leaves the stream, if any, to its owner and closes; for use outside the driver too. */
 void http1_end_now(struct http1 *c, enum stream_reset why)
 {
-    bool cut = c->stream && c->stream->out_head_sent && !c->stream->out_ended &&
-               ((c->codec.is_server && c->out_framing == HTTP_BODY_CLOSE) ||
-                c->out_framing == HTTP_BODY_TUNNEL);
-
-    detach_reset(c, why);
-    if (cut)
-        io_reset(&c->codec.io); /* a plain end would look like the end of the body */
-    stop(c);
+    stop(c, why);
     c->state = ST_OVER;
     http1_kick(c);
 }
@@ -277,12 +284,11 @@ static void enter(struct http1 *c, enum state next)
     case ST_LINGER:
         io_shutdown(&c->codec.io);
         c->stall_ms = http1_now_ms(c);
-        c->stall_mark = c->codec.io.bytes_out;
+        c->stall_mark = UINT64_MAX;
         http1_wake_by(c, c->stall_ms + (c->codec.io.eof_in ? LINGER_POLL_MS : LIMIT_LINGER_MS));
         break;
     case ST_OVER:
-        detach_reset(c, STREAM_RESET_CLOSED);
-        stop(c);
+        stop(c, STREAM_RESET_CLOSED);
         break;
     case ST_EXCHANGE:
     case ST_UPGRADED:
@@ -396,6 +402,27 @@ static enum state on_end_of_input(struct http1 *c)
     return ST_OVER;
 }
 
+/* Input after a close would make the kernel drop what the peer has not acknowledged. Returns when
+ * to look again, or 0 to close. */
+static int64_t linger_until(struct http1 *c)
+{
+    struct io *io = &c->codec.io;
+    int64_t now = http1_now_ms(c), due;
+    size_t left;
+
+    if (io->eof_in && io_is_shut(io))
+        return 0;
+    left = io_unconfirmed(io);
+    if (left > 0 && left != c->stall_mark) {
+        c->stall_mark = left;
+        c->stall_ms = now;
+    }
+    due = c->stall_ms + (left == 0 && io_is_shut(io) ? LIMIT_LINGER_MS : LIMIT_WRITE_STALL_MS);
+    if (now >= due || io_is_broken(io))
+        return 0;
+    return MIN(due, now + (io->eof_in ? LINGER_POLL_MS : LIMIT_LINGER_MS));
+}
+
 static enum state on_timer(struct http1 *c)
 {
     int64_t now = http1_now_ms(c), due = 0;
@@ -421,7 +448,7 @@ static enum state on_timer(struct http1 *c)
         due = c->stall_ms + LIMIT_WRITE_STALL_MS;
         if (now >= due) {
             c->codec.failure = "the peer takes no bytes";
-            detach_reset(c, STREAM_RESET_TIMEOUT);
+            stop(c, STREAM_RESET_TIMEOUT);
             return ST_OVER;
         }
         if (c->half_closed && is_asked(c)) {
@@ -438,16 +465,9 @@ static enum state on_timer(struct http1 *c)
         }
         break;
     case ST_LINGER:
-        if (c->codec.io.eof_in && io_is_shut(&c->codec.io))
+        due = linger_until(c);
+        if (due == 0)
             return ST_OVER;
-        if (moved && !io_is_shut(&c->codec.io)) {
-            c->stall_mark = c->codec.io.bytes_out;
-            c->stall_ms = now;
-        }
-        due = c->stall_ms + (io_is_shut(&c->codec.io) ? LIMIT_LINGER_MS : LIMIT_WRITE_STALL_MS);
-        if (now >= due)
-            return ST_OVER;
-        due = MIN(due, now + (c->codec.io.eof_in ? LINGER_POLL_MS : LIMIT_LINGER_MS));
         break;
     case ST_UPGRADED:
     case ST_OVER:
@@ -620,11 +640,10 @@ void http1_take_io(struct http1 *c, struct io *to, struct task *task, unsigned n
 
 void http1_close(struct http1 *c)
 {
-    detach_reset(c, STREAM_RESET_LOCAL);
+    stop(c, STREAM_RESET_LOCAL);
     if (c->h2c_request)
         stream_free(c->h2c_request);
     c->h2c_request = NULL;
-    stop(c);
     timer_stop(&c->timer);
     task_forget(&c->task);
     c->state = ST_OVER;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "mesh/base/limits.h"
+#include "proxy/wire/budget.h"
 #include "mesh/base/mem.h"
 
 #define BLANK_LINES_MAX   4u
@@ -339,7 +340,9 @@ enum state http1_take_response(struct http1 *c, bool *more)
 
 static size_t in_room(const struct stream *s)
 {
-    return s->in.n < LIMIT_STREAM_HIGH ? LIMIT_STREAM_HIGH - s->in.n : 0;
+    size_t mark = budget_mark();
+
+    return s->in.n < mark ? mark - s->in.n : 0;
 }
 
 static size_t take_body(struct http1 *c, uint64_t max)

@@ -330,12 +330,11 @@ static void op_send_trailers(struct stream *s, const struct http_field *fields, 
 
 static size_t op_room(const struct stream *s)
 {
-    const struct http1 *c = CONTAINER(s->codec, struct http1, codec);
-    size_t pending = io_pending(&c->codec.io);
+    struct http1 *c = CONTAINER(s->codec, struct http1, codec);
 
     if (c->out_framing == HTTP_BODY_TUNNEL && !c->codec.is_server && !s->in_has_head)
         return 0; /* not before the 101; but still when the peer has ended its way */
-    return pending < LIMIT_STREAM_HIGH ? LIMIT_STREAM_HIGH - pending : 0;
+    return io_room(&c->codec.io);
 }
 
 static void op_consumed(struct stream *s)

@@ -11,6 +11,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
+#include "proxy/wire/silence.h"
 
 enum { N_TIMER = 1 << IO_NOTE_BITS, N_KICK = 2 << IO_NOTE_BITS };
 
@@ -149,11 +150,23 @@ static void linger(struct http2 *c)
     timer_set(&c->timer, c->stall_ms + LINGER_POLL_MS);
 }
 
-static bool is_done_lingering(const struct http2 *c)
+/* A client sends credit while it reads the last responses. After a close, that would make the
+ * kernel drop the rest of them. */
+static bool is_done_lingering(struct http2 *c)
 {
-    if (c->codec.io.failed || http2_now_ms(c) >= c->stall_ms + LIMIT_LINGER_MS)
+    struct io *io = &c->codec.io;
+    size_t left;
+
+    if (io->failed || (io_is_shut(io) && io->eof_in))
         return true;
-    return io_is_shut(&c->codec.io) && c->codec.io.eof_in;
+    if (http2_now_ms(c) < c->stall_ms + LIMIT_LINGER_MS)
+        return false;
+    left = c->codec.is_server && !c->cut ? io_unconfirmed(io) : 0;
+    if (left > 0 && left != c->stall_mark) {
+        c->stall_mark = left;
+        c->stall_ms = http2_now_ms(c);
+    }
+    return left == 0 || io_is_broken(io) || http2_now_ms(c) >= c->stall_ms + LIMIT_WRITE_STALL_MS;
 }
 
 /* ---- reading ---- */

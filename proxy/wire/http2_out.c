@@ -6,6 +6,7 @@
 
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
+#include "proxy/wire/budget.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 
@@ -106,11 +107,6 @@ static void put_length(struct fields *to, const struct http_head *h, char *text)
 
 /* ---- bodies ---- */
 
-static bool has_room(const struct http2_stream *h)
-{
-    return h->out.n < LIMIT_STREAM_HIGH;
-}
-
 static void out_finished(struct http2_stream *h)
 {
     h->sent_end = true;
@@ -166,7 +162,7 @@ static int send_body(nghttp2_session *session, nghttp2_frame *frame, const uint8
     bytes_append(&c->out, (struct str){(const char *)head, FRAME_HEAD});
     bytes_move(&c->out, &h->out, n);
     h->moved_ms = http2_now_ms(c);
-    if (h->is_full && h->out.n < LIMIT_STREAM_LOW) {
+    if (h->is_full && h->out.n < budget_mark() / 2) {
         h->is_full = false;
         stream_note(&h->s, STREAM_NOTE_ROOM);
     }
@@ -451,7 +447,7 @@ static void op_send_data(struct stream *s, struct bytes *from, bool end)
     s->out_body_bytes += from->n;
     bytes_move(&h->out, from, from->n);
     bytes_done(from);
-    if (!has_room(h))
+    if (h->out.n >= budget_mark())
         h->is_full = true;
     s->out_ended = h->out_end = end;
     http2_wake_by(h->c, h->moved_ms + LIMIT_WRITE_STALL_MS);
@@ -481,7 +477,7 @@ static size_t op_room(const struct stream *s)
 
     if (h->is_tunnel && !h->c->codec.is_server && !s->in_has_head)
         return 0; /* not before it was accepted */
-    return has_room(h) ? LIMIT_STREAM_HIGH - h->out.n : 0;
+    return h->is_full ? 0 : MIN(budget_mark(), LIMIT_STREAM_HIGH - h->out.n);
 }
 
 static void op_consumed(struct stream *s)

@@ -20,6 +20,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/unix_socket.h"
+#include "proxy/wire/budget.h"
 #include "proxy/wire/crypto.h"
 #include "proxy/wire/mux_parts.h"
 #include "proxy/wire/tls.h"
@@ -31,6 +32,7 @@ enum { PUMP_READ = 1, PUMP_WRITE = 2, PUMP_FLUSH = 4 };
 #define JOB_BYTES     (64u << 10) /* of handshake in either direction */
 #define CIPHER_IN_MAX (128u << 10)
 #define READ_TRIES    4u /* reads without a plain byte before others get a turn */
+#define LONG_READ     4096u
 
 static void pump(struct task *t, unsigned notes);
 static void flush_fn(struct flush *f);
@@ -68,6 +70,16 @@ void io_prepare(struct io *io, struct task *task, unsigned note_shift)
     io->note_shift = note_shift;
     task_init(&io->pump, task->loop, pump);
     flush_init(&io->flush, flush_fn);
+    list_init(&io->paused);
+}
+
+void io_resume(struct io *io)
+{
+    if (!io->paused.next || list_is_empty(&io->paused))
+        return;
+    list_remove(&io->paused);
+    want(io, io->want_read, io->watch.writing);
+    task_wake(&io->pump, PUMP_READ);
 }
 
 /* Options are best effort: a Unix socket has none of them. */
@@ -128,12 +140,16 @@ void io_move(struct io *to, struct io *from, struct task *task, unsigned note_sh
 {
     bool reading = from->want_read, writing = from->watch.fd >= 0 && from->watch.writing;
     bool flushing = !list_is_empty(&from->flush.link);
-    unsigned left = from->pump.notes;
-    int fd = from->watch.fd >= 0 ? watch_detach(&from->watch) : -1;
+    unsigned left;
+    int fd;
 
+    io_resume(from);
+    left = from->pump.notes;
+    fd = from->watch.fd >= 0 ? watch_detach(&from->watch) : -1;
     task_forget(&from->pump);
     flush_forget(&from->flush);
     *to = *from;
+    list_init(&to->paused);
     to->task = task;
     to->note_shift = note_shift;
     task_init(&to->pump, task->loop, pump);
@@ -434,6 +450,11 @@ static enum tls_step decrypt(struct io *io, struct tls_input *in, struct bytes *
     return TLS_OK;
 }
 
+static size_t read_ahead(void)
+{
+    return budget_is_tight() ? BUDGET_TIGHT_BYTES : LOOP_SCRATCH_BYTES;
+}
+
 /* Read-ahead goes to the scratch, behind the partial record of last time; what is left over is kept
  * in cipher_in. */
 static enum io_step fill_scratch(struct io *io, struct tls_input *in)
@@ -450,7 +471,7 @@ static enum io_step fill_scratch(struct io *io, struct tls_input *in)
         io_fail(io, EMSGSIZE);
         return IO_FAILED;
     }
-    n = recv(io->watch.fd, scratch + have, LOOP_SCRATCH_BYTES - have, 0);
+    n = recv(io->watch.fd, scratch + have, MIN(read_ahead(), LOOP_SCRATCH_BYTES - have), 0);
     if (n > 0) {
         bytes_done(&io->cipher_in); /* all of it is in the scratch */
         io->bytes_in += (uint64_t)n;
@@ -497,7 +518,7 @@ static enum io_step read_tls(struct io *io, struct bytes *into, size_t max, size
             break;
         from_socket = true;
         taken = in.n;
-        full = in.n == LOOP_SCRATCH_BYTES;
+        full = in.n >= read_ahead();
         step = decrypt(io, &in, into, max, n);
     }
     if (got == IO_EOF) { /* without close_notify this is a truncation, and TLS says so */
@@ -527,7 +548,7 @@ static enum io_step read_tls(struct io *io, struct bytes *into, size_t max, size
 
 void io_note_room(struct io *io)
 {
-    if (io->above_high && io_pending(io) < LIMIT_STREAM_LOW) {
+    if (io->above_high && io_pending(io) < budget_mark() / 2) {
         io->above_high = false;
         io_note(io, IO_NOTE_ROOM);
     }
@@ -617,10 +638,18 @@ enum io_step io_read(struct io *io, struct bytes *into, size_t max, size_t *n)
         return IO_FAILED;
     if (io->job || io->connecting || max == 0)
         return IO_AGAIN;
+    if (!io->stream && !io->paired && !budget_admits(io)) {
+        io->want_read = true;
+        watch_want(&io->watch, false, io->watch.writing);
+        return IO_AGAIN;
+    }
+    max = budget_is_tight() ? MIN(max, (size_t)BUDGET_TIGHT_BYTES) : max;
     step = io->stream   ? read_stream(io, into, max, n)
            : io->paired ? read_pair(io, into, max, n)
            : io->tls    ? read_tls(io, into, max, n)
                         : read_plain(io, into, max, n);
+    if (*n > 0)
+        io->reads_much = *n >= LONG_READ;
     if (io->write_error && (step == IO_AGAIN || step == IO_EOF)) {
         io_fail(io, io->write_error);
         return IO_FAILED;
@@ -661,11 +690,14 @@ static void encrypt(struct io *io)
             io_fail(io, 0);
         else
             bytes_drop(&io->plain_out, n);
+        io->data_end = io->bytes_out + io->out.n;
     }
 }
 
 static void drop_output(struct io *io)
 {
+    if (io->plain_out.n > 0)
+        io->data_end = io->bytes_out + io_pending(io);
     bytes_done(&io->plain_out);
     bytes_done(&io->out);
 }
@@ -688,6 +720,10 @@ static void write_socket(struct io *io, bool is_last)
 {
     int flags = MSG_NOSIGNAL | (is_last ? MSG_MORE : 0);
 
+    if (!io->keeps_little && io->bytes_out >= LIMIT_STREAM_HIGH && budget_is_small()) {
+        io->keeps_little = true; /* a control group counts socket buffers as the agent's memory */
+        set_option(io->watch.fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, BUDGET_TIGHT_BYTES);
+    }
     while (io->out.n > 0) {
         struct iovec iov[WRITE_IOVS];
         struct msghdr msg = {.msg_iov = iov, .msg_iovlen = bytes_iov(&io->out, iov, WRITE_IOVS)};
@@ -778,6 +814,15 @@ static void pump(struct task *t, unsigned notes)
         io_note(io, bits);
 }
 
+static void note_written(struct io *io)
+{
+    if (!io->tls)
+        io->data_end = io->bytes_out + io->out.n;
+    if (io_pending(io) >= LIMIT_STREAM_HIGH)
+        io->above_high = true;
+    queue_flush(io);
+}
+
 enum io_step io_write(struct io *io, struct bytes *from)
 {
     if (io->failed || io->write_error || io->shutdown_wanted || io->eof_sent) {
@@ -785,9 +830,7 @@ enum io_step io_write(struct io *io, struct bytes *from)
         return IO_FAILED;
     }
     bytes_move(io->tls ? &io->plain_out : &io->out, from, from->n);
-    if (io_pending(io) >= LIMIT_STREAM_HIGH)
-        io->above_high = true;
-    queue_flush(io);
+    note_written(io);
     return IO_OK;
 }
 
@@ -796,15 +839,29 @@ enum io_step io_write_str(struct io *io, struct str s)
     if (io->failed || io->write_error || io->shutdown_wanted || io->eof_sent)
         return IO_FAILED;
     bytes_append(io->tls ? &io->plain_out : &io->out, s);
-    if (io_pending(io) >= LIMIT_STREAM_HIGH)
-        io->above_high = true;
-    queue_flush(io);
+    note_written(io);
     return IO_OK;
 }
 
 size_t io_pending(const struct io *io)
 {
     return io->out.n + io->plain_out.n;
+}
+
+size_t io_room(struct io *io)
+{
+    size_t pending = io_pending(io), mark = budget_mark();
+
+    if (pending < (mark < LIMIT_STREAM_HIGH ? mark / 2 : mark))
+        return mark - pending;
+    io->above_high = true;
+    return 0;
+}
+
+size_t io_held(const struct io *io)
+{
+    return bytes_footprint(&io->out) + bytes_footprint(&io->plain_out) +
+           bytes_footprint(&io->cipher_in) + (io->stream ? bytes_footprint(&io->stream->in) : 0);
 }
 
 void io_want_read(struct io *io, bool wanted)
@@ -858,6 +915,7 @@ void io_close(struct io *io)
     if (!io->pump.loop) /* never opened, or moved away */
         return;
     leave_pair(io);
+    list_remove(&io->paused);
     if (io->stream)
         mux_stream_close(io->stream);
     flush_forget(&io->flush);

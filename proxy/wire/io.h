@@ -5,9 +5,10 @@
  *            io_write. Output is queued and written once per turn (the loop's flush list), many
  *            frames in one writev.
  * Ownership: embedded in the owner; io_close releases everything and detaches events. The owner is
- *            freed through loop_reap only. Pressure: io_pending is what waits to be written; the
- *            owner checks its mark before io_write, which always takes all. IO_NOTE_ROOM is noted
- *            when pending falls below LIMIT_STREAM_LOW after having been above HIGH.
+ *            freed through loop_reap only.
+ * Pressure:  the owner asks io_room before io_write, which always takes all. After io_room has
+ *            returned 0, IO_NOTE_ROOM is noted when half of the pending bytes are gone. Reading
+ *            pauses while the thread's budget is used up (budget.h).
  * Threads:   the owner's loop. A full TLS handshake runs on a crypto helper (crypto.h) and comes
  *            back as a note. Accounting: io->bytes_in / bytes_out count wire bytes.
  */
@@ -39,7 +40,11 @@ struct io {
     struct bytes cipher_in; /* partial records only; a pair: what its closed peer left */
     struct bytes plain_out; /* TLS: becomes records at the end of the turn */
     struct bytes out;       /* to the socket, or for the peer of a pair */
+    struct list_node paused; /* in the budget's list */
     uint64_t bytes_in, bytes_out;
+    uint64_t data_end; /* what bytes_out will be when the last byte of data is written */
+    bool reads_much;   /* the last read was long */
+    bool keeps_little; /* unsent data in the kernel is limited */
     bool connecting, eof_in, eof_sent, shutdown_wanted, failed, above_high, want_read;
     bool resets_at_crash;
     bool paired;      /* one end of a pair, also after the peer has closed */
@@ -94,6 +99,12 @@ enum io_step io_read(struct io *io, struct bytes *into, size_t max, size_t *n);
 enum io_step io_write(struct io *io, struct bytes *from);
 enum io_step io_write_str(struct io *io, struct str s);
 size_t io_pending(const struct io *io);
+size_t io_room(struct io *io);       /* how much more should be written now */
+size_t io_held(const struct io *io); /* the memory of its buffers */
+static inline bool io_is_broken(const struct io *io)
+{
+    return io->failed || io->write_error;
+}
 void io_want_read(struct io *io, bool want); /* back-pressure: false stops reading the socket */
 void io_shutdown(
     struct io *io); /* after the pending bytes: close_notify and SHUT_WR; reading goes on */

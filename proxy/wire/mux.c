@@ -12,6 +12,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
+#include "proxy/wire/budget.h"
 #include "proxy/wire/mux_parts.h"
 #include "proxy/wire/path.h"
 
@@ -21,6 +22,7 @@ enum { N_TIMER = 1 << IO_NOTE_BITS, N_GO = 2 << IO_NOTE_BITS };
 #define BATCH_BYTES (64u << 10) /* framed before a write */
 #define LONG_FRAME  (8u << 10)
 #define CONTROL_MAX (1u << 20) /* waiting for a peer that does not read */
+#define IN_BATCH    UINT64_MAX /* as wire_end */
 
 /* ---- slots ---- */
 
@@ -97,10 +99,13 @@ static void end(struct mux *m, int error)
     if (m->is_over)
         return;
     m->is_over = true;
+    m->acknowledged = io_acknowledged(&m->io);
     while (!list_is_empty(&m->streams)) {
         struct mux_stream *s = CONTAINER(m->streams.next, struct mux_stream, link);
 
         mux_stream_fail(s, error);
+        if (s->wire_end <= m->acknowledged)
+            s->wire_end = 0;
         list_remove(&s->link);
         s->mux = NULL;
     }
@@ -143,13 +148,33 @@ static void greet(struct mux *m)
     mux_send(m, MUX_CREDIT, 0, greeting, sizeof(greeting));
 }
 
+/* Later credit for stream 0 limits the unread bytes of each stream. */
+static void tell_limit(struct mux *m)
+{
+    uint32_t limit = budget_is_tight() ? BUDGET_TIGHT_BYTES : 0, payload = htonl(limit);
+
+    if (limit == m->limit_in || m->peer_version == 0)
+        return;
+    m->limit_in = limit;
+    mux_send(m, MUX_CREDIT, 0, &payload, sizeof(payload));
+    for (struct list_node *at = m->streams.next; at != &m->streams; at = at->next)
+        mux_stream_give_credit(CONTAINER(at, struct mux_stream, link));
+}
+
+static uint32_t allowance(const struct mux_stream *s)
+{
+    uint32_t limit = s->mux->limit_out;
+
+    return limit ? MIN(s->credit, limit - MIN(limit, s->unread)) : s->credit;
+}
+
 static bool can_send(const struct mux_stream *s)
 {
     const struct io *io = s->io;
 
     if (!s->has_slot || s->end_out || s->moved_out || io->connecting)
         return false;
-    return io->out.n > 0 ? s->credit > 0 : io->shutdown_wanted;
+    return io->out.n > 0 ? allowance(s) > 0 : io->shutdown_wanted;
 }
 
 void mux_schedule(struct mux_stream *s)
@@ -164,18 +189,19 @@ void mux_schedule(struct mux_stream *s)
 static void put_stream(struct mux *m, struct mux_stream *s, struct bytes *to)
 {
     struct io *io = s->io;
-    size_t n = MIN(MIN(io->out.n, (size_t)s->credit), (size_t)MUX_DATA_MAX);
+    size_t n = MIN(MIN(io->out.n, (size_t)allowance(s)), (size_t)MUX_DATA_MAX);
 
     if (n > 0) {
         put_header(to, MUX_DATA, s->id, n);
         bytes_move(to, &io->out, n);
         s->credit -= (uint32_t)n;
+        s->unread += (uint32_t)n;
         io->bytes_out += n;
         io_note_room(io);
         report_traffic(m, s, n);
     }
     if (io->out.n > 0) {
-        if (s->credit > 0)
+        if (allowance(s) > 0)
             list_push(&m->ready, &s->queue);
         return;
     }
@@ -206,6 +232,7 @@ static void write_frames(struct flush *f)
 {
     struct mux *m = CONTAINER(f, struct mux, flush);
     struct bytes batch = m->control;
+    struct mux_stream *written = NULL;
     bool has_room = io_pending(&m->io) == 0;
 
     bytes_init(&m->control);
@@ -215,6 +242,11 @@ static void write_frames(struct flush *f)
         struct mux_stream *s = CONTAINER(m->ready.next, struct mux_stream, queue);
 
         list_remove(&s->queue);
+        if (s->io->out.n > 0 && s->wire_end != IN_BATCH) {
+            s->wire_end = IN_BATCH;
+            s->next_in_batch = written;
+            written = s;
+        }
         put_stream(m, s, &batch);
     }
     if (batch.n > 0 && io_write(&m->io, &batch) == IO_OK)
@@ -222,6 +254,8 @@ static void write_frames(struct flush *f)
     bytes_done(&batch);
     if (m->io.failed || m->io.write_error) /* the task is noted */
         return;
+    for (; written; written = written->next_in_batch)
+        written->wire_end = m->io.data_end;
     m->io.notes_empty = io_pending(&m->io) > 0;
     if (io_pending(&m->io) > CONTROL_MAX)
         refuse(m, "it does not read");
@@ -302,6 +336,7 @@ static void take_credit(struct mux *m, struct mux_stream *s, const uint8_t *payl
         return;
     }
     s->credit += credit;
+    s->unread -= MIN(s->unread, credit);
     mux_schedule(s);
 }
 
@@ -328,6 +363,14 @@ static void take_greeting(struct mux *m, const uint8_t *payload)
         m->workers = payload[1];
 }
 
+static void take_limit(struct mux *m, const uint8_t *payload)
+{
+    memcpy(&m->limit_out, payload, sizeof(m->limit_out));
+    m->limit_out = ntohl(m->limit_out);
+    for (struct list_node *at = m->streams.next; at != &m->streams; at = at->next)
+        mux_schedule(CONTAINER(at, struct mux_stream, link));
+}
+
 static void take_control(struct mux *m, enum mux_frame type, uint32_t id, const uint8_t *payload)
 {
     struct mux_stream *s = find(m, id);
@@ -336,6 +379,8 @@ static void take_control(struct mux *m, enum mux_frame type, uint32_t id, const 
     m->has_heard = true;
     if (type == MUX_CREDIT && id == 0 && is_first) {
         take_greeting(m, payload);
+    } else if (type == MUX_CREDIT && id == 0 && m->peer_version > 0) {
+        take_limit(m, payload);
     } else if (type == MUX_OPEN) {
         take_open(m, id);
     } else if (type == MUX_JOIN) {
@@ -457,6 +502,8 @@ static void run(struct task *t, unsigned notes)
         read_frames(m);
     if (m->is_over)
         return;
+    if (m->used > 0)
+        tell_limit(m);
     if (notes & IO_NOTE_ROOM)
         loop_flush(t->loop, &m->flush);
     if (m->is_retired && m->used == 0)
@@ -532,6 +579,19 @@ void mux_retire(struct mux *m)
     task_wake(&m->task, N_GO);
 }
 
+void mux_abandon(struct mux *m)
+{
+    for (size_t i = 0; i < m->slot_count; i++) {
+        struct mux_stream *s = m->slots[i];
+
+        if (s && s->io->connecting) {
+            mux_send(m, MUX_CLOSE, s->id, NULL, 0);
+            mux_stream_fail(s, ETIMEDOUT);
+        }
+    }
+    mux_retire(m);
+}
+
 void mux_set_workers(struct mux *m, unsigned count)
 {
     m->workers = (uint8_t)MIN(count, (unsigned)UINT8_MAX);
@@ -594,7 +654,8 @@ void mux_open(struct mux *m, struct io *io, struct task *task, unsigned note_shi
     assert(mux_has_room(m));
     while (is_taken(m, slot))
         slot++;
-    s = mux_stream_new(m, ++m->serial * MUX_STREAMS + slot, io, task, note_shift);
+    m->serial = m->serial % (UINT32_MAX / MUX_STREAMS) + 1; /* no id is 0 */
+    s = mux_stream_new(m, m->serial * MUX_STREAMS + slot, io, task, note_shift);
     place(m, s);
     io->connecting = true;
     mux_send(m, MUX_OPEN, s->id, NULL, 0);

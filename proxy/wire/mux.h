@@ -5,7 +5,8 @@
  *            streams write in a turn goes out in one record and one system call.
  * Pressure:  a stream sends no more than the window that its reader has room for. The connection
  *            is therefore always read, and a stalled stream delays no other. A window grows while
- *            it limits a stream whose reader keeps up.
+ *            it limits a stream whose reader keeps up. While its budget is tight (budget.h), a side
+ *            asks the other to use only a small part of each window.
  * Moving:    the client's owner is told of traffic, and may move a stream. It connects again and
  *            calls mux_join; the server's owner passes that socket to mux_adopt. The stream then
  *            continues there as an ordinary TLS connection. If any step fails, it stays.
@@ -63,6 +64,8 @@ struct mux *mux_server_new(struct io *io, struct bytes *first, const struct mux_
 void mux_close(struct mux *m); /* now; NULL is fine */
 /* No further streams. The connection ends after the last. */
 void mux_retire(struct mux *m);
+/* Client: the same, and streams that have not been accepted fail. */
+void mux_abandon(struct mux *m);
 
 /* Server: the number of its workers, which the client is told. Call it before the next turn. */
 void mux_set_workers(struct mux *m, unsigned count);

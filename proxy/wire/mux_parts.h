@@ -34,7 +34,10 @@ struct mux_stream {
     uint32_t id;
     uint32_t credit;   /* bytes that may be sent */
     uint32_t taken;    /* bytes that were read since the last MUX_CREDIT */
+    uint32_t unread;   /* bytes that were sent and not credited */
     uint32_t window;   /* of its input */
+    uint64_t wire_end; /* of its last data, in the connection's bytes_out; 0: acknowledged */
+    struct mux_stream *next_in_batch;
     uint32_t credited; /* bytes since window_began_ms, up to a window */
     int64_t window_began_ms;
     uint32_t bulk; /* bytes in long frames, up to MUX_BULK_BYTES */
@@ -59,8 +62,10 @@ struct mux {
     struct list_node ready;   /* with something to send */
     struct list_node ending;  /* whose MUX_END has not reached the socket */
     struct mux_name name;
-    uint32_t serial; /* of the last stream */
-    uint32_t growth; /* of all windows together */
+    uint32_t serial;              /* of the last stream */
+    uint32_t growth;              /* of all windows together */
+    uint32_t limit_in, limit_out; /* of the unread bytes of each stream; 0: only its window */
+    uint64_t acknowledged;        /* of io.bytes_out, at the last look */
     uint8_t peer_version, workers;
     const char *fault;
     bool is_server, has_heard, has_opened, is_retired, is_over;
@@ -78,11 +83,13 @@ struct mux_stream *mux_stream_new(struct mux *m, uint32_t id, struct io *io, str
                                   unsigned note_shift);
 void mux_stream_fail(struct mux_stream *s, int error);
 void mux_stream_move(struct mux_stream *s, struct mux_socket socket);
+void mux_stream_give_credit(struct mux_stream *s); /* if enough has been read */
 /* For io.c. After mux_stream_read the io may have no stream any more. */
 enum io_step mux_stream_read(struct mux_stream *s, struct bytes *into, size_t max, size_t *n);
 bool mux_stream_is_readable(const struct mux_stream *s);
 void mux_stream_write(struct mux_stream *s);
 void mux_stream_close(struct mux_stream *s);
+size_t mux_stream_unconfirmed(struct mux_stream *s);
 
 /* ---- io.c ---- */
 

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
+#include "proxy/wire/budget.h"
 #include "proxy/wire/mux_parts.h"
 #include "proxy/wire/path.h"
 #include "proxy/wire/tls.h"
@@ -110,20 +111,20 @@ static uint32_t grow_window(struct mux_stream *s)
         return 0;
     s->credited = 0;
     s->window_began_ms = now_ms;
-    if (m->peer_version == 0 || s->window >= MUX_WINDOW_MAX || m->growth + more > GROWTH_MAX ||
-        took_ms * 1000 > 2 * (int64_t)path_read(&m->io).rtt_us)
+    if (m->peer_version == 0 || budget_is_tight() || s->window >= MUX_WINDOW_MAX ||
+        m->growth + more > GROWTH_MAX || took_ms * 1000 > 2 * (int64_t)path_read(&m->io).rtt_us)
         return 0;
     s->window += more;
     m->growth += more;
     return more;
 }
 
-static void give_credit(struct mux_stream *s, size_t n)
+void mux_stream_give_credit(struct mux_stream *s)
 {
     uint32_t credit;
 
-    s->taken += (uint32_t)n;
-    if (s->taken < MUX_WINDOW / 4 || !s->has_slot || s->end_in || s->moved_in)
+    if (!s->has_slot || s->end_in || s->moved_in ||
+        s->taken < (s->mux->limit_in ? s->mux->limit_in / 2 : MUX_WINDOW / 4))
         return;
     credit = htonl(s->taken + grow_window(s));
     s->taken = 0;
@@ -141,7 +142,8 @@ enum io_step mux_stream_read(struct mux_stream *s, struct bytes *into, size_t ma
         if (s->in.n == 0)
             bytes_done(&s->in); /* an empty tail would hold a slice */
         io->bytes_in += *n;
-        give_credit(s, *n);
+        s->taken += (uint32_t)*n;
+        mux_stream_give_credit(s);
         io->more = mux_stream_is_readable(s);
         if (io->more) /* as a descriptor that stays readable */
             io_note(io, IO_NOTE_READ);
@@ -159,6 +161,22 @@ enum io_step mux_stream_read(struct mux_stream *s, struct bytes *into, size_t ma
         return IO_AGAIN;
     io_fail(io, s->error);
     return IO_FAILED;
+}
+
+size_t mux_stream_unconfirmed(struct mux_stream *s)
+{
+    struct mux *m = s->mux;
+    size_t unsent = (size_t)(s->io->data_end - s->io->bytes_out);
+
+    if (!m && s->wire_end > 0) {
+        io_fail(s->io, s->error);
+        return s->io->data_end; /* any of it may be lost */
+    }
+    if (!m || s->wire_end <= m->acknowledged)
+        return unsent;
+    m->acknowledged = io_acknowledged(&m->io);
+    return unsent +
+           (size_t)MIN(s->wire_end - MIN(s->wire_end, m->acknowledged), (uint64_t)INT32_MAX);
 }
 
 struct mux *mux_of(const struct io *stream)

@@ -1,16 +1,27 @@
 #include "proxy/wire/silence.h"
 
+#include <linux/sockios.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 
-#include "proxy/wire/io.h"
+#include "proxy/wire/mux_parts.h"
 
-#define REPEATS   4u   /* retransmissions; the interval doubles from at least 200 ms */
-#define PROBES    3u   /* keep-alive or zero-window probes */
-#define SILENT_MS 3000 /* in all */
+#define REPEATS   3u   /* retransmissions; the interval doubles from at least 200 ms */
+#define PROBES    2u   /* keep-alive or zero-window probes, of which the last may be in flight */
+#define SILENT_MS 1500 /* in all */
 
-bool io_is_silent(const struct io *io)
+/* 0 if the socket has no such option. */
+static int get_option(const struct io *io, int level, int name)
+{
+    int value = 0;
+    socklen_t bytes = sizeof(value);
+
+    return getsockopt(io->watch.fd, level, name, &value, &bytes) == 0 ? value : 0;
+}
+
+int64_t io_silent_ms(const struct io *io)
 {
     struct tcp_info info = {0};
     socklen_t bytes = sizeof(info);
@@ -18,12 +29,57 @@ bool io_is_silent(const struct io *io)
     io = io_carrier(io);
     if (io->paired || io->watch.fd < 0 ||
         getsockopt(io->watch.fd, IPPROTO_TCP, TCP_INFO, &info, &bytes) < 0)
-        return false;
-    return (info.tcpi_retransmits >= REPEATS || info.tcpi_probes >= PROBES) &&
-           info.tcpi_last_ack_recv >= SILENT_MS;
+        return 0;
+    if (info.tcpi_retransmits < REPEATS && info.tcpi_probes < PROBES)
+        return 0;
+    return info.tcpi_last_ack_recv >= SILENT_MS ? info.tcpi_last_ack_recv : 0;
+}
+
+int64_t io_probe_limit_ms(const struct io *io)
+{
+    int64_t after_s, every_s;
+
+    io = io_carrier(io);
+    if (!get_option(io, SOL_SOCKET, SO_KEEPALIVE))
+        return INT64_MAX;
+    after_s = get_option(io, IPPROTO_TCP, TCP_KEEPIDLE);
+    every_s = get_option(io, IPPROTO_TCP, TCP_KEEPINTVL);
+    return 1000 * (after_s + every_s * get_option(io, IPPROTO_TCP, TCP_KEEPCNT));
 }
 
 void io_give_up(const struct io *io)
 {
     (void)shutdown(io_carrier(io)->watch.fd, SHUT_RDWR);
+}
+
+/* The second request fails on a Unix socket, whose peer has everything that was written. */
+uint64_t io_acknowledged(const struct io *io)
+{
+    int queued = 0, unsent;
+
+    if (io->watch.fd < 0 || ioctl(io->watch.fd, SIOCOUTQ, &queued) < 0 || queued == 0 ||
+        ioctl(io->watch.fd, SIOCOUTQNSD, &unsent) < 0)
+        return io->bytes_out;
+    queued -= io_is_shut(io); /* a FIN counts as a byte */
+    return io->bytes_out - MIN(io->bytes_out, (uint64_t)queued);
+}
+
+static size_t unconfirmed_on_socket(struct io *io)
+{
+    uint64_t end = io->tls ? io->data_end : MAX(io->data_end, io->bytes_out); /* after splice */
+    size_t left = io->plain_out.n + (size_t)(end - MIN(end, io_acknowledged(io)));
+    int error = left > 0 ? get_option(io, SOL_SOCKET, SO_ERROR) : 0;
+
+    if (error)
+        io_fail_output(io, error);
+    return left;
+}
+
+size_t io_unconfirmed(struct io *io)
+{
+    if (io->paired)
+        return io_pending(io);
+    if (io->watch.fd >= 0)
+        return unconfirmed_on_socket(io);
+    return io->stream ? mux_stream_unconfirmed(io->stream) : 0;
 }

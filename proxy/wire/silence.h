@@ -1,9 +1,8 @@
-/* Detects a TCP peer that has vanished without closing, such as a host that lost power.
+/* What the kernel knows about a TCP peer: whether it answers, and what it has acknowledged.
  *
- * The kernel gives up on unacknowledged data after about 15 minutes. TCP_USER_TIMEOUT would shorten
- * that, but it also cuts a live peer that does not read (tcp_probe_timer), which an upload or a
- * database may do for minutes. So TCP_INFO is read instead, and any segment counts as a sign of
- * life.
+ * Silence is a reason to send new calls elsewhere. It ends no established call, because the path
+ * may return. TCP_USER_TIMEOUT is not used: it also cuts a live peer that does not read
+ * (tcp_probe_timer), which an upload or a database may do for minutes.
  *
  * Threads:   the io's.
  */
@@ -13,7 +12,18 @@
 
 struct io;
 
-/* Have retransmissions or probes gone unanswered for some seconds? False for an in-memory pair. */
-bool io_is_silent(const struct io *io);
+/* The time since the peer's last acknowledgement, if retransmissions or probes have gone
+ * unanswered. Otherwise 0, as always for an in-memory pair. */
+int64_t io_silent_ms(const struct io *io);
+static inline bool io_is_silent(const struct io *io)
+{
+    return io_silent_ms(io) > 0;
+}
+/* The silence after which keep-alive probes would end the connection if it were idle. */
+int64_t io_probe_limit_ms(const struct io *io);
 /* Shut the socket down; the owner sees the end at its next turn. */
 void io_give_up(const struct io *io);
+
+/* About how many written bytes the peer's host has not acknowledged, not counting the end of the
+ * output. There is no event for a change. If the rest can no longer arrive, the io fails. */
+size_t io_unconfirmed(struct io *io);

@@ -11,7 +11,8 @@
 #define LOOK_MS       1000 /* check interval while memory is plentiful */
 #define LOOK_LEAST    20
 #define FILL_BYTES    (512u << 10) /* bytes that the process may allocate in 1 ms */
-#define TRIM_MS       1000
+#define TRIM_MS       100
+#define BUDGET_LEAST  (1u << 20) /* of a worker */
 #define RESERVE_LEAST (8u << 20) /* at most a quarter; closing connections needs memory */
 #define SHARE_MORE    32u        /* of OVERLOAD_ALL */
 #define SHARE_LESS    16u
@@ -37,6 +38,19 @@ enum overload_level overload_memory_level(enum overload_level now, const struct 
     return OVERLOAD_NONE;
 }
 
+/* Half, because connections and the kernel's buffers for them need memory too. */
+uint64_t overload_budget(const struct memory_use *use, uint64_t buffered)
+{
+    uint64_t usable = buffered + use->available;
+
+    return (usable - MIN(usable, reserve(use))) / 2;
+}
+
+uint64_t overload_shortage(const struct memory_use *use)
+{
+    return 2 * reserve(use) - MIN(2 * reserve(use), use->available);
+}
+
 void overload_update_share(struct overload_watch *w, int64_t now_ms)
 {
     if (now_ms - w->due_ms < OVERLOAD_LATE_MS) {
@@ -53,10 +67,9 @@ void overload_update_share(struct overload_watch *w, int64_t now_ms)
 /* ---- memory ---- */
 
 /* Return freed memory to the kernel, so that it does not count as used. */
-static void trim(struct overload *o, enum overload_level before, int64_t now_ms,
-                 struct memory_use *use)
+static void trim(struct overload *o, int64_t now_ms, struct memory_use *use)
 {
-    if (overload_memory_level(before, use) == OVERLOAD_NONE ||
+    if (overload_shortage(use) == 0 ||
         now_ms < atomic_load_explicit(&o->trimmed_ms, memory_order_relaxed) + TRIM_MS)
         return;
     atomic_store_explicit(&o->trimmed_ms, now_ms, memory_order_relaxed);
@@ -81,6 +94,15 @@ static void log_memory_level(enum overload_level before, enum overload_level now
            (unsigned long long)(use->used >> 20), (unsigned long long)(use->available >> 20));
 }
 
+static void set_budget(struct overload *o, const struct memory_use *use)
+{
+    uint64_t buffered = atomic_load_explicit(&o->buffered, memory_order_relaxed);
+
+    atomic_store_explicit(&o->budget, overload_budget(use, buffered), memory_order_relaxed);
+    atomic_store_explicit(&o->shortage, overload_shortage(use), memory_order_relaxed);
+    atomic_fetch_add_explicit(&o->readings, 1, memory_order_release);
+}
+
 /* Returns the time until the next check: the less memory is left, the shorter. */
 static int64_t check_memory(struct overload *o, int64_t now_ms)
 {
@@ -90,10 +112,15 @@ static int64_t check_memory(struct overload *o, int64_t now_ms)
 
     if (!memory_use_read(&o->files, &use))
         return LOOK_MS;
-    trim(o, before, now_ms, &use);
+    trim(o, now_ms, &use);
+    set_budget(o, &use);
     now = overload_memory_level(before, &use);
     atomic_store_explicit(&o->level, now, memory_order_relaxed);
     log_memory_level(before, now, &use);
+    if (now != OVERLOAD_NONE)
+        problem_raise_for(PROBLEM_HOLD_MS, "memory-full",
+                          "memory was short, and new requests got 503: give the agent more memory "
+                          "(MemoryMax), or spread its load");
     next_ms = (int64_t)MIN(use.available / FILL_BYTES, (uint64_t)LOOK_MS);
     return MAX(next_ms, LOOK_LEAST);
 }
@@ -130,6 +157,39 @@ static void log_delay(struct worker *w, unsigned before)
         log_info("the CPU suffices again, all requests are served");
 }
 
+static void publish_buffered(struct worker *w)
+{
+    size_t held = bytes_pool_held();
+
+    /* a decrease wraps around */
+    atomic_fetch_add_explicit(&w->proxy->overload.buffered, (uint64_t)held - w->watch.buffered,
+                              memory_order_relaxed);
+    w->watch.buffered = held;
+}
+
+/* Each worker gets an equal part, so that counting needs no lock. */
+static void take_budget(struct worker *w)
+{
+    const struct overload *o = &w->proxy->overload;
+    struct overload_watch *watch = &w->watch;
+    unsigned readings = atomic_load_explicit(&o->readings, memory_order_acquire);
+    uint64_t part = atomic_load_explicit(&o->budget, memory_order_relaxed) / w->proxy->worker_count;
+
+    if (readings == watch->readings)
+        return;
+    watch->readings = readings;
+    watch->budget.limit = (size_t)MIN(MAX(part, (uint64_t)BUDGET_LEAST), (uint64_t)SIZE_MAX / 2);
+    watch->shortage =
+        (size_t)(atomic_load_explicit(&o->shortage, memory_order_relaxed) / w->proxy->worker_count);
+    budget_enter(&watch->budget);
+    if (watch->shortage > 0 || budget_is_tight())
+        task_wake(watch->budget.task, BUDGET_NOTE_FULL);
+    if (budget_is_tight())
+        problem_raise_on(STR("buffers"), NULL,
+                         "slow readers filled a quarter of the memory for buffers within the last "
+                         "minute, so all connections buffer less");
+}
+
 static bool is_needed(const struct worker *w)
 {
     return !w->stopping && (!list_is_empty(&w->conns) || w->refused_share > 0);
@@ -145,7 +205,9 @@ static void check_load(struct task *t, unsigned notes)
     (void)notes;
     overload_update_share(&w->watch, now_ms);
     log_delay(w, before);
+    publish_buffered(w);
     w->watch.due_ms = now_ms + next_memory_check(o, now_ms);
+    take_budget(w);
     w->refused_share = atomic_load_explicit(&o->level, memory_order_relaxed) != OVERLOAD_NONE
                            ? OVERLOAD_ALL
                            : w->watch.share;
@@ -157,9 +219,14 @@ static void check_load(struct task *t, unsigned notes)
 
 void overload_init(struct overload *o, bool is_on)
 {
+    struct memory_use use;
+
     o->is_on = is_on;
-    if (is_on)
-        memory_files_find(&o->files, "/proc", "/sys/fs/cgroup");
+    if (!is_on)
+        return;
+    memory_files_find(&o->files, "/proc", "/sys/fs/cgroup");
+    if (memory_use_read(&o->files, &use))
+        set_budget(o, &use);
 }
 
 void overload_watch(struct worker *w)
@@ -174,6 +241,7 @@ void overload_watch(struct worker *w)
     }
     o->due_ms = loop_now_ms(w->loop) + LOOK_LEAST;
     o->late_since_ms = 0;
+    take_budget(w);
     timer_set(&o->timer, o->due_ms);
 }
 
@@ -199,6 +267,13 @@ void overload_print(const struct overload *o, struct buf *out)
     metrics_print_one(out, "weft_overload_memory", "gauge",
                       "1: new requests are refused, 2: no connection is accepted.", "",
                       atomic_load_explicit(&o->level, memory_order_relaxed));
+    metrics_print_one(out, "weft_buffer_bytes", "gauge", "Memory in the buffers of connections.",
+                      "", atomic_load_explicit(&o->buffered, memory_order_relaxed));
+    metrics_print_one(out, "weft_buffer_limit_bytes", "gauge", "The budget for those buffers.", "",
+                      atomic_load_explicit(&o->budget, memory_order_relaxed));
+    metrics_print_one(out, "weft_overload_resets_total", "counter",
+                      "Connections and requests that were reset to free memory.", "",
+                      atomic_load_explicit(&o->ended, memory_order_relaxed));
     metrics_print_one(out, "weft_overload_workers", "gauge",
                       "Workers that refuse some new requests for want of CPU.", "",
                       atomic_load_explicit(&o->late, memory_order_relaxed));

@@ -84,6 +84,7 @@ struct worker_identity {
 /* Gauges of live objects, and event counters. Only the worker writes them. */
 struct live {
     atomic_ullong conns, exchanges, attempts, tunnels, upstreams; /* gauges */
+    atomic_ullong carriers; /* gauge of multiplexed connections to endpoints */
     atomic_ullong accepted, handshakes_full, handshakes_resumed, handshakes_failed, retries,
         strict_refused, refused, connects, reused;
     atomic_ullong sharing_pauses;           /* see proxy/upstream/sharing.h */
@@ -116,6 +117,8 @@ enum worker_slot {
     SLOT_EXPORTS,
     SLOT_LUA,
     SLOT_WASM,
+    SLOT_PRESSURE,
+    SLOT_SHARES,
     WORKER_SLOTS
 };
 

@@ -13,7 +13,7 @@ from test_standalone import ENTRY, Edge, apps, front  # noqa: F401 (a fixture)
 
 V1 = pathlib.Path("/sys/fs/cgroup/memory")
 ROOM = 32 << 20
-HEAD = b"POST /stalled HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n"
+HEAD = b"GET /stalled HTTP/1.1\r\nHost: x\r\nCookie: " + b"x" * 50000 + b"\r\n\r\n"
 RULES = """  - match: [{uri: {prefix: /stalled}}]
     route: [{destination: {host: stalled.test}}]
   - route: [{destination: {host: app.test}}]
@@ -83,17 +83,9 @@ def metric(e, name):
 
 
 def fill(e):
-    """A client whose request stays in the gateway's buffers."""
-    s = socket.socket()
-    s.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 16384)
-    s.connect(("127.0.0.1", e.port))
+    """A client whose request waits for its answer. That is work in progress, which the gateway does not end."""
+    s = socket.create_connection(("127.0.0.1", e.port))
     s.sendall(HEAD)
-    s.setblocking(False)
-    try:
-        for _ in range(12):
-            s.sendall(bytes(16384))
-    except BlockingIOError:
-        pass
     return s
 
 
