@@ -132,6 +132,7 @@ static void fill_endpoint(const struct cluster *c, struct arena *a, const struct
     e->is_mesh = w->is_mesh && !(port && port->is_plain);
     e->is_local = w->host_id.n && str_eq(w->host_id, r->host_id);
     e->is_last_resort = w->is_last_resort;
+    e->is_unhealthy = w->withdrawn.n > 0;
     e->weight = MAX(w->weight, 1u);
     e->locality = arena_str(a, w->locality);
     e->identity = arena_str(a, w->identity);

@@ -114,6 +114,7 @@ struct endpoint {
     bool is_local;         /* on this very host: reached through an in-memory pair */
     bool is_mixed;         /* a gateway of another network, with workloads of several names behind it */
     bool is_last_resort;   /* its host may be gone: used only while no other one can be */
+    bool is_unhealthy;     /* its check fails, and it is here because of minHealthPercent */
     bool takes_plaintext;  /* BALANCE_DIALLED: called as before the mesh where its agent has gone and TLS fails */
     bool is_floating;      /* BALANCE_DIALLED: any member with this port may hold the address now */
     uint32_t weight;       /* >= 1 */

@@ -46,7 +46,7 @@ static size_t count_out(const struct cluster_view *v, int64_t now_ms)
     size_t n = 0;
 
     for (size_t i = 0; i < v->set->count; i++)
-        n += outlier_is_out(v->blocks[i], now_ms);
+        n += outlier_is_out(v->blocks[i], now_ms) && !v->set->endpoints[i].is_unhealthy;
     return n;
 }
 
@@ -129,13 +129,14 @@ static void recall_if_all_fail(struct cluster_view *v, const struct outlier_poli
 }
 
 /* Under the lock. All rows end, so that the endpoint begins anew when it is back. For how long; 0: it stays. */
-static int64_t eject(struct cluster_view *v, const struct outlier_policy *p, struct endpoint_block *block, int64_t now_ms)
+static int64_t eject(struct cluster_view *v, const struct outlier_policy *p, const struct endpoint *ep,
+                     struct endpoint_block *block, int64_t now_ms)
 {
     int64_t for_ms, most_ms = MAX(p->base_ms, (int64_t)EJECTION_MS_MAX);
     size_t out = count_out(v, now_ms);
     unsigned times;
 
-    if ((out + 1) * 100 > (size_t)p->max_percent * v->set->count) {
+    if (!ep->is_unhealthy && (out + 1) * 100 > (size_t)p->max_percent * v->set->count) {
         atomic_fetch_add_explicit(&v->outlier_detector->overflows, 1, memory_order_relaxed);
         if (out > 0)
             recall_if_all_fail(v, p, block, now_ms);
@@ -147,7 +148,7 @@ static int64_t eject(struct cluster_view *v, const struct outlier_policy *p, str
     block->ejection_count = times;
     for_ms = MIN(p->base_ms * times, most_ms);
     end_runs(block);
-    if (out + 1 == v->set->count)
+    if (!ep->is_unhealthy && out + 1 == v->set->count)
         atomic_store(&v->outlier_detector->all_out_until_ms, now_ms + for_ms);
     atomic_store_explicit(&block->out_since_ms, now_ms, memory_order_relaxed);
     atomic_store_explicit(&block->ejected_until_ms, now_ms + for_ms, memory_order_release);
@@ -167,7 +168,7 @@ static void leave_one_out(struct cluster_view *v, const struct outlier_policy *p
     pthread_mutex_lock(&v->outlier_detector->lock);
     if (!outlier_is_out(block, now_ms)) {
         out_ms = come_back(block, now_ms); /* of the last time, if nobody has looked since */
-        for_ms = eject(v, p, block, now_ms);
+        for_ms = eject(v, p, ep, block, now_ms);
     }
     pthread_mutex_unlock(&v->outlier_detector->lock);
     tell_return(v, ep, out_ms);
@@ -270,7 +271,7 @@ static enum endpoint_use use_of(struct cluster_view *v, size_t i, int64_t now_ms
     if (atomic_load_explicit(&v->blocks[i]->failed_connects, memory_order_relaxed) > 0)
         v->has_failed_connects = true;
     if (out_until > now_ms)
-        return ENDPOINT_EJECTED;
+        return v->set->endpoints[i].is_unhealthy ? ENDPOINT_LAST : ENDPOINT_EJECTED;
     if (v->set->endpoints[i].is_last_resort || atomic_load_explicit(&v->blocks[i]->is_away, memory_order_acquire)) /* nobody waits for one that was not there a moment ago */
         return last_until > now_ms ? ENDPOINT_EJECTED : ENDPOINT_LAST;
     return last_until > now_ms ? ENDPOINT_LAST : ENDPOINT_USED;

@@ -8,6 +8,8 @@
  * Recall:    an ejection assumes that other endpoints serve. Ejected endpoints are used again when the
  *            others are gone, cannot be reached or all fail. The exception is a policy that has
  *            ejected every endpoint (maxEjectionPercent 100), which asks for a circuit breaker.
+ * Unhealthy: an endpoint that fails its check and also its calls becomes the last choice, whatever
+ *            maxEjectionPercent says. Otherwise minHealthPercent would send calls to dead instances.
  * Ownership: one outlier_detector per cluster, refcounted; it outlives snapshots, as blocks do.
  * Threads:   any worker's; all that is shared is atomic, or under the outlier_detector's lock.
  * Source:    DestinationRule outlierDetection; Envoy's outlier detection. An endpoint is out for baseEjectionTime times the

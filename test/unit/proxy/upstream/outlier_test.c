@@ -320,6 +320,23 @@ TEST(ejected_endpoints_are_used_while_all_others_fail)
     choices_done(&w);
 }
 
+TEST(an_unhealthy_endpoint_that_also_fails_calls_is_used_last)
+{
+    struct choices w;
+
+    world_init(&w, 10);
+    w.c->outlier.max_percent = 10;
+    w.c->outlier.min_health_percent = 50;
+    for (size_t i = 0; i < 10; i++)
+        w.c->endpoints->endpoints[i].is_unhealthy = true;
+    for (size_t i = 1; i < 10; i++)
+        local(&w, i, OUTLIER_LOCAL, 3);
+    CHECK_INT(usable(&w), 1);
+    status(&w, 0, 500, 3);
+    CHECK_INT(usable(&w), 10);
+    choices_done(&w);
+}
+
 TEST(every_priority_is_judged_for_itself)
 {
     struct choices w;
