@@ -2,6 +2,7 @@
 #include "mesh/analysis/parts.h"
 
 #include "mesh/catalog/catalog.h"
+#include "mesh/catalog/host_grants.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/virtual_service.h"
@@ -229,27 +230,39 @@ void gateways_check(struct world *w, const struct check *c, const struct object 
 
 /* ---- VirtualServices at a Gateway ---- */
 
-static bool admits(struct str entry, struct str own_ns, struct str ns, struct str host)
+static bool admits(const struct object *gateway, const struct gateway_server *server,
+                   const struct host_grants *grants, struct str ns, struct str host)
 {
-    struct str allowed = STR("*");
+    for (size_t i = 0; i < server->hosts_count; i++) {
+        const struct host_grant grant = host_grant_read(gateway, server->hosts[i]);
+        struct str domain = host_grant_meet(&grant, ns, host);
 
-    (void)str_cut(&entry, '/', &allowed); /* the namespace is optional */
-    if (!str_eq(allowed, STR("*")) && !str_eq(str_eq(allowed, STR(".")) ? own_ns : allowed, ns))
-        return false;
-    return match_host_covers(entry, host) || match_host_covers(host, entry);
-}
-
-static bool serves(const struct object *gateway, struct str ns, struct str host)
-{
-    const struct gateway *g = gateway->spec;
-
-    for (size_t i = 0; i < g->servers_count; i++) {
-        for (size_t k = 0; k < g->servers[i].hosts_count; k++) {
-            if (admits(g->servers[i].hosts[k], gateway->meta.ns, ns, host))
-                return true;
-        }
+        if (domain.n && !host_grants_rival(grants, ns, domain))
+            return true;
     }
     return false;
+}
+
+static bool serves(const struct world *w, const struct object *gateway, struct str ns,
+                   struct str host)
+{
+    const struct gateway *g = gateway->spec;
+    const struct host_grants none = {0};
+    bool does = false;
+
+    for (size_t i = 0; i < g->servers_count && !does; i++) {
+        struct host_grants grants = {0};
+
+        if (!admits(gateway, &g->servers[i], &none, ns, host))
+            continue;
+        for (size_t k = 0; k < g->servers_count && !str_eq(ns, w->root_namespace); k++) {
+            if (g->servers[k].port.number == g->servers[i].port.number)
+                host_grants_add(&grants, gateway, &g->servers[k]);
+        }
+        does = admits(gateway, &g->servers[i], &grants, ns, host);
+        host_grants_done(&grants);
+    }
+    return does;
 }
 
 static const struct node *find_claim_match(const struct virtual_service *vs)
@@ -286,7 +299,7 @@ void gateways_check_binding(struct world *w, const struct check *c,
     bool is_served = false;
 
     for (size_t i = 0; i < vs->hosts_count && !is_served; i++)
-        is_served = serves(gateway, c->m->ns, world_fqdn(w, vs->hosts[i], c->m->ns));
+        is_served = serves(w, gateway, c->m->ns, world_fqdn(w, vs->hosts[i], c->m->ns));
     if (!is_served)
         WARN_AS(c, FIND_HOST_NOT_SERVED, at,
                 "no server of %.*s admits these hosts from the namespace %.*s: the rules have no "

@@ -280,12 +280,44 @@ static void check_value(void *arg, enum attribute a, struct str value, const str
         check_port(v->world, v->check, v->policy, at, port);
 }
 
+const struct object *validate_index_floor(const struct validate_index *x, struct str root_namespace,
+                                          struct str ns)
+{
+    struct multimap_list list;
+    const struct object *o;
+    struct arena a;
+
+    arena_init(&a);
+    list = index_in_namespace(x, KIND_PEER_AUTHENTICATION, root_namespace, &a);
+    arena_done(&a);
+    while ((o = pop_last(&list)) && !peer_authentication_is_floor_of(o, root_namespace, ns))
+        continue;
+    return o;
+}
+
+static void check_floor(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct object *floor = validate_index_floor(w->index, w->root_namespace, o->meta.ns);
+    const struct node *lower = peer_authentication_find_lower(o->spec);
+
+    if (labels_get(&o->meta.annotations, STR(FLOOR_ANNOTATION)).n &&
+        !str_eq(o->meta.ns, w->root_namespace))
+        FAIL(c, ((const struct peer_authentication *)o->spec)->node, FIND_VALUE,
+             "a floor is for the whole mesh: put it in the root namespace %.*s",
+             STR_ARG(w->root_namespace));
+    else if (floor && lower)
+        WARN_AS(c, FIND_SELECTOR_CONFLICT, lower, "%.*s is a floor, so the mode stays STRICT",
+                STR_ARG(object_label(&w->scratch, &floor->meta)))
+            ->hint = STR("list the namespace in its annotation " FLOOR_EXCEPT_ANNOTATION);
+}
+
 void policies_check(struct world *w, const struct check *c, const struct object *o)
 {
     const struct peer_authentication *p = o->spec;
     struct visit v = {w, c, o, NULL};
 
     if (o->meta.kind->id == KIND_PEER_AUTHENTICATION) {
+        check_floor(w, c, o);
         for (size_t i = 0; i < p->port_level_count; i++)
             check_port(w, c, o, p->port_level[i].value.node, p->port_level[i].port);
         return;

@@ -61,6 +61,10 @@ void validate_index_set(struct validate_index *x, struct object *o, bool is_adde
 /* Return the document of that kind and name, or NULL. */
 struct object *validate_index_find(const struct validate_index *x, const struct object_meta *m);
 
+/* Return the PeerAuthentication that is a floor for the namespace `ns`, or NULL. */
+const struct object *validate_index_floor(const struct validate_index *x, struct str root_namespace,
+                                          struct str ns);
+
 /* Report what validate_set() would for `touched` after the change, and what the change breaks in
  * other documents. Names in `touched` must be distinct; its last `deletion_count` objects are
  * deleted. The index is unchanged afterwards. */

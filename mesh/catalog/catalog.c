@@ -194,7 +194,7 @@ static bool opens(const struct catalog_builder *b, const struct registered *r, u
 
         if (b->c->objects[i]->meta.kind->id != KIND_GATEWAY ||
             !gateway_reaches(b->c->objects[i], r->service.ns) ||
-            !entitlement_selects_gateway(&r->service, &g->selector))
+            !entitlement_selects_gateway(&r->service, b->c->objects[i]->meta.ns, &g->selector))
             continue;
         for (size_t k = 0; k < g->servers_count; k++) {
             if (g->servers[k].port.number == port)
@@ -327,7 +327,7 @@ static void add_matching(struct catalog_builder *b, const struct service *s, con
     for (size_t i = 0; i < b->in->registered_count; i++) {
         const struct registered *r = &b->in->registered[i];
 
-        if (str_eq(r->service.ns, s->ns) && entitlement_selects(&r->service, want) &&
+        if (str_eq(r->service.ns, s->ns) && entitlement_selects(&r->service, s->ns, want) &&
             (r->service.is_gateway || service_of(b, &r->service) != s))
             add_registered(b, s, r);
     }
@@ -396,14 +396,6 @@ static struct str join(struct arena *a, const struct str *items, size_t count)
     return out;
 }
 
-/* By Istio's mark of an endpoint where a proxy stands. Without it one of another network has a proxy if it has an identity. */
-static bool has_proxy(const struct workload_entry *we, const struct labels *labels)
-{
-    struct str mode = labels_get(labels, STR("security.istio.io/tlsMode"));
-
-    return mode.n ? str_eq(mode, STR("istio")) : we->network.n && we->service_account.n;
-}
-
 static void add_entry(struct catalog_builder *b, const struct service *s, const struct service_entry *e,
                       struct str ns, struct str name, const struct workload_entry *we,
                       const struct labels *labels)
@@ -433,7 +425,7 @@ static void add_entry(struct catalog_builder *b, const struct service *s, const 
     copy_labels(a, labels, &w->labels);
     if (e->location == LOCATION_MESH_INTERNAL && we->service_account.n)
         w->identity = service_identity(b, ns, we->service_account);
-    w->is_mesh = e->location == LOCATION_MESH_INTERNAL && has_proxy(we, labels);
+    w->is_mesh = e->location == LOCATION_MESH_INTERNAL && workload_entry_has_proxy(we);
     w->ports = ARENA_ARRAY(a, s->port_count + 1, struct service_port);
     for (size_t i = 0; i < s->port_count; i++) {
         uint16_t target = s->ports[i].target_port;
@@ -538,6 +530,17 @@ static void entry_ports(struct catalog_builder *b, struct object *o)
     }
 }
 
+/* An entry that adds to a service of the mesh keeps its own exportTo for the workloads from `first` on. */
+static void keep_private(struct catalog_builder *b, const struct service *s, const struct service_entry *e, size_t first)
+{
+    struct str export_to = join(&b->c->arena, e->export_to, e->export_to_count);
+
+    if (s->since_s || str_eq(export_to, STR("*")) || str_eq(export_to, s->export_to))
+        return;
+    for (size_t i = first; i < b->c->workload_count; i++)
+        b->workloads[i]->export_to = export_to;
+}
+
 static void entry_endpoints(struct catalog_builder *b, struct object *o)
 {
     const struct service_entry *e = o->spec;
@@ -545,6 +548,7 @@ static void entry_endpoints(struct catalog_builder *b, struct object *o)
 
     for (size_t h = 0; h < e->hosts_count; h++) {
         const struct service *s = service_of_entry(b, o, e->hosts[h]);
+        size_t first = b->c->workload_count;
 
         if (!s)
             continue;
@@ -557,6 +561,7 @@ static void entry_endpoints(struct catalog_builder *b, struct object *o)
             add_selected(b, s, e, o->meta.ns, &e->workload_selector->labels);
         else if (e->endpoints_count == 0 && service_entry_asks_dns(e))
             add_entry(b, s, e, o->meta.ns, o->meta.name, &(struct workload_entry){.address = e->hosts[h]}, &(struct labels){0});
+        keep_private(b, s, e, first);
     }
 }
 

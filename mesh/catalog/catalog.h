@@ -114,7 +114,7 @@ bool catalog_offers(const struct catalog *c, const struct object *o, const struc
 /* The document that a target names; NULL: there is none, as for a service that is registered alone. */
 const struct object *catalog_target(const struct catalog *c, struct str ns, const struct target_ref *t);
 
-/* The PeerAuthentication mode of a port of workloads with these labels: port > workload > namespace
+/* The PeerAuthentication mode of a port of workloads with these labels: floor > port > workload > namespace
  * > root namespace > PERMISSIVE; UNSET inherits; oldest wins. Values as enum
  * mtls_mode of snapshot.h. */
 struct mtls_choice {

@@ -29,27 +29,29 @@ static bool has_only_common(const struct labels *selector)
 
 /* Labels that only narrow a granted selection need no grant: any label beside `app`, and a common
  * label beside any other. */
-bool entitlement_lacks(const struct local_service *s, const struct labels *selector, struct str key)
+bool entitlement_lacks(const struct local_service *s, struct str ns, const struct labels *selector,
+                       struct str key)
 {
-    if (!has_key(&s->ungranted, key))
+    if (!has_key(&s->ungranted, key) || (str_eq(ns, s->ns) && has_key(&s->namespace_only, key)))
         return false;
     if (has_key(selector, STR("app")))
         return str_eq(key, STR("app"));
     return !entitlement_is_common(key) || has_only_common(selector);
 }
 
-static bool is_granted(const struct local_service *s, const struct labels *selector)
+static bool is_granted(const struct local_service *s, struct str ns, const struct labels *selector)
 {
     for (size_t i = 0; i < selector->count; i++) {
-        if (entitlement_lacks(s, selector, selector->items[i].key))
+        if (entitlement_lacks(s, ns, selector, selector->items[i].key))
             return false;
     }
     return true;
 }
 
-bool entitlement_selects(const struct local_service *s, const struct labels *selector)
+bool entitlement_selects(const struct local_service *s, struct str ns,
+                         const struct labels *selector)
 {
-    return labels_match(&s->labels, selector) && is_granted(s, selector);
+    return labels_match(&s->labels, selector) && is_granted(s, ns, selector);
 }
 
 const struct labels *entitlement_gateway_selector(const struct labels *selector)
@@ -60,10 +62,11 @@ const struct labels *entitlement_gateway_selector(const struct labels *selector)
     return selector && selector->count ? selector : &every_gateway;
 }
 
-bool entitlement_selects_gateway(const struct local_service *s, const struct labels *selector)
+bool entitlement_selects_gateway(const struct local_service *s, struct str ns,
+                                 const struct labels *selector)
 {
     return s->is_gateway && (!selector || labels_match(&s->labels, selector)) &&
-           is_granted(s, entitlement_gateway_selector(selector));
+           is_granted(s, ns, entitlement_gateway_selector(selector));
 }
 
 bool entitlement_has_policy(const struct catalog *c, struct str ns, const struct policy_target *t,
@@ -74,13 +77,13 @@ bool entitlement_has_policy(const struct catalog *c, struct str ns, const struct
     if (!catalog_is_for(c, ns, t, s))
         return false;
     if (!policy_target_at(t, 0))
-        return is_granted(s, &t->selector.labels);
+        return is_granted(s, ns, &t->selector.labels);
     for (size_t i = 0; (ref = policy_target_at(t, i)); i++) {
         const struct object *o = catalog_target(c, ns, ref);
         const struct labels *selector = o ? catalog_service_selector(o) : NULL;
 
         if ((!str_eq(ref->kind, STR("ServiceEntry")) && str_eq(ref->name, s->name)) ||
-            (selector && entitlement_selects(s, selector)))
+            (selector && entitlement_selects(s, ns, selector)))
             return true;
     }
     return false;

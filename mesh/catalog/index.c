@@ -83,6 +83,7 @@ static void index_workloads(struct catalog *c)
             continue;
         s->workloads[s->workload_count++] = c->workloads[i];
         s->has_networks |= c->workloads[i]->network.n > 0;
+        s->has_private_workloads |= c->workloads[i]->export_to.n > 0;
     }
 }
 

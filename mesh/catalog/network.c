@@ -56,7 +56,7 @@ static void add_gateways_of(struct catalog *c, const struct registered *r)
 
         if (c->objects[i]->meta.kind->id != KIND_GATEWAY ||
             !gateway_reaches(c->objects[i], r->service.ns) ||
-            !entitlement_selects_gateway(&r->service, &g->selector))
+            !entitlement_selects_gateway(&r->service, c->objects[i]->meta.ns, &g->selector))
             continue;
         for (size_t k = 0; k < g->servers_count; k++) {
             if (is_auto_passthrough(&g->servers[k]) &&

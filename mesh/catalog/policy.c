@@ -203,6 +203,10 @@ struct mtls_choice catalog_mtls_choice(struct object *const *objects, size_t cou
     const struct peer_authentication *p;
     const struct object *o;
 
+    for (size_t i = 0; i < count; i++) {
+        if (peer_authentication_is_floor_of(objects[i], root_namespace, ns))
+            return (struct mtls_choice){MTLS_STRICT, objects[i]};
+    }
     override_with(&c, policy_at(objects, count, root_namespace, labels, false));
     if (str_eq(ns, root_namespace))
         return c; /* selector policies of the root namespace do not take part */

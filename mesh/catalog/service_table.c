@@ -145,12 +145,11 @@ static bool is_contested(const struct service_table *k, struct service_table_row
     return is;
 }
 
-/* NAME.mesh means the service with the lowest key, unless the caller's namespace has one of that
- * name. */
+/* NAME.mesh means the only service of that name, unless the caller's namespace has one. */
 static void list_group(struct service_table *k, struct service_table_rows rows)
 {
     _Alignas(max_align_t) char room[ROW_ROOM];
-    size_t count = rows.end - rows.first, first = 0;
+    size_t count = rows.end - rows.first;
     struct service **services;
     struct arena a;
 
@@ -158,11 +157,8 @@ static void list_group(struct service_table *k, struct service_table_rows rows)
     services = ARENA_ARRAY(&a, count, struct service *);
     for (size_t i = 0; i < count; i++) {
         services[i] = service_table_service(k, rows.first + i, &a);
-        if (str_cmp(services[i]->key, services[first]->key) < 0)
-            first = i;
+        directory_add(k->directory, services[i], true, count == 1);
     }
-    for (size_t i = 0; i < count; i++)
-        directory_add(k->directory, services[i], true, i == first);
     if (is_contested(k, rows, services))
         map_put(&k->contested, service_table_label(k, rows.first), k);
     arena_done(&a);

@@ -18,7 +18,7 @@ static const struct service *named_by(struct compiler *b, struct str host)
     if (str_cut(&rest, '.', &name) && !str_cut(&rest, '.', &ns)) {
         ns = rest;
         rest = STR_NONE;
-        if (str_eq(ns, STR("mesh")))
+        if (str_eq(ns, STR("mesh")) && map_get(&b->mesh_names, name))
             return map_get(&b->mesh_names, name);
     } else if (name.n < host.n && !str_eq(rest, STR("svc")) && !str_eq(rest, STR("mesh"))) {
         return NULL;

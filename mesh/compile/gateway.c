@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "mesh/catalog/host_grants.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/credential.h"
@@ -40,6 +41,8 @@ struct gate {
     struct gate_server *servers;
     size_t count, cap;
     struct str *refs; /* of the Gateways, as many as servers */
+    const struct host_grants *grants; /* of the whole port */
+    struct str only_host;             /* of a chain for one host of a server; else empty */
 };
 
 /* A host of a gate and the VirtualServices that serve it, oldest first. */
@@ -115,22 +118,29 @@ static void gate_add(struct compiler *b, struct gate *gates, size_t *count,
     gate->servers[gate->count++] = *g;
 }
 
-/* What "[ns/]dns" of a server and a host of a VirtualService in `ns` have in common: the more
- * specific one, or empty. */
-static struct str common_host(const struct gate_server *g, struct str server_host, struct str ns,
-                              struct str host)
+/* The root namespace and the server's ACME challenges may serve every host that a server admits. */
+static const struct host_grant *rival_of(const struct compiler *b, const struct gate *gate,
+                                         const struct rules *r, struct str domain)
 {
-    struct str want_ns, dns = server_host;
+    const struct object_meta *m = &r->object->meta;
 
-    if (str_cut(&dns, '/', &want_ns)) {
-        if (str_eq(want_ns, STR(".")))
-            want_ns = g->gateway->meta.ns;
-        if (!str_eq(want_ns, STR("*")) && !str_eq(want_ns, ns))
-            return STR_NONE;
-    }
-    if (match_host_covers(dns, host))
-        return host;
-    return match_host_covers(host, dns) ? dns : STR_NONE;
+    if (str_eq(m->ns, b->c->root_namespace) || m->created_ms == CREDENTIAL_CHALLENGE_CREATED_MS)
+        return NULL;
+    return host_grants_rival(gate->grants, m->ns, domain);
+}
+
+/* Return what the server's i-th host and the k-th of a VirtualService have in common, unless another
+ * namespace has a more specific grant for it. */
+static struct str served_host(struct compiler *b, const struct gate *gate,
+                              const struct gate_server *g, size_t i, const struct rules *r, size_t k)
+{
+    const struct host_grant grant = host_grant_read(g->gateway, g->server->hosts[i]),
+                            chain = {.host = gate->only_host};
+    struct str domain = host_grant_meet(&grant, r->object->meta.ns, r->hosts[k]);
+
+    if (domain.n && chain.host.n)
+        domain = host_grant_meet(&chain, STR_NONE, domain);
+    return domain.n && !rival_of(b, gate, r, domain) ? domain : STR_NONE;
 }
 
 /* The hosts of a gate while they are collected. */
@@ -166,16 +176,36 @@ static void add_gate_host(struct compiler *b, struct gate_hosts *h, struct str d
     host->rules[host->count++] = r;
 }
 
-static void match_gate_hosts(struct compiler *b, const struct gate_server *g, const struct rules *r,
+static void match_gate_hosts(struct compiler *b, const struct gate *gate,
+                             const struct gate_server *g, const struct rules *r,
                              struct gate_hosts *h)
 {
     for (size_t i = 0; i < g->server->hosts_count; i++) {
         for (size_t k = 0; k < r->spec->hosts_count; k++) {
-            struct str domain =
-                common_host(g, g->server->hosts[i], r->object->meta.ns, r->hosts[k]);
+            struct str domain = served_host(b, gate, g, i, r, k);
 
             if (domain.n)
                 add_gate_host(b, h, domain, r);
+        }
+    }
+}
+
+/* A host that was given to a namespace gets a virtual host without routes, if the wildcard of another
+ * namespace would serve it otherwise. */
+static void reserve_hosts(struct compiler *b, const struct gate *gate, struct gate_hosts *h)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0, count = h->count; gate->grants->names_namespaces && i < count; i++) {
+        const struct gate_host *wild = h->list[i];
+
+        for (size_t at = 0; str_has(wild->domain, '*') && (e = map_each(&gate->grants->by_host, &at));) {
+            const struct host_grant *grant = e->value;
+
+            for (size_t k = 0; k < wild->count && match_host_covers(wild->domain, grant->host); k++) {
+                if (rival_of(b, gate, wild->rules[k], grant->host))
+                    (void)gate_host_for(b, h, grant->host);
+            }
         }
     }
 }
@@ -402,7 +432,8 @@ static bool has_only_challenges(const struct gate_host *host)
 }
 
 /* The virtual host of an ACME challenge must not hide the wildcard that serves the host. */
-static void inherit_wildcard(struct compiler *b, struct gate_hosts *h, const struct gate_host *host)
+static void inherit_wildcard(struct compiler *b, const struct gate *gate, struct gate_hosts *h,
+                             const struct gate_host *host)
 {
     const struct gate_host *best = NULL;
 
@@ -413,8 +444,10 @@ static void inherit_wildcard(struct compiler *b, struct gate_hosts *h, const str
             (!best || other->domain.n > best->domain.n))
             best = other;
     }
-    for (size_t i = 0; best && i < best->count; i++)
-        add_gate_host(b, h, host->domain, best->rules[i]);
+    for (size_t i = 0; best && i < best->count; i++) {
+        if (!rival_of(b, gate, best->rules[i], host->domain))
+            add_gate_host(b, h, host->domain, best->rules[i]);
+    }
 }
 
 /* Servers without annotations are listed too, so that a wildcard does not claim their hosts. */
@@ -448,7 +481,8 @@ static void gate_http(struct compiler *b, struct listener *l, struct str name, c
     map_init(&hosts.by_domain);
     map_init(&of_port);
     for (size_t i = 0; i < count; i++)
-        match_gate_hosts(b, pairs[i].server, pairs[i].binding->rules, &hosts);
+        match_gate_hosts(b, gate, pairs[i].server, pairs[i].binding->rules, &hosts);
+    reserve_hosts(b, gate, &hosts);
     for (size_t k = 0; k < gate->count; k++) {
         redirect_hosts(b, &gate->servers[k], &hosts);
         map_put(&of_port, gate->servers[k].ref, b);
@@ -457,7 +491,7 @@ static void gate_http(struct compiler *b, struct listener *l, struct str name, c
         struct route_scope scope;
 
         if (has_only_challenges(hosts.list[i]))
-            inherit_wildcard(b, &hosts, hosts.list[i]);
+            inherit_wildcard(b, gate, &hosts, hosts.list[i]);
         scope = scope_of_host(b, hosts.list[i], *p, &of_port);
         gate_vhost(b, t, hosts.list[i], &scope);
     }
@@ -467,19 +501,85 @@ static void gate_http(struct compiler *b, struct listener *l, struct str name, c
     gate_sites(l, gate);
 }
 
+/* Do the connections for this host come to the chain, and not to that of a more specific host? */
+static bool comes_here(const struct gate *gate, const struct gate_server *g, size_t i, struct str domain)
+{
+    struct str own = gate->only_host.n ? gate->only_host : host_grant_read(g->gateway, g->server->hosts[i]).host;
+    const struct host_grant *best = host_grants_find(gate->grants, domain);
+
+    return gate->kind != GATE_TLS || (best && str_eq_nocase(best->host, own));
+}
+
+/* Where no host is given to a namespace, rules for connections take the server whatever their hosts
+ * are. */
+static bool is_admitted(struct compiler *b, const struct gate *gate, const struct pair *pair)
+{
+    const struct rules *r = pair->binding->rules;
+    bool is = !gate->grants->names_namespaces;
+
+    for (size_t i = 0; !is && i < pair->server->server->hosts_count; i++) {
+        for (size_t k = 0; !is && k < r->spec->hosts_count; k++) {
+            struct str domain = served_host(b, gate, pair->server, i, r, k);
+
+            is = domain.n && comes_here(gate, pair->server, i, domain);
+        }
+    }
+    return is;
+}
+
+/* Keep one pair of each VirtualService that the gate admits. */
+static size_t keep_admitted(struct compiler *b, const struct gate *gate, struct pair *pairs, size_t count)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        if ((kept == 0 || pairs[i].binding->rules != pairs[kept - 1].binding->rules) &&
+            is_admitted(b, gate, &pairs[i]))
+            pairs[kept++] = pairs[i];
+    }
+    return kept;
+}
+
+/* A connection without a name cannot be told apart, so it goes to none of two namespaces that both
+ * were given the port and have rules for it. */
+static bool is_ambiguous(struct compiler *b, struct listener *l, const struct gate *gate,
+                         const struct route_scope *p, const struct pair *pairs, size_t count)
+{
+    struct str first = STR_NONE;
+
+    for (size_t i = 0; gate->grants->names_namespaces && count > 1 && i < count; i++) {
+        const struct rules *r = pairs[i].binding->rules;
+        struct tcp_filling trial = {.b = b, .listener = l};
+
+        compile_add_tcp_routes(&trial, r, p);
+        if (trial.count == 0 || str_eq(r->object->meta.ns, b->c->root_namespace))
+            continue;
+        if (first.n && !str_eq(first, r->object->meta.ns)) {
+            gate_conflict(b, pairs[i].server,
+                          arena_printf(&b->tmp, "the namespaces %.*s and %.*s both have tcp rules for its connections: "
+                                       "give each a port, or a host of a TLS server",
+                                       STR_ARG(first), STR_ARG(r->object->meta.ns)).p);
+            return true;
+        }
+        first = r->object->meta.ns;
+    }
+    return false;
+}
+
 /* Bytes: TLS that is passed on goes by `tls` rules, all other by `tcp` rules. */
 static void gate_tcp(struct compiler *b, struct listener *l, const struct gate *gate,
                      const struct route_scope *p, bool passes_tls)
 {
     struct tcp_filling t = {.b = b, .listener = l};
     size_t count;
-    const struct pair *pairs = pairs_of(b, gate, &count);
+    struct pair *pairs = pairs_of(b, gate, &count);
 
+    count = keep_admitted(b, gate, pairs, count);
+    if (!passes_tls && is_ambiguous(b, l, gate, p, pairs, count))
+        count = 0;
     for (size_t i = 0; i < count && !t.is_closed; i++) {
         const struct rules *rules = pairs[i].binding->rules;
 
-        if (i > 0 && rules == pairs[i - 1].binding->rules)
-            continue;
         if (passes_tls)
             (void)compile_add_tls_routes(&t, rules, p); /* other rules may have some */
         else
@@ -549,14 +649,14 @@ static struct str table_name(struct compiler *b, const struct gate *gate)
                                                  addr_format_ip(&gate->at, text));
 }
 
-/* Its hosts without namespaces; "*" among them is any name, also none. */
-static void chain_names(struct listener *l, const struct gateway_server *s)
+/* The hosts without namespaces; "*" among them is any name, also none. */
+static void chain_names(struct listener *l, const struct str *hosts, size_t count)
 {
     struct arena *a = &l->part.arena;
 
-    l->server_names = ARENA_ARRAY(a, s->hosts_count + 1, struct str);
-    for (size_t i = 0; i < s->hosts_count; i++) {
-        struct str dns = s->hosts[i], ns;
+    l->server_names = ARENA_ARRAY(a, count + 1, struct str);
+    for (size_t i = 0; i < count; i++) {
+        struct str dns = hosts[i], ns;
 
         (void)str_cut(&dns, '/', &ns); /* most have none */
         if (str_eq(dns, STR("*"))) {
@@ -587,36 +687,37 @@ static void open_challenge_chain(struct compiler *b, const struct local_service 
         return;
     l = gate_listener(b, s, arena_printf(&b->tmp, "acme.%.*s", STR_ARG(name)), APP_TCP, gate);
     l->is_chain = l->is_for_acme = true;
-    chain_names(l, g->server);
+    chain_names(l, g->server->hosts, g->server->hosts_count);
     if (compile_tls_end(b, &l->part.arena, &tls, s->ns, false, &l->tls))
         part_unref(l);
     else
         snapshot_add_listener(b->out, l);
 }
 
-/* One server of a port of TLS: connections come to it by server name. */
-static void open_chain(struct compiler *b, const struct local_service *s, const struct gate *gate,
-                       const struct gate_server *g)
+/* One server of a port of TLS, or with `only_host` one of its hosts: connections come to it by server
+ * name. Returns false if the server cannot be opened. */
+static bool open_chain(struct compiler *b, const struct local_service *s, const struct gate *gate,
+                       const struct gate_server *g, struct str name, struct str only_host)
 {
-    struct gate one = {.at = gate->at, .socket = gate->socket, .kind = GATE_TLS, .servers = (struct gate_server *)(uintptr_t)g, .count = 1};
+    struct gate one = {.at = gate->at, .socket = gate->socket, .kind = GATE_TLS, .servers = (struct gate_server *)(uintptr_t)g, .count = 1,
+                       .grants = gate->grants, .only_host = only_host};
     struct route_scope p = place_of(b, s, &one);
     bool is_http = is_https(g) && !passes_tls(g);
-    struct str name = arena_printf(&b->tmp, "%s.%u.%.*s.%.*s.%.*s", is_https(g) ? "https" : "tls", gate->at.port,
-                                   STR_ARG(g->server->port.name), STR_ARG(g->gateway->meta.name),
-                                   STR_ARG(g->gateway->meta.ns));
     struct listener *l = gate_listener(b, s, name, is_http ? APP_HTTP : APP_TCP, gate);
     const char *why = passes_tls(g) ? NULL
                                     : compile_tls_end(b, &l->part.arena, g->server->tls, s->ns, is_http, &l->tls);
 
-    open_challenge_chain(b, s, gate, g, name);
     l->is_chain = true;
     l->has_siblings = gate->count > 1;
     if (why) {
         gate_conflict(b, g, why);
         part_unref(l);
-        return;
+        return false;
     }
-    chain_names(l, g->server);
+    if (only_host.n)
+        chain_names(l, &only_host, 1);
+    else
+        chain_names(l, g->server->hosts, g->server->hosts_count);
     if (passes_by_name(g))
         passthrough_routes(b, s, g->gateway, g->server, l);
     else if (is_http)
@@ -624,6 +725,40 @@ static void open_chain(struct compiler *b, const struct local_service *s, const 
     else
         gate_tcp(b, l, &one, &p, passes_tls(g));
     snapshot_add_listener(b->out, l);
+    return true;
+}
+
+/* Rules for connections take a whole chain. So a server that gives its hosts to different namespaces
+ * has a chain for each host, unless it routes requests. */
+static bool needs_chain_per_host(const struct gate_server *g)
+{
+    struct str first = host_grant_read(g->gateway, g->server->hosts[0]).ns;
+    bool differs = false;
+
+    for (size_t i = 1; i < g->server->hosts_count && !differs; i++)
+        differs = !str_eq(first, host_grant_read(g->gateway, g->server->hosts[i]).ns);
+    return differs && !passes_by_name(g) && (passes_tls(g) || !is_https(g));
+}
+
+static void open_server(struct compiler *b, const struct local_service *s, const struct gate *gate,
+                        const struct gate_server *g)
+{
+    struct str name = arena_printf(&b->tmp, "%s.%u.%.*s.%.*s.%.*s", is_https(g) ? "https" : "tls", gate->at.port,
+                                   STR_ARG(g->server->port.name), STR_ARG(g->gateway->meta.name),
+                                   STR_ARG(g->gateway->meta.ns));
+    struct host_grants own = {0};
+    const struct map_entry *e;
+    bool is_open = true;
+
+    open_challenge_chain(b, s, gate, g, name);
+    if (!needs_chain_per_host(g)) {
+        (void)open_chain(b, s, gate, g, name, STR_NONE);
+        return;
+    }
+    host_grants_add(&own, g->gateway, g->server);
+    for (size_t i = 0; is_open && (e = map_each(&own.by_host, &i));)
+        is_open = open_chain(b, s, gate, g, arena_printf(&b->tmp, "%.*s.%.*s", STR_ARG(name), STR_ARG(e->key)), e->key);
+    host_grants_done(&own);
 }
 
 /* A host of the server that an older one has, or empty; if it is empty, its hosts are taken. */
@@ -657,7 +792,7 @@ static void open_chains(struct compiler *b, const struct local_service *s, const
             gate_conflict(b, &gate->servers[i],
                           arena_printf(&b->tmp, "an older server has the host %.*s on this port", STR_ARG(host)).p);
         else
-            open_chain(b, s, gate, &gate->servers[i]);
+            open_server(b, s, gate, &gate->servers[i]);
     }
     map_done(&taken);
 }
@@ -716,6 +851,13 @@ void compile_gateway(struct compiler *b, const struct local_service *s)
         }
     }
     map_done(&bindings);
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < count; i++) {
+        struct host_grants grants = {0};
+
+        for (size_t k = 0; k < gates[i].count; k++)
+            host_grants_add(&grants, gates[i].servers[k].gateway, gates[i].servers[k].server);
+        gates[i].grants = &grants;
         open_gate(b, s, &gates[i]);
+        host_grants_done(&grants);
+    }
 }

@@ -50,8 +50,27 @@ static void add_service(struct compiler *b, struct service *s)
         return;
     map_put(&b->by_fqdn, fqdn, s);
     b->services[b->service_count++] = s;
-    if (!map_get(&b->mesh_names, s->name))
-        map_put(&b->mesh_names, s->name, s);
+}
+
+/* NAME.mesh means the service of the caller's namespace, or else the only one that the caller sees.
+ * If it sees several, the name means none of them. */
+static void give_mesh_names(struct compiler *b)
+{
+    struct map met;
+
+    map_init(&met);
+    for (size_t i = 0; i < b->seen_count; i++) {
+        struct service *s = b->services[i];
+        const struct service *holder = map_get(&b->mesh_names, s->name);
+
+        if (str_eq(s->name, s->fqdn)) /* the host of a ServiceEntry */
+            continue;
+        if (!map_put(&met, s->name, s))
+            map_put(&b->mesh_names, s->name, s);
+        else if (holder && !str_eq(holder->ns, b->ns))
+            map_del(&b->mesh_names, s->name);
+    }
+    map_done(&met);
 }
 
 static void add_services(struct compiler *b, struct service *const *list, size_t count)
@@ -90,7 +109,7 @@ static void choose_services(struct compiler *b, struct service *const *all, size
     for (size_t i = 0; i < n; i++) {
         if (!is_visible(b, all[i]))
             continue;
-        if (scope_sees(&b->scope, all[i]))
+        if (service_is_exported(all[i], b->ns) && scope_sees(&b->scope, all[i]))
             sorted[seen++] = all[i];
         else
             rest[others++] = all[i];
@@ -99,6 +118,7 @@ static void choose_services(struct compiler *b, struct service *const *all, size
     sort_services(rest, others);
     add_services(b, sorted, seen);
     b->seen_count = b->service_count;
+    give_mesh_names(b);
     add_services(b, rest, others);
     compile_find_contested(b);
 }

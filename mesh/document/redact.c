@@ -195,9 +195,9 @@ bool redact_document(struct node *root, enum redact_reader reader)
     return (spec && redact_spec(k, spec, reader)) || found;
 }
 
-void redact_clear_message(const struct schema *s, struct node *message)
+bool redact_clear_message(const struct schema *s, struct node *message)
 {
-    (void)redact_message(s, message, FIELD_SENSITIVE, STR(""));
+    return redact_message(s, message, FIELD_SENSITIVE, STR(""));
 }
 
 bool redact_is_placeholder(const struct node *n)

@@ -22,8 +22,9 @@ enum redact_reader { REDACT_FOR_VIEW, REDACT_FOR_ADMIN, REDACT_FOR_AGENT, REDACT
 /* Returns true if it hid anything. A document of an unknown kind loses its spec. */
 bool redact_document(struct node *root, enum redact_reader reader);
 
-/* Replaces the sensitive values of a message with empty strings, so that it still decodes. */
-void redact_clear_message(const struct schema *s, struct node *message);
+/* Replaces the sensitive values of a message with empty strings, so that it still decodes. Returns
+ * true if there were any. */
+bool redact_clear_message(const struct schema *s, struct node *message);
 
 /* Does `n` have at least one value, and is each of its values SCHEMA_REDACTED? */
 bool redact_is_placeholder(const struct node *n);

@@ -4,6 +4,11 @@
 
 #include "mesh/kinds/common.h"
 
+/* With "true" on a STRICT policy for the whole mesh, no other policy lowers the mode, except in the
+ * namespaces that the second annotation lists with commas. */
+#define FLOOR_ANNOTATION        "weft/floor"
+#define FLOOR_EXCEPT_ANNOTATION "weft/floor-except"
+
 enum peer_mtls_mode { PEER_MTLS_UNSET, PEER_MTLS_DISABLE, PEER_MTLS_PERMISSIVE, PEER_MTLS_STRICT };
 
 struct mutual_tls {
@@ -27,3 +32,7 @@ struct peer_authentication {
 
 extern const struct schema peer_authentication_schema;
 void peer_authentication_validate(const struct check *c, const void *spec);
+/* Is the document, of any kind, a floor for the namespace `ns`? */
+bool peer_authentication_is_floor_of(const struct object *o, struct str root_namespace, struct str ns);
+/* Return the node of a mode below STRICT that the policy sets, or NULL. */
+const struct node *peer_authentication_find_lower(const struct peer_authentication *p);

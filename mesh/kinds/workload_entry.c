@@ -79,3 +79,11 @@ void workload_entry_check_socket(const struct check *c, const struct workload_en
     if (check_is_unix(w->address) && check_given(w->node, "ports"))
         FAIL(c, check_member(w->node, "ports"), FIND_VALUE, "an entry on a unix socket has no ports");
 }
+
+/* Istio marks an endpoint with a proxy by a label. Without the label, one of another network has a proxy if it has an identity. */
+bool workload_entry_has_proxy(const struct workload_entry *w)
+{
+    struct str mode = labels_get(&w->labels, STR("security.istio.io/tlsMode"));
+
+    return mode.n ? str_eq(mode, STR("istio")) : w->network.n && w->service_account.n;
+}

@@ -20,3 +20,5 @@ extern const struct schema workload_entry_schema, workload_template_schema;
 /* What also holds for the template of a group, which has no address of its own. */
 void workload_entry_check_socket(const struct check *c, const struct workload_entry *w);
 void workload_entry_validate(const struct check *c, const void *spec);
+/* Do callers use mutual TLS with it, in a service of the mesh? */
+bool workload_entry_has_proxy(const struct workload_entry *w);

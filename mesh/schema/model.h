@@ -61,6 +61,7 @@ struct service {
     struct workload **workloads; /* where it runs; by catalog_build, else none */
     size_t workload_count;
     bool has_networks; /* some of them say theirs; likewise */
+    bool has_private_workloads; /* some of them have an `export_to`; likewise */
     struct service *same_name; /* the next one of this fqdn; by catalog_build, else NULL */
     struct str members;        /* the resource "members/KEY" (sync.h); by catalog_build, else empty */
 };
@@ -100,6 +101,7 @@ struct workload {
     uint32_t weight;
     struct str locality;
     bool is_last_resort; /* used only while no other one of the service can be: its host may be gone */
+    struct str export_to; /* of its ServiceEntry, if that differs from the service's; by catalog_build, else empty */
     struct str withdrawn; /* why callers do not use it, as its agent says; empty: they may */
     uint64_t digest;      /* of the resource that an agent has read it from; else 0 */
 };
@@ -121,6 +123,7 @@ struct local_service {
     struct str metrics_path;
     struct labels labels;
     struct labels ungranted; /* those that give it nothing (mesh/catalog/entitlement.h) */
+    struct labels namespace_only; /* those of `ungranted` that count for documents of its own namespace */
     struct str locality; /* region/zone/subzone, or empty */
     uint32_t weight;     /* among the endpoints of the service; 0: not set, which is 1 */
     const struct health_check *check; /* NULL: none */

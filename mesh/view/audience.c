@@ -16,6 +16,7 @@ void view_begin(struct view_builder *x)
 {
     x->mesh = catalog_mesh_config(x->all);
     x->to.all = x->all;
+    x->to.viewer = x->v;
     x->to.cache = x->cache;
     x->to.arena = &x->arena;
     arena_init(&x->arena);

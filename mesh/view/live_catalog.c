@@ -96,8 +96,8 @@ static bool has_namesake(const struct catalog *c, const struct service *s, struc
     return first && (first != s || first->same_name);
 }
 
-/* A full rebuild is needed if a service spans networks, or if it is added or removed while another
- * has its name, because their order matters. */
+/* A full rebuild is needed if hosts see a service in different ways, or if it is added or removed
+ * while another has its name, because their order matters. */
 static bool can_replace(const struct catalog *all, const struct catalog *part,
                         const struct map *keys, struct arena *a)
 {
@@ -107,7 +107,7 @@ static bool can_replace(const struct catalog *all, const struct catalog *part,
         const struct service *old = map_get(&all->by_service, e->key),
                              *new = map_get(&part->by_service, e->key);
 
-        if (new && new->has_networks)
+        if (new && (new->has_networks || new->has_private_workloads))
             return false;
         if (!old != !new &&
             (has_namesake(all, old ? old : new, a) || has_namesake(part, old ? old : new, a)))
@@ -184,7 +184,7 @@ static bool update_services(struct live_catalog *c, const struct catalog_input *
     struct arena a;
     bool done;
 
-    if (c->catalog.arena.bytes > 2 * c->built_bytes + REPLACED_BYTES || c->views->has_networks ||
+    if (c->catalog.arena.bytes > 2 * c->built_bytes + REPLACED_BYTES || c->views->has_variants ||
         catalog_object(&c->catalog, KIND_MESH_NETWORKS, in->root_namespace,
                        STR(MESH_NETWORKS_NAME)))
         return false;

@@ -59,6 +59,8 @@ static uint64_t hash_of(uint64_t hash, const struct registered *r)
         hash = mix(mix(hash, s->labels.items[i].key), s->labels.items[i].value);
     for (size_t i = 0; i < s->ungranted.count; i++)
         hash = mix(hash, s->ungranted.items[i].key);
+    for (size_t i = 0; i < s->namespace_only.count; i++)
+        hash = mix(mix(hash, s->ns), s->namespace_only.items[i].key);
     for (size_t i = 0; i < s->other_address_count; i++)
         hash = mix(hash, ip_of(&s->other_addresses[i]));
     return hash;
@@ -98,6 +100,7 @@ static void copy(struct arena *a, const struct registered *from, struct str doma
                                  .is_member = s->is_member,
                                  .labels = copy_labels(a, &s->labels),
                                  .ungranted = copy_labels(a, &s->ungranted),
+                                 .namespace_only = copy_labels(a, &s->namespace_only),
                                  .other_addresses =
                                      ARENA_ARRAY(a, s->other_address_count, struct addr),
                                  .other_address_count = s->other_address_count};

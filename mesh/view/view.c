@@ -124,7 +124,8 @@ static void put_policy_credentials(struct view_builder *x, const struct traffic_
 static bool selects(const struct object *o, const struct destination_rule *r,
                     const struct local_service *s)
 {
-    return str_eq(o->meta.ns, s->ns) && entitlement_selects(s, &r->workload_selector->labels);
+    return str_eq(o->meta.ns, s->ns) &&
+           entitlement_selects(s, o->meta.ns, &r->workload_selector->labels);
 }
 
 /* A rule's client credentials go to the workloads that it selects, or to gateways if it has no
@@ -136,12 +137,25 @@ static void put_rule_credentials(struct view_builder *x, const struct object *o)
     for (size_t i = 0; i < x->v->service_count; i++) {
         const struct local_service *s = &x->v->services[i];
 
-        if (r->workload_selector ? !selects(o, r, s) : !entitlement_selects_gateway(s, NULL))
+        if (r->workload_selector ? !selects(o, r, s)
+                                 : !entitlement_selects_gateway(s, o->meta.ns, NULL))
             continue;
         put_policy_credentials(x, r->traffic_policy, s->ns);
         for (size_t k = 0; k < r->subsets_count; k++)
             put_policy_credentials(x, r->subsets[k].traffic_policy, s->ns);
     }
+}
+
+/* A rule whose selector has labels is only for services of its own namespace. */
+static bool may_select(const struct view_builder *x, const struct object *o)
+{
+    const struct label_selector *selector =
+        ((const struct destination_rule *)o->spec)->workload_selector;
+    bool may = !selector || (selector->labels.count == 0 && view_is_own_namespace(x, o->meta.ns));
+
+    for (size_t i = 0; !may && i < x->v->service_count; i++)
+        may = str_eq(x->v->services[i].ns, o->meta.ns);
+    return may;
 }
 
 static void put_destination_rules(struct view_builder *x, struct str fqdn)
@@ -151,7 +165,8 @@ static void put_destination_rules(struct view_builder *x, struct str fqdn)
     const struct object *o;
 
     while ((o = catalog_next_rule(&c))) {
-        if (o->meta.kind->id != KIND_DESTINATION_RULE || !view_is_exported(x, o))
+        if (o->meta.kind->id != KIND_DESTINATION_RULE || !view_is_exported(x, o) ||
+            !may_select(x, o))
             continue;
         view_put_object(&x->to, o);
         if (!x->is_reserve)
@@ -170,7 +185,7 @@ static void put_service_rules(struct view_builder *x, const struct service *s)
     put_destination_rules(x, s->fqdn);
     while ((o = catalog_next_rule(&c))) {
         if (o->meta.kind->id != KIND_VIRTUAL_SERVICE || !view_is_exported(x, o) ||
-            !view_imports(x, o) || (x->is_reserve && !virtual_service_is_for_mesh(o->spec)))
+            !view_imports(x, o) || !virtual_service_is_for_mesh(o->spec))
             continue;
         view_put_object(&x->to, o);
         want_destinations(x, o);
@@ -286,7 +301,7 @@ static void put_gateways(struct view_builder *x, const struct local_service *svc
         struct str name;
 
         if (!gateway_reaches(gw, svc->ns) ||
-            !entitlement_selects_gateway(svc, &((struct gateway *)gw->spec)->selector))
+            !entitlement_selects_gateway(svc, gw->meta.ns, &((struct gateway *)gw->spec)->selector))
             continue;
         name = arena_printf(&x->arena, "%.*s/%.*s", STR_ARG(gw->meta.ns), STR_ARG(gw->meta.name));
         view_put_object(&x->to, gw);
@@ -301,6 +316,19 @@ static void put_gateways(struct view_builder *x, const struct local_service *svc
         }
     }
     map_done(&bindings);
+}
+
+/* Agents before 0.4.0 know no floor, so they are not sent the policies that it overrides. */
+static bool is_below_floor(const struct view_builder *x, const struct object *o)
+{
+    struct str root = x->all->root_namespace;
+    struct multimap_list list =
+        view_cache_documents(x->cache, LIST_NAMESPACE, root, STR_NONE, STR_NONE);
+    bool is = false;
+
+    for (size_t i = 0; i < list.count && !is && !str_eq(o->meta.ns, root); i++)
+        is = peer_authentication_is_floor_of(list.items[i], root, o->meta.ns);
+    return is;
 }
 
 static bool authenticates(const struct view_builder *x, const struct object *o)
@@ -444,7 +472,7 @@ static void put_policies_of(struct view_builder *x, struct multimap_list list)
         const struct policy_target *target = catalog_policy_target(o);
         enum kind_id kind = o->meta.kind->id;
 
-        if (kind == KIND_PEER_AUTHENTICATION && authenticates(x, o))
+        if (kind == KIND_PEER_AUTHENTICATION && authenticates(x, o) && !is_below_floor(x, o))
             view_put_object(&x->to, o);
         if (!target || (x->v->lacks_extensions &&
                         (kind == KIND_TRAFFIC_EXTENSION || kind == KIND_WASM_PLUGIN)))

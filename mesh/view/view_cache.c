@@ -108,9 +108,9 @@ struct view_cache *view_cache_new(const struct catalog *c, struct view_cache *fo
     multimap_init(&x->documents);
     for (size_t i = 0; i < c->object_count; i++)
         view_cache_index(x, c->objects[i], true);
-    x->has_networks = c->gateway_count > 0;
+    x->has_variants = c->gateway_count > 0;
     for (size_t i = 0; i < c->service_count; i++)
-        x->has_networks |= c->services[i]->has_networks;
+        x->has_variants |= c->services[i]->has_networks || c->services[i]->has_private_workloads;
     return x;
 }
 

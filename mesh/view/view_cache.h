@@ -40,7 +40,7 @@ struct view_cache {
     struct multimap documents; /* see view_cache_documents */
     struct object **sidecars;  /* on the heap, in any order */
     size_t sidecar_count;
-    bool has_networks; /* hosts may see one service in different ways */
+    bool has_variants; /* hosts may see one service in different ways */
 };
 /* takes `former`, which may be NULL */
 struct view_cache *view_cache_new(const struct catalog *c, struct view_cache *former);

@@ -121,8 +121,8 @@ void view_cache_renew(struct view_cache *x, const struct catalog *all, struct ch
     struct view_builder b = {.all = all, .cache = x};
     struct resources set;
 
-    /* Texts of services with hosts in other networks differ by who reads them. */
-    if (!x->former || x->has_networks || x->former->has_networks)
+    /* Texts of services with private workloads or several networks differ by who reads them. */
+    if (!x->former || x->has_variants || x->former->has_variants)
         t->all = true;
     if (t->all) /* everything is then rebuilt on demand */
         return;

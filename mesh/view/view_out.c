@@ -147,14 +147,52 @@ static struct str key_of(struct arena *a, struct str what, struct str key)
     return (struct str){text, what.n + 1 + key.n};
 }
 
+/* All callers of a host share the endpoints, so a private one must be exported to all of them. */
+static bool may_call(const struct viewer *v, const struct service *s, const struct workload *w)
+{
+    const struct service entry = {.ns = s->ns, .export_to = w->export_to};
+    bool may =
+        v && service_is_exported(&entry, model_caller(v->services, v->service_count, v->ns).ns);
+
+    for (size_t i = 0; may && i < v->service_count; i++)
+        may = service_is_exported(&entry, v->services[i].ns);
+    return may;
+}
+
+/* Return the service without the workloads that the viewer may not call. *variant gets a letter for
+ * each private workload. */
+static struct service without_private(const struct view_out *x, const struct service *s,
+                                      struct str *variant)
+{
+    struct service own = *s;
+    char *letters = arena_alloc(x->arena, s->workload_count + 1);
+
+    *variant = (struct str){letters, 0};
+    own.workloads =
+        ARENA_ARRAY(x->picked ? &x->picked->arena : x->arena, s->workload_count, struct workload *);
+    own.workload_count = 0;
+    for (size_t i = 0; i < s->workload_count; i++) {
+        struct workload *w = s->workloads[i];
+        bool is_shown = w->export_to.n == 0 || may_call(x->viewer, s, w);
+
+        if (is_shown)
+            own.workloads[own.workload_count++] = w;
+        if (w->export_to.n)
+            letters[variant->n++] = is_shown ? 'y' : 'n';
+    }
+    return own;
+}
+
 /* Output one resource of a service. If the service spans networks, each network gets its own
- * variant. */
+ * text, and so does each `variant`. */
 static void put_service_resource(struct view_out *x, const char *what, const struct service *s,
+                                 struct str variant,
                                  void (*write)(struct view_out *x, const struct service *s))
 {
     struct str key = key_of(x->arena, str_from(what), s->key);
-    struct str id = s->has_networks
-                        ? arena_printf(x->arena, "%.*s %.*s", STR_ARG(key), STR_ARG(x->network))
+    struct str id = s->has_networks || variant.n
+                        ? arena_printf(x->arena, "%.*s %.*s %.*s", STR_ARG(key), STR_ARG(variant),
+                                       STR_ARG(x->network))
                         : key;
 
     if (put_cached(x, id, key, 0))
@@ -174,7 +212,7 @@ void view_put_service(struct view_out *x, const struct service *s)
     if (x->picked)
         pick_service(x, s);
     else
-        put_service_resource(x, "service", s, write_service);
+        put_service_resource(x, "service", s, STR_NONE, write_service);
 }
 
 /* Every host that sees the service calls its members' addresses with mutual TLS. An address may
@@ -200,7 +238,7 @@ void view_put_members(struct view_out *x, const struct service *s)
     if (!s->members.n)
         return;
     if (!x->picked) {
-        put_service_resource(x, "members", s, write_members);
+        put_service_resource(x, "members", s, STR_NONE, write_members);
         return;
     }
     buf_clear(&x->text);
@@ -239,10 +277,16 @@ static void write_endpoints(struct view_out *x, const struct service *s)
 void view_put_endpoints(struct view_out *x, const struct service *s)
 {
     struct workload **workloads;
+    struct str variant = STR_NONE;
+    struct service own;
     size_t n;
 
+    if (s->has_private_workloads) {
+        own = without_private(x, s, &variant);
+        s = &own;
+    }
     if (!x->picked) {
-        put_service_resource(x, "endpoints", s, write_endpoints);
+        put_service_resource(x, "endpoints", s, variant, write_endpoints);
         return;
     }
     workloads = catalog_reach(x->all, s, x->network, &x->picked->arena, &n);

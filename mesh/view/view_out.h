@@ -12,7 +12,8 @@ struct viewer;
 
 struct view_out {
     const struct catalog *all;
-    struct str network; /* of the host, or empty */
+    const struct viewer *viewer; /* NULL: it gets no private workloads */
+    struct str network;          /* of the host, or empty */
     struct view_cache *cache;
     const struct shared_view *shared; /* NULL while it is being made */
     struct resources *set;            /* NULL: `list` or `picked` gets it */

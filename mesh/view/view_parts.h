@@ -22,7 +22,7 @@ struct view_builder {
     struct view_names *names; /* records the names that are looked up; may be NULL */
     struct map wanted;        /* service keys whose rules and endpoints go along */
     struct map providers;     /* names of the extension providers that the host uses */
-    bool is_reserve;          /* Credentials and the rules of gateways are left out */
+    bool is_reserve;          /* Credentials are left out */
     struct arena arena;
 };
 

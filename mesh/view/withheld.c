@@ -4,7 +4,6 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/document/encode.h"
 #include "mesh/document/redact.h"
-#include "mesh/format/json.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/mesh_config.h"
@@ -36,7 +35,7 @@ static void require(struct search *x, const struct object *o, const struct label
     for (size_t i = 0; i < selector->count; i++) {
         const struct label *l = &selector->items[i];
 
-        if (!entitlement_lacks(x->s, selector, l->key) || is_listed(to, l->key))
+        if (!entitlement_lacks(x->s, o->meta.ns, selector, l->key) || is_listed(to, l->key))
             continue;
         to->items[to->count++] = *l;
         if (!x->found.document)
@@ -91,22 +90,6 @@ static void search_rules(struct search *x)
     }
 }
 
-static bool has_sensitive_values(struct node *provider)
-{
-    struct buf whole, cleared;
-    bool differs;
-
-    buf_init(&whole, SIZE_MAX);
-    buf_init(&cleared, SIZE_MAX);
-    json_write(provider, 0, &whole);
-    redact_clear_message(&extension_provider_schema, provider);
-    json_write(provider, 0, &cleared);
-    differs = !str_eq(buf_str(&whole), buf_str(&cleared));
-    buf_done(&cleared);
-    buf_done(&whole);
-    return differs;
-}
-
 static bool gives_secrets(const struct search *x, const struct object *policy)
 {
     const struct object *mesh =
@@ -120,7 +103,8 @@ static bool gives_secrets(const struct search *x, const struct object *policy)
     if (mesh && used.count > 0)
         providers = node_path(encode_object(mesh, x->arena), "spec.extensionProviders");
     for (struct node *p = providers ? providers->first : NULL; p && !gives; p = p->next)
-        gives = map_get(&used, node_text(p, "name")) && has_sensitive_values(p);
+        gives = map_get(&used, node_text(p, "name")) &&
+                redact_clear_message(&extension_provider_schema, p);
     map_done(&used);
     return gives;
 }

@@ -7,7 +7,8 @@
 #define CONFLICT  "the labels were changed meanwhile: try again"
 #define ROW_BYTES (1u << 20)
 
-static const char *const role_names[LABEL_ROLES] = {"asService", "asGateway", "byToken"};
+static const char *const role_names[LABEL_ROLES] = {"asService", "asGateway", "byToken",
+                                                    "inNamespace"};
 
 bool label_list_has(const struct label_list *l, struct str label)
 {

@@ -21,8 +21,15 @@ struct store;
 struct store_txn;
 
 /* A label that a service has in one role does not count in the other. That of a token counts in
- * both, but only on hosts that were granted the service by name. */
-enum label_role { LABEL_OF_SERVICE, LABEL_OF_GATEWAY, LABEL_OF_TOKEN, LABEL_ROLES };
+ * both, but only on hosts that were granted the service by name. That of a namespace counts only
+ * for the documents there. */
+enum label_role {
+    LABEL_OF_SERVICE,
+    LABEL_OF_GATEWAY,
+    LABEL_OF_TOKEN,
+    LABEL_OF_NAMESPACE,
+    LABEL_ROLES
+};
 
 struct label_list {
     struct str *items;

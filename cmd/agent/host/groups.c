@@ -10,6 +10,7 @@
 #include "mesh/kinds/workload_group.h"
 #include "mesh/os/problems.h"
 #include "mesh/schema/health_check.h"
+#include "mesh/snapshot/snapshot.h"
 
 struct groups {
     struct agent_state *agent;
@@ -25,8 +26,59 @@ static const struct workload_group *find_group(const struct agent_state *a,
     return o ? o->spec : NULL;
 }
 
+/* ---- the ports of other namespaces ---- */
+
+static bool lists_port(const struct workload_group *w, uint32_t port)
+{
+    for (size_t i = 0; w && i < w->template.ports_count; i++) {
+        if (w->template.ports[i].value == port)
+            return true;
+    }
+    return false;
+}
+
+static bool is_of_other_group(const struct agent_state *a, const struct local_group *g,
+                              uint32_t port)
+{
+    for (size_t i = 0; i < a->local.group_count; i++) {
+        const struct local_group *other = &a->local.groups[i];
+
+        if (!str_eq(other->ns, g->ns) && lists_port(find_group(a, other), port))
+            return true;
+    }
+    return false;
+}
+
+/* The snapshot also has the ports that Services and Sidecars add. */
+static bool is_of_other_service(const struct agent_state *a, const struct local_group *g,
+                                uint32_t port)
+{
+    const struct listener *l = a->snapshot ? snapshot_inbound(a->snapshot, (uint16_t)port) : NULL;
+
+    for (size_t i = 0; i < a->local.file_service_count; i++) {
+        const struct local_service *s = &a->local.services[i];
+
+        if (!str_eq(s->ns, g->ns) &&
+            (s->port == port || s->app.port == port || s->metrics_port == port))
+            return true;
+    }
+    return l && !str_eq(l->service_ns, g->ns);
+}
+
+/* The agent's probe passes the guard and the policies of a port. */
+static bool probes_other_namespace(const struct agent_state *a, const struct local_group *g,
+                                   const struct readiness_probe *p)
+{
+    uint32_t port = p->http ? p->http->port : p->tcp ? p->tcp->port : p->grpc ? p->grpc->port : 0;
+    struct str host = p->http ? p->http->host : p->tcp ? p->tcp->host : STR_NONE;
+
+    return port && host.n == 0 &&
+           (is_of_other_group(a, g, port) || is_of_other_service(a, g, port));
+}
+
 /* Return why the group yields no service here, or NULL. */
-static const char *unusable_reason(const struct agent_state *a, const struct workload_group *w)
+static const char *unusable_reason(const struct agent_state *a, const struct local_group *g,
+                                   const struct workload_group *w)
 {
     if (!w)
         return "does not exist: apply it";
@@ -35,6 +87,12 @@ static const char *unusable_reason(const struct agent_state *a, const struct wor
     if (w->probe && w->probe->exec && !a->settings.exec_checks)
         return "checks health by a program, which this host does not run: set exec_checks = on in "
                "agent.ini";
+    for (size_t i = 0; i < w->template.ports_count; i++) {
+        if (is_of_other_group(a, g, w->template.ports[i].value))
+            return "names a port that a group of another namespace names too: change one of them";
+    }
+    if (w->probe && probes_other_namespace(a, g, w->probe))
+        return "probes a port that belongs to another namespace on this host: change the probe";
     return NULL;
 }
 
@@ -214,7 +272,7 @@ static void add_all(struct agent_state *a, struct arena *arena)
         const struct workload_group *w = find_group(a, g);
 
         subscribe(a, g);
-        if (!unusable_reason(a, w))
+        if (!unusable_reason(a, g, w))
             add_services(a, g, w, arena);
     }
 }
@@ -275,7 +333,7 @@ void groups_problems(const struct groups *groups, struct problems *p)
 
     for (size_t i = 0; i < a->local.group_count; i++) {
         const struct local_group *g = &a->local.groups[i];
-        const char *why = a->is_ready ? unusable_reason(a, find_group(a, g)) : NULL;
+        const char *why = a->is_ready ? unusable_reason(a, g, find_group(a, g)) : NULL;
 
         if (why)
             problems_add(p, "workload-group",

@@ -224,6 +224,10 @@ static int find_service(struct explanation *e, struct str name, struct err *err)
     compile_names(&e->view.catalog, &e->view.self, compare_name, &w);
     key = arena_str(e->a, w.key);
     unknown = unknown_text(e);
+    if (str_ends(name, STR(".mesh")))
+        unknown = arena_printf(
+            e->a, " (NAME.mesh means no service if several namespaces have one of that name)%.*s",
+            STR_ARG(unknown));
     host_view_done(&e->view);
     if (key.n == 0)
         return err_set(err, ERR_MISSING, "%.*s sees no service \"%.*s\"%.*s",

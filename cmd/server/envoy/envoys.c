@@ -159,6 +159,7 @@ static void fill_self(const struct envoy *e, struct arena *a, struct self *self)
         if (!registered)
             continue;
         self->services[self->service_count] = host_view_service(s, &e->node.services[i], a);
+        self->services[self->service_count].namespace_only = registered->namespace_only;
         self->services[self->service_count++].ungranted = registered->ungranted;
     }
 }

@@ -8,9 +8,11 @@
 #include "mesh/kinds/workload_group.h"
 #include "mesh/os/log.h"
 #include "mesh/schema/identity.h"
+#include "mesh/schema/namespace_list.h"
 #include "mesh/view/withheld.h"
 #include "store/records/label_rows.h"
 #include "store/records/ledger.h"
+#include "store/records/operator_rows.h"
 #include "store/records/registry.h"
 
 /* Hosts leave room for an administrator's grants. */
@@ -70,13 +72,17 @@ static bool is_granted_by_name(const struct registry_host *h, struct str ns, str
     return false;
 }
 
+static bool has_whole_namespace(const struct registry_host *h, struct str ns)
+{
+    return is_granted_by_name(h, ns, STR("*"));
+}
+
 /* Report whether the label is an `app` that is granted with the name of a service. */
 static bool comes_with_name(const struct registry_host *h, const struct local_service *svc,
                             const struct label *l)
 {
-    return is_app(l) &&
-           ((!svc->is_gateway && str_eq(l->value, svc->name)) ||
-            registry_granted(false, h->grants, h->grant_count, svc->ns, l->value, l->value));
+    return is_app(l) && ((!svc->is_gateway && str_eq(l->value, svc->name) && h->unrestricted) ||
+                         is_granted_by_name(h, svc->ns, l->value));
 }
 
 /* Report whether a token has reserved the label. Many services share the common ones. */
@@ -103,6 +109,16 @@ static bool row_grants(const struct server_state *s, const struct registry_host 
            !label_list_has(&row->revoked, text) && !is_reserved(s, l, text);
 }
 
+static bool counts_in_namespace(const struct server_state *s, const struct registry_host *h,
+                                const struct local_service *svc, const struct label_row *row,
+                                const struct label *l, struct str text)
+{
+    if (!svc->is_gateway && label_list_has(&row->roles[LABEL_OF_NAMESPACE], text))
+        return true;
+    return has_whole_namespace(h, svc->ns) && !label_list_has(&row->revoked, text) &&
+           !is_reserved(s, l, text);
+}
+
 void label_grants_mark(const struct server_state *s, const struct registry_host *h,
                        struct local_service *svc, struct arena *a)
 {
@@ -112,6 +128,7 @@ void label_grants_mark(const struct server_state *s, const struct registry_host 
     struct err err;
 
     svc->ungranted = (struct labels){all.items, 0};
+    svc->namespace_only = (struct labels){ARENA_ARRAY(a, all.count, struct label), 0};
     for (size_t i = 0; i < all.count; i++) {
         const struct label *l = &all.items[i];
 
@@ -123,8 +140,11 @@ void label_grants_mark(const struct server_state *s, const struct registry_host 
             has_failed = true;
         }
         is_read = true;
-        if (has_failed || !row_grants(s, h, svc, &row, l, text_of(l, a)))
-            svc->ungranted.items[svc->ungranted.count++] = *l;
+        if (!has_failed && row_grants(s, h, svc, &row, l, text_of(l, a)))
+            continue;
+        if (!has_failed && counts_in_namespace(s, h, svc, &row, l, text_of(l, a)))
+            svc->namespace_only.items[svc->namespace_only.count++] = *l;
+        svc->ungranted.items[svc->ungranted.count++] = *l;
     }
 }
 
@@ -150,6 +170,22 @@ static bool is_of_group(const struct claim *c, struct label l)
 
     return g && !c->svc->is_gateway &&
            (labels_match(&g->metadata.labels, &one) || labels_match(&g->template.labels, &one));
+}
+
+/* A credential counts as long as it is stored, because its documents outlast it. Returns -1 after a
+ * failure. */
+static int has_editor(struct claim *c, struct err *err)
+{
+    struct operator_row *rows;
+    size_t count;
+
+    if (operator_row_list(c->server->store, &c->arena, &rows, &count, err))
+        return -1;
+    for (size_t i = 0; i < count; i++) {
+        if (str_eq(rows[i].role, STR("edit")) && namespace_list_has(rows[i].namespaces, c->svc->ns))
+            return 1;
+    }
+    return 0;
 }
 
 /* A grant in the root namespace is one for the mesh's own gateways, unless it came with labels. */
@@ -185,36 +221,53 @@ static int is_free(struct claim *c, const struct label *l, struct str text, stru
     return 1;
 }
 
+/* Set *to to the list of the row that gets the label, or to NULL. */
+static int find_list(struct claim *c, const struct label *l, struct str text,
+                     struct label_list **to, struct err *err)
+{
+    const struct local_service *svc = c->svc;
+    struct label_list *of_namespace = &c->row.roles[LABEL_OF_NAMESPACE];
+    int is;
+
+    *to = list_for(&c->row, svc);
+    if (is_app(l) && str_eq(l->value, svc->name) && comes_with_name(c->host, svc, l))
+        return 0;
+    if (is_of_group(c, *l) && !is_reserved(c->server, l, text)) {
+        is = label_list_has(of_namespace, text) ? 1 : has_editor(c, err);
+        if (is)
+            *to = of_namespace;
+    } else {
+        is = is_free(c, l, text, err);
+        if (!is)
+            *to = NULL;
+    }
+    return is < 0 ? -1 : 0;
+}
+
 /* Labels that the host has without a row are recorded too, for other hosts of the service. */
 static int claim_labels(struct claim *c, bool *changed, struct err *err)
 {
     const struct local_service *svc = c->svc;
     struct labels all = declared(svc, &c->arena);
-    struct label_list *own = list_for(&c->row, svc);
-    size_t before;
+    bool has_added = false;
 
     if (label_row_get(c->server->store, svc->ns, svc->name, &c->arena, &c->row, err))
         return -1;
-    before = own->count;
-    for (size_t i = 0; i < all.count && own->count < CLAIMS_MAX; i++) {
+    for (size_t i = 0; i < all.count; i++) {
         const struct label *l = &all.items[i];
         struct str text = text_of(l, &c->arena);
-        bool is_own_name = is_app(l) && str_eq(l->value, svc->name);
-        int may_take;
+        struct label_list *to;
 
-        if (label_list_has(own, text) || label_list_has(&c->row.revoked, text) ||
+        if (label_list_has(list_for(&c->row, svc), text) || label_list_has(&c->row.revoked, text) ||
             label_list_has(&c->row.roles[LABEL_OF_TOKEN], text) ||
-            (is_own_name && !svc->is_gateway))
+            (is_app(l) && str_eq(l->value, svc->name) && !svc->is_gateway))
             continue;
-        may_take = is_of_group(c, *l) || (is_own_name && comes_with_name(c->host, svc, l));
-        if (!may_take)
-            may_take = is_free(c, l, text, err);
-        if (may_take < 0)
+        if (find_list(c, l, text, &to, err))
             return -1;
-        if (may_take)
-            (void)label_list_add(own, text, &c->arena);
+        if (to && to->count < CLAIMS_MAX)
+            has_added |= label_list_add(to, text, &c->arena);
     }
-    if (own->count == before)
+    if (!has_added)
         return 0;
     *changed = true;
     return c->is_trial ? 0 : label_row_put(c->server->store, &c->row, NULL, err);
@@ -385,6 +438,10 @@ int label_grants_of_token(struct server_state *s, const struct ledger_token *t, 
         return 0;
     if (t->grant_count == 0)
         return err_set(err, ERR_INVALID, "labels are granted to services: name these as well");
+    for (size_t i = 0; i < t->grant_count; i++) {
+        if (str_eq(t->grants[i].service, STR("*")))
+            return err_set(err, ERR_INVALID, "labels are granted to services, not to a namespace");
+    }
     arena_init(&a);
     for (size_t i = 0; rc == 0 && i < t->grant_count; i++) {
         struct ledger_audit one = audit ? *audit : (struct ledger_audit){0};
@@ -415,12 +472,20 @@ static void find_grants(const struct server_state *s, const struct registry_host
 {
     struct label_row row;
     const struct label_list *own = list_for(&row, svc), *carried = &row.roles[LABEL_OF_TOKEN];
+    const struct label_list *local = &row.roles[LABEL_OF_NAMESPACE];
     struct err ignored;
 
     if (label_row_get(s->store, svc->ns, svc->name, a, &row, &ignored))
         return;
     for (size_t i = 0; i < own->count; i++)
         (void)label_list_add(out, print_grant(svc, own->items[i], a), a);
+    for (size_t i = 0; i < local->count && !svc->is_gateway; i++) {
+        if (!label_list_has(own, local->items[i]))
+            (void)label_list_add(out,
+                                 arena_printf(a, "%.*s (in its namespace)",
+                                              STR_ARG(print_grant(svc, local->items[i], a))),
+                                 a);
+    }
     for (size_t i = 0; i < carried->count && is_granted_by_name(h, svc->ns, svc->name); i++)
         (void)label_list_add(out, print_grant(svc, carried->items[i], a), a);
 }

@@ -2,13 +2,18 @@
  *
  * A label is granted to a service, on every host that may offer the service. It is granted
  *
- *   - by an administrator, with `weft host grant HOST SERVICE:KEY=VALUE` or in a WorkloadGroup;
+ *   - by an administrator, with `weft host grant HOST SERVICE:KEY=VALUE`;
+ *   - by a WorkloadGroup, unless a token has carried the label;
  *   - by a token, for the hosts that were granted the service by name;
  *   - with the name, if it is `app=NAME`;
  *   - when a host that may take free names registers it, or a gateway of the root namespace does,
  *     unless it is the `app` of a service that the host may not offer, or a gateway registers the
  *     label of another gateway of its namespace, or a token has carried the label;
  *   - once, to what was registered under a release that had no such grants.
+ *
+ * What a team chooses for itself counts only for the documents of its namespace: the labels of a
+ * WorkloadGroup in a namespace that has an editor, and those of a host that was granted a whole
+ * namespace.
  *
  * A label that was revoked comes back only by `weft host grant` or by a token.
  *
@@ -32,7 +37,7 @@ int label_grants_adopt(struct server_state *s, struct err *err);
 int label_grants_claim(struct server_state *s, const struct registry_host *h,
                        const struct local_service *svc, bool is_trial, bool *changed,
                        struct err *err);
-/* Fill svc->ungranted. */
+/* Fill svc->ungranted and svc->namespace_only. */
 void label_grants_mark(const struct server_state *s, const struct registry_host *h,
                        struct local_service *svc, struct arena *a);
 

@@ -205,7 +205,8 @@ bool registration_same_refusals(const struct registration *a, const struct regis
     for (size_t i = 0; i < a->service_count; i++) {
         const struct labels *x = &a->services[i].ungranted, *y = &b->services[i].ungranted;
 
-        if (!labels_match(x, y) || !labels_match(y, x))
+        if (!labels_match(x, y) || !labels_match(y, x) ||
+            a->services[i].namespace_only.count != b->services[i].namespace_only.count)
             return false;
     }
     for (size_t i = 0; i < a->refusal_count; i++) {

@@ -663,10 +663,10 @@ TEST(a_credential_goes_to_whom_a_rule_of_their_namespace_selects)
         "{host: reviews, exportTo: [.], workloadSelector: {matchLabels: {app: ratings}}, trafficPolicy: {tls: {mode: SIMPLE, "
         "credentialName: c}}}");
     static const struct {
-        const char *ns, *labels, *credentials;
+        const char *ns, *labels, *objects;
     } rows[] = {
-        {"shop", "app=ratings", " object/Credential/shop/c"},
-        {"shop", "app=other", ""},
+        {"shop", "app=ratings", " object/Credential/shop/c object/DestinationRule/shop/r"},
+        {"shop", "app=other", " object/DestinationRule/shop/r"},
         {"edge", "app=ratings", ""}, /* the rule is of another namespace */
     };
 
@@ -680,7 +680,7 @@ TEST(a_credential_goes_to_whom_a_rule_of_their_namespace_selects)
         w.own[w.viewer.service_count++] =
             (struct local_service){.ns = str_from(rows[i].ns), .labels = labels_of(&w, rows[i].labels)};
         subscribe(&w, REVIEWS);
-        snprintf(want, sizeof(want), "endpoints/" REVIEWS "%s object/DestinationRule/shop/r", rows[i].credentials);
+        snprintf(want, sizeof(want), "endpoints/" REVIEWS "%s", rows[i].objects);
         CHECK_TEXT(seen(&w), want);
         world_done(&w);
     }

@@ -1,0 +1,81 @@
+#include "mesh/catalog/host_grants.h"
+
+#include <string.h>
+
+#include "mesh/expr/match.h"
+#include "mesh/kinds/gateway.h"
+
+struct host_grant host_grant_read(const struct object *gateway, struct str entry)
+{
+    struct host_grant g = {.host = entry};
+
+    if (!str_cut(&g.host, '/', &g.ns) || str_eq(g.ns, STR("*")))
+        g.ns = STR_NONE;
+    else if (str_eq(g.ns, STR(".")))
+        g.ns = gateway->meta.ns;
+    return g;
+}
+
+struct str host_grant_meet(const struct host_grant *g, struct str ns, struct str host)
+{
+    if (g->ns.n && !str_eq(g->ns, ns))
+        return STR_NONE;
+    if (match_host_covers(g->host, host))
+        return host;
+    return match_host_covers(host, g->host) ? g->host : STR_NONE;
+}
+
+void host_grants_add(struct host_grants *all, const struct object *gateway,
+                     const struct gateway_server *server)
+{
+    for (size_t i = 0; i < server->hosts_count; i++) {
+        struct host_grant *g = ARENA_NEW(&all->arena, struct host_grant);
+
+        *g = host_grant_read(gateway, server->hosts[i]);
+        g->host = arena_lower(&all->arena, g->host);
+        g->next = map_put(&all->by_host, g->host, g);
+        all->names_namespaces |= g->ns.n > 0;
+    }
+}
+
+void host_grants_done(struct host_grants *all)
+{
+    map_done(&all->by_host);
+    arena_done(&all->arena);
+}
+
+/* Try "a.b.c", and then "*.b.c", "*b.c", "*.c", "*c" and "*". */
+const struct host_grant *host_grants_find(const struct host_grants *all, struct str host)
+{
+    const struct host_grant *g;
+    struct str name;
+    struct arena a;
+    char *text;
+
+    arena_init(&a);
+    name = arena_lower(&a, host);
+    g = map_get(&all->by_host, name);
+    text = arena_alloc(&a, name.n + 1);
+    memcpy(text, name.p, name.n);
+    for (size_t i = 0; !g && i < name.n; i++) {
+        text[i] = '*';
+        g = map_get(&all->by_host, (struct str){text + i, name.n - i});
+    }
+    arena_done(&a);
+    return g;
+}
+
+const struct host_grant *host_grants_rival(const struct host_grants *all, struct str ns,
+                                           struct str host)
+{
+    const struct host_grant *g = all->names_namespaces ? host_grants_find(all, host) : NULL,
+                            *rival = NULL;
+
+    for (; g; g = g->next) {
+        if (g->ns.n ? str_eq(g->ns, ns) : str_has(g->host, '*'))
+            return NULL;
+        if (g->ns.n)
+            rival = g;
+    }
+    return rival;
+}
