@@ -110,7 +110,7 @@ REFUSED = [
         vs(["a.b"], tls=[{"match": [{"sniHosts": ["a.b"], "gateways": [SHARED]}], "route": to(WEB)}], **PRIVATE),
         "not given",
     ),
-    (vs(["shop.test"], gateways=[SHARED], tcp=[{"route": to(WEB)}]), "all namespaces share"),
+    (vs(["shop.test"], gateways=[SHARED], tcp=[{"route": to(WEB)}]), "other namespaces share"),
     (vs(["shop.test"], gateways=[SHARED], rule={"route": to(VAULT)}, **PRIVATE), "http.route"),
     (doc("DestinationRule", {"host": VAULT}), "spec.host"),
     (doc("DestinationRule", {"host": VAULT, **PRIVATE}, "default"), "spec.host"),

@@ -1,5 +1,5 @@
-/* The rules read the canonical form of a document, by paths in which a list stands for each of its
- * items and "*" for each member of a map.
+/* Each document is checked as a whole by its kind, and then each field of its canonical form by the
+ * rule that editor_fields.c gives it.
  *
  * Many rules depend on who obeys the document. It is private if only workloads of the editor's
  * namespaces do. The editor may then do what these workloads could do themselves. Otherwise the
@@ -9,19 +9,29 @@
 
 #include <string.h>
 
+#include "cmd/server/auth/editor_fields.h"
 #include "mesh/analysis/validate_set.h"
+#include "mesh/catalog/host_grants.h"
 #include "mesh/document/encode.h"
+#include "mesh/document/redact.h"
 #include "mesh/expr/match.h"
+#include "mesh/expr/url.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/service.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/kinds/workload_group.h"
+#include "mesh/schema/namespace_list.h"
+#include "mesh/snapshot/app_protocol.h"
 #include "store/records/registry.h"
 
 /* A host with services of several namespaces, or none, calls in this one (model_caller). */
 #define SHARED_NAMESPACE "default"
+/* Of the MeshConfig: the providers with secrets that editors may name, with commas. */
+#define SHARED_PROVIDERS_ANNOTATION "weft/shared-providers"
 
 struct editor {
     const struct confinement *limits;
@@ -33,6 +43,16 @@ struct editor {
     struct map foreign_addresses;                /* text of an IP address -> non-NULL */
     const struct registry_workload **neighbours; /* own workloads on hosts that others use too */
     size_t neighbour_count;
+    struct map shared_grants; /* a set of the "NAMESPACE/NAME" that such hosts are granted */
+    /* Filled by survey_names(), likewise. */
+    bool has_names;
+    struct map names;          /* short name -> struct namesakes * */
+    const struct object *mesh; /* the MeshConfig, or NULL */
+};
+
+/* The services of other namespaces that have one short name. */
+struct namesakes {
+    size_t public_count; /* of those that every caller sees */
 };
 
 struct review {
@@ -40,6 +60,7 @@ struct review {
     const struct object *object;
     const struct node *spec; /* canonical */
     bool is_private;
+    const struct object *floor; /* of its namespace, or NULL */
     struct findings *findings;
 };
 
@@ -47,15 +68,8 @@ struct review {
 
 static bool owns(const struct editor *e, struct str ns)
 {
-    struct str list = e->limits->namespaces, one;
-
-    if (str_eq(ns, str_from(e->limits->server->settings.root_namespace)))
-        return false;
-    while (str_next(&list, ',', &one)) {
-        if (str_eq(one, ns))
-            return true;
-    }
-    return false;
+    return !str_eq(ns, str_from(e->limits->server->settings.root_namespace)) &&
+           namespace_list_has(e->limits->namespaces, ns);
 }
 
 static bool owns_callers(const struct editor *e, struct str ns)
@@ -94,6 +108,7 @@ static void add_foreign_address(struct editor *e, struct str address)
         map_put(&e->foreign_addresses, address_key(e, ip), e);
 }
 
+/* A host's grants count like its services, which a WorkloadGroup can take away for a moment. */
 static void survey_host(struct editor *e, const struct registry_host *h)
 {
     size_t count = 0, own = 0;
@@ -102,9 +117,14 @@ static void survey_host(struct editor *e, const struct registry_host *h)
 
     for (size_t i = 0; i < count; i++)
         own += owns(e, list[i].ns);
-    if (own > 0 && own == count)
+    for (size_t i = 0; i < h->grant_count; i++)
+        own += owns(e, h->grants[i].ns);
+    if (own > 0 && own == count + h->grant_count)
         return;
     add_foreign_address(e, h->address);
+    for (size_t i = 0; i < h->grant_count; i++)
+        map_put(&e->shared_grants,
+                model_service_key(&e->arena, h->grants[i].ns, h->grants[i].service), e);
     for (size_t i = 0; i < count; i++) {
         for (size_t k = 0; k < list[i].address_count; k++)
             add_foreign_address(e, list[i].addresses[k]);
@@ -140,7 +160,16 @@ static void refuse(const struct review *r, struct str what, const char *why)
 
 /* ---- rules for single fields: each returns why a value is refused, or NULL ---- */
 
+/* `value` is the field's text, or each text of a list, or each key of a map. A message has its
+ * `mode` as the value. */
 typedef const char *field_rule(const struct review *r, struct str value);
+
+static const char *not_listed(const struct review *r, struct str value)
+{
+    (void)r;
+    (void)value;
+    return "is not among the fields that an editor may use";
+}
 
 static const char *no_file(const struct review *r, struct str value)
 {
@@ -168,10 +197,25 @@ static const char *no_socket(const struct review *r, struct str value)
     return str_starts_nocase(value, STR("unix:")) ? no_host_access(r, value) : NULL;
 }
 
-static const char *no_file_url(const struct review *r, struct str value)
+static const char *no_local_url(const struct review *r, struct str value)
 {
-    (void)r;
-    return str_starts_nocase(value, STR("file:")) ? "names a file of the host" : NULL;
+    struct arena *a = &r->editor->arena;
+    struct err ignored;
+    struct addr ip;
+    struct url u;
+    size_t at;
+
+    if (str_starts_nocase(value, STR("file:")))
+        return "names a file of the host";
+    if (!str_find(value, STR("://"), &at))
+        value = arena_printf(a, "oci://%.*s", STR_ARG(value));
+    if (url_parse(value, &u, &ignored) || str_eq_nocase(u.host, STR("localhost")))
+        return no_host_access(r, value);
+    if (!addr_parse_ip(str_starts(u.host, STR("[")) ? str_sub(u.host, 1, u.host.n - 2) : u.host,
+                       &ip))
+        return NULL;
+    addr_fold(&ip);
+    return addr_is_reachable(&ip) ? NULL : no_host_access(r, value);
 }
 
 static const char *no_host_variable(const struct review *r, struct str value)
@@ -273,114 +317,124 @@ static const char *own_endpoint(const struct review *r, struct str address)
                : NULL;
 }
 
-/* clang-format off */
-#define CLIENT_TLS(at)                                                                             \
-    {KIND_DESTINATION_RULE, at ".tls.clientCertificate", no_file},                                 \
-    {KIND_DESTINATION_RULE, at ".tls.privateKey",        no_file},                                 \
-    {KIND_DESTINATION_RULE, at ".tls.caCertificates",    no_file},                                 \
-    {KIND_DESTINATION_RULE, at ".tls.caCrl",             no_file},                                 \
-    {KIND_DESTINATION_RULE, at ".tls.credentialName",    only_private},                            \
-    {KIND_DESTINATION_RULE, at ".tls.subjectAltNames",   own_identity},                            \
-    {KIND_DESTINATION_RULE, at ".tls.sni",               no_mesh_sni}
-
-static const struct field_row {
-    enum kind_id kind;
-    const char *path; /* below spec; at its end, "#" stands for the keys of a map */
-    field_rule *rule;
-} field_rules[] = {
-    {KIND_GATEWAY,           "servers.bind",                           no_socket},
-    {KIND_GATEWAY,           "servers.tls.mode",                       no_network_gateway},
-    {KIND_GATEWAY,           "servers.tls.serverCertificate",          no_file},
-    {KIND_GATEWAY,           "servers.tls.privateKey",                 no_file},
-    {KIND_GATEWAY,           "servers.tls.caCertificates",             no_file},
-    {KIND_GATEWAY,           "servers.tls.caCrl",                      no_file},
-    {KIND_GATEWAY,           "servers.tls.tlsCertificates",            no_file},
-    {KIND_VIRTUAL_SERVICE,   "http.route.destination.host",            own_service},
-    {KIND_VIRTUAL_SERVICE,   "http.mirror.host",                       own_service},
-    {KIND_VIRTUAL_SERVICE,   "http.mirrors.destination.host",          own_service},
-    {KIND_VIRTUAL_SERVICE,   "http.delegate.namespace",                own_delegate},
-    {KIND_VIRTUAL_SERVICE,   "tls.route.destination.host",             own_service},
-    {KIND_VIRTUAL_SERVICE,   "tcp.route.destination.host",             own_service},
-    {KIND_VIRTUAL_SERVICE,   "tls.match.destinationSubnets",           only_private},
-    {KIND_VIRTUAL_SERVICE,   "tcp.match.destinationSubnets",           only_private},
-    {KIND_DESTINATION_RULE,  "host",                                   own_service},
-    CLIENT_TLS("trafficPolicy"),
-    CLIENT_TLS("trafficPolicy.portLevelSettings"),
-    CLIENT_TLS("subsets.trafficPolicy"),
-    CLIENT_TLS("subsets.trafficPolicy.portLevelSettings"),
-    {KIND_SERVICE_ENTRY,     "hosts",                                  own_entry_host},
-    {KIND_SERVICE_ENTRY,     "addresses",                              only_private},
-    {KIND_SERVICE_ENTRY,     "endpoints.address",                      own_endpoint},
-    {KIND_SERVICE_ENTRY,     "subjectAltNames",                        own_identity},
-    {KIND_WORKLOAD_ENTRY,    "address",                                own_endpoint},
-    {KIND_SERVICE,           "clusterIP",                              no_fixed_address},
-    {KIND_WORKLOAD_GROUP,    "metadata.labels.#",                      no_mesh_label},
-    {KIND_WORKLOAD_GROUP,    "template.labels.#",                      no_mesh_label},
-    {KIND_WORKLOAD_GROUP,    "probe.exec",                             no_host_access},
-    {KIND_WORKLOAD_GROUP,    "probe.httpGet.host",                     no_host_access},
-    {KIND_WORKLOAD_GROUP,    "probe.tcpSocket.host",                   no_host_access},
-    {KIND_SIDECAR,           "ingress",                                no_host_access},
-    {KIND_SIDECAR,           "egress.bind",                            no_host_access},
-    {KIND_SIDECAR,           "egress.captureMode",                     no_listener},
-    {KIND_SIDECAR,           "egress.port.protocol",                   no_listener},
-    {KIND_TELEMETRY,         "tracing.customTags.*.environment",       no_host_access},
-    {KIND_TELEMETRY,         "tracing.customTags.*.formatter.value",   no_host_variable},
-    {KIND_WASM_PLUGIN,       "url",                                    no_file_url},
-    {KIND_WASM_PLUGIN,       "vmConfig.env.valueFrom",                 no_host_variable},
-    {KIND_TRAFFIC_EXTENSION, "wasm.url",                               no_file_url},
-    {KIND_TRAFFIC_EXTENSION, "wasm.vmConfig.env.valueFrom",            no_host_variable},
-    {KIND_TRAFFIC_EXTENSION, "lua",                                    no_host_access},
-    {KIND_CREDENTIAL,        "acme",                                   no_acme},
-};
-/* clang-format on */
-
-typedef void value_fn(struct review *r, struct str value, const void *arg);
-
-/* Call `fn` for each value at the path; a map or a list there has an empty text. */
-static void walk(struct review *r, const struct node *n, struct str path, value_fn *fn,
-                 const void *arg)
+static const char *below_floor(const struct review *r)
 {
-    struct str rest = path, name;
-
-    if (!n)
-        return;
-    if (n->kind == NODE_LIST) {
-        for (const struct node *item = n->first; item; item = item->next)
-            walk(r, item, path, fn, arg);
-    } else if (path.n == 0 || !str_next(&rest, '.', &name)) {
-        fn(r, n->text, arg);
-    } else if (str_eq(name, STR("*")) || str_eq(name, STR("#"))) {
-        for (const struct node *member = n->first; member; member = member->next) {
-            if (name.p[0] == '#')
-                fn(r, member->key, arg);
-            else
-                walk(r, member, rest, fn, arg);
-        }
-    } else {
-        walk(r, node_get(n, name), rest, fn, arg);
-    }
+    return arena_printf(&r->editor->arena, "is below the floor of %.*s, which requires mutual TLS",
+                        STR_ARG(object_label(&r->editor->arena, &r->floor->meta)))
+        .p;
 }
 
-static void check_value(struct review *r, struct str value, const void *arg)
+static const char *not_below_floor(const struct review *r, struct str mode)
 {
-    const struct field_row *row = arg;
-    const char *why = row->rule(r, value);
-    struct str path = str_from(row->path);
+    return r->floor && !r->is_private && !str_eq(mode, STR("ISTIO_MUTUAL")) ? below_floor(r) : NULL;
+}
 
-    if (str_ends(path, STR(".#")))
-        path.n -= 2;
+static bool is_listed(const struct str *list, size_t count, struct str name)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (str_eq(list[i], name))
+            return true;
+    }
+    return false;
+}
+
+/* A host that uses a provider is sent the values of its headers. All get those of a default one. */
+static const char *shared_provider(const struct review *r, struct str name)
+{
+    const struct object *o = r->editor->mesh;
+    const struct mesh_config *m = o ? o->spec : NULL;
+    const struct default_providers *d = m ? m->default_providers : NULL;
+
+    if (!m ||
+        namespace_list_has(labels_get(&o->meta.annotations, STR(SHARED_PROVIDERS_ANNOTATION)),
+                           name) ||
+        (d && (is_listed(d->tracing, d->tracing_count, name) ||
+               is_listed(d->access_logging, d->access_logging_count, name))))
+        return NULL;
+    for (size_t i = 0; i < m->providers_count; i++) {
+        const struct schema *s = &extension_provider_schema;
+
+        if (str_eq(m->providers[i].name, name) &&
+            redact_clear_message(s, encode_message(s, &m->providers[i], &r->editor->arena)))
+            return "has secret headers, and the annotation " SHARED_PROVIDERS_ANNOTATION
+                   " of the MeshConfig does not list it";
+    }
+    return NULL;
+}
+
+static field_rule *const field_rules[EDITOR_RULES] = {
+    [EDITOR_UNLISTED] = not_listed,
+    [EDITOR_NO_FILE] = no_file,
+    [EDITOR_NO_HOST_ACCESS] = no_host_access,
+    [EDITOR_NO_ACME] = no_acme,
+    [EDITOR_NO_SOCKET] = no_socket,
+    [EDITOR_NO_LOCAL_URL] = no_local_url,
+    [EDITOR_NO_HOST_VARIABLE] = no_host_variable,
+    [EDITOR_NO_LISTENER] = no_listener,
+    [EDITOR_NO_NETWORK_GATEWAY] = no_network_gateway,
+    [EDITOR_NO_FIXED_ADDRESS] = no_fixed_address,
+    [EDITOR_NO_MESH_LABEL] = no_mesh_label,
+    [EDITOR_NO_MESH_SNI] = no_mesh_sni,
+    [EDITOR_ONLY_PRIVATE] = only_private,
+    [EDITOR_OWN_SERVICE] = own_service,
+    [EDITOR_OWN_DELEGATE] = own_delegate,
+    [EDITOR_OWN_IDENTITY] = own_identity,
+    [EDITOR_OWN_ENTRY_HOST] = own_entry_host,
+    [EDITOR_OWN_ENDPOINT] = own_endpoint,
+    [EDITOR_SHARED_PROVIDER] = shared_provider,
+    [EDITOR_NOT_BELOW_FLOOR] = not_below_floor,
+};
+
+static void check_value(const struct review *r, field_rule *rule, struct str path, struct str value)
+{
+    const char *why = rule(r, value);
+
     if (why)
         refuse(r,
-               arena_printf(&r->editor->arena, "spec.%.*s%s%.*s", STR_ARG(path),
-                            value.n ? ": " : "", STR_ARG(str_sub(value, 0, 256))),
+               arena_printf(&r->editor->arena, "%.*s%s%.*s", STR_ARG(path), value.n ? ": " : "",
+                            STR_ARG(str_sub(value, 0, 256))),
                why);
 }
 
-static void check_fields(struct review *r)
+static void check_values(const struct review *r, field_rule *rule, const struct field *f,
+                         const struct node *n, struct str path)
 {
-    for (size_t i = 0; i < COUNT(field_rules); i++) {
-        if (field_rules[i].kind == r->object->meta.kind->id)
-            walk(r, r->spec, str_from(field_rules[i].path), check_value, &field_rules[i]);
+    if (f->type != FIELD_STRINGS && f->type != FIELD_LABELS) {
+        check_value(r, rule, path, f->message ? node_text(n, "mode") : n->text);
+        return;
+    }
+    for (const struct node *item = n->first; item; item = item->next)
+        check_value(r, rule, path, f->type == FIELD_LABELS ? item->key : item->text);
+}
+
+static void check_message(const struct review *r, const struct schema *s,
+                          const struct node *message, struct str path)
+{
+    for (const struct node *n = message->first; n; n = n->next) {
+        const struct field *f = schema_find(s, n->key);
+        enum editor_rule rule = editor_field_rule(s, n->key);
+        struct str here = arena_printf(&r->editor->arena, "%.*s.%s", STR_ARG(path), f->name);
+
+        if (field_rules[rule])
+            check_values(r, field_rules[rule], f, n, here);
+        if (!f->message || editor_rule_always_refuses(rule))
+            continue;
+        if (f->type == FIELD_MESSAGE || f->type == FIELD_EMBED) {
+            check_message(r, f->message, n, here);
+            continue;
+        }
+        for (const struct node *item = n->first; item; item = item->next)
+            check_message(r, f->message, item, here);
+    }
+}
+
+static void check_annotations(const struct review *r)
+{
+    const struct labels *all = &r->object->meta.annotations;
+
+    for (size_t i = 0; i < all->count; i++) {
+        if (!editor_may_annotate(all->items[i].key))
+            check_value(r, not_listed, STR("metadata.annotations"), all->items[i].key);
     }
 }
 
@@ -430,56 +484,89 @@ static const struct object *find_gateway(struct editor *e, struct str name)
     return validate_index_find(e->limits->stored, &meta);
 }
 
-struct admission {
-    bool is_given;  /* a server names the host for this namespace */
-    bool is_shared; /* a server would take it from any namespace */
-};
-
-/* In a Gateway of the same namespace, a host without a namespace counts as given, except "*". */
-static void admit(const struct object *gateway, struct str entry, struct str ns, struct str host,
-                  struct admission *out)
+/* Is the grant one for `ns`? In a Gateway of that namespace, a host without a namespace is, except
+ * "*". */
+static bool is_given(const struct object *gateway, const struct host_grant *g, struct str ns)
 {
-    struct str pattern = entry, of = STR("*");
-    bool is_home = str_eq(gateway->meta.ns, ns);
-
-    if (str_cut(&pattern, '/', &of) && str_eq(of, STR(".")))
-        of = gateway->meta.ns;
-    if (str_eq(of, ns) || (is_home && str_eq(of, STR("*")) && !str_eq(pattern, STR("*"))))
-        out->is_given = out->is_given || match_host_covers(pattern, host);
-    else if (str_eq(of, STR("*")))
-        out->is_shared =
-            out->is_shared || match_host_covers(pattern, host) || match_host_covers(host, pattern);
+    return g->ns.n ? str_eq(g->ns, ns) : str_eq(gateway->meta.ns, ns) && !str_eq(g->host, STR("*"));
 }
 
-/* TCP and TLS rules take a whole server, whatever their host is. */
+struct admission {
+    bool is_given;  /* a server names the host for this namespace */
+    bool is_shared; /* its tcp and tls rules would take connections that are meant for others */
+};
+
+/* Only a TLS server tells the connections of its hosts apart. */
+static void admit(const struct object *gateway, const struct gateway_server *server, struct str ns,
+                  struct str host, struct admission *out)
+{
+    bool is_here = false, has_others = false;
+
+    for (size_t i = 0; i < server->hosts_count; i++) {
+        const struct host_grant g = host_grant_read(gateway, server->hosts[i]);
+        bool meets = host_grant_meet(&g, ns, host).n > 0;
+
+        if (is_given(gateway, &g, ns))
+            out->is_given |= match_host_covers(g.host, host);
+        else
+            out->is_shared |= meets;
+        is_here |= meets;
+        has_others |= g.ns.n && !str_eq(g.ns, ns);
+    }
+    out->is_shared |=
+        is_here && has_others && !server->tls && app_protocol_of(server->port.protocol) != APP_HTTP;
+}
+
+/* Return why the VirtualService may not have the host at this Gateway, or NULL. */
+static const char *judge_host(const struct review *r, const struct object *gateway, struct str name,
+                              const struct host_grants *grants, struct str host)
+{
+    const struct virtual_service *vs = r->object->spec;
+    const struct gateway *g = gateway ? gateway->spec : NULL;
+    struct str ns = r->object->meta.ns, fqdn = complete(r, host);
+    const struct host_grant *rival = host_grants_rival(grants, ns, fqdn);
+    struct arena *arena = &r->editor->arena;
+    struct admission a = {0};
+
+    for (size_t i = 0; g && i < g->servers_count; i++)
+        admit(gateway, &g->servers[i], ns, fqdn, &a);
+    if (!a.is_given)
+        return arena_printf(arena,
+                            "is not given to your namespace by the Gateway %.*s, which needs the "
+                            "host \"%.*s/%.*s\"",
+                            STR_ARG(name), STR_ARG(ns), STR_ARG(host))
+            .p;
+    if (rival)
+        return arena_printf(arena,
+                            "is given to another namespace by the Gateway %.*s, with the more "
+                            "specific host %.*s",
+                            STR_ARG(name), STR_ARG(rival->host))
+            .p;
+    if (a.is_shared && (vs->tcp_count || vs->tls_count))
+        return arena_printf(arena,
+                            "also fits a server of the Gateway %.*s that other namespaces share, "
+                            "which tcp and tls rules would take",
+                            STR_ARG(name))
+            .p;
+    return NULL;
+}
+
 static void check_hosts_at(const struct review *r, const struct object *gateway, struct str name)
 {
     const struct virtual_service *vs = r->object->spec;
     const struct gateway *g = gateway ? gateway->spec : NULL;
+    struct host_grants grants = {0};
 
+    for (size_t i = 0; g && i < g->servers_count; i++)
+        host_grants_add(&grants, gateway, &g->servers[i]);
     for (size_t i = 0; i < vs->hosts_count; i++) {
-        struct admission a = {0};
+        const char *why = judge_host(r, gateway, name, &grants, vs->hosts[i]);
 
-        for (size_t k = 0; g && k < g->servers_count; k++) {
-            for (size_t h = 0; h < g->servers[k].hosts_count; h++)
-                admit(gateway, g->servers[k].hosts[h], r->object->meta.ns,
-                      complete(r, vs->hosts[i]), &a);
-        }
-        if (a.is_given && !(a.is_shared && (vs->tcp_count || vs->tls_count)))
-            continue;
-        refuse(r, arena_printf(&r->editor->arena, "spec.hosts: %.*s", STR_ARG(vs->hosts[i])),
-               a.is_given
-                   ? arena_printf(&r->editor->arena,
-                                  "also fits a server of the Gateway %.*s that all namespaces "
-                                  "share, which tcp and tls rules would take",
-                                  STR_ARG(name))
-                         .p
-                   : arena_printf(&r->editor->arena,
-                                  "is not given to your namespace by the Gateway %.*s, which needs "
-                                  "the host \"%.*s/%.*s\"",
-                                  STR_ARG(name), STR_ARG(r->object->meta.ns), STR_ARG(vs->hosts[i]))
-                         .p);
+        if (why)
+            refuse(r, arena_printf(&r->editor->arena, "spec.hosts: %.*s", STR_ARG(vs->hosts[i])),
+                   why);
     }
+    host_grants_done(&grants);
 }
 
 static void check_binding(struct review *r, struct str ref)
@@ -505,24 +592,126 @@ static void check_binding(struct review *r, struct str ref)
     }
 }
 
-static void on_binding(struct review *r, struct str ref, const void *arg)
+static void check_bindings(struct review *r, const struct str *refs, size_t count)
 {
-    (void)arg;
-    check_binding(r, ref);
+    for (size_t i = 0; i < count; i++)
+        check_binding(r, refs[i]);
+}
+
+static void check_l4_bindings(struct review *r, const struct l4_rule *rules, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        for (size_t k = 0; k < rules[i].match_count; k++)
+            check_bindings(r, rules[i].match[k].gateways, rules[i].match[k].gateways_count);
+    }
 }
 
 /* A delegate has no hosts, and is obeyed wherever the rule is that names it. */
 static void check_virtual_service(struct review *r)
 {
-    static const char *const paths[] = {"gateways", "http.match.gateways", "tls.match.gateways",
-                                        "tcp.match.gateways"};
     const struct virtual_service *vs = r->object->spec;
 
     r->is_private = vs->hosts_count > 0;
     if (vs->gateways_count == 0)
         check_binding(r, STR("mesh"));
-    for (size_t i = 0; i < COUNT(paths); i++)
-        walk(r, r->spec, str_from(paths[i]), on_binding, NULL);
+    check_bindings(r, vs->gateways, vs->gateways_count);
+    for (size_t i = 0; i < vs->http_count; i++) {
+        for (size_t k = 0; k < vs->http[i].match_count; k++)
+            check_bindings(r, vs->http[i].match[k].gateways, vs->http[i].match[k].gateways_count);
+    }
+    check_l4_bindings(r, vs->tls, vs->tls_count);
+    check_l4_bindings(r, vs->tcp, vs->tcp_count);
+}
+
+/* ---- short names ---- */
+
+static struct str exports_of(const struct object *service)
+{
+    return service ? labels_get(&service->meta.annotations, STR(EXPORT_TO_ANNOTATION)) : STR_NONE;
+}
+
+static const struct object *find_service(const struct editor *e, struct str ns, struct str name)
+{
+    return validate_index_find(
+        e->limits->stored,
+        &(struct object_meta){.kind = kind_get(KIND_SERVICE), .ns = ns, .name = name});
+}
+
+static bool is_registered(const struct editor *e, struct str ns, struct str name)
+{
+    const struct registry_service *s = registry_service(e->limits->server->registry, ns, name);
+
+    return s && s->port_count > 0;
+}
+
+static void add_namesake(struct editor *e, struct str ns, struct str name)
+{
+    const struct mesh_config *m = e->mesh ? e->mesh->spec : NULL;
+    struct str to = exports_of(find_service(e, ns, name));
+    struct namesakes *n = map_get(&e->names, name);
+
+    if (to.n == 0 && m && m->service_export_to_count > 0)
+        to = m->service_export_to_count == 1 ? m->service_export_to[0] : ns;
+    if (owns(e, ns) || str_eq(to, STR(".")))
+        return;
+    if (!n) {
+        n = ARENA_NEW(&e->arena, struct namesakes);
+        map_put(&e->names, name, n);
+    }
+    n->public_count += to.n == 0 || str_eq(to, STR("*"));
+}
+
+static void survey_names(struct editor *e)
+{
+    const struct registry_service *s;
+
+    if (e->has_names)
+        return;
+    e->has_names = true;
+    for (size_t i = 0; (s = registry_service_each(e->limits->server->registry, &i));) {
+        if (s->port_count > 0)
+            add_namesake(e, s->ns, s->name);
+    }
+    for (size_t i = 0; i < e->limits->object_count; i++) {
+        const struct object_meta *m = &e->limits->objects[i]->meta;
+
+        if (m->kind->id == KIND_SERVICE && !is_registered(e, m->ns, m->name))
+            add_namesake(e, m->ns, m->name);
+    }
+}
+
+static bool is_service_private(const struct review *r)
+{
+    struct str rest = exports_of(r->object), ns;
+    bool is = rest.n > 0;
+
+    while (is && str_next(&rest, ',', &ns))
+        is = owns_callers(r->editor,
+                          str_eq(str_trim(ns), STR(".")) ? r->object->meta.ns : str_trim(ns));
+    return is;
+}
+
+/* A second service of one name makes NAME.mesh mean neither, for the callers that see both. */
+static void check_short_name(const struct review *r)
+{
+    const struct object_meta *m = &r->object->meta;
+    struct editor *e = r->editor;
+    const struct object *stored = find_service(e, m->ns, m->name);
+    const struct namesakes *n;
+
+    if (is_service_private(r) || is_registered(e, m->ns, m->name) ||
+        (stored && str_eq(exports_of(stored), exports_of(r->object))))
+        return;
+    survey_names(e);
+    n = map_get(&e->names, m->name);
+    if (n && n->public_count < 2)
+        object_report(
+            r->findings, m, NULL, FIND_DENIED, SEVERITY_ERROR,
+            "the name %.*s.mesh means a service of another namespace, and would become ambiguous",
+            STR_ARG(m->name))
+            ->hint = STR("choose another name, or keep the Service to your namespace with the "
+                         "annotation " EXPORT_TO_ANNOTATION
+                         ": \".\", or let a host of yours register the name first");
 }
 
 /* ---- ports ---- */
@@ -594,9 +783,22 @@ static void check_service(const struct review *r)
 {
     const struct service_document *s = r->object->spec;
 
+    check_short_name(r);
     for (size_t i = 0; i < s->ports_count; i++)
         check_port(r, s->selector.count ? &s->selector : NULL, s->ports[i].port,
                    s->ports[i].target_port);
+}
+
+/* An endpoint of a service that other namespaces call. */
+static void check_endpoint(const struct review *r, const struct workload_entry *w)
+{
+    struct str what = arena_printf(&r->editor->arena, "the endpoint %.*s", STR_ARG(w->address));
+
+    if (!workload_entry_has_proxy(w) && r->floor)
+        refuse(r, what, below_floor(r));
+    else if (workload_entry_has_proxy(w) && w->service_account.n == 0)
+        refuse(r, what,
+               "needs a serviceAccount, or callers accept the identity of any namespace there");
 }
 
 static void check_service_entry(struct review *r)
@@ -606,22 +808,65 @@ static void check_service_entry(struct review *r)
     r->is_private = is_exported_within(r);
     if (!r->is_private && s->resolution != RESOLUTION_STATIC)
         refuse(r, STR("spec.resolution"), "must be STATIC " OTHERS_OBEY);
+    if (!r->is_private && s->location != LOCATION_MESH_INTERNAL && r->floor)
+        refuse(r, STR("spec.location: MESH_EXTERNAL"), below_floor(r));
+    for (size_t i = 0; !r->is_private && i < s->endpoints_count; i++)
+        check_endpoint(r, &s->endpoints[i]);
     for (size_t i = 0; s->workload_selector && i < s->ports_count; i++)
         check_port(r, &s->workload_selector->labels, s->ports[i].number, s->ports[i].target_port);
 }
 
+static bool runs_on_shared_host(const struct editor *e, const struct object_meta *m)
+{
+    for (size_t i = 0; i < e->neighbour_count; i++) {
+        if (str_eq(e->neighbours[i]->ns, m->ns) && str_eq(e->neighbours[i]->service, m->name))
+            return true;
+    }
+    return false;
+}
+
+static uint32_t port_of_probe(const struct readiness_probe *p)
+{
+    if (!p || p->exec)
+        return 0;
+    return p->http ? p->http->port : p->tcp ? p->tcp->port : p->grpc->port;
+}
+
+static bool group_has_port(const struct workload_group *g, uint32_t port)
+{
+    bool has = port_of_probe(g->probe) == port;
+
+    for (size_t i = 0; i < g->template.ports_count && !has; i++)
+        has = g->template.ports[i].value == port;
+    return has;
+}
+
+/* On a shared host, a group keeps to the ports that its stored version has. */
 static void check_workload_group(const struct review *r)
 {
-    const struct workload_entry *t = &((const struct workload_group *)r->object->spec)->template;
+    const struct object_meta *m = &r->object->meta;
+    const struct workload_group *g = r->object->spec;
+    struct editor *e = r->editor;
+    const struct object *stored = validate_index_find(e->limits->stored, m);
 
-    for (size_t i = 0; i < t->ports_count; i++)
-        check_port(r, NULL, t->ports[i].value, t->ports[i].value);
+    survey_hosts(e);
+    if (!runs_on_shared_host(e, m) &&
+        !map_get(&e->shared_grants, model_service_key(&e->arena, m->ns, m->name)) &&
+        !map_get(&e->shared_grants, model_service_key(&e->arena, m->ns, STR("*"))))
+        return;
+    for (size_t i = 0; i <= g->template.ports_count; i++) {
+        uint32_t port =
+            i < g->template.ports_count ? g->template.ports[i].value : port_of_probe(g->probe);
+
+        if (port && !(stored && group_has_port(stored->spec, port)))
+            refuse(r, arena_printf(&e->arena, "port %u", port), SHARED_HOST);
+    }
 }
 
 /* ---- documents ---- */
 
 /* There is no default, so that a new kind needs a decision. */
-static void check_kind(struct review *r)
+static void check_document(struct review *r)
 {
     switch (r->object->meta.kind->id) {
     case KIND_GATEWAY:
@@ -646,12 +891,18 @@ static void check_kind(struct review *r)
     case KIND_TELEMETRY:
     case KIND_WASM_PLUGIN:
     case KIND_TRAFFIC_EXTENSION:
+        r->is_private = true;
         require_selector(r);
         break;
     case KIND_WORKLOAD_ENTRY:
+        check_endpoint(r, r->object->spec);
+        break;
+    case KIND_PEER_AUTHENTICATION:
+        if (r->floor && peer_authentication_find_lower(r->object->spec))
+            refuse(r, STR("its mode"), below_floor(r));
+        break;
     case KIND_CREDENTIAL:
-    case KIND_PEER_AUTHENTICATION: /* these four apply only to calls to the namespace's workloads */
-    case KIND_REQUEST_AUTHENTICATION:
+    case KIND_REQUEST_AUTHENTICATION: /* these three apply only to the namespace's workloads */
     case KIND_AUTHORIZATION_POLICY:
     case KIND_RATE_LIMIT:
     case KIND_NAMESPACE: /* these two have no effect */
@@ -662,8 +913,10 @@ static void check_kind(struct review *r)
     case KIND_PROXY_CONFIG:
     case KIND_COUNT:
         refuse(r, STR("this kind"), "configures the mesh or its agents");
-        break;
+        return;
     }
+    check_message(r, r->object->meta.kind->spec, r->spec, STR("spec"));
+    check_annotations(r);
 }
 
 static bool is_stored(struct editor *e, const struct object *o)
@@ -681,7 +934,7 @@ static void check_object(struct editor *e, const struct object *o, bool is_delet
                          struct findings *f)
 {
     struct review r = {.editor = e, .object = o, .findings = f};
-    struct str ns = o->meta.kind->id == KIND_NAMESPACE ? o->meta.name : o->meta.ns;
+    struct str ns = object_namespace(&o->meta);
 
     if (!owns(e, ns)) {
         refuse(&r, arena_printf(&e->arena, "the namespace %.*s", STR_ARG(ns)),
@@ -690,8 +943,9 @@ static void check_object(struct editor *e, const struct object *o, bool is_delet
                    .p);
     } else if (!is_deleted && o->spec && !is_stored(e, o)) {
         r.spec = encode_spec(o, &e->arena);
-        check_kind(&r);
-        check_fields(&r);
+        r.floor = validate_index_floor(e->limits->stored,
+                                       str_from(e->limits->server->settings.root_namespace), ns);
+        check_document(&r);
     }
 }
 
@@ -704,6 +958,13 @@ void confine_change(const struct confinement *limits, const struct object_list *
     arena_init(&e.arena);
     map_init(&e.gateways);
     map_init(&e.foreign_addresses);
+    map_init(&e.shared_grants);
+    map_init(&e.names);
+    e.mesh = validate_index_find(
+        limits->stored,
+        &(struct object_meta){.kind = kind_get(KIND_MESH_CONFIG),
+                              .ns = str_from(limits->server->settings.root_namespace),
+                              .name = STR(MESH_CONFIG_NAME)});
     for (size_t i = 0; i < written; i++) {
         struct object *o = objects->items[i];
 
@@ -712,6 +973,8 @@ void confine_change(const struct confinement *limits, const struct object_list *
     }
     for (size_t i = 0; i < objects->count; i++)
         check_object(&e, objects->items[i], i >= written, f);
+    map_done(&e.names);
+    map_done(&e.shared_grants);
     map_done(&e.foreign_addresses);
     map_done(&e.gateways);
     arena_done(&e.arena);

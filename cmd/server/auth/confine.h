@@ -2,7 +2,10 @@
  *
  * A document must be in one of the editor's namespaces, and must not reach beyond them: to the
  * names, addresses, gateways or Credentials of others, or to the files, sockets and environment of
- * a host. docs/guides/operators.md lists the rules with their reasons.
+ * a host. docs/guides/teams.md lists the rules with their reasons.
+ *
+ * These checks tell the editor why a document is refused. Who owns a short name, a gateway's host,
+ * a port or a label is decided again where each is resolved, for documents of any origin.
  *
  * Flow:    change.c calls confine_change() for each change that an editor makes.
  * Errors:  findings with the code FIND_DENIED.
@@ -13,12 +16,15 @@
 #include "cmd/server/state/state.h"
 
 struct findings;
+struct object;
 struct object_list;
 struct validate_index;
 
 struct confinement {
     const struct server_state *server;
     const struct validate_index *stored;
+    struct object *const *objects; /* the same documents, as a list */
+    size_t object_count;
     struct str namespaces; /* with commas */
 };
 

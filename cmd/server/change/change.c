@@ -197,9 +197,13 @@ static enum change_outcome check(struct change *x)
 {
     struct server_state *s = x->to->server;
 
-    if (x->namespaces.n)
-        confine_change(&(struct confinement){s, publish_index(s->publish), x->namespaces},
-                       &x->objects, x->deletion_count, &x->findings);
+    if (x->namespaces.n) {
+        struct confinement limits = {
+            .server = s, .stored = publish_index(s->publish), .namespaces = x->namespaces};
+
+        limits.objects = publish_objects(s->publish, &limits.object_count);
+        confine_change(&limits, &x->objects, x->deletion_count, &x->findings);
+    }
     if (!x->is_undo && x->findings.errors == 0)
         check_set(s, x);
     return x->findings.errors ? CHANGE_INVALID : next_stage(x);
