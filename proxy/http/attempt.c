@@ -73,6 +73,7 @@ enum outcome attempt_open(struct exchange *x, bool fresh)
     target.endpoint = a->to.endpoint;
     target.addr = a->to.addr;
     target.authority = x->request.authority;
+    target.cannot_repeat = !http_is_idempotent(x->request.method);
     target.source = x->client->info.remote;
     target.has_bound_source = x->client->info.has_bound_source;
     target.destination = x->client->info.original;
@@ -102,6 +103,8 @@ enum outcome attempt_connect(struct attempt *a)
     }
     why = upstream_open(&a->wait, &x->task, EXCHANGE_UP_SHIFT, &a->stream, &a->counted);
     x->info.upstream = a->stream;
+    if (why == OUTCOME_NONE && a->reused)
+        lost_flow_watch(a);
     return why;
 }
 
@@ -186,6 +189,7 @@ static void judge_end(struct attempt *a, enum outcome why)
 
 void attempt_close(struct attempt *a, enum outcome why)
 {
+    lost_flow_stop(a);
     count_end(a, why);
     judge_end(a, why);
     a->exchange->attempt = NULL;

@@ -7,6 +7,7 @@
  */
 #pragma once
 
+#include "proxy/http/lost_flow.h"
 #include "proxy/upstream/pick.h"
 #include "proxy/upstream/upstream.h"
 
@@ -21,10 +22,11 @@ struct attempt {
     struct stream *stream; /* NULL until connected */
     struct breaker *counted; /* for upstream_request_end */
     bool head_sent, reused, timed_out;
-    bool is_silent; /* its connection is, and another endpoint is likely to answer */
+    bool is_silent; /* its connection is, and another one is likely to answer */
     bool is_answered; /* the head of the application's response has arrived */
     bool is_judged;   /* the verdict on the endpoint has been reported */
     int64_t started_ms;
+    struct lost_flow lost_flow;
 };
 
 /* OUTCOME_NONE: under way, else why it cannot begin. `fresh`: not on a pooled connection. */

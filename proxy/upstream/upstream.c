@@ -249,7 +249,9 @@ static enum upstream_state established(struct upstream *u)
 {
     timer_stop(&u->timer);
     reach_worked(u->view, &u->addr);
-    u->ready_ms = now(u);
+    u->opened_ms = u->ready_ms = now(u);
+    if (u->pool)
+        u->pool->established_ms = u->ready_ms;
     if (!u->io.stream && !io_local_addr(u->codec ? &u->codec->io : &u->io, &u->local))
         u->local = (struct addr){0};
     return UPSTREAM_READY;
@@ -810,6 +812,10 @@ static void ask(struct upstream_wait *wait, const struct upstream_target *t)
     if (!find_pool(wait))
         return;
     u = wait->pool && !t->fresh ? pool_take(wait->pool, true) : NULL;
+    if (u && t->cannot_repeat && peer_doubts(u)) {
+        upstream_close(u); /* a new stream costs a short round trip, which tests the connection */
+        u = NULL;
+    }
     if (u)
         upstream_give(u, wait);
     else
@@ -863,6 +869,7 @@ enum outcome upstream_open(struct upstream_wait *wait, struct task *task, unsign
     }
     part(u, wait);
     wait->pending = wait->done = false;
+    u->opened_ms = now(u);
     *stream = codec_open(u->codec, task, note_shift);
     if (!*stream || (u->limits.requests_max > 0 && u->codec->requests >= u->limits.requests_max))
         retire(u); /* without a stream it is not idle, whatever it is: nobody may have it */

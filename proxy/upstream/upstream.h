@@ -47,10 +47,12 @@ struct upstream_target {
     /* not empty: `addr` is a forward proxy, and TLS begins once it has accepted this request */
     struct str tunnel_request;
     enum upstream_protocol protocol;
-    bool fresh; /* not from the pool */
+    bool fresh;         /* not from the pool */
+    bool cannot_repeat; /* the request would fail if a pooled connection turned out to be lost */
 };
 
 struct agent_dial;
+struct pool;
 struct upstream;
 
 struct upstream_wait {
@@ -117,6 +119,7 @@ struct upstream {
     struct connection_limits limits;
     struct addr addr, local;
     int64_t began_ms, ready_ms;           /* when connecting began and ended */
+    int64_t opened_ms;                    /* when the last request began */
     struct str peer_uri;                  /* owned */
     struct str floating_holder;           /* owned: last known at a floating address, or empty */
     const char *tls_version, *tls_cipher; /* NULL: no TLS */
@@ -151,6 +154,14 @@ void upstream_request_end(struct breaker **counted); /* NULL in it is fine */
 struct cluster_view *upstream_take(struct upstream_wait *wait, struct io *to, struct bytes *early,
                                    struct task *task, unsigned note_shift);
 void upstream_gone(struct worker *w, struct cluster_view *v);
+
+/* For a request that doubts its connection (proxy/http/lost_flow.h); `p` is the pool of its wait.
+ */
+int64_t pool_established_ms(const struct pool *p); /* of the newest connection; 0: none */
+/* May a connection be made only to see whether that works? Not many at a time. */
+bool pool_take_probe(struct pool *p, int64_t now_ms);
+/* Connections that were established by then take no further request. */
+void pool_close_older(struct pool *p, int64_t ms);
 
 /* The worker's view of `c`, with its endpoints and its counts for limits. */
 struct cluster_view *worker_view(struct worker *w, const struct cluster *c);

@@ -102,6 +102,8 @@ bool peer_has_second(const struct upstream *u);
 /* Replace u->io by the second connection, which is established. */
 void peer_take_second(struct upstream *u, const struct transport *transport);
 void peer_end_wait(struct upstream *u); /* harmless if it waits for no kept connection */
+/* Is this pooled connection a stream of one that has been silent long enough to be lost? */
+bool peer_doubts(const struct upstream *u);
 void peer_stream_timed_out(struct upstream *u);
 void peers_drain(struct worker *w);
 void peers_revoke(struct worker *w);
@@ -145,6 +147,7 @@ struct pool {
     struct list_node idle; /* that have room */
     size_t idle_count, count;
     size_t waiters; /* that point here */
+    int64_t established_ms, probed_ms; /* the last time of each */
 };
 
 /* What was asked for, and the pool that it is in. The key of a pool takes long to make. */

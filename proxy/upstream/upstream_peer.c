@@ -15,6 +15,7 @@
 
 /* A peer whose kernel acknowledges is probably just busy, and gets so many times as long. */
 #define BUSY_PEER_WAITS 4u
+#define DOUBT_MS        500 /* of silence, after which a shared connection may be lost */
 
 static struct agent_peer *find_peer(struct worker *w, const struct transport *transport)
 {
@@ -214,6 +215,14 @@ void peer_end_wait(struct upstream *u)
         agent_dial_close(d);
     else if (d)
         d->on_done = NULL;
+}
+
+bool peer_doubts(const struct upstream *u)
+{
+    const struct io *io = &u->codec->io;
+
+    return loop_now_ms(u->worker->loop) - u->opened_ms >= DOUBT_MS && mux_of(io) &&
+           path_read(io_carrier(io)).silent_ms >= DOUBT_MS;
 }
 
 void peer_stream_timed_out(struct upstream *u)

@@ -167,6 +167,38 @@ struct upstream *pool_take(struct pool *p, bool ready)
     return NULL;
 }
 
+/* ---- lost connections ---- */
+
+#define PROBE_EVERY_MS 500
+
+int64_t pool_established_ms(const struct pool *p)
+{
+    return p->established_ms;
+}
+
+bool pool_take_probe(struct pool *p, int64_t now_ms)
+{
+    if (now_ms - p->probed_ms < PROBE_EVERY_MS)
+        return false;
+    p->probed_ms = now_ms;
+    return true;
+}
+
+void pool_close_older(struct pool *p, int64_t ms)
+{
+    struct list_node *next;
+
+    for (struct list_node *at = p->idle.next; at != &p->idle; at = next) {
+        struct upstream *u = CONTAINER(at, struct upstream, idle_link);
+
+        next = at->next;
+        if (u->state != UPSTREAM_READY || u->ready_ms > ms || u->waiting > 0)
+            continue;
+        pool_leave(u);
+        codec_drain(u->codec);
+    }
+}
+
 /* ---- after a swap, and the end ---- */
 
 static bool has_address(struct worker *w, const struct pool *p)

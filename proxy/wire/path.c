@@ -30,7 +30,8 @@ struct path_sample path_read(const struct io *io)
                   i.tcpi_rcv_ooopack,
         .has_unsent = i.tcpi_notsent_bytes > 0,
         .has_unacknowledged = i.tcpi_unacked > 0,
-        .has_timed_out = i.tcpi_retransmits > 0,
+        .timeouts = i.tcpi_retransmits,
+        .silent_ms = MIN(i.tcpi_last_ack_recv, i.tcpi_last_data_recv),
     };
 }
 
@@ -48,7 +49,7 @@ enum path_verdict path_judge(struct path_history *h, const struct path_sample *s
 
     if (s->least_rtt_us > PATH_SHORT_US || s->rtt_us > RTT_MAX_US)
         return PATH_LONG;
-    if (s->has_timed_out || (has_lost && h->loss_debt > LOSSES_TOLERATED * PACKETS_PER_LOSS))
+    if (s->timeouts > 0 || (has_lost && h->loss_debt > LOSSES_TOLERATED * PACKETS_PER_LOSS))
         return PATH_LOSSY;
     return h->queued_samples >= QUEUED_SAMPLES ? PATH_QUEUED : PATH_CLEAN;
 }

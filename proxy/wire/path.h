@@ -22,7 +22,8 @@ struct path_sample {
     uint32_t rtt_us;          /* smoothed; includes queues and delayed acknowledgements */
     uint32_t packets, losses; /* in both directions, since the connection began */
     bool has_unsent, has_unacknowledged;
-    bool has_timed_out; /* the oldest packet in flight has been sent again after a timeout */
+    uint8_t timeouts;   /* after which the oldest packet in flight was sent again */
+    uint32_t silent_ms; /* since anything arrived */
 };
 
 /* Zeroed for a new connection. */

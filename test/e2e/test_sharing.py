@@ -11,9 +11,10 @@ import releases
 from conftest import APP
 from link import Link, set_congestion
 from mesh import PATIENCE, Mesh, binary, wait_until
-from sockets import dial
+from sockets import dial, get
 
 PORT = 9002
+WEB = "http://web:8080/"
 FAR_MS = 30
 WINDOW = 256 << 10
 
@@ -29,16 +30,18 @@ def hosts():
         mesh["one"].service("echo", PORT, protocol="tcp").app("echo", PORT, APP, MODE="echo").settings(workers=4)
         for host in (caller, mesh["one"]):
             set_congestion(host, "reno")  # the others are slow to trust a path whose round trip has grown
-        mesh["one"].join(services="echo,banner")
+        mesh["one"].service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web")
+        mesh["one"].join(services="echo,banner,web")
         mesh["two"].join(services="banner")
         caller.settings(workers=1).join()
         mesh.address = wait_until("the name resolves", lambda: caller.resolve("echo"))[0]
         wait_until("the other name resolves", lambda: caller.resolve("banner"))
+        mesh.wait_service(caller, WEB)
         yield mesh
 
 
 def restart(host, program=None):
-    host.agent.stop()
+    host.agent.kill()  # it would wait for connections that the firewall has forgotten
     host.agent = host.start("agent", program or binary(), "agent", "run")
     host.wait_ready()
 
@@ -47,7 +50,7 @@ def restart(host, program=None):
 def t(hosts):
     """The caller's agent knows nothing of the path, and `t.sessions` are closed afterwards."""
     hosts.link.restore()
-    restart(hosts["caller"])
+    restart(hosts["caller"].settings(workers=1))
     with contextlib.ExitStack() as hosts.sessions:
         yield hosts
         hosts.link.restore()
@@ -153,6 +156,38 @@ def test_a_call_dials_again_within_its_connect_timeout_when_a_firewall_has_forgo
         t.link.set(rejects=1)  # ends the forgotten connections
         t.sessions.close()
         t.clear()
+
+
+@pytest.mark.parametrize(
+    "multiplex, method, status", [("on", "GET", 200), ("on", "POST", 200), ("off", "GET", 200), ("off", "POST", 503)]
+)
+def test_a_request_does_not_wait_on_a_pooled_connection_that_a_firewall_has_forgotten(t, multiplex, method, status):
+    def silent_ms():
+        out = t["caller"].run("ss", "-HtniO", "state", "established", "dst", f"{t['one'].ip4}:8080").stdout
+        return min((int(ms) for ms in re.findall(r"last(?:rcv|ack):(\d+)", out)), default=0)
+
+    restart(t["caller"].settings(workers=1, multiplex=multiplex))
+    assert t["caller"].http(WEB).status == 200
+    wait_until("the connection has been silent", lambda: silent_ms() > 600)
+    t.link.forget_flows()
+    assert t["caller"].http(WEB, method=method).status == status
+    assert t["caller"].http(WEB, method=method).status == 200
+
+
+def test_a_request_on_a_pooled_connection_waits_while_the_whole_path_is_down(t):
+    def timeouts():
+        out = t["caller"].run("ss", "-HtniO", "state", "established", "dst", f"{t['one'].ip4}:8080").stdout
+        return max(map(int, re.findall(r"backoff:(\d+)", out)), default=0)
+
+    with dial(t["caller"], t["caller"].resolve("web")[0], 8080) as s, concurrent.futures.ThreadPoolExecutor(
+        1
+    ) as thread:
+        assert get(s, "web:8080") == 200
+        with t.link.outage():
+            status = thread.submit(get, s, "web:8080")
+            wait_until("the request has been sent again twice", lambda: timeouts() >= 2)
+            assert t["caller"].metric("weft_attempts") == 1 and not status.done()
+        assert status.result() == 200
 
 
 def test_a_connection_that_was_kept_ready_obeys_a_later_policy(t):

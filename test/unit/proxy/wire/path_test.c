@@ -48,7 +48,7 @@ TEST(the_packets_behind_one_loss_count_once)
 
 TEST(a_timeout_makes_a_path_lossy_at_once)
 {
-    CHECK_INT(judge_once((struct path_sample){.has_timed_out = true}), PATH_LOSSY);
+    CHECK_INT(judge_once((struct path_sample){.timeouts = 1}), PATH_LOSSY);
 }
 
 TEST(only_a_queue_that_lasts_counts)
