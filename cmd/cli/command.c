@@ -30,10 +30,6 @@ static int unknown_flag(const struct command *c, const char *given, struct str n
     const struct flag *near = NULL;
     size_t best = 3;
 
-    /* Istio's guides apply files with kubectl's -n. Without it, they would go to "default". */
-    if (find_flag(c, STR_NONE, 'f') && (strcmp(given, "-n") == 0 || str_eq(name, STR("namespace"))))
-        return err_set(err, ERR_INVALID,
-                       "unknown flag %s: set metadata.namespace in each document instead", given);
     for (size_t i = 0; name.n && i < c->flag_count; i++) {
         size_t d = str_distance(str_from(c->flags[i].name), name, best);
 
@@ -189,24 +185,35 @@ int args_check(struct args *a, struct err *err)
             return err_set(err, ERR_INVALID, "an argument is empty: weft %s %s", a->command->name,
                            a->command->usage);
     }
-    if (has_choice && args_has(a, "agent") && args_has(a, "socket"))
-        return err_set(err, ERR_INVALID, "--agent and --socket exclude each other");
-    if (args_has(a, "namespace") && args_has(a, "all-namespaces"))
-        return err_set(err, ERR_INVALID, "--namespace and --all-namespaces exclude each other");
+    if (has_choice && args_has(a, "agent"))
+        args_warn(a, "socket", "with --agent");
     return 0;
 }
 
-bool args_refuse(const struct args *a, const char *names, const char *where)
+/* Returns whether one of the flags is given. */
+static bool print_ineffective(const struct args *a, const char *names, const char *where, bool is_warning)
 {
+    bool found = false;
+
     for (size_t i = 0; i < a->given_count; i++) {
         const char *name = a->given[i].flag->name;
 
         if (str_has_word(str_from(names), str_from(name))) {
-            fprintf(stderr, "weft: --%s has no effect %s\n", name, where);
-            return true;
+            fprintf(stderr, "weft: %s--%s has no effect %s\n", is_warning ? "warning: " : "", name, where);
+            found = true;
         }
     }
-    return false;
+    return found;
+}
+
+bool args_refuse(const struct args *a, const char *names, const char *where)
+{
+    return print_ineffective(a, names, where, false);
+}
+
+void args_warn(const struct args *a, const char *names, const char *where)
+{
+    (void)print_ineffective(a, names, where, true);
 }
 
 const char *args_nth(const struct args *a, const char *name, size_t n)

@@ -53,10 +53,9 @@ static int read_flags(struct order *o)
     static const struct {
         const char *flag, *parameter;
     } passed[] = {
-        {"dry-run", "dryRun"},       {"message", "message"},
-        {"skip-kinds", "skipKinds"}, {"expect-revision", "expectRevision"},
-        {"confirm", "confirm"},      {"owner", "owner"},
-        {"prune", "prune"},          {"take-over", "takeOver"},
+        {"dry-run", "dryRun"},     {"message", "message"}, {"expect-revision", "expectRevision"},
+        {"confirm", "confirm"},    {"owner", "owner"},     {"prune", "prune"},
+        {"take-over", "takeOver"},
     };
     const struct args *a = o->call.args;
     int64_t ns;
@@ -127,12 +126,17 @@ static int submit(struct order *o)
 /* Returns -1, or an exit code. */
 static int order_files(struct order *o, const char *path)
 {
+    const struct args *a = o->call.args;
     struct err err;
     int code;
 
     buf_adds(&o->path, path);
+    if (args_has(a, "namespace"))
+        get_add_query(&o->path, "namespace", str_from(args_text(a, "namespace", "")));
+    if (args_has(a, "skip-kinds"))
+        get_add_query(&o->path, "skipKinds", str_from(args_text(a, "skip-kinds", "")));
     code = read_flags(o);
-    if (code < 0 && files_body(o->call.args, &o->body, &err))
+    if (code < 0 && files_body(a, &o->body, &err))
         return command_failed(&err);
     return code;
 }
@@ -165,8 +169,6 @@ static int delete_files(const struct args *a)
         has_name = has_name || !file_exists(a->rest[i]);
     if (has_name)
         return usage("give either one KIND/NAME or -f FILE; nothing was deleted");
-    if (args_refuse(a, "namespace", "with -f: each document names its own; nothing was deleted"))
-        return EXIT_USAGE;
     return send_files(a, "/v1/apply?delete=true");
 }
 
@@ -178,8 +180,10 @@ static int delete_run(const struct args *a)
 
     if (args_has(a, "file"))
         return delete_files(a);
-    if (args_has(a, "skip-kinds") || args_has(a, "recursive"))
-        return usage("--skip-kinds and -R need -f FILE; nothing was deleted");
+    if (args_has(a, "recursive"))
+        return usage("-R needs -f FILE; nothing was deleted");
+    if (args_has(a, "all-namespaces") && args_has(a, "namespace"))
+        return usage("--namespace and --all-namespaces exclude each other; nothing was deleted");
     if (a->rest_count == 0)
         return usage("what shall be deleted? weft delete KIND/NAME, or weft delete -f FILE");
     if (a->rest_count > (has_slash ? 1u : 2u))
@@ -188,6 +192,7 @@ static int delete_run(const struct args *a)
         (args_has(a, "all-namespaces") || str_ends(str_from(a->rest[0]), STR("/")) ||
          (!has_slash && a->rest_count == 1)))
         return usage("which one? weft delete KIND/NAME, or KIND -l SELECTOR; nothing was deleted");
+    args_warn(a, "skip-kinds", "without -f");
     order_init(&o, a, "DELETE");
     code = get_path(a, &o.path) ? EXIT_USAGE : read_flags(&o);
     return order_done(&o, code < 0 ? submit(&o) : code);
@@ -230,8 +235,9 @@ static int order_revisions(struct order *o)
 
     if (!are_revisions(a) || a->rest_count > 2)
         return usage("what shall be compared? weft diff -f FILE, or weft diff REVISION [REVISION]");
-    if (args_has(a, "owner") || args_has(a, "recursive") || args_has(a, "skip-kinds"))
-        return usage("--owner, --skip-kinds and -R need -f FILE");
+    if (args_has(a, "owner") || args_has(a, "recursive") || args_has(a, "skip-kinds") ||
+        args_has(a, "namespace"))
+        return usage("--namespace, --owner, --skip-kinds and -R need -f FILE");
     code = read_flags(o);
     if (code < 0 && to.n == 0) {
         code = get_pages(&o->call, STR("/v1/revisions"), 1);
@@ -395,9 +401,10 @@ static int edit_run(const struct args *a)
     {"take-over", 0, FLAG_SWITCH, NULL, "Accept documents that have another owner."}
 /* clang-format on */
 
-static const struct flag apply_flags[] = {FILES_FLAGS, OWNER_FLAGS, FILES_SKIP_FLAG, CHANGE_FLAGS};
-static const struct flag diff_flags[] = {FILES_FLAGS, OWNER_FLAGS, FILES_SKIP_FLAG, JSON_FLAG,
-                                         CALL_SOCKET_FLAG};
+static const struct flag apply_flags[] = {FILES_FLAGS, FILES_NAMESPACE_FLAG, OWNER_FLAGS,
+                                          FILES_SKIP_FLAG, CHANGE_FLAGS};
+static const struct flag diff_flags[] = {
+    FILES_FLAGS, FILES_NAMESPACE_FLAG, OWNER_FLAGS, FILES_SKIP_FLAG, JSON_FLAG, CALL_SOCKET_FLAG};
 static const struct flag delete_flags[] = {GET_NAMESPACE_FLAG, GET_SELECTOR_FLAGS, FILES_FLAGS,
                                            FILES_SKIP_FLAG, CHANGE_FLAGS};
 static const struct flag edit_flags[] = {GET_NAMESPACE_FLAG, CHANGE_FLAGS};
@@ -410,7 +417,7 @@ const struct command change_commands[] = {
      "Istio's documents, unchanged, in YAML, JSON or INI. If there are errors, all of them are\n"
      "reported with file and line, and nothing is changed.\n\n"
      "  weft apply -f rules.yaml -m \"reviews to v2\"\n"
-     "  weft apply -f rules/ --dry-run\n"
+     "  weft apply -f rules/ -n shop --dry-run\n"
      "  weft apply -R -f mesh/ --owner git --prune --wait\n"
      "  weft apply -f strict.yaml --confirm 2m\n"
      "  cat x.yaml | weft apply -f -",

@@ -108,6 +108,7 @@ static int token_revoke(const struct args *a)
     }
 static const struct flag lint_flags[] = {
     FILES_FLAGS,
+    FILES_NAMESPACE_FLAG,
     {"allow-not-yet", 0,   FLAG_SWITCH,   NULL,
      "Report fields that are not supported yet (WEFT1601), but do not fail because of them."        },
     {"fail-on", 0, FLAG_TEXT, "warning|error", "The least severity that fails (default error)."},
@@ -175,7 +176,8 @@ const struct command ctl_commands[] = {
      "telemetries, wasmplugins, trafficextensions, meshconfigs, meshnetworks, credentials (cred),\n"
      "ratelimits (rl), namespaces (ns), serviceaccounts (sa), and proxyconfigs (not supported yet).\n"
      "services (svc) are those of the mesh; with a NAME, a Service document is shown.\n"
-     "all stands for the documents of every kind.\n\n"
+     "all stands for the documents of every kind. Without -n, services, endpoints and certificates are\n"
+     "those of all namespaces.\n\n"
      "A selector joins terms by commas: app=web, app!=web, app, !app, \"app in (a,b)\", \"app notin (a,b)\".\n"
      "Of revisions and audit, the newest 500 are shown unless --limit says otherwise.\n\n"
      "  weft get hosts\n  weft get all -A -l team=shop\n  weft get gw,vs -A\n  weft get vs reviews -o yaml",

@@ -149,8 +149,8 @@ int explain_field_run(const struct args *args)
     struct err err;
     int code = EXIT_DONE;
 
-    if (args->rest_count == 0 && args_refuse(args, "recursive", "without a kind or a field"))
-        return EXIT_USAGE;
+    if (args->rest_count == 0)
+        args_warn(args, "recursive", "without a kind or a field");
     if (!output_is_json(args))
         screen_page_begin(&page, false);
     arena_init(&a);

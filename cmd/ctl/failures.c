@@ -51,9 +51,10 @@ static int failures_run(const struct args *a)
     const char *socket = args_path(a, "socket", "WEFT_AGENT_SOCKET", CALL_AGENT_SOCKET);
     bool is_json = output_is_json(a);
 
-    if (args_has(a, "all") ? args_refuse(a, "socket", "with --all; --server names the server's")
-                           : args_refuse(a, "server", "without --all"))
-        return EXIT_USAGE;
+    if (args_has(a, "all"))
+        args_warn(a, "socket", "with --all; --server names the server's");
+    else
+        args_warn(a, "server", "without --all");
     if (args_has(a, "context") && (!args_has(a, "all") || args_has(a, "server"))) {
         fprintf(stderr, "weft: --context needs --all, and excludes --server\n");
         return EXIT_USAGE;

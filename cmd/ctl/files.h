@@ -11,6 +11,9 @@
 #define FILES_FLAGS                                                                                \
     {"file", 'f', FLAG_REPEATED, "FILE", "A file, a folder, or - for standard input; several may follow."}, \
     {"recursive", 'R', FLAG_SWITCH, NULL, "Include the subfolders of a folder."}
+#define FILES_NAMESPACE_FLAG                                                                       \
+    {"namespace", 'n', FLAG_TEXT, "NAME",                                                          \
+     "Namespace of the documents that name none; a document that names another is an error."}
 #define FILES_SKIP_FLAG                                                                            \
     {"skip-kinds", 0, FLAG_TEXT, "KIND[,...]|all",                                                 \
      "Skip documents of these kinds, which have no effect here, with a warning for each. weft's own " \

@@ -6,23 +6,47 @@
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"
+#include "mesh/schema/identity.h"
 
 #define KIND_BYTES 64u   /* longer than any name of a kind */
 #define LOG_ROWS   500u  /* of revisions and audit, without --limit */
 #define PAGE_MAX   5000u /* that the server gives */
 
+static struct str namespace_of_service(const struct node *item)
+{
+    return node_text(item, "namespace");
+}
+
+static struct str namespace_of_endpoints(const struct node *item)
+{
+    struct str key = node_text(item, "service"), ns;
+
+    return str_cut(&key, '/', &ns) ? ns : STR_NONE;
+}
+
+static struct str namespace_of_certificate(const struct node *item)
+{
+    struct identity id;
+    struct err ignored;
+
+    return identity_parse(node_text(item, "identity"), &id, &ignored) ? STR_NONE : id.ns;
+}
+
+typedef struct str namespace_fn(const struct node *item);
+
 /* What get knows besides kinds of documents. */
-static const struct {
+static const struct mesh_list {
     const char *name, *path;
     const struct table_column *columns;
+    namespace_fn *namespace_of; /* NULL: the items have none */
 } lists[] = {
-    {"hosts", "/v1/hosts", table_hosts},
-    {"services", "/v1/services", table_services},
-    {"endpoints", "/v1/endpoints", table_endpoints},
-    {"certificates", "/v1/certificates", table_certificates},
-    {"tokens", "/v1/tokens", table_tokens},
-    {"revisions", "/v1/revisions", table_revisions},
-    {"audit", "/v1/audit", table_audit},
+    {"hosts", "/v1/hosts", table_hosts, NULL},
+    {"services", "/v1/services", table_services, namespace_of_service},
+    {"endpoints", "/v1/endpoints", table_endpoints, namespace_of_endpoints},
+    {"certificates", "/v1/certificates", table_certificates, namespace_of_certificate},
+    {"tokens", "/v1/tokens", table_tokens, NULL},
+    {"revisions", "/v1/revisions", table_revisions, NULL},
+    {"audit", "/v1/audit", table_audit, NULL},
 };
 
 const char *ctl_list_name(size_t i)
@@ -185,8 +209,8 @@ static void print_answer(const struct call *c, enum output output,
     print_text(c, output);
 }
 
-/* The server lists the services of all namespaces. */
-static void keep_namespace(struct call *c, struct str ns)
+/* The server lists the items of all namespaces. */
+static void keep_namespace(struct call *c, namespace_fn *namespace_of, struct str ns)
 {
     struct node *items = node_get(c->root, STR("items")), *n, *next;
 
@@ -198,7 +222,7 @@ static void keep_namespace(struct call *c, struct str ns)
     for (; n; n = next) {
         next = n->next;
         n->next = NULL;
-        if (str_eq(node_text(n, "namespace"), ns))
+        if (str_eq(namespace_of(n), ns))
             node_append(items, n);
     }
     buf_clear(&c->body);
@@ -206,7 +230,9 @@ static void keep_namespace(struct call *c, struct str ns)
     buf_addc(&c->body, '\n');
 }
 
-int get_list(const struct args *a, struct str path, const struct table_column *columns)
+/* With `namespace_of`, only the items of --namespace are shown. */
+static int show_list(const struct args *a, struct str path, const struct table_column *columns,
+                     namespace_fn *namespace_of)
 {
     enum output output;
     struct call c;
@@ -222,8 +248,8 @@ int get_list(const struct args *a, struct str path, const struct table_column *c
     }
     call_init(&c, a);
     code = get_pages(&c, path, columns == table_audit || columns == table_revisions ? LOG_ROWS : 0);
-    if (code < 0 && columns == table_services && args_has(a, "namespace"))
-        keep_namespace(&c, str_from(args_text(a, "namespace", "")));
+    if (code < 0 && namespace_of)
+        keep_namespace(&c, namespace_of, str_from(args_text(a, "namespace", "")));
     if (code < 0) {
         print_answer(&c, output, columns);
         get_print_more(&c);
@@ -232,7 +258,21 @@ int get_list(const struct args *a, struct str path, const struct table_column *c
     return call_done(&c, code);
 }
 
+int get_list(const struct args *a, struct str path, const struct table_column *columns)
+{
+    return show_list(a, path, columns, NULL);
+}
+
 /* ---- what is asked for ---- */
+
+/* As with kubectl, -A takes precedence over -n. */
+static bool wants_all_namespaces(const struct args *a)
+{
+    if (!args_has(a, "all-namespaces"))
+        return false;
+    args_warn(a, "namespace", "with --all-namespaces");
+    return true;
+}
 
 const struct kind *get_target(const struct args *a, struct str *name)
 {
@@ -281,14 +321,13 @@ int get_path(const struct args *a, struct buf *out)
         fprintf(stderr, "weft: a name does not go together with all or -l\n");
         return -1;
     }
-    if (name.n && args_refuse(a, "all-namespaces", "with a name; use --namespace"))
-        return -1;
     if (name.n) {
+        args_warn(a, "all-namespaces", "with a name; use --namespace");
         get_document_path(a, k, name, out);
         return 0;
     }
     buf_printf(out, "/v1/%s", k ? k->singular : "all"); /* /v1/services is what the mesh has */
-    if (!args_has(a, "all-namespaces"))
+    if (!wants_all_namespaces(a))
         get_add_query(out, "namespace", str_from(args_text(a, "namespace", "default")));
     if (args_has(a, "selector"))
         get_add_query(out, "labelSelector", str_from(args_text(a, "selector", "")));
@@ -296,29 +335,31 @@ int get_path(const struct args *a, struct buf *out)
 }
 
 /* Of the lists only hosts can be asked for one by one. */
-static int get_named(const struct args *a, const char *list, const char *path,
-                     const struct table_column *columns)
+static int get_named(const struct args *a, const struct mesh_list *list)
 {
+    bool is_restricted = false;
     struct buf one;
     int code;
 
-    if (a->rest_count > 1 && strcmp(list, "hosts") != 0) {
-        fprintf(stderr, "weft: get %s takes no name; it shows all\n", list);
+    if (a->rest_count > 1 && strcmp(list->name, "hosts") != 0) {
+        fprintf(stderr, "weft: get %s takes no name; it shows all\n", list->name);
         return EXIT_USAGE;
     }
     if (args_has(a, "selector")) {
-        fprintf(stderr, "weft: -l selects documents, and %s are none\n", list);
+        fprintf(stderr, "weft: -l selects documents, and %s are none\n", list->name);
         return EXIT_USAGE;
     }
-    if (columns != table_services && args_refuse(a, "namespace", "on this list"))
-        return EXIT_USAGE;
+    if (list->namespace_of)
+        is_restricted = !wants_all_namespaces(a) && args_has(a, "namespace");
+    else
+        args_warn(a, "namespace", "on a list without namespaces");
     buf_init(&one, GET_PATH_BYTES);
-    buf_adds(&one, path);
+    buf_adds(&one, list->path);
     if (a->rest_count > 1) {
         buf_addc(&one, '/');
         call_escape(&one, str_from(a->rest[1]));
     }
-    code = get_list(a, buf_str(&one), columns);
+    code = show_list(a, buf_str(&one), list->columns, is_restricted ? list->namespace_of : NULL);
     buf_done(&one);
     return code;
 }
@@ -336,7 +377,7 @@ static int get_one(const struct args *a)
 
     for (size_t i = 0; i < COUNT(lists); i++) {
         if (strcmp(list, lists[i].name) == 0)
-            return get_named(a, lists[i].name, lists[i].path, lists[i].columns);
+            return get_named(a, &lists[i]);
     }
     buf_init(&path, GET_PATH_BYTES);
     code = get_path(a, &path) ? EXIT_USAGE : get_list(a, buf_str(&path), table_objects);

@@ -319,9 +319,10 @@ static int describe_run(const struct args *a)
     bool is_json;
     int code;
 
-    if (!args_wants_json(a, &is_json) ||
-        (host.n && args_refuse(a, "namespace all-namespaces", "on a host")))
+    if (!args_wants_json(a, &is_json))
         return EXIT_USAGE;
+    if (host.n)
+        args_warn(a, "namespace all-namespaces", "on a host");
     call_init(&c, a);
     buf_init(&path, GET_PATH_BYTES);
     if (host.n) {

@@ -92,6 +92,11 @@ int lint_run(const struct args *a)
         fprintf(stderr, "weft: weft lint -f FILE (a file, a folder, or -), -o text or json\n");
         return EXIT_USAGE;
     }
+    l.how.ns = str_from(args_text(a, "namespace", ""));
+    if (l.how.ns.n && common_check_label(l.how.ns, &err)) {
+        fprintf(stderr, "weft: --namespace: %s\n", err.text);
+        return EXIT_USAGE;
+    }
     arena_init(&l.arena);
     l.how.skip_kinds = str_from(args_text(a, "skip-kinds", ""));
     findings_init(&l.findings, &l.arena);

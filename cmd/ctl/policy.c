@@ -100,9 +100,8 @@ static int suggest_run(const struct args *a)
     struct call c;
     int code;
 
-    if (str_cut(&name, '/', &ns) && !str_eq(ns, str_from(args_text(a, "namespace", NULL))) &&
-        args_refuse(a, "namespace", "with NAMESPACE/NAME"))
-        return EXIT_USAGE;
+    if (str_cut(&name, '/', &ns) && !str_eq(ns, str_from(args_text(a, "namespace", NULL))))
+        args_warn(a, "namespace", "with NAMESPACE/NAME");
     output_divert(a); /* JSON has no comments */
     call_init(&c, a);
     code =

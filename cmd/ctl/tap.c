@@ -88,8 +88,10 @@ static int tap_run(const struct args *a)
 
     if (!read_flags(&t, a, &last))
         return EXIT_USAGE;
-    if (args_has(a, "waiting"))
-        return args_refuse(a, "last", "with --waiting") ? EXIT_USAGE : show_waiting(&t);
+    if (args_has(a, "waiting")) {
+        args_warn(a, "last", "with --waiting");
+        return show_waiting(&t);
+    }
     for (;;) {
         code = requests_send(
             &t.requests, now,

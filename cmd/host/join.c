@@ -618,9 +618,10 @@ static const char *read_name(const struct args *a, struct arena *arena)
 /* Prints the error if the arguments do not go together. */
 static bool has_conflict(const struct args *a)
 {
-    if (args_has(a, "bundle") && args_refuse(a, "token-file name address wait", "with --bundle"))
-        return true;
-    if (a->rest_count > 0 && (args_has(a, "bundle") || args_has(a, "token-file"))) {
+    if (args_has(a, "bundle"))
+        args_warn(a, "name address wait", "with --bundle");
+    /* They may be of different meshes. */
+    if ((a->rest_count > 0) + args_has(a, "bundle") + args_has(a, "token-file") > 1) {
         fprintf(stderr, "weft: give only one of TOKEN, --token-file and --bundle\n");
         return true;
     }

@@ -248,7 +248,17 @@ static struct str metadata_text(const struct node *root, const char *dotted)
     return n && n->kind != NODE_NULL ? n->text : STR_NONE;
 }
 
-static void decode_metadata(const struct decoder *d, const struct node *root)
+static void decode_namespace(const struct decoder *d, const struct node *root, struct str given)
+{
+    struct str named = metadata_text(root, "metadata.namespace");
+
+    d->m->ns = named.n ? named : given.n ? given : STR("default");
+    if (given.n && !str_eq(d->m->ns, given))
+        decode_fail(d, node_path(root, "metadata.namespace"), FIND_ENVELOPE,
+                    "the document names the namespace %.*s, but --namespace is %.*s", STR_ARG(named), STR_ARG(given));
+}
+
+static void decode_metadata(const struct decoder *d, const struct node *root, struct str ns)
 {
     const struct node *meta = node_get(root, STR("metadata"));
     const struct node *name = meta ? node_get(meta, STR("name")) : NULL;
@@ -257,9 +267,8 @@ static void decode_metadata(const struct decoder *d, const struct node *root)
     d->m->name = metadata_text(root, "metadata.name");
     if (d->m->name.n == 0)
         d->m->name = misplaced;
-    d->m->ns = d->m->kind->is_namespaced ? metadata_text(root, "metadata.namespace") : STR_NONE;
-    if (d->m->kind->is_namespaced && d->m->ns.n == 0)
-        d->m->ns = STR("default");
+    if (d->m->kind->is_namespaced)
+        decode_namespace(d, root, ns);
     if (!meta || meta->kind == NODE_NULL) {
         if (misplaced.n == 0)
             decode_fail_missing(d, root, "metadata", str_ends(d->m->file, STR(".ini")) ? "write [KIND NAME]" : "a name at least");
@@ -357,7 +366,7 @@ static bool lacks_spec_line(const struct kind *k, const struct node *root)
 /* The object as far as it could be read, so that the checks of validate.h can add to the findings;
  * NULL if its kind is not taken. */
 static struct object *decode_partly(const struct node *root, struct str file, unsigned document,
-                                    struct arena *a, struct findings *f)
+                                    struct str ns, struct arena *a, struct findings *f)
 {
     struct object *o = ARENA_NEW(a, struct object);
     struct decoder d = {a, f, &o->meta, false};
@@ -372,7 +381,7 @@ static struct object *decode_partly(const struct node *root, struct str file, un
     o->meta.kind = decode_kind(&d, root);
     if (!o->meta.kind)
         return NULL;
-    decode_metadata(&d, root);
+    decode_metadata(&d, root, ns);
     check_top_level(&d, root);
     if (lacks_spec_line(o->meta.kind, root))
         return NULL; /* each was told that it belongs there */
@@ -460,7 +469,7 @@ static void take_object(const struct intake *in, const struct node *root,
         pass_by(in, root, doc);
         return;
     }
-    o = decode_partly(root, doc->file, doc->number, in->a, in->f);
+    o = decode_partly(root, doc->file, doc->number, in->how->ns, in->a, in->f);
     if (o)
         validate_object(o, last ? last->next : in->f->first, in->f);
     if (o && errors_that_count(in) == before)

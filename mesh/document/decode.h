@@ -35,6 +35,9 @@ struct documents_how {
     /* Kinds to skip, by comma, or "all": those that we do not know or cannot mean anything by.
      * A kind of ours is never skipped. Each skipped document is a warning. */
     struct str skip_kinds;
+    /* The namespace of documents that name none, instead of "default". A document that names
+     * another is then an error. */
+    struct str ns;
     /* May replace a document of another kind by a list of ours, or report why it cannot; it returns
      * NULL to leave the document alone. */
     const struct node *(*translate)(void *arg, const struct node *root,

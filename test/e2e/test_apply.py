@@ -279,8 +279,7 @@ def test_several_kinds_are_shown_one_after_the_other(empty):
     empty.clear()
 
 
-@pytest.mark.parametrize("words", [["-R"], ["-A"], ["--skip-kinds", "all"],
-                                   ["ap/other"], ["-f", "-"]])
+@pytest.mark.parametrize("words", [["-R"], ["-A"], ["ap/other"], ["-f", "-"]])
 def test_delete_by_name_refuses_what_it_would_not_obey(empty, words):
     empty.apply("apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: kept}\nspec: {}\n")
     try:

@@ -1,6 +1,7 @@
 """What holds for every command. The commands and their flags come from the binary's own help, so a new one is tested
 without being named here, or fails until it is."""
 
+import contextlib
 import http.server
 import json
 import os
@@ -178,10 +179,10 @@ class Recorder(http.server.BaseHTTPRequestHandler):
     do_GET = do_POST = do_PUT = do_DELETE = answer
 
 
-@pytest.fixture(scope="module")
-def observe(tmp_path_factory):
-    """Runs a command against the recorder, and returns all that it did."""
-    folder, seen = tmp_path_factory.mktemp("f"), []
+@contextlib.contextmanager
+def observer(folder):
+    """Gives a function that runs a command against the recorder, and returns all that it did."""
+    seen = []
     (folder / "docs" / "sub").mkdir(parents=True)
     (folder / "other").mkdir()
     for name, path in (("a", "docs/a.yaml"), ("b", "docs/sub/b.yaml"), ("c", "more.yaml")):
@@ -215,6 +216,12 @@ def observe(tmp_path_factory):
     for server in servers:
         server.shutdown()
         server.server_close()
+
+
+@pytest.fixture(scope="module")
+def observe(tmp_path_factory):
+    with observer(tmp_path_factory.mktemp("f")) as run:
+        yield run
 
 
 def forms(table):
@@ -279,16 +286,9 @@ def test_an_empty_or_unknown_value_is_refused_before_anything_is_done(table, obs
 
 
 def test_flags_that_contradict_each_other_are_refused(observe):
-    for line in (
-        "get ap -n a -A",
-        "status --agent a --socket b",
-        "ca rotate --wait --by-hand",
-        "ca status --json -o text",
-    ):
+    for line in ("delete ap -l app=a -n a -A", "ca rotate --wait --by-hand", "ca status --json -o text"):
         code, _, _, requests = observe(*line.split())
         assert (code, requests) == (2, []), line
-    listed = json.loads(observe(*"get services -n shop -o json".split())[1])["items"]
-    assert [s["namespace"] for s in listed] == ["shop"]
 
 
 # ---- with a real mesh ----

@@ -70,11 +70,6 @@ def test_a_folder_of_all_syntaxes(s):
     assert s.control.weft("delete", "-f", "mixed").returncode == 0
 
 
-def test_a_namespace_belongs_in_the_document(s):
-    done = s.control.weft("apply", "-f", "-", "-n", "shop", text=INI)
-    assert done.returncode == 2 and "set metadata.namespace" in done.stderr, done
-
-
 def test_convert_goes_round(s):
     yaml = s.control.weft("convert", "-f", "-", text=INI).stdout
     assert yaml.startswith("apiVersion: networking.istio.io/v1\nkind: VirtualService\n"), yaml

@@ -311,7 +311,7 @@ def test_an_ejected_host_is_out_at_once(empty, host):
     "argv, message",
     [
         (["TOKEN", "--config-dir", "etc"], "--config-dir has no effect without --service"),
-        (["--bundle", "file", "--name", "a"], "--name has no effect with --bundle"),
+        (["--bundle", "file", "--token-file", "file"], "only one of TOKEN"),
         (["TOKEN", "--token-file", "file"], "only one of TOKEN"),
     ],
 )

@@ -37,7 +37,9 @@ def tree_of(commit):
     if given := os.environ.get(f"WEFT_{commit.upper()}"):
         shutil.copy(given, program)
     else:
-        make(tree, f"DEPS={DEPS}", "FLAGS_release=-O0 -fPIE -w")
+        # With the pinned mbedTLS: the release's own script would look for one in Debian, and replace ours.
+        make(ROOT, "ACCEL=0", f"DEPS={DEPS}", stamp := f"{DEPS}/mbedtls/stamp")
+        make(tree, "ACCEL=0", f"DEPS={DEPS}", "-o", stamp, "B=build/release", "FLAGS_release=-O0 -fPIE -w")
     return tree
 
 

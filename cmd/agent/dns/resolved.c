@@ -197,8 +197,8 @@ int resolved_run(const struct args *args)
     char dir[4096];
     int rc = 0;
 
-    if (args_has(args, "remove") && args_refuse(args, "config-dir state-dir", "with --remove"))
-        return EXIT_USAGE;
+    if (args_has(args, "remove"))
+        args_warn(args, "config-dir state-dir", "with --remove");
     if (args_has(args, "remove"))
         return if_nametoindex(LINK) && run_line("ip link delete " LINK, false) ? EXIT_DENIED
                                                                                : EXIT_DONE;

@@ -26,8 +26,8 @@
 
 #define CHANGE_QUERY "dryRun", "diff", "message", "expectRevision", "confirm", "hosts", "calls"
 
-const char *const api_apply_query[] = {CHANGE_QUERY, "skipKinds", "file",     "delete",
-                                       "owner",      "prune",     "takeOver", NULL};
+const char *const api_apply_query[] = {CHANGE_QUERY, "skipKinds", "file",      "delete", "owner",
+                                       "prune",      "takeOver",  "namespace", NULL};
 const char *const api_put_query[] = {CHANGE_QUERY, NULL};
 const char *const api_delete_query[] = {CHANGE_QUERY, "namespace", "labelSelector", NULL};
 const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace", NULL};
@@ -426,12 +426,23 @@ static void start_reader(struct change_request *q)
     q->reader = offload_start(c->server->loop, &job, 0, on_read, q);
 }
 
+/* Returns false after responding, if it is wrong. */
+static bool read_namespace(struct api_call *c, struct str *ns)
+{
+    if (!reply_query(c->r, STR("namespace"), &c->arena, ns) || identity_label_ok(*ns))
+        return true;
+    reply_problem(c->r, 400, "Bad Request", "namespace is the name of one namespace");
+    return false;
+}
+
 void api_apply(struct api_call *c)
 {
-    struct change_request *q = change_request_new(c);
+    struct str ns = STR_NONE;
+    struct change_request *q = read_namespace(c, &ns) ? change_request_new(c) : NULL;
 
     if (!q)
         return;
+    q->job.change.ns = ns.n ? arena_str(q->job.change.arena, ns) : STR_NONE;
     q->body = c->r->body;
     q->file = STR("(request)");
     /* Without a type it is YAML, which includes JSON. */
@@ -577,12 +588,8 @@ void api_rollback(struct api_call *c)
     struct str ns = STR_NONE;
     int64_t revision;
 
-    if (!read_revision(c, &revision))
+    if (!read_revision(c, &revision) || !read_namespace(c, &ns))
         return;
-    if (reply_query(c->r, STR("namespace"), &c->arena, &ns) && !identity_label_ok(ns)) {
-        reply_problem(c->r, 400, "Bad Request", "namespace is the name of one namespace");
-        return;
-    }
     if (ns.n && !namespace_list_allows(c->caller.namespaces, ns)) {
         api_refuse_reading(c);
         return;

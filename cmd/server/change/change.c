@@ -36,7 +36,7 @@ void change_init(struct change *x, struct arena *a)
 void change_read(struct change *x, struct str text, struct str file, enum syntax syntax)
 {
     struct findings *f = &x->findings;
-    const struct documents_how how = {.syntax = syntax, .skip_kinds = x->skip_kinds};
+    const struct documents_how how = {.syntax = syntax, .skip_kinds = x->skip_kinds, .ns = x->ns};
     struct sent_text *sent = ARENA_NEW(x->arena, struct sent_text);
     size_t before = x->objects.count;
 

@@ -38,6 +38,7 @@ struct change {
     int64_t expect_document; /* the same for the only document; 0: it must be absent */
     struct str message;      /* for the history */
     struct str skip_kinds;   /* documents to skip, see decode.h */
+    struct str ns;           /* of the documents, see decode.h; pruning stays within it */
     struct str owner;        /* these three are described in owner.h */
     bool prunes, takes_over;
     int64_t restore;       /* a rollback: the revision whose documents come back; -1: none */

@@ -33,6 +33,7 @@ static void prune(struct change *x, struct publish *p)
         map_put(&listed, object_label(x->arena, &x->objects.items[i]->meta), x);
     for (size_t i = 0; i < count; i++) {
         if (str_eq(owner_of(all[i]), x->owner) &&
+            (x->ns.n == 0 || str_eq(all[i]->meta.ns, x->ns)) &&
             namespace_list_allows(x->namespaces, object_namespace(&all[i]->meta)) &&
             !map_get(&listed, object_label(x->arena, &all[i]->meta)))
             change_add_deletion(x, &all[i]->meta);

@@ -1,0 +1,181 @@
+"""A command line that a release accepted is not a usage error now.
+
+released_flags.txt records what the releases accepted. To add a release:
+
+    WEFT_BIN=PROGRAM PYTHONPATH=test/netns python3 test/e2e/test_released_flags.py >>test/e2e/released_flags.txt
+"""
+
+import itertools
+import json
+import pathlib
+import re
+import shlex
+import tempfile
+
+import pytest
+
+from mesh import Mesh, wait_until
+from test_commands import FORMS, NOT_MOCKED, POLICY, VALUES, observer, weft
+
+USAGE = 2
+RECORD = pathlib.Path(__file__).with_name("released_flags.txt")
+MORE_FORMS = {"get": ["certificates", "revisions", "ap,vs"]}
+MORE_VALUES = {"CODE": "500", "IP": "192.0.2.1", "CIDR[,...]": "192.0.2.0/24", "METHOD": "GET", "SELECTOR": "app=a"}
+ENDLESS = {("status", "watch"), ("ca rotate", "wait")}
+# These are refused, because going on would do harm (docs/commands.md).
+HARMFUL = re.compile(r"delete (ap/a|ap a) (.* )?(--file|-f) ")
+
+
+def rows():
+    """(command line, the flags that it accepted, the pairs of these that it refused)"""
+    for line in RECORD.read_text().splitlines():
+        if not line.startswith("#"):
+            base, flags, refused = line.split(";")
+            yield base, flags.split(" + ") if flags else [], refused.split(" + ")
+
+
+def pairs(flags):
+    """Of the long flags, each with its first value."""
+    first = {flag.split()[0]: flag for flag in reversed(flags) if flag.startswith("--")}
+    return [f"{a} {b}" for a, b in itertools.combinations(sorted(first.values()), 2)]
+
+
+@pytest.fixture(scope="module")
+def observe(tmp_path_factory):
+    with observer(tmp_path_factory.mktemp("f")) as run:
+        yield lambda line: run(*shlex.split(line))
+
+
+def check(lines, observe):
+    wrong = []
+    for line in sorted(lines):
+        code, _, errors, requests = observe(line)
+        if (code == USAGE and not requests) != bool(HARMFUL.match(line)):
+            wrong.append(f"weft {line}: {code}, {errors}")
+    assert not wrong, "\n".join(wrong)
+
+
+def test_each_flag_of_a_release_is_accepted(observe):
+    lines = {f"{base} {flag}" for base, flags, _ in rows() for flag in ["", *flags]}
+    assert len(lines) > 500
+    check(lines, observe)
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_each_pair_of_flags_of_a_release_is_accepted(observe):
+    lines = {
+        f"{base} {pair}"
+        for base, flags, refused in rows()
+        for pair in pairs(flags)
+        if pair not in refused and not base.endswith("--help")
+    }
+    check(lines, observe)
+
+
+@pytest.mark.parametrize(
+    "line,flag",
+    [
+        ("get hosts", "--namespace shop"),
+        ("get ap -A", "--namespace shop"),
+        ("get services -A", "--namespace shop"),
+        ("get ap a", "--all-namespaces"),
+        ("delete ap/a", "--skip-kinds all"),
+        ("explain-field", "--recursive"),
+        ("failures", "--server other/api.sock"),
+        ("failures --all", "--socket other/api.sock"),
+        ("policy suggest shop/web", "--namespace other"),
+        ("tap --waiting", "--last 2"),
+        ("status --agent agent.sock", "--socket other/api.sock"),
+        ("join --bundle absent --state-dir state", "--name a"),
+    ],
+)
+def test_a_flag_without_effect_adds_a_warning_and_nothing_else(observe, line, flag):
+    code, output, errors, requests = observe(f"{line} {flag}")
+    warning, _, rest = errors.partition("\n")
+    assert warning.startswith(f"weft: warning: {flag.split()[0]} has no effect ")
+    assert (code, output, rest, requests) == observe(line)
+
+
+# ---- the namespace, with a real mesh ----
+
+
+@pytest.fixture(scope="module")
+def m():
+    with Mesh() as m:
+        m.server()
+        m.host("a").service("till", 8080, namespace="shop").service("wiki", 8081).join()
+        yield m
+
+
+@pytest.mark.parametrize("what", ["services", "endpoints", "certificates"])
+def test_a_list_shows_the_namespace_that_is_named(m, what):
+    def names(*flags):
+        items = json.dumps(json.loads(m.control.weft("get", what, "-o", "json", *flags).stdout)["items"])
+        return [name for name in ("till", "wiki") if name in items]
+
+    wait_until("both are listed", lambda: names() == ["till", "wiki"])
+    assert [names("-n", ns) for ns in ("shop", "default", "other")] == [["till"], ["wiki"], []]
+
+
+def test_documents_get_the_namespace_that_is_named(m):
+    def run(line, *documents):
+        return m.control.weft(*line.split(), "-f", "-", text="---\n".join(documents))
+
+    def stored():
+        return sorted("{namespace}/{name}".format(**d["metadata"]) for d in m.api("GET", "/v1/ap")[1]["items"])
+
+    a, b, of_bank = POLICY % "a", POLICY % "b, namespace: shop", POLICY % "c, namespace: bank"
+    namespace = "apiVersion: v1\nkind: Namespace\nmetadata: {name: bank}\n"
+    assert run("apply --owner git", a, of_bank).returncode == 0
+    assert run("diff -n shop", a).returncode == 1
+    assert run("apply -n shop --owner git", a, b, namespace).returncode == 0
+    assert run("diff -n shop --owner git", a).returncode == 0
+    for command in ("apply", "delete", "diff", "lint"):
+        done = run(f"{command} -n shop", a, of_bank)
+        assert done.returncode == 4 and "names the namespace bank, but --namespace is shop" in done.stderr + done.stdout
+        assert run(f"{command} -n Shop!", a).returncode in (2, 4)
+    assert stored() == ["bank/c", "default/a", "shop/a", "shop/b"]
+    assert run("apply -n shop --owner git --prune", a).returncode == 0
+    assert stored() == ["bank/c", "default/a", "shop/a"] and m.control.weft("get", "ns/bank").returncode == 0
+    assert run("delete -n shop", a).returncode == 0
+    assert stored() == ["bank/c", "default/a"]
+
+
+# ---- recording a release ----
+
+
+def flags_of(name):
+    """(name, every way to write it with a value), by the command's help."""
+    text = weft(*name.split(), "--help").stdout
+    for letter, flag, kind in re.findall(r"(?m)^  (?:(-\w),|   ) --([a-z-]+)(?: ([^\s]+(?: VALUE)?))? ", text):
+        value = VALUES.get(flag) or VALUES.get(kind) or MORE_VALUES.get(kind)
+        values = [value] if value else kind.split("|") if re.fullmatch(r"[a-z|]+", kind) else [kind.lower()[:4]]
+        words = [(f"--{flag}", v) for v in values] + ([(letter, values[0])] if letter else [])
+        if flag != "help":
+            yield flag, [f"{f} {shlex.quote(v)}" if v else f for f, v in words]
+
+
+def record(run):
+    def accepts(line):
+        return run(*shlex.split(line))[0] != USAGE
+
+    known = set(RECORD.read_text().splitlines())
+    for name in re.findall(r"(?m)^  ([a-z][a-z-]*(?: [a-z-]+)?)  +[A-Z]", weft("help").stdout):
+        # A command that needs a real host, or does not end, only parses its flags.
+        parsed = [w for flag, words in flags_of(name) if name in NOT_MOCKED or (name, flag) in ENDLESS for w in words]
+        others = [w for _, words in flags_of(name) for w in words if w not in parsed]
+        found = [f"{name} --help;{' + '.join(parsed)};"] if parsed or name in NOT_MOCKED else []
+        for form in [] if name in NOT_MOCKED else FORMS.get(name, [""]) + MORE_FORMS.get(name, []):
+            if accepts(base := f"{name} {form}".strip()):
+                flags = [flag for flag in others if accepts(f"{base} {flag}")]
+                refused = [pair for pair in pairs(flags) if not accepts(f"{base} {pair}")]
+                found.append(f"{base};{' + '.join(flags)};{' + '.join(refused)}")
+        for line in found:
+            if line not in known:
+                print(line)
+
+
+if __name__ == "__main__":
+    print("#", weft("version").stdout.strip())
+    with tempfile.TemporaryDirectory() as folder, observer(pathlib.Path(folder)) as run:
+        record(run)
