@@ -5,12 +5,15 @@
 #include "proxy/http/compress.h"
 #include "proxy/http/exchange.h"
 #include "proxy/http/grpc_web.h"
+#include "proxy/wire/tls.h"
 #include "proxy/worker/alpn.h"
 
 static void on_stream(void *owner, struct stream *s)
 {
     struct conn *c = owner;
 
+    if (tls_is_near_key_limit(c->client.codec->io.tls))
+        conn_drain(c);
     if (c->client.info.listener->is_grpc_web)
         s = grpc_web_wrap(s);
     if (c->client.info.kind == LISTENER_GATEWAY)

@@ -40,7 +40,8 @@ bool conn_is_current(const struct conn *c, const struct tls *tls)
            then->headers.cert_parts == now->headers.cert_parts &&
            then->headers.gateway_cert_parts == now->headers.gateway_cert_parts &&
            then->telemetry.wants_client_cert == now->telemetry.wants_client_cert && id &&
-           tls_context_of(tls) == id->server && loop_wall_ms(w->loop) < tls_peer_not_after_ms(tls);
+           !tls_is_near_key_limit(tls) && tls_context_of(tls) == id->server &&
+           loop_wall_ms(w->loop) < tls_peer_not_after_ms(tls);
 }
 
 /* The kernel refuses connections to an application that has stopped, and the caller then tries

@@ -871,7 +871,8 @@ enum outcome upstream_open(struct upstream_wait *wait, struct task *task, unsign
     wait->pending = wait->done = false;
     u->opened_ms = now(u);
     *stream = codec_open(u->codec, task, note_shift);
-    if (!*stream || (u->limits.requests_max > 0 && u->codec->requests >= u->limits.requests_max))
+    if (!*stream || (u->limits.requests_max > 0 && u->codec->requests >= u->limits.requests_max) ||
+        tls_is_near_key_limit(u->codec->io.tls))
         retire(u); /* without a stream it is not idle, whatever it is: nobody may have it */
     else
         pool_settle(u);

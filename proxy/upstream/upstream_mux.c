@@ -177,6 +177,7 @@ static bool is_current(struct carrier *c, const struct upstream *u, const struct
     return c->context == transport->id->multiplexed[t->protocol] && str_eq(c->labels, u->labels) &&
            has_same_probes(&c->probes, &t->cluster->probes) &&
            (c->peer_cert.n > 0) == upstream_shows_cert(u->worker) &&
+           !tls_is_near_key_limit(mux_io(c->mux)->tls) &&
            loop_wall_ms(u->worker->loop) < tls_peer_not_after_ms(mux_io(c->mux)->tls);
 }
 

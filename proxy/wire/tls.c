@@ -290,6 +290,7 @@ static enum tls_step finish(struct tls *t)
         note_peer(t, x, &info);
     }
     t->established = true;
+    t->has_key_limit = strstr(tls_cipher(t), "-GCM-") != NULL;
     mem_free(t->long_message);
     t->long_message = NULL;
     tls_keep_session(t);
@@ -352,9 +353,7 @@ enum tls_step tls_read(struct tls *t, struct tls_input *in, void *out, size_t ma
     t->in = *in;
     tls_lean_take(&t->lean, &t->ssl);
     do {
-        rc = mbedtls_ssl_read(&t->ssl, out, max);
-        if (rc == MBEDTLS_ERR_SSL_UNEXPECTED_MESSAGE)
-            rc = tls_receive_key_update(t);
+        rc = tls_read_record(t, out, max);
         /* mbedTLS also says so after a message that carries no data. */
     } while (rc == MBEDTLS_ERR_SSL_RECEIVED_NEW_SESSION_TICKET ||
              (rc == MBEDTLS_ERR_SSL_WANT_READ && (t->in.n > 0 || t->transport_eof)));
@@ -382,11 +381,8 @@ enum tls_step tls_write(struct tls *t, const void *plain, size_t n)
     if (t->failed || !t->established || t->closed)
         return TLS_FAILED;
     tls_lean_take(&t->lean, &t->ssl);
-    rc = t->owes_key_update ? tls_send_key_update(t) : 0;
-    if (rc != 0)
-        return fail(t, rc);
     while (n > 0) {
-        rc = mbedtls_ssl_write(&t->ssl, at, n); /* the sink takes all: never WANT_WRITE */
+        rc = tls_write_record(t, at, n); /* the sink takes all: never WANT_WRITE */
 
         if (rc <= 0)
             return fail(t, rc);

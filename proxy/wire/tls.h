@@ -109,6 +109,9 @@ void tls_transport_eof(struct tls *t); /* the peer's FIN came: no input after wh
 /* All of `plain` becomes records in the sink; never partial. */
 enum tls_step tls_write(struct tls *t, const void *plain, size_t n);
 void tls_close(struct tls *t);         /* close_notify into the sink; reading goes on */
+/* TLS 1.2 cannot update its keys, and fails at their limit: start no new request or stream on this
+ * session. NULL is fine. */
+bool tls_is_near_key_limit(const struct tls *t);
 bool tls_is_established(const struct tls *t);
 /* The rest of the handshake needs no public-key operation. */
 bool tls_awaits_finished(const struct tls *t);

@@ -34,6 +34,11 @@ struct cert_info;
 #define TLS_MESSAGE_MAX         (64u << 10) /* of the peer's handshake */
 #define TLS_AUTHORITY_NAMES_MAX (15u << 10) /* so that a CertificateRequest fits one record */
 
+/* A key of AES-GCM may protect 2^24.5 records of 16 KiB, which are 2^34.5 blocks (RFC 8446, 5.5;
+ * RFC 9325, 4.4). The bound is on the sum of blocks and records, so short records count less. */
+#define TLS_KEY_BLOCKS_RENEW (UINT64_C(4) << 32) /* 256 GiB: update the key, or stop reusing TLS 1.2 */
+#define TLS_KEY_BLOCKS_MAX   (UINT64_C(5) << 32) /* 320 GiB: TLS 1.2 fails */
+
 /* An authority of another mesh: how many of `roots` are its own. */
 struct tls_vouched {
     char *domains;
@@ -80,6 +85,9 @@ struct tls {
     bool transport_eof, peer_closed, closed;
     bool has_heard, was_greeted; /* the server has sent something; its first bytes were no TLS */
     bool owes_key_update; /* the peer asked for one; it goes out before the next data */
+    bool awaits_key_update; /* we asked for one */
+    bool has_key_limit; /* the cipher is AES-GCM */
+    uint64_t blocks_sent, blocks_received; /* with the present keys; 0 without a limit */
     struct tls_long_message *long_message; /* owned; NULL after the handshake */
     const mbedtls_x509_crt *anchor; /* during a full handshake: the root that the peer's chain led to */
     char *peer_uri;
@@ -121,9 +129,9 @@ int tls_domain_judge(const struct tls *t, struct str uri, struct err *err);
 
 /* ---- what mbedTLS lacks; these return its codes ---- */
 
-/* Handles the message that mbedtls_ssl_read did not expect. WANT_READ: it was a KeyUpdate. */
-int tls_receive_key_update(struct tls *t);
-int tls_send_key_update(struct tls *t);
+/* As mbedtls_ssl_read and mbedtls_ssl_write, with KeyUpdate and the limits of keys. */
+int tls_read_record(struct tls *t, void *out, size_t max);
+int tls_write_record(struct tls *t, const void *plain, size_t n);
 size_t tls_authority_names_bytes(const struct mbedtls_x509_crt *roots);
 
 /* ---- sessions that are taken up again ---- */

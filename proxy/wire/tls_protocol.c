@@ -1,5 +1,5 @@
-/* The parts of TLS that mbedTLS lacks: KeyUpdate, handshake messages longer than a record, and
- * the authorities and alerts of client authentication.
+/* The parts of TLS that mbedTLS lacks: KeyUpdate, the limits of keys, handshake messages longer
+ * than a record, and the authorities and alerts of client authentication.
  *
  * This file uses mbedTLS's private fields and internal functions, and the linker redirects two of
  * mbedTLS's calls to it (Makefile). test/unit/proxy/wire/tls_openssl_test.c checks each part
@@ -20,6 +20,7 @@
 
 #define KEY_UPDATE       24 /* RFC 8446, 4 */
 #define KEY_UPDATE_BYTES 5
+#define AES_BLOCK_BYTES  16
 #define NONCE_BYTES      12 /* of every cipher suite: RFC 8446, 5.3 */
 
 __typeof__(mbedtls_ssl_read_record) __real_mbedtls_ssl_read_record, __wrap_mbedtls_ssl_read_record;
@@ -65,7 +66,8 @@ static int next_keys(struct tls *t, bool of_server)
     return rc;
 }
 
-int tls_receive_key_update(struct tls *t)
+/* Handles the message that mbedtls_ssl_read did not expect. WANT_READ: it was a KeyUpdate. */
+static int receive_key_update(struct tls *t)
 {
     mbedtls_ssl_context *ssl = &t->ssl;
     int rc;
@@ -76,18 +78,22 @@ int tls_receive_key_update(struct tls *t)
         ssl->in_msg[0] != KEY_UPDATE || ssl->in_msg[4] > 1)
         return MBEDTLS_ERR_SSL_UNEXPECTED_MESSAGE;
     t->owes_key_update = t->owes_key_update || ssl->in_msg[4] == 1;
+    t->awaits_key_update = false;
+    t->blocks_received = 0;
     rc = next_keys(t, !t->context->is_server);
     mbedtls_ssl_set_inbound_transform(ssl, ssl->transform_application);
     return rc ? rc : MBEDTLS_ERR_SSL_WANT_READ;
 }
 
-int tls_send_key_update(struct tls *t)
+static int send_key_update(struct tls *t, bool asks_peer)
 {
-    static const unsigned char message[KEY_UPDATE_BYTES] = {KEY_UPDATE, 0, 0, 1, 0};
+    const unsigned char message[KEY_UPDATE_BYTES] = {KEY_UPDATE, 0, 0, 1, asks_peer};
     mbedtls_ssl_context *ssl = &t->ssl;
     int rc;
 
     t->owes_key_update = false;
+    t->awaits_key_update = t->awaits_key_update || asks_peer;
+    t->blocks_sent = 0;
     memcpy(ssl->out_msg, message, sizeof(message));
     ssl->out_msglen = sizeof(message);
     ssl->out_msgtype = MBEDTLS_SSL_MSG_HANDSHAKE;
@@ -95,6 +101,61 @@ int tls_send_key_update(struct tls *t)
     rc = rc ? rc : next_keys(t, t->context->is_server);
     if (rc == 0)
         mbedtls_ssl_set_outbound_transform(ssl, ssl->transform_application);
+    return rc;
+}
+
+/* ---- the limits of keys ---- */
+
+/* A record takes its data, at most one partial block and one block for its tag. */
+static uint64_t blocks_of(const struct tls *t, int bytes)
+{
+    return t->has_key_limit && bytes > 0 ? (uint64_t)bytes / AES_BLOCK_BYTES + 2 : 0;
+}
+
+/* TLS 1.2 cannot change its keys. */
+static bool has_used(const struct tls *t, uint64_t blocks)
+{
+    return MAX(t->blocks_sent, t->blocks_received) >= blocks && !is_tls13(&t->ssl);
+}
+
+bool tls_is_near_key_limit(const struct tls *t)
+{
+    return t && has_used(t, TLS_KEY_BLOCKS_RENEW);
+}
+
+/* Without close_notify, so that the peer does not take what it has for all. */
+static int fail_at_limit(struct tls *t)
+{
+    tls_fail_text(t, "the connection has carried 320 GiB in one direction, the limit of a key of "
+                     "TLS 1.2; use TLS 1.3");
+    return MBEDTLS_ERR_SSL_COUNTER_WRAPPING;
+}
+
+int tls_read_record(struct tls *t, void *out, size_t max)
+{
+    int rc;
+
+    if (has_used(t, TLS_KEY_BLOCKS_MAX))
+        return fail_at_limit(t);
+    rc = mbedtls_ssl_read(&t->ssl, out, max);
+    t->blocks_received += blocks_of(t, rc);
+    return rc == MBEDTLS_ERR_SSL_UNEXPECTED_MESSAGE ? receive_key_update(t) : rc;
+}
+
+/* Many peers update their key only if they are asked to. */
+int tls_write_record(struct tls *t, const void *plain, size_t n)
+{
+    bool asks_peer = t->blocks_received >= TLS_KEY_BLOCKS_RENEW && !t->awaits_key_update;
+    int rc = 0;
+
+    if (has_used(t, TLS_KEY_BLOCKS_MAX))
+        return fail_at_limit(t);
+    if (is_tls13(&t->ssl) &&
+        (asks_peer || t->owes_key_update || t->blocks_sent >= TLS_KEY_BLOCKS_RENEW))
+        rc = send_key_update(t, asks_peer);
+    if (rc == 0)
+        rc = mbedtls_ssl_write(&t->ssl, plain, n);
+    t->blocks_sent += blocks_of(t, rc);
     return rc;
 }
 

@@ -10,7 +10,7 @@
 #include "mesh/os/file.h"
 #include "pki/creds.h"
 #include "pki/library.h"
-#include "proxy/wire/tls.h"
+#include "proxy/wire/tls_parts.h"
 #include "test/test.h"
 #include "test/unit/fixtures/vectors.h"
 
@@ -395,6 +395,29 @@ TEST(a_connection_survives_key_updates)
             }
             session_send(&s, "pong\n");
         }
+        session_close(&s);
+    }
+    place_done(&p);
+}
+
+TEST(keys_are_updated_before_their_limit)
+{
+    struct place p;
+
+    place_init(&p);
+    for (size_t i = 0; i < 2; i++) {
+        struct session s;
+
+        session_open(&s, &p, i % 2, "-msg -ciphersuites TLS_AES_256_GCM_SHA384");
+        s.side.tls->blocks_sent = TLS_KEY_BLOCKS_RENEW;
+        CHECK_INT(tls_write(s.side.tls, "x", 1), TLS_OK);
+        await(s.out, "KeyUpdate\n    18 00 00 01 00");
+        session_send(&s, "with our new key\n");
+        s.side.tls->blocks_received = TLS_KEY_BLOCKS_RENEW;
+        CHECK_INT(tls_write(s.side.tls, "x", 1), TLS_OK);
+        await(s.out, "KeyUpdate\n    18 00 00 01 01");
+        session_receive(&s, "with its new key\n");
+        CHECK(s.side.tls->blocks_received < 10 && s.side.tls->blocks_sent < 10);
         session_close(&s);
     }
     place_done(&p);
