@@ -28,15 +28,31 @@ rm -f $out/libpsa_lock.a
 ar rcs $out/libpsa_lock.a $out/psa_lock.o
 
 # conda-forge ships no internal headers. The few declarations that weft needs are cut from those of
-# the pinned 3.6, and the record buffers get the most overhead that mbedTLS permits.
+# the pinned 3.6, and the sizes of the record buffers are measured.
 pki/mbedtls.sh build/deps
 internal=build/deps/mbedtls-accel/include/mbedtls/library
 functions=$(grep -ohE 'mbedtls_ssl_[a-z0-9_]+' proxy/wire/tls_protocol.c | sort -u | paste -sd'|')
 mkdir -p $out/include/mbedtls/library
+# shellcheck disable=SC2086
+cc -DMBEDTLS_ALLOW_PRIVATE_ACCESS -isystem "$lib/include" -o $out/buffer_sizes -x c - -x none $archives <<'END'
+#include <malloc.h>
+#include <mbedtls/ssl.h>
+#include <stdio.h>
+int main(void)
+{
+    static mbedtls_ssl_config conf;
+    static mbedtls_ssl_context ssl;
+
+    if (psa_crypto_init() || mbedtls_ssl_config_defaults(&conf, MBEDTLS_SSL_IS_CLIENT, 0, 0) || mbedtls_ssl_setup(&ssl, &conf))
+        return 1;
+    printf("#define MBEDTLS_SSL_IN_BUFFER_LEN %zu\n", malloc_usable_size(ssl.in_buf));
+    printf("#define MBEDTLS_SSL_OUT_BUFFER_LEN %zu\n", malloc_usable_size(ssl.out_buf));
+}
+END
 {
     echo '#include <mbedtls/ssl.h>'
     grep -hE '^#define MBEDTLS_SSL_(HEADER_LEN|MAX_(KEY|IV)_LENGTH) ' $internal/ssl_misc.h
-    printf '#define MBEDTLS_SSL_%s_BUFFER_LEN (MBEDTLS_SSL_%s_CONTENT_LEN + 2048 + 64)\n' IN IN OUT OUT
+    $out/buffer_sizes
     sed -n '/^struct mbedtls_ssl_key_set {/,/^typedef/p' $internal/ssl_misc.h
     awk "/^(int|void) ($functions)[(]/,/;/" $internal/ssl_misc.h $internal/ssl_tls13_keys.h
 } >$out/include/mbedtls/library/ssl_misc.h
