@@ -321,13 +321,15 @@ int get_path(const struct args *a, struct buf *out)
         fprintf(stderr, "weft: a name does not go together with all or -l\n");
         return -1;
     }
+    if (k && !k->is_namespaced)
+        args_warn(a, "namespace", "on a kind without namespaces");
     if (name.n) {
         args_warn(a, "all-namespaces", "with a name; use --namespace");
         get_document_path(a, k, name, out);
         return 0;
     }
     buf_printf(out, "/v1/%s", k ? k->singular : "all"); /* /v1/services is what the mesh has */
-    if (!wants_all_namespaces(a))
+    if ((!k || k->is_namespaced) && !wants_all_namespaces(a))
         get_add_query(out, "namespace", str_from(args_text(a, "namespace", "default")));
     if (args_has(a, "selector"))
         get_add_query(out, "labelSelector", str_from(args_text(a, "selector", "")));

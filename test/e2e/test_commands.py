@@ -145,6 +145,7 @@ NOT_SEEN = {
     ("lint", "allow-not-yet"),
     ("lint", "fail-on"),
     ("lint", "ignore"),
+    ("lint", "namespace"),
     ("lint", "skip-kinds"),
     ("analyze", "fail-on"),
     ("tap", "count"),
@@ -349,6 +350,16 @@ def test_commands_look_in_the_folders_that_flags_name(table, s):
             ignored += [] if str(wrong) in done.stdout + done.stderr else [f"{name} --{flag}: {done}"]
     assert s.control.weft("host", "remove", "second").returncode == 0
     assert not ignored, "\n".join(ignored)
+
+
+def test_doctor_and_hand_over_ask_the_agent_that_a_flag_names(s, tmp_path):
+    absent = tmp_path / "absent.sock"
+    assert "no agent runs" not in s["web"].weft("doctor").stdout
+    assert "no agent runs" in s["web"].weft("doctor", "--agent", absent).stdout
+    (tmp_path / "systemctl").write_text("#!/bin/sh\necho 1 a.service restart waiting\n")
+    (tmp_path / "systemctl").chmod(0o755)
+    done = weft("agent", "hand-over", "--socket", absent, "a.service", env={"PATH": tmp_path})
+    assert done.returncode != 0 and f"no agent at {absent}" in done.stderr
 
 
 def test_debug_makes_the_server_and_the_agent_log_more(s):

@@ -76,6 +76,7 @@ def test_each_pair_of_flags_of_a_release_is_accepted(observe):
     "line,flag",
     [
         ("get hosts", "--namespace shop"),
+        ("get ns", "--namespace shop"),
         ("get ap -A", "--namespace shop"),
         ("get services -A", "--namespace shop"),
         ("get ap a", "--all-namespaces"),
@@ -136,9 +137,18 @@ def test_documents_get_the_namespace_that_is_named(m):
         assert run(f"{command} -n Shop!", a).returncode in (2, 4)
     assert stored() == ["bank/c", "default/a", "shop/a", "shop/b"]
     assert run("apply -n shop --owner git --prune", a).returncode == 0
-    assert stored() == ["bank/c", "default/a", "shop/a"] and m.control.weft("get", "ns/bank").returncode == 0
+    assert stored() == ["bank/c", "default/a", "shop/a"] and "bank" in m.control.weft("get", "ns").stdout
     assert run("delete -n shop", a).returncode == 0
     assert stored() == ["bank/c", "default/a"]
+
+
+def test_a_document_without_a_namespace_is_found_by_its_name(m):
+    m.apply("apiVersion: v1\nkind: Namespace\nmetadata: {name: lab, labels: {team: a}}\n")
+    assert m.control.weft("edit", "ns/lab", env={"EDITOR": "sed -i 's/team: a/team: b/'"}).returncode == 0
+    assert "team: b" in m.control.weft("get", "ns/lab", "-o", "yaml").stdout
+    assert m.control.weft("delete", "ns/lab").returncode == 0
+    done = m.control.weft("get", "ns/lab")
+    assert done.returncode == 7 and "Namespace lab is not there" in done.stderr
 
 
 # ---- recording a release ----
@@ -146,7 +156,7 @@ def test_documents_get_the_namespace_that_is_named(m):
 
 def flags_of(name):
     """(name, every way to write it with a value), by the command's help."""
-    text = weft(*name.split(), "--help").stdout
+    text = weft(*name.split(), "--help").stdout.rpartition("Flags:")[2]
     for letter, flag, kind in re.findall(r"(?m)^  (?:(-\w),|   ) --([a-z-]+)(?: ([^\s]+(?: VALUE)?))? ", text):
         value = VALUES.get(flag) or VALUES.get(kind) or MORE_VALUES.get(kind)
         values = [value] if value else kind.split("|") if re.fullmatch(r"[a-z|]+", kind) else [kind.lower()[:4]]
@@ -161,15 +171,18 @@ def record(run):
 
     known = set(RECORD.read_text().splitlines())
     for name in re.findall(r"(?m)^  ([a-z][a-z-]*(?: [a-z-]+)?)  +[A-Z]", weft("help").stdout):
-        # A command that needs a real host, or does not end, only parses its flags.
-        parsed = [w for flag, words in flags_of(name) if name in NOT_MOCKED or (name, flag) in ENDLESS for w in words]
-        others = [w for _, words in flags_of(name) for w in words if w not in parsed]
-        found = [f"{name} --help;{' + '.join(parsed)};"] if parsed or name in NOT_MOCKED else []
+        flags, found, tried = list(flags_of(name)), [], set()
+        runnable = [word for flag, words in flags if (name, flag) not in ENDLESS for word in words]
         for form in [] if name in NOT_MOCKED else FORMS.get(name, [""]) + MORE_FORMS.get(name, []):
             if accepts(base := f"{name} {form}".strip()):
-                flags = [flag for flag in others if accepts(f"{base} {flag}")]
-                refused = [pair for pair in pairs(flags) if not accepts(f"{base} {pair}")]
-                found.append(f"{base};{' + '.join(flags)};{' + '.join(refused)}")
+                accepted = [word for word in runnable if accepts(f"{base} {word}")]
+                refused = [pair for pair in pairs(accepted) if not accepts(f"{base} {pair}")]
+                found.append(f"{base};{' + '.join(accepted)};{' + '.join(refused)}")
+                tried.update(accepted)
+        # What needs a real host, another flag or a long time is only parsed.
+        parsed = [word for _, words in flags for word in words if word not in tried]
+        if parsed or not found:
+            found.append(f"{name} --help;{' + '.join(parsed)};")
         for line in found:
             if line not in known:
                 print(line)

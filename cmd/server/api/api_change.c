@@ -487,7 +487,7 @@ static bool if_match(struct api_call *c, const struct revision_object *o, int64_
 
 void api_put(struct api_call *c)
 {
-    const struct kind *k = api_find_kind(c, c->params[1]);
+    const struct kind *k = api_find_document_kind(c);
     struct change_request *q;
     const struct object *o;
     struct change *x;

@@ -109,9 +109,18 @@ static void etag(struct api_call *c, int64_t revision)
         arena_printf(&c->arena, "%lld", (long long)revision_current(c->server->revisions)));
 }
 
-const struct revision_object *api_find_document(struct api_call *c)
+const struct kind *api_find_document_kind(struct api_call *c)
 {
     const struct kind *k = api_find_kind(c, c->params[1]);
+
+    if (k && !k->is_namespaced)
+        c->params[0] = STR_NONE;
+    return k;
+}
+
+const struct revision_object *api_find_document(struct api_call *c)
+{
+    const struct kind *k = api_find_document_kind(c);
     const struct revision_object *o;
 
     if (!k)
@@ -123,8 +132,8 @@ const struct revision_object *api_find_document(struct api_call *c)
     }
     o = revision_get(c->server->revisions, str_from(k->name), c->params[0], c->params[2]);
     if (!o) {
-        struct str detail = arena_printf(&c->arena, "%s %.*s/%.*s is not there", k->name,
-                                         STR_ARG(c->params[0]), STR_ARG(c->params[2]));
+        struct str detail = arena_printf(&c->arena, "%s %.*s%s%.*s is not there", k->name,
+                                         STR_ARG(c->params[0]), k->is_namespaced ? "/" : "", STR_ARG(c->params[2]));
 
         reply_problem(c->r, 404, "Not Found", detail.p);
     }

@@ -6,6 +6,9 @@
 #include "store/records/revision.h"
 
 const struct kind *api_find_kind(struct api_call *c, struct str name);
+/* The kind of a path /v1/namespaces/{ns}/{kind}/{name}. If it has no namespaces, {ns} is cleared.
+ */
+const struct kind *api_find_document_kind(struct api_call *c);
 /* The document of a path /v1/namespaces/{ns}/{kind}/{name}. */
 const struct revision_object *api_find_document(struct api_call *c);
 /* The documents of a path /v1/{kind}, where the kind may be "all", that fit the parameters
