@@ -432,7 +432,7 @@ int json_read(struct str text, struct arena *a, struct node **out, struct err *e
 
 /* ---- writer ---- */
 
-static void new_line(struct buf *out, unsigned indent, unsigned level)
+void json_write_break(struct buf *out, unsigned indent, unsigned level)
 {
     if (indent == 0)
         return;
@@ -441,7 +441,7 @@ static void new_line(struct buf *out, unsigned indent, unsigned level)
         buf_addc(out, ' ');
 }
 
-static void write_node(const struct node *n, unsigned indent, unsigned level, struct buf *out)
+void json_write_nested(const struct node *n, unsigned indent, unsigned level, struct buf *out)
 {
     bool is_map = n->kind == NODE_MAP;
 
@@ -455,21 +455,21 @@ static void write_node(const struct node *n, unsigned indent, unsigned level, st
     }
     buf_addc(out, is_map ? '{' : '[');
     for (const struct node *child = n->first; child && !out->failed; child = child->next) {
-        new_line(out, indent, level + 1);
+        json_write_break(out, indent, level + 1);
         if (is_map) {
             buf_json(out, child->key);
             buf_adds(out, indent ? ": " : ":");
         }
-        write_node(child, indent, level + 1, out);
+        json_write_nested(child, indent, level + 1, out);
         if (child->next)
             buf_addc(out, ',');
     }
     if (n->first)
-        new_line(out, indent, level);
+        json_write_break(out, indent, level);
     buf_addc(out, is_map ? '}' : ']');
 }
 
 void json_write(const struct node *n, unsigned indent, struct buf *out)
 {
-    write_node(n, indent, 0, out);
+    json_write_nested(n, indent, 0, out);
 }

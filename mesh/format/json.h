@@ -15,3 +15,7 @@ int json_read(struct str text, struct arena *a, struct node **out, struct err *e
 
 /* indent 0 is one line without blanks; otherwise that many spaces a level. Order is kept. */
 void json_write(const struct node *n, unsigned indent, struct buf *out);
+/* The same for a value that stands `level` containers deep. */
+void json_write_nested(const struct node *n, unsigned indent, unsigned level, struct buf *out);
+/* Begin a line at that level, unless `indent` is 0. */
+void json_write_break(struct buf *out, unsigned indent, unsigned level);

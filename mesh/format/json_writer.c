@@ -21,8 +21,12 @@ void json_key(struct json_writer *w, struct str name)
         w->out->failed = true;
     if (w->needs_comma)
         buf_addc(w->out, ',');
+    if (w->indent)
+        json_write_break(w->out, w->indent, w->depth);
     buf_json(w->out, name);
     buf_addc(w->out, ':');
+    if (w->indent)
+        buf_addc(w->out, ' ');
     w->needs_comma = false;
     w->has_key = true;
 }
@@ -40,6 +44,8 @@ static void begin_value(struct json_writer *w, const char *name)
         json_key(w, str_from(name));
     else if (w->needs_comma)
         buf_addc(w->out, ',');
+    if (w->indent && w->depth > 0 && !w->has_key)
+        json_write_break(w->out, w->indent, w->depth);
     if (is_in_object(w) && !w->has_key)
         w->out->failed = true;
     w->has_key = false;
@@ -75,6 +81,8 @@ void json_end(struct json_writer *w)
         w->out->failed = true;
         return;
     }
+    if (w->indent && w->needs_comma) /* it is not empty */
+        json_write_break(w->out, w->indent, w->depth - 1);
     buf_addc(w->out, is_in_object(w) ? '}' : ']');
     w->depth--;
     w->needs_comma = w->depth > 0;
@@ -201,7 +209,7 @@ void json_null(struct json_writer *w, const char *name)
 void json_node(struct json_writer *w, const char *name, const struct node *value)
 {
     begin_value(w, name);
-    json_write(value, 0, w->out);
+    json_write_nested(value, w->indent, w->depth, w->out);
 }
 
 void json_raw(struct json_writer *w, const char *name, struct str json)

@@ -1,4 +1,4 @@
-/* A streaming writer of compact JSON. It owns commas, quotes and escaping.
+/* A streaming writer of JSON. It owns commas, quotes and escaping.
  *
  *     struct json_writer w = json_writer(&out);
  *
@@ -29,7 +29,8 @@ struct json_writer {
     uint64_t arrays; /* bit N: the container at depth N is an array */
     unsigned depth;
     bool needs_comma;
-    bool has_key; /* a name is written and awaits its value */
+    bool has_key;   /* a name is written and awaits its value */
+    uint8_t indent; /* spaces for each level, to be set before the first value; 0: compact */
 };
 
 /* Start a writer at the end of `out`. It may write several outermost values; nothing is put

@@ -1,8 +1,6 @@
 /* Reading documents over HTTP, each as the caller's role may see it. */
 #include "cmd/server/api/api_model.h"
 
-#include <string.h>
-
 #include "cmd/server/api/api_page.h"
 #include "cmd/server/api/api_slices.h"
 #include "cmd/server/auth/reading.h"
@@ -171,65 +169,65 @@ static bool long_poll(struct api_call *c, const struct kind *k)
     return api_park(c, (int)k->id, revision, ns / 1000000);
 }
 
-/* Write an empty List, and remove its end so that the items can follow. */
-static void begin_list(struct api_slices *l, struct str next)
+static void begin_json_list(struct api_slices *l, struct str next)
 {
-    struct arena *a = &l->call.arena;
-    struct node *list = node_new(a, NODE_MAP);
+    struct json_writer *w = &l->call.writer;
 
-    if (wants_yaml(&l->call)) {
-        buf_adds(&l->call.out, "apiVersion: v1\nkind: List\n");
-        if (next.n)
-            buf_printf(&l->call.out, "continue: %.*s\n", STR_ARG(next));
-        buf_adds(&l->call.out, "items:");
-        return;
-    }
-    node_set(list, STR("apiVersion"), node_string(a, STR("v1")));
-    node_set(list, STR("kind"), node_string(a, STR("List")));
-    if (next.n)
-        node_set(list, STR("continue"), node_string(a, next));
-    node_set(list, STR("items"), node_new(a, NODE_LIST));
-    json_write(list, 2, &l->call.out);
-    l->call.out.n -= strlen("]\n}");
+    *w = json_writer(&l->call.out);
+    w->indent = 2;
+    json_object(w, NULL);
+    json_cstr(w, "apiVersion", "v1");
+    json_cstr(w, "kind", "List");
+    json_str_if(w, "continue", next);
+    json_array(w, "items");
 }
 
-/* Its lines, indented as an item of the list. */
+static void begin_yaml_list(struct api_slices *l, struct str next)
+{
+    buf_adds(&l->call.out, "apiVersion: v1\nkind: List\n");
+    if (next.n)
+        buf_printf(&l->call.out, "continue: %.*s\n", STR_ARG(next));
+    buf_adds(&l->call.out, "items:");
+}
+
+static void write_yaml_item(const struct node *item, struct buf *out)
+{
+    bool is_first = true;
+    struct str rest, line;
+    struct buf text;
+
+    buf_init(&text, LIMIT_APPLY_BYTES);
+    yaml_write(item, &text);
+    for (rest = buf_str(&text); str_next(&rest, '\n', &line); is_first = false) {
+        buf_adds(out, is_first ? "\n  - " : line.n ? "\n    " : "\n");
+        buf_add(out, line);
+    }
+    buf_done(&text);
+}
+
 static void write_listed(struct api_slices *l, size_t i)
 {
     const struct revision_object *rows = l->items;
-    bool is_yaml = wants_yaml(&l->call), is_first = true;
-    struct str rest, line;
-    struct buf text;
+    const struct node *item;
     struct arena a;
 
     arena_init(&a);
-    buf_init(&text, LIMIT_APPLY_BYTES);
-    if (is_yaml) {
-        yaml_write(stored_node(&l->call, &a, &rows[i]), &text);
-    } else {
-        json_write(stored_node(&l->call, &a, &rows[i]), 2, &text);
-        buf_adds(&l->call.out, i ? "," : "");
-    }
-    for (rest = buf_str(&text); str_next(&rest, '\n', &line); is_first = false) {
-        buf_adds(&l->call.out, is_yaml && is_first ? "\n  - " : line.n ? "\n    " : "\n");
-        buf_add(&l->call.out, line);
-    }
-    buf_done(&text);
+    item = stored_node(&l->call, &a, &rows[i]);
+    if (wants_yaml(&l->call))
+        write_yaml_item(item, &l->call.out);
+    else
+        json_node(&l->call.writer, NULL, item);
     arena_done(&a);
 }
 
 static void end_list(struct api_slices *l)
 {
-    if (!wants_yaml(&l->call)) {
-        buf_adds(&l->call.out, l->count ? "\n  ]\n}" : "]\n}");
-    } else {
+    if (wants_yaml(&l->call))
         buf_adds(&l->call.out, l->count ? "\n" : " []\n");
-        if (!l->call.out.failed) {
-            serve_answer(l->call.r, 200, "application/yaml", buf_str(&l->call.out));
-            return;
-        }
-    }
-    reply_json(l->call.r, 200, &l->call.out); /* or that it is too large */
+    if (wants_yaml(&l->call) && !l->call.out.failed)
+        serve_answer(l->call.r, 200, "application/yaml", buf_str(&l->call.out));
+    else
+        api_end(&l->call, 200); /* or that it is too large */
 }
 
 bool api_select(struct api_call *c, struct arena *a, struct object_list *out)
@@ -305,7 +303,7 @@ void api_list(struct api_call *c)
                                                  .created_ms = o->created_ms,
                                                  .revision = o->revision};
     }
-    begin_list(l, page.next);
+    (wants_yaml(c) ? begin_yaml_list : begin_json_list)(l, page.next);
     etag(&l->call, revision_current(c->server->revisions));
     api_slices_run(l, write_listed, end_list);
 }

@@ -88,3 +88,27 @@ TEST(an_editor_changes_only_its_namespaces)
         200);
     server_close(&m);
 }
+
+/* A list is written item by item, and looks like a document that is written at once. */
+TEST(a_list_is_indented_like_a_document)
+{
+    static const char *const paths[] = {"/v1/sidecars", "/v1/all", "/v1/all?limit=1"};
+    struct server_world m;
+    struct buf whole;
+
+    server_open(&m);
+    server_apply(&m, credential(&m, "a", "x"));
+    server_apply(&m, plugin(&m, "a", "[[], {}]"));
+    server_pass(&m, 2000);
+    buf_init(&whole, 1 << 16);
+    for (size_t i = 0; i < COUNT(paths); i++) {
+        struct response r = server_get(&m, SENDER_ROOT, paths[i]);
+
+        CHECK_INT(node_get(r.body, STR("items"))->count, i == 0 ? 0 : 3 - i);
+        buf_clear(&whole);
+        json_write(r.body, 2, &whole);
+        CHECK_STR(r.text, arena_printf(&m.w.arena, "%.*s\n", STR_ARG(buf_str(&whole))).p);
+    }
+    buf_done(&whole);
+    server_close(&m);
+}
