@@ -56,9 +56,10 @@ size_t change_print_diffs(const struct node *answer)
         count++;
         print_side("---", n, STR("created"));
         print_side("+++", n, STR("deleted"));
-        if (rest.n == 0)
-            puts(node_is_true(n, "secretChanged") ? "# a secret differs; it is not shown"
-                                                  : "# only its creationTimestamp differs");
+        if (node_is_true(n, "secretChanged"))
+            puts("# a secret differs; it is not shown");
+        else if (rest.n == 0)
+            puts("# only its creationTimestamp differs");
         while (str_next(&rest, '\n', &line)) {
             screen_print(line);
             putchar('\n');

@@ -36,27 +36,66 @@ static struct node *readable_node(const struct api_call *c, struct arena *a, str
     return reading_redact(&c->caller, root) ? root : node_new(a, NODE_MAP);
 }
 
-/* Secrets are hidden before the texts are compared, so the lines tell nothing about them. */
-void api_write_diff(struct api_call *c, struct str before, struct str after)
+/* Append the values of `stored` that `shown`, its redacted copy, lacks. Their positions are left
+ * out, because the diff shows it if one has moved. */
+static void add_hidden(const struct node *stored, const struct node *shown, struct buf *out)
 {
-    struct buf old, new, diff;
+    const struct node *counterpart = shown ? shown->first : NULL;
+
+    if (stored->text.n && !(shown && str_eq(stored->text, shown->text))) {
+        buf_printf(out, "%d %zu ", (int)stored->kind, stored->text.n);
+        buf_add(out, stored->text);
+    }
+    for (const struct node *n = stored->first; n; n = n->next) {
+        add_hidden(n, counterpart, out);
+        counterpart = counterpart ? counterpart->next : NULL;
+    }
+}
+
+/* One version of a document: the YAML that the caller may see, and the values that it may not. */
+struct diff_side {
+    struct buf shown, hidden;
+};
+
+static void diff_side_init(struct diff_side *side, struct api_call *c, struct str json)
+{
+    struct node *stored, *shown;
+    struct err ignored; /* the store wrote it */
     struct arena a;
 
     arena_init(&a);
-    buf_init(&old, LIMIT_APPLY_BYTES);
-    buf_init(&new, LIMIT_APPLY_BYTES);
-    buf_init(&diff, LIMIT_APPLY_BYTES);
-    if (before.n)
-        yaml_write(readable_node(c, &a, before), &old);
-    if (after.n)
-        yaml_write(readable_node(c, &a, after), &new);
-    diff_write(buf_str(&old), buf_str(&new), &diff);
-    json_str(&c->writer, "diff", buf_str(&diff));
-    json_flag(&c->writer, "secretChanged", diff.n == 0 && !str_eq(before, after));
-    buf_done(&diff);
-    buf_done(&new);
-    buf_done(&old);
+    buf_init(&side->shown, LIMIT_APPLY_BYTES);
+    buf_init(&side->hidden, SIZE_MAX);
+    if (json.n && json_read(json, &a, &stored, &ignored) == 0) {
+        shown = readable_node(c, &a, json);
+        yaml_write(shown, &side->shown);
+        add_hidden(stored, shown, &side->hidden);
+    }
     arena_done(&a);
+}
+
+static void diff_side_done(struct diff_side *side)
+{
+    buf_done(&side->shown);
+    buf_done(&side->hidden);
+}
+
+/* Secrets are hidden before the texts are compared, so the lines tell nothing about them. */
+void api_write_diff(struct api_call *c, struct str before, struct str after)
+{
+    struct diff_side old, new;
+    struct buf diff;
+
+    diff_side_init(&old, c, before);
+    diff_side_init(&new, c, after);
+    buf_init(&diff, LIMIT_APPLY_BYTES);
+    diff_write(buf_str(&old.shown), buf_str(&new.shown), &diff);
+    json_str(&c->writer, "diff", buf_str(&diff));
+    json_flag(&c->writer, "secretChanged",
+              before.n && after.n && !str_eq(buf_str(&old.hidden), buf_str(&new.hidden)));
+    buf_done(&diff);
+    diff_side_done(&new);
+    diff_side_done(&old);
 }
 
 /* The stored document with what the store knows of it, as the caller may see it. */

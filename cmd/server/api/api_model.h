@@ -14,5 +14,6 @@ const struct revision_object *api_find_document(struct api_call *c);
 /* The documents of a path /v1/{kind}, where the kind may be "all", that fit the parameters
  * `namespace` and `labelSelector`. They are sorted, and valid until the end of the turn. */
 bool api_select(struct api_call *c, struct arena *a, struct object_list *out);
-/* Write the member "diff" for two stored texts of a document. One that is absent is empty. */
+/* Write the members "diff" and "secretChanged" for two stored texts of a document. One that is
+ * absent is empty. */
 void api_write_diff(struct api_call *c, struct str before, struct str after);

@@ -51,7 +51,8 @@ export function diffList(results) {
   return results.filter((r) => r.result !== "unchanged").map((r) =>
     h("div", { class: "diff" },
       h("div", { class: "diff-head" }, h("strong", {}, `${r.kind} ${r.namespace}/${r.name}`), h("span", { class: "tag" }, r.result)),
-      r.diff ? diffBlock(r.diff) : r.secretChanged && h("p", { class: "padded muted" }, "Only a secret differs.")));
+      r.secretChanged && h("p", { class: "padded muted" }, "A secret differs; it is not shown."),
+      r.diff ? diffBlock(r.diff) : null));
 }
 
 /** @param {Finding[]} findings @param {(finding: Finding) => void} [goTo] shows its line */

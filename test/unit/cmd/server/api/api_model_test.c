@@ -112,3 +112,31 @@ TEST(a_list_is_indented_like_a_document)
     buf_done(&whole);
     server_close(&m);
 }
+
+TEST(a_diff_says_whether_a_hidden_value_changes_whatever_else_does)
+{
+    struct sender editor;
+    struct server_world m;
+
+    server_open(&m);
+    server_apply(&m, credential(&m, "a", "first-value"));
+    server_apply(&m, plugin(&m, "a", "first-value"));
+    editor = server_operator(&m, "e", "edit", "shop");
+    for (unsigned i = 0; i < 16; i++) {
+        bool has_label = i & 1, has_value = i & 2, is_plugin = i & 4, is_admin = i & 8;
+        bool is_shown = is_plugin && is_admin;
+        const char *yaml = (is_plugin ? plugin : credential)(
+            &m, has_label ? "b" : "a", has_value ? "other-value" : "first-value");
+        struct response r = server_call(&m, is_admin ? SENDER_ROOT : editor, "POST",
+                                        "/v1/apply?dryRun=true&diff=true", yaml);
+        const struct node *result;
+
+        CHECK_INT(r.status, 200);
+        result = node_get(r.body, STR("results"))->first;
+        CHECK_INT(node_is_true(result, "secretChanged"), has_value && !is_shown);
+        CHECK_INT(node_text(result, "diff").n > 0, has_label || (has_value && is_shown));
+        CHECK(is_shown || !text_has(r.text, "-value"));
+    }
+    CHECK(!text_has(server_get(&m, editor, "/v1/revisions/1").text, "secretChanged"));
+    server_close(&m);
+}
