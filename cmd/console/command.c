@@ -103,6 +103,20 @@ static void print_hints(const struct console *c, const struct node *who, bool ha
                 c->at.port, c->at.port);
 }
 
+/* For the audit log. A server before release 0.4.0 does not know the route. */
+static void announce(const struct console *c, struct context *context)
+{
+    struct call call;
+    struct err err;
+
+    call_init(&call, c->relay.args);
+    call.context = context;
+    if (call_send(&call, "POST", STR("/v1/console/logins"), "application/json", NULL, STR_NONE,
+                  &err))
+        fprintf(stderr, "weft: the sign-in is not recorded in the audit log: %s\n", err.text);
+    (void)call_done(&call, EXIT_DONE);
+}
+
 /* Returns only if it fails. */
 static int serve(struct console *c, const struct node *who, struct err *err)
 {
@@ -147,6 +161,7 @@ static int run_on_loopback(const struct args *a, uint16_t port)
     code = call_ask(&who, "GET", STR("/v1/whoami"), "application/json", NULL, STR_NONE);
     if (code >= 0)
         return call_done(&who, code);
+    announce(&c, who.context);
     c.relay.loop = loop_new(&err);
     if (c.relay.loop && addr_parse_ip(STR("127.0.0.1"), &c.at)) {
         c.at.port = port;

@@ -30,6 +30,8 @@ struct gate {
     struct loop *loop;
     bool has_tls;
     struct list_node sessions; /* the oldest first */
+    gate_sign_in_fn *on_sign_in;
+    void *arg;
 };
 
 /* ---- sessions ---- */
@@ -74,6 +76,12 @@ void gate_free(struct gate *g)
         return;
     sweep(g, INT64_MAX);
     mem_free(g);
+}
+
+void gate_observe(struct gate *g, gate_sign_in_fn *fn, void *arg)
+{
+    g->on_sign_in = fn;
+    g->arg = arg;
 }
 
 /* Append a new secret, and keep its hash. */
@@ -298,6 +306,8 @@ static void open_session(struct gate *g, struct serve_request *r)
     struct session *s = find_session(g, r, r->body, false);
     struct buf key;
 
+    if (g->on_sign_in)
+        g->on_sign_in(g->arg, r, s ? &s->credential : NULL);
     if (!s) {
         gate_refuse(r, 401, "this link was used before, or has expired; run weft console");
         return;

@@ -29,6 +29,11 @@ struct loop;
 struct gate *gate_new(struct loop *l, bool has_tls);
 void gate_free(struct gate *g); /* NULL is fine */
 
+/* Called before the response when a browser presents the code of a link. `credential` is the
+ * link's, or NULL if the code is refused. */
+typedef void gate_sign_in_fn(void *arg, struct serve_request *r, const struct str *credential);
+void gate_observe(struct gate *g, gate_sign_in_fn *fn, void *arg);
+
 /* Append the URL of a new link to HOST:PORT. The credential is copied, and may be empty. */
 int gate_link(struct gate *g, struct str authority, struct str credential, struct buf *url,
               struct err *err) MUST_USE;

@@ -54,9 +54,9 @@ static int create_run(const struct args *a)
 static void print_list(const struct node *r)
 {
     static const struct table_column columns[] = {
-        {"NAME", "name"},   {"ID", "id"},           {"ROLE", "role"},
-        {"STATE", "state"}, {"EXPIRES", "expires"}, {"NAMESPACES", "namespaces"},
-        {NULL, NULL}};
+        {"NAME", "name"},          {"ID", "id"},           {"ROLE", "role"},
+        {"STATE", "state"},        {"EXPIRES", "expires"}, {"NAMESPACES", "namespaces"},
+        {"LAST USED", "lastUsed"}, {"CREATOR", "creator"}, {NULL, NULL}};
 
     table_print(r, node_get(r, STR("items")), columns);
 }
@@ -64,6 +64,37 @@ static void print_list(const struct node *r)
 static int list_run(const struct args *a)
 {
     return call_and_print(a, "GET", STR("/v1/operators"), STR_NONE, print_list);
+}
+
+static const struct node *first_of(const struct node *r, const char *list)
+{
+    const struct node *n = node_path(r, list);
+
+    return n ? n->first : NULL;
+}
+
+static void print_created(const struct node *r)
+{
+    const struct node *credentials = first_of(r, "created.credentials");
+    const struct node *tokens = first_of(r, "created.tokens"),
+                      *hosts = first_of(r, "created.hosts");
+    bool is_revoked = node_is_true(r, "created.revoked");
+
+    if (credentials || tokens)
+        puts(is_revoked ? "also revoked what it has created:"
+                        : "what it has created is still valid; --with-created revokes that too:");
+    for (const struct node *n = credentials; n; n = n->next)
+        printf("  credential %.*s of %.*s, role %.*s, until %.*s\n", STR_ARG(node_text(n, "id")),
+               STR_ARG(node_text(n, "name")), STR_ARG(node_text(n, "role")),
+               STR_ARG(node_text(n, "expires")));
+    for (const struct node *n = tokens; n; n = n->next)
+        printf("  join token %.*s, uses left %.*s, until %.*s\n", STR_ARG(node_text(n, "id")),
+               STR_ARG(node_text(n, "usesLeft")), STR_ARG(node_text(n, "expires")));
+    if (hosts)
+        puts("these hosts joined by its tokens, and stay members unless you run weft host eject:");
+    for (const struct node *n = hosts; n; n = n->next)
+        printf("  host %.*s, by token %.*s\n", STR_ARG(node_text(n, "name")),
+               STR_ARG(node_text(n, "token")));
 }
 
 static void print_revoked(const struct node *r)
@@ -74,6 +105,7 @@ static void print_revoked(const struct node *r)
         printf("nothing to revoke: it has expired or was revoked before\n");
     else
         printf("revoked %.*s credential%s\n", STR_ARG(count), str_eq(count, STR("1")) ? "" : "s");
+    print_created(r);
 }
 
 static int revoke_run(const struct args *a)
@@ -84,6 +116,8 @@ static int revoke_run(const struct args *a)
     buf_init(&path, LIMIT_API_BODY_BYTES);
     buf_adds(&path, "/v1/operators/");
     call_escape(&path, str_from(a->rest[0]));
+    if (args_has(a, "with-created"))
+        buf_adds(&path, "?withCreated=true");
     code = call_and_print(a, "DELETE", buf_str(&path), STR_NONE, print_revoked);
     buf_done(&path);
     return code;
@@ -95,6 +129,12 @@ static const struct flag create_flags[] = {
      "Limit it to this namespace; may be repeated. The role edit needs one, or '*'."},
     {"read-own", 0, FLAG_SWITCH, NULL, "Let an editor read nothing of other namespaces."},
     {"ttl", 0, FLAG_TEXT, "DURATION", "How long it is valid (default 30 days, at most 366)."},
+    JSON_FLAG,
+    CALL_SOCKET_FLAG,
+};
+static const struct flag revoke_flags[] = {
+    {"with-created", 0, FLAG_SWITCH, NULL,
+     "Also revoke the credentials and join tokens that it has created, and theirs."},
     JSON_FLAG,
     CALL_SOCKET_FLAG,
 };
@@ -110,11 +150,13 @@ const struct command operator_commands[] = {
      "  weft operator create shop-ci --role edit --namespace shop\n"
      "  weft operator create shop-reader --role view --namespace shop",
      create_flags, COUNT(create_flags), 1, 1, create_run},
-    {"operator list", "", "List the credentials of operators.", NULL, flags, COUNT(flags), 0, 0,
-     list_run},
-    {"operator revoke", "NAME|ID", "Revoke one credential, or all with a name.",
-     "It takes effect at once, and ends the operator's open watches and taps.", flags, COUNT(flags),
-     1, 1, revoke_run},
+    {"operator list", "", "List the credentials of operators, with their last use and creator.",
+     NULL, flags, COUNT(flags), 0, 0, list_run},
+    {"operator revoke", "NAME|ID [flags]", "Revoke one credential, or all with a name.",
+     "It takes effect at once, and ends the operator's open watches and taps. It lists the\n"
+     "credentials and join tokens that the operator has created, and the hosts that joined by "
+     "them.",
+     revoke_flags, COUNT(revoke_flags), 1, 1, revoke_run},
 };
 
 const size_t operator_command_count = COUNT(operator_commands);

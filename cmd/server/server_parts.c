@@ -3,7 +3,7 @@
 #include "cmd/console/gate.h"
 #include "cmd/server/api/census.h"
 #include "cmd/server/api/forward.h"
-#include "cmd/server/auth/refusals.h"
+#include "cmd/server/auth/activity.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/certs/acme.h"
 #include "cmd/server/certs/rotation.h"
@@ -23,6 +23,7 @@
 #include "cmd/server/session/member_callers.h"
 #include "cmd/server/session/plain_callers.h"
 #include "cmd/server/session/requests.h"
+#include "cmd/server/state/audit_stream.h"
 #include "cmd/server/state/audit_trim.h"
 #include "cmd/server/state/mesh_settings.h"
 #include "cmd/server/traffic/traffic.h"
@@ -77,12 +78,14 @@ int server_parts_open(struct server_parts *p, struct err *err)
     p->registrar = registrar_new(s);
     p->retention = retention_new(s);
     p->audit_trim = audit_trim_new(s);
+    if (s->settings.logs_audit && !(p->audit_stream = audit_stream_new(s, err)))
+        return -1;
+    s->activity = activity_new(s);
     s->throttle = throttle_new();
     s->sessions = sessions_new(s, err);
     if (!s->sessions)
         return -1;
     api->server = s;
-    refusals_add_route(s, &p->refusal_route);
     api_add_drain_route(api, &p->drain_route);
     api->forwarding = forwarding_new(api);
     api->census_route = census_route_new(api);
@@ -100,6 +103,7 @@ int server_parts_open(struct server_parts *p, struct err *err)
     api->renewals = renewal_queue_new(s);
     api->traffic = traffic_new(s, api->questions);
     api->gate = gate_new(s->loop, true);
+    gate_observe(api->gate, api_audit_sign_in, api);
     api->envoys = envoys_new(s);
     api->rotation =
         rotation_new(s, &(struct rotation_options){api->envoys, p->certify, p->arg}, err);
@@ -126,7 +130,6 @@ void server_parts_close(struct server_parts *p)
     retention_free(p->retention);
     registrar_free(p->registrar);
     peers_remove_route(&p->drain_route);
-    peers_remove_route(&p->refusal_route);
     if (s->peers)
         peers_stop_answering(s->peers);
     audit_trim_free(p->audit_trim);
@@ -154,6 +157,8 @@ void server_parts_close(struct server_parts *p)
     gossip_zones_free(api->gossip_zones);
     sessions_free(s->sessions);
     throttle_free(s->throttle);
+    activity_free(s->activity);
+    audit_stream_free(p->audit_stream);
     presence_free(s->presences);
     publish_free(s->publish);
     peers_free(s->peers);

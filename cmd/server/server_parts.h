@@ -21,8 +21,9 @@ struct server_parts {
     struct api api;
     struct retention *retention;
     struct registrar *registrar;
-    struct peer_route drain_route, refusal_route;
+    struct peer_route drain_route;
     struct audit_trim *audit_trim;
+    struct audit_stream *audit_stream; /* NULL without log_audit */
     struct settings_follower *settings_follower;
     struct store_observer role;
     struct session_handler membership;

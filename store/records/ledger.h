@@ -39,7 +39,15 @@ struct ledger_audit {
     struct str message; /* words of the operator */
     struct str digest;  /* SHA-256 of the request body, hex */
     int64_t revision_before, revision; /* 0, 0 if no configuration was touched */
+    /* Above 1, the row stands for so many events: the first at first_ms, and the last at now_ms. */
+    int64_t count, first_ms;
 };
+
+#define LEDGER_AUDIT "/audit/" /* the prefix of its rows in the store */
+
+/* A row that is not in the log yet, as one line of JSON. */
+struct str ledger_audit_format(const struct ledger_audit *audit, struct arena *a);
+int ledger_audit_parse(struct str text, struct arena *a, struct ledger_audit *out, struct err *err);
 
 struct ledger_row {
     int64_t number; /* from 1, without gaps */
@@ -57,6 +65,9 @@ int ledger_audit_write(struct store *s, const struct ledger_audit *audit, struct
 /* Newest first, those below `before` (0: from the newest). */
 int ledger_audit_list(struct store *s, int64_t before, size_t limit, struct arena *a,
                       struct ledger_row **rows, size_t *count, struct err *err);
+/* Oldest first, those above `after`. */
+int ledger_audit_list_after(struct store *s, int64_t after, size_t limit, struct arena *a,
+                            struct ledger_row **rows, size_t *count, struct err *err);
 /* Remove the oldest rows beyond `keep`, one transaction of them; *has_more says that there are more. The number and the hash of the
  * last row removed stay, and the chain continues from there. */
 int ledger_audit_trim(struct store *s, int64_t keep, bool *has_more, struct err *err);

@@ -47,8 +47,18 @@ static struct str encode_audit(int64_t n, const struct ledger_audit *audit, stru
         json_int(w, "revision_before", audit->revision_before);
         json_int(w, "revision", audit->revision);
     }
+    if (audit->count > 1) {
+        json_int(w, "count", audit->count);
+        json_time_ms(w, "first", audit->first_ms);
+        json_int(w, "first_ms", audit->first_ms);
+    }
     json_str(w, "previous", previous);
     return row_end(&row, a);
+}
+
+struct str ledger_audit_format(const struct ledger_audit *audit, struct arena *a)
+{
+    return encode_audit(0, audit, STR(""), a);
 }
 
 static struct str encode_head(int64_t n, struct str hash, struct arena *a)
@@ -78,7 +88,7 @@ int ledger_audit_add(struct store *s, struct store_txn *t, const struct ledger_a
     row = encode_audit(n, audit, previous, &t->arena);
     store_txn_if_seq(t, STR("/audit-head"), seq);
     store_txn_put(t, STR("/audit-head"), encode_head(n, hash_hex(row, &t->arena), &t->arena));
-    store_txn_put(t, row_number_key(&t->arena, "/audit/", n), row);
+    store_txn_put(t, row_number_key(&t->arena, LEDGER_AUDIT, n), row);
     return 0;
 }
 
@@ -93,12 +103,12 @@ int ledger_audit_write(struct store *s, const struct ledger_audit *audit, struct
     return rc;
 }
 
-static int decode_audit(const struct store_kv *kv, struct arena *a, struct ledger_row *out,
+static int decode_audit(struct str text, struct arena *a, struct ledger_row *out,
                         struct err *err)
 {
     struct node *m;
 
-    if (row_parse(kv->value, "a row of the audit log", a, &m, err))
+    if (row_parse(text, "a row of the audit log", a, &m, err))
         return -1;
     *out = (struct ledger_row){
         .number = row_number(m, "n"),
@@ -111,33 +121,58 @@ static int decode_audit(const struct store_kv *kv, struct arena *a, struct ledge
                   .message = node_text(m, "message"),
                   .digest = node_text(m, "digest"),
                   .revision_before = row_number(m, "revision_before"),
-                  .revision = row_number(m, "revision")},
+                  .revision = row_number(m, "revision"),
+                  .count = row_number(m, "count"),
+                  .first_ms = row_number(m, "first_ms")},
         .previous = node_text(m, "previous"),
-        .json = kv->value,
+        .json = text,
     };
+    return 0;
+}
+
+int ledger_audit_parse(struct str text, struct arena *a, struct ledger_audit *out, struct err *err)
+{
+    struct ledger_row row;
+
+    if (decode_audit(text, a, &row, err))
+        return -1;
+    *out = row.audit;
+    return 0;
+}
+
+/* From behind the row `from`, or from an end if that is 0. */
+static int list_rows(struct store *s, int64_t from, bool descending, size_t limit, struct arena *a,
+                     struct ledger_row **rows, size_t *count, struct err *err)
+{
+    struct store_range range = {.prefix = STR(LEDGER_AUDIT), .limit = limit, .descending = descending};
+    struct ledger_row *list;
+    struct store_kv *kvs;
+    size_t n;
+
+    if (from > 0)
+        range.after = row_number_key(a, LEDGER_AUDIT, from);
+    if (store_list(s, &range, a, &kvs, &n, NULL, err))
+        return -1;
+    list = ARENA_ARRAY(a, n, struct ledger_row);
+    for (size_t i = 0; i < n; i++) {
+        if (decode_audit(kvs[i].value, a, &list[i], err))
+            return -1;
+    }
+    *rows = list;
+    *count = n;
     return 0;
 }
 
 int ledger_audit_list(struct store *s, int64_t before, size_t limit, struct arena *a,
                       struct ledger_row **rows, size_t *count, struct err *err)
 {
-    struct store_range range = {.prefix = STR("/audit/"), .limit = limit, .descending = true};
-    struct ledger_row *list;
-    struct store_kv *kvs;
-    size_t n;
+    return list_rows(s, before, true, limit, a, rows, count, err);
+}
 
-    if (before > 0)
-        range.after = row_number_key(a, "/audit/", before);
-    if (store_list(s, &range, a, &kvs, &n, NULL, err))
-        return -1;
-    list = ARENA_ARRAY(a, n, struct ledger_row);
-    for (size_t i = 0; i < n; i++) {
-        if (decode_audit(&kvs[i], a, &list[i], err))
-            return -1;
-    }
-    *rows = list;
-    *count = n;
-    return 0;
+int ledger_audit_list_after(struct store *s, int64_t after, size_t limit, struct arena *a,
+                            struct ledger_row **rows, size_t *count, struct err *err)
+{
+    return list_rows(s, after, false, limit, a, rows, count, err);
 }
 
 /* Where the chain stands while it is walked. */
@@ -157,7 +192,7 @@ static int broken(int64_t n, const char *how, struct err *err)
 static int walk_page(struct store *s, struct chain *c, size_t limit, bool *more, struct err *err)
 {
     struct store_range range = {
-        .prefix = STR("/audit/"), .after = {c->last_key, c->last_key_bytes},
+        .prefix = STR(LEDGER_AUDIT), .after = {c->last_key, c->last_key_bytes},
              .limit = limit
     };
     struct store_kv *kvs;
@@ -168,12 +203,12 @@ static int walk_page(struct store *s, struct chain *c, size_t limit, bool *more,
     arena_init(&a);
     rc = store_list(s, &range, &a, &kvs, &count, more, err);
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        struct str key = row_number_key(&a, "/audit/", c->n + 1);
+        struct str key = row_number_key(&a, LEDGER_AUDIT, c->n + 1);
         struct ledger_row row;
 
         if (!str_eq(kvs[i].key, key))
             rc = broken(c->n + 1, "is missing", err);
-        else if (decode_audit(&kvs[i], &a, &row, err) || row.number != c->n + 1)
+        else if (decode_audit(kvs[i].value, &a, &row, err) || row.number != c->n + 1)
             rc = broken(c->n + 1, "was changed", err);
         else if (!str_eq(row.previous, str_from(c->hash)))
             rc = broken(c->n, "was changed", err);
@@ -231,7 +266,7 @@ int ledger_audit_trim(struct store *s, int64_t keep, bool *has_more, struct err 
         rc = broken(first, "is missing", err);
     if (rc == 0 && excess > 0) {
         for (int64_t n = first; n <= c.n; n++)
-            store_txn_delete(&t, row_number_key(&t.arena, "/audit/", n));
+            store_txn_delete(&t, row_number_key(&t.arena, LEDGER_AUDIT, n));
         store_txn_put(&t, STR(TAIL), encode_head(c.n, str_from(c.hash), &t.arena));
         rc = ledger_write_txn(s, &t, NULL, err);
     }

@@ -265,12 +265,25 @@ static void default_audit(const struct ledger_join *j, struct arena *a, struct l
     };
 }
 
+/* The token's row is removed some days after it expires, so the audit row names its creator. */
+static struct ledger_audit with_creator(const struct ledger_audit *audit,
+                                        const struct ledger_token *token, struct arena *a)
+{
+    struct ledger_audit row = *audit;
+
+    if (token->creator.n)
+        row.message = arena_printf(a, "%.*s%stoken created by %.*s", STR_ARG(audit->message),
+                                   audit->message.n ? "; " : "", STR_ARG(token->creator));
+    return row;
+}
+
 /* One try. *done false: another server was faster, look again. */
 static int spend_once(struct store *s, const struct ledger_join *j,
                       const struct ledger_audit *audit, struct arena *a, struct registry_host *out,
                       bool *replayed, bool *done, struct err *err)
 {
     struct joining x = {0};
+    struct ledger_audit row;
     struct store_result result;
     struct store_txn t;
     int rc;
@@ -294,7 +307,8 @@ static int spend_once(struct store *s, const struct ledger_join *j,
         return -1;
     store_txn_init(&t);
     put_join(&t, j, &x);
-    rc = ledger_audit_add(s, &t, audit, err);
+    row = with_creator(audit, &x.token, &t.arena);
+    rc = ledger_audit_add(s, &t, &row, err);
     if (rc == 0)
         rc = store_commit(s, &t, &result, err);
     store_txn_done(&t);
@@ -372,12 +386,13 @@ int ledger_spend_server_token(struct store *s, const struct ledger_join *join,
     store_txn_init(&t);
     rc = find_server_token(s, join, &t.arena, &token, &seq, err);
     if (rc == 0) {
+        const struct ledger_audit row = with_creator(audit, &token, &t.arena);
         struct str path = ledger_token_path(&t.arena, join->token);
 
         token.uses_left = 0;
         store_txn_if_seq(&t, path, seq);
         store_txn_put(&t, path, ledger_encode_token(&token, &t.arena));
-        rc = ledger_write_txn(s, &t, audit, err);
+        rc = ledger_write_txn(s, &t, &row, err);
     }
     store_txn_done(&t);
     return rc;

@@ -1,10 +1,16 @@
 #include "store/records/operator_rows.h"
 
+#include "mesh/base/map.h"
 #include "store/records/ledger_parts.h"
 
 static struct str path_of(struct arena *a, struct str id)
 {
     return arena_printf(a, OPERATOR_ROWS_PREFIX "%.*s", STR_ARG(id));
+}
+
+static struct str use_path(struct arena *a, struct str id)
+{
+    return arena_printf(a, "/operator-use/%.*s", STR_ARG(id));
 }
 
 /* The limit is stored in the role, so that a server before 0.4.0 refuses such a credential. */
@@ -64,6 +70,11 @@ static int read_row(struct str text, struct arena *a, struct operator_row *out, 
 bool operator_row_is_valid(const struct operator_row *row, int64_t now_ms)
 {
     return !row->is_revoked && row->expires_ms > now_ms;
+}
+
+struct str operator_row_actor(const struct operator_row *row, struct arena *a)
+{
+    return arena_printf(a, "%.*s (credential %.*s)", STR_ARG(row->name), STR_ARG(row->id));
 }
 
 int operator_row_find(struct store *s, struct str id, struct arena *a, struct operator_row *out,
@@ -170,23 +181,71 @@ int operator_rows_sweep(struct store *s, int64_t before_ms, struct err *err)
 {
     struct operator_row *rows;
     struct store_txn t;
+    struct map creators;
     struct arena a;
     size_t count = 0;
     int rc;
 
     arena_init(&a);
+    map_init(&creators);
     store_txn_init(&t);
     rc = operator_row_list(s, &a, &rows, &count, err);
+    for (size_t i = 0; i < count; i++)
+        map_put(&creators, rows[i].creator, &rows[i]);
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        if (rows[i].expires_ms < before_ms)
+        if (rows[i].expires_ms < before_ms &&
+            !map_get(&creators, operator_row_actor(&rows[i], &a))) {
             store_txn_delete(&t, path_of(&a, rows[i].id));
-        if (t.op_count == SWEEP_BATCH || (t.op_count && i + 1 == count)) {
+            store_txn_delete(&t, use_path(&a, rows[i].id));
+        }
+        if (t.op_count >= SWEEP_BATCH || (t.op_count && i + 1 == count)) {
             rc = ledger_write_txn(s, &t, NULL, err);
             store_txn_clear(&t);
         }
     }
     store_txn_done(&t);
+    map_done(&creators);
     arena_done(&a);
+    return rc;
+}
+
+/* ---- last use ---- */
+
+int operator_use_find(struct store *s, struct str id, struct arena *a, struct operator_use *out,
+                      struct err *err)
+{
+    struct node *m;
+    int64_t seq;
+
+    if (ledger_get_row(s, use_path(a, id), "the last use of a credential", a, &m, &seq, err))
+        return -1;
+    *out = m ? (struct operator_use){row_number(m, "at_ms"), node_text(m, "source")}
+             : (struct operator_use){0};
+    return 0;
+}
+
+int operator_use_put(struct store *s, struct str id, const struct operator_use *use,
+                     struct err *err)
+{
+    struct operator_use stored = {0};
+    struct store_kv credential;
+    struct store_txn t;
+    int rc;
+
+    store_txn_init(&t);
+    rc = store_get(s, path_of(&t.arena, id), &t.arena, &credential, err);
+    if (rc == 0)
+        rc = operator_use_find(s, id, &t.arena, &stored, err);
+    if (rc == 0 && credential.mod_seq && use->at_ms > stored.at_ms) {
+        struct row_writer row;
+        struct json_writer *w = row_begin(&row, ROW_BYTES);
+
+        json_int(w, "at_ms", use->at_ms);
+        json_str(w, "source", use->source);
+        store_txn_put(&t, use_path(&t.arena, id), row_end(&row, &t.arena));
+        rc = ledger_write_txn(s, &t, NULL, err);
+    }
+    store_txn_done(&t);
     return rc;
 }
 
@@ -224,8 +283,12 @@ int operator_rows_carry_over(struct store *s, struct store *before, int64_t now_
         rc = write_row(s, &own[i], NULL, err);
     }
     for (size_t i = 0; rc == 0 && i < other_count; i++) {
-        if (!find_in(own, own_count, other[i].id))
-            rc = write_row(s, &other[i], NULL, err);
+        struct operator_use use;
+
+        if ((!find_in(own, own_count, other[i].id) && write_row(s, &other[i], NULL, err)) ||
+            operator_use_find(before, other[i].id, &a, &use, err) ||
+            operator_use_put(s, other[i].id, &use, err))
+            rc = -1;
     }
     arena_done(&a);
     return rc;

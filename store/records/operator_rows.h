@@ -1,4 +1,5 @@
-/* The credentials of operators, at /operator/ID. The secret itself is stored nowhere.
+/* The credentials of operators, at /operator/ID, and their last use, at /operator-use/ID. The
+ * secret itself is stored nowhere.
  *
  * Flow:      cmd/server/api/api_operators.c adds and revokes; cmd/server/auth/role.c looks one up
  *            for each request.
@@ -32,6 +33,9 @@ struct operator_row {
 };
 
 bool operator_row_is_valid(const struct operator_row *row, int64_t now_ms);
+/* Its holder, as the actor of an audit row and the creator of credentials and join tokens. Stored
+ * rows are compared with this text, so its form must not change. */
+struct str operator_row_actor(const struct operator_row *row, struct arena *a);
 
 int operator_row_add(struct store *s, const struct operator_row *row,
                      const struct ledger_audit *audit, struct err *err);
@@ -42,8 +46,19 @@ int operator_row_list(struct store *s, struct arena *a, struct operator_row **ro
 /* Revoke the valid credentials that have this ID or name. ERR_MISSING if no row has it. */
 int operator_row_revoke(struct store *s, struct str id_or_name, const struct ledger_audit *audit,
                         size_t *revoked, struct err *err);
-/* Delete the rows that expired before that time. */
+/* Delete the rows that expired before that time, but none that has created another one. */
 int operator_rows_sweep(struct store *s, int64_t before_ms, struct err *err);
+
+struct operator_use {
+    int64_t at_ms; /* 0: none is recorded */
+    struct str source;
+};
+
+int operator_use_find(struct store *s, struct str id, struct arena *a, struct operator_use *out,
+                      struct err *err);
+/* Does nothing if a later use is stored, or the credential is not. */
+int operator_use_put(struct store *s, struct str id, const struct operator_use *use,
+                     struct err *err);
 
 /* `s` was restored from a backup; `before` is the replaced database, or NULL if that is lost. Its
  * rows are copied, and a revocation in either database wins. A valid credential that `before` does

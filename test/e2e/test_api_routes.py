@@ -226,7 +226,8 @@ def send_seeded(mesh, client, seed, roles):
 
 
 def changes(mesh):
-    return [row for row in mesh.api("GET", "/v1/audit?limit=5000")[1]["items"] if row["action"] != "refused"]
+    rows = mesh.api("GET", "/v1/audit?limit=5000")[1]["items"]
+    return [row for row in rows if row["action"] not in ("refused", "console.login")]
 
 
 def test_no_request_of_the_view_role_changes_anything(mesh):

@@ -1,6 +1,7 @@
 """Operators on other machines: credentials, contexts, roles, and the limits of a namespace's editor."""
 
 import json
+import re
 import shutil
 
 import pytest
@@ -138,6 +139,44 @@ def test_a_credential_expires_with_its_watch(mesh):
     p = mesh["laptop"].start("watch", "curl", "-sN", "--cacert", root, "-H", f"Authorization: Bearer {token}", url)
     wait_until("the watch ends", lambda: not p.alive())
     assert "has expired" in run_as(mesh, token, "whoami").stderr
+
+
+def test_a_revocation_lists_what_the_credential_has_created(mesh):
+    guest = create(mesh, "guest", "admin")
+    nightly = run_as(mesh, guest, "operator", "create", "nightly", "--role", "admin").stdout.strip()
+    join = json.loads(run_as(mesh, guest, "token", "create", "-o", "json").stdout)["id"]
+    listed = {line.split()[0]: line for line in mesh.control.weft("operator", "list").stdout.splitlines()}
+    assert "guest (credential " in listed["nightly"]
+    assert [len(re.findall(r"T\d\d:\d\d:\d\dZ", listed[name])) for name in ("guest", "nightly")] == [2, 1]
+    for flags, says, code in (([], "still valid", 0), (["--with-created"], "also revoked", 6)):
+        said = mesh.control.weft("operator", "revoke", "guest", *flags).stdout
+        assert says in said and "of nightly, role admin" in said and f"join token {join}" in said
+        assert run_as(mesh, nightly, "whoami").returncode == code
+
+
+def test_commands_without_the_api_are_audited_and_every_row_reaches_the_log(own):
+    control = own.control
+    assert control.weft("backup", "running.backup", env={"SUDO_USER": "ann"}).stderr == ""
+    row = audit(own)[0]
+    assert (row["action"], row["object"]) == ("backup", str(control.dir / "running.backup"))
+    assert row["actor"].endswith("sudo by ann")
+    control.start("console", binary(), "console")
+    wait_until("the console is audited", lambda: audit(own)[0]["action"] == "console.login")
+    own.server_process.stop()
+    ini = control.config / "server.ini"
+    ini.write_text(ini.read_text().replace("[server]\n", "[server]\nlog_audit = true\n"))
+    assert control.weft("backup", "stopped.backup").stderr == ""
+    assert control.weft("restore", "stopped.backup").returncode == 0
+    own.start_server()
+    create(own, "late", "view")
+    rows = audit(own)[2::-1]
+    assert [row["action"] for row in rows] == ["backup", "restore", "operator.create"]
+
+    def logged():
+        return [json.loads(text) for text in re.findall(r"log=audit [^:]*: (.*)", own.server_process.text())]
+
+    wait_until("they are logged", lambda: logged() == rows)
+    assert not list(control.state.glob("*.audit"))
 
 
 def test_a_restore_keeps_revocations(own):

@@ -226,6 +226,36 @@ def test_a_refused_operator_is_audited_by_any_server(servers):
     wait_until("it is audited", lambda: "role too low" in json.dumps(one.get("/v1/audit")))
 
 
+def test_a_follower_records_reads_and_strangers_in_few_writes(servers):
+    one, other = servers.followers()
+    apply(
+        one,
+        "apiVersion: extensions.istio.io/v1alpha1\nkind: WasmPlugin\nmetadata: {name: keyed, namespace: audited}\n"
+        "spec: {url: 'https://example.test/a.wasm', pluginConfig: {key: the-key}}\n",
+    )
+    token = one.api("POST", "/v1/operators", {"name": "poller", "role": "admin"})[1]["token"]
+    head = one.get("/v1/audit")["items"][0]["n"]
+
+    def rows():
+        return [r for r in other.get("/v1/audit")["items"] if r["n"] > head]
+
+    for n in range(50):
+        for shown, status in ((token, 200), (f"weftop1.{n}", 401)):
+            headers = {"authorization": f"Bearer {shown}"}
+            assert ask(one.host.socket, "GET", "/v1/wasmplugins", None, headers)[0] == status
+    weft(one, "backup", one.host.dir / "audited.backup")
+    wait_until("all three are there", lambda: {r["action"] for r in rows()} == {"secret.read", "refused", "backup"})
+    wait_until(
+        "the use is known elsewhere",
+        lambda: any(o["name"] == "poller" and "lastUsed" in o for o in other.get("/v1/operators")["items"]),
+    )
+    one.stop()
+    one.start().use()
+    wait_until("the counts outlast a restart", lambda: sum(r.get("count", 1) for r in rows()) == 101)
+    assert len(rows()) <= 9
+    weft(one, "delete", "wasmplugin", "keyed", "-n", "audited")
+
+
 def test_the_next_writer_undoes_what_was_not_confirmed(servers):
     writer = servers.writer()
     apply(writer, entry("doubtful"), "--confirm", "3s")

@@ -69,6 +69,9 @@ struct api_call {
     struct api_caller caller;
     struct census *census; /* NULL: none was needed */
     bool waited;        /* a list request that was parked is answered now */
+    /* The documents whose secrets the response shows: the first names, and how many there are. */
+    struct str secrets;
+    size_t secret_count;
     struct buf out;     /* the body of the response */
     struct json_writer writer;
 };
@@ -81,6 +84,10 @@ struct json_writer *api_begin_list(struct api_call *c);
 void api_end(struct api_call *c, unsigned status);
 /* Read the body of the request by the table of its route. */
 int api_read(struct api_call *c, void *out, struct err *err) MUST_USE;
+
+/* The response shows a secret of this document. The second function writes the audit row for all. */
+void api_note_secret(struct api_call *c, const struct node *document);
+void api_audit_secrets(struct api_call *c);
 
 /* Respond that the caller may not read the namespace that it asks for. */
 void api_refuse_reading(struct api_call *c);
@@ -97,6 +104,8 @@ void api_accept_http2(const struct serve_request *who, struct io *io);
 void api_handle_with_console(struct serve_request *r); /* these two are for the TLS port */
 void api_body_limit_with_console(const struct serve_request *r, size_t *max);
 void api_create_link(struct api_call *c);
+void api_note_login(struct api_call *c);
+void api_audit_sign_in(void *api, struct serve_request *r, const struct str *credential); /* gate.h */
 void api_traffic(struct api_call *c);
 extern const char *const api_traffic_query[];
 
@@ -112,6 +121,7 @@ void api_list_operators(struct api_call *c);
 void api_revoke_operator(struct api_call *c);
 void api_whoami(struct api_call *c);
 extern const struct request_member api_operator_body[];
+extern const char *const api_revoke_operator_query[];
 
 /* api_storage.c */
 void api_move_storage(struct api_call *c);
@@ -193,6 +203,7 @@ extern const char *const api_apply_query[], *const api_put_query[], *const api_d
 void api_list_revisions(struct api_call *c);
 void api_get_revision(struct api_call *c);
 void api_list_audit(struct api_call *c);
+void api_collect_audit(struct api_call *c);
 extern const char *const api_revisions_query[], *const api_revision_query[];
 
 /* api_model.c */

@@ -11,6 +11,7 @@
 #include "cmd/server/api/api_slices.h"
 #include "cmd/server/api/census.h"
 #include "cmd/server/api/impact.h"
+#include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/reading.h"
 #include "cmd/server/change/change_queue.h"
 #include "cmd/server/session/requests.h"
@@ -124,6 +125,23 @@ static void answer_done(struct change_request *q)
     api_slices_run(q->response, write_result, end_results);
 }
 
+/* The row names the documents. The sentences of findings may quote them, and are left out. */
+static void audit_denied(const struct api_call *c, const struct findings *f)
+{
+    struct str last = STR_NONE;
+    struct buf names;
+
+    buf_init(&names, SIZE_MAX);
+    for (const struct finding *x = f->first; x; x = x->next) {
+        if (x->code != FIND_DENIED || str_eq(x->object, last))
+            continue;
+        buf_printf(&names, "%s%.*s", names.n ? ", " : "", STR_ARG(x->object));
+        last = x->object;
+    }
+    audit_refusal(c->server, c->r, STR("beyond its namespaces"), buf_str(&names));
+    buf_done(&names);
+}
+
 static void on_done(struct change_job *job, enum change_outcome outcome)
 {
     struct change_request *q = CONTAINER(job, struct change_request, job);
@@ -138,7 +156,7 @@ static void on_done(struct change_job *job, enum change_outcome outcome)
     }
     api_slices_free(q->response);
     if (is_denied)
-        role_audit_refusal(c->server, c->r, STR("beyond its namespaces"));
+        audit_denied(c, f);
     if (outcome == CHANGE_INVALID)
         reply_findings(c->r, is_denied ? 403 : 422,
                        arena_printf(&c->arena, "%zu problem%s; nothing was changed", f->errors,
@@ -297,7 +315,7 @@ static int check_may_confirm(struct api_call *c, struct err *err)
 {
     if (c->caller.namespaces.n == 0)
         return 0;
-    role_audit_refusal(c->server, c->r, STR("beyond its namespaces"));
+    audit_refusal(c->server, c->r, STR("beyond its namespaces"), STR("with confirmation"));
     return err_set(err, ERR_DENIED,
                    "confirmation concerns the whole mesh, and the credential is limited to %.*s",
                    STR_ARG(c->caller.namespaces));

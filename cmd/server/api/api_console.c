@@ -2,6 +2,7 @@
  * session becomes one with the token of the operator who asked for the link. */
 #include "cmd/console/gate.h"
 #include "cmd/server/api/api.h"
+#include "cmd/server/auth/audit.h"
 #include "cmd/server/traffic/traffic.h"
 #include "mesh/base/limits.h"
 
@@ -49,6 +50,34 @@ void api_create_link(struct api_call *c)
         api_end(c, 201);
     }
     buf_done(&url);
+}
+
+void api_audit_sign_in(void *api, struct serve_request *r, const struct str *credential)
+{
+    const struct server_state *s = ((const struct api *)api)->server;
+
+    if (!credential) {
+        audit_refusal(s, r, STR("unknown link"), STR("it was used before, or has expired"));
+        return;
+    }
+    serve_replace_field(r, STR("authorization"), *credential);
+    if (caller_of(s, r).role == ROLE_NONE) /* the session will get no answer from the API */
+        audit_refusal(s, r, STR("expired or revoked"), STR_NONE);
+    else
+        audit_console_login(s, r, STR("by a link to the server's port"));
+}
+
+void api_note_login(struct api_call *c)
+{
+    struct err err;
+
+    if (api_read(c, NULL, &err)) {
+        reply_err(c->r, &err);
+        return;
+    }
+    audit_console_login(c->server, c->r, STR("by weft console on the operator's machine"));
+    (void)api_begin(c);
+    api_end(c, 200);
 }
 
 void api_body_limit_with_console(const struct serve_request *r, size_t *max)

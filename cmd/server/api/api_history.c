@@ -2,6 +2,7 @@
 #include "cmd/server/api/api_model.h"
 #include "cmd/server/api/api_page.h"
 #include "cmd/server/api/api_slices.h"
+#include "cmd/server/auth/activity.h"
 #include "cmd/server/auth/reading.h"
 #include "mesh/schema/namespace_list.h"
 #include "store/records/ledger.h"
@@ -50,6 +51,18 @@ void api_list_audit(struct api_call *c)
     w = api_page_begin(c, &page);
     for (size_t i = 0; i < count; i++)
         json_raw(w, NULL, rows[i].json);
+    api_end(c, 200);
+}
+
+void api_collect_audit(struct api_call *c)
+{
+    struct err err;
+
+    if (api_read(c, NULL, &err) || activity_collect(c->server->activity, &err)) {
+        reply_err(c->r, &err);
+        return;
+    }
+    (void)api_begin(c);
     api_end(c, 200);
 }
 

@@ -52,31 +52,31 @@ static void add_hidden(const struct node *stored, const struct node *shown, stru
     }
 }
 
-/* One version of a document: the YAML that the caller may see, and the values that it may not. */
+/* One version of a document: what the caller may see of it, and the values that it may not. */
 struct diff_side {
-    struct buf shown, hidden;
+    struct node *document; /* NULL: there is none */
+    struct buf yaml, hidden;
 };
 
-static void diff_side_init(struct diff_side *side, struct api_call *c, struct str json)
+static void diff_side_init(struct diff_side *side, const struct api_call *c, struct str json,
+                           struct arena *a)
 {
-    struct node *stored, *shown;
     struct err ignored; /* the store wrote it */
-    struct arena a;
+    struct node *stored;
 
-    arena_init(&a);
-    buf_init(&side->shown, LIMIT_APPLY_BYTES);
+    side->document = NULL;
+    buf_init(&side->yaml, LIMIT_APPLY_BYTES);
     buf_init(&side->hidden, SIZE_MAX);
-    if (json.n && json_read(json, &a, &stored, &ignored) == 0) {
-        shown = readable_node(c, &a, json);
-        yaml_write(shown, &side->shown);
-        add_hidden(stored, shown, &side->hidden);
-    }
-    arena_done(&a);
+    if (json.n == 0 || json_read(json, a, &stored, &ignored))
+        return;
+    side->document = readable_node(c, a, json);
+    yaml_write(side->document, &side->yaml);
+    add_hidden(stored, side->document, &side->hidden);
 }
 
 static void diff_side_done(struct diff_side *side)
 {
-    buf_done(&side->shown);
+    buf_done(&side->yaml);
     buf_done(&side->hidden);
 }
 
@@ -85,25 +85,34 @@ void api_write_diff(struct api_call *c, struct str before, struct str after)
 {
     struct diff_side old, new;
     struct buf diff;
+    struct arena a;
 
-    diff_side_init(&old, c, before);
-    diff_side_init(&new, c, after);
+    arena_init(&a);
+    diff_side_init(&old, c, before, &a);
+    diff_side_init(&new, c, after, &a);
     buf_init(&diff, LIMIT_APPLY_BYTES);
-    diff_write(buf_str(&old.shown), buf_str(&new.shown), &diff);
+    diff_write(buf_str(&old.yaml), buf_str(&new.yaml), &diff);
     json_str(&c->writer, "diff", buf_str(&diff));
     json_flag(&c->writer, "secretChanged",
               before.n && after.n && !str_eq(buf_str(&old.hidden), buf_str(&new.hidden)));
+    if (diff.n && old.document && reading_shows_secret(&c->caller, old.document))
+        api_note_secret(c, old.document);
+    else if (diff.n && new.document && reading_shows_secret(&c->caller, new.document))
+        api_note_secret(c, new.document);
     buf_done(&diff);
     diff_side_done(&new);
     diff_side_done(&old);
+    arena_done(&a);
 }
 
 /* The stored document with what the store knows of it, as the caller may see it. */
-static struct node *stored_node(const struct api_call *c, struct arena *a, const struct revision_object *o)
+static struct node *stored_node(struct api_call *c, struct arena *a, const struct revision_object *o)
 {
     struct node *root = readable_node(c, a, o->object), *meta;
     struct buf time;
 
+    if (reading_shows_secret(&c->caller, root))
+        api_note_secret(c, root);
     meta = node_get(root, STR("metadata"));
     if (meta) {
         buf_init(&time, 64);
@@ -180,11 +189,14 @@ const struct revision_object *api_find_document(struct api_call *c)
 void api_get(struct api_call *c)
 {
     const struct revision_object *o = api_find_document(c);
+    const struct node *document;
 
     if (!o)
         return;
     etag(c, o->revision);
-    answer_node(c, stored_node(c, &c->arena, o));
+    document = stored_node(c, &c->arena, o);
+    api_audit_secrets(c);
+    answer_node(c, document);
 }
 
 /* after=REV&wait=60s: true if the request was parked, or refused. */

@@ -2,6 +2,8 @@
 #include <stdlib.h>
 
 #include "cmd/server/api/api.h"
+#include "cmd/server/auth/activity.h"
+#include "cmd/server/auth/created.h"
 #include "cmd/server/hosts/enrol.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
@@ -133,9 +135,10 @@ static int create(struct api_call *c, struct new_operator *o, struct buf *token,
     row->created_ms = audit.now_ms;
     row->expires_ms = audit.now_ms + o->ttl_ms;
     audit.object = arena_printf(&c->arena, "%.*s (%.*s)", STR_ARG(row->name), STR_ARG(row->id));
-    audit.message = arena_printf(&c->arena, "role %.*s%s%.*s%s", STR_ARG(row->role),
-                                 row->namespaces.n ? " in " : "", STR_ARG(row->namespaces),
-                                 row->reads_own ? ", reads only these" : "");
+    audit.message =
+        arena_printf(&c->arena, "role %.*s%s%.*s%s; for %llds", STR_ARG(row->role),
+                     row->namespaces.n ? " in " : "", STR_ARG(row->namespaces),
+                     row->reads_own ? ", reads only these" : "", (long long)(o->ttl_ms / 1000));
     return operator_row_add(c->server->store, row, &audit, err);
 }
 
@@ -181,19 +184,33 @@ static int by_name_and_age(const void *x, const void *y)
     return order ? order : (a->created_ms > b->created_ms) - (a->created_ms < b->created_ms);
 }
 
+static int find_uses(struct api_call *c, const struct operator_row *rows, size_t count,
+                     struct operator_use **out, struct err *err)
+{
+    *out = ARENA_ARRAY(&c->arena, count + 1, struct operator_use);
+    for (size_t i = 0; i < count; i++) {
+        if (activity_last_use(c->server->activity, rows[i].id, &c->arena, &(*out)[i], err))
+            return -1;
+    }
+    return 0;
+}
+
 void api_list_operators(struct api_call *c)
 {
     int64_t now_ms = loop_wall_ms(c->server->loop);
     struct operator_row *rows;
+    struct operator_use *uses;
     struct json_writer *w;
     struct err err;
     size_t count;
+    int rc = operator_row_list(c->server->store, &c->arena, &rows, &count, &err);
 
-    if (operator_row_list(c->server->store, &c->arena, &rows, &count, &err)) {
+    if (rc == 0)
+        qsort(rows, count, sizeof(*rows), by_name_and_age);
+    if (rc || find_uses(c, rows, count, &uses, &err)) {
         reply_err(c->r, &err);
         return;
     }
-    qsort(rows, count, sizeof(*rows), by_name_and_age);
     w = api_begin_list(c);
     for (size_t i = 0; i < count; i++) {
         const char *state = operator_row_is_valid(&rows[i], now_ms) ? "valid" : "expired";
@@ -203,25 +220,85 @@ void api_list_operators(struct api_call *c)
         json_cstr(w, "state", rows[i].is_revoked ? "revoked" : state);
         json_time(w, "created", rows[i].created_ms);
         json_str(w, "creator", rows[i].creator);
+        if (uses[i].at_ms) {
+            json_time(w, "lastUsed", uses[i].at_ms);
+            json_str(w, "lastUsedFrom", uses[i].source);
+        }
         json_end(w);
     }
     api_end(c, 200);
 }
 
-void api_revoke_operator(struct api_call *c)
+/* ---- revoking ---- */
+
+const char *const api_revoke_operator_query[] = {"withCreated", NULL};
+
+static void write_created(struct json_writer *w, const struct created *list, bool is_revoked)
+{
+    json_object(w, "created");
+    json_bool(w, "revoked", is_revoked);
+    json_array(w, "credentials");
+    for (size_t i = 0; i < list->credential_count; i++) {
+        json_object(w, NULL);
+        write_members(w, &list->credentials[i]);
+        json_str(w, "creator", list->credentials[i].creator);
+        json_end(w);
+    }
+    json_end(w);
+    json_array(w, "tokens");
+    for (size_t i = 0; i < list->token_count; i++) {
+        json_object(w, NULL);
+        json_str(w, "id", list->tokens[i].id);
+        json_int(w, "usesLeft", list->tokens[i].uses_left);
+        json_time(w, "expires", list->tokens[i].expires_ms);
+        json_str(w, "creator", list->tokens[i].creator);
+        json_end(w);
+    }
+    json_end(w);
+    json_array(w, "hosts");
+    for (size_t i = 0; i < list->host_count; i++) {
+        json_object(w, NULL);
+        json_str(w, "name", list->hosts[i]->name);
+        json_str(w, "id", list->hosts[i]->id);
+        json_str(w, "token", list->hosts[i]->token);
+        json_end(w);
+    }
+    json_end(w);
+    json_end(w);
+}
+
+/* The named credentials come first, so that they create nothing more if the rest fails. */
+static int revoke_named(struct api_call *c, bool with_created, struct err *err)
 {
     struct ledger_audit audit;
-    struct err err;
+    struct created created;
     size_t count;
 
     role_audit(c->server, c->r, "operator.revoke", &c->arena, &audit);
     audit.object = c->params[0];
-    if (operator_row_revoke(c->server->store, c->params[0], &audit, &count, &err)) {
-        reply_err(c->r, &err);
-        return;
-    }
+    if (operator_row_revoke(c->server->store, c->params[0], &audit, &count, err))
+        return -1;
+    if (created_find(c->server, c->params[0], &c->arena, &created, err))
+        return err_wrap(err, "it is revoked, but what it has created cannot be read");
     json_uint(api_begin(c), "revoked", count);
-    api_end(c, 200);
+    write_created(&c->writer, &created, with_created);
+    if (with_created && created_revoke(c->server, &created, &audit, &c->arena, err))
+        return err_wrap(err, "it is revoked, but not all that it has created; repeat the request");
+    return 0;
+}
+
+void api_revoke_operator(struct api_call *c)
+{
+    struct str with_created = STR("false");
+    struct err err;
+
+    (void)reply_query(c->r, STR("withCreated"), &c->arena, &with_created);
+    if (!str_eq(with_created, STR("true")) && !str_eq(with_created, STR("false")))
+        reply_problem(c->r, 400, "Bad Request", "withCreated: write true or false");
+    else if (revoke_named(c, str_eq(with_created, STR("true")), &err))
+        reply_err(c->r, &err);
+    else
+        api_end(c, 200);
 }
 
 void api_whoami(struct api_call *c)

@@ -54,6 +54,7 @@ static void write_slice(struct task *t, unsigned notes)
         timer_in(&l->timer, 0);
         return;
     }
+    api_audit_secrets(&l->call);
     api_slices_free(l);
     l->end(l);
 }

@@ -17,13 +17,12 @@ const struct request_member api_token_body[] = {
     {0},
 };
 
-static int create_token(struct api_call *c, struct enrol_token *want, struct ledger_audit *audit,
-                        struct buf *join, struct buf *id, struct err *err)
+static int create_token(struct api_call *c, struct enrol_token *want,
+                        const struct ledger_audit *audit, struct buf *join, struct buf *id,
+                        struct err *err)
 {
     if (api_read(c, want, err))
         return -1;
-    if (want->is_for_server)
-        audit->message = STR("for a server");
     return enrol_token_create(c->server, want, audit, join, id, err);
 }
 

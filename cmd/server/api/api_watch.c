@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cmd/server/api/api.h"
+#include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/reading.h"
 #include "cmd/server/change/change_log.h"
 #include "mesh/base/limits.h"
@@ -148,6 +149,20 @@ static bool add_document(const struct api_caller *caller, const struct change_lo
     return is_shown;
 }
 
+/* An event without a text for the view role has nothing that is hidden from it. */
+static void audit_secret(const struct watcher *w, const struct change_log_event *e)
+{
+    struct node *root;
+    struct err ignored;
+    struct arena a;
+
+    arena_init(&a);
+    if (e->view_json.n && json_read(e->json, &a, &root, &ignored) == 0 &&
+        reading_shows_secret(&w->caller, root))
+        audit_secret_read(w->owner->api->server, w->r, reading_name(root, &a));
+    arena_done(&a);
+}
+
 /* The events from position `from` on that come after a revision. */
 static void send_events(struct watcher *w, uint64_t from, int64_t after)
 {
@@ -165,6 +180,7 @@ static void send_events(struct watcher *w, uint64_t from, int64_t after)
                    e->is_deletion ? "deleted" : "modified");
         if (!add_document(&w->caller, e, &text))
             continue;
+        audit_secret(w, e);
         buf_adds(&text, "\n\n");
         is_open = send_event(w, buf_str(&text));
     }

@@ -3,6 +3,7 @@
 #include "cmd/server/api/api_servers.h"
 #include "cmd/server/api/census.h"
 #include "cmd/server/api/server_problems.h"
+#include "cmd/server/auth/audit.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/presence.h"
@@ -328,6 +329,8 @@ static bool may_read(const struct metrics_port *p, const struct serve_request *r
         hash_sha256(str_trim(value), shown);
         hash_sha256(token, wanted);
         may = hash_eq(shown, wanted);
+        if (!may)
+            audit_refusal(p->api->server, r, STR("unknown token"), STR("not the metrics token"));
     } else {
         log_error("a request for metrics is refused: %s", err.text);
     }

@@ -4,7 +4,9 @@
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/census.h"
 #include "cmd/server/api/forward.h"
+#include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/local_user.h"
+#include "cmd/server/auth/reading.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/requests.h"
@@ -14,6 +16,8 @@
 #include "pki/token.h"
 #include "store/records/operator_rows.h"
 #include "store/records/revision.h"
+
+#define SECRETS_NAMED 20u /* documents in one audit row */
 
 /* Does the path fit the pattern? Segments in braces go to params. */
 static bool path_matches(struct str pattern, struct str path, struct api_call *c)
@@ -46,6 +50,18 @@ static void refuse_path(struct serve_request *r, const struct buf *allowed)
     }
 }
 
+static void audit_bad_token(struct api_call *c)
+{
+    struct operator_row row;
+    struct err unknown;
+
+    if (role_find_credential(c->server, c->r, &c->arena, &row, &unknown) == 0)
+        audit_refusal(c->server, c->r, STR("expired or revoked"), STR_NONE);
+    else
+        audit_refusal(c->server, c->r, STR("unknown token"),
+                      role_describe_token(c->server, c->r, &c->arena));
+}
+
 static void refuse_unknown(struct api_call *c)
 {
     struct operator_row row;
@@ -61,7 +77,8 @@ static void refuse_unknown(struct api_call *c)
         reply_err(c->r, &err);
         return;
     }
-    role_audit_refusal(c->server, c->r, STR("expired or revoked"));
+    if (role_has_token(c->r))
+        audit_bad_token(c);
     serve_header(c->r, "www-authenticate", STR("Bearer realm=\"weft\""));
     reply_problem(c->r, 401, http_reason(401), err.text);
 }
@@ -79,7 +96,6 @@ static void refuse_role(struct api_call *c)
     if (has_token) {
         why = arena_printf(&c->arena, "this needs the role %s, and the credential has the role %s",
                            access_name(c->route->access), role_name(c->caller.role));
-        role_audit_refusal(c->server, r, STR("role too low"));
     } else if (r->uid >= 0 && local_user_failure(r)) {
         why = arena_printf(&c->arena,
                            "the server cannot tell whether user %lld is in the group weft-admin or "
@@ -90,6 +106,7 @@ static void refuse_role(struct api_call *c)
     } else if (r->uid >= 0) {
         why = STR("only root and members of the group weft-admin (to read: weft-view) may do this");
     }
+    audit_refusal(c->server, r, STR("role too low"), STR_NONE);
     reply_problem(c->r, 403, http_reason(403), why.p);
 }
 
@@ -110,7 +127,7 @@ static bool read_limits(struct api_call *c)
 
 void api_refuse_reading(struct api_call *c)
 {
-    role_audit_refusal(c->server, c->r, STR("beyond its namespaces"));
+    audit_refusal(c->server, c->r, STR("beyond its namespaces"), STR_NONE);
     reply_problem(c->r, 403, http_reason(403),
                   arena_printf(&c->arena,
                                "this shows other namespaces, and the credential is limited to %.*s",
@@ -192,6 +209,8 @@ void api_dispatch(struct serve_request *r)
     if (c.caller.role != ROLE_NONE && role_has_token(r)) {
         name_roots(&c);
         name_servers(&c);
+        if (!r->origin) /* else the server that has forwarded it did */
+            audit_use(c.server, r);
     }
     c.route = find_route(&c, r, &allowed);
     if (!c.route)
@@ -227,6 +246,24 @@ void api_body_limit(const struct serve_request *r, size_t *max)
 void api_accept_http2(const struct serve_request *who, struct io *io)
 {
     envoys_accept(((struct api *)who->owner)->envoys, who, io);
+}
+
+void api_note_secret(struct api_call *c, const struct node *document)
+{
+    struct str name = reading_name(document, &c->arena);
+
+    if (c->secret_count++ < SECRETS_NAMED)
+        c->secrets = arena_printf(&c->arena, "%.*s%s%.*s", STR_ARG(c->secrets),
+                                  c->secrets.n ? ", " : "", STR_ARG(name));
+}
+
+void api_audit_secrets(struct api_call *c)
+{
+    if (c->secret_count > SECRETS_NAMED)
+        c->secrets = arena_printf(&c->arena, "%zu documents, among them %.*s", c->secret_count,
+                                  STR_ARG(c->secrets));
+    if (c->secret_count)
+        audit_secret_read(c->server, c->r, c->secrets);
 }
 
 struct json_writer *api_begin(struct api_call *c)

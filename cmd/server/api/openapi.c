@@ -46,6 +46,7 @@ static const struct parameter {
     {"skipKinds", "string", "Skip documents of these kinds, with commas."},
     {"takeOver", "boolean", "Take documents from another owner."},
     {"wait", "string", "How long to wait, such as 60s."},
+    {"withCreated", "boolean", "Also revoke the credentials and join tokens that it has created."},
 };
 
 static void write_typed(struct json_writer *w, const char *name, const char *type)

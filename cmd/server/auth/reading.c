@@ -40,3 +40,26 @@ bool reading_redact(const struct api_caller *c, struct node *document)
     (void)redact_document(document, reader);
     return reading_allows(c, ns);
 }
+
+bool reading_shows_secret(const struct api_caller *c, const struct node *document)
+{
+    struct node *copy;
+    struct arena a;
+    bool shows;
+
+    if (c->role != ROLE_ADMIN)
+        return false;
+    arena_init(&a);
+    copy = node_copy(&a, document);
+    shows = redact_document(copy, REDACT_FOR_VIEW) && !node_eq(copy, document);
+    arena_done(&a);
+    return shows;
+}
+
+struct str reading_name(const struct node *document, struct arena *a)
+{
+    struct str ns = node_text(document, "metadata.namespace");
+
+    return arena_printf(a, "%.*s %.*s%s%.*s", STR_ARG(node_text(document, "kind")), STR_ARG(ns),
+                        ns.n ? "/" : "", STR_ARG(node_text(document, "metadata.name")));
+}

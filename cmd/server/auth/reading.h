@@ -18,3 +18,6 @@ bool reading_allows(const struct api_caller *c, struct str ns);
 bool reading_allows_host(const struct api_caller *c, const struct registry *r, struct str host_id);
 /* Hide what the caller may not see of a document. Returns false if it may see nothing of it. */
 bool reading_redact(const struct api_caller *c, struct node *document);
+/* Does a document that is redacted for the caller still show what the view role may not see? */
+bool reading_shows_secret(const struct api_caller *c, const struct node *document);
+struct str reading_name(const struct node *document, struct arena *a); /* "KIND NAMESPACE/NAME" */

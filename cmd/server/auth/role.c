@@ -4,8 +4,6 @@
 #include <unistd.h>
 
 #include "cmd/server/auth/local_user.h"
-#include "cmd/server/auth/refusals.h"
-#include "cmd/server/auth/throttle.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
 #include "pki/key.h"
@@ -15,7 +13,6 @@
 #include "store/store.h"
 
 #define SUDO_USER_MAX 64
-#define REFUSALS_PER_MINUTE 20u /* audit rows of one credential */
 
 const char *role_name(enum role role)
 {
@@ -101,9 +98,8 @@ struct str role_secret_hash(const struct token *t, struct arena *a)
     return text;
 }
 
-/* The row of the request's token, even if it has expired or was revoked. */
-static int find_credential(const struct server_state *s, const struct serve_request *r,
-                           struct arena *a, struct operator_row *out, struct err *err)
+int role_find_credential(const struct server_state *s, const struct serve_request *r,
+                         struct arena *a, struct operator_row *out, struct err *err)
 {
     uint8_t shown[HASH_BYTES], stored[HASH_BYTES];
     struct operator_row row;
@@ -127,10 +123,27 @@ static int find_credential(const struct server_state *s, const struct serve_requ
     return 0;
 }
 
+struct str role_describe_token(const struct server_state *s, const struct serve_request *r,
+                               struct arena *a)
+{
+    struct operator_row row;
+    struct token token;
+    struct err err;
+    struct str id;
+
+    if (token_parse_of_operator(token_of(r), &token, &err))
+        return STR("not an operator's token");
+    id = arena_str(a, str_from(token.id));
+    key_wipe(&token, sizeof(token));
+    if (operator_row_find(s->store, id, a, &row, &err))
+        return arena_printf(a, "there is no credential %.*s", STR_ARG(id));
+    return arena_printf(a, "wrong secret for %.*s", STR_ARG(operator_row_actor(&row, a)));
+}
+
 int role_credential(const struct server_state *s, const struct serve_request *r, struct arena *a,
                     struct operator_row *out, struct err *err)
 {
-    if (find_credential(s, r, a, out, err))
+    if (role_find_credential(s, r, a, out, err))
         return -1;
     if (operator_row_is_valid(out, loop_wall_ms(s->loop)))
         return 0;
@@ -242,26 +255,6 @@ void role_audit(const struct server_state *s, const struct serve_request *r, con
         out->actor = r->peer_uri.n ? arena_str(a, r->peer_uri) : STR("anonymous");
         out->source = arena_str(a, str_from(addr_format_ip(&r->peer, text)));
     }
-    if (role_has_token(r) && find_credential(s, r, a, &row, &err) == 0)
-        out->actor = arena_printf(a, "%.*s (credential %.*s)", STR_ARG(row.name), STR_ARG(row.id));
-}
-
-void role_audit_refusal(const struct server_state *s, const struct serve_request *r, struct str why)
-{
-    struct ledger_audit audit;
-    struct operator_row row;
-    struct arena a;
-    struct err err;
-
-    arena_init(&a);
-    if (find_credential(s, r, &a, &row, &err) == 0 &&
-        throttle_take(s->throttle, arena_printf(&a, "refused %.*s", STR_ARG(row.id)), 1,
-                      REFUSALS_PER_MINUTE, loop_now_ms(s->loop))) {
-        role_audit(s, r, "refused", &a, &audit);
-        audit.object = arena_printf(&a, "%.*s %.*s", STR_ARG(r->method),
-                                    STR_ARG(str_sub(r->path, 0, 200)));
-        audit.verdict = why;
-        refusals_write(s, &audit);
-    }
-    arena_done(&a);
+    if (role_has_token(r) && role_find_credential(s, r, a, &row, &err) == 0)
+        out->actor = operator_row_actor(&row, a);
 }

@@ -54,6 +54,12 @@ struct api_caller caller_of(const struct server_state *s, const struct serve_req
 struct str role_secret_hash(const struct token *t, struct arena *a);
 /* Does the request carry an operator's token, valid or not? */
 bool role_has_token(const struct serve_request *r);
+/* The credential whose token the request carries, even if it has expired or was revoked. */
+int role_find_credential(const struct server_state *s, const struct serve_request *r,
+                         struct arena *a, struct operator_row *out, struct err *err) MUST_USE;
+/* For the audit log, without its secret: a token for which that has found none. */
+struct str role_describe_token(const struct server_state *s, const struct serve_request *r,
+                               struct arena *a);
 /* The valid credential whose token the request carries. ERR_DENIED says why there is none. */
 int role_credential(const struct server_state *s, const struct serve_request *r, struct arena *a,
                     struct operator_row *out, struct err *err) MUST_USE;
@@ -65,6 +71,3 @@ int role_limits(const struct server_state *s, const struct serve_request *r, str
 /* Actor and source of a request for the audit log, printed into the arena. */
 void role_audit(const struct server_state *s, const struct serve_request *r, const char *action,
                 struct arena *a, struct ledger_audit *out);
-/* Record that an operator's request was refused. The rate of these rows is limited. */
-void role_audit_refusal(const struct server_state *s, const struct serve_request *r,
-                        struct str why);

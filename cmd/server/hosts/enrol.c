@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/role.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/hosts/enrol.h"
@@ -281,6 +282,8 @@ void enrol_join(struct server_state *s, struct serve_request *r)
     } else if (join(s, r, &a, &err)) {
         (void)throttle_take(s->throttle, who, 1, STRANGERS_MINUTE, loop_now_ms(s->loop));
         s->stats.joins_refused++;
+        if (err.code == ERR_DENIED)
+            audit_refusal(s, r, STR("join refused"), str_from(err.text));
         log_warn("join refused, host stays out: %s", err.text);
         reply_err(r, &err);
     } else {

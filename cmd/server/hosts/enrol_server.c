@@ -1,5 +1,6 @@
 /* A further server exchanges its token for the key of the store and the address of etcd. With these
  * it reads everything else there, the issuer's key included. */
+#include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/role.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/hosts/enrol.h"
@@ -146,6 +147,8 @@ void enrol_server(struct server_state *s, struct serve_request *r)
         reply_problem(r, 429, http_reason(429), "too many requests; try again in a minute");
     } else if (admit(s, r, &a, &key, &err)) {
         (void)throttle_take(s->throttle, who, 1, REFUSALS_A_MINUTE, now_ms);
+        if (err.code == ERR_DENIED)
+            audit_refusal(s, r, STR("join refused"), str_from(err.text));
         log_warn("a server was not admitted: %s", err.text);
         reply_err(r, &err);
     }

@@ -78,6 +78,48 @@ static int check_for_server(const struct server_state *s, const struct enrol_tok
     return enrol_check_shared(s, err);
 }
 
+/* Everything that the token allows, for its audit row. */
+static void describe_token(const struct ledger_token *t, struct str labels, struct buf *out)
+{
+    buf_adds(out, t->is_for_server  ? "for a server"
+                  : t->unrestricted ? "for any free name"
+                                    : "for");
+    for (size_t i = 0; i < t->grant_count; i++)
+        buf_printf(out, "%s %.*s/%.*s", i ? "," : "", STR_ARG(t->grants[i].ns),
+                   STR_ARG(t->grants[i].service));
+    buf_printf(out, "; %lld use%s until ", (long long)t->uses_max, t->uses_max == 1 ? "" : "s");
+    time_format(out, t->expires_ms, false);
+    if (t->pending)
+        buf_adds(out, "; needs approval");
+    if (t->remove_after_ms)
+        buf_printf(out, "; removed after %llds", (long long)(t->remove_after_ms / 1000));
+    if (labels.n)
+        buf_printf(out, "; labels %.*s", STR_ARG(labels));
+    for (size_t i = 0; i < t->source_count; i++)
+        buf_printf(out, "%s %.*s", i ? "," : "; from", STR_ARG(t->sources[i]));
+}
+
+/* Its row has the object "token ID", which is the actor of the joins that use it. */
+static int store_token(struct server_state *s, const struct ledger_token *t, struct str labels,
+                       const struct ledger_audit *audit, struct err *err)
+{
+    struct ledger_audit row = *audit;
+    struct buf text;
+    struct arena a;
+    int rc;
+
+    arena_init(&a);
+    buf_init(&text, SIZE_MAX);
+    describe_token(t, labels, &text);
+    row.action = STR("token.create");
+    row.object = arena_printf(&a, "token %.*s", STR_ARG(t->id));
+    row.message = buf_str(&text);
+    rc = ledger_token_add(s->store, t, &row, err);
+    buf_done(&text);
+    arena_done(&a);
+    return rc;
+}
+
 int enrol_token_create(struct server_state *s, const struct enrol_token *want,
                        const struct ledger_audit *audit, struct buf *join, struct buf *id,
                        struct err *err)
@@ -118,7 +160,7 @@ int enrol_token_create(struct server_state *s, const struct enrol_token *want,
     row.unrestricted = row.grant_count == 0 && !want->is_for_server;
     row.pending = want->needs_approval;
     row.remove_after_ms = want->remove_after_ms;
-    if (ledger_token_add(s->store, &row, audit, err) == 0 &&
+    if (store_token(s, &row, want->labels, audit, err) == 0 &&
         label_grants_of_token(s, &row, want->labels, audit, err) == 0 &&
         token_format(&token, join, err) == 0) {
         buf_adds(id, token.id);

@@ -22,7 +22,9 @@
 #include "cmd/cli/output.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/offline/carry_over.h"
+#include "cmd/server/offline/command_audit.h"
 #include "cmd/server/offline/copy_check.h"
+#include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/other_servers.h"
 #include "cmd/server/offline/passphrase.h"
@@ -236,6 +238,12 @@ int server_backup(const struct args *args)
         rc = store_image_backup(image, f.list, f.count, path, &err);
     }
     output_progress_clear();
+    if (rc == 0) {
+        command_audit(
+            &settings, settings.state_dir, "backup", str_from(init_make_absolute(path, &a)),
+            find_file(&f, CA_PREFIX "root.key") ? STR("with root.key") : STR("without root.key"));
+        command_audit_announce(&settings);
+    }
     if (rc == 0 && output_is_json(args)) {
         struct output_object o;
         struct json_writer *w = output_begin(&o);
@@ -694,8 +702,14 @@ int server_restore(const struct args *args)
          owner_become(&r.owner, &err) || restore_state(&r, &err) || owner_return(&r.owner, &err) ||
          write_ini(&r, &err);
     output_progress_clear();
-    if (rc == 0)
+    if (rc == 0) {
+        const struct store_file *made = find_file(&r.files, MADE);
+
+        command_audit(
+            &r.settings, r.state, "restore", str_from(init_make_absolute(args->rest[0], &r.arena)),
+            made ? arena_printf(&r.arena, "backup of %.*s", STR_ARG(made->data)) : STR_NONE);
         (output_is_json(args) ? report_json : report)(&r);
+    }
     store_image_close(r.image);
     arena_done(&r.arena);
     return rc ? command_failed(&err) : EXIT_DONE;

@@ -77,6 +77,8 @@ static const struct field rows[] = {
      .meaning = "How many revisions of the configuration are kept; older ones are removed now and then. 0: all. weft server init sets it to 1000."},
     {"keep_audit_rows", FIELD_UINT32, SCHEMA_AT(server_settings, keep_audit_rows), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 1000000000),
      .meaning = "How many rows of the audit log are kept; older ones are removed now and then. 0: all. weft server init sets it to 500000."},
+    {"log_audit", FIELD_BOOL, SCHEMA_AT(server_settings, logs_audit),
+     .meaning = "Copy each row of the audit log to this server's log, which is the journal under systemd."},
     {"keep_traffic", FIELD_BOOL, SCHEMA_AT(server_settings, keeps_traffic),
      .meaning = "Collect the last hour of traffic for the console also while nobody has it open."},
     {"leaf_lifetime", FIELD_DURATION, SCHEMA_AT(server_settings, leaf_ns),

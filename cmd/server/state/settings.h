@@ -27,6 +27,7 @@ struct server_settings {
     bool direct_grpc;                        /* the same */
     bool resilient_defaults;                 /* off in meshes set up before release 0.4.0 */
     bool keeps_traffic;                      /* also while nobody reads it: traffic.h */
+    bool logs_audit;                         /* audit_stream.h */
     uint32_t keep_revisions;                 /* 0: all, as in meshes that release 8ef624f set up */
     uint32_t keep_audit_rows;                /* 0: all, as in meshes that earlier releases set up */
     uint32_t serial;                         /* of the shared settings: mesh_settings.h */

@@ -40,6 +40,7 @@ struct server_state {
     struct jobs jobs;
     /* The parts that nearly all others use. They are opaque to the folders below their own. */
     struct throttle *throttle;
+    struct activity *activity;
     struct presences *presences;
     struct publish *publish;
     struct sessions *sessions;

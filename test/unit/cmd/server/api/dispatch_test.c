@@ -32,6 +32,7 @@ static const struct {
     {"POST /v1/revisions/{revision}/rollback", EDITORS},
     {"POST /v1/revisions/{revision}/confirm", EDITORS},
     {"POST /v1/console/links", VIEWERS},
+    {"POST /v1/console/logins", VIEWERS},
     {"POST /v1/explain", VIEWERS},
     {"POST /v1/requests", VIEWERS},
 };
@@ -63,7 +64,7 @@ static const char *path_of(struct server_world *m, const struct api_route *route
     return path.p;
 }
 
-/* The last transaction that wrote anything but the audit log. */
+/* The last transaction that wrote anything but the audit log and the use of credentials. */
 static int64_t last_change(struct server_world *m)
 {
     struct store_kv *rows;
@@ -73,7 +74,8 @@ static int64_t last_change(struct server_world *m)
     WORLD_OK(&m->w, store_list(m->w.store, &(struct store_range){.prefix = STR("/")}, &m->w.arena,
                                &rows, &count, NULL, &m->w.err));
     for (size_t i = 0; i < count; i++) {
-        if (!str_starts(rows[i].key, STR("/audit")))
+        if (!str_starts(rows[i].key, STR("/audit")) &&
+            !str_starts(rows[i].key, STR("/operator-use/")))
             last = MAX(last, rows[i].mod_seq);
     }
     return last;
