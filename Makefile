@@ -12,7 +12,8 @@
 # make tarball      build/weft-VERSION-ARCH.tar.gz, for Linux with a glibc as new as this machine's
 # make dist         a release in build/dist, for x86-64 and arm64 with glibc 2.28 (docs/releasing.md); installs what it needs (root)
 #
-# make unit         unit tests and fuzz corpora; make asan and make tsan run them under sanitizers
+# make quick        the layer check and the fast unit tests, without optimization; T=FOLDER selects a folder
+# make unit         unit tests and fuzz corpora; T=cmd/server selects a folder; make asan and make tsan use sanitizers
 # make mutants      take each guard of test/mutants/guards.txt out of a copy; its test must fail. M=WORD selects rows
 # make stories      simulation tests of connections (test/world/world.h)
 # make e2e          the real binary in network namespaces (root)
@@ -92,7 +93,8 @@ override LDFLAGS += $(foreach f,x509_crt_parse_der ssl_read_record ssl_write_sig
 
 OPTIMIZE      ?= -O2 -g
 FLAGS_release := $(OPTIMIZE) $(HARDEN)
-FLAGS_asan    := -O1 -g -fno-omit-frame-pointer -fsanitize=address,undefined -fno-sanitize-recover=all
+FLAGS_quick   := -O0 -g -fPIC -Wno-uninitialized
+FLAGS_asan    := -O1 -g1 -fno-omit-frame-pointer -fsanitize=address,undefined -fno-sanitize-recover=all
 FLAGS_tsan    := -O1 -g -fno-omit-frame-pointer -fsanitize=thread
 FLAGS_fuzz    := -O1 -g -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all -DFUZZING
 CFLAGS_ALL     = -std=gnu17 -D_GNU_SOURCE -DWEFT_VERSION='"$(VERSION)"' -DWEFT_RELEASED='"$(RELEASED)"' -I. $(MBEDINC) -MMD -MP $(WARN) $(FLAGS_$(MODE)) $(CFLAGS)
@@ -141,14 +143,27 @@ build/tester.wasm: test/wasm/tester.c test/wasm/proxy_wasm.h
 $(B)/test/unit/proxy/wasm/wasm_host_test: | build/tester.wasm
 
 # A group, because pki/accel*.o have what mbedTLS calls.
-TESTLIBS = -Wl,--start-group $(MBEDLIBS) $(TESTLIB) -Wl,--end-group $(LDLIBS)
+TESTLIBS = -Wl,--start-group $(MBEDLIBS) $(TESTLIB) -Wl,--end-group $(LDLIBS) $(FAST_LINKER)
+FAST_LINKER := $(if $(findstring -fuse-ld,$(LDFLAGS))$(FOR),,$(if $(shell command -v ld.lld),-fuse-ld=lld))
 
 # A NULL ends the test that meets it, so this warning says nothing there.
 $(B)/test/%.o: CFLAGS += -Wno-null-dereference
+# snapshot_members_test reads its debug information.
+$(B)/mesh/snapshot/snapshot_print.o: CFLAGS_ALL += -g -fno-eliminate-unused-debug-types
 
+ifeq ($(MODE),quick)
+# One shared library, so that a change of a source links it alone, and not every test program.
+$(B)/libweft.so: $(filter-out $(B)/cmd/main.o,$(OBJ))
+	@echo "  LINK  $@"
+	$(Q)$(CC) -shared $(LDFLAGS) $(FAST_LINKER) -Wl,-soname,$(abspath $@) -o $@ $^ \
+	    -Wl,--whole-archive $(MBEDLIBS) -Wl,--no-whole-archive $(call libraries,.) -lpthread -lm
+$(TESTS): %: %.o | $(B)/libweft.so
+	$(Q)$(CC) $(LDFLAGS) $(FAST_LINKER) -o $@ $< $| -Wl,--as-needed $(call libraries,.) -lpthread -lm -lcmocka
+else
 $(TESTS) $(SOAKS) $(LOAD) $(MEMBER): %: %.o $(TESTLIB)
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) -o $@ $^ $(TESTLIBS) -lcmocka
+endif
 
 # Stories turn the loops themselves and stand between the proxy and the kernel: test/world/chaos.h.
 WRAP  := readv recv __recv_chk send sendmsg connect accept4 clock_gettime io_read crypto_has_threads crypto_submit worker_start
@@ -163,11 +178,23 @@ $(B)/test/fuzz/fuzz_%: $(B)/test/fuzz/fuzz_%.o $(REPLAY) $(TESTLIB)
 	$(Q)$(CC) $(CFLAGS_ALL) $(LDFLAGS) $(if $(filter fuzz,$(MODE)),-fsanitize=fuzzer,$(LINK)) \
 	    -o $@ $(filter %.o %.a,$^) $(TESTLIBS)
 
-# Runs the command of each line, four at a time, for tests wait more than they work; what one prints stays together.
-IN_PARALLEL := xargs -P 4 -I {} sh -c 'out=$$({} 2>&1); code=$$?; printf "%s\n" "$$out"; exit $$code'
+RUN_PROGRAMS := /usr/bin/python3 -B test/run_programs.py
+# These make network namespaces.
+ROOT_TESTS := $(filter $(B)/test/unit/cmd/agent/capture/%,$(TESTS))
+FOLDER     := $(patsubst test/unit/%,%,$(T:%/=%))
+CHOSEN     := $(if $(T),$(filter $(B)/test/unit/$(FOLDER)/% $(B)/test/unit/$(FOLDER)_test,$(TESTS)),$(TESTS) $(FUZZ))
+$(if $(CHOSEN),,$(error T=$(T): test/unit has no such folder or test))
+LEFT_OUT   := $(if $(filter 0,$(shell id -u)),,$(filter $(ROOT_TESTS),$(CHOSEN)))
+UNITS      := $(filter-out $(LEFT_OUT),$(CHOSEN))
+QUICK      := $(filter-out $(FUZZ) $(ROOT_TESTS) $(addprefix $(B)/test/unit/,$(shell grep -v '^\#' test/unit/slow.txt)),$(CHOSEN))
 
-unit: $(TESTS) $(FUZZ)
-	@{ printf '%s\n' $(TESTS); for f in $(FUZZ); do echo "$$f test/corpus/$${f##*/fuzz_}/*"; done; } | $(IN_PARALLEL)
+unit: $(UNITS)
+	$(if $(LEFT_OUT),@echo "skipped: the tests of cmd/agent/capture need root")
+	$(if $(UNITS),@$(RUN_PROGRAMS) $(UNITS))
+
+quick: ; $(Q)$(MAKE) --no-print-directory $(JOBS) MODE=quick layers quick-tests
+quick-tests: $(QUICK)
+	$(if $(QUICK),@$(RUN_PROGRAMS) --quiet $(QUICK),@echo "the tests of $(T) are slow or need root: make unit T=$(T)")
 
 unit-programs: $(TESTS) $(FUZZ)
 test-objects: $(addsuffix .o,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS) $(LOAD) $(MEMBER))
@@ -178,7 +205,7 @@ mutants:
 	$(Q)$(MUTANTS) run $(B) "$(M)" --compile $(CC) $(CFLAGS_ALL) --link $(LINK) $(LDFLAGS) --libraries $(TESTLIBS) -lcmocka
 
 stories: $(STORIES)
-	@printf '%s\n' $(STORIES) | $(IN_PARALLEL)
+	@$(RUN_PROGRAMS) $(STORIES)
 
 SOAK_MODE ?= tsan
 soak: ; $(Q)$(MAKE) --no-print-directory MODE=$(SOAK_MODE) soaks
@@ -325,8 +352,8 @@ lint: $(TIDY) $(TIDY:.tidy=.o)
 format:
 	$(Q)test/lint/style.sh --fix $(F)
 
-clean: ; rm -rf build/release build/asan build/tsan build/fuzz
+clean: ; rm -rf build/release build/quick build/asan build/tsan build/fuzz
 
-.PHONY: mutants reference all bench load unit unit-programs test-objects stories soak soaks check check-long has-packages build-deps asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
+.PHONY: quick quick-tests mutants reference all bench load unit unit-programs test-objects stories soak soaks check check-long has-packages build-deps asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
 .SECONDARY: $(addsuffix .o,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS)) $(REPLAY) $(B)/test/world/chaos.o
 -include $(OBJ:.o=.d) $(TESTS:=.d) $(STORIES:=.d) $(SOAKS:=.d) $(LOAD).d $(MEMBER).d $(FUZZ:=.d)

@@ -68,13 +68,14 @@ static void add_member(struct layout *l, const char *struct_name)
 static void read_layout(struct layout *l)
 {
     enum { IN_OTHER, IN_STRUCT, IN_MEMBER } in = IN_OTHER;
-    char path[512], command[600], line[512], struct_name[64] = "";
+    char path[512], command[700], line[512], struct_name[64] = "";
     ssize_t n = readlink("/proc/self/exe", path, sizeof(path) - 1);
     FILE *f;
 
     assert_true(n > 0);
     path[n] = 0;
-    (void)snprintf(command, sizeof(command), "readelf --debug-dump=info '%s' 2>/dev/null", path);
+    (void)snprintf(command, sizeof(command), "readelf --debug-dump=info \"$(dirname '%s')/%s\"",
+                   path, "../../../../mesh/snapshot/snapshot_print.o");
     f = popen(command, "re");
     assert_non_null(f);
     while (fgets(line, sizeof(line), f)) {

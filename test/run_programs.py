@@ -1,0 +1,75 @@
+"""Run test programs side by side, and name the slowest.
+
+    test/run_programs.py PROGRAM...
+
+A fuzzer (fuzz_NAME) is given its corpus. The output of a program is printed in one piece when it has ended; with
+--quiet, only if it has failed. The programs of test/unit/slow.txt start first.
+"""
+
+import argparse
+import concurrent.futures
+import dataclasses
+import os
+import pathlib
+import re
+import subprocess
+import sys
+import time
+
+HERE = pathlib.Path(__file__).resolve().parent
+SLOWEST = 8
+
+
+@dataclasses.dataclass
+class Result:
+    name: str
+    code: int
+    output: str
+    seconds: float
+    cpu_seconds: float
+
+
+def name_of(program: str) -> str:
+    return program.rpartition("/test/")[2].removeprefix("unit/")
+
+
+def run(program: str) -> Result:
+    file = pathlib.Path(program).name
+    corpus = sorted((HERE / "corpus" / file.removeprefix("fuzz_")).iterdir()) if file.startswith("fuzz_") else []
+    start = time.monotonic()
+    with subprocess.Popen(
+        [program, *map(str, corpus)], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    ) as child:
+        assert child.stdout
+        output = child.stdout.read().decode(errors="replace")
+        _, status, usage = os.wait4(child.pid, 0)
+        child.returncode = os.waitstatus_to_exitcode(status)
+    return Result(name_of(program), child.returncode, output, time.monotonic() - start, usage.ru_utime + usage.ru_stime)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--quiet", action="store_true")
+    parser.add_argument("programs", nargs="+")
+    args = parser.parse_args()
+    slow = (HERE / "unit/slow.txt").read_text().split()
+    programs = sorted(args.programs, key=lambda p: name_of(p) not in slow)
+    results = []
+    # Twice as many as there are cores, because many tests wait more than they work.
+    with concurrent.futures.ThreadPoolExecutor(2 * len(os.sched_getaffinity(0))) as pool:
+        for future in concurrent.futures.as_completed([pool.submit(run, p) for p in programs]):
+            results.append(r := future.result())
+            if r.code or not args.quiet:
+                print(r.output, end="", flush=True)
+    for r in sorted(results, key=lambda r: -r.seconds)[: int(os.environ.get("SLOWEST", SLOWEST))]:
+        print(f"slowest: {r.seconds:5.1f} s, {r.cpu_seconds:5.1f} s of CPU: {r.name}")
+    failed = [r for r in results if r.code]
+    for r in failed:
+        print(f"FAILED {r.name}, with {f'signal {-r.code}' if r.code < 0 else f'status {r.code}'}")
+    passed = sum(int(n) for r in results for n in re.findall(r"PASSED  \] (\d+) test", r.output))
+    print(f"{passed} tests passed in {len(results)} programs" + (f"; {len(failed)} programs failed" if failed else ""))
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
