@@ -9,14 +9,19 @@ log=$(mktemp)
 left_out=$(mktemp)
 first=$(mktemp)
 good=$(mktemp)
-trap 'rm -f "$log" "$left_out" "$first" "$good"' EXIT
+slowest=$(mktemp)
+background_log=$(mktemp)
+background=
+trap '[ -z "$background" ] || kill -- "-$background" 2>/dev/null
+      rm -f "$log" "$left_out" "$first" "$good" "$slowest" "$background_log"' EXIT
 
 step() { # step NAME COMMAND...
     local name=$1 began=$SECONDS
     shift
-    printf '%-34s' "$name"
+    printf '%-36s' "$name"
     if "$@" >"$log" 2>&1; then
         printf 'ok  %3d s\n' $((SECONDS - began))
+        sed -n "s/^slowest: /  /p" "$log" | head -n 4 >>"$slowest"
     else
         printf 'FAILED\n\n'
         tail -n 200 "$log" | cut -c 1-400
@@ -25,6 +30,21 @@ step() { # step NAME COMMAND...
         printf '\ncheck: FAILED at "%s": %s\n' "$name" "$*"
         exit 1
     fi
+}
+
+# Compilers, linters and simulations do not mind being slow, so they get the CPU time that end-to-end tests leave.
+# Where the scheduler groups processes by session, the priority of the group counts.
+start_in_background() { # COMMAND
+    setsid nice -n 19 bash -c "{ echo 19 >/proc/self/autogroup; } 2>/dev/null; $1" >"$background_log" 2>&1 &
+    background=$!
+}
+
+await_background() {
+    local code=0
+    wait "$background" || code=$?
+    background=
+    cat "$background_log"
+    return $code
 }
 
 passed() { # the number of cmocka tests that passed in the last step
@@ -43,7 +63,7 @@ pytest() { # ARGUMENT...
 # More than two such files, or more than two failed tests, are a failure.
 with_second_run() { # PATH...
     local code files
-    pytest -n 4 --dist loadfile "$@" >"$first"
+    pytest -n 4 --dist loadfile --durations=20 "$@" >"$first"
     code=$?
     mapfile -t files < <(sed -nE 's/^(FAILED|ERROR) (test\/e2e\/[^: ]+\.py).*/\2/p' "$first" | sort -u)
     if [ "$code" != 1 ] || [ "${#files[@]}" = 0 ] || [ "${#files[@]}" -gt 2 ] ||
@@ -62,6 +82,7 @@ end_to_end() { # PATH...
     summary="$e2e passed"
     sed -n 's/^SKIPPED \[[0-9]*\] [^ ]* //p' "$first" >>"$left_out"
     grep -a '^figure: ' "$first"
+    sed -nE 's/^([0-9.]+)s (call|setup|teardown) +/  \1 s, \2: /p' "$first" >>"$slowest"
     if [ "${#repeated[@]}" -gt 0 ]; then
         summary="$summary, of which $(grep -acE '^(FAILED|ERROR) test/' "$first") only in a second run"
         grep -aE '^(_+ .* _+$|test/[^ ]*: in |E  +)' "$first" | cut -c 1-400 | head -n 60
@@ -71,6 +92,8 @@ end_to_end() { # PATH...
 
 # CI installs all programs, so there a test may be skipped only for want of the corpus.
 finish() { # PASSED TEXT
+    echo "check: the slowest tests:"
+    cat "$slowest"
     sort -u "$left_out" | sed 's/^/check: left out: /'
     if [ "${CI:-}" = true ] && grep -qv '^no corpus' "$left_out"; then
         echo "check: FAILED: tests were skipped"
@@ -100,11 +123,12 @@ step "layers" make -s layers
 step "unit tests, fuzz corpora" make -s "$jobs" unit
 units=$(passed)
 sed -n 's/^skipped: //p' "$log" >>"$left_out"
-step "lint" make -s "$jobs" lint
-sed -n 's/^skipped: //p' "$log" >>"$left_out"
-step "unit tests under ASan and UBSan" make -s "$jobs" asan
+step "objects of the other tests" make -s "$jobs" test-objects
+start_in_background "make -s $jobs lint && make -s $jobs MODE=asan unit-programs stories"
 step "stories of streams under chaos" make -s "$jobs" stories
 stories=$(passed)
-step "stories under ASan and UBSan" make -s "$jobs" MODE=asan stories
 end_to_end test/e2e
+step "lint, stories under ASan and UBSan" await_background
+sed -n 's/^skipped: //p' "$log" >>"$left_out"
+step "unit tests under ASan and UBSan" make -s "$jobs" asan
 finish $((units + stories + e2e)) "$units unit tests and $stories stories, twice (plain, ASan+UBSan)"
