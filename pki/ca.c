@@ -340,6 +340,11 @@ int ca_sign(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, str
     return sign(signer, leaf, now_ms, chain_pem, info, err);
 }
 
+bool ca_is_cross_signed(const struct ca *ca)
+{
+    return ca->state.texts[CA_CROSS].n > 0;
+}
+
 /* By the old issuer until the new one has taken its place: every host knows that, also one that was away. An issuer that has ended signs,
  * too: no host accepts that, but the server starts, and its operator can make a new one. */
 int ca_sign_server(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, struct buf *chain_pem, struct err *err)

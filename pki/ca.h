@@ -97,6 +97,9 @@ int ca_sign(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, str
  * that their token names. */
 int ca_sign_server(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, struct buf *chain_pem, struct err *err);
 
+/* Has the former root certified the present one, as in an orderly rotation? */
+bool ca_is_cross_signed(const struct ca *ca);
+
 /* Who signs leaves now: its chain's first certificate, and its key. Until the authority changes. */
 const struct authority *ca_signer(const struct ca *ca);
 

@@ -375,7 +375,7 @@ static int64_t days_of(int year, int month, int day)
     return era * 146097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719468;
 }
 
-static int64_t time_ms(const mbedtls_x509_time *t)
+int64_t cert_time_ms(const mbedtls_x509_time *t)
 {
     return ((days_of(t->year, t->mon, t->day) * 24 + t->hour) * 60 + t->min) * 60000 +
            (int64_t)t->sec * 1000;
@@ -456,8 +456,8 @@ int cert_describe_x509(const struct mbedtls_x509_crt *x, struct cert_info *out, 
         info.subject[0] = 0; /* too long for us; it is only shown */
     hash_sha256((struct str){(const char *)x->raw.p, x->raw.len}, info.fingerprint);
     hash_sha256((struct str){(const char *)x->pk_raw.p, x->pk_raw.len}, info.pin);
-    info.not_before_ms = time_ms(&x->valid_from);
-    info.not_after_ms = time_ms(&x->valid_to);
+    info.not_before_ms = cert_time_ms(&x->valid_from);
+    info.not_after_ms = cert_time_ms(&x->valid_to);
     info.is_ca = x->MBEDTLS_PRIVATE(ca_istrue) != 0;
     *out = info;
     return 0;
@@ -569,9 +569,9 @@ uint32_t cert_time_flags(const struct mbedtls_x509_crt *x, int64_t wall_ms)
 {
     if (wall_ms == CERT_ANY_TIME)
         return 0;
-    if (wall_ms > time_ms(&x->valid_to))
+    if (wall_ms > cert_time_ms(&x->valid_to))
         return MBEDTLS_X509_BADCERT_EXPIRED;
-    return wall_ms < time_ms(&x->valid_from) ? MBEDTLS_X509_BADCERT_FUTURE : 0;
+    return wall_ms < cert_time_ms(&x->valid_from) ? MBEDTLS_X509_BADCERT_FUTURE : 0;
 }
 
 int cert_verify_x509(struct mbedtls_x509_crt *chain, struct mbedtls_x509_crt *roots,

@@ -18,6 +18,7 @@
 
 struct mbedtls_x509_crt;
 struct mbedtls_x509_crt_profile;
+struct mbedtls_x509_time;
 struct cert_chain;
 
 #define CERT_BYTES_MAX  (16u << 10)
@@ -101,6 +102,7 @@ int cert_describe_x509(const struct mbedtls_x509_crt *x, struct cert_info *out, 
 void cert_forward(const struct mbedtls_x509_crt *x, const uint8_t hash[HASH_BYTES], unsigned parts, struct buf *out);
 struct cert_chain *cert_find_pin_x509(const struct mbedtls_x509_crt *chain,
                                       const uint8_t pin[HASH_BYTES], struct err *err);
+int64_t cert_time_ms(const struct mbedtls_x509_time *t);
 /* MBEDTLS_X509_BADCERT_EXPIRED, _FUTURE or 0. */
 uint32_t cert_time_flags(const struct mbedtls_x509_crt *x, int64_t wall_ms);
 /* cert_verify on mbedTLS's own list. */

@@ -228,6 +228,23 @@ int cert_path_find(struct cert_path *path, struct mbedtls_x509_crt *chain,
     return is_found ? 0 : err_set(err, ERR_DENIED, "%s", why.text);
 }
 
+int64_t cert_path_until_ms(const struct cert_path *path, const struct cert_trust *trust)
+{
+    int64_t until_ms = INT64_MAX;
+
+    for (size_t i = 0; i < path->count; i++) {
+        const mbedtls_x509_crt *x = path->certs[i];
+
+        until_ms = MIN(until_ms, cert_time_ms(&x->valid_to));
+        for (const mbedtls_x509_crl *l = trust->crl; l && i > 0; l = l->next) {
+            if (l->next_update.year && l->issuer_raw.len == x->subject_raw.len &&
+                memcmp(l->issuer_raw.p, x->subject_raw.p, l->issuer_raw.len) == 0)
+                until_ms = MIN(until_ms, cert_time_ms(&l->next_update));
+        }
+    }
+    return until_ms;
+}
+
 /* ---- the certificates of a peer ---- */
 
 static _Thread_local bool was_incomplete;

@@ -37,6 +37,9 @@ int cert_path_collect(void *path, struct mbedtls_x509_crt *x, int depth, uint32_
 int cert_path_find(struct cert_path *path, struct mbedtls_x509_crt *chain,
                    const struct cert_trust *trust, struct err *err);
 
+/* The first expiry of a certificate of the path, or of a revocation list of one of its issuers. */
+int64_t cert_path_until_ms(const struct cert_path *path, const struct cert_trust *trust);
+
 /* Whether the extension may be critical although mbedTLS does not process it. */
 bool cert_extension_is_known(struct str oid);
 

@@ -74,6 +74,10 @@ static const struct worker_module modules[] = {
       [WORKER_DRAIN] = conns_drain,      [WORKER_STOP] = conns_abort_all,
       [WORKER_CREDS] = conns_review}},
     {{[WORKER_APPLY] = tunnels_apply,    [WORKER_REPORT] = tunnels_report}},
+    {{[WORKER_APPLY] = conns_review_trust,     [WORKER_CREDS] = conns_review_trust,
+      [WORKER_REPORT] = conns_review_trust,    [WORKER_SERVE] = conns_resume_review}},
+    {{[WORKER_APPLY] = upstream_review_trust,  [WORKER_CREDS] = upstream_review_trust,
+      [WORKER_REPORT] = upstream_review_trust}},
     {{[WORKER_REPORT] = exchanges_report}},
     {{[WORKER_REPORT] = exchanges_check_silence}},
     {{[WORKER_INIT] = tokens_init,       [WORKER_APPLY] = tokens_trim,
@@ -747,6 +751,11 @@ void proxy_set_creds(struct proxy *p, struct str identity, struct creds *c)
         o->tickets = tls_tickets_ref(tickets);
         give(o);
     }
+}
+
+void proxy_keep_former_roots(struct proxy *p, bool keeps)
+{
+    atomic_store(&p->shared.keeps_former_roots, keeps);
 }
 
 void proxy_drop_creds(struct proxy *p, struct str identity)

@@ -91,6 +91,9 @@ void proxy_save_tickets(struct proxy *p, struct buf *out);
 void proxy_load_tickets(struct proxy *p, struct str text);
 /* The SHA-256 of the keys that hosts had which were ejected, all of them: connections to and from there end, and no new one is made. */
 void proxy_revoke(struct proxy *p, const uint8_t (*pins)[HASH_BYTES], size_t count);
+/* Whether the mesh's root was replaced in an orderly way, so that streams whose peers were verified
+ * by a former root may go on. Call it before proxy_set_creds. At first they may not. */
+void proxy_keep_former_roots(struct proxy *p, bool keeps);
 /* Nothing in force needs it any more. What is under way keeps what it began with. */
 void proxy_drop_creds(struct proxy *p, struct str identity);
 

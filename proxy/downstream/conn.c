@@ -264,11 +264,13 @@ static void probe_client(struct conn *c)
 /* Close the codec and its exchanges, or the tunnel. */
 static void close_inside(struct conn *c)
 {
+    bool is_refused = c->outcome == OUTCOME_STRICT_PLAINTEXT || c->outcome == OUTCOME_UNTRUSTED;
+
     if (c->client.codec)
         codec_close(c->client.codec);
     while (!list_is_empty(&c->client.exchanges))
         exchange_abort(CONTAINER(c->client.exchanges.next, struct exchange, link),
-                       c->outcome == OUTCOME_STRICT_PLAINTEXT ? c->outcome : OUTCOME_CLIENT_GONE);
+                       is_refused ? c->outcome : OUTCOME_CLIENT_GONE);
     if (c->tunnel)
         tunnel_close(c->tunnel);
     else if (outcome_is_error(c->outcome))
@@ -330,6 +332,10 @@ static void enter(struct conn *c, enum conn_state next)
         io_reset(c->io);
         next = conn_end(c, OUTCOME_STRICT_PLAINTEXT);
     }
+    /* The handshake may have begun under other rules. */
+    if ((next == CONN_HTTP || next == CONN_TUNNEL || next == CONN_MUX) &&
+        (!conn_is_trusted(c) || trust_has_ended(c->client.worker, &c->client.trust)))
+        next = conn_end(c, OUTCOME_UNTRUSTED);
     if (next == CONN_CLOSED) {
         close_conn(c);
         c->state = next;

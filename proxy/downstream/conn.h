@@ -102,6 +102,9 @@ unsigned conn_evict(struct worker *w);
 void conns_apply(struct worker *w);
 void conns_revoke(struct worker *w); /* closes connections with ejected hosts */
 void conns_review(struct worker *w); /* retires multiplexed connections of an old certificate */
+/* Verify peers again where that is due, and go on with a review that was interrupted. */
+void conns_review_trust(struct worker *w);
+void conns_resume_review(struct worker *w);
 void conns_drain(struct worker *w);
 /* Drain the connections to one local port. */
 void conns_drain_port(struct worker *w, uint16_t port, bool at_once);

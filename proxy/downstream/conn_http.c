@@ -14,6 +14,8 @@ static void on_stream(void *owner, struct stream *s)
 
     if (tls_is_near_key_limit(c->client.codec->io.tls))
         conn_drain(c);
+    if (!conn_is_trusted(c))
+        conn_abort(c, OUTCOME_UNTRUSTED);
     if (c->client.info.listener->is_grpc_web)
         s = grpc_web_wrap(s);
     if (c->client.info.kind == LISTENER_GATEWAY)

@@ -60,8 +60,13 @@ bool conn_is_current(const struct conn *c, const struct tls *tls);
 enum conn_state conn_start_ready(struct conn *c);
 enum conn_state conn_on_ready(struct conn *c);
 
+/* ---- conn_trust.c ---- */
+
+bool conn_is_trusted(struct conn *c); /* its client, which is reviewed if that is due */
+
 /* ---- conns.c ---- */
 
 void conn_abort(struct conn *c, enum outcome why); /* it closes at its next turn */
+
 /* Is it plaintext at a port that is STRICT in the current snapshot? */
 bool conn_violates_strict(const struct conn *c);

@@ -52,6 +52,7 @@ struct tunnel {
     struct stream_info info;
     struct filter_chain filters;
     struct tunnel_screen screen;
+    struct trust trust; /* in the endpoint */
     struct arena arena; /* the filters' */
     unsigned done_note;
     struct io down, up;

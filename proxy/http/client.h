@@ -10,6 +10,7 @@
 #include "proxy/telemetry/outcome.h"
 #include "proxy/telemetry/stream_info.h"
 #include "proxy/worker/owner.h"
+#include "proxy/worker/trust.h"
 #include "proxy/worker/worker.h"
 
 struct client {
@@ -22,6 +23,7 @@ struct client {
     unsigned flags;               /* response flags for everything on this connection */
     const struct snapshot *rules; /* the snapshot for which `current` is cached; NULL: none */
     const struct listener *current;
+    struct trust trust;
     struct owner owner; /* the calling program; looked up on demand */
     /* the caller's part of the snapshot; NULL until looked up, and after a swap */
     struct snap *snap;

@@ -188,6 +188,8 @@ static enum exchange_state on_begin(struct exchange *x)
     l = x->info.listener = client_current_listener(x->client, x->snap->root);
     if (!rules)
         return end(x, OUTCOME_NO_OWNER);
+    if (trust_has_ended(x->worker, &x->client->trust))
+        return end(x, OUTCOME_UNTRUSTED);
     if (!l)
         return exchange_fail(x, OUTCOME_NO_ROUTE);
     if (x->client->info.kind == LISTENER_INBOUND && l->mtls == MTLS_STRICT && !x->client->info.is_mutual) {

@@ -184,6 +184,8 @@ bool upstream_has_room(const struct upstream *u)
 
     if (u->state != UPSTREAM_READY)
         room = room_ahead(u);
+    else if (trust_has_ended(u->worker, &u->trust))
+        return false;
     if (l->requests_max > 0)
         room = MIN(room, l->requests_max - MIN(u->codec ? u->codec->requests : 0, l->requests_max));
     if (l->streams_max > 0)
@@ -247,6 +249,9 @@ static const struct codec_owner_ops codec_ops = {
 
 static enum upstream_state established(struct upstream *u)
 {
+    /* The handshake may have begun under other rules. */
+    if (!upstream_is_trusted(u) || trust_has_ended(u->worker, &u->trust))
+        return fail(u, OUTCOME_UPSTREAM_TLS, str_from(outcome_text(OUTCOME_UNTRUSTED)));
     timer_stop(&u->timer);
     reach_worked(u->view, &u->addr);
     u->opened_ms = u->ready_ms = now(u);

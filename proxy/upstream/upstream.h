@@ -18,6 +18,7 @@
 #include "proxy/upstream/cluster.h"
 #include "proxy/wire/http1.h"
 #include "proxy/wire/http2.h"
+#include "proxy/worker/trust.h"
 #include "proxy/worker/worker.h"
 
 enum upstream_state {
@@ -117,6 +118,7 @@ struct upstream {
     bool is_retry;        /* a stream of an earlier connection was not accepted */
     struct kept_wait kept;
     struct connection_limits limits;
+    struct trust trust; /* from when it is ready */
     struct addr addr, local;
     int64_t began_ms, ready_ms;           /* when connecting began and ended */
     int64_t opened_ms;                    /* when the last request began */
@@ -175,6 +177,8 @@ void upstream_set_endpoints(struct worker *w, struct endpoint_set *set);
 void upstream_trim(struct worker *w);
 /* Close connections to ejected hosts; their requests fail. */
 void upstream_revoke(struct worker *w);
+/* Verify endpoints again where that is due. The requests of one that is lost fail. */
+void upstream_review_trust(struct worker *w);
 /* Give free connections to queued requests. */
 void upstream_serve(struct worker *w);
 void upstream_report(struct worker *w);

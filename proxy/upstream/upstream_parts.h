@@ -53,6 +53,10 @@ void upstream_answer(struct upstream_wait *wait, struct upstream *up, enum outco
 void upstream_count_handshake(struct worker *w, const struct tls *established);
 bool upstream_shows_cert(const struct worker *w); /* a log has the certificates of servers */
 
+/* ---- upstream_trust.c ---- */
+
+bool upstream_is_trusted(struct upstream *u); /* reviews its endpoint */
+
 /* ---- upstream_limits.c ---- */
 
 /* `has_caller`: the application sees one caller on it, so that few others can use it. */

@@ -92,6 +92,8 @@ void tls_free(struct tls *t)
         return;
     mbedtls_ssl_free(&t->ssl);
     tls_context_unref(t->context);
+    tls_context_unref(t->verifier);
+    tls_proof_unref(t->proof);
     mem_free(t->long_message);
     mem_free(t->expect);
     mem_free(t->pins);
@@ -288,6 +290,11 @@ static enum tls_step finish(struct tls *t)
         if (tls_judge_leaf(t, x, &info, &err) != 0)
             return refuse(t, err.text);
         note_peer(t, x, &info);
+        tls_keep_proof(t, x, &info);
+    }
+    if (!x) { /* a ticket may have brought one before the full handshake */
+        tls_proof_unref(t->proof);
+        t->proof = NULL;
     }
     t->established = true;
     t->has_key_limit = strstr(tls_cipher(t), "-GCM-") != NULL;

@@ -250,6 +250,7 @@ static int fill(struct tls_context *c, const struct tls_options *o, struct err *
         return -1;
     if (set_identity(c, err) != 0)
         return -1;
+    tls_digest_trust(c, o);
     /* Clients choose their certificate by this list, so it is complete or absent. */
     if (tls_is_foreign_client(c->peer) &&
         tls_authority_names_bytes(cert_mbedtls(creds_roots(c->creds))) <= TLS_AUTHORITY_NAMES_MAX)

@@ -21,8 +21,11 @@
 #include "mesh/base/map.h"
 #include "proxy/wire/tls.h"
 #include "proxy/wire/tls_lean.h"
+#include "proxy/wire/tls_trust.h"
 
 struct cert_info;
+struct cert_path;
+struct tls_proof;
 
 #define TLS_SUITES_MAX      12
 #define TLS_FINGERPRINT_MAX (2 * HASH_BYTES + 1)
@@ -66,6 +69,7 @@ struct tls_context {
     uint16_t groups[TLS_GROUPS_MAX];
     char *trust_domain;   /* of our own identity, or "" */
     struct tls_domains domains;
+    uint8_t trust[HASH_BYTES]; /* equal for contexts that accept the same chains */
     struct revoked *revoked; /* or NULL */
     pthread_mutex_t lock; /* sessions */
     struct map sessions;  /* client: key -> struct slot, oldest first */
@@ -90,6 +94,10 @@ struct tls {
     uint64_t blocks_sent, blocks_received; /* with the present keys; 0 without a limit */
     struct tls_long_message *long_message; /* owned; NULL after the handshake */
     const mbedtls_x509_crt *anchor; /* during a full handshake: the root that the peer's chain led to */
+    int64_t path_until_ms;          /* with `anchor`: the first expiry on the path to it */
+    struct tls_proof *proof;        /* the peer's chain; NULL: it showed none */
+    struct tls_context *verifier;   /* that has verified it last; NULL: `context` */
+    enum tls_trust trust;
     char *peer_uri;
     char peer_fingerprint[TLS_FINGERPRINT_MAX];
     int64_t peer_not_after_ms;
@@ -114,9 +122,25 @@ bool tls_has_expected_names(const struct tls *t);
 int tls_judge_uri(const struct tls *t, struct str uri, struct err *err);
 /* Everything that can be said about a peer's leaf without its chain. */
 int tls_judge_leaf(const struct tls *t, const mbedtls_x509_crt *x, struct cert_info *info, struct err *err);
+/* The same as context `c` would, with the session's names and pins, and at any time. */
+int tls_judge_leaf_again(const struct tls *t, struct tls_context *c, const mbedtls_x509_crt *x,
+                         struct cert_info *info, struct err *err);
+/* Finds a valid path to one of the context's roots, and sets `anchor` and `path_until_ms`. */
+int tls_check_chain(struct tls *t, mbedtls_x509_crt *leaf, struct cert_path *path, int64_t wall_ms,
+                    struct err *err);
 #define TLS_REVOKED "its host was ejected from the mesh"
 /* mbedTLS calls this for each certificate of a chain, the leaf (depth 0) last. */
 int tls_verify(void *session, mbedtls_x509_crt *x, int depth, uint32_t *flags);
+
+/* ---- chains that are kept for tls_trust.h ---- */
+
+void tls_digest_trust(struct tls_context *c, const struct tls_options *o); /* sets c->trust */
+void tls_keep_proof(struct tls *t, const mbedtls_x509_crt *chain, const struct cert_info *leaf);
+/* Gives a server's session the proof for the leaf of a ticket. False: there is none. */
+bool tls_prove_ticket(struct tls *t, const mbedtls_x509_crt *leaf, const struct cert_info *info);
+int64_t tls_proof_until_ms(const struct tls_proof *p); /* INT64_MAX for NULL */
+struct tls_proof *tls_proof_ref(struct tls_proof *p);  /* NULL is fine */
+void tls_proof_unref(struct tls_proof *p);             /* NULL is fine */
 
 /* ---- of which trust domain ---- */
 

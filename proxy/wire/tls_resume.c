@@ -38,7 +38,7 @@ struct slot {
     uint8_t *bytes; /* mbedTLS's form; holds the master secret */
     size_t n;
     char *peer_uri;
-    int64_t peer_not_after_ms;
+    struct tls_proof *proof;
 };
 
 static _Thread_local struct tls *current;
@@ -184,7 +184,7 @@ static int take_ticket(void *arg, mbedtls_ssl_session *session, unsigned char *b
     if ((session->MBEDTLS_PRIVATE(tls_version) != MBEDTLS_SSL_VERSION_TLS1_2 && !tls_resumes_13(t->context)) ||
         ((t->context->peer == TLS_PEER_REQUIRED || t->context->peer == TLS_PEER_CLIENT) && !x) ||
         (t->context->peer == TLS_PEER_NONE && x) ||
-        (x && tls_judge_leaf(t, x, &info, &err) != 0)) {
+        (x && (tls_judge_leaf(t, x, &info, &err) != 0 || !tls_prove_ticket(t, x, &info)))) {
         mbedtls_ssl_session_free(session);
         return MBEDTLS_ERR_SSL_SESSION_TICKET_EXPIRED;
     }
@@ -205,6 +205,7 @@ static void slot_free(struct slot *s)
     key_wipe(s->bytes, s->n);
     mem_free(s->bytes);
     mem_free(s->peer_uri);
+    tls_proof_unref(s->proof);
     mem_free(s);
 }
 
@@ -230,7 +231,7 @@ static bool slot_holds(const struct tls *t, const struct slot *s)
 {
     struct err err;
 
-    if (text_wall_ms() > s->peer_not_after_ms)
+    if (text_wall_ms() > tls_proof_until_ms(s->proof))
         return false;
     return t->context->peer != TLS_PEER_REQUIRED || tls_judge_uri(t, str_from(s->peer_uri), &err) == 0;
 }
@@ -246,8 +247,10 @@ void tls_offer_session(struct tls *t)
     pthread_mutex_lock(&t->context->lock);
     s = map_get(&t->context->sessions, str_from(t->session_key));
     if (s && slot_holds(t, s) && mbedtls_ssl_session_load(&session, s->bytes, s->n) == 0 &&
-        mbedtls_ssl_set_session(&t->ssl, &session) == 0)
+        mbedtls_ssl_set_session(&t->ssl, &session) == 0) {
         t->offered = true;
+        t->proof = tls_proof_ref(s->proof);
+    }
     pthread_mutex_unlock(&t->context->lock);
     mbedtls_ssl_session_free(&session);
 }
@@ -270,7 +273,7 @@ void tls_keep_session(struct tls *t)
     s = MEM_NEW(struct slot);
     s->bytes = mem_zalloc(n);
     s->peer_uri = str_dup(str_from(t->peer_uri));
-    s->peer_not_after_ms = t->peer_not_after_ms;
+    s->proof = tls_proof_ref(t->proof);
     if (mbedtls_ssl_session_save(&session, s->bytes, n, &s->n) != 0) {
         slot_free(s);
         goto out;

@@ -6,6 +6,7 @@
  */
 #include <string.h>
 
+#include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
 #include "pki/cert.h"
@@ -158,12 +159,12 @@ bool tls_has_expected_names(const struct tls *t)
     return t->expect && t->expect[0];
 }
 
-int tls_judge_leaf(const struct tls *t, const mbedtls_x509_crt *x, struct cert_info *info, struct err *err)
+static int judge_leaf(const struct tls *t, const mbedtls_x509_crt *x, bool checks_time, struct cert_info *info, struct err *err)
 {
     const struct tls_context *c = t->context;
     enum cert_role role = c->is_server ? CERT_CLIENT : CERT_SERVER;
 
-    if (cert_describe_x509(x, info, err) != 0 ||         (c->peer != TLS_PEER_ANY && cert_check_time(info, text_wall_ms(), err) != 0) ||
+    if (cert_describe_x509(x, info, err) != 0 || (checks_time && cert_check_time(info, text_wall_ms(), err) != 0) ||
         judge_revocation(c, x, err) != 0 || judge_pins(t, info, err) != 0)
         return -1;
     if (revoked_has(c->revoked, info->pin))
@@ -181,6 +182,25 @@ int tls_judge_leaf(const struct tls *t, const mbedtls_x509_crt *x, struct cert_i
     return 0;
 }
 
+int tls_judge_leaf(const struct tls *t, const mbedtls_x509_crt *x, struct cert_info *info, struct err *err)
+{
+    return judge_leaf(t, x, t->context->peer != TLS_PEER_ANY, info, err);
+}
+
+int tls_judge_leaf_again(const struct tls *t, struct tls_context *c, const mbedtls_x509_crt *x,
+                         struct cert_info *info, struct err *err)
+{
+    struct tls *probe = MEM_NEW(struct tls);
+    int rc;
+
+    probe->context = c;
+    probe->expect = t->expect;
+    probe->pins = t->pins;
+    rc = judge_leaf(probe, x, false, info, err);
+    mem_free(probe);
+    return rc;
+}
+
 /* The chain leads to the pinned root: nothing else is trusted yet. */
 static int judge_pinned(const struct tls *t, mbedtls_x509_crt *x, struct err *err)
 {
@@ -194,15 +214,14 @@ static int judge_pinned(const struct tls *t, mbedtls_x509_crt *x, struct err *er
     return rc;
 }
 
-/* Finds a valid path to one of the context's roots. */
-static int check_chain(struct tls *t, mbedtls_x509_crt *leaf, struct cert_path *path,
-                       struct err *err)
+int tls_check_chain(struct tls *t, mbedtls_x509_crt *leaf, struct cert_path *path, int64_t wall_ms,
+                    struct err *err)
 {
     const struct tls_context *c = t->context;
     const struct cert_trust trust = {
         .roots = cert_mbedtls(c->domains.roots ? c->domains.roots : creds_roots(c->creds)),
         .crl = creds_crl(c->creds) ? crl_mbedtls(creds_crl(c->creds)) : NULL,
-        .wall_ms = text_wall_ms(),
+        .wall_ms = wall_ms,
         .role = c->is_server ? CERT_CLIENT : CERT_SERVER,
         .checks_purpose = c->peer == TLS_PEER_WEB || tls_is_foreign_client(c->peer)};
     /* The SNI is a name of the peer only on the web, and only if no other names are expected. */
@@ -224,6 +243,7 @@ static int check_chain(struct tls *t, mbedtls_x509_crt *leaf, struct cert_path *
             return -1;
     }
     t->anchor = path->certs[path->count - 1];
+    t->path_until_ms = cert_path_until_ms(path, &trust);
     return 0;
 }
 
@@ -243,7 +263,7 @@ int tls_verify(void *arg, mbedtls_x509_crt *x, int depth, uint32_t *flags)
     path = collected;
     collected = (struct cert_path){0};
     if (c->peer != TLS_PEER_PINNED && c->peer != TLS_PEER_ANY)
-        rc = check_chain(t, x, &path, &err);
+        rc = tls_check_chain(t, x, &path, text_wall_ms(), &err);
     if (rc != 0 && path.flags != 0 && !tls_may_be_absent(c->peer)) {
         tls_fail_text(t, err.text);
         *flags = path.flags; /* mbedTLS chooses the alert by them */

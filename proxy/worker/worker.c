@@ -131,6 +131,7 @@ void worker_apply(struct worker *w, struct snapshot *s)
         w->labels_changes++;
 
     w->snap = snap_new(s);
+    w->trust_changes++;
     snap_unref(old);
     metrics_follow(&w->metrics, s);
     metrics_sweep(&w->metrics, loop_now_ms(w->loop));
@@ -201,6 +202,7 @@ void worker_set_creds(struct worker *w, struct str uri, struct creds *c, struct 
     tls_tickets_unref(id->tickets);
     id->creds = c;
     id->tickets = t;
+    w->trust_changes++;
     dispatch(w, WORKER_CREDS);
 }
 
@@ -211,6 +213,7 @@ void worker_drop_creds(struct worker *w, struct str uri)
     if (!id)
         return;
     identity_free(id);
+    w->trust_changes++;
     dispatch(w, WORKER_CREDS);
 }
 

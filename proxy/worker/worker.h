@@ -152,7 +152,8 @@ struct proxy_shared {
     struct plaintext plaintext;
     struct speakers speakers;
     struct draining *draining;
-    struct revoked *revoked; /* keys of ejected hosts */
+    struct revoked *revoked;        /* keys of ejected hosts */
+    atomic_bool keeps_former_roots; /* see proxy_keep_former_roots */
     /* see proxy/extension/wasm_link.c; NULL: extensions in WebAssembly cannot run */
     struct wasm_store *wasm;
     struct worker *workers;
@@ -175,6 +176,8 @@ struct worker {
     struct snap *snap;    /* current; NULL before the first */
     /* counts changes of own labels; older connections announced other ones */
     uint64_t labels_changes;
+    uint64_t trust_changes; /* counts snapshots and certificates; see trust.h */
+    bool owes_review;       /* some connections have not been reviewed since */
     struct list_node listeners, conns, tunnels, upstreams, parked;
     struct list_node unanswered; /* requests without a response yet, oldest first */
     struct map identities;       /* URI -> struct worker_identity * */

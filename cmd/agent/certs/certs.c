@@ -383,6 +383,7 @@ static bool take(struct certs *c, const struct node *root)
     bool host_changed = false, good = true;
     struct err err;
 
+    proxy_keep_former_roots(c->agent->proxy, !node_is_true(root, "distrustsFormerRoots"));
     for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
         struct svid *v = find(c, node_text(n, "identity"));
 

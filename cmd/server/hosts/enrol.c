@@ -515,6 +515,7 @@ static bool prepare_renewal(struct server_state *s, const struct enrol_renewal *
         *count += answer_request(s, n, renewal->host_id, &w, a, &rows[*count]);
     json_end(&w);
     json_str(&w, "roots", ca_roots_pem(s->ca));
+    json_bool(&w, "distrustsFormerRoots", !ca_is_cross_signed(s->ca));
     json_int(&w, "serverTime", loop_wall_ms(s->loop));
     json_end(&w);
     return true;

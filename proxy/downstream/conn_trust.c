@@ -1,0 +1,100 @@
+/* Applies proxy/worker/trust.h to connections: to their clients, and to the endpoints of tunnels.
+ *
+ * After a change of authorities every chain has to be verified again. That is done in slices,
+ * between which the worker serves; a connection that brings a request is reviewed at once.
+ */
+#include "proxy/downstream/conn_parts.h"
+
+#include "mesh/base/text.h"
+#include "proxy/downstream/tunnel.h"
+#include "proxy/downstream/wasm_relay.h"
+
+#define SLICE_MS 10
+
+static const struct io *client_io(const struct conn *c)
+{
+    if (c->relay)
+        return wasm_relay_client(c->relay);
+    if (c->io)
+        return c->io;
+    if (c->mux)
+        return mux_io(conn_mux(c));
+    return c->tunnel ? &c->tunnel->down : &c->client.codec->io;
+}
+
+static bool review_client(struct conn *c)
+{
+    struct worker *w = c->client.worker;
+    const struct snapshot *s = w->snap->root;
+    struct tls *tls = io_carrier(client_io(c))->tls;
+    const struct listener *now;
+
+    /* A stream whose connection has ended has no session any more, and gets no more bytes. */
+    if (c->client.info.kind == LISTENER_OUTBOUND || (c->is_stream && !tls))
+        return trust_review_client(w, &c->client.trust, NULL, NULL);
+    now = c->client.by_name ? snapshot_chain(s, &c->client.socket_at, c->client.info.sni)
+                            : client_listener(&c->client, s);
+    /* A plaintext port of a gateway has become one of TLS. */
+    if (now && now->kind == LISTENER_GATEWAY && now->reads_sni && !c->client.by_name)
+        return trust_lose(w, &c->client.trust);
+    return trust_review_client(w, &c->client.trust, tls, now);
+}
+
+bool conn_is_trusted(struct conn *c)
+{
+    return !trust_is_due(c->client.worker, &c->client.trust) || review_client(c);
+}
+
+static bool is_endpoint_trusted(struct tunnel *t)
+{
+    struct worker *w = t->worker;
+
+    return t->state != TUNNEL_RELAY || !trust_is_due(w, &t->trust) ||
+           trust_review_server(w, &t->trust, io_carrier(&t->up)->tls,
+                               snapshot_cluster(w->snap->root, t->info.cluster->name));
+}
+
+static void review(struct conn *c)
+{
+    if (!conn_is_trusted(c) || (c->tunnel && !is_endpoint_trusted(c->tunnel)))
+        conn_abort(c, OUTCOME_UNTRUSTED);
+    else if (c->state == CONN_HTTP && !c->client.codec->draining &&
+             trust_is_ending(c->client.worker, &c->client.trust))
+        conn_drain(c);
+}
+
+static bool is_due(const struct conn *c)
+{
+    const struct worker *w = c->client.worker;
+
+    if (c->aborted || (c->state != CONN_HTTP && c->state != CONN_TUNNEL && c->state != CONN_MUX))
+        return false;
+    return trust_is_due(w, &c->client.trust) ||
+           (c->tunnel && c->tunnel->state == TUNNEL_RELAY && trust_is_due(w, &c->tunnel->trust));
+}
+
+void conns_review_trust(struct worker *w)
+{
+    int64_t start_ms = text_wall_ms();
+
+    w->owes_review = false;
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
+        struct conn *c = CONTAINER(at, struct conn, link);
+        bool is_new = c->client.trust.changes != w->trust_changes;
+
+        if (!is_due(c))
+            continue;
+        review(c);
+        if (is_new && !c->aborted && (uint64_t)(text_wall_ms() - start_ms) >= SLICE_MS) {
+            w->owes_review = true;
+            worker_serve(w);
+            return;
+        }
+    }
+}
+
+void conns_resume_review(struct worker *w)
+{
+    if (w->owes_review)
+        conns_review_trust(w);
+}
