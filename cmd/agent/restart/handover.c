@@ -12,6 +12,7 @@
 #include "cmd/agent/restart/predecessor_callers.h"
 #include "cmd/agent/restart/predecessor_drain.h"
 #include "cmd/agent/restart/report.h"
+#include "cmd/agent/restart/successor.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -66,6 +67,8 @@ struct handover {
     uint64_t callers_sent;   /* the last change that the successor has */
     enum state state;
     bool is_unit_over;
+    bool asks_to_replace, knows_release, is_too_old; /* of the successor */
+    struct offload *asking;                          /* for its release */
 };
 
 struct packet {
@@ -232,6 +235,8 @@ struct handover *handover_connect(struct agent_state *a, const struct handover_h
         h->path[0] = 0; /* the path is too long, so a restart cuts connections */
     else if ((h->former = connect_agent(h->path, err)) < 0 && err->code != ERR_MISSING)
         log_warn("a running agent cannot be asked to hand over: %s", err->text);
+    if (h->former >= 0) /* a failure shows at the next packet */
+        (void)send_text(h->former, "release weft " WEFT_VERSION);
     if (h->former >= 0 && request(h->former, replace ? "hello replace" : "hello", err) == 0)
         return h;
     if (h->former >= 0 && err->code == ERR_IO && (replace || master_is_running())) {
@@ -611,6 +616,8 @@ static void lose_successor(struct handover *h)
         return;
     }
     watch_close(&h->successor);
+    offload_cancel(h->asking);
+    h->asking = NULL;
     if (h->is_unit_over) {
         h->hooks->stop(a->owner);
         return;
@@ -624,6 +631,44 @@ static void lose_successor(struct handover *h)
         h->hooks->resume(a->owner);
 }
 
+static bool expects_successor(const struct handover *h)
+{
+    return !h->agent->is_stopping &&
+           (h->state == EXPECTING || (h->asks_to_replace && !master_is_running()));
+}
+
+static void greet_successor(struct handover *h)
+{
+    if (expects_successor(h) && h->is_too_old) {
+        log_warn("not handing over to a release before " SUCCESSOR_OLDEST);
+        send_reply(h, h->successor.fd, false,
+                   "a release before " SUCCESSOR_OLDEST
+                   " would cut its connections: stop it first");
+        return;
+    }
+    send_reply(h, h->successor.fd, expects_successor(h),
+               master_is_running() ? "restart its unit instead"
+                                   : "stop it first, or take over from it by --replace");
+}
+
+static void on_release_known(void *owner, void *data, const struct err *failure)
+{
+    struct handover *h = owner;
+
+    h->asking = NULL;
+    h->is_too_old = !failure && *(const bool *)data;
+    greet_successor(h);
+}
+
+static void take_hello(struct handover *h, bool asks_to_replace)
+{
+    h->asks_to_replace = asks_to_replace;
+    if (h->knows_release || !expects_successor(h))
+        greet_successor(h);
+    else if (!h->asking)
+        h->asking = successor_ask(h->agent->loop, h->successor.fd, on_release_known, h);
+}
+
 static void serve_successor(struct handover *h, const struct packet *p)
 {
     struct str rest;
@@ -631,13 +676,11 @@ static void serve_successor(struct handover *h, const struct packet *p)
 
     if (is_command(p, "await", &rest)) {
         send_reply(h, h->successor.fd, await(h), "it has no successor to wait for");
+    } else if (is_command(p, "release", &rest)) {
+        h->knows_release = true;
+        h->is_too_old = successor_version_is_too_old(rest);
     } else if (is_command(p, "hello", &rest)) {
-        send_reply(
-            h, h->successor.fd,
-            !h->agent->is_stopping &&
-                (h->state == EXPECTING || (str_eq(rest, STR("replace")) && !master_is_running())),
-            master_is_running() ? "restart its unit instead"
-                                : "stop it first, or take over from it by --replace");
+        take_hello(h, str_eq(rest, STR("replace")));
     } else if (is_command(p, "take", &rest)) {
         if (hand_over(h))
             lose_successor(h);
@@ -693,6 +736,7 @@ static void accept_successor(struct handover *h)
     }
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &wait,
                      sizeof(wait)); /* do not block on a hung successor */
+    h->knows_release = h->is_too_old = false;
     watch_init(&h->successor, &h->task, fd, NOTE_SUCCESSOR, 0);
     watch_want(&h->successor, true, false);
 }
@@ -818,6 +862,7 @@ void handover_free(struct handover *h)
         forget_predecessor(h, i);
     timer_stop(&h->sync_timer);
     timer_stop(&h->overdue_timer);
+    offload_cancel(h->asking);
     problem_clear(&h->overdue);
     task_forget(&h->task);
     buf_done(&h->tickets);

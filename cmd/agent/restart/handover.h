@@ -2,6 +2,7 @@
  * an upgrade, and with `weft agent run --replace`.
  *
  *     new agent      old agent
+ *     release   ->   notes it, and will refuse one that is too old (successor.h)
  *     hello     ->   agrees after a stop that is a restart (master.h), or with --replace
  *     take      ->   saves its state, then passes its listening sockets, the owner of the capture
  *                    table, and its ticket keys. If the new agent fails from here up to "serving",

@@ -1,0 +1,23 @@
+#include "test/test.h"
+
+#include "cmd/agent/restart/successor.h"
+
+TEST(only_a_release_before_the_oldest_is_too_old)
+{
+    static const struct {
+        const char *text;
+        bool is_too_old;
+    } rows[] = {
+        {"weft 0.1.0\n", true}, /* also what 0.2.0 prints */
+        {"weft 0.2.9 (commit 0)\n", true},
+        {"weft " SUCCESSOR_OLDEST " (commit 0, mbedTLS 3.6.7)\n", false},
+        {"weft 0.10.0\n", false},
+        {"weft 1.0.0\n", false},
+        {"weft unknown\n", false},
+        {"other 0.1.0\n", false},
+        {"", false},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++)
+        CHECK_INT(successor_version_is_too_old(str_from(rows[i].text)), rows[i].is_too_old);
+}
