@@ -24,7 +24,7 @@ static step_fn on_extend, on_http, on_tunnel, on_flush, on_closed;
 
 #define ALERT_MS  1000  /* for a client to read why it is refused, and close */
 #define READY_MS  90000 /* longer than the client keeps it */
-#define QUEUE_MS  250   /* for other connections to end */
+#define QUEUE_MS  250   /* for other connections to end or free memory */
 #define EXTEND_MS 30000 /* for modules to let a connection go on */
 /* then it takes no further stream, so that firewalls and balancers see the caller again */
 #define MUX_AGE_MS 600000
@@ -40,7 +40,7 @@ static const struct {
     [CONN_HEADER]    = {"header",    conn_on_header,    TO(ACCEPT) | TO(CLOSED),                          LIMIT_SNIFF_MS},
     [CONN_QUEUE]     = {"queue",     conn_on_queue,     TO(ACCEPT) | TO(CLOSED),                          QUEUE_MS},
     [CONN_PARK]      = {"park",      conn_on_park,      TO(ACCEPT) | TO(CLOSED),                          LIMIT_PENDING_MS},
-    [CONN_SNIFF]     = {"sniff",     conn_on_sniff,     TO(PARK) | TO(ALERT) | TO(HANDSHAKE) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_SNIFF_MS},
+    [CONN_SNIFF]     = {"sniff",     conn_on_sniff,     TO(QUEUE) | TO(PARK) | TO(ALERT) | TO(HANDSHAKE) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_SNIFF_MS},
     [CONN_ALERT]     = {"alert",     conn_on_alert,     TO(CLOSED),                                       ALERT_MS},
     [CONN_HANDSHAKE] = {"handshake", conn_on_handshake, TO(ALERT) | TO(READY) | TO(LABELS) | TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_HANDSHAKE_MS},
     [CONN_READY]     = {"ready",     conn_on_ready,     TO(LABELS) | TO(CLOSED),                          READY_MS},

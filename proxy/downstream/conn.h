@@ -23,7 +23,7 @@ struct wasm_relay;
 enum conn_state {
     CONN_ACCEPT,
     CONN_HEADER, /* of the PROXY protocol */
-    CONN_QUEUE,  /* its service or its client has too many connections */
+    CONN_QUEUE,  /* its service or client has too many connections, or memory is short */
     CONN_PARK,
     CONN_SNIFF,
     CONN_ALERT, /* its server name or its handshake was refused */

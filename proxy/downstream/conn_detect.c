@@ -63,18 +63,23 @@ static enum conn_state park(struct conn *c, struct str service)
     return CONN_PARK;
 }
 
-/* A short wait lets a burst pass, and slows a client that reconnects at once. */
 static enum conn_state queue(struct conn *c)
+{
+    snap_unref(c->snap); /* conn_on_accept takes the current one again */
+    c->snap = NULL;
+    c->client.info.listener = NULL;
+    return CONN_QUEUE;
+}
+
+/* A short wait lets a burst pass, and slows a client that reconnects at once. */
+static enum conn_state wait_for_share(struct conn *c)
 {
     if (c->has_queued || !shares_allow_waiting(c->client.worker)) {
         shares_report_refusal(c);
         return refuse(c, OUTCOME_OVERLOAD);
     }
     c->has_queued = true;
-    snap_unref(c->snap); /* conn_on_accept takes the current one again */
-    c->snap = NULL;
-    c->client.info.listener = NULL;
-    return CONN_QUEUE;
+    return queue(c);
 }
 
 enum conn_state conn_on_queue(struct conn *c)
@@ -140,7 +145,7 @@ enum conn_state conn_on_accept(struct conn *c)
     if (c->client.info.kind == LISTENER_GATEWAY && !admit(c))
         return refuse(c, OUTCOME_SOURCE_FULL);
     if (c->client.info.kind != LISTENER_GATEWAY && !shares_enter(c))
-        return queue(c);
+        return wait_for_share(c);
     if (c->client.info.listener->is_pending)
         return park(
             c, snapshot_awaited(c->snap->root, c->client.info.listener, &c->client.info.original));
@@ -227,8 +232,11 @@ static enum conn_state start_tls(struct conn *c)
                                    is_mesh_tls(c) ? NULL : c->client.info.listener)
            : NULL;
     struct err err;
-    struct tls *tls = context ? tls_new(context, STR_NONE, STR_NONE, &err) : NULL;
+    struct tls *tls;
 
+    if (!overload_admits_connection(c->client.worker, true))
+        return queue(c);
+    tls = context ? tls_new(context, STR_NONE, STR_NONE, &err) : NULL;
     if (!tls) {
         log_warn("refusing TLS at %.*s: there is no certificate %.*s yet",
                  STR_ARG(c->client.info.listener->name), STR_ARG(creds));

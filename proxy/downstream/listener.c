@@ -91,14 +91,19 @@ bool listener_is_full(const struct worker *w)
     return atomic_load_explicit(&w->load, memory_order_relaxed) >= w->proxy->admission.per_worker || overload_is_closed(&w->proxy->overload);
 }
 
+static void pause_for(struct listener_socket *l, int64_t ms)
+{
+    watch_want(&l->watch, false, false);
+    timer_in(&l->pause, ms);
+}
+
 static void pause_accept(struct listener_socket *l)
 {
     bool has_evicted = conn_evict(l->worker) > 0;
 
     if (!has_evicted && !overload_is_closed(&l->worker->proxy->overload))
         shares_report_full(l->worker);
-    watch_want(&l->watch, false, false);
-    timer_in(&l->pause, has_evicted ? ROOM_MS : PAUSE_MS);
+    pause_for(l, has_evicted ? ROOM_MS : PAUSE_MS);
 }
 
 static void run(struct task *t, unsigned notes)
@@ -117,6 +122,10 @@ static void run(struct task *t, unsigned notes)
         fd = accept4(l->watch.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) {
             dispatch(l, fd);
+            if (overload_admits_connection(l->worker, true))
+                continue;
+            pause_for(l, OVERLOAD_SOON_MS);
+            return;
         } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
             pause_accept(l);
             return;

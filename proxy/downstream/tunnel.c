@@ -600,7 +600,8 @@ static enum tunnel_state on_flush(struct tunnel *t)
     if ((left > 0 || !(from->failed || from->eof_in)) && !io_is_broken(to)) {
         t->up_empty = t->down_empty = false; /* the next read reports the failure */
         poll_progress(t, left);
-        if (now(t) - t->moved_ms < LIMIT_FLUSH_MS)
+        if (now(t) - t->moved_ms < LIMIT_FLUSH_MS ||
+            (now(t) - t->moved_ms < LIMIT_WRITE_STALL_MS && io_is_silent(to)))
             return TUNNEL_FLUSH;
     }
     return end(t, t->is_up_broken ? upstream_failure(t) : OUTCOME_CLIENT_GONE);

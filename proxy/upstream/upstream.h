@@ -67,7 +67,7 @@ struct upstream_wait {
     /* the endpoint took the connection for plaintext and sent a greeting */
     bool was_greeted;
     /* upstream_queue.c's */
-    bool is_queued, is_counted;
+    bool is_queued, is_counted, is_dialling;
     struct list_node link; /* in view->queue, or in up->waits */
     struct pool *pool;
     struct cluster_view *view; /* NULL: it does not wait for room or for a new connection */

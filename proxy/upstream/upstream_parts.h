@@ -13,6 +13,7 @@
 struct upstream_slot {
     struct map pools; /* transport key -> struct pool * */
     struct pool_memo *pool_memos;
+    size_t dials;        /* waiters whose new connection is not ready yet */
     size_t caller_idle;  /* idle connections in pools that belong to one caller */
     size_t dialled_idle; /* idle connections to addresses that are not endpoints */
     struct map agent_peers; /* transport key -> struct agent_peer * */

@@ -9,6 +9,10 @@
 #include "mesh/base/mem.h"
 #include "proxy/upstream/upstream_parts.h"
 
+#define FEW_CONNECTIONS 32u /* of a cluster in a worker, with the requests that wait for them */
+#define SHARE_FACTOR    8u  /* times the descriptors that are left */
+#define BUDGET_PER_DIAL (256u << 10) /* so that handshakes take about a quarter of it */
+
 struct wake {
     struct post post;
     struct worker *worker;
@@ -61,11 +65,31 @@ static void wake_others(struct worker *w, struct breaker *b)
 
 /* ---- slots ---- */
 
-static bool take_slot(struct cluster_view *v, const struct cluster_limits *l)
+/* Requests by HTTP/2 can each need a connection, far more than there is memory or descriptors for.
+ * A cluster that has many leaves some room to the others. Bare connections cannot wait, and have
+ * been admitted with their client's. */
+static bool has_resources(const struct upstream_wait *wait)
 {
+    struct worker *w = wait->worker;
+    uint64_t held = wait->view->users - wait->view->waiting;
+    uint64_t room = 2 * (uint64_t)w->proxy->admission.per_worker, used;
+
+    if (!wait->pool || held <= FEW_CONNECTIONS)
+        return true;
+    if (upstream_slot(w)->dials > w->watch.budget.limit / BUDGET_PER_DIAL)
+        return false;
+    used = atomic_load_explicit(&w->load, memory_order_relaxed) +
+           atomic_load_explicit(&w->live.tunnels, memory_order_relaxed) +
+           atomic_load_explicit(&w->live.upstreams, memory_order_relaxed);
+    return held <= SHARE_FACTOR * (room - MIN(room, used)) && overload_admits_connection(w, false);
+}
+
+static bool take_slot(const struct upstream_wait *wait, const struct cluster_limits *l)
+{
+    struct cluster_view *v = wait->view;
     struct upstream *idle;
 
-    if (breaker_take(v->breaker, BREAKER_CONNECTIONS, l))
+    if (has_resources(wait) && breaker_take(v->breaker, BREAKER_CONNECTIONS, l))
         return true;
     idle = longest_idle(v);
     if (!idle)
@@ -131,7 +155,12 @@ void queue_forget(struct upstream_wait *wait)
     queue_leave(wait);
     if (wait->is_counted)
         breaker_leave(wait->view->breaker, BREAKER_PENDING);
-    wait->is_counted = false;
+    if (wait->is_dialling) {
+        upstream_slot(wait->worker)->dials--;
+        if (!list_is_empty(&upstream_slot(wait->worker)->waiting_clusters))
+            worker_serve(wait->worker);
+    }
+    wait->is_counted = wait->is_dialling = false;
     wait->view->users--;
     wait->view = NULL;
 }
@@ -142,6 +171,8 @@ static void dial(struct upstream_wait *wait, struct cluster_view *v)
     struct worker *w = wait->worker;
 
     v->users++; /* the slot's */
+    upstream_slot(w)->dials += !wait->is_dialling;
+    wait->is_dialling = true;
     if (!upstream_dial(wait))
         upstream_gone(w, v);
 }
@@ -166,7 +197,7 @@ void queue_start(struct upstream_wait *wait)
             : NULL;
     if (u)
         upstream_give(u, wait);
-    else if (v->waiting == 0 && take_slot(v, &c->limits))
+    else if (v->waiting == 0 && take_slot(wait, &c->limits))
         dial(wait, v);
     else if (wait->pool) /* bare connections do not wait */
         join(wait);
@@ -189,7 +220,7 @@ static void serve_view(struct worker *w, struct cluster_view *v)
     while (!list_is_empty(&v->queue)) {
         struct upstream_wait *wait = CONTAINER(v->queue.next, struct upstream_wait, link);
 
-        if (!take_slot(v, limits_now(w, wait)))
+        if (!take_slot(wait, limits_now(w, wait)))
             return;
         queue_leave(wait);
         v->served_own = true;

@@ -8,15 +8,16 @@
 #include "proxy/wire/bytes.h"
 #include "proxy/worker/worker.h"
 
-#define LOOK_MS       1000 /* check interval while memory is plentiful */
-#define LOOK_LEAST    20
-#define FILL_BYTES    (512u << 10) /* bytes that the process may allocate in 1 ms */
-#define TRIM_MS       100
-#define BUDGET_LEAST  (1u << 20) /* of a worker */
-#define RESERVE_LEAST (8u << 20) /* at most a quarter; closing connections needs memory */
-#define SHARE_MORE    32u        /* of OVERLOAD_ALL */
-#define SHARE_LESS    16u
-#define SHARE_MOST    224u /* the remaining requests measure the delay */
+#define LOOK_MS          1000         /* check interval while memory is plentiful */
+#define FILL_BYTES       (512u << 10) /* bytes that the process may allocate in 1 ms */
+#define TRIM_MS          100
+#define BUDGET_LEAST     (1u << 20)  /* of a worker */
+#define RESERVE_LEAST    (8u << 20)  /* at most a quarter; closing connections needs memory */
+#define CONNECTION_BYTES (64u << 10) /* during its TLS handshake */
+#define TRICKLE_BYTES    (4u * CONNECTION_BYTES) /* of a worker, for each reading */
+#define SHARE_MORE       32u                     /* of OVERLOAD_ALL */
+#define SHARE_LESS       16u
+#define SHARE_MOST       224u /* the remaining requests measure the delay */
 
 /* ---- decisions ---- */
 
@@ -100,6 +101,8 @@ static void set_budget(struct overload *o, const struct memory_use *use)
 
     atomic_store_explicit(&o->budget, overload_budget(use, buffered), memory_order_relaxed);
     atomic_store_explicit(&o->shortage, overload_shortage(use), memory_order_relaxed);
+    atomic_store_explicit(&o->spare, use->available - MIN(use->available, 2 * reserve(use)),
+                          memory_order_relaxed);
     atomic_fetch_add_explicit(&o->readings, 1, memory_order_release);
 }
 
@@ -122,7 +125,7 @@ static int64_t check_memory(struct overload *o, int64_t now_ms)
                           "memory was short, and new requests got 503: give the agent more memory "
                           "(MemoryMax), or spread its load");
     next_ms = (int64_t)MIN(use.available / FILL_BYTES, (uint64_t)LOOK_MS);
-    return MAX(next_ms, LOOK_LEAST);
+    return MAX(next_ms, OVERLOAD_SOON_MS);
 }
 
 /* Check the memory if that is due and no other worker is doing it. */
@@ -134,7 +137,7 @@ static int64_t next_memory_check(struct overload *o, int64_t now_ms)
         due = now_ms + check_memory(o, now_ms);
         atomic_store_explicit(&o->read_ms, due, memory_order_relaxed);
     }
-    return MIN(MAX(due - now_ms, (int64_t)LOOK_LEAST), (int64_t)LOOK_MS);
+    return MIN(MAX(due - now_ms, (int64_t)OVERLOAD_SOON_MS), (int64_t)LOOK_MS);
 }
 
 /* ---- a worker's watch ---- */
@@ -181,6 +184,11 @@ static void take_budget(struct worker *w)
     watch->budget.limit = (size_t)MIN(MAX(part, (uint64_t)BUDGET_LEAST), (uint64_t)SIZE_MAX / 2);
     watch->shortage =
         (size_t)(atomic_load_explicit(&o->shortage, memory_order_relaxed) / w->proxy->worker_count);
+    part = atomic_load_explicit(&o->spare, memory_order_relaxed) / w->proxy->worker_count;
+    watch->spare = (size_t)MIN(part, (uint64_t)SIZE_MAX / 2) + TRICKLE_BYTES;
+    if (watch->has_deferred)
+        worker_serve(w);
+    watch->has_deferred = false;
     budget_enter(&watch->budget);
     if (watch->shortage > 0 || budget_is_tight())
         task_wake(watch->budget.task, BUDGET_NOTE_FULL);
@@ -239,7 +247,7 @@ void overload_watch(struct worker *w)
         task_init(&o->task, w->loop, check_load);
         timer_init(&o->timer, &o->task, 1);
     }
-    o->due_ms = loop_now_ms(w->loop) + LOOK_LEAST;
+    o->due_ms = loop_now_ms(w->loop) + OVERLOAD_SOON_MS;
     o->late_since_ms = 0;
     take_budget(w);
     timer_set(&o->timer, o->due_ms);
@@ -251,6 +259,25 @@ void overload_stop(struct worker *w)
         return;
     timer_stop(&w->watch.timer);
     task_forget(&w->watch.task);
+}
+
+bool overload_admits_connection(struct worker *w, bool may_trickle)
+{
+    struct overload_watch *o = &w->watch;
+
+    if (o->readings == 0 || o->timer.at_ms == 0) /* nobody watches the memory */
+        return true;
+    if (o->spare >= CONNECTION_BYTES + (may_trickle ? 0 : TRICKLE_BYTES)) {
+        o->spare -= CONNECTION_BYTES;
+        return true;
+    }
+    if (!o->has_deferred) {
+        atomic_store_explicit(&w->proxy->overload.read_ms, 0, memory_order_relaxed);
+        o->due_ms = MIN(o->due_ms, loop_now_ms(w->loop) + OVERLOAD_SOON_MS);
+        timer_set(&o->timer, o->due_ms);
+    }
+    o->has_deferred = true;
+    return false;
 }
 
 bool overload_refuses(struct worker *w)

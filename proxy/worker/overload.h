@@ -21,6 +21,7 @@
 
 #define OVERLOAD_LATE_MS     500
 #define OVERLOAD_LATE_FOR_MS 3000
+#define OVERLOAD_SOON_MS     20
 #define OVERLOAD_RETRY_S     "5"
 #define OVERLOAD_ALL         256u /* a share of 1 */
 
@@ -42,6 +43,7 @@ struct overload {
     atomic_ullong buffered;  /* bytes in the buffers of all workers */
     atomic_ullong budget;    /* for those */
     atomic_ullong shortage;  /* bytes to be freed, so that no request need be refused */
+    atomic_ullong spare;     /* bytes that are free beyond that */
     atomic_uint readings;    /* counts the checks of memory */
 };
 
@@ -51,16 +53,22 @@ struct overload_watch {
     struct timer timer;
     int64_t due_ms;
     int64_t late_since_ms; /* 0: the last check was on time */
+    bool has_deferred;     /* a connection waits for the next reading */
     unsigned share;        /* of new requests refused for lack of CPU */
     struct budget budget;  /* proxy/downstream/pressure.c has its task */
     size_t buffered;       /* its part of overload.buffered */
     size_t shortage;       /* its part of overload.shortage, until that is freed */
+    size_t spare;          /* its part of overload.spare, less new connections since the reading */
     unsigned readings;     /* that it has seen */
 };
 
 void overload_init(struct overload *o, bool is_on);
 void overload_watch(struct worker *w); /* called for each new connection */
 void overload_stop(struct worker *w);  /* for proxy.c's table */
+/* Account for a new connection, whose memory the last reading does not show. False: wait for the
+ * next one, which comes within OVERLOAD_SOON_MS and calls worker_serve. `may_trickle`: a few are
+ * admitted even while memory is short. */
+bool overload_admits_connection(struct worker *w, bool may_trickle);
 /* Is this new request refused? Call only if worker.refused_share is not 0. */
 bool overload_refuses(struct worker *w);
 static inline bool overload_is_closed(const struct overload *o)

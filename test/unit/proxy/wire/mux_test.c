@@ -6,7 +6,9 @@
 
 #include "mesh/base/random.h"
 #include "mesh/os/problems.h"
+#include "proxy/wire/budget.h"
 #include "proxy/wire/mux.h"
+#include "proxy/wire/silence.h"
 #include "proxy/wire/tls.h"
 #include "test/unit/fixtures/pki_world.h"
 
@@ -294,6 +296,72 @@ TEST(a_stalled_stream_holds_one_window_and_delays_no_other)
     w.far[0].is_deaf = false;
     say(&w.far[0], 0, false);
     AWAIT(w.far[0].received == 4 * MUX_WINDOW);
+    finish();
+}
+
+TEST(a_tight_budget_limits_what_a_stalled_stream_is_sent_until_it_eases)
+{
+    struct bytes ballast = {0};
+    struct budget budget;
+    struct end *near;
+
+    begin();
+    budget_init(&budget, &w.task);
+    budget.limit = 4u << 20;
+    budget_enter(&budget);
+    (void)bytes_begin(&ballast, budget.limit / 4);
+    near = open_stream();
+    say(near, MUX_WINDOW, false);
+    AWAIT(w.far[0].received == MUX_WINDOW);
+    w.far[0].is_deaf = true;
+    say(near, 2 * MUX_WINDOW, false);
+    turns(w.loop, 50);
+    CHECK(near->io.bytes_out > MUX_WINDOW && near->io.bytes_out <= MUX_WINDOW + BUDGET_TIGHT_BYTES);
+    bytes_done(&ballast);
+    (void)open_stream(); /* any frame makes the server look at its budget */
+    AWAIT(near->io.bytes_out > 2 * MUX_WINDOW - BUDGET_TIGHT_BYTES);
+    budget_leave(&budget);
+    finish();
+}
+
+TEST(a_full_budget_pauses_reading_until_it_is_resumed)
+{
+    struct bytes ballast = {0};
+    struct budget budget;
+    struct end *near;
+
+    begin();
+    near = open_stream();
+    budget_init(&budget, &w.task);
+    budget.limit = 1u << 20;
+    budget_enter(&budget);
+    (void)bytes_begin(&ballast, budget.limit);
+    say(near, 10, false);
+    AWAIT(w.far[0].received == 10); /* a short message passes */
+    say(near, MUX_WINDOW, false);
+    AWAIT(!list_is_empty(&budget.paused));
+    bytes_done(&ballast);
+    turns(w.loop, 50);
+    CHECK(w.far[0].received < MUX_WINDOW);
+    budget_resume(&budget);
+    AWAIT(w.far[0].received == 10 + MUX_WINDOW);
+    budget_leave(&budget);
+    finish();
+}
+
+TEST(abandoning_fails_only_the_streams_that_were_not_accepted)
+{
+    struct end *established, *late;
+
+    begin();
+    established = open_stream();
+    late = start_stream();
+    mux_abandon(w.client);
+    CHECK(io_connected(&late->io) == IO_FAILED && !mux_has_room(w.client));
+    say(established, 1000, true);
+    AWAIT(w.far[0].ended);
+    CHECK_INT(w.far[0].received, 1000);
+    CHECK_INT(io_unconfirmed(&established->io), 0);
     finish();
 }
 

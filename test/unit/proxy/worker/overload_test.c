@@ -139,3 +139,18 @@ TEST(the_tightest_of_host_and_control_groups_counts)
     snprintf(command, sizeof(command), "rm -r %s", folder);
     CHECK_INT(system(command), 0);
 }
+
+TEST(buffers_get_half_of_what_they_hold_or_is_free_beyond_the_reserve)
+{
+    const uint64_t mb = 1u << 20;
+    const struct memory_use idle = {8 * mb, 56 * mb}, filled = {32 * mb, 32 * mb},
+                            tight = {54 * mb, 10 * mb}, gone = {64 * mb, 0};
+
+    CHECK_INT(overload_budget(&idle, 0), 24 * mb);
+    CHECK_INT(overload_budget(&filled, 24 * mb), 24 * mb); /* using it does not change it */
+    CHECK_INT(overload_budget(&filled, 0), 12 * mb);
+    CHECK_INT(overload_budget(&gone, mb), 0);
+    CHECK_INT(overload_shortage(&filled), 0);
+    CHECK_INT(overload_shortage(&tight), 6 * mb);
+    CHECK_INT(overload_memory_level(OVERLOAD_NONE, &tight), OVERLOAD_NONE);
+}
