@@ -56,6 +56,7 @@ enum outcome attempt_open(struct exchange *x, bool fresh)
                     &a->to))
         return x->info.cluster->kind == CLUSTER_NOWHERE ? OUTCOME_UNKNOWN_HOST
                                                         : OUTCOME_NO_ENDPOINT;
+    pick_observe(&a->to, &a->observed, false);
     x->info.endpoint = a->to.endpoint;
     x->info.upstream_host = a->to.addr;
     x->info.upstream_local = (struct addr){0};
@@ -142,6 +143,8 @@ static void judge(struct attempt *a, enum outlier_result result, unsigned status
     struct cluster_view *v;
 
     a->is_judged = true;
+    adaptive_end(&a->observed,
+                 result == OUTLIER_ANSWER ? adaptive_result_of(status) : ADAPTIVE_FAILED, now_ms);
     if (!c->outlier.is_on || !a->exchange->info.endpoint)
         return;
     v = worker_view(a->worker, c);
@@ -187,11 +190,27 @@ static void judge_end(struct attempt *a, enum outcome why)
         judge(a, OUTLIER_ANSWER, answered_status(a));
 }
 
+/* The ends that the balancer judges differently from outlier detection. A failed connect costs
+ * the caller nothing, and is left to reach.c. */
+static void observe_end(struct attempt *a, enum outcome why)
+{
+    bool is_given_up = why == OUTCOME_CLIENT_GONE || why == OUTCOME_REQUEST_TIMEOUT ||
+                       why == OUTCOME_TRY_TIMEOUT;
+    int64_t now_ms = loop_now_ms(a->worker->loop);
+
+    if (is_given_up && is_awaited(a))
+        adaptive_end(&a->observed, ADAPTIVE_ABANDONED, now_ms);
+    else if (!a->stream || why == OUTCOME_CONNECT_FAILED)
+        adaptive_end(&a->observed, ADAPTIVE_UNKNOWN, now_ms);
+}
+
 void attempt_close(struct attempt *a, enum outcome why)
 {
     lost_flow_stop(a);
     count_end(a, why);
+    observe_end(a, why);
     judge_end(a, why);
+    adaptive_end(&a->observed, ADAPTIVE_UNKNOWN, loop_now_ms(a->worker->loop));
     a->exchange->attempt = NULL;
     a->exchange->info.upstream = NULL;
     if (a->stream)

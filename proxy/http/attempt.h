@@ -19,6 +19,7 @@ struct attempt {
     struct upstream_wait wait;
     struct timer timer; /* per try */
     struct picked to;
+    struct adaptive_call observed;
     struct stream *stream; /* NULL until connected */
     struct breaker *counted; /* for upstream_request_end */
     bool head_sent, reused, timed_out;

@@ -28,6 +28,7 @@ static void release_endpoint(struct call *c)
     if (!c->stream)
         upstream_cancel(&c->wait);
     upstream_request_end(&c->counted);
+    adaptive_end(&c->observed, ADAPTIVE_UNKNOWN, loop_now_ms(c->worker->loop));
     pick_end(&c->to);
     timer_stop(&c->timer);
     stat_sub(&c->worker->live.attempts, 1);
@@ -60,8 +61,13 @@ static void end(struct call *c, enum outcome why)
         call_close(c);
         return;
     }
-    if (c->stream)
+    if (c->stream) {
         report_result(c, OUTLIER_CONNECTED, 0);
+        adaptive_end(&c->observed,
+                     why == OUTCOME_ANSWERED ? adaptive_result_of(c->stream->in_head.status)
+                                             : ADAPTIVE_FAILED,
+                     loop_now_ms(c->worker->loop));
+    }
     if (c->stream && why == OUTCOME_ANSWERED)
         report_result(c, OUTLIER_ANSWER, c->stream->in_head.status);
     else if (why != OUTCOME_OVERFLOW) /* a local limit is not the endpoint's fault */
@@ -178,6 +184,8 @@ struct call *call_open(struct worker *w, const struct call_options *o)
     c->worker = w;
     c->snap = snap_ref(o->snap);
     c->to = to;
+    if (o->owner) /* nobody waits for a mirrored request */
+        pick_observe(&c->to, &c->observed, false);
     c->owner = o->owner;
     c->note = o->note;
     c->answer_max = o->answer_max;

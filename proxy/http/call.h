@@ -50,6 +50,7 @@ struct call {
     struct task *owner;
     unsigned note;
     struct picked to;
+    struct adaptive_call observed;
     struct upstream_wait wait;
     struct stream *stream; /* NULL until connected; its in_head and in_trailers are the answer's */
     struct breaker *counted;

@@ -43,7 +43,7 @@ static size_t pick_round_robin(struct cluster_view *v, const struct balance_leve
 
 static unsigned load_of(const struct cluster_view *v, size_t place)
 {
-    return atomic_load_explicit(&v->blocks[v->levels.order[place]]->active, memory_order_relaxed);
+    return endpoint_block_load(v->blocks[v->levels.order[place]]);
 }
 
 /* Two choices by weight, then the one with fewer active requests for its weight; of two idle ones the first, so that

@@ -22,6 +22,7 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/list.h"
 #include "mesh/base/map.h"
+#include "proxy/upstream/adaptive.h"
 #include "proxy/upstream/balance_levels.h"
 #include "proxy/upstream/breaker.h"
 #include "proxy/upstream/outlier.h"
@@ -46,6 +47,7 @@ struct endpoint_block {
     atomic_uint failed_connects; /* in a row */
     atomic_bool is_away;         /* its host is reported dead: away.h */
     unsigned ejection_count;     /* under the outlier_detector's lock */
+    struct adaptive_record adaptive;
 };
 
 struct cluster_table {
@@ -88,6 +90,9 @@ struct cluster_view {
     int64_t now_ms;               /* time of the last use */
     struct balance_levels levels; /* of `set`; see balance_levels_now */
     uint64_t cursor;              /* round robin, randomly seeded */
+    /* adaptive.c's */
+    struct list_node young_calls; /* struct adaptive_call, the oldest first */
+    int64_t reviewed_ms;
     /* upstream_queue.c's, for this worker's connections */
     unsigned users;   /* connections and waiters that refer to this view */
     unsigned waiting; /* requests in `queue` */
@@ -117,6 +122,8 @@ struct endpoint_block *endpoint_block_ref(struct endpoint_block *b);
 void endpoint_block_unref(struct endpoint_block *b); /* NULL is fine */
 void endpoint_block_begin(struct endpoint_block *b); /* one more request or tunnel */
 void endpoint_block_end(struct endpoint_block *b);
+/* Its active calls, without those that the adaptive balancer has found late. */
+unsigned endpoint_block_load(const struct endpoint_block *b);
 
 /* Return a reference to the cluster's counters, creating them if needed. */
 struct breaker *cluster_breaker(struct cluster_table *t, struct str cluster);

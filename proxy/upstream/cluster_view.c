@@ -81,6 +81,7 @@ struct cluster_view *cluster_view_get(struct map *views, struct cluster_table *t
         v->breaker = cluster_breaker(t, c->name);
         v->outlier_detector = cluster_detector(t, c->name);
         v->cursor = seed >> 8;
+        list_init(&v->young_calls);
         list_init(&v->queue);
         list_init(&v->idle);
         list_init(&v->waiting_clusters);
@@ -105,6 +106,8 @@ struct endpoint_block *cluster_view_here(struct cluster_view *v, struct cluster_
 
 static void view_free(struct cluster_view *v)
 {
+    while (!list_is_empty(&v->young_calls)) /* they may outlive the view */
+        list_remove(v->young_calls.next);
     view_clear(v);
     endpoint_block_unref(v->here);
     breaker_unref(v->breaker);

@@ -8,6 +8,7 @@
 #include "proxy/upstream/cluster.h"
 
 #define EJECTION_MS_MAX 300000 /* Envoy's max_ejection_time */
+#define COUNTED_RUN_MAX 10u    /* the balancer does not wait for a longer run of failures */
 
 struct outlier_detector *outlier_detector_new(struct str name)
 {
@@ -223,6 +224,17 @@ void outlier_report(struct cluster_view *v, const struct cluster *c, struct endp
     count_run(v, p, block, &block->run_gateway, local || (failed && is_gateway_error(status)), p->gateway_errors,
               "gateway-errors", now_ms);
     count_run(v, p, block, &block->run_errors, failed, p->errors, "5xx", now_ms);
+}
+
+bool outlier_is_counting(const struct cluster_view *v, const struct cluster *c,
+                         const struct endpoint_block *block, int64_t now_ms)
+{
+    const struct outlier_policy *p = &c->outlier;
+    unsigned run = MAX(RELAXED_GET(block->run_errors), RELAXED_GET(block->run_gateway));
+
+    run = MAX(run, RELAXED_GET(block->run_local));
+    return p->is_on && run > 0 && run < COUNTED_RUN_MAX &&
+           (count_out(v, now_ms) + 1) * 100 <= (size_t)p->max_percent * v->set->count;
 }
 
 /* ---- views ---- */

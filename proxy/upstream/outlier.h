@@ -53,6 +53,9 @@ enum outlier_result {
 /* How a try at an endpoint ended. `block` is one of the view's. */
 void outlier_report(struct cluster_view *v, const struct cluster *c, struct endpoint_block *block,
                     enum outlier_result result, unsigned status, int64_t now_ms);
+/* Is the endpoint in a short run of failures that may end in its ejection? */
+bool outlier_is_counting(const struct cluster_view *v, const struct cluster *c,
+                         const struct endpoint_block *block, int64_t now_ms);
 /* Bring up to date whom the view leaves out; cheap when nothing has changed. */
 void outlier_refresh(struct cluster_view *v, const struct cluster *c, int64_t now_ms);
 /* A view that shows other endpoints than before: all are usable, until the next refresh. */

@@ -72,6 +72,7 @@ static bool choose_dialled(struct worker *w, const struct cluster *c, const stru
 static bool choose(struct worker *w, const struct cluster *c, const struct addr *original,
                    const struct balance_tried *tried, const uint64_t *hash, struct picked *out)
 {
+    bool is_adaptive, is_trial = false;
     struct cluster_view *v;
     size_t i;
 
@@ -96,10 +97,14 @@ static bool choose(struct worker *w, const struct cluster *c, const struct addr 
         return true;
     }
     outlier_refresh(v, c, loop_now_ms(w->loop));
-    i = balance_pick(v, c->balance, &w->rng, hash, tried);
+    is_adaptive = c->is_adaptive && v->set && v->set->count > 1;
+    i = is_adaptive ? adaptive_pick(v, c, &w->rng, tried, &is_trial)
+                    : balance_pick(v, c->balance, &w->rng, hash, tried);
     if (i == BALANCE_NONE)
         return false;
     pick_endpoint(out, v, i);
+    out->adaptive_view = is_adaptive ? v : NULL;
+    out->is_trial = is_trial;
     return true;
 }
 
@@ -117,6 +122,12 @@ void pick_begin_at(struct worker *w, const struct cluster *c, const struct addr 
 {
     pick_address(out, at, cluster_block(w->proxy->clusters, c->name, at));
     endpoint_block_begin(out->block);
+}
+
+void pick_observe(const struct picked *p, struct adaptive_call *call, bool is_connection)
+{
+    if (p->adaptive_view)
+        adaptive_begin(call, p->adaptive_view, p->block, p->is_trial, is_connection);
 }
 
 void pick_end(struct picked *p)

@@ -16,6 +16,9 @@ struct picked {
     struct addr addr;
     struct endpoint_block *block; /* NULL: nothing is picked */
     struct shown_set *from; /* holds the endpoint and the block; NULL: only the block is held */
+    /* Chosen by the adaptive balancer in this view, which is valid only in the turn of the pick. */
+    struct cluster_view *adaptive_view;
+    bool is_trial;
 };
 
 /* `original` is the client's destination, `tried` lists endpoints to avoid, and `hash` is that of
@@ -26,6 +29,9 @@ bool pick_begin(struct worker *w, const struct cluster *c, const struct addr *or
 /* Like pick_begin, for an address that stands in for the endpoints: that of a forward proxy. */
 void pick_begin_at(struct worker *w, const struct cluster *c, const struct addr *at,
                    struct picked *out);
+/* Have the adaptive balancer learn from the call, if it has made the pick. Call this in the same
+ * turn, and adaptive_end before pick_end. */
+void pick_observe(const struct picked *p, struct adaptive_call *call, bool is_connection);
 void pick_end(struct picked *p); /* harmless if nothing is picked */
 
 /* Replace the copy in `to`, which starts all zero. */

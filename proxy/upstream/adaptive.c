@@ -1,0 +1,327 @@
+#include "proxy/upstream/adaptive.h"
+
+#include "mesh/base/random.h"
+#include "mesh/snapshot/snapshot.h"
+#include "proxy/upstream/balance.h"
+
+#define LATE_FACTOR    3.0f  /* a call is late after so many times the median of the group, */
+#define LATE_MARGIN_MS 15.0f /* but no sooner than this after the median */
+#define OLD_MS         5000  /* a trial that has lasted so long without being late has succeeded */
+#define MEDIAN_STEP    1.125f
+#define FIRST_CALLS    4u /* may include a handshake, so the quickest of them is the median */
+#define REVIEW_MS      250
+#define REVIEWS_PER_MS 8u    /* endpoints; bounds the share of time that reviews take */
+#define MS_PER_PASS    50u   /* a busy caller ends a rest sooner: each denied call counts as this */
+#define TRUSTED_TRIALS 3u /* good ones in a row: it gets its share again */
+#define HEALED_TRIALS  6u /* its bad calls are forgotten */
+#define LOAD_MAX       32u /* more outstanding calls at a peer are concurrency, not a queue */
+#define DRAWS          16u
+
+float adaptive_limit_ms(const struct adaptive_record *r)
+{
+    float peers_ms = RELAXED_GET(r->peers_ms);
+
+    return peers_ms > 0 ? MAX(peers_ms * LATE_FACTOR, peers_ms + LATE_MARGIN_MS) : 0;
+}
+
+bool adaptive_is_avoided(const struct adaptive_record *r)
+{
+    return RELAXED_GET(r->faults) != 0 && RELAXED_GET(r->good_trials) < TRUSTED_TRIALS;
+}
+
+enum adaptive_result adaptive_result_of(unsigned http_status)
+{
+    if (http_status >= 500 || http_status == 429)
+        return ADAPTIVE_FAILED;
+    return http_status >= 400 ? ADAPTIVE_DECLINED : ADAPTIVE_SERVED;
+}
+
+/* ---- trials ---- */
+
+static void begin_rest(struct adaptive_record *r, int64_t now_ms)
+{
+    RELAXED_SET(r->resting_since_ms, now_ms);
+    RELAXED_SET(r->passes, 0);
+}
+
+static void set_back(struct adaptive_record *r, int64_t now_ms)
+{
+    RELAXED_SET(r->setbacks, RELAXED_GET(r->setbacks) + 1);
+    RELAXED_SET(r->permits, 0);
+    RELAXED_SET(r->good_trials, 0);
+    begin_rest(r, now_ms);
+}
+
+static void forgive(struct adaptive_record *r)
+{
+    for (size_t fault = 0; fault < FAULTS; fault++) {
+        if (RELAXED_GET(r->faults) & BIT(fault))
+            RELAXED_SET(r->history[fault].bad, 0);
+    }
+    RELAXED_SET(r->needs_review, true);
+}
+
+/* Allow further trials: two after a success, and one in place of a trial without a result. */
+static void end_trial(struct adaptive_call *call, bool has_succeeded)
+{
+    struct adaptive_record *r = &call->block->adaptive;
+
+    if (call->is_trial && call->setbacks == RELAXED_GET(r->setbacks)) {
+        RELAXED_SET(r->permits, RELAXED_GET(r->permits) + 1 + has_succeeded);
+        RELAXED_SET(r->good_trials, RELAXED_GET(r->good_trials) + has_succeeded);
+        if (RELAXED_GET(r->good_trials) >= HEALED_TRIALS)
+            forgive(r);
+    }
+    call->is_trial = false;
+}
+
+/* Outlier detection gets the calls that it needs for an ejection, one at a time. */
+static bool take_trial(struct cluster_view *v, const struct cluster *c, struct endpoint_block *b)
+{
+    struct adaptive_record *r = &b->adaptive;
+    unsigned permits = RELAXED_GET(r->permits), passes = RELAXED_GET(r->passes);
+    int64_t rested_ms = MAX(v->now_ms - RELAXED_GET(r->resting_since_ms), passes * MS_PER_PASS);
+
+    if (permits > 0) {
+        RELAXED_SET(r->permits, permits - 1);
+        return true;
+    }
+    if (rested_ms >= RELAXED_GET(r->rest_ms) ||
+        (RELAXED_GET(b->active) == 0 && outlier_is_counting(v, c, b, v->now_ms))) {
+        begin_rest(r, v->now_ms);
+        return true;
+    }
+    RELAXED_SET(r->passes, passes + 1);
+    return false;
+}
+
+/* ---- learning ---- */
+
+static void remember(struct adaptive_record *r, enum adaptive_fault fault, bool is_bad,
+                     int64_t now_ms)
+{
+    struct call_history *h = &r->history[fault];
+    uint64_t bad = RELAXED_GET(h->bad);
+    unsigned count = RELAXED_GET(h->count);
+
+    if (bad || is_bad)
+        RELAXED_SET(h->bad, bad << 1 | is_bad);
+    if (count < ADAPTIVE_HISTORY)
+        RELAXED_SET(h->count, count + 1);
+    if (is_bad || count < FIRST_CALLS)
+        RELAXED_SET(r->needs_review, true);
+    /* A long poll is no setback for an endpoint that is only known to fail. */
+    if (is_bad && (fault == FAULT_FAILING || RELAXED_GET(r->faults) != BIT(FAULT_FAILING)))
+        set_back(r, now_ms);
+}
+
+/* The median moves one step towards each sample, so that long polls do not distort it. */
+static void note_duration(struct adaptive_record *r, float ms, bool is_late, int64_t now_ms)
+{
+    float median_ms = RELAXED_GET(r->median_ms);
+
+    if (median_ms == 0 || (ms < median_ms && RELAXED_GET(r->history[FAULT_SLOW].count) < FIRST_CALLS))
+        RELAXED_SET(r->median_ms, ms);
+    else if (ms > median_ms)
+        RELAXED_SET(r->median_ms, MIN(median_ms * MEDIAN_STEP, ms));
+    else if (ms < median_ms)
+        RELAXED_SET(r->median_ms, MAX(median_ms / MEDIAN_STEP, ms));
+    remember(r, FAULT_SLOW, is_late, now_ms);
+}
+
+static float age_ms(const struct adaptive_call *call, int64_t now_ms)
+{
+    return (float)MAX(now_ms - call->began_ms, 1);
+}
+
+static bool is_past_limit(const struct adaptive_call *call, int64_t now_ms)
+{
+    float limit_ms = adaptive_limit_ms(&call->block->adaptive);
+
+    return limit_ms > 0 && age_ms(call, now_ms) > limit_ms;
+}
+
+/* A call counts as soon as it is late, because it may never end. */
+static void find_late_calls(struct cluster_view *v)
+{
+    while (!list_is_empty(&v->young_calls)) {
+        struct adaptive_call *call = CONTAINER(v->young_calls.next, struct adaptive_call, link);
+        struct adaptive_record *r = &call->block->adaptive;
+
+        call->is_late = is_past_limit(call, v->now_ms);
+        if (!call->is_late && v->now_ms - call->began_ms < OLD_MS)
+            return;
+        list_remove(&call->link);
+        if (call->is_late)
+            note_duration(r, age_ms(call, v->now_ms), true, v->now_ms);
+        if (call->is_late && !call->is_connection)
+            atomic_fetch_add_explicit(&r->late, 1, memory_order_relaxed);
+        end_trial(call, true);
+    }
+}
+
+void adaptive_begin(struct adaptive_call *call, struct cluster_view *v, struct endpoint_block *b,
+                    bool is_trial, bool is_connection)
+{
+    *call = (struct adaptive_call){.block = b,
+                                   .began_ms = v->now_ms,
+                                   .setbacks = RELAXED_GET(b->adaptive.setbacks),
+                                   .is_trial = is_trial,
+                                   .is_connection = is_connection};
+    list_push(&v->young_calls, &call->link);
+}
+
+static void note_latency(struct adaptive_record *r, float ms)
+{
+    float before = RELAXED_GET(r->latency_ms);
+
+    RELAXED_SET(r->latency_ms, ms > before ? ms : before + (ms - before) / 4);
+}
+
+void adaptive_end(struct adaptive_call *call, enum adaptive_result result, int64_t now_ms)
+{
+    bool is_answered = result == ADAPTIVE_SERVED || result == ADAPTIVE_DECLINED;
+    struct adaptive_record *r;
+    bool is_late, is_given_up;
+    float ms;
+
+    if (!call->block)
+        return;
+    r = &call->block->adaptive;
+    ms = age_ms(call, now_ms);
+    is_given_up = result == ADAPTIVE_ABANDONED &&
+                  ms > MIN(RELAXED_GET(r->usual_ms), RELAXED_GET(r->peers_ms));
+    is_late = is_given_up || is_past_limit(call, now_ms);
+    list_remove(&call->link);
+    if (call->is_late && !call->is_connection)
+        atomic_fetch_sub_explicit(&r->late, 1, memory_order_relaxed);
+    if (is_given_up)
+        RELAXED_SET(r->patience_ms, ms);
+    if (is_late || result == ADAPTIVE_SERVED)
+        note_latency(r, ms);
+    if (!call->is_late && (is_late || result == ADAPTIVE_SERVED))
+        note_duration(r, ms, is_late, now_ms);
+    if (is_answered || result == ADAPTIVE_FAILED)
+        remember(r, FAULT_FAILING, !is_answered, now_ms);
+    end_trial(call, is_answered);
+    call->block = NULL;
+}
+
+/* ---- choosing ---- */
+
+static void review(struct cluster_view *v)
+{
+    if (v->reviewed_ms && v->now_ms - v->reviewed_ms <= (int64_t)(v->set->count / REVIEWS_PER_MS))
+        return;
+    v->reviewed_ms = v->now_ms;
+    adaptive_review(v);
+}
+
+/* The search for an endpoint to take a call in place of another. */
+struct peer_search {
+    const struct cluster_view *view;
+    const struct balance_level *level;
+    const struct balance_tried *tried;
+    uint32_t share; /* the locality keeps its share of the calls */
+    size_t found;   /* a place in the level, or BALANCE_NONE */
+};
+
+static const struct endpoint_block *block_at(const struct peer_search *s, size_t place)
+{
+    return s->view->blocks[s->view->levels.order[place]];
+}
+
+/* Keep the less loaded peer, as least request does. False: this one is not eligible. */
+static bool consider(struct peer_search *s, size_t place)
+{
+    const struct balance_levels *l = &s->view->levels;
+    const struct endpoint_block *b = block_at(s, place);
+    size_t i = l->order[place];
+
+    if (adaptive_is_avoided(&b->adaptive) || s->view->set->endpoints[i].share != s->share ||
+        !balance_may_take(s->view, i, s->tried))
+        return false;
+    if (s->found == BALANCE_NONE ||
+        endpoint_block_load(b) * balance_weight(l, s->level, s->found) <
+            endpoint_block_load(block_at(s, s->found)) * balance_weight(l, s->level, place))
+        s->found = place;
+    return true;
+}
+
+static size_t find_peer(const struct cluster_view *v, size_t chosen, uint64_t *rng,
+                        const struct balance_tried *tried)
+{
+    const struct endpoint *e = &v->set->endpoints[chosen];
+    const struct balance_level *at = &v->levels.items[e->priority];
+    struct peer_search s = {v, at, tried, e->share, BALANCE_NONE};
+    size_t start = random_next(rng) % at->count;
+    unsigned eligible = 0;
+
+    for (unsigned n = 0; n < DRAWS && eligible < 2; n++)
+        eligible += consider(&s, balance_place(&v->levels, at, random_next(rng) % at->weight));
+    for (size_t n = 0; n < at->count && eligible == 0; n++)
+        eligible += consider(&s, at->first + (start + n) % at->count);
+    return eligible > 0 ? v->levels.order[s.found] : BALANCE_NONE;
+}
+
+static bool is_quicker(const struct endpoint_block *slow, const struct endpoint_block *peer)
+{
+    const struct adaptive_record *r = &slow->adaptive;
+    float ms = MAX(RELAXED_GET(r->latency_ms), adaptive_limit_ms(r));
+
+    return ms * (float)(RELAXED_GET(slow->active) + 1) <
+           RELAXED_GET(peer->adaptive.median_ms) *
+               (float)MIN(endpoint_block_load(peer) + 1, LOAD_MAX);
+}
+
+/* A failure is worse than any distance, so only a queue at the peer counts: the growth of its
+ * latency since it took over. The more calls fail, the longer that queue must be. But it must stay
+ * well below the time at which callers give up, or all calls fail instead of the excess. */
+static bool is_needed(const struct adaptive_record *failing, const struct adaptive_record *peer)
+{
+    float success = 1 - RELAXED_GET(failing->failure_rate);
+    float usual_ms = RELAXED_GET(peer->usual_ms), ms = RELAXED_GET(peer->median_ms);
+    float queued_ms = usual_ms * LATE_FACTOR + LATE_MARGIN_MS;
+    float patience_ms = RELAXED_GET(peer->patience_ms);
+
+    if (usual_ms == 0 || ms <= queued_ms)
+        return false;
+    return ms * success * success > queued_ms || (patience_ms > 0 && ms * LATE_FACTOR > patience_ms);
+}
+
+/* An endpoint with a fault is still better than a peer that is overloaded. */
+static bool is_better(const struct endpoint_block *b, const struct endpoint_block *peer)
+{
+    unsigned faults = RELAXED_GET(b->adaptive.faults);
+
+    return (!(faults & BIT(FAULT_SLOW)) || is_quicker(b, peer)) &&
+           (!(faults & BIT(FAULT_FAILING)) || is_needed(&b->adaptive, &peer->adaptive));
+}
+
+size_t adaptive_pick(struct cluster_view *v, const struct cluster *c, uint64_t *rng,
+                     const struct balance_tried *tried, bool *is_trial)
+{
+    struct endpoint_block *b;
+    size_t chosen, peer;
+
+    *is_trial = false;
+    find_late_calls(v);
+    chosen = balance_pick(v, BALANCE_LEAST_REQUEST, rng, NULL, tried);
+    if (chosen == BALANCE_NONE)
+        return chosen;
+    b = v->blocks[chosen];
+    if (RELAXED_GET(b->adaptive.needs_review) || v->now_ms - v->reviewed_ms >= REVIEW_MS)
+        review(v);
+    if (RELAXED_GET(b->adaptive.faults) == 0)
+        return chosen;
+    /* A call that has failed once is not risked again. */
+    *is_trial = (!tried || tried->count == 0) && take_trial(v, c, b);
+    if (*is_trial || !adaptive_is_avoided(&b->adaptive))
+        return chosen;
+    peer = find_peer(v, chosen, rng, tried);
+    if (peer != BALANCE_NONE && RELAXED_GET(v->blocks[peer]->adaptive.needs_review)) {
+        review(v);
+        peer = RELAXED_GET(b->adaptive.faults) ? find_peer(v, chosen, rng, tried) : BALANCE_NONE;
+    }
+    return peer == BALANCE_NONE || is_better(b, v->blocks[peer]) ? chosen : peer;
+}

@@ -1,0 +1,100 @@
+/* The adaptive balancer: least request, which also avoids endpoints that fail or are slow.
+ *
+ * Flow:      adaptive_pick chooses by least request, and replaces an endpoint that has a fault by
+ *            a peer. The caller reports the call with adaptive_begin and adaptive_end. Each
+ *            endpoint remembers which of its last calls failed and which were late, and
+ *            adaptive_review.c compares that with its peers.
+ * Rules:     an endpoint has a fault only if chance does not explain the difference. Until then
+ *            latency has no influence, so healthy endpoints share the calls evenly. One with a
+ *            fault gets a call if the peer is overloaded, or as a trial. Every trial that succeeds
+ *            allows two more, and a run of them ends the fault.
+ * Ownership: struct adaptive_call is embedded in its owner, who ends it before the pick.
+ * Threads:   the record of an endpoint is shared by all workers, without a lock. Two updates at the
+ *            same moment can lose one sample, which does no harm.
+ * Source:    latency times outstanding calls is the cost of the peak EWMA balancer of Finagle and
+ *            Linkerd.
+ */
+#pragma once
+
+#include <stdatomic.h>
+
+#include "mesh/base/base.h"
+#include "mesh/base/list.h"
+
+struct balance_tried;
+struct cluster;
+struct cluster_view;
+struct endpoint_block;
+
+enum adaptive_fault { FAULT_FAILING, FAULT_SLOW, FAULTS };
+
+#define ADAPTIVE_HISTORY 64u /* calls */
+
+struct call_history {
+    atomic_ullong bad; /* one bit for each call, the latest lowest */
+    atomic_uint count;
+};
+
+/* What the balancer knows about one endpoint. */
+struct adaptive_record {
+    struct call_history history[FAULTS];
+    _Atomic float median_ms;  /* of its calls; 0: unknown */
+    _Atomic float latency_ms; /* the mean of the last few */
+    _Atomic float patience_ms; /* after which its last unanswered call was given up; 0: none was */
+    atomic_uint late;         /* active requests that are late, and do not count as load */
+    atomic_bool needs_review;
+    /* set by adaptive_review.c */
+    atomic_uint faults;              /* bits of enum adaptive_fault */
+    _Atomic float peers_ms;          /* the median of its group; 0: unknown */
+    _Atomic float usual_ms;          /* its median while no peer was failing */
+    _Atomic float failure_rate;      /* with FAULT_FAILING */
+    atomic_uint rest_ms;             /* between trials */
+    atomic_uint shown_fault;         /* the reason for people: this fault, */
+    atomic_uint shown_bad, shown_of; /* in so many of the last so many calls */
+    atomic_llong since_ms, until_ms; /* of the last time with a fault; until_ms is 0 meanwhile */
+    /* trials */
+    atomic_llong resting_since_ms;
+    atomic_uint passes;      /* calls that it was denied since then */
+    atomic_uint permits;     /* trials that may begin at once */
+    atomic_uint good_trials; /* in a row */
+    atomic_uint setbacks;    /* counts the bad calls; trials from before the last one do not count */
+};
+
+/* One request or connection, from the pick to its result. All zero: it is not observed. */
+struct adaptive_call {
+    struct list_node link; /* in view->young_calls, unless it has been found late or old */
+    struct endpoint_block *block;
+    int64_t began_ms;
+    unsigned setbacks;
+    bool is_trial, is_connection, is_late;
+};
+
+enum adaptive_result {
+    ADAPTIVE_SERVED,
+    ADAPTIVE_DECLINED,  /* 4xx: the endpoint works, but a quick refusal shows no speed */
+    ADAPTIVE_FAILED,    /* 5xx, 429, or an answer that broke off */
+    ADAPTIVE_ABANDONED, /* the caller left or a timeout passed before the answer */
+    ADAPTIVE_UNKNOWN,   /* the call says nothing about the application */
+};
+
+/* Like balance_pick. */
+size_t adaptive_pick(struct cluster_view *v, const struct cluster *c, uint64_t *rng,
+                     const struct balance_tried *tried, bool *is_trial);
+
+/* A connection counts as load for as long as it is open, and its result is its first byte. */
+void adaptive_begin(struct adaptive_call *call, struct cluster_view *v, struct endpoint_block *b,
+                    bool is_trial, bool is_connection);
+/* Harmless if the call is not observed, or has ended. */
+void adaptive_end(struct adaptive_call *call, enum adaptive_result result, int64_t now_ms);
+enum adaptive_result adaptive_result_of(unsigned http_status);
+
+/* A call that takes longer is late. 0: unknown. */
+float adaptive_limit_ms(const struct adaptive_record *r);
+/* Has it a fault, and not yet shown that it is well again? */
+bool adaptive_is_avoided(const struct adaptive_record *r);
+
+/* adaptive_review.c: decide which of the usable endpoints have a fault. */
+void adaptive_review(struct cluster_view *v);
+
+#define RELAXED_GET(field)        atomic_load_explicit(&(field), memory_order_relaxed)
+#define RELAXED_SET(field, value) atomic_store_explicit(&(field), (value), memory_order_relaxed)

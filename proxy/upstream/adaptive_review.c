@@ -1,0 +1,284 @@
+/* Decides which endpoints fail more often, or are late more often, than their peers.
+ *
+ * Peers are the usable endpoints of the same priority and, where localities have fixed shares, of
+ * the same locality. Their rate of bad calls is the rate to expect. The evidence against an
+ * endpoint is the log-likelihood ratio of its last k calls under their own rate and under the
+ * expected one, for the k that gives the most: a generalized likelihood ratio test for a change.
+ * So two failures in a row are enough where the peers have none, and no number is enough where they
+ * fail alike. The evidence is computed anew at each review, and goes away when the peers get worse.
+ *
+ * An endpoint is compared only with peers that have no fault, so one of them always remains.
+ */
+#include <math.h>
+#include <stdlib.h>
+
+#include "mesh/base/mem.h"
+#include "mesh/os/log.h"
+#include "mesh/snapshot/snapshot.h"
+#include "proxy/upstream/cluster.h"
+
+#define WINDOW          32u   /* calls of the endpoint that are looked at */
+#define RATE_MIN        0.004 /* the expected rate; one bad call alone is never enough */
+#define EVIDENCE_FAULT  7.5   /* chance gives this much after about one bad call in a thousand */
+#define EVIDENCE_KEPT   4.0   /* a fault ends below this */
+#define BAD_RUN         0x7u  /* a peer whose last three calls were bad is no standard */
+#define REST_EVIDENCE   9.0   /* this much evidence gives a rest of REST_MS, */
+#define REST_MS         1000.0
+#define REST_DOUBLING   2.5 /* and this much more doubles it */
+#define REST_MS_MAX     10000.0
+#define REST_HALVING    0.1 /* an expected rate that halves the longest rest */
+#define LOG_PAUSE_MS    60000 /* a fault that comes back sooner is not logged again */
+
+struct reviewed {
+    const struct endpoint *endpoint;
+    struct adaptive_record *record;
+    float median_ms;
+    uint64_t bad[FAULTS];
+    unsigned count[FAULTS];
+    unsigned faults;
+    bool has_news;   /* a fault begins only after a new bad call, not when the peers recover */
+    double rest_ms;  /* the longest, of its faults; 0: it has none */
+};
+
+/* The calls of the endpoints that set the standard. */
+struct standard {
+    unsigned bad, count;
+    const struct reviewed *best;
+    double best_rate, second_rate; /* upper bounds */
+};
+
+struct evidence {
+    double weight;
+    unsigned bad, of;
+};
+
+static unsigned bad_count(const struct reviewed *e, enum adaptive_fault fault)
+{
+    return (unsigned)__builtin_popcountll(e->bad[fault]);
+}
+
+/* ---- the expected rate ---- */
+
+/* An endpoint that fails is no standard for speed either. */
+static bool sets_standard(const struct reviewed *e, enum adaptive_fault fault)
+{
+    return !(e->faults & (BIT(fault) | BIT(FAULT_FAILING))) && (e->bad[fault] & BAD_RUN) != BAD_RUN;
+}
+
+static struct standard find_standard(const struct reviewed *group, size_t count,
+                                     enum adaptive_fault fault)
+{
+    struct standard s = {.best_rate = 1, .second_rate = 1};
+
+    for (const struct reviewed *e = group; e < group + count; e++) {
+        double bad = bad_count(e, fault);
+        double bound = (bad + 1 + 2 * sqrt(bad)) / (e->count[fault] + 1);
+
+        if (!sets_standard(e, fault))
+            continue;
+        s.bad += bad_count(e, fault);
+        s.count += e->count[fault];
+        s.second_rate = MIN(s.second_rate, MAX(bound, s.best_rate));
+        if (bound < s.best_rate) {
+            s.best_rate = bound;
+            s.best = e;
+        }
+    }
+    return s;
+}
+
+/* The rate of the others together, or of the best one if most are bad. 1: there are no others. */
+static double expected_rate(const struct standard *s, const struct reviewed *e,
+                            enum adaptive_fault fault)
+{
+    bool is_counted = sets_standard(e, fault);
+    unsigned bad = s->bad - (is_counted ? bad_count(e, fault) : 0);
+    unsigned count = s->count - (is_counted ? e->count[fault] : 0);
+    double best = s->best == e ? s->second_rate : s->best_rate;
+
+    return count == 0 ? 1 : MAX(MIN((bad + 0.5) / (count + 1), best), RATE_MIN);
+}
+
+/* ---- faults ---- */
+
+static struct evidence weigh(uint64_t history, double expected)
+{
+    struct evidence most = {0};
+    unsigned bad = 0;
+
+    for (unsigned of = 1; of <= WINDOW && history; of++, history >>= 1) {
+        double rate, weight;
+
+        bad += history & 1;
+        rate = (double)bad / of;
+        if (!(history & 1) || rate <= expected)
+            continue;
+        weight = bad * log(rate / expected);
+        if (bad < of)
+            weight += (of - bad) * log((1 - rate) / (1 - expected));
+        if (weight > most.weight)
+            most = (struct evidence){weight, bad, of};
+    }
+    return most;
+}
+
+/* Since the first failure in the window, with the benefit of one success. */
+static float failure_rate(const struct reviewed *e)
+{
+    uint32_t window = (uint32_t)e->bad[FAULT_FAILING];
+
+    return (float)__builtin_popcount(window) / (float)(WINDOW - (unsigned)__builtin_clz(window) + 1);
+}
+
+static void note_evidence(struct reviewed *e, enum adaptive_fault fault, struct evidence against, double expected)
+{
+    double rest_ms = REST_MS * exp2((against.weight - REST_EVIDENCE) / REST_DOUBLING);
+    struct adaptive_record *r = e->record;
+
+    if (fault == FAULT_FAILING)
+        RELAXED_SET(r->failure_rate, failure_rate(e));
+    if (e->rest_ms == 0 && ((e->bad[fault] & 1) || RELAXED_GET(r->faults) == 0)) {
+        RELAXED_SET(r->shown_fault, fault);
+        RELAXED_SET(r->shown_bad, against.bad);
+        RELAXED_SET(r->shown_of, against.of);
+    }
+    /* A healed endpoint fails a trial as often as its peers fail a call. */
+    e->rest_ms = MAX(e->rest_ms, MIN(rest_ms, REST_MS_MAX / (1 + expected / REST_HALVING)));
+}
+
+static void find_fault(struct reviewed *group, size_t count, enum adaptive_fault fault)
+{
+    struct standard s = find_standard(group, count, fault);
+
+    for (struct reviewed *e = group; e < group + count; e++) {
+        double expected = expected_rate(&s, e, fault);
+        struct evidence against = weigh(e->bad[fault], expected);
+        bool had_fault = e->faults & BIT(fault), was_counted = sets_standard(e, fault);
+
+        if (had_fault ? against.weight < EVIDENCE_KEPT
+                      : against.weight < EVIDENCE_FAULT || !e->has_news) {
+            e->faults &= ~BIT(fault);
+            continue;
+        }
+        e->faults |= BIT(fault);
+        note_evidence(e, fault, against, expected);
+        if (was_counted) {
+            s.bad -= bad_count(e, fault);
+            s.count -= e->count[fault];
+        }
+    }
+}
+
+/* The lower median of those that work, so that neither a few slow endpoints nor one that is
+ * suspiciously quick set the limit. The group is sorted by latency. */
+static float group_median_ms(const struct reviewed *group, size_t count)
+{
+    size_t known = 0, seen = 0;
+
+    for (const struct reviewed *e = group; e < group + count; e++)
+        known += e->median_ms > 0 && !(e->faults & BIT(FAULT_FAILING));
+    for (const struct reviewed *e = group; e < group + count; e++) {
+        if (e->median_ms > 0 && !(e->faults & BIT(FAULT_FAILING)) && seen++ == (known - 1) / 2)
+            return e->median_ms;
+    }
+    return 0;
+}
+
+static void begin_fault(const struct cluster_view *v, const struct reviewed *e)
+{
+    struct adaptive_record *r = e->record;
+    int64_t until_ms = RELAXED_GET(r->until_ms);
+    char at[ADDR_TEXT_MAX];
+
+    RELAXED_SET(r->since_ms, v->now_ms);
+    RELAXED_SET(r->until_ms, 0);
+    if (until_ms == 0 || v->now_ms - until_ms > LOG_PAUSE_MS)
+        log_info("endpoint is avoided cluster=%.*s endpoint=%s reason=%s",
+                 STR_ARG(v->breaker->name), addr_format(&e->endpoint->addr, at),
+                 e->faults & BIT(FAULT_FAILING) ? "failing" : "slow");
+}
+
+static void publish(const struct cluster_view *v, const struct reviewed *e)
+{
+    struct adaptive_record *r = e->record;
+    unsigned before = RELAXED_GET(r->faults);
+
+    if (e->faults && e->has_news)
+        RELAXED_SET(r->rest_ms, (unsigned)e->rest_ms);
+    if (e->faults && !before)
+        begin_fault(v, e);
+    if (before && !e->faults)
+        RELAXED_SET(r->until_ms, v->now_ms);
+    RELAXED_SET(r->faults, e->faults);
+}
+
+static void review_group(const struct cluster_view *v, struct reviewed *group, size_t count)
+{
+    unsigned faults = 0;
+    float median_ms;
+
+    find_fault(group, count, FAULT_FAILING);
+    find_fault(group, count, FAULT_SLOW);
+    median_ms = group_median_ms(group, count);
+    for (const struct reviewed *e = group; e < group + count; e++)
+        faults |= e->faults;
+    for (const struct reviewed *e = group; e < group + count; e++) {
+        if (!(faults & BIT(FAULT_FAILING)) || RELAXED_GET(e->record->usual_ms) == 0)
+            RELAXED_SET(e->record->usual_ms, e->median_ms);
+        RELAXED_SET(e->record->peers_ms, median_ms);
+        publish(v, e);
+    }
+}
+
+/* ---- groups ---- */
+
+static uint64_t group_of(const struct reviewed *e)
+{
+    return (uint64_t)e->endpoint->priority << 32 | e->endpoint->share;
+}
+
+static int by_group_and_latency(const void *a, const void *b)
+{
+    const struct reviewed *x = a, *y = b;
+
+    if (group_of(x) != group_of(y))
+        return group_of(x) < group_of(y) ? -1 : 1;
+    return (x->median_ms > y->median_ms) - (x->median_ms < y->median_ms);
+}
+
+/* Other workers go on writing, so the review works on a copy. */
+static struct reviewed read_endpoint(const struct cluster_view *v, size_t i)
+{
+    struct adaptive_record *r = &v->blocks[i]->adaptive;
+    struct reviewed e = {.endpoint = &v->set->endpoints[i],
+                         .record = r,
+                         .median_ms = RELAXED_GET(r->median_ms),
+                         .faults = RELAXED_GET(r->faults)};
+
+    e.has_news = RELAXED_GET(r->needs_review);
+    if (e.has_news)
+        RELAXED_SET(r->needs_review, false);
+    for (size_t fault = 0; fault < FAULTS; fault++) {
+        e.bad[fault] = RELAXED_GET(r->history[fault].bad);
+        e.count[fault] = MAX(RELAXED_GET(r->history[fault].count), bad_count(&e, fault));
+    }
+    return e;
+}
+
+void adaptive_review(struct cluster_view *v)
+{
+    struct reviewed *all = mem_array(v->set->count, sizeof(*all));
+    size_t count = 0;
+
+    for (size_t i = 0; i < v->set->count; i++) {
+        if (v->use[i] == ENDPOINT_USED)
+            all[count++] = read_endpoint(v, i);
+    }
+    qsort(all, count, sizeof(*all), by_group_and_latency);
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        while (end < count && group_of(&all[end]) == group_of(&all[first]))
+            end++;
+        review_group(v, all + first, end - first);
+    }
+    mem_free(all);
+}
