@@ -909,6 +909,11 @@ static int64_t clock_ms(void)
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
+struct cluster_table *proxy_cluster_table(struct proxy *p)
+{
+    return &p->clusters;
+}
+
 void proxy_health(struct proxy *p, cluster_health_fn *fn, void *arg)
 {
     cluster_health(&p->clusters, p->snapshot, clock_ms(), fn, arg);

@@ -80,6 +80,8 @@ void proxy_apply(struct proxy *p, struct snapshot *s);
 void proxy_set_endpoints(struct proxy *p, struct endpoint_set *set);
 /* Addresses of hosts that are reported dead: their endpoints are used last. Replaces the former ones. */
 void proxy_set_away(struct proxy *p, const struct addr *hosts, size_t count);
+/* What is known about endpoints at run time (proxy/upstream/cluster.h). */
+struct cluster_table *proxy_cluster_table(struct proxy *p);
 /* The addresses of a host that `need_name` asked for, port 0. None: calls to it fail. `addrs` NULL:
  * forget it, and ask again. */
 void proxy_set_name(struct proxy *p, struct str host, const struct addr *addrs, size_t count);

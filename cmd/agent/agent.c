@@ -46,6 +46,7 @@
 #include "cmd/agent/state/reserve.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/subscriptions.h"
+#include "cmd/agent/state/unreachable_file.h"
 #include "cmd/cli/command.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -602,6 +603,8 @@ static void check(struct agent *a)
     direct_poll(a->direct, loop_wall_ms(a->state.loop));
     xds_refresh_files(a->parts.xds);
     drop_idle_subscriptions(a);
+    if (!a->standalone && !a->state.is_replaced)
+        unreachable_file_save(&a->state);
     link_send_problems(a->parts.link);
 }
 
@@ -630,6 +633,7 @@ static void save_state(struct agent *a)
 {
     if (!has_state(a))
         return;
+    unreachable_file_save(&a->state);
     if (cache_save(&a->state) == 0)
         handover_config_saved(a->handover);
     else
@@ -862,6 +866,7 @@ static int open_member(struct agent *a, struct err *err)
     (void)agent_find_addresses(a); /* the first ones */
     a->parts.drains = drains_new(&a->state);
     a->parts.health = health_new(&a->state, a->parts.drains);
+    unreachable_file_load(&a->state);
     if (load_stored(a, err))
         return -1;
     if (!a->state.snapshot) { /* the ports of services wait for the first configuration */

@@ -18,6 +18,7 @@
 #include "cmd/agent/lookup/endpoint_names.h"
 #include "cmd/agent/restart/handover.h"
 #include "cmd/agent/restart/report.h"
+#include "cmd/agent/state/unreachable_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/limits.h"
 #include "mesh/kinds/mesh_config.h"
@@ -67,6 +68,8 @@ void agent_stop(struct agent *a)
     }
     log_info("stopping: connections have %lld ms to end", (long long)drain_ms(a));
     report_stopping(a->report);
+    if (!a->standalone)
+        unreachable_file_save(&a->state);
     if (a->save_timer.at_ms)
         timer_in(&a->save_timer, 0);
     a->drain_until_ms = loop_now_ms(a->state.loop) + drain_ms(a);

@@ -193,6 +193,7 @@ static bool choose_endpoint(struct tunnel *t)
     if (!pick_begin(t->worker, t->info.cluster, destination(t, &named), &t->connecting->tried,
                     has_key ? &hash : NULL, &t->to))
         return false;
+    pick_observe(&t->to, &t->observed, true);
     t->info.endpoint = t->to.endpoint;
     t->info.upstream_host = t->to.addr;
     return true;
@@ -203,8 +204,17 @@ static void end_try(struct tunnel *t)
 {
     if (!t->to.block)
         return;
+    adaptive_end(&t->observed, ADAPTIVE_UNKNOWN, now(t));
     pick_keep(&t->served_by, &t->to);
     pick_end(&t->to);
+}
+
+static void move(struct dial_watch *d)
+{
+    struct tunnel_connecting *c = CONTAINER(d, struct tunnel_connecting, watch);
+
+    c->is_moving = true;
+    task_wake(&c->tunnel->task, N_UPSTREAM);
 }
 
 static enum tunnel_state dial(struct tunnel *t)
@@ -221,6 +231,8 @@ static enum tunnel_state dial(struct tunnel *t)
     target.has_bound_source = t->conn->client.info.has_bound_source;
     target.destination = t->conn->client.info.original;
     upstream_get(t->worker, &t->connecting->wait, &t->task, N_UPSTREAM, &target);
+    t->connecting->is_moving = false;
+    dial_watch_start(&t->connecting->watch, &t->to, &t->connecting->wait, move);
     return TUNNEL_CONNECT;
 }
 
@@ -271,6 +283,14 @@ static void report_connect(struct tunnel *t, enum outlier_result result, unsigne
                        result, status, now(t));
 }
 
+static enum tunnel_state leave_late_dial(struct tunnel *t)
+{
+    atomic_fetch_add_explicit(&t->to.block->connect_failures, 1, memory_order_relaxed);
+    upstream_cancel(&t->connecting->wait);
+    end_try(t);
+    return TUNNEL_CHOOSE;
+}
+
 static enum tunnel_state connect_failed(struct tunnel *t)
 {
     enum outcome why = t->connecting->wait.outcome;
@@ -281,9 +301,10 @@ static enum tunnel_state connect_failed(struct tunnel *t)
         atomic_fetch_add_explicit(&t->to.block->connect_failures, 1, memory_order_relaxed);
     if (why != OUTCOME_OVERFLOW)
         report_connect(t, OUTLIER_LOCAL, 0);
+    dial_watch_stop(&t->connecting->watch);
     end_try(t);
     t->connecting->wait.done = false;
-    if (t->info.tries >= TRIES_MAX || !others || why == OUTCOME_OVERFLOW)
+    if (t->info.tries >= TRIES_MAX + t->connecting->watch.moves || !others || why == OUTCOME_OVERFLOW)
         return end(t, why);
     stat_add(&t->worker->live.retries, 1);
     return TUNNEL_CHOOSE;
@@ -343,7 +364,7 @@ static enum tunnel_state on_connect(struct tunnel *t)
     struct bytes early;
 
     if (!t->connecting->wait.done)
-        return TUNNEL_CONNECT;
+        return t->connecting->is_moving ? leave_late_dial(t) : TUNNEL_CONNECT;
     /* the ClientHello was late; the endpoint is healthy */
     if (!u && t->connecting->wait.was_greeted && t->info.tries < TRIES_MAX)
         return dial(t);
@@ -353,6 +374,7 @@ static enum tunnel_state on_connect(struct tunnel *t)
     }
     if (!u)
         return connect_failed(t);
+    dial_watch_connected(&t->connecting->watch, NULL);
     report_connect(t, OUTLIER_CONNECTED, 0);
     report_connect(t, OUTLIER_ANSWER, 200);
     t->info.upstream_local = u->local;
@@ -613,6 +635,20 @@ static enum tunnel_state on_over(struct tunnel *t)
     return TUNNEL_OVER;
 }
 
+/* The balancer learns from the endpoint's first byte, or from an end without one. A client that
+ * connects and leaves without a byte expects none. */
+static void observe(struct tunnel *t)
+{
+    bool has_asked = t->info.bytes_received > 0;
+
+    if (t->info.bytes_sent > 0)
+        adaptive_end(&t->observed, ADAPTIVE_SERVED, now(t));
+    else if ((t->up_ended || t->up.failed) && (has_asked || !t->down_ended))
+        adaptive_end(&t->observed, ADAPTIVE_FAILED, now(t));
+    else if (t->down.failed && has_asked)
+        adaptive_end(&t->observed, ADAPTIVE_ABANDONED, now(t));
+}
+
 static void run(struct task *task, unsigned notes)
 {
     struct tunnel *t = CONTAINER(task, struct tunnel, task);
@@ -636,6 +672,8 @@ static void run(struct task *task, unsigned notes)
             task_wake(&t->conn->task, t->done_note);
         next = steps[next].step(t);
     }
+    if (t->observed.block && !t->connecting)
+        observe(t);
 }
 
 struct tunnel *tunnel_open(struct conn *c, struct io *io, struct bytes *first, bool first_eof,
@@ -661,6 +699,7 @@ struct tunnel *tunnel_open(struct conn *c, struct io *io, struct bytes *first, b
                                        .note = N_FILTER};
     filters_begin(&t->filters, &t->info.listener->filters, NULL);
     t->connecting = MEM_NEW(struct tunnel_connecting);
+    t->connecting->tunnel = t;
     t->done_note = done_note;
     task_init(&t->task, c->client.worker->loop, run);
     timer_init(&t->timer, &t->task, N_TIMER);
@@ -747,10 +786,12 @@ static void free_tunnel(struct reap *r)
 
 static void release(struct tunnel *t)
 {
-    if (t->view)
+    if (t->view) {
         upstream_gone(t->worker, t->view);
-    else
+    } else {
+        dial_watch_stop(&t->connecting->watch);
         upstream_cancel(&t->connecting->wait);
+    }
     mem_free(t->connecting);
     end_try(t);
     filters_end(&t->filters);

@@ -20,8 +20,7 @@
 #include "proxy/auth/tunnel_screen.h"
 #include "proxy/downstream/conn.h"
 #include "proxy/http/filter.h"
-#include "proxy/upstream/pick.h"
-#include "proxy/upstream/upstream.h"
+#include "proxy/upstream/dial_watch.h"
 
 enum tunnel_state {
     TUNNEL_FILTER,
@@ -38,6 +37,9 @@ enum tunnel_state {
 struct tunnel_connecting {
     struct upstream_wait wait;
     struct balance_tried tried;
+    struct dial_watch watch;
+    struct tunnel *tunnel;
+    bool is_moving; /* the dial is late, and another endpoint is to be tried */
 };
 
 struct tunnel {
@@ -67,6 +69,7 @@ struct tunnel {
     struct tunnel_connecting *connecting; /* NULL when connected */
     struct cluster_view *view;            /* where its connection counts; NULL: it has none yet */
     struct picked to, served_by;          /* the present try, and the one before */
+    struct adaptive_call observed;        /* until the endpoint's first byte */
     uint64_t reported_received, reported_sent;
     struct series_set series;
     int64_t reported_ms;             /* the last time that its bytes were counted */

@@ -1,6 +1,6 @@
 #include "proxy/http/attempt.h"
 
-#include "proxy/http/exchange.h"
+#include "proxy/http/exchange_parts.h"
 #include "proxy/upstream/balance_hash.h"
 #include "proxy/worker/names.h"
 
@@ -39,26 +39,72 @@ static const struct addr *destination(const struct exchange *x, struct addr *nam
                : NULL;
 }
 
-enum outcome attempt_open(struct exchange *x, bool fresh)
+static bool pick(struct exchange *x, struct picked *out)
 {
-    struct attempt *a = &x->own_attempt;
-    struct upstream_target target = {.cluster = x->info.cluster,
-                                     .protocol = exchange_protocol(x, x->info.cluster),
-                                     .fresh = fresh};
-    const struct listener *l = x->info.listener;
     struct addr named;
 
-    *a = (struct attempt){
-        .exchange = x, .worker = x->worker, .started_ms = loop_now_ms(x->worker->loop)};
     x->tried.may_repeat = !avoids_previous(x);
     x->tried.goes_remote = x->retry->goes_remote;
-    if (!pick_begin(x->worker, x->info.cluster, destination(x, &named), &x->tried, key_hash(x),
-                    &a->to))
-        return x->info.cluster->kind == CLUSTER_NOWHERE ? OUTCOME_UNKNOWN_HOST
-                                                        : OUTCOME_NO_ENDPOINT;
+    return pick_begin(x->worker, x->info.cluster, destination(x, &named), &x->tried, key_hash(x),
+                      out);
+}
+
+static dial_move_fn move;
+
+/* Ask for a connection to a->to. The state CONNECT checks the result. */
+static void dial(struct attempt *a, bool fresh)
+{
+    struct exchange *x = a->exchange;
+    const struct listener *l = x->info.listener;
+    const struct upstream_target target = {
+        .cluster = x->info.cluster,
+        .endpoint = a->to.endpoint,
+        .addr = a->to.addr,
+        .identity = l->identity.n ? l->identity : x->snap->root->default_identity,
+        .source = x->client->info.remote,
+        .destination = x->client->info.original,
+        .has_bound_source = x->client->info.has_bound_source,
+        .authority = x->request.authority,
+        .protocol = exchange_protocol(x, x->info.cluster),
+        .cannot_repeat = !http_is_idempotent(x->request.method),
+        .fresh = fresh};
+
     pick_observe(&a->to, &a->observed, false);
     x->info.endpoint = a->to.endpoint;
     x->info.upstream_host = a->to.addr;
+    x->info.tries++;
+    balance_tried_add(&x->tried, &a->to.addr);
+    (void)upstream_ask(a->worker, &a->wait, &x->task, EXCHANGE_NOTE_UPSTREAM, &target);
+    dial_watch_start(&a->watch, &a->to, &a->wait, move);
+}
+
+/* Nothing has been sent, so this is no retry: the attempt goes on at another endpoint. */
+static void move(struct dial_watch *d)
+{
+    struct attempt *a = CONTAINER(d, struct attempt, watch);
+    struct picked next;
+
+    if (!pick(a->exchange, &next))
+        return;
+    exchange_note_try(a->exchange, OUTCOME_CONNECT_TIMEOUT, NULL);
+    atomic_fetch_add_explicit(&a->to.block->connect_failures, 1, memory_order_relaxed);
+    upstream_cancel(&a->wait);
+    adaptive_end(&a->observed, ADAPTIVE_UNKNOWN, loop_now_ms(a->worker->loop));
+    pick_end(&a->to);
+    a->to = next;
+    dial(a, false);
+    task_wake(&a->exchange->task, EXCHANGE_NOTE_UPSTREAM);
+}
+
+enum outcome attempt_open(struct exchange *x, bool fresh)
+{
+    struct attempt *a = &x->own_attempt;
+
+    *a = (struct attempt){
+        .exchange = x, .worker = x->worker, .started_ms = loop_now_ms(x->worker->loop)};
+    if (!pick(x, &a->to))
+        return x->info.cluster->kind == CLUSTER_NOWHERE ? OUTCOME_UNKNOWN_HOST
+                                                        : OUTCOME_NO_ENDPOINT;
     x->info.upstream_local = (struct addr){0};
     x->info.upstream_uri = STR_NONE;
     x->info.upstream_tls_version = x->info.upstream_tls_cipher = NULL;
@@ -67,20 +113,9 @@ enum outcome attempt_open(struct exchange *x, bool fresh)
     x->info.upstream_labels = (struct peer_labels){0};
     x->info.failure[0] = 0;
     x->attempt = a;
-    x->info.tries++;
-    balance_tried_add(&x->tried, &a->to.addr);
     stat_add(&a->worker->live.attempts, 1);
     timer_init(&a->timer, &x->task, EXCHANGE_NOTE_TRY_TIMER);
-    target.endpoint = a->to.endpoint;
-    target.addr = a->to.addr;
-    target.authority = x->request.authority;
-    target.cannot_repeat = !http_is_idempotent(x->request.method);
-    target.source = x->client->info.remote;
-    target.has_bound_source = x->client->info.has_bound_source;
-    target.destination = x->client->info.original;
-    target.identity = l->identity.n ? l->identity : x->snap->root->default_identity;
-    /* the state CONNECT checks the result */
-    (void)upstream_ask(a->worker, &a->wait, &x->task, EXCHANGE_NOTE_UPSTREAM, &target);
+    dial(a, fresh);
     return OUTCOME_NONE;
 }
 
@@ -103,6 +138,7 @@ enum outcome attempt_connect(struct attempt *a)
             x->info.upstream_labels = (struct peer_labels){0}; /* ignore invalid labels */
     }
     why = upstream_open(&a->wait, &x->task, EXCHANGE_UP_SHIFT, &a->stream, &a->counted);
+    dial_watch_connected(&a->watch, a->stream);
     x->info.upstream = a->stream;
     if (why == OUTCOME_NONE && a->reused)
         lost_flow_watch(a);
@@ -207,6 +243,7 @@ static void observe_end(struct attempt *a, enum outcome why)
 void attempt_close(struct attempt *a, enum outcome why)
 {
     lost_flow_stop(a);
+    dial_watch_stop(&a->watch);
     count_end(a, why);
     observe_end(a, why);
     judge_end(a, why);

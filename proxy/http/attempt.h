@@ -8,8 +8,7 @@
 #pragma once
 
 #include "proxy/http/lost_flow.h"
-#include "proxy/upstream/pick.h"
-#include "proxy/upstream/upstream.h"
+#include "proxy/upstream/dial_watch.h"
 
 struct exchange;
 
@@ -20,6 +19,7 @@ struct attempt {
     struct timer timer; /* per try */
     struct picked to;
     struct adaptive_call observed;
+    struct dial_watch watch;
     struct stream *stream; /* NULL until connected */
     struct breaker *counted; /* for upstream_request_end */
     bool head_sent, reused, timed_out;

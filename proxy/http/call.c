@@ -25,6 +25,7 @@ static void release_endpoint(struct call *c)
 {
     if (!c->to.block)
         return;
+    dial_watch_stop(&c->watch);
     if (!c->stream)
         upstream_cancel(&c->wait);
     upstream_request_end(&c->counted);
@@ -85,6 +86,7 @@ static enum outcome connect_stream(struct call *c)
     if (!c->wait.up)
         return c->wait.outcome;
     why = upstream_open(&c->wait, &c->task, 0, &c->stream, &c->counted);
+    dial_watch_connected(&c->watch, c->stream);
     if (why == OUTCOME_NONE)
         stream_send_head(c->stream, &c->head, ends);
     return why;
@@ -169,6 +171,7 @@ static void begin(struct call *c, const struct call_options *o)
     stat_add(&c->worker->live.attempts, 1);
     timer_in(&c->timer, o->timeout_ms);
     upstream_get(c->worker, &c->wait, &c->task, N_UPSTREAM, &target);
+    dial_watch_start(&c->watch, &c->to, &c->wait, NULL);
 }
 
 struct call *call_open(struct worker *w, const struct call_options *o)

@@ -12,8 +12,7 @@
  */
 #pragma once
 
-#include "proxy/upstream/pick.h"
-#include "proxy/upstream/upstream.h"
+#include "proxy/upstream/dial_watch.h"
 
 struct call_options {
     struct snap *snap;
@@ -51,6 +50,7 @@ struct call {
     unsigned note;
     struct picked to;
     struct adaptive_call observed;
+    struct dial_watch watch;
     struct upstream_wait wait;
     struct stream *stream; /* NULL until connected; its in_head and in_trailers are the answer's */
     struct breaker *counted;

@@ -41,15 +41,6 @@ static struct away *away_new(const struct addr *hosts, size_t count)
     return a;
 }
 
-/* The key is "cluster\naddress". A Unix socket belongs to no host. */
-static bool is_block_away(const struct away *a, struct str key)
-{
-    struct str cluster;
-    struct addr at;
-
-    return str_cut(&key, '\n', &cluster) && addr_parse(key, &at) && away_has(a, &at);
-}
-
 void away_set(struct cluster_table *t, const struct addr *hosts, size_t count)
 {
     struct away *a = count ? away_new(hosts, count) : NULL;
@@ -58,11 +49,11 @@ void away_set(struct cluster_table *t, const struct addr *hosts, size_t count)
     (void)pthread_mutex_lock(&t->lock);
     away_free(t->away);
     t->away = a;
-    for (size_t i = 0; (e = map_each(&t->blocks, &i));)
-        atomic_store_explicit(&((struct endpoint_block *)e->value)->is_away,
-                              is_block_away(a, e->key), memory_order_release);
-    for (size_t i = 0; (e = map_each(&t->detectors, &i));) /* make the views refresh */
-        atomic_fetch_add_explicit(&((struct outlier_detector *)e->value)->generation, 1,
-                                  memory_order_release);
+    for (size_t i = 0; (e = map_each(&t->blocks, &i));) {
+        struct endpoint_block *b = e->value;
+
+        atomic_store_explicit(&b->is_away, away_has(a, &b->addr), memory_order_release);
+    }
+    cluster_table_refresh_views(t);
     (void)pthread_mutex_unlock(&t->lock);
 }

@@ -58,6 +58,7 @@ void cluster_table_init(struct cluster_table *t)
     map_init(&t->detectors);
     map_init(&t->sets);
     t->away = NULL;
+    t->unreachable = (struct unreachable_hosts){0};
 }
 
 void cluster_table_done(struct cluster_table *t)
@@ -113,6 +114,15 @@ void cluster_table_trim(struct cluster_table *t)
     pthread_mutex_unlock(&t->lock);
 }
 
+void cluster_table_refresh_views(struct cluster_table *t)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&t->detectors, &i));)
+        atomic_fetch_add_explicit(&((struct outlier_detector *)e->value)->generation, 1,
+                                  memory_order_release);
+}
+
 static struct str block_key(struct str cluster, const struct addr *a, char *text)
 {
     char addr[ADDR_TEXT_MAX];
@@ -137,6 +147,8 @@ static struct endpoint_block *block_at(struct cluster_table *t, struct str clust
     if (!b) {
         b = block_new();
         b->is_away = away_has(t->away, a);
+        b->addr = *a;
+        unreachable_inherit(t, b);
         map_put(&t->blocks, key, b);
     }
     return endpoint_block_ref(b);

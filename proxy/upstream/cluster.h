@@ -26,6 +26,7 @@
 #include "proxy/upstream/balance_levels.h"
 #include "proxy/upstream/breaker.h"
 #include "proxy/upstream/outlier.h"
+#include "proxy/upstream/unreachable.h"
 
 struct away;
 struct cluster;
@@ -48,6 +49,8 @@ struct endpoint_block {
     atomic_bool is_away;         /* its host is reported dead: away.h */
     unsigned ejection_count;     /* under the outlier_detector's lock */
     struct adaptive_record adaptive;
+    struct reach_state reach;
+    struct addr addr; /* constant */
 };
 
 struct cluster_table {
@@ -57,6 +60,7 @@ struct cluster_table {
     struct map breakers;  /* cluster -> struct breaker * */
     struct map detectors; /* cluster -> struct outlier_detector * */
     struct map sets;      /* cluster -> struct endpoint_set *, newer than the snapshot's */
+    struct unreachable_hosts unreachable;
 };
 
 /* The endpoints of a cluster in one worker. */
@@ -85,6 +89,8 @@ struct cluster_view {
     int64_t refresh_ms;                        /* when the next ejection ends */
     bool left_out_is_known, shows_outliers;
     bool has_failed_connects;    /* reach_worked has failures to clear */
+    bool has_unreachable;        /* some endpoints need probes */
+    int64_t next_scan_ms;        /* for those that are due */
     struct endpoint_block *here; /* of CLUSTER_LOCAL's address; NULL until first used */
     struct addr here_addr;
     int64_t now_ms;               /* time of the last use */
@@ -106,6 +112,8 @@ void cluster_table_init(struct cluster_table *t);
 void cluster_table_done(struct cluster_table *t);
 /* Drop blocks and breakers that only the table holds. */
 void cluster_table_trim(struct cluster_table *t);
+/* Have all views look at their endpoints again before the next pick. Call under the lock. */
+void cluster_table_refresh_views(struct cluster_table *t);
 /* A reference to the block of that address, made if new. */
 struct endpoint_block *cluster_block(struct cluster_table *t, struct str cluster,
                                      const struct addr *a);

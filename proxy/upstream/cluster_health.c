@@ -16,13 +16,13 @@ struct search {
 static void add_block(struct search *s, struct str key, const struct endpoint_block *b)
 {
     bool is_out = outlier_is_out(b, s->now_ms);
-    bool is_unreachable =
-        !is_out && atomic_load_explicit(&b->failed_connects, memory_order_relaxed) > 0;
+    bool is_lost = RELAXED_GET(b->reach.state) == REACH_LOST;
+    bool is_unreachable = !is_out && (is_lost || RELAXED_GET(b->failed_connects) > 0);
     uint64_t failed_connects = atomic_load_explicit(&b->connect_failures, memory_order_relaxed);
     struct cluster_health *h;
     struct str name;
 
-    if (!is_out && failed_connects == 0)
+    if (!is_out && !is_lost && failed_connects == 0)
         return;
     /* no view has the endpoint any more */
     if (atomic_load_explicit(&b->refs, memory_order_relaxed) < 2 || !str_cut(&key, '\n', &name))

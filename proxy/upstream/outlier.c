@@ -282,11 +282,13 @@ static enum endpoint_use use_of(struct cluster_view *v, size_t i, int64_t now_ms
         v->refresh_ms = MIN(v->refresh_ms, last_until);
     if (atomic_load_explicit(&v->blocks[i]->failed_connects, memory_order_relaxed) > 0)
         v->has_failed_connects = true;
+    if (RELAXED_GET(v->blocks[i]->reach.state) != REACHABLE)
+        v->has_unreachable = true;
     if (out_until > now_ms)
         return v->set->endpoints[i].is_unhealthy ? ENDPOINT_LAST : ENDPOINT_EJECTED;
     if (v->set->endpoints[i].is_last_resort || atomic_load_explicit(&v->blocks[i]->is_away, memory_order_acquire)) /* nobody waits for one that was not there a moment ago */
         return last_until > now_ms ? ENDPOINT_EJECTED : ENDPOINT_LAST;
-    return last_until > now_ms ? ENDPOINT_LAST : ENDPOINT_USED;
+    return last_until > now_ms || unreachable_is_last(v, i) ? ENDPOINT_LAST : ENDPOINT_USED;
 }
 
 /* Is the time still to come? Then the view is refreshed at that time. */
@@ -304,7 +306,7 @@ static bool has_reachable(const struct cluster_view *v, int64_t now_ms)
     for (size_t i = 0; i < v->set->count; i++) {
         const struct endpoint_block *b = v->blocks[i];
 
-        if (v->use[i] == ENDPOINT_USED && !atomic_load(&b->is_away) &&
+        if (v->use[i] == ENDPOINT_USED && !atomic_load(&b->is_away) && !unreachable_is_last(v, i) &&
             atomic_load(&b->last_until_ms) <= now_ms)
             return true;
     }
@@ -328,7 +330,7 @@ static void find_uses(struct cluster_view *v, int64_t now_ms)
 {
     size_t used = 0;
 
-    v->has_failed_connects = false;
+    v->has_failed_connects = v->has_unreachable = false;
     for (size_t i = 0; i < v->set->count; i++) {
         v->use[i] = (uint8_t)use_of(v, i, now_ms);
         used += v->use[i] == ENDPOINT_USED;

@@ -97,6 +97,8 @@ static bool choose(struct worker *w, const struct cluster *c, const struct addr 
         return true;
     }
     outlier_refresh(v, c, loop_now_ms(w->loop));
+    if (v->has_unreachable)
+        probes_start(w, v);
     is_adaptive = c->is_adaptive && v->set && v->set->count > 1;
     i = is_adaptive ? adaptive_pick(v, c, &w->rng, tried, &is_trial)
                     : balance_pick(v, c->balance, &w->rng, hash, tried);
@@ -105,6 +107,8 @@ static bool choose(struct worker *w, const struct cluster *c, const struct addr 
     pick_endpoint(out, v, i);
     out->adaptive_view = is_adaptive ? v : NULL;
     out->is_trial = is_trial;
+    out->is_watched = c->has_resilient_defaults && v->set->count > 1 && !out->endpoint->is_local &&
+                      !out->endpoint->socket.n;
     return true;
 }
 

@@ -19,6 +19,7 @@ struct picked {
     /* Chosen by the adaptive balancer in this view, which is valid only in the turn of the pick. */
     struct cluster_view *adaptive_view;
     bool is_trial;
+    bool is_watched; /* dial_watch.h: it is on another host, and there are others to try */
 };
 
 /* `original` is the client's destination, `tried` lists endpoints to avoid, and `hash` is that of

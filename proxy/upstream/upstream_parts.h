@@ -19,6 +19,8 @@ struct upstream_slot {
     struct map agent_peers; /* transport key -> struct agent_peer * */
     struct map views;    /* cluster name -> struct cluster_view * */
     struct list_node waiting_clusters; /* views whose requests wait for a connection */
+    struct list_node probes;           /* unreachable_probe.c's */
+    size_t probe_count;
 };
 
 static inline struct upstream_slot *upstream_slot(const struct worker *w)

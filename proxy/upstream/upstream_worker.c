@@ -17,6 +17,7 @@ void upstream_init(struct worker *w)
     map_init(&slot->agent_peers);
     map_init(&slot->views);
     list_init(&slot->waiting_clusters);
+    list_init(&slot->probes);
     w->slots[SLOT_UPSTREAM] = slot;
 }
 
@@ -126,6 +127,19 @@ void upstream_revoke(struct worker *w)
     peers_revoke(w);
 }
 
+/* An endpoint comes back also while its service is not called. */
+static void probe_unreachable(struct worker *w)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&upstream_slot(w)->views, &i));) {
+        struct cluster_view *v = e->value;
+
+        if (v->has_unreachable)
+            probes_start(w, v);
+    }
+}
+
 void upstream_report(struct worker *w)
 {
     pools_sweep(w);
@@ -134,12 +148,14 @@ void upstream_report(struct worker *w)
         check_liveness(CONTAINER(at, struct upstream, link), loop_now_ms(w->loop));
     if (w->snap)
         cluster_views_refresh(&upstream_slot(w)->views, w->snap->root, loop_now_ms(w->loop));
+    probe_unreachable(w);
 }
 
 void upstream_close_all(struct worker *w)
 {
     while (!list_is_empty(&w->upstreams))
         upstream_close(CONTAINER(w->upstreams.next, struct upstream, link));
+    probes_close(w);
     peers_close(w);
 }
 

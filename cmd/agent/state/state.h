@@ -75,6 +75,7 @@ struct agent_state {
     char standalone_problem[ERR_TEXT_MAX]; /* of the last load of the standalone folder */
 
     struct state_dir *files;
+    unsigned unreachable_changes; /* of the list that unreachable_file.c has saved */
     struct proxy *proxy;
     struct capture *capture;  /* NULL: capture is off */
     struct uplink *uplink;    /* set by link.c; NULL: standalone, starting or replaced */
