@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "cmd/cli/call.h"
+#include "cmd/ctl/explain_avoided.h"
 #include "cmd/ctl/explain_request.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
@@ -64,18 +65,41 @@ static void print_step(const struct node *s)
     printf("\n");
 }
 
-static int print(const struct call *c, bool is_json)
+static struct node *fetch_avoided(struct call *c, const struct args *a)
+{
+    const struct node *services = node_get(c->root, STR("destinations"));
+    struct node *list = node_new(&c->arena, NODE_LIST);
+
+    for (const struct node *n = services ? services->first : NULL; n; n = n->next)
+        avoided_fetch(a, node_text(c->root, "host"), n->text, STR_NONE, &c->arena, list);
+    return list;
+}
+
+static void print_json(struct call *c, struct node *avoided)
+{
+    struct node *root = node_copy(&c->arena, c->root);
+    struct buf text;
+
+    node_set(root, STR("avoided"), avoided);
+    buf_init(&text, SIZE_MAX);
+    json_write(root, 0, &text);
+    printf("%.*s\n", STR_ARG(buf_str(&text)));
+    buf_done(&text);
+}
+
+static int print(struct call *c, const struct args *a, bool is_json)
 {
     const struct node *steps = node_get(c->root, STR("steps"));
-    bool is_allowed = node_is_true(c->root, "allowed");
+    struct node *avoided = fetch_avoided(c, a);
 
     if (is_json) {
-        printf("%.*s\n", STR_ARG(buf_str(&c->body)));
-        return is_allowed ? EXIT_DONE : EXIT_FINDINGS;
+        print_json(c, avoided);
+    } else {
+        for (const struct node *s = steps ? steps->first : NULL; s; s = s->next)
+            print_step(s);
+        avoided_print_lines(avoided, "avoided    ");
     }
-    for (const struct node *s = steps ? steps->first : NULL; s; s = s->next)
-        print_step(s);
-    return is_allowed ? EXIT_DONE : EXIT_FINDINGS;
+    return node_is_true(c->root, "allowed") ? EXIT_DONE : EXIT_FINDINGS;
 }
 
 static int explain_run(const struct args *a)
@@ -109,7 +133,7 @@ static int explain_run(const struct args *a)
         json_end(&w);
         code = call_ask(&c, "POST", STR("/v1/explain"), "application/json", "application/json",
                         buf_str(&b));
-        code = code < 0 ? print(&c, str_eq(form, STR("json"))) : code;
+        code = code < 0 ? print(&c, a, str_eq(form, STR("json"))) : code;
     }
     buf_done(&b);
     return call_done(&c, code);
@@ -134,7 +158,7 @@ const struct command explain_command = {
     "both hosts evaluate the\n"
     "request as their agents would. Each step names the document, rule, file and line that "
     "decides. Exit code 1: the call\n"
-    "is refused.\n"
+    "is refused. The caller's agent adds the endpoints that it avoids, since when and why.\n"
     "\n"
     "REQUEST-ID is the x-request-id of a request that was sent, or the ID of its trace: every "
     "agent on its way says what it did, and\n"

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "cmd/cli/screen.h"
-#include "cmd/ctl/requests.h"
+#include "cmd/ctl/explain_avoided.h"
 
 static bool is_source(const struct node *n)
 {
@@ -82,7 +82,16 @@ static void print_offset(const char *what, const struct node *ms)
         printf("%s%.*s", what, STR_ARG(ms->text));
 }
 
-static void print_hop(const struct node *n)
+static void print_avoided(struct call *c, const struct args *a, const struct node *hop)
+{
+    struct node *list = node_new(&c->arena, NODE_LIST);
+
+    avoided_fetch(a, node_text(hop, "host"), node_text(hop, "service"), node_text(hop, "time"),
+                  &c->arena, list);
+    avoided_print_lines(list, "  avoided   ");
+}
+
+static void print_hop(struct call *c, const struct args *a, const struct node *n)
 {
     struct str host = node_text(n, "host");
 
@@ -102,6 +111,8 @@ static void print_hop(const struct node *n)
                                           : " without mutual TLS");
     print_policy(n);
     print_route(n);
+    if (is_source(n))
+        print_avoided(c, a, n);
     print_label("time");
     printf("%.*s ms", STR_ARG(node_text(n, "durationMs")));
     print_offset(", sent on after ", node_get(n, STR("sentMs")));
@@ -142,7 +153,7 @@ static int print(struct call *c, const struct args *a, bool at_agent)
         screen_print(str_from(a->rest[0]));
         putchar('\n');
         for (size_t i = 0; i < count; i++)
-            print_hop(all[i]);
+            print_hop(c, a, all[i]);
     }
     if (count == 0)
         return not_found(a, at_agent);

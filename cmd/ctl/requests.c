@@ -56,6 +56,11 @@ static void write_query(struct buf *b, const struct args *a, const struct reques
         write_hosts(&w, a);
     if (q->id.p)
         json_str(&w, "id", q->id);
+    if (q->host.n)
+        json_strs(&w, "hosts", &q->host, 1);
+    if (q->service.n)
+        json_str(&w, "service", q->service);
+    json_flag(&w, "avoided", q->avoided);
     if (q->limit)
         json_uint(&w, "limit", q->limit);
     if (q->failed || args_has(a, "failed"))

@@ -31,9 +31,9 @@ struct requests {
 
 /* Conditions in addition to those of the flags. Zero values are left out. */
 struct requests_query {
-    struct str id;
+    struct str id, host, service;
     uint64_t limit;
-    bool failed, waiting, summary;
+    bool failed, waiting, summary, avoided;
     const struct call *after; /* continue after this response */
 };
 

@@ -304,7 +304,8 @@ static enum tunnel_state connect_failed(struct tunnel *t)
     dial_watch_stop(&t->connecting->watch);
     end_try(t);
     t->connecting->wait.done = false;
-    if (t->info.tries >= TRIES_MAX + t->connecting->watch.moves || !others || why == OUTCOME_OVERFLOW)
+    if (t->info.tries >= TRIES_MAX + t->connecting->watch.moves || !others ||
+        why == OUTCOME_OVERFLOW)
         return end(t, why);
     stat_add(&t->worker->live.retries, 1);
     return TUNNEL_CHOOSE;

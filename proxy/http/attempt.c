@@ -230,8 +230,8 @@ static void judge_end(struct attempt *a, enum outcome why)
  * the caller nothing, and is left to reach.c. */
 static void observe_end(struct attempt *a, enum outcome why)
 {
-    bool is_given_up = why == OUTCOME_CLIENT_GONE || why == OUTCOME_REQUEST_TIMEOUT ||
-                       why == OUTCOME_TRY_TIMEOUT;
+    bool is_given_up =
+        why == OUTCOME_CLIENT_GONE || why == OUTCOME_REQUEST_TIMEOUT || why == OUTCOME_TRY_TIMEOUT;
     int64_t now_ms = loop_now_ms(a->worker->loop);
 
     if (is_given_up && is_awaited(a))

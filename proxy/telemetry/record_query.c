@@ -77,6 +77,7 @@ static int read_member(const struct node *n, struct record_query *out, struct er
                  : str_eq(n->key, STR("summary")) ? &out->is_summary
                  : str_eq(n->key, STR("edges"))   ? &out->wants_edges
                  : str_eq(n->key, STR("kinds"))   ? &out->wants_kinds
+                 : str_eq(n->key, STR("avoided")) ? &out->wants_avoided
                                                   : NULL;
 
     if (flag) {
@@ -100,7 +101,7 @@ static int read_member(const struct node *n, struct record_query *out, struct er
     }
     return err_set(err, ERR_INVALID,
                    "\"%.*s\" is not known here: id, service, path, method, caller, status, failed, "
-                   "waiting, after, limit, summary, edges, kinds",
+                   "waiting, after, limit, summary, edges, kinds, avoided",
                    STR_ARG(n->key));
 }
 
@@ -115,6 +116,8 @@ int record_query_read(const struct node *n, struct record_query *out, struct err
     }
     if (out->wants_edges && !out->is_summary)
         return err_set(err, ERR_INVALID, "edges needs summary");
+    if (out->wants_avoided && (out->is_summary || out->wants_kinds))
+        return err_set(err, ERR_INVALID, "avoided excludes summary and kinds");
     return 0;
 }
 
@@ -123,6 +126,11 @@ static bool is_name_prefix(struct str name, struct str whole)
 {
     return str_starts_nocase(whole, name) &&
            (whole.n == name.n || whole.p[name.n] == '.' || whole.p[name.n] == ':');
+}
+
+bool record_query_wants_service(const struct record_query *q, struct str service)
+{
+    return q->service.n == 0 || is_name_prefix(q->service, service);
 }
 
 static bool has_caller(const struct record *r, struct str want)
@@ -137,7 +145,7 @@ bool record_matches(const struct record *r, const struct record_query *q)
 {
     return (q->id.n == 0 || str_eq(record_text(r, RECORD_ID), q->id) ||
             str_eq(record_text(r, RECORD_TRACE), q->id)) &&
-           (q->service.n == 0 || is_name_prefix(q->service, record_text(r, RECORD_SERVICE))) &&
+           record_query_wants_service(q, record_text(r, RECORD_SERVICE)) &&
            (q->path.n == 0 || str_starts(record_text(r, RECORD_PATH), q->path)) &&
            (q->method.n == 0 || str_eq(record_text(r, RECORD_METHOD), q->method)) &&
            (q->caller.n == 0 || has_caller(r, q->caller)) &&

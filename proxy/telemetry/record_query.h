@@ -13,6 +13,7 @@
  *   summary         true: totals for each service instead of the requests
  *   edges           true, with summary: totals for each caller and service (edge_summary.h)
  *   kinds           true: the kinds of calls of the last hour (call_kinds.h) instead of requests
+ *   avoided         true: the endpoints that are avoided (proxy/upstream/avoided.h) instead
  *
  * The response is {"items":[...], "next":"...", "missed":N}, where "missed" counts the records that
  * were overwritten since "after". A summary has {"services":[{"service", "reporter", "requests",
@@ -34,7 +35,7 @@
 struct record_query {
     struct str id, service, path, method, caller;
     uint32_t status_from, status_to; /* 0: any */
-    bool only_failed, only_waiting, is_summary, wants_edges, wants_kinds, has_after;
+    bool only_failed, only_waiting, is_summary, wants_edges, wants_kinds, wants_avoided, has_after;
     uint64_t after[LIMIT_WORKERS];
     size_t limit;
 };
@@ -42,6 +43,7 @@ struct record_query {
 /* Parse a query; NULL matches everything. ERR_INVALID names the bad member. */
 int record_query_read(const struct node *n, struct record_query *out, struct err *err);
 bool record_matches(const struct record *r, const struct record_query *q);
+bool record_query_wants_service(const struct record_query *q, struct str service);
 /* `with_paths`: the reader may see request paths. */
 void record_query_run(const struct record_query *q, struct recorder *const *of, size_t count,
                       bool with_paths, struct buf *json);

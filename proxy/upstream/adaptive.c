@@ -10,10 +10,10 @@
 #define MEDIAN_STEP    1.125f
 #define FIRST_CALLS    4u /* may include a handshake, so the quickest of them is the median */
 #define REVIEW_MS      250
-#define REVIEWS_PER_MS 8u    /* endpoints; bounds the share of time that reviews take */
-#define MS_PER_PASS    50u   /* a busy caller ends a rest sooner: each denied call counts as this */
-#define TRUSTED_TRIALS 3u /* good ones in a row: it gets its share again */
-#define HEALED_TRIALS  6u /* its bad calls are forgotten */
+#define REVIEWS_PER_MS 8u  /* endpoints; bounds the share of time that reviews take */
+#define MS_PER_PASS    50u /* a busy caller ends a rest sooner: each denied call counts as this */
+#define TRUSTED_TRIALS 3u  /* good ones in a row: it gets its share again */
+#define HEALED_TRIALS  6u  /* its bad calls are forgotten */
 #define LOAD_MAX       32u /* more outstanding calls at a peer are concurrency, not a queue */
 #define DRAWS          16u
 
@@ -120,7 +120,8 @@ static void note_duration(struct adaptive_record *r, float ms, bool is_late, int
 {
     float median_ms = RELAXED_GET(r->median_ms);
 
-    if (median_ms == 0 || (ms < median_ms && RELAXED_GET(r->history[FAULT_SLOW].count) < FIRST_CALLS))
+    if (median_ms == 0 ||
+        (ms < median_ms && RELAXED_GET(r->history[FAULT_SLOW].count) < FIRST_CALLS))
         RELAXED_SET(r->median_ms, ms);
     else if (ms > median_ms)
         RELAXED_SET(r->median_ms, MIN(median_ms * MEDIAN_STEP, ms));
@@ -286,7 +287,8 @@ static bool is_needed(const struct adaptive_record *failing, const struct adapti
 
     if (usual_ms == 0 || ms <= queued_ms)
         return false;
-    return ms * success * success > queued_ms || (patience_ms > 0 && ms * LATE_FACTOR > patience_ms);
+    return ms * success * success > queued_ms ||
+           (patience_ms > 0 && ms * LATE_FACTOR > patience_ms);
 }
 
 /* An endpoint with a fault is still better than a peer that is overloaded. */

@@ -38,10 +38,10 @@ struct call_history {
 /* What the balancer knows about one endpoint. */
 struct adaptive_record {
     struct call_history history[FAULTS];
-    _Atomic float median_ms;  /* of its calls; 0: unknown */
-    _Atomic float latency_ms; /* the mean of the last few */
+    _Atomic float median_ms;   /* of its calls; 0: unknown */
+    _Atomic float latency_ms;  /* the mean of the last few */
     _Atomic float patience_ms; /* after which its last unanswered call was given up; 0: none was */
-    atomic_uint late;         /* active requests that are late, and do not count as load */
+    atomic_uint late;          /* active requests that are late, and do not count as load */
     atomic_bool needs_review;
     /* set by adaptive_review.c */
     atomic_uint faults;              /* bits of enum adaptive_fault */
@@ -57,7 +57,7 @@ struct adaptive_record {
     atomic_uint passes;      /* calls that it was denied since then */
     atomic_uint permits;     /* trials that may begin at once */
     atomic_uint good_trials; /* in a row */
-    atomic_uint setbacks;    /* counts the bad calls; trials from before the last one do not count */
+    atomic_uint setbacks; /* counts the bad calls; trials from before the last one do not count */
 };
 
 /* One request or connection, from the pick to its result. All zero: it is not observed. */

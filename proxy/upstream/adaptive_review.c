@@ -17,17 +17,17 @@
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/upstream/cluster.h"
 
-#define WINDOW          32u   /* calls of the endpoint that are looked at */
-#define RATE_MIN        0.004 /* the expected rate; one bad call alone is never enough */
-#define EVIDENCE_FAULT  7.5   /* chance gives this much after about one bad call in a thousand */
-#define EVIDENCE_KEPT   4.0   /* a fault ends below this */
-#define BAD_RUN         0x7u  /* a peer whose last three calls were bad is no standard */
-#define REST_EVIDENCE   9.0   /* this much evidence gives a rest of REST_MS, */
-#define REST_MS         1000.0
-#define REST_DOUBLING   2.5 /* and this much more doubles it */
-#define REST_MS_MAX     10000.0
-#define REST_HALVING    0.1 /* an expected rate that halves the longest rest */
-#define LOG_PAUSE_MS    60000 /* a fault that comes back sooner is not logged again */
+#define WINDOW         32u   /* calls of the endpoint that are looked at */
+#define RATE_MIN       0.004 /* the expected rate; one bad call alone is never enough */
+#define EVIDENCE_FAULT 7.5   /* chance gives this much after about one bad call in a thousand */
+#define EVIDENCE_KEPT  4.0   /* a fault ends below this */
+#define BAD_RUN        0x7u  /* a peer whose last three calls were bad is no standard */
+#define REST_EVIDENCE  9.0   /* this much evidence gives a rest of REST_MS, */
+#define REST_MS        1000.0
+#define REST_DOUBLING  2.5 /* and this much more doubles it */
+#define REST_MS_MAX    10000.0
+#define REST_HALVING   0.1   /* an expected rate that halves the longest rest */
+#define LOG_PAUSE_MS   60000 /* a fault that comes back sooner is not logged again */
 
 struct reviewed {
     const struct endpoint *endpoint;
@@ -36,8 +36,8 @@ struct reviewed {
     uint64_t bad[FAULTS];
     unsigned count[FAULTS];
     unsigned faults;
-    bool has_news;   /* a fault begins only after a new bad call, not when the peers recover */
-    double rest_ms;  /* the longest, of its faults; 0: it has none */
+    bool has_news;  /* a fault begins only after a new bad call, not when the peers recover */
+    double rest_ms; /* the longest, of its faults; 0: it has none */
 };
 
 /* The calls of the endpoints that set the standard. */
@@ -127,10 +127,12 @@ static float failure_rate(const struct reviewed *e)
 {
     uint32_t window = (uint32_t)e->bad[FAULT_FAILING];
 
-    return (float)__builtin_popcount(window) / (float)(WINDOW - (unsigned)__builtin_clz(window) + 1);
+    return (float)__builtin_popcount(window) /
+           (float)(WINDOW - (unsigned)__builtin_clz(window) + 1);
 }
 
-static void note_evidence(struct reviewed *e, enum adaptive_fault fault, struct evidence against, double expected)
+static void note_evidence(struct reviewed *e, enum adaptive_fault fault, struct evidence against,
+                          double expected)
 {
     double rest_ms = REST_MS * exp2((against.weight - REST_EVIDENCE) / REST_DOUBLING);
     struct adaptive_record *r = e->record;

@@ -12,17 +12,27 @@ struct search {
     int64_t now_ms;
 };
 
+#define LASTING_MS 10000 /* a shorter fault is not worth a note */
+#define RECENT_MS  60000
+
+static bool has_lasting_fault(const struct adaptive_record *r, int64_t now_ms)
+{
+    return adaptive_is_avoided(r) && now_ms - RELAXED_GET(r->since_ms) >= LASTING_MS &&
+           now_ms - RELAXED_GET(r->resting_since_ms) < RECENT_MS;
+}
+
 /* `key`: "cluster\naddress". */
 static void add_block(struct search *s, struct str key, const struct endpoint_block *b)
 {
     bool is_out = outlier_is_out(b, s->now_ms);
     bool is_lost = RELAXED_GET(b->reach.state) == REACH_LOST;
     bool is_unreachable = !is_out && (is_lost || RELAXED_GET(b->failed_connects) > 0);
+    bool is_avoided = !is_out && !is_unreachable && has_lasting_fault(&b->adaptive, s->now_ms);
     uint64_t failed_connects = atomic_load_explicit(&b->connect_failures, memory_order_relaxed);
     struct cluster_health *h;
     struct str name;
 
-    if (!is_out && !is_lost && failed_connects == 0)
+    if (!is_out && !is_lost && !is_avoided && failed_connects == 0)
         return;
     /* no view has the endpoint any more */
     if (atomic_load_explicit(&b->refs, memory_order_relaxed) < 2 || !str_cut(&key, '\n', &name))
@@ -34,6 +44,7 @@ static void add_block(struct search *s, struct str key, const struct endpoint_bl
     }
     h->ejected += is_out;
     h->unreachable += is_unreachable;
+    h->avoided += is_avoided;
     h->failed_connects += failed_connects;
 }
 

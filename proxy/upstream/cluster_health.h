@@ -16,6 +16,7 @@ struct cluster_health {
     size_t ejected; /* by outlier detection */
     /* endpoints whose last connect failed; unknown for CLUSTER_LOCAL */
     size_t unreachable;
+    size_t avoided;           /* by the adaptive balancer, for a while and in recent calls */
     uint64_t failed_connects; /* in total */
 };
 

@@ -30,7 +30,9 @@ static void print_endpoint(struct cluster_table *t, const struct cluster *c,
     json_uint(w, "connect_failures", LOAD(b->connect_failures));
     json_uint(w, "errors", LOAD(b->errors));
     json_bool(w, "out", outlier_is_out(b, now_ms));
-    json_bool(w, "last", LOAD(b->last_until_ms) > now_ms || LOAD(b->is_away) || LOAD(b->reach.state) != REACHABLE);
+    json_bool(w, "last",
+              LOAD(b->last_until_ms) > now_ms || LOAD(b->is_away) ||
+                  LOAD(b->reach.state) != REACHABLE);
     json_bool(w, "avoided", adaptive_is_avoided(&b->adaptive));
     json_end(w);
     endpoint_block_unref(b);

@@ -27,6 +27,7 @@ bool gone_has_alternative(const struct cluster_view *v, const struct addr *endpo
 {
     for (size_t i = 0; v->set && i < v->set->count; i++) {
         if (!addr_same_ip(&v->set->endpoints[i].addr, endpoint) && !is_lost(v, i) &&
+            !unreachable_is_last(v, i) &&
             atomic_load_explicit(&v->blocks[i]->last_until_ms, memory_order_relaxed) <= now_ms)
             return true;
     }

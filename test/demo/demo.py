@@ -217,7 +217,7 @@ class Bookshop:
 
     def retries(self):
         s, m = self.s, self.m
-        s.act("Retries hide an instance that fails")
+        s.act("Callers avoid an instance that fails, and retries hide the rest")
         s.say("One of the two instances of ratings falls ill: it answers 503 to everything.\n")
         self.knob("ratings2", "FAIL_PERCENT=100")
         self.apply("ratings-no-retries.yaml")
@@ -225,6 +225,7 @@ class Bookshop:
         lost = sum(a.status != 200 for a in bare)
         s.command("front", "200 times: curl http://ratings:9080/ratings/0")
         s.output(f"{200 - lost} answered, {lost} failed")
+        s.run(m.control, "weft explain front ratings | grep avoided")
         print()
         self.apply("ratings-retries.yaml")
         helped = m["front"].many("http://ratings:9080/ratings/0", 200)
@@ -232,7 +233,7 @@ class Bookshop:
         s.command("front", "200 times: curl http://ratings:9080/ratings/0")
         s.output(f"{200 - still} answered, {still} failed")
         self.knob("ratings2", "FAIL_PERCENT=0", quiet=True)
-        s.check("retries hide a failing instance", 40 <= lost <= 160 and still == 0, f"failures without: {lost}, with: {still}, of 200")
+        s.check("a failing instance is avoided", 1 <= lost <= 30 and still == 0, f"failures without: {lost}, with: {still}, of 200")
 
     def timeout(self):
         s, m = self.s, self.m

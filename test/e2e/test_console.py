@@ -226,6 +226,21 @@ spec: {selector: {matchLabels: {app: details}}, mtls: {mode: STRICT}}
         shop.wait_synced()
 
 
+def test_a_service_and_a_check_show_the_instance_that_is_avoided(shop, admin):
+    def knob(percent):
+        assert shop["ratings2"].http(f"http://127.0.0.1:9080/knobs?FAIL_PERCENT={percent}").status == 200
+
+    knob(100)
+    try:
+        shop["front"].many("http://ratings:9080/ratings/0", 60)
+        for view in ("#/services/default/ratings", "#/check?caller=front&service=ratings"):
+            admin.show(view)
+            admin.sees("recent calls failed", "tr:has-text('ratings2'):has-text('front'):has-text('failing')")
+            inspect(admin, "avoided")
+    finally:
+        knob(0)
+
+
 def test_the_keyboard_reaches_a_service_and_its_panel(admin):
     admin.show("#/map")
     admin.press("/")

@@ -4,10 +4,12 @@
     PORT=8443 CERT=FILE KEY=FILE app.py   the same by TLS; CLIENTS=FILE: only for certificates of these authorities
     PORT=9000 MODE=echo app.py            TCP: every byte back
     PORT=9000 MODE=banner app.py          TCP: speaks first, then answers lines
+    PORT=9000 MODE=close app.py           TCP: accepts and closes
     PORT=9000 MODE=count app.py           TCP: reads to the end of the other side, then tells how many bytes (half-close)
 
 HTTP: /status/503   /delay/1.5   /bytes/100000   /chunked/5   /close (ends without an answer)   /fail/N (503 while a count of
-N lasts)   anything else: what was asked, as JSON. BIND is the address (default: all, both families).
+N lasts)   /at/NAME/PATH (PATH, if the program has this NAME)   anything else: what was asked, as JSON.
+BIND is the address (default: all, both families).
 """
 
 import json
@@ -63,7 +65,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self):
         body = self.body()
-        path = self.path.split("?")[0]
+        path = self.path.split("?")[0].replace(f"/at/{NAME}/", "/", 1)
         word, _, value = path.strip("/").partition("/")
         with LOCK:
             COUNTS[path] = COUNTS.get(path, 0) + 1
@@ -124,6 +126,8 @@ class Server(ThreadingHTTPServer):
 def tcp_client(c, mode):
     with c:
         try:
+            if mode == "close":
+                return
             if mode == "banner":
                 c.sendall(f"220 {NAME} ready\r\n".encode())
             total = 0

@@ -6,6 +6,7 @@
 #include "mesh/format/json.h"
 #include "proxy/proxy.h"
 #include "proxy/telemetry/edge_summary.h"
+#include "proxy/upstream/avoided.h"
 
 static void respond_json(struct serve_request *r, struct buf *b)
 {
@@ -20,7 +21,10 @@ static void write_result(struct agent_state *a, const struct record_query *q, bo
     size_t count = proxy_recorders(a->proxy, recorders);
     struct metrics *tables[LIMIT_WORKERS];
 
-    if (q->wants_edges)
+    if (q->wants_avoided)
+        avoided_print(proxy_cluster_table(a->proxy), a->snapshot, q, loop_now_ms(a->loop),
+                      loop_wall_ms(a->loop), out);
+    else if (q->wants_edges)
         edge_summary_run(q, recorders, tables, proxy_metric_tables(a->proxy, tables), out);
     else
         record_query_run(q, recorders, count, with_paths, out);

@@ -189,6 +189,12 @@ static void check_cluster(void *arg, const struct cluster_health *h)
                       "%zu of %zu endpoints of %.*s are used last or not at all, for calls to them "
                       "failed: weft tap --failed --service %.*s shows why",
                       bad, h->endpoints, STR_ARG(service), STR_ARG(service));
+    if (h->avoided > 0)
+        problems_note(p,
+                      "%zu of %zu endpoints of %.*s are avoided, because they fail or are slow: "
+                      "weft explain %.*s %.*s says which",
+                      h->avoided, h->endpoints, STR_ARG(service),
+                      STR_ARG(check->agent->state->self.host), STR_ARG(service));
 }
 
 static void check_endpoints(const struct agent_parts *a, struct problems *p)

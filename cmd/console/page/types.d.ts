@@ -48,7 +48,11 @@ interface Hop {
 }
 interface Hops { items: Hop[]; next: object; missed: number; silent: string[]; silentServers?: string[] }
 interface Step { name: string; result: string; document?: string; rule?: number; file?: string; line?: number }
-interface Explanation { allowed: boolean; steps: Step[] }
+interface Explanation { allowed: boolean; steps: Step[]; host: string; destinations: string[] }
+interface Avoided {
+  host: string; service: string; cluster: string; endpoint: string; endpointHost: string; cause: string; reason: string;
+  time?: string; until?: string;
+}
 
 // ---- hosts ----
 

@@ -32,7 +32,8 @@
 #include "store/records/registry.h"
 #include "store/records/revision.h"
 
-#define ENDPOINTS_MAX 20u /* that are evaluated separately */
+#define ENDPOINTS_MAX    20u /* that are evaluated separately */
+#define DESTINATIONS_MAX 8u
 
 struct step {
     struct step *next;
@@ -75,7 +76,9 @@ struct explanation {
     const struct service *to;
     uint16_t port;
     struct addr address;
-    struct stream stream; /* holds the request */
+    struct stream stream;                      /* holds the request */
+    struct str destinations[DESTINATIONS_MAX]; /* the services that its routes lead to */
+    size_t destination_count;
 };
 
 static int make_view(const struct explanation *e, const struct registry_host *h, struct str service,
@@ -772,12 +775,24 @@ static size_t explain_named_endpoints(struct explanation *e, const struct endpoi
     return count;
 }
 
+static void note_destination(struct explanation *e, const struct cluster *c)
+{
+    for (size_t i = 0; i < e->destination_count; i++) {
+        if (str_eq(e->destinations[i], c->service_fqdn))
+            return;
+    }
+    if (c->service_fqdn.n && e->destination_count < DESTINATIONS_MAX)
+        e->destinations[e->destination_count++] = arena_str(e->a, c->service_fqdn);
+}
+
 static void explain_cluster(struct explanation *e, struct str name, struct groups *g)
 {
     const struct cluster *c = snapshot_cluster(e->rules, name);
     size_t endpoints = c && c->endpoints ? c->endpoints->count : 0,
            names = c && c->rule ? explain_named_endpoints(e, c->rule) : 0, away = 0;
 
+    if (c)
+        note_destination(e, c);
     if (c && c->kind == CLUSTER_ORIGINAL_DST) {
         add_step(e, "endpoints",
                  c->named_port ? STR("the host that the client names, which its agent looks up")
@@ -924,6 +939,8 @@ static void reply_steps(struct explanation *e, struct api_call *c)
     struct json_writer *w = api_begin(c);
 
     json_bool(w, "allowed", !e->is_refused);
+    json_str(w, "host", e->host->name);
+    json_strs(w, "destinations", e->destinations, e->destination_count);
     json_array(w, "steps");
     for (const struct step *s = e->first; s; s = s->next) {
         json_object(w, NULL);

@@ -4,6 +4,7 @@ import { h } from "../lib/dom.js";
 import { requestFilter } from "../lib/flow.js";
 import { commandLine, sentence } from "../lib/format.js";
 import { page, parameters, setParameters } from "../lib/route.js";
+import { avoidedCard, loadAvoided } from "../parts/avoided.js";
 import { card, command, empty, field, header, notice, valuesOf } from "../parts/blocks.js";
 import { decisionBlock, loadDecision, placeLine } from "../parts/decision.js";
 import { errorNotice } from "../parts/dialog.js";
@@ -25,7 +26,7 @@ function stepRow(step) {
 export function checkView() {
   /** @type {{callers: string[], services: string[]}} */
   let names;
-  /** @type {{explanation?: Explanation, decision?: import("../parts/decision.js").Decision, refusal?: unknown}} */
+  /** @type {{explanation?: Explanation, decision?: import("../parts/decision.js").Decision, avoided?: Avoided[], refusal?: unknown}} */
   let answer = {};
   /** These may be secrets, so they stay out of the address. */
   let hidden = { header: "", token: "" };
@@ -48,7 +49,8 @@ export function checkView() {
       /** @type {Explanation} */
       const explanation = await ask("/v1/explain", { caller, service, port, method, path, headers, token: hidden.token || undefined });
       const last = explanation.steps.at(-1);
-      return { explanation, decision: !explanation.allowed && last?.document ? await loadDecision(last) : undefined };
+      const avoided = (await Promise.all(explanation.destinations.map((fqdn) => loadAvoided(fqdn, [explanation.host])))).flat();
+      return { explanation, avoided, decision: !explanation.allowed && last?.document ? await loadDecision(last) : undefined };
     } catch (refusal) {
       if (isUndecided(refusal)) throw refusal;
       return { refusal };
@@ -68,6 +70,7 @@ export function checkView() {
         : notice("bad", `No, ${caller} may not call ${service}.`, sentence(explanation.steps.at(-1)?.result ?? "")),
       decision && decisionBlock(decision),
       card("Steps", h("ol", { class: "list" }, explanation.steps.map(stepRow))),
+      avoidedCard(answer.avoided ?? []),
       command(commandLine(["explain", caller, port ? `${service}:${port}` : service], { method, path, header: hidden.header, token: hidden.token && "TOKEN" })),
     ];
   }

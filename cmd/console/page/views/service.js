@@ -6,11 +6,14 @@ import { groupBy, idOf, isPlaintext, quantile, requestFilter, sumFlows } from ".
 import { atMost, byText, commandLine, count, percent, plural, rate } from "../lib/format.js";
 import { page, to } from "../lib/route.js";
 import { mayEdit } from "../lib/session.js";
+import { avoidedCard, loadAvoided } from "../parts/avoided.js";
 import { badge, card, command, facts, header, link, linkButton, padded, table } from "../parts/blocks.js";
 import { yamlBlock } from "../parts/code.js";
 import { explainError } from "../parts/errors.js";
 import { plot, shareOf } from "../parts/plot.js";
 import { edgeBadges, figures, FLOW_COLUMNS, gapNotices, healthOf, partyLink, stateBadge } from "../parts/traffic.js";
+
+const AVOIDED_EVERY_MS = 10000;
 
 /** @type {Column<Instance>[]} */
 const INSTANCE_COLUMNS = [
@@ -92,6 +95,17 @@ export function serviceView(namespace, name) {
   let data;
   /** By name and revision. @type {Map<string, string>} */
   const texts = new Map();
+  /** @type {Avoided[]} */
+  let avoided = [];
+  let avoidedAt = -Infinity;
+
+  /** All agents are asked, and one may be silent, so the page does not wait. @param {string} fqdn */
+  async function refreshAvoided(fqdn) {
+    if (performance.now() - avoidedAt < AVOIDED_EVERY_MS) return;
+    avoidedAt = performance.now();
+    avoided = await loadAvoided(fqdn);
+    page.redraw();
+  }
 
   /** @param {import("../lib/documents.js").Concern} concern */
   function documentRow({ document, why }) {
@@ -124,6 +138,7 @@ export function serviceView(namespace, name) {
       card("Instances", instances.length
         ? table("Instances", INSTANCE_COLUMNS, instances)
         : h("p", { class: "padded muted" }, service.kind === "external" ? "Callers reach it by its name or address." : "No host offers it. Run weft status on the hosts that should.")),
+      avoidedCard(avoided),
       !isGateway && callsCard("Callers", callers, "from"),
       outgoing.length > 0 && callsCard("Destinations", callsBy(outgoing, "to"), "to"),
       card("Routes and policies", concerns.length
@@ -152,6 +167,7 @@ export function serviceView(namespace, name) {
       const subject = { namespace, name, isGateway, fqdn: row?.fqdn ?? "", labels: instances.map((instance) => instance.labels ?? {}) };
       const requiresTls = isStrict(documents.items, subject, status.rootNamespace);
       data = { traffic, service, row, instances, requiresTls, concerns: documentsOf(documents.items, subject, status.rootNamespace) };
+      if (row) refreshAvoided(row.fqdn);
     },
     render,
   };

@@ -17,11 +17,11 @@
 #define HANG_MS   1e9
 
 struct behaviour {
-    double ms;         /* of a call; 0: 20 */
-    double spread;     /* sigma of a log-normal factor */
-    double errors;     /* share of calls that fail at once */
-    unsigned status;   /* of those; 0: 500 */
-    double stalls;     /* share of calls that take `stall_ms` longer */
+    double ms;       /* of a call; 0: 20 */
+    double spread;   /* sigma of a log-normal factor */
+    double errors;   /* share of calls that fail at once */
+    unsigned status; /* of those; 0: 500 */
+    double stalls;   /* share of calls that take `stall_ms` longer */
     double stall_ms;
 };
 
@@ -221,7 +221,7 @@ static struct result run_plain(struct scene c)
 
 static void check_at_most(const struct scene *c, double value, double most)
 {
-    if (value > most && !getenv("ADAPTIVE_REPORT"))
+    if (value > most)
         fail_msg("%s: %.1f is more than %.1f", c->name, value, most);
 }
 
@@ -352,10 +352,19 @@ static void weigh_last_fivefold(struct cluster *c)
 
 TEST(weights_hold_among_the_instances_that_are_well)
 {
-    const struct scene well = {"weights", WARM, .rate = 20, MINUTE, .healthy = {.spread = 1},
+    const struct scene well = {"weights",
+                               WARM,
+                               .rate = 20,
+                               MINUTE,
+                               .healthy = {.spread = 1},
                                .prepare = weigh_first_fivefold};
-    const struct scene sick = {"weights, one fails", WARM, .rate = 20, MINUTE, .sick = 1,
-                               .trouble = {.errors = 1}, .prepare = weigh_last_fivefold};
+    const struct scene sick = {"weights, one fails",
+                               WARM,
+                               .rate = 20,
+                               MINUTE,
+                               .sick = 1,
+                               .trouble = {.errors = 1},
+                               .prepare = weigh_last_fivefold};
 
     check_at_most(&well, fabs(run(well).share[0] - run_plain(well).share[0]), 3);
     check_at_most(&sick, fabs(run(sick).share[3] - 100.0 * 5 / 7), 6);
@@ -377,10 +386,14 @@ static void rank_in_halves(struct cluster *c)
 
 TEST(localities_keep_their_shares_and_priorities)
 {
-    const struct scene far = {"a far locality", WARM, .sick = 2, .trouble = {.ms = 100},
-                              .trouble_is_healthy = true, .prepare = split_in_halves};
-    const struct scene sick = {"one fails in a locality", WARM, .sick = 1,
-                               .trouble = {.errors = 1}, .prepare = split_in_halves};
+    const struct scene far = {"a far locality",
+                              WARM,
+                              .sick = 2,
+                              .trouble = {.ms = 100},
+                              .trouble_is_healthy = true,
+                              .prepare = split_in_halves};
+    const struct scene sick = {"one fails in a locality", WARM, .sick = 1, .trouble = {.errors = 1},
+                               .prepare = split_in_halves};
     const struct scene ranked = {"the first priority is slow", WARM, .sick = 2,
                                  .trouble = {.ms = 400}, .prepare = rank_in_halves};
     struct result r = run(far), plain = run_plain(far);

@@ -1,0 +1,147 @@
+#include "proxy/upstream/avoided.h"
+
+#include "mesh/base/arena.h"
+#include "mesh/format/json_writer.h"
+#include "mesh/snapshot/snapshot.h"
+#include "proxy/telemetry/record_query.h"
+#include "proxy/upstream/cluster.h"
+
+#define BRIEF_MS 1000 /* an endpoint that was unreachable for less had lost a packet */
+
+struct avoidance {
+    const char *cause; /* NULL: there is none */
+    struct str reason;
+    int64_t since_ms, until_ms; /* 0: unknown; it goes on */
+    const struct cluster *cluster;
+    struct addr addr;
+    struct avoidance *next;
+};
+
+static struct avoidance describe_fault(const struct adaptive_record *r, struct arena *a)
+{
+    struct avoidance out = {.since_ms = RELAXED_GET(r->since_ms),
+                            .until_ms = RELAXED_GET(r->until_ms)};
+    unsigned bad = RELAXED_GET(r->shown_bad), of = RELAXED_GET(r->shown_of);
+
+    if (RELAXED_GET(r->shown_fault) == FAULT_FAILING) {
+        out.cause = "failing";
+        out.reason =
+            arena_printf(a, "%u of %u recent calls failed, far more than at the others", bad, of);
+    } else {
+        out.cause = "slow";
+        out.reason = arena_printf(a,
+                                  "%u of %u recent calls were slow or given up; the others "
+                                  "usually answer in %.0f ms",
+                                  bad, of, (double)RELAXED_GET(r->peers_ms));
+    }
+    return out;
+}
+
+static struct avoidance describe_reach(const struct reach_state *r)
+{
+    return (struct avoidance){.cause = "unreachable",
+                              .reason = RELAXED_GET(r->state) == REACH_SUSPECT
+                                            ? STR("its host did not respond to another call")
+                                            : STR("its host did not respond"),
+                              .since_ms = RELAXED_GET(r->since_ms),
+                              .until_ms = RELAXED_GET(r->until_ms)};
+}
+
+/* The cause with the strongest effect now, or else the last one that has ended. */
+static struct avoidance describe(const struct endpoint_block *b, int64_t now_ms, struct arena *a)
+{
+    int64_t fault_end_ms = RELAXED_GET(b->adaptive.until_ms);
+    int64_t reach_end_ms = RELAXED_GET(b->reach.until_ms);
+
+    if (outlier_is_out(b, now_ms))
+        return (struct avoidance){.cause = "ejected",
+                                  .reason = STR("outlierDetection has ejected it"),
+                                  .since_ms = RELAXED_GET(b->out_since_ms)};
+    if (RELAXED_GET(b->reach.state) != REACHABLE)
+        return describe_reach(&b->reach);
+    if (RELAXED_GET(b->is_away))
+        return (struct avoidance){.cause = "away",
+                                  .reason = STR("its neighbours report that its host is down")};
+    if (RELAXED_GET(b->last_until_ms) > now_ms)
+        return (struct avoidance){.cause = "refusing",
+                                  .reason = STR("the last connection to it failed")};
+    if (adaptive_is_avoided(&b->adaptive))
+        return describe_fault(&b->adaptive, a);
+    if (reach_end_ms - RELAXED_GET(b->reach.since_ms) < BRIEF_MS)
+        reach_end_ms = 0;
+    if (MAX(fault_end_ms, reach_end_ms) <= MAX(now_ms - AVOIDED_KEPT_MS, 0))
+        return (struct avoidance){0};
+    return fault_end_ms > reach_end_ms ? describe_fault(&b->adaptive, a)
+                                       : describe_reach(&b->reach);
+}
+
+/* Only existing blocks are visited: a host may know thousands of services and call a few. */
+static struct avoidance *collect(struct cluster_table *t, const struct snapshot *s,
+                                 const struct record_query *q, int64_t now_ms, struct arena *a)
+{
+    struct avoidance *first = NULL;
+    const struct map_entry *e;
+
+    (void)pthread_mutex_lock(&t->lock);
+    for (size_t i = 0; (e = map_each(&t->blocks, &i));) {
+        const struct endpoint_block *b = e->value;
+        struct avoidance found = describe(b, now_ms, a);
+        struct str key = e->key, name;
+
+        if (found.cause && str_cut(&key, '\n', &name))
+            found.cluster = snapshot_cluster(s, name);
+        if (!found.cluster || !record_query_wants_service(q, found.cluster->service_fqdn))
+            continue;
+        found.addr = b->addr;
+        found.next = first;
+        first = ARENA_NEW(a, struct avoidance);
+        *first = found;
+    }
+    (void)pthread_mutex_unlock(&t->lock);
+    return first;
+}
+
+/* False: the cluster no longer has the endpoint, or does not balance. */
+static bool print_one(struct cluster_table *t, const struct avoidance *x, int64_t to_wall_ms,
+                      struct json_writer *w)
+{
+    struct endpoint_set *set = cluster_endpoints_now(t, x->cluster);
+    char at[ADDR_TEXT_MAX];
+    struct endpoint e;
+    bool is_listed = set && !set->members && endpoint_set_find(set, &x->addr, &e);
+
+    if (is_listed) {
+        json_object(w, NULL);
+        json_str(w, "service", x->cluster->service_fqdn);
+        json_str(w, "cluster", x->cluster->name);
+        json_cstr(w, "endpoint", addr_format(&x->addr, at));
+        json_str(w, "endpointHost", e.host);
+        json_cstr(w, "cause", x->cause);
+        json_str(w, "reason", x->reason);
+        if (x->since_ms)
+            json_time_ms(w, "time", x->since_ms + to_wall_ms);
+        if (x->until_ms)
+            json_time_ms(w, "until", x->until_ms + to_wall_ms);
+        json_end(w);
+    }
+    part_unref(set);
+    return is_listed;
+}
+
+void avoided_print(struct cluster_table *t, const struct snapshot *s, const struct record_query *q,
+                   int64_t now_ms, int64_t wall_ms, struct buf *json)
+{
+    struct json_writer w = json_writer(json);
+    size_t printed = 0;
+    struct arena a;
+
+    arena_init(&a);
+    json_object(&w, NULL);
+    json_array(&w, "items");
+    for (const struct avoidance *x = s ? collect(t, s, q, now_ms, &a) : NULL;
+         x && printed < q->limit; x = x->next)
+        printed += print_one(t, x, wall_ms - now_ms, &w);
+    json_end(&w);
+    json_end(&w);
+    arena_done(&a);
+}
