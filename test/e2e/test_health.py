@@ -124,10 +124,9 @@ def test_what_is_left_at_the_deadline_is_closed(mesh):
     a.app("echo", 9000, APP, MODE="echo").service("echo", 9000, protocol="tcp")
     assert a.page("/reload", "POST")[0] == 200
     wait_until("it is reached", lambda: mesh["shop"].tcp("echo:9000", send="x", first=0, until="x")["got"])
-    open_one = mesh["shop"].start(
-        "open", PYTHON, "-c", "import socket; print(socket.create_connection(('echo', 9000)).recv(1))"
-    )
-    wait_until("it is open", lambda: a.run("ss", "-Htn", "state", "established", "sport = :9000").stdout.strip())
+    program = "s = socket.create_connection(('echo', 9000)); s.send(b'x'); print(s.recv(1), flush=True); s.recv(1)"
+    open_one = mesh["shop"].start("open", PYTHON, "-c", f"import socket; {program}")
+    wait_until("it is open", lambda: "b'x'" in open_one.text())
     said = a.weft("drain", "--all", "--deadline", "100ms")
     assert said.returncode == 0 and "1 connections were still open" in said.stdout, said
     open_one.popen.wait(PATIENCE)
