@@ -101,7 +101,7 @@ class Instance:
 
     async def serve(self, r: Reader, w: Writer) -> None:
         with contextlib.suppress(*BROKEN):
-            await {"http": self.http, "tcp": self.tcp, "grpc": self.grpc}[self.protocol](r, w)
+            await getattr(self, self.protocol)(r, w)
         w.close()
 
     async def http(self, r: Reader, w: Writer) -> None:
