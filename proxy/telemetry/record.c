@@ -238,10 +238,10 @@ static void print_reason(struct json_writer *w, const struct record *r)
     buf_init(&text, RECORD_TEXT_MAX);
     buf_adds(&text,
              r->outcome == OUTCOME_NONE ? awaited(r) : outcome_text((enum outcome)r->outcome));
+    if ((r->flags & RF_UO) && r->outcome != OUTCOME_OVERFLOW)
+        buf_adds(&text, " (the retry budget or maxRetries allowed no retry)");
     if (more.n > 0 && (failure.n || r->grpc_status > 0))
         buf_printf(&text, ": %.*s", STR_ARG(more));
-    if ((r->flags & RF_UO) && r->outcome != OUTCOME_OVERFLOW)
-        buf_adds(&text, "; the retry budget or maxRetries allowed no retry");
     print_text(w, "reason", buf_str(&text));
     buf_done(&text);
 }
