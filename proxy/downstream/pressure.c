@@ -31,6 +31,7 @@ struct scan {
     struct holder *holders;
     size_t count, room;
     int64_t now_ms, valid_from_ms;
+    bool is_desperate; /* nothing else has helped, and memory is short */
 };
 
 struct pressure {
@@ -60,15 +61,18 @@ static void add_holder(struct scan *s, struct holder h, struct progress *p, uint
     s->holders[s->count++] = h;
 }
 
-/* A complete request that waits for its answer is not stalled, though it keeps its body. */
+/* A complete request that waits for its answer is not stalled, though it keeps its body. What
+ * extensions hold is not known. Both count only as a last resort. */
 static void add_exchange(struct scan *s, struct conn *c, struct exchange *x)
 {
     const struct stream *up = x->attempt ? x->attempt->stream : NULL;
     size_t bytes = stream_held(x->down) + (up ? stream_held(up) : 0);
     uint64_t moved = x->down->out_body_bytes + (up ? up->out_body_bytes : x->down->in_body_bytes);
 
-    if (bytes > 0 || !x->down->in_ended)
+    if (bytes > 0 || !x->down->in_ended || s->is_desperate)
         bytes += bytes_footprint(&x->replay);
+    if (s->is_desperate && x->filters.extensions)
+        bytes += BYTES_SLICE;
     add_holder(s, (struct holder){.conn = c, .exchange = x, .bytes = bytes}, &x->progress, moved);
 }
 
@@ -95,10 +99,10 @@ static void add_conn(struct scan *s, struct conn *c)
         add_exchange(s, c, CONTAINER(at, struct exchange, link));
 }
 
-static struct scan find_holders(struct pressure *p)
+static struct scan find_holders(struct pressure *p, bool is_desperate)
 {
     struct worker *w = p->worker;
-    struct scan s = {.now_ms = loop_now_ms(w->loop)};
+    struct scan s = {.now_ms = loop_now_ms(w->loop), .is_desperate = is_desperate};
 
     if (p->scanned_ms == 0 || s.now_ms - p->scanned_ms > FORGET_MS)
         p->valid_from_ms = s.now_ms;
@@ -179,16 +183,17 @@ static void relieve(struct pressure *p)
 {
     struct overload_watch *watch = &p->worker->watch;
     struct budget *b = &watch->budget;
-    struct scan s = find_holders(p);
+    int64_t now_ms = loop_now_ms(p->task.loop);
+    bool is_stuck = p->full_since_ms > 0 && now_ms - p->full_since_ms >= PATIENCE_MS;
+    struct scan s = find_holders(p, is_stuck && watch->shortage > 0);
     size_t used = budget_used(b), excess = used >= b->limit ? used - b->limit / 4 * 3 : 0;
-    bool is_stuck = p->full_since_ms > 0 && s.now_ms - p->full_since_ms >= PATIENCE_MS;
     size_t freed = end_holders(p, &s, MAX(excess, watch->shortage), !is_stuck);
 
     watch->shortage -= MIN(watch->shortage, freed);
-    if (is_stuck) {
+    if (is_stuck)
+        p->full_since_ms = now_ms;
+    if (is_stuck && !s.is_desperate)
         b->exempt += excess - MIN(excess, freed); /* the rest is held by work in progress */
-        p->full_since_ms = s.now_ms;
-    }
     mem_free(s.holders);
 }
 
