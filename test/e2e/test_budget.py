@@ -20,6 +20,7 @@ V1 = pathlib.Path("/sys/fs/cgroup/memory")
 MEGABYTES = 64
 PORTS = {"raw": 7000, "web": 7001, "other": 7002}
 SIZE = 1_000_000
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 GATEWAY = """apiVersion: networking.istio.io/v1
 kind: Gateway
 metadata: {{name: door}}
@@ -164,7 +165,7 @@ def streams(w, count, name):
     head = b"\x82\x86\x04" + bytes([len(path)]) + path + b"\x01\x03web"
     requests = b"".join(frame(1, 5, 2 * i + 1, head) for i in range(100))
     for _ in range(count // 100):
-        w.connect(name).sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0) + requests)
+        w.connect(name).sendall(PREFACE + frame(4, 0, 0) + requests)
 
 
 def heads(w, count, name):

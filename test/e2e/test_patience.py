@@ -15,6 +15,7 @@ from conftest import APP, Mesh
 from link import Link
 from mesh import binary, wait_until
 from streams import Route
+from test_budget import PREFACE, frame
 
 PORT = 7000
 PATHS = {
@@ -147,6 +148,33 @@ def test_an_old_process_delivers_the_end_of_an_upload_before_it_exits(w):
             near.shutdown(socket.SHUT_WR)
             assert len(received.result()) == 250_000
     wait_until("the old process has ended", lambda: not old.alive())
+
+
+def last_request(version, size):
+    """(a request after which the server closes, something that the client may still send)"""
+    path = b"/bytes/%d" % size
+    if version == 1:
+        return b"GET %s HTTP/1.1\r\nHost: web\r\nConnection: close\r\n\r\n" % path, b"\r\n"
+    window = (1 << 20).to_bytes(4, "big")
+    head = b"\x82\x86\x04" + bytes([len(path)]) + path + b"\x01\x03web"
+    frames = frame(4, 0, 0, b"\x00\x04" + window) + frame(8, 0, 0, window) + frame(1, 5, 1, head)
+    return PREFACE + frames + frame(7, 0, 0, bytes(8)), frame(8, 0, 0, window)
+
+
+@long
+@pytest.mark.parametrize("version", [1, 2])
+def test_the_last_response_arrives_over_a_slow_link(w, version):
+    """Input to a closed socket would make the kernel drop what it has not sent."""
+    request, more = last_request(version, 60_000)
+    w.set_path(rtt_ms=20, mbit=0.07, queue_ms=9000)
+    with streams.socket_in(w.mesh["far"]) as s:
+        s.connect((w.db.ip4, 8080))
+        s.sendall(request)
+        count = 0
+        while part := s.recv(65536):
+            count += len(part)
+            s.sendall(more)
+    assert count > 60_000
 
 
 def test_an_upload_that_is_lost_is_not_logged_as_a_success(w):
