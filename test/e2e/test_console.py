@@ -405,7 +405,10 @@ def test_an_editor_changes_only_its_namespace(shop):
         shop.apply(BAD_RULE.replace("app: details", "app: nobody"))  # in a namespace that is not hers
         tab.show(f"#/history/{deleted}")
         tab.press_button("Take back this change and 1 later revision")
-        tab.follow("open its earlier text in the editor", "dialog")
+        tab.sees("AuthorizationPolicy store/tighten", "dialog")
+        assert "default/tighten" not in tab.text("dialog")
+        tab.press_button("Cancel", "dialog")
+        tab.follow("open its earlier text in the editor")
         tab.sees(f"the text of revision {deleted - 1}")
         tab.press_button("Preview")
         tab.press_button("Apply…")
