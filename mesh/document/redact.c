@@ -18,9 +18,9 @@ static const struct str naming_fields = STR_INIT(
     "addresses bind protocol appProtocol network locality serviceAccount credentialName "
     "labels matchLabels selector sourceLabels sourceNamespace principals notPrincipals namespaces "
     "notNamespaces serviceAccounts notServiceAccounts ports notPorts methods notMethods key");
-static const struct str naming_annotations =
-    STR_INIT("weft/owner weft/gateway-scope weft/floor weft/floor-except weft/shared-providers "
-             "networking.istio.io/exportTo");
+static const struct str naming_annotations = STR_INIT(
+    "weft/owner weft/locked weft/gateway-scope weft/floor weft/floor-except weft/shared-providers "
+    "networking.istio.io/exportTo");
 
 static bool is_scalar(const struct node *n)
 {

@@ -405,7 +405,7 @@ def test_an_editor_changes_only_its_namespace(shop):
         shop.apply(BAD_RULE.replace("app: details", "app: nobody"))  # in a namespace that is not hers
         tab.show(f"#/history/{deleted}")
         tab.press_button("Take back this change and 1 later revision")
-        tab.sees("AuthorizationPolicy store/tighten", "dialog")
+        tab.sees("All documents in store become", "dialog")
         assert "default/tighten" not in tab.text("dialog")
         tab.press_button("Cancel", "dialog")
         tab.follow("open its earlier text in the editor")

@@ -340,3 +340,27 @@ def test_differences_and_the_history_hide_secrets_from_editors(mesh):
         ):
             status, text = call(mesh, *request, who=who)
             assert status == 200 and ("redacted" in text or "secretChanged" in text) and "marker-" not in text, request
+
+
+def test_a_group_neither_probes_nor_takes_a_port_of_another_namespace(mesh):
+    """An administrator applies the documents, so only the agent stands in the way."""
+    host = mesh["vault"]
+    (host.config / "services.d" / "groups.ini").write_text("[group x]\nnamespace = shop\n[group y]\nnamespace = bank\n")
+    assert host.page("/reload", "POST")[0] == 200
+    probing = group(template={"ports": {"http": 9001}}, probe={"httpGet": {"port": 8080, "path": "/probed"}})
+    mesh.apply(json.dumps(probing))
+    wait_until("the probe is refused", lambda: "probes a port that belongs to another" in host.weft("status").stdout)
+    mesh.apply(json.dumps(group(template={"ports": {"http": 9001}})))
+    wait_until("the group is offered", lambda: "x" in [s["name"] for s in host.status()["services"]])
+    mesh.apply(json.dumps(doc("WorkloadGroup", {"template": {"ports": {"http": 9001}}}, "bank", "y")))
+    wait_until("neither has the port", lambda: host.weft("status").stdout.count("of another namespace names too") == 2)
+    assert not {"x", "y"} & {s["name"] for s in host.status()["services"]}
+
+
+def test_a_token_for_a_namespace_admits_only_its_services(mesh):
+    assert mesh.control.weft("token", "create", "--namespace", "").returncode != 0
+    token = mesh.control.weft("token", "create", "--namespace", "shop").stdout.strip()
+    host = mesh.host("team").service("mine", 8080, namespace="shop").service("theirs", 8081, namespace="bank")
+    host.join(token, start=False).start_agent(ready=False)
+    wait_until("the other is refused", lambda: "may not offer bank/theirs" in host.agent.text())
+    wait_until("its own is offered", lambda: mesh.api("GET", "/v1/hosts/team")[1]["services"] == ["shop/mine"])

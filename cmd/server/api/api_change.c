@@ -574,6 +574,10 @@ void api_delete_selected(struct api_call *c)
         return;
     (void)reply_query(c->r, STR("labelSelector"), &c->arena, &selector);
     (void)reply_query(c->r, STR("namespace"), &c->arena, &ns); /* none: all of the caller's */
+    if (ns.n && !namespace_list_allows(c->caller.namespaces, ns)) {
+        api_refuse_reading(c);
+        return;
+    }
     if (str_trim(selector).n == 0) {
         reply_problem(c->r, 400, "Bad Request", "labelSelector is needed; nothing was deleted");
         return;
@@ -583,8 +587,7 @@ void api_delete_selected(struct api_call *c)
         return;
     q->job.change.deleting = true;
     for (size_t i = 0; i < found.count; i++) {
-        if (ns.n ||
-            namespace_list_allows(c->caller.namespaces, object_namespace(&found.items[i]->meta)))
+        if (!change_passes_over(&q->job.change, found.items[i]))
             change_add_deletion(&q->job.change, &found.items[i]->meta);
     }
     submit(q);

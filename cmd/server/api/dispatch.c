@@ -128,11 +128,12 @@ static bool read_limits(struct api_call *c)
 void api_refuse_reading(struct api_call *c)
 {
     audit_refusal(c->server, c->r, STR("beyond its namespaces"), STR_NONE);
-    reply_problem(c->r, 403, http_reason(403),
-                  arena_printf(&c->arena,
-                               "this shows other namespaces, and the credential is limited to %.*s",
-                               STR_ARG(c->caller.namespaces))
-                      .p);
+    reply_problem(
+        c->r, 403, http_reason(403),
+        arena_printf(&c->arena,
+                     "this concerns other namespaces, and the credential is limited to %.*s",
+                     STR_ARG(c->caller.namespaces))
+            .p);
 }
 
 /* The client pins these roots from now on. During a rotation either may be the one that stays. */

@@ -32,6 +32,7 @@
 #define SHARED_NAMESPACE "default"
 /* Of the MeshConfig: the providers with secrets that editors may name, with commas. */
 #define SHARED_PROVIDERS_ANNOTATION "weft/shared-providers"
+#define LOCKED_ANNOTATION           "weft/locked"
 
 struct editor {
     const struct confinement *limits;
@@ -915,7 +916,8 @@ static void check_document(struct review *r)
         refuse(r, STR("this kind"), "configures the mesh or its agents");
         return;
     }
-    check_message(r, r->object->meta.kind->spec, r->spec, STR("spec"));
+    if (r->object->spec)
+        check_message(r, r->object->meta.kind->spec, r->spec, STR("spec"));
     check_annotations(r);
 }
 
@@ -930,6 +932,15 @@ static bool is_stored(struct editor *e, const struct object *o)
     return node_eq(encode_object(&same_age, &e->arena), encode_object(stored, &e->arena));
 }
 
+/* Any value but "false" locks, so that a misspelt one does not leave the document open. */
+bool confine_is_locked(const struct object *stored)
+{
+    struct str value =
+        stored ? labels_get(&stored->meta.annotations, STR(LOCKED_ANNOTATION)) : STR_NONE;
+
+    return value.n > 0 && !str_eq(value, STR("false"));
+}
+
 static void check_object(struct editor *e, const struct object *o, bool is_deleted,
                          struct findings *f)
 {
@@ -941,7 +952,11 @@ static void check_object(struct editor *e, const struct object *o, bool is_delet
                arena_printf(&e->arena, "is not among those of the credential (%.*s)",
                             STR_ARG(e->limits->namespaces))
                    .p);
-    } else if (!is_deleted && o->spec && !is_stored(e, o)) {
+    } else if (!is_deleted && is_stored(e, o)) {
+        return;
+    } else if (confine_is_locked(validate_index_find(e->limits->stored, &o->meta))) {
+        refuse(&r, STR("the document"), "has the annotation " LOCKED_ANNOTATION);
+    } else if (!is_deleted) {
         r.spec = encode_spec(o, &e->arena);
         r.floor = validate_index_floor(e->limits->stored,
                                        str_from(e->limits->server->settings.root_namespace), ns);

@@ -28,6 +28,9 @@ struct confinement {
     struct str namespaces; /* with commas */
 };
 
+/* Has an administrator taken the stored document out of the editors' hands? NULL is fine. */
+bool confine_is_locked(const struct object *stored);
+
 /* The last `deletion_count` of the objects are deleted, the others written. A document that equals
  * the stored one is checked only for its namespace, so what an administrator has applied can stay
  * in an editor's files. */

@@ -67,6 +67,13 @@ void change_add_deletion(struct change *x, const struct object_meta *m)
     x->deletion_count++;
 }
 
+bool change_passes_over(const struct change *x, const struct object *stored)
+{
+    return x->namespaces.n > 0 && stored &&
+           (!namespace_list_has(x->namespaces, object_namespace(&stored->meta)) ||
+            confine_is_locked(stored));
+}
+
 bool change_deletes(const struct change *x, size_t i)
 {
     return i >= x->objects.count - x->deletion_count;
@@ -89,14 +96,17 @@ static size_t step_end(const struct change *x, size_t count)
 
 static void keep_restored_pairs(struct change *x)
 {
+    const struct validate_index *stored = publish_index(x->to->server->publish);
     struct revision_comparison *c = &x->comparison;
     size_t count = 0;
 
     for (size_t i = 0; i < c->count; i++) {
         const struct revision_object *o = &c->pairs[i].after;
+        const struct object_meta m = {.kind = kind_find(o->kind), .ns = o->ns, .name = o->name};
 
         if (namespace_list_allows(x->restored_namespaces,
-                                  namespace_of_document(o->kind, o->ns, o->name)))
+                                  namespace_of_document(o->kind, o->ns, o->name)) &&
+            !(m.kind && change_passes_over(x, validate_index_find(stored, &m))))
             c->pairs[count++] = c->pairs[i];
     }
     c->count = count;

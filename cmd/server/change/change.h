@@ -87,6 +87,8 @@ void change_read(struct change *x, struct str text, struct str file, enum syntax
 void change_add_deletion(struct change *x, const struct object_meta *m);
 /* Might it write or delete a PeerAuthentication? For a change that has all its documents. */
 bool change_may_refuse_callers(const struct change *x);
+/* Does a prune, a rollback or a deletion by labels leave this stored document alone? */
+bool change_passes_over(const struct change *x, const struct object *stored);
 bool change_deletes(const struct change *x, size_t i); /* is objects.items[i] a deletion? */
 
 /* `who` has the time, the actor and the source for the audit log. */

@@ -2,7 +2,6 @@
 
 #include "cmd/server/publish/publish.h"
 #include "mesh/analysis/validate_set.h"
-#include "mesh/schema/namespace_list.h"
 
 static struct str owner_of(const struct object *o)
 {
@@ -33,8 +32,7 @@ static void prune(struct change *x, struct publish *p)
         map_put(&listed, object_label(x->arena, &x->objects.items[i]->meta), x);
     for (size_t i = 0; i < count; i++) {
         if (str_eq(owner_of(all[i]), x->owner) &&
-            (x->ns.n == 0 || str_eq(all[i]->meta.ns, x->ns)) &&
-            namespace_list_allows(x->namespaces, object_namespace(&all[i]->meta)) &&
+            (x->ns.n == 0 || str_eq(all[i]->meta.ns, x->ns)) && !change_passes_over(x, all[i]) &&
             !map_get(&listed, object_label(x->arena, &all[i]->meta)))
             change_add_deletion(x, &all[i]->meta);
     }

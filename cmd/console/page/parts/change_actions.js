@@ -3,6 +3,7 @@ import { change, documentPath, withQuery } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { commandLine } from "../lib/format.js";
 import { go, to } from "../lib/route.js";
+import { caller } from "../lib/session.js";
 import { field } from "./blocks.js";
 import { confirm } from "./dialog.js";
 import { changesAnything, effect, PREVIEW } from "./effect.js";
@@ -36,10 +37,12 @@ function previewAndConfirm({ title, verb, text, method, target, words, flags, ot
 /** @param {number} revision @param {number} current @param {() => Child} [otherwise] is offered if the server refuses */
 export function rollBack(revision, current, otherwise) {
   const undone = current > revision + 1 ? `revisions ${revision + 1} to ${current}, whoever made them` : `revision ${revision + 1}`;
+  const own = caller.namespaces?.filter((name) => name !== "*") ?? [];
+  const scope = own.length ? ` in ${own.join(", ")}` : "";
   previewAndConfirm({
     title: `Roll back to revision ${revision}?`,
     verb: "Roll back",
-    text: `All documents become what they were in revision ${revision}. This takes back ${undone}. The result is a new revision.`,
+    text: `All documents${scope} become what they were in revision ${revision}. This takes back ${undone}. The result is a new revision.`,
     otherwise,
     method: "POST",
     target: `/v1/revisions/${revision}/rollback`,

@@ -82,3 +82,24 @@ TEST(a_reference_from_another_namespace_only_warns)
     team_apply(&m, SENDER_ROOT, SUBSET("other"), 200);
     server_close(&m);
 }
+
+TEST(an_editor_leaves_a_locked_document_as_it_is)
+{
+    static const char locked[] =
+        POLICY("shop", "deny, annotations: {weft/locked: 'true', weft/owner: git}");
+    struct server_world m;
+    struct sender shop;
+
+    server_open(&m);
+    shop = server_operator(&m, "shop", "edit", "shop");
+    team_apply(&m, shop, locked, 403);
+    server_apply(&m, locked);
+    team_apply(&m, shop, locked, 200);
+    team_apply(&m, shop, POLICY("shop", "deny"), 403);
+    team_call(&m, shop, "DELETE", "/v1/namespaces/shop/ap/deny", NULL, 403);
+    team_call(&m, shop, "POST", "/v1/apply?owner=git&prune", POLICY("shop", "new"), 200);
+    team_call(&m, shop, "DELETE", "/v1/ap?labelSelector=a&namespace=shop", NULL, 200);
+    team_call(&m, shop, "POST", "/v1/revisions/0/rollback", NULL, 200);
+    CHECK(has_policy(&m, "shop", "deny") && !has_policy(&m, "shop", "new"));
+    server_close(&m);
+}
