@@ -80,7 +80,6 @@ const struct table_column table_audit[] = {
     {"SOURCE",  "source" },
     {"VERDICT", "verdict"},
     {"MESSAGE", "message"},
-    {"COUNT",   "count"  },
     {NULL,      NULL     }
 };
 const struct table_column table_failures[] = {

@@ -116,6 +116,17 @@ def test_a_unit_calls_with_the_identity_of_its_service(site):
         web.must("systemctl", "reload", "weft-agent")
 
 
+def test_the_audit_log_can_be_selected_in_the_journal(site):
+    control = site.control
+    ini = control.config / "server.ini"
+    ini.write_text(ini.read_text().replace("[server]\n", "[server]\nlog_audit = true\n"))
+    control.must("systemctl", "restart", "weft-server")
+    control.must("weft", "backup", "/root/audited.backup")
+    (entry,) = wait_until("it is there", lambda: entries(control, "WEFT_LOG=audit", "WEFT_ACTION=backup"))
+    row = json.loads(entry["MESSAGE"].split(": ", 1)[1])
+    assert (str(row["n"]), row["object"]) == (entry["WEFT_ROW"], "/root/audited.backup")
+
+
 def test_a_failed_start_logs_the_cause_once_and_waits(site):
     web = site["web"]
     unit, file = web.unit("weft-agent"), web.config / "agent.ini"

@@ -257,12 +257,19 @@ static void spool_unwritten(const struct activity *all)
 
 /* ---- on the writer ---- */
 
-static int store_row(struct store *store, const struct ledger_audit *row, struct err *err)
+/* The count is also in the message, because the table of weft get audit has no column for it. */
+static int store_row(struct store *store, const struct ledger_audit *row, struct arena *a,
+                     struct err *err)
 {
-    if (!str_eq(row->action, STR(ACTION_USE)))
-        return ledger_audit_write(store, row, err);
-    return operator_use_put(store, row->object, &(struct operator_use){row->now_ms, row->source},
-                            err);
+    struct ledger_audit counted = *row;
+
+    if (str_eq(row->action, STR(ACTION_USE)))
+        return operator_use_put(store, row->object,
+                                &(struct operator_use){row->now_ms, row->source}, err);
+    if (row->count > 1)
+        counted.message = arena_printf(a, "%lld times%s%.*s", (long long)row->count,
+                                       row->message.n ? ": " : "", STR_ARG(row->message));
+    return ledger_audit_write(store, &counted, err);
 }
 
 static void on_row(struct peer_request *r)
@@ -279,7 +286,7 @@ static void on_row(struct peer_request *r)
         row.action = STR("refused");
         row.now_ms = loop_wall_ms(s->loop);
     }
-    if (rc || store_row(s->store, &row, &err))
+    if (rc || store_row(s->store, &row, &a, &err))
         peer_refuse(r, &err);
     else
         peer_answer(r, STR_NONE);
@@ -363,7 +370,7 @@ static void write_row(struct activity *all, struct series *x)
     row = row_of(x, &a);
     if (!store_is_writer(store))
         send_row(all, x, &row, &a);
-    else if (store_row(store, &row, &err))
+    else if (store_row(store, &row, &a, &err))
         note_failure(all, x, &err);
     else
         note_written(all, x, row.count, row.now_ms);

@@ -354,6 +354,7 @@ TEST(counted_events_outlast_a_restart)
     m.state.activity = activity_new(&m.state);
     row = audit_next(&m, &head);
     CHECK_INT(row.count, 3);
+    CHECK(str_starts(row.message, STR("3 times: there is no credential ")));
     CHECK(row.first_ms > 0 && row.first_ms < row.now_ms);
     CHECK_INT(count_spooled(&m), 0);
     server_close(&m);
