@@ -5,6 +5,7 @@
 #include <sysexits.h>
 #include <time.h>
 
+#include "cmd/agent/capture/backstop.h"
 #include "cmd/agent/capture/keeper.h"
 #include "cmd/cli/code_help.h"
 #include "cmd/cli/command.h"
@@ -124,6 +125,8 @@ int main(int argc, char **argv)
 
     if (argc > 0 && strcmp(argv[0], KEEPER_NAME) == 0) /* started so by the agent only */
         return capture_keeper_run();
+    if (argc > 0 && strcmp(argv[0], BACKSTOP_HOLDER_NAME) == 0) /* likewise */
+        return backstop_hold(argc, argv);
     version_commit = WEFT_COMMIT;
     (void)signal(SIGPIPE, SIG_IGN); /* a peer's absence is a return value, never a death */
     (void)signal(SIGCHLD, SIG_DFL); /* whoever started us may ignore it; we wait for programs that we run */

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/agent_private.h"
+#include "cmd/agent/capture/backstop.h"
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/certs/revoked_hosts.h"
@@ -28,6 +29,7 @@
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/outbound.h"
 #include "cmd/agent/host/ports.h"
+#include "cmd/agent/host/retained_ports.h"
 #include "cmd/agent/host/reversed_flows.h"
 #include "cmd/agent/host/self_test.h"
 #include "cmd/agent/host/ssh_ports.h"
@@ -595,11 +597,13 @@ static void check(struct agent *a)
     if (a->parts.link && agent_find_addresses(a))
         apply_services(a, true);
     if (a->state.capture && !handover_has_lent(a->handover) &&
-        !capture_is_whole(a->state.capture) && agent_apply_capture(a, &err))
+        (!capture_is_whole(a->state.capture) || !backstop_is_whole(a->backstop)) && agent_apply_capture(a, &err))
         log_error("capture rules are not as wanted, will try again: %s", err.text);
     if (a->state.capture && a->state.snapshot &&
         app_ports_refresh(&a->app_ports, a->state.snapshot, a->state.settings.marks.own))
         update_capture(a);
+    if (a->parts.retained_ports)
+        retained_ports_end_connections(a->parts.retained_ports);
     direct_poll(a->direct, loop_wall_ms(a->state.loop));
     xds_refresh_files(a->parts.xds);
     drop_idle_subscriptions(a);
@@ -806,6 +810,8 @@ static int open_capture(struct agent *a, struct err *err)
         return -1;
     log_info("capture by %s: %.*s", capture_backend(a->state.capture),
              STR_ARG(capture_why(a->state.capture)));
+    a->backstop = backstop_new(a->state.settings.state_dir);
+    a->parts.retained_ports = retained_ports_new(&a->state);
     a->parts.outbound = outbound_new(&a->state);
     if (a->state.settings.containers)
         a->containers = containers_new(&a->state);
@@ -918,6 +924,8 @@ static void close_parts(struct agent *a)
         capture_leave(a->state.capture);
     else
         capture_close(a->state.capture, a->state.capture && !capture_has_guarded(a->state.capture));
+    backstop_free(a->backstop);
+    problem_clear(&a->backstop_problem);
     handover_free(a->handover);
     inherit_done(&a->state.inherited);
     admin_free(a->parts.admin);
@@ -952,6 +960,7 @@ static void close_parts(struct agent *a)
     problem_clear(&a->pairs_problem);
     access_log_close(&a->access_log);
     ssh_ports_free(a->parts.ssh_ports);
+    retained_ports_free(a->parts.retained_ports);
     standalone_free(a->standalone);
     snapshot_unref(a->state.snapshot);
     catalog_done(&a->state.catalog);

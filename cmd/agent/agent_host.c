@@ -8,6 +8,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "cmd/agent/capture/backstop.h"
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/guard.h"
 #include "cmd/agent/config/caller_keys.h"
@@ -18,6 +19,7 @@
 #include "cmd/agent/host/host_addresses.h"
 #include "cmd/agent/host/inbound_ports.h"
 #include "cmd/agent/host/outbound.h"
+#include "cmd/agent/host/retained_ports.h"
 #include "cmd/agent/host/self_test.h"
 #include "cmd/agent/host/ssh_ports.h"
 #include "cmd/agent/restart/handover.h"
@@ -391,11 +393,33 @@ static void digest_plan(const struct capture_plan *p, uint8_t digest[HASH_BYTES]
                      13, digest);
 }
 
+static struct capture_inbound *list_inbound(struct agent *a, size_t *count)
+{
+    struct capture_inbound *ports = inbound_ports_list(&a->state, a->parts.ssh_ports, count);
+
+    return retained_ports_add(a->parts.retained_ports, ports, count);
+}
+
+static void apply_backstop(struct agent *a, const struct capture_plan *p)
+{
+    struct err err;
+
+    if (backstop_apply(a->backstop, p, &err) == 0)
+        problem_clear(&a->backstop_problem);
+    else
+        problem_raise(&a->backstop_problem, "no-backstop",
+                      "a reload of the firewall would open guarded ports for some seconds: %s; "
+                      "check that the kernel has nftables with nft_socket and nft_ct, and restart "
+                      "the agent",
+                      err.text);
+}
+
 /* The rules, and what else goes by them. */
 static int put_plan(struct agent *a, const struct capture_plan *p, struct err *err)
 {
     if (give_plan(a, p, err))
         return -1;
+    apply_backstop(a, p);
     if (!a->standalone)
         store_guard(a, p);
     direct_set_plan(a->direct, p);
@@ -429,7 +453,7 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     plan.blocks = pairs.blocks;
     plan.block_count = pairs.block_count;
     plan.only_guard = a->state.is_stopping;
-    plan.inbound = inbound = inbound_ports_list(&a->state, a->parts.ssh_ports, &plan.inbound_count);
+    plan.inbound = inbound = list_inbound(a, &plan.inbound_count);
     (void)app_ports_refresh(&a->app_ports, a->state.snapshot, plan.marks.own); /* the digest tells */
     plan.listeners = a->app_ports.listeners;
     plan.listener_count = a->app_ports.count;
@@ -473,7 +497,7 @@ static int apply_guard(struct agent *a, struct err *err)
     plan.outbound_port = a->state.settings.outbound.port;
     plan.inbound_port = a->state.settings.inbound.port;
     plan.only_guard = true;
-    plan.inbound = inbound = inbound_ports_list(&a->state, a->parts.ssh_ports, &plan.inbound_count);
+    plan.inbound = inbound = list_inbound(a, &plan.inbound_count);
     if (plan.inbound_count > 0 || capture_state(a->state.capture) != CAPTURE_NONE)
         rc = put_plan(a, &plan, err);
     mem_free(inbound);

@@ -31,6 +31,8 @@ struct agent {
     struct containers *containers; /* NULL: containers are not captured */
     struct direct *direct;         /* connections that bypass the agent; NULL: not known */
     struct reversed_flows *reversed_flows;
+    struct backstop *backstop; /* NULL: capture is off */
+    struct problem *backstop_problem;
     struct report *report;
     struct handover *handover;
     struct access_log_file access_log;

@@ -4,6 +4,7 @@
 
 #include <malloc.h>
 
+#include "cmd/agent/capture/backstop.h"
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/health/drains.h"
@@ -146,6 +147,8 @@ static void leave_capture(struct agent *a, bool is_captured)
         capture_close(a->state.capture, !has_guarded);
     }
     a->state.capture = NULL;
+    backstop_free(a->backstop);
+    a->backstop = NULL;
 }
 
 void agent_retire(struct agent *a, bool is_captured)

@@ -1,13 +1,16 @@
 /* The command line of the agent, and its commands that run for a moment. */
 
 #include <stdio.h>
+#include <unistd.h>
 
 #include "cmd/agent/agent.h"
+#include "cmd/agent/capture/backstop.h"
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/guard.h"
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/config/settings.h"
 #include "cmd/agent/dns/resolved.h"
+#include "cmd/agent/host/retained_ports.h"
 #include "cmd/agent/host/ssh_ports.h"
 #include "cmd/agent/restart/master.h"
 #include "cmd/agent/state/state.h"
@@ -16,6 +19,7 @@
 #include "cmd/host/grpc_bootstrap.h"
 #include "cmd/host/join.h"
 #include "cmd/host/reload.h"
+#include "mesh/base/limits.h"
 #include "mesh/os/log.h"
 #include "mesh/os/owner.h"
 
@@ -27,15 +31,56 @@ static void print_release(bool removed)
     output_end(&o);
 }
 
+static int release_port(const struct args *args, const char *text)
+{
+    char path[64];
+    struct buf answer;
+    struct err err;
+    uint64_t port;
+    int code;
+
+    if (!str_uint(str_from(text), 1, UINT16_MAX, &port) || args_has(args, "all") ||
+        args_has(args, "unless-alive")) {
+        (void)err_set(&err, ERR_INVALID,
+                      "--port takes a number from 1 to 65535, without --all or --unless-alive");
+        return command_failed(&err);
+    }
+    (void)snprintf(path, sizeof(path), "/capture/release?port=%u", (unsigned)port);
+    buf_init(&answer, LIMIT_API_BODY_BYTES);
+    code = agent_request(args, "POST", str_from(path), STR_NONE, &answer);
+    buf_done(&answer);
+    if (code == EXIT_DONE && output_is_json(args))
+        print_release(true);
+    else if (code == EXIT_DONE)
+        printf("port %u is no longer guarded\n", (unsigned)port);
+    return code;
+}
+
+/* So that the next agent does not guard them again. The unit of the guard cannot see the file. */
+static void forget_retained_ports(const struct args *args)
+{
+    char path[4096];
+
+    (void)snprintf(path, sizeof(path), "%s/agent/" RETAINED_PORTS_FILE,
+                   args_path(args, "state-dir", "WEFT_STATE_DIR", STATE_DIR));
+    (void)unlink(path);
+}
+
 static int release_run(const struct args *args)
 {
     bool all = args_has(args, "all"), removed;
     struct err err = {0};
 
+    if (args_has(args, "port"))
+        return release_port(args, args_text(args, "port", NULL));
     if (capture_release(all, &removed, &err) < 0) {
         if (err.code != ERR_CONFLICT || !args_has(args, "unless-alive"))
             return command_failed(&err);
         removed = false;
+    } else if (all) {
+        forget_retained_ports(args);
+        if (backstop_release(&removed, &err) < 0)
+            return command_failed(&err);
     }
     if (output_is_json(args))
         print_release(removed);
@@ -194,6 +239,12 @@ static const struct flag release_flags[] = {
      "Remove the guard and the routes too: guarded ports are then open to everybody."},
     {"unless-alive", 0, FLAG_SWITCH, NULL,
      "If an agent is running, do nothing and exit with code 0."             },
+    {"port", 0, FLAG_TEXT, "PORT",
+     "Have the running agent open a port that has kept its guard after its document was deleted."},
+    {"socket", 's', FLAG_TEXT, "PATH",
+     "The agent's socket, for --port (default /run/weft/agent.sock, or $WEFT_AGENT_SOCKET)."},
+    {"state-dir", 0, FLAG_TEXT, "DIR",
+     "State of the agent, for --all (default /var/lib/weft, or $WEFT_STATE_DIR)."},
 };
 
 const struct command agent_commands[] = {
@@ -229,7 +280,7 @@ const struct command agent_commands[] = {
     {"agent release", "[flags]", "Remove orphaned redirects that a dead agent left on this host.",
      "The agent's unit runs it whenever the agent has ended; weft-guard.service runs it at boot, each minute, and when the\n"
      "agent's unit has failed permanently. If there are none, the command succeeds. While an agent is running, it changes\n"
-     "nothing (exit code 5). Without --all, guarded ports stay closed and virtual addresses are refused.",
+     "nothing (exit code 5), except with --port. Without --all, guarded ports stay closed and virtual addresses are refused.",
      release_flags, COUNT(release_flags), 0, 0, release_run},
     {"agent resolved", "[flags]", "Configure systemd-resolved to resolve mesh names.",
      "Creates a link weft0 whose nameserver for the mesh's domains is the agent. Needs root. The agent's unit runs it at\n"

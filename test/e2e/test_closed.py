@@ -295,9 +295,32 @@ class Table:
         try:
             yield
         finally:
-            for s in services(True):
-                (self.m[s.target].config / "services.d" / f"{s.name}.ini").unlink()
-            self.on_targets("agent", "reload")
+            self.remove_late_services()
+
+    @contextlib.contextmanager
+    def with_deleted_groups(self):
+        """The late services are offered by WorkloadGroups, which are then deleted."""
+        groups, name = "", "port" if self.protocol == "none" else self.protocol
+        for s in services(True):
+            groups += document(
+                "networking.istio.io/v1", "WorkloadGroup", s.name, {"template": {"ports": {name: s.port}}}
+            )
+            self.m[s.target].service(s.name, 0, kind="group")
+        self.m.apply(groups)
+        self.on_targets("agent", "reload")
+        try:
+            self.must_serve([c for c in self.cells(True) if c.is_allowed and not c.way.is_kept], "by the group")
+            must(self.m.control.weft("delete", "-f", "-", "--wait", text=groups))
+            for h in self.targets:
+                wait_until("the groups are gone", lambda: len(h.status()["services"]) == len(RULES))  # noqa: B023
+            yield
+        finally:
+            self.remove_late_services()
+
+    def remove_late_services(self):
+        for s in services(True):
+            (self.m[s.target].config / "services.d" / f"{s.name}.ini").unlink()
+        self.on_targets("agent", "reload")
 
     # ---- calls ----
 
@@ -568,6 +591,53 @@ def rules_just_applied(t, _):
     t.must_serve(t.cells(False), "without rules")
     t.m.apply(t.policies)
     yield
+
+
+def reload_firewalls(t):
+    """As nftables.service or netfilter-persistent does. Docker's own rules come back with it."""
+    for h in t.targets:
+        is_legacy = "legacy" in h.run("iptables --version").stdout
+        saved = {tool: h.run(f"{tool}-save").stdout.splitlines() for tool in ("iptables", "ip6tables")}
+        if not is_legacy:
+            must(h.run("nft flush ruleset"))
+        for tool, lines in saved.items():
+            must(h.run(f"{tool}-restore", text="".join(f"{line}\n" for line in lines if "WEFT_" not in line)))
+
+
+@state(serves="all")
+def firewall_reloaded(t, call):
+    reload_firewalls(t)
+    call()
+    yield
+
+
+@state(has_agent=False)
+def firewall_reloaded_while_stopped(t, _):
+    t.end_agents(signal.SIGKILL)
+    reload_firewalls(t)
+    yield
+    t.start_agents()
+
+
+@state(is_late=True)
+def document_deleted(t, _):
+    with t.with_deleted_groups():
+        yield
+
+
+@state(is_late=True, has_agent=False)
+def booted_after_document_deleted(t, call):
+    with t.with_deleted_groups():
+        t.end_agents(signal.SIGTERM)
+        t.start_agents()
+        call()
+        t.end_agents(signal.SIGTERM)
+        t.stop_calling()  # no connection outlives a boot
+        for h in t.targets:  # nor does a rule, but the state folder does
+            must(h.weft("agent", "release", "--all", "--state-dir", h.dir))
+        t.on_targets("agent", "guard")
+        yield
+        t.start_agents()
 
 
 @state(server="excludes")

@@ -5,10 +5,12 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/agent/capture/backstop.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
+#include "mesh/os/log.h"
 
 #define FILE_BYTES (64u << 10)
 #define SETTLE_MS  60000
@@ -85,6 +87,16 @@ static int put_up(enum capture_mode mode, const struct capture_plan *p, struct e
     return rc;
 }
 
+static void put_up_backstop(const char *dir, const struct capture_plan *p)
+{
+    struct backstop *b = backstop_new(dir);
+    struct err err;
+
+    if (backstop_apply(b, p, &err) < 0)
+        log_warn("a reload of the firewall would open the guarded ports: %s", err.text);
+    backstop_free(b);
+}
+
 static int read_file(const char *path, struct capture_plan *plan, struct capture_inbound *inbound,
                      struct err *err)
 {
@@ -139,6 +151,8 @@ int guard_restore(const char *dir, enum capture_mode mode, const struct guard_fa
         use_fallback(fallback, plan, inbound);
     if (plan->inbound_count)
         rc = put_up(mode, plan, err);
+    if (plan->inbound_count && rc == 0)
+        put_up_backstop(dir, plan);
     if (rc == 0 && is_damaged)
         rc = err_set(err, ERR_INVALID,
                      "%s cannot be used, so all ports of services.d are closed (%zu); start the "

@@ -174,8 +174,7 @@ static enum capture_queue probe_queue(const struct nft *n)
 #undef PROBE
 }
 
-/* Looks for a table of the family inet. */
-static bool has_table(const char *name)
+bool nft_has_table(const char *name)
 {
     struct nft_message request;
     struct buf answer;
@@ -267,7 +266,7 @@ static int nft_apply(void *b, const struct capture_plan *wanted, enum capture_st
 static bool nft_is_whole(void *b)
 {
     struct nft *n = b;
-    bool is_whole = has_table(NFT_CAPTURE_NAME) && has_table(NFT_GUARD_NAME);
+    bool is_whole = nft_has_table(NFT_CAPTURE_NAME) && nft_has_table(NFT_GUARD_NAME);
 
     n->has_plan &= is_whole;
     return is_whole;
@@ -290,7 +289,7 @@ static void nft_close(void *b, bool had_applied, bool remove_guard)
 /* An owned table exists exactly as long as its agent. */
 static bool nft_is_held(void)
 {
-    return has_table(NFT_CAPTURE_NAME);
+    return nft_has_table(NFT_CAPTURE_NAME);
 }
 
 /* The kernel has removed the redirects. */
@@ -298,7 +297,7 @@ static int nft_release(bool with_guard, bool *removed, struct err *err)
 {
     int fd, rc;
 
-    if (!with_guard || !has_table(NFT_GUARD_NAME))
+    if (!with_guard || !nft_has_table(NFT_GUARD_NAME))
         return 0;
     fd = nft_socket_open(err);
     if (fd < 0)

@@ -19,3 +19,5 @@ enum nft_action {
 
 /* `fd` comes from nft_socket_open, and owns the tables that the script creates with an owner. */
 int nft_run(int fd, struct str script, enum nft_action action, struct err *err) MUST_USE;
+/* Looks for a table of the family inet. */
+bool nft_has_table(const char *name);

@@ -741,6 +741,25 @@ static void add_own_calls(struct script *s, const char *ports)
 
 /* ---- the guard ---- */
 
+#define PUBLISHED "ct status dnat ct direction original ct original proto-dst"
+
+static void skip_own_calls(struct script *s, const char *chain)
+{
+    rule(s, chain, "iifname \"lo\" meta mark & %#x != 0 return", s->plan->marks.mask);
+    rule(s, chain, "iifname \"lo\" ip daddr 127.0.0.0/8 return");
+    rule(s, chain, "iifname \"lo\" ip6 daddr ::1 return");
+    /* This host has opened the connection, from such a port. */
+    rule(s, chain, "ct direction reply return");
+}
+
+static void skip_captured(struct script *s, const char *chain)
+{
+    /* add_bridges shows the packet with another port than it will have. */
+    rule(s, chain, "%s return", translated_to_agent(s));
+    /* Only the agent's sockets are transparent. */
+    rule(s, chain, "socket transparent 1 return");
+}
+
 /* Programs of this host may call by loopback, and keep the connections that they have. By another
  * address of the host they are callers like any other. */
 static void add_guarded_ports(struct script *s, const char *ports, const char *held,
@@ -748,19 +767,12 @@ static void add_guarded_ports(struct script *s, const char *ports, const char *h
 {
     rule(s, GUARD_INPUT, "tcp dport %s jump strict", ports);
     rule(s, GUARD_STRICT, "iifname \"lo\" " SYN_FLAGS " != syn return");
-    rule(s, GUARD_STRICT, "iifname \"lo\" meta mark & %#x != 0 return", s->plan->marks.mask);
-    rule(s, GUARD_STRICT, "iifname \"lo\" ip daddr 127.0.0.0/8 return");
-    rule(s, GUARD_STRICT, "iifname \"lo\" ip6 daddr ::1 return");
-    /* This host has opened the connection, from such a port. */
-    rule(s, GUARD_STRICT, "ct direction reply return");
+    skip_own_calls(s, GUARD_STRICT);
     if (held)
         rule(s, GUARD_STRICT, "tcp dport %s drop", held);
     if (closed)
         rule(s, GUARD_STRICT, "tcp dport %s reject with tcp reset", closed);
-    /* add_bridges shows the packet with another port than it will have. */
-    rule(s, GUARD_STRICT, "%s return", translated_to_agent(s));
-    /* Only the agent's sockets are transparent. */
-    rule(s, GUARD_STRICT, "socket transparent 1 return");
+    skip_captured(s, GUARD_STRICT);
     rule(s, GUARD_STRICT, "meta l4proto tcp reject with tcp reset");
 }
 
@@ -768,24 +780,23 @@ static void add_guarded_ports(struct script *s, const char *ports, const char *h
 static void add_published_ports(struct script *s, const char *ports, const char *verdict)
 {
     if (ports)
-        rule(s, GUARD_FORWARD,
-             "meta l4proto tcp ct status dnat ct direction original ct original proto-dst %s %s",
-             ports, verdict);
+        rule(s, GUARD_FORWARD, "meta l4proto tcp " PUBLISHED " %s %s", ports, verdict);
 }
 
 /* Without an agent, add_own_calls is gone, and Docker translates the host's own calls to a
  * published port. The output interface is still the one from before the translation, so lo means
  * that an address of this host was called. */
-static void add_own_published_calls(struct script *s, const char *ports)
+static void add_own_published_calls(struct script *s, const char *chain, const char *ports,
+                                    const char *verdict)
 {
     if (!ports)
         return;
-    rule(s, GUARD_OUTPUT, "meta mark & %#x != 0 return", s->plan->marks.own);
-    rule(s, GUARD_OUTPUT, "ip saddr 127.0.0.0/8 return");
-    rule(s, GUARD_OUTPUT,
+    rule(s, chain, "meta mark & %#x != 0 return", s->plan->marks.own);
+    rule(s, chain, "ip saddr 127.0.0.0/8 return");
+    rule(s, chain,
          "oifname \"lo\" " SYN_FLAGS " == syn ct status dnat fib daddr type != local "
-         "ct original proto-dst %s reject with tcp reset",
-         ports);
+         "ct original proto-dst %s %s",
+         ports, verdict);
 }
 
 /* A bypass may have the number of a published port, but leads to another host. */
@@ -832,7 +843,7 @@ static void add_guard(struct script *s)
     add_virtual_ranges(s, GUARD_FORWARD, "meta l4proto tcp reject with tcp reset");
     add_virtual_ranges(s, GUARD_FORWARD, "reject");
     skip_translated_bypasses(s, GUARD_OUTPUT);
-    add_own_published_calls(s, ports);
+    add_own_published_calls(s, GUARD_OUTPUT, ports, "reject with tcp reset");
 }
 
 /* ---- scripts ---- */
@@ -884,6 +895,37 @@ void nft_script_rules(const struct capture_plan *p, struct buf *out)
     add_null_translations(&s, ports);
     add_own_calls(&s, inbound_ports(&s, CAPTURE_PROTECTED));
     add_guard(&s);
+    arena_done(&s.arena);
+}
+
+/* It judges SYNs alone, so that connections to the agent outlast the removal of its redirects. It
+ * drops them, so that callers lose nothing if the redirects are back when they retransmit. */
+void nft_script_backstop(const struct capture_plan *p, const char *table, struct buf *out)
+{
+    struct script s = {.plan = p, .out = out};
+    const char *ports, *unserved, *strict, *input, *forward, *output;
+
+    arena_init(&s.arena);
+    ports = inbound_ports(&s, CAPTURE_PROTECTED);
+    unserved = inbound_ports(&s, BIT(CAPTURE_CLOSED) | BIT(CAPTURE_HELD));
+    strict = arena_printf(&s.arena, "inet %s strict", table).p;
+    input = arena_printf(&s.arena, "inet %s input", table).p;
+    forward = arena_printf(&s.arena, "inet %s forward", table).p;
+    output = arena_printf(&s.arena, "inet %s output", table).p;
+    reset_chain(&s, strict, NULL);
+    reset_chain(&s, input, "type filter hook input priority 1");
+    reset_chain(&s, forward, "type filter hook forward priority 1");
+    reset_chain(&s, output, "type filter hook output priority 1");
+    rule(&s, input, SYN_FLAGS " == syn tcp dport %s jump strict", ports);
+    skip_own_calls(&s, strict);
+    if (unserved)
+        rule(&s, strict, "tcp dport %s drop", unserved);
+    skip_captured(&s, strict);
+    rule(&s, strict, "drop");
+    skip_translated_bypasses(&s, forward);
+    rule(&s, forward, SYN_FLAGS " == syn " PUBLISHED " %s drop", ports);
+    skip_translated_bypasses(&s, output);
+    add_own_published_calls(&s, output, ports, "drop");
     arena_done(&s.arena);
 }
 

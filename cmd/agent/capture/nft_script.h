@@ -29,6 +29,9 @@ void nft_script_plan(const struct capture_plan *p, struct buf *out);
 /* The plan without its service addresses. */
 void nft_script_rules(const struct capture_plan *p, struct buf *out);
 
+/* The rules of backstop.h, for a table of the family inet that exists. */
+void nft_script_backstop(const struct capture_plan *p, const char *table, struct buf *out);
+
 /* The commands that turn one set of service addresses into another. */
 void nft_script_services(const struct nft_services *from, const struct nft_services *to,
                          struct buf *out);

@@ -6,7 +6,7 @@
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
-#include "mesh/snapshot/snapshot.h"
+#include "mesh/snapshot/refusals.h"
 
 struct port_list {
     struct capture_inbound *items;
@@ -15,40 +15,17 @@ struct port_list {
 
 /* ---- rules ---- */
 
-static bool has_enforced_policy(const struct policy_set *sets, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (!sets[i].is_dry_run && sets[i].action != POLICY_AUDIT)
-            return true;
-    }
-    return false;
-}
-
-/* Is there a caller whom the listener would not serve? */
-static bool refuses_callers(const struct listener *l)
-{
-    bool refuses = l->mtls == MTLS_STRICT || l->tls ||
-                   (l->token_count > 0 && l->protocol != APP_TCP) ||
-                   has_enforced_policy(l->policies, l->policy_count);
-
-    for (size_t i = 0; i < l->authorizer_count && !refuses; i++)
-        refuses = has_enforced_policy(l->authorizers[i].rules, l->authorizers[i].rule_count);
-    return refuses;
-}
-
-/* What the rules of a service ask of a port that is not captured. */
-static enum capture_access access_of(const struct agent_state *a, const struct local_service *s)
+enum capture_access inbound_access_of(const struct agent_state *a, const struct local_service *s)
 {
     enum coverage_status status = coverage_status(a->coverage, s);
 
     if (status != COVERAGE_KNOWN)
         return status == COVERAGE_AWAITED ? CAPTURE_HELD : CAPTURE_CLOSED;
-    for (size_t i = 0; a->snapshot && i < a->snapshot->listener_count; i++) {
-        const struct listener *l = a->snapshot->listeners[i];
+    for (size_t i = 0; a->snapshot && i < a->self.service_count; i++) {
+        const struct local_service *own = &a->self.services[i];
 
-        if (l->kind == LISTENER_INBOUND && str_eq(l->service_name, s->name) &&
-            str_eq(l->service_ns, s->ns) && refuses_callers(l))
-            return CAPTURE_CLOSED;
+        if (str_eq(own->name, s->name) && str_eq(own->ns, s->ns))
+            return snapshot_refuses_callers(a->snapshot, own->key) ? CAPTURE_CLOSED : CAPTURE_OPEN;
     }
     return CAPTURE_OPEN;
 }
@@ -71,7 +48,7 @@ static void add_captured(struct port_list *ports, const struct snapshot *s)
 
         if (l->kind == LISTENER_INBOUND && !l->is_bound)
             ports->items[ports->count++] = (struct capture_inbound){
-                l->at.port, refuses_callers(l) ? CAPTURE_GUARDED : CAPTURE_OPEN};
+                l->at.port, listener_refuses_callers(l) ? CAPTURE_GUARDED : CAPTURE_OPEN};
     }
 }
 
@@ -84,7 +61,7 @@ static void close_uncovered(struct port_list *ports, const struct agent_state *a
         return;
     if (!port)
         port = &ports->items[ports->count++];
-    *port = (struct capture_inbound){s->port, access_of(a, s)};
+    *port = (struct capture_inbound){s->port, inbound_access_of(a, s)};
 }
 
 static bool has_local_application(const struct local_service *s)
@@ -93,8 +70,7 @@ static bool has_local_application(const struct local_service *s)
            (addr_is_loopback(&s->app) || addr_is_any(&s->app) || local_address_exists(&s->app));
 }
 
-/* The guard closes a port at all addresses, so it must leave alone those of the agent itself. */
-static bool must_stay_open(const struct agent_state *a, uint16_t port)
+bool inbound_port_must_stay_open(const struct agent_state *a, uint16_t port)
 {
     bool stays = false;
 
@@ -115,9 +91,11 @@ static bool must_stay_open(const struct agent_state *a, uint16_t port)
 static void close_application(struct port_list *ports, const struct agent_state *a,
                               const struct local_service *s)
 {
-    enum capture_access access = find_port(ports, s->app.port) ? CAPTURE_OPEN : access_of(a, s);
+    enum capture_access access =
+        find_port(ports, s->app.port) ? CAPTURE_OPEN : inbound_access_of(a, s);
 
-    if (access != CAPTURE_OPEN && has_local_application(s) && !must_stay_open(a, s->app.port))
+    if (access != CAPTURE_OPEN && has_local_application(s) &&
+        !inbound_port_must_stay_open(a, s->app.port))
         ports->items[ports->count++] = (struct capture_inbound){s->app.port, access};
 }
 
@@ -165,22 +143,29 @@ static void note_listener(const struct sockdiag_socket *s, void *arg)
     search->found = s->local;
 }
 
-static void check_application(const struct agent_state *a, const struct local_service *s,
-                              struct problems *p)
+struct addr inbound_port_listener(const struct agent_state *a, uint16_t port)
 {
-    struct search search = {.snapshot = a->snapshot, .port = s->app.port};
+    struct search search = {.snapshot = a->snapshot, .port = port};
     struct sockdiag table = {0};
-    char at[ADDR_TEXT_MAX];
     struct err ignored;
 
     (void)!sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), note_listener, &search, &ignored);
     sockdiag_close(&table);
-    if (search.found.family)
+    return search.found;
+}
+
+static void check_application(const struct agent_state *a, const struct local_service *s,
+                              struct problems *p)
+{
+    struct addr found = inbound_port_listener(a, s->app.port);
+    char at[ADDR_TEXT_MAX];
+
+    if (found.family)
         problems_add(p, "application-exposed",
                      "the application of service %.*s/%.*s listens at %s, where callers bypass its "
                      "policies, and the agent cannot close that port: bind the application to "
                      "127.0.0.1%s",
-                     STR_ARG(s->ns), STR_ARG(s->name), addr_format(&search.found, at),
+                     STR_ARG(s->ns), STR_ARG(s->name), addr_format(&found, at),
                      s->listen.family ? "" : ", and set listen in services.d");
 }
 
@@ -198,7 +183,7 @@ void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports 
         const struct capture_inbound *port = find_port(&ports, s->app.port);
 
         if ((!port || port->access == CAPTURE_OPEN) && !ssh_ports_conflict(ssh, s) &&
-            (!port || s->listen.family) && access_of(a, s) == CAPTURE_CLOSED &&
+            (!port || s->listen.family) && inbound_access_of(a, s) == CAPTURE_CLOSED &&
             has_local_application(s))
             check_application(a, s, p);
     }

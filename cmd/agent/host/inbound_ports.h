@@ -11,6 +11,7 @@
 #include "cmd/agent/capture/capture.h"
 
 struct agent_state;
+struct local_service;
 struct problems;
 struct ssh_ports;
 
@@ -19,3 +20,11 @@ struct capture_inbound *inbound_ports_list(const struct agent_state *a, const st
                                            size_t *count);
 void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports *ssh,
                             struct problems *p);
+
+/* What the rules of a service ask of a port that is not captured. */
+enum capture_access inbound_access_of(const struct agent_state *a, const struct local_service *s);
+/* The guard closes a port at all addresses, so it leaves alone excluded ones and the agent's own.
+ */
+bool inbound_port_must_stay_open(const struct agent_state *a, uint16_t port);
+/* Where other hosts can reach an application at this port; family 0: nowhere. Needs a snapshot. */
+struct addr inbound_port_listener(const struct agent_state *a, uint16_t port);

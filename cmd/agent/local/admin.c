@@ -14,6 +14,7 @@
 #include "cmd/agent/host/added.h"
 #include "cmd/agent/host/outbound.h"
 #include "cmd/agent/host/ports.h"
+#include "cmd/agent/host/retained_ports.h"
 #include "cmd/agent/host/self_test.h"
 #include "cmd/agent/link/link.h"
 #include "cmd/agent/link/requests.h"
@@ -419,6 +420,25 @@ static void page_undrain(struct agent_parts *a, struct serve_request *r)
     arena_done(&arena);
 }
 
+static void page_release(struct agent_parts *a, struct serve_request *r)
+{
+    struct arena arena;
+    uint64_t port;
+
+    arena_init(&arena);
+    if (!str_eq(r->method, STR("POST")))
+        serve_answer(r, 405, "text/plain", STR("releasing needs POST\n"));
+    else if (!str_uint(query_text(r, STR("port"), &arena), 1, UINT16_MAX, &port))
+        serve_answer(r, 400, "text/plain", STR("port must be a number from 1 to 65535\n"));
+    else if (!retained_ports_release(a->retained_ports, (uint16_t)port))
+        serve_answer(r, 404, "text/plain",
+                     STR("this port is not retained; the guard of a port that is in use goes with "
+                         "its rules, or with its service in services.d\n"));
+    else
+        serve_answer(r, 200, "text/plain", STR("released\n"));
+    arena_done(&arena);
+}
+
 static void page_requests(struct agent_parts *a, struct serve_request *r)
 {
     requests_page(a->state, r);
@@ -467,6 +487,7 @@ static const struct {
     {"/heartbeat",        ON(SOCKET),                                        page_heartbeat,
      "POST ?service=NAME says that the service is well, with &failure=TEXT that it is not"                                           },
     {"/capture/test", ON(SOCKET), page_test, "POST tests capture; the result comes in /status"},
+    {"/capture/release", ON(SOCKET), page_release, "POST ?port=N opens a port that has kept its guard without a document"},
     {"/capture/confirm",  ON(SOCKET),                                        page_confirm,
      "POST keeps capturing all outbound connections, or tries it again"                                                              },
 };

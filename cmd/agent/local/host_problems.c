@@ -9,6 +9,7 @@
 #include "cmd/agent/host/inbound_ports.h"
 #include "cmd/agent/host/outbound.h"
 #include "cmd/agent/host/ports.h"
+#include "cmd/agent/host/retained_ports.h"
 #include "cmd/agent/host/ssh_ports.h"
 #include "cmd/agent/local/supplied_certs.h"
 #include "cmd/agent/state/coverage.h"
@@ -245,6 +246,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     groups_problems(a->groups, p);
     coverage_problems(a->state->coverage, p);
     inbound_ports_problems(a->state, a->ssh_ports, p);
+    retained_ports_problems(a->retained_ports, p);
     health_problems(a->health, p);
     drains_problems(a->drains, p);
     neighbours_problems(a->neighbours, p);

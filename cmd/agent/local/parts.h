@@ -14,10 +14,11 @@ struct agent_parts {
     struct ports *ports;
     struct groups *groups;
     struct tls_files *tls_files;
-    struct outbound *outbound;   /* NULL: capture is off */
-    struct self_test *self_test; /* NULL: capture is off */
-    struct ssh_ports *ssh_ports; /* NULL: capture is off */
-    struct names *names;         /* NULL: DNS is off */
+    struct outbound *outbound;             /* NULL: capture is off */
+    struct self_test *self_test;           /* NULL: capture is off */
+    struct ssh_ports *ssh_ports;           /* NULL: capture is off */
+    struct retained_ports *retained_ports; /* NULL: capture is off */
+    struct names *names;                   /* NULL: DNS is off */
 
     /* These are NULL once a successor serves. */
     struct admin *admin;

@@ -1,0 +1,38 @@
+/* The backstop: a second guard, which a reload of the host's firewall does not remove.
+ *
+ * `nft flush ruleset` and iptables-restore remove the guard with all other rules. The kernel spares
+ * only an nftables table that belongs to a socket. The backstop is such a table, with either
+ * backend. It comes after the guard, and drops new connections that the guard would have refused.
+ *
+ * Flow:      the table goes with the last copy of its socket, so a small process, the holder, keeps
+ *            one and outlives the agent. The next agent makes a table of its own, and then
+ * dismisses the former holder by creating an empty table with an agreed name. That takes
+ *            CAP_NET_ADMIN, so no local user can do it.
+ * The holder also ends when the state folder is deleted, as when weft is purged.
+ * Errors:    struct err. A kernel before 5.12 has no tables with an owner: there the table has
+ * none, so it outlasts iptables-restore, but not `nft flush ruleset`. Threads:   the control
+ * thread; calls block for netlink transactions.
+ */
+#pragma once
+
+#include "cmd/agent/capture/capture.h"
+
+#define BACKSTOP_HOLDER_NAME "weft-guard" /* argv[0], before the state folder and the table */
+
+struct backstop;
+
+struct backstop *backstop_new(const char *state_dir); /* borrows the text */
+/* Leaves the table and its holder. NULL is fine. */
+void backstop_free(struct backstop *b);
+/* Makes it guard the ports of this plan. Without such ports there is no table and no holder. */
+int backstop_apply(struct backstop *b, const struct capture_plan *p, struct err *err) MUST_USE;
+/* False: the table or its holder is gone, and the plan has to be applied again. */
+bool backstop_is_whole(struct backstop *b);
+
+/* Removes what agents have left, and waits until it is gone. *removed becomes true if there was
+ * something. */
+int backstop_release(bool *removed, struct err *err) MUST_USE;
+
+/* The holder. Its standard input has the events of nftables, and its standard output owns the
+ * table. Returns the exit code. */
+int backstop_hold(int argc, char **argv);

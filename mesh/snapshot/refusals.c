@@ -1,0 +1,33 @@
+#include "mesh/snapshot/refusals.h"
+
+static bool has_enforced_policy(const struct policy_set *sets, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (!sets[i].is_dry_run && sets[i].action != POLICY_AUDIT)
+            return true;
+    }
+    return false;
+}
+
+bool listener_refuses_callers(const struct listener *l)
+{
+    bool refuses = l->mtls == MTLS_STRICT || l->tls ||
+                   (l->token_count > 0 && l->protocol != APP_TCP) ||
+                   has_enforced_policy(l->policies, l->policy_count);
+
+    for (size_t i = 0; i < l->authorizer_count && !refuses; i++)
+        refuses = has_enforced_policy(l->authorizers[i].rules, l->authorizers[i].rule_count);
+    return refuses;
+}
+
+bool snapshot_refuses_callers(const struct snapshot *s, struct str service)
+{
+    for (size_t i = 0; i < s->listener_count; i++) {
+        const struct listener *l = s->listeners[i];
+
+        if (l->kind == LISTENER_INBOUND && str_eq(l->service, service) &&
+            listener_refuses_callers(l))
+            return true;
+    }
+    return false;
+}
