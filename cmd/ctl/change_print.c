@@ -92,6 +92,29 @@ static void print_member(const char *before, const struct node *n, const char *n
     screen_print(node_text(n, name));
 }
 
+static void print_ports(const struct node *ports)
+{
+    const struct node *affected = node_get(ports, STR("affected"));
+
+    if (affected && affected->count)
+        puts("ports that the change opens or closes:");
+    for (const struct node *n = affected ? affected->first : NULL; n; n = n->next) {
+        const struct node *hosts = node_get(n, STR("hosts"));
+
+        print_member("  ", n, "effect");
+        print_member(": ", n, "service");
+        print_member(" port ", n, "port");
+        if (hosts && hosts->count)
+            printf(" on %.*s", STR_ARG(hosts->first->text));
+        if (hosts && hosts->count > 1)
+            printf(" and %zu more", hosts->count - 1);
+        print_member("\n      ", n, "reason");
+        putchar('\n');
+    }
+    if (!str_eq(node_text(ports, "skipped"), STR("0")))
+        printf("hosts whose ports were not examined: %.*s\n", STR_ARG(node_text(ports, "skipped")));
+}
+
 static void print_calls(const struct node *calls)
 {
     const struct node *affected = node_get(calls, STR("affected")),
@@ -133,6 +156,8 @@ void change_print(const struct node *answer)
     (void)change_print_diffs(answer);
     if (is_dry && node_get(answer, STR("hosts")))
         print_names("hosts concerned", node_get(answer, STR("hosts")));
+    if (node_get(answer, STR("ports")))
+        print_ports(node_get(answer, STR("ports")));
     if (node_get(answer, STR("calls")))
         print_calls(node_get(answer, STR("calls")));
     if (is_dry)

@@ -93,5 +93,6 @@ interface AffectedCall { effect: string; caller: string; service: string; method
 interface Change {
   revision: number; results: Result[]; warnings: Finding[]; hosts?: string[];
   calls?: { examined: number; skipped: number; incomplete: boolean; silent: string[]; affected: AffectedCall[] };
+  ports?: { skipped: number; affected: { effect: string; service: string; port: number; reason: string; hosts: string[] }[] };
   refused?: { callers: { address: string; host?: string; namespace: string; service: string; port: number }[]; unknown: string[] };
 }

@@ -293,6 +293,26 @@ static void examine_call(struct impact *m, struct server_state *s, bool is_late,
     arena_done(&scratch);
 }
 
+/* ---- ports ---- */
+
+static bool has_host_to_open(const struct impact *m)
+{
+    return m->finds_openings && m->opened_hosts < m->hosts->count;
+}
+
+static void examine_ports(struct impact *m, struct server_state *s, bool is_late, struct arena *a)
+{
+    const struct registry_host *h;
+
+    m->last_opened = m->opened_hosts++ ? m->last_opened->next : m->hosts->first;
+    h = registry_host_named(s->registry, m->last_opened->text);
+    if (is_late)
+        m->openings.skipped++;
+    else if (h)
+        openings_examine(&m->openings, s, &m->sides[BEFORE].catalog, &m->sides[AFTER].catalog, h,
+                         a);
+}
+
 /* ---- steps ---- */
 
 static void begin(struct impact *m, struct server_state *s, const struct change *x,
@@ -304,8 +324,12 @@ static void begin(struct impact *m, struct server_state *s, const struct change 
     m->hosts = node_new(x->arena, NODE_LIST);
     m->affected = node_new(x->arena, NODE_LIST);
     m->end_ms = loop_now_ms(s->loop) + IMPACT_MS;
-    for (size_t i = 0; i < r->count && !changes; i++)
-        changes = is_changed(r->results[i]);
+    for (size_t i = 0; i < r->count; i++) {
+        changes |= is_changed(r->results[i]);
+        m->finds_openings |= x->dry_run && m->scope == IMPACT_ALL_HOSTS &&
+                             is_changed(r->results[i]) &&
+                             openings_depend_on(x->objects.items[i]->meta.kind->id);
+    }
     if (!changes) {
         m->calls = NULL;
         return;
@@ -317,7 +341,7 @@ static void begin(struct impact *m, struct server_state *s, const struct change 
 
 static bool is_done(const struct impact *m)
 {
-    return m->next_host == m->host_count && !m->next_call;
+    return m->next_host == m->host_count && !has_host_to_open(m) && !m->next_call;
 }
 
 bool impact_step(struct impact *m, struct server_state *s, const struct change *x,
@@ -341,6 +365,8 @@ bool impact_step(struct impact *m, struct server_state *s, const struct change *
     do {
         if (m->next_host < m->host_count)
             examine_host(m, s, is_late, x->arena);
+        else if (has_host_to_open(m))
+            examine_ports(m, s, is_late, x->arena);
         else
             examine_call(m, s, is_late, x->arena);
     } while (!is_done(m) && (uint64_t)(text_wall_ms() - start_ms) < STEP_MS);
@@ -358,12 +384,15 @@ void impact_done(struct impact *m)
         catalog_done(&side->catalog);
     }
     map_done(&m->all_services);
+    openings_done(&m->openings);
 }
 
 void impact_write(const struct impact *m, struct json_writer *w)
 {
     if (m->scope != IMPACT_NO_HOSTS)
         json_node(w, "hosts", m->hosts);
+    if (m->finds_openings)
+        openings_write(&m->openings, w);
     if (!m->calls)
         return;
     json_object(w, "calls");

@@ -1,5 +1,5 @@
-/* What a change would do to the mesh: the hosts whose configuration it changes, and the recent
- * calls that it refuses or sends elsewhere.
+/* What a change would do to the mesh: the hosts whose configuration it changes, the recent calls
+ * that it refuses or sends elsewhere, and, in a dry run, the ports that it opens (openings.h).
  *
  * Flow:      the catalog is built as it is and as it would be. Each host's two views are compared,
  *            and each recorded call is judged under both (explain.h).
@@ -10,6 +10,7 @@
  */
 #pragma once
 
+#include "cmd/server/api/openings.h"
 #include "cmd/server/auth/reading.h"
 #include "cmd/server/change/change.h"
 #include "mesh/catalog/catalog.h"
@@ -37,6 +38,10 @@ struct impact {
     size_t host_count, next_host;
     const struct node *next_call;
     struct node *hosts, *affected;
+    struct openings openings;
+    bool finds_openings;
+    size_t opened_hosts; /* of `hosts`, those that have been examined for openings */
+    const struct node *last_opened;
     size_t examined, skipped;
     int64_t end_ms;
 };
@@ -45,5 +50,5 @@ struct impact {
 bool impact_step(struct impact *m, struct server_state *s, const struct change *x,
                  const struct change_result *r);
 void impact_done(struct impact *m);
-/* Write the members "hosts" and "calls", as far as they were asked for. */
+/* Write the members "hosts", "ports" and "calls", as far as they were asked for. */
 void impact_write(const struct impact *m, struct json_writer *w);

@@ -24,7 +24,7 @@ const CALL_COLUMNS = [
 ];
 
 /** @param {Change} change */
-export function effectSummary({ calls, refused, hosts = [] }) {
+export function effectSummary({ calls, ports, refused, hosts = [] }) {
   const refusals = calls?.affected.filter((call) => call.effect === "refused").length ?? 0;
   const reroutes = (calls?.affected.length ?? 0) - refusals;
   const silent = [...new Set([...(calls?.silent ?? []), ...(refused?.unknown ?? [])])];
@@ -33,15 +33,18 @@ export function effectSummary({ calls, refused, hosts = [] }) {
     .filter(([, n]) => n > 0)
     .map(([word, n]) => `${plural(n, "kind")} of recent ${n === 1 ? "call" : "calls"} would be ${word}`);
   const lockedOut = (refused?.callers ?? []).map((c) => `${c.host ?? c.address} → ${c.service}:${c.port}`);
+  const opened = (ports?.affected ?? []).filter((p) => p.effect === "opened").map((p) => `${p.service}:${p.port} (${p.reason})`);
   return [
+    opened.length > 0 && notice("warn", "More callers would be admitted:", someOf(opened)),
     calls && (refusals + reroutes > 0
       ? notice(refusals ? "bad" : "warn", `${outcomes.join(", and ")}.`, reach)
       : notice("good", `No recent call is refused or rerouted (${plural(calls.examined, "kind")} examined).`, reach)),
     lockedOut.length > 0 && notice("bad", "Plaintext callers would be refused:", someOf(lockedOut)),
-    (silent.length > 0 || calls?.incomplete || Boolean(calls?.skipped)) &&
+    (silent.length > 0 || calls?.incomplete || Boolean(calls?.skipped) || Boolean(ports?.skipped)) &&
       notice("info", "This preview is not complete.",
         silent.length > 0 && `No report from ${someOf(silent)}. `,
         Boolean(calls?.skipped) && `${plural(calls?.skipped ?? 0, "kind")} of call could not be judged. `,
+        Boolean(ports?.skipped) && `The ports of ${plural(ports?.skipped ?? 0, "host")} were not examined. `,
         calls?.incomplete && "Some agents have seen more kinds of calls than they keep."),
   ];
 }

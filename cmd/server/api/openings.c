@@ -1,0 +1,454 @@
+#include "cmd/server/api/openings.h"
+
+#include "cmd/server/publish/host_view.h"
+#include "cmd/server/publish/publish.h"
+#include "mesh/base/limits.h"
+#include "mesh/catalog/catalog.h"
+#include "mesh/document/encode.h"
+#include "mesh/kinds/authorization_policy.h"
+#include "mesh/snapshot/refusals.h"
+#include "store/records/registry.h"
+
+enum { BEFORE, AFTER, SIDES };
+
+/* The hosts of one item. */
+struct host_list {
+    struct host_list *next;
+    struct node *hosts;
+};
+
+/* The comparison of one host. */
+struct comparison {
+    struct openings *openings;
+    struct arena *arena, scratch;
+    const struct catalog *all[SIDES];
+    struct host_view views[SIDES];
+    const struct local_service *service; /* whose port is being compared */
+    uint16_t port;
+    struct host_list *found;
+};
+
+bool openings_depend_on(enum kind_id kind)
+{
+    return kind != KIND_VIRTUAL_SERVICE && kind != KIND_DESTINATION_RULE &&
+           kind != KIND_TELEMETRY && kind != KIND_RATE_LIMIT;
+}
+
+static void report(struct comparison *c, const char *effect, struct str reason)
+{
+    struct openings *o = c->openings;
+    struct arena *a = c->arena;
+    struct str service =
+        arena_printf(a, "%.*s/%.*s", STR_ARG(c->service->ns), STR_ARG(c->service->name));
+    struct str text = arena_printf(a, "%.*s %u %.*s", STR_ARG(service), c->port, STR_ARG(reason));
+    struct node *hosts = map_get(&o->by_text, text), *item;
+    struct host_list *entry;
+
+    if (!hosts) {
+        item = node_new(a, NODE_MAP);
+        hosts = node_new(a, NODE_LIST);
+        node_set(item, STR("effect"), node_string(a, str_from(effect)));
+        node_set(item, STR("service"), node_string(a, service));
+        node_set(item, STR("port"), node_number(a, c->port));
+        node_set(item, STR("reason"), node_string(a, arena_str(a, reason)));
+        node_set(item, STR("hosts"), hosts);
+        o->items = o->items ? o->items : node_new(a, NODE_LIST);
+        node_append(o->items, item);
+        map_put(&o->by_text, text, hosts);
+    }
+    for (entry = c->found; entry; entry = entry->next) {
+        if (entry->hosts == hosts)
+            return;
+    }
+    entry = ARENA_NEW(a, struct host_list);
+    *entry = (struct host_list){c->found, hosts};
+    c->found = entry;
+}
+
+static void report_document(struct comparison *c, const struct object *o, const char *what)
+{
+    report(c, "opened",
+           arena_printf(&c->scratch, "%s %.*s/%.*s %s", o->meta.kind->name, STR_ARG(o->meta.ns),
+                        STR_ARG(o->meta.name), what));
+}
+
+/* ---- rules of policies ---- */
+
+static bool covers(const struct node *wide, const struct node *narrow);
+
+/* Does each item of `narrow` lie within an item of `wide`? */
+static bool covers_each(const struct node *wide,
+                        const struct node *narrow) /* NOLINT(misc-no-recursion) */
+{
+    for (const struct node *n = narrow->first; n; n = n->next) {
+        const struct node *w = wide->first;
+
+        while (w && !covers(w, n))
+            w = w->next;
+        if (!w)
+            return false;
+    }
+    return true;
+}
+
+/* All conditions of a rule must hold, so each of `wide` must follow from one of `narrow`. */
+static bool covers_conditions(const struct node *wide,
+                              const struct node *narrow) /* NOLINT(misc-no-recursion) */
+{
+    for (const struct node *w = wide->first; w; w = w->next) {
+        const struct node *n = narrow->first;
+
+        while (n && !covers(w, n))
+            n = n->next;
+        if (!n)
+            return false;
+    }
+    return true;
+}
+
+/* Does a part of a rule match all that another matches? Patterns are compared as texts, so the
+ * answer may be a false no. The depth is that of the schema. */
+static bool covers(const struct node *wide,
+                   const struct node *narrow) /* NOLINT(misc-no-recursion) */
+{
+    if (wide->kind == NODE_LIST && narrow->kind == NODE_LIST)
+        return covers_each(wide, narrow);
+    if (wide->kind != NODE_MAP || narrow->kind != NODE_MAP)
+        return node_eq(wide, narrow);
+    for (const struct node *w = wide->first; w; w = w->next) {
+        const struct node *n = node_get(narrow, w->key);
+
+        if (!n || !(str_eq(w->key, STR("when"))      ? covers_conditions(w, n)
+                    : str_starts(w->key, STR("not")) ? covers(n, w)
+                                                     : covers(w, n)))
+            return false;
+    }
+    return true;
+}
+
+/* The document at position `i` of that side, if it is a policy in force for the service. */
+static const struct object *policy_at(const struct comparison *c, size_t side, size_t i)
+{
+    const struct catalog *catalog = &c->views[side].catalog;
+    const struct object *o = catalog->objects[i];
+    const struct authorization_policy *p = o->spec;
+
+    return o->meta.kind->id == KIND_AUTHORIZATION_POLICY && !authorization_is_dry_run(o) &&
+                   catalog_is_for(catalog, o->meta.ns, &p->target, c->service)
+               ? o
+               : NULL;
+}
+
+static bool has_same_effect(const struct authorization_policy *a,
+                            const struct authorization_policy *b)
+{
+    return a->action == b->action &&
+           (!a->provider || !b->provider || str_eq(a->provider->name, b->provider->name));
+}
+
+/* The rules of that side's policies that have the effect of `like`. NULL: it has no such policy. */
+static struct node *rules_like(struct comparison *c, size_t side, const struct object *like)
+{
+    struct node *all = NULL;
+
+    for (size_t i = 0; i < c->views[side].catalog.object_count; i++) {
+        const struct object *o = policy_at(c, side, i);
+        const struct node *rules;
+
+        if (!o || !has_same_effect(o->spec, like->spec))
+            continue;
+        all = all ? all : node_new(&c->scratch, NODE_LIST);
+        rules = node_get(encode_spec(o, &c->scratch), STR("rules"));
+        for (const struct node *r = rules ? rules->first : NULL; r; r = r->next)
+            node_append(all, node_copy(&c->scratch, r));
+    }
+    return all;
+}
+
+static bool is_covered(struct comparison *c, const struct object *o, const struct node *by)
+{
+    const struct node *rules = node_get(encode_spec(o, &c->scratch), STR("rules"));
+
+    return !rules || (by && covers_each(by, rules));
+}
+
+static void compare_policies(struct comparison *c)
+{
+    for (size_t side = 0; side < SIDES; side++) {
+        for (size_t i = 0; i < c->views[side].catalog.object_count; i++) {
+            const struct object *o = policy_at(c, side, i);
+            const struct authorization_policy *p = o ? o->spec : NULL;
+            const struct node *other;
+
+            if (!p || p->action == AUTHZ_AUDIT || (side == AFTER && p->action != AUTHZ_ALLOW))
+                continue;
+            other = rules_like(c, side == BEFORE ? AFTER : BEFORE, o);
+            if (side == AFTER && other && !is_covered(c, o, other))
+                report_document(c, o, "allows more");
+            else if (side == BEFORE && p->action == AUTHZ_ALLOW && !other)
+                report_document(c, o, "no longer applies, and no other ALLOW policy does");
+            else if (side == BEFORE && p->action != AUTHZ_ALLOW && !is_covered(c, o, other))
+                report_document(c, o, other ? "refuses less" : "no longer applies");
+        }
+    }
+}
+
+/* ---- listeners ---- */
+
+static bool accepts_issuer(const struct listener *l, struct str issuer)
+{
+    for (size_t i = 0; i < l->token_count; i++) {
+        if (str_eq(l->tokens[i].issuer, issuer))
+            return true;
+    }
+    return false;
+}
+
+static void compare_tokens(struct comparison *c, const struct listener *was,
+                           const struct listener *now)
+{
+    if (was->token_count == 0 || was->protocol == APP_TCP)
+        return;
+    if (now->token_count == 0 || now->protocol == APP_TCP)
+        report(c, "opened", STR("tokens are no longer verified"));
+    for (size_t i = 0; i < now->token_count; i++) {
+        if (!accepts_issuer(was, now->tokens[i].issuer))
+            report(c, "opened",
+                   arena_printf(&c->scratch, "tokens of %.*s are accepted",
+                                STR_ARG(now->tokens[i].issuer)));
+    }
+}
+
+static bool needs_certificate(const struct listener *l)
+{
+    if (l->tls)
+        return l->tls->client == TLS_CLIENT_REQUIRED || l->tls->client == TLS_CLIENT_MESH;
+    return l->kind == LISTENER_INBOUND && l->mtls == MTLS_STRICT;
+}
+
+static bool has_word(struct str words, struct str wanted)
+{
+    struct str word;
+
+    while (str_next(&words, ' ', &word)) {
+        if (str_eq(word, wanted))
+            return true;
+    }
+    return false;
+}
+
+/* An empty list admits all. */
+static bool admits_more(struct str was, struct str now)
+{
+    struct str word;
+    bool more = now.n == 0;
+
+    while (!more && str_next(&now, ' ', &word))
+        more = !has_word(was, word);
+    return was.n > 0 && more;
+}
+
+static bool has_same_text(const struct tls_text *a, const struct tls_text *b)
+{
+    return str_eq(a->file, b->file) && str_eq(a->pem, b->pem);
+}
+
+static bool admits_other_certificates(const struct tls_termination *was,
+                                      const struct tls_termination *now)
+{
+    static const struct tls_text none;
+    const struct tls_text *had, *has;
+
+    if (!was || !now)
+        return was != now;
+    had = was->material.texts;
+    has = now->material.texts;
+    return was->client != now->client || admits_more(was->client_names, now->client_names) ||
+           admits_more(was->client_pins, now->client_pins) ||
+           !has_same_text(&had[TLS_TEXT_CA], &has[TLS_TEXT_CA]) ||
+           (!has_same_text(&had[TLS_TEXT_CRL], &none) && has_same_text(&has[TLS_TEXT_CRL], &none));
+}
+
+static void compare_listeners(struct comparison *c, const struct listener *was,
+                              const struct listener *now)
+{
+    if (needs_certificate(was) && !needs_certificate(now))
+        report(c, "opened", STR("callers need no certificate any more"));
+    else if (needs_certificate(was) && admits_other_certificates(was->tls, now->tls))
+        report(c, "opened", STR("other client certificates are accepted"));
+    compare_tokens(c, was, now);
+    compare_policies(c);
+}
+
+/* The servers of a gateway's port are told apart by the names of their hosts. */
+static const struct listener *counterpart(const struct snapshot *s, const struct listener *l)
+{
+    if (l->is_chain)
+        return snapshot_chain(s, &l->at, l->server_name_count ? l->server_names[0] : STR_NONE);
+    return l->is_bound ? snapshot_bound(s, &l->at) : snapshot_inbound(s, l->at.port);
+}
+
+/* As the agent decides: cmd/agent/host/retained_ports.h. */
+static void report_dropped(struct comparison *c)
+{
+    const struct catalog *all = c->all[AFTER];
+
+    if (snapshot_refuses_callers(c->views[AFTER].rules, c->service->key) ||
+        catalog_mtls_mode(all->objects, all->object_count, all->root_namespace, c->service->ns,
+                          &c->service->labels, c->port) == MTLS_STRICT)
+        report(c, "closed", STR("no document names the port any more; it stays guarded"));
+    else
+        report(c, "opened", STR("the port leaves the mesh, and no rule guards it"));
+}
+
+static bool has_same(const struct node *a, const struct node *b, const char *path)
+{
+    a = node_path(a, path);
+    b = node_path(b, path);
+    return a && b ? node_eq(a, b) : a == b;
+}
+
+/* Hosts follow a WorkloadGroup by registering again, which no catalog foresees. */
+static void compare_group(struct comparison *c)
+{
+    const struct node *specs[SIDES];
+
+    for (size_t side = 0; side < SIDES; side++) {
+        const struct object *o =
+            catalog_object(c->all[side], KIND_WORKLOAD_GROUP, c->service->ns, c->service->name);
+
+        specs[side] = o ? encode_spec(o, &c->scratch) : NULL;
+    }
+    if (specs[BEFORE] && !specs[AFTER])
+        report(c, "closed", STR("its WorkloadGroup is deleted; the port stays guarded"));
+    else if (specs[BEFORE] && (!has_same(specs[BEFORE], specs[AFTER], "metadata.labels") ||
+                               !has_same(specs[BEFORE], specs[AFTER], "template.labels")))
+        report(c, "opened",
+               STR("its WorkloadGroup has other labels, which policies may not select"));
+}
+
+static bool select_port(struct comparison *c, const struct listener *l)
+{
+    const struct self *self = &c->views[BEFORE].self;
+
+    c->port = l->at.port;
+    c->service = NULL;
+    if (l->kind == LISTENER_OUTBOUND || l->is_for_acme ||
+        (l->reads_sni && !l->is_chain && l->kind == LISTENER_GATEWAY))
+        return false;
+    /* Instances of a service differ in port and labels. */
+    for (size_t i = 0; i < self->service_count; i++) {
+        if (str_eq(self->services[i].key, l->service) &&
+            (!c->service || self->services[i].port == c->port))
+            c->service = &self->services[i];
+    }
+    return c->service != NULL;
+}
+
+static void compare_views(struct comparison *c)
+{
+    const struct snapshot *before = c->views[BEFORE].rules, *after = c->views[AFTER].rules;
+
+    for (size_t i = 0; i < before->listener_count; i++) {
+        const struct listener *was = before->listeners[i], *now;
+
+        if (!select_port(c, was) || !listener_refuses_callers(was))
+            continue;
+        now = counterpart(after, was);
+        if (now && !(now->reads_sni && !now->is_chain))
+            compare_listeners(c, was, now);
+        else if (!was->is_bound)
+            report_dropped(c);
+        if (now && listener_refuses_callers(now))
+            compare_group(c);
+    }
+    for (size_t i = 0; i < after->listener_count; i++) {
+        const struct listener *now = after->listeners[i];
+
+        if (now->kind == LISTENER_GATEWAY && select_port(c, now) && !counterpart(before, now))
+            report(c, "opened", STR("the gateway has a new server"));
+    }
+}
+
+/* ---- hosts ---- */
+
+static struct str describe_offer(struct server_state *s, const struct registry_host *h,
+                                 struct arena *a)
+{
+    struct registered *rows;
+    size_t count = publish_offered(s->publish, h->id, a, &rows);
+    struct buf text;
+    struct str out;
+
+    buf_init(&text, LIMIT_SYNC_FRAME_BYTES);
+    for (size_t i = 0; i < count; i++) {
+        const struct local_service *x = &rows[i].service;
+
+        buf_printf(&text, "\n%.*s/%.*s %u %u %u %.*s", STR_ARG(x->ns), STR_ARG(x->name), x->port,
+                   x->service_port, x->listen.port, STR_ARG(x->protocol));
+        for (size_t k = 0; k < x->labels.count; k++)
+            buf_printf(&text, " %.*s=%.*s", STR_ARG(x->labels.items[k].key),
+                       STR_ARG(x->labels.items[k].value));
+        for (size_t k = 0; k < x->ungranted.count; k++)
+            buf_printf(&text, " !%.*s", STR_ARG(x->ungranted.items[k].key));
+    }
+    out = arena_str(a, buf_str(&text));
+    buf_done(&text);
+    return out;
+}
+
+/* Returns the head of a list that is never empty itself, or NULL if rules cannot be compiled. */
+static struct host_list *compare_host(struct comparison *c, struct server_state *s,
+                                      const struct registry_host *h)
+{
+    struct host_list *head = NULL;
+    struct err ignored; /* the host counts as skipped */
+    size_t made = 0;
+
+    while (made < SIDES &&
+           host_view_make(s, c->all[made], h, STR_NONE, STR_NONE, &c->views[made], &ignored) == 0)
+        made++;
+    if (made == SIDES) {
+        compare_views(c);
+        head = ARENA_NEW(c->arena, struct host_list);
+        *head = (struct host_list){.next = c->found};
+    }
+    while (made > 0)
+        host_view_done(&c->views[--made]);
+    return head;
+}
+
+void openings_examine(struct openings *o, struct server_state *s, const struct catalog *before,
+                      const struct catalog *after, const struct registry_host *h, struct arena *a)
+{
+    struct comparison c = {.openings = o, .arena = a, .all = {before, after}};
+    struct host_list *head;
+    struct str offer;
+
+    arena_init(&c.scratch);
+    offer = describe_offer(s, h, &c.scratch);
+    head = map_get(&o->by_offer, offer);
+    if (!head && (head = compare_host(&c, s, h)))
+        map_put(&o->by_offer, offer, head);
+    o->skipped += !head;
+    for (struct host_list *l = head ? head->next : NULL; l; l = l->next)
+        node_append(l->hosts, node_string(a, arena_str(a, h->name)));
+    arena_done(&c.scratch);
+}
+
+void openings_done(struct openings *o)
+{
+    map_done(&o->by_text);
+    map_done(&o->by_offer);
+}
+
+void openings_write(const struct openings *o, struct json_writer *w)
+{
+    json_object(w, "ports");
+    json_uint(w, "skipped", o->skipped);
+    json_array(w, "affected");
+    for (const struct node *n = o->items ? o->items->first : NULL; n; n = n->next)
+        json_node(w, NULL, n);
+    json_end(w);
+    json_end(w);
+}

@@ -1,0 +1,160 @@
+"""Only a change that means to open a port does so, and its dry run says that it will."""
+
+import json
+
+import pytest
+from conftest import APP
+from mesh import Mesh, wait_until
+
+NETWORKING, SECURITY = "networking.istio.io/v1", "security.istio.io/v1"
+WEB = {"selector": {"matchLabels": {"app": "web"}}}
+
+
+def document(api, kind, name, spec):
+    return f"---\n{json.dumps({'apiVersion': api, 'kind': kind, 'metadata': {'name': name}, 'spec': spec})}\n"
+
+
+def mode(name):
+    return document(SECURITY, "PeerAuthentication", "default", {"mtls": {"mode": name}})
+
+
+def policy(*rules, **more):
+    return document(SECURITY, "AuthorizationPolicy", "web", {**WEB, "rules": list(rules), **more})
+
+
+def source(field, *names):
+    return {"from": [{"source": {field: list(names)}}]}
+
+
+def tokens(*issuers):
+    keys = '{"keys":[{"kty":"oct","k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}]}'
+    rules = [{"issuer": issuer, "jwks": keys} for issuer in issuers]
+    return document(SECURITY, "RequestAuthentication", "web", {**WEB, "jwtRules": rules})
+
+
+def gateway(*ports, tls=None):
+    more = {"tls": {"mode": tls, "serverCertificate": "/c", "privateKey": "/k", "caCertificates": "/ca"}} if tls else {}
+    protocol = "HTTPS" if tls else "HTTP"
+    servers = [
+        {"port": {"number": p, "name": f"p{p}", "protocol": protocol}, "hosts": ["a.test"], **more} for p in ports
+    ]
+    return document(NETWORKING, "Gateway", "edge", {"selector": {"istio": "edge"}, "servers": servers})
+
+
+def group(port=9001, **labels):
+    return document(NETWORKING, "WorkloadGroup", "pay", {"template": {"ports": {"http": port}, "labels": labels}})
+
+
+SERVICE = document("v1", "Service", "extra", {"selector": {"app": "web"}, "ports": [{"name": "http", "port": 9002}]})
+INGRESS = {"port": {"number": 9002, "protocol": "HTTP", "name": "http"}, "defaultEndpoint": "127.0.0.1:9002"}
+SIDECAR = document(NETWORKING, "Sidecar", "web", {"workloadSelector": {"labels": {"app": "web"}}, "ingress": [INGRESS]})
+GET = {"to": [{"operation": {"methods": ["GET"]}}]}
+WHEN = {"when": [{"key": "request.headers[a]", "values": ["b"]}]}
+
+
+@pytest.fixture(scope="module")
+def mesh():
+    with Mesh() as m:
+        m.server()
+        web = m.host("web").service("web", 8080, protocol="http").service("pay", 0, kind="group")
+        web.service("edge", 0, kind="gateway", label_istio="edge").app("pay", 9001, APP).app("extra", 9002, APP).join()
+        m.host("stranger")
+        yield m
+
+
+def become(m, text, *flags):
+    """Make these the only documents. The ServiceEntry keeps the file from being empty."""
+    entry = {"hosts": ["far.test"], "ports": [{"number": 80, "name": "http", "protocol": "HTTP"}]}
+    text += document(NETWORKING, "ServiceEntry", "far", entry)
+    done = m.control.weft("apply", "-f", "-", "--prune", "--owner", "test", *(flags or ["--wait"]), text=text)
+    assert done.returncode == 0, done
+    return done.stdout
+
+
+def is_open(m, port):
+    return m["stranger"].http(f"http://{m['web'].ip4}:{port}/", timeout=2).status == 200
+
+
+def wait_retained(m):
+    wait_until("the port is retained", lambda: "port-retained" in m["web"].status()["problemCodes"])
+
+
+# before, after, and a part of the reason; None: nothing is opened
+CHANGES = {
+    "STRICT relaxed": (mode("STRICT"), mode("PERMISSIVE"), "need no certificate"),
+    "STRICT set": ("", mode("STRICT"), None),
+    "last ALLOW deleted": (policy(GET), "", "no other ALLOW"),
+    "ALLOW made AUDIT": (policy(GET), policy(GET, action="AUDIT"), "no other ALLOW"),
+    "first ALLOW": ("", policy(GET), None),
+    "caller added": (policy(source("namespaces", "a")), policy(source("namespaces", "a", "b")), "allows more"),
+    "caller removed": (policy(source("namespaces", "a", "b")), policy(source("namespaces", "a")), None),
+    "exception removed": (policy(source("notNamespaces", "a", "b")), policy(source("notNamespaces", "a")), "more"),
+    "condition removed": (policy({**GET, **WHEN}), policy(GET), "allows more"),
+    "condition added": (policy(GET), policy({**GET, **WHEN}), None),
+    "DENY deleted": (policy(GET, action="DENY"), "", "no longer applies"),
+    "DENY narrowed": (policy(GET, action="DENY"), policy({**GET, **WHEN}, action="DENY"), "refuses less"),
+    "DENY widened": (policy(GET, action="DENY"), policy({}, action="DENY"), None),
+    "tokens dropped": (tokens("a"), "", "no longer verified"),
+    "issuer added": (tokens("a"), tokens("a", "b"), "tokens of b"),
+    "gateway's port": (gateway(81), gateway(81, 82), "new server"),
+    "MUTUAL to SIMPLE": (gateway(443, tls="MUTUAL"), gateway(443, tls="SIMPLE"), "need no certificate"),
+    "SIMPLE to MUTUAL": (gateway(443, tls="SIMPLE"), gateway(443, tls="MUTUAL"), None),
+}
+
+
+@pytest.mark.parametrize("name", CHANGES)
+def test_a_dry_run_lists_what_a_change_opens(mesh, name):
+    before, after, reason = CHANGES[name]
+    become(mesh, before)
+    ports = json.loads(become(mesh, after, "--dry-run", "-o", "json"))["ports"]
+    assert ports["skipped"] == 0 and len(ports["affected"]) == bool(reason), ports
+    for item in ports["affected"]:
+        assert item["effect"] == "opened" and reason in item["reason"] and item["hosts"] == ["web"]
+
+
+@pytest.mark.parametrize("text", [SERVICE, SIDECAR], ids=["Service", "Sidecar"])
+def test_a_port_keeps_its_guard_until_the_rules_are_relaxed(mesh, text):
+    become(mesh, mode("STRICT") + text)
+    assert not is_open(mesh, 9002)
+    assert "closed: default/web port 9002 on web" in become(mesh, mode("STRICT"), "--dry-run")
+    assert "opened: default/web port 9002 on web" in become(mesh, "", "--dry-run")
+    become(mesh, mode("STRICT"))
+    wait_retained(mesh)
+    assert not is_open(mesh, 9002)
+    become(mesh, "")
+    wait_until("the port is open", lambda: is_open(mesh, 9002))
+
+
+def offer_pay(m):
+    become(m, mode("STRICT") + group())
+    wait_until("the group is served", lambda: m["web"].http("http://pay:9001/").status == 200)
+
+
+def test_the_former_port_of_a_group_is_not_opened_by_another_service(mesh):
+    offer_pay(mesh)
+    assert "other labels" in become(mesh, mode("STRICT") + group(tier="b"), "--dry-run")
+    relaxed = document(SECURITY, "PeerAuthentication", "web", {**WEB, "mtls": {"mode": "PERMISSIVE"}})
+    for more in ("", relaxed + SERVICE.replace("9002", "9001")):
+        become(mesh, mode("STRICT") + group(9003) + more)
+        wait_retained(mesh)
+        assert not is_open(mesh, 9001)
+
+
+@pytest.mark.parametrize("how", ["port", "all"])
+def test_root_releases_the_port_of_a_deleted_group(mesh, how):
+    web = mesh["web"]
+    offer_pay(mesh)
+    assert "closed: default/pay port 9001 on web" in become(mesh, mode("STRICT"), "--dry-run")
+    assert "closed:" not in become(mesh, "", "--dry-run")
+    become(mesh, mode("STRICT"))
+    wait_retained(mesh)
+    assert not is_open(mesh, 9001) and "not retained" in web.weft("agent", "release", "--port", "8080").stderr
+    if how == "port":
+        assert web.weft("agent", "release", "--port", "9001").returncode == 0
+        wait_until("the port is open", lambda: is_open(mesh, 9001))
+    web.agent.stop()
+    if how == "all":
+        assert not is_open(mesh, 9001) and web.weft("agent", "release", "--all").returncode == 0
+        assert "weft" not in web.run("nft list tables").stdout
+    web.start_agent()
+    assert is_open(mesh, 9001)
