@@ -1,5 +1,9 @@
 #include "proxy/upstream/sharing.h"
 
+#include "proxy/wire/path.h"
+
+#define LEAST_RTT_MS 30000
+
 bool sharing_is_paused(const struct sharing *s, int64_t now_ms)
 {
     return now_ms < s->paused_until_ms;
@@ -27,4 +31,19 @@ bool sharing_admits(struct sharing *s, uint32_t long_bytes, int64_t now_ms)
     s->long_bytes = MIN(level, (int64_t)SHARING_BURST_BYTES);
     s->long_bytes_at_ms = now_ms;
     return level <= SHARING_BURST_BYTES;
+}
+
+void sharing_note_rtt(struct sharing *s, uint32_t rtt_us, int64_t now_ms)
+{
+    s->rtt_us = rtt_us;
+    if (s->least_rtt_us > 0 && rtt_us > s->least_rtt_us &&
+        now_ms - s->least_rtt_at_ms < LEAST_RTT_MS)
+        return;
+    s->least_rtt_us = rtt_us;
+    s->least_rtt_at_ms = now_ms;
+}
+
+bool sharing_wants_ready(const struct sharing *s)
+{
+    return s->least_rtt_us > PATH_SHORT_US && s->rtt_us - s->least_rtt_us <= s->least_rtt_us / 4;
 }

@@ -19,6 +19,8 @@
 struct sharing {
     int64_t paused_until_ms, pause_ms;
     int64_t long_bytes, long_bytes_at_ms; /* a leaky bucket */
+    uint32_t rtt_us, least_rtt_us;        /* of new connections: the last, and the least of late */
+    int64_t least_rtt_at_ms;
 };
 
 bool sharing_is_paused(const struct sharing *s, int64_t now_ms);
@@ -26,5 +28,10 @@ bool sharing_is_paused(const struct sharing *s, int64_t now_ms);
 void sharing_pause(struct sharing *s, int64_t now_ms);
 /* Count a long frame. False: there are too many for small calls to share a connection with. */
 bool sharing_admits(struct sharing *s, uint32_t long_bytes, int64_t now_ms);
-/* Would a zeroed struct do the same from now on, but for the bucket? */
+/* A new connection has measured this round trip. */
+void sharing_note_rtt(struct sharing *s, uint32_t rtt_us, int64_t now_ms);
+/* Do connections that are kept ready pay? Only on a long path without a queue: where a link is
+ * full, calls that begin sooner make its queue longer. */
+bool sharing_wants_ready(const struct sharing *s);
+/* Has the last pause been over for so long that the next is the shortest? */
 bool sharing_is_forgotten(const struct sharing *s, int64_t now_ms);

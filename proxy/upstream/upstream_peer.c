@@ -88,8 +88,8 @@ static void await_answer(struct upstream *u, uint32_t rtt_us)
 static bool take_ready(struct agent_peer *p, struct upstream *u, const struct upstream_target *t,
                        const struct transport *transport)
 {
-    struct agent_dial *d =
-        p->is_far && t->protocol == UPSTREAM_TCP ? ready_take(p, t, transport) : NULL;
+    bool is_wanted = t->protocol == UPSTREAM_TCP && sharing_wants_ready(&p->sharing);
+    struct agent_dial *d = is_wanted ? ready_take(p, t, transport) : NULL;
 
     if (!d)
         return false;
@@ -127,15 +127,16 @@ bool peer_note_handshake(struct upstream *u, const struct upstream_target *t,
 {
     struct agent_peer *p = peer_of(u, transport);
     bool is_multiplexed = alpn_find(tls_alpn(u->io.tls)).is_multiplexed;
+    uint32_t rtt_us = path_read(&u->io).least_rtt_us;
 
-    p->is_far = path_read(&u->io).least_rtt_us > PATH_SHORT_US;
+    sharing_note_rtt(&p->sharing, rtt_us, loop_now_ms(u->worker->loop));
     if (is_multiplexed) {
         u->is_first_stream = carriers_add(p, u, t, transport);
         if (!u->is_first_stream)
             await_answer(u, p->rtt_us);
     } else if (u->offers_mux) {
         p->declined_until_ms = loop_now_ms(u->worker->loop) + PEER_DECLINED_MS;
-    } else if (p->is_far) {
+    } else if (rtt_us > PATH_SHORT_US) {
         peer_pause_sharing(p, path_verdict_text(PATH_LONG));
     }
     return is_multiplexed;

@@ -19,7 +19,6 @@ struct agent_peer {
     struct worker *worker;
     struct addr addr;
     struct sharing sharing;
-    bool is_far; /* the last new connection had a long round trip */
     /* upstream_mux.c's */
     struct list_node carriers;
     uint32_t rtt_us; /* at the last sample */

@@ -57,3 +57,23 @@ TEST(occasional_large_calls_are_admitted_and_constant_ones_are_not)
     CHECK_INT(admitted_seconds(16), 7);
     CHECK_INT(admitted_seconds(1000), 0);
 }
+
+TEST(connections_are_kept_ready_on_a_long_path_without_a_queue)
+{
+    static const struct {
+        int64_t at_ms;
+        uint32_t rtt_us;
+        bool wants_ready;
+    } rows[] = {
+        {1000, 20000, true},  {2000, 24000, true},  {3000, 40000, false}, /* a queue */
+        {4000, 200, false},   {5000, 40000, false}, /* a queue on a short path */
+        {40000, 40000, true},                       /* it has become long */
+    };
+    struct sharing s = {0};
+
+    CHECK(!sharing_wants_ready(&s));
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        sharing_note_rtt(&s, rows[i].rtt_us, rows[i].at_ms);
+        CHECK_INT(sharing_wants_ready(&s), rows[i].wants_ready);
+    }
+}
