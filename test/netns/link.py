@@ -17,6 +17,7 @@ import subprocess
 from mesh import ROOT, Failed, ip
 
 SOURCE = ROOT / "test" / "fault" / "link.c"
+PRIORITY = -15
 PERFECT = {
     "rtt_ms": 0,
     "jitter_ms": 0,
@@ -48,6 +49,13 @@ def set_congestion(host, algorithm):
     ip("-n", host.ns, "route", "change", *route.split())
 
 
+def prioritize(pid):
+    """Other work must not add to the link's delay. Where the kernel groups by session, the group's priority counts."""
+    os.setpriority(os.PRIO_PROCESS, pid, PRIORITY)
+    with contextlib.suppress(FileNotFoundError), open(f"/proc/{pid}/autogroup", "r+") as group:
+        group.write(str(PRIORITY))
+
+
 class Link:
     def __init__(self, host, seed=1):
         lan, number = host.mesh.lan, host.ip4.rsplit(".", 1)[1]
@@ -55,7 +63,7 @@ class Link:
         self.process = lan.start(
             f"link-{host.name}", program(), near, far, seed, stdin=subprocess.PIPE, stdout=subprocess.PIPE
         )
-        os.setpriority(os.PRIO_PROCESS, self.process.pid, -15)  # other work must not add to its delay
+        prioritize(self.process.pid)
         self.restore()  # once it answers, its devices exist
         commands = [
             f"link add {bridge} type bridge forward_delay 0 stp_state 0",
