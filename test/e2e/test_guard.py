@@ -55,11 +55,12 @@ def rules(host):
 
 
 def kill_with_keeper(agent):
-    """Both at once, as the end of a control group is."""
+    """With the holder of the backstop too, all at once, as the end of a control group is."""
     children = pathlib.Path(f"/proc/{agent.pid}/task/{agent.pid}/children")
     os.kill(agent.pid, signal.SIGSTOP)  # so that it makes no other keeper
     keepers = [int(pid) for pid in children.read_text().split()]
-    assert len(keepers) == 1
+    names = [pathlib.Path(f"/proc/{pid}/comm").read_text().strip() for pid in keepers]
+    assert sorted(names) in (["weft-keeper"], ["weft-guard", "weft-keeper"])
     for pid in keepers:
         os.kill(pid, signal.SIGKILL)
     agent.kill()
