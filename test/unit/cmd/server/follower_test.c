@@ -46,10 +46,15 @@ static void follow(struct pair *p)
     WORLD_OK(&p->w, store_follow(p->w.store, p->first.w.store, &p->w.err));
 }
 
+/* Time makes the first server commit too, when a host is away for long. It publishes that in the
+ * next round. */
 static void settle(struct pair *p)
 {
-    for (int i = 0; i < 3; i++) {
+    bool has_committed = false;
+
+    for (int i = 0; i < 3 || has_committed; i++) {
         server_pass(&p->first, 1100);
+        has_committed = store_seq(p->w.store) != store_seq(p->first.w.store);
         follow(p);
         loop_advance(p->second.loop, 1100);
         for (int k = 0; k < 5; k++)
