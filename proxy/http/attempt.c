@@ -78,13 +78,16 @@ static void dial(struct attempt *a, bool fresh)
     dial_watch_start(&a->watch, &a->to, &a->wait, move);
 }
 
-/* Nothing has been sent, so this is no retry: the attempt goes on at another endpoint. */
+/* If nothing has been sent, this is no retry: the attempt goes on at another endpoint. Otherwise
+ * the exchange decides whether the request may be repeated. */
 static void move(struct dial_watch *d)
 {
     struct attempt *a = CONTAINER(d, struct attempt, watch);
     struct picked next;
 
-    if (!pick(a->exchange, &next))
+    task_wake(&a->exchange->task, EXCHANGE_NOTE_UPSTREAM);
+    a->is_silent = a->stream != NULL;
+    if (a->is_silent || !pick(a->exchange, &next))
         return;
     exchange_note_try(a->exchange, OUTCOME_CONNECT_TIMEOUT, NULL);
     atomic_fetch_add_explicit(&a->to.block->connect_failures, 1, memory_order_relaxed);
@@ -93,7 +96,6 @@ static void move(struct dial_watch *d)
     pick_end(&a->to);
     a->to = next;
     dial(a, false);
-    task_wake(&a->exchange->task, EXCHANGE_NOTE_UPSTREAM);
 }
 
 enum outcome attempt_open(struct exchange *x, bool fresh)

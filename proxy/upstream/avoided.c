@@ -11,6 +11,7 @@
 struct avoidance {
     const char *cause; /* NULL: there is none */
     struct str reason;
+    bool is_ejection, is_adaptive;
     int64_t since_ms, until_ms; /* 0: unknown; it goes on */
     const struct cluster *cluster;
     struct addr addr;
@@ -19,7 +20,8 @@ struct avoidance {
 
 static struct avoidance describe_fault(const struct adaptive_record *r, struct arena *a)
 {
-    struct avoidance out = {.since_ms = RELAXED_GET(r->since_ms),
+    struct avoidance out = {.is_adaptive = true,
+                            .since_ms = RELAXED_GET(r->since_ms),
                             .until_ms = RELAXED_GET(r->until_ms)};
     unsigned bad = RELAXED_GET(r->shown_bad), of = RELAXED_GET(r->shown_of);
 
@@ -55,6 +57,7 @@ static struct avoidance describe(const struct endpoint_block *b, int64_t now_ms,
 
     if (outlier_is_out(b, now_ms))
         return (struct avoidance){.cause = "ejected",
+                                  .is_ejection = true,
                                   .reason = STR("outlierDetection has ejected it"),
                                   .since_ms = RELAXED_GET(b->out_since_ms)};
     if (RELAXED_GET(b->reach.state) != REACHABLE)
@@ -101,14 +104,16 @@ static struct avoidance *collect(struct cluster_table *t, const struct snapshot 
     return first;
 }
 
-/* False: the cluster no longer has the endpoint, or does not balance. */
+/* False: the cluster no longer has the endpoint, or has no choice. */
 static bool print_one(struct cluster_table *t, const struct avoidance *x, int64_t to_wall_ms,
                       struct json_writer *w)
 {
     struct endpoint_set *set = cluster_endpoints_now(t, x->cluster);
     char at[ADDR_TEXT_MAX];
     struct endpoint e;
-    bool is_listed = set && !set->members && endpoint_set_find(set, &x->addr, &e);
+    bool is_listed = set && !set->members && (set->count > 1 || x->is_ejection) &&
+                     (x->cluster->is_adaptive || !x->is_adaptive) &&
+                     endpoint_set_find(set, &x->addr, &e);
 
     if (is_listed) {
         json_object(w, NULL);

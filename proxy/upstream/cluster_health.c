@@ -75,6 +75,8 @@ void cluster_health(struct cluster_table *t, const struct snapshot *s, int64_t n
         if (!h->cluster)
             continue;
         count_endpoints(t, h);
+        if (!h->cluster->is_adaptive || h->endpoints < 2)
+            h->avoided = 0;
         fn(arg, h);
     }
     map_done(&search.found);

@@ -103,21 +103,33 @@ static void end_watch(struct dial_watch *d)
     d->to = NULL;
 }
 
+/* Has the host ignored a probe since the request marked it? The first call starts that probe. */
+static bool is_probe_late(struct dial_watch *d)
+{
+    struct cluster_view *v;
+
+    if (d->marked_ms)
+        return RELAXED_GET(d->to->block->reach.since_ms) <= d->marked_ms;
+    v = worker_view(worker_of(d), d->wait->target.cluster);
+    d->marked_ms = v->now_ms;
+    probes_start(worker_of(d), v);
+    return false;
+}
+
 static void run(struct task *t, unsigned notes)
 {
     struct dial_watch *d = CONTAINER(t, struct dial_watch, task);
     bool is_lost = mark_if_unacknowledged(d, patience_ms(d)) || mark_if_stuck(d);
 
     (void)notes; /* only the timer */
-    if (d->stream && (is_lost || !awaited_io(d) || waited_ms(d) >= patience_ms(d) + SENT_LOOKS_MS))
-        return;
-    if (!is_lost || !d->move || d->moves >= DIAL_MOVES_MAX || !has_better_endpoint(d)) {
-        timer_in(&d->timer, LATE_MS);
-        return;
+    if (is_lost && (!d->stream || is_probe_late(d)) && d->move && d->moves < DIAL_MOVES_MAX &&
+        has_better_endpoint(d)) {
+        d->moves++;
+        end_watch(d);
+        d->move(d);
+    } else if (!d->stream || (awaited_io(d) && waited_ms(d) < patience_ms(d) + SENT_LOOKS_MS)) {
+        timer_in(&d->timer, MAX(LATE_MS, USUAL_FACTOR * usual_ms(d)));
     }
-    d->moves++;
-    end_watch(d);
-    d->move(d);
 }
 
 void dial_watch_start(struct dial_watch *d, const struct picked *to, struct upstream_wait *wait,

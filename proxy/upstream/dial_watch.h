@@ -3,7 +3,8 @@
  * Flow:      the owner starts the watch when it has asked for a connection. If that is late and the
  *            kernel has no acknowledgement from the host, the endpoint is marked (unreachable.h),
  *            and the owner is told to dial another one: nothing has been sent yet. A request that
- *            was sent on a kept connection marks the endpoint likewise, but is not moved.
+ *            was sent on a kept connection marks the endpoint likewise. Its owner is told only if
+ *            the first probe is late too, because the request may have arrived.
  * Ownership: embedded in the owner, all zero at first. The pick and the wait outlive the watch.
  * Threads:   the worker's.
  * Limits:    a call moves at most DIAL_MOVES_MAX times.
@@ -28,6 +29,7 @@ struct dial_watch {
     const struct stream *stream; /* NULL: still connecting */
     dial_move_fn *move;          /* may be NULL */
     int64_t began_ms;            /* of the dial, and then of the request */
+    int64_t marked_ms;           /* when the request first marked the endpoint; 0: it has not */
     unsigned moves;
 };
 

@@ -45,7 +45,7 @@ static void add_host(struct cluster_table *t, const struct addr *at, int64_t now
     for (size_t i = 0; (e = map_each(&t->blocks, &i));) {
         struct endpoint_block *b = e->value;
 
-        if (addr_same_ip(&b->addr, at) && RELAXED_GET(b->reach.state) == REACHABLE)
+        if (b->addr.port && addr_same_ip(&b->addr, at) && RELAXED_GET(b->reach.state) == REACHABLE)
             set_state(b, REACH_SUSPECT, now_ms);
     }
 }
@@ -54,7 +54,7 @@ void unreachable_inherit(struct cluster_table *t, struct endpoint_block *b)
 {
     const struct unreachable_host *h = find_host(t, &b->addr);
 
-    if (h)
+    if (h && b->addr.port) /* a Unix socket has none */
         set_state(b, REACH_SUSPECT, h->confirmed_ms);
 }
 

@@ -27,7 +27,7 @@ def hosts():
         mesh.link = Link(mesh["one"])
         for name in NAMES:
             mesh[name].join(services="web,mail,db")
-        mesh.host("shop").service("shop", 8080).join()
+        mesh.host("shop").service("shop", 8080).settings(workers=1).join()
         mesh.vip = {s: wait_until("it resolves", lambda: mesh["shop"].resolve(s))[0] for s in ("mail", "db")}
         yield mesh
 
@@ -148,19 +148,24 @@ def test_a_request_moves_from_a_dead_host_without_retries(m):
     m.wait_apps(m["shop"], WEB, *NAMES)
 
 
-@pytest.mark.parametrize("is_kept", [False, True])
-def test_calls_that_fail_at_a_dead_host_teach_the_agent(m, is_kept):
-    """A dial that the caller gives up before it is late, or a request on a kept connection."""
-    shop = m["shop"]
-    if is_kept:
-        m.wait_apps(shop, WEB, *NAMES)
-
+def test_a_dial_that_the_caller_gives_up_early_teaches_the_agent(m):
     def has_learned():
-        shop.http(WEB, timeout=1 if is_kept else 0.15)
+        m["shop"].http(WEB, timeout=0.15)
         return avoided(m, "web").get("one") == "unreachable"
 
     with m.link.outage():
         wait_until("the agent knows", has_learned)
+    m.wait_apps(m["shop"], WEB, *NAMES)
+
+
+@pytest.mark.parametrize("method", ["GET", "POST"])
+def test_a_request_on_a_kept_connection_to_a_dead_host_is_repeated_only_if_that_is_safe(m, method):
+    shop = m["shop"]
+    m.wait_apps(shop, WEB, *NAMES)
+    with m.link.outage():
+        statuses = [shop.http(WEB, method=method, timeout=2).status for _ in range(40)]
+        assert statuses.count(200) == (40 if method == "GET" else 39)
+        assert avoided(m, "web")["one"] == "unreachable"
     m.wait_apps(shop, WEB, *NAMES)
 
 
