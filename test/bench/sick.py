@@ -115,7 +115,7 @@ ROUNDS = [
     ],
     [
         Situation("two are 80 ms away", extra="median", **ZONES),
-        Situation("the same, and both near ones answer 503", error(503), 2, **ZONES),
+        Situation("two are 80 ms away, and both near ones answer 503", error(503), 2, **ZONES),
     ],
     [Situation("one loses 25% of its packets", **LOSS), Situation("TCP: one loses 25% of its packets", **LOSS, **TCP)],
     [
