@@ -225,7 +225,7 @@ class Bookshop:
         lost = sum(a.status != 200 for a in bare)
         s.command("front", "200 times: curl http://ratings:9080/ratings/0")
         s.output(f"{200 - lost} answered, {lost} failed")
-        s.run(m.control, "weft explain front ratings | grep avoided")
+        s.run(m.control, "weft explain front ratings", only="avoided")
         print()
         self.apply("ratings-retries.yaml")
         helped = m["front"].many("http://ratings:9080/ratings/0", 200)
