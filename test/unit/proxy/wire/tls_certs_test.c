@@ -221,6 +221,25 @@ TEST(a_ticket_of_one_who_was_revoked_since_is_no_entry)
     edge_done(&e);
 }
 
+TEST(a_list_refuses_the_certificate_that_it_names_and_no_other)
+{
+    for (int is_named = 0; is_named < 2; is_named++) {
+        struct cert_chain *client;
+        struct creds *server;
+        struct edge e;
+        struct err err;
+
+        edge_init(&e);
+        odd_crl(e.issuer_cert, e.issuer_key, is_named ? "\11" : "\12", LATER, &e.crl);
+        server = creds_of(&e, &e.shown, buf_str(&e.crl));
+        client = cert_parse(buf_str(&e.client), &err);
+        CHECK_INT(crl_check(creds_crl(server), cert_mbedtls(client), &err), -is_named);
+        cert_free(client);
+        creds_unref(server);
+        edge_done(&e);
+    }
+}
+
 TEST(what_is_no_list_is_told)
 {
     struct err err;
