@@ -91,8 +91,14 @@ def forget(servers, host):
 
 
 def written_since(etcd, revision):
-    rows = json.loads(etcd.ctl("get", "--prefix", "--keys-only", "-w", "json", "/weft/"))["kvs"]
-    return [base64.b64decode(r["key"]) for r in rows if r["mod_revision"] > revision]
+    """The keys of each later transaction. A sweep of unused names runs on a timer, and is left out."""
+    transactions = []
+    for at in range(revision + 1, etcd.revision() + 1):
+        rows = json.loads(etcd.ctl("get", "--prefix", "--keys-only", f"--rev={at}", "-w", "json", "/weft/"))["kvs"]
+        keys = [base64.b64decode(r["key"]) for r in rows if r["mod_revision"] == at]
+        if not any(key.endswith(b"@data/running") for key in keys):
+            transactions.append(keys)
+    return transactions
 
 
 def copy_of(mesh, host):
@@ -117,28 +123,19 @@ def host(servers):
 
 
 def test_a_host_that_moves_causes_no_write_and_is_sent_nothing(servers, host):
-    """A late report of the agent or a sweep of unused names can fall into one move, but not into all."""
     one, other = servers.followers()
     apply(one, entry("constant"))
     join(servers, host.service(host.name, 8080, label_tier="gold"), one)
-    wait_until("it is in sync", lambda: row(one, host).get("inSync") and workloads(other, host.name))
     wait_quiet(host)
+    # A view that the agent got before its own registration was published is out of date.
+    wait_until("all have published it", lambda: all(workloads(s, host.name) for s in servers.all))
+    wait_until("it is in sync", lambda: row(one, host).get("inSync"))
 
-    def effects_of_a_round():
-        effects = []
-        for server in (other, servers.writer(), one):
-            before = servers.etcd.revision()
-            move(servers, host, server)
-            if connections(server, host)[-1] != "1":
-                effects.append(f"{server.name} sent its view")
-            if servers.etcd.revision() != before:
-                effects.append(written_since(servers.etcd, before))
-        return effects
-
-    rounds = []
-    while len(rounds) < 4 and [] not in rounds:
-        rounds.append(effects_of_a_round())
-    assert [] in rounds, rounds
+    before = servers.etcd.revision()
+    for server in (other, servers.writer(), one):
+        move(servers, host, server)
+        assert connections(server, host)[-1] == "1", f"{server.name} sent its view"
+    assert written_since(servers.etcd, before) == []
 
 
 def test_a_change_is_read_and_watched_at_every_server(servers):

@@ -183,13 +183,6 @@ class Stopped:
         self._ptrace(self.DETACH)
 
 
-def pings_within(manager, seconds):
-    end, count = time.monotonic() + seconds, 0
-    while time.monotonic() < end:
-        count += manager.listen(max(0.01, end - time.monotonic())) == "WATCHDOG=1"
-    return count
-
-
 @pytest.mark.parametrize("who,thread", [("agent", "weft-worker-0"), ("agent", "weft-worker-1"), ("agent", "weft-handshake"),
                                         ("server", "weft-handshake")])
 def test_a_thread_that_stands_still_stops_the_pings(s, who, thread):
@@ -199,8 +192,12 @@ def test_a_thread_that_stands_still_stops_the_pings(s, who, thread):
     manager.flush()
     manager.wait("WATCHDOG=1")
     with Stopped(tid):
-        # Two watchdogs long there is none, but for those that were on their way and one for what had turned before.
-        assert any(not pings_within(manager, 4) for _ in range(3)), manager.heard[-20:]
+        # One ping may be on its way, and one may follow for a turn before the stop. Then two watchdog periods are silent.
+        manager.flush()
+        late = 0
+        while said := manager.listen(4):
+            late += said == "WATCHDOG=1"
+            assert late <= 2, manager.heard[-20:]
         assert ask(s.control.socket, "GET", "/healthz")[0] == 200 if who == "server" else \
             s["caller"].page("/healthz")[0] == 200  # the loop itself lives, and yet no ping
     manager.wait("WATCHDOG=1")
