@@ -6,12 +6,16 @@
 #include <pthread.h>
 #include <signal.h>
 #include <spawn.h>
+#include <stdio.h>
+#include <string.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/file.h"
+#include "mesh/os/offload.h"
 
 #define STREAMS 3
 #define POLL_MS 1 /* between calls of waitpid, where the kernel has no pidfd */
@@ -99,19 +103,43 @@ static void set_attributes(const struct spawn *s, posix_spawnattr_t *attributes)
     posix_spawnattr_setflags(attributes, (short)flags);
 }
 
+static void open_program(void *path)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
+
+    close_all(&fd, 1); /* posix_spawn reports a failure */
+}
+
+/* posix_spawn returns only after the exec, which waits for the program's file system. */
+static int check_mount(const char *program, struct err *err)
+{
+    const struct offload_job job = {str_from(program), str_dup(str_from(program)), open_program,
+                                    mem_free};
+
+    if (offload_call(&job, FILE_OPEN_MS, err)) {
+        errno = err->code == ERR_LIMIT ? EAGAIN : ETIMEDOUT;
+        return -1;
+    }
+    mem_free(job.data);
+    return 0;
+}
+
 int spawn_start(const struct spawn *s, pid_t *pid, struct err *err)
 {
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
+    const char *program = s->path ? s->path : s->argv[0];
     int copies[STREAMS] = {-1, -1, -1}, error;
 
+    if (s->checks_mount && strchr(program, '/') && check_mount(program, err))
+        return -1;
     posix_spawn_file_actions_init(&actions);
     posix_spawnattr_init(&attributes);
     set_attributes(s, &attributes);
     error = redirect(s, &actions, copies);
     if (!error)
-        error = posix_spawnp(pid, s->path ? s->path : s->argv[0], &actions, &attributes,
-                             (char *const *)(uintptr_t)s->argv, environ);
+        error = posix_spawnp(pid, program, &actions, &attributes, (char *const *)(uintptr_t)s->argv,
+                             environ);
     posix_spawnattr_destroy(&attributes);
     posix_spawn_file_actions_destroy(&actions);
     close_all(copies, STREAMS);
@@ -168,17 +196,6 @@ int spawn_watch(pid_t pid, struct err *err)
     return fd >= 0 ? fd : watch_by_thread(pid, err);
 }
 
-void spawn_kill(pid_t pid)
-{
-    if (pid <= 1)
-        return; /* kill(2) would signal other processes */
-    /* The id of a child that is not yet reaped can name no group but its own. */
-    (void)kill(-pid, SIGKILL);
-    (void)kill(pid, SIGKILL);
-    while (waitpid(pid, NULL, 0) < 0 && errno == EINTR)
-        ;
-}
-
 /* Returns an error number. After ETIMEDOUT the child still runs. */
 static int reap(pid_t pid, int64_t deadline_ms, int *status)
 {
@@ -200,6 +217,33 @@ static int reap(pid_t pid, int64_t deadline_ms, int *status)
     }
     close_all(&end.fd, 1);
     return error;
+}
+
+static void reap_later(void *pid)
+{
+    while (waitpid(*(pid_t *)pid, NULL, 0) < 0 && errno == EINTR)
+        ;
+}
+
+void spawn_kill(pid_t pid)
+{
+    struct offload_job job = {.work = reap_later, .release = mem_free};
+    char name[32];
+    struct err ignored;
+    int status;
+
+    if (pid <= 1)
+        return; /* kill(2) would signal other processes */
+    /* The id of a child that is not yet reaped can name no group but its own. */
+    (void)kill(-pid, SIGKILL);
+    (void)kill(pid, SIGKILL);
+    if (reap(pid, deadline_after(SPAWN_KILL_MS), &status) != ETIMEDOUT)
+        return;
+    (void)snprintf(name, sizeof(name), "process %d", (int)pid);
+    job.subject = str_from(name);
+    job.data = MEM_NEW(pid_t);
+    *(pid_t *)job.data = pid;
+    (void)!offload_detached(&job, &ignored); /* without a thread, a zombie remains */
 }
 
 static int fail_timeout(const char *program, int64_t timeout_ms, struct err *err)

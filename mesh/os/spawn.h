@@ -21,6 +21,7 @@
 #define SPAWN_INHERIT    (-1) /* as a standard stream: the parent's */
 #define SPAWN_NULL       (-2) /* as a standard stream: /dev/null */
 #define SPAWN_NO_TIMEOUT (-1)
+#define SPAWN_KILL_MS    1000
 #define SPAWN_SELF       "/proc/self/exe"
 
 struct spawn {
@@ -29,6 +30,7 @@ struct spawn {
     int in, out, errors;     /* a descriptor, SPAWN_INHERIT or SPAWN_NULL */
     bool has_own_group;      /* the child leads a new process group */
     bool keeps_signals;      /* the child inherits blocked and ignored signals; else it has none */
+    bool checks_mount; /* fail unless the path can be opened within FILE_OPEN_MS; for a loop */
 };
 
 /* Return the defaults: the child inherits the standard streams and the process group. */
@@ -44,7 +46,8 @@ int spawn_watch(pid_t pid, struct err *err) MUST_USE;
  * is killed and reaped; that is an error, with errno ETIMEDOUT. */
 int spawn_wait(pid_t pid, int64_t timeout_ms, int *status, struct err *err) MUST_USE;
 
-/* Send SIGKILL to the child, and to its process group if it leads one, and reap it. */
+/* Send SIGKILL to the child, and to its process group if it leads one, and reap it. One that has
+ * not ended after SPAWN_KILL_MS, as on a disk that hangs, is left to a thread. */
 void spawn_kill(pid_t pid);
 
 /* Run a program to its end and store its status as waitpid(2) does; a status other than 0 is no

@@ -207,6 +207,7 @@ static int start_program(struct acme_dns *d, struct err *err)
     s.in = SPAWN_NULL;
     s.out = s.errors = ends[1];
     s.has_own_group = true;
+    s.checks_mount = true;
     rc = fcntl(ends[0], F_SETFL, O_NONBLOCK) ? err_errno(err, ERR_IO, "a pipe cannot be made")
                                              : spawn_start(&s, &pid, err);
     close(ends[1]);

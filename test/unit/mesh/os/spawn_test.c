@@ -6,6 +6,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <string.h>
+#include <sys/ptrace.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -140,6 +141,37 @@ TEST(kill_ends_the_whole_group)
     CHECK_INT(read(ends[0], &byte, 1), 0);
     check_no_child();
     close(ends[0]);
+}
+
+/* The parent cannot reap a child before its tracer has let go of it. */
+TEST(kill_does_not_wait_for_a_child_that_cannot_end)
+{
+    struct spawn s = spawn_command(SHELL("exec sleep 100"));
+    struct err err;
+    pid_t pid, tracer;
+    bool is_traced;
+    int ends[2];
+
+    CHECK_INT(pipe2(ends, O_CLOEXEC), 0);
+    CHECK_INT(spawn_start(&s, &pid, &err), 0);
+    tracer = fork();
+    if (tracer == 0) {
+        is_traced = ptrace(PTRACE_SEIZE, pid, NULL, NULL) == 0;
+        (void)!write(ends[1], &is_traced, 1);
+        _exit(poll(NULL, 0, LONG_MS));
+    }
+    CHECK_INT(read(ends[0], &is_traced, 1), 1);
+    close(ends[0]);
+    close(ends[1]);
+    spawn_kill(pid);
+    CHECK(!is_traced || kill(pid, 0) == 0);
+    spawn_kill(tracer);
+    for (int waited_ms = 0; kill(pid, 0) == 0; waited_ms++) {
+        CHECK(waited_ms < LONG_MS);
+        poll(NULL, 0, 1);
+    }
+    if (!is_traced)
+        skip();
 }
 
 TEST(a_pidfd_reports_the_end)
