@@ -27,7 +27,7 @@ bool ca_has_file(const char *dir, const char *name)
     char path[CA_PATH_MAX];
     struct err ignored; /* too long: nothing is there */
 
-    return ca_path(path, dir, name, &ignored) == 0 && file_exists(path);
+    return ca_path(path, dir, name, &ignored) == 0 && !file_is_absent(path);
 }
 
 int ca_read_text(const char *dir, const char *name, struct buf *out, struct err *err)
@@ -62,7 +62,7 @@ int ca_move(const char *dir, const char *name, const char *to_dir, const char *t
 
     if (ca_path(from, dir, name, err) || ca_path(to, to_dir, to_name, err))
         return -1;
-    if (file_exists(from) && rename(from, to))
+    if (!file_is_absent(from) && rename(from, to))
         return err_errno(err, ERR_IO, "cannot move %s to %s", from, to);
     return 0;
 }
@@ -132,7 +132,7 @@ int ca_protect_folder(const char *dir, struct str from, struct str to, size_t *c
 {
     char **names = NULL;
     size_t count = 0;
-    int rc = file_exists(dir) ? file_list(dir, key_suffixes, &names, &count, err) : 0;
+    int rc = file_is_absent(dir) ? 0 : file_list(dir, key_suffixes, &names, &count, err);
 
     for (size_t i = 0; i < count && rc == 0; i++)
         rc = protect_file(dir, names[i], from, to, changed, err);

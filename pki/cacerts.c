@@ -93,7 +93,7 @@ int cacerts_read(const char *dir, struct cacerts *out, struct err *err)
             continue;
         if (snprintf(path, sizeof(path), "%s/%s", dir, names[i]) >= (int)sizeof(path))
             rc = err_set(err, ERR_INVALID, "the folder's name is too long");
-        else if (i == CACERTS_CERTIFICATE || file_exists(path))
+        else if (i == CACERTS_CERTIFICATE || !file_is_absent(path))
             rc = file_read(path, &out->texts[i], err);
         if (rc == 0 && make_pem(i, &out->texts[i], err))
             rc = err_wrap(err, "%s", names[i]);

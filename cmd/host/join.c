@@ -268,7 +268,7 @@ static int load_or_make_key(struct join *j, struct err *err)
     if (file_mkdirs(j->state_dir, 0700, err))
         return -1;
     (void)snprintf(path, sizeof(path), "%s/host.key", j->state_dir);
-    if (file_exists(path)) {
+    if (!file_is_absent(path)) {
         j->key = key_load(path, err);
     } else {
         delete_identities(j);

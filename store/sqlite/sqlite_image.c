@@ -6,6 +6,7 @@
  */
 #include "store/sqlite/sqlite_parts.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -56,7 +57,10 @@ int db_open_still(const char *path, sqlite3 **db, struct err *err)
     if (db_real_path(path, real, err) || still_uri(real, uri, sizeof(uri), err))
         return -1;
     (void)snprintf(wal, sizeof(wal), "%s-wal", real);
-    has_log = stat(wal, &st) == 0 && st.st_size > 0;
+    rc = stat(wal, &st);
+    if (rc && errno != ENOENT) /* without its log, the copy would lack the latest changes */
+        return err_errno(err, ERR_IO, "%s", wal);
+    has_log = rc == 0 && st.st_size > 0;
     db_wipe_freed_memory();
     rc = sqlite3_open_v2(has_log ? real : uri, db,
                          SQLITE_OPEN_READONLY | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_URI,

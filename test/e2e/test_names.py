@@ -84,6 +84,20 @@ spec: {hosts: ["*.below.test"], addresses: [10.77.9.9], resolution: STATIC, endp
     m.delete("serviceentry", "below")
 
 
+def test_the_nameservers_stay_while_resolv_conf_cannot_be_read(m):
+    c = m["client"]
+    conf = NETNS_ETC / c.ns / "resolv.conf"
+    before = conf.read_text()
+    try:
+        with conf.open("a") as file:
+            file.write(("#" * 99 + "\n") * 11000)  # above the agent's limit, but fine for the C library
+        wait_until("it is a problem", lambda: "resolv.conf is larger than" in str(c.status()))
+        assert c.resolve("web")
+    finally:
+        conf.write_text(before)
+    wait_until("the problem has ended", lambda: "resolv.conf is larger than" not in str(c.status()))
+
+
 def test_a_new_nameserver_is_taken_over_and_its_search_domain_hides_nothing(m):
     """The network has a host of its own below `test`, and no `web`."""
     c = m["client"]

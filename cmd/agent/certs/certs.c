@@ -118,7 +118,7 @@ static int load(struct certs *c, struct svid *v, struct err *err)
     buf_init(&chain, FILE_BYTES);
     buf_init(&roots, FILE_BYTES);
     file_path(c, v, "key", path, sizeof(path));
-    if (file_exists(path)) {
+    if (!file_is_absent(path)) {
         v->key = key_load(path, err);
         if (!v->key)
             goto out;
@@ -129,7 +129,7 @@ static int load(struct certs *c, struct svid *v, struct err *err)
                      err->text);
     }
     file_path(c, v, "crt", path, sizeof(path));
-    if (file_exists(path)) {
+    if (!file_is_absent(path)) {
         if (file_read(path, &chain, err) || read_roots(c, &roots, err))
             goto out;
         v->creds = build(v, buf_str(&chain), buf_str(&roots), err);

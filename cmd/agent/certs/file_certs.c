@@ -83,7 +83,7 @@ static struct creds *with_roots(struct reading *r, const char *name, struct cred
     if (creds_uri(bare).n == 0) {
         struct str path = arena_printf(&r->out->arena, "%s/%s-cacert.crt", r->dir, name);
 
-        if (!file_exists(path.p))
+        if (file_is_absent(path.p))
             return creds_ref(bare);
         return read_text(r, name, "-cacert.crt", &r->clients) ? make(r, name, buf_str(&r->clients)) : NULL;
     }
@@ -122,7 +122,7 @@ int file_certs_read(const char *dir, struct file_certs *out, struct findings *f)
 
     *out = (struct file_certs){0};
     arena_init(&out->arena);
-    if (!file_exists(dir))
+    if (file_is_absent(dir))
         return 0;
     buf_init(&r.chain, FILE_BYTES);
     buf_init(&r.key, FILE_BYTES);
@@ -130,7 +130,7 @@ int file_certs_read(const char *dir, struct file_certs *out, struct findings *f)
     buf_init(&r.clients, FILE_BYTES);
     if (file_list(dir, suffixes, &names, &n, &err))
         problem(&r, "", "", err.text);
-    if (file_exists(arena_printf(&out->arena, "%s/roots.pem", dir).p))
+    if (!file_is_absent(arena_printf(&out->arena, "%s/roots.pem", dir).p))
         (void)read_text(&r, "roots", ".pem", &r.roots); /* a problem is a finding */
     out->items = ARENA_ARRAY(&out->arena, n + 1, struct file_cert);
     for (size_t i = 0; i < n; i++)

@@ -577,7 +577,7 @@ static void read_folder(struct reading *r, struct str dir, const struct services
     size_t count = 0;
     struct err err;
 
-    if (file_exists(dir.p) && file_list(dir.p, suffixes, &names, &count, &err))
+    if (!file_is_absent(dir.p) && file_list(dir.p, suffixes, &names, &count, &err))
         fail_file(r, dir, &err);
     for (size_t i = 0; i < count; i++) {
         if (!change || !str_eq(str_from(names[i]), change->file))

@@ -126,11 +126,11 @@ const struct settings_file agent_ini = {
     1,
 };
 
-/* 0 with *there: it is, or is not, there; -1: this user may not know, which is no absence. */
+/* *there is false only if the file is known to be absent. Fails if this user may not look. */
 static int look_for(const char *path, bool *there, struct err *err)
 {
-    *there = access(path, F_OK) == 0;
-    if (*there || errno != EACCES)
+    *there = !file_is_absent(path);
+    if (access(path, F_OK) == 0 || errno != EACCES)
         return 0;
     return err_set(err, ERR_DENIED,
                    "user %u may not read %s: run this as root, or as the user that the folder belongs to",

@@ -51,26 +51,29 @@ static void guess_search(struct dns_resolv_conf *c)
     c->search_count = 1;
 }
 
-static void read_file(const char *path, struct dns_resolv_conf *out)
+/* A missing file counts as empty. After a failure, *out is that of an empty file too. */
+static int read_file(const char *path, struct dns_resolv_conf *out, struct err *err)
 {
     struct buf text;
-    struct err err;
+    int rc;
 
     buf_init(&text, FILE_BYTES);
-    if (file_read(path, &text, &err))
-        buf_clear(&text); /* a missing file counts as empty */
+    rc = file_read(path, &text, err);
+    if (rc)
+        buf_clear(&text);
     dns_read_resolv_conf(buf_str(&text), out);
     buf_done(&text);
+    return rc && err->code != ERR_MISSING ? -1 : 0;
 }
 
 /* Programs that use the socket of systemd-resolved send nothing to its address in resolv.conf, so
  * the agent also intercepts the nameservers behind it. One more port has no nameserver behind it;
  * see resolved.h. */
-static void add_resolved(struct dns_resolv_conf *c)
+static int add_resolved(struct dns_resolv_conf *c, struct err *err)
 {
     struct dns_resolv_conf behind;
+    int rc = read_file(RESOLVED_CONF, &behind, err);
 
-    read_file(RESOLVED_CONF, &behind);
     for (size_t i = 0; i < behind.server_count && c->server_count < RESOLVED_SLOT; i++) {
         if (!addr_is_loopback(&behind.servers[i]))
             c->servers[c->server_count++] = behind.servers[i];
@@ -79,14 +82,24 @@ static void add_resolved(struct dns_resolv_conf *c)
         c->servers[c->server_count++] = (struct addr){0};
     c->search_count = MIN(c->search_count, DNS_SEARCH_MAX - 1);
     (void)snprintf(c->search[c->search_count++], sizeof(c->search[0]), "%s", RESOLVED_DOMAIN);
+    return rc;
 }
 
-static void read_conf(const char *path, struct dns_resolv_conf *out)
+/* Raises a problem if it fails. *out then has what could be read. */
+static bool read_conf(struct names *n, struct dns_resolv_conf *out)
 {
-    read_file(path, out);
+    struct err err;
+    int rc = read_file(n->agent->settings.resolv_conf, out, &err);
+
     guess_search(out);
-    if (resolved_is_used(out))
-        add_resolved(out);
+    if (rc == 0 && resolved_is_used(out))
+        rc = add_resolved(out, &err);
+    if (rc)
+        problem_raise(&n->problem, "nameservers",
+                      "%s, so changes of the nameservers are not followed, and mesh names may not "
+                      "be found; correct that file, or set resolv_conf in agent.ini",
+                      err.text);
+    return rc == 0;
 }
 
 /* Watch the file, its folder, and the folder of a link's target. This is repeated after each
@@ -135,7 +148,8 @@ static bool refresh(struct names *n)
 
     for (size_t i = 0; i < n->conf.server_count; i++)
         before[i] = dns_server_at(n->server, i);
-    read_conf(n->agent->settings.resolv_conf, &now);
+    if (!read_conf(n, &now))
+        return false; /* the known nameservers stay */
     changed = !same_servers(&now, &n->conf);
     if (dns_server_set_nameservers(n->server, now.servers, now.server_count, &err)) {
         if (changed)
@@ -283,7 +297,7 @@ struct names *names_new(struct agent_state *a, struct err *err)
     task_init(&n->task, a->loop, run);
     timer_init(&n->timer, &n->task, NOTE_LOOK);
     watch_init(&n->changes, &n->task, inotify_init1(IN_CLOEXEC | IN_NONBLOCK), NOTE_CHANGE, 0);
-    read_conf(a->settings.resolv_conf, &n->conf);
+    (void)read_conf(n, &n->conf); /* the timer tries again */
     o.nameservers = n->conf.servers;
     o.nameserver_count = n->conf.server_count;
     n->server = dns_server_open(&o, err);

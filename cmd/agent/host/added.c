@@ -88,10 +88,13 @@ static unsigned apply(struct agent_state *a, const struct services_change *c, st
     bool had, failed;
 
     buf_init(&before, LIMIT_API_BODY_BYTES);
-    had = file_exists(path.p) && file_read(path.p, &before, &err) == 0;
-    failed = c->text.n
-                 ? file_mkdirs(folder.p, 0700, &err) || file_write(path.p, c->text, 0600, &err)
-                 : unlink(path.p) && err_errno(&err, ERR_IO, "%s", path.p);
+    had = !file_is_absent(path.p);
+    if (had && file_read(path.p, &before, &err))
+        failed = true; /* the change could not be undone */
+    else if (c->text.n)
+        failed = file_mkdirs(folder.p, 0700, &err) || file_write(path.p, c->text, 0600, &err);
+    else
+        failed = unlink(path.p) && err_errno(&err, ERR_IO, "%s", path.p);
     if (!failed && agent_reload(a, &err)) {
         struct err again;
 
@@ -151,9 +154,9 @@ unsigned added_remove(struct agent_state *a, struct str name, struct buf *report
     arena_init(&arena);
     if (service_name_ok(&n))
         c.file = file_of(&n, &arena);
-    if (c.file.n && file_exists(arena_printf(&arena, "%s/" SERVICES_ADDED "/%.*s",
-                                             a->settings.state_dir, STR_ARG(c.file))
-                                    .p))
+    if (c.file.n && !file_is_absent(arena_printf(&arena, "%s/" SERVICES_ADDED "/%.*s",
+                                                 a->settings.state_dir, STR_ARG(c.file))
+                                        .p))
         status = apply(a, &c, &arena, report);
     else
         buf_printf(report,

@@ -147,9 +147,13 @@ struct addr inbound_port_listener(const struct agent_state *a, uint16_t port)
 {
     struct search search = {.snapshot = a->snapshot, .port = port};
     struct sockdiag table = {0};
-    struct err ignored;
+    struct err err;
 
-    (void)!sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), note_listener, &search, &ignored);
+    if (sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), note_listener, &search, &err))
+        problem_raise_on(STR("listeners"), NULL,
+                         "it is unknown whether callers can reach an application past its "
+                         "policies: %s; check with ss -ltn that it listens on 127.0.0.1 only",
+                         err.text);
     sockdiag_close(&table);
     return search.found;
 }

@@ -65,7 +65,7 @@ static int save(const struct outbound *o, struct err *err)
     struct buf text;
     int rc;
 
-    if (o->state == STATE_MESH && !file_exists(state_file_path(o->agent->files, file.name, path)))
+    if (o->state == STATE_MESH && file_is_absent(state_file_path(o->agent->files, file.name, path)))
         return 0;
     buf_init(&text, file.max_bytes);
     w = json_writer(&text);

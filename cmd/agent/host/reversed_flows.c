@@ -23,6 +23,7 @@ struct reversed_flows {
     struct task task;
     struct timer timer;
     int64_t interval_ms;
+    bool has_logged;
 };
 
 /* An entry. `from` and `to` are those of its original direction. */
@@ -38,6 +39,7 @@ struct sweep {
     struct sockdiag sockets;
     int changes; /* a second netlink socket, since the first is busy with the dump */
     size_t count;
+    int refusal; /* errno of the last removal that failed */
 };
 
 /* ---- reading an entry ---- */
@@ -142,7 +144,7 @@ static struct nlmsghdr *begin_request(void *room, unsigned type, uint16_t flags,
 }
 
 /* The ID keeps a newer entry with the same addresses from being removed. */
-static void remove_flow(const struct sweep *s, const struct flow *f)
+static void remove_flow(struct sweep *s, const struct flow *f)
 {
     _Alignas(struct nlmsghdr) char room[REQUEST_BYTES];
     struct nlmsghdr *h = begin_request(room, IPCTNL_MSG_CT_DELETE, NLM_F_ACK,
@@ -152,7 +154,8 @@ static void remove_flow(const struct sweep *s, const struct flow *f)
         return;
     nl_add(h, CTA_TUPLE_ORIG | NLA_F_NESTED, nl_size(f->tuple), nl_value(f->tuple));
     nl_add_u32(h, CTA_ID, nl_u32(f->id));
-    (void)nl_request(s->changes, h, NULL, NULL); /* it may have expired */
+    if (nl_request(s->changes, h, NULL, NULL) && errno != ENOENT) /* it may have expired */
+        s->refusal = errno;
 }
 
 /* A socket in TIME_WAIT gives way to a new connection, and one in SYN_SENT is that connection. */
@@ -178,7 +181,7 @@ static int sweep_flow(const struct nlmsghdr *h, void *arg)
 }
 
 /* Returns false if another sweep is of no use. */
-static bool sweep(void)
+static bool sweep(struct reversed_flows *r)
 {
     _Alignas(struct nlmsghdr) char room[REQUEST_BYTES];
     struct sweep s = {.changes = nl_open(NETLINK_NETFILTER, true, 0)};
@@ -187,17 +190,21 @@ static bool sweep(void)
                    (nl_request(table, begin_request(room, IPCTNL_MSG_CT_GET, NLM_F_DUMP, AF_UNSPEC),
                                sweep_flow, &s) == 0 ||
                     errno == EINTR);
+    bool is_too_large = s.count >= REVERSED_FLOWS_READ_MAX;
 
-    if (!is_read)
-        log_info("the table of connection tracking cannot be read, so a connection from a port "
+    if (!r->has_logged && (!is_read || s.refusal || is_too_large)) {
+        log_info("the table of connection tracking cannot be %s, so a connection from a port "
                  "that was in use before the agent's start may wait: %s",
-                 strerror(errno));
+                 s.refusal ? "changed" : "read",
+                 is_too_large ? "it is too large" : strerror(s.refusal ? s.refusal : errno));
+        r->has_logged = true;
+    }
     if (table >= 0)
         (void)close(table);
     if (s.changes >= 0)
         (void)close(s.changes);
     sockdiag_close(&s.sockets);
-    return is_read && s.count < REVERSED_FLOWS_READ_MAX;
+    return !is_too_large;
 }
 
 static void run(struct task *t, unsigned notes)
@@ -206,7 +213,7 @@ static void run(struct task *t, unsigned notes)
 
     (void)notes; /* the timer's alone */
     r->interval_ms *= 2;
-    if (sweep() && r->interval_ms <= LAST_MS)
+    if (sweep(r) && r->interval_ms <= LAST_MS)
         timer_in(&r->timer, r->interval_ms);
 }
 

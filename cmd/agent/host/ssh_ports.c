@@ -1,6 +1,7 @@
 #include "cmd/agent/host/ssh_ports.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -9,16 +10,16 @@
 #include "mesh/base/addr.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/str.h"
+#include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
 
-#define SSH_PORT   22
-#define GROUPS_MAX 16u
-#define OPEN_MAX   256u /* sockets of all processes named sshd */
+#define SSH_PORT 22
 
 struct listening {
     uint64_t group; /* the socket's cgroup; 0: unknown */
     uint32_t inode;
     uint16_t port;
+    bool is_sshd;
 };
 
 struct listening_list {
@@ -49,11 +50,10 @@ static void add_listener(const struct sockdiag_socket *s, void *arg)
         (struct listening){.group = s->cgroup_id, .inode = s->inode, .port = s->local.port};
 }
 
-static int list_listening(struct listening_list *out)
+static int list_listening(struct listening_list *out, struct err *err)
 {
     struct sockdiag table = {0};
-    struct err err;
-    int rc = sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), add_listener, out, &err);
+    int rc = sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), add_listener, out, err);
 
     sockdiag_close(&table);
     return rc;
@@ -61,13 +61,20 @@ static int list_listening(struct listening_list *out)
 
 /* ---- identifying sshd ---- */
 
+/* What has ended, or is hidden from this process, is not found; other errors are failures. */
+static int check_errno(const char *path, struct err *err)
+{
+    bool is_hidden = errno == ENOENT || errno == ESRCH || errno == EACCES || errno == EPERM;
+
+    return is_hidden ? 0 : err_errno(err, ERR_IO, "%s", path);
+}
+
 /* The id of a cgroup is the inode number of its folder. */
-static size_t find_groups(uint64_t out[GROUPS_MAX])
+static void mark_by_cgroup(struct listening_list *list)
 {
     static const char *const roots[] = {"/sys/fs/cgroup", "/sys/fs/cgroup/unified"},
                              *const units[] = {"ssh.service", "sshd.service", "ssh.socket",
                                                "sshd.socket"};
-    size_t n = 0;
 
     for (size_t i = 0; i < COUNT(roots) * COUNT(units); i++) {
         char path[128];
@@ -75,27 +82,14 @@ static size_t find_groups(uint64_t out[GROUPS_MAX])
 
         (void)snprintf(path, sizeof(path), "%s/system.slice/%s", roots[i / COUNT(units)],
                        units[i % COUNT(units)]);
-        if (stat(path, &s) == 0)
-            out[n++] = s.st_ino;
+        if (stat(path, &s))
+            continue;
+        for (size_t k = 0; k < list->count; k++)
+            list->items[k].is_sshd |= list->items[k].group == s.st_ino;
     }
-    return n;
 }
 
-static bool is_sshd(const char *process)
-{
-    char path[300], name[32] = "";
-    FILE *f;
-
-    (void)snprintf(path, sizeof(path), "/proc/%s/comm", process);
-    f = fopen(path, "re");
-    if (f && !fgets(name, sizeof(name), f))
-        name[0] = 0;
-    if (f)
-        (void)fclose(f);
-    return strcmp(name, "sshd\n") == 0;
-}
-
-static size_t add_sockets(const char *process, uint32_t *out, size_t n)
+static int mark_open_sockets(const char *process, struct listening_list *list, struct err *err)
 {
     char path[300], target[64];
     const struct dirent *e;
@@ -104,32 +98,51 @@ static size_t add_sockets(const char *process, uint32_t *out, size_t n)
 
     (void)snprintf(path, sizeof(path), "/proc/%s/fd", process);
     fds = opendir(path);
-    while (fds && n < OPEN_MAX && (e = readdir(fds))) {
+    if (!fds)
+        return check_errno(path, err);
+    while ((e = readdir(fds))) {
         ssize_t length = readlinkat(dirfd(fds), e->d_name, target, sizeof(target) - 1);
 
         target[length > 0 ? length : 0] = 0;
-        if (sscanf(target, "socket:[%u]", &inode) == 1)
-            out[n++] = inode;
+        if (sscanf(target, "socket:[%u]", &inode) != 1)
+            continue;
+        for (size_t k = 0; k < list->count; k++)
+            list->items[k].is_sshd |= list->items[k].inode == inode;
     }
-    if (fds)
-        (void)closedir(fds);
-    return n;
+    (void)closedir(fds);
+    return 0;
 }
 
-static size_t find_sockets(uint32_t out[OPEN_MAX])
+static int mark_if_sshd(const char *process, struct listening_list *list, struct err *err)
+{
+    char path[300], name[32];
+    bool is_sshd;
+    FILE *f;
+
+    (void)snprintf(path, sizeof(path), "/proc/%s/comm", process);
+    f = fopen(path, "re");
+    if (!f)
+        return check_errno(path, err);
+    is_sshd = fgets(name, sizeof(name), f) && strcmp(name, "sshd\n") == 0;
+    (void)fclose(f);
+    return is_sshd ? mark_open_sockets(process, list, err) : 0;
+}
+
+static int mark_by_process(struct listening_list *list, struct err *err)
 {
     DIR *all = opendir("/proc");
     const struct dirent *e;
     uint64_t number;
-    size_t n = 0;
+    int rc = 0;
 
-    while (all && (e = readdir(all))) {
-        if (str_uint(str_from(e->d_name), 1, INT32_MAX, &number) && is_sshd(e->d_name))
-            n = add_sockets(e->d_name, out, n);
+    if (!all)
+        return check_errno("/proc", err);
+    while (rc == 0 && (e = readdir(all))) {
+        if (str_uint(str_from(e->d_name), 1, INT32_MAX, &number))
+            rc = mark_if_sshd(e->d_name, list, err);
     }
-    if (all)
-        (void)closedir(all);
-    return n;
+    (void)closedir(all);
+    return rc;
 }
 
 /* ---- interface ---- */
@@ -140,24 +153,24 @@ static void add(struct ssh_ports *s, uint16_t port)
         s->ports[s->count++] = port;
 }
 
-static void find(struct ssh_ports *s, const struct listening_list *list)
+/* Only a complete search removes ports, and is not repeated. */
+static void find(struct ssh_ports *s, struct listening_list *list, bool is_complete, uint64_t seen)
 {
-    uint64_t groups[GROUPS_MAX];
-    uint32_t sockets[OPEN_MAX];
-    size_t group_count = find_groups(groups), socket_count = find_sockets(sockets);
+    struct err err;
 
-    s->count = 0;
+    mark_by_cgroup(list);
+    if (mark_by_process(list, &err)) {
+        problem_raise_on(STR("sshd"), NULL,
+                         "the ports of sshd cannot be looked up, and the known ones stay: %s",
+                         err.text);
+    } else if (is_complete) {
+        problem_clear_on(STR("sshd"), NULL);
+        s->seen = seen;
+        s->count = 0;
+    }
     for (size_t i = 0; i < list->count; i++) {
-        const struct listening *x = &list->items[i];
-
-        for (size_t k = 0; k < group_count; k++) {
-            if (x->group == groups[k])
-                add(s, x->port);
-        }
-        for (size_t k = 0; k < socket_count; k++) {
-            if (x->inode == sockets[k])
-                add(s, x->port);
-        }
+        if (list->items[i].is_sshd)
+            add(s, list->items[i].port);
     }
 }
 
@@ -165,19 +178,15 @@ bool ssh_ports_refresh(struct ssh_ports *s)
 {
     struct listening_list list = {0};
     struct ssh_ports before = *s;
+    struct err err;
+    bool is_complete = list_listening(&list, &err) == 0;
     uint64_t seen = 0;
 
-    if (list_listening(&list) && list.count == 0) { /* the known ports stay */
-        mem_free(list.items);
-        return false;
-    }
     for (size_t i = 0; i < list.count; i++)
         seen +=
             str_hash((struct str){(const char *)&list.items[i].inode, sizeof(list.items[i].inode)});
-    if (seen != s->seen) {
-        s->seen = seen;
-        find(s, &list);
-    }
+    if (seen != s->seen && (is_complete || list.count > 0))
+        find(s, &list, is_complete, seen);
     mem_free(list.items);
     return s->count != before.count ||
            memcmp(s->ports, before.ports, s->count * sizeof(s->ports[0])) != 0;

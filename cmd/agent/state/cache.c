@@ -94,7 +94,7 @@ int cache_load(struct agent_state *a, struct resources *out, struct str *epoch, 
     char path[PATH_MAX];
 
     state_file_path(a->files, "state.json", path);
-    if (!file_exists(path))
+    if (file_is_absent(path))
         return err_set(err, ERR_MISSING, "no stored state");
     load_subscriptions(a);
     if (load_resources(a, "state.json", out, epoch, revision, arena, err) || load_services(a, out, arena, err))

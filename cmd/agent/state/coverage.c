@@ -443,7 +443,7 @@ bool coverage_begin_load(struct coverage *c)
 
     if (!c)
         return false;
-    c->assumes_all = !file_exists(state_file_path(c->agent->files, covered_file.name, path));
+    c->assumes_all = file_is_absent(state_file_path(c->agent->files, covered_file.name, path));
     c->is_stored = load_stored(c);
     has_changed = c->assumes_all || !list_equals(&c->known, &c->stored);
     list_set(&c->known, c->stored.items, c->stored.count);

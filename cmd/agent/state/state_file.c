@@ -1,9 +1,7 @@
 #include "cmd/agent/state/state_file.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
@@ -103,7 +101,7 @@ const struct node *state_file_load(struct state_dir *d, const struct state_file 
     out->root = NULL;
     buf_init(&out->text, f->max_bytes);
     arena_init(&out->arena);
-    if (access(state_file_path(d, f->name, path), F_OK) && errno == ENOENT)
+    if (file_is_absent(state_file_path(d, f->name, path)))
         return NULL;
     if (read_json(path, f->is_array, out, &err))
         report_failure(d, f, f->if_unusable, &err);

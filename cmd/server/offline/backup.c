@@ -104,7 +104,7 @@ static int add_authority(struct files *f, const char *dir, struct arena *a, stru
     static const char *const any[] = {"", NULL};
     char **names = NULL;
     size_t count = 0;
-    int rc = file_exists(dir) ? file_list(dir, any, &names, &count, err) : 0;
+    int rc = file_is_absent(dir) ? 0 : file_list(dir, any, &names, &count, err);
 
     for (size_t i = 0; rc == 0 && i < count; i++)
         rc = add_file(f, server_path(a, dir, names[i]), arena_printf(a, CA_PREFIX "%s", names[i]),
@@ -174,7 +174,7 @@ static struct store_image *read_state(const char *dir, bool shared, struct files
 
     if (owner_of(dir, &owner, err) || owner_become(&owner, err))
         return NULL;
-    if (!file_exists(key) || add_file(f, key, STR(STORAGE_KEY_FILE), a, err) == 0)
+    if (file_is_absent(key) || add_file(f, key, STR(STORAGE_KEY_FILE), a, err) == 0)
         image = open_with_authority(dir, shared, f, a, err);
     if (owner_return(&owner, image ? err : &ignored)) {
         store_image_close(image);
@@ -343,7 +343,7 @@ static int read_settings(struct restore *r, struct err *err)
     const char *wanted = args_text(r->args, "state-dir", NULL);
 
     r->ini = server_config_path(r->args, &r->arena);
-    r->has_ini = file_exists(r->ini);
+    r->has_ini = !file_is_absent(r->ini);
     if (ini &&
         server_settings_parse(ini->data, "server.ini of the backup", &r->arena, &theirs, err))
         return -1;
@@ -535,7 +535,7 @@ static int put_away(struct restore *r, const char *name, struct err *err)
     const char *from = server_path(&r->arena, r->state, name),
                *to = server_path(&r->arena, r->old, name);
 
-    if (!file_exists(from))
+    if (file_is_absent(from))
         return 0;
     /* If the name exists twice, this file came from an interrupted restore. */
     return file_exists(to) ? remove_tree(from, err) : move(from, to, err);

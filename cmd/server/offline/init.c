@@ -243,7 +243,7 @@ static int remove_files(const char *dir, struct str prefix, struct arena *a, str
     size_t count = 0;
     int rc = 0;
 
-    if (!file_exists(dir))
+    if (file_is_absent(dir))
         return 0;
     if (file_list(dir, any, &names, &count, err))
         return -1;
@@ -279,7 +279,7 @@ int init_claim_folder(const char *state, const char *ini, struct arena *a, struc
         return remove_files(ca, STR_NONE, a, err) || remove_files(state, STR("weft.db"), a, err)
                    ? -1
                    : 0;
-    if (file_exists(db) || file_exists(ca))
+    if (!file_is_absent(db) || !file_is_absent(ca))
         return err_set(err, ERR_CONFLICT,
                        "there is a server here already (%s), but %s is missing: put that back, or "
                        "to begin anew, remove %s first",

@@ -58,7 +58,7 @@ static int load_position(struct audit_stream *x, struct err *err)
     const struct server_state *s = x->server;
     struct str number, epoch;
     struct ledger_row *newest;
-    struct err absent;
+    struct err unread;
     struct buf text;
     struct arena a;
     size_t count = 0;
@@ -69,11 +69,14 @@ static int load_position(struct audit_stream *x, struct err *err)
     rc = ledger_audit_list(s->store, 0, 1, &a, &newest, &count, err);
     x->logged = count ? newest->number : 0;
     x->saved = -1;
-    if (file_read(server_path(&a, s->settings.state_dir, POSITION_FILE), &text, &absent) == 0) {
+    if (file_read(server_path(&a, s->settings.state_dir, POSITION_FILE), &text, &unread) == 0) {
         number = str_trim(buf_str(&text));
         if (str_cut(&number, ' ', &epoch) && str_eq(epoch, str_from(store_epoch(s->store))) &&
             str_int(number, 0, x->logged, &x->saved))
             x->logged = x->saved;
+    } else if (unread.code != ERR_MISSING) {
+        log_warn("the log may lack audit rows up to %lld, which weft get audit still shows: %s",
+                 (long long)x->logged, unread.text);
     }
     buf_done(&text);
     arena_done(&a);
