@@ -8,7 +8,6 @@ import os
 import pathlib
 import re
 import signal
-import time
 
 import pytest
 from manager import Manager
