@@ -48,7 +48,8 @@ def during_takeover(h):
         for end in (new, old):
             end.settimeout(PATIENCE)
         while not new.recv(100, socket.MSG_PEEK).startswith(b"serving"):
-            relay(new, old)
+            if relay(new, old).startswith(b"release"):  # it has no reply
+                continue
             while not relay(old, new).startswith(b"yes"):
                 pass
         yield
