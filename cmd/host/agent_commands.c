@@ -1,6 +1,8 @@
 /* The command line of the agent, and its commands that run for a moment. */
 
+#include <errno.h>
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "cmd/agent/agent.h"
@@ -63,7 +65,9 @@ static void forget_retained_ports(const struct args *args)
 
     (void)snprintf(path, sizeof(path), "%s/agent/" RETAINED_PORTS_FILE,
                    args_path(args, "state-dir", "WEFT_STATE_DIR", STATE_DIR));
-    (void)unlink(path);
+    if (unlink(path) < 0 && errno != ENOENT && (errno != EACCES || args_has(args, "state-dir")))
+        log_warn("cannot remove %s, so the next agent guards retained ports again: %s", path,
+                 strerror(errno));
 }
 
 static int release_run(const struct args *args)
@@ -71,6 +75,10 @@ static int release_run(const struct args *args)
     bool all = args_has(args, "all"), removed;
     struct err err = {0};
 
+    if ((args_has(args, "state-dir") && !all) || (args_has(args, "socket") && !args_has(args, "port"))) {
+        (void)err_set(&err, ERR_INVALID, "--state-dir needs --all, and --socket needs --port");
+        return command_failed(&err);
+    }
     if (args_has(args, "port"))
         return release_port(args, args_text(args, "port", NULL));
     if (capture_release(all, &removed, &err) < 0) {

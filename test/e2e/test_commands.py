@@ -329,10 +329,12 @@ def test_commands_look_in_the_folders_that_flags_name(table, s):
     assert s.control.weft("host", "remove", "folders").returncode == 0  # a rotation would wait for it
     wrong = host.dir / "wrong"
     (wrong / "agent" / "services").mkdir(parents=True)
+    (wrong / "agent" / "port-owners.json").mkdir()
     for name in ("agent.ini", "server.ini", "agent/agent.json", "agent/guard.json", "agent/services/a.ini"):
         (wrong / name).write_text("{[")
     assert s.control.weft("backup", host.dir / "a.backup").returncode == 0
     arguments = {
+        "agent release": "--all",
         "backup": "b.backup",
         "restore": "a.backup",
         "envoy-bootstrap": ".",

@@ -150,7 +150,7 @@ def test_root_releases_the_port_of_a_deleted_group(mesh, how):
     wait_retained(mesh)
     assert not is_open(mesh, 9001) and "not retained" in web.weft("agent", "release", "--port", "8080").stderr
     if how == "port":
-        assert web.weft("agent", "release", "--port", "9001").returncode == 0
+        assert web.weft("agent", "release", "--port", "9001", "--socket", web.agent_socket).returncode == 0
         wait_until("the port is open", lambda: is_open(mesh, 9001))
     web.agent.stop()
     if how == "all":
