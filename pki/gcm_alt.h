@@ -3,7 +3,7 @@
  * it.
  *
  * Ownership: `stream` lives from mbedtls_gcm_starts to mbedtls_gcm_finish; whole messages need
- * none.
+ *            none.
  */
 #pragma once
 

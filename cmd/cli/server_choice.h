@@ -1,8 +1,9 @@
 /* Choosing among the addresses and roots of a context, by requests that change nothing.
  *
- * Flow:    /readyz is asked of one address, and of one more every 250 ms. The first server that is
- *          ready is chosen. If none is, one that answers at all is chosen: it can still show its
- * copy. With one address and one root, nothing is asked. Threads: any. It blocks.
+ * Flow:      /readyz is asked of one address, and of one more every 250 ms. The first server that
+ *            is ready is chosen. If none is, one that answers at all is chosen: it can still show
+ *            its copy. With one address and one root, nothing is asked.
+ * Threads:   any. It blocks.
  */
 #pragma once
 

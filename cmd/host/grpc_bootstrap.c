@@ -1,5 +1,8 @@
 /* `weft grpc-bootstrap`: the file by which gRPC programs of this host find the agent
- * (GRPC_XDS_BOOTSTRAP). Source: gRFC A27, A29. */
+ * (GRPC_XDS_BOOTSTRAP).
+ *
+ * Source:    gRFC A27, A29.
+ */
 
 #include <limits.h>
 #include <stdio.h>

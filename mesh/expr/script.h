@@ -4,7 +4,8 @@
  *            loads one for each worker and runs its functions as coroutines.
  * Language:  Lua 5.1 with LuaJIT's extensions, interpreted, because compiled code cannot be
  *            interrupted. The libraries are string, table, math, bit, coroutine and the clock and
- * getenv of os. Nothing reads files, loads code or starts programs. Ownership: the creator's.
+ *            getenv of os. Nothing reads files, loads code or starts programs.
+ * Ownership: the creator's.
  * Threads:   one at a time.
  * Limits:    LIMIT_SCRIPT_BYTES of memory, and LIMIT_SCRIPT_STEPS instructions for a message. A
  *            script that reaches a limit is stopped; pcall does not catch that.

@@ -1,4 +1,7 @@
-/* The content codings that a gateway can apply. Source: RFC 9110, sections 8.4.1 and 12.5.3. */
+/* The content codings that a gateway can apply.
+ *
+ * Source:    RFC 9110, sections 8.4.1 and 12.5.3.
+ */
 #pragma once
 
 #include "mesh/base/str.h"

@@ -1,4 +1,6 @@
-/* What one server of a Gateway does to its responses. Source: mesh/kinds/gateway_responses.h.
+/* What one server of a Gateway does to its responses.
+ *
+ * Source:    mesh/kinds/gateway_responses.h.
  *
  * Ownership: in the arena of its listener.
  */

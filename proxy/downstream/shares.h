@@ -2,8 +2,9 @@
  * for (proxy/worker/admission.h).
  *
  * Flow:      the first half of the room is free for all. Connections beyond it are counted for
- * their service and for their client there, and each count may reach a multiple of the room that is
- * left. So some room always remains for others. Threads:   the worker's.
+ *            their service and for their client there, and each count may reach a multiple of the
+ *            room that is left. So some room always remains for others.
+ * Threads:   the worker's.
  */
 #pragma once
 

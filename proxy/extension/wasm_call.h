@@ -2,7 +2,8 @@
  *
  * Flow:      wasm_link.c passes on the command, and the module gets the response as
  *            WASM_CALL_ENDED, or piece by piece as WASM_STREAM_DATA. For a service that this host
- * has not called yet, the rules are requested first. Ownership: the link's: calls end with it.
+ *            has not called yet, the rules are requested first.
+ * Ownership: the link's: calls end with it.
  * Threads:   the worker's.
  * Limits:    the module's timeout, or WASM_CALL_MS; LIMIT_PENDING_MS for the rules;
  *            LIMIT_EXTENSION_BODY_BYTES of a response body; 2 MiB of a stream that

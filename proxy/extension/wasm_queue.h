@@ -2,8 +2,9 @@
  *
  * Flow:      a queue's items are in the process of the module that has registered it
  *            (proxy/wasm/wasm_shared.js). Each worker has a link to every module. It tells the
- * other modules of the queue, and carries their items to its owner. Errors:    an item is dropped,
- * with a log line, if the owner does not run or falls behind. Threads:   the worker's.
+ *            other modules of the queue, and carries their items to its owner.
+ * Errors:    an item is dropped, with a log line, if the owner does not run or falls behind.
+ * Threads:   the worker's.
  */
 #pragma once
 

@@ -2,8 +2,9 @@
  *
  * Ownership: nothing of the response is kept.
  * Errors:    a body that cannot be read says nothing; the status decides. An HTML page is a
- * refusal. Threads:   pure. Source:    OpenTelemetry, "OTLP Specification": partial success,
- * failures and throttling.
+ *            refusal.
+ * Threads:   pure.
+ * Source:    OpenTelemetry, "OTLP Specification": partial success, failures and throttling.
  */
 #pragma once
 

@@ -6,9 +6,10 @@
  * Ownership: a channel lives until grpc_channel_close, which also ends its calls without a word. A
  *            call ends with its status, or with grpc_call_cancel.
  * Errors:    a call whose stream breaks ends with GRPC_UNAVAILABLE, whether or not it was
- * processed. Threads:   the loop given. Callbacks come from the loop, and may neither close nor
- * cancel. Limits:    a reply above `message_max` ends its call with GRPC_OUT_OF_RANGE. No
- * compression. Source:    gRPC, "gRPC over HTTP2".
+ *            processed.
+ * Threads:   the loop given. Callbacks come from the loop, and may neither close nor cancel.
+ * Limits:    a reply above `message_max` ends its call with GRPC_OUT_OF_RANGE. No compression.
+ * Source:    gRPC, "gRPC over HTTP2".
  */
 #pragma once
 

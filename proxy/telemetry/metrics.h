@@ -8,11 +8,12 @@
  *            appended with release stores and never move. They are freed by the worker alone, when
  *            nobody reads.
  * Retiring:  a worker drops a series that a change of rules has outdated, or that did not change
- * for METRICS_IDLE_MS. Its counts go to the retired series, which all workers share. They stay on
- * the page until each scraper has read them, and a series that returns goes on from them. Limits:
- * METRICS_SERIES_MAX per worker; what comes later is counted in less detail (metric_labels.h).
- * METRICS_RETIRED_MAX, each for METRICS_RETIRED_MS. Units:     durations in milliseconds, sizes in
- * bytes.
+ *            for METRICS_IDLE_MS. Its counts go to the retired series, which all workers share.
+ *            They stay on the page until each scraper has read them, and a series that returns goes
+ *            on from them.
+ * Limits:    METRICS_SERIES_MAX per worker; what comes later is counted in less detail
+ *            (metric_labels.h). METRICS_RETIRED_MAX, each for METRICS_RETIRED_MS.
+ * Units:     durations in milliseconds, sizes in bytes.
  */
 #pragma once
 

@@ -2,7 +2,8 @@
  * call whose kept connection does not answer, or to be kept ready.
  *
  * Flow:      agent_dial_start connects and shakes hands, and calls `on_done`. An established
- * connection then waits until its owner moves the io away, and closes if the peer says anything.
+ *            connection then waits until its owner moves the io away, and closes if the peer says
+ *            anything.
  * Ownership: a dial is in its owner's list, and leaves it when it closes. A failed one closes
  *            itself after `on_done`, and so does one that has no `on_done` any more.
  */

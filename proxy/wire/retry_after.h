@@ -1,4 +1,7 @@
-/* The header Retry-After of a response. Source: RFC 9110, section 10.2.3. */
+/* The header Retry-After of a response.
+ *
+ * Source:    RFC 9110, section 10.2.3.
+ */
 #pragma once
 
 #include "proxy/wire/http.h"

@@ -1,10 +1,11 @@
 /* Verifies the peer of an established session again, against what a new handshake would demand.
  *
  * Flow:      a session keeps the chain that its peer showed. proxy/worker/trust.c passes the
- * current context and names. Signatures are checked only if the trusted authorities or their
- *            revocation lists differ, or the verification has expired, and then once for all
- * sessions of that peer. Threads:   the session's. The cache of verified chains is shared, and has
- * a lock. Limits:    TLS_PROOFS chains are cached.
+ *            current context and names. Signatures are checked only if the trusted authorities or
+ *            their revocation lists differ, or the verification has expired, and then once for all
+ *            sessions of that peer.
+ * Threads:   the session's. The cache of verified chains is shared, and has a lock.
+ * Limits:    TLS_PROOFS chains are cached.
  */
 #pragma once
 

@@ -1,12 +1,13 @@
 /* Whether the peer of an open connection is still trusted (docs/threat-model.md).
  *
  * Flow:      the owner of a connection reviews it when it is established, and whenever
- * trust_is_due. A peer that a new handshake would refuse is lost, and its connection is cut.
- * Shortly before `ends_ms` the owner drains HTTP, and after it no request begins. The mesh:
- * certificates are renewed every few hours, which an open session does not show. So the expiry of a
- * mesh peer's certificate ends only new requests. A stream ends when this host's current
- * certificate expires: a host that cannot renew may have missed an ejection, and one that can has
- * been told of it. Threads:   the worker's.
+ *            trust_is_due. A peer that a new handshake would refuse is lost, and its connection is
+ *            cut. Shortly before `ends_ms` the owner drains HTTP, and after it no request begins.
+ * The mesh:  certificates are renewed every few hours, which an open session does not show. So the
+ *            expiry of a mesh peer's certificate ends only new requests. A stream ends when this
+ *            host's current certificate expires: a host that cannot renew may have missed an
+ *            ejection, and one that can has been told of it.
+ * Threads:   the worker's.
  */
 #pragma once
 

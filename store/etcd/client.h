@@ -2,10 +2,12 @@
  * one, and its lease is renewed while it is busy.
  *
  * Flow:      the thread has one connection, to one member. When that fails or is slow it goes to
- * the next, sends the same bytes of every open call again, and ends the watches. It goes on until a
- * call is answered or its owner ends it. The owner looks at its calls whenever the descriptor is
- * readable. Ownership: a call and its answer live until etcd_call_end. Threads:   all functions are
- * for one owner. Units:     times are of etcd_now_ms, which also moves within a turn of a loop.
+ *            the next, sends the same bytes of every open call again, and ends the watches. It goes
+ *            on until a call is answered or its owner ends it. The owner looks at its calls
+ *            whenever the descriptor is readable.
+ * Ownership: a call and its answer live until etcd_call_end.
+ * Threads:   all functions are for one owner.
+ * Units:     times are of etcd_now_ms, which also moves within a turn of a loop.
  */
 #pragma once
 

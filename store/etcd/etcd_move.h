@@ -2,10 +2,12 @@
  *
  * Flow:      the move claims the prefix and copies the rows in the background. Rows that change
  *            meanwhile are sent again. Then, in one turn, it sends the rest and makes the file a
- * copy. Until then the file is the truth, and the prefix, without @last, is nobody's. From then on
- * there is only the way forward: the engine puts @last, also after a restart. Of a store that is a
- * copy already, it only checks that the settings lead to its mesh. Ownership: the owner frees the
- * move, also when it is done, but not from its callbacks. Threads:   the store's.
+ *            copy. Until then the file is the truth, and the prefix, without @last, is nobody's.
+ *            From then on there is only the way forward: the engine puts @last, also after a
+ *            restart. Of a store that is a copy already, it only checks that the settings lead to
+ *            its mesh.
+ * Ownership: the owner frees the move, also when it is done, but not from its callbacks.
+ * Threads:   the store's.
  */
 #pragma once
 

@@ -1,12 +1,13 @@
 /* The file as a copy of a truth that lies elsewhere: what store/etcd needs of it beyond store.h.
  *
  * Flow:      replica_enter makes the file a copy, and replica_leave the truth again. A copy takes
- * no commit by itself. An engine attaches, gets the calls of store_commit, store_barrier and
- *            store_resign, applies what has happened, and tells the store this server's role.
+ *            no commit by itself. An engine attaches, gets the calls of store_commit, store_barrier
+ *            and store_resign, applies what has happened, and tells the store this server's role.
  * Ownership: a copy keeps two values for the engine: its source, which says what it is a copy of,
- * and its position, which is stored with every transaction. Errors:    as in store.h. replica_enter
- * and replica_leave are on the disk when they return. What replica_apply has stored may be lost
- * with the power, each transaction as a whole. Threads:   the store's.
+ *            and its position, which is stored with every transaction.
+ * Errors:    as in store.h. replica_enter and replica_leave are on the disk when they return. What
+ *            replica_apply has stored may be lost with the power, each transaction as a whole.
+ * Threads:   the store's.
  */
 #pragma once
 

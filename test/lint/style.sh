@@ -49,6 +49,7 @@ if [ -n "$fix" ]; then
 fi
 code=0
 run "$new" '\.[ch]$' $clang_format --dry-run -Werror || code=1
+run "$new" '\.[ch]$' /usr/bin/python3 -B test/lint/comments.py || code=1
 run "$new" '\.py$' flake8 --max-line-length=120 --extend-ignore=E203,E704 || code=1
 run "$(echo "$all" | grep -xFf $old || true)" '\.py$' flake8 --max-line-length=175 || code=1
 # Tests and their fixtures need no annotations.
@@ -64,5 +65,5 @@ elif [ -n "$scripts" ]; then
         $tsc -p test/lint/tsconfig.json || code=1
     fi
 fi
-[ $code = 0 ] || echo "make format corrects the format" >&2
+[ $code = 0 ] || echo "make format corrects the format, except that of comments" >&2
 exit $code

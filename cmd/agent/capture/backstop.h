@@ -6,12 +6,12 @@
  *
  * Flow:      the table goes with the last copy of its socket, so a small process, the holder, keeps
  *            one and outlives the agent. The next agent makes a table of its own, and then
- * dismisses the former holder by creating an empty table with an agreed name. That takes
- *            CAP_NET_ADMIN, so no local user can do it.
- * The holder also ends when the state folder is deleted, as when weft is purged.
+ *            dismisses the former holder by creating an empty table with an agreed name. That takes
+ *            CAP_NET_ADMIN, so no local user can do it. The holder also ends when the state folder
+ *            is deleted, as when weft is purged.
  * Errors:    struct err. A kernel before 5.12 has no tables with an owner: there the table has
- * none, so it outlasts iptables-restore, but not `nft flush ruleset`. Threads:   the control
- * thread; calls block for netlink transactions.
+ *            none, so it outlasts iptables-restore, but not `nft flush ruleset`.
+ * Threads:   the control thread; calls block for netlink transactions.
  */
 #pragma once
 

@@ -14,9 +14,8 @@
 #include "mesh/os/problems.h"
 #include "proxy/proxy.h"
 
-#define KEEP_MS                                                                                    \
-    (90ll * 24 * 3600 * 1000) /* after the last certificate expires, as on the server              \
-                               */
+/* After the last certificate expires, as on the server. */
+#define KEEP_MS   (90ll * 24 * 3600 * 1000)
 #define ITEMS_MAX LIMIT_HOSTS
 
 struct item {

@@ -2,13 +2,14 @@
  * a service can be called for the first time while no server answers.
  *
  * Flow:      the server sends a new reserve some time after each change. If a subscription cannot
- * be sent, or is not answered within RESERVE_WAIT_MS, the resources of that service are borrowed
- * from the reserve, and the agent compiles them with those that it holds. The next commit of a
- * server ends the loan. Storage:   reserve.txt has the epoch in its first line, and then a line for
- * each service: its key, a blank, and its resources as a JSON object. Only borrowed lines stay in
- * memory. Errors:    without a usable line, calls to the service wait for a server. Ownership: the
- * agent owns it. Every function accepts NULL, for a standalone agent. Threads:   the control
- * thread.
+ *            be sent, or is not answered within RESERVE_WAIT_MS, the resources of that service are
+ *            borrowed from the reserve, and the agent compiles them with those that it holds. The
+ *            next commit of a server ends the loan.
+ * Storage:   reserve.txt has the epoch in its first line, and then a line for each service: its
+ *            key, a blank, and its resources as a JSON object. Only borrowed lines stay in memory.
+ * Errors:    without a usable line, calls to the service wait for a server.
+ * Ownership: the agent owns it. Every function accepts NULL, for a standalone agent.
+ * Threads:   the control thread.
  */
 #pragma once
 

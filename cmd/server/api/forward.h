@@ -1,8 +1,8 @@
 /* Requests that the writer answers, wherever they arrive.
  *
  * Flow:      dispatch.c checks a request and passes it here. It travels whole, with what this
- * server knows of the caller. The writer dispatches it like any other, so it checks tokens and
- *            membership against the newest state, and its response comes back unchanged.
+ *            server knows of the caller. The writer dispatches it like any other, so it checks
+ *            tokens and membership against the newest state, and its response comes back unchanged.
  * Errors:    503 if the writer did not get the request; 504 if it may have.
  * Threads:   the server's loop.
  */

@@ -5,8 +5,8 @@
  *            and each recorded call is judged under both (explain.h).
  * Ownership: it starts zeroed. The results live in the change's arena and outlive impact_done.
  * Threads:   the server's loop, as the step `examine` of a change, so no document changes
- * meanwhile. Limits:    IMPACT_MS. Hosts that are left then count as concerned, and calls as
- * skipped.
+ *            meanwhile.
+ * Limits:    IMPACT_MS. Hosts that are left then count as concerned, and calls as skipped.
  */
 #pragma once
 

@@ -2,7 +2,8 @@
  *
  * Flow:      impact.c passes each host whose configuration changes. Its rules are compiled as they
  *            are and as they would be, and compared port by port. Hosts with the same services
- * share one comparison. No traffic is needed, so a caller that has never tried counts too.
+ *            share one comparison. No traffic is needed, so a caller that has never tried counts
+ *            too.
  * Ownership: it starts zeroed. The results live in the arena that is passed.
  * Threads:   the server's loop.
  */

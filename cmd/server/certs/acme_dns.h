@@ -1,9 +1,11 @@
 /* Adds and removes the TXT records of DNS-01 challenges, by RFC 2136 or by the operator's program.
  *
  * Flow:      changes are made one at a time and in order, so that a program never races with
- * itself. Ownership: a record belongs to its caller from acme_dns_add to acme_dns_remove, and is
- * freed once it has been removed. acme_dns_free abandons the changes that are not finished. Errors:
- * a failure to add goes to `done`, a failure to remove to the log. Threads:   the loop given.
+ *            itself.
+ * Ownership: a record belongs to its caller from acme_dns_add to acme_dns_remove, and is freed once
+ *            it has been removed. acme_dns_free abandons the changes that are not finished.
+ * Errors:    a failure to add goes to `done`, a failure to remove to the log.
+ * Threads:   the loop given.
  * Source:    RFC 8555, 8.4.
  */
 #pragma once

@@ -3,8 +3,10 @@
  *
  * Flow:      while gossip is enabled, each server asks the others every GOSSIP_POLL_MS how many
  *            hosts they have in each zone, for a few of them as seeds, and how far their copy of
- * the store is. Reports of agents, and the news that a host is alive, are passed on at once. With
- * one server nothing is sent. Ownership: gossip_zones.c owns it. Threads:   the server's loop.
+ *            the store is. Reports of agents, and the news that a host is alive, are passed on at
+ *            once. With one server nothing is sent.
+ * Ownership: gossip_zones.c owns it.
+ * Threads:   the server's loop.
  */
 #pragma once
 

@@ -6,7 +6,8 @@
  *            new key is distributed, then used, and then the old one is dropped. An ejected host
  *            knows the key of its zone, so that key is rotated at once.
  * Flow:      the writer stores each step, when all live servers have the one before. A watcher
- * sends it to the agents, on every server. gossip_servers.h is the rest of what servers share.
+ *            sends it to the agents, on every server. gossip_servers.h is the rest of what servers
+ *            share.
  * Limits:    GOSSIP_AWAY_MAX hosts in one report of an agent; the rest is ignored.
  * Ownership: server.c owns it. The keys are stored by store/records/gossip_keys.h.
  * Threads:   the server's loop.

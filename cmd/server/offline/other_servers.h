@@ -1,8 +1,9 @@
 /* A restored server runs alone. While another server of its mesh runs, both would accept changes.
  *
- * Flow:   the backup and the database that it replaces each list servers, and name a prefix in
- * etcd. A server runs if its port for the other servers is open, or if it has a lease there.
- * Errors: ERR_CONFLICT names a server that runs. What cannot be read or reached shows none.
+ * Flow:      the backup and the database that it replaces each list servers, and name a prefix in
+ *            etcd. A server runs if its port for the other servers is open, or if it has a lease
+ *            there.
+ * Errors:    ERR_CONFLICT names a server that runs. What cannot be read or reached shows none.
  */
 #pragma once
 

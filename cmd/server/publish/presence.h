@@ -6,8 +6,8 @@
  *               -> remove_after -> removed, as by `weft host remove`
  *
  * Flow:      each server tells the writer of its sessions. The writer judges, and stores each
- * change of a verdict (absence.h). Every server publishes from these rows, so a host that moves
- *            between servers causes no write.
+ *            change of a verdict (absence.h). Every server publishes from these rows, so a host
+ *            that moves between servers causes no write.
  * Ownership: server.c owns it. Absence counts only while there is a writer, and is stored, so
  *            neither a pause of the servers nor a jump of the clock removes a host.
  * Threads:   the server's loop.

@@ -1,9 +1,10 @@
 /* Where the server's truth is: in its own file, or in etcd.
  *
  * Flow:      storage_open starts the engine of a store that is a copy, and does nothing for any
- * other. A move changes that while the server runs. The engine's troubles become problems and lines
- * of the log; if the server cannot go on, the loop is stopped. Ownership: server.c opens it right
- * after the store, and closes it right before. Threads:   the server's loop.
+ *            other. A move changes that while the server runs. The engine's troubles become
+ *            problems and lines of the log; if the server cannot go on, the loop is stopped.
+ * Ownership: server.c opens it right after the store, and closes it right before.
+ * Threads:   the server's loop.
  */
 #pragma once
 

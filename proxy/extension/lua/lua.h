@@ -2,8 +2,8 @@
  * gives them.
  *
  * Flow:      each worker has a script of its own for each extension (mesh/expr/script.h): globals
- * last from request to request, and no two workers share them. envoy_on_request and
- * envoy_on_response run as coroutines, which leave when they wait for a body or a call
+ *            last from request to request, and no two workers share them. envoy_on_request and
+ *            envoy_on_response run as coroutines, which leave when they wait for a body or a call
  *            (proxy/extension/extension.h).
  * Errors:    an error of the script is logged, and the message passes with the flag FO, unless the
  *            script sets SCRIPT_FAIL_STRATEGY. A limit always refuses the message: otherwise a

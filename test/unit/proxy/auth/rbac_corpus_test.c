@@ -1,6 +1,9 @@
 /* Istio's own cases of AuthorizationPolicies, by their meaning: each says what Envoy's filter RBAC
  * is given for some documents. Requests are made of what the rules ask for, and one thing of many
- * is then changed. Both judge them alike. Source: the corpus, istio/pilot/pkg/security/authz. */
+ * is then changed. Both judge them alike.
+ *
+ * Source:    the corpus, istio/pilot/pkg/security/authz.
+ */
 #include "test/unit/fixtures/compile_world.h"
 
 #include "mesh/format/yaml.h"
