@@ -57,7 +57,7 @@ static int token_create(const struct args *a)
         json_cstr(&w, "labels", args_text(a, "label", ""));
     if (args_has(a, "remove-after"))
         json_cstr(&w, "removeAfter", args_text(a, "remove-after", ""));
-    /* Servers of release 8ef624f refuse this member, so it is sent only if it is wanted. */
+    /* Servers of release 0.1.0 refuse this member, so it is sent only if it is wanted. */
     if (args_has(a, "approval"))
         json_bool(&w, "approval", true);
     json_flag(&w, "server", args_has(a, "server"));

@@ -50,7 +50,7 @@ static const struct {
     {"share/fish/vendor_completions.d/weft.fish", "fish"},
 };
 
-/* What is removed besides those. Tarballs of release 329fc86 had libraries in lib/weft. The program
+/* What is removed besides those. Tarballs of release 0.2.0 had libraries in lib/weft. The program
  * goes last, so that a failed removal can be repeated. */
 static const char *const patterns[] = {
     "share/man/man1/weft.1",

@@ -214,7 +214,7 @@ unsigned message_read_features(const struct node *hello)
                 set |= features[i].bit;
         }
     }
-    /* Release 329fc86 has these three features too, but does not announce them. */
+    /* Release 0.2.0 has these three features too, but does not announce them. */
     if (set & FEATURE_REVISIONS)
         set |= FEATURE_SUM | FEATURE_LEAVING | FEATURE_EXTENSIONS;
     return set;

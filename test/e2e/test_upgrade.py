@@ -31,7 +31,7 @@ def route(m, client, step):
 
 
 @pytest.mark.parametrize("order", ["control web shop", "shop web control"], ids=["server first", "agents first"])
-def test_a_mesh_of_329fc86_is_upgraded_under_load_without_a_failed_request(order):
+def test_a_mesh_of_release_0_2_0_is_upgraded_under_load_without_a_failed_request(order):
     old = old_package("329fc86")
     with Site(installs=False) as m:
         control, web, shop = (h.install(old) for h in m.host_list("control", "web", "shop"))
@@ -59,7 +59,7 @@ def test_a_mesh_of_329fc86_is_upgraded_under_load_without_a_failed_request(order
         assert [h["version"].split()[0] for h in m.api("GET", "/v1/status")[1]["hosts"]] == [version] * 2
 
 
-def test_the_files_of_8ef624f_are_noticed_and_give_way_to_the_package(tmp_path):
+def test_the_files_of_release_0_1_0_are_noticed_and_give_way_to_the_package(tmp_path):
     make_old("8ef624f", "install", f"DESTDIR={tmp_path}")
     with Site(installs=False) as m:
         h = m.host("web")

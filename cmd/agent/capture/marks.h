@@ -15,7 +15,7 @@
  * The mark of wg-quick, 0xca6c, has neither bit. */
 #define CAPTURE_MARK_MASK 0x3000u
 
-/* Releases up to 329fc86 wrote whole marks. After an upgrade, the sockets and the open connections
+/* Releases up to 0.2.0 wrote whole marks. After an upgrade, the sockets and the open connections
  * of the predecessor still have them. */
 #define CAPTURE_FORMER_OWN    0x77656674u
 #define CAPTURE_FORMER_CALLER 0x77656675u

@@ -32,7 +32,7 @@ void commit_write_state(const struct link *l, struct json_writer *w)
     json_str_if(w, "stamp", l->stamp.text);
     json_uint(w, "storeSeq", stamp_store_seq(&l->stamp, str_from(a->epoch)));
     buf_init(&hex, RESOURCE_SUM_HEX);
-    resources_digest(&a->held, &hex); /* for servers of release 8ef624f */
+    resources_digest(&a->held, &hex); /* for servers of release 0.1.0 */
     json_str(w, "digest", buf_str(&hex));
     find_sum(&a->held, sum);
     json_cstr(w, "sum", sum);
@@ -167,7 +167,7 @@ static bool is_complete(const struct link *l, const struct node *commit)
     return is_same;
 }
 
-/* Servers of release 329fc86 and before do not send "diverged", so the numbers are compared too. */
+/* Servers of release 0.2.0 and before do not send "diverged", so the numbers are compared too. */
 static bool is_rollback(const struct link *l, uint64_t revision)
 {
     return is_same_epoch(l) && (l->uplink.is_diverged || revision < l->agent->revision);

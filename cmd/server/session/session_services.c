@@ -303,7 +303,7 @@ void session_handle_register(struct session *x, const struct node *msg)
     }
     if (x->emptied_ms && list && list->count)
         end_leave(x);
-    /* A stopping agent also registers an empty list, for servers of release 8ef624f. */
+    /* A stopping agent also registers an empty list, for servers of release 0.1.0. */
     if (x->is_leaving || may_be_stopping(x, list)) {
         session_send_empty(x, MESSAGE_REGISTERED);
         return;

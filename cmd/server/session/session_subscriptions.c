@@ -7,7 +7,7 @@
 
 #define KEY_BYTES_MAX 512 /* of a subscription: NAMESPACE/FQDN */
 
-/* Agents of release 329fc86 and older never unsubscribe. Returns false if there is still no room.
+/* Agents of release 0.2.0 and older never unsubscribe. Returns false if there is still no room.
  */
 static bool drop_missing(struct session *x)
 {

@@ -23,12 +23,12 @@ struct server_settings {
     const char *link_advertise; /* NULL: see server_link_address */
     const char *trust_domain, *domain, *root_namespace;
     const char *ca_passphrase_file;          /* NULL: none */
-    bool harden_gateways;                    /* of meshes that release 8ef624f set up: no */
+    bool harden_gateways;                    /* of meshes that release 0.1.0 set up: no */
     bool direct_grpc;                        /* the same */
     bool resilient_defaults;                 /* off in meshes set up before release 0.4.0 */
     bool keeps_traffic;                      /* also while nobody reads it: traffic.h */
     bool logs_audit;                         /* audit_stream.h */
-    uint32_t keep_revisions;                 /* 0: all, as in meshes that release 8ef624f set up */
+    uint32_t keep_revisions;                 /* 0: all, as in meshes that release 0.1.0 set up */
     uint32_t keep_audit_rows;                /* 0: all, as in meshes that earlier releases set up */
     uint32_t serial;                         /* of the shared settings: mesh_settings.h */
     int64_t leaf_ns;                         /* life of leaves */

@@ -68,7 +68,7 @@ TEST(oversized_labels_are_not_sent)
     arena_done(&a);
 }
 
-/* Agents of release 8ef624f ask for the protocols of Istio, and offer no others. */
+/* Agents of release 0.1.0 ask for the protocols of Istio, and offer no others. */
 TEST(a_peer_without_label_support_gets_none)
 {
     static const struct {

@@ -413,7 +413,7 @@ static void mark_socket(int fd, uint32_t mark)
     CHECK_INT(setsockopt(fd, SOL_SOCKET, SO_MARK, &mark, sizeof(mark)), 0);
 }
 
-/* Two open connections get the marks that a predecessor of 329fc86 leaves behind. */
+/* Two open connections get the marks that a predecessor of 0.2.0 leaves behind. */
 EACH(connections_with_the_marks_of_earlier_releases_go_on)
 {
     struct addr service = address("10.9.0.2:8080"), caller = address("10.9.0.2:0");

@@ -17,7 +17,7 @@ TEST(a_mask_has_exactly_two_bits)
     CHECK_INT(m.caller, 0x80000001u);
 }
 
-/* The chains that an agent of 329fc86 leaves in place after a rollback rely on that. */
+/* The chains that an agent of 0.2.0 leaves in place after a rollback rely on that. */
 TEST(the_former_marks_count_as_the_agents_own_under_the_default_mask)
 {
     struct capture_marks m = capture_marks(CAPTURE_MARK_MASK);

@@ -243,7 +243,7 @@ TEST(a_refusal_names_the_command_and_changes_nothing)
     close(other);
 }
 
-/* What earlier releases leave: the guard of 8ef624f, and the sets that 329fc86 hands over. Their
+/* What earlier releases leave: the guard of 0.1.0, and the sets that 0.2.0 hands over. Their
  * tables are made without an owner here, and so the script goes without its first line. */
 TEST(the_tables_of_earlier_releases_are_replaced)
 {
