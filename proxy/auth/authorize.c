@@ -1,6 +1,6 @@
 #include "proxy/auth/authorize.h"
 
-#include "proxy/auth/readings.h"
+#include "proxy/auth/variants.h"
 #include "proxy/telemetry/attributes.h"
 
 /* The evaluation of one set. */

@@ -93,7 +93,7 @@ void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned
 int conn_open_inside(struct worker *w, const struct addr *from, const struct addr *to, int *error);
 /* Record whether the client uses mutual TLS (proxy/worker/plaintext.h). */
 void conn_note_caller(struct conn *c);
-/* The key of the connection's service in proxy/worker/speakers.h. */
+/* The key of the connection's service in proxy/worker/protocol_hints.h. */
 struct addr conn_service(const struct conn *c);
 /* Close a batch of the oldest idle connections to make room. Returns their number. */
 unsigned conn_evict(struct worker *w);

@@ -27,8 +27,8 @@
 #include "proxy/worker/overload.h"
 #include "proxy/worker/plaintext.h"
 #include "proxy/worker/policy_counts.h"
+#include "proxy/worker/protocol_hints.h"
 #include "proxy/worker/rate_limit.h"
-#include "proxy/worker/speakers.h"
 
 struct cluster_table;
 struct creds;

@@ -4,7 +4,7 @@
 
 #include "proxy/auth/authenticate.h"
 #include "proxy/auth/path.h"
-#include "proxy/auth/readings.h"
+#include "proxy/auth/variants.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "cmd/server/api/api.h"
-#include "cmd/server/api/census.h"
+#include "cmd/server/api/peer_query.h"
 #include "cmd/server/api/control_metrics.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/hosts/membership.h"

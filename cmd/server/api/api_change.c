@@ -9,8 +9,8 @@
  *     then the response is written in slices */
 #include "cmd/server/api/api_model.h"
 #include "cmd/server/api/api_slices.h"
-#include "cmd/server/api/census.h"
 #include "cmd/server/api/impact.h"
+#include "cmd/server/api/peer_query.h"
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/reading.h"
 #include "cmd/server/change/change_queue.h"

@@ -1,7 +1,7 @@
 /* /v1/hosts: the hosts of the mesh, and operations on one. */
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_servers.h"
-#include "cmd/server/api/census.h"
+#include "cmd/server/api/peer_query.h"
 #include "cmd/server/auth/reading.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/hosts/enrol.h"

@@ -2,7 +2,7 @@
  * state when its slice is written. */
 #include "cmd/server/api/api_page.h"
 #include "cmd/server/api/api_slices.h"
-#include "cmd/server/api/census.h"
+#include "cmd/server/api/peer_query.h"
 #include "cmd/server/auth/reading.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/publish/publish.h"

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "cmd/server/api/census.h"
+#include "cmd/server/api/peer_query.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/session.h"

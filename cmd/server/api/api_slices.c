@@ -1,6 +1,6 @@
 #include "cmd/server/api/api_slices.h"
 
-#include "cmd/server/api/census.h"
+#include "cmd/server/api/peer_query.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 

@@ -1,7 +1,7 @@
 /* GET /v1/status: the server and its hosts, as `weft status` shows them. */
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_servers.h"
-#include "cmd/server/api/census.h"
+#include "cmd/server/api/peer_query.h"
 #include "cmd/server/api/server_problems.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/publish/publish.h"

@@ -1,6 +1,6 @@
 /* What agents know of the traffic: /v1/requests and /v1/callers. */
 #include "cmd/server/api/api.h"
-#include "cmd/server/api/census.h"
+#include "cmd/server/api/peer_query.h"
 #include "cmd/server/session/member_callers.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/limits.h"

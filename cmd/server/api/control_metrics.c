@@ -1,7 +1,7 @@
 #include "cmd/server/api/control_metrics.h"
 
 #include "cmd/server/api/api_servers.h"
-#include "cmd/server/api/census.h"
+#include "cmd/server/api/peer_query.h"
 #include "cmd/server/api/server_problems.h"
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/envoy/envoys.h"

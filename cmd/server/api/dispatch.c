@@ -2,8 +2,8 @@
 #include <string.h>
 
 #include "cmd/server/api/api.h"
-#include "cmd/server/api/census.h"
 #include "cmd/server/api/forward.h"
+#include "cmd/server/api/peer_query.h"
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/local_user.h"
 #include "cmd/server/auth/reading.h"

@@ -1,7 +1,7 @@
 #include "cmd/server/api/impact.h"
 
-#include "cmd/server/api/census.h"
 #include "cmd/server/api/explain.h"
+#include "cmd/server/api/peer_query.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"

@@ -1,7 +1,7 @@
 #include "cmd/server/session/steering.h"
 
+#include "cmd/server/session/placement.h"
 #include "cmd/server/session/session_parts.h"
-#include "cmd/server/session/standing.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/os/log.h"

@@ -1,4 +1,4 @@
-#include "proxy/worker/speakers.h"
+#include "proxy/worker/protocol_hints.h"
 
 #include "mesh/base/limits.h"
 

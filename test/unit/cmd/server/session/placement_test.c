@@ -1,4 +1,4 @@
-#include "cmd/server/session/standing.h"
+#include "cmd/server/session/placement.h"
 #include "test/test.h"
 
 /* Three servers that are well; the first is the one that judges. */

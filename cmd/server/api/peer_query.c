@@ -1,4 +1,4 @@
-#include "cmd/server/api/census.h"
+#include "cmd/server/api/peer_query.h"
 
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/server_problems.h"

@@ -1,5 +1,5 @@
 #include "mesh/base/limits.h"
-#include "proxy/worker/speakers.h"
+#include "proxy/worker/protocol_hints.h"
 #include "test/test.h"
 
 static struct addr at(const char *text)

@@ -1,4 +1,4 @@
-#include "proxy/auth/readings.h"
+#include "proxy/auth/variants.h"
 
 #include <string.h>
 

@@ -1,4 +1,4 @@
-#include "cmd/server/session/standing.h"
+#include "cmd/server/session/placement.h"
 
 /* The other servers. */
 struct others {
