@@ -136,7 +136,7 @@ static void collect_path(struct cert_path *p, mbedtls_x509_crt *chain,
 
 /* ---- other orders ---- */
 
-struct search {
+struct cert_path_search {
     const struct cert_trust *trust;
     const mbedtls_x509_crt *order[CERT_PATH_MAX - 1];
     mbedtls_x509_crt copies[CERT_PATH_MAX - 1]; /* shallow, so that they can be linked anew */
@@ -158,7 +158,7 @@ static bool may_have_issued(const mbedtls_x509_crt *parent, const mbedtls_x509_c
     return !a && !b;
 }
 
-static bool try_order(struct search *s, size_t n)
+static bool try_order(struct cert_path_search *s, size_t n)
 {
     const mbedtls_x509_crt *root = s->trust->roots;
     struct cert_path p;
@@ -189,7 +189,8 @@ static bool try_order(struct search *s, size_t n)
 }
 
 /* Extends an order of n certificates, depth first. */
-static bool extend_order(struct search *s, size_t n) /* NOLINT(misc-no-recursion): n is bounded */
+static bool extend_order(struct cert_path_search *s,
+                         size_t n) /* NOLINT(misc-no-recursion): n is bounded */
 {
     for (const mbedtls_x509_crt *x = s->order[0]->next; x && n < COUNT(s->order); x = x->next) {
         bool is_used = false;
@@ -210,7 +211,7 @@ static bool extend_order(struct search *s, size_t n) /* NOLINT(misc-no-recursion
 int cert_path_find(struct cert_path *path, struct mbedtls_x509_crt *chain,
                    const struct cert_trust *trust, struct err *err)
 {
-    struct search *s;
+    struct cert_path_search *s;
     struct err why;
     bool is_found;
 
@@ -218,7 +219,7 @@ int cert_path_find(struct cert_path *path, struct mbedtls_x509_crt *chain,
         collect_path(path, chain, trust);
     if (check_path(path, trust, &why) == 0)
         return 0;
-    s = MEM_NEW(struct search);
+    s = MEM_NEW(struct cert_path_search);
     s->trust = trust;
     s->order[0] = chain;
     s->best = path;

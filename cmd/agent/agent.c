@@ -165,15 +165,15 @@ static void renew_catalog(struct agent *a, struct findings *f)
 {
     struct resources all;
     struct catalog c;
-    bool has_loan;
+    bool has_fallback;
     int rc;
 
     if (!a->catalog_is_old)
         return;
-    has_loan = reserve_complete(a->state.reserve, &a->state.held, &all);
-    rc = read_catalog(has_loan ? &all : &a->state.held, str_from(a->state.epoch), a->state.revision,
+    has_fallback = reserve_complete(a->state.reserve, &a->state.held, &all);
+    rc = read_catalog(has_fallback ? &all : &a->state.held, str_from(a->state.epoch), a->state.revision,
                       &c, f);
-    if (has_loan)
+    if (has_fallback)
         resources_done(&all);
     if (rc) {
         catalog_done(&c);
@@ -272,7 +272,7 @@ int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
     catalog_done(&a->state.catalog);
     a->state.catalog = *c;
     a->catalog_is_old = false;
-    reserve_end_loan(a->state.reserve);
+    reserve_end_fallback(a->state.reserve);
     (void)subscriptions_drop_missing(&a->state); /* the state is saved anyway */
     adopt(a, s);
     note_ready(a);
@@ -384,7 +384,7 @@ static void drop_idle_subscriptions(struct agent *a)
 }
 
 /* Rules of the reserve that cannot be compiled must not stand in the way of later changes. */
-static void apply_loan(struct agent *a)
+static void apply_fallback(struct agent *a)
 {
     const struct snapshot *before = a->state.snapshot;
 
@@ -393,7 +393,7 @@ static void apply_loan(struct agent *a)
     if (a->state.snapshot != before && !a->catalog_is_old)
         return;
     log_error("the rules in the reserve cannot be used, waiting for a server");
-    reserve_end_loan(a->state.reserve);
+    reserve_end_fallback(a->state.reserve);
     a->catalog_is_old = true;
     recompile(a);
 }
@@ -441,8 +441,8 @@ static void on_event(struct agent *a, enum agent_event event)
     case AGENT_INPUTS_CHANGED:
         recompile(a);
         break;
-    case AGENT_LOAN_CHANGED:
-        apply_loan(a);
+    case AGENT_FALLBACK_CHANGED:
+        apply_fallback(a);
         break;
     case AGENT_REFUSALS_CHANGED:
         apply_services(a, false);

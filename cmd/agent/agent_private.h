@@ -48,7 +48,7 @@ struct agent {
     int64_t drain_until_ms;             /* 0: not stopping */
     struct arena services_arena;        /* holds `local`, `self` and `excluded` of the state */
     char *identity;      /* of callers that belong to no service; NULL if standalone */
-    bool catalog_is_old; /* endpoints or the loan have changed since it was read */
+    bool catalog_is_old; /* endpoints or the fallback have changed since it was read */
 };
 
 /* ---- agent.c ---- */

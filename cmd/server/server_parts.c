@@ -88,7 +88,7 @@ int server_parts_open(struct server_parts *p, struct err *err)
     api->server = s;
     api_add_drain_route(api, &p->drain_route);
     api->forwarding = forwarding_new(api);
-    api->census_route = census_route_new(api);
+    api->peer_query_route = peer_query_route_new(api);
     api->gossip_zones = gossip_zones_new(s, err);
     if (!api->gossip_zones)
         return -1;
@@ -144,7 +144,7 @@ void server_parts_close(struct server_parts *p)
     change_queue_free(api->changes);
     change_log_free(api->change_log);
     forwarding_free(api->forwarding);
-    census_route_free(api->census_route);
+    peer_query_route_free(api->peer_query_route);
     acme_free(api->acme);
     rotation_free(api->rotation);
     renewal_queue_free(api->renewals);

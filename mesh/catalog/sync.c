@@ -71,7 +71,7 @@ void catalog_done(struct catalog *c)
 
 /* The state while one resource is read. Its nodes are ten times the size of the text, and are freed
  * afterwards. */
-struct reading {
+struct sync_reading {
     struct catalog *c;
     struct arena *into; /* for the results: the catalog's arena, or a service's */
     struct arena nodes;
@@ -83,14 +83,14 @@ struct reading {
 #define SERVICE_ROOM 64u /* bytes besides the ports: most services have two empty lists */
 
 /* A string points into the resource's text, unless it had escapes and must be copied. */
-static struct str retain(struct reading *r, struct str s)
+static struct str retain(struct sync_reading *r, struct str s)
 {
     bool is_source = s.n == 0 || (s.p >= r->text.p && s.p < r->text.p + r->text.n);
 
     return is_source ? s : arena_str(r->into, s);
 }
 
-static struct str retain_text(struct reading *r, const struct node *n, const char *name)
+static struct str retain_text(struct sync_reading *r, const struct node *n, const char *name)
 {
     return retain(r, node_text(n, name));
 }
@@ -113,7 +113,7 @@ static bool read_port(const struct node *n, const char *name, uint16_t *out)
     return true;
 }
 
-static bool read_ports(struct reading *r, const struct node *n, struct service_port **out,
+static bool read_ports(struct sync_reading *r, const struct node *n, struct service_port **out,
                        size_t *count)
 {
     const struct node *list = node_get(n, STR("ports"));
@@ -134,7 +134,7 @@ static bool read_ports(struct reading *r, const struct node *n, struct service_p
     return true;
 }
 
-static void read_labels(struct reading *r, const struct node *map, struct labels *out)
+static void read_labels(struct sync_reading *r, const struct node *map, struct labels *out)
 {
     size_t i = 0;
 
@@ -144,7 +144,7 @@ static void read_labels(struct reading *r, const struct node *map, struct labels
     out->count = i;
 }
 
-static bool read_blocks(const struct reading *r, struct service *s, const struct node *list)
+static bool read_blocks(const struct sync_reading *r, struct service *s, const struct node *list)
 {
     s->blocks = ARENA_ARRAY(r->into, list ? list->count : 0, struct cidr);
     for (const struct node *one = list ? list->first : NULL; one; one = one->next) {
@@ -154,7 +154,8 @@ static bool read_blocks(const struct reading *r, struct service *s, const struct
     return true;
 }
 
-static bool fill_service(struct reading *r, struct service *s, struct str key, const struct node *n)
+static bool fill_service(struct sync_reading *r, struct service *s, struct str key,
+                         const struct node *n)
 {
     const struct node *list = node_get(n, STR("addresses"));
     struct str since = node_text(n, "since");
@@ -187,7 +188,7 @@ static bool fill_service(struct reading *r, struct service *s, struct str key, c
 
 bool catalog_read_service(const struct resource *r, struct arena *a, struct service *out)
 {
-    struct reading reading = {.into = a, .text = {r->json, r->n}};
+    struct sync_reading reading = {.into = a, .text = {r->json, r->n}};
     struct str key = resource_key(r), kind;
     struct node *n;
     struct err ignored; /* catalog_read tells */
@@ -207,7 +208,7 @@ static void add_service(struct catalog *c, struct service *s)
     map_put(&c->by_service, s->key, s);
 }
 
-static bool read_service(struct reading *r, struct str key, const struct node *n)
+static bool read_service(struct sync_reading *r, struct str key, const struct node *n)
 {
     const struct node *ports = node_get(n, STR("ports"));
     size_t room = sizeof(struct service) + SERVICE_ROOM +
@@ -227,7 +228,8 @@ static bool read_service(struct reading *r, struct str key, const struct node *n
     return true;
 }
 
-static struct workload *read_workload(struct reading *r, struct str service, const struct node *n)
+static struct workload *read_workload(struct sync_reading *r, struct str service,
+                                      const struct node *n)
 {
     struct workload *w = ARENA_NEW(&r->c->arena, struct workload);
     struct str weight = node_text(n, "weight");
@@ -270,7 +272,7 @@ static void *grow_array(void *array, size_t count, size_t *cap, size_t size)
     return mem_realloc(array, *cap * size);
 }
 
-static bool read_workloads(struct reading *r, struct str service, const struct node *list,
+static bool read_workloads(struct sync_reading *r, struct str service, const struct node *list,
                            struct str withdrawn)
 {
     struct catalog *c = r->c;
@@ -288,7 +290,7 @@ static bool read_workloads(struct reading *r, struct str service, const struct n
     return true;
 }
 
-static bool read_endpoints(struct reading *r, struct str service, const struct node *n)
+static bool read_endpoints(struct sync_reading *r, struct str service, const struct node *n)
 {
     map_put(&r->c->subscribed, service, r->c);
     return read_workloads(r, service, node_get(n, STR("workloads")), STR_NONE) &&
@@ -356,7 +358,7 @@ void catalog_add_members(struct catalog *c, struct str json)
 
 /* Findings outlive the catalog and may quote the text. A document with findings is not cached, so
  * that they are reported each time. */
-static bool read_object(struct reading *r, struct str key, struct findings *f)
+static bool read_object(struct sync_reading *r, struct str key, struct findings *f)
 {
     const struct finding *last = f->last;
     struct object_list list = {0};
@@ -418,13 +420,13 @@ void catalog_write_gateways(const struct catalog *c, struct str network, struct 
     json_end(&w);
 }
 
-static void add_gateway(struct reading *r, const struct network_gateway *g)
+static void add_gateway(struct sync_reading *r, const struct network_gateway *g)
 {
     r->c->gateways = grow_array(r->c->gateways, r->c->gateway_count, &r->gateway_cap, sizeof(*g));
     r->c->gateways[r->c->gateway_count++] = *g;
 }
 
-static bool read_gateways(struct reading *r, struct str network, const struct node *n)
+static bool read_gateways(struct sync_reading *r, struct str network, const struct node *n)
 {
     const struct node *list = node_get(n, STR("gateways"));
 
@@ -448,7 +450,7 @@ static bool read_gateways(struct reading *r, struct str network, const struct no
     return true;
 }
 
-static bool read_mesh(struct reading *r, const struct node *n)
+static bool read_mesh(struct sync_reading *r, const struct node *n)
 {
     struct catalog *c = r->c;
 
@@ -461,7 +463,7 @@ static bool read_mesh(struct reading *r, const struct node *n)
     return c->trust_domain.n && c->domain.n && c->root_namespace.n;
 }
 
-static bool read_as(struct reading *r, struct str kind, struct str name, const struct node *n)
+static bool read_as(struct sync_reading *r, struct str kind, struct str name, const struct node *n)
 {
     if (str_eq(kind, STR("service")))
         return read_service(r, name, n);
@@ -473,7 +475,7 @@ static bool read_as(struct reading *r, struct str kind, struct str name, const s
     return !str_eq(kind, STR("members")) || read_members(r->c, n);
 }
 
-static void read_resource(struct reading *r, struct findings *f)
+static void read_resource(struct sync_reading *r, struct findings *f)
 {
     struct str key = resource_key(r->from), kind = STR_NONE, name = key;
     size_t before = f->errors;
@@ -507,7 +509,7 @@ static void read_resource(struct reading *r, struct findings *f)
 
 int catalog_read(const struct resources *r, struct catalog *c, struct findings *f)
 {
-    struct reading reading = {.c = c};
+    struct sync_reading reading = {.c = c};
     struct resource **list = resources_sorted(r);
     size_t count = r->by_key.count, before = f->errors;
 

@@ -5,7 +5,7 @@
 
 #include "mesh/os/sockdiag.h"
 
-struct search {
+struct port_bind_search {
     uint16_t port;
     struct sockdiag remover; /* the table that lists cannot be used meanwhile */
     bool has_listener;
@@ -13,14 +13,14 @@ struct search {
 
 static void note_listener(const struct sockdiag_socket *s, void *arg)
 {
-    struct search *search = arg;
+    struct port_bind_search *search = arg;
 
     search->has_listener |= s->local.port == search->port;
 }
 
 static void remove_ended(const struct sockdiag_socket *s, void *arg)
 {
-    struct search *search = arg;
+    struct port_bind_search *search = arg;
     struct err ignored; /* bind() fails again */
 
     if (s->local.port == search->port && s->state == TCP_TIME_WAIT)
@@ -31,7 +31,7 @@ int port_bind(int fd, const struct addr *at)
 {
     struct sockaddr_storage raw;
     socklen_t size = addr_to_sockaddr(at, &raw);
-    struct search search = {.port = at->port};
+    struct port_bind_search search = {.port = at->port};
     struct sockdiag table = {0};
     struct err ignored; /* bind() fails again */
 

@@ -21,7 +21,7 @@ static void list_listeners(sockdiag_fn *each, void *arg)
     sockdiag_close(&d);
 }
 
-struct search {
+struct port_holder_search {
     const struct addr *wanted;
     struct sockdiag_socket *out;
     bool is_found;
@@ -29,7 +29,7 @@ struct search {
 
 static void match_address(const struct sockdiag_socket *s, void *arg)
 {
-    struct search *search = arg;
+    struct port_holder_search *search = arg;
     const struct addr *wanted = search->wanted;
 
     if (search->is_found || s->local.port != wanted->port)
@@ -41,7 +41,7 @@ static void match_address(const struct sockdiag_socket *s, void *arg)
 /* Find the first listener that would keep another socket from binding to `at`. */
 static bool find_socket(const struct addr *at, struct sockdiag_socket *out)
 {
-    struct search search = {at, out, false};
+    struct port_holder_search search = {at, out, false};
 
     list_listeners(match_address, &search);
     return search.is_found;

@@ -59,9 +59,9 @@ void change_set_add(struct change_set *t, enum view_name kind, struct str a, str
     map_put(&t->names, bytes_of(&name), t);
 }
 
-void change_set_announce(struct change_set *t, struct str audience)
+void change_set_announce(struct change_set *t, struct str host_class)
 {
-    uint32_t name = hash_of(VIEW_AUDIENCE, audience, STR_NONE);
+    uint32_t name = hash_of(VIEW_HOST_CLASS, host_class, STR_NONE);
 
     map_put(&t->announced, bytes_of(&name), t);
 }

@@ -13,14 +13,14 @@
 #include "mesh/catalog/catalog.h"
 
 enum view_name {
-    VIEW_HOST,      /* a completed host name: its services, endpoints and rules */
-    VIEW_OBJECT,    /* NAMESPACE, NAME of a document that others refer to */
-    VIEW_NAMESPACE, /* policies of all its workloads, and those that name services */
-    VIEW_LABEL,     /* KEY, VALUE of a workload: policies that select it */
-    VIEW_AUDIENCE,  /* the shared view of an audience (view_cache.h) */
-    VIEW_GATEWAYS,  /* what gateways see: rules that are bound to one, and all services */
-    VIEW_ANYTHING,  /* for readers that every change affects */
-    VIEW_EVERYBODY, /* each reader has it */
+    VIEW_HOST,       /* a completed host name: its services, endpoints and rules */
+    VIEW_OBJECT,     /* NAMESPACE, NAME of a document that others refer to */
+    VIEW_NAMESPACE,  /* policies of all its workloads, and those that name services */
+    VIEW_LABEL,      /* KEY, VALUE of a workload: policies that select it */
+    VIEW_HOST_CLASS, /* the shared view of a host class (view_cache.h) */
+    VIEW_GATEWAYS,   /* what gateways see: rules that are bound to one, and all services */
+    VIEW_ANYTHING,   /* for readers that every change affects */
+    VIEW_EVERYBODY,  /* each reader has it */
 };
 
 struct view_names {
@@ -35,14 +35,14 @@ void view_names_add(struct view_names *n, enum view_name kind, struct str a, str
 struct change_set {
     bool all;         /* every agent is affected */
     struct map names; /* their bytes -> non-NULL */
-    /* Audiences that differ only in their list of services. Hosts that call one of these services
-     * are also found by `names`, so the others can be told later. */
+    /* Host classes that differ only in their list of services. Hosts that call one of these
+     * services are also found by `names`, so the others can be told later. */
     struct map announced;
 };
 
 void change_set_clear(struct change_set *t); /* frees, too */
 void change_set_add(struct change_set *t, enum view_name kind, struct str a, struct str b);
-void change_set_announce(struct change_set *t, struct str audience);
+void change_set_announce(struct change_set *t, struct str host_class);
 void change_set_hasten(struct change_set *t); /* moves `announced` to `names` */
 bool change_set_affects(const struct change_set *t, const struct view_names *n);
 bool change_set_is_empty(const struct change_set *t);

@@ -1,5 +1,5 @@
-/* Audiences: hosts whose callers and services have the same namespaces, Sidecar and network see the
- * same services.
+/* Host classes: hosts whose callers and services have the same namespaces, Sidecar and network see
+ * the same services.
  */
 #include <stdlib.h>
 
@@ -98,7 +98,7 @@ static bool has_no_service(struct view_builder *x, struct str host)
     return true;
 }
 
-bool audience_has_rule(struct view_builder *x, const struct object *o)
+bool host_class_has_rule(struct view_builder *x, const struct object *o)
 {
     const struct virtual_service *vs = o->spec;
     bool wanted = false;
@@ -111,9 +111,9 @@ bool audience_has_rule(struct view_builder *x, const struct object *o)
     return wanted;
 }
 
-/* ---- audiences ---- */
+/* ---- host classes ---- */
 
-void audience_add_rule(struct audience *a, const struct object *o)
+void host_class_add_rule(struct host_class *a, const struct object *o)
 {
     a->orphan_rules =
         mem_realloc(a->orphan_rules, (a->orphan_rule_count + 1) * sizeof(*a->orphan_rules));
@@ -161,7 +161,7 @@ static struct str key_of(struct view_builder *x, const struct caller *caller)
     return out;
 }
 
-void audience_put_service(struct view_builder *x, const struct service *s)
+void host_class_put_service(struct view_builder *x, const struct service *s)
 {
     if (!view_sees(x, s) || !scope_sees(x->scope, s))
         return;
@@ -169,10 +169,10 @@ void audience_put_service(struct view_builder *x, const struct service *s)
     view_put_members(&x->to, s);
 }
 
-static struct audience *new_audience(struct view_builder *x, struct str key)
+static struct host_class *new_host_class(struct view_builder *x, struct str key)
 {
     struct arena *arena = &x->cache->arena;
-    struct audience *a = ARENA_NEW(arena, struct audience);
+    struct host_class *a = ARENA_NEW(arena, struct host_class);
     struct str *names = ARENA_ARRAY(arena, x->namespace_count, struct str);
 
     for (size_t i = 0; i < x->namespace_count; i++)
@@ -184,8 +184,8 @@ static struct audience *new_audience(struct view_builder *x, struct str key)
     return a;
 }
 
-/* Build the shared view of an audience whose scope is set. */
-static void fill(struct view_builder *x, struct audience *a)
+/* Build the shared view of a host class whose scope is set. */
+static void fill(struct view_builder *x, struct host_class *a)
 {
     struct multimap_list rules =
         view_cache_documents(x->cache, LIST_VIRTUAL_SERVICES, STR_NONE, STR_NONE, STR_NONE);
@@ -197,22 +197,22 @@ static void fill(struct view_builder *x, struct audience *a)
     x->to.list = &all;
     view_put_mesh(&x->to);
     for (size_t i = 0; i < x->all->service_count; i++)
-        audience_put_service(x, x->all->services[i]);
+        host_class_put_service(x, x->all->services[i]);
     x->to.list = NULL;
     x->to.set = own;
     for (size_t i = 0; i < rules.count; i++) {
-        if (audience_has_rule(x, rules.items[i]))
-            audience_add_rule(a, rules.items[i]);
+        if (host_class_has_rule(x, rules.items[i]))
+            host_class_add_rule(a, rules.items[i]);
     }
     a->view = view_cache_share(x->cache, a->key, &all);
     mem_free(all.items);
-    map_put(&x->cache->audiences, a->key, a);
+    map_put(&x->cache->host_classes, a->key, a);
 }
 
-struct audience *audience_find(struct view_builder *x)
+struct host_class *host_class_find(struct view_builder *x)
 {
     struct caller caller = model_caller(x->v->services, x->v->service_count, x->v->ns);
-    struct audience *a;
+    struct host_class *a;
     struct str key;
 
     caller.is_gateway = caller.is_gateway || caller.has_others; /* no single Sidecar applies */
@@ -222,10 +222,10 @@ struct audience *audience_find(struct view_builder *x)
     find_namespaces(x);
     key = key_of(x, &caller);
     if (x->names)
-        view_names_add(x->names, VIEW_AUDIENCE, key, STR_NONE);
-    a = map_get(&x->cache->audiences, key);
+        view_names_add(x->names, VIEW_HOST_CLASS, key, STR_NONE);
+    a = map_get(&x->cache->host_classes, key);
     if (!a) {
-        a = new_audience(x, key);
+        a = new_host_class(x, key);
         scope_init(&a->scope, x->cache->sidecars, x->cache->sidecar_count, x->all->root_namespace,
                    &caller);
         fill(x, a);
@@ -234,14 +234,14 @@ struct audience *audience_find(struct view_builder *x)
     return a;
 }
 
-struct audience *audience_renew(struct view_builder *x, struct audience *from)
+struct host_class *host_class_renew(struct view_builder *x, struct host_class *from)
 {
-    struct audience *a;
+    struct host_class *a;
 
     x->to.network = from->network;
     x->namespaces = from->namespaces;
     x->namespace_count = from->namespace_count;
-    a = new_audience(x, from->key);
+    a = new_host_class(x, from->key);
     a->scope = from->scope;
     from->scope = (struct scope){0};
     arena_init(&from->scope.arena);

@@ -602,7 +602,7 @@ static void put_wanted(struct view_builder *x)
         put_service_rules(x, map_get(&x->all->by_service, e->key));
 }
 
-static void put_own(struct view_builder *x, const struct audience *a)
+static void put_own(struct view_builder *x, const struct host_class *a)
 {
     const struct viewer *v = x->v;
     const struct map_entry *e;
@@ -633,13 +633,13 @@ static void put_own(struct view_builder *x, const struct audience *a)
     put_mesh_config(x);
 }
 
-/* Build the audience's shared view and the host's own part, and return the audience. */
-static const struct audience *view(struct view_builder *x)
+/* Build the host class's shared view and the host's own part, and return the host class. */
+static const struct host_class *view(struct view_builder *x)
 {
-    const struct audience *a;
+    const struct host_class *a;
 
     view_begin(x);
-    a = audience_find(x);
+    a = host_class_find(x);
     x->to.shared = a->view;
     put_own(x, a);
     view_end(x);
@@ -662,7 +662,7 @@ bool catalog_view_reserve(const struct catalog *all, const struct viewer *v,
     bool is_seen;
 
     view_begin(&x);
-    x.to.shared = audience_find(&x)->view;
+    x.to.shared = host_class_find(&x)->view;
     is_seen = view_sees(&x, s) && scope_sees(x.scope, s);
     if (is_seen)
         map_put(&x.wanted, s->key, &x);

@@ -103,7 +103,7 @@ struct view_cache *view_cache_new(const struct catalog *c, struct view_cache *fo
         former->former = NULL;
     }
     map_init(&x->texts);
-    map_init(&x->audiences);
+    map_init(&x->host_classes);
     arena_init(&x->arena);
     multimap_init(&x->documents);
     for (size_t i = 0; i < c->object_count; i++)
@@ -114,7 +114,7 @@ struct view_cache *view_cache_new(const struct catalog *c, struct view_cache *fo
     return x;
 }
 
-void audience_done(struct audience *a)
+void host_class_done(struct host_class *a)
 {
     scope_done(&a->scope);
     shared_view_retire(a->view);
@@ -130,10 +130,10 @@ void view_cache_free(struct view_cache *x)
     view_cache_free(x->former);
     for (size_t i = 0; (e = map_each(&x->texts, &i));)
         resource_unref(((struct view_text *)e->value)->resource);
-    for (size_t i = 0; (e = map_each(&x->audiences, &i));)
-        audience_done(e->value);
+    for (size_t i = 0; (e = map_each(&x->host_classes, &i));)
+        host_class_done(e->value);
     map_done(&x->texts);
-    map_done(&x->audiences);
+    map_done(&x->host_classes);
     arena_done(&x->arena);
     multimap_done(&x->documents);
     mem_free(x->sidecars);
@@ -170,10 +170,11 @@ struct resource *view_cache_put(struct view_cache *x, struct str id, uint64_t re
                                                     : resource_new(key, json));
 }
 
-struct shared_view *view_cache_share(struct view_cache *x, struct str audience,
+struct shared_view *view_cache_share(struct view_cache *x, struct str host_class,
                                      const struct resource_list *all)
 {
-    const struct audience *before = x->former ? map_get(&x->former->audiences, audience) : NULL;
+    const struct host_class *before =
+        x->former ? map_get(&x->former->host_classes, host_class) : NULL;
 
     return shared_view_new(all, before ? before->view : NULL);
 }

@@ -2,8 +2,8 @@
  *
  * A service or document is encoded for the first agent that sees it. If its text is unchanged it
  * stays the same resource, so comparing pointers finds the changes. Agents with the same
- * namespaces, network and Sidecar form an audience and see the same services. A host holds a
- * reference to its audience's list, and only its own resources besides.
+ * namespaces, network and Sidecar form a host class and see the same services. A host holds a
+ * reference to its host class's list, and only its own resources besides.
  *
  * Flow:      publish.c makes a cache for each catalog from the previous one; view.c fills it as
  *            views are requested.
@@ -17,7 +17,7 @@
 #include "mesh/kinds/kinds.h"
 #include "mesh/view/view_set.h"
 
-struct audience {
+struct host_class {
     struct str key, network;
     const struct str *namespaces; /* of the calls and services of its hosts */
     size_t namespace_count;
@@ -35,7 +35,7 @@ struct view_text {
 struct view_cache {
     struct view_cache *former; /* of the catalog before, for what did not change; NULL: none */
     struct map texts;          /* key -> struct view_text * */
-    struct map audiences;      /* audience key -> struct audience * */
+    struct map host_classes;   /* host class key -> struct host_class * */
     struct arena arena;
     struct multimap documents; /* see view_cache_documents */
     struct object **sidecars;  /* on the heap, in any order */
@@ -46,7 +46,7 @@ struct view_cache {
 struct view_cache *view_cache_new(const struct catalog *c, struct view_cache *former);
 void view_cache_free(struct view_cache *x); /* NULL is fine */
 
-void audience_done(struct audience *a);
+void host_class_done(struct host_class *a);
 
 /* Documents are indexed by what they may apply to, so that a view need not scan them all. Keys are
  * hashed, so a list may contain other documents too. */
@@ -88,6 +88,6 @@ struct resource *view_cache_get(struct view_cache *x, struct str id, uint64_t re
 struct resource *view_cache_put(struct view_cache *x, struct str id, uint64_t revision,
                                 struct str key, struct str json);
 
-/* Return a shared view of `all` for an audience: its previous view, if nothing has changed. */
-struct shared_view *view_cache_share(struct view_cache *x, struct str audience,
+/* Return a shared view of `all` for a host class: its previous view, if nothing has changed. */
+struct shared_view *view_cache_share(struct view_cache *x, struct str host_class,
                                      const struct resource_list *all);

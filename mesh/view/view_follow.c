@@ -19,7 +19,7 @@ static void mark_service(struct change_set *t, const struct catalog *all, struct
     arena_done(&a);
 }
 
-static bool drop_rule(struct audience *a, const struct object *o)
+static bool drop_rule(struct host_class *a, const struct object *o)
 {
     size_t i = 0;
 
@@ -33,7 +33,7 @@ static bool drop_rule(struct audience *a, const struct object *o)
     return true;
 }
 
-static void select_audience(struct view_builder *x, const struct audience *a)
+static void select_host_class(struct view_builder *x, const struct host_class *a)
 {
     x->scope = &a->scope;
     x->namespaces = a->namespaces;
@@ -43,7 +43,7 @@ static void select_audience(struct view_builder *x, const struct audience *a)
 
 /* ---- services have changed, or their endpoints ---- */
 
-static bool same_rules(const struct audience *a, const struct audience *b)
+static bool same_rules(const struct host_class *a, const struct host_class *b)
 {
     return a->orphan_rule_count == b->orphan_rule_count &&
            (a->orphan_rule_count == 0 ||
@@ -51,20 +51,20 @@ static bool same_rules(const struct audience *a, const struct audience *b)
                    a->orphan_rule_count * sizeof(*a->orphan_rules)) == 0);
 }
 
-/* Rebuild the audiences that have members. */
-static void renew_audiences(struct view_builder *x, struct change_set *t)
+/* Rebuild the host classes that have members. */
+static void renew_host_classes(struct view_builder *x, struct change_set *t)
 {
     const struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(&x->cache->former->audiences, &i));) {
-        struct audience *from = e->value;
-        const struct audience *a;
+    for (size_t i = 0; (e = map_each(&x->cache->former->host_classes, &i));) {
+        struct host_class *from = e->value;
+        const struct host_class *a;
 
         if (from->view->refs == 1)
             continue;
-        a = audience_renew(x, from);
+        a = host_class_renew(x, from);
         if (!same_rules(a, from))
-            change_set_add(t, VIEW_AUDIENCE, a->key, STR_NONE);
+            change_set_add(t, VIEW_HOST_CLASS, a->key, STR_NONE);
         else if (a->view != from->view)
             change_set_announce(t, a->key);
     }
@@ -129,7 +129,7 @@ void view_cache_renew(struct view_cache *x, const struct catalog *all, struct ch
     resources_init(&set);
     b.to.set = &set;
     view_begin(&b);
-    renew_audiences(&b, t);
+    renew_host_classes(&b, t);
     compare_texts(&b, t);
     mark_new_services(&b, t);
     view_end(&b);
@@ -200,9 +200,10 @@ static bool follow_texts(struct view_builder *x, const struct service_change *ch
     return is_other || change->has_other_members;
 }
 
-/* A rule goes to the whole audience as long as that sees no service with its host name. Returns
+/* A rule goes to the whole host class as long as that sees no service with its host name. Returns
  * true if this has changed. */
-static bool follow_orphan_rules(struct view_builder *x, struct audience *a, const struct service *s)
+static bool follow_orphan_rules(struct view_builder *x, struct host_class *a,
+                                const struct service *s)
 {
     struct concerned c =
         catalog_rules_of(x->all, model_fqdn(&x->arena, s->fqdn, s->ns, x->all->domain));
@@ -210,28 +211,28 @@ static bool follow_orphan_rules(struct view_builder *x, struct audience *a, cons
     bool differs = false;
 
     while ((o = catalog_next_rule(&c))) {
-        bool had = drop_rule(a, o), has = audience_has_rule(x, o);
+        bool had = drop_rule(a, o), has = host_class_has_rule(x, o);
 
         if (has)
-            audience_add_rule(a, o);
+            host_class_add_rule(a, o);
         differs |= had != has;
     }
     return differs;
 }
 
-static void follow_services(struct view_builder *x, struct audience *a,
+static void follow_services(struct view_builder *x, struct host_class *a,
                             const struct service_change *changes, size_t count, struct str *ids,
                             struct change_set *t)
 {
     struct shared_view *before = a->view;
 
-    select_audience(x, a);
+    select_host_class(x, a);
     resources_done(x->to.set);
     for (size_t i = 0; i < count; i++) {
         if (!changes[i].is_gone)
-            audience_put_service(x, changes[i].service);
+            host_class_put_service(x, changes[i].service);
         if (follow_orphan_rules(x, a, changes[i].service))
-            change_set_add(t, VIEW_AUDIENCE, a->key, STR_NONE);
+            change_set_add(t, VIEW_HOST_CLASS, a->key, STR_NONE);
     }
     a->view = shared_view_replace(before, ids, 2 * count, x->to.set);
     if (a->view != before)
@@ -259,11 +260,11 @@ void view_cache_update_services(struct view_cache *x, const struct catalog *all,
         ids[2 * listed + 1] = id_of(&b, "members", changes[i].service);
         changes[listed++] = changes[i];
     }
-    for (size_t i = 0; listed > 0 && (e = map_each(&x->audiences, &i));) {
-        struct audience *a = e->value;
+    for (size_t i = 0; listed > 0 && (e = map_each(&x->host_classes, &i));) {
+        struct host_class *a = e->value;
 
-        if (a->view->refs == 1) /* the audience has no members */
-            audience_done(map_del(&x->audiences, e->key));
+        if (a->view->refs == 1) /* the host class has no members */
+            host_class_done(map_del(&x->host_classes, e->key));
         else
             follow_services(&b, a, changes, listed, ids, t);
     }
@@ -279,35 +280,36 @@ static void forget_object(struct view_cache *x, const struct object *o, struct a
                                 STR_ARG(o->meta.name)));
 }
 
-static bool follow_audience(struct view_builder *x, struct audience *a,
-                            const struct object_change *change)
+static bool follow_host_class(struct view_builder *x, struct host_class *a,
+                              const struct object_change *change)
 {
     bool is_touched = false;
 
-    select_audience(x, a);
+    select_host_class(x, a);
     for (size_t i = 0; i < change->gone_count; i++)
         is_touched |= drop_rule(a, change->gone[i]);
     for (size_t i = 0; i < change->come_count; i++) {
-        if (!audience_has_rule(x, change->come[i]))
+        if (!host_class_has_rule(x, change->come[i]))
             continue;
-        audience_add_rule(a, change->come[i]);
+        host_class_add_rule(a, change->come[i]);
         is_touched = true;
     }
     return is_touched;
 }
 
-/* The audiences of a Sidecar are made again when their hosts ask for their views. */
-static void drop_audiences(struct view_cache *x, const struct object *sidecar, struct change_set *t)
+/* The host classes of a Sidecar are made again when their hosts ask for their views. */
+static void drop_host_classes(struct view_cache *x, const struct object *sidecar,
+                              struct change_set *t)
 {
     const struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(&x->audiences, &i));) {
-        const struct audience *a = e->value;
+    for (size_t i = 0; (e = map_each(&x->host_classes, &i));) {
+        const struct host_class *a = e->value;
 
         if (a->scope.object != sidecar)
             continue;
-        change_set_add(t, VIEW_AUDIENCE, a->key, STR_NONE);
-        audience_done(map_del(&x->audiences, a->key));
+        change_set_add(t, VIEW_HOST_CLASS, a->key, STR_NONE);
+        host_class_done(map_del(&x->host_classes, a->key));
     }
 }
 
@@ -322,13 +324,13 @@ void view_cache_update_documents(struct view_cache *x, const struct catalog *all
         forget_object(x, change->gone[i], &b.arena);
         view_cache_index(x, change->gone[i], false);
         if (change->gone[i]->meta.kind->id == KIND_SIDECAR)
-            drop_audiences(x, change->gone[i], t);
+            drop_host_classes(x, change->gone[i], t);
     }
     for (size_t i = 0; i < change->come_count; i++)
         view_cache_index(x, change->come[i], true);
-    for (size_t i = 0; (e = map_each(&x->audiences, &i));) {
-        if (follow_audience(&b, e->value, change))
-            change_set_add(t, VIEW_AUDIENCE, e->key, STR_NONE);
+    for (size_t i = 0; (e = map_each(&x->host_classes, &i));) {
+        if (follow_host_class(&b, e->value, change))
+            change_set_add(t, VIEW_HOST_CLASS, e->key, STR_NONE);
     }
     view_end(&b);
 }

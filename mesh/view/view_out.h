@@ -17,7 +17,7 @@ struct view_out {
     struct view_cache *cache;
     const struct shared_view *shared; /* NULL while it is being made */
     struct resources *set;            /* NULL: `list` or `picked` gets it */
-    struct resource_list *list;       /* of an audience, each once */
+    struct resource_list *list;       /* of a host class, each once */
     struct catalog *picked;           /* its arrays have room for all */
     struct arena *arena;
     struct buf text;

@@ -1,8 +1,8 @@
-/* The view builder that audience.c and view.c share. Other modules use mesh/catalog/catalog.h.
+/* The view builder that host_class.c and view.c share. Other modules use mesh/catalog/catalog.h.
  *
- * Flow:      audience.c says what many hosts see alike, and which services and rules they may see;
- *            view.c adds what one of them wants; view_follow.c keeps what is alike when the mesh
- *            changes.
+ * Flow:      host_class.c says what many hosts see alike, and which services and rules they may
+ *            see; view.c adds what one of them wants; view_follow.c keeps what is alike when the
+ *            mesh changes.
  * Ownership: view_begin and view_end stand around the use of a builder.
  */
 #pragma once
@@ -13,7 +13,7 @@
 struct view_builder {
     const struct catalog *all;
     const struct mesh_config *mesh; /* or NULL */
-    const struct viewer *v;         /* NULL: the view of an audience alone */
+    const struct viewer *v;         /* NULL: the view of a host class alone */
     struct view_cache *cache;
     struct view_out to;
     const struct scope *scope;    /* of the calls of this host */
@@ -40,15 +40,15 @@ const struct object *view_sidecar(const struct view_builder *x, struct str ns,
 
 /* The services and settings that hosts like this one see, made at the first need. Sets the scope.
  */
-struct audience *audience_find(struct view_builder *x);
-/* Rebuild an audience for a catalog with the same Sidecars. The scope moves from `from`. */
-struct audience *audience_renew(struct view_builder *x, struct audience *from);
-/* Include a service if the audience sees it. */
-void audience_put_service(struct view_builder *x, const struct service *s);
+struct host_class *host_class_find(struct view_builder *x);
+/* Rebuild a host class for a catalog with the same Sidecars. The scope moves from `from`. */
+struct host_class *host_class_renew(struct view_builder *x, struct host_class *from);
+/* Include a service if the host class sees it. */
+void host_class_put_service(struct view_builder *x, const struct service *s);
 /* Report whether this is a VirtualService for a host without a visible service. No subscription
  * would bring such a rule. */
-bool audience_has_rule(struct view_builder *x, const struct object *o);
-void audience_add_rule(struct audience *a, const struct object *o);
+bool host_class_has_rule(struct view_builder *x, const struct object *o);
+void host_class_add_rule(struct host_class *a, const struct object *o);
 
 /* Return the name of the Credential that pulls an extension's module, or empty. */
 struct str view_module_secret(const struct object *o);

@@ -10,7 +10,7 @@
 #include "mesh/view/view_parts.h"
 #include "mesh/view/without_secrets.h"
 
-struct search {
+struct withheld_search {
     const struct catalog *all;
     const struct view_cache *cache;
     const struct local_service *s;
@@ -28,7 +28,8 @@ static bool is_listed(const struct labels *l, struct str key)
 }
 
 /* Record what the workload lacks for a selector that matches it. */
-static void require(struct search *x, const struct object *o, const struct labels *selector)
+static void require(struct withheld_search *x, const struct object *o,
+                    const struct labels *selector)
 {
     struct labels *to = &x->found.labels;
 
@@ -43,19 +44,19 @@ static void require(struct search *x, const struct object *o, const struct label
     }
 }
 
-static struct multimap_list documents(const struct search *x, enum document_list list)
+static struct multimap_list documents(const struct withheld_search *x, enum document_list list)
 {
     return view_cache_documents(x->cache, list, STR_NONE, STR_NONE, STR_NONE);
 }
 
 /* A program that only calls is registered like a gateway, but does not expect to be one. */
-static void require_role(struct search *x, const struct object *o)
+static void require_role(struct withheld_search *x, const struct object *o)
 {
     if (x->s->is_gateway && !model_has_callers(x->s))
         require(x, o, entitlement_gateway_selector(NULL));
 }
 
-static void search_gateways(struct search *x)
+static void search_gateways(struct withheld_search *x)
 {
     struct multimap_list list = documents(x, LIST_GATEWAYS);
 
@@ -72,7 +73,7 @@ static void search_gateways(struct search *x)
     }
 }
 
-static void search_rules(struct search *x)
+static void search_rules(struct withheld_search *x)
 {
     struct multimap_list list = documents(x, LIST_CLIENT_CREDENTIALS);
 
@@ -90,7 +91,7 @@ static void search_rules(struct search *x)
     }
 }
 
-static bool gives_secrets(const struct search *x, const struct object *policy)
+static bool gives_secrets(const struct withheld_search *x, const struct object *policy)
 {
     const struct object *mesh =
         catalog_object(x->all, KIND_MESH_CONFIG, x->all->root_namespace, STR(MESH_CONFIG_NAME));
@@ -109,7 +110,7 @@ static bool gives_secrets(const struct search *x, const struct object *policy)
     return gives;
 }
 
-static void search_label(struct search *x, struct str ns, const struct label *l)
+static void search_label(struct withheld_search *x, struct str ns, const struct label *l)
 {
     struct multimap_list list = view_cache_documents(x->cache, LIST_LABEL, ns, l->key, l->value);
     const struct local_service *s = x->s;
@@ -132,7 +133,7 @@ static void search_label(struct search *x, struct str ns, const struct label *l)
 struct withheld withheld_from(const struct catalog *all, const struct view_cache *cache,
                               const struct local_service *s, struct arena *a)
 {
-    struct search x = {.all = all, .cache = cache, .s = s, .arena = a};
+    struct withheld_search x = {.all = all, .cache = cache, .s = s, .arena = a};
 
     if (s->ungranted.count == 0)
         return x.found;

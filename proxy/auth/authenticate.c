@@ -81,7 +81,7 @@ static enum token_status verify(const struct authenticator *a, const struct toke
 
 /* ---- finding tokens ---- */
 
-struct search {
+struct authenticate_search {
     const struct authenticator *authenticator;
     const struct http_head *head;
     const struct token_rule *rule;
@@ -101,7 +101,7 @@ static struct request_token **find_token(struct request_token **list, struct str
     return list;
 }
 
-static void on_token(struct search *s, enum token_location location, struct str name,
+static void on_token(struct authenticate_search *s, enum token_location location, struct str name,
                      struct str text)
 {
     struct request_token **at, *t;
@@ -139,7 +139,8 @@ static bool has_prefix(struct str value, struct str prefix)
 }
 
 /* A prefix may also begin an item within the value, as in "a=b; id=TOKEN; c=d". */
-static void search_items(struct search *s, const struct http_field *f, struct str prefix)
+static void search_items(struct authenticate_search *s, const struct http_field *f,
+                         struct str prefix)
 {
     for (size_t i = 0; i < f->value.n; i++) {
         struct str rest = str_sub(f->value, i, f->value.n);
@@ -154,7 +155,7 @@ static void search_items(struct search *s, const struct http_field *f, struct st
     }
 }
 
-static void search_header(struct search *s, const struct http_field *f)
+static void search_header(struct authenticate_search *s, const struct http_field *f)
 {
     for (size_t i = 0; i < s->rule->header_count; i++) {
         struct str prefix = s->rule->headers[i].prefix;
@@ -185,7 +186,7 @@ static bool is_listed(struct str name, const struct str *names, size_t count)
     return is_found;
 }
 
-static void search_query(struct search *s)
+static void search_query(struct authenticate_search *s)
 {
     struct str path = s->head->path, value, name;
     struct str query = str_sub(path, http_path_only(path).n + 1, path.n);
@@ -196,7 +197,7 @@ static void search_query(struct search *s)
     }
 }
 
-static void search_cookies(struct search *s, struct str field)
+static void search_cookies(struct authenticate_search *s, struct str field)
 {
     struct str value, name;
 
@@ -211,7 +212,7 @@ static void search_cookies(struct search *s, struct str field)
     }
 }
 
-static void search_locations(struct search *s)
+static void search_locations(struct authenticate_search *s)
 {
     const struct http_head *h = s->head;
 
@@ -234,7 +235,7 @@ static bool is_preflight(const struct http_head *h)
 enum token_status authenticate(const struct authenticator *a, const struct http_head *h,
                                struct authentication *out)
 {
-    struct search s = {.authenticator = a, .head = h, .is_preflight = is_preflight(h)};
+    struct authenticate_search s = {.authenticator = a, .head = h, .is_preflight = is_preflight(h)};
     enum token_status status = TOKEN_VALID;
     const struct request_token *first;
 

@@ -8,7 +8,7 @@ struct question {
     const struct stream_info *s;
     bool is_allow;
     bool ignores_path_case;              /* a route takes this path in any case */
-    const struct reading *path_readings; /* computed once, since most rules are about paths */
+    const struct variant *path_variants; /* computed once, since most rules are about paths */
 };
 
 /* ---- one rule ---- */
@@ -58,23 +58,23 @@ static bool has_any(const struct condition *c, const struct pattern *patterns, s
     return false;
 }
 
-static const struct reading *other_readings(const struct question *q, const struct attribute_ref *a,
+static const struct variant *other_variants(const struct question *q, const struct attribute_ref *a,
                                             const struct attribute_value *v)
 {
     if (a->id == ATTRIBUTE_REQUEST_URL_PATH)
-        return q->path_readings;
-    return v->is_there ? readings_of(q->s, a, v->text) : NULL;
+        return q->path_variants;
+    return v->is_there ? variants_of(q->s, a, v->text) : NULL;
 }
 
 static bool has_reading(const struct condition *c, const struct pattern *patterns, size_t count,
-                        const struct reading *r)
+                        const struct variant *r)
 {
     const struct attribute_value v = {.is_there = true, .text = r->text};
 
     return has_any(c, patterns, count, &v);
 }
 
-/* For values that lead to a refusal: a match in any reading counts. */
+/* For values that lead to a refusal: a match in any variant counts. */
 static bool is_forbidden(const struct condition *c, const struct pattern *patterns, size_t count,
                          const struct question *q, const struct attribute_value *v)
 {
@@ -85,7 +85,7 @@ static bool is_forbidden(const struct condition *c, const struct pattern *patter
     wider.ignores_case |= q->ignores_path_case && c->attribute.id == ATTRIBUTE_REQUEST_URL_PATH;
     if (has_any(&wider, patterns, count, v))
         return true;
-    for (const struct reading *r = other_readings(q, &c->attribute, v); r; r = r->next) {
+    for (const struct variant *r = other_variants(q, &c->attribute, v); r; r = r->next) {
         if (has_reading(&wider, patterns, count, r))
             return true;
     }
@@ -102,21 +102,21 @@ static bool names_parameters(const struct condition *c, const struct pattern *pa
     return false;
 }
 
-/* For values that let a request pass: the literal value must match, and so must each reading of a
+/* For values that let a request pass: the literal value must match, and so must each variant of a
  * path that could lead elsewhere, such as "/public/..%2Fadmin" or "/admin;.css". */
 static bool is_permitted(const struct condition *c, const struct pattern *patterns, size_t count,
                          const struct question *q, const struct attribute_value *v)
 {
-    unsigned required = READING_MOVES | (q->is_allow ? 0 : READING_DECODES_SLASHES);
+    unsigned required = VARIANT_MOVES | (q->is_allow ? 0 : VARIANT_DECODES_SLASHES);
 
     if (!has_any(c, patterns, count, v))
         return false;
     if (c->attribute.id != ATTRIBUTE_REQUEST_URL_PATH)
         return true;
-    for (const struct reading *r = q->path_readings; r; r = r->next) {
+    for (const struct variant *r = q->path_variants; r; r = r->next) {
         if (!(r->traits & required) || has_reading(c, patterns, count, r))
             continue;
-        if (!(r->traits & READING_DROPS_PARAMETERS) || !names_parameters(c, patterns, count, v))
+        if (!(r->traits & VARIANT_DROPS_PARAMETERS) || !names_parameters(c, patterns, count, v))
             return false;
     }
     return true;
@@ -186,7 +186,7 @@ static const struct authorization_rule *find_filed(const struct policy_set *set,
 
 static const struct authorization_rule *
 find_by(const struct policy_set *set, const struct question *q, const struct policy_probe *p,
-        const struct attribute_value *v, const struct reading *others)
+        const struct attribute_value *v, const struct variant *others)
 {
     enum attribute_value_kind kind = attribute_kind(p->attribute.id);
     const struct authorization_rule *r = NULL;
@@ -227,7 +227,7 @@ static bool is_routed_without_case(const struct stream_info *s)
 static const struct authorization_rule *find_indexed(const struct policy_set *set,
                                                      const struct question *q)
 {
-    const struct reading *others = NULL;
+    const struct variant *others = NULL;
     const struct policy_index *x = &set->index;
     const struct authorization_rule *r = NULL;
     char scratch[ATTRIBUTE_TEXT_MAX];
@@ -243,7 +243,7 @@ static const struct authorization_rule *find_indexed(const struct policy_set *se
         if (!before || before->attribute.id != p->attribute.id ||
             !str_eq(before->attribute.name, p->attribute.name)) {
             v = attribute_get(q->s, &p->attribute, scratch);
-            others = q->is_allow ? NULL : other_readings(q, &p->attribute, &v);
+            others = q->is_allow ? NULL : other_variants(q, &p->attribute, &v);
         }
         r = find_by(set, q, p, &v, others);
     }
@@ -258,7 +258,7 @@ static inline struct question question_of(const struct policy_set *set, const st
                          .ignores_path_case = is_routed_without_case(s)};
 
     if (s->stream)
-        q.path_readings = readings_of(s, &path, http_path_only(s->stream->in_head.path));
+        q.path_variants = variants_of(s, &path, http_path_only(s->stream->in_head.path));
     return q;
 }
 

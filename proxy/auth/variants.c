@@ -5,20 +5,20 @@
 #include "mesh/base/text.h"
 #include "proxy/auth/path.h"
 
-struct readings {
+struct variants {
     struct arena *arena;
     struct str literal;
-    struct reading *first;
+    struct variant *first;
 };
 
-static void add(struct readings *list, struct str text, unsigned traits)
+static void add(struct variants *list, struct str text, unsigned traits)
 {
-    struct reading *r;
+    struct variant *r;
 
     if (str_eq(text, list->literal))
         return;
-    r = ARENA_NEW(list->arena, struct reading);
-    *r = (struct reading){.next = list->first, .text = text, .traits = traits};
+    r = ARENA_NEW(list->arena, struct variant);
+    *r = (struct variant){.next = list->first, .text = text, .traits = traits};
     list->first = r;
 }
 
@@ -35,7 +35,7 @@ static struct str with_port(struct arena *a, struct str host, struct str port)
 }
 
 /* The bare name, and the name with the port that the client wrote or connected to. */
-static void add_hosts(struct readings *list, uint16_t local_port)
+static void add_hosts(struct variants *list, uint16_t local_port)
 {
     struct str name = http_host_only(list->literal), port = http_host_port(list->literal);
     char digits[STR_UINT_MAX];
@@ -58,7 +58,7 @@ static char to_upper(char c)
     return c >= 'a' && c <= 'z' ? (char)(c - 'a' + 'A') : c;
 }
 
-static void add_methods(struct readings *list)
+static void add_methods(struct variants *list)
 {
     struct str method = list->literal;
     size_t i = 0;
@@ -127,12 +127,12 @@ static bool has_parent_segment(struct str path)
     return false;
 }
 
-static void add_resolved(struct readings *list, struct str path, unsigned traits)
+static void add_resolved(struct variants *list, struct str path, unsigned traits)
 {
     struct str resolved = path_resolve(path, list->arena);
 
     if (has_parent_segment(decoded(list->arena, path)))
-        traits |= READING_MOVES;
+        traits |= VARIANT_MOVES;
     add(list, resolved, traits);
     if (!str_has(resolved, '%'))
         return;
@@ -140,28 +140,28 @@ static void add_resolved(struct readings *list, struct str path, unsigned traits
     add(list, decoded(list->arena, resolved), 0);
 }
 
-static void add_paths(struct readings *list)
+static void add_paths(struct variants *list)
 {
     struct str path = list->literal, other;
 
     if (path_is_plain(path))
         return;
-    add_resolved(list, path, READING_DECODES_SLASHES);
+    add_resolved(list, path, VARIANT_DECODES_SLASHES);
     if (str_has(path, ';')) {
         other = without_parameters(list->arena, path);
-        add(list, other, READING_DROPS_PARAMETERS | READING_MOVES);
-        add_resolved(list, other, READING_DROPS_PARAMETERS);
+        add(list, other, VARIANT_DROPS_PARAMETERS | VARIANT_MOVES);
+        add_resolved(list, other, VARIANT_DROPS_PARAMETERS);
     }
     /* Some applications decode before they look for parameters. */
     other = decoded(list->arena, path);
     if (other.n < path.n && str_has(other, ';'))
-        add_resolved(list, without_parameters(list->arena, other), READING_DROPS_PARAMETERS);
+        add_resolved(list, without_parameters(list->arena, other), VARIANT_DROPS_PARAMETERS);
 }
 
 /* ---- header fields ---- */
 
 /* The literal value joins all fields of the name; an application may use any one of them. */
-static void add_fields(struct readings *list, const struct http_head *h, struct str name)
+static void add_fields(struct variants *list, const struct http_head *h, struct str name)
 {
     for (size_t i = 0; i < h->count; i++) {
         if (str_eq(h->fields[i].name, name))
@@ -176,11 +176,11 @@ static enum attribute attribute_of_field(struct str name)
     return str_eq(name, STR(":method")) ? ATTRIBUTE_REQUEST_METHOD : ATTRIBUTE_REQUEST_HEADER;
 }
 
-const struct reading *readings_of(const struct stream_info *s, const struct attribute_ref *a,
+const struct variant *variants_of(const struct stream_info *s, const struct attribute_ref *a,
                                   struct str value)
 {
     enum attribute id = a->id == ATTRIBUTE_REQUEST_HEADER ? attribute_of_field(a->name) : a->id;
-    struct readings list = {.arena = s->arena, .literal = value};
+    struct variants list = {.arena = s->arena, .literal = value};
 
     if (!s->stream)
         return NULL;

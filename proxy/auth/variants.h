@@ -4,26 +4,26 @@
  * parameters, fold the case of methods, and use one of several fields of a name. A policy that
  * compared only the literal value could be passed by choosing another spelling.
  *
- * Flow:      authorize.c compares the values that a rule forbids with all readings.
- * Ownership: the readings are in the arena of the request.
+ * Flow:      authorize.c compares the values that a rule forbids with all variants.
+ * Ownership: the variants are in the arena of the request.
  * Threads:   any.
  */
 #pragma once
 
 #include "proxy/telemetry/stream_info.h"
 
-enum reading_trait {
-    READING_DECODES_SLASHES = 1, /* the path under DECODE_AND_MERGE_SLASHES */
-    READING_DROPS_PARAMETERS = 2,
-    READING_MOVES = 4, /* may name a resource outside the literal path */
+enum variant_trait {
+    VARIANT_DECODES_SLASHES = 1, /* the path under DECODE_AND_MERGE_SLASHES */
+    VARIANT_DROPS_PARAMETERS = 2,
+    VARIANT_MOVES = 4, /* may name a resource outside the literal path */
 };
 
-struct reading {
-    struct reading *next;
+struct variant {
+    struct variant *next;
     struct str text;
     unsigned traits;
 };
 
-/* The readings that differ from `value`, the literal value of the attribute. Usually NULL. */
-const struct reading *readings_of(const struct stream_info *s, const struct attribute_ref *a,
+/* The variants that differ from `value`, the literal value of the attribute. Usually NULL. */
+const struct variant *variants_of(const struct stream_info *s, const struct attribute_ref *a,
                                   struct str value);

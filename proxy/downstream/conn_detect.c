@@ -359,7 +359,8 @@ static enum conn_state sniffed_plain(struct conn *c, enum sniff_verdict v)
     if (c->client.info.listener->protocol == APP_SNIFF) {
         struct addr service = conn_service(c);
 
-        speakers_note(&c->client.worker->proxy->speakers, &service, SPEAKER_CLIENT);
+        protocol_hints_note(&c->client.worker->proxy->protocol_hints, &service,
+                            FIRST_SENDER_CLIENT);
     }
     return by_protocol(c, CONN_HTTP);
 }
@@ -456,7 +457,8 @@ enum conn_state conn_on_sniff(struct conn *c)
         note_sni(c, sniff_sni(&r));
         if (c->client.info.kind == LISTENER_INBOUND &&
             c->client.info.listener->mtls != MTLS_DISABLE && is_mesh_hello(c, &r)) {
-            speakers_note_caller(&c->client.worker->proxy->speakers, &c->peer, CALLER_MESH);
+            protocol_hints_note_caller(&c->client.worker->proxy->protocol_hints, &c->peer,
+                                       CALLER_MESH);
             return start_tls(c);
         }
     }
@@ -598,7 +600,8 @@ int64_t conn_sniff_limit(struct conn *c)
     }
     if (c->first.n == 0 && l->protocol != APP_HTTP && !l->reads_sni &&
         !(hello_may_come && l->mtls == MTLS_STRICT))
-        silence = speakers_silence_ms(&c->client.worker->proxy->speakers, &service,
+        silence =
+            protocol_hints_silence_ms(&c->client.worker->proxy->protocol_hints, &service,
                                       l->protocol == APP_TCP, hello_may_come ? &c->peer : NULL);
     if (silence > 0 && wasm_relay_is_needed(l))
         silence = MAX(silence, EXTEND_SILENCE_MS);

@@ -451,13 +451,13 @@ static void relay(struct tunnel *t, struct io *from, struct io *to, bool *ended,
 }
 
 /* Record a server-first protocol, so that later connections skip detection. */
-static void note_speaker(struct tunnel *t)
+static void note_first_sender(struct tunnel *t)
 {
     struct addr service = conn_service(t->conn);
 
     t->has_spoken = t->info.bytes_received + t->info.bytes_sent > 0;
     if (t->has_spoken && t->info.bytes_received == 0)
-        speakers_note(&t->worker->proxy->speakers, &service, SPEAKER_SERVER);
+        protocol_hints_note(&t->worker->proxy->protocol_hints, &service, FIRST_SENDER_SERVER);
 }
 
 /* Are the first bytes a ClientHello of the mesh that arrived too late? */
@@ -473,8 +473,8 @@ static bool is_late_mesh_hello(struct tunnel *t)
     is_mesh =
         sniff(text, bytes_copy_out(&t->first, 0, text, sizeof(text)), false, &r) == SNIFF_TLS &&
         sniff_is_mesh(&r);
-    speakers_note_caller(&t->worker->proxy->speakers, &c->peer,
-                         is_mesh ? CALLER_MESH : CALLER_PLAIN);
+    protocol_hints_note_caller(&t->worker->proxy->protocol_hints, &c->peer,
+                               is_mesh ? CALLER_MESH : CALLER_PLAIN);
     return is_mesh;
 }
 
@@ -564,7 +564,8 @@ static bool was_refused_there(const struct tunnel *t)
     return t->up.failed && t->info.upstream_uri.n > 0 &&
            t->info.bytes_sent + t->info.bytes_received == 0 &&
            t->info.listener->protocol == APP_SNIFF &&
-           speakers_first(&t->worker->proxy->speakers, &service) != SPEAKER_SERVER;
+           protocol_hints_first_sender(&t->worker->proxy->protocol_hints, &service) !=
+               FIRST_SENDER_SERVER;
 }
 
 /* A caller that has had a response and has closed its socket misses nothing, however the endpoint
@@ -596,7 +597,7 @@ static enum tunnel_state on_relay(struct tunnel *t)
     if (t->is_guess && was_refused_there(t) && return_silent(t))
         return TUNNEL_OVER;
     if (!t->has_spoken)
-        note_speaker(t);
+        note_first_sender(t);
     if (!io_is_broken(&t->up) && !io_is_broken(&t->down))
         return t->down_ended && t->up_ended ? finish(t) : TUNNEL_RELAY;
     t->is_up_broken = io_is_broken(&t->up);

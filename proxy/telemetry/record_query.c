@@ -161,7 +161,7 @@ struct found {
     const struct record *record;
 };
 
-struct search {
+struct record_query_search {
     const struct record_query *query;
     struct arena arena;
     struct found *found;
@@ -170,7 +170,7 @@ struct search {
 
 static void add(void *arg, const struct record *r)
 {
-    struct search *s = arg;
+    struct record_query_search *s = arg;
     size_t bytes = record_bytes(r);
 
     if (!record_matches(r, s->query))
@@ -198,7 +198,8 @@ uint64_t record_query_cursor(const struct record_query *q, const struct recorder
 }
 
 /* Failures are kept longer, so a search by id continues among them. */
-static void search_one(struct search *s, const struct recorder *r, uint64_t from, uint64_t to)
+static void search_one(struct record_query_search *s, const struct recorder *r, uint64_t from,
+                       uint64_t to)
 {
     const struct record_query *q = s->query;
     uint64_t oldest = recorder_lost(r, 0);
@@ -220,7 +221,7 @@ static bool is_same(const struct record *a, const struct record *b)
 }
 
 /* A request that was waiting at the last scan may have ended since, and would appear twice. */
-static void drop_ended(struct search *s)
+static void drop_ended(struct record_query_search *s)
 {
     size_t kept = 0;
 
@@ -241,9 +242,10 @@ static void drop_ended(struct search *s)
 static size_t print_requests(const struct record_query *q, struct recorder *const *of, size_t count,
                              const uint64_t *to, bool with_paths, struct json_writer *w)
 {
-    struct search s = {.query = q,
-                       .found = mem_array(count * (RECORDS_KEPT + FAILURES_KEPT + WAITING_KEPT) + 1,
-                                          sizeof(*s.found))};
+    struct record_query_search s = {
+        .query = q,
+        .found =
+            mem_array(count * (RECORDS_KEPT + FAILURES_KEPT + WAITING_KEPT) + 1, sizeof(*s.found))};
     size_t shown;
 
     arena_init(&s.arena);

@@ -6,7 +6,7 @@
 #include "proxy/upstream/cluster.h"
 #include "proxy/upstream/outlier.h"
 
-struct search {
+struct cluster_health_search {
     struct arena arena;
     struct map found; /* name of a cluster -> struct cluster_health */
     int64_t now_ms;
@@ -22,7 +22,8 @@ static bool has_lasting_fault(const struct adaptive_record *r, int64_t now_ms)
 }
 
 /* `key`: "cluster\naddress". */
-static void add_block(struct search *s, struct str key, const struct endpoint_block *b)
+static void add_block(struct cluster_health_search *s, struct str key,
+                      const struct endpoint_block *b)
 {
     bool is_out = outlier_is_out(b, s->now_ms);
     bool is_lost = RELAXED_GET(b->reach.state) == REACH_LOST;
@@ -59,7 +60,7 @@ static void count_endpoints(struct cluster_table *t, struct cluster_health *h)
 void cluster_health(struct cluster_table *t, const struct snapshot *s, int64_t now_ms,
                     cluster_health_fn *fn, void *arg)
 {
-    struct search search = {.now_ms = now_ms};
+    struct cluster_health_search search = {.now_ms = now_ms};
     const struct map_entry *e;
 
     arena_init(&search.arena);

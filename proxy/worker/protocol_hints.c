@@ -6,7 +6,7 @@
 
 static atomic_uint_least64_t *slot_of(atomic_uint_least64_t *slots, uint64_t hash)
 {
-    return &slots[(hash >> 2) % SPEAKER_SLOTS];
+    return &slots[(hash >> 2) % PROTOCOL_HINTS_SLOTS];
 }
 
 /* 0 if the slot holds nothing for this hash. */
@@ -17,8 +17,9 @@ static unsigned value_of(uint64_t word, uint64_t hash)
 
 static unsigned get(const atomic_uint_least64_t *slots, uint64_t hash)
 {
-    return value_of(atomic_load_explicit(&slots[(hash >> 2) % SPEAKER_SLOTS], memory_order_relaxed),
-                    hash);
+    return value_of(
+        atomic_load_explicit(&slots[(hash >> 2) % PROTOCOL_HINTS_SLOTS], memory_order_relaxed),
+        hash);
 }
 
 static void set(atomic_uint_least64_t *slots, uint64_t hash, unsigned value)
@@ -28,14 +29,16 @@ static void set(atomic_uint_least64_t *slots, uint64_t hash, unsigned value)
                               memory_order_relaxed);
 }
 
-void speakers_note(struct speakers *s, const struct addr *service, enum speaker who)
+void protocol_hints_note(struct protocol_hints *s, const struct addr *service,
+                         enum first_sender who)
 {
     set(s->services, addr_hash(service), who);
 }
 
-enum speaker speakers_first(const struct speakers *s, const struct addr *service)
+enum first_sender protocol_hints_first_sender(const struct protocol_hints *s,
+                                              const struct addr *service)
 {
-    return (enum speaker)get(s->services, addr_hash(service));
+    return (enum first_sender)get(s->services, addr_hash(service));
 }
 
 static uint64_t hash_of_ip(const struct addr *a)
@@ -46,7 +49,8 @@ static uint64_t hash_of_ip(const struct addr *a)
     return addr_hash(&ip);
 }
 
-void speakers_note_caller(struct speakers *s, const struct addr *caller, enum caller_kind how)
+void protocol_hints_note_caller(struct protocol_hints *s, const struct addr *caller,
+                                enum caller_kind how)
 {
     uint64_t hash = hash_of_ip(caller);
 
@@ -55,16 +59,17 @@ void speakers_note_caller(struct speakers *s, const struct addr *caller, enum ca
 
 /* A TLS client sends its ClientHello at once, but it can be lost or delayed. If the client were
  * taken for plaintext, the server's greeting would break the handshake. */
-int64_t speakers_silence_ms(const struct speakers *s, const struct addr *service, bool is_tcp,
-                            const struct addr *caller)
+int64_t protocol_hints_silence_ms(const struct protocol_hints *s, const struct addr *service,
+                                  bool is_tcp, const struct addr *caller)
 {
     static const int64_t waits[] = {
         LIMIT_SILENT_MS, [CALLER_PLAIN] = LIMIT_SILENT_MS, [CALLER_MESH] = LIMIT_SILENT_MESH_MS,
         [CALLER_PLAIN | CALLER_MESH] = LIMIT_SILENT_MIXED_MS};
-    enum speaker first = is_tcp ? SPEAKER_SERVER : speakers_first(s, service);
-    int64_t wait = first == SPEAKER_UNKNOWN ? LIMIT_SILENT_UNKNOWN_MS : LIMIT_SILENT_PLAIN_MS;
+    enum first_sender first =
+        is_tcp ? FIRST_SENDER_SERVER : protocol_hints_first_sender(s, service);
+    int64_t wait = first == FIRST_SENDER_UNKNOWN ? LIMIT_SILENT_UNKNOWN_MS : LIMIT_SILENT_PLAIN_MS;
 
-    if (first == SPEAKER_CLIENT)
+    if (first == FIRST_SENDER_CLIENT)
         return 0;
     return caller ? MAX(wait, waits[get(s->callers, hash_of_ip(caller))]) : wait;
 }

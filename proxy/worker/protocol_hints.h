@@ -13,25 +13,28 @@
 
 #include "mesh/base/addr.h"
 
-enum speaker { SPEAKER_UNKNOWN, SPEAKER_CLIENT /* in HTTP */, SPEAKER_SERVER };
+enum first_sender { FIRST_SENDER_UNKNOWN, FIRST_SENDER_CLIENT /* in HTTP */, FIRST_SENDER_SERVER };
 enum caller_kind { CALLER_PLAIN = 1, CALLER_MESH = 2 }; /* an address may be both */
 
-#define SPEAKER_SLOTS 1024u
+#define PROTOCOL_HINTS_SLOTS 1024u
 
 /* Zeroed is empty. */
-struct speakers {
+struct protocol_hints {
     /* hash of the address, and 2 bits */
-    atomic_uint_least64_t services[SPEAKER_SLOTS], callers[SPEAKER_SLOTS];
+    atomic_uint_least64_t services[PROTOCOL_HINTS_SLOTS], callers[PROTOCOL_HINTS_SLOTS];
 };
 
 /* `service` is the address that clients dial; for a local service, only the port. */
-void speakers_note(struct speakers *s, const struct addr *service, enum speaker who);
-enum speaker speakers_first(const struct speakers *s, const struct addr *service);
+void protocol_hints_note(struct protocol_hints *s, const struct addr *service,
+                         enum first_sender who);
+enum first_sender protocol_hints_first_sender(const struct protocol_hints *s,
+                                              const struct addr *service);
 /* The port is ignored. */
-void speakers_note_caller(struct speakers *s, const struct addr *caller, enum caller_kind how);
+void protocol_hints_note_caller(struct protocol_hints *s, const struct addr *caller,
+                                enum caller_kind how);
 
 /* The time in milliseconds after which a silent client is assumed to wait for the server; 0: never.
  * `is_tcp`: the service is declared as not HTTP. `caller`: a client that may still start mutual
  * TLS, or NULL. */
-int64_t speakers_silence_ms(const struct speakers *s, const struct addr *service, bool is_tcp,
-                            const struct addr *caller);
+int64_t protocol_hints_silence_ms(const struct protocol_hints *s, const struct addr *service,
+                                  bool is_tcp, const struct addr *caller);

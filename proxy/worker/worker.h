@@ -150,7 +150,7 @@ struct proxy_shared {
     struct overload overload;
     struct callers callers;
     struct plaintext plaintext;
-    struct speakers speakers;
+    struct protocol_hints protocol_hints;
     struct draining *draining;
     struct revoked *revoked;        /* keys of ejected hosts */
     atomic_bool keeps_former_roots; /* see proxy_keep_former_roots */

@@ -321,6 +321,6 @@ int etcd_commit_closing(struct etcd_store *e, struct err *err)
     if (check_ready(e, err))
         return -1;
     p = etcd_propose(e, e->candidacy.term, e->sealed_last);
-    str_fit(p->last.heir, sizeof(p->last.heir), str_from(e->id));
+    str_fit(p->last.successor, sizeof(p->last.successor), str_from(e->id));
     return send_and_wait(e, err);
 }

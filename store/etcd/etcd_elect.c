@@ -249,7 +249,7 @@ static bool may_stand(const struct etcd_store *e)
 {
     const struct layout_summary *s = &e->summary;
 
-    if (e->options.is_held || e->copy.seq < e->witness.seq)
+    if (e->options.is_held || e->copy.seq < e->newest.seq)
         return false;
     return !etcd_has_won(e) && !e->proposal.is_open && !is_resting(e) && !e->write_fault.trouble &&
            is_oldest(e) && (!s->writer.lease || strcmp(s->writer.server.id, e->id) == 0);

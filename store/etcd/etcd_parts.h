@@ -2,8 +2,8 @@
  *
  * Flow: one step looks at all open calls. etcd_store.c reads the summary and keeps the role;
  *       etcd_follow.c brings the copy up to date; etcd_commit.c sends transactions and learns their
- *       outcome; etcd_elect.c keeps the lease and stands. etcd_move.c fills an empty prefix.
- *       etcd_set_back.c stops all servers when etcd has lost changes.
+ *       outcome; etcd_elect.c renews the lease and runs the election. etcd_move.c fills an empty
+ *       prefix. etcd_set_back.c stops all servers when etcd has lost changes.
  */
 #pragma once
 
@@ -79,7 +79,7 @@ struct candidacy {
 };
 
 /* The other server with the highest seq. */
-struct witness {
+struct newest_server {
     char name[256];
     int64_t seq;
     int64_t round; /* of the last read that began before it was heard */
@@ -123,7 +123,7 @@ struct etcd_store {
     struct proposal proposal;
     struct following following;
     struct candidacy candidacy;
-    struct witness witness;
+    struct newest_server newest;
 
     struct fault read_fault;  /* of the last summary */
     struct fault copy_fault;  /* until the copy advances */
@@ -161,7 +161,8 @@ int etcd_apply(struct etcd_store *e, const struct replica_change *change,
 
 int etcd_commit(struct store_engine *engine, const struct store_txn *t, struct store_result *out,
                 struct err *err);
-int etcd_commit_closing(struct etcd_store *e, struct err *err); /* names this server as the heir */
+int etcd_commit_closing(struct etcd_store *e,
+                        struct err *err); /* names this server as the successor */
 /* Begin the successor of the copy's last transaction. The caller adds to the request. */
 struct proposal *etcd_propose(struct etcd_store *e, uint64_t term, struct str sealed_last);
 void etcd_send_proposal(struct etcd_store *e);
@@ -170,9 +171,10 @@ void etcd_drop_proposal(struct etcd_store *e);
 
 /* ---- etcd_set_back.c ---- */
 
-bool etcd_lacks_witness(const struct etcd_store *e, const struct layout_summary *s);
-/* `keeper` is the name of a server that has what the summary lacks. */
-void etcd_mark_set_back(struct etcd_store *e, const struct layout_summary *s, const char *keeper);
+bool etcd_is_behind_newest(const struct etcd_store *e, const struct layout_summary *s);
+/* `newest_name` is the name of a server that has what the summary lacks. */
+void etcd_mark_set_back(struct etcd_store *e, const struct layout_summary *s,
+                        const char *newest_name);
 
 /* ---- etcd_elect.c ---- */
 

@@ -161,7 +161,7 @@ void etcd_update_role(struct etcd_store *e)
         return;
     role->is_stale =
         !etcd_is_sound(e) || !e->current_ms || etcd_now_ms() - e->current_ms > ETCD_STALE_MS;
-    role->is_writer = etcd_has_won(e) && !role->is_stale && !e->copy.heir[0];
+    role->is_writer = etcd_has_won(e) && !role->is_stale && !e->copy.successor[0];
     role->id = e->id;
     role->servers = e->servers;
     role->server_count = e->summary.live_count;
@@ -256,16 +256,16 @@ static void judge_history(struct etcd_store *e, const struct layout_summary *s)
             "which is at seq %lld. " RECOVERY,
             (long long)e->copy.seq);
         etcd_mark_set_back(e, s, e->options.name);
-    } else if (s->keeper || etcd_lacks_witness(e, s)) {
-        const char *keeper = s->keeper ? s->keeper : e->witness.name;
+    } else if (s->newest_name || etcd_is_behind_newest(e, s)) {
+        const char *newest_name = s->newest_name ? s->newest_name : e->newest.name;
 
         etcd_fault(f, ETCD_TROUBLE_SUPERSEDED,
                    "etcd was set back, and server %s has changes that etcd and this server lack, "
                    "so this one accepts no changes and no agents. Do not use its copy, whatever "
                    "its seq: run weft status on %s, and follow \"etcd is lost\" in the guide to "
                    "several servers",
-                   keeper, keeper);
-        etcd_mark_set_back(e, s, keeper);
+                   newest_name, newest_name);
+        etcd_mark_set_back(e, s, newest_name);
     } else {
         f->trouble = ETCD_TROUBLE_NONE;
         etcd_call_end(&e->marking);
@@ -382,7 +382,7 @@ static void close_mesh(struct etcd_store *e)
     struct err err;
 
     stop_calls(e);
-    if (strcmp(e->copy.heir, e->id) != 0)
+    if (strcmp(e->copy.successor, e->id) != 0)
         etcd_fault(&e->final_fault, ETCD_TROUBLE_CLOSED, "the mesh has left etcd");
     else if (replica_leave(e->store, &err))
         etcd_fault(&e->copy_fault, ETCD_TROUBLE_COPY, "the move from etcd cannot end: %s",
@@ -394,7 +394,7 @@ static void step(struct etcd_store *e)
     if (!store_is_shared(e->store))
         return;
     etcd_client_pulse(e->client);
-    if (!e->final_fault.trouble && !e->copy.heir[0]) {
+    if (!e->final_fault.trouble && !e->copy.successor[0]) {
         opening_step(e);
         read_step(e);
         etcd_proposal_step(e);
@@ -407,14 +407,14 @@ static void step(struct etcd_store *e)
         start_read(e);
         e->has_new_summary = false;
     }
-    if (e->copy.heir[0])
+    if (e->copy.successor[0])
         close_mesh(e);
     else if (e->final_fault.trouble)
         stop_calls(e);
     etcd_update_role(e);
 }
 
-/* One who is called may wait again, or end the wait of another. */
+/* Collect the due waits first: a callback may add or cancel waits. */
 static void end_waits(struct etcd_store *e, bool all)
 {
     bool is_alone = !store_is_shared(e->store);
@@ -571,7 +571,7 @@ void etcd_store_status(struct etcd_store *e, struct etcd_status *out)
 
     *out = e->counts;
     out->settings = &e->settings;
-    out->heir = e->copy.heir;
+    out->successor = e->copy.successor;
     out->current_ms = e->current_ms ? now - e->current_ms : -1;
     out->revision = MAX(e->revision, e->summary.revision);
     out->member_failures = etcd_client_failures(e->client);

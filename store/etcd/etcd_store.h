@@ -82,7 +82,7 @@ enum etcd_trouble {
 
 struct etcd_status {
     const struct etcd_settings *settings;
-    const char *heir; /* with ETCD_TROUBLE_CLOSED, the id of the server that goes on */
+    const char *successor; /* with ETCD_TROUBLE_CLOSED, the id of the server that goes on */
     enum etcd_trouble trouble;
     struct err why;     /* of the trouble, with its remedy */
     int64_t current_ms; /* how long ago the copy was last known to be current; -1: never */

@@ -15,7 +15,7 @@ enum {
     LAST_TERM,
     LAST_CHANGED,
     LAST_SUM,
-    LAST_HEIR
+    LAST_SUCCESSOR
 };
 enum { TERM_ID = 1, TERM_FIRST_SEQ };
 enum { SERVER_ID = 1, SERVER_NAME, SERVER_ADDRESS, SERVER_VERSION, SERVER_FORMAT, SERVER_RESTING };
@@ -172,7 +172,7 @@ void layout_write_last(const struct layout_last *last, struct buf *out)
     protobuf_uint(out, LAST_TERM, last->term);
     protobuf_uint(out, LAST_CHANGED, last->changed);
     protobuf_uint(out, LAST_SUM, last->sum);
-    protobuf_text(out, LAST_HEIR, str_from(last->heir));
+    protobuf_text(out, LAST_SUCCESSOR, str_from(last->successor));
 }
 
 bool layout_read_last(struct str plain, struct layout_last *out)
@@ -195,8 +195,8 @@ bool layout_read_last(struct str plain, struct layout_last *out)
             out->changed = p.number;
         else if (p.field == LAST_SUM)
             out->sum = p.number;
-        else if (p.field == LAST_HEIR)
-            str_fit(out->heir, sizeof(out->heir), p.text);
+        else if (p.field == LAST_SUCCESSOR)
+            str_fit(out->successor, sizeof(out->successor), p.text);
     }
     return !p.failed;
 }
@@ -319,32 +319,32 @@ static bool open_server(const struct layout *l, const struct etcd_kv *kv, struct
     return is_open;
 }
 
-void layout_put_set_back(const struct layout *l, const char *keeper, struct buf *txn)
+void layout_put_set_back(const struct layout *l, const char *newest_name, struct buf *txn)
 {
     struct buf plain;
     struct arena a;
 
     arena_init(&a);
     buf_init(&plain, VALUE_MAX);
-    protobuf_text(&plain, SERVER_NAME, str_from(keeper));
+    protobuf_text(&plain, SERVER_NAME, str_from(newest_name));
     (void)put_sealed(l, layout_key(l, LAYOUT_SET_BACK, STR_NONE, &a), &plain, 0, &a, txn);
     arena_done(&a);
 }
 
 static const char *open_set_back(const struct layout *l, const struct etcd_kv *kv, struct arena *a)
 {
-    const char *keeper = NULL;
+    const char *newest_name = NULL;
     struct buf plain;
 
     if (unseal(l, kv, &plain)) {
-        keeper = "";
+        newest_name = "";
         for (struct protobuf p = protobuf_read(buf_str(&plain)); protobuf_next(&p);) {
             if (p.field == SERVER_NAME)
-                keeper = arena_str(a, p.text).p;
+                newest_name = arena_str(a, p.text).p;
         }
     }
     buf_done(&plain);
-    return keeper;
+    return newest_name;
 }
 
 /* ---- the summary ---- */
@@ -368,7 +368,7 @@ void layout_read_summary(const struct layout *l, const struct etcd_reply *reply,
             out->moving = arena_str(a, kv->value);
         } else if (layout_is(l, kv->key, LAYOUT_SET_BACK)) {
             out->sealed_set_back = arena_str(a, kv->value);
-            out->keeper = open_set_back(l, kv, a);
+            out->newest_name = open_set_back(l, kv, a);
         } else if (layout_is(l, kv->key, LAYOUT_TERMS)) {
             open_terms(l, kv, out);
         } else if (layout_is_below(l, kv->key, LAYOUT_LIVE, &id)) {

@@ -62,11 +62,11 @@ uint64_t layout_row_sum(const struct layout *l, struct str key, int64_t mod_seq)
 struct layout_last {
     char epoch[TEXT_ULID_MAX]; /* "": none; a new copy is there */
     int64_t seq;
-    uint64_t id, previous_id; /* random */
-    uint64_t term;            /* random; the same for all transactions of one election */
-    uint64_t changed;         /* number of keys */
-    uint64_t sum;             /* of layout_row_sum over all rows */
-    char heir[LAYOUT_ID_MAX]; /* not "": the mesh has left etcd, and goes on at this server */
+    uint64_t id, previous_id;      /* random */
+    uint64_t term;                 /* random; the same for all transactions of one election */
+    uint64_t changed;              /* number of keys */
+    uint64_t sum;                  /* of layout_row_sum over all rows */
+    char successor[LAYOUT_ID_MAX]; /* not "": the mesh has left etcd, and goes on at this server */
 };
 
 void layout_write_last(const struct layout_last *last, struct buf *out);
@@ -96,7 +96,7 @@ void layout_put_terms(const struct layout *l, const struct layout_term *old, siz
 void layout_put_live(const struct layout *l, const struct layout_server *s, struct buf *txn);
 struct str layout_put_writer(const struct layout *l, const struct layout_server *s, struct arena *a,
                              struct buf *txn);
-void layout_put_set_back(const struct layout *l, const char *keeper, struct buf *txn);
+void layout_put_set_back(const struct layout *l, const char *newest_name, struct buf *txn);
 
 /* ---- the summary ---- */
 
@@ -105,7 +105,7 @@ struct layout_summary {
     struct str sealed_last, sealed_writer, moving; /* empty if absent */
     bool has_last;                                 /* it is there, and our key opens it */
     struct str sealed_set_back;
-    const char *keeper; /* the name in @set-back; NULL if that is absent, or not ours */
+    const char *newest_name; /* the name in @set-back; NULL if that is absent, or not ours */
     struct layout_last last;
     struct layout_term terms[LAYOUT_TERMS_MAX]; /* oldest first */
     size_t term_count;

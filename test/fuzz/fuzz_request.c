@@ -1,4 +1,4 @@
-/* Lines with a path, a host, a method and header fields: the search for tokens and the readings of
+/* Lines with a path, a host, a method and header fields: the search for tokens and the variants of
  * each value stay within the request, and a request with a token that is not valid never passes. */
 #include <stdlib.h>
 
@@ -40,11 +40,11 @@ static void check_tokens(struct http_head *h)
     authentication_done(&result);
 }
 
-static void check_readings(const struct stream_info *s, enum attribute id, struct str value)
+static void check_variants(const struct stream_info *s, enum attribute id, struct str value)
 {
     const struct attribute_ref a = {.id = id};
 
-    for (const struct reading *r = readings_of(s, &a, value); r; r = r->next) {
+    for (const struct variant *r = variants_of(s, &a, value); r; r = r->next) {
         if (str_eq(r->text, value) || r->text.n > 3 * value.n + STR_UINT_MAX)
             abort();
     }
@@ -70,9 +70,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (str_starts(h->path, STR("/")) && path_normalise(PATH_BASE, h->path, &arena, &normal) &&
         str_find(http_path_only(normal), STR("/..;"), &at))
         abort();
-    check_readings(&s, ATTRIBUTE_REQUEST_URL_PATH, http_path_only(h->path));
-    check_readings(&s, ATTRIBUTE_REQUEST_HOST, h->authority);
-    check_readings(&s, ATTRIBUTE_REQUEST_METHOD, h->method);
+    check_variants(&s, ATTRIBUTE_REQUEST_URL_PATH, http_path_only(h->path));
+    check_variants(&s, ATTRIBUTE_REQUEST_HOST, h->authority);
+    check_variants(&s, ATTRIBUTE_REQUEST_METHOD, h->method);
     check_tokens(h);
     arena_done(&arena);
     return 0;

@@ -12,7 +12,7 @@
 #define SYSCTL4 "/proc/sys/net/bridge/bridge-nf-call-iptables"
 #define SYSCTL6 "/proc/sys/net/bridge/bridge-nf-call-ip6tables"
 
-struct search {
+struct bridges_search {
     struct bridges *found;
     bool filters_all; /* else each bridge has a switch of its own */
     /* Of the link that is being read. */
@@ -23,7 +23,7 @@ struct search {
 static int on_option(const struct nlattr *attr, void *arg)
 {
     uint16_t type = nl_type(attr);
-    struct search *s = arg;
+    struct bridges_search *s = arg;
 
     if (type == IFLA_BR_NF_CALL_IPTABLES || type == IFLA_BR_NF_CALL_IP6TABLES)
         s->is_filtered |= nl_u8(attr) != 0;
@@ -32,7 +32,7 @@ static int on_option(const struct nlattr *attr, void *arg)
 
 static int on_link_info(const struct nlattr *attr, void *arg)
 {
-    struct search *s = arg;
+    struct bridges_search *s = arg;
 
     if (nl_type(attr) == IFLA_INFO_KIND)
         s->is_bridge = strcmp(nl_text(attr), "bridge") == 0;
@@ -43,7 +43,7 @@ static int on_link_info(const struct nlattr *attr, void *arg)
 
 static int on_attribute(const struct nlattr *attr, void *arg)
 {
-    struct search *s = arg;
+    struct bridges_search *s = arg;
 
     if (nl_type(attr) == IFLA_IFNAME)
         s->name = nl_text(attr);
@@ -60,10 +60,10 @@ static bool fits_into_rules(const char *name)
 
 static int on_link(const struct nlmsghdr *h, void *arg)
 {
-    struct search *s = arg;
+    struct bridges_search *s = arg;
     struct bridges *found = s->found;
 
-    *s = (struct search){found, s->filters_all, .is_filtered = s->filters_all};
+    *s = (struct bridges_search){found, s->filters_all, .is_filtered = s->filters_all};
     if (h->nlmsg_type != RTM_NEWLINK ||
         nl_each_attribute(h, sizeof(struct ifinfomsg), on_attribute, s) != NL_MORE)
         return NL_MORE;
@@ -74,7 +74,7 @@ static int on_link(const struct nlmsghdr *h, void *arg)
 }
 
 /* The kernel leaves out links of other kinds, of which a host with containers has thousands. */
-static int list_bridges(int kernel, struct search *s)
+static int list_bridges(int kernel, struct bridges_search *s)
 {
     _Alignas(struct nlmsghdr) char room[128];
     struct nlmsghdr *h = nl_begin(room);
@@ -97,7 +97,7 @@ static int compare_names(const void *a, const void *b)
 int bridges_find_filtered(struct bridges *out, struct err *err)
 {
     struct bridges found = {0};
-    struct search s = {.found = &found};
+    struct bridges_search s = {.found = &found};
     int kernel, rc = 0;
 
     if (!file_exists(SYSCTL4)) { /* the module is not loaded */

@@ -121,7 +121,7 @@ struct capture_inbound *inbound_ports_list(const struct agent_state *a, const st
 
 /* ---- applications that stay reachable ---- */
 
-struct search {
+struct inbound_ports_search {
     const struct snapshot *snapshot;
     uint16_t port;
     struct addr found; /* family 0: none */
@@ -129,7 +129,7 @@ struct search {
 
 static void note_listener(const struct sockdiag_socket *s, void *arg)
 {
-    struct search *search = arg;
+    struct inbound_ports_search *search = arg;
 
     if (s->local.port != search->port || addr_is_loopback(&s->local))
         return;
@@ -145,7 +145,7 @@ static void note_listener(const struct sockdiag_socket *s, void *arg)
 
 struct addr inbound_port_listener(const struct agent_state *a, uint16_t port)
 {
-    struct search search = {.snapshot = a->snapshot, .port = port};
+    struct inbound_ports_search search = {.snapshot = a->snapshot, .port = port};
     struct sockdiag table = {0};
     struct err err;
 

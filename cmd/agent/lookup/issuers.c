@@ -61,7 +61,7 @@ struct issuers {
 /* ---- addresses ---- */
 
 /* A name of the mesh is reached by its virtual address, through this host's own proxy. */
-struct search {
+struct issuers_search {
     struct str host;
     bool has_proxy; /* which is the way to the hosts of ServiceEntries */
     struct addr found;
@@ -69,7 +69,7 @@ struct search {
 
 static void compare_name(void *arg, const struct compile_name *n)
 {
-    struct search *s = arg;
+    struct issuers_search *s = arg;
 
     if (s->has_proxy && n->is_external)
         return;
@@ -79,7 +79,8 @@ static void compare_name(void *arg, const struct compile_name *n)
 
 static struct addr find_in_mesh(const struct issuers *s, const char *server, bool has_proxy)
 {
-    struct search search = {.host = http_host_name(str_from(server)), .has_proxy = has_proxy};
+    struct issuers_search search = {.host = http_host_name(str_from(server)),
+                                    .has_proxy = has_proxy};
     uint64_t port;
 
     if (s->agent->settings.capture)

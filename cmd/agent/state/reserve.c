@@ -182,7 +182,7 @@ static void borrow_overdue(struct reserve *r)
     if (next_ms != INT64_MAX)
         timer_set(&r->borrow_timer, next_ms);
     if (overdue.count > 0 && borrow(r, &overdue))
-        agent_notify(a, AGENT_LOAN_CHANGED);
+        agent_notify(a, AGENT_FALLBACK_CHANGED);
     map_done(&overdue);
 }
 
@@ -216,7 +216,7 @@ bool reserve_complete(const struct reserve *r, const struct resources *held, str
     return true;
 }
 
-void reserve_end_loan(struct reserve *r)
+void reserve_end_fallback(struct reserve *r)
 {
     if (!r)
         return;

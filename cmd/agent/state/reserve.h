@@ -4,7 +4,7 @@
  * Flow:      the server sends a new reserve some time after each change. If a subscription cannot
  *            be sent, or is not answered within RESERVE_WAIT_MS, the resources of that service are
  *            borrowed from the reserve, and the agent compiles them with those that it holds. The
- *            next commit of a server ends the loan.
+ *            next commit of a server ends the fallback.
  * Storage:   reserve.txt has the epoch in its first line, and then a line for each service: its
  *            key, a blank, and its resources as a JSON object. Only borrowed lines stay in memory.
  * Errors:    without a usable line, calls to the service wait for a server.
@@ -32,6 +32,6 @@ void reserve_need(struct reserve *r, struct str key);
  * none. Otherwise `out` is a copy of `held` with them, which the caller releases. */
 bool reserve_complete(const struct reserve *r, const struct resources *held, struct resources *out);
 /* The agent has compiled a configuration without the borrowed resources. */
-void reserve_end_loan(struct reserve *r);
+void reserve_end_fallback(struct reserve *r);
 /* Write the keys of the services whose rules are borrowed. */
 void reserve_json(const struct reserve *r, struct json_writer *w, const char *name);

@@ -25,7 +25,7 @@ struct uplink;
 
 enum agent_event {
     AGENT_INPUTS_CHANGED,     /* an input of the compiler, such as the keys of an issuer */
-    AGENT_LOAN_CHANGED,       /* the resources that are borrowed from the reserve */
+    AGENT_FALLBACK_CHANGED,   /* the resources that are borrowed from the reserve */
     AGENT_REFUSALS_CHANGED,   /* the services that are refused, or whose rules are not known */
     AGENT_CAPTURE_CHANGED,    /* an input of the capture rules, such as a bridge */
     AGENT_DRAINS_CHANGED,     /* the set of drained services */

@@ -12,7 +12,7 @@
 struct api {
     struct server_state *server;
     struct forwarding *forwarding;
-    struct census_route *census_route;
+    struct peer_query_route *peer_query_route;
     struct change_log *change_log;
     struct change_queue *changes;
     struct watches *watches;
@@ -53,7 +53,7 @@ struct api_route {
     unsigned status;                   /* of success; 0: 200 */
     const char *media_type;            /* of success; NULL: JSON */
     enum api_place place;
-    unsigned census; /* the topics on which the other servers are asked first (census.h) */
+    unsigned peer_query; /* the topics on which the other servers are asked first (peer_query.h) */
     bool filters; /* it leaves out other namespaces for a caller who reads only its own */
 };
 extern const struct api_route api_routes[];
@@ -67,7 +67,7 @@ struct api_call {
     struct str params[4]; /* segments of the path */
     size_t param_count;
     struct api_caller caller;
-    struct census *census; /* NULL: none was needed */
+    struct peer_query *peer_query; /* NULL: none was needed */
     bool waited;        /* a list request that was parked is answered now */
     /* The documents whose secrets the response shows: the first names, and how many there are. */
     struct str secrets;

@@ -63,8 +63,8 @@ static void abandon(struct change_request *q)
     if (q->state == REQUEST_ASKING)
         question_cancel(q->question);
     if (q->state == REQUEST_GATHERING) {
-        census_unref(q->response->call.census);
-        q->response->call.census = NULL;
+        peer_query_unref(q->response->call.peer_query);
+        q->response->call.peer_query = NULL;
     }
     if (q->state == REQUEST_QUEUED)
         change_queue_cancel(q->response->call.api->changes, &q->job);
@@ -250,22 +250,22 @@ static bool examine(struct change *x)
 static void on_gathered(void *arg)
 {
     struct change_request *q = arg;
-    struct census *census = q->response->call.census;
+    struct peer_query *peer_query = q->response->call.peer_query;
 
     q->state = REQUEST_QUEUED;
-    q->impact.census = census;
-    q->job.change.plaintext = census_rows(census, CENSUS_PLAINTEXT);
+    q->impact.peer_query = peer_query;
+    q->job.change.plaintext = peer_query_rows(peer_query, PEER_QUERY_PLAINTEXT);
     q->job.change.examine = examine;
     change_queue_add(q->response->call.api->changes, &q->job);
 }
 
 static unsigned topics_of(const struct change_request *q)
 {
-    unsigned topics = change_may_refuse_callers(&q->job.change) ? CENSUS_PLAINTEXT : 0;
+    unsigned topics = change_may_refuse_callers(&q->job.change) ? PEER_QUERY_PLAINTEXT : 0;
 
     if (q->job.change.findings.errors)
         return 0;
-    return q->impact.scope == IMPACT_ALL_HOSTS ? topics | CENSUS_VIEWERS : topics;
+    return q->impact.scope == IMPACT_ALL_HOSTS ? topics | PEER_QUERY_VIEWERS : topics;
 }
 
 /* The other servers, too, are asked before the change takes its turn. */
@@ -274,8 +274,8 @@ static void enqueue(struct change_request *q)
     struct api_call *c = &q->response->call;
 
     q->state = REQUEST_GATHERING;
-    c->census = census_start(c->api, topics_of(q), STR_NONE, on_gathered, q);
-    if (!c->census)
+    c->peer_query = peer_query_start(c->api, topics_of(q), STR_NONE, on_gathered, q);
+    if (!c->peer_query)
         on_gathered(q);
 }
 
@@ -438,8 +438,8 @@ static void start_reader(struct change_request *q)
     q->body = arena_str(&c->arena, q->body);
     q->type = arena_str(&c->arena, q->type);
     q->file = arena_str(&c->arena, q->file);
-    census_unref(c->census);
-    c->census = NULL;
+    peer_query_unref(c->peer_query);
+    c->peer_query = NULL;
     q->state = REQUEST_READING;
     q->reader = offload_start(c->server->loop, &job, 0, on_read, q);
 }

@@ -57,7 +57,7 @@ static void write_services(struct json_writer *w, const struct registry *reg, st
 }
 
 /* A stale server cannot know whether its agents have the newest state. */
-static void write_state_elsewhere(const struct census_host *there, struct json_writer *w)
+static void write_state_elsewhere(const struct peer_query_host *there, struct json_writer *w)
 {
     for (const struct node *n = there->state ? there->state->first : NULL; n; n = n->next) {
         if (there->is_server_stale && str_eq(n->key, STR("inSync"))) {
@@ -84,7 +84,7 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
     const struct server_state *s = c->server;
     const struct session *x = session_of(s, h->id);
     const struct envoy *envoy = envoy_of(c->api->envoys, h->id);
-    const struct census_host *there = census_host(c->census, h->id);
+    const struct peer_query_host *there = peer_query_host(c->peer_query, h->id);
 
     json_str(w, "id", h->id);
     json_str(w, "name", h->name);
@@ -97,7 +97,7 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
     json_bool(w, "connected", x || envoy || there);
     json_flag(w, "unknown",
               h->state == REGISTRY_ACTIVE && !x && !envoy && !there &&
-                  census_is_partial(c->census));
+                  peer_query_is_partial(c->peer_query));
     json_flag(w, "awaited",
               h->state == REGISTRY_ACTIVE && !there && presence_is_awaited(s->presences, h->id));
     if (there)

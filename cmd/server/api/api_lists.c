@@ -35,7 +35,7 @@ static void write_host(struct api_slices *l, size_t i)
     hosts->totals.hosts++;
     hosts->totals.away += h->state == REGISTRY_ACTIVE && !session_of(s, h->id) &&
                           !envoy_of(l->call.api->envoys, h->id) &&
-                          !census_host(l->call.census, h->id);
+                          !peer_query_host(l->call.peer_query, h->id);
 }
 
 static void end_hosts(struct api_slices *l)
@@ -43,7 +43,7 @@ static void end_hosts(struct api_slices *l)
     const struct host_list *hosts = l->items;
 
     json_end(&l->call.writer);
-    census_write_silent(l->call.census, &l->call.writer);
+    peer_query_write_silent(l->call.peer_query, &l->call.writer);
     if (hosts->end)
         hosts->end(&l->call, &hosts->totals, &l->call.writer);
     api_end(&l->call, 200);

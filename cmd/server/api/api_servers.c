@@ -26,13 +26,13 @@ const char *server_condition_name(enum server_condition condition)
 }
 
 enum server_condition server_condition(const struct server_state *s, const struct peer_server *x,
-                                       const struct census *census)
+                                       const struct peer_query *peer_query)
 {
-    if (!x->is_reachable || census_silence(census, x->id))
+    if (!x->is_reachable || peer_query_silence(peer_query, x->id))
         return x->is_live ? SERVER_UNREACHABLE : SERVER_DOWN;
-    if (x->is_self ? store_is_stale(s->store) : x->standing.is_stale)
+    if (x->is_self ? store_is_stale(s->store) : x->status.is_stale)
         return SERVER_STALE;
-    return x->standing.is_cut_off ? SERVER_CUT_OFF : SERVER_UP;
+    return x->status.is_cut_off ? SERVER_CUT_OFF : SERVER_UP;
 }
 
 static const char *why_silent(const struct peer_server *x)
@@ -58,7 +58,7 @@ void api_write_servers(const struct api_call *c, struct json_writer *w)
     qsort(all, count, sizeof(const struct peer_server *), by_name);
     for (size_t i = 0; i < count; i++) {
         const struct peer_server *x = all[i];
-        enum server_condition condition = server_condition(s, x, c->census);
+        enum server_condition condition = server_condition(s, x, c->peer_query);
 
         json_object(w, NULL);
         json_str(w, "id", x->id);
@@ -74,7 +74,7 @@ void api_write_servers(const struct api_call *c, struct json_writer *w)
         else
             json_uint(w, "sessions",
                       x->is_self ? sessions_count(s) + envoys_count(c->api->envoys)
-                                 : x->standing.sessions);
+                                 : x->status.sessions);
         json_end(w);
     }
 }
@@ -126,7 +126,8 @@ size_t hosts_with_one_server(const struct api *api)
 
 /* ---- problems ---- */
 
-void api_servers_problems(const struct api *api, const struct census *census, struct problems *p)
+void api_servers_problems(const struct api *api, const struct peer_query *peer_query,
+                          struct problems *p)
 {
     const struct server_state *s = api->server;
     bool has_writer = false;
@@ -135,7 +136,7 @@ void api_servers_problems(const struct api *api, const struct census *census, st
         return;
     for (size_t i = 0; i < peers_count(s->peers); i++) {
         const struct peer_server *x = peers_at(s->peers, i);
-        enum server_condition condition = server_condition(s, x, census);
+        enum server_condition condition = server_condition(s, x, peer_query);
 
         has_writer |= x->is_writer;
         if (condition == SERVER_DOWN)
@@ -183,7 +184,7 @@ static const struct peer_server *find_server(const struct peers *peers, struct s
 static bool is_stranded(const struct api_call *c, const struct registry_host *h, struct str leaving)
 {
     const struct server_state *s = c->server;
-    const struct census_host *there = census_host(c->census, h->id);
+    const struct peer_query_host *there = peer_query_host(c->peer_query, h->id);
     const struct session *x = session_of(s, h->id);
     struct str at = there ? there->server_id : leaving;
 
@@ -208,7 +209,7 @@ static bool joined_with_self(const struct peers *peers, const struct registry_ho
 
 static bool misses_self(const struct api_call *c, const struct registry_host *h)
 {
-    const struct census_host *there = census_host(c->census, h->id);
+    const struct peer_query_host *there = peer_query_host(c->peer_query, h->id);
 
     if (there ? there->learns_servers
               : session_of(c->server, h->id) || envoy_of(c->api->envoys, h->id))
@@ -252,7 +253,7 @@ static int check_successor(const struct api_call *c, const struct peer_server *l
     for (size_t i = 0; i < peers_count(peers); i++) {
         const struct peer_server *x = peers_at(peers, i);
 
-        if (x != leaving && server_condition(c->server, x, c->census) == SERVER_UP)
+        if (x != leaving && server_condition(c->server, x, c->peer_query) == SERVER_UP)
             return 0;
     }
     return err_set(err, ERR_CONFLICT, "%.*s is the only server that is up, and cannot be removed",

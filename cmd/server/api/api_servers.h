@@ -17,13 +17,15 @@ enum server_condition {
 };
 
 const char *server_condition_name(enum server_condition condition);
-/* `census` may be NULL. */
+/* `peer_query` may be NULL. */
 enum server_condition server_condition(const struct server_state *s, const struct peer_server *x,
-                                       const struct census *census);
+                                       const struct peer_query *peer_query);
 /* Write the servers as the elements of an open array. */
 void api_write_servers(const struct api_call *c, struct json_writer *w);
-void api_servers_problems(const struct api *api, const struct census *census, struct problems *p);
-/* ERR_CONFLICT if hosts may not find this server once it is the only one. Needs CENSUS_CONNECTED.
+void api_servers_problems(const struct api *api, const struct peer_query *peer_query,
+                          struct problems *p);
+/* ERR_CONFLICT if hosts may not find this server once it is the only one. Needs
+ * PEER_QUERY_CONNECTED.
  */
 int api_check_going_alone(struct api_call *c, struct err *err);
 

@@ -8,7 +8,7 @@
 
 void api_slices_destroy(struct api_slices *l)
 {
-    census_unref(l->call.census);
+    peer_query_unref(l->call.peer_query);
     arena_done(&l->call.arena);
     buf_done(&l->call.out);
     mem_free(l);
@@ -64,7 +64,7 @@ struct api_slices *api_slices_new(const struct api_call *c)
     struct api_slices *l = MEM_NEW(struct api_slices);
 
     l->call = (struct api_call){.api = c->api, .server = c->server, .r = c->r, .caller = c->caller};
-    l->call.census = census_ref(c->census);
+    l->call.peer_query = peer_query_ref(c->peer_query);
     arena_init(&l->call.arena);
     l->call.caller.namespaces = arena_str(&l->call.arena, c->caller.namespaces);
     buf_init(&l->call.out, LIMIT_APPLY_BYTES);

@@ -38,5 +38,5 @@ struct api_slices *api_slices_new(const struct api_call *c);
 void api_slices_run(struct api_slices *l, api_item_fn *write, api_end_fn *end);
 /* Give up before responding in another way. `l` stays valid until the end of the turn. */
 void api_slices_free(struct api_slices *l);
-/* Free one that has never run and has no census, at once and on any thread. */
+/* Free one that has never run and has no query of the other servers, at once and on any thread. */
 void api_slices_destroy(struct api_slices *l);

@@ -22,8 +22,8 @@ static void write_problems(const struct api_call *c, struct json_writer *w)
     struct problems p = {0};
 
     server_problems(c->api, &p);
-    api_servers_problems(c->api, c->census, &p);
-    census_add_problems(c->census, &p);
+    api_servers_problems(c->api, c->peer_query, &p);
+    peer_query_add_problems(c->peer_query, &p);
     json_strs(w, "problems", p.problems.items, p.problems.count);
     json_strs(w, "problemCodes", p.problems.codes, p.problems.count);
     json_strs(w, "notes", p.notes.items, p.notes.count);
@@ -48,7 +48,8 @@ static struct json_writer *begin_status(struct api_call *c)
     json_uint(w, "services", publish_catalog(s->publish)->service_count);
     json_uint(w, "objects", revision_head(s->revisions)->objects.count);
     json_uint(w, "connected",
-              sessions_count(s) + envoys_count(c->api->envoys) + census_host_count(c->census));
+              sessions_count(s) + envoys_count(c->api->envoys) +
+                  peer_query_host_count(c->peer_query));
     json_time(w, "certificateNotAfter", creds_not_after_ms(s->creds));
     if (store_is_shared(s->store)) {
         json_array(w, "servers");

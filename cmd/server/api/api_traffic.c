@@ -90,10 +90,10 @@ void api_requests(struct api_call *c)
 
 void api_list_callers(struct api_call *c)
 {
-    const struct elsewhere elsewhere = census_rows(c->census, CENSUS_CALLERS);
+    const struct elsewhere elsewhere = peer_query_rows(c->peer_query, PEER_QUERY_CALLERS);
 
     member_callers_list(c->api->member_callers, &elsewhere, &c->arena, api_begin_list(c));
     json_end(&c->writer);
-    census_write_silent(c->census, &c->writer);
+    peer_query_write_silent(c->peer_query, &c->writer);
     api_end(c, 200);
 }

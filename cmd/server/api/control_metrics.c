@@ -260,7 +260,7 @@ static void reply_targets(const struct server_state *s, struct serve_request *r)
 struct targets_request {
     struct server_state *server;
     struct serve_request *r;
-    struct census *census;
+    struct peer_query *peer_query;
 };
 
 static void drop_targets_request(struct serve_request *r)
@@ -268,7 +268,7 @@ static void drop_targets_request(struct serve_request *r)
     struct targets_request *q = r->user;
 
     r->on_gone = NULL;
-    census_unref(q->census);
+    peer_query_unref(q->peer_query);
     mem_free(q);
 }
 
@@ -276,7 +276,7 @@ static void drop_targets_request(struct serve_request *r)
 static void on_targets(void *arg)
 {
     const struct targets_request *q = arg;
-    const struct elsewhere elsewhere = census_rows(q->census, CENSUS_TARGETS);
+    const struct elsewhere elsewhere = peer_query_rows(q->peer_query, PEER_QUERY_TARGETS);
     struct server_state *s = q->server;
     struct serve_request *r = q->r;
 
@@ -300,8 +300,8 @@ static void gather_targets(const struct api *api, struct serve_request *r)
     *q = (struct targets_request){.server = api->server, .r = r};
     r->user = q;
     r->on_gone = drop_targets_request;
-    q->census = census_start(api, CENSUS_TARGETS, STR_NONE, on_targets, q);
-    if (!q->census)
+    q->peer_query = peer_query_start(api, PEER_QUERY_TARGETS, STR_NONE, on_targets, q);
+    if (!q->peer_query)
         on_targets(q);
 }
 

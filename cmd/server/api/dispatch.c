@@ -222,7 +222,7 @@ void api_dispatch(struct serve_request *r)
         forward_request(&c);
     else if (read_limits(&c) && !reply_unknown_query(r, c.route->query ? c.route->query : none) &&
              decode_params(&c))
-        census_run(&c);
+        peer_query_run(&c);
     buf_done(&c.out);
     arena_done(&c.arena);
     buf_done(&allowed);

@@ -74,9 +74,9 @@ static void add_side(struct impact *m, struct server_state *s, const struct chan
 
 /* ---- hosts ---- */
 
-static const struct census_host *agent_elsewhere(const struct impact *m, struct str host_id)
+static const struct peer_query_host *agent_elsewhere(const struct impact *m, struct str host_id)
 {
-    const struct census_host *there = census_host(m->census, host_id);
+    const struct peer_query_host *there = peer_query_host(m->peer_query, host_id);
 
     return there && !there->is_envoy ? there : NULL;
 }
@@ -124,7 +124,7 @@ static struct viewer guess_viewer(const struct impact *m, const struct server_st
                            .subscriptions = &m->all_services};
 }
 
-static void refine_viewer(const struct census_host *there, struct map *subscriptions,
+static void refine_viewer(const struct peer_query_host *there, struct map *subscriptions,
                           struct viewer *v)
 {
     for (const struct node *n = there->subscriptions ? there->subscriptions->first : NULL; n;
@@ -138,7 +138,7 @@ static void refine_viewer(const struct census_host *there, struct map *subscript
 static bool is_concerned(const struct impact *m, const struct server_state *s,
                          const struct registry_host *h)
 {
-    const struct census_host *there = agent_elsewhere(m, h->id);
+    const struct peer_query_host *there = agent_elsewhere(m, h->id);
     const struct session *session = there ? NULL : session_of(s, h->id);
     struct map subscriptions;
     struct resource_sum sums[SIDES];

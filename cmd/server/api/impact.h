@@ -28,8 +28,8 @@ struct impact {
     enum impact_scope scope;
     const struct node *calls; /* the agents' response about kinds of calls; NULL: none are judged */
     bool shows_paths;
-    const struct api_caller *reader; /* only the hosts that it may read are examined */
-    const struct census *census;     /* of the hosts at other servers; may be NULL */
+    const struct api_caller *reader;     /* only the hosts that it may read are examined */
+    const struct peer_query *peer_query; /* of the hosts at other servers; may be NULL */
     /* private */
     struct forecast_side *sides; /* before and after; NULL until they are needed */
     size_t side_count;

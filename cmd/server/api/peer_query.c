@@ -16,16 +16,17 @@
 
 #define ROUTE          "census"
 #define QUESTION_BYTES 4096u
-#define HOST_TOPICS    (CENSUS_CONNECTED | CENSUS_STATES | CENSUS_VIEWERS)
+#define HOST_TOPICS    (PEER_QUERY_CONNECTED | PEER_QUERY_STATES | PEER_QUERY_VIEWERS)
 
 /* Topics travel as the names of the members that answer them. */
 static const struct {
-    enum census_topic topic;
+    enum peer_query_topic topic;
     const char *name;
 } topic_names[] = {
-    {CENSUS_CONNECTED, "hosts"},   {CENSUS_STATES, "state"},    {CENSUS_VIEWERS, "subscriptions"},
-    {CENSUS_PROBLEMS, "problems"}, {CENSUS_CALLERS, "callers"}, {CENSUS_PLAINTEXT, "plaintext"},
-    {CENSUS_TARGETS, "targets"},
+    {PEER_QUERY_CONNECTED, "hosts"},       {PEER_QUERY_STATES, "state"},
+    {PEER_QUERY_VIEWERS, "subscriptions"}, {PEER_QUERY_PROBLEMS, "problems"},
+    {PEER_QUERY_CALLERS, "callers"},       {PEER_QUERY_PLAINTEXT, "plaintext"},
+    {PEER_QUERY_TARGETS, "targets"},
 };
 
 static const struct node *first_of(const struct node *object, const char *list)
@@ -37,7 +38,7 @@ static const struct node *first_of(const struct node *object, const char *list)
 
 /* ---- answering ---- */
 
-struct census_route {
+struct peer_query_route {
     struct peer_route route;
 };
 
@@ -50,7 +51,7 @@ static void write_session(const struct session *x, unsigned topics, struct json_
     json_int(w, "sinceMs", session_since_ms(x));
     json_flag(w, "learnsServers", session_has_feature(x, FEATURE_SERVERS));
     json_flag(w, "lacksExtensions", viewer.lacks_extensions);
-    if (!(topics & CENSUS_VIEWERS))
+    if (!(topics & PEER_QUERY_VIEWERS))
         return;
     json_array(w, "subscriptions");
     for (size_t i = 0; (e = map_each(viewer.subscriptions, &i));)
@@ -70,7 +71,7 @@ static void write_host(const struct api *api, struct str id, unsigned topics, st
     json_flag(w, "envoy", envoy);
     if (x)
         write_session(x, topics, w);
-    if (topics & CENSUS_STATES) {
+    if (topics & PEER_QUERY_STATES) {
         json_object(w, "state");
         if (x)
             session_json(x, w);
@@ -136,13 +137,13 @@ static void write_answer(const struct api *api, const struct node *question, str
     json_flag(w, "stale", store_is_stale(api->server->store));
     if (topics & HOST_TOPICS)
         write_hosts(api, node_text(question, "only"), topics, w);
-    if (topics & CENSUS_PROBLEMS)
+    if (topics & PEER_QUERY_PROBLEMS)
         write_problems(api, w);
-    if (topics & CENSUS_CALLERS)
+    if (topics & PEER_QUERY_CALLERS)
         member_callers_export(api->member_callers, w, "callers");
-    if (topics & CENSUS_PLAINTEXT)
+    if (topics & PEER_QUERY_PLAINTEXT)
         plain_callers_export(api->plain_callers, w, "plaintext");
-    if (topics & CENSUS_TARGETS)
+    if (topics & PEER_QUERY_TARGETS)
         write_targets(api->server, w);
     json_end(w);
 }
@@ -167,16 +168,16 @@ static void on_question(struct peer_request *r)
     arena_done(&a);
 }
 
-struct census_route *census_route_new(struct api *api)
+struct peer_query_route *peer_query_route_new(struct api *api)
 {
-    struct census_route *r = MEM_NEW(struct census_route);
+    struct peer_query_route *r = MEM_NEW(struct peer_query_route);
 
     r->route = (struct peer_route){.name = ROUTE, .run = on_question, .owner = api};
     peers_add_route(api->server->peers, &r->route);
     return r;
 }
 
-void census_route_free(struct census_route *r)
+void peer_query_route_free(struct peer_query_route *r)
 {
     if (!r)
         return;
@@ -186,42 +187,43 @@ void census_route_free(struct census_route *r)
 
 /* ---- asking ---- */
 
-struct census_answer {
+struct peer_query_answer {
     struct str id, name;
     const struct node *root; /* NULL: the server is silent */
     const char *silence;
 };
 
-struct census {
+struct peer_query {
     unsigned refs;
     const struct server_state *server;
     struct peer_call *call;
     void (*done)(void *arg);
     void *arg;
     struct arena arena;
-    struct census_answer *answers;
+    struct peer_query_answer *answers;
     size_t count;
-    struct map hosts; /* id -> struct census_host * */
+    struct map hosts; /* id -> struct peer_query_host * */
     bool is_partial;
 };
 
 /* The server that a host has left may notice that only after a while. */
-static void take_host(struct census *c, const struct census_answer *from, const struct node *row)
+static void take_host(struct peer_query *c, const struct peer_query_answer *from,
+                      const struct node *row)
 {
     struct str id = node_text(row, "host");
-    const struct census_host *rival = map_get(&c->hosts, id);
+    const struct peer_query_host *rival = map_get(&c->hosts, id);
     const struct session *here = session_of(c->server, id);
-    struct census_host *h = ARENA_NEW(&c->arena, struct census_host);
+    struct peer_query_host *h = ARENA_NEW(&c->arena, struct peer_query_host);
 
-    *h = (struct census_host){.server_id = from->id,
-                              .server_name = from->name,
-                              .is_server_stale = node_is_true(from->root, "stale"),
-                              .network = node_text(row, "network"),
-                              .is_envoy = node_is_true(row, "envoy"),
-                              .learns_servers = node_is_true(row, "learnsServers"),
-                              .lacks_extensions = node_is_true(row, "lacksExtensions"),
-                              .state = node_get(row, STR("state")),
-                              .subscriptions = node_get(row, STR("subscriptions"))};
+    *h = (struct peer_query_host){.server_id = from->id,
+                                  .server_name = from->name,
+                                  .is_server_stale = node_is_true(from->root, "stale"),
+                                  .network = node_text(row, "network"),
+                                  .is_envoy = node_is_true(row, "envoy"),
+                                  .learns_servers = node_is_true(row, "learnsServers"),
+                                  .lacks_extensions = node_is_true(row, "lacksExtensions"),
+                                  .state = node_get(row, STR("state")),
+                                  .subscriptions = node_get(row, STR("subscriptions"))};
     if (!str_int(node_text(row, "sinceMs"), 0, INT64_MAX, &h->since_ms))
         h->since_ms = 0;
     if ((!rival || rival->since_ms < h->since_ms) &&
@@ -229,8 +231,8 @@ static void take_host(struct census *c, const struct census_answer *from, const 
         (void)map_put(&c->hosts, id, h);
 }
 
-static void take_answer(struct census *c, const struct peer_answer *answer,
-                        struct census_answer *out)
+static void take_answer(struct peer_query *c, const struct peer_answer *answer,
+                        struct peer_query_answer *out)
 {
     struct node *root;
     struct err err;
@@ -249,27 +251,27 @@ static void take_answer(struct census *c, const struct peer_answer *answer,
 
 static void on_answers(void *arg, const struct peer_answer *answers, size_t count)
 {
-    struct census *c = arg;
+    struct peer_query *c = arg;
 
     c->call = NULL;
     c->count = count;
-    c->answers = ARENA_ARRAY(&c->arena, count + 1, struct census_answer);
+    c->answers = ARENA_ARRAY(&c->arena, count + 1, struct peer_query_answer);
     for (size_t i = 0; i < count; i++)
         take_answer(c, &answers[i], &c->answers[i]);
     c->done(c->arg);
 }
 
-struct census *census_start(const struct api *api, unsigned topics, struct str host,
-                            void (*done)(void *arg), void *arg)
+struct peer_query *peer_query_start(const struct api *api, unsigned topics, struct str host,
+                                    void (*done)(void *arg), void *arg)
 {
     struct buf text;
     struct json_writer w = json_writer(&text);
-    struct census *c;
+    struct peer_query *c;
 
     if (topics == 0 || peers_count(api->server->peers) == 1)
         return NULL;
-    c = MEM_NEW(struct census);
-    *c = (struct census){.refs = 1, .server = api->server, .done = done, .arg = arg};
+    c = MEM_NEW(struct peer_query);
+    *c = (struct peer_query){.refs = 1, .server = api->server, .done = done, .arg = arg};
     arena_init(&c->arena);
     map_init(&c->hosts);
     buf_init(&text, QUESTION_BYTES);
@@ -286,14 +288,14 @@ struct census *census_start(const struct api *api, unsigned topics, struct str h
     return c;
 }
 
-struct census *census_ref(struct census *c)
+struct peer_query *peer_query_ref(struct peer_query *c)
 {
     if (c)
         c->refs++;
     return c;
 }
 
-void census_unref(struct census *c)
+void peer_query_unref(struct peer_query *c)
 {
     if (!c || --c->refs > 0)
         return;
@@ -307,7 +309,7 @@ void census_unref(struct census *c)
 
 static void free_call(struct api_call *c)
 {
-    census_unref(c->census);
+    peer_query_unref(c->peer_query);
     buf_done(&c->out);
     arena_done(&c->arena);
     mem_free(c);
@@ -327,33 +329,33 @@ static void resume(void *arg)
     free_call(c);
 }
 
-void census_run(struct api_call *c)
+void peer_query_run(struct api_call *c)
 {
     const struct api_route *route = c->route;
     struct api_call *later;
 
-    if (route->census == 0 || peers_count(c->server->peers) == 1) {
+    if (route->peer_query == 0 || peers_count(c->server->peers) == 1) {
         route->run(c);
         return;
     }
     later = MEM_NEW(struct api_call);
     *later = *c;
     arena_init(&c->arena); /* its contents, with the segments of the path, have moved */
-    later->census =
-        census_start(c->api, route->census, strstr(route->path, "{host}") ? c->params[0] : STR_NONE,
-                     resume, later);
+    later->peer_query =
+        peer_query_start(c->api, route->peer_query,
+                         strstr(route->path, "{host}") ? c->params[0] : STR_NONE, resume, later);
     c->r->user = later;
     c->r->on_gone = on_client_gone;
 }
 
 /* ---- reading ---- */
 
-const struct census_host *census_host(const struct census *c, struct str host_id)
+const struct peer_query_host *peer_query_host(const struct peer_query *c, struct str host_id)
 {
     return c ? map_get(&c->hosts, host_id) : NULL;
 }
 
-size_t census_host_count(const struct census *c)
+size_t peer_query_host_count(const struct peer_query *c)
 {
     const struct map_entry *e;
     size_t count = 0;
@@ -363,15 +365,15 @@ size_t census_host_count(const struct census *c)
     return count;
 }
 
-bool census_is_partial(const struct census *c)
+bool peer_query_is_partial(const struct peer_query *c)
 {
     return c && c->is_partial;
 }
 
 /* Rows of connected hosts come last, so that they prevail over what other servers remember. */
-struct elsewhere census_rows(struct census *c, enum census_topic topic)
+struct elsewhere peer_query_rows(struct peer_query *c, enum peer_query_topic topic)
 {
-    struct elsewhere out = {.is_partial = census_is_partial(c)};
+    struct elsewhere out = {.is_partial = peer_query_is_partial(c)};
     const char *name = "";
     size_t room = 1;
 
@@ -405,10 +407,10 @@ static bool has_sentence(const struct problem_list *list, struct str sentence)
     return false;
 }
 
-void census_add_problems(struct census *c, struct problems *p)
+void peer_query_add_problems(struct peer_query *c, struct problems *p)
 {
     for (size_t i = 0; c && i < c->count; i++) {
-        const struct census_answer *from = &c->answers[i];
+        const struct peer_query_answer *from = &c->answers[i];
         const struct node *code = first_of(from->root, "problemCodes");
 
         for (const struct node *n = first_of(from->root, "problems"); n && code;
@@ -424,9 +426,9 @@ void census_add_problems(struct census *c, struct problems *p)
     }
 }
 
-void census_write_silent(const struct census *c, struct json_writer *w)
+void peer_query_write_silent(const struct peer_query *c, struct json_writer *w)
 {
-    if (!census_is_partial(c))
+    if (!peer_query_is_partial(c))
         return;
     json_array(w, "silentServers");
     for (size_t i = 0; i < c->count; i++) {
@@ -436,7 +438,7 @@ void census_write_silent(const struct census *c, struct json_writer *w)
     json_end(w);
 }
 
-const char *census_silence(const struct census *c, struct str server_id)
+const char *peer_query_silence(const struct peer_query *c, struct str server_id)
 {
     for (size_t i = 0; c && i < c->count; i++) {
         if (str_eq(c->answers[i].id, server_id))

@@ -77,7 +77,7 @@ void advertised_tick(struct peer *x)
     struct advertised *v = &x->advertised;
     uint64_t hash = xxh64(x->server.advertise, 0);
     /* A server that is cut off closes its port on purpose. */
-    bool should_accept = x->server.is_reachable && !x->server.standing.is_cut_off;
+    bool should_accept = x->server.is_reachable && !x->server.status.is_cut_off;
     struct str address;
 
     if (!should_accept || hash != v->hash)
@@ -100,7 +100,7 @@ void peers_problems(const struct peers *p, struct problems *out)
 
         if (v->bad_rounds < ROUNDS_TOLD)
             continue;
-        if (v->last.has_led_there || s->standing.sessions > 0)
+        if (v->last.has_led_there || s->status.sessions > 0)
             problems_note(out, "server %.*s advertises %s; check that agents can use that address",
                           STR_ARG(s->name), v->last.why.text);
         else

@@ -38,12 +38,12 @@ static void on_broken(struct channel *c, const char *why)
 static void take_beat(struct peer *x, const struct envelope *e)
 {
     x->server.is_reachable = true;
-    x->server.standing =
-        (struct peer_standing){.sessions = (size_t)MAX(envelope_number(e, "sessions", 0), 0),
-                               .seq = envelope_number(e, "seq", 0),
-                               .is_stale = node_is_true(e->head, "stale"),
-                               .is_cut_off = node_is_true(e->head, "cutOff"),
-                               .is_well = node_is_true(e->head, "well")};
+    x->server.status =
+        (struct peer_status){.sessions = (size_t)MAX(envelope_number(e, "sessions", 0), 0),
+                             .seq = envelope_number(e, "seq", 0),
+                             .is_stale = node_is_true(e->head, "stale"),
+                             .is_cut_off = node_is_true(e->head, "cutOff"),
+                             .is_well = node_is_true(e->head, "well")};
     if (!list_is_empty(&x->peers->queued))
         task_wake(&x->peers->task, PEERS_SEND);
 }

@@ -331,14 +331,14 @@ static void refresh(struct peers *p)
 
 /* ---- beats ---- */
 
-void peers_set_standing(struct peers *p, const struct peer_standing *standing)
+void peers_set_status(struct peers *p, const struct peer_status *status)
 {
-    p->all[0]->server.standing = *standing;
+    p->all[0]->server.status = *status;
 }
 
 void peers_send_beat(struct peers *p, struct channel *c)
 {
-    const struct peer_standing *own = &p->all[0]->server.standing;
+    const struct peer_status *own = &p->all[0]->server.status;
     struct buf b;
     struct json_writer w = channel_begin(&b, "beat");
 

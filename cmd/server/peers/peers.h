@@ -38,7 +38,7 @@ int peers_certify(struct peers *p, struct err *err) MUST_USE;
 /* ---- the servers ---- */
 
 /* What a server says of itself, twice a second. */
-struct peer_standing {
+struct peer_status {
     size_t sessions;
     int64_t seq;     /* of its copy; not set for this server */
     bool is_stale;   /* its copy of the store is */
@@ -54,10 +54,10 @@ struct peer_server {
     struct str link;      /* HOST:PORT for other servers */
     int64_t enlisted_ms;  /* when it became a server of the mesh; 0 until it has its row */
     bool is_self, is_writer;
-    bool is_live;                  /* it has a lease in etcd */
-    bool is_reachable;             /* this server has a connection to it */
-    const char *failure;           /* why it has none; NULL before the first attempt has ended */
-    struct peer_standing standing; /* valid while it is reachable */
+    bool is_live;              /* it has a lease in etcd */
+    bool is_reachable;         /* this server has a connection to it */
+    const char *failure;       /* why it has none; NULL before the first attempt has ended */
+    struct peer_status status; /* valid while it is reachable */
 };
 
 /* All servers of the mesh, this one first. They are valid until the end of the turn. */
@@ -72,7 +72,7 @@ bool peers_reach_writer(const struct peers *p); /* this server is the writer, or
 bool peers_is_removed(const struct peers *p);   /* by weft server remove */
 /* Another live server has this one's id. The others do not link to this one then. */
 bool peers_is_twin(const struct peers *p);
-void peers_set_standing(struct peers *p, const struct peer_standing *standing);
+void peers_set_status(struct peers *p, const struct peer_status *status);
 /* Add the servers whose addresses for agents do not lead to them. */
 void peers_problems(const struct peers *p, struct problems *out);
 

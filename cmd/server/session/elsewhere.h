@@ -1,7 +1,7 @@
-/* What the other servers have answered on one topic about their agents (api/census.h). All zero, it
- * stands for a mesh with one server.
+/* What the other servers have answered on one topic about their agents (api/peer_query.h). All
+ * zero, it stands for a mesh with one server.
  *
- * Ownership: the nodes belong to the census.
+ * Ownership: the nodes belong to the query of the other servers.
  */
 #pragma once
 

@@ -7,7 +7,7 @@ struct others {
     const struct peer_server *best;
 };
 
-static struct others count_others(const struct standing_facts *f)
+static struct others count_others(const struct placement_facts *f)
 {
     struct others o = {0};
 
@@ -16,11 +16,11 @@ static struct others count_others(const struct standing_facts *f)
 
         o.live += x->is_live;
         o.reachable += x->is_reachable;
-        if (!x->is_reachable || !x->standing.is_well)
+        if (!x->is_reachable || !x->status.is_well)
             continue;
         o.well++;
-        o.sessions += x->standing.sessions;
-        if (!o.best || x->standing.sessions < o.best->standing.sessions)
+        o.sessions += x->status.sessions;
+        if (!o.best || x->status.sessions < o.best->status.sessions)
             o.best = x;
     }
     return o;
@@ -39,37 +39,37 @@ static int64_t held_for(int64_t *since_ms, bool holds, int64_t now_ms)
 }
 
 /* The counts of the others lag, so the surplus is judged once, not while sessions are moving. */
-static size_t find_surplus(struct standing *s, const struct standing_facts *f,
+static size_t find_surplus(struct placement *s, const struct placement_facts *f,
                            const struct others *o, bool may_balance)
 {
-    size_t own = f->servers[0]->standing.sessions;
+    size_t own = f->servers[0]->status.sessions;
     size_t share = (own + o->sessions + o->well) / (o->well + 1);
     size_t surplus = may_balance && own > share ? own - share : 0;
-    bool is_uneven = surplus >= STANDING_MOVE_MIN && surplus > share / 5;
+    bool is_uneven = surplus >= PLACEMENT_MOVE_MIN && surplus > share / 5;
 
-    if (held_for(&s->uneven_ms, is_uneven, f->now_ms) < STANDING_UNEVEN_MS)
+    if (held_for(&s->uneven_ms, is_uneven, f->now_ms) < PLACEMENT_UNEVEN_MS)
         return 0;
     s->uneven_ms = 0;
     return surplus;
 }
 
-struct standing_verdict standing_judge(struct standing *s, const struct standing_facts *f)
+struct placement_verdict placement_decide(struct placement *s, const struct placement_facts *f)
 {
     const struct peer_server *self = f->servers[0];
     const struct others o = count_others(f);
     int64_t no_writer_ms = held_for(&s->no_writer_ms, !f->reaches_writer, f->now_ms);
     int64_t alone_ms = held_for(&s->alone_ms, f->count > 1 && o.reachable == 0, f->now_ms);
-    struct standing_verdict v = {
-        .is_cut_off = self->standing.is_stale || no_writer_ms >= STANDING_WRITER_MS,
+    struct placement_verdict v = {
+        .is_cut_off = self->status.is_stale || no_writer_ms >= PLACEMENT_WRITER_MS,
         .best = o.best,
     };
     int64_t trial_ms =
-        held_for(&s->trial_ms, v.is_cut_off && alone_ms >= STANDING_ALONE_MS, f->now_ms);
+        held_for(&s->trial_ms, v.is_cut_off && alone_ms >= PLACEMENT_ALONE_MS, f->now_ms);
 
     v.closes =
-        held_for(&s->better_ms, v.is_cut_off && o.well > 0, f->now_ms) >= STANDING_BETTER_MS ||
-        (trial_ms >= 0 && trial_ms % STANDING_ROUND_MS < STANDING_TRIAL_MS);
-    v.resigns = self->is_writer && o.live >= 2 && alone_ms >= STANDING_ALONE_MS;
+        held_for(&s->better_ms, v.is_cut_off && o.well > 0, f->now_ms) >= PLACEMENT_BETTER_MS ||
+        (trial_ms >= 0 && trial_ms % PLACEMENT_ROUND_MS < PLACEMENT_TRIAL_MS);
+    v.resigns = self->is_writer && o.live >= 2 && alone_ms >= PLACEMENT_ALONE_MS;
     v.surplus = find_surplus(s, f, &o, !v.is_cut_off && f->reaches_writer);
     return v;
 }

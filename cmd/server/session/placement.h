@@ -2,12 +2,12 @@
  * functions; steering.c acts on them.
  *
  * A server is cut off if its copy of the store is stale, or if it has not reached the writer for
- * STANDING_WRITER_MS. What it does then depends on the others:
+ * PLACEMENT_WRITER_MS. What it does then depends on the others:
  *
  *     one of them is well              it closes, since its agents are better off there
  *     they answer, and none is well    it serves: etcd is down for all
  *     there are none                   it serves
- *     none answers                     it closes for STANDING_TRIAL_MS in each STANDING_ROUND_MS,
+ *     none answers                     it closes for PLACEMENT_TRIAL_MS in each PLACEMENT_ROUND_MS,
  * so that agents that can reach a better server leave
  *
  * Units: *_ms on the loop's clock.
@@ -16,27 +16,27 @@
 
 #include "cmd/server/peers/peers.h"
 
-#define STANDING_WRITER_MS 20000
-#define STANDING_ALONE_MS  10000 /* silence of the others before conclusions are drawn from it */
-#define STANDING_BETTER_MS 5000  /* servers lose and regain etcd a moment apart */
-#define STANDING_TRIAL_MS  30000
-#define STANDING_ROUND_MS  300000
-#define STANDING_UNEVEN_MS 10000 /* an uneven load lasts so long before sessions move */
-#define STANDING_MOVE_MIN  10u   /* a smaller surplus of sessions is not worth moving */
+#define PLACEMENT_WRITER_MS 20000
+#define PLACEMENT_ALONE_MS  10000 /* silence of the others before conclusions are drawn from it */
+#define PLACEMENT_BETTER_MS 5000  /* servers lose and regain etcd a moment apart */
+#define PLACEMENT_TRIAL_MS  30000
+#define PLACEMENT_ROUND_MS  300000
+#define PLACEMENT_UNEVEN_MS 10000 /* an uneven load lasts so long before sessions move */
+#define PLACEMENT_MOVE_MIN  10u   /* a smaller surplus of sessions is not worth moving */
 
 /* Since when each condition has held; 0 if it does not. It starts zeroed. */
-struct standing {
+struct placement {
     int64_t no_writer_ms, better_ms, alone_ms, trial_ms, uneven_ms;
 };
 
-struct standing_facts {
+struct placement_facts {
     int64_t now_ms;
     const struct peer_server *const *servers; /* this one first, with its sessions and staleness */
     size_t count;
     bool reaches_writer;
 };
 
-struct standing_verdict {
+struct placement_verdict {
     bool is_cut_off;
     bool closes;
     bool resigns;   /* it is the writer, and reaches none of two or more live servers */
@@ -44,4 +44,4 @@ struct standing_verdict {
     const struct peer_server *best; /* the other server that is well and has the fewest, or NULL */
 };
 
-struct standing_verdict standing_judge(struct standing *s, const struct standing_facts *f);
+struct placement_verdict placement_decide(struct placement *s, const struct placement_facts *f);

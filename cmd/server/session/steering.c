@@ -22,7 +22,7 @@ struct steering {
     struct store_observer observer;
     struct task task;
     struct timer tick;
-    struct standing standing;
+    struct placement placement;
     uint64_t told; /* a hash of the addresses that the agents know */
     bool is_closed, is_removed;
     struct map asked; /* a set of the ids of hosts that were asked to move */
@@ -141,7 +141,7 @@ static void set_closed(struct steering *g, bool closes)
         log_info("this server accepts agents again");
 }
 
-static void report(struct steering *g, const struct standing_verdict *v)
+static void report(struct steering *g, const struct placement_verdict *v)
 {
     const struct server_state *s = g->server;
 
@@ -159,30 +159,30 @@ static void report(struct steering *g, const struct standing_verdict *v)
                       s->name);
 }
 
-static struct standing_verdict judge(struct steering *g, struct peer_standing *own)
+static struct placement_verdict judge(struct steering *g, struct peer_status *own)
 {
     const struct server_state *s = g->server;
     const struct peer_server *servers[PEERS_MAX];
-    const struct standing_facts facts = {.now_ms = loop_now_ms(s->loop),
-                                         .servers = servers,
-                                         .count = peers_count(s->peers),
-                                         .reaches_writer = peers_reach_writer(s->peers)};
+    const struct placement_facts facts = {.now_ms = loop_now_ms(s->loop),
+                                          .servers = servers,
+                                          .count = peers_count(s->peers),
+                                          .reaches_writer = peers_reach_writer(s->peers)};
 
-    *own = peers_at(s->peers, 0)->standing;
+    *own = peers_at(s->peers, 0)->status;
     own->sessions = sessions_count(s) + g->options.count_envoys(g->options.arg);
     own->is_stale = store_is_stale(s->store);
-    peers_set_standing(s->peers, own);
+    peers_set_status(s->peers, own);
     for (size_t i = 0; i < facts.count; i++)
         servers[i] = peers_at(s->peers, i);
-    return standing_judge(&g->standing, &facts);
+    return placement_decide(&g->placement, &facts);
 }
 
 static void tick(struct task *t, unsigned notes)
 {
     struct steering *g = CONTAINER(t, struct steering, task);
     struct server_state *s = g->server;
-    struct peer_standing own;
-    const struct standing_verdict v = judge(g, &own);
+    struct peer_status own;
+    const struct placement_verdict v = judge(g, &own);
     bool is_superseded = g->options.is_superseded(g->options.arg);
 
     (void)notes;
@@ -191,7 +191,7 @@ static void tick(struct task *t, unsigned notes)
     report(g, &v);
     own.is_cut_off = v.is_cut_off || g->is_closed;
     own.is_well = !own.is_cut_off && peers_reach_writer(s->peers);
-    peers_set_standing(s->peers, &own);
+    peers_set_status(s->peers, &own);
     if (v.surplus > 0 || !v.best)
         g->surplus = v.surplus;
     if (g->is_closed)

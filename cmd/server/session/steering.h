@@ -1,7 +1,7 @@
 /* Which server an agent uses. Agents are told the addresses of all servers; a server that is cut
  * off sends its agents away; and one that has more than its share passes some on.
  *
- * Flow:      twice a second the server compares its standing with that of the others (standing.h).
+ * Flow:      twice a second the server compares its status with that of the others (placement.h).
  *            With one server it only names its own addresses to each agent. A server that was
  *            removed stops its loop.
  * Ownership: server.c owns it.

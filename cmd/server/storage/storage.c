@@ -181,8 +181,8 @@ static void hear_others(struct storage *st)
         const struct peer_server *x = peers_at(peers, i);
 
         has_heard_all &= x->is_reachable || x->failure;
-        if (x->is_reachable && x->standing.seq > seq) {
-            seq = x->standing.seq;
+        if (x->is_reachable && x->status.seq > seq) {
+            seq = x->status.seq;
             name = x->name;
         }
     }
@@ -317,25 +317,25 @@ static struct str name_of(struct store *store, struct str id, struct arena *a)
     return id;
 }
 
-static void explain_closing(const struct server_state *s, const char *heir_id, struct err *why)
+static void explain_closing(const struct server_state *s, const char *successor_id, struct err *why)
 {
     const char *root_key;
-    struct str heir;
+    struct str successor;
     struct arena a;
 
     arena_init(&a);
-    heir = name_of(s->store, str_from(heir_id), &a);
+    successor = name_of(s->store, str_from(successor_id), &a);
     root_key = server_path(&a, s->settings.state_dir, SERVER_CA "/root.key");
     (void)err_set(why, ERR_MISSING,
                   "the mesh has left etcd, and goes on at server %.*s alone: disable weft-server "
                   "on this machine. %s",
-                  STR_ARG(heir),
+                  STR_ARG(successor),
                   file_exists(root_key)
                       ? arena_printf(&a,
                                      "%s may be the only copy of the root's key: save it, or copy "
                                      "it to the same folder of %.*s, before you delete the state "
                                      "folder",
-                                     root_key, STR_ARG(heir))
+                                     root_key, STR_ARG(successor))
                             .p
                       : "Its state folder has no root.key, and can be deleted");
     arena_done(&a);
@@ -348,7 +348,7 @@ bool storage_has_ended(const struct storage *st, struct err *why)
     if (st && st->etcd)
         etcd_store_status(st->etcd, &status);
     if (status.trouble == ETCD_TROUBLE_CLOSED)
-        explain_closing(st->server, status.heir, why);
+        explain_closing(st->server, status.successor, why);
     else if (is_final(status.trouble))
         (void)err_set(why, ERR_MISSING, "%s", status.why.text);
     return is_final(status.trouble);

@@ -157,15 +157,15 @@ static int all_nothing(lua_State *l)
 /* ---- setting them ---- */
 
 /* These functions raise no error, because that would leak the arena. They return NULL instead. */
-struct reading {
+struct metadata_reading {
     struct arena arena;
     bool is_too_large;
 };
 
-static struct node *read_value(lua_State *l, unsigned depth, struct reading *r);
+static struct node *read_value(lua_State *l, unsigned depth, struct metadata_reading *r);
 
 /* A string is borrowed, and a number is formatted as Lua does. */
-static struct str scalar_text(lua_State *l, int at, struct reading *r)
+static struct str scalar_text(lua_State *l, int at, struct metadata_reading *r)
 {
     if (lua_type(l, at) == LUA_TSTRING)
         return lua_text(l, at);
@@ -182,7 +182,7 @@ static bool is_list(lua_State *l)
     return count > 0 && count == lua_objlen(l, -1);
 }
 
-static struct node *read_list(lua_State *l, unsigned depth, struct reading *r)
+static struct node *read_list(lua_State *l, unsigned depth, struct metadata_reading *r)
 {
     struct node *list = node_new(&r->arena, NODE_LIST);
 
@@ -199,7 +199,7 @@ static struct node *read_list(lua_State *l, unsigned depth, struct reading *r)
     return list;
 }
 
-static struct node *read_map(lua_State *l, unsigned depth, struct reading *r)
+static struct node *read_map(lua_State *l, unsigned depth, struct metadata_reading *r)
 {
     struct node *map = node_new(&r->arena, NODE_MAP);
 
@@ -216,7 +216,7 @@ static struct node *read_map(lua_State *l, unsigned depth, struct reading *r)
 }
 
 /* Convert the value on top. Strings are copied, so that the limit counts each use of one. */
-static struct node *read_value(lua_State *l, unsigned depth, struct reading *r)
+static struct node *read_value(lua_State *l, unsigned depth, struct metadata_reading *r)
 {
     struct node *n;
 
@@ -248,7 +248,7 @@ static int set_metadata(lua_State *l)
 {
     struct stream_info *s = info_of(l, "dynamicMetadata");
     const struct str filter = lua_text(l, 2), key = lua_text(l, 3);
-    struct reading r = {0};
+    struct metadata_reading r = {0};
     const struct node *value;
 
     luaL_argcheck(l, filter.n > 0, 2, "the name of a filter is empty");

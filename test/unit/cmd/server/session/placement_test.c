@@ -6,7 +6,7 @@ struct scene {
     struct peer_server servers[3];
     size_t count;
     bool reaches_writer;
-    struct standing standing;
+    struct placement placement;
     int64_t now_ms;
 };
 
@@ -18,17 +18,17 @@ static struct scene scene_of(size_t own, size_t second, size_t third)
     for (size_t i = 0; i < 3; i++)
         s.servers[i] = (struct peer_server){.is_live = true,
                                             .is_reachable = true,
-                                            .standing = {.sessions = sessions[i], .is_well = true}};
+                                            .status = {.sessions = sessions[i], .is_well = true}};
     return s;
 }
 
-static struct standing_verdict after(struct scene *s, int64_t ms)
+static struct placement_verdict after(struct scene *s, int64_t ms)
 {
     const struct peer_server *servers[] = {&s->servers[0], &s->servers[1], &s->servers[2]};
 
     s->now_ms += ms;
-    return standing_judge(
-        &s->standing, &(struct standing_facts){s->now_ms, servers, s->count, s->reaches_writer});
+    return placement_decide(
+        &s->placement, &(struct placement_facts){s->now_ms, servers, s->count, s->reaches_writer});
 }
 
 static void silence_others(struct scene *s)
@@ -41,11 +41,11 @@ TEST(a_stale_server_closes_while_another_is_well)
     struct scene s = scene_of(5, 5, 5);
 
     CHECK(!after(&s, 0).closes);
-    s.servers[0].standing.is_stale = true;
-    s.servers[1].standing.is_well = false;
+    s.servers[0].status.is_stale = true;
+    s.servers[1].status.is_well = false;
     CHECK(!after(&s, 500).closes);
-    CHECK(after(&s, STANDING_BETTER_MS).closes);
-    s.servers[0].standing.is_stale = false;
+    CHECK(after(&s, PLACEMENT_BETTER_MS).closes);
+    s.servers[0].status.is_stale = false;
     CHECK(!after(&s, 500).closes);
 }
 
@@ -54,11 +54,11 @@ TEST(all_keep_serving_when_etcd_is_down)
     struct scene s = scene_of(5, 5, 5);
 
     for (size_t i = 0; i < 3; i++) {
-        s.servers[i].standing = (struct peer_standing){.is_stale = true};
+        s.servers[i].status = (struct peer_status){.is_stale = true};
         CHECK(!after(&s, 1000).closes);
     }
     CHECK(after(&s, 0).is_cut_off);
-    CHECK(!after(&s, STANDING_ROUND_MS).closes);
+    CHECK(!after(&s, PLACEMENT_ROUND_MS).closes);
 }
 
 TEST(the_only_server_never_closes)
@@ -66,9 +66,9 @@ TEST(the_only_server_never_closes)
     struct scene s = scene_of(5, 0, 0);
 
     s.count = 1;
-    s.servers[0].standing.is_stale = true;
+    s.servers[0].status.is_stale = true;
     CHECK(!after(&s, 0).closes);
-    CHECK(!after(&s, STANDING_ALONE_MS).closes);
+    CHECK(!after(&s, PLACEMENT_ALONE_MS).closes);
 }
 
 TEST(an_election_is_no_reason_to_close)
@@ -77,9 +77,9 @@ TEST(an_election_is_no_reason_to_close)
 
     s.reaches_writer = false;
     CHECK(!after(&s, 0).closes);
-    CHECK(!after(&s, STANDING_WRITER_MS - 1).is_cut_off);
+    CHECK(!after(&s, PLACEMENT_WRITER_MS - 1).is_cut_off);
     CHECK(after(&s, 1).is_cut_off);
-    CHECK(after(&s, STANDING_BETTER_MS).closes);
+    CHECK(after(&s, PLACEMENT_BETTER_MS).closes);
 }
 
 TEST(a_server_that_hears_nobody_closes_for_a_while_in_each_round)
@@ -87,12 +87,12 @@ TEST(a_server_that_hears_nobody_closes_for_a_while_in_each_round)
     struct scene s = scene_of(5, 5, 5);
 
     silence_others(&s);
-    s.servers[0].standing.is_stale = true;
+    s.servers[0].status.is_stale = true;
     CHECK(!after(&s, 0).closes);
-    CHECK(after(&s, STANDING_ALONE_MS).closes);
-    CHECK(after(&s, STANDING_TRIAL_MS - 1).closes);
+    CHECK(after(&s, PLACEMENT_ALONE_MS).closes);
+    CHECK(after(&s, PLACEMENT_TRIAL_MS - 1).closes);
     CHECK(!after(&s, 1).closes);
-    CHECK(after(&s, STANDING_ROUND_MS - STANDING_TRIAL_MS).closes);
+    CHECK(after(&s, PLACEMENT_ROUND_MS - PLACEMENT_TRIAL_MS).closes);
 }
 
 TEST(a_writer_resigns_only_if_two_live_servers_are_out_of_reach)
@@ -102,7 +102,7 @@ TEST(a_writer_resigns_only_if_two_live_servers_are_out_of_reach)
     s.servers[0].is_writer = true;
     silence_others(&s);
     CHECK(!after(&s, 0).resigns);
-    CHECK(after(&s, STANDING_ALONE_MS).resigns);
+    CHECK(after(&s, PLACEMENT_ALONE_MS).resigns);
     s.servers[2].is_live = false;
     CHECK(!after(&s, 500).resigns);
 }
@@ -110,10 +110,10 @@ TEST(a_writer_resigns_only_if_two_live_servers_are_out_of_reach)
 TEST(a_lasting_surplus_goes_to_the_server_with_the_fewest_and_is_judged_once)
 {
     struct scene s = scene_of(150, 140, 10);
-    struct standing_verdict v;
+    struct placement_verdict v;
 
     CHECK_INT(after(&s, 0).surplus, 0);
-    v = after(&s, STANDING_UNEVEN_MS);
+    v = after(&s, PLACEMENT_UNEVEN_MS);
     CHECK_INT(v.surplus, 50);
     CHECK(v.best == &s.servers[2]);
     CHECK_INT(after(&s, 500).surplus, 0);
@@ -123,9 +123,9 @@ TEST(small_differences_and_servers_that_are_not_well_move_nothing)
 {
     struct scene scenes[] = {scene_of(120, 90, 90), scene_of(12, 0, 0), scene_of(100, 100, 0)};
 
-    scenes[2].servers[2].standing.is_well = false;
+    scenes[2].servers[2].status.is_well = false;
     for (size_t i = 0; i < COUNT(scenes); i++) {
         (void)after(&scenes[i], 0);
-        CHECK_INT(after(&scenes[i], STANDING_UNEVEN_MS).surplus, 0);
+        CHECK_INT(after(&scenes[i], PLACEMENT_UNEVEN_MS).surplus, 0);
     }
 }
