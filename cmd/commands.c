@@ -6,6 +6,7 @@
 
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
+#include "cmd/commands.h"
 #include "cmd/host/installation.h"
 #include "cmd/server/offline/passphrase.h"
 #include "mesh/base/version.h"

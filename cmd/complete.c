@@ -8,6 +8,8 @@
 #include <string.h>
 
 #include "cmd/cli/command.h"
+#include "cmd/commands.h"
+#include "cmd/ctl/get.h"
 #include "cmd/manual.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/mem.h"

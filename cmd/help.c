@@ -1,6 +1,7 @@
 #include "cmd/help.h"
 
 #include "cmd/cli/screen.h"
+#include "cmd/commands.h"
 
 #define NAME_COLUMNS 20
 #define FLAG_COLUMNS 33

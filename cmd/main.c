@@ -9,6 +9,7 @@
 #include "cmd/agent/capture/keeper.h"
 #include "cmd/cli/code_help.h"
 #include "cmd/cli/command.h"
+#include "cmd/commands.h"
 #include "cmd/help.h"
 #include "mesh/base/version.h"
 #include "mesh/os/notify.h"

@@ -7,6 +7,7 @@
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/config/settings.h"
 #include "cmd/cli/command.h"
+#include "cmd/commands.h"
 #include "cmd/server/state/settings.h"
 
 #define PAGE_MAX 64

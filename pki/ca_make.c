@@ -7,8 +7,9 @@
 #include <mbedtls/x509_crt.h>
 #include <mbedtls/x509_csr.h>
 
+#include "mesh/base/buf.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
+#include "mesh/base/random.h"
 #include "mesh/schema/identity.h"
 #include "pki/ca_parts.h"
 #include "pki/cert_write.h"
@@ -47,7 +48,7 @@ static int sign_root(const struct key *k, struct str trust_domain, bool is_first
 
     key_public(k, &pub);
     if (!is_first)
-        (void)snprintf(tag, sizeof(tag), "%08x ", (unsigned)text_random_u64());
+        (void)snprintf(tag, sizeof(tag), "%08x ", (unsigned)random_u64());
     /* A common name holds 64 characters. */
     (void)snprintf(name, sizeof(name), "O=weft,CN=weft ROOT %sof %.*s", tag,
                    STR_ARG(str_sub(trust_domain, 0, is_first ? 45 : 36)));
@@ -72,7 +73,7 @@ static int sign_issuer(const struct cert_chain *root, const struct key *root_key
         return err_wrap(err, "the root");
     key_public(issuer_key, &pub);
     /* issuers differ by name */
-    (void)snprintf(name, sizeof(name), "O=weft,CN=weft issuer %08x", (unsigned)text_random_u64());
+    (void)snprintf(name, sizeof(name), "O=weft,CN=weft issuer %08x", (unsigned)random_u64());
     d.not_before_ms = MAX(now_ms - LIFETIME_BACKDATE_MS, info.not_before_ms);
     d.not_after_ms = MIN(now_ms + CA_ISSUER_MS, info.not_after_ms);
     return cert_write(&d, pem, err);

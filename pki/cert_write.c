@@ -8,8 +8,9 @@
 #include <mbedtls/platform.h>
 #include <mbedtls/x509_crt.h>
 
+#include "mesh/base/buf.h"
 #include "mesh/base/hash.h"
-#include "mesh/base/text.h"
+#include "mesh/base/random.h"
 #include "pki/cert.h"
 #include "pki/key.h"
 #include "pki/mbed.h"
@@ -133,7 +134,7 @@ static int set_fields(mbedtls_x509write_cert *w, mbedtls_pk_context *subject,
     char from[16], to[16];
     int rc;
 
-    text_random(serial, sizeof(serial));
+    random_bytes(serial, sizeof(serial));
     serial[0] = (unsigned char)((serial[0] & 0x7f) | 0x40); /* positive, always 16 bytes */
     time_text(from, d->not_before_ms);
     time_text(to, d->not_after_ms);

@@ -10,8 +10,9 @@
 #include <mbedtls/pk.h>
 #include <mbedtls/x509_csr.h>
 
+#include "mesh/base/buf.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
+#include "mesh/base/random.h"
 #include "mesh/format/pem.h"
 #include "mesh/os/file.h"
 #include "pki/library.h"
@@ -33,7 +34,7 @@ static const uint8_t p256_head[] = {0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x
 int key_random(void *unused, unsigned char *out, size_t n)
 {
     (void)unused; /* mbedTLS's signature */
-    text_random(out, n);
+    random_bytes(out, n);
     return 0;
 }
 
@@ -60,7 +61,7 @@ struct key *key_new(void)
     struct key *k = key_alloc();
 
     do
-        text_random(der + 7, 32);
+        random_bytes(der + 7, 32);
     while (memcmp(der + 7, "\xff\xff\xff\xff", 4) == 0); /* it might not be below the order */
     /* This fails only when memory or the random source is gone. */
     if (mbedtls_pk_parse_key(&k->pk, der, sizeof(der), NULL, 0 MBED_AND_RANDOM) != 0)

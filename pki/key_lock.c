@@ -11,7 +11,7 @@
 
 #include "mesh/base/buf.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
+#include "mesh/base/random.h"
 #include "pki/key.h"
 #include "pki/mbed.h"
 
@@ -148,8 +148,8 @@ static int encrypt(const struct key *k, struct str passphrase, struct der *out)
     const unsigned char *end = out->p, *params_end;
     size_t n;
 
-    text_random(salt, sizeof(salt));
-    text_random(iv, sizeof(iv));
+    random_bytes(salt, sizeof(salt));
+    random_bytes(iv, sizeof(iv));
     put_params(&s, salt, iv);
     put_private(&p, k);
     check_result(out, s.rc);

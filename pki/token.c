@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "mesh/base/addr.h"
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 #include "pki/key.h"
 
@@ -66,8 +67,8 @@ int token_mint(const uint8_t pin[HASH_BYTES], const struct str *endpoints, size_
             return -1;
     }
     memcpy(t.pin, pin, sizeof(t.pin));
-    text_random(t.secret, sizeof(t.secret));
-    text_random(random, sizeof(random));
+    random_bytes(t.secret, sizeof(t.secret));
+    random_bytes(random, sizeof(random));
     buf_init(&id, 64);
     hex_encode(&id, random, sizeof(random));
     memcpy(t.id, buf_str(&id).p, ID_TEXT);

@@ -50,9 +50,10 @@
 #include "cmd/agent/state/subscriptions.h"
 #include "cmd/agent/state/unreachable_file.h"
 #include "cmd/cli/command.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/catalog/service_table.h"
 #include "mesh/compile/compile.h"
 #include "mesh/os/file.h"
@@ -1074,7 +1075,7 @@ int agent_run(const struct args *args)
     arena_init(&a->services_arena);
     a->access_log = (struct access_log_file){.agent = &a->state, .fd = -1};
     a->capture_watch.fd = -1;
-    a->state.started_ms = text_wall_ms();
+    a->state.started_ms = clock_wall_ms();
     (void)snprintf(path, sizeof(path), "%s/agent", state);
     if (!alone)
         account_cache_open(path);

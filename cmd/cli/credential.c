@@ -1,6 +1,6 @@
 #include "cmd/cli/credential.h"
 
-#include "mesh/base/text.h"
+#include "mesh/base/clock.h"
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/credential.h"
 #include "pki/creds.h"
@@ -22,7 +22,7 @@ void credential_check(const struct check *c, const struct credential *k)
         WARN(c, check_member(k->node, "caCertificates"),
              "authorities that cannot be read are left out: %.*s",
              STR_ARG(creds_unread_roots(made)));
-    if (k->certificate.n > 0 && creds_not_after_ms(made) < text_wall_ms())
+    if (k->certificate.n > 0 && creds_not_after_ms(made) < clock_wall_ms())
         WARN(c, check_member(k->node, "certificate"),
              "the certificate has expired: the other side will refuse it");
     creds_unref(made);

@@ -7,6 +7,7 @@
 #include "mesh/base/hash.h"
 #include "mesh/base/list.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/loop.h"
@@ -90,7 +91,7 @@ static void make_secret(struct buf *out, uint8_t hash[HASH_BYTES])
     uint8_t bytes[SECRET_BYTES];
     size_t from = out->n;
 
-    text_random(bytes, sizeof(bytes));
+    random_bytes(bytes, sizeof(bytes));
     base64url_encode(out, bytes, sizeof(bytes));
     hash_sha256(str_sub(buf_str(out), from, out->n), hash);
 }

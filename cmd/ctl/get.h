@@ -34,3 +34,6 @@ void get_add_query(struct buf *path, const char *name, struct str value);
  * GET_PAGE_FLAGS take precedence. */
 int get_pages(struct call *c, struct str path, size_t limit);
 void get_print_more(const struct call *c); /* say how to continue, if the list was cut */
+
+/* What `get` shows besides documents; NULL past the end. */
+const char *ctl_list_name(size_t i);

@@ -11,6 +11,7 @@
 #include "cmd/agent/dns/resolved.h"
 #include "cmd/host/doctor.h"
 #include "cmd/host/installation.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
@@ -94,7 +95,8 @@ void doctor_clock(struct doctor *d)
     struct timex t = {0}; /* without modes, adjtimex only reads */
     int64_t released_ms = 0;
 
-    if (time_parse(STR(WEFT_RELEASED "T00:00:00Z"), &released_ms) && text_wall_ms() < released_ms) {
+    if (time_parse(STR(WEFT_RELEASED "T00:00:00Z"), &released_ms) &&
+        clock_wall_ms() < released_ms) {
         doctor_report(d, DOCTOR_ERROR, "clock",
                       "the clock shows a day before the release of this program: no certificate is "
                       "valid yet");

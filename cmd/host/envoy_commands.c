@@ -11,8 +11,9 @@
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
 #include "cmd/host/join.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
-#include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
@@ -184,7 +185,7 @@ static bool is_renewal_due(const struct envoy_bootstrap *b)
     struct err unusable;
     struct creds *c = creds_new(b->chain, b->key, b->roots, &unusable);
     bool is_due =
-        !c || lifetime_renew_ms(creds_not_before_ms(c), creds_not_after_ms(c)) <= text_wall_ms();
+        !c || lifetime_renew_ms(creds_not_before_ms(c), creds_not_after_ms(c)) <= clock_wall_ms();
 
     creds_unref(c);
     return is_due;

@@ -19,6 +19,7 @@
 #include "cmd/host/join_services.h"
 #include "cmd/host/readable.h"
 #include "mesh/base/backoff.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -117,7 +118,7 @@ static int write_request(const struct join *j, struct buf *out, struct err *err)
         json_cstr(&w, "name", j->name);
         json_cstr(&w, "address", j->address);
         json_cstr(&w, "version", WEFT_VERSION);
-        json_int(&w, "time", text_wall_ms());
+        json_int(&w, "time", clock_wall_ms());
         json_str(&w, "csr", buf_str(&csr));
         json_end(&w);
     }
@@ -234,7 +235,7 @@ static void print_clock(const struct node *root)
 
     if (!str_int(node_text(root, "serverTime"), 0, INT64_MAX / 2, &theirs))
         return;
-    off = theirs - text_wall_ms();
+    off = theirs - clock_wall_ms();
     printf("  clock      %.1f s off%s\n", (double)off / 1000,
            off > 30000 || off < -30000 ? "  WARNING: set the clock" : "");
 }
@@ -300,7 +301,7 @@ static int wait_for_approval(struct join *j, const char *endpoint, unsigned *sta
     for (unsigned i = 1; rc == 0 && (*status == 202 || *status == 429); i++) {
         struct err lost;
 
-        if (text_wall_ms() >= j->wait_until_ms) {
+        if (clock_wall_ms() >= j->wait_until_ms) {
             j->timed_out = true;
             rc = err_set(err, ERR_IO, "nobody has approved this host yet; the same command goes on waiting");
             break;
@@ -377,7 +378,7 @@ static const char *send_request(struct join *j, unsigned *status, struct buf *an
         int64_t ms, pause_ms;
 
         server = call_any(j, "/v1/join", buf_str(&body), status, answer, err);
-        ms = j->server_until_ms - text_wall_ms();
+        ms = j->server_until_ms - clock_wall_ms();
         if (server || j->is_untrusted || ms <= 0)
             break;
         if (retry.failures == 0) {
@@ -591,12 +592,12 @@ static int read_wait(const struct args *a, struct join *j, struct err *err)
     int64_t ns;
 
     j->wait_until_ms = INT64_MAX;
-    j->server_until_ms = text_wall_ms() + SERVER_WAIT_MS;
+    j->server_until_ms = clock_wall_ms() + SERVER_WAIT_MS;
     if (!text)
         return 0;
     if (!duration_parse(str_from(text), &ns))
         return err_set(err, ERR_INVALID, "--wait %s is not a duration like 30m", text);
-    j->wait_until_ms = j->server_until_ms = text_wall_ms() + ns / 1000000;
+    j->wait_until_ms = j->server_until_ms = clock_wall_ms() + ns / 1000000;
     return 0;
 }
 

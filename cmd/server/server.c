@@ -27,8 +27,9 @@
 #include "cmd/server/session/steering.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/storage/storage_commands.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
@@ -100,10 +101,10 @@ static int sweep(struct store *store, struct err *err)
 {
     size_t removed;
 
-    if (ledger_token_sweep(store, text_wall_ms(), TOKEN_KEEP_MS, &removed, err) ||
-        operator_rows_sweep(store, text_wall_ms() - TOKEN_KEEP_MS, err))
+    if (ledger_token_sweep(store, clock_wall_ms(), TOKEN_KEEP_MS, &removed, err) ||
+        operator_rows_sweep(store, clock_wall_ms() - TOKEN_KEEP_MS, err))
         return -1;
-    return ledger_certificate_sweep(store, text_wall_ms(), TOKEN_KEEP_MS, &removed, err);
+    return ledger_certificate_sweep(store, clock_wall_ms(), TOKEN_KEEP_MS, &removed, err);
 }
 
 static void renew(struct server *s)

@@ -5,8 +5,9 @@
 #include <string.h>
 
 #include "mesh/base/aes_gcm.h"
+#include "mesh/base/buf.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
+#include "mesh/base/random.h"
 
 #define NONCE GCM_IV_SIZE
 #define TAG   GCM_DIGEST_SIZE
@@ -29,7 +30,7 @@ void aead_seal(const struct aead_key *k, struct str aad, struct str plain, struc
     uint8_t *p = mem_alloc(plain.n + AEAD_OVERHEAD);
     struct aes_gcm g;
 
-    text_random(p, NONCE);
+    random_bytes(p, NONCE);
     begin(&g, k, p, aad);
     aes_gcm_crypt(&g, true, (const uint8_t *)plain.p, plain.n, p + NONCE);
     aes_gcm_tag(&g, p + NONCE + plain.n, TAG);

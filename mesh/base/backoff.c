@@ -2,7 +2,8 @@
 
 #include <limits.h>
 
-#include "mesh/base/text.h"
+#include "mesh/base/base.h"
+#include "mesh/base/random.h"
 
 int64_t backoff_next_ms(struct backoff *b)
 {
@@ -13,7 +14,7 @@ int64_t backoff_next_ms(struct backoff *b)
     bound_ms = MIN(bound_ms, b->max_ms);
     if (b->failures < UINT_MAX)
         b->failures++;
-    return bound_ms - (int64_t)(text_random_u64() % (uint64_t)(bound_ms / 2 + 1));
+    return bound_ms - (int64_t)(random_u64() % (uint64_t)(bound_ms / 2 + 1));
 }
 
 void backoff_reset(struct backoff *b)

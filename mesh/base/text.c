@@ -1,12 +1,11 @@
 #include "mesh/base/text.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 #include <time.h>
 
 #include "mesh/base/arena.h"
+#include "mesh/base/random.h"
 
 static const char base64_letters[] =
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
@@ -182,50 +181,6 @@ bool base64url_decode_arena(struct str s, struct arena *a, struct str *out)
     return base64url_decode(s, bytes, n);
 }
 
-void text_random(void *out, size_t n)
-{
-    uint8_t *p = out;
-
-    while (n) {
-        ssize_t got = getrandom(p, n, 0);
-
-        if (got < 0 && errno != EINTR)
-            abort();
-        if (got > 0) {
-            p += got;
-            n -= (size_t)got;
-        }
-    }
-}
-
-static uint64_t rotate(uint64_t v, unsigned by)
-{
-    return v << by | v >> (64 - by);
-}
-
-/* xoshiro256** by Blackman and Vigna: fast and evenly spread, but predictable. */
-uint64_t text_random_u64(void)
-{
-    static _Thread_local uint64_t state[4];
-    static _Thread_local bool seeded;
-    uint64_t result, shifted;
-
-    if (!seeded) {
-        text_random(state, sizeof(state));
-        state[0] |= 1; /* all zero would stay zero */
-        seeded = true;
-    }
-    result = rotate(state[1] * 5, 7) * 9;
-    shifted = state[1] << 17;
-    state[2] ^= state[0];
-    state[3] ^= state[1];
-    state[1] ^= state[2];
-    state[0] ^= state[3];
-    state[2] ^= shifted;
-    state[3] = rotate(state[3], 45);
-    return result;
-}
-
 /* The lowest bits in so many digits. */
 static inline char *put_hex(char *at, uint64_t bits, unsigned digits)
 {
@@ -255,21 +210,13 @@ const char *text_ulid(int64_t wall_ms, char out[TEXT_ULID_MAX])
     uint64_t ms = (uint64_t)wall_ms & 0xFFFFFFFFFFFF;
     uint8_t random[16];
 
-    text_random(random, sizeof(random));
+    random_bytes(random, sizeof(random));
     for (unsigned i = 0; i < 10; i++)
         out[i] = letters[ms >> (45 - 5 * i) & 31];
     for (unsigned i = 0; i < 16; i++)
         out[10 + i] = letters[random[i] & 31];
     out[26] = '\0';
     return out;
-}
-
-int64_t text_wall_ms(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
 void time_format(struct buf *out, int64_t wall_ms, bool with_ms)

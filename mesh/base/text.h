@@ -16,9 +16,6 @@ bool base64url_decode(struct str s, uint8_t *out, size_t n) MUST_USE;    /* exac
 /* Into an arena, with a NUL behind. The padding may be absent, but not wrong. */
 bool base64url_decode_arena(struct str s, struct arena *a, struct str *out) MUST_USE;
 
-void text_random(void *out, size_t n); /* getrandom(2); ends the process if the kernel cannot */
-uint64_t text_random_u64(void);        /* per-thread generator seeded from getrandom: not for secrets */
-
 /* A random UUID (RFC 9562 5.4) of 128 random bits, without a NUL. */
 #define TEXT_UUID_BYTES 36
 void text_uuid(const uint64_t random[2], char out[TEXT_UUID_BYTES]);
@@ -26,7 +23,6 @@ void text_uuid(const uint64_t random[2], char out[TEXT_UUID_BYTES]);
 #define TEXT_ULID_MAX 27
 const char *text_ulid(int64_t wall_ms, char out[TEXT_ULID_MAX]); /* Crockford base 32, 26 letters */
 
-int64_t text_wall_ms(void); /* milliseconds since 1970 */
 /* "2026-01-05T10:11:12.345Z"; seconds only without millis. */
 void time_format(struct buf *out, int64_t wall_ms, bool with_ms);
 bool time_parse(struct str s, int64_t *wall_ms) MUST_USE; /* RFC 3339, Z or offset */

@@ -6,8 +6,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "mesh/base/buf.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
+#include "mesh/base/random.h"
 #include "mesh/os/inherit.h"
 
 #define DATAGRAM_BYTES 65536u
@@ -221,9 +222,8 @@ void gossip_free(struct gossip *g)
 struct gossip *gossip_new(const struct gossip_options *o, struct err *err)
 {
     struct gossip *g = MEM_NEW(struct gossip);
-    struct swim_options swim = {.timing = o->timing,
-                                .seed = text_random_u64(),
-                                .io = {send_datagram, send_request, changed, g}};
+    struct swim_options swim = {
+        .timing = o->timing, .seed = random_u64(), .io = {send_datagram, send_request, changed, g}};
 
     g->options = *o;
     g->options.name = str_copy(o->name);

@@ -20,9 +20,9 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 
 #define WHEEL_SLOTS 4096
 #define WHEEL_WORDS (WHEEL_SLOTS / 64)
@@ -62,7 +62,7 @@ static int64_t monotonic_ms(void)
 static void update_clock(struct loop *l)
 {
     l->now_ms = monotonic_ms() + l->ahead_ms;
-    l->wall_ms = text_wall_ms() + l->ahead_ms;
+    l->wall_ms = clock_wall_ms() + l->ahead_ms;
 }
 
 int64_t loop_now_ms(const struct loop *l)

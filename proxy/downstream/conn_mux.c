@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
+#include "mesh/base/random.h"
 #include "proxy/downstream/listener.h"
 #include "proxy/wire/tls.h"
 
@@ -162,7 +162,7 @@ void conn_start_mux(struct conn *c)
         .on_open = on_open, .on_join = on_join, .on_change = on_change};
     struct conn_mux *m = c->mux = MEM_NEW(struct conn_mux);
 
-    text_random(m->name.bytes, sizeof(m->name.bytes));
+    random_bytes(m->name.bytes, sizeof(m->name.bytes));
     m->name.bytes[0] = (uint8_t)c->client.worker->index;
     m->mux = mux_server_new(c->io, &c->first, &m->name, &ops, c);
     mux_set_workers(m->mux, (unsigned)c->client.worker->proxy->worker_count);

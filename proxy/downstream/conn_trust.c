@@ -5,7 +5,7 @@
  */
 #include "proxy/downstream/conn_parts.h"
 
-#include "mesh/base/text.h"
+#include "mesh/base/clock.h"
 #include "proxy/downstream/tunnel.h"
 #include "proxy/downstream/wasm_relay.h"
 
@@ -75,7 +75,7 @@ static bool is_due(const struct conn *c)
 
 void conns_review_trust(struct worker *w)
 {
-    int64_t start_ms = text_wall_ms();
+    int64_t start_ms = clock_wall_ms();
 
     w->owes_review = false;
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
@@ -85,7 +85,7 @@ void conns_review_trust(struct worker *w)
         if (!is_due(c))
             continue;
         review(c);
-        if (is_new && !c->aborted && (uint64_t)(text_wall_ms() - start_ms) >= SLICE_MS) {
+        if (is_new && !c->aborted && (uint64_t)(clock_wall_ms() - start_ms) >= SLICE_MS) {
             w->owes_review = true;
             worker_serve(w);
             return;

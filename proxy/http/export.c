@@ -5,9 +5,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
+#include "mesh/base/random.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/format/protobuf.h"
 #include "mesh/os/log.h"
@@ -328,7 +329,7 @@ static void failed(struct export_batch *b, const char *why)
     uint64_t most_ms = (uint64_t)BACKOFF_MS << b->tries;
 
     b->retry_ms =
-        loop_now_ms(b->worker->loop) + (int64_t)(most_ms / 2 + text_random_u64() % (most_ms / 2));
+        loop_now_ms(b->worker->loop) + (int64_t)(most_ms / 2 + random_u64() % (most_ms / 2));
     if (++b->tries >= EXPORT_TRIES)
         give_up(b, why);
 }

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "mesh/base/limits.h"
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 #include "mesh/expr/time_form.h"
 #include "pki/cert.h"
@@ -396,7 +397,7 @@ GETTER(query_param)
 
 GETTER(unique_id)
 {
-    const uint64_t random[2] = {text_random_u64(), text_random_u64()};
+    const uint64_t random[2] = {random_u64(), random_u64()};
 
     text_uuid(random, scratch);
     return text((struct str){scratch, TEXT_UUID_BYTES});

@@ -2,7 +2,8 @@
 
 #include <math.h>
 
-#include "mesh/base/text.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "proxy/telemetry/metrics.h"
 #include "proxy/wire/grpc_status.h"
 
@@ -216,7 +217,7 @@ static void write_row(const struct summary *s, const struct row *row, struct jso
 void edge_summary_run(const struct record_query *q, struct recorder *const *recorders,
                       struct metrics *const *tables, size_t count, struct buf *json)
 {
-    struct summary s = {.query = q, .now_ms = text_wall_ms(), .span_s = EDGE_SPAN_S};
+    struct summary s = {.query = q, .now_ms = clock_wall_ms(), .span_s = EDGE_SPAN_S};
     struct json_writer w = json_writer(json);
     uint64_t next[LIMIT_WORKERS] = {0};
     const struct map_entry *e;

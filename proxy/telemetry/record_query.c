@@ -6,9 +6,10 @@
 #include <string.h>
 
 #include "mesh/base/arena.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 
 #define SERVICES_MAX 1000u /* of a summary: calls to others count as calls to "..." */
 
@@ -308,7 +309,7 @@ static uint64_t print_kinds(const struct record_query *q, struct recorder *const
 {
     struct kind_list l = {.query = q,
                           .writer = w,
-                          .since_ms = text_wall_ms() - CALL_KINDS_WINDOW_MS,
+                          .since_ms = clock_wall_ms() - CALL_KINDS_WINDOW_MS,
                           .with_paths = with_paths};
 
     map_init(&l.printed);

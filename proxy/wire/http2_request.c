@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "mesh/base/limits.h"
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 
 #define WINDOW_WORTH     4     /* frames that one of data excuses */
@@ -73,7 +74,7 @@ static void add_websocket_key(struct http2_stream *h)
     struct buf text;
     char nonce[16];
 
-    text_random(nonce, sizeof(nonce));
+    random_bytes(nonce, sizeof(nonce));
     buf_init(&text, 64);
     base64_encode(&text, (struct str){nonce, sizeof(nonce)});
     http_set(&h->head, STR("sec-websocket-key"), buf_str(&text));

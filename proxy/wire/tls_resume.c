@@ -7,6 +7,7 @@
  */
 #include <stdlib.h>
 
+#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "pki/cert.h"
@@ -67,7 +68,7 @@ static void use_key(struct tls_tickets *t, const struct ticket_key *k)
 /* Before mbedTLS would do it. */
 static void renew_key(struct tls_tickets *t)
 {
-    struct ticket_key k = {.made_ms = text_wall_ms()};
+    struct ticket_key k = {.made_ms = clock_wall_ms()};
 
     if (t->now.made_ms && k.made_ms >= t->now.made_ms && k.made_ms - t->now.made_ms < TICKET_KEY_MS)
         return;
@@ -231,7 +232,7 @@ static bool slot_holds(const struct tls *t, const struct slot *s)
 {
     struct err err;
 
-    if (text_wall_ms() > tls_proof_until_ms(s->proof))
+    if (clock_wall_ms() > tls_proof_until_ms(s->proof))
         return false;
     return t->context->peer != TLS_PEER_REQUIRED || tls_judge_uri(t, str_from(s->peer_uri), &err) == 0;
 }

@@ -2,8 +2,8 @@
 
 #include <string.h>
 
+#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "pki/cert.h"
 #include "pki/cert_path.h"
 #include "pki/creds.h"
@@ -180,7 +180,7 @@ bool tls_prove_ticket(struct tls *t, const mbedtls_x509_crt *leaf, const struct 
 
     if (!keeps_proofs(t->context))
         return true;
-    set_proof(t, find_proof(info->fingerprint, t->context, text_wall_ms()));
+    set_proof(t, find_proof(info->fingerprint, t->context, clock_wall_ms()));
     if (t->proof)
         return true;
     mbedtls_x509_crt_init(&chain);
@@ -188,7 +188,7 @@ bool tls_prove_ticket(struct tls *t, const mbedtls_x509_crt *leaf, const struct 
     for (size_t i = 1; is_read && i < cert_count(own); i++)
         is_read = append_cert(&chain, cert_der(own, i));
     if (is_read)
-        set_proof(t, prove(&chain, t->context, text_wall_ms(), &ignored));
+        set_proof(t, prove(&chain, t->context, clock_wall_ms(), &ignored));
     mbedtls_x509_crt_free(&chain);
     return t->proof != NULL;
 }

@@ -6,6 +6,7 @@
  */
 #include <string.h>
 
+#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
@@ -164,7 +165,7 @@ static int judge_leaf(const struct tls *t, const mbedtls_x509_crt *x, bool check
     const struct tls_context *c = t->context;
     enum cert_role role = c->is_server ? CERT_CLIENT : CERT_SERVER;
 
-    if (cert_describe_x509(x, info, err) != 0 || (checks_time && cert_check_time(info, text_wall_ms(), err) != 0) ||
+    if (cert_describe_x509(x, info, err) != 0 || (checks_time && cert_check_time(info, clock_wall_ms(), err) != 0) ||
         judge_revocation(c, x, err) != 0 || judge_pins(t, info, err) != 0)
         return -1;
     if (revoked_has(c->revoked, info->pin))
@@ -209,7 +210,7 @@ static int judge_pinned(const struct tls *t, mbedtls_x509_crt *x, struct err *er
 
     if (!root)
         return err_wrap(err, "this is not the server of the token");
-    rc = cert_verify_x509(x, cert_mbedtls(root), text_wall_ms(), CERT_SERVER, NULL, err);
+    rc = cert_verify_x509(x, cert_mbedtls(root), clock_wall_ms(), CERT_SERVER, NULL, err);
     cert_free(root);
     return rc;
 }
@@ -263,7 +264,7 @@ int tls_verify(void *arg, mbedtls_x509_crt *x, int depth, uint32_t *flags)
     path = collected;
     collected = (struct cert_path){0};
     if (c->peer != TLS_PEER_PINNED && c->peer != TLS_PEER_ANY)
-        rc = tls_check_chain(t, x, &path, text_wall_ms(), &err);
+        rc = tls_check_chain(t, x, &path, clock_wall_ms(), &err);
     if (rc != 0 && path.flags != 0 && !tls_may_be_absent(c->peer)) {
         tls_fail_text(t, err.text);
         *flags = path.flags; /* mbedTLS chooses the alert by them */

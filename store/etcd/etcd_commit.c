@@ -10,6 +10,8 @@
  */
 #include "store/etcd/etcd_parts.h"
 
+#include "mesh/base/random.h"
+
 enum outcome {
     OUTCOME_OPEN,
     OUTCOME_APPLIED,
@@ -25,7 +27,7 @@ struct proposal *etcd_propose(struct etcd_store *e, uint64_t term, struct str se
     buf_init(&p->request, ETCD_REQUEST_MAX);
     p->last.seq++;
     p->last.previous_id = e->copy.id;
-    text_random(&p->last.id, sizeof(p->last.id));
+    random_bytes(&p->last.id, sizeof(p->last.id));
     p->last.term = term;
     p->last.changed = 0;
     if (!etcd_omits(OMIT_GUARD))

@@ -5,6 +5,8 @@
  */
 #include "store/etcd/etcd_parts.h"
 
+#include "mesh/base/random.h"
+
 #define LEASE_SECONDS 3
 #define LOOK_MS       500
 #define ANSWER_MS     4000
@@ -219,7 +221,7 @@ static void stand(struct etcd_store *e)
     struct layout_server me = self(e);
     struct proposal *p;
 
-    text_random(&c->term, sizeof(c->term));
+    random_bytes(&c->term, sizeof(c->term));
     c->term |= 1;
     p = etcd_propose(e, c->term, s->sealed_last);
     if_unchanged(e, LAYOUT_WRITER, s->sealed_writer);

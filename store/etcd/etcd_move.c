@@ -4,6 +4,7 @@
 
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/random.h"
 #include "store/etcd/etcd_parts.h"
 
 #define BATCH_BYTES (1u << 20)
@@ -53,7 +54,7 @@ static void send_txn(struct etcd_move *m, struct buf *txn, struct arena *a)
     struct str key = layout_key(&m->layout, LAYOUT_MOVING, STR_NONE, a);
     uint64_t random;
 
-    text_random(&random, sizeof(random));
+    random_bytes(&random, sizeof(random));
     str_free(m->claim);
     m->claim = str_copy(
         arena_printf(a, "%s %016llx", store_epoch(m->options.store), (unsigned long long)random));
@@ -184,8 +185,8 @@ static int become_copy(struct etcd_move *m, struct arena *a, struct err *err)
     struct layout_last last = {.seq = store_seq(o->store)};
 
     str_fit(last.epoch, sizeof(last.epoch), str_from(store_epoch(o->store)));
-    text_random(&last.id, sizeof(last.id));
-    text_random(&last.term, sizeof(last.term));
+    random_bytes(&last.id, sizeof(last.id));
+    random_bytes(&last.term, sizeof(last.term));
     if (sum_rows(m, a, &last.sum, err) || o->keep_key(o->arg, &o->key, err) ||
         etcd_enter(o->store, &o->settings, NULL, m->claim, &last, 0, err))
         return -1;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/random.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/format/protobuf.h"
@@ -83,7 +84,7 @@ int etcd_enter(struct store *s, const struct etcd_settings *settings, const char
 
     buf_init(&source, SOURCE_BYTES);
     buf_init(&position, SOURCE_BYTES);
-    text_random(random, sizeof(random));
+    random_bytes(random, sizeof(random));
     json_object(&w, NULL);
     if (id)
         json_cstr(&w, "id", id);

@@ -1,6 +1,8 @@
 /* Ejections: a host is put out, and its key refused from then on. */
 #include "store/records/ledger_parts.h"
 
+#include "mesh/base/clock.h"
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 
 struct str ledger_ejection_path(struct arena *a, struct str host)
@@ -73,7 +75,7 @@ static void put_ejection(struct store_txn *t, const struct ledger_ejection *e)
 int ledger_eject(struct store *s, struct str host, struct str reason,
                  const struct ledger_audit *audit, struct err *err)
 {
-    struct ledger_ejection e = {.reason = reason, .at_ms = audit ? audit->now_ms : text_wall_ms()};
+    struct ledger_ejection e = {.reason = reason, .at_ms = audit ? audit->now_ms : clock_wall_ms()};
     struct registry_host h;
     struct store_txn t;
     int64_t seq;
@@ -233,7 +235,7 @@ int ledger_secret_make(struct store *s, struct err *err)
     buf_init(&hex, HEX + 1);
     rc = store_get(s, STR(LEDGER_SECRET), &t.arena, &kv, err);
     if (rc == 0 && !kv.mod_seq) {
-        text_random(secret, HASH_BYTES);
+        random_bytes(secret, HASH_BYTES);
         hex_encode(&hex, secret, HASH_BYTES);
         store_txn_if(&t, STORE_ABSENT, STR(LEDGER_SECRET));
         store_txn_put(&t, STR(LEDGER_SECRET), row_of_str(&t.arena, "key", buf_str(&hex)));

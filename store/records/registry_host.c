@@ -3,7 +3,8 @@
 
 #include <string.h>
 
-#include "mesh/base/text.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/schema/identity.h"
 
 #define NAME_BYTES 253u
@@ -174,7 +175,7 @@ static int revoke_certificates(struct registry *r, const struct registry_host *h
     const struct ledger_loss loss = {.host = h,
                                      .keeps = is_removed ? NULL : keeps_identity,
                                      .arg = r,
-                                     .now_ms = audit ? audit->now_ms : text_wall_ms()};
+                                     .now_ms = audit ? audit->now_ms : clock_wall_ms()};
 
     return h->state == REGISTRY_ACTIVE ? ledger_revoke(r->store, t, &loss, err) : 0;
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "mesh/base/clock.h"
 #include "mesh/base/text.h"
 
 #define BATCH_BYTES (1u << 20)
@@ -517,7 +518,7 @@ struct commit *revision_begin(struct revisions *r, const struct revision_change 
     k->revision = r->head.revision + 1;
     arena_init(&k->arena);
     store_txn_init(&k->txn);
-    text_ulid(text_wall_ms(), k->txid);
+    text_ulid(clock_wall_ms(), k->txid);
     k->objects = ARENA_ARRAY(&k->arena, count + 1, struct object);
     k->results = ARENA_ARRAY(&k->arena, count + 1, enum revision_result);
     k->is_needed = revision_preview(r, changes, count, k->results);

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "mesh/base/clock.h"
 #include "store/sqlite/migrate.h"
 
 #define ROW             "key, value, create_seq, mod_seq, version"
@@ -212,7 +213,7 @@ int db_new_epoch(sqlite3 *db, struct err *err)
     char ulid[TEXT_ULID_MAX], text[128];
 
     snprintf(text, sizeof(text), "INSERT OR REPLACE INTO meta VALUES ('epoch', '%s')",
-             text_ulid(text_wall_ms(), ulid));
+             text_ulid(clock_wall_ms(), ulid));
     return db_exec(db, text, err);
 }
 

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "mesh/base/clock.h"
 #include "mesh/base/text.h"
 #include "mesh/gossip/gossip.h"
 #include "mesh/os/loop.h"
@@ -24,7 +25,7 @@ static void print_change(void *arg, const struct swim_member *m, enum swim_state
     (void)arg;
     if (m->state == before)
         return;
-    (void)printf("%lld %.*s %s\n", (long long)text_wall_ms(), STR_ARG(m->name), names[m->state]);
+    (void)printf("%lld %.*s %s\n", (long long)clock_wall_ms(), STR_ARG(m->name), names[m->state]);
     (void)fflush(stdout);
 }
 

@@ -27,9 +27,10 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/catalog/message.h"
 #include "mesh/catalog/resource_sum.h"
 #include "mesh/format/json.h"
@@ -184,7 +185,7 @@ static void record_commit(struct agent *a, uint64_t revision)
 
     a->revision = revision;
     l->revision = MAX(l->revision, revision);
-    l->last_ms = text_wall_ms();
+    l->last_ms = clock_wall_ms();
     if (l->commit_count < l->count) /* in a burst there may be more */
         l->times[l->commit_count++] = l->last_ms;
     timer_in(&l->quiet, QUIET_MS);
@@ -234,7 +235,7 @@ static void handle_welcome(struct agent *a, const struct node *msg)
     a->is_welcome = true;
     if (++l->connected == l->count && l->was_whole) {
         l->was_whole = false;
-        printf("back %lld\n", (long long)text_wall_ms());
+        printf("back %lld\n", (long long)clock_wall_ms());
         (void)fflush(stdout);
     }
 }
@@ -441,7 +442,7 @@ static void join(struct agent *a)
     json_strf(&w, "address", "10.%zu.%zu.%zu", 100 + a->number / 62500, a->number / 250 % 250,
               a->number % 250 + 1);
     json_cstr(&w, "version", "load");
-    json_int(&w, "time", text_wall_ms());
+    json_int(&w, "time", clock_wall_ms());
     json_str(&w, "csr", buf_str(&csr));
     json_end(&w);
     r.body = buf_str(&body);

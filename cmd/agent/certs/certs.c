@@ -14,6 +14,7 @@
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/message.h"
 #include "mesh/format/json.h"
@@ -343,7 +344,7 @@ static void schedule(struct certs *c, bool failed)
     if (!failed)
         problem_clear(&c->problem);
     spread = has_all ? wait / 10 : wait;
-    timer_in(&c->timer, wait + (int64_t)(text_random_u64() % (uint64_t)(spread + 1)));
+    timer_in(&c->timer, wait + (int64_t)(random_u64() % (uint64_t)(spread + 1)));
 }
 
 /* The server goes on when every host has told that it uses what is wanted, and nothing else. */
@@ -554,7 +555,7 @@ void certs_follow(struct certs *c, const struct node *msg)
     (void)snprintf(c->roots, sizeof(c->roots), "%.*s", STR_ARG(node_text(msg, "roots")));
     (void)snprintf(c->issuer, sizeof(c->issuer), "%.*s", STR_ARG(node_text(msg, "issuer")));
     if (str_int(node_text(msg, "withinMs"), 1, LOOK_MS, &within)) /* not all hosts at once */
-        within = (int64_t)(text_random_u64() % (uint64_t)within);
+        within = (int64_t)(random_u64() % (uint64_t)within);
     c->follow_ms = now + within;
     for (const struct svid *v = c->list; v; v = v->next)
         wait = follows(c, v) ? wait : within;

@@ -10,7 +10,7 @@
 
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
+#include "mesh/base/random.h"
 #include "mesh/format/dns.h"
 #include "mesh/os/loop.h"
 
@@ -192,15 +192,14 @@ static struct str other_name(struct str name, char text[DNS_NAME_MAX + 32])
     int n;
 
     (void)str_cut(&rest, '.', &label); /* a name with a search domain has a dot */
-    n = snprintf(text, DNS_NAME_MAX + 32, "weft-%08x.%.*s", (unsigned)text_random_u64(),
-                 STR_ARG(rest));
+    n = snprintf(text, DNS_NAME_MAX + 32, "weft-%08x.%.*s", (unsigned)random_u64(), STR_ARG(rest));
     return (struct str){text, (size_t)n};
 }
 
 static struct question *make_questions(struct str name)
 {
     struct question *list = mem_array(QUESTIONS, sizeof(*list));
-    uint16_t id = (uint16_t)text_random_u64();
+    uint16_t id = (uint16_t)random_u64();
     char text[DNS_NAME_MAX + 32];
     struct str other = other_name(name, text);
 

@@ -8,6 +8,7 @@
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/log.h"
@@ -164,7 +165,7 @@ static void record_result(struct watched *w, const char *failure)
 /* Add jitter, so that hosts that start together do not stay in step. */
 static int64_t add_jitter(int64_t ms)
 {
-    return ms + ms * ((int64_t)(text_random_u64() % (2 * JITTER + 1)) - JITTER) / 100;
+    return ms + ms * ((int64_t)(random_u64() % (2 * JITTER + 1)) - JITTER) / 100;
 }
 
 static void schedule_next(struct watched *w)

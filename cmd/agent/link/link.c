@@ -11,9 +11,10 @@
 #include "cmd/agent/link/session.h"
 #include "cmd/agent/state/clock.h"
 #include "cmd/agent/state/coverage.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/os/log.h"
 #include "proxy/rpc/frame.h"
 #include "proxy/wire/tls.h"
@@ -326,7 +327,7 @@ struct link *link_new(struct agent_state *a, const struct link_options *o, struc
         .send = uplink_send, .call = servers_call, .probe = servers_probe, .servers = servers_list};
     map_init(&l->refusing);
     l->backoff = (struct backoff){.first_ms = BACKOFF_MIN, .max_ms = BACKOFF_MAX};
-    l->since_ms = text_wall_ms();
+    l->since_ms = clock_wall_ms();
     bytes_init(&l->in);
     resources_init(&l->pending);
     task_init(&l->task, a->loop, run);

@@ -4,9 +4,10 @@
  * that has lost its power costs no more than that. */
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/link/session.h"
+#include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
+#include "mesh/base/random.h"
 #include "mesh/schema/identity.h"
 #include "pki/creds.h"
 #include "proxy/wire/tls.h"
@@ -80,7 +81,7 @@ void servers_init(struct link *l)
 {
     learned_servers_load(l->agent->files, l->agent->member.host_id, &l->learned);
     (void)make_list(l);
-    l->server_next = l->learned.count ? 0 : (size_t)(text_random_u64() % l->server_count);
+    l->server_next = l->learned.count ? 0 : (size_t)(random_u64() % l->server_count);
 }
 
 void servers_done(struct link *l)

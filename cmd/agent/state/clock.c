@@ -3,8 +3,9 @@
 #include <string.h>
 #include <time.h>
 
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/os/loop.h"
 #include "pki/creds.h"
 #include "proxy/wire/tls.h"
@@ -71,7 +72,7 @@ static void on_response(void *arg, const struct fetch_answer *answer, const stru
 
     buf_init(&text, TEXT_MAX);
     if (!err && http_get(answer->head, STR("date"), &date) && read_date(date, &theirs))
-        clock_format(text_wall_ms() - theirs, &text);
+        clock_format(clock_wall_ms() - theirs, &text);
     buf_addc(&text, 0);
     c->done(c->arg, text.n > 1 ? text.p : NULL);
     buf_done(&text);

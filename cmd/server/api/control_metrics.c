@@ -11,10 +11,11 @@
 #include "cmd/server/session/session.h"
 #include "cmd/server/state/mesh_settings.h"
 #include "cmd/server/storage/storage.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/encoding.h"
 #include "mesh/format/json_writer.h"
@@ -130,7 +131,7 @@ static void print(const struct api *api, struct buf *out)
 {
     const struct server_state *s = api->server;
     const struct control_stats *t = &s->stats;
-    int64_t now = text_wall_ms();
+    int64_t now = clock_wall_ms();
     const struct ca_view authority = view_of(s->ca);
     const struct {
         const char *name, *labels, *type, *help;

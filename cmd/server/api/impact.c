@@ -6,7 +6,7 @@
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
-#include "mesh/base/text.h"
+#include "mesh/base/clock.h"
 #include "mesh/view/view_cache.h"
 #include "store/records/registry.h"
 
@@ -347,7 +347,7 @@ static bool is_done(const struct impact *m)
 bool impact_step(struct impact *m, struct server_state *s, const struct change *x,
                  const struct change_result *r)
 {
-    int64_t start_ms = text_wall_ms();
+    int64_t start_ms = clock_wall_ms();
     bool is_late;
     struct err ignored;
 
@@ -369,7 +369,7 @@ bool impact_step(struct impact *m, struct server_state *s, const struct change *
             examine_ports(m, s, is_late, x->arena);
         else
             examine_call(m, s, is_late, x->arena);
-    } while (!is_done(m) && (uint64_t)(text_wall_ms() - start_ms) < STEP_MS);
+    } while (!is_done(m) && (uint64_t)(clock_wall_ms() - start_ms) < STEP_MS);
     if (is_done(m)) /* the catalogs borrow documents that the commit replaces */
         impact_done(m);
     return is_done(m);

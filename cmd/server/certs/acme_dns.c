@@ -9,6 +9,7 @@
 #include "cmd/server/certs/dns_update.h"
 #include "mesh/base/arena.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 #include "mesh/format/dns.h"
 #include "mesh/os/dial.h"
@@ -159,7 +160,7 @@ static int start_update(struct acme_dns *d, struct err *err)
     d->update.text = r->text;
     d->update.key_name = str_from(r->zone->key_name);
     d->update.secret = buf_str(&d->secret);
-    text_random(&d->update.id, sizeof(d->update.id));
+    random_bytes(&d->update.id, sizeof(d->update.id));
     d->dial = dial_start(d->loop, &r->zone->server, 1, 0, on_connected, d);
     timer_in(&d->timer, UPDATE_MS);
     return 0;

@@ -1,7 +1,8 @@
 #include "cmd/server/certs/own_certificate.h"
 
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
-#include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
 #include "pki/ca.h"
 #include "pki/creds.h"
@@ -34,7 +35,7 @@ int own_certificate_issue(struct server_state *s, struct err *err)
         else if (host.n && leaf.dns_count < COUNT(names))
             names[leaf.dns_count++] = host;
     }
-    if (ca_sign_server(s->ca, &leaf, text_wall_ms(), &chain, err) == 0)
+    if (ca_sign_server(s->ca, &leaf, clock_wall_ms(), &chain, err) == 0)
         creds = creds_new(buf_str(&chain), (struct str){pem, key_pem(key, pem)},
                           ca_accepted_pem(s->ca), err);
     key_wipe(pem, sizeof(pem));

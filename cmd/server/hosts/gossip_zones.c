@@ -5,6 +5,7 @@
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/log.h"
@@ -181,7 +182,7 @@ static bool address_of(const struct gossip_zones *z, const struct map_entry *pla
 static void write_places(const struct gossip_zones *z, struct str own_id, struct str name,
                          struct json_writer *w)
 {
-    size_t start = z->places.used ? text_random_u64() % z->places.used : 0;
+    size_t start = z->places.used ? random_u64() % z->places.used : 0;
     size_t written = gossip_servers_write_seeds(z->others, name, PLACES / 2, w);
     char text[ADDR_TEXT_MAX];
 
@@ -463,7 +464,7 @@ static struct gossip_keys next_step(const struct gossip_keys *keys, int64_t now_
 
     switch (keys->step) {
     case GOSSIP_STEP_DONE:
-        text_random(next.keys[1], GOSSIP_KEY_BYTES);
+        random_bytes(next.keys[1], GOSSIP_KEY_BYTES);
         next.key_count = 2;
         next.step = GOSSIP_STEP_GIVEN;
         next.made_ms = now_ms;
@@ -558,7 +559,7 @@ int gossip_zones_enable(struct gossip_zones *z, struct str name, struct ledger_a
     if (z->zones.count == ZONES_MAX)
         return err_set(err, ERR_LIMIT, "%u zones have gossip, which is all that there may be",
                        ZONES_MAX);
-    text_random(keys.keys[0], GOSSIP_KEY_BYTES);
+    random_bytes(keys.keys[0], GOSSIP_KEY_BYTES);
     keys.rotated_ms = keys.made_ms = loop_wall_ms(z->server->loop);
     audit->object = name;
     rc = gossip_keys_write(z->server->store, name, &keys, audit, err);

@@ -30,6 +30,7 @@
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/state/settings.h"
 #include "cmd/server/storage/storage.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
@@ -60,7 +61,7 @@ static struct str time_name(struct arena *a)
     char *p;
 
     buf_init(&b, 64);
-    time_format(&b, text_wall_ms(), false);
+    time_format(&b, clock_wall_ms(), false);
     s = arena_str(a, buf_str(&b));
     buf_done(&b);
     p = arena_alloc(a, s.n + 1);
@@ -204,7 +205,7 @@ static struct str made_text(struct arena *a)
 
     (void)gethostname(host, sizeof(host) - 1);
     buf_init(&b, 1024);
-    time_format(&b, text_wall_ms(), false);
+    time_format(&b, clock_wall_ms(), false);
     buf_printf(&b, " on %s by weft %s", host, WEFT_VERSION);
     text = arena_str(a, buf_str(&b));
     buf_done(&b);

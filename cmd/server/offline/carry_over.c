@@ -4,7 +4,8 @@
 #include <unistd.h>
 
 #include "cmd/server/certs/authority_row.h"
-#include "mesh/base/text.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/os/file.h"
 #include "pki/ca.h"
 #include "pki/cacerts.h"
@@ -53,7 +54,7 @@ int carry_over(const char *restored, const char *before, const char *work, const
                struct ledger_carried *out, bool *keeps_authority, struct err *err)
 {
     static const char *const left[] = {"", "-wal", "-shm", ".lock"};
-    const struct ledger_audit audit = {.now_ms = text_wall_ms(),
+    const struct ledger_audit audit = {.now_ms = clock_wall_ms(),
                                        .actor = STR("restore"),
                                        .source = STR("local"),
                                        .action = STR("host.eject"),

@@ -5,8 +5,9 @@
 #include <unistd.h>
 
 #include "cmd/server/state/audit_spool.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
-#include "mesh/base/text.h"
 #include "mesh/os/account.h"
 #include "mesh/os/owner.h"
 #include "proxy/rpc/fetch.h"
@@ -67,8 +68,10 @@ void command_audit_announce(const struct server_settings *s)
 void command_audit(const struct server_settings *s, const char *state_dir, const char *action,
                    struct str object, struct str message)
 {
-    struct ledger_audit row = {
-        .now_ms = text_wall_ms(), .action = str_from(action), .object = object, .message = message};
+    struct ledger_audit row = {.now_ms = clock_wall_ms(),
+                               .action = str_from(action),
+                               .object = object,
+                               .message = message};
     struct arena a;
     struct err err;
 

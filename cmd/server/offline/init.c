@@ -26,9 +26,10 @@
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
 #include "mesh/os/unix_socket.h"
@@ -202,7 +203,7 @@ int init_read_settings(const struct args *a, struct server_settings *s, struct a
 static int first_token(struct server_state *s, struct str creator, struct buf *join, struct err *err)
 {
     const struct enrol_token want = {.uses = 1, .ttl_ms = 3600 * 1000};
-    struct ledger_audit audit = {.now_ms = text_wall_ms(),
+    struct ledger_audit audit = {.now_ms = clock_wall_ms(),
                                  .actor = creator,
                                  .source = STR("local"),
                                  .action = STR("token.create")};
@@ -338,7 +339,7 @@ static int create_state(struct server_state *s, const struct own_ca *own, const 
     struct buf record;
 
     buf_init(&record, CA_RECORD_MAX);
-    if (init_claim_folder(state, ini, a, err) == 0 && ca_create(ca, &source, text_wall_ms(), &record, err) == 0)
+    if (init_claim_folder(state, ini, a, err) == 0 && ca_create(ca, &source, clock_wall_ms(), &record, err) == 0)
         s->ca = ca_look(ca, buf_str(&record), STR_NONE, err); /* for the pin of the first token */
     cacerts_wipe(&record);
     s->store = s->ca ? store_create(server_path(a, state, SERVER_DATABASE), err) : NULL;

@@ -1,7 +1,7 @@
 #include "cmd/server/session/receipt.h"
 
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
+#include "mesh/base/random.h"
 
 struct receipt {
     struct session_handler handler;
@@ -72,7 +72,7 @@ struct receipt *receipt_request(struct server_state *s, const struct session *x,
                                       .arg = r},
                           .loop = s->loop,
                           .host_id = str_copy(str_from(session_host_id(x))),
-                          .number = text_random_u64() >> 16,
+                          .number = random_u64() >> 16,
                           .done = done,
                           .arg = arg};
     task_init(&r->task, s->loop, finish);

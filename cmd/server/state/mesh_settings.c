@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
@@ -226,7 +227,7 @@ static struct str new_token(struct arena *a)
     struct str token;
     struct buf hex;
 
-    text_random(secret, sizeof(secret));
+    random_bytes(secret, sizeof(secret));
     buf_init(&hex, TOKEN_TEXT);
     hex_encode(&hex, secret, sizeof(secret));
     token = arena_str(a, buf_str(&hex));

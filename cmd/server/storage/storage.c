@@ -7,7 +7,9 @@
 #include "cmd/server/state/state.h"
 #include "cmd/server/storage/grpc_transport.h"
 #include "cmd/server/storage/member_checks.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
@@ -502,7 +504,7 @@ static void begin_move(struct storage *st)
 
     if (!store_is_shared(o.store)) {
         o.key.size = AEAD_KEY_MAX;
-        text_random(o.key.bytes, o.key.size);
+        random_bytes(o.key.bytes, o.key.size);
     }
     st->move = etcd_move_start(&o, &err);
     if (!st->move)
@@ -621,7 +623,7 @@ void storage_write_status(struct storage *st, struct json_writer *w)
     json_bool(w, "stale", store_is_stale(store));
     json_int(w, "etcdRevision", status.revision);
     if (status.current_ms >= 0)
-        json_time(w, "currentAt", text_wall_ms() - status.current_ms);
+        json_time(w, "currentAt", clock_wall_ms() - status.current_ms);
 }
 
 static void add_failed_endpoints(const struct storage *st, struct problems *p)
@@ -643,7 +645,7 @@ static void add_expiry(const struct etcd_settings *s, struct problems *p)
     struct buf when;
 
     if (!grpc_transport_certificate(s, &c) ||
-        !lifetime_ends_soon(c.not_before_ms, c.not_after_ms, text_wall_ms()))
+        !lifetime_ends_soon(c.not_before_ms, c.not_after_ms, clock_wall_ms()))
         return;
     buf_init(&when, 64);
     time_format(&when, c.not_after_ms, false);

@@ -1,4 +1,5 @@
 /* An authority is exchanged, stage by stage, and what an operator brings is checked. */
+#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
 #include "pki/ca_parts.h"
 #include "pki/key_lock.h"
@@ -537,7 +538,7 @@ TEST(mismatched_input_is_refused_with_its_reason_and_changes_nothing)
 
         company_texts(&c, rows[i].cert, rows[i].key, rows[i].chain, rows[i].roots, &t);
         CHECK_INT(pki_world_begin(&w, &(struct ca_source){.trust_domain = STR(TD), .given = &t},
-                                  text_wall_ms() + 2000, &err),
+                                  clock_wall_ms() + 2000, &err),
                   -1);
         if (!strstr(err.text, rows[i].says))
             print_error("row %zu: %s\n", i, err.text);
@@ -572,7 +573,7 @@ TEST(names_outside_the_constraints_are_left_out_of_the_servers_certificate)
         skip();
     company_texts(&c, "bound.pem", "bound.key", NULL, "root.pem", &t);
     pki_world_init(&w, TD);
-    w.now_ms = text_wall_ms() + 2000;
+    w.now_ms = clock_wall_ms() + 2000;
     begin(&w, &(struct ca_source){.trust_domain = STR(TD), .given = &t}, CA_TRUST);
     move(&w, true, CA_ISSUE);
     move(&w, true, CA_STEADY);
@@ -631,7 +632,7 @@ TEST(a_companys_authority_takes_over_and_hosts_trust_each_other)
 
         company_texts(&c, rows[i].cert, rows[i].key, rows[i].chain, "root.pem", &t);
         pki_world_init(&w, TD);
-        w.now_ms = text_wall_ms() + 2000;
+        w.now_ms = clock_wall_ms() + 2000;
         begin(&w, &(struct ca_source){.trust_domain = STR(TD), .given = &t}, CA_TRUST);
         issue_host(&before, &w);
         move(&w, true, CA_ISSUE);
@@ -675,7 +676,7 @@ TEST(several_roots_are_trusted)
         buf_add(&roots, ca_roots_pem(other.ca));
         buf_add(&roots, t.roots.text);
         t.roots.text = buf_str(&roots);
-        w.now_ms = text_wall_ms() + 2000;
+        w.now_ms = clock_wall_ms() + 2000;
         begin(&w, &(struct ca_source){.trust_domain = STR(TD), .given = &t}, CA_TRUST);
         move(&w, true, CA_ISSUE);
         move(&w, true, CA_STEADY);
@@ -721,7 +722,7 @@ TEST(a_request_is_signed_by_others_and_its_key_never_leaves)
              c.dir);
     CHECK_INT(system(command), 0);
     company_texts(&c, "own.pem", NULL, NULL, "root.pem", &t);
-    w.now_ms = text_wall_ms() + 2000;
+    w.now_ms = clock_wall_ms() + 2000;
     begin(&w, &(struct ca_source){.trust_domain = STR(TD), .given = &t}, CA_TRUST);
     move(&w, true, CA_ISSUE);
     move(&w, true, CA_STEADY);

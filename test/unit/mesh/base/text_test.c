@@ -1,6 +1,7 @@
 #include "test/test.h"
 
 #include "mesh/base/hash.h"
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 
 static struct buf out;
@@ -163,10 +164,10 @@ TEST(random_numbers_are_not_the_same)
 {
     uint64_t a, b;
 
-    text_random(&a, sizeof(a));
-    text_random(&b, sizeof(b));
+    random_bytes(&a, sizeof(a));
+    random_bytes(&b, sizeof(b));
     CHECK(a != b);
-    CHECK(text_random_u64() != text_random_u64());
+    CHECK(random_u64() != random_u64());
 }
 
 /* FIPS 180-4 examples. */

@@ -1,8 +1,9 @@
 /* Sums of records by caller and service, when the recorder has overwritten some of them. */
 #include "test/test.h"
 
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "proxy/telemetry/edge_summary.h"
 #include "proxy/telemetry/metrics.h"
@@ -76,7 +77,7 @@ TEST(overwritten_records_are_estimated_after_a_cursor_and_shorten_the_span_witho
     static const enum outcome outcomes[] = {OUTCOME_ANSWERED, OUTCOME_ANSWERED,
                                             OUTCOME_CONNECT_FAILED, OUTCOME_RATE_LIMITED};
     struct rig *r = rig_new();
-    int64_t at_ms = text_wall_ms() - 100000;
+    int64_t at_ms = clock_wall_ms() - 100000;
     const struct node *row;
     uint64_t span;
 
@@ -108,7 +109,7 @@ TEST(rows_say_which_calls_the_other_end_counts_differently)
     const struct node *row;
 
     for (size_t i = 0; i < COUNT(calls); i++) {
-        calls[i].started_wall_ms = text_wall_ms();
+        calls[i].started_wall_ms = clock_wall_ms();
         recorder_add(&r->recorder, &calls[i]);
     }
     CHECK_INT(total(r, false, "refused", &row), 3);
@@ -122,8 +123,8 @@ TEST(a_quiet_agent_knows_the_whole_hour_and_no_more)
     struct rig *r = rig_new();
     const struct node *row;
 
-    call(r, text_wall_ms() - 3700000, OUTCOME_ANSWERED);
-    call(r, text_wall_ms() - 1800000, OUTCOME_ANSWERED);
+    call(r, clock_wall_ms() - 3700000, OUTCOME_ANSWERED);
+    call(r, clock_wall_ms() - 1800000, OUTCOME_ANSWERED);
     CHECK_INT(total(r, false, "requests", &row), 1);
     CHECK_STR(node_text(row, "span"), "3600");
     CHECK_STR(node_text(row, "caller"), "web");

@@ -1,8 +1,9 @@
 /* What is kept of the last requests and connections, and what questions about them give. */
 #include <pthread.h>
 
+#include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "proxy/telemetry/record_query.h"
 #include "test/test.h"
@@ -514,7 +515,7 @@ static void add_call(struct recorder *r, const char *path, int64_t minutes_ago)
     static int64_t now_ms; /* one reading, so that no period ends between two calls */
     struct told t;
 
-    now_ms = now_ms ? now_ms : text_wall_ms();
+    now_ms = now_ms ? now_ms : clock_wall_ms();
     tell_good(&t);
     t.request.in_head.path = str_from(path);
     t.s.started_wall_ms = now_ms - minutes_ago * 60000;

@@ -1,7 +1,7 @@
 /* Whoever was ejected knows no key of a zone for long, whatever happens meanwhile. */
 #include "cmd/server/hosts/gossip_zones.h"
 
-#include "mesh/base/text.h"
+#include "mesh/base/clock.h"
 #include "store/records/ledger.h"
 #include "test/unit/fixtures/server_world.h"
 
@@ -43,7 +43,7 @@ static struct str newest_key(struct world *w)
 TEST(a_host_that_is_ejected_during_a_rotation_does_not_know_the_key_for_long)
 {
     struct ledger_audit audit = {
-        .now_ms = text_wall_ms(), .actor = STR("alice"), .action = STR("gossip.rotate")};
+        .now_ms = clock_wall_ms(), .actor = STR("alice"), .action = STR("gossip.rotate")};
     struct world w = world_open();
     struct server_state s;
     struct gossip_zones *zones;
@@ -77,9 +77,9 @@ TEST(a_host_that_is_ejected_during_a_rotation_does_not_know_the_key_for_long)
 static bool rotates_after_start(int64_t ago_ms)
 {
     struct ledger_audit audit = {
-        .now_ms = text_wall_ms(), .actor = STR("alice"), .action = STR("host.eject")};
+        .now_ms = clock_wall_ms(), .actor = STR("alice"), .action = STR("host.eject")};
     struct ledger_ejection e = {
-        .host = STR("h"), .name = STR("web"), .pin = STR(PIN), .at_ms = text_wall_ms() - ago_ms};
+        .host = STR("h"), .name = STR("web"), .pin = STR(PIN), .at_ms = clock_wall_ms() - ago_ms};
     struct world w = world_open();
     struct server_state s;
     struct gossip_zones *zones;
@@ -111,7 +111,7 @@ TEST(a_server_that_was_killed_after_an_ejection_rotates_the_key_when_it_starts)
 TEST(a_new_writer_continues_the_rotation_and_repeats_it_for_an_ejection_that_it_only_heard_of)
 {
     struct ledger_audit audit = {
-        .now_ms = text_wall_ms(), .actor = STR("alice"), .action = STR("gossip.rotate")};
+        .now_ms = clock_wall_ms(), .actor = STR("alice"), .action = STR("gossip.rotate")};
     struct ledger_ejection e = {.host = STR("h"), .name = STR("web"), .pin = STR(PIN)};
     struct world w = world_open();
     struct server_state s;

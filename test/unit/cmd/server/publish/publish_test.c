@@ -1,6 +1,7 @@
 /* The catalog follows the store, whoever writes to it. */
 #include "cmd/server/publish/publish.h"
 
+#include "mesh/base/clock.h"
 #include "mesh/catalog/catalog.h"
 #include "test/unit/fixtures/server_world.h"
 
@@ -39,7 +40,7 @@ static void offer_web(struct server_world *m, struct str host)
                                         .addresses = &address,
                                         .address_count = 1};
 
-    WORLD_OK(&m->w, registry_register(m->state.registry, host, &w, 1, text_wall_ms(), NULL, NULL,
+    WORLD_OK(&m->w, registry_register(m->state.registry, host, &w, 1, clock_wall_ms(), NULL, NULL,
                                       &m->w.err));
 }
 

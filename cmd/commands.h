@@ -1,0 +1,45 @@
+/* The command tables of all programs. complete.c and manual.c write shell completion and manual
+ * pages from them: a placeholder in `usage` or in a flag's `value` (KIND, HOST, FILE, ...) says
+ * what is completed there. */
+#pragma once
+
+#include "cmd/cli/command.h"
+
+extern const struct command server_commands[];
+extern const size_t server_command_count;
+extern const struct command agent_commands[];
+extern const size_t agent_command_count;
+extern const struct command envoy_commands[];
+extern const size_t envoy_command_count;
+extern const struct command change_commands[];
+extern const size_t change_command_count;
+extern const struct command history_commands[];
+extern const size_t history_command_count;
+extern const struct command ctl_commands[];
+extern const size_t ctl_command_count;
+extern const struct command ca_commands[];
+extern const size_t ca_command_count;
+extern const struct command login_commands[];
+extern const size_t login_command_count;
+extern const struct command operator_commands[];
+extern const size_t operator_command_count;
+extern const struct command host_commands[];
+extern const size_t host_command_count;
+extern const struct command gossip_commands[];
+extern const size_t gossip_command_count;
+extern const struct command service_commands[];
+extern const size_t service_command_count;
+extern const struct command explain_command, schema_command, failures_command,
+    policy_suggest_command, doctor_command, status_command, tap_command, top_command;
+extern const struct command analyze_command, console_command;
+
+/* commands.c: all of them, in the order of help. */
+const struct command *command_at(size_t i);      /* NULL past the end */
+bool command_is_hidden(const struct command *c); /* for programs, not for people */
+/* Do the words of `name` stand at the front of argv? Returns how many, 0 for no. */
+int command_match(const char *name, int argc, char *const *argv);
+const char *exit_code_text(int code); /* NULL past the last */
+
+int completion_run(const struct args *a); /* weft completion SHELL: complete.c */
+int complete_run(const struct args *a);   /* what may stand at the cursor */
+int manual_run(const struct args *a);     /* weft man [PAGE]: manual.c */
