@@ -398,14 +398,7 @@ static const char *send_request(struct join *j, unsigned *status, struct buf *an
 
 static struct str pin_text(struct join *j)
 {
-    struct buf hex;
-    struct str text;
-
-    buf_init(&hex, 2 * HASH_BYTES + 1);
-    hex_encode(&hex, j->token.pin, sizeof(j->token.pin));
-    text = arena_str(&j->arena, buf_str(&hex));
-    buf_done(&hex);
-    return text;
+    return arena_hex(&j->arena, j->token.pin, sizeof(j->token.pin));
 }
 
 static int join(struct join *j, struct err *err)

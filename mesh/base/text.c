@@ -22,6 +22,19 @@ void hex_encode(struct buf *out, const void *bytes, size_t n)
     }
 }
 
+struct str arena_hex(struct arena *a, const void *bytes, size_t n)
+{
+    const uint8_t *p = bytes;
+    char *text = arena_alloc(a, 2 * n + 1);
+
+    for (size_t i = 0; i < n; i++) {
+        text[2 * i] = "0123456789abcdef"[p[i] >> 4];
+        text[2 * i + 1] = "0123456789abcdef"[p[i] & 15];
+    }
+    text[2 * n] = '\0';
+    return (struct str){text, 2 * n};
+}
+
 bool hex_decode(struct str s, uint8_t *out, size_t n)
 {
     uint64_t v;

@@ -7,6 +7,7 @@
 struct arena;
 
 void hex_encode(struct buf *out, const void *bytes, size_t n);             /* lower case */
+struct str arena_hex(struct arena *a, const void *bytes, size_t n);         /* the same, with a NUL behind */
 bool hex_decode(struct str s, uint8_t *out, size_t n) MUST_USE;          /* exactly n bytes */
 void percent_decode(struct str s, struct buf *out); /* RFC 3986 2.1; a '%' without two digits stays */
 void base64_encode(struct buf *out, struct str bytes);                     /* RFC 4648 4, padded */

@@ -166,8 +166,7 @@ static struct str digest_of(struct arena *a, const struct extension *e)
 {
     const struct extension_module *m = &e->module;
     uint8_t hash[HASH_BYTES];
-    struct buf b, text;
-    struct str digest;
+    struct buf b;
 
     buf_init(&b, 2 * CONFIG_BYTES);
     buf_printf(&b, "%d %d %d %d %d ", (int)e->kind, (int)e->phase, (int)e->failure, m->always_pulls,
@@ -186,11 +185,7 @@ static struct str digest_of(struct arena *a, const struct extension *e)
     }
     hash_sha256(buf_str(&b), hash);
     buf_done(&b);
-    buf_init(&text, 2 * HASH_BYTES + 1);
-    hex_encode(&text, hash, sizeof(hash));
-    digest = arena_str(a, buf_str(&text));
-    buf_done(&text);
-    return digest;
+    return arena_hex(a, hash, sizeof(hash));
 }
 
 static struct extension *make_extension(const struct compiler *b, const struct candidate *c)

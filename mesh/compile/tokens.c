@@ -70,15 +70,9 @@ static struct str uri_of(const struct jwt_rule *r)
 static struct str digest_of(struct arena *a, struct str text)
 {
     uint8_t hash[HASH_BYTES];
-    struct str digest;
-    struct buf hex;
 
     hash_sha256(text, hash);
-    buf_init(&hex, 2 * HASH_BYTES + 1);
-    hex_encode(&hex, hash, HASH_BYTES);
-    digest = arena_str(a, buf_str(&hex));
-    buf_done(&hex);
-    return digest;
+    return arena_hex(a, hash, HASH_BYTES);
 }
 
 /* Store the source of a rule's JWKS. Returns false if the rule has inline keys. */

@@ -1,6 +1,5 @@
 #include "mesh/schema/model.h"
 
-#include <ctype.h>
 
 bool service_is_exported(const struct service *s, struct str ns)
 {
@@ -42,20 +41,10 @@ bool labels_match(const struct labels *have, const struct labels *want)
     return true;
 }
 
-static struct str lower(struct arena *a, struct str s)
-{
-    char *p = (char *)arena_alloc(a, s.n + 1);
-
-    for (size_t i = 0; i < s.n; i++)
-        p[i] = (char)tolower((unsigned char)s.p[i]);
-    p[s.n] = '\0';
-    return (struct str){p, s.n};
-}
-
 struct str model_fqdn(struct arena *a, struct str host, struct str ns, struct str domain)
 {
     struct addr ip;
-    struct str name = lower(a, host);
+    struct str name = arena_lower(a, host);
 
     /* One trailing dot is legal in a name and means nothing to a matcher. */
     if (name.n > 1 && name.p[name.n - 1] == '.')

@@ -122,7 +122,6 @@ void trace_begin(struct exchange *x)
     struct http_head *h = &x->down->in_head;
     struct trace_context came;
     struct trace *t;
-    struct buf id;
 
     if (!r)
         return;
@@ -152,13 +151,9 @@ void trace_begin(struct exchange *x)
         return;
     t->start_ns = clock_ns(CLOCK_REALTIME);
     t->start_mono_ns = clock_ns(CLOCK_MONOTONIC);
-    buf_init(&id, 2 * TRACE_ID_BYTES + 1);
-    hex_encode(&id, t->context.trace_id, TRACE_ID_BYTES);
-    x->info.trace_id = arena_str(&x->arena, buf_str(&id));
-    buf_clear(&id);
-    hex_encode(&id, is_gateway(x) ? t->entry.span_id : t->context.span_id, SPAN_ID_BYTES);
-    x->info.span_id = arena_str(&x->arena, buf_str(&id));
-    buf_done(&id);
+    x->info.trace_id = arena_hex(&x->arena, t->context.trace_id, TRACE_ID_BYTES);
+    x->info.span_id =
+        arena_hex(&x->arena, is_gateway(x) ? t->entry.span_id : t->context.span_id, SPAN_ID_BYTES);
     x->trace = t;
 }
 

@@ -14,15 +14,9 @@ static const char zeros[] = "000000000000000000000000000000000000000000000000000
 static struct str hash_hex(struct str text, struct arena *a)
 {
     uint8_t hash[HASH_BYTES];
-    struct str hex;
-    struct buf b;
 
     hash_sha256(text, hash);
-    buf_init(&b, HEX);
-    hex_encode(&b, hash, sizeof(hash));
-    hex = arena_str(a, buf_str(&b));
-    buf_done(&b);
-    return hex;
+    return arena_hex(a, hash, sizeof(hash));
 }
 
 static struct str encode_audit(int64_t n, const struct ledger_audit *audit, struct str previous,

@@ -323,16 +323,6 @@ static void check(struct reading *r, const struct local_service *s,
     }
 }
 
-/* Hosts compare protocols as they are registered: in one case. */
-static struct str lower(struct arena *a, struct str s)
-{
-    char *p = arena_alloc(a, s.n + 1);
-
-    for (size_t i = 0; i < s.n; i++)
-        p[i] = (char)(s.p[i] >= 'A' && s.p[i] <= 'Z' ? s.p[i] + 32 : s.p[i]);
-    return (struct str){p, s.n};
-}
-
 /* Where peers come in, and where the application is. */
 static void place(struct reading *r, struct local_service *s)
 {
@@ -372,7 +362,7 @@ static void read_service(struct reading *r, const struct settings_section *at)
                               .account = w->account.n ? w->account : at->name,
                               .port = w->port,
                               .service_port = w->service_port,
-                              .protocol = lower(r->arena, w->protocol),
+                              .protocol = arena_lower(r->arena, w->protocol),
                               .labels = w->labels,
                               .app = is_gateway ? (struct addr){0} : w->address,
                               .listen = w->listen,

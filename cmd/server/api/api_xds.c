@@ -29,7 +29,6 @@ static struct str write_response(struct arena *a, enum xds_type type, const stru
     struct json_writer w = json_writer(out);
     size_t at = out->n;
     struct str version;
-    struct buf hex;
 
     json_object(&w, NULL);
     json_str(&w, "type_url", xds_type_url(type));
@@ -38,10 +37,7 @@ static struct str write_response(struct arena *a, enum xds_type type, const stru
         json_raw(&w, NULL, buf_str(e->value));
     hash_sha256(str_sub(buf_str(out), at, out->n), digest);
     json_end(&w);
-    buf_init(&hex, 2 * VERSION_BYTES + 1);
-    hex_encode(&hex, digest, VERSION_BYTES);
-    version = arena_str(a, buf_str(&hex));
-    buf_done(&hex);
+    version = arena_hex(a, digest, VERSION_BYTES);
     json_str(&w, "version_info", version);
     json_end(&w);
     return version;

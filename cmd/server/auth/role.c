@@ -87,15 +87,9 @@ bool role_has_token(const struct serve_request *r)
 struct str role_secret_hash(const struct token *t, struct arena *a)
 {
     uint8_t hash[HASH_BYTES];
-    struct str text;
-    struct buf hex;
 
     token_hash(t->secret, hash);
-    buf_init(&hex, 2 * HASH_BYTES + 1);
-    hex_encode(&hex, hash, sizeof(hash));
-    text = arena_str(a, buf_str(&hex));
-    buf_done(&hex);
-    return text;
+    return arena_hex(a, hash, sizeof(hash));
 }
 
 int role_find_credential(const struct server_state *s, const struct serve_request *r,

@@ -224,15 +224,9 @@ int mesh_settings_store(struct store *s, struct str proposal, const struct ledge
 static struct str new_token(struct arena *a)
 {
     uint8_t secret[TOKEN_BYTES];
-    struct str token;
-    struct buf hex;
 
     random_bytes(secret, sizeof(secret));
-    buf_init(&hex, TOKEN_TEXT);
-    hex_encode(&hex, secret, sizeof(secret));
-    token = arena_str(a, buf_str(&hex));
-    buf_done(&hex);
-    return token;
+    return arena_hex(a, secret, sizeof(secret));
 }
 
 static bool is_printable(struct str s)
