@@ -1,13 +1,9 @@
-/* `weft agent run`: assemble the parts, put every commit into force, stop without a trace. */
+/* `weft agent run`: assemble the parts, and react to events. */
 #include "cmd/agent/agent.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -20,7 +16,6 @@
 #include "cmd/agent/config/account_cache.h"
 #include "cmd/agent/config/caller_keys.h"
 #include "cmd/agent/dns/names.h"
-#include "cmd/agent/endpoints.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
@@ -54,376 +49,17 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/catalog/service_table.h"
-#include "mesh/compile/compile.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
+#include "mesh/snapshot/snapshot.h"
 #include "proxy/proxy.h"
 #include "proxy/rpc/web_client.h"
 
-#define SAVE_MS        100 /* after a change, so that a burst is written once */
 #define SAVE_AGAIN_MS  5000
 #define CLOSE_PORTS_MS 2000 /* that a reload waits for iptables */
 #define CHECK_MS       5000 /* capture rules still there? */
-#define IDLE_CHECK_MS  3600000 /* of subscriptions */
 #define CRYPTO_THREADS 1
-
-static void recompile(struct agent *a);
-static void subscribe(struct agent *a, struct str key);
-
-/* ---- putting configuration into force ---- */
-
-/* Whoever waits for this expects to be redirected. That the rules are refused is told, and serving
- * goes on. */
-static void note_ready(struct agent *a)
-{
-    if (a->state.is_ready || !a->state.snapshot ||
-        (a->state.capture && capture_state(a->state.capture) == CAPTURE_UNDER_WAY))
-        return;
-    a->state.is_ready = true;
-    link_report_soon(a->parts.link);
-    log_info("serving revision=%llu services=%zu", (unsigned long long)a->state.revision,
-             a->state.catalog.service_count + service_table_count(a->state.catalog.known));
-}
-
-/* Once for each change of them: commits come often, with the same ones. */
-static void tell_warnings(struct agent *a, const struct findings *f)
-{
-    uint8_t digest[HASH_BYTES];
-    struct buf text;
-
-    buf_init(&text, LIMIT_RESOURCE_BYTES);
-    findings_json(f, SEVERITY_WARNING, &text);
-    hash_sha256(buf_str(&text), digest);
-    buf_done(&text);
-    if (hash_eq(digest, a->warned))
-        return;
-    memcpy(a->warned, digest, sizeof(digest));
-    for (const struct finding *x = f->first; x; x = x->next) {
-        if (x->severity == SEVERITY_WARNING)
-            log_warn("%.*s%s%.*s", STR_ARG(x->object), x->object.n ? ": " : "", STR_ARG(x->detail));
-    }
-}
-
-static struct snapshot *build(struct agent *a, const struct catalog *c, struct findings *f)
-{
-    struct snapshot *s;
-
-    issuers_update(a->issuers, c);
-    a->state.self.issuer_keys = issuers_keys(a->issuers);
-    endpoint_names_update(a->endpoint_names, c);
-    a->state.self.name_addresses = endpoint_names_found(a->endpoint_names);
-    s = compile(c, &a->state.self, a->state.snapshot, f);
-
-    if (!s)
-        return NULL;
-    tls_files_need(a->parts.tls_files, s);
-    proxy_apply(a->state.proxy, s);
-    tls_files_keep(a->parts.tls_files, s);
-    return s;
-}
-
-/* Services that decide on requests, and an egress proxy, are needed before the first one comes. */
-static void subscribe_ahead(struct agent *a, const struct snapshot *s)
-{
-    if (s->unknown && s->unknown->is_pending)
-        subscribe(a, s->unknown->service);
-    for (size_t i = 0; i < s->listener_count; i++) {
-        const struct listener *l = s->listeners[i];
-
-        for (size_t k = 0; k < l->authorizer_count; k++) {
-            if (l->authorizers[k].pending.n > 0)
-                subscribe(a, l->authorizers[k].pending);
-        }
-    }
-}
-
-static void adopt(struct agent *a, struct snapshot *s)
-{
-    problem_clear(&a->not_built);
-    concurrency_follow(&a->concurrency, &a->state.settings, s->telemetry.concurrency);
-    subscribe_ahead(a, s);
-    access_log_follow(&a->access_log, s);
-    snapshot_unref(a->state.snapshot);
-    a->state.snapshot = s;
-    agent_apply_host(a);
-    xds_follow(a->parts.xds);
-    timer_in(&a->save_timer, SAVE_MS);
-}
-
-static int read_catalog(const struct resources *r, struct str epoch, uint64_t revision, struct catalog *c,
-                        struct findings *f)
-{
-    catalog_init(c);
-    c->revision = revision;
-    c->epoch = arena_str(&c->arena, epoch);
-    return catalog_read(r, c, f);
-}
-
-/* With the endpoints that have come since, and with what is borrowed from the reserve. */
-static void renew_catalog(struct agent *a, struct findings *f)
-{
-    struct resources all;
-    struct catalog c;
-    bool has_fallback;
-    int rc;
-
-    if (!a->catalog_is_old)
-        return;
-    has_fallback = reserve_complete(a->state.reserve, &a->state.held, &all);
-    rc = read_catalog(has_fallback ? &all : &a->state.held, str_from(a->state.epoch), a->state.revision,
-                      &c, f);
-    if (has_fallback)
-        resources_done(&all);
-    if (rc) {
-        catalog_done(&c);
-        return;
-    }
-    catalog_done(&a->state.catalog);
-    a->state.catalog = c;
-    a->catalog_is_old = false;
-}
-
-/* Whoever wants just that. */
-static void read_catalog_again(struct agent *a)
-{
-    struct findings ignored;
-    struct arena arena;
-
-    arena_init(&arena);
-    findings_init(&ignored, &arena);
-    renew_catalog(a, &ignored);
-    arena_done(&arena);
-}
-
-static void update_capture(struct agent *a)
-{
-    struct err err;
-
-    if (a->state.capture && !a->state.is_stopping && agent_update_capture(a, &err))
-        log_error("capture rules were not changed, will try again: %s", err.text);
-}
-
-/* Calls to the addresses of other hosts come here, or no longer do. */
-static void redirect_members(struct agent *a)
-{
-    read_catalog_again(a);
-    update_capture(a);
-}
-
-/* Health checks, DNS and hosts that come and go change endpoints all the time: that costs no compile. -1: it was another
- * change, or cannot be read, and nothing was done. */
-static int commit_endpoints(struct agent *a, struct resources *r, struct str epoch, uint64_t revision)
-{
-    struct resources changed;
-    struct findings f;
-    struct arena arena;
-    bool members_move;
-    int rc = -1;
-
-    arena_init(&arena);
-    findings_init(&f, &arena);
-    resources_init(&changed);
-    if (a->state.snapshot && a->state.epoch && str_eq(epoch, str_from(a->state.epoch)) &&
-        endpoints_alone(&a->state.held, r, &changed))
-        rc = endpoints_apply(a->state.proxy, a->parts.xds, a->state.snapshot, &a->state.self,
-                             &changed, &f);
-    members_move = endpoints_move_members(&changed);
-    resources_done(&changed);
-    arena_done(&arena);
-    if (rc)
-        return -1;
-    resources_done(&a->state.held);
-    a->state.held = *r;
-    a->state.revision = revision;
-    a->catalog_is_old = true;
-    if (members_move)
-        redirect_members(a);
-    if (a->save_timer.at_ms == 0)
-        timer_in(&a->save_timer, SAVE_AGAIN_MS);
-    return 0;
-}
-
-/* Bring all parts up to date after a change to the services or addresses of this host.
- * `is_offer_new` is false if the registration, health checks and certificates stay the same. */
-static void apply_services(struct agent *a, bool is_offer_new)
-{
-    agent_rebuild_self(a);
-    recompile(a);
-    update_capture(a); /* ports are closed even if nothing could be compiled */
-    if (!is_offer_new)
-        return;
-    health_follow(a->parts.health);
-    if (a->parts.link)
-        link_register(a->parts.link);
-    if (a->parts.certs)
-        certs_request_missing(a->parts.certs);
-}
-
-int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
-{
-    struct snapshot *s = build(a, c, f);
-
-    if (!s)
-        return -1;
-    mem_free(a->state.epoch);
-    a->state.epoch = str_dup(c->epoch);
-    a->state.revision = c->revision;
-    catalog_done(&a->state.catalog);
-    a->state.catalog = *c;
-    a->catalog_is_old = false;
-    reserve_end_fallback(a->state.reserve);
-    (void)subscriptions_drop_missing(&a->state); /* the state is saved anyway */
-    adopt(a, s);
-    note_ready(a);
-    tell_warnings(a, f);
-    host_problems_set_warnings(&a->parts, f);
-    if (groups_expand(a->parts.groups))
-        apply_services(a, true);
-    return 0;
-}
-
-static int compile_commit(struct agent *a, struct resources *r, struct str epoch, uint64_t revision,
-                          struct findings *f)
-{
-    int64_t save_ms = a->save_timer.at_ms;
-    struct catalog c;
-
-    if (read_catalog(r, epoch, revision, &c, f) || agent_commit_catalog(a, &c, f)) {
-        catalog_done(&c);
-        return -1;
-    }
-    if (cache_can_wait(&a->state.held, r))
-        timer_set(&a->save_timer, save_ms ? save_ms : loop_now_ms(a->state.loop) + SAVE_AGAIN_MS);
-    else if (a->parts.link && handover_begin_sync(a->handover))
-        timer_in(&a->save_timer, 0);
-    resources_done(&a->state.held);
-    a->state.held = *r;
-    return 0;
-}
-
-static bool is_in_force(const struct agent *a)
-{
-    return !handover_is_syncing(a->handover);
-}
-
-static void acknowledge(struct agent *a)
-{
-    link_acknowledge(a->parts.link);
-}
-
-static int commit(struct agent *a, struct resources *r, struct str epoch, uint64_t revision,
-                  struct findings *f)
-{
-    if (!coverage_confirm(a->state.coverage))
-        return commit_endpoints(a, r, epoch, revision) ? compile_commit(a, r, epoch, revision, f) : 0;
-    agent_rebuild_self(a);
-    if (compile_commit(a, r, epoch, revision, f) == 0)
-        return 0;
-    coverage_revert(a->state.coverage);
-    agent_rebuild_self(a);
-    return -1;
-}
-
-static void recompile(struct agent *a)
-{
-    struct findings f;
-    struct arena arena;
-    struct snapshot *s;
-    struct err err;
-
-    if (!a->state.snapshot)
-        return;
-    arena_init(&arena);
-    findings_init(&f, &arena);
-    renew_catalog(a, &f);
-    s = build(a, &a->state.catalog, &f);
-    if (s) {
-        adopt(a, s);
-        host_problems_set_warnings(&a->parts, &f);
-    } else if (findings_err(&f, &err)) {
-        log_error("the change of own services cannot be built, keeping what runs: %s", err.text);
-        problem_raise(&a->not_built, "not-built",
-                      "a change on this host is not in force: %s; correct that document, or undo the change",
-                      err.text);
-    }
-    arena_done(&arena);
-}
-
-/* Nameservers say something else of endpoints. */
-static void take_addresses(void *arg, struct str name)
-{
-    struct agent *a = arg;
-
-    if (!name.n) {
-        recompile(a);
-    } else if (a->state.snapshot) {
-        read_catalog_again(a);
-        endpoints_apply_name(a->state.proxy, a->parts.xds, a->state.snapshot, &a->state.self,
-                             &a->state.catalog, name);
-    }
-}
-
-static void subscribe(struct agent *a, struct str key)
-{
-    if (subscriptions_use(&a->state, key))
-        timer_in(&a->save_timer, SAVE_MS);
-    reserve_need(a->state.reserve, key);
-}
-
-/* The calls of gRPC programs that use xDS need not pass the proxy, so their use is not known. */
-static void drop_idle_subscriptions(struct agent *a)
-{
-    int64_t now_ms = loop_now_ms(a->state.loop);
-
-    if (now_ms - a->idle_checked_ms < IDLE_CHECK_MS || xds_has_clients(a->parts.xds))
-        return;
-    a->idle_checked_ms = now_ms;
-    if (subscriptions_drop_idle(&a->state))
-        timer_in(&a->save_timer, SAVE_MS);
-}
-
-/* Rules of the reserve that cannot be compiled must not stand in the way of later changes. */
-static void apply_fallback(struct agent *a)
-{
-    const struct snapshot *before = a->state.snapshot;
-
-    a->catalog_is_old = true;
-    recompile(a);
-    if (a->state.snapshot != before && !a->catalog_is_old)
-        return;
-    log_error("the rules in the reserve cannot be used, waiting for a server");
-    reserve_end_fallback(a->state.reserve);
-    a->catalog_is_old = true;
-    recompile(a);
-}
-
-static void need_service(void *arg, struct str key)
-{
-    subscribe(arg, key);
-}
-
-static void need_name(void *arg, struct str name)
-{
-    const struct agent *a = arg;
-
-    endpoint_names_request(a->endpoint_names, name);
-}
-
-static void need_keys(void *arg, struct str source)
-{
-    const struct agent *a = arg;
-
-    issuers_refresh(a->issuers, source);
-}
-
-static void give_addresses(void *arg, struct str name, const struct addr *addrs, size_t count)
-{
-    const struct agent *a = arg;
-
-    proxy_set_name(a->state.proxy, name, addrs, count);
-}
 
 /* ---- events ---- */
 
@@ -440,13 +76,13 @@ static void on_event(struct agent *a, enum agent_event event)
 {
     switch (event) {
     case AGENT_INPUTS_CHANGED:
-        recompile(a);
+        agent_compile_again(a);
         break;
     case AGENT_FALLBACK_CHANGED:
-        apply_fallback(a);
+        agent_apply_fallback(a);
         break;
     case AGENT_REFUSALS_CHANGED:
-        apply_services(a, false);
+        agent_apply_services(a, false);
         break;
     case AGENT_CAPTURE_CHANGED:
         repair_capture(a);
@@ -487,7 +123,7 @@ static void settle_capture(struct agent *a, int wait_ms)
     if (capture_settle(a->state.capture, wait_ms, &err) == CAPTURE_REFUSED)
         log_error("capture rules were not changed, will try again: %s", err.text);
     agent_watch_capture(a);
-    note_ready(a);
+    agent_note_ready(a);
     report_soon(a->report);
 }
 
@@ -497,10 +133,10 @@ static int reload_services(struct agent *a, struct err *err)
         return -1;
     /* A port whose rules are not known is closed before the proxy changes, and before the reply. */
     if (a->state.capture && coverage_is_pending(a->state.coverage)) {
-        update_capture(a);
+        agent_refresh_capture(a);
         settle_capture(a, CLOSE_PORTS_MS);
     }
-    apply_services(a, true);
+    agent_apply_services(a, true);
     log_info("services.d reloaded services=%zu listeners=%zu", a->state.local.service_count,
              a->state.local.listener_count);
     return 0;
@@ -587,27 +223,27 @@ static void check(struct agent *a)
         if (a->standalone)
             standalone_reload(a->standalone);
         else
-            apply_services(a, true);
+            agent_apply_services(a, true);
     }
     if (!a->standalone &&
         caller_keys_find_users(a->state.local.services, a->state.local.service_count,
                                &a->services_arena)) {
         log_info("the look-up of a run_as user has a new result");
-        apply_services(a, false);
+        agent_apply_services(a, false);
     }
     if (a->parts.link && agent_find_addresses(a))
-        apply_services(a, true);
+        agent_apply_services(a, true);
     if (a->state.capture && !handover_has_lent(a->handover) &&
         (!capture_is_whole(a->state.capture) || !backstop_is_whole(a->backstop)) && agent_apply_capture(a, &err))
         log_error("capture rules are not as wanted, will try again: %s", err.text);
     if (a->state.capture && a->state.snapshot &&
         app_ports_refresh(&a->app_ports, a->state.snapshot, a->state.settings.marks.own))
-        update_capture(a);
+        agent_refresh_capture(a);
     if (a->parts.retained_ports)
         retained_ports_end_connections(a->parts.retained_ports);
     direct_poll(a->direct, loop_wall_ms(a->state.loop));
     xds_refresh_files(a->parts.xds);
-    drop_idle_subscriptions(a);
+    agent_drop_idle_subscriptions(a);
     if (!a->standalone && !a->state.is_replaced)
         unreachable_file_save(&a->state);
     link_send_problems(a->parts.link);
@@ -693,8 +329,8 @@ static void open_endpoint_names(struct agent *a)
                                              .files = a->state.files,
                                              .resolv_conf = a->state.settings.resolv_conf,
                                              .mark = a->state.settings.marks.own,
-                                             .changed = take_addresses,
-                                             .asked = give_addresses,
+                                             .changed = agent_take_addresses,
+                                             .asked = agent_give_addresses,
                                              .is_own = is_own_answer,
                                              .arg = a};
 
@@ -714,9 +350,9 @@ static int open_proxy(struct agent *a, struct err *err)
                               .multiplexes = a->state.settings.multiplex,
                               .inherited = &a->state.inherited,
                               .is_held = handover_is_taking(a->handover),
-                              .need = need_service,
-                              .need_name = need_name,
-                              .need_keys = need_keys,
+                              .need = agent_need_service,
+                              .need_name = agent_need_name,
+                              .need_keys = agent_need_keys,
                               .need_arg = a,
                               .blocked = ports_blocked,
                               .web_tls = web_client_context};
@@ -777,8 +413,8 @@ static int load_state(struct agent *a, struct err *err)
 
         if (has_changed)
             agent_rebuild_self(a);
-        if (has_changed || commit_endpoints(a, &r, epoch, revision))
-            rc = compile_commit(a, &r, epoch, revision, &f);
+        if (has_changed || agent_commit_endpoints(a, &r, epoch, revision))
+            rc = agent_compile_commit(a, &r, epoch, revision, &f);
         else
             rc = 0;
         coverage_end_load(a->state.coverage);
@@ -845,8 +481,8 @@ static int open_link(struct agent *a, struct err *err)
                                    .drains = a->parts.drains,
                                    .neighbours = a->parts.neighbours,
                                    .ssh_ports = a->parts.ssh_ports,
-                                   .commit = commit,
-                                   .is_in_force = is_in_force,
+                                   .commit = agent_take_commit,
+                                   .is_in_force = agent_is_in_force,
                                    .write_problems = write_problems};
 
     a->parts.link = link_new(&a->state, &o, err);
@@ -878,7 +514,7 @@ static int open_member(struct agent *a, struct err *err)
         return -1;
     if (!a->state.snapshot) { /* the ports of services wait for the first configuration */
         agent_rebuild_self(a);
-        update_capture(a);
+        agent_refresh_capture(a);
     }
     a->parts.neighbours = neighbours_new(&a->state);
     if (open_link(a, err))
@@ -1036,7 +672,7 @@ static unsigned step_predecessors(struct agent *a, enum port_step step, uint16_t
 static const struct agent_hooks hooks = {
     .step_predecessors = step_predecessors,
     .notify = on_event,
-    .subscribe = subscribe,
+    .subscribe = agent_request_service,
     .reload = reload,
 };
 
@@ -1049,7 +685,7 @@ static const struct handover_hooks handover_hooks = {
     .retire = agent_retire,
     .end_soon = agent_end_soon,
     .stop = agent_stop,
-    .synced = acknowledge,
+    .synced = agent_acknowledge,
 };
 
 int agent_run(const struct args *args)

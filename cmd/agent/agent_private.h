@@ -1,8 +1,8 @@
 /* struct agent, and the functions that the files of this folder share.
  *
- * agent.c assembles the parts, applies commits and reacts to events. agent_host.c describes this
- * host to the compiler and applies capture rules and names. agent_stop.c stops or retires the
- * agent. standalone.c reads the configuration from a folder instead of a server.
+ * agent.c assembles the parts and reacts to events. agent_commit.c applies commits. agent_host.c
+ * describes this host to the compiler and applies capture rules and names. agent_stop.c stops or
+ * retires the agent. standalone.c reads the configuration from a folder instead of a server.
  */
 #pragma once
 
@@ -51,10 +51,40 @@ struct agent {
     bool catalog_is_old; /* endpoints or the fallback have changed since it was read */
 };
 
-/* ---- agent.c ---- */
+/* ---- agent_commit.c ---- */
 
 /* Compile a catalog and apply it. On success the agent owns `c`. */
 int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f);
+/* Report readiness once traffic is captured. If the rules are refused, that is logged, and the
+ * agent serves anyway. */
+void agent_note_ready(struct agent *a);
+void agent_refresh_capture(struct agent *a);
+/* Apply a commit that changes only endpoints, without compiling. Returns -1, and does nothing, for
+ * any other commit. */
+int agent_commit_endpoints(struct agent *a, struct resources *r, struct str epoch,
+                           uint64_t revision);
+/* Bring all parts up to date after a change to the services or addresses of this host.
+ * `is_offer_new` is false if the registration, health checks and certificates stay the same. */
+void agent_apply_services(struct agent *a, bool is_offer_new);
+int agent_compile_commit(struct agent *a, struct resources *r, struct str epoch, uint64_t revision,
+                         struct findings *f);
+bool agent_is_in_force(const struct agent *a);
+void agent_compile_again(struct agent *a);
+/* Apply the new addresses of an endpoint that has a DNS name. */
+void agent_take_addresses(void *arg, struct str name);
+/* The calls of gRPC programs that use xDS need not pass the proxy, so their use is not known. */
+void agent_drop_idle_subscriptions(struct agent *a);
+/* Rules of the reserve that cannot be compiled must not stand in the way of later changes. */
+void agent_apply_fallback(struct agent *a);
+/* Callbacks of the link, of the parts and of the proxy. */
+int agent_take_commit(struct agent *a, struct resources *r, struct str epoch, uint64_t revision,
+                      struct findings *f);
+void agent_request_service(struct agent *a, struct str key);
+void agent_acknowledge(struct agent *a);
+void agent_need_service(void *arg, struct str key);
+void agent_need_name(void *arg, struct str name);
+void agent_need_keys(void *arg, struct str source);
+void agent_give_addresses(void *arg, struct str name, const struct addr *addrs, size_t count);
 
 /* ---- agent_stop.c ---- */
 

@@ -1,0 +1,379 @@
+/* Puts configuration into force: compiles commits and local changes, and applies the snapshot. */
+#include "cmd/agent/agent_private.h"
+
+#include <string.h>
+
+#include "cmd/agent/capture/capture.h"
+#include "cmd/agent/certs/certs.h"
+#include "cmd/agent/endpoints.h"
+#include "cmd/agent/health/health.h"
+#include "cmd/agent/host/groups.h"
+#include "cmd/agent/link/link.h"
+#include "cmd/agent/local/host_problems.h"
+#include "cmd/agent/local/xds.h"
+#include "cmd/agent/lookup/endpoint_names.h"
+#include "cmd/agent/lookup/issuers.h"
+#include "cmd/agent/lookup/tls_files.h"
+#include "cmd/agent/restart/handover.h"
+#include "cmd/agent/state/cache.h"
+#include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/reserve.h"
+#include "cmd/agent/state/subscriptions.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/catalog/service_table.h"
+#include "mesh/compile/compile.h"
+#include "mesh/os/log.h"
+#include "mesh/os/problems.h"
+#include "proxy/proxy.h"
+
+#define SAVE_MS       100 /* after a change, so that a burst is written once */
+#define SAVE_AGAIN_MS 5000
+#define IDLE_CHECK_MS 3600000 /* of subscriptions */
+
+void agent_note_ready(struct agent *a)
+{
+    if (a->state.is_ready || !a->state.snapshot ||
+        (a->state.capture && capture_state(a->state.capture) == CAPTURE_UNDER_WAY))
+        return;
+    a->state.is_ready = true;
+    link_report_soon(a->parts.link);
+    log_info("serving revision=%llu services=%zu", (unsigned long long)a->state.revision,
+             a->state.catalog.service_count + service_table_count(a->state.catalog.known));
+}
+
+/* Once for each change of them: commits come often, with the same ones. */
+static void tell_warnings(struct agent *a, const struct findings *f)
+{
+    uint8_t digest[HASH_BYTES];
+    struct buf text;
+
+    buf_init(&text, LIMIT_RESOURCE_BYTES);
+    findings_json(f, SEVERITY_WARNING, &text);
+    hash_sha256(buf_str(&text), digest);
+    buf_done(&text);
+    if (hash_eq(digest, a->warned))
+        return;
+    memcpy(a->warned, digest, sizeof(digest));
+    for (const struct finding *x = f->first; x; x = x->next) {
+        if (x->severity == SEVERITY_WARNING)
+            log_warn("%.*s%s%.*s", STR_ARG(x->object), x->object.n ? ": " : "", STR_ARG(x->detail));
+    }
+}
+
+static struct snapshot *build(struct agent *a, const struct catalog *c, struct findings *f)
+{
+    struct snapshot *s;
+
+    issuers_update(a->issuers, c);
+    a->state.self.issuer_keys = issuers_keys(a->issuers);
+    endpoint_names_update(a->endpoint_names, c);
+    a->state.self.name_addresses = endpoint_names_found(a->endpoint_names);
+    s = compile(c, &a->state.self, a->state.snapshot, f);
+
+    if (!s)
+        return NULL;
+    tls_files_need(a->parts.tls_files, s);
+    proxy_apply(a->state.proxy, s);
+    tls_files_keep(a->parts.tls_files, s);
+    return s;
+}
+
+/* Services that decide on requests, and an egress proxy, are needed before the first one comes. */
+static void subscribe_ahead(struct agent *a, const struct snapshot *s)
+{
+    if (s->unknown && s->unknown->is_pending)
+        agent_request_service(a, s->unknown->service);
+    for (size_t i = 0; i < s->listener_count; i++) {
+        const struct listener *l = s->listeners[i];
+
+        for (size_t k = 0; k < l->authorizer_count; k++) {
+            if (l->authorizers[k].pending.n > 0)
+                agent_request_service(a, l->authorizers[k].pending);
+        }
+    }
+}
+
+static void adopt(struct agent *a, struct snapshot *s)
+{
+    problem_clear(&a->not_built);
+    concurrency_follow(&a->concurrency, &a->state.settings, s->telemetry.concurrency);
+    subscribe_ahead(a, s);
+    access_log_follow(&a->access_log, s);
+    snapshot_unref(a->state.snapshot);
+    a->state.snapshot = s;
+    agent_apply_host(a);
+    xds_follow(a->parts.xds);
+    timer_in(&a->save_timer, SAVE_MS);
+}
+
+static int read_catalog(const struct resources *r, struct str epoch, uint64_t revision,
+                        struct catalog *c, struct findings *f)
+{
+    catalog_init(c);
+    c->revision = revision;
+    c->epoch = arena_str(&c->arena, epoch);
+    return catalog_read(r, c, f);
+}
+
+/* With the endpoints that have come since, and with what is borrowed from the reserve. */
+static void renew_catalog(struct agent *a, struct findings *f)
+{
+    struct resources all;
+    struct catalog c;
+    bool has_fallback;
+    int rc;
+
+    if (!a->catalog_is_old)
+        return;
+    has_fallback = reserve_complete(a->state.reserve, &a->state.held, &all);
+    rc = read_catalog(has_fallback ? &all : &a->state.held, str_from(a->state.epoch),
+                      a->state.revision, &c, f);
+    if (has_fallback)
+        resources_done(&all);
+    if (rc) {
+        catalog_done(&c);
+        return;
+    }
+    catalog_done(&a->state.catalog);
+    a->state.catalog = c;
+    a->catalog_is_old = false;
+}
+
+/* Read the catalog again, and discard the findings. */
+static void read_catalog_again(struct agent *a)
+{
+    struct findings ignored;
+    struct arena arena;
+
+    arena_init(&arena);
+    findings_init(&ignored, &arena);
+    renew_catalog(a, &ignored);
+    arena_done(&arena);
+}
+
+void agent_refresh_capture(struct agent *a)
+{
+    struct err err;
+
+    if (a->state.capture && !a->state.is_stopping && agent_update_capture(a, &err))
+        log_error("capture rules were not changed, will try again: %s", err.text);
+}
+
+/* Calls to the addresses of other hosts come here, or no longer do. */
+static void redirect_members(struct agent *a)
+{
+    read_catalog_again(a);
+    agent_refresh_capture(a);
+}
+
+int agent_commit_endpoints(struct agent *a, struct resources *r, struct str epoch,
+                           uint64_t revision)
+{
+    struct resources changed;
+    struct findings f;
+    struct arena arena;
+    bool members_move;
+    int rc = -1;
+
+    arena_init(&arena);
+    findings_init(&f, &arena);
+    resources_init(&changed);
+    if (a->state.snapshot && a->state.epoch && str_eq(epoch, str_from(a->state.epoch)) &&
+        endpoints_alone(&a->state.held, r, &changed))
+        rc = endpoints_apply(a->state.proxy, a->parts.xds, a->state.snapshot, &a->state.self,
+                             &changed, &f);
+    members_move = endpoints_move_members(&changed);
+    resources_done(&changed);
+    arena_done(&arena);
+    if (rc)
+        return -1;
+    resources_done(&a->state.held);
+    a->state.held = *r;
+    a->state.revision = revision;
+    a->catalog_is_old = true;
+    if (members_move)
+        redirect_members(a);
+    if (a->save_timer.at_ms == 0)
+        timer_in(&a->save_timer, SAVE_AGAIN_MS);
+    return 0;
+}
+
+void agent_apply_services(struct agent *a, bool is_offer_new)
+{
+    agent_rebuild_self(a);
+    agent_compile_again(a);
+    agent_refresh_capture(a); /* ports are closed even if nothing could be compiled */
+    if (!is_offer_new)
+        return;
+    health_follow(a->parts.health);
+    if (a->parts.link)
+        link_register(a->parts.link);
+    if (a->parts.certs)
+        certs_request_missing(a->parts.certs);
+}
+
+int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
+{
+    struct snapshot *s = build(a, c, f);
+
+    if (!s)
+        return -1;
+    mem_free(a->state.epoch);
+    a->state.epoch = str_dup(c->epoch);
+    a->state.revision = c->revision;
+    catalog_done(&a->state.catalog);
+    a->state.catalog = *c;
+    a->catalog_is_old = false;
+    reserve_end_fallback(a->state.reserve);
+    (void)subscriptions_drop_missing(&a->state); /* the state is saved anyway */
+    adopt(a, s);
+    agent_note_ready(a);
+    tell_warnings(a, f);
+    host_problems_set_warnings(&a->parts, f);
+    if (groups_expand(a->parts.groups))
+        agent_apply_services(a, true);
+    return 0;
+}
+
+int agent_compile_commit(struct agent *a, struct resources *r, struct str epoch, uint64_t revision,
+                         struct findings *f)
+{
+    int64_t save_ms = a->save_timer.at_ms;
+    struct catalog c;
+
+    if (read_catalog(r, epoch, revision, &c, f) || agent_commit_catalog(a, &c, f)) {
+        catalog_done(&c);
+        return -1;
+    }
+    if (cache_can_wait(&a->state.held, r))
+        timer_set(&a->save_timer, save_ms ? save_ms : loop_now_ms(a->state.loop) + SAVE_AGAIN_MS);
+    else if (a->parts.link && handover_begin_sync(a->handover))
+        timer_in(&a->save_timer, 0);
+    resources_done(&a->state.held);
+    a->state.held = *r;
+    return 0;
+}
+
+bool agent_is_in_force(const struct agent *a)
+{
+    return !handover_is_syncing(a->handover);
+}
+
+void agent_acknowledge(struct agent *a)
+{
+    link_acknowledge(a->parts.link);
+}
+
+int agent_take_commit(struct agent *a, struct resources *r, struct str epoch, uint64_t revision,
+                      struct findings *f)
+{
+    if (!coverage_confirm(a->state.coverage))
+        return agent_commit_endpoints(a, r, epoch, revision)
+                   ? agent_compile_commit(a, r, epoch, revision, f)
+                   : 0;
+    agent_rebuild_self(a);
+    if (agent_compile_commit(a, r, epoch, revision, f) == 0)
+        return 0;
+    coverage_revert(a->state.coverage);
+    agent_rebuild_self(a);
+    return -1;
+}
+
+void agent_compile_again(struct agent *a)
+{
+    struct findings f;
+    struct arena arena;
+    struct snapshot *s;
+    struct err err;
+
+    if (!a->state.snapshot)
+        return;
+    arena_init(&arena);
+    findings_init(&f, &arena);
+    renew_catalog(a, &f);
+    s = build(a, &a->state.catalog, &f);
+    if (s) {
+        adopt(a, s);
+        host_problems_set_warnings(&a->parts, &f);
+    } else if (findings_err(&f, &err)) {
+        log_error("the change of own services cannot be built, keeping what runs: %s", err.text);
+        problem_raise(
+            &a->not_built, "not-built",
+            "a change on this host is not in force: %s; correct that document, or undo the change",
+            err.text);
+    }
+    arena_done(&arena);
+}
+
+void agent_take_addresses(void *arg, struct str name)
+{
+    struct agent *a = arg;
+
+    if (!name.n) {
+        agent_compile_again(a);
+    } else if (a->state.snapshot) {
+        read_catalog_again(a);
+        endpoints_apply_name(a->state.proxy, a->parts.xds, a->state.snapshot, &a->state.self,
+                             &a->state.catalog, name);
+    }
+}
+
+void agent_request_service(struct agent *a, struct str key)
+{
+    if (subscriptions_use(&a->state, key))
+        timer_in(&a->save_timer, SAVE_MS);
+    reserve_need(a->state.reserve, key);
+}
+
+void agent_drop_idle_subscriptions(struct agent *a)
+{
+    int64_t now_ms = loop_now_ms(a->state.loop);
+
+    if (now_ms - a->idle_checked_ms < IDLE_CHECK_MS || xds_has_clients(a->parts.xds))
+        return;
+    a->idle_checked_ms = now_ms;
+    if (subscriptions_drop_idle(&a->state))
+        timer_in(&a->save_timer, SAVE_MS);
+}
+
+void agent_apply_fallback(struct agent *a)
+{
+    const struct snapshot *before = a->state.snapshot;
+
+    a->catalog_is_old = true;
+    agent_compile_again(a);
+    if (a->state.snapshot != before && !a->catalog_is_old)
+        return;
+    log_error("the rules in the reserve cannot be used, waiting for a server");
+    reserve_end_fallback(a->state.reserve);
+    a->catalog_is_old = true;
+    agent_compile_again(a);
+}
+
+void agent_need_service(void *arg, struct str key)
+{
+    agent_request_service(arg, key);
+}
+
+void agent_need_name(void *arg, struct str name)
+{
+    const struct agent *a = arg;
+
+    endpoint_names_request(a->endpoint_names, name);
+}
+
+void agent_need_keys(void *arg, struct str source)
+{
+    const struct agent *a = arg;
+
+    issuers_refresh(a->issuers, source);
+}
+
+void agent_give_addresses(void *arg, struct str name, const struct addr *addrs, size_t count)
+{
+    const struct agent *a = arg;
+
+    proxy_set_name(a->state.proxy, name, addrs, count);
+}
