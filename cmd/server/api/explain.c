@@ -11,6 +11,7 @@
 
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/explain_allow.h"
+#include "cmd/server/api/explain_parts.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
@@ -19,8 +20,6 @@
 #include "mesh/compile/compile.h"
 #include "mesh/compile/unknown.h"
 #include "mesh/document/decode.h"
-#include "mesh/expr/url.h"
-#include "mesh/format/json.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/schema/namespace_list.h"
 #include "mesh/snapshot/extension.h"
@@ -32,22 +31,7 @@
 #include "store/records/registry.h"
 #include "store/records/revision.h"
 
-#define ENDPOINTS_MAX    20u /* that are evaluated separately */
-#define DESTINATIONS_MAX 8u
-
-struct step {
-    struct step *next;
-    const char *name;
-    struct str result;
-    struct str document; /* the deciding document as "KIND NS/NAME", or empty */
-    unsigned rule;       /* from 1; 0 stands for the whole document */
-    bool refuses;
-};
-
-struct explain_query {
-    struct str caller, service, port, method, path, token;
-    const struct node *headers;
-};
+#define ENDPOINTS_MAX 20u /* that are evaluated separately */
 
 #define AT(member) .offset = offsetof(struct explain_query, member)
 const struct request_member api_explain_body[] = {
@@ -57,38 +41,14 @@ const struct request_member api_explain_body[] = {
     {"headers", REQUEST_OBJECT, AT(headers)}, {0},
 };
 
-struct explanation {
-    struct server_state *server;
-    const struct catalog *all;
-    struct arena *a;
-    struct explain_query query;
-    struct step *first, **end;
-    bool is_refused;
-    bool refuses_unknown; /* the caller may not call destinations without an entry */
-    bool is_connection;   /* the call is known not to be HTTP */
-    bool is_recorded;     /* only the documents count, not which hosts are away at the moment */
-    /* the caller */
-    const struct registry_host *host;
-    struct str service; /* the key of the calling service; empty if the caller is a host */
-    struct host_view view;
-    const struct snapshot *rules; /* of the view: the rules that apply to the caller */
-    /* the called service */
-    const struct service *to;
-    uint16_t port;
-    struct addr address;
-    struct stream stream;                      /* holds the request */
-    struct str destinations[DESTINATIONS_MAX]; /* the services that its routes lead to */
-    size_t destination_count;
-};
-
-static int make_view(const struct explanation *e, const struct registry_host *h, struct str service,
-                     struct host_view *out, struct err *err)
+int explain_make_view(const struct explanation *e, const struct registry_host *h,
+                      struct str service, struct host_view *out, struct err *err)
 {
     return host_view_make(e->server, e->all, h, presence_network(e->server->presences, h->id),
                           service, out, err);
 }
 
-static struct step *add_step(struct explanation *e, const char *name, struct str result)
+struct step *explain_add_step(struct explanation *e, const char *name, struct str result)
 {
     struct step *s = ARENA_NEW(e->a, struct step);
 
@@ -99,10 +59,10 @@ static struct step *add_step(struct explanation *e, const char *name, struct str
     return s;
 }
 
-static void refuse(struct explanation *e, const char *name, struct str result, struct str document,
-                   unsigned rule)
+void explain_refuse(struct explanation *e, const char *name, struct str result, struct str document,
+                    unsigned rule)
 {
-    struct step *s = add_step(e, name, result);
+    struct step *s = explain_add_step(e, name, result);
 
     s->document = document;
     s->rule = rule;
@@ -169,17 +129,18 @@ static void explain_caller(struct explanation *e)
             c.service = &self->services[i];
     }
     if (c.service)
-        add_step(e, "caller",
-                 arena_printf(e->a, "service %.*s/%.*s on host %.*s, %.*s", STR_ARG(c.service->ns),
-                              STR_ARG(c.service->name), STR_ARG(self->host), STR_ARG(identity)));
+        explain_add_step(e, "caller",
+                         arena_printf(e->a, "service %.*s/%.*s on host %.*s, %.*s",
+                                      STR_ARG(c.service->ns), STR_ARG(c.service->name),
+                                      STR_ARG(self->host), STR_ARG(identity)));
     else
-        add_step(e, "caller",
-                 arena_printf(e->a, "host %.*s%s, %.*s", STR_ARG(self->host),
-                              c.has_others ? ", for callers that no service names"
-                              : self->service_count > 1
-                                  ? ", which offers several services and so calls as itself"
-                                  : "",
-                              STR_ARG(identity)));
+        explain_add_step(e, "caller",
+                         arena_printf(e->a, "host %.*s%s, %.*s", STR_ARG(self->host),
+                                      c.has_others ? ", for callers that no service names"
+                                      : self->service_count > 1
+                                          ? ", which offers several services and so calls as itself"
+                                          : "",
+                                      STR_ARG(identity)));
 }
 
 /* ---- the called service ---- */
@@ -212,9 +173,7 @@ static struct str unknown_text(struct explanation *e)
                : STR_NONE;
 }
 
-/* Find the service by any name that the caller may use. The rules are compiled twice, first to
- * resolve the name. */
-static int find_service(struct explanation *e, struct str name, struct err *err)
+int explain_find_service(struct explanation *e, struct str name, struct err *err)
 {
     struct str slash = name, ns;
     struct wanted w = {.name = str_cut(&slash, '/', &ns)
@@ -222,7 +181,7 @@ static int find_service(struct explanation *e, struct str name, struct err *err)
                                    : name};
     struct str key, unknown;
 
-    if (make_view(e, e->host, STR_NONE, &e->view, err))
+    if (explain_make_view(e, e->host, STR_NONE, &e->view, err))
         return -1;
     compile_names(&e->view.catalog, &e->view.self, compare_name, &w);
     key = arena_str(e->a, w.key);
@@ -235,7 +194,7 @@ static int find_service(struct explanation *e, struct str name, struct err *err)
     if (key.n == 0)
         return err_set(err, ERR_MISSING, "%.*s sees no service \"%.*s\"%.*s",
                        STR_ARG(e->host->name), STR_ARG(name), STR_ARG(unknown));
-    if (make_view(e, e->host, key, &e->view, err))
+    if (explain_make_view(e, e->host, key, &e->view, err))
         return -1;
     find_rules(e);
     for (size_t i = 0; i < e->view.catalog.service_count; i++) {
@@ -245,7 +204,7 @@ static int find_service(struct explanation *e, struct str name, struct err *err)
     return 0;
 }
 
-static int find_port(struct explanation *e, struct str text, struct err *err)
+int explain_find_port(struct explanation *e, struct str text, struct err *err)
 {
     uint64_t port = 0;
 
@@ -260,7 +219,7 @@ static int find_port(struct explanation *e, struct str text, struct err *err)
     return err_set(err, ERR_MISSING, "%.*s has no port %u", STR_ARG(e->to->fqdn), (unsigned)port);
 }
 
-static const struct listener *find_listener(struct explanation *e)
+const struct listener *explain_find_listener(struct explanation *e)
 {
     char text[ADDR_TEXT_MAX];
     const struct listener *l;
@@ -272,20 +231,20 @@ static const struct listener *find_listener(struct explanation *e)
                                         : e->address;
     e->address.port = e->port;
     l = snapshot_outbound(e->rules, &e->address);
-    add_step(e, "address",
-             arena_printf(e->a, "%.*s:%u, %s%s", STR_ARG(e->to->fqdn), e->port,
-                          addr_format(&e->address, text),
-                          l && l->protocol == APP_HTTP  ? ", HTTP"
-                          : l && l->protocol == APP_TCP ? ", TCP"
-                                                        : ", protocol not declared"));
+    explain_add_step(e, "address",
+                     arena_printf(e->a, "%.*s:%u, %s%s", STR_ARG(e->to->fqdn), e->port,
+                                  addr_format(&e->address, text),
+                                  l && l->protocol == APP_HTTP  ? ", HTTP"
+                                  : l && l->protocol == APP_TCP ? ", TCP"
+                                                                : ", protocol not declared"));
     if (!l)
-        refuse(e, "route", STR("no listener serves this address"), STR_NONE, 0);
+        explain_refuse(e, "route", STR("no listener serves this address"), STR_NONE, 0);
     return l;
 }
 
 /* ---- the request ---- */
 
-static int make_request(struct explanation *e, struct str name, struct err *err)
+int explain_make_request(struct explanation *e, struct str name, struct err *err)
 {
     struct http_head *h = &e->stream.in_head;
     const struct node *headers = e->query.headers;
@@ -347,10 +306,11 @@ static bool explain_abort(struct explanation *e, const struct route *r)
 
     if (!f || f->abort_ppm == 0)
         return true;
-    s = add_step(e, "fault",
-                 arena_printf(e->a, "%.4g%% of the requests are aborted with %s%u",
-                              f->abort_ppm / 1e4, f->grpc_status < 0 ? "" : "gRPC status ",
-                              f->grpc_status < 0 ? f->abort_status : (unsigned)f->grpc_status));
+    s = explain_add_step(
+        e, "fault",
+        arena_printf(e->a, "%.4g%% of the requests are aborted with %s%u", f->abort_ppm / 1e4,
+                     f->grpc_status < 0 ? "" : "gRPC status ",
+                     f->grpc_status < 0 ? f->abort_status : (unsigned)f->grpc_status));
     s->document = arena_str(e->a, r->document);
     s->rule = r->document_rule;
     s->refuses = f->abort_ppm >= 1000000;
@@ -365,30 +325,22 @@ static const struct route *find_route(struct explanation *e, const struct listen
     struct step *s;
 
     if (!v || route_find(v, &e->stream.in_head, NULL, &r) != MATCH_YES) {
-        refuse(e, "route", STR("no rule takes the request: it gets 404"), STR_NONE, 0);
+        explain_refuse(e, "route", STR("no rule takes the request: it gets 404"), STR_NONE, 0);
         return NULL;
     }
-    s = add_step(e, "route",
-                 r->action == ROUTE_REDIRECT
-                     ? arena_printf(e->a, "the client is redirected with %u", r->redirect.status)
-                 : r->action == ROUTE_DIRECT_RESPONSE
-                     ? arena_printf(e->a, "the rule answers %u by itself", r->answer.status)
-                     : print_destinations(e->a, r->clusters, r->cluster_count, r->weight_total));
+    s = explain_add_step(
+        e, "route",
+        r->action == ROUTE_REDIRECT
+            ? arena_printf(e->a, "the client is redirected with %u", r->redirect.status)
+        : r->action == ROUTE_DIRECT_RESPONSE
+            ? arena_printf(e->a, "the rule answers %u by itself", r->answer.status)
+            : print_destinations(e->a, r->clusters, r->cluster_count, r->weight_total));
     s->document = arena_str(e->a, r->document); /* the step outlives the snapshot */
     s->rule = r->document_rule;
     return explain_abort(e, r) && r->action == ROUTE_FORWARD ? r : NULL;
 }
 
 /* ---- at the host that is called ---- */
-
-/* The call as the agent of one endpoint sees it. */
-struct judged {
-    struct connection_info client;
-    struct identity peer;
-    struct stream_info info;
-    struct stream stream;
-    struct authentication tokens;
-};
 
 /* Only the agent fetches the keys of a jwksUri, so such a signature is assumed to be valid. */
 static enum token_status verify_token(void *arg, const struct token_rule *r, struct str text,
@@ -447,20 +399,21 @@ static void check_tokens(struct explanation *e, const struct listener *l, struct
     authentication_drop_outputs(a.rules, a.rule_count, h);
     status = authenticate(&a, h, &j->tokens);
     if (status != TOKEN_VALID) {
-        refuse(e, "token",
-               arena_printf(e->a, "refused (%.*s): %u", STR_ARG(token_status_text(status)),
-                            token_status_http(status)),
-               STR_NONE, 0);
+        explain_refuse(e, "token",
+                       arena_printf(e->a, "refused (%.*s): %u", STR_ARG(token_status_text(status)),
+                                    token_status_http(status)),
+                       STR_NONE, 0);
         return;
     }
     j->info.token = authentication_facts(&j->tokens);
     authentication_apply(&j->tokens, h);
     for (const struct request_token *t = j->tokens.tokens; t && t->token; t = t->next)
-        add_step(e, "token",
-                 arena_printf(e->a, "of %.*s, %s", STR_ARG(t->token->issuer),
-                              t->rule->state == ISSUER_KEYS_KNOWN
-                                  ? "valid"
-                                  : "valid if its signature is, which only the agent can verify"));
+        explain_add_step(
+            e, "token",
+            arena_printf(e->a, "of %.*s, %s", STR_ARG(t->token->issuer),
+                         t->rule->state == ISSUER_KEYS_KNOWN
+                             ? "valid"
+                             : "valid if its signature is, which only the agent can verify"));
 }
 
 /* "ns[default]-policy[web]-rule[0]" as a document and its rule. */
@@ -484,7 +437,7 @@ static void explain_rule(struct explanation *e, const char *result,
 {
     unsigned rule = 0;
     struct str document = r ? document_of(e->a, r->name, &rule) : STR_NONE;
-    struct step *s = add_step(e, "policy", str_from(result));
+    struct step *s = explain_add_step(e, "policy", str_from(result));
 
     s->document = document;
     s->rule = rule;
@@ -521,13 +474,11 @@ static void explain_authorizers(struct explanation *e, const struct listener *l,
 
 static void add_miss(void *arg, struct str reason, struct str document, unsigned rule)
 {
-    refuse(arg, "no match", reason, document, rule);
+    explain_refuse(arg, "no match", reason, document, rule);
 }
 
-/* As authorize() decides, with the rule that lets the call pass. */
-static void explain_policies(struct explanation *e, const struct catalog *c,
-                             const struct local_service *s, const struct listener *l,
-                             struct judged *j)
+void explain_policies(struct explanation *e, const struct catalog *c, const struct local_service *s,
+                      const struct listener *l, struct judged *j)
 {
     bool is_tcp = j->info.stream == NULL;
 
@@ -552,7 +503,7 @@ static void explain_policies(struct explanation *e, const struct catalog *c,
             return;
         }
     }
-    add_step(e, "policy", STR("allowed: no policy is against it"));
+    explain_add_step(e, "policy", STR("allowed: no policy is against it"));
 }
 
 /* Their code is not run here, so the result holds only if they let the call pass. */
@@ -562,9 +513,10 @@ static void explain_extensions(struct explanation *e, const struct listener *l, 
         const struct extension *x = l->extensions[i];
 
         if (is_http || x->module.is_network)
-            add_step(e, "extension",
-                     arena_printf(e->a, "a %s also decides: it may refuse or change the call",
-                                  x->kind == EXTENSION_LUA ? "script" : "module"))
+            explain_add_step(e, "extension",
+                             arena_printf(e->a,
+                                          "a %s also decides: it may refuse or change the call",
+                                          x->kind == EXTENSION_LUA ? "script" : "module"))
                 ->document = arena_str(e->a, x->name);
     }
 }
@@ -584,19 +536,21 @@ static bool explain_tls(struct explanation *e, const struct host_view *v,
     struct step *step;
 
     if (l->mtls == MTLS_STRICT && !is_mutual) {
-        refuse(e, "mTLS", STR("required, but the caller sends plaintext: the connection is closed"),
-               label_of(e, c.by), 0);
+        explain_refuse(e, "mTLS",
+                       STR("required, but the caller sends plaintext: the connection is closed"),
+                       label_of(e, c.by), 0);
         return false;
     }
-    step = add_step(e, "mTLS",
-                    is_mutual ? l->mtls == MTLS_STRICT ? STR("yes, and required") : STR("yes")
-                              : STR("no, and not required"));
+    step =
+        explain_add_step(e, "mTLS",
+                         is_mutual ? l->mtls == MTLS_STRICT ? STR("yes, and required") : STR("yes")
+                                   : STR("no, and not required"));
     step->document = label_of(e, c.by);
     return true;
 }
 
-static void explain_call(struct explanation *e, const struct registry_host *h,
-                         const struct endpoint *at, bool is_mutual)
+void explain_call(struct explanation *e, const struct registry_host *h, const struct endpoint *at,
+                  bool is_mutual)
 {
     struct judged j = {
         .client = {.kind = LISTENER_INBOUND, .is_mutual = is_mutual, .is_tls = is_mutual}};
@@ -605,11 +559,11 @@ static void explain_call(struct explanation *e, const struct registry_host *h,
     struct host_view v;
     struct err err;
 
-    if (make_view(e, h, STR_NONE, &v, &err)) {
-        refuse(e, "policy",
-               arena_printf(e->a, "the rules of host %.*s cannot be built: %s", STR_ARG(h->name),
-                            err.text),
-               STR_NONE, 0);
+    if (explain_make_view(e, h, STR_NONE, &v, &err)) {
+        explain_refuse(e, "policy",
+                       arena_printf(e->a, "the rules of host %.*s cannot be built: %s",
+                                    STR_ARG(h->name), err.text),
+                       STR_NONE, 0);
         return;
     }
     for (size_t i = 0; i < v.self.service_count; i++)
@@ -629,7 +583,7 @@ static void explain_call(struct explanation *e, const struct registry_host *h,
                                   .stream = e->stream.in_head.path.n ? &j.stream : NULL};
     http_head_share(&j.stream.in_head, &e->stream.in_head, e->a);
     if (!l) {
-        add_step(e, "policy", STR("no policy: the port is not taken in by the agent"));
+        explain_add_step(e, "policy", STR("no policy: the port is not taken in by the agent"));
     } else if (explain_tls(e, &v, s, l, is_mutual)) {
         explain_authorizers(e, l, &j);
         if (!e->is_refused)
@@ -704,13 +658,14 @@ static void explain_endpoint(struct explanation *e, const struct cluster *c,
     one.end = &one.first;
     one.is_refused = false;
     if (h && c->tls == CLUSTER_TLS_ORIGINATE)
-        add_step(&one, "TLS",
-                 STR("a DestinationRule starts TLS that is not the mesh's, which fails unless the "
-                     "application ends it"));
+        explain_add_step(
+            &one, "TLS",
+            STR("a DestinationRule starts TLS that is not the mesh's, which fails unless the "
+                "application ends it"));
     if (h)
         explain_call(&one, h, at, uses_mesh_tls(c, at));
     else
-        add_step(&one, "policy", STR("none: it is outside of the mesh"));
+        explain_add_step(&one, "policy", STR("none: it is outside of the mesh"));
     e->is_refused = e->is_refused || one.is_refused;
     add_to_group(e, g,
                  arena_printf(e->a, "%.*s%s%s%s%s%s", STR_ARG(at->host), at->host.n ? " " : "",
@@ -767,7 +722,7 @@ static size_t explain_named_endpoints(struct explanation *e, const struct endpoi
 
         if (!w->dns_name.n || !str_eq(w->service, r->service) || !labels_match(&w->labels, &wanted))
             continue;
-        add_step(
+        explain_add_step(
             e, "endpoints",
             arena_printf(e->a, "%.*s, which the caller's agent looks up", STR_ARG(w->dns_name)));
         count++;
@@ -794,17 +749,18 @@ static void explain_cluster(struct explanation *e, struct str name, struct group
     if (c)
         note_destination(e, c);
     if (c && c->kind == CLUSTER_ORIGINAL_DST) {
-        add_step(e, "endpoints",
-                 c->named_port ? STR("the host that the client names, which its agent looks up")
-                               : STR("the address that the client dials"));
+        explain_add_step(e, "endpoints",
+                         c->named_port
+                             ? STR("the host that the client names, which its agent looks up")
+                             : STR("the address that the client dials"));
         return;
     }
     if (endpoints + names == 0) {
-        refuse(e, "endpoints",
-               refusal(e,
-                       c ? "none" : arena_printf(e->a, "there is no cluster %.*s", STR_ARG(name)).p,
-                       503),
-               STR_NONE, 0);
+        explain_refuse(
+            e, "endpoints",
+            refusal(e, c ? "none" : arena_printf(e->a, "there is no cluster %.*s", STR_ARG(name)).p,
+                    503),
+            STR_NONE, 0);
         return;
     }
     for (size_t i = 0; i < endpoints; i++) {
@@ -823,21 +779,23 @@ static void explain_cluster(struct explanation *e, struct str name, struct group
 static void explain_groups(struct explanation *e, const struct groups *g)
 {
     for (size_t i = 0; i < g->count; i++) {
-        add_step(e, "endpoints", g->items[i].places);
+        explain_add_step(e, "endpoints", g->items[i].places);
         *e->end = g->items[i].first;
         while (*e->end)
             e->end = &(*e->end)->next;
     }
     if (g->left > 0)
-        add_step(e, "endpoints", arena_printf(e->a, "%zu more were not looked at", g->left));
+        explain_add_step(e, "endpoints",
+                         arena_printf(e->a, "%zu more were not looked at", g->left));
     if (g->lacks_hosts && !e->is_recorded)
-        refuse(e, "endpoints",
-               refusal(e, "all are away, so the call fails unless a host has only lost the server",
-                       503),
-               STR_NONE, 0);
+        explain_refuse(
+            e, "endpoints",
+            refusal(e, "all are away, so the call fails unless a host has only lost the server",
+                    503),
+            STR_NONE, 0);
 }
 
-static void explain_listener(struct explanation *e, const struct listener *l)
+void explain_listener(struct explanation *e, const struct listener *l)
 {
     const struct weighted_cluster *list;
     struct groups g = {.count = 0};
@@ -847,7 +805,7 @@ static void explain_listener(struct explanation *e, const struct listener *l)
 
     if (is_http && !path_normalise(e->rules->path_mode, e->stream.in_head.path, e->a,
                                    &e->stream.in_head.path)) {
-        refuse(e, "route", STR("the path holds %00 or \"..;\": 400"), STR_NONE, 0);
+        explain_refuse(e, "route", STR("the path holds %00 or \"..;\": 400"), STR_NONE, 0);
         return;
     }
     explain_extensions(e, l, is_http);
@@ -863,9 +821,10 @@ static void explain_listener(struct explanation *e, const struct listener *l)
         list = t ? t->clusters : NULL;
         count = t ? t->cluster_count : 0;
         if (t)
-            add_step(e, "route", print_destinations(e->a, list, count, t->weight_total));
+            explain_add_step(e, "route", print_destinations(e->a, list, count, t->weight_total));
         else
-            refuse(e, "route", STR("no rule takes the connection: it is closed"), STR_NONE, 0);
+            explain_refuse(e, "route", STR("no rule takes the connection: it is closed"), STR_NONE,
+                           0);
     }
     for (size_t i = 0; i < count; i++) {
         if (list[i].weight > 0)
@@ -957,14 +916,14 @@ static int explain(struct explanation *e, struct err *err)
     struct str name = e->query.service;
     const struct listener *l;
 
-    if (find_caller(e, e->query.caller, err) || find_service(e, name, err))
+    if (find_caller(e, e->query.caller, err) || explain_find_service(e, name, err))
         return -1;
-    if (find_port(e, e->query.port, err) || make_request(e, name, err)) {
+    if (explain_find_port(e, e->query.port, err) || explain_make_request(e, name, err)) {
         host_view_done(&e->view);
         return -1;
     }
     explain_caller(e);
-    l = find_listener(e);
+    l = explain_find_listener(e);
     if (l)
         explain_listener(e, l);
     return 0;
@@ -987,149 +946,4 @@ void api_explain(struct api_call *c)
     }
     reply_steps(&e, c);
     host_view_done(&e.view);
-}
-
-/* ---- calls that agents have recorded ---- */
-
-static int make_recorded(struct explanation *e, const struct recorded_call *call, struct err *err)
-{
-    e->query.method = call->method;
-    e->query.path = call->path;
-    e->is_connection = call->method.n == 0;
-    if (make_request(e, STR(""), err))
-        return -1;
-    e->stream.in_head.authority = arena_lower(e->a, call->authority);
-    if (e->is_connection)
-        e->stream.in_head.path = STR_NONE;
-    return 0;
-}
-
-static void predict_outbound(struct explanation *e, const struct recorded_call *call)
-{
-    struct registered *rows;
-    size_t count = publish_offered(e->server->publish, e->host->id, e->a, &rows);
-    const struct listener *l;
-    struct err err;
-
-    for (size_t i = 0; i < count; i++) {
-        if (str_eq(rows[i].service.name, call->caller))
-            e->service = host_view_service(e->server, &rows[i].service, e->a).key;
-    }
-    if (find_service(e, call->service.n ? call->service : url_host_of(e->stream.in_head.authority),
-                     &err)) {
-        if (err.code != ERR_MISSING || e->refuses_unknown || call->is_bound ||
-            addr_is_virtual(&call->to))
-            refuse(e, "route", arena_str(e->a, str_from(err.text)), STR_NONE, 0);
-        else
-            add_step(e, "route", STR("to the address that the client dials"));
-        return;
-    }
-    if (!e->to || find_port(e, arena_printf(e->a, "%u", call->to.port), &err)) {
-        refuse(e, "route", STR("the service does not have this port"), STR_NONE, 0);
-    } else {
-        l = find_listener(e);
-        if (l)
-            explain_listener(e, l);
-    }
-    host_view_done(&e->view);
-}
-
-static const struct listener *find_gateway(const struct explanation *e, uint16_t port)
-{
-    for (size_t i = 0; i < e->rules->listener_count; i++) {
-        const struct listener *l = e->rules->listeners[i];
-
-        if (l->kind == LISTENER_GATEWAY && !l->is_chain && l->at.port == port)
-            return l->reads_sni && !l->tcp_count
-                       ? snapshot_chain_of_host(e->rules, &l->at, e->stream.in_head.authority)
-                       : l;
-    }
-    return NULL;
-}
-
-static void judge_at_gateway(struct explanation *e, const struct listener *l,
-                             const struct recorded_call *call)
-{
-    const struct local_service *s = e->view.self.services;
-    struct judged j = {
-        .client = {.kind = LISTENER_GATEWAY, .remote = call->from, .original = call->to}};
-
-    for (size_t i = 0; i < e->view.self.service_count; i++)
-        s = e->view.self.services[i].is_gateway ? &e->view.self.services[i] : s;
-    j.info = (struct stream_info){.client = &j.client,
-                                  .arena = e->a,
-                                  .listener = l,
-                                  .rules = e->rules,
-                                  .stream = e->is_connection ? NULL : &j.stream};
-    http_head_share(&j.stream.in_head, &e->stream.in_head, e->a);
-    explain_policies(e, &e->view.catalog, s, l, &j);
-}
-
-static int predict_gateway(struct explanation *e, const struct recorded_call *call, struct err *err)
-{
-    const struct listener *l;
-
-    if (make_view(e, e->host, STR_NONE, &e->view, err))
-        return -1;
-    e->rules = e->view.rules;
-    e->address = call->to;
-    l = find_gateway(e, call->to.port);
-    if (l)
-        judge_at_gateway(e, l, call);
-    else
-        refuse(e, "route", STR("no server of a Gateway takes it"), STR_NONE, 0);
-    if (l && !e->is_refused)
-        explain_listener(e, l);
-    host_view_done(&e->view);
-    return 0;
-}
-
-/* The sum of the endpoints does not depend on how they are grouped. */
-static void summarize(const struct explanation *e, struct prediction *out)
-{
-    bool has_tls = false;
-
-    *out = (struct prediction){.is_refused = e->is_refused, .result = STR("allowed")};
-    for (const struct step *s = e->first; s; s = s->next) {
-        struct str rest = s->result, place;
-
-        if (s->refuses || strcmp(s->name, "route") == 0) {
-            out->result = s->result;
-            out->document = s->document;
-        }
-        if (s->refuses)
-            return;
-        if (strcmp(s->name, "fault") == 0 || (strcmp(s->name, "TLS") == 0 && !has_tls))
-            out->result =
-                arena_printf(e->a, "%.*s; %.*s", STR_ARG(out->result), STR_ARG(s->result));
-        has_tls = has_tls || strcmp(s->name, "TLS") == 0;
-        if (strcmp(s->name, "endpoints") != 0)
-            continue;
-        out->endpoints = arena_printf(e->a, "%.*s%s%.*s", STR_ARG(out->endpoints),
-                                      out->endpoints.n ? ", " : "", STR_ARG(s->result));
-        while (str_next(&rest, ',', &place))
-            out->endpoints_sum += str_hash(str_trim(place));
-    }
-}
-
-int explain_predict(struct server_state *s, const struct catalog *all,
-                    const struct recorded_call *call, struct arena *a, struct prediction *out,
-                    struct err *err)
-{
-    struct explanation e = {
-        .server = s, .all = all, .a = a, .host = call->host, .is_recorded = true};
-
-    e.end = &e.first;
-    if (make_recorded(&e, call, err))
-        return -1;
-    if (call->side == LISTENER_OUTBOUND) {
-        predict_outbound(&e, call);
-    } else if (call->side == LISTENER_INBOUND) {
-        e.view.self.address = call->from;
-        explain_call(&e, call->host, &(struct endpoint){.addr = call->to}, false);
-    } else if (predict_gateway(&e, call, err)) {
-        return -1;
-    }
-    summarize(&e, out);
-    return 0;
 }
