@@ -9,34 +9,14 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "cmd/agent/capture/backend.h"
 #include "cmd/agent/capture/exclude.h"
 #include "mesh/base/mem.h"
 
-#define PREFIX       "WEFT_"
-#define CHAIN_MAX    28u /* bytes of a chain's name */
 #define PORTS_A_RULE 15u /* what multiport takes */
 
-static const char *const table_names[] = {"raw", "mangle", "nat", "filter"};
-
-/* clang-format off */
-static const struct {
-    enum xtables_table table;
-    const char *from, *to;
-} jumps[XTABLES_JUMPS] = {
-    {XTABLES_RAW,    "OUTPUT",      PREFIX "NAMES"},
-    {XTABLES_MANGLE, "OUTPUT",      PREFIX "MARK"},
-    {XTABLES_MANGLE, "PREROUTING",  PREFIX "TPROXY"},
-    {XTABLES_NAT,    "OUTPUT",      PREFIX "OUTPUT"},
-    {XTABLES_NAT,    "PREROUTING",  PREFIX "PREROUTING"},
-    {XTABLES_NAT,    "POSTROUTING", PREFIX "POSTROUTING"},
-    {XTABLES_FILTER, "INPUT",       PREFIX "GUARD_INPUT"},
-    {XTABLES_FILTER, "FORWARD",     PREFIX "GUARD_FORWARD"},
-    {XTABLES_FILTER, "OUTPUT",      PREFIX "GUARD_OUTPUT"},
-};
-/* clang-format on */
+const char *const xtables_table_names[] = {"raw", "mangle", "nat", "filter"};
 
 /* ---- a plan as text ---- */
 
@@ -92,8 +72,8 @@ static void add_pair(struct buf *b, const struct addr *a)
 {
     char text[ADDR_TEXT_MAX];
 
-    buf_printf(b, " -d %s/%u -p tcp -m tcp --dport %u -j " PREFIX "TAKE\n", addr_format_ip(a, text),
-               host_bits(a->family), a->port);
+    buf_printf(b, " -d %s/%u -p tcp -m tcp --dport %u -j " XTABLES_PREFIX "TAKE\n",
+               addr_format_ip(a, text), host_bits(a->family), a->port);
 }
 
 static void add_jump(struct buf *b, const struct span *s)
@@ -107,7 +87,7 @@ static void add_jump(struct buf *b, const struct span *s)
                    s->first->port, s->last->port);
     else
         buf_printf(b, " -m iprange --dst-range %s-%s", first, last);
-    buf_printf(b, " -j " PREFIX "T%u\n", s->chain);
+    buf_printf(b, " -j " XTABLES_PREFIX "T%u\n", s->chain);
 }
 
 /* The tree's chains go to `chains` and `rules`; returns its top, at most XTABLES_TREE_FAN spans. */
@@ -121,7 +101,7 @@ static size_t add_tree(const struct addr *pairs, size_t count, struct span *top,
         size_t end = MIN(count, i + XTABLES_TREE_FAN);
 
         for (size_t k = i; k < end; k++) {
-            buf_printf(rules, "-A " PREFIX "T%u", next);
+            buf_printf(rules, "-A " XTABLES_PREFIX "T%u", next);
             add_pair(rules, &pairs[k]);
         }
         top[n++] = (struct span){&pairs[i], &pairs[end - 1], next++};
@@ -133,7 +113,7 @@ static size_t add_tree(const struct addr *pairs, size_t count, struct span *top,
             size_t end = MIN(n, i + XTABLES_TREE_FAN);
 
             for (size_t k = i; k < end; k++) {
-                buf_printf(rules, "-A " PREFIX "T%u", next);
+                buf_printf(rules, "-A " XTABLES_PREFIX "T%u", next);
                 add_jump(rules, &top[k]);
             }
             top[made++] = (struct span){top[i].first, top[end - 1].last, next++};
@@ -141,7 +121,7 @@ static size_t add_tree(const struct addr *pairs, size_t count, struct span *top,
         n = made;
     }
     for (unsigned i = 0; i < next; i++)
-        buf_printf(chains, ":" PREFIX "T%u - [0:0]\n", i);
+        buf_printf(chains, ":" XTABLES_PREFIX "T%u - [0:0]\n", i);
     return n;
 }
 
@@ -155,7 +135,8 @@ static void add_blocks(const struct capture_plan *p, uint8_t family, const char 
 
         if (c->base.family == family)
             buf_printf(rules,
-                       "-A " PREFIX "%s -d %s/%u -p tcp -m tcp --dport %u -j " PREFIX "TAKE\n",
+                       "-A " XTABLES_PREFIX
+                       "%s -d %s/%u -p tcp -m tcp --dport %u -j " XTABLES_PREFIX "TAKE\n",
                        chain, addr_format_ip(&c->base, text), c->bits, p->blocks[i].port);
     }
 }
@@ -172,7 +153,7 @@ static void add_services(const struct capture_plan *p, uint8_t family, struct bu
         n = add_tree(pairs, count, top, chains, tree);
     for (size_t c = 0; c < (p->bridge_count > 0 ? 2 : 1); c++) {
         for (size_t i = 0; i < (n > 0 ? n : count); i++) {
-            buf_printf(rules, "-A " PREFIX "%s", from[c]);
+            buf_printf(rules, "-A " XTABLES_PREFIX "%s", from[c]);
             if (n > 0)
                 add_jump(rules, &top[i]);
             else
@@ -194,7 +175,7 @@ static void add_heartbeat(struct buf *b, const struct capture_plan *p, uint8_t f
 
     if (p->dns_count > 0)
         buf_printf(b,
-                   "-A " PREFIX "NAMES -o lo -p udp -m udp --dport 53 -m mark --mark %s"
+                   "-A " XTABLES_PREFIX "NAMES -o lo -p udp -m udp --dport 53 -m mark --mark %s"
                    " -m length --length %u %s --set -j DROP\n",
                    OWN(p), family == 4 ? 29 : 49, recent); /* one byte in a datagram */
     for (size_t i = 0; i < 2 * p->dns_count; i++) {
@@ -203,7 +184,7 @@ static void add_heartbeat(struct buf *b, const struct capture_plan *p, uint8_t f
         if (d->server.family == family)
             buf_printf(
                 b,
-                "-A " PREFIX
+                "-A " XTABLES_PREFIX
                 "NAMES -d %s/%u -p %s -m %s --dport 53 %s --rcheck %s ! --rcheck --seconds %u "
                 "-j MARK --set-xmark %s\n",
                 addr_format_ip(&d->server, text), host_bits(family), protocols[i % 2],
@@ -219,7 +200,8 @@ static void add_zone(struct buf *b, const struct capture_plan *p, uint8_t family
     for (size_t i = 0; i < p->dns_count; i++) {
         if (p->dns[i].server.family == family && !capture_stands_in(&p->dns[i]))
             buf_printf(b,
-                       "-A " PREFIX "NAMES -d %s/%u -p udp -m udp --dport 53 -m mark ! --mark "
+                       "-A " XTABLES_PREFIX
+                       "NAMES -d %s/%u -p udp -m udp --dport 53 -m mark ! --mark "
                        "%s -j CT --zone-orig %u\n",
                        addr_format_ip(&p->dns[i].server, text), host_bits(family), OWN(p),
                        CAPTURE_DNS_ZONE);
@@ -231,7 +213,7 @@ static void add_untracked(struct buf *b, const struct capture_plan *p)
 {
     for (size_t i = 0; i < p->bridge_count; i++)
         buf_printf(b,
-                   "-A " PREFIX "NAMES -o %s -m mark --mark %s -m addrtype ! --src-type "
+                   "-A " XTABLES_PREFIX "NAMES -o %s -m mark --mark %s -m addrtype ! --src-type "
                    "LOCAL -j CT --notrack\n",
                    p->bridges[i], NONE(p));
 }
@@ -243,22 +225,22 @@ static void add_tracking(struct buf *b, const struct capture_plan *p, uint8_t fa
     char text[ADDR_TEXT_MAX];
 
     buf_printf(b,
-               "-A " PREFIX "NAMES -m mark --mark %s -j RETURN\n"
-               "-A " PREFIX "NAMES -m mark --mark %s -j CT\n"
-               "-A " PREFIX "NAMES -o lo -p tcp -m addrtype ! --src-type LOCAL -j CT\n"
-               "-A " PREFIX "NAMES -o lo -p tcp -m addrtype ! --dst-type LOCAL -j CT\n",
+               "-A " XTABLES_PREFIX "NAMES -m mark --mark %s -j RETURN\n"
+               "-A " XTABLES_PREFIX "NAMES -m mark --mark %s -j CT\n"
+               "-A " XTABLES_PREFIX "NAMES -o lo -p tcp -m addrtype ! --src-type LOCAL -j CT\n"
+               "-A " XTABLES_PREFIX "NAMES -o lo -p tcp -m addrtype ! --dst-type LOCAL -j CT\n",
                OWN(p), CALLER(p));
     for (size_t i = 0; i < p->dns_count && !p->only_guard; i++) {
         const struct capture_dns *d = &p->dns[i];
 
         if (d->server.family != family)
             continue;
-        buf_printf(b, "-A " PREFIX "NAMES -d %s/%u -p tcp -m tcp --dport 53 -j CT\n",
+        buf_printf(b, "-A " XTABLES_PREFIX "NAMES -d %s/%u -p tcp -m tcp --dport 53 -j CT\n",
                    addr_format_ip(&d->server, text), host_bits(family));
         if (!capture_stands_in(d))
             buf_printf(b,
-                       "-A " PREFIX "NAMES -o lo -p udp -m udp --sport %u -j CT\n"
-                       "-A " PREFIX "NAMES -o lo -p tcp -m tcp --sport %u -j CT\n",
+                       "-A " XTABLES_PREFIX "NAMES -o lo -p udp -m udp --sport %u -j CT\n"
+                       "-A " XTABLES_PREFIX "NAMES -o lo -p tcp -m tcp --sport %u -j CT\n",
                        d->port, d->port);
     }
 }
@@ -266,8 +248,8 @@ static void add_tracking(struct buf *b, const struct capture_plan *p, uint8_t fa
 static void add_former_sockets(struct buf *b, const struct capture_plan *p)
 {
     buf_printf(b,
-               "-A " PREFIX "NAMES -m mark --mark %#x -j MARK --set-mark %#x\n"
-               "-A " PREFIX "NAMES -m mark --mark %#x -j MARK --set-mark %#x\n",
+               "-A " XTABLES_PREFIX "NAMES -m mark --mark %#x -j MARK --set-mark %#x\n"
+               "-A " XTABLES_PREFIX "NAMES -m mark --mark %#x -j MARK --set-mark %#x\n",
                CAPTURE_FORMER_OWN, p->marks.own, CAPTURE_FORMER_CALLER, p->marks.caller);
 }
 
@@ -281,9 +263,9 @@ static void add_former_connections(struct buf *b, const struct capture_plan *p, 
 
     for (size_t i = 0; i < COUNT(rows); i++)
         buf_printf(b,
-                   "-A " PREFIX "%s -m connmark --mark %#x -m conntrack --ctdir %s -j MARK "
+                   "-A " XTABLES_PREFIX "%s -m connmark --mark %#x -m conntrack --ctdir %s -j MARK "
                    "--set-mark %#x\n"
-                   "-A " PREFIX "%s -m connmark --mark %#x -j RETURN\n",
+                   "-A " XTABLES_PREFIX "%s -m connmark --mark %#x -j RETURN\n",
                    chain, rows[i].mark, rows[i].direction, p->marks.here, chain, rows[i].mark);
 }
 
@@ -293,8 +275,8 @@ static void add_answers(struct buf *b, const struct capture_plan *p, const char 
     char match[128];
 
     (void)snprintf(match, sizeof(match),
-                   "-A " PREFIX "%s -m connmark --mark %#x/%#x -m conntrack --ctdir REPLY", chain,
-                   p->marks.here, p->marks.here);
+                   "-A " XTABLES_PREFIX "%s -m connmark --mark %#x/%#x -m conntrack --ctdir REPLY",
+                   chain, p->marks.here, p->marks.here);
     buf_printf(b, "%s -j MARK --set-xmark %s\n%s -j ACCEPT\n", match, HERE(p), match);
 }
 
@@ -309,7 +291,7 @@ static void add_names(struct buf *b, const struct capture_plan *p, uint8_t famil
 
         if (d->server.family != family || capture_stands_in(d))
             continue;
-        buf_printf(b, "-A " PREFIX "OUTPUT -d %s/%u -p %s -m %s --dport 53 -j ",
+        buf_printf(b, "-A " XTABLES_PREFIX "OUTPUT -d %s/%u -p %s -m %s --dport 53 -j ",
                    addr_format_ip(&d->server, text), host_bits(family), protocol, protocol);
         if (d->at.family)
             buf_printf(b, "DNAT --to-destination [%s]:%u\n", addr_format_ip(&d->at, text), d->port);
@@ -328,7 +310,7 @@ static void add_queries(struct buf *b, const struct capture_plan *p, uint8_t fam
         const struct capture_dns *d = &p->dns[i];
 
         if (d->server.family == family && capture_stands_in(d))
-            buf_printf(b, "-A " PREFIX "%s -d %s/%u -p %s -m %s --dport 53 -j %s\n", chain,
+            buf_printf(b, "-A " XTABLES_PREFIX "%s -d %s/%u -p %s -m %s --dport 53 -j %s\n", chain,
                        addr_format_ip(&d->server, text), host_bits(family), protocol, protocol,
                        target);
     }
@@ -339,10 +321,10 @@ static void add_queries(struct buf *b, const struct capture_plan *p, uint8_t fam
 
 static void add_link_local(struct buf *b, uint8_t family, const char *chain)
 {
-    buf_printf(b, "-A " PREFIX "%s -d %s -j RETURN\n", chain,
+    buf_printf(b, "-A " XTABLES_PREFIX "%s -d %s -j RETURN\n", chain,
                family == 4 ? CAPTURE_LINK4 : CAPTURE_LINK6);
     if (family == 6)
-        buf_printf(b, "-A " PREFIX "%s -d " CAPTURE_METADATA6 "/128 -j RETURN\n", chain);
+        buf_printf(b, "-A " XTABLES_PREFIX "%s -d " CAPTURE_METADATA6 "/128 -j RETURN\n", chain);
 }
 
 /* The start of a rule for the TCP connections of a bypass that are not captured. */
@@ -350,8 +332,8 @@ static void add_bypassed_tcp(struct buf *b, const struct capture_bypass *x, cons
 {
     char text[ADDR_TEXT_MAX];
 
-    buf_printf(b, "-A " PREFIX "%s -d %s/%u -p tcp", chain, addr_format_ip(&x->virtual, text),
-               host_bits(x->virtual.family));
+    buf_printf(b, "-A " XTABLES_PREFIX "%s -d %s/%u -p tcp", chain,
+               addr_format_ip(&x->virtual, text), host_bits(x->virtual.family));
     if (x->keeps_tcp)
         buf_printf(b, " -m tcp --dport %u", CAPTURE_SSH_PORT);
     for (size_t i = 0; i < x->port_count && !x->keeps_tcp; i++)
@@ -377,10 +359,12 @@ static void add_bypasses(struct buf *b, const struct capture_plan *p, uint8_t fa
     if (p->bypass_count == 0 || !range->base.family)
         return;
     addr_format_ip(&range->base, text);
-    buf_printf(b, "-A " PREFIX "OUTPUT -d %s/%u -j " PREFIX "BYPASS\n", text, range->bits);
+    buf_printf(b, "-A " XTABLES_PREFIX "OUTPUT -d %s/%u -j " XTABLES_PREFIX "BYPASS\n", text,
+               range->bits);
     for (size_t i = 0; i < p->bridge_count; i++)
-        buf_printf(b, "-A " PREFIX "PREROUTING -d %s/%u -i %s -j " PREFIX "BYPASS\n", text,
-                   range->bits, p->bridges[i]);
+        buf_printf(b,
+                   "-A " XTABLES_PREFIX "PREROUTING -d %s/%u -i %s -j " XTABLES_PREFIX "BYPASS\n",
+                   text, range->bits, p->bridges[i]);
     for (size_t i = 0; i < p->bypass_count; i++) {
         const struct capture_bypass *x = &p->bypasses[i];
 
@@ -390,7 +374,7 @@ static void add_bypasses(struct buf *b, const struct capture_plan *p, uint8_t fa
         add_bypassed_tcp(b, x, "BYPASS");
         buf_printf(b,
                    " -j DNAT --to-destination %s\n"
-                   "-A " PREFIX "BYPASS -d %s/%u ! -p tcp -j DNAT --to-destination %s\n",
+                   "-A " XTABLES_PREFIX "BYPASS -d %s/%u ! -p tcp -j DNAT --to-destination %s\n",
                    real, addr_format_ip(&x->virtual, text), host_bits(family), real);
     }
 }
@@ -402,8 +386,9 @@ static void add_servers(struct buf *b, const struct capture_plan *p, uint8_t fam
 
     for (size_t i = 0; i < p->server_count; i++) {
         if (p->servers[i].family == family)
-            buf_printf(b, "-A " PREFIX "%s -d %s/%u -p tcp -m tcp --dport %u -j RETURN\n", chain,
-                       addr_format_ip(&p->servers[i], text), host_bits(family), p->servers[i].port);
+            buf_printf(b, "-A " XTABLES_PREFIX "%s -d %s/%u -p tcp -m tcp --dport %u -j RETURN\n",
+                       chain, addr_format_ip(&p->servers[i], text), host_bits(family),
+                       p->servers[i].port);
     }
 }
 
@@ -414,7 +399,7 @@ static void add_ranges(struct buf *b, const struct cidr *ranges, size_t count, u
 
     for (size_t i = 0; i < count; i++) {
         if (ranges[i].base.family == family)
-            buf_printf(b, "-A " PREFIX "%s -d %s/%u -j RETURN\n", chain,
+            buf_printf(b, "-A " XTABLES_PREFIX "%s -d %s/%u -j RETURN\n", chain,
                        addr_format_ip(&ranges[i].base, text), ranges[i].bits);
     }
 }
@@ -427,31 +412,33 @@ static void add_excluded(struct buf *b, const struct capture_plan *p, uint8_t fa
     if (!x)
         return;
     for (size_t i = 0; i < x->port_count; i++)
-        buf_printf(b, "-A " PREFIX "%s -p tcp -m tcp --dport %u:%u -j RETURN\n", chain,
+        buf_printf(b, "-A " XTABLES_PREFIX "%s -p tcp -m tcp --dport %u:%u -j RETURN\n", chain,
                    x->ports[i].first, x->ports[i].last);
     add_ranges(b, x->ranges, x->range_count, family, chain);
     for (size_t i = 0; i < x->user_count && has_users; i++)
-        buf_printf(b, "-A " PREFIX "%s -m owner --uid-owner %u -j RETURN\n", chain, x->users[i]);
+        buf_printf(b, "-A " XTABLES_PREFIX "%s -m owner --uid-owner %u -j RETURN\n", chain,
+                   x->users[i]);
     for (size_t i = 0; i < x->group_count && has_users; i++)
-        buf_printf(b, "-A " PREFIX "%s -m owner --gid-owner %u -j RETURN\n", chain, x->groups[i]);
+        buf_printf(b, "-A " XTABLES_PREFIX "%s -m owner --gid-owner %u -j RETURN\n", chain,
+                   x->groups[i]);
 }
 
 static void add_all(struct buf *b, const struct capture_plan *p, uint8_t family, const char *chain,
                     bool has_users)
 {
-    buf_printf(b, "-A " PREFIX "%s -p tcp -m multiport --dports %u,%u -j RETURN\n", chain,
+    buf_printf(b, "-A " XTABLES_PREFIX "%s -p tcp -m multiport --dports %u,%u -j RETURN\n", chain,
                CAPTURE_DNS_PORT, CAPTURE_DOT_PORT);
     if (family == 4)
         buf_printf(b,
-                   "-A " PREFIX "%s -d " CAPTURE_PLATFORM_AZURE "/32 -j RETURN\n"
-                   "-A " PREFIX "%s -d " CAPTURE_PLATFORM_ALIBABA "/32 -j RETURN\n",
+                   "-A " XTABLES_PREFIX "%s -d " CAPTURE_PLATFORM_AZURE "/32 -j RETURN\n"
+                   "-A " XTABLES_PREFIX "%s -d " CAPTURE_PLATFORM_ALIBABA "/32 -j RETURN\n",
                    chain, chain);
-    buf_printf(b, "-A " PREFIX "%s -m addrtype --dst-type LOCAL -j RETURN\n", chain);
+    buf_printf(b, "-A " XTABLES_PREFIX "%s -m addrtype --dst-type LOCAL -j RETURN\n", chain);
     add_ranges(b, p->local, p->local_count, family, chain);
     if (p->own_user && has_users)
-        buf_printf(b, "-A " PREFIX "%s -m owner --uid-owner %" PRIu32 " -j RETURN\n", chain,
+        buf_printf(b, "-A " XTABLES_PREFIX "%s -m owner --uid-owner %" PRIu32 " -j RETURN\n", chain,
                    p->own_user);
-    buf_printf(b, "-A " PREFIX "%s -p tcp%s -j " PREFIX "TAKE\n", chain,
+    buf_printf(b, "-A " XTABLES_PREFIX "%s -p tcp%s -j " XTABLES_PREFIX "TAKE\n", chain,
                has_users ? " -m owner --uid-owner 0-4294967294" : "");
 }
 
@@ -461,25 +448,26 @@ static void add_mark(struct buf *b, const struct capture_plan *p)
 {
     add_former_connections(b, p, "MARK");
     buf_printf(b,
-               "-A " PREFIX "MARK -m mark --mark %s -m conntrack --ctdir ORIGINAL -j CONNMARK "
+               "-A " XTABLES_PREFIX
+               "MARK -m mark --mark %s -m conntrack --ctdir ORIGINAL -j CONNMARK "
                "--set-xmark %s\n"
-               "-A " PREFIX "MARK -o lo -m mark --mark %s -j ACCEPT\n"
-               "-A " PREFIX "MARK -m mark --mark %s -j RETURN\n",
+               "-A " XTABLES_PREFIX "MARK -o lo -m mark --mark %s -j ACCEPT\n"
+               "-A " XTABLES_PREFIX "MARK -m mark --mark %s -j RETURN\n",
                OWN(p), OWN(p), OWN(p), OWN(p));
     buf_printf(b,
-               "-A " PREFIX "MARK -m mark --mark %s -j CONNMARK --set-xmark %s\n"
-               "-A " PREFIX "MARK -m mark --mark %s -j ACCEPT\n",
+               "-A " XTABLES_PREFIX "MARK -m mark --mark %s -j CONNMARK --set-xmark %s\n"
+               "-A " XTABLES_PREFIX "MARK -m mark --mark %s -j ACCEPT\n",
                CALLER(p), CALLER(p), CALLER(p));
     buf_printf(b,
-               "-A " PREFIX "MARK -p udp -m udp --dport 53 -j CONNMARK --set-xmark %s\n"
-               "-A " PREFIX "MARK -p tcp -m connmark --mark %s -m tcp --syn -j CONNMARK "
+               "-A " XTABLES_PREFIX "MARK -p udp -m udp --dport 53 -j CONNMARK --set-xmark %s\n"
+               "-A " XTABLES_PREFIX "MARK -p tcp -m connmark --mark %s -m tcp --syn -j CONNMARK "
                "--set-xmark %s\n",
                NONE(p), OWN(p), NONE(p));
     add_answers(b, p, "MARK");
     buf_printf(b,
-               "-A " PREFIX "MARK -m connmark --mark %s -j MARK --set-xmark %s\n"
-               "-A " PREFIX "MARK -m mark --mark %s -j " PREFIX "SELECT\n"
-               "-A " PREFIX "MARK -m mark --mark %s -j ACCEPT\n",
+               "-A " XTABLES_PREFIX "MARK -m connmark --mark %s -j MARK --set-xmark %s\n"
+               "-A " XTABLES_PREFIX "MARK -m mark --mark %s -j " XTABLES_PREFIX "SELECT\n"
+               "-A " XTABLES_PREFIX "MARK -m mark --mark %s -j ACCEPT\n",
                HERE(p), HERE(p), NONE(p), HERE(p));
 }
 
@@ -489,21 +477,21 @@ static void add_select(struct buf *b, const struct capture_plan *p, uint8_t fami
     const struct cidr *range = family == 4 ? &p->range4 : &p->range6;
     char text[ADDR_TEXT_MAX];
 
-    add_queries(b, p, family, "SELECT", "udp", PREFIX "TAKE");
-    buf_adds(b, "-A " PREFIX "SELECT ! -p tcp -j RETURN\n"
-                "-A " PREFIX "SELECT -p tcp -m tcp ! --syn -j RETURN\n"
-                "-A " PREFIX "SELECT -m conntrack --ctstate UNTRACKED -j RETURN\n");
-    add_queries(b, p, family, "SELECT", "tcp", PREFIX "TAKE");
+    add_queries(b, p, family, "SELECT", "udp", XTABLES_PREFIX "TAKE");
+    buf_adds(b, "-A " XTABLES_PREFIX "SELECT ! -p tcp -j RETURN\n"
+                "-A " XTABLES_PREFIX "SELECT -p tcp -m tcp ! --syn -j RETURN\n"
+                "-A " XTABLES_PREFIX "SELECT -m conntrack --ctstate UNTRACKED -j RETURN\n");
+    add_queries(b, p, family, "SELECT", "tcp", XTABLES_PREFIX "TAKE");
     buf_printf(b,
-               "-A " PREFIX "SELECT -p tcp -m tcp --dport %u -j RETURN\n"
-               "-A " PREFIX "SELECT -d %s -j RETURN\n",
+               "-A " XTABLES_PREFIX "SELECT -p tcp -m tcp --dport %u -j RETURN\n"
+               "-A " XTABLES_PREFIX "SELECT -d %s -j RETURN\n",
                CAPTURE_SSH_PORT, family == 4 ? "127.0.0.0/8" : "::1/128");
     add_link_local(b, family, "SELECT");
     if (p->only_guard)
         return;
     skip_bypasses(b, p, family, "SELECT");
     if (range->base.family)
-        buf_printf(b, "-A " PREFIX "SELECT -d %s/%u -p tcp -j " PREFIX "TAKE\n",
+        buf_printf(b, "-A " XTABLES_PREFIX "SELECT -d %s/%u -p tcp -j " XTABLES_PREFIX "TAKE\n",
                    addr_format_ip(&range->base, text), range->bits);
     add_servers(b, p, family, "SELECT");
     add_excluded(b, p, family, "SELECT", true);
@@ -523,24 +511,26 @@ static void add_containers(struct buf *b, const struct capture_plan *p, uint8_t 
 
         if (d->server.family == family && capture_stands_in(d))
             buf_printf(b,
-                       "-A " PREFIX "CONTAINERS -d %s/%u -p %s -m %s --dport 53 -m recent --name "
-                       "weft%u --mask %s --rcheck --seconds %u -j " PREFIX "TAKE\n",
+                       "-A " XTABLES_PREFIX
+                       "CONTAINERS -d %s/%u -p %s -m %s --dport 53 -m recent --name "
+                       "weft%u --mask %s --rcheck --seconds %u -j " XTABLES_PREFIX "TAKE\n",
                        addr_format_ip(&d->server, text), host_bits(family), protocols[i % 2],
                        protocols[i % 2], family, family == 4 ? "0.0.0.0" : "::", CAPTURE_ALIVE_S);
     }
     buf_printf(b,
-               "-A " PREFIX "CONTAINERS ! -p tcp -j RETURN\n-A " PREFIX
+               "-A " XTABLES_PREFIX "CONTAINERS ! -p tcp -j RETURN\n-A " XTABLES_PREFIX
                "CONTAINERS -p tcp -m tcp --dport %u -j RETURN\n",
                CAPTURE_SSH_PORT);
     skip_bypasses(b, p, family, "CONTAINERS");
     if (range->base.family)
-        buf_printf(b, "-A " PREFIX "CONTAINERS -d %s/%u -p tcp -j " PREFIX "TAKE\n",
+        buf_printf(b, "-A " XTABLES_PREFIX "CONTAINERS -d %s/%u -p tcp -j " XTABLES_PREFIX "TAKE\n",
                    addr_format_ip(&range->base, text), range->bits);
-    buf_adds(b, "-A " PREFIX "CONTAINERS -p tcp -m tcp ! --syn -m socket --transparent -j " PREFIX
-                "TAKE\n"
-                "-A " PREFIX "CONTAINERS -m conntrack --ctstate UNTRACKED -j RETURN\n"
-                "-A " PREFIX "CONTAINERS -p tcp -m tcp --tcp-flags FIN,RST NONE -m conntrack ! "
-                "--ctstate NEW -j RETURN\n");
+    buf_adds(
+        b, "-A " XTABLES_PREFIX
+           "CONTAINERS -p tcp -m tcp ! --syn -m socket --transparent -j " XTABLES_PREFIX "TAKE\n"
+           "-A " XTABLES_PREFIX "CONTAINERS -m conntrack --ctstate UNTRACKED -j RETURN\n"
+           "-A " XTABLES_PREFIX "CONTAINERS -p tcp -m tcp --tcp-flags FIN,RST NONE -m conntrack ! "
+           "--ctstate NEW -j RETURN\n");
     add_link_local(b, family, "CONTAINERS");
     add_servers(b, p, family, "CONTAINERS");
     add_excluded(b, p, family, "CONTAINERS", false);
@@ -556,12 +546,13 @@ static void add_from_containers(struct buf *b, const struct capture_plan *p, uin
         return;
     for (size_t i = 0; i < p->bridge_count; i++)
         buf_printf(b,
-                   "-A " PREFIX "TPROXY -i %s -m conntrack ! --ctstate ESTABLISHED -m addrtype ! "
-                   "--dst-type LOCAL -j " PREFIX "CONTAINERS\n",
+                   "-A " XTABLES_PREFIX
+                   "TPROXY -i %s -m conntrack ! --ctstate ESTABLISHED -m addrtype ! "
+                   "--dst-type LOCAL -j " XTABLES_PREFIX "CONTAINERS\n",
                    p->bridges[i]);
     for (size_t i = 0; i < COUNT(targets); i++)
         buf_printf(b,
-                   "-A " PREFIX
+                   "-A " XTABLES_PREFIX
                    "TPROXY ! -i lo -m mark --mark %s -m conntrack ! --ctstate ESTABLISHED -j %s\n",
                    HERE(p), targets[i]);
 }
@@ -577,24 +568,25 @@ static void add_listener_checks(struct buf *b, const struct capture_plan *p, uin
 
         if (at->family && at->family != family)
             continue;
-        buf_printf(b, "-A " PREFIX "%s", chain);
+        buf_printf(b, "-A " XTABLES_PREFIX "%s", chain);
         if (at->family)
             buf_printf(b, " -d %s/%u", addr_format_ip(at, text), host_bits(family));
-        buf_printf(b, " -p tcp -m tcp --dport %u -m addrtype --dst-type LOCAL -j " PREFIX "%s\n",
-                   at->port, target);
+        buf_printf(
+            b, " -p tcp -m tcp --dport %u -m addrtype --dst-type LOCAL -j " XTABLES_PREFIX "%s\n",
+            at->port, target);
     }
-    buf_printf(b, "-A " PREFIX "%s -p tcp -m socket --nowildcard -j RETURN\n", target);
+    buf_printf(b, "-A " XTABLES_PREFIX "%s -p tcp -m socket --nowildcard -j RETURN\n", target);
 }
 
 /* See add_refusals of nft_script.c. */
 static void add_refusals(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
-    buf_adds(b, "-A " PREFIX "TPROXY -p tcp -m tcp --syn -j " PREFIX "SYN\n");
+    buf_adds(b, "-A " XTABLES_PREFIX "TPROXY -p tcp -m tcp --syn -j " XTABLES_PREFIX "SYN\n");
     add_listener_checks(b, p, family, "SYN", "LISTENER");
     buf_printf(b,
-               "-A " PREFIX "LISTENER -m mark --mark %s -j CONNMARK --set-xmark %s\n"
-               "-A " PREFIX "LISTENER -m mark --mark %s -j MARK --set-xmark %s\n"
-               "-A " PREFIX "LISTENER -j ACCEPT\n",
+               "-A " XTABLES_PREFIX "LISTENER -m mark --mark %s -j CONNMARK --set-xmark %s\n"
+               "-A " XTABLES_PREFIX "LISTENER -m mark --mark %s -j MARK --set-xmark %s\n"
+               "-A " XTABLES_PREFIX "LISTENER -j ACCEPT\n",
                HERE(p), NONE(p), HERE(p), NONE(p));
 }
 
@@ -606,15 +598,16 @@ static void add_queue(struct buf *b, const struct capture_plan *p, uint8_t famil
 
     if (p->queue == CAPTURE_QUEUE_NONE || p->only_guard)
         return;
-    buf_adds(b, "-A " PREFIX "GUARD_INPUT -i lo -p tcp -m tcp --syn ! --dport 53 -m addrtype ! "
-                "--dst-type LOCAL -j " PREFIX "GUARD_QUEUE\n");
+    buf_adds(b, "-A " XTABLES_PREFIX
+                "GUARD_INPUT -i lo -p tcp -m tcp --syn ! --dport 53 -m addrtype ! "
+                "--dst-type LOCAL -j " XTABLES_PREFIX "GUARD_QUEUE\n");
     if (range->base.family)
-        buf_printf(b, "-A " PREFIX "GUARD_QUEUE -d %s/%u -j RETURN\n",
+        buf_printf(b, "-A " XTABLES_PREFIX "GUARD_QUEUE -d %s/%u -j RETURN\n",
                    addr_format_ip(&range->base, text), range->bits);
     buf_printf(b,
-               "-A " PREFIX "GUARD_QUEUE -p tcp -m mark --mark %s"
+               "-A " XTABLES_PREFIX "GUARD_QUEUE -p tcp -m mark --mark %s"
                " -j REJECT --reject-with tcp-reset\n"
-               "-A " PREFIX "GUARD_QUEUE -m mark --mark %s -j NFQUEUE --queue-num %u "
+               "-A " XTABLES_PREFIX "GUARD_QUEUE -m mark --mark %s -j NFQUEUE --queue-num %u "
                "--queue-bypass\n",
                OWN(p), HERE(p), p->outbound_port);
 }
@@ -626,35 +619,38 @@ static void add_tproxy(struct buf *b, const struct capture_plan *p, uint8_t fami
     add_former_connections(b, p, "TPROXY");
     add_answers(b, p, "TPROXY");
     buf_printf(b,
-               "-A " PREFIX "TPROXY -i lo -m mark --mark %#x/%#x -j ACCEPT\n"
-               "-A " PREFIX "TPROXY ! -i lo -m connmark --mark %s -j DROP\n"
-               "-A " PREFIX "TPROXY -m connmark --mark %#x/%#x -j RETURN\n",
+               "-A " XTABLES_PREFIX "TPROXY -i lo -m mark --mark %#x/%#x -j ACCEPT\n"
+               "-A " XTABLES_PREFIX "TPROXY ! -i lo -m connmark --mark %s -j DROP\n"
+               "-A " XTABLES_PREFIX "TPROXY -m connmark --mark %#x/%#x -j RETURN\n",
                p->marks.own, p->marks.own, CALLER(p), p->marks.own, p->marks.own);
     add_refusals(b, p, family);
     add_from_containers(b, p, family);
     add_queries(b, p, family, "TPROXY", "tcp", "RETURN");
     if (p->bridge_count > 0 && !p->only_guard)
         buf_printf(b,
-                   "-A " PREFIX "TPROXY -i lo -p tcp -m mark --mark %s -m conntrack --ctstate "
+                   "-A " XTABLES_PREFIX
+                   "TPROXY -i lo -p tcp -m mark --mark %s -m conntrack --ctstate "
                    "UNTRACKED -j TPROXY --on-port %u --on-ip %s\n",
                    HERE(p), p->outbound_port, loopback);
     buf_printf(b,
-               "-A " PREFIX
+               "-A " XTABLES_PREFIX
                "TPROXY -i lo -p tcp -m connmark --mark %s -j TPROXY --on-port %u --on-ip %s\n",
                HERE(p), p->outbound_port, loopback);
     buf_printf(b,
-               "-A " PREFIX "TPROXY -d %s -j RETURN\n"
-               "-A " PREFIX "TPROXY -m conntrack --ctstate DNAT -j RETURN\n",
+               "-A " XTABLES_PREFIX "TPROXY -d %s -j RETURN\n"
+               "-A " XTABLES_PREFIX "TPROXY -m conntrack --ctstate DNAT -j RETURN\n",
                family == 4 ? "127.0.0.0/8" : "::1/128");
     if (!p->only_guard)
         add_ports(b, p, CAPTURE_REDIRECTED,
-                  "-A " PREFIX "TPROXY -p tcp -m addrtype --dst-type LOCAL -m multiport --dports ",
-                  " -j " PREFIX "INBOUND\n");
+                  "-A " XTABLES_PREFIX
+                  "TPROXY -p tcp -m addrtype --dst-type LOCAL -m multiport --dports ",
+                  " -j " XTABLES_PREFIX "INBOUND\n");
     /* TPROXY drops what belongs to a socket that is not the agent's. */
     buf_printf(b,
-               "-A " PREFIX "INBOUND -p tcp -m tcp ! --syn -m socket -j RETURN\n"
-               "-A " PREFIX "INBOUND -i lo -p tcp -m tcp ! --syn -j " PREFIX "LISTENER\n"
-               "-A " PREFIX "INBOUND -p tcp -j TPROXY --on-port %u\n",
+               "-A " XTABLES_PREFIX "INBOUND -p tcp -m tcp ! --syn -m socket -j RETURN\n"
+               "-A " XTABLES_PREFIX "INBOUND -i lo -p tcp -m tcp ! --syn -j " XTABLES_PREFIX
+               "LISTENER\n"
+               "-A " XTABLES_PREFIX "INBOUND -p tcp -j TPROXY --on-port %u\n",
                p->inbound_port);
 }
 
@@ -663,19 +659,20 @@ static void add_tproxy(struct buf *b, const struct capture_plan *p, uint8_t fami
 static void add_bridges(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
     for (size_t i = 0; i < p->filtered_count; i++)
-        buf_printf(b,
-                   "-A " PREFIX
-                   "PREROUTING -i %s -p tcp -m tcp --syn -m addrtype --dst-type LOCAL -j " PREFIX
-                   "BRIDGED\n",
-                   p->filtered[i]);
+        buf_printf(
+            b,
+            "-A " XTABLES_PREFIX
+            "PREROUTING -i %s -p tcp -m tcp --syn -m addrtype --dst-type LOCAL -j " XTABLES_PREFIX
+            "BRIDGED\n",
+            p->filtered[i]);
     if (p->filtered_count > 0) {
         char target[64];
 
         add_listener_checks(b, p, family, "BRIDGED", "NAT_LISTENER");
-        buf_adds(b, "-A " PREFIX "NAT_LISTENER -j ACCEPT\n");
+        buf_adds(b, "-A " XTABLES_PREFIX "NAT_LISTENER -j ACCEPT\n");
         (void)snprintf(target, sizeof(target), " -j DNAT --to-destination :%u\n", p->inbound_port);
-        add_ports(b, p, CAPTURE_REDIRECTED, "-A " PREFIX "BRIDGED -p tcp -m multiport --dports ",
-                  target);
+        add_ports(b, p, CAPTURE_REDIRECTED,
+                  "-A " XTABLES_PREFIX "BRIDGED -p tcp -m multiport --dports ", target);
     }
 }
 
@@ -685,7 +682,7 @@ static void add_own_calls(struct buf *b, const struct capture_plan *p, uint8_t f
     char match[192];
 
     (void)snprintf(match, sizeof(match),
-                   "-A " PREFIX "OUTPUT ! -d %s -p tcp -m mark ! --mark %s -m addrtype "
+                   "-A " XTABLES_PREFIX "OUTPUT ! -d %s -p tcp -m mark ! --mark %s -m addrtype "
                    "--dst-type LOCAL -m multiport --dports ",
                    family == 4 ? "127.0.0.0/8" : "::1/128", CALLER(p));
     add_ports(b, p, CAPTURE_PROTECTED, match, " -j ACCEPT\n");
@@ -703,7 +700,7 @@ static void add_same_network(struct buf *b, const struct capture_plan *p, uint8_
             continue;
         addr_format_ip(&c->base, text);
         buf_printf(b,
-                   "-A " PREFIX
+                   "-A " XTABLES_PREFIX
                    "POSTROUTING -s %s/%u -d %s/%u ! -o lo -m connmark --mark %s -j MASQUERADE\n",
                    text, c->bits, text, c->bits, CALLER(p));
     }
@@ -711,39 +708,42 @@ static void add_same_network(struct buf *b, const struct capture_plan *p, uint8_
 
 static void add_nat(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
-    buf_printf(b, "-A " PREFIX "OUTPUT -m connmark --mark %s -j RETURN\n", OWN(p));
+    buf_printf(b, "-A " XTABLES_PREFIX "OUTPUT -m connmark --mark %s -j RETURN\n", OWN(p));
     if (!p->only_guard) {
         add_names(b, p, family);
         add_bypasses(b, p, family);
         add_bridges(b, p, family);
         add_ports(b, p, CAPTURE_REDIRECTED,
-                  "-A " PREFIX
+                  "-A " XTABLES_PREFIX
                   "PREROUTING -p tcp -m addrtype --dst-type LOCAL -m multiport --dports ",
                   " -j ACCEPT\n");
     }
     add_own_calls(b, p, family);
     add_same_network(b, p, family);
-    buf_printf(b, "-A " PREFIX "POSTROUTING -m connmark --mark %s -j ACCEPT\n", CALLER(p));
+    buf_printf(b, "-A " XTABLES_PREFIX "POSTROUTING -m connmark --mark %s -j ACCEPT\n", CALLER(p));
 }
 
 /* nft_script.c has the same rules in the same order, and says why. */
 static void add_guarded_ports(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
     static const char reject[] = " -j REJECT --reject-with tcp-reset\n";
-    static const char to_ports[] = "-A " PREFIX "GUARD_STRICT -p tcp -m multiport --dports ";
+    static const char to_ports[] =
+        "-A " XTABLES_PREFIX "GUARD_STRICT -p tcp -m multiport --dports ";
 
-    add_ports(b, p, CAPTURE_PROTECTED, "-A " PREFIX "GUARD_INPUT -p tcp -m multiport --dports ",
-              " -j " PREFIX "GUARD_STRICT\n");
-    buf_adds(b, "-A " PREFIX "GUARD_STRICT -i lo -p tcp -m tcp ! --syn -j RETURN\n");
-    buf_printf(b, "-A " PREFIX "GUARD_STRICT -i lo -m mark ! --mark %s -j RETURN\n", NONE(p));
-    buf_printf(b, "-A " PREFIX "GUARD_STRICT -i lo -d %s -j RETURN\n",
+    add_ports(b, p, CAPTURE_PROTECTED,
+              "-A " XTABLES_PREFIX "GUARD_INPUT -p tcp -m multiport --dports ",
+              " -j " XTABLES_PREFIX "GUARD_STRICT\n");
+    buf_adds(b, "-A " XTABLES_PREFIX "GUARD_STRICT -i lo -p tcp -m tcp ! --syn -j RETURN\n");
+    buf_printf(b, "-A " XTABLES_PREFIX "GUARD_STRICT -i lo -m mark ! --mark %s -j RETURN\n",
+               NONE(p));
+    buf_printf(b, "-A " XTABLES_PREFIX "GUARD_STRICT -i lo -d %s -j RETURN\n",
                family == 4 ? "127.0.0.0/8" : "::1/128");
-    buf_adds(b, "-A " PREFIX "GUARD_STRICT -m conntrack --ctdir REPLY -j RETURN\n");
+    buf_adds(b, "-A " XTABLES_PREFIX "GUARD_STRICT -m conntrack --ctdir REPLY -j RETURN\n");
     add_ports(b, p, BIT(CAPTURE_HELD), to_ports, " -j DROP\n");
     add_ports(b, p, BIT(CAPTURE_CLOSED), to_ports, reject);
-    buf_adds(b,
-             "-A " PREFIX "GUARD_STRICT -p tcp -m socket --transparent --nowildcard -j RETURN\n");
-    buf_printf(b, "-A " PREFIX "GUARD_STRICT -p tcp%s", reject);
+    buf_adds(b, "-A " XTABLES_PREFIX
+                "GUARD_STRICT -p tcp -m socket --transparent --nowildcard -j RETURN\n");
+    buf_printf(b, "-A " XTABLES_PREFIX "GUARD_STRICT -p tcp%s", reject);
 }
 
 static void add_guard(struct buf *b, const struct capture_plan *p, uint8_t family)
@@ -755,40 +755,43 @@ static void add_guard(struct buf *b, const struct capture_plan *p, uint8_t famil
     add_queue(b, p, family);
     add_guarded_ports(b, p, family);
     /* A packet to a published port of a container carries the container's port by now. */
-    buf_adds(b, "-A " PREFIX
-                "GUARD_FORWARD -p tcp -m conntrack --ctstate DNAT --ctdir ORIGINAL -j " PREFIX
-                "GUARD_DNAT\n");
+    buf_adds(b,
+             "-A " XTABLES_PREFIX
+             "GUARD_FORWARD -p tcp -m conntrack --ctstate DNAT --ctdir ORIGINAL -j " XTABLES_PREFIX
+             "GUARD_DNAT\n");
     if (p->bypass_count > 0 && range->base.family)
-        buf_printf(b, "-A " PREFIX "GUARD_DNAT -m conntrack --ctorigdst %s/%u -j RETURN\n",
+        buf_printf(b, "-A " XTABLES_PREFIX "GUARD_DNAT -m conntrack --ctorigdst %s/%u -j RETURN\n",
                    addr_format_ip(&range->base, text), range->bits);
     for (size_t i = 0; i < p->inbound_count; i++) {
         if (p->inbound[i].access != CAPTURE_OPEN)
-            buf_printf(b, "-A " PREFIX "GUARD_DNAT -p tcp -m conntrack --ctorigdstport %u -j %s\n",
-                       p->inbound[i].port,
-                       p->inbound[i].access == CAPTURE_HELD ? "DROP"
-                                                            : "REJECT --reject-with tcp-reset");
+            buf_printf(
+                b, "-A " XTABLES_PREFIX "GUARD_DNAT -p tcp -m conntrack --ctorigdstport %u -j %s\n",
+                p->inbound[i].port,
+                p->inbound[i].access == CAPTURE_HELD ? "DROP" : "REJECT --reject-with tcp-reset");
     }
-    buf_printf(b, "-A " PREFIX "GUARD_OUTPUT -m mark --mark %s -j RETURN\n", HERE(p));
+    buf_printf(b, "-A " XTABLES_PREFIX "GUARD_OUTPUT -m mark --mark %s -j RETURN\n", HERE(p));
     for (size_t i = 0; i < COUNT(chains) && range->base.family; i++) {
         addr_format_ip(&range->base, text);
         buf_printf(b,
-                   "-A " PREFIX "GUARD_%s -d %s/%u -p tcp -j REJECT --reject-with tcp-reset\n"
-                   "-A " PREFIX "GUARD_%s -d %s/%u -j REJECT\n",
+                   "-A " XTABLES_PREFIX
+                   "GUARD_%s -d %s/%u -p tcp -j REJECT --reject-with tcp-reset\n"
+                   "-A " XTABLES_PREFIX "GUARD_%s -d %s/%u -j REJECT\n",
                    chains[i], text, range->bits, chains[i], text, range->bits);
     }
     /* See add_own_published_calls of nft_script.c. */
     buf_printf(b,
-               "-A " PREFIX "GUARD_OUTPUT ! -s %s -o lo -p tcp -m tcp --syn -m conntrack --ctstate "
+               "-A " XTABLES_PREFIX
+               "GUARD_OUTPUT ! -s %s -o lo -p tcp -m tcp --syn -m conntrack --ctstate "
                "DNAT -m mark --mark 0x0/%#x -m addrtype ! "
-               "--dst-type LOCAL -j " PREFIX "GUARD_DNAT\n",
+               "--dst-type LOCAL -j " XTABLES_PREFIX "GUARD_DNAT\n",
                family == 4 ? "127.0.0.0/8" : "::1/128", p->marks.own);
 }
 
 static void begin_table(struct buf *b, enum xtables_table table, const char *const *chains)
 {
-    buf_printf(b, "*%s\n", table_names[table]);
+    buf_printf(b, "*%s\n", xtables_table_names[table]);
     for (; *chains; chains++)
-        buf_printf(b, ":" PREFIX "%s - [0:0]\n", *chains);
+        buf_printf(b, ":" XTABLES_PREFIX "%s - [0:0]\n", *chains);
 }
 
 void xtables_format(const struct capture_plan *p, uint8_t family, struct buf *out)
@@ -816,9 +819,10 @@ void xtables_format(const struct capture_plan *p, uint8_t family, struct buf *ou
     begin_table(out, XTABLES_MANGLE, mangle);
     buf_printf(&rules,
                /* See DROP_INVALID of nft_script.c. */
-               "-A " PREFIX "TAKE -p tcp -m tcp --syn -m conntrack --ctstate INVALID -j DROP\n"
-               "-A " PREFIX "TAKE -j CONNMARK --set-xmark %s\n"
-               "-A " PREFIX "TAKE -j MARK --set-xmark %s\n",
+               "-A " XTABLES_PREFIX
+               "TAKE -p tcp -m tcp --syn -m conntrack --ctstate INVALID -j DROP\n"
+               "-A " XTABLES_PREFIX "TAKE -j CONNMARK --set-xmark %s\n"
+               "-A " XTABLES_PREFIX "TAKE -j MARK --set-xmark %s\n",
                HERE(p), HERE(p));
     add_mark(&rules, p);
     add_select(&rules, p, family);
@@ -836,9 +840,10 @@ void xtables_format(const struct capture_plan *p, uint8_t family, struct buf *ou
     buf_adds(out, "COMMIT\n");
     begin_table(out, XTABLES_NAT, nat);
     if (p->filtered_count > 0)
-        buf_adds(out, ":" PREFIX "BRIDGED - [0:0]\n:" PREFIX "NAT_LISTENER - [0:0]\n");
+        buf_adds(out,
+                 ":" XTABLES_PREFIX "BRIDGED - [0:0]\n:" XTABLES_PREFIX "NAT_LISTENER - [0:0]\n");
     if (p->bypass_count > 0)
-        buf_adds(out, ":" PREFIX "BYPASS - [0:0]\n");
+        buf_adds(out, ":" XTABLES_PREFIX "BYPASS - [0:0]\n");
     add_nat(out, p, family);
     buf_adds(out, "COMMIT\n");
     begin_table(out, XTABLES_FILTER, filter);
@@ -847,197 +852,4 @@ void xtables_format(const struct capture_plan *p, uint8_t family, struct buf *ou
     out->failed |= tree.failed || rules.failed;
     buf_done(&tree);
     buf_done(&rules);
-}
-
-/* ---- what is there ---- */
-
-static enum xtables_table table_of(struct str name)
-{
-    for (size_t i = 0; i < COUNT(table_names); i++) {
-        if (str_eq(name, str_from(table_names[i])))
-            return (enum xtables_table)i;
-    }
-    return XTABLES_OTHER;
-}
-
-static void record_chain(struct xtables_state *s, enum xtables_table table, struct str name)
-{
-    struct xtables_chain *c;
-
-    if (table == XTABLES_OTHER || !str_starts(name, STR(PREFIX)) || name.n > CHAIN_MAX)
-        return;
-    c = ARENA_NEW(&s->arena, struct xtables_chain);
-    c->table = table;
-    c->name = arena_str(&s->arena, name);
-    (void)map_put(&s->chains, name, c); /* a chain is declared once */
-}
-
-static void record_rule(struct xtables_state *s, enum xtables_table table, struct str chain,
-                        struct str rule, bool is_first)
-{
-    struct xtables_chain *c = map_get(&s->chains, chain);
-    struct str target = STR("-j ");
-
-    if (c && c->table == table) {
-        c->rules++;
-        return;
-    }
-    if (!str_starts(rule, target))
-        return;
-    rule = str_sub(rule, target.n, rule.n);
-    for (size_t i = 0; i < XTABLES_JUMPS; i++) {
-        if (jumps[i].table != table || !str_eq(chain, str_from(jumps[i].from)) ||
-            !str_eq(rule, str_from(jumps[i].to)))
-            continue;
-        s->jumps[i].count++;
-        s->jumps[i].is_first |= is_first;
-    }
-}
-
-void xtables_parse(struct str text, struct xtables_state *out)
-{
-    enum xtables_table table = XTABLES_OTHER;
-    struct str line, word, last = STR_NONE;
-
-    *out = (struct xtables_state){0};
-    arena_init(&out->arena);
-    map_init(&out->chains);
-    while (str_next(&text, '\n', &line)) {
-        if (str_starts(line, STR("*"))) {
-            table = table_of(str_sub(line, 1, line.n));
-            last = STR_NONE;
-        } else if (str_starts(line, STR(":")) && str_cut(&line, ' ', &word)) {
-            record_chain(out, table, str_sub(word, 1, word.n));
-        } else if (str_starts(line, STR("-A ")) && str_cut(&line, ' ', &word) &&
-                   str_cut(&line, ' ', &word)) {
-            record_rule(out, table, word, line, !str_eq(word, last));
-            last = word; /* the rules of a chain stand together */
-        }
-    }
-}
-
-void xtables_state_done(struct xtables_state *s)
-{
-    map_done(&s->chains);
-    arena_done(&s->arena);
-}
-
-bool xtables_is_whole(struct str plan, const struct xtables_state *found)
-{
-    struct xtables_state want;
-    const struct map_entry *e;
-    bool whole;
-
-    xtables_parse(plan, &want);
-    whole = want.chains.count == found->chains.count;
-    for (size_t i = 0; whole && (e = map_each(&want.chains, &i));) {
-        const struct xtables_chain *c = e->value, *there = map_get(&found->chains, e->key);
-
-        whole = there && there->table == c->table && there->rules == c->rules;
-    }
-    for (size_t i = 0; whole && i < XTABLES_JUMPS; i++)
-        whole = found->jumps[i].count == 1 && found->jumps[i].is_first;
-    xtables_state_done(&want);
-    return whole;
-}
-
-/* ---- what is to be done ---- */
-
-static bool is_left_over(const struct xtables_chain *c, enum xtables_table table,
-                         const struct xtables_state *want)
-{
-    return c->table == table && !(want && map_get(&want->chains, c->name));
-}
-
-/* Empty the chains of `found` that are not wanted, so that nothing points to them. */
-static void add_empty(const struct xtables_state *found, const struct xtables_state *want,
-                      enum xtables_table table, struct buf *out)
-{
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(&found->chains, &i));) {
-        const struct xtables_chain *c = e->value;
-
-        if (is_left_over(c, table, want))
-            buf_printf(out, ":%.*s - [0:0]\n", STR_ARG(c->name));
-    }
-}
-
-static void add_delete(const struct xtables_state *found, const struct xtables_state *want,
-                       enum xtables_table table, struct buf *out)
-{
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(&found->chains, &i));) {
-        const struct xtables_chain *c = e->value;
-
-        if (is_left_over(c, table, want))
-            buf_printf(out, "-X %.*s\n", STR_ARG(c->name));
-    }
-}
-
-static void add_jumps(const struct xtables_state *found, enum xtables_table table, bool wanted,
-                      struct buf *out)
-{
-    for (size_t i = 0; i < XTABLES_JUMPS; i++) {
-        bool good = wanted && found->jumps[i].count == 1 && found->jumps[i].is_first;
-
-        if (jumps[i].table != table || good)
-            continue;
-        for (unsigned k = 0; k < found->jumps[i].count; k++)
-            buf_printf(out, "-D %s -j %s\n", jumps[i].from, jumps[i].to);
-        if (wanted)
-            buf_printf(out, "-I %s 1 -j %s\n", jumps[i].from, jumps[i].to);
-    }
-}
-
-void xtables_compose(const struct xtables_state *found, struct str plan, struct buf *out)
-{
-    struct xtables_state want;
-    enum xtables_table table = XTABLES_OTHER;
-    struct str line;
-    bool in_rules = false;
-
-    xtables_parse(plan, &want);
-    while (str_next(&plan, '\n', &line)) {
-        bool is_end = str_eq(line, STR("COMMIT"));
-
-        if (str_starts(line, STR("*"))) {
-            table = table_of(str_sub(line, 1, line.n));
-            in_rules = false;
-        } else if (!in_rules && !str_starts(line, STR(":"))) { /* all chains are known by now */
-            add_empty(found, &want, table, out);
-            add_jumps(found, table, true, out);
-            in_rules = true;
-        }
-        if (is_end)
-            add_delete(found, &want, table, out);
-        buf_add(out, line);
-        buf_addc(out, '\n');
-    }
-    xtables_state_done(&want);
-}
-
-void xtables_remove(const struct xtables_state *found, bool redirects, bool guard, struct buf *out)
-{
-    const bool wanted[] = {[XTABLES_RAW] = redirects,
-                           [XTABLES_MANGLE] = redirects,
-                           [XTABLES_NAT] = redirects,
-                           [XTABLES_FILTER] = guard};
-
-    for (size_t t = 0; t < COUNT(wanted); t++) {
-        enum xtables_table table = (enum xtables_table)t;
-        size_t before = out->n;
-
-        if (!wanted[t])
-            continue;
-        buf_printf(out, "*%s\n", table_names[t]);
-        add_empty(found, NULL, table, out);
-        add_jumps(found, table, false, out);
-        add_delete(found, NULL, table, out);
-        if (out->n == before + strlen(table_names[t]) + 2)
-            out->n = before; /* nothing of ours */
-        else
-            buf_adds(out, "COMMIT\n");
-    }
 }

@@ -17,9 +17,12 @@
 
 #define XTABLES_TREE_FAN 32u /* rules of a chain of the tree: at most 3 x 32 are met by a packet   \
                               */
+#define XTABLES_PREFIX "WEFT_" /* of our chains */
 #define XTABLES_JUMPS 9u
 
 enum xtables_table { XTABLES_RAW, XTABLES_MANGLE, XTABLES_NAT, XTABLES_FILTER, XTABLES_OTHER };
+
+extern const char *const xtables_table_names[XTABLES_OTHER];
 
 struct xtables_chain {
     enum xtables_table table;
