@@ -10,7 +10,6 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/os/inherit.h"
-#include "mesh/os/log.h"
 #include "pki/creds.h"
 #include "proxy/auth/tokens.h"
 #include "proxy/downstream/conn.h"
@@ -26,7 +25,7 @@
 #include "proxy/http/exchange.h"
 #include "proxy/http/export.h"
 #include "proxy/http/mirror.h"
-#include "proxy/telemetry/process.h"
+#include "proxy/proxy_parts.h"
 #include "proxy/upstream/away.h"
 #include "proxy/upstream/predial.h"
 #include "proxy/upstream/upstream.h"
@@ -39,21 +38,6 @@
 #include "proxy/worker/worker.h"
 
 #define CRYPTO_QUEUE 1024u
-
-struct proxy {
-    struct proxy_shared shared; /* with the workers */
-    struct proxy_options options;
-    struct cluster_table clusters;
-    struct snapshot *snapshot;
-    struct map identities;  /* URI -> struct shown * */
-    struct list_node bound; /* struct bound_socket: addresses of bound listeners whose sockets are open */
-    struct blocked blocked; /* of those that have none */
-    struct need_box *needs; /* NULL: nobody is asked */
-    struct retired_series *retired;
-    int64_t started_wall_s;
-    uint64_t endpoint_updates;
-    bool is_retired;
-};
 
 static void sweep_metrics(struct worker *w)
 {
@@ -780,7 +764,7 @@ void proxy_revoke(struct proxy *p, const uint8_t (*pins)[HASH_BYTES], size_t cou
         give(order_new(&p->shared.workers[i], do_revoke));
 }
 
-/* ---- drain, health, numbers ---- */
+/* ---- logs and draining ---- */
 
 void proxy_log_access(struct proxy *p, int fd, bool asked_only)
 {
@@ -901,143 +885,3 @@ bool proxy_is_alive(struct proxy *p)
 }
 
 /* As loops count it. */
-static int64_t clock_ms(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
-struct cluster_table *proxy_cluster_table(struct proxy *p)
-{
-    return &p->clusters;
-}
-
-void proxy_health(struct proxy *p, cluster_health_fn *fn, void *arg)
-{
-    cluster_health(&p->clusters, p->snapshot, clock_ms(), fn, arg);
-}
-
-void proxy_calls(struct proxy *p, cluster_calls_fn *fn, void *arg)
-{
-    cluster_calls(&p->clusters, p->snapshot, fn, arg);
-}
-
-size_t proxy_recorders(struct proxy *p, struct recorder *out[LIMIT_WORKERS])
-{
-    for (size_t i = 0; i < p->shared.worker_count; i++)
-        out[i] = &p->shared.workers[i].recorder;
-    return p->shared.worker_count;
-}
-
-void proxy_clusters(struct proxy *p, struct buf *json)
-{
-    cluster_print(&p->clusters, p->snapshot, clock_ms(), json);
-}
-
-/* clang-format off */
-static const struct {
-    const char *name, *type, *help;
-    size_t at;
-} rows[] = {
-    {"weft_connections",               "gauge",   "Downstream connections open now.",            offsetof(struct live, conns)},
-    {"weft_requests",                  "gauge",   "Requests under way.",                         offsetof(struct live, exchanges)},
-    {"weft_attempts",                  "gauge",   "Tries at endpoints under way.",               offsetof(struct live, attempts)},
-    {"weft_tunnels",                   "gauge",   "TCP connections being relayed.",              offsetof(struct live, tunnels)},
-    {"weft_upstream_connections",      "gauge",   "Connections to endpoints, pooled ones too.",  offsetof(struct live, upstreams)},
-    {"weft_accepted_total",            "counter", "Connections accepted.",                       offsetof(struct live, accepted)},
-    {"weft_handshakes_full_total",     "counter", "TLS handshakes with public-key work.",        offsetof(struct live, handshakes_full)},
-    {"weft_handshakes_resumed_total",  "counter", "TLS handshakes resumed by a ticket.",         offsetof(struct live, handshakes_resumed)},
-    {"weft_handshakes_failed_total",   "counter", "TLS handshakes that failed.",                 offsetof(struct live, handshakes_failed)},
-    {"weft_sharing_pauses_total",      "counter", "Times that calls stopped sharing.",           offsetof(struct live, sharing_pauses)},
-    {"weft_retries_total",             "counter", "Extra tries made by retry policy.",           offsetof(struct live, retries)},
-    {"weft_strict_refusals_total",     "counter", "Plaintext connections refused by STRICT.",    offsetof(struct live, strict_refused)},
-    {"weft_refused_total",             "counter", "Downstream connections that ended in error.", offsetof(struct live, refused)},
-    {"weft_upstream_connects_total",   "counter", "Connections to endpoints begun.",             offsetof(struct live, connects)},
-    {"weft_exported_total",            "counter", "Spans and log records that collectors took.", offsetof(struct live, exported)},
-    {"weft_export_dropped_total",      "counter", "Spans and log records that were lost.",       offsetof(struct live, export_dropped)},
-    {"weft_script_failures_total",     "counter", "Messages on which a script in Lua failed.",   offsetof(struct live, script_failures)},
-    {"weft_upstream_reuses_total",     "counter", "Requests that took a pooled connection.",     offsetof(struct live, reused)},
-};
-/* clang-format on */
-
-static uint64_t live_sum(struct proxy *p, size_t at)
-{
-    uint64_t n = 0;
-
-    for (size_t i = 0; i < p->shared.worker_count; i++) {
-        atomic_ullong *one = (atomic_ullong *)(void *)((char *)&p->shared.workers[i].live + at);
-
-        n += atomic_load_explicit(one, memory_order_relaxed);
-    }
-    return n;
-}
-
-uint64_t proxy_live(struct proxy *p, const char *name)
-{
-    for (size_t i = 0; i < COUNT(rows); i++) {
-        if (strcmp(rows[i].name, name) == 0)
-            return live_sum(p, rows[i].at);
-    }
-    return 0;
-}
-
-size_t proxy_metric_tables(struct proxy *p, struct metrics *tables[LIMIT_WORKERS])
-{
-    for (size_t i = 0; i < p->shared.worker_count; i++)
-        tables[i] = &p->shared.workers[i].metrics;
-    return p->shared.worker_count;
-}
-
-size_t proxy_series(struct proxy *p)
-{
-    struct metrics *tables[LIMIT_WORKERS];
-    size_t count = proxy_metric_tables(p, tables);
-
-    return metrics_made(tables, count);
-}
-
-void proxy_member_callers(struct proxy *p, metrics_caller_fn *fn, void *arg)
-{
-    struct metrics *tables[LIMIT_WORKERS];
-    size_t count = proxy_metric_tables(p, tables);
-
-    metrics_callers(tables, count, fn, arg);
-}
-
-struct metrics_sum *proxy_metrics_sum(struct proxy *p, struct str scraper)
-{
-    struct metrics *tables[LIMIT_WORKERS];
-    size_t count = proxy_metric_tables(p, tables);
-
-    return metrics_sum_new(tables, count, scraper, clock_ms());
-}
-
-void proxy_metrics(struct proxy *p, struct buf *out)
-{
-    struct metrics *tables[LIMIT_WORKERS];
-    size_t count = proxy_metric_tables(p, tables);
-
-    metrics_print(tables, count, out);
-    proxy_other_metrics(p, out);
-}
-
-void proxy_other_metrics(struct proxy *p, struct buf *out)
-{
-    metrics_print_one(out, "istio_build", "gauge", "Version of the proxy.",
-                      "component=\"proxy\",tag=\"" WEFT_VERSION "\"", 1);
-    for (size_t i = 0; i < COUNT(rows); i++)
-        metrics_print_one(out, rows[i].name, rows[i].type, rows[i].help, "",
-                          live_sum(p, rows[i].at));
-    metrics_print_one(out, "weft_access_log_dropped_total", "counter",
-                      "Access log lines that were lost.", "", access_dropped(&p->shared.access));
-    metrics_print_one(out, "weft_endpoint_updates_total", "counter", "Endpoints of a cluster changed alone.", "",
-                      p->endpoint_updates);
-    cluster_metrics(&p->clusters, p->snapshot, clock_ms(), out);
-    limiter_table_print(&p->shared.limiters, p->snapshot, out);
-    policy_counts_print(&p->shared.policies, out);
-    overload_print(&p->shared.overload, out);
-    wasm_store_print(p->shared.wasm, out);
-    process_metrics(p->started_wall_s, out);
-}

@@ -1,0 +1,22 @@
+/* struct proxy, which proxy.c shares with proxy_report.c. */
+#pragma once
+
+#include "proxy/proxy.h"
+#include "proxy/upstream/cluster.h"
+#include "proxy/worker/worker.h"
+
+struct proxy {
+    struct proxy_shared shared; /* with the workers */
+    struct proxy_options options;
+    struct cluster_table clusters;
+    struct snapshot *snapshot;
+    struct map identities; /* URI -> struct shown * */
+    struct list_node
+        bound; /* struct bound_socket: addresses of bound listeners whose sockets are open */
+    struct blocked blocked; /* of those that have none */
+    struct need_box *needs; /* NULL: nobody is asked */
+    struct retired_series *retired;
+    int64_t started_wall_s;
+    uint64_t endpoint_updates;
+    bool is_retired;
+};
