@@ -116,28 +116,33 @@ static bool replaces(const struct node *proposal, struct str row)
            hash_eq(hash, before) && node_text(proposal, "record").n;
 }
 
-/* The text of the file, if its proposal still applies to `row`. Otherwise the file is removed. */
-static struct str read_waiting(const char *state_dir, struct str row, struct arena *a,
-                               struct str *record)
+/* *text is that of the file, and *record is replaced, if the proposal still applies to `row`.
+ * Otherwise the file is removed. */
+static int read_waiting(const char *state_dir, struct str row, struct arena *a, struct str *text,
+                        struct str *record, struct err *err)
 {
     const char *path = server_path(a, state_dir, WAITING_FILE);
-    struct str text = STR_NONE;
     struct node *proposal;
-    struct err unusable;
+    struct err damaged;
     struct buf b;
+    int rc;
 
+    *text = STR_NONE;
+    if (file_is_absent(path))
+        return 0;
     buf_init(&b, 2 * (size_t)CA_RECORD_MAX);
-    if (file_read(path, &b, &unusable) == 0) {
-        text = arena_str(a, buf_str(&b));
-        if (json_read(text, a, &proposal, &unusable) == 0 && replaces(proposal, row)) {
+    rc = file_read(path, &b, err);
+    if (rc == 0) {
+        *text = arena_str(a, buf_str(&b));
+        if (json_read(*text, a, &proposal, &damaged) == 0 && replaces(proposal, row)) {
             *record = node_text(proposal, "record");
         } else {
-            text = STR_NONE;
+            *text = STR_NONE;
             (void)unlink(path);
         }
     }
     cacerts_wipe(&b);
-    return text;
+    return rc;
 }
 
 static int write_waiting(const char *state_dir, struct str row, struct str record, struct arena *a,
@@ -194,10 +199,10 @@ static int protect_row(struct store *s, const char *state_dir, struct str from, 
     buf_init(&record, CA_RECORD_MAX);
     rc = authority_row_read(s, server_path(a, state_dir, SERVER_CA), &row, err);
     latest = buf_str(&row);
-    if (rc == 0) {
-        (void)read_waiting(state_dir, buf_str(&row), a, &latest);
+    if (rc == 0)
+        rc = read_waiting(state_dir, buf_str(&row), a, &(struct str){0}, &latest, err);
+    if (rc == 0)
         rc = ca_protect_record(latest, from, to, &record, changed, err);
-    }
     if (rc == 0 && *changed && store_is_shared(s))
         rc = write_waiting(state_dir, buf_str(&row), buf_str(&record), a, err);
     else if (rc == 0 && *changed) /* the store's log has the keys as they were */
@@ -239,8 +244,8 @@ struct ca *authority_row_open(struct store *s, const char *state_dir, struct str
     if (migrate(s, state_dir, &a, err) == 0 && authority_row_read(s, dir, &row, err) == 0) {
         struct str record = buf_str(&row);
 
-        (void)read_waiting(state_dir, buf_str(&row), &a, &record);
-        ca = ca_open(dir, record, passphrase, err);
+        if (read_waiting(state_dir, buf_str(&row), &a, &(struct str){0}, &record, err) == 0)
+            ca = ca_open(dir, record, passphrase, err);
     }
     cacerts_wipe(&row);
     arena_done(&a);
@@ -345,10 +350,9 @@ static void catch_up(struct task *t, unsigned notes)
     f->replaced_seq = 0;
     arena_init(&a);
     buf_init(&row, CA_RECORD_MAX);
-    if (read_row(s->store, &row, &err))
+    if (read_row(s->store, &row, &err) ||
+        read_waiting(s->settings.state_dir, buf_str(&row), &a, &proposal, &record, &err))
         timer_in(&f->timer, RETRY_MS);
-    else
-        proposal = read_waiting(s->settings.state_dir, buf_str(&row), &a, &record);
     if (proposal.n && !f->call)
         f->call = propose(s, proposal, on_proposed, f);
     cacerts_wipe(&row);

@@ -7,6 +7,7 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/os/file.h"
+#include "mesh/os/log.h"
 #include "pki/ca.h"
 #include "pki/cacerts.h"
 #include "store/records/ledger.h"
@@ -17,14 +18,20 @@
  * why somebody restores. */
 static struct store *open_copy(const char *before, const char *copy)
 {
-    struct store_image *image =
-        file_exists(before) ? store_image_open_locked(before, &(struct err){0}) : NULL;
+    struct store_image *image;
     struct store *s = NULL;
-    struct err ignored;
+    struct err err;
 
     (void)unlink(copy); /* of a restore that was cut short */
-    if (image && store_restore(image, copy, &ignored) == 0)
-        s = store_open(copy, &ignored);
+    if (file_is_absent(before))
+        return NULL;
+    image = store_image_open_locked(before, &err);
+    if (image && store_restore(image, copy, &err) == 0)
+        s = store_open(copy, &err);
+    if (!s)
+        log_warn("the former database cannot be read, so eject again the hosts that were ejected "
+                 "after the backup: %s",
+                 err.text);
     store_image_close(image);
     return s;
 }

@@ -7,6 +7,7 @@
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/workload_group.h"
 #include "mesh/os/log.h"
+#include "mesh/os/problems.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/namespace_list.h"
 #include "mesh/view/withheld.h"
@@ -137,6 +138,11 @@ void label_grants_mark(const struct server_state *s, const struct registry_host 
         if (!is_read && label_row_get(s->store, svc->ns, svc->name, a, &row, &err)) {
             log_error("the labels of a service count as not granted service=%.*s/%.*s: %s",
                       STR_ARG(svc->ns), STR_ARG(svc->name), err.text);
+            problem_raise_for(PROBLEM_HOLD_MS, "grants-unread",
+                              "the labels of service %.*s/%.*s count as not granted, because its "
+                              "grants cannot be read: %s; check the server's disk, and restart "
+                              "the server",
+                              STR_ARG(svc->ns), STR_ARG(svc->name), err.text);
             has_failed = true;
         }
         is_read = true;

@@ -249,20 +249,21 @@ static int check_format(struct store *store, struct err *err)
     return 0;
 }
 
+/* If the list cannot be read, there may be others. */
 static bool lists_several_servers(struct store *store)
 {
     struct server_row *rows;
     size_t count = 0, listed = 0;
     struct err unread;
     struct arena a;
+    bool is_read;
 
     arena_init(&a);
-    if (server_row_list(store, &a, &rows, &count, &unread) == 0) {
-        for (size_t i = 0; i < count; i++)
-            listed += !rows[i].is_removed;
-    }
+    is_read = server_row_list(store, &a, &rows, &count, &unread) == 0;
+    for (size_t i = 0; is_read && i < count; i++)
+        listed += !rows[i].is_removed;
     arena_done(&a);
-    return listed > 1;
+    return !is_read || listed > 1;
 }
 
 struct storage *storage_open(struct server_state *s, struct err *err)
