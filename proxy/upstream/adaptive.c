@@ -33,7 +33,7 @@ enum adaptive_result adaptive_result_of(unsigned http_status)
 {
     if (http_status >= 500 || http_status == 429)
         return ADAPTIVE_FAILED;
-    return http_status >= 400 ? ADAPTIVE_DECLINED : ADAPTIVE_SERVED;
+    return http_status >= 300 && http_status != 304 ? ADAPTIVE_DECLINED : ADAPTIVE_SERVED;
 }
 
 /* ---- trials ---- */
@@ -179,6 +179,14 @@ static void note_latency(struct adaptive_record *r, float ms)
     RELAXED_SET(r->latency_ms, ms > before ? ms : before + (ms - before) / 4);
 }
 
+static void push_bit(atomic_uint *history, bool bit)
+{
+    unsigned before = RELAXED_GET(*history), after = before << 1 | bit;
+
+    if (after != before) /* usually not, and other workers keep the cache line */
+        RELAXED_SET(*history, after);
+}
+
 void adaptive_end(struct adaptive_call *call, enum adaptive_result result, int64_t now_ms)
 {
     bool is_answered = result == ADAPTIVE_SERVED || result == ADAPTIVE_DECLINED;
@@ -204,6 +212,10 @@ void adaptive_end(struct adaptive_call *call, enum adaptive_result result, int64
         note_duration(r, ms, is_late, now_ms);
     if (is_answered || result == ADAPTIVE_FAILED)
         remember(r, FAULT_FAILING, !is_answered, now_ms);
+    if (result != ADAPTIVE_UNKNOWN) {
+        push_bit(&r->answered, is_answered);
+        push_bit(&r->declined, result == ADAPTIVE_DECLINED);
+    }
     end_trial(call, is_answered);
     call->block = NULL;
 }

@@ -38,19 +38,23 @@ struct call_history {
 /* What the balancer knows about one endpoint. */
 struct adaptive_record {
     struct call_history history[FAULTS];
-    _Atomic float median_ms;   /* of its calls; 0: unknown */
-    _Atomic float latency_ms;  /* the mean of the last few */
+    atomic_uint answered, declined; /* one bit for each call that has ended, the latest lowest */
+    _Atomic float median_ms;        /* of its calls; 0: unknown */
+    _Atomic float latency_ms;       /* the mean of the last few */
     _Atomic float patience_ms; /* after which its last unanswered call was given up; 0: none was */
     atomic_uint late;          /* active requests that are late, and do not count as load */
     atomic_bool needs_review;
     /* set by adaptive_review.c */
-    atomic_uint faults;              /* bits of enum adaptive_fault */
-    _Atomic float peers_ms;          /* the median of its group; 0: unknown */
-    _Atomic float usual_ms;          /* its median while no peer was failing */
+    atomic_uint faults;       /* bits of enum adaptive_fault */
+    _Atomic float peers_ms;   /* the median of its group; 0: unknown */
+    _Atomic float usual_ms;   /* its median while no peer was failing */
+    _Atomic float settled_ms; /* its median before any sudden change; 0: unknown */
+    atomic_llong settled_at_ms;
     _Atomic float failure_rate;      /* with FAULT_FAILING */
     atomic_uint rest_ms;             /* between trials */
     atomic_uint shown_fault;         /* the reason for people: this fault, */
     atomic_uint shown_bad, shown_of; /* in so many of the last so many calls */
+    _Atomic float shown_limit_ms;    /* after which those calls were late */
     atomic_llong since_ms, until_ms; /* of the last time with a fault; until_ms is 0 meanwhile */
     /* trials */
     atomic_llong resting_since_ms;
@@ -71,7 +75,7 @@ struct adaptive_call {
 
 enum adaptive_result {
     ADAPTIVE_SERVED,
-    ADAPTIVE_DECLINED,  /* 4xx: the endpoint works, but a quick refusal shows no speed */
+    ADAPTIVE_DECLINED,  /* 4xx or a redirect: no failure, but it shows no speed */
     ADAPTIVE_FAILED,    /* 5xx, 429, or an answer that broke off */
     ADAPTIVE_ABANDONED, /* the caller left or a timeout passed before the answer */
     ADAPTIVE_UNKNOWN,   /* the call says nothing about the application */

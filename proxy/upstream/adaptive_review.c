@@ -8,7 +8,12 @@
  * fail alike. The evidence is computed anew at each review, and goes away when the peers get worse.
  *
  * An endpoint is compared only with peers that have no fault, so one of them always remains.
+ *
+ * Not every error can be recognized: a default page has status 200, and TCP has no status. Such
+ * answers are quick and never fail, so they would make the endpoints that work look bad. So an
+ * endpoint whose answers are doubtful keeps its share, but nobody is compared with it.
  */
+#include <limits.h>
 #include <math.h>
 #include <stdlib.h>
 
@@ -29,10 +34,21 @@
 #define REST_HALVING   0.1   /* an expected rate that halves the longest rest */
 #define LOG_PAUSE_MS   60000 /* a fault that comes back sooner is not logged again */
 
+#define QUICK_FACTOR    2.0f  /* so many times quicker than expected is doubtful, */
+#define QUICK_MARGIN_MS 5.0f  /* if the difference is at least this */
+#define AT_ONCE_MS      10.0f /* an answer within this time may have taken no work */
+#define SETTLED_CALLS   8u
+#define SETTLING_MS     60000.0f /* the settled time doubles at most once in so long */
+#define ANSWERED_LATELY 0xfu     /* the last four calls */
+#define DECLINED_LATELY 0xffffu
+#define DECLINED_EXCESS 6u /* of those calls, more than at a peer: doubtful */
+
 struct reviewed {
     const struct endpoint *endpoint;
     struct adaptive_record *record;
-    float median_ms;
+    float median_ms, settled_ms;
+    unsigned declined; /* of DECLINED_LATELY */
+    bool is_answering, is_doubtful;
     uint64_t bad[FAULTS];
     unsigned count[FAULTS];
     unsigned faults;
@@ -57,12 +73,89 @@ static unsigned bad_count(const struct reviewed *e, enum adaptive_fault fault)
     return (unsigned)__builtin_popcountll(e->bad[fault]);
 }
 
+/* ---- doubtful answers ---- */
+
+/* What the endpoints of a group that answer have in common. */
+struct norm {
+    float settled_ms;    /* the longest settled time that one of them still needs */
+    float majority_ms;   /* more than half of them are at least so quick */
+    unsigned declined;   /* the least */
+    bool is_of_majority; /* more than half of the group answer */
+};
+
+/* The group is sorted by latency. */
+static struct norm find_norm(const struct reviewed *group, size_t count)
+{
+    struct norm n = {.declined = UINT_MAX};
+    size_t answering = 0, seen = 0;
+
+    for (const struct reviewed *e = group; e < group + count; e++)
+        answering += e->is_answering;
+    for (const struct reviewed *e = group; e < group + count; e++) {
+        if (!e->is_answering)
+            continue;
+        n.settled_ms = MAX(n.settled_ms, MIN(e->median_ms, e->settled_ms));
+        n.declined = MIN(n.declined, e->declined);
+        if (seen++ == answering / 2)
+            n.majority_ms = e->median_ms;
+    }
+    n.is_of_majority = answering > count / 2;
+    return n;
+}
+
+/* It has become much quicker, and a peer has not. If its past is unknown: it answers at once, and
+ * half of the group, or a peer with a past, does not. */
+static bool is_too_quick(const struct reviewed *e, const struct norm *n)
+{
+    float expected_ms = MIN(e->settled_ms, n->settled_ms);
+
+    if (e->settled_ms == 0 && e->median_ms < AT_ONCE_MS)
+        expected_ms = MAX(n->majority_ms, n->settled_ms);
+    return e->median_ms > 0 &&
+           expected_ms > MAX(e->median_ms * QUICK_FACTOR, e->median_ms + QUICK_MARGIN_MS);
+}
+
+/* The settled time rises slowly, and falls only when that of all peers does. */
+static void settle(const struct reviewed *e, const struct norm *n, int64_t now_ms)
+{
+    struct adaptive_record *r = e->record;
+    float passed_ms = MIN((float)(now_ms - RELAXED_GET(r->settled_at_ms)), SETTLING_MS);
+    float ms = e->settled_ms;
+
+    RELAXED_SET(r->settled_at_ms, now_ms);
+    if (e->faults || e->is_doubtful || !e->is_answering)
+        return;
+    if (ms == 0 && e->count[FAULT_SLOW] >= SETTLED_CALLS &&
+        (e->median_ms >= AT_ONCE_MS || n->is_of_majority))
+        ms = e->median_ms;
+    else if (e->median_ms > ms)
+        ms = MIN(e->median_ms, ms * (1 + MAX(passed_ms, 0.0f) / SETTLING_MS));
+    else
+        ms = MIN(ms, n->settled_ms);
+    RELAXED_SET(r->settled_ms, ms);
+}
+
+static void find_doubtful(struct reviewed *group, size_t count, int64_t now_ms)
+{
+    const struct norm n = find_norm(group, count);
+
+    for (struct reviewed *e = group; e < group + count; e++) {
+        e->is_doubtful =
+            e->is_answering && (e->declined >= n.declined + DECLINED_EXCESS || is_too_quick(e, &n));
+        settle(e, &n, now_ms);
+    }
+}
+
 /* ---- the expected rate ---- */
 
-/* An endpoint that fails is no standard for speed either. */
+static bool seems_to_work(const struct reviewed *e)
+{
+    return !(e->faults & BIT(FAULT_FAILING)) && !e->is_doubtful;
+}
+
 static bool sets_standard(const struct reviewed *e, enum adaptive_fault fault)
 {
-    return !(e->faults & (BIT(fault) | BIT(FAULT_FAILING))) && (e->bad[fault] & BAD_RUN) != BAD_RUN;
+    return seems_to_work(e) && !(e->faults & BIT(fault)) && (e->bad[fault] & BAD_RUN) != BAD_RUN;
 }
 
 static struct standard find_standard(const struct reviewed *group, size_t count,
@@ -143,6 +236,7 @@ static void note_evidence(struct reviewed *e, enum adaptive_fault fault, struct 
         RELAXED_SET(r->shown_fault, fault);
         RELAXED_SET(r->shown_bad, against.bad);
         RELAXED_SET(r->shown_of, against.of);
+        RELAXED_SET(r->shown_limit_ms, adaptive_limit_ms(r));
     }
     /* A healed endpoint fails a trial as often as its peers fail a call. */
     e->rest_ms = MAX(e->rest_ms, MIN(rest_ms, REST_MS_MAX / (1 + expected / REST_HALVING)));
@@ -171,16 +265,15 @@ static void find_fault(struct reviewed *group, size_t count, enum adaptive_fault
     }
 }
 
-/* The lower median of those that work, so that neither a few slow endpoints nor one that is
- * suspiciously quick set the limit. The group is sorted by latency. */
+/* The lower median of those that work, which slow ones do not raise. The group is sorted. */
 static float group_median_ms(const struct reviewed *group, size_t count)
 {
     size_t known = 0, seen = 0;
 
     for (const struct reviewed *e = group; e < group + count; e++)
-        known += e->median_ms > 0 && !(e->faults & BIT(FAULT_FAILING));
+        known += e->median_ms > 0 && seems_to_work(e);
     for (const struct reviewed *e = group; e < group + count; e++) {
-        if (e->median_ms > 0 && !(e->faults & BIT(FAULT_FAILING)) && seen++ == (known - 1) / 2)
+        if (e->median_ms > 0 && seems_to_work(e) && seen++ == (known - 1) / 2)
             return e->median_ms;
     }
     return 0;
@@ -219,6 +312,7 @@ static void review_group(const struct cluster_view *v, struct reviewed *group, s
     unsigned faults = 0;
     float median_ms;
 
+    find_doubtful(group, count, v->now_ms);
     find_fault(group, count, FAULT_FAILING);
     find_fault(group, count, FAULT_SLOW);
     median_ms = group_median_ms(group, count);
@@ -255,8 +349,11 @@ static struct reviewed read_endpoint(const struct cluster_view *v, size_t i)
     struct reviewed e = {.endpoint = &v->set->endpoints[i],
                          .record = r,
                          .median_ms = RELAXED_GET(r->median_ms),
+                         .settled_ms = RELAXED_GET(r->settled_ms),
+                         .is_answering = RELAXED_GET(r->answered) & ANSWERED_LATELY,
                          .faults = RELAXED_GET(r->faults)};
 
+    e.declined = (unsigned)__builtin_popcount(RELAXED_GET(r->declined) & DECLINED_LATELY);
     e.has_news = RELAXED_GET(r->needs_review);
     if (e.has_news)
         RELAXED_SET(r->needs_review, false);

@@ -32,9 +32,9 @@ static struct avoidance describe_fault(const struct adaptive_record *r, struct a
     } else {
         out.cause = "slow";
         out.reason = arena_printf(a,
-                                  "%u of %u recent calls were slow or given up; the others "
-                                  "usually answer in %.0f ms",
-                                  bad, of, (double)RELAXED_GET(r->peers_ms));
+                                  "%u of %u recent calls took more than %.0f ms or were given up, "
+                                  "far more than at the others",
+                                  bad, of, (double)RELAXED_GET(r->shown_limit_ms));
     }
     return out;
 }

@@ -35,8 +35,9 @@ struct scene {
     size_t slots;        /* workers of an instance; 0: no limit */
     size_t sick;         /* the first so many behave as `trouble` */
     struct behaviour healthy, trouble;
-    bool trouble_is_healthy; /* it is the normal state of those, also before 0 */
-    bool is_plain;           /* least request, as a control */
+    struct behaviour meanwhile; /* of the others during the trouble, if it has `ms` */
+    bool trouble_is_healthy;    /* it is the normal state of those, also before 0 */
+    bool is_plain;              /* least request, as a control */
     void (*prepare)(struct cluster *c);
 };
 
@@ -77,7 +78,9 @@ static const struct behaviour *behaviour_of(const struct scene *c, size_t i, dou
 {
     bool is_time = c->trouble_is_healthy || (at >= 0 && (!c->heals_ms || at < (double)c->heals_ms));
 
-    return i < c->sick && is_time ? &c->trouble : &c->healthy;
+    if (is_time && i < c->sick)
+        return &c->trouble;
+    return is_time && c->meanwhile.ms > 0 ? &c->meanwhile : &c->healthy;
 }
 
 /* How long the call takes, with its wait for a worker. */
@@ -248,6 +251,12 @@ TEST(few_callers_feel_a_sick_instance)
         {{"20 times slower", WARM, .sick = 1, .trouble = {.ms = 400}}, 2},
         {{"20 times slower from the first call on", .sick = 1, .trouble = {.ms = 400}}, 2.5},
         {{"20 times slower, uneven calls", WARM, .sick = 1, .healthy = {.spread = .5}, .trouble = {.ms = 400, .spread = .5}}, 2.5},
+        {{"one of two is 20 times slower", WARM, .instances = 2, .sick = 1, .trouble = {.ms = 400}}, 2},
+        {{"the same, from the first call on", .instances = 2, .sick = 1, .trouble = {.ms = 400}}, 2.5},
+        {{"one of two is slow, the other takes 2 ms", WARM, .instances = 2, .sick = 1, .healthy = {.ms = 2, .spread = .5}, .trouble = {.ms = 400}}, 2},
+        {{"slow from the first call on, others take 2 ms", .sick = 1, .healthy = {.ms = 2}, .trouble = {.ms = 400}}, 2.5},
+        {{"slow, and the others become quicker", WARM, .sick = 1, .healthy = {.ms = 30}, .meanwhile = {.ms = 20}, .trouble = {.ms = 400}}, 2.5},
+        {{"one of two hangs from the first call on", .rate = 6, .callers = 1, .ends_ms = 120000, .deadline_ms = 300, .instances = 2, .sick = 1, .healthy = {.ms = 2}, .trouble = {.ms = HANG_MS}}, 4},
         {{"loses packets", WARM, .sick = 1, .trouble = {.stalls = .44, .stall_ms = 300}}, 1.5},
         {{"hangs", WARM, .deadline_ms = 3000, .sick = 1, .trouble = {.ms = HANG_MS}}, 2},
         {{"two hang, and callers wait", WARM, .sick = 2, .trouble = {.ms = HANG_MS}}, 4},
@@ -406,10 +415,40 @@ TEST(localities_keep_their_shares_and_priorities)
     check_at_most(&ranked, r.share[2] + r.share[3], 0);
 }
 
-TEST(one_instance_that_answers_without_working_attracts_no_more_than_by_least_request)
+/* The agent cannot see that these answers are wrong: a default page, or an error in TCP. */
+TEST(instances_that_answer_without_working_attract_no_more_than_by_least_request)
 {
-    const struct scene c = {"one is suspiciously quick", WARM, .sick = 1, .healthy = {.ms = 150},
-                            .trouble = {.ms = 1}};
+    static const struct behaviour wrong[] = {{.ms = 1},
+                                             {.ms = 4, .spread = .3},
+                                             {.errors = 1, .status = 302},
+                                             {.errors = 1, .status = 404},
+                                             {.ms = 10, .errors = .8, .status = 401}};
+    /* clang-format off */
+    static const struct scene rows[] = {
+        {"one of four", WARM, .sick = 1, .healthy = {.ms = 150}},
+        {"one of two", WARM, .instances = 2, .sick = 1, .healthy = {.ms = 60}},
+        {"one of two, for five minutes", WARM, .rate = 5, .callers = 1, .ends_ms = 300000, .instances = 2, .sick = 1, .healthy = {.ms = 60}},
+        {"one of two, from the first call on", .instances = 2, .sick = 1, .healthy = {.ms = 60}},
+        {"two of four, from the first call on", .sick = 2, .healthy = {.ms = 60}},
+        {"two of three", WARM, .instances = 3, .sick = 2, .healthy = {.ms = 60}},
+        {"one of two, uneven calls", WARM, .instances = 2, .sick = 1, .healthy = {.ms = 60, .spread = 1}},
+        {"one of two, long polls", WARM, .instances = 2, .sick = 1, .healthy = {.ms = 40, .stalls = .2, .stall_ms = 1000}},
+        {"one of two, the other fails 10%", WARM, .instances = 2, .sick = 1, .healthy = {.ms = 60, .errors = .1}},
+        {"one of two, the other slows down", WARM, .instances = 2, .sick = 1, .meanwhile = {.ms = 100}},
+        {"two of four, the others slow down", WARM, .sick = 2, .meanwhile = {.ms = 100}},
+    };
+    /* clang-format on */
 
-    check_at_most(&c, run(c).share[0], run_plain(c).share[0] + 2);
+    for (size_t i = 0; i < COUNT(rows) * COUNT(wrong); i++) {
+        struct scene c = rows[i / COUNT(wrong)];
+        struct result adaptive, plain;
+        double more = 0;
+
+        c.trouble = wrong[i % COUNT(wrong)];
+        adaptive = run(c);
+        plain = run_plain(c);
+        for (size_t k = 0; k < c.sick; k++)
+            more += adaptive.share[k] - plain.share[k];
+        check_at_most(&c, more, 4);
+    }
 }
