@@ -46,6 +46,25 @@ size_t budget_mark(void)
     return budget_is_tight() ? BUDGET_TIGHT_BYTES : LIMIT_STREAM_HIGH;
 }
 
+size_t budget_unpromised(void)
+{
+    if (!current)
+        return SIZE_MAX;
+    return budget_is_tight() ? 0 : current->limit / 2 - MIN(current->limit / 2, current->promised);
+}
+
+void budget_promise(size_t bytes)
+{
+    if (current)
+        current->promised += bytes;
+}
+
+void budget_release(size_t bytes)
+{
+    if (current)
+        current->promised -= MIN(current->promised, bytes);
+}
+
 /* Short messages get a quarter more, so that other services keep answering. */
 bool budget_admits(struct io *io)
 {

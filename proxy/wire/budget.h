@@ -17,8 +17,9 @@
 struct io;
 
 struct budget {
-    size_t limit;  /* bytes */
-    size_t exempt; /* bytes that cannot be freed, and do not count */
+    size_t limit;    /* bytes */
+    size_t exempt;   /* bytes that cannot be freed, and do not count */
+    size_t promised; /* to peers, by windows that have grown (window.h) */
     struct task *task;
     struct list_node paused; /* struct io, in the order of their arrival */
 };
@@ -39,6 +40,11 @@ bool budget_is_tight(void);
 bool budget_is_small(void);
 /* The most that one buffer should hold now: LIMIT_STREAM_HIGH or BUDGET_TIGHT_BYTES. */
 size_t budget_mark(void);
+
+/* How much more may be promised: half the limit in all, and nothing while the budget is tight. */
+size_t budget_unpromised(void);
+void budget_promise(size_t bytes);
+void budget_release(size_t bytes);
 
 /* May the io read its socket? If not, it is queued for budget_resume. */
 bool budget_admits(struct io *io);

@@ -31,6 +31,7 @@ struct http2_stream *http2_stream_new(struct http2 *c, int32_t id)
     h->c = c;
     h->id = id;
     h->s.started_ms = h->moved_ms = http2_now_ms(c);
+    h->window = (struct window){.size = NGHTTP2_INITIAL_WINDOW_SIZE, .began_ms = h->moved_ms};
     h->next = c->first;
     if (c->first)
         c->first->prev = h;
@@ -61,9 +62,7 @@ static void unlink_stream(struct http2_stream *h)
         h->next->prev = h->prev;
     h->next = h->prev = NULL;
     c->codec.streams--;
-    c->held -= h->held;
-    h->held = 0;
-    http2_credit(c, NULL);
+    window_done(&h->window, &c->windows);
 }
 
 void http2_detach(struct http2_stream *h, enum stream_reset why)
@@ -489,8 +488,7 @@ static void greet(struct http2 *c, bool offers_upgrades)
                                      COUNT(server) - !offers_upgrades));
     else
         must(nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, client, COUNT(client)));
-    must(nghttp2_session_set_local_window_size(c->session, NGHTTP2_FLAG_NONE, 0,
-                                               LIMIT_H2_HELD_BYTES));
+    must(nghttp2_session_set_local_window_size(c->session, NGHTTP2_FLAG_NONE, 0, WINDOW_GROWTH_MAX));
 }
 
 static struct http2 *http2_new(struct loop *l, struct io *io, bool is_server, bool offers_upgrades,

@@ -2,8 +2,9 @@
  *
  * Heads:     are told as HTTP/1.1 has them (http.h). An extended CONNECT (RFC 8441) is a GET with `upgrade`, and the 200
  *            that accepts it a 101; a WebSocket's key and its proof, which HTTP/2 does not have, are made up here.
- * Credit:    a stream's window is given back when its owner has taken the bytes, the connection's when they arrive, as
- *            long as it holds less than LIMIT_H2_HELD_BYTES. So a stalled stream holds one window, and harms nobody.
+ * Credit:    a stream's window is given back when its owner has taken the bytes, the connection's when they arrive. So
+ *            stalled streams hold one window each, and delay no other, however many they are; the thread's budget
+ *            (budget.h) bounds their sum. The window of a stream grows with the path (window.h).
  * Floods:    frames that cost us and bring nothing are counted against a bucket that fills with time and with honest
  *            work; when it is empty the connection ends with ENHANCE_YOUR_CALM. Resets have a bucket of their own.
  * Ownership: allocated here; codec_close frees it at the end of the turn. Streams as stream.h has them.

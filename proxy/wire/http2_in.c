@@ -333,7 +333,7 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
     struct str front = bytes_front(&c->in);
 
     (void)flags; /* the end is told by the frame */
-    if (!h || !h->s.in_has_head || h->s.in_ended || h->released || h->held + n > NGHTTP2_INITIAL_WINDOW_SIZE) {
+    if (!h || !h->s.in_has_head || h->s.in_ended || h->released || h->held + n > h->window.size) {
         drop(c, h, id, n); /* what is beyond its credit resets the stream, too */
         return 0;
     }
@@ -343,11 +343,7 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
         bytes_share(&h->s.in, &c->in, (size_t)((const char *)data - front.p), n);
     h->s.in_body_bytes += n;
     h->held += n;
-    c->held += n;
-    if (c->held <= LIMIT_H2_HELD_BYTES)
-        (void)nghttp2_session_consume_connection(session, n);
-    else
-        c->owed += n;
+    (void)nghttp2_session_consume_connection(session, n);
     stream_note(&h->s, STREAM_NOTE_DATA);
     return 0;
 }

@@ -6,11 +6,13 @@
 
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
-#include "proxy/wire/budget.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
+#include "proxy/wire/budget.h"
+#include "proxy/wire/path.h"
 
 #define PENDING_MAX   LIMIT_STREAM_HIGH /* bytes that wait for the socket: then nghttp2 keeps the rest */
+#define BULK_BYTES    (16u << 10)
 #define FRAME_HEAD    9u
 #define PSEUDO_FIELDS 6u
 #define FRAME_WORTH   4 /* frames of the peer that one of ours excuses */
@@ -264,27 +266,14 @@ bool http2_flush(struct http2 *c)
 {
     int rc = nghttp2_session_send(c->session);
 
+    if (c->out.n >= BULK_BYTES && !c->limits_unsent) {
+        c->limits_unsent = true; /* or a small call would wait behind a whole window of another */
+        path_limit_unsent(&c->codec.io);
+    }
     if (c->out.n > 0)
         (void)io_write(&c->codec.io, &c->out); /* a dead io drops it, and the driver sees that */
     bytes_done(&c->out);
     return rc == 0;
-}
-
-void http2_credit(struct http2 *c, struct http2_stream *h)
-{
-    size_t n = h ? h->held - MIN(h->held, h->s.in.n) : 0;
-
-    if (n > 0) {
-        h->held -= n;
-        c->held -= n;
-        (void)nghttp2_session_consume_stream(c->session, h->id, n);
-        http2_kick(c);
-    }
-    if (c->owed > 0 && c->held <= LIMIT_H2_HELD_BYTES) {
-        (void)nghttp2_session_consume_connection(c->session, c->owed);
-        c->owed = 0;
-        http2_kick(c);
-    }
 }
 
 void http2_answer(struct http2 *c, int32_t id, unsigned status)

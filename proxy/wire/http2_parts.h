@@ -2,7 +2,7 @@
  *
  * Flow:      http2.c is the driver: reading, deadlines, the end. http2_frames.c feeds and counts frames; http2_in.c makes
  *            messages of what nghttp2 tells, http2_request.c judges the heads of requests; http2_out.c gives nghttp2 what
- *            the owner sends.
+ *            the owner sends; http2_credit.c tells the peer how much it may send.
  * Threads:   all of a connection belongs to its worker.
  */
 #pragma once
@@ -10,6 +10,7 @@
 #include <nghttp2/nghttp2.h>
 
 #include "proxy/wire/http2.h"
+#include "proxy/wire/window.h"
 
 enum http2_state { HTTP2_LIVE, HTTP2_LINGER, HTTP2_OVER, HTTP2_STATES };
 
@@ -43,6 +44,7 @@ struct http2_stream {
     struct str accept;       /* client: proof of the WebSocket that was asked for */
     size_t head_bytes, field_count, fields_seen;
     size_t held;             /* bytes of s.in whose credit was not given back */
+    struct window window;    /* of its input */
     struct pace pace;
     int64_t moved_ms;        /* when `out` last moved, or began to wait */
     int64_t stop_ms;         /* server: answered early and let go; then the peer is told to stop. 0: not so */
@@ -67,7 +69,7 @@ struct http2 {
     struct http2_stream *asked; /* by Upgrade, and the owner does not know yet */
     struct bytes in, out;  /* being fed; made, for the io */
     struct bucket frames, resets;
-    size_t held, owed;     /* body bytes that owners have not taken; connection credit that was held back */
+    struct window_group windows;
     int64_t widest;        /* credit that the peer gave a stream beyond its initial window; taken before it changes that */
     uint32_t streams_max;
     int32_t newest;        /* highest stream that the peer has opened */
@@ -84,6 +86,7 @@ struct http2 {
     uint8_t state;
     bool readable, cut;    /* cut: nghttp2 must not be fed any more */
     bool told_final;       /* drain: the last GOAWAY was sent */
+    bool limits_unsent;    /* in its socket */
     bool greeted;          /* the peer's settings have come */
 };
 
@@ -128,6 +131,11 @@ bool http2_feed(struct http2 *c);
 /* RFC 9113 6.9.2: settings of the peer must not make a stream's window overflow. False: they did, the connection ends. */
 bool http2_check_windows(struct http2 *c, const nghttp2_settings *settings);
 
+/* ---- http2_credit.c ---- */
+
+/* Give credit for what the owner has taken. */
+void http2_credit(struct http2 *c, struct http2_stream *h);
+
 /* ---- http2_in.c ---- */
 
 void http2_set_callbacks_in(nghttp2_session_callbacks *cb);
@@ -153,7 +161,5 @@ void http2_set_callbacks_out(nghttp2_session_callbacks *cb);
 bool http2_flush(struct http2 *c);
 /* Server: the request was answered before its end, and nobody wants the rest of it. */
 void http2_stop(struct http2 *c, struct http2_stream *h);
-/* Credit of what the owners have taken, and of what was held back. */
-void http2_credit(struct http2 *c, struct http2_stream *h);
 /* A server's own answer to a request that nobody else is to see. */
 void http2_answer(struct http2 *c, int32_t id, unsigned status);

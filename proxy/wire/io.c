@@ -27,7 +27,6 @@
 
 enum { PUMP_READ = 1, PUMP_WRITE = 2, PUMP_FLUSH = 4 };
 
-#define RECORD_BYTES  16384u /* plain bytes of one TLS record */
 #define WRITE_IOVS    32u
 #define JOB_BYTES     (64u << 10) /* of handshake in either direction */
 #define CIPHER_IN_MAX (128u << 10)
@@ -676,14 +675,15 @@ static void queue_flush(struct io *io)
 static void encrypt(struct io *io)
 {
     uint8_t *scratch = loop_scratch(io->pump.loop);
+    size_t record = io->plain_out.n < BYTES_SLICE ? BYTES_SLICE : tls_record_bytes(io->tls);
 
     while (io->plain_out.n > 0 && !io->failed) {
         struct str run = bytes_front(&io->plain_out);
-        size_t n = MIN(run.n, (size_t)RECORD_BYTES);
+        size_t n = MIN(run.n, record);
         const void *from = run.p;
 
-        if (n < RECORD_BYTES && io->plain_out.n > n) {
-            n = bytes_copy_out(&io->plain_out, 0, scratch, RECORD_BYTES);
+        if (n < record && io->plain_out.n > n) {
+            n = bytes_copy_out(&io->plain_out, 0, scratch, record);
             from = scratch;
         }
         if (tls_write(io->tls, from, n) != TLS_OK)

@@ -274,7 +274,7 @@ static void take_data(struct mux *m, struct mux_stream *s, size_t n)
         refuse(m, "data on a stream that is not open");
         return;
     }
-    if (s->in.n + s->taken + n > s->window) {
+    if (s->in.n + s->taken + n > s->window.size) {
         refuse(m, "data beyond the window");
         return;
     }

@@ -6,6 +6,7 @@
 
 #include "proxy/wire/io_parts.h"
 #include "proxy/wire/mux.h"
+#include "proxy/wire/window.h"
 
 #define MUX_HEADER_BYTES 8u /* type, zero, length in two bytes, id in four */
 #define MUX_DATA_MAX     16384u
@@ -35,13 +36,11 @@ struct mux_stream {
     uint32_t credit;   /* bytes that may be sent */
     uint32_t taken;    /* bytes that were read since the last MUX_CREDIT */
     uint32_t unread;   /* bytes that were sent and not credited */
-    uint32_t window;   /* of its input */
     uint64_t wire_end; /* of its last data, in the connection's bytes_out; 0: acknowledged */
     struct mux_stream *next_in_batch;
-    uint32_t credited; /* bytes since window_began_ms, up to a window */
-    int64_t window_began_ms;
-    uint32_t bulk; /* bytes in long frames, up to MUX_BULK_BYTES */
-    int error;     /* not 0: the other end is gone */
+    struct window window; /* of its input */
+    uint32_t bulk;        /* bytes in long frames, up to MUX_BULK_BYTES */
+    int error;            /* not 0: the other end is gone */
     bool has_slot;
     bool end_in, end_out, moved_in, moved_out;
 };
@@ -62,8 +61,8 @@ struct mux {
     struct list_node ready;   /* with something to send */
     struct list_node ending;  /* whose MUX_END has not reached the socket */
     struct mux_name name;
+    struct window_group windows;
     uint32_t serial;              /* of the last stream */
-    uint32_t growth;              /* of all windows together */
     uint32_t limit_in, limit_out; /* of the unread bytes of each stream; 0: only its window */
     uint64_t acknowledged;        /* of io.bytes_out, at the last look */
     uint8_t peer_version, workers;

@@ -6,12 +6,8 @@
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
-#include "proxy/wire/budget.h"
 #include "proxy/wire/mux_parts.h"
-#include "proxy/wire/path.h"
 #include "proxy/wire/tls.h"
-
-#define GROWTH_MAX (16u << 20) /* of all windows of a connection together */
 
 struct mux_stream *mux_stream_new(struct mux *m, uint32_t id, struct io *io, struct task *task,
                                   unsigned note_shift)
@@ -19,7 +15,7 @@ struct mux_stream *mux_stream_new(struct mux *m, uint32_t id, struct io *io, str
     struct mux_stream *s = MEM_NEW(struct mux_stream);
 
     *s = (struct mux_stream){.mux = m, .io = io, .id = id, .credit = MUX_WINDOW, .joined.fd = -1};
-    s->window = MUX_WINDOW;
+    s->window.size = MUX_WINDOW;
     list_init(&s->queue);
     list_push(&m->streams, &s->link);
     io_prepare(io, task, note_shift);
@@ -40,8 +36,7 @@ void mux_stream_close(struct mux_stream *s)
 {
     if (s->has_slot)
         mux_send(s->mux, MUX_CLOSE, s->id, NULL, 0);
-    if (s->mux)
-        s->mux->growth -= s->window - MUX_WINDOW;
+    window_done(&s->window, s->mux ? &s->mux->windows : NULL);
     mux_release(s);
     list_remove(&s->link);
     list_remove(&s->queue);
@@ -98,25 +93,14 @@ bool mux_stream_is_readable(const struct mux_stream *s)
     return s->in.n > 0 || s->error || s->moved_in || (s->end_in && !s->io->eof_in);
 }
 
-/* A window that was read within two round trips limits its stream, and is doubled. Returns the
- * bytes added. */
+/* Returns the bytes added. A peer that has not greeted would refuse them. */
 static uint32_t grow_window(struct mux_stream *s)
 {
     struct mux *m = s->mux;
-    int64_t now_ms = loop_now_ms(m->task.loop), took_ms = now_ms - s->window_began_ms + 1;
-    uint32_t more = s->window;
 
-    s->credited += s->taken;
-    if (s->credited < s->window)
+    if (m->peer_version == 0 || !window_is_limiting(&s->window, &m->windows, &m->io, s->taken))
         return 0;
-    s->credited = 0;
-    s->window_began_ms = now_ms;
-    if (m->peer_version == 0 || budget_is_tight() || s->window >= MUX_WINDOW_MAX ||
-        m->growth + more > GROWTH_MAX || took_ms * 1000 > 2 * (int64_t)path_read(&m->io).rtt_us)
-        return 0;
-    s->window += more;
-    m->growth += more;
-    return more;
+    return window_grow(&s->window, &m->windows, MUX_WINDOW_MAX);
 }
 
 void mux_stream_give_credit(struct mux_stream *s)

@@ -75,6 +75,8 @@ void path_limit_unsent(const struct io *io)
 {
     int bytes = UNSENT_BYTES;
 
+    if (io->watch.fd < 0 || io->keeps_little)
+        return;
     /* A Unix socket has no such option. */
     (void)setsockopt(io->watch.fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
 }

@@ -400,6 +400,13 @@ enum tls_step tls_write(struct tls *t, const void *plain, size_t n)
     return TLS_OK;
 }
 
+/* In TLS 1.3, mbedTLS counts the byte of the content type against the limit. */
+size_t tls_record_bytes(const struct tls *t)
+{
+    return MBEDTLS_SSL_OUT_CONTENT_LEN -
+           (mbedtls_ssl_get_version_number(&t->ssl) == MBEDTLS_SSL_VERSION_TLS1_3);
+}
+
 void tls_close(struct tls *t)
 {
     if (t->failed || !t->established || t->closed)

@@ -108,6 +108,7 @@ enum tls_step tls_read(struct tls *t, struct tls_input *in, void *out, size_t ma
 void tls_transport_eof(struct tls *t); /* the peer's FIN came: no input after what is at hand */
 /* All of `plain` becomes records in the sink; never partial. */
 enum tls_step tls_write(struct tls *t, const void *plain, size_t n);
+size_t tls_record_bytes(const struct tls *t); /* the most plain bytes in one record */
 void tls_close(struct tls *t);         /* close_notify into the sink; reading goes on */
 /* TLS 1.2 cannot update its keys, and fails at their limit: start no new request or stream on this
  * session. NULL is fine. */

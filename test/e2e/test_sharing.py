@@ -10,10 +10,11 @@ import pytest
 import releases
 from conftest import APP
 from link import Link, set_congestion
-from mesh import PATIENCE, Mesh, binary, wait_until
+from mesh import PATIENCE, ROOT, Mesh, binary, wait_until
+from peers import H2Caller
 from sockets import dial, get
 
-PORT = 9002
+PORT, RPC_PORT = 9002, 9003
 WEB = "http://web:8080/"
 FAR_MS = 30
 WINDOW = 256 << 10
@@ -31,11 +32,13 @@ def hosts():
         for host in (caller, mesh["one"]):
             set_congestion(host, "reno")  # the others are slow to trust a path whose round trip has grown
         mesh["one"].service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web")
-        mesh["one"].join(services="echo,banner,web")
+        mesh["one"].service("rpc", RPC_PORT, protocol="http2").app("rpc", RPC_PORT, ROOT / "test/netns/peers.py")
+        mesh["one"].join(services="echo,banner,web,rpc")
         mesh["two"].join(services="banner")
         caller.settings(workers=1).join()
         mesh.address = wait_until("the name resolves", lambda: caller.resolve("echo"))[0]
         wait_until("the other name resolves", lambda: caller.resolve("banner"))
+        mesh.rpc = wait_until("the third name resolves", lambda: caller.resolve("rpc"))[0]
         mesh.wait_service(caller, WEB)
         yield mesh
 
@@ -73,6 +76,18 @@ def connections(t):
     out = t["caller"].run("ss", "-HtniO", "state", "established", "dst", f"{t['one'].ip4}:{PORT}").stdout
     found = re.findall(r":(\d+) +\S+:\d+ .*?bytes_sent:(\d+)", out)
     return {int(port): int(sent) for port, sent in found}
+
+
+def bytes_in_flight(host, port):
+    out = host.run("ss", "-HtniO", f"( sport = :{port} or dport = :{port} ) and not dst 127.0.0.0/8").stdout
+    return max((int(mss) * int(n) for mss, n in re.findall(r" mss:(\d+).* unacked:(\d+)", out)), default=0)
+
+
+def http2_caller(t):
+    with concurrent.futures.ThreadPoolExecutor(1, initializer=t["caller"].enter) as thread:
+        caller = thread.submit(H2Caller, (t.rpc, RPC_PORT)).result()
+    t.sessions.callback(caller.close)
+    return caller
 
 
 def pauses(t):
@@ -222,10 +237,6 @@ def test_many_sessions_use_a_connection_for_each_worker_of_the_called_agent(t):
 
 
 def test_the_window_of_a_stream_that_cannot_move_grows(t):
-    def bytes_in_flight():
-        out = t["caller"].run("ss", "-HtniO", "dst", f"{t['one'].ip4}:{PORT}").stdout
-        return max((int(mss) * int(n) for mss, n in re.findall(r" mss:(\d+).* unacked:(\d+)", out)), default=0)
-
     def until_shut(step):
         with contextlib.suppress(OSError):
             while step():
@@ -239,11 +250,33 @@ def test_the_window_of_a_stream_that_cannot_move_grows(t):
     for step in (lambda: s.send(bytes(WINDOW)), lambda: s.recv(WINDOW)):
         threading.Thread(target=until_shut, args=(step,), daemon=True).start()
     try:
-        wait_until("two first windows are in flight", lambda: bytes_in_flight() > 2 * WINDOW)
+        wait_until("two first windows are in flight", lambda: bytes_in_flight(t["caller"], PORT) > 2 * WINDOW)
     finally:
         t.link.restore()
         s.shutdown(socket.SHUT_RDWR)
         old.kill()
+
+
+@pytest.mark.parametrize("sender", ["caller", "one"])
+def test_the_window_of_an_http2_stream_grows_on_a_long_path(t, sender):
+    size = 3 << 20
+    t.link.set(rtt_ms=100)
+    request = ("POST", "/", "rpc", (), bytes(size)) if sender == "caller" else ("GET", f"/bytes/{size}", "rpc")
+    with concurrent.futures.ThreadPoolExecutor(1) as thread:
+        answer, most = thread.submit(http2_caller(t).ask, *request), 0
+        while not answer.done() and most <= WINDOW:
+            most = bytes_in_flight(t[sender], RPC_PORT)
+    assert most > WINDOW
+    assert (answer.result().json()["length"] if sender == "caller" else len(answer.result().body)) == size
+
+
+@pytest.mark.parametrize("method, status", [("GET", 200), ("POST", 503)])
+def test_an_http2_connection_that_a_firewall_has_forgotten_is_replaced(t, method, status):
+    caller = http2_caller(t)
+    assert caller.ask("GET", "/", "rpc").status == 200
+    t.link.forget_flows()
+    assert caller.ask(method, "/", "rpc").status == status
+    assert caller.ask(method, "/", "rpc").status == 200
 
 
 @pytest.mark.takes_long("CHECK_LONG")

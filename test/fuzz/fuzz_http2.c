@@ -124,7 +124,6 @@ static void check_side(struct side *side)
         if (side->streams[i])
             check_stream(side->streams[i]);
     }
-    must(side->h2->held <= 2u * LIMIT_H2_HELD_BYTES + WINDOW);
 }
 
 /* ---- owners ---- */

@@ -1,4 +1,5 @@
 /* HTTP/2: tunnels, credit, and how many streams there may be. */
+#include "proxy/wire/budget.h"
 #include "test/h2_rig.h"
 
 /* ---- tunnels ---- */
@@ -323,11 +324,11 @@ TEST(a_stalled_download_harms_no_other)
     finish(&r);
 }
 
-/* Nobody takes anything: what is held is bounded, and comes in full when they do. */
-TEST(held_bytes_are_bounded_for_the_connection)
+/* Nobody takes anything: each holds one window, and comes in full when they do. */
+TEST(any_number_of_stalled_streams_leaves_room_for_another)
 {
-    enum { STREAMS = 80, BODY = 65000 };
-    size_t held = 0, whole = 0;
+    enum { STREAMS = LIMIT_H2_STREAMS - 1, BODY = 100000 };
+    size_t whole = 0;
     struct rig r;
 
     both(&r);
@@ -338,9 +339,10 @@ TEST(held_bytes_are_bounded_for_the_connection)
     turns(r.loop, 500);
     CHECK_INT(r.server.count, STREAMS);
     for (size_t i = 0; i < STREAMS; i++)
-        held += asked(&r, i)->in.n;
-    CHECK(held > LIMIT_H2_HELD_BYTES);
-    CHECK(held <= 2 * LIMIT_H2_HELD_BYTES + 65535);
+        CHECK_INT(asked(&r, i)->in.n, 65535);
+    send_zeros(answer(&r, h2_ask(&r.client, "POST", false)), 60000, true);
+    go(&r);
+    CHECK(asked(&r, STREAMS)->in_ended);
     for (int round = 0; round < 500; round++) {
         turns(r.loop, 1);
         for (size_t i = 0; i < STREAMS; i++)
@@ -349,8 +351,6 @@ TEST(held_bytes_are_bounded_for_the_connection)
     for (size_t i = 0; i < STREAMS; i++)
         whole += asked(&r, i)->in_ended && asked(&r, i)->in_body_bytes == BODY;
     CHECK_INT(whole, STREAMS);
-    CHECK_INT(r.server.h2->held, 0);
-    CHECK_INT(r.server.h2->owed, 0);
     finish(&r);
 }
 
@@ -375,8 +375,7 @@ TEST(the_dead_give_their_credit_back)
                 h2_let_go(&r.server, (size_t)again * STREAMS + i);
         }
         turns(r.loop, 100);
-        CHECK_INT(r.server.h2->held, 0);
-        CHECK_INT(r.server.h2->owed, 0);
+        CHECK_INT(r.server.codec->streams, 0);
         for (size_t i = 0; i < r.server.count; i++)
             h2_let_go(&r.server, i);
         for (size_t i = 0; i < r.client.count; i++)
@@ -405,6 +404,82 @@ TEST(room_comes_back_with_a_note)
     CHECK(r.client.notes & STREAM_NOTE_ROOM);
     CHECK(stream_room(answer(&r, 0)) > 0);
     finish(&r);
+}
+
+/* ---- windows on a long path ---- */
+
+/* A pair has no round trip of its own. */
+static void both_far_apart(struct rig *r)
+{
+    both(r);
+    r->server.h2->windows = (struct window_group){.rtt_us = 100000000, .rtt_until_ms = INT64_MAX};
+}
+
+static uint32_t window_of(struct rig *r, size_t i)
+{
+    return http2_stream_of(asked(r, i))->window.size;
+}
+
+/* Request `i` sends `n` bytes, of which the server takes all but `lag`. */
+static void upload(struct rig *r, size_t i, size_t n, size_t lag)
+{
+    struct stream *to = asked(r, i);
+    uint64_t end = answer(r, i)->out_body_bytes + n;
+
+    for (int round = 0; round < 10000 && to->in_body_bytes < end; round++) {
+        send_zeros(answer(r, i), MIN(end - answer(r, i)->out_body_bytes, stream_room(answer(r, i))), false);
+        turns(r->loop, 2);
+        bytes_drop(&to->in, to->in.n - MIN(to->in.n, lag));
+        stream_consumed(to);
+    }
+}
+
+static size_t begin_upload(struct rig *r)
+{
+    size_t i = h2_ask(&r->client, "POST", false);
+
+    go(r);
+    return i;
+}
+
+TEST(a_window_grows_to_its_limit_and_its_stalled_stream_harms_no_other)
+{
+    struct rig r;
+
+    both_far_apart(&r);
+    upload(&r, begin_upload(&r), 2 * LIMIT_H2_WINDOW_BYTES, 0);
+    CHECK_INT(window_of(&r, 0), LIMIT_H2_WINDOW_BYTES);
+    upload(&r, 0, 2 * LIMIT_H2_WINDOW_BYTES, SIZE_MAX);
+    CHECK(asked(&r, 0)->in.n > LIMIT_H2_WINDOW_BYTES / 2 && asked(&r, 0)->in.n <= LIMIT_H2_WINDOW_BYTES);
+    upload(&r, begin_upload(&r), 40000, 0);
+    CHECK_INT(window_of(&r, 1), LIMIT_H2_WINDOW_BYTES / 2); /* in one step */
+    upload(&r, 1, WINDOW_GROWTH_MAX, 0);
+    CHECK_INT(asked(&r, 1)->in_body_bytes, 40000 + WINDOW_GROWTH_MAX);
+    finish(&r);
+}
+
+TEST(windows_grow_within_the_budget_and_give_way_when_it_is_tight)
+{
+    enum { STREAMS = 4, LIMIT = 8 << 20 };
+    struct budget budget;
+    struct rig r;
+
+    both_far_apart(&r);
+    budget_init(&budget, &r.server.task);
+    budget.limit = LIMIT;
+    budget_enter(&budget);
+    for (size_t i = 0; i < STREAMS; i++) {
+        upload(&r, begin_upload(&r), LIMIT, 0);
+        CHECK(window_of(&r, i) > 65535);
+    }
+    CHECK(budget.promised > LIMIT / 4 && budget.promised <= LIMIT / 2);
+    budget.limit = 4;
+    upload(&r, 0, LIMIT / 2, 1);
+    CHECK(nghttp2_session_get_stream_local_window_size(r.server.h2->session, 1) <= 65535);
+    CHECK_INT(asked(&r, 0)->in_body_bytes, LIMIT + LIMIT / 2);
+    finish(&r);
+    CHECK_INT(budget.promised, 0);
+    budget_leave(&budget);
 }
 
 /* ---- capacity ---- */
