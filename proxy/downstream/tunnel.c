@@ -831,11 +831,18 @@ static void close_side(const struct tunnel *t, struct io *io)
         io_close(io);
 }
 
+/* More may be on its way to a connection that has carried data lately. */
+static bool may_lose_data(struct tunnel *t)
+{
+    return count_unconfirmed(t) > 0 || (t->state == TUNNEL_RELAY && t->has_spoken &&
+                                        now(t) - t->moved_ms < QUIET_MS);
+}
+
 void tunnel_close(struct tunnel *t)
 {
     if (t->info.outcome == OUTCOME_NONE)
         t->info.outcome = t->conn->outcome != OUTCOME_NONE ? t->conn->outcome : OUTCOME_DRAINED;
-    if (t->info.outcome == OUTCOME_DRAINED && count_unconfirmed(t) > 0)
+    if (t->info.outcome == OUTCOME_DRAINED && may_lose_data(t))
         t->info.flags |= RF_LR;
     t->info.flags |= t->conn->client.flags;
     open_series(t);

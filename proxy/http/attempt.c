@@ -2,6 +2,8 @@
 
 #include "proxy/http/exchange_parts.h"
 #include "proxy/upstream/balance_hash.h"
+#include "proxy/wire/path.h"
+#include "proxy/wire/silence.h"
 #include "proxy/worker/names.h"
 
 /* The hash is computed once, so that all attempts of a request use the same key. */
@@ -66,7 +68,7 @@ static void dial(struct attempt *a, bool fresh)
         .has_bound_source = x->client->info.has_bound_source,
         .authority = x->request.authority,
         .protocol = exchange_protocol(x, x->info.cluster),
-        .cannot_repeat = !http_is_idempotent(x->request.method),
+        .cannot_repeat = !attempt_is_safe(a),
         .fresh = fresh};
 
     pick_observe(&a->to, &a->observed, false);
@@ -240,6 +242,28 @@ static void observe_end(struct attempt *a, enum outcome why)
         adaptive_end(&a->observed, ADAPTIVE_ABANDONED, now_ms);
     else if (!a->stream || why == OUTCOME_CONNECT_FAILED)
         adaptive_end(&a->observed, ADAPTIVE_UNKNOWN, now_ms);
+}
+
+bool attempt_is_safe(const struct attempt *a)
+{
+    struct str method = a->exchange->request.method;
+
+    return http_is_idempotent(method) && !str_eq(method, STR("PUT")) &&
+           !str_eq(method, STR("DELETE"));
+}
+
+bool attempt_has_own_connection(const struct attempt *a)
+{
+    return a->stream && a->stream->codec != &codec_dead &&
+           a->wait.target.protocol == UPSTREAM_HTTP1 &&
+           io_carrier(&a->stream->codec->io) == &a->stream->codec->io;
+}
+
+void attempt_withdraw(struct attempt *a)
+{
+    if (attempt_has_own_connection(a) && !a->stream->in_has_head &&
+        path_read(&a->stream->codec->io).timeouts > 0)
+        io_give_up(&a->stream->codec->io);
 }
 
 void attempt_close(struct attempt *a, enum outcome why)

@@ -38,3 +38,9 @@ enum outcome attempt_connect(struct attempt *a);
  * off or stall, and gRPC has its status in the trailers. */
 void attempt_answered(struct attempt *a);
 void attempt_close(struct attempt *a, enum outcome why);
+
+/* Does its request only read (RFC 9110 9.2.1)? */
+bool attempt_is_safe(const struct attempt *a);
+bool attempt_has_own_connection(const struct attempt *a); /* which carries no other request */
+/* The attempt has failed. If its own connection is retransmitting the request, that ends. */
+void attempt_withdraw(struct attempt *a);

@@ -465,6 +465,7 @@ static enum exchange_state try_failed(struct exchange *x, enum outcome why,
     bool sent = x->attempt->head_sent, stale = is_stale(x, why);
     bool wanted = route_retry_wanted(policy, why, head, x->retry_names, sent);
 
+    attempt_withdraw(x->attempt);
     if (can_repeat(x) && stale) {
         x->free_retry_used = true;
         x->want_fresh = x->attempt->wait.target.protocol == UPSTREAM_HTTP1; /* the others of the pool may be as dead */
@@ -540,11 +541,18 @@ static enum outcome outcome_of_reset(enum stream_reset r)
     return OUTCOME_UPSTREAM_CLOSED;
 }
 
-static bool would_retry(const struct exchange *x, enum outcome why)
+/* A silent connection may still deliver its request, even after later ones of the same client. One
+ * that changes something is therefore repeated only by a rule, and if it can be withdrawn. */
+static bool leaves_silent(const struct exchange *x)
 {
-    return can_repeat(x) &&
-           (is_stale(x, why) || (x->retries < x->retry->attempts &&
-                                 route_retry_wanted(x->retry, why, NULL, x->retry_names, true)));
+    const enum outcome why = OUTCOME_UPSTREAM_CLOSED;
+    bool is_safe = attempt_is_safe(x->attempt);
+
+    if (!can_repeat(x) || x->retries >= x->retry->attempts)
+        return false;
+    return (is_safe && is_stale(x, why)) ||
+           (route_retry_wanted(x->retry, why, NULL, x->retry_names, true) &&
+            (is_safe || attempt_has_own_connection(x->attempt)));
 }
 
 static enum exchange_state on_await(struct exchange *x)
@@ -571,7 +579,7 @@ static enum exchange_state on_await(struct exchange *x)
         return try_failed(x, timeout_of(x), NULL);
     if (a->timed_out)
         return try_failed(x, OUTCOME_TRY_TIMEOUT, NULL);
-    if (a->is_silent && would_retry(x, OUTCOME_UPSTREAM_CLOSED))
+    if (a->is_silent && leaves_silent(x))
         return try_failed(x, OUTCOME_UPSTREAM_CLOSED, NULL);
     exchange_pump_request(x);
     return EXCHANGE_AWAIT;

@@ -16,6 +16,7 @@
 #define AGENT_DIAL_IDLE_MS 60000 /* for an established connection to be taken */
 
 struct agent_dial;
+struct agent_peer;
 
 /* Called once, from the dial's task. It may close the dial. */
 typedef void agent_dial_fn(struct agent_dial *d);
@@ -29,7 +30,8 @@ struct agent_dial {
     struct io io;
     agent_dial_fn *on_done;
     void *owner;
-    uint32_t stream_id; /* the owner's */
+    struct agent_peer *peer; /* the owner's, like stream_id */
+    uint32_t stream_id;
     bool is_established, is_held;
 };
 

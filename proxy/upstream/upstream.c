@@ -636,6 +636,14 @@ static void dial_application(struct upstream *u, const struct upstream_target *t
     (void)io_connecting(&u->io, &u->task, 0, fd, error); /* asked for in on_connect */
 }
 
+/* One packet that is too long for the path would stop all calls of such a connection. */
+static bool is_shared_with_agent(const struct upstream *u, const struct upstream_target *t)
+{
+    return u->offers_mux || (t->protocol == UPSTREAM_HTTP2 && u->is_tls && t->endpoint &&
+                             t->endpoint->is_mesh && !t->endpoint->is_local && !t->shown.family &&
+                             !t->cluster->keeps_clients_apart);
+}
+
 /* A connection that serves one caller keeps what that caller chose as its source. Requests from a
  * bound address share connections from that address. */
 static void dial_remote(struct upstream *u, const struct upstream_target *t)
@@ -646,7 +654,7 @@ static void dial_remote(struct upstream *u, const struct upstream_target *t)
 
     if (t->cluster->balance == BALANCE_DIALLED)
         fd = predial_take(u->worker, &t->source, &t->addr);
-    else if (u->offers_mux)
+    else if (is_shared_with_agent(u, t))
         fd = callers_dial_agent(&t->addr, p->mark, PATH_SAFE_SEGMENT_BYTES, &error);
     if (fd < 0)
         fd = callers_dial_out(&p->callers, is_for_one ? &t->source : &t->shown,

@@ -159,6 +159,15 @@ bool peer_is_overdue(struct upstream *u)
     return false;
 }
 
+/* The kernel keeps the least round trip of an open connection for minutes, so only a new one shows
+ * at once that the path has become long. */
+static void on_late_second(struct agent_dial *d)
+{
+    if (d->is_established && path_read(&d->io).least_rtt_us > PATH_SHORT_US)
+        peer_pause_sharing(d->peer, path_verdict_text(PATH_LONG));
+    agent_dial_close(d);
+}
+
 static void on_second(struct agent_dial *d)
 {
     struct upstream *u = d->owner;
@@ -176,11 +185,13 @@ void peer_dial_second(struct upstream *u, const struct upstream_target *t,
                       const struct transport *transport)
 {
     struct tls *tls = transport_new_tls(u->worker, t, transport, OFFER_NOTHING);
+    struct agent_peer *p = peer_of(u, transport);
 
     if (!tls)
         return;
-    u->kept.second = agent_dial_start(u->worker, &peer_of(u, transport)->second_dials, &u->addr,
-                                      &t->cluster->probes, tls);
+    u->kept.second =
+        agent_dial_start(u->worker, &p->second_dials, &u->addr, &t->cluster->probes, tls);
+    u->kept.second->peer = p;
     u->kept.second->on_done = on_second;
     u->kept.second->owner = u;
 }
@@ -215,7 +226,7 @@ void peer_end_wait(struct upstream *u)
     if (d && d->is_established)
         agent_dial_close(d);
     else if (d)
-        d->on_done = NULL;
+        d->on_done = on_late_second;
 }
 
 bool peer_doubts(const struct upstream *u)

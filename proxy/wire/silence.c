@@ -49,7 +49,12 @@ int64_t io_probe_limit_ms(const struct io *io)
 
 void io_give_up(const struct io *io)
 {
-    (void)shutdown(io_carrier(io)->watch.fd, SHUT_RDWR);
+    const struct linger abortive = {.l_onoff = 1, .l_linger = 0};
+    int fd = io_carrier(io)->watch.fd;
+
+    /* After an ordinary close, the kernel would still deliver what the owner takes for lost. */
+    (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &abortive, sizeof(abortive));
+    (void)shutdown(fd, SHUT_RDWR);
 }
 
 /* The second request fails on a Unix socket, whose peer has everything that was written. */

@@ -90,6 +90,12 @@ def http2_caller(t):
     return caller
 
 
+def timeouts(t):
+    """The most retransmissions in a row on a connection to the web service, also on a closed one."""
+    out = t["caller"].run("ss", "-HtniO", "dst", f"{t['one'].ip4}:8080").stdout
+    return max(map(int, re.findall(r"backoff:(\d+)", out)), default=0)
+
+
 def pauses(t):
     return t["caller"].metric("weft_sharing_pauses_total")
 
@@ -190,19 +196,32 @@ def test_a_request_does_not_wait_on_a_pooled_connection_that_a_firewall_has_forg
 
 
 def test_a_request_on_a_pooled_connection_waits_while_the_whole_path_is_down(t):
-    def timeouts():
-        out = t["caller"].run("ss", "-HtniO", "state", "established", "dst", f"{t['one'].ip4}:8080").stdout
-        return max(map(int, re.findall(r"backoff:(\d+)", out)), default=0)
-
     with dial(t["caller"], t["caller"].resolve("web")[0], 8080) as s, concurrent.futures.ThreadPoolExecutor(
         1
     ) as thread:
         assert get(s, "web:8080") == 200
         with t.link.outage():
             status = thread.submit(get, s, "web:8080")
-            wait_until("the request has been sent again twice", lambda: timeouts() >= 2)
+            wait_until("the request has been sent again twice", lambda: timeouts(t) >= 2)
             assert t["caller"].metric("weft_attempts") == 1 and not status.done()
         assert status.result() == 200
+
+
+@pytest.mark.parametrize("multiplex", ["on", "off"])
+def test_a_put_is_not_repeated_while_its_first_copy_can_still_arrive(t, multiplex):
+    restart(t["caller"].settings(workers=1, multiplex=multiplex))
+    with dial(t["caller"], t["caller"].resolve("web")[0], 8080) as s:
+        assert get(s, "web:8080") == 200
+        with t.link.outage():
+            s.sendall(b"PUT / HTTP/1.1\r\nHost: web:8080\r\nContent-Length: 0\r\n\r\n")
+            wait_until("a new connection will be faster than the next retransmission", lambda: timeouts(t) >= 3)
+        assert s.recv(12) == b"HTTP/1.1 200"
+        assert timeouts(t) == 0
+
+
+def test_http2_between_agents_passes_a_path_with_a_small_mtu(t):
+    t.link.set(mtu=1280)
+    assert len(http2_caller(t).ask("GET", "/bytes/20000", "rpc").body) == 20000
 
 
 def test_a_connection_that_was_kept_ready_obeys_a_later_policy(t):
