@@ -834,8 +834,8 @@ static void close_side(const struct tunnel *t, struct io *io)
 /* More may be on its way to a connection that has carried data lately. */
 static bool may_lose_data(struct tunnel *t)
 {
-    return count_unconfirmed(t) > 0 || (t->state == TUNNEL_RELAY && t->has_spoken &&
-                                        now(t) - t->moved_ms < QUIET_MS);
+    return count_unconfirmed(t) > 0 ||
+           (t->state == TUNNEL_RELAY && t->has_spoken && now(t) - t->moved_ms < QUIET_MS);
 }
 
 void tunnel_close(struct tunnel *t)

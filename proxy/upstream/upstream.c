@@ -68,6 +68,8 @@ void upstream_answer(struct upstream_wait *wait, struct upstream *up, enum outco
 
 static void expect(struct upstream *u, struct upstream_wait *wait)
 {
+    if (u->protocol == UPSTREAM_HTTP2)
+        apart_note_client(u, &wait->target.source);
     wait->up = u;
     list_push(&u->waits, &wait->link);
     u->waiting++;
@@ -824,7 +826,7 @@ static void ask(struct upstream_wait *wait, const struct upstream_target *t)
     wait->target.shown = who_is_shown(w, t);
     if (!find_pool(wait))
         return;
-    u = wait->pool && !t->fresh ? pool_take(wait->pool, true) : NULL;
+    u = wait->pool && !t->fresh ? apart_take(wait->pool, t, true) : NULL;
     if (u && t->cannot_repeat && peer_doubts(u)) {
         upstream_close(u); /* a new stream costs a short round trip, which tests the connection */
         u = NULL;

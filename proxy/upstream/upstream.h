@@ -18,6 +18,7 @@
 #include "proxy/upstream/cluster.h"
 #include "proxy/wire/http1.h"
 #include "proxy/wire/http2.h"
+#include "proxy/wire/path.h"
 #include "proxy/worker/trust.h"
 #include "proxy/worker/worker.h"
 
@@ -93,6 +94,14 @@ struct kept_wait {
     bool is_due, has_second_failed;
 };
 
+/* Whose requests an HTTP/2 connection carries (upstream_apart.c). */
+struct upstream_clients {
+    struct addr last;
+    bool are_several; /* since it last had no request */
+    struct path_history path;
+    int64_t sampled_ms;
+};
+
 struct upstream {
     struct task task;
     struct timer timer;
@@ -111,6 +120,7 @@ struct upstream {
     struct codec *codec; /* of the two below; NULL before it is ready, or bare */
     struct http1 http1;
     struct http2 *http2;
+    struct upstream_clients clients;
     bool timed_out, is_tls;
     bool offers_mux;
     bool is_unshared;     /* it could be a stream, but sharing is paused */

@@ -16,7 +16,6 @@
 enum { N_TIMER = 1 << IO_NOTE_BITS, N_CHANGE = 2 << IO_NOTE_BITS };
 
 #define IDLE_MS           120000
-#define SAMPLE_MS         10
 #define MOVES_MAX         16u  /* at a time, from one connection */
 #define MOVE_RETRY_MIN_MS 1000 /* after one has failed; doubled each time */
 #define MOVE_RETRY_MAX_MS 600000
@@ -98,7 +97,7 @@ static void sample_path(struct carrier *c)
     struct path_sample sample;
     enum path_verdict verdict;
 
-    if (now(c) - c->sampled_ms < SAMPLE_MS)
+    if (now(c) - c->sampled_ms < PATH_SAMPLE_MS)
         return;
     c->sampled_ms = now(c);
     sample = path_read(mux_io(c->mux));

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "mesh/schema/cert_parts.h"
+#include "proxy/upstream/sharing.h"
 #include "proxy/upstream/upstream.h"
 
 /* The worker's SLOT_UPSTREAM. */
@@ -55,6 +56,12 @@ void upstream_answer(struct upstream_wait *wait, struct upstream *up, enum outco
 
 void upstream_count_handshake(struct worker *w, const struct tls *established);
 bool upstream_shows_cert(const struct worker *w); /* a log has the certificates of servers */
+
+/* ---- upstream_apart.c ---- */
+
+/* Like pool_take, but NULL also if the request is better served by a new connection. */
+struct upstream *apart_take(struct pool *p, const struct upstream_target *t, bool ready);
+void apart_note_client(struct upstream *u, const struct addr *client); /* before it is counted */
 
 /* ---- upstream_trust.c ---- */
 
@@ -155,6 +162,7 @@ struct pool {
     size_t idle_count, count;
     size_t waiters; /* that point here */
     int64_t established_ms, probed_ms; /* the last time of each */
+    struct sharing sharing; /* of HTTP/2 connections between clients */
 };
 
 /* What was asked for, and the pool that it is in. The key of a pool takes long to make. */

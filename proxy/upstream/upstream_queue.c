@@ -193,7 +193,7 @@ void queue_start(struct upstream_wait *wait)
         }
     }
     u = wait->pool && wait->target.protocol == UPSTREAM_HTTP2 && !wait->target.fresh
-            ? pool_take(wait->pool, false)
+            ? apart_take(wait->pool, &wait->target, false)
             : NULL;
     if (u)
         upstream_give(u, wait);

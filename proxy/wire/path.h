@@ -12,7 +12,8 @@
 
 struct io;
 
-#define PATH_SHORT_US 5000 /* the longest round trip of a short path */
+#define PATH_SHORT_US  5000 /* the longest round trip of a short path */
+#define PATH_SAMPLE_MS 10   /* at least, between the samples of a connection */
 /* Fits the least MTU of IPv6, which tunnels preserve. On a path that drops longer packets without
  * an ICMP message, one of them would stop a shared connection for good. */
 #define PATH_SAFE_SEGMENT_BYTES 1220

@@ -197,15 +197,12 @@ def test_an_upload_that_is_lost_is_not_logged_as_a_success(w):
 
 def test_an_upload_that_the_called_agent_cuts_at_its_stop_is_not_logged_as_a_success(w):
     def lines():
-        return [line for line in w.db.access_log.read_text().splitlines() if " 5432 " in line and f":{PORT}" in line]
+        return [line for line in w.db.access_log.read_text().splitlines() if " 5433 0 " in line]
 
-    w.db.settings(drain="1s")
-    old = w.restart(w.db)
-    wait_until("the old process has ended", lambda: not old.alive())
     near, far = w.meshed.open()
     with near, far:
-        near.sendall(bytes(5431))
-        assert len(far.recv(5431, socket.MSG_WAITALL)) > 0
+        near.sendall(bytes(5432))
+        assert far.recv(1)
         w.db.agent.stop()
     w.db.start_agent()
     assert " LR " in wait_until("it is logged", lines)[0]

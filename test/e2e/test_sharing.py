@@ -90,10 +90,16 @@ def http2_caller(t):
     return caller
 
 
-def timeouts(t):
-    """The most retransmissions in a row on a connection to the web service, also on a closed one."""
-    out = t["caller"].run("ss", "-HtniO", "dst", f"{t['one'].ip4}:8080").stdout
-    return max(map(int, re.findall(r"backoff:(\d+)", out)), default=0)
+def watch_timeouts(t):
+    """A function for the most retransmissions in a row on the present connections to web, also after their close."""
+    to = ("dst", f"{t['one'].ip4}:8080")
+    own = [line.split()[2] for line in t["caller"].run("ss", "-Htn", "state", "established", *to).stdout.splitlines()]
+
+    def timeouts():
+        found = re.findall(r"(\S+:\d+) +\S+:8080 .*backoff:(\d+)", t["caller"].run("ss", "-HtniO", *to).stdout)
+        return max((int(count) for local, count in found if local in own), default=0)
+
+    return timeouts
 
 
 def pauses(t):
@@ -200,9 +206,10 @@ def test_a_request_on_a_pooled_connection_waits_while_the_whole_path_is_down(t):
         1
     ) as thread:
         assert get(s, "web:8080") == 200
+        timeouts = watch_timeouts(t)
         with t.link.outage():
             status = thread.submit(get, s, "web:8080")
-            wait_until("the request has been sent again twice", lambda: timeouts(t) >= 2)
+            wait_until("the request has been sent again twice", lambda: timeouts() >= 2)
             assert t["caller"].metric("weft_attempts") == 1 and not status.done()
         assert status.result() == 200
 
@@ -212,11 +219,25 @@ def test_a_put_is_not_repeated_while_its_first_copy_can_still_arrive(t, multiple
     restart(t["caller"].settings(workers=1, multiplex=multiplex))
     with dial(t["caller"], t["caller"].resolve("web")[0], 8080) as s:
         assert get(s, "web:8080") == 200
+        timeouts = watch_timeouts(t)
         with t.link.outage():
             s.sendall(b"PUT / HTTP/1.1\r\nHost: web:8080\r\nContent-Length: 0\r\n\r\n")
-            wait_until("a new connection will be faster than the next retransmission", lambda: timeouts(t) >= 3)
+            wait_until("a new connection will be faster than the next retransmission", lambda: timeouts() >= 3)
         assert s.recv(12) == b"HTTP/1.1 200"
-        assert timeouts(t) == 0
+        assert timeouts() == 0
+
+
+@pytest.mark.parametrize("rtt_ms, expected", [(0, 1), (FAR_MS, 3)])
+def test_http2_clients_share_a_connection_only_on_a_short_path(t, rtt_ms, expected):
+    t.link.set(rtt_ms=rtt_ms)
+    for _ in range(3):
+        caller = http2_caller(t)
+        for _ in range(2):
+            stream = caller.open("POST", "/echo", "rpc", end=False)
+            while not caller.answers[stream].status:
+                caller.turn()
+    out = t["caller"].run("ss", "-Htn", "state", "established", "dst", f"{t['one'].ip4}:{RPC_PORT}").stdout
+    assert len(out.splitlines()) == expected
 
 
 def test_http2_between_agents_passes_a_path_with_a_small_mtu(t):
