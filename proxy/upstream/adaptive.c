@@ -10,11 +10,16 @@
 #define MEDIAN_STEP    1.125f
 #define FIRST_CALLS    4u /* may include a handshake, so the quickest of them is the median */
 #define REVIEW_MS      250
-#define REVIEWS_PER_MS 8u  /* endpoints; bounds the share of time that reviews take */
-#define MS_PER_PASS    50u /* a busy caller ends a rest sooner: each denied call counts as this */
-#define TRUSTED_TRIALS 3u  /* good ones in a row: it gets its share again */
-#define HEALED_TRIALS  6u  /* its bad calls are forgotten */
-#define LOAD_MAX       32u /* more outstanding calls at a peer are concurrency, not a queue */
+#define REVIEWS_PER_MS 8u    /* endpoints; bounds the share of time that reviews take */
+#define MS_PER_PASS    50u   /* a busy caller ends a rest sooner: each denied call counts as this */
+#define TRUSTED_TRIALS 3u    /* good ones in a row: it gets its share again */
+#define HEALED_TRIALS  6u    /* its bad calls are forgotten */
+#define LOAD_MAX       32u   /* more outstanding calls at a peer are concurrency, not a queue */
+#define QUEUE_FACTOR   1.75f /* times its usual latency: a peer has a queue */
+#define QUEUE_GROWTH   0.4f /* of the way to the bearable latency, which its median must have gone */
+#define FAILURE_MS     200.0f /* a further wait that is preferable to a certain failure */
+#define HANGING_CALLS  5u     /* given up in a row */
+#define HANGING_MS     10000  /* between the calls to an endpoint that hangs */
 #define DRAWS          16u
 
 float adaptive_limit_ms(const struct adaptive_record *r)
@@ -27,6 +32,11 @@ float adaptive_limit_ms(const struct adaptive_record *r)
 bool adaptive_is_avoided(const struct adaptive_record *r)
 {
     return RELAXED_GET(r->faults) != 0 && RELAXED_GET(r->good_trials) < TRUSTED_TRIALS;
+}
+
+int64_t adaptive_hanging_until_ms(const struct adaptive_record *r)
+{
+    return RELAXED_GET(r->given_up) >= HANGING_CALLS ? RELAXED_GET(r->hanging_until_ms) : 0;
 }
 
 enum adaptive_result adaptive_result_of(unsigned http_status)
@@ -102,7 +112,7 @@ static void remember(struct adaptive_record *r, enum adaptive_fault fault, bool 
 {
     struct call_history *h = &r->history[fault];
     uint64_t bad = RELAXED_GET(h->bad);
-    unsigned count = RELAXED_GET(h->count);
+    unsigned count = RELAXED_GET(h->count), faults = RELAXED_GET(r->faults);
 
     if (bad || is_bad)
         RELAXED_SET(h->bad, bad << 1 | is_bad);
@@ -110,23 +120,31 @@ static void remember(struct adaptive_record *r, enum adaptive_fault fault, bool 
         RELAXED_SET(h->count, count + 1);
     if (is_bad || count < FIRST_CALLS)
         RELAXED_SET(r->needs_review, true);
-    /* A long poll is no setback for an endpoint that is only known to fail. */
-    if (is_bad && (fault == FAULT_FAILING || RELAXED_GET(r->faults) != BIT(FAULT_FAILING)))
+    /* A bad call of another kind does not prolong a fault: the peers may have as many. */
+    if (is_bad && (faults == 0 || (faults & BIT(fault))))
         set_back(r, now_ms);
 }
 
-/* The median moves one step towards each sample, so that long polls do not distort it. */
-static void note_duration(struct adaptive_record *r, float ms, bool is_late, int64_t now_ms)
+/* A median moves one step towards each sample, so that long polls do not distort it. */
+static void step_median(_Atomic float *median, float ms, bool is_early)
 {
-    float median_ms = RELAXED_GET(r->median_ms);
+    float median_ms = RELAXED_GET(*median);
 
-    if (median_ms == 0 ||
-        (ms < median_ms && RELAXED_GET(r->history[FAULT_SLOW].count) < FIRST_CALLS))
-        RELAXED_SET(r->median_ms, ms);
+    if (median_ms == 0 || (ms < median_ms && is_early))
+        RELAXED_SET(*median, ms);
     else if (ms > median_ms)
-        RELAXED_SET(r->median_ms, MIN(median_ms * MEDIAN_STEP, ms));
+        RELAXED_SET(*median, MIN(median_ms * MEDIAN_STEP, ms));
     else if (ms < median_ms)
-        RELAXED_SET(r->median_ms, MAX(median_ms / MEDIAN_STEP, ms));
+        RELAXED_SET(*median, MAX(median_ms / MEDIAN_STEP, ms));
+}
+
+static void note_duration(const struct adaptive_call *call, float ms, bool is_late, int64_t now_ms)
+{
+    struct adaptive_record *r = &call->block->adaptive;
+    bool is_early = RELAXED_GET(r->history[FAULT_SLOW].count) < FIRST_CALLS;
+
+    step_median(&r->median_ms, ms, is_early);
+    step_median(&r->turn_ms, ms / (float)call->outstanding, is_early);
     remember(r, FAULT_SLOW, is_late, now_ms);
 }
 
@@ -154,7 +172,7 @@ static void find_late_calls(struct cluster_view *v)
             return;
         list_remove(&call->link);
         if (call->is_late)
-            note_duration(r, age_ms(call, v->now_ms), true, v->now_ms);
+            note_duration(call, age_ms(call, v->now_ms), true, v->now_ms);
         if (call->is_late && !call->is_connection)
             atomic_fetch_add_explicit(&r->late, 1, memory_order_relaxed);
         end_trial(call, true);
@@ -167,6 +185,7 @@ void adaptive_begin(struct adaptive_call *call, struct cluster_view *v, struct e
     *call = (struct adaptive_call){.block = b,
                                    .began_ms = v->now_ms,
                                    .setbacks = RELAXED_GET(b->adaptive.setbacks),
+                                   .outstanding = MAX(RELAXED_GET(b->active), 1u),
                                    .is_trial = is_trial,
                                    .is_connection = is_connection};
     list_push(&v->young_calls, &call->link);
@@ -206,10 +225,14 @@ void adaptive_end(struct adaptive_call *call, enum adaptive_result result, int64
         atomic_fetch_sub_explicit(&r->late, 1, memory_order_relaxed);
     if (is_given_up)
         RELAXED_SET(r->patience_ms, ms);
+    if (is_given_up || (result == ADAPTIVE_ABANDONED && RELAXED_GET(r->answered) == 0))
+        RELAXED_SET(r->given_up, RELAXED_GET(r->given_up) + 1);
+    else if (is_answered && RELAXED_GET(r->given_up) > 0)
+        RELAXED_SET(r->given_up, 0);
     if (is_late || result == ADAPTIVE_SERVED)
         note_latency(r, ms);
     if (!call->is_late && (is_late || result == ADAPTIVE_SERVED))
-        note_duration(r, ms, is_late, now_ms);
+        note_duration(call, ms, is_late, now_ms);
     if (is_answered || result == ADAPTIVE_FAILED)
         remember(r, FAULT_FAILING, !is_answered, now_ms);
     if (result != ADAPTIVE_UNKNOWN) {
@@ -277,30 +300,47 @@ static size_t find_peer(const struct cluster_view *v, size_t chosen, uint64_t *r
     return eligible > 0 ? v->levels.order[s.found] : BALANCE_NONE;
 }
 
+/* A latency above this shows a queue. */
+static float queued_ms(const struct adaptive_record *r)
+{
+    return RELAXED_GET(r->usual_ms) * QUEUE_FACTOR + LATE_MARGIN_MS;
+}
+
+/* Where the peer has a queue too, the number of outstanding calls decides, as in least request. */
 static bool is_quicker(const struct endpoint_block *slow, const struct endpoint_block *peer)
 {
     const struct adaptive_record *r = &slow->adaptive;
     float ms = MAX(RELAXED_GET(r->latency_ms), adaptive_limit_ms(r));
 
+    if (RELAXED_GET(peer->adaptive.median_ms) > queued_ms(&peer->adaptive) &&
+        RELAXED_GET(slow->active) < RELAXED_GET(peer->active))
+        return true;
     return ms * (float)(RELAXED_GET(slow->active) + 1) <
            RELAXED_GET(peer->adaptive.median_ms) *
                (float)MIN(endpoint_block_load(peer) + 1, LOAD_MAX);
 }
 
-/* A failure is worse than any distance, so only a queue at the peer counts: the growth of its
- * latency since it took over. The more calls fail, the longer that queue must be. But it must stay
- * well below the time at which callers give up, or all calls fail instead of the excess. */
-static bool is_needed(const struct adaptive_record *failing, const struct adaptive_record *peer)
+/* The latency at a peer that is preferable to a call to the failing endpoint. It must stay well
+ * below the time at which callers give up, or all calls fail instead of the excess. */
+static float bearable_ms(const struct adaptive_record *failing, const struct adaptive_record *peer)
 {
-    float success = 1 - RELAXED_GET(failing->failure_rate);
-    float usual_ms = RELAXED_GET(peer->usual_ms), ms = RELAXED_GET(peer->median_ms);
-    float queued_ms = usual_ms * LATE_FACTOR + LATE_MARGIN_MS;
-    float patience_ms = RELAXED_GET(peer->patience_ms);
+    float rate = RELAXED_GET(failing->failure_rate), patience_ms = RELAXED_GET(peer->patience_ms);
+    float least_ms = queued_ms(peer);
+    float ms = least_ms + rate * rate * FAILURE_MS;
 
-    if (usual_ms == 0 || ms <= queued_ms)
-        return false;
-    return ms * success * success > queued_ms ||
-           (patience_ms > 0 && ms * LATE_FACTOR > patience_ms);
+    return patience_ms > 0 ? MIN(ms, MAX(patience_ms / LATE_FACTOR, least_ms)) : ms;
+}
+
+/* A failure is worse than any distance, so only a queue at the peer counts. Outstanding calls show
+ * its length at once, but they are a queue only if the peer's latency has grown too. */
+static bool is_needed(const struct adaptive_record *failing, const struct endpoint_block *peer)
+{
+    const struct adaptive_record *r = &peer->adaptive;
+    float usual_ms = RELAXED_GET(r->usual_ms), limit_ms = bearable_ms(failing, r);
+    float expected_ms = RELAXED_GET(r->turn_ms) * (float)(RELAXED_GET(peer->active) + 1);
+
+    return usual_ms > 0 && expected_ms > limit_ms &&
+           RELAXED_GET(r->median_ms) > usual_ms + (limit_ms - usual_ms) * QUEUE_GROWTH;
 }
 
 /* An endpoint with a fault is still better than a peer that is overloaded. */
@@ -309,10 +349,10 @@ static bool is_better(const struct endpoint_block *b, const struct endpoint_bloc
     unsigned faults = RELAXED_GET(b->adaptive.faults);
 
     return (!(faults & BIT(FAULT_SLOW)) || is_quicker(b, peer)) &&
-           (!(faults & BIT(FAULT_FAILING)) || is_needed(&b->adaptive, &peer->adaptive));
+           (!(faults & BIT(FAULT_FAILING)) || is_needed(&b->adaptive, peer));
 }
 
-size_t adaptive_pick(struct cluster_view *v, const struct cluster *c, uint64_t *rng,
+static size_t choose(struct cluster_view *v, const struct cluster *c, uint64_t *rng,
                      const struct balance_tried *tried, bool *is_trial)
 {
     struct endpoint_block *b;
@@ -338,4 +378,25 @@ size_t adaptive_pick(struct cluster_view *v, const struct cluster *c, uint64_t *
         peer = RELAXED_GET(b->adaptive.faults) ? find_peer(v, chosen, rng, tried) : BALANCE_NONE;
     }
     return peer == BALANCE_NONE || is_better(b, v->blocks[peer]) ? chosen : peer;
+}
+
+/* Outlier detection does not count calls that the caller gives up, and it can leave an endpoint
+ * without peers, by ejections or priorities. So one that hangs gets this call as a trial, and is
+ * then used last for a while. */
+static void set_aside_if_hanging(struct cluster_view *v, struct adaptive_record *r)
+{
+    if (RELAXED_GET(r->given_up) < HANGING_CALLS || RELAXED_GET(r->hanging_until_ms) > v->now_ms)
+        return;
+    RELAXED_SET(r->hanging_until_ms, v->now_ms + HANGING_MS);
+    atomic_fetch_add_explicit(&v->outlier_detector->generation, 1, memory_order_release);
+}
+
+size_t adaptive_pick(struct cluster_view *v, const struct cluster *c, uint64_t *rng,
+                     const struct balance_tried *tried, bool *is_trial)
+{
+    size_t chosen = choose(v, c, rng, tried, is_trial);
+
+    if (chosen != BALANCE_NONE && c->outlier.is_on)
+        set_aside_if_hanging(v, &v->blocks[chosen]->adaptive);
+    return chosen;
 }

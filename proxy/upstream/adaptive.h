@@ -40,14 +40,17 @@ struct adaptive_record {
     struct call_history history[FAULTS];
     atomic_uint answered, declined; /* one bit for each call that has ended, the latest lowest */
     _Atomic float median_ms;        /* of its calls; 0: unknown */
-    _Atomic float latency_ms;       /* the mean of the last few */
+    _Atomic float turn_ms; /* the median of a call's time, divided by the calls then outstanding */
+    _Atomic float latency_ms;  /* the mean of the last few */
     _Atomic float patience_ms; /* after which its last unanswered call was given up; 0: none was */
     atomic_uint late;          /* active requests that are late, and do not count as load */
+    atomic_uint given_up;      /* calls since its last answer */
+    atomic_llong hanging_until_ms; /* it is used last until then, if it still hangs */
     atomic_bool needs_review;
     /* set by adaptive_review.c */
     atomic_uint faults;       /* bits of enum adaptive_fault */
     _Atomic float peers_ms;   /* the median of its group; 0: unknown */
-    _Atomic float usual_ms;   /* its median while no peer was failing */
+    _Atomic float usual_ms;   /* its median without a queue: falls at once, and rises slowly */
     _Atomic float settled_ms; /* its median before any sudden change; 0: unknown */
     atomic_llong settled_at_ms;
     _Atomic float failure_rate;      /* with FAULT_FAILING */
@@ -70,6 +73,7 @@ struct adaptive_call {
     struct endpoint_block *block;
     int64_t began_ms;
     unsigned setbacks;
+    unsigned outstanding; /* at the endpoint when it began, itself included */
     bool is_trial, is_connection, is_late;
 };
 
@@ -96,6 +100,9 @@ enum adaptive_result adaptive_result_of(unsigned http_status);
 float adaptive_limit_ms(const struct adaptive_record *r);
 /* Has it a fault, and not yet shown that it is well again? */
 bool adaptive_is_avoided(const struct adaptive_record *r);
+
+/* Until when is it used last, because its calls get no answer? 0 or a past time: it is not. */
+int64_t adaptive_hanging_until_ms(const struct adaptive_record *r);
 
 /* adaptive_review.c: decide which of the usable endpoints have a fault. */
 void adaptive_review(struct cluster_view *v);

@@ -38,7 +38,7 @@
 #define QUICK_MARGIN_MS 5.0f  /* if the difference is at least this */
 #define AT_ONCE_MS      10.0f /* an answer within this time may have taken no work */
 #define SETTLED_CALLS   8u
-#define SETTLING_MS     60000.0f /* the settled time doubles at most once in so long */
+#define SETTLING_MS     60000.0f /* sets the pace at which usual times rise */
 #define ANSWERED_LATELY 0xfu     /* the last four calls */
 #define DECLINED_LATELY 0xffffu
 #define DECLINED_EXCESS 6u /* of those calls, more than at a peer: doubtful */
@@ -115,13 +115,15 @@ static bool is_too_quick(const struct reviewed *e, const struct norm *n)
            expected_ms > MAX(e->median_ms * QUICK_FACTOR, e->median_ms + QUICK_MARGIN_MS);
 }
 
-/* The settled time rises slowly, and falls only when that of all peers does. */
+/* The usual and the settled time rise slowly. The latter falls only with that of all peers. */
 static void settle(const struct reviewed *e, const struct norm *n, int64_t now_ms)
 {
     struct adaptive_record *r = e->record;
     float passed_ms = MIN((float)(now_ms - RELAXED_GET(r->settled_at_ms)), SETTLING_MS);
-    float ms = e->settled_ms;
+    float growth = 1 + MAX(passed_ms, 0.0f) / SETTLING_MS;
+    float ms = e->settled_ms, usual_ms = RELAXED_GET(r->usual_ms);
 
+    RELAXED_SET(r->usual_ms, usual_ms > 0 ? MIN(e->median_ms, usual_ms * growth) : e->median_ms);
     RELAXED_SET(r->settled_at_ms, now_ms);
     if (e->faults || e->is_doubtful || !e->is_answering)
         return;
@@ -129,7 +131,7 @@ static void settle(const struct reviewed *e, const struct norm *n, int64_t now_m
         (e->median_ms >= AT_ONCE_MS || n->is_of_majority))
         ms = e->median_ms;
     else if (e->median_ms > ms)
-        ms = MIN(e->median_ms, ms * (1 + MAX(passed_ms, 0.0f) / SETTLING_MS));
+        ms = MIN(e->median_ms, ms * growth);
     else
         ms = MIN(ms, n->settled_ms);
     RELAXED_SET(r->settled_ms, ms);
@@ -309,18 +311,13 @@ static void publish(const struct cluster_view *v, const struct reviewed *e)
 
 static void review_group(const struct cluster_view *v, struct reviewed *group, size_t count)
 {
-    unsigned faults = 0;
     float median_ms;
 
     find_doubtful(group, count, v->now_ms);
     find_fault(group, count, FAULT_FAILING);
     find_fault(group, count, FAULT_SLOW);
     median_ms = group_median_ms(group, count);
-    for (const struct reviewed *e = group; e < group + count; e++)
-        faults |= e->faults;
     for (const struct reviewed *e = group; e < group + count; e++) {
-        if (!(faults & BIT(FAULT_FAILING)) || RELAXED_GET(e->record->usual_ms) == 0)
-            RELAXED_SET(e->record->usual_ms, e->median_ms);
         RELAXED_SET(e->record->peers_ms, median_ms);
         publish(v, e);
     }

@@ -56,10 +56,12 @@ static struct avoidance describe(const struct endpoint_block *b, int64_t now_ms,
     int64_t reach_end_ms = RELAXED_GET(b->reach.until_ms);
 
     if (outlier_is_out(b, now_ms))
-        return (struct avoidance){.cause = "ejected",
-                                  .is_ejection = true,
-                                  .reason = STR("outlierDetection has ejected it"),
-                                  .since_ms = RELAXED_GET(b->out_since_ms)};
+        return (struct avoidance){
+            .cause = "ejected",
+            .is_ejection = true,
+            .reason =
+                STR("outlierDetection has ejected it; it is used only if the others cannot serve"),
+            .since_ms = RELAXED_GET(b->out_since_ms)};
     if (RELAXED_GET(b->reach.state) != REACHABLE)
         return describe_reach(&b->reach);
     if (RELAXED_GET(b->is_away))
@@ -68,6 +70,10 @@ static struct avoidance describe(const struct endpoint_block *b, int64_t now_ms,
     if (RELAXED_GET(b->last_until_ms) > now_ms)
         return (struct avoidance){.cause = "refusing",
                                   .reason = STR("the last connection to it failed")};
+    if (!adaptive_is_avoided(&b->adaptive) && adaptive_hanging_until_ms(&b->adaptive) > now_ms)
+        return (struct avoidance){.cause = "slow",
+                                  .is_adaptive = true,
+                                  .reason = STR("its last calls were given up without an answer")};
     if (adaptive_is_avoided(&b->adaptive))
         return describe_fault(&b->adaptive, a);
     if (reach_end_ms - RELAXED_GET(b->reach.since_ms) < BRIEF_MS)

@@ -276,6 +276,7 @@ static enum endpoint_use use_of(struct cluster_view *v, size_t i, int64_t now_ms
     int64_t out_until = atomic_load_explicit(&v->blocks[i]->ejected_until_ms, memory_order_acquire);
     int64_t last_until = atomic_load_explicit(&v->blocks[i]->last_until_ms, memory_order_acquire);
 
+    last_until = MAX(last_until, adaptive_hanging_until_ms(&v->blocks[i]->adaptive));
     if (out_until > now_ms)
         v->refresh_ms = MIN(v->refresh_ms, out_until);
     if (last_until > now_ms)
@@ -301,13 +302,18 @@ static bool lasts(struct cluster_view *v, const atomic_llong *until, int64_t now
     return until_ms > now_ms;
 }
 
+static bool hangs(const struct endpoint_block *b, int64_t now_ms)
+{
+    return adaptive_hanging_until_ms(&b->adaptive) > now_ms;
+}
+
 static bool has_reachable(const struct cluster_view *v, int64_t now_ms)
 {
     for (size_t i = 0; i < v->set->count; i++) {
         const struct endpoint_block *b = v->blocks[i];
 
         if (v->use[i] == ENDPOINT_USED && !atomic_load(&b->is_away) && !unreachable_is_last(v, i) &&
-            atomic_load(&b->last_until_ms) <= now_ms)
+            atomic_load(&b->last_until_ms) <= now_ms && !hangs(b, now_ms))
             return true;
     }
     return false;
@@ -316,6 +322,7 @@ static bool has_reachable(const struct cluster_view *v, int64_t now_ms)
 static void recall_ejected(struct cluster_view *v, int64_t now_ms)
 {
     const struct outlier_detector *d = v->outlier_detector;
+    bool has_ejected = count_out(v, now_ms) > 0;
 
     if (lasts(v, &d->all_out_until_ms, now_ms) ||
         (!lasts(v, &d->recall_until_ms, now_ms) && has_reachable(v, now_ms)))
@@ -323,6 +330,8 @@ static void recall_ejected(struct cluster_view *v, int64_t now_ms)
     for (size_t i = 0; i < v->set->count; i++) {
         if (outlier_is_out(v->blocks[i], now_ms))
             v->use[i] = ENDPOINT_USED;
+        else if (has_ejected && v->use[i] == ENDPOINT_USED && hangs(v->blocks[i], now_ms))
+            v->use[i] = ENDPOINT_LAST;
     }
 }
 

@@ -6,8 +6,8 @@
  * Return:    nobody has to come by: an endpoint is out until a moment, and the next choice after it sees that. Workers
  *            look every few seconds as well, so that the log tells of a return where there are no choices.
  * Recall:    an ejection assumes that other endpoints serve. Ejected endpoints are used again when the
- *            others are gone, cannot be reached or all fail. The exception is a policy that has
- *            ejected every endpoint (maxEjectionPercent 100), which asks for a circuit breaker.
+ *            others are gone, cannot be reached, hang or all fail. The exception is a policy that
+ *            has ejected every endpoint (maxEjectionPercent 100), which asks for a circuit breaker.
  * Unhealthy: an endpoint that fails its check and also its calls becomes the last choice, whatever
  *            maxEjectionPercent says. Otherwise minHealthPercent would send calls to dead instances.
  * Ownership: one outlier_detector per cluster, refcounted; it outlives snapshots, as blocks do.

@@ -21,6 +21,7 @@ struct behaviour {
     double spread;   /* sigma of a log-normal factor */
     double errors;   /* share of calls that fail at once */
     unsigned status; /* of those; 0: 500 */
+    double mistakes; /* share of calls that fail after the work */
     double stalls;   /* share of calls that take `stall_ms` longer */
     double stall_ms;
 };
@@ -30,7 +31,9 @@ struct scene {
     size_t callers, instances;          /* 0: 3 and 4 */
     double rate;                        /* calls a second, of all callers; 0: 60 */
     int64_t lead_ms, heals_ms, ends_ms; /* healthy before 0 and after heals_ms; 0: at the end */
+    double burst;                       /* factor of the rate during the trouble; 0: 1 */
     int64_t counts_from_ms;
+    double felt_ms;      /* a caller notices a call that takes longer; 0: FELT_MS */
     int64_t deadline_ms; /* of callers; 0: none */
     size_t slots;        /* workers of an instance; 0: no limit */
     size_t sick;         /* the first so many behave as `trouble` */
@@ -38,6 +41,7 @@ struct scene {
     struct behaviour meanwhile; /* of the others during the trouble, if it has `ms` */
     bool trouble_is_healthy;    /* it is the normal state of those, also before 0 */
     bool is_plain;              /* least request, as a control */
+    bool is_last_ejected;       /* the last instance, all the time */
     void (*prepare)(struct cluster *c);
 };
 
@@ -74,9 +78,19 @@ static double normal(struct simulation *s)
     return radius * cos(2 * M_PI * uniform(s));
 }
 
+static bool is_troubled(const struct scene *c, double at)
+{
+    return at >= 0 && (!c->heals_ms || at < (double)c->heals_ms);
+}
+
+static double rate_at(const struct scene *c, double at)
+{
+    return c->burst > 0 && is_troubled(c, at) ? c->rate * c->burst : c->rate;
+}
+
 static const struct behaviour *behaviour_of(const struct scene *c, size_t i, double at)
 {
-    bool is_time = c->trouble_is_healthy || (at >= 0 && (!c->heals_ms || at < (double)c->heals_ms));
+    bool is_time = c->trouble_is_healthy || is_troubled(c, at);
 
     if (is_time && i < c->sick)
         return &c->trouble;
@@ -94,6 +108,8 @@ static double serve(struct simulation *s, size_t i, double at, unsigned *status)
         *status = b->status ? b->status : 500;
         return 1;
     }
+    if (b->mistakes > 0 && uniform(s) < b->mistakes)
+        *status = 500;
     if (uniform(s) < b->stalls)
         return ms + b->stall_ms;
     if (s->scene.slots == 0)
@@ -136,6 +152,7 @@ static void begin_call(struct simulation *s, double at)
     size_t i;
 
     w->v->now_ms = START_MS + (int64_t)at;
+    outlier_refresh(w->v, w->c, w->v->now_ms);
     i = c->is_plain ? balance_pick(w->v, BALANCE_LEAST_REQUEST, &w->rng, NULL, NULL)
                     : adaptive_pick(w->v, w->c, &w->rng, NULL, &is_trial);
     call->block = w->v->blocks[i];
@@ -152,7 +169,7 @@ static void begin_call(struct simulation *s, double at)
     s->tally->calls++;
     s->tally->at[i]++;
     s->tally->failed += is_abandoned || status != 200;
-    s->tally->felt += is_abandoned || status != 200 || ms > FELT_MS;
+    s->tally->felt += is_abandoned || status != 200 || ms > c->felt_ms;
 }
 
 static void simulate(struct scene c, uint64_t seed, struct tally *tally)
@@ -168,8 +185,10 @@ static void simulate(struct scene c, uint64_t seed, struct tally *tally)
         s.callers[i].rng = random_next(&s.rng);
         if (c.prepare)
             c.prepare(s.callers[i].c);
+        if (c.is_last_ejected)
+            s.callers[i].v->blocks[c.instances - 1]->ejected_until_ms = START_MS + c.ends_ms;
     }
-    while ((at -= 1000 * log(uniform(&s)) / c.rate) < (double)c.ends_ms) {
+    while ((at -= 1000 * log(uniform(&s)) / rate_at(&c, at)) < (double)c.ends_ms) {
         end_calls(&s, START_MS + (int64_t)at);
         begin_call(&s, at);
     }
@@ -197,6 +216,7 @@ static struct result run(struct scene c)
     c.callers = c.callers ? c.callers : 3;
     c.instances = c.instances ? c.instances : 4;
     c.rate = c.rate > 0 ? c.rate : 60;
+    c.felt_ms = c.felt_ms > 0 ? c.felt_ms : FELT_MS;
     c.ends_ms = c.ends_ms ? c.ends_ms : 20000;
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
         struct tally t = {0};
@@ -318,6 +338,8 @@ TEST(a_healed_instance_has_its_share_back_within_half_a_minute)
         {"failed, calls take a minute", WARM, HEALS, .rate = 15, .sick = 1, .healthy = {.ms = 60000}, .trouble = {.errors = 1}},
         {"was slow", WARM, HEALS, .sick = 1, .trouble = {.ms = 400}},
         {"was slow, with long polls", WARM, HEALS, .sick = 1, .healthy = {.stalls = .1, .stall_ms = 10000}, .trouble = {.ms = 400}},
+        {"was slow, all fail half", WARM, HEALS, .sick = 1, .healthy = {.errors = .5}, .trouble = {.ms = 400, .errors = .5}},
+        {"was slow, all fail 30%, few calls", WARM, HEALS, .callers = 1, .rate = 10, .sick = 1, .healthy = {.mistakes = .3}, .trouble = {.ms = 400, .mistakes = .3}},
         {"hung", WARM, HEALS, .sick = 1, .trouble = {.ms = HANG_MS}},
     };
     /* clang-format on */
@@ -347,6 +369,58 @@ TEST(avoiding_instances_does_not_overload_the_others)
 
     for (size_t i = 0; i < COUNT(rows); i++)
         check_at_most(&rows[i], run(rows[i]).failed, run_plain(rows[i]).failed + 0.5);
+}
+
+/* Four slow calls count as one that fails. */
+static double harm(const struct result *r)
+{
+    return r->failed + (r->felt - r->failed) / 4;
+}
+
+static void check_not_worse_than_plain(const struct scene *c)
+{
+    struct result adaptive = run(*c), plain = run_plain(*c);
+
+    check_at_most(c, adaptive.failed, plain.failed * 1.1 + 1);
+    check_at_most(c, harm(&adaptive), harm(&plain) * 1.1 + 2);
+}
+
+/* Each instance serves one call at a time, in 150 ms. */
+#define QUEUES .slots = 1, .lead_ms = 10000, .deadline_ms = 3000, .felt_ms = 1000
+
+TEST(a_busy_service_is_no_worse_off_than_with_least_request)
+{
+    static const double loads[] = {.5, .7, .85}, mistakes[] = {0, .05, .2, .5, 1};
+
+    for (size_t i = 0; i < COUNT(loads) * COUNT(mistakes) * 8; i++) {
+        double load = loads[i / 8 % COUNT(loads)], spread = i & 4 ? .5 : 0;
+        char name[80];
+        struct scene c = {
+            name, QUEUES, MINUTE, .sick = 1, .instances = i & 1 ? 4 : 2, .callers = i & 2 ? 3 : 1};
+
+        c.healthy = c.trouble =
+            (struct behaviour){.ms = 150 / exp(spread * spread / 2), .spread = spread};
+        c.trouble.mistakes = mistakes[i / 8 / COUNT(loads)];
+        c.rate = load * (double)c.instances / .15;
+        (void)snprintf(name, sizeof(name), "1 of %zu fails %.2f, load %.2f, %zu callers, %.1f",
+                       c.instances, c.trouble.mistakes, load, c.callers, spread);
+        check_not_worse_than_plain(&c);
+    }
+}
+
+TEST(a_burst_does_no_more_harm_than_with_least_request)
+{
+    /* clang-format off */
+    static const struct scene rows[] = {
+        {"burst", QUEUES, .callers = 1, .rate = 15, .burst = 2.8, .heals_ms = 5000, .healthy = {.ms = 150}},
+        {"burst, three callers", QUEUES, .rate = 15, .burst = 2.8, .heals_ms = 5000, .healthy = {.ms = 150}},
+        {"burst, uneven calls", QUEUES, .callers = 1, .rate = 15, .burst = 2.8, .heals_ms = 5000, .healthy = {.ms = 130, .spread = .5}},
+        {"burst of quick calls", QUEUES, .rate = 75, .burst = 2.7, .heals_ms = 5000, .healthy = {.ms = 32}},
+    };
+    /* clang-format on */
+
+    for (size_t i = 0; i < COUNT(rows); i++)
+        check_not_worse_than_plain(&rows[i]);
 }
 
 static void weigh_first_fivefold(struct cluster *c)
@@ -413,6 +487,45 @@ TEST(localities_keep_their_shares_and_priorities)
     check_at_most(&sick, fabs(r.share[0] + r.share[1] - 50), 4);
     r = run(ranked);
     check_at_most(&ranked, r.share[2] + r.share[3], 0);
+}
+
+static void detect_outliers(struct cluster *c)
+{
+    c->outlier.is_on = true;
+}
+
+static void prefer_near(struct cluster *c)
+{
+    detect_outliers(c);
+    rank_in_halves(c);
+}
+
+#define HANGS .deadline_ms = 1000, .trouble = {.ms = HANG_MS}
+
+TEST(outlier_detection_does_not_tie_callers_to_instances_that_hang)
+{
+    /* clang-format off */
+    static const struct scene rows[] = {
+        {"the near ones hang", WARM, MINUTE, HANGS, .sick = 2, .prepare = prefer_near},
+        {"they hang from the first call on", MINUTE, HANGS, .sick = 2, .prepare = prefer_near},
+        {"one hangs, the other is ejected", WARM, MINUTE, HANGS, .instances = 2, .sick = 1, .is_last_ejected = true, .prepare = detect_outliers},
+    };
+    static const struct scene near[] = {
+        {"the near ones hung", WARM, HEALS, HANGS, .sick = 2, .prepare = prefer_near},
+        {"all hung", WARM, HEALS, HANGS, .sick = 4, .prepare = prefer_near},
+        {"long polls are given up", WARM, .deadline_ms = 1000, .healthy = {.stalls = .1, .stall_ms = 5000}, .prepare = prefer_near},
+    };
+    /* clang-format on */
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        check_at_most(&rows[i], run(rows[i]).failed, 6);
+        check_at_most(&rows[i], 99, run_plain(rows[i]).failed);
+    }
+    for (size_t i = 0; i < COUNT(near); i++) {
+        struct result r = run(near[i]);
+
+        check_at_most(&near[i], r.share[2] + r.share[3], 2);
+    }
 }
 
 /* The agent cannot see that these answers are wrong: a default page, or an error in TCP. */
