@@ -451,6 +451,17 @@ static enum exchange_state retry(struct exchange *x, enum outcome why, const str
     return EXCHANGE_BACKOFF;
 }
 
+/* The default budget has refused the retry that the route asks for. The request may be nearly
+ * served, so the current try gets the time of that retry. */
+static enum exchange_state prolong_try(struct exchange *x)
+{
+    x->retries++;
+    x->attempt->timed_out = false;
+    timer_in(&x->attempt->timer, x->retry->per_try_timeout_ms);
+    exchange_pump_request(x);
+    return EXCHANGE_AWAIT;
+}
+
 /* Nothing was sent: another endpoint may be tried, whatever the retry policy says. */
 static bool may_go_elsewhere(const struct exchange *x, enum outcome why)
 {
@@ -477,6 +488,8 @@ static enum exchange_state try_failed(struct exchange *x, enum outcome why,
     if (can_repeat(x) && ((wanted && x->retries < policy->attempts) || may_go_elsewhere(x, why))) {
         if (retry_begin(x, why, head))
             return retry(x, why, head);
+        if (why == OUTCOME_TRY_TIMEOUT && sent && retry_has_default_budget(x))
+            return prolong_try(x);
         retry_give_up(x);
     } else if (wanted && policy->attempts > 0) {
         x->info.flags |= RF_URX;
@@ -542,13 +555,16 @@ static enum outcome outcome_of_reset(enum stream_reset r)
 }
 
 /* A silent connection may still deliver its request, even after later ones of the same client. One
- * that changes something is therefore repeated only by a rule, and if it can be withdrawn. */
+ * that changes something is therefore repeated only by a rule, and if it can be withdrawn. A
+ * policy that retries only undelivered requests asks that none runs twice. */
 static bool leaves_silent(const struct exchange *x)
 {
+    const unsigned undelivered =
+        RETRY_CONNECT_FAILURE | RETRY_REFUSED_STREAM | RETRY_RESET_BEFORE_REQUEST;
     const enum outcome why = OUTCOME_UPSTREAM_CLOSED;
     bool is_safe = attempt_is_safe(x->attempt);
 
-    if (!can_repeat(x) || x->retries >= x->retry->attempts)
+    if (!can_repeat(x) || x->retries >= x->retry->attempts || !(x->retry->on & ~undelivered))
         return false;
     return (is_safe && is_stale(x, why)) ||
            (route_retry_wanted(x->retry, why, NULL, x->retry_names, true) &&

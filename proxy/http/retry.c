@@ -67,6 +67,14 @@ bool retry_begin(struct exchange *x, enum outcome why, const struct http_head *h
     return false;
 }
 
+bool retry_has_default_budget(const struct exchange *x)
+{
+    const struct cluster *c = x->info.cluster;
+
+    return retry_window_applies(c) && !c->limits.has_retry_budget &&
+           !breaker_counts(&c->limits, BREAKER_RETRIES);
+}
+
 static bool has_succeeded(const struct exchange *x)
 {
     const struct stream_info *s = &x->info;
