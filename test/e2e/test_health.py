@@ -50,7 +50,7 @@ def test_an_unhealthy_instance_leaves_the_rotation_without_a_compile(mesh):
         assert shop.metric("weft_endpoint_updates_total") > updates
         reason = "/usr/bin/test ended with exit code 1"
         assert b.metric("weft_service_healthy", service="web") == 0
-        assert f"service is unhealthy, callers do not use it name=default/web: {reason}" in b.agent.text()
+        assert f"service is unhealthy name=default/web: {reason}" in b.agent.text()
         said = b.weft("status")
         assert said.returncode == 1 and "unhealthy" in said.stdout and reason in said.stdout
         wait_until("the server knows why", lambda: reason in mesh.control.weft("status").stdout)
@@ -93,6 +93,31 @@ def test_an_application_says_itself_how_it_is(mesh):
 
 
 REQUESTS = int(os.environ.get("WEFT_DRAIN_REQUESTS", 1000))  # 50000: the long form
+
+
+def test_the_connections_of_an_unhealthy_instance_are_closed_if_it_asks_for_that(mesh):
+    a, shop, clients = mesh["a"], mesh["shop"], {}
+    for name, port, closes in (("kept", 9001, "false"), ("closed", 9002, "true")):
+        a.app(name, port, APP, MODE="echo")
+        a.service(name, port, protocol="tcp", check="heartbeat 1h", check_closes_connections=closes)
+    assert a.page("/reload", "POST")[0] == 200
+    for name, port in (("kept", 9001), ("closed", 9002)):
+        assert a.weft("heartbeat", name).returncode == 0
+        wait_until("it is reached", lambda: shop.tcp(f"{name}:{port}", send="x", first=0, until="x")["got"])
+        program = (
+            f"s = socket.create_connection(('{name}', {port})); s.send(b'x'); print(s.recv(1), flush=True); s.recv(1)"
+        )
+        clients[name] = shop.start(name, PYTHON, "-c", f"import socket; {program}")
+        wait_until("it is open", lambda: "b'x'" in clients[name].text())
+    try:
+        for name in clients:
+            assert a.weft("heartbeat", name, "--failure", "no longer the primary").returncode == 0
+        clients["closed"].popen.wait(PATIENCE)
+        assert clients["kept"].popen.poll() is None
+    finally:
+        for name, client in clients.items():
+            client.stop()
+            a.weft("heartbeat", name)
 
 
 def test_a_drain_fails_no_request(mesh):

@@ -2,18 +2,23 @@
 
 #include "mesh/schema/health_check.h"
 
-/* Report the check_* keys of a service whose check does not use them. */
+static void refuse_key(const struct node *node, const char *key, const char *why, struct str file,
+                       const struct settings_section *at, struct findings *f)
+{
+    if (node_get(node, str_from(key)))
+        settings_report(f, file, at, key, FIND_CONFLICT, "service %.*s: %s has no meaning %s",
+                        STR_ARG(at->name), key, why);
+}
+
+/* Report the times and thresholds of a service whose check does not use them. */
 static void refuse_others(const struct node *node, const char *why, struct str file,
                           const struct settings_section *at, struct findings *f)
 {
     static const char *const keys[] = {"check_interval", "check_timeout", "check_delay",
                                        "check_failures", "check_successes"};
 
-    for (size_t i = 0; i < COUNT(keys); i++) {
-        if (node_get(node, str_from(keys[i])))
-            settings_report(f, file, at, keys[i], FIND_CONFLICT,
-                            "service %.*s: %s has no meaning %s", STR_ARG(at->name), keys[i], why);
-    }
+    for (size_t i = 0; i < COUNT(keys); i++)
+        refuse_key(node, keys[i], why, file, at, f);
 }
 
 const struct health_check *check_keys_read(const struct check_values *w, const struct node *node,
@@ -26,6 +31,7 @@ const struct health_check *check_keys_read(const struct check_values *w, const s
 
     if (!w->check.n) {
         refuse_others(node, "without check", file, at, f);
+        refuse_key(node, "check_closes_connections", "without check", file, at, f);
         return NULL;
     }
     if (!node_get(node, STR("port")) && !node_get(node, STR("listen")))
@@ -45,6 +51,7 @@ const struct health_check *check_keys_read(const struct check_values *w, const s
                         "exec_checks = on in agent.ini to allow it",
                         STR_ARG(at->name));
     c->failures = c->successes = 1;
+    c->closes_connections = w->closes_connections;
     if (c->kind == CHECK_HEARTBEAT) {
         refuse_others(node, "for a heartbeat, which comes from the application", file, at, f);
         return c;

@@ -16,6 +16,7 @@ struct check_values {
     struct str check;
     uint32_t failures, successes;
     int64_t interval_ns, timeout_ns, delay_ns;
+    bool closes_connections;
 };
 
 /* `node` has the keys of the section. Returns NULL if the service has no check, or after an error.

@@ -144,6 +144,8 @@ static const struct field service_rows[] = {
      .meaning = "Failed checks in a row that make the service unhealthy."},
     {"check_successes", FIELD_UINT32, SCHEMA_AT(service_settings, check.successes), .flags = FIELD_BOUNDED, .def = 1, SCHEMA_BOUNDS(1, 1000),
      .meaning = "Passed checks in a row that make it healthy again."},
+    {"check_closes_connections", FIELD_BOOL, SCHEMA_AT(service_settings, check.closes_connections),
+     .meaning = "Close the connections to the service while it is unhealthy, so that clients with a pool move to another instance."},
 };
 
 static const struct field gateway_rows[] = {

@@ -21,12 +21,13 @@
 #define REASON_MAX           300
 #define FAST_INTERVAL_MIN_MS 250  /* between checks while the state is about to change */
 #define JITTER               10   /* percent, in both directions */
+#define CLOSE_GAP_MS         1000 /* for a withdrawal to reach callers, who then connect again */
 #define REGISTER_GAP_MS      2000 /* a server allows 60 registrations a minute */
 #define REGISTER_BURST       10   /* registrations at once; then one for each gap */
 
 static const char *const state_names[] = {"starting", "healthy", "unhealthy"};
 
-enum { NOTE_DUE = 1, NOTE_TELL = 2 };
+enum { NOTE_DUE = 1, NOTE_TELL = 2, NOTE_CLOSE = 4 };
 
 /* One service that has a check. */
 struct watched {
@@ -38,7 +39,8 @@ struct watched {
     struct health_check check;
     struct health_run run;
     struct task task;
-    struct timer timer;
+    uint16_t port;
+    struct timer timer, close_timer;
     struct probe *probe;
     struct reap reap;
     int64_t since_ms, failed_ms; /* wall clock: of the state, and of the last failure */
@@ -116,6 +118,44 @@ static void restore(const struct health *h, struct watched *w)
     state_json_done(&saved);
 }
 
+/* ---- connections ---- */
+
+/* Return the service in the form that drains.h expects. */
+static struct local_service service_of(const struct watched *w)
+{
+    return (struct local_service){.ns = w->ns, .name = w->service, .instance = w->instance};
+}
+
+/* A drained service may fail its check. */
+static bool is_drained(const struct watched *w)
+{
+    const struct local_service s = service_of(w);
+
+    return drains_has(w->health->drains, &s);
+}
+
+static bool must_close(const struct watched *w)
+{
+    return w->check.closes_connections && w->run.state == HEALTH_BAD;
+}
+
+static void schedule_closing(struct watched *w)
+{
+    if (must_close(w))
+        timer_in(&w->close_timer, CLOSE_GAP_MS);
+}
+
+/* This is repeated, because a caller may learn late of the withdrawal. A drain has its own
+ * deadline, and an agent that was replaced no longer follows the service's health. */
+static void close_connections(struct watched *w)
+{
+    const struct agent_state *a = w->health->agent;
+
+    if (must_close(w) && !is_drained(w) && !a->is_replaced)
+        (void)agent_step_port(a, PORT_END, w->port);
+    schedule_closing(w);
+}
+
 /* ---- registration ---- */
 
 void health_report(struct health *h)
@@ -139,10 +179,10 @@ static void report_change(struct watched *w)
     w->since_ms = loop_wall_ms(w->health->agent->loop);
     (void)snprintf(w->reason, sizeof(w->reason), "%s", is_bad ? w->failure : "");
     if (is_bad)
-        log_warn("service is unhealthy, callers do not use it name=%.*s: %s", STR_ARG(w->name),
-                 w->reason);
+        log_warn("service is unhealthy name=%.*s: %s", STR_ARG(w->name), w->reason);
     else
         log_info("service is healthy name=%.*s", STR_ARG(w->name));
+    schedule_closing(w);
     save(w->health);
     health_report(w->health);
 }
@@ -192,7 +232,10 @@ static void run_watched(struct task *t, unsigned notes)
     struct watched *w = CONTAINER(t, struct watched, task);
     char text[REASON_MAX];
 
-    (void)notes;
+    if (notes & NOTE_CLOSE)
+        close_connections(w);
+    if (!(notes & NOTE_DUE))
+        return;
     if (w->check.kind != CHECK_HEARTBEAT) {
         w->probe = probe_start(&w->health->tools, &w->check, on_probe_done, w);
         return;
@@ -235,6 +278,7 @@ static void stop(struct watched *w)
 {
     probe_cancel(w->probe);
     timer_stop(&w->timer);
+    timer_stop(&w->close_timer);
     task_forget(&w->task);
     loop_reap(w->health->agent->loop, &w->reap, free_watched);
 }
@@ -272,6 +316,8 @@ static struct str describe(const struct health_check *c, struct arena *a)
     buf_printf(&b, " every %lld ms, %lld ms, after %lld ms, %u and %u, %.*s",
                (long long)c->interval_ms, (long long)c->timeout_ms, (long long)c->delay_ms,
                c->failures, c->successes, STR_ARG(c->host));
+    if (c->closes_connections)
+        buf_adds(&b, ", closes connections");
     for (size_t i = 0; i < c->field_count; i++)
         buf_printf(&b, "\n%.*s: %.*s", STR_ARG(c->fields[i].name), STR_ARG(c->fields[i].value));
     text = arena_str(a, buf_str(&b));
@@ -291,11 +337,13 @@ static struct watched *watch_service(struct health *h, const struct local_servic
     w->ns = arena_str(&w->arena, s->ns);
     w->service = arena_str(&w->arena, s->name);
     w->instance = arena_str(&w->arena, s->instance);
+    w->port = s->port;
     copy_check(w, s->check, &s->app);
     w->text = describe(&w->check, &w->arena);
     w->since_ms = loop_wall_ms(h->agent->loop);
     task_init(&w->task, h->agent->loop, run_watched);
     timer_init(&w->timer, &w->task, NOTE_DUE);
+    timer_init(&w->close_timer, &w->task, NOTE_CLOSE);
     return w;
 }
 
@@ -317,6 +365,7 @@ static void follow(struct health *h, const struct local_service *s)
 
     if (old && str_eq(old->text, w->text)) {
         old->is_wanted = true;
+        old->port = w->port;
         stop(w);
         return;
     }
@@ -324,6 +373,7 @@ static void follow(struct health *h, const struct local_service *s)
         inherit_state(w, old);
     else
         restore(h, w);
+    schedule_closing(w);
     w->is_wanted = true;
     w->next = h->first;
     h->first = w; /* the new entry shadows the old one, which is then removed */
@@ -357,8 +407,10 @@ void health_follow(struct health *h)
 
 void health_reload(struct health *h)
 {
-    for (struct watched *w = h ? h->first : NULL; w; w = w->next)
+    for (struct watched *w = h ? h->first : NULL; w; w = w->next) {
         restore(h, w);
+        schedule_closing(w);
+    }
 }
 
 struct str health_withdrawn(const struct health *h, const struct local_service *s)
@@ -372,12 +424,6 @@ struct str health_withdrawn(const struct health *h, const struct local_service *
     return w->run.state == HEALTH_STARTING ? STR(WITHDRAWN_UNCHECKED)
            : *w->reason                    ? str_from(w->reason)
                                            : STR(WITHDRAWN_UNHEALTHY);
-}
-
-/* Return the service in the form that drains.h expects. */
-static struct local_service service_of(const struct watched *w)
-{
-    return (struct local_service){.ns = w->ns, .name = w->service, .instance = w->instance};
 }
 
 static bool has_name(const struct watched *w, struct str text)
@@ -430,14 +476,6 @@ void health_json(const struct health *h, const struct local_service *s, struct j
     buf_done(&check);
 }
 
-/* A drained service may fail its check. */
-static bool is_drained(const struct watched *w)
-{
-    const struct local_service s = service_of(w);
-
-    return drains_has(w->health->drains, &s);
-}
-
 void health_problems(const struct health *h, struct problems *p)
 {
     for (const struct watched *w = h ? h->first : NULL; w; w = w->next) {
@@ -449,7 +487,8 @@ void health_problems(const struct health *h, struct problems *p)
         time_format(&since, w->since_ms, false);
         if (w->run.state == HEALTH_BAD)
             problems_add(p, "service-unhealthy",
-                         "service %.*s is unhealthy since %.*s, and callers do not use it: %s",
+                         "service %.*s is unhealthy since %.*s, and callers do not use it unless "
+                         "minHealthPercent applies: %s",
                          STR_ARG(w->name), STR_ARG(buf_str(&since)), w->reason);
         else if (w->run.state == HEALTH_STARTING && w->bad)
             problems_add(p, "service-unhealthy",

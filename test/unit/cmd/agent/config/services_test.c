@@ -419,6 +419,7 @@ TEST(a_health_check_that_nobody_can_make_is_refused)
     check_refused("[service a]\nport = 1\ncheck = /\n", FIND_VALUE, 3, "is no health check");
     check_refused("[service a]\nport = 1\ncheck = exec /bin/true\n", FIND_VALUE, 3, "exec_checks = on");
     check_refused("[service a]\nport = 1\ncheck_timeout = 2s\n", FIND_CONFLICT, 3, "without check");
+    check_refused("[service a]\nport = 1\ncheck_closes_connections = true\n", FIND_CONFLICT, 3, "without check");
     check_refused("[service a]\nport = 1\ncheck = heartbeat 9s\ncheck_failures = 2\n", FIND_CONFLICT, 4, "heartbeat");
 }
 
