@@ -53,6 +53,8 @@ static const struct field rows[] = {
      .meaning = "Connections that gateways accept from one address (IPv6: one /64). 0 is half of what there is room for."},
     {"shed_load", FIELD_SWITCH, SCHEMA_AT(agent_settings, shed_load), .def = 1,
      .meaning = "Refuse requests before memory or CPU run out."},
+    {"resilient_defaults", FIELD_SWITCH, SCHEMA_AT(agent_settings, resilient_defaults),
+     .meaning = "With --standalone: avoid instances that fail, are slow or do not respond, and give retries a budget. A mesh has this setting in server.ini."},
     {"exec_checks", FIELD_SWITCH, SCHEMA_AT(agent_settings, exec_checks),
      .meaning = "Health checks may run programs on this host, as the agent's user."},
     {"capture", FIELD_ENUM, SCHEMA_HAS(agent_settings, capture), .values = capture_modes,
@@ -225,6 +227,8 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
         rc = check_page_hosts(&s, path, err);
     if (rc == 0 && s.xds.family && !addr_is_loopback(&s.xds))
         rc = err_set(err, ERR_INVALID, "%s: xds: programs of this host alone may use it, so it is a loopback address, such as 127.0.0.1:15010", path);
+    if (rc == 0 && s.resilient_defaults && !standalone_dir)
+        rc = err_set(err, ERR_INVALID, "%s: resilient_defaults is only for standalone agents: a mesh has this setting in server.ini", path);
     if (rc == 0 && exclude_read(&s.exclude_texts, account_cache_user, account_cache_group, &a, &s.exclude, err))
         rc = err_wrap(err, "%s", path);
     if (rc == 0 && capture_marks_parse(str_from(s.mark_mask), &s.marks, err))

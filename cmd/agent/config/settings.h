@@ -38,7 +38,8 @@ struct agent_settings {
     bool has_workers;  /* else a ProxyConfig may set them */
     bool is_for_envoy; /* services.d is read for an Envoy, so keys that need an agent are errors */
     bool shed_load;
-    bool exec_checks; /* health checks may run programs */
+    bool resilient_defaults; /* of a standalone agent; a member has that of server.ini */
+    bool exec_checks;        /* health checks may run programs */
     enum capture_mode capture;
     const char *mark_mask;
     struct capture_marks marks; /* parsed from mark_mask; all 0 if capture is off */

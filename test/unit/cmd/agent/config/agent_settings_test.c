@@ -20,6 +20,15 @@ static int read_settings(const char *text, struct agent_settings *out, struct er
     return rc;
 }
 
+TEST(a_member_of_a_mesh_cannot_set_resilient_defaults)
+{
+    struct agent_settings s;
+    struct err err;
+
+    CHECK_INT(read_settings("[agent]\nresilient_defaults = on\n", &s, &err), -1);
+    CHECK(strstr(err.text, "server.ini"));
+}
+
 TEST(pages_accept_only_the_names_in_page_hosts)
 {
     static const struct {
