@@ -130,12 +130,13 @@ static bool lists_no_status(const struct place *p)
     return conditions_of(p->rule) == RETRY_STATUS_CODES;
 }
 
+/* With perTryTimeout, 5xx has a use of its own: it retries calls that hang. */
 static bool misses_grpc(const struct place *p)
 {
     unsigned on = conditions_of(p->rule);
 
     return (on & (RETRY_5XX | RETRY_GATEWAY_ERROR)) && !(on & RETRY_ON_GRPC) &&
-           are_all_ports(p, is_grpc);
+           p->rule->retries->per_try_timeout_ns <= 0 && are_all_ports(p, is_grpc);
 }
 
 static bool has_no_mirror(const struct place *p)
@@ -202,7 +203,7 @@ static const struct effect_row rule_rows[] = {
     {"retries.backoff retries.retryIgnorePreviousHosts", has_no_retry, "attempts is 0 or absent, which turns retries off", "set attempts"},
     {"retries.retryRemoteLocalities", has_one_retry, "other localities are tried from the second retry on", "set attempts to 2 or more"},
     {"retries.retryOn", lists_no_status, "it lists no status", "add statuses, as in retryOn: \"503\""},
-    {"retries.retryOn", misses_grpc, "gRPC reports errors with HTTP status 200, and the list has no gRPC status", "add unavailable"},
+    {"retries.retryOn", misses_grpc, "gRPC reports errors with HTTP status 200, so only broken connections are retried", "add unavailable"},
     {"mirrorPercent mirrorPercentage", has_no_mirror, "the rule has no mirror", "each of mirrors has its own percentage"},
     {"mirrorPercent", has_mirror_percentage, "mirrorPercentage takes precedence", REMOVE_ONE},
     {"fault.delay.percent", has_delay_percentage, "percentage takes precedence", REMOVE_ONE},

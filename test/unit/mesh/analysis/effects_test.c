@@ -112,6 +112,7 @@ static const struct row {
     {"retryRemoteLocalities", RETRY("http", "attempts: 1, retryRemoteLocalities: true"), RETRY("http", "attempts: 2, retryRemoteLocalities: true")},
     {"retryOn", RETRY("http", "attempts: 1, retryOn: retriable-status-codes"), RETRY("http", "attempts: 1, retryOn: 'retriable-status-codes,503'")},
     {"retryOn", RETRY("grpc", "attempts: 1, retryOn: 5xx"), RETRY("grpc", "attempts: 1, retryOn: '5xx,unavailable'")},
+    {"retryOn", RETRY("grpc", "attempts: 1, retryOn: gateway-error"), RETRY("grpc", "attempts: 1, retryOn: 5xx, perTryTimeout: 1s")},
     {"mirrorPercentage", HTTP("http", "mirrorPercentage: {value: 1}"), HTTP("http", MIRROR ", mirrorPercentage: {value: 1}")},
     {"mirrorPercent", HTTP("http", MIRROR ", mirrorPercent: 1, mirrorPercentage: {value: 1}"), HTTP("http", MIRROR ", mirrorPercent: 1")},
     {"percent", HTTP("http", "fault: {delay: {fixedDelay: 1s, percent: 1, percentage: {value: 1}}}"), HTTP("http", "fault: {delay: {fixedDelay: 1s, percent: 1}}")},
