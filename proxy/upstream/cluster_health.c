@@ -21,9 +21,16 @@ static bool has_lasting_fault(const struct adaptive_record *r, int64_t now_ms)
            now_ms - RELAXED_GET(r->resting_since_ms) < RECENT_MS;
 }
 
+static bool may_use_unhealthy(const struct snapshot *s, struct str cluster)
+{
+    const struct cluster *c = s ? snapshot_cluster(s, cluster) : NULL;
+
+    return c && c->outlier.min_health_percent > 0;
+}
+
 /* `key`: "cluster\naddress". */
-static void add_block(struct cluster_health_search *s, struct str key,
-                      const struct endpoint_block *b)
+static void add_block(struct cluster_health_search *s, const struct snapshot *snapshot,
+                      struct str key, const struct endpoint_block *b)
 {
     bool is_out = outlier_is_out(b, s->now_ms);
     bool is_lost = RELAXED_GET(b->reach.state) == REACH_LOST;
@@ -33,10 +40,11 @@ static void add_block(struct cluster_health_search *s, struct str key,
     struct cluster_health *h;
     struct str name;
 
-    if (!is_out && !is_lost && !is_avoided && failed_connects == 0)
-        return;
     /* no view has the endpoint any more */
     if (atomic_load_explicit(&b->refs, memory_order_relaxed) < 2 || !str_cut(&key, '\n', &name))
+        return;
+    if (!is_out && !is_lost && !is_avoided && failed_connects == 0 &&
+        !may_use_unhealthy(snapshot, name))
         return;
     h = map_get(&s->found, name);
     if (!h) {
@@ -54,6 +62,8 @@ static void count_endpoints(struct cluster_table *t, struct cluster_health *h)
     struct endpoint_set *set = cluster_endpoints_now(t, h->cluster);
 
     h->endpoints = set ? set->count : 1;
+    for (size_t i = 0; set && i < set->count; i++)
+        h->unhealthy += set->endpoints[i].is_unhealthy;
     part_unref(set);
 }
 
@@ -67,7 +77,7 @@ void cluster_health(struct cluster_table *t, const struct snapshot *s, int64_t n
     map_init(&search.found);
     (void)pthread_mutex_lock(&t->lock);
     for (size_t i = 0; (e = map_each(&t->blocks, &i));)
-        add_block(&search, e->key, e->value);
+        add_block(&search, s, e->key, e->value);
     (void)pthread_mutex_unlock(&t->lock);
     for (size_t i = 0; s && (e = map_each(&search.found, &i));) {
         struct cluster_health *h = e->value;

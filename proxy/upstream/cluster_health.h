@@ -1,4 +1,4 @@
-/* Lists the clusters with ejected or unreachable endpoints, for the status of a host.
+/* Lists the clusters whose endpoints may need attention, for the status of a host.
  *
  * Threads:   any; the control thread calls it.
  */
@@ -17,6 +17,7 @@ struct cluster_health {
     /* endpoints whose last connect failed; unknown for CLUSTER_LOCAL */
     size_t unreachable;
     size_t avoided;           /* by the adaptive balancer, for a while and in recent calls */
+    size_t unhealthy;         /* in use, because of minHealthPercent */
     uint64_t failed_connects; /* in total */
 };
 

@@ -2,6 +2,7 @@
 
 #include "mesh/format/json_writer.h"
 #include "mesh/snapshot/member_table.h"
+#include "proxy/upstream/cluster_health.h"
 
 #define IGNORED __attribute__((unused))
 
@@ -206,9 +207,29 @@ static const struct {
      count_retries_refused, false},
 };
 
+struct avoided_page {
+    struct buf *out;
+    bool is_named;
+};
+
+static void print_avoided(void *arg, const struct cluster_health *h)
+{
+    struct avoided_page *page = arg;
+
+    if (h->avoided + h->unreachable == 0)
+        return;
+    if (!page->is_named)
+        buf_adds(page->out, "# HELP weft_endpoints_avoided Endpoints that callers avoid.\n"
+                            "# TYPE weft_endpoints_avoided gauge\n");
+    page->is_named = true;
+    buf_printf(page->out, "weft_endpoints_avoided{cluster_name=\"%.*s\"} %zu\n",
+               STR_ARG(h->cluster->name), h->avoided + h->unreachable);
+}
+
 void cluster_metrics(struct cluster_table *t, const struct snapshot *s, int64_t now_ms,
                      struct buf *out)
 {
+    cluster_health(t, s, now_ms, print_avoided, &(struct avoided_page){.out = out});
     for (size_t f = 0; s && f < COUNT(families); f++) {
         bool named = false;
 

@@ -158,13 +158,25 @@ def test_a_dial_that_the_caller_gives_up_early_teaches_the_agent(m):
     m.wait_apps(m["shop"], WEB, *NAMES)
 
 
-@pytest.mark.parametrize("method", ["GET", "POST"])
-def test_a_request_on_a_kept_connection_to_a_dead_host_is_repeated_only_if_that_is_safe(m, method):
+@pytest.mark.parametrize(
+    "method, retries, served",
+    [
+        ("GET", None, 40),
+        ("POST", None, 39),
+        ("PUT", None, 39),
+        ("GET", {"attempts": 0}, 39),
+        ("GET", {"attempts": 2, "retryOn": "connect-failure"}, 39),
+    ],
+)
+def test_a_request_on_a_kept_connection_to_a_dead_host_is_repeated_only_if_that_is_safe(m, method, retries, served):
     shop = m["shop"]
+    if retries:
+        route = {"route": [{"destination": {"host": "web"}}], "retries": retries}
+        m.apply(rule("VirtualService", {"hosts": ["web"], "http": [route]}))
     m.wait_apps(shop, WEB, *NAMES)
     with m.link.outage():
         statuses = [shop.http(WEB, method=method, timeout=2).status for _ in range(40)]
-        assert statuses.count(200) == (40 if method == "GET" else 39)
+        assert statuses.count(200) == served
         assert avoided(m, "web")["one"] == "unreachable"
     m.wait_apps(shop, WEB, *NAMES)
 
@@ -177,6 +189,7 @@ def test_a_filtered_port_does_not_take_the_other_services_of_its_host_out(m):
         assert {greeting(m) for _ in range(40)} == {"two", "three"}
         m.wait_apps(m["shop"], WEB, *NAMES)
         assert avoided(m, "mail")["one"] == "unreachable"
+        assert m["shop"].metric("weft_endpoints_avoided") == 1
     finally:
         m["one"].run("nft", "delete", "table", "inet", "t")
     wait_greetings(m, *NAMES)

@@ -65,6 +65,15 @@ def test_retries_do_not_multiply_along_a_chain(mesh):
     wait_until("weft explain names the budget", explains)
 
 
+def test_a_try_goes_on_if_the_budget_allows_no_retry(mesh):
+    mesh.apply((ROOT / "docs/examples/ratings-retries.yaml").read_text().replace("ratings", "last"))
+    first, url = mesh["first"], "http://last:8080/"
+    first.many(url + "status/503", 10)  # uses up the budget
+    # At most a few of these get a retry, which is slow too.
+    answers = first.many(url + "delay/2.5", 8, threads=8)
+    assert sum(a.status == 200 for a in answers) >= 4, answers
+
+
 def test_a_rule_that_ejects_nobody_gets_a_warning(mesh):
     applied = mesh.apply(RULE % "consecutive5xxErrors: 5")
     for said in (applied, mesh.control.weft("analyze")):
@@ -80,6 +89,8 @@ def test_unhealthy_instances_serve_if_the_rule_asks_for_it(mesh):
     mesh.wait_service(shop, url, good=lambda a: a.status == 503)
     mesh.apply(RULE % "maxEjectionPercent: 50, minHealthPercent: 30")
     assert shop.http(url).status == 200
+    assert "are used although they are unhealthy" in shop.weft("status").stdout
+    assert "used because of minHealthPercent" in mesh.control.weft("explain", "shop", "last").stdout
     assert last.weft("drain", "last", "--deadline", "1s").returncode == 0
     mesh.wait_service(shop, url, good=lambda a: a.status == 503)
     assert last.weft("undrain", "last").returncode == 0

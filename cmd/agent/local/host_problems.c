@@ -190,6 +190,11 @@ static void check_cluster(void *arg, const struct cluster_health *h)
                       "%zu of %zu endpoints of %.*s are used last or not at all, for calls to them "
                       "failed: weft tap --failed --service %.*s shows why",
                       bad, h->endpoints, STR_ARG(service), STR_ARG(service));
+    if (h->unhealthy > 0)
+        problems_note(p,
+                      "%zu of %zu endpoints of %.*s are used although they are unhealthy, because "
+                      "fewer than minHealthPercent are healthy",
+                      h->unhealthy, h->endpoints, STR_ARG(service));
     if (h->avoided > 0)
         problems_note(p,
                       "%zu of %zu endpoints of %.*s are avoided, because they fail or are slow: "

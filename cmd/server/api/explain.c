@@ -667,12 +667,14 @@ static void explain_endpoint(struct explanation *e, const struct cluster *c,
     else
         explain_add_step(&one, "policy", STR("none: it is outside of the mesh"));
     e->is_refused = e->is_refused || one.is_refused;
-    add_to_group(e, g,
-                 arena_printf(e->a, "%.*s%s%s%s%s%s", STR_ARG(at->host), at->host.n ? " " : "",
-                              at->socket.n ? at->socket.p : addr_format(&at->addr, text),
-                              at->is_last_resort ? " (away)" : "", through ? " through " : "",
-                              through ? addr_format(through, gateway) : ""),
-                 one.first);
+    add_to_group(
+        e, g,
+        arena_printf(e->a, "%.*s%s%s%s%s%s%s", STR_ARG(at->host), at->host.n ? " " : "",
+                     at->socket.n ? at->socket.p : addr_format(&at->addr, text),
+                     at->is_last_resort ? " (away)" : "",
+                     at->is_unhealthy ? " (unhealthy; used because of minHealthPercent)" : "",
+                     through ? " through " : "", through ? addr_format(through, gateway) : ""),
+        one.first);
 }
 
 /* Evaluate the workloads of the network behind a gateway. */
