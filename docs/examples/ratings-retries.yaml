@@ -11,6 +11,6 @@ spec:
     - uri: {prefix: /shop.Ratings/Get}   # gRPC methods that only read
     route: [{destination: {host: ratings}}]
     timeout: 10s
-    retries: {attempts: 2, perTryTimeout: 2s, retryOn: "5xx,unavailable"}
+    retries: {attempts: 2, perTryTimeout: 2s, retryOn: "5xx,unavailable,internal"}
   - route: [{destination: {host: ratings}}]
     timeout: 10s
