@@ -102,6 +102,11 @@ static void on_event(struct agent *a, enum agent_event event)
     case AGENT_NEIGHBOURS_CHANGED:
         link_send_neighbours(a->parts.link);
         break;
+    case AGENT_NAMESPACE_CHANGED:
+        agent_name_callers(a);
+        certs_request_missing(a->parts.certs);
+        agent_compile_again(a);
+        break;
     case AGENT_CERTS_CHANGED:
         link_report_soon(a->parts.link);
         break;

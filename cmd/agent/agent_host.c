@@ -259,7 +259,9 @@ void agent_name_callers(struct agent *a)
     for (int i = 0; i < n; i++)
         name[i] = (char)(name[i] >= 'A' && name[i] <= 'Z' ? name[i] + 32 : name[i]);
     buf_init(&b, 4096);
+    a->state.self.ns = str_from(a->state.member.ns);
     identity_service(&b, str_from(a->state.member.trust_domain), a->state.self.ns, str_from(name));
+    mem_free(a->identity);
     a->identity = str_dup(buf_str(&b));
     a->state.self.identity = str_from(a->identity);
     buf_done(&b);

@@ -107,7 +107,7 @@ int agent_read_services(struct agent *a, struct err *err);
 int agent_init_self(struct agent *a, struct err *err);
 /* Update the addresses that other hosts can dial. Returns true if they have changed. */
 bool agent_find_addresses(struct agent *a);
-/* Set the identity of callers that belong to no service. */
+/* Set the namespace and identity of callers that belong to no service. */
 void agent_name_callers(struct agent *a);
 /* Watch for the end of a plan under way. Each call into capture may change its descriptor. */
 void agent_watch_capture(struct agent *a);

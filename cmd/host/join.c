@@ -203,6 +203,7 @@ static int keep(struct join *j, const struct node *root, struct str servers, str
 {
     struct agent_member m = {.host_id = str_dup(node_text(root, "hostId")),
                              .name = str_dup(node_text(root, "name")),
+                             .ns = str_dup(agent_member_namespace(root)),
                              .address = str_dup(node_text(root, "address")),
                              .trust_domain = str_dup(node_text(root, "trustDomain")),
                              .domain = str_dup(node_text(root, "domain")),

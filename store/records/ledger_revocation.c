@@ -50,7 +50,7 @@ static struct str name_for(const struct ledger_loss *loss, const struct ledger_c
     struct err ignored;
 
     if (identity_parse(c->identity, &id, &ignored) || id.kind != IDENTITY_SERVICE ||
-        str_starts(id.account, STR("host-")))
+        (!loss->keeps && str_starts(id.account, STR("host-"))))
         return loss->keeps ? STR_NONE : loss->host->name;
     if (loss->keeps && loss->keeps(loss, id.ns, id.account))
         return STR_NONE;

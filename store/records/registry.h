@@ -51,6 +51,7 @@ struct registry_host {
     struct str address;
     enum registry_state state;
     bool unrestricted; /* may claim names and accounts that nobody has, besides its grants */
+    bool is_of_team;   /* it has or had the grant of a whole namespace */
     struct registry_grant *grants;
     size_t grant_count;
     struct registry_label *labels;
@@ -166,7 +167,13 @@ int registry_judge(struct registry *r, struct str host, const struct registry_wo
 int registry_may(const struct registry *r, struct str host, struct str ns, struct str service,
                  struct str account, struct err *err);
 
-/* May the host have this identity, for whichever service? */
+/* Return the namespace of the host's callers that belong to no service. That is "default", unless
+ * the host was granted a whole namespace and may offer nothing in "default". With several such
+ * grants, or after the last has been revoked, it is REGISTRY_NO_NAMESPACE. */
+#define REGISTRY_NO_NAMESPACE "weft-unassigned"
+struct str registry_host_namespace(const struct registry_host *h);
+
+/* May the host have this identity, for whichever service or for itself? */
 bool registry_may_be(const struct registry *r, const struct registry_host *h, struct str ns,
                      struct str account);
 

@@ -104,6 +104,24 @@ size_t registry_join_grants(struct registry_grant *out, size_t n, const struct r
     return n;
 }
 
+static bool keeps_identity(const struct ledger_loss *loss, struct str ns, struct str account)
+{
+    return registry_may_be(loss->arg, loss->host, ns, account);
+}
+
+/* Revoke the certificates that `h` may no longer have. Only an active host has valid ones. */
+static int revoke_certificates(struct registry *r, const struct registry_host *h, bool is_removed,
+                               struct store_txn *t, const struct ledger_audit *audit,
+                               struct err *err)
+{
+    const struct ledger_loss loss = {.host = h,
+                                     .keeps = is_removed ? NULL : keeps_identity,
+                                     .arg = r,
+                                     .now_ms = audit ? audit->now_ms : clock_wall_ms()};
+
+    return h->state == REGISTRY_ACTIVE ? ledger_revoke(r->store, t, &loss, err) : 0;
+}
+
 int registry_host_grant(struct registry *r, struct str id, const struct registry_grant *grants,
                         size_t count, const struct ledger_audit *audit, struct err *err)
 {
@@ -127,7 +145,11 @@ int registry_host_grant(struct registry *r, struct str id, const struct registry
         else
             h.grant_count = registry_join_grants(h.grants, h.grant_count, &grants[i], 1);
     }
-    rc = put_host(r, old, &h, &t, audit, err);
+    rc = str_eq(registry_host_namespace(&h), registry_host_namespace(&old->seen))
+             ? 0
+             : revoke_certificates(r, &h, false, &t, audit, err);
+    if (rc == 0)
+        rc = put_host(r, old, &h, &t, audit, err);
     store_txn_done(&t);
     return rc;
 }
@@ -160,24 +182,6 @@ static int remove_grant(struct registry_host *h, const struct registry_grant *g,
         return not_granted(h, g, err);
     h->grant_count = n;
     return 0;
-}
-
-static bool keeps_identity(const struct ledger_loss *loss, struct str ns, struct str account)
-{
-    return registry_may_be(loss->arg, loss->host, ns, account);
-}
-
-/* Revoke the certificates that `h` may no longer have. Only an active host has valid ones. */
-static int revoke_certificates(struct registry *r, const struct registry_host *h, bool is_removed,
-                               struct store_txn *t, const struct ledger_audit *audit,
-                               struct err *err)
-{
-    const struct ledger_loss loss = {.host = h,
-                                     .keeps = is_removed ? NULL : keeps_identity,
-                                     .arg = r,
-                                     .now_ms = audit ? audit->now_ms : clock_wall_ms()};
-
-    return h->state == REGISTRY_ACTIVE ? ledger_revoke(r->store, t, &loss, err) : 0;
 }
 
 int registry_host_revoke(struct registry *r, struct str id, const struct registry_grant *grants,
@@ -384,11 +388,33 @@ int registry_claimed(const struct registry *r, const struct registry_host *h, st
     return rc;
 }
 
+struct str registry_host_namespace(const struct registry_host *h)
+{
+    struct str ns = STR_NONE;
+    bool has_several = false;
+
+    for (size_t i = 0; i < h->grant_count; i++) {
+        const struct registry_grant *g = &h->grants[i];
+
+        if (grant_field(g->ns, STR("default")))
+            return STR("default");
+        if (!str_eq(g->service, STR("*")))
+            continue;
+        has_several |= ns.n > 0 && !str_eq(ns, g->ns);
+        ns = g->ns;
+    }
+    if (h->unrestricted || (ns.n == 0 && !h->is_of_team))
+        return STR("default");
+    return ns.n == 0 || has_several ? STR(REGISTRY_NO_NAMESPACE) : ns;
+}
+
 bool registry_may_be(const struct registry *r, const struct registry_host *h, struct str ns,
                      struct str account)
 {
     struct err ignored;
 
+    if (str_starts(account, STR("host-")))
+        return str_eq(ns, registry_host_namespace(h));
     for (size_t i = 0; i < h->grant_count; i++) {
         if (registry_grant_has_identity(&h->grants[i], ns, account))
             return true;

@@ -364,3 +364,29 @@ def test_a_token_for_a_namespace_admits_only_its_services(mesh):
     host.join(token, start=False).start_agent(ready=False)
     wait_until("the other is refused", lambda: "may not offer bank/theirs" in host.agent.text())
     wait_until("its own is offered", lambda: mesh.api("GET", "/v1/hosts/team")[1]["services"] == ["shop/mine"])
+
+
+def test_a_host_of_a_team_calls_in_the_namespace_of_the_team(mesh):
+    def caller():
+        reply = host.http(f"http://{WEB}:8080/")
+        return reply.status == 200 and reply.json()["headers"]["x-forwarded-client-cert"].split("URI=")[1].split("/")[4]
+
+    def change(verb, grant):
+        done = mesh.control.weft("host", verb, "two", grant)
+        assert done.returncode == 0, done
+
+    private = vs([WEB], "default", {"headers": {"request": {"set": {"x-key": "of-default"}}}}, **PRIVATE)
+    mesh.apply(json.dumps(private))
+    host = mesh.host("two").service("one", 8080, namespace="shop").service("two", 8081, namespace="shop")
+    host.join(mesh.control.weft("token", "create", "--namespace", "shop").stdout.strip())
+    mesh.wait_service(host, "http://web:8080/")
+    assert caller() == "shop"
+    assert "of-default" not in host.page("/config_dump")[1]
+    for verb, grant, ns in (
+        ("grant", "default/extra", "default"),
+        ("revoke", "default/extra", "shop"),
+        ("revoke", "shop/*", "weft-unassigned"),
+    ):
+        change(verb, grant)
+        wait_until(f"it calls in {ns}", lambda: caller() == ns)  # noqa: B023
+        assert ("of-default" in host.page("/config_dump")[1]) == (ns == "default")

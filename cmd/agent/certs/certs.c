@@ -229,12 +229,12 @@ static struct svid *find(const struct certs *c, struct str identity)
     return NULL;
 }
 
-/* Does a local service need it? The host's own and that of callers always stay. */
+/* Do local callers or services need it? The host's own always stays. */
 static bool is_wanted(const struct certs *c, const struct svid *v)
 {
     const struct self *self = &c->agent->self;
 
-    if (strcmp(v->kind, "service") != 0)
+    if (v == c->list || str_eq(self->identity, str_from(v->identity)))
         return true;
     for (size_t i = 0; i < self->service_count; i++) {
         const struct local_service *s = &self->services[i];
@@ -258,6 +258,26 @@ static void drop_services(struct certs *c)
             svid_free(v);
         }
     }
+}
+
+/* Each namespace has a key of its own, because a revocation names the key. */
+static int add_callers(struct certs *c, struct err *err)
+{
+    struct str identity = c->agent->self.identity;
+    char file[128] = "callers";
+    struct identity id;
+    struct svid *v;
+
+    if (find(c, identity))
+        return 0;
+    if (identity_parse(identity, &id, err))
+        return -1;
+    if (!str_eq(id.ns, STR("default")))
+        (void)snprintf(file, sizeof(file), "callers-%.*s", STR_ARG(id.ns));
+    v = add(c, "default", id.ns, STR_NONE, id.account, str_from(file), err);
+    if (v && v->creds)
+        proxy_set_creds(c->agent->proxy, identity, v->creds);
+    return v ? 0 : -1;
 }
 
 /* Identities of the local services that have no row yet. */
@@ -543,7 +563,11 @@ static void run(struct task *t, unsigned notes)
 
 void certs_request_missing(struct certs *c)
 {
+    struct err err;
+
     drop_services(c);
+    if (add_callers(c, &err))
+        log_error("no key for callers that belong to no service: %s", err.text);
     add_services(c);
     timer_in(&c->timer, 1);
 }
@@ -604,8 +628,7 @@ void certs_json(const struct certs *c, struct json_writer *w)
 struct certs *certs_new(struct agent_state *a, struct err *err)
 {
     struct certs *c = mem_zalloc(sizeof(*c));
-    struct svid *host, *callers;
-    struct identity id;
+    struct svid *host;
 
     c->agent = a;
     task_init(&c->task, a->loop, run);
@@ -617,17 +640,10 @@ struct certs *certs_new(struct agent_state *a, struct err *err)
         certs_free(c);
         return NULL;
     }
-    if (identity_parse(a->self.identity, &id, err)) {
+    if (add_callers(c, err)) {
         certs_free(c);
         return NULL;
     }
-    callers = add(c, "default", id.ns, STR_NONE, id.account, STR("callers"), err);
-    if (!callers) {
-        certs_free(c);
-        return NULL;
-    }
-    if (callers->creds)
-        proxy_set_creds(a->proxy, a->self.identity, callers->creds);
     add_services(c);
     schedule(c, false);
     return c;

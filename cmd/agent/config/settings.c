@@ -17,6 +17,7 @@
 #include "mesh/gossip/gossip.h"
 #include "mesh/kinds/common.h"
 #include "mesh/os/file.h"
+#include "mesh/schema/identity.h"
 #include "mesh/schema/locality.h"
 
 #define FILE_BYTES (1u << 20)
@@ -260,6 +261,13 @@ void agent_settings_done(struct agent_settings *s)
 
 /* ---- who this host is ---- */
 
+struct str agent_member_namespace(const struct node *object)
+{
+    struct str ns = node_text(object, "namespace");
+
+    return identity_label_ok(ns) ? ns : STR("default");
+}
+
 int agent_member_read(const char *state_dir, struct agent_member *out, struct err *err)
 {
     struct buf text;
@@ -285,6 +293,7 @@ int agent_member_read(const char *state_dir, struct agent_member *out, struct er
     }
     out->host_id = str_dup(node_text(root, "hostId"));
     out->name = str_dup(node_text(root, "name"));
+    out->ns = str_dup(agent_member_namespace(root));
     out->address = str_dup(node_text(root, "address"));
     out->trust_domain = str_dup(node_text(root, "trustDomain"));
     out->domain = str_dup(node_text(root, "domain"));
@@ -313,6 +322,7 @@ int agent_member_write(const char *state_dir, const struct agent_member *m, stru
     } members[] = {
         {"hostId",        m->host_id       },
         {"name",          m->name          },
+        {"namespace",     m->ns            },
         {"address",       m->address       },
         {"trustDomain",   m->trust_domain  },
         {"domain",        m->domain        },
@@ -360,6 +370,7 @@ void agent_member_done(struct agent_member *m)
 {
     mem_free(m->host_id);
     mem_free(m->name);
+    mem_free(m->ns);
     mem_free(m->address);
     mem_free(m->trust_domain);
     mem_free(m->domain);

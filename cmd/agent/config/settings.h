@@ -16,6 +16,7 @@
 /* The identity of this host: agent.json in the state folder, written by `weft join`. */
 struct agent_member {
     char *host_id, *name, *address, *trust_domain, *domain, *root_namespace;
+    char *ns;                         /* of callers that belong to no service */
     char *servers[AGENT_SERVERS_MAX]; /* HOST:PORT */
     size_t server_count;
 };
@@ -70,6 +71,8 @@ bool agent_has_port(const struct agent_settings *s, uint16_t port);
 bool agent_has_page_host(const struct agent_settings *s, struct str host);
 
 int agent_member_read(const char *state_dir, struct agent_member *out, struct err *err);
+/* Return the member "namespace" of agent.json or of a message. Before 0.4.0 there was none. */
+struct str agent_member_namespace(const struct node *object);
 int agent_member_write(const char *state_dir, const struct agent_member *m, struct err *err);
 void agent_member_done(struct agent_member *m);
 /* Return true if agent.json has another membership than `m`, apart from the name. */

@@ -31,6 +31,22 @@ static void take_name(struct link *l, struct str name)
     agent_notify(a, AGENT_INPUTS_CHANGED);
 }
 
+static void take_namespace(struct link *l, struct str ns)
+{
+    struct agent_state *a = l->agent;
+    char *former = a->member.ns;
+    struct err err;
+
+    if (str_eq(ns, str_from(former)))
+        return;
+    log_info("this host calls in another namespace was=%s now=%.*s", former, STR_ARG(ns));
+    a->member.ns = str_dup(ns);
+    if (agent_member_write(a->settings.state_dir, &a->member, &err))
+        log_warn("the new namespace is not kept, the server will say it again: %s", err.text);
+    agent_notify(a, AGENT_NAMESPACE_CHANGED);
+    mem_free(former);
+}
+
 /* The server asks what this host has seen of the traffic. */
 static void answer_requests(struct link *l, const struct node *msg)
 {
@@ -152,6 +168,7 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
         break;
     case MESSAGE_NAME:
         take_name(l, node_text(msg, "name"));
+        take_namespace(l, agent_member_namespace(msg));
         break;
     case MESSAGE_CHANGES:
         commit_on_changes(l, msg);

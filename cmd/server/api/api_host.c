@@ -119,6 +119,7 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
         json_strf(w, NULL, "%.*s/%.*s", STR_ARG(h->grants[i].ns), STR_ARG(h->grants[i].service));
     json_end(w);
     json_bool(w, "unrestricted", h->unrestricted);
+    json_str(w, "namespace", registry_host_namespace(h));
     label_grants_write(s, h, w);
 }
 

@@ -12,6 +12,7 @@
 #include "pki/token.h"
 #include "store/records/ledger.h"
 #include "store/records/operator_rows.h"
+#include "store/records/registry.h"
 
 #define DAY_MS         (24ll * 3600 * 1000)
 #define TTL_MS_DEFAULT (30 * DAY_MS)
@@ -78,6 +79,10 @@ static int check_namespaces(const struct server_state *s, struct str list, struc
             return err_set(err, ERR_INVALID,
                            "the services of a namespace \"mesh\" would have the names NAME.mesh of "
                            "all others; choose another");
+        if (str_eq(ns, STR(REGISTRY_NO_NAMESPACE)))
+            return err_set(err, ERR_INVALID,
+                           "hosts of any team can be in the namespace " REGISTRY_NO_NAMESPACE
+                           "; choose another");
         if (count > NAMESPACES_MAX)
             return err_set(err, ERR_LIMIT, "more than %u namespaces", NAMESPACES_MAX);
     }

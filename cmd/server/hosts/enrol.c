@@ -118,6 +118,7 @@ static void write_host(const struct server_state *s, const struct registry_host 
     json_object(&w, NULL);
     json_str(&w, "hostId", h->id);
     json_str(&w, "name", h->name);
+    json_str(&w, "namespace", registry_host_namespace(h));
     json_str(&w, "address", h->address);
     json_cstr(&w, "trustDomain", s->settings.trust_domain);
     json_cstr(&w, "domain", s->settings.domain);
@@ -400,6 +401,26 @@ void enrol_add_host(struct server_state *s, struct serve_request *r)
 
 /* ---- further certificates of a member ---- */
 
+/* Callers that belong to no service are host-ID, in the host's namespace. */
+static int callers_identity(const struct server_state *s, struct str host_id, struct str ns,
+                            struct buf *uri, struct err *err)
+{
+    const struct registry_host *h = registry_host(s->registry, host_id);
+    struct str own = h ? registry_host_namespace(h) : STR("default");
+    struct arena a;
+
+    if (!str_eq(ns, own))
+        return err_set(err, ERR_DENIED,
+                       "this host calls in the namespace %.*s, not in %.*s; an agent before 0.4.0 "
+                       "needs an upgrade for that",
+                       STR_ARG(own), STR_ARG(ns));
+    arena_init(&a);
+    identity_service(uri, str_from(s->settings.trust_domain), ns,
+                     arena_lower(&a, arena_printf(&a, "host-%.*s", STR_ARG(host_id))));
+    arena_done(&a);
+    return 0;
+}
+
 /* The identity asked for, if this host may have it. */
 static int identity_for(struct server_state *s, const struct node *want, struct str host_id,
                         struct buf *uri, struct err *err)
@@ -414,16 +435,8 @@ static int identity_for(struct server_state *s, const struct node *want, struct 
     }
     if (!identity_label_ok(ns))
         return err_set(err, ERR_INVALID, "namespace \"%.*s\" is not a label", STR_ARG(ns));
-    if (str_eq(kind, STR("default"))) { /* callers that belong to no service: host-ID, which nobody
-                                           else can ask for */
-        char name[64];
-        int n = snprintf(name, sizeof(name), "host-%.*s", STR_ARG(host_id));
-
-        for (int i = 0; i < n; i++)
-            name[i] = (char)(name[i] >= 'A' && name[i] <= 'Z' ? name[i] + 32 : name[i]);
-        identity_service(uri, td, ns, str_from(name));
-        return 0;
-    }
+    if (str_eq(kind, STR("default")))
+        return callers_identity(s, host_id, ns, uri, err);
     if (!str_eq(kind, STR("service")))
         return err_set(err, ERR_INVALID, "kind \"%.*s\" is not host, default or service",
                        STR_ARG(kind));

@@ -7,8 +7,6 @@
 #include "mesh/schema/identity.h"
 #include "store/records/registry.h"
 
-#define NAMESPACE "default" /* of calls that belong to no service */
-
 static struct str print_identity(struct arena *a, struct str trust_domain, struct str ns,
                                  struct str account)
 {
@@ -38,7 +36,7 @@ void host_view_self(const struct server_state *s, const struct registry_host *h,
                     struct arena *a, struct self *out)
 {
     *out = (struct self){
-        .host_id = arena_str(a, h->id), .host = arena_str(a, h->name), .ns = STR(NAMESPACE)};
+        .host_id = arena_str(a, h->id), .host = arena_str(a, h->name), .ns = arena_str(a, registry_host_namespace(h))};
     out->identity = print_identity(a, str_from(s->settings.trust_domain), out->ns,
                                    arena_lower(a, arena_printf(a, "host-%.*s", STR_ARG(h->id))));
     if (!addr_parse_ip(h->address, &out->address))
@@ -77,7 +75,7 @@ static void fill_self(struct server_state *s, const struct registry_host *h, str
 int host_view_make(struct server_state *s, const struct catalog *all, const struct registry_host *h,
                    struct str network, struct str service, struct host_view *out, struct err *err)
 {
-    struct viewer viewer = {.ns = STR(NAMESPACE)};
+    struct viewer viewer = {.ns = registry_host_namespace(h)};
     struct map subscriptions;
     struct findings f;
 

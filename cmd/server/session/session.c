@@ -72,6 +72,7 @@ static void reaped(struct reap *r)
     registration_done(&x->registration);
     mem_free(x->host_id);
     mem_free(x->host_name);
+    mem_free(x->ns);
     mem_free(x->version);
     mem_free(x->network);
     mem_free(x->nack);
@@ -284,6 +285,7 @@ void session_admit(struct server_state *s, struct serve_request *r, struct str h
     x->server = s;
     x->host_id = str_dup(host_id);
     x->host_name = str_dup(h->name);
+    x->ns = str_dup(registry_host_namespace(h));
     x->version = str_dup(STR("?"));
     x->network = str_dup(STR_NONE);
     x->connected_ms = x->seen_ms = loop_wall_ms(s->loop);

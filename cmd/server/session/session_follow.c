@@ -55,12 +55,17 @@ static void recheck(struct server_state *s, struct str host_id)
         task_wake(&x->task, SESSION_RECHECK);
 }
 
-static void rename_session(struct session *x, struct str name)
+static void rename_session(struct session *x, const struct registry_host *h)
 {
-    if (!x || str_eq(str_from(x->host_name), name))
+    struct str ns = registry_host_namespace(h);
+
+    if (!x || (str_eq(str_from(x->host_name), h->name) && str_eq(str_from(x->ns), ns)))
         return;
     mem_free(x->host_name);
-    x->host_name = str_dup(name);
+    mem_free(x->ns);
+    x->host_name = str_dup(h->name);
+    x->ns = str_dup(ns);
+    x->is_checked = false; /* its view may have changed */
     if (x->said_hello)
         session_send_name(x);
 }
@@ -74,7 +79,7 @@ static void follow_host(struct server_state *s, struct str id)
     } else if (h->state == REGISTRY_EJECTED) {
         session_eject(s, id, "ejected by an operator");
     } else if (h->state == REGISTRY_ACTIVE) {
-        rename_session(session_of(s, id), h->name);
+        rename_session(session_of(s, id), h);
         recheck(s, id);
         if (store_is_writer(s->store))
             registration_recheck(s, id);

@@ -41,6 +41,7 @@ void session_send_name(struct session *x)
     buf_init(&b, 1024);
     w = message_begin(&b, MESSAGE_NAME);
     json_cstr(&w, "name", x->host_name);
+    json_cstr(&w, "namespace", x->ns);
     json_end(&w);
     session_send(x, &b);
 }

@@ -31,7 +31,7 @@
 struct viewer session_viewer(const struct session *x)
 {
     const struct registry_host *h = registry_host(x->server->registry, str_from(x->host_id));
-    struct viewer v = {.ns = STR("default"),
+    struct viewer v = {.ns = str_from(x->ns),
                        .network = str_from(x->network),
                        .services = x->registration.services,
                        .service_count = x->registration.service_count,
