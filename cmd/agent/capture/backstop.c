@@ -1,6 +1,7 @@
 #include "cmd/agent/capture/backstop.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <linux/netfilter/nfnetlink.h>
 #include <poll.h>
 #include <stdio.h>
@@ -8,6 +9,7 @@
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "cmd/agent/capture/nft.h"
@@ -20,6 +22,7 @@
 
 #define NAME_BYTES    32
 #define FOLDER_MS     5000 /* between two looks of the holder at the state folder */
+#define ABANDONED_S   4
 #define RELEASE_TRIES 100
 #define RELEASE_MS    50 /* for each */
 
@@ -29,6 +32,7 @@ static const char *const names[] = {"weft-backstop-0", "weft-backstop-1", "weft-
 
 struct backstop {
     const char *state_dir;
+    int lock;         /* on the state folder; -1: none */
     int fd;           /* -1: not opened yet */
     const char *name; /* of our table; NULL: there is none */
     bool is_owned;
@@ -98,8 +102,39 @@ static void await_event(int events, int timeout_ms)
         continue;
 }
 
+/* In doubt it counts as locked. */
+static bool is_locked(const char *state_dir)
+{
+    struct flock probe = {.l_type = F_WRLCK};
+    int fd = open(state_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    bool is = fd < 0 || fcntl(fd, F_OFD_GETLK, &probe) < 0 || probe.l_type != F_UNLCK;
+
+    if (fd >= 0)
+        (void)close(fd);
+    return is;
+}
+
+/* Has an agent without the lock been redirecting for a while? *since_s is 0 until one is seen. */
+static bool is_abandoned(const char *state_dir, time_t *since_s)
+{
+    struct timespec now = {0};
+
+    (void)clock_gettime(CLOCK_MONOTONIC, &now); /* it cannot fail for this clock */
+    if (is_locked(state_dir) || !capture_is_held())
+        *since_s = 0;
+    else if (*since_s == 0)
+        *since_s = now.tv_sec;
+    return *since_s && now.tv_sec - *since_s >= ABANDONED_S;
+}
+
+static bool is_unwanted(const char *state_dir, time_t *since_s)
+{
+    return (access(state_dir, F_OK) < 0 && errno == ENOENT) || is_abandoned(state_dir, since_s);
+}
+
 int backstop_hold(int argc, char **argv)
 {
+    time_t since_s = 0;
     bool has_folder;
 
     if (argc != 3)
@@ -107,7 +142,7 @@ int backstop_hold(int argc, char **argv)
     (void)prctl(PR_SET_NAME, BACKSTOP_HOLDER_NAME); /* for ps */
     has_folder = argv[1][0] == '/' && file_exists(argv[1]);
     (void)!chdir("/");
-    while (!is_dismissed(argv[2]) && !(has_folder && access(argv[1], F_OK) < 0 && errno == ENOENT))
+    while (!is_dismissed(argv[2]) && !(has_folder && is_unwanted(argv[1], &since_s)))
         await_event(STDIN_FILENO, FOLDER_MS);
     (void)remove_table(STDOUT_FILENO, argv[2], "-end");
     (void)remove_table(STDOUT_FILENO, argv[2], ""); /* its agent may still have the socket */
@@ -149,6 +184,9 @@ struct backstop *backstop_new(const char *state_dir)
 
     b->state_dir = state_dir;
     b->fd = -1;
+    b->lock = open(state_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (b->lock >= 0) /* where this fails, so does the holder's probe */
+        (void)fcntl(b->lock, F_OFD_SETLK, &(struct flock){.l_type = F_RDLCK});
     return b;
 }
 
@@ -156,6 +194,8 @@ void backstop_free(struct backstop *b)
 {
     if (b && b->fd >= 0)
         (void)close(b->fd);
+    if (b && b->lock >= 0)
+        (void)close(b->lock);
     mem_free(b);
 }
 

@@ -8,7 +8,8 @@
  *            one and outlives the agent. The next agent makes a table of its own, and then
  *            dismisses the former holder by creating an empty table with an agreed name. That takes
  *            CAP_NET_ADMIN, so no local user can do it. The holder also ends when the state folder
- *            is deleted, as when weft is purged.
+ *            is deleted, as when weft is purged, and when an agent of 0.3.0 or earlier redirects.
+ *            It knows such an agent by the missing lock on the state folder.
  * Errors:    struct err. A kernel before 5.12 has no tables with an owner: there the table has
  *            none, so it outlasts iptables-restore, but not `nft flush ruleset`.
  * Threads:   the control thread; calls block for netlink transactions.
