@@ -162,8 +162,7 @@ void agent_retire(struct agent *a, bool is_captured)
     a->parts.admin = NULL;
     xds_free(a->parts.xds);
     a->parts.xds = NULL;
-    certs_free(a->parts.certs); /* the proxy holds its own references */
-    a->parts.certs = NULL;
+    certs_retire(a->parts.certs);
     health_free(a->parts.health);
     a->parts.health = NULL;
     drains_free(a->parts.drains);

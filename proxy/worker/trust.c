@@ -3,13 +3,12 @@
 #include "pki/creds.h"
 #include "proxy/wire/tls_trust.h"
 
-/* An agent that has been replaced is not given renewed certificates. */
 static int64_t own_expiry_ms(struct worker *w, const struct tls *tls)
 {
     struct str uri = tls_mesh_identity(tls);
     const struct worker_identity *id = uri.n > 0 ? worker_identity(w, uri) : NULL;
 
-    return id && !w->retiring ? creds_not_after_ms(id->creds) : INT64_MAX;
+    return id ? creds_not_after_ms(id->creds) : INT64_MAX;
 }
 
 static bool settle(struct worker *w, struct trust *t, bool is_trusted)

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/certs/recovery.h"
@@ -34,7 +35,11 @@
 #define LOOK_MS      3600000
 #define FOLLOW_MS    5000 /* between requests for certificates of another issuer */
 #define REPORT_MS    4000 /* a failed renewal is a problem once the pause between tries is this long */
+#define STORED_MS    2000 /* between two looks of a retired agent at the files of its successor */
 #define NONE_MS      4000 /* the longest pause while a service has no certificate at all: it cannot serve */
+
+/* It exists while the server says so, for agents that have retired. */
+#define DISTRUST_FILE "distrusts-former-roots"
 
 struct svid {
     struct svid *next;
@@ -44,6 +49,7 @@ struct svid {
     struct key *key;
     struct problem *unsaved;
     struct creds *creds;   /* NULL: none yet */
+    uint64_t stored_hash;  /* of the files that a retired agent has last looked at */
     int64_t rest_until_ms; /* of the loop: not renewed before, whatever the wall clock says */
 };
 
@@ -53,7 +59,7 @@ struct certs {
     struct timer timer;
     struct svid *list; /* the host's first */
     struct fetch *fetch;
-    bool recovering;
+    bool recovering, is_retired;
     int64_t retry_ms;
     struct problem *problem;
     /* What the server wants hosts to use while it exchanges issuer or root: SHA-256 in hex; empty: it has not said. */
@@ -187,6 +193,71 @@ static int store(struct certs *c, struct svid *v, struct str chain, struct str r
     v->creds = fresh;
     v->rest_until_ms = loop_now_ms(c->agent->loop) + (is_valid(c, fresh) ? pause_ms(v) : 0);
     return 0;
+}
+
+static void distrust_path(const struct certs *c, char *out, size_t n)
+{
+    (void)snprintf(out, n, "%s/" DISTRUST_FILE, c->agent->settings.state_dir);
+}
+
+static void set_distrust(const struct certs *c, bool distrusts)
+{
+    char path[4096];
+    struct err err;
+
+    proxy_keep_former_roots(c->agent->proxy, !distrusts);
+    distrust_path(c, path, sizeof(path));
+    if (!distrusts)
+        (void)unlink(path); /* usually there is none */
+    else if (file_is_absent(path) && file_write(path, STR(""), 0644, &err))
+        log_warn("former agents of a restart keep the streams of the old root: %s", err.text);
+}
+
+/* A file that cannot be used may be one of a renewal under way, so the next look tries again. */
+static void take_stored(struct certs *c, struct svid *v, struct str roots)
+{
+    struct creds *fresh = NULL;
+    char path[4096];
+    struct buf chain;
+    struct err ignored;
+    uint64_t hash;
+
+    buf_init(&chain, FILE_BYTES);
+    file_path(c, v, "crt", path, sizeof(path));
+    hash = file_read(path, &chain, &ignored) ? v->stored_hash
+                                             : str_hash(buf_str(&chain)) ^ str_hash(roots);
+    if (hash != v->stored_hash)
+        fresh = build(v, buf_str(&chain), roots, &ignored);
+    buf_done(&chain);
+    if (!fresh)
+        return;
+    v->stored_hash = hash;
+    if (!v->creds || !str_eq(creds_fingerprint(fresh), creds_fingerprint(v->creds)) ||
+        !hash_eq(creds_trust(fresh), creds_trust(v->creds))) {
+        log_info("certificate of the successor taken identity=%s serial=%.*s", v->identity,
+                 STR_ARG(creds_serial(fresh)));
+        proxy_set_creds(c->agent->proxy, str_from(v->identity), fresh);
+    }
+    creds_unref(v->creds);
+    v->creds = fresh;
+}
+
+/* The successor writes DISTRUST_FILE before the roots, so it is read after them. */
+static void follow_successor(struct certs *c)
+{
+    char path[4096];
+    struct buf roots;
+    struct err ignored;
+
+    buf_init(&roots, FILE_BYTES);
+    distrust_path(c, path, sizeof(path));
+    if (read_roots(c, &roots, &ignored) == 0) {
+        proxy_keep_former_roots(c->agent->proxy, !file_exists(path));
+        for (struct svid *v = c->list->next; v; v = v->next)
+            take_stored(c, v, buf_str(&roots));
+    }
+    buf_done(&roots);
+    timer_in(&c->timer, STORED_MS);
 }
 
 /* ---- the list ---- */
@@ -404,7 +475,7 @@ static bool take(struct certs *c, const struct node *root)
     bool host_changed = false, good = true;
     struct err err;
 
-    proxy_keep_former_roots(c->agent->proxy, !node_is_true(root, "distrustsFormerRoots"));
+    set_distrust(c, node_is_true(root, "distrustsFormerRoots"));
     for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
         struct svid *v = find(c, node_text(n, "identity"));
 
@@ -555,8 +626,13 @@ static void ask(struct certs *c)
 
 static void run(struct task *t, unsigned notes)
 {
+    struct certs *c = CONTAINER(t, struct certs, task);
+
     (void)notes; /* the timer's alone */
-    ask(CONTAINER(t, struct certs, task));
+    if (c->is_retired)
+        follow_successor(c);
+    else
+        ask(c);
 }
 
 /* ---- face ---- */
@@ -565,11 +641,24 @@ void certs_request_missing(struct certs *c)
 {
     struct err err;
 
+    if (c->is_retired)
+        return;
     drop_services(c);
     if (add_callers(c, &err))
         log_error("no key for callers that belong to no service: %s", err.text);
     add_services(c);
     timer_in(&c->timer, 1);
+}
+
+void certs_retire(struct certs *c)
+{
+    if (!c)
+        return;
+    if (c->fetch)
+        fetch_cancel(c->fetch);
+    c->fetch = NULL;
+    c->is_retired = true;
+    timer_in(&c->timer, STORED_MS);
 }
 
 void certs_follow(struct certs *c, const struct node *msg)

@@ -21,6 +21,8 @@ struct node;
 /* Load the saved certificates. ERR_MISSING: there is no host certificate. */
 struct certs *certs_new(struct agent_state *a, struct err *err);
 void certs_free(struct certs *c);
+/* Stop renewing, and from now on use the certificates that the successor saves. NULL is fine. */
+void certs_retire(struct certs *c);
 /* Handle the message "authority": renew the certificates that have another issuer or root, and
  * report to the server when all are done. */
 void certs_follow(struct certs *c, const struct node *msg);
