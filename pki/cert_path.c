@@ -8,6 +8,7 @@
 #include "mesh/base/mem.h"
 #include "pki/der.h"
 #include "pki/name_constraints.h"
+#include "pki/crl.h"
 
 _Static_assert(CERT_PATH_MAX == MBEDTLS_X509_MAX_VERIFY_CHAIN_SIZE, "a path holds mbedTLS's");
 
@@ -105,8 +106,19 @@ static uint32_t purpose_flags(const mbedtls_x509_crt *x, bool is_leaf, enum cert
                : 0;
 }
 
+static bool has_future_list(const struct cert_trust *trust)
+{
+    const mbedtls_x509_crl *l = trust->crl;
+
+    while (l && cert_time_ms(&l->this_update) - CRL_EARLY_MS <= trust->wall_ms)
+        l = l->next;
+    return l != NULL;
+}
+
 static int check_path(struct cert_path *p, const struct cert_trust *trust, struct err *err)
 {
+    if (p->flags & MBEDTLS_X509_BADCRL_FUTURE && !has_future_list(trust))
+        p->flags &= ~(uint32_t)MBEDTLS_X509_BADCRL_FUTURE;
     for (size_t i = 0; i < p->count; i++) {
         p->flags |= cert_time_flags(p->certs[i], trust->wall_ms);
         if (trust->checks_purpose)

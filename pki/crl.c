@@ -7,6 +7,7 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/format/pem.h"
+#include "pki/cert.h"
 #include "pki/mbed.h"
 
 struct crl {
@@ -60,9 +61,57 @@ struct mbedtls_x509_crl *crl_mbedtls(const struct crl *c)
     return (struct mbedtls_x509_crl *)(uintptr_t)&c->x; /* mbedTLS reads, but says non-const */
 }
 
-static bool is_by(const mbedtls_x509_crl *l, const mbedtls_x509_crt *x)
+static bool is_same_name(const mbedtls_x509_buf *a, const mbedtls_x509_buf *b)
 {
-    return l->issuer_raw.len == x->issuer_raw.len && memcmp(l->issuer_raw.p, x->issuer_raw.p, x->issuer_raw.len) == 0;
+    return a->len == b->len && memcmp(a->p, b->p, a->len) == 0;
+}
+
+static bool has_list_of(const struct crl *c, const mbedtls_x509_crt *authority)
+{
+    const mbedtls_x509_crl *l = &c->x;
+
+    while (l && !is_same_name(&l->issuer_raw, &authority->subject_raw))
+        l = l->next;
+    return l != NULL;
+}
+
+static bool has_issued_another(const mbedtls_x509_crt *authority, const mbedtls_x509_crt *all)
+{
+    while (all && (all == authority || !is_same_name(&all->issuer_raw, &authority->subject_raw)))
+        all = all->next;
+    return all != NULL;
+}
+
+static int refuse(const mbedtls_x509_name *authority, const char *flaw, struct err *err)
+{
+    char name[CERT_NAME_MAX] = "";
+
+    (void)mbedtls_x509_dn_gets(name, sizeof(name) - 1, authority); /* a long name is cut */
+    return err_set(err, ERR_INVALID,
+                   "the revocation list of the authority %s %s, so every peer that it has "
+                   "certified is refused",
+                   name, flaw);
+}
+
+int crl_review(const struct crl *c, const struct cert_chain *roots, int64_t wall_ms, bool wants_all,
+               struct err *err)
+{
+    const mbedtls_x509_crt *first = roots ? cert_mbedtls(roots) : NULL;
+    bool has_any = false;
+
+    for (const mbedtls_x509_crl *l = &c->x; l; l = l->next) {
+        if (cert_time_ms(&l->this_update) > wall_ms + CRL_EARLY_MS)
+            return refuse(&l->issuer, "is not valid yet", err);
+        if (l->next_update.year && cert_time_ms(&l->next_update) < wall_ms)
+            return refuse(&l->issuer, "has expired", err);
+    }
+    for (const mbedtls_x509_crt *x = first; x; x = x->next) {
+        if (has_list_of(c, x))
+            has_any = true;
+        else if (wants_all && !has_issued_another(x, first))
+            return refuse(&x->subject, "is missing", err);
+    }
+    return !first || has_any ? 0 : refuse(&first->subject, "is missing", err);
 }
 
 int crl_check(const struct crl *c, const struct mbedtls_x509_crt *x, struct err *err)
@@ -70,7 +119,7 @@ int crl_check(const struct crl *c, const struct mbedtls_x509_crt *x, struct err 
     bool found = false;
 
     for (const mbedtls_x509_crl *l = &c->x; l; l = l->next) {
-        if (!is_by(l, x))
+        if (!is_same_name(&l->issuer_raw, &x->issuer_raw))
             continue;
         found = true;
         if (mbedtls_x509_crt_is_revoked(x, l))

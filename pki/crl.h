@@ -15,13 +15,21 @@
 
 struct mbedtls_x509_crl;
 struct mbedtls_x509_crt;
+struct cert_chain;
 struct crl;
 
 #define CRL_TEXT_MAX (4u << 20)
+#define CRL_EARLY_MS 300000 /* by which the clock of an authority may be ahead */
 
 /* PEM with one or more lists, or the DER of one. */
 struct crl *crl_parse(struct str pem_or_der, struct err *err) MUST_USE;
 struct crl *crl_free(struct crl *c); /* NULL is fine; returns NULL */
+
+/* Fail if the lists make peers be refused that are on none of them: one is not valid at this time,
+ * or none is by an authority of `roots`, which may be NULL. With `wants_all`, every authority needs
+ * a list, unless it has issued another one of `roots`. */
+int crl_review(const struct crl *c, const struct cert_chain *roots, int64_t wall_ms, bool wants_all,
+               struct err *err);
 
 /* For pki and proxy/wire/tls_*.c only. */
 struct mbedtls_x509_crl *crl_mbedtls(const struct crl *c);

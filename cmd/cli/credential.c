@@ -4,6 +4,7 @@
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/credential.h"
 #include "pki/creds.h"
+#include "pki/crl.h"
 
 void credential_check(const struct check *c, const struct credential *k)
 {
@@ -25,5 +26,9 @@ void credential_check(const struct check *c, const struct credential *k)
     if (k->certificate.n > 0 && creds_not_after_ms(made) < clock_wall_ms())
         WARN(c, check_member(k->node, "certificate"),
              "the certificate has expired: the other side will refuse it");
+    if (creds_crl(made) &&
+        crl_review(creds_crl(made), creds_roots(made), clock_wall_ms(), true, &err))
+        WARN(c, check_member(k->node, "crl"),
+             "%s; give a current list for each authority of a chain", err.text);
     creds_unref(made);
 }

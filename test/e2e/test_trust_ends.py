@@ -9,7 +9,7 @@ import subprocess
 import pytest
 from clocks import Clock
 from conftest import APP
-from mesh import Mesh, wait_until
+from mesh import Mesh, binary, wait_until
 from sockets import dial, echoes, get
 
 NETWORKING = "networking.istio.io/v1"
@@ -126,10 +126,12 @@ def gateway(m, cases, step):
     for i, case in enumerate(cases.values()):
         settings = {"mode": "MUTUAL", "caCertificates": m.certs["root"], **m.certs.shown("site"), **case[step]}
         secret = {k: settings.pop(k) for k in ("certificate", "privateKey", "caCertificates", "crl") if k in settings}
-        text += document("weft/v1", "Credential", f"site-{i}", secret)
+        if "serverCertificate" not in settings:
+            text += document("weft/v1", "Credential", f"site-{i}", secret)
         for port, protocol in ((8400 + 2 * i, "HTTPS"), (8401 + 2 * i, "TLS")):
             at = {"number": port, "name": f"port-{port}", "protocol": protocol}
-            servers.append({"port": at, "hosts": ["site.test"], "tls": {**settings, "credentialName": f"site-{i}"}})
+            tls = case[step] if "serverCertificate" in settings else {**settings, "credentialName": f"site-{i}"}
+            servers.append({"port": at, "hosts": ["site.test"], "tls": tls})
     routes = {kind: [{"route": [{"destination": {"host": to}}]}] for kind, to in (("http", "web"), ("tcp", "db"))}
     text += document(NETWORKING, "Gateway", "edge", {"selector": {"istio": "edge"}, "servers": servers})
     m.apply(
@@ -177,6 +179,43 @@ def test_a_gateway_verifies_its_clients_again(m):
     works = connect_clients(m, cases)
     gateway(m, cases, 1)
     check(works, ended)
+
+
+def test_clients_end_with_their_credential(m):
+    cases = {"deleted": ({}, {}, "ann")}
+    gateway(m, cases, 0)
+    works = connect_clients(m, cases)
+    assert m.control.weft("delete", "VirtualService/site", "Gateway/edge", "Credential/site-0").returncode == 0
+    for key, is_served in works.items():
+        wait_until(f"{key} ends", lambda: not is_served(), 30)  # noqa: B023
+
+
+def test_lists_that_refuse_everybody_are_reported(m):
+    secret = {**m.certs.shown("site"), "caCertificates": m.certs["other"], "crl": m.certs.lists()}
+    done = m.control.weft("apply", "--dry-run", "-f", "-", text=document("weft/v1", "Credential", "a", secret))
+    assert done.returncode == 0 and "authority CN=other is missing" in done.stdout + done.stderr
+    gateway(m, {"a": (secret,)}, 0)
+    wait_until("it is a problem", lambda: "crl-refuses-all" in m["edge"].status()["problemCodes"])
+
+
+@pytest.mark.parametrize("fault", ["renewed without its key", "key deleted"])
+def test_a_bad_file_does_not_hold_back_a_revocation(m, fault):
+    c, folder = m.certs, m.dir / fault.replace(" ", "-")
+    texts = dict(zip(("serverCertificate", "privateKey"), c.shown("site").values()))
+    texts.update(caCertificates=c["root"], caCrl=c.lists())
+    folder.mkdir()
+    for name, text in texts.items():
+        (folder / name).write_text(text)
+    tls = {"mode": "MUTUAL", **{name: str(folder / name) for name in texts}}
+    gateway(m, {"ann": (tls,), "bob": (tls,)}, 0)
+    works = connect_clients(m, {who: (None, None, who) for who in ("ann", "bob")})
+    if fault == "key deleted":
+        (folder / "privateKey").unlink()
+    else:
+        (folder / "serverCertificate").write_text(c["renewed"])
+    wait_until("it is a problem", lambda: "tls-unusable" in m["edge"].status()["problemCodes"])
+    (folder / "caCrl").write_text(c.lists("ann"))
+    check(works, ended=["ann"])
 
 
 # ---- servers outside the mesh ----
@@ -229,6 +268,27 @@ def mesh_streams(m):
     return {("mesh", to): lambda s=s: echoes(s) for to, s in streams.items()}
 
 
+def replace_agents(m):
+    """Open streams stay with the former agents, at both ends."""
+    for host in (m["web"], m["shop"]):
+        host.former = host.agent
+        name = f"agent-after-{host.agent.popen.pid}"
+        host.agent = host.start(name, binary(), "agent", "run", "--replace", env=m.clock.env)
+        wait_until("the new agent has taken over", lambda: "took over" in host.agent.text())  # noqa: B023
+    m.wait_synced()
+
+
+def former_and_current_streams(m):
+    former = {(*key, "former"): f for key, f in mesh_streams(m).items()}
+    replace_agents(m)
+    return {**former, **mesh_streams(m)}
+
+
+def follows(host):
+    serials = [c["serial"] for c in json.loads(host.page("/certs")[1])["certificates"][1:]]
+    return all(serial in host.former.text() for serial in serials)
+
+
 def rotate(m, *flags):
     done = m.control.weft("ca", "rotate", "--root", "--wait", *flags)
     assert done.returncode == 0, done
@@ -238,7 +298,7 @@ def rotate(m, *flags):
 
 
 def test_streams_outlive_a_root_that_is_replaced_but_not_one_that_is_distrusted(m):
-    works = mesh_streams(m)
+    works = former_and_current_streams(m)
     rotate(m)
     m.wait_service(m["shop"], "http://web:8080/")
     check(works, ended=())
@@ -251,9 +311,11 @@ def test_expiry_ends_what_was_not_renewed(m):
     ended = {"client expires": ({}, {}, "brief"), "list expires": ({"crl": m.certs.lists(days=1)}, {}, "ann")}
     cases = {**ended, "valid": ({}, {}, "ann")}
     gateway(m, cases, 0)
-    works = {**connect_clients(m, cases), **mesh_streams(m)}
+    works = {**connect_clients(m, cases), **former_and_current_streams(m)}
     for _ in range(2):
         pass_time(m, 40)
+        for host in (m["web"], m["shop"]):
+            wait_until("the former agent has the certificates", lambda: follows(host))  # noqa: B023
     check(works, ended)
     assert m["shop"].http("http://web:8080/").status == 200
     m.server_process.kill()

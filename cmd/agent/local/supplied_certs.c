@@ -6,6 +6,7 @@
 #include "mesh/os/problems.h"
 #include "pki/cert.h"
 #include "pki/creds.h"
+#include "pki/crl.h"
 #include "pki/lifetime.h"
 
 struct survey {
@@ -38,6 +39,17 @@ static void check_validity(const struct survey *s, struct str source, const stru
     buf_done(&when);
 }
 
+static void check_lists(const struct survey *s, struct str source, const struct creds *c)
+{
+    struct err err;
+
+    if (creds_crl(c) && crl_review(creds_crl(c), creds_roots(c), s->now_ms, false, &err))
+        problems_add(s->problems, "crl-refuses-all",
+                     "in the TLS settings of %.*s, %s: give a current list for each authority of a "
+                     "chain",
+                     STR_ARG(source), err.text);
+}
+
 static void write_certificate(struct json_writer *w, struct str source, const struct cert_info *c)
 {
     json_object(w, NULL);
@@ -62,6 +74,8 @@ static void visit(void *arg, struct str source, const struct creds *c, const cha
                      "are read again",
                      STR_ARG(source), c ? "the previous ones stay in use" : "connections fail",
                      failure);
+    if (c && s->problems)
+        check_lists(s, source, c);
     for (size_t i = 0; c && i < CREDS_SHOWN_MAX; i++) {
         if (!creds_chain(c, i) || cert_describe(creds_chain(c, i), 0, &leaf, &ignored))
             continue;

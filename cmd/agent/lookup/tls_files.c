@@ -43,7 +43,7 @@ struct entry {
     bool is_read; /* `looks` are those of a complete read */
     char *paths[TLS_TEXTS]; /* NULL: none */
     struct look looks[TLS_TEXTS];
-    struct str texts[TLS_TEXTS]; /* owned; of Credentials, in their place */
+    struct str texts[TLS_TEXTS]; /* owned; of Credentials, and the files as they are in `creds` */
     unsigned unused; /* by so many snapshots in force, the last ones */
     struct creds *creds; /* in force; NULL: none */
     char *failure;       /* of the last read, or NULL */
@@ -64,6 +64,7 @@ struct file_texts {
     struct look looks[TLS_TEXTS];
     bool has_changed;
     struct buf texts[TLS_TEXTS];
+    bool is_unread[TLS_TEXTS];
     struct err err; /* ERR_NONE: all were read */
 };
 
@@ -99,8 +100,11 @@ static void read_texts(void *data)
         t->looks[i] = now;
     }
     for (size_t i = 0; i < TLS_TEXTS && t->has_changed; i++) {
-        if (t->paths[i] && file_read(t->paths[i], &t->texts[i], &t->err))
-            return;
+        struct err err;
+
+        t->is_unread[i] = t->paths[i] && file_read(t->paths[i], &t->texts[i], &err);
+        if (t->is_unread[i] && t->err.code == ERR_NONE)
+            t->err = err;
     }
 }
 
@@ -142,32 +146,83 @@ static void fail(struct entry *e, const char *why)
     e->failure = str_dup(str_from(why));
 }
 
-/* `from_files` is NULL if the entry has no files. */
-static void install(struct entry *e, const struct file_texts *from_files)
+static void drop_text(struct str *text)
 {
-    struct str texts[TLS_TEXTS];
-    struct creds *c;
-    struct err err;
+    if (text->p)
+        key_wipe((char *)(uintptr_t)text->p, text->n);
+    str_free(*text);
+    *text = STR_NONE;
+}
 
-    for (size_t i = 0; i < TLS_TEXTS; i++)
-        texts[i] = from_files && e->paths[i] ? buf_str(&from_files->texts[i]) : e->texts[i];
-    c = creds_make(&(struct creds_texts){.shown = {{texts[TLS_TEXT_CERT], texts[TLS_TEXT_KEY]},
+/* Put these texts in force, or change nothing. */
+static int install(struct entry *e, const struct str texts[TLS_TEXTS], struct err *err)
+{
+    struct creds *c =
+        creds_make(&(struct creds_texts){.shown = {{texts[TLS_TEXT_CERT], texts[TLS_TEXT_KEY]},
                                                    {texts[TLS_TEXT_CERT_2], texts[TLS_TEXT_KEY_2]}},
                                          .roots = texts[TLS_TEXT_CA],
                                          .crl = texts[TLS_TEXT_CRL]},
-                   &err);
-    if (!c) {
-        (void)err_wrap(&err, "%s", name_of(e));
-        fail(e, err.text);
-        return;
-    }
-    mem_free(e->failure);
-    e->failure = NULL;
+                   err);
+
+    if (!c)
+        return err_wrap(err, "%s", name_of(e));
     if (creds_unread_roots(c).n > 0)
         log_warn("tls of a rule: %s: authorities that cannot be read are left out: %.*s", roots_name(e), STR_ARG(creds_unread_roots(c)));
     proxy_set_creds(e->files->proxy, e->key, c);
     creds_unref(e->creds);
     e->creds = c;
+    return 0;
+}
+
+/* Take the files from `first` to `last` together, and keep the other texts. A file that has become
+ * empty is being written, and an empty list would revoke nobody. */
+static int take_files(struct entry *e, const struct file_texts *t, enum tls_text_kind first,
+                      enum tls_text_kind last, struct err *err)
+{
+    struct str texts[TLS_TEXTS];
+    bool is_new = !e->creds;
+
+    memcpy(texts, e->texts, sizeof(texts));
+    for (size_t i = first; i <= last; i++) {
+        if (!e->paths[i])
+            continue;
+        texts[i] = buf_str(&t->texts[i]);
+        if (t->is_unread[i]) {
+            *err = t->err;
+            return -1;
+        }
+        if (texts[i].n == 0 && e->texts[i].n > 0)
+            return err_set(err, ERR_INVALID, "%s is empty", e->paths[i]);
+        is_new |= !str_eq(texts[i], e->texts[i]);
+    }
+    if (is_new && install(e, texts, err))
+        return -1;
+    for (size_t i = first; is_new && i <= last; i++) {
+        if (e->paths[i]) {
+            drop_text(&e->texts[i]);
+            e->texts[i] = str_copy(texts[i]);
+        }
+    }
+    return 0;
+}
+
+/* One bad file must not hold back the others: a renewal that is half done would delay a revocation. */
+static void take_all_files(struct entry *e, const struct file_texts *t)
+{
+    static const enum tls_text_kind parts[][2] = {{TLS_TEXT_CA, TLS_TEXT_CA},
+                                                  {TLS_TEXT_CRL, TLS_TEXT_CRL},
+                                                  {TLS_TEXT_CERT, TLS_TEXT_KEY},
+                                                  {TLS_TEXT_CERT_2, TLS_TEXT_KEY_2}};
+    struct err err;
+
+    if (take_files(e, t, TLS_TEXT_CA, TLS_TEXT_KEY_2, &err) == 0) {
+        mem_free(e->failure);
+        e->failure = NULL;
+        return;
+    }
+    fail(e, err.text);
+    for (size_t i = 0; e->creds && i < COUNT(parts); i++)
+        (void)take_files(e, t, parts[i][0], parts[i][1], &err); /* the failure is reported above */
 }
 
 static void end_reader(struct entry *e)
@@ -184,11 +239,11 @@ static void on_read(void *owner, void *data, const struct err *failure)
 
     end_reader(e);
     e->is_read = !failure && t->err.code == ERR_NONE;
-    if (!e->is_read) {
-        fail(e, failure ? failure->text : t->err.text);
+    if (failure) {
+        fail(e, failure->text);
     } else if (t->has_changed) {
         memcpy(e->looks, t->looks, sizeof(e->looks));
-        install(e, t);
+        take_all_files(e, t);
     }
 }
 
@@ -218,12 +273,8 @@ static void start_reader(struct entry *e)
 
 static void drop_texts(struct entry *e)
 {
-    for (size_t i = 0; i < TLS_TEXTS; i++) {
-        if (e->texts[i].p)
-            key_wipe((char *)(uintptr_t)e->texts[i].p, e->texts[i].n);
-        str_free(e->texts[i]);
-        e->texts[i] = STR_NONE;
-    }
+    for (size_t i = 0; i < TLS_TEXTS; i++)
+        drop_text(&e->texts[i]);
 }
 
 static bool has_files(const struct entry *e)
@@ -284,13 +335,15 @@ static void each_material(struct tls_files *f, const struct snapshot *s, materia
 static void need(struct tls_files *f, const struct tls_material *m)
 {
     struct entry *e;
+    struct err err;
 
     if (m->creds.n == 0 || map_get(&f->entries, m->creds)) /* there is none, as the compiler has told; or it was read */
         return;
     e = entry_new(f, m);
     map_put(&f->entries, m->creds, e);
     if (!has_files(e)) { /* it is not read again: another text has another key */
-        install(e, NULL);
+        if (install(e, e->texts, &err))
+            fail(e, err.text);
         drop_texts(e);
     } else if (f->is_slow) {
         e->is_due = true;

@@ -12,7 +12,7 @@ struct listed {
 
 /* A server that trusts the issuer and takes its list; a client whose certificate is `serials[0]` if
  * that is NULL. */
-static void init(struct listed *l, bool is_revoked, size_t others)
+static void init_at(struct listed *l, bool is_revoked, size_t others, int64_t ahead_ms)
 {
     struct crl_entry *entries = mem_array(others + 1, sizeof(*entries));
     char serials[64][33];
@@ -29,7 +29,7 @@ static void init(struct listed *l, bool is_revoked, size_t others)
     entries[others] = (struct crl_entry){creds_serial(l->client), l->w.now_ms};
     buf_init(&l->list, CRL_TEXT_MAX);
     if (crl_write(&(struct crl_draft){v.current->chain, v.current->key, entries,
-                                      others + is_revoked, 1767225600000, l->w.now_ms - 1000,
+                                      others + is_revoked, 1767225600000, l->w.now_ms + ahead_ms,
                                       l->w.now_ms + 3600000},
                   &l->list, &err))
         print_error("%s\n", err.text);
@@ -37,6 +37,11 @@ static void init(struct listed *l, bool is_revoked, size_t others)
     buf_init(&l->issuer, 1 << 16);
     buf_adds(&l->issuer, v.current->chain_pem);
     mem_free(entries);
+}
+
+static void init(struct listed *l, bool is_revoked, size_t others)
+{
+    init_at(l, is_revoked, others, -1000);
 }
 
 static void done(struct listed *l)
@@ -104,6 +109,46 @@ TEST(an_unlisted_certificate_is_accepted_even_if_the_list_is_empty)
         CHECK(is_let_in(&l, NULL));
         done(&l);
     }
+}
+
+TEST(the_clock_of_an_authority_may_be_a_little_ahead)
+{
+    for (int i = 0; i < 4; i++) {
+        bool is_revoked = i & 1, is_far = i & 2;
+        struct listed l;
+
+        init_at(&l, is_revoked, 0, CRL_EARLY_MS + (is_far ? 200000 : -200000));
+        CHECK_INT(is_let_in(&l, NULL), !is_revoked && !is_far);
+        done(&l);
+    }
+}
+
+static bool has_flaw(const struct listed *l, struct str roots, int64_t ahead_ms, bool wants_all,
+                     const char *flaw)
+{
+    struct err err = {0};
+    struct creds *c = creds_make(&(struct creds_texts){.roots = roots, .crl = buf_str(&l->list)}, &err);
+    bool has = crl_review(creds_crl(c), creds_roots(c), l->w.now_ms + ahead_ms, wants_all, &err) &&
+               strstr(err.text, flaw);
+
+    creds_unref(c);
+    return has;
+}
+
+TEST(lists_that_would_refuse_every_peer_are_found)
+{
+    struct listed l;
+    struct str root;
+
+    init(&l, false, 0);
+    root = creds_roots_pem(l.client);
+    CHECK(!has_flaw(&l, buf_str(&l.issuer), 0, true, ""));
+    CHECK(has_flaw(&l, buf_str(&l.issuer), 7200000, false, "has expired"));
+    CHECK(has_flaw(&l, buf_str(&l.issuer), -7200000, false, "is not valid yet"));
+    CHECK(has_flaw(&l, root, 0, false, "is missing"));
+    buf_add(&l.issuer, root); /* the issuer is trusted itself, so its root needs no list */
+    CHECK(!has_flaw(&l, buf_str(&l.issuer), 0, true, ""));
+    done(&l);
 }
 
 TEST(a_serial_that_is_no_number_is_an_error)
