@@ -3,6 +3,7 @@
 import json
 
 import pytest
+import releases
 from conftest import APP
 from mesh import Mesh, wait_until
 
@@ -158,3 +159,38 @@ def test_root_releases_the_port_of_a_deleted_group(mesh, how):
         assert "weft" not in web.run("nft list tables").stdout
     web.start_agent()
     assert is_open(mesh, 9001)
+
+
+def test_a_dry_run_foresees_the_calls_that_lose_the_port_of_a_group(mesh):
+    def affected(text):
+        return json.loads(become(mesh, text, "--dry-run", "-o", "json"))["calls"]["affected"]
+
+    become(mesh, group())
+    mesh.wait_service(mesh["web"], "http://pay:9001/")
+    for text in (group(9003), ""):
+        wait_until("the call is listed", lambda: "WorkloadGroup default/pay" in str(affected(text)))  # noqa: B023
+    assert affected(group(tier="a")) == []
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.parametrize("back_end", ["nftables", "iptables-nft"])
+@pytest.mark.parametrize("flags", [(), ("--replace",)], ids=["after a stop", "by a handover"])
+def test_the_backstop_ends_after_a_return_to_the_previous_release(back_end, flags):
+    def has_backstop():
+        return "weft-backstop" in web.run("nft", "list", "tables").stdout
+
+    old = releases.tree_of("6c98fc6") / "build/release/weft"
+    with Mesh(capture=back_end) as m:
+        m.server()
+        web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join()
+        m.host("stranger")
+        m.apply(mode("STRICT"))
+        wait_until("there is a backstop", has_backstop)
+        if not flags:
+            web.agent.stop()
+        web.agent = web.start("old", old, "agent", "run", *flags)
+        wait_until("the backstop ends", lambda: not has_backstop(), 40)
+        assert not is_open(m, 8080)
+        web.agent.stop()
+        assert web.run(old, "agent", "release", "--all").returncode == 0
+        wait_until("the port is open", lambda: is_open(m, 8080))

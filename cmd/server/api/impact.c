@@ -267,6 +267,21 @@ static void add_affected(struct impact *m, const struct recorded_call *call, con
     node_append(m->affected, n);
 }
 
+/* Hosts follow a WorkloadGroup by registering again, so the catalog after the change still has the
+ * group's former ports. `fqdn` is that of the service that is called. */
+static void foresee_group(const struct impact *m, struct str fqdn, uint16_t port,
+                          struct prediction *after, struct arena *a)
+{
+    struct str name, ns;
+
+    if (str_cut(&fqdn, '.', &name) && str_cut(&fqdn, '.', &ns) && str_starts(fqdn, STR("svc.")) &&
+        openings_group_drops(&m->sides[BEFORE].catalog, &m->sides[AFTER].catalog, ns, name, port))
+        *after = (struct prediction){
+            .is_refused = true,
+            .result = STR("the hosts of the group no longer offer this port"),
+            .document = arena_printf(a, "WorkloadGroup %.*s/%.*s", STR_ARG(ns), STR_ARG(name))};
+}
+
 /* A call that was served, but that the current rules seem to refuse, has depended on something that
  * is not recorded, or on earlier rules. */
 static void examine_call(struct impact *m, struct server_state *s, bool is_late, struct arena *a)
@@ -286,6 +301,7 @@ static void examine_call(struct impact *m, struct server_state *s, bool is_late,
         m->skipped++;
     } else {
         m->examined++;
+        foresee_group(m, call.service, call.to.port, &p[AFTER], &scratch);
         if (p[AFTER].is_refused || !str_eq(p[BEFORE].result, p[AFTER].result) ||
             p[BEFORE].endpoints_sum != p[AFTER].endpoints_sum)
             add_affected(m, &call, row, p, a);
@@ -323,6 +339,7 @@ static void begin(struct impact *m, struct server_state *s, const struct change 
 
     m->hosts = node_new(x->arena, NODE_LIST);
     m->affected = node_new(x->arena, NODE_LIST);
+    m->openings.reader = m->reader;
     m->end_ms = loop_now_ms(s->loop) + IMPACT_MS;
     for (size_t i = 0; i < r->count; i++) {
         changes |= is_changed(r->results[i]);

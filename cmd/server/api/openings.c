@@ -1,11 +1,13 @@
 #include "cmd/server/api/openings.h"
 
+#include "cmd/server/auth/reading.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/document/encode.h"
 #include "mesh/kinds/authorization_policy.h"
+#include "mesh/kinds/workload_group.h"
 #include "mesh/snapshot/refusals.h"
 #include "store/records/registry.h"
 
@@ -308,6 +310,23 @@ static bool has_same(const struct node *a, const struct node *b, const char *pat
     return a && b ? node_eq(a, b) : a == b;
 }
 
+static bool group_has_port(const struct catalog *c, struct str ns, struct str name, uint16_t port)
+{
+    const struct object *o = catalog_object(c, KIND_WORKLOAD_GROUP, ns, name);
+    const struct workload_group *g = o ? o->spec : NULL;
+    bool has = false;
+
+    for (size_t i = 0; g && i < g->template.ports_count && !has; i++)
+        has = g->template.ports[i].value == port;
+    return has;
+}
+
+bool openings_group_drops(const struct catalog *before, const struct catalog *after, struct str ns,
+                          struct str name, uint16_t port)
+{
+    return group_has_port(before, ns, name, port) && !group_has_port(after, ns, name, port);
+}
+
 /* Hosts follow a WorkloadGroup by registering again, which no catalog foresees. */
 static void compare_group(struct comparison *c)
 {
@@ -321,6 +340,9 @@ static void compare_group(struct comparison *c)
     }
     if (specs[BEFORE] && !specs[AFTER])
         report(c, "closed", STR("its WorkloadGroup is deleted; the port stays guarded"));
+    else if (openings_group_drops(c->all[BEFORE], c->all[AFTER], c->service->ns, c->service->name,
+                                  c->port))
+        report(c, "closed", STR("its WorkloadGroup no longer names it; the port stays guarded"));
     else if (specs[BEFORE] && (!has_same(specs[BEFORE], specs[AFTER], "metadata.labels") ||
                                !has_same(specs[BEFORE], specs[AFTER], "template.labels")))
         report(c, "opened",
@@ -342,7 +364,7 @@ static bool select_port(struct comparison *c, const struct listener *l)
             (!c->service || self->services[i].port == c->port))
             c->service = &self->services[i];
     }
-    return c->service != NULL;
+    return c->service && reading_allows(c->openings->reader, c->service->ns);
 }
 
 static void compare_views(struct comparison *c)

@@ -4,7 +4,7 @@
  *            are and as they would be, and compared port by port. Hosts with the same services
  *            share one comparison. No traffic is needed, so a caller that has never tried counts
  *            too.
- * Ownership: it starts zeroed. The results live in the arena that is passed.
+ * Ownership: it starts zeroed, but for `reader`. The results live in the arena that is passed.
  * Threads:   the server's loop.
  */
 #pragma once
@@ -12,10 +12,12 @@
 #include "cmd/server/state/state.h"
 #include "mesh/format/json_writer.h"
 
+struct api_caller;
 struct catalog;
 struct registry_host;
 
 struct openings {
+    const struct api_caller *reader; /* only services that it may read are compared */
     struct node *items;  /* NULL: none */
     struct map by_text;  /* of an item -> its list of hosts */
     struct map by_offer; /* the services of a host -> the lists of hosts of their items */
@@ -26,6 +28,9 @@ struct openings {
 bool openings_depend_on(enum kind_id kind);
 void openings_examine(struct openings *o, struct server_state *s, const struct catalog *before,
                       const struct catalog *after, const struct registry_host *h, struct arena *a);
+/* Does the change take this port from the WorkloadGroup of that name? */
+bool openings_group_drops(const struct catalog *before, const struct catalog *after, struct str ns,
+                          struct str name, uint16_t port);
 void openings_done(struct openings *o); /* the results stay */
 /* Writes the member "ports". */
 void openings_write(const struct openings *o, struct json_writer *w);
