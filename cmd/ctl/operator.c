@@ -25,6 +25,7 @@ static int create_run(const struct args *a)
     struct json_writer w = json_writer(&body);
     struct str list, ns;
     int code;
+    bool has_default = false;
 
     if (!args_has(a, "role")) {
         fprintf(stderr, "weft: --role is missing: view, edit or admin\n");
@@ -39,14 +40,19 @@ static int create_run(const struct args *a)
     if (args_has(a, "namespace")) {
         json_array(&w, "namespaces");
         for (size_t i = 0; (list = str_from(args_nth(a, "namespace", i))).p; i++) {
-            while (str_next(&list, ',', &ns))
+            while (str_next(&list, ',', &ns)) {
                 json_str(&w, NULL, ns);
+                has_default |= str_eq(ns, STR("default"));
+            }
         }
         json_end(&w);
     }
     json_flag(&w, "readOwn", args_has(a, "read-own"));
     json_end(&w);
     code = call_and_print(a, "POST", STR("/v1/operators"), buf_str(&body), print_token);
+    if (code == EXIT_DONE && has_default && strcmp(args_text(a, "role", ""), "edit") == 0)
+        fprintf(stderr, "warning: hosts with several services or none call in the namespace "
+                        "default, so do not give it to a team that others do not trust\n");
     buf_done(&body);
     return code;
 }

@@ -280,7 +280,7 @@ static void print_warnings(const struct node *answer)
     }
 }
 
-static int send_document(const struct args *a, struct str document)
+static int send_document(const struct args *a, const struct target *t, struct str document)
 {
     bool is_check = args_has(a, "check"),
          is_json = str_eq(str_from(args_text(a, "output", "table")), STR("json"));
@@ -300,6 +300,9 @@ static int send_document(const struct args *a, struct str document)
         print_warnings(c.root);
         code = (is_check ? print_check : print_done)(c.root);
     }
+    if (t->is_mesh && c.status == 403)
+        fprintf(stderr, "weft: without a service or --namespace, weft secure concerns the whole "
+                        "mesh; an editor names its namespace\n");
     if (code == EXIT_DONE && (has_no_effect(c.root) || may_be_overruled(c.root)))
         code = EXIT_FINDINGS;
     buf_done(&path);
@@ -322,7 +325,7 @@ int secure_run(const struct args *a)
     buf_init(&document, LIMIT_OBJECT_BYTES);
     code = prepare(a, &t, &document);
     if (code < 0)
-        code = send_document(a, buf_str(&document));
+        code = send_document(a, &t, buf_str(&document));
     buf_done(&document);
     return code;
 }

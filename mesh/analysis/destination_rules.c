@@ -251,6 +251,13 @@ static void check_strict(struct world *w, const struct check *c, const struct de
     }
 }
 
+void destination_rules_check_strict(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct destination_rule *r = o->spec;
+
+    check_strict(w, c, r, world_fqdn(w, r->host, c->m->ns));
+}
+
 /* ---- all ---- */
 
 void destination_rules_check(struct world *w, const struct check *c, const struct object *o)

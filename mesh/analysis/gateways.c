@@ -73,13 +73,12 @@ static const struct object *touched_credential(struct world *w, struct str ns, s
 static void check_server_credentials(struct world *w, const struct check *c,
                                      const struct server_tls *t, const struct object *o)
 {
-    const struct labels *selector = &((const struct gateway *)o->spec)->selector;
     struct str ns, name = STR_NONE;
     const struct node *at =
         check_member(t->node, t->credential_names_count > 0 ? "credentialNames" : "credentialName");
     const struct object *touched;
 
-    for (size_t i = 0; name.n == 0 && w->scope->gateway_ns(w->scope->arg, selector, &i, &ns);)
+    for (size_t i = 0; name.n == 0 && w->scope->gateway_ns(w->scope->arg, o, &i, &ns);)
         name = gateway_reaches(o, ns) ? missing_credential(w, t, ns) : STR_NONE;
     if (name.n == 0)
         return;
@@ -89,8 +88,8 @@ static void check_server_credentials(struct world *w, const struct check *c,
     else
         WARN_AS(
             c, FIND_NO_CREDENTIAL, at,
-            "there is no %.*s with what mode and names need: the port is not opened until there "
-            "is one",
+            "there is no %.*s with what mode and names need: the server refuses all clients until "
+            "there is one",
             STR_ARG(credential_label(w, ns, name)))
             ->hint = STR("a Credential is looked for in the namespace of the gateway's workload");
 }
@@ -258,6 +257,10 @@ static bool serves(const struct world *w, const struct object *gateway, struct s
         for (size_t k = 0; k < g->servers_count && !str_eq(ns, w->root_namespace); k++) {
             if (g->servers[k].port.number == g->servers[i].port.number)
                 host_grants_add(&grants, gateway, &g->servers[k]);
+        }
+        for (size_t k = 0; k < g->servers_count && grants.names_namespaces; k++) {
+            if (g->servers[k].port.number != g->servers[i].port.number)
+                host_grants_add_other_port(&grants, gateway, &g->servers[k]);
         }
         does = admits(gateway, &g->servers[i], &grants, ns, host);
         host_grants_done(&grants);

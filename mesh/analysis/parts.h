@@ -148,6 +148,8 @@ const struct object *destination_rules_find(const struct world *w, struct str fq
 bool destination_rules_is_empty(struct world *w, const struct object *rule, struct str subset,
                                 const struct known_service *s);
 void destination_rules_check(struct world *w, const struct check *c, const struct object *o);
+/* Check only whether STRICT refuses the calls that the rule makes. */
+void destination_rules_check_strict(struct world *w, const struct check *c, const struct object *o);
 /* Check the stored DestinationRules for the hosts of a ServiceEntry that is being applied. */
 void destination_rules_check_entry(struct world *w, const struct check *c, const struct object *o);
 

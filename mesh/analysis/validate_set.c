@@ -96,6 +96,18 @@ static bool touches(const struct world *w, enum kind_id kind)
     return has;
 }
 
+static bool touches_mesh_mode(const struct world *w)
+{
+    bool has = false;
+
+    for (size_t i = 0; i < w->touched->count && !has; i++) {
+        const struct object_meta *m = &w->touched->items[i]->meta;
+
+        has = m->kind->id == KIND_PEER_AUTHENTICATION && str_eq(m->ns, w->root_namespace);
+    }
+    return has;
+}
+
 static void note_if_lost(struct world *w, struct str host, struct str ns)
 {
     struct str fqdn = world_fqdn(w, host, ns);
@@ -155,6 +167,8 @@ static void check_dependents(struct world *w, struct findings *f)
         recheck(w, KIND_GATEWAY, gateways_check_credentials, f);
     if (touches(w, KIND_DESTINATION_RULE) || touches(w, KIND_GATEWAY) || w->lost_hosts.count)
         recheck(w, KIND_VIRTUAL_SERVICE, routes_check_references, f);
+    if (touches_mesh_mode(w))
+        recheck(w, KIND_DESTINATION_RULE, destination_rules_check_strict, f);
     if (touches(w, KIND_MESH_CONFIG)) {
         recheck(w, KIND_AUTHORIZATION_POLICY, policies_check_providers, f);
         recheck(w, KIND_TELEMETRY, policies_check_providers, f);

@@ -45,7 +45,7 @@ struct validate_scope {
     size_t (*workloads)(void *arg, struct arena *a, struct known_workload **out);
     /* Iterate over the namespaces of the workloads that a Gateway selects, in which its Credentials
      * must exist. */
-    bool (*gateway_ns)(void *arg, const struct labels *selector, size_t *i, struct str *ns);
+    bool (*gateway_ns)(void *arg, const struct object *gateway, size_t *i, struct str *ns);
     /* Checks of a Credential that need the certificate library. */
     void (*check_credential)(const struct check *c, const struct credential *k);
 };

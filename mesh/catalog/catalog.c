@@ -282,6 +282,7 @@ static void registered_port(struct catalog_builder *b, const struct local_servic
     if (svc->is_gateway)
         return;
     s = service_of(b, svc);
+    s->yields_name |= svc->yields_name;
     key = port_key(b, s, svc->service_port);
     named = map_get(&b->registered_ports, key);
     if (!named) {

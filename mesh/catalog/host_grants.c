@@ -25,16 +25,32 @@ struct str host_grant_meet(const struct host_grant *g, struct str ns, struct str
     return match_host_covers(host, g->host) ? g->host : STR_NONE;
 }
 
+static void add(struct host_grants *all, struct host_grant grant)
+{
+    struct host_grant *g = ARENA_NEW(&all->arena, struct host_grant);
+
+    *g = grant;
+    g->host = arena_lower(&all->arena, g->host);
+    g->next = map_put(&all->by_host, g->host, g);
+    all->names_namespaces |= g->ns.n > 0;
+}
+
 void host_grants_add(struct host_grants *all, const struct object *gateway,
                      const struct gateway_server *server)
 {
-    for (size_t i = 0; i < server->hosts_count; i++) {
-        struct host_grant *g = ARENA_NEW(&all->arena, struct host_grant);
+    for (size_t i = 0; i < server->hosts_count; i++)
+        add(all, host_grant_read(gateway, server->hosts[i]));
+}
 
-        *g = host_grant_read(gateway, server->hosts[i]);
-        g->host = arena_lower(&all->arena, g->host);
-        g->next = map_put(&all->by_host, g->host, g);
-        all->names_namespaces |= g->ns.n > 0;
+void host_grants_add_other_port(struct host_grants *all, const struct object *gateway,
+                                const struct gateway_server *server)
+{
+    for (size_t i = 0; i < server->hosts_count; i++) {
+        const struct host_grant g = host_grant_read(gateway, server->hosts[i]);
+        const struct host_grant *rival = g.ns.n ? host_grants_rival(all, g.ns, g.host) : NULL;
+
+        if (rival && !str_eq_nocase(rival->host, g.host))
+            add(all, g);
     }
 }
 

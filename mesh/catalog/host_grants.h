@@ -37,6 +37,10 @@ struct str host_grant_meet(const struct host_grant *g, struct str ns, struct str
 
 void host_grants_add(struct host_grants *all, const struct object *gateway,
                      const struct gateway_server *server);
+/* Add a server of another port, after those of this port. Only its grants to a namespace count, and
+ * only for names that this port gives to other namespaces by a wildcard. */
+void host_grants_add_other_port(struct host_grants *all, const struct object *gateway,
+                                const struct gateway_server *server);
 void host_grants_done(struct host_grants *all);
 /* Return the first of the most specific grants that cover the host, or NULL. */
 const struct host_grant *host_grants_find(const struct host_grants *all, struct str host);

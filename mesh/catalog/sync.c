@@ -168,6 +168,7 @@ static bool fill_service(struct sync_reading *r, struct service *s, struct str k
     s->is_external = node_is_true(n, "external");
     s->is_original_dst = node_is_true(n, "originalDst");
     s->is_named = node_is_true(n, "named");
+    s->yields_name = node_is_true(n, "yieldsName");
     s->sans = retain_text(r, n, "sans");
     s->export_to = retain_text(r, n, "exportTo");
     if (s->ns.n == 0 || s->fqdn.n == 0 ||

@@ -95,6 +95,7 @@ void catalog_write_service(const struct service *s, struct buf *b)
     write_flag(json, "external", s->is_external);
     write_flag(json, "originalDst", s->is_original_dst);
     write_flag(json, "named", s->is_named);
+    write_flag(json, "yieldsName", s->yields_name);
     write_member(json, "sans", s->sans);
     write_member(json, "exportTo", s->export_to);
     if (s->since_s)

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "mesh/compile/own_headers.h"
+#include "mesh/catalog/root_trust.h"
 #include "mesh/compile/parts.h"
 #include "mesh/compile/tls_rules.h"
 #include "mesh/document/decode.h"
@@ -254,7 +255,23 @@ static void find_rules(struct compiler *b)
 
 /* The one VirtualService of a host for mesh callers: the most specific host, then the order of
  * index_rules. */
-const struct rules *compile_rules_for(const struct compiler *b, struct str fqdn)
+static void find_trusted_hosts(struct compiler *b)
+{
+    const struct catalog *c = b->c;
+    const struct root_documents d = {c->objects, c->object_count, c->root_namespace, c->domain};
+
+    if (root_trust_has_floor(&d, b->ns))
+        root_trust_list_hosts(&d, &b->tmp, &b->trusted_hosts);
+}
+
+bool compile_is_trusted_host(const struct compiler *b, struct str fqdn, struct str ns)
+{
+    const struct trusted_host *h = map_get(&b->trusted_hosts, fqdn);
+
+    return h && !str_eq(ns, h->ns) && !str_eq(ns, b->c->root_namespace);
+}
+
+static const struct rules *best_rules(const struct compiler *b, struct str fqdn)
 {
     const struct rules *best = map_get(&b->exact_rules, fqdn);
     const struct map_entry *e;
@@ -269,6 +286,16 @@ const struct rules *compile_rules_for(const struct compiler *b, struct str fqdn)
         }
     }
     return best;
+}
+
+const struct rules *compile_rules_for(const struct compiler *b, struct str fqdn)
+{
+    const struct rules *best = best_rules(b, fqdn);
+
+    return best && compile_is_trusted_host(b, fqdn, best->object->meta.ns) &&
+                   compile_visibility(b, best->object, b->c->root_namespace) < 0
+               ? NULL
+               : best;
 }
 
 /* ---- names of services ---- */
@@ -339,6 +366,7 @@ void compile_begin(struct compiler *b, const struct catalog *c, const struct sel
     map_init(&b->by_fqdn);
     map_init(&b->mesh_names);
     map_init(&b->contested);
+    map_init(&b->trusted_hosts);
     map_init(&b->unpacked);
     map_init(&b->exact_rules);
     map_init(&b->wild_rules);
@@ -350,6 +378,7 @@ void compile_begin(struct compiler *b, const struct catalog *c, const struct sel
     b->mesh = catalog_mesh_config(c);
     find_awaited(b);
     find_caller(b);
+    find_trusted_hosts(b);
     compile_find_services(b);
 }
 
@@ -373,6 +402,7 @@ void compile_end(struct compiler *b)
     map_done(&b->by_fqdn);
     map_done(&b->mesh_names);
     map_done(&b->contested);
+    map_done(&b->trusted_hosts);
     map_done(&b->unpacked);
     map_done(&b->exact_rules);
     map_done(&b->wild_rules);

@@ -856,6 +856,11 @@ void compile_gateway(struct compiler *b, const struct local_service *s)
 
         for (size_t k = 0; k < gates[i].count; k++)
             host_grants_add(&grants, gates[i].servers[k].gateway, gates[i].servers[k].server);
+        for (size_t other = 0; other < count && grants.names_namespaces; other++) {
+            for (size_t k = 0; other != i && k < gates[other].count; k++)
+                host_grants_add_other_port(&grants, gates[other].servers[k].gateway,
+                                           gates[other].servers[k].server);
+        }
         gates[i].grants = &grants;
         open_gate(b, s, &gates[i]);
         host_grants_done(&grants);

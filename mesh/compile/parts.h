@@ -108,6 +108,7 @@ struct compiler {
     size_t seen_count, service_count;
     struct map by_fqdn;    /* -> struct service * */
     struct map mesh_names; /* "reviews" -> the service that is reviews.mesh */
+    struct map trusted_hosts; /* under a floor: root_trust_list_hosts() */
     struct map contested;  /* set of the keys of services that share a name */
     /* further visible services, which are only in the directory; may be NULL */
     const struct service_table *packed;
@@ -169,6 +170,8 @@ void compile_who_is(struct arena *a, const struct labels *l, struct str workload
 /* Documents: lists of namespaces, age, and which VirtualService serves a host. */
 bool compile_has_export(const struct str *list, size_t count, struct str want);
 int compile_visibility(const struct compiler *b, const struct object *o, struct str ns);
+/* Return true if the host is one that the root namespace trusts, and `ns` has no say in it. */
+bool compile_is_trusted_host(const struct compiler *b, struct str fqdn, struct str ns);
 const struct rules *compile_rules_for(const struct compiler *b, struct str fqdn);
 
 /* Called once per name, before for_each_hostname returns. */

@@ -122,9 +122,10 @@ static void find_policy(struct compiler *b, const struct service *s, struct str 
         {b->c->root_namespace, caller, false, is_inbound},
     };
     struct str fqdn = arena_lower(&b->tmp, s->fqdn);
+    bool skips_caller = !str_eq(caller, s->ns) && compile_is_trusted_host(b, fqdn, caller);
 
     *out = (struct policy){0};
-    for (size_t i = 0; i < COUNT(shelves); i++) {
+    for (size_t i = skips_caller; i < COUNT(shelves); i++) {
         struct str host = best_policy_host(b, fqdn, &shelves[i]);
 
         if (host.n) {

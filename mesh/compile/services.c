@@ -42,6 +42,13 @@ static bool is_visible(const struct compiler *b, const struct service *s)
     return false;
 }
 
+/* Only an administrator can export such a host to the root namespace. */
+static bool replaces_trusted_host(struct compiler *b, const struct service *s)
+{
+    return !service_is_exported(s, b->c->root_namespace) &&
+           compile_is_trusted_host(b, arena_lower(&b->tmp, s->fqdn), s->ns);
+}
+
 static void add_service(struct compiler *b, struct service *s)
 {
     struct str fqdn = arena_lower(&b->tmp, s->fqdn);
@@ -52,25 +59,32 @@ static void add_service(struct compiler *b, struct service *s)
     b->services[b->service_count++] = s;
 }
 
-/* NAME.mesh means the service of the caller's namespace, or else the only one that the caller sees.
- * If it sees several, the name means none of them. */
+static int claim_of(const struct compiler *b, const struct service *s)
+{
+    return str_eq(s->ns, b->ns) ? 2 : !s->yields_name;
+}
+
+/* NAME.mesh means the service with the strongest claim among those that the caller sees. If several
+ * have that claim, the name means none of them. */
 static void give_mesh_names(struct compiler *b)
 {
-    struct map met;
+    struct map strongest;
 
-    map_init(&met);
+    map_init(&strongest);
     for (size_t i = 0; i < b->seen_count; i++) {
         struct service *s = b->services[i];
-        const struct service *holder = map_get(&b->mesh_names, s->name);
+        const struct service *rival = map_get(&strongest, s->name);
 
         if (str_eq(s->name, s->fqdn)) /* the host of a ServiceEntry */
             continue;
-        if (!map_put(&met, s->name, s))
+        if (!rival || claim_of(b, s) > claim_of(b, rival)) {
+            map_put(&strongest, s->name, s);
             map_put(&b->mesh_names, s->name, s);
-        else if (holder && !str_eq(holder->ns, b->ns))
+        } else if (claim_of(b, s) == claim_of(b, rival)) {
             map_del(&b->mesh_names, s->name);
+        }
     }
-    map_done(&met);
+    map_done(&strongest);
 }
 
 static void add_services(struct compiler *b, struct service *const *list, size_t count)
@@ -107,7 +121,7 @@ static void choose_services(struct compiler *b, struct service *const *all, size
     b->service_count = 0;
     b->services = ARENA_ARRAY(&b->tmp, n + 1, struct service *);
     for (size_t i = 0; i < n; i++) {
-        if (!is_visible(b, all[i]))
+        if (!is_visible(b, all[i]) || replaces_trusted_host(b, all[i]))
             continue;
         if (service_is_exported(all[i], b->ns) && scope_sees(&b->scope, all[i]))
             sorted[seen++] = all[i];

@@ -1,6 +1,8 @@
 /* Compile RequestAuthentications into the JWT rules of listeners. All that select a workload apply,
  * the oldest first.
  */
+#include "mesh/catalog/root_trust.h"
+#include "mesh/catalog/unusable_keys.h"
 #include "mesh/compile/parts.h"
 
 #include "mesh/base/hash.h"
@@ -96,6 +98,16 @@ static bool source_of(struct arena *a, const struct object *o, const struct jwt_
     return r->jwks.n == 0;
 }
 
+/* Such a rule keeps its outputs, so that its headers are still removed from requests. */
+static bool is_below_floor(const struct compiler *b, const struct object *o,
+                           const struct jwt_rule *rule)
+{
+    const struct catalog *c = b->c;
+    const struct root_documents d = {c->objects, c->object_count, c->root_namespace, c->domain};
+
+    return root_trust_has_floor(&d, o->meta.ns) && root_trust_find_issuer(&d, o, rule);
+}
+
 static void fill_keys(const struct compiler *b, struct arena *a, const struct object *o,
                       const struct jwt_rule *from, struct token_rule *to)
 {
@@ -104,7 +116,14 @@ static void fill_keys(const struct compiler *b, struct arena *a, const struct ob
 
     to->state = ISSUER_KEYS_KNOWN;
     to->keys = arena_str(a, from->jwks);
-    if (source_of(a, o, from, &source)) {
+    if (is_below_floor(b, o, from)) {
+        to->keys = unusable_keys(a);
+        findings_add(b->f, FIND_CONFLICT, SEVERITY_WARNING,
+                     "its keys for the issuer %.*s are not used: under the floor, only those of "
+                     "the root namespace count",
+                     STR_ARG(from->issuer))
+            ->object = object_label(b->f->arena, &o->meta);
+    } else if (source_of(a, o, from, &source)) {
         found = b->self->issuer_keys ? map_get(b->self->issuer_keys, source.key) : NULL;
         to->keys_uri = arena_str(a, uri_of(from));
         to->keys_source = arena_str(a, source.key);

@@ -170,7 +170,7 @@ static const struct finding_help codes[] = {
      "A Gateway's Credential is missing",
      "The Credential does not exist, or lacks the certificate or the authorities that the TLS "
      "mode needs. It must be in the namespace of the gateway's workload, which may differ from "
-     "that of the Gateway document. The port opens when the Credential is applied."},
+     "that of the Gateway document. The server refuses clients until the Credential is applied."},
     {FIND_HOST_NOT_SERVED, "IST0132",
      "A Gateway admits none of the hosts of a VirtualService",
      "The rules apply at a gateway only for hosts that one of its servers lists. An entry "

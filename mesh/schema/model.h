@@ -55,6 +55,7 @@ struct service {
     bool is_external;     /* MESH_EXTERNAL: no mesh identity, no auto mTLS */
     bool is_original_dst; /* resolution NONE: dial where the client was going */
     bool is_named;        /* resolution DYNAMIC_DNS: dial the host that the client names */
+    bool yields_name;     /* NAME.mesh means another namespace's service, if the caller sees one */
     struct str sans;      /* subjectAltNames, space-separated */
     struct str export_to; /* space-separated as in the document; empty is "*" */
     int64_t since_s;      /* creation of its ServiceEntry, 1 if unknown; 0: registered, or a Service */
@@ -129,6 +130,7 @@ struct local_service {
     const struct health_check *check; /* NULL: none */
     struct str withdrawn; /* why callers shall not use it: it is unhealthy, or drained; empty: they may */
     bool is_gateway; /* no application: labels select Gateways, port is 0. With `calls`: a program that serves nothing */
+    bool yields_name; /* of a registered name: as in struct service */
     bool lacks_rules; /* the catalog may lack policies that select it, so it serves nobody */
     bool takes_proxy_header; /* a gateway behind a balancer that says so where connections come from */
     enum underscores underscores;

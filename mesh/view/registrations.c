@@ -50,7 +50,7 @@ static uint64_t hash_of(uint64_t hash, const struct registered *r)
                                 s->withdrawn, r->host, r->locality, ip_of(&r->address)};
     const uint32_t numbers[] = {s->port,           s->service_port,          s->is_gateway,
                                 s->is_member,      r->address.family,        r->weight,
-                                r->is_last_resort, (uint32_t)s->labels.count};
+                                r->is_last_resort, (uint32_t)s->labels.count, s->yields_name};
 
     hash = mix(hash, (struct str){(const char *)numbers, sizeof(numbers)});
     for (size_t i = 0; i < COUNT(texts); i++)
@@ -98,6 +98,7 @@ static void copy(struct arena *a, const struct registered *from, struct str doma
                                  .service_port = s->service_port,
                                  .is_gateway = s->is_gateway,
                                  .is_member = s->is_member,
+                                 .yields_name = s->yields_name,
                                  .labels = copy_labels(a, &s->labels),
                                  .ungranted = copy_labels(a, &s->ungranted),
                                  .namespace_only = copy_labels(a, &s->namespace_only),

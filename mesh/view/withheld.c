@@ -14,6 +14,7 @@ struct withheld_search {
     const struct catalog *all;
     const struct view_cache *cache;
     const struct local_service *s;
+    bool only_own;
     struct arena *arena;
     struct withheld found;
 };
@@ -33,6 +34,8 @@ static void require(struct withheld_search *x, const struct object *o,
 {
     struct labels *to = &x->found.labels;
 
+    if (x->only_own && !str_eq(o->meta.ns, x->s->ns))
+        return;
     for (size_t i = 0; i < selector->count; i++) {
         const struct label *l = &selector->items[i];
 
@@ -131,9 +134,10 @@ static void search_label(struct withheld_search *x, struct str ns, const struct 
 }
 
 struct withheld withheld_from(const struct catalog *all, const struct view_cache *cache,
-                              const struct local_service *s, struct arena *a)
+                              const struct local_service *s, bool only_own, struct arena *a)
 {
-    struct withheld_search x = {.all = all, .cache = cache, .s = s, .arena = a};
+    struct withheld_search x = {
+        .all = all, .cache = cache, .s = s, .only_own = only_own, .arena = a};
 
     if (s->ungranted.count == 0)
         return x.found;

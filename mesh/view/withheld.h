@@ -9,5 +9,7 @@ struct withheld {
     struct labels labels;          /* the grants that all such documents need */
 };
 
+/* With `only_own`, documents of other namespaces are left out: a team's own gateway is not meant to
+ * get what they give. */
 struct withheld withheld_from(const struct catalog *all, const struct view_cache *cache,
-                              const struct local_service *s, struct arena *a);
+                              const struct local_service *s, bool only_own, struct arena *a);

@@ -2,8 +2,8 @@
 
 #include <string.h>
 
+#include "mesh/catalog/unusable_keys.h"
 #include "mesh/document/redact.h"
-#include "mesh/format/json_writer.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/wasm.h"
@@ -14,31 +14,6 @@
 static void *copy_of(const void *from, size_t bytes, struct arena *a)
 {
     return memcpy(arena_alloc(a, bytes), from, bytes);
-}
-
-/* The key is the point whose x is 5, for which no private key is known. */
-struct str without_secrets_key_set(struct arena *a)
-{
-    struct buf text;
-    struct json_writer w;
-    struct str set;
-
-    buf_init(&text, 256);
-    w = json_writer(&text);
-    json_object(&w, NULL);
-    json_array(&w, "keys");
-    json_object(&w, NULL);
-    json_cstr(&w, "kty", "EC");
-    json_cstr(&w, "crv", "P-256");
-    json_cstr(&w, "alg", "ES256");
-    json_cstr(&w, "x", "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAU");
-    json_cstr(&w, "y", "RZJDuapYGAb-kTvOmYF63hHKUDxk2aPFM0FcCDJI-8w");
-    json_end(&w);
-    json_end(&w);
-    json_end(&w);
-    set = arena_str(a, buf_str(&text));
-    buf_done(&text);
-    return set;
 }
 
 static void *strip_authentication(const struct request_authentication *from, struct arena *a)
@@ -52,7 +27,7 @@ static void *strip_authentication(const struct request_authentication *from, str
             to = copy_of(from, sizeof(*from), a);
             to->rules = copy_of(from->rules, from->rules_count * sizeof(*from->rules), a);
         }
-        to->rules[i].jwks = without_secrets_key_set(a);
+        to->rules[i].jwks = unusable_keys(a);
     }
     return to;
 }

@@ -10,6 +10,3 @@
 
 /* Return a copy in `a` that points into `o`, or NULL if the document holds no secret. */
 const struct object *without_secrets(const struct object *o, struct arena *a);
-
-/* Return a key set for which no token verifies. Envoy rejects an empty one. */
-struct str without_secrets_key_set(struct arena *a);

@@ -92,6 +92,7 @@ struct registry_service {
     struct str fqdn;             /* NAME.NS.svc.DOMAIN */
     struct str account;          /* what all its workloads are */
     struct str owner;            /* host that claimed the free name; empty: it was granted */
+    bool yields_name;            /* a team registered it while another namespace had the name */
     struct registry_port *ports; /* of all workloads; service_port is what counts */
     size_t port_count;
     struct addr vip4, vip6;

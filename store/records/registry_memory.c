@@ -117,6 +117,7 @@ static void apply_service(struct registry *r, struct str key, const struct store
     s->seen.name = node_text(m, "name");
     s->seen.account = node_text(m, "account");
     s->seen.owner = node_text(m, "owner");
+    s->seen.yields_name = node_is_true(m, "yields_name");
     s->seen.created_ms = row_number(m, "created_ms");
     s->seen.unused_ms = row_number(m, "unused_ms");
     s->seen.fqdn = arena_printf(&s->arena, "%.*s.%.*s.svc.%s", STR_ARG(s->seen.name),

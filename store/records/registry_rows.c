@@ -158,6 +158,7 @@ struct str registry_encode_service(struct arena *a, const struct registry_servic
     json_str(w, "name", s->name);
     json_str(w, "account", s->account);
     json_str_if(w, "owner", s->owner);
+    json_flag(w, "yields_name", s->yields_name);
     encode_ports(w, s->ports, s->port_count);
     json_int(w, "created_ms", s->created_ms);
     if (s->unused_ms)

@@ -170,6 +170,22 @@ static int join_instances(struct registration *g, const struct registry_workload
     return 0;
 }
 
+/* Services that only a document defines have no row, but they have a virtual address. */
+static bool has_namesake(struct registration *g, struct str ns, struct str name)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&g->r->vips, &i));) {
+        struct str rest = e->key, home, label;
+
+        if (str_cut(&rest, '/', &home) && str_cut(&rest, '.', &label) && str_eq(label, name) &&
+            !str_eq(home, ns) &&
+            str_eq(rest, arena_printf(&g->arena, "%.*s.svc.%s", STR_ARG(home), g->r->domain)))
+            return true;
+    }
+    return false;
+}
+
 /* The row that a service has with this host's new workloads (`mine` is the first; NULL: withdrawn); note it if it
  * changes. */
 static int note_service(struct registration *g, struct str ns, struct str name,
@@ -195,6 +211,9 @@ static int note_service(struct registration *g, struct str ns, struct str name,
     qsort(s.ports, s.port_count, sizeof(*s.ports), registry_by_port);
     s.account = old ? old->seen.account : mine ? mine->account : name;
     s.owner = old ? old->seen.owner : STR_NONE;
+    s.yields_name = old && old->known_count > 0
+                        ? old->seen.yields_name
+                        : g->host->seen.is_of_team && has_namesake(g, ns, name);
     if (mine && is_alone(g, o)) { /* a name that is new, or that the others gave up */
         s.account = mine->account;
         if (!str_eq(s.owner, g->host->seen.id))

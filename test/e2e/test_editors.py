@@ -369,7 +369,7 @@ def test_a_token_for_a_namespace_admits_only_its_services(mesh):
 def test_a_host_of_a_team_calls_in_the_namespace_of_the_team(mesh):
     def caller():
         reply = host.http(f"http://{WEB}:8080/")
-        return reply.status == 200 and reply.json()["headers"]["x-forwarded-client-cert"].split("URI=")[1].split("/")[4]
+        return reply.status == 200 and reply.body.split("URI=")[1].split("/")[4]
 
     def change(verb, grant):
         done = mesh.control.weft("host", verb, "two", grant)

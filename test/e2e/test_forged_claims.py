@@ -23,6 +23,17 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
 HTTPServer(("", 9100), Handler).serve_forever()
 """
+MIRROR = """
+import socket
+listener = socket.create_server(("", 8086))
+while True:
+    with listener.accept()[0] as s:
+        seen = b""
+        while seen.count(b"\\r\\n\\r\\n") < 1 + (b"chunked" in seen) and (data := s.recv(9999)):
+            seen += data
+        if seen:
+            s.sendall(b"HTTP/1.1 200 OK\\r\\nconnection: close\\r\\n\\r\\n" + seen)
+"""
 SCRIPT = """function envoy_on_request(h)
   if h:headers():get("x-user") or h:headers():get("x_user") then h:respond({[":status"] = "418"}, "seen") end
 end"""
@@ -104,6 +115,17 @@ def test_a_caller_that_takes_the_port_for_tcp_has_its_requests_checked(m, name, 
     m.wait_service(m[caller], url)
     assert "forged" not in m[caller].http(url, headers={"x-user": "forged"}).body
     assert m[caller].http(url, headers={"authorization": "Bearer a.b.c"}).status == 401
+
+
+def test_a_forged_trailer_is_removed(m):
+    """The application sends back all that it receives, as the body of a response."""
+    m["web"].service("mirror", 8086, protocol="http").app("mirror", 8086, "-c", MIRROR)
+    assert m["web"].weft("agent", "reload").returncode == 0
+    m.wait_service(m["shop"], "http://mirror:8086/")
+    head = b"POST / HTTP/1.1\r\nhost: mirror\r\ntransfer-encoding: chunked\r\nconnection: close\r\n\r\n"
+    with dial(m["stranger"], m["web"].ip4, 8086) as s:
+        seen = read_all(s, head + b"1\r\na\r\n0\r\nx-user: forged\r\nx-sum: kept\r\n\r\n")
+    assert b"x-sum: kept" in seen and b"forged" not in seen
 
 
 def test_other_protocols_pass(m):

@@ -63,7 +63,7 @@ interface Host {
   refused?: string; problems?: string[]; problemCodes?: string[]; notes?: string[];
   refusedServices?: { namespace: string; name: string; detail: string }[]; refusedLabels?: string[];
   services: string[]; withdrawn: { name: string; reason: string }[]; grants: string[];
-  labelGrants?: string[]; unrestricted: boolean;
+  labelGrants?: string[]; unrestricted: boolean; namespace?: string;
 }
 interface Status {
   server: string; version: string; revision: number; trustDomain: string; rootNamespace: string;

@@ -4,13 +4,17 @@
 #include "cmd/server/certs/acme.h"
 #include "cmd/server/certs/rotation.h"
 #include "cmd/server/peers/peers.h"
+#include "cmd/server/publish/publish.h"
 #include "cmd/server/storage/storage.h"
 #include "mesh/base/text.h"
+#include "mesh/catalog/catalog.h"
 #include "mesh/os/problems.h"
 #include "pki/creds.h"
 #include "pki/lifetime.h"
 #include "store/records/revision.h"
 #include "store/store.h"
+
+#define AMBIGUOUS_NAMES_SHOWN 3u
 
 static void check_own_certificate(const struct server_state *s, struct problems *p)
 {
@@ -51,6 +55,50 @@ static void note_unconfirmed(const struct server_state *s, struct problems *p)
     buf_done(&at);
 }
 
+static bool claims_short_name(const struct service *s, bool yields)
+{
+    return s->yields_name == yields && !str_eq(s->name, s->fqdn) &&
+           (s->export_to.n == 0 || str_eq(s->export_to, STR("*")));
+}
+
+/* Services that yield a name compete only if no other has it, so they come in a second pass. */
+static void find_ambiguous_names(const struct catalog *c, struct map *first, struct map *second)
+{
+    for (int yields = 0; yields < 2; yields++) {
+        for (size_t i = 0; i < c->service_count; i++) {
+            struct service *s = c->services[i];
+            const struct service *other = map_get(first, s->name);
+
+            if (claims_short_name(s, yields) && (!other || other->yields_name == s->yields_name))
+                map_put(other ? second : first, s->name, s);
+        }
+    }
+}
+
+/* Equal names in several namespaces are allowed, so this is a note. */
+static void note_ambiguous_names(const struct server_state *s, struct problems *p)
+{
+    struct map first = {0}, second = {0};
+    const struct map_entry *e;
+    size_t shown = 0;
+
+    find_ambiguous_names(publish_catalog(s->publish), &first, &second);
+    for (size_t i = 0; shown < AMBIGUOUS_NAMES_SHOWN && (e = map_each(&second, &i)); shown++) {
+        const struct service *a = map_get(&first, e->key), *b = e->value;
+
+        problems_note(p,
+                      "%.*s.mesh is ambiguous, and resolves only in namespaces that have such a "
+                      "service, such as %.*s and %.*s: call it as %.*s.NAMESPACE, or limit the "
+                      "exportTo of all but one",
+                      STR_ARG(e->key), STR_ARG(a->ns), STR_ARG(b->ns), STR_ARG(e->key));
+    }
+    if (second.count > shown)
+        problems_note(p, "%zu more names NAME.mesh are ambiguous: see weft get services",
+                      second.count - shown);
+    map_done(&second);
+    map_done(&first);
+}
+
 void server_problems(const struct api *api, struct problems *p)
 {
     storage_problems(api->storage, p);
@@ -59,5 +107,6 @@ void server_problems(const struct api *api, struct problems *p)
     acme_problems(api->acme, p);
     check_own_certificate(api->server, p);
     note_unconfirmed(api->server, p);
+    note_ambiguous_names(api->server, p);
     problems_add_raised(p);
 }

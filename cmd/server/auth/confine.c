@@ -12,14 +12,17 @@
 #include "cmd/server/auth/editor_fields.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/catalog/host_grants.h"
+#include "mesh/catalog/root_trust.h"
 #include "mesh/document/encode.h"
 #include "mesh/document/redact.h"
 #include "mesh/expr/match.h"
 #include "mesh/expr/url.h"
+#include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"
+#include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/service.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/virtual_service.h"
@@ -49,11 +52,13 @@ struct editor {
     bool has_names;
     struct map names;          /* short name -> struct namesakes * */
     const struct object *mesh; /* the MeshConfig, or NULL */
+    struct root_documents root;
+    struct map trusted_hosts; /* root_trust_list_hosts() */
 };
 
 /* The services of other namespaces that have one short name. */
 struct namesakes {
-    size_t public_count; /* of those that every caller sees */
+    size_t public_count; /* of those that every caller sees, and that do not yield the name */
 };
 
 struct review {
@@ -473,6 +478,45 @@ static void require_selector(const struct review *r)
            "selector");
 }
 
+/* ---- what the root namespace trusts ---- */
+
+/* Under a floor, agents keep the rules for a wildcard off such a host. */
+static void check_trusted_hosts(const struct review *r, const struct str *hosts, size_t count)
+{
+    struct editor *e = r->editor;
+    const struct map_entry *entry;
+
+    for (size_t i = 0; (entry = map_each(&e->trusted_hosts, &i));) {
+        const struct trusted_host *h = entry->value;
+
+        for (size_t k = 0; k < count && !owns(e, h->ns); k++) {
+            struct str host = arena_lower(&e->arena, complete(r, hosts[k]));
+
+            if (r->floor ? str_eq(host, entry->key) : match_host_covers(host, entry->key))
+                refuse(r, arena_printf(&e->arena, "the host %.*s", STR_ARG(hosts[k])),
+                       arena_printf(&e->arena, "includes an authorizer, collector or issuer of %.*s",
+                                    STR_ARG(object_label(&e->arena, &h->document->meta)))
+                           .p);
+        }
+    }
+}
+
+static void check_issuers(const struct review *r)
+{
+    const struct request_authentication *p = r->object->spec;
+    struct editor *e = r->editor;
+
+    for (size_t i = 0; i < p->rules_count; i++) {
+        const struct object *o = root_trust_find_issuer(&e->root, r->object, &p->rules[i]);
+
+        if (o)
+            refuse(r, arena_printf(&e->arena, "the issuer %.*s", STR_ARG(p->rules[i].issuer)),
+                   arena_printf(&e->arena, "has other keys in %.*s",
+                                STR_ARG(object_label(&e->arena, &o->meta)))
+                       .p);
+    }
+}
+
 /* ---- gateways ---- */
 
 static const struct object *find_gateway(struct editor *e, struct str name)
@@ -493,15 +537,35 @@ static bool is_given(const struct object *gateway, const struct host_grant *g, s
 }
 
 struct admission {
-    bool is_given;  /* a server names the host for this namespace */
-    bool is_shared; /* its tcp and tls rules would take connections that are meant for others */
+    bool is_given;        /* a server names the host for this namespace */
+    uint32_t shared_port; /* where its tcp or tls rules would take others' connections, or 0 */
 };
 
-/* Only a TLS server tells the connections of its hosts apart. */
-static void admit(const struct object *gateway, const struct gateway_server *server, struct str ns,
-                  struct str host, struct admission *out)
+static bool has_rule_for_port(const struct l4_rule *rules, size_t count, uint32_t port)
 {
-    bool is_here = false, has_others = false;
+    for (size_t i = 0; i < count; i++) {
+        bool fits = rules[i].match_count == 0;
+
+        for (size_t k = 0; k < rules[i].match_count; k++)
+            fits |= rules[i].match[k].port == 0 || rules[i].match[k].port == port;
+        if (fits)
+            return true;
+    }
+    return false;
+}
+
+static bool takes_connections(const struct virtual_service *vs, const struct gateway_server *server)
+{
+    return has_rule_for_port(vs->tcp, vs->tcp_count, server->port.number) ||
+           (server->tls && has_rule_for_port(vs->tls, vs->tls_count, server->port.number));
+}
+
+/* Only a TLS server tells the connections of its hosts apart. */
+static void admit(const struct object *gateway, const struct gateway_server *server,
+                  const struct object *rules, struct str host, struct admission *out)
+{
+    bool is_here = false, has_others = false, is_shared = false;
+    struct str ns = rules->meta.ns;
 
     for (size_t i = 0; i < server->hosts_count; i++) {
         const struct host_grant g = host_grant_read(gateway, server->hosts[i]);
@@ -510,19 +574,20 @@ static void admit(const struct object *gateway, const struct gateway_server *ser
         if (is_given(gateway, &g, ns))
             out->is_given |= match_host_covers(g.host, host);
         else
-            out->is_shared |= meets;
+            is_shared |= meets;
         is_here |= meets;
         has_others |= g.ns.n && !str_eq(g.ns, ns);
     }
-    out->is_shared |=
+    is_shared |=
         is_here && has_others && !server->tls && app_protocol_of(server->port.protocol) != APP_HTTP;
+    if (is_shared && takes_connections(rules->spec, server))
+        out->shared_port = server->port.number;
 }
 
 /* Return why the VirtualService may not have the host at this Gateway, or NULL. */
 static const char *judge_host(const struct review *r, const struct object *gateway, struct str name,
                               const struct host_grants *grants, struct str host)
 {
-    const struct virtual_service *vs = r->object->spec;
     const struct gateway *g = gateway ? gateway->spec : NULL;
     struct str ns = r->object->meta.ns, fqdn = complete(r, host);
     const struct host_grant *rival = host_grants_rival(grants, ns, fqdn);
@@ -530,7 +595,7 @@ static const char *judge_host(const struct review *r, const struct object *gatew
     struct admission a = {0};
 
     for (size_t i = 0; g && i < g->servers_count; i++)
-        admit(gateway, &g->servers[i], ns, fqdn, &a);
+        admit(gateway, &g->servers[i], r->object, fqdn, &a);
     if (!a.is_given)
         return arena_printf(arena,
                             "is not given to your namespace by the Gateway %.*s, which needs the "
@@ -543,11 +608,11 @@ static const char *judge_host(const struct review *r, const struct object *gatew
                             "specific host %.*s",
                             STR_ARG(name), STR_ARG(rival->host))
             .p;
-    if (a.is_shared && (vs->tcp_count || vs->tls_count))
+    if (a.shared_port)
         return arena_printf(arena,
-                            "also fits a server of the Gateway %.*s that other namespaces share, "
-                            "which tcp and tls rules would take",
-                            STR_ARG(name))
+                            "also fits port %u of the Gateway %.*s, which other namespaces share; "
+                            "limit the tcp and tls rules to another port with match.port",
+                            a.shared_port, STR_ARG(name))
             .p;
     return NULL;
 }
@@ -613,6 +678,8 @@ static void check_virtual_service(struct review *r)
     const struct virtual_service *vs = r->object->spec;
 
     r->is_private = vs->hosts_count > 0;
+    if (virtual_service_is_for_mesh(vs))
+        check_trusted_hosts(r, vs->hosts, vs->hosts_count);
     if (vs->gateways_count == 0)
         check_binding(r, STR("mesh"));
     check_bindings(r, vs->gateways, vs->gateways_count);
@@ -645,7 +712,7 @@ static bool is_registered(const struct editor *e, struct str ns, struct str name
     return s && s->port_count > 0;
 }
 
-static void add_namesake(struct editor *e, struct str ns, struct str name)
+static void add_namesake(struct editor *e, struct str ns, struct str name, bool yields)
 {
     const struct mesh_config *m = e->mesh ? e->mesh->spec : NULL;
     struct str to = exports_of(find_service(e, ns, name));
@@ -659,7 +726,7 @@ static void add_namesake(struct editor *e, struct str ns, struct str name)
         n = ARENA_NEW(&e->arena, struct namesakes);
         map_put(&e->names, name, n);
     }
-    n->public_count += to.n == 0 || str_eq(to, STR("*"));
+    n->public_count += !yields && (to.n == 0 || str_eq(to, STR("*")));
 }
 
 static void survey_names(struct editor *e)
@@ -671,13 +738,13 @@ static void survey_names(struct editor *e)
     e->has_names = true;
     for (size_t i = 0; (s = registry_service_each(e->limits->server->registry, &i));) {
         if (s->port_count > 0)
-            add_namesake(e, s->ns, s->name);
+            add_namesake(e, s->ns, s->name, s->yields_name);
     }
     for (size_t i = 0; i < e->limits->object_count; i++) {
         const struct object_meta *m = &e->limits->objects[i]->meta;
 
         if (m->kind->id == KIND_SERVICE && !is_registered(e, m->ns, m->name))
-            add_namesake(e, m->ns, m->name);
+            add_namesake(e, m->ns, m->name, false);
     }
 }
 
@@ -796,7 +863,12 @@ static void check_endpoint(const struct review *r, const struct workload_entry *
     struct str what = arena_printf(&r->editor->arena, "the endpoint %.*s", STR_ARG(w->address));
 
     if (!workload_entry_has_proxy(w) && r->floor)
-        refuse(r, what, below_floor(r));
+        refuse(r, what,
+               arena_printf(&r->editor->arena,
+                            "%s: give it the label security.istio.io/tlsMode: istio, if it has a "
+                            "proxy",
+                            below_floor(r))
+                   .p);
     else if (workload_entry_has_proxy(w) && w->service_account.n == 0)
         refuse(r, what,
                "needs a serviceAccount, or callers accept the identity of any namespace there");
@@ -807,6 +879,7 @@ static void check_service_entry(struct review *r)
     const struct service_entry *s = r->object->spec;
 
     r->is_private = is_exported_within(r);
+    check_trusted_hosts(r, s->hosts, s->hosts_count);
     if (!r->is_private && s->resolution != RESOLUTION_STATIC)
         refuse(r, STR("spec.resolution"), "must be STATIC " OTHERS_OBEY);
     if (!r->is_private && s->location != LOCATION_MESH_INTERNAL && r->floor)
@@ -878,6 +951,7 @@ static void check_document(struct review *r)
         break;
     case KIND_DESTINATION_RULE:
         r->is_private = has_members(r, "workloadSelector.matchLabels") || is_exported_within(r);
+        check_trusted_hosts(r, &((const struct destination_rule *)r->object->spec)->host, 1);
         break;
     case KIND_SERVICE_ENTRY:
         check_service_entry(r);
@@ -902,9 +976,11 @@ static void check_document(struct review *r)
         if (r->floor && peer_authentication_find_lower(r->object->spec))
             refuse(r, STR("its mode"), below_floor(r));
         break;
+    case KIND_REQUEST_AUTHENTICATION:
+        check_issuers(r);
+        break;
     case KIND_CREDENTIAL:
-    case KIND_REQUEST_AUTHENTICATION: /* these three apply only to the namespace's workloads */
-    case KIND_AUTHORIZATION_POLICY:
+    case KIND_AUTHORIZATION_POLICY: /* these two apply only to the namespace's workloads */
     case KIND_RATE_LIMIT:
     case KIND_NAMESPACE: /* these two have no effect */
     case KIND_SERVICE_ACCOUNT:
@@ -975,6 +1051,9 @@ void confine_change(const struct confinement *limits, const struct object_list *
     map_init(&e.foreign_addresses);
     map_init(&e.shared_grants);
     map_init(&e.names);
+    e.root = (struct root_documents){limits->objects, limits->object_count,
+                                     str_from(limits->server->settings.root_namespace), e.domain};
+    root_trust_list_hosts(&e.root, &e.arena, &e.trusted_hosts);
     e.mesh = validate_index_find(
         limits->stored,
         &(struct object_meta){.kind = kind_get(KIND_MESH_CONFIG),
@@ -988,6 +1067,7 @@ void confine_change(const struct confinement *limits, const struct object_list *
     }
     for (size_t i = 0; i < objects->count; i++)
         check_object(&e, objects->items[i], i >= written, f);
+    map_done(&e.trusted_hosts);
     map_done(&e.names);
     map_done(&e.shared_grants);
     map_done(&e.foreign_addresses);

@@ -478,13 +478,43 @@ static void find_unconfirmed(struct change *x, bool changes)
                               (long long)head - 1);
 }
 
+static bool is_editors(const struct change *x, const struct revision_object *o)
+{
+    return namespace_list_has(x->namespaces, namespace_of_document(o->kind, o->ns, o->name));
+}
+
+/* An editor's expectation is about its own namespaces. A revision that is not stored counts as
+ * different. */
+static bool is_as_expected(const struct change *x)
+{
+    struct revisions *r = x->to->server->revisions;
+    struct revision_comparison c;
+    bool is_done = false;
+    struct err ignored;
+
+    if (x->expect < 0 || x->expect == revision_current(r))
+        return true;
+    if (x->namespaces.n == 0 ||
+        revision_compare_begin(r, x->expect, revision_current(r), x->arena, &c, &ignored))
+        return false;
+    while (!is_done) {
+        if (revision_compare_step(r, &c, &is_done, &ignored))
+            return false;
+    }
+    for (size_t i = 0; i < c.count; i++) {
+        if (is_editors(x, &c.pairs[i].before))
+            return false;
+    }
+    return true;
+}
+
 static int check_expected(struct change *x)
 {
     const struct revisions *r = x->to->server->revisions;
     const struct revision_change *c = x->result->changes;
     const struct revision_object *o;
 
-    if (x->expect >= 0 && x->expect != revision_current(r))
+    if (!is_as_expected(x))
         return err_set(&x->result->err, ERR_CONFLICT,
                        "the configuration is at revision %lld, not at %lld as expected: look at "
                        "what changed, then retry",

@@ -1,6 +1,8 @@
 #include "cmd/server/change/registered.h"
 
 #include "cmd/cli/credential.h"
+#include "cmd/server/publish/label_grants.h"
+#include "mesh/kinds/gateway.h"
 #include "store/records/registry.h"
 
 /* Registered names are NAME.NAMESPACE.svc.DOMAIN, in lower case. */
@@ -89,13 +91,16 @@ static bool has_labels(const struct registry_workload *w, const struct labels *w
     return true;
 }
 
-static bool gateway_ns(void *arg, const struct labels *selector, size_t *i, struct str *ns)
+static bool gateway_ns(void *arg, const struct object *gateway, size_t *i, struct str *ns)
 {
+    const struct labels *selector = &((const struct gateway *)gateway->spec)->selector;
     const struct server_state *s = arg;
     const struct registry_workload *w;
 
     while ((w = registry_workload_each(s->registry, i))) {
         if (w->port_count > 0 || !has_labels(w, selector)) /* a gateway has no port of its own */
+            continue;
+        if (!str_eq(w->ns, gateway->meta.ns) && !label_grants_select_gateway(s, w, gateway))
             continue;
         *ns = w->ns;
         return true;

@@ -5,6 +5,7 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/kinds/common.h"
+#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/workload_group.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
@@ -152,6 +153,25 @@ void label_grants_mark(const struct server_state *s, const struct registry_host 
             svc->namespace_only.items[svc->namespace_only.count++] = *l;
         svc->ungranted.items[svc->ungranted.count++] = *l;
     }
+}
+
+bool label_grants_select_gateway(const struct server_state *s, const struct registry_workload *w,
+                                 const struct object *gateway)
+{
+    const struct registry_host *h = registry_host(s->registry, w->host);
+    const struct gateway *g = gateway->spec;
+    struct local_service svc;
+    struct arena a;
+    bool selects;
+
+    if (!h)
+        return false;
+    arena_init(&a);
+    svc = service_of(w, &a);
+    label_grants_mark(s, h, &svc, &a);
+    selects = entitlement_selects_gateway(&svc, gateway->meta.ns, &g->selector);
+    arena_done(&a);
+    return selects;
 }
 
 /* ---- claims ---- */
@@ -500,7 +520,8 @@ static void find_withheld(const struct server_state *s, const struct registry_ho
                           const struct local_service *svc, struct arena *a, struct label_list *out)
 {
     struct withheld x =
-        withheld_from(publish_catalog(s->publish), publish_views(s->publish), svc, a);
+        withheld_from(publish_catalog(s->publish), publish_views(s->publish), svc,
+                      svc->is_gateway && has_whole_namespace(h, svc->ns), a);
     struct str text;
 
     if (!x.document)

@@ -29,6 +29,7 @@ struct json_writer;
 struct ledger_audit;
 struct ledger_token;
 struct registry_host;
+struct registry_workload;
 
 /* Grant the registered workloads their labels, if the store is from an earlier release. */
 int label_grants_adopt(struct server_state *s, struct err *err);
@@ -40,6 +41,10 @@ int label_grants_claim(struct server_state *s, const struct registry_host *h,
 /* Fill svc->ungranted and svc->namespace_only. */
 void label_grants_mark(const struct server_state *s, const struct registry_host *h,
                        struct local_service *svc, struct arena *a);
+
+/* Report whether a Gateway selects the workload by labels that were granted. */
+bool label_grants_select_gateway(const struct server_state *s, const struct registry_workload *w,
+                                 const struct object *gateway);
 
 /* Labels of one service, as a command names them. */
 struct label_request {

@@ -81,7 +81,8 @@ static void take_name(struct publish *p, struct str key, struct arena *a)
 
     for (size_t i = 0; i < count; i++)
         rows[i] = (struct local_service){
-            .ns = ns, .name = name, .port = s->ports[i].port, .service_port = s->ports[i].service_port, .protocol = s->ports[i].protocol};
+            .ns = ns, .name = name, .port = s->ports[i].port, .service_port = s->ports[i].service_port, .protocol = s->ports[i].protocol,
+            .yields_name = s->yields_name};
     registrations_set_name(&p->current.registrations, key, rows, count);
 }
 

@@ -1,7 +1,7 @@
 /* RequestAuthentications as Envoy's JWT filter: a request may have no token, but not a bad one. */
 #include "proxy/xds/envoy/parts.h"
 
-#include "mesh/view/without_secrets.h"
+#include "mesh/catalog/unusable_keys.h"
 
 #define FETCH_MS 5000
 #define CACHE_MS 1200000
@@ -20,7 +20,7 @@ static void add_keys(struct translator *t, struct msg m, const struct token_rule
                       "Envoy rejects all tokens of %.*s; give the RequestAuthentication jwks, or a "
                       "jwksUri on another host",
                       STR_ARG(r->issuer));
-        msg_text(m, "local_jwks.inline_string", without_secrets_key_set(m.arena));
+        msg_text(m, "local_jwks.inline_string", unusable_keys(m.arena));
     }
 }
 

@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 
 #include "mesh/analysis/validate_set.h"
+#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/os/file.h"
 #include "test/corpus.h"
@@ -604,10 +605,10 @@ TEST(istios_own_validation_cases_agree)
 #define HTTPS(tls) GW("  selector: {istio: edge}\n  servers:\n  - {port: {number: 443, name: a, protocol: HTTPS}, hosts: ['*'], tls: {" tls "}}\n")
 
 /* Gateways run in "edge". */
-static bool at_the_edge(void *arg, const struct labels *selector, size_t *i, struct str *ns)
+static bool at_the_edge(void *arg, const struct object *gateway, size_t *i, struct str *ns)
 {
     (void)arg; /* nothing to look up in */
-    CHECK_STR(selector->items[0].value, "edge");
+    CHECK_STR(((const struct gateway *)gateway->spec)->selector.items[0].value, "edge");
     *ns = STR("edge");
     return (*i)++ == 0;
 }

@@ -51,6 +51,20 @@
     SECURITY("RequestAuthentication", IN(ns, "key"),                                               \
              "{selector: {matchLabels: {" label "}}, jwtRules: [{issuer: a, jwks: "                \
              "'{\"keys\":[{\"kty\":\"oct\",\"kid\":\"" ns "-key\",\"k\":\"YWJj\"}]}'}]}")
+#define ISSUER(ns, issuer, keys)                                                                   \
+    SECURITY("RequestAuthentication", IN(ns, "idp"), "{jwtRules: [{issuer: '" issuer "', " keys "}]}")
+#define KEYS_AT(host) "jwksUri: 'http://" host ":8080/keys'"
+#define PRIVATE_ENTRY(host)                                                                        \
+    NETWORKING("ServiceEntry", IN("shop", "a"),                                                    \
+               "{hosts: [" host "], exportTo: [.], resolution: STATIC, ports: [{number: 8080, "    \
+               "name: http, protocol: HTTP}], endpoints: [{address: 192.0.2.9}]}")
+#define PRIVATE_RULE(host)                                                                         \
+    NETWORKING("DestinationRule", IN("shop", "a"),                                                 \
+               "{host: '" host "', exportTo: [.], trafficPolicy: {tls: {mode: DISABLE}}}")
+#define PRIVATE_ROUTE(host)                                                                        \
+    NETWORKING("VirtualService", IN("shop", "a"),                                                  \
+               "{hosts: ['" host "'], exportTo: [.], http: [{" TO("web") "}]}")
+#define HR "hr.hr.svc.cluster.local"
 
 struct teams {
     struct server_world m;
@@ -117,6 +131,10 @@ static const struct {
      AT_GATEWAY("shop", "*.test", "http: [{" TO("web") "}]"), NULL},
     {GATEWAY(SERVER("5432", "TCP", "shop/shop.test, bank/bank.test", "")),
      AT_GATEWAY("shop", "shop.test", "tcp: [{" TO("web") "}]"), "other namespaces share"},
+    {GATEWAY(SERVER("5432", "TCP", "shop/shop.test, bank/bank.test", "") "," SERVER("5433", "TCP", "shop/shop.test", "")),
+     AT_GATEWAY("shop", "shop.test", "tcp: [{match: [{port: 5433}], " TO("web") "}]"), NULL},
+    {GATEWAY(SERVER("5432", "TCP", "shop/shop.test, bank/bank.test", "") "," SERVER("5433", "TCP", "shop/shop.test", "")),
+     AT_GATEWAY("shop", "shop.test", "tcp: [{match: [{port: 5433}, {port: 5432}], " TO("web") "}]"), "port 5432"},
     {GATEWAY(SERVER("443", "TLS", "shop/shop.test, bank/bank.test", ENDS_TLS)),
      AT_GATEWAY("shop", "shop.test", "tcp: [{" TO("web") "}]"), NULL},
 
@@ -134,6 +152,17 @@ static const struct {
     {PROVIDERS(""), CUSTOM, "secret headers"},
     {PROVIDERS(", annotations: {weft/shared-providers: 'a, check'}"), CUSTOM, NULL},
 
+    {PROVIDERS(""), PRIVATE_ENTRY("A.test"), "MeshConfig istio-system/default"},
+    {PROVIDERS(""), PRIVATE_ENTRY("b.test"), NULL},
+    {PROVIDERS(""), PRIVATE_RULE("*.test"), "includes an authorizer"},
+    {PROVIDERS("") FLOOR(""), PRIVATE_RULE("*.test"), NULL},
+    {ISSUER("istio-system", "idp", KEYS_AT("hr.hr")), PRIVATE_ROUTE(HR), "RequestAuthentication istio-system/idp"},
+    {ISSUER("istio-system", "idp", KEYS_AT("web.shop")), PRIVATE_RULE("web"), NULL},
+    {ISSUER("istio-system", "idp", KEYS_AT("a.test")), ISSUER("shop", "idp", KEYS_AT("b.test")), "has other keys"},
+    {ISSUER("istio-system", "idp", KEYS_AT("a.test")), ISSUER("shop", "idp/a", KEYS_AT("b.test")), "has other keys"},
+    {ISSUER("istio-system", "idp", KEYS_AT("a.test")), ISSUER("shop", "idp2", KEYS_AT("b.test")), NULL},
+    {ISSUER("istio-system", "idp", KEYS_AT("a.test")), ISSUER("shop", "idp", KEYS_AT("a.test")), NULL},
+
     {FLOOR(""), PERMISSIVE, "below the floor"},
     {FLOOR(", weft/floor-except: 'hr, shop'"), PERMISSIVE, NULL},
     {FLOOR(""), SECURITY("PeerAuthentication", IN("shop", "a"),
@@ -145,7 +174,7 @@ static const struct {
     {FLOOR(""), ENTRY(INTERNAL("") ", exportTo: [.]"), NULL},
     {FLOOR(""), ENTRY(INTERNAL(WITH_PROXY ", serviceAccount: web")), NULL},
     {FLOOR(""), ENTRY("workloadSelector: {labels: {app: web}}"), "MESH_EXTERNAL"},
-    {FLOOR(""), NETWORKING("WorkloadEntry", IN("shop", "a"), "{address: 192.0.2.9}"), "below the floor"},
+    {FLOOR(""), NETWORKING("WorkloadEntry", IN("shop", "a"), "{address: 192.0.2.9}"), "tlsMode: istio"},
 };
 /* clang-format on */
 
@@ -178,6 +207,31 @@ static struct str short_name_on(struct teams *t, struct str host)
                                                                                 : STR("none");
 }
 
+static bool is_noted(struct teams *t, const char *text)
+{
+    return text_has(server_get(&t->m, SENDER_ROOT, "/v1/status").text, text);
+}
+
+TEST(a_team_cannot_take_a_short_name_out_of_service)
+{
+    struct teams t;
+    struct str host;
+
+    open_teams(&t);
+    host = team_host(&t.m, "team", "shop/*", team_service(&t.m, "shop", "ledger", 8080, ""));
+    CHECK_STR(short_name_on(&t, t.hr), "ledger.bank.svc.cluster.local");
+    CHECK_STR(short_name_on(&t, host), "ledger.shop.svc.cluster.local");
+    team_apply(&t.m, t.editor, NAMED("ledger"), 200);
+    team_offer(&t.m, host, team_service(&t.m, "shop", "ledger", 8081, ""));
+    CHECK_STR(short_name_on(&t, t.hr), "ledger.bank.svc.cluster.local");
+    CHECK(!is_noted(&t, "ambiguous"));
+    team_apply(&t.m, server_operator(&t.m, "hr", "edit", "hr"),
+               SERVICE(IN("hr", "ledger"), "{ports: [{port: 80}]}"), 403);
+    server_apply(&t.m, SERVICE(IN("bank", "ledger") PRIVATE_SERVICE, "{ports: [{port: 8080}]}"));
+    CHECK_STR(short_name_on(&t, t.hr), "ledger.shop.svc.cluster.local");
+    close_teams(&t);
+}
+
 TEST(an_ambiguous_short_name_means_no_service)
 {
     struct teams t;
@@ -186,6 +240,7 @@ TEST(an_ambiguous_short_name_means_no_service)
     CHECK_STR(short_name_on(&t, t.hr), "ledger.bank.svc.cluster.local");
     server_apply(&t.m, NAMED("ledger"));
     CHECK_STR(short_name_on(&t, t.hr), "none");
+    CHECK(is_noted(&t, "ledger.mesh is ambiguous"));
     CHECK_STR(short_name_on(&t, t.shop), "ledger.shop.svc.cluster.local");
     server_apply(&t.m, NETWORKING("Sidecar", IN("hr", "a"), "{egress: [{hosts: [bank/*]}]}"));
     CHECK_STR(short_name_on(&t, t.hr), "ledger.bank.svc.cluster.local");
@@ -241,6 +296,19 @@ TEST(the_most_specific_grant_of_a_gateway_wins)
         CHECK_STR(reached(&t, "bank.test"), "ledger");
         CHECK_STR(reached(&t, "shop.test"), "web");
     }
+    close_teams(&t);
+}
+
+TEST(a_wildcard_does_not_serve_a_host_that_another_port_gives_away)
+{
+    struct teams t;
+
+    open_teams(&t);
+    server_apply(&t.m, GATEWAY(SERVER("443", "HTTP", "'shop/*.test'", "") "," SERVER(
+                           "8443", "HTTPS", "bank/bank.test, 'shop/*.test'", ENDS_TLS))
+                           AT_GATEWAY("shop", "*.test", ALL_RULES("*.test", "web")));
+    CHECK_STR(reached(&t, "bank.test"), "none");
+    CHECK_STR(reached(&t, "shop.test"), "web");
     close_teams(&t);
 }
 
@@ -349,5 +417,206 @@ TEST(a_token_for_a_namespace_gives_its_services_and_nothing_else)
     team_call(&t.m, SENDER_ROOT, "POST", "/v1/tokens", "{\"services\":\"*/*\"}", 422);
     team_call(&t.m, SENDER_ROOT, "POST", "/v1/tokens",
               "{\"services\":\"shop/*\",\"labels\":\"a=b\"}", 422);
+    close_teams(&t);
+}
+
+TEST(a_team_may_give_its_own_gateway_the_label_of_the_shared_one)
+{
+    struct teams t;
+
+    open_teams(&t);
+    team_offer(&t.m, t.edge, team_service(&t.m, "istio-system", "edge", 0, "\"istio\":\"in\""));
+    (void)team_host(&t.m, "door", "shop/*", team_service(&t.m, "shop", "door", 0, "\"istio\":\"in\""));
+    server_apply(&t.m, NETWORKING("Gateway", IN("istio-system", "shared"),
+                                  "{selector: {istio: in}, servers: [" SERVER(
+                                      "443", "HTTPS", "a.test", ", tls: {mode: SIMPLE, credentialName: a}") "]}"));
+    WORLD_OK(&t.m.w, publish_now(t.m.state.publish, &t.m.w.err));
+    CHECK(!text_has(server_get(&t.m, SENDER_ROOT, "/v1/hosts/door").text, "weft host grant"));
+    CHECK(text_has(server_get(&t.m, SENDER_ROOT, "/v1/analysis").text, "Credential istio-system/a"));
+    team_offer(&t.m, t.edge, "");
+    CHECK(!text_has(server_get(&t.m, SENDER_ROOT, "/v1/analysis").text, "Credential shop/a"));
+    close_teams(&t);
+}
+
+/* ---- what the root namespace trusts ---- */
+
+static const struct snapshot *rules_for_hr(struct teams *t)
+{
+    struct server_state *s = &t->m.state;
+
+    (void)rules_of(t, t->shop);
+    host_view_done(&t->view);
+    WORLD_OK(&t->m.w,
+             host_view_make(s, publish_catalog(s->publish), registry_host(s->registry, t->shop),
+                            STR_NONE, STR("hr/" HR), &t->view, &t->m.w.err));
+    return t->view.rules;
+}
+
+/* Do calls of the shop's host go to the service hr, with mutual TLS? */
+static bool reaches_hr(struct teams *t)
+{
+    const struct snapshot *s = rules_for_hr(t);
+    const struct cluster *c = snapshot_cluster(s, STR("outbound|8080||" HR));
+    bool is_routed = false;
+
+    for (size_t i = 0; i < s->listener_count; i++) {
+        const struct listener *l = s->listeners[i];
+        const struct vhost *v = l->kind == LISTENER_OUTBOUND && l->http ? listener_vhost(l, STR(HR)) : NULL;
+
+        is_routed |= v && v->route_count && v->routes[0].clusters && c &&
+                     str_eq(v->routes[0].clusters->cluster, c->name);
+    }
+    return is_routed && str_eq(c->service_ns, STR("hr")) && c->tls != CLUSTER_TLS_OFF;
+}
+
+TEST(under_a_floor_no_private_document_replaces_a_host_that_the_root_trusts)
+{
+    static const char *const trusting[] = {
+        ISSUER("istio-system", "idp", KEYS_AT("hr.hr")),
+        DOCUMENT("mesh.istio.io/v1alpha1", "MeshConfig", IN("istio-system", "default"),
+                 "{extensionProviders: [{name: a, envoyExtAuthzHttp: {service: " HR ", port: 8080}}]}"),
+        DOCUMENT("mesh.istio.io/v1alpha1", "MeshConfig", IN("istio-system", "default"),
+                 "{extensionProviders: [{name: a, zipkin: {service: hr/" HR ", port: 8080}}]}")};
+    static const char *const replacing[] = {PRIVATE_ENTRY(HR), PRIVATE_RULE("*.local"),
+                                            PRIVATE_ROUTE(HR), PRIVATE_ROUTE("*.local")};
+    struct teams t;
+
+    open_teams(&t);
+    for (size_t i = 0; i < COUNT(trusting) * COUNT(replacing); i++) {
+        team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/0/rollback", NULL, 200);
+        server_apply(&t.m, FLOOR(""));
+        team_apply(&t.m, t.editor, replacing[i % COUNT(replacing)], 200);
+        CHECK(!reaches_hr(&t));
+        server_apply(&t.m, trusting[i / COUNT(replacing)]);
+        CHECK(reaches_hr(&t));
+    }
+    close_teams(&t);
+}
+
+static size_t count_fetched_keys(struct teams *t)
+{
+    const struct listener *l = snapshot_inbound(rules_of(t, t->shop), 8080);
+
+    CHECK_INT(l->token_count, 2);
+    return (size_t)(l->tokens[0].keys_uri.n > 0) + (l->tokens[1].keys_uri.n > 0);
+}
+
+TEST(under_a_floor_only_the_keys_of_the_root_count_for_its_issuer)
+{
+    struct teams t;
+
+    open_teams(&t);
+    team_apply(&t.m, t.editor, ISSUER("shop", "idp", KEYS_AT("b.test")), 200);
+    server_apply(&t.m, ISSUER("istio-system", "idp", KEYS_AT("a.test")));
+    CHECK_INT(count_fetched_keys(&t), 2);
+    server_apply(&t.m, FLOOR(""));
+    CHECK_INT(count_fetched_keys(&t), 1);
+    close_teams(&t);
+}
+
+/* ---- the namespace of a host ---- */
+
+static bool may_call_in(struct teams *t, struct str host, const char *ns)
+{
+    struct buf body;
+    struct json_writer w = server_body(&body);
+
+    json_array(&w, "requests");
+    json_object(&w, NULL);
+    json_cstr(&w, "kind", "default");
+    json_cstr(&w, "namespace", ns);
+    json_str(&w, "csr", server_csr(&t->m));
+    json_end(&w);
+    json_end(&w);
+    return text_has(server_post(&t->m, sender_host(&t->m, host), "/v1/agent/certificates", &w).text,
+                    "\"identity\"");
+}
+
+static size_t count_revocations(struct teams *t)
+{
+    struct ledger_ejection *list;
+    size_t count;
+
+    WORLD_OK(&t->m.w, ledger_ejection_list(t->m.state.store, &t->m.w.arena, &list, &count, &t->m.w.err));
+    return count;
+}
+
+TEST(a_host_calls_only_in_the_namespace_of_its_grants)
+{
+    struct teams t;
+    struct str host;
+
+    open_teams(&t);
+    host = team_host(&t.m, "team", "shop/*", "");
+    server_apply(&t.m, NETWORKING("VirtualService", IN("default", "a"),
+                                  "{hosts: [" HR "], exportTo: [.], http: [{name: of-default, " TO(HR) "}]}"));
+    CHECK(!team_is_sent(&t.m, host, "hr/" HR, "of-default"));
+    CHECK(may_call_in(&t, host, "shop") && !may_call_in(&t, host, "default"));
+    CHECK(may_call_in(&t, t.hr, "default") && !may_call_in(&t, t.hr, "bank"));
+    team_call(&t.m, SENDER_ROOT, "POST", "/v1/hosts/team/grant", "{\"services\":\"hr/a\"}", 200);
+    CHECK_INT(count_revocations(&t), 0);
+    team_call(&t.m, SENDER_ROOT, "POST", "/v1/hosts/team/revoke", "{\"services\":\"shop/*\"}", 200);
+    CHECK_INT(count_revocations(&t), 1);
+    CHECK(may_call_in(&t, host, REGISTRY_NO_NAMESPACE) && !may_call_in(&t, host, "default"));
+    team_call(&t.m, SENDER_ROOT, "POST", "/v1/hosts/hr/grant", "{\"services\":\"hr/*\"}", 200);
+    CHECK_INT(count_revocations(&t), 2);
+    close_teams(&t);
+}
+
+TEST(a_dry_run_lists_only_the_ports_of_the_readers_namespaces)
+{
+    struct sender reader = SENDER_STRANGER;
+    struct response r;
+    struct teams t;
+
+    open_teams(&t);
+    r = team_call(&t.m, SENDER_ROOT, "POST", "/v1/operators",
+                  "{\"name\":\"own\",\"role\":\"edit\",\"namespaces\":\"shop\",\"readOwn\":true}", 201);
+    reader.token = node_text(r.body, "token");
+    server_apply(&t.m, SECURITY("PeerAuthentication", IN("istio-system", "a"), "{mtls: {mode: STRICT}}"));
+    WORLD_OK(&t.m.w, publish_now(t.m.state.publish, &t.m.w.err));
+    r = team_call(&t.m, reader, "POST", "/v1/apply?dryRun&hosts=all", PERMISSIVE, 200);
+    CHECK(text_has(r.text, "shop/web") && !text_has(r.text, "bank/ledger"));
+    close_teams(&t);
+}
+
+/* ---- changes ---- */
+
+TEST(a_dry_run_lists_the_port_that_a_group_gives_up)
+{
+    struct teams t;
+
+    open_teams(&t);
+    server_apply(&t.m, FLOOR("") GROUP("web", "{template: {ports: {http: 8080}}}"));
+    WORLD_OK(&t.m.w, publish_now(t.m.state.publish, &t.m.w.err));
+    CHECK(text_has(team_call(&t.m, SENDER_ROOT, "POST", "/v1/apply?dryRun&hosts=all",
+                             GROUP("web", "{template: {ports: {http: 8090}}}"), 200).text,
+                   "no longer names it"));
+    close_teams(&t);
+}
+
+TEST(the_revision_that_an_editor_expects_concerns_only_its_namespaces)
+{
+    static const char path[] = "/v1/apply?dryRun&expectRevision=1";
+    struct teams t;
+
+    open_teams(&t);
+    server_apply(&t.m, PERMISSIVE);
+    server_apply(&t.m, SERVICE(IN("bank", "books"), "{ports: [{port: 80}]}"));
+    team_call(&t.m, t.editor, "POST", path, NAMED("new"), 200);
+    team_call(&t.m, SENDER_ROOT, "POST", path, NAMED("new"), 412);
+    team_call(&t.m, t.editor, "POST", "/v1/apply?dryRun&expectRevision=9", NAMED("new"), 412);
+    team_call(&t.m, t.editor, "POST", "/v1/apply?delete", PERMISSIVE, 200);
+    team_call(&t.m, t.editor, "POST", path, NAMED("new"), 412);
+    close_teams(&t);
+}
+
+TEST(a_floor_warns_of_the_stored_rules_whose_calls_it_refuses)
+{
+    struct teams t;
+
+    open_teams(&t);
+    team_apply(&t.m, t.editor, TLS_RULE("{mode: DISABLE}"), 200);
+    CHECK(text_has(team_apply(&t.m, SENDER_ROOT, FLOOR(""), 200).text, "shop/web are refused"));
     close_teams(&t);
 }
