@@ -407,6 +407,7 @@ void compile_unknown(struct compiler *b);
 void compile_known_by_name(struct compiler *b, const struct service *s,
                            const struct service_port *port, uint16_t number);
 bool compile_takes_unknown(const struct compiler *b); /* all destinations are captured */
+bool compile_passes_unknown(const struct compiler *b); /* neither refuses them nor uses a proxy */
 /* Like compile_known_by_name(), for a service without listeners. */
 void compile_unused_by_name(struct compiler *b, const struct service *s);
 

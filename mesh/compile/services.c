@@ -109,6 +109,59 @@ static void sort_services(struct service **list, size_t count)
         qsort(list, count, sizeof(struct service *), compare_services);
 }
 
+static bool is_for_other_caller(const struct compiler *b, const struct service *s)
+{
+    const struct self *self = b->self;
+    bool is = b->as &&
+              service_is_exported(s, model_caller(self->services, self->service_count, self->ns).ns);
+
+    for (size_t i = 0; i < self->service_count && !is; i++)
+        is = self->services[i].calls.is_set && service_is_exported(s, self->services[i].ns);
+    return is;
+}
+
+/* DNS gives every caller of a host the virtual address of an entry that only one of them sees. The
+ * others get a service at that address which dials the real name, and has nothing else of the entry.
+ */
+static void add_neighbours_entry(struct compiler *b, const struct service *s)
+{
+    struct service *own = ARENA_NEW(&b->tmp, struct service);
+
+    *own = (struct service){.key = s->key,
+                            .ns = b->ns,
+                            .name = s->name,
+                            .fqdn = s->fqdn,
+                            .vip4 = s->vip4,
+                            .vip6 = s->vip6,
+                            .ports = ARENA_ARRAY(&b->tmp, s->port_count + 1, struct service_port),
+                            .port_count = s->port_count,
+                            .is_external = true,
+                            .is_named = true,
+                            .since_s = s->since_s};
+    for (size_t i = 0; i < s->port_count; i++) {
+        own->ports[i] = s->ports[i];
+        own->ports[i].target_port = s->ports[i].number;
+    }
+    add_service(b, own);
+}
+
+/* The services in `unseen` keep their host names. */
+static void add_neighbours_entries(struct compiler *b, struct service *const *all, size_t count,
+                                   struct service *const *unseen, size_t unseen_count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct service *s = all[i];
+        bool is_wanted = s->since_s && s->vip4.family && !is_visible(b, s) &&
+                         is_for_other_caller(b, s) && !str_ends(s->fqdn, b->c->domain) &&
+                         compile_passes_unknown(b);
+
+        for (size_t k = 0; k < unseen_count && is_wanted; k++)
+            is_wanted = !str_eq_nocase(unseen[k]->fqdn, s->fqdn);
+        if (is_wanted)
+            add_neighbours_entry(b, s);
+    }
+}
+
 static void choose_services(struct compiler *b, struct service *const *all, size_t n)
 {
     size_t seen = 0, others = 0;
@@ -131,6 +184,7 @@ static void choose_services(struct compiler *b, struct service *const *all, size
     sort_services(sorted, seen);
     sort_services(rest, others);
     add_services(b, sorted, seen);
+    add_neighbours_entries(b, all, n, rest, others);
     b->seen_count = b->service_count;
     give_mesh_names(b);
     add_services(b, rest, others);

@@ -125,6 +125,13 @@ bool compile_takes_unknown(const struct compiler *b)
     return !b->self->is_uncaptured && (b->self->takes_all || r.refuses || r.proxy);
 }
 
+bool compile_passes_unknown(const struct compiler *b)
+{
+    struct outbound_rule r = own_rule(b);
+
+    return !r.refuses && !r.proxy;
+}
+
 static struct listener *new_listener(struct compiler *b, struct str name, struct str table,
                                      const struct addr *at)
 {

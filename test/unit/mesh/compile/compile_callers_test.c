@@ -181,3 +181,24 @@ TEST(instances_of_one_service_have_one_set_of_rules)
     CHECK_STR(world_listener(&w, B)->identity, "spiffe://cluster.local/ns/default/sa/shop");
     world_done(&w);
 }
+
+TEST(the_private_entry_of_one_caller_leaves_the_name_to_the_others)
+{
+    const struct str name = STR("outbound|9000||far.test");
+    struct service *entry;
+    struct world w;
+
+    start_callers(&w);
+    entry = world_service(&w, "batch", "far.test", "240.240.9.9", "http:HTTP:9000");
+    entry->export_to = STR(".");
+    entry->is_external = true;
+    entry->since_s = 1;
+    world_compile(&w);
+    CHECK_INT(snapshot_cluster(w.s->callers[1].rules, name)->named_port, 0);
+    CHECK_INT(snapshot_cluster(w.s->callers[0].rules, name)->named_port, 9000);
+    CHECK_INT(snapshot_cluster(w.s, name)->named_port, 9000);
+    entry->export_to = STR("elsewhere");
+    world_compile(&w);
+    CHECK(!snapshot_cluster(w.s, name));
+    world_done(&w);
+}
