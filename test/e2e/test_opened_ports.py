@@ -170,6 +170,9 @@ def test_a_dry_run_foresees_the_calls_that_lose_the_port_of_a_group(mesh):
     for text in (group(9003), ""):
         wait_until("the call is listed", lambda: "WorkloadGroup default/pay" in str(affected(text)))  # noqa: B023
     assert affected(group(tier="a")) == []
+    become(mesh, mode("STRICT") + group())
+    assert "no longer names it" in become(mesh, mode("STRICT") + group(9003), "--dry-run")
+    become(mesh, group())
 
 
 @pytest.mark.takes_long("CHECK_LONG")

@@ -181,11 +181,13 @@ def test_a_gateway_verifies_its_clients_again(m):
     check(works, ended)
 
 
+@pytest.mark.takes_long("CHECK_LONG")
 def test_clients_end_with_their_credential(m):
     cases = {"deleted": ({}, {}, "ann")}
     gateway(m, cases, 0)
     works = connect_clients(m, cases)
-    assert m.control.weft("delete", "VirtualService/site", "Gateway/edge", "Credential/site-0").returncode == 0
+    for name in ("VirtualService/site", "Gateway/edge", "Credential/site-0"):
+        assert m.control.weft("delete", name).returncode == 0
     for key, is_served in works.items():
         wait_until(f"{key} ends", lambda: not is_served(), 30)  # noqa: B023
 

@@ -582,19 +582,6 @@ TEST(a_dry_run_lists_only_the_ports_of_the_readers_namespaces)
 
 /* ---- changes ---- */
 
-TEST(a_dry_run_lists_the_port_that_a_group_gives_up)
-{
-    struct teams t;
-
-    open_teams(&t);
-    server_apply(&t.m, FLOOR("") GROUP("web", "{template: {ports: {http: 8080}}}"));
-    WORLD_OK(&t.m.w, publish_now(t.m.state.publish, &t.m.w.err));
-    CHECK(text_has(team_call(&t.m, SENDER_ROOT, "POST", "/v1/apply?dryRun&hosts=all",
-                             GROUP("web", "{template: {ports: {http: 8090}}}"), 200).text,
-                   "no longer names it"));
-    close_teams(&t);
-}
-
 TEST(the_revision_that_an_editor_expects_concerns_only_its_namespaces)
 {
     static const char path[] = "/v1/apply?dryRun&expectRevision=1";
