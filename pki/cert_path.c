@@ -6,9 +6,9 @@
 #include <mbedtls/x509_crt.h>
 
 #include "mesh/base/mem.h"
+#include "pki/crl.h"
 #include "pki/der.h"
 #include "pki/name_constraints.h"
-#include "pki/crl.h"
 
 _Static_assert(CERT_PATH_MAX == MBEDTLS_X509_MAX_VERIFY_CHAIN_SIZE, "a path holds mbedTLS's");
 

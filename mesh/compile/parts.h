@@ -106,10 +106,10 @@ struct compiler {
      * come before those that only rules, gateways or the host itself need. */
     struct service **services;
     size_t seen_count, service_count;
-    struct map by_fqdn;    /* -> struct service * */
-    struct map mesh_names; /* "reviews" -> the service that is reviews.mesh */
+    struct map by_fqdn;       /* -> struct service * */
+    struct map mesh_names;    /* "reviews" -> the service that is reviews.mesh */
     struct map trusted_hosts; /* under a floor: root_trust_list_hosts() */
-    struct map contested;  /* set of the keys of services that share a name */
+    struct map contested;     /* set of the keys of services that share a name */
     /* further visible services, which are only in the directory; may be NULL */
     const struct service_table *packed;
     struct map
@@ -406,7 +406,7 @@ void compile_unknown(struct compiler *b);
  * with this port. */
 void compile_known_by_name(struct compiler *b, const struct service *s,
                            const struct service_port *port, uint16_t number);
-bool compile_takes_unknown(const struct compiler *b); /* all destinations are captured */
+bool compile_takes_unknown(const struct compiler *b);  /* all destinations are captured */
 bool compile_passes_unknown(const struct compiler *b); /* neither refuses them nor uses a proxy */
 /* Like compile_known_by_name(), for a service without listeners. */
 void compile_unused_by_name(struct compiler *b, const struct service *s);

@@ -112,8 +112,8 @@ static void sort_services(struct service **list, size_t count)
 static bool is_for_other_caller(const struct compiler *b, const struct service *s)
 {
     const struct self *self = b->self;
-    bool is = b->as &&
-              service_is_exported(s, model_caller(self->services, self->service_count, self->ns).ns);
+    bool is = b->as && service_is_exported(
+                           s, model_caller(self->services, self->service_count, self->ns).ns);
 
     for (size_t i = 0; i < self->service_count && !is; i++)
         is = self->services[i].calls.is_set && service_is_exported(s, self->services[i].ns);
@@ -121,8 +121,7 @@ static bool is_for_other_caller(const struct compiler *b, const struct service *
 }
 
 /* DNS gives every caller of a host the virtual address of an entry that only one of them sees. The
- * others get a service at that address which dials the real name, and has nothing else of the entry.
- */
+ * others get a service at that address which dials the real name. */
 static void add_neighbours_entry(struct compiler *b, const struct service *s)
 {
     struct service *own = ARENA_NEW(&b->tmp, struct service);

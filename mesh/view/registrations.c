@@ -48,8 +48,8 @@ static uint64_t hash_of(uint64_t hash, const struct registered *r)
     const struct local_service *s = &r->service;
     const struct str texts[] = {s->ns,        s->name, s->protocol, s->account,        s->instance,
                                 s->withdrawn, r->host, r->locality, ip_of(&r->address)};
-    const uint32_t numbers[] = {s->port,           s->service_port,          s->is_gateway,
-                                s->is_member,      r->address.family,        r->weight,
+    const uint32_t numbers[] = {s->port,           s->service_port,           s->is_gateway,
+                                s->is_member,      r->address.family,         r->weight,
                                 r->is_last_resort, (uint32_t)s->labels.count, s->yields_name};
 
     hash = mix(hash, (struct str){(const char *)numbers, sizeof(numbers)});

@@ -18,8 +18,8 @@ struct registry_host;
 
 struct openings {
     const struct api_caller *reader; /* only services that it may read are compared */
-    struct node *items;  /* NULL: none */
-    struct map by_text;  /* of an item -> its list of hosts */
+    struct node *items;              /* NULL: none */
+    struct map by_text;              /* of an item -> its list of hosts */
     struct map by_offer; /* the services of a host -> the lists of hosts of their items */
     size_t skipped;      /* hosts that were not examined */
 };

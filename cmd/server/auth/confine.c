@@ -494,7 +494,8 @@ static void check_trusted_hosts(const struct review *r, const struct str *hosts,
 
             if (r->floor ? str_eq(host, entry->key) : match_host_covers(host, entry->key))
                 refuse(r, arena_printf(&e->arena, "the host %.*s", STR_ARG(hosts[k])),
-                       arena_printf(&e->arena, "includes an authorizer, collector or issuer of %.*s",
+                       arena_printf(&e->arena,
+                                    "includes an authorizer, collector or issuer of %.*s",
                                     STR_ARG(object_label(&e->arena, &h->document->meta)))
                            .p);
         }

@@ -35,8 +35,9 @@ struct local_service host_view_service(const struct server_state *s,
 void host_view_self(const struct server_state *s, const struct registry_host *h, struct str network,
                     struct arena *a, struct self *out)
 {
-    *out = (struct self){
-        .host_id = arena_str(a, h->id), .host = arena_str(a, h->name), .ns = arena_str(a, registry_host_namespace(h))};
+    *out = (struct self){.host_id = arena_str(a, h->id),
+                         .host = arena_str(a, h->name),
+                         .ns = arena_str(a, registry_host_namespace(h))};
     out->identity = print_identity(a, str_from(s->settings.trust_domain), out->ns,
                                    arena_lower(a, arena_printf(a, "host-%.*s", STR_ARG(h->id))));
     if (!addr_parse_ip(h->address, &out->address))

@@ -519,9 +519,8 @@ static void find_grants(const struct server_state *s, const struct registry_host
 static void find_withheld(const struct server_state *s, const struct registry_host *h,
                           const struct local_service *svc, struct arena *a, struct label_list *out)
 {
-    struct withheld x =
-        withheld_from(publish_catalog(s->publish), publish_views(s->publish), svc,
-                      svc->is_gateway && has_whole_namespace(h, svc->ns), a);
+    struct withheld x = withheld_from(publish_catalog(s->publish), publish_views(s->publish), svc,
+                                      svc->is_gateway && has_whole_namespace(h, svc->ns), a);
     struct str text;
 
     if (!x.document)

@@ -102,7 +102,7 @@ struct session {
     struct reap reap;
     struct bytes in;
     char *host_id, *host_name, *version, *nack;
-    char *ns; /* of callers that belong to no service */
+    char *ns;               /* of callers that belong to no service */
     char *network;          /* of the host, or empty */
     char *problems, *notes; /* as the agent reports them, a line each; NULL if there are none */
     char *problem_codes;    /* a line for each problem; agents before 0.3.0 send none */

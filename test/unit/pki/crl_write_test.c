@@ -127,7 +127,8 @@ static bool has_flaw(const struct listed *l, struct str roots, int64_t ahead_ms,
                      const char *flaw)
 {
     struct err err = {0};
-    struct creds *c = creds_make(&(struct creds_texts){.roots = roots, .crl = buf_str(&l->list)}, &err);
+    struct creds *c =
+        creds_make(&(struct creds_texts){.roots = roots, .crl = buf_str(&l->list)}, &err);
     bool has = crl_review(creds_crl(c), creds_roots(c), l->w.now_ms + ahead_ms, wants_all, &err) &&
                strstr(err.text, flaw);
 

@@ -52,7 +52,8 @@
              "{selector: {matchLabels: {" label "}}, jwtRules: [{issuer: a, jwks: "                \
              "'{\"keys\":[{\"kty\":\"oct\",\"kid\":\"" ns "-key\",\"k\":\"YWJj\"}]}'}]}")
 #define ISSUER(ns, issuer, keys)                                                                   \
-    SECURITY("RequestAuthentication", IN(ns, "idp"), "{jwtRules: [{issuer: '" issuer "', " keys "}]}")
+    SECURITY("RequestAuthentication", IN(ns, "idp"),                                               \
+             "{jwtRules: [{issuer: '" issuer "', " keys "}]}")
 #define KEYS_AT(host) "jwksUri: 'http://" host ":8080/keys'"
 #define PRIVATE_ENTRY(host)                                                                        \
     NETWORKING("ServiceEntry", IN("shop", "a"),                                                    \
@@ -426,13 +427,16 @@ TEST(a_team_may_give_its_own_gateway_the_label_of_the_shared_one)
 
     open_teams(&t);
     team_offer(&t.m, t.edge, team_service(&t.m, "istio-system", "edge", 0, "\"istio\":\"in\""));
-    (void)team_host(&t.m, "door", "shop/*", team_service(&t.m, "shop", "door", 0, "\"istio\":\"in\""));
+    (void)team_host(&t.m, "door", "shop/*",
+                    team_service(&t.m, "shop", "door", 0, "\"istio\":\"in\""));
     server_apply(&t.m, NETWORKING("Gateway", IN("istio-system", "shared"),
                                   "{selector: {istio: in}, servers: [" SERVER(
-                                      "443", "HTTPS", "a.test", ", tls: {mode: SIMPLE, credentialName: a}") "]}"));
+                                      "443", "HTTPS", "a.test",
+                                      ", tls: {mode: SIMPLE, credentialName: a}") "]}"));
     WORLD_OK(&t.m.w, publish_now(t.m.state.publish, &t.m.w.err));
     CHECK(!text_has(server_get(&t.m, SENDER_ROOT, "/v1/hosts/door").text, "weft host grant"));
-    CHECK(text_has(server_get(&t.m, SENDER_ROOT, "/v1/analysis").text, "Credential istio-system/a"));
+    CHECK(
+        text_has(server_get(&t.m, SENDER_ROOT, "/v1/analysis").text, "Credential istio-system/a"));
     team_offer(&t.m, t.edge, "");
     CHECK(!text_has(server_get(&t.m, SENDER_ROOT, "/v1/analysis").text, "Credential shop/a"));
     close_teams(&t);
@@ -461,7 +465,8 @@ static bool reaches_hr(struct teams *t)
 
     for (size_t i = 0; i < s->listener_count; i++) {
         const struct listener *l = s->listeners[i];
-        const struct vhost *v = l->kind == LISTENER_OUTBOUND && l->http ? listener_vhost(l, STR(HR)) : NULL;
+        const struct vhost *v =
+            l->kind == LISTENER_OUTBOUND && l->http ? listener_vhost(l, STR(HR)) : NULL;
 
         is_routed |= v && v->route_count && v->routes[0].clusters && c &&
                      str_eq(v->routes[0].clusters->cluster, c->name);
@@ -474,7 +479,8 @@ TEST(under_a_floor_no_private_document_replaces_a_host_that_the_root_trusts)
     static const char *const trusting[] = {
         ISSUER("istio-system", "idp", KEYS_AT("hr.hr")),
         DOCUMENT("mesh.istio.io/v1alpha1", "MeshConfig", IN("istio-system", "default"),
-                 "{extensionProviders: [{name: a, envoyExtAuthzHttp: {service: " HR ", port: 8080}}]}"),
+                 "{extensionProviders: [{name: a, envoyExtAuthzHttp: {service: " HR
+                 ", port: 8080}}]}"),
         DOCUMENT("mesh.istio.io/v1alpha1", "MeshConfig", IN("istio-system", "default"),
                  "{extensionProviders: [{name: a, zipkin: {service: hr/" HR ", port: 8080}}]}")};
     static const char *const replacing[] = {PRIVATE_ENTRY(HR), PRIVATE_RULE("*.local"),
@@ -537,7 +543,8 @@ static size_t count_revocations(struct teams *t)
     struct ledger_ejection *list;
     size_t count;
 
-    WORLD_OK(&t->m.w, ledger_ejection_list(t->m.state.store, &t->m.w.arena, &list, &count, &t->m.w.err));
+    WORLD_OK(&t->m.w,
+             ledger_ejection_list(t->m.state.store, &t->m.w.arena, &list, &count, &t->m.w.err));
     return count;
 }
 
@@ -549,7 +556,8 @@ TEST(a_host_calls_only_in_the_namespace_of_its_grants)
     open_teams(&t);
     host = team_host(&t.m, "team", "shop/*", "");
     server_apply(&t.m, NETWORKING("VirtualService", IN("default", "a"),
-                                  "{hosts: [" HR "], exportTo: [.], http: [{name: of-default, " TO(HR) "}]}"));
+                                  "{hosts: [" HR
+                                  "], exportTo: [.], http: [{name: of-default, " TO(HR) "}]}"));
     CHECK(!team_is_sent(&t.m, host, "hr/" HR, "of-default"));
     CHECK(may_call_in(&t, host, "shop") && !may_call_in(&t, host, "default"));
     CHECK(may_call_in(&t, t.hr, "default") && !may_call_in(&t, t.hr, "bank"));
@@ -571,9 +579,11 @@ TEST(a_dry_run_lists_only_the_ports_of_the_readers_namespaces)
 
     open_teams(&t);
     r = team_call(&t.m, SENDER_ROOT, "POST", "/v1/operators",
-                  "{\"name\":\"own\",\"role\":\"edit\",\"namespaces\":\"shop\",\"readOwn\":true}", 201);
+                  "{\"name\":\"own\",\"role\":\"edit\",\"namespaces\":\"shop\",\"readOwn\":true}",
+                  201);
     reader.token = node_text(r.body, "token");
-    server_apply(&t.m, SECURITY("PeerAuthentication", IN("istio-system", "a"), "{mtls: {mode: STRICT}}"));
+    server_apply(&t.m,
+                 SECURITY("PeerAuthentication", IN("istio-system", "a"), "{mtls: {mode: STRICT}}"));
     WORLD_OK(&t.m.w, publish_now(t.m.state.publish, &t.m.w.err));
     r = team_call(&t.m, reader, "POST", "/v1/apply?dryRun&hosts=all", PERMISSIVE, 200);
     CHECK(text_has(r.text, "shop/web") && !text_has(r.text, "bank/ledger"));
