@@ -23,6 +23,7 @@
 #include "proxy/wire/budget.h"
 #include "proxy/wire/crypto.h"
 #include "proxy/wire/mux_parts.h"
+#include "proxy/wire/path.h"
 #include "proxy/wire/tls.h"
 
 enum { PUMP_READ = 1, PUMP_WRITE = 2, PUMP_FLUSH = 4 };
@@ -32,6 +33,8 @@ enum { PUMP_READ = 1, PUMP_WRITE = 2, PUMP_FLUSH = 4 };
 #define CIPHER_IN_MAX (128u << 10)
 #define READ_TRIES    4u /* reads without a plain byte before others get a turn */
 #define LONG_READ     4096u
+#define RECEIVE_BYTES (256 << 10) /* in the kernel, when memory is small */
+#define NEAR_US       1000
 
 static void pump(struct task *t, unsigned notes);
 static void flush_fn(struct flush *f);
@@ -627,8 +630,23 @@ static enum io_step read_stream(struct io *io, struct bytes *into, size_t max, s
     return read_tls(io, into, max, n);
 }
 
+/* A control group counts socket buffers as the agent's memory, and the kernel lets those of a fast
+ * reader grow to megabytes. Only a long path needs that. */
+static void limit_receive_buffer(struct io *io)
+{
+    int bytes = 0;
+    socklen_t size = sizeof(bytes);
+
+    if (io->watch.fd < 0 || !budget_is_small() || path_read(io).least_rtt_us > NEAR_US ||
+        getsockopt(io->watch.fd, SOL_SOCKET, SO_RCVBUF, &bytes, &size) < 0)
+        return;
+    /* The kernel doubles it. A smaller one than now would drop what was promised. */
+    set_option(io->watch.fd, SOL_SOCKET, SO_RCVBUF, MAX(bytes, RECEIVE_BYTES) / 2);
+}
+
 enum io_step io_read(struct io *io, struct bytes *into, size_t max, size_t *n)
 {
+    uint64_t before = io->bytes_in;
     enum io_step step;
 
     *n = 0;
@@ -649,6 +667,8 @@ enum io_step io_read(struct io *io, struct bytes *into, size_t max, size_t *n)
                         : read_plain(io, into, max, n);
     if (*n > 0)
         io->reads_much = *n >= LONG_READ;
+    if (before < LIMIT_STREAM_HIGH && io->bytes_in >= LIMIT_STREAM_HIGH)
+        limit_receive_buffer(io);
     if (io->write_error && (step == IO_AGAIN || step == IO_EOF)) {
         io_fail(io, io->write_error);
         return IO_FAILED;

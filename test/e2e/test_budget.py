@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import os
 import pathlib
+import re
 import resource
 import socket
 import ssl
@@ -245,6 +246,15 @@ def test_readers_that_fit_the_budget_may_pause_and_lose_nothing(w):
     for s in crowd:
         read_answer(s, SIZE)
     assert w.total("weft_overload_resets_total") == 0
+
+
+def test_a_small_agent_keeps_the_receive_buffers_of_its_sockets_small(w):
+    s, size = ask(w.connect("raw")), 20 * SIZE
+    s.sendall(get(size))
+    read_answer(s, size)
+    sockets = [line for line in w.db.run("ss", "-HtnmpiO").stdout.splitlines() if "weft" in line]
+    bulk = [line for line in sockets if re.search(r"bytes_received:\d{8}", line)]
+    assert [int(re.search(r",rb(\d+)", line)[1]) < SIZE for line in bulk] == [True]
 
 
 def test_one_service_cannot_take_all_descriptors(mesh):
