@@ -524,7 +524,7 @@ static enum exchange_state on_connect(struct exchange *x)
         why = x->timed_out ? timeout_of(x) : OUTCOME_TRY_TIMEOUT;
         return try_failed(x, why, NULL);
     }
-    if (!a->wait.done)
+    if (!a->wait.done || lost_flow_delays(a))
         return EXCHANGE_CONNECT;
     if (!a->wait.up)
         return try_failed(x, a->wait.outcome, NULL);

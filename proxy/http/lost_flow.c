@@ -10,6 +10,80 @@ enum { N_TIMER = 1, N_PROBE = 2 };
 #define FIRST_LOOK_MS    300 /* Linux retransmits after 200 ms at the earliest */
 #define LOOK_MS          50  /* at first; a tenth of the time waited later on */
 #define FURTHER_TIMEOUTS 3u
+#define DOUBT_MS         1000 /* of silence; the kernel sends no keep-alive probe sooner */
+#define KERNEL_TIMER_MS  10
+
+/* ---- before the request is sent ---- */
+
+/* A shared connection is confirmed by a new stream instead (upstream_peer.c). */
+static bool needs_confirmation(const struct attempt *a)
+{
+    const struct upstream_wait *w = &a->wait;
+    const struct codec *client = a->exchange->down->codec;
+    const struct endpoint *e = w->target.endpoint;
+
+    return w->target.cannot_repeat && w->reused && w->up && e && e->is_mesh && !e->is_local &&
+           client->requests <= client->streams && !w->up->codec->io.stream &&
+           path_read(&w->up->codec->io).silent_ms >= DOUBT_MS;
+}
+
+static void end_confirmation(struct attempt *a)
+{
+    struct lost_flow *f = &a->lost_flow;
+
+    if (f->confirmation != CONFIRMATION_AWAITED)
+        return;
+    f->confirmation = CONFIRMATION_OVER;
+    timer_stop(&f->confirmation_timer);
+    if (a->wait.up)
+        io_end_asking(&a->wait.up->codec->io, f->probe_after_s);
+}
+
+/* What has lost one pooled connection has probably lost the others. */
+static void replace_connection(struct attempt *a)
+{
+    struct upstream_target target = a->wait.target;
+
+    if (a->wait.up) {
+        upstream_cancel(&a->wait);
+        pool_close_older(a->wait.pool, a->lost_flow.asked_ms);
+    }
+    target.fresh = true;
+    upstream_get(a->worker, &a->wait, &a->exchange->task, EXCHANGE_NOTE_UPSTREAM, &target);
+}
+
+/* There is no event for the answer to a probe. */
+bool lost_flow_delays(struct attempt *a)
+{
+    struct lost_flow *f = &a->lost_flow;
+    int64_t now_ms = loop_now_ms(a->worker->loop);
+    struct path_sample path;
+
+    if (f->confirmation == CONFIRMATION_NONE && needs_confirmation(a)) {
+        f->confirmation = CONFIRMATION_AWAITED;
+        f->asked_ms = now_ms;
+        f->probe_after_s = io_ask_for_life(&a->wait.up->codec->io);
+        timer_init(&f->confirmation_timer, &a->exchange->task, EXCHANGE_NOTE_GO);
+    }
+    if (f->confirmation != CONFIRMATION_AWAITED)
+        return false;
+    if (a->wait.up) {
+        path = path_read(&a->wait.up->codec->io);
+        if (path.silent_ms < DOUBT_MS) {
+            end_confirmation(a);
+            return false;
+        }
+        if (now_ms - f->asked_ms < path_overdue_ms(path.rtt_us) + KERNEL_TIMER_MS) {
+            timer_in(&f->confirmation_timer, 1 + path.rtt_us / 16000);
+            return true;
+        }
+    }
+    end_confirmation(a);
+    replace_connection(a);
+    return true;
+}
+
+/* ---- after it was sent ---- */
 
 static void end_probe(struct lost_flow *f)
 {
@@ -95,6 +169,7 @@ void lost_flow_stop(struct attempt *a)
 {
     struct lost_flow *f = &a->lost_flow;
 
+    end_confirmation(a);
     if (!f->task.loop)
         return;
     end_probe(f);

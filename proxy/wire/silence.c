@@ -47,6 +47,26 @@ int64_t io_probe_limit_ms(const struct io *io)
     return 1000 * (after_s + every_s * get_option(io, IPPROTO_TCP, TCP_KEEPCNT));
 }
 
+static void set_probe_delay(const struct io *io, int after_s)
+{
+    (void)setsockopt(io->watch.fd, IPPROTO_TCP, TCP_KEEPIDLE, &after_s, sizeof(after_s));
+}
+
+int io_ask_for_life(const struct io *io)
+{
+    int after_s = get_option(io, IPPROTO_TCP, TCP_KEEPIDLE);
+
+    set_probe_delay(io, 1);
+    return after_s;
+}
+
+/* With 1, somebody else was asking already, and restores it. */
+void io_end_asking(const struct io *io, int after_s)
+{
+    if (after_s > 1)
+        set_probe_delay(io, after_s);
+}
+
 void io_give_up(const struct io *io)
 {
     const struct linger abortive = {.l_onoff = 1, .l_linger = 0};

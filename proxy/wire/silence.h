@@ -21,6 +21,10 @@ static inline bool io_is_silent(const struct io *io)
 }
 /* The silence after which keep-alive probes would end the connection if it were idle. */
 int64_t io_probe_limit_ms(const struct io *io);
+/* Make the kernel send a keep-alive probe now, on a connection that has been silent for a second.
+ * Returns what io_end_asking needs to restore its timer. */
+int io_ask_for_life(const struct io *io);
+void io_end_asking(const struct io *io, int after_s);
 /* Shut the socket down; the owner sees the end at its next turn. */
 void io_give_up(const struct io *io);
 

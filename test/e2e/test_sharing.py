@@ -102,6 +102,17 @@ def watch_timeouts(t):
     return timeouts
 
 
+def await_silence(t, port):
+    """Returns the local addresses of the connections to this port."""
+
+    def are_silent():
+        out = t["caller"].run("ss", "-HtniO", "state", "established", "dst", f"{t['one'].ip4}:{port}").stdout
+        silent_ms = min((int(ms) for ms in re.findall(r"last(?:rcv|ack):(\d+)", out)), default=0)
+        return silent_ms > 1100 and [line.split()[2] for line in out.splitlines()]
+
+    return wait_until("the connections have been silent", are_silent)
+
+
 def pauses(t):
     return t["caller"].metric("weft_sharing_pauses_total")
 
@@ -185,20 +196,23 @@ def test_a_call_dials_again_within_its_connect_timeout_when_a_firewall_has_forgo
         t.clear()
 
 
-@pytest.mark.parametrize(
-    "multiplex, method, status", [("on", "GET", 200), ("on", "POST", 200), ("off", "GET", 200), ("off", "POST", 503)]
-)
-def test_a_request_does_not_wait_on_a_pooled_connection_that_a_firewall_has_forgotten(t, multiplex, method, status):
-    def silent_ms():
-        out = t["caller"].run("ss", "-HtniO", "state", "established", "dst", f"{t['one'].ip4}:8080").stdout
-        return min((int(ms) for ms in re.findall(r"last(?:rcv|ack):(\d+)", out)), default=0)
-
+@pytest.mark.parametrize("multiplex", ["on", "off"])
+@pytest.mark.parametrize("method", ["GET", "POST"])
+def test_a_request_does_not_wait_on_a_pooled_connection_that_a_firewall_has_forgotten(t, multiplex, method):
     restart(t["caller"].settings(workers=1, multiplex=multiplex))
     assert t["caller"].http(WEB).status == 200
-    wait_until("the connection has been silent", lambda: silent_ms() > 600)
+    await_silence(t, 8080)
     t.link.forget_flows()
-    assert t["caller"].http(WEB, method=method).status == status
-    assert t["caller"].http(WEB, method=method).status == 200
+    assert [t["caller"].http(WEB, method=method).status for _ in range(2)] == [200, 200]
+
+
+def test_a_new_http2_client_has_a_silent_connection_confirmed_or_replaced(t):
+    assert http2_caller(t).ask("POST", "/", "rpc").status == 200
+    first = await_silence(t, RPC_PORT)
+    assert http2_caller(t).ask("POST", "/", "rpc").status == 200
+    assert await_silence(t, RPC_PORT) == first
+    t.link.forget_flows()
+    assert http2_caller(t).ask("POST", "/", "rpc").status == 200
 
 
 def test_a_request_on_a_pooled_connection_waits_while_the_whole_path_is_down(t):
