@@ -14,13 +14,14 @@
 
 #include "mesh/base/buf.h"
 #include "mesh/base/printable.h"
+#include "mesh/os/log_output.h"
 #include "mesh/os/unix_socket.h"
 
 #define LINE_MAX_BYTES 4096 /* with the newline; PIPE_BUF, so that lines of threads do not mix */
 
 enum log_level log_level = LOG_INFO;
 
-static const char *program; /* set before threads start */
+static const char *program; /* of a daemon; set before threads start */
 
 static const struct {
     struct str name;
@@ -166,17 +167,22 @@ static bool tell_journal(enum log_level level, struct str text)
         return false;
     buf_init(&entry, 4 * LINE_MAX_BYTES);
     log_journal_entry(&entry, level, program ? program : "weft", text);
-    told = !entry.failed && send(journal.fd, entry.p, entry.n, MSG_NOSIGNAL) >= 0;
+    told = !entry.failed && log_output_write(journal.fd, true, buf_str(&entry));
     buf_done(&entry);
     return told;
 }
 
 /* ---- lines ---- */
 
+/* A command waits for its reader, which may be a pager. */
 static void write_line(const char *line, size_t n)
 {
     ssize_t written;
 
+    if (program) {
+        (void)log_output_write(STDERR_FILENO, false, (struct str){line, n}); /* nobody to tell */
+        return;
+    }
     do {
         written = write(STDERR_FILENO, line, n);
     } while (written < 0 && errno == EINTR);

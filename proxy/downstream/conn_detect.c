@@ -222,6 +222,19 @@ static bool is_mesh_tls(const struct conn *c)
     return !c->client.info.listener->tls || c->client.info.listener->tls->client == TLS_CLIENT_MESH;
 }
 
+/* At most once a second in each worker, because any client can cause it. */
+static void warn_of_no_certificate(const struct conn *c, struct str creds)
+{
+    static _Thread_local int64_t next_ms;
+    int64_t now_ms = loop_now_ms(c->client.worker->loop);
+
+    if (now_ms < next_ms)
+        return;
+    next_ms = now_ms + 1000;
+    log_warn("refusing TLS at %.*s: there is no certificate %.*s yet",
+             STR_ARG(c->client.info.listener->name), STR_ARG(creds));
+}
+
 static enum conn_state start_tls(struct conn *c)
 {
     const struct tls_termination *end = c->client.info.listener->tls;
@@ -238,8 +251,7 @@ static enum conn_state start_tls(struct conn *c)
         return queue(c);
     tls = context ? tls_new(context, STR_NONE, STR_NONE, &err) : NULL;
     if (!tls) {
-        log_warn("refusing TLS at %.*s: there is no certificate %.*s yet",
-                 STR_ARG(c->client.info.listener->name), STR_ARG(creds));
+        warn_of_no_certificate(c, creds);
         return refuse(c, OUTCOME_HANDSHAKE_FAILED);
     }
     if (end) {

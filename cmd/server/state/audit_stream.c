@@ -4,6 +4,7 @@
 #include "mesh/base/printable.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
+#include "mesh/os/log_output.h"
 #include "mesh/os/problems.h"
 #include "store/records/ledger.h"
 #include "store/store.h"
@@ -126,6 +127,7 @@ static bool log_batch(struct audit_stream *x)
 {
     struct ledger_row *rows;
     size_t count = 0;
+    bool is_stalled = false;
     struct arena a;
     struct err err;
 
@@ -139,12 +141,16 @@ static bool log_batch(struct audit_stream *x)
     if (count && rows->number > x->logged + 1)
         log_warn("rows of the audit log were removed before they were logged first=%lld last=%lld",
                  (long long)x->logged + 1, (long long)rows->number - 1);
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < count && !is_stalled; i++) {
+        uint64_t dropped = log_output_dropped();
+
         log_row(&rows[i]);
-        x->logged = rows[i].number;
+        is_stalled = log_output_dropped() != dropped; /* then the next batch repeats the row */
+        if (!is_stalled)
+            x->logged = rows[i].number;
     }
     arena_done(&a);
-    return count == BATCH_ROWS || x->unread;
+    return count == BATCH_ROWS || x->unread || is_stalled;
 }
 
 static void run(struct task *t, unsigned notes)

@@ -1,0 +1,59 @@
+#include "mesh/os/log_output.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "mesh/os/problems.h"
+
+/* Standard error is shared with other processes, so it cannot be made non-blocking. The lock keeps
+ * other threads from taking the room that poll() has found. */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static bool is_stalled;
+static _Atomic uint64_t dropped;
+
+static bool has_room(int fd, int wait_ms)
+{
+    struct pollfd p = {.fd = fd, .events = POLLOUT};
+    int rc;
+
+    do {
+        rc = poll(&p, 1, wait_ms);
+    } while (rc < 0 && errno == EINTR);
+    return rc != 0; /* the write reports an error */
+}
+
+static bool put(int fd, bool is_datagram, struct str line)
+{
+    ssize_t n;
+
+    do {
+        n = is_datagram ? send(fd, line.p, line.n, MSG_NOSIGNAL | MSG_DONTWAIT)
+                        : write(fd, line.p, line.n);
+    } while (n < 0 && errno == EINTR);
+    return n >= 0;
+}
+
+bool log_output_write(int fd, bool is_datagram, struct str line)
+{
+    bool is_dropped, is_good;
+
+    pthread_mutex_lock(&lock);
+    is_dropped = is_stalled = !has_room(fd, is_stalled ? 0 : LOG_OUTPUT_WAIT_MS);
+    is_good = is_dropped || put(fd, is_datagram, line);
+    pthread_mutex_unlock(&lock);
+    if (is_dropped)
+        problem_raise_for(PROBLEM_HOLD_MS, "log-lost",
+                          "lines of this process's log were dropped (%llu since its start): check "
+                          "the journal, or the program that reads its standard error",
+                          (unsigned long long)++dropped);
+    return is_good;
+}
+
+uint64_t log_output_dropped(void)
+{
+    return dropped;
+}
