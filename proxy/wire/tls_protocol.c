@@ -12,6 +12,8 @@
 #include <mbedtls/library/ssl_tls13_keys.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/log.h"
+#include "mesh/os/problems.h"
 #include "proxy/wire/tls_parts.h"
 
 #if MBEDTLS_VERSION_MAJOR < 4
@@ -123,9 +125,27 @@ bool tls_is_near_key_limit(const struct tls *t)
     return t && has_used(t, TLS_KEY_BLOCKS_RENEW);
 }
 
+/* The application sees only a reset. Such transfers run unattended, so the problem lasts long. */
+static void report_limit(const struct tls *t)
+{
+    const int64_t hour_ms = 3600000;
+    struct str uri = tls_peer_uri(t), peer = uri.n ? uri : STR("a peer outside the mesh");
+    const char *remedy =
+        uri.n ? "set mesh_tls = 1.3 in agent.ini of the calling host" : "have the peer use TLS 1.3";
+
+    log_warn("a connection of TLS 1.2 with %.*s is ended at 320 GiB, the limit of its key: %s",
+             STR_ARG(peer), remedy);
+    problem_raise_for(hour_ms, "key-limit",
+                      "a connection of TLS 1.2 with %.*s was ended at 320 GiB, the limit of its "
+                      "key: %s",
+                      STR_ARG(peer), remedy);
+}
+
 /* Without close_notify, so that the peer does not take what it has for all. */
 static int fail_at_limit(struct tls *t)
 {
+    if (!t->failure)
+        report_limit(t);
     tls_fail_text(t, "the connection has carried 320 GiB in one direction, the limit of a key of "
                      "TLS 1.2; use TLS 1.3");
     return MBEDTLS_ERR_SSL_COUNTER_WRAPPING;

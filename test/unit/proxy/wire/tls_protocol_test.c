@@ -1,4 +1,5 @@
 /* The limits of keys. The tests set a session's counters to just below a limit. */
+#include "mesh/os/problems.h"
 #include "proxy/wire/tls_parts.h"
 #include "test/unit/fixtures/tls_world.h"
 
@@ -103,6 +104,7 @@ TEST(tls_12_says_when_it_is_near_its_limit)
 
 TEST(tls_12_sends_nothing_beyond_its_limit_and_the_peer_sees_no_clean_end)
 {
+    struct problems raised = {0};
     enum tls_step step;
     struct pair p;
 
@@ -110,6 +112,11 @@ TEST(tls_12_sends_nothing_beyond_its_limit_and_the_peer_sees_no_clean_end)
     p.client->blocks_sent = TLS_KEY_BLOCKS_MAX - 1;
     CHECK_INT(send_records(p.client, 4), TLS_FAILED);
     CHECK(str_ends(tls_failure(p.client), STR("use TLS 1.3")));
+    problems_add_raised(&raised);
+    CHECK_INT(raised.problems.count, 1);
+    CHECK_STR(raised.problems.codes[0], "key-limit");
+    CHECK(strstr(raised.problems.items[0].p, "mesh_tls = 1.3"));
+    problems_done(&raised);
     tls_close(p.client);
     tls_transport_eof(p.server);
     CHECK_INT(receive_records(p.server, &p.up, &step), 1);
