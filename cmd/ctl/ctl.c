@@ -34,6 +34,23 @@ static struct str token_services(const struct args *a, struct arena *arena)
     return list;
 }
 
+/* An empty list, as from a variable that is not set, would lift the restriction. */
+static bool has_empty_restriction(const struct args *a)
+{
+    static const char *const names[] = {"from", "service", "namespace"};
+
+    for (size_t i = 0; i < COUNT(names); i++) {
+        const char *list = args_text(a, names[i], NULL);
+
+        if (list && !list[strspn(list, ", ")]) {
+            fprintf(stderr, "weft: --%s is empty; omit it for a token without this restriction\n",
+                    names[i]);
+            return true;
+        }
+    }
+    return false;
+}
+
 static int token_create(const struct args *a)
 {
     struct call c;
@@ -41,6 +58,8 @@ static int token_create(const struct args *a)
     struct json_writer w = json_writer(&body);
     int code;
 
+    if (has_empty_restriction(a))
+        return EXIT_USAGE;
     if (args_has(a, "namespace") && args_has(a, "service")) {
         fprintf(stderr, "weft: give --namespace or --service; one service of a namespace is "
                         "--service NAMESPACE/NAME\n");

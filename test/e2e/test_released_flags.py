@@ -97,6 +97,21 @@ def test_a_flag_without_effect_adds_a_warning_and_nothing_else(observe, line, fl
     assert (code, output, rest, requests) == observe(line)
 
 
+@pytest.mark.parametrize(
+    "line,reason",
+    [
+        ("token create --from ''", "--from is empty"),
+        ("token create --from ,", "--from is empty"),
+        ("token create --service ''", "--service is empty"),
+        ("token create -n ''", "--namespace is empty"),
+        ("backup -", "standard output"),
+    ],
+)
+def test_a_value_that_would_do_harm_is_refused(observe, line, reason):
+    code, output, errors, requests = observe(line)
+    assert code == USAGE and reason in errors and not output and not requests
+
+
 # ---- the namespace, with a real mesh ----
 
 

@@ -223,6 +223,10 @@ int server_backup(const struct args *args)
     bool is_current = true;
     int rc = -1;
 
+    if (strcmp(args->rest[0], "-") == 0) {
+        fprintf(stderr, "weft: a backup cannot go to standard output; name a file or a folder\n");
+        return EXIT_USAGE;
+    }
     arena_init(&a);
     (void)umask(077);
     ini = server_config_path(args, &a);
