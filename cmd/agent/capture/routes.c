@@ -15,6 +15,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/netlink.h"
 
+#define LO_INDEX     1u /* in every network namespace; asking for it would take a descriptor */
 #define ROUTE_TAG    119
 #define ROUTES_MAX   (64u + 2 * CAPTURE_BYPASS_MAX)
 #define MARKED_TABLE 30566u /* of packets with the mark `here` */
@@ -98,7 +99,7 @@ static int route_change(struct routes *r, const struct route_key *key, bool add)
     body->rtm_scope = is_v4 ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE;
     body->rtm_type = RTN_UNICAST;
     nl_add(h, RTA_DST, is_v4 ? 4 : 16, key->ip);
-    nl_add_u32(h, RTA_OIF, if_nametoindex("lo"));
+    nl_add_u32(h, RTA_OIF, LO_INDEX);
     /* A source that always exists: a host without an address to choose would refuse the connection.
      */
     if (add)
@@ -127,7 +128,7 @@ static void add_bypass(struct routes *r, const struct capture_bypass *x, struct 
     body->rtm_scope = is_v4 ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE;
     body->rtm_type = RTN_UNICAST;
     nl_add(h, RTA_DST, bytes, key->ip);
-    nl_add_u32(h, RTA_OIF, if_nametoindex("lo"));
+    nl_add_u32(h, RTA_OIF, LO_INDEX);
     nl_add(h, RTA_PREFSRC, bytes, x->source.ip);
     metrics = nl_nest_begin(h, RTA_METRICS);
     nl_add_u32(h, RTAX_MTU, x->mtu);
@@ -269,7 +270,7 @@ static int change_marked_route(struct routes *r, uint8_t family, bool add)
     body->rtm_scope = RT_SCOPE_HOST;
     body->rtm_type = RTN_LOCAL;
     nl_add_u32(h, RTA_TABLE, MARKED_TABLE);
-    nl_add_u32(h, RTA_OIF, if_nametoindex("lo"));
+    nl_add_u32(h, RTA_OIF, LO_INDEX);
     return nl_request(r->socket, h, NULL, NULL);
 }
 
