@@ -197,7 +197,7 @@ void attempt_answered(struct attempt *a)
 {
     const struct stream *s = a->stream;
 
-    a->is_answered = true;
+    a->is_answered = a->observed.has_head = true;
     if (s->in_ended || s->in_head.status >= 300 || s->in_head.framing == HTTP_BODY_TUNNEL)
         judge(a, OUTLIER_ANSWER, answered_status(a));
 }

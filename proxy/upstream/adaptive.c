@@ -206,6 +206,12 @@ static void push_bit(atomic_uint *history, bool bit)
         RELAXED_SET(*history, after);
 }
 
+static void end_hanging(struct adaptive_record *r)
+{
+    if (RELAXED_GET(r->given_up) > 0)
+        RELAXED_SET(r->given_up, 0);
+}
+
 void adaptive_end(struct adaptive_call *call, enum adaptive_result result, int64_t now_ms)
 {
     bool is_answered = result == ADAPTIVE_SERVED || result == ADAPTIVE_DECLINED;
@@ -225,10 +231,10 @@ void adaptive_end(struct adaptive_call *call, enum adaptive_result result, int64
         atomic_fetch_sub_explicit(&r->late, 1, memory_order_relaxed);
     if (is_given_up)
         RELAXED_SET(r->patience_ms, ms);
-    if (is_given_up || (result == ADAPTIVE_ABANDONED && RELAXED_GET(r->answered) == 0))
+    if (is_answered || call->has_head)
+        end_hanging(r);
+    else if (is_given_up || (result == ADAPTIVE_ABANDONED && RELAXED_GET(r->answered) == 0))
         RELAXED_SET(r->given_up, RELAXED_GET(r->given_up) + 1);
-    else if (is_answered && RELAXED_GET(r->given_up) > 0)
-        RELAXED_SET(r->given_up, 0);
     if (is_late || result == ADAPTIVE_SERVED)
         note_latency(r, ms);
     if (!call->is_late && (is_late || result == ADAPTIVE_SERVED))

@@ -75,6 +75,7 @@ struct adaptive_call {
     unsigned setbacks;
     unsigned outstanding; /* at the endpoint when it began, itself included */
     bool is_trial, is_connection, is_late;
+    bool has_head; /* set by the owner: the response has begun, so the endpoint does not hang */
 };
 
 enum adaptive_result {

@@ -275,8 +275,10 @@ static enum endpoint_use use_of(struct cluster_view *v, size_t i, int64_t now_ms
 {
     int64_t out_until = atomic_load_explicit(&v->blocks[i]->ejected_until_ms, memory_order_acquire);
     int64_t last_until = atomic_load_explicit(&v->blocks[i]->last_until_ms, memory_order_acquire);
+    int64_t hanging_until = adaptive_hanging_until_ms(&v->blocks[i]->adaptive);
 
-    last_until = MAX(last_until, adaptive_hanging_until_ms(&v->blocks[i]->adaptive));
+    if (hanging_until > now_ms)
+        v->refresh_ms = MIN(v->refresh_ms, hanging_until);
     if (out_until > now_ms)
         v->refresh_ms = MIN(v->refresh_ms, out_until);
     if (last_until > now_ms)
@@ -289,7 +291,7 @@ static enum endpoint_use use_of(struct cluster_view *v, size_t i, int64_t now_ms
         return v->set->endpoints[i].is_unhealthy ? ENDPOINT_LAST : ENDPOINT_EJECTED;
     if (v->set->endpoints[i].is_last_resort || atomic_load_explicit(&v->blocks[i]->is_away, memory_order_acquire)) /* nobody waits for one that was not there a moment ago */
         return last_until > now_ms ? ENDPOINT_EJECTED : ENDPOINT_LAST;
-    return last_until > now_ms || unreachable_is_last(v, i) ? ENDPOINT_LAST : ENDPOINT_USED;
+    return MAX(last_until, hanging_until) > now_ms || unreachable_is_last(v, i) ? ENDPOINT_LAST : ENDPOINT_USED;
 }
 
 /* Is the time still to come? Then the view is refreshed at that time. */

@@ -41,6 +41,7 @@ struct scene {
     struct behaviour meanwhile; /* of the others during the trouble, if it has `ms` */
     bool trouble_is_healthy;    /* it is the normal state of those, also before 0 */
     bool is_plain;              /* least request, as a control */
+    bool streams;               /* every response begins at once */
     bool is_last_ejected;       /* the last instance, all the time */
     void (*prepare)(struct cluster *c);
 };
@@ -159,6 +160,7 @@ static void begin_call(struct simulation *s, double at)
     endpoint_block_begin(call->block);
     if (!c->is_plain)
         adaptive_begin(&call->observed, w->v, call->block, is_trial, false);
+    call->observed.has_head = c->streams;
     ms = serve(s, i, at, &status);
     is_abandoned = c->deadline_ms > 0 && ms > (double)c->deadline_ms;
     call->result = is_abandoned ? ADAPTIVE_ABANDONED : adaptive_result_of(status);
@@ -513,6 +515,7 @@ TEST(outlier_detection_does_not_tie_callers_to_instances_that_hang)
     static const struct scene near[] = {
         {"the near ones hung", WARM, HEALS, HANGS, .sick = 2, .prepare = prefer_near},
         {"all hung", WARM, HEALS, HANGS, .sick = 4, .prepare = prefer_near},
+        {"callers end all streams", WARM, .deadline_ms = 1000, .streams = true, .rate = 3, .healthy = {.ms = HANG_MS}, .ends_ms = 60000, .prepare = prefer_near},
         {"long polls are given up", WARM, .deadline_ms = 1000, .healthy = {.stalls = .1, .stall_ms = 5000}, .prepare = prefer_near},
     };
     /* clang-format on */
