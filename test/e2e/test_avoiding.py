@@ -106,6 +106,15 @@ def test_a_named_balancer_keeps_its_meaning(m):
     assert sum(a.status == 500 for a in m["shop"].many(f"{WEB}/at/one/status/500", 150, threads=1)) > 20
 
 
+def test_explain_names_the_settings_that_replace_a_default(m):
+    words = ("remove it to let callers", "replaces the default budget")
+    assert not any(w in m.control.weft("explain", "shop", "web").stdout for w in words)
+    policy = {"loadBalancer": {"simple": "LEAST_REQUEST"}, "retryBudget": {"percent": 20}}
+    m.apply(rule("DestinationRule", {"host": "web", "trafficPolicy": policy}))
+    said = m.control.weft("explain", "shop", "web").stdout
+    assert all(w in said for w in words), said
+
+
 def test_outlier_detection_still_gets_its_errors(m):
     policy = {"outlierDetection": {"consecutive5xxErrors": 7, "maxEjectionPercent": 50}}
     m.apply(rule("DestinationRule", {"host": "web", "trafficPolicy": policy}))

@@ -742,14 +742,31 @@ static void note_destination(struct explanation *e, const struct cluster *c)
         e->destinations[e->destination_count++] = arena_str(e->a, c->service_fqdn);
 }
 
+/* Two ordinary settings replace a part of resilient_defaults with something weaker. */
+static void explain_weaker_defaults(struct explanation *e, const struct cluster *c)
+{
+    if (!c->has_resilient_defaults || c->kind != CLUSTER_ENDPOINTS)
+        return;
+    if (!c->is_adaptive && c->balance == BALANCE_LEAST_REQUEST)
+        explain_add_step(e, "balancer",
+                         STR("loadBalancer.simple is LEAST_REQUEST; remove it to let callers "
+                             "avoid instances that fail or are slow"));
+    if (c->limits.has_retry_budget && c->limits.retry_window_ms == 0)
+        explain_add_step(e, "retries",
+                         STR("retryBudget replaces the default budget; without budgetInterval it "
+                             "does not limit the retries of quick failures"));
+}
+
 static void explain_cluster(struct explanation *e, struct str name, struct groups *g)
 {
     const struct cluster *c = snapshot_cluster(e->rules, name);
     size_t endpoints = c && c->endpoints ? c->endpoints->count : 0,
            names = c && c->rule ? explain_named_endpoints(e, c->rule) : 0, away = 0;
 
-    if (c)
+    if (c) {
         note_destination(e, c);
+        explain_weaker_defaults(e, c);
+    }
     if (c && c->kind == CLUSTER_ORIGINAL_DST) {
         explain_add_step(e, "endpoints",
                          c->named_port
