@@ -17,7 +17,7 @@
 #define LOAD_MAX       32u   /* more outstanding calls at a peer are concurrency, not a queue */
 #define QUEUE_FACTOR   1.75f /* times its usual latency: a peer has a queue */
 #define QUEUE_GROWTH   0.4f /* of the way to the bearable latency, which its median must have gone */
-#define FAILURE_MS     200.0f /* a further wait that is preferable to a certain failure */
+#define FAILURE_MS     500.0f /* a further wait that is preferable to a certain failure */
 #define HANGING_CALLS  5u     /* given up in a row */
 #define HANGING_MS     10000  /* between the calls to an endpoint that hangs */
 #define DRAWS          16u

@@ -270,6 +270,7 @@ TEST(few_callers_feel_a_sick_instance)
         {{"fails, 2000 calls a second", .lead_ms = 500, .ends_ms = 3000, .rate = 2000, .sick = 1, .trouble = {.errors = 1}}, 1},
         {{"fails, 50 callers", .lead_ms = 20000, .ends_ms = 60000, .callers = 50, .rate = 100, .sick = 1, .trouble = {.errors = 1}}, 7},
         {{"near ones fail, others take 100 ms", WARM, .sick = 2, .healthy = {.ms = 100}, .trouble = {.errors = 1}}, 3.5},
+        {{"two fail, others go from 20 to 100 ms", WARM, .sick = 2, .meanwhile = {.ms = 100}, .trouble = {.errors = 1}}, 3},
         {{"20 times slower", WARM, .sick = 1, .trouble = {.ms = 400}}, 2},
         {{"20 times slower from the first call on", .sick = 1, .trouble = {.ms = 400}}, 2.5},
         {{"20 times slower, uneven calls", WARM, .sick = 1, .healthy = {.spread = .5}, .trouble = {.ms = 400, .spread = .5}}, 2.5},
