@@ -44,6 +44,11 @@ defaults
   timeout server 2s
   default-server inter 1s fall 2 rise 2 error-limit 5 on-error mark-down slowstart 10s
 """
+FAIL_OPEN = """apiVersion: networking.istio.io/v1
+kind: DestinationRule
+metadata: {name: ratings}
+spec: {host: ratings, trafficPolicy: {outlierDetection: {maxEjectionPercent: 50, minHealthPercent: 30}}}
+"""
 CHECKS = {"http": "http /health", "tcp": "tcp", "grpc": "grpc"}
 Phases = list[tuple[float, float, float]]  # begin, end, calls a second
 
@@ -63,6 +68,7 @@ class Situation:
     phases: Phases | None = None
     depth: int = 1  # services in a chain; the last has the fault
     joins: bool = False  # the first host is registered only when the fault begins
+    fails_open: bool = False  # the recipe also has the rule with minHealthPercent
     extra: str = ""  # a further figure, a key of EXTRAS
 
 
@@ -75,6 +81,7 @@ TCP: dict[str, Any] = {"protocol": "tcp", "keep": False}
 GRPC: dict[str, Any] = {"protocol": "grpc"}
 # Four instances manage 125 calls a second.
 BURST: dict[str, Any] = {"rate": 75, "phases": [(0, 5, 200), (5, FAULT_S, 75)], "extra": "well"}
+CHECK_QUEUES = {"ms": 32, "slots": 1, "check_queues": True}
 ZONES: dict[str, Any] = {"hosts": ("s1", "s2", *LINKED), "far": LINKED, "links": {w: {"rtt_ms": 80} for w in LINKED}}
 LOSS: dict[str, Any] = {"hosts": ("w1", "s2", "s3", "s4"), "links": {"w1": {"loss_percent": 25}}}
 OFF = {"down_from_host": 1, "down_to_host": 1}
@@ -99,7 +106,10 @@ ROUNDS = [
     [
         Situation("a new one is slow for 10 s", {"kind": "cold"}, joins=True),
         Situation("overload for 5 s", app={"ms": 32, "slots": 1}, **BURST),
-        Situation("the same, and health checks queue", app={"ms": 32, "slots": 1, "check_queues": True}, **BURST),
+        Situation("the same, and health checks queue", app=CHECK_QUEUES, **BURST),
+    ],
+    [
+        Situation("the same, and the recipe has minHealthPercent", app=CHECK_QUEUES, fails_open=True, **BURST),
         Situation("the last of three services fails for 8 s", error(503, end=8), 4, depth=3, rate=9, extra="tries"),
     ],
     [
@@ -241,6 +251,8 @@ class Lab:
         if ports:
             mesh.apply("\n---\n".join(recipe.replace("ratings", f"svc{p}") for p in ports))
         for c in cells:
+            if c.setup == "recipe" and c.situation.fails_open:
+                mesh.apply(FAIL_OPEN.replace("ratings", f"svc{c.ports[0]}"))
             for name, port in itertools.product(c.situation.hosts, c.ports[:-1]):
                 self.serve(c, name, port)
         self.clients = {(c.ports[0], name): self.client(c, name, c.ports[0]) for c in cells for name in CALLERS}
