@@ -174,8 +174,8 @@ static int install(struct entry *e, const struct str texts[TLS_TEXTS], struct er
     return 0;
 }
 
-/* Take the files from `first` to `last` together, and keep the other texts. A file that has become
- * empty is being written, and an empty list would revoke nobody. */
+/* Take the files from `first` to `last` together, and keep the other texts. An empty file is refused,
+ * because an empty list would revoke nobody. */
 static int take_files(struct entry *e, const struct file_texts *t, enum tls_text_kind first,
                       enum tls_text_kind last, struct err *err)
 {
@@ -191,7 +191,7 @@ static int take_files(struct entry *e, const struct file_texts *t, enum tls_text
             *err = t->err;
             return -1;
         }
-        if (texts[i].n == 0 && e->texts[i].n > 0)
+        if (texts[i].n == 0)
             return err_set(err, ERR_INVALID, "%s is empty", e->paths[i]);
         is_new |= !str_eq(texts[i], e->texts[i]);
     }
