@@ -7,16 +7,11 @@
  * editor's own services. */
 #include "cmd/server/auth/confine.h"
 
-#include <string.h>
-
-#include "cmd/server/auth/editor_fields.h"
+#include "cmd/server/auth/confine_parts.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/catalog/host_grants.h"
-#include "mesh/catalog/root_trust.h"
 #include "mesh/document/encode.h"
-#include "mesh/document/redact.h"
 #include "mesh/expr/match.h"
-#include "mesh/expr/url.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
@@ -27,422 +22,10 @@
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/kinds/workload_group.h"
-#include "mesh/schema/namespace_list.h"
 #include "mesh/snapshot/app_protocol.h"
 #include "store/records/registry.h"
 
-/* A host with services of several namespaces, or none, calls in this one (model_caller). */
-#define SHARED_NAMESPACE "default"
-/* Of the MeshConfig: the providers with secrets that editors may name, with commas. */
-#define SHARED_PROVIDERS_ANNOTATION "weft/shared-providers"
-#define LOCKED_ANNOTATION           "weft/locked"
-
-struct editor {
-    const struct confinement *limits;
-    struct arena arena;
-    struct str domain;
-    struct map gateways; /* "NAMESPACE/NAME" -> struct object *, as the change writes them */
-    /* Filled by survey_hosts(), when a rule first needs them. */
-    bool has_surveyed;
-    struct map foreign_addresses;                /* text of an IP address -> non-NULL */
-    const struct registry_workload **neighbours; /* own workloads on hosts that others use too */
-    size_t neighbour_count;
-    struct map shared_grants; /* a set of the "NAMESPACE/NAME" that such hosts are granted */
-    /* Filled by survey_names(), likewise. */
-    bool has_names;
-    struct map names;          /* short name -> struct namesakes * */
-    const struct object *mesh; /* the MeshConfig, or NULL */
-    struct root_documents root;
-    struct map trusted_hosts; /* root_trust_list_hosts() */
-};
-
-/* The services of other namespaces that have one short name. */
-struct namesakes {
-    size_t public_count; /* of those that every caller sees, and that do not yield the name */
-};
-
-struct review {
-    struct editor *editor;
-    const struct object *object;
-    const struct node *spec; /* canonical */
-    bool is_private;
-    const struct object *floor; /* of its namespace, or NULL */
-    struct findings *findings;
-};
-
-/* ---- what is the editor's ---- */
-
-static bool owns(const struct editor *e, struct str ns)
-{
-    return !str_eq(ns, str_from(e->limits->server->settings.root_namespace)) &&
-           namespace_list_has(e->limits->namespaces, ns);
-}
-
-static bool owns_callers(const struct editor *e, struct str ns)
-{
-    return owns(e, ns) && !str_eq(ns, STR(SHARED_NAMESPACE));
-}
-
-/* Is it NAME.NAMESPACE.svc.DOMAIN with one of the editor's namespaces? */
-static bool owns_name(struct editor *e, struct str fqdn)
-{
-    struct str rest = arena_lower(&e->arena, fqdn), name, ns;
-
-    return str_cut(&rest, '.', &name) && str_cut(&rest, '.', &ns) && owns(e, ns) &&
-           str_starts(rest, STR("svc.")) &&
-           str_eq_nocase(str_sub(rest, strlen("svc."), rest.n), e->domain);
-}
-
-static struct str complete(const struct review *r, struct str host)
-{
-    return model_fqdn(&r->editor->arena, host, r->object->meta.ns, r->editor->domain);
-}
-
-static struct str address_key(struct editor *e, struct addr ip)
-{
-    char text[ADDR_TEXT_MAX];
-
-    addr_fold(&ip);
-    return arena_str(&e->arena, str_from(addr_format_ip(&ip, text)));
-}
-
-static void add_foreign_address(struct editor *e, struct str address)
-{
-    struct addr ip;
-
-    if (addr_parse_ip(address, &ip))
-        map_put(&e->foreign_addresses, address_key(e, ip), e);
-}
-
-/* A host's grants count like its services, which a WorkloadGroup can take away for a moment. */
-static void survey_host(struct editor *e, const struct registry_host *h)
-{
-    size_t count = 0, own = 0;
-    const struct registry_workload *list =
-        registry_workloads_of(e->limits->server->registry, h->id, &count);
-
-    for (size_t i = 0; i < count; i++)
-        own += owns(e, list[i].ns);
-    for (size_t i = 0; i < h->grant_count; i++)
-        own += owns(e, h->grants[i].ns);
-    if (own > 0 && own == count + h->grant_count)
-        return;
-    add_foreign_address(e, h->address);
-    for (size_t i = 0; i < h->grant_count; i++)
-        map_put(&e->shared_grants,
-                model_service_key(&e->arena, h->grants[i].ns, h->grants[i].service), e);
-    for (size_t i = 0; i < count; i++) {
-        for (size_t k = 0; k < list[i].address_count; k++)
-            add_foreign_address(e, list[i].addresses[k]);
-        if (owns(e, list[i].ns))
-            e->neighbours[e->neighbour_count++] = &list[i];
-    }
-}
-
-static void survey_hosts(struct editor *e)
-{
-    const struct registry *registry = e->limits->server->registry;
-    const struct registry_host *h;
-    size_t count = 0;
-
-    if (e->has_surveyed)
-        return;
-    e->has_surveyed = true;
-    for (size_t i = 0; registry_workload_each(registry, &i);)
-        count++;
-    e->neighbours = ARENA_ARRAY(&e->arena, count + 1, const struct registry_workload *);
-    for (size_t i = 0; (h = registry_host_each(registry, &i));)
-        survey_host(e, h);
-}
-
-static void refuse(const struct review *r, struct str what, const char *why)
-{
-    const struct object *o = r->object;
-
-    object_report(r->findings, &o->meta, NULL, FIND_DENIED, SEVERITY_ERROR, "%.*s %s",
-                  STR_ARG(what), why)
-        ->hint = STR("change it, or have an administrator apply it");
-}
-
-/* ---- rules for single fields: each returns why a value is refused, or NULL ---- */
-
-/* `value` is the field's text, or each text of a list, or each key of a map. A message has its
- * `mode` as the value. */
-typedef const char *field_rule(const struct review *r, struct str value);
-
-static const char *not_listed(const struct review *r, struct str value)
-{
-    (void)r;
-    (void)value;
-    return "is not among the fields that an editor may use";
-}
-
-static const char *no_file(const struct review *r, struct str value)
-{
-    (void)r;
-    (void)value;
-    return "names a file of the host; use a Credential";
-}
-
-static const char *no_host_access(const struct review *r, struct str value)
-{
-    (void)r;
-    (void)value;
-    return "reaches the sockets, programs or environment of the host";
-}
-
-static const char *no_acme(const struct review *r, struct str value)
-{
-    (void)r;
-    (void)value;
-    return "would make the server obtain certificates for any name";
-}
-
-static const char *no_socket(const struct review *r, struct str value)
-{
-    return str_starts_nocase(value, STR("unix:")) ? no_host_access(r, value) : NULL;
-}
-
-static const char *no_local_url(const struct review *r, struct str value)
-{
-    struct arena *a = &r->editor->arena;
-    struct err ignored;
-    struct addr ip;
-    struct url u;
-    size_t at;
-
-    if (str_starts_nocase(value, STR("file:")))
-        return "names a file of the host";
-    if (!str_find(value, STR("://"), &at))
-        value = arena_printf(a, "oci://%.*s", STR_ARG(value));
-    if (url_parse(value, &u, &ignored) || str_eq_nocase(u.host, STR("localhost")))
-        return no_host_access(r, value);
-    if (!addr_parse_ip(str_starts(u.host, STR("[")) ? str_sub(u.host, 1, u.host.n - 2) : u.host,
-                       &ip))
-        return NULL;
-    addr_fold(&ip);
-    return addr_is_reachable(&ip) ? NULL : no_host_access(r, value);
-}
-
-static const char *no_host_variable(const struct review *r, struct str value)
-{
-    size_t at;
-
-    return str_eq(value, STR("HOST")) || str_find(value, STR("%ENVIRONMENT"), &at)
-               ? no_host_access(r, value)
-               : NULL;
-}
-
-static const char *no_listener(const struct review *r, struct str value)
-{
-    return str_eq(value, STR("NONE")) || str_eq(value, STR("HTTP_PROXY")) ? no_host_access(r, value)
-                                                                          : NULL;
-}
-
-static const char *no_network_gateway(const struct review *r, struct str value)
-{
-    (void)r;
-    return str_eq(value, STR("AUTO_PASSTHROUGH")) ? "carries the traffic of all namespaces" : NULL;
-}
-
-static const char *no_fixed_address(const struct review *r, struct str value)
-{
-    (void)r;
-    return str_eq(value, STR("None")) ? NULL : "would take the traffic to that address";
-}
-
-static const char *no_mesh_label(const struct review *r, struct str key)
-{
-    (void)r;
-    return str_starts(key, STR("weft/")) ? "gives a workload a role in the mesh" : NULL;
-}
-
-#define OTHERS_OBEY "in a document that other namespaces obey (see exportTo)"
-
-static const char *only_private(const struct review *r, struct str value)
-{
-    (void)value;
-    return r->is_private ? NULL : "is not allowed " OTHERS_OBEY;
-}
-
-static const char *own_name(const struct review *r, struct str fqdn)
-{
-    return r->is_private || owns_name(r->editor, fqdn)
-               ? NULL
-               : "is no service of your namespaces, " OTHERS_OBEY;
-}
-
-static const char *own_service(const struct review *r, struct str host)
-{
-    return own_name(r, complete(r, host));
-}
-
-static const char *own_delegate(const struct review *r, struct str ns)
-{
-    return r->is_private || owns(r->editor, ns) ? NULL : "is not your namespace, " OTHERS_OBEY;
-}
-
-static const char *own_identity(const struct review *r, struct str name)
-{
-    struct str rest = str_sub(name, strlen("spiffe://"), name.n), domain, word, ns;
-
-    if (r->is_private || (!str_starts_nocase(name, STR("spiffe:")) && !str_ends(name, STR("*"))))
-        return NULL;
-    return str_cut(&rest, '/', &domain) && str_cut(&rest, '/', &word) && str_eq(word, STR("ns")) &&
-                   str_cut(&rest, '/', &ns) && owns(r->editor, ns)
-               ? NULL
-               : "is no identity of your namespaces, " OTHERS_OBEY;
-}
-
-/* A gateway between networks forwards by such a server name. */
-static const char *no_mesh_sni(const struct review *r, struct str sni)
-{
-    return str_starts_nocase(sni, STR("outbound_")) ? only_private(r, sni) : NULL;
-}
-
-/* A wildcard gets no address of its own, and so takes a port at every address. */
-static const char *own_entry_host(const struct review *r, struct str host)
-{
-    return str_has(host, '*') ? only_private(r, host) : own_name(r, host);
-}
-
-static const char *own_endpoint(const struct review *r, struct str address)
-{
-    struct addr ip;
-
-    if (no_socket(r, address))
-        return no_host_access(r, address);
-    if (!addr_parse_ip(address, &ip))
-        return r->is_private ? NULL : "is a name, which may lead anywhere, " OTHERS_OBEY;
-    addr_fold(&ip);
-    if (!addr_is_reachable(&ip))
-        return no_host_access(r, address);
-    survey_hosts(r->editor);
-    return map_get(&r->editor->foreign_addresses, address_key(r->editor, ip))
-               ? "is the address of a host that is not yours alone"
-               : NULL;
-}
-
-static const char *below_floor(const struct review *r)
-{
-    return arena_printf(&r->editor->arena, "is below the floor of %.*s, which requires mutual TLS",
-                        STR_ARG(object_label(&r->editor->arena, &r->floor->meta)))
-        .p;
-}
-
-static const char *not_below_floor(const struct review *r, struct str mode)
-{
-    return r->floor && !r->is_private && !str_eq(mode, STR("ISTIO_MUTUAL")) ? below_floor(r) : NULL;
-}
-
-static bool is_listed(const struct str *list, size_t count, struct str name)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (str_eq(list[i], name))
-            return true;
-    }
-    return false;
-}
-
-/* A host that uses a provider is sent the values of its headers. All get those of a default one. */
-static const char *shared_provider(const struct review *r, struct str name)
-{
-    const struct object *o = r->editor->mesh;
-    const struct mesh_config *m = o ? o->spec : NULL;
-    const struct default_providers *d = m ? m->default_providers : NULL;
-
-    if (!m ||
-        namespace_list_has(labels_get(&o->meta.annotations, STR(SHARED_PROVIDERS_ANNOTATION)),
-                           name) ||
-        (d && (is_listed(d->tracing, d->tracing_count, name) ||
-               is_listed(d->access_logging, d->access_logging_count, name))))
-        return NULL;
-    for (size_t i = 0; i < m->providers_count; i++) {
-        const struct schema *s = &extension_provider_schema;
-
-        if (str_eq(m->providers[i].name, name) &&
-            redact_clear_message(s, encode_message(s, &m->providers[i], &r->editor->arena)))
-            return "has secret headers, and the annotation " SHARED_PROVIDERS_ANNOTATION
-                   " of the MeshConfig does not list it";
-    }
-    return NULL;
-}
-
-static field_rule *const field_rules[EDITOR_RULES] = {
-    [EDITOR_UNLISTED] = not_listed,
-    [EDITOR_NO_FILE] = no_file,
-    [EDITOR_NO_HOST_ACCESS] = no_host_access,
-    [EDITOR_NO_ACME] = no_acme,
-    [EDITOR_NO_SOCKET] = no_socket,
-    [EDITOR_NO_LOCAL_URL] = no_local_url,
-    [EDITOR_NO_HOST_VARIABLE] = no_host_variable,
-    [EDITOR_NO_LISTENER] = no_listener,
-    [EDITOR_NO_NETWORK_GATEWAY] = no_network_gateway,
-    [EDITOR_NO_FIXED_ADDRESS] = no_fixed_address,
-    [EDITOR_NO_MESH_LABEL] = no_mesh_label,
-    [EDITOR_NO_MESH_SNI] = no_mesh_sni,
-    [EDITOR_ONLY_PRIVATE] = only_private,
-    [EDITOR_OWN_SERVICE] = own_service,
-    [EDITOR_OWN_DELEGATE] = own_delegate,
-    [EDITOR_OWN_IDENTITY] = own_identity,
-    [EDITOR_OWN_ENTRY_HOST] = own_entry_host,
-    [EDITOR_OWN_ENDPOINT] = own_endpoint,
-    [EDITOR_SHARED_PROVIDER] = shared_provider,
-    [EDITOR_NOT_BELOW_FLOOR] = not_below_floor,
-};
-
-static void check_value(const struct review *r, field_rule *rule, struct str path, struct str value)
-{
-    const char *why = rule(r, value);
-
-    if (why)
-        refuse(r,
-               arena_printf(&r->editor->arena, "%.*s%s%.*s", STR_ARG(path), value.n ? ": " : "",
-                            STR_ARG(str_sub(value, 0, 256))),
-               why);
-}
-
-static void check_values(const struct review *r, field_rule *rule, const struct field *f,
-                         const struct node *n, struct str path)
-{
-    if (f->type != FIELD_STRINGS && f->type != FIELD_LABELS) {
-        check_value(r, rule, path, f->message ? node_text(n, "mode") : n->text);
-        return;
-    }
-    for (const struct node *item = n->first; item; item = item->next)
-        check_value(r, rule, path, f->type == FIELD_LABELS ? item->key : item->text);
-}
-
-static void check_message(const struct review *r, const struct schema *s,
-                          const struct node *message, struct str path)
-{
-    for (const struct node *n = message->first; n; n = n->next) {
-        const struct field *f = schema_find(s, n->key);
-        enum editor_rule rule = editor_field_rule(s, n->key);
-        struct str here = arena_printf(&r->editor->arena, "%.*s.%s", STR_ARG(path), f->name);
-
-        if (field_rules[rule])
-            check_values(r, field_rules[rule], f, n, here);
-        if (!f->message || editor_rule_always_refuses(rule))
-            continue;
-        if (f->type == FIELD_MESSAGE || f->type == FIELD_EMBED) {
-            check_message(r, f->message, n, here);
-            continue;
-        }
-        for (const struct node *item = n->first; item; item = item->next)
-            check_message(r, f->message, item, here);
-    }
-}
-
-static void check_annotations(const struct review *r)
-{
-    const struct labels *all = &r->object->meta.annotations;
-
-    for (size_t i = 0; i < all->count; i++) {
-        if (!editor_may_annotate(all->items[i].key))
-            check_value(r, not_listed, STR("metadata.annotations"), all->items[i].key);
-    }
-}
+#define LOCKED_ANNOTATION "weft/locked"
 
 /* ---- who obeys a document ---- */
 
@@ -453,7 +36,8 @@ static bool is_exported_within(const struct review *r)
 
     for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
         if (!str_eq(n->text, STR("~")) &&
-            !owns_callers(r->editor, str_eq(n->text, STR(".")) ? r->object->meta.ns : n->text))
+            !editor_owns_callers(r->editor,
+                                 str_eq(n->text, STR(".")) ? r->object->meta.ns : n->text))
             return false;
     }
     return list && list->first;
@@ -469,13 +53,13 @@ static bool has_members(const struct review *r, const char *path)
 /* Callers that belong to no service have no labels, so a selector leaves them out. */
 static void require_selector(const struct review *r)
 {
-    if (owns_callers(r->editor, r->object->meta.ns) || has_members(r, "selector.matchLabels") ||
-        has_members(r, "workloadSelector.labels") || has_members(r, "targetRef") ||
-        has_members(r, "targetRefs"))
+    if (editor_owns_callers(r->editor, r->object->meta.ns) ||
+        has_members(r, "selector.matchLabels") || has_members(r, "workloadSelector.labels") ||
+        has_members(r, "targetRef") || has_members(r, "targetRefs"))
         return;
-    refuse(r, STR("the namespace " SHARED_NAMESPACE),
-           "is also that of calls from hosts with several services, so the document needs a "
-           "selector");
+    review_refuse(r, STR("the namespace " SHARED_NAMESPACE),
+                  "is also that of calls from hosts with several services, so the document needs a "
+                  "selector");
 }
 
 /* ---- what the root namespace trusts ---- */
@@ -489,15 +73,15 @@ static void check_trusted_hosts(const struct review *r, const struct str *hosts,
     for (size_t i = 0; (entry = map_each(&e->trusted_hosts, &i));) {
         const struct trusted_host *h = entry->value;
 
-        for (size_t k = 0; k < count && !owns(e, h->ns); k++) {
-            struct str host = arena_lower(&e->arena, complete(r, hosts[k]));
+        for (size_t k = 0; k < count && !editor_owns(e, h->ns); k++) {
+            struct str host = arena_lower(&e->arena, review_fqdn(r, hosts[k]));
 
             if (r->floor ? str_eq(host, entry->key) : match_host_covers(host, entry->key))
-                refuse(r, arena_printf(&e->arena, "the host %.*s", STR_ARG(hosts[k])),
-                       arena_printf(&e->arena,
-                                    "includes an authorizer, collector or issuer of %.*s",
-                                    STR_ARG(object_label(&e->arena, &h->document->meta)))
-                           .p);
+                review_refuse(r, arena_printf(&e->arena, "the host %.*s", STR_ARG(hosts[k])),
+                              arena_printf(&e->arena,
+                                           "includes an authorizer, collector or issuer of %.*s",
+                                           STR_ARG(object_label(&e->arena, &h->document->meta)))
+                                  .p);
         }
     }
 }
@@ -511,10 +95,11 @@ static void check_issuers(const struct review *r)
         const struct object *o = root_trust_find_issuer(&e->root, r->object, &p->rules[i]);
 
         if (o)
-            refuse(r, arena_printf(&e->arena, "the issuer %.*s", STR_ARG(p->rules[i].issuer)),
-                   arena_printf(&e->arena, "has other keys in %.*s",
-                                STR_ARG(object_label(&e->arena, &o->meta)))
-                       .p);
+            review_refuse(r,
+                          arena_printf(&e->arena, "the issuer %.*s", STR_ARG(p->rules[i].issuer)),
+                          arena_printf(&e->arena, "has other keys in %.*s",
+                                       STR_ARG(object_label(&e->arena, &o->meta)))
+                              .p);
     }
 }
 
@@ -590,7 +175,7 @@ static const char *judge_host(const struct review *r, const struct object *gatew
                               const struct host_grants *grants, struct str host)
 {
     const struct gateway *g = gateway ? gateway->spec : NULL;
-    struct str ns = r->object->meta.ns, fqdn = complete(r, host);
+    struct str ns = r->object->meta.ns, fqdn = review_fqdn(r, host);
     const struct host_grant *rival = host_grants_rival(grants, ns, fqdn);
     struct arena *arena = &r->editor->arena;
     struct admission a = {0};
@@ -630,8 +215,8 @@ static void check_hosts_at(const struct review *r, const struct object *gateway,
         const char *why = judge_host(r, gateway, name, &grants, vs->hosts[i]);
 
         if (why)
-            refuse(r, arena_printf(&r->editor->arena, "spec.hosts: %.*s", STR_ARG(vs->hosts[i])),
-                   why);
+            review_refuse(
+                r, arena_printf(&r->editor->arena, "spec.hosts: %.*s", STR_ARG(vs->hosts[i])), why);
     }
     host_grants_done(&grants);
 }
@@ -644,7 +229,7 @@ static void check_binding(struct review *r, struct str ref)
     const struct object *gateway = find_gateway(e, name);
 
     if (!str_eq(ref, STR("mesh"))) {
-        if (gateway && owns(e, gateway->meta.ns) && gateway_is_scoped(gateway))
+        if (gateway && editor_owns(e, gateway->meta.ns) && gateway_is_scoped(gateway))
             return;
         check_hosts_at(r, gateway, name);
     } else if (is_exported_within(r)) {
@@ -652,10 +237,11 @@ static void check_binding(struct review *r, struct str ref)
     }
     r->is_private = false;
     for (size_t i = 0; str_eq(ref, STR("mesh")) && i < vs->hosts_count; i++) {
-        const char *why = own_service(r, vs->hosts[i]);
+        const char *why = review_own_service(r, vs->hosts[i]);
 
         if (why)
-            refuse(r, arena_printf(&e->arena, "spec.hosts: %.*s", STR_ARG(vs->hosts[i])), why);
+            review_refuse(r, arena_printf(&e->arena, "spec.hosts: %.*s", STR_ARG(vs->hosts[i])),
+                          why);
     }
 }
 
@@ -694,6 +280,11 @@ static void check_virtual_service(struct review *r)
 
 /* ---- short names ---- */
 
+/* The services of other namespaces that have one short name. */
+struct namesakes {
+    size_t public_count; /* of those that every caller sees, and that do not yield the name */
+};
+
 static struct str exports_of(const struct object *service)
 {
     return service ? labels_get(&service->meta.annotations, STR(EXPORT_TO_ANNOTATION)) : STR_NONE;
@@ -721,7 +312,7 @@ static void add_namesake(struct editor *e, struct str ns, struct str name, bool 
 
     if (to.n == 0 && m && m->service_export_to_count > 0)
         to = m->service_export_to_count == 1 ? m->service_export_to[0] : ns;
-    if (owns(e, ns) || str_eq(to, STR(".")))
+    if (editor_owns(e, ns) || str_eq(to, STR(".")))
         return;
     if (!n) {
         n = ARENA_NEW(&e->arena, struct namesakes);
@@ -755,8 +346,8 @@ static bool is_service_private(const struct review *r)
     bool is = rest.n > 0;
 
     while (is && str_next(&rest, ',', &ns))
-        is = owns_callers(r->editor,
-                          str_eq(str_trim(ns), STR(".")) ? r->object->meta.ns : str_trim(ns));
+        is = editor_owns_callers(r->editor, str_eq(str_trim(ns), STR(".")) ? r->object->meta.ns
+                                                                           : str_trim(ns));
     return is;
 }
 
@@ -810,7 +401,7 @@ static void check_port(const struct review *r, const struct labels *selector, ui
 {
     struct editor *e = r->editor;
 
-    survey_hosts(e);
+    editor_survey_hosts(e);
     for (size_t i = 0; i < e->neighbour_count; i++) {
         const struct registry_workload *w = e->neighbours[i];
         bool is_known = w->port_count == 0; /* a gateway has only the ports of Gateways */
@@ -821,7 +412,7 @@ static void check_port(const struct review *r, const struct labels *selector, ui
         for (size_t k = 0; k < w->port_count; k++)
             is_known = is_known || w->ports[k].port == target || w->ports[k].service_port == number;
         if (!is_known) {
-            refuse(r, arena_printf(&e->arena, "port %u", target), SHARED_HOST);
+            review_refuse(r, arena_printf(&e->arena, "port %u", target), SHARED_HOST);
             return;
         }
     }
@@ -833,16 +424,16 @@ static void check_gateway(const struct review *r)
     struct editor *e = r->editor;
 
     if (!gateway_is_scoped(r->object))
-        refuse(r, STR("the selector"),
-               "applies to the gateways of all namespaces, unless the document has the "
-               "annotation " GATEWAY_SCOPE_ANNOTATION ": " GATEWAY_SCOPE_NAMESPACE);
-    survey_hosts(e);
+        review_refuse(r, STR("the selector"),
+                      "applies to the gateways of all namespaces, unless the document has the "
+                      "annotation " GATEWAY_SCOPE_ANNOTATION ": " GATEWAY_SCOPE_NAMESPACE);
+    editor_survey_hosts(e);
     for (size_t i = 0; i < e->neighbour_count; i++) {
         const struct registry_workload *w = e->neighbours[i];
 
         if (w->port_count == 0 && str_eq(w->ns, r->object->meta.ns) &&
             is_selected(w, &g->selector)) {
-            refuse(r, STR("its ports"), SHARED_HOST);
+            review_refuse(r, STR("its ports"), SHARED_HOST);
             return;
         }
     }
@@ -864,15 +455,17 @@ static void check_endpoint(const struct review *r, const struct workload_entry *
     struct str what = arena_printf(&r->editor->arena, "the endpoint %.*s", STR_ARG(w->address));
 
     if (!workload_entry_has_proxy(w) && r->floor)
-        refuse(r, what,
-               arena_printf(&r->editor->arena,
-                            "%s: give it the label security.istio.io/tlsMode: istio, if it has a "
-                            "proxy",
-                            below_floor(r))
-                   .p);
+        review_refuse(
+            r, what,
+            arena_printf(&r->editor->arena,
+                         "%s: give it the label security.istio.io/tlsMode: istio, if it has a "
+                         "proxy",
+                         review_below_floor(r))
+                .p);
     else if (workload_entry_has_proxy(w) && w->service_account.n == 0)
-        refuse(r, what,
-               "needs a serviceAccount, or callers accept the identity of any namespace there");
+        review_refuse(
+            r, what,
+            "needs a serviceAccount, or callers accept the identity of any namespace there");
 }
 
 static void check_service_entry(struct review *r)
@@ -882,9 +475,9 @@ static void check_service_entry(struct review *r)
     r->is_private = is_exported_within(r);
     check_trusted_hosts(r, s->hosts, s->hosts_count);
     if (!r->is_private && s->resolution != RESOLUTION_STATIC)
-        refuse(r, STR("spec.resolution"), "must be STATIC " OTHERS_OBEY);
+        review_refuse(r, STR("spec.resolution"), "must be STATIC " OTHERS_OBEY);
     if (!r->is_private && s->location != LOCATION_MESH_INTERNAL && r->floor)
-        refuse(r, STR("spec.location: MESH_EXTERNAL"), below_floor(r));
+        review_refuse(r, STR("spec.location: MESH_EXTERNAL"), review_below_floor(r));
     for (size_t i = 0; !r->is_private && i < s->endpoints_count; i++)
         check_endpoint(r, &s->endpoints[i]);
     for (size_t i = 0; s->workload_selector && i < s->ports_count; i++)
@@ -924,7 +517,7 @@ static void check_workload_group(const struct review *r)
     struct editor *e = r->editor;
     const struct object *stored = validate_index_find(e->limits->stored, m);
 
-    survey_hosts(e);
+    editor_survey_hosts(e);
     if (!runs_on_shared_host(e, m) &&
         !map_get(&e->shared_grants, model_service_key(&e->arena, m->ns, m->name)) &&
         !map_get(&e->shared_grants, model_service_key(&e->arena, m->ns, STR("*"))))
@@ -934,7 +527,7 @@ static void check_workload_group(const struct review *r)
             i < g->template.ports_count ? g->template.ports[i].value : port_of_probe(g->probe);
 
         if (port && !(stored && group_has_port(stored->spec, port)))
-            refuse(r, arena_printf(&e->arena, "port %u", port), SHARED_HOST);
+            review_refuse(r, arena_printf(&e->arena, "port %u", port), SHARED_HOST);
     }
 }
 
@@ -975,7 +568,7 @@ static void check_document(struct review *r)
         break;
     case KIND_PEER_AUTHENTICATION:
         if (r->floor && peer_authentication_find_lower(r->object->spec))
-            refuse(r, STR("its mode"), below_floor(r));
+            review_refuse(r, STR("its mode"), review_below_floor(r));
         break;
     case KIND_REQUEST_AUTHENTICATION:
         check_issuers(r);
@@ -990,12 +583,12 @@ static void check_document(struct review *r)
     case KIND_MESH_NETWORKS:
     case KIND_PROXY_CONFIG:
     case KIND_COUNT:
-        refuse(r, STR("this kind"), "configures the mesh or its agents");
+        review_refuse(r, STR("this kind"), "configures the mesh or its agents");
         return;
     }
     if (r->object->spec)
-        check_message(r, r->object->meta.kind->spec, r->spec, STR("spec"));
-    check_annotations(r);
+        review_check_message(r, r->object->meta.kind->spec, r->spec, STR("spec"));
+    review_check_annotations(r);
 }
 
 static bool is_stored(struct editor *e, const struct object *o)
@@ -1024,15 +617,15 @@ static void check_object(struct editor *e, const struct object *o, bool is_delet
     struct review r = {.editor = e, .object = o, .findings = f};
     struct str ns = object_namespace(&o->meta);
 
-    if (!owns(e, ns)) {
-        refuse(&r, arena_printf(&e->arena, "the namespace %.*s", STR_ARG(ns)),
-               arena_printf(&e->arena, "is not among those of the credential (%.*s)",
-                            STR_ARG(e->limits->namespaces))
-                   .p);
+    if (!editor_owns(e, ns)) {
+        review_refuse(&r, arena_printf(&e->arena, "the namespace %.*s", STR_ARG(ns)),
+                      arena_printf(&e->arena, "is not among those of the credential (%.*s)",
+                                   STR_ARG(e->limits->namespaces))
+                          .p);
     } else if (!is_deleted && is_stored(e, o)) {
         return;
     } else if (confine_is_locked(validate_index_find(e->limits->stored, &o->meta))) {
-        refuse(&r, STR("the document"), "has the annotation " LOCKED_ANNOTATION);
+        review_refuse(&r, STR("the document"), "has the annotation " LOCKED_ANNOTATION);
     } else if (!is_deleted) {
         r.spec = encode_spec(o, &e->arena);
         r.floor = validate_index_floor(e->limits->stored,

@@ -1,0 +1,55 @@
+/* What confine.c, which checks whole documents, shares with confine_fields.c, which knows what is
+ * the editor's and checks single fields. */
+#pragma once
+
+#include "cmd/server/auth/confine.h"
+#include "mesh/catalog/root_trust.h"
+
+struct registry_workload;
+struct schema;
+
+/* A host with services of several namespaces, or none, calls in this one (model_caller). */
+#define SHARED_NAMESPACE "default"
+#define OTHERS_OBEY      "in a document that other namespaces obey (see exportTo)"
+
+struct editor {
+    const struct confinement *limits;
+    struct arena arena;
+    struct str domain;
+    struct map gateways; /* "NAMESPACE/NAME" -> struct object *, as the change writes them */
+    /* Filled by editor_survey_hosts(), when a rule first needs them. */
+    bool has_surveyed;
+    struct map foreign_addresses;                /* text of an IP address -> non-NULL */
+    const struct registry_workload **neighbours; /* own workloads on hosts that others use too */
+    size_t neighbour_count;
+    struct map shared_grants; /* a set of the "NAMESPACE/NAME" that such hosts are granted */
+    /* Filled by survey_names(), likewise. */
+    bool has_names;
+    struct map names;          /* short name -> struct namesakes * */
+    const struct object *mesh; /* the MeshConfig, or NULL */
+    struct root_documents root;
+    struct map trusted_hosts; /* root_trust_list_hosts() */
+};
+
+struct review {
+    struct editor *editor;
+    const struct object *object;
+    const struct node *spec; /* canonical */
+    bool is_private;
+    const struct object *floor; /* of its namespace, or NULL */
+    struct findings *findings;
+};
+
+/* ---- confine_fields.c ---- */
+
+bool editor_owns(const struct editor *e, struct str ns);
+bool editor_owns_callers(const struct editor *e, struct str ns);
+void editor_survey_hosts(struct editor *e);
+struct str review_fqdn(const struct review *r, struct str host);
+void review_refuse(const struct review *r, struct str what, const char *why);
+/* These two return the reason for a refusal; the first may return NULL. */
+const char *review_own_service(const struct review *r, struct str host);
+const char *review_below_floor(const struct review *r);
+void review_check_message(const struct review *r, const struct schema *s,
+                          const struct node *message, struct str path);
+void review_check_annotations(const struct review *r);
