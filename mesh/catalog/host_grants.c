@@ -60,8 +60,17 @@ void host_grants_done(struct host_grants *all)
     arena_done(&all->arena);
 }
 
+/* Return the first grant of the list that is for `ns`; without `ns`, the first of all. */
+static const struct host_grant *first_for(const struct host_grant *g, struct str ns)
+{
+    while (g && ns.n && !str_eq(g->ns, ns))
+        g = g->next;
+    return g;
+}
+
 /* Try "a.b.c", and then "*.b.c", "*b.c", "*.c", "*c" and "*". */
-const struct host_grant *host_grants_find(const struct host_grants *all, struct str host)
+static const struct host_grant *find_for(const struct host_grants *all, struct str ns,
+                                         struct str host)
 {
     const struct host_grant *g;
     struct str name;
@@ -70,15 +79,30 @@ const struct host_grant *host_grants_find(const struct host_grants *all, struct 
 
     arena_init(&a);
     name = arena_lower(&a, host);
-    g = map_get(&all->by_host, name);
+    g = first_for(map_get(&all->by_host, name), ns);
     text = arena_alloc(&a, name.n + 1);
     memcpy(text, name.p, name.n);
     for (size_t i = 0; !g && i < name.n; i++) {
         text[i] = '*';
-        g = map_get(&all->by_host, (struct str){text + i, name.n - i});
+        g = first_for(map_get(&all->by_host, (struct str){text + i, name.n - i}), ns);
     }
     arena_done(&a);
     return g;
+}
+
+const struct host_grant *host_grants_find(const struct host_grants *all, struct str host)
+{
+    return find_for(all, STR_NONE, host);
+}
+
+bool host_grants_exceeds_wildcard(const struct host_grants *gateway, const struct host_grants *port,
+                                  struct str ns, struct str host)
+{
+    const struct host_grant *own = gateway->names_namespaces ? find_for(gateway, ns, host) : NULL;
+
+    return own && str_has(own->host, '*') &&
+           !(first_for(host_grants_find(port, host), ns) &&
+             first_for(host_grants_find(gateway, host), ns));
 }
 
 const struct host_grant *host_grants_rival(const struct host_grants *all, struct str ns,

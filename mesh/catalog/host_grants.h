@@ -44,6 +44,10 @@ void host_grants_add_other_port(struct host_grants *all, const struct object *ga
 void host_grants_done(struct host_grants *all);
 /* Return the first of the most specific grants that cover the host, or NULL. */
 const struct host_grant *host_grants_find(const struct host_grants *all, struct str host);
+/* Is `ns` given the host only by a wildcard, which another port has, or which is less specific than
+ * another host of the gateway? `gateway` has the grants of all ports. */
+bool host_grants_exceeds_wildcard(const struct host_grants *gateway, const struct host_grants *port,
+                                  struct str ns, struct str host);
 /* Return a grant that takes the host, which may be a wildcard, away from `ns`; or NULL. */
 const struct host_grant *host_grants_rival(const struct host_grants *all, struct str ns,
                                            struct str host);

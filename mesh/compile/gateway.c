@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "mesh/catalog/host_grants.h"
+#include "mesh/catalog/root_trust.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/credential.h"
@@ -42,6 +43,7 @@ struct gate {
     size_t count, cap;
     struct str *refs; /* of the Gateways, as many as servers */
     const struct host_grants *grants; /* of the whole port */
+    const struct host_grants *all_grants; /* of all ports */
     struct str only_host;             /* of a chain for one host of a server; else empty */
 };
 
@@ -118,15 +120,41 @@ static void gate_add(struct compiler *b, struct gate *gates, size_t *count,
     gate->servers[gate->count++] = *g;
 }
 
-/* The root namespace and the server's ACME challenges may serve every host that a server admits. */
-static const struct host_grant *rival_of(const struct compiler *b, const struct gate *gate,
-                                         const struct rules *r, struct str domain)
+static bool is_for_acme(const struct rules *r)
 {
-    const struct object_meta *m = &r->object->meta;
+    return r->object->meta.created_ms == CREDENTIAL_CHALLENGE_CREATED_MS;
+}
 
-    if (str_eq(m->ns, b->c->root_namespace) || m->created_ms == CREDENTIAL_CHALLENGE_CREATED_MS)
-        return NULL;
-    return host_grants_rival(gate->grants, m->ns, domain);
+/* The root namespace and the server's ACME challenges may serve every host that a server admits. */
+static bool is_exempt(const struct compiler *b, const struct rules *r)
+{
+    return str_eq(r->object->meta.ns, b->c->root_namespace) || is_for_acme(r);
+}
+
+/* Hosts without a namespace are for all, but a namespace that was given a wildcard has the weaker
+ * claim where they reach further. That does not hold for the namespace of the Gateway. */
+static bool has_weak_claim(const struct compiler *b, const struct gate *gate, const struct rules *r,
+                           struct str domain)
+{
+    struct str ns = r->object->meta.ns;
+    bool has = !is_exempt(b, r) &&
+               host_grants_exceeds_wildcard(gate->all_grants, gate->grants, ns, domain);
+
+    for (size_t i = 0; i < gate->count && has; i++)
+        has = !str_eq(gate->servers[i].gateway->meta.ns, ns);
+    return has;
+}
+
+/* Under a floor a weak claim counts for nothing. */
+static bool has_rival(const struct compiler *b, const struct gate *gate, const struct rules *r,
+                      struct str domain)
+{
+    const struct catalog *c = b->c;
+    const struct root_documents d = {c->objects, c->object_count, c->root_namespace, c->domain};
+    struct str ns = r->object->meta.ns;
+
+    return (!is_exempt(b, r) && host_grants_rival(gate->grants, ns, domain)) ||
+           (has_weak_claim(b, gate, r, domain) && root_trust_has_floor(&d, ns));
 }
 
 /* Return what the server's i-th host and the k-th of a VirtualService have in common, unless another
@@ -140,7 +168,7 @@ static struct str served_host(struct compiler *b, const struct gate *gate,
 
     if (domain.n && chain.host.n)
         domain = host_grant_meet(&chain, STR_NONE, domain);
-    return domain.n && !rival_of(b, gate, r, domain) ? domain : STR_NONE;
+    return domain.n && !has_rival(b, gate, r, domain) ? domain : STR_NONE;
 }
 
 /* The hosts of a gate while they are collected. */
@@ -196,18 +224,33 @@ static void reserve_hosts(struct compiler *b, const struct gate *gate, struct ga
 {
     const struct map_entry *e;
 
-    for (size_t i = 0, count = h->count; gate->grants->names_namespaces && i < count; i++) {
+    for (size_t i = 0, count = h->count; gate->all_grants->names_namespaces && i < count; i++) {
         const struct gate_host *wild = h->list[i];
 
-        for (size_t at = 0; str_has(wild->domain, '*') && (e = map_each(&gate->grants->by_host, &at));) {
+        for (size_t at = 0; str_has(wild->domain, '*') && (e = map_each(&gate->all_grants->by_host, &at));) {
             const struct host_grant *grant = e->value;
 
             for (size_t k = 0; k < wild->count && match_host_covers(wild->domain, grant->host); k++) {
-                if (rival_of(b, gate, wild->rules[k], grant->host))
+                if (has_rival(b, gate, wild->rules[k], grant->host))
                     (void)gate_host_for(b, h, grant->host);
             }
         }
     }
+}
+
+/* Rules with a weak claim are not merged with those that have a better one. */
+static void drop_weak_claims(const struct compiler *b, const struct gate *gate, struct gate_host *host)
+{
+    bool is_claimed = false;
+    size_t kept = 0;
+
+    for (size_t i = 0; host->count > 1 && i < host->count && !is_claimed; i++)
+        is_claimed = !is_for_acme(host->rules[i]) && !has_weak_claim(b, gate, host->rules[i], host->domain);
+    for (size_t i = 0; i < host->count; i++) {
+        if (!is_claimed || !has_weak_claim(b, gate, host->rules[i], host->domain))
+            host->rules[kept++] = host->rules[i];
+    }
+    host->count = kept;
 }
 
 static int compare_rules_by_age(const void *x, const void *y)
@@ -427,8 +470,7 @@ static void redirect_hosts(struct compiler *b, const struct gate_server *g, stru
 
 static bool has_only_challenges(const struct gate_host *host)
 {
-    return host->count > 0 && host->rules[host->count - 1]->object->meta.created_ms ==
-                                  CREDENTIAL_CHALLENGE_CREATED_MS;
+    return host->count > 0 && is_for_acme(host->rules[host->count - 1]);
 }
 
 /* The virtual host of an ACME challenge must not hide the wildcard that serves the host. */
@@ -445,7 +487,7 @@ static void inherit_wildcard(struct compiler *b, const struct gate *gate, struct
             best = other;
     }
     for (size_t i = 0; best && i < best->count; i++) {
-        if (!rival_of(b, gate, best->rules[i], host->domain))
+        if (!has_rival(b, gate, best->rules[i], host->domain))
             add_gate_host(b, h, host->domain, best->rules[i]);
     }
 }
@@ -482,6 +524,8 @@ static void gate_http(struct compiler *b, struct listener *l, struct str name, c
     map_init(&of_port);
     for (size_t i = 0; i < count; i++)
         match_gate_hosts(b, gate, pairs[i].server, pairs[i].binding->rules, &hosts);
+    for (size_t i = 0; i < hosts.count; i++)
+        drop_weak_claims(b, gate, hosts.list[i]);
     reserve_hosts(b, gate, &hosts);
     for (size_t k = 0; k < gate->count; k++) {
         redirect_hosts(b, &gate->servers[k], &hosts);
@@ -700,7 +744,7 @@ static bool open_chain(struct compiler *b, const struct local_service *s, const 
                        const struct gate_server *g, struct str name, struct str only_host)
 {
     struct gate one = {.at = gate->at, .socket = gate->socket, .kind = GATE_TLS, .servers = (struct gate_server *)(uintptr_t)g, .count = 1,
-                       .grants = gate->grants, .only_host = only_host};
+                       .grants = gate->grants, .all_grants = gate->all_grants, .only_host = only_host};
     struct route_scope p = place_of(b, s, &one);
     bool is_http = is_https(g) && !passes_tls(g);
     struct listener *l = gate_listener(b, s, name, is_http ? APP_HTTP : APP_TCP, gate);
@@ -826,6 +870,32 @@ static void open_gate(struct compiler *b, const struct local_service *s, struct 
     snapshot_add_listener(b->out, l);
 }
 
+static void open_gates(struct compiler *b, const struct local_service *s, struct gate *gates, size_t count)
+{
+    struct host_grants all = {0};
+
+    for (size_t i = 0; i < count; i++) {
+        for (size_t k = 0; k < gates[i].count; k++)
+            host_grants_add(&all, gates[i].servers[k].gateway, gates[i].servers[k].server);
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct host_grants grants = {0};
+
+        for (size_t k = 0; k < gates[i].count; k++)
+            host_grants_add(&grants, gates[i].servers[k].gateway, gates[i].servers[k].server);
+        for (size_t other = 0; other < count && grants.names_namespaces; other++) {
+            for (size_t k = 0; other != i && k < gates[other].count; k++)
+                host_grants_add_other_port(&grants, gates[other].servers[k].gateway,
+                                           gates[other].servers[k].server);
+        }
+        gates[i].grants = &grants;
+        gates[i].all_grants = &all;
+        open_gate(b, s, &gates[i]);
+        host_grants_done(&grants);
+    }
+    host_grants_done(&all);
+}
+
 void compile_gateway(struct compiler *b, const struct local_service *s)
 {
     struct gate *gates;
@@ -851,18 +921,5 @@ void compile_gateway(struct compiler *b, const struct local_service *s)
         }
     }
     map_done(&bindings);
-    for (size_t i = 0; i < count; i++) {
-        struct host_grants grants = {0};
-
-        for (size_t k = 0; k < gates[i].count; k++)
-            host_grants_add(&grants, gates[i].servers[k].gateway, gates[i].servers[k].server);
-        for (size_t other = 0; other < count && grants.names_namespaces; other++) {
-            for (size_t k = 0; other != i && k < gates[other].count; k++)
-                host_grants_add_other_port(&grants, gates[other].servers[k].gateway,
-                                           gates[other].servers[k].server);
-        }
-        gates[i].grants = &grants;
-        open_gate(b, s, &gates[i]);
-        host_grants_done(&grants);
-    }
+    open_gates(b, s, gates, count);
 }

@@ -122,6 +122,13 @@ static bool is_given(const struct object *gateway, const struct host_grant *g, s
     return g->ns.n ? str_eq(g->ns, ns) : str_eq(gateway->meta.ns, ns) && !str_eq(g->host, STR("*"));
 }
 
+static bool is_among(const struct object *gateway, const struct host_grant *list, struct str ns)
+{
+    while (list && !is_given(gateway, list, ns))
+        list = list->next;
+    return list != NULL;
+}
+
 struct admission {
     bool is_given;        /* a server names the host for this namespace */
     uint32_t shared_port; /* where its tcp or tls rules would take others' connections, or 0 */
@@ -177,6 +184,7 @@ static const char *judge_host(const struct review *r, const struct object *gatew
     const struct gateway *g = gateway ? gateway->spec : NULL;
     struct str ns = r->object->meta.ns, fqdn = review_fqdn(r, host);
     const struct host_grant *rival = host_grants_rival(grants, ns, fqdn);
+    const struct host_grant *best = host_grants_find(grants, fqdn);
     struct arena *arena = &r->editor->arena;
     struct admission a = {0};
 
@@ -193,6 +201,12 @@ static const char *judge_host(const struct review *r, const struct object *gatew
                             "is given to another namespace by the Gateway %.*s, with the more "
                             "specific host %.*s",
                             STR_ARG(name), STR_ARG(rival->host))
+            .p;
+    if (!is_among(gateway, best, ns))
+        return arena_printf(arena,
+                            "is not given to your namespace by the Gateway %.*s, which has the "
+                            "more specific host %.*s",
+                            STR_ARG(name), STR_ARG(best->host))
             .p;
     if (a.shared_port)
         return arena_printf(arena,
@@ -477,7 +491,8 @@ static void check_service_entry(struct review *r)
     if (!r->is_private && s->resolution != RESOLUTION_STATIC)
         review_refuse(r, STR("spec.resolution"), "must be STATIC " OTHERS_OBEY);
     if (!r->is_private && s->location != LOCATION_MESH_INTERNAL && r->floor)
-        review_refuse(r, STR("spec.location: MESH_EXTERNAL"), review_below_floor(r));
+        review_refuse(r, STR("spec.location: MESH_EXTERNAL, without exportTo: [\".\"],"),
+                      review_below_floor(r));
     for (size_t i = 0; !r->is_private && i < s->endpoints_count; i++)
         check_endpoint(r, &s->endpoints[i]);
     for (size_t i = 0; s->workload_selector && i < s->ports_count; i++)

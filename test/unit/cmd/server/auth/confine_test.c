@@ -139,6 +139,11 @@ static const struct {
     {GATEWAY(SERVER("443", "TLS", "shop/shop.test, bank/bank.test", ENDS_TLS)),
      AT_GATEWAY("shop", "shop.test", "tcp: [{" TO("web") "}]"), NULL},
 
+    {GATEWAY(SERVER("80", "HTTP", "'shop/*.test'", "") "," SERVER("81", "HTTP", "login.test", "")),
+     AT_GATEWAY("shop", "login.test", "http: [{" TO("web") "}]"), "more specific host login.test"},
+    {GATEWAY(SERVER("80", "HTTP", "'shop/*.test', '*'", "")),
+     AT_GATEWAY("shop", "login.test", "http: [{" TO("web") "}]"), NULL},
+
     {NULL, CART(""), "port 9001"}, /* the bank's host has the grant, and does not offer it yet */
     {CART(""), CART(", probe: {tcpSocket: {port: 9001}}"), NULL},
     {CART(""), CART(", probe: {httpGet: {port: 8080}}"), "port 8080"},
@@ -310,6 +315,34 @@ TEST(a_wildcard_does_not_serve_a_host_that_another_port_gives_away)
                            AT_GATEWAY("shop", "*.test", ALL_RULES("*.test", "web")));
     CHECK_STR(reached(&t, "bank.test"), "none");
     CHECK_STR(reached(&t, "shop.test"), "web");
+    close_teams(&t);
+}
+
+#define ALSO_AT_80(hosts)                                                                          \
+    SERVER("80", "HTTP", "'shop/*.test'", "") "," SERVER("443", "HTTPS", hosts, ENDS_TLS)
+
+TEST(a_wildcard_gives_no_part_of_a_host_without_a_namespace)
+{
+    static const char *const gateways[] = {
+        GATEWAY(SERVER("443", "HTTP", "login.test, 'shop/*.test'", "")),
+        GATEWAY(ALSO_AT_80("'*/login.test'")), GATEWAY(ALSO_AT_80("'*'"))};
+    static const char *const takers[] = {
+        AT_GATEWAY("shop", "login.test", "http: [{match: [{uri: {prefix: /a}}], " TO("web") "}]"),
+        AT_GATEWAY("shop", "*.test", "http: [{match: [{uri: {prefix: /a}}], " TO("web") "}]")};
+    struct teams t;
+
+    open_teams(&t);
+    for (size_t i = 0; i < COUNT(gateways) * COUNT(takers); i++) {
+        team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/0/rollback", NULL, 200);
+        server_apply(&t.m, gateways[i / COUNT(takers)]);
+        server_apply(&t.m, takers[i % COUNT(takers)]);
+        CHECK_STR(reached(&t, "login.test"), "web"); /* as in Istio, while nobody else wants it */
+        server_apply(&t.m, AT_GATEWAY("hr", "login.test", "http: [{" TO("hr") "}]"));
+        CHECK_STR(reached(&t, "login.test"), "hr");
+        team_call(&t.m, SENDER_ROOT, "DELETE", "/v1/namespaces/hr/vs/a", NULL, 200);
+        server_apply(&t.m, FLOOR(""));
+        CHECK_STR(reached(&t, "login.test"), "none");
+    }
     close_teams(&t);
 }
 
