@@ -169,6 +169,51 @@ int ledger_audit_list_after(struct store *s, int64_t after, size_t limit, struct
     return list_rows(s, after, false, limit, a, rows, count, err);
 }
 
+/* Append the leading rows that continue the chain. *has_more is set if all of them did. */
+static int append_rows(struct store *s, struct store *from, bool *has_more, struct err *err)
+{
+    struct str hash = str_from(zeros);
+    struct ledger_row *rows = NULL;
+    size_t count = 0, taken = 0;
+    struct store_txn t;
+    struct err unread;
+    struct node *head;
+    int64_t seq, n = 0;
+    int rc;
+
+    store_txn_init(&t);
+    rc = ledger_get_row(s, STR("/audit-head"), "the head of the audit log", &t.arena, &head, &seq,
+                        err);
+    if (rc == 0 && head) {
+        n = row_number(head, "n");
+        hash = node_text(head, "hash");
+    }
+    if (rc || list_rows(from, n, false, TRIM_BATCH, &t.arena, &rows, &count, &unread))
+        count = 0; /* damage to the former database may be the reason for the restore */
+    for (; taken < count && rows[taken].number == n + 1 && str_eq(rows[taken].previous, hash); taken++) {
+        store_txn_put(&t, row_number_key(&t.arena, LEDGER_AUDIT, ++n), rows[taken].json);
+        hash = hash_hex(rows[taken].json, &t.arena);
+    }
+    if (taken > 0) {
+        store_txn_put(&t, STR("/audit-head"), encode_head(n, hash, &t.arena));
+        rc = ledger_write_txn(s, &t, NULL, err);
+    }
+    *has_more = taken == TRIM_BATCH;
+    store_txn_done(&t);
+    return rc;
+}
+
+int ledger_audit_carry_over(struct store *s, struct store *before, struct err *err)
+{
+    bool has_more = true;
+
+    while (has_more) {
+        if (append_rows(s, before, &has_more, err))
+            return -1;
+    }
+    return 0;
+}
+
 /* Where the chain stands while it is walked. */
 struct chain {
     int64_t n; /* the last row seen */

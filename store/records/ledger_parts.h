@@ -71,3 +71,7 @@ struct str ledger_encode_token(const struct ledger_token *t, struct arena *a);
 /* *mod_seq 0: there is none. */
 int ledger_get_token(struct store *s, struct str id, struct arena *a, struct ledger_token *out,
                      int64_t *mod_seq, struct err *err);
+
+/* Append the audit rows of `before` that continue the chain of `s`. Call it before anything else
+ * writes a row there. */
+int ledger_audit_carry_over(struct store *s, struct store *before, struct err *err);

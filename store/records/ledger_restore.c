@@ -1,5 +1,5 @@
 /* Carry over into a restored database what must not be forgotten: the hosts that joined or were
- * ejected since the backup, the uses of join tokens, and the revocations of labels.
+ * ejected since the backup, the uses of join tokens, the revocations of labels, and the audit log.
  */
 #include "store/records/ledger_parts.h"
 
@@ -279,6 +279,8 @@ int ledger_carry_over(struct store *s, struct store *before, const struct ledger
                  note_restore(s, own_ms, audit->now_ms, err)
              ? -1
              : 0;
+    if (rc == 0 && before)
+        rc = ledger_audit_carry_over(s, before, err);
     if (rc == 0)
         rc = merge_tokens(s, before, &a, audit->now_ms, out, err);
     if (rc == 0)

@@ -563,6 +563,30 @@ TEST(a_restored_database_has_the_hosts_that_joined_since_and_none_that_was_remov
     world_close(&before);
 }
 
+TEST(a_restored_database_keeps_the_audit_rows_that_continue_its_own)
+{
+    struct world w = world_open(), before = world_open();
+    struct ledger_audit other = by_alice;
+    struct ledger_carried carried;
+    int64_t rows;
+
+    OK(ledger_audit_write(w.store, &by_alice, &w.err));
+    for (size_t i = 0; i < 120; i++)
+        OK(ledger_audit_write(before.store, &by_alice, &w.err));
+    OK(ledger_carry_over(w.store, before.store, &by_alice, &carried, &w.err));
+    OK(ledger_audit_verify(w.store, &rows, &w.err));
+    CHECK_INT(rows, 120);
+    other.actor = STR("bob"); /* from here on the histories differ */
+    OK(ledger_audit_write(w.store, &other, &w.err));
+    for (size_t i = 0; i < 2; i++)
+        OK(ledger_audit_write(before.store, &by_alice, &w.err));
+    OK(ledger_carry_over(w.store, before.store, &by_alice, &carried, &w.err));
+    OK(ledger_audit_verify(w.store, &rows, &w.err));
+    CHECK_INT(rows, 121);
+    world_close(&w);
+    world_close(&before);
+}
+
 TEST(a_host_that_the_backup_does_not_know_comes_back_by_its_row)
 {
     struct world w = world_open(), before = world_open();
