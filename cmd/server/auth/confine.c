@@ -491,7 +491,7 @@ static void check_service_entry(struct review *r)
     if (!r->is_private && s->resolution != RESOLUTION_STATIC)
         review_refuse(r, STR("spec.resolution"), "must be STATIC " OTHERS_OBEY);
     if (!r->is_private && s->location != LOCATION_MESH_INTERNAL && r->floor)
-        review_refuse(r, STR("spec.location: MESH_EXTERNAL, without exportTo: [\".\"],"),
+        review_refuse(r, STR("spec.location: MESH_EXTERNAL, without a private exportTo,"),
                       review_below_floor(r));
     for (size_t i = 0; !r->is_private && i < s->endpoints_count; i++)
         check_endpoint(r, &s->endpoints[i]);
