@@ -21,6 +21,7 @@ NAME=mbedtls-$VERSION.tar.bz2
 UPSTREAM=https://github.com/Mbed-TLS/mbedtls/releases/download/mbedtls-$VERSION/$NAME
 IN_DEBIAN=pool/main/m/mbedtls/mbedtls_$VERSION.orig.tar.bz2 # the same file
 TIMEOUT_SECONDS=20                                          # without a byte from a server
+DEADLINE_SECONDS=600                                        # for one download
 
 say() { echo "mbedtls: $*" >&2; }
 die() {
@@ -58,26 +59,40 @@ mirrors() {
 
 # apt knows the proxies, passwords and transports of its mirrors.
 with_apt() { # URL FILE
-    /usr/lib/apt/apt-helper -q -o APT::Sandbox::User="$(id -un)" -o Acquire::Retries=1 \
+    timeout --foreground $DEADLINE_SECONDS \
+        /usr/lib/apt/apt-helper -q -o APT::Sandbox::User="$(id -un)" -o Acquire::Retries=1 \
         -o Acquire::http::Timeout=$TIMEOUT_SECONDS download-file "$1" "$2" >/dev/null
 }
 
 with_python() { # URL FILE
-    python3 - "$1" "$2" $TIMEOUT_SECONDS <<'END'
-import sys, urllib.request
+    timeout --foreground $DEADLINE_SECONDS python3 - "$1" "$2" $TIMEOUT_SECONDS <<'END'
+import base64, sys, urllib.parse, urllib.request
 try:
-    with urllib.request.urlopen(sys.argv[1], timeout=int(sys.argv[3])) as response, open(sys.argv[2], "wb") as out:
-        out.write(response.read(64 << 20))
+    url = urllib.parse.urlsplit(sys.argv[1])
+    login, _, host = url.netloc.rpartition("@")
+    request = urllib.request.Request(url._replace(netloc=host).geturl())
+    if login:
+        secret = base64.b64encode(urllib.parse.unquote_to_bytes(login)).decode()
+        request.add_unredirected_header("Authorization", "Basic " + secret)
+    with urllib.request.urlopen(request, timeout=int(sys.argv[3])) as response, open(sys.argv[2], "wb") as out:
+        size = out.write(response.read(64 << 20))
+        if size < int(response.headers.get("Content-Length", 0)):
+            sys.exit(f"the download was cut after {size} bytes")
 except Exception as error:
     sys.exit(str(error))
 END
 }
 
+without_login() { sed 's|://[^/]*@|://|'; }
+
 download() { # with_apt|with_python URL
-    say "fetching $2"
+    say "fetching $(echo "$2" | without_login)"
     rm -f "$work/$NAME"
-    if ! "$1" "$2" "$work/$NAME" 2>"$work/log"; then
-        say "  failed: $(head -n 1 "$work/log")"
+    status=0
+    "$1" "$2" "$work/$NAME" 2>"$work/log" || status=$?
+    [ $status -ne 124 ] || echo "it took more than $DEADLINE_SECONDS s" >"$work/log"
+    if [ $status -ne 0 ]; then
+        say "  failed: $(head -n 1 "$work/log" | without_login)"
         return 1
     fi
     if ! is_pinned "$work/$NAME"; then
@@ -123,7 +138,8 @@ fi
 
 say "building mbedTLS $VERSION, about 20 s on two cores"
 tree=$work/tree new=$work/installed log=$deps/mbedtls.log
-flags="-fPIC -fstack-protector-strong -D_FORTIFY_SOURCE=2 -ffile-prefix-map=$work=mbedtls"
+flags="-fPIC -fstack-protector-strong -D_FORTIFY_SOURCE=2"
+prefix_map=-ffile-prefix-map=$work=mbedtls
 mkdir -p "$tree" "$new/include/mbedtls/library"
 tar -C "$tree" --strip-components=1 --no-same-owner -xjf "$archive" || die "cannot unpack $archive"
 cd "$tree"
@@ -152,7 +168,7 @@ compile_own_ecdsa() {
     renames=$(sed -nE 's/^(int|void) (mbedtls_ecdsa_[a-z_]+)\(.*/-D\2=unused_\2/p' library/ecdsa.c |
         grep -vE '^-Dmbedtls_ecdsa_(sign|verify)_restartable=')
     # shellcheck disable=SC2086 # lists of words
-    logged ${CC:-cc} -O2 $flags $renames -Iinclude -c library/ecdsa.c -o "$work/ecdsa_without_alt.o"
+    logged ${CC:-cc} -O2 $flags "$prefix_map" $renames -Iinclude -c library/ecdsa.c -o "$work/ecdsa_without_alt.o"
 }
 
 configure set MBEDTLS_THREADING_C MBEDTLS_THREADING_PTHREAD
@@ -166,7 +182,7 @@ if [ "$mode" != --stock ]; then
     cp "$here/pki/gcm_alt.h" "$new/include/"
 fi
 logged cmake -S . -B "$work/build" -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_FLAGS_RELEASE=-O2 \
-    -DCMAKE_C_FLAGS="$flags -I$new/include" \
+    -DCMAKE_C_FLAGS="$flags \"$prefix_map\" \"-I$new/include\"" \
     -DCMAKE_INSTALL_PREFIX="$new" -DCMAKE_INSTALL_LIBDIR=lib -DLIB_INSTALL_DIR=lib \
     -DENABLE_PROGRAMS=OFF -DENABLE_TESTING=OFF -DGEN_FILES=OFF \
     -DUSE_STATIC_MBEDTLS_LIBRARY=ON -DUSE_SHARED_MBEDTLS_LIBRARY=OFF -Wno-dev

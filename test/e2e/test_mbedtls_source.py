@@ -23,13 +23,16 @@ GOOD, BAD = b"the pinned release", b"something else"
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         self.server.asked.append(self.path)
+        self.server.logins.append(self.headers["Authorization"])
         body = self.server.files.get(self.path)
         self.send_response(302 if self.path == RELEASE else 404 if body is None else 200)
         if self.path == RELEASE:
             self.send_header("Location", ASSET)
-        self.send_header("Content-Length", str(len(body or b"")))
+        self.send_header("Content-Length", str(len(body or b"") + (self.path in ("/cut", "/slow"))))
         self.end_headers()
         self.wfile.write(body or b"")
+        if self.path == "/slow":
+            self.rfile.read()  # until the client gives up
 
     def log_message(self, *arguments):
         pass
@@ -66,7 +69,7 @@ class Machine:
 @pytest.fixture
 def machine(tmp_path):
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        server.files, server.asked = {}, []
+        server.files, server.asked, server.logins = {}, [], []
         threading.Thread(target=functools.partial(server.serve_forever, 0.01)).start()
         yield Machine(tmp_path, server)
         server.shutdown()
@@ -107,3 +110,19 @@ def test_a_given_archive_is_checked_and_no_server_is_asked(machine, content, err
     done = machine.fetch(MBEDTLS_ARCHIVE="my archive")
     assert done.returncode == bool(error) and error in done.stderr and machine.server.asked == []
     assert machine.archive.exists() == (not error)
+
+
+def test_a_password_goes_to_its_server_only_and_is_not_printed(machine):
+    machine.server.files = {ASSET: GOOD}
+    done = machine.fetch("Ubuntu", MBEDTLS_URLS=machine.url.replace("//", "//ann:se%40cret@") + RELEASE)
+    assert done.returncode == 0 and "cret" not in done.stderr
+    assert machine.server.logins == ["Basic YW5uOnNlQGNyZXQ=", None]
+
+
+@pytest.mark.parametrize("path,seconds,reason", [("/cut", 60, "was cut after"), ("/slow", 1, "more than 1 s")])
+def test_an_incomplete_download_is_named(machine, path, seconds, reason):
+    script = machine.folder / "pki/mbedtls.sh"
+    script.write_text(re.sub(r"(?m)^DEADLINE_SECONDS=\d+", f"DEADLINE_SECONDS={seconds}", script.read_text()))
+    machine.server.files = {path: GOOD[:5]}
+    done = machine.fetch("Ubuntu", MBEDTLS_URLS=machine.url + path)
+    assert done.returncode == 1 and reason in done.stderr
