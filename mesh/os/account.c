@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/file.h"
 
 #define ENTRY_BYTES     4096u
 #define ENTRY_BYTES_MAX (64u << 20) /* a group's entry lists all its members */
@@ -157,6 +158,58 @@ int account_local_uid(uint32_t uid, struct account *out, struct err *err)
 int account_local_group(const char *name, uint32_t *gid, struct err *err)
 {
     return find_group((struct query){.name = name}, true, gid, err);
+}
+
+static bool is_local_source(struct str source)
+{
+    static const char *const local[] = {"files", "compat", "systemd",    "altfiles",  "usrfiles",
+                                        "db",    "cache",  "extrausers", "mymachines"};
+
+    for (size_t i = 0; i < COUNT(local); i++) {
+        if (str_eq(source, str_from(local[i])))
+            return true;
+    }
+    return false;
+}
+
+/* `sources` is the rest of a line, with actions in brackets. */
+static bool has_source_after_directory(char *sources)
+{
+    bool has_directory = false, is_action = false;
+    char *state;
+
+    sources[strcspn(sources, "#")] = 0;
+    for (char *word = strtok_r(sources, " \t\r", &state); word;
+         word = strtok_r(NULL, " \t\r", &state)) {
+        is_action |= word[0] == '[';
+        if (!is_action && has_directory)
+            return true;
+        has_directory |= !is_action && !is_local_source(str_from(word));
+        is_action &= !strchr(word, ']');
+    }
+    return false;
+}
+
+bool account_hides_failures(const char *database)
+{
+    struct str rest = STR_NONE, line, name;
+    bool hides = false;
+    struct buf text;
+    struct err err; /* without the file there is no directory */
+
+    buf_init(&text, 1u << 20);
+    if (file_read("/etc/nsswitch.conf", &text, &err) == 0)
+        rest = buf_str(&text);
+    while (str_next(&rest, '\n', &line)) {
+        if (str_cut(&line, ':', &name) && str_eq(str_trim(name), str_from(database))) {
+            char *sources = str_dup(line);
+
+            hides = has_source_after_directory(sources);
+            mem_free(sources);
+        }
+    }
+    buf_done(&text);
+    return hides;
 }
 
 struct account_ids account_find_groups(const struct account *user)

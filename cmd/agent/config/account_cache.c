@@ -3,6 +3,7 @@
 #include <limits.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
@@ -13,8 +14,9 @@
 #include "mesh/os/log.h"
 #include "mesh/os/offload.h"
 
-#define FILE_BYTES (1u << 20)
-#define ID_MAX     (UINT32_MAX - 1) /* chown(2) reserves the last one */
+#define FILE_BYTES       (1u << 20)
+#define POLLS_PER_LOOKUP 12u              /* of a name that has an id */
+#define ID_MAX           (UINT32_MAX - 1) /* chown(2) reserves the last one */
 
 enum account_kind { ACCOUNT_USER, ACCOUNT_GROUP, ACCOUNT_KINDS };
 
@@ -22,6 +24,7 @@ enum account_kind { ACCOUNT_USER, ACCOUNT_GROUP, ACCOUNT_KINDS };
 struct entry {
     enum account_kind kind;
     char *name;
+    unsigned poll_count;
 
     /* Under `lock`. */
     bool has_id;
@@ -36,8 +39,8 @@ static const char *const kind_names[ACCOUNT_KINDS] = {"user", "group"};
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct {
     struct map entries[ACCOUNT_KINDS]; /* name -> struct entry * */
-    char path[PATH_MAX];               /* empty: nothing is saved */
-    bool is_serving;
+    char path[PATH_MAX];               /* empty: nothing was loaded */
+    bool is_serving, saves;
 
     /* Under `lock`. */
     bool is_unsaved;
@@ -92,6 +95,8 @@ void account_cache_open(const char *state_dir)
     struct buf text;
     struct err err;
 
+    if (*cache.path)
+        return;
     (void)snprintf(cache.path, sizeof(cache.path), "%s/accounts.json", state_dir); /* or it fails */
     arena_init(&a);
     buf_init(&text, FILE_BYTES);
@@ -99,7 +104,7 @@ void account_cache_open(const char *state_dir)
         json_read(buf_str(&text), &a, &root, &err) == 0) {
         for (enum account_kind kind = 0; kind < ACCOUNT_KINDS; kind++)
             load_kind(kind, node_get(root, str_from(kind_names[kind])));
-    } else if (err.code != ERR_MISSING) {
+    } else if (err.code != ERR_MISSING && err.code != ERR_DENIED) {
         log_warn("%s is not used, so users must be looked up again: %s", cache.path, err.text);
     }
     buf_done(&text);
@@ -134,9 +139,10 @@ static void save_changes(void)
 
     buf_init(&text, FILE_BYTES);
     pthread_mutex_lock(&lock);
-    if (cache.is_unsaved && *cache.path)
+    if (cache.is_unsaved && cache.saves) {
         write_entries(&text);
-    cache.is_unsaved = false;
+        cache.is_unsaved = false;
+    }
     pthread_mutex_unlock(&lock);
     if (text.n > 0 && file_write(cache.path, buf_str(&text), 0600, &err))
         log_warn("the next start needs the user directory: %s", err.text);
@@ -156,17 +162,22 @@ static void set_id(struct entry *e, bool has_id, uint32_t id, bool is_local)
     e->is_local = is_local;
 }
 
-/* A local user has taken the id of one whom the directory no longer knows. */
-static bool is_reused(const struct entry *e, uint32_t id)
+/* Does another user have the id now? */
+static bool is_reused(struct entry *e)
 {
     struct account other;
     struct err err;
+    bool has_id;
+    uint32_t id;
 
-    return e->kind == ACCOUNT_USER && account_local_uid(id, &other, &err) == 0;
+    pthread_mutex_lock(&lock);
+    has_id = e->has_id;
+    id = e->id;
+    pthread_mutex_unlock(&lock);
+    return has_id && e->kind == ACCOUNT_USER && account_find_uid(id, &other, &err) == 0 &&
+           strcmp(other.name, e->name) != 0;
 }
 
-/* "No such name" does not remove the answer of a directory: the C library reports only the last
- * source of nsswitch.conf, which hides the failure of an earlier one. */
 static void look_up(void *data)
 {
     struct entry *e = data;
@@ -174,13 +185,18 @@ static void look_up(void *data)
     uint32_t id = 0, local_id = 0;
     const bool is_local = ask(e, true, &local_id, &absent) == 0;
     const bool is_found = ask(e, false, &id, &failure) == 0;
+    const bool is_taken = !is_found && is_reused(e);
 
+    if (failure.code == ERR_MISSING &&
+        account_hides_failures(e->kind == ACCOUNT_USER ? "passwd" : "group"))
+        (void)err_set(&failure, ERR_IO, "this host has no %s \"%s\", or its user directory is down",
+                      kind_names[e->kind], e->name);
     pthread_mutex_lock(&lock);
     if (is_found)
         set_id(e, true, id, is_local && id == local_id);
     else if (is_local)
         set_id(e, true, local_id, true);
-    else if (e->has_id && (e->is_local || is_reused(e, e->id)))
+    else if (e->is_local || is_taken || failure.code == ERR_MISSING)
         set_id(e, false, 0, false);
     e->failure = failure;
     pthread_mutex_unlock(&lock);
@@ -200,11 +216,18 @@ static void end_asking(void *data)
 static bool refresh(struct entry *e, bool may_wait)
 {
     const struct offload_job job = {str_from(e->name), e, look_up, end_asking};
-    bool is_brief, was_asking, has_ended;
+    int64_t wait_ms;
+    bool was_asking, has_ended;
     struct err err; /* the caller reports that there is no answer */
 
     pthread_mutex_lock(&lock);
-    is_brief = cache.is_serving || e->has_id;
+    if (!may_wait && e->has_id && e->poll_count++ % POLLS_PER_LOOKUP > 0) {
+        pthread_mutex_unlock(&lock);
+        return false;
+    }
+    wait_ms = e->has_id          ? ACCOUNT_WAIT_MS
+              : cache.is_serving ? ACCOUNT_RELOAD_WAIT_MS
+                                 : ACCOUNT_FIRST_WAIT_MS;
     may_wait = may_wait && cache.asking_count == 0;
     was_asking = e->is_asking;
     e->is_asking = true;
@@ -216,15 +239,17 @@ static bool refresh(struct entry *e, bool may_wait)
         (void)!offload_detached(&job, &err);
         return false;
     }
-    has_ended = offload_call(&job, is_brief ? ACCOUNT_WAIT_MS : ACCOUNT_FIRST_WAIT_MS, &err) == 0;
+    has_ended = offload_call(&job, wait_ms, &err) == 0;
     if (has_ended)
         end_asking(e);
     return has_ended;
 }
 
-void account_cache_serve(void)
+void account_cache_serve(bool saves)
 {
     cache.is_serving = true;
+    cache.saves = saves;
+    save_changes();
 }
 
 static int find(enum account_kind kind, struct str name, bool may_wait, uint32_t *id,
@@ -233,7 +258,8 @@ static int find(enum account_kind kind, struct str name, bool may_wait, uint32_t
     struct err absent;
     struct entry *e;
     uint64_t number;
-    bool is_late;
+    uint32_t local_id;
+    bool is_late, is_local;
     int rc = 0;
 
     if (str_uint(name, 0, ID_MAX, &number)) {
@@ -243,11 +269,15 @@ static int find(enum account_kind kind, struct str name, bool may_wait, uint32_t
     e = entry_of(kind, name);
     is_late = !refresh(e, may_wait);
     save_changes();
-    if (is_late && ask(e, true, id, &absent) == 0)
-        return 0;
+    is_local = is_late && ask(e, true, &local_id, &absent) == 0;
     pthread_mutex_lock(&lock);
     if (e->has_id && !(is_late && e->is_local)) {
         *id = e->id;
+    } else if (is_local) {
+        *id = local_id;
+    } else if (e->has_id) { /* it has just been removed from the local file */
+        *err = absent;
+        rc = -1;
     } else if (e->failure.code == ERR_NONE) {
         rc = err_set(err, ERR_IO,
                      "cannot look up the %s \"%s\": the user directory has not answered yet",

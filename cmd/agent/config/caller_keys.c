@@ -54,11 +54,12 @@ bool caller_keys_find_users(struct local_service *services, size_t count, struct
 
     for (size_t i = 0; i < count; i++) {
         struct caller_key *k = &services[i].calls;
-        const bool was_unknown = k->is_user_unknown;
+        const struct caller_key before = *k;
         struct err err; /* `weft status` reports the state of the key */
 
-        if (k->has_user && k->user == CALLER_KEY_NOBODY)
-            has_changed |= find_user(k, false, a, &err) == 0 || k->is_user_unknown != was_unknown;
+        if (k->has_user)
+            (void)find_user(k, false, a, &err);
+        has_changed |= k->user != before.user || k->is_user_unknown != before.is_user_unknown;
     }
     return has_changed;
 }

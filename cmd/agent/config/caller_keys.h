@@ -27,7 +27,7 @@ void caller_key_read(const struct caller_values *words, struct str file,
 void caller_key_compare(const struct local_service *s, const struct local_service *others,
                         size_t count, struct str file, const struct settings_section *at,
                         struct findings *f);
-/* Look up again the users that were not found, and return true if a key has changed. `a` is the
+/* Take the latest results of the look-ups of users, and return true if a key has changed. `a` is the
  * arena of the services. */
 bool caller_keys_find_users(struct local_service *services, size_t count, struct arena *a);
 /* List each user once. `out` has room for `count`. */

@@ -554,7 +554,7 @@ static void read_file(struct reading *r, const char *dir, const char *name)
 
     r->file = arena_printf(r->arena, "%s/%s", dir, name);
     buf_init(&text, FILE_BYTES);
-    if (file_read(r->file.p, &text, &err))
+    if (file_read_within(r->file.p, &text, &err))
         fail_file(r, r->file, &err);
     else
         read_text(r, buf_str(&text));

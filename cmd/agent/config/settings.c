@@ -223,6 +223,7 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
 
     arena_init(&a);
     path = arena_printf(&a, "%s/agent.ini", config_dir).p;
+    account_cache_open(state_dir);
     rc = read_ini(path, &a, &s, err);
     if (rc == 0)
         rc = check_page_hosts(&s, path, err);
