@@ -771,6 +771,13 @@ void proxy_log_access(struct proxy *p, int fd, bool asked_only)
     access_use(&p->shared.access, fd, asked_only);
 }
 
+bool proxy_retry_logs(struct proxy *p)
+{
+    if (p->shared.access.retries_reopen)
+        access_reopen(&p->shared.access);
+    return p->shared.access.retries_open;
+}
+
 void proxy_reopen_logs(struct proxy *p)
 {
     access_reopen(&p->shared.access);

@@ -69,6 +69,9 @@ void proxy_begin(struct proxy *p);
 /* Where access lines go from now on; -1: nowhere. The descriptor stays the caller's, open until proxy_free: what is behind it
  * may be changed by dup3, for the writer may be using it. */
 void proxy_log_access(struct proxy *p, int fd, bool asked_only); /* only lines that documents ask for */
+/* Reopen logs whose failure was temporary. Returns true if one was never opened for such a reason:
+ * the next snapshot tries it again. */
+bool proxy_retry_logs(struct proxy *p);
 void proxy_reopen_logs(struct proxy *p); /* those that documents name: files may have been renamed */
 void proxy_free(struct proxy *p);                  /* stops: closes everything at once */
 

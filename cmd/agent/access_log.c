@@ -42,6 +42,7 @@ void access_log_use(struct access_log_file *l, int fd)
     bool is_on = fd >= 0;
 
     problem_clear(&l->problem);
+    l->wants_retry = false;
     if (l->fd < 0) {
         l->fd = fd;
     } else {
@@ -62,6 +63,7 @@ void access_log_reopen(struct access_log_file *l)
     int fd = access_log_open(l, l->agent->settings.access_log, &err);
 
     proxy_reopen_logs(l->agent->proxy);
+    l->wants_retry = err.code == SINK_ERR_TEMPORARY;
     if (fd >= 0) {
         access_log_use(l, fd);
     } else if (err.code) {
@@ -89,6 +91,7 @@ void access_log_follow(struct access_log_file *l, const struct snapshot *s)
     access_log_use(l, fd);
     if (!err.code)
         return;
+    l->wants_retry = err.code == SINK_ERR_TEMPORARY;
     proxy_log_access(l->agent->proxy, ACCESS_NOT_OPENED, l->is_asked);
     log_error("there is no access log: %s", err.text);
     problem_raise(&l->problem, "access-log-closed",

@@ -9,6 +9,7 @@ struct access_log_file {
     char *mesh_file; /* from MeshConfig, or NULL */
     bool is_asked;   /* MeshConfig names no file, but Telemetry documents ask for a log */
     struct problem *problem;
+    bool wants_retry; /* the problem is temporary: call access_log_reopen() later */
 };
 
 /* Open `place`, or the mesh's destination if it is empty. Returns -1 if the log is off, and also on

@@ -218,6 +218,14 @@ static void tell_sshd(const struct agent *a)
     }
 }
 
+static void retry_logs(struct agent *a)
+{
+    if (a->access_log.wants_retry)
+        access_log_reopen(&a->access_log);
+    if (proxy_retry_logs(a->state.proxy))
+        agent_compile_again(a);
+}
+
 static void check(struct agent *a)
 {
     struct err err;
@@ -247,6 +255,7 @@ static void check(struct agent *a)
     if (a->parts.retained_ports)
         retained_ports_end_connections(a->parts.retained_ports);
     direct_poll(a->direct, loop_wall_ms(a->state.loop));
+    retry_logs(a);
     xds_refresh_files(a->parts.xds);
     agent_drop_idle_subscriptions(a);
     if (!a->standalone && !a->state.is_replaced)
@@ -546,6 +555,8 @@ static int open_parts(struct agent *a, struct err *err)
         a->parts.ssh_ports = ssh_ports_new();
     if (a->state.settings.standalone_dir ? open_standalone(a, err) : open_member(a, err))
         return -1;
+    if (tls_files_begin_serving(a->parts.tls_files, err) && handover_is_taking(a->handover))
+        return err_wrap(err, "the agent that runs here may have a certificate that this one cannot read");
     a->parts.admin = admin_new(&a->parts, err);
     if (!a->parts.admin)
         return -1;
@@ -654,7 +665,7 @@ static int serve_until_stopped(struct agent *a, struct err *err)
                  a->state.local.service_count,
                  a->state.capture ? capture_backend(a->state.capture) : "off",
                  a->parts.names ? "on" : "off");
-        account_cache_serve();
+        account_cache_serve(!a->standalone);
         loop_run(a->state.loop);
         err->code = ERR_NONE;
     } else {
@@ -718,8 +729,6 @@ int agent_run(const struct args *args)
     a->capture_watch.fd = -1;
     a->state.started_ms = clock_wall_ms();
     (void)snprintf(path, sizeof(path), "%s/agent", state);
-    if (!alone)
-        account_cache_open(path);
     if (agent_settings_read(config, path,
                             args_path(args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH), alone,
                             &a->state.settings, &err) == 0 &&

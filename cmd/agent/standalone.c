@@ -89,7 +89,7 @@ static void read_document(struct load *l, const char *name)
     struct err err;
 
     buf_init(&text, LIMIT_APPLY_BYTES);
-    if (file_read(path.p, &text, &err))
+    if (file_read_within(path.p, &text, &err))
         problem(l, path.p, err.text);
     else if (documents_parse(arena_str(&l->text, buf_str(&text)), path, SYNTAX_AUTO, &l->text, &l->objects,
                              &l->findings))

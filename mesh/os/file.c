@@ -62,10 +62,11 @@ static int read_all(int fd, const char *path, struct buf *out, struct err *err)
     return result;
 }
 
-int file_read(const char *path, struct buf *out, struct err *err)
+/* Takes the descriptor. */
+static int read_opened(int fd, const char *path, struct buf *out, struct err *err)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY), result;
     struct stat st;
+    int result;
 
     if (fd < 0)
         return fail(err, "cannot open", path);
@@ -75,6 +76,18 @@ int file_read(const char *path, struct buf *out, struct err *err)
         result = read_all(fd, path, out, err);
     close(fd);
     return result;
+}
+
+int file_read(const char *path, struct buf *out, struct err *err)
+{
+    return read_opened(open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY), path, out, err);
+}
+
+int file_read_within(const char *path, struct buf *out, struct err *err)
+{
+    int fd = file_open_within(path, O_RDONLY, 0, err);
+
+    return fd < 0 && errno == ETIMEDOUT ? -1 : read_opened(fd, path, out, err);
 }
 
 int file_read_input(const char *path, struct buf *out, struct err *err)
@@ -91,17 +104,29 @@ int file_read_input(const char *path, struct buf *out, struct err *err)
     return result;
 }
 
+/* The folder of a path, from malloc. */
+static char *folder_of(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+
+    if (!slash)
+        return str_dup(STR("."));
+    return str_dup((struct str){path, slash == path ? 1 : (size_t)(slash - path)});
+}
+
 struct opening {
     char *path;
+    file_open_fn *open;
     int flags, fd, error;
     mode_t mode;
+    struct err err;
 };
 
-static void open_file(void *data)
+static void run_opening(void *data)
 {
     struct opening *o = data;
 
-    o->fd = open(o->path, o->flags | O_CLOEXEC | O_NONBLOCK | O_NOCTTY, o->mode);
+    o->fd = o->open(o->path, o->flags, o->mode, &o->err);
     o->error = errno;
 }
 
@@ -115,22 +140,56 @@ static void opening_free(void *data)
     mem_free(o);
 }
 
-int file_open_within(const char *path, int flags, mode_t mode, struct err *err)
+/* Abstract sockets, and the folders that Linux keeps in memory. */
+static bool is_in_memory(struct str path)
 {
-    struct opening *o = MEM_NEW(struct opening);
-    const struct offload_job job = {str_from(path), o, open_file, opening_free};
-    int fd;
+    return str_starts(path, STR("@")) || str_starts(path, STR("/run/")) ||
+           str_starts(path, STR("/var/run/")) || str_starts(path, STR("/dev/"));
+}
 
-    *o = (struct opening){.path = str_dup(job.subject), .flags = flags, .fd = -1, .mode = mode};
-    if (offload_call(&job, FILE_OPEN_MS, err))
+int file_call_within(file_open_fn *fn, const char *path, int flags, mode_t mode, struct err *err)
+{
+    struct offload_job job = {.work = run_opening, .release = opening_free};
+    struct opening *o;
+    char *folder;
+    int fd, error, rc;
+
+    if (is_in_memory(str_from(path)))
+        return fn(path, flags, mode, err);
+    job.data = o = MEM_NEW(struct opening);
+    *o = (struct opening){str_dup(str_from(path)), fn, flags, .fd = -1, .mode = mode};
+    folder = folder_of(path);
+    job.subject = str_from(folder);
+    rc = offload_call(&job, FILE_OPEN_MS, err);
+    mem_free(folder);
+    if (rc) {
+        (void)err_wrap(err, "%s", path); /* always -1 */
+        errno = ETIMEDOUT;
         return -1;
+    }
     fd = o->fd;
-    errno = o->error;
+    error = o->error;
     if (fd < 0)
-        (void)err_errno(err, ERR_IO, "%s", path); /* always -1 */
+        *err = o->err;
     o->fd = -1;
     opening_free(o);
+    errno = error;
     return fd;
+}
+
+static int open_file(const char *path, int flags, mode_t mode, struct err *err)
+{
+    int fd = open(path, flags | O_CLOEXEC | O_NONBLOCK | O_NOCTTY, mode), error = errno;
+
+    if (fd < 0)
+        (void)err_errno(err, ERR_IO, "%s", path); /* always -1 */
+    errno = error;
+    return fd;
+}
+
+int file_open_within(const char *path, int flags, mode_t mode, struct err *err)
+{
+    return file_call_within(open_file, path, flags, mode, err);
 }
 
 static bool write_all(int fd, struct str s)
@@ -144,16 +203,6 @@ static bool write_all(int fd, struct str s)
             s = str_sub(s, (size_t)n, s.n);
     }
     return true;
-}
-
-/* The folder of a path, from malloc. */
-static char *folder_of(const char *path)
-{
-    const char *slash = strrchr(path, '/');
-
-    if (!slash)
-        return str_dup(STR("."));
-    return str_dup((struct str){path, slash == path ? 1 : (size_t)(slash - path)});
 }
 
 /* A rename lives in the folder, which has to reach the disk too. */

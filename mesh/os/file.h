@@ -2,7 +2,7 @@
  *
  * Threads:   these calls wait for the file system. A loop uses them for small files in weft's own
  *            folders, /etc and /proc. A path that a document names may be on a mount that hangs,
- *            and goes through mesh/os/offload.h or file_open_within().
+ *            and goes through mesh/os/offload.h or the *_within() calls.
  */
 #pragma once
 
@@ -11,16 +11,23 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 
-#define FILE_OPEN_MS 2000
+#define FILE_OPEN_MS 1000
 
 /* Append the file to `out`, whose maximum is the bound: ERR_LIMIT past it. It never waits for
  * another process, so a pipe is ERR_INVALID. */
 int file_read(const char *path, struct buf *out, struct err *err);
 /* The same for an argument of a command: it may be a pipe, and "-" is the standard input. */
 int file_read_input(const char *path, struct buf *out, struct err *err);
-/* open(2), non-blocking, within FILE_OPEN_MS. While such a call hangs, further ones for the path
- * fail at once. Returns the descriptor, or -1. */
+
+/* Makes a descriptor from a path, or returns -1 with errno and `err` set. */
+typedef int file_open_fn(const char *path, int flags, mode_t mode, struct err *err);
+/* Call `fn` on another thread, and wait FILE_OPEN_MS at most. If it hangs, this call and all further
+ * ones in the same folder fail with errno ETIMEDOUT until it has ended; those do not wait. */
+int file_call_within(file_open_fn *fn, const char *path, int flags, mode_t mode, struct err *err) MUST_USE;
+/* open(2), non-blocking, in that way. */
 int file_open_within(const char *path, int flags, mode_t mode, struct err *err) MUST_USE;
+/* file_read(), with the file opened in that way. */
+int file_read_within(const char *path, struct buf *out, struct err *err);
 
 /* Replace `path` whole: temporary file beside it, fsync, rename, fsync of the folder. The file
  * has `mode` before its first byte is written. */

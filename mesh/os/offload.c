@@ -4,6 +4,7 @@
 #include <linux/futex.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <string.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -13,11 +14,15 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/loop.h"
 
+#define GRACE_MS 20
+
 enum { NOTE_DEADLINE = 1, NOTE_ENDED = 2 };
 
 struct offload {
     struct offload_job job; /* with a copy of the subject */
     struct list_node link;  /* in `running` */
+
+    atomic_bool has_started;
 
     /* Under `lock`. */
     uint32_t has_ended; /* also a futex, whose timeout needs no clock */
@@ -65,6 +70,7 @@ static void *run_thread(void *arg)
     struct offload *o = arg;
     bool is_abandoned;
 
+    o->has_started = true;
     o->job.work(o->job.data);
     pthread_mutex_lock(&lock);
     list_remove(&o->link);
@@ -125,7 +131,7 @@ static int start_thread(struct offload *o, struct err *err)
     return rc;
 }
 
-static bool wait_for_end(struct offload *o, int64_t wait_ms)
+static bool wait_once(struct offload *o, int64_t wait_ms)
 {
     const struct timespec wait = {wait_ms / 1000, wait_ms % 1000 * 1000000};
     bool has_ended;
@@ -136,6 +142,17 @@ static bool wait_for_end(struct offload *o, int64_t wait_ms)
     has_ended = o->has_ended;
     pthread_mutex_unlock(&lock);
     return has_ended;
+}
+
+/* A busy or paused machine must not make quick work late: the time counts from the thread's start,
+ * and the thread gets a moment more after it has run out. */
+static bool wait_for_end(struct offload *o, int64_t wait_ms)
+{
+    while (!o->has_started) {
+        if (wait_once(o, 1))
+            return true;
+    }
+    return wait_once(o, wait_ms) || wait_once(o, GRACE_MS);
 }
 
 /* Leave the job to its thread. Returns false if the work has ended already. */

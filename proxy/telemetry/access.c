@@ -254,6 +254,7 @@ static unsigned sink_for(struct access_log *a, const struct telemetry_set *t, st
     name = str_dup(file);
     i = a->count < ACCESS_SINKS_MAX ? add_sink(a, name, &err) : reuse_sink(a, t, name, &err);
     if (i < 0) {
+        a->retries_open |= err.code == SINK_ERR_TEMPORARY;
         log_error("no access log: %s", err.text);
         problem_raise(&a->not_opened, "access-log-closed",
                       "there is no access log: %s; correct the provider in MeshConfig, or let the "
@@ -273,6 +274,7 @@ void access_follow(struct access_log *a, struct snapshot *s)
     bool has_others = false;
 
     problem_clear(&a->not_opened);
+    a->retries_open = false;
     for (size_t i = 1; i < t->log_count; i++) {
         struct access_log_target *log = &t->logs[i];
 
@@ -287,6 +289,8 @@ void access_follow(struct access_log *a, struct snapshot *s)
     for (size_t i = 1; i < a->count; i++)
         atomic_store_explicit(&a->sinks[i].is_unused, !is_named(t, a->files[i]),
                               memory_order_relaxed);
+    if (!has_others)
+        problem_clear(&a->not_reopened);
     atomic_store_explicit(&a->has_others, has_others, memory_order_relaxed);
 }
 
@@ -295,9 +299,12 @@ void access_reopen(struct access_log *a)
     struct err err;
 
     problem_clear(&a->not_reopened);
+    a->retries_reopen = false;
     for (size_t i = 1; i < a->count; i++) {
-        if (replace(&a->sinks[i], a->files[i], &err) == 0)
+        if (replace(&a->sinks[i], a->files[i], &err) == 0 ||
+            atomic_load_explicit(&a->sinks[i].is_unused, memory_order_relaxed))
             continue;
+        a->retries_reopen |= err.code == SINK_ERR_TEMPORARY;
         log_error("an access log was not reopened, writing to the old file: %s", err.text);
         problem_raise(&a->not_reopened, "access-log-closed", ACCESS_NOT_REOPENED, err.text);
     }

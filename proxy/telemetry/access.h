@@ -42,6 +42,7 @@ struct access_log {
     /* the first has no file of its own: only what documents ask for is written there */
     atomic_bool asked_only;
     struct problem *not_opened, *not_reopened;
+    bool retries_open, retries_reopen; /* the failure was temporary */
 };
 
 int access_start(struct access_log *a, size_t rings, int fd, struct err *err) MUST_USE;

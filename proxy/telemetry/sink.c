@@ -303,6 +303,16 @@ static int open_journal(struct err *err)
     return fd;
 }
 
+static int open_log(const char *path, struct err *err)
+{
+    int fd = file_open_within(path, O_WRONLY | O_CREAT | O_APPEND, 0640, err);
+
+    if (fd < 0 && (errno == ETIMEDOUT || errno == EIO || errno == ESTALE || errno == ENOTCONN ||
+                   errno == EMFILE || errno == ENFILE))
+        err->code = SINK_ERR_TEMPORARY;
+    return fd;
+}
+
 int sink_open(const char *path, struct err *err)
 {
     int fd;
@@ -314,6 +324,6 @@ int sink_open(const char *path, struct err *err)
     else if (strcmp(path, "/dev/stderr") == 0)
         fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
     else
-        return file_open_within(path, O_WRONLY | O_CREAT | O_APPEND, 0640, err);
+        return open_log(path, err);
     return fd < 0 ? err_errno(err, ERR_IO, "%s", path) : fd;
 }

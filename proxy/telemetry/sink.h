@@ -60,3 +60,5 @@ uint64_t sink_dropped(const struct sink *k);
 /* Open a file for appending, standard output or error, or the journal. Returns the descriptor or
  * -1. */
 int sink_open(const char *path, struct err *err) MUST_USE;
+/* Its error if the mount does not answer or descriptors are short, so that a retry can succeed. */
+#define SINK_ERR_TEMPORARY ERR_UNKNOWN

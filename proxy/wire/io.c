@@ -19,6 +19,7 @@
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/file.h"
 #include "mesh/os/unix_socket.h"
 #include "proxy/wire/budget.h"
 #include "proxy/wire/crypto.h"
@@ -209,12 +210,20 @@ static int refuse_own(int fd)
     return peer.uid == geteuid() ? EACCES : 0;
 }
 
+static int connect_socket(const char *path, int type, mode_t mode, struct err *err)
+{
+    (void)mode; /* nothing is created */
+    return unix_connect(str_from(path), type, err);
+}
+
 enum io_step io_connect_socket(struct io *io, struct task *task, unsigned note_shift, struct str path)
 {
+    char *name = str_dup(path);
     struct err err;
-    int fd = unix_connect(path, SOCK_STREAM | SOCK_NONBLOCK, &err);
+    int fd = file_call_within(connect_socket, name, SOCK_STREAM | SOCK_NONBLOCK, 0, &err);
     int error = fd < 0 ? errno : refuse_own(fd);
 
+    mem_free(name);
     return io_connecting(io, task, note_shift, fd, error);
 }
 

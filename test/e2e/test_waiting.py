@@ -1,12 +1,14 @@
 """A look-up that hangs or fails stops nothing else, and is not taken for the answer "no"."""
 
+import contextlib
+import json
 import os
 import shutil
 import subprocess
 
 import pytest
 from conftest import APP
-from mesh import NETNS_ETC, ROOT, Mesh, binary, wait_until
+from mesh import NETNS_ETC, PATIENCE, ROOT, Mesh, binary, wait_until
 
 ORDERS, STRANGER, NOBODY = 61234, 61235, 65534
 ADMIN_GID, VIEW_GID = 61001, 61002
@@ -127,8 +129,10 @@ def test_a_user_keeps_its_identity_through_a_start_and_a_reload_without_the_dire
     app.directory.set("up")
 
 
-def test_callers_who_may_be_an_unknown_user_are_refused_until_the_directory_answers(m):
+@pytest.mark.parametrize("sources", ["directory files", "files directory"])
+def test_callers_who_may_be_an_unknown_user_are_refused_until_the_directory_answers(m, sources):
     app = m["app"]
+    (NETNS_ETC / app.ns / "nsswitch.conf").write_text(f"passwd: {sources}\ngroup: files\nhosts: files dns\n")
     (app.state / "agent/accounts.json").unlink()
     restart(app, "down")
     assert [call(app, uid) for uid in (ORDERS, STRANGER, NOBODY)] == ["000", "000", "200"]
@@ -148,3 +152,59 @@ def test_a_pipe_in_place_of_a_certificate_fails_only_its_destination(m):
     pipe.unlink()
     shutil.copy(app.state / "agent/roots.pem", pipe)
     wait_until("the file is read", lambda: "is a pipe" not in app.weft("status").stdout, every=0.3)
+
+
+@contextlib.contextmanager
+def hung_mount(host, folder):
+    """A FUSE mount that never answers, over this folder as the running agent sees it."""
+    if not os.path.exists("/dev/fuse"):
+        pytest.skip("a hung mount needs /dev/fuse")
+    inside = ["nsenter", "-t", str(host.agent.pid), "-m"]
+    with open("/dev/fuse", "r+b", buffering=0) as device:
+        options = f"fd={device.fileno()},rootmode=40000,user_id=0,group_id=0"
+        mount = ["mount", "-i", "-n", "-c", "-t", "fuse", "-o", options, "hung", folder]
+        subprocess.run([*inside, *mount], pass_fds=[device.fileno()], check=True, timeout=PATIENCE)
+        yield inside
+    subprocess.run([*inside, "umount", "-n", "-c", "-l", folder], check=True, timeout=PATIENCE)
+
+
+def document(kind, spec, namespace="default", name="on-a-mount"):
+    version = "mesh.istio.io/v1alpha1" if kind == "MeshConfig" else "networking.istio.io/v1"
+    metadata = {"name": name, "namespace": namespace}
+    return json.dumps({"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec})
+
+
+def test_no_path_on_a_hung_mount_stops_the_agent_and_all_recover(m):
+    edge = m.host("edge").service("edge", None, kind="gateway", label_istio="ingressgateway")
+    folder = edge.dir / "mount"
+    folder.mkdir()
+    shutil.copy("/bin/true", folder / "check")
+    edge.service("checked", 8081, check=f"exec {folder}/check").settings(workers=1, exec_checks="on").join()
+    shutil.copy(edge.state / "agent/roots.pem", folder / "ca.pem")
+    logs = [{"name": f"log{i}", "envoyFileAccessLog": {"path": f"{folder}/log{i}"}} for i in range(3)]
+    mesh_config = {"extensionProviders": logs, "defaultProviders": {"accessLogging": [x["name"] for x in logs]}}
+    port = {"number": 80, "name": "http", "protocol": "HTTP"}
+    entry = {"hosts": ["u.test"], "ports": [port], "resolution": "STATIC"}
+    server = {"port": {**port, "number": 0}, "bind": f"unix://{folder}/in.sock", "hosts": ["*"]}
+
+    with hung_mount(edge, folder) as inside:
+        m.apply(PARTNER % (folder / "ca.pem"))
+        m.apply(document("MeshConfig", mesh_config, "istio-system", "default"))
+        m.apply(document("ServiceEntry", {**entry, "endpoints": [{"address": f"unix://{folder}/out.sock"}]}))
+        m.apply(document("Gateway", {"selector": {"istio": "ingressgateway"}, "servers": [server]}))
+        assert [edge.http(f"http://{name}.test/").status for name in ("partner", "u")] == [503, 503]
+        assert edge.http("http://vault:8080/").status == 200
+        wait_until("the check fails", lambda: f"{folder}/check: Connection timed out" in edge.agent.text())
+        assert "there is no access log" in edge.weft("status").stdout
+
+        link = edge.config / "services.d/linked.ini"
+        link.symlink_to(folder / "linked.ini")
+        assert "does not answer" in edge.weft("agent", "reload").stderr
+        link.unlink()
+
+        # It cannot be reaped while a thread of it waits for the mount.
+        successor = edge.start("successor", binary(), "agent", "run", "--replace", within=[*inside, "-n"])
+        wait_until("it gives up", lambda: "a certificate that this one cannot read" in successor.text())
+        assert edge.http("http://vault:8080/").status == 200
+    assert edge.weft("agent", "reload").returncode == 0
+    wait_until("nothing is wrong with the folder", lambda: str(folder) not in edge.weft("status").stdout, every=0.3)

@@ -32,7 +32,7 @@ static bool read_text(struct reading *r, const char *name, const char *suffix, s
     struct err err;
 
     buf_clear(out);
-    if (file_read(path.p, out, &err) == 0)
+    if (file_read_within(path.p, out, &err) == 0)
         return true;
     problem(r, name, suffix, err.text);
     return false;

@@ -40,6 +40,7 @@ struct entry {
     struct str key; /* owned */
     struct offload *reader; /* NULL: none runs */
     bool is_due;
+    bool is_answered; /* the file system has given the files, or a reason that a retry does not change */
     bool is_read; /* `looks` are those of a complete read */
     char *paths[TLS_TEXTS]; /* NULL: none */
     struct look looks[TLS_TEXTS];
@@ -55,6 +56,7 @@ struct tls_files {
     struct proxy *proxy;
     struct map entries; /* key of the credentials -> struct entry * */
     size_t reader_count;
+    bool is_serving;
     bool is_slow; /* a first read for this snapshot was late, so the others are not awaited */
 };
 
@@ -239,6 +241,7 @@ static void on_read(void *owner, void *data, const struct err *failure)
 
     end_reader(e);
     e->is_read = !failure && t->err.code == ERR_NONE;
+    e->is_answered = !failure && t->err.code != ERR_IO;
     if (failure) {
         fail(e, failure->text);
     } else if (t->has_changed) {
@@ -350,7 +353,7 @@ static void need(struct tls_files *f, const struct tls_material *m)
         task_wake(&f->task, N_READ);
     } else {
         start_reader(e);
-        offload_hurry(e->reader, FIRST_READ_MS);
+        offload_hurry(e->reader, f->is_serving ? FIRST_READ_MS : READ_MS);
         f->is_slow = e->reader != NULL;
     }
 }
@@ -359,6 +362,22 @@ void tls_files_need(struct tls_files *f, const struct snapshot *s)
 {
     f->is_slow = false;
     each_material(f, s, need);
+}
+
+int tls_files_begin_serving(struct tls_files *f, struct err *err)
+{
+    const struct map_entry *m;
+
+    f->is_serving = true;
+    for (size_t i = 0; (m = map_each(&f->entries, &i));) {
+        const struct entry *e = m->value;
+
+        if (has_files(e) && !e->is_answered && e->failure)
+            return err_set(err, ERR_IO, "%s", e->failure);
+        if (has_files(e) && !e->is_answered)
+            return err_set(err, ERR_IO, "the file system of %s does not answer", name_of(e));
+    }
+    return 0;
 }
 
 static void keep(struct tls_files *f, const struct tls_material *m)

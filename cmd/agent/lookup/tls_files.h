@@ -24,6 +24,8 @@ void tls_files_free(struct tls_files *f); /* NULL is fine */
 
 /* Read what this snapshot needs and was not read yet. */
 void tls_files_need(struct tls_files *f, const struct snapshot *s);
+/* Until this call, tls_files_need() waits for slow files. It fails if a file system has not answered. */
+int tls_files_begin_serving(struct tls_files *f, struct err *err);
 /* It is in force: look after what it needs. What neither it nor the one before it needs is dropped: requests under way may
  * still try again by the one before. */
 void tls_files_keep(struct tls_files *f, const struct snapshot *s);
