@@ -32,9 +32,9 @@ int account_find_group(const char *name, uint32_t *gid, struct err *err) MUST_US
  * and does not report it. */
 struct account_ids account_find_groups(const struct account *user);
 
-/* Does nsswitch.conf name another source after a directory, as in "files sss systemd"? The C library
- * reports only the last source's result, so ERR_MISSING may then mean that the directory is down.
- * `database` is "passwd" or "group". */
+/* Does nsswitch.conf name another source after a directory, as in "files sss systemd"? The C
+ * library reports only the last source's result, so ERR_MISSING may then mean that the directory is
+ * down. `database` is "passwd" or "group". */
 bool account_hides_failures(const char *database);
 
 int account_local_user(const char *name, struct account *out, struct err *err) MUST_USE;

@@ -23,11 +23,13 @@
 
 /* Load the answers that are saved in this folder. Only the first call has an effect. */
 void account_cache_open(const char *state_dir);
-/* The agent's loop is about to run, so later calls must not keep it waiting. With `saves`, new answers are saved. */
+/* The agent's loop is about to run, so later calls must not keep it waiting. With `saves`, new
+ * answers are saved. */
 void account_cache_serve(bool saves);
 
 /* `name` may be a number, which needs no account. */
 int account_cache_user(struct str name, uint32_t *uid, struct err *err) MUST_USE;
 int account_cache_group(struct str name, uint32_t *gid, struct err *err) MUST_USE;
-/* The same without any wait: the look-up that it starts serves the next call. A user who has an id is looked up at every twelfth call. */
+/* The same without any wait: the look-up that it starts serves the next call. A user who has an id
+ * is looked up at every twelfth call. */
 int account_cache_poll_user(struct str name, uint32_t *uid, struct err *err) MUST_USE;

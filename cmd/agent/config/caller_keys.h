@@ -27,8 +27,8 @@ void caller_key_read(const struct caller_values *words, struct str file,
 void caller_key_compare(const struct local_service *s, const struct local_service *others,
                         size_t count, struct str file, const struct settings_section *at,
                         struct findings *f);
-/* Take the latest results of the look-ups of users, and return true if a key has changed. `a` is the
- * arena of the services. */
+/* Take the latest results of the look-ups of users, and return true if a key has changed. `a` is
+ * the arena of the services. */
 bool caller_keys_find_users(struct local_service *services, size_t count, struct arena *a);
 /* List each user once. `out` has room for `count`. */
 size_t caller_keys_list_users(const struct local_service *services, size_t count, uint32_t *out);
