@@ -368,7 +368,17 @@ bool file_exists(const char *path)
     return access(path, F_OK) == 0;
 }
 
+/* A link that leads nowhere, as to a mount that is not there, is not absent, nor is a path below it. */
 bool file_is_absent(const char *path)
 {
-    return access(path, F_OK) != 0 && code_of(errno) == ERR_MISSING;
+    struct stat st;
+    char *folder;
+    bool is_absent;
+
+    if (lstat(path, &st) == 0 || code_of(errno) != ERR_MISSING)
+        return false;
+    folder = folder_of(path); /* it may be a link that leads nowhere */
+    is_absent = strcmp(folder, path) == 0 || file_exists(folder) || file_is_absent(folder);
+    mem_free(folder);
+    return is_absent;
 }

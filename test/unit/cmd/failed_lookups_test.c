@@ -102,6 +102,25 @@ static bool protect_keys(const char *dir, struct arena *a)
                              &err) == 0;
 }
 
+TEST(a_link_that_leads_nowhere_is_not_taken_for_absent)
+{
+    char dir[] = "/tmp/weft-lookups.XXXXXX";
+    const char *link;
+    struct arena a;
+
+    arena_init(&a);
+    CHECK(mkdtemp(dir));
+    link = arena_printf(&a, "%s/services.d", dir).p;
+    CHECK(file_is_absent(arena_printf(&a, "%s/a/b", link).p));
+    CHECK_INT(symlink("mount/services.d", link), 0);
+    CHECK(!file_is_absent(arena_printf(&a, "%s/a/b", link).p));
+    CHECK(!file_is_absent(arena_printf(&a, "%s/", link).p));
+    CHECK(!read_services(dir, &a));
+    CHECK_INT(unlink(link), 0);
+    CHECK_INT(rmdir(dir), 0);
+    arena_done(&a);
+}
+
 TEST(a_file_that_cannot_be_looked_up_is_not_taken_for_absent)
 {
     static const struct {
