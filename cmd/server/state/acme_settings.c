@@ -120,7 +120,7 @@ int acme_secret_read(const char *path, struct buf *out, struct err *err)
 
     arena_init(&a);
     buf_init(&text, ACME_SECRET_BYTES);
-    rc = file_read(path, &text, err);
+    rc = file_read_within(path, &text, err);
     for (size_t i = 0; i < text.n; i++) {
         if (text.p[i] == '+' || text.p[i] == '/')
             text.p[i] = text.p[i] == '+' ? '-' : '_';

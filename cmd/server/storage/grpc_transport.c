@@ -27,7 +27,7 @@ static struct tls_context *new_context(const struct etcd_settings *s, struct err
     for (size_t i = 0; i < COUNT(paths); i++) {
         buf_init(&pem[i], PEM_BYTES);
         if (rc == 0)
-            rc = file_read(paths[i], &pem[i], err);
+            rc = file_read_within(paths[i], &pem[i], err);
         if (rc == 0 && pem[i].n == 0)
             rc = err_set(err, ERR_INVALID, "%s is empty", paths[i]);
     }
@@ -62,7 +62,7 @@ bool grpc_transport_certificate(const struct etcd_settings *s, struct cert_info 
     bool is_read;
 
     buf_init(&pem, PEM_BYTES);
-    if (file_read(s->cert_file, &pem, &ignored) == 0)
+    if (file_read_within(s->cert_file, &pem, &ignored) == 0)
         chain = cert_parse_chain(buf_str(&pem), &ignored);
     is_read = chain && cert_describe(chain, 0, out, &ignored) == 0;
     cert_free(chain);
