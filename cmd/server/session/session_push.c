@@ -184,7 +184,8 @@ void session_push(struct session *x)
 
 bool session_is_synced(const struct session *x)
 {
-    return !x->dirty && list_is_empty(&x->waiting) && x->seq_sent == x->seq_acked && !x->nack;
+    return x->said_hello && !x->dirty && list_is_empty(&x->waiting) &&
+           x->seq_sent == x->seq_acked && !x->nack;
 }
 
 uint64_t session_revision(const struct session *x)

@@ -217,6 +217,27 @@ TEST(an_agent_that_rejects_a_push_is_not_in_sync)
     server_close(&m);
 }
 
+TEST(an_agent_is_not_in_sync_before_its_hello)
+{
+    struct server_world m;
+    struct client c;
+    struct str host;
+
+    server_open(&m);
+    host = server_add_host(&m, "one", "web");
+    server_apply(&m, server_route_yaml(&m, "web", 418, ""));
+    server_pass(&m, QUIET_MS);
+    dial(&m, &c, host);
+    CHECK(!session_is_synced(session_of(&m.state, host)));
+    CHECK_INT(session_revision(session_of(&m.state, host)), 0);
+    say(&c, HELLO(SERVICE("web")));
+    RUN_UNTIL(&m, has(&c, "\"seq\":1"));
+    acknowledge(&m, &c, 1);
+    CHECK(session_is_synced(session_of(&m.state, host)));
+    client_close(&c);
+    server_close(&m);
+}
+
 TEST(only_a_member_that_begins_with_hello_keeps_a_session)
 {
     struct server_world m;
