@@ -48,13 +48,17 @@ static bool lacks_revision(const struct node *host)
     return !node_is_true(host, "inSync") && !node_is_true(host, "syncUnknown");
 }
 
+static bool has_reported_problem(const struct node *host)
+{
+    return node_text(host, "rival").n || has_any(host, "refusedServices") ||
+           has_any(host, "refusedLabels") || has_any(host, "problems");
+}
+
 static bool host_has_problem(const struct node *host)
 {
     if (!str_eq(node_text(host, "state"), STR("active")))
         return false;
-    return node_text(host, "rival").n || !node_is_true(host, "connected") || lacks_revision(host) ||
-           has_any(host, "refusedServices") || has_any(host, "refusedLabels") ||
-           has_any(host, "problems");
+    return !node_is_true(host, "connected") || lacks_revision(host) || has_reported_problem(host);
 }
 
 /* Every host is behind for a moment after a change. */
@@ -126,7 +130,8 @@ static void print_problems(const struct node *host, struct str server_version)
 }
 
 struct tally {
-    size_t active, troubled, away, awaited;
+    size_t active, troubled;
+    size_t away, awaited, only_behind; /* of the troubled ones */
 };
 
 static struct tally count_hosts(const struct node *hosts)
@@ -137,9 +142,14 @@ static struct tally count_hosts(const struct node *hosts)
         if (!str_eq(node_text(n, "state"), STR("active")))
             continue;
         t.active++;
-        t.troubled += host_has_problem(n);
+        if (!host_has_problem(n))
+            continue;
+        t.troubled++;
         t.away += !node_is_true(n, "connected");
-        t.awaited += node_is_true(n, "awaited");
+        if (node_is_true(n, "awaited"))
+            t.awaited++;
+        else
+            t.only_behind += is_behind(n) && !has_reported_problem(n);
     }
     return t;
 }
@@ -371,7 +381,7 @@ static void print_verdict(const struct node *root)
 
     if (is_server_well && t.troubled == 0)
         printf("status      %s\n", good_verdict(root));
-    else if (is_server_well && t.troubled == t.awaited)
+    else if (is_server_well && t.awaited > 0 && t.troubled == t.awaited + t.only_behind)
         printf("status      STARTING: waiting for %zu of %zu hosts to connect again\n", t.awaited,
                t.active);
     else if (t.troubled == 0)

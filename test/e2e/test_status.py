@@ -249,14 +249,9 @@ def test_after_a_start_of_the_server_hosts_are_awaited(m):
     wait_until("it is away", lambda: "weft host remove web-v1" in m.control.weft("status").stdout)
 
 
-def test_of_many_hosts_only_those_that_need_attention_are_listed(m):
-    """A stand-in for the server answers, because 21 agents would take too long."""
-    host = {"state": "active", "connected": True, "inSync": True, "version": "0.3.0", "revision": 7}
-    host |= {"address": "2001:db8:aaaa:bbbb:cccc:dddd:eeee:ffff", "services": [f"shop/part-{n}" for n in range(30)]}
-    host |= {"notes": ["the same"]}
-    hosts = [host | {"name": f"{'h' * 55}-{n}"} for n in range(21)]
-    hosts[13] |= {"problems": ["something"], "version": "0.2.0"}
-    socket = m.control.dir / "stand-in.sock"
+def status_of(m, name, hosts):
+    """Starts a stand-in for a server with these hosts. Returns its socket, and what weft status prints."""
+    socket = m.control.dir / f"{name}.sock"
     script = """import http.server, socketserver, sys
 class Page(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
@@ -264,8 +259,36 @@ class Page(http.server.BaseHTTPRequestHandler):
     def log_message(self, *_):
         pass
 socketserver.UnixStreamServer(sys.argv[1], Page).serve_forever()"""
-    m.control.start("stand-in", "/usr/bin/python3", "-c", script, str(socket), json.dumps({"hosts": hosts}))
-    out = wait_until("it answers", lambda: m.control.weft("status", "--socket", str(socket)).stdout)
+    m.control.start(name, "/usr/bin/python3", "-c", script, str(socket), json.dumps({"hosts": hosts}))
+    return socket, wait_until("it answers", lambda: m.control.weft("status", "--socket", str(socket)).stdout)
+
+
+@pytest.mark.parametrize(
+    "name,other,verdict",
+    [
+        ("synced", {"inSync": True, "awaited": True}, "STARTING: waiting for 1 of 2"),
+        ("greeting", {"awaited": True}, "STARTING: waiting for 2 of 2"),
+        ("behind", {}, "STARTING: waiting for 1 of 2"),
+        ("refusing", {"refused": "something"}, "NOT OK: 2 of 2"),
+        ("troubled", {"problems": ["something"]}, "NOT OK: 2 of 2"),
+    ],
+)
+def test_a_host_that_is_connecting_again_needs_no_attention(m, name, other, verdict):
+    hosts = [
+        {"name": "a", "state": "active", "awaited": True},
+        {"name": "b", "state": "active", "connected": True} | other,
+    ]
+    assert status_of(m, name, hosts)[1].startswith(f"status      {verdict} hosts")
+
+
+def test_of_many_hosts_only_those_that_need_attention_are_listed(m):
+    """A stand-in for the server answers, because 21 agents would take too long."""
+    host = {"state": "active", "connected": True, "inSync": True, "version": "0.3.0", "revision": 7}
+    host |= {"address": "2001:db8:aaaa:bbbb:cccc:dddd:eeee:ffff", "services": [f"shop/part-{n}" for n in range(30)]}
+    host |= {"notes": ["the same"]}
+    hosts = [host | {"name": f"{'h' * 55}-{n}"} for n in range(21)]
+    hosts[13] |= {"problems": ["something"], "version": "0.2.0"}
+    socket, out = status_of(m, "many", hosts)
     assert out.startswith("status      NOT OK: 1 of 21 hosts needs attention\n") and "0.3.0 on 20, 0.2.0 on 1" in out
     assert out.count("the same") == 1 and "-0 and 20 more hosts: the same" in out
     assert out.count("h" * 55) == 3 and "and 20 more:" in out, out
