@@ -187,7 +187,7 @@ def test_a_page_for_every_settings_file_with_every_key(page, table, tmp_path):
     rows = re.findall(r'(?m)^ *\{"(\w+)", FIELD_', (ROOT / table).read_text())
     assert len(rows) >= 8
     (tmp_path / page).write_text(weft("man", page))
-    plain = re.sub(r".\x08", "", run("mandoc", "-Tutf8", "-Owidth=200", tmp_path / page).stdout)
+    plain = re.sub(r".\x08", "", run("mandoc", "-Tutf8", "-Owidth=1000", tmp_path / page).stdout)  # no wrapping
     for key in rows:  # its name, a sentence, and what may stand there
         assert re.search(rf"(?m)^ {{5,10}}{key}(?:\.KEY)?\s+(\S.*)\n\s+(Value: \S|Refused, not supported yet: )", plain), (key, plain)
 

@@ -39,4 +39,4 @@ def test_build_deps_waits_for_the_lock_and_installs_only_what_is_missing(machine
     assert done.returncode == 0 and "waiting for another apt" in done.stderr, done.stderr
     first, second, third = (tmp_path / "calls").read_text().splitlines()
     assert first.endswith(" update") and second == first
-    assert third.endswith(" install debian-archive-keyring libyaml-dev")
+    assert third.endswith(" install libyaml-dev")
