@@ -1,6 +1,7 @@
 """Only a change that means to open a port does so, and its dry run says that it will."""
 
 import json
+import subprocess
 
 import pytest
 import releases
@@ -173,6 +174,21 @@ def test_a_dry_run_foresees_the_calls_that_lose_the_port_of_a_group(mesh):
     become(mesh, mode("STRICT") + group())
     assert "no longer names it" in become(mesh, mode("STRICT") + group(9003), "--dry-run")
     become(mesh, group())
+
+
+def test_a_missing_backstop_is_a_problem_until_it_can_be_made():
+    with Mesh() as m:
+        m.server()
+        web = m.host("web").service("web", 8080, protocol="http")
+        with subprocess.Popen(["ip", "netns", "exec", web.ns, "nft", "-i"], stdin=subprocess.PIPE, text=True) as owner:
+            owner.stdin.write("".join(f"add table inet weft-backstop-{i} {{ flags owner; }}\n" for i in range(4)))
+            owner.stdin.flush()
+            wait_until("all names are taken", lambda: "weft-backstop-3" in web.run("nft", "list", "tables").stdout)
+            web.join()
+            m.apply(mode("STRICT"))
+            wait_until("it is a problem", lambda: "no-backstop" in web.status()["problemCodes"])
+        wait_until("the problem ends", lambda: "no-backstop" not in web.status()["problemCodes"])
+        assert "chain strict" in web.run("nft", "list", "table", "inet", "weft-backstop-0").stdout
 
 
 @pytest.mark.takes_long("CHECK_LONG")

@@ -36,6 +36,7 @@ struct backstop {
     int fd;           /* -1: not opened yet */
     const char *name; /* of our table; NULL: there is none */
     bool is_owned;
+    bool awaits_name;           /* all were taken at the last attempt */
     pid_t holder;               /* 0: none */
     uint8_t digest[HASH_BYTES]; /* of the rules in the table */
 };
@@ -205,7 +206,8 @@ static int create_table(struct backstop *b, struct err *err)
 
     while (i < COUNT(names) && nft_has_table(names[i]))
         i++;
-    if (i == COUNT(names))
+    b->awaits_name = i == COUNT(names);
+    if (b->awaits_name)
         return err_set(err, ERR_CONFLICT, "former processes " BACKSTOP_HOLDER_NAME " do not end");
     (void)remove_table(b->fd, names[i], "-end");
     b->is_owned = run(b->fd, err, "add table inet %s { flags owner; }", names[i]) == 0;
@@ -246,7 +248,7 @@ bool backstop_is_whole(struct backstop *b)
 {
     if (b->holder && waitpid(b->holder, NULL, WNOHANG) != 0)
         b->holder = 0;
-    return !b->name || (nft_has_table(b->name) && (b->holder || !b->is_owned));
+    return b->name ? nft_has_table(b->name) && (b->holder || !b->is_owned) : !b->awaits_name;
 }
 
 static bool has_guarded(const struct capture_plan *p)
@@ -262,6 +264,7 @@ int backstop_apply(struct backstop *b, const struct capture_plan *p, struct err 
 {
     if (b->fd < 0 && (b->fd = nft_socket_open(err)) < 0)
         return has_guarded(p) ? -1 : 0;
+    b->awaits_name = false;
     /* A successor that has failed may have dismissed our holder. */
     if (!has_guarded(p) || !backstop_is_whole(b) || (b->name && is_dismissed(b->name)))
         drop_table(b);
