@@ -114,6 +114,17 @@ int crl_review(const struct crl *c, const struct cert_chain *roots, int64_t wall
     return !first || has_any ? 0 : refuse(&first->subject, "is missing", err);
 }
 
+int64_t crl_ending_ms(const struct crl *c, int64_t wall_ms)
+{
+    for (const mbedtls_x509_crl *l = &c->x; l; l = l->next) {
+        int64_t end_ms = l->next_update.year ? cert_time_ms(&l->next_update) : 0;
+
+        if (end_ms && end_ms - wall_ms < (end_ms - cert_time_ms(&l->this_update)) / 10)
+            return end_ms;
+    }
+    return 0;
+}
+
 int crl_check(const struct crl *c, const struct mbedtls_x509_crt *x, struct err *err)
 {
     bool found = false;

@@ -31,6 +31,9 @@ struct crl *crl_free(struct crl *c); /* NULL is fine; returns NULL */
 int crl_review(const struct crl *c, const struct cert_chain *roots, int64_t wall_ms, bool wants_all,
                struct err *err);
 
+/* Return the end of a list that is in the last tenth of its validity, or 0. */
+int64_t crl_ending_ms(const struct crl *c, int64_t wall_ms);
+
 /* For pki and proxy/wire/tls_*.c only. */
 struct mbedtls_x509_crl *crl_mbedtls(const struct crl *c);
 /* Its issuer has given a list, and it is not on it. Whether the list is signed and still valid is mbedTLS's question. */

@@ -390,3 +390,10 @@ def test_a_host_of_a_team_calls_in_the_namespace_of_the_team(mesh):
         change(verb, grant)
         wait_until(f"it calls in {ns}", lambda: caller() == ns)  # noqa: B023
         assert ("of-default" in host.page("/config_dump")[1]) == (ns == "default")
+
+
+def test_commands_tell_of_the_limits_of_an_editor(mesh):
+    done = mesh.control.weft("operator", "create", "a", "--role", "edit", "--namespace", "default")
+    assert done.returncode == 0 and "do not give it to a team" in done.stderr
+    done = mesh.control.weft("secure", "--check", env={"WEFT_TOKEN": done.stdout.strip()})
+    assert done.returncode != 0 and "an editor names its namespace" in done.stderr

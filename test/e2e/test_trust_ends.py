@@ -10,7 +10,7 @@ import pytest
 from clocks import Clock
 from conftest import APP
 from mesh import Mesh, binary, wait_until
-from sockets import dial, echoes, get
+from sockets import dial, echoes, get, read_all
 
 NETWORKING = "networking.istio.io/v1"
 KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes".split()
@@ -26,6 +26,8 @@ listener = socket.create_server(("", int(os.environ["PORT"])))
 while True:
     threading.Thread(target=serve, args=(listener.accept()[0],)).start()
 """
+# It answers with one byte of nine.
+TLS_STALL = TLS_ECHO.replace("(100)", "(9999)").replace("(data)", r"(b'HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\na')")
 
 
 def document(api, kind, name, spec):
@@ -223,6 +225,23 @@ def test_a_bad_file_does_not_hold_back_a_revocation(m, fault):
 # ---- servers outside the mesh ----
 
 
+def test_a_response_under_way_ends_with_the_trust_in_its_server(m):
+    def apply(root):
+        tls = {"mode": "SIMPLE", "subjectAltNames": ["site.test"], "caCertificates": str(m.dir / f"{root}.crt")}
+        m.apply(document(NETWORKING, "DestinationRule", "slow", {"host": "slow.test", "trafficPolicy": {"tls": tls}}))
+
+    m["outside"].app("slow", 9444, "-c", TLS_STALL, CERT=m.dir / "site.crt", KEY=m.dir / "site.key")
+    entry = {"hosts": ["slow.test"], "ports": [{"number": 9444, "name": "http", "protocol": "HTTP"}]}
+    entry.update(resolution="STATIC", endpoints=[{"address": m["outside"].ip4}])
+    m.apply(document(NETWORKING, "ServiceEntry", "slow", entry))
+    apply("root")
+    with dial(m["shop"], m["shop"].resolve("slow.test")[0], 9444) as s:
+        s.sendall(b"GET / HTTP/1.1\r\nhost: slow.test\r\n\r\n")
+        assert s.recv(9999).startswith(b"HTTP/1.1 200")
+        apply("other")
+        assert read_all(s) in (b"", b"a")
+
+
 def test_an_agent_verifies_servers_again(m):
     c, outside = m.certs, m["outside"]
     ended = {
@@ -314,11 +333,15 @@ def test_expiry_ends_what_was_not_renewed(m):
     cases = {**ended, "valid": ({}, {}, "ann")}
     gateway(m, cases, 0)
     works = {**connect_clients(m, cases), **former_and_current_streams(m)}
+    assert "crl-expires-soon" not in m["edge"].status()["problemCodes"]
+    m.clock.set_wall(23 + m.clock.wall_ms / 3600000)
+    wait_until("the list's end is announced", lambda: "crl-expires-soon" in m["edge"].status()["problemCodes"])
     for _ in range(2):
         pass_time(m, 40)
         for host in (m["web"], m["shop"]):
             wait_until("the former agent has the certificates", lambda: follows(host))  # noqa: B023
     check(works, ended)
+    assert "crl-refuses-all" in m["edge"].status()["problemCodes"]
     assert m["shop"].http("http://web:8080/").status == 200
     m.server_process.kill()
     pass_time(m, 80)

@@ -41,13 +41,23 @@ static void check_validity(const struct survey *s, struct str source, const stru
 
 static void check_lists(const struct survey *s, struct str source, const struct creds *c)
 {
+    int64_t end_ms = crl_ending_ms(creds_crl(c), s->now_ms);
+    struct buf when;
     struct err err;
 
-    if (creds_crl(c) && crl_review(creds_crl(c), creds_roots(c), s->now_ms, false, &err))
+    buf_init(&when, 64);
+    time_format(&when, end_ms, false);
+    if (crl_review(creds_crl(c), creds_roots(c), s->now_ms, false, &err))
         problems_add(s->problems, "crl-refuses-all",
                      "in the TLS settings of %.*s, %s: give a current list for each authority of a "
                      "chain",
                      STR_ARG(source), err.text);
+    else if (end_ms)
+        problems_add(s->problems, "crl-expires-soon",
+                     "a revocation list in the TLS settings of %.*s expires at %.*s, and the peers "
+                     "of its authority are then refused: replace it before then",
+                     STR_ARG(source), STR_ARG(buf_str(&when)));
+    buf_done(&when);
 }
 
 static void write_certificate(struct json_writer *w, struct str source, const struct cert_info *c)
@@ -74,7 +84,7 @@ static void visit(void *arg, struct str source, const struct creds *c, const cha
                      "are read again",
                      STR_ARG(source), c ? "the previous ones stay in use" : "connections fail",
                      failure);
-    if (c && s->problems)
+    if (c && creds_crl(c) && s->problems)
         check_lists(s, source, c);
     for (size_t i = 0; c && i < CREDS_SHOWN_MAX; i++) {
         if (!creds_chain(c, i) || cert_describe(creds_chain(c, i), 0, &leaf, &ignored))
