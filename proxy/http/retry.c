@@ -34,6 +34,15 @@ static bool is_marked(const struct exchange *x, const struct http_head *head)
     return head && x->info.endpoint && x->info.endpoint->is_mesh && http_get(head, MARK, &value);
 }
 
+/* The retry would give up its place in one queue for the end of another. */
+static bool adds_to_overload(const struct exchange *x, enum outcome why)
+{
+    const struct picked *to = &x->attempt->to;
+
+    return why == OUTCOME_TRY_TIMEOUT && to->adaptive_view && retry_has_default_budget(x) &&
+           adaptive_is_overloaded(&to->block->adaptive, x->retry->per_try_timeout_ms);
+}
+
 static bool take(struct exchange *x, enum outcome why, const struct http_head *head)
 {
     const struct cluster *c = x->info.cluster;
@@ -46,7 +55,8 @@ static bool take(struct exchange *x, enum outcome why, const struct http_head *h
             return false;
     }
     if (!retry_window_applies(c) || !was_delivered(x, why) ||
-        retry_window_take(&h->breaker->window, c, !is_marked(x, head), exchange_now(x), &h->ticket))
+        (!adds_to_overload(x, why) && retry_window_take(&h->breaker->window, c, !is_marked(x, head),
+                                                        exchange_now(x), &h->ticket)))
         return true;
     atomic_fetch_add_explicit(&h->breaker->overflows[BREAKER_RETRIES], 1, memory_order_relaxed);
     return false;

@@ -312,6 +312,12 @@ static float queued_ms(const struct adaptive_record *r)
     return RELAXED_GET(r->usual_ms) * QUEUE_FACTOR + LATE_MARGIN_MS;
 }
 
+bool adaptive_is_overloaded(const struct adaptive_record *r, int64_t waited_ms)
+{
+    return RELAXED_GET(r->usual_ms) > 0 && RELAXED_GET(r->peers_ms) > queued_ms(r) &&
+           adaptive_limit_ms(r) > (float)waited_ms;
+}
+
 /* Where the peer has a queue too, the number of outstanding calls decides, as in least request. */
 static bool is_quicker(const struct endpoint_block *slow, const struct endpoint_block *peer)
 {

@@ -102,6 +102,8 @@ float adaptive_limit_ms(const struct adaptive_record *r);
 /* Has it a fault, and not yet shown that it is well again? */
 bool adaptive_is_avoided(const struct adaptive_record *r);
 
+/* Do it and its peers have such queues that a call of `waited_ms` is not even late? */
+bool adaptive_is_overloaded(const struct adaptive_record *r, int64_t waited_ms);
 /* Until when is it used last, because its calls get no answer? 0 or a past time: it is not. */
 int64_t adaptive_hanging_until_ms(const struct adaptive_record *r);
 

@@ -47,7 +47,7 @@ struct scene {
 };
 
 struct tally {
-    double calls, failed, felt, at[CHOICES_MAX];
+    double calls, failed, felt, overloaded, at[CHOICES_MAX];
 };
 
 struct call {
@@ -170,6 +170,7 @@ static void begin_call(struct simulation *s, double at)
         return;
     s->tally->calls++;
     s->tally->at[i]++;
+    s->tally->overloaded += adaptive_is_overloaded(&call->block->adaptive, 2000);
     s->tally->failed += is_abandoned || status != 200;
     s->tally->felt += is_abandoned || status != 200 || ms > c->felt_ms;
 }
@@ -206,7 +207,7 @@ static void simulate(struct scene c, uint64_t seed, struct tally *tally)
 
 /* In per cent. */
 struct result {
-    double failed, felt, share[CHOICES_MAX]; /* over all seeds */
+    double failed, felt, overloaded, share[CHOICES_MAX]; /* over all seeds */
     double uneven; /* the most by which an instance missed an even share with one seed */
 };
 
@@ -225,6 +226,7 @@ static struct result run(struct scene c)
 
         simulate(c, seed, &t);
         r.failed += 100 * t.failed / t.calls / SEEDS;
+        r.overloaded += 100 * t.overloaded / t.calls / SEEDS;
         r.felt += 100 * t.felt / t.calls / SEEDS;
         for (size_t i = 0; i < c.instances; i++) {
             r.share[i] += 100 * t.at[i] / t.calls / SEEDS;
@@ -424,6 +426,22 @@ TEST(a_burst_does_no_more_harm_than_with_least_request)
 
     for (size_t i = 0; i < COUNT(rows); i++)
         check_not_worse_than_plain(&rows[i]);
+}
+
+TEST(only_queues_at_most_instances_count_as_an_overload)
+{
+    /* clang-format off */
+    static const struct scene burst = {"burst", QUEUES, .rate = 15, .burst = 2.8, .heals_ms = 5000, .counts_from_ms = 5000, .ends_ms = 8000, .healthy = {.ms = 150}};
+    static const struct scene rows[] = {
+        {"calls always take a second", WARM, .healthy = {.ms = 1000}},
+        {"one hangs", WARM, .deadline_ms = 2000, .sick = 1, .trouble = {.ms = HANG_MS}},
+        {"two hang", WARM, .deadline_ms = 2000, .sick = 2, .trouble = {.ms = HANG_MS}},
+    };
+    /* clang-format on */
+
+    check_at_most(&burst, 66, run(burst).overloaded); /* each caller sees few calls */
+    for (size_t i = 0; i < COUNT(rows); i++)
+        check_at_most(&rows[i], run(rows[i]).overloaded, 0);
 }
 
 static void weigh_first_fivefold(struct cluster *c)
