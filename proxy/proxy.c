@@ -230,6 +230,25 @@ static void do_retire(struct post *p)
     mem_free(o);
 }
 
+static void do_move_streams(struct post *p)
+{
+    struct order *o = CONTAINER(p, struct order, post);
+    struct worker *w = o->worker;
+
+    w->moves_streams = true;
+    atomic_store(&w->has_moved_streams, w->stopping || !conns_move_streams(w));
+    mem_free(o);
+}
+
+static void do_share_again(struct post *p)
+{
+    struct order *o = CONTAINER(p, struct order, post);
+
+    o->worker->moves_streams = false;
+    atomic_store(&o->worker->has_moved_streams, false);
+    mem_free(o);
+}
+
 static void do_begin(struct post *p)
 {
     struct order *o = CONTAINER(p, struct order, post);
@@ -840,6 +859,25 @@ void proxy_begin(struct proxy *p)
 {
     for (size_t i = 0; i < p->shared.worker_count; i++)
         give(order_new(&p->shared.workers[i], do_begin));
+}
+
+bool proxy_move_streams(struct proxy *p)
+{
+    bool is_done = true;
+
+    for (size_t i = 0; i < p->shared.worker_count; i++) {
+        if (atomic_load(&p->shared.workers[i].has_moved_streams))
+            continue;
+        is_done = false;
+        give(order_new(&p->shared.workers[i], do_move_streams));
+    }
+    return is_done;
+}
+
+void proxy_share_again(struct proxy *p)
+{
+    for (size_t i = 0; i < p->shared.worker_count; i++)
+        give(order_new(&p->shared.workers[i], do_share_again));
 }
 
 void proxy_retire(struct proxy *p)

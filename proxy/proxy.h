@@ -119,6 +119,10 @@ bool proxy_has_upstreams(const struct proxy *p);
 /* The same where another process accepts what is new, at the same sockets: idle clients have LIMIT_RETIRE_IDLE_MS for one more
  * request, and snapshots that come open no sockets. */
 void proxy_retire(struct proxy *p);
+/* Before that: have other agents move their streams to connections of their own, which needs this
+ * process to accept them. Call it at short intervals until it returns true. */
+bool proxy_move_streams(struct proxy *p);
+void proxy_share_again(struct proxy *p); /* if it does not retire after all */
 
 /* The same for one port of this host, whose service is taken out of use: connections to it end after what they carry, and those that
  * still come after their first request. */

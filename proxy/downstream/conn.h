@@ -106,6 +106,8 @@ void conns_review(struct worker *w); /* retires multiplexed connections of an ol
 void conns_review_trust(struct worker *w);
 void conns_resume_review(struct worker *w);
 void conns_drain(struct worker *w);
+/* Ask callers to move more streams off shared connections. Returns true while any is to move. */
+bool conns_move_streams(struct worker *w);
 /* Drain the connections to one local port. */
 void conns_drain_port(struct worker *w, uint16_t port, bool at_once);
 void conns_abort_all(struct worker *w);

@@ -36,7 +36,8 @@ bool conn_is_current(const struct conn *c, const struct tls *tls)
     const struct snapshot *then = c->snap->root, *now = w->snap->root;
     const struct worker_identity *id = worker_identity(w, c->client.info.listener->identity);
 
-    return !w->draining && client_listener(&c->client, now) == c->client.info.listener &&
+    return !w->draining && !(c->mux && w->moves_streams) &&
+           client_listener(&c->client, now) == c->client.info.listener &&
            then->headers.cert_parts == now->headers.cert_parts &&
            then->headers.gateway_cert_parts == now->headers.gateway_cert_parts &&
            then->telemetry.wants_client_cert == now->telemetry.wants_client_cert && id &&

@@ -11,7 +11,7 @@
 
 #define SLICE_MS 10
 
-static const struct io *client_io(const struct conn *c)
+const struct io *conn_client_io(const struct conn *c)
 {
     if (c->relay)
         return wasm_relay_client(c->relay);
@@ -19,14 +19,16 @@ static const struct io *client_io(const struct conn *c)
         return c->io;
     if (c->mux)
         return mux_io(conn_mux(c));
-    return c->tunnel ? &c->tunnel->down : &c->client.codec->io;
+    if (c->tunnel)
+        return &c->tunnel->down;
+    return c->client.codec ? &c->client.codec->io : NULL;
 }
 
 static bool review_client(struct conn *c)
 {
     struct worker *w = c->client.worker;
     const struct snapshot *s = w->snap->root;
-    struct tls *tls = io_carrier(client_io(c))->tls;
+    struct tls *tls = io_carrier(conn_client_io(c))->tls;
     const struct listener *now;
 
     /* A stream whose connection has ended has no session any more, and gets no more bytes. */

@@ -118,6 +118,37 @@ void conns_drain(struct worker *w)
     }
 }
 
+#define MOVES_AT_ONCE 16u /* each costs a full handshake */
+#define MOVE_SLOW_MS  250 /* a move that takes longer no longer delays the next */
+
+/* Idle HTTP connections are about to be closed, so they are not moved. */
+bool conns_move_streams(struct worker *w)
+{
+    unsigned awaited = 0, recent = 0;
+
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
+        struct conn *c = CONTAINER(at, struct conn, link);
+        const struct io *io = c->is_stream ? conn_client_io(c) : NULL;
+        int64_t asked_ms = io ? mux_move_asked_ms(io) : 0;
+
+        conn_review_mux(c);
+        awaited += asked_ms > 0;
+        recent += asked_ms > 0 && loop_now_ms(w->loop) - asked_ms < MOVE_SLOW_MS;
+    }
+    for (struct list_node *at = w->conns.next; at != &w->conns && recent < MOVES_AT_ONCE;
+         at = at->next) {
+        struct conn *c = CONTAINER(at, struct conn, link);
+        const struct io *io = c->is_stream && !is_idle(c) ? conn_client_io(c) : NULL;
+
+        if (!io || !mux_can_ask_move(io))
+            continue;
+        mux_ask_move(io);
+        awaited++;
+        recent++;
+    }
+    return awaited > 0;
+}
+
 void conns_drain_port(struct worker *w, uint16_t port, bool at_once)
 {
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {

@@ -63,21 +63,27 @@ static void on_dialled(struct agent_dial *d)
     agent_dial_close(d);
 }
 
-static bool may_move(const struct carrier *c, uint32_t id)
+static bool is_moving(const struct carrier *c, uint32_t id)
 {
-    unsigned moving = 0;
-
-    for (struct list_node *at = c->movers.next; at != &c->movers; at = at->next, moving++) {
+    for (struct list_node *at = c->movers.next; at != &c->movers; at = at->next) {
         if (CONTAINER(at, struct agent_dial, link)->stream_id == id)
-            return false;
+            return true;
     }
-    return moving < MOVES_MAX && now(c) >= c->moves_after_ms;
+    return false;
 }
 
-static void start_move(struct carrier *c, uint32_t id)
+static bool may_move(const struct carrier *c)
 {
+    return agent_dials_count(&c->movers) < MOVES_MAX && now(c) >= c->moves_after_ms;
+}
+
+/* A move that the server asks for is not subject to may_move: there is no later chance, and the
+ * server sets the pace. */
+static void start_move(void *owner, uint32_t id)
+{
+    struct carrier *c = owner;
     struct err err;
-    struct tls *tls = may_move(c, id) ? tls_new(c->context, c->sni, STR_NONE, &err) : NULL;
+    struct tls *tls = is_moving(c, id) ? NULL : tls_new(c->context, c->sni, STR_NONE, &err);
     struct agent_dial *d;
 
     if (!tls)
@@ -116,7 +122,8 @@ static void on_traffic(void *owner, struct mux_traffic t)
     sample_path(c);
     if (t.long_bytes > 0 && !sharing_admits(sharing, t.long_bytes, now(c)))
         peer_pause_sharing(c->peer, "calls are large");
-    if (t.is_bulk || (sharing_is_paused(sharing, now(c)) && mux_stream_count(c->mux) > 1))
+    if ((t.is_bulk || (sharing_is_paused(sharing, now(c)) && mux_stream_count(c->mux) > 1)) &&
+        may_move(c))
         start_move(c, t.id);
 }
 
@@ -245,7 +252,8 @@ bool carriers_take_stream(struct agent_peer *p, struct upstream *u, const struct
 bool carriers_add(struct agent_peer *p, struct upstream *u, const struct upstream_target *t,
                   const struct transport *transport)
 {
-    static const struct mux_ops ops = {.on_traffic = on_traffic, .on_change = on_change};
+    static const struct mux_ops ops = {
+        .on_traffic = on_traffic, .on_move_asked = start_move, .on_change = on_change};
     struct carrier *c = MEM_NEW(struct carrier);
     struct choice found = choose(p, u, t, transport);
     struct carrier *earlier = u->is_retry || found.wants_more ? NULL : found.best;

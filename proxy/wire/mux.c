@@ -354,6 +354,16 @@ static void take_moved(struct mux *m, struct mux_stream *s)
     release_if_done(s);
 }
 
+static void take_retire(struct mux *m, struct mux_stream *s)
+{
+    m->is_retired = true;
+    if (!s || m->is_server || s->asked_ms || s->io->connecting || s->joined.fd >= 0 || s->moved_out)
+        return;
+    s->asked_ms = loop_now_ms(m->task.loop);
+    if (m->ops->on_move_asked)
+        m->ops->on_move_asked(m->owner, s->id);
+}
+
 static void take_greeting(struct mux *m, const uint8_t *payload)
 {
     m->peer_version = payload[0];
@@ -386,7 +396,7 @@ static void take_control(struct mux *m, enum mux_frame type, uint32_t id, const 
     } else if (type == MUX_JOIN) {
         take_join(m, id, payload);
     } else if (type == MUX_RETIRE) {
-        m->is_retired = true;
+        take_retire(m, s);
     } else if (!s) {
         return;
     } else if (type == MUX_CLOSE) {
@@ -684,6 +694,30 @@ void mux_join(struct mux *m, uint32_t id, struct io *io)
     if (io_write(io, &frame) == IO_OK)
         io_push(io);
     s->joined = io_detach(io);
+}
+
+bool mux_can_ask_move(const struct io *stream)
+{
+    const struct mux_stream *s = stream->stream;
+
+    return s && s->has_slot && !s->moved_out && !s->asked_ms && s->mux->used > 1 &&
+           s->mux->peer_version > 0;
+}
+
+void mux_ask_move(const struct io *stream)
+{
+    struct mux_stream *s = stream->stream;
+
+    mux_retire(s->mux);
+    s->asked_ms = loop_now_ms(s->mux->task.loop);
+    mux_send(s->mux, MUX_RETIRE, s->id, NULL, 0);
+}
+
+int64_t mux_move_asked_ms(const struct io *stream)
+{
+    const struct mux_stream *s = stream->stream;
+
+    return s && s->has_slot && !s->moved_out ? s->asked_ms : 0;
 }
 
 void mux_adopt(struct mux *m, uint32_t id, struct mux_socket socket)

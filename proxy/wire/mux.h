@@ -10,6 +10,7 @@
  * Moving:    the client's owner is told of traffic, and may move a stream. It connects again and
  *            calls mux_join; the server's owner passes that socket to mux_adopt. The stream then
  *            continues there as an ordinary TLS connection. If any step fails, it stays.
+ *            A server that is about to stop accepting can ask for the move.
  * Ownership: the owner frees the mux by mux_close. A stream belongs to its io and may outlive the
  *            mux: what has arrived can still be read, and then it fails.
  * Errors:    a frame against the rules ends the connection.
@@ -53,6 +54,8 @@ struct mux_ops {
     void (*on_join)(void *owner, struct mux_socket socket, const struct mux_name *of, uint32_t id);
     /* Client: for each frame of data, until its stream is given to mux_join. */
     void (*on_traffic)(void *owner, struct mux_traffic traffic);
+    /* Client: the server asks for this stream to be moved now. At most once for a stream. */
+    void (*on_move_asked)(void *owner, uint32_t id);
     /* The last stream has gone, or mux_is_over has become true. */
     void (*on_change)(void *owner);
 };
@@ -89,6 +92,12 @@ void mux_accept(struct mux *m, uint32_t id, struct io *io, struct task *task, un
 
 /* Client: offer the established connection `io` to a stream. `io` is closed in any case. */
 void mux_join(struct mux *m, uint32_t id, struct io *io);
+/* Server: does this stream share its connection, with a client that would move it if asked? */
+bool mux_can_ask_move(const struct io *stream);
+/* Server: ask for that, which retires the connection. */
+void mux_ask_move(const struct io *stream);
+/* When that was, on the loop's clock. 0: the stream was not asked, or has moved or ended. */
+int64_t mux_move_asked_ms(const struct io *stream);
 /* Server: takes the socket in any case. */
 void mux_adopt(struct mux *m, uint32_t id, struct mux_socket socket);
 void mux_socket_close(struct mux_socket *socket);

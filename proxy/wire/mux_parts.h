@@ -19,7 +19,7 @@ enum mux_frame {
     MUX_CREDIT, /* four bytes: so many more may be sent */
     MUX_END,    /* no more data in this direction */
     MUX_CLOSE,  /* the stream is gone, or was refused */
-    MUX_RETIRE, /* no further streams */
+    MUX_RETIRE, /* no further streams; with the id of a stream, the client is to move it */
     MUX_JOIN,   /* the only frame of a connection for a bulk stream, with a struct mux_name */
     MUX_MOVED,  /* further data comes on that connection */
     MUX_FRAMES
@@ -37,6 +37,7 @@ struct mux_stream {
     uint32_t taken;    /* bytes that were read since the last MUX_CREDIT */
     uint32_t unread;   /* bytes that were sent and not credited */
     uint64_t wire_end; /* of its last data, in the connection's bytes_out; 0: acknowledged */
+    int64_t asked_ms;  /* when the server asked for its move; 0: never */
     struct mux_stream *next_in_batch;
     struct window window; /* of its input */
     uint32_t bulk;        /* bytes in long frames, up to MUX_BULK_BYTES */

@@ -189,9 +189,11 @@ struct worker {
     struct live live;
     atomic_uint load; /* connections, counted when they are given to this worker */
     bool draining, stopping;
-    bool retiring;    /* draining slowly: another process accepts new connections */
-    bool holding;     /* not accepting yet: the previous process still does */
-    struct task task; /* drain, stop, the 5 s report */
+    bool retiring;                 /* draining slowly: another process accepts new connections */
+    bool moves_streams;            /* about to retire: no further streams share a connection */
+    atomic_bool has_moved_streams; /* and none is left to move; read by the control thread */
+    bool holding;                  /* not accepting yet: the previous process still does */
+    struct task task;              /* drain, stop, the 5 s report */
     struct timer report;
     uint64_t turns_seen; /* the control thread's: for the watchdog */
     struct recorder recorder;

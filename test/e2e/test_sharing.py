@@ -290,6 +290,46 @@ def test_many_sessions_use_a_connection_for_each_worker_of_the_called_agent(t):
     assert len(connections(t)) == 4 and pauses(t) == 0
 
 
+def replace(t):
+    """Starts another agent on the called host, and returns whether the old one gave up waiting for moves."""
+    old = t["one"].agent
+    before = len(old.text())
+    t["one"].start_agent("--replace", ready=False)
+    t.sessions.callback(old.kill)
+    wait_until("the new agent has taken over", lambda: "took over" in t["one"].agent.text()[before:])
+    return "have not moved in time" in old.text()[before:]
+
+
+def test_sessions_get_their_own_connections_when_the_called_agent_restarts(t):
+    def talk(s):
+        count = 0
+        while not is_replaced.is_set():
+            count += 1
+            s.sendall(b"%16d" % count)
+            assert s.recv(16, socket.MSG_WAITALL) == b"%16d" % count
+
+    sessions, is_replaced = [session(t) for _ in range(20)], threading.Event()
+    assert len(connections(t)) <= 4
+    sessions[-1].sendall(b"unread")
+    with concurrent.futures.ThreadPoolExecutor(2) as threads:
+        talks = threads.map(talk, sessions[:2])
+        try:
+            replace(t)
+        finally:
+            is_replaced.set()
+        list(talks)
+    assert sessions[-1].recv(6) == b"unread"
+    use_until_apart(t, sessions)
+
+
+def test_a_restart_ends_although_its_callers_cannot_move_their_sessions(t):
+    sessions = shared_sessions(t)
+    with t.link.outage():
+        assert replace(t)
+    for s in sessions:
+        echo(s)
+
+
 def test_the_window_of_a_stream_that_cannot_move_grows(t):
     def until_shut(step):
         with contextlib.suppress(OSError):
@@ -297,9 +337,7 @@ def test_the_window_of_a_stream_that_cannot_move_grows(t):
                 pass
 
     (s,) = shared_sessions(t, 1)
-    old, before = t["one"].agent, t["one"].agent.text().count("took over")
-    t["one"].start_agent("--replace", ready=False)
-    wait_until("the new agent has taken over", lambda: t["one"].agent.text().count("took over") > before)
+    replace(t)
     t.link.set(rtt_ms=200)
     for step in (lambda: s.send(bytes(WINDOW)), lambda: s.recv(WINDOW)):
         threading.Thread(target=until_shut, args=(step,), daemon=True).start()
@@ -308,7 +346,6 @@ def test_the_window_of_a_stream_that_cannot_move_grows(t):
     finally:
         t.link.restore()
         s.shutdown(socket.SHUT_RDWR)
-        old.kill()
 
 
 @pytest.mark.parametrize("sender", ["caller", "one"])
@@ -346,6 +383,9 @@ def test_an_agent_of_release_0_3_0_works_beside_this_one(t, older):
             for s in (sessions[0], session(t)):
                 echo(s, 50_000)
         assert len(connections(t)) > 1 or older == "caller"
+        assert not replace(t)
+        for s in sessions:
+            echo(s)
         assert not any(t[name].metric("weft_problems", code="multiplexing") for name in ("caller", "one"))
     finally:
         t.link.restore()

@@ -60,7 +60,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    static const struct mux_ops ops = {on_open, on_join, on_traffic, on_change};
+    static const struct mux_ops ops = {
+        .on_open = on_open, .on_join = on_join, .on_traffic = on_traffic, .on_change = on_change};
     struct bytes first = {0};
     struct err err;
     struct loop *loop = size > 0 ? loop_new(&err) : NULL;

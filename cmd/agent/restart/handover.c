@@ -29,6 +29,7 @@
 #define LISTEN_QUEUE 8
 #define TICKETS_MAX  (16u << 20)
 #define OVERDUE_MS   5000 /* after the unit's stop, without a successor that is starting */
+#define MOVE_POLL_MS 10
 
 enum {
     NOTE_LISTENER = 1,
@@ -36,13 +37,15 @@ enum {
     NOTE_UNIT = 4,
     NOTE_PREDECESSORS = 8,
     NOTE_SYNC = 16,
-    NOTE_OVERDUE = 32
+    NOTE_OVERDUE = 32,
+    NOTE_MOVE = 64
 };
 
 enum state {
     ALONE,     /* serving */
     EXPECTING, /* serving; the unit has stopped and is about to start a successor */
     LENDING,   /* a successor is starting */
+    MOVING,    /* it is ready, and waits while callers move their streams */
     REPLACED,  /* a successor serves */
 };
 
@@ -60,13 +63,14 @@ struct handover {
     struct map predecessor_callers[HANDOVER_PREDECESSORS];
     struct predecessor_drain drains[HANDOVER_PREDECESSORS];
     unsigned unconfirmed[HANDOVER_PREDECESSORS]; /* saved configurations, for each predecessor */
-    struct timer sync_timer, overdue_timer;
+    struct timer sync_timer, overdue_timer, move_timer;
+    int64_t moves_until_ms;
     struct problem *overdue;
     bool is_syncing, awaits_save;
     uint64_t given_revision; /* of the state that the successor has loaded */
     uint64_t callers_sent;   /* the last change that the successor has */
     enum state state;
-    bool is_unit_over;
+    bool is_unit_over, is_successor_captured;
     bool asks_to_replace, knows_release, is_too_old; /* of the successor */
     struct offload *asking;                          /* for its release */
 };
@@ -224,6 +228,7 @@ struct handover *handover_connect(struct agent_state *a, const struct handover_h
     task_init(&h->task, a->loop, run);
     timer_init(&h->sync_timer, &h->task, NOTE_SYNC);
     timer_init(&h->overdue_timer, &h->task, NOTE_OVERDUE);
+    timer_init(&h->move_timer, &h->task, NOTE_MOVE);
     watch_init(&h->listener, &h->task, -1, NOTE_LISTENER, 0);
     watch_init(&h->successor, &h->task, -1, NOTE_SUCCESSOR, 0);
     watch_init(&h->unit, &h->task, -1, NOTE_UNIT, 0);
@@ -489,7 +494,7 @@ static void check_sync(struct handover *h, bool is_overdue)
 
 bool handover_has_lent(const struct handover *h)
 {
-    return h->state == LENDING;
+    return h->state == LENDING || h->state == MOVING;
 }
 
 static int send_sockets(const struct handover *h)
@@ -608,9 +613,11 @@ static void send_reply(struct handover *h, int to, bool good, const char *otherw
 static void lose_successor(struct handover *h)
 {
     struct agent_state *a = h->agent;
-    enum state before = h->state;
+    bool had_lent = handover_has_lent(h);
 
-    if (before == REPLACED) { /* it is stopping, and waits for this process to end */
+    if (h->state == MOVING)
+        proxy_share_again(a->proxy);
+    if (h->state == REPLACED) { /* it is stopping, and waits for this process to end */
         watch_want(&h->successor, false, false);
         h->hooks->end_soon(a->owner);
         return;
@@ -622,12 +629,12 @@ static void lose_successor(struct handover *h)
         h->hooks->stop(a->owner);
         return;
     }
-    if (before == LENDING)
+    if (had_lent)
         log_warn("the next agent has ended before it served: going on");
     h->state = h->unit.fd >= 0 ? EXPECTING : ALONE;
-    if (before == LENDING && h->state == EXPECTING)
+    if (had_lent && h->state == EXPECTING)
         report_overdue(h);
-    if (before == LENDING)
+    if (had_lent)
         h->hooks->resume(a->owner);
 }
 
@@ -669,11 +676,43 @@ static void take_hello(struct handover *h, bool asks_to_replace)
         h->asking = successor_ask(h->agent->loop, h->successor.fd, on_release_known, h);
 }
 
+static void retire(struct handover *h)
+{
+    /* The server takes the host to be in sync with every revision that was acknowledged. */
+    bool is_changed = h->agent->revision != h->given_revision;
+
+    if (is_changed)
+        h->hooks->save_state(h->agent->owner);
+    h->state = REPLACED;
+    problem_clear(&h->overdue);
+    watch_close(&h->listener);
+    watch_close(&h->unit);
+    for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++)
+        forget_predecessor(h, i); /* the successor has their connections */
+    h->hooks->retire(h->agent->owner, h->is_successor_captured);
+    (void)send_text(h->successor.fd, is_changed ? "yes changed" : "yes");
+}
+
+/* A stream moves by a new connection to this process, so it must do so while this one accepts. */
+static void await_moves(struct handover *h)
+{
+    if (proxy_move_streams(h->agent->proxy)) {
+        retire(h);
+    } else if (loop_now_ms(h->agent->loop) >= h->moves_until_ms) {
+        log_warn("some streams have not moved in time, and stay on their shared connections");
+        retire(h);
+    } else {
+        timer_in(&h->move_timer, MOVE_POLL_MS);
+    }
+}
+
 static void serve_successor(struct handover *h, const struct packet *p)
 {
     struct str rest;
     struct err err;
 
+    if (h->state == MOVING) /* the successor has stopped waiting */
+        retire(h);
     if (is_command(p, "await", &rest)) {
         send_reply(h, h->successor.fd, await(h), "it has no successor to wait for");
     } else if (is_command(p, "release", &rest)) {
@@ -685,19 +724,10 @@ static void serve_successor(struct handover *h, const struct packet *p)
         if (hand_over(h))
             lose_successor(h);
     } else if (is_command(p, "serving", &rest)) {
-        /* The server takes the host to be in sync with every revision that was acknowledged. */
-        bool is_changed = h->agent->revision != h->given_revision;
-
-        if (is_changed)
-            h->hooks->save_state(h->agent->owner);
-        h->state = REPLACED;
-        problem_clear(&h->overdue);
-        watch_close(&h->listener);
-        watch_close(&h->unit);
-        for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++)
-            forget_predecessor(h, i); /* the successor has their connections */
-        h->hooks->retire(h->agent->owner, str_eq(rest, STR("captured")));
-        (void)send_text(h->successor.fd, is_changed ? "yes changed" : "yes");
+        h->state = MOVING;
+        h->is_successor_captured = str_eq(rest, STR("captured"));
+        h->moves_until_ms = loop_now_ms(h->agent->loop) + HANDOVER_MOVE_MS;
+        await_moves(h);
     } else if (is_command(p, "state", &rest) && h->state == REPLACED) {
         if (h->hooks->load_state(h->agent->owner, &err) && err.code != ERR_MISSING) {
             log_warn("the next agent's rules cannot be applied, closing connections: %s", err.text);
@@ -815,6 +845,8 @@ static void run(struct task *t, unsigned notes)
         check_sync(h, (notes & NOTE_SYNC) != 0);
     if (notes & NOTE_SUCCESSOR && h->successor.fd >= 0)
         read_successor(h);
+    if (notes & NOTE_MOVE && h->state == MOVING)
+        await_moves(h);
     if (notes & NOTE_LISTENER && h->listener.fd >= 0)
         accept_successor(h);
     if (notes & NOTE_UNIT && h->unit.fd >= 0) { /* the only event is EOF */
@@ -862,6 +894,7 @@ void handover_free(struct handover *h)
         forget_predecessor(h, i);
     timer_stop(&h->sync_timer);
     timer_stop(&h->overdue_timer);
+    timer_stop(&h->move_timer);
     offload_cancel(h->asking);
     problem_clear(&h->overdue);
     task_forget(&h->task);

@@ -7,7 +7,8 @@
  *     take      ->   saves its state, then passes its listening sockets, the owner of the capture
  *                    table, and its ticket keys. If the new agent fails from here up to "serving",
  *                    the old one goes on as before.
- *     serving   ->   leaves the server, stops accepting, and serves its open connections. If it has
+ *     serving   ->   has its callers move their streams off shared connections. Then it leaves the
+ *                    server, stops accepting, and serves its open connections. If it has
  *                    a newer revision than at "take", it saves that and replies "yes changed".
  *     state     ->   loads the saved state, and evaluates its connections against it
  *     hello     ->   refuses. Packets are handled in order, so that confirms the "state" before.
@@ -35,6 +36,7 @@
 #include "mesh/base/err.h"
 
 #define HANDOVER_WAIT_MS      10000
+#define HANDOVER_MOVE_MS      3000 /* for callers to move their streams */
 #define HANDOVER_SYNC_MS      5000
 #define HANDOVER_PREDECESSORS 8u /* with open connections; one more ends the oldest */
 

@@ -136,7 +136,8 @@ static void ignore(struct task *t, unsigned notes)
     (void)t, (void)notes;
 }
 
-static const struct mux_ops ops = {on_open, on_join, on_traffic, on_change};
+static const struct mux_ops ops = {
+    .on_open = on_open, .on_join = on_join, .on_traffic = on_traffic, .on_change = on_change};
 
 #define AWAIT(condition)                                                                           \
     do {                                                                                           \
