@@ -63,7 +63,6 @@ struct conn {
     bool was_refused_silent; /* by policy; the client gets LIMIT_SNIFF_MS more to send */
     bool speaks_http2;       /* its preface has come */
     bool relays_http;        /* what follows CONN_EXTEND */
-    bool had_application;    /* one listened when CONN_READY began */
     bool aborted;
     bool has_header;  /* the PROXY header has been read */
     bool is_admitted; /* counted in the limit per source address */

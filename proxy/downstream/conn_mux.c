@@ -164,6 +164,7 @@ void conn_start_mux(struct conn *c)
     struct conn_mux *m = c->mux = MEM_NEW(struct conn_mux);
 
     random_bytes(m->name.bytes, sizeof(m->name.bytes));
+    (void)conn_has_lost_application(c); /* notes one for the ready connections that may follow */
     m->name.bytes[0] = (uint8_t)c->client.worker->index;
     m->mux = mux_server_new(c->io, &c->first, &m->name, &ops, c);
     mux_set_workers(m->mux, (unsigned)c->client.worker->proxy->worker_count);

@@ -51,6 +51,7 @@ enum conn_state conn_on_mux(struct conn *c);
 struct mux *conn_mux(const struct conn *c); /* or NULL */
 void conn_review_mux(struct conn *c);       /* retire it unless a new handshake would be the same */
 const struct io *conn_client_io(const struct conn *c); /* NULL: it has ended */
+bool conn_has_lost_application(struct conn *c);        /* one listened at its port, and none does */
 bool conn_mux_is_idle(const struct conn *c);
 void conn_end_mux(struct conn *c);
 /* Would a new handshake be the same as that of `tls`? */

@@ -5,16 +5,29 @@
  */
 #include "proxy/downstream/conn_parts.h"
 
-static bool has_application(struct conn *c)
+#include <limits.h>
+
+/* A port that a NAT rule serves never has a socket, so a missing one counts only where one has been
+ * seen. That is remembered for the port: the application may stop during a handshake. */
+bool conn_has_lost_application(struct conn *c)
 {
+    struct worker *w = c->client.worker;
+    const struct addr *at = &c->client.info.original;
+    atomic_uchar *seen = &w->proxy->listened_ports[at->port / CHAR_BIT];
+    unsigned char bit = (unsigned char)(1u << at->port % CHAR_BIT);
     struct err err;
 
-    return sockdiag_has_listener(&c->client.worker->sockets, &c->client.info.original, &err) > 0;
+    if (c->client.socket != SOCKET_INBOUND)
+        return false;
+    if (sockdiag_has_listener(&w->sockets, at, &err) <= 0)
+        return (atomic_load(seen) & bit) != 0;
+    atomic_fetch_or(seen, bit);
+    return false;
 }
 
 enum conn_state conn_start_ready(struct conn *c)
 {
-    c->had_application = c->client.socket == SOCKET_INBOUND && has_application(c);
+    (void)conn_has_lost_application(c); /* notes that one listens */
     return CONN_READY;
 }
 
@@ -29,7 +42,7 @@ enum conn_state conn_on_ready(struct conn *c)
     step = io_read(c->io, &c->first, 1, &n);
     if (step == IO_AGAIN)
         return CONN_READY;
-    if (step != IO_OK || (c->had_application && !has_application(c)))
+    if (step != IO_OK || conn_has_lost_application(c))
         return conn_end(c, OUTCOME_TUNNEL_DONE);
     bytes_done(&c->first);
     (void)io_write_str(c->io, STR(ALPN_READY_BYTE)); /* a failure shows at the next read */

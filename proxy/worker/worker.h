@@ -163,6 +163,7 @@ struct proxy_shared {
     struct limiter_table limiters;
     struct policy_counts policies;
     struct access_log access;
+    atomic_uchar listened_ports[(UINT16_MAX + 1) / 8]; /* bits: an application has been seen */
 };
 
 struct worker {
