@@ -72,7 +72,7 @@ static int scan_groups(struct query *q, char *room, size_t size)
 
     rewind(q->file);
     while (!q->is_found && (error = fgetgrent_r(q->file, &entry, room, size, &found)) == 0) {
-        q->is_found = strcmp(entry.gr_name, q->name) == 0;
+        q->is_found = str_eq(str_from(entry.gr_name), str_from(q->name));
         q->found.gid = entry.gr_gid;
     }
     return error == ENOENT ? 0 : error;

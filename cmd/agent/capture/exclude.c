@@ -62,7 +62,8 @@ static int read_list(const struct list_reader *r, const char *text, exclude_id_f
         item = str_trim(item);
         if (n == EXCLUDE_MAX)
             return err_set(err, ERR_LIMIT, "%s: more than %u entries", r->key, EXCLUDE_MAX);
-        if (item.n > 0 && (r->add ? r->add(item, element) : !find_id(item, element, &lookup)))
+        if (item.n > 0 &&
+            (r->add ? r->add(item, element) : find_id && !find_id(item, element, &lookup)))
             n++;
         else if (lookup.code == ERR_IO)
             return err_set(err, ERR_IO, "%s: %s; try again, or write the number", r->key,
