@@ -354,7 +354,7 @@ static struct reviewed read_endpoint(const struct cluster_view *v, size_t i)
     e.has_news = RELAXED_GET(r->needs_review);
     if (e.has_news)
         RELAXED_SET(r->needs_review, false);
-    for (size_t fault = 0; fault < FAULTS; fault++) {
+    for (enum adaptive_fault fault = 0; fault < FAULTS; fault++) {
         e.bad[fault] = RELAXED_GET(r->history[fault].bad);
         e.count[fault] = MAX(RELAXED_GET(r->history[fault].count), bad_count(&e, fault));
     }
