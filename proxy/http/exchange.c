@@ -443,6 +443,7 @@ static bool is_stale(const struct exchange *x, enum outcome why)
 
 static enum exchange_state retry(struct exchange *x, enum outcome why, const struct http_head *head)
 {
+    attempt_withdraw(x->attempt);
     exchange_note_try(x, why, head);
     close_try(x, why);
     x->retries++;
@@ -476,8 +477,8 @@ static enum exchange_state try_failed(struct exchange *x, enum outcome why,
     bool sent = x->attempt->head_sent, stale = is_stale(x, why);
     bool wanted = route_retry_wanted(policy, why, head, x->retry_names, sent);
 
-    attempt_withdraw(x->attempt);
     if (can_repeat(x) && stale) {
+        attempt_withdraw(x->attempt);
         x->free_retry_used = true;
         x->want_fresh = x->attempt->wait.target.protocol == UPSTREAM_HTTP1; /* the others of the pool may be as dead */
         exchange_note_try(x, why, NULL);
@@ -497,6 +498,7 @@ static enum exchange_state try_failed(struct exchange *x, enum outcome why,
     }
     if (head) /* the last answer is the answer */
         return EXCHANGE_RELAY;
+    attempt_withdraw(x->attempt);
     close_try(x, why);
     return exchange_fail(x, why);
 }
