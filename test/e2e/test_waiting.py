@@ -208,3 +208,13 @@ def test_no_path_on_a_hung_mount_stops_the_agent_and_all_recover(m):
         assert edge.http("http://vault:8080/").status == 200
     assert edge.weft("agent", "reload").returncode == 0
     wait_until("nothing is wrong with the folder", lambda: str(folder) not in edge.weft("status").stdout, every=0.3)
+
+
+def test_a_folder_in_place_of_a_certificate_does_not_prevent_a_restart(m):
+    host = m.host("replaced").settings(workers=1).join()
+    m.apply(PARTNER % host.dir)
+    assert host.http("http://partner.test/").status == 503
+    wait_until("the mistake is shown", lambda: "Is a directory" in host.weft("status").stdout, every=0.3)
+    host.agent = host.start("successor", binary(), "agent", "run", "--replace")
+    wait_until("it serves or ends", lambda: "took over" in host.agent.text() or not host.agent.alive())
+    assert "Is a directory" in host.agent.text() and "took over from the agent" in host.agent.text()

@@ -3,6 +3,7 @@
 #include "mesh/os/offload.h"
 #include "proxy/rpc/web_client.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -91,6 +92,14 @@ static size_t most_bytes(enum tls_text_kind kind)
     return kind == TLS_TEXT_CRL ? CRL_TEXT_MAX : CERT_TEXT_MAX;
 }
 
+/* A folder, a socket or a loop of links is a mistake in the document, not a failure of the file system. */
+static bool names_no_file(const char *path)
+{
+    struct stat st;
+
+    return stat(path, &st) == 0 ? !S_ISREG(st.st_mode) : errno == ELOOP || errno == ENAMETOOLONG;
+}
+
 static void read_texts(void *data)
 {
     struct file_texts *t = data;
@@ -105,6 +114,8 @@ static void read_texts(void *data)
         struct err err;
 
         t->is_unread[i] = t->paths[i] && file_read(t->paths[i], &t->texts[i], &err);
+        if (t->is_unread[i] && names_no_file(t->paths[i]))
+            err.code = ERR_INVALID;
         if (t->is_unread[i] && t->err.code == ERR_NONE)
             t->err = err;
     }
