@@ -388,12 +388,15 @@ def test_an_editor_changes_only_its_namespace(shop):
         tab.fill("textarea", BAD_RULE.replace("{name: tighten}", "{name: tighten, namespace: store}"))
         tab.press_button("Preview")
         tab.press_button("Apply…")
-        shop.apply(EXAMPLES / "till-tcp.yaml")  # somebody else comes first
+        harmless = BAD_RULE.replace("app: details", "app: nobody")
+        shop.apply(harmless.replace("{name: tighten}", "{name: first, namespace: store}"))  # somebody else comes first
         tab.press_button("Apply", "dialog")
         tab.sees("Somebody else has made a change", "dialog")
         tab.press_button("Cancel", "dialog")
+        shop.delete("authorizationpolicy", "first", "store")
         tab.press_button("Preview")
         tab.press_button("Apply…")
+        shop.apply(EXAMPLES / "till-tcp.yaml")  # a change in another namespace is not in her way
         tab.press_button("Apply", "dialog")
         tab.sees("apply by eve")
         tab.show("#/documents/AuthorizationPolicy/store/tighten")
