@@ -72,7 +72,9 @@ with_second_run() { # PATH...
         return "$code"
     fi
     repeated=("${files[@]}")
-    pytest "${files[@]}"
+    pytest "${files[@]}" && return
+    sed -nE 's/^(FAILED|ERROR) (test\/.*)/\1 in the first run: \2/p' "$first"
+    return 1
 }
 
 end_to_end() { # PATH...
