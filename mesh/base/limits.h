@@ -54,7 +54,6 @@
 
 /* streams */
 #define LIMIT_STREAM_HIGH  (64u << 10) /* stop reading the other side above this */
-#define LIMIT_STREAM_LOW   (32u << 10) /* resume below */
 #define LIMIT_REPLAY_BYTES (64u << 10) /* request body kept for retries; beyond it retries end */
 #define LIMIT_HEAD_ARENA   2048u       /* bytes of an exchange's arena inside the exchange */
 

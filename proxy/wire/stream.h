@@ -9,7 +9,7 @@
  *            are harmless). Pressure: incoming body bytes wait in `in`; the codec stops reading
  *            when LIMIT_STREAM_HIGH is there. The owner moves bytes out of `in` and then calls
  *            stream_consumed. Outgoing: check stream_room before sending; STREAM_NOTE_ROOM when it
- *            falls below LIMIT_STREAM_LOW after having been 0.
+ *            is no longer 0.
  * Threads:   the codec's loop.
  */
 #pragma once

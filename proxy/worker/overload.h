@@ -4,9 +4,10 @@
  *            Below the reserve, new requests get 503 with Retry-After until 1.5 times the reserve
  *            is free. Below half of it, no connection is accepted and idle ones are closed.
  * Buffers:   their budget is half of what they hold and what is free beyond the reserve. Below
- * twice the reserve, stalled connections are ended (proxy/downstream/pressure.h). CPU: measured as
- * the delay of a worker's loop. A worker that is late by OVERLOAD_LATE_MS for OVERLOAD_LATE_FOR_MS
- * refuses a share of new requests. The share grows while it stays late, and shrinks afterwards.
+ *            twice the reserve, stalled connections are ended (proxy/downstream/pressure.h).
+ * CPU:       measured as the delay of a worker's loop. A worker that is late by OVERLOAD_LATE_MS
+ *            for OVERLOAD_LATE_FOR_MS refuses a share of new requests. The share grows while it
+ *            stays late, and shrinks afterwards.
  * Flow:      listener.c starts a worker's watch with its first connection; the watch ends with the
  *            last. Requests read worker.refused_share.
  * Threads:   a watch belongs to its worker. The first worker that is due reads the memory for all.

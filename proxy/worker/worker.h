@@ -194,7 +194,7 @@ struct worker {
     bool moves_streams;            /* about to retire: no further streams share a connection */
     atomic_bool has_moved_streams; /* and none is left to move; read by the control thread */
     bool holding;                  /* not accepting yet: the previous process still does */
-    struct task task;              /* drain, stop, the 5 s report */
+    struct task task;              /* drain, stop, the periodic report */
     struct timer report;
     uint64_t turns_seen; /* the control thread's: for the watchdog */
     struct recorder recorder;
