@@ -181,8 +181,8 @@ $(B)/test/fuzz/fuzz_%: $(B)/test/fuzz/fuzz_%.o $(REPLAY) $(TESTLIB)
 	    -o $@ $(filter %.o %.a,$^) $(TESTLIBS)
 
 RUN_PROGRAMS := /usr/bin/python3 -B test/run_programs.py
-# These make network namespaces.
-ROOT_TESTS := $(filter $(B)/test/unit/cmd/agent/capture/%,$(TESTS))
+# These make network namespaces, or listen at port 53.
+ROOT_TESTS := $(filter $(B)/test/unit/cmd/agent/capture/% %/resolver_test %/endpoint_names_test,$(TESTS))
 FOLDER     := $(patsubst test/unit/%,%,$(T:%/=%))
 CHOSEN     := $(if $(T),$(filter $(B)/test/unit/$(FOLDER)/% $(B)/test/unit/$(FOLDER)_test,$(TESTS)),$(TESTS) $(FUZZ))
 $(if $(CHOSEN),,$(error T=$(T): test/unit has no such folder or test))
@@ -191,7 +191,7 @@ UNITS      := $(filter-out $(LEFT_OUT),$(CHOSEN))
 QUICK      := $(filter-out $(FUZZ) $(ROOT_TESTS) $(addprefix $(B)/test/unit/,$(shell grep -v '^\#' test/unit/slow.txt)),$(CHOSEN))
 
 unit: $(UNITS)
-	$(if $(LEFT_OUT),@echo "skipped: the tests of cmd/agent/capture need root")
+	$(if $(LEFT_OUT),@echo "skipped: tests that need root: $(notdir $(LEFT_OUT))")
 	$(if $(UNITS),@$(RUN_PROGRAMS) $(UNITS))
 
 quick: ; $(Q)$(MAKE) --no-print-directory $(JOBS) MODE=quick layers quick-tests
