@@ -610,6 +610,11 @@ static const char *read_name(const struct args *a, struct arena *arena)
     return name;
 }
 
+static bool uses_services(const struct args *a)
+{
+    return args_has(a, "service") || args_has(a, "gateway") || args_has(a, "start");
+}
+
 /* Prints the error if the arguments do not go together. */
 static bool has_conflict(const struct args *a)
 {
@@ -620,8 +625,9 @@ static bool has_conflict(const struct args *a)
         fprintf(stderr, "weft: give only one of TOKEN, --token-file and --bundle\n");
         return true;
     }
-    return !args_has(a, "service") && !args_has(a, "start") &&
-           args_refuse(a, "config-dir", "without --service");
+    if (!args_has(a, "gateway") && args_refuse(a, "gateway-name", "without --gateway"))
+        return true;
+    return !uses_services(a) && args_refuse(a, "config-dir", "without --service");
 }
 
 static int read_flags(const struct args *a, struct join *j, struct err *err)
@@ -681,8 +687,7 @@ static int run(const struct args *a, struct join *j, struct err *err)
 
     if (read_flags(a, j, err) || unit_check(a, UNIT, err))
         return -1;
-    if ((args_has(a, "service") || args_has(a, "start")) &&
-        join_services_plan(a, j->state_dir, &j->arena, &services, err))
+    if (uses_services(a) && join_services_plan(a, j->state_dir, &j->arena, &services, err))
         return -1;
     if (args_has(a, "bundle") ? join_by_bundle(a, j, err) : join_by_token(a, j, err))
         return -1;

@@ -73,36 +73,61 @@ static bool is_present(const struct local_set *set, const struct wanted *w)
     return false;
 }
 
+/* `flag` is the flag with its value, for messages. */
+static int add_file(struct plan *p, const struct service_name *name, struct str section,
+                    const char *flag, struct join_services *out, struct err *err)
+{
+    struct str file = name->service;
+
+    if (!str_eq(name->ns, STR("default"))) {
+        file = arena_printf(p->arena, "%.*s.%.*s", STR_ARG(name->ns), STR_ARG(file));
+        section = arena_printf(p->arena, "%snamespace = %.*s\n", section.p, STR_ARG(name->ns));
+    }
+    file = arena_printf(p->arena, "%s/%.*s.ini", out->folder, STR_ARG(file));
+    for (size_t i = 0; i < out->count; i++) {
+        if (str_eq(file, str_from(out->files[i].path)))
+            return err_set(err, ERR_INVALID, "%s: this service is given twice", flag);
+    }
+    if (file_exists(file.p))
+        return err_set(err, ERR_CONFLICT, "%s: %s says otherwise; edit or remove it", flag, file.p);
+    out->files[out->count].path = file.p;
+    out->files[out->count++].text = section;
+    p->added = arena_printf(p->arena, "%s%s", p->added.p, section.p);
+    return 0;
+}
+
+static int plan_gateway(struct plan *p, const char *text, struct join_services *out,
+                        struct err *err)
+{
+    const struct service_name name = service_name_read(str_from(text));
+
+    if (!service_name_ok(&name) || name.instance.n > 0)
+        return err_set(err, ERR_INVALID, "--gateway-name %s: write [NAMESPACE/]NAME in lower case",
+                       text);
+    for (size_t i = 0; i < p->present.service_count; i++) {
+        if (p->present.services[i].is_gateway && service_name_is(&name, &p->present.services[i]))
+            return 0;
+    }
+    return add_file(p, &name,
+                    arena_printf(p->arena, "[gateway %.*s]\nlabel.istio = ingressgateway\n",
+                                 STR_ARG(name.service)),
+                    "--gateway", out, err);
+}
+
 static int plan_one(struct plan *p, const char *text, struct join_services *out, struct err *err)
 {
     struct wanted w;
-    struct str file, section;
+    struct str section;
 
     if (read_wanted(text, &w, err))
         return -1;
     if (is_present(&p->present, &w))
         return 0;
-    file = w.name.service;
     section = arena_printf(p->arena, "[service %.*s]\nport = %u\n", STR_ARG(w.name.service),
                            (unsigned)w.port);
-    if (!str_eq(w.name.ns, STR("default"))) {
-        file = arena_printf(p->arena, "%.*s.%.*s", STR_ARG(w.name.ns), STR_ARG(file));
-        section = arena_printf(p->arena, "%snamespace = %.*s\n", section.p, STR_ARG(w.name.ns));
-    }
     if (w.protocol.n > 0)
         section = arena_printf(p->arena, "%sprotocol = %.*s\n", section.p, STR_ARG(w.protocol));
-    file = arena_printf(p->arena, "%s/%.*s.ini", out->folder, STR_ARG(file));
-    for (size_t i = 0; i < out->count; i++) {
-        if (str_eq(file, str_from(out->files[i].path)))
-            return err_set(err, ERR_INVALID, "--service %s: this service is given twice", text);
-    }
-    if (file_exists(file.p))
-        return err_set(err, ERR_CONFLICT, "--service %s: %s says otherwise; edit or remove it",
-                       text, file.p);
-    out->files[out->count].path = file.p;
-    out->files[out->count++].text = section;
-    p->added = arena_printf(p->arena, "%s%s", p->added.p, section.p);
-    return 0;
+    return add_file(p, &w.name, section, arena_printf(p->arena, "--service %s", text).p, out, err);
 }
 
 int join_services_plan(const struct args *a, const char *state_dir, struct arena *arena,
@@ -121,6 +146,8 @@ int join_services_plan(const struct args *a, const char *state_dir, struct arena
     rc = read_set(&p, &p.present, err);
     for (size_t i = 0; rc == 0 && (text = args_nth(a, "service", i)); i++)
         rc = plan_one(&p, text, out, err);
+    if (rc == 0 && args_has(a, "gateway"))
+        rc = plan_gateway(&p, args_text(a, "gateway-name", "gateway"), out, err);
     if (rc == 0 && out->count > 0)
         rc = read_set(&p, &p.present, err);
     agent_settings_done(&p.settings);

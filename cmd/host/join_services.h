@@ -1,4 +1,4 @@
-/* `weft join --service`: the services that a host offers from the start, as files of services.d.
+/* `weft join --service` and `--gateway`: what a host offers from the start, as files of services.d.
  * They are checked before the token is spent, and written after the host has joined. */
 #pragma once
 
