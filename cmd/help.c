@@ -12,8 +12,9 @@ static const struct {
     const char *title, *words;
 } groups[] = {
     {"Set up and run servers", "install uninstall server backup restore"},
-    {"Join hosts and run agents", "join agent doctor"},
-    {"Change the configuration", "apply diff delete edit rollback confirm history show secure"},
+    {"Join hosts and run agents", "join leave agent doctor"},
+    {"Change the configuration",
+     "apply diff delete edit rollback confirm history show secure credential"},
     {"Read and check documents", "get describe analyze lint convert explain-field schema policy"},
     {"Watch and troubleshoot", "console status top tap failures explain"},
     {"Services of this host",

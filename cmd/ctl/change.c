@@ -7,6 +7,7 @@
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/change_print.h"
 #include "cmd/ctl/change_wait.h"
+#include "cmd/ctl/credential_files.h"
 #include "cmd/ctl/files.h"
 #include "cmd/ctl/get.h"
 #include "mesh/base/duration.h"
@@ -157,6 +158,23 @@ static int apply_run(const struct args *a)
         return usage("what shall be applied? weft apply -f FILE (a file, a folder, or - for "
                      "standard input)");
     return send_files(a, "/v1/apply");
+}
+
+static int credential_run(const struct args *a)
+{
+    struct order o;
+    struct err err;
+    int code;
+
+    if (!args_has(a, "cert") && (args_has(a, "key") || !args_has(a, "ca")))
+        return usage("give --cert FILE --key FILE, or --ca FILE, or both");
+    order_init(&o, a, "POST");
+    o.type = "application/json";
+    buf_adds(&o.path, "/v1/apply");
+    code = read_flags(&o);
+    if (code < 0 && credential_files_read(a, &o.body, &err))
+        code = command_failed(&err);
+    return order_done(&o, code < 0 ? submit(&o) : code);
 }
 
 /* ---- delete ---- */
@@ -408,6 +426,8 @@ static const struct flag diff_flags[] = {
 static const struct flag delete_flags[] = {GET_NAMESPACE_FLAG, GET_SELECTOR_FLAGS, FILES_FLAGS,
                                            FILES_SKIP_FLAG, CHANGE_FLAGS};
 static const struct flag edit_flags[] = {GET_NAMESPACE_FLAG, CHANGE_FLAGS};
+static const struct flag credential_flags[] = {CREDENTIAL_FILES_FLAGS, GET_NAMESPACE_FLAG,
+                                               CHANGE_FLAGS};
 static const struct flag rollback_flags[] = {
     {"namespace", 'n', FLAG_TEXT, "NAME", "Restore only the documents of this namespace."},
     CHANGE_FLAGS};
@@ -438,6 +458,13 @@ const struct command change_commands[] = {
      "else has changed the document meanwhile, the file is kept.\n\n"
      "  weft edit vs/reviews -m \"longer timeout\"",
      edit_flags, COUNT(edit_flags), 1, 2, edit_run},
+    {"credential create", "NAME [flags]", "Store a certificate and its key, or replace them.",
+     "Applies a Credential, which credentialName of a Gateway or a DestinationRule names. The "
+     "files are in PEM. To renew a certificate, run the command again; open connections are not "
+     "affected.\n\n"
+     "  weft credential create www --cert fullchain.pem --key privkey.pem\n"
+     "  weft credential create partner --ca partner-ca.pem -n shop",
+     credential_flags, COUNT(credential_flags), 1, 1, credential_run},
     {"rollback", "REVISION [flags]", "Restore the documents as they were at a revision.",
      "The result is a new revision, so a rollback can be rolled back. A credential that is "
      "limited\n"

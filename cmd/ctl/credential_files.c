@@ -1,0 +1,132 @@
+#include "cmd/ctl/credential_files.h"
+
+#include "mesh/base/clock.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/format/encoding.h"
+#include "mesh/format/json_writer.h"
+#include "mesh/format/pem.h"
+#include "mesh/os/file.h"
+#include "pki/creds.h"
+#include "pki/key.h"
+
+enum part { PART_CERT, PART_KEY, PART_CA, PART_CRL, PARTS };
+
+static const struct {
+    const char *flag, *field, *label, *what;
+} parts[PARTS] = {
+    [PART_CERT] = {"cert", "certificate", "CERTIFICATE-----", "certificate"},
+    [PART_KEY] = {"key", "privateKey", "PRIVATE KEY-----", "private key"},
+    [PART_CA] = {"ca", "caCertificates", "CERTIFICATE-----", "certificate"},
+    [PART_CRL] = {"crl", "crl", "X509 CRL-----", "revocation list"},
+};
+
+/* Only the blocks with this label, so that a key never gets into a field that is shown. */
+static struct str select_blocks(struct str text, const char *label, struct arena *a)
+{
+    char *tidy = pem_tidy(text);
+    struct str rest = str_from(tidy), line;
+    char *out = arena_alloc(a, rest.n + 1);
+    bool is_wanted = false;
+    size_t n = 0;
+
+    while (str_cut(&rest, '\n', &line)) {
+        if (pem_has_block(line))
+            is_wanted = str_ends(line, str_from(label));
+        if (is_wanted) {
+            memcpy(out + n, line.p, line.n + 1);
+            n += line.n + 1;
+        }
+    }
+    key_wipe(tidy, strlen(tidy));
+    mem_free(tidy);
+    return (struct str){out, n};
+}
+
+static int read_part(enum part part, const char *path, struct str bytes, struct arena *a,
+                     struct str *out, struct err *err)
+{
+    const char *advice = pem_advice(bytes, part == PART_KEY ? PEM_KEY : PEM_CERTIFICATE);
+    struct str text = bytes;
+    struct findings f;
+
+    findings_init(&f, a);
+    *out = encoding_read(bytes, str_from(path), a, &text, &f)
+               ? STR_NONE
+               : select_blocks(text, parts[part].label, a);
+    if (out->n > 0)
+        return 0;
+    return err_set(err, ERR_INVALID, "--%s: %s has no %s in PEM%s%s", parts[part].flag, path,
+                   parts[part].what, advice ? ": " : "", advice ? advice : "");
+}
+
+static int read_parts(const struct args *args, struct arena *a, struct str *texts, struct err *err)
+{
+    const char *last = NULL;
+    struct buf bytes;
+    int rc = 0;
+
+    buf_init(&bytes, LIMIT_APPLY_BYTES);
+    for (enum part i = 0; rc == 0 && i < PARTS; i++) {
+        const char *path = args_text(args, parts[i].flag, i == PART_KEY ? last : NULL);
+
+        if (path && (!last || strcmp(path, last) != 0)) { /* a pipe can be read only once */
+            key_wipe(bytes.p, bytes.cap);
+            buf_clear(&bytes);
+            rc = file_read_input(path, &bytes, err);
+            last = path;
+        }
+        if (path && rc == 0)
+            rc = read_part(i, path, buf_str(&bytes), a, &texts[i], err);
+    }
+    key_wipe(bytes.p, bytes.cap);
+    buf_done(&bytes);
+    return rc;
+}
+
+/* The server only warns of an expired certificate, because it may be one of many documents. */
+static int check_certificate(const struct str *texts, const char *path, struct err *err)
+{
+    struct creds *creds =
+        creds_make(&(struct creds_texts){.shown = {{texts[PART_CERT], texts[PART_KEY]}}}, err);
+    bool has_expired = creds && creds_not_after_ms(creds) < clock_wall_ms();
+
+    if (!creds)
+        return err_wrap(err, "%s", path);
+    creds_unref(creds);
+    return has_expired ? err_set(err, ERR_INVALID, "%s: the certificate has expired", path) : 0;
+}
+
+static void write_document(const struct args *args, const struct str *texts, struct buf *out)
+{
+    struct json_writer w = json_writer(out);
+
+    json_object(&w, NULL);
+    json_cstr(&w, "apiVersion", "weft/v1");
+    json_cstr(&w, "kind", "Credential");
+    json_object(&w, "metadata");
+    json_cstr(&w, "name", args->rest[0]);
+    json_cstr(&w, "namespace", args_text(args, "namespace", "default"));
+    json_end(&w);
+    json_object(&w, "spec");
+    for (enum part i = 0; i < PARTS; i++)
+        json_str_if(&w, parts[i].field, texts[i]);
+    json_end(&w);
+    json_end(&w);
+}
+
+int credential_files_read(const struct args *a, struct buf *out, struct err *err)
+{
+    struct str texts[PARTS] = {0};
+    struct arena arena;
+    int rc;
+
+    arena_init(&arena);
+    rc = read_parts(a, &arena, texts, err);
+    if (rc == 0 && args_has(a, "cert"))
+        rc = check_certificate(texts, args_text(a, "cert", ""), err);
+    if (rc == 0)
+        write_document(a, texts, out);
+    arena_done(&arena);
+    return rc;
+}
