@@ -1,54 +1,96 @@
-/* weft policy suggest: an AuthorizationPolicy that allows the observed callers. */
+/* weft policy suggest: AuthorizationPolicies that allow the observed callers. */
 #include <stdio.h>
 
 #include "cmd/cli/call.h"
 #include "cmd/cli/output.h"
+#include "mesh/base/clock.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/text.h"
+#include "mesh/format/json.h"
+#include "mesh/format/yaml.h"
 
-#define SCHEME "spiffe://"
+#define SCHEME     "spiffe://"
+#define DAY_MS     86400000
+#define DATE_BYTES 10 /* at the start of a time */
 
-static const struct node *find_service(const struct node *items, struct str ns, struct str name)
+static const struct node *first_of(const struct node *parent, const char *name)
 {
-    for (const struct node *n = items ? items->first : NULL; n; n = n->next) {
-        if (str_eq(node_text(n, "namespace"), ns) && str_eq(node_text(n, "name"), name))
-            return n;
-    }
-    return NULL;
+    const struct node *list = node_path(parent, name);
+
+    return list ? list->first : NULL;
 }
 
-static void print_unknown(const struct node *service)
+static struct str principal_of(struct str id)
 {
-    const struct node *list = node_get(service, STR("unknown"));
-
-    if (!list || !list->first)
-        return;
-    printf("# Not known for");
-    for (const struct node *n = list->first; n; n = n->next)
-        printf("%s%.*s", n == list->first ? " " : ", ", STR_ARG(n->text));
-    printf(": no report since the server started (the agent is away, or of an older release).\n");
-}
-
-static struct str principal_of(const struct node *caller)
-{
-    struct str id = caller->text;
-
     return str_starts(id, STR(SCHEME)) ? str_sub(id, sizeof(SCHEME) - 1, id.n) : id;
 }
 
-static void print_json(const struct node *callers, struct str ns, struct str name)
-{
-    struct output_object o;
-    struct json_writer *w = output_begin(&o);
+/* ---- comments ---- */
 
+/* Servers before release 0.4.0 do not store callers. */
+static void print_period(const struct node *service)
+{
+    struct str since = node_text(service, "since");
+    int64_t since_ms, ms;
+
+    if (!time_parse(since, &since_ms)) {
+        printf("since its agents started.\n");
+        return;
+    }
+    ms = MAX(clock_wall_ms() - since_ms, (int64_t)0);
+    printf("since %.*s (%lld days, %lld h %lld min).\n", STR_ARG(since), (long long)(ms / DAY_MS),
+           (long long)(ms % DAY_MS / 3600000), (long long)(ms % 3600000 / 60000));
+    if (ms < DAY_MS)
+        printf("# That is less than a day: a nightly job may be missing.\n");
+}
+
+static void print_comments(const struct node *service)
+{
+    const struct node *unknown = first_of(service, "unknown");
+
+    printf("# Callers of %.*s/%.*s by mutual TLS ", STR_ARG(node_text(service, "namespace")),
+           STR_ARG(node_text(service, "name")));
+    print_period(service);
+    for (const struct node *n = first_of(service, "seen"); n; n = n->next)
+        printf("#   first %.*s, last %.*s: %.*s\n",
+               STR_ARG(str_sub(node_text(n, "first"), 0, DATE_BYTES)),
+               STR_ARG(str_sub(node_text(n, "last"), 0, DATE_BYTES)),
+               STR_ARG(principal_of(node_text(n, "caller"))));
+    for (const struct node *n = unknown; n; n = n->next)
+        printf("%s%.*s", n == unknown ? "# Not known for " : ", ", STR_ARG(n->text));
+    if (unknown)
+        printf(": no report since the server started (the agent is away, or of an older "
+               "release).\n");
+}
+
+/* ---- documents ---- */
+
+/* One policy for each value of the label app among the service's instances. */
+static void write_policy(const struct args *a, const struct node *service, struct str app,
+                         bool is_only, struct json_writer *w)
+{
+    const unsigned depth = w->depth;
+    struct str name = node_text(service, "name");
+
+    json_object(w, NULL);
     json_cstr(w, "apiVersion", "security.istio.io/v1");
     json_cstr(w, "kind", "AuthorizationPolicy");
     json_object(w, "metadata");
-    json_str(w, "name", name);
-    json_str(w, "namespace", ns);
+    if (is_only)
+        json_str(w, "name", name);
+    else
+        json_strf(w, "name", "%.*s.%.*s", STR_ARG(name), STR_ARG(app));
+    json_str(w, "namespace", node_text(service, "namespace"));
+    if (args_has(a, "trial")) {
+        json_object(w, "annotations");
+        json_cstr(w, "istio.io/dry-run", "true");
+        json_end(w);
+    }
     json_end(w);
     json_object(w, "spec");
     json_object(w, "selector");
     json_object(w, "matchLabels");
-    json_str(w, "app", name);
+    json_str(w, "app", app);
     json_end(w);
     json_end(w);
     json_cstr(w, "action", "ALLOW");
@@ -58,45 +100,94 @@ static void print_json(const struct node *callers, struct str ns, struct str nam
     json_object(w, NULL);
     json_object(w, "source");
     json_array(w, "principals");
-    for (const struct node *n = callers->first; n; n = n->next)
-        json_str(w, NULL, principal_of(n));
-    while (w->depth > 1)
+    for (const struct node *n = first_of(service, "callers"); n; n = n->next)
+        json_str(w, NULL, principal_of(n->text));
+    while (w->depth > depth)
         json_end(w);
+}
+
+/* Append the policies of the service to the list `all`, and print them unless JSON is wanted. */
+static int add_policies(struct call *c, const struct node *service, struct node *all,
+                        struct err *err)
+{
+    const struct node *first = first_of(service, "apps"), *app = first;
+    struct node *policy;
+    struct buf text;
+    int rc;
+
+    buf_init(&text, LIMIT_APPLY_BYTES);
+    if (all->count > 0 && !output_is_json(c->args))
+        puts("---");
+    print_comments(service);
+    do {
+        struct json_writer w = json_writer(&text);
+
+        write_policy(c->args, service, app && app->text.n ? app->text : node_text(service, "name"),
+                     !first || !first->next, &w);
+        rc = json_read(arena_str(&c->arena, buf_str(&text)), &c->arena, &policy, err);
+        buf_clear(&text);
+        if (rc == 0 && !output_is_json(c->args)) {
+            yaml_write(policy, &text);
+            printf("%s%.*s", app == first ? "" : "---\n", STR_ARG(buf_str(&text)));
+            buf_clear(&text);
+        }
+        if (rc == 0)
+            node_append(all, policy);
+    } while (rc == 0 && app && (app = app->next));
+    buf_done(&text);
+    return rc;
+}
+
+static void print_json(const struct node *all, bool is_list)
+{
+    struct output_object o;
+    struct json_writer *w = output_begin(&o);
+
+    if (is_list) {
+        json_cstr(w, "apiVersion", "v1");
+        json_cstr(w, "kind", "List");
+        json_node(w, "items", all);
+    }
+    for (const struct node *n = all->first->first; n && !is_list; n = n->next) {
+        json_key(w, n->key);
+        json_node(w, NULL, n);
+    }
     output_end(&o);
 }
 
-static int print(const struct args *a, const struct node *service, struct str ns, struct str name)
+/* An empty `name` stands for all services of the namespace. */
+static int suggest(struct call *c, struct str ns, struct str name)
 {
-    const struct node *callers = node_get(service, STR("callers"));
+    struct node *all = node_new(&c->arena, NODE_LIST);
+    bool is_known = false;
+    struct err err;
 
-    if (!callers || !callers->first) {
-        fprintf(stderr, "weft: no call to %.*s/%.*s by mutual TLS was seen yet\n", STR_ARG(ns),
-                STR_ARG(name));
-        return EXIT_FINDINGS;
+    for (const struct node *n = first_of(c->root, "items"); n; n = n->next) {
+        if (!str_eq(node_text(n, "namespace"), ns) ||
+            (name.n > 0 && !str_eq(node_text(n, "name"), name)))
+            continue;
+        is_known = true;
+        if (!first_of(n, "callers") && (name.n > 0 || !node_is_true(n, "gateway")))
+            fprintf(stderr,
+                    "weft: no call to %.*s/%.*s by mutual TLS was seen yet, so it gets no policy\n",
+                    STR_ARG(ns), STR_ARG(node_text(n, "name")));
+        if (first_of(n, "callers") && add_policies(c, n, all, &err))
+            return command_failed(&err);
     }
-    printf("# Who has called %.*s/%.*s by mutual TLS since its agents started. Whoever is not "
-           "listed will be refused.\n",
-           STR_ARG(ns), STR_ARG(name));
-    print_unknown(service);
-    if (output_is_json(a)) {
-        print_json(callers, ns, name);
-        return EXIT_DONE;
+    if (!is_known) {
+        fprintf(stderr, "weft: no host has registered a service %s%.*s%s%.*s\n",
+                name.n ? "" : "in the namespace ", STR_ARG(ns), name.n ? "/" : "", STR_ARG(name));
+        return EXIT_NOT_FOUND;
     }
-    printf("apiVersion: security.istio.io/v1\n"
-           "kind: AuthorizationPolicy\n"
-           "metadata:\n  name: %.*s\n  namespace: %.*s\n"
-           "spec:\n  selector:\n    matchLabels:\n      app: %.*s\n"
-           "  action: ALLOW\n  rules:\n  - from:\n    - source:\n        principals:\n",
-           STR_ARG(name), STR_ARG(ns), STR_ARG(name));
-    for (const struct node *n = callers->first; n; n = n->next)
-        printf("        - %.*s\n", STR_ARG(principal_of(n)));
-    return EXIT_DONE;
+    if (all->count > 0 && output_is_json(c->args))
+        print_json(all, name.n == 0 || all->count > 1);
+    return all->count > 0 ? EXIT_DONE : EXIT_FINDINGS;
 }
 
 static int suggest_run(const struct args *a)
 {
-    struct str name = str_from(a->rest[0]), ns = str_from(args_text(a, "namespace", "default"));
-    const struct node *service;
+    struct str name = str_from(a->rest_count ? a->rest[0] : ""),
+               ns = str_from(args_text(a, "namespace", "default"));
     struct call c;
     int code;
 
@@ -106,36 +197,30 @@ static int suggest_run(const struct args *a)
     call_init(&c, a);
     code =
         call_ask(&c, "GET", STR("/v1/callers"), "application/json", "application/json", STR_NONE);
-    if (code < 0) {
-        service = find_service(node_get(c.root, STR("items")), ns, name);
-        if (service) {
-            code = print(a, service, ns, name);
-        } else {
-            fprintf(stderr, "weft: no host has registered a service %.*s/%.*s\n", STR_ARG(ns),
-                    STR_ARG(name));
-            code = EXIT_NOT_FOUND;
-        }
-    }
-    return call_done(&c, code);
+    return call_done(&c, code < 0 ? suggest(&c, ns, name) : code);
 }
 
 static const struct flag flags[] = {
-    {"namespace", 'n', FLAG_TEXT, "NAME", "Namespace of SERVICE (default: \"default\")."},
+    {"namespace", 'n', FLAG_TEXT, "NAME", "Namespace of the services (default: \"default\")."},
+    {"trial", 0, FLAG_SWITCH, NULL,
+     "Add the annotation istio.io/dry-run: calls are only logged, not refused."},
     {"output", 'o', FLAG_TEXT, "yaml|json", "Output format (default yaml)."},
     CALL_SOCKET_FLAG,
 };
 
 const struct command policy_suggest_command = {
     "policy suggest",
-    "SERVICE [flags]",
-    "Write an AuthorizationPolicy that allows the callers a service has.",
-    "The document lists everybody who has called SERVICE by mutual TLS since its agents started, "
-    "but for calls that were refused.\n"
-    "Look at it before you apply it: whoever calls once a month may be missing.\n"
+    "[SERVICE] [flags]",
+    "Write AuthorizationPolicies that allow the callers that services have.",
+    "A policy lists everybody who has called its service by mutual TLS in the last 90 days and was "
+    "not refused. It refuses all others, so review it before you apply it; comments give the "
+    "period that was observed. Without SERVICE, each service of the namespace that has been "
+    "called gets a policy.\n"
     "\n"
-    "  weft policy suggest web > web-callers.yaml",
+    "  weft policy suggest web > web-callers.yaml\n"
+    "  weft policy suggest -n shop --trial | weft apply -f -",
     flags,
     COUNT(flags),
-    1,
+    0,
     1,
     suggest_run};

@@ -48,7 +48,10 @@ void metrics_init(struct metrics *m)
 void metrics_done(struct metrics *m)
 {
     struct series *s = m->first;
+    const struct map_entry *e;
 
+    for (size_t i = 0; (e = map_each(&m->callers, &i));)
+        mem_free(e->value);
     while (s) {
         struct series *next = s->next;
 
@@ -310,8 +313,15 @@ static void drop(struct metrics *m, struct series *s, int64_t now_ms)
 {
     struct str key = {s->labels.p, (size_t)(s->caller.p - s->labels.p)};
 
-    if (was_served(s))
-        map_put(&m->callers, s->caller, m);
+    if (was_served(s)) {
+        int64_t *last_ms = map_get(&m->callers, s->caller);
+
+        if (!last_ms) {
+            last_ms = MEM_NEW(int64_t);
+            map_put(&m->callers, s->caller, last_ms);
+        }
+        *last_ms = MAX(*last_ms, total(s) == s->seen ? s->changed_ms : now_ms);
+    }
     if (m->retired)
         retired_add(m->retired, s, now_ms);
     map_del(&m->by_labels, key);
@@ -473,10 +483,12 @@ void metrics_callers(struct metrics *const *tables, size_t count, metrics_caller
     for (size_t i = 0; i < count; i++) {
         (void)pthread_mutex_lock(&tables[i]->reading);
         for (size_t k = 0; (e = map_each(&tables[i]->callers, &k));)
-            fn(arg, e->key);
+            fn(arg, e->key, *(const int64_t *)e->value);
         for (struct series *s = first_of(tables[i]); s; s = next_of(s)) {
+            bool is_open = s->kind == SERIES_TCP && get(&s->tcp.opened) > get(&s->tcp.closed);
+
             if (was_served(s))
-                fn(arg, s->caller);
+                fn(arg, s->caller, is_open ? 0 : s->changed_ms);
         }
         (void)pthread_mutex_unlock(&tables[i]->reading);
     }

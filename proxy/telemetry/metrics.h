@@ -116,7 +116,7 @@ struct metrics {
     } cache[METRICS_CACHE];
     int64_t sweep_ms;        /* the next sweep */
     pthread_mutex_t reading; /* held by readers; series are freed under it */
-    struct map callers;      /* of series that were dropped; under it, too */
+    struct map callers;      /* of dropped series -> int64_t *: last call; under it, too */
     struct map shapes;       /* those of the rules in force */
     bool has_shapes, has_outdated;
     struct retired_series *retired; /* set by the owner; NULL: dropped counts are forgotten */
@@ -150,8 +150,9 @@ void metrics_tcp(const struct series_set *s, unsigned opened, unsigned closed, u
 /* series since the start: when it grows, there may be new callers */
 size_t metrics_made(struct metrics *const *tables, size_t count);
 /* List the callers that reached a service of this host by mutual TLS and were not denied, as in
- * series.caller, once for each series. */
-typedef void metrics_caller_fn(void *arg, struct str caller);
+ * series.caller, once for each series. `last_ms` is the time of the last sweep that found a new
+ * call; it is 0 before the first, and while a connection is open. */
+typedef void metrics_caller_fn(void *arg, struct str caller, int64_t last_ms);
 void metrics_callers(struct metrics *const *tables, size_t count, metrics_caller_fn *fn, void *arg);
 /* List the series that have open TCP connections. */
 typedef void metrics_open_fn(void *arg, struct str labels, uint64_t open);

@@ -79,7 +79,7 @@ FORMS = {
     "failures": ["", "--all"],
     "tap": ["--count 1", "--waiting"],
     "top": ["--count 1 --interval 100ms"],
-    "policy suggest": ["web", "shop/web"],
+    "policy suggest": ["web", "shop/web", ""],
     "server remove": ["a"],
     "token revoke": ["a"],
     "operator create": ["a --role edit"],
@@ -116,6 +116,7 @@ VALUES = {
 # These need a real host or state folder. Each of their flags must be used by another test.
 NOT_MOCKED = {
     "console",
+    "credential create",
     "server init",
     "server run",
     "server join",
@@ -471,6 +472,7 @@ def test_every_command_that_prints_has_json(table, s):
     each(c, "install --root files, uninstall --root files")
     each(c, "diff -f a.yaml, status, analyze, secure --check, doctor, explain client web", codes=(0, 1))
     run(c, "apply -f a.yaml")
+    run(c, f"credential create a --ca {c.state}/ca/root.crt")
     run(c, "edit ap/a", env={"EDITOR": "echo >>"})
     wait_until("the caller is known", lambda: c.weft("policy", "suggest", "web").returncode == 0)
     (c.dir / "suggested.yaml").write_text(c.weft("policy", "suggest", "web").stdout)

@@ -147,7 +147,7 @@ void announce_session(struct link *l)
 {
     timer_in(&l->report, 0);
     l->callers_reported = 0;
-    l->series_reported = SIZE_MAX;
+    l->members_reported = (struct member_report){0};
     l->has_reported = false;
     coverage_on_hello(l->agent->coverage);
     send_hello(l);
@@ -193,7 +193,8 @@ static void report_members(struct link *l)
     struct buf b;
 
     buf_init(&b, LIMIT_SYNC_FRAME_BYTES);
-    if (member_callers_write(l->agent->proxy, &l->series_reported, &b))
+    if (member_callers_write(l->agent->proxy, &l->members_reported, loop_now_ms(l->agent->loop),
+                             &b))
         link_send(l, &b);
     else
         buf_done(&b);

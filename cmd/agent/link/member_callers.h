@@ -6,6 +6,13 @@
 
 struct proxy;
 
-/* Write the message "callers". *last_series is the number of metric series at the last report.
- * Returns false if it is unchanged, which means that there is no new caller. */
-bool member_callers_write(struct proxy *p, size_t *last_series, struct buf *out);
+/* What the server was last told. All zero at the start of a session. */
+struct member_report {
+    size_t series, callers;
+    int64_t checked_ms, sent_ms;
+};
+
+/* Write the message "callers" if there is a new caller, and otherwise once an hour. Returns false
+ * if no message is due. */
+bool member_callers_write(struct proxy *p, struct member_report *last, int64_t now_ms,
+                          struct buf *out);

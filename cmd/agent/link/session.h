@@ -7,6 +7,7 @@
 #pragma once
 
 #include "cmd/agent/link/link.h"
+#include "cmd/agent/link/member_callers.h"
 #include "cmd/agent/link/stamp.h"
 #include "cmd/agent/state/learned_servers.h"
 #include "cmd/agent/state/uplink.h"
@@ -71,7 +72,7 @@ struct link {
     struct stamp stamp;
     struct backoff backoff;
     int64_t since_ms;
-    size_t series_reported; /* of metrics, when the server was told last who calls by mutual TLS */
+    struct member_report members_reported;
     uint64_t callers_reported; /* the last change of plaintext callers that the server knows */
     unsigned problem_changes;  /* when problems were collected last */
     bool has_reported;         /* in this session */

@@ -91,8 +91,13 @@ void api_requests(struct api_call *c)
 void api_list_callers(struct api_call *c)
 {
     const struct elsewhere elsewhere = peer_query_rows(c->peer_query, PEER_QUERY_CALLERS);
+    struct err err;
 
-    member_callers_list(c->api->member_callers, &elsewhere, &c->arena, api_begin_list(c));
+    if (member_callers_list(c->api->member_callers, &elsewhere, &c->arena, api_begin_list(c),
+                            &err)) {
+        reply_err(c->r, &err);
+        return;
+    }
     json_end(&c->writer);
     peer_query_write_silent(c->peer_query, &c->writer);
     api_end(c, 200);

@@ -3,9 +3,12 @@
 #include <stdlib.h>
 
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/session/caller_log.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/schema/identity.h"
+#include "store/records/caller_rows.h"
 #include "store/records/registry.h"
 
 #define CALLERS_MAX 20000u /* of one host; agents have fewer */
@@ -13,6 +16,7 @@
 struct member_callers {
     const struct server_state *server;
     struct session_handler handler;
+    struct caller_log *log;
     struct map hosts; /* host id -> struct map *: "NAMESPACE/SERVICE PRINCIPAL" -> non-NULL */
 };
 
@@ -32,15 +36,13 @@ void member_callers_free(struct member_callers *m)
     if (!m)
         return;
     list_remove(&m->handler.link);
+    caller_log_free(m->log);
     hosts_done(&m->hosts);
     mem_free(m);
 }
 
-/* What an agent had seen before it was restarted stays. */
-static void on_message(void *arg, struct str host_id, const struct node *msg)
+static struct map *callers_of(struct member_callers *m, struct str host_id)
 {
-    struct member_callers *m = arg;
-    const struct node *list = node_get(msg, STR("callers"));
     struct map *callers = map_get(&m->hosts, host_id);
 
     if (!callers) {
@@ -48,10 +50,48 @@ static void on_message(void *arg, struct str host_id, const struct node *msg)
         map_init(callers);
         map_put(&m->hosts, host_id, callers);
     }
-    for (const struct node *n = list ? list->first : NULL; n && callers->count < CALLERS_MAX;
-         n = n->next) {
-        if (n->kind == NODE_STRING && n->text.n < 4096)
+    return callers;
+}
+
+/* A host may report only the callers of its own services. */
+static bool is_valid(const struct member_callers *m, struct str host_id, struct str pair)
+{
+    size_t count = 0;
+    const struct registry_workload *own =
+        registry_workloads_of(m->server->registry, host_id, &count);
+    struct identity identity;
+    struct str ns, name;
+    struct err ignored;
+
+    if (pair.n > CALLER_PAIR_BYTES || !str_cut(&pair, '/', &ns) || !str_cut(&pair, ' ', &name) ||
+        identity_parse(pair, &identity, &ignored))
+        return false;
+    for (size_t i = 0; own && i < count; i++) {
+        if (str_eq(own[i].ns, ns) && str_eq(own[i].service, name))
+            return true;
+    }
+    return false;
+}
+
+/* Agents before release 0.4.0 send no agoMs. */
+static void on_message(void *arg, struct str host_id, const struct node *msg)
+{
+    struct member_callers *m = arg;
+    const struct node *list = node_get(msg, STR("callers")), *times = node_get(msg, STR("agoMs"));
+    const struct node *ago = times ? times->first : NULL;
+    struct map *callers = callers_of(m, host_id);
+
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        int64_t ago_ms = 0;
+
+        if (ago && !str_int(ago->text, 0, CALLER_KEEP_MS, &ago_ms)) {
+            (void)map_del(callers, n->text);
+        } else if (is_valid(m, host_id, n->text) &&
+                   (callers->count < CALLERS_MAX || map_get(callers, n->text))) {
             map_put(callers, n->text, m);
+            caller_log_add(m->log, n->text, loop_wall_ms(m->server->loop) - ago_ms);
+        }
+        ago = ago ? ago->next : NULL;
     }
 }
 
@@ -60,6 +100,7 @@ struct member_callers *member_callers_new(struct server_state *s)
     struct member_callers *m = MEM_NEW(struct member_callers);
 
     m->server = s;
+    m->log = caller_log_new(s);
     map_init(&m->hosts);
     m->handler =
         (struct session_handler){.type = MESSAGE_CALLERS, .on_message = on_message, .arg = m};
@@ -93,6 +134,9 @@ struct reports {
     struct member_callers others;
     struct map connected; /* a set of the hosts that are connected to the others */
     bool is_partial;
+    int64_t since_ms;  /* the first call that is stored */
+    struct map stored; /* "NAMESPACE/SERVICE" -> its first struct caller_row * */
+    const struct caller_row *stored_end;
 };
 
 static int compare_text(const void *x, const void *y)
@@ -125,13 +169,57 @@ static void write_sorted(const char *name, const struct map *found, struct arena
     json_strs(w, name, list, n);
 }
 
+/* Add the stored callers to `found`, and write their dates. */
+static void write_stored(const struct reports *r, struct str service, struct map *found,
+                         struct json_writer *w)
+{
+    json_array(w, "seen");
+    for (const struct caller_row *x = map_get(&r->stored, service); x && x < r->stored_end; x++) {
+        struct str principal = x->pair, name;
+
+        if (!str_cut(&principal, ' ', &name) || !str_eq(name, service))
+            break;
+        map_put(found, principal, found);
+        json_object(w, NULL);
+        json_str(w, "caller", principal);
+        json_time(w, "first", x->first_ms);
+        json_time(w, "last", x->last_ms);
+        json_end(w);
+    }
+    json_end(w);
+}
+
+static int read_stored(struct reports *r, struct arena *a, struct err *err)
+{
+    const struct server_state *s = r->own->server;
+    struct caller_row *rows;
+    size_t count;
+
+    if (caller_rows_list(s->store, STR(""), a, &rows, &count, err))
+        return -1;
+    map_init(&r->stored);
+    r->stored_end = rows + count;
+    r->since_ms = loop_wall_ms(s->loop);
+    for (size_t i = count; i-- > 0;) {
+        struct str rest = rows[i].pair, name;
+
+        if (str_cut(&rest, ' ', &name))
+            map_put(&r->stored, name, &rows[i]);
+        r->since_ms = MIN(r->since_ms, rows[i].first_ms);
+    }
+    r->since_ms = MAX(r->since_ms, loop_wall_ms(s->loop) - CALLER_KEEP_MS);
+    return 0;
+}
+
 static void write_service(const struct reports *r, struct arena *a,
                           const struct registry_service *s, const struct registered *rows,
                           size_t count, struct json_writer *w)
 {
     struct str name = arena_printf(a, "%.*s/%.*s", STR_ARG(s->ns), STR_ARG(s->name));
-    struct map found, unknown;
+    struct map found, unknown, apps;
+    bool is_gateway = false;
 
+    map_init(&apps);
     map_init(&found);
     map_init(&unknown);
     for (size_t i = 0; i < count; i++) {
@@ -140,6 +228,8 @@ static void write_service(const struct reports *r, struct arena *a,
 
         if (!str_eq(rows[i].service.ns, s->ns) || !str_eq(rows[i].service.name, s->name))
             continue;
+        map_put(&apps, labels_get(&rows[i].service.labels, STR("app")), &apps);
+        is_gateway = rows[i].service.is_gateway;
         here = map_get(&r->own->hosts, id);
         there = map_get(&r->others.hosts, id);
         add_callers(here, name, &found);
@@ -151,27 +241,37 @@ static void write_service(const struct reports *r, struct arena *a,
     json_object(w, NULL);
     json_str(w, "namespace", s->ns);
     json_str(w, "name", s->name);
+    json_flag(w, "gateway", is_gateway);
+    write_sorted("apps", &apps, a, w);
+    json_time(w, "since", MAX(r->since_ms, s->created_ms));
+    write_stored(r, name, &found, w);
     write_sorted("callers", &found, a, w);
     write_sorted("unknown", &unknown, a, w);
     json_end(w);
+    map_done(&apps);
     map_done(&found);
     map_done(&unknown);
 }
 
-void member_callers_list(const struct member_callers *m, const struct elsewhere *elsewhere,
-                         struct arena *a, struct json_writer *w)
+int member_callers_list(const struct member_callers *m, const struct elsewhere *elsewhere,
+                        struct arena *a, struct json_writer *w, struct err *err)
 {
     struct reports r = {.own = m, .is_partial = elsewhere->is_partial};
     const struct registry_service *s;
     struct registered *rows;
     size_t count = publish_registered(m->server->publish, a, &rows);
 
+    if (read_stored(&r, a, err))
+        return -1;
     map_init(&r.others.hosts);
     map_init(&r.connected);
     for (size_t i = 0; i < elsewhere->count; i++) {
         const struct node *row = elsewhere->rows[i];
+        struct map *callers = callers_of(&r.others, node_text(row, "host"));
+        const struct node *list = node_get(row, STR("callers"));
 
-        on_message(&r.others, node_text(row, "host"), row);
+        for (const struct node *n = list ? list->first : NULL; n; n = n->next)
+            map_put(callers, n->text, callers);
         if (node_is_true(row, "connected"))
             map_put(&r.connected, node_text(row, "host"), &r);
     }
@@ -179,4 +279,6 @@ void member_callers_list(const struct member_callers *m, const struct elsewhere 
         write_service(&r, a, s, rows, count, w);
     hosts_done(&r.others.hosts);
     map_done(&r.connected);
+    map_done(&r.stored);
+    return 0;
 }

@@ -2,8 +2,7 @@
  * to allow.
  *
  * Flow:      session.c takes the reports; weft policy suggest asks for them.
- * Ownership: server.c owns it. It is in memory only, like the metrics of the agents that it comes
- *            from.
+ * Ownership: server.c owns it. The reports are in memory; caller_log.h also stores them.
  * Threads:   the server's one.
  */
 #pragma once
@@ -20,5 +19,5 @@ void member_callers_free(struct member_callers *m); /* NULL is fine */
 void member_callers_export(const struct member_callers *m, struct json_writer *w, const char *name);
 /* Append, as the elements of a JSON list, every service with its callers and with those of its
  * hosts that have not reported. */
-void member_callers_list(const struct member_callers *m, const struct elsewhere *elsewhere,
-                         struct arena *a, struct json_writer *w);
+int member_callers_list(const struct member_callers *m, const struct elsewhere *elsewhere,
+                        struct arena *a, struct json_writer *w, struct err *err) MUST_USE;

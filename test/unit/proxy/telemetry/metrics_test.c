@@ -282,8 +282,9 @@ TEST(a_traced_request_is_the_exemplar_of_its_bucket)
     table_free(tables[1]);
 }
 
-static void note_caller(void *arg, struct str caller)
+static void note_caller(void *arg, struct str caller, int64_t last_ms)
 {
+    CHECK(last_ms >= 0);
     str_fit(arg, 128, caller);
 }
 
