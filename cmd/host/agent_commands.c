@@ -142,6 +142,7 @@ static int guard_run(const struct args *args)
     capture_plan_init(&plan);
     if (agent_settings_read(config, dir, SOCKET_PATH, NULL, &s, &err)) {
         log_warn("the guard goes by defaults: %s", err.text);
+        plan.marks = capture_marks(guard_default_mask(dir));
     } else {
         plan.marks = s.marks;
         plan.outbound_port = s.outbound.port;

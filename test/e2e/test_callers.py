@@ -66,7 +66,7 @@ def test_a_caller_on_the_host_itself_is_seen_by_the_hosts_address(m):
 
 def test_the_routes_go_with_the_redirects(m):
     h = m["db"]
-    assert "0x1000/0x3000" in h.run("ip", "rule").stdout and "0x1000/0x3000" in h.run("ip", "-6", "rule").stdout
+    assert all("0x10000000/0x30000000" in h.run("ip", family, "rule").stdout for family in ("-4", "-6"))
     assert h.agent.stop() == 0
     try:
         assert "30566" not in h.run("ip", "rule").stdout + h.run("ip", "-6", "rule").stdout

@@ -204,7 +204,7 @@ def test_the_agent_names_the_rule_that_breaks_capture(m, site, back_end):
             "callers-hidden",
             "chain INPUT in table ip filter drops",
         ),
-        ("ip rule add fwmark 0x1bd00 table 7", "mark-conflict", "fwmark 0x1bd00 lookup 7.* mark_mask"),
+        ("ip rule add fwmark 0x1e7700ce table 7", "mark-conflict", "fwmark 0x1e7700ce lookup 7.* mark_mask"),
     ],
     ids=["inbound", "policy", "spoofing", "same-bit"],
 )

@@ -40,6 +40,7 @@ int guard_store(const char *dir, const struct capture_plan *p, struct err *err)
             json_uint(&w, NULL, p->inbound[i].port);
     }
     json_end(&w);
+    json_uint(&w, "markMask", p->marks.mask);
     json_end(&w);
     buf_addc(&text, '\n');
     if (file_read(path, &had, &none) || !str_eq(buf_str(&had), buf_str(&text)))
@@ -47,6 +48,27 @@ int guard_store(const char *dir, const struct capture_plan *p, struct err *err)
     buf_done(&text);
     buf_done(&had);
     return rc;
+}
+
+uint32_t guard_default_mask(const char *dir)
+{
+    uint64_t mask = CAPTURE_MARK_MASK_OLD;
+    struct err ignored; /* guard_restore reports a damaged file */
+    struct node *root;
+    struct arena a;
+    struct buf text;
+    char path[4096];
+
+    guard_path(dir, path, sizeof(path));
+    if (!file_exists(path))
+        return CAPTURE_MARK_MASK;
+    arena_init(&a);
+    buf_init(&text, FILE_BYTES);
+    if (file_read(path, &text, &ignored) == 0 && json_read(buf_str(&text), &a, &root, &ignored) == 0)
+        (void)!str_uint(node_text(root, "markMask"), 1, UINT32_MAX, &mask);
+    buf_done(&text);
+    arena_done(&a);
+    return mask == CAPTURE_MARK_MASK_OLD ? CAPTURE_MARK_MASK_OLD : CAPTURE_MARK_MASK;
 }
 
 /* ---- at boot ---- */

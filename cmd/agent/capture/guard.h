@@ -14,6 +14,10 @@
 /* Into DIR/guard.json, if it does not say so yet. Its member "strict" lists all guarded ports. */
 int guard_store(const char *dir, const struct capture_plan *p, struct err *err) MUST_USE;
 
+/* The mask for a host whose agent.ini has none. guard.json tells whether the host has used the old
+ * default: releases up to 0.3.0 write it without the member "markMask". */
+uint32_t guard_default_mask(const char *dir);
+
 /* The ports to close if guard.json cannot be used. `list` returns their count, at most `max`. */
 struct guard_fallback {
     size_t (*list)(void *arg, uint16_t *ports, size_t max);

@@ -11,9 +11,12 @@
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
 
-/* Bits 12 and 13. Cilium has 0xf00, Kubernetes 0xc000, Tailscale 0xff0000 and Calico 0xffff0000.
- * The mark of wg-quick, 0xca6c, has neither bit. */
-#define CAPTURE_MARK_MASK 0x3000u
+/* Bits 28 and 29. Administrators and VPNs choose small numbers, netavark and CNI portmap have
+ * 0x2000, Kubernetes 0xc000 and Tailscale 0xff0000. Calico reserves 0xffff0000, but takes its bits
+ * from the low end. Source: github.com/fwmark/registry. */
+#define CAPTURE_MARK_MASK 0x30000000u
+/* The default of 0.3.0. Hosts that have used it keep it, because their firewall may name it. */
+#define CAPTURE_MARK_MASK_OLD 0x3000u
 
 /* Releases up to 0.2.0 wrote whole marks. After an upgrade, the sockets and the open connections
  * of the predecessor still have them. */

@@ -15,6 +15,7 @@
 #define CALLERS         NFT_CAPTURE_TABLE " callers"
 #define CONTAINERS      NFT_CAPTURE_TABLE " containers"
 #define PREROUTING      NFT_CAPTURE_TABLE " prerouting"
+#define DELIVER         NFT_CAPTURE_TABLE " deliver"
 #define SYN             NFT_CAPTURE_TABLE " syn"
 #define LISTENER        NFT_CAPTURE_TABLE " listener"
 #define NAT_LISTENER    NFT_CAPTURE_TABLE " nat-listener"
@@ -52,6 +53,7 @@ static const struct {
     {BYPASS,          NULL},
     {PREROUTING,      "type filter hook prerouting priority -150"},
     {RESTORE_IN,      "type filter hook prerouting priority -110"},
+    {DELIVER,         "type filter hook prerouting priority 1000"},
     {NAT_OUTPUT,      "type nat hook output priority -101"},
     {NAT_PREROUTING,  "type nat hook prerouting priority -101"},
     {NAT_POSTROUTING, "type nat hook postrouting priority 99"},
@@ -568,13 +570,22 @@ static void add_containers(struct script *s, const char *bridges)
 
 /* ---- inbound ---- */
 
-static void add_outbound_tproxy(struct script *s, const char *match)
+static void add_tproxy(struct script *s, const char *chain, const char *match)
 {
     uint16_t port = s->plan->outbound_port;
 
-    match = arena_printf(&s->arena, "iifname \"lo\" %s", match).p;
-    rule(s, PREROUTING, "%s meta l4proto tcp tproxy ip to 127.0.0.1:%u accept", match, port);
-    rule(s, PREROUTING, "%s meta l4proto tcp tproxy ip6 to [::1]:%u accept", match, port);
+    rule(s, chain, "%s meta l4proto tcp tproxy ip to 127.0.0.1:%u accept", match, port);
+    rule(s, chain, "%s meta l4proto tcp tproxy ip6 to [::1]:%u accept", match, port);
+}
+
+/* Reverse path filters, such as that of firewalld, let packets on lo pass. Recent kernels do so
+ * only while a packet has no socket, so it gets one after the filters. Port 53 is left out of that
+ * chain, which would otherwise depend on the nameservers and do harm beside an earlier release. */
+static void add_outbound_tproxy(struct script *s, const char *match)
+{
+    add_tproxy(s, DELIVER, match);
+    rule(s, PREROUTING, "iifname \"lo\" %s tcp dport != 53 accept", match);
+    add_tproxy(s, PREROUTING, arena_printf(&s->arena, "iifname \"lo\" %s", match).p);
 }
 
 /* Sends a SYN for one of the plan's listeners to `target`, which returns if a socket listens. */
@@ -617,9 +628,8 @@ static void add_refusals(struct script *s)
     for (size_t i = 0; i < COUNT(families); i++)
         rule(s, SYN,
              "iifname \"lo\" %s tcp dport != 53 %s daddr . tcp dport @services%u "
-             "fib daddr type != local tproxy %s to %s:%u %s num %u bypass",
-             s->here.is, header(families[i]), families[i], header(families[i]),
-             families[i] == 4 ? "127.0.0.1" : "[::1]", p->outbound_port,
+             "fib daddr type != local %s num %u bypass",
+             s->here.is, header(families[i]), families[i],
              p->queue == CAPTURE_QUEUE_NATIVE ? "queue" : "xt-queue", p->outbound_port);
 }
 
@@ -638,6 +648,10 @@ static void add_prerouting(struct script *s, const char *bridges, const char *po
     rule(s, PREROUTING, "iifname != \"lo\" %s drop", s->caller.ct_is);
     rule(s, PREROUTING, "ct mark & %#x == %#x return", s->plan->marks.own, s->plan->marks.own);
     add_refusals(s);
+    rule(s, DELIVER, "iifname != \"lo\" return");
+    rule(s, DELIVER, "%s return", s->own.is);
+    rule(s, DELIVER, "ct direction reply return");
+    rule(s, DELIVER, "tcp dport 53 return");
     if (bridges) {
         rule(s, PREROUTING, "iifname %s ct state != established fib daddr type != local %s",
              bridges, "jump containers");
@@ -723,6 +737,8 @@ static void add_null_translations(struct script *s, const char *ports)
             rule(s, NAT_PREROUTING, "fib daddr type local tcp dport %s dnat %s to %s daddr", ports,
                  ip, ip);
         rule(s, NAT_POSTROUTING, "%s snat %s to %s saddr", s->caller.ct_is, ip, ip);
+        /* systemd-resolved ignores queries that do not come from loopback. */
+        rule(s, NAT_POSTROUTING, "%s oifname \"lo\" snat %s to %s saddr", s->own.ct_is, ip, ip);
     }
 }
 

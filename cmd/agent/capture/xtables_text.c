@@ -721,6 +721,8 @@ static void add_nat(struct buf *b, const struct capture_plan *p, uint8_t family)
     add_own_calls(b, p, family);
     add_same_network(b, p, family);
     buf_printf(b, "-A " XTABLES_PREFIX "POSTROUTING -m connmark --mark %s -j ACCEPT\n", CALLER(p));
+    buf_printf(b, "-A " XTABLES_PREFIX "POSTROUTING -o lo -m connmark --mark %s -j ACCEPT\n",
+               OWN(p));
 }
 
 /* nft_script.c has the same rules in the same order, and says why. */

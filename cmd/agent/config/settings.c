@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/capture.h"
+#include "cmd/agent/capture/guard.h"
 #include "cmd/agent/config/account_cache.h"
 #include "cmd/agent/config/settings.h"
 #include "cmd/cli/command.h"
@@ -61,8 +62,9 @@ static const struct field rows[] = {
     {"capture", FIELD_ENUM, SCHEMA_HAS(agent_settings, capture), .values = capture_modes,
      .def = CAPTURE_AUTO,
      .meaning = "How connections are redirected. auto is nftables if the kernel supports it, else iptables."},
-    {"mark_mask", FIELD_TEXT, SCHEMA_AT(agent_settings, mark_mask), SCHEMA_DEFAULT("0x3000"),
-     .meaning = "The two bits of packet and connection marks that capture uses."},
+    {"mark_mask", FIELD_TEXT, SCHEMA_AT(agent_settings, mark_mask), SCHEMA_DEFAULT("auto"),
+     .meaning = "The two bits of packet and connection marks that capture uses. auto is "
+                "0x30000000, or 0x3000 for a standalone agent and on a host that has run 0.3.0."},
     {"dns", FIELD_SWITCH, SCHEMA_HAS(agent_settings, dns), .def = 1,
      .meaning = "Answer queries for names of the mesh."},
     {"containers", FIELD_SWITCH, SCHEMA_AT(agent_settings, containers), .def = 1,
@@ -233,7 +235,9 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
         rc = err_set(err, ERR_INVALID, "%s: resilient_defaults is only for standalone agents: a mesh has this setting in server.ini", path);
     if (rc == 0 && exclude_read(&s.exclude_texts, account_cache_user, account_cache_group, &a, &s.exclude, err))
         rc = err_wrap(err, "%s", path);
-    if (rc == 0 && capture_marks_parse(str_from(s.mark_mask), &s.marks, err))
+    if (rc == 0 && strcmp(s.mark_mask, "auto") == 0)
+        s.marks = capture_marks(standalone_dir ? CAPTURE_MARK_MASK_OLD : guard_default_mask(state_dir));
+    else if (rc == 0 && capture_marks_parse(str_from(s.mark_mask), &s.marks, err))
         rc = err_wrap(err, "%s: mark_mask", path);
     s.node = NULL;
     if (standalone_dir) {

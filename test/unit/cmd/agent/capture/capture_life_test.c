@@ -203,7 +203,7 @@ TEST(routing_rules_that_somebody_removed_are_put_back)
     apply(&w);
     shell("ip rule flush table 30566; ip -6 rule flush table 30566; ip route flush table 30566");
     CHECK(capture_is_whole(w.capture));
-    CHECK(shell_says("ip rule | grep -q 'fwmark 0x1000/0x3000 lookup 30566' && ip -6 rule | grep -q 'fwmark 0x1000/0x3000 lookup 30566'"));
+    CHECK(shell_says("ip rule | grep -q 'fwmark 0x10000000/0x30000000 lookup 30566' && ip -6 rule | grep -q 'fwmark 0x10000000/0x30000000 lookup 30566'"));
     check_arrived(dial("240.240.0.7:80"), w.outbound4, "240.240.0.7:80");
     world_done(&w);
 }

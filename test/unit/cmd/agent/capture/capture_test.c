@@ -433,7 +433,7 @@ EACH(connections_with_the_marks_of_earlier_releases_go_on)
     in[1] = accepted_from(w.app, in[0]);
     mark_socket(in[0], CAPTURE_FORMER_CALLER);
     shell("nft 'table ip former { chain a { type filter hook postrouting priority 0;"
-          " ct mark 0x1000 ct mark set 0x77656676; ct mark 0x3000 ct mark set 0x77656675; }; }'");
+          " ct mark 0x10000000 ct mark set 0x77656676; ct mark 0x30000000 ct mark set 0x77656675; }; }'");
     CHECK(still_talk(out[0], out[1]) && still_talk(in[0], in[1]));
     shell("nft delete table ip former");
     CHECK(still_talk(out[0], out[1]) && still_talk(in[0], in[1]));

@@ -116,27 +116,27 @@ TEST(what_is_never_taken_comes_before_what_is)
                 "-A WEFT_SELECT -d 10.0.0.7/32 -p tcp -m tcp --dport 5432 -j WEFT_TAKE\n");
     check_lines(text, "-A WEFT_TAKE",
                 "-A WEFT_TAKE -p tcp -m tcp --syn -m conntrack --ctstate INVALID -j DROP\n"
-                "-A WEFT_TAKE -j CONNMARK --set-xmark 0x1000/0x3000\n"
-                "-A WEFT_TAKE -j MARK --set-xmark 0x1000/0x3000\n");
+                "-A WEFT_TAKE -j CONNMARK --set-xmark 0x10000000/0x30000000\n"
+                "-A WEFT_TAKE -j MARK --set-xmark 0x10000000/0x30000000\n");
     check_lines(text, "-A WEFT_OUTPUT",
-                "-A WEFT_OUTPUT -m connmark --mark 0x2000/0x3000 -j RETURN\n"
+                "-A WEFT_OUTPUT -m connmark --mark 0x20000000/0x30000000 -j RETURN\n"
                 "-A WEFT_OUTPUT -d 127.0.0.53/32 -p udp -m udp --dport 53 -j REDIRECT --to-ports "
                 "15053\n"
                 "-A WEFT_OUTPUT -d 127.0.0.53/32 -p tcp -m tcp --dport 53 -j REDIRECT --to-ports "
                 "15053\n"
-                "-A WEFT_OUTPUT ! -d 127.0.0.0/8 -p tcp -m mark ! --mark 0x3000/0x3000 -m addrtype "
+                "-A WEFT_OUTPUT ! -d 127.0.0.0/8 -p tcp -m mark ! --mark 0x30000000/0x30000000 -m addrtype "
                 "--dst-type LOCAL -m multiport --dports 8080 -j ACCEPT\n");
     check_lines(text, "-A WEFT_NAMES -o lo -p udp",
-                "-A WEFT_NAMES -o lo -p udp -m udp --dport 53 -m mark --mark 0x2000/0x3000 -m "
+                "-A WEFT_NAMES -o lo -p udp -m udp --dport 53 -m mark --mark 0x20000000/0x30000000 -m "
                 "length --length 29 -m recent --name weft4 --mask 0.0.0.0 --set -j DROP\n"
                 "-A WEFT_NAMES -o lo -p udp -m udp --sport 15053 -j CT\n");
     check_lines(text, "-A WEFT_NAMES -d",
                 "-A WEFT_NAMES -d 127.0.0.53/32 -p udp -m udp --dport 53 -m recent --name weft4 --mask 0.0.0.0 --rcheck -m recent "
-                "--name weft4 --mask 0.0.0.0 ! --rcheck --seconds 4 -j MARK --set-xmark 0x2000/0x3000\n"
+                "--name weft4 --mask 0.0.0.0 ! --rcheck --seconds 4 -j MARK --set-xmark 0x20000000/0x30000000\n"
                 "-A WEFT_NAMES -d 127.0.0.53/32 -p tcp -m tcp --dport 53 -m recent --name weft4 --mask 0.0.0.0 --rcheck -m recent "
-                "--name weft4 --mask 0.0.0.0 ! --rcheck --seconds 4 -j MARK --set-xmark 0x2000/0x3000\n"
+                "--name weft4 --mask 0.0.0.0 ! --rcheck --seconds 4 -j MARK --set-xmark 0x20000000/0x30000000\n"
                 "-A WEFT_NAMES -d 127.0.0.53/32 -p udp -m udp --dport 53 -m mark ! --mark "
-                "0x2000/0x3000 -j CT --zone-orig 30566\n"
+                "0x20000000/0x30000000 -j CT --zone-orig 30566\n"
                 "-A WEFT_NAMES -d 127.0.0.53/32 -p tcp -m tcp --dport 53 -j CT\n");
     check_lines(text, "-A WEFT_GUARD_INPUT",
                 "-A WEFT_GUARD_INPUT -p tcp -m multiport --dports 8080 -j WEFT_GUARD_STRICT\n");
@@ -151,7 +151,7 @@ TEST(what_is_never_taken_comes_before_what_is)
     p.only_guard = true; /* what was taken goes on, nothing else is */
     text = format(&p, 4);
     CHECK(strstr(text, "-j WEFT_TAKE\n") == NULL && strstr(text, "-j WEFT_INBOUND\n") == NULL && strstr(text, "127.0.0.53") == NULL);
-    CHECK(strstr(text, "-m connmark --mark 0x1000/0x3000 -j MARK") != NULL);
+    CHECK(strstr(text, "-m connmark --mark 0x10000000/0x30000000 -j MARK") != NULL);
     CHECK(strstr(text, "--dports 8080 -j WEFT_GUARD_STRICT\n") != NULL);
     free(text);
 }
@@ -395,8 +395,8 @@ TEST(nftables_gets_one_transaction_for_redirects_and_guard)
     text = buf_steal(&b);
     CHECK(text != NULL);
     CHECK(strstr(text, "add table inet weft { flags owner; }\n") == text);
-    CHECK(strstr(text, "output ip daddr . tcp dport @services4 ct mark set ct mark & 0xffffcfff | 0x1000 "
-                       "meta mark set meta mark & 0xffffcfff | 0x1000\n") != NULL);
+    CHECK(strstr(text, "output ip daddr . tcp dport @services4 ct mark set ct mark & 0xcfffffff | 0x10000000 "
+                       "meta mark set meta mark & 0xcfffffff | 0x10000000\n") != NULL);
     CHECK(strstr(text, "add element inet weft services4 { 10.0.0.3 . 443, 10.0.0.7 . 80 }\n") != NULL);
     CHECK(strstr(text, "add rule inet weft-guard input tcp dport { 8080 } jump strict\n") != NULL);
     free(text);

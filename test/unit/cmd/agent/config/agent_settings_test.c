@@ -83,3 +83,38 @@ TEST(xds_listens_only_on_loopback)
     CHECK_INT(read_settings("[agent]\nxds = 0.0.0.0:15010\n", &s, &err), -1);
     CHECK(strstr(err.text, "loopback"));
 }
+
+TEST(a_host_keeps_the_old_marks_until_it_is_given_others)
+{
+    static const struct {
+        const char *stored, *ini;
+        uint32_t mask;
+    } rows[] = {
+        {NULL, "", 0x30000000},
+        {"{\"strict\":[]}", "", 0x3000}, /* written by 0.3.0 */
+        {"{\"strict\":[],\"markMask\":12288}", "", 0x3000},
+        {"damaged", "", 0x3000},
+        {"{\"strict\":[],\"markMask\":805306368}", "", 0x30000000},
+        {"{\"strict\":[],\"markMask\":48}", "", 0x30000000}, /* the setting was removed */
+        {"{\"strict\":[]}", "[agent]\nmark_mask = 0x30\n", 0x30},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        char dir[] = "/tmp/weft-settings.XXXXXX", ini[64], stored[64];
+        struct agent_settings s;
+        struct err err;
+
+        CHECK(mkdtemp(dir));
+        (void)snprintf(ini, sizeof(ini), "%s/agent.ini", dir);
+        (void)snprintf(stored, sizeof(stored), "%s/guard.json", dir);
+        CHECK_INT(file_write(ini, str_from(rows[i].ini), 0600, &err), 0);
+        if (rows[i].stored)
+            CHECK_INT(file_write(stored, str_from(rows[i].stored), 0600, &err), 0);
+        CHECK_INT(agent_settings_read(dir, dir, "s", NULL, &s, &err), 0);
+        CHECK_INT(s.marks.mask, rows[i].mask);
+        agent_settings_done(&s);
+        (void)unlink(stored);
+        CHECK_INT(unlink(ini), 0);
+        CHECK_INT(rmdir(dir), 0);
+    }
+}
