@@ -127,6 +127,7 @@ const struct command *command_at(size_t i)
                   {&policy_suggest_command, 1},
                   {&analyze_command, 1},
                   {&console_command, 1},
+                  {&report_command, 1},
                   {&schema_command, 1},
                   {own_commands, COUNT(own_commands)}};
 

@@ -16,7 +16,7 @@ static const struct {
     {"Change the configuration",
      "apply diff delete edit rollback confirm history show secure credential"},
     {"Read and check documents", "get describe analyze lint convert explain-field schema policy"},
-    {"Watch and troubleshoot", "console status top tap failures explain"},
+    {"Watch and troubleshoot", "console status top tap failures explain report"},
     {"Services of this host",
      "service drain undrain heartbeat grpc-bootstrap envoy-bootstrap export"},
     {"Hosts of the mesh", "token host gossip"},

@@ -685,11 +685,17 @@ static unsigned step_predecessors(struct agent *a, enum port_step step, uint16_t
     return handover_step_port(a->handover, step, port);
 }
 
+static bool write_page(struct agent *a, struct str name, struct buf *out)
+{
+    return a->parts.admin && admin_write_page(&a->parts, name, out);
+}
+
 static const struct agent_hooks hooks = {
     .step_predecessors = step_predecessors,
     .notify = on_event,
     .subscribe = agent_request_service,
     .reload = reload,
+    .write_page = write_page,
 };
 
 static const struct handover_hooks handover_hooks = {

@@ -15,6 +15,7 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/printable.h"
 #include "mesh/os/log_output.h"
+#include "mesh/os/log_recent.h"
 #include "mesh/os/unix_socket.h"
 
 #define LINE_MAX_BYTES 4096 /* with the newline; PIPE_BUF, so that lines of threads do not mix */
@@ -188,13 +189,13 @@ static void write_line(const char *line, size_t n)
     } while (written < 0 && errno == EINTR);
 }
 
-static size_t print_front(char *line, size_t room, enum log_level level)
+static size_t print_front(char *line, size_t room, enum log_level level, bool is_for_journal)
 {
     struct timespec now;
     struct tm tm;
     size_t n = 0;
 
-    if (goes_to_journal()) { /* which stamps lines itself */
+    if (is_for_journal) { /* which stamps lines itself */
         n = (size_t)snprintf(line, room, "<%s>", levels[level].priority);
     } else {
         clock_gettime(CLOCK_REALTIME, &now);
@@ -244,9 +245,14 @@ void log_line(enum log_level level, const char *fmt, ...)
     va_start(ap, fmt);
     vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
+    if (program && level != LOG_DEBUG) { /* debug lines have the paths of requests */
+        n = add_escaped(line, print_front(line, sizeof(line), level, false), text);
+        line[n++] = '\n';
+        log_recent_add((struct str){line, n});
+    }
     n = add_escaped(line, 0, text);
     if (!tell_journal(level, (struct str){line, n})) {
-        n = add_escaped(line, print_front(line, sizeof(line), level), text);
+        n = add_escaped(line, print_front(line, sizeof(line), level, goes_to_journal()), text);
         line[n++] = '\n';
         write_line(line, n);
     }

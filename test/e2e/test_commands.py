@@ -116,6 +116,7 @@ VALUES = {
 # These need a real host or state folder. Each of their flags must be used by another test.
 NOT_MOCKED = {
     "console",
+    "report",
     "credential create",
     "server init",
     "server run",
@@ -469,7 +470,7 @@ def test_every_command_that_prints_has_json(table, s):
             host remove d, ca status, ca csr, ca rotate --root --by-hand, ca back, failures --all, tap --count 1,
             top --count 1 --interval 100ms""",
     )
-    each(c, "install --root files, uninstall --root files")
+    each(c, "install --root files, uninstall --root files, report")
     each(c, "diff -f a.yaml, status, analyze, secure --check, doctor, explain client web", codes=(0, 1))
     run(c, "apply -f a.yaml")
     run(c, f"credential create a --ca {c.state}/ca/root.crt")

@@ -6,6 +6,7 @@
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/neighbours.h"
 #include "cmd/agent/link/membership.h"
+#include "cmd/agent/link/pages.h"
 #include "cmd/agent/link/requests.h"
 #include "cmd/agent/link/session.h"
 #include "cmd/agent/state/coverage.h"
@@ -47,13 +48,16 @@ static void take_namespace(struct link *l, struct str ns)
     mem_free(former);
 }
 
-/* The server asks what this host has seen of the traffic. */
+/* The server asks what this host has seen of the traffic, or for a page. */
 static void answer_requests(struct link *l, const struct node *msg)
 {
     struct buf b;
 
     buf_init(&b, LIMIT_SYNC_FRAME_BYTES);
-    requests_answer(l->agent, msg, &b);
+    if (pages_is_question(msg))
+        pages_answer(l->agent, msg, &b);
+    else
+        requests_answer(l->agent, msg, &b);
     link_send(l, &b);
 }
 

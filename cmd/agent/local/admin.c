@@ -31,9 +31,11 @@
 #include "mesh/base/text.h"
 #include "mesh/base/version.h"
 #include "mesh/os/log.h"
+#include "mesh/os/log_recent.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/proxy.h"
 #include "proxy/rpc/serve.h"
+#include "proxy/telemetry/record_query.h"
 
 enum { FACE_SOCKET, FACE_ADMIN, FACE_METRICS, FACE_HEALTH, FACES };
 
@@ -105,35 +107,23 @@ static void page_merged(struct agent_parts *a, struct serve_request *r)
     metrics_page(a->admin->scrapes, r, true);
 }
 
-static void page_dump(struct agent_parts *a, struct serve_request *r)
+static void write_dump(struct agent_parts *a, struct buf *b)
 {
-    struct buf b;
-
-    buf_init(&b, LIMIT_APPLY_BYTES);
     if (a->state->snapshot)
-        snapshot_dump(a->state->snapshot, &b);
+        snapshot_dump(a->state->snapshot, b);
     else
-        buf_adds(&b, "{}");
-    answer_json(r, &b);
-    buf_done(&b);
+        buf_adds(b, "{}");
 }
 
-static void page_clusters(struct agent_parts *a, struct serve_request *r)
+static void write_clusters(struct agent_parts *a, struct buf *b)
 {
-    struct buf b;
-
-    buf_init(&b, LIMIT_APPLY_BYTES);
-    proxy_clusters(a->state->proxy, &b);
-    answer_json(r, &b);
-    buf_done(&b);
+    proxy_clusters(a->state->proxy, b);
 }
 
-static void page_certs(struct agent_parts *a, struct serve_request *r)
+static void write_certs(struct agent_parts *a, struct buf *b)
 {
-    struct buf b;
-    struct json_writer w = json_writer(&b);
+    struct json_writer w = json_writer(b);
 
-    buf_init(&b, LIMIT_APPLY_BYTES);
     json_object(&w, NULL);
     if (a->state->settings.standalone_dir)
         file_certs_json(a->file_certs, &w);
@@ -141,8 +131,6 @@ static void page_certs(struct agent_parts *a, struct serve_request *r)
         certs_json(a->certs, &w);
     supplied_certs_json(a, &w, "supplied");
     json_end(&w);
-    answer_json(r, &b);
-    buf_done(&b);
 }
 
 static void page_xds(struct agent_parts *a, struct serve_request *r)
@@ -177,16 +165,14 @@ static void write_services(const struct agent_parts *a, struct json_writer *w)
     json_end(w);
 }
 
-static void page_status(struct agent_parts *a, struct serve_request *r)
+static void write_status(struct agent_parts *a, struct buf *b)
 {
     const struct agent_state *s = a->state;
     const char *hidden = admin_hides_callers(a);
     const struct map_entry *e;
     struct json_writer w;
-    struct buf b;
 
-    buf_init(&b, LIMIT_APPLY_BYTES);
-    w = json_writer(&b);
+    w = json_writer(b);
     json_object(&w, NULL);
     json_cstr(&w, "version", WEFT_VERSION);
     json_cstr(&w, "commit", version_commit);
@@ -217,7 +203,49 @@ static void page_status(struct agent_parts *a, struct serve_request *r)
         json_str(&w, NULL, e->key);
     json_end(&w);
     json_end(&w);
-    answer_json(r, &b);
+}
+
+static void write_failures(struct agent_parts *a, struct buf *b)
+{
+    struct recorder *recorders[LIMIT_WORKERS];
+
+    record_query_failures(recorders, proxy_recorders(a->state->proxy, recorders), false, b);
+}
+
+static void write_log(struct agent_parts *a, struct buf *b)
+{
+    (void)a; /* the log is the process's */
+    log_recent_write(b);
+}
+
+bool admin_write_page(struct agent_parts *a, struct str name, struct buf *out)
+{
+    static const struct {
+        const char *name;
+        void (*write)(struct agent_parts *a, struct buf *b);
+    } writers[] = {{"status", write_status}, {"config_dump", write_dump},  {"clusters", write_clusters},
+                   {"certs", write_certs},   {"failures", write_failures}, {"log", write_log}};
+
+    for (size_t i = 0; i < COUNT(writers); i++) {
+        if (str_eq(name, str_from(writers[i].name))) {
+            writers[i].write(a, out);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A page that the server can also ask for. */
+static void page_report(struct agent_parts *a, struct serve_request *r)
+{
+    struct buf b;
+
+    buf_init(&b, LIMIT_APPLY_BYTES);
+    (void)admin_write_page(a, str_sub(r->path, 1, r->path.n), &b); /* the table has found it */
+    if (str_eq(r->path, STR("/log")))
+        serve_answer(r, 200, "text/plain", buf_str(&b));
+    else
+        answer_json(r, &b);
     buf_done(&b);
 }
 
@@ -467,13 +495,14 @@ static const struct {
     {"/metrics",          ON(SOCKET) | ON(ADMIN) | ON(METRICS),              page_metrics,  "metrics, for Prometheus"                },
     {"/stats/prometheus", ON(SOCKET) | ON(ADMIN) | ON(METRICS),              page_merged,
      "the same, with those of the applications here"                                                                                 },
-    {"/status",           ON(SOCKET) | ON(ADMIN),                            page_status,   "link, revision, services, subscriptions"},
-    {"/config_dump",      ON(SOCKET) | ON(ADMIN),                            page_dump,     "the snapshot in force"                  },
-    {"/clusters",         ON(SOCKET) | ON(ADMIN),                            page_clusters, "clusters, endpoints and their counters" },
+    {"/status",           ON(SOCKET) | ON(ADMIN),                            page_report,   "link, revision, services, subscriptions"},
+    {"/config_dump",      ON(SOCKET) | ON(ADMIN),                            page_report,   "the snapshot in force"                  },
+    {"/clusters",         ON(SOCKET) | ON(ADMIN),                            page_report,   "clusters, endpoints and their counters" },
     {"/failures",         ON(SOCKET) | ON(ADMIN),                            page_failures, "what failed last; paths on the socket"},
     {"/requests",         ON(SOCKET) | ON(ADMIN),                            page_requests, "the last requests; POST a question (docs/api.md)"},
-    {"/certs",            ON(SOCKET) | ON(ADMIN),                            page_certs,    "certificates by fingerprint"            },
+    {"/certs",            ON(SOCKET) | ON(ADMIN),                            page_report,   "certificates by fingerprint"            },
     {"/xds",              ON(SOCKET) | ON(ADMIN),                            page_xds,      "what gRPC programs call by xDS, and how" },
+    {"/log",              ON(SOCKET),                                        page_report,   "the last lines of the log"              },
     {"/logging",          ON(SOCKET) | ON(ADMIN),                            page_logging,
      "log level; on the socket POST ?level=debug changes it"                                                                         },
     {"/reload",           ON(SOCKET),                                        page_reload,

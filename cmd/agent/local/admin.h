@@ -1,6 +1,7 @@
 /* The agent's pages, on its Unix socket and on loopback ports. */
 #pragma once
 
+#include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 
 struct admin;
@@ -8,5 +9,7 @@ struct agent_parts;
 
 struct admin *admin_new(struct agent_parts *a, struct err *err);
 void admin_free(struct admin *x);
+/* Write the page `name`, which has no slash. False: it is none of those of a bug report. */
+bool admin_write_page(struct agent_parts *a, struct str name, struct buf *out);
 /* Return why applications do not see the addresses of their callers, or NULL if they do. */
 const char *admin_hides_callers(const struct agent_parts *a);

@@ -46,6 +46,7 @@ struct agent_hooks {
     void (*notify)(struct agent *a, enum agent_event event);
     void (*subscribe)(struct agent *a, struct str service_key);
     int (*reload)(struct agent *a, struct err *err);
+    bool (*write_page)(struct agent *a, struct str name, struct buf *out); /* false: no such page */
 };
 
 struct agent_state {

@@ -110,6 +110,8 @@ const struct api_route api_routes[] = {
      .summary = "Create a host that has not connected yet", .body = enrol_host_body, .status = 201},
     {"GET", "/v1/hosts/{host}", ACCESS_VIEW, api_get_host, .filters = true,
      .summary = "Read a host", .peer_query = PEER_QUERY_STATES},
+    {"GET", "/v1/hosts/{host}/pages/{page}", ACCESS_ADMIN, api_get_host_page,
+     .summary = "Read a page of a host's agent", .media_type = "text/plain"},
     {"DELETE", "/v1/hosts/{host}", ACCESS_ADMIN, api_remove_host,
      .summary = "Forget a host and revoke its certificates"},
     {"POST", "/v1/hosts/{host}/eject", ACCESS_ADMIN, api_eject_host,

@@ -148,6 +148,9 @@ void api_grant_host(struct api_call *c);
 void api_revoke_host(struct api_call *c);
 extern const struct request_member api_approve_body[], api_rename_body[], api_grant_body[];
 
+/* api_host_page.c */
+void api_get_host_page(struct api_call *c);
+
 /* api_drain.c */
 struct peer_route;
 void api_drain_host(struct api_call *c);

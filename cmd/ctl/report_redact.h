@@ -1,0 +1,16 @@
+/* Removes from the parts of a bug report every text that could be a secret.
+ *
+ * Users put secrets into header values, paths, scripts and annotations, so all free text goes.
+ * Names, addresses, numbers and choices stay.
+ *
+ * Ownership: the tree is changed in place.
+ */
+#pragma once
+
+#include "mesh/format/node.h"
+
+void report_redact_documents(struct node *list); /* a response of /v1/all */
+void report_redact_config(struct node *dump);    /* an agent's /config_dump */
+/* Any other response: paths of requests, messages of revisions, and findings, which quote
+ * documents. */
+void report_redact_quotes(struct node *response);

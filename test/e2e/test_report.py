@@ -1,0 +1,128 @@
+"""weft report: one file with the state of the mesh, and without its secrets."""
+
+import json
+import tarfile
+
+import pytest
+from conftest import APP
+from mesh import Mesh
+from test_console_api import credential
+
+# Each text with "hush" stands where users keep secrets.
+DOCUMENTS = """
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {name: web, annotations: {note: hush-note}}
+spec:
+  hosts: [web]
+  http:
+  - match: [{uri: {prefix: /hush-path}, headers: {x-key: {exact: hush-match}}, queryParams: {k: {exact: hush-query}}}]
+    directResponse: {status: 200, body: {string: hush-body}}
+  - match: [{uri: {prefix: /hush-path}, headers: {x-key: {exact: hush-match}}, queryParams: {k: {exact: hush-query}}}]
+    redirect: {uri: /hush-redirect}
+  - match: [{uri: {prefix: /old}}]
+    rewrite: {uri: /hush-rewrite}
+    route: [{destination: {host: web}}]
+  - headers: {request: {set: {authorization: Bearer hush-header}}}
+    route: [{destination: {host: web}}]
+    timeout: 7s
+---
+apiVersion: security.istio.io/v1
+kind: AuthorizationPolicy
+metadata: {name: keyed}
+spec:
+  action: DENY
+  rules:
+  - from: [{source: {principals: [cluster.local/ns/default/sa/stranger]}}]
+    to: [{operation: {paths: [/hush-policy], ports: ["8080"]}}]
+    when: [{key: "request.headers[x-key]", values: [hush-when]}]
+---
+apiVersion: telemetry.istio.io/v1
+kind: Telemetry
+metadata: {name: tags}
+spec:
+  tracing: [{customTags: {key: {literal: {value: hush-tag}}}}]
+  metrics: [{overrides: [{tagOverrides: {key: {value: "'hush-metric'"}}}]}]
+  accessLogging: [{providers: [{name: envoy}], filter: {expression: "request.headers['x-key'] != 'hush-filter'"}}]
+"""
+PAGES = {"status.json", "config_dump.json", "clusters.json", "certs.json", "failures.json", "log.txt"}
+
+
+@pytest.fixture(scope="module")
+def mesh():
+    with Mesh() as m:
+        m.server()
+        m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web").join()
+        m.host("shop").service("shop", 8080).join()
+        (m.control.dir / "all.yaml").write_text(DOCUMENTS)
+        done = m.control.weft("apply", "-f", "all.yaml", "-m", "hush-message")
+        assert done.returncode == 0, done.stderr
+        m.wait_synced()
+        m.wait_service(m["shop"], "http://web:8080/")
+        assert m["shop"].http("http://web:8080/status/500?token=hush-request").status == 500
+        yield m
+
+
+def report(host, *flags, code=0, **more):
+    """The files of a report by their names. None may have a secret."""
+    done = host.weft("report", "-o", "json", "--file", "report.tar", *flags, **more)
+    assert done.returncode == code, done.stderr
+    path = host.dir / "report.tar"
+    assert path.stat().st_mode & 0o777 == 0o600
+    with tarfile.open(path) as tar:
+        files = {m.name.split("/", 1)[1]: tar.extractfile(m).read().decode() for m in tar}
+    path.unlink()
+    assert sorted([*json.loads(done.stdout)["parts"], "contents.txt"]) == sorted(files)
+    lines = [(name, line) for name, text in files.items() for line in text.splitlines()]
+    assert [x for x in lines if "hush" in x[1] or "PRIVATE KEY" in x[1]] == []
+    return files
+
+
+def test_the_server_fetches_the_pages_of_remote_agents(mesh):
+    files = report(mesh.control, "--host", "shop", "--host", "web")
+    assert {f"hosts/{host}/{page}" for host in ("shop", "web") for page in PAGES} <= set(files)
+    assert json.loads(files["hosts/web/status.json"])["host"] == "web"
+    assert "spiffe://cluster.local/ns/default/sa/web" in files["hosts/web/certs.json"]
+    assert '"timeoutMs": 7000' in files["hosts/shop/config_dump.json"]
+    assert "sa/stranger" in files["hosts/web/config_dump.json"]
+    assert '"status": 500' in files["hosts/shop/failures.json"]
+    assert " INFO " in files["hosts/shop/log.txt"]
+    assert '"timeout": "7s"' in files["server/documents.json"]
+    assert [line for line in files["contents.txt"].splitlines() if line.startswith("server/") and " " in line] == []
+    assert "agent/ is missing: nothing answers" in files["contents.txt"]
+
+
+def test_a_host_without_a_server_reports_itself(mesh):
+    files = report(mesh["shop"])
+    assert {f"agent/{page}" for page in PAGES} <= set(files)
+    assert files["machine/version.txt"].startswith("weft ")
+    assert "machine/doctor.txt" in files
+    assert "machine/nftables.txt" in files or "machine/iptables.txt" in files
+    assert "server/ is missing" in files["contents.txt"]
+
+
+def test_flags_choose_the_daemons(mesh):
+    files = report(mesh["shop"], "--socket", mesh.control.dir / "api.sock", "--agent", mesh["web"].dir / "agent.sock")
+    assert json.loads(files["agent/status.json"])["host"] == "web" and "server/status.json" in files
+    assert "nowhere" in report(mesh.control, "--context", "nowhere")["contents.txt"]
+
+
+def test_a_mistake_writes_nothing(mesh):
+    assert mesh.control.weft("report", "--host", "wbe", "--file", "none.tar").returncode == 7
+    assert not (mesh.control.dir / "none.tar").exists()
+    assert mesh.control.weft("report", "--file", "all.yaml").returncode == 5
+    assert (mesh.control.dir / "all.yaml").read_text() == DOCUMENTS
+
+
+def test_only_an_administrator_reads_a_page(mesh):
+    files = report(mesh["shop"], "--host", "web", code=1, env={"WEFT_TOKEN": credential(mesh, "victor", "view")})
+    assert "server/status.json" in files and not [name for name in files if name.startswith("hosts/")]
+    assert mesh.api("POST", "/v1/requests", {"page": "config_dump"})[0] in (400, 422)
+    assert mesh.api("GET", "/v1/hosts/web/pages/reload")[0] == 404
+
+
+def test_an_agent_that_is_away_is_named_and_the_rest_is_kept(mesh):
+    mesh["web"].agent.kill()
+    files = report(mesh.control, "--host", "web", "--host", "shop", code=1)
+    assert "hosts/web/ is missing: the agent does not answer" in files["contents.txt"]
+    assert "hosts/shop/config_dump.json" in files
