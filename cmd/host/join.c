@@ -17,6 +17,7 @@
 #include "cmd/cli/unit.h"
 #include "cmd/host/join.h"
 #include "cmd/host/join_services.h"
+#include "cmd/host/own_address.h"
 #include "cmd/host/readable.h"
 #include "mesh/base/backoff.h"
 #include "mesh/base/clock.h"
@@ -101,7 +102,15 @@ out:
 
 /* ---- the request ---- */
 
-static int write_request(const struct join *j, struct buf *out, struct err *err)
+typedef int request_fn(const struct join *j, const char *endpoint, struct buf *out, struct err *err);
+
+static int write_recovery(const struct join *j, const char *endpoint, struct buf *out, struct err *err)
+{
+    (void)endpoint;
+    return recovery_write_request(str_from(j->before.host_id), j->key, out, err);
+}
+
+static int write_request(const struct join *j, const char *endpoint, struct buf *out, struct err *err)
 {
     struct json_writer w = json_writer(out);
     struct buf csr, secret;
@@ -117,6 +126,8 @@ static int write_request(const struct join *j, struct buf *out, struct err *err)
         json_str(&w, "secret", buf_str(&secret));
         json_cstr(&w, "name", j->name);
         json_cstr(&w, "address", j->address);
+        if (!*j->address)
+            own_address_write(endpoint, &w);
         json_cstr(&w, "version", WEFT_VERSION);
         json_int(&w, "time", clock_wall_ms());
         json_str(&w, "csr", buf_str(&csr));
@@ -350,20 +361,27 @@ static size_t choose_endpoint(const struct join *j)
 
 /* Try each server of the token. Return the one that answered, or NULL. A join may be repeated, so the
  * next server is also tried after one that reaches no writer. */
-static const char *call_any(struct join *j, const char *path, struct str body, unsigned *status,
-                            struct buf *answer, struct err *err)
+static const char *call_any(struct join *j, const char *path, request_fn *write_body,
+                            unsigned *status, struct buf *answer, struct err *err)
 {
     size_t count = j->token.endpoint_count, first = choose_endpoint(j);
+    const char *answered = NULL;
+    struct buf body;
 
-    for (size_t i = 0; i < count; i++) {
+    buf_init(&body, LIMIT_API_BODY_BYTES);
+    for (size_t i = 0; !answered && i < count; i++) {
         const char *endpoint = j->token.endpoints[(first + i) % count];
 
         buf_clear(answer);
-        if (call(j, endpoint, path, body, status, answer, err) == 0 &&
+        buf_clear(&body);
+        if (write_body(j, endpoint, &body, err) == 0 &&
+            call(j, endpoint, path, buf_str(&body), status, answer, err) == 0 &&
             (i + 1 == count || (*status != 503 && *status != 504)))
-            return endpoint;
+            answered = endpoint;
     }
-    return NULL;
+    key_wipe(body.p, body.cap);
+    buf_done(&body);
+    return answered;
 }
 
 /* Send the request until a server answers. It is written anew each time, for it has the time. */
@@ -372,13 +390,11 @@ static const char *send_request(struct join *j, unsigned *status, struct buf *an
 {
     struct backoff retry = {.first_ms = 500, .max_ms = POLL_S * 1000};
     const char *server = NULL;
-    struct buf body;
 
-    buf_init(&body, LIMIT_API_BODY_BYTES);
-    while (write_request(j, &body, err) == 0) {
+    for (;;) {
         int64_t ms, pause_ms;
 
-        server = call_any(j, "/v1/join", buf_str(&body), status, answer, err);
+        server = call_any(j, "/v1/join", write_request, status, answer, err);
         ms = j->server_until_ms - clock_wall_ms();
         if (server || j->is_untrusted || ms <= 0)
             break;
@@ -390,10 +406,7 @@ static const char *send_request(struct join *j, unsigned *status, struct buf *an
         pause_ms = backoff_next_ms(&retry);
         ms = MIN(ms, pause_ms);
         (void)nanosleep(&(struct timespec){ms / 1000, ms % 1000 * 1000000}, NULL);
-        buf_clear(&body);
     }
-    key_wipe(body.p, body.cap);
-    buf_done(&body);
     return server;
 }
 
@@ -506,22 +519,16 @@ static int check_repeated(const struct args *a, struct join *j, struct err *err)
 /* Ask the server by the key alone. The token is spent only if the server no longer knows it. */
 static int join_if_unknown(struct join *j, struct err *err)
 {
-    struct buf body, answer;
+    struct buf answer;
     unsigned status = 0;
     struct err away;
-    int rc;
 
-    buf_init(&body, LIMIT_API_BODY_BYTES);
     buf_init(&answer, LIMIT_API_BODY_BYTES);
-    rc = recovery_write_request(str_from(j->before.host_id), j->key, &body, err);
-    if (rc == 0 && !call_any(j, "/v1/agent/recover", buf_str(&body), &status, &answer, &away))
+    if (!call_any(j, "/v1/agent/recover", write_recovery, &status, &answer, &away))
         printf("  warning    the membership is not confirmed: %s\n", away.text);
-    else if (rc == 0 && status != 200 && status != 202 && status != 403)
+    else if (status != 200 && status != 202 && status != 403)
         printf("  warning    the membership is not confirmed: the server answered %u\n", status);
     buf_done(&answer);
-    buf_done(&body);
-    if (rc)
-        return -1;
     j->was_member = status != 202 && status != 403;
     return j->was_member ? 0 : join(j, err);
 }

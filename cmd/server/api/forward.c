@@ -97,6 +97,7 @@ static void write_caller(struct json_writer *w, const struct serve_request *r)
         return;
     }
     json_cstr(w, "address", addr_format(&r->peer, text));
+    json_cstr(w, "local", addr_format(&r->local, text));
     json_str_if(w, "identity", r->peer_uri);
 }
 
@@ -167,6 +168,8 @@ static void read_request(struct peer_request *q, const struct envelope *e, struc
     r->peer_uri = arena_str(a, node_text(e->head, "identity"));
     if (!addr_parse(node_text(e->head, "address"), &r->peer))
         r->peer = (struct addr){0};
+    if (!addr_parse(node_text(e->head, "local"), &r->local))
+        r->local = (struct addr){0};
     origin->server = arena_str(a, node_text(e->head, "server"));
     origin->local.role = role_of_operator(node_text(e->head, "role"));
     str_fit(origin->local.actor, sizeof(origin->local.actor), node_text(e->head, "actor"));

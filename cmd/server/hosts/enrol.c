@@ -9,6 +9,7 @@
 #include "cmd/server/auth/role.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/hosts/enrol.h"
+#include "cmd/server/hosts/join_address.h"
 #include "cmd/server/state/reply.h"
 #include "cmd/server/state/request.h"
 #include "mesh/base/limits.h"
@@ -240,8 +241,9 @@ static int join(struct server_state *s, struct serve_request *r, struct arena *a
                                 .source = r->peer,
                                 .address = node_text(body, "address"),
                                 .now_ms = loop_wall_ms(s->loop)};
+    ip = join_address(&r->peer, &r->local, body);
     if (want.address.n == 0)
-        want.address = str_from(addr_format_ip(&r->peer, source));
+        want.address = str_from(addr_format_ip(&ip, source));
     if (!addr_parse_ip(want.address, &ip) || addr_is_any(&ip)) {
         (void)err_set(err, ERR_INVALID, "address \"%.*s\" is not an IP address others could reach",
                       STR_ARG(want.address));
