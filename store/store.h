@@ -168,6 +168,9 @@ struct store_server {
     int format;          /* the newest format of rows that it can read */
     int64_t since;       /* differs after each restart, and after each lost lease */
     bool is_self, is_writer;
+    bool is_resting; /* it has resigned, and does not stand for election */
+    /* With is_self: another process holds the lease. It is the one before this, or a twin. */
+    bool is_contested, is_twin;
 };
 
 /* The live servers as last seen, in order of id; none with one server. The array is valid until the
@@ -179,6 +182,9 @@ const char *store_server_id(const struct store *s);             /* of this one; 
 /* Give up the writer's role, if this server has it, and do not stand for election for `for_ms`.
  * Does nothing with one server. */
 void store_resign(struct store *s, int64_t for_ms);
+/* Say whether other servers reach this process at its address. Of two processes with one id, the
+ * one that they reach gets the lease. */
+void store_set_reached(struct store *s, bool is_reached);
 
 /* `fn` is called after a change of anything above, in a turn of its own: never from a commit or a
  * watcher. It may commit, and may remove its own observer. So a commit can fail with ERR_NOT_WRITER
@@ -201,6 +207,7 @@ struct store_wait {
     struct list_node link;
     store_wait_fn *fn;
     int64_t seq, round, deadline_ms; /* the engine's */
+    bool defers;
 };
 
 #define STORE_WAIT_MS 3000
@@ -213,6 +220,41 @@ bool store_barrier(struct store *s, struct store_wait *w, store_wait_fn *fn);
  * and with one server. */
 bool store_await(struct store *s, int64_t seq, struct store_wait *w, store_wait_fn *fn);
 void store_wait_cancel(struct store_wait *w); /* harmless if it does not wait */
+
+/* ----------------------------------------------------------- shared commits */
+
+/* store_commit blocks for a round trip to etcd. Between store_defer_begin and store_defer_end, which
+ * lie in one turn, it only queues the transaction, and many of them travel as one. Reads in between
+ * see what is queued. All other reads and the watchers do not, until etcd has it. So the caller
+ * tells nobody of the result before store_confirm, and takes into account that what the watchers
+ * keep in memory lacks the queue. No prefix may be deleted, and store_settle not be called. With one
+ * server these functions do nothing. */
+void store_defer_begin(struct store *s);
+void store_defer_end(struct store *s);
+/* Block until the queue is empty: for code that decides on what it reads, and then commits at once.
+ * The watchers may be called. */
+void store_settle(struct store *s);
+/* store_get that always sees the queue: for a row that the next commit continues. */
+int store_get_latest(struct store *s, struct str key, struct arena *a, struct store_kv *out,
+                     struct err *err);
+
+/* Wait in line until the queue has room or, unless the caller `defers`, until it is empty. Those
+ * who do not defer get a turn of the loop each. Returns true, and never calls `fn`, if there is
+ * nothing to wait for. */
+bool store_take_turn(struct store *s, bool defers, struct store_wait *w, store_wait_fn *fn);
+
+/* Embedded in its owner, all zero at first. `fn` is called once, in a later turn, after the
+ * watchers. `err` is NULL, or what store_commit would have returned. */
+struct store_receipt {
+    struct list_node link;
+    void (*fn)(struct store_receipt *r, const struct err *err);
+};
+
+/* Wait until etcd has all that is queued now. Call it before store_defer_end. Returns true, and
+ * never calls `fn`, if there is nothing to wait for. */
+bool store_confirm(struct store *s, struct store_receipt *r,
+                   void (*fn)(struct store_receipt *r, const struct err *err));
+void store_receipt_cancel(struct store_receipt *r); /* harmless if it does not wait */
 
 /* -------------------------------------------------------------- maintenance */
 

@@ -12,12 +12,6 @@
 
 #include "mesh/base/random.h"
 
-enum outcome {
-    OUTCOME_OPEN,
-    OUTCOME_APPLIED,
-    OUTCOME_FAILED, /* or not known; the error says which */
-};
-
 struct proposal *etcd_propose(struct etcd_store *e, uint64_t term, struct str sealed_last)
 {
     struct proposal *p = &e->proposal;
@@ -59,7 +53,7 @@ void etcd_drop_proposal(struct etcd_store *e)
 
 /* ---- the outcome ---- */
 
-static enum outcome unknown(struct err *err, const char *why)
+void etcd_set_unknown(struct err *err, const char *why)
 {
     if (etcd_omits(OMIT_UNKNOWN))
         (void)err_set(err, ERR_IO, "nothing was changed: %s", why);
@@ -67,11 +61,16 @@ static enum outcome unknown(struct err *err, const char *why)
         (void)err_set(err, ERR_UNKNOWN,
                       "the change may or may not take effect, so look before you repeat it: %s",
                       why);
+}
+
+static enum etcd_outcome unknown(struct err *err, const char *why)
+{
+    etcd_set_unknown(err, why);
     return OUTCOME_FAILED;
 }
 
 /* `revision` 0: not known. The watchers may make the next proposal, so this one is closed first. */
-static enum outcome apply(struct etcd_store *e, int64_t revision, struct err *err)
+static enum etcd_outcome apply(struct etcd_store *e, int64_t revision, struct err *err)
 {
     struct proposal *p = &e->proposal;
     struct replica_change change = p->change;
@@ -93,7 +92,8 @@ static enum outcome apply(struct etcd_store *e, int64_t revision, struct err *er
     return OUTCOME_FAILED;
 }
 
-static enum outcome lose_role(struct etcd_store *e, const struct layout_summary *s, struct err *err)
+static enum etcd_outcome lose_role(struct etcd_store *e, const struct layout_summary *s,
+                                   struct err *err)
 {
     const struct proposal *p = &e->proposal;
     bool was_set_back = !s->has_last || s->last.seq < e->copy.seq;
@@ -124,12 +124,12 @@ static void check_refusal(struct etcd_store *e, const struct etcd_answer *answer
     p->is_checking = true;
 }
 
-static enum outcome end_refusal(struct etcd_store *e, const struct layout_summary *s,
-                                struct err *err)
+static enum etcd_outcome end_refusal(struct etcd_store *e, const struct layout_summary *s,
+                                     struct err *err)
 {
     struct proposal *p = &e->proposal;
     struct fault refusal = e->write_fault;
-    enum outcome outcome;
+    enum etcd_outcome outcome;
 
     if (s && layout_descent(s, &p->last) == LAYOUT_DESCENDS) {
         outcome = apply(e, 0, err);
@@ -149,8 +149,8 @@ static enum outcome end_refusal(struct etcd_store *e, const struct layout_summar
     return OUTCOME_OPEN;
 }
 
-static enum outcome take_answer(struct etcd_store *e, const struct etcd_answer *answer,
-                                struct arena *a, struct err *err)
+static enum etcd_outcome take_answer(struct etcd_store *e, const struct etcd_answer *answer,
+                                     struct arena *a, struct err *err)
 {
     struct proposal *p = &e->proposal;
     struct layout_summary summary;
@@ -174,11 +174,11 @@ static enum outcome take_answer(struct etcd_store *e, const struct etcd_answer *
     return lose_role(e, &summary, err);
 }
 
-static enum outcome settle(struct etcd_store *e, struct err *err)
+static enum etcd_outcome settle(struct etcd_store *e, struct err *err)
 {
     struct proposal *p = &e->proposal;
     const struct etcd_answer *answer;
-    enum outcome outcome;
+    enum etcd_outcome outcome;
     struct arena a;
 
     if (!p->call && etcd_now_ms() >= p->resend_ms)
@@ -196,11 +196,11 @@ void etcd_proposal_step(struct etcd_store *e)
 {
     struct err ignored;
 
-    if (e->proposal.is_open)
+    if (e->proposal.is_open && !e->queue.sent_ms)
         (void)settle(e, &ignored); /* its caller has left; a success reaches the watchers */
 }
 
-static enum outcome stop_waiting(struct etcd_store *e, struct err *err)
+static enum etcd_outcome stop_waiting(struct etcd_store *e, struct err *err)
 {
     struct proposal *p = &e->proposal;
     struct err why = p->refusal;
@@ -219,24 +219,42 @@ static enum outcome stop_waiting(struct etcd_store *e, struct err *err)
 
 /* ---- commits ---- */
 
-static int send_and_wait(struct etcd_store *e, struct err *err)
+void etcd_send_commit(struct etcd_store *e)
 {
-    int64_t start = etcd_now_ms(), until = start + ETCD_COMMIT_MS;
-    enum outcome outcome;
-
     if (!etcd_omits(OMIT_GUARD))
         etcd_if_value(&e->proposal.request,
                       layout_key(&e->layout, LAYOUT_WRITER, STR_NONE, &e->proposal.arena),
                       e->candidacy.sealed_writer);
     etcd_client_pulse(e->client);
     etcd_send_proposal(e);
-    while ((outcome = settle(e, err)) == OUTCOME_OPEN && etcd_now_ms() < until)
+    e->counts.commits++;
+}
+
+enum etcd_outcome etcd_commit_outcome(struct etcd_store *e, int64_t sent_ms, bool blocks,
+                                      struct err *err)
+{
+    int64_t until = sent_ms + ETCD_COMMIT_MS;
+    enum etcd_outcome outcome;
+
+    while ((outcome = settle(e, err)) == OUTCOME_OPEN && etcd_now_ms() < until) {
+        if (!blocks)
+            return OUTCOME_OPEN;
         (void)etcd_client_wait(e->client,
                                e->proposal.call ? until : MIN(until, e->proposal.resend_ms));
+    }
     if (outcome == OUTCOME_OPEN)
         outcome = stop_waiting(e, err);
     task_wake(&e->task, 1); /* for the news of other calls */
-    e->counts.commits++;
+    return outcome;
+}
+
+static int send_and_wait(struct etcd_store *e, struct err *err)
+{
+    int64_t start = etcd_now_ms();
+    enum etcd_outcome outcome;
+
+    etcd_send_commit(e);
+    outcome = etcd_commit_outcome(e, start, true, err);
     e->counts.commit_ms += (uint64_t)(etcd_now_ms() - start);
     if (outcome != OUTCOME_APPLIED)
         return -1;
@@ -244,11 +262,11 @@ static int send_and_wait(struct etcd_store *e, struct err *err)
     return 0;
 }
 
-static int check_ready(struct etcd_store *e, struct err *err)
+int etcd_check_ready(struct etcd_store *e, struct err *err)
 {
     struct etcd_status status;
 
-    if (e->role.is_writer && !e->proposal.is_open && !e->is_cut_off)
+    if (e->role.is_writer && (!e->proposal.is_open || e->queue.sent_ms) && !e->is_cut_off)
         return 0;
     etcd_store_status(e, &status);
     if (!e->role.is_writer)
@@ -292,23 +310,31 @@ static int add_change(struct etcd_store *e, const struct store_txn *t, struct er
     return 0;
 }
 
-int etcd_commit(struct store_engine *engine, const struct store_txn *t, struct store_result *out,
-                struct err *err)
+int etcd_plan_commit(struct etcd_store *e, const struct store_txn *t, struct store_result *out,
+                     struct err *err)
 {
-    struct etcd_store *e = CONTAINER(engine, struct etcd_store, engine);
-    struct store_result result;
     struct proposal *p;
 
-    if (check_ready(e, err))
+    if (etcd_check_ready(e, err))
         return -1;
     p = etcd_propose(e, e->candidacy.term, e->sealed_last);
-    if (replica_plan(e->store, t, &p->arena, &result, &p->change, err) || add_change(e, t, err)) {
-        etcd_drop_proposal(e);
-        if (e->summary.live_count > 1) /* another server may have room */
-            etcd_resign(engine, ETCD_STALE_MS);
+    if (replica_plan(e->store, t, &p->arena, out, &p->change, err) == 0 &&
+        add_change(e, t, err) == 0)
+        return 0;
+    etcd_drop_proposal(e);
+    if (e->summary.live_count > 1) /* another server may have room */
+        etcd_resign(&e->engine, ETCD_STALE_MS);
+    return -1;
+}
+
+int etcd_commit_now(struct etcd_store *e, const struct store_txn *t, struct store_result *out,
+                    struct err *err)
+{
+    struct store_result result;
+
+    if (etcd_plan_commit(e, t, &result, err))
         return -1;
-    }
-    if (p->change.count == 0)
+    if (e->proposal.change.count == 0)
         etcd_drop_proposal(e);
     else if (send_and_wait(e, err))
         return -1;
@@ -320,7 +346,8 @@ int etcd_commit_closing(struct etcd_store *e, struct err *err)
 {
     struct proposal *p;
 
-    if (check_ready(e, err))
+    store_settle(e->store);
+    if (etcd_check_ready(e, err))
         return -1;
     p = etcd_propose(e, e->candidacy.term, e->sealed_last);
     str_fit(p->last.successor, sizeof(p->last.successor), str_from(e->id));

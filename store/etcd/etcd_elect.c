@@ -8,6 +8,7 @@
 #include "mesh/base/random.h"
 
 #define LEASE_SECONDS 3
+#define TWIN_MS       (LEASE_SECONDS * INT64_C(3000)) /* a lease that lasts so long is renewed */
 #define LOOK_MS       500
 #define ANSWER_MS     4000
 #define PROBE_MS      2000 /* while etcd refuses writes, the live key is put again so often */
@@ -155,29 +156,57 @@ static bool is_elsewhere(const struct etcd_store *e, const struct store_server *
     return strcmp(s->name, e->options.name) != 0 || strcmp(s->address, e->options.address) != 0;
 }
 
-/* A process takes its key over from the one before it, unless that had another name or address. If
- * it finds such a key, or loses its own, it has a twin, and waits until that one is gone. Returns
- * whether this server is live. */
+static void end_contest(struct etcd_store *e)
+{
+    e->candidacy.contested_ms = 0;
+    e->twin_fault.trouble = ETCD_TROUBLE_NONE;
+}
+
+/* Another process has this server's key: the one before it, whose lease is about to end, or a twin
+ * on a copy of the disk. The process that the other servers reach takes the key. Any other waits
+ * until the key is gone. */
+static void contest(struct etcd_store *e, const struct store_server *holder)
+{
+    struct candidacy *c = &e->candidacy;
+
+    if (e->engine.is_reached && !is_elsewhere(e, holder)) {
+        end_contest(e);
+        c->announced_round = 0;
+        return;
+    }
+    if (!c->contested_ms)
+        c->contested_ms = etcd_now_ms();
+    if (is_elsewhere(e, holder))
+        etcd_fault(&e->twin_fault, ETCD_TROUBLE_TWIN,
+                   "server %s at %s has the id of server %s at %s, so a state folder was copied: "
+                   "stop the copy, empty its state folder, and add it with weft server join",
+                   e->options.name, e->options.address, holder->name, holder->address);
+    else if (c->announced_round || etcd_now_ms() - c->contested_ms > TWIN_MS)
+        etcd_fault(&e->twin_fault, ETCD_TROUBLE_TWIN,
+                   "another machine runs as server %s at %s, so this state folder was copied: "
+                   "stop this server, empty its state folder, and add it with weft server join",
+                   holder->name, holder->address);
+    etcd_drop_lease(e);
+}
+
+/* Returns whether this server is live. */
 static bool check_live(struct etcd_store *e)
 {
     const struct layout_server *mine = find_self(e);
     struct candidacy *c = &e->candidacy;
 
     if (!mine)
-        e->twin_fault.trouble = ETCD_TROUBLE_NONE;
-    if (c->announced_round ? e->summary_round <= c->announced_round
-                           : !mine || !is_elsewhere(e, &mine->server))
+        end_contest(e);
+    if (c->announce || e->summary_round <= c->announced_round)
         return false;
     if (mine && mine->lease == c->lease) {
-        c->was_ever_live = true;
+        c->live_lease = c->lease;
         return true;
     }
-    if (mine)
-        etcd_fault(&e->twin_fault, ETCD_TROUBLE_TWIN,
-                   "server %s at %s has the id of server %s at %s, so a state folder was copied: "
-                   "stop the copy, empty its state folder, and add it with weft server join",
-                   e->options.name, e->options.address, mine->server.name, mine->server.address);
-    etcd_drop_lease(e);
+    if (mine && mine->lease != c->live_lease)
+        contest(e, &mine->server);
+    else if (c->announced_round)
+        etcd_drop_lease(e);
     return false;
 }
 
@@ -279,7 +308,7 @@ void etcd_elect_step(struct etcd_store *e)
         if (check_live(e) && may_stand(e) && e->summary.last.seq == e->copy.seq)
             stand(e);
     }
-    if (e->twin_fault.trouble || etcd_now_ms() < c->retry_ms)
+    if (c->contested_ms || etcd_now_ms() < c->retry_ms)
         return;
     if (!c->lease)
         grant_step(e);

@@ -135,6 +135,7 @@ int etcd_apply(struct etcd_store *e, const struct replica_change *change,
     e->sealed_last = str_copy(sealed_last);
     if (e->proposal.is_open && e->proposal.last.seq <= last->seq)
         etcd_drop_proposal(e); /* it is in the copy, or never will be */
+    etcd_queue_follow(e);
     etcd_update_role(e);
     replica_deliver(e->store);
     return 0;

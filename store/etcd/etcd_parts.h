@@ -2,8 +2,9 @@
  *
  * Flow: one step looks at all open calls. etcd_store.c reads the summary and keeps the role;
  *       etcd_follow.c brings the copy up to date; etcd_commit.c sends transactions and learns their
- *       outcome; etcd_elect.c renews the lease and runs the election. etcd_move.c fills an empty
- *       prefix. etcd_set_back.c stops all servers when etcd has lost changes.
+ *       outcome; etcd_queue.c merges deferred commits into such transactions; etcd_elect.c renews
+ *       the lease and runs the election. etcd_move.c fills an empty prefix. etcd_set_back.c stops
+ *       all servers when etcd has lost changes.
  */
 #pragma once
 
@@ -55,6 +56,19 @@ struct proposal {
     struct err refusal;
 };
 
+/* Deferred commits, in groups that are one transaction each. */
+struct commit_queue {
+    struct list_node groups; /* oldest first; the first one follows the copy */
+    size_t count;
+    int64_t sent_ms;        /* of the first group; 0: it is not sent */
+    uint64_t sent_id;       /* of its transaction */
+    struct list_node ended; /* groups whose receipts are still to be called */
+    struct list_node turns; /* of struct store_wait */
+    uint64_t last_scope;    /* that has committed */
+    struct task task;
+    struct timer timer;
+};
+
 struct following {
     struct etcd_call *watch;
     struct arena watch_arena; /* events of a revision that is not complete yet */
@@ -71,8 +85,10 @@ struct following {
 struct candidacy {
     struct etcd_call *grant, *announce, *revoke;
     int64_t lease;
+    int64_t live_lease;      /* the last one of this process that a summary has shown */
+    int64_t contested_ms;    /* since when another process has held our key; 0: none does */
     int64_t announced_round; /* later summaries have our key; 0: it was not put */
-    bool announced_resting, was_ever_live;
+    bool announced_resting;
     int64_t retry_ms, rest_until_ms;
     uint64_t term; /* that this server stands for, or has won; 0: none */
     struct str sealed_writer;
@@ -121,6 +137,7 @@ struct etcd_store {
     uint64_t told;                /* a digest of the role that the observers know */
 
     struct proposal proposal;
+    struct commit_queue queue;
     struct following following;
     struct candidacy candidacy;
     struct newest_server newest;
@@ -159,8 +176,23 @@ int etcd_apply(struct etcd_store *e, const struct replica_change *change,
 
 /* ---- etcd_commit.c ---- */
 
-int etcd_commit(struct store_engine *engine, const struct store_txn *t, struct store_result *out,
-                struct err *err);
+enum etcd_outcome {
+    OUTCOME_OPEN,
+    OUTCOME_APPLIED,
+    OUTCOME_FAILED, /* or not known; the error says which */
+};
+
+int etcd_check_ready(struct etcd_store *e, struct err *err); /* may this server commit? */
+/* Make the proposal for a transaction. Nothing is sent before etcd_send_commit. */
+int etcd_plan_commit(struct etcd_store *e, const struct store_txn *t, struct store_result *out,
+                     struct err *err);
+void etcd_send_commit(struct etcd_store *e);
+/* The outcome of the commit that was sent at `sent_ms`. It is open only unless it `blocks`. */
+enum etcd_outcome etcd_commit_outcome(struct etcd_store *e, int64_t sent_ms, bool blocks,
+                                      struct err *err);
+void etcd_set_unknown(struct err *err, const char *why);
+int etcd_commit_now(struct etcd_store *e, const struct store_txn *t, struct store_result *out,
+                    struct err *err);
 int etcd_commit_closing(struct etcd_store *e,
                         struct err *err); /* names this server as the successor */
 /* Begin the successor of the copy's last transaction. The caller adds to the request. */
@@ -168,6 +200,14 @@ struct proposal *etcd_propose(struct etcd_store *e, uint64_t term, struct str se
 void etcd_send_proposal(struct etcd_store *e);
 void etcd_proposal_step(struct etcd_store *e);
 void etcd_drop_proposal(struct etcd_store *e);
+
+/* ---- etcd_queue.c ---- */
+
+void etcd_queue_init(struct etcd_store *e); /* sets the engine's functions for commits */
+void etcd_queue_step(struct etcd_store *e);
+void etcd_queue_follow(struct etcd_store *e); /* the copy has advanced */
+void etcd_queue_fail(struct etcd_store *e, const char *why);
+void etcd_queue_done(struct etcd_store *e); /* calls all who wait */
 
 /* ---- etcd_set_back.c ---- */
 

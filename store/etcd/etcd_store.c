@@ -151,6 +151,7 @@ static void list_servers(struct etcd_store *e)
     for (size_t i = 0; i < e->summary.live_count; i++) {
         e->servers[i] = e->summary.live[i].server;
         e->servers[i].is_self = strcmp(e->servers[i].id, e->id) == 0;
+        e->servers[i].is_resting = e->summary.live[i].is_resting;
     }
 }
 
@@ -171,6 +172,8 @@ void etcd_update_role(struct etcd_store *e)
 
         s->is_writer =
             s->is_self ? role->is_writer : !role->is_writer && s->since == e->summary.writer.lease;
+        s->is_contested = s->is_self && e->candidacy.contested_ms;
+        s->is_twin = s->is_self && e->twin_fault.trouble;
     }
     replica_set_role(e->store, role);
 }
@@ -182,8 +185,12 @@ static uint64_t role_digest(const struct etcd_store *e)
     uint64_t digest = 8u + 4u * store_is_shared(e->store) + 2u * store_is_writer(e->store) +
                       store_is_stale(e->store);
 
-    for (size_t i = 0; i < count; i++)
-        digest = digest * 1000003u + (uint64_t)servers[i].since * 2u + servers[i].is_writer;
+    for (size_t i = 0; i < count; i++) {
+        const struct store_server *s = &servers[i];
+        unsigned flags = 8u * s->is_resting + 4u * s->is_contested + 2u * s->is_twin + s->is_writer;
+
+        digest = digest * 1000003u + (uint64_t)s->since * 16u + flags;
+    }
     return digest;
 }
 
@@ -372,6 +379,7 @@ static void stop_calls(struct etcd_store *e)
     etcd_call_end(&e->read);
     etcd_call_end(&e->opening);
     etcd_call_end(&e->marking);
+    etcd_queue_fail(e, "this server stops");
     etcd_drop_proposal(e);
     etcd_follow_stop(e);
     etcd_drop_lease(e);
@@ -399,6 +407,7 @@ static void step(struct etcd_store *e)
         opening_step(e);
         read_step(e);
         etcd_proposal_step(e);
+        etcd_queue_step(e);
         etcd_follow_step(e);
         if (e->goal_ms && e->copy.seq >= e->goal_seq) {
             e->current_ms = MAX(e->current_ms, e->goal_ms);
@@ -500,7 +509,8 @@ struct etcd_store *etcd_store_open(const struct etcd_store_options *o, struct er
     e->options.address = arena_str(&e->arena, str_from(o->address)).p;
     e->options.version = arena_str(&e->arena, str_from(o->version)).p;
     e->layout = (struct layout){str_from(e->settings.prefix), o->key};
-    e->engine = (struct store_engine){etcd_commit, add_wait, etcd_resign};
+    e->engine = (struct store_engine){.wait = add_wait, .resign = etcd_resign};
+    etcd_queue_init(e);
     e->wants_read = true;
     list_init(&e->waits);
     task_init(&e->task, o->loop, run);
@@ -520,7 +530,9 @@ static bool has_caught_up(const struct etcd_store *e)
         return true;
     if (e->role.is_stale || e->options.only_follows)
         return !e->role.is_stale;
-    return e->candidacy.was_ever_live && (e->options.is_held || store_writer(e->store));
+    if (e->candidacy.contested_ms) /* it takes the other servers, or time, to decide that */
+        return true;
+    return e->candidacy.live_lease && (e->options.is_held || store_writer(e->store));
 }
 
 bool etcd_store_catch_up(struct etcd_store *e, int64_t ms)
@@ -556,6 +568,7 @@ void etcd_store_close(struct etcd_store *e)
         continue;
     etcd_call_end(&e->candidacy.revoke);
     replica_attach(e->store, NULL);
+    etcd_queue_done(e);
     end_waits(e, true);
     (void)watch_detach(&e->news); /* the client closes it */
     timer_stop(&e->timer);

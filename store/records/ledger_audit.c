@@ -69,18 +69,19 @@ int ledger_audit_add(struct store *s, struct store_txn *t, const struct ledger_a
                      struct err *err)
 {
     struct str row, previous = str_from(zeros);
-    struct node *head;
-    int64_t seq, n = 1;
+    struct node *head = NULL;
+    struct store_kv kv;
+    int64_t n = 1;
 
-    if (ledger_get_row(s, STR("/audit-head"), "the head of the audit log", &t->arena, &head, &seq,
-                       err))
+    if (store_get_latest(s, STR("/audit-head"), &t->arena, &kv, err) ||
+        (kv.mod_seq && row_parse(kv.value, "the head of the audit log", &t->arena, &head, err)))
         return -1;
     if (head) {
         n = row_number(head, "n") + 1;
         previous = node_text(head, "hash");
     }
     row = encode_audit(n, audit, previous, &t->arena);
-    store_txn_if_seq(t, STR("/audit-head"), seq);
+    store_txn_if_seq(t, STR("/audit-head"), kv.mod_seq);
     store_txn_put(t, STR("/audit-head"), encode_head(n, hash_hex(row, &t->arena), &t->arena));
     store_txn_put(t, row_number_key(&t->arena, LEDGER_AUDIT, n), row);
     return 0;

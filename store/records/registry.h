@@ -154,11 +154,8 @@ enum registry_need {
     REGISTRY_NEEDS_ROW,  /* the host's workloads only, in a way that no other such write affects */
     REGISTRY_NEEDS_MORE,
 };
-/* Find that out. A REGISTRY_NEEDS_ROW is added to `batch`, unless that is NULL. The caller commits
- * the batch before any other write, with one entry for a host at most. */
 int registry_prepare(struct registry *r, struct str host, const struct registry_workload *workloads,
-                     size_t count, struct store_txn *batch, enum registry_need *need,
-                     struct err *err);
+                     size_t count, enum registry_need *need, struct err *err);
 /* Would registry_register take this set? If not, *which is the first workload that it refuses. Writes
  * nothing. */
 int registry_judge(struct registry *r, struct str host, const struct registry_workload *workloads,

@@ -404,7 +404,7 @@ static bool is_independent(const struct registration *g, const struct host_set *
 }
 
 static int prepare(struct registration *g, const struct registry_workload *workloads,
-                   struct store_txn *batch, enum registry_need *need, struct err *err)
+                   enum registry_need *need, struct err *err)
 {
     const struct host_set *old = map_get(&g->r->sets, g->host->seen.id);
     struct str row;
@@ -414,14 +414,11 @@ static int prepare(struct registration *g, const struct registry_workload *workl
     *need = row.n == 0               ? REGISTRY_NEEDS_NOTHING
             : is_independent(g, old) ? REGISTRY_NEEDS_ROW
                                      : REGISTRY_NEEDS_MORE;
-    if (batch && *need == REGISTRY_NEEDS_ROW)
-        store_txn_put(batch, registry_workloads_path(&g->arena, g->host->seen.id), row);
     return 0;
 }
 
 int registry_prepare(struct registry *r, struct str host, const struct registry_workload *workloads,
-                     size_t count, struct store_txn *batch, enum registry_need *need,
-                     struct err *err)
+                     size_t count, enum registry_need *need, struct err *err)
 {
     struct registration g = {.r = r, .host = registry_find_host(r, host), .count = count};
     int rc;
@@ -429,7 +426,7 @@ int registry_prepare(struct registry *r, struct str host, const struct registry_
     if (!g.host)
         return registry_no_host(host, err);
     arena_init(&g.arena);
-    rc = prepare(&g, workloads, batch, need, err);
+    rc = prepare(&g, workloads, need, err);
     arena_done(&g.arena);
     return rc;
 }

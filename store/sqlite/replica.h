@@ -13,12 +13,24 @@
 
 #include "store/store.h"
 
+struct map;
+
 /* Embedded in the engine. The functions are those of store.h. */
 struct store_engine {
     int (*commit)(struct store_engine *e, const struct store_txn *t, struct store_result *out,
                   struct err *err);
     void (*wait)(struct store_engine *e, struct store_wait *w); /* w->seq 0: a barrier */
     void (*resign)(struct store_engine *e, int64_t for_ms);
+    bool (*take_turn)(struct store_engine *e, struct store_wait *w);
+    bool (*confirm)(struct store_engine *e, struct store_receipt *r);
+    /* Make a row of the copy what the queue will make it. */
+    void (*amend)(struct store_engine *e, struct arena *a, struct store_kv *kv);
+    /* Add the keys with this prefix that the queue changes to a set. */
+    void (*queued_keys)(struct store_engine *e, struct str prefix, struct map *out);
+    void (*settle)(struct store_engine *e);
+    uint64_t scope;  /* counts the calls of store_defer_begin */
+    bool defers;     /* commits are queued now, and reads see them */
+    bool is_reached; /* see store_set_reached */
 };
 
 /* The texts and the array stay the engine's. */

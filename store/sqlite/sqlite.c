@@ -8,7 +8,10 @@
 #include "store/sqlite/sqlite_parts.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
+
+#include "mesh/base/map.h"
 
 /* ------------------------------------------------------------------- errors */
 
@@ -159,8 +162,8 @@ void db_take_row(sqlite3_stmt *st, struct arena *a, struct store_kv *out)
     out->version = sqlite3_column_int64(st, 4);
 }
 
-int store_get(struct store *s, struct str key, struct arena *a, struct store_kv *out,
-              struct err *err)
+static int get_row(struct store *s, struct str key, bool sees_queue, struct arena *a,
+                   struct store_kv *out, struct err *err)
 {
     sqlite3_stmt *st = db_stmt(s, SQL_GET);
     int rc;
@@ -173,7 +176,21 @@ int store_get(struct store *s, struct str key, struct arena *a, struct store_kv 
     if (rc > 0)
         db_take_row(st, a, out);
     sqlite3_reset(st);
+    if (sees_queue)
+        s->engine->amend(s->engine, a, out);
     return 0;
+}
+
+int store_get(struct store *s, struct str key, struct arena *a, struct store_kv *out,
+              struct err *err)
+{
+    return get_row(s, key, s->engine && s->engine->defers, a, out, err);
+}
+
+int store_get_latest(struct store *s, struct str key, struct arena *a, struct store_kv *out,
+                     struct err *err)
+{
+    return get_row(s, key, s->engine != NULL, a, out, err);
 }
 
 /* The first key behind everything that starts with `prefix`. `last` has STORE_KEY_BYTES + 1 bytes.
@@ -218,8 +235,8 @@ static sqlite3_stmt *range_statement(struct store *s, const struct store_range *
     return st;
 }
 
-int store_list(struct store *s, const struct store_range *range, struct arena *a,
-               struct store_kv **rows, size_t *count, bool *more, struct err *err)
+static int list_rows(struct store *s, const struct store_range *range, struct arena *a,
+                     struct store_kv **rows, size_t *count, bool *more, struct err *err)
 {
     char first[STORE_KEY_BYTES + 1], last[STORE_KEY_BYTES + 1];
     sqlite3_stmt *st = range_statement(s, range, first, last);
@@ -250,4 +267,65 @@ int store_list(struct store *s, const struct store_range *range, struct arena *a
     }
     mem_free(list);
     return rc < 0 ? -1 : 0;
+}
+
+static int by_key(const void *a, const void *b)
+{
+    return str_cmp(((const struct store_kv *)a)->key, ((const struct store_kv *)b)->key);
+}
+
+static int by_key_descending(const void *a, const void *b)
+{
+    return -by_key(a, b);
+}
+
+/* Each of the `queued` keys may take a row of the copy away, so that many more are read. */
+static int list_with_queue(struct store *s, const struct store_range *range,
+                           const struct map *queued, struct arena *a, struct store_kv **rows,
+                           size_t *count, bool *more, struct err *err)
+{
+    struct store_range wider = *range;
+    struct store_kv *own, *all;
+    const struct map_entry *e;
+    size_t own_count, n = 0;
+
+    wider.limit = range->limit ? range->limit + queued->count + 1 : 0;
+    if (list_rows(s, &wider, a, &own, &own_count, NULL, err))
+        return -1;
+    all = ARENA_ARRAY(a, own_count + queued->count, struct store_kv);
+    for (size_t i = 0; i < own_count; i++) {
+        if (!map_get(queued, own[i].key))
+            all[n++] = own[i];
+    }
+    for (size_t i = 0; (e = map_each(queued, &i));) {
+        int order = str_cmp(e->key, range->after);
+
+        if (range->after.n > 0 && (range->descending ? order >= 0 : order <= 0))
+            continue;
+        if (store_get_latest(s, e->key, a, &all[n], err))
+            return -1;
+        if (range->keys_only)
+            all[n].value = STR("");
+        n += all[n].mod_seq != 0;
+    }
+    qsort(all, n, sizeof(*all), range->descending ? by_key_descending : by_key);
+    *rows = all;
+    *count = range->limit ? MIN(n, range->limit) : n;
+    if (more)
+        *more = *count < n;
+    return 0;
+}
+
+int store_list(struct store *s, const struct store_range *range, struct arena *a,
+               struct store_kv **rows, size_t *count, bool *more, struct err *err)
+{
+    struct map queued = {0};
+    int rc;
+
+    if (s->engine && s->engine->defers)
+        s->engine->queued_keys(s->engine, range->prefix, &queued);
+    rc = queued.count > 0 ? list_with_queue(s, range, &queued, a, rows, count, more, err)
+                          : list_rows(s, range, a, rows, count, more, err);
+    map_done(&queued);
+    return rc;
 }

@@ -44,6 +44,12 @@ void store_resign(struct store *s, int64_t for_ms)
         s->engine->resign(s->engine, for_ms);
 }
 
+void store_set_reached(struct store *s, bool is_reached)
+{
+    if (s->engine)
+        s->engine->is_reached = is_reached;
+}
+
 /* ---- observers ---- */
 
 void store_observe(struct store *s, struct store_observer *o, void (*fn)(struct store_observer *o))
@@ -103,6 +109,51 @@ void store_wait_cancel(struct store_wait *w)
 {
     if (w->link.next)
         list_remove(&w->link);
+}
+
+/* ---- shared commits ---- */
+
+void store_defer_begin(struct store *s)
+{
+    if (!s->engine)
+        return;
+    s->engine->scope++;
+    s->engine->defers = true;
+}
+
+void store_defer_end(struct store *s)
+{
+    if (s->engine)
+        s->engine->defers = false;
+}
+
+void store_settle(struct store *s)
+{
+    if (s->engine)
+        s->engine->settle(s->engine);
+}
+
+bool store_take_turn(struct store *s, bool defers, struct store_wait *w, store_wait_fn *fn)
+{
+    if (!s->engine || !s->role.is_writer)
+        return true;
+    store_wait_cancel(w);
+    *w = (struct store_wait){.fn = fn, .defers = defers};
+    return s->engine->take_turn(s->engine, w);
+}
+
+bool store_confirm(struct store *s, struct store_receipt *r,
+                   void (*fn)(struct store_receipt *r, const struct err *err))
+{
+    store_receipt_cancel(r);
+    r->fn = fn;
+    return !s->engine || s->engine->confirm(s->engine, r);
+}
+
+void store_receipt_cancel(struct store_receipt *r)
+{
+    if (r->link.next)
+        list_remove(&r->link);
 }
 
 /* ---- for tests ---- */

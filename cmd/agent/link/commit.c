@@ -56,6 +56,8 @@ static void mark_diverged(struct link *l)
     log_error("the server's database is older than this agent's state, keeping revision %llu",
               (unsigned long long)l->agent->revision);
     agent_notify(l->agent, AGENT_STATUS_CHANGED);
+    if (l->learned.are_several) /* another may be current */
+        timer_in(&l->retry, backoff_next_ms(&l->backoff));
 }
 
 /* 0 from a server that is the only one. */
@@ -233,6 +235,12 @@ void commit_on_commit(struct link *l, const struct node *msg)
         }
     }
     arena_done(&a);
+}
+
+void commit_on_servers(struct link *l, const struct node *msg)
+{
+    if (is_same_epoch(l) && store_seq_of(msg) > own_store_seq(l))
+        stamp_set_with_seq(&l->stamp, l->stamp.text, str_from(l->epoch), store_seq_of(msg));
 }
 
 void commit_on_pong(struct link *l, const struct node *msg)

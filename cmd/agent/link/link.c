@@ -265,12 +265,22 @@ static void check_pong(struct link *l)
         link_fail(l, "the server does not answer a ping");
 }
 
+/* If no other server answers, the session is with the same one again. */
+static void leave_diverged(struct link *l)
+{
+    log_info("trying another server, because this one has older state server=%s", l->server_name);
+    close_session(l);
+    servers_next(l);
+}
+
 static void run(struct task *t, unsigned notes)
 {
     struct link *l = CONTAINER(t, struct link, task);
 
     if (notes & NOTE_RENEW)
         renew_session(l);
+    if ((notes & NOTE_RETRY) && l->uplink.is_diverged && !l->withdrawn)
+        leave_diverged(l);
     if (notes & NOTE_RETRY)
         link_connect(l);
     if (l->up && (notes & NOTE_SILENCE))

@@ -210,7 +210,10 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
         commit_on_pong(l, msg);
         break;
     case MESSAGE_SERVERS:
+        if (l->uplink.is_diverged) /* its list is as old as its database */
+            break;
         servers_learn(l, msg);
+        commit_on_servers(l, msg);
         break;
     case MESSAGE_MOVE:
         link_move(l, node_text(msg, "to"));

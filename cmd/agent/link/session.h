@@ -148,5 +148,7 @@ void commit_write_state(const struct link *l, struct json_writer *w);
 void commit_on_welcome(struct link *l, const struct node *msg);
 void commit_on_changes(struct link *l, const struct node *msg);
 void commit_on_commit(struct link *l, const struct node *msg);
+/* The message `servers` names a later place in the store that has the same configuration. */
+void commit_on_servers(struct link *l, const struct node *msg);
 /* A pong names a newer revision that has the same configuration for this host. */
 void commit_on_pong(struct link *l, const struct node *msg);

@@ -48,7 +48,7 @@ static void get_metrics(struct api_call *c)
 
 static void post_join(struct api_call *c)
 {
-    enrol_join(c->server, c->r);
+    enrol_join(c->server, api_defer(c));
 }
 
 static void post_host(struct api_call *c)
@@ -63,7 +63,7 @@ static void post_server(struct api_call *c)
 
 static void post_recover(struct api_call *c)
 {
-    enrol_recover(c->server, c->r);
+    enrol_recover(c->server, api_defer(c));
 }
 
 static void post_certificates(struct api_call *c)
@@ -89,7 +89,7 @@ const struct api_route api_routes[] = {
      .summary = "Apply or delete documents atomically", .query = api_apply_query,
      .takes_documents = true},
     {"POST", "/v1/tokens", ACCESS_ADMIN, api_create_token,
-     .summary = "Create a join token", .body = api_token_body, .status = 201},
+     .summary = "Create a join token", .body = api_token_body, .status = 201, .defers = true},
     {"GET", "/v1/tokens", ACCESS_VIEW, api_list_tokens,
      .summary = "List join tokens", .query = api_page_query},
     {"DELETE", "/v1/tokens/{id}", ACCESS_ADMIN, api_revoke_token,
@@ -205,11 +205,11 @@ const struct api_route api_routes[] = {
      .summary = "Stream changes of documents", .query = api_watch_query,
      .media_type = "text/event-stream"},
     {"POST", "/v1/join", ACCESS_ANYONE, post_join,
-     .summary = "Exchange a join token for a host certificate"},
+     .summary = "Exchange a join token for a host certificate", .defers = true},
     {"POST", "/v1/agent/recover", ACCESS_ANYONE, post_recover,
-     .summary = "Replace an expired host certificate"},
+     .summary = "Replace an expired host certificate", .defers = true},
     {"POST", "/v1/agent/certificates", ACCESS_AGENT, post_certificates,
-     .summary = "Issue certificates to a host"},
+     .summary = "Issue certificates to a host", .defers = true},
     {"POST", "/v1/agent/membership", ACCESS_AGENT, post_membership,
      .summary = "Register a host again after a restore"},
     {"GET", "/v1/agent/stream", ACCESS_AGENT, get_stream,

@@ -53,6 +53,7 @@ struct api_route {
     unsigned status;                   /* of success; 0: 200 */
     const char *media_type;            /* of success; NULL: JSON */
     enum api_place place;
+    bool defers; /* it shares its commits with others, as by api_defer */
     unsigned peer_query; /* the topics on which the other servers are asked first (peer_query.h) */
     bool filters; /* it leaves out other namespaces for a caller who reads only its own */
 };
@@ -91,6 +92,12 @@ void api_audit_secrets(struct api_call *c);
 
 /* Respond that the caller may not read the namespace that it asks for. */
 void api_refuse_reading(struct api_call *c);
+
+/* Defer the commits of the route's function (store/store.h), which must respond before it returns.
+ * Returns the new c->r. */
+struct serve_request *api_defer(struct api_call *c);
+/* The route of a request that writes, if its caller may use it; else NULL. */
+const struct api_route *api_writing_route(const struct serve_request *r);
 
 /* Only for a request that has come through api_handle. */
 void api_dispatch(struct serve_request *r);

@@ -139,7 +139,14 @@ void api_servers_problems(const struct api *api, const struct peer_query *peer_q
         enum server_condition condition = server_condition(s, x, peer_query);
 
         has_writer |= x->is_writer;
-        if (condition == SERVER_DOWN)
+        if (condition == SERVER_DOWN && x->runs_alone)
+            problems_add(
+                p, "server-down",
+                "server %.*s runs without etcd, as from a snapshot of before the move, and "
+                "has old state: stop it, run weft server remove %.*s here, empty its state "
+                "folder, and add it with weft server join",
+                STR_ARG(x->name), STR_ARG(x->name));
+        else if (condition == SERVER_DOWN)
             problems_add(p, "server-down",
                          "server %.*s is down: start it, or if it is gone: weft server remove %.*s",
                          STR_ARG(x->name), STR_ARG(x->name));

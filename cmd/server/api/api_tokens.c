@@ -35,7 +35,7 @@ void api_create_token(struct api_call *c)
 
     buf_init(&join, 4096);
     buf_init(&id, 64);
-    role_audit(c->server, c->r, "token.create", &c->arena, &audit);
+    role_audit(c->server, api_defer(c), "token.create", &c->arena, &audit);
     if (create_token(c, &want, &audit, &join, &id, &err)) {
         reply_err(c->r, &err);
     } else {

@@ -1,5 +1,6 @@
 /* The entrance of the API. A request waits until this server's copy of the store has every write
- * that was acknowledged before it arrived. With a single server nothing waits.
+ * that was acknowledged before it arrived. A request that writes then waits for its turn at the
+ * writer. With a single server nothing waits.
  *
  * Errors:  if that cannot be established, the request is served from the copy with a Warning field,
  *          but no host is told that it is not a member.
@@ -18,6 +19,7 @@
 struct waiting {
     struct store_wait wait;
     struct serve_request *r;
+    bool is_current;
 };
 
 /* Probes and scrapes describe the server itself, and must not wait for etcd. */
@@ -56,15 +58,28 @@ static void pass(struct serve_request *r, bool is_current)
     api_dispatch(r);
 }
 
-static void on_passed(struct store_wait *wait, bool is_current)
+static void on_turn(struct store_wait *wait, bool has_turn)
 {
     struct waiting *w = CONTAINER(wait, struct waiting, wait);
     struct serve_request *r = w->r;
+    bool is_current = w->is_current;
 
+    (void)has_turn; /* always */
     mem_free(w);
     r->user = NULL;
     r->on_gone = NULL;
     pass(r, is_current);
+}
+
+static void on_passed(struct store_wait *wait, bool is_current)
+{
+    struct waiting *w = CONTAINER(wait, struct waiting, wait);
+    struct store *store = ((const struct api *)w->r->owner)->server->store;
+    const struct api_route *route = store_is_shared(store) ? api_writing_route(w->r) : NULL;
+
+    w->is_current = is_current;
+    if (!route || store_take_turn(store, route->defers, wait, on_turn))
+        on_turn(wait, true);
 }
 
 static void on_gone(struct serve_request *r)
@@ -86,10 +101,8 @@ void api_handle(struct serve_request *r)
     }
     w = MEM_NEW(struct waiting);
     w->r = r;
-    if (store_barrier(store, &w->wait, on_passed)) {
-        on_passed(&w->wait, !store_is_stale(store));
-        return;
-    }
     r->user = w;
     r->on_gone = on_gone;
+    if (store_barrier(store, &w->wait, on_passed))
+        on_passed(&w->wait, !store_is_stale(store));
 }

@@ -10,12 +10,14 @@
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/requests.h"
+#include "cmd/server/state/deferred_reply.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "pki/ca.h"
 #include "pki/token.h"
 #include "store/records/operator_rows.h"
 #include "store/records/revision.h"
+#include "store/store.h"
 
 #define SECRETS_NAMED 20u /* documents in one audit row */
 
@@ -223,9 +225,29 @@ void api_dispatch(struct serve_request *r)
     else if (read_limits(&c) && !reply_unknown_query(r, c.route->query ? c.route->query : none) &&
              decode_params(&c))
         peer_query_run(&c);
+    store_defer_end(c.server->store);
     buf_done(&c.out);
     arena_done(&c.arena);
     buf_done(&allowed);
+}
+
+struct serve_request *api_defer(struct api_call *c)
+{
+    store_defer_begin(c->server->store);
+    c->r = deferred_reply(c->server, c->r);
+    return c->r;
+}
+
+const struct api_route *api_writing_route(const struct serve_request *r)
+{
+    const struct api *api = r->owner;
+    struct api_call c = {0};
+    const struct api_route *route = find_route(&c, r, NULL);
+
+    return route && route->place == API_BY_METHOD && strcmp(route->method, "GET") != 0 &&
+                   role_has_access(caller_of(api->server, r).role, route->access)
+               ? route
+               : NULL;
 }
 
 void api_body_limit(const struct serve_request *r, size_t *max)

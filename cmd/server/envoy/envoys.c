@@ -92,7 +92,7 @@ static int register_with_writer(struct envoy *e, struct registration *out, struc
     enum registry_need need;
     struct buf list;
 
-    if (registration_judge(e->server, e->host_id, e->node.registrations, out, NULL, &need, err))
+    if (registration_judge(e->server, e->host_id, e->node.registrations, out, &need, err))
         return -1;
     e->is_preparing = need != REGISTRY_NEEDS_NOTHING && !e->is_registered;
     e->is_registered = false;

@@ -450,12 +450,14 @@ static int identity_for(struct server_state *s, const struct node *want, struct 
 
 int enrol_issue(struct server_state *s, struct str host_id, const struct node *want, const struct key_pub *key, struct buf *chain, struct err *err)
 {
-    const struct registry_host *h = registry_host(s->registry, host_id);
+    const struct registry_host *h;
     struct ledger_certificate row;
     struct arena a;
     struct buf uri;
     int rc = 0;
 
+    store_settle(s->store); /* the queue may have certificates of the same host */
+    h = registry_host(s->registry, host_id);
     if (!h || h->state != REGISTRY_ACTIVE)
         return err_set(err, ERR_DENIED, "this host is no member (any more); join it again with a new token");
     if (!throttle_take(s->throttle, host_id, 1, SIGNED_MINUTE, loop_now_ms(s->loop)))

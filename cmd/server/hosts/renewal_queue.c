@@ -1,8 +1,9 @@
 #include "cmd/server/hosts/renewal_queue.h"
 
 #include "cmd/server/hosts/enrol.h"
+#include "cmd/server/state/deferred_reply.h"
 #include "mesh/base/mem.h"
-#include "proxy/rpc/serve.h"
+#include "store/store.h"
 
 #define TURN_BYTES (64u << 10) /* of requests: about 100 signatures */
 
@@ -47,12 +48,15 @@ static void run(struct task *t, unsigned notes)
 
         next = next->next;
         batch[count] = take(w);
+        batch[count].request = deferred_reply(q->server, batch[count].request);
         bytes += batch[count++].request->body.n;
     }
     if (next != &q->waiting)
         timer_in(&q->timer, 0);
+    store_defer_begin(q->server->store);
     if (count)
         enrol_certificates(q->server, batch, count);
+    store_defer_end(q->server->store);
     for (size_t i = 0; i < count; i++)
         str_free(batch[i].host_id);
 }

@@ -1,7 +1,10 @@
 /* Tries the addresses that the other servers advertise, as an agent would after a fail-over.
  *
  * A network may let agents through and not servers, and an address may be that of a load balancer.
- * So a server is a problem only if none of its addresses leads to it and it has no agent. */
+ * So a server is a problem only if none of its addresses leads to it and it has no agent.
+ *
+ * A server without a lease is tried too, because it may run from a disk of before the move to etcd.
+ */
 #include "cmd/server/peers/peers_parts.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/os/problems.h"
@@ -18,6 +21,7 @@ void advertised_forget(struct peer *x)
     if (x->advertised.fetch)
         fetch_cancel(x->advertised.fetch);
     x->advertised = (struct advertised){0};
+    x->server.runs_alone = false;
 }
 
 static void end_round(struct advertised *v)
@@ -30,6 +34,17 @@ static void end_round(struct advertised *v)
     v->round = (struct advertised_round){0};
 }
 
+static bool advertises(const struct peer_server *s, struct str address)
+{
+    struct str one;
+
+    for (size_t i = 0; s && (one = peer_address_at(s, i)).n > 0; i++) {
+        if (str_eq(one, address))
+            return true;
+    }
+    return false;
+}
+
 static void on_answer(void *arg, const struct fetch_answer *answer, const struct err *err)
 {
     struct peer *x = arg;
@@ -38,16 +53,15 @@ static void on_answer(void *arg, const struct fetch_answer *answer, const struct
     const struct peer_server *other;
 
     x->advertised.fetch = NULL;
-    if (!err)
-        (void)http_get(answer->head, STR(PEERS_ID_FIELD), &id);
-    if (!err && str_eq(id, x->server.id)) {
+    x->server.runs_alone = !err && !http_get(answer->head, STR(PEERS_ID_FIELD), &id);
+    other = peers_find(x->peers, id);
+    if (!err && x->server.is_reachable && advertises(other, address)) {
         r->has_led_there = true;
         return;
     }
     if (r->has_failed)
         return;
     r->has_failed = err != NULL;
-    other = peers_find(x->peers, id);
     if (err)
         (void)err_set(&r->why, ERR_IO, "%.*s, which does not lead to it (%s)", STR_ARG(address),
                       err->text);
@@ -75,9 +89,9 @@ static void try_address(struct peer *x, struct str address)
 void advertised_tick(struct peer *x)
 {
     struct advertised *v = &x->advertised;
-    uint64_t hash = xxh64(x->server.advertise, 0);
+    uint64_t hash = xxh64(x->server.advertise, x->server.is_reachable);
     /* A server that is cut off closes its port on purpose. */
-    bool should_accept = x->server.is_reachable && !x->server.status.is_cut_off;
+    bool should_accept = x->server.is_reachable ? !x->server.status.is_cut_off : !x->server.is_live;
     struct str address;
 
     if (!should_accept || hash != v->hash)
@@ -92,22 +106,20 @@ void advertised_tick(struct peer *x)
         end_round(v);
 }
 
-void peers_problems(const struct peers *p, struct problems *out)
+void advertised_problems(const struct peer *x, struct problems *out)
 {
-    for (size_t i = 1; i < p->count; i++) {
-        const struct peer_server *s = &p->all[i]->server;
-        const struct advertised *v = &p->all[i]->advertised;
+    const struct peer_server *s = &x->server;
+    const struct advertised *v = &x->advertised;
 
-        if (v->bad_rounds < ROUNDS_TOLD)
-            continue;
-        if (v->last.has_led_there || s->status.sessions > 0)
-            problems_note(out, "server %.*s advertises %s; check that agents can use that address",
-                          STR_ARG(s->name), v->last.why.text);
-        else
-            problems_add(out, "server-address",
-                         "server %.*s advertises %s, so agents may not reach it: correct advertise "
-                         "in its server.ini and restart it, or open that port, also to the other "
-                         "servers",
-                         STR_ARG(s->name), v->last.why.text);
-    }
+    if (!s->is_reachable || v->bad_rounds < ROUNDS_TOLD)
+        return;
+    if (v->last.has_led_there || s->status.sessions > 0)
+        problems_note(out, "server %.*s advertises %s; check that agents can use that address",
+                      STR_ARG(s->name), v->last.why.text);
+    else
+        problems_add(out, "server-address",
+                     "server %.*s advertises %s, so agents may not reach it: correct advertise "
+                     "in its server.ini and restart it, or open that port, also to the other "
+                     "servers",
+                     STR_ARG(s->name), v->last.why.text);
 }

@@ -170,16 +170,17 @@ static void drop_former(struct peers *p, struct str from)
 static const char *refuse_twin(const struct peers *p, const struct serve_request *r)
 {
     const struct peer_server *first = peers_find(p, field(r, "weft-from"));
+    char from[ADDR_TEXT_MAX];
 
     if (field(r, "weft-twin").n == 0)
         return NULL;
     if (first)
         problem_raise_for(TWIN_MS, "etcd-mismatch",
                           "server %.*s has the id of server %.*s at %.*s, so a state folder was "
-                          "copied: stop the copy, empty its state folder, and add it with weft "
-                          "server join",
+                          "copied: stop the copy, which calls from %s, empty its state folder, and "
+                          "add it with weft server join",
                           STR_ARG(field(r, "weft-twin")), STR_ARG(first->name),
-                          STR_ARG(first->link));
+                          STR_ARG(first->link), addr_format_ip(&r->peer, from));
     return "another server has the id of the calling one";
 }
 
@@ -271,6 +272,17 @@ void inbound_tick(struct peers *p)
         else
             peers_send_beat(p, &in->channel);
     }
+}
+
+bool inbound_hears(const struct peers *p, struct str id)
+{
+    for (struct list_node *n = p->inbound.next; n != &p->inbound; n = n->next) {
+        const struct inbound *in = CONTAINER(n, struct inbound, link);
+
+        if (str_eq(id, str_from(in->from)))
+            return in->channel.silent_ticks <= TICKS_DOUBT;
+    }
+    return false;
 }
 
 void inbound_close(struct peers *p)

@@ -40,6 +40,7 @@ static void take_beat(struct peer *x, const struct envelope *e)
     x->server.is_reachable = true;
     x->server.status =
         (struct peer_status){.sessions = (size_t)MAX(envelope_number(e, "sessions", 0), 0),
+                             .callers = (size_t)MAX(envelope_number(e, "callers", 0), 0),
                              .seq = envelope_number(e, "seq", 0),
                              .is_stale = node_is_true(e->head, "stale"),
                              .is_cut_off = node_is_true(e->head, "cutOff"),
@@ -121,7 +122,8 @@ void outbound_dial(struct peer *x)
                               .timeout_ms = DIAL_MS};
     struct arena a;
 
-    if (x->channel.is_open || x->dialling || !p->dial_tls)
+    /* A twin that does not know it yet would displace the links of the original. */
+    if (x->channel.is_open || x->dialling || !p->dial_tls || (p->is_contested && !p->is_twin))
         return;
     arena_init(&a);
     fields[COUNT(fields) - 1].value =
@@ -139,8 +141,11 @@ bool outbound_is_ready(const struct peer *x)
 void outbound_tick(struct peer *x)
 {
     struct channel *c = &x->channel;
+    bool has_lost = !x->server.is_live || (x->was_writer && !x->server.is_writer);
 
-    if (c->is_open && ++c->silent_ticks > (x->server.is_live ? TICKS_DEAD : TICKS_NO_LEASE))
+    if (c->silent_ticks == 0)
+        x->was_writer = x->server.is_writer;
+    if (c->is_open && ++c->silent_ticks > (has_lost ? TICKS_NO_LEASE : TICKS_DEAD))
         on_broken(c, "it does not respond");
     else if (c->is_open && x->should_renew && list_is_empty(&x->sent))
         channel_close(c);

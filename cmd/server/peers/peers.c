@@ -220,11 +220,12 @@ static void add_live_servers(struct peers *p, const struct former *former)
             continue;
         x->server.is_live = true;
         if (x->server.is_self) {
-            p->is_twin = !str_eq(x->server.name, str_from(live[i].name)) ||
-                         !str_eq(x->server.link, str_from(live[i].address));
+            p->is_contested = live[i].is_contested;
+            p->is_twin = live[i].is_twin;
             continue;
         }
         x->server.is_writer = live[i].is_writer;
+        x->server.is_resting = live[i].is_resting;
         x->server.name = arena_str(a, str_from(live[i].name));
         x->server.version = arena_str(a, str_from(live[i].version));
         x->server.link = arena_str(a, str_from(live[i].address));
@@ -275,7 +276,7 @@ static void refresh_list(struct peers *p)
     p->names = MEM_NEW(struct peer_names);
     arena_init(&p->names->arena);
     p->count = 1;
-    p->is_twin = false;
+    p->is_contested = p->is_twin = false;
     read_rows(p);
     describe_self(p);
     for (size_t i = 0; store_is_shared(p->server->store) && (e = map_each(&p->rows, &i));)
@@ -343,11 +344,43 @@ void peers_send_beat(struct peers *p, struct channel *c)
     struct json_writer w = channel_begin(&b, "beat");
 
     json_uint(&w, "sessions", own->sessions);
+    json_uint(&w, "callers", own->callers);
     json_int(&w, "seq", store_seq(p->server->store));
     json_flag(&w, "stale", own->is_stale);
     json_flag(&w, "cutOff", own->is_cut_off);
     json_flag(&w, "well", own->is_well);
     channel_send(c, &w, STR_NONE);
+}
+
+static void count_callers(struct peers *p)
+{
+    size_t callers = 0;
+
+    for (size_t i = 1; i < p->count; i++) {
+        struct peer *x = p->all[i];
+        bool is_heard = inbound_hears(p, x->server.id);
+
+        x->unheard_ticks = x->server.is_live && !is_heard ? x->unheard_ticks + 1 : 0;
+        callers += x->server.is_live && is_heard;
+    }
+    p->all[0]->server.status.callers = callers;
+    store_set_reached(p->server->store, callers > 0);
+}
+
+void peers_problems(const struct peers *p, struct problems *out)
+{
+    const struct peer_server *self = &p->all[0]->server;
+
+    for (size_t i = 1; i < p->count; i++) {
+        const struct peer *x = p->all[i];
+
+        advertised_problems(x, out);
+        if (x->server.is_reachable && x->unheard_ticks > TICKS_UNHEARD)
+            problems_add(out, "server-unreachable",
+                         "server %.*s runs, but does not reach server %.*s at %.*s: open that port "
+                         "between the servers, or correct link_advertise in server.ini",
+                         STR_ARG(x->server.name), STR_ARG(self->name), STR_ARG(self->link));
+    }
 }
 
 static void tick(struct peers *p)
@@ -358,6 +391,7 @@ static void tick(struct peers *p)
     timer_in(&p->tick, PEERS_TICK_MS);
     keep_port(p);
     inbound_tick(p);
+    count_callers(p);
     for (size_t i = 1; i < p->count; i++) {
         outbound_tick(p->all[i]);
         advertised_tick(p->all[i]);

@@ -40,6 +40,7 @@ int peers_certify(struct peers *p, struct err *err) MUST_USE;
 /* What a server says of itself, twice a second. */
 struct peer_status {
     size_t sessions;
+    size_t callers;  /* other live servers whose calls reach it */
     int64_t seq;     /* of its copy; not set for this server */
     bool is_stale;   /* its copy of the store is */
     bool is_cut_off; /* from etcd, or for long from the writer */
@@ -55,7 +56,9 @@ struct peer_server {
     int64_t enlisted_ms;  /* when it became a server of the mesh; 0 until it has its row */
     bool is_self, is_writer;
     bool is_live;              /* it has a lease in etcd */
+    bool is_resting;           /* it does not stand for election */
     bool is_reachable;         /* this server has a connection to it */
+    bool runs_alone;           /* it has no lease, and answers as a server without etcd */
     const char *failure;       /* why it has none; NULL before the first attempt has ended */
     struct peer_status status; /* valid while it is reachable */
 };
@@ -73,7 +76,7 @@ bool peers_is_removed(const struct peers *p);   /* by weft server remove */
 /* Another live server has this one's id. The others do not link to this one then. */
 bool peers_is_twin(const struct peers *p);
 void peers_set_status(struct peers *p, const struct peer_status *status);
-/* Add the servers whose addresses for agents do not lead to them. */
+/* Add the servers that do not reach this one, or whose addresses for agents do not lead to them. */
 void peers_problems(const struct peers *p, struct problems *out);
 
 /* ---- answering ---- */

@@ -20,7 +20,8 @@
  * so that a pause of this server is not held against the others. */
 #define PEERS_TICK_MS  500
 #define TICKS_DOUBT    3u  /* calls are held back, since their fate would be unknown */
-#define TICKS_NO_LEASE 6u  /* the connection to a server without a lease is given up */
+#define TICKS_NO_LEASE 6u  /* the connection to a server that lost its lease or role is given up */
+#define TICKS_UNHEARD  10u /* a live server that has no link to this one is reported */
 #define TICKS_DEAD     30u /* any connection is given up */
 
 /* What a call and a question to all servers have in common. */
@@ -52,6 +53,8 @@ struct peer {
     struct advertised advertised;
     bool should_renew;          /* the connection is older than a certificate of either end */
     char failure[ERR_TEXT_MAX]; /* why there is no connection; "" before the first attempt */
+    bool was_writer;            /* when it was last heard */
+    unsigned unheard_ticks;     /* for which it has been live, and has had no link to this server */
     int64_t refusals;           /* answers "not the writer" on this connection */
     struct list_node sent;      /* calls that await its answer */
     struct list_node link;      /* in peers.leaving */
@@ -75,8 +78,8 @@ struct peers {
     size_t count;
     struct list_node leaving; /* no longer listed, but they owe answers: to their removal, say */
     struct peer_names *names;
-    bool is_twin;
-    struct map rows; /* id -> struct server_row *, with those that were removed */
+    bool is_contested, is_twin; /* as in struct store_server */
+    struct map rows;            /* id -> struct server_row *, with those that were removed */
 
     struct list_node routes;
     struct list_node queued; /* calls that are not sent yet, in order */
@@ -121,12 +124,14 @@ bool outbound_is_ready(const struct peer *x);
 
 void advertised_tick(struct peer *x);
 void advertised_forget(struct peer *x);
+void advertised_problems(const struct peer *x, struct problems *out);
 
 /* ---- inbound.c ---- */
 
 int inbound_listen(struct peers *p, struct err *err) MUST_USE;
 int inbound_certify(struct peers *p, struct err *err) MUST_USE;
 void inbound_tick(struct peers *p);
+bool inbound_hears(const struct peers *p, struct str id); /* calls of that server arrive */
 void inbound_close(struct peers *p);
 
 /* ---- call.c ---- */

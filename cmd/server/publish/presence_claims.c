@@ -310,19 +310,22 @@ struct str presence_server_of(const struct presences *p, struct str host_id)
     return m && m->claims ? id_of(p, m->claims->source) : STR_NONE;
 }
 
-bool presence_is_complete(const struct presences *p)
+bool claims_lack_a_server(const struct presences *p)
 {
     const struct peers *peers = p->server->peers;
 
-    if (!p->judge.job.is_running)
-        return false;
-    if (loop_now_ms(p->server->loop) - p->judge.started_ms >= COMPLETE_MS)
-        return true;
     for (size_t i = 1; i < peers_count(peers); i++) {
         if (peers_at(peers, i)->is_live && !map_get(&p->claims.sources, peers_at(peers, i)->id))
-            return false;
+            return true;
     }
-    return true;
+    return false;
+}
+
+bool presence_is_complete(const struct presences *p)
+{
+    return p->judge.job.is_running &&
+           (loop_now_ms(p->server->loop) - p->judge.started_ms >= COMPLETE_MS ||
+            !claims_lack_a_server(p));
 }
 
 static void on_where(struct peer_request *r)

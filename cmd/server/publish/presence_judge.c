@@ -157,13 +157,20 @@ static void update_host(struct presences *p, const struct registry_host *h, stru
     const struct absence a = {judge_away_ms(p, m), m->has_left};
     int64_t remove_ms = h->remove_after_ms ? h->remove_after_ms : s->remove_ns / 1000000;
     int64_t grace_ms = m->grace_ms - loop_now_ms(p->server->loop);
+    bool may_be_elsewhere = !m->claims && claims_lack_a_server(p);
     enum presence was = m->state;
 
+    if (grace_ms <= 0 && may_be_elsewhere && m->is_unseen) {
+        grace_ms = PRESENCE_GRACE_MS;
+        m->grace_ms = loop_now_ms(p->server->loop) + grace_ms;
+    }
     if (grace_ms > 0) {
         *next = MIN(*next, MAX(grace_ms, CHECK_MIN_MS));
         return;
     }
     m->state = presence_classify(&a, s->withdraw_ns / 1000000, remove_ms);
+    if (may_be_elsewhere) /* its session has ended, but it may have a new one at that server */
+        m->state = MIN(m->state, MAX(was, PRESENCE_LAST_RESORT));
     if (!m->claims)
         *next = MIN(*next, next_ms(s, remove_ms, a.away_ms));
     if (m->state == was)
@@ -213,6 +220,8 @@ static void update_all(struct presences *p)
         if (m->state == PRESENCE_GONE)
             gone[gone_count++] = arena_str(&a, h->id);
     }
+    if (gone_count > 0)
+        store_settle(p->server->store); /* a queued certificate must be revoked too */
     for (size_t i = 0; i < gone_count; i++)
         remove_host(p, gone[i]);
     arena_done(&a);

@@ -109,6 +109,7 @@ void reporter_follow_writer(struct presences *p); /* the writer may be another o
 void claims_init(struct presences *p);
 void claims_done(struct presences *p);
 void claims_clear(struct presences *p);
+bool claims_lack_a_server(const struct presences *p); /* a live one does not report its sessions */
 /* Note the beginning, the announced stop or the end of a session. */
 void claims_take(struct presences *p, const struct source *source, struct str host_id,
                  const struct attendance *session);

@@ -252,6 +252,8 @@ static void give_addresses(struct publish *p)
     struct addr vip4, vip6;
     struct err err;
 
+    if (p->unaddressed.count > 0)
+        store_settle(p->server->store); /* the queue may give the same addresses */
     for (size_t i = 0; p->job.is_running && !p->lacks_addresses && (e = map_each(&p->unaddressed, &i));) {
         struct str ns = STR_NONE, fqdn = e->key;
 

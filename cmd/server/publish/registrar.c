@@ -1,3 +1,7 @@
+/* The writer takes registrations in rounds, whose commits are deferred (store/store.h). The
+ * registry in memory lacks a round until it is stored. So a registration that has a host, a service
+ * or an account in common with an earlier one of the round waits for the next, unless both only add
+ * instances. */
 #include "cmd/server/publish/registrar.h"
 
 #include "cmd/server/publish/presence.h"
@@ -7,15 +11,19 @@
 #include "mesh/format/json_writer.h"
 #include "store/store.h"
 
-#define ROUTE         "host.register"
-#define BATCH_ROWS    100u
-#define BATCH_BYTES   (200u << 10) /* leaves room for one more row of the largest size */
-#define TURN_REQUESTS 400u
-#define TURN_COMMITS  4u /* each blocks the loop */
+#define ROUTE          "host.register"
+#define ROUND_REQUESTS 400u
+#define ROUND_LARGE    48u /* of them that need more than one row */
 
 struct request {
     struct list_node link;
     struct peer_request *r;
+};
+
+struct round {
+    struct map hosts;
+    struct map names, changed_names; /* of services and accounts, in any namespace */
+    unsigned large;
 };
 
 struct registrar {
@@ -23,10 +31,10 @@ struct registrar {
     struct peer_route route;
     struct task task;
     struct timer timer;
-    struct list_node waiting, batched; /* of struct request */
-    struct map batched_hosts;
-    struct store_txn batch;
-    unsigned commits; /* in this turn */
+    struct list_node waiting, queued; /* of struct request */
+    struct store_wait turn;
+    struct store_receipt receipt;
+    bool is_busy; /* it waits for one of these two */
 };
 
 bool registrar_is_needed(const struct server_state *s)
@@ -70,22 +78,6 @@ static void answer(struct request *q, const struct err *err)
         peer_answer(r, STR_NONE);
 }
 
-static void commit_batch(struct registrar *all)
-{
-    struct store_result result;
-    struct err err;
-    int rc;
-
-    if (all->batch.op_count == 0)
-        return;
-    all->commits++;
-    rc = store_commit(all->server->store, &all->batch, &result, &err);
-    store_txn_clear(&all->batch);
-    map_done(&all->batched_hosts);
-    while (!list_is_empty(&all->batched))
-        answer(CONTAINER(all->batched.next, struct request, link), rc ? &err : NULL);
-}
-
 static int check_session(const struct server_state *s, struct str host_id, struct str from,
                          struct err *err)
 {
@@ -98,68 +90,141 @@ static int check_session(const struct server_state *s, struct str host_id, struc
     return 0;
 }
 
-static int store_alone(struct registrar *all, const struct node *body, struct err *err)
+static bool meets(struct round *round, struct str name, bool changes, bool adds)
 {
-    struct str host_id = node_text(body, "host");
-    struct registration g;
-    bool changed;
-    int rc;
+    bool has_met = map_get(changes ? &round->names : &round->changed_names, name) != NULL;
 
-    commit_batch(all);
-    all->commits++;
-    registration_init(&g);
-    rc = registration_set_address(all->server, host_id, node_text(body, "address"), err);
-    if (rc == 0)
-        rc = registration_apply(all->server, host_id, node_get(body, STR("services")), &g, &changed,
-                                err);
-    registration_done(&g);
-    return rc;
+    if (adds)
+        map_put(&round->names, name, round);
+    if (adds && changes)
+        map_put(&round->changed_names, name, round);
+    return has_met;
 }
 
-/* With REGISTRY_NEEDS_ROW, the request is in the batch. */
-static int store(struct registrar *all, const struct peer_request *r, struct arena *a,
-                 enum registry_need *need, struct err *err)
+/* Does the round have one of the names that the host has or asks for? With `adds`, it gets them. */
+static bool meets_round(const struct server_state *s, struct round *round, struct str host_id,
+                        const struct registration *g, bool changes, bool adds)
 {
-    struct registration g;
-    struct str host_id;
-    struct node *body;
-    int rc = 0;
+    size_t count;
+    const struct registry_workload *old = registry_workloads_of(s->registry, host_id, &count);
+    bool has_met = false;
 
-    if (json_read(r->body, a, &body, err))
-        return -1;
-    host_id = node_text(body, "host");
-    if (check_session(all->server, host_id, r->from, err))
-        return -1;
-    if (map_get(&all->batched_hosts, host_id) || all->batch.op_count >= BATCH_ROWS ||
-        all->batch.bytes >= BATCH_BYTES)
-        commit_batch(all);
-    *need = REGISTRY_NEEDS_MORE;
-    registration_init(&g);
-    if (node_text(body, "address").n == 0)
-        rc = registration_judge(all->server, host_id, node_get(body, STR("services")), &g,
-                                &all->batch, need, err);
-    registration_done(&g);
-    if (rc == 0 && *need == REGISTRY_NEEDS_ROW)
-        map_put(&all->batched_hosts, host_id, all);
-    return rc == 0 && *need == REGISTRY_NEEDS_MORE ? store_alone(all, body, err) : rc;
+    for (size_t i = 0; i < count; i++) {
+        has_met |= meets(round, old[i].service, changes, adds);
+        has_met |= meets(round, old[i].account, changes, adds);
+    }
+    for (size_t i = 0; i < g->service_count; i++) {
+        const struct local_service *svc = &g->services[i];
+
+        has_met |= meets(round, svc->name, changes, adds);
+        has_met |= meets(round, svc->account.n ? svc->account : svc->name, changes, adds);
+    }
+    return has_met;
 }
 
-static void take(struct registrar *all, struct request *q)
+enum progress { PROGRESS_FAILED, PROGRESS_DONE, PROGRESS_QUEUED, PROGRESS_NEXT_ROUND };
+
+static enum progress store_services(struct server_state *s, struct round *round, struct str host_id,
+                                    const struct node *services, struct err *err)
 {
     enum registry_need need = REGISTRY_NEEDS_NOTHING;
+    enum progress progress = PROGRESS_QUEUED;
+    struct registration g;
+    bool changed;
+
+    registration_init(&g);
+    if (registration_judge(s, host_id, services, &g, &need, err))
+        progress = PROGRESS_FAILED;
+    else if (meets_round(s, round, host_id, &g, need == REGISTRY_NEEDS_MORE, false))
+        progress = PROGRESS_NEXT_ROUND;
+    else if (need == REGISTRY_NEEDS_NOTHING)
+        progress = PROGRESS_DONE;
+    else
+        (void)meets_round(s, round, host_id, &g, need == REGISTRY_NEEDS_MORE, true);
+    registration_done(&g);
+    if (progress != PROGRESS_QUEUED)
+        return progress;
+    round->large += need == REGISTRY_NEEDS_MORE;
+    registration_init(&g);
+    if (registration_apply(s, host_id, services, &g, &changed, err))
+        progress = PROGRESS_FAILED;
+    registration_done(&g);
+    return progress;
+}
+
+/* A new address is stored a round before the services, which are checked against the host's row. */
+static enum progress store(struct server_state *s, struct round *round,
+                           const struct peer_request *r, struct arena *a, struct err *err)
+{
+    const struct registry_host *h;
+    struct str host_id, address;
+    struct node *body;
+
+    if (json_read(r->body, a, &body, err))
+        return PROGRESS_FAILED;
+    host_id = node_text(body, "host");
+    address = node_text(body, "address");
+    if (check_session(s, host_id, r->from, err))
+        return PROGRESS_FAILED;
+    if (map_put(&round->hosts, host_id, round))
+        return PROGRESS_NEXT_ROUND;
+    h = registry_host(s->registry, host_id);
+    if (h && address.n > 0 && !str_eq(address, h->address))
+        return registration_set_address(s, host_id, address, err) ? PROGRESS_FAILED
+                                                                  : PROGRESS_NEXT_ROUND;
+    return store_services(s, round, host_id, node_get(body, STR("services")), err);
+}
+
+static void take(struct registrar *all, struct round *round, struct request *q)
+{
+    enum progress progress;
     struct arena a;
     struct err err;
 
     arena_init(&a);
-    if (store(all, q->r, &a, &need, &err)) {
-        answer(q, &err);
-    } else if (need == REGISTRY_NEEDS_ROW) {
+    progress = store(all->server, round, q->r, &a, &err);
+    if (progress == PROGRESS_QUEUED) {
         list_remove(&q->link);
-        list_push(&all->batched, &q->link);
-    } else {
-        answer(q, NULL);
+        list_push(&all->queued, &q->link);
+    } else if (progress != PROGRESS_NEXT_ROUND) {
+        answer(q, progress == PROGRESS_FAILED ? &err : NULL);
     }
     arena_done(&a);
+}
+
+static void end_round(struct store_receipt *receipt, const struct err *err)
+{
+    struct registrar *all = CONTAINER(receipt, struct registrar, receipt);
+
+    while (!list_is_empty(&all->queued))
+        answer(CONTAINER(all->queued.next, struct request, link), err);
+    all->is_busy = false;
+    if (!list_is_empty(&all->waiting))
+        timer_in(&all->timer, 0);
+}
+
+static void begin_round(struct store_wait *turn, bool has_turn)
+{
+    struct registrar *all = CONTAINER(turn, struct registrar, turn);
+    struct store *store = all->server->store;
+    struct list_node *n = all->waiting.next;
+    struct round round = {0};
+
+    (void)has_turn; /* always */
+    store_defer_begin(store);
+    for (unsigned i = 0; i < ROUND_REQUESTS && round.large < ROUND_LARGE && n != &all->waiting;
+         i++) {
+        struct request *q = CONTAINER(n, struct request, link);
+
+        n = n->next;
+        take(all, &round, q);
+    }
+    if (store_confirm(store, &all->receipt, end_round))
+        end_round(&all->receipt, NULL);
+    store_defer_end(store);
+    map_done(&round.hosts);
+    map_done(&round.names);
+    map_done(&round.changed_names);
 }
 
 static void run(struct task *t, unsigned notes)
@@ -167,13 +232,11 @@ static void run(struct task *t, unsigned notes)
     struct registrar *all = CONTAINER(t, struct registrar, task);
 
     (void)notes;
-    all->commits = 0;
-    for (unsigned i = 0;
-         i < TURN_REQUESTS && all->commits < TURN_COMMITS && !list_is_empty(&all->waiting); i++)
-        take(all, CONTAINER(all->waiting.next, struct request, link));
-    commit_batch(all);
-    if (!list_is_empty(&all->waiting))
-        timer_in(&all->timer, 0);
+    if (all->is_busy)
+        return;
+    all->is_busy = true;
+    if (store_take_turn(all->server->store, true, &all->turn, begin_round))
+        begin_round(&all->turn, true);
 }
 
 static void on_gone(struct peer_request *r)
@@ -209,9 +272,7 @@ struct registrar *registrar_new(struct server_state *s)
     task_init(&all->task, s->loop, run);
     timer_init(&all->timer, &all->task, 1);
     list_init(&all->waiting);
-    list_init(&all->batched);
-    map_init(&all->batched_hosts);
-    store_txn_init(&all->batch);
+    list_init(&all->queued);
     return all;
 }
 
@@ -224,10 +285,11 @@ void registrar_free(struct registrar *all)
     (void)err_set(&err, ERR_IO, "the writer stops");
     while (!list_is_empty(&all->waiting))
         answer(CONTAINER(all->waiting.next, struct request, link), &err);
+    store_wait_cancel(&all->turn);
+    store_receipt_cancel(&all->receipt);
+    end_round(&all->receipt, &err);
     peers_remove_route(&all->route);
     timer_stop(&all->timer);
     task_forget(&all->task);
-    map_done(&all->batched_hosts);
-    store_txn_done(&all->batch);
     mem_free(all);
 }

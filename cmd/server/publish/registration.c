@@ -170,16 +170,14 @@ int registration_apply(struct server_state *s, struct str host_id, const struct 
 }
 
 int registration_judge(struct server_state *s, struct str host_id, const struct node *registration,
-                       struct registration *out, struct store_txn *batch, enum registry_need *need,
-                       struct err *err)
+                       struct registration *out, enum registry_need *need, struct err *err)
 {
     const struct registry_host *h = registry_host(s->registry, host_id);
     const struct registry_workload *rows = select_services(s, h, registration, out, err);
     bool has_claims = false;
 
     if (!rows || check_labels(s, h, out, true, &has_claims, err) ||
-        registry_prepare(s->registry, host_id, rows, out->service_count, has_claims ? NULL : batch,
-                         need, err))
+        registry_prepare(s->registry, host_id, rows, out->service_count, need, err))
         return -1;
     if (has_claims)
         *need = REGISTRY_NEEDS_MORE;

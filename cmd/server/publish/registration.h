@@ -32,11 +32,9 @@ void registration_done(struct registration *g);
  * that changed a row. After a failure the agent must not be sent a result. */
 int registration_apply(struct server_state *s, struct str host_id, const struct node *registration,
                        struct registration *out, bool *changed, struct err *err);
-/* The same without writing: *need says what registration_apply would write. See registry_prepare
- * for `batch`. */
+/* The same without writing: *need says what registration_apply would write. */
 int registration_judge(struct server_state *s, struct str host_id, const struct node *registration,
-                       struct registration *out, struct store_txn *batch, enum registry_need *need,
-                       struct err *err);
+                       struct registration *out, enum registry_need *need, struct err *err);
 /* Store a new address of the host; an empty one changes nothing. */
 int registration_set_address(struct server_state *s, struct str host_id, struct str address,
                              struct err *err);

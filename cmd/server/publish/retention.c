@@ -6,6 +6,7 @@
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "store/records/registry.h"
+#include "store/store.h"
 
 #define SWEEP_MAX_MS  10000 /* between two sweeps */
 #define SWEEP_MORE_MS 10    /* while one has left work */
@@ -16,6 +17,7 @@ struct retention {
     bool has_clock; /* it was read since this server became the writer */
     struct task task;
     struct timer timer;
+    struct store_wait turn;
     int64_t swept_ms;
     struct problem *failure, *shortage;
 };
@@ -54,9 +56,10 @@ static void check_addresses(struct retention *r)
         publish_rebuild_soon(s->publish);
 }
 
-static void run(struct task *t, unsigned notes)
+/* In its turn nothing is queued, which might use a name again. */
+static void sweep_names(struct store_wait *turn, bool has_turn)
 {
-    struct retention *r = CONTAINER(t, struct retention, task);
+    struct retention *r = CONTAINER(turn, struct retention, turn);
     struct server_state *s = r->server;
     int64_t now_ms = loop_now_ms(s->loop);
     const struct registry_sweep sweep = {.elapsed_ms = now_ms - r->swept_ms,
@@ -66,7 +69,7 @@ static void run(struct task *t, unsigned notes)
     bool has_more = false;
     struct err err;
 
-    (void)notes; /* the timer's alone */
+    (void)has_turn; /* always */
     if (!r->job.is_running)
         return;
     r->has_clock = r->has_clock || registry_load_clock(s->registry, &err) == 0;
@@ -91,6 +94,15 @@ static void run(struct task *t, unsigned notes)
     schedule(r, has_more && !r->failure);
 }
 
+static void run(struct task *t, unsigned notes)
+{
+    struct retention *r = CONTAINER(t, struct retention, task);
+
+    (void)notes; /* the timer's alone */
+    if (store_take_turn(r->server->store, false, &r->turn, sweep_names))
+        sweep_names(&r->turn, true);
+}
+
 static void start(void *arg)
 {
     struct retention *r = arg;
@@ -105,6 +117,7 @@ static void stop(void *arg)
     struct retention *r = arg;
 
     timer_stop(&r->timer);
+    store_wait_cancel(&r->turn);
     problem_clear(&r->failure);
     problem_clear(&r->shortage);
 }

@@ -53,6 +53,23 @@ static size_t find_surplus(struct placement *s, const struct placement_facts *f,
     return surplus;
 }
 
+/* A writer whose links fail may not hear of the better server either. With one other server, that
+ * says nothing about which of the two is at fault. */
+static bool has_better_writer(const struct placement_facts *f, const struct others *o)
+{
+    size_t own = f->servers[0]->status.callers;
+    bool is_at_fault = o->live >= 2 && (own == 0 || (own < o->live && o->reachable == 0));
+
+    for (size_t i = 1; i < f->count; i++) {
+        const struct peer_server *x = f->servers[i];
+        bool is_known = x->is_reachable && !x->status.is_stale;
+
+        if (x->is_live && !x->is_resting && ((is_known && x->status.callers > own) || is_at_fault))
+            return true;
+    }
+    return false;
+}
+
 struct placement_verdict placement_decide(struct placement *s, const struct placement_facts *f)
 {
     const struct peer_server *self = f->servers[0];
@@ -69,7 +86,8 @@ struct placement_verdict placement_decide(struct placement *s, const struct plac
     v.closes =
         held_for(&s->better_ms, v.is_cut_off && o.well > 0, f->now_ms) >= PLACEMENT_BETTER_MS ||
         (trial_ms >= 0 && trial_ms % PLACEMENT_ROUND_MS < PLACEMENT_TRIAL_MS);
-    v.resigns = self->is_writer && o.live >= 2 && alone_ms >= PLACEMENT_ALONE_MS;
+    v.resigns = held_for(&s->unfit_ms, self->is_writer && has_better_writer(f, &o), f->now_ms) >=
+                PLACEMENT_UNFIT_MS;
     v.surplus = find_surplus(s, f, &o, !v.is_cut_off && f->reaches_writer);
     return v;
 }

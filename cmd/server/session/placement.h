@@ -19,6 +19,7 @@
 #define PLACEMENT_WRITER_MS 20000
 #define PLACEMENT_ALONE_MS  10000 /* silence of the others before conclusions are drawn from it */
 #define PLACEMENT_BETTER_MS 5000  /* servers lose and regain etcd a moment apart */
+#define PLACEMENT_UNFIT_MS  4000  /* another server would be the better writer */
 #define PLACEMENT_TRIAL_MS  30000
 #define PLACEMENT_ROUND_MS  300000
 #define PLACEMENT_UNEVEN_MS 10000 /* an uneven load lasts so long before sessions move */
@@ -26,7 +27,7 @@
 
 /* Since when each condition has held; 0 if it does not. It starts zeroed. */
 struct placement {
-    int64_t no_writer_ms, better_ms, alone_ms, trial_ms, uneven_ms;
+    int64_t no_writer_ms, better_ms, alone_ms, trial_ms, uneven_ms, unfit_ms;
 };
 
 struct placement_facts {
@@ -39,8 +40,8 @@ struct placement_facts {
 struct placement_verdict {
     bool is_cut_off;
     bool closes;
-    bool resigns;   /* it is the writer, and reaches none of two or more live servers */
-    size_t surplus; /* sessions to pass on, from now on; 0: no new verdict */
+    bool resigns;                   /* it is the writer, and more servers can call another one */
+    size_t surplus;                 /* sessions to pass on, from now on; 0: no new verdict */
     const struct peer_server *best; /* the other server that is well and has the fewest, or NULL */
 };
 

@@ -121,7 +121,7 @@ static int judge_unstored(struct session *x, struct registration *out, enum regi
     arena_init(&a);
     rc = json_read(arena_str(&a, x->unstored.services), &a, &list, err);
     if (rc == 0)
-        rc = registration_judge(x->server, str_from(x->host_id), list, out, NULL, need, err);
+        rc = registration_judge(x->server, str_from(x->host_id), list, out, need, err);
     if (new_address(x).n > 0)
         *need = REGISTRY_NEEDS_MORE;
     arena_done(&a);

@@ -74,13 +74,17 @@ int session_check_history(const struct server_state *s, const struct node *hello
     struct str own_epoch = str_from(store_epoch(s->store));
     struct str rest = node_text(hello, "stamp"), epoch, number;
     uint64_t current = (uint64_t)revision_current(s->revisions), revision;
-    int64_t stamp_ms, own_ms;
+    int64_t stamp_ms, own_ms, seq;
 
     *is_diverged = false;
     if (!str_eq(node_text(hello, "epoch"), own_epoch))
         return 0;
     *is_diverged =
         str_uint(node_text(hello, "revision"), 0, UINT64_MAX, &revision) && revision > current;
+    /* A file from before the move to etcd may have every revision so far, but gets no more. */
+    *is_diverged |= !store_is_shared(s->store) &&
+                    str_int(node_text(hello, "storeSeq"), 0, INT64_MAX, &seq) &&
+                    seq > store_seq(s->store);
     if (*is_diverged || !str_cut(&rest, '/', &epoch) || !str_eq(epoch, own_epoch) ||
         !str_cut(&rest, '/', &number) || !str_uint(number, 0, UINT64_MAX, &revision) ||
         !str_int(rest, INT64_MIN, INT64_MAX, &stamp_ms))

@@ -47,6 +47,8 @@ static void send_servers(void *arg, struct session *x)
     json_strs(&w, "addresses", addresses,
               peers_addresses(peers, str_from(x->host_id), addresses, COUNT(addresses)));
     json_flag(&w, "several", peers_count(peers) > 1);
+    if (session_is_synced(x))
+        session_write_store_seq(x, &w);
     json_end(&w);
     session_send_aside(x, &b);
 }
@@ -199,7 +201,7 @@ static void tick(struct task *t, unsigned notes)
     else if (g->surplus > 0)
         pass_on(g, v.best);
     if (v.resigns) {
-        log_warn("the writer reaches no other server, and resigns");
+        log_warn("other servers do not reach the writer, so it resigns");
         store_resign(s->store, RESIGN_MS);
     }
     if (g->is_removed) /* a tick late, so that the response to the removal gets out */

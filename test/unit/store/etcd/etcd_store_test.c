@@ -307,6 +307,128 @@ TEST(a_row_that_another_program_deletes_swaps_or_sets_back_reaches_no_copy)
 
 /* ---- commits ---- */
 
+struct receipt {
+    struct store_receipt receipt;
+    bool is_called;
+    enum err_code code;
+};
+
+static void on_receipt(struct store_receipt *r, const struct err *err)
+{
+    CONTAINER(r, struct receipt, receipt)->is_called = true;
+    CONTAINER(r, struct receipt, receipt)->code = err ? err->code : ERR_NONE;
+}
+
+static void defer_write(struct node *n, const char *key, const char *value, struct receipt *r)
+{
+    store_defer_begin(n->w.store);
+    CHECK_INT(try_write(n, key, value), 0);
+    CHECK(!store_confirm(n->w.store, &r->receipt, on_receipt));
+    store_defer_end(n->w.store);
+}
+
+TEST(deferred_commits_share_a_transaction_and_are_hidden_until_etcd_has_it)
+{
+    static struct receipt receipts[40];
+    struct node *a = new_writer(), *b = new_follower(a);
+    int64_t seq = store_seq(a->w.store);
+    size_t events = 0;
+
+    CHECK(store_watch_open(a->w.store, STR("/k"), 0, count_events, &events, &a->w.err));
+    for (size_t i = 0; i < COUNT(receipts); i++)
+        defer_write(a, arena_printf(&a->w.arena, "/k%zu", i % 30).p, "v", &receipts[i]);
+    CHECK_INT(world_get(&a->w, "/k0").mod_seq, 0);
+    CHECK_INT(events, 0);
+    UNTIL(receipts[COUNT(receipts) - 1].is_called);
+    for (size_t i = 0; i < COUNT(receipts); i++)
+        CHECK(receipts[i].is_called && receipts[i].code == ERR_NONE);
+    CHECK_INT(events, 30);
+    CHECK_INT(store_seq(a->w.store), seq + 1);
+    check_equal(a, b);
+    node_close(b);
+    node_close(a);
+}
+
+static void check_same_page(struct world *a, struct world *b, const struct store_range *range)
+{
+    struct store_kv *mine, *theirs;
+    size_t count, their_count;
+    bool more, their_more;
+
+    CHECK_INT(store_list(a->store, range, &a->arena, &mine, &count, &more, &a->err), 0);
+    CHECK_INT(store_list(b->store, range, &b->arena, &theirs, &their_count, &their_more, &b->err),
+              0);
+    CHECK(count == their_count && more == their_more);
+    for (size_t i = 0; i < count; i++)
+        CHECK(str_eq(mine[i].key, theirs[i].key) && str_eq(mine[i].value, theirs[i].value));
+}
+
+static unsigned draw(uint64_t *state, unsigned below)
+{
+    *state = *state * 6364136223846793005u + 1442695040888963407u;
+    return (unsigned)(*state >> 33) % below;
+}
+
+/* The model is a store without etcd that gets the same commits. */
+TEST(deferred_and_other_commits_in_any_order_act_as_one_after_the_other)
+{
+    struct node *a = new_writer(), *b = new_follower(a);
+    struct world model = world_open();
+    uint64_t seed = 1;
+
+    for (unsigned i = 0; i < 1500; i++) {
+        struct str key = arena_printf(&model.arena, "/r/%u", draw(&seed, i % 500 < 250 ? 8 : 400));
+        struct str other = arena_printf(&model.arena, "/r/%u", draw(&seed, 8));
+        const struct store_range page = {STR("/r/"), draw(&seed, 2) ? other : STR_NONE,
+                                         draw(&seed, 4), draw(&seed, 2), draw(&seed, 2)};
+        struct store_result result, expected;
+        bool defers = draw(&seed, 300) > 0;
+        struct store_txn t;
+
+        store_txn_init(&t);
+        if (draw(&seed, 3) == 0)
+            store_txn_if(&t, draw(&seed, 2) ? STORE_EXISTS : STORE_ABSENT, other);
+        if (draw(&seed, 4) == 0)
+            store_txn_delete(&t, key);
+        else
+            store_txn_put(&t, key, arena_printf(&t.arena, "%u", i));
+        CHECK_INT(store_commit(model.store, &t, &expected, &model.err), 0);
+        if (defers)
+            store_defer_begin(a->w.store);
+        CHECK_INT(store_commit(a->w.store, &t, &result, &a->w.err), 0);
+        CHECK_INT(result.succeeded, expected.succeeded);
+        check_same_page(&a->w, &model, &page);
+        store_defer_end(a->w.store);
+        store_txn_done(&t);
+        if (i % 500 < 250 && draw(&seed, 10) == 0)
+            loop_turn(cluster.loop, 1);
+    }
+    store_settle(a->w.store);
+    check_same_page(&a->w, &model, &(struct store_range){.prefix = STR("/r/")});
+    check_equal(a, b);
+    world_close(&model);
+    node_close(b);
+    node_close(a);
+}
+
+TEST(what_was_queued_behind_an_unknown_commit_is_refused_and_never_stored)
+{
+    static struct receipt first, second;
+    struct node *a = new_writer();
+
+    cluster.nodes[0].mishap = MISHAP_LOSE_ANSWER_AND_CUT;
+    defer_write(a, "/first", "v", &first);
+    UNTIL(cluster.nodes[0].is_cut_off);
+    defer_write(a, "/second", "v", &second);
+    UNTIL(first.is_called && second.is_called);
+    CHECK_INT(first.code, ERR_UNKNOWN);
+    CHECK_INT(second.code, ERR_IO);
+    cluster.nodes[0].is_cut_off = false;
+    UNTIL(try_write(a, "/third", "v") == 0);
+    CHECK(world_get(&a->w, "/first").mod_seq && !world_get(&a->w, "/second").mod_seq);
+    node_close(a);
+}
+
 TEST(a_commit_whose_answer_is_lost_succeeds_once)
 {
     struct node *a = new_writer(), *b = new_follower(a);
@@ -452,12 +574,17 @@ TEST(a_copy_with_another_name_waits_until_its_original_is_gone)
     node_close(twin);
 }
 
-TEST(of_two_servers_with_one_id_and_name_only_the_later_is_live)
+TEST(of_two_servers_with_one_id_and_name_the_first_is_live_unless_only_the_other_is_reached)
 {
     struct node *a = new_writer(), *twin = start_twin(a, true);
+    const struct store_server *live;
 
+    UNTIL(store_servers(twin->w.store, &live) == 1 && live->is_contested);
+    CHECK_INT(try_write(a, "/k", "v"), 0);
+    WRITE_FAILS(twin, "/k", ERR_NOT_WRITER, "nothing was changed");
+    store_set_reached(twin->w.store, true);
     UNTIL(store_is_writer(twin->w.store) && status_of(a).trouble == ETCD_TROUBLE_TWIN);
-    WRITE_FAILS(a, "/k", ERR_NOT_WRITER, "a state folder was copied");
+    WRITE_FAILS(a, "/k", ERR_NOT_WRITER, "state folder was copied");
     node_close(twin);
     UNTIL(store_is_writer(a->w.store));
     node_close(a);

@@ -16,9 +16,10 @@ static struct scene scene_of(size_t own, size_t second, size_t third)
     struct scene s = {.count = 3, .reaches_writer = true, .now_ms = 1};
 
     for (size_t i = 0; i < 3; i++)
-        s.servers[i] = (struct peer_server){.is_live = true,
-                                            .is_reachable = true,
-                                            .status = {.sessions = sessions[i], .is_well = true}};
+        s.servers[i] = (struct peer_server){
+            .is_live = true,
+            .is_reachable = true,
+            .status = {.sessions = sessions[i], .callers = 2, .is_well = true}};
     return s;
 }
 
@@ -95,16 +96,57 @@ TEST(a_server_that_hears_nobody_closes_for_a_while_in_each_round)
     CHECK(after(&s, PLACEMENT_ROUND_MS - PLACEMENT_TRIAL_MS).closes);
 }
 
-TEST(a_writer_resigns_only_if_two_live_servers_are_out_of_reach)
+/* Bit 3 * a + b of `cuts`: a cannot call b. */
+static bool would_resign(unsigned cuts, size_t writer, unsigned resting, size_t *callers)
+{
+    struct scene s = scene_of(5, 5, 5);
+
+    for (size_t k = 0; k < 3; k++) {
+        size_t b = (writer + k) % 3;
+
+        s.servers[k].status.callers = 0;
+        for (size_t a = 0; a < 3; a++)
+            s.servers[k].status.callers += a != b && !(cuts >> (3 * a + b) & 1);
+        s.servers[k].is_reachable = k == 0 || !(cuts >> (3 * writer + b) & 1);
+        s.servers[k].is_resting = resting >> b & 1;
+    }
+    s.servers[0].is_writer = true;
+    *callers = s.servers[0].status.callers;
+    CHECK(!after(&s, 0).resigns);
+    return after(&s, PLACEMENT_UNFIT_MS).resigns;
+}
+
+/* Whichever links of one machine are cut, and whoever wins the elections. */
+TEST(the_role_comes_to_rest_at_a_server_that_the_healthy_ones_can_call)
+{
+    static const unsigned links[] = {1u << 1, 1u << 2, 1u << 3, 1u << 6}; /* of server 0 */
+
+    for (unsigned story = 0; story < 16 * 3 * 2; story++) {
+        size_t writer = story / 16 % 3, step = 1 + story / 48, callers;
+        unsigned cuts = 0, resting = 0;
+
+        for (size_t i = 0; i < COUNT(links); i++)
+            cuts |= story >> i & 1 ? links[i] : 0;
+        while (would_resign(cuts, writer, resting, &callers)) {
+            CHECK(callers < 2);
+            resting |= 1u << writer;
+            CHECK(resting != 7);
+            writer = (writer + step) % 3;
+        }
+        CHECK(writer != 0 || callers == 2);
+    }
+}
+
+TEST(of_two_servers_that_do_not_reach_each_other_the_writer_stays)
 {
     struct scene s = scene_of(5, 5, 5);
 
     s.servers[0].is_writer = true;
+    s.servers[0].status.callers = 0;
     silence_others(&s);
-    CHECK(!after(&s, 0).resigns);
-    CHECK(after(&s, PLACEMENT_ALONE_MS).resigns);
     s.servers[2].is_live = false;
-    CHECK(!after(&s, 500).resigns);
+    CHECK(!after(&s, 0).resigns);
+    CHECK(!after(&s, PLACEMENT_ROUND_MS).resigns);
 }
 
 TEST(a_lasting_surplus_goes_to_the_server_with_the_fewest_and_is_judged_once)
