@@ -39,6 +39,7 @@ static const struct parameter {
     {"ns", "string", "The namespace of a document."},
     {"operator", "string", "The name or ID of a credential."},
     {"owner", "string", "Mark the documents as maintained by this owner."},
+    {"page", "string", "The name of a page of the agent, such as config_dump."},
     {"prune", "boolean", "Delete the owner's documents that are not listed."},
     {"revision", "integer", "The number of a revision."},
     {"server", "string", "The name or ID of a server."},
