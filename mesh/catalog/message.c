@@ -20,7 +20,7 @@ static const struct {
          {"version:string features:array host:string address:string addressIsSet:boolean "
           "network:string metricsPort:number epoch:string revision:number stamp:string "
           "storeSeq:number digest:string sum:string ejections:string subscriptions:array "
-          "services:array",
+          "services:array sketch:string",
           NULL}},
     [MESSAGE_REGISTER] = {"register", {"services:array", NULL}},
     [MESSAGE_SUBSCRIBE] = {"subscribe", {"services:array", NULL}},
@@ -38,7 +38,7 @@ static const struct {
     [MESSAGE_PING] = {"ping", {"", NULL}},
     [MESSAGE_WELCOME] = {"welcome",
                          {NULL, "epoch:string server:string reset:boolean diverged:boolean "
-                                "stamp:string storeSeq:number"}},
+                                "stamp:string storeSeq:number drop:string"}},
     [MESSAGE_NAME] = {"name", {NULL, "name:string namespace:string"}},
     [MESSAGE_REFUSED] = {"refused", {NULL, "namespace:string service:string detail:string"}},
     [MESSAGE_REGISTERED] = {"registered", {NULL, ""}},
@@ -66,7 +66,9 @@ static const struct {
     [MESSAGE_AUTHORITY] = {"authority",
                            {"roots:string issuer:string",
                             "roots:string issuer:string withinMs:number"}},
-    [MESSAGE_RESERVE] = {"reserve", {"", "epoch:string services:object complete:boolean"}},
+    [MESSAGE_RESERVE] = {"reserve",
+                         {"sketch:string",
+                          "epoch:string services:object complete:boolean drop:string"}},
 };
 
 static const struct {

@@ -49,3 +49,31 @@ void resource_sum_print(const struct resource_sum *s, char out[RESOURCE_SUM_HEX]
     for (size_t i = 0; i < RESOURCE_SUM_WORDS; i++)
         (void)snprintf(out + 16 * i, 17, "%016" PRIx64, s->words[i]);
 }
+
+uint64_t resource_id(const struct resource *one)
+{
+    return word_of(one, 0);
+}
+
+struct id_reader {
+    resource_id_fn *fn;
+    void *arg;
+};
+
+static void read_row(void *arg, struct str key, struct str json)
+{
+    const struct id_reader *reader = arg;
+    struct resource *one = resource_new(key, json);
+
+    reader->fn(reader->arg, key, resource_id(one));
+    resource_unref(one);
+}
+
+void resources_each_id(const struct resources *all, resource_id_fn *fn, void *arg)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&all->by_key, &i));)
+        fn(arg, e->key, resource_id(e->value));
+    service_table_each_resource(all->known, read_row, &(struct id_reader){fn, arg});
+}

@@ -21,3 +21,8 @@ void resource_sum_remove(struct resource_sum *s, const struct resource *one);
 bool resource_sum_equal(const struct resource_sum *a, const struct resource_sum *b);
 void resource_sum_add_all(struct resource_sum *s, const struct resources *all);
 void resource_sum_print(const struct resource_sum *s, char out[RESOURCE_SUM_HEX]);
+
+/* For sketch.h: the start of the hash of a resource, and those of a set with its packed rows. */
+uint64_t resource_id(const struct resource *one);
+typedef void resource_id_fn(void *arg, struct str key, uint64_t id);
+void resources_each_id(const struct resources *all, resource_id_fn *fn, void *arg);

@@ -8,10 +8,16 @@
 #include "mesh/base/text.h"
 #include "mesh/catalog/message.h"
 #include "mesh/catalog/parts.h"
+#include "mesh/catalog/sketch.h"
 #include "mesh/format/json_writer.h"
 
 #define CHANGES_BYTES  (1u << 20)  /* of one message, unless one resource is larger */
 #define COMPRESS_BYTES (16u << 10) /* smaller messages stay as they are */
+
+struct shared_ids {
+    struct sketch sketch; /* of the greatest width */
+    uint64_t items[];
+};
 
 /* ---- what is shared ---- */
 
@@ -129,6 +135,8 @@ static void forget_steps(struct shared_view *s)
         buf_done(&s->steps[i].frames);
         s->steps[i].is_known = false;
     }
+    mem_free(s->ids);
+    s->ids = NULL;
 }
 
 static void shared_unref(struct shared_view *s)
@@ -330,4 +338,45 @@ bool view_send_changes(const struct view *from, const struct view *to, bool comp
     differs = shared.n + own.n > 0;
     buf_done(&own);
     return differs;
+}
+
+static const struct shared_ids *ids_of(struct shared_view *s)
+{
+    if (s->ids)
+        return s->ids;
+    s->ids = mem_alloc(sizeof(*s->ids) + s->count * sizeof(uint64_t));
+    sketch_init(&s->ids->sketch, SIZE_MAX);
+    for (size_t i = 0; i < s->count; i++) {
+        s->ids->items[i] = resource_id(s->items[i]);
+        sketch_add(&s->ids->sketch, s->ids->items[i]);
+    }
+    return s->ids;
+}
+
+bool view_reconcile(const struct view *to, struct sketch *theirs, bool compresses,
+                    struct sketch_difference *out, struct buf *frames)
+{
+    const struct shared_ids *shared = to->shared ? ids_of(to->shared) : NULL;
+    const struct map_entry *e;
+    struct changes c;
+
+    if (shared)
+        sketch_add_all(theirs, &shared->sketch);
+    for (size_t i = 0; (e = map_each(&to->own.by_key, &i));)
+        sketch_add(theirs, resource_id(e->value));
+    if (!sketch_solve(theirs, out))
+        return false;
+    changes_begin(&c, compresses, frames);
+    for (size_t i = 0; shared && i < to->shared->count; i++) {
+        if (sketch_difference_take(out, shared->items[i]))
+            add_change(&c, to->shared->items[i], false);
+    }
+    end_message(&c);
+    c.compresses = false; /* the rest may hold secrets */
+    for (size_t i = 0; (e = map_each(&to->own.by_key, &i));) {
+        if (sketch_difference_take(out, resource_id(e->value)))
+            add_change(&c, e->value, false);
+    }
+    changes_end(&c);
+    return true;
 }

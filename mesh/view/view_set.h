@@ -11,6 +11,9 @@
 #include "mesh/catalog/resource_sum.h"
 #include "mesh/view/change_set.h"
 
+struct sketch;
+struct sketch_difference;
+
 #define SHARED_STEPS 4 /* enough, because each agent has at most one push in flight */
 
 /* The messages for agents that hold another shared view, or none. */
@@ -25,7 +28,8 @@ struct shared_view {
     unsigned refs;
     struct resource_sum sum;
     struct shared_step steps[SHARED_STEPS];
-    unsigned next_step; /* to be overwritten */
+    unsigned next_step;     /* to be overwritten */
+    struct shared_ids *ids; /* made when an agent first presents a sketch */
     size_t count;
     struct resource *items[];
 };
@@ -64,3 +68,9 @@ void view_digest(const struct view *v, struct buf *hex); /* resources_digest of 
 typedef void view_send_fn(void *arg, struct str frames);
 bool view_send_changes(const struct view *from, const struct view *to, bool compresses,
                        view_send_fn *send, void *arg);
+
+/* The same for an agent of which only a sketch is known. `theirs` is used up. `frames` gets the
+ * resources that the agent lacks, and in `out` remain those that it must drop first. Returns false,
+ * with nothing to release, if the two differ too much. */
+bool view_reconcile(const struct view *to, struct sketch *theirs, bool compresses,
+                    struct sketch_difference *out, struct buf *frames) MUST_USE;

@@ -2,8 +2,23 @@
 #include <stdlib.h>
 
 #include "mesh/catalog/message.h"
+#include "mesh/catalog/sketch.h"
+#include "mesh/format/json.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void read_sketches(const struct node *message)
+{
+    struct sketch_difference difference;
+    struct sketch sketch;
+
+    if (sketch_read(node_text(message, "sketch"), &sketch) && sketch_solve(&sketch, &difference) &&
+        difference.count > 0 && !sketch_difference_take(&difference, difference.ids[0]))
+        abort();
+    if (sketch_difference_read(node_text(message, "drop"), &difference) && difference.count > 0 &&
+        !sketch_difference_take(&difference, difference.ids[0]))
+        abort();
+}
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -17,6 +32,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             if (m.type != MESSAGE_UNKNOWN && !message_members(m.type, from))
                 abort();
             (void)message_read_features(m.root);
+            read_sketches(m.root);
         }
         arena_done(&a);
     }

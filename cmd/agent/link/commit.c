@@ -10,6 +10,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/catalog/resource_sum.h"
 #include "mesh/catalog/service_table.h"
+#include "mesh/catalog/sketch.h"
 #include "mesh/format/json.h"
 #include "mesh/os/log.h"
 
@@ -19,6 +20,24 @@ static void find_sum(const struct resources *r, char out[RESOURCE_SUM_HEX])
 
     resource_sum_add_all(&sum, r);
     resource_sum_print(&sum, out);
+}
+
+static void add_to_sketch(void *sketch, struct str key, uint64_t id)
+{
+    (void)key;
+    sketch_add(sketch, id);
+}
+
+static void write_sketch(const struct resources *held, struct json_writer *w)
+{
+    size_t count = held->by_key.count + service_table_count(held->known);
+    struct sketch sketch;
+
+    if (count < SKETCH_SET_MIN)
+        return;
+    sketch_init(&sketch, count);
+    resources_each_id(held, add_to_sketch, &sketch);
+    sketch_write(&sketch, w, "sketch");
 }
 
 void commit_write_state(const struct link *l, struct json_writer *w)
@@ -36,6 +55,8 @@ void commit_write_state(const struct link *l, struct json_writer *w)
     json_str(w, "digest", buf_str(&hex));
     find_sum(&a->held, sum);
     json_cstr(w, "sum", sum);
+    if (!l->needs_whole)
+        write_sketch(&a->held, w);
     buf_clear(&hex);
     revoked_hosts_sum(l->revoked_hosts, &hex);
     json_str(w, "ejections", buf_str(&hex));
@@ -79,16 +100,40 @@ static bool is_behind(const struct link *l, const struct node *commit)
     return store_seq_of(commit) && store_seq_of(commit) < own_store_seq(l);
 }
 
+struct dropping {
+    struct sketch_difference ids;
+    struct resources *from;
+};
+
+static void drop_if_named(void *arg, struct str key, uint64_t id)
+{
+    struct dropping *d = arg;
+
+    if (sketch_difference_take(&d->ids, id))
+        resources_del(d->from, key);
+}
+
+/* Drop the resources that the welcome names, or else all. */
+static void reset_pending(struct link *l, const struct node *welcome)
+{
+    struct dropping d = {.from = &l->pending};
+
+    resources_done(&l->pending);
+    if (!node_get(welcome, STR("drop")) ||
+        !sketch_difference_read(node_text(welcome, "drop"), &d.ids))
+        return;
+    resources_copy(&l->pending, &l->agent->held);
+    resources_each_id(&l->agent->held, drop_if_named, &d);
+}
+
 void commit_on_welcome(struct link *l, const struct node *msg)
 {
     mem_free(l->epoch);
     l->epoch = str_dup(node_text(msg, "epoch"));
     (void)snprintf(l->server_name, sizeof(l->server_name), "%.*s",
                    STR_ARG(node_text(msg, "server")));
-    if (node_is_true(msg, "reset")) {
-        resources_done(&l->pending);
-        resources_init(&l->pending);
-    }
+    if (node_is_true(msg, "reset"))
+        reset_pending(l, msg);
     l->uplink.is_up = true;
     if (!node_is_true(msg, "reset")) /* else once we agree: not everything again and again */
         backoff_reset(&l->backoff);
@@ -206,6 +251,7 @@ void commit_on_commit(struct link *l, const struct node *msg)
     resources_pack(&l->pending, str_from(l->agent->member.domain));
     if (!str_uint(node_text(msg, "seq"), 0, UINT64_MAX, &seq) ||
         !str_uint(node_text(msg, "revision"), 0, UINT64_MAX, &revision) || !is_complete(l, msg)) {
+        l->needs_whole = true;
         link_fail(l, "the server and this agent do not agree on what was sent; asking again");
     } else if (is_behind(l, msg)) {
         link_fail(l, "the server has older state than this host; trying another");
@@ -213,6 +259,7 @@ void commit_on_commit(struct link *l, const struct node *msg)
         refuse_rollback(l, seq, revision);
     } else {
         backoff_reset(&l->backoff);
+        l->needs_whole = false;
         resources_init(&copy);
         resources_copy(&copy, &l->pending);
         if (l->options.commit(l->agent->owner, &copy, str_from(l->epoch), revision, &f)) {

@@ -53,8 +53,9 @@ struct link {
     unsigned strange;      /* times in a row that it was said to be no member */
     struct io io;
     struct bytes in;
-    bool up;        /* the connection is upgraded */
-    bool withdrawn; /* this agent stops: nothing new is taken */
+    bool up;          /* the connection is upgraded */
+    bool needs_whole; /* a commit did not add up, so the next hello has no sketch */
+    bool withdrawn;   /* this agent stops: nothing new is taken */
     struct resolver *resolver;
     struct clock *clock; /* a comparison under way */
     struct revoked_hosts *revoked_hosts;

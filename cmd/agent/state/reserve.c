@@ -5,13 +5,16 @@
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/xxh64.h"
 #include "mesh/catalog/message.h"
+#include "mesh/catalog/sketch.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 
-#define SAVE_MS       200  /* after its arrival, so that the configuration is saved first */
-#define SAVE_EVERY_MS 5000 /* at most */
+#define SAVE_MS       200   /* after its arrival, so that the configuration is saved first */
+#define SAVE_EVERY_MS 5000  /* at most */
+#define SKETCH_LINES  1024u /* bounds the sketch, which the server keeps while the request waits */
 
 enum { NOTE_SAVE = 1, NOTE_BORROW = 2 };
 
@@ -39,7 +42,61 @@ static void reset(struct buf *text)
     buf_init(text, file.max_bytes);
 }
 
+/* The newest reserve, or empty if there is none. The caller releases `text`. */
+static struct str read_newest(const struct reserve *r, struct buf *text)
+{
+    char path[PATH_MAX];
+    struct err ignored; /* it is as good as none */
+
+    buf_init(text, file.max_bytes);
+    if (r->unsaved.n > 0)
+        return buf_str(&r->unsaved);
+    return file_read(state_file_path(r->agent->files, file.name, path), text, &ignored)
+               ? STR_NONE
+               : buf_str(text);
+}
+
+/* The same without the epoch. */
+static struct str read_lines(const struct reserve *r, struct buf *text)
+{
+    struct str lines = read_newest(r, text), epoch;
+
+    return str_cut(&lines, '\n', &epoch) ? lines : STR_NONE;
+}
+
 /* ---- from the server ---- */
+
+static void write_sketch(const struct reserve *r, struct json_writer *w)
+{
+    struct buf text;
+    struct str lines = read_lines(r, &text), line;
+    struct sketch sketch;
+    size_t count = 0;
+
+    for (struct str rest = lines; str_cut(&rest, '\n', &line);)
+        count++;
+    sketch_init(&sketch, MIN(count, SKETCH_LINES));
+    while (str_cut(&lines, '\n', &line))
+        sketch_add(&sketch, xxh64(line, 0));
+    if (count >= SKETCH_SET_MIN)
+        sketch_write(&sketch, w, "sketch");
+    buf_done(&text);
+}
+
+/* The server has sent only what differs. */
+static void keep_lines(struct reserve *r, struct str drop)
+{
+    struct sketch_difference dropped;
+    struct buf text;
+    struct str lines = read_lines(r, &text), line;
+    bool is_read = sketch_difference_read(drop, &dropped);
+
+    while (is_read && str_cut(&lines, '\n', &line)) {
+        if (!sketch_difference_take(&dropped, xxh64(line, 0)))
+            buf_printf(&r->arriving, "%.*s\n", STR_ARG(line));
+    }
+    buf_done(&text);
+}
 
 static void send_request(struct reserve *r)
 {
@@ -50,8 +107,9 @@ static void send_request(struct reserve *r)
     reset(&r->arriving);
     if (!u || u->is_diverged)
         return;
-    buf_init(&body, 64);
+    buf_init(&body, LIMIT_SYNC_FRAME_BYTES);
     w = message_begin(&body, MESSAGE_RESERVE);
+    write_sketch(r, &w);
     json_end(&w);
     u->send(u, &body);
 }
@@ -90,6 +148,8 @@ void reserve_handle(struct reserve *r, const struct node *msg)
     }
     if (!node_is_true(msg, "complete"))
         return;
+    if (node_get(msg, STR("drop")))
+        keep_lines(r, node_text(msg, "drop"));
     buf_done(&r->unsaved);
     r->unsaved = r->arriving;
     buf_init(&r->arriving, file.max_bytes);
@@ -144,17 +204,9 @@ static bool borrow_from(struct reserve *r, struct str lines, const struct map *k
 
 static bool borrow(struct reserve *r, const struct map *keys)
 {
-    char path[PATH_MAX];
-    struct err ignored; /* the calls wait for a server */
     struct buf text;
-    bool has_found;
+    bool has_found = borrow_from(r, read_newest(r, &text), keys);
 
-    if (r->unsaved.n > 0)
-        return borrow_from(r, buf_str(&r->unsaved), keys);
-    buf_init(&text, file.max_bytes);
-    has_found =
-        file_read(state_file_path(r->agent->files, file.name, path), &text, &ignored) == 0 &&
-        borrow_from(r, buf_str(&text), keys);
     buf_done(&text);
     return has_found;
 }

@@ -68,6 +68,7 @@ static void reaped(struct reap *r)
     str_free(x->address);
     mem_free(x->hello.epoch);
     mem_free(x->hello.sum);
+    mem_free(x->hello.sketch);
     map_done(&x->subscriptions);
     registration_done(&x->registration);
     mem_free(x->host_id);

@@ -217,7 +217,7 @@ static void dispatch(struct session *x, const struct message *m)
         task_wake(&x->task, SESSION_PUSH);
         break;
     case MESSAGE_RESERVE:
-        session_request_reserve(x);
+        session_request_reserve(x, m->root);
         break;
     case MESSAGE_ACK:
     case MESSAGE_NACK:

@@ -36,8 +36,9 @@ struct reserves {
     uint64_t publication;          /* counts them */
     struct list_node current, due; /* of sessions */
     struct session *sending;
-    size_t next;     /* the index in the catalog of its next service */
-    int64_t paid_ms; /* when the rate permits the next reserve */
+    size_t next;      /* the index in the catalog of its next service */
+    struct buf lines; /* of the services before that one */
+    int64_t paid_ms;  /* when the rate permits the next reserve */
 };
 
 /* What has changed in the store, until it has had its effects: session_follow.c. */
@@ -119,6 +120,7 @@ struct session {
     size_t subscription_changes;
     struct problem *subscription_problem;
     struct list_node reserve_request; /* in a list of struct reserves */
+    struct str reserve_sketch;        /* of that request; owned */
     uint64_t reserve_publication;     /* of the reserve that it got last */
     struct registration registration;
     struct unstored unstored;
@@ -129,7 +131,7 @@ struct session {
     int64_t pushed_ms; /* the time of the last commit */
     size_t sent_bytes; /* since that commit */
     struct {
-        char *epoch, *sum; /* NULL once the welcome is sent */
+        char *epoch, *sum, *sketch; /* NULL once the welcome is sent */
         uint64_t revision;
         int64_t store_seq; /* 0: the agent does not say */
         bool is_diverged;  /* the database lacks that revision */
@@ -210,7 +212,7 @@ void session_unsubscribe(struct session *x, const struct node *list);
 
 void reserves_init(struct reserves *all, struct server_state *s);
 void reserves_done(struct reserves *all);
-void session_request_reserve(struct session *x);
+void session_request_reserve(struct session *x, const struct node *msg);
 void session_cancel_reserve(struct session *x);
 
 /* ---- session_stamp.c ---- */
@@ -231,7 +233,7 @@ int session_check_history(const struct server_state *s, const struct node *hello
 /* Start the task of pushes, and listen for publications. */
 void sessions_init_pushes(struct sessions *all, struct server_state *s);
 
-/* Respond to the hello, and send the whole view unless the agent holds it. */
+/* Respond to the hello, and send what the agent lacks of its view. */
 void session_welcome(struct session *x, const struct node *hello);
 void session_push(struct session *x);          /* send the changes of the view */
 void session_await_publish(struct session *x); /* wait for the next publication */

@@ -16,6 +16,7 @@
 #include "cmd/server/session/session_parts.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/catalog/sketch.h"
 #include "mesh/os/log.h"
 #include "mesh/view/change_set.h"
 #include "store/records/registry.h"
@@ -98,14 +99,28 @@ void session_await_publish(struct session *x)
     register_dependencies(x);
 }
 
+/* Add "drop" to the welcome, and put what the agent lacks into `frames`. Returns false if it needs
+ * the whole view. */
+static bool reconcile(const struct session *x, struct json_writer *welcome, struct buf *frames)
+{
+    struct sketch_difference difference;
+    struct sketch theirs;
+
+    if (!sketch_read(str_from(x->hello.sketch), &theirs) ||
+        !view_reconcile(&x->held.view, &theirs, x->features & FEATURE_ZSTD, &difference, frames))
+        return false;
+    sketch_difference_write(&difference, welcome, "drop");
+    return true;
+}
+
 /* Send the welcome, which precedes all resources. */
 static void welcome(struct session *x)
 {
     const struct server_state *s = x->server;
     struct str epoch = str_from(store_epoch(s->store));
     struct json_writer w;
-    struct buf b;
-    bool same;
+    struct buf b, lacking;
+    bool same, is_reconciled;
 
     make_view(x, &x->held);
     if (store_is_stale(s->store)) /* what it lacks says nothing of the mesh */
@@ -116,7 +131,7 @@ static void welcome(struct session *x)
         session_close(x, "this server may have older state than the agent");
         return;
     }
-    buf_init(&b, 1024);
+    buf_init(&b, LIMIT_SYNC_FRAME_BYTES);
     w = message_begin(&b, MESSAGE_WELCOME);
     json_str(&w, "epoch", epoch);
     json_cstr(&w, "server", s->name);
@@ -126,21 +141,26 @@ static void welcome(struct session *x)
         session_write_stamp(x, publish_catalog(s->publish)->revision, &w);
         session_write_store_seq(x, &w);
     }
+    is_reconciled = !same && reconcile(x, &w, &lacking);
     json_end(&w);
     session_send(x, &b);
     session_send_name(x);
     /* so that an empty view is committed, too */
     x->revision_sent = same ? x->hello.revision : NEVER;
     x->revision_acked = same ? x->hello.revision : 0;
-    if (!same) {
+    if (is_reconciled) {
+        (void)io_write_str(&x->io, buf_str(&lacking)); /* a dead io is seen by the next read */
+        buf_done(&lacking);
+    } else if (!same) {
         held_done(&x->held);
         held_init(&x->held);
     }
     mem_free(x->hello.epoch);
     mem_free(x->hello.sum);
-    x->hello.epoch = x->hello.sum = NULL;
-    log_info("agent connected host=%s version=%s services=%zu in_sync=%d", x->host_name, x->version,
-             x->registration.service_count, same);
+    mem_free(x->hello.sketch);
+    x->hello.epoch = x->hello.sum = x->hello.sketch = NULL;
+    log_info("agent connected host=%s version=%s services=%zu in_sync=%d difference=%d",
+             x->host_name, x->version, x->registration.service_count, same, is_reconciled);
 }
 
 static void cancel_announcement(struct session *x)
@@ -224,6 +244,7 @@ void session_welcome(struct session *x, const struct node *hello)
 
     x->hello.epoch = str_dup(node_text(hello, "epoch"));
     x->hello.sum = str_dup(node_text(hello, x->features & FEATURE_SUM ? "sum" : "digest"));
+    x->hello.sketch = str_dup(node_text(hello, "sketch"));
     if (!str_uint(node_text(hello, "revision"), 0, UINT64_MAX, &x->hello.revision))
         x->hello.revision = NEVER;
     if (!str_int(node_text(hello, "storeSeq"), 0, INT64_MAX, &x->hello.store_seq))
