@@ -3,7 +3,7 @@
  * it. test/load/run starts it and reads its lines:
  *
  *   joined COUNT      All agents are members.
- *   back MS           All agents have regained their sessions; the wall clock of the last.
+ *   back MS           All agents have regained their sessions and views; the wall clock of the last.
  *   revision R COUNT MS MS MS
  *                     COUNT commits arrived, R is the newest, and none followed for QUIET_MS; the
  *                     wall clock of the first, of the 99th percentile and of the last.
@@ -17,6 +17,8 @@
  *
  * Usage: agents TOKEN COUNT SUBSCRIPTIONS [FIRST]
  *
+ * Only agent 0 reads its resources. Another agent that connects again presents the sketch that agent 0
+ * had at that agent's last commit, and is sent its own resources and all that has changed since.
  * Agents are spread over the servers of the token, and go to another after a failure.
  * Hosts and services are named load-N, where N counts from FIRST, by default 0. */
 #include <netinet/in.h>
@@ -33,6 +35,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/catalog/message.h"
 #include "mesh/catalog/resource_sum.h"
+#include "mesh/catalog/sketch.h"
 #include "mesh/format/json.h"
 #include "mesh/schema/identity.h"
 #include "pki/creds.h"
@@ -45,14 +48,20 @@
 #include "proxy/wire/io.h"
 #include "proxy/wire/tls.h"
 
-#define AT_ONCE    32 /* joins under way */
+#define AT_ONCE    64 /* joins under way */
 #define TIMEOUT_MS 120000
+#define CONNECT_MS 10000 /* as a real agent */
 #define PING_MS    15000
 #define RETRY_MS   1000
 #define QUIET_MS   300
 
 enum { NOTE_IO = IO_NOTE_READ | IO_NOTE_WRITE | IO_NOTE_ROOM, NOTE_PING = 8, NOTE_AGAIN = 16 };
 enum { NOTE_COMMAND = 1, NOTE_QUIET = 2 };
+
+struct shared_sketch {
+    unsigned refs;
+    struct sketch sketch;
+};
 
 struct agent {
     struct task task;
@@ -66,9 +75,11 @@ struct agent {
     char *host_id;
     uint64_t revision;          /* the last one acknowledged */
     char sum[RESOURCE_SUM_HEX]; /* of the resources at that revision */
+    struct shared_sketch *sketch;
     struct io io;
     struct bytes in;
-    bool is_up, is_welcome;
+    bool is_up;
+    bool is_current; /* it has had its view in this session */
 };
 
 struct load {
@@ -81,6 +92,9 @@ struct load {
     struct str trust_domain;
     char *epoch; /* NULL: not known yet */
     struct agent *agents;
+    struct resources resources;      /* of agent 0 */
+    struct sketch sketch;            /* of these */
+    struct shared_sketch *committed; /* that sketch at its last commit; NULL before */
     size_t first, count, subscriptions, next, joined, connected, commit_count;
     uint64_t revision;
     int64_t *times;  /* of each commit */
@@ -163,6 +177,8 @@ static void send_hello(struct agent *a)
     json_cstr(&w, "epoch", l->epoch ? l->epoch : "");
     json_uint(&w, "revision", a->revision);
     json_cstr(&w, "sum", a->sum);
+    if (a->number > 0 && a->sketch)
+        sketch_write(&a->sketch->sketch, &w, "sketch");
     json_array(&w, "subscriptions");
     for (size_t i = 1; i <= l->subscriptions; i++)
         json_strf(&w, NULL, "default/load-%zu.default.svc.cluster.local",
@@ -201,6 +217,64 @@ static void print_revision(struct load *l)
     l->commit_count = 0;
 }
 
+static void note_current(struct agent *a)
+{
+    struct load *l = a->load;
+
+    if (a->is_current)
+        return;
+    a->is_current = true;
+    if (++l->connected == l->count && l->was_whole) {
+        l->was_whole = false;
+        printf("back %lld\n", (long long)clock_wall_ms());
+        (void)fflush(stdout);
+    }
+}
+
+static void set_sketch(struct shared_sketch **at, struct shared_sketch *to)
+{
+    if (to)
+        to->refs++;
+    if (*at && --(*at)->refs == 0)
+        mem_free(*at);
+    *at = to;
+}
+
+static void handle_changes(struct load *l, const struct node *msg)
+{
+    const struct node *items = node_get(msg, STR("items"));
+    struct buf text;
+
+    buf_init(&text, LIMIT_SYNC_FRAME_BYTES);
+    for (const struct node *n = items ? items->first : NULL; n; n = n->next) {
+        const struct node *value = node_get(n, STR("value"));
+        struct str key = node_text(n, "key");
+        const struct resource *old = map_get(&l->resources.by_key, key);
+
+        if (old)
+            sketch_add(&l->sketch, resource_id(old));
+        resources_del(&l->resources, key);
+        if (!value || value->kind == NODE_NULL)
+            continue;
+        buf_clear(&text);
+        json_write(value, 0, &text);
+        resources_put(&l->resources, key, buf_str(&text));
+        sketch_add(&l->sketch, resource_id(map_get(&l->resources.by_key, key)));
+    }
+    buf_done(&text);
+}
+
+static void keep_sketch(struct agent *a)
+{
+    struct load *l = a->load;
+
+    if (a->number == 0) {
+        set_sketch(&l->committed, MEM_NEW(struct shared_sketch));
+        l->committed->sketch = l->sketch;
+    }
+    set_sketch(&a->sketch, l->committed);
+}
+
 static void handle_commit(struct agent *a, const struct node *msg)
 {
     uint64_t revision;
@@ -208,6 +282,8 @@ static void handle_commit(struct agent *a, const struct node *msg)
     struct json_writer w = begin_message(&b, MESSAGE_ACK);
 
     (void)snprintf(a->sum, sizeof(a->sum), "%.*s", STR_ARG(node_text(msg, "sum")));
+    keep_sketch(a);
+    note_current(a);
     json_node(&w, "seq", node_get(msg, STR("seq")));
     json_node(&w, "revision", node_get(msg, STR("revision")));
     send_message(a, &w);
@@ -232,12 +308,12 @@ static void handle_welcome(struct agent *a, const struct node *msg)
 
     if (!l->epoch)
         l->epoch = str_dup(node_text(msg, "epoch"));
-    a->is_welcome = true;
-    if (++l->connected == l->count && l->was_whole) {
-        l->was_whole = false;
-        printf("back %lld\n", (long long)clock_wall_ms());
-        (void)fflush(stdout);
+    if (a->number == 0 && node_is_true(msg, "reset")) {
+        resources_done(&l->resources);
+        sketch_init(&l->sketch, SIZE_MAX);
     }
+    if (!node_is_true(msg, "reset"))
+        note_current(a);
 }
 
 /* Most bytes are changes, which a light agent does not need, so they are not parsed. */
@@ -247,13 +323,16 @@ static void handle_message(struct agent *a, struct str body)
     struct message m;
     struct err err;
 
-    if (!has_type(body, MESSAGE_COMMIT) && !has_type(body, MESSAGE_WELCOME))
+    if (!has_type(body, MESSAGE_COMMIT) && !has_type(body, MESSAGE_WELCOME) &&
+        !(a->number == 0 && has_type(body, MESSAGE_CHANGES)))
         return;
     arena_init(&arena);
     if (message_decode(body, MESSAGE_FROM_SERVER, &arena, &m, &err))
         die("a message", &err);
     if (m.type == MESSAGE_COMMIT)
         handle_commit(a, m.root);
+    else if (m.type == MESSAGE_CHANGES)
+        handle_changes(a->load, m.root);
     else
         handle_welcome(a, m.root);
     arena_done(&arena);
@@ -286,8 +365,8 @@ static void watch_server(int fd)
 
 static void disconnect(struct agent *a)
 {
-    a->load->connected -= a->is_welcome;
-    a->is_up = a->is_welcome = false;
+    a->load->connected -= a->is_current;
+    a->is_up = a->is_current = false;
     a->load->was_whole |= a->load->joined == a->load->count;
     io_close(&a->io);
     bytes_done(&a->in);
@@ -361,7 +440,7 @@ static void connect_agent(struct agent *a)
                               .host = STR("weft-server"),
                               .upgrade = "weft-sync/1",
                               .answer_max = LIMIT_API_BODY_BYTES,
-                              .timeout_ms = TIMEOUT_MS};
+                              .timeout_ms = CONNECT_MS};
     struct buf uri;
 
     buf_init(&uri, 1024);
@@ -385,7 +464,8 @@ static void joined(void *arg, const struct fetch_answer *answer, const struct er
     struct node *root;
     struct err why;
 
-    if (err || answer->status == 503) { /* a busy server closes connections that wait too long */
+    if (err || answer->status == 503 ||
+        answer->status == 504) { /* a busy server closes connections that wait too long */
         timer_in(&a->again, RETRY_MS);
         return;
     }

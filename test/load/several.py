@@ -3,22 +3,35 @@
 SERVERS=3 AGENTS=1000 CHANGES=20 SUBSCRIPTIONS=20 test/load/run
 
 AGENTS counts those of each server. Servers, three members of etcd and the agents have network namespaces of their
-own, so this needs root.
+own, so this needs root. With ETCD_MS=50, etcd is so far from every server, and only the joins are measured.
 """
 
+import contextlib
+import itertools
+import os
 import statistics
 import sys
+import threading
 import time
 
 from light import AGENTS, CHANGES, RULE, SERVERS, TOP, Agents, change, cpu_ms, memory_mb, now_ms, wait_in_sync
 
 sys.path.insert(0, str(TOP / "test/netns"))
 
+from etcd import Etcd  # noqa: E402
 from mesh import Failed, Mesh, binary, require, wait_until  # noqa: E402
+from relays import far_url  # noqa: E402
 from servers import Servers  # noqa: E402
 
 ALL = SERVERS * AGENTS
+ETCD_MS = int(os.environ.get("ETCD_MS", 0))
 PATIENCE = 300  # seconds
+
+ENTRY = """apiVersion: networking.istio.io/v1
+kind: ServiceEntry
+metadata: {name: NAME, namespace: default}
+spec: {hosts: [HOST], ports: [{number: 80, name: http, protocol: HTTP}]}
+"""
 
 
 def say(text):
@@ -30,6 +43,32 @@ def apply(server, name, host, number):
     if status != 200:
         raise Failed(f"apply at {server.name}: {status} {answer}")
     return answer["revision"]
+
+
+@contextlib.contextmanager
+def meanwhile(action, rest):
+    """Repeat `action` in a thread. The list gets the milliseconds that each call took."""
+    times, over = [], threading.Event()
+
+    def repeat():
+        while not over.is_set():
+            began = now_ms()
+            with contextlib.suppress(Failed, OSError):
+                action()
+            times.append(now_ms() - began)
+            over.wait(rest)
+
+    thread = threading.Thread(target=repeat)
+    thread.start()
+    try:
+        yield times
+    finally:
+        over.set()
+        thread.join()
+
+
+def describe(times):
+    return f"{statistics.median(times):.0f} ms (at most {max(times):.0f})"
 
 
 def cpu_of(servers):
@@ -81,10 +120,23 @@ def measure_kill(servers, agents):
 
 
 def measure_power_loss(mesh, servers, agents):
-    """A real agent begins to join at the moment of the loss, with a token that also names the lost server."""
+    """A real agent begins to join at the moment of the loss, with a token that also names the lost server.
+    New services change the view of every agent meanwhile."""
     writer, follower = servers.writer(), servers.followers()[0]
     late, token = mesh.host("late").service("late", 8080), mesh.token()
     late.settings()
+    numbers = itertools.count()
+
+    def add_service():
+        name = f"new-{next(numbers)}"
+        follower.api("POST", "/v1/apply", change(ENTRY, name, f"{name}.example", 0))
+
+    with meanwhile(add_service, 1):
+        lose_power(writer, follower, late, token, agents)
+    writer.kill()
+
+
+def lose_power(writer, follower, late, token, agents):
     began = now_ms()
     writer.unplug()
     writer.pause()
@@ -96,8 +148,23 @@ def measure_power_loss(mesh, servers, agents):
     say(f"a new host has joined and is served after {(now_ms() - began) / 1000:.1f} s")
     while (back := agents.read_until("back")[0]) < began:
         pass
-    say(f"all agents are back after {(back - began) / 1000:.1f} s")
-    writer.kill()
+    say(f"all agents are back after {(back - began) / 1000:.1f} s, while a service is added each second")
+
+
+def measure_joins(servers, agents):
+    writer, began, before = servers.writer(), now_ms(), cpu_of(servers)
+    with (
+        meanwhile(lambda: writer.get("/healthz"), 0.02) as probes,
+        meanwhile(lambda: writer.get("/v1/whoami"), 0.02) as reads,
+    ):
+        agents.read_until("joined")
+    joined = now_ms() - began
+    settle(servers)
+    say(f"{ALL} agents joined and in sync after {(now_ms() - began) / 1000:.1f} s; {costs(servers.all, before)}")
+    say(
+        f"{ALL * 1000 / joined:.0f} joins a second; meanwhile the writer answered /healthz in {describe(probes)}, "
+        f"and a read, which asks etcd, in {describe(reads)}"
+    )
 
 
 def main():
@@ -105,16 +172,16 @@ def main():
     if SERVERS < 3 or CHANGES < 1:
         sys.exit("this needs SERVERS of 3 or more, and CHANGES of 1 or more")
     with Mesh() as mesh:
-        servers = Servers(mesh, SERVERS, members=3)
+        etcd = Etcd(mesh, 3)
+        if ETCD_MS:
+            etcd.endpoints = ",".join(far_url(member, ETCD_MS) for member in etcd.members)
+        servers = Servers(mesh, SERVERS, etcd=etcd)
         token, home = mesh.token(uses=ALL), mesh.host("agents")
-        began, before = now_ms(), cpu_of(servers)
         agents = Agents(token, ALL, ["ip", "netns", "exec", home.ns])
         try:
-            agents.read_until("joined")
-            settle(servers)
-            say(
-                f"{ALL} agents joined and in sync after {(now_ms() - began) / 1000:.1f} s; {costs(servers.all, before)}"
-            )
+            measure_joins(servers, agents)
+            if ETCD_MS:
+                return
             measure_change(servers, agents)
             measure_kill(servers, agents)
             measure_power_loss(mesh, servers, agents)
