@@ -2,7 +2,7 @@
 carry requests. Afterwards the clients' history must obey the rules of test/netns/history_rules.py, and all must agree.
 
 WEFT_SEED repeats the outages and the clients' choices, but not their timing. HISTORY_SECONDS sets the length of a run,
-and WEFT_OLD_BIN adds an agent of that release.
+and WEFT_OLD_BIN adds an agent of that release and runs the third server with it.
 """
 
 import collections
@@ -13,6 +13,7 @@ import random
 import subprocess
 import time
 
+import half_failures
 import pytest
 from conftest import APP
 from etcd import Etcd, Relay
@@ -23,6 +24,7 @@ from outages import RECOVERY, SINGLE, Outages, plan
 from servers import Servers
 
 long = pytest.mark.takes_long("CHECK_LONG")
+LIVENESS = 15  # seconds
 SEED = int(os.environ.get("WEFT_SEED", random.SystemRandom().randrange(1 << 32)))
 
 
@@ -33,12 +35,16 @@ class Trial:
         self.relays = [Relay(m) for m in etcd.members]
         etcd.endpoints = ",".join(r.url for r in self.relays)
         self.servers = Servers(mesh, etcd=etcd)
+        if "WEFT_OLD_BIN" in os.environ:
+            self.servers[2].stop()
+            self.servers[2].program = os.environ["WEFT_OLD_BIN"]
+            self.servers[2].start()
         self.agents = [self._agent(f"a{n}", server) for n, server in enumerate(self.servers)]
         if "WEFT_OLD_BIN" in os.environ:
             self.agents.append(self._agent("old", None))
         for caller, called in itertools.permutations(self.agents, 2):
             mesh.wait_service(caller, f"http://{called.name}:8080/")
-        self.found = []
+        self.found, self.recoveries = [], {}
 
     def _agent(self, name, server):
         host = self.mesh.host(name).service(name, 8080, protocol="http").app(name, 8080, APP, NAME=name).settings()
@@ -51,32 +57,36 @@ class Trial:
         return host
 
     @contextlib.contextmanager
-    def rule_6(self):
+    def rule(self, number):
         try:
             yield
         except Failed as e:
-            self.found.append((6, str(e)))
+            self.found.append((number, str(e)))
 
     def run(self, rounds, seconds, patience=RECOVERY):
         """Returns the violations as (rule, sentence)."""
         clients = Clients(self.servers, SEED, self.agents)
         outages, end = Outages(self.servers, self.relays, clients), time.monotonic() + seconds
         try:
-            with self.rule_6():
+            with self.rule(6):
                 clients.wait_for_write(RECOVERY)
                 for names, length in itertools.takewhile(lambda _: time.monotonic() < end, rounds):
+                    if names[0] in half_failures.ALL:
+                        with self.rule(7):
+                            self.recoveries[names[0]] = half_failures.play(names[0], self.servers, clients, length)
+                        continue
                     outages.play(names, length)
                     print(f"{', '.join(names)} for {length} s: no write for {pause(clients, outages.rounds[-1]):.1f} s")
         finally:
             self.history = clients.stop()
         healed = time.monotonic()
-        with self.rule_6():
+        with self.rule(6):
             self.wait_equal(patience)
         truth = Truth(max(map(Copy, self.servers), key=lambda c: max(seq for _, seq in c.rows.values())), self.history)
-        with self.rule_6():
+        with self.rule(6):
             self.wait_agents(truth, patience)
         self.report(clients, outages, time.monotonic() - healed)
-        with self.rule_6():
+        with self.rule(6):
             self.servers.add()  # its copy comes from etcd alone
             self.wait_equal(patience)
         self.check_processes()
@@ -169,6 +179,17 @@ def test_a_history_obeys_the_rules(mesh, version, seconds, record_property):
 
 
 @long
+@pytest.mark.parametrize("failure", half_failures.ALL)
+def test_with_one_machine_half_failed_changes_succeed(mesh, failure, record_property):
+    """An agent that reaches no server becomes the last resort after 10 s, and one whose server is silent after 100 s."""
+    trial = Trial(mesh)
+    found = trial.run([([failure], int(os.environ.get("HISTORY_SECONDS", 110)))], RECOVERY)
+    assert not found, describe(found)
+    record_property("figure", f"{failure}: changes succeed after {trial.recoveries[failure]:.1f} s")
+    assert trial.recoveries[failure] <= LIVENESS
+
+
+@long
 @pytest.mark.parametrize(
     "safeguard, outage, rule",
     [
@@ -182,10 +203,6 @@ def test_the_rules_are_broken_without_a_safeguard(safeguard, outage, rule, monke
     program = ROOT / "build" / "release" / f"weft-OMIT_{safeguard}"
     subprocess.run([os.environ.get("MAKE", "make"), program.relative_to(ROOT)], cwd=ROOT, check=True)
     monkeypatch.setenv("WEFT_BIN", str(program))
-    for _ in range(4):  # an outage may miss its moment
-        with Mesh() as m:
-            found = Trial(m).run([([outage], 3)] * 2, RECOVERY, patience=15)
-        print(describe(found))
-        if rule in dict(found):
-            return
-    pytest.fail(f"rule {rule} was not broken")
+    with Mesh() as m:
+        found = Trial(m).run([([outage], 3)], RECOVERY, patience=15)
+    assert rule in dict(found), describe(found)

@@ -11,6 +11,7 @@ import time
 import pytest
 from conftest import APP
 from etcd import Etcd, Relay
+from history_rules import Copy
 from mesh import PORT, ROOT, Mesh, UnixHTTP, ask, wait_until
 from servers import LINK_PORT, Servers
 
@@ -101,6 +102,11 @@ def written_since(etcd, revision):
     return transactions
 
 
+def is_published_member(server, host):
+    rows = Copy(server).below("/reg/workloads/")
+    return '"member": true' in json.dumps(rows.get(row(server, host)["id"])) and row(server, host).get("inSync")
+
+
 def copy_of(mesh, host):
     clone = mesh.host(f"{host.name}-copy")
     shutil.copytree(
@@ -127,8 +133,8 @@ def test_a_host_that_moves_causes_no_write_and_is_sent_nothing(servers, host):
     apply(one, entry("constant"))
     join(servers, host.service(host.name, 8080, label_tier="gold"), one)
     wait_quiet(host)
-    # A view that the agent got before its own registration was published is out of date.
-    wait_until("all have published it", lambda: all(workloads(s, host.name) for s in servers.all))
+    # With its certificates the agent registers once more, up to a second later, and that changes its view.
+    wait_until("all have published it as a member", lambda: all(is_published_member(s, host) for s in servers.all))
     wait_until("it is in sync", lambda: row(one, host).get("inSync"))
 
     before = servers.etcd.revision()

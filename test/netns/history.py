@@ -206,10 +206,10 @@ class Clients:
         call.outcome = UNKNOWN
         connection.request(method, target, None if body is None else json.dumps(body), dict(headers))
 
-    def call(self, kind, server, method, target, body=None, host=None, learn=None, **facts):
+    def call(self, kind, server, method, target, body=None, host=None, learn=None, gated=True, **facts):
         """By an operator, or by `host`. `learn` takes further facts from a successful response and its body."""
         connection = host.connection(server) if host else UnixHTTP(server.host.socket)
-        writes = contextlib.nullcontext() if method == "GET" else self._writing()
+        writes = contextlib.nullcontext() if method == "GET" or not gated else self._writing()
         with writes, self._noted(kind, server, connection, facts) as call:
             self._send(call, connection, method, target, body)
             response = connection.getresponse()
@@ -247,6 +247,18 @@ class Clients:
         )
         self.revision = max(self.revision, call.facts.get("revision", 0))
         return 0.5
+
+    def write_large(self, server, size):
+        """One transaction of this size at least, also while the clients are held."""
+        name, value = POLICIES[0], f"v{next(self.numbers)}"
+        document = policy(name, value)
+        document["metadata"]["annotations"]["padding"] = random.randbytes(size // 2).hex()
+        facts = {"name": name, "value": value, "expected": None}
+
+        def learn(_, answer):
+            return {"revision": answer["revision"]}
+
+        self.call("apply", server, "POST", f"/v1/apply?message={value}", document, learn=learn, gated=False, **facts)
 
     def read(self, rng, server):
         names = [BATCH] if rng.random() < 0.05 else POLICIES

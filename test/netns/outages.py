@@ -15,6 +15,7 @@ from servers import LINK_PORT
 
 RECOVERY = 120  # seconds; how long it really takes is reported and not judged
 ETCD_PORTS = (CLIENT_PORT, RELAY_PORT)
+LARGE = 16000  # bytes; no transaction that the servers make by themselves has a quarter of that
 tables = itertools.count()
 
 
@@ -117,23 +118,25 @@ class Outages:
 
     def _outage(self, name, victims):
         if name == "request held":
-            return self._lost(lambda relay: relay.hold_request())
+            return self._lost(lambda relay: relay.hold_request(LARGE // 4), victims["writer"])
         if name == "answer dropped":
-            return self._lost(lambda relay: relay.drop_answer())
+            return self._lost(lambda relay: relay.drop_answer(LARGE // 4), victims["writer"])
         if name == "compaction at a delete":
             return self._compaction(victims["writer"], victims["follower"])
         role, what = name.split(": ")
         return (MEMBER_OUTAGES if role.startswith("etcd") else SERVER_OUTAGES)[what](victims[role])
 
     @contextlib.contextmanager
-    def _lost(self, arm):
-        """A transaction or its answer is held back, and the writer reaches no other member, until another writes."""
-        for relay in self.relays:
-            arm(relay)
+    def _lost(self, arm, writer):
+        """A transaction or its answer is held back, and the writer reaches no other member, until another writes.
+        The relays know it by its size. It is a client's change, so that the rules can judge it."""
         try:
-            wait_until("a transaction is caught", lambda: any(r.struck.is_set() for r in self.relays), RECOVERY)
-            for relay in self.relays:
-                relay.refuse()
+            with self.clients.held():
+                for relay in self.relays:
+                    arm(relay)
+                wait_until("a transaction is caught", lambda: self._is_caught(writer), RECOVERY)
+                for relay in self.relays:
+                    relay.refuse()
             with contextlib.suppress(Failed):  # the others may have lost their connections too
                 self.clients.wait_for_write(15)
             yield
@@ -141,16 +144,34 @@ class Outages:
             for relay in self.relays:
                 relay.release()
 
+    def _is_caught(self, writer):
+        """During an election the change may be refused before it is sent."""
+        change = self.clients.pool.submit(self.clients.write_large, writer, LARGE)
+        wait_until(
+            "it is caught or ends", lambda: change.done() or any(r.struck.is_set() for r in self.relays), RECOVERY
+        )
+        return any(r.struck.is_set() for r in self.relays)
+
     @contextlib.contextmanager
     def _compaction(self, writer, follower):
         """The first revision that a server misses deletes rows, and is the oldest that etcd keeps."""
-        host = {"name": f"spare{len(self.rounds)}", "address": "192.0.2.1"}
-        with self.clients.held():
-            writer.api("POST", "/v1/hosts", host)
+
+        def misses_a_delete_first():
+            """The servers also write by themselves, and that may come between."""
+            if not follower.process.alive():
+                follower.start()
+            host = {"name": f"spare{next(tables)}", "address": "192.0.2.1"}
+            self.servers.wait_linked()
+            is_added = writer.api("POST", "/v1/hosts", host)[0] < 300
+            seen = self.etcd.revision()
             follower.api("GET", "/v1/tokens")
             follower.kill()
-            writer.api("DELETE", f"/v1/hosts/{host['name']}")
+            is_deleted = writer.api("DELETE", f"/v1/hosts/{host['name']}")[0] < 300
+            return is_added and is_deleted and self.etcd.revision() == seen + 1 and seen + 1
+
+        with self.clients.held():
+            revision = wait_until("the first change that it misses is a delete", misses_a_delete_first, RECOVERY)
             with contextlib.suppress(Failed):  # on a busy machine etcd may be electing
-                self.etcd.ctl("compact", "--physical", self.etcd.revision())
+                self.etcd.ctl("compact", "--physical", revision)
         follower.start()
         yield

@@ -10,7 +10,9 @@ Mesh.close() ends everything.
 """
 
 import json
+import shutil
 import signal
+import tempfile
 
 from etcd import Etcd
 from mesh import PORT, Failed, ask, binary, ip, wait_until
@@ -23,13 +25,48 @@ class Server:
         self.mesh, self.host, self.name = mesh, host, host.name
         self.address = f"{host.ip4}:{PORT}"
         self.process = None
+        self.program, self.env = None, {}  # in place of the binary under test; further variables
         self.is_paused = self.is_unplugged = False
 
     def start(self, ready=True):
-        self.process = self.host.start("server", *self.host.as_service, binary(), "server", "run")
+        self.process = self.host.start(
+            "server", *self.host.as_service, self.program or binary(), "server", "run", env=self.env
+        )
         if ready:
             wait_until(f"{self.name} is ready", lambda: self.api("GET", "/readyz")[0] == 200)
         return self
+
+    def clone(self, name):
+        """A server on another machine with a copy of this one's disk. It is not started."""
+        twin = Server(self.mesh, self.mesh.host(name))
+        self.pause()
+        try:
+            shutil.copytree(
+                self.host.state, twin.host.state, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*-shm")
+            )
+        finally:
+            self.resume()
+        ini = (self.host.config / "server.ini").read_text()
+        (twin.host.config / "server.ini").write_text(ini.replace(str(self.host.dir), str(twin.host.dir)))
+        return twin
+
+    def snapshot(self):
+        """Restart it, and return a function that restarts it with the disk of this moment."""
+        saved = tempfile.mkdtemp(dir=self.mesh.dir)
+        self.stop()
+        shutil.copytree(self.host.state, saved, dirs_exist_ok=True)
+        self.start()
+
+        def put_back():
+            self.kill()
+            shutil.rmtree(self.host.state)
+            shutil.copytree(saved, self.host.state)
+            self.start(ready=False)
+
+        return put_back
+
+    def problems(self):
+        return json.loads(self.weft("status", "-o", "json").stdout).get("problems", [])
 
     def use(self):
         self.mesh.control, self.mesh.server_process = self.host, self.process
@@ -97,22 +134,29 @@ class Server:
 
 
 class Servers:
-    def __init__(self, mesh, count=3, members=1, etcd=None, init_flags=()):
-        """`members` is what Etcd takes as its hosts. With a count of 1, add() brings further servers later."""
+    def __init__(self, mesh, count=3, members=1, etcd=None, init_flags=(), first=None):
+        """`members` is what Etcd takes as its hosts. With a count of 1, add() brings further servers later. `first` is
+        from start_first()."""
         self.mesh = mesh
-        first = Server(mesh, mesh.host("s1"))
+        first = first or self.start_first(mesh, init_flags)
         self.all = [first]
-        done = first.weft("server", "init", "--advertise", first.address, *init_flags)
-        if done.returncode:
-            raise Failed(f"weft server init: {done.stdout}{done.stderr}")
-        ini = first.host.config / "server.ini"
-        ini.write_text(ini.read_text().replace("[server]\n", "[server]\nname = s1\n"))
-        first.start().use()
         self.etcd = etcd or Etcd(mesh, members)
         self.etcd.move(first.host)
         for _ in range(count - 1):
             self.add(wait=False)
         self.wait_linked()
+
+    @staticmethod
+    def start_first(mesh, init_flags=(), advertise=None):
+        """The server s1, on SQLite."""
+        first = Server(mesh, mesh.host("s1"))
+        done = first.weft("server", "init", "--advertise", advertise or first.address, *init_flags)
+        if done.returncode:
+            raise Failed(f"weft server init: {done.stdout}{done.stderr}")
+        link = f"link_advertise = {first.host.ip4}:{LINK_PORT}\n" if advertise else ""
+        ini = first.host.config / "server.ini"
+        ini.write_text(ini.read_text().replace("[server]\n", f"[server]\nname = s1\n{link}"))
+        return first.start().use()
 
     def __getitem__(self, key):
         return self.all[key] if isinstance(key, int) else next(s for s in self.all if s.name == key)
