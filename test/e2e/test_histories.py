@@ -2,7 +2,7 @@
 carry requests. Afterwards the clients' history must obey the rules of test/netns/history_rules.py, and all must agree.
 
 WEFT_SEED repeats the outages and the clients' choices, but not their timing. HISTORY_SECONDS sets the length of a run,
-and WEFT_OLD_BIN adds an agent of that release and runs the third server with it.
+and WEFT_OLD_BIN makes the mesh with that release, of which one server and one agent remain.
 """
 
 import collections
@@ -12,6 +12,7 @@ import os
 import random
 import subprocess
 import time
+from unittest import mock
 
 import half_failures
 import pytest
@@ -34,11 +35,13 @@ class Trial:
         etcd = Etcd(mesh, 3, etcd=version)
         self.relays = [Relay(m) for m in etcd.members]
         etcd.endpoints = ",".join(r.url for r in self.relays)
-        self.servers = Servers(mesh, etcd=etcd)
-        if "WEFT_OLD_BIN" in os.environ:
-            self.servers[2].stop()
-            self.servers[2].program = os.environ["WEFT_OLD_BIN"]
-            self.servers[2].start()
+        old = os.environ.get("WEFT_OLD_BIN")
+        with mock.patch.dict(os.environ, {"WEFT_BIN": old} if old else {}):
+            self.servers = Servers(mesh, etcd=etcd)
+        self.servers[2].program = old
+        for server in self.servers.all[:2] if old else []:
+            server.stop()
+            server.start().use()
         self.agents = [self._agent(f"a{n}", server) for n, server in enumerate(self.servers)]
         if "WEFT_OLD_BIN" in os.environ:
             self.agents.append(self._agent("old", None))
@@ -181,7 +184,7 @@ def test_a_history_obeys_the_rules(mesh, version, seconds, record_property):
 @long
 @pytest.mark.parametrize("failure", half_failures.ALL)
 def test_with_one_machine_half_failed_changes_succeed(mesh, failure, record_property):
-    """An agent that reaches no server becomes the last resort after 10 s, and one whose server is silent after 100 s."""
+    """It lasts longer than the 100 s after which the hosts of a silent server become the last resort."""
     trial = Trial(mesh)
     found = trial.run([([failure], int(os.environ.get("HISTORY_SECONDS", 110)))], RECOVERY)
     assert not found, describe(found)

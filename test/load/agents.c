@@ -3,7 +3,7 @@
  * it. test/load/run starts it and reads its lines:
  *
  *   joined COUNT      All agents are members.
- *   back MS           All agents have regained their sessions and views; the wall clock of the last.
+ *   back MS           All agents have their sessions and views again; the wall clock of the last.
  *   revision R COUNT MS MS MS
  *                     COUNT commits arrived, R is the newest, and none followed for QUIET_MS; the
  *                     wall clock of the first, of the 99th percentile and of the last.
@@ -17,8 +17,8 @@
  *
  * Usage: agents TOKEN COUNT SUBSCRIPTIONS [FIRST]
  *
- * Only agent 0 reads its resources. Another agent that connects again presents the sketch that agent 0
- * had at that agent's last commit, and is sent its own resources and all that has changed since.
+ * Only agent 0 reads its resources. Another that connects again presents the sketch that agent 0
+ * had at its own last commit, and is sent its own resources and all that has changed since.
  * Agents are spread over the servers of the token, and go to another after a failure.
  * Hosts and services are named load-N, where N counts from FIRST, by default 0. */
 #include <netinet/in.h>
