@@ -16,6 +16,7 @@
 #include "proxy/worker/alpn.h"
 
 #define EXTEND_SILENCE_MS 1000 /* minimum: modules prevent undoing a wrong guess */
+#define CERTIFICATE_WAIT_MS 2000
 
 /* ---- where to ---- */
 
@@ -235,6 +236,13 @@ static void warn_of_no_certificate(const struct conn *c, struct str creds)
              STR_ARG(c->client.info.listener->name), STR_ARG(creds));
 }
 
+/* A service is registered before it can get its certificate, so its first callers may be early. */
+static bool awaits_certificate(const struct conn *c)
+{
+    return is_mesh_tls(c) &&
+           loop_now_ms(c->client.worker->loop) - c->started_ms < CERTIFICATE_WAIT_MS;
+}
+
 static enum conn_state start_tls(struct conn *c)
 {
     const struct tls_termination *end = c->client.info.listener->tls;
@@ -247,7 +255,7 @@ static enum conn_state start_tls(struct conn *c)
     struct err err;
     struct tls *tls;
 
-    if (!overload_admits_connection(c->client.worker, true))
+    if (!overload_admits_connection(c->client.worker, true) || (!id && awaits_certificate(c)))
         return queue(c);
     tls = context ? tls_new(context, STR_NONE, STR_NONE, &err) : NULL;
     if (!tls) {
