@@ -475,6 +475,7 @@ enum conn_state conn_on_sniff(struct conn *c)
     c->is_guess = have == 0;
     if (v == SNIFF_TLS && !c->client.info.is_tls && !c->is_pair) {
         note_sni(c, sniff_sni(&r));
+        c->alpn = sniff_has_alpn(&r, STR(ALPN_ISTIO_TCP)) ? ALPN_TCP : ALPN_ANY;
         if (c->client.info.kind == LISTENER_INBOUND &&
             c->client.info.listener->mtls != MTLS_DISABLE && is_mesh_hello(c, &r)) {
             protocol_hints_note_caller(&c->client.worker->proxy->protocol_hints, &c->peer,
@@ -494,11 +495,13 @@ enum conn_state conn_on_sniff(struct conn *c)
 static void keep_peer(struct conn *c)
 {
     struct str uri = tls_peer_uri(c->io->tls), sni = tls_sni(c->io->tls);
+    enum alpn_protocol agreed = alpn_find(tls_alpn(c->io->tls)).protocol;
 
     if (is_mesh_tls(c)) { /* certificates of other authorities are not mesh identities */
         client_set_identity(&c->client, uri);
     }
-    c->alpn = (uint8_t)alpn_find(tls_alpn(c->io->tls)).protocol;
+    if (agreed != ALPN_ANY) /* else the ClientHello may have told */
+        c->alpn = (uint8_t)agreed;
     c->client.info.tls_version = tls_version(c->io->tls);
     c->client.info.tls_cipher = tls_cipher(c->io->tls);
     c->client.info.xfcc = tls_take_peer(c->io->tls);

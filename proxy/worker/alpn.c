@@ -8,9 +8,8 @@
 #define HTTP1_MUX    "weft-mux-http/1.1"
 
 #define SERVER                                                                                     \
-    HTTP2_LABELS, HTTP1_LABELS, TCP_LABELS, "istio-h2", "istio-http/1.1", "istio-peer-exchange",   \
-        "istio", "h2", "http/1.1"
-#define CLIENT_TCP   TCP_LABELS, "istio-peer-exchange", "istio"
+    HTTP2_LABELS, HTTP1_LABELS, TCP_LABELS, "istio-h2", "istio-http/1.1", "istio", "h2", "http/1.1"
+#define CLIENT_TCP   TCP_LABELS, "istio"
 #define CLIENT_HTTP1 HTTP1_LABELS, "istio-http/1.1", "istio", "http/1.1"
 
 const char *const alpn_server[] = {SERVER, NULL};
@@ -37,7 +36,6 @@ struct alpn alpn_find(struct str name)
         {STR_INIT("istio-h2"), {ALPN_HTTP2, false, false, false}},
         {STR_INIT("istio-http/1.1"), {ALPN_HTTP1, false, false, false}},
         {STR_INIT("h2"), {ALPN_HTTP2, false, false, false}},
-        {STR_INIT("istio-peer-exchange"), {ALPN_TCP, false, false, false}},
         {STR_INIT("http/1.1"), {ALPN_HTTP1, false, false, false}},
     };
 

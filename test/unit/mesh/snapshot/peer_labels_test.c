@@ -81,7 +81,7 @@ TEST(a_peer_without_label_support_gets_none)
         {"weft-tcp", ALPN_TCP, true},
         {"istio-h2", ALPN_HTTP2, false},
         {"istio-http/1.1", ALPN_HTTP1, false},
-        {"istio-peer-exchange", ALPN_TCP, false},
+        {"istio-peer-exchange", ALPN_ANY, false},
         {"h2", ALPN_HTTP2, false},
         {"http/1.1", ALPN_HTTP1, false},
         {"istio", ALPN_ANY, false},
