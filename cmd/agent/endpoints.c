@@ -83,6 +83,25 @@ static bool has_new_names(const struct catalog *c, const struct self *self)
     return has;
 }
 
+/* The share of a rate limit is compiled into the listener. */
+static bool moves_a_share(const struct snapshot *s, const struct resources *changed)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; i < s->listener_count; i++) {
+        const struct listener *l = s->listeners[i];
+
+        for (size_t k = 0; k < l->limit_count; k++) {
+            for (size_t n = 0; l->limits[k].shared_by.n && (e = map_each(&changed->by_key, &n));) {
+                if (str_eq(str_sub(e->key, sizeof(ENDPOINTS) - 1, e->key.n),
+                           l->limits[k].shared_by))
+                    return true;
+            }
+        }
+    }
+    return false;
+}
+
 int endpoints_apply(struct proxy *p, struct xds *x, const struct snapshot *s,
                     const struct self *self, const struct resources *changed, struct findings *f)
 {
@@ -92,7 +111,7 @@ int endpoints_apply(struct proxy *p, struct xds *x, const struct snapshot *s,
 
     catalog_init(&c);
     rc = catalog_read(changed, &c, f);
-    if (rc == 0 && has_new_names(&c, self))
+    if (rc == 0 && (has_new_names(&c, self) || moves_a_share(s, changed)))
         rc = -1;
     for (size_t i = 0; rc == 0 && (e = map_each(&changed->by_key, &i));) {
         if (str_starts(e->key, STR(ENDPOINTS)))

@@ -14,12 +14,21 @@ static const struct field key_fields[] = {
     {"header", FIELD_STRING, SCHEMA_AT(rate_limit_key, header), .check = common_check_token,
      .oneof = "key",
      .meaning = "One bucket for each value of this header; requests without it share a bucket."},
+    {"claim", FIELD_STRING, SCHEMA_AT(rate_limit_key, claim), .oneof = "key",
+     .meaning = "One bucket for each value of this claim of the verified token, with '.' between nested names; "
+                "requests without it share a bucket."},
 };
 static SCHEMA(key_schema, "RateLimitKey", rate_limit_key, key_fields);
 
 static const struct field_value header_values[] = {
     SCHEMA_VALUE("OFF", RATE_LIMIT_HEADERS_OFF),
     SCHEMA_VALUE("ON", RATE_LIMIT_HEADERS_ON),
+    {.name = NULL},
+};
+
+static const struct field_value scope_values[] = {
+    SCHEMA_VALUE("workload", RATE_LIMIT_WORKLOAD),
+    SCHEMA_VALUE("service", RATE_LIMIT_SERVICE),
     {.name = NULL},
 };
 
@@ -30,6 +39,8 @@ static const struct field rule_fields[] = {
      .meaning = "Name of the http rule of a VirtualService that it is for, at a gateway; all requests when not given."},
     {"key", FIELD_MESSAGE, SCHEMA_AT(rate_limit_rule, key), .message = &key_schema,
      .meaning = "What tells clients apart; one bucket for all when not given."},
+    {"scope", FIELD_ENUM, SCHEMA_AT(rate_limit_rule, scope), .values = scope_values,
+     .meaning = "Whether the numbers are for each instance, or for all serving instances of a service together."},
     {"requests", FIELD_UINT32, SCHEMA_AT(rate_limit_rule, requests), SCHEMA_BOUNDS(1, 1000000000),
      .flags = FIELD_REQUIRED | FIELD_BOUNDED, .meaning = "Requests that fit in an interval."},
     {"interval", FIELD_DURATION, SCHEMA_AT(rate_limit_rule, interval_ns), .def = 1000000000,
@@ -73,6 +84,15 @@ static void check_fill(const struct check *c, const struct rate_limit_rule *l)
              FILL_MAX_DAYS);
 }
 
+bool rate_limit_is_shared(const struct rate_limit *r)
+{
+    for (size_t i = 0; i < r->limits_count; i++) {
+        if (r->limits[i].scope == RATE_LIMIT_SERVICE)
+            return true;
+    }
+    return false;
+}
+
 void rate_limit_validate(const struct check *c, const void *spec)
 {
     const struct rate_limit *r = spec;
@@ -82,8 +102,12 @@ void rate_limit_validate(const struct check *c, const void *spec)
         const struct rate_limit_rule *l = &r->limits[i];
 
         check_fill(c, l);
-        if (l->key && !l->key->source_ip && !l->key->principal && !l->key->header.n)
-            FAIL(c, l->key->node, FIND_REQUIRED, "key needs sourceIp, principal or header");
+        if (l->key && !l->key->source_ip && !l->key->principal && !l->key->header.n && !l->key->claim.n)
+            FAIL(c, l->key->node, FIND_REQUIRED, "key needs sourceIp, principal, header or claim");
+        if (l->key && l->scope == RATE_LIMIT_SERVICE)
+            FAIL(c, check_member(l->node, "scope"), FIND_VALUE,
+                 "a limit with a key cannot have the scope service: one client's calls do not spread evenly over the "
+                 "instances");
         for (size_t j = 0; j < i; j++) {
             if (l->name.n && str_eq(l->name, r->limits[j].name)) {
                 FAIL(c, check_member(l->node, "name"), FIND_VALUE, "\"%.*s\" is given twice",

@@ -414,7 +414,7 @@ struct tcp_route {
 
 /* ---- limits of requests ---- */
 
-enum limit_key { LIMIT_KEY_NONE /* one bucket for all */, LIMIT_KEY_ADDRESS, LIMIT_KEY_PRINCIPAL, LIMIT_KEY_HEADER };
+enum limit_key { LIMIT_KEY_NONE /* one bucket for all */, LIMIT_KEY_ADDRESS, LIMIT_KEY_PRINCIPAL, LIMIT_KEY_HEADER, LIMIT_KEY_CLAIM };
 
 /* Source: weft/v1 RateLimit. The buckets themselves outlive snapshots: proxy/worker/rate_limit.h. */
 struct limit {
@@ -422,7 +422,8 @@ struct limit {
     struct str object, name; /* "namespace/name" of the document; of the limit in it */
     struct str rule;         /* only requests of routes of this rule; empty: all */
     enum limit_key key;
-    struct str header; /* LIMIT_KEY_HEADER, lower case */
+    struct str header; /* LIMIT_KEY_HEADER, lower case; or the path of LIMIT_KEY_CLAIM */
+    struct str shared_by; /* the key of the service whose instances divide it; empty: it is this one's */
     uint32_t requests, burst;
     int64_t interval_ns;
     uint32_t keys_max;

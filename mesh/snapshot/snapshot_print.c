@@ -443,7 +443,8 @@ static const struct shape tcp_shape = SHAPE(tcp_rows);
 static const char *const limit_keys[] = {[LIMIT_KEY_NONE] = "none",
                                          [LIMIT_KEY_ADDRESS] = "sourceIp",
                                          [LIMIT_KEY_PRINCIPAL] = "principal",
-                                         [LIMIT_KEY_HEADER] = "header"};
+                                         [LIMIT_KEY_HEADER] = "header",
+                                         [LIMIT_KEY_CLAIM] = "claim"};
 
 static const struct member limit_rows[] = {
     MEMBER("bucket", struct limit, bucket),
@@ -452,6 +453,7 @@ static const struct member limit_rows[] = {
     MEMBER("rule", struct limit, rule),
     NAMED("key", struct limit, key, limit_keys),
     MEMBER("header", struct limit, header),
+    MEMBER("sharedBy", struct limit, shared_by),
     MEMBER("requests", struct limit, requests),
     MEMBER("burst", struct limit, burst),
     MEMBER("intervalNs", struct limit, interval_ns),

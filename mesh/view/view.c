@@ -10,6 +10,7 @@
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"
+#include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/telemetry.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/kinds/wasm.h"
@@ -426,6 +427,20 @@ static bool is_entitled(const struct view_builder *x, const struct object *o,
     return has;
 }
 
+/* An agent computes its share of a limit from the endpoints of its own service. */
+static void want_sharers(struct view_builder *x, const struct object *o)
+{
+    const struct rate_limit *r = o->spec;
+
+    for (size_t k = 0; rate_limit_is_shared(r) && k < x->v->service_count; k++) {
+        const struct local_service *own = &x->v->services[k];
+        const struct service *s = map_get(&x->all->by_service, own->key);
+
+        if (s && catalog_is_for(x->all, o->meta.ns, &r->target, own))
+            map_put(&x->wanted, s->key, x);
+    }
+}
+
 /* Include a policy with its targets, from which the agent derives the workloads that it applies to.
  */
 static void put_policy(struct view_builder *x, const struct object *o,
@@ -441,6 +456,8 @@ static void put_policy(struct view_builder *x, const struct object *o,
     } else {
         view_put_without_secrets(&x->to, o);
     }
+    if (o->meta.kind->id == KIND_RATE_LIMIT)
+        want_sharers(x, o);
     if (gets_secrets && secret.n > 0)
         put_one_credential(x, o->meta.ns, secret);
     for (size_t i = 0; (t = policy_target_at(target, i)); i++) {

@@ -28,16 +28,29 @@ static bool fits(const struct filter_run *r, const struct limit *l)
     return l->rule.n == 0 || str_eq(l->rule, r->chain->info->rule);
 }
 
+/* Of a list, the first element counts. */
+static struct str claim_of(const struct stream_info *s, struct str path)
+{
+    const struct node *n = s->token ? claim_find(s->token->claims, path, STR(".")) : NULL;
+
+    if (n && n->kind == NODE_LIST)
+        n = n->first;
+    return n ? n->text : STR_NONE;
+}
+
 static struct str key_of(const struct filter_run *r, const struct limit *l)
 {
     static const enum attribute keys[] = {
         [LIMIT_KEY_ADDRESS] = ATTRIBUTE_DOWNSTREAM_REMOTE_IP,
         [LIMIT_KEY_PRINCIPAL] = ATTRIBUTE_DOWNSTREAM_PEER_URI_SAN,
         [LIMIT_KEY_HEADER] = ATTRIBUTE_REQ,
+        [LIMIT_KEY_CLAIM] = ATTRIBUTE_NONE,
     };
     struct attribute_ref a = {.id = keys[l->key], .name = l->header};
     struct attribute_value v;
 
+    if (l->key == LIMIT_KEY_CLAIM)
+        return claim_of(r->chain->info, l->header);
     if (a.id == ATTRIBUTE_NONE)
         return STR_NONE;
     v = attribute_get(r->chain->info, &a, NULL); /* these attributes need no scratch buffer */

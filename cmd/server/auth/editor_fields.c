@@ -173,9 +173,9 @@ const struct editor_field_row editor_fields[] = {
                                                                "paths notPaths"},
     {"Condition",                   EDITOR_FREE,               "key values notValues"},
     {"RateLimit",                   EDITOR_FREE,               "selector targetRef targetRefs limits"},
-    {"RateLimitRule",               EDITOR_FREE,               "name route key requests interval burst maxKeys "
+    {"RateLimitRule",               EDITOR_FREE,               "name route key scope requests interval burst maxKeys "
                                                                "status responseHeaders"},
-    {"RateLimitKey",                EDITOR_FREE,               "sourceIp principal header"},
+    {"RateLimitKey",                EDITOR_FREE,               "sourceIp principal header claim"},
 
     {"Telemetry",                   EDITOR_BY_KIND,            "selector targetRef targetRefs"},
     {"Telemetry",                   EDITOR_FREE,               "tracing metrics accessLogging"},
@@ -240,7 +240,9 @@ bool editor_may_annotate(struct str key)
     static const struct str allowed =
         STR_INIT("weft/owner weft/suppress weft/gateway-scope weft/compression "
                  "weft/compression-types weft/error-content-type weft/intercept-errors "
-                 "weft/ignore-path-case weft/jwks-ca-certificates");
+                 "weft/ignore-path-case weft/jwks-ca-certificates weft/clusters "
+                 "weft/before-authorizer weft/background weft/vm-config weft/plugin-config "
+                 "weft/imported-from");
 
     return !str_starts(key, STR("weft/")) || str_starts(key, STR("weft/error-page-")) ||
            str_has_word(allowed, key);

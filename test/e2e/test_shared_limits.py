@@ -1,0 +1,64 @@
+"""Rate limits for a whole service, and for each value of a claim. Buckets take an hour to fill."""
+
+import json
+
+import pytest
+from conftest import APP
+from jwt import Issuer
+from mesh import Mesh, wait_until
+from test_rate_limit import rate_limit
+
+WEB = "http://web:8080/"
+
+
+@pytest.fixture(scope="module")
+def m():
+    with Mesh() as mesh:
+        mesh.server()
+        mesh.host("small").service("web", 8080, protocol="http").app("web", 8080, APP).join()
+        mesh.host("large").service("web", 8080, protocol="http", weight=3).app("web", 8080, APP).join()
+        mesh.wait_service(mesh.host("shop").join(), WEB)
+        yield mesh
+
+
+def share(m, host):
+    """The burst that the host's own agent allows."""
+    return int(m["shop"].http(f"http://{m[host].ip4}:8080/").headers["ratelimit-limit"])
+
+
+def test_instances_divide_a_limit_by_their_weights(m, clean):
+    m.apply(rate_limit(["{name: all, requests: 20, interval: 1h, scope: service}"], "web", "web"))
+    assert [a.status for a in m["shop"].many(WEB, 200)].count(200) == 20
+    assert (share(m, "small"), share(m, "large")) == (5, 15)
+    assert m.control.weft("host", "drain", "large").returncode == 0
+    wait_until("the other instance has the whole limit", lambda: share(m, "small") == 20)
+    assert m.control.weft("host", "undrain", "large").returncode == 0
+    wait_until("they divide it again", lambda: share(m, "small") == 5)
+
+
+def test_a_shared_limit_takes_no_key(m):
+    done = m.apply_raw(rate_limit(["{name: all, requests: 2, scope: service, key: {principal: true}}"], "web", "web"))
+    assert done.returncode == 4 and "do not spread evenly" in done.stderr
+
+
+def test_each_value_of_a_claim_has_a_bucket(m, clean):
+    issuer = Issuer(m["shop"].dir, "https://issuer.test")
+    spec = {
+        "selector": {"matchLabels": {"app": "web"}},
+        "jwtRules": [{"issuer": issuer.name, "jwks": json.dumps(issuer.jwks)}],
+    }
+    tokens = {
+        "apiVersion": "security.istio.io/v1",
+        "kind": "RequestAuthentication",
+        "metadata": {"name": "web"},
+        "spec": spec,
+    }
+    limit = rate_limit(["{name: each, requests: 2, interval: 1h, key: {claim: org.id}}"], "web", "web")
+    m.apply(f"{limit}---\n{json.dumps(tokens)}\n")
+
+    def ask(**claims):
+        headers = {"authorization": f"Bearer {issuer.token(**claims)}"}
+        return m["shop"].http(f"http://{m['small'].ip4}:8080/", headers=headers).status
+
+    assert [ask(sub=user, org={"id": 1}) for user in "abc"] == [200, 200, 429]
+    assert ask(sub="a", org={"id": 2}) == 200
