@@ -64,6 +64,9 @@ struct str cert_der(const struct cert_chain *c, size_t i);  /* lives as long as 
 void cert_pem(const struct cert_chain *c, struct buf *out); /* all of them */
 void cert_digest(const struct cert_chain *c, uint8_t out[HASH_BYTES]); /* SHA-256 of them all, whatever the text looked like */
 int cert_describe(const struct cert_chain *c, size_t i, struct cert_info *out, struct err *err);
+void cert_format_subject(const struct cert_chain *c, struct buf *out); /* of the first, as in RFC 2253 */
+/* The chain in what cert_forward has written with CERT_PART_CHAIN; empty if it is only the leaf. */
+struct str cert_forwarded_chain(struct str forwarded);
 void cert_format_issuer(const struct cert_chain *c, struct buf *out); /* of the first, as in RFC 2253 */
 
 /* The chain's first certificate leads over the others to one of the roots, every one of them is

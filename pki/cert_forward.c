@@ -15,6 +15,7 @@
 
 #define PARTS_MAX 64 /* of a subject */
 #define PEM_LINE  64
+#define CHAIN_KEY ";Chain=\""
 
 /* ---- subject and issuer ---- */
 
@@ -76,6 +77,11 @@ static void put_subject(struct buf *out, const mbedtls_x509_crt *x)
     buf_adds(out, ";Subject=\"");
     put_distinguished(out, &x->subject);
     buf_addc(out, '"');
+}
+
+void cert_format_subject(const struct cert_chain *c, struct buf *out)
+{
+    put_distinguished(out, &cert_mbedtls(c)->subject);
 }
 
 void cert_format_issuer(const struct cert_chain *c, struct buf *out)
@@ -143,27 +149,44 @@ static void put_pem(struct buf *out, const mbedtls_x509_crt *x)
 
     buf_init(&b64, 2 * CERT_BYTES_MAX);
     base64_encode(&b64, (struct str){(const char *)x->raw.p, x->raw.len});
-    buf_adds(out, ";Cert=\"");
     put_urlencoded(out, STR("-----BEGIN CERTIFICATE-----\n"));
     for (size_t at = 0; at < b64.n; at += PEM_LINE) {
         put_urlencoded(out, str_sub(buf_str(&b64), at, PEM_LINE));
         put_urlencoded(out, STR("\n"));
     }
     put_urlencoded(out, STR("-----END CERTIFICATE-----\n"));
-    buf_addc(out, '"');
     buf_done(&b64);
 }
 
 static void put_all(struct buf *out, const mbedtls_x509_crt *x, unsigned parts)
 {
-    if (parts & CERT_PART_PEM)
+    if (parts & CERT_PART_CHAIN && x->next) { /* first, where cert_forwarded_chain looks */
+        buf_adds(out, CHAIN_KEY);
+        for (const mbedtls_x509_crt *one = x; one; one = one->next)
+            put_pem(out, one);
+        buf_addc(out, '"');
+    }
+    if (parts & CERT_PART_PEM) {
+        buf_adds(out, ";Cert=\"");
         put_pem(out, x);
+        buf_addc(out, '"');
+    }
     if (parts & CERT_PART_SUBJECT)
         put_subject(out, x);
     if (parts & CERT_PART_URI && put_names(out, x, MBEDTLS_X509_SAN_UNIFORM_RESOURCE_IDENTIFIER, ";URI=") == 0)
         buf_adds(out, ";URI=");
     if (parts & CERT_PART_DNS)
         put_names(out, x, MBEDTLS_X509_SAN_DNS_NAME, ";DNS=");
+}
+
+struct str cert_forwarded_chain(struct str forwarded)
+{
+    struct str rest = str_sub(forwarded, sizeof("Hash=") - 1 + 2 * (size_t)HASH_BYTES, forwarded.n), chain;
+
+    if (!str_starts(rest, STR(CHAIN_KEY)))
+        return STR_NONE;
+    rest = str_sub(rest, sizeof(CHAIN_KEY) - 1, rest.n);
+    return str_cut(&rest, '"', &chain) ? chain : STR_NONE;
 }
 
 void cert_forward(const struct mbedtls_x509_crt *x, const uint8_t hash[HASH_BYTES], unsigned parts, struct buf *out)

@@ -260,7 +260,7 @@ static void note_peer(struct tls *t, const mbedtls_x509_crt *x, const struct cer
     if (t->tells)
         t->told = tell_peer(t, x, info, t->told_parts);
     if (t->shows)
-        t->shown = tell_peer(t, x, info, CERT_PARTS | CERT_PART_PEM);
+        t->shown = tell_peer(t, x, info, CERT_PARTS | CERT_PART_PEM | CERT_PART_CHAIN);
 
     buf_init(&hex, 2 * TLS_FINGERPRINT_MAX);
     hex_encode(&hex, info->fingerprint, sizeof(info->fingerprint));

@@ -134,5 +134,11 @@ struct tls_context *tls_context_of(const struct tls *t);
 bool tls_is_resumed(const struct tls *t);
 const char *tls_version(const struct tls *t);         /* "TLSv1.2" */
 const char *tls_cipher(const struct tls *t);
+/* A result of tls_cipher, or NULL, with Envoy's name and IANA's number, which is 0xffff if unknown. */
+struct tls_suite {
+    struct str name;
+    uint16_t id;
+};
+struct tls_suite tls_suite_find(const char *cipher);
 /* Why it failed, for logs and UPSTREAM_TRANSPORT_FAILURE_REASON: one sentence. */
 struct str tls_failure(const struct tls *t);

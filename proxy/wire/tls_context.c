@@ -137,21 +137,38 @@ static void prefer_chacha(int *suites, size_t count)
     }
 }
 
+/* Those of TLS 1.2, by the names of OpenSSL and Envoy. */
+static const struct {
+    struct str name;
+    int suite;
+} named_suites[] = {
+    {STR_INIT("ECDHE-ECDSA-AES128-GCM-SHA256"), MBEDTLS_TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256},
+    {STR_INIT("ECDHE-RSA-AES128-GCM-SHA256"), MBEDTLS_TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256},
+    {STR_INIT("ECDHE-ECDSA-AES256-GCM-SHA384"), MBEDTLS_TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384},
+    {STR_INIT("ECDHE-RSA-AES256-GCM-SHA384"), MBEDTLS_TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384},
+    {STR_INIT("ECDHE-ECDSA-CHACHA20-POLY1305"), MBEDTLS_TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256},
+    {STR_INIT("ECDHE-RSA-CHACHA20-POLY1305"), MBEDTLS_TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256},
+};
+
+struct tls_suite tls_suite_find(const char *cipher)
+{
+    static const char *const of_tls13[] = {"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"};
+    int id = cipher ? mbedtls_ssl_get_ciphersuite_id(cipher) : 0;
+    struct tls_suite s = {.name = str_from(cipher), .id = id ? (uint16_t)id : UINT16_MAX};
+
+    if (id >= MBEDTLS_TLS1_3_AES_128_GCM_SHA256 && id <= MBEDTLS_TLS1_3_CHACHA20_POLY1305_SHA256)
+        s.name = str_from(of_tls13[id - MBEDTLS_TLS1_3_AES_128_GCM_SHA256]);
+    for (size_t i = 0; i < COUNT(named_suites); i++) {
+        if (named_suites[i].suite == id)
+            s.name = named_suites[i].name;
+    }
+    return s;
+}
+
 /* Those of TLS 1.2 that are asked for and spoken here, in the order asked for; 1.3 has its own. Keys of the mesh are of ECDSA: there
  * a cipher with RSA means its twin. Those of other meshes may be of RSA: then it means both. */
 static const int *choose_suites(struct tls_context *c, const struct tls_options *o, bool is_mesh)
 {
-    static const struct {
-        struct str name;
-        int suite;
-    } known[] = {
-        {STR_INIT("ECDHE-ECDSA-AES128-GCM-SHA256"), MBEDTLS_TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256},
-        {STR_INIT("ECDHE-RSA-AES128-GCM-SHA256"), MBEDTLS_TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256},
-        {STR_INIT("ECDHE-ECDSA-AES256-GCM-SHA384"), MBEDTLS_TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384},
-        {STR_INIT("ECDHE-RSA-AES256-GCM-SHA384"), MBEDTLS_TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384},
-        {STR_INIT("ECDHE-ECDSA-CHACHA20-POLY1305"), MBEDTLS_TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256},
-        {STR_INIT("ECDHE-RSA-CHACHA20-POLY1305"), MBEDTLS_TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256},
-    };
     const int *ours = is_mesh && o->authority_count == 0 ? mesh_suites : edge_suites;
     struct str rest = o->ciphers, name;
     size_t n = 0;
@@ -159,12 +176,12 @@ static const int *choose_suites(struct tls_context *c, const struct tls_options 
     for (; edge_suites[n] >= MBEDTLS_TLS1_3_AES_128_GCM_SHA256 && edge_suites[n] <= MBEDTLS_TLS1_3_CHACHA20_POLY1305_SHA256; n++)
         c->suites[n] = edge_suites[n];
     while (str_next(&rest, ' ', &name)) {
-        for (size_t i = 0; i < COUNT(known) && n < COUNT(c->suites) - 1; i++) {
-            if (!str_eq(known[i].name, name))
+        for (size_t i = 0; i < COUNT(named_suites) && n < COUNT(c->suites) - 1; i++) {
+            if (!str_eq(named_suites[i].name, name))
                 continue;
-            c->suites[n++] = known[is_mesh ? i & ~(size_t)1 : i].suite;
+            c->suites[n++] = named_suites[is_mesh ? i & ~(size_t)1 : i].suite;
             if (is_mesh && o->authority_count > 0 && n < COUNT(c->suites) - 1)
-                c->suites[n++] = known[i | 1].suite;
+                c->suites[n++] = named_suites[i | 1].suite;
         }
     }
     if (n > TLS13_SUITES) {
