@@ -125,6 +125,7 @@ const struct command *command_at(size_t i)
                   {service_commands, service_command_count},
                   {&explain_command, 1},  {&failures_command, 1},  {&tap_command, 1},  {&top_command, 1},
                   {&policy_suggest_command, 1},
+                  {&export_istio_command, 1},
                   {&analyze_command, 1},
                   {&console_command, 1},
                   {&report_command, 1},

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cmd/cli/command.h"
+#include "cmd/ctl/cluster_services.h"
 #include "cmd/ctl/envoy_filter.h"
 #include "cmd/ctl/files.h"
 #include "mesh/base/limits.h"
@@ -13,6 +14,7 @@
 #include "mesh/document/ini_write.h"
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"
+#include "mesh/os/file.h"
 
 struct input {
     struct input *next;
@@ -25,13 +27,13 @@ struct conversion {
     struct object_list objects;
     struct input *inputs, **inputs_end;
     struct envoy_filters filters;
+    struct cluster_services cluster;
+    struct documents_how survey, translation;
 };
 
 static int survey_file(void *arg, struct str name, struct str text, struct err *err)
 {
     struct conversion *c = arg;
-    const struct documents_how how = {.translate = envoy_filter_survey,
-                                      .translate_arg = &c->filters};
     struct input *in = ARENA_NEW(&c->arena, struct input);
     struct object_list none = {0};
     struct findings ignored;
@@ -42,7 +44,7 @@ static int survey_file(void *arg, struct str name, struct str text, struct err *
     *c->inputs_end = in;
     c->inputs_end = &in->next;
     findings_init(&ignored, &c->arena);
-    rc = documents_read(in->text, in->name, &how, &c->arena, &none, &ignored);
+    rc = documents_read(in->text, in->name, &c->survey, &c->arena, &none, &ignored);
     (void)err;
     (void)rc; /* read_inputs() finds the same errors */
     return 0;
@@ -50,11 +52,9 @@ static int survey_file(void *arg, struct str name, struct str text, struct err *
 
 static void read_inputs(struct conversion *c)
 {
-    const struct documents_how how = {
-        .takes_not_yet = true, .translate = envoy_filter_translate, .translate_arg = &c->filters};
-
     for (const struct input *in = c->inputs; in; in = in->next) {
-        int rc = documents_read(in->text, in->name, &how, &c->arena, &c->objects, &c->findings);
+        int rc = documents_read(in->text, in->name, &c->translation, &c->arena, &c->objects,
+                                &c->findings);
 
         (void)rc; /* the findings say it, of all files */
     }
@@ -165,6 +165,34 @@ static int print_converted(struct conversion *c, size_t output)
     return code;
 }
 
+static void choose_translation(const struct args *a, struct conversion *c)
+{
+    bool is_cluster = args_has(a, "cluster");
+    void *arg = is_cluster ? (void *)&c->cluster : (void *)&c->filters;
+
+    c->cluster.network = str_from(args_text(a, "cluster", NULL));
+    c->cluster.domain = str_from(args_text(a, "domain", "cluster.local"));
+    c->cluster.trust_domain = str_from(args_text(a, "trust-domain", "cluster.local"));
+    c->survey = (struct documents_how){
+        .translate = is_cluster ? cluster_services_survey : envoy_filter_survey,
+        .translate_arg = arg};
+    c->translation = (struct documents_how){
+        .takes_not_yet = true,
+        .translate = is_cluster ? cluster_services_translate : envoy_filter_translate,
+        .translate_arg = arg};
+}
+
+static int survey_standard_input(struct conversion *c, struct err *err)
+{
+    struct buf text;
+    int rc;
+
+    buf_init(&text, LIMIT_APPLY_BYTES);
+    rc = file_read_input("-", &text, err) ? -1 : survey_file(c, STR("(stdin)"), buf_str(&text), err);
+    buf_done(&text);
+    return rc;
+}
+
 int convert_run(const struct args *a)
 {
     const char *want = args_text(a, "output", "yaml");
@@ -175,24 +203,30 @@ int convert_run(const struct args *a)
 
     while (output < COUNT(outputs) && strcmp(outputs[output].name, want) != 0)
         output++;
-    if (!args_has(a, "file") || output == COUNT(outputs)) {
+    if ((!args_has(a, "file") && !args_has(a, "cluster")) || output == COUNT(outputs)) {
         fprintf(stderr,
                 "weft: weft convert -f FILE (a file, a folder, or -), -o yaml, json or ini\n");
         return EXIT_USAGE;
     }
+    if (!args_has(a, "cluster") && args_refuse(a, "domain trust-domain", "without --cluster"))
+        return EXIT_USAGE;
     arena_init(&c.arena);
     findings_init(&c.findings, &c.arena);
-    if (files_each(a, survey_file, &c, &err)) {
+    choose_translation(a, &c);
+    if (args_has(a, "file") || a->rest_count > 0 ? files_each(a, survey_file, &c, &err)
+                                                 : survey_standard_input(&c, &err)) {
         code = command_failed(&err);
     } else {
         read_inputs(&c);
         print_findings(&c);
         if (c.findings.errors == 0 && c.objects.count == 0)
-            fprintf(stderr, "weft: there is no document in what was given\n");
+            fprintf(stderr, "weft: there is no %s in what was given\n",
+                    args_has(a, "cluster") ? "Service that can be converted" : "document");
         code = findings_errors_besides(&c.findings, FIND_NOT_YET) || c.objects.count == 0
                    ? EXIT_REFUSED
                    : print_converted(&c, output);
     }
+    multimap_done(&c.cluster.pods);
     arena_done(&c.arena);
     return code;
 }

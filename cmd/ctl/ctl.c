@@ -138,6 +138,9 @@ static const struct flag lint_flags[] = {
 static const struct flag convert_flags[] = {
     FILES_FLAGS,
     {"output", 'o', FLAG_TEXT,     "yaml|json|ini", "Output syntax (default yaml)."},
+    {"cluster", 0, FLAG_TEXT, "NETWORK", "Turn the Services and Pods of a cluster with Istio into ServiceEntries behind the gateway of this network."},
+    {"domain", 0, FLAG_TEXT, "DOMAIN", "With --cluster: the cluster's DNS domain (default cluster.local)."},
+    {"trust-domain", 0, FLAG_TEXT, "DOMAIN", "With --cluster: the cluster's trust domain (default cluster.local)."},
 };
 static const struct flag field_flags[] = {
     {"recursive", 'r', FLAG_SWITCH, NULL, "Include nested fields."},
@@ -180,7 +183,8 @@ const struct command ctl_commands[] = {
      "The output is the canonical form that get prints: without comments and default values, with namespaces. Documents that\n"
      "are not supported yet are converted as well. An EnvoyFilter that only inserts Lua filters becomes TrafficExtensions.\n"
      "If there is an error, nothing is printed. No server is needed.\n\n"
-     "  weft convert -f rules.yaml -o ini\n  weft convert -f rules/ -o json\n  cat x.ini | weft convert -f -",
+     "  weft convert -f rules.yaml -o ini\n  weft convert -f rules/ -o json\n  cat x.ini | weft convert -f -\n"
+     "  kubectl get services,pods -n till -o json | weft convert --cluster k8s",
      convert_flags, COUNT(convert_flags), 0, ARGS_MAX, convert_run},
     {"explain-field", "[FIELD] [flags]", "Describe a field of a document.",
      "Prints its description, type, default and rules, and whether it is supported. For a kind, lists its fields; without an\n"

@@ -137,6 +137,7 @@ bool services_is_unresolved(const struct known_service *s);
 size_t services_count_endpoints(struct world *w, const struct known_service *s,
                                 const struct labels *subset);
 struct str services_hint(struct world *w, struct findings *f, struct str host, struct str ns);
+void services_check_workload(struct world *w, const struct check *c, const struct object *o);
 void services_check_entry(struct world *w, const struct check *c, const struct object *o);
 
 /* ---- destination_rules.c ---- */

@@ -2,6 +2,7 @@
 #include "mesh/analysis/parts.h"
 
 #include "mesh/catalog/catalog.h"
+#include "mesh/kinds/mesh_networks.h"
 #include "mesh/kinds/service_entry.h"
 
 static bool is_registered(const struct world *w, struct str fqdn, struct str ns)
@@ -223,6 +224,53 @@ static void check_protocols(struct world *w, const struct check *c, const struct
     }
 }
 
+static bool has_gateway(struct world *w, struct str network)
+{
+    const struct object *o =
+        world_find(w, KIND_MESH_NETWORKS, w->root_namespace, STR(MESH_NETWORKS_NAME));
+    const struct mesh_networks *all = o ? o->spec : NULL;
+    const struct labels wanted = {&(struct label){STR_INIT(NETWORK_LABEL), network}, 1};
+    struct selection gateways =
+        workloads_select(w, (struct workload_query){.roles = ROLE_OF_GATEWAY, .labels = &wanted});
+
+    for (size_t i = 0; all && i < all->networks_count; i++) {
+        if (str_eq(all->networks[i].key, network) && all->networks[i].value.gateways_count > 0)
+            return true;
+    }
+    return selection_next(&gateways) != NULL;
+}
+
+static void check_network(struct world *w, const struct check *c, const struct workload_entry *e)
+{
+    if (e->address.n == 0 && e->network.n > 0 && !has_gateway(w, e->network))
+        WARN(c, check_member(e->node, "network"),
+             "without an address the workload is reached only through a gateway of the network "
+             "%.*s, and none is known",
+             STR_ARG(e->network))
+            ->hint = STR("name the gateway in the document MeshNetworks");
+}
+
+void services_check_workload(struct world *w, const struct check *c, const struct object *o)
+{
+    check_network(w, c, o->spec);
+}
+
+/* The calls for such a name would be divided between two unrelated services. */
+static void check_imported(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct service_entry *e = o->spec;
+    struct str cluster = labels_get(&o->meta.annotations, STR(CLUSTER_ANNOTATION));
+
+    for (size_t i = 0; cluster.n > 0 && i < e->hosts_count; i++) {
+        if (is_run_here(w, o, e->hosts[i]))
+            FAIL(c, check_element(e->node, "hosts", i), FIND_VALUE,
+                 "%.*s is a service of the cluster %.*s, and also one that a host of this mesh "
+                 "has registered",
+                 STR_ARG(e->hosts[i]), STR_ARG(cluster))
+                ->hint = STR("rename one of them, or leave that Service out of the conversion");
+    }
+}
+
 void services_check_entry(struct world *w, const struct check *c, const struct object *o)
 {
     const struct service_entry *e = o->spec;
@@ -240,4 +288,7 @@ void services_check_entry(struct world *w, const struct check *c, const struct o
         else
             check_protocols(w, c, e, e->hosts[i]);
     }
+    check_imported(w, c, o);
+    for (size_t i = 0; i < e->endpoints_count; i++)
+        check_network(w, c, &e->endpoints[i]);
 }

@@ -38,6 +38,7 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_VIRTUAL_SERVICE] = {routes_check, route_effects_check},
     [KIND_DESTINATION_RULE] = {destination_rules_check, selectors_check, policy_effects_check},
     [KIND_SERVICE_ENTRY] = {services_check_entry, selectors_check, destination_rules_check_entry},
+    [KIND_WORKLOAD_ENTRY] = {services_check_workload},
     [KIND_SERVICE] = {selectors_check},
     [KIND_SIDECAR] = {selectors_check},
     [KIND_PEER_AUTHENTICATION] = {selectors_check, policies_check},

@@ -65,12 +65,17 @@ static struct str protocol_of_app(struct str app)
     return v ? str_from(v->name) : STR_NONE;
 }
 
+struct str service_protocol_of(struct str app_protocol, struct str name)
+{
+    return app_protocol.n ? protocol_of_app(app_protocol) : service_protocol_of_name(name);
+}
+
 static void finish_port(void *message, struct arena *a)
 {
     struct service_document_port *p = message;
 
     (void)a; /* nothing to allocate: words are constants */
-    p->protocol = p->app_protocol.n ? protocol_of_app(p->app_protocol) : service_protocol_of_name(p->name);
+    p->protocol = service_protocol_of(p->app_protocol, p->name);
 }
 
 static void finish_service(void *message, struct arena *a)

@@ -37,6 +37,7 @@ struct service_document {
 
 /* "http-web" and "http" speak HTTP: Istio's word, upper case; empty: the name says none. */
 struct str service_protocol_of_name(struct str name);
+struct str service_protocol_of(struct str app_protocol, struct str name); /* the same, by either */
 
 extern const struct schema service_document_schema;
 void service_document_validate(const struct check *c, const void *spec);

@@ -5,6 +5,8 @@
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/workload_entry.h"
 
+#define CLUSTER_ANNOTATION "weft/imported-from" /* weft convert has made the entry from this cluster */
+
 enum service_location { LOCATION_MESH_EXTERNAL, LOCATION_MESH_INTERNAL };
 
 enum service_resolution {

@@ -68,9 +68,6 @@ void workload_entry_validate(const struct check *c, const void *spec)
 
         x->hint = STR("the IP address where the workload listens");
     }
-    if (!w->address.n && w->network.n)
-        WARN(c, check_member(w->node, "network"),
-             "without an address the workload is reached only through the gateway of its network");
     workload_entry_check_socket(c, w);
 }
 

@@ -140,6 +140,8 @@ const struct api_route api_routes[] = {
      .summary = "List services", .query = api_page_query},
     {"GET", "/v1/endpoints", ACCESS_VIEW, api_list_endpoints, .filters = true,
      .summary = "List endpoints", .query = api_page_query},
+    {"GET", "/v1/export/istio", ACCESS_VIEW, api_export_istio,
+     .summary = "Describe the services and roots for a cluster with Istio", .query = api_export_query},
     {"GET", "/v1/certificates", ACCESS_VIEW, api_list_certificates,
      .summary = "List issued certificates", .query = api_page_query},
     {"GET", "/v1/authority", ACCESS_VIEW, api_get_authority,

@@ -181,6 +181,10 @@ void api_list_endpoints(struct api_call *c);
 void api_list_certificates(struct api_call *c);
 extern const char *const api_page_query[]; /* see api_page.h */
 
+/* api_export.c */
+void api_export_istio(struct api_call *c);
+extern const char *const api_export_query[];
+
 /* api_authority.c */
 void api_get_authority(struct api_call *c);
 void api_rotate_authority(struct api_call *c);

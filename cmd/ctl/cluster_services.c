@@ -1,0 +1,220 @@
+#include "cmd/ctl/cluster_services.h"
+
+#include "cmd/ctl/derived.h"
+#include "mesh/kinds/object.h"
+#include "mesh/kinds/service.h"
+#include "mesh/kinds/service_entry.h"
+
+#define TLS_MODE_LABEL "security.istio.io/tlsMode"
+
+struct source {
+    const struct cluster_services *cluster;
+    const struct node *root;
+    struct str ns, name;
+    struct arena *a;
+};
+
+static struct str namespace_of(const struct node *root)
+{
+    struct str ns = node_text(root, "metadata.namespace");
+
+    return ns.n > 0 ? ns : STR("default");
+}
+
+/* For keys with dots. */
+static struct str member_text(const struct node *root, const char *map, struct str key)
+{
+    const struct node *n = node_get(node_path(root, map), key);
+
+    return n ? n->text : STR_NONE;
+}
+
+static const struct node *first_of(const struct node *root, const char *path)
+{
+    const struct node *n = node_path(root, path);
+
+    return n ? n->first : NULL;
+}
+
+/* ---- pods ---- */
+
+const struct node *cluster_services_survey(void *arg, const struct node *root,
+                                           const struct node_document *doc, struct arena *a,
+                                           struct findings *f)
+{
+    struct cluster_services *c = arg;
+    struct str phase = node_text(root, "status.phase");
+
+    (void)doc;
+    (void)f;
+    if (str_eq(node_text(root, "kind"), STR("Pod")) && !str_eq(phase, STR("Succeeded")) &&
+        !str_eq(phase, STR("Failed")))
+        multimap_add(&c->pods, namespace_of(root), (void *)(uintptr_t)root);
+    return node_new(a, NODE_LIST);
+}
+
+static bool selects(const struct node *service, const struct node *pod)
+{
+    const struct node *want = first_of(service, "spec.selector");
+
+    for (const struct node *n = want; n; n = n->next) {
+        const struct node *label = node_get(node_path(pod, "metadata.labels"), n->key);
+
+        if (!label || !str_eq(label->text, n->text))
+            return false;
+    }
+    return want != NULL;
+}
+
+static bool is_ambient(const struct node *pod)
+{
+    return str_eq(member_text(pod, "metadata.annotations", STR("ambient.istio.io/redirection")),
+                  STR("enabled")) ||
+           str_eq(member_text(pod, "metadata.labels", STR("istio.io/dataplane-mode")),
+                  STR("ambient"));
+}
+
+static bool has_proxy_in(const struct node *pod, const char *path)
+{
+    const struct node *n = first_of(pod, path);
+
+    while (n && !str_eq(node_text(n, "name"), STR("istio-proxy")))
+        n = n->next;
+    return n != NULL;
+}
+
+static bool lacks_sidecar(const struct node *pod)
+{
+    return first_of(pod, "spec.containers") && !has_proxy_in(pod, "spec.containers") &&
+           !has_proxy_in(pod, "spec.initContainers") &&
+           !str_eq(member_text(pod, "metadata.labels", STR(TLS_MODE_LABEL)), STR("istio"));
+}
+
+struct backends {
+    struct str accounts; /* each followed by a blank */
+    size_t count, ambient, without_sidecar;
+};
+
+static struct backends find_backends(const struct source *s)
+{
+    struct multimap_list pods = multimap_get(&s->cluster->pods, s->ns);
+    struct backends found = {0};
+
+    for (size_t i = 0; i < pods.count; i++) {
+        const struct node *pod = pods.items[i];
+        struct str account = node_text(pod, "spec.serviceAccountName");
+
+        if (!selects(s->root, pod))
+            continue;
+        found.count++;
+        found.ambient += is_ambient(pod);
+        found.without_sidecar += lacks_sidecar(pod);
+        if (account.n == 0)
+            account = STR("default");
+        if (!str_has_word(found.accounts, account))
+            found.accounts =
+                arena_printf(s->a, "%.*s%.*s ", STR_ARG(found.accounts), STR_ARG(account));
+    }
+    return found;
+}
+
+/* ---- services ---- */
+
+static void add_ports(const struct source *s, struct node *ports)
+{
+    for (const struct node *p = first_of(s->root, "spec.ports"); p; p = p->next) {
+        struct str transport = node_text(p, "protocol"), name = node_text(p, "name");
+        struct str protocol = service_protocol_of(node_text(p, "appProtocol"), name);
+        const struct node *number = node_get(p, STR("port"));
+        struct node *port;
+
+        if (!number || (transport.n > 0 && !str_eq(transport, STR("TCP"))))
+            continue;
+        port = derived_map(s->a, ports, NULL);
+        derived_add(port, "number", node_copy(s->a, number));
+        derived_text(s->a, port, "name",
+                     name.n > 0 ? name : arena_printf(s->a, "port-%.*s", STR_ARG(number->text)));
+        if (protocol.n > 0)
+            derived_text(s->a, port, "protocol",
+                         str_eq(protocol, STR("UDP")) ? STR("TCP") : protocol);
+    }
+}
+
+static void add_identities(const struct source *s, struct str accounts, struct node *spec)
+{
+    struct node *names = derived_list(s->a, spec, "subjectAltNames");
+    struct node *endpoint = derived_map(s->a, derived_list(s->a, spec, "endpoints"), NULL);
+
+    derived_text(s->a, endpoint, "network", s->cluster->network);
+    for (struct str account; str_cut(&accounts, ' ', &account);) {
+        if (names->count == 0)
+            derived_text(s->a, endpoint, "serviceAccount", account);
+        derived_text(s->a, names, NULL,
+                     arena_printf(s->a, "spiffe://%.*s/ns/%.*s/sa/%.*s",
+                                  STR_ARG(s->cluster->trust_domain), STR_ARG(s->ns),
+                                  STR_ARG(account)));
+    }
+}
+
+static struct node *entry_of(const struct source *s, const struct backends *b)
+{
+    struct str name =
+        arena_printf(s->a, "%.*s-%.*s", STR_ARG(s->name), STR_ARG(s->cluster->network));
+    struct node *root = derived_entry(s->a, s->root, s->ns, name);
+    struct node *spec = node_get(root, STR("spec"));
+
+    derived_text(s->a, derived_map(s->a, node_get(root, STR("metadata")), "annotations"),
+                 CLUSTER_ANNOTATION, s->cluster->network);
+    derived_text(s->a, derived_list(s->a, spec, "hosts"), NULL,
+                 arena_printf(s->a, "%.*s.%.*s.svc.%.*s", STR_ARG(s->name), STR_ARG(s->ns),
+                              STR_ARG(s->cluster->domain)));
+    derived_text(s->a, spec, "location", STR("MESH_INTERNAL"));
+    derived_text(s->a, spec, "resolution", STR("STATIC"));
+    add_ports(s, derived_list(s->a, spec, "ports"));
+    add_identities(s, b->accounts, spec);
+    return root;
+}
+
+/* Returns NULL if the service can be called. */
+static const char *obstacle(const struct source *s, const struct backends *b,
+                            const struct node *entry)
+{
+    if (str_eq(node_text(s->root, "spec.type"), STR("ExternalName")))
+        return "it is an ExternalName";
+    if (str_eq(node_text(s->root, "spec.clusterIP"), STR("None")))
+        return "it is headless";
+    if (!first_of(entry, "spec.ports"))
+        return "it has no TCP port";
+    if (b->count == 0)
+        return "it selects no pod of the input";
+    return b->ambient > 0 ? "its pods use ambient mode, which is not supported" : NULL;
+}
+
+const struct node *cluster_services_translate(void *arg, const struct node *root,
+                                              const struct node_document *doc, struct arena *a,
+                                              struct findings *f)
+{
+    const struct source s = {arg, root, namespace_of(root), node_text(root, "metadata.name"), a};
+    const struct object_meta at = {
+        .file = doc->file, .document = doc->number, .line = root->line, .column = root->column};
+    struct node *list = node_new(a, NODE_LIST), *entry;
+    struct backends b;
+    const char *why;
+
+    if (!str_eq(node_text(root, "kind"), STR("Service")))
+        return list;
+    b = find_backends(&s);
+    entry = entry_of(&s, &b);
+    why = obstacle(&s, &b, entry);
+    if (why) {
+        object_report(f, &at, root, FIND_WARNING, SEVERITY_WARNING,
+                      "the service %.*s/%.*s is left out: %s", STR_ARG(s.ns), STR_ARG(s.name), why);
+        return list;
+    }
+    if (b.without_sidecar > 0)
+        object_report(f, &at, root, FIND_WARNING, SEVERITY_WARNING,
+                      "%zu of the %zu pods of %.*s/%.*s have no sidecar, and cannot be called",
+                      b.without_sidecar, b.count, STR_ARG(s.ns), STR_ARG(s.name));
+    node_append(list, entry);
+    return list;
+}

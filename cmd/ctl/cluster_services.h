@@ -1,0 +1,23 @@
+/* The Services of a Kubernetes cluster with Istio, as ServiceEntries behind that cluster's gateway.
+ *
+ * Flow:      as in envoy_filter.h: the first reading collects the Pods, the second translates.
+ * Errors:    a Service that cannot be called is left out, with a warning.
+ * Source:    Kubernetes, core/v1; Istio, "Protocol Selection".
+ */
+#pragma once
+
+#include "mesh/base/multimap.h"
+#include "mesh/format/node.h"
+
+struct cluster_services {
+    struct str network, domain, trust_domain;
+    struct multimap pods; /* by namespace; it starts zeroed, and the caller frees it */
+};
+
+/* Both take a struct cluster_services as `arg`, and return a list of documents. */
+const struct node *cluster_services_survey(void *arg, const struct node *root,
+                                           const struct node_document *doc, struct arena *a,
+                                           struct findings *f);
+const struct node *cluster_services_translate(void *arg, const struct node *root,
+                                              const struct node_document *doc, struct arena *a,
+                                              struct findings *f);

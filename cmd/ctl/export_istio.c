@@ -1,0 +1,114 @@
+/* weft export istio: what a cluster with Istio needs to call the services of this mesh. */
+#include <stdio.h>
+
+#include "cmd/cli/call.h"
+#include "cmd/cli/output.h"
+#include "mesh/base/limits.h"
+#include "mesh/format/yaml.h"
+
+static void print_yaml(const struct node *first)
+{
+    struct buf text;
+
+    buf_init(&text, LIMIT_APPLY_BYTES);
+    for (const struct node *n = first; n; n = n->next) {
+        buf_clear(&text);
+        yaml_write(n, &text);
+        printf("%s%.*s", n == first ? "" : "---\n", STR_ARG(buf_str(&text)));
+    }
+    buf_done(&text);
+}
+
+/* Istio takes one certificate in each element. */
+static int print_roots(const struct args *a, struct call *c)
+{
+    static const struct str end = STR_INIT("-----END CERTIFICATE-----\n");
+    const struct node *given = node_at(node_get(c->root, STR("caCertificates")), 0);
+    struct node *config = node_new(&c->arena, NODE_MAP), *list = node_new(&c->arena, NODE_LIST);
+    size_t at;
+
+    node_set(config, STR("caCertificates"), list);
+    for (struct str rest = node_text(given, "pem"); str_find(rest, end, &at);
+         rest = str_sub(rest, at + end.n, rest.n)) {
+        struct node *one = node_copy(&c->arena, given);
+
+        node_get(one, STR("pem"))->text = str_sub(rest, 0, at + end.n);
+        node_append(list, one);
+    }
+    if (output_is_json(a))
+        output_node(config);
+    else
+        print_yaml(config);
+    return EXIT_DONE;
+}
+
+static int print_entries(const struct args *a, struct call *c)
+{
+    const struct node *problems = node_get(c->root, STR("problems"));
+    const struct node *items = node_get(c->root, STR("items"));
+    struct node *list = node_new(&c->arena, NODE_MAP);
+
+    for (const struct node *n = problems->first; n; n = n->next)
+        fprintf(stderr, "weft: %.*s\n", STR_ARG(n->text));
+    if (items->count == 0 && problems->count == 0) {
+        fprintf(stderr, "weft: no host offers a service%s\n",
+                args_has(a, "namespace") ? " in that namespace" : "");
+        return EXIT_NOT_FOUND;
+    }
+    node_set(list, STR("apiVersion"), node_string(&c->arena, STR("v1")));
+    node_set(list, STR("kind"), node_string(&c->arena, STR("List")));
+    node_set(list, STR("items"), node_copy(&c->arena, items));
+    if (output_is_json(a))
+        output_node(list);
+    else
+        print_yaml(items->first);
+    return problems->count > 0 ? EXIT_FINDINGS : EXIT_DONE;
+}
+
+static int export_run(const struct args *a)
+{
+    struct buf path;
+    struct call c;
+    int code;
+
+    if (args_has(a, "roots") && args_refuse(a, "namespace", "with --roots"))
+        return EXIT_USAGE;
+    call_init(&c, a);
+    buf_init(&path, 4096);
+    buf_adds(&path, "/v1/export/istio");
+    if (args_has(a, "namespace")) {
+        buf_adds(&path, "?namespace=");
+        call_escape(&path, str_from(args_text(a, "namespace", NULL)));
+    }
+    code = call_ask(&c, "GET", buf_str(&path), "application/json", "application/json", STR_NONE);
+    if (code < 0 && (!node_get(c.root, STR("items")) || !node_get(c.root, STR("problems")))) {
+        fprintf(stderr, "weft: the server's response is not an export\n");
+        code = EXIT_UNREACHABLE;
+    }
+    if (code < 0)
+        code = args_has(a, "roots") ? print_roots(a, &c) : print_entries(a, &c);
+    buf_done(&path);
+    return call_done(&c, code);
+}
+
+static const struct flag flags[] = {
+    {"namespace", 'n', FLAG_TEXT, "NAME", "Only the services of this namespace (default: all)."},
+    {"roots", 0, FLAG_SWITCH, NULL, "Print the caCertificates for Istio's MeshConfig instead."},
+    {"output", 'o', FLAG_TEXT, "yaml|json", "Output format (default yaml)."},
+    CALL_SOCKET_FLAG,
+};
+
+const struct command export_istio_command = {
+    "export istio",
+    "[flags]",
+    "Write ServiceEntries by which a cluster with Istio calls this mesh.",
+    "The entries lead to this mesh's gateways with AUTO_PASSTHROUGH. A service that none of them\n"
+    "reaches is named and left out, and the exit code is 1.\n"
+    "\n"
+    "  weft export istio -n shop | kubectl apply -f -\n"
+    "  weft export istio --roots",
+    flags,
+    COUNT(flags),
+    0,
+    0,
+    export_run};

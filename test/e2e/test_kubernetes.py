@@ -1,0 +1,161 @@
+"""docs/guides/kubernetes.md, with a mock of a sidecar and of kubectl."""
+
+import json
+import os
+import re
+import subprocess
+import textwrap
+
+import pytest
+from conftest import APP
+from mesh import HERE, PYTHON, ROOT, Mesh, binary, wait_until
+
+GUIDE = (ROOT / "docs/guides/kubernetes.md").read_text()
+ROOTS, EXPORT, IMPORT = re.findall(r"^    control# (.*)", GUIDE, re.M)
+POD = "spiffe://cluster.local/ns/till/sa/cashier"
+KUBECTL = '#!/bin/sh\nif [ "$1" = get ]; then cat cluster.json; else cat > applied.yaml; fi\n'
+
+
+def service(name, ports, **spec):
+    spec = {"selector": {"app": name}, "ports": ports, "clusterIP": "10.96.0.9", "sessionAffinity": "None", **spec}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "till"}, "spec": spec}
+
+
+def pod(app, account="cashier", phase="Running", **annotations):
+    meta = {"name": f"{app}-1", "namespace": "till", "labels": {"app": app}, "annotations": annotations}
+    spec = {"serviceAccountName": account, "containers": [{"name": "app"}, {"name": "istio-proxy"}]}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec, "status": {"phase": phase}}
+
+
+def listed(*items):
+    return json.dumps({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": ""}, "items": items})
+
+
+PORTS = [
+    {"name": "web", "appProtocol": "http", "port": 80, "targetPort": "web", "protocol": "TCP"},
+    {"name": "tcp-echo", "port": 7000},
+    {"name": "tcp-mail", "port": 7001},
+    {"name": "dns", "port": 53, "protocol": "UDP"},
+]
+CLUSTER = listed(service("till", PORTS), pod("till", "other"), pod("till"), pod("till", "job", "Succeeded"))
+
+
+def make_certificates(folder):
+    new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
+    for command in (
+        f"{new} -keyout root.key -out root.crt -subj /O=k8s -addext keyUsage=critical,keyCertSign",
+        f"{new} -keyout pod.key -out pod.crt -subj / -CA root.crt -CAkey root.key -addext basicConstraints=CA:FALSE "
+        f"-addext keyUsage=digitalSignature -addext subjectAltName=critical,URI:{POD}",
+    ):
+        subprocess.run(command.split(), cwd=folder, check=True, capture_output=True)
+
+
+def shell(m, command):
+    return m.control.run("bash", "-o", "pipefail", "-c", command, env={"PATH": f"{m.control.dir}:{os.environ['PATH']}"})
+
+
+@pytest.fixture(scope="module")
+def m():
+    with Mesh() as mesh:
+        control = mesh.server("control", "--domain", "vm.local", "--trust-domain", "vm.local")
+        (control.dir / "kubectl").write_text(KUBECTL)
+        (control.dir / "kubectl").chmod(0o755)
+        (control.dir / "weft").symlink_to(binary())
+        (control.dir / "cluster.json").write_text(CLUSTER)
+        vm = mesh.host("vm").settings(network="vms")
+        vm.service("web", 8080, protocol="http", namespace="shop").app("web", 8080, APP)
+        vm.service("echo", 9000, namespace="shop").app("echo", 9000, APP, MODE="echo")
+        vm.service("mail", 9001, namespace="shop").app("mail", 9001, APP, MODE="banner").join()
+        gate = mesh.host("gate").settings(network="vms")
+        gate.service("eastwest", None, kind="gateway", label_istio="eastwestgateway").join()
+        k8s = mesh.host("k8s")
+        make_certificates(k8s.dir)
+        roots = json.loads(shell(mesh, f"{ROOTS} -o json").stdout)["caCertificates"]
+        assert [r["trustDomains"] for r in roots] == [["vm.local"]]
+        (k8s.dir / "mesh.crt").write_text(roots[0]["pem"])
+        k8s.app("sidecar", 15443, HERE / "sidecar.py", k8s.dir, "serve")
+        documents = textwrap.dedent(GUIDE[GUIDE.index("    apiVersion") : GUIDE.index("## 2.")])
+        pem = textwrap.indent((k8s.dir / "root.crt").read_text(), " " * 6)
+        mesh.apply(re.sub(r" +-----BEGIN.*\n +…\n", pem, documents).replace("198.51.100.9", k8s.ip4))
+        control.weft("secure")
+        yield mesh
+
+
+def test_nothing_is_exported_that_leads_nowhere(m):
+    done = shell(m, EXPORT)
+    assert done.returncode == 1 and "web.shop.svc.vm.local is left out" in done.stderr
+    assert (m.control.dir / "applied.yaml").read_text() == ""
+    gateway = (ROOT / "docs/examples/cross-network-gateway.yaml").read_text()
+    m.apply(gateway.replace("*.local", "web.shop.svc.vm.local"))
+    done = m.control.weft("export", "istio", "-o", "json")
+    assert done.returncode == 1 and "echo.shop" in done.stderr and "mail.shop" in done.stderr
+    assert [x["spec"]["hosts"] for x in json.loads(done.stdout)["items"]] == [["web.shop.svc.vm.local"]]
+    assert m.control.weft("export", "istio", "--namespace", "none").returncode == 7
+
+
+def test_a_pod_calls_hosts_by_the_exported_entries(m):
+    m.apply(ROOT / "docs/examples/cross-network-gateway.yaml")
+    assert shell(m, EXPORT).returncode == 0
+    assert m.control.weft("lint", "-f", "applied.yaml", "--fail-on", "warning").returncode == 0
+    items = json.loads(m.control.weft("convert", "-f", "applied.yaml", "-o", "json").stdout)["items"]
+    entries = {x["spec"]["hosts"][0].split(".")[0]: x["spec"] for x in items}
+
+    def call(name, protocol, text):
+        spec = entries[name]
+        port, endpoint = spec["ports"][0], spec["endpoints"][0]
+        where = (
+            endpoint["address"],
+            endpoint["ports"][port["name"]],
+            f"outbound_.{port['number']}_._.{spec['hosts'][0]}",
+        )
+        done = m["k8s"].run(PYTHON, HERE / "sidecar.py", m["k8s"].dir, "call", protocol, *where, text)
+        assert done.returncode == 0, done.stderr
+        seen = json.loads(done.stdout)
+        assert [seen["peer"]] == spec["subjectAltNames"]
+        return seen["got"]
+
+    assert call("web", "http", "GET / HTTP/1.1\r\nHost: web.shop.svc.vm.local\r\n\r\n").startswith("HTTP/1.1 200")
+    assert call("echo", "tcp", "GET") == "GET"  # less than a sidecar's preamble, and like the start of HTTP
+    assert call("mail", "tcp", "").startswith("220")
+
+
+def test_a_host_calls_pods_by_the_converted_services(m):
+    done = shell(m, IMPORT)
+    assert (done.returncode, done.stderr) == (0, ""), done
+    m.wait_synced()
+    vm, name = m["vm"], "till.till.svc.cluster.local"
+    assert m.wait_service(vm, f"http://{name}/").body.startswith("spiffe://vm.local/")
+    assert vm.tcp(f"{name}:7000", send="hi", until="hi")["got"] == "hi"
+    assert vm.tcp(f"{name}:7001", until="hello\n")["got"] == "hello\n"
+
+    (m.control.dir / "cluster.json").write_text("")  # as after a failure of kubectl
+    assert shell(m, IMPORT).returncode != 0
+    assert vm.http(f"http://{name}/").status == 200
+    (m.control.dir / "cluster.json").write_text(listed(service("till", PORTS), pod("till", "other")))
+    assert shell(m, IMPORT).returncode == 0
+    wait_until("a pod with another account is refused", lambda: vm.http(f"http://{name}/").status == 503)
+
+
+@pytest.mark.parametrize(
+    "items, why",
+    [
+        ([service("a", PORTS)], "selects no pod"),
+        ([service("a", PORTS, selector={}), pod("a")], "selects no pod"),
+        ([service("a", PORTS, clusterIP="None"), pod("a")], "headless"),
+        ([service("a", PORTS, type="ExternalName"), pod("a")], "ExternalName"),
+        ([service("a", PORTS[3:]), pod("a")], "no TCP port"),
+        ([service("a", PORTS), pod("a", **{"ambient.istio.io/redirection": "enabled"})], "ambient"),
+        ([pod("a")], "no Service"),
+    ],
+)
+def test_a_service_that_cannot_be_called_is_left_out(m, items, why):
+    done = m.control.weft("convert", "--cluster", "k8s", text=listed(*items))
+    assert (done.returncode, done.stdout) == (4, "") and why in done.stderr
+
+
+def test_the_name_of_a_registered_service_is_refused(m):
+    text = listed(service("web", PORTS), pod("web")).replace('"till"', '"shop"')
+    done = m.control.weft("convert", "--cluster", "k8s", "--domain", "vm.local", "--trust-domain", "x.test", text=text)
+    assert "spiffe://x.test/ns/shop/sa/cashier" in done.stdout
+    done = m.apply_raw(done.stdout)
+    assert done.returncode == 4 and "the cluster k8s" in done.stderr and "registered" in done.stderr
