@@ -142,6 +142,8 @@ static enum conn_state on_http(struct conn *c)
 {
     if (relay_outcome(c) != OUTCOME_NONE)
         return finish(c, relay_outcome(c));
+    if (c->is_outdated && c->timed_out)
+        return finish(c, OUTCOME_DRAINED);
     if (c->speaks_http2)
         conn_change_to_http2(c);
     if (!c->child_done)
@@ -155,6 +157,10 @@ static enum conn_state on_tunnel(struct conn *c)
     if (relay_outcome(c) != OUTCOME_NONE) {
         c->tunnel->info.outcome = relay_outcome(c); /* the tunnel only saw the client close */
         return finish(c, relay_outcome(c));
+    }
+    if (c->is_outdated && c->timed_out) {
+        c->tunnel->info.outcome = OUTCOME_DRAINED;
+        return finish(c, OUTCOME_DRAINED);
     }
     if (!c->child_done)
         return CONN_TUNNEL;
@@ -271,6 +277,7 @@ static void close_inside(struct conn *c)
     while (!list_is_empty(&c->client.exchanges))
         exchange_abort(CONTAINER(c->client.exchanges.next, struct exchange, link),
                        is_refused ? c->outcome : OUTCOME_CLIENT_GONE);
+    wasm_relay_set_tunnel(c->relay, NULL);
     if (c->tunnel)
         tunnel_close(c->tunnel);
     else if (outcome_is_error(c->outcome))
@@ -365,6 +372,7 @@ static void enter(struct conn *c, enum conn_state next)
         conn_start_http(c);
     } else if (next == CONN_TUNNEL) {
         c->tunnel = tunnel_open(c, c->io, &c->first, c->first_eof, N_CHILD);
+        wasm_relay_set_tunnel(c->relay, &c->tunnel->info);
     } else {
         return;
     }

@@ -15,7 +15,7 @@
 #include "proxy/wire/tls.h"
 #include "proxy/worker/alpn.h"
 
-#define EXTEND_SILENCE_MS 1000 /* minimum: modules prevent undoing a wrong guess */
+#define EXTEND_SILENCE_MS   1000 /* minimum: modules prevent undoing a wrong guess */
 #define CERTIFICATE_WAIT_MS 2000
 
 /* ---- where to ---- */

@@ -33,7 +33,7 @@ void conn_drain(struct conn *c)
 
 static bool is_draining(const struct conn *c)
 {
-    return c->client.worker->draining || c->drained_port;
+    return c->client.worker->draining || c->drained_port || c->is_outdated;
 }
 
 static void on_idle(void *owner)

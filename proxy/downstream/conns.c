@@ -69,8 +69,27 @@ static void recheck_requests(struct conn *c)
         exchange_recheck(CONTAINER(at, struct exchange, link));
 }
 
+#define OUTDATED_MS 45000 /* Istio's time for draining a filter chain that has changed */
+
+/* A new network module sees only new connections, so the others must end. */
+static void drain_if_outdated(struct conn *c)
+{
+    const struct snap *rules = client_snap(&c->client);
+    const struct listener *now = rules ? client_current_listener(&c->client, rules->root) : NULL;
+
+    if (c->is_outdated || !now || !wasm_relay_misses_module(c->client.info.listener, now))
+        return;
+    c->is_outdated = true;
+    c->timed_out = false;
+    timer_in(&c->timer, OUTDATED_MS);
+    if (c->state == CONN_HTTP)
+        conn_drain(c);
+}
+
 void conns_apply(struct worker *w)
 {
+    bool has_modules = wasm_relay_is_used(w->snap->root);
+
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
         struct conn *c = CONTAINER(at, struct conn, link);
 
@@ -84,6 +103,11 @@ void conns_apply(struct worker *w)
             conn_abort(c, OUTCOME_STRICT_PLAINTEXT);
         else
             recheck_requests(c);
+        if (c->state == CONN_HTTP && w->snap->root->telemetry.wants_client_cert &&
+            c->client.info.xfcc.n > 0 && c->client.info.cert.n == 0)
+            conn_drain(c); /* a script or a log now reads the certificate, which was not kept */
+        if (has_modules && (c->state == CONN_HTTP || c->state == CONN_TUNNEL))
+            drain_if_outdated(c);
     }
 }
 

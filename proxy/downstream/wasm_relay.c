@@ -31,7 +31,7 @@ struct stage {
     struct wasm_relay *relay;
     const struct extension *extension;
     struct lane lanes[DIRECTIONS];
-    bool has_begun, is_open, has_failed;
+    bool has_begun, is_open, has_failed, knows_upstream;
     bool is_over_limit; /* the failure never fails open, since a client could provoke it */
 };
 
@@ -43,6 +43,7 @@ struct wasm_relay {
     struct task *owner;
     unsigned note;
     struct stream_info info;
+    const struct stream_info *tunnel; /* NULL: there is none */
     struct arena arena;
     struct io ends[DIRECTIONS];   /* where each direction is read: the client's io, the pair */
     struct queue out[DIRECTIONS]; /* after the last stage */
@@ -170,6 +171,7 @@ static void send_data(struct stage *s, enum direction d)
     struct lane *l = &s->lanes[d];
     const struct queue *next = queue_behind(s, d);
     size_t n = MIN(l->in.bytes.n, LIMIT_EXTENSION_BODY_BYTES - l->held.n);
+    struct buf attributes;
     char *text;
 
     if (l->is_awaited || next->has_ended || next->bytes.n >= LIMIT_STREAM_HIGH)
@@ -186,7 +188,15 @@ static void send_data(struct stage *s, enum direction d)
     bytes_move(&l->held, &l->in.bytes, n);
     l->knows_end = l->in.has_ended && l->in.bytes.n == 0;
     f.number = l->knows_end ? WASM_LAST : 0;
+    buf_init(&attributes, WASM_FRAME_MAX);
+    if (d == TO_CLIENT && !s->knows_upstream && s->relay->tunnel &&
+        s->request.link->sees & WASM_SEES_ATTRIBUTES) {
+        wasm_put_attributes(s->relay->tunnel, false, &attributes, &f.more_fields.count);
+        s->knows_upstream = true;
+    }
+    f.more_fields.bytes = buf_str(&attributes);
     send_event(s, l, &f);
+    buf_done(&attributes);
     mem_free(text);
 }
 
@@ -335,6 +345,36 @@ struct wasm_relay *wasm_relay_open(struct client *client, const struct stream_in
     io_pair(&r->ends[TO_CLIENT], &r->task, 0, io, r->owner, shift);
     task_wake(&r->task, N_GO);
     return r;
+}
+
+bool wasm_relay_is_used(const struct snapshot *s)
+{
+    bool is_used = false;
+
+    for (size_t i = 0; i < s->listener_count && !is_used; i++)
+        is_used = wasm_relay_is_needed(s->listeners[i]);
+    for (size_t i = 0; i < s->caller_count && !is_used; i++)
+        is_used = wasm_relay_is_used(s->callers[i].rules);
+    return is_used;
+}
+
+void wasm_relay_set_tunnel(struct wasm_relay *r, const struct stream_info *tunnel)
+{
+    if (r)
+        r->tunnel = tunnel;
+}
+
+bool wasm_relay_misses_module(const struct listener *then, const struct listener *now)
+{
+    for (size_t i = 0; i < now->extension_count; i++) {
+        bool is_missed = now->extensions[i]->module.is_network;
+
+        for (size_t k = 0; is_missed && k < then->extension_count; k++)
+            is_missed = !str_eq(then->extensions[k]->digest, now->extensions[i]->digest);
+        if (is_missed)
+            return true;
+    }
+    return false;
 }
 
 void wasm_relay_finish(struct wasm_relay *r)

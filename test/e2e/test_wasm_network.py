@@ -83,3 +83,9 @@ def test_the_fail_strategy_holds(m, clean):
     assert echo(m, "ping")["got"] == "pong"
     assert echo(m, "trap and go on")["got"] == "trap and go on"
     wait_until("the log says so", lambda: " FO " in m["box"].access_log.read_text())
+
+
+def test_a_new_module_comes_to_see_a_connection_that_the_callers_agent_keeps(m, clean):
+    assert m["client"].http("http://web:8080/").status == 200
+    m.apply(module("later", pluginConfig={"refuse": True}))
+    wait_until("the module refuses the calls", lambda: m["client"].http("http://web:8080/").status == 503)
