@@ -1,7 +1,9 @@
 #include "cmd/ctl/envoy_filter.h"
 
-#include "mesh/expr/script.h"
+#include "cmd/ctl/derived.h"
+#include "mesh/expr/script_calls.h"
 #include "mesh/kinds/object.h"
+#include "mesh/kinds/wasm.h"
 
 #define PATCHES_MAX  100 /* so many priorities lie between those of two EnvoyFilters */
 #define PRIORITY_MAX 1000000
@@ -24,6 +26,7 @@ struct source {
     struct findings *f;
     struct object_meta meta;
     const struct node *root, *spec;
+    struct str clusters; /* for CLUSTERS_ANNOTATION */
 };
 
 #define REFUSE(s, at, ...)                                                                         \
@@ -156,52 +159,59 @@ static struct str numbered_name(struct source *s, size_t number)
     return name;
 }
 
-/* ---- writing; new nodes have the place of their origin, for findings ---- */
-
-static struct node *add(struct node *to, const char *key, struct node *child)
-{
-    if (child->line == 0) {
-        child->line = to->line;
-        child->column = to->column;
-    }
-    child->key_line = child->line;
-    child->key_column = child->column;
-    if (key)
-        node_set(to, str_from(key), child);
-    else
-        node_append(to, child);
-    return child;
-}
+/* ---- writing ---- */
 
 static void add_copy(struct source *s, struct node *to, const char *key, const struct node *from)
 {
     if (from)
-        add(to, key, node_copy(s->a, from));
+        derived_add(to, key, node_copy(s->a, from));
 }
 
 static void add_word(struct source *s, struct node *to, const char *key, const char *word)
 {
-    add(to, key, node_string(s->a, str_from(word)));
+    derived_add(to, key, node_string(s->a, str_from(word)));
 }
 
 /* ---- a patch ---- */
+
+struct code_review {
+    struct source *source;
+    const struct node *code;
+};
+
+static void refuse_call(void *arg, enum script_call kind, struct str name)
+{
+    const struct code_review *r = arg;
+
+    if (kind == SCRIPT_CALL_UNSUPPORTED)
+        REFUSE(r->source, r->code,
+               "a script that calls %.*s() cannot be converted: weft lacks that function",
+               STR_ARG(name));
+}
+
+/* The validation of the result reports everything else about the code. */
+static void refuse_unsupported_calls(struct source *s, const struct node *code)
+{
+    struct err ignored;
+    struct script *loaded = script_new(code->text, NULL, NULL, &ignored);
+
+    if (loaded)
+        script_review_calls(loaded, code->text, refuse_call, &(struct code_review){s, code});
+    script_free(loaded);
+}
 
 static const struct node *code_of(struct source *s, const struct node *item)
 {
     const struct node *value = find(item, "patch.value"), *config = find(value, "typedConfig"),
                       *code;
     struct str type = text_at(config, "@type");
-    const char *unsupported;
 
     if (!str_eq(text_at(item, "applyTo"), STR("HTTP_FILTER")) || !str_ends(type, STR(".Lua"))) {
         REFUSE(s, item,
                "a patch of %.*s cannot be converted unless it inserts the filter "
                "envoy.filters.http.lua",
                STR_ARG(text_at(item, "applyTo")))
-            ->hint =
-            str_eq(text_at(item, "applyTo"), STR("CLUSTER"))
-                ? STR("write a ServiceEntry for the cluster, and give its host to httpCall")
-                : STR("docs/guides/lua.md lists what replaces other patches");
+            ->hint = STR("docs/guides/lua.md lists what replaces other patches");
         return NULL;
     }
     allow_only(s, value, "name typedConfig");
@@ -213,28 +223,23 @@ static const struct node *code_of(struct source *s, const struct node *item)
         REFUSE(s, config,
                "a Lua filter without inlineCode or defaultSourceCode.inlineString cannot be "
                "converted");
-    unsupported = code ? script_unsupported_call(code->text) : NULL;
-    if (unsupported)
-        REFUSE(s, code, "a script that calls %s() cannot be converted: weft lacks that function",
-               unsupported);
+    else
+        refuse_unsupported_calls(s, code);
     return code;
 }
+
+#define FIRST "FIRST" /* AUTHN with FIRST_ANNOTATION */
 
 /* The phase before and after a filter, by the end of its name. "": none; NULL: there is no place.
  */
 static const struct {
     const char *filter, *before, *after;
 } neighbours[] = {
-    {".metadata_exchange", "AUTHN", "AUTHN"},
-    {".ext_authz", NULL, "AUTHN"},
-    {".jwt_authn", "AUTHN", "AUTHZ"},
-    {"istio_authn", "AUTHZ", "AUTHZ"},
-    {".rbac", "AUTHZ", "STATS"},
-    {".grpc_stats", "STATS", "STATS"},
-    {".fault", "STATS", "STATS"},
-    {".cors", "STATS", "STATS"},
-    {"istio.stats", "STATS", ""},
-    {".router", "", NULL},
+    {".metadata_exchange", FIRST, FIRST}, {".ext_authz", FIRST, "AUTHN"},
+    {".jwt_authn", "AUTHN", "AUTHZ"},     {"istio_authn", "AUTHZ", "AUTHZ"},
+    {".rbac", "AUTHZ", "STATS"},          {".grpc_stats", "STATS", "STATS"},
+    {".fault", "STATS", "STATS"},         {".cors", "STATS", "STATS"},
+    {"istio.stats", "STATS", ""},         {".router", "", NULL},
 };
 
 /* `is_reversed` is set if a later patch of the same kind comes to stand before this one. */
@@ -250,7 +255,7 @@ static const char *phase_of(struct source *s, const struct node *item, bool *is_
     *is_reversed = is_after;
     if (str_eq(operation, STR("INSERT_FIRST")) || (is_before && next_to.n == 0)) {
         *is_reversed = true;
-        return "AUTHN";
+        return FIRST;
     }
     if (str_eq(operation, STR("ADD")))
         phase = str_eq(class, STR("AUTHN"))                                  ? "AUTHZ"
@@ -288,10 +293,12 @@ static void add_match(struct source *s, const struct node *match, struct node *s
 
     if (str_eq(name, STR("ANY")) && !port)
         return;
-    one = add(add(spec, "match", node_new(s->a, NODE_LIST)), NULL, node_new(s->a, NODE_MAP));
+    one = derived_add(derived_add(spec, "match", node_new(s->a, NODE_LIST)), NULL,
+                      node_new(s->a, NODE_MAP));
     if (port)
         add_copy(s,
-                 add(add(one, "ports", node_new(s->a, NODE_LIST)), NULL, node_new(s->a, NODE_MAP)),
+                 derived_add(derived_add(one, "ports", node_new(s->a, NODE_LIST)), NULL,
+                             node_new(s->a, NODE_MAP)),
                  "number", port);
     if (str_eq(name, STR("SIDECAR_INBOUND")))
         add_word(s, one, "mode", "SERVER");
@@ -307,13 +314,20 @@ static void add_match(struct source *s, const struct node *match, struct node *s
         CAUTION(s, context, "without a selector, mode CLIENT also matches gateways");
 }
 
-static void add_metadata(struct source *s, struct node *root, size_t number)
+static void add_metadata(struct source *s, struct node *root, size_t number, bool is_first)
 {
-    struct node *meta = add(root, "metadata", node_new(s->a, NODE_MAP));
+    struct node *meta = derived_add(root, "metadata", node_new(s->a, NODE_MAP));
 
-    add(meta, "name", node_string(s->a, number ? numbered_name(s, number) : s->meta.name));
+    derived_add(meta, "name", node_string(s->a, number ? numbered_name(s, number) : s->meta.name));
     add_copy(s, meta, "namespace", find(s->root, "metadata.namespace"));
     add_copy(s, meta, "labels", find(s->root, "metadata.labels"));
+    if (!is_first && s->clusters.n == 0)
+        return;
+    meta = derived_map(s->a, meta, "annotations");
+    if (is_first)
+        add_word(s, meta, FIRST_ANNOTATION, "true");
+    if (s->clusters.n > 0)
+        derived_text(s->a, meta, CLUSTERS_ANNOTATION, s->clusters);
 }
 
 /* `index` is that of the patch, and `count` the number of patches. */
@@ -336,18 +350,87 @@ static struct node *extension_of(struct source *s, const struct node *item, size
     root->column = item->column;
     add_word(s, root, "apiVersion", "extensions.istio.io/v1alpha1");
     add_word(s, root, "kind", "TrafficExtension");
-    add_metadata(s, root, count > 1 ? index + 1 : 0);
-    spec = add(root, "spec", node_new(s->a, NODE_MAP));
+    add_metadata(s, root, count > 1 ? index + 1 : 0, strcmp(phase, FIRST) == 0);
+    spec = derived_add(root, "spec", node_new(s->a, NODE_MAP));
     if (labels && (labels->kind != NODE_MAP || labels->count > 0))
-        add_copy(s, add(spec, "selector", node_new(s->a, NODE_MAP)), "matchLabels", labels);
+        add_copy(s, derived_add(spec, "selector", node_new(s->a, NODE_MAP)), "matchLabels", labels);
     add_copy(s, spec, "targetRefs", find(s->spec, "targetRefs"));
     add_match(s, find(item, "match"), spec);
     if (phase[0])
-        add_word(s, spec, "phase", phase);
+        add_word(s, spec, "phase", strcmp(phase, FIRST) == 0 ? "AUTHN" : phase);
     if (turn != 0)
-        add(spec, "priority", node_number(s->a, is_reversed ? turn : -turn));
-    add_copy(s, add(spec, "lua", node_new(s->a, NODE_MAP)), "inlineCode", code);
+        derived_add(spec, "priority", node_number(s->a, is_reversed ? turn : -turn));
+    add_copy(s, derived_add(spec, "lua", node_new(s->a, NODE_MAP)), "inlineCode", code);
     return root;
+}
+
+/* ---- a cluster that the scripts call ---- */
+
+static bool is_cluster(const struct node *item)
+{
+    return str_eq(text_at(item, "applyTo"), STR("CLUSTER"));
+}
+
+/* Return the address of the only endpoint, or NULL. */
+static const struct node *address_of(const struct node *cluster)
+{
+    const struct node *groups = find(cluster, "loadAssignment.endpoints"), *list;
+
+    list = groups && groups->count == 1 ? find(groups->first, "lbEndpoints") : NULL;
+    return list && list->count == 1 ? find(list->first, "endpoint.address.socketAddress") : NULL;
+}
+
+static struct node *entry_of(struct source *s, const struct node *item, struct str name,
+                             struct str host, const struct node *address)
+{
+    struct node *root = derived_entry(s->a, item, s->self.ns, name);
+    struct node *spec = node_get(root, STR("spec")), *port;
+    bool is_static = !str_eq(host, text_at(address, "address"));
+
+    derived_text(s->a, derived_list(s->a, spec, "hosts"), NULL, host);
+    add_word(s, derived_list(s->a, spec, "exportTo"), NULL,
+             str_eq(s->self.ns, STR(ROOT_NAMESPACE)) ? "*" : ".");
+    port = derived_map(s->a, derived_list(s->a, spec, "ports"), NULL);
+    add_copy(s, port, "number", find(address, "portValue"));
+    add_word(s, port, "name", "http");
+    add_word(s, port, "protocol", "HTTP");
+    add_word(s, spec, "resolution", is_static ? "STATIC" : "DNS");
+    if (is_static)
+        add_copy(s, derived_map(s->a, derived_list(s->a, spec, "endpoints"), NULL), "address",
+                 find(address, "address"));
+    return root;
+}
+
+/* A cluster becomes a name for a service, and a ServiceEntry unless the service is the mesh's. */
+static void convert_cluster(struct source *s, const struct node *item, size_t index,
+                            struct node *list)
+{
+    const struct node *value = find(item, "patch.value"), *address = address_of(value);
+    struct str host = text_at(address, "address"), port = text_at(address, "portValue");
+    struct str name = arena_printf(s->a, "%.*s-cluster-%zu", STR_ARG(s->self.name), index + 1);
+    struct addr ip;
+    size_t at;
+
+    if (!str_eq(text_at(item, "patch.operation"), STR("ADD")) || host.n == 0 || port.n == 0 ||
+        find(value, "transportSocket")) {
+        REFUSE(s, item,
+               "a patch of CLUSTER cannot be converted unless it adds a cluster with one address "
+               "and without TLS")
+            ->hint =
+            STR("remove the patch, write a ServiceEntry and for TLS a DestinationRule, and "
+                "give the TrafficExtension the annotation " CLUSTERS_ANNOTATION ": NAME=HOST:PORT");
+        return;
+    }
+    allow_only(s, value,
+               "name type connectTimeout lbPolicy loadAssignment dnsLookupFamily dnsRefreshRate "
+               "respectDnsTtl");
+    if (addr_parse_ip(host, &ip))
+        host = arena_printf(s->a, "%.*s.%.*s.internal", STR_ARG(name), STR_ARG(s->self.ns));
+    if (str_has(host, '.') && !str_find(host, STR(".svc."), &at))
+        node_append(list, entry_of(s, item, name, host, address));
+    s->clusters =
+        arena_printf(s->a, "%.*s%s%.*s=%.*s:%.*s", STR_ARG(s->clusters), s->clusters.n ? ", " : "",
+                     STR_ARG(text_at(value, "name")), STR_ARG(host), STR_ARG(port));
 }
 
 const struct node *envoy_filter_translate(void *arg, const struct node *root,
@@ -362,7 +445,7 @@ const struct node *envoy_filter_translate(void *arg, const struct node *root,
                        .spec = find(root, "spec")};
     const struct node *patches = find(s.spec, "configPatches"),
                       *priority = find(s.spec, "priority");
-    size_t errors = f->errors, index = 0;
+    size_t errors = f->errors, index = 0, clusters = 0;
     struct node *list;
 
     if (!patches || s.self.patch_count == 0)
@@ -386,7 +469,15 @@ const struct node *envoy_filter_translate(void *arg, const struct node *root,
                 PATCHES_MAX);
     list = node_new(a, NODE_LIST);
     for (const struct node *item = patches->first; item; item = item->next) {
-        struct node *one = extension_of(&s, item, index++, patches->count);
+        if (is_cluster(item))
+            convert_cluster(&s, item, clusters++, list);
+    }
+    if (clusters == patches->count && f->errors == errors)
+        REFUSE(&s, patches, "a cluster can be converted only beside the script that calls it")
+            ->hint = STR("move the patch into the EnvoyFilter of that script");
+    for (const struct node *item = patches->first; item; item = item->next) {
+        struct node *one =
+            is_cluster(item) ? NULL : extension_of(&s, item, index++, patches->count - clusters);
 
         if (one)
             node_append(list, one);

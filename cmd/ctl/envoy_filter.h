@@ -1,4 +1,5 @@
-/* An EnvoyFilter that only inserts Lua filters, as TrafficExtensions: one for each patch.
+/* An EnvoyFilter that only inserts Lua filters, as TrafficExtensions: one for each patch. The
+ * clusters that it adds for them become names of services.
  *
  * Flow:      convert.c reads all input twice with documents_read(): first to survey it, because
  *            names and priorities depend on the other documents, and then to translate it.

@@ -32,14 +32,16 @@ struct candidate {
 
 /* ---- documents ---- */
 
-static enum extension_phase phase_of(enum plugin_phase p)
+static enum extension_phase phase_of(const struct object *o, enum plugin_phase p)
 {
     static const enum extension_phase phases[] = {[PHASE_UNSPECIFIED] = EXTENSION_LAST,
                                                   [PHASE_AUTHN] = EXTENSION_AUTHN,
                                                   [PHASE_AUTHZ] = EXTENSION_AUTHZ,
                                                   [PHASE_STATS] = EXTENSION_STATS};
 
-    return phases[p];
+    if (extension_annotation_is_true(&o->meta, BACKGROUND_ANNOTATION))
+        return EXTENSION_BACKGROUND;
+    return extension_annotation_is_true(&o->meta, FIRST_ANNOTATION) ? EXTENSION_FIRST : phases[p];
 }
 
 static struct candidate candidate_of_extension(const struct object *o)
@@ -48,7 +50,7 @@ static struct candidate candidate_of_extension(const struct object *o)
 
     return (struct candidate){.object = o,
                               .target = &t->target,
-                              .phase = phase_of(t->phase),
+                              .phase = phase_of(o, t->phase),
                               .priority = t->priority,
                               .match = t->match,
                               .match_count = t->match_count,
@@ -62,7 +64,7 @@ static struct candidate candidate_of_plugin(const struct object *o)
 
     return (struct candidate){.object = o,
                               .target = &p->target,
-                              .phase = phase_of(p->phase),
+                              .phase = phase_of(o, p->phase),
                               .priority = p->priority,
                               .match = p->match,
                               .match_count = p->match_count,
@@ -155,6 +157,25 @@ static void fill_module(struct arena *a, const struct wasm_module *from,
     }
 }
 
+static void fill_aliases(const struct compiler *b, const struct object_meta *m, struct extension *e)
+{
+    struct str all = labels_get(&m->annotations, STR(CLUSTERS_ANNOTATION));
+    struct arena *a = &e->part.arena;
+    struct cluster_alias alias;
+    size_t count = 0;
+
+    for (struct str rest = all; cluster_alias_next(&rest, &alias);)
+        count++;
+    e->aliases = ARENA_ARRAY(a, count + 1, struct extension_alias);
+    while (cluster_alias_next(&all, &alias)) {
+        struct str host = model_fqdn(a, alias.host, m->ns, b->c->domain);
+
+        e->aliases[e->alias_count++] = (struct extension_alias){
+            arena_str(a, alias.name),
+            arena_printf(a, "outbound|%u||%.*s", alias.port, STR_ARG(host))};
+    }
+}
+
 /* A length prefix keeps the encoding unambiguous. */
 static void add_text(struct buf *b, struct str s)
 {
@@ -178,6 +199,11 @@ static struct str digest_of(struct arena *a, const struct extension *e)
     add_text(&b, m->plugin);
     add_text(&b, m->login);
     add_text(&b, m->config);
+    add_text(&b, m->vm_config);
+    for (size_t i = 0; i < e->alias_count; i++) {
+        add_text(&b, e->aliases[i].name);
+        add_text(&b, e->aliases[i].cluster);
+    }
     for (size_t i = 0; i < m->variable_count; i++) {
         buf_printf(&b, "%d ", m->variables[i].is_from_host);
         add_text(&b, m->variables[i].name);
@@ -207,7 +233,13 @@ static struct extension *make_extension(const struct compiler *b, const struct c
         e->failure = failures[c->wasm->fail];
         fill_module(a, c->wasm, &e->module);
         e->module.login = login_of(b, a, m->ns, c->wasm->secret);
+        e->module.is_network &= c->phase != EXTENSION_BACKGROUND;
+        e->module.vm_config = arena_str(a, labels_get(&m->annotations, STR(VM_CONFIG_ANNOTATION)));
+        if (!c->wasm->config)
+            e->module.config =
+                arena_str(a, labels_get(&m->annotations, STR(PLUGIN_CONFIG_ANNOTATION)));
     }
+    fill_aliases(b, m, e);
     e->digest = digest_of(a, e);
     return e;
 }
@@ -261,8 +293,8 @@ void compile_extensions(struct compiler *b, const struct local_service *s, struc
         struct candidate *c = &b->extensions[i];
         bool sees_bytes = c->wasm && c->wasm->type == PLUGIN_NETWORK;
 
-        if ((!listener_may_carry(l, false) && !sees_bytes) || !selects_workload(b, c, s) ||
-            !matches(c, l))
+        if ((!listener_may_carry(l, false) && !sees_bytes && c->phase != EXTENSION_BACKGROUND) ||
+            !selects_workload(b, c, s) || !matches(c, l))
             continue;
         if (!l->extensions)
             l->extensions = ARENA_ARRAY(&l->part.arena, b->extension_count, struct extension *);

@@ -146,6 +146,8 @@ static bool is_copy(const struct node *annotation)
 {
     size_t at;
 
+    if (str_has_word(STR("weft/vm-config weft/plugin-config"), annotation->key))
+        return false; /* modules read them */
     return str_starts(str_trim(annotation->text), STR("{")) ||
            str_find(annotation->key, STR("applied"), &at);
 }

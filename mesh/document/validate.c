@@ -9,6 +9,7 @@
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/service.h"
+#include "mesh/kinds/wasm.h"
 
 /* "/spec/ports" of "/spec/ports/0". */
 static struct str parent_of(struct str pointer)
@@ -89,11 +90,12 @@ static bool has_misread(const struct finding *x)
 
 /* ---- annotations ---- */
 
-static const char *const annotations[] = {SUPPRESS_ANNOTATION,         IGNORE_PATH_CASE_ANNOTATION,
-                                          EXPORT_TO_ANNOTATION,        GATEWAY_SCOPE_ANNOTATION,
-                                          COMPRESSION_ANNOTATION,      COMPRESSION_TYPES_ANNOTATION,
-                                          ERROR_PAGE_TYPE_ANNOTATION,  INTERCEPT_ERRORS_ANNOTATION,
-                                          JWKS_AUTHORITIES_ANNOTATION, "istio.io/dry-run"};
+static const char *const annotations[] = {
+    SUPPRESS_ANNOTATION,        IGNORE_PATH_CASE_ANNOTATION, EXPORT_TO_ANNOTATION,
+    GATEWAY_SCOPE_ANNOTATION,   COMPRESSION_ANNOTATION,      COMPRESSION_TYPES_ANNOTATION,
+    ERROR_PAGE_TYPE_ANNOTATION, INTERCEPT_ERRORS_ANNOTATION, JWKS_AUTHORITIES_ANNOTATION,
+    "istio.io/dry-run",         CLUSTERS_ANNOTATION,         FIRST_ANNOTATION,
+    BACKGROUND_ANNOTATION,      VM_CONFIG_ANNOTATION,        PLUGIN_CONFIG_ANNOTATION};
 
 /* Annotations are free text, so only those that resemble one with a meaning are reported. */
 static void check_annotations(const struct check *c, const struct object *o)

@@ -17,11 +17,11 @@ struct script {
     lua_State *l;
     size_t bytes;
     size_t collect_at_bytes;
-    unsigned steps, steps_max;
+    unsigned steps, steps_max, steps_extra;
     unsigned body_bytes_max;
     int64_t begun_ns; /* 0 until the first check, which most scripts never reach */
     bool is_running; /* allocations fail only then; at other times the error would be unprotected */
-    bool is_broken;
+    bool is_broken, sets_steps;
     const char *limit; /* the one that it has reached in this run, or NULL */
 };
 
@@ -86,7 +86,7 @@ static void check_limits(lua_State *l, lua_Debug *where)
         s->begun_ns = cpu_ns();
     if (!s->is_running)
         return;
-    if (s->steps > s->steps_max)
+    if (s->steps > s->steps_max + s->steps_extra)
         reach_limit(s, "steps");
     else if (cpu_ns() - s->begun_ns >= CPU_NS)
         reach_limit(s, "CPU time");
@@ -127,7 +127,7 @@ unsigned long script_steps_left(lua_State *l)
 {
     const struct script *s = script_of(l);
 
-    return s->steps < s->steps_max ? s->steps_max - s->steps : 0;
+    return s->steps_max + s->steps_extra - MIN(s->steps, s->steps_max + s->steps_extra);
 }
 
 void script_spend(lua_State *l, unsigned long steps)
@@ -135,7 +135,7 @@ void script_spend(lua_State *l, unsigned long steps)
     struct script *s = script_of(l);
 
     s->steps += (unsigned)steps;
-    if (s->steps >= s->steps_max)
+    if (s->steps >= s->steps_max + s->steps_extra)
         reach_limit(s, "steps");
 }
 
@@ -163,11 +163,22 @@ enum script_result script_resume(struct script *s, lua_State *coroutine, int arg
     result = lua_resume(coroutine, args);
     s->is_running = false;
     *steps = s->steps;
+    s->steps_extra = 0;
     if (result != 0 && result != LUA_YIELD)
         check_error(coroutine);
     if (s->limit)
         return SCRIPT_SPENT;
     return result == LUA_YIELD ? SCRIPT_YIELDED : result ? SCRIPT_FAILED : SCRIPT_DONE;
+}
+
+bool script_sets_steps(const struct script *s)
+{
+    return s->sets_steps;
+}
+
+void script_allow_steps(struct script *s, unsigned steps)
+{
+    s->steps_extra = steps;
 }
 
 int script_stop(lua_State *l, const char *limit)
@@ -239,6 +250,19 @@ static int return_nil(lua_State *l)
     return 1;
 }
 
+/* collectgarbage(what): "count" is true, and the rest does nothing, because collect_garbage() keeps
+ * the memory within its limit. */
+static int report_garbage(lua_State *l)
+{
+    const char *what = luaL_optstring(l, 1, "collect");
+
+    if (strcmp(what, "step") == 0 || strcmp(what, "isrunning") == 0)
+        lua_pushboolean(l, true);
+    else
+        lua_pushnumber(l, strcmp(what, "count") == 0 ? (lua_Number)script_of(l)->bytes / 1024 : 0);
+    return 1;
+}
+
 #define STACK_RESERVE 64 /* slots */
 
 static int reserve_stack(lua_State *l)
@@ -298,9 +322,8 @@ static int prepare_environment(lua_State *l)
 {
     static const lua_CFunction libraries[] = {luaopen_base, luaopen_table, luaopen_string,
                                               luaopen_math, luaopen_bit,   luaopen_os};
-    static const char *const base[] = {"dofile",  "loadfile",       "load",     "loadstring",
-                                       "module",  "collectgarbage", "newproxy", "getfenv",
-                                       "setfenv", "gcinfo",         NULL};
+    static const char *const base[] = {"dofile",   "loadfile", "load",    "loadstring", "module",
+                                       "newproxy", "getfenv",  "setfenv", "gcinfo",     NULL};
     static const char *const string[] = {"dump", NULL};
     static const char *const os[] = {"time", "date", "clock", "difftime", NULL};
 
@@ -318,6 +341,7 @@ static int prepare_environment(lua_State *l)
     lua_pushcfunction(l, return_nil);
     lua_setfield(l, -2, "getenv");
     lua_register(l, "print", return_nil);
+    lua_register(l, "collectgarbage", report_garbage);
     add_require(l);
     lua_getglobal(l, "next");
     lua_pushcclosure(l, call_pairs, 1);
@@ -382,6 +406,22 @@ bool script_defines(struct script *s, const char *global)
     return found;
 }
 
+bool script_knows(struct script *s, struct str global, struct str member)
+{
+    int top = lua_gettop(s->l);
+    bool found;
+
+    lua_pushlstring(s->l, global.p, global.n);
+    lua_rawget(s->l, LUA_GLOBALSINDEX);
+    if (member.n > 0 && lua_istable(s->l, -1)) {
+        lua_pushlstring(s->l, member.p, member.n);
+        lua_rawget(s->l, -2);
+    }
+    found = !lua_isnil(s->l, -1);
+    lua_settop(s->l, top);
+    return found;
+}
+
 /* `*out` keeps its default if the global is not set. */
 static int read_limit(struct script *s, const char *global, unsigned max, unsigned *out,
                       struct err *err)
@@ -431,6 +471,7 @@ static int load(struct script *s, struct str code, struct err *err)
     if (fail_strategy(s) == STRATEGY_INVALID)
         return err_set(err, ERR_INVALID, "%s must be \"FAIL_CLOSE\" or \"FAIL_OPEN\"",
                        SCRIPT_FAIL_STRATEGY);
+    s->sets_steps = script_defines(s, SCRIPT_MAX_STEPS);
     if (read_limit(s, SCRIPT_MAX_STEPS, LIMIT_SCRIPT_STEPS_MAX, &s->steps_max, err))
         return -1;
     return read_limit(s, SCRIPT_MAX_BODY, LIMIT_SCRIPT_BODY_BYTES, &s->body_bytes_max, err);

@@ -34,6 +34,8 @@ struct lua_State *script_state(struct script *s);
 
 bool script_has(struct script *s, const char *function);
 bool script_defines(struct script *s, const char *global);
+/* Does the global exist, and has it this member, if `member` is not empty and it is a table? */
+bool script_knows(struct script *s, struct str global, struct str member);
 /* True if SCRIPT_FAIL_STRATEGY now has a value other than nil and "FAIL_OPEN". */
 bool script_fails_closed(struct script *s);
 size_t script_body_bytes_max(const struct script *s);
@@ -52,12 +54,12 @@ enum script_result {
 };
 enum script_result script_resume(struct script *s, struct lua_State *coroutine, int args,
                                  unsigned *steps);
+bool script_sets_steps(const struct script *s); /* by SCRIPT_MAX_STEPS */
+/* Raise the limit of steps for the next script_resume. */
+void script_allow_steps(struct script *s, unsigned steps);
 /* After SCRIPT_SPENT: the limit that it has reached, such as "steps". */
 const char *script_limit(const struct script *s);
 /* From a C function of the script: stop it at a limit of that function, which is a literal. */
 int script_stop(struct lua_State *l, const char *limit);
 bool script_is_broken(const struct script *s); /* it has run out of memory and must be replaced */
 size_t script_bytes(const struct script *s);
-
-/* Return a method of Envoy's that `code` calls and that always raises an error in weft, or NULL. */
-const char *script_unsupported_call(struct str code);

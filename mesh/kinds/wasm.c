@@ -4,7 +4,7 @@
 
 #include "mesh/base/buf.h"
 #include "mesh/kinds/check.h"
-#include "mesh/expr/script.h"
+#include "mesh/expr/script_calls.h"
 #include "mesh/expr/url.h"
 
 static bool is_url(struct str s, struct url *u, struct err *err)
@@ -200,6 +200,78 @@ SCHEMA(traffic_extension_schema, "TrafficExtension", traffic_extension, traffic_
 
 /* clang-format on */
 
+/* ---- annotations ---- */
+
+bool cluster_alias_next(struct str *rest, struct cluster_alias *out)
+{
+    struct str item, target, name, host;
+    uint64_t port;
+
+    do {
+        if (!str_next(rest, ',', &item))
+            return false;
+        target = item = str_trim(item);
+    } while (item.n == 0);
+    if (str_cut(&target, '=', &name) && str_cut(&target, ':', &host) && str_trim(name).n > 0 &&
+        str_trim(host).n > 0 && !str_has(host, '|') && str_uint(target, 1, UINT16_MAX, &port))
+        *out = (struct cluster_alias){str_trim(name), str_trim(host), (uint16_t)port};
+    else
+        *out = (struct cluster_alias){.name = item};
+    return true;
+}
+
+bool extension_annotation_is_true(const struct object_meta *m, const char *key)
+{
+    return str_eq(labels_get(&m->annotations, str_from(key)), STR("true"));
+}
+
+static bool has_alias(struct str aliases, struct str name)
+{
+    struct cluster_alias alias;
+
+    while (cluster_alias_next(&aliases, &alias)) {
+        if (str_eq(alias.name, name))
+            return true;
+    }
+    return false;
+}
+
+/* `module` is NULL for a script. */
+static void check_annotations(const struct check *c, enum plugin_phase phase,
+                              const struct wasm_module *module)
+{
+    static const char *const flags[] = {FIRST_ANNOTATION, BACKGROUND_ANNOTATION};
+    static const char *const of_modules[] = {BACKGROUND_ANNOTATION, VM_CONFIG_ANNOTATION,
+                                             PLUGIN_CONFIG_ANNOTATION};
+    const struct labels *all = &c->m->annotations;
+    struct str rest = labels_get(all, STR(CLUSTERS_ANNOTATION));
+    struct cluster_alias alias;
+
+    while (cluster_alias_next(&rest, &alias)) {
+        if (alias.port == 0)
+            FAIL(c, NULL, FIND_VALUE, "annotation " CLUSTERS_ANNOTATION ": \"%.*s\" is not NAME=HOST:PORT",
+                 STR_ARG(alias.name));
+        else if (has_alias(rest, alias.name))
+            FAIL(c, NULL, FIND_VALUE, "annotation " CLUSTERS_ANNOTATION ": \"%.*s\" is given twice",
+                 STR_ARG(alias.name));
+    }
+    for (size_t i = 0; i < COUNT(flags); i++) {
+        if (labels_get(all, str_from(flags[i])).n && !extension_annotation_is_true(c->m, flags[i]) &&
+            !str_eq(labels_get(all, str_from(flags[i])), STR("false")))
+            FAIL(c, NULL, FIND_VALUE, "annotation %s must be \"true\" or \"false\"", flags[i]);
+    }
+    for (size_t i = 0; !module && i < COUNT(of_modules); i++) {
+        if (labels_get(all, str_from(of_modules[i])).n)
+            FAIL(c, NULL, FIND_VALUE, "annotation %s is only for WebAssembly modules", of_modules[i]);
+    }
+    if (extension_annotation_is_true(c->m, FIRST_ANNOTATION) &&
+        (phase != PHASE_AUTHN || (module && module->type == PLUGIN_NETWORK)))
+        FAIL(c, NULL, FIND_VALUE, "annotation " FIRST_ANNOTATION " needs an HTTP extension with phase AUTHN");
+    if (module && module->config && labels_get(all, STR(PLUGIN_CONFIG_ANNOTATION)).n)
+        FAIL(c, check_member(module->node, "pluginConfig"), FIND_VALUE,
+             "give either pluginConfig or the annotation " PLUGIN_CONFIG_ANNOTATION);
+}
+
 /* ---- checks ---- */
 
 static void check_module(const struct check *c, const struct wasm_module *m)
@@ -257,25 +329,57 @@ static void check_script_settings(const struct check *c, const struct lua_code *
     }
 }
 
+struct call_review {
+    const struct check *check;
+    const struct node *code;
+    bool fails_closed;
+};
+
+static void warn_of_call(void *arg, enum script_call kind, struct str name)
+{
+    const struct call_review *r = arg;
+    const char *effect = r->fails_closed ? "is refused" : "passes without the rest of the script";
+
+    switch (kind) {
+    case SCRIPT_CALL_UNSUPPORTED:
+        WARN(r->check, r->code, "%.*s() is not supported and always raises an error, so the message %s",
+             STR_ARG(name), effect);
+        break;
+    case SCRIPT_CALL_UNKNOWN:
+        WARN(r->check, r->code,
+             "neither weft nor the script defines %.*s; where it is used the script fails, and the message %s",
+             STR_ARG(name), effect);
+        break;
+    case SCRIPT_CALL_CLUSTER:
+        if (!str_starts(name, STR("outbound|")) && !str_starts(name, STR("inbound|")) &&
+            !has_alias(labels_get(&r->check->m->annotations, STR(CLUSTERS_ANNOTATION)), name))
+            WARN(r->check, r->code, "httpCall() names the cluster \"%.*s\", which does not exist, and will get 503",
+                 STR_ARG(name))
+                ->hint = arena_printf(r->check->f->arena, "add the annotation " CLUSTERS_ANNOTATION ": %.*s=HOST:PORT",
+                                      STR_ARG(name));
+        break;
+    }
+}
+
 /* What cannot run is refused here, and not with the first request. */
 static void check_script(const struct check *c, const struct lua_code *lua)
 {
-    const char *unsupported = script_unsupported_call(lua->code);
+    struct call_review review = {.check = c, .code = check_member(lua->node, "inlineCode")};
     struct err err;
     struct script *s;
 
     if (lua->code.n == 0)
         return; /* told already */
     s = script_new(lua->code, NULL, NULL, &err);
-    if (!s)
-        FAIL(c, check_member(lua->node, "inlineCode"), FIND_VALUE, "inlineCode: %s", err.text);
-    else if (!script_has(s, "envoy_on_request") && !script_has(s, "envoy_on_response"))
-        WARN(c, check_member(lua->node, "inlineCode"), "the code has neither envoy_on_request nor envoy_on_response, and so does nothing");
-    if (s)
-        check_script_settings(c, lua, s);
-    if (s && unsupported)
-        WARN(c, check_member(lua->node, "inlineCode"), "%s() is not supported and always raises an error, so the message %s",
-             unsupported, script_fails_closed(s) ? "is refused" : "passes without the rest of the script");
+    if (!s) {
+        FAIL(c, review.code, FIND_VALUE, "inlineCode: %s", err.text);
+        return;
+    }
+    if (!script_has(s, "envoy_on_request") && !script_has(s, "envoy_on_response"))
+        WARN(c, review.code, "the code has neither envoy_on_request nor envoy_on_response, and so does nothing");
+    check_script_settings(c, lua, s);
+    review.fails_closed = script_fails_closed(s);
+    script_review_calls(s, lua->code, warn_of_call, &review);
     script_free(s);
 }
 
@@ -284,6 +388,7 @@ void wasm_plugin_validate(const struct check *c, const void *spec)
     const struct wasm_plugin *p = spec;
 
     check_target(c, &p->target);
+    check_annotations(c, p->phase, &p->module);
     check_module(c, &p->module);
     check_matches(c, p->match, p->match_count);
 }
@@ -295,6 +400,7 @@ void traffic_extension_validate(const struct check *c, const void *spec)
     check_target(c, &t->target);
     if (!t->wasm && !t->lua)
         FAIL(c, t->node, FIND_REQUIRED, "wasm or lua is required");
+    check_annotations(c, t->phase, t->wasm);
     if (t->wasm)
         check_module(c, t->wasm);
     if (t->lua)

@@ -4,6 +4,22 @@
 
 #include "mesh/kinds/common.h"
 
+/* What Envoy's configuration can say and Istio's documents cannot. */
+#define CLUSTERS_ANNOTATION "weft/clusters" /* "NAME=HOST:PORT, ...": what the code calls */
+#define FIRST_ANNOTATION "weft/before-authorizer"
+#define BACKGROUND_ANNOTATION "weft/background" /* a module that sees no traffic */
+#define VM_CONFIG_ANNOTATION "weft/vm-config"
+#define PLUGIN_CONFIG_ANNOTATION "weft/plugin-config" /* text in place of pluginConfig */
+
+struct cluster_alias {
+    struct str name, host;
+    uint16_t port; /* 0: the item is malformed, and `name` is all of it */
+};
+
+/* Take the next item of CLUSTERS_ANNOTATION. Returns false at the end. */
+bool cluster_alias_next(struct str *rest, struct cluster_alias *out);
+bool extension_annotation_is_true(const struct object_meta *m, const char *key);
+
 enum pull_policy { PULL_UNSPECIFIED, PULL_IF_NOT_PRESENT, PULL_ALWAYS };
 enum plugin_phase { PHASE_UNSPECIFIED, PHASE_AUTHN, PHASE_AUTHZ, PHASE_STATS };
 enum fail_strategy { FAIL_STRATEGY_CLOSE, FAIL_STRATEGY_OPEN, FAIL_STRATEGY_RELOAD };

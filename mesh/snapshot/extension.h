@@ -17,6 +17,8 @@ enum extension_phase {
     EXTENSION_AUTHZ, /* before AuthorizationPolicies */
     EXTENSION_STATS, /* after them */
     EXTENSION_LAST,
+    EXTENSION_FIRST,      /* before external authorizers */
+    EXTENSION_BACKGROUND, /* a module that runs, and sees no traffic */
     EXTENSION_PHASES
 };
 
@@ -37,11 +39,17 @@ struct extension_module {
     struct str url, sha256; /* sha256 may be empty */
     struct str plugin;      /* root id; may be empty */
     struct str login;       /* of the image's registry, "user:password"; empty: none */
-    struct str config;      /* JSON; empty: none */
+    struct str config;      /* usually JSON; empty: none */
+    struct str vm_config;
     bool always_pulls;
     bool is_network; /* for the bytes of connections, not for requests */
     struct extension_variable *variables;
     size_t variable_count;
+};
+
+/* A cluster by a name of the code's own. */
+struct extension_alias {
+    struct str name, cluster;
 };
 
 struct extension {
@@ -53,4 +61,16 @@ struct extension {
     enum extension_failure failure;
     struct str code;                /* EXTENSION_LUA */
     struct extension_module module; /* EXTENSION_WASM */
+    struct extension_alias *aliases;
+    size_t alias_count;
 };
+
+/* The name in the snapshot of the cluster that the code calls `name`. */
+static inline struct str extension_cluster(const struct extension *e, struct str name)
+{
+    for (size_t i = 0; i < e->alias_count; i++) {
+        if (str_eq(e->aliases[i].name, name))
+            return e->aliases[i].cluster;
+    }
+    return name;
+}

@@ -31,6 +31,7 @@ void listener_list_filters(struct listener *l)
         l->filters.items = ARENA_ARRAY(&l->part.arena, most, struct filter_instance);
     for (size_t i = 0; i < l->policy_count; i++)
         policy_set_index(&l->policies[i], &l->part.arena);
+    add_extensions(&l->filters, l, EXTENSION_FIRST, EXTENSION_FIRST, FILTER_EXTENSION_FIRST);
     for (size_t i = 0; i < l->authorizer_count; i++) {
         for (size_t k = 0; k < l->authorizers[i].rule_count; k++)
             policy_set_index(&l->authorizers[i].rules[k], &l->part.arena);

@@ -11,6 +11,7 @@
 #include "mesh/base/base.h"
 
 enum filter_kind {
+    FILTER_EXTENSION_FIRST,
     FILTER_AUTHORIZER,
     FILTER_EXTENSION_AUTHN,
     FILTER_TOKEN,

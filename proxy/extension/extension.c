@@ -5,9 +5,15 @@
  * start again when new rules arrive. */
 #include "proxy/extension/extension_parts.h"
 
+#include <stdio.h>
+
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/printable.h"
+#include "mesh/os/problems.h"
 #include "proxy/worker/worker.h"
+
+#define QUOTED_MAX 256u /* bytes of the code's text in a problem */
 
 enum {
     N_STAGE = 1 << STREAM_NOTE_BITS,
@@ -283,7 +289,8 @@ bool extension_flow_hold(struct filter_chain *chain, size_t max)
 
     f->hold_max = max;
     read_request(f);
-    return f->raw.n >= max || f->is_complete;
+    pump(f);
+    return f->raw.n >= max || f->raw_is_last;
 }
 
 void extension_flow_open(struct filter_chain *chain)
@@ -318,8 +325,8 @@ static void stage_init(struct extension_stage *s, struct extension_run *r, bool 
     timer_init(&s->timer, &f->task, N_RULES);
 }
 
-struct extension_run *extension_begin(struct filter_run *filter, const struct extension *e,
-                                      const struct extension_engine *engine)
+static struct extension_run *add_run(struct filter_run *filter, const struct extension *e,
+                                     const struct extension_engine *engine)
 {
     struct extension_flow *f = filter->chain->extensions;
     struct extension_run *r =
@@ -340,6 +347,26 @@ struct extension_run *extension_begin(struct filter_run *filter, const struct ex
     else
         f->first = r;
     f->last = r;
+    return r;
+}
+
+struct extension_run *extension_begin_at_response(struct filter_run *filter,
+                                                  const struct extension *e,
+                                                  const struct extension_engine *engine)
+{
+    struct extension_run *r = add_run(filter, e, engine);
+
+    r->has_reply = true; /* so nothing of the request reaches it */
+    return r;
+}
+
+struct extension_run *extension_begin(struct filter_run *filter, const struct extension *e,
+                                      const struct extension_engine *engine)
+{
+    struct extension_run *r = add_run(filter, e, engine);
+    struct extension_flow *f = r->flow;
+
+    f->hold_max = 0;
     bytes_move(&r->request.queue, &f->raw, f->raw.n);
     r->request.queue_is_last = f->raw_is_last;
     f->raw_is_last = false;
@@ -427,6 +454,36 @@ bool extension_send(struct extension_stage *s, const struct call_options *o)
 
     return mirrors_of(extension_worker(s->run))->count < LIMIT_MIRRORS &&
            begin_call(s, o, NULL, &ignored);
+}
+
+void extension_drain_client(struct extension_run *r)
+{
+    if (r->flow->real->reset == STREAM_RESET_NONE)
+        codec_drain(r->flow->real->codec);
+}
+
+struct str extension_printable(struct str s)
+{
+    size_t n = 0, size;
+
+    while (n < MIN(s.n, QUOTED_MAX) && (size = printable_size(str_sub(s, n, 4))) > 0)
+        n += size;
+    return str_sub(s, 0, n);
+}
+
+void extension_report_cluster(const struct extension *e, struct str name)
+{
+    char text[2 * QUOTED_MAX];
+
+    (void)snprintf(text, sizeof(text),
+                   "calls the cluster \"%.*s\", which does not exist, and may let requests pass "
+                   "unchecked: map the name to a service that this host sees, with the annotation "
+                   "weft/clusters: NAME=HOST:PORT",
+                   STR_ARG(extension_printable(name)));
+    if (e->kind == EXTENSION_LUA)
+        problem_raise_on(e->name, "lua-cluster", "the script of %.*s %s", STR_ARG(e->name), text);
+    else
+        problem_raise_on(e->name, "wasm-cluster", "the module of %.*s %s", STR_ARG(e->name), text);
 }
 
 void extension_await_rules(struct extension_stage *s, struct str service, int64_t until_ms)

@@ -99,6 +99,12 @@ static inline bool extension_call_is_too_long(const struct call *c)
 bool extension_call(struct extension_stage *s, const struct call_options *o);
 /* Start a call whose response is discarded. */
 bool extension_send(struct extension_stage *s, const struct call_options *o);
+/* Close the client's connection once its requests are over. */
+void extension_drain_client(struct extension_run *r);
+/* Raise a problem for a call to a cluster that does not exist. `name` is the code's. */
+void extension_report_cluster(const struct extension *e, struct str name);
+/* The beginning of a text that is fit for a terminal. Code may have taken it from a client. */
+struct str extension_printable(struct str s);
 /* Request the rules of a service. `resume` is called at the next snapshot, or at `until_ms`. */
 void extension_await_rules(struct extension_stage *s, struct str service, int64_t until_ms);
 /* `resume` is called when the running task has passed on what it has, such as the body. */
@@ -117,7 +123,7 @@ static inline struct worker *extension_worker(const struct extension_run *r)
 
 /* `s`: the client's stream, taken over, until the one that is returned is released. */
 struct stream *extension_flow_new(struct stream *s, struct filter_chain *chain);
-/* Buffer the request body in chain->body for filters in front of the first extension. Returns true
+/* Buffer the request body in chain->body, as the extensions that have begun leave it. Returns true
  * when it is complete or has `max` bytes. */
 bool extension_flow_hold(struct filter_chain *chain, size_t max);
 /* Let the body flow, after all filters have accepted the request. */
@@ -125,6 +131,9 @@ void extension_flow_open(struct filter_chain *chain);
 
 struct extension_run *extension_begin(struct filter_run *r, const struct extension *e,
                                       const struct extension_engine *engine);
+/* For a request that an earlier filter has answered. */
+struct extension_run *extension_begin_at_response(struct filter_run *r, const struct extension *e,
+                                                  const struct extension_engine *engine);
 /* The verdict on the request head: FILTER_CONTINUE, FILTER_PAUSE or FILTER_REPLY. */
 enum filter_verdict extension_head_verdict(struct extension_run *r, struct filter_answer *answer);
 void extension_end(struct extension_run *r);

@@ -43,6 +43,8 @@ void extension_pass(struct extension_flow *f, struct extension_stage *next, bool
     } else if (!f->is_open) {
         bytes_move(&f->raw, piece, n);
         f->raw_is_last |= is_last;
+        if (f->hold_max > 0 && (n > 0 || is_last))
+            stream_note(&f->s, STREAM_NOTE_DATA);
     } else {
         bytes_move(&f->s.in, piece, n);
         if (n > 0)
@@ -269,7 +271,8 @@ bool extension_step(struct extension_stage *s)
         extension_process_head(s);
     } else {
         if ((s->run->has_reply && !s->is_response) || (s->queue.n == 0 && !s->queue_is_last) ||
-            (!s->is_response && !f->is_open && extension_buffer_room(f, false) == 0))
+            (!s->is_response && !f->is_open && f->hold_max == 0 &&
+             extension_buffer_room(f, false) == 0))
             return false;
         process_piece(s);
     }

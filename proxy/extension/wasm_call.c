@@ -243,6 +243,7 @@ static void run(struct task *t, unsigned notes)
             start(c, cluster);
             return;
         }
+        extension_report_cluster(c->link->extension, c->cluster);
         notes |= N_FAILED;
     }
     if (c->is_stream && c->call)
@@ -257,8 +258,9 @@ void wasm_call_begin(struct wasm_link *l, const struct wasm_frame *f)
 {
     struct module_call *c = MEM_NEW(struct module_call);
     const struct snapshot *s = l->worker->snap->root;
-    const struct cluster *cluster = snapshot_cluster(s, f->text);
-    struct str key = cluster ? STR_NONE : directory_awaited_cluster(s->directory, f->text);
+    const struct str name = extension_cluster(l->extension, f->text);
+    const struct cluster *cluster = snapshot_cluster(s, name);
+    struct str key = cluster ? STR_NONE : directory_awaited_cluster(s->directory, name);
 
     c->link = l;
     c->id = f->number;
@@ -266,7 +268,7 @@ void wasm_call_begin(struct wasm_link *l, const struct wasm_frame *f)
     c->has_more = c->is_stream && f->value != WASM_LAST;
     c->timeout_ms = f->more > 0 ? f->more : c->is_stream ? STREAM_MS : WASM_CALL_MS;
     arena_init(&c->arena);
-    c->cluster = arena_str(&c->arena, f->text);
+    c->cluster = arena_str(&c->arena, name);
     bytes_init(&c->body);
     bytes_append(&c->body, f->body);
     list_init(&c->park.link);
@@ -287,8 +289,7 @@ void wasm_call_begin(struct wasm_link *l, const struct wasm_frame *f)
         timer_in(&c->timer, LIMIT_PENDING_MS);
         worker_park(l->worker, &c->park, &c->task, N_RULES, key);
     } else {
-        log_debug("extension=%.*s: there is no cluster %.*s", STR_ARG(l->extension->name),
-                  STR_ARG(f->text));
+        extension_report_cluster(l->extension, name);
         fail(c);
     }
 }

@@ -238,7 +238,7 @@ static bool handle_command(struct wasm_link *l, const struct wasm_frame *f)
         wasm_link_log(l, levels[MIN(f->number, COUNT(levels) - 1)], f->text);
         return true;
     case WASM_METRIC:
-        wasm_store_count(l->worker->proxy->wasm, f->text, f->number == 1, f->value);
+        wasm_store_count(l->worker->proxy->wasm, f->text, (enum wasm_metric)f->number, f->value);
         return true;
     case WASM_QUEUE:
         wasm_queue_register(l, f->text);
@@ -332,6 +332,7 @@ static void send_start(struct wasm_link *l)
     struct wasm_frame f = {.kind = WASM_START,
                            .context = WASM_CONTEXT(l->worker->index, 0),
                            .number = levels[log_level],
+                           .text = m->vm_config,
                            .body = m->config};
     struct buf environment;
 
@@ -458,6 +459,7 @@ static void release(struct wasm_link *l)
     struct worker *w = l->worker;
 
     problem_clear(&l->problem);
+    problem_clear_on(l->extension->name, "wasm-cluster");
     disconnect(l);
     timer_stop(&l->timer);
     task_forget(&l->task);

@@ -56,11 +56,22 @@ static enum filter_verdict begin(struct filter_run *r, struct filter_answer *ans
     return resume(r, answer);
 }
 
+/* As in Envoy, a script sees the reply of an earlier filter, and a module does not. */
+static void skip(struct filter_run *r)
+{
+    const struct extension *e = r->instance->config;
+    struct extension_state *state = (void *)r->state;
+
+    if (e->kind == EXTENSION_LUA)
+        state->run = extension_begin_at_response(r, e, engine_of(e->kind));
+}
+
 static void on_end(struct filter_run *r)
 {
     const struct extension_state *state = (void *)r->state;
 
-    extension_end(state->run);
+    if (state->run)
+        extension_end(state->run);
 }
 
 const struct filter extension_filter = {.name = "extension",
@@ -68,4 +79,5 @@ const struct filter extension_filter = {.name = "extension",
                                         .before_routing = true,
                                         .begin = begin,
                                         .resume = resume,
+                                        .skip = skip,
                                         .end = on_end};

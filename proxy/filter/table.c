@@ -1,6 +1,7 @@
 #include "proxy/filter/table.h"
 
 const struct filter *const filter_table[FILTER_KINDS] = {
+    [FILTER_EXTENSION_FIRST] = &extension_filter,
     [FILTER_AUTHORIZER] = &authorizer_filter,
     [FILTER_EXTENSION_AUTHN] = &extension_filter,
     [FILTER_TOKEN] = &token_filter,

@@ -152,6 +152,16 @@ static void complete_authority(struct exchange *x)
         h->authority = arena_str(&x->arena, str_from(addr_format(&x->client->info.original, text)));
 }
 
+/* Extensions read the name of the route that the request matches before they edit it. */
+static void name_route_early(struct exchange *x)
+{
+    struct str pending = STR_NONE;
+
+    if (find_route(x, &pending) == OUTCOME_NONE && pending.n == 0)
+        x->info.route = x->route->name;
+    x->route = NULL;
+}
+
 /* From here on extensions stand between the client and the exchange. */
 static void extend(struct exchange *x)
 {
@@ -214,6 +224,8 @@ static enum exchange_state on_begin(struct exchange *x)
         return answer(x);
     if (l->extension_count > 0 && !x->filters.extensions)
         extend(x);
+    if (l->extension_count > 0)
+        name_route_early(x);
     filters_begin(&x->filters, &l->filters, NULL);
     return EXCHANGE_AUTHENTICATE;
 }

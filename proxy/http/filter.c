@@ -148,6 +148,18 @@ static enum filter_verdict begin_next(struct filter_chain *c, bool before_routin
     return FILTER_CONTINUE;
 }
 
+static void skip_rest(struct filter_chain *c)
+{
+    const struct filter_instance *i;
+
+    while ((i = next_instance(c))) {
+        const struct filter *f = c->worker->proxy->filters[i->kind];
+
+        if (f->skip)
+            f->skip(run_new(c, f, i));
+    }
+}
+
 enum filter_verdict filters_step(struct filter_chain *c, bool before_routing,
                                  struct filter_answer *answer)
 {
@@ -164,6 +176,8 @@ enum filter_verdict filters_step(struct filter_chain *c, bool before_routing,
     }
     if (v == FILTER_CONTINUE)
         v = begin_next(c, before_routing, answer);
+    if (v == FILTER_REPLY && before_routing && c->extensions)
+        skip_rest(c);
     c->waits = v == FILTER_REPLY ? FILTER_CONTINUE : v;
     return v;
 }

@@ -54,6 +54,8 @@ struct filter {
     enum filter_verdict (*resume)(struct filter_run *r, struct filter_answer *answer);
     /* `begin` for TCP; NULL: not for it */
     enum filter_verdict (*connection)(struct filter_run *r, struct filter_answer *answer);
+    /* in place of `begin` if an earlier filter has replied; may be NULL */
+    void (*skip)(struct filter_run *r);
     void (*response)(struct filter_run *r, struct http_head *h); /* may be NULL */
     void (*end)(struct filter_run *r);                           /* may be NULL */
 };

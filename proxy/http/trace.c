@@ -157,6 +157,31 @@ void trace_begin(struct exchange *x)
     x->trace = t;
 }
 
+void trace_pass_on(const struct stream_info *s, const struct http_head *request,
+                   enum trace_decision decision, struct http_head *call)
+{
+    const struct trace_rule *r = rule_for(s);
+    struct trace_context c;
+    struct str state;
+
+    if (!r)
+        return;
+    trace_context_read(call, TRACE_W3C, &c);
+    if (c.forms != 0)
+        return;
+    trace_context_read(request, r->target.protocol == EXPORT_ZIPKIN ? TRACE_B3 : TRACE_W3C, &c);
+    if (!trace_id_is_set(c.trace_id, TRACE_ID_BYTES)) {
+        if (c.decision == TRACE_DROPPED)
+            http_add(call, STR("x-b3-sampled"), STR("0"));
+        return;
+    }
+    if (decision != TRACE_UNDECIDED)
+        c.decision = decision;
+    trace_context_write(&c, call);
+    if (c.is_w3c && http_get(request, STR("tracestate"), &state))
+        http_set(call, STR("tracestate"), state);
+}
+
 /* ---- the end ---- */
 
 struct tags {

@@ -17,6 +17,7 @@
 #include "proxy/telemetry/trace_context.h"
 
 struct exchange;
+struct stream_info;
 
 /* The state of a sampled request. */
 struct trace {
@@ -26,4 +27,8 @@ struct trace {
 };
 
 void trace_begin(struct exchange *x);
+/* Make a call that is made for a request a child of the request's span, unless the call has a
+ * context of its own. `decision` replaces the request's, unless it is TRACE_UNDECIDED. */
+void trace_pass_on(const struct stream_info *s, const struct http_head *request,
+                   enum trace_decision decision, struct http_head *call);
 void trace_end(struct exchange *x);

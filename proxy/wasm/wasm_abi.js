@@ -190,7 +190,7 @@ const root = new Context();
 const dirty = []; /* contexts with pending commands */
 const ended = []; /* contexts for which the module has called proxy_done */
 let current = root;
-let configuration = NONE, logLevel = 2;
+let configuration = NONE, vmConfiguration = NONE, logLevel = 2;
 
 /* What the current callback of a call may read: maps from 4 to 7, buffers 4 and 5, and a status. */
 const callResult = {maps: [NONE, NONE, NONE, NONE], buffers: [null, null], status: 0, message: NONE};
@@ -230,7 +230,7 @@ function bufferOf(id) {
     if (isOfCurrent(id) && current.present & BODY_BIT << (id & 1))
         return current.bodies[id & 1];
     if (id === VM_CONFIGURATION || id === PLUGIN_CONFIGURATION)
-        return id === VM_CONFIGURATION ? NONE : configuration;
+        return id === VM_CONFIGURATION ? vmConfiguration : configuration;
     if ((id === 4 || id === 5) && callResult.buffers[id - 4])
         return callResult.buffers[id - 4];
     throw notFound;

@@ -61,6 +61,7 @@ function start() {
             .append(variables.data, variables.valueAt(f), variables.valueSize(f)).append([0], 0, 1));
     }
     configuration = event.body.copy();
+    vmConfiguration = event.text.copy();
     logLevel = event.number;
     event.moreFields.into(root.attributes);
     root.id = ROOT;
@@ -75,7 +76,7 @@ function start() {
     }
     if (on.proxy_on_context_create)
         on.proxy_on_context_create(ROOT, 0);
-    if (on.proxy_on_vm_start && !on.proxy_on_vm_start(ROOT, 0))
+    if (on.proxy_on_vm_start && !on.proxy_on_vm_start(ROOT, vmConfiguration.n))
         throw new Error('it does not start (proxy_on_vm_start)');
     if (on.proxy_on_configure && !on.proxy_on_configure(ROOT, configuration.n))
         throw new Error('it rejects its pluginConfig (proxy_on_configure)');

@@ -23,8 +23,8 @@
 /* To the module. With headers, WASM_CONNECTION and WASM_END come the attributes in `more_fields`
  * (proxy/extension/wasm_attributes.h). */
 enum wasm_event {
-    WASM_START = 1,        /* body: configuration; fields: environment; more_fields:
-                              attributes; number: log level */
+    WASM_START = 1,        /* body: configuration; text: that of the VM; fields: environment;
+                              more_fields: attributes; number: log level */
     WASM_REQUEST_HEADERS,  /* fields; number: WASM_LAST, WASM_WITH_BODY, WASM_UNANSWERED */
     WASM_REQUEST_BODY,     /* body: what is kept of it, with the piece that has come; number: also
                               WASM_TRAILERS, which `fields` are */
@@ -37,7 +37,7 @@ enum wasm_event {
     /* body: the next bytes of the client; number: WASM_LAST or 0. The process keeps those that do
        not pass */
     WASM_DOWNSTREAM_DATA,
-    WASM_UPSTREAM_DATA, /* the same of those for the client */
+    WASM_UPSTREAM_DATA, /* the same of those for the client; the first has more_fields */
     /* of the root; number: the stream's; fields: the response's head, once; body: its next bytes;
        more: WASM_LAST, with the trailers in more_fields; value: a gRPC status if the stream has
        failed, and text: why */
@@ -81,7 +81,7 @@ enum wasm_command {
     WASM_LOG,      /* number: level, 0 trace to 5 critical; text */
     WASM_CALL, /* number: the call's; text: cluster; fields, body, more_fields; more: timeout in ms
                 */
-    WASM_METRIC, /* number: 0 counter, 1 gauge; text: name; value */
+    WASM_METRIC, /* text: name; number: enum wasm_metric; value */
     WASM_TICK,   /* number: ms between calls of proxy_on_tick, 0 for none; for the process itself */
     WASM_PASS, /* of a connection. number: 0 from the client, 1 to it; body: goes on in place of the
                   next `value` bytes; more: WASM_LAST or 0 */
@@ -94,6 +94,9 @@ enum wasm_command {
     WASM_QUEUE,         /* text: a queue that the module has registered; for all workers */
     WASM_ENQUEUE,       /* text: a queue of another module; body: an item */
 };
+
+/* The processes of release 0.3.0 send the totals of counters. */
+enum wasm_metric { WASM_METRIC_TOTAL, WASM_METRIC_GAUGE, WASM_METRIC_INCREASE };
 
 #define WASM_NO_ENGINE 1u /* the host lacks the library, and the module is not at fault */
 #define WASM_NO_GRPC   UINT32_MAX

@@ -4,6 +4,8 @@ const SHARED_BYTES_MAX = 64 << 20; /* of shared data and queues together */
 const ITEM_BYTES = 128;            /* counted for each key and item, besides its own */
 const QUEUES_MAX = 1000, QUEUE_NAME_MAX = 1024, QUEUE_ITEM_MAX = 1 << 20;
 const COUNTER = 0, GAUGE = 1, HISTOGRAM = 2;
+/* Increases add up over modules and their restarts, as in Envoy. */
+const METRIC_VALUE = 1, METRIC_INCREASE = 2;
 const NATIVE_RANDOM = 0, FOREIGN_FUNCTIONS = new Map([['compress', 1], ['uncompress', 2]]);
 
 const shared = new Map();
@@ -79,9 +81,14 @@ function flushMetrics() {
     while (dirtyMetrics.length > 0) {
         const m = dirtyMetrics.pop();
         m.isDirty = false;
-        command(METRIC, ROOT, m.type === GAUGE ? 1 : 0, 0, m.name, NONE, NONE, NONE, m.value);
+        if (m.type === GAUGE)
+            command(METRIC, ROOT, METRIC_VALUE, 0, m.name, NONE, NONE, NONE, m.value);
+        else
+            command(METRIC, ROOT, METRIC_INCREASE, 0, m.name, NONE, NONE, NONE, BigInt.asUintN(64, m.value - m.sent));
         if (m.type === HISTOGRAM)
-            command(METRIC, ROOT, 0, 0, m.countName, NONE, NONE, NONE, BigInt(m.count));
+            command(METRIC, ROOT, METRIC_INCREASE, 0, m.countName, NONE, NONE, NONE, BigInt(m.count));
+        m.sent = m.value;
+        m.count = 0;
     }
 }
 
@@ -147,7 +154,7 @@ Object.assign(host, {
             return BAD_ARGUMENT;
         if (!metricIds.has(name)) {
             const m = {type, name: Bytes.ofText(type === HISTOGRAM ? name + '_sum' : name), countName: Bytes.ofText(name + '_count'),
-                       value: 0n, count: 0, isDirty: false};
+                       value: 0n, sent: 0n, count: 0, isDirty: false};
             metricIds.set(name, metrics.push(m));
             setMetric(m, 0n);
         }

@@ -451,7 +451,7 @@ static void put_name(struct buf *b, struct str name)
     }
 }
 
-void wasm_store_count(struct wasm_store *s, struct str name, bool is_gauge, uint64_t value)
+void wasm_store_count(struct wasm_store *s, struct str name, enum wasm_metric kind, uint64_t value)
 {
     struct count *c;
     struct buf b;
@@ -465,7 +465,8 @@ void wasm_store_count(struct wasm_store *s, struct str name, bool is_gauge, uint
         map_put(&s->counts, buf_str(&b), c);
     }
     if (c)
-        *c = (struct count){is_gauge, value};
+        *c = (struct count){kind == WASM_METRIC_GAUGE,
+                            value + (kind == WASM_METRIC_INCREASE ? c->value : 0)};
     pthread_mutex_unlock(&s->lock);
     buf_done(&b);
 }

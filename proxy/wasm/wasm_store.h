@@ -15,6 +15,7 @@
 
 #include "mesh/base/buf.h"
 #include "proxy/wasm/wasm_fetch.h"
+#include "proxy/wasm/wasm_message.h"
 
 #define WASM_SOCKET            "/run/weft-wasm.socket"
 #define LIMIT_WASM_CACHE_BYTES (512u << 20)
@@ -53,6 +54,6 @@ enum wasm_presence wasm_store_open(struct wasm_store *s, const struct wasm_sourc
 int wasm_store_connect(struct wasm_store *s, struct str name, int file, struct err *err) MUST_USE;
 
 /* Record a metric of a module. Any thread. */
-void wasm_store_count(struct wasm_store *s, struct str name, bool is_gauge, uint64_t value);
+void wasm_store_count(struct wasm_store *s, struct str name, enum wasm_metric kind, uint64_t value);
 void wasm_store_print(struct wasm_store *s,
                       struct buf *out); /* in Prometheus' text format; NULL is fine */

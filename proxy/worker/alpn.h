@@ -20,8 +20,8 @@ struct alpn {
 };
 
 #define ALPN_READY_BYTE "R"
-/* Istio's sidecars and agents up to 0.3.0 offer it for TCP. It is never agreed on, because a sidecar
- * would then send its metadata before the application's first byte. */
+/* Istio's sidecars and agents up to 0.3.0 offer it for TCP. It is never agreed on, because a
+ * sidecar would then send its metadata before the application's first byte. */
 #define ALPN_ISTIO_TCP "istio-peer-exchange"
 
 struct alpn alpn_find(struct str name); /* unknown or empty: ALPN_ANY */

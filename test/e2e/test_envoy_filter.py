@@ -82,7 +82,7 @@ def test_several_filters_keep_their_order_and_get_distinct_names(m, clean):
         (patch(name="virtualInbound"), "name cannot be converted"),
         (patch(config={"source_codes": {}}), "source_codes"),
         (patch(config={"inlineCode": "function ("}), "inlineCode"),
-        (patch(config={"inlineCode": "function envoy_on_request(h) h:verifySignature() end"}), "verifySignature"),
+        (patch(config={"inlineCode": "function envoy_on_request(h) h:stats() end"}), "stats"),
         ("text", "cannot be converted"),
     ],
 )

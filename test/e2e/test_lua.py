@@ -127,8 +127,8 @@ def test_a_fail_strategy_without_effect_gets_a_warning(m, clean):
 
 
 def test_a_call_of_an_unsupported_function_gets_a_warning(m, clean):
-    done = m.apply_raw(extension("function envoy_on_request(h) h:importPublicKey('', 0) end"))
-    assert done.returncode == 0 and "importPublicKey() is not supported" in done.stderr, done
+    done = m.apply_raw(extension("function envoy_on_request(h) h:stats() end"))
+    assert done.returncode == 0 and "stats() is not supported" in done.stderr, done
 
 
 def test_explain_names_the_scripts_on_both_sides(m, clean):

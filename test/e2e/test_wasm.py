@@ -91,6 +91,20 @@ def test_a_module_edits_requests_and_answers_them(edge, apps):  # noqa: F811
     assert (status, body) == (403, "not this body")
 
 
+def test_a_cluster_by_a_name_of_the_modules_own_is_mapped_or_reported(edge, apps):  # noqa: F811
+    edge.write("plugin.yaml", plugin())
+    edge.start()
+    assert ask(edge.port, "call", **{"x-cluster": "httpbin"})[0] == 401
+    assert "wasm-cluster" in json.loads(edge.page("/status")[1])["problemCodes"]
+    cluster = next(c["name"] for c in json.loads(edge.page("/clusters")[1])["clusters"] if "app.test" in c["name"])
+    named = f"{{name: tester, annotations: {{weft/clusters: 'httpbin=app.test:{cluster.split('|')[1]}'}}}}"
+    edge.write("plugin.yaml", plugin().replace("{name: tester}", named))
+    edge.wait_revision(2)
+    assert ask(edge.port, "call", **{"x-cluster": "httpbin"})[0] == 200
+    assert "wasm_tester_requests 2" in edge.page("/metrics")[1]  # the new process adds to the count of the old one
+    wait_until("the problem ends", lambda: "wasm-cluster" not in json.loads(edge.page("/status")[1])["problemCodes"])
+
+
 def test_a_module_that_fails_ends_and_its_strategy_holds(edge):
     edge.write("plugin.yaml", plugin())
     edge.start()

@@ -135,27 +135,37 @@ void lua_read_fields(lua_State *l, int at, struct http_head *h)
 
 /* ---- objects ---- */
 
+static bool is_of_type(lua_State *l, const char *type)
+{
+    int top = lua_gettop(l);
+    bool is_equal;
+
+    luaL_getmetatable(l, type);
+    is_equal = lua_getmetatable(l, 1) && lua_rawequal(l, -1, -2);
+    lua_settop(l, top);
+    return is_equal;
+}
+
 static struct http_head *head_of(lua_State *l, struct lua_side **side)
 {
-    const struct extension_stage *s;
-
-    lua_getmetatable(l, 1);
-    luaL_getmetatable(l, "trailers");
-    if (lua_rawequal(l, -1, -2)) {
-        lua_pop(l, 2);
+    if (is_of_type(l, "trailers")) {
         *side = lua_this(l, "trailers");
         return (*side)->stage->trailers;
     }
-    lua_pop(l, 2);
+    if (is_of_type(l, "requestHeaders")) {
+        *side = lua_this(l, "requestHeaders");
+        return (*side)->stage->run->request.head;
+    }
     *side = lua_this(l, "headers");
-    s = (*side)->stage;
-    return s->head;
+    return (*side)->stage->head;
 }
 
 static struct http_head *head_to_edit(lua_State *l, struct lua_side **side)
 {
     struct http_head *h = head_of(l, side);
 
+    if (is_of_type(l, "requestHeaders"))
+        luaL_error(l, "these headers can only be read");
     if (h == (*side)->stage->head && !(*side)->stage->has_head)
         luaL_error(l, "headers cannot be edited any more: they have gone on");
     return h;
@@ -298,7 +308,7 @@ static int next_field(lua_State *l)
     char scratch[STR_UINT_MAX];
     struct str value;
 
-    if (h != x->stage->head)
+    if (h == x->stage->trailers)
         count = 0; /* trailers have none */
     while (at < count && !find(x, h, names[at], &value, scratch))
         at++;
@@ -338,5 +348,6 @@ void lua_add_fields(lua_State *l, struct lua_script *s)
     };
 
     lua_add_type(l, s, "headers", methods, all_fields);
+    lua_add_type(l, s, "requestHeaders", methods, all_fields);
     lua_add_type(l, s, "trailers", methods, all_fields);
 }

@@ -4,8 +4,8 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/os/log.h"
-#include "mesh/os/problems.h"
 #include "mesh/snapshot/directory.h"
+#include "proxy/http/trace.h"
 #include "proxy/worker/worker.h"
 
 #define BAD_GATEWAY_TEXT "upstream failure"
@@ -21,6 +21,12 @@ static int yield_for(struct lua_side *x, lua_State *l, enum lua_wait why)
 static int get_headers(lua_State *l)
 {
     lua_push_object(lua_this(l, "handle"), l, "headers");
+    return 1;
+}
+
+static int get_request_headers(lua_State *l)
+{
+    lua_push_object(lua_this(l, "handle"), l, "requestHeaders");
     return 1;
 }
 
@@ -121,12 +127,18 @@ static bool option(lua_State *l, int table, const char *name, bool otherwise)
 /* timeout_ms, asynchronous; or a table of these and others. */
 static void read_call_options(lua_State *l, struct lua_side *x, struct pending_call *c)
 {
+    const struct extension_run *r = x->stage->run;
+    enum trace_decision decision = TRACE_UNDECIDED;
     lua_Number ms = LIMIT_SCRIPT_CALL_MS;
 
     x->keeps_duplicates = false;
     if (lua_istable(l, 5)) {
         c->is_asynchronous = option(l, 5, "asynchronous", false);
         x->keeps_duplicates = option(l, 5, "return_duplicate_headers", false);
+        if (option(l, 5, "trace_sampled", false))
+            decision = TRACE_SAMPLED;
+        else if (!option(l, 5, "trace_sampled", true))
+            decision = TRACE_DROPPED;
         lua_getfield(l, 5, "timeout_ms");
         ms = luaL_optnumber(l, -1, ms);
         lua_pop(l, 1);
@@ -137,6 +149,7 @@ static void read_call_options(lua_State *l, struct lua_side *x, struct pending_c
     if (!(ms >= 0 && ms <= 3600000))
         luaL_error(l, "the timeout of a call is from 0 to 3600000 ms");
     c->timeout_ms = ms > 0 ? (int64_t)ms : LIMIT_SCRIPT_CALL_MS;
+    trace_pass_on(extension_info(r), r->request.head, decision, &c->head);
 }
 
 static bool start_call(struct lua_side *x, const struct cluster *cluster,
@@ -174,10 +187,7 @@ static void push_failed_call(lua_State *l, const char *status, const char *body)
 
 static void report_no_cluster(const struct lua_side *x, const struct pending_call *c)
 {
-    problem_raise_on(x->script->name, "lua-cluster",
-                     "the script of %.*s calls the cluster \"%.*s\", which does not exist, and "
-                     "gets 503: correct the name, or apply a ServiceEntry for it",
-                     STR_ARG(x->script->name), STR_ARG(lua_printable(c->cluster)));
+    extension_report_cluster(x->stage->run->extension, c->cluster);
 }
 
 /* handle:httpCall(cluster, headers, body, timeout_ms, asynchronous) */
@@ -190,7 +200,7 @@ static int http_call(lua_State *l)
     const struct cluster *cluster;
     struct str key;
 
-    c->cluster = arena_str(a, lua_text(l, 2));
+    c->cluster = arena_str(a, extension_cluster(x->stage->run->extension, lua_text(l, 2)));
     luaL_checktype(l, 3, LUA_TTABLE);
     http_head_init(&c->head, a, true);
     c->head.scheme = STR("http");
@@ -393,6 +403,26 @@ static int get_metadata(lua_State *l)
     return 1;
 }
 
+/* handle:route() and handle:virtualHost() */
+static int get_route(lua_State *l)
+{
+    lua_push_object(lua_this(l, "handle"), l, "route");
+    return 1;
+}
+
+static int get_route_metadata(lua_State *l)
+{
+    lua_push_object(lua_this(l, "route"), l, "metadata");
+    return 1;
+}
+
+/* The route is chosen after all scripts anyway. */
+static int clear_route_cache(lua_State *l)
+{
+    (void)lua_this(l, "handle"); /* reports misuse */
+    return 0;
+}
+
 static int is_missing(lua_State *l)
 {
     return luaL_error(l, "this function of Envoy's is not supported by weft: see the guide on Lua");
@@ -485,14 +515,20 @@ void lua_add_handle(lua_State *l, struct lua_script *s)
         {"connectionStreamInfo", get_stream_info},
         {"connection", get_connection},
         {"metadata", get_metadata},
-        {"importPublicKey", is_missing},
-        {"verifySignature", is_missing},
+        {"filterContext", get_metadata},
+        {"route", get_route},
+        {"virtualHost", get_route},
+        {"clearRouteCache", clear_route_cache},
+        {"downstreamRequestHeaders", get_request_headers},
+        {"stats", is_missing},
         {"setUpstreamOverrideHost", is_missing},
         {NULL, NULL},
     };
     static const luaL_Reg buffer[] = {
         {"length", get_length}, {"getBytes", get_bytes}, {"setBytes", set_bytes}, {NULL, NULL}};
+    static const luaL_Reg route[] = {{"metadata", get_route_metadata}, {NULL, NULL}};
 
+    lua_add_type(l, s, "route", route, NULL);
     lua_add_type(l, s, "handle", handle, NULL);
     lua_add_type(l, s, "buffer", buffer, NULL);
 }

@@ -34,23 +34,6 @@ static int get_certificate_text(lua_State *l)
     return push_text(l, "ssl");
 }
 
-/* Names of a certificate, as a list. */
-static int get_certificate_names(lua_State *l)
-{
-    char scratch[ATTRIBUTE_TEXT_MAX];
-    enum attribute which;
-    struct attribute_value v = value_of(l, "ssl", scratch, &which);
-    struct str list = v.is_there ? v.text : STR_NONE, name;
-    int count = 0;
-
-    lua_newtable(l);
-    while (str_next(&list, ',', &name)) {
-        lua_push(l, name);
-        lua_rawseti(l, -2, ++count);
-    }
-    return 1;
-}
-
 static int get_certificate_time(lua_State *l)
 {
     char scratch[ATTRIBUTE_TEXT_MAX];
@@ -98,6 +81,28 @@ static int get_filter_state(lua_State *l)
     return 1;
 }
 
+/* Istio configures no virtual clusters. */
+static int get_virtual_cluster(lua_State *l)
+{
+    (void)lua_this(l, "streamInfo"); /* reports misuse */
+    lua_push(l, STR_NONE);
+    return 1;
+}
+
+/* No filter of weft sets any. */
+static int get_typed_metadata(lua_State *l)
+{
+    (void)lua_this(l, "streamInfo"); /* reports misuse */
+    lua_pushnil(l);
+    return 1;
+}
+
+static int drain_connection(lua_State *l)
+{
+    extension_drain_client(lua_this(l, "streamInfo")->stage->run);
+    return 0;
+}
+
 /* ---- tables ---- */
 
 struct attribute_method {
@@ -110,15 +115,8 @@ struct attribute_method {
 static void add_attribute_methods(lua_State *l, struct lua_script *s, const char *type,
                                   const struct attribute_method *rows, size_t count)
 {
-    luaL_getmetatable(l, type);
-    lua_getfield(l, -1, "__index");
-    for (size_t i = 0; i < count; i++) {
-        lua_pushlightuserdata(l, s);
-        lua_pushinteger(l, (lua_Integer)rows[i].attribute);
-        lua_pushcclosure(l, rows[i].function, 2);
-        lua_setfield(l, -2, rows[i].name);
-    }
-    lua_pop(l, 2);
+    for (size_t i = 0; i < count; i++)
+        lua_add_numbered(l, s, type, rows[i].name, rows[i].function, rows[i].attribute);
 }
 
 void lua_add_info(lua_State *l, struct lua_script *s)
@@ -126,6 +124,9 @@ void lua_add_info(lua_State *l, struct lua_script *s)
     static const luaL_Reg info[] = {{"dynamicMetadata", get_dynamic_metadata},
                                     {"filterState", get_filter_state},
                                     {"downstreamSslConnection", get_info_ssl},
+                                    {"virtualClusterName", get_virtual_cluster},
+                                    {"dynamicTypedMetadata", get_typed_metadata},
+                                    {"drainConnectionUponCompletion", drain_connection},
                                     {NULL, NULL}};
     static const luaL_Reg connection[] = {{"ssl", get_connection_ssl}, {NULL, NULL}};
     static const luaL_Reg ssl[] = {{"peerCertificatePresented", has_certificate},
@@ -141,10 +142,6 @@ void lua_add_info(lua_State *l, struct lua_script *s)
         {"requestedServerName", get_text, ATTRIBUTE_REQUESTED_SERVER_NAME},
     };
     static const struct attribute_method ssl_rows[] = {
-        {"uriSanPeerCertificate", get_certificate_names, ATTRIBUTE_DOWNSTREAM_PEER_URI_SAN},
-        {"uriSanLocalCertificate", get_certificate_names, ATTRIBUTE_DOWNSTREAM_LOCAL_URI_SAN},
-        {"dnsSansPeerCertificate", get_certificate_names, ATTRIBUTE_DOWNSTREAM_PEER_DNS_SAN},
-        {"subjectPeerCertificate", get_certificate_text, ATTRIBUTE_DOWNSTREAM_PEER_SUBJECT},
         {"issuerPeerCertificate", get_certificate_text, ATTRIBUTE_DOWNSTREAM_PEER_ISSUER},
         {"serialNumberPeerCertificate", get_certificate_text, ATTRIBUTE_DOWNSTREAM_PEER_SERIAL},
         {"sha256PeerCertificateDigest", get_certificate_text,
@@ -154,7 +151,6 @@ void lua_add_info(lua_State *l, struct lua_script *s)
         {"validFromPeerCertificate", get_certificate_time, ATTRIBUTE_DOWNSTREAM_PEER_CERT_START},
         {"expirationPeerCertificate", get_certificate_time, ATTRIBUTE_DOWNSTREAM_PEER_CERT_END},
         {"tlsVersion", get_certificate_text, ATTRIBUTE_DOWNSTREAM_TLS_VERSION},
-        {"ciphersuiteString", get_certificate_text, ATTRIBUTE_DOWNSTREAM_TLS_CIPHER},
     };
 
     lua_add_type(l, s, "streamInfo", info, NULL);

@@ -3,13 +3,14 @@
 #include <stdlib.h>
 
 #include "mesh/base/mem.h"
-#include "mesh/base/printable.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "proxy/worker/worker.h"
 
-#define REPORT_MS  1000 /* between two log lines about a script's failures */
-#define QUOTED_MAX 256u /* bytes of a script's text in a problem */
+#define REPORT_MS 1000 /* between two log lines about a script's failures */
+/* Each byte of a body allows further steps, so that a script can pass over all that it is given. */
+#define STEPS_FOR_BYTE   32u
+#define STEPS_EARNED_MAX (STEPS_FOR_BYTE * LIMIT_SCRIPT_BODY_BYTES)
 
 /* ---- scripts ---- */
 
@@ -56,6 +57,7 @@ static void prepare(lua_State *l, void *arg)
     lua_add_handle(l, s);
     lua_add_fields(l, s);
     lua_add_info(l, s);
+    lua_add_tls(l, s);
 }
 
 static struct lua_script *script_open(const struct extension *e)
@@ -167,15 +169,6 @@ struct str lua_text(lua_State *l, int at)
     return (struct str){p, n};
 }
 
-struct str lua_printable(struct str s)
-{
-    size_t n = 0, size;
-
-    while (n < MIN(s.n, QUOTED_MAX) && (size = printable_size(str_sub(s, n, 4))) > 0)
-        n += size;
-    return str_sub(s, 0, n);
-}
-
 void lua_push_object(struct lua_side *x, lua_State *l, const char *type)
 {
     struct lua_object *o = lua_newuserdata(l, sizeof(*o));
@@ -222,7 +215,34 @@ void lua_add_type(lua_State *l, struct lua_script *s, const char *type, const lu
     lua_pop(l, 1);
 }
 
+void lua_add_methods(lua_State *l, struct lua_script *s, const char *type, const luaL_Reg *methods)
+{
+    luaL_getmetatable(l, type);
+    lua_getfield(l, -1, "__index");
+    lua_pushlightuserdata(l, s);
+    luaL_openlib(l, NULL, methods, 1);
+    lua_pop(l, 2);
+}
+
+void lua_add_numbered(lua_State *l, struct lua_script *s, const char *type, const char *name,
+                      lua_CFunction method, size_t number)
+{
+    luaL_getmetatable(l, type);
+    lua_getfield(l, -1, "__index");
+    lua_pushlightuserdata(l, s);
+    lua_pushinteger(l, (lua_Integer)number);
+    lua_pushcclosure(l, method, 2);
+    lua_setfield(l, -2, name);
+    lua_pop(l, 2);
+}
+
 /* ---- running ---- */
+
+static void earn_steps(struct lua_side *x, size_t bytes)
+{
+    if (!script_sets_steps(x->script->code))
+        x->steps_earned = (unsigned)MIN(x->steps_earned + STEPS_FOR_BYTE * bytes, STEPS_EARNED_MAX);
+}
 
 static void side_end(struct lua_side *x)
 {
@@ -268,7 +288,7 @@ static enum extension_verdict on_error(struct lua_side *x, const char *why)
     problem_raise_on(x->script->name, "lua-fail-open",
                      "the script of %.*s fails, and messages pass without it (%.*s): correct the "
                      "script, or set " SCRIPT_FAIL_STRATEGY " = \"FAIL_CLOSE\" to refuse them",
-                     STR_ARG(x->script->name), STR_ARG(lua_printable(str_from(why))));
+                     STR_ARG(x->script->name), STR_ARG(extension_printable(str_from(why))));
     side_end(x);
     extension_info(x->stage->run)->flags |= RF_FO;
     return EXTENSION_GO;
@@ -309,11 +329,16 @@ static enum extension_verdict run_side(struct lua_side *x, int args)
     struct lua_script *s = x->script;
     enum script_result result;
     const char *text;
+    unsigned paid;
 
     x->waits = LUA_WAITS_NOT;
     s->current = x;
+    script_allow_steps(s->code, x->steps_earned);
     result = script_resume(s->code, x->l, args, &x->steps);
     s->current = NULL;
+    paid = MIN(x->steps, x->steps_earned);
+    x->steps -= paid;
+    x->steps_earned -= paid;
     switch (result) {
     case SCRIPT_YIELDED:
         return verdict_of(x);
@@ -382,6 +407,7 @@ static enum extension_verdict on_body(struct extension_stage *stage)
         lua_pushnil(x->l);
     else
         lua_push_object(x, x->l, x->waits == LUA_WAITS_TRAILERS ? "trailers" : "buffer");
+    earn_steps(x, stage->body.n);
     return run_side(x, 1);
 }
 
@@ -394,6 +420,8 @@ static enum extension_verdict on_resume(struct extension_stage *stage)
         return EXTENSION_WAIT;
     if (x->waits == LUA_WAITS_CALL && extension_call_is_too_long(stage->call))
         return fail_closed(x, "the response to its httpCall() is too long");
+    if (x->waits == LUA_WAITS_CALL)
+        earn_steps(x, stage->call->answer.n);
     return run_side(x, lua_push_response(x, x->waits == LUA_WAITS_CALL ? stage->call : NULL));
 }
 

@@ -1,7 +1,8 @@
 /* Private to the Lua engine; the public interface is lua.h.
  *
  * Flow:    lua.c runs scripts. handle.c has the stream handle, fields.c headers and trailers,
- *          info.c the stream info and the connection, and metadata.c the request's facts.
+ *          info.c the stream info and the connection, tls.c certificates and signatures, and
+ *          metadata.c the request's facts.
  * Objects: a script can keep an object beyond its request. So an object holds the id of its message
  *          instead of a pointer, and works only while the function for that message runs.
  */
@@ -32,7 +33,8 @@ struct lua_side {
     uint64_t id;
     uint64_t piece; /* the number of the current piece of the body */
     unsigned steps;
-    unsigned missing; /* a bit for each pseudo-header that was removed and not set again */
+    unsigned steps_earned; /* by the bytes that it was given, and not used yet */
+    unsigned missing;      /* a bit for each pseudo-header that was removed and not set again */
     enum lua_wait waits;
     bool always_wraps; /* body(true) */
     bool has_streamed, keeps_duplicates;
@@ -81,9 +83,16 @@ void lua_push(lua_State *l, struct str s);
 void lua_add_type(lua_State *l, struct lua_script *s, const char *type, const luaL_Reg *methods,
                   lua_CFunction pairs);
 
+/* More methods for a type that exists. */
+void lua_add_methods(lua_State *l, struct lua_script *s, const char *type, const luaL_Reg *methods);
+/* One more, which finds `number` in its second upvalue. */
+void lua_add_numbered(lua_State *l, struct lua_script *s, const char *type, const char *name,
+                      lua_CFunction method, size_t number);
+
 void lua_add_handle(lua_State *l, struct lua_script *s);
 void lua_add_fields(lua_State *l, struct lua_script *s);
 void lua_add_info(lua_State *l, struct lua_script *s);
+void lua_add_tls(lua_State *l, struct lua_script *s);
 void lua_add_metadata(lua_State *l, struct lua_script *s);
 
 /* Fields from a table {name = value, or a list of values}; ":status" and the like, too. Errors are
@@ -96,6 +105,3 @@ const char *lua_edit_field(struct http_head *h, struct str name, struct str valu
 int lua_push_response(struct lua_side *x, const struct call *c);
 /* Retry the call that waited for rules. Returns true if it has started or still waits. */
 bool lua_retry_call(struct lua_side *x);
-
-/* The beginning of a text that is fit for a terminal. A script may have taken it from a client. */
-struct str lua_printable(struct str s);

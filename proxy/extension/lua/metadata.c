@@ -137,6 +137,18 @@ static int get_state(lua_State *l)
     return 1;
 }
 
+/* state:set(key, factory, text) */
+static int set_state(lua_State *l)
+{
+    struct stream_info *s = info_of(l, "filterState");
+    const struct node text = {.kind = NODE_STRING, .text = lua_text(l, 4)};
+
+    luaL_argcheck(l, str_eq(lua_text(l, 3), STR("envoy.string")), 3,
+                  "weft has only the factory envoy.string");
+    return facts_set(s->facts, STR_NONE, lua_text(l, 2), &text) ? 0
+                                                                : script_stop(l, "filter state");
+}
+
 /* Istio's routes have no metadata. */
 static int get_nothing(lua_State *l)
 {
@@ -268,7 +280,7 @@ static int set_metadata(lua_State *l)
 void lua_add_metadata(lua_State *l, struct lua_script *s)
 {
     static const luaL_Reg dynamic[] = {{"get", get_metadata}, {"set", set_metadata}, {NULL, NULL}};
-    static const luaL_Reg state[] = {{"get", get_state}, {NULL, NULL}};
+    static const luaL_Reg state[] = {{"get", get_state}, {"set", set_state}, {NULL, NULL}};
     static const luaL_Reg route[] = {{"get", get_nothing}, {NULL, NULL}};
 
     lua_add_type(l, s, "dynamicMetadata", dynamic, all_metadata);

@@ -109,6 +109,12 @@ void envoy_extensions(struct translator *t, struct msg m, const struct listener 
     for (size_t i = 0; i < l->extension_count; i++) {
         const struct extension *e = l->extensions[i];
 
+        if (phases & BIT(EXTENSION_LAST) &&
+            (e->alias_count > 0 || e->phase == EXTENSION_BACKGROUND || e->module.vm_config.n > 0))
+            envoy_problem(t,
+                          "%.*s: Envoy gets no names of clusters, no background module and no VM "
+                          "configuration; select only hosts with an agent",
+                          STR_ARG(e->name));
         if (!(phases & BIT(e->phase)) || e->module.is_network != is_tcp)
             continue;
         need_named(t, e->kind == EXTENSION_LUA ? e->code : e->module.config);

@@ -42,6 +42,7 @@ static void add_limit(struct translator *t, struct msg manager, const struct lim
 static void add_filters(struct translator *t, struct msg m, const struct listener *l)
 {
     envoy_drop_claim_headers(m, l);
+    envoy_extensions(t, m, l, BIT(EXTENSION_FIRST), false);
     envoy_authorizers(t, m, l, false);
     envoy_extensions(t, m, l, BIT(EXTENSION_AUTHN), false);
     envoy_tokens(t, m, l);

@@ -1,6 +1,7 @@
 /* Scripts in a world of their own: what there is, what is refused, and that no script gets around
  * its limits. */
-#include "mesh/expr/script.h"
+#include "mesh/base/buf.h"
+#include "mesh/expr/script_calls.h"
 
 #include <luajit-2.1/lauxlib.h>
 
@@ -51,8 +52,7 @@ TEST(scripts_have_the_safe_libraries_alone)
                "nil and debug == nil)");
     check_good("assert(load == nil and loadstring == nil and loadfile == nil and dofile == nil and "
                "string.dump == nil)");
-    check_good(
-        "assert(getfenv == nil and setfenv == nil and collectgarbage == nil and newproxy == nil)");
+    check_good("assert(getfenv == nil and setfenv == nil and newproxy == nil)");
     check_good("assert(os.getenv('PATH') == nil) print('while it is validated')");
     check_good("assert(require('bit') == bit and require('os').execute == nil)");
     check_good("for _, name in ipairs({'ffi', 'io', 'jit', 'debug', 'package', '_G'}) do "
@@ -179,24 +179,46 @@ TEST(looking_for_a_function_runs_no_code_of_the_script)
     }
 }
 
-TEST(calls_of_unsupported_methods_are_found_outside_of_comments_and_strings)
+static void list_call(void *arg, enum script_call kind, struct str name)
+{
+    buf_printf(arg, "%c:%.*s ", "u?c"[kind], STR_ARG(name));
+}
+
+TEST(calls_that_will_fail_are_found_outside_of_comments_and_strings)
 {
     static const struct {
         const char *code, *found;
     } rows[] = {
-        {"h:importPublicKey(k, #k)", "importPublicKey"},
-        {"x = '--\\'' h : --[[ ]]\n verifySignature()", "verifySignature"},
-        {"--[=[ ]] ]=] h:setUpstreamOverrideHost('a')", "setUpstreamOverrideHost"},
-        {"-- it's\nt[1]:headers():setHttp1ReasonPhrase('a')", "setHttp1ReasonPhrase"},
-        {"-- h:verifySignature()", ""},
-        {"--[==[ ]]\nh:verifySignature() ]==]", ""},
-        {"x = 'h:verifySignature()' .. [[h:verifySignature()]]", ""},
-        {"verifySignature() h:verifySignatures()", ""},
+        {"x = '--\\'' h : --[[ ]]\n stats()", "u:stats "},
+        {"--[=[ ]] ]=] h:setUpstreamOverrideHost('a')", "u:setUpstreamOverrideHost "},
+        {"-- it's\nh[1]:headers():setHttp1ReasonPhrase('a')", "u:setHttp1ReasonPhrase "},
+        {"-- h:stats()", ""},
+        {"--[==[ ]]\nh:stats() ]==]", ""},
+        {"x = 'h:stats()' .. [[h:stats()]]", ""},
+        {"h:logError('a') h:logError('b') h:logErr('c')", "?:logError "},
+        {"h:get('a'):lower():split(',')", "?:split "},
+        {"function string:split() end h:get('a'):split(',')", ""},
+        {"local t = {run = print} t:run() t.other()", ""},
+        {"io.open('f') loadstring 'x' os.execute('ls') os.time()",
+         "?:io ?:loadstring ?:os.execute "},
+        {"local json = require 'cjson' json.decode(require('string'))", "?:cjson "},
+        {"local function own(a, b) return a.x .. b:len() .. own() end", ""},
+        {"for k, v in pairs(h) do k:upper() v.x() end collectgarbage()", ""},
+        {"h:httpCall('auth', {}) h:httpCall('outbound|' .. h, {})", "c:auth "},
         {"'\\", ""},
         {"--", ""},
         {"[=", ""},
     };
+    struct err err;
+    struct script *s = script_new(STR("h = {}"), NULL, NULL, &err);
+    struct buf found;
 
-    for (size_t i = 0; i < COUNT(rows); i++)
-        CHECK_STR(str_from(script_unsupported_call(str_from(rows[i].code))), rows[i].found);
+    buf_init(&found, 1024);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        buf_clear(&found);
+        script_review_calls(s, str_from(rows[i].code), list_call, &found);
+        CHECK_STR(buf_str(&found), rows[i].found);
+    }
+    buf_done(&found);
+    script_free(s);
 }

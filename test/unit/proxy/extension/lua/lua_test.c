@@ -2,6 +2,7 @@
  * messages, and what becomes of those that fail. */
 #include "test/unit/fixtures/proxy_world.h"
 
+#include "mesh/expr/script_calls.h"
 #include "mesh/os/problems.h"
 #include "mesh/snapshot/directory.h"
 #include "mesh/snapshot/extension.h"
@@ -757,7 +758,8 @@ TEST(a_script_sets_its_own_limits)
         {"weft_max_body_bytes = 100", 100, 200},
         {"weft_max_body_bytes = 100", 101, 413},
         {"weft_max_steps = 1000", 5000, 503},
-        {"weft_max_body_bytes = 2^21", 2 << 20, 503},
+        {"weft_max_body_bytes = 2^21", 2 << 20, 200},
+        {"weft_max_body_bytes = 2^21 weft_max_steps = 2e6", 2 << 20, 503},
         {"weft_max_body_bytes = 2^21 weft_max_steps = 2e7", 2 << 20, 200},
     };
     char *body = letters(2 << 20), code[512];
@@ -821,5 +823,58 @@ TEST(an_upgraded_connection_passes_scripts)
     CHECK_INT(recv(fd, text, 5, MSG_WAITALL), 5);
     CHECK(memcmp(text, "hello", 5) == 0);
     close(fd);
+    stop(&p);
+}
+
+/* Validation trusts that list, so a name on it that no object has would fail without a warning. */
+TEST(every_listed_method_exists)
+{
+    struct place p;
+    struct message m;
+    struct buf code;
+
+    buf_init(&code, 8192);
+    buf_printf(&code,
+               "function envoy_on_request(h)\n"
+               "  local info, missing = h:streamInfo(), ''\n"
+               "  local objects = {h, info, h:headers(), h:body(true), h:connection(), h:route(),\n"
+               "                   info:dynamicMetadata(), info:filterState()}\n"
+               "  for name in ('%.*s'):gmatch('%%w+') do\n"
+               "    local found = false\n"
+               "    for _, o in ipairs(objects) do found = found or o[name] ~= nil end\n"
+               "    if not found and not name:find('Certificate') then\n"
+               "      missing = missing .. name .. ' '\n"
+               "    end\n"
+               "  end\n"
+               "  h:respond({[':status'] = '200'}, missing)\n"
+               "end\n",
+               STR_ARG(script_methods));
+    start(&p, buf_str(&code).p, NULL);
+    CHECK_INT(request(&p, "GET /", NULL, &m), 200);
+    /* test_istio_scripts.py calls those of a TLS connection */
+    CHECK_STR(str_from(m.body), "ciphersuiteId ciphersuiteString commonName organizationName "
+                                "sessionId tlsVersion ");
+    message_free(&m);
+    buf_done(&code);
+    stop(&p);
+}
+
+TEST(a_script_sees_the_reply_of_an_earlier_one_and_the_headers_of_the_request)
+{
+    struct place p;
+    struct message m;
+
+    start(&p, "function envoy_on_request(h) h:respond({[':status'] = '403'}, 'no') end",
+          "function envoy_on_request(h) error('the request is over') end\n"
+          "function envoy_on_response(h)\n"
+          "  h:headers():replace(':status', '302')\n"
+          "  h:headers():add('location', '/login?from=' .. "
+          "h:downstreamRequestHeaders():get(':path'))\n"
+          "  h:body():setBytes('moved')\n"
+          "end");
+    CHECK_INT(request(&p, "POST /private", "unread", &m), 302);
+    CHECK(has(m.text, "location: /login?from=/private\r\n"));
+    CHECK_STR(str_from(m.body), "moved");
+    message_free(&m);
     stop(&p);
 }
