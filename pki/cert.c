@@ -422,6 +422,20 @@ static bool dns_name_fits(struct str pattern, struct str name)
                          str_sub(name, (size_t)(dot - name.p), name.n));
 }
 
+bool cert_has_names_of(const struct cert_chain *c, const struct cert_chain *other)
+{
+    for (const mbedtls_x509_sequence *s = &cert_mbedtls(other)->subject_alt_names; s; s = s->next) {
+        const mbedtls_x509_sequence *own = &cert_mbedtls(c)->subject_alt_names;
+        struct str name = {(const char *)s->buf.p, s->buf.len};
+
+        while (own && !str_eq((struct str){(const char *)own->buf.p, own->buf.len}, name))
+            own = own->next;
+        if (name.n > 0 && !own)
+            return false;
+    }
+    return true;
+}
+
 bool cert_has_name(const struct mbedtls_x509_crt *x, struct str name)
 {
     struct addr a;

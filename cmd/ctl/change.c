@@ -229,18 +229,44 @@ static bool are_revisions(const struct args *a)
     return a->rest_count > 0;
 }
 
+/* The arguments after the revision. Returns -1, or an exit code. */
+static int order_restored(struct order *o)
+{
+    const struct args *a = o->call.args;
+    struct args target = {.rest = {a->rest[1], a->rest[2]}, .rest_count = a->rest_count - 1};
+    struct str name;
+    const struct kind *k = get_target(&target, &name);
+
+    if (!k)
+        return EXIT_USAGE;
+    if (name.n == 0)
+        return usage("which one? weft rollback REVISION KIND/NAME");
+    get_add_query(&o->path, "kind", str_from(k->singular));
+    get_add_query(&o->path, "name", name);
+    if (k->is_namespaced)
+        get_add_query(&o->path, "namespace", str_from(args_text(a, "namespace", "default")));
+    else
+        args_warn(a, "namespace", "on a kind without namespaces");
+    return -1;
+}
+
 static int rollback_run(const struct args *a)
 {
+    int64_t ignored;
     struct order o;
-    int code;
+    int code = -1;
 
-    if (!are_revisions(a))
-        return usage("a revision is a number; weft history lists them");
+    if (!str_int(str_from(a->rest[0]), 0, INT64_MAX, &ignored))
+        return usage("a revision is a number; weft history lists them: weft rollback REVISION "
+                     "[KIND/NAME]");
     order_init(&o, a, "POST");
     buf_printf(&o.path, "/v1/revisions/%s/rollback", a->rest[0]);
-    if (args_has(a, "namespace"))
+    if (a->rest_count > 1)
+        code = order_restored(&o);
+    else if (args_has(a, "namespace"))
         get_add_query(&o.path, "namespace", str_from(args_text(a, "namespace", "")));
-    code = read_flags(&o);
+    if (code < 0)
+        code = read_flags(&o);
     return order_done(&o, code < 0 ? submit(&o) : code);
 }
 
@@ -465,11 +491,12 @@ const struct command change_commands[] = {
      "  weft credential create www --cert fullchain.pem --key privkey.pem\n"
      "  weft credential create partner --ca partner-ca.pem -n shop",
      credential_flags, COUNT(credential_flags), 1, 1, credential_run},
-    {"rollback", "REVISION [flags]", "Restore the documents as they were at a revision.",
-     "The result is a new revision, so a rollback can be rolled back. A credential that is "
-     "limited\n"
-     "to namespaces restores only these.\n\n"
-     "  weft rollback 41 --dry-run\n  weft rollback 41 --wait",
-     rollback_flags, COUNT(rollback_flags), 1, 1, rollback_run},
+    {"rollback", "REVISION [KIND/NAME] [flags]",
+     "Restore all documents, or one, as they were at a revision.",
+     "The result is a new revision, so a rollback can be rolled back. A certificate that has been "
+     "renewed since stays, unless you name it or nothing else has changed. An operator who is "
+     "limited to namespaces restores only these.\n\n"
+     "  weft rollback 41 --dry-run\n  weft rollback 41 --wait\n  weft rollback 41 vs/reviews",
+     rollback_flags, COUNT(rollback_flags), 1, 3, rollback_run},
 };
 const size_t change_command_count = COUNT(change_commands);

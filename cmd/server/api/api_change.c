@@ -31,7 +31,7 @@ const char *const api_apply_query[] = {CHANGE_QUERY, "skipKinds", "file",      "
                                        "prune",      "takeOver",  "namespace", NULL};
 const char *const api_put_query[] = {CHANGE_QUERY, NULL};
 const char *const api_delete_query[] = {CHANGE_QUERY, "namespace", "labelSelector", NULL};
-const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace", NULL};
+const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace", "kind", "name", NULL};
 
 enum request_state {
     REQUEST_NEW,
@@ -603,13 +603,36 @@ static bool read_revision(struct api_call *c, int64_t *out)
     return false;
 }
 
+/* Returns false after it has responded. `*kind` stays NULL if no document is named. */
+static bool read_restored(struct api_call *c, struct str ns, const struct kind **kind,
+                          struct str *name)
+{
+    struct str text = STR_NONE;
+    bool has_kind = reply_query(c->r, STR("kind"), &c->arena, &text);
+
+    if (!reply_query(c->r, STR("name"), &c->arena, name) && !has_kind)
+        return true;
+    *kind = kind_find_any(text);
+    if (*kind && name->n > 0 && (*kind)->is_namespaced == (ns.n > 0) &&
+        (ns.n > 0 ||
+         namespace_list_allows(c->caller.namespaces,
+                               namespace_of_document(str_from((*kind)->name), ns, *name))))
+        return true;
+    reply_problem(
+        c->r, 400, "Bad Request",
+        "name one document that you may change: kind, name and, if it has one, namespace");
+    return false;
+}
+
 void api_rollback(struct api_call *c)
 {
     struct change_request *q;
-    struct str ns = STR_NONE;
+    const struct kind *kind = NULL;
+    struct str ns = STR_NONE, name = STR_NONE;
     int64_t revision;
 
-    if (!read_revision(c, &revision) || !read_namespace(c, &ns))
+    if (!read_revision(c, &revision) || !read_namespace(c, &ns) ||
+        !read_restored(c, ns, &kind, &name))
         return;
     if (ns.n && !namespace_list_allows(c->caller.namespaces, ns)) {
         api_refuse_reading(c);
@@ -619,6 +642,8 @@ void api_rollback(struct api_call *c)
     if (!q)
         return;
     q->job.change.restore = revision;
+    q->job.change.restored_kind = kind;
+    q->job.change.restored_name = arena_str(q->job.change.arena, name);
     q->job.change.restored_namespaces =
         ns.n ? arena_str(q->job.change.arena, ns) : q->job.change.namespaces;
     submit(q);

@@ -3,6 +3,7 @@
 #include "cmd/server/auth/confine.h"
 #include "cmd/server/change/owner.h"
 #include "cmd/server/change/registered.h"
+#include "cmd/server/change/restored.h"
 #include "cmd/server/publish/documents.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/plain_callers.h"
@@ -94,24 +95,6 @@ static size_t step_end(const struct change *x, size_t count)
 
 /* ---- the objects of a rollback ---- */
 
-static void keep_restored_pairs(struct change *x)
-{
-    const struct validate_index *stored = publish_index(x->to->server->publish);
-    struct revision_comparison *c = &x->comparison;
-    size_t count = 0;
-
-    for (size_t i = 0; i < c->count; i++) {
-        const struct revision_object *o = &c->pairs[i].after;
-        const struct object_meta m = {.kind = kind_find(o->kind), .ns = o->ns, .name = o->name};
-
-        if (namespace_list_allows(x->restored_namespaces,
-                                  namespace_of_document(o->kind, o->ns, o->name)) &&
-            !(m.kind && change_passes_over(x, validate_index_find(stored, &m))))
-            c->pairs[count++] = c->pairs[i];
-    }
-    c->count = count;
-}
-
 static enum change_outcome compare(struct change *x)
 {
     struct revisions *r = x->to->server->revisions;
@@ -126,8 +109,7 @@ static enum change_outcome compare(struct change *x)
         return CHANGE_FAILED;
     if (!is_done)
         return CHANGE_GOING;
-    keep_restored_pairs(x);
-    return next_stage(x);
+    return restored_select(x, err) ? CHANGE_FAILED : next_stage(x);
 }
 
 static int restore_object(struct change *x, const struct revision_object *o)
@@ -465,7 +447,7 @@ static void find_unconfirmed(struct change *x, bool changes)
 {
     const struct server_state *s = x->to->server;
     int64_t head = revision_current(s->revisions);
-    bool restores_all = x->restore >= 0 && x->restored_namespaces.n == 0;
+    bool restores_all = x->restore >= 0 && x->restored_namespaces.n == 0 && !x->restored_kind;
 
     if (!revision_undo_ms(s->revisions) || (x->confirm_ms ? !changes : restores_all))
         return;
@@ -578,10 +560,12 @@ static struct commit *begin_commit(struct change *x)
                                         : STR("apply");
     x->audit.message = x->message;
     if (x->restore >= 0)
-        x->audit.message =
-            arena_printf(x->arena, "back to revision %lld%s%.*s%s%.*s", (long long)x->restore,
-                         x->restored_namespaces.n ? " in " : "", STR_ARG(x->restored_namespaces),
-                         x->message.n ? ": " : "", STR_ARG(x->message));
+        x->audit.message = arena_printf(
+            x->arena, "%s%s%.*s%sback to revision %lld%s%.*s%s%.*s",
+            x->restored_kind ? x->restored_kind->name : "", x->restored_kind ? "/" : "",
+            STR_ARG(x->restored_name), x->restored_kind ? " " : "", (long long)x->restore,
+            x->restored_namespaces.n ? " in " : "", STR_ARG(x->restored_namespaces),
+            x->message.n ? ": " : "", STR_ARG(x->message));
     return revision_begin(s->revisions, x->result->changes, x->result->count, &terms,
                           &x->result->err);
 }

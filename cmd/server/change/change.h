@@ -44,9 +44,11 @@ struct change {
     int64_t restore;       /* a rollback: the revision whose documents come back; -1: none */
     int64_t confirm_ms;    /* undo the change unless it is confirmed within this time; 0: never */
     struct str namespaces; /* of an editor who is limited to them (confine.h); empty: no limit */
-    struct str restored_namespaces; /* a rollback leaves all others as they are; empty: all */
-    bool is_undo;                   /* the server's own rollback at that time */
-    struct elsewhere plaintext;     /* the callers that the agents of other servers report */
+    struct str restored_namespaces;   /* a rollback leaves all others as they are; empty: all */
+    const struct kind *restored_kind; /* with the name: it restores only this document */
+    struct str restored_name;
+    bool is_undo;               /* the server's own rollback at that time */
+    struct elsewhere plaintext; /* the callers that the agents of other servers report */
     /* Called when the change is known to be valid, once in each step until it returns true. */
     bool (*examine)(struct change *x);
     /* private */
