@@ -4,6 +4,7 @@
 #include "cmd/cli/call.h"
 #include "cmd/cli/output.h"
 #include "cmd/ctl/bundle.h"
+#include "cmd/ctl/host_drain.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 
@@ -163,58 +164,11 @@ static int crl_run(const struct args *a)
     return call_done(&c, code < 0 ? EXIT_DONE : code);
 }
 
-static int send_drain(const struct args *a, const char *what)
-{
-    struct buf path, body;
-    struct json_writer w = json_writer(&body);
-    struct call c;
-    int code;
-
-    call_init(&c, a);
-    buf_init(&path, PATH_BYTES);
-    buf_init(&body, LIMIT_API_BODY_BYTES);
-    buf_adds(&path, "/v1/hosts/");
-    call_escape(&path, str_from(a->rest[0]));
-    buf_printf(&path, "/%s", what);
-    json_object(&w, NULL);
-    if (a->rest_count > 1)
-        json_cstr(&w, "service", a->rest[1]);
-    if (args_has(a, "deadline"))
-        json_cstr(&w, "deadline", args_text(a, "deadline", ""));
-    json_end(&w);
-    code = call_ask(&c, "POST", buf_str(&path), "application/json", "application/json",
-                    buf_str(&body));
-    buf_done(&path);
-    buf_done(&body);
-    if (code < 0)
-        (void)output_response(a, &c.body);
-    return call_done(&c, code < 0 ? EXIT_DONE : code);
-}
-
-static int drain_run(const struct args *a)
-{
-    int code = send_drain(a, "drain");
-
-    if (code == EXIT_DONE && !output_is_json(a))
-        printf("host %s drains %s: weft status shows when that is done\n", a->rest[0],
-               a->rest_count > 1 ? a->rest[1] : "all its services");
-    return code;
-}
-
-static int undrain_run(const struct args *a)
-{
-    int code = send_drain(a, "undrain");
-
-    if (code == EXIT_DONE && !output_is_json(a))
-        printf("host %s brings %s back into use\n", a->rest[0],
-               a->rest_count > 1 ? a->rest[1] : "all its services");
-    return code;
-}
-
 static const struct flag flags[] = {JSON_FLAG, CALL_SOCKET_FLAG};
 static const struct flag drain_flags[] = {
     {"deadline", 'd', FLAG_TEXT, "DURATION",
      "Time after which connections that are still open are closed (default 30s)."},
+    {"no-wait", 0, FLAG_SWITCH, NULL, "Return at once."},
     JSON_FLAG,
     CALL_SOCKET_FLAG,
 };
@@ -273,12 +227,13 @@ const struct command host_commands[] = {
      flags, COUNT(flags), 1, 1, remove_run},
     {"host drain", "HOST [SERVICE] [flags]",
      "Take a host, or one of its services, out of use without failing a request.",
-     "The same as weft drain on that host, which has to be connected.\n\n  weft host drain web-3\n "
-     " weft host drain web-3 shop/api --deadline 5m",
-     drain_flags, COUNT(drain_flags), 1, 2, drain_run},
+     "The same as weft drain on that host, which has to be connected. It returns when the last "
+     "connection has ended.\n\n  weft host drain web-3\n  weft host drain web-3 shop/api "
+     "--deadline 5m",
+     drain_flags, COUNT(drain_flags), 1, 2, host_drain_run},
     {"host undrain", "HOST [SERVICE] [flags]", "Bring a drained host or service back into use.",
      "Without SERVICE, all that is drained.\n\n  weft host undrain web-3", flags, COUNT(flags), 1,
-     2, undrain_run},
+     2, host_undrain_run},
     {"host rename", "HOST NAME", "Rename a host.", "  weft host rename web-3 web-4", flags,
      COUNT(flags), 2, 2, rename_run},
     {"host grant", "HOST SERVICE...", "Allow a host to offer these services.",

@@ -181,6 +181,7 @@ static void load(struct drains *d)
 static void notify_changed(const struct drains *d)
 {
     agent_notify(d->agent, AGENT_DRAINS_CHANGED);
+    agent_notify(d->agent, AGENT_STATUS_CHANGED);
 }
 
 /* Advance a drain. Returns true if it is not finished. */
@@ -209,6 +210,7 @@ static bool step(struct drains *d, struct drain *x, int64_t now)
     x->state = DRAIN_DONE;
     save(d);
     log_info("service is drained name=%.*s connections_closed=%u", STR_ARG(x->name), x->closed);
+    agent_notify(d->agent, AGENT_STATUS_CHANGED); /* weft host drain waits for it */
     return false;
 }
 

@@ -2,6 +2,7 @@
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/registrar.h"
 #include "cmd/server/session/session_parts.h"
+#include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
 #include "mesh/os/log.h"
@@ -182,11 +183,27 @@ static void replace_text(char **to, struct str word)
     *to = word.n ? session_clean_text(word) : NULL;
 }
 
+static char *encode_drains(const struct node *list)
+{
+    struct buf text;
+    char *copy;
+
+    if (!list || list->kind != NODE_LIST)
+        return NULL;
+    buf_init(&text, LIMIT_API_BODY_BYTES);
+    json_write(list, 0, &text);
+    copy = text.failed ? NULL : str_dup(buf_str(&text));
+    buf_done(&text);
+    return copy;
+}
+
 static void handle_problems(struct session *x, const struct node *msg)
 {
     mem_free(x->problems);
     mem_free(x->problem_codes);
     mem_free(x->notes);
+    mem_free(x->drains);
+    x->drains = encode_drains(node_get(msg, STR("drains")));
     x->problems = join_lines(node_get(msg, STR("problems")));
     x->problem_codes = join_lines(node_get(msg, STR("problemCodes")));
     x->notes = join_lines(node_get(msg, STR("notes")));

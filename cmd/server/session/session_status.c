@@ -68,6 +68,8 @@ void session_json(const struct session *x, struct json_writer *w)
     write_lines(w, "problems", x->problems);
     write_lines(w, "problemCodes", x->problem_codes);
     write_lines(w, "notes", x->notes);
+    if (x->drains)
+        json_raw(w, "drains", str_from(x->drains));
     if (x->capture && x->certificates_end) {
         json_cstr(w, "capture", x->capture);
         json_cstr(w, "certificateNotAfter", x->certificates_end);

@@ -1,0 +1,148 @@
+#include "cmd/ctl/host_drain.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/cli/call.h"
+#include "cmd/cli/output.h"
+#include "cmd/cli/screen.h"
+#include "mesh/base/duration.h"
+#include "mesh/base/limits.h"
+
+#define DEADLINE    "30s"
+#define POLL_US     200000
+#define TELLING_MS  2000  /* an agent starts to count the deadline when callers have been told */
+#define PATIENCE_MS 60000 /* beyond the deadline, for an agent that is away */
+
+static int ask(struct call *c, const char *method, const char *action, struct str body)
+{
+    struct buf path;
+    int code;
+
+    buf_init(&path, LIMIT_TARGET_BYTES);
+    buf_adds(&path, "/v1/hosts/");
+    call_escape(&path, str_from(c->args->rest[0]));
+    buf_adds(&path, action);
+    buf_clear(&c->body);
+    arena_done(&c->arena);
+    arena_init(&c->arena);
+    code = call_ask(c, method, buf_str(&path), "application/json", "application/json", body);
+    buf_done(&path);
+    return code;
+}
+
+static int send_command(struct call *c, const char *action)
+{
+    const struct args *a = c->args;
+    struct buf body;
+    struct json_writer w = json_writer(&body);
+    int code;
+
+    buf_init(&body, LIMIT_API_BODY_BYTES);
+    json_object(&w, NULL);
+    if (a->rest_count > 1)
+        json_cstr(&w, "service", a->rest[1]);
+    if (args_has(a, "deadline"))
+        json_cstr(&w, "deadline", args_text(a, "deadline", ""));
+    json_end(&w);
+    code = ask(c, "POST", action, buf_str(&body));
+    buf_done(&body);
+    return code;
+}
+
+static const char *describe_target(const struct args *a)
+{
+    return a->rest_count > 1 ? a->rest[1] : "all its services";
+}
+
+static const struct node *find_drain(struct call *c)
+{
+    const struct node *list = node_get(c->root, STR("drains"));
+    const char *service = c->args->rest_count > 1 ? c->args->rest[1] : NULL;
+    struct str name =
+        service ? arena_printf(&c->arena, "%s%s", strchr(service, '/') ? "" : "default/", service)
+                : STR("*");
+
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        if (str_eq(node_text(n, "name"), name))
+            return n;
+    }
+    return NULL;
+}
+
+/* Returns -1 once the host is drained, or an exit code. Agents and servers before release 0.4.0 do
+ * not report drains, so the whole deadline has to pass with them. */
+static int wait_for_drain(struct call *c, int64_t deadline_ms)
+{
+    const int64_t start_ms = screen_now_ms();
+    int code;
+
+    while ((code = ask(c, "GET", "", STR_NONE)) < 0) {
+        const struct node *drain = find_drain(c);
+        bool is_reported = node_get(c->root, STR("drains")) != NULL;
+        int64_t ms = screen_now_ms() - start_ms;
+
+        output_progress_clear();
+        if (is_reported && !drain) {
+            fprintf(stderr, "weft: it was brought back into use meanwhile\n");
+            return EXIT_CONFLICT;
+        }
+        if (is_reported ? str_eq(node_text(drain, "state"), STR("drained"))
+                        : node_is_true(c->root, "connected") && ms >= deadline_ms + TELLING_MS)
+            return -1;
+        if (ms >= deadline_ms + PATIENCE_MS) {
+            fprintf(stderr, "weft: the agent has not reported the end of the drain: weft status\n");
+            return EXIT_TIMEOUT;
+        }
+        output_progress("draining: waiting for callers and connections (%lld s)",
+                        (long long)ms / 1000);
+        (void)usleep(POLL_US); /* a signal only shortens it */
+    }
+    return code;
+}
+
+static void print_drained(struct call *c)
+{
+    const struct node *drain = find_drain(c);
+    struct str closed = drain ? node_text(drain, "connections") : STR("0");
+
+    printf("host %s has drained %s\n", c->args->rest[0], describe_target(c->args));
+    if (!str_eq(closed, STR("0")))
+        printf("%.*s connections were still open at the deadline, and were closed\n",
+               STR_ARG(closed));
+}
+
+int host_drain_run(const struct args *a)
+{
+    struct call c;
+    int64_t ns = 0;
+    bool waits;
+    int code;
+
+    call_init(&c, a);
+    code = send_command(&c, "/drain");
+    waits = code < 0 && !args_has(a, "no-wait") && node_is_true(c.root, "connected") &&
+            duration_parse(str_from(args_text(a, "deadline", DEADLINE)), &ns);
+    if (waits)
+        code = wait_for_drain(&c, ns / 1000000);
+    if (code >= 0 || output_response(a, &c.body))
+        return call_done(&c, MAX(code, EXIT_DONE));
+    if (waits)
+        print_drained(&c);
+    else
+        printf("host %s drains %s: weft status shows when that is done\n", a->rest[0],
+               describe_target(a));
+    return call_done(&c, EXIT_DONE);
+}
+
+int host_undrain_run(const struct args *a)
+{
+    struct call c;
+    int code;
+
+    call_init(&c, a);
+    code = send_command(&c, "/undrain");
+    if (code < 0 && !output_response(a, &c.body))
+        printf("host %s brings %s back into use\n", a->rest[0], describe_target(a));
+    return call_done(&c, code < 0 ? EXIT_DONE : code);
+}
