@@ -52,6 +52,7 @@ struct join {
     bool timed_out;
     bool is_untrusted; /* a server answered, but with a certificate that waiting does not mend */
     bool was_member;   /* and nothing of the membership was changed */
+    bool has_moved;    /* apart from the addresses of the servers */
     struct agent_member before; /* empty at the first join */
     struct owner owner;
     struct token token;
@@ -516,19 +517,48 @@ static int check_repeated(const struct args *a, struct join *j, struct err *err)
     return 0;
 }
 
+/* The server has moved, as after a restore on another machine, if it answers at an address that the
+ * host does not have. */
+static int follow_server(struct join *j, const char *endpoint, struct err *err)
+{
+    struct agent_member m;
+    int rc;
+
+    for (size_t i = 0; i < j->before.server_count; i++) {
+        if (strcmp(j->before.servers[i], endpoint) == 0)
+            return 0;
+    }
+    if (agent_member_read(j->state_dir, &m, err))
+        return -1;
+    while (m.server_count > 0)
+        mem_free(m.servers[--m.server_count]);
+    for (size_t i = 0; i < MIN(j->token.endpoint_count, AGENT_SERVERS_MAX); i++)
+        m.servers[m.server_count++] = str_dup(str_from(j->token.endpoints[i]));
+    rc = agent_member_write(j->state_dir, &m, err);
+    if (rc == 0)
+        printf("  server     %s   replaces %s\n", endpoint, j->before.servers[0]);
+    j->has_moved = rc == 0;
+    agent_member_done(&m);
+    return rc;
+}
+
 /* Ask the server by the key alone. The token is spent only if the server no longer knows it. */
 static int join_if_unknown(struct join *j, struct err *err)
 {
+    const char *server;
     struct buf answer;
     unsigned status = 0;
     struct err away;
 
     buf_init(&answer, LIMIT_API_BODY_BYTES);
-    if (!call_any(j, "/v1/agent/recover", write_recovery, &status, &answer, &away))
+    server = call_any(j, "/v1/agent/recover", write_recovery, &status, &answer, &away);
+    if (!server)
         printf("  warning    the membership is not confirmed: %s\n", away.text);
     else if (status != 200 && status != 202 && status != 403)
         printf("  warning    the membership is not confirmed: the server answered %u\n", status);
     buf_done(&answer);
+    if (server && status == 200 && follow_server(j, server, err))
+        return -1;
     j->was_member = status != 202 && status != 403;
     return j->was_member ? 0 : join(j, err);
 }
@@ -654,7 +684,7 @@ static int start_agent(const struct args *a, const struct join *j, bool has_new_
     const bool needs_restart = agent_member_is_outdated(j->state_dir, &j->before);
     const char *verb = has_new_services ? "reload-or-restart" : "start";
 
-    if (j->was_member)
+    if (j->was_member && !j->has_moved)
         printf("  unchanged  this host is a member already, as %s%s\n", j->before.name,
                args_has(a, "bundle") ? "" : "; to spend the token, add --again");
     if (!args_has(a, "start")) {
@@ -682,6 +712,7 @@ static int print_json(const struct args *a, const struct join *j, struct err *er
     json_cstr(w, "name", m.name);
     json_cstr(w, "id", m.host_id);
     json_bool(w, "wasMember", j->was_member);
+    json_flag(w, "serversChanged", j->has_moved);
     json_bool(w, "started", args_has(a, "start"));
     output_end(&o);
     agent_member_done(&m);
