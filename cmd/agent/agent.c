@@ -173,6 +173,8 @@ static int reload_files(struct agent *a, struct err *err)
         access_log_use(&a->access_log, fd);
         a->state.settings.access_log =
             arena_str(&a->state.settings.arena, str_from(s.access_log)).p;
+        agent_settings_compare(&a->state.settings, &s, a->state.unused_settings,
+                               sizeof(a->state.unused_settings));
     } else if (fd >= 0) {
         (void)close(fd); /* nothing was written */
     }

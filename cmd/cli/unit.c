@@ -61,3 +61,9 @@ int unit_start(const char *unit, const char *verb, struct err *err)
         return err_wrap(err, "%s is set up but not ready (see journalctl -u %s)", unit, unit);
     return 0;
 }
+
+int unit_stop(const char *unit, struct err *err)
+{
+    (void)fflush(stdout);
+    return systemctl("disable", unit, err) ? -1 : systemctl("stop", unit, err);
+}

@@ -10,3 +10,5 @@ int unit_check(const struct args *a, const char *unit, struct err *err) MUST_USE
 /* Enable the unit and wait until it is ready. `verb` is that of systemctl: "start", "restart" or
  * "reload-or-restart". */
 int unit_start(const char *unit, const char *verb, struct err *err) MUST_USE;
+/* Disable the unit and wait until it has stopped. */
+int unit_stop(const char *unit, struct err *err) MUST_USE;

@@ -20,6 +20,7 @@
 #include "cmd/cli/output.h"
 #include "cmd/host/grpc_bootstrap.h"
 #include "cmd/host/join.h"
+#include "cmd/host/leave.h"
 #include "cmd/host/reload.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/log.h"
@@ -198,6 +199,15 @@ static const struct flag join_flags[] = {
     JSON_FLAG,
 };
 
+static const struct flag leave_flags[] = {
+    {"force", 0, FLAG_SWITCH, NULL,
+     "Leave although no server can be reached. An operator must then run weft host remove."},
+    {"state-dir", 0, FLAG_TEXT, "DIR", "DIR/agent is deleted (default /var/lib/weft, or $WEFT_STATE_DIR)."},
+    {"socket", 's', FLAG_TEXT, "PATH",
+     "The agent's socket (default /run/weft/agent.sock, or $WEFT_AGENT_SOCKET)."},
+    JSON_FLAG,
+};
+
 static const struct flag agent_flags[] = {
     {"config-dir", 0, FLAG_TEXT,   "DIR",
      "agent.ini and services.d/ (default /etc/weft, or $WEFT_CONFIG_DIR)."            },
@@ -267,6 +277,11 @@ const struct command agent_commands[] = {
      "On a member of the token's mesh, the command succeeds and does not spend the token.\n\n"
      "  weft join weft1.... --service web:8080 --start\n  weft join --token-file /etc/weft/join-token",
      join_flags, COUNT(join_flags), 0, 1, join_run},
+    {"leave", "[flags]", "Take this host out of the mesh.",
+     "Stops and disables the agent, has the server remove the host and revoke its certificates, removes the agent's rules,\n"
+     "and deletes its keys and state. The host's programs are then reached directly: guarded ports are open. agent.ini and\n"
+     "services.d stay, for a later weft join. To let long requests end first, run weft drain --all.",
+     leave_flags, COUNT(leave_flags), 0, 0, leave_run},
     {"agent run", "[flags]", "Run the data plane of this host in the foreground.",
      "Services are read from CONFIG/services.d/NAME.ini, and again on SIGHUP:\n\n"
      "  [service reviews]\n  port = 9080\n  protocol = http\n  version = v1\n\n"
@@ -275,7 +290,8 @@ const struct command agent_commands[] = {
      "  weft agent run --standalone /etc/weft/edge",
      agent_flags, COUNT(agent_flags), 0, 0, agent_run},
     {"agent reload", "[flags]", "Reload services.d, and access_log from agent.ini.",
-     "If a file has an error, nothing changes and the exit code is 4. Under systemd: systemctl reload weft-agent.",
+     "If a file has an error, nothing changes and the exit code is 4. It is 6 if the server refuses a service, and 1 if\n"
+     "agent.ini has other changes, which need a restart. Under systemd: systemctl reload weft-agent.",
      reload_flags, COUNT(reload_flags), 0, 0, reload_run},
     {"agent confirm", "[flags]", "Keep capturing all outbound connections of this host, or try it again.",
      "An agent that begins to capture all outbound connections undoes that after a minute, unless it has reached the server by\n"

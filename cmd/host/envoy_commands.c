@@ -11,6 +11,7 @@
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
 #include "cmd/host/join.h"
+#include "cmd/host/member_call.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
@@ -21,12 +22,9 @@
 #include "pki/creds.h"
 #include "pki/key.h"
 #include "pki/lifetime.h"
-#include "proxy/rpc/fetch.h"
-#include "proxy/wire/tls.h"
 #include "proxy/xds/envoy/bootstrap.h"
 #include "proxy/xds/envoy/node.h"
 
-#define CALL_MS   30000
 #define FILE_MODE 0640 /* Envoy reads through the group of the folder */
 
 struct envoy_host {
@@ -125,37 +123,12 @@ static int call(struct envoy_host *h, bool with_certificate, const char *path, s
                 struct node **out, struct err *err)
 {
     const struct envoy_bootstrap *b = &h->bootstrap;
-    struct creds *creds = creds_new(with_certificate ? b->chain : STR_NONE,
-                                    with_certificate ? b->key : STR_NONE, b->roots, err);
-    struct fetch_request r = {
-        .tls =
-            creds ? tls_client_context(creds, &(struct tls_options){.peer = TLS_PEER_REQUIRED}, err)
-                  : NULL,
-        .expect_uris = b->server_identity,
-        .method = STR("POST"),
-        .path = str_from(path),
-        .host = STR("weft-server"),
-        .body = body,
-        .content_type = STR("application/json"),
-        .answer_max = LIMIT_APPLY_BYTES,
-        .timeout_ms = CALL_MS};
-    unsigned status = 0;
-    struct buf answer;
-    int rc = -1;
+    struct member_caller caller = {.member = &h->member,
+                                   .roots = b->roots,
+                                   .chain = with_certificate ? b->chain : STR_NONE,
+                                   .key = with_certificate ? b->key : STR_NONE};
 
-    buf_init(&answer, LIMIT_APPLY_BYTES);
-    for (size_t i = 0; r.tls && rc && i < b->server_count; i++) {
-        r.server.name = b->servers[i];
-        buf_clear(&answer);
-        rc = fetch_wait(&r, &status, &answer, err) ? err_wrap(err, "server %s", b->servers[i]) : 0;
-    }
-    if (rc == 0)
-        rc = status == 200 ? json_read(arena_str(&h->arena, buf_str(&answer)), &h->arena, out, err)
-                           : join_refused(status, buf_str(&answer), &h->arena, err);
-    buf_done(&answer);
-    tls_context_unref(r.tls);
-    creds_unref(creds);
-    return rc;
+    return member_call(&caller, path, body, &h->arena, out, err);
 }
 
 /* Only the host's key is used, so that renewal works after the certificate has expired. */

@@ -3,14 +3,20 @@
 #include "cmd/host/reload.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 #include "cmd/agent/config/settings.h"
 #include "cmd/cli/output.h"
+#include "cmd/cli/screen.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
+#include "mesh/format/json.h"
+#include "mesh/schema/service_name.h"
 #include "proxy/rpc/fetch.h"
 
-#define RELOAD_MS 60000
+#define RELOAD_MS   60000
+#define REGISTER_MS 10000
+#define POLL_US     20000
 
 int agent_request(const struct args *args, const char *method, struct str path, struct str body,
                   struct buf *answer)
@@ -21,7 +27,7 @@ int agent_request(const struct args *args, const char *method, struct str path, 
                                     .path = path,
                                     .host = STR("weft"),
                                     .body = body,
-                                    .answer_max = LIMIT_API_BODY_BYTES,
+                                    .answer_max = answer->max,
                                     .timeout_ms = RELOAD_MS};
     struct err err;
     unsigned status;
@@ -48,6 +54,76 @@ int agent_request(const struct args *args, const char *method, struct str path, 
     return code;
 }
 
+static int read_status(const struct args *args, struct arena *a, struct node **status)
+{
+    struct buf answer;
+    struct err err;
+    int code;
+
+    buf_init(&answer, LIMIT_APPLY_BYTES);
+    code = agent_request(args, "GET", STR("/status"), STR_NONE, &answer);
+    if (code == EXIT_DONE && json_read(arena_str(a, buf_str(&answer)), a, status, &err))
+        code = command_failed(&err);
+    buf_done(&answer);
+    return code;
+}
+
+static bool expects_answer(const struct node *status)
+{
+    return node_is_true(status, "registering") &&
+           (node_is_true(status, "link.connected") || node_text(status, "link.problem").n == 0);
+}
+
+static int report_refusals(struct str lines, const char *service, struct arena *a)
+{
+    const struct service_name name = service_name_read(str_from(service ? service : "any"));
+    struct str prefix = arena_printf(a, "%.*s/%.*s:", STR_ARG(name.ns), STR_ARG(name.service));
+    int code = EXIT_DONE;
+    struct str line;
+
+    while (str_next(&lines, '\n', &line)) {
+        if (service && !str_starts(line, prefix))
+            continue;
+        fprintf(stderr, "weft: the server refuses %.*s\n", STR_ARG(line));
+        code = EXIT_DENIED;
+    }
+    if (code != EXIT_DONE)
+        fprintf(stderr,
+                "weft: the port of a refused service is closed until it is granted or removed\n");
+    return code;
+}
+
+int agent_await_registration(const struct args *args, const char *service)
+{
+    const int64_t end_ms = screen_now_ms() + REGISTER_MS;
+    struct node *status = NULL;
+    struct arena a;
+    int code;
+
+    arena_init(&a);
+    while ((code = read_status(args, &a, &status)) == EXIT_DONE && expects_answer(status) &&
+           screen_now_ms() < end_ms) {
+        arena_done(&a);
+        arena_init(&a);
+        status = NULL;
+        (void)usleep(POLL_US); /* a signal only shortens it */
+    }
+    if (code == EXIT_DONE && node_is_true(status, "registering"))
+        fprintf(stderr, "weft: warning: no server has confirmed the services yet; until one does, "
+                        "callers do not know of a change: weft status\n");
+    else if (code == EXIT_DONE)
+        code = report_refusals(node_text(status, "refusals"), service, &a);
+    if (!service && status && node_text(status, "needsRestart").n > 0) {
+        fprintf(stderr,
+                "weft: services.d was reloaded, but a change of %.*s in agent.ini needs a restart, "
+                "which closes no connection: systemctl restart weft-agent\n",
+                STR_ARG(node_text(status, "needsRestart")));
+        code = MAX(code, EXIT_FINDINGS);
+    }
+    arena_done(&a);
+    return code;
+}
+
 int reload_run(const struct args *args)
 {
     struct buf answer;
@@ -55,6 +131,8 @@ int reload_run(const struct args *args)
 
     buf_init(&answer, LIMIT_API_BODY_BYTES);
     code = agent_request(args, "POST", STR("/reload"), STR_NONE, &answer);
+    if (code == EXIT_DONE)
+        code = agent_await_registration(args, NULL);
     if (code == EXIT_DONE)
         (void)output_members(args, OUTPUT_MEMBERS("state", "reloaded"));
     buf_done(&answer);

@@ -219,6 +219,8 @@ static int add_run(const struct args *a)
     }
     json_end(&w);
     code = change_service(a, buf_str(&body));
+    if (code == EXIT_DONE)
+        code = agent_await_registration(a, a->rest[0]);
     if (code == EXIT_DONE && !print_state(a, "registered"))
         printf("service %s is registered\n", a->rest[0]);
     buf_done(&body);
@@ -229,6 +231,8 @@ static int remove_run(const struct args *a)
 {
     int code = change_service(a, STR_NONE);
 
+    if (code == EXIT_DONE)
+        code = agent_await_registration(a, a->rest[0]);
     if (code == EXIT_DONE && !print_state(a, "removed"))
         printf("service %s is removed\n", a->rest[0]);
     return code;

@@ -13,6 +13,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/document/settings.h"
+#include "mesh/document/encode.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/gossip/gossip.h"
@@ -240,6 +241,8 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
     else if (rc == 0 && capture_marks_parse(str_from(s.mark_mask), &s.marks, err))
         rc = err_wrap(err, "%s: mark_mask", path);
     s.node = NULL;
+    if (rc == 0)
+        s.as_read = node_copy(&a, encode_message(&schema, &s, &a));
     if (standalone_dir) {
         s.standalone_dir = arena_str(&a, str_from(standalone_dir)).p;
         s.capture = s.has_capture ? s.capture : CAPTURE_OFF;
@@ -256,6 +259,23 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
     else
         *out = s;
     return rc;
+}
+
+void agent_settings_compare(const struct agent_settings *running, const struct agent_settings *read,
+                            char *keys, size_t bytes)
+{
+    struct buf list;
+
+    buf_init(&list, bytes);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const struct node *x = node_get(running->as_read, str_from(rows[i].name)),
+                          *y = node_get(read->as_read, str_from(rows[i].name));
+
+        if (strcmp(rows[i].name, "access_log") != 0 && (x && y ? !node_eq(x, y) : x != y))
+            buf_printf(&list, "%s%s", list.n ? ", " : "", rows[i].name);
+    }
+    str_fit(keys, bytes, buf_str(&list));
+    buf_done(&list);
 }
 
 void agent_settings_done(struct agent_settings *s)

@@ -28,6 +28,7 @@ enum mesh_tls_choice { MESH_TLS_AUTO, MESH_TLS_12, MESH_TLS_13 };
 struct agent_settings {
     const struct node *node;                          /* NULL after reading */
     struct arena arena;                               /* holds the texts */
+    const struct node *as_read;                       /* the keys that agent.ini sets */
     const char *state_dir, *config_dir, *socket_path; /* of the command line */
     const char *standalone_dir; /* documents and certificates; NULL: a member of a mesh */
     const char *access_log, *resolv_conf;
@@ -65,6 +66,9 @@ extern const struct settings_file agent_ini;
 int agent_settings_read(const char *config_dir, const char *state_dir, const char *socket,
                         const char *standalone_dir, struct agent_settings *out, struct err *err);
 void agent_settings_done(struct agent_settings *s);
+/* List the keys in which two readings of agent.ini differ, apart from those that a reload applies. */
+void agent_settings_compare(const struct agent_settings *running, const struct agent_settings *read,
+                            char *keys, size_t bytes);
 /* Return true if the agent itself listens on `port`. */
 bool agent_has_port(const struct agent_settings *s, uint16_t port);
 /* Return true if page_hosts lists `host`. */

@@ -1,6 +1,7 @@
 /* What the agent reports without being asked: the hello, its services, its problems and its
  * callers. */
 #include "cmd/agent/certs/certs.h"
+#include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
 #include "cmd/agent/host/ssh_ports.h"
@@ -116,6 +117,7 @@ void link_send_problems(struct link *l)
     else
         json_cstr(&w, "certificateNotAfter", "");
     l->options.write_problems(l->agent->owner, &w);
+    drains_json(l->options.drains, json_slot(&w, "drains"));
     json_end(&w);
     if (str_eq(buf_str(&b), str_from(l->told_problems))) {
         buf_done(&b);
@@ -217,6 +219,7 @@ void link_register(struct link *l)
     struct buf b;
     struct json_writer w;
 
+    l->uplink.is_registering = true;
     if (!l->up)
         return;
     if (coverage_needs_session(l->agent->coverage)) {

@@ -74,9 +74,12 @@ static void take_revoked_hosts(struct link *l, const struct node *msg)
 
 static void add_refusal(struct link *l, struct str ns, struct str service, struct str why)
 {
+    size_t used = l->refusing.count ? strlen(l->uplink.refusals) : 0;
     struct buf name;
 
     agent_service_name(ns, service, &name);
+    (void)snprintf(l->uplink.refusals + used, sizeof(l->uplink.refusals) - used, "%.*s: %.*s\n",
+                   STR_ARG(buf_str(&name)), STR_ARG(why));
     if (!map_get(&l->agent->refused, buf_str(&name)))
         log_error("service is not offered name=%.*s: %.*s", STR_ARG(buf_str(&name)), STR_ARG(why));
     map_put(&l->refusing, buf_str(&name), l->agent);
@@ -99,6 +102,9 @@ static void commit_refusals(struct link *l)
     struct agent_state *a = l->agent;
     bool is_same = same_names(&a->refused, &l->refusing);
 
+    l->uplink.is_registering = false;
+    if (l->refusing.count == 0)
+        l->uplink.refusals[0] = '\0';
     map_done(&a->refused);
     a->refused = l->refusing;
     map_init(&l->refusing);

@@ -1,6 +1,7 @@
 /* The agent's pages: on its Unix socket, on loopback (15000: everything; 15020: metrics and health)
  * and for load balancers (15021: health alone). Nothing here changes state but the log level.
  * Secrets are shown as fingerprints. */
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -25,6 +26,7 @@
 #include "cmd/agent/local/supplied_certs.h"
 #include "cmd/agent/local/xds.h"
 #include "cmd/agent/state/reserve.h"
+#include "cmd/agent/state/uplink.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -196,6 +198,9 @@ static void write_status(struct agent_parts *a, struct buf *b)
     neighbours_json(a->neighbours, &w, "gossip");
     ports_json(a->ports, &w, "blocked");
     write_services(a, &w);
+    json_flag(&w, "registering", s->uplink && s->uplink->is_registering);
+    json_str_if(&w, "refusals", s->uplink ? str_from(s->uplink->refusals) : STR_NONE);
+    json_str_if(&w, "needsRestart", str_from(s->unused_settings));
     problems_write(a, &w);
     reserve_json(s->reserve, &w, "fromReserve");
     json_array(&w, "subscriptions");
@@ -288,6 +293,22 @@ static void page_reload(struct agent_parts *a, struct serve_request *r)
         serve_answer(r, 422, "text/plain", str_from(err.text));
     else
         serve_answer(r, 200, "text/plain", STR("reloaded\n"));
+}
+
+/* Members of the socket's group may not: a stop closes the guarded ports. */
+static void page_stop(struct agent_parts *a, struct serve_request *r)
+{
+    char pid[STR_UINT_MAX];
+
+    if (!str_eq(r->method, STR("POST"))) {
+        serve_answer(r, 405, "text/plain", STR("stopping needs POST\n"));
+    } else if (r->uid != 0 && r->uid != (int64_t)geteuid()) {
+        serve_answer(r, 403, "text/plain", STR("only root and the agent's user may stop it\n"));
+    } else {
+        serve_answer(r, 200, "text/plain", str_of_uint((uint64_t)getpid(), pid));
+        if (!a->state->is_stopping) /* a second signal would end it at once */
+            (void)kill(getpid(), SIGTERM);
+    }
 }
 
 static void page_confirm(struct agent_parts *a, struct serve_request *r)
@@ -515,6 +536,7 @@ static const struct {
      "POST ?service=NAME brings it back into use"                                                                                    },
     {"/heartbeat",        ON(SOCKET),                                        page_heartbeat,
      "POST ?service=NAME says that the service is well, with &failure=TEXT that it is not"                                           },
+    {"/stop", ON(SOCKET), page_stop, "POST stops the agent as SIGTERM does, and returns its process ID"},
     {"/capture/test", ON(SOCKET), page_test, "POST tests capture; the result comes in /status"},
     {"/capture/release", ON(SOCKET), page_release, "POST ?port=N opens a port that has kept its guard without a document"},
     {"/capture/confirm",  ON(SOCKET),                                        page_confirm,

@@ -123,6 +123,11 @@ static void check_reload(const struct agent_parts *a, struct problems *p)
                      "the last reload was refused, and what was before is in force: %s; then "
                      "systemctl reload weft-agent",
                      why);
+    if (*a->state->unused_settings)
+        problems_add(p, "restart-needed",
+                     "agent.ini has changes that a reload does not apply (%s): systemctl restart "
+                     "weft-agent",
+                     a->state->unused_settings);
 }
 
 static void check_standalone(const struct agent_parts *a, struct problems *p)

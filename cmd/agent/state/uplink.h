@@ -12,6 +12,8 @@ struct uplink {
     bool is_diverged;     /* that server lacks the revision in force, and its commits are refused */
     char problem[256];    /* why the session is down; "" while nothing has failed */
     char clock_skew[256]; /* a sentence about a skew that breaks certificates, or "" */
+    bool is_registering;  /* no server has answered the last change of the services yet */
+    char refusals[2048];  /* of its last answer: a line "NAMESPACE/NAME: why" for each */
 
     /* Send a message and release `body`. Without a session the message is lost. */
     void (*send)(struct uplink *u, struct buf *body);

@@ -241,6 +241,30 @@ void api_remove_host(struct api_call *c)
     api_end(c, 200);
 }
 
+const char *const api_leave_query[] = {"dryRun", NULL};
+
+void api_leave(struct api_call *c)
+{
+    const struct registry_host *h = registry_host(c->server->registry, c->caller.host_id);
+    struct str ignored, id = arena_str(&c->arena, c->caller.host_id);
+    bool is_dry = reply_query(c->r, STR("dryRun"), &c->arena, &ignored);
+    struct ledger_audit audit;
+    struct err err;
+
+    if (!h || h->state != REGISTRY_ACTIVE) {
+        reply_problem(c->r, 403, "Forbidden", "this host is no member");
+        return;
+    }
+    role_audit(c->server, c->r, "host.leave", &c->arena, &audit);
+    audit.object = arena_printf(&c->arena, "host %.*s (%.*s)", STR_ARG(h->name), STR_ARG(id));
+    if (!is_dry && registry_host_delete(c->server->registry, id, &audit, &err)) {
+        reply_err(c->r, &err);
+        return;
+    }
+    json_bool(api_begin(c), "removed", !is_dry);
+    api_end(c, 200);
+}
+
 /* ---- hosts that wait for an operator ---- */
 
 const struct request_member api_approve_body[] = {{"services", REQUEST_LIST, .is_required = true},

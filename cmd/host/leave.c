@@ -1,0 +1,246 @@
+/* A server is asked first, so that nothing changes if none answers. The state is deleted last, so
+ * that an interrupted command can be repeated. */
+#include "cmd/host/leave.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/agent/certs/recovery.h"
+#include "cmd/agent/config/settings.h"
+#include "cmd/cli/output.h"
+#include "cmd/cli/screen.h"
+#include "cmd/cli/unit.h"
+#include "cmd/host/installation_files.h"
+#include "cmd/host/member_call.h"
+#include "mesh/base/limits.h"
+#include "mesh/os/file.h"
+#include "mesh/os/owner.h"
+#include "mesh/os/spawn.h"
+#include "pki/key.h"
+#include "proxy/rpc/fetch.h"
+
+#define UNIT    "weft-agent"
+#define STOP_MS 60000
+#define POLL_US 50000
+
+enum membership { MEMBER_NONE, MEMBER_ACTIVE, MEMBER_UNKNOWN };
+
+struct leave {
+    const struct args *args;
+    const char *state_dir, *agent_dir;
+    struct arena arena;
+    struct agent_member member;
+    struct member_caller caller;
+    enum membership membership; /* at the server */
+};
+
+/* ---- the server ---- */
+
+/* The key alone is enough, so this works after the host's certificate has expired. */
+static int ask_membership(struct leave *l, struct err *err)
+{
+    struct key *key = key_load(arena_printf(&l->arena, "%s/host.key", l->agent_dir).p, err);
+    char *pem = arena_alloc(&l->arena, KEY_PEM_MAX);
+    struct node *answer = NULL;
+    struct buf text;
+    int rc = -1;
+
+    buf_init(&text, LIMIT_APPLY_BYTES);
+    if (!key || file_read(arena_printf(&l->arena, "%s/roots.pem", l->agent_dir).p, &text, err))
+        goto out;
+    l->caller =
+        (struct member_caller){.member = &l->member, .roots = arena_str(&l->arena, buf_str(&text))};
+    buf_clear(&text);
+    if (recovery_write_request(str_from(l->member.host_id), key, &text, err))
+        goto out;
+    rc = member_call(&l->caller, "/v1/agent/recover", buf_str(&text), &l->arena, &answer, err);
+    if (rc == 0) {
+        l->membership = MEMBER_ACTIVE;
+        l->caller.chain = node_text(answer, "certificate");
+        l->caller.key = (struct str){pem, key_pem(key, pem)};
+    } else if (l->caller.status == 403) {
+        rc = 0; /* it was removed or ejected */
+    }
+out:
+    buf_done(&text);
+    key_free(key);
+    return rc;
+}
+
+static int call_leave(struct leave *l, const char *path, struct err *err)
+{
+    struct node *answer;
+
+    if (member_call(&l->caller, path, STR_NONE, &l->arena, &answer, err) == 0)
+        return 0;
+    if (l->caller.status == 404 || l->caller.status == 405)
+        return err_set(err, ERR_UNSUPPORTED,
+                       "the server is of a release before 0.4.0: run weft host remove %s there",
+                       l->member.name);
+    return -1;
+}
+
+static int check_server(struct leave *l, struct err *err)
+{
+    if (ask_membership(l, err) == 0 &&
+        (l->membership == MEMBER_NONE || call_leave(l, "/v1/agent/leave?dryRun", err) == 0))
+        return 0;
+    l->membership = MEMBER_UNKNOWN;
+    return args_has(l->args, "force")
+               ? 0
+               : err_wrap(err, "nothing was changed; --force leaves without the server");
+}
+
+/* ---- the agent ---- */
+
+static bool has_ended(uint64_t pid, struct arena *a)
+{
+    struct err absent;
+    struct buf status;
+    size_t at;
+    bool has;
+
+    buf_init(&status, LIMIT_API_BODY_BYTES);
+    has = file_read(arena_printf(a, "/proc/%llu/status", (unsigned long long)pid).p, &status,
+                    &absent) ||
+          str_find(buf_str(&status), STR("\nState:\tZ"), &at);
+    buf_done(&status);
+    return has;
+}
+
+/* One that was started by hand, or by another supervisor. */
+static int stop_process(struct leave *l, struct err *err)
+{
+    const struct fetch_request r = {
+        .server = {.unix_path = args_path(l->args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH)},
+        .method = STR("POST"),
+        .path = STR("/stop"),
+        .host = STR("weft"),
+        .answer_max = LIMIT_API_BODY_BYTES,
+        .timeout_ms = STOP_MS};
+    const int64_t end_ms = screen_now_ms() + STOP_MS;
+    unsigned status = 0;
+    struct buf answer;
+    uint64_t pid = 0;
+    int rc;
+
+    buf_init(&answer, LIMIT_API_BODY_BYTES);
+    if (fetch_wait(&r, &status, &answer, err))
+        rc = err->code == ERR_DENIED ? -1 : 0; /* else none runs */
+    else if (status != 200 || !str_uint(buf_str(&answer), 1, INT32_MAX, &pid))
+        rc = err_set(err, ERR_CONFLICT, "the agent refuses to stop (%u): stop it, and repeat",
+                     status);
+    else
+        rc = 0;
+    buf_done(&answer);
+    while (rc == 0 && pid && !has_ended(pid, &l->arena)) {
+        if (screen_now_ms() > end_ms)
+            return err_set(err, ERR_CONFLICT, "the agent still runs: stop it, and repeat");
+        (void)usleep(POLL_US); /* a signal only shortens it */
+    }
+    return rc;
+}
+
+static int run_self(const char *const *argv, struct err *err)
+{
+    struct spawn s = spawn_command(argv);
+    int status;
+
+    s.out = SPAWN_NULL;
+    if (spawn_run(&s, STOP_MS, NULL, NULL, &status, err))
+        return -1;
+    return status == 0 ? 0
+                       : err_set(err, ERR_CONFLICT,
+                                 "weft %s %s has failed; remove the cause, and repeat weft leave",
+                                 argv[1], argv[2]);
+}
+
+static int stop_agent(struct leave *l, struct err *err)
+{
+    bool has_unit = strcmp(l->state_dir, STATE_DIR) == 0 && command_start_hint(UNIT, NULL);
+
+    return has_unit && unit_stop(UNIT, err) ? -1 : stop_process(l, err);
+}
+
+/* An agent that another user runs without privileges has made no rules. */
+static int remove_rules(const struct leave *l, struct err *err)
+{
+    const char *const release[] = {SPAWN_SELF,    "agent",      "release", "--all",
+                                   "--state-dir", l->state_dir, NULL};
+    const char *const resolved[] = {SPAWN_SELF, "agent", "resolved", "--remove", NULL};
+
+    if (geteuid() != 0)
+        return 0;
+    return run_self(release, err) ? -1 : run_self(resolved, err);
+}
+
+/* ---- the command ---- */
+
+static int delete_state(const struct leave *l, struct err *err)
+{
+    const struct owner owner = owner_of_folder(l->state_dir);
+    struct err later;
+    int rc;
+
+    if (owner_become(&owner, err))
+        return -1;
+    rc = installation_remove_tree(l->agent_dir, err);
+    return owner_return(&owner, rc ? &later : err) ? -1 : rc;
+}
+
+static int leave(struct leave *l, struct err *err)
+{
+    if (agent_member_read(l->agent_dir, &l->member, err)) {
+        if (err->code == ERR_MISSING && file_is_absent(l->agent_dir))
+            return 0;
+        if (err->code != ERR_MISSING && (err->code == ERR_DENIED || !args_has(l->args, "force")))
+            return -1;
+    } else if (check_server(l, err)) {
+        return -1;
+    }
+    if (stop_agent(l, err))
+        return -1;
+    if (l->membership == MEMBER_ACTIVE && call_leave(l, "/v1/agent/leave", err))
+        return err_wrap(err, "the agent has stopped, but the host is still a member; repeat");
+    return remove_rules(l, err) ? -1 : delete_state(l, err);
+}
+
+static void report(const struct leave *l)
+{
+    if (output_is_json(l->args)) {
+        struct output_object o;
+        struct json_writer *w = output_begin(&o);
+
+        json_str_if(w, "name", str_from(l->member.name));
+        json_bool(w, "wasMember", l->member.name != NULL);
+        json_bool(w, "removed", l->membership != MEMBER_UNKNOWN);
+        output_end(&o);
+    } else if (!l->member.name) {
+        printf("this host is no member of a mesh\n");
+    } else {
+        output_text("host %s has left the mesh: its agent is stopped, its rules and keys are "
+                    "deleted, and no policy protects its ports any more\n",
+                    l->member.name);
+    }
+    if (l->membership == MEMBER_UNKNOWN)
+        fprintf(stderr, "weft: warning: the server was not told; run there: weft host remove %s\n",
+                l->member.name);
+}
+
+int leave_run(const struct args *a)
+{
+    struct leave l = {.args = a,
+                      .state_dir = args_path(a, "state-dir", "WEFT_STATE_DIR", STATE_DIR)};
+    struct err err;
+    int code = EXIT_DONE;
+
+    arena_init(&l.arena);
+    l.agent_dir = arena_printf(&l.arena, "%s/agent", l.state_dir).p;
+    if (leave(&l, &err))
+        code = command_failed(&err);
+    else
+        report(&l);
+    agent_member_done(&l.member);
+    arena_done(&l.arena);
+    return code;
+}
