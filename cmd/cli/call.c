@@ -26,7 +26,7 @@ const char *call_server_socket(const struct args *a, const char *flag)
 
 void call_init(struct call *c, const struct args *a)
 {
-    *c = (struct call){.args = a, .socket = call_server_socket(a, "socket")};
+    *c = (struct call){.args = a, .socket = call_server_socket(a, "socket"), .timeout_ms = CALL_MS};
     buf_init(&c->body, LIMIT_APPLY_BYTES * 2u);
     arena_init(&c->arena);
 }
@@ -116,8 +116,8 @@ int call_send(struct call *c, const char *method, struct str path, const char *a
                               .field_count = 1,
                               .body = body,
                               .content_type = str_from(type),
-                              .answer_max = LIMIT_APPLY_BYTES * 2u,
-                              .timeout_ms = CALL_MS,
+                              .answer_max = c->body.max,
+                              .timeout_ms = c->timeout_ms,
                               .on_head = print_warning,
                               .is_sent = &is_sent};
     struct err ignored;

@@ -38,6 +38,7 @@ struct call {
     const char *socket;
     struct context *context; /* NULL: the one that the flags and the environment choose */
     struct str if_match;     /* the value of that header; empty: it is not sent */
+    int64_t timeout_ms;
     unsigned status;
     struct buf body;
     struct arena arena;

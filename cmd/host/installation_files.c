@@ -24,6 +24,8 @@
     X(guard_boot, "weft-guard-boot.service", UNITS "weft-guard-boot.service")                      \
     X(wasm, "weft-wasm.service", UNITS "weft-wasm.service")                                        \
     X(wasm_socket, "weft-wasm.socket", UNITS "weft-wasm.socket")                                   \
+    X(backup, "weft-backup.service", UNITS "weft-backup.service")                                  \
+    X(backup_timer, "weft-backup.timer", UNITS "weft-backup.timer")                                \
     X(sysusers, "sysusers.conf", "lib/sysusers.d/weft.conf")                                       \
     X(tmpfiles, "tmpfiles.conf", "lib/tmpfiles.d/weft.conf")
 

@@ -13,7 +13,7 @@
 int agent_request(const struct args *args, const char *method, struct str path, struct str body,
                   struct buf *answer);
 /* After a change of the services: wait for the server's answer, and return an exit code. Only a
- * refusal of `service` counts; if it is NULL, any refusal does, and so do settings that are unused. */
+ * refusal of `service` counts; if it is NULL, any refusal does, and so do unused settings. */
 int agent_await_registration(const struct args *args, const char *service);
 int reload_run(const struct args *args);  /* weft agent reload */
 int confirm_run(const struct args *args); /* weft agent confirm: see outbound.h */

@@ -337,6 +337,7 @@ static int run_server(const struct args *a)
         log_level = LOG_DEBUG;
     if (server_settings_read(server_config_path(a, &arena), &arena, &s.state.settings, &err))
         goto out;
+    s.state.config_dir = args_path(a, "config-dir", "WEFT_CONFIG_DIR", SERVER_CONFIG_DIR);
     if (s.state.settings.name)
         str_fit(s.state.name, sizeof(s.state.name), str_from(s.state.settings.name));
     (void)umask(077); /* what others may read says so when it is made */
@@ -427,6 +428,8 @@ static const struct flag remove_flags[] = {
 };
 
 static const struct flag backup_flags[] = {
+    {"keep", 0, FLAG_TEXT, "N", "With a folder: then delete all but the newest N backups that this command has put there."},
+    CALL_CONTEXT_FLAG,
     JSON_FLAG,
     {"config-dir", 0, FLAG_TEXT, "DIR", "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."},
 };
@@ -496,12 +499,14 @@ const struct command server_commands[] = {
      check_flags, COUNT(check_flags), 0, 0, server_check},
     {"backup", "FILE [flags]", "Back up the whole server to one file.",
      "A consistent copy of the database, the certificate authority with its keys, server.ini and any store.key. The server may be running.\n"
-     "FILE must not exist; if it is a folder, the file in it is named after the machine and the time. Only the owner can read\n"
-     "the file (0600), because anyone who has it can impersonate any host of the mesh.\n\n"
-     "  weft backup /root/weft.backup\n  weft backup /var/backups",
+     "FILE must not exist; if it is a folder, the file in it is named after the machine and the time; - is standard output.\n"
+     "Only the owner can read the file (0600), because anyone who has it can impersonate any host of the mesh.\n\n"
+     "With --context, or on a machine without server.ini that is logged in, the backup comes from that server, which must\n"
+     "have remote_backup = on. weft-backup.timer makes one each day.\n\n"
+     "  weft backup /root/weft.backup\n  weft backup /var/backups --keep 14\n  weft backup - | gzip > weft.backup.gz",
      backup_flags, COUNT(backup_flags), 1, 1, server_backup},
     {"restore", "FILE [flags]", "Restore a server from a backup, on this machine or a new one.",
-     "The server must be stopped. Existing files are moved to a folder, whose name is printed at the end; restore that folder to\n"
+     "FILE may be - for standard input. The server must be stopped. Existing files are moved to a folder, whose name is printed at the end; restore that folder to\n"
      "undo the command. An existing server.ini is kept; it must belong to the same mesh. If the replaced database can be read, hosts\n"
      "that joined after the backup stay members, ejected ones stay out, and used join tokens stay used.\n\n"
      "A restored server runs alone, without etcd, so all other servers must be stopped too. It returns to them only by\n"

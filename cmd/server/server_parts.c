@@ -141,6 +141,7 @@ void server_parts_close(struct server_parts *p)
     envoys_free(api->envoys);
     api_watches_free(api->watches);
     p->close_listeners(p->arg);
+    api_cancel_backup(api);
     change_queue_free(api->changes);
     change_log_free(api->change_log);
     forwarding_free(api->forwarding);

@@ -65,7 +65,7 @@ FORMS = {
     "diff": ["-f docs", "1 2"],
     "delete": ["ap/a", "ap a", "ap -l app=a", "-f docs"],
     "edit": ["ap/a"],
-    "rollback": ["1"],
+    "rollback": ["1", "1 ap/a"],
     "confirm": ["1"],
     "history": ["", "ap/a"],
     "show": ["1"],
@@ -126,6 +126,7 @@ NOT_MOCKED = {
     "restore",
     "ca passphrase",
     "join",
+    "leave",
     "agent run",
     "agent guard",
     "agent release",
@@ -143,6 +144,7 @@ NOT_MOCKED = {
 # So must these, whose effect shows only with time or with particular data.
 NOT_SEEN = {
     ("status", "watch"),
+    ("host drain", "no-wait"),
     ("ca rotate", "wait"),
     ("lint", "allow-not-yet"),
     ("lint", "fail-on"),
@@ -346,7 +348,7 @@ def test_commands_look_in_the_folders_that_flags_name(table, s):
     }
     # `agent resolved` reads nothing where systemd-resolved does not run.
     left_out = {("agent resolved", "config-dir"), ("agent resolved", "state-dir"), ("join", "config-dir")}
-    left_out.add(("server join", "state-dir"))
+    left_out |= {("server join", "state-dir"), ("leave", "state-dir")}  # test_next_step.py has the second
     ignored = []
     for name, flag in ((name, flag) for name in table for flag in ("config-dir", "state-dir") if flag in table[name]):
         if (name, flag) not in left_out:
@@ -492,6 +494,7 @@ def test_every_command_that_prints_has_json(table, s):
     each(other, f"agent guard, agent release, join --name other {s.token()}")
     (other.dir / "envoy").mkdir()
     each(other, "envoy-bootstrap envoy, export xds envoy")
+    each(other, "leave")
     each(s.control, "server upgrade")
     fresh = s.host("fresh")
     assert run(fresh, f"server init --advertise {fresh.ip4}:15012")["token"].startswith("weft1.")

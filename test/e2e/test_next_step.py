@@ -1,6 +1,7 @@
 """After a command has ended with exit code 0, its user's next step works. Each test takes that step at once."""
 
 import datetime
+import json
 import re
 import shlex
 
@@ -10,7 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from conftest import APP
-from mesh import Mesh, wait_until
+from mesh import PATIENCE, Mesh, binary, wait_until
 
 GATEWAY = """apiVersion: networking.istio.io/v1
 kind: Gateway
@@ -36,7 +37,7 @@ def weft(host, line, code=0):
     return done.stdout + done.stderr
 
 
-def write_certificate(host, name, days=30):
+def write_certificate(host, name, days=30.0):
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "www.test")])
     now = datetime.datetime.now(datetime.timezone.utc)
@@ -148,3 +149,169 @@ def test_callers_are_remembered_across_restarts_and_suggested_for_a_namespace(m)
     (c.dir / "all.json").write_text(c.weft("policy", "suggest", "-o", "json").stdout)
     weft(c, "delete -f all.json --wait")
     assert "no host has registered" in weft(c, "policy suggest -n other", 7)
+
+
+# ---- rollback ----
+
+
+def test_a_rollback_keeps_a_renewed_certificate_unless_it_is_named(m):
+    c, good = m.control, m.revision()
+    write_certificate(c, "renewed", days=90)
+    m.apply(ROUTE % "second")
+    weft(c, "credential create www --cert renewed.crt --key renewed.key")
+    assert f"weft rollback {good} cred/www" in weft(c, f"rollback {good} --wait")
+    assert visit(m, "renewed") == "200 first"
+    m.apply(ROUTE % "third")
+    weft(c, f"rollback {good} cred/www --wait")
+    assert visit(m, "one") == "200 third"
+    weft(c, f"rollback {good} vs www --wait")
+    assert visit(m, "one") == "200 first"
+    assert "VirtualService/www back to" in weft(c, "history")
+    assert "nothing changed" in weft(c, f"rollback {good} vs/www")
+    assert "was none at" in weft(c, f"rollback {good} vs/typo", 7)
+    weft(c, f"rollback {good} vs/www -n other", 7)
+
+
+def test_a_rollback_never_brings_back_an_expired_certificate(m):
+    c = m.control
+    write_certificate(c, "old", days=-1)
+    spec = {"certificate": (c.dir / "old.crt").read_text(), "privateKey": (c.dir / "old.key").read_text()}
+    m.apply(f"apiVersion: weft/v1\nkind: Credential\nmetadata: {{name: www}}\nspec: {json.dumps(spec)}\n")
+    expired = m.revision()
+    weft(c, "credential create www --cert one.crt --key one.key")
+    m.apply(ROUTE % "second")
+    assert "has expired" in weft(c, f"rollback {expired} cred/www", 4)
+    assert "has expired" in weft(c, f"rollback {expired} --wait")
+    assert visit(m, "one") == "200 first"
+
+
+# ---- reload, service add, host drain ----
+
+
+def test_a_reload_names_the_settings_that_it_cannot_apply(m):
+    web = m["web"]
+    before = (web.config / "agent.ini").read_text()
+    (web.config / "agent.ini").write_text(before + "metrics = 0.0.0.0:15020\nworkers = 3\nshed_load = on\n")
+    assert "workers, metrics in agent.ini needs a restart" in weft(web, "agent reload", 1)
+    assert "restart-needed" in web.status()["problemCodes"]
+    (web.config / "agent.ini").write_text(before)
+    assert weft(web, "agent reload") == ""
+    assert "restart-needed" not in web.status()["problemCodes"]
+
+
+def test_a_service_that_the_server_refuses_is_not_reported_as_registered(m):
+    shop = m["shop"]
+    assert "the server refuses default/web" in weft(shop, "service add web port=8081 service_port=8080", 6)
+    assert "the server refuses default/web" in weft(shop, "agent reload", 6)
+    assert weft(shop, "service add extra port=8082") == "service extra is registered\n"
+    assert "default/extra" in m.api("GET", "/v1/hosts/shop")[1]["services"]
+    weft(shop, "service remove web")
+    weft(shop, "service remove extra")
+    assert m.api("GET", "/v1/hosts/shop")[1]["services"] == ["default/shop"]
+
+
+def test_no_request_is_under_way_when_host_drain_returns(m):
+    web, c = m["web"], m.control
+    m.wait_service(m["shop"], "http://web:8080/")
+    words = "curl -sv -m 60 -o /dev/null -w status=%{http_code} http://web:8080/delay/3".split()
+    slow = m["shop"].start("slow", *words)
+    wait_until("the request is sent", lambda: "> GET" in slow.text())
+    assert weft(c, "host drain web web") == "host web has drained web\n"
+    assert slow.popen.wait(PATIENCE) == 0 and "status=200" in slow.text()
+    assert [drain["state"] for drain in json.loads(web.page("/drain")[1])] == ["drained"]
+    weft(c, "host undrain web")
+    assert "drains" in weft(c, "host drain web --no-wait")
+    weft(c, "host undrain web")
+    m.wait_service(m["shop"], "http://web:8080/")
+
+
+# ---- backup ----
+
+
+def shell(host, line, **more):
+    return host.run("bash", "-o", "pipefail", "-c", f'weft() {{ {binary()} "$@"; }}; {line}', **more)
+
+
+def test_a_backup_passes_through_pipes_and_leaves_nothing_behind(m):
+    c, spare = m.control, m.host("spare")
+    (c.dir / "tmp").mkdir()
+    env = {"TMPDIR": str(c.dir / "tmp")}
+    assert shell(c, "weft backup - | gzip > piped.gz", env=env).returncode == 0
+    assert shell(c, "weft backup - | true", env=env).returncode != 0
+    assert shell(c, "weft backup - > /dev/full", env=env).returncode != 0
+    assert shell(spare, f"zcat {c.dir}/piped.gz | head -c 9000 | weft restore -", env=env).returncode != 0
+    done = shell(spare, f"zcat {c.dir}/piped.gz | weft restore -", env=env)
+    assert done.returncode == 0, done
+    assert not list((c.dir / "tmp").iterdir()) and not (c.dir / "-").exists()
+    weft(spare, "server check")
+    weft(c, "backup - -o json", 2)
+
+
+def test_keep_deletes_only_older_backups_of_this_command(m):
+    c = m.control
+    folder = c.dir / "backups"
+    folder.mkdir()
+    prefix = json.loads(weft(c, "backup backups -o json"))["file"].removeprefix("backups/").rpartition("-")[0]
+    next(folder.iterdir()).rename(folder / f"{prefix}-20010101T000000Z.backup")
+    kept = {f"{prefix}-20020101T000000Z.backup", f"{prefix}-b-20000101T000000Z.backup", "mine.backup"}
+    for name in kept:
+        (folder / name).touch()
+    made = json.loads(weft(c, "backup backups --keep 2 -o json"))["file"].removeprefix("backups/")
+    assert {path.name for path in folder.iterdir()} == kept | {made}
+    weft(c, "backup backups --keep 0", 2)
+    weft(c, "backup file --keep 2", 2)
+
+
+# ---- leave ----
+
+
+def test_a_host_that_leaves_is_gone_and_as_it_was_before(m):
+    c, db = m.control, m.host("db").service("db", 8080, protocol="http").app("db", 8080, APP).join()
+    weft(c, "secure db")
+    wait_until("the port is closed", lambda: c.http(f"http://{db.ip4}:8080/").status != 200)
+    assert "no member" in weft(db, "leave --state-dir elsewhere") and db.agent.alive()
+    assert "has left" in weft(db, f"leave --socket {db.agent_socket}")
+    assert db.agent.popen.wait(PATIENCE) == 0 and not (db.state / "agent").exists()
+    assert m.api("GET", "/v1/hosts/db")[0] == 404 and "host.leave" in weft(c, "get audit")
+    assert c.http(f"http://{db.ip4}:8080/").status == 200
+    assert "weft" not in db.run("nft", "list", "ruleset").stdout
+    assert "no member" in weft(db, "leave")
+    db.join()
+    m.wait_service(m["shop"], "http://db:8080/")
+    weft(c, "host remove db")
+    assert "has left" in weft(db, "leave")
+
+
+# ---- another machine takes over; these end the mesh ----
+
+
+def test_a_backup_from_another_machine_restores_a_server_that_hosts_then_follow(m):
+    old, new, web = m.control, m.host("new"), m["web"]
+    new.env["XDG_CONFIG_HOME"] = str(new.dir / "home")
+    for role in ("view", "admin"):
+        (new.dir / "token").write_text(old.weft("operator", "create", role, "--role", role).stdout)
+        weft(new, f"login --name {role} --token-file token")
+    assert "remote_backup = on" in weft(new, "backup far.backup --context admin", 5)
+    ini = old.config / "server.ini"
+    ini.write_text(re.sub("; remote_backup = .*", "remote_backup = on", ini.read_text()))
+    m.server_process.stop()
+    m.start_server()
+    weft(new, "backup far.backup --context view", 6)
+    assert json.loads(weft(new, "backup far.backup --context admin -o json"))["rootKey"]
+    assert re.search(r"backup.fetch .* admin", weft(old, "get audit"))
+    m.server_process.stop()
+
+    assert "nothing was changed" in weft(m["shop"], "leave", 3) and m["shop"].agent.alive()
+    assert "weft host remove shop" in weft(m["shop"], "leave --force")
+    assert "no server has confirmed" in weft(web, "agent reload")
+
+    weft(new, "restore far.backup")
+    weft(new, "context use local")
+    ini = new.config / "server.ini"
+    ini.write_text(ini.read_text().replace(old.ip4, new.ip4).replace(str(old.socket), str(new.socket)))
+    m.control = new
+    m.start_server()
+    assert "restart it" in weft(web, f"join {m.token()}")
+    web.agent.stop()
+    web.start_agent()
+    wait_until("the host follows", lambda: m.api("GET", "/v1/hosts/web")[1]["connected"])

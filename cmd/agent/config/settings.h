@@ -66,7 +66,7 @@ extern const struct settings_file agent_ini;
 int agent_settings_read(const char *config_dir, const char *state_dir, const char *socket,
                         const char *standalone_dir, struct agent_settings *out, struct err *err);
 void agent_settings_done(struct agent_settings *s);
-/* List the keys in which two readings of agent.ini differ, apart from those that a reload applies. */
+/* List the keys in which two readings of agent.ini differ, except those that a reload applies. */
 void agent_settings_compare(const struct agent_settings *running, const struct agent_settings *read,
                             char *keys, size_t bytes);
 /* Return true if the agent itself listens on `port`. */

@@ -28,6 +28,8 @@ struct api {
     struct traffic *traffic;
     struct gate *gate;
     struct storage *storage;
+    struct offload *backup; /* NULL unless one is being made */
+    struct serve_request *backup_request; /* NULL if its caller is gone */
 };
 
 struct api_call;
@@ -135,6 +137,10 @@ void api_move_storage(struct api_call *c);
 void api_upgrade_storage(struct api_call *c);
 extern const struct request_member api_move_body[];
 
+/* api_backup.c */
+void api_backup(struct api_call *c);
+void api_cancel_backup(struct api *api);
+
 /* openapi.c */
 void api_openapi(struct api_call *c);
 
@@ -147,6 +153,8 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
 bool api_begin_host_change(struct api_call *c, const char *action, struct str *id, struct ledger_audit *audit);
 void api_get_host(struct api_call *c);
 void api_remove_host(struct api_call *c);
+void api_leave(struct api_call *c);
+extern const char *const api_leave_query[];
 void api_eject_host(struct api_call *c);
 void api_approve_host(struct api_call *c);
 void api_refuse_host(struct api_call *c);

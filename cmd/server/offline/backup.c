@@ -1,201 +1,37 @@
-/* `weft backup` and `weft restore`: all that brings a server back, as one file: the database, the
- * certificate authority and server.ini.
- *
- * Restoring prepares and checks everything in a folder of its own, then moves what is there into a
- * folder that is kept, and the new files into place, the database last: until then no server
- * starts. Cut short at any moment it can be repeated, and what was there before is never lost.
- *
- *     restore.unfinished/new   what comes        -> the state folder
- *     restore.unfinished/old   what was there    -> replaced-TIME
- *
- * The state folder belongs to the service's account: the commands switch to that account, so that
- * root follows no link in it (mesh/os/owner.h).
- */
+/* `weft backup`: of this machine's server or, by the API, of another; to a file or a pipe. */
 #include <errno.h>
-#include <ftw.h>
+#include <fcntl.h>
+#include <fnmatch.h>
 #include <stdio.h>
-#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cmd/cli/command.h"
+#include "cmd/cli/call.h"
 #include "cmd/cli/output.h"
-#include "cmd/server/certs/authority_row.h"
-#include "cmd/server/offline/carry_over.h"
+#include "cmd/cli/remote.h"
+#include "cmd/server/offline/backup_parts.h"
 #include "cmd/server/offline/command_audit.h"
 #include "cmd/server/offline/copy_check.h"
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/offline.h"
-#include "cmd/server/offline/other_servers.h"
-#include "cmd/server/offline/passphrase.h"
-#include "cmd/server/state/settings.h"
 #include "cmd/server/storage/storage.h"
 #include "mesh/base/clock.h"
-#include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
-#include "mesh/os/local_address.h"
-#include "mesh/os/owner.h"
-#include "pki/ca.h"
-#include "pki/cacerts.h"
-#include "store/records/ledger.h"
-#include "store/store.h"
 
-#define FILES_MAX  64u        /* in the CA's folder */
-#define FILE_BYTES (1u << 20) /* each */
-#define STATE_DIR  "/var/lib/weft"
-#define INI        "server.ini" /* names within a backup */
-#define MADE       "made"
-#define CA_PREFIX  SERVER_CA "/"
+#define STANDARD_OUTPUT "standard output"
 
-struct files {
-    struct store_file list[FILES_MAX + 3];
-    size_t count;
+struct backup {
+    const struct args *args;
+    struct arena arena;
+    const char *folder; /* NULL unless the argument is one */
+    const char *prefix; /* of the names in that folder */
+    const char *path;   /* for a pipe, a scratch file */
+    uint64_t keep;      /* 0: all */
+    bool is_piped, is_remote, is_current;
+    struct server_settings settings; /* unless it is remote */
+    struct backup_files files;
 };
-
-static struct str time_name(struct arena *a)
-{
-    struct buf b;
-    struct str s;
-    size_t n = 0;
-    char *p;
-
-    buf_init(&b, 64);
-    time_format(&b, clock_wall_ms(), false);
-    s = arena_str(a, buf_str(&b));
-    buf_done(&b);
-    p = arena_alloc(a, s.n + 1);
-    for (size_t i = 0; i < s.n; i++) { /* A time for use in file names, without colons. */
-        if (s.p[i] != ':' && s.p[i] != '-')
-            p[n++] = s.p[i];
-    }
-    p[n] = 0;
-    return (struct str){p, n};
-}
-
-static const struct store_file *find_file(const struct files *f, const char *name)
-{
-    for (size_t i = 0; i < f->count; i++) {
-        if (str_eq(f->list[i].name, str_from(name)))
-            return &f->list[i];
-    }
-    return NULL;
-}
-
-static int add_file(struct files *f, const char *path, struct str name, struct arena *a,
-                    struct err *err)
-{
-    struct buf b;
-    int rc;
-
-    if (f->count == COUNT(f->list))
-        return err_set(err, ERR_LIMIT, "%s: more than %u files", path, FILES_MAX);
-    buf_init(&b, FILE_BYTES);
-    rc = file_read_input(path, &b, err);
-    if (rc == 0)
-        f->list[f->count++] = (struct store_file){name, arena_str(a, buf_str(&b))};
-    key_wipe(b.p, b.cap);
-    buf_done(&b);
-    return rc;
-}
-
-/* All files of the authority: operators keep their own there, too. */
-static int add_authority(struct files *f, const char *dir, struct arena *a, struct err *err)
-{
-    static const char *const any[] = {"", NULL};
-    char **names = NULL;
-    size_t count = 0;
-    int rc = file_is_absent(dir) ? 0 : file_list(dir, any, &names, &count, err);
-
-    for (size_t i = 0; rc == 0 && i < count; i++)
-        rc = add_file(f, server_path(a, dir, names[i]), arena_printf(a, CA_PREFIX "%s", names[i]),
-                      a, err);
-    file_list_free(names, count);
-    return rc;
-}
-
-static bool are_same(const struct files *a, const struct files *b)
-{
-    bool are = a->count == b->count;
-
-    for (size_t i = 0; are && i < a->count; i++)
-        are = str_eq(a->list[i].name, b->list[i].name) && str_eq(a->list[i].data, b->list[i].data);
-    return are;
-}
-
-/* A rotation may change the files meanwhile: they must be the same before and after the database
- * was opened, or the key of a root could be missing. */
-static struct store_image *open_with_authority(const char *dir, bool shared, struct files *f,
-                                               struct arena *a, struct err *err)
-{
-    const char *ca_dir = server_path(a, dir, SERVER_CA);
-    const size_t others = f->count;
-
-    for (unsigned tries = 0; tries < 5; tries++) {
-        struct store_image *image;
-        struct files after;
-        bool is_read;
-
-        f->count = others;
-        after = *f;
-        is_read = add_authority(f, ca_dir, a, err) == 0;
-        image = store_image_open(server_path(a, dir, SERVER_DATABASE), shared, err);
-        if (!image)
-            return NULL;
-        is_read = is_read && add_authority(&after, ca_dir, a, err) == 0;
-        if (is_read && are_same(f, &after))
-            return image;
-        store_image_close(image);
-        if (is_read)
-            (void)err_set(err, ERR_CONFLICT,
-                          "the certificate authority changes all the time: try again");
-    }
-    return NULL;
-}
-
-/* Switch to the owner of the folder. */
-static int owner_of(const char *dir, struct owner *o, struct err *err)
-{
-    struct stat st;
-
-    if (stat(dir, &st))
-        return err_errno(err, errno == ENOENT ? ERR_MISSING : ERR_IO, "%s", dir);
-    *o = (struct owner){geteuid() == 0 && st.st_uid != 0, st.st_uid, st.st_gid};
-    return 0;
-}
-
-/* Database, authority and store.key of a state folder. */
-static struct store_image *read_state(const char *dir, bool shared, struct files *f,
-                                      struct arena *a, struct err *err)
-{
-    const char *key = server_path(a, dir, STORAGE_KEY_FILE);
-    struct store_image *image = NULL;
-    struct owner owner;
-    struct err ignored;
-
-    if (owner_of(dir, &owner, err) || owner_become(&owner, err))
-        return NULL;
-    if (file_is_absent(key) || add_file(f, key, STR(STORAGE_KEY_FILE), a, err) == 0)
-        image = open_with_authority(dir, shared, f, a, err);
-    if (owner_return(&owner, image ? err : &ignored)) {
-        store_image_close(image);
-        return NULL;
-    }
-    return image;
-}
-
-/* ---- backup ---- */
-
-static const char *backup_path(const char *wanted, struct arena *a)
-{
-    struct stat st;
-    char host[256] = "server";
-
-    if (stat(wanted, &st) || !S_ISDIR(st.st_mode))
-        return wanted;
-    (void)gethostname(host, sizeof(host) - 1);
-    return arena_printf(a, "%s/weft-%s-%.*s.backup", wanted, host, STR_ARG(time_name(a))).p;
-}
 
 static struct str made_text(struct arena *a)
 {
@@ -212,510 +48,230 @@ static struct str made_text(struct arena *a)
     return text;
 }
 
-int server_backup(const struct args *args)
-{
-    struct server_settings settings;
-    struct store_image *image = NULL;
-    struct files f = {.count = 0};
-    struct arena a;
-    struct err err;
-    const char *ini, *path = NULL;
-    bool is_current = true;
-    int rc = -1;
+/* ---- where from, where to ---- */
 
-    if (strcmp(args->rest[0], "-") == 0) {
-        fprintf(stderr, "weft: a backup cannot go to standard output; name a file or a folder\n");
-        return EXIT_USAGE;
+/* A login does not redirect the backup of a machine that has a server itself. */
+static bool is_remote(struct backup *b)
+{
+    return remote_is_chosen(b->args, "socket") &&
+           (args_has(b->args, "context") ||
+            (!args_has(b->args, "config-dir") &&
+             file_is_absent(server_config_path(b->args, &b->arena))));
+}
+
+static int choose_path(struct backup *b, struct err *err)
+{
+    struct context context = {0};
+    char host[256] = "server";
+
+    if (b->is_piped) {
+        b->path = backup_scratch_open(&b->arena, err);
+        return b->path ? 0 : -1;
     }
-    arena_init(&a);
-    (void)umask(077);
-    ini = server_config_path(args, &a);
+    b->path = b->args->rest[0];
+    if (!b->folder)
+        return 0;
+    if (!b->is_remote)
+        (void)gethostname(host, sizeof(host) - 1);
+    else if (remote_context(b->args, &b->arena, &context, err))
+        return -1;
+    b->prefix = arena_printf(&b->arena, "weft-%s-", context.name ? context.name : host).p;
+    b->path = arena_printf(&b->arena, "%s/%s%.*s.backup", b->folder, b->prefix,
+                           STR_ARG(backup_time_name(&b->arena)))
+                  .p;
+    return 0;
+}
+
+/* Prints the error, if there is one. */
+static bool read_flags(struct backup *b)
+{
+    const struct args *a = b->args;
+    const char *mistake = NULL;
+    struct stat st;
+
+    b->is_piped = strcmp(a->rest[0], "-") == 0;
+    b->is_remote = is_remote(b);
+    if (!b->is_piped && stat(a->rest[0], &st) == 0 && S_ISDIR(st.st_mode))
+        b->folder = a->rest[0];
+    if (b->is_piped && (isatty(STDOUT_FILENO) || output_is_json(a)))
+        mistake = "with -, standard output gets the backup: redirect it, and leave out -o json";
+    else if (args_has(a, "keep") &&
+             (!b->folder || !str_uint(str_from(args_text(a, "keep", "")), 1, UINT32_MAX, &b->keep)))
+        mistake = "--keep needs a number above 0, and a folder that exists";
+    else if (b->is_remote && args_has(a, "config-dir"))
+        mistake = "--config-dir is for this machine's server, and --context for another";
+    if (mistake)
+        fprintf(stderr, "weft: %s\n", mistake);
+    return !mistake;
+}
+
+/* ---- making it ---- */
+
+static int save_local(struct backup *b, struct err *err)
+{
+    const char *ini = server_config_path(b->args, &b->arena);
+    struct backup_files *f = &b->files;
+    struct store_image *image;
+    int rc;
+
     output_progress("backup, step 1 of 2: reading the certificate authority and the database");
-    if (server_settings_read(ini, &a, &settings, &err) == 0 &&
-        add_file(&f, ini, STR(INI), &a, &err) == 0) {
-        is_current = copy_make_current(&settings, &a);
-        image = read_state(settings.state_dir, true, &f, &a, &err);
-    }
-    if (image) {
-        f.list[f.count++] = (struct store_file){STR(MADE), made_text(&a)};
-        path = backup_path(args->rest[0], &a);
-        output_progress("backup, step 2 of 2: writing %s", path);
-        rc = store_image_backup(image, f.list, f.count, path, &err);
-    }
+    if (server_settings_read(ini, &b->arena, &b->settings, err) ||
+        backup_add_file(f, ini, STR(INI), &b->arena, err))
+        return -1;
+    b->is_current = copy_make_current(&b->settings, &b->arena);
+    image = backup_read_state(b->settings.state_dir, true, f, &b->arena, err);
+    if (!image)
+        return -1;
+    f->list[f->count++] = (struct store_file){STR(MADE), made_text(&b->arena)};
+    output_progress("backup, step 2 of 2: writing %s", b->path);
+    rc = store_image_backup(image, f->list, f->count, b->path, err);
+    store_image_close(image);
     output_progress_clear();
-    if (rc == 0) {
-        command_audit(
-            &settings, settings.state_dir, "backup", str_from(init_make_absolute(path, &a)),
-            find_file(&f, CA_PREFIX "root.key") ? STR("with root.key") : STR("without root.key"));
-        command_audit_announce(&settings);
+    if (rc)
+        return -1;
+    command_audit(&b->settings, b->settings.state_dir, "backup",
+                  str_from(b->is_piped ? STANDARD_OUTPUT : init_make_absolute(b->path, &b->arena)),
+                  backup_find_file(f, CA_PREFIX "root.key") ? STR("with root.key")
+                                                            : STR("without root.key"));
+    command_audit_announce(&b->settings);
+    return 0;
+}
+
+/* Opening the file checks all of it. */
+static int check_fetched(struct backup *b, struct err *err)
+{
+    struct store_image *image = store_image_open(b->path, false, err);
+    struct store_file *list;
+    size_t count = 0;
+    int rc = image ? store_image_files(image, &b->arena, &list, &count, err) : -1;
+
+    for (size_t i = 0; rc == 0 && i < MIN(count, COUNT(b->files.list)); i++)
+        b->files.list[b->files.count++] = list[i];
+    store_image_close(image);
+    if (rc)
+        (void)unlink(b->path); /* report the first error */
+    return rc;
+}
+
+/* Returns an exit code. */
+static int save_remote(struct backup *b)
+{
+    struct call c;
+    struct err err;
+    int code;
+
+    if (file_exists(b->path)) {
+        (void)err_set(&err, ERR_CONFLICT, "%s exists already: name another file", b->path);
+        return command_failed(&err);
     }
-    if (rc == 0 && output_is_json(args)) {
+    call_init(&c, b->args);
+    buf_init(&c.body, BACKUP_REMOTE_BYTES);
+    c.timeout_ms = BACKUP_REMOTE_MS;
+    code = call_ask(&c, "POST", STR("/v1/backup"), "application/octet-stream", "application/json",
+                    STR_NONE);
+    if (code < 0 && (file_write(b->path, buf_str(&c.body), 0600, &err) || check_fetched(b, &err)))
+        code = command_failed(&err);
+    b->is_current = true; /* a server that is not refuses */
+    return call_done(&c, code < 0 ? EXIT_DONE : code);
+}
+
+/* The file is unlinked first, so that no keys stay behind if the reader ends early. */
+static int send_to_pipe(const struct backup *b, struct err *err)
+{
+    int fd = open(b->path, O_RDONLY | O_CLOEXEC), rc;
+
+    if (fd < 0)
+        return err_errno(err, ERR_IO, "cannot open %s", b->path);
+    backup_scratch_close(b->path);
+    rc = backup_copy(fd, STDOUT_FILENO, err);
+    (void)close(fd); /* it was only read */
+    return rc;
+}
+
+/* Names sort by their time. The new backup stays even if the clock has been set back. */
+static int delete_old(struct backup *b, struct err *err)
+{
+    static const char *const suffixes[] = {".backup", NULL};
+    uint64_t kept = 1;
+    size_t count;
+    char **names;
+    int rc = 0;
+
+    if (file_list(b->folder, suffixes, &names, &count, err))
+        return -1;
+    for (size_t i = count; rc == 0 && i-- > 0;) {
+        const char *path = server_path(&b->arena, b->folder, names[i]);
+
+        if (str_starts(str_from(names[i]), str_from(b->prefix)) &&
+            fnmatch("[0-9]???????T??????Z.backup", names[i] + strlen(b->prefix), 0) == 0 &&
+            strcmp(path, b->path) != 0 && kept++ >= b->keep && unlink(path))
+            rc = err_errno(err, ERR_IO, "the backup was made, but %s cannot be deleted", path);
+    }
+    file_list_free(names, count);
+    return rc;
+}
+
+/* ---- the command ---- */
+
+static void report(const struct backup *b)
+{
+    const bool has_root = backup_find_file(&b->files, CA_PREFIX "root.key") != NULL;
+    FILE *to = b->is_piped ? stderr : stdout;
+
+    if (output_is_json(b->args)) {
         struct output_object o;
         struct json_writer *w = output_begin(&o);
 
-        json_cstr(w, "file", path);
-        json_bool(w, "rootKey", find_file(&f, CA_PREFIX "root.key") != NULL);
-        json_bool(w, "current", is_current);
+        json_cstr(w, "file", b->path);
+        json_bool(w, "rootKey", has_root);
+        json_bool(w, "current", b->is_current);
         output_end(&o);
-    } else if (rc == 0) {
-        printf("  saved     %s: database, certificate authority, server.ini%s\n", path,
-               find_file(&f, STORAGE_KEY_FILE) ? ", " STORAGE_KEY_FILE : "");
-        if (!find_file(&f, CA_PREFIX "root.key"))
-            printf("  without   root.key, which is not in %s/%s\n", settings.state_dir, SERVER_CA);
-        if (!is_current)
-            printf("  outdated  perhaps: this server does not run, or has lost contact with etcd; "
-                   "use another one if you can\n");
+        return;
+    }
+    if (!b->is_piped)
+        printf("  saved     %s: database, certificate authority, server.ini%s\n", b->path,
+               backup_find_file(&b->files, STORAGE_KEY_FILE) ? ", " STORAGE_KEY_FILE : "");
+    if (!has_root)
+        fprintf(to, "  without   root.key, which is not in %s/%s\n",
+                b->is_remote ? "the server's state folder" : b->settings.state_dir, SERVER_CA);
+    if (!b->is_current)
+        fprintf(to, "  outdated  perhaps: this server does not run, or has lost contact with etcd; "
+                    "use another one if you can\n");
+    if (!b->is_piped)
         printf("\n  Whoever has this file can be any host of the mesh: keep it as safe as the "
                "server.\n  Bring the server back, here or on another machine:\n"
                "    weft restore %s\n",
-               path);
-    }
-    store_image_close(image);
-    arena_done(&a);
-    return rc ? command_failed(&err) : EXIT_DONE;
+               b->path);
 }
 
-/* ---- restore ---- */
-
-struct restore {
-    const struct args *args;
-    struct arena arena;
-    struct store_image *image;
-    struct files files;
-    bool has_authority;   /* in `files` */
-    bool keeps_authority; /* that of this machine stays */
-    bool has_ini;         /* on this machine */
-    bool needs_passphrase;
-    bool used_etcd; /* the backup, or the state that it replaces */
-    bool replaces_copy;
-    const char *ini; /* path */
-    struct server_settings settings;
-    const char *state, *work, *fresh, *old, *kept;
-    struct ledger_carried carried; /* from the database that is replaced */
-    struct owner owner;
-};
-
-static int read_source(struct restore *r, struct err *err)
+static int run(struct backup *b)
 {
-    const char *path = r->args->rest[0];
-    struct store_file *list;
-    struct stat st;
-    size_t count;
-
-    if (stat(path, &st) == 0 && S_ISDIR(st.st_mode)) {
-        r->image = read_state(path, false, &r->files, &r->arena, err);
-        r->has_authority = true;
-        return r->image ? 0 : -1;
-    }
-    r->image = store_image_open(path, false, err);
-    if (!r->image || store_image_files(r->image, &r->arena, &list, &count, err))
-        return -1;
-    if (count > COUNT(r->files.list))
-        return err_set(err, ERR_LIMIT, "%s: more than %u files", path, FILES_MAX);
-    for (size_t i = 0; i < count; i++) {
-        r->files.list[r->files.count++] = list[i];
-        r->has_authority = r->has_authority || str_starts(list[i].name, STR(CA_PREFIX));
-    }
-    return 0;
-}
-
-/* Another mesh's database under these settings would give hosts names that they do not know. */
-static int same_mesh(const struct restore *r, const struct server_settings *theirs, struct err *err)
-{
-    const struct {
-        const char *key, *here, *there;
-    } rows[] = {
-        {"trust_domain", r->settings.trust_domain, theirs->trust_domain},
-        {"domain", r->settings.domain, theirs->domain},
-        {"root_namespace", r->settings.root_namespace, theirs->root_namespace},
-    };
-
-    for (size_t i = 0; i < COUNT(rows); i++) {
-        if (strcmp(rows[i].here, rows[i].there) != 0)
-            return err_set(err, ERR_CONFLICT,
-                           "%s has %s = %s, the backup %s: it is of another mesh; to take its "
-                           "settings too, move %s away first",
-                           r->ini, rows[i].key, rows[i].here, rows[i].there, r->ini);
-    }
-    return 0;
-}
-
-/* Settings of this machine, or those that the backup brings. */
-static int read_settings(struct restore *r, struct err *err)
-{
-    const struct store_file *ini = find_file(&r->files, INI);
-    struct server_settings theirs;
-    const char *wanted = args_text(r->args, "state-dir", NULL);
-
-    r->ini = server_config_path(r->args, &r->arena);
-    r->has_ini = !file_is_absent(r->ini);
-    if (ini &&
-        server_settings_parse(ini->data, "server.ini of the backup", &r->arena, &theirs, err))
-        return -1;
-    if (!r->has_ini && !ini)
-        return err_set(err, ERR_MISSING,
-                       "%s is missing, and %s does not bring one: put it back first", r->ini,
-                       r->args->rest[0]);
-    if (!r->has_ini) {
-        r->settings = theirs;
-        r->state = args_path(r->args, "state-dir", "WEFT_STATE_DIR", theirs.state_dir);
-        return 0;
-    }
-    if (server_settings_read(r->ini, &r->arena, &r->settings, err) ||
-        (ini && same_mesh(r, &theirs, err)))
-        return -1;
-    r->state = r->settings.state_dir;
-    if (wanted && strcmp(wanted, r->state) != 0)
-        return err_set(err, ERR_CONFLICT, "%s has state_dir = %s: change it there", r->ini,
-                       r->state);
-    return 0;
-}
-
-static int remove_one(const char *path, const struct stat *st, int flag, struct FTW *ftw)
-{
-    (void)st; /* nftw's */
-    (void)flag;
-    (void)ftw;
-    return remove(path);
-}
-
-static int remove_tree(const char *path, struct err *err)
-{
-    if (nftw(path, remove_one, 8, FTW_DEPTH | FTW_PHYS) && errno != ENOENT)
-        return err_errno(err, ERR_IO, "cannot remove %s", path);
-    return 0;
-}
-
-static int move(const char *from, const char *to, struct err *err)
-{
-    return rename(from, to) ? err_errno(err, ERR_IO, "cannot move %s to %s", from, to) : 0;
-}
-
-/* Gives the folder of replaced files its name: replaced-TIME, or replaced-TIME-2, ... */
-static int keep_old(struct restore *r, struct err *err)
-{
-    struct str name =
-        arena_printf(&r->arena, "%s/replaced-%.*s", r->state, STR_ARG(time_name(&r->arena)));
-
-    r->kept = name.p;
-    for (unsigned i = 2; file_exists(r->kept); i++)
-        r->kept = arena_printf(&r->arena, "%s-%u", name.p, i).p;
-    return move(r->old, r->kept, err);
-}
-
-/* Clean up after an interrupted restore. Its old files are kept in any case. */
-static int clear_work(struct restore *r, struct err *err)
-{
-    if (file_exists(server_path(&r->arena, r->state, SERVER_DATABASE)) &&
-        file_exists(server_path(&r->arena, r->old, SERVER_DATABASE)) && keep_old(r, err))
-        return -1;
-    return remove_tree(r->fresh, err);
-}
-
-/* The one that is replaced; a restore that was cut short may have moved it. */
-static const char *database_before(struct restore *r)
-{
-    const char *path = server_path(&r->arena, r->state, SERVER_DATABASE);
-
-    return file_exists(path) ? path : server_path(&r->arena, r->old, SERVER_DATABASE);
-}
-
-/* The next start reads ca_passphrase_file. On a new machine it may be put there later. */
-static int check_passphrase(struct restore *r, const char *ca_dir, struct str record,
-                            struct err *err)
-{
-    const char *path = r->settings.ca_passphrase_file;
-    struct buf passphrase;
-    struct err unread;
-    struct ca *ca;
-    int rc = 0;
-
-    if (!path)
-        return 0;
-    buf_init(&passphrase, CA_PASSPHRASE_MAX);
-    if (cacerts_passphrase(path, &passphrase, &unread)) {
-        r->needs_passphrase = true;
-    } else {
-        ca = ca_look(ca_dir, record, buf_str(&passphrase), err);
-        if (!ca)
-            rc = err_wrap(err,
-                          "the server would not start; first write the passphrase of the "
-                          "backup's time to %s",
-                          path);
-        ca_close(ca);
-    }
-    cacerts_wipe(&passphrase);
-    return rc;
-}
-
-/* Of several servers only one has root.key. It stays there if the backup of another is restored. */
-static int keep_root_key(struct restore *r, struct err *err)
-{
-    const struct store_file *root = find_file(&r->files, CA_PREFIX "root.crt");
-    const char *key = server_path(&r->arena, r->state, CA_PREFIX "root.key");
-    struct files here = {.count = 0};
-    struct err absent;
-
-    if (!root || find_file(&r->files, CA_PREFIX "root.key") || !file_exists(key) ||
-        add_file(&here, server_path(&r->arena, r->state, CA_PREFIX "root.crt"), STR_NONE, &r->arena,
-                 &absent) ||
-        !str_eq(here.list[0].data, root->data))
-        return 0;
-    return add_file(&r->files, key, STR(CA_PREFIX "root.key"), &r->arena, err);
-}
-
-static int check_authority(struct restore *r, const char *ca_dir, struct err *err)
-{
-    struct store *s = store_open(server_path(&r->arena, r->fresh, SERVER_DATABASE), err);
-    struct ca *ca = NULL;
-    struct ca_view view;
-    struct buf record;
-    int rc;
-
-    if (!s)
-        return -1;
-    buf_init(&record, CA_RECORD_MAX);
-    if (authority_row_read(s, ca_dir, &record, err) == 0)
-        ca = ca_look(ca_dir, buf_str(&record), STR_NONE, err);
-    if (ca) {
-        ca_view(ca, &view);
-        r->needs_passphrase = view.is_locked;
-        rc = check_passphrase(r, ca_dir, buf_str(&record), err);
-    } else {
-        rc = err_wrap(err, r->has_authority ? "the authority of the backup"
-                                            : "the backup has no authority, and the one here");
-    }
-    ca_close(ca);
-    cacerts_wipe(&record);
-    store_close(s);
-    return rc;
-}
-
-static int check_alone(struct restore *r, struct err *err)
-{
-    const struct store_file *key = find_file(&r->files, STORAGE_KEY_FILE);
-
-    r->replaces_copy = other_servers_share_folder(r->state);
-    if (args_has(r->args, "force"))
-        return 0;
-    if (r->replaces_copy && other_servers_check_folder(r->state, r->fresh, err))
-        return -1;
-    return other_servers_check(r->image, key ? key->data : STR_NONE, r->fresh, err);
-}
-
-static int write_fresh(struct restore *r, struct err *err)
-{
-    const char *ca_dir = server_path(&r->arena, r->has_authority ? r->fresh : r->state, SERVER_CA);
-    const struct store_file *key = find_file(&r->files, STORAGE_KEY_FILE);
-
-    if (file_mkdirs(r->fresh, 0700, err) || file_mkdirs(r->old, 0700, err) || check_alone(r, err) ||
-        store_restore(r->image, server_path(&r->arena, r->fresh, SERVER_DATABASE), err) ||
-        carry_over(server_path(&r->arena, r->fresh, SERVER_DATABASE), database_before(r), r->fresh,
-                   r->has_authority ? NULL : ca_dir, &r->carried, &r->keeps_authority, err))
-        return -1;
-    if (keep_root_key(r, err))
-        return -1;
-    if (r->has_authority && file_mkdirs(server_path(&r->arena, r->fresh, SERVER_CA), 0700, err))
-        return -1;
-    for (size_t i = 0; i < r->files.count; i++) {
-        const struct store_file *f = &r->files.list[i];
-        struct str name = str_sub(f->name, strlen(CA_PREFIX), f->name.n);
-
-        if (!str_starts(f->name, STR(CA_PREFIX)))
-            continue;
-        if (name.n == 0 || str_has(name, '/') || name.p[0] == '.')
-            return err_set(err, ERR_INVALID, "%s holds a file with the name %.*s: it is damaged",
-                           r->args->rest[0], STR_ARG(f->name));
-        if (file_write(arena_printf(&r->arena, "%s/%.*s", r->fresh, STR_ARG(f->name)).p, f->data,
-                       str_ends(name, STR(".key")) ? 0600 : 0644, err))
-            return -1;
-    }
-    if (key && file_write(server_path(&r->arena, r->fresh, STORAGE_KEY_FILE), key->data, 0600, err))
-        return -1;
-    return check_authority(r, ca_dir, err);
-}
-
-static int put_away(struct restore *r, const char *name, struct err *err)
-{
-    const char *from = server_path(&r->arena, r->state, name),
-               *to = server_path(&r->arena, r->old, name);
-
-    if (file_is_absent(from))
-        return 0;
-    /* If the name exists twice, this file came from an interrupted restore. */
-    return file_exists(to) ? remove_tree(from, err) : move(from, to, err);
-}
-
-static int swap(struct restore *r, struct err *err)
-{
-    /* The database first, so that no server finds it without its log. */
-    static const char *const names[] = {SERVER_DATABASE,        SERVER_DATABASE "-wal",
-                                        SERVER_DATABASE "-shm", SERVER_DATABASE "-journal",
-                                        STORAGE_KEY_FILE,       SERVER_CA};
-    struct arena *a = &r->arena;
-
-    for (size_t i = 0; i < COUNT(names); i++) {
-        if ((r->has_authority || strcmp(names[i], SERVER_CA) != 0) && put_away(r, names[i], err))
-            return -1;
-    }
-    (void)unlink(server_path(a, r->state, SERVER_UNFINISHED)); /* or an init would begin anew */
-    if (r->has_authority &&
-        move(server_path(a, r->fresh, SERVER_CA), server_path(a, r->state, SERVER_CA), err))
-        return -1;
-    if (find_file(&r->files, STORAGE_KEY_FILE) &&
-        move(server_path(a, r->fresh, STORAGE_KEY_FILE), server_path(a, r->state, STORAGE_KEY_FILE),
-             err))
-        return -1;
-    if (move(server_path(a, r->fresh, SERVER_DATABASE), server_path(a, r->state, SERVER_DATABASE),
-             err))
-        return -1;
-    if (rmdir(r->old) == 0) /* there was nothing */
-        r->kept = NULL;
-    else if (keep_old(r, err))
-        return -1;
-    return remove_tree(r->work, err);
-}
-
-/* As the state folder's owner. */
-static int restore_state(struct restore *r, struct err *err)
-{
-    int lock = store_lock(server_path(&r->arena, r->state, SERVER_DATABASE), err), rc;
-
-    if (lock < 0)
-        return -1;
-    r->work = server_path(&r->arena, r->state, SERVER_RESTORING);
-    r->fresh = server_path(&r->arena, r->work, "new");
-    r->old = server_path(&r->arena, r->work, "old");
-    output_progress("restore, step 2 of 3: writing and checking the new files");
-    r->used_etcd = find_file(&r->files, STORAGE_KEY_FILE) ||
-                   file_exists(server_path(&r->arena, r->state, STORAGE_KEY_FILE));
-    rc = clear_work(r, err);
-    if (rc == 0 && write_fresh(r, err)) {
-        struct err ignored;
-
-        (void)remove_tree(r->fresh, &ignored); /* report the first error */
-        (void)rmdir(r->old);                   /* unless an earlier restore was cut short */
-        (void)rmdir(r->work);
-        rc = -1;
-    }
-    if (rc == 0) {
-        output_progress("restore, step 3 of 3: moving the files into place");
-        rc = swap(r, err);
-    }
-    close(lock);
-    return rc;
-}
-
-static int write_ini(struct restore *r, struct err *err)
-{
-    const char *dir = args_path(r->args, "config-dir", "WEFT_CONFIG_DIR", "/etc/weft");
-
-    const struct store_file *ini = find_file(&r->files, INI);
-
-    if (r->has_ini || !ini)
-        return 0;
-    if (file_mkdirs(dir, 0755, err))
-        return -1;
-    if (strcmp(r->state, r->settings.state_dir) == 0)
-        return file_write(r->ini, ini->data, 0644, err);
-    r->settings.state_dir = r->state;
-    return server_settings_write(r->ini, &r->settings, err);
-}
-
-static void report_json(const struct restore *r)
-{
-    const struct store_file *made = find_file(&r->files, MADE);
-    struct output_object o;
-    struct json_writer *w = output_begin(&o);
-
-    json_str_if(w, "made", made ? made->data : STR_NONE);
-    json_cstr(w, "stateDir", r->state);
-    json_cstr(w, "settings", r->ini);
-    json_bool(w, "authorityRestored", !r->keeps_authority);
-    json_uint(w, "keptHosts", r->carried.hosts);
-    json_uint(w, "keptEjections", r->carried.ejections);
-    json_uint(w, "revokedLabels", r->carried.revoked_labels);
-    json_uint(w, "revokedTokens", r->carried.revoked_tokens);
-    json_uint(w, "revokedOperators", r->carried.revoked_operators);
-    json_str_if(w, "replaced", str_from(r->kept));
-    json_bool(w, "usedEtcd", r->used_etcd);
-    json_bool(w, "needsPassphrase", r->needs_passphrase);
-    json_cstr(w, "advertise", r->settings.advertise);
-    output_end(&o);
-}
-
-static void report(const struct restore *r)
-{
-    const struct store_file *made = find_file(&r->files, MADE);
-
-    if (made)
-        printf("  backup    of %.*s\n", STR_ARG(made->data));
-    printf("  restored  %s/%s%s\n", r->state, SERVER_DATABASE,
-           r->keeps_authority ? "; the authority stays as it was" : " and " SERVER_CA "/");
-    printf("  %s   %s\n", r->has_ini ? "kept   " : "created", r->ini);
-    if (r->carried.hosts)
-        printf("  joined    %zu host(s) after the backup was made: they stay members\n",
-               r->carried.hosts);
-    if (r->carried.ejections)
-        printf("  ejected   %zu host(s) after the backup was made: they stay out\n",
-               r->carried.ejections);
-    if (r->carried.revoked_labels)
-        printf("  revoked   %zu label(s) after the backup was made: they stay revoked\n",
-               r->carried.revoked_labels);
-    if (r->carried.revoked_tokens)
-        printf("  revoked   %zu join token(s), for they may have been used since: make new ones\n",
-               r->carried.revoked_tokens);
-    if (r->carried.revoked_operators)
-        printf("  revoked   %zu operator credential(s), whose state is unknown: make new ones\n",
-               r->carried.revoked_operators);
-    if (r->kept && r->replaces_copy)
-        printf("  before    %s, a copy of etcd. Restoring it gives a lone server too.\n"
-               "            The way back to the others: save any ca/root.key, remove %s\n"
-               "            and %s, and run weft server join\n",
-               r->kept, r->ini, r->state);
-    else if (r->kept)
-        printf("  before    %s, the way back: weft restore %s\n", r->kept, r->kept);
-    if (r->used_etcd)
-        printf(
-            "  alone     the mesh used etcd, and this server does not: all other servers must\n"
-            "            stay stopped. Then: weft server move --to etcd, with an empty prefix\n");
-    if (r->needs_passphrase)
-        printf("  needs     the passphrase of the authority's keys at its start: "
-               "ca_passphrase_file in %s, or the credential\n"
-               "            " PASSPHRASE_CREDENTIAL " of its unit\n",
-               r->ini);
-    if (!addr_is_any(&r->settings.listen) && !local_address_exists(&r->settings.listen))
-        printf("  needs     the address of listen in %s, which this machine does not have\n",
-               r->ini);
-    printf("\n  Start the server:\n    %s\n\n"
-           "  Hosts look for it at %s: this machine has to answer there.\n",
-           command_start_hint("weft-server", "weft server run"), r->settings.advertise);
-}
-
-int server_restore(const struct args *args)
-{
-    struct restore r = {.args = args};
     struct err err;
-    int rc;
+    int code;
 
-    arena_init(&r.arena);
-    (void)umask(077); /* files that others may read get their mode explicitly */
-    output_progress("restore, step 1 of 3: reading %s", args->rest[0]);
-    rc = read_source(&r, &err) || read_settings(&r, &err) ||
-         owner_open(args_text(args, "user", NULL), r.state, strcmp(r.state, STATE_DIR) == 0,
-                    &r.owner, &err) ||
-         owner_become(&r.owner, &err) || restore_state(&r, &err) || owner_return(&r.owner, &err) ||
-         write_ini(&r, &err);
-    output_progress_clear();
-    if (rc == 0) {
-        const struct store_file *made = find_file(&r.files, MADE);
-
-        command_audit(
-            &r.settings, r.state, "restore", str_from(init_make_absolute(args->rest[0], &r.arena)),
-            made ? arena_printf(&r.arena, "backup of %.*s", STR_ARG(made->data)) : STR_NONE);
-        (output_is_json(args) ? report_json : report)(&r);
+    if (!read_flags(b))
+        return EXIT_USAGE;
+    if (choose_path(b, &err) || (!b->is_remote && save_local(b, &err))) {
+        output_progress_clear();
+        return command_failed(&err);
     }
-    store_image_close(r.image);
-    arena_done(&r.arena);
-    return rc ? command_failed(&err) : EXIT_DONE;
+    if (b->is_remote && (code = save_remote(b)) != EXIT_DONE)
+        return code;
+    if ((b->is_piped && send_to_pipe(b, &err)) || (b->keep && delete_old(b, &err)))
+        return command_failed(&err);
+    report(b);
+    return EXIT_DONE;
+}
+
+int server_backup(const struct args *args)
+{
+    struct backup b = {.args = args};
+    int code;
+
+    arena_init(&b.arena);
+    (void)umask(077);
+    code = run(&b);
+    backup_scratch_close(b.is_piped ? b.path : NULL);
+    arena_done(&b.arena);
+    return code;
 }

@@ -84,6 +84,8 @@ static const struct field rows[] = {
     {"leaf_lifetime", FIELD_DURATION, SCHEMA_AT(server_settings, leaf_ns),
      .flags = FIELD_BOUNDED, .def = 72 * HOUR, SCHEMA_BOUNDS(MINUTE, 2160 * HOUR),
      .meaning = "How long certificates are valid. They are renewed after a sixth of it."},
+    {"remote_backup", FIELD_BOOL, SCHEMA_AT(server_settings, has_remote_backup),
+     .meaning = "The admin role may fetch a backup, and so all keys of the mesh, by the API."},
     {"ca_passphrase_file", FIELD_TEXT, SCHEMA_AT(server_settings, ca_passphrase_file),
      .meaning = "File whose first line protects the keys of the certificate authority. Keys that are stored without one are encrypted at the next start."},
     {"withdraw_after", FIELD_DURATION, SCHEMA_AT(server_settings, withdraw_ns),

@@ -22,11 +22,12 @@ struct server_settings {
     struct addr link_listen;    /* for other servers; family 0: see server_link_listen */
     const char *link_advertise; /* NULL: see server_link_address */
     const char *trust_domain, *domain, *root_namespace;
-    const char *ca_passphrase_file;          /* NULL: none */
-    bool harden_gateways;                    /* of meshes that release 0.1.0 set up: no */
-    bool direct_grpc;                        /* the same */
-    bool resilient_defaults;                 /* off in meshes set up before release 0.4.0 */
-    bool keeps_traffic;                      /* also while nobody reads it: traffic.h */
+    const char *ca_passphrase_file; /* NULL: none */
+    bool harden_gateways;           /* of meshes that release 0.1.0 set up: no */
+    bool direct_grpc;               /* the same */
+    bool resilient_defaults;        /* off in meshes set up before release 0.4.0 */
+    bool keeps_traffic;             /* also while nobody reads it: traffic.h */
+    bool has_remote_backup;
     bool logs_audit;                         /* audit_stream.h */
     uint32_t keep_revisions;                 /* 0: all, as in meshes that release 0.1.0 set up */
     uint32_t keep_audit_rows;                /* 0: all, as in meshes that earlier releases set up */
@@ -41,6 +42,9 @@ struct server_settings {
 #define SERVER_WITHDRAW_NS SERVER_HOUR_NS          /* defaults */
 #define SERVER_REMOVE_NS   (2160 * SERVER_HOUR_NS) /* 90 days */
 #define SERVER_FORGET_NS   (168 * SERVER_HOUR_NS)  /* a week */
+
+#define BACKUP_REMOTE_BYTES (1u << 30) /* of a backup that passes through the API */
+#define BACKUP_REMOTE_MS    600000
 
 #define SERVER_LINK_PORT  15013
 #define SERVER_CONFIG_DIR "/etc/weft" /* by default */

@@ -29,6 +29,7 @@ struct server_state {
     struct loop *loop;
     struct server_settings settings;
     char name[256]; /* of this machine */
+    const char *config_dir;
     struct store *store;
     struct revisions *revisions;
     struct registry *registry;
