@@ -30,10 +30,10 @@ static const struct {
     [MESSAGE_NACK] = {"nack", {"seq:number revision:number errors:array", NULL}},
     [MESSAGE_PROBLEMS] = {"problems",
                           {"capture:string certificateNotAfter:string problems:array notes:array "
-                           "problemCodes:array",
+                           "problemCodes:array drains:array",
                            NULL}},
     [MESSAGE_PLAINTEXT] = {"plaintext", {"callers:array", NULL}},
-    [MESSAGE_CALLERS] = {"callers", {"callers:array", NULL}},
+    [MESSAGE_CALLERS] = {"callers", {"callers:array agoMs:array", NULL}},
     [MESSAGE_RECEIPT] = {"receipt", {"number:number", NULL}},
     [MESSAGE_PING] = {"ping", {"", NULL}},
     [MESSAGE_WELCOME] = {"welcome",
