@@ -26,6 +26,7 @@
 #include "proxy/http/export.h"
 #include "proxy/http/mirror.h"
 #include "proxy/proxy_parts.h"
+#include "proxy/telemetry/call_journal.h"
 #include "proxy/upstream/away.h"
 #include "proxy/upstream/predial.h"
 #include "proxy/upstream/upstream.h"
@@ -369,6 +370,15 @@ static void export_line(void *arg, size_t ring, const struct export_target *to, 
     export_add(&shared->workers[ring], to, resource, record);
 }
 
+static void start_journal(struct proxy *p)
+{
+    struct recorder *recorders[LIMIT_WORKERS];
+    size_t count = proxy_recorders(p, recorders);
+
+    p->journal = call_journal_new(recorders, count, loop_now_ms(p->options.control));
+    call_journal_start(p->journal, p->options.control);
+}
+
 static int start(struct proxy *p, struct err *err)
 {
     const struct proxy_options *o = &p->options;
@@ -385,6 +395,7 @@ static int start(struct proxy *p, struct err *err)
         p->shared.workers[i].holding = o->is_held;
         p->shared.workers[i].metrics.retired = p->retired;
     }
+    start_journal(p);
     if (open_capture(p, &o->outbound4, SOCKET_OUTBOUND, err) < 0 ||
         open_capture(p, &o->outbound6, SOCKET_OUTBOUND, err) < 0 ||
         open_capture(p, &o->inbound4, SOCKET_INBOUND, err) < 0 ||
@@ -494,6 +505,7 @@ void proxy_free(struct proxy *p)
     if (!p)
         return;
     blocked_done(&p->blocked);
+    call_journal_free(p->journal);
     for (size_t i = 0; i < p->shared.worker_count; i++) {
         if (p->shared.workers[i].started)
             give(order_new(&p->shared.workers[i], do_stop));

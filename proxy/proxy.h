@@ -22,6 +22,7 @@
 #include "proxy/upstream/cluster_health.h"
 
 struct creds;
+struct call_journal;
 struct endpoint_set;
 struct inherit;
 struct plaintext;
@@ -148,5 +149,6 @@ void proxy_calls(struct proxy *p, cluster_calls_fn *fn, void *arg);
 /* What each worker keeps of its last requests; returns how many there are. */
 size_t proxy_metric_tables(struct proxy *p, struct metrics *out[LIMIT_WORKERS]);
 size_t proxy_recorders(struct proxy *p, struct recorder *out[LIMIT_WORKERS]);
+struct call_journal *proxy_journal(struct proxy *p);
 /* Have all workers, and the helpers of handshakes, turned since the last call? For the watchdog. */
 bool proxy_is_alive(struct proxy *p);

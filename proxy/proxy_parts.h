@@ -16,6 +16,7 @@ struct proxy {
     struct blocked blocked; /* of those that have none */
     struct need_box *needs; /* NULL: nobody is asked */
     struct retired_series *retired;
+    struct call_journal *journal;
     int64_t started_wall_s;
     uint64_t endpoint_updates;
     bool is_retired;

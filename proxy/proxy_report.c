@@ -6,6 +6,7 @@
 
 #include "mesh/base/limits.h"
 #include "proxy/proxy_parts.h"
+#include "proxy/telemetry/call_journal.h"
 #include "proxy/telemetry/process.h"
 #include "proxy/upstream/cluster.h"
 #include "proxy/wasm/wasm_store.h"
@@ -39,6 +40,11 @@ size_t proxy_recorders(struct proxy *p, struct recorder *out[LIMIT_WORKERS])
     for (size_t i = 0; i < p->shared.worker_count; i++)
         out[i] = &p->shared.workers[i].recorder;
     return p->shared.worker_count;
+}
+
+struct call_journal *proxy_journal(struct proxy *p)
+{
+    return p->journal;
 }
 
 void proxy_clusters(struct proxy *p, struct buf *json)
@@ -144,6 +150,8 @@ void proxy_other_metrics(struct proxy *p, struct buf *out)
                       "Access log lines that were lost.", "", access_dropped(&p->shared.access));
     metrics_print_one(out, "weft_endpoint_updates_total", "counter",
                       "Endpoints of a cluster changed alone.", "", p->endpoint_updates);
+    call_journal_collect(p->journal, loop_now_ms(p->options.control));
+    call_metrics_print(&p->journal->metrics, out);
     cluster_metrics(&p->clusters, p->snapshot, clock_ms(), out);
     limiter_table_print(&p->shared.limiters, p->snapshot, out);
     policy_counts_print(&p->shared.policies, out);

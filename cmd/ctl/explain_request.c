@@ -127,7 +127,7 @@ static int not_found(const struct args *a, bool at_agent)
 {
     fprintf(stderr,
             "weft: no agent remembers request %s. Each keeps its last 1024 requests per thread, "
-            "and its last 200 failures for longer%s\n",
+            "and failures for longer%s\n",
             a->rest[0],
             at_agent ? "; only this host was asked: on the server's machine all are" : "");
     return EXIT_NOT_FOUND;

@@ -13,9 +13,10 @@
 #define SETTLE_MS     5000 /* how long to wait for hosts to confirm the newest revision */
 #define POLL_MS       100
 #define FAILURES      3u  /* failed requests shown */
+#define FINDINGS      8u  /* active ones on a terminal; half as many that have ended */
 #define MANY_HOSTS    20u /* beyond this, the table has only hosts that need attention */
 #define LABEL_COLUMNS 12u
-#define OTHER_LINES   18u /* screen lines outside the table of hosts */
+#define OTHER_LINES   19u /* screen lines outside the table of hosts */
 #define HOST_ROWS_MIN 5u
 
 struct view {
@@ -367,7 +368,7 @@ static void print_counts(const char *label, const struct node *hosts, const char
 static const char *good_verdict(const struct node *root)
 {
     const struct node *hosts = node_get(root, STR("hosts"));
-    bool has_notes = has_any(root, "notes");
+    bool has_notes = has_any(root, "notes") || has_any(root, "trafficEnded");
 
     for (const struct node *n = hosts ? hosts->first : NULL; n && !has_notes; n = n->next)
         has_notes = has_any(n, "notes") || needs_attention(n) || node_is_true(n, "knowsOneServer");
@@ -379,7 +380,10 @@ static void print_verdict(const struct node *root)
     const struct tally t = count_hosts(node_get(root, STR("hosts")));
     bool is_server_well = !has_any(root, "problems");
 
-    if (is_server_well && t.troubled == 0)
+    if (is_server_well && t.troubled == 0 && has_any(root, "traffic"))
+        printf(
+            "status      NOT OK: the traffic needs attention; the server and the hosts are well\n");
+    else if (is_server_well && t.troubled == 0)
         printf("status      %s\n", good_verdict(root));
     else if (is_server_well && t.awaited > 0 && t.troubled == t.awaited + t.only_behind)
         printf("status      STARTING: waiting for %zu of %zu hosts to connect again\n", t.awaited,
@@ -505,6 +509,51 @@ static void print_etcd(const struct node *storage)
            node_is_true(storage, "stale") ? "STALE" : "current");
 }
 
+static void print_finding(const struct node *n)
+{
+    const struct node *change = node_get(n, STR("change"));
+
+    if (!node_is_true(n, "active"))
+        printf("note: ended %.*s: ", STR_ARG(node_text(n, "until")));
+    screen_print(node_text(n, "text"));
+    putchar('\n');
+    if (change) {
+        printf("  it began just after revision %.*s (", STR_ARG(node_text(change, "revision")));
+        screen_print(node_text(change, "summary"));
+        printf(")\n");
+    }
+    if (node_is_true(n, "active")) {
+        printf("  ");
+        screen_print(node_text(n, "remedy"));
+        putchar('\n');
+    }
+}
+
+static void print_findings(const struct node *list, size_t room)
+{
+    size_t shown = 0;
+
+    for (const struct node *n = list ? list->first : NULL; n && shown < room; n = n->next, shown++)
+        print_finding(n);
+    if (list && shown < list->count)
+        printf("and %zu more: weft console, or weft status -o json\n", list->count - shown);
+}
+
+static void print_traffic(const struct node *root)
+{
+    const struct node *active = node_get(root, STR("traffic")),
+                      *ended = node_get(root, STR("trafficEnded"));
+
+    if (!active || !ended)
+        printf("traffic     not judged: the server is older, or has keep_traffic = false\n");
+    else if (active->count + ended->count == 0)
+        printf("traffic     nothing stands out since %.*s\n",
+               STR_ARG(node_text(root, "trafficSince")));
+    else
+        printf("traffic     findings: %zu now, and %zu ended since %.*s\n", active->count,
+               ended->count, STR_ARG(node_text(root, "trafficSince")));
+}
+
 static int server_status(struct call *c)
 {
     const struct node *hosts = node_get(c->root, STR("hosts"));
@@ -523,6 +572,7 @@ static int server_status(struct call *c)
            STR_ARG(node_text(c->root, "connected")));
     print_counts("versions    ", hosts, "version");
     print_counts("capture     ", hosts, "capture");
+    print_traffic(c->root);
     putchar('\n');
     print_hosts(&c->arena, hosts);
     if (has_problem)
@@ -530,6 +580,11 @@ static int server_status(struct call *c)
     print_lines("", STR("server"), node_get(c->root, STR("problems")));
     print_all_problems(c->root);
     print_pending(hosts);
+    if (has_any(c->root, "traffic"))
+        printf("\nTraffic:\n");
+    print_findings(node_get(c->root, STR("traffic")),
+                   screen_lines() == SIZE_MAX ? SIZE_MAX : FINDINGS);
+    print_findings(node_get(c->root, STR("trafficEnded")), FINDINGS / 2);
     print_lines("note: ", STR("server"), node_get(c->root, STR("notes")));
     print_notes(hosts);
     print_hosts_with_one_server(hosts);
@@ -728,6 +783,14 @@ static int fetch_until_settled(const struct view *v, struct call *c, struct err 
     return rc;
 }
 
+/* The traffic changes the exit code only for those who ask for it. */
+static int exit_code(const struct view *v, const struct call *c, int code)
+{
+    if (!args_has(v->args, "check-traffic"))
+        return code;
+    return has_any(c->root, "traffic") || !node_get(c->root, STR("traffic")) ? EXIT_FINDINGS : code;
+}
+
 static int print(struct view *v)
 {
     struct screen_page page;
@@ -740,12 +803,12 @@ static int print(struct view *v)
     if (c.status >= 300)
         return call_done(&c, call_refused(&c));
     if (v->is_json)
-        return call_done(&c, print_json(&c, v->requests.at_agent));
+        return call_done(&c, exit_code(v, &c, print_json(&c, v->requests.at_agent)));
     screen_page_begin(&page, false);
     code = v->requests.at_agent ? agent_status(&c) : server_status(&c);
     screen_page_end(&page, v->requests.at_agent ? LABEL_COLUMNS : 2);
     print_failures(v);
-    return call_done(&c, code);
+    return call_done(&c, exit_code(v, &c, code));
 }
 
 /* A restart of the server does not end the watch. */
@@ -773,12 +836,18 @@ static int status_run(const struct args *a)
     }
     if (!requests_init(&v.requests, a))
         return EXIT_USAGE;
+    if (v.requests.at_agent && args_has(a, "check-traffic")) {
+        fprintf(stderr, "weft: --check-traffic needs a server, which is not on this machine\n");
+        return EXIT_USAGE;
+    }
     v.requests.is_quiet = true; /* failures are an extra */
     return args_has(a, "watch") ? watch(&v) : print(&v);
 }
 
 static const struct flag flags[] = {
     {"watch", 'w', FLAG_SWITCH, NULL, "Show it again every 2 s, until interrupted."},
+    {"check-traffic", 0, FLAG_SWITCH, NULL,
+     "Exit with 1 also if something stands out in the traffic, or if it is not judged."},
     {"output", 'o', FLAG_TEXT, "text|json", "Output format (default text)."},
     CALL_AGENT_FLAG,
     CALL_SOCKET_FLAG,
@@ -793,7 +862,8 @@ const struct command status_command = {
     "attention are listed.\n"
     "The exit code is 1 if a host is disconnected or, 5 s after the last change, still out of "
     "date, offers a service that it is not allowed to offer, or reports a problem.\n"
-    "Notes and failed requests do not change it.\n\n"
+    "Notes do not change it. Failing calls change the verdict, but the exit code only with "
+    "--check-traffic.\n\n"
     "  weft status\n  weft status --watch\n  weft status -o json",
     flags,
     COUNT(flags),

@@ -9,21 +9,24 @@
 #include "mesh/base/map.h"
 #include "mesh/format/json_writer.h"
 
-#define BOUNDS_MAX      64u
-#define HEADING_LINES   3u
-#define SERVICE_COLUMNS 37
-#define VERSION_COLUMNS 12
-#define SHOWN_MS_MAX    9999999u
-#define INTERVAL_MS     2000
-#define INTERVAL_MAX_S  60
+#define BOUNDS_MAX       64u
+#define HEADING_LINES    (4u + REMARKS_MAX)
+#define SERVICE_COLUMNS  37
+#define INSTANCE_COLUMNS 45
+#define REMARKS_MAX      5u
+#define VERSION_COLUMNS  12
+#define SHOWN_MS_MAX     9999999u
+#define INTERVAL_MS      2000
+#define INTERVAL_MAX_S   60
 
 /* The totals of all agents for a service or for one of its versions, as reported by its callers or
  * by its own hosts. */
 struct row {
     struct str service, reporter, version;
+    struct str endpoint;      /* of a row for one instance */
     struct row *whole;        /* of a version: the row of its service */
     struct row *next_version; /* the row of a service heads the list of its versions */
-    uint64_t requests, failed;
+    uint64_t requests, failed, refused, client_errors, retried, waiting;
     struct {
         uint64_t ms, count; /* a histogram bucket: upper bound and count */
     } latency[BOUNDS_MAX];
@@ -73,11 +76,11 @@ static uint64_t percentile(const struct row *r, unsigned percent)
 }
 
 static struct row *find_row(struct map *rows, struct arena *a, const struct node *n,
-                            struct str version)
+                            struct str version, struct str endpoint)
 {
     struct str service = requests_service(n), reporter = node_text(n, "reporter");
-    struct str key =
-        arena_printf(a, "%.*s %.*s\n%.*s", STR_ARG(reporter), STR_ARG(version), STR_ARG(service));
+    struct str key = arena_printf(a, "%.*s %.*s %.*s\n%.*s", STR_ARG(reporter), STR_ARG(endpoint),
+                                  STR_ARG(version), STR_ARG(service));
     struct row *r = map_get(rows, key);
 
     if (!r) {
@@ -85,6 +88,7 @@ static struct row *find_row(struct map *rows, struct arena *a, const struct node
         r->service = service;
         r->reporter = reporter;
         r->version = version;
+        r->endpoint = endpoint;
         map_put(rows, key, r);
     }
     return r;
@@ -96,6 +100,10 @@ static void add(struct row *r, const struct node *n)
 
     r->requests += number(node_text(n, "requests"));
     r->failed += number(node_text(n, "failed"));
+    r->refused += number(node_text(n, "refused"));
+    r->client_errors += number(node_text(n, "clientErrors"));
+    r->retried += number(node_text(n, "retried"));
+    r->waiting += number(node_text(n, "waiting"));
     for (const struct node *one = latency ? latency->first : NULL; one; one = one->next) {
         if (one->count == 2)
             add_latency(r, number(one->first->text), number(one->last->text));
@@ -107,7 +115,17 @@ static double failed_share(const struct row *r)
     return r->requests ? (double)r->failed / (double)r->requests : 0.0;
 }
 
-/* The worst comes first: by the share of failures, then by latency, then by traffic. */
+static uint64_t tries(const struct row *r)
+{
+    return r->requests + r->retried;
+}
+
+static double failed_share_of_tries(const struct row *r)
+{
+    return tries(r) ? (double)(r->failed + r->retried) / (double)tries(r) : 0.0;
+}
+
+/* The worst comes first: by the share of failures, then by waiting calls, latency and traffic. */
 static int compare(const void *a, const void *b)
 {
     const struct row *x = *(const struct row *const *)a, *y = *(const struct row *const *)b;
@@ -115,12 +133,15 @@ static int compare(const void *a, const void *b)
 
     if (failed_share(x) != failed_share(y))
         return failed_share(x) < failed_share(y) ? 1 : -1;
+    if (x->waiting != y->waiting)
+        return x->waiting < y->waiting ? 1 : -1;
     if (percentile(x, 99) != percentile(y, 99))
         return percentile(x, 99) < percentile(y, 99) ? 1 : -1;
     if (x->requests != y->requests)
         return x->requests < y->requests ? 1 : -1;
     order = str_cmp(x->service, y->service);
-    return order ? order : str_cmp(x->version, y->version);
+    order = order ? order : str_cmp(x->version, y->version);
+    return order ? order : str_cmp(x->endpoint, y->endpoint);
 }
 
 static struct row **sort_rows(const struct map *rows, struct arena *a)
@@ -169,17 +190,88 @@ static void print_table(struct row *const *rows, size_t count, int64_t ms)
         printf("(no requests)\n");
 }
 
+static void print_instances(struct row *const *rows, size_t count, int64_t ms)
+{
+    if (count > 0)
+        printf("\n%-*s %-*s %9s %7s %7s %7s %7s\n", INSTANCE_COLUMNS, "INSTANCE", VERSION_COLUMNS,
+               "VERSION", "TRIES/S", "FAILED", "WAITING", "P50 MS", "P99 MS");
+    for (size_t i = 0; i < count; i++) {
+        const struct row *r = rows[i];
+
+        print_cell(r->endpoint, INSTANCE_COLUMNS);
+        print_cell(r->version, VERSION_COLUMNS);
+        printf("%9.1f %6.1f%% %7llu %7llu %7llu\n", (double)tries(r) * 1000 / (double)ms,
+               failed_share_of_tries(r) * 100, (unsigned long long)r->waiting,
+               (unsigned long long)MIN(percentile(r, 50), SHOWN_MS_MAX),
+               (unsigned long long)MIN(percentile(r, 99), SHOWN_MS_MAX));
+    }
+}
+
+static void add_remark(struct buf *b, uint64_t count, const char *what)
+{
+    if (count > 0)
+        buf_printf(b, "%s%llu %s", b->n ? ", " : "", (unsigned long long)count, what);
+}
+
+/* What the columns do not show. Only the service's own hosts know what a policy has refused. */
+static void print_remarks(struct row *const *services, size_t count, int64_t ms)
+{
+    size_t shown = 0;
+    struct buf text;
+
+    buf_init(&text, LIMIT_API_BODY_BYTES);
+    for (size_t i = 0; i < count && shown < REMARKS_MAX; i++) {
+        const struct row *r = services[i];
+        bool is_source = str_eq(r->reporter, STR("source"));
+
+        buf_clear(&text);
+        add_remark(&text, is_source ? r->waiting : 0, "waiting for an answer");
+        add_remark(&text, r->retried, "retried");
+        add_remark(&text, r->refused, "refused");
+        add_remark(&text, is_source ? r->client_errors : 0, "with 4xx");
+        if (text.n == 0)
+            continue;
+        printf("%s", shown++ ? "" : "\n");
+        screen_print(r->service);
+        printf(": %.*s; %llu ended in %.1f s\n", STR_ARG(buf_str(&text)),
+               (unsigned long long)r->requests, (double)ms / 1000);
+    }
+    buf_done(&text);
+}
+
 static void write_numbers(struct json_writer *w, const struct row *r, int64_t ms)
 {
     json_uint(w, "requests", r->requests);
     json_uint(w, "failed", r->failed);
+    json_uint(w, "refused", r->refused);
+    json_uint(w, "clientErrors", r->client_errors);
+    json_uint(w, "tries", tries(r));
+    json_uint(w, "waiting", r->waiting);
     json_real(w, "perSecond", (double)r->requests * 1000 / (double)ms, 1);
     json_uint(w, "p50Ms", percentile(r, 50));
     json_uint(w, "p90Ms", percentile(r, 90));
     json_uint(w, "p99Ms", percentile(r, 99));
 }
 
-static void print_json(struct row *const *services, size_t count, int64_t ms)
+static void write_instances(struct json_writer *w, const struct row *service,
+                            struct row *const *instances, int64_t ms)
+{
+    json_array(w, "instances");
+    for (; *instances; instances++) {
+        if ((*instances)->whole != service)
+            continue;
+        json_object(w, NULL);
+        json_str(w, "endpoint", (*instances)->endpoint);
+        json_str(w, "version", (*instances)->version);
+        write_numbers(w, *instances, ms);
+        json_end(w);
+    }
+    json_end(w);
+}
+
+/* `instances` ends with NULL. */
+static void print_json(struct row *const *services, size_t count, struct row *const *instances,
+                       int64_t ms)
 {
     struct buf b;
     struct json_writer w = json_writer(&b);
@@ -200,43 +292,67 @@ static void print_json(struct row *const *services, size_t count, int64_t ms)
             json_end(&w);
         }
         json_end(&w);
+        write_instances(&w, services[i], instances, ms);
         json_end(&w);
     }
     json_end(&w);
+    json_int(&w, "intervalMs", ms);
     json_end(&w);
     buf_addc(&b, '\n');
     screen_print_json(buf_str(&b));
     buf_done(&b);
 }
 
-static void print(struct call *c, int64_t ms, bool is_json)
+struct totals {
+    struct map services, versions, instances;
+};
+
+static void add_report(struct totals *t, struct arena *a, const struct node *n)
+{
+    const struct node *endpoints = node_get(n, STR("endpoints"));
+    struct row *version = find_row(&t->versions, a, n, node_text(n, "version"), STR(""));
+
+    version->whole = find_row(&t->services, a, n, STR(""), STR(""));
+    add(version, n);
+    add(version->whole, n);
+    for (const struct node *e = endpoints ? endpoints->first : NULL; e; e = e->next) {
+        struct row *one = find_row(&t->instances, a, n, version->version, node_text(e, "endpoint"));
+
+        one->whole = version->whole;
+        add(one, e);
+    }
+}
+
+static void print(struct call *c, int64_t ms, bool is_json, bool with_instances)
 {
     const struct node *reports = node_get(c->root, STR("services"));
-    struct map services, versions;
-    size_t lines = screen_lines();
-    struct row **sorted;
+    size_t lines = screen_lines(), room = lines > HEADING_LINES ? lines - HEADING_LINES : 1;
+    struct row **versions, **services, **instances;
+    struct totals t;
 
-    map_init(&services);
-    map_init(&versions);
-    for (const struct node *n = reports ? reports->first : NULL; n; n = n->next) {
-        struct row *version = find_row(&versions, &c->arena, n, node_text(n, "version"));
-
-        version->whole = find_row(&services, &c->arena, n, STR(""));
-        add(version, n);
-        add(version->whole, n);
+    map_init(&t.services);
+    map_init(&t.versions);
+    map_init(&t.instances);
+    for (const struct node *n = reports ? reports->first : NULL; n; n = n->next)
+        add_report(&t, &c->arena, n);
+    versions = sort_rows(&t.versions, &c->arena);
+    services = sort_rows(&t.services, &c->arena);
+    instances = sort_rows(&t.instances, &c->arena);
+    for (size_t i = t.versions.count; i-- > 0;) {
+        versions[i]->next_version = versions[i]->whole->next_version;
+        versions[i]->whole->next_version = versions[i];
     }
-    sorted = sort_rows(&versions, &c->arena);
-    for (size_t i = versions.count; i-- > 0;) {
-        sorted[i]->next_version = sorted[i]->whole->next_version;
-        sorted[i]->whole->next_version = sorted[i];
+    if (is_json) {
+        print_json(services, t.services.count, instances, ms);
+    } else {
+        print_table(versions, MIN(t.versions.count, room), ms);
+        room -= MIN(t.versions.count + 2, room);
+        print_instances(instances, with_instances ? MIN(t.instances.count, room) : 0, ms);
+        print_remarks(services, t.services.count, ms);
     }
-    if (is_json)
-        print_json(sort_rows(&services, &c->arena), services.count, ms);
-    else
-        print_table(sorted, MIN(versions.count, lines > HEADING_LINES ? lines - HEADING_LINES : 1),
-                    ms);
-    map_done(&services);
-    map_done(&versions);
+    map_done(&t.services);
+    map_done(&t.versions);
+    map_done(&t.instances);
 }
 
 static bool read_flags(const struct args *a, int64_t *interval_ms, uint64_t *left, bool *is_json)
@@ -287,7 +403,7 @@ static int top_run(const struct args *a)
         if (before) {
             if (!is_json)
                 screen_begin(is_first);
-            print(now, MAX(asked_ms - last_ms, 1), is_json);
+            print(now, MAX(asked_ms - last_ms, 1), is_json, args_has(a, "service"));
             is_first = false;
             left--;
         }
@@ -314,9 +430,9 @@ const struct command top_command = {
     "has a line as its "
     "callers see it and one as its own\n"
     "hosts do: latencies differ by the network and by retries. The lines with the greatest share "
-    "of failures come first, then the slowest. Where agents have more requests in "
-    "an interval than they keep, the\n"
-    "numbers are estimates.\n\n"
+    "of failures come first, then the slowest. --service adds a line for each instance. The "
+    "numbers are exact, except on a\n"
+    "busy host with --path, --method or an address as --source.\n\n"
     "  weft top\n  weft top --failed --interval 10s\n  weft top --service shop --count 1 -o json",
     flags,
     COUNT(flags),

@@ -9,7 +9,11 @@ groups:
           summary: "{{ $labels.job }} does not respond at {{ $labels.instance }}"
           action: "Is the host up? On it: systemctl status weft-agent (or weft-server), then journalctl -u weft-agent -e. Other hosts use its endpoints last."
       - alert: WeftServiceFails
+        # weft_calls_total has the definition of weft status. Istio's metrics stand in for agents of release 0.3.0 and older.
         expr: |
+          sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="http", destination_service!="unknown", result="failed"}[5m]))
+            / sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="http", destination_service!="unknown"}[5m])) > 0.05
+          or
           sum by (destination_service) (rate(istio_requests_total{reporter="source", response_code=~"5.."}[5m]))
             / sum by (destination_service) (rate(istio_requests_total{reporter="source"}[5m])) > 0.05
         for: 5m
@@ -20,6 +24,9 @@ groups:
       - alert: WeftGrpcServiceFails
         # UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS, which come with HTTP status 200
         expr: |
+          sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="grpc", result="failed"}[5m]))
+            / sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="grpc"}[5m])) > 0.05
+          or
           sum by (destination_service) (rate(istio_requests_total{reporter="source", grpc_response_status=~"2|4|12|13|14|15", response_code!~"5.."}[5m]))
             / sum by (destination_service) (rate(istio_requests_total{reporter="source", request_protocol="grpc"}[5m])) > 0.05
         for: 5m
@@ -30,6 +37,9 @@ groups:
       - alert: WeftTcpServiceFails
         # The service's agent accepts a connection before it finds that the application is down, so both reporters count.
         expr: |
+          sum by (destination_service, reporter) (rate(weft_calls_total{reporter="source", protocol="tcp", destination_service!="unknown", result="failed"}[5m]))
+            / sum by (destination_service, reporter) (rate(weft_calls_total{reporter="source", protocol="tcp"}[5m])) > 0.05
+          or
           sum by (destination_service, reporter) (rate(istio_tcp_connections_closed_total{response_flags=~".*(UF|UH|UO|NR|NC).*"}[5m]))
             / sum by (destination_service, reporter) (rate(istio_tcp_connections_opened_total[5m])) > 0.05
         for: 5m
@@ -37,6 +47,32 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the TCP connections to {{ $labels.destination_service }} fail at the {{ $labels.reporter }}"
           action: "On the server: weft failures --all. REASON says why there was no connection; weft status shows whether the service has healthy endpoints."
+      - alert: WeftServiceRejects
+        expr: |
+          sum by (destination_service) (rate(weft_calls_total{reporter="source", destination_service!="unknown", result=~"client_error|refused"}[5m]))
+            / sum by (destination_service) (rate(weft_calls_total{reporter="source", destination_service!="unknown"}[5m])) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.destination_service }} are refused or get a 4xx"
+          action: "On the server: weft status says whether a policy, a rate limit or the application rejects them."
+      - alert: WeftRetryStorm
+        expr: |
+          sum by (destination_service) (rate(weft_calls_retried_total{reporter="source", destination_service!="unknown"}[5m]))
+            / sum by (destination_service) (rate(weft_calls_total{reporter="source", destination_service!="unknown"}[5m])) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "retries add {{ $value | humanizePercentage }} to the load of {{ $labels.destination_service }}"
+          action: "On the server: weft status says why tries fail. Correct that, or lower retries.attempts in the VirtualService."
+      - alert: WeftFinding
+        # All that makes weft status say NOT OK about the traffic: also waiting calls, one instance, one path and a clock.
+        expr: max without (instance) (weft_findings{kind!="retries"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.kind }} stands out: {{ $labels.service }} {{ $labels.service_instance }} {{ $labels.at_host }}"
+          action: "On the server: weft status has the figures, the cause and the remedy."
       - alert: WeftCertificateEnds
         expr: weft_certificate_expiry_seconds < 86400 or weft_server_certificate_expiry_seconds < 86400
         for: 10m

@@ -91,7 +91,7 @@ static void move(struct dial_watch *d)
     a->is_silent = a->stream != NULL;
     if (a->is_silent || !pick(a->exchange, &next))
         return;
-    exchange_note_try(a->exchange, OUTCOME_CONNECT_TIMEOUT, NULL);
+    exchange_count_try(a->exchange, OUTCOME_CONNECT_TIMEOUT, NULL);
     atomic_fetch_add_explicit(&a->to.block->connect_failures, 1, memory_order_relaxed);
     upstream_cancel(&a->wait);
     adaptive_end(&a->observed, ADAPTIVE_UNKNOWN, loop_now_ms(a->worker->loop));

@@ -456,7 +456,7 @@ static bool is_stale(const struct exchange *x, enum outcome why)
 static enum exchange_state retry(struct exchange *x, enum outcome why, const struct http_head *head)
 {
     attempt_withdraw(x->attempt);
-    exchange_note_try(x, why, head);
+    exchange_count_try(x, why, head);
     close_try(x, why);
     x->retries++;
     stat_add(&x->worker->live.retries, 1);

@@ -46,4 +46,6 @@ void exchange_watch_messages(struct exchange *x); /* some may have passed: they 
 void exchange_count_messages(struct exchange *x);
 /* The try is repeated: what became of it is told with the request. `head`: what the endpoint answered; NULL: nothing. */
 void exchange_note_try(struct exchange *x, enum outcome why, const struct http_head *head);
+/* The same, and count it against its endpoint. */
+void exchange_count_try(struct exchange *x, enum outcome why, const struct http_head *head);
 void exchange_report(struct exchange *x); /* that it has ended: count it, and write its line */

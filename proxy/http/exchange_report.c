@@ -40,6 +40,22 @@ void exchange_note_try(struct exchange *x, enum outcome why, const struct http_h
                          addr_format(&x->info.upstream_host, at), STR_ARG(reason));
 }
 
+void exchange_count_try(struct exchange *x, enum outcome why, const struct http_head *head)
+{
+    struct stream_info s = x->info;
+    struct str text;
+    uint64_t code;
+
+    exchange_note_try(x, why, head);
+    s.outcome = head ? OUTCOME_ANSWERED : why;
+    s.status = head ? head->status : 0;
+    if (head && http_get(head, STR("grpc-status"), &text) && str_uint(text, 0, INT16_MAX, &code))
+        s.grpc_status = (int)code;
+    s.ended_ms = exchange_now(x);
+    str_fit(s.failure, sizeof(s.failure), str_from(x->attempt->wait.failure));
+    recorder_add_retried(&x->worker->recorder, &s);
+}
+
 /* The values that determine the metric labels of a request. */
 static struct metric_key key_of(const struct exchange *x)
 {
@@ -97,8 +113,9 @@ void exchanges_report(struct worker *w)
         struct stream_info s = x->info;
 
         s.ended_ms = now_ms; /* so far */
-        if (s.ended_ms - s.started_ms < RECORDER_WAIT_MS || !recorder_add_open(&w->recorder, &s))
+        if (s.ended_ms - s.started_ms < RECORDER_WAIT_MS)
             break;
+        (void)recorder_add_open(&w->recorder, &s); /* it is counted even without a record */
     }
     recorder_end_scan(&w->recorder);
 }

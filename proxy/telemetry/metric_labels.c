@@ -52,7 +52,7 @@ static const struct {
 };
 
 /* Some values come from clients, and Prometheus drops a whole page for invalid UTF-8. */
-static void add_escaped(struct buf *b, struct str value)
+void metric_label_escape(struct buf *b, struct str value)
 {
     for (size_t i = 0, n; i < value.n; i += n) {
         char c = value.p[i];
@@ -80,7 +80,7 @@ static uint64_t add_label(struct buf *b, struct str name, struct str value)
     from = b->n;
     buf_add(b, name);
     buf_adds(b, "=\"");
-    add_escaped(b, value);
+    metric_label_escape(b, value);
     buf_addc(b, '"');
     return value.n > 0 ? str_hash(str_sub(buf_str(b), from, b->n)) : 0;
 }

@@ -19,3 +19,5 @@ enum label_detail {
  * nor on empty ones. */
 uint64_t metric_labels(const struct stream_info *s, enum series_kind kind,
                        const struct metric_group *g, enum label_detail detail, struct buf *out);
+/* Append the value of a label, without its quotes. */
+void metric_label_escape(struct buf *b, struct str value);

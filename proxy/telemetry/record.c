@@ -6,6 +6,7 @@
 
 #include "mesh/base/text.h"
 #include "proxy/telemetry/attributes.h"
+#include "proxy/wire/grpc_status.h"
 
 static const uint16_t text_max[RECORD_TEXTS] = {
     [RECORD_ID] = 64,       [RECORD_TRACE] = 32,    [RECORD_METHOD] = 16,
@@ -20,7 +21,7 @@ static const uint16_t text_max[RECORD_TEXTS] = {
 #define GRPC_FAILURES (BIT(2) | BIT(4) | BIT(12) | BIT(13) | BIT(14) | BIT(15))
 
 /* A failure is an error outcome, a 5xx status or its gRPC equivalent, or a client that left before
- * any response. */
+ * any response. So is a request that got none until the idle timeout. */
 static bool has_failed(const struct stream_info *s)
 {
     if (outcome_is_error(s->outcome) || s->status >= 500)
@@ -28,7 +29,8 @@ static bool has_failed(const struct stream_info *s)
     if (s->is_grpc && s->grpc_status > 0 && s->grpc_status < 32 &&
         (GRPC_FAILURES & BIT((unsigned)s->grpc_status)))
         return true;
-    return s->stream && s->outcome == OUTCOME_CLIENT_GONE && s->status == 0;
+    return s->stream && s->status == 0 &&
+           (s->outcome == OUTCOME_CLIENT_GONE || s->outcome == OUTCOME_IDLE_TIMEOUT);
 }
 
 /* ---- making one ---- */
@@ -193,13 +195,6 @@ size_t record_bytes(const struct record *r)
     return offsetof(struct record, text) + r->ends[RECORD_TEXTS - 1];
 }
 
-struct str record_text(const struct record *r, enum record_text which)
-{
-    size_t from = which > 0 ? r->ends[which - 1] : 0;
-
-    return (struct str){r->text + from, r->ends[which] - from};
-}
-
 /* ---- printing ---- */
 
 /* A NUL in a text would end it for some readers. */
@@ -239,7 +234,7 @@ static void print_reason(struct json_writer *w, const struct record *r)
     buf_adds(&text,
              r->outcome == OUTCOME_NONE ? awaited(r) : outcome_text((enum outcome)r->outcome));
     if ((r->flags & RF_UO) && r->outcome != OUTCOME_OVERFLOW)
-        buf_adds(&text, " (the retry budget or maxRetries allowed no retry)");
+        buf_adds(&text, RECORD_NO_RETRY);
     if (more.n > 0 && (failure.n || r->grpc_status > 0))
         buf_printf(&text, ": %.*s", STR_ARG(more));
     print_text(w, "reason", buf_str(&text));
@@ -276,6 +271,13 @@ bool record_was_served(const struct record *r)
 {
     return !r->has_failed &&
            (r->outcome == OUTCOME_ANSWERED || !is_refusal((enum outcome)r->outcome));
+}
+
+enum call_result record_result(const struct record *r)
+{
+    if (r->has_failed)
+        return record_was_refused(r) ? CALL_REFUSED : CALL_FAILED;
+    return r->status >= 400 || r->grpc_status > GRPC_CANCELLED ? CALL_CLIENT_ERROR : CALL_SERVED;
 }
 
 void record_print_kind(const struct record *r, bool with_path, struct json_writer *w)

@@ -52,7 +52,13 @@ struct record {
 
 /* Fill a record with at most `room` bytes of text. Returns the bytes of the struct in use. */
 size_t record_fill(struct record *r, size_t room, const struct stream_info *s);
-struct str record_text(const struct record *r, enum record_text which);
+static inline struct str record_text(const struct record *r, enum record_text which)
+{
+    size_t from = which > 0 ? r->ends[which - 1] : 0;
+
+    return (struct str){r->text + from, r->ends[which] - from};
+}
+
 size_t record_bytes(const struct record *r); /* that are in use */
 static inline int64_t record_end_ms(const struct record *r)
 {
@@ -65,6 +71,17 @@ size_t record_fill_kind(struct record *r, size_t room, const struct stream_info 
 bool record_was_refused(const struct record *r); /* by a policy, a rate limit or STRICT */
 bool record_was_served(const struct record *r);  /* it has neither failed nor been refused */
 void record_print_kind(const struct record *r, bool with_path, struct json_writer *w);
+
+/* The one definition of how a call has ended, for all counts, verdicts and alerts. */
+enum call_result {
+    CALL_SERVED,
+    CALL_CLIENT_ERROR, /* a status of 4xx, or its equivalent in gRPC */
+    CALL_REFUSED,      /* by this agent: record_was_refused() */
+    CALL_FAILED,       /* a 5xx or its equivalent, no answer, or an answer that was cut off */
+};
+enum call_result record_result(const struct record *r);
+
+#define RECORD_NO_RETRY " (the retry budget or maxRetries allowed no retry)"
 
 /* Write a record as an object. `with_path`: the reader may see request paths. */
 void record_print(const struct record *r, bool with_path, struct json_writer *w);

@@ -10,6 +10,7 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
+#include "proxy/telemetry/call_counts.h"
 
 #define SERVICES_MAX 1000u /* of a summary: calls to others count as calls to "..." */
 
@@ -167,6 +168,7 @@ struct record_query_search {
     struct arena arena;
     struct found *found;
     size_t count;
+    struct map failures; /* the numbers of those of this worker that were seen */
 };
 
 static void add(void *arg, const struct record *r)
@@ -174,6 +176,9 @@ static void add(void *arg, const struct record *r)
     struct record_query_search *s = arg;
     size_t bytes = record_bytes(r);
 
+    if (r->has_failed &&
+        map_put(&s->failures, (struct str){(const char *)&r->number, sizeof(r->number)}, s))
+        return;
     if (!record_matches(r, s->query))
         return;
     s->found[s->count++] =
@@ -198,21 +203,24 @@ uint64_t record_query_cursor(const struct record_query *q, const struct recorder
     return q->after[i] > recorder_count(r) ? 0 : q->after[i];
 }
 
-/* Failures are kept longer, so a search by id continues among them. */
-static void search_one(struct record_query_search *s, const struct recorder *r, uint64_t from,
+/* A failure may be kept in three places. Those with its whole text come first. They also keep it
+ * longer, which only a search for failures or for an id makes use of. */
+static void search_one(struct record_query_search *s, struct recorder *r, uint64_t from,
                        uint64_t to)
 {
     const struct record_query *q = s->query;
-    uint64_t oldest = recorder_lost(r, 0);
+    uint64_t failed_from = q->only_failed || q->id.n > 0 ? from : MAX(from, recorder_lost(r, 0));
 
+    map_init(&s->failures);
     if (q->id.n > 0 || q->only_waiting)
         recorder_each_waiting(r, add, s);
-    if (q->only_waiting)
-        return;
-    if (!q->only_failed)
+    if (!q->only_waiting) {
+        recorder_each(&r->failed, failed_from, to, add, s);
+        recorder_each_rare(r, failed_from, to, add, s);
+    }
+    if (!q->only_waiting && !q->only_failed)
         recorder_each(&r->all, from, to, add, s);
-    if (q->only_failed || q->id.n > 0)
-        recorder_each(&r->failed, from, q->only_failed ? to : oldest, add, s);
+    map_done(&s->failures);
 }
 
 static bool is_same(const struct record *a, const struct record *b)
@@ -245,8 +253,8 @@ static size_t print_requests(const struct record_query *q, struct recorder *cons
 {
     struct record_query_search s = {
         .query = q,
-        .found =
-            mem_array(count * (RECORDS_KEPT + FAILURES_KEPT + WAITING_KEPT) + 1, sizeof(*s.found))};
+        .found = mem_array(count * (RECORDS_KEPT + FAILURES_KEPT + RARE_KEPT + WAITING_KEPT) + 1,
+                           sizeof(*s.found))};
     size_t shown;
 
     arena_init(&s.arena);
@@ -324,24 +332,10 @@ static uint64_t print_kinds(const struct record_query *q, struct recorder *const
     return l.missed;
 }
 
-/* ---- summaries ---- */
-
-const uint32_t record_latency_bounds[RECORD_LATENCY_BUCKETS] = {
-    0,    1,    2,    3,    4,    5,    6,    8,    10,   12,    16,    20,    25,        32,
-    40,   50,   64,   80,   100,  125,  160,  200,  250,  320,   400,   500,   640,       800,
-    1000, 1250, 1600, 2000, 2500, 3200, 4000, 5000, 8000, 16000, 32000, 64000, UINT32_MAX};
-
-size_t record_latency_bucket(uint32_t ms)
-{
-    size_t i = 0;
-
-    while (record_latency_bounds[i] < ms)
-        i++;
-    return i;
-}
+/* ---- summaries of records, for conditions that the counts do not have ---- */
 
 struct traffic {
-    uint64_t requests, failed, latency[RECORD_LATENCY_BUCKETS];
+    uint64_t requests, failed, latency[LATENCY_BUCKETS];
 };
 
 struct summary {
@@ -377,8 +371,8 @@ static void count_one(void *arg, const struct record *r)
         return;
     t = find_traffic(s, r);
     t->requests++;
-    t->failed += r->has_failed;
-    t->latency[record_latency_bucket(r->duration_ms)]++;
+    t->failed += record_result(r) == CALL_FAILED;
+    t->latency[latency_bucket(r->duration_ms)]++;
 }
 
 /* Counts are scaled by all / seen, to estimate the records that were overwritten. */
@@ -393,14 +387,15 @@ static void print_traffic(struct str key, const struct traffic *t, uint64_t all,
     json_str(w, "service", key);
     json_str_if(w, "version", version);
     json_str(w, "reporter", side);
+    json_flag(w, "estimated", all > seen);
     json_uint(w, "requests", t->requests * all / seen);
     json_uint(w, "failed", t->failed * all / seen);
     json_array(w, "latency");
-    for (size_t i = 0; i < RECORD_LATENCY_BUCKETS; i++) {
+    for (size_t i = 0; i < LATENCY_BUCKETS; i++) {
         if (t->latency[i] == 0)
             continue;
         json_array(w, NULL);
-        json_uint(w, NULL, record_latency_bounds[i]);
+        json_uint(w, NULL, latency_bounds[i]);
         json_uint(w, NULL, t->latency[i] * all / seen);
         json_end(w);
     }

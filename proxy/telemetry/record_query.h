@@ -10,8 +10,8 @@
  *   waiting         true: only requests still without a response after RECORDER_WAIT_MS
  *   after           the "next" of an earlier response: only what has ended since
  *   limit           the most records to return, the latest first (RECORD_QUERY_LIMIT)
- *   summary         true: totals for each service instead of the requests
- *   edges           true, with summary: totals for each caller and service (edge_summary.h)
+ *   summary         true: totals for each service instead of the requests (call_summary.h)
+ *   edges           true, with summary: totals for each caller and service
  *   kinds           true: the kinds of calls of the last hour (call_kinds.h) instead of requests
  *   avoided         true: the endpoints that are avoided (proxy/upstream/avoided.h) instead
  *
@@ -50,11 +50,6 @@ void record_query_run(const struct record_query *q, struct recorder *const *of, 
 /* The first record of worker `i` that the query wants, and the member "next" of its response. */
 uint64_t record_query_cursor(const struct record_query *q, const struct recorder *r, size_t i);
 void record_query_print_cursor(const uint64_t *next, size_t count, struct json_writer *w);
-
-/* The upper bounds of the latency buckets of summaries, in milliseconds. */
-#define RECORD_LATENCY_BUCKETS 41u
-extern const uint32_t record_latency_bounds[RECORD_LATENCY_BUCKETS];
-size_t record_latency_bucket(uint32_t ms);
 
 #define RECORD_QUERY_FAILURES 50u /* of each worker */
 /* The last failures, as a list, the latest first. */

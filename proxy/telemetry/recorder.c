@@ -8,6 +8,7 @@
 #include <stddef.h>
 
 #include "mesh/base/mem.h"
+#include "proxy/telemetry/call_table.h"
 
 #define WORD sizeof(uint64_t)
 
@@ -30,6 +31,9 @@ void recorder_init(struct recorder *r)
     atomic_init(&r->kind_dropped_ms, 0);
     atomic_init(&r->looks, 0);
     r->found = 0;
+    r->scanned = r->counts = r->waiting_counts = NULL;
+    r->rare = (struct rare_failures){0};
+    pthread_mutex_init(&r->lock, NULL);
 }
 
 void recorder_done(struct recorder *r)
@@ -38,6 +42,11 @@ void recorder_done(struct recorder *r)
     mem_free(atomic_load_explicit(&r->failed.words, memory_order_relaxed));
     mem_free(atomic_load_explicit(&r->kinds.words, memory_order_relaxed));
     mem_free(atomic_load_explicit(&r->waiting.words, memory_order_relaxed));
+    call_table_free(r->scanned);
+    call_table_free(r->counts);
+    call_table_free(r->waiting_counts);
+    rare_failures_done(&r->rare);
+    pthread_mutex_destroy(&r->lock);
 }
 
 static atomic_ullong *ring_words(struct record_ring *r)
@@ -79,21 +88,52 @@ static void add_kind(struct recorder *r, const struct stream_info *s)
         atomic_store_explicit(&r->kind_dropped_ms, record_end_ms(one), memory_order_relaxed);
 }
 
+static struct call_table *table_in(struct call_table **slot)
+{
+    if (!*slot)
+        *slot = call_table_new();
+    return *slot;
+}
+
+static void count_ended(struct recorder *r, const struct stream_info *s)
+{
+    const struct record *one = &r->scratch.record;
+
+    pthread_mutex_lock(&r->lock);
+    call_table_add_ended(table_in(&r->counts), one, s);
+    if (one->has_failed)
+        rare_failures_add(&r->rare, one);
+    pthread_mutex_unlock(&r->lock);
+}
+
+/* A reader who finds a failure among all records also finds the whole one. */
 void recorder_add(struct recorder *r, const struct stream_info *s)
 {
     uint64_t number = recorder_count(r);
     struct record *one = &r->scratch.record;
     size_t bytes = record_fill(one, RECORD_ROOM, s);
 
+    if (one->has_failed) {
+        bytes = record_fill(one, RECORD_TEXT_MAX, s);
+        one->number = number;
+        ring_put(&r->failed, r->scratch.words, bytes);
+        count_ended(r, s);
+        bytes = record_fill(one, RECORD_ROOM, s);
+    } else {
+        count_ended(r, s);
+    }
     one->number = number;
     ring_put(&r->all, r->scratch.words, bytes);
-    if (!one->has_failed) {
+    if (!one->has_failed)
         add_kind(r, s);
-        return;
-    }
-    bytes = record_fill(one, RECORD_TEXT_MAX, s);
-    one->number = number;
-    ring_put(&r->failed, r->scratch.words, bytes);
+}
+
+void recorder_add_retried(struct recorder *r, const struct stream_info *s)
+{
+    (void)record_fill(&r->scratch.record, RECORD_TEXT_MAX, s);
+    pthread_mutex_lock(&r->lock);
+    call_table_add_retried(table_in(&r->counts), &r->scratch.record, s);
+    pthread_mutex_unlock(&r->lock);
 }
 
 void recorder_begin_scan(struct recorder *r)
@@ -103,12 +143,12 @@ void recorder_begin_scan(struct recorder *r)
 
 bool recorder_add_open(struct recorder *r, const struct stream_info *s)
 {
-    size_t bytes;
+    size_t bytes = record_fill(&r->scratch.record, RECORD_ROOM, s);
 
+    call_table_add_waiting(table_in(&r->scanned), &r->scratch.record, s);
     if (r->found == WAITING_KEPT)
         return false;
     r->found++;
-    bytes = record_fill(&r->scratch.record, RECORD_ROOM, s);
     r->scratch.record.number = atomic_load_explicit(&r->looks, memory_order_relaxed) + 1;
     ring_put(&r->waiting, r->scratch.words, bytes);
     return true;
@@ -116,11 +156,41 @@ bool recorder_add_open(struct recorder *r, const struct stream_info *s)
 
 void recorder_end_scan(struct recorder *r)
 {
+    struct call_table *before = r->waiting_counts;
+
+    pthread_mutex_lock(&r->lock);
+    r->waiting_counts = r->scanned;
+    pthread_mutex_unlock(&r->lock);
+    r->scanned = NULL;
+    call_table_free(before);
     atomic_store_explicit(&r->looks, atomic_load_explicit(&r->looks, memory_order_relaxed) + 1,
                           memory_order_release);
 }
 
 /* ---- reading ---- */
+
+void recorder_take_counts(struct recorder *r, struct call_table *ended, struct call_table *waiting)
+{
+    struct call_table *taken;
+
+    pthread_mutex_lock(&r->lock);
+    taken = r->counts;
+    r->counts = NULL;
+    call_table_add_table(waiting, r->waiting_counts);
+    pthread_mutex_unlock(&r->lock);
+    call_table_add_table(ended, taken);
+    call_table_free(taken);
+}
+
+void recorder_each_rare(struct recorder *r, uint64_t from, uint64_t to, record_fn *fn, void *arg)
+{
+    pthread_mutex_lock(&r->lock);
+    for (size_t i = 0; i < r->rare.count; i++) {
+        if (r->rare.numbers[i] >= from && r->rare.numbers[i] < to)
+            fn(arg, r->rare.records[i]);
+    }
+    pthread_mutex_unlock(&r->lock);
+}
 
 static bool ring_get(const struct record_ring *r, const atomic_ullong *words, uint64_t n,
                      uint64_t *out)

@@ -188,7 +188,8 @@ void queue_start(struct upstream_wait *wait)
     if (wait->target.protocol != UPSTREAM_TCP && breaker_counts(&c->limits, BREAKER_PENDING)) {
         wait->is_counted = breaker_take(v->breaker, BREAKER_PENDING, &c->limits);
         if (!wait->is_counted) {
-            upstream_answer(wait, NULL, OUTCOME_OVERFLOW, STR("too many requests wait for a connection"));
+            upstream_answer(wait, NULL, OUTCOME_OVERFLOW,
+                            STR("too many requests wait for a connection (http1MaxPendingRequests)"));
             return;
         }
     }
@@ -202,7 +203,8 @@ void queue_start(struct upstream_wait *wait)
     else if (wait->pool) /* bare connections do not wait */
         join(wait);
     else
-        upstream_answer(wait, NULL, OUTCOME_OVERFLOW, STR("too many connections to the service"));
+        upstream_answer(wait, NULL, OUTCOME_OVERFLOW,
+                        STR("too many connections to the service (maxConnections)"));
 }
 
 /* Limits may have changed since the request was routed. */

@@ -55,7 +55,7 @@ def fill(query):
 
 
 class Prometheus:
-    def __init__(self, m, host):
+    def __init__(self, m, host, edit_rules=str):
         self.host, folder = host, host.dir / "prometheus"
         folder.mkdir()
         text = (DOCS / "prometheus.yml").read_text().replace("control.example.com", m.control.ip4)
@@ -64,7 +64,7 @@ class Prometheus:
             "http_sd_configs:\n      - url", "http_sd_configs:\n      - refresh_interval: 1s\n        url"
         )
         (folder / "prometheus.yml").write_text(text)
-        shutil.copy(DOCS / "alerts.yml", folder)
+        (folder / "alerts.yml").write_text(edit_rules((DOCS / "alerts.yml").read_text()))
         shutil.copy(m.control.state / "ca" / "root.crt", folder / "weft-ca.crt")
         shutil.copy(m.control.state / "metrics.token", folder / "weft.token")
         self.folder = folder
@@ -195,8 +195,8 @@ def test_the_panels_have_data(m, p):
     queries = [t["expr"] for panel in panels for t in panel["targets"]]
     assert len(queries) > 20
     wait_for_data(
-        m, p, queries, lambda q: "ejections" in q or "overflow" in q
-    )  # there was nothing to eject or to refuse
+        m, p, queries, lambda q: re.search("ejections|overflow|retried|waiting|findings", q)
+    )  # there was nothing to eject or to refuse; test_incidents.py has the others
 
 
 @pytest.mark.skipif(not CORPUS.exists(), reason="no corpus: the queries of Istio's dashboards")

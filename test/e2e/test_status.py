@@ -189,7 +189,7 @@ def test_top_has_a_line_for_each_version_and_the_worst_first(m):
     def rows():
         table = m.control.weft("top", "--interval", "300ms", "--count", "1").stdout.splitlines()
         assert max(map(len, table)) <= 100
-        found = [line.split() for line in table[1:]]
+        found = [line.split() for line in (table[: table.index("")] if "" in table else table)[1:]]
         return {"v1", "v2"} <= {row[1] for row in found} and found
 
     found = wait_until("both versions are called", rows)

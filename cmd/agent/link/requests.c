@@ -5,7 +5,7 @@
 #include "mesh/catalog/message.h"
 #include "mesh/format/json.h"
 #include "proxy/proxy.h"
-#include "proxy/telemetry/edge_summary.h"
+#include "proxy/telemetry/call_summary.h"
 #include "proxy/upstream/avoided.h"
 
 static void respond_json(struct serve_request *r, struct buf *b)
@@ -21,11 +21,13 @@ static void write_result(struct agent_state *a, const struct record_query *q, bo
     size_t count = proxy_recorders(a->proxy, recorders);
     struct metrics *tables[LIMIT_WORKERS];
 
+    (void)proxy_metric_tables(a->proxy, tables); /* as many as recorders */
     if (q->wants_avoided)
         avoided_print(proxy_cluster_table(a->proxy), a->snapshot, q, loop_now_ms(a->loop),
                       loop_wall_ms(a->loop), out);
-    else if (q->wants_edges)
-        edge_summary_run(q, recorders, tables, proxy_metric_tables(a->proxy, tables), out);
+    else if (q->is_summary)
+        call_summary_run(q, proxy_journal(a->proxy), tables,
+                         (struct summary_time){loop_now_ms(a->loop), loop_wall_ms(a->loop)}, out);
     else
         record_query_run(q, recorders, count, with_paths, out);
 }
@@ -76,6 +78,7 @@ void requests_answer(struct agent_state *a, const struct node *msg, struct buf *
     if (!str_uint(node_text(msg, "number"), 0, UINT64_MAX, &number))
         number = 0; /* no query has this number */
     json_uint(&w, "number", number);
+    json_int(&w, "clockMs", loop_wall_ms(a->loop));
     buf_init(&result, LIMIT_SYNC_FRAME_BYTES);
     if (record_query_read(node_get(msg, STR("query")), &query, &err)) {
         json_cstr(&w, "error", err.text);

@@ -115,8 +115,6 @@ void api_body_limit_with_console(const struct serve_request *r, size_t *max);
 void api_create_link(struct api_call *c);
 void api_note_login(struct api_call *c);
 void api_audit_sign_in(void *api, struct serve_request *r, const struct str *credential); /* gate.h */
-void api_traffic(struct api_call *c);
-extern const char *const api_traffic_query[];
 
 /* api_tokens.c */
 void api_create_token(struct api_call *c);
@@ -258,6 +256,11 @@ void api_explain(struct api_call *c);
 extern const struct request_member api_explain_body[];
 
 /* api_traffic.c */
+void api_traffic(struct api_call *c);
+void api_traffic_counts(struct api_call *c);
+void api_traffic_findings(struct api_call *c);
+extern const char *const api_traffic_query[], *const api_counts_query[],
+    *const api_findings_query[];
 void api_requests(struct api_call *c);
 extern const struct request_member api_requests_body[];
 void api_list_callers(struct api_call *c);

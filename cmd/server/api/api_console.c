@@ -1,29 +1,9 @@
-/* What the console needs of the server: /v1/traffic, and sessions on the TLS port. A request of a
- * session becomes one with the token of the operator who asked for the link. */
+/* What the console needs of the server: sessions on the TLS port. A request of a session
+ * becomes one with the token of the operator who asked for the link. */
 #include "cmd/console/gate.h"
 #include "cmd/server/api/api.h"
 #include "cmd/server/auth/audit.h"
-#include "cmd/server/traffic/traffic.h"
 #include "mesh/base/limits.h"
-
-const char *const api_traffic_query[] = {"namespace", "service", "history", NULL};
-
-void api_traffic(struct api_call *c)
-{
-    struct edges_filter filter = {0};
-    struct str history = STR("false");
-
-    (void)reply_query(c->r, STR("namespace"), &c->arena, &filter.ns);
-    (void)reply_query(c->r, STR("service"), &c->arena, &filter.name);
-    if (reply_query(c->r, STR("history"), &c->arena, &history) && !str_eq(history, STR("false"))) {
-        filter.with_history = true;
-        if (!str_eq(history, STR("true"))) {
-            reply_problem(c->r, 400, "Bad Request", "history: write true or false");
-            return;
-        }
-    }
-    traffic_reply(c->api->traffic, c->r, &filter);
-}
 
 void api_create_link(struct api_call *c)
 {

@@ -7,6 +7,7 @@
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/storage/storage.h"
+#include "cmd/server/traffic/traffic.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/base/version.h"
@@ -66,6 +67,7 @@ static void end_status(const struct api_call *c, const struct host_totals *total
     json_uint(w, "hostCount", totals->hosts);
     json_uint(w, "hostsAway", totals->away);
     write_problems(c, w);
+    traffic_write_status(c->api->traffic, w);
 }
 
 void api_status(struct api_call *c)

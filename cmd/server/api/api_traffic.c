@@ -1,12 +1,58 @@
-/* What agents know of the traffic: /v1/requests and /v1/callers. */
+/* What agents know of the traffic: /v1/traffic, /v1/requests and /v1/callers. */
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/peer_query.h"
 #include "cmd/server/session/member_callers.h"
 #include "cmd/server/session/requests.h"
+#include "cmd/server/traffic/traffic.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "proxy/telemetry/record_query.h"
 #include "store/records/registry.h"
+
+const char *const api_traffic_query[] = {"namespace", "service", "history", NULL};
+const char *const api_counts_query[] = {
+    "last",    "from",    "to",   "by",       "step",  "limit",  "reporter", "caller",
+    "service", "version", "host", "instance", "route", "status", "cause",    NULL};
+const char *const api_findings_query[] = {"last", "from", "to", NULL};
+
+void api_traffic(struct api_call *c)
+{
+    struct traffic_query q = {.kind = TRAFFIC_EDGES};
+    struct str history = STR("false");
+
+    (void)reply_query(c->r, STR("namespace"), &c->arena, &q.filter.ns);
+    (void)reply_query(c->r, STR("service"), &c->arena, &q.filter.name);
+    if (reply_query(c->r, STR("history"), &c->arena, &history) && !str_eq(history, STR("false"))) {
+        q.filter.with_history = true;
+        if (!str_eq(history, STR("true"))) {
+            reply_problem(c->r, 400, "Bad Request", "history: write true or false");
+            return;
+        }
+    }
+    traffic_reply(c->api->traffic, c->r, &q);
+}
+
+void api_traffic_counts(struct api_call *c)
+{
+    struct traffic_query q = {.kind = TRAFFIC_COUNTS};
+    struct err err;
+
+    if (counts_query_read(c->r, &c->arena, &q.counts, &err))
+        reply_problem(c->r, 400, "Bad Request", err.text);
+    else
+        traffic_reply(c->api->traffic, c->r, &q);
+}
+
+void api_traffic_findings(struct api_call *c)
+{
+    struct traffic_query q = {.kind = TRAFFIC_FINDINGS};
+    struct err err;
+
+    if (time_range_read(c->r, &c->arena, &q.counts.range, &err))
+        reply_problem(c->r, 400, "Bad Request", err.text);
+    else
+        traffic_reply(c->api->traffic, c->r, &q);
+}
 
 static void on_gone(struct serve_request *r)
 {

@@ -11,6 +11,7 @@
 #include "cmd/server/session/session.h"
 #include "cmd/server/state/mesh_settings.h"
 #include "cmd/server/storage/storage.h"
+#include "cmd/server/traffic/traffic.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/hash.h"
@@ -191,6 +192,7 @@ static void print(const struct api *api, struct buf *out)
     print_hosts(s, out);
     print_servers(api, out);
     print_problems(api, out);
+    traffic_metrics(api->traffic, out);
     storage_metrics(api->storage, out);
     print_events(t, out);
     print_timing(out, "pilot_xds_push_time",

@@ -187,6 +187,7 @@ int init_read_settings(const struct args *a, struct server_settings *s, struct a
     s->harden_gateways = true;
     s->direct_grpc = true;
     s->resilient_defaults = true;
+    s->keeps_traffic = true;
     s->keep_revisions = 1000;
     s->keep_audit_rows = 500000;
     s->leaf_ns = 72 * SERVER_HOUR_NS;

@@ -8,6 +8,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "proxy/telemetry/record_query.h"
 #include "store/records/registry.h"
@@ -38,6 +39,8 @@ struct question {
     struct node *after;  /* a map: host id -> the cursor for its next query */
     struct node *silent; /* a list of names */
     struct node *silent_servers;
+    struct node *clocks; /* a map: name of a host -> how far it is ahead */
+    int64_t asked_ms;
     const struct node *named; /* the hosts that are asked for; NULL: all */
     struct peer_call *others; /* under way */
     bool is_for_server;       /* another server has asked, and will add the rest */
@@ -148,6 +151,9 @@ static void reply(struct question *q)
     node_set(root, STR("silent"), q->silent);
     if (q->silent_servers->count > 0)
         node_set(root, STR("silentServers"), q->silent_servers);
+    node_drop_twins(q->clocks);
+    if (q->clocks->count > 0)
+        node_set(root, STR("clocks"), q->clocks);
     q->done(q->arg, root);
     question_cancel(q);
 }
@@ -161,8 +167,34 @@ static void run(struct task *t, unsigned notes)
         reply(q);
 }
 
+/* The agent has read its clock at some time between the question and the answer. */
+static int64_t clock_ahead_ms(const struct question *q, const struct node *msg)
+{
+    const struct loop *l = q->all->server->loop;
+    int64_t half_ms = (loop_now_ms(l) - q->asked_ms) / 2, clock_ms, ahead_ms;
+
+    if (!str_int(node_text(msg, "clockMs"), 0, INT64_MAX / 2, &clock_ms))
+        return 0;
+    ahead_ms = clock_ms - (loop_wall_ms(l) - half_ms);
+    return llabs(ahead_ms) > half_ms + REQUESTS_SKEW_MS ? ahead_ms : 0;
+}
+
+static void correct_time(struct arena *a, struct node *time, int64_t ahead_ms)
+{
+    int64_t wall_ms;
+    struct buf text;
+
+    if (!time || ahead_ms == 0 || !time_parse(time->text, &wall_ms))
+        return;
+    buf_init(&text, 64);
+    time_format(&text, MAX(wall_ms - ahead_ms, 0), true);
+    time->text = arena_str(a, buf_str(&text));
+    buf_done(&text);
+}
+
 /* The server sets "host" in each row, so that an agent cannot report for another host. */
-static void add_rows(struct question *q, const struct node *answer, struct str host)
+static void add_rows(struct question *q, const struct node *answer, struct str host,
+                     int64_t ahead_ms)
 {
     const struct node *rows = node_get(answer, q->is_summary ? STR("services") : STR("items"));
 
@@ -175,6 +207,7 @@ static void add_rows(struct question *q, const struct node *answer, struct str h
             if (!str_eq(member->key, STR("host")))
                 node_append(row, node_copy(&q->arena, member));
         }
+        correct_time(&q->arena, node_get(row, STR("time")), ahead_ms);
         node_set(row, STR("host"), node_string(&q->arena, host));
         node_append(q->rows, row);
     }
@@ -195,6 +228,7 @@ static void on_message(void *arg, struct str host_id, const struct node *msg)
     struct question *q = all->first;
     uint64_t number, missed;
     const struct str *host;
+    int64_t ahead_ms;
 
     if (!str_uint(node_text(msg, "number"), 0, UINT64_MAX, &number))
         return;
@@ -208,7 +242,10 @@ static void on_message(void *arg, struct str host_id, const struct node *msg)
         done_with(q, host_id);
         return;
     }
-    add_rows(q, answer, *host);
+    ahead_ms = clock_ahead_ms(q, msg);
+    if (ahead_ms)
+        node_set(q->clocks, *host, node_number(&q->arena, ahead_ms));
+    add_rows(q, answer, *host, ahead_ms);
     node_set(q->after, arena_str(&q->arena, host_id),
              node_string(&q->arena, arena_str(&q->arena, node_text(answer, "next"))));
     if (str_uint(node_text(answer, "missed"), 0, UINT32_MAX, &missed))
@@ -329,6 +366,7 @@ static void add_server(struct question *q, const struct peer_answer *answer)
     }
     move_members(q->rows, node_get(root, q->is_summary ? STR("services") : STR("items")));
     move_members(q->after, node_get(root, STR("next")));
+    move_members(q->clocks, node_get(root, STR("clocks")));
     move_members(q->silent, node_get(root, STR("silent")));
     if (str_uint(node_text(root, "missed"), 0, UINT32_MAX, &missed))
         q->missed += missed;
@@ -427,6 +465,8 @@ static struct question *ask_agents(struct questions *all, const struct node *bod
     q->after = node_new(&q->arena, NODE_MAP);
     q->silent = node_new(&q->arena, NODE_LIST);
     q->silent_servers = node_new(&q->arena, NODE_LIST);
+    q->clocks = node_new(&q->arena, NODE_MAP);
+    q->asked_ms = loop_now_ms(all->server->loop);
     if (node_get(body, STR("hosts")))
         q->named = node_copy(&q->arena, node_get(body, STR("hosts")));
     task_init(&q->task, all->server->loop, run);

@@ -4,6 +4,8 @@
  * Query:     as in proxy/telemetry/record_query.h, plus "hosts", the names or IDs of the hosts to
  *            query. "after" is the "next" of an earlier response.
  * Response:  as there, plus "host" in each item, and "silent", the hosts that did not respond.
+ * Clocks:    "clocks" has the hosts whose clock is off by more than REQUESTS_SKEW_MS, each with the
+ *            milliseconds that it is ahead. The times of their items are corrected.
  * Servers:   each of the others asks its own agents. "silentServers" names those that did not
  *            respond; every host that is not heard of is silent then.
  * Ownership: a query lives until it is answered or its client disconnects.
@@ -17,6 +19,7 @@
 #include "mesh/format/node.h"
 
 #define REQUESTS_MS            3000
+#define REQUESTS_SKEW_MS       2000
 #define REQUESTS_QUESTIONS_MAX 64u
 #define REQUESTS_ITEMS_MAX     20000u
 #define REQUESTS_BODY_BYTES    (4u << 20) /* of a question: "after" has a member for each host */

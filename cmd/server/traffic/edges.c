@@ -4,7 +4,7 @@
 
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
-#include "proxy/telemetry/edge_summary.h"
+#include "proxy/telemetry/call_summary.h"
 
 #define MINUTES        60
 #define MINUTE_MS      60000
@@ -17,19 +17,19 @@
 
 struct counts {
     float requests, failed, refused, plaintext, timed, sum_ms;
-    float retries, broken; /* see edge_summary.h */
+    float retries, broken; /* see call_summary.h */
 };
 
 struct slot {
     struct counts counts;
-    float latency[RECORD_LATENCY_BUCKETS];
+    float latency[LATENCY_BUCKETS];
 };
 
 /* What the agents at one end of an edge have reported. */
 struct end {
     bool has_reported;
     int64_t known_ms; /* one of them has forgotten what was before */
-    uint64_t open;
+    uint64_t open, waiting;
     struct slot slots[SLOTS];
     struct counts minutes[MINUTES];
 };
@@ -51,15 +51,25 @@ struct edges {
     int64_t now_ms;
 };
 
+static const char *const party_kinds[] = {
+    [PARTY_SERVICE] = "service", [PARTY_GATEWAY] = "gateway", [PARTY_EXTERNAL] = "external",
+    [PARTY_HOST] = "host",       [PARTY_ADDRESS] = "address", [PARTY_UNKNOWN] = "unknown"};
+
 void party_write(const struct party *p, struct json_writer *w)
 {
-    static const char *const kinds[] = {
-        [PARTY_SERVICE] = "service", [PARTY_GATEWAY] = "gateway", [PARTY_EXTERNAL] = "external",
-        [PARTY_HOST] = "host",       [PARTY_ADDRESS] = "address", [PARTY_UNKNOWN] = "unknown"};
-
-    json_cstr(w, "kind", kinds[p->kind]);
+    json_cstr(w, "kind", party_kinds[p->kind]);
     json_str_if(w, "namespace", p->ns);
     json_str(w, "name", p->name);
+}
+
+struct party party_read(const struct node *n)
+{
+    for (size_t i = 0; n && i < COUNT(party_kinds); i++) {
+        if (str_eq(node_text(n, "kind"), str_from(party_kinds[i])))
+            return (struct party){(enum party_kind)i, node_text(n, "namespace"),
+                                  node_text(n, "name")};
+    }
+    return (struct party){0};
 }
 
 struct edges *edges_new(void)
@@ -91,7 +101,7 @@ static void advance(struct end *end, int64_t from_ms, int64_t to_ms)
         end->minutes[(to_ms / MINUTE_MS - i) % MINUTES] = (struct counts){0};
     for (int64_t i = 0; i < MIN(to_ms / SLOT_MS - from_ms / SLOT_MS, SLOTS); i++)
         end->slots[(to_ms / SLOT_MS - i) % SLOTS] = (struct slot){0};
-    end->open = 0;
+    end->open = end->waiting = 0;
 }
 
 void edges_begin(struct edges *all, int64_t now_ms)
@@ -210,7 +220,7 @@ static void add_counts(struct counts *to, const struct counts *more, float share
 static void add_slot(struct slot *to, const struct slot *more, float share)
 {
     add_counts(&to->counts, &more->counts, share);
-    for (size_t k = 0; k < RECORD_LATENCY_BUCKETS; k++)
+    for (size_t k = 0; k < LATENCY_BUCKETS; k++)
         to->latency[k] += share * more->latency[k];
 }
 
@@ -229,7 +239,7 @@ static void read_calls(const struct node *row, struct slot *out)
     for (const struct node *n = latency ? latency->first : NULL; n; n = n->next) {
         if (n->kind != NODE_LIST || !n->first || !n->first->next)
             continue;
-        out->latency[record_latency_bucket((uint32_t)number_of(n->first->text, UINT32_MAX))] +=
+        out->latency[latency_bucket((uint32_t)number_of(n->first->text, UINT32_MAX))] +=
             (float)number_of(n->first->next->text, INT64_MAX);
     }
 }
@@ -262,34 +272,52 @@ static void add_to_present(struct end *end, int64_t now_ms, struct interval t,
         add_slot(&end->slots[s % SLOTS], calls, weight * share_in(t, s, SLOT_MS));
 }
 
+static struct interval interval_before(int64_t now_ms, int64_t age_ms, int64_t length_ms)
+{
+    return (struct interval){now_ms - age_ms - MAX(length_ms, 1), now_ms - age_ms};
+}
+
 /* When the calls of a row have ended. */
 static struct interval interval_of(const struct node *row, int64_t now_ms)
 {
     int64_t age_s = (int64_t)number_of(node_text(row, "age"), EDGE_SPAN_S);
     int64_t step_s = age_s < EDGE_RECENT_S ? 1 : EDGE_STEP_S, least_s = age_s / step_s * step_s;
 
+    if (node_get(row, STR("ageMs")))
+        return interval_before(now_ms, (int64_t)number_of(node_text(row, "ageMs"), HOUR_MS),
+                               (int64_t)number_of(node_text(row, "lengthMs"), HOUR_MS));
     return (struct interval){now_ms - (least_s + step_s) * 1000,
                              now_ms - MAX(least_s, MIN(age_s, EDGE_RECENT_S)) * 1000};
+}
+
+static struct end *note_report(struct edges *all, struct edge *e, bool is_source, bool is_tcp,
+                               struct interval t)
+{
+    struct end *end = is_source ? &e->source : &e->destination;
+
+    if (is_source)
+        map_put(&all->reported, e->pair, e);
+    e->seen_ms = MAX(e->seen_ms, t.to_ms);
+    e->has_http = e->has_http || !is_tcp;
+    end->has_reported = true;
+    return end;
 }
 
 static void add_row(struct edges *all, struct edge *e, const struct node *row, bool is_late)
 {
     bool is_source = str_eq(node_text(row, "reporter"), STR("source"));
-    struct end *end = is_source ? &e->source : &e->destination;
     int64_t now_ms = all->now_ms;
     int64_t span_ms = (int64_t)number_of(node_text(row, "span"), EDGE_SPAN_S) * 1000;
     struct interval t = interval_of(row, now_ms);
+    struct end *end = note_report(all, e, is_source, node_is_true(row, "tcp"), t);
     struct slot calls;
     float weight = 1;
 
     read_calls(row, &calls);
     if (is_late && node_is_true(row, "estimated") && calls.counts.requests > 0)
         weight = count_of(row, "records") / calls.counts.requests;
-    if (is_source)
-        map_put(&all->reported, e->pair, e);
-    e->seen_ms = MAX(e->seen_ms, t.to_ms);
-    e->has_http = e->has_http || !node_is_true(row, "tcp");
-    end->has_reported = true;
+    if (node_is_true(row, "current"))
+        end->waiting += number_of(node_text(row, "waiting"), UINT32_MAX);
     end->open += number_of(node_text(row, "open"), UINT32_MAX);
     add_to_hour(end, now_ms, t, &calls.counts, weight);
     if (span_ms > 0) {
@@ -304,7 +332,7 @@ static void add_row(struct edges *all, struct edge *e, const struct node *row, b
                        &calls, (float)(PRESENT_MS - span_ms) / (float)span_ms);
 }
 
-bool edges_add(struct edges *all, struct edge_name name, const struct node *row, bool is_late)
+static struct edge *edge_named(struct edges *all, struct edge_name name)
 {
     struct edge *e;
     struct buf key;
@@ -314,9 +342,34 @@ bool edges_add(struct edges *all, struct edge_name name, const struct node *row,
     name.to.name = str_sub(name.to.name, 0, NAME_MAX_BYTES);
     e = find_edge(all, name.from, name.to, str_sub(name.version, 0, NAME_MAX_BYTES), &key);
     buf_done(&key);
+    return e;
+}
+
+bool edges_add(struct edges *all, struct edge_name name, const struct node *row, bool is_late)
+{
+    struct edge *e = edge_named(all, name);
+
     if (e)
         add_row(all, e, row, is_late);
     return e != NULL;
+}
+
+void edges_restore(struct edges *all, struct edge_name name, const struct edge_report *r)
+{
+    const uint64_t *n = r->counts.n;
+    const struct counts c = {.requests = (float)n[COUNTER_CALLS],
+                             .failed = (float)n[COUNTER_FAILED],
+                             .refused = (float)n[COUNTER_REFUSED],
+                             .plaintext = (float)n[COUNTER_PLAINTEXT],
+                             .timed = r->is_tcp ? 0 : (float)n[COUNTER_CALLS],
+                             .sum_ms = (float)n[COUNTER_SUM_MS],
+                             .retries = (float)n[COUNTER_RETRIES],
+                             .broken = (float)n[COUNTER_BROKEN]};
+    struct interval t = interval_before(all->now_ms, r->age_ms, r->length_ms);
+    struct edge *e = edge_named(all, name);
+
+    if (e)
+        add_to_hour(note_report(all, e, r->is_source, r->is_tcp, t), all->now_ms, t, &c, 1);
 }
 
 bool edges_is_reported(const struct edges *all, const struct party *from, const struct party *to)
@@ -388,11 +441,11 @@ static void write_now(const struct edge *e, int64_t now_ms, struct json_writer *
     write_counts(w, &c, seconds_between(first * SLOT_MS, now_ms), -1);
     json_end(w);
     json_array(w, "latency");
-    for (size_t k = 0; k < RECORD_LATENCY_BUCKETS; k++) {
+    for (size_t k = 0; k < LATENCY_BUCKETS; k++) {
         if (timed->latency[k] <= 0.5f)
             continue;
         json_array(w, NULL);
-        json_uint(w, NULL, record_latency_bounds[k]);
+        json_uint(w, NULL, latency_bounds[k]);
         json_real(w, NULL, timed->latency[k], 0);
         json_end(w);
     }
@@ -465,6 +518,7 @@ void edges_write(const struct edges *all, const struct edges_filter *filter, str
         json_str_if(w, "version", e->version);
         json_flag(w, "tcp", !e->has_http);
         json_uint(w, "open", MAX(e->source.open, e->destination.open));
+        json_uint(w, "waiting", MAX(e->source.waiting, e->destination.waiting));
         write_now(e, all->now_ms, w);
         write_hour(e, w);
         if (filter->with_history)

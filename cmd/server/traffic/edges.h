@@ -14,6 +14,7 @@
 
 #include "mesh/format/json_writer.h"
 #include "mesh/format/node.h"
+#include "proxy/telemetry/call_counts.h"
 
 #define EDGES_MAX           20000u
 #define EDGES_STRANGERS_MAX 500u
@@ -27,6 +28,8 @@ enum party_kind {
     PARTY_UNKNOWN,  /* a destination that is no service */
 };
 
+#define PARTY_NO_SERVICE "no service" /* the name of a destination that nobody has named */
+
 struct party {
     enum party_kind kind;
     struct str ns, name; /* the last three kinds have no namespace */
@@ -34,6 +37,7 @@ struct party {
 
 /* Write the members kind, namespace and name. */
 void party_write(const struct party *p, struct json_writer *w);
+struct party party_read(const struct node *n); /* of such an object; without a name if it is none */
 
 /* Which edge a row is about. */
 struct edge_name {
@@ -52,10 +56,17 @@ void edges_free(struct edges *all); /* NULL is fine */
 
 /* Begin a round of reports: forget the edges without a call in the last hour, and what was open. */
 void edges_begin(struct edges *all, int64_t now_ms);
-/* Add a row of proxy/telemetry/edge_summary.h. `is_late`: its host has missed the last round, so
+/* Add a row of proxy/telemetry/call_summary.h. `is_late`: its host has missed the last round, so
  * what it has overwritten may be of any time, and is not estimated. Returns false if there is no
  * room. */
 bool edges_add(struct edges *all, struct edge_name name, const struct node *row, bool is_late);
+/* What one end has reported in a period before the server started. */
+struct edge_report {
+    struct call_counts counts;
+    int64_t age_ms, length_ms;
+    bool is_source, is_tcp;
+};
+void edges_restore(struct edges *all, struct edge_name name, const struct edge_report *r);
 /* Has the caller's agent reported such calls? */
 bool edges_is_reported(const struct edges *all, const struct party *from, const struct party *to);
 /* Write an object for each edge, as of the last round. */

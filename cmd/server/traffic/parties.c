@@ -35,19 +35,25 @@ void parties_init(struct parties *p, const struct server_state *s, const struct 
     p->server = s;
     p->edges = edges;
     map_init(&p->hosts);
+    map_init(&p->instances);
     map_init(&p->namesakes);
     arena_init(&p->arena);
     for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
         if (h->state == REGISTRY_ACTIVE && h->address.n)
             map_put(&p->hosts, h->address, (void *)(uintptr_t)h);
     }
-    for (size_t i = 0; (w = registry_workload_each(s->registry, &i));)
+    for (size_t i = 0; (w = registry_workload_each(s->registry, &i));) {
         add_namesake(p, w);
+        h = registry_host(s->registry, w->host);
+        for (size_t k = 0; h && k < w->address_count; k++)
+            map_put(&p->instances, w->addresses[k], (void *)(uintptr_t)h);
+    }
 }
 
 void parties_done(struct parties *p)
 {
     map_done(&p->hosts);
+    map_done(&p->instances);
     map_done(&p->namesakes);
     arena_done(&p->arena);
 }
@@ -172,9 +178,45 @@ bool parties_of_row(struct parties *p, const struct node *row, struct edge_name 
         *to = party_of_service(s);
     else /* what a gateway's clients ask for is up to them */
         *to = (struct party){PARTY_UNKNOWN, STR_NONE,
-                             from->kind == PARTY_GATEWAY || called.n == 0 ? STR("no service")
+                             from->kind == PARTY_GATEWAY || called.n == 0 ? STR(PARTY_NO_SERVICE)
                                                                           : called};
     return true;
+}
+
+static const struct registry_host *host_at(const struct parties *p, struct str address)
+{
+    const struct registry_host *h = map_get(&p->hosts, address);
+
+    return h ? h : map_get(&p->instances, address);
+}
+
+static size_t count_instances(const struct parties *p, const struct registry_host *h,
+                              const struct party *service)
+{
+    size_t count, found = 0;
+    const struct registry_workload *w = registry_workloads_of(p->server->registry, h->id, &count);
+
+    for (size_t i = 0; i < count; i++)
+        found += str_eq(w[i].service, service->name) && str_eq(w[i].ns, service->ns);
+    return found;
+}
+
+void parties_hosts_of_row(struct parties *p, const struct node *row, const struct party *service,
+                          struct str *host, struct str *instance)
+{
+    const struct registry_host *own =
+        registry_host_named(p->server->registry, node_text(row, "host"));
+    bool is_source = str_eq(node_text(row, "reporter"), STR("source"));
+    struct str endpoint = node_text(row, "endpoint"), port = node_text(row, "port");
+    const struct registry_host *from = is_source ? own : host_at(p, node_text(row, "address")),
+                               *to = is_source ? host_at(p, endpoint) : own;
+    bool is_ipv6 = !to && str_has(endpoint, ':');
+
+    *host = from ? from->name : STR_NONE;
+    *instance = to ? to->name : endpoint;
+    if (instance->n > 0 && port.n > 0 && (!to || count_instances(p, to, service) > 1))
+        *instance = arena_printf(&p->arena, "%s%.*s%s:%.*s", is_ipv6 ? "[" : "", STR_ARG(*instance),
+                                 is_ipv6 ? "]" : "", STR_ARG(port));
 }
 
 static void write_node(const struct party *p, size_t instances, size_t serving,

@@ -11,14 +11,19 @@ struct parties {
     const struct server_state *server;
     const struct edges *edges;
     struct map hosts;     /* address -> struct registry_host */
+    struct map instances; /* the same for the addresses of workloads */
     struct map namesakes; /* name of a service -> its list, with one for each namespace */
     struct arena arena;
 };
 
 void parties_init(struct parties *p, const struct server_state *s, const struct edges *edges);
 void parties_done(struct parties *p);
-/* `row` is one of proxy/telemetry/edge_summary.h, with "host". Returns false if it is about no
+/* `row` is one of proxy/telemetry/call_summary.h, with "host". Returns false if it is about no
  * service, as a connection to an unused port is. */
 bool parties_of_row(struct parties *p, const struct node *row, struct edge_name *out);
+/* Name the host of the caller, if it is a member, and the instance of `service` that was called: by
+ * its host, with the port if that has several, or else by its address. */
+void parties_hosts_of_row(struct parties *p, const struct node *row, const struct party *service,
+                          struct str *host, struct str *instance);
 /* Write an object for each service and gateway, with its `instances` and how many are `serving`. */
 void parties_write(const struct server_state *s, struct json_writer *w);

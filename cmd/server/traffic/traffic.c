@@ -2,20 +2,30 @@
 
 #include "cmd/server/session/requests.h"
 #include "cmd/server/state/reply.h"
+#include "cmd/server/traffic/changes.h"
+#include "cmd/server/traffic/history_file.h"
+#include "cmd/server/traffic/incidents.h"
 #include "cmd/server/traffic/parties.h"
+#include "cmd/server/traffic/rows.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "proxy/telemetry/record_query.h"
 #include "store/records/registry.h"
 
-#define ROUND_MS      2000
-#define ROUND_HOST_MS 3     /* the least time between rounds, for each host */
-#define UNREAD_MS     15000 /* without a reader, and between rounds then */
+#define ROUND_MS          2000
+#define ROUND_HOST_MS     3    /* the least time between rounds, for each host */
+#define UNREAD_MS         5000 /* without a reader, and between rounds then */
+#define UNREAD_HOST_MS    15
+#define HOUR_MS           3600000
+#define SAVE_MIN_MS       60000
+#define SAVE_MAX_MS       300000
+#define SAVE_BYTES_PER_MS 100
 
 struct reader {
     struct list_node link;
     struct serve_request *r;
-    struct edges_filter filter;
+    struct traffic_query query;
+    struct arena arena;
 };
 
 struct traffic {
@@ -25,36 +35,70 @@ struct traffic {
     struct timer timer;
     struct question *question; /* of the round in progress */
     struct list_node readers;  /* who wait for it */
-    int64_t read_ms, round_ms;
-    struct edges *edges; /* NULL: no round has ended */
-    struct arena arena;  /* of the last round: */
-    struct node *after;  /* host id -> cursor */
+    int64_t read_ms, round_ms, saved_ms;
+    bool has_round, is_unsaved;
+    /* NULL: nothing is known */
+    struct edges *edges;
+    struct history *history;
+    struct incidents *incidents;
+    struct history_file file;
+    struct arena arena; /* of the last round: */
+    struct node *after; /* host id -> cursor */
     struct node *silent, *silent_servers;
-    int64_t wall_ms;
     bool is_estimated, is_incomplete;
 };
 
 /* ---- readers ---- */
 
-static void respond(const struct traffic *t, struct serve_request *r, const struct edges_filter *f)
+static void write_edges(const struct traffic *t, const struct edges_filter *f,
+                        struct json_writer *w)
+{
+    json_time_ms(w, "time", t->history->now_ms);
+    json_time(w, "since", MAX(t->history->since_ms, t->history->now_ms - HOUR_MS));
+    json_array(w, "services");
+    parties_write(t->server, w);
+    json_end(w);
+    json_array(w, "edges");
+    edges_write(t->edges, f, w);
+    json_end(w);
+    json_bool(w, "estimated", t->is_estimated);
+    json_bool(w, "incomplete", t->is_incomplete);
+}
+
+static void write_findings(const struct traffic *t, struct time_range wanted, struct json_writer *w)
+{
+    struct time_range covered = time_range_covered(wanted, t->history);
+
+    time_range_write(covered, t->history, w);
+    json_array(w, "items");
+    incidents_write(t->incidents, covered.from_ms, MIN(wanted.to_ms, covered.to_ms), INCIDENTS_ALL,
+                    w);
+    json_end(w);
+}
+
+static void respond(const struct traffic *t, struct serve_request *r, const struct traffic_query *q)
 {
     struct buf out;
     struct json_writer w = json_writer(&out);
+    struct time_range covered;
 
     buf_init(&out, LIMIT_APPLY_BYTES);
     json_object(&w, NULL);
-    json_time_ms(&w, "time", t->wall_ms);
-    json_array(&w, "services");
-    parties_write(t->server, &w);
-    json_end(&w);
-    json_array(&w, "edges");
-    edges_write(t->edges, f, &w);
-    json_end(&w);
+    switch (q->kind) {
+    case TRAFFIC_EDGES:
+        write_edges(t, &q->filter, &w);
+        break;
+    case TRAFFIC_COUNTS:
+        covered = counts_write(&q->counts, t->history, &w);
+        changes_write(t->server, covered.from_ms, covered.to_ms, &w);
+        break;
+    case TRAFFIC_FINDINGS:
+        write_findings(t, q->counts.range, &w);
+        break;
+    }
     json_node(&w, "silent", t->silent);
     if (t->silent_servers)
         json_node(&w, "silentServers", t->silent_servers);
-    json_bool(&w, "estimated", t->is_estimated);
-    json_bool(&w, "incomplete", t->is_incomplete);
     json_end(&w);
     reply_json(r, 200, &out);
     buf_done(&out);
@@ -66,8 +110,7 @@ static void on_gone(struct serve_request *r)
 
     r->on_gone = NULL;
     list_remove(&reader->link);
-    str_free(reader->filter.ns);
-    str_free(reader->filter.name);
+    arena_done(&reader->arena);
     mem_free(reader);
 }
 
@@ -79,7 +122,7 @@ static void release_readers(struct traffic *t, bool has_round)
 
         r->on_gone = NULL;
         if (has_round) {
-            respond(t, r, &reader->filter);
+            respond(t, r, &reader->query);
         } else {
             serve_header(r, "retry-after", STR("1"));
             reply_problem(r, 503, "Service Unavailable", "too many questions to agents at a time");
@@ -88,48 +131,95 @@ static void release_readers(struct traffic *t, bool has_round)
     }
 }
 
+void traffic_write_status(const struct traffic *t, struct json_writer *w)
+{
+    if (!t->history)
+        return;
+    json_time(w, "trafficSince", MAX(t->history->since_ms, t->history->now_ms - HOUR_MS));
+    json_array(w, "traffic");
+    incidents_write(t->incidents, t->history->now_ms - HOUR_MS, INT64_MAX, INCIDENTS_ACTIVE, w);
+    json_end(w);
+    json_array(w, "trafficEnded");
+    incidents_write(t->incidents, t->history->now_ms - HOUR_MS, INT64_MAX, INCIDENTS_ENDED, w);
+    json_end(w);
+}
+
+void traffic_metrics(const struct traffic *t, struct buf *out)
+{
+    incidents_metric(t ? t->incidents : NULL, out);
+}
+
+/* ---- what is known ---- */
+
+static void begin(struct traffic *t, struct history *h)
+{
+    t->history = h;
+    t->edges = edges_new();
+    t->incidents = incidents_new(changes_find_last, t->server);
+}
+
+static void forget(struct traffic *t)
+{
+    edges_free(t->edges);
+    history_free(t->history);
+    incidents_free(t->incidents);
+    t->edges = NULL;
+    t->history = NULL;
+    t->incidents = NULL;
+    t->has_round = false;
+    t->after = t->silent = t->silent_servers = NULL;
+    arena_done(&t->arena);
+    arena_init(&t->arena);
+}
+
+static void load(struct traffic *t)
+{
+    int64_t wall_ms = loop_wall_ms(t->server->loop);
+    struct node *rest = NULL;
+    struct history *h = history_file_read(&t->file, wall_ms, &t->arena, &rest);
+
+    begin(t, h ? h : history_new(wall_ms));
+    if (!h)
+        return;
+    t->after = node_get(rest, STR("after"));
+    incidents_decode(t->incidents, node_get(rest, STR("incidents")));
+    edges_begin(t->edges, loop_now_ms(t->server->loop));
+    rows_restore(t->edges, h);
+}
+
+/* `l` is NULL when the server stops. */
+static void save(struct traffic *t, struct loop *l)
+{
+    struct buf rest;
+    struct json_writer w = json_writer(&rest);
+
+    if (!t->is_unsaved || !t->server->settings.keeps_traffic)
+        return;
+    buf_init(&rest, SIZE_MAX);
+    json_object(&w, NULL);
+    json_node(&w, "after", t->after);
+    incidents_encode(t->incidents, &w);
+    json_end(&w);
+    history_file_write(&t->file, l, t->history, buf_str(&rest));
+    buf_done(&rest);
+    t->saved_ms = t->round_ms;
+    t->is_unsaved = false;
+}
+
+static bool is_save_due(const struct traffic *t)
+{
+    int64_t ms = (int64_t)(t->file.bytes / SAVE_BYTES_PER_MS);
+
+    return t->round_ms - t->saved_ms >= MIN(MAX(ms, SAVE_MIN_MS), SAVE_MAX_MS);
+}
+
 /* ---- rounds ---- */
 
 static int64_t pause_ms(const struct traffic *t, bool is_read)
 {
-    return MAX(is_read ? ROUND_MS : UNREAD_MS,
-               (int64_t)registry_host_count(t->server->registry) * ROUND_HOST_MS);
-}
+    int64_t hosts = (int64_t)registry_host_count(t->server->registry);
 
-static void add_rows(struct traffic *t, struct parties *parties, const struct node *rows,
-                     struct str reporter, const struct map *late)
-{
-    for (const struct node *row = rows ? rows->first : NULL; row; row = row->next) {
-        struct edge_name name;
-
-        if (!str_eq(node_text(row, "reporter"), reporter) || !parties_of_row(parties, row, &name))
-            continue;
-        t->is_estimated = t->is_estimated || node_is_true(row, "estimated");
-        if (!edges_add(t->edges, name, row, map_get(late, node_text(row, "host")) != NULL))
-            t->is_incomplete = true;
-    }
-}
-
-static void index_names(struct map *out, const struct node *names)
-{
-    map_init(out);
-    for (const struct node *n = names ? names->first : NULL; n; n = n->next)
-        map_put(out, n->text, out);
-}
-
-/* The rows of sources come first: they tell callers of the same name apart. */
-static void add_round(struct traffic *t, const struct node *rows)
-{
-    struct parties parties;
-    struct map late;
-
-    index_names(&late, t->silent);
-    edges_begin(t->edges, t->round_ms);
-    parties_init(&parties, t->server, t->edges);
-    add_rows(t, &parties, rows, STR("source"), &late);
-    add_rows(t, &parties, rows, STR("destination"), &late);
-    parties_done(&parties);
-    map_done(&late);
+    return is_read ? MAX(ROUND_MS, hosts * ROUND_HOST_MS) : MAX(UNREAD_MS, hosts * UNREAD_HOST_MS);
 }
 
 /* A silent host keeps its cursor, or its calls would be counted again. */
@@ -150,6 +240,41 @@ static struct node *merge_cursors(const struct traffic *t, const struct node *ne
     return all;
 }
 
+/* Calls that are reported late, as after an outage of the server, are judged in their own time. */
+static void judge(struct traffic *t, const struct node *answer, int64_t oldest_ms)
+{
+    const struct node *heard = node_get(answer, STR("next"));
+    int64_t now_ms = t->history->now_ms;
+
+    if (oldest_ms < now_ms - FINDINGS_RECENT_MS) {
+        for (int64_t at_ms =
+                 MAX(oldest_ms, now_ms - HOUR_MS) / FINDINGS_RECENT_MS * FINDINGS_RECENT_MS;
+             (at_ms += FINDINGS_RECENT_MS) < now_ms;) {
+            incidents_begin(t->incidents, now_ms);
+            findings_judge(t->history, at_ms, incidents_add, t->incidents);
+        }
+    }
+    incidents_begin(t->incidents, now_ms);
+    findings_judge(t->history, now_ms, incidents_add, t->incidents);
+    findings_judge_clocks(node_get(answer, STR("clocks")), heard ? heard->count : 0, now_ms,
+                          incidents_add, t->incidents);
+}
+
+static void add_round(struct traffic *t, const struct node *answer)
+{
+    struct round r = {
+        .server = t->server, .edges = t->edges, .history = t->history, .silent = t->silent};
+
+    edges_begin(t->edges, t->round_ms);
+    history_begin(t->history, loop_wall_ms(t->server->loop));
+    rows_add(&r, node_get(answer, STR("services")));
+    history_age(t->history);
+    judge(t, answer, r.oldest_ms);
+    t->is_estimated = r.is_estimated;
+    t->is_incomplete = r.is_incomplete || !str_eq(node_text(answer, "missed"), STR("0"));
+    t->is_unsaved = t->is_unsaved || r.has_calls;
+}
+
 static void on_answer(void *arg, const struct node *answer)
 {
     struct traffic *t = arg;
@@ -158,12 +283,10 @@ static void on_answer(void *arg, const struct node *answer)
 
     t->question = NULL;
     t->round_ms = loop_now_ms(t->server->loop);
-    t->wall_ms = loop_wall_ms(t->server->loop);
-    t->is_estimated = false;
-    t->is_incomplete = !str_eq(node_text(answer, "missed"), STR("0"));
-    if (!t->edges)
-        t->edges = edges_new();
-    add_round(t, node_get(answer, STR("services")));
+    t->has_round = true;
+    if (!t->history)
+        begin(t, history_new(loop_wall_ms(t->server->loop)));
+    add_round(t, answer);
 
     arena_init(&a);
     t->after = merge_cursors(t, node_get(answer, STR("next")), &a);
@@ -174,6 +297,8 @@ static void on_answer(void *arg, const struct node *answer)
     arena_join(&t->arena, &a);
 
     release_readers(t, true);
+    if (is_save_due(t))
+        save(t, t->server->loop);
     timer_in(&t->timer, pause_ms(t, t->round_ms - t->read_ms < UNREAD_MS));
 }
 
@@ -199,15 +324,6 @@ static void start_round(struct traffic *t)
     timer_in(&t->timer, ROUND_MS);
 }
 
-static void forget(struct traffic *t)
-{
-    edges_free(t->edges);
-    t->edges = NULL;
-    t->after = t->silent = t->silent_servers = NULL;
-    arena_done(&t->arena);
-    arena_init(&t->arena);
-}
-
 static void run(struct task *task, unsigned notes)
 {
     struct traffic *t = CONTAINER(task, struct traffic, task);
@@ -222,19 +338,41 @@ static void run(struct task *task, unsigned notes)
         forget(t);
 }
 
-void traffic_reply(struct traffic *t, struct serve_request *r, const struct edges_filter *filter)
+/* A round takes long while a host is silent, and readers do not wait for that. */
+static bool is_fresh(const struct traffic *t, int64_t now_ms)
+{
+    bool has_silent = t->silent && t->silent->first;
+
+    return t->has_round &&
+           now_ms - t->round_ms <= pause_ms(t, true) + (has_silent ? REQUESTS_MS : 0);
+}
+
+static void copy_query(struct reader *reader, const struct traffic_query *q)
+{
+    struct str *filters = reader->query.counts.filters;
+
+    arena_init(&reader->arena);
+    reader->query = *q;
+    reader->query.filter.ns = arena_str(&reader->arena, q->filter.ns);
+    reader->query.filter.name = arena_str(&reader->arena, q->filter.name);
+    for (size_t i = 0; i < DIMENSIONS; i++) {
+        if (filters[i].p)
+            filters[i] = arena_str(&reader->arena, filters[i]);
+    }
+}
+
+void traffic_reply(struct traffic *t, struct serve_request *r, const struct traffic_query *q)
 {
     struct reader *reader;
 
     t->read_ms = loop_now_ms(t->server->loop);
-    if (t->edges && t->read_ms - t->round_ms <= pause_ms(t, true) + REQUESTS_MS) {
-        respond(t, r, filter);
+    if (is_fresh(t, t->read_ms)) {
+        respond(t, r, q);
         return;
     }
     reader = MEM_NEW(struct reader);
     reader->r = r;
-    reader->filter =
-        (struct edges_filter){str_copy(filter->ns), str_copy(filter->name), filter->with_history};
+    copy_query(reader, q);
     list_push(&t->readers, &reader->link);
     r->user = reader;
     r->on_gone = on_gone;
@@ -248,13 +386,17 @@ struct traffic *traffic_new(struct server_state *s, struct questions *questions)
 
     t->server = s;
     t->questions = questions;
-    t->read_ms = loop_now_ms(s->loop) - TRAFFIC_LINGER_MS;
+    t->saved_ms = loop_now_ms(s->loop);
+    t->read_ms = t->saved_ms - TRAFFIC_LINGER_MS;
     list_init(&t->readers);
     arena_init(&t->arena);
     task_init(&t->task, s->loop, run);
     timer_init(&t->timer, &t->task, 1);
-    if (s->settings.keeps_traffic)
+    history_file_init(&t->file, s->settings.state_dir);
+    if (s->settings.keeps_traffic) {
+        load(t);
         timer_in(&t->timer, ROUND_MS);
+    }
     return t;
 }
 
@@ -266,6 +408,8 @@ void traffic_free(struct traffic *t)
         question_cancel(t->question);
     timer_stop(&t->timer);
     task_forget(&t->task);
+    save(t, NULL);
+    history_file_done(&t->file);
     forget(t);
     mem_free(t);
 }

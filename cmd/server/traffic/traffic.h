@@ -1,25 +1,35 @@
-/* GET /v1/traffic: who calls whom, now and in the last hour.
+/* What the server knows of the traffic: the edges of the last hour, the history of the last day,
+ * and what stands out in it.
  *
- * Flow:      the first reader starts rounds, in which the agents of all servers are asked what has
- *            ended since the last (session/requests.h). The first round brings what they still
- *            remember. TRAFFIC_LINGER_MS after the last reader the rounds stop and the edges are
- *            freed, unless server.ini has keep_traffic.
- * Ownership: each server has its own edges, in memory alone.
+ * Flow:      in rounds, the agents of all servers are asked what they have counted since the last
+ *            one (session/requests.h). Rounds come faster while somebody reads. With keep_traffic
+ *            off, the first reader starts them, and TRAFFIC_LINGER_MS after the last one they stop
+ *            and all is forgotten.
+ * Ownership: each server has its own copy, in memory and in a file (history_file.h). So any server
+ *            can fail, and the store has nothing to do with it.
  * Threads:   the server's loop.
  */
 #pragma once
 
 #include "cmd/server/state/state.h"
-#include "cmd/server/traffic/edges.h"
+#include "cmd/server/traffic/counts.h"
 
 #define TRAFFIC_LINGER_MS 600000
 
 struct questions;
-struct serve_request;
 struct traffic;
+
+struct traffic_query {
+    enum { TRAFFIC_EDGES, TRAFFIC_COUNTS, TRAFFIC_FINDINGS } kind;
+    struct edges_filter filter; /* of edges */
+    struct counts_query counts; /* findings have only its range */
+};
 
 struct traffic *traffic_new(struct server_state *s, struct questions *questions);
 /* After the faces of the API, and before the questions. NULL is fine. */
 void traffic_free(struct traffic *t);
-/* Respond, at once or after the next round. The filter is copied. */
-void traffic_reply(struct traffic *t, struct serve_request *r, const struct edges_filter *filter);
+/* Respond, at once or after the next round. The query is copied. */
+void traffic_reply(struct traffic *t, struct serve_request *r, const struct traffic_query *q);
+/* Write the members of /v1/status about the traffic, if the server collects it. */
+void traffic_write_status(const struct traffic *t, struct json_writer *w);
+void traffic_metrics(const struct traffic *t, struct buf *out);

@@ -1,0 +1,160 @@
+#include "cmd/server/traffic/rows.h"
+
+#include "cmd/server/traffic/parties.h"
+#include "mesh/format/protobuf.h"
+#include "proxy/telemetry/call_summary.h"
+
+#define COUNT_MAX ((int64_t)1 << 40) /* of a row, so that no sum overflows */
+
+static int64_t number_in(struct str text, int64_t max)
+{
+    int64_t value;
+
+    return str_int(text, 0, max, &value) ? value : 0;
+}
+
+static int64_t age_of(const struct node *row, const char *name)
+{
+    return MIN(number_in(node_text(row, name), INT64_MAX), HISTORY_MS);
+}
+
+static void read_counts(const struct node *row, struct call_counts *out)
+{
+    const struct node *latency = node_get(row, STR("latency"));
+
+    *out = (struct call_counts){0};
+    for (size_t i = 0; i < COUNT(call_summary_counters); i++)
+        out->n[i] = (uint64_t)number_in(node_text(row, call_summary_counters[i]), COUNT_MAX);
+    for (const struct node *n = latency ? latency->first : NULL; n; n = n->next) {
+        if (n->kind == NODE_LIST && n->count == 2)
+            out->n[COUNTER_LATENCY +
+                   latency_bucket((uint32_t)number_in(n->first->text, UINT32_MAX))] +=
+                (uint64_t)number_in(n->last->text, COUNT_MAX);
+    }
+}
+
+static struct str status_of(struct parties *p, const struct node *row)
+{
+    struct str grpc = node_text(row, "grpcStatus");
+
+    if (node_is_true(row, "tcp"))
+        return STR("tcp");
+    return grpc.n ? arena_printf(&p->arena, "grpc-%.*s", STR_ARG(grpc)) : node_text(row, "status");
+}
+
+static struct call_name name_of(struct parties *p, const struct node *row, struct edge_name edge)
+{
+    struct call_name name = {.edge = edge,
+                             .route = node_text(row, "route"),
+                             .status = status_of(p, row),
+                             .cause = node_text(row, "cause"),
+                             .is_destination = !str_eq(node_text(row, "reporter"), STR("source")),
+                             .is_tcp = node_is_true(row, "tcp"),
+                             .is_limit = node_is_true(row, "limit")};
+
+    parties_hosts_of_row(p, row, &edge.to, &name.host, &name.instance);
+    return name;
+}
+
+static void add_gap(struct round *r, const struct node *row, int64_t from_age_ms, int64_t to_age_ms)
+{
+    int64_t now_ms = r->history->now_ms;
+
+    history_add_gap(r->history, (struct history_gap){now_ms - from_age_ms, now_ms - to_age_ms,
+                                                     node_text(row, "host")});
+}
+
+static void add_to_history(struct round *r, struct parties *p, const struct node *row,
+                           struct edge_name edge)
+{
+    const struct call_name name = name_of(p, row, edge);
+    int64_t now_ms = r->history->now_ms, span_ms = age_of(row, "span") * 1000;
+    int64_t last_ms = now_ms - age_of(row, "age") * 1000, first_ms = last_ms;
+    struct history_key *k = history_key(r->history, &name);
+    struct call_counts c;
+
+    if (!k) {
+        r->is_incomplete = true;
+        add_gap(r, row, now_ms - first_ms + HISTORY_STEP_MS, 0);
+        return;
+    }
+    read_counts(row, &c);
+    if (node_is_true(row, "current")) {
+        k->waiting += c.n[COUNTER_WAITING];
+        k->stuck += c.n[COUNTER_STUCK];
+        return;
+    }
+    if (node_get(row, STR("ageMs"))) {
+        first_ms = now_ms - age_of(row, "ageMs") - age_of(row, "lengthMs");
+        last_ms = now_ms - age_of(row, "lastAgeMs");
+    }
+    if (node_is_true(row, "estimated"))
+        add_gap(r, row, now_ms - first_ms + HISTORY_STEP_MS, 0);
+    if (span_ms > 0 && span_ms < EDGE_SPAN_S * 1000)
+        add_gap(r, row, EDGE_SPAN_S * 1000, span_ms);
+    history_add(r->history, k, &c, MIN(first_ms, last_ms), last_ms);
+    r->has_calls = true;
+    r->oldest_ms = MIN(r->oldest_ms, last_ms);
+}
+
+static void add_rows(struct round *r, struct parties *p, const struct node *rows,
+                     struct str reporter, const struct map *late)
+{
+    for (const struct node *row = rows->first; row; row = row->next) {
+        struct edge_name name;
+
+        if (!str_eq(node_text(row, "reporter"), reporter) || !parties_of_row(p, row, &name))
+            continue;
+        r->is_estimated = r->is_estimated || node_is_true(row, "estimated");
+        if (!edges_add(r->edges, name, row, map_get(late, node_text(row, "host")) != NULL))
+            r->is_incomplete = true;
+        if (!node_get(row, STR("open")) || node_get(row, STR("requests")))
+            add_to_history(r, p, row, name);
+    }
+}
+
+/* The rows of sources come first: they tell callers of the same name apart. */
+void rows_add(struct round *r, const struct node *rows)
+{
+    struct parties parties;
+    struct map late;
+
+    r->oldest_ms = r->history->now_ms;
+    if (!rows || !rows->first)
+        return;
+    map_init(&late);
+    for (const struct node *n = r->silent ? r->silent->first : NULL; n; n = n->next)
+        map_put(&late, n->text, &late);
+    parties_init(&parties, r->server, r->edges);
+    add_rows(r, &parties, rows, STR("source"), &late);
+    add_rows(r, &parties, rows, STR("destination"), &late);
+    parties_done(&parties);
+    map_done(&late);
+    for (const struct node *row = rows->first; row; row = row->next) {
+        if (node_get(row, STR("gapFromMs")))
+            add_gap(r, row, age_of(row, "gapFromMs"), age_of(row, "gapToMs"));
+    }
+}
+
+void rows_restore(struct edges *edges, const struct history *h)
+{
+    for (size_t i = 0; i < h->step_count; i++) {
+        const struct history_step *s = &h->steps[i];
+        int64_t end_ms = MIN(s->start_ms + s->length_ms, h->now_ms);
+
+        if (!history_step_overlaps(s, h->now_ms - EDGE_SPAN_S * 1000, h->now_ms))
+            continue;
+        for (struct protobuf p = protobuf_read(s->list); protobuf_next(&p);) {
+            const struct history_key *k = history_key_at(h, p.field);
+            struct edge_report report = {.age_ms = h->now_ms - end_ms,
+                                         .length_ms = end_ms - s->start_ms};
+
+            if (!k)
+                continue;
+            report.is_source = !k->name.is_destination;
+            report.is_tcp = k->name.is_tcp;
+            call_counts_add_packed(&report.counts, p.text);
+            edges_restore(edges, k->name.edge, &report);
+        }
+    }
+}

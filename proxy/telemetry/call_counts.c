@@ -1,0 +1,138 @@
+#include "proxy/telemetry/call_counts.h"
+
+#include "mesh/base/mem.h"
+#include "mesh/format/protobuf.h"
+
+const uint32_t latency_bounds[LATENCY_BUCKETS] = {
+    0,    1,    2,    3,    4,    5,    6,    8,    10,   12,    16,    20,    25,        32,
+    40,   50,   64,   80,   100,  125,  160,  200,  250,  320,   400,   500,   640,       800,
+    1000, 1250, 1600, 2000, 2500, 3200, 4000, 5000, 8000, 16000, 32000, 64000, UINT32_MAX};
+
+size_t latency_bucket(uint32_t ms)
+{
+    size_t i = 0;
+
+    while (latency_bounds[i] < ms)
+        i++;
+    return i;
+}
+
+void call_counts_add(struct call_counts *to, const struct call_counts *more)
+{
+    uint64_t last_ms = MAX(to->n[COUNTER_LAST_MS], more->n[COUNTER_LAST_MS]);
+
+    for (size_t i = 0; i < COUNTERS; i++)
+        to->n[i] += more->n[i];
+    to->n[COUNTER_LAST_MS] = last_ms;
+}
+
+void call_counts_add_packed(struct call_counts *to, struct str packed)
+{
+    for (struct protobuf p = protobuf_read(packed); protobuf_next(&p);) {
+        size_t i = p.field - 1;
+
+        if (i >= COUNTER_WAITING && i <= COUNTER_LAST_MS)
+            to->n[i] = MAX(to->n[i], p.number);
+        else if (i < COUNTERS)
+            to->n[i] += p.number;
+    }
+}
+
+void call_counts_pack(const struct call_counts *c, uint32_t key_number, struct buf *list)
+{
+    struct buf packed;
+
+    buf_init(&packed, SIZE_MAX);
+    for (uint32_t i = 0; i < COUNTERS; i++)
+        protobuf_uint(&packed, i + 1, c->n[i]);
+    protobuf_bytes(list, key_number, buf_str(&packed));
+    buf_done(&packed);
+}
+
+static uint64_t count_from(const struct call_counts *c, size_t bucket)
+{
+    uint64_t sum = 0;
+
+    for (size_t i = bucket; i < LATENCY_BUCKETS; i++)
+        sum += c->n[COUNTER_LATENCY + i];
+    return sum;
+}
+
+uint64_t call_counts_slower(const struct call_counts *c, uint32_t ms)
+{
+    return count_from(c, latency_bucket(ms) + 1);
+}
+
+uint64_t call_counts_timed(const struct call_counts *c)
+{
+    return count_from(c, 0);
+}
+
+uint32_t call_counts_percentile(const struct call_counts *c, unsigned percent)
+{
+    uint64_t all = call_counts_timed(c), seen = 0;
+
+    for (size_t i = 0; i < LATENCY_BUCKETS; i++) {
+        seen += c->n[COUNTER_LATENCY + i];
+        if (seen * 100 >= all * percent)
+            return latency_bounds[i];
+    }
+    return UINT32_MAX;
+}
+
+/* ---- keys ---- */
+
+void count_keys_init(struct count_keys *all)
+{
+    *all = (struct count_keys){.first_free = 1};
+    map_init(&all->by_text);
+}
+
+void count_keys_done(struct count_keys *all)
+{
+    for (uint32_t i = 0; i < all->end; i++)
+        mem_free(all->by_number[i]);
+    mem_free(all->by_number);
+    map_done(&all->by_text);
+}
+
+struct count_key *count_keys_at(const struct count_keys *all, uint32_t number)
+{
+    return number < all->end ? all->by_number[number] : NULL;
+}
+
+struct count_key *count_keys_add(struct count_keys *all, struct str text, size_t bytes)
+{
+    struct count_key *k = mem_zalloc(bytes + text.n);
+
+    while (count_keys_at(all, all->first_free))
+        all->first_free++;
+    if (all->first_free >= all->end) {
+        uint32_t end = 2 * all->end + 16;
+
+        all->by_number = mem_realloc(all->by_number, end * sizeof(*all->by_number));
+        while (all->end < end)
+            all->by_number[all->end++] = NULL;
+    }
+    if (text.n > 0)
+        memcpy((char *)k + bytes, text.p, text.n);
+    k->text = (struct str){(char *)k + bytes, text.n};
+    k->number = all->first_free;
+    all->by_number[k->number] = k;
+    map_put(&all->by_text, text, k);
+    return k;
+}
+
+void count_keys_sweep(struct count_keys *all, int64_t used_before)
+{
+    for (uint32_t i = 1; i < all->end; i++) {
+        struct count_key *k = all->by_number[i];
+
+        if (!k || k->used >= used_before)
+            continue;
+        (void)map_del(&all->by_text, k->text);
+        mem_free(k);
+        all->by_number[i] = NULL;
+        all->first_free = MIN(all->first_free, i);
+    }
+}

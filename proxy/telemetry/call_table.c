@@ -1,0 +1,273 @@
+#include "proxy/telemetry/call_table.h"
+
+#include <stddef.h>
+
+#include "mesh/base/mem.h"
+#include "proxy/wire/grpc_status.h"
+
+#define HEAD_BYTES offsetof(struct call_key, text)
+
+_Static_assert(HEAD_BYTES == 4 * sizeof(uint64_t), "cache_slot() reads it as four words");
+
+/* ---- keys ---- */
+
+static size_t text_start(const struct call_key *k, enum call_text which)
+{
+    size_t at = 0;
+
+    for (size_t i = 0; i < which; i++)
+        at += k->lengths[i];
+    return at;
+}
+
+struct str call_key_bytes(const struct call_key *k)
+{
+    return (struct str){(const char *)k, HEAD_BYTES + text_start(k, CALL_TEXTS)};
+}
+
+void call_key_read(struct str bytes, struct call_key *out)
+{
+    memcpy(out, bytes.p, MIN(bytes.n, sizeof(*out)));
+}
+
+struct str call_key_text(const struct call_key *k, enum call_text which)
+{
+    return (struct str){k->text + text_start(k, which), k->lengths[which]};
+}
+
+struct addr call_key_peer(const struct call_key *k)
+{
+    struct addr a = {.family = k->family, .port = k->port};
+
+    memcpy(a.ip, k->ip, sizeof(a.ip));
+    return a;
+}
+
+/* The texts are put in their order. Returns where the next one begins. */
+static inline size_t put_text(struct call_key *k, enum call_text which, size_t at, struct str text)
+{
+    size_t n = MIN(text.n, CALL_KEY_TEXT_MAX);
+
+    k->lengths[which] = (uint8_t)n;
+    if (n > 0)
+        memcpy(k->text + at, text.p, n);
+    return at + n;
+}
+
+static void drop_peer(struct call_key *k)
+{
+    memset(k->ip, 0, sizeof(k->ip));
+    k->family = 0;
+    k->port = 0;
+}
+
+/* Anybody can choose an address, so those of strangers go first. */
+static void drop_stranger(struct call_key *k)
+{
+    if ((k->flags & (CALL_INBOUND | CALL_MUTUAL)) == CALL_INBOUND)
+        drop_peer(k);
+}
+
+static void drop_route(struct call_key *k)
+{
+    drop_peer(k);
+    k->lengths[CALL_ROUTE] = k->lengths[CALL_DETAIL] = 0;
+}
+
+static void drop_names(struct call_key *k)
+{
+    memset(k->lengths, 0, sizeof(k->lengths));
+    (void)put_text(k, CALL_SERVICE, 0, STR("other"));
+    k->status = k->status / 100 * 100;
+    k->grpc_status = -1;
+}
+
+void *call_key_find(const struct map *m, size_t max, struct call_key *k)
+{
+    static const struct {
+        size_t from_percent;
+        void (*drop)(struct call_key *k);
+    } steps[] = {{25, drop_stranger}, {75, drop_route}, {100, drop_names}};
+    void *found = map_get(m, call_key_bytes(k));
+
+    for (size_t i = 0; i < COUNT(steps) && !found; i++) {
+        if (m->count * 100 < max * steps[i].from_percent)
+            break;
+        steps[i].drop(k);
+        found = map_get(m, call_key_bytes(k));
+    }
+    return found;
+}
+
+static void put_head(struct call_key *k, const struct record *r)
+{
+    const struct addr *peer = r->is_inbound ? &r->caller : &r->endpoint;
+
+    memcpy(k->ip, peer->ip, sizeof(k->ip));
+    k->family = peer->family;
+    k->port = r->endpoint.port;
+    k->status = (uint16_t)MIN(r->status, 999);
+    k->grpc_status = r->grpc_status;
+    k->outcome = r->outcome;
+    k->flags =
+        (uint8_t)((r->is_inbound ? CALL_INBOUND : 0) | (r->is_request ? 0 : CALL_TCP) |
+                  (r->is_mutual ? CALL_MUTUAL : 0) | (r->has_failed ? CALL_IS_FAILURE : 0) |
+                  (r->flags & RF_UO ? CALL_NO_RETRY : 0) | (r->flags & RF_DI ? CALL_DELAYED : 0));
+    k->unused[0] = k->unused[1] = 0;
+}
+
+/* What the clients of a gateway ask for in vain is up to them, and would fill the table. */
+static bool is_unrouted(const struct stream_info *s)
+{
+    return s->client->kind == LISTENER_GATEWAY &&
+           (s->outcome == OUTCOME_NO_ROUTE || (!s->stream && !s->cluster));
+}
+
+/* `s` may be NULL. Returns the bytes of the key. */
+static size_t make_key(struct call_key *k, const struct record *r, const struct stream_info *s)
+{
+    struct str service = record_text(r, RECORD_SERVICE), detail = STR_NONE;
+    size_t at;
+
+    if (r->has_failed) {
+        detail = record_text(r, record_was_refused(r) ? RECORD_DETAILS : RECORD_FAILURE);
+        service = s && is_unrouted(s) ? STR_NONE : service;
+    }
+    put_head(k, r);
+    at = put_text(k, CALL_CALLER, 0, record_text(r, RECORD_CALLER));
+    at = put_text(k, CALL_SERVICE, at, service);
+    at = put_text(k, CALL_VERSION, at, record_text(r, RECORD_VERSION));
+    at = put_text(k, CALL_ROUTE, at, s ? s->route : record_text(r, RECORD_ROUTE));
+    return HEAD_BYTES + put_text(k, CALL_DETAIL, at, detail);
+}
+
+/* ---- the table ---- */
+
+struct call_table *call_table_new(void)
+{
+    struct call_table *t = MEM_NEW(struct call_table);
+
+    map_init(&t->rows);
+    return t;
+}
+
+void call_table_free(struct call_table *t)
+{
+    const struct map_entry *e;
+
+    if (!t)
+        return;
+    for (size_t i = 0; (e = map_each(&t->rows, &i));)
+        mem_free(e->value);
+    map_done(&t->rows);
+    mem_free(t);
+}
+
+static struct call_row *find_row(struct call_table *t, struct call_key *k)
+{
+    struct call_row *row = call_key_find(&t->rows, CALL_KEYS_MAX, k);
+    struct str bytes = call_key_bytes(k);
+
+    if (row)
+        return row;
+    row = mem_zalloc(sizeof(*row) + bytes.n);
+    row->key_bytes = bytes.n;
+    memcpy(row->key, bytes.p, bytes.n);
+    map_put(&t->rows, bytes, row);
+    return row;
+}
+
+/* The head has the peer and the lengths of the texts, which tell most keys apart. */
+static size_t cache_slot(const struct call_key *k)
+{
+    uint64_t words[4], hash = 0;
+
+    memcpy(words, k, sizeof(words));
+    for (size_t i = 0; i < COUNT(words); i++)
+        hash = (hash ^ words[i]) * 0x9e3779b97f4a7c15u;
+    return (size_t)(hash >> 56) % CALL_TABLE_CACHE;
+}
+
+static uint64_t *counters_of(struct call_table *t, const struct record *r,
+                             const struct stream_info *s)
+{
+    struct call_key k;
+    size_t bytes = make_key(&k, r, s);
+    struct call_row **slot = &t->cache[cache_slot(&k)];
+
+    if (!*slot || (*slot)->key_bytes != bytes || memcmp((*slot)->key, &k, bytes) != 0)
+        *slot = find_row(t, &k);
+    if (s)
+        (*slot)->counts.n[COUNTER_LAST_MS] = (uint64_t)MAX(s->ended_ms, 0);
+    return (*slot)->counts.n;
+}
+
+/* A call that reached no endpoint has had no chance to use mutual TLS. */
+static bool was_plaintext(const struct record *r)
+{
+    return !r->is_mutual && (r->outcome == OUTCOME_ANSWERED || r->outcome == OUTCOME_TUNNEL_DONE ||
+                             (r->is_inbound && r->is_request));
+}
+
+/* A refused connection is just closed, and some refusals have the status of a failure. */
+static bool looks_broken(const struct record *r)
+{
+    return !r->is_request || r->status >= 500 || r->grpc_status == GRPC_UNAVAILABLE;
+}
+
+void call_table_add_ended(struct call_table *t, const struct record *r, const struct stream_info *s)
+{
+    enum call_result result = record_result(r);
+    uint64_t *n;
+
+    if (r->outcome == OUTCOME_SNIFF_EOF)
+        return;
+    n = counters_of(t, r, s);
+    n[COUNTER_CALLS]++;
+    if (result != CALL_SERVED) {
+        n[COUNTER_FAILED] += result == CALL_FAILED;
+        n[COUNTER_REFUSED] += result == CALL_REFUSED;
+        n[COUNTER_CLIENT_ERRORS] += result == CALL_CLIENT_ERROR;
+        n[COUNTER_BROKEN] += result == CALL_REFUSED && r->is_inbound && looks_broken(r);
+    }
+    n[COUNTER_PLAINTEXT] += was_plaintext(r);
+    if (r->tries > 1 && !r->is_inbound)
+        n[COUNTER_RETRIES] += r->tries - 1;
+    if (!r->is_request)
+        return;
+    n[COUNTER_SUM_MS] += r->duration_ms;
+    n[COUNTER_LATENCY + latency_bucket(r->duration_ms)]++;
+}
+
+void call_table_add_record(struct call_table *t, const struct record *r)
+{
+    call_table_add_ended(t, r, NULL);
+}
+
+void call_table_add_retried(struct call_table *t, const struct record *r,
+                            const struct stream_info *s)
+{
+    counters_of(t, r, s)[COUNTER_RETRIED]++;
+}
+
+void call_table_add_waiting(struct call_table *t, const struct record *r,
+                            const struct stream_info *s)
+{
+    uint64_t *n = counters_of(t, r, s);
+
+    n[COUNTER_WAITING]++;
+    n[COUNTER_STUCK] += r->duration_ms >= CALL_STUCK_MS && s->stream && s->stream->in_ended;
+}
+
+void call_table_add_table(struct call_table *t, const struct call_table *more)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; more && (e = map_each(&more->rows, &i));) {
+        const struct call_row *row = e->value;
+        struct call_key k;
+
+        call_key_read(e->key, &k);
+        call_counts_add(&find_row(t, &k)->counts, &row->counts);
+    }
+}

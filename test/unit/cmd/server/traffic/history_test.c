@@ -1,0 +1,341 @@
+/* The history of the traffic and what stands out in it, with a clock of the test's own. */
+#include "test/test.h"
+
+#include "cmd/server/traffic/counts.h"
+#include "cmd/server/traffic/incidents.h"
+#include "mesh/base/random.h"
+#include "mesh/format/json.h"
+
+#define START_MS 1700000000000ll
+#define ROUND_MS 5000
+#define HOUR_MS  3600000ll
+
+/* The calls of one round that are alike. */
+struct flow {
+    const char *host, *instance;
+    unsigned calls, status, ms;
+    const char *cause;
+    bool is_destination;
+    unsigned retried, stuck;
+    const char *caller, *route; /* NULL: shop; none */
+};
+
+static struct history *history;
+static struct incidents *incidents;
+static struct arena arena;
+
+static const struct node *no_change(void *arg, int64_t from_ms, int64_t to_ms, struct arena *a)
+{
+    (void)arg;
+    (void)from_ms;
+    (void)to_ms;
+    (void)a;
+    return NULL;
+}
+
+static void begin(void)
+{
+    history = history_new(START_MS);
+    incidents = incidents_new(no_change, NULL);
+    arena_init(&arena);
+}
+
+static void end(void)
+{
+    history_free(history);
+    incidents_free(incidents);
+    arena_done(&arena);
+}
+
+static void add(const struct flow *f, int64_t at_ms)
+{
+    char status[STR_UINT_MAX];
+    const struct call_name name = {
+        .edge = {{PARTY_SERVICE, STR("a"), str_from(f->caller ? f->caller : "shop")},
+                 {PARTY_SERVICE, STR("a"), STR("web")},
+                 STR_NONE},
+        .host = str_from(f->host),
+        .instance = str_from(f->instance),
+        .route = str_from(f->route),
+        .status = str_of_uint(f->status, status),
+        .cause = str_from(f->cause),
+        .is_destination = f->is_destination};
+    struct history_key *k = history_key(history, &name);
+    struct call_counts c = {.n = {[COUNTER_CALLS] = f->calls,
+                                  [COUNTER_FAILED] = f->status >= 500 ? f->calls : 0,
+                                  [COUNTER_CLIENT_ERRORS] = f->status / 100 == 4 ? f->calls : 0,
+                                  [COUNTER_RETRIED] = f->retried,
+                                  [COUNTER_WAITING] = f->stuck,
+                                  [COUNTER_STUCK] = f->stuck}};
+
+    c.n[COUNTER_LATENCY + latency_bucket(f->ms)] = f->calls;
+    k->waiting = k->stuck = f->stuck;
+    history_add(history, k, &c, at_ms - ROUND_MS, at_ms);
+}
+
+/* The list ends with a flow without a host. */
+static void run(const struct flow *flows, unsigned seconds)
+{
+    for (unsigned i = 0; i < seconds * 1000 / ROUND_MS; i++) {
+        history_begin(history, history->now_ms + ROUND_MS);
+        for (const struct flow *f = flows; f->host; f++)
+            add(f, history->now_ms);
+        history_age(history);
+        incidents_begin(incidents, history->now_ms);
+        findings_judge(history, history->now_ms, incidents_add, incidents);
+    }
+}
+
+static const struct node *parse(struct buf *text)
+{
+    struct node *root = NULL;
+    struct err err;
+
+    CHECK_INT(json_read(arena_str(&arena, buf_str(text)), &arena, &root, &err), 0);
+    buf_done(text);
+    return root;
+}
+
+/* "KIND INSTANCE," for each. */
+static struct str found(enum incident_states states)
+{
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+    struct str all = STR("");
+
+    buf_init(&text, SIZE_MAX);
+    json_array(&w, NULL);
+    incidents_write(incidents, 0, INT64_MAX, states, &w);
+    json_end(&w);
+    for (const struct node *n = parse(&text)->first; n; n = n->next)
+        all = arena_printf(&arena, "%.*s%.*s %.*s,", STR_ARG(all), STR_ARG(node_text(n, "kind")),
+                           STR_ARG(node_text(n, "instance")));
+    return all;
+}
+
+static const struct node *count(struct counts_query q)
+{
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+
+    q.limit = COUNTS_ROWS;
+    buf_init(&text, SIZE_MAX);
+    json_object(&w, NULL);
+    (void)counts_write(&q, history, &w);
+    json_end(&w);
+    return parse(&text);
+}
+
+static uint64_t number(struct str text)
+{
+    uint64_t value = 0;
+
+    CHECK(str_uint(text, 0, UINT64_MAX, &value));
+    return value;
+}
+
+/* Of the whole day; the series must add up to the same. */
+static uint64_t calls_of_the_day(void)
+{
+    const struct node *answer = count(
+        (struct counts_query){.range = {.last_ms = HISTORY_MS, .to_ms = INT64_MAX}, .step_ms = 1});
+    const struct node *row = node_get(answer, STR("rows"))->first,
+                      *series = node_get(row, STR("series"));
+    uint64_t sum = 0;
+
+    CHECK(series->count <= COUNTS_POINTS_MAX);
+    for (const struct node *point = series->first; point; point = point->next)
+        sum += number(point->first->text);
+    CHECK_INT(number(node_text(row, "calls")), sum);
+    return sum;
+}
+
+#define FLOW(h, i, n, code, time, ...)                                                             \
+    {.host = h, .instance = i, .calls = n, .status = code, .ms = time, __VA_ARGS__}
+#define ARRIVED .is_destination = true
+
+static const struct flow healthy[] = {
+    FLOW("s", "w1", 50, 200, 2, ), FLOW("s", "w2", 50, 200, 2, ), {0}};
+
+TEST(each_pattern_has_its_finding_and_no_other)
+{
+    /* clang-format off */
+    static const struct {
+        const char *found;
+        struct flow flows[5];
+    } rows[] = {
+        {"",                  {FLOW("s", "w1", 200, 200, 2, ), FLOW("s", "w1", 2, 500, 2, ), FLOW("s", "w1", 50, 404, 2, )}},
+        {"failing ,",         {FLOW("s", "w1", 9, 500, 2, ), FLOW("s", "w2", 9, 500, 2, )}},
+        {"failing ,",         {FLOW("s", "w1", 900, 200, 2, ), FLOW("s", "w1", 1, 500, 2, .caller = "cron")}},
+        {"failing ,",         {FLOW("s", "w1", 900, 200, 2, ), FLOW("s", "w1", 1, 500, 2, .route = "pay")}},
+        {"failing ,",         {FLOW("s", "w1", 900, 200, 2, ), FLOW("s", "", 1, 503, 0, )}},
+        {"rejected ,",        {FLOW("s", "w1", 9, 404, 2, )}},
+        {"retries ,",         {FLOW("s", "w1", 9, 200, 2, ), FLOW("s", "w1", 0, 503, 0, .retried = 20)}},
+        {"instance w2,",      {FLOW("s", "w1", 90, 200, 2, ), FLOW("s", "w2", 0, 503, 0, .retried = 2)}},
+        {"slow-instance w2,", {FLOW("s", "w1", 90, 200, 2, ), FLOW("s", "w2", 9, 200, 900, )}},
+        {"waiting ,",         {FLOW("s", "w1", 0, 0, 0, .stuck = 1)}},
+        /* long polling */
+        {"",                  {FLOW("s", "w1", 0, 0, 0, .stuck = 50), FLOW("s", "w1", 1, 200, 30000, )}},
+        /* an instance that is far away */
+        {"",                  {FLOW("s", "w1", 9, 200, 2, ), FLOW("s", "w2", 9, 200, 240, ), FLOW("s", "w2", 9, 200, 2, ARRIVED)}},
+        /* loss */
+        {"path w1,",          {FLOW("s", "w1", 9, 200, 2, ), FLOW("s", "w1", 2, 200, 210, ), FLOW("s", "w1", 11, 200, 2, ARRIVED)}},
+        /* a firewall */
+        {"path w1,",          {FLOW("t", "w1", 50, 200, 2, ), FLOW("s", "w1", 0, 0, 0, "timeout", .retried = 2), FLOW("s", "w2", 50, 200, 2, )}},
+    };
+    /* clang-format on */
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        begin();
+        run(rows[i].flows, 90);
+        if (!str_eq(found(INCIDENTS_ALL), str_from(rows[i].found)) ||
+            !str_eq(found(INCIDENTS_ACTIVE), str_from(rows[i].found)))
+            fail_msg("row %zu: %s", i, found(INCIDENTS_ALL).p);
+        end();
+    }
+}
+
+TEST(an_incident_ends_soon_after_its_last_failure_and_is_remembered)
+{
+    static const struct flow outage[] = {
+        FLOW("s", "w1", 50, 500, 2, ), FLOW("s", "w2", 50, 500, 2, ), {0}};
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+
+    begin();
+    run(healthy, 60);
+    run(outage, 60);
+    CHECK_STR(found(INCIDENTS_ACTIVE), "failing ,");
+    run(healthy, 10);
+    CHECK_STR(found(INCIDENTS_ACTIVE), "");
+    run(healthy, 400);
+    run(outage, 10);
+    CHECK_STR(found(INCIDENTS_ALL), "failing ,failing ,");
+    buf_init(&text, SIZE_MAX);
+    json_object(&w, NULL);
+    incidents_encode(incidents, &w);
+    json_end(&w);
+    incidents_free(incidents);
+    incidents = incidents_new(no_change, NULL);
+    incidents_decode(incidents, node_get(parse(&text), STR("incidents")));
+    CHECK_STR(found(INCIDENTS_ENDED), "failing ,failing ,");
+    incidents_begin(incidents, history->now_ms + HISTORY_MS + ROUND_MS);
+    CHECK_STR(found(INCIDENTS_ALL), "");
+    end();
+}
+
+TEST(a_service_is_slow_only_against_its_own_past)
+{
+    static const struct flow slow[] = {FLOW("s", "w1", 50, 200, 900, ), {0}};
+
+    begin();
+    run(slow, 200);
+    CHECK_STR(found(INCIDENTS_ALL), "");
+    run(healthy, 600);
+    run(slow, 90);
+    CHECK_STR(found(INCIDENTS_ACTIVE), "slow ,");
+    end();
+}
+
+TEST(a_clock_is_named_unless_all_hosts_agree)
+{
+    static const struct {
+        const char *clocks, *words;
+    } rows[] = {{"{\"a\":600000,\"b\":5000}", "the clock of a is 600 s ahead of the server's"},
+                {"{\"a\":60000,\"b\":61000}", "the clock of the server is 60 s behind"}};
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct buf text;
+        struct json_writer w = json_writer(&text);
+        size_t at;
+
+        begin();
+        buf_init(&text, SIZE_MAX);
+        buf_adds(&text, rows[i].clocks);
+        findings_judge_clocks(parse(&text), 2, START_MS, incidents_add, incidents);
+        CHECK_STR(found(INCIDENTS_ACTIVE), "clock ,");
+        incidents_write(incidents, 0, INT64_MAX, INCIDENTS_ALL, &w);
+        CHECK(str_find(buf_str(&text), str_from(rows[i].words), &at));
+        buf_done(&text);
+        end();
+    }
+}
+
+/* Some calls are reported late. Returns how many there were. */
+static uint64_t run_randomly(uint64_t seed, int64_t length_ms)
+{
+    uint64_t sum = 0;
+
+    for (int64_t end_ms = history->now_ms + length_ms; history->now_ms < end_ms;) {
+        struct flow f = healthy[random_next(&seed) % 2];
+
+        history_begin(history, history->now_ms + (int64_t)(random_next(&seed) % 90000));
+        f.calls = 1 + (unsigned)(random_next(&seed) % 1000);
+        add(&f, history->now_ms - (int64_t)(random_next(&seed) % 4 ? 0 : seed % 1800000));
+        history_age(history);
+        sum += f.calls;
+    }
+    return sum;
+}
+
+TEST(a_day_keeps_every_call_through_longer_steps_and_a_restart)
+{
+    uint64_t sum;
+    struct buf text;
+
+    begin();
+    sum = run_randomly(1, 23 * HOUR_MS);
+    CHECK_INT(calls_of_the_day(), sum);
+    CHECK(history->step_count <= 60 + 120 + 144);
+    buf_init(&text, SIZE_MAX);
+    history_encode(history, &text);
+    CHECK(!history_decode(str_sub(buf_str(&text), 0, text.n - 1), START_MS));
+    {
+        int64_t now_ms = history->now_ms;
+
+        history_free(history);
+        history = history_decode(buf_str(&text), now_ms);
+    }
+    buf_done(&text);
+    CHECK(history);
+    CHECK_INT(calls_of_the_day(), sum);
+    history_begin(history, history->now_ms + HISTORY_MS + HOUR_MS);
+    history_age(history);
+    CHECK_INT(history->step_count, 0);
+    CHECK_INT(history->keys.by_text.count, 0);
+    end();
+}
+
+TEST(without_room_steps_get_longer_and_then_the_history_says_that_it_is_shorter)
+{
+    uint64_t sum;
+    size_t bytes = 0;
+
+    begin();
+    history->bytes_max = 2500;
+    sum = run_randomly(2, 23 * HOUR_MS);
+    CHECK(history->is_crowded);
+    CHECK_INT(calls_of_the_day(), sum);
+    history->bytes_max = 300;
+    history_age(history);
+    for (size_t i = 0; i < history->step_count; i++)
+        bytes += history->steps[i].list.n;
+    CHECK(bytes <= 300 && calls_of_the_day() < sum);
+    CHECK(
+        time_range_covered((struct time_range){.last_ms = HISTORY_MS, .to_ms = INT64_MAX}, history)
+            .from_ms > START_MS + 12 * HOUR_MS);
+    end();
+}
+
+TEST(a_call_that_both_ends_report_counts_once)
+{
+    static const struct flow flows[] = {FLOW("s", "w1", 7, 200, 2, ),
+                                        FLOW("s", "w1", 7, 200, 2, ARRIVED),
+                                        FLOW("", "w1", 3, 200, 2, ARRIVED, .caller = "envoy"),
+                                        {0}};
+
+    begin();
+    run(flows, 5);
+    CHECK_INT(calls_of_the_day(), 10);
+    end();
+}
