@@ -129,7 +129,9 @@ $(B)/commit-%:
 $(TESTLIB): $(filter-out $(B)/cmd/main.o,$(OBJ))
 	@echo "  AR    $@"; rm -f $@
 	$(Q)ar rcsT $@ $^
-$(B)/cmd/host/installation_files.o: $(wildcard systemd/weft-* systemd/*.conf)
+INSTALLED := $(wildcard systemd/weft-* systemd/*.conf)
+$(B)/cmd/host/installation_files.o: $(INSTALLED)
+$(B)/cmd/host/installation_files.o: CFLAGS_ALL += -DINSTALLED_SUM=$(firstword $(shell cat $(INSTALLED) | cksum))
 # A text in its object file; a module for tests, which is not linked with them.
 $(B)/proxy/wasm/wasm_engine.o: $(wildcard proxy/wasm/*.js)
 # The files of the console; its folders change when one is removed. The sum is for compiler caches, which overlook .incbin.
@@ -308,7 +310,7 @@ tarball-package: $(B)/portable/weft
 	$(Q)$(MAKE) --no-print-directory PREFIX=/usr/local STAGE=$(B)/$(PORTABLE) stage
 	$(Q)cp $< $(B)/$(PORTABLE)/bin/weft
 	$(Q)$(COMPONENTS) --all $(B)/$(PORTABLE)/share/doc/weft
-	$(Q)tar -C $(B) --owner=0 --group=0 -czf build/$(PORTABLE).tar.gz $(PORTABLE); echo build/$(PORTABLE).tar.gz
+	$(Q)systemd/dist/archive.sh $(B)/$(PORTABLE) build/$(PORTABLE).tar.gz && echo build/$(PORTABLE).tar.gz
 
 ARCHES ?= x86_64 aarch64
 dist:

@@ -39,9 +39,7 @@ stage() { # ARCH PREFIX FOLDER
 }
 
 archive() { # FOLDER
-    tar -C "${1%/*}" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX \
-        -cf "$out/${1##*/}.tar" "${1##*/}"
-    gzip -9n "$out/${1##*/}.tar"
+    $here/archive.sh "$1" "$out/${1##*/}.tar.gz"
 }
 
 deb() { # ARCH
@@ -116,6 +114,5 @@ for arch in $ARCHES; do
     pack "$arch"
 done
 pack_source
-(cd "$out" && sha256sum weft* sources/* >SHA256SUMS)
 $here/sign.sh "$out" "$SIGNING_KEY"
 say "the release is in $out"

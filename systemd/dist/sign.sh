@@ -1,6 +1,6 @@
 #!/bin/sh
-# systemd/dist/sign.sh FOLDER KEY - signs FOLDER/SHA256SUMS with this key of gpg, and makes the
-# repositories FOLDER/apt and FOLDER/dnf of the packages in FOLDER. The key must be RSA, for RHEL 8.
+# systemd/dist/sign.sh FOLDER KEY - signs the .rpm files in FOLDER with this key of gpg, writes and
+# signs FOLDER/SHA256SUMS, and makes the repositories FOLDER/apt and FOLDER/dnf. The key must be RSA, for RHEL 8.
 set -eu
 cd "$1"
 key=$2
@@ -9,6 +9,8 @@ sign() {
     gpg --batch --quiet --yes --armor --digest-algo SHA256 --local-user "$key" "$@"
 }
 
+rpmsign --addsign -D "_gpg_name $key" -D "__gpg $(command -v gpg)" -D '_gpg_digest_algo sha256' ./*.rpm >/dev/null
+sha256sum weft[-_]* sources/* >SHA256SUMS
 sign --detach-sign SHA256SUMS
 gpg --batch --armor --export "$key" >weft.asc
 rm -rf apt dnf
@@ -24,6 +26,5 @@ cp ./*.deb apt
 )
 
 cp ./*.rpm dnf
-rpmsign --addsign -D "_gpg_name $key" -D "__gpg $(command -v gpg)" -D '_gpg_digest_algo sha256' dnf/*.rpm >/dev/null
 createrepo_c --quiet --no-database --general-compress-type gz dnf
 sign --detach-sign dnf/repodata/repomd.xml

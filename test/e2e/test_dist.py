@@ -86,6 +86,9 @@ def test_checksums_are_signed_and_complete(tmp_path):
     assert {p.name for p in dist().iterdir() if p.is_file()} - listed == {"SHA256SUMS", "SHA256SUMS.asc", "weft.asc"}
     must("gpg", "--homedir", tmp_path, "--dearmor", "--output", tmp_path / "key.gpg", one("weft.asc"))
     must("gpgv", "--keyring", tmp_path / "key.gpg", one("SHA256SUMS.asc"), one("SHA256SUMS"))
+    must("rpm", "--dbpath", tmp_path / "db", "--import", one("weft.asc"))
+    for package in dist().rglob("*.rpm"):
+        assert "signatures OK" in must("rpm", "--dbpath", tmp_path / "db", "--checksig", package)
 
 
 @pytest.fixture(scope="module")
@@ -173,9 +176,15 @@ def test_dnf_installs_upgrades_and_removes_the_package(tmp_path):
         assert not [p for p in h.written() if p.startswith("/usr/") and "weft" in p] and (h.state / "weft.db").exists()
 
 
+def digests(folder):
+    """An .rpm has the time of its signature. Its header has the digest of its files."""
+    lines = {line for line in (folder / "SHA256SUMS").read_text().splitlines() if not line.endswith(".rpm")}
+    return lines | {must("rpm", "-qp", "--nosignature", "--qf", "%{SHA256HEADER}", p) for p in folder.glob("*.rpm")}
+
+
 def test_a_clone_in_another_folder_gives_the_same_bytes(tmp_path):
     """It builds the last commit, so it fails in a tree with other changes."""
-    ours = set(one("SHA256SUMS").read_text().splitlines())
+    ours = digests(dist())
     clone, toolchain = tmp_path / "another-folder", f"build/dist-work/{NATIVE}/toolchain"
     must("git", "clone", "--quiet", f"file://{ROOT}", clone)
     must("systemd/dist/toolchain.sh", NATIVE, toolchain, cwd=clone)
@@ -183,7 +192,7 @@ def test_a_clone_in_another_folder_gives_the_same_bytes(tmp_path):
         must("rm", "-r", clone / toolchain / name)
         must("cp", "-a", ROOT / toolchain / name, clone / toolchain)
     make(clone, "dist-files", f"ARCHES={NATIVE}")
-    theirs = set((clone / "build/dist/SHA256SUMS").read_text().splitlines())
+    theirs = digests(clone / "build/dist")
     assert len(theirs) > 8 and sorted(theirs - ours) == []
     shutil.rmtree(clone)
 

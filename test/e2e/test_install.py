@@ -137,7 +137,12 @@ def test_lintian_finds_nothing_in_the_package():
 def test_the_tarball_needs_glibc_alone_and_runs_a_mesh(tmp_path):
     done = run("make", "-s", "-C", ROOT, "tarball-package", env={**os.environ, "MAKEFLAGS": ""})
     assert done.returncode == 0, done.stdout + done.stderr
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin").chmod(0o2775)
+    (tmp_path / "elsewhere").mkdir()
+    (tmp_path / "share").symlink_to("elsewhere")
     assert run("tar", "-C", tmp_path, "--strip-components=1", "-xf", ROOT / done.stdout.split()[-1]).returncode == 0
+    assert (tmp_path / "bin").stat().st_mode & 0o7777 == 0o2775 and (tmp_path / "share").is_symlink()
     libraries = dict(re.findall(r"(\S+) => (\S+)", run("ldd", tmp_path / "bin/weft").stdout))
     assert set(libraries) <= {"libc.so.6", "libm.so.6"}, libraries
     assert "GNU LESSER GENERAL PUBLIC LICENSE" in (tmp_path / "share/doc/weft/NOTICES").read_text()
