@@ -152,6 +152,21 @@ def test_a_failed_start_logs_the_cause_once_and_waits(site):
     web.wait_ready()
 
 
+def test_a_unit_that_waits_for_the_network_starts_after_the_agent_and_stops_before_it(site):
+    web = site["web"]
+    call = "curl -sSf -m 10 -o /dev/null http://shop:8080/"
+    web.path("/run/systemd/system/orders.service").write_text(
+        "[Unit]\nWants=network-online.target\nAfter=network-online.target\n[Service]\nType=oneshot\n"
+        f"RemainAfterExit=yes\nExecStart={call}\nExecStop=sleep 1\nExecStop={call}\n"
+    )
+    web.must("systemctl daemon-reload && systemctl start orders")
+    web.must("systemctl stop weft-agent network-online.target orders")
+    result = web.unit("orders").show("Result")
+    web.must("systemctl start orders weft-agent")
+    assert result == "success"
+    web.must("systemctl stop orders && rm /run/systemd/system/orders.service && systemctl daemon-reload")
+
+
 def test_doctor_knows_the_units(site):
     def found(machine):
         done = machine.run("weft", "doctor", "-o", "json")

@@ -1,6 +1,10 @@
 /* What the service manager hears of an agent: ready when traffic flows by a configuration, or when
  * it is not worth waiting for one any more, what it waits for until then, and that it is alive as long as every thread that carries traffic turns. */
 #include "cmd/agent/restart/report.h"
+
+#include <stdio.h>
+#include <sys/stat.h>
+
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/mem.h"
@@ -10,9 +14,9 @@
 #include "proxy/proxy.h"
 
 #define EXTEND_MS 30000 /* at each ping of a start that takes long */
-/* A host that just joined has no configuration until a server answers. At boot all that looks names up is started after
- * the agent, and must not wait for a server that is away: there are no mesh names yet. */
+/* Much of a boot waits for the agent, so the agent waits no longer than this for anything else. */
 #define PATIENCE_MS 10000
+#define CONNECT_MS  1000 /* at boot, for a server */
 
 enum { NOTE_REPORT = 1 };
 
@@ -22,6 +26,7 @@ struct report {
     struct timer timer;
     struct notify notify;
     int64_t start_ms; /* of the loop's clock */
+    bool has_just_joined;
 };
 
 /* Listeners stand from the start; a configuration and its redirects come after it. */
@@ -54,10 +59,33 @@ static void say_status(struct report *r)
                       a->self.service_count, a->uplink->problem);
 }
 
+/* systemd makes that folder at boot. Without systemd nothing waits for the agent. */
+static bool has_joined_since_boot(const struct agent_state *a)
+{
+    struct stat joined, booted;
+    char path[4096];
+
+    (void)snprintf(path, sizeof(path), "%s/agent.json", a->settings.state_dir);
+    return stat(path, &joined) < 0 || stat("/run/systemd/system", &booted) < 0 ||
+           joined.st_mtim.tv_sec > booted.st_mtim.tv_sec ||
+           (joined.st_mtim.tv_sec == booted.st_mtim.tv_sec &&
+            joined.st_mtim.tv_nsec > booted.st_mtim.tv_nsec);
+}
+
+/* Whoever has just joined a host expects the agent to serve when it has started. A later boot does
+ * not wait for a server that is away. */
 static bool is_worth_waiting(const struct report *r)
 {
-    return !is_serving(r->agent) && (r->agent->snapshot || r->agent->settings.standalone_dir ||
-                                     loop_now_ms(r->agent->loop) < r->start_ms + PATIENCE_MS);
+    const struct agent_state *a = r->agent;
+    int64_t waited_ms = loop_now_ms(a->loop) - r->start_ms;
+
+    if (is_serving(a))
+        return false;
+    if (a->snapshot && a->capture && capture_state(a->capture) == CAPTURE_UNDER_WAY)
+        return true; /* iptables has a deadline of its own */
+    if (!a->snapshot && a->uplink && !a->uplink->is_up && !r->has_just_joined)
+        return !a->uplink->problem[0] && waited_ms < CONNECT_MS;
+    return waited_ms < PATIENCE_MS;
 }
 
 /* A worker that hangs for the watchdog's time gets no ping sent, and systemd ends us with a
@@ -67,7 +95,7 @@ static void report(struct task *t, unsigned notes)
     struct report *r = CONTAINER(t, struct report, task);
 
     (void)notes; /* there is one */
-    timer_in(&r->timer, notify_ping_ms(&r->notify));
+    timer_in(&r->timer, MIN(notify_ping_ms(&r->notify), r->notify.is_ready ? INT64_MAX : CONNECT_MS));
     if (proxy_is_alive(r->agent->proxy))
         notify_alive(&r->notify);
     say_status(r);
@@ -83,6 +111,7 @@ struct report *report_new(struct agent_state *a)
 
     r->agent = a;
     r->start_ms = loop_now_ms(a->loop);
+    r->has_just_joined = has_joined_since_boot(a);
     notify_open(&r->notify);
     task_init(&r->task, a->loop, report);
     timer_init(&r->timer, &r->task, NOTE_REPORT);
