@@ -15,6 +15,7 @@
 #include "cmd/agent/certs/revoked_hosts.h"
 #include "cmd/agent/config/account_cache.h"
 #include "cmd/agent/config/caller_keys.h"
+#include "cmd/agent/dns/dns.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
@@ -228,6 +229,16 @@ static void retry_logs(struct agent *a)
         agent_compile_again(a);
 }
 
+static void check_forwarding(struct agent *a)
+{
+    struct dns_stats stats;
+
+    if (!a->parts.names)
+        return;
+    names_stats(a->parts.names, &stats);
+    self_test_note_failed_queries(a->parts.self_test, stats.failed);
+}
+
 static void check(struct agent *a)
 {
     struct err err;
@@ -257,6 +268,7 @@ static void check(struct agent *a)
     if (a->parts.retained_ports)
         retained_ports_end_connections(a->parts.retained_ports);
     direct_poll(a->direct, loop_wall_ms(a->state.loop));
+    check_forwarding(a);
     retry_logs(a);
     xds_refresh_files(a->parts.xds);
     agent_drop_idle_subscriptions(a);
@@ -597,6 +609,7 @@ static void close_parts(struct agent *a)
     names_free(a->parts.names);
     containers_free(a->containers);
     app_ports_done(&a->app_ports);
+    director_done(&a->director);
     direct_free(a->direct, loop_wall_ms(a->state.loop));
     reversed_flows_free(a->reversed_flows);
     endpoint_names_free(a->endpoint_names);

@@ -231,22 +231,29 @@ int agent_init_self(struct agent *a, struct err *err)
 
 bool agent_find_addresses(struct agent *a)
 {
-    const struct host_address *now = a->addresses.list;
-    size_t n;
+    struct self *self = &a->state.self;
+    struct addr *now;
+    size_t n = 0;
     bool changed;
 
     host_addresses_refresh(&a->addresses, a->containers, loop_now_ms(a->state.loop));
-    n = a->addresses.count;
-    changed = n != a->state.self.address_count;
+    if (director_refresh(&a->director, &a->state, &a->addresses) && a->state.snapshot)
+        agent_notify(&a->state, AGENT_CAPTURE_CHANGED);
+    now = mem_array(a->addresses.count + 1, sizeof(*now));
+    for (size_t i = 0; i < a->addresses.count; i++) {
+        if (!director_withholds(&a->director, &a->addresses.list[i].at))
+            now[n++] = a->addresses.list[i].at;
+    }
+    changed = n != self->address_count;
     for (size_t i = 0; i < n && !changed; i++)
-        changed = !addr_eq(&now[i].at, &a->state.self.addresses[i]);
-    if (!changed)
+        changed = !addr_eq(&now[i], &self->addresses[i]);
+    if (!changed) {
+        mem_free(now);
         return false;
-    mem_free(a->state.self.addresses);
-    a->state.self.addresses = mem_array(n + 1, sizeof(struct addr));
-    a->state.self.address_count = n;
-    for (size_t i = 0; i < n; i++)
-        a->state.self.addresses[i] = now[i].at;
+    }
+    mem_free(self->addresses);
+    self->addresses = now;
+    self->address_count = n;
     return true;
 }
 
@@ -371,6 +378,7 @@ static void digest_plan(const struct capture_plan *p, uint8_t digest[HASH_BYTES]
     flat.services = NULL;
     flat.blocks = NULL;
     flat.bypasses = NULL;
+    flat.detours = NULL; /* a change of them is applied as a repair */
     flat.inbound = NULL;
     flat.listeners = NULL;
     flat.dns = NULL;
@@ -406,14 +414,18 @@ static void apply_backstop(struct agent *a, const struct capture_plan *p)
 {
     struct err err;
 
-    if (backstop_apply(a->backstop, p, &err) == 0)
-        problem_clear(&a->backstop_problem);
-    else
+    if (backstop_apply(a->backstop, p, &err))
         problem_raise(&a->backstop_problem, "no-backstop",
                       "a reload of the firewall would open guarded ports for some seconds: %s; "
                       "check that the kernel has nftables with nft_socket and nft_ct, and restart "
                       "the agent",
                       err.text);
+    else if (backstop_can_be_flushed(a->backstop))
+        problem_raise_note(&a->backstop_problem,
+                           "before Linux 5.12, nft flush ruleset opens the guarded ports for a "
+                           "moment; flush only the tables of the firewall");
+    else
+        problem_clear(&a->backstop_problem);
 }
 
 /* The rules, and what else goes by them. */
@@ -454,6 +466,8 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     plan.service_count = pairs.count;
     plan.blocks = pairs.blocks;
     plan.block_count = pairs.block_count;
+    plan.detours = a->director.detours;
+    plan.detour_count = a->director.detour_count;
     plan.only_guard = a->state.is_stopping;
     plan.inbound = inbound = list_inbound(a, &plan.inbound_count);
     (void)app_ports_refresh(&a->app_ports, a->state.snapshot, plan.marks.own); /* the digest tells */

@@ -8,6 +8,7 @@
 
 #include "cmd/agent/access_log.h"
 #include "cmd/agent/host/app_ports.h"
+#include "cmd/agent/host/director.h"
 #include "cmd/agent/host/host_addresses.h"
 #include "cmd/agent/local/parts.h"
 #include "cmd/agent/state/concurrency.h"
@@ -26,6 +27,7 @@ struct agent {
     struct issuers *issuers;
     struct app_ports app_ports;
     struct host_addresses addresses;
+    struct director director;
     struct endpoint_names *endpoint_names;
     struct standalone *standalone; /* NULL: a member of a mesh */
     struct containers *containers; /* NULL: containers are not captured */

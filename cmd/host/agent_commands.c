@@ -21,6 +21,7 @@
 #include "cmd/host/grpc_bootstrap.h"
 #include "cmd/host/join.h"
 #include "cmd/host/leave.h"
+#include "cmd/host/preview.h"
 #include "cmd/host/reload.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/log.h"
@@ -248,6 +249,13 @@ static const struct flag guard_flags[] = {
      "DIR/agent/guard.json lists the ports (default /var/lib/weft, or $WEFT_STATE_DIR)."},
 };
 
+static const struct flag rules_flags[] = {
+    JSON_FLAG,
+    {"guarded",    0, FLAG_SWITCH, NULL,  "Print the rules for services that are STRICT or have a policy."},
+    {"config-dir", 0, FLAG_TEXT,   "DIR", "agent.ini and services.d/ (default /etc/weft, or $WEFT_CONFIG_DIR)."},
+    {"state-dir",  0, FLAG_TEXT,   "DIR", "Services of weft service add (default /var/lib/weft, or $WEFT_STATE_DIR)."},
+};
+
 static const struct flag resolved_flags[] = {
     {"config-dir", 0, FLAG_TEXT, "DIR",
      "Folder of agent.ini, which sets the DNS port (default /etc/weft, or $WEFT_CONFIG_DIR)."        },
@@ -302,6 +310,10 @@ const struct command agent_commands[] = {
      "The agent's unit runs it as ExecStop. If systemd is about to start UNIT again, as in systemctl restart, the agent keeps\n"
      "serving. Otherwise the command does nothing, and the agent drains its connections and stops.",
      hand_over_flags, COUNT(hand_over_flags), 1, 1, hand_over_run},
+    {"agent rules", "[flags]", "Print the capture rules for this host without applying them.",
+     "They follow from agent.ini, services.d, resolv.conf and the host's bridges, so the host need not have joined. The\n"
+     "format is that of nft -f, or of iptables-restore where the agent would use iptables.",
+     rules_flags, COUNT(rules_flags), 0, 0, preview_rules_run},
     {"agent guard", "[flags]", "Close the guarded ports of this host until an agent serves.",
      "weft-guard-boot.service runs it at boot, before the network is up: ports that were STRICT or had a policy when an\n"
      "agent last ran refuse connections. While an agent is running, the command changes nothing.",

@@ -11,8 +11,10 @@
 #include "cmd/agent/state/state_file.h"
 #include "cmd/cli/command.h"
 #include "cmd/host/doctor.h"
+#include "cmd/host/preview.h"
 #include "mesh/os/file.h"
 #include "mesh/os/port_holder.h"
+#include "mesh/os/problems.h"
 #include "pki/creds.h"
 #include "proxy/rpc/fetch.h"
 #include "proxy/wire/tls.h"
@@ -140,6 +142,28 @@ static void check_bridges(struct doctor *d, struct str rules)
     buf_done(&chain);
 }
 
+/* A running agent reports these itself. */
+static void check_conflicts(struct doctor *d)
+{
+    struct problems found = {0};
+
+    if (d->running || !d->settings.config_dir || geteuid() != 0)
+        return;
+    preview_conflicts(&d->settings, &found);
+    for (size_t i = 0; i < found.problems.count + found.notes.count; i++) {
+        bool is_problem = i < found.problems.count;
+        struct str remedy =
+            is_problem ? found.problems.items[i] : found.notes.items[i - found.problems.count];
+        struct str text;
+
+        if (!str_next(&remedy, ';', &text))
+            continue;
+        doctor_report(d, DOCTOR_WARNING, "conflict", "%.*s", STR_ARG(text));
+        doctor_remedy(d, "%.*s", STR_ARG(str_trim(remedy)));
+    }
+    problems_done(&found);
+}
+
 void doctor_firewall(struct doctor *d)
 {
     struct buf rules, chain;
@@ -166,6 +190,7 @@ void doctor_firewall(struct doctor *d)
     }
     check_bridges(d, buf_str(&rules));
     check_redirects(d, buf_str(&rules));
+    check_conflicts(d);
     buf_done(&rules);
     buf_done(&chain);
 }

@@ -18,6 +18,7 @@
 #include "cmd/host/join.h"
 #include "cmd/host/join_services.h"
 #include "cmd/host/own_address.h"
+#include "cmd/host/preview.h"
 #include "cmd/host/readable.h"
 #include "mesh/base/backoff.h"
 #include "mesh/base/clock.h"
@@ -731,6 +732,8 @@ static int run(const struct args *a, struct join *j, struct err *err)
         return -1;
     if (owner_return(&j->owner, err) || join_services_write(&services, err))
         return -1;
+    preview_print_conflicts(args_path(a, "config-dir", "WEFT_CONFIG_DIR", DEFAULT_CONFIG),
+                            j->state_dir);
     return start_agent(a, j, services.count > 0, err);
 }
 

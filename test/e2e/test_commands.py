@@ -128,6 +128,7 @@ NOT_MOCKED = {
     "join",
     "leave",
     "agent run",
+    "agent rules",
     "agent guard",
     "agent release",
     "agent resolved",

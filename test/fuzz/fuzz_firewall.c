@@ -13,7 +13,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     buf_init(&rules, size + 1); /* a copy is aligned */
     buf_add(&rules, (struct str){bytes, size});
-    buf_init(&chain, 2 * size + 64);
+    buf_init(&chain, 2 * size + 256);
     for (size_t i = 0; i < COUNT(ports); i++) {
         bool refuses;
 
@@ -21,7 +21,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         refuses = firewall_refuses(buf_str(&rules), ports[i], &chain);
         if (refuses != (chain.n > 0) || (refuses && !firewall_has_chain(buf_str(&rules), STR(""))))
             abort();
+        buf_clear(&chain);
+        if (firewall_has_helper(buf_str(&rules), ports[i], &chain) != (chain.n > 0))
+            abort();
     }
+    if (firewall_uses_marks(buf_str(&rules), UINT32_MAX, &chain) && chain.n == 0)
+        abort();
     buf_done(&chain);
     buf_done(&rules);
     return 0;

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -15,6 +16,7 @@
 #include "cmd/agent/capture/nft.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/nft_script.h"
+#include "cmd/agent/capture/xtables.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
@@ -82,9 +84,9 @@ static bool dismiss_others(int fd, const char *own)
         bool exists = names[i] != own && nft_has_table(names[i]);
 
         any |= exists;
-        if (exists && !remove_table(fd, names[i], ""))
+        if (exists)
             (void)!run(fd, &ignored, "add table inet %s-end", names[i]);
-        else if (!exists && is_dismissed(names[i]))
+        if (exists ? remove_table(fd, names[i], "") : is_dismissed(names[i]))
             (void)remove_table(fd, names[i], "-end");
     }
     return any;
@@ -92,15 +94,33 @@ static bool dismiss_others(int fd, const char *own)
 
 /* ---- the holder ---- */
 
-/* Returns after an event of nftables, or after that time. */
-static void await_event(int events, int timeout_ms)
+/* Returns after an event of nftables, or after that time. True: the event is about the table that
+ * dismisses the holder of `name`, which may be gone again by now. */
+static bool await_dismissal(int events, const char *name, int timeout_ms)
 {
     struct pollfd p = {.fd = events, .events = POLLIN};
-    char discarded;
+    char marker[NAME_BYTES], event[256];
+    bool is_named = false;
+    ssize_t n;
 
+    (void)snprintf(marker, sizeof(marker), "%s-end", name);
     (void)poll(&p, 1, timeout_ms);
-    while (recv(events, &discarded, 1, MSG_DONTWAIT) >= 0 || errno == ENOBUFS)
-        continue;
+    while ((n = recv(events, event, sizeof(event), MSG_DONTWAIT)) >= 0 || errno == ENOBUFS)
+        is_named |= n > 0 && memmem(event, (size_t)n, marker, strlen(marker));
+    return is_named;
+}
+
+/* Leaves `out` empty if the descriptor is not a file. */
+static void read_rules(int fd, struct buf *out)
+{
+    struct stat file;
+    char room[4096];
+    ssize_t n;
+
+    if (fstat(fd, &file) < 0 || !S_ISREG(file.st_mode))
+        return;
+    while ((n = read(fd, room, sizeof(room))) > 0)
+        buf_add(out, (struct str){room, (size_t)n});
 }
 
 /* In doubt it counts as locked. */
@@ -136,21 +156,31 @@ static bool is_unwanted(const char *state_dir, time_t *since_s)
 int backstop_hold(int argc, char **argv)
 {
     time_t since_s = 0;
+    struct err ignored; /* the next event, or the agent, tries again */
+    struct buf rules;
     bool has_folder;
+    int fd;
 
     if (argc != 3)
         return 1;
     (void)prctl(PR_SET_NAME, BACKSTOP_HOLDER_NAME); /* for ps */
     has_folder = argv[1][0] == '/' && file_exists(argv[1]);
     (void)!chdir("/");
-    while (!is_dismissed(argv[2]) && !(has_folder && is_unwanted(argv[1], &since_s)))
-        await_event(STDIN_FILENO, FOLDER_MS);
-    (void)remove_table(STDOUT_FILENO, argv[2], "-end");
-    (void)remove_table(STDOUT_FILENO, argv[2], ""); /* its agent may still have the socket */
+    buf_init(&rules, NFT_SCRIPT_BYTES);
+    read_rules(STDOUT_FILENO, &rules);
+    fd = rules.n > 0 ? nft_socket_open(&ignored) : STDOUT_FILENO;
+    do {
+        if (rules.n > 0 && !nft_has_table(argv[2]))
+            (void)!nft_run(fd, buf_str(&rules), NFT_COMMIT, &ignored);
+    } while (!is_dismissed(argv[2]) && !(has_folder && is_unwanted(argv[1], &since_s)) &&
+             !await_dismissal(STDIN_FILENO, argv[2], FOLDER_MS));
+    (void)remove_table(fd, argv[2], "-end");
+    (void)remove_table(fd, argv[2], ""); /* its agent may still have the socket */
+    buf_done(&rules);
     return 0;
 }
 
-static int start_holder(struct backstop *b, struct err *err)
+static int spawn_holder(struct backstop *b, int out, struct err *err)
 {
     const char *const argv[] = {BACKSTOP_HOLDER_NAME, b->state_dir, b->name, NULL};
     struct spawn holder = spawn_command(argv);
@@ -158,7 +188,7 @@ static int start_holder(struct backstop *b, struct err *err)
 
     holder.path = SPAWN_SELF;
     holder.in = nft_socket_subscribe(NFNLGRP_NFTABLES);
-    holder.out = b->fd;
+    holder.out = out;
     holder.errors = SPAWN_NULL;
     holder.has_own_group = true;
     if (holder.in < 0)
@@ -167,6 +197,25 @@ static int start_holder(struct backstop *b, struct err *err)
     (void)close(holder.in);
     if (rc < 0)
         b->holder = 0;
+    return rc;
+}
+
+static int start_holder(struct backstop *b, const struct capture_plan *p, struct err *err)
+{
+    struct buf script;
+    int file, rc;
+
+    if (b->is_owned)
+        return spawn_holder(b, b->fd, err);
+    buf_init(&script, NFT_SCRIPT_BYTES);
+    buf_printf(&script, "add table inet %s\n", b->name);
+    nft_script_backstop(p, b->name, &script);
+    file = xtables_file(buf_str(&script), err);
+    buf_done(&script);
+    if (file < 0)
+        return -1;
+    rc = spawn_holder(b, file, err);
+    (void)close(file); /* the holder has its own */
     return rc;
 }
 
@@ -228,6 +277,8 @@ static int fill_table(struct backstop *b, const struct capture_plan *p, struct e
     buf_init(&script, NFT_SCRIPT_BYTES);
     nft_script_backstop(p, b->name, &script);
     hash_sha256(buf_str(&script), digest);
+    if (!hash_eq(digest, b->digest) && !b->is_owned)
+        end_holder(b); /* it has the former rules */
     if (!hash_eq(digest, b->digest))
         rc = nft_run(b->fd, buf_str(&script), NFT_COMMIT, err);
     if (rc == 0)
@@ -248,7 +299,12 @@ bool backstop_is_whole(struct backstop *b)
 {
     if (b->holder && waitpid(b->holder, NULL, WNOHANG) != 0)
         b->holder = 0;
-    return b->name ? nft_has_table(b->name) && (b->holder || !b->is_owned) : !b->awaits_name;
+    return b->name ? nft_has_table(b->name) && b->holder : !b->awaits_name;
+}
+
+bool backstop_can_be_flushed(const struct backstop *b)
+{
+    return b->name && !b->is_owned;
 }
 
 static bool has_guarded(const struct capture_plan *p)
@@ -269,7 +325,7 @@ int backstop_apply(struct backstop *b, const struct capture_plan *p, struct err 
     if (!has_guarded(p) || !backstop_is_whole(b) || (b->name && is_dismissed(b->name)))
         drop_table(b);
     if (has_guarded(p) && ((!b->name && create_table(b, err)) || fill_table(b, p, err) ||
-                           (b->is_owned && !b->holder && start_holder(b, err)))) {
+                           (!b->holder && start_holder(b, p, err)))) {
         drop_table(b);
         (void)dismiss_others(b->fd, NULL); /* their ports may be out of date */
         return -1;

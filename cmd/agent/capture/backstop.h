@@ -10,8 +10,9 @@
  *            CAP_NET_ADMIN, so no local user can do it. The holder also ends when the state folder
  *            is deleted, as when weft is purged, and when an agent of 0.3.0 or earlier redirects.
  *            It knows such an agent by the missing lock on the state folder.
- * Errors:    struct err. A kernel before 5.12 has no tables with an owner: there the table has
- *            none, so it outlasts iptables-restore, but not `nft flush ruleset`.
+ * Old kernels: before 5.12 a table has no owner, so `nft flush ruleset` removes it. There the
+ *            holder has its rules, and restores it as soon as the kernel reports that.
+ * Errors:    struct err.
  * Threads:   the control thread; calls block for netlink transactions.
  */
 #pragma once
@@ -29,11 +30,13 @@ void backstop_free(struct backstop *b);
 int backstop_apply(struct backstop *b, const struct capture_plan *p, struct err *err) MUST_USE;
 /* False: the table or its holder is gone, and the plan has to be applied again. */
 bool backstop_is_whole(struct backstop *b);
+/* Is there a table, and has it no owner? */
+bool backstop_can_be_flushed(const struct backstop *b);
 
 /* Removes what agents have left, and waits until it is gone. *removed becomes true if there was
  * something. */
 int backstop_release(bool *removed, struct err *err) MUST_USE;
 
 /* The holder. Its standard input has the events of nftables, and its standard output owns the
- * table. Returns the exit code. */
+ * table, or is a file with its rules. Returns the exit code. */
 int backstop_hold(int argc, char **argv);

@@ -125,6 +125,11 @@ struct capture_bypass {
     bool keeps_tcp; /* of TCP, only SSH is translated */
 };
 
+/* The agent's own connections to `from` go to the address of `to` instead; the port stays. */
+struct capture_detour {
+    struct addr from, to;
+};
+
 struct capture_plan {
     struct cidr range4, range6;  /* virtual ranges, all TCP ports; base.family 0: none */
     const struct addr *services; /* (address, port) of ServiceEntries; the port may not be 0 */
@@ -133,6 +138,8 @@ struct capture_plan {
     size_t block_count;
     const struct capture_bypass *bypasses;
     size_t bypass_count;
+    const struct capture_detour *detours;
+    size_t detour_count;
     const struct capture_inbound *inbound;
     size_t inbound_count;
     /* Where applications themselves listen at inbound ports; family 0: at any address. */

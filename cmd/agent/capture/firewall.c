@@ -8,6 +8,8 @@
 #include <linux/netfilter/nf_tables.h>
 #include <linux/netfilter/nf_tables_compat.h>
 #include <linux/netfilter/nfnetlink.h>
+#include <linux/netfilter/xt_CT.h>
+#include <linux/netfilter/xt_connmark.h>
 #include <linux/netfilter/xt_multiport.h>
 #include <linux/netfilter/xt_tcpudp.h>
 
@@ -182,7 +184,7 @@ struct evaluation {
     uint16_t port;
     enum field loaded; /* by the last expression that loads */
     bool has_condition, names_port, is_mismatch;
-    bool accepts, refuses;
+    bool accepts, refuses, sets_helper;
 };
 
 static void match_port(struct evaluation *e, bool matches)
@@ -307,6 +309,15 @@ static enum field loaded_field(struct str name, struct str data)
     return FIELD_OTHER;
 }
 
+static bool is_helper_target(struct str data)
+{
+    struct str options = attribute(data, NFTA_TARGET_INFO);
+    size_t at = offsetof(struct xt_ct_target_info, helper);
+
+    return str_eq(name_attribute(data, NFTA_TARGET_NAME), STR("CT")) && options.n > at &&
+           options.p[at];
+}
+
 static void evaluate_expression(struct evaluation *e, struct str name, struct str data)
 {
     if (str_eq(name, STR("cmp")) || str_eq(name, STR("range")) || str_eq(name, STR("lookup"))) {
@@ -320,6 +331,10 @@ static void evaluate_expression(struct evaluation *e, struct str name, struct st
         e->refuses = number_attribute(verdict, NFTA_VERDICT_CODE) == NF_DROP;
     } else if (str_eq(name, STR("target"))) {
         e->refuses = str_eq(name_attribute(data, NFTA_TARGET_NAME), STR("REJECT"));
+        e->sets_helper |= is_helper_target(data);
+    } else if (str_eq(name, STR("objref"))) {
+        e->has_condition = true;
+        e->sets_helper |= number_attribute(data, NFTA_OBJREF_IMM_TYPE) == NFT_OBJECT_CT_HELPER;
     } else if (str_eq(name, STR("reject"))) {
         e->refuses = true;
     } else if (!str_eq(name, STR("counter")) && !str_eq(name, STR("log"))) {
@@ -401,6 +416,139 @@ bool firewall_has_chain(struct str rules, struct str prefix)
     while (next_object(&rules, NFT_MSG_NEWCHAIN, &c)) {
         if (str_starts(name_attribute(c.attributes, NFTA_CHAIN_NAME), prefix))
             return true;
+    }
+    return false;
+}
+
+/* ---- rules of other programs ---- */
+
+static bool next_foreign_rule(struct str *rules, struct object *out)
+{
+    while (next_object(rules, NFT_MSG_NEWRULE, out)) {
+        if (family_name(out->family) && !str_eq(out->table, STR(NFT_CAPTURE_NAME)) &&
+            !str_starts(out->table, STR(NFT_CAPTURE_NAME "-")) &&
+            !str_starts(name_attribute(out->attributes, NFTA_RULE_CHAIN), STR("WEFT_")))
+            return true;
+    }
+    return false;
+}
+
+static void locate_rule(const struct object *rule, struct buf *where)
+{
+    struct str handle = attribute(rule->attributes, NFTA_RULE_HANDLE);
+
+    buf_printf(where, "the rule with handle %lld of chain %.*s in table %s %.*s",
+               (long long)number(str_sub(handle, sizeof(uint32_t), handle.n)),
+               STR_ARG(name_attribute(rule->attributes, NFTA_RULE_CHAIN)),
+               family_name(rule->family), STR_ARG(rule->table));
+}
+
+bool firewall_has_helper(struct str rules, uint16_t port, struct buf *where)
+{
+    struct str rest = rules;
+    struct object rule;
+
+    while (next_foreign_rule(&rest, &rule)) {
+        struct evaluation e = evaluate(rules, &rule, port);
+
+        if (e.sets_helper && e.names_port && !e.is_mismatch) {
+            locate_rule(&rule, where);
+            return true;
+        }
+    }
+    return false;
+}
+
+struct mark_use {
+    bool is_loaded;    /* the register has a mark */
+    uint32_t constant; /* bits that the rule itself has put into the register */
+    uint32_t set, tested;
+    bool translates;
+};
+
+/* Marks are in the byte order of the host, and come first in the options of iptables. */
+static uint32_t first_word(struct str bytes)
+{
+    uint32_t word = 0;
+
+    if (bytes.n >= sizeof(word))
+        memcpy(&word, bytes.p, sizeof(word));
+    return word;
+}
+
+static uint32_t word_attribute(struct str attributes, uint16_t type)
+{
+    return first_word(attribute(attribute(attributes, type), NFTA_DATA_VALUE));
+}
+
+static bool byte_is_zero(struct str bytes, size_t at)
+{
+    return bytes.n > at && bytes.p[at] == 0;
+}
+
+static void follow_access(struct mark_use *u, bool is_mark, struct str source_register)
+{
+    if (source_register.n > 0) {
+        u->set |= is_mark ? u->constant : 0;
+    } else {
+        u->is_loaded = is_mark;
+        u->constant = 0;
+    }
+}
+
+static void follow_target(struct mark_use *u, struct str name, struct str options)
+{
+    /* A CONNMARK that only copies has 0 there. */
+    if (str_has_word(STR("MARK CONNMARK"), name))
+        u->set |= first_word(options);
+    u->translates |= str_has_word(STR("MASQUERADE SNAT DNAT REDIRECT"), name);
+}
+
+static void follow_marks(struct mark_use *u, struct str name, struct str data)
+{
+    if (str_eq(name, STR("meta"))) {
+        follow_access(u, number_attribute(data, NFTA_META_KEY) == NFT_META_MARK,
+                      attribute(data, NFTA_META_SREG));
+    } else if (str_eq(name, STR("ct"))) {
+        follow_access(u, number_attribute(data, NFTA_CT_KEY) == NFT_CT_MARK,
+                      attribute(data, NFTA_CT_SREG));
+    } else if (str_eq(name, STR("bitwise"))) {
+        u->constant = word_attribute(data, NFTA_BITWISE_XOR);
+    } else if (str_eq(name, STR("immediate"))) {
+        u->constant = word_attribute(data, NFTA_IMMEDIATE_DATA);
+    } else if (str_eq(name, STR("cmp"))) {
+        if (u->is_loaded && number_attribute(data, NFTA_CMP_OP) == NFT_CMP_EQ)
+            u->tested |= word_attribute(data, NFTA_CMP_DATA);
+    } else if (str_eq(name, STR("match"))) {
+        struct str options = attribute(data, NFTA_MATCH_INFO);
+
+        if (str_has_word(STR("mark connmark"), name_attribute(data, NFTA_MATCH_NAME)) &&
+            byte_is_zero(options, offsetof(struct xt_connmark_mtinfo1, invert)))
+            u->tested |= first_word(options);
+    } else if (str_eq(name, STR("target"))) {
+        follow_target(u, name_attribute(data, NFTA_TARGET_NAME), attribute(data, NFTA_TARGET_INFO));
+    } else {
+        u->translates |= str_has_word(STR("masq nat redir"), name);
+        follow_access(u, false, STR_NONE);
+    }
+}
+
+bool firewall_uses_marks(struct str rules, uint32_t mask, struct buf *where)
+{
+    struct object rule;
+
+    while (next_foreign_rule(&rules, &rule)) {
+        struct str list = attribute(rule.attributes, NFTA_RULE_EXPRESSIONS), expression;
+        struct mark_use u = {0};
+        uint16_t type;
+
+        while (next_attribute(&list, &type, &expression))
+            follow_marks(&u, name_attribute(expression, NFTA_EXPR_NAME),
+                         attribute(expression, NFTA_EXPR_DATA));
+        if (mask & (u.set | (u.translates ? u.tested : 0))) {
+            locate_rule(&rule, where);
+            return true;
+        }
     }
     return false;
 }

@@ -20,3 +20,12 @@ bool firewall_refuses(struct str rules, uint16_t port, struct buf *chain);
 
 /* Is there a chain whose name begins with `prefix`? */
 bool firewall_has_chain(struct str rules, struct str prefix);
+
+/* These two look at the rules of other programs, and append where the first one is: "the rule with
+ * handle 4 of chain input in table inet filter". */
+
+/* Does a rule set one of these bits in a mark, or translate the packets that have one? A rule that
+ * only admits or refuses by them may be meant for the agent. */
+bool firewall_uses_marks(struct str rules, uint32_t mask, struct buf *where);
+/* Does a rule give connections to this TCP port a helper of connection tracking? */
+bool firewall_has_helper(struct str rules, uint16_t port, struct buf *where);

@@ -742,6 +742,20 @@ static void add_null_translations(struct script *s, const char *ports)
     }
 }
 
+static void add_detours(struct script *s)
+{
+    uint32_t bit = s->plan->marks.own; /* with or without a caller's address */
+    char text[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < s->plan->detour_count; i++) {
+        const struct capture_detour *d = &s->plan->detours[i];
+
+        rule(s, NAT_OUTPUT, "meta mark & %#x == %#x %s tcp dport %u dnat %s to %s", bit, bit,
+             to_address(s, &d->from), d->from.port, header(d->to.family),
+             addr_format_ip(&d->to, text));
+    }
+}
+
 /* Docker also sends the host's own calls to a published port straight to the container. Only those
  * of the agent, and those by loopback, may take that way past the policies. */
 static void add_own_calls(struct script *s, const char *ports)
@@ -900,6 +914,7 @@ void nft_script_rules(const struct capture_plan *p, struct buf *out)
     add_restore(&s, RESTORE_OUT);
     add_restore(&s, RESTORE_IN);
     add_heartbeat(&s);
+    add_detours(&s);
     add_translated_queries(&s);
     add_bypasses(&s, bridges);
     add_containers(&s, bridges);

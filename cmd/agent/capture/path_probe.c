@@ -102,7 +102,7 @@ void path_probe_send(struct path_probe *p)
 
     p->is_unsent = p->fd < 0 || !connect_to(p->fd, &p->path.to);
     if (!p->is_unsent && datagram.n > 0)
-        (void)send(p->fd, datagram.p, datagram.n, 0); /* a failure is silence */
+        p->is_dropped = send(p->fd, datagram.p, datagram.n, 0) < 0 && errno == EPERM;
 }
 
 static enum path_result poll_datagram(const struct path_probe *p)
@@ -110,6 +110,8 @@ static enum path_result poll_datagram(const struct path_probe *p)
     char room[64];
     ssize_t n = recv(p->fd, room, sizeof(room), 0);
 
+    if (p->path.takes_any_answer)
+        return n > 0 ? PATH_ANSWERED : n < 0 && errno == ECONNREFUSED ? PATH_REFUSED : PATH_SILENT;
     return n > 0 && str_eq((struct str){room, (size_t)n}, p->path.datagram) ? PATH_ANSWERED
                                                                             : PATH_SILENT;
 }

@@ -14,18 +14,20 @@
 struct path {
     struct addr from; /* family 0: the kernel chooses. Another host's address is allowed. */
     struct addr to;
-    bool is_from_host;   /* `from` is an address of this host, and the kernel chooses the port */
-    uint32_t mark;       /* SO_MARK, 0 for none */
-    struct str datagram; /* empty: TCP. Otherwise UDP, and the answer must be the same bytes. */
+    bool is_from_host;     /* `from` is an address of this host, and the kernel chooses the port */
+    uint32_t mark;         /* SO_MARK, 0 for none */
+    struct str datagram;   /* empty: TCP. Otherwise UDP, and the answer must be the same bytes. */
+    bool takes_any_answer; /* to the datagram */
 };
 
 enum path_result { PATH_SILENT, PATH_ANSWERED, PATH_REFUSED };
 
 struct path_probe {
     struct path path;
-    int fd;         /* -1: closed */
-    uint16_t port;  /* its source port */
-    bool is_unsent; /* connect() has failed at once, as it does without a route */
+    int fd;          /* -1: closed */
+    uint16_t port;   /* its source port */
+    bool is_unsent;  /* connect() has failed at once, as it does without a route */
+    bool is_dropped; /* a rule of this host has dropped the datagram on its way out */
     enum path_result result;
 };
 

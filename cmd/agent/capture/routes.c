@@ -555,6 +555,25 @@ void routes_remove_marked(struct routes *r)
     }
 }
 
+void routes_describe(const struct capture_plan *p, struct buf *out)
+{
+    const struct cidr *ranges[] = {&p->range4, &p->range6};
+    char text[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < COUNT(ranges); i++) {
+        unsigned family = ranges[i]->base.family;
+
+        buf_printf(out, "#   ip -%u route add %s/%u dev lo proto %u\n", family,
+                   addr_format_ip(&ranges[i]->base, text), ranges[i]->bits, ROUTE_TAG);
+        buf_printf(out, "#   ip -%u route add local default dev lo table %u (and for each card)\n",
+                   family, MARKED_TABLE);
+        buf_printf(out, "#   ip -%u rule add fwmark %#x/%#x table %u\n", family, p->marks.here,
+                   p->marks.mask, MARKED_TABLE);
+        buf_printf(out, "#   ip -%u rule add to %s table %u\n", family,
+                   family == 4 ? "192.0.0.8" : "100::/64", MARKED_TABLE);
+    }
+}
+
 /* ---- foreign rules ---- */
 
 static void format_rule(const struct listed_rule *rule, struct buf *out)

@@ -36,5 +36,8 @@ void routes_remove_marked(struct routes *r); /* none there is fine */
 /* Removes the rules for the marks of a predecessor, once the firewall rules set ours. */
 void routes_trim_marked(struct routes *r);
 
+/* Appends the routes and rules of a plan as commands of ip(8), each in a comment. */
+void routes_describe(const struct capture_plan *p, struct buf *out);
+
 /* See capture_find_conflict. */
 bool routes_find_conflict(struct routes *r, enum capture_conflict kind, struct buf *out);

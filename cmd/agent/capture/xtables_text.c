@@ -706,8 +706,25 @@ static void add_same_network(struct buf *b, const struct capture_plan *p, uint8_
     }
 }
 
+static void add_detours(struct buf *b, const struct capture_plan *p, uint8_t family)
+{
+    char from[ADDR_TEXT_MAX], to[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < p->detour_count; i++) {
+        const struct capture_detour *d = &p->detours[i];
+
+        if (d->from.family == family)
+            buf_printf(b,
+                       "-A " XTABLES_PREFIX "OUTPUT -d %s/%u -p tcp -m tcp --dport %u -m connmark "
+                       "--mark %#x/%#x -j DNAT --to-destination %s\n",
+                       addr_format_ip(&d->from, from), host_bits(family), d->from.port,
+                       p->marks.own, p->marks.own, addr_format_ip(&d->to, to));
+    }
+}
+
 static void add_nat(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
+    add_detours(b, p, family);
     buf_printf(b, "-A " XTABLES_PREFIX "OUTPUT -m connmark --mark %s -j RETURN\n", OWN(p));
     if (!p->only_guard) {
         add_names(b, p, family);

@@ -16,6 +16,7 @@
 #include "mesh/format/dns.h"
 #include "mesh/os/file.h"
 #include "mesh/os/inherit.h"
+#include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/snapshot/snapshot.h"
@@ -246,6 +247,26 @@ size_t names_plan(const struct names *n, struct capture_dns *out)
         out[count++] = (struct capture_dns){.server = n->conf.servers[i],
                                             .port = (uint16_t)(n->agent->settings.dns_port + i),
                                             .at = dns_server_at(n->server, i)};
+    }
+    return count;
+}
+
+size_t names_preview(const struct agent_settings *s, struct capture_dns *out)
+{
+    struct dns_resolv_conf conf;
+    struct err ignored; /* an agent would go on with what it could read, too */
+    size_t count = 0;
+
+    if (read_file(s->resolv_conf, &conf, &ignored) == 0 && resolved_is_used(&conf))
+        (void)add_resolved(&conf, &ignored);
+    for (size_t i = 0; i < conf.server_count && i < CAPTURE_DNS_MAX; i++) {
+        const struct addr *server = &conf.servers[i];
+
+        if (server->family && !addr_is_link_local(server))
+            out[count++] = (struct capture_dns){
+                .server = *server,
+                .port = (uint16_t)(s->dns_port + i),
+                .at = local_address_exists(server) ? (struct addr){0} : *server};
     }
     return count;
 }

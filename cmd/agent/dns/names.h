@@ -10,6 +10,7 @@
 #include "cmd/agent/capture/capture.h"
 #include "mesh/base/err.h"
 
+struct agent_settings;
 struct agent_state;
 struct dns_stats;
 struct names;
@@ -22,6 +23,8 @@ bool names_are_idle(const struct names *n);
 void names_apply(struct names *n);
 /* Write at most CAPTURE_DNS_MAX rows of a capture plan. */
 size_t names_plan(const struct names *n, struct capture_dns *out);
+/* The rows that an agent with these settings would have. Link-local nameservers are left out. */
+size_t names_preview(const struct agent_settings *s, struct capture_dns *out);
 void names_plan_bypasses(struct names *n, struct capture_plan *p); /* see bypass.h */
 /* Return true if the agent itself gives this address for the name. */
 bool names_give(const struct names *n, struct str name, const struct addr *a);

@@ -16,7 +16,7 @@ static int by_address(const void *a, const void *b)
 
 static bool is_wanted(const struct containers *c, const struct ifaddrs *i, struct addr *out)
 {
-    if (!i->ifa_addr || !(i->ifa_flags & IFF_UP) || (i->ifa_flags & IFF_LOOPBACK) ||
+    if (!i->ifa_addr || !(i->ifa_flags & IFF_UP) ||
         (i->ifa_addr->sa_family != AF_INET && i->ifa_addr->sa_family != AF_INET6) ||
         !addr_from_sockaddr(i->ifa_addr, out))
         return false;

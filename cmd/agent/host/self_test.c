@@ -10,6 +10,7 @@
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/nft_trace.h"
 #include "cmd/agent/capture/path_probe.h"
+#include "cmd/agent/host/conflicts.h"
 #include "cmd/agent/host/host_addresses.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/mem.h"
@@ -39,6 +40,7 @@ enum way {
     WAY_OUTBOUND,    /* from a program to a virtual address */
     WAY_SOURCE,      /* the same from a given address of this host */
     WAY_NAMES,       /* from a program to a nameserver */
+    WAY_FORWARD,     /* from the agent to a nameserver */
     WAY_INBOUND,     /* to a registered port */
     WAY_APPLICATION, /* from the agent to an application, with the address of a caller */
     WAY_ADDRESS,     /* the same to a further address of this host */
@@ -68,6 +70,11 @@ struct self_test {
     struct watch routing, firewall;
     struct targets targets;
     bool has_targets;
+    struct conflict_monitor *conflicts;
+    struct conflict_query query;
+    /* A real query goes to the nameservers only on request, and while forwarded ones fail. */
+    bool tests_forwarding;
+    uint64_t failed_queries;
 
     unsigned round;       /* 0: no test runs */
     bool is_wanted_again; /* something has changed during this test */
@@ -182,6 +189,21 @@ static void probe_sources(struct self_test *t)
     }
 }
 
+/* Resolvers answer for this name without asking others (RFC 6761 section 6.3). */
+static void probe_forwarding(struct self_test *t)
+{
+    static const char query[] = "wf\1\0\0\1\0\0\0\0\0\0\11localhost\0\0\1\0\1";
+    struct path path = {.mark = t->agent->settings.marks.own,
+                        .datagram = {query, sizeof(query) - 1},
+                        .takes_any_answer = true};
+
+    for (size_t i = 0; i < t->targets.dns_count && t->tests_forwarding; i++) {
+        path.to = t->targets.dns[i];
+        (void)add_check(t, WAY_FORWARD, &path);
+    }
+    t->tests_forwarding = false;
+}
+
 /* A path that cannot be probed is left out. */
 static void probe_all(struct self_test *t)
 {
@@ -202,6 +224,7 @@ static void probe_all(struct self_test *t)
         (void)add_check(t, WAY_INBOUND, &(struct path){.to = with_port(*own, x->ports[i])});
     probe_applications(t);
     probe_sources(t);
+    probe_forwarding(t);
 }
 
 static bool is_from_caller(const struct check *c)
@@ -221,6 +244,9 @@ static bool has_passed(struct check *c)
 {
     enum path_result result = path_probe_poll(&c->probe);
 
+    /* What has left this host is no longer a matter of its rules. */
+    if (c->way == WAY_FORWARD && !c->probe.is_dropped && !local_address_exists(&c->probe.path.to))
+        return true;
     if (c->way == WAY_SOURCE) /* an address may have no route on purpose, or be gone by now */
         return result == PATH_ANSWERED || c->probe.is_unsent ||
                !local_address_exists(&c->probe.path.from);
@@ -283,22 +309,27 @@ static void probe_again(struct self_test *t)
 
 /* ---- the verdict ---- */
 
-static bool names_wg_quick(struct str cause)
+static bool mentions(const struct buf *cause, const char *words)
 {
     size_t at;
 
-    return str_find(cause, STR(" wg-quick-"), &at);
+    return str_find(buf_str(cause), str_from(words), &at);
 }
 
 /* Appends what is at fault, and the remedy. Returns true if that is a rule of the firewall. */
 static bool blame(struct self_test *t, size_t index, struct buf *out)
 {
     if (t->trace && nft_trace_blame(t->trace, index, out)) {
-        if (names_wg_quick(buf_str(out)))
+        if (mentions(out, " wg-quick-"))
             buf_printf(out,
                        "; add \"PostUp = nft insert rule %s wg-quick-%%i preraw iif lo accept\" to "
                        "[Interface] in the tunnel's file, and restart the tunnel",
                        t->checks[index].probe.path.to.family == 6 ? "ip6" : "ip");
+        else if (mentions(out, "filter_PREROUTING in table inet firewalld"))
+            buf_adds(out, "; set capture = nftables in agent.ini, or IPv6_rpfilter=no in "
+                          "firewalld.conf");
+        else if (t->checks[index].way == WAY_FORWARD)
+            buf_adds(out, "; change it, so that it leaves the queries of the agent alone");
         else
             buf_adds(out, "; change it, so that it leaves this port or the interface lo alone");
         return true;
@@ -323,6 +354,8 @@ static void raise_broken(struct self_test *t, const struct check *c, struct str 
     static const char *const what[] = {
         [WAY_OUTBOUND] = "calls to services do not reach the agent",
         [WAY_NAMES] = "queries for names of the mesh do not reach the agent",
+        [WAY_FORWARD] = "names outside the mesh are not resolved, because the queries that the "
+                        "agent forwards get no answer",
         [WAY_INBOUND] = "calls to this host do not reach the agent",
         [WAY_APPLICATION] = "the agent does not reach an application",
         [WAY_ADDRESS] = "the agent does not reach an application",
@@ -362,6 +395,10 @@ static void judge(struct self_test *t, size_t index, struct verdict *v, struct b
          * may be closed on purpose. */
         if (c->way == WAY_ADDRESS || (c->way == WAY_APPLICATION && !is_blamed))
             return;
+        /* A nameserver may be silent by itself. */
+        if (c->way == WAY_FORWARD && !is_blamed && !c->probe.is_dropped)
+            return;
+        t->tests_forwarding |= c->way == WAY_FORWARD;
         if (!v->is_broken)
             raise_broken(t, c, buf_str(cause));
         v->is_broken = true;
@@ -404,6 +441,7 @@ static void conclude(struct self_test *t)
             judge(t, i, &v, &cause);
     }
     check_mask(t, &cause);
+    conflict_monitor_look(t->conflicts, &t->query);
     buf_done(&cause);
     if (!v.is_broken)
         problem_clear(&t->broken);
@@ -540,8 +578,12 @@ void self_test_plan(struct self_test *t, const struct capture_plan *p)
         if (!addr_is_link_local(&p->dns[i].server)) /* it would need its interface */
             x.dns[x.dns_count++] = with_port(p->dns[i].server, 53);
     }
-    for (size_t i = 0; i < p->inbound_count && x.port_count < SELF_TEST_PORTS_MAX; i++) {
-        if (p->inbound[i].access == CAPTURE_OPEN || p->inbound[i].access == CAPTURE_GUARDED)
+    t->query = (struct conflict_query){.mark_mask = p->marks.mask};
+    for (size_t i = 0; i < p->inbound_count; i++) {
+        if (p->inbound[i].access != CAPTURE_OPEN && p->inbound[i].access != CAPTURE_GUARDED)
+            continue;
+        conflicts_add_port(&t->query, p->inbound[i].port);
+        if (x.port_count < SELF_TEST_PORTS_MAX)
             x.ports[x.port_count++] = p->inbound[i].port;
     }
     list_applications(t->agent->snapshot, &x);
@@ -560,9 +602,20 @@ uint64_t self_test_request(struct self_test *t)
     if (!t || !t->has_targets || !has_rules(t) ||
         capture_state(t->agent->capture) == CAPTURE_REFUSED)
         return 0;
+    t->tests_forwarding = true;
     schedule(t);
     t->promised_runs = MAX(t->promised_runs, t->runs + (t->round > 0 ? 2 : 1));
     return t->promised_runs;
+}
+
+void self_test_note_failed_queries(struct self_test *t, uint64_t count)
+{
+    if (!t || count == t->failed_queries ||
+        loop_now_ms(t->agent->loop) < t->started_ms + FAILING_MS)
+        return;
+    t->failed_queries = count;
+    t->tests_forwarding = true;
+    schedule(t);
 }
 
 bool self_test_hides_callers(const struct self_test *t)
@@ -611,6 +664,7 @@ struct self_test *self_test_new(struct agent_state *a, const struct containers *
 
     t->agent = a;
     t->containers = containers;
+    t->conflicts = conflict_monitor_new(a->loop);
     task_init(&t->task, a->loop, run);
     timer_init(&t->timer, &t->task, NOTE_TIMER);
     watch_events(t, &t->routing, subscribe_to_routing(), NOTE_ROUTING);
@@ -633,5 +687,6 @@ void self_test_free(struct self_test *t)
     problem_clear(&t->hidden);
     problem_clear(&t->hidden_note);
     problem_clear(&t->same_bit);
+    conflict_monitor_free(t->conflicts);
     mem_free(t);
 }

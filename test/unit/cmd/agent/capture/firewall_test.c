@@ -107,3 +107,64 @@ TEST(rules_over_the_limit_are_an_error)
     CHECK_INT(err.code, ERR_LIMIT);
     buf_done(&rules);
 }
+
+#define POSTROUTING(rule)                                                                          \
+    NFT("ip t", "chain c { type nat hook postrouting priority 100; " rule "; };")
+#define HELPER(rule)                                                                               \
+    NFT("inet t", "ct helper h { type \"ftp\" protocol tcp; };" INPUT("c", "drop", rule ";"))
+
+TEST(rules_that_use_the_bits_of_a_mask_are_found)
+{
+    static const struct {
+        const char *commands;
+        bool is_found;
+    } rows[] = {
+        {"iptables-nft -t nat -A OUTPUT -j MARK --set-xmark 0x2000/0x2000", true},
+        {"iptables-nft -t nat -A POSTROUTING -m mark --mark 0x2000/0x2000 -j MASQUERADE", true},
+        {"iptables-nft -t nat -A POSTROUTING -m connmark --mark 0x1000 -j MASQUERADE", true},
+        {"iptables-nft -t mangle -A OUTPUT -j CONNMARK --set-mark 0x1bd00", true},
+        {POSTROUTING("meta mark & 0x2000 == 0x2000 masquerade"), true},
+        {POSTROUTING("meta mark set meta mark | 0x2000"), true},
+        {POSTROUTING("ct mark set 0x1001"), true},
+        {"iptables-nft -t mangle -A OUTPUT -j CONNMARK --restore-mark", false},
+        {"iptables-nft -t mangle -A OUTPUT -j MARK --set-xmark 0x0/0xffffffff", false},
+        {"iptables-nft -t nat -A POSTROUTING -m mark ! --mark 0x2000/0x3000 -j MASQUERADE", false},
+        {"iptables-nft -A OUTPUT -m mark --mark 0x2000/0x3000 -j ACCEPT", false},
+        {"iptables-nft -N WEFT_A; iptables-nft -A WEFT_A -j MARK --set-mark 0x1000", false},
+        {POSTROUTING("meta mark & 0x4000 == 0x4000 ip saddr 48.48.48.48 masquerade"), false},
+        {POSTROUTING("meta mark set meta mark | 0x4000"), false},
+        {POSTROUTING("meta mark set ct mark"), false},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct buf rules, where;
+
+        read_rules(rows[i].commands, &rules);
+        buf_init(&where, 256);
+        if (firewall_uses_marks(buf_str(&rules), 0x3000, &where) != rows[i].is_found)
+            fail_msg("%s", rows[i].commands);
+        CHECK(str_starts(buf_str(&where), STR("the rule with handle ")) == rows[i].is_found);
+        buf_done(&where);
+        buf_done(&rules);
+    }
+}
+
+TEST(a_helper_is_found_by_its_port)
+{
+    static const char *const rows[] = {
+        HELPER("tcp dport 21 ct helper set \"h\"; tcp dport 80 accept"),
+        "iptables-nft -t raw -A PREROUTING -p tcp --dport 21 -j CT --helper ftp;"
+        "iptables-nft -t raw -A PREROUTING -p tcp --dport 80 -j CT --notrack",
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct buf rules, where;
+
+        read_rules(rows[i], &rules);
+        buf_init(&where, 256);
+        CHECK(firewall_has_helper(buf_str(&rules), 21, &where));
+        CHECK(!firewall_has_helper(buf_str(&rules), 80, &where));
+        buf_done(&where);
+        buf_done(&rules);
+    }
+}

@@ -1,0 +1,175 @@
+#include "cmd/agent/host/conflicts.h"
+
+#include "cmd/agent/capture/firewall.h"
+#include "cmd/agent/capture/marks.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/offload.h"
+#include "mesh/os/problems.h"
+
+#define RULES_BYTES (16u << 20)
+#define WHERE_BYTES 1024u
+#define LOOK_MS     30000
+#define FTP_PORT    21u
+
+enum conflict { CONFLICT_MARK, CONFLICT_HELPER, CONFLICTS };
+
+static const char *const codes[CONFLICTS] = {"mark-conflict", "helper-conflict"};
+
+struct conflict_monitor {
+    struct loop *loop;
+    struct offload *job;
+    struct conflict_query query; /* the newest */
+    bool is_outdated;            /* the job has begun before the last call */
+    struct problem *problems[CONFLICTS], *note;
+};
+
+struct conflict_job {
+    struct conflict_query query;
+    struct problems found;
+};
+
+void conflicts_add_port(struct conflict_query *q, uint16_t port)
+{
+    q->ports[port / 8] |= (uint8_t)BIT(port % 8);
+}
+
+static bool has_port(const struct conflict_query *q, unsigned port)
+{
+    return q->ports[port / 8] & BIT(port % 8);
+}
+
+/* Two neighbouring bits that no rule uses, or the default if there are none. */
+static uint32_t find_free_mask(struct str rules)
+{
+    uint32_t mask = CAPTURE_MARK_MASK;
+    struct buf ignored;
+
+    buf_init(&ignored, WHERE_BYTES);
+    while (mask && firewall_uses_marks(rules, mask, &ignored))
+        mask >>= 2;
+    buf_done(&ignored);
+    return mask ? mask : CAPTURE_MARK_MASK;
+}
+
+static void check_rules(const struct conflict_query *q, struct str rules, struct problems *out)
+{
+    struct buf where;
+
+    buf_init(&where, WHERE_BYTES);
+    if (firewall_uses_marks(rules, q->mark_mask, &where))
+        problems_add(out, codes[CONFLICT_MARK],
+                     "%.*s uses the agent's bits of the packet mark, %#x; set mark_mask = %#x in "
+                     "agent.ini, then stop and start the agent",
+                     STR_ARG(buf_str(&where)), q->mark_mask, find_free_mask(rules));
+    buf_clear(&where);
+    for (unsigned port = 1; port <= UINT16_MAX && where.n == 0; port++) {
+        if (has_port(q, port) && firewall_has_helper(rules, (uint16_t)port, &where))
+            problems_add(out, codes[CONFLICT_HELPER],
+                         "%.*s has a connection tracking helper read port %u, which members "
+                         "encrypt, so the firewall does not admit their data connections; admit "
+                         "those ports instead of using the helper (vsftpd: pasv_min_port to "
+                         "pasv_max_port), or do not register port %u",
+                         STR_ARG(buf_str(&where)), port, port);
+    }
+    buf_done(&where);
+}
+
+void conflicts_find(const struct conflict_query *q, struct problems *out)
+{
+    struct buf rules;
+    struct err err;
+
+    buf_init(&rules, RULES_BYTES);
+    if (firewall_read(&rules, &err) == 0)
+        check_rules(q, buf_str(&rules), out);
+    else if (err.code == ERR_LIMIT)
+        problems_note(out,
+                      "the firewall was not checked for conflicts with capture: %s; look for "
+                      "its marks and helpers with nft list ruleset",
+                      err.text);
+    if (out->notes.count == 0 && has_port(q, FTP_PORT))
+        problems_note(out, "the address of a service does not serve the data connections of FTP; "
+                           "let FTP clients call this host by its own name or address");
+    buf_done(&rules);
+}
+
+/* ---- in the agent ---- */
+
+static void work(void *data)
+{
+    struct conflict_job *job = data;
+
+    conflicts_find(&job->query, &job->found);
+}
+
+static void release(void *data)
+{
+    struct conflict_job *job = data;
+
+    problems_done(&job->found);
+    mem_free(job);
+}
+
+static void publish(struct conflict_monitor *m, const struct problems *found)
+{
+    const struct problem_list *list = &found->problems;
+
+    for (size_t kind = 0; kind < CONFLICTS; kind++) {
+        size_t i = 0;
+
+        while (i < list->count && !str_eq(list->codes[i], str_from(codes[kind])))
+            i++;
+        if (i < list->count)
+            problem_raise(&m->problems[kind], codes[kind], "%.*s", STR_ARG(list->items[i]));
+        else
+            problem_clear(&m->problems[kind]);
+    }
+    if (found->notes.count > 0)
+        problem_raise_note(&m->note, "%.*s", STR_ARG(found->notes.items[0]));
+    else
+        problem_clear(&m->note);
+}
+
+/* After a failure the last result stays until the next self-test. */
+static void on_done(void *owner, void *data, const struct err *failure)
+{
+    struct conflict_monitor *m = owner;
+    const struct conflict_job *job = data;
+
+    m->job = NULL;
+    if (!failure)
+        publish(m, &job->found);
+    if (m->is_outdated)
+        conflict_monitor_look(m, &m->query);
+}
+
+void conflict_monitor_look(struct conflict_monitor *m, const struct conflict_query *q)
+{
+    struct conflict_job *job;
+
+    m->query = *q;
+    m->is_outdated = m->job != NULL;
+    if (m->job)
+        return;
+    job = MEM_NEW(struct conflict_job);
+    job->query = *q;
+    m->job = offload_start(m->loop, &(struct offload_job){STR("nftables"), job, work, release},
+                           LOOK_MS, on_done, m);
+}
+
+struct conflict_monitor *conflict_monitor_new(struct loop *l)
+{
+    struct conflict_monitor *m = MEM_NEW(struct conflict_monitor);
+
+    m->loop = l;
+    return m;
+}
+
+void conflict_monitor_free(struct conflict_monitor *m)
+{
+    offload_cancel(m->job);
+    for (size_t i = 0; i < CONFLICTS; i++)
+        problem_clear(&m->problems[i]);
+    problem_clear(&m->note);
+    mem_free(m);
+}

@@ -1,0 +1,28 @@
+/* Rules of the host's firewall that do not go together with capture, although every probe passes.
+ *
+ * Flow:      the self-test has them looked for after each of its runs; `weft join` and `weft doctor`
+ *            look before an agent runs. Rules of legacy iptables are not seen.
+ * Threads:   conflicts_find waits for netlink, on any thread. A monitor belongs to its loop, and
+ *            does that by offload.h.
+ */
+#pragma once
+
+#include "mesh/base/str.h"
+
+struct conflict_monitor;
+struct loop;
+struct problems;
+
+struct conflict_query {
+    uint32_t mark_mask;
+    uint8_t ports[65536 / 8]; /* a bit for each captured port */
+};
+
+void conflicts_add_port(struct conflict_query *q, uint16_t port);
+/* Adds at most one problem of each code, and one note. */
+void conflicts_find(const struct conflict_query *q, struct problems *out);
+
+struct conflict_monitor *conflict_monitor_new(struct loop *l);
+void conflict_monitor_free(struct conflict_monitor *m);
+/* Looks again, and raises or clears the problems when that is done. */
+void conflict_monitor_look(struct conflict_monitor *m, const struct conflict_query *q);

@@ -1,0 +1,145 @@
+"""Rules and addresses that other programs give a host: they work with capture, or weft names them."""
+
+import json
+import re
+
+import pytest
+from conftest import APP
+from host_setups import must, nft
+from manager import Manager
+from mesh import Mesh, binary, wait_until
+from test_shared_kernel import problem, seen_from, self_test
+
+STRICT = """
+apiVersion: security.istio.io/v1
+kind: PeerAuthentication
+metadata: {name: safe}
+spec: {selector: {matchLabels: {tier: safe}}, mtls: {mode: STRICT}}
+"""
+# The rule of netavark and of CNI portmap.
+MASQUERADE = "iptables-nft -t nat -A POSTROUTING -m mark --mark 0x2000/0x2000 -j MASQUERADE"
+# Like systemd-resolved, it ignores queries that do not come from loopback.
+STUB = """
+import socket
+s = socket.socket(type=socket.SOCK_DGRAM)
+s.bind(("127.0.0.53", 53))
+while True:
+    query, peer = s.recvfrom(512)
+    if peer[0].startswith("127."):
+        s.sendto(query[:2] + b"\\x81\\x83" + query[4:], peer)
+"""
+
+
+@pytest.fixture(scope="module")
+def m():
+    with Mesh() as mesh:
+        mesh.server()
+        mesh.host("shop").service("shop", 8080, protocol="http", label_tier="safe").app("shop", 8080, APP).join()
+        mesh.apply(STRICT)
+        yield mesh
+
+
+def with_stub(h, **settings):
+    (h.dir / "resolv.conf").write_text("nameserver 127.0.0.53\n")
+    h.start("stub", "python3", "-c", STUB)
+    wait_until("the stub listens", lambda: must(h, "ss -Hlun sport = :53"))
+    return h.settings(resolv_conf=h.dir / "resolv.conf", **settings)
+
+
+def stub_answers(h):
+    query = r"b'id\1\0\0\1\0\0\0\0\0\0\1a\4test\0\0\1\0\1'"
+    ask = f"import socket; s = socket.socket(type=2); s.sendto({query}, ('127.0.0.53', 53)); print(s.recv(512)[3] & 15)"
+    return h.run("python3", "-c", ask).stdout == "3\n"
+
+
+@pytest.mark.parametrize("capture", ["nftables", "iptables"])
+def test_a_host_of_0_3_0_keeps_its_marks_and_its_names_beside_podman(m, capture):
+    h = with_stub(m.host(f"old-{capture}"), capture=capture).join(start=False)
+    (h.state / "agent/guard.json").write_text('{"strict":[]}')
+    must(h, MASQUERADE)
+    h.start_agent()
+    assert "0x1000/0x3000" in must(h, "ip rule") and stub_answers(h)
+    said = wait_until("the agent notices", lambda: problem(h, "mark-conflict"))
+    assert "chain POSTROUTING in table ip nat" in said
+    h.agent.stop()
+    h.settings(capture=capture, mark_mask=re.search(r"mark_mask = (\w+)", said)[1]).start_agent()
+    self_test(h)
+    assert not self_test(h)["problems"]
+
+
+def test_a_rule_that_stops_forwarded_queries_is_named(m):
+    h = with_stub(m.host("stubbed")).join()
+    must(h, MASQUERADE)
+    assert stub_answers(h) and not self_test(h)["problems"]
+    nft(h, "chain a { type filter hook output priority 0; udp dport 53 meta mark != 0 drop; }")
+    assert not stub_answers(h)
+    said = wait_until("the agent notices", lambda: problem(h, "capture-broken"), 60)
+    assert "names outside the mesh" in said and "chain a in table inet own drops" in said
+
+
+def test_calls_pass_a_reverse_path_filter(m):
+    h = m.host("filtered")
+    rule = "icmpv6 type nd-neighbor-solicit accept; fib saddr . mark . iif oif missing drop"
+    nft(h, f"chain a {{ type filter hook prerouting priority 10; {rule}; }}")
+    h.join()
+    assert seen_from(h, f"http://[{m['shop'].ip6}]:8080/") == h.ip6
+    assert seen_from(h, "http://shop:8080/") == h.ip4
+    assert not self_test(h)["problems"]
+
+
+def test_an_address_on_lo_is_called_with_mutual_tls(m):
+    holders = [m.host(name).service("any", 8080, protocol="http", label_tier="safe") for name in ("one", "two")]
+    for h in holders:
+        must(h, "ip address add 10.99.0.1/32 dev lo")
+        assert "10.99.0.1, which is on lo" in h.weft("doctor", "-o", "json").stdout
+        h.app("any", 8080, APP, NAME=h.name).join()
+    for h in holders:
+        must(m["shop"], f"ip route replace 10.99.0.1 via {h.ip4}")
+        m.wait_apps(m["shop"], "http://10.99.0.1:8080/", h.name)
+    assert not self_test(holders[0])["problems"]
+
+
+def test_a_helper_at_a_registered_port_is_named_before_and_after_joining(m):
+    h = m.host("files").service("files", 21, protocol="tcp")
+    helper = 'ct helper ftp { type "ftp" protocol tcp; };'
+    nft(h, helper + 'chain a { type filter hook input priority 0; tcp dport 21 ct helper set "ftp"; }')
+    findings = json.loads(h.weft("doctor", "-o", "json").stdout)["findings"]
+    assert any("pasv_min_port" in f.get("remedy", "") for f in findings)
+    assert re.search("warning .* helper read port 21", h.weft("join", "--name", h.name, m.token()).stdout)
+    h.start_agent()
+    assert "chain a in table inet own" in wait_until("the agent notices", lambda: problem(h, "helper-conflict"))
+    must(h, "nft delete table inet own")
+    wait_until("the problem is gone", lambda: not problem(h, "helper-conflict"))
+
+
+def test_agent_rules_prints_what_an_agent_applies_and_changes_nothing(m):
+    h = m.host("preview").service("preview", 8080, protocol="http")
+    script = h.weft("agent", "rules").stdout
+    assert not must(h, "nft list ruleset") and "30566" not in must(h, "ip rule")
+    assert json.loads(h.weft("agent", "rules", "-o", "json").stdout)["rules"] == script
+    assert (
+        "jump strict" not in script and "tcp dport { 8080 } jump strict" in h.weft("agent", "rules", "--guarded").stdout
+    )
+    h.join()
+    m.wait_synced()
+    table = must(h, "nft list table inet weft")
+    for wanted in "tproxy to :15006", re.search(r"ip daddr \S+ udp dport 53", script)[0]:
+        assert wanted in script and wanted in table
+    for command in re.findall(r"^#   ip -4 rule add (.*) table", script, re.M):
+        assert command in must(h, "ip rule")
+    other = m.host("legacy").service("legacy", 8080).settings(capture="iptables")
+    four = other.weft("agent", "rules").stdout.split("# for ip6tables")[0]
+    assert "--dports 8080" in four and other.run("iptables-nft-restore", "--noflush", text=four).returncode == 0
+    (other.config / "services.d/bad.ini").write_text("[service bad]\nport = x\n")
+    done = other.weft("agent", "rules")
+    assert done.returncode and not done.stdout and "bad.ini" in done.stderr
+
+
+def test_a_boot_does_not_wait_for_a_server_that_is_away(m):
+    h = m.host("booting").join(start=False)
+    must(h, f"ip route add unreachable {m.control.ip4}")
+    manager = Manager(h.dir / "notify")
+    boot = 'mount -t tmpfs run /run && mkdir -p /run/systemd/system && exec "$@"'
+    h.start("agent", "sh", "-c", boot, "sh", binary(), "agent", "run", env={**h.env, **manager.env()})
+    manager.wait("^READY=1$")
+    assert sum(said.startswith("EXTEND") for said in manager.heard) <= 4  # it asks for more time at each ping
