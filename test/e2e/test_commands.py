@@ -492,7 +492,7 @@ def test_every_command_that_prints_has_json(table, s):
               heartbeat job, drain job, undrain job, drain job --no-wait, service remove job, agent reload,
               grpc-bootstrap""",
     )
-    each(other, f"agent guard, agent release, join --name other {s.token()}")
+    each(other, f"agent rules, agent guard, agent release, join --name other {s.token()}")
     (other.dir / "envoy").mkdir()
     each(other, "envoy-bootstrap envoy, export xds envoy")
     each(other, "leave")

@@ -143,3 +143,24 @@ def test_a_boot_does_not_wait_for_a_server_that_is_away(m):
     h.start("agent", "sh", "-c", boot, "sh", binary(), "agent", "run", env={**h.env, **manager.env()})
     manager.wait("^READY=1$")
     assert sum(said.startswith("EXTEND") for said in manager.heard) <= 4  # it asks for more time at each ping
+
+
+FROM_ONE_PORT = """
+import socket, sys
+s = socket.create_connection((sys.argv[1], 8080), 1, ("", 40000))
+s.sendall(b"GET / HTTP/1.0\\r\\n\\r\\n")
+print(s.makefile().read())
+"""
+
+
+def test_a_closed_connection_of_the_agent_does_not_open_the_backstop(m):
+    """Its socket in TIME_WAIT is still transparent, and the kernel gives a new SYN to the application."""
+    h, stranger = m.host("flushed").service("flushed", 8080, protocol="http"), m.host("stranger")
+    h.app("flushed", 8080, APP).join()
+    m.wait_service(m["shop"], "http://flushed:8080/")
+    assert " 200 " in stranger.run("python3", "-c", FROM_ONE_PORT, h.ip4).stdout
+    m.apply(STRICT.replace("name: safe", "name: flushed").replace("tier: safe", "app: flushed"))
+    wait_until("the port is guarded", lambda: "weft-backstop" in must(h, "nft list tables"))
+    h.agent.stop()
+    must(h, "nft flush ruleset")
+    assert "timed out" in stranger.run("python3", "-c", FROM_ONE_PORT, h.ip4).stderr

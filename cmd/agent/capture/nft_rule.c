@@ -65,6 +65,7 @@ static const struct selector {
     {"ct reply proto-src",    CT_REPLY,    NFT_CT_PROTO_SRC,       NFT_TYPE_PORT,         0, 0},
     {"fib saddr type",        FIB,         NFTA_FIB_F_SADDR,       NFT_TYPE_ADDRESS_TYPE, 0, 0},
     {"fib daddr type",        FIB,         NFTA_FIB_F_DADDR,       NFT_TYPE_ADDRESS_TYPE, 0, 0},
+    {"socket mark",           SOCKET,      NFT_SOCKET_MARK,        NFT_TYPE_MARK,         0, 0},
     {"socket transparent",    SOCKET,      NFT_SOCKET_TRANSPARENT, NFT_TYPE_BOOLEAN,      0, 0},
 };
 /* clang-format on */
@@ -403,6 +404,8 @@ static bool assign(struct rule *r, const struct selector *s)
     bool is_tcp_header = s->protocol == IPPROTO_TCP && s->type != NFT_TYPE_TCP_FLAGS;
     bool is_trace = s->source == META && s->key == NFT_META_NFTRACE;
 
+    if (s->source == SOCKET)
+        return false;
     if (s->type != NFT_TYPE_MARK && s->type != NFT_TYPE_ZONE && !is_tcp_header && !is_trace)
         return false;
     require_headers(r, s);

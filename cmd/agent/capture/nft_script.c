@@ -951,7 +951,10 @@ void nft_script_backstop(const struct capture_plan *p, const char *table, struct
     skip_own_calls(&s, strict);
     if (unserved)
         rule(&s, strict, "tcp dport %s drop", unserved);
-    skip_captured(&s, strict);
+    rule(&s, strict, "%s return", translated_to_agent(&s));
+    /* A socket in TIME_WAIT is still transparent, but its SYN goes to the application. The test of
+     * the mark fails only for such a socket, which has none. */
+    rule(&s, strict, "socket transparent 1 socket mark != 0xffffffff return");
     rule(&s, strict, "drop");
     skip_translated_bypasses(&s, forward);
     rule(&s, forward, SYN_FLAGS " == syn " PUBLISHED " %s drop", ports);

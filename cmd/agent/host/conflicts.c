@@ -11,16 +11,14 @@
 #define LOOK_MS     30000
 #define FTP_PORT    21u
 
-enum conflict { CONFLICT_MARK, CONFLICT_HELPER, CONFLICTS };
-
-static const char *const codes[CONFLICTS] = {"mark-conflict", "helper-conflict"};
+static const char *const codes[] = {"mark-conflict", "helper-conflict"};
 
 struct conflict_monitor {
     struct loop *loop;
     struct offload *job;
     struct conflict_query query; /* the newest */
     bool is_outdated;            /* the job has begun before the last call */
-    struct problem *problems[CONFLICTS], *note;
+    struct problem *problems[COUNT(codes)], *note;
 };
 
 struct conflict_job {
@@ -57,14 +55,14 @@ static void check_rules(const struct conflict_query *q, struct str rules, struct
 
     buf_init(&where, WHERE_BYTES);
     if (firewall_uses_marks(rules, q->mark_mask, &where))
-        problems_add(out, codes[CONFLICT_MARK],
+        problems_add(out, "mark-conflict",
                      "%.*s uses the agent's bits of the packet mark, %#x; set mark_mask = %#x in "
                      "agent.ini, then stop and start the agent",
                      STR_ARG(buf_str(&where)), q->mark_mask, find_free_mask(rules));
     buf_clear(&where);
     for (unsigned port = 1; port <= UINT16_MAX && where.n == 0; port++) {
         if (has_port(q, port) && firewall_has_helper(rules, (uint16_t)port, &where))
-            problems_add(out, codes[CONFLICT_HELPER],
+            problems_add(out, "helper-conflict",
                          "%.*s has a connection tracking helper read port %u, which members "
                          "encrypt, so the firewall does not admit their data connections; admit "
                          "those ports instead of using the helper (vsftpd: pasv_min_port to "
@@ -114,7 +112,7 @@ static void publish(struct conflict_monitor *m, const struct problems *found)
 {
     const struct problem_list *list = &found->problems;
 
-    for (size_t kind = 0; kind < CONFLICTS; kind++) {
+    for (size_t kind = 0; kind < COUNT(codes); kind++) {
         size_t i = 0;
 
         while (i < list->count && !str_eq(list->codes[i], str_from(codes[kind])))
@@ -168,7 +166,7 @@ struct conflict_monitor *conflict_monitor_new(struct loop *l)
 void conflict_monitor_free(struct conflict_monitor *m)
 {
     offload_cancel(m->job);
-    for (size_t i = 0; i < CONFLICTS; i++)
+    for (size_t i = 0; i < COUNT(codes); i++)
         problem_clear(&m->problems[i]);
     problem_clear(&m->note);
     mem_free(m);
