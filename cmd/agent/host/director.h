@@ -4,8 +4,8 @@
  * is the real server. Two things remain to be done:
  * - IPVS would balance the agent's own connection to the application once more. The rules send that
  *   to another address of this host (`detours` of capture.h).
- * - Members use mutual TLS at the addresses of members. While a real server is not one, the director
- *   does not register the virtual address.
+ * - Members use mutual TLS at the addresses of members. While a real server is not one, the
+ *   director does not register the virtual address.
  *
  * Flow:      the agent refreshes it with the addresses of the host, every few seconds.
  * Threads:   the control thread.

@@ -25,5 +25,5 @@ struct host_addresses {                             /* starts zeroed */
     size_t count;
 };
 
-/* Addresses of container bridges are left out. Those on lo count: anycast and IPVS put them there. */
+/* Addresses of container bridges are left out. Those on lo count, for anycast and IPVS. */
 void host_addresses_refresh(struct host_addresses *h, const struct containers *c, int64_t now_ms);
