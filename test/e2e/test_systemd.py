@@ -210,6 +210,24 @@ def test_the_agent_knows_sshd_by_its_unit(site):
     web.must("systemctl", "reload", "weft-agent")
 
 
+def test_the_timer_makes_a_backup_that_the_daemons_cannot_read(site):
+    c = site.control
+    c.must("systemctl", "enable", "--now", "weft-backup.timer")
+    done = c.run("systemctl", "start", "weft-backup.service")
+    assert done.returncode == 0, c.unit("weft-backup").journal()
+    assert c.must("sh", "-c", "stat -c '%U %a' /var/backups/weft/weft-*.backup").startswith("root 600")
+    assert "/var/backups/weft/" in c.must("weft", "get", "audit")
+
+
+def test_a_host_that_leaves_stays_out_until_it_joins_again(site):
+    web = site["web"]
+    assert "has left" in web.must("weft", "leave")
+    assert (web.agent.show("ActiveState"), web.agent.show("UnitFileState")) == ("inactive", "disabled")
+    assert "weft" not in web.run("nft", "list", "ruleset").stdout
+    web.must("weft", "join", site.control.must("weft", "token", "create").strip(), "--start")
+    site.wait_service(site.control, "http://web:8080/")
+
+
 def test_a_purge_leaves_nothing(site):
     """The last one: it takes a host out of the mesh."""
     web = site["web"]

@@ -467,7 +467,8 @@ static void report(const struct restore *r)
         printf("  needs     the address of listen in %s, which this machine does not have\n",
                r->ini);
     printf("\n  Start the server:\n    %s\n\n"
-           "  Hosts look for it at %s: this machine has to answer there.\n",
+           "  Hosts look for it at %s: this machine has to answer there.\n"
+           "  If it cannot, change advertise, and on each host run: weft join NEW-TOKEN --start\n",
            command_start_hint("weft-server", "weft server run"), r->settings.advertise);
 }
 
