@@ -6,7 +6,8 @@
 #include "cmd/cli/screen.h"
 #include "mesh/base/limits.h"
 
-#define COLUMNS_MAX 12
+#define COLUMNS_MAX (12 + TABLE_WIDE_MAX)
+#define PATH_BYTES  128
 
 const struct table_column table_objects[] = {
     {"NAMESPACE", "metadata.namespace"        },
@@ -133,17 +134,41 @@ static void print_element(const struct node *n, struct buf *out)
     }
 }
 
+/* KEY=VALUE for each scalar below a map. */
+static void print_pairs(const struct node *map, struct buf *out)
+{
+    for (const struct node *e = map->first; e; e = e->next) {
+        if (e->kind == NODE_MAP) {
+            print_pairs(e, out);
+            continue;
+        }
+        buf_adds(out, out->n ? "," : "");
+        screen_text(out, e->key);
+        buf_addc(out, '=');
+        screen_text(out, e->text);
+    }
+}
+
 static void print_cell(const struct node *row, const char *path, struct buf *out)
 {
-    const struct node *n = node_path(row, path);
+    const char *member = strstr(path, "[].");
+    char list[PATH_BYTES];
+    const struct node *n;
 
+    str_fit(list, sizeof(list), (struct str){path, member ? (size_t)(member - path) : strlen(path)});
+    n = node_path(row, list);
     buf_clear(out);
-    if (n && n->kind != NODE_LIST && n->kind != NODE_MAP)
+    if (n && n->kind == NODE_MAP)
+        print_pairs(n, out);
+    else if (n && n->kind != NODE_LIST)
         screen_text(out, n->text);
-    for (const struct node *e = n ? n->first : NULL; e; e = e->next) {
+    for (const struct node *e = n && n->kind == NODE_LIST ? n->first : NULL; e; e = e->next) {
         if (e != n->first)
             buf_addc(out, ',');
-        print_element(e, out);
+        if (member)
+            screen_text(out, node_text(e, member + strlen("[].")));
+        else
+            print_element(e, out);
     }
     if (out->n == 0)
         buf_addc(out, '-');
@@ -183,11 +208,11 @@ static void print_folded(const struct node *row, const struct table_column *colu
     buf_done(&out);
 }
 
-void table_print(const struct node *root, const struct node *items,
-                 const struct table_column *columns)
+static void print_table(const struct node *root, const struct node *items,
+                        const struct table_column *columns, size_t room)
 {
     int width[COLUMNS_MAX] = {0};
-    size_t count = 0, room = screen_columns();
+    size_t count = 0;
     struct buf cell;
 
     buf_init(&cell, LIMIT_API_BODY_BYTES);
@@ -213,4 +238,39 @@ void table_print(const struct node *root, const struct node *items,
             print_folded(n, &columns[count], room, &cell);
     }
     buf_done(&cell);
+}
+
+void table_print(const struct node *root, const struct node *items,
+                 const struct table_column *columns)
+{
+    print_table(root, items, columns, screen_columns());
+}
+
+static bool has_value(const struct node *root, const struct node *items, const char *path)
+{
+    struct buf cell;
+    bool has = false;
+
+    buf_init(&cell, LIMIT_API_BODY_BYTES);
+    for (const struct node *n = items ? items->first : root; n && !has; n = items ? n->next : NULL) {
+        print_cell(n, path, &cell);
+        has = !str_eq(buf_str(&cell), STR("-"));
+    }
+    buf_done(&cell);
+    return has;
+}
+
+void table_print_wide(const struct node *root, const struct node *items,
+                      const struct table_column *columns, const struct table_column *more)
+{
+    struct table_column all[COLUMNS_MAX + 1] = {{0}};
+    size_t count = 0;
+
+    for (; columns->heading; columns++)
+        all[count++] = *columns;
+    for (; more && more->heading; more++) {
+        if (has_value(root, items, more->path))
+            all[count++] = *more;
+    }
+    print_table(root, items, all, SIZE_MAX);
 }

@@ -123,7 +123,7 @@ static int token_revoke(const struct args *a)
 
 #define OUTPUT_FLAG                                                                                \
     {                                                                                              \
-        "output", 'o', FLAG_TEXT, "table|yaml|json|name", "Output format (default table)."         \
+        "output", 'o', FLAG_TEXT, "table|wide|yaml|json|name", "Output format (default table)."         \
     }
 static const struct flag lint_flags[] = {
     FILES_FLAGS,
@@ -150,8 +150,8 @@ static const struct flag get_flags[] = {
     GET_NAMESPACE_FLAG,
     GET_SELECTOR_FLAGS,
     GET_PAGE_FLAGS,
-    {"output", 'o', FLAG_TEXT, "table|yaml|json|ini|name",
-     "Output format (default table); ini for documents only."},
+    {"output", 'o', FLAG_TEXT, "table|wide|yaml|json|ini|name",
+     "Output format (default table); wide has more columns; ini for documents only."},
     CALL_SOCKET_FLAG,
 };
 static const struct flag token_flags[] = {

@@ -3,6 +3,7 @@
 
 #include "cmd/cli/call.h"
 #include "cmd/ctl/explain_avoided.h"
+#include "cmd/ctl/explain_flag.h"
 #include "cmd/ctl/explain_request.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
@@ -114,8 +115,10 @@ static int explain_run(const struct args *a)
         fprintf(stderr, "weft: --output %.*s: write text or json\n", STR_ARG(form));
         return EXIT_USAGE;
     }
-    if (a->rest_count == 1)
-        return explain_request_run(a);
+    if (a->rest_count == 1) {
+        code = explain_flag_run(a);
+        return code < 0 ? explain_request_run(a) : code;
+    }
     if (args_has(a, "agent")) {
         fprintf(stderr, "weft: --agent is for a REQUEST-ID; rules of CALLER and SERVICE are "
                         "explained by the server\n");
@@ -151,7 +154,7 @@ static const struct flag flags[] = {
 
 const struct command explain_command = {
     "explain",
-    "CALLER SERVICE[:PORT] | REQUEST-ID [flags]",
+    "CALLER SERVICE[:PORT] | REQUEST-ID | FLAG [flags]",
     "Explain what becomes of a call, or what became of a request: route, endpoints, mutual TLS, "
     "policies.",
     "CALLER is a host, or a service: the first host that offers it. Nothing is sent: the rules of "
@@ -164,6 +167,9 @@ const struct command explain_command = {
     "agent on its way says what it did, and\n"
     "how long it took. Access logs and weft tap have it. Exit code 1: the request failed.\n"
     "\n"
+    "FLAG is a response flag of an access log or a metric.\n"
+    "\n"
+    "  weft explain UF,URX\n"
     "  weft explain shop web --path /admin --header 'x-user: ann'\n"
     "  weft explain 6f1c2a0e-93b1-4d0a-8d7e-52f1a9c3b7e4",
     flags,

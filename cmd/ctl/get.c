@@ -144,11 +144,11 @@ void get_add_query(struct buf *path, const char *name, struct str value)
 
 /* ---- output ---- */
 
-enum output { OUTPUT_TABLE, OUTPUT_YAML, OUTPUT_JSON, OUTPUT_INI, OUTPUT_NAME };
+enum output { OUTPUT_TABLE, OUTPUT_YAML, OUTPUT_JSON, OUTPUT_INI, OUTPUT_NAME, OUTPUT_WIDE };
 
 static int read_output(const struct args *a, enum output *out)
 {
-    static const char *const names[] = {"table", "yaml", "json", "ini", "name"};
+    static const char *const names[] = {"table", "yaml", "json", "ini", "name", "wide"};
     const char *want = args_text(a, "output", "table");
 
     for (size_t i = 0; i < COUNT(names); i++) {
@@ -157,7 +157,7 @@ static int read_output(const struct args *a, enum output *out)
             return 0;
         }
     }
-    fprintf(stderr, "weft: --output %s: write table, yaml, json, ini or name\n", want);
+    fprintf(stderr, "weft: --output %s: write table, wide, yaml, json, ini or name\n", want);
     return -1;
 }
 
@@ -187,6 +187,41 @@ static void print_text(const struct call *c, enum output output)
     buf_done(&b);
 }
 
+/* The columns that -o wide adds to a table. */
+static const struct {
+    const struct table_column *table, more[TABLE_WIDE_MAX];
+} wide_tables[] = {
+    {table_objects,
+     {{"HOSTS", "spec.hosts"},
+      {"HOST", "spec.host"},
+      {"GATEWAYS", "spec.gateways"},
+      {"SELECTOR", "spec.selector"},
+      {"OWNER", "metadata.annotations.weft/owner"},
+      {"LABELS", "metadata.labels"}}},
+    {table_hosts,
+     {{"VERSION", "version"},
+      {"CAPTURE", "capture"},
+      {"SERVER", "server"},
+      {"JOINED", "joined"},
+      {"GRANTS", "grants"},
+      {"PROBLEMS", "problemCodes"}}},
+    {table_services,
+     {{"PROTOCOLS", "ports[].protocol"}, {"EXTERNAL", "external"}, {"EXPORT TO", "exportTo"}}},
+    {table_endpoints, {{"IDENTITIES", "endpoints.workloads[].identity"}}},
+    {table_tokens, {{"USES", "uses"}, {"FROM", "from"}, {"APPROVAL", "approval"}}},
+    {table_revisions, {{"ACTION", "action"}, {"SOURCE", "source"}}},
+};
+
+static void print_wide(const struct node *root, const struct node *items,
+                       const struct table_column *columns)
+{
+    const struct table_column *more = NULL;
+
+    for (size_t i = 0; i < COUNT(wide_tables); i++)
+        more = wide_tables[i].table == columns ? wide_tables[i].more : more;
+    table_print_wide(root, items, columns, more);
+}
+
 static void print_answer(const struct call *c, enum output output,
                          const struct table_column *columns)
 {
@@ -198,6 +233,10 @@ static void print_answer(const struct call *c, enum output output,
     }
     if (output == OUTPUT_TABLE) {
         table_print(c->root, items, columns);
+        return;
+    }
+    if (output == OUTPUT_WIDE) {
+        print_wide(c->root, items, columns);
         return;
     }
     if (output == OUTPUT_NAME) {

@@ -57,6 +57,16 @@ def test_version_is_a_flag_too():
     assert json.loads(weft("--version", "-o", "json").stdout)["version"] == weft("version").stdout.split()[1]
 
 
+def test_every_response_flag_is_explained_without_a_server():
+    flags = re.findall(
+        r"RF_([A-Z]+) = 1", (pathlib.Path(__file__).parents[2] / "proxy/telemetry/outcome.h").read_text()
+    )
+    items = json.loads(weft("explain", ",".join(flags), "-o", "json", env={"WEFT_SOCKET": "absent"}).stdout)["items"]
+    assert [item["flag"] for item in items] == flags and len(flags) > 20
+    text = weft("explain", "uf,NoHealthyUpstream").stdout
+    assert "UF (UpstreamConnectionFailure)" in text and "503  the cluster has no endpoint" in text
+
+
 # ---- every flag and argument is obeyed or refused ----
 
 # The ways to call a command. One that is not listed is called without arguments.
