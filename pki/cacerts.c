@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
+#include "mesh/format/encoding.h"
 #include "mesh/format/pem.h"
 #include "mesh/os/file.h"
 #include "pki/authority.h"
@@ -95,6 +96,7 @@ int cacerts_read(const char *dir, struct cacerts *out, struct err *err)
             rc = err_set(err, ERR_INVALID, "the folder's name is too long");
         else if (i == CACERTS_CERTIFICATE || !file_is_absent(path))
             rc = file_read(path, &out->texts[i], err);
+        encoding_convert(&out->texts[i]);
         if (rc == 0 && make_pem(i, &out->texts[i], err))
             rc = err_wrap(err, "%s", names[i]);
     }

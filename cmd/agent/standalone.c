@@ -31,6 +31,8 @@
 #include "mesh/catalog/vip.h"
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
+#include "mesh/format/encoding.h"
+#include "mesh/format/ignore.h"
 #include "mesh/kinds/message_text.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
@@ -100,16 +102,24 @@ static void read_document(struct load *l, const char *name)
 static void read_documents(struct load *l)
 {
     const char *dir = l->s->agent->state.settings.standalone_dir;
+    const char *ignore_path = arena_printf(&l->arena, "%s/" IGNORE_FILE, dir).p;
     char **names = NULL;
+    struct buf ignore;
     size_t n = 0;
     struct err err;
 
     if (file_list(dir, document_endings, &names, &n, &err))
         problem(l, dir, err.text);
+    buf_init(&ignore, IGNORE_BYTES);
+    if (!file_is_absent(ignore_path) && file_read_within(ignore_path, &ignore, &err))
+        problem(l, ignore_path, err.text);
+    encoding_convert(&ignore);
     for (size_t i = 0; i < n; i++) {
-        if (strcmp(names[i], "agent.ini") != 0) /* its settings */
+        if (strcmp(names[i], "agent.ini") != 0 && /* its settings */
+            ignore_match(buf_str(&ignore), str_from(names[i]), false) != IGNORE_EXCLUDED)
             read_document(l, names[i]);
     }
+    buf_done(&ignore);
     file_list_free(names, n);
     if (l->objects.count > LIMIT_APPLY_DOCUMENTS)
         findings_add(&l->findings, FIND_LIMIT, SEVERITY_ERROR, "more than %u documents in %s", LIMIT_APPLY_DOCUMENTS,

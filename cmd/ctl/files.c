@@ -13,17 +13,41 @@
 #include "mesh/document/decode.h"
 #include "mesh/document/ini_doc.h"
 #include "mesh/format/encoding.h"
+#include "mesh/format/ignore.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
 
 #define DEPTH_MAX 32 /* of folders; it ends a loop of symbolic links */
 
+/* The ignore file of a folder that is being read. */
+struct ignore {
+    struct buf text;
+    size_t folder_bytes; /* of the paths below it, with the slash */
+    const struct ignore *outer;
+};
+
 struct walk {
+    const struct ignore *ignore;
     files_visit *visit;
     void *arg;
     bool is_recursive, refuses_partial;
     size_t count; /* of the files that were visited */
 };
+
+/* A file with keys, but no document. One in UTF-16 is not examined. */
+static bool is_foreign(struct str text)
+{
+    struct str rest = text, line;
+    size_t at;
+
+    if (str_has(text, '\0') || str_find(text, STR("apiVersion"), &at) || ini_doc_is(text))
+        return false;
+    while (str_next(&rest, '\n', &line)) {
+        if (str_has(line, ':') && !str_has(line, '#') && !str_has(line, '='))
+            return true;
+    }
+    return false;
+}
 
 static int read_one(struct walk *w, const char *path, struct err *err)
 {
@@ -35,6 +59,8 @@ static int read_one(struct walk *w, const char *path, struct err *err)
         return 0;
     buf_init(&text, LIMIT_APPLY_BYTES);
     rc = file_read_input(path, &text, err);
+    if (rc == 0 && w->ignore && is_foreign(buf_str(&text)))
+        fprintf(stderr, "weft: if %s is not meant for weft, list it in " IGNORE_FILE "\n", path);
     if (rc == 0)
         rc = w->visit(w->arg, strcmp(path, "-") == 0 ? STR("(stdin)") : str_from(path),
                       buf_str(&text), err);
@@ -108,9 +134,9 @@ static int leave_file_out(const struct walk *w, const char *path, struct str nam
 static int read_folder(struct walk *w, const char *folder, unsigned depth, struct err *err);
 
 /* A folder that cannot be searched may hold documents, too. */
-static bool may_hold_files(const char *folder)
+static bool may_hold_files(const struct walk *w, const char *folder)
 {
-    struct walk search = {.is_recursive = true};
+    struct walk search = {.ignore = w->ignore, .is_recursive = true};
     struct err ignored;
 
     return read_folder(&search, folder, 1, &ignored) || search.count > 0;
@@ -118,7 +144,7 @@ static bool may_hold_files(const char *folder)
 
 static int leave_out(const struct walk *w, const char *folder, struct err *err)
 {
-    if (!may_hold_files(folder))
+    if (!may_hold_files(w, folder))
         return 0;
     if (w->refuses_partial)
         return err_set(err, ERR_INVALID,
@@ -129,6 +155,31 @@ static int leave_out(const struct walk *w, const char *folder, struct err *err)
     return 0;
 }
 
+/* The innermost ignore file with a matching line decides. */
+static bool is_ignored(const struct walk *w, const char *path)
+{
+    enum ignore_verdict verdict = IGNORE_NO_MATCH;
+
+    for (const struct ignore *x = w->ignore; x && verdict == IGNORE_NO_MATCH; x = x->outer) {
+        if (x->text.n > 0)
+            verdict =
+                ignore_match(buf_str(&x->text), str_from(path + x->folder_bytes), is_folder(path));
+    }
+    return verdict == IGNORE_EXCLUDED;
+}
+
+static int read_ignore(const char *folder, struct arena *a, struct ignore *out, struct err *err)
+{
+    const char *path = arena_printf(a, "%s/" IGNORE_FILE, folder).p;
+
+    out->folder_bytes = strlen(folder) + !str_ends(str_from(folder), STR("/"));
+    buf_init(&out->text, IGNORE_BYTES);
+    if (!file_is_absent(path) && file_read(path, &out->text, err))
+        return -1;
+    encoding_convert(&out->text);
+    return 0;
+}
+
 static int read_entry(struct walk *w, const char *folder, struct str name, unsigned depth,
                       struct arena *a, struct err *err)
 {
@@ -136,12 +187,14 @@ static int read_entry(struct walk *w, const char *folder, struct str name, unsig
         arena_printf(a, "%s%s%s", folder, str_ends(str_from(folder), STR("/")) ? "" : "/", name.p).p;
     bool is_hidden = name.p[0] == '.';
 
+    if (is_ignored(w, path))
+        return 0;
     if (!is_folder(path))
         return !is_hidden && document_stem(name) == name.n ? read_one(w, path, err)
                                                            : leave_file_out(w, path, name, a, err);
     if (!is_hidden)
         return w->is_recursive ? read_folder(w, path, depth + 1, err) : leave_out(w, path, err);
-    if (w->visit && may_hold_files(path))
+    if (w->visit && may_hold_files(w, path))
         fprintf(stderr, "weft: the subfolder %s is left out: it is hidden\n", path);
     return 0;
 }
@@ -159,9 +212,10 @@ static int by_name(const struct dirent **a, const struct dirent **b)
 
 static int read_folder(struct walk *w, const char *folder, unsigned depth, struct err *err)
 {
+    struct ignore ignore = {.outer = w->ignore};
     struct dirent **entries;
     struct arena a;
-    int n, rc = 0;
+    int n, rc;
 
     if (depth > DEPTH_MAX)
         return err_set(err, ERR_LIMIT, "more than %d levels of folders: %s", DEPTH_MAX, folder);
@@ -169,11 +223,15 @@ static int read_folder(struct walk *w, const char *folder, unsigned depth, struc
     if (n < 0)
         return err_errno(err, errno == EACCES ? ERR_DENIED : ERR_IO, "cannot list %s", folder);
     arena_init(&a);
+    rc = read_ignore(folder, &a, &ignore, err);
+    w->ignore = &ignore;
     for (int i = 0; i < n; i++) {
         if (rc == 0)
             rc = read_entry(w, folder, str_from(entries[i]->d_name), depth, &a, err);
         free(entries[i]);
     }
+    w->ignore = ignore.outer;
+    buf_done(&ignore.text);
     arena_done(&a);
     free(entries);
     return rc;
@@ -225,6 +283,8 @@ static int add_file(void *arg, struct str name, struct str text, struct err *err
     arena_init(&a);
     findings_init(&f, &a);
     rc = encoding_read(text, name, &a, &text, &f) || encoding_check(text, name, &f) ? findings_err(&f, err) : 0;
+    if (rc == 0 && f.first) /* the server gets the converted text, and cannot warn */
+        (void)command_findings(&f, &(struct err){0});
     if (rc == 0) {
         json_object(w, NULL);
         json_str(w, "name", name);

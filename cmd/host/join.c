@@ -26,6 +26,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
+#include "mesh/format/encoding.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
@@ -95,6 +96,7 @@ static int read_token(const struct args *a, struct join *j, struct err *err)
                       "The server makes one with: weft token create");
         goto out;
     }
+    encoding_convert(&text);
     rc = token_parse(str_trim(buf_str(&text)), &j->token, err);
 out:
     key_wipe(text.p, text.cap);
@@ -605,6 +607,7 @@ static int join_by_bundle(const struct args *a, struct join *j, struct err *err)
 
     buf_init(&text, LIMIT_API_BODY_BYTES);
     rc = file_read_input(args_text(a, "bundle", ""), &text, err); /* before the state folder's owner is who reads */
+    encoding_convert(&text);
     if (rc || json_read(buf_str(&text), &j->arena, &root, err) || open_state(a, &j->owner, err))
         rc = -1;
     else if (!is_repeated(a, j, &j->arena))

@@ -535,6 +535,26 @@ static enum syntax syntax_of(struct str text, struct str file)
     return start.n && (start.p[0] == '{' || start.p[0] == '[') ? SYNTAX_JSON : SYNTAX_YAML;
 }
 
+/* YAML may begin like JSON. A text that is neither gets JSON's errors, unless its first key is not
+ * quoted. */
+static bool is_flow_yaml(struct str text, struct str file)
+{
+    const bool is_map = str_starts(str_trim(text), STR("{"));
+    const bool has_quoted_key = str_starts(str_trim(str_sub(str_trim(text), 1, text.n)), STR("\""));
+    struct node_document *documents;
+    struct findings ignored;
+    struct node *root;
+    struct arena a;
+    bool is;
+
+    arena_init(&a);
+    findings_init(&ignored, &a);
+    is = json_parse(text, file, &a, &root, &ignored) &&
+         ((is_map && !has_quoted_key) || yaml_parse(text, file, &a, &documents, &ignored) == 0);
+    arena_done(&a);
+    return is;
+}
+
 static int read_documents(struct str text, struct str file, enum syntax syntax, struct arena *a,
                           struct node_document **out, struct findings *f)
 {
@@ -542,6 +562,8 @@ static int read_documents(struct str text, struct str file, enum syntax syntax, 
 
     switch (syntax == SYNTAX_AUTO ? syntax_of(text, file) : syntax) {
     case SYNTAX_JSON:
+        if (syntax == SYNTAX_AUTO && !has_ending(file, STR(".json")) && is_flow_yaml(text, file))
+            return yaml_parse(text, file, a, out, f);
         if (json_parse(text, file, a, &single.root, f))
             return -1;
         *out = ARENA_NEW(a, struct node_document);

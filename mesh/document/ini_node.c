@@ -427,6 +427,68 @@ struct route_scope {
     const struct field *map; /* or a map with free keys */
 };
 
+static void warn_of_comment(struct ini_tree *t, const struct ini_entry *e)
+{
+    struct finding *x = findings_add(t->findings, FIND_INI_LITERAL, SEVERITY_WARNING,
+                                     "'#' and what follows it are part of %.*s", STR_ARG(e->key));
+
+    x->file = t->file;
+    x->line = e->line;
+    x->column = e->column;
+    x->hint = STR("begin the comment with ';', or put the value in double quotes");
+}
+
+/* Paths and commands may contain anything, and the other settings no blank before a '#'. */
+static bool is_free_setting(const struct field *f, struct str text)
+{
+    return text.p[0] == '/' || text.p[0] == '.' || str_starts(text, STR("exec ")) ||
+           strcmp(f->name, "access_log") == 0;
+}
+
+/* Can the field have this text, with its '#', as its value? */
+static bool takes_text(const struct ini_tree *t, const struct field *f, struct str text)
+{
+    struct err ignored;
+
+    if (f->type == FIELD_LABELS)
+        return f->flags & (FIELD_FREE_KEYS | FIELD_SELECTOR);
+    if (f->type == FIELD_OBJECT || f->type == FIELD_ANY)
+        return true;
+    if (f->type != FIELD_STRING && f->type != FIELD_STRINGS && f->type != FIELD_TEXT)
+        return false;
+    if (f->check && f->check(text, &ignored))
+        return false;
+    return !t->is_settings || is_free_setting(f, text);
+}
+
+/* A '#' begins a comment wherever it cannot be part of the value. */
+static const struct ini_entry *cut_comments(struct ini_tree *t, const struct field *f,
+                                            struct ini_shape shape, const struct ini_entry *e)
+{
+    const bool is_literal = shape.kind == SHAPE_STRINGS ? is_list_literal(shape.kind, e)
+                                                        : shape.kind != SHAPE_STRING && is_json(e);
+    struct ini_entry *copy;
+    struct ini_piece **end;
+
+    if (e->quoted || ini_cut_comment(e->text).n == e->text.n)
+        return e;
+    if (!is_literal && (e->pieces->next || !f || takes_text(t, f, e->text))) {
+        if (t->is_settings && f)
+            warn_of_comment(t, e);
+        return e;
+    }
+    copy = ARENA_NEW(t->arena, struct ini_entry);
+    *copy = *e;
+    copy->text = arena_str(t->arena, ini_cut_comment(e->text));
+    end = &copy->pieces;
+    for (const struct ini_piece *p = e->pieces; p; p = p->next, end = &(*end)->next) {
+        *end = ARENA_NEW(t->arena, struct ini_piece);
+        **end = *p;
+        (*end)->text = ini_cut_comment(p->text);
+    }
+    return copy;
+}
+
 /* What the member of this name is to be. */
 static struct ini_shape shape_at(const struct route_scope *at, struct str name)
 {
@@ -484,7 +546,9 @@ void ini_tree_set(struct ini_tree *t, struct node *root, const struct schema *s,
 
         is_first = false;
         if (rest.n == 0) {
-            set_value(t, at.node, name, shape, e);
+            const struct field *f = at.map ? at.map : schema_find(at.message, name);
+
+            set_value(t, at.node, name, shape, cut_comments(t, f, shape, e));
             return;
         }
         if (!go(t, &at, name, shape, e))

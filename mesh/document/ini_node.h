@@ -30,6 +30,7 @@ struct ini_tree {
     struct findings *findings;
     struct str file;
     unsigned document;  /* of findings; 0: none */
+    bool is_settings;   /* else a document */
     struct map members; /* parent and key -> node */
 };
 

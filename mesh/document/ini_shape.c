@@ -64,11 +64,17 @@ struct ini_shape ini_shape_of_value(const struct field *map)
     }
 }
 
+/* Only for telling a value from a comment: decode.c checks the envelope. */
+static int check_word(struct str s, struct err *err)
+{
+    return str_has(s, '#') ? err_set(err, ERR_INVALID, "a name has no '#'") : 0;
+}
+
 static const struct field metadata_rows[] = {
-    {"name",              FIELD_STRING, .meaning = "The object's name."              },
-    {"namespace",         FIELD_STRING, .meaning = "Its namespace."                  },
+    {"name",              FIELD_STRING, .check = check_word, .meaning = "The object's name."              },
+    {"namespace",         FIELD_STRING, .check = check_word, .meaning = "Its namespace."                  },
     {"labels",            FIELD_LABELS, .meaning = "Labels that others select it by."},
-    {"annotations",       FIELD_LABELS, .meaning = "Notes about it."                 },
+    {"annotations",       FIELD_LABELS, .flags = FIELD_FREE_KEYS, .meaning = "Notes about it."                 },
     {"creationTimestamp", FIELD_STRING, .meaning = "When it was first applied."      },
 };
 
@@ -76,8 +82,8 @@ const struct schema ini_metadata = {
     .name = "metadata", .fields = metadata_rows, .count = COUNT(metadata_rows)};
 
 static const struct field envelope_rows[] = {
-    {"apiVersion", FIELD_STRING, .meaning = "API group and version of the kind."},
-    {"kind", FIELD_STRING, .meaning = "The kind."},
+    {"apiVersion", FIELD_STRING, .check = check_word, .meaning = "API group and version of the kind."},
+    {"kind", FIELD_STRING, .check = check_word, .meaning = "The kind."},
     {"metadata", FIELD_MESSAGE, .message = &ini_metadata, .meaning = "Its name and labels."},
 };
 

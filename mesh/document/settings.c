@@ -145,6 +145,7 @@ int settings_parse(struct str text, struct str file, const struct settings_type 
     if (encoding_read(text, file, a, &text, f) || ini_read(text, file, a, &sections, f))
         return -1;
     ini_tree_init(&r.tree, a, f, file);
+    r.tree.is_settings = true;
     for (const struct ini_section *s = sections; s; s = s->next)
         read_section(&r, s);
     ini_tree_done(&r.tree);

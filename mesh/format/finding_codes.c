@@ -76,7 +76,7 @@ static const struct finding_help codes[] = {
      "this one would take. Put the more specific rule first, or remove this one."},
     {FIND_INI_LITERAL, "",
      "An INI value contains what looks like syntax",
-     "In an INI document, only `;` starts a comment after a value, only double quotes delimit a "
+     "In an INI file, `#` does not start a comment after free text, only double quotes delimit a "
      "string, and a comma does not separate the elements of a list. Repeat the key for each "
      "element:\n\n"
      "    to.operation.methods = POST\n"

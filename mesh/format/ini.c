@@ -29,6 +29,7 @@ struct reading {
     struct ini_section *first, *last;
     struct ini_entry *open;       /* what an indented line would continue */
     struct ini_piece *last_piece; /* of it */
+    bool has_indented_keys;
     bool failed;
 };
 
@@ -54,6 +55,21 @@ static bool is_blank(char c)
 static bool is_comment(struct str s)
 {
     return s.n == 0 || s.p[0] == ';' || s.p[0] == '#';
+}
+
+struct str ini_cut_comment(struct str s)
+{
+    bool is_quoted = false;
+
+    for (size_t i = 0; i < s.n; i++) {
+        if (is_quoted && s.p[i] == '\\')
+            i++;
+        else if (s.p[i] == '"')
+            is_quoted = !is_quoted;
+        else if (!is_quoted && s.p[i] == '#' && i > 0 && is_blank(s.p[i - 1]))
+            return str_trim(str_sub(s, 0, i));
+    }
+    return s;
 }
 
 /* Columns count characters, as those of the other readers do. */
@@ -103,9 +119,8 @@ static void start_section(struct reading *r, struct str line)
     r->last = s;
 }
 
-/* An indented "name = value" is meant as a setting by most people, but is read as part of the
- * value above. */
-static bool looks_like_setting(struct str line)
+/* "name = value", where the name has only letters, '_' and '.'. */
+static bool is_plain_setting(struct str line)
 {
     size_t i = 0;
 
@@ -113,6 +128,58 @@ static bool looks_like_setting(struct str line)
            (line.p[i] | 32) <= 'z')
         i++;
     return i > 0 && str_starts(str_trim(str_sub(line, i, line.n)), STR("="));
+}
+
+static bool is_letter(char c)
+{
+    return (c | 32) >= 'a' && (c | 32) <= 'z';
+}
+
+/* A setting with any name, or the header of a section. */
+static bool is_statement(struct str line)
+{
+    struct str name;
+
+    if (line.n > 1 && line.p[0] == '[')
+        return is_letter(line.p[1]) || line.p[1] == '.';
+    return is_letter(line.p[0]) && str_cut(&line, '=', &name) && !str_has(str_trim(name), ' ');
+}
+
+/* Release 0.3.0 refused such a file, so nothing that it accepted changes its meaning. */
+static bool has_indented_keys(struct str text)
+{
+    bool has_value = false;
+    struct str line;
+
+    while (str_next(&text, '\n', &line)) {
+        struct str trimmed = str_trim(line);
+
+        if (is_comment(trimmed))
+            continue;
+        if (has_value && is_blank(line.p[0]) && is_plain_setting(trimmed))
+            return true;
+        if (!has_value || !is_blank(line.p[0]))
+            has_value = trimmed.p[0] != '[';
+    }
+    return false;
+}
+
+/* Does an indented line continue the open value? */
+static bool continues(struct reading *r, struct str trimmed)
+{
+    const struct ini_entry *e = r->open;
+    bool is_deeper = (size_t)(trimmed.p - r->line.p) >= e->key_column;
+
+    if (!is_plain_setting(trimmed))
+        return is_deeper || !is_statement(trimmed) ||
+               !(r->has_indented_keys || str_is_number(ini_cut_comment(e->text)));
+    if (!is_deeper || !e->pieces->next)
+        return false;
+    fail(r, FIND_PARSE, 1,
+         "this may be a setting or part of the value above: indent it like the keys, or put the "
+         "value in quotes",
+         trimmed);
+    return true;
 }
 
 /* inih takes vertical tabs and the like for blanks, and a line that starts with one as indented. */
@@ -228,6 +295,7 @@ static bool value_has_strings(const struct ini_entry *e)
 static void look_at(struct reading *r, char *out, size_t n)
 {
     struct str line = r->line, trimmed = str_trim(line);
+    const size_t indent = trimmed.n ? (size_t)(trimmed.p - line.p) : 0;
 
     if (has_control(line))
         fail(r, FIND_PARSE, 1, "control characters are written as JSON escapes in quotes",
@@ -238,11 +306,7 @@ static void look_at(struct reading *r, char *out, size_t n)
         fail(r, FIND_LIMIT, LIMIT_INI_LINE,
              "a line may have at most 198 bytes; a long value goes on in an indented line",
              STR_NONE);
-    if (is_blank(line.p[0]) && r->open) {
-        if (looks_like_setting(trimmed))
-            fail(r, FIND_PARSE, 1,
-                 "an indented line continues the value above; a setting starts in the first column",
-                 trimmed);
+    if (is_blank(line.p[0]) && r->open && continues(r, trimmed)) {
         hide_value(r, out, n, 0, value_has_strings(r->open));
         return;
     }
@@ -251,6 +315,10 @@ static void look_at(struct reading *r, char *out, size_t n)
         start_section(r, trimmed);
     else
         hide_value(r, out, n, hide_strings(r, out, n, 0, "=:") + 1, false);
+    if (indent < n) { /* or inih would take it for a continuation */
+        memmove(out, out + indent, n - indent);
+        memset(out + n - indent, ' ', indent);
+    }
 }
 
 /* inih's ini_reader: the next line as fgets gives it, NULL at the end. A line that inih would cut
@@ -292,6 +360,8 @@ static void add_piece(struct reading *r, struct str text)
     struct ini_piece *p = ARENA_NEW(r->arena, struct ini_piece);
     bool is_first = !e->pieces || e->pieces->text.n == 0;
 
+    if (is_first ? str_starts(text, STR("\"")) : e->quoted)
+        text = ini_cut_comment(text);
     p->text = p->said = text;
     p->line = r->number;
     p->column = column_at(r->line, r->value_at);
@@ -361,6 +431,7 @@ int ini_read(struct str text, struct str file, struct arena *a, struct ini_secti
     if (encoding_check(text, file, f))
         return -1;
     r.text = r.rest = arena_str(a, text); /* with a NUL behind */
+    r.has_indented_keys = has_indented_keys(text);
     bad_line = ini_parse_stream(next_line, &r, on_value, &r);
     close_value(&r);
     if (bad_line != 0 && !r.failed) {

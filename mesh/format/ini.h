@@ -6,6 +6,10 @@
  *   key    = "JSON string" ; begins with a quote: escapes, blanks at its ends, ';' inside
  *            "goes on"     ; an indented line continues the value above: strings are joined
  *   key["a.b:c"].sub = 1   ; quotes in a key, too
+ *     key = value          ; keys and sections may be indented
+ *
+ * A '#' behind a blank begins a comment after a value in quotes. In any other value it is left for
+ * the caller, who knows whether it can be part of the value.
  *
  * What inih would cut or drop silently (a line over LIMIT_INI_LINE, an overlong section name, a key
  * outside any section, ';' in a string) is read whole or is a finding with its line.
@@ -44,6 +48,9 @@ struct ini_section {
     struct ini_entry *first, *last;
     struct ini_section *next;
 };
+
+/* The text before the first '#' that follows a blank and is not in quotes. */
+struct str ini_cut_comment(struct str s);
 
 /* -1 with findings if there was any error. */
 int ini_read(struct str text, struct str file, struct arena *a, struct ini_section **out,

@@ -119,6 +119,18 @@ def test_a_credential_that_cannot_work_is_refused(m):
     assert m.revision() == revision
 
 
+def test_wide_tables_say_what_a_document_applies_to(m):
+    shown = weft(m.control, "get gw,vs -o wide")
+    assert "istio=ingressgateway" in shown and re.search(r"www.test +public", shown)
+    assert "VERSION" in weft(m.control, "get hosts -o wide") and "VERSION" not in weft(m.control, "get hosts")
+    assert "/sa/web" in weft(m.control, "get endpoints -o wide")
+
+
+def test_a_token_may_be_saved_as_powershell_does(m):
+    (m["edge"].dir / "token").write_text(m.token() + "\n", encoding="utf-16", newline="\r\n")
+    assert "unchanged" in weft(m["edge"], "join --token-file token")
+
+
 # ---- policy suggest ----
 
 

@@ -42,6 +42,7 @@ TEXTS = {
     "described": ("openssl x509 -text -in $CRT", "openssl pkey -text -in $KEY"),
 }
 DER = ("openssl x509 -in $CRT -outform DER", "openssl pkey -in $KEY -outform DER")
+UTF_16 = both("iconv -t UTF-16")
 REFUSED_TEXTS = {
     "p7b": ("openssl crl2pkcs7 -nocrl -certfile $CRT", "cat $KEY"),
     "trusted": ("openssl x509 -in $CRT -addtrust serverAuth", "cat $KEY"),
@@ -54,7 +55,6 @@ REFUSED_TEXTS = {
 REFUSED_FILES = {
     "p12": (P12, P12),
     "p7b in DER": ("openssl crl2pkcs7 -nocrl -certfile $CRT -outform DER", "cat $KEY"),
-    "utf-16": both("iconv -t UTF-16"),
     "encrypted DER": ("cat $CRT", "openssl pkcs8 -topk8 -in $KEY -passout pass:secret -outform DER"),
 }
 ENCRYPTED = {
@@ -122,7 +122,7 @@ def test_a_credential(pki, tmp_path, name):
     assert (convert_until_accepted(lint, pair, tmp_path) == 0) == (name in TEXTS)
 
 
-@pytest.mark.parametrize("name", [*TEXTS, "der", *REFUSED_TEXTS, *REFUSED_FILES, *ENCRYPTED])
+@pytest.mark.parametrize("name", [*TEXTS, "der", "utf-16", *REFUSED_TEXTS, *REFUSED_FILES, *ENCRYPTED])
 def test_the_files_of_an_authority(pki, tmp_path, name):
     def use(certificate, key):
         (tmp_path / "ca-cert.pem").write_bytes(certificate)
@@ -132,7 +132,9 @@ def test_the_files_of_an_authority(pki, tmp_path, name):
 
     (tmp_path / "passphrase").write_text("secret\n")
     (tmp_path / "root-cert.pem").write_bytes(make(pki, "root", TEXTS.get(name, DER))[0])
-    pair = make(pki, "middle", {**TEXTS, "der": DER, **REFUSED_TEXTS, **REFUSED_FILES, **ENCRYPTED}[name])
+    pair = make(
+        pki, "middle", {**TEXTS, "der": DER, "utf-16": UTF_16, **REFUSED_TEXTS, **REFUSED_FILES, **ENCRYPTED}[name]
+    )
     assert (convert_until_accepted(use, pair, tmp_path) > 0) == (name in REFUSED_TEXTS or name in REFUSED_FILES)
 
 

@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include "cmd/agent/certs/certs.h"
+#include "mesh/format/encoding.h"
 #include "mesh/os/file.h"
 #include "mesh/schema/identity.h"
 #include "pki/creds.h"
@@ -32,8 +33,10 @@ static bool read_text(struct reading *r, const char *name, const char *suffix, s
     struct err err;
 
     buf_clear(out);
-    if (file_read_within(path.p, out, &err) == 0)
+    if (file_read_within(path.p, out, &err) == 0) {
+        encoding_convert(out);
         return true;
+    }
     problem(r, name, suffix, err.text);
     return false;
 }

@@ -162,8 +162,8 @@ static int read_ini(const char *path, struct arena *a, struct agent_settings *ou
     if (file_read(path, &text, err) == 0) {
         rc = settings_parse(buf_str(&text), arena_str(a, str_from(path)), &agent_type, 1, a,
                             &sections, &f);
-        if (rc)
-            (void)command_findings(&f, err);
+        if (f.first) /* warnings too */
+            (void)command_findings(&f, rc ? err : &(struct err){0});
     }
     if (rc == 0 && sections)
         *out = *(const struct agent_settings *)sections->values;

@@ -1,5 +1,6 @@
 #include "cmd/agent/lookup/tls_files.h"
 
+#include "mesh/format/encoding.h"
 #include "mesh/os/offload.h"
 #include "proxy/rpc/web_client.h"
 
@@ -114,6 +115,7 @@ static void read_texts(void *data)
         struct err err;
 
         t->is_unread[i] = t->paths[i] && file_read(t->paths[i], &t->texts[i], &err);
+        encoding_convert(&t->texts[i]);
         if (t->is_unread[i] && names_no_file(t->paths[i]))
             err.code = ERR_INVALID;
         if (t->is_unread[i] && t->err.code == ERR_NONE)

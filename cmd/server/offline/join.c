@@ -20,6 +20,7 @@
 #include "cmd/server/storage/member_checks.h"
 #include "cmd/server/storage/storage.h"
 #include "mesh/base/limits.h"
+#include "mesh/format/encoding.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
@@ -62,6 +63,7 @@ static int read_token(struct joining *j, struct err *err)
         rc = file_read_input(file, &text, err);
     else
         buf_adds(&text, j->args->rest[0]);
+    encoding_convert(&text);
     if (rc == 0)
         rc = token_parse(buf_str(&text), &j->mesh.token, err);
     memcpy(j->mesh.roots.pins[0], j->mesh.token.pin, HASH_BYTES);

@@ -2,6 +2,7 @@
 
 #include "mesh/base/text.h"
 #include "mesh/document/settings.h"
+#include "mesh/format/encoding.h"
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/os/file.h"
@@ -121,6 +122,7 @@ int acme_secret_read(const char *path, struct buf *out, struct err *err)
     arena_init(&a);
     buf_init(&text, ACME_SECRET_BYTES);
     rc = file_read_within(path, &text, err);
+    encoding_convert(&text);
     for (size_t i = 0; i < text.n; i++) {
         if (text.p[i] == '+' || text.p[i] == '/')
             text.p[i] = text.p[i] == '+' ? '-' : '_';

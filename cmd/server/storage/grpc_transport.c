@@ -1,5 +1,6 @@
 #include "cmd/server/storage/grpc_transport.h"
 
+#include "mesh/format/encoding.h"
 #include "mesh/os/file.h"
 #include "pki/cert.h"
 #include "pki/creds.h"
@@ -28,6 +29,7 @@ static struct tls_context *new_context(const struct etcd_settings *s, struct err
         buf_init(&pem[i], PEM_BYTES);
         if (rc == 0)
             rc = file_read_within(paths[i], &pem[i], err);
+        encoding_convert(&pem[i]);
         if (rc == 0 && pem[i].n == 0)
             rc = err_set(err, ERR_INVALID, "%s is empty", paths[i]);
     }

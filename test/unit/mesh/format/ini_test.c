@@ -85,6 +85,20 @@ TEST(indented_lines_continue_a_value)
     CHECK_STR(value(s, "y"), "2");
 }
 
+TEST(keys_and_sections_may_be_indented)
+{
+    struct ini_section *s =
+        read_text("[a]\n  x = one\n    two\n  y = \"#\" # why\n  z-1 = 3\n  [b]\nw = 4\n\tv = 5\n");
+
+    CHECK_STR(value(s, "x"), "one\ntwo");
+    CHECK_STR(value(s, "y"), "#");
+    CHECK_STR(value(s, "z-1"), "3");
+    CHECK_STR(value(s->next, "w"), "4");
+    CHECK_STR(value(s->next, "v"), "5");
+    /* Release 0.3.0 accepted this one. */
+    CHECK_STR(value(read_text("[a]\n  x = one\n  z-1 = 3\n"), "x"), "one\nz-1 = 3");
+}
+
 TEST(quoted_values_have_jsons_escapes)
 {
     struct ini_section *s =
@@ -159,7 +173,7 @@ TEST(other_texts_are_refused_with_their_line)
     refused("[a]\nx = \"1\n", FIND_PARSE, 2);
     refused("[a]\nx = \"1\" 2\n", FIND_PARSE, 2);
     refused("[a]\nx = \"1\"\n  more\n", FIND_PARSE, 3);
-    refused("[a]\nx = 1\n  y = 2\n", FIND_PARSE, 3); /* it would vanish in x */
+    refused("[a]\nx = 1\n  2\n  y = 2\n", FIND_PARSE, 4); /* it may belong to x */
     refused("[a]\nx = 1\n\v[b]\n", FIND_PARSE, 3);
     refused("[a]\nx = \xFF\n", FIND_PARSE, 2);
 }

@@ -1,0 +1,114 @@
+"""Files as people and their editors save them mean the same as the plain ones, and what 0.3.0 read is read the same."""
+
+import itertools
+import json
+import re
+import subprocess
+
+from mesh import binary
+
+ROUTE = """[VirtualService web]
+metadata.namespace = shop
+metadata.labels["a.b/c"] = d1
+hosts = web
+gateways = ["mesh"]
+[.http]
+timeout = 2s
+retries.attempts = 3
+corsPolicy.allowCredentials = on
+headers.request.set.x-a1 = "b # c"
+route.destination.host = web
+route.destination.port.number = 80
+"""
+SERVICES = """[service web]
+port = 8080
+label.k8s = a
+protocol = http
+check = http /healthz
+[service api]
+port = 8081
+label.tier-2 = gold
+namespace = shop
+"""
+AGENT = "[agent]\nworkers = 3\nmark_mask = 0x3000\nexclude_outbound_ports = 25, 26\nmetrics = off\ndns = on\n"
+YAML = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: %s}\nspec: {}\n"
+ENCODINGS = ["utf-8", "cp1252", "utf-8-sig", "utf-16", "utf-16-be", "utf-32", "cp1252"]
+
+
+def weft(*argv, **more):
+    return subprocess.run([binary(), *map(str, argv)], capture_output=True, text=True, timeout=60, **more)
+
+
+def variants(text):
+    """Every combination of indentation and comment, with the encodings in turn."""
+    styles = itertools.product([("", ""), ("", "  "), ("", "\t"), ("  ", "    ")], ["", "  # für’s Büro", "\t; why"])
+    for ((section, key), comment), encoding in zip(styles, itertools.cycle(ENCODINGS)):
+        lines = [(section if line[0] == "[" else key) + line + comment for line in text.splitlines()]
+        yield "\r\n".join(lines).encode(encoding)
+
+
+def convert(path, data):
+    path.write_bytes(data)
+    done = weft("convert", "-f", path, "-o", "json")
+    assert done.returncode == 0, (data, done.stderr)
+    return json.loads(done.stdout), done.stderr
+
+
+def test_a_document_means_the_same_in_every_style(tmp_path):
+    plain = convert(tmp_path / "a.ini", ROUTE.encode())[0]
+    for data in variants(ROUTE):
+        assert convert(tmp_path / "a.ini", data)[0] == plain, data
+
+
+def test_settings_are_read_in_every_style(tmp_path):
+    (tmp_path / "services.d").mkdir()
+    for services, agent in zip(variants(SERVICES), variants(AGENT)):
+        (tmp_path / "services.d/a.ini").write_bytes(services)
+        (tmp_path / "agent.ini").write_bytes(agent)
+        done = weft("service", "check", "--config-dir", tmp_path, "--state-dir", tmp_path)
+        assert done.returncode == 0 and "2 service" in done.stdout and "'#'" not in done.stderr, (services, done)
+
+
+def test_free_text_keeps_its_hash_and_its_lines_with_a_warning(tmp_path):
+    text = ROUTE + "name = a # b\ndirectResponse.body.string = x\n  k2 = v\n  [y]\n"
+    text = re.sub(r"(?m)^(route|retries|timeout).*\n", "", text) + "directResponse.status = 200\n"
+    document, said = convert(tmp_path / "a.ini", text.encode())
+    rule = document["spec"]["http"][0]
+    assert (rule["name"], rule["directResponse"]["body"]["string"]) == ("a # b", "x\nk2 = v\n[y]")
+    assert "part of the value" in weft("lint", "-f", tmp_path / "a.ini").stdout + said
+    (tmp_path / "agent.ini").write_text("[agent]\naccess_log = /var/log/a # b\n")
+    assert "part of access_log" in weft("service", "check", "--config-dir", tmp_path, "--state-dir", tmp_path).stderr
+
+
+def test_windows_1252_is_read_with_a_warning_and_damaged_utf_8_is_not(tmp_path):
+    text = YAML % "a, annotations: {note: Jürgen’s €}"
+    document, said = convert(tmp_path / "a.yaml", text.encode("cp1252"))
+    assert document["metadata"]["annotations"]["note"] == "Jürgen’s €" and "Windows-1252" in said
+    (tmp_path / "a.yaml").write_bytes(text.encode() + b"# \xfc\n")
+    assert weft("convert", "-f", tmp_path / "a.yaml").returncode == 4
+
+
+def test_yaml_may_begin_with_a_brace(tmp_path):
+    flow = "{apiVersion: security.istio.io/v1, kind: AuthorizationPolicy, metadata: {name: a}, spec: {}} # why\n"
+    plain = convert(tmp_path / "a.yaml", (YAML % "a").encode())[0]
+    assert convert(tmp_path / "a.yaml", flow.encode())[0] == plain
+    assert json.loads(weft("convert", "-f", "-", "-o", "json", input=flow).stdout) == plain
+    stream = json.dumps(plain) + "\n---\n" + YAML % "b"
+    assert len(convert(tmp_path / "a.yml", stream.encode())[0]["items"]) == 2
+    (tmp_path / "a.json").write_text(flow)
+    assert weft("convert", "-f", tmp_path / "a.json").returncode == 4
+
+
+def test_foreign_files_are_left_out_by_an_ignore_file(tmp_path):
+    files = {"a.yaml": YAML % "a", "values.yaml": "a: b\n", "ci/job.yml": "a: b\n", "sub/b.json": "{}"}
+    files |= {"sub/keep.yaml": YAML % "keep", "sub/.weftignore": "!keep.yaml\n"}
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    done = weft("convert", "-R", "-f", tmp_path)
+    assert done.returncode == 4 and "values.yaml is not meant for weft, list it in .weftignore" in done.stderr
+    (tmp_path / ".weftignore").write_text("# ours\n/values.yaml\nci/\n*.json\nkeep.yaml\n", encoding="utf-16")
+    for folder in (tmp_path, f"{tmp_path}/"):
+        done = weft("convert", "-R", "-f", folder)
+        assert (re.findall(r"name: (\w+)", done.stdout), done.stderr) == (["a", "keep"], "")
+    assert weft("convert", "-f", tmp_path / "values.yaml").returncode == 4  # a file that is named is read
