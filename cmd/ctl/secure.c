@@ -3,9 +3,12 @@
 #include <stdio.h>
 
 #include "cmd/cli/table.h"
+#include "cmd/ctl/change_wait.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/finding_codes.h"
 #include "mesh/format/json.h"
+
+#define WAIT_MS 120000
 
 const struct flag secure_flags[SECURE_FLAGS] = {
     {"namespace", 'n', FLAG_TEXT, "NAME",
@@ -13,6 +16,7 @@ const struct flag secure_flags[SECURE_FLAGS] = {
     {"port", 0, FLAG_TEXT, "PORT",
      "Only this port of SERVICE: the one on which the application listens."},
     {"check", 0, FLAG_SWITCH, NULL, "List the callers that would be refused; change nothing."},
+    {"wait", 0, FLAG_SWITCH, NULL, "Return when all hosts concerned have the change (2m at most)."},
     {"message", 'm', FLAG_TEXT, "TEXT", "Comment for the history."},
     {"output", 'o', FLAG_TEXT, "table|json", "Output format (default table)."},
     CALL_SOCKET_FLAG,
@@ -292,6 +296,8 @@ static int send_document(const struct args *a, const struct target *t, struct st
     buf_init(&path, 8192);
     buf_printf(&path, "/v1/apply?dryRun=%s&message=", is_check ? "true" : "false");
     call_escape(&path, str_from(args_text(a, "message", "weft secure")));
+    if (args_has(a, "wait"))
+        buf_adds(&path, "&hosts=away");
     code = call_ask(&c, "POST", buf_str(&path), "application/json", "application/json", document);
     if (code < 0 && is_json) {
         printf("%.*s\n", STR_ARG(buf_str(&c.body)));
@@ -303,6 +309,8 @@ static int send_document(const struct args *a, const struct target *t, struct st
     if (t->is_mesh && c.status == 403)
         fprintf(stderr, "weft: without a service or --namespace, weft secure concerns the whole "
                         "mesh; an editor names its namespace\n");
+    if (code == EXIT_DONE && args_has(a, "wait"))
+        code = change_wait(a, c.root, WAIT_MS, is_json);
     if (code == EXIT_DONE && (has_no_effect(c.root) || may_be_overruled(c.root)))
         code = EXIT_FINDINGS;
     buf_done(&path);
@@ -320,7 +328,7 @@ int secure_run(const struct args *a)
         fprintf(stderr, "weft: --output %s: write table or json\n", output);
         return EXIT_USAGE;
     }
-    if (read_target(a, &t))
+    if ((args_has(a, "check") && args_refuse(a, "wait", "with --check")) || read_target(a, &t))
         return EXIT_USAGE;
     buf_init(&document, LIMIT_OBJECT_BYTES);
     code = prepare(a, &t, &document);

@@ -4,7 +4,7 @@
 #include "cmd/cli/call.h"
 #include "cmd/cli/command.h"
 
-#define SECURE_FLAGS 7
+#define SECURE_FLAGS 8
 extern const struct flag secure_flags[SECURE_FLAGS];
 
 int secure_run(const struct args *a);

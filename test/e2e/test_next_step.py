@@ -217,6 +217,9 @@ def test_a_service_that_the_server_refuses_is_not_reported_as_registered(m):
     assert "the server refuses default/web" in weft(shop, "agent reload", 6)
     assert weft(shop, "service add extra port=8082") == "service extra is registered\n"
     assert "default/extra" in m.api("GET", "/v1/hosts/shop")[1]["services"]
+    weft(m.control, "host grant shop web")
+    wait_until("the grant applies", lambda: shop.weft("agent", "reload").returncode == 0)
+    weft(m.control, "host revoke shop web")
     weft(shop, "service remove web")
     weft(shop, "service remove extra")
     assert m.api("GET", "/v1/hosts/shop")[1]["services"] == ["default/shop"]
@@ -279,8 +282,8 @@ def test_keep_deletes_only_older_backups_of_this_command(m):
 
 def test_a_host_that_leaves_is_gone_and_as_it_was_before(m):
     c, db = m.control, m.host("db").service("db", 8080, protocol="http").app("db", 8080, APP).join()
-    weft(c, "secure db")
-    wait_until("the port is closed", lambda: c.http(f"http://{db.ip4}:8080/").status != 200)
+    weft(c, "secure db --wait")
+    assert c.http(f"http://{db.ip4}:8080/").status != 200
     assert "no member" in weft(db, "leave --state-dir elsewhere") and db.agent.alive()
     assert "has left" in weft(db, f"leave --socket {db.agent_socket}")
     assert db.agent.popen.wait(PATIENCE) == 0 and not (db.state / "agent").exists()
