@@ -160,11 +160,13 @@ def test_a_unit_that_waits_for_the_network_starts_after_the_agent_and_stops_befo
         f"RemainAfterExit=yes\nExecStart={call}\nExecStop=sleep 1\nExecStop={call}\n"
     )
     web.must("systemctl daemon-reload && systemctl start orders")
-    web.must("systemctl stop weft-agent network-online.target orders")
+    web.must("systemctl stop orders network-online.target weft-agent")  # the jobs are queued in this order
     result = web.unit("orders").show("Result")
-    web.must("systemctl start orders weft-agent")
+    web.must("systemctl start weft-agent orders")
     assert result == "success"
     web.must("systemctl stop orders && rm /run/systemd/system/orders.service && systemctl daemon-reload")
+    wait_until("the host is well again", lambda: all(h.weft("status").returncode == 0 for h in (web, site.control)))
+    site.wait_service(site.control, "http://web:8080/")
 
 
 def test_doctor_knows_the_units(site):
