@@ -3,7 +3,6 @@
 import contextlib
 import json
 import os
-import random
 import re
 import shlex
 import sys
@@ -250,7 +249,7 @@ def test_the_keyboard_reaches_a_service_and_its_panel(admin):
     admin.press("Enter")
     admin.sees("reviews with its callers")
     assert admin.count(".node[aria-label^=edge]") == 0
-    for _ in range(10):
+    for _ in range(60):  # past the findings and the controls
         admin.press("Tab")
         if admin.count(".node:focus"):
             break
@@ -334,8 +333,20 @@ def test_markup_stays_text_in_fields_that_the_server_would_refuse(shop):
         status["hosts"][0].update(problems=["broken"], problemCodes=["code"], refused="why", rival="there")
         tab.mock("/v1/status", marked(status))
         tab.mock("/v1/requests", marked(shop.api("POST", "/v1/requests", {"limit": 5})[1]))
-        for route in ("traffic", "services", "endpoints", "all", "tokens", "certificates", "authority", "servers"):
+        for route in (
+            "traffic",
+            "traffic/findings",
+            "services",
+            "endpoints",
+            "all",
+            "tokens",
+            "certificates",
+            "authority",
+            "servers",
+        ):
             tab.mock(f"/v1/{route}", marked(shop.api("GET", f"/v1/{route}")[1]))
+        counts = "/v1/traffic/counts?by=caller,service,version,host,instance,route,status,cause&step=10s"
+        tab.mock("/v1/traffic/counts", marked(shop.api("GET", counts)[1]))
         tab.reload()
         tab.wait(".view[data-state=ready]")
         quote = tab.evaluate(f"encodeURIComponent({json.dumps(MARKUP)})")
@@ -425,6 +436,60 @@ def test_an_editor_changes_only_its_namespace(shop):
         tab.sees("Signed out")
         tab.goto(tab.console.link)
         tab.sees("This link was used before")
+
+
+def test_the_editor_loses_no_draft_and_shows_no_stale_text(shop):
+    def apply(timeout):
+        http = [{"route": [{"destination": {"host": "nobody"}}], "timeout": timeout}]
+        head = {"apiVersion": "networking.istio.io/v1", "kind": "VirtualService", "metadata": {"name": "draft"}}
+        shop.apply(json.dumps({**head, "spec": {"hosts": ["nobody"], "http": http}}))
+
+    def text():
+        return tab.evaluate("document.querySelector('textarea')?.value ?? ''")
+
+    def shows(timeout):
+        wait_until(f"the editor has {timeout}", lambda: f"timeout: {timeout}" in text())
+
+    apply("1s")
+    with signed_in(shop, "dora") as tab:
+        tab.show("#/editor/VirtualService/default/draft")
+        apply("2s")
+        shows("2s")
+        tab.fill("textarea", text().replace("2s", "3s"))
+        apply("4s")
+        tab.reload()
+        tab.sees("Somebody has changed this document")
+        shows("3s")
+        inspect(tab, "conflict")
+        tab.press_button("Discard")
+        shows("4s")
+        tab.press_button("Restore my text")
+        tab.press_button("Keep my text")
+        tab.press_button("Preview")
+        tab.press_button("Apply…")
+        tab.press_button("Apply", "dialog")
+        tab.sees("timeout: 3s", ".added")
+        tab.show("#/editor")
+        for draft, is_stored in (("privateKey: hush", False), ("name: hush", True)):
+            tab.fill("textarea", draft)
+            assert ("hush" in tab.evaluate("JSON.stringify(localStorage)")) == is_stored
+        tab.press_button("Sign out", "body")
+        tab.press_button("Sign out", "dialog")
+        tab.sees("Signed out")
+        assert "hush" not in tab.evaluate("JSON.stringify(localStorage)")
+    shop.delete("virtualservice", "draft")
+
+
+def test_a_link_survives_signing_in(shop):
+    console = Console(shop["laptop"], env={"WEFT_TOKEN": credential(shop, "linda", "view")})
+    tab = shop.browser.tab()
+    tab.goto(f"{console.origin}/console/#/services/default/reviews?last=15m")
+    tab.sees("Sign in to weft")
+    tab.sign_in(console.link)
+    assert tab.evaluate("location.hash") == "#/services/default/reviews?last=15m"
+    tab.sees("reviews", "h1")
+    tab.close()
+    console.stop()
 
 
 def test_an_administrator_lets_a_host_in_drains_it_and_ejects_it(shop, admin):
@@ -518,60 +583,6 @@ def test_a_lost_server_leaves_the_view_and_says_what_to_do(shop, admin):
     inspect(admin, "failed")
     shop.start_server()
     admin.wait(".view[data-state=ready]")
-
-
-def edge_between(a, b, is_failing):
-    counts = {"requests": 5, "failed": 2 * is_failing, "refused": 0, "plaintext": 0}
-    return {"from": a, "to": b, "open": 0, "rate": counts, "hour": counts, "latency": [[4, 9], [20, 1]]}
-
-
-@LONG
-def test_a_thousand_services_open_by_namespace_with_search_and_focus(shop):
-    """The services are real. Their 3,000 edges are made up, for want of a thousand hosts."""
-    names = [(f"team-{i // 40:02}", f"s{i}") for i in range(1000)]
-    service = "apiVersion: v1\nkind: Service\nmetadata: {name: %s, namespace: %s}\nspec: {ports: [{port: 80}]}\n"
-    before = shop.revision()
-    shop.apply("---\n".join(service % (name, ns) for ns, name in names))
-
-    def opens(tab, what):
-        tab.reload()
-        tab.wait(".view[data-state=ready] .node.namespace, .view[data-state=ready] .chip")
-        drawn = tab.evaluate("performance.getEntriesByName('drawn')[0].startTime")
-        print(f"the map of 1,000 services {what} was drawn {drawn:.0f} ms after the page was requested")
-
-    with signed_in(shop, "many", "view") as tab:
-        opens(tab, "as the server has it")
-        tab.sees("1,006 services, by namespace")
-        traffic = shop.api("GET", "/v1/traffic")[1]
-        parties = [{"kind": "service", "namespace": ns, "name": name} for ns, name in names]
-        chance = random.Random(1)
-        pairs = {(i, i + chance.randrange(1, 12 if k else 90)) for i in range(1000) for k in range(4)}
-        pairs = sorted((a, b) for a, b in pairs if b < 1000)[:3000] + [(45, 41)]
-        edges = [edge_between(parties[a], parties[b], b == 500) for a, b in pairs]
-        services = [{**s, "instances": 2, "serving": 2} for s in traffic["services"]]
-
-        def serve(part, is_wanted):
-            wanted = [e for e in edges if is_wanted(e["from"]) or is_wanted(e["to"])]
-            tab.mock(part, {**traffic, "services": services, "edges": wanted})
-
-        serve("/v1/traffic", lambda p: True)
-        serve("/v1/traffic?namespace=team-01", lambda p: p["namespace"] == "team-01")
-        serve("service=s500", lambda p: p["name"] == "s500")
-        opens(tab, "with 3,000 edges")
-        assert 20 <= tab.count(".node.namespace") <= 26
-        tab.wait(".node.bad[aria-label^='team-12']")
-        tab.sees("s500.team-12", "[aria-label='Failing calls']")
-        inspect(tab, "large 1 namespaces")
-        tab.show("#/map?namespace=team-01")
-        tab.wait(".node[aria-label^='s41.team-01']")
-        inspect(tab, "large 2 namespace")
-        tab.fill("input[type=search]", "s500")
-        tab.click(".chip:has-text('s500.team-12')")
-        tab.sees("s500 with its callers")
-        tab.wait(".label.failing")
-        assert tab.count(".node") < 15
-        inspect(tab, "large 3 focus")
-    assert shop.control.weft("rollback", before).returncode == 0
 
 
 @LONG

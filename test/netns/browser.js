@@ -32,6 +32,17 @@ const commands = {
   reload: async ({ page }) => void (await page.reload()),
   click: ({ page }, selector) => page.locator(selector).first().click(),
   fill: ({ page }, selector, text) => page.locator(selector).fill(text),
+  choose: async ({ page }, selector, value) => void (await page.locator(selector).selectOption(value)),
+  // From one point of an element to another, each given as shares of its width and height.
+  async drag({ page }, selector, from, to) {
+    await page.locator(selector).first().scrollIntoViewIfNeeded();
+    const box = await page.locator(selector).first().boundingBox();
+    const move = ([x, y]) => page.mouse.move(box.x + x * box.width, box.y + y * box.height, { steps: 3 });
+    await move(from);
+    await page.mouse.down();
+    await move(to);
+    await page.mouse.up();
+  },
   press: ({ page }, key) => page.keyboard.press(key),
   type: ({ page }, text) => page.keyboard.type(text),
   wait: ({ page }, selector, state = "attached") => page.locator(selector).first().waitFor({ state }),

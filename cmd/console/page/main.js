@@ -79,8 +79,8 @@ async function load() {
   clearTimeout(timer);
   if (ended.signal.aborted) return;
   try {
-    const [who] = await Promise.all([caller.name ? caller : get("/v1/whoami"), mine.view.load()]);
-    Object.assign(caller, who);
+    if (!caller.name) Object.assign(caller, await get("/v1/whoami"));
+    await mine.view.load();
   } catch (caught) {
     error = caught;
   }
@@ -99,7 +99,7 @@ async function loadSummary() {
   const status = await getRecent("/v1/status", STATUS_MS).catch(() => {}); // the view reports a lost server
   if (!status) return;
   const fresh = {
-    problems: problemsOf(status).filter((problem) => problem.tone === "bad").length,
+    problems: problemsOf(status).filter((problem) => problem.tone === "bad").length + (status.traffic?.length ?? 0),
     mesh: status.trustDomain,
     isCopy: status.servers?.some((server) => server.self && server.state === "stale") ?? false,
   };

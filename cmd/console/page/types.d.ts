@@ -15,6 +15,8 @@ interface Column<Row> {
   title: string;
   cell(row: Row): Child;
   class?: string;
+  /** The user can sort by this. */
+  order?(row: Row): number | string;
 }
 
 interface Caller { name: string; role: "view" | "edit" | "admin"; namespaces?: string[]; expires?: string }
@@ -24,20 +26,42 @@ interface Caller { name: string; role: "view" | "edit" | "admin"; namespaces?: s
 interface Party { kind: string; namespace?: string; name: string }
 interface MeshService extends Party { instances: number; serving: number }
 interface Counts { requests: number; failed: number; refused: number; plaintext: number }
-/** Requests, failures and refusals per second, and the mean milliseconds; null if unknown. */
-type Minute = [number, number, number, number] | null;
-interface Flow { tcp?: boolean; open: number; rate: Counts; hour: Counts; latency: [number, number][]; history?: Minute[] }
-interface Edge extends Flow { from: Party; to: Party; version?: string }
-interface Traffic { services: MeshService[]; edges: Edge[]; silent: string[]; silentServers?: string[]; estimated: boolean; incomplete: boolean }
+interface Edge { from: Party; to: Party; version?: string; tcp?: boolean; open: number; waiting?: number; rate: Counts; hour: Counts; latency: [number, number][] }
+interface Traffic { services: MeshService[]; edges: Edge[]; silent: string[]; silentServers?: string[]; incomplete: boolean }
 
-interface Call { from: Party; to: Party; flow: Flow }
+interface TimeRange { isLive: boolean; seconds: number; query: { last?: string; from?: string; to?: string } }
+interface Gap { from: string; to: string; host?: string }
+interface RevisionMark { revision: number; time: string; summary: string }
+/** The time that a response really covers. */
+interface Period { from: string; to: string; gaps: Gap[]; step?: number; revisions?: RevisionMark[] }
+/** Of one step: calls, failed, refused, client errors, tries, waiting, and the mean and p99 in milliseconds. */
+type Sample = [number, number, number, number, number, number, number | null, number | null];
+interface Timeline { period: Period; points: Sample[] }
+interface Totals {
+  calls: number; failed: number; refused: number; clientErrors: number; tries: number; waiting: number;
+  meanMs?: number; p50Ms?: number; p99Ms?: number; timeline?: Timeline;
+}
+interface CountsRow extends Totals {
+  caller?: Party; service?: Party; version?: string; host?: string; instance?: string; route?: string; status?: string; cause?: string; series?: Sample[];
+}
+interface CountsResponse extends Period { rows: CountsRow[]; omitted: number }
+interface TrafficFinding {
+  kind: string; severity: "error" | "warning"; active: boolean; since: string; until: string; text: string; remedy?: string;
+  service?: Party; caller?: Party; instance?: string; host?: string; change?: RevisionMark;
+}
+interface Findings extends Period { items: TrafficFinding[] }
 
-/** `failing` counts the edges that fail at it, or at its members. */
-interface GraphNode extends Party { id: string; label: string; failing: number; instances?: number; serving?: number; members?: number; flow: Flow }
+/** `total` is of the time range, and the rest of the present. `failingParts` counts the failing edges in a sum. */
+interface Flow extends Omit<Edge, "from" | "to"> { waiting: number; total: Totals; isPast?: boolean; finding?: TrafficFinding; failingParts?: number }
+interface Call { id: string; from: Party; to: Party; flow: Flow }
+interface MeshTraffic extends Omit<Traffic, "edges"> { range: TimeRange; period: Period; calls: Call[]; findings: Findings }
+
+/** `failing` counts the edges that fail at it, or at its members. A foreign node shows its namespace. */
+interface GraphNode extends Party { id: string; isForeign: boolean; failing: number; instances?: number; serving?: number; members?: number; flow: Flow }
 interface GraphEdge { id: string; from: GraphNode; to: GraphNode; flow: Flow }
 interface Graph { nodes: GraphNode[]; edges: GraphEdge[] }
 interface Point { x: number; y: number }
-interface Layout { width: number; height: number; isDense: boolean; nodes: Map<string, Point>; edges: Map<string, { path: string; label: Point }> }
+interface Layout { width: number; height: number; isDense: boolean; nodes: Map<string, Point>; edges: Map<string, { path: string; label?: Point; offset?: Point }> }
 
 interface Hop {
   time: string; host: string; reporter: string; caller: string; callerAddress: string; service: string;
@@ -68,7 +92,7 @@ interface Host {
 interface Status {
   server: string; version: string; revision: number; trustDomain: string; rootNamespace: string;
   services: number; objects: number; connected: number; certificateNotAfter: string; hosts: Host[];
-  problems: string[]; problemCodes: string[]; notes: string[]; servers?: Server[];
+  problems: string[]; problemCodes: string[]; notes: string[]; servers?: Server[]; traffic?: TrafficFinding[];
 }
 interface Server { id: string; name: string; version?: string; advertise: string; writer?: boolean; self?: boolean; state: string; sessions?: number; detail?: string }
 interface Problem { tone: Tone; where: string; host?: string; code?: string; text: string; remedy?: string }

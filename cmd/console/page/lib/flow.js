@@ -1,7 +1,16 @@
-// Sums and judges the traffic of edges (/v1/traffic).
-import { atMost, percent, rate } from "./format.js";
+// Sums and judges the traffic of edges (lib/traffic.js).
+import { atMost, count, percent, plural, rate } from "./format.js";
 
 const TROUBLE_SHARE = 0.01;
+
+/** @type {Totals} */
+export const NO_TOTALS = { calls: 0, failed: 0, refused: 0, clientErrors: 0, tries: 0, waiting: 0 };
+
+/** By the kind of a finding. @type {Record<string, string>} */
+export const FINDING_WORDS = {
+  failing: "failing", waiting: "waiting", rejected: "rejected", instance: "bad instance", "slow-instance": "slow instance",
+  path: "bad path", retries: "retries", limit: "limit reached", clock: "clock",
+};
 
 /** @param {Counts[]} list @returns {Counts} */
 function sumCounts(list) {
@@ -15,26 +24,29 @@ function sumCounts(list) {
   return sum;
 }
 
-/** @param {Minute[]} minutes of several edges @returns {Minute} */
-function sumMinute(minutes) {
-  const known = minutes.filter((minute) => minute !== null);
-  if (known.length === 0) return null;
-  const total = (/** @type {number} */ i) => known.reduce((sum, minute) => sum + minute[i], 0);
-  const ms = known.reduce((sum, minute) => sum + minute[0] * minute[3], 0);
-  return [total(0), total(1), total(2), total(0) ? ms / total(0) : 0];
+/** A percentile of several edges is at most the greatest of theirs. @param {Totals[]} list @returns {Totals} */
+function sumTotals(list) {
+  const sum = (/** @type {"calls" | "failed" | "refused" | "clientErrors" | "tries" | "waiting"} */ name) => list.reduce((n, total) => n + total[name], 0);
+  const most = (/** @type {"p50Ms" | "p99Ms"} */ name) =>
+    list.reduce((ms, total) => (total[name] === undefined ? ms : Math.max(ms ?? 0, total[name])), /** @type {number | undefined} */ (undefined));
+  return {
+    calls: sum("calls"), failed: sum("failed"), refused: sum("refused"), clientErrors: sum("clientErrors"), tries: sum("tries"), waiting: sum("waiting"),
+    p50Ms: most("p50Ms"), p99Ms: most("p99Ms"),
+  };
 }
 
 /** @param {Flow[]} flows @returns {Flow} */
 export function sumFlows(flows) {
   if (flows.length === 1) return flows[0];
-  const histories = flows.flatMap((flow) => (flow.history ? [flow.history] : []));
   return {
     tcp: flows.length > 0 && flows.every((flow) => flow.tcp),
+    isPast: flows.some((flow) => flow.isPast),
     open: flows.reduce((sum, flow) => sum + flow.open, 0),
+    waiting: flows.reduce((sum, flow) => sum + flow.waiting, 0),
     rate: sumCounts(flows.map((flow) => flow.rate)),
     hour: sumCounts(flows.map((flow) => flow.hour)),
     latency: flows.flatMap((flow) => flow.latency),
-    history: histories[0]?.map((_, i) => sumMinute(histories.map((history) => history[i]))),
+    total: sumTotals(flows.map((flow) => flow.total)),
   };
 }
 
@@ -50,26 +62,50 @@ export function groupBy(items, keyOf) {
 }
 
 /** The time within which that share of the requests has ended. @param {Flow} flow @param {number} share */
-export function quantile(flow, share) {
+function quantile(flow, share) {
   const buckets = flow.latency.toSorted((a, b) => a[0] - b[0]);
   let left = share * buckets.reduce((sum, [, n]) => sum + n, 0);
   return buckets.find(([, n]) => (left -= n) <= 1e-9)?.[0];
 }
 
-/** @param {Flow} flow @returns {{state: "refused" | "failing" | "ok" | "idle", tone: Tone, text: string}} */
-export function judge(flow) {
-  const { requests, failed, refused } = flow.rate;
-  if (failed + refused > TROUBLE_SHARE * requests) {
-    return refused > failed
-      ? { state: "refused", tone: "bad", text: `${percent(refused, requests)} refused` }
-      : { state: "failing", tone: "bad", text: `${percent(failed, requests)} failed` };
-  }
-  return requests > 0 || flow.open > 0
-    ? { state: "ok", tone: "good", text: "OK" }
-    : { state: "idle", tone: "plain", text: "idle" };
+/** @typedef {{state: "refused" | "failing" | "waiting" | "ok" | "idle", tone: Tone, text: string, brief?: string}} Verdict */
+
+/** @param {number} calls @param {{failed: number, refused: number}} counts @returns {Verdict | undefined} */
+function failureOf(calls, { failed, refused }) {
+  if (failed + refused <= TROUBLE_SHARE * calls) return undefined;
+  return refused > failed
+    ? { state: "refused", tone: "bad", text: `${percent(refused, calls)} refused` }
+    : { state: "failing", tone: "bad", text: `${percent(failed, calls)} failed` };
 }
 
-/** Does a service of the mesh get calls without mutual TLS? @param {Call} edge */
+/** Red is for what fails now, and amber for what has failed in the range or what the server has found. @param {Flow} flow @returns {Verdict} */
+export function judge({ rate: now, total, open, waiting, finding, failingParts }) {
+  const state = now.requests > 0 || open > 0 || waiting > 0 ? "ok" : "idle";
+  const [failure, earlier] = [failureOf(now.requests, now), failureOf(total.calls, total)];
+  if (failure) return failure;
+  if (finding?.kind === "waiting" && waiting > 0) return { state: "waiting", tone: "bad", text: `${count(waiting)} waiting` };
+  if (failingParts) return { state: "failing", tone: "bad", text: `${plural(failingParts, "edge")} failing` };
+  if (finding?.kind === "failing" && state === "idle" && earlier) return earlier; // its calls are rare
+  if (finding && finding.kind !== "failing" && finding.kind !== "waiting") return { state, tone: "warn", text: FINDING_WORDS[finding.kind] ?? finding.kind };
+  if (earlier) return { state, tone: "warn", text: `${earlier.text} earlier`, brief: "failed earlier" };
+  if (total.calls > 0 && total.clientErrors === total.calls) return { state, tone: "warn", text: "only 4xx" };
+  if (waiting > 0) return { state, tone: "info", text: `${count(waiting)} waiting` };
+  return state === "ok" ? { state, tone: "good", text: "OK" } : { state, tone: "plain", text: "idle" };
+}
+
+/** All calls of one service. It fails if one of them does, however small. @param {Flow[]} flows @returns {Flow} */
+export function serviceFlow(flows) {
+  return { ...sumFlows(flows), failingParts: flows.filter((flow) => judge(flow).tone === "bad").length, finding: flows.find((flow) => flow.finding)?.finding };
+}
+
+/** A number by which the worst come first: by state, and then by the calls that are affected. @param {Flow} flow */
+export function severityOf(flow) {
+  const rank = ["warn", "bad"].indexOf(judge(flow).tone) + 1;
+  const affected = flow.total.failed + flow.total.refused + flow.waiting;
+  return rank && rank + affected / (affected + 1);
+}
+
+/** Does a service of the mesh get calls without mutual TLS? @param {{from: Party, to: Party, flow: Flow}} edge */
 export function isPlaintext({ from, to, flow }, period = /** @type {"rate" | "hour"} */ ("rate")) {
   if (to.kind !== "service") return false;
   return flow[period].plaintext > 0 || (from.kind === "address" && flow.open > 0);
@@ -78,8 +114,8 @@ export function isPlaintext({ from, to, flow }, period = /** @type {"rate" | "ho
 /** @param {Flow} flow */
 export function describeLoad(flow) {
   if (flow.tcp) return `TCP · ${flow.open > 0 || flow.rate.requests === 0 ? `${flow.open} open` : rate(flow.rate.requests)}`;
-  const p95 = quantile(flow, 0.95);
-  return p95 === undefined ? rate(flow.rate.requests) : `${rate(flow.rate.requests)} · ${atMost(p95)}`;
+  const ms = flow.isPast ? flow.total.p99Ms : quantile(flow, 0.95);
+  return ms === undefined ? rate(flow.rate.requests) : `${rate(flow.rate.requests)} · ${atMost(ms)}`;
 }
 
 /** @param {Party} party */

@@ -4,7 +4,7 @@ const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignif
 
 /** @param {number} n */
 export function count(n) {
-  return n < 10000 ? Math.round(n).toLocaleString("en") : compact.format(n);
+  return n < 1000000 ? Math.round(n).toLocaleString("en") : compact.format(n);
 }
 
 /** @param {number} n @param {string} noun */
@@ -22,6 +22,7 @@ export function rate(perSecond) {
 export function percent(part, whole) {
   const share = part > 0 ? Math.min(100, (100 * part) / Math.max(whole, part)) : 0;
   if (share > 0 && share < 0.1) return "<0.1%";
+  if (share > 99 && share < 100) return ">99%";
   return `${share > 0 && share < 10 ? share.toFixed(1) : Math.round(share)}%`;
 }
 
@@ -41,6 +42,18 @@ export function atMost(ms) {
 /** @param {string | number} time */
 export function clock(time) {
   return new Date(time).toLocaleTimeString("en-GB");
+}
+
+/** A time of day, with its date unless that is the date of `day`. @param {string | number} time @param {string | number} [day] */
+export function moment(time, day = Date.now()) {
+  const at = new Date(time);
+  const date = at.toDateString() === new Date(day).toDateString() ? "" : `${at.toLocaleDateString("en-GB", { day: "numeric", month: "short" })} `;
+  return date + clock(time);
+}
+
+/** @param {string | number} from @param {string | number} to */
+export function span(from, to) {
+  return `${moment(from)} to ${moment(to, from)}`;
 }
 
 /** "5 minutes ago", "in 3 days". @param {string} time */

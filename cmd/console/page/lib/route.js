@@ -12,10 +12,21 @@ export function parameters() {
   return Object.fromEntries(new URLSearchParams(location.hash.split("?").slice(1).join("?")));
 }
 
+/** The address of this view with other parameters. @param {import("./api.js").Parameters} changes */
+export function addressWith(changes) {
+  return withQuery(location.hash.split("?")[0] || "#/map", { ...parameters(), ...changes });
+}
+
 /** Change parameters without leaving the view. @param {import("./api.js").Parameters} changes */
 export function setParameters(changes) {
-  history.replaceState(null, "", withQuery(location.hash.split("?")[0], { ...parameters(), ...changes }));
+  history.replaceState(null, "", addressWith(changes));
   page.redraw();
+}
+
+/** The views of traffic pass their time range on to each other. @param {string} address @param {import("./api.js").Parameters} query */
+function withRange(address, query) {
+  const { last, from, to } = parameters();
+  return withQuery(address, { last, from, to, ...query });
 }
 
 /** @param {string} address */
@@ -26,8 +37,9 @@ export function go(address) {
 
 /** The addresses of the views. */
 export const to = {
-  map: (query = {}) => withQuery("#/map", query),
-  service: (/** @type {Party} */ s) => path`#/services/${s.namespace ?? ""}/${s.name}`,
+  map: (query = {}) => withRange("#/map", query),
+  services: () => withRange("#/services", {}),
+  service: (/** @type {Party} */ s, query = {}) => withRange(path`#/services/${s.namespace ?? ""}/${s.name}`, query),
   requests: (query = {}) => withQuery("#/requests", query),
   request: (/** @type {string} */ id) => path`#/requests/${id}`,
   check: (query = {}) => withQuery("#/check", query),

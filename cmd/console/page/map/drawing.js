@@ -31,24 +31,25 @@ export function captionOf(node) {
   /** @type {Record<string, string>} */
   const kinds = { address: "outside the mesh", unknown: "not a service", host: "host" };
   const [tone, health] = healthOf(node);
+  const place = node.isForeign ? `${node.namespace} · ` : "";
   if (node.kind === "namespace") {
     if (node.failing > 0) return ["bad", `${plural(node.failing, "edge")} failing`];
     return node.serving === node.instances ? ["plain", plural(node.members ?? 0, "service")] : ["warn", health];
   }
   if (node.kind in kinds) return ["plain", kinds[node.kind]];
-  return node.kind === "gateway" && tone === "good" ? [tone, `gateway · ${health}`] : [tone, health];
+  return tone === "good" ? [tone, `${node.kind === "gateway" ? "gateway · " : place}${health}`] : [tone, health];
 }
 
 /** @param {GraphNode} node @param {Point} center @param {Selection} selection */
 function drawNode(node, center, selection) {
   const [tone, caption] = captionOf(node);
   const isTroubled = tone === "bad" || tone === "warn";
-  return svg("g", { ...asButton(node.id, center, NODE, selection), class: `node ${node.kind} ${tone}`, "aria-label": `${nameOf(node)}, ${caption}` },
+  return svg("g", { ...asButton(node.id, center, NODE, selection), class: `node ${node.kind} ${tone}${node.failing > 0 ? " failed" : ""}`, "aria-label": `${nameOf(node)}, ${caption}` },
     svg("title", {}, nameOf(node)),
     svg("rect", { class: "box", ...NODE, rx: 10 }),
     svg("rect", { class: "tile", x: 10, y: 10, width: 24, height: 24, rx: 6 }),
     icon(node.kind, { x: 14, y: 14 }),
-    svg("text", { class: "name", x: 42, y: 27 }, cut(node.label, 14)),
+    svg("text", { class: "name", x: 42, y: 27 }, cut(node.name, 14)),
     svg("g", { class: "caption" },
       isTroubled && icon(tone, { x: 10, y: 38 }),
       svg("text", { x: isTroubled ? 30 : 11, y: 50 }, cut(caption, 24))));
@@ -56,56 +57,66 @@ function drawNode(node, center, selection) {
 
 /** @param {GraphEdge} edge */
 function classOf(edge) {
-  const { state } = judge(edge.flow);
-  return `${state}${isPlaintext(edge) ? " plaintext" : ""}`;
+  const { state, tone } = judge(edge.flow);
+  return `${state}${tone === "warn" ? " suspect" : ""}${isPlaintext(edge) ? " plaintext" : ""}`;
 }
 
 /** @param {GraphEdge} edge @param {Point} center @param {Selection} selection */
 function drawLabel(edge, center, selection) {
-  const { state, tone, text } = judge(edge.flow);
-  const [mark, words] = tone === "bad" ? [state === "refused" ? state : tone, text] : isPlaintext(edge) ? ["plaintext", "plaintext"] : [];
+  const { state, tone, text, brief = text } = judge(edge.flow);
+  const { timeline } = edge.flow.total;
+  const [mark, words] = tone === "bad" || tone === "warn" ? [state === "refused" ? state : tone, brief] : isPlaintext(edge) ? ["plaintext", "plaintext"] : [];
   const description = [`${nameOf(edge.from)} calls ${nameOf(edge.to)}: ${text}`, isPlaintext(edge) && "plaintext", describeLoad(edge.flow)];
   const plotBox = mark ? { x: 9, y: 36, width: LABEL.width - 18, height: 8 } : { x: 9, y: 25, width: LABEL.width - 18, height: 17 };
+  const top = timeline ? 0 : 5;
   return svg("g", { ...asButton(edge.id, center, LABEL, selection), class: `label ${classOf(edge)}`, "aria-label": description.filter(Boolean).join(", ") },
     svg("rect", { class: "box", ...LABEL, rx: 8 }),
-    svg("text", { x: 9, y: mark ? 16 : edge.flow.history ? 18 : 29 }, describeLoad(edge.flow)),
-    mark && svg("g", { class: "mark" }, icon(mark, { x: 7, y: 19 }), svg("text", { x: 26, y: 31 }, words)),
-    sparkline(edge.flow.history, plotBox));
+    svg("text", { x: 9, y: mark ? 16 + top : timeline ? 18 : 29 }, describeLoad(edge.flow)),
+    mark && svg("g", { class: "mark" }, icon(mark, { x: 7, y: 19 + top }), svg("text", { x: 26, y: 31 + top }, words)),
+    sparkline(timeline, plotBox));
 }
 
 function arrows() {
   const arrow = (/** @type {string} */ name) =>
     svg("marker", { id: `arrow-${name}`, class: `arrow ${name}`, viewBox: "0 0 8 8", refX: 1, refY: 4, markerWidth: 8, markerHeight: 8, markerUnits: "userSpaceOnUse", orient: "auto" },
       svg("path", { d: "M0 0L8 4L0 8z" }));
-  return svg("defs", {}, ["ok", "idle", "failing", "refused", "plaintext"].map(arrow));
+  return svg("defs", {}, ["ok", "idle", "failing", "refused", "waiting", "plaintext"].map(arrow));
 }
 
-/** @param {GraphEdge} edge @param {string} path @param {string | undefined} selected */
-function drawLine(edge, path, selected) {
-  const { state } = judge(edge.flow);
-  const isChosen = [edge.id, edge.from.id, edge.to.id].includes(selected ?? "");
-  const arrow = state === "ok" && isPlaintext(edge) ? "plaintext" : state;
-  return svg("path", { d: path, class: `edge ${classOf(edge)}${isChosen ? " chosen" : ""}`, "marker-end": `url(#arrow-${arrow})` });
+/** @param {GraphEdge} edge @param {string | undefined} selected */
+function isChosen(edge, selected) {
+  return [edge.id, edge.from.id, edge.to.id].includes(selected ?? "");
 }
 
-/** @param {Graph} graph @param {Layout} layout @param {Selection} selection @param {boolean} fits scales it to the width of the page */
-export function draw(graph, layout, selection, fits) {
-  const { width, height, isDense } = layout;
+/** @param {GraphEdge} edge @param {string} path @param {Point | undefined} offset @param {string | undefined} selected */
+function drawLine(edge, path, offset, selected) {
+  const { state, tone } = judge(edge.flow);
+  const arrow = tone === "warn" || (state === "ok" && isPlaintext(edge)) ? "plaintext" : state;
+  const transform = offset && `translate(${offset.x} ${offset.y})`;
+  return svg("path", { d: path, transform, class: `edge ${classOf(edge)}${isChosen(edge, selected) ? " chosen" : ""}`, "marker-end": `url(#arrow-${arrow})` });
+}
+
+/** @param {Graph} graph @param {Layout} layout @param {Selection} selection @param {import("../lib/dom.js").Attributes} frame the size and the part in view */
+export function draw(graph, layout, selection, frame) {
+  const { isDense } = layout;
   const placed = graph.edges.flatMap((edge) => {
     const place = layout.edges.get(edge.id);
     return place ? [{ edge, ...place }] : [];
   });
-  const labelled = placed.filter(({ edge }) => !isDense || judge(edge.flow).tone === "bad" || isPlaintext(edge));
   const buttons = [
     ...graph.nodes.flatMap((node) => {
       const at = layout.nodes.get(node.id);
       return at ? [{ at, element: drawNode(node, at, selection) }] : [];
     }),
-    ...labelled.map(({ edge, label }) => ({ at: label, element: drawLabel(edge, label, selection) })),
+    ...placed.flatMap(({ edge, label }) => (label ? [{ at: label, element: drawLabel(edge, label, selection) }] : [])),
   ];
-  const attributes = { width, height, viewBox: `0 0 ${width} ${height}`, role: "group", "aria-label": "Map of the calls" };
-  return svg("svg", { ...attributes, class: `map${fits ? " fits" : ""}${isDense ? " dense" : ""}` },
+  // The edges of a dense map pass behind nodes, so those that matter are drawn in front.
+  const isInFront = (/** @type {GraphEdge} */ edge) => isDense && (judge(edge.flow).tone === "bad" || isChosen(edge, selection.selected));
+  const lines = (/** @type {boolean} */ inFront) =>
+    svg("g", {}, placed.filter(({ edge }) => isInFront(edge) === inFront).map(({ edge, path, offset }) => drawLine(edge, path, offset, selection.selected)));
+  return svg("svg", { ...frame, role: "group", "aria-label": "Map of the calls", class: `map${isDense ? " dense" : ""}` },
     arrows(),
-    svg("g", {}, placed.map(({ edge, path }) => drawLine(edge, path, selection.selected))),
-    svg("g", {}, buttons.sort((a, b) => a.at.x - b.at.x || a.at.y - b.at.y).map(({ element }) => element)));
+    lines(false),
+    svg("g", {}, buttons.sort((a, b) => a.at.x - b.at.x || a.at.y - b.at.y).map(({ element }) => element)),
+    lines(true));
 }

@@ -6,12 +6,11 @@
 export const NODE = { width: 148, height: 60 };
 export const LABEL = { width: 116, height: 50 };
 const GAP = { x: 34, y: 28 };
-const MARGIN = 28;
+const MARGIN = 16;
 /** With more edges than this, they go straight and have no places of their own. */
-const MOST_ROUTED = 120;
-/** The same holds for a third as many, if they would need more ranks than this. */
+const MOST_ROUTED = 60;
+/** The same holds for half as many, if they would need more ranks than this. */
 const MOST_RANKS = 8;
-const DENSE_RANKS = 5;
 
 /** @typedef {{height: number, column: number, y: number, before: Place[], after: Place[]}} Place */
 
@@ -38,12 +37,12 @@ function sortByFlow(graph, callees) {
   return finished.reverse();
 }
 
-/** The longest path from a caller. A dense graph fills a few columns in the order of its calls. @param {Graph} graph @param {boolean} isDense */
-function rankNodes(graph, isDense) {
+/** The longest path from a caller. A dense graph fills `denseRanks` columns in the order of its calls. @param {Graph} graph */
+function rankNodes(graph, denseRanks = 0) {
   const callees = new Map(graph.nodes.map((node) => [node, /** @type {GraphNode[]} */ ([])]));
   for (const edge of graph.edges) callees.get(edge.from)?.push(edge.to);
   const order = sortByFlow(graph, callees);
-  if (isDense) return new Map(order.map((node, i) => [node, Math.floor((i * DENSE_RANKS) / order.length)]));
+  if (denseRanks) return new Map(order.map((node, i) => [node, Math.floor((i * denseRanks) / order.length)]));
   /** @type {Map<GraphNode, number>} */
   const ranks = new Map();
   const done = new Set();
@@ -104,17 +103,12 @@ function arrange(columns) {
   }
 }
 
-/** Even columns have the nodes, and odd ones the labels. @param {number} column */
-function widthOf(column) {
-  return column % 2 ? LABEL.width : NODE.width;
-}
-
 /** @param {number} column */
 function centerOf(column) {
   return MARGIN + NODE.width / 2 + (column * (NODE.width + LABEL.width + 2 * GAP.x)) / 2;
 }
 
-/** A curve through the places, level within each. @param {Place[]} places */
+/** A curve through the places, level within each. Between nodes, odd columns have the labels. @param {Place[]} places */
 function pathThrough(places) {
   const [first, second] = places;
   if (first.column === second.column) {
@@ -122,7 +116,7 @@ function pathThrough(places) {
     return `M${x},${first.y}C${x + 2 * GAP.x},${first.y} ${x + 2 * GAP.x},${second.y} ${x + 7},${second.y}`;
   }
   const direction = places[0].column <= places[places.length - 1].column ? 1 : -1;
-  const side = (/** @type {Place} */ p, /** @type {number} */ sign) => centerOf(p.column) + (sign * direction * widthOf(p.column)) / 2;
+  const side = (/** @type {Place} */ p, /** @type {number} */ sign) => centerOf(p.column) + (sign * direction * (p.height === NODE.height || p.column % 2 === 0 ? NODE.width : LABEL.width)) / 2;
   let path = `M${side(places[0], 1)},${places[0].y}`;
   for (let i = 1; i < places.length; i++) {
     const [a, b] = [places[i - 1], places[i]];
@@ -134,20 +128,22 @@ function pathThrough(places) {
   return path;
 }
 
-/** @param {Graph} graph @returns {Layout} */
-export function layOut(graph) {
-  const isLong = Math.max(...rankNodes(graph, false).values()) >= MOST_RANKS;
-  const isDense = graph.edges.length > (isLong ? MOST_ROUTED / 3 : MOST_ROUTED);
-  const ranks = rankNodes(graph, isDense);
+/** @param {Graph} graph @param {number} aspect the width of the window by its height @returns {Layout} */
+export function layOut(graph, aspect) {
+  const isLong = Math.max(...rankNodes(graph).values()) >= MOST_RANKS;
+  const isDense = graph.edges.length > (isLong ? MOST_ROUTED / 2 : MOST_ROUTED);
+  const cellAspect = (centerOf(1) - centerOf(0)) / (NODE.height + GAP.y);
+  const ranks = rankNodes(graph, isDense ? Math.max(2, Math.round(Math.sqrt((graph.nodes.length * aspect) / cellAspect))) : 0);
+  const pitch = isDense ? 1 : 2; // a dense graph has no labels
   /** @type {Place[][]} */
-  const columns = Array.from({ length: 2 * Math.max(0, ...ranks.values()) + 1 }, () => []);
+  const columns = Array.from({ length: pitch * Math.max(0, ...ranks.values()) + 1 }, () => []);
   const add = (/** @type {number} */ column, /** @type {number} */ height) => {
     /** @type {Place} */
     const place = { column, height, y: 0, before: [], after: [] };
     columns[column].push(place);
     return place;
   };
-  const places = new Map(graph.nodes.map((node) => [node, add(2 * (ranks.get(node) ?? 0), NODE.height)]));
+  const places = new Map(graph.nodes.map((node) => [node, add(pitch * (ranks.get(node) ?? 0), NODE.height)]));
   const routes = graph.edges.map((edge) => {
     const [from, to] = /** @type {Place[]} */ ([places.get(edge.from), places.get(edge.to)]);
     const step = from.column < to.column ? 1 : -1;
@@ -165,8 +161,7 @@ export function layOut(graph) {
   const all = columns.flat();
   const top = Math.min(...all.map((place) => place.y - place.height / 2));
   for (const place of all) place.y = Math.round(place.y - top + MARGIN);
-  const labelOf = (/** @type {Place[]} */ [a, b, c]) =>
-    c ? { x: centerOf(b.column), y: b.y } : { x: centerOf(a.column + (a.column <= b.column && a.column < columns.length - 1 ? 1 : -1)), y: (a.y + b.y) / 2 };
+  const labelOf = (/** @type {Place[]} */ [, next]) => (isDense ? undefined : { x: centerOf(next.column), y: next.y });
   return {
     isDense,
     width: centerOf(columns.length - 1) + NODE.width / 2 + MARGIN + (isDense ? GAP.x : 0),

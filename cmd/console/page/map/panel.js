@@ -2,8 +2,9 @@
 import { h } from "../lib/dom.js";
 import { judge, nameOf, requestFilter } from "../lib/flow.js";
 import { to } from "../lib/route.js";
-import { badge, linkButton } from "../parts/blocks.js";
-import { icon } from "../parts/icons.js";
+import { countsFilter } from "../lib/traffic.js";
+import { badge, iconButton, linkButton } from "../parts/blocks.js";
+import { periodLabel } from "../parts/period.js";
 import { addressOf, edgeBadges, figures, stateBadge } from "../parts/traffic.js";
 import { captionOf } from "./drawing.js";
 
@@ -25,9 +26,10 @@ function aboutNode(node) {
 /** @param {GraphEdge} edge */
 function aboutEdge(edge) {
   const { from, to: callee } = edge;
-  const isFailing = judge(edge.flow).tone === "bad";
+  const { state } = judge(edge.flow);
+  const isFailing = state === "failing" || state === "refused";
   const caller = from.kind === "namespace" || from.kind === "unknown" ? "" : from.name;
-  const filter = { service: requestFilter(callee), caller, failed: isFailing };
+  const filter = { service: requestFilter(callee), caller, failed: isFailing, waiting: state === "waiting" };
   const asked = { caller: from.namespace ? `${from.namespace}/${from.name}` : from.name, service: requestFilter(callee) };
   return {
     title: `${nameOf(from)} → ${nameOf(callee)}`,
@@ -36,18 +38,19 @@ function aboutEdge(edge) {
       ? linkButton(to.map({ namespace: callee.name }), `Open ${callee.name}`, "primary")
       : [
           linkButton(to.requests(callee.namespace ? filter : { ...filter, service: "" }), isFailing ? "Failed requests" : "Requests", "primary"),
+          callee.namespace && linkButton(to.service(callee, { caller: caller && countsFilter(from) }), "Causes and instances"),
           callee.namespace && ["service", "host"].includes(from.kind) && linkButton(to.check(asked), "Check this call"),
         ],
   };
 }
 
-/** @param {GraphNode | GraphEdge} chosen @param {() => void} close */
-export function panel(chosen, close) {
+/** @param {GraphNode | GraphEdge} chosen @param {Totals} total @param {Period} period @param {() => void} close */
+export function panel(chosen, total, period, close) {
   const { title, badges, actions } = "from" in chosen ? aboutEdge(chosen) : aboutNode(chosen);
   return h("section", { class: "card panel", "data-key": "panel", "aria-label": "Selection" },
     h("div", { class: "card-head" },
-      h("div", { class: "actions" }, h("h2", {}, title), h("div", {}, badges)),
+      h("div", { class: "actions" }, h("h2", {}, title), h("div", {}, badges), h("span", { class: "muted" }, periodLabel(period))),
       h("div", { class: "actions" }, actions,
-        h("button", { type: "button", class: "icon-button", "aria-label": "Close the selection", onclick: close }, icon("close")))),
-    h("div", { class: "figures joined" }, figures(chosen.flow)));
+        iconButton("Close the selection", "close", close))),
+    h("div", { class: "figures joined" }, figures(total)));
 }

@@ -82,16 +82,49 @@ export function figure(name, value, below) {
   return h("div", { class: "figure" }, h("div", { class: "muted" }, name), h("div", { class: "figure-value" }, value), below);
 }
 
-/** @template Row @param {string} label @param {Column<Row>[]} columns @param {Row[]} rows @param {(row: Row) => string} [keyOf] */
-export function table(label, columns, rows, keyOf) {
+/** @param {string} label @param {string} name @param {() => void} onclick */
+export function iconButton(label, name, onclick) {
+  return h("button", { type: "button", class: "icon-button", "aria-label": label, title: label, onclick }, icon(name));
+}
+
+/** One of a few choices, each a value with its text. @param {string} label @param {[string, string][]} choices @param {string | undefined} chosen @param {(value: string) => void} choose */
+export function tabs(label, choices, chosen, choose) {
+  return h("div", { class: "tabs", role: "group", "aria-label": label },
+    choices.map(([value, text]) => h("button", { type: "button", "aria-pressed": String(value === chosen), onclick: () => choose(value) }, text)));
+}
+
+/** @template Row @param {Row[]} rows @param {Column<Row> | undefined} column @param {boolean} isReversed numbers begin with the greatest */
+function sorted(rows, column, isReversed) {
+  const order = column?.order;
+  if (!order) return rows;
+  const compare = (/** @type {number | string} */ a, /** @type {number | string} */ b) => (typeof a === "number" ? Number(b) - a : a.localeCompare(String(b), "en", { numeric: true }));
+  return rows.toSorted((a, b) => (isReversed ? -1 : 1) * compare(order(a), order(b)));
+}
+
+/**
+ * The order that the user has chosen, and the number of rows shown, are parameters of the address.
+ * @template Row @param {string} label @param {Column<Row>[]} columns @param {Row[]} rows @param {(row: Row) => string} [keyOf]
+ */
+export function table(label, columns, rows, keyOf, first = TABLE_ROWS) {
+  const name = label.toLowerCase().replaceAll(" ", "-");
+  const { [`${name}.sort`]: sort = "", [`${name}.rows`]: wanted } = parameters();
+  const shown = Math.max(first, Number(wanted) || 0);
+  const chosen = columns.find((column) => column.order && column.title === sort.replace(/^-/, ""));
+  const heading = (/** @type {Column<Row>} */ column) => {
+    const isDescending = rows.length > 0 && (typeof column.order?.(rows[0]) === "number") !== sort.startsWith("-");
+    const onclick = () => setParameters({ [`${name}.sort`]: sort === column.title ? `-${column.title}` : column.title });
+    return h("th", { scope: "col", class: column.class, "aria-sort": column === chosen && (isDescending ? "descending" : "ascending") },
+      column.order && rows.length > 1 ? h("button", { type: "button", onclick }, column.title) : column.title);
+  };
   const line = (/** @type {Row} */ row) =>
-    h("tr", { "data-key": keyOf?.(row) }, columns.map((column) => h("td", { class: column.class }, column.cell(row))));
+    h("tr", { "data-key": keyOf?.(row) }, columns.map((column) => h("td", { class: column.class, "data-title": column.title }, column.cell(row))));
   return [
     h("div", { class: "scrolls", tabindex: 0, role: "group", "aria-label": label },
       h("table", {},
-        h("thead", {}, h("tr", {}, columns.map((column) => h("th", { scope: "col", class: column.class }, column.title)))),
-        h("tbody", {}, rows.slice(0, TABLE_ROWS).map(line)))),
-    rows.length > TABLE_ROWS && h("p", { class: "padded muted" }, `The first ${TABLE_ROWS} of ${count(rows.length)} are shown.`),
+        h("thead", {}, h("tr", {}, columns.map(heading))),
+        h("tbody", {}, sorted(rows, chosen, sort.startsWith("-")).slice(0, shown).map(line)))),
+    rows.length > shown && h("div", { class: "more muted" }, `${count(shown)} of ${count(rows.length)}`,
+      button("Show more", () => setParameters({ [`${name}.rows`]: shown + TABLE_ROWS }), "quiet")),
   ];
 }
 

@@ -2,8 +2,11 @@
 import { showEntry, signOut } from "../entry/start.js";
 import { ended } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { dropAllDrafts } from "../lib/drafts.js";
 import { person } from "../lib/format.js";
+import { to } from "../lib/route.js";
 import { caller } from "../lib/session.js";
+import { iconButton } from "./blocks.js";
 import { confirm } from "./dialog.js";
 import { icon } from "./icons.js";
 
@@ -25,25 +28,21 @@ function leave() {
   confirm({
     title: "Sign out?",
     verb: "Sign out",
-    body: () => h("p", {}, "The session of this browser ends. To come back, you need a new link from this command."),
+    body: () => h("p", {}, "The session of this browser ends, and the drafts of the editor are deleted. To come back, you need a new link from this command."),
     command: () => "weft console",
     async run() {
       await signOut();
+      dropAllDrafts();
       ended.abort();
       showEntry("Signed out", "");
     },
   });
 }
 
-/** @param {string} label @param {string} name @param {() => void} onclick */
-function iconButton(label, name, onclick) {
-  return h("button", { type: "button", class: "icon-button", "aria-label": label, title: label, onclick }, icon(name));
-}
-
 /** @param {string} current section @param {number} problems @param {string} mesh its name */
 export function sidebar(current, problems, mesh) {
   const item = (/** @type {[string, string, string]} */ [section, label, name]) =>
-    h("a", { href: `#/${section}`, "aria-current": section === current && "page" },
+    h("a", { href: section === "map" || section === "services" ? to[section]() : `#/${section}`, "aria-current": section === current && "page" },
       icon(name), label, section === "problems" && problems > 0 && h("span", { class: "count" }, problems));
   return [
     h("div", { class: "brand" },

@@ -1,21 +1,20 @@
 // Write documents, see findings at their lines and the effect on recent calls, and apply them.
 import { ApiError, change, get, getYaml, path, withQuery } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { dropDraft, findDraft, keepDraft } from "../lib/drafts.js";
 import { commandLine, plural } from "../lib/format.js";
 import { go, page, parameters, to } from "../lib/route.js";
 import { caller, mayEdit } from "../lib/session.js";
 import { badge, button, card, command, empty, field, header, notice } from "../parts/blocks.js";
-import { findingList } from "../parts/code.js";
+import { findingList, yamlBlock } from "../parts/code.js";
 import { confirm, errorNotice } from "../parts/dialog.js";
 import { changesAnything, effect, effectSummary, PREVIEW } from "../parts/effect.js";
 
 const FILE = "console.yaml";
 const CHECK_MS = 700;
 const LEAST_LINES = 18;
-
-/** Texts that were not applied, by address. They may have secrets, so they are only in memory. @type {Map<string, string>} */
-const drafts = new Map();
-addEventListener("beforeunload", (event) => drafts.size > 0 && event.preventDefault());
+const REFRESH_MS = 5000;
+const VERSION_LINE = /^ *resourceVersion: .*\n/m;
 
 const EXAMPLE = `apiVersion: networking.istio.io/v1
 kind: VirtualService
@@ -67,11 +66,14 @@ export function editorView(kind, namespace, name) {
   const edited = kind && namespace && name ? { kind, namespace, name } : undefined;
   const { revision } = parameters();
   const address = edited ? withQuery(to.editor(edited), { revision }) : "#/editor";
-  /** @type {string | undefined} */
-  let original;
+  /** The document as it is stored now. @type {string | undefined} */
+  let stored;
+  /** @type {import("../lib/drafts.js").Draft | undefined} */
+  let discarded;
   /** What the server has said about `text`. @type {{text: string, findings: Finding[], preview?: Change, error?: unknown} | undefined} */
   let verdict;
-  let [text, timer, isPreviewing, resets] = ["", 0, false, 0];
+  // `base` is the stored document from which the text began.
+  let [text, base, timer, isPreviewing, isEarlier, resets] = ["", "", 0, false, false, 0];
 
   /** A dry run; the full one also tries the change on recent calls. @param {boolean} isFull */
   async function check(isFull) {
@@ -98,8 +100,8 @@ export function editorView(kind, namespace, name) {
   /** @param {string} value */
   function setText(value) {
     text = value;
-    if (text === original) drafts.delete(address);
-    else drafts.set(address, text);
+    if (text === base) dropDraft(address);
+    else keepDraft(address, { text, base });
     clearTimeout(timer);
     timer = setTimeout(check, CHECK_MS, false);
     page.redraw();
@@ -120,16 +122,43 @@ export function editorView(kind, namespace, name) {
       command: ({ message }) => commandLine(["apply"], { file: FILE, message, "expect-revision": String(preview.revision) }),
       async run({ message }) {
         const made = await change("POST", withQuery("/v1/apply", { file: FILE, message, expectRevision: preview.revision }), sent);
-        drafts.delete(address);
+        dropDraft(address);
         go(to.revision(made.revision));
       },
     });
   }
 
-  function discard() {
+  /** Replace what is in the box. @param {import("../lib/drafts.js").Draft} draft */
+  function startFrom(draft) {
     resets++;
     verdict = undefined;
-    setText(original ?? "");
+    base = draft.base;
+    setText(draft.text);
+  }
+
+  async function discard() {
+    [discarded, isEarlier] = [{ text, base }, false];
+    stored = edited ? await getYaml(edited).catch(noText).catch(() => stored) : ""; // the next load reports an error
+    startFrom({ text: stored ?? "", base: stored ?? "" });
+  }
+
+  function restore() {
+    if (discarded) startFrom(discarded);
+    discarded = undefined;
+    page.redraw();
+  }
+
+  /** The text takes the version of the stored document, so that it may replace that. */
+  function keepMine() {
+    startFrom({ text: text.replace(VERSION_LINE, stored?.match(VERSION_LINE)?.[0] ?? ""), base: stored ?? "" });
+  }
+
+  function conflict() {
+    return stored !== base && [
+      notice("warn", `Somebody has ${stored ? "changed" : "deleted"} this document since you began.`,
+        "Discard your text to start from the current state, or keep it to replace their change. ", button("Keep my text", keepMine, "quiet")),
+      stored && card("As it is stored now", yamlBlock(stored)),
+    ];
   }
 
   function render() {
@@ -150,10 +179,11 @@ export function editorView(kind, namespace, name) {
     }, text);
     return [
       header(edited ? `Edit ${edited.name}` : "Editor", edited ? `${edited.kind} in ${edited.namespace}` : "One or more documents in YAML, JSON or INI",
-        text !== original && button("Discard", discard, "quiet"),
+        text !== stored ? button("Discard", discard, "quiet") : discarded && button("Restore my text", restore, "quiet"),
         button("Preview", () => check(true), preview ? "" : "primary"),
         h("button", { type: "button", "data-key": "apply", class: "button primary", disabled: !preview || !changesAnything(preview), onclick: () => preview && apply(preview) }, "Apply…")),
-      edited && revision && resets === 0 && notice("info", `This began as the text of revision ${revision}.`, "Applying it also takes back all later changes of this document. The preview shows them."),
+      conflict(),
+      isEarlier && notice("info", `This began as the text of revision ${revision}.`, "Applying it also takes back all later changes of this document. The preview shows them."),
       h("div", { class: "columns", "data-key": "columns" },
         card(FILE, [h("div", { class: "editor" }, gutter(lines, findings), box), h("div", { "aria-live": "polite" }, findingList(findings, goToLine))], state),
         card("Effect", h("div", { class: "padded stack", "aria-live": "polite" },
@@ -167,11 +197,17 @@ export function editorView(kind, namespace, name) {
 
   return {
     title: "Editor",
+    every: edited && REFRESH_MS,
     async load() {
-      if (original !== undefined) return;
+      if (stored !== undefined) {
+        stored = edited ? await getYaml(edited).catch(noText) : "";
+        if (text === base && stored !== base && stored) startFrom({ text: stored, base: stored });
+        return;
+      }
+      const draft = findDraft(address);
       const earlier = edited && revision ? await earlierText(edited, revision) : undefined;
-      original = edited ? await getYaml(edited).catch(earlier ? noText : undefined) : "";
-      text = drafts.get(address) ?? earlier ?? original;
+      stored = edited ? await getYaml(edited).catch(earlier || draft ? noText : undefined) : "";
+      [text, base, isEarlier] = [draft?.text ?? earlier ?? stored, draft?.base ?? stored, Boolean(earlier)];
     },
     render,
   };

@@ -1,30 +1,30 @@
-// The map: who calls whom, and how that goes.
-import { get } from "../lib/api.js";
+// The first screen: what needs attention, and the map of who calls whom.
+import { getRecent } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { isPlaintext, nameOf, requestFilter } from "../lib/flow.js";
+import { isPlaintext, judge, nameOf, severityOf } from "../lib/flow.js";
 import { plural } from "../lib/format.js";
-import { go, parameters, setParameters, to } from "../lib/route.js";
+import { problemsOf } from "../lib/problems.js";
+import { currentRange } from "../lib/range.js";
+import { go, page, parameters, setParameters, to } from "../lib/route.js";
+import { countsFilter, loadCounts, loadTraffic } from "../lib/traffic.js";
+import { attention } from "../map/attention.js";
+import { Camera } from "../map/camera.js";
 import { draw } from "../map/drawing.js";
-import { buildGraph, isByNamespace } from "../map/graph.js";
-import { layOut } from "../map/layout.js";
+import { buildGraph, isByNamespace, troubledCalls } from "../map/graph.js";
+import { pack } from "../map/pack.js";
 import { panel } from "../map/panel.js";
-import { badge, button, card, command, empty, header, link, nothingFound, search, searched, table } from "../parts/blocks.js";
+import { badge, card, command, empty, header, iconButton, link, nothingFound, search, searched, table, tabs } from "../parts/blocks.js";
 import { icon } from "../parts/icons.js";
-import { addressOf, edgeBadges, FLOW_COLUMNS, gapNotices, partyLink } from "../parts/traffic.js";
+import { coverage, periodLabel, rangeChoice } from "../parts/period.js";
+import { addressOf, flowColumns, gapNotices, namespaceChoice, partyLink, stateColumn } from "../parts/traffic.js";
 
-const MOST_PLOTS = 300; // edges
+const MOST_PLOTS = 120; // edges
 const MOST_DRAWN = 400; // nodes
-const MOST_LISTED = 40;
 const MOST_CHIPS = 120;
-const WIDEST_FITTED = 1700;
-
-/** @type {Column<Call>[]} */
-const COLUMNS = [
-  { title: "Caller", cell: (edge) => partyLink(edge.from) },
-  { title: "Destination", cell: (edge) => partyLink(edge.to) },
-  { title: "State", cell: edgeBadges },
-  ...FLOW_COLUMNS,
-];
+const FIRST_CALLS = 15;
+/** A map with more calls opens with the failing ones alone, if there are any. */
+const MOST_IN_VIEW = 16;
+const STATUS_MS = 15000;
 
 /** @param {Party[]} parties @param {(party: Party) => string | undefined} target */
 function chips(parties, target) {
@@ -38,115 +38,163 @@ function focusOn(service) {
   return to.map({ namespace: service.namespace, focus: service.name });
 }
 
-/** @param {Call} call */
-function failedRequests({ from, to: callee }) {
-  return link(to.requests({ service: callee.namespace && requestFilter(callee), caller: from.name, failed: true }), "Requests");
-}
-
-/** What the numbers lack, in a few words; empty if nothing. @param {Traffic} traffic */
+/** What the numbers lack, in a few words; empty if nothing. @param {MeshTraffic} traffic */
 function gapOf({ silent, silentServers = [], incomplete }) {
   if (silent.length > 0) return `Numbers of ${plural(silent.length, "host")} are missing`;
   return silentServers.length > 0 || incomplete ? "Some numbers are missing" : "";
 }
 
-/** @param {GraphEdge[]} edges @param {number} failing @param {string} gap */
-function summary(edges, failing, gap) {
-  const plain = edges.filter((edge) => isPlaintext(edge)).length;
+/** @param {MeshTraffic} traffic @param {Call[]} troubled */
+function summary(traffic, troubled) {
+  const failing = troubled.filter((call) => judge(call.flow).tone === "bad").length;
+  const plain = traffic.calls.filter((call) => isPlaintext(call)).length;
+  const gap = gapOf(traffic);
   return h("div", { class: "actions" },
-    failing > 0 ? badge("bad", `${plural(failing, "edge")} failing`) : gap ? badge("plain", "No failure is reported") : badge("good", "No edge is failing"),
+    failing > 0 && badge("bad", `${plural(failing, "edge")} failing`),
+    troubled.length > failing && badge("warn", `${plural(troubled.length - failing, "edge")} to look at`),
+    troubled.length === 0 && (gap ? badge("plain", "No failure is reported") : badge("good", traffic.range.isLive ? "No edge is failing" : "No edge failed")),
     gap && badge("warn", gap),
     plain > 0 && badge("warn", `${plain} in plaintext`, "plaintext"));
 }
 
-/** @param {boolean} isEstimated */
-function legend(isEstimated) {
+/** @param {MeshTraffic} traffic */
+function legend({ range, period }) {
   const sample = (/** @type {string} */ kind, /** @type {string} */ text) => h("span", {}, h("i", { class: `sample ${kind}` }), text);
   return h("div", { class: "legend muted" },
-    sample("ok", "OK"), sample("failing", "failing or refused"), sample("plaintext", "plaintext"), sample("idle", "idle"),
-    h("span", { class: "legend-note" }, `Rate and p95 of the last 15 seconds${isEstimated ? ", estimated from samples" : ""}; plots of the rate in the last hour`));
+    sample("ok", "OK"), sample("failing", "failing"), sample("ok suspect", "to look at"), sample("plaintext", "plaintext"), sample("idle", "idle"),
+    h("span", { class: "legend-note" }, range.isLive ? "State, rate and p95 of the last 15 seconds; plots of " : "State, mean rate, p99 and plots of ", periodLabel(period)));
+}
+
+/** @param {MeshTraffic} traffic */
+function callsCard({ calls, range, period }) {
+  const rows = searched(calls, (call) => `${nameOf(call.from)} ${nameOf(call.to)}`)
+    .toSorted((a, b) => severityOf(b.flow) - severityOf(a.flow) || b.flow.total.calls - a.flow.total.calls);
+  /** @type {Column<Call>[]} */
+  const columns = [
+    { title: "Caller", cell: (call) => partyLink(call.from), order: (call) => nameOf(call.from) },
+    { title: "Destination", cell: (call) => partyLink(call.to), order: (call) => nameOf(call.to) },
+    stateColumn(range),
+    ...flowColumns(rows, range),
+  ];
+  return rows.length > 0 && card("Calls", table("Calls", columns, rows, (call) => call.id, FIRST_CALLS), periodLabel(period));
 }
 
 /** @returns {View} */
 export function mapView() {
   const { namespace, focus } = parameters();
-  const scope = { namespace, focus };
-  /** @type {Traffic} */
+  const [scope, range, camera] = [{ namespace, focus }, currentRange(), new Camera()];
+  /** @type {MeshTraffic} */
   let traffic;
-  /** @type {ReturnType<typeof buildGraph>} */
-  let graph;
+  /** @type {Problem[]} */
+  let problems = [];
+  /** The plots of the selection, which a large map does not have. @type {{id: string, total?: Totals} | undefined} */
+  let detail;
   /** @type {{shape: string, layout: Layout} | undefined} */
   let placed;
 
   /** @param {Graph} part */
   function layoutOf(part) {
     const shape = part.edges.map((edge) => edge.id).join("\n");
-    if (placed?.shape !== shape) placed = { shape, layout: layOut(part) };
+    if (placed?.shape !== shape) placed = { shape, layout: pack(part, innerWidth > innerHeight ? 3 : 0.8) };
     return placed.layout;
   }
 
-  function namespaceChoice() {
-    const names = [...new Set(traffic.services.map((s) => s.namespace ?? ""))].sort();
-    const onchange = (/** @type {{target: HTMLSelectElement}} */ event) => go(to.map({ namespace: event.target.value }));
-    return h("select", { "aria-label": "Namespace", onchange },
-      h("option", { value: "" }, "All namespaces"), names.map((name) => h("option", { value: name, selected: name === namespace }, name)));
+  /** The graph that the address chooses. */
+  function chosenGraph() {
+    const troubled = troubledCalls(traffic.calls);
+    const failing = troubled.filter((call) => judge(call.flow).tone === "bad");
+    const isLarge = !focus && traffic.calls.length > MOST_IN_VIEW;
+    const { show = isLarge && failing.length > 0 ? "failing" : "namespaces" } = parameters();
+    const choices = /** @type {[string, string][]} */ ([
+      isLarge && troubled.length > 0 && ["failing", "Failing"],
+      isByNamespace(traffic.services, scope) && ["namespaces", "Namespaces"],
+      ["all", "All services"],
+    ].filter(Boolean));
+    const mode = choices.some(([value]) => value === show) ? show : choices.find(([value]) => value !== "failing")?.[0];
+    const calls = mode !== "failing" ? traffic.calls : failing.length > 0 ? failing : troubled;
+    return { troubled, choices, mode, graph: buildGraph(traffic.services, calls, scope, mode) };
+  }
+
+  /** @param {Graph} graph */
+  function selectionOf(graph) {
+    return [...graph.nodes, ...graph.edges].find((item) => item.id === parameters().selected);
+  }
+
+  async function loadDetail() {
+    const chosen = selectionOf(chosenGraph().graph);
+    if (!chosen || chosen.flow.total.timeline) return;
+    const isCalled = (/** @type {GraphNode} */ node) => traffic.calls.some((call) => call.to.name === node.name && call.to.namespace === node.namespace);
+    const ends = "from" in chosen ? { caller: chosen.from, service: chosen.to } : isCalled(chosen) ? { service: chosen } : { caller: chosen };
+    if (Object.values(ends).some((node) => node.kind === "namespace" || node.kind === "unknown")) return;
+    const counts = await loadCounts(range, Object.fromEntries(Object.entries(ends).map(([end, node]) => [end, countsFilter(node)])), traffic.findings);
+    detail = { id: chosen.id, total: counts.rows[0] };
+  }
+
+  /** @param {string} id */
+  function select(id) {
+    if (camera.isDragging()) return;
+    setParameters({ selected: id === parameters().selected ? "" : id });
+    page.reload();
   }
 
   /** @param {Graph} part the nodes that have edges */
   function canvas(part) {
     if (part.edges.length === 0) {
-      return traffic.services.length === 0
-        ? empty("map", "The mesh has no service yet", "Create a token, and run weft join with it on a host.", command("weft token create"))
-        : empty("map", "No calls in the last hour", "An edge appears a few seconds after the first call.");
+      if (traffic.services.length === 0) return empty("map", "The mesh has no service yet", "Create a token, and run weft join with it on a host.", command("weft token create"));
+      return empty("map", traffic.calls.length ? "No calls between namespaces" : "No calls in this range", "An edge appears a few seconds after the first call.");
     }
     if (part.nodes.length > MOST_DRAWN) {
-      return empty("map", `${plural(part.nodes.length, "service")} are too many for one picture`, "Search for one to see it with its neighbours. Failing calls are listed below.");
+      return empty("map", `${plural(part.nodes.length, "service")} are too many for one picture`, "Choose a namespace, or search for a service to see it with its neighbours.");
     }
-    const { selected, fit } = parameters();
     const layout = layoutOf(part);
-    const fits = fit ? fit === "yes" : layout.width <= WIDEST_FITTED;
-    const select = (/** @type {string} */ id) => setParameters({ selected: id === selected ? "" : id });
     return [
-      h("div", { class: "card-head" }, summary(graph.edges, graph.failing.length, gapOf(traffic)), button(fits ? "Actual size" : "Fit to width", () => setParameters({ fit: fits ? "no" : "yes" }), "quiet")),
-      h("div", { class: "canvas scrolls" }, draw(part, layout, { selected, select }, fits)),
-      legend(traffic.estimated),
+      h("div", { class: "canvas", tabindex: 0, role: "group", "aria-label": "Map; plus and minus zoom, the arrow keys pan", ...camera.handlers() },
+        draw(part, layout, { selected: parameters().selected, select }, camera.attributes(layout))),
+      legend(traffic),
     ];
   }
 
   function render() {
-    const { selected, q } = parameters();
+    const { troubled, choices, mode, graph } = chosenGraph();
     const linked = new Set(graph.edges.flatMap((edge) => [edge.from, edge.to]));
     const idle = graph.nodes.filter((node) => !linked.has(node));
-    const chosen = [...graph.nodes, ...graph.edges].find((item) => item.id === selected);
+    const chosen = selectionOf(graph);
+    const { q } = parameters();
     const found = q ? searched(traffic.services, (s) => `${s.name}.${s.namespace}`) : [];
-    const isCrowded = graph.edges.length > MOST_LISTED || graph.nodes.some((node) => node.kind === "namespace");
-    const rows = graph.edges.slice(0, MOST_LISTED);
-    const byNamespace = isByNamespace(traffic, scope);
-    const subtitle = focus
+    const subject = focus
       ? [`${focus} with its callers and destinations · `, link(to.map(), "whole mesh")]
-      : `${plural(traffic.services.filter((s) => !namespace || s.namespace === namespace).length, "service")}${byNamespace ? ", by namespace" : ""}`;
+      : `${plural(traffic.services.filter((s) => !namespace || s.namespace === namespace).length, "service")}${mode === "namespaces" ? ", by namespace" : ""}`;
     const close = () => setParameters({ selected: "" });
+    const show = (/** @type {string} */ value) => {
+      camera.frame = undefined;
+      setParameters({ show: value, selected: "" });
+    };
     return h("div", { class: "stack", onkeydown: (/** @type {KeyboardEvent} */ event) => event.key === "Escape" && close() },
-      header("Map", subtitle, search("Find a service"), namespaceChoice()),
+      header("Map", [subject, " · ", coverage(range, traffic.period)], rangeChoice(range), search("Find a service"),
+        namespaceChoice(traffic.services, (name) => go(to.map({ namespace: name })))),
       q && card("Focus on a service", found.length ? chips(found, focusOn) : nothingFound()),
-      h("section", { class: "card", "data-key": "canvas", "aria-label": "Map" }, canvas({ nodes: graph.nodes.filter((node) => linked.has(node)), edges: graph.edges })),
-      chosen && panel(chosen, close),
+      attention(traffic, troubled, focus || namespace || !range.isLive ? [] : problems, scope),
+      h("section", { class: "card", "data-key": "canvas", "data-mode": mode, "aria-label": "Map" },
+        traffic.calls.length > 0 && h("div", { class: "card-head" }, summary(traffic, troubled),
+          h("div", { class: "actions tight" }, choices.length > 1 && tabs("Shown on the map", choices, mode, show),
+            iconButton("Zoom out", "minus", () => camera.zoom(-1)), iconButton("Zoom in", "plus", () => camera.zoom(1)), iconButton("Show the whole map", "fit", () => camera.fit()))),
+        canvas({ nodes: [...linked].sort((a, b) => (a.id < b.id ? -1 : 1)), edges: graph.edges })),
+      chosen && panel(chosen, (detail?.id === chosen.id && detail.total) || chosen.flow.total, traffic.period, close),
       gapNotices(traffic),
-      isCrowded && graph.failing.length > 0 &&
-        card("Failing calls", table("Failing calls", [...COLUMNS, { title: "Open", cell: failedRequests }], graph.failing)),
-      rows.length > 0 && card("Calls", table("Calls", COLUMNS, rows),
-        rows.length < graph.edges.length && `${rows.length} of ${graph.edges.length}; focus on a service for the others`),
-      idle.length > 0 && card(byNamespace ? "Without calls to other namespaces" : "Without calls in the last hour", chips(idle, addressOf)));
+      callsCard(traffic),
+      idle.length > 0 && card(mode === "namespaces" ? "Without calls to other namespaces" : "Without calls in this range", chips(idle, addressOf)));
   }
 
   return {
     title: "Map",
     every: 2000,
     async load() {
-      const read = (/** @type {boolean} */ history) => get("/v1/traffic", { namespace, service: focus, history });
-      const hadPlots = Boolean(traffic) && traffic.edges.length <= MOST_PLOTS;
-      traffic = await read(hadPlots);
-      graph = buildGraph(traffic, scope);
-      this.every = traffic.edges.length > MOST_PLOTS ? 5000 : hadPlots ? 2000 : 1; // the plots follow the first picture
+      /** @type {Status} */
+      let status;
+      [traffic, status] = await Promise.all([loadTraffic(range, scope, MOST_PLOTS), getRecent("/v1/status", STATUS_MS)]);
+      problems = problemsOf(status).filter((problem) => problem.tone === "bad");
+      await loadDetail();
+      this.every = !range.isLive ? 30000 : traffic.calls.length > MOST_PLOTS || range.seconds > 3600 ? 5000 : 2000;
     },
     render,
   };

@@ -6,6 +6,7 @@ import { problemsOf } from "../lib/problems.js";
 import { to } from "../lib/route.js";
 import { badge, card, command, empty, header, link } from "../parts/blocks.js";
 import { findingList } from "../parts/code.js";
+import { findingRow } from "../parts/findings.js";
 
 const MOST_SHOWN = 200;
 
@@ -37,9 +38,12 @@ export function problemsView() {
   let problems;
   /** @type {Finding[]} */
   let findings;
+  /** @type {TrafficFinding[]} */
+  let traffic;
 
   const render = () => [
     header("Problems", "A problem goes away by itself when its cause is gone."),
+    traffic.length > 0 && card("Calls", h("ul", { class: "list" }, traffic.slice(0, MOST_SHOWN).map((finding) => findingRow(finding, true)))),
     card("Servers and hosts", problems.length ? problemList(problems) : empty("good", "No problems", "All hosts are connected, and none reports a problem.")),
     command("weft status"),
     card("Documents", findingList(findings.slice(0, MOST_SHOWN)) || empty("good", "No findings", "The analysis has nothing to say about the documents."),
@@ -53,6 +57,7 @@ export function problemsView() {
     async load() {
       const [status, analysis] = await Promise.all([getRecent("/v1/status", 0), getRecent("/v1/analysis", 30000)]);
       problems = problemsOf(status);
+      traffic = status.traffic ?? [];
       findings = [...analysis.errors, ...analysis.warnings];
     },
     render,

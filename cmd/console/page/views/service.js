@@ -1,66 +1,40 @@
-// One service or gateway: its traffic, versions, instances, callers and documents.
-import { ApiError, get, getRecent, getYaml } from "../lib/api.js";
+// One service or gateway: what stands out, its calls in detail, its callers and its documents.
+import { ApiError, getRecent, getYaml } from "../lib/api.js";
 import { documentsOf, isStrict, nameOfDocument } from "../lib/documents.js";
 import { h } from "../lib/dom.js";
-import { groupBy, idOf, isPlaintext, quantile, requestFilter, sumFlows } from "../lib/flow.js";
-import { atMost, byText, commandLine, count, percent, plural, rate } from "../lib/format.js";
-import { page, to } from "../lib/route.js";
+import { idOf, isPlaintext, nameOf, NO_TOTALS, requestFilter, serviceFlow, severityOf } from "../lib/flow.js";
+import { commandLine, plural } from "../lib/format.js";
+import { currentRange } from "../lib/range.js";
+import { addressWith, page, parameters, to } from "../lib/route.js";
 import { mayEdit } from "../lib/session.js";
+import { countsFilter, findingsInForce, loadTraffic } from "../lib/traffic.js";
 import { avoidedCard, loadAvoided } from "../parts/avoided.js";
-import { badge, card, command, facts, header, link, linkButton, padded, table } from "../parts/blocks.js";
+import { badge, card, command, header, link, linkButton, notice, padded, table } from "../parts/blocks.js";
+import { detailCards, instancesCard, loadBreakdown, outcomesCard } from "../parts/breakdown.js";
 import { yamlBlock } from "../parts/code.js";
 import { explainError } from "../parts/errors.js";
-import { plot, shareOf } from "../parts/plot.js";
-import { edgeBadges, figures, FLOW_COLUMNS, gapNotices, healthOf, partyLink, stateBadge } from "../parts/traffic.js";
+import { findingRow } from "../parts/findings.js";
+import { coverage, periodLabel, rangeChoice } from "../parts/period.js";
+import { figures, flowColumns, gapNotices, healthOf, partyLink, stateBadge, stateColumn } from "../parts/traffic.js";
 
 const AVOIDED_EVERY_MS = 10000;
+const MOST_PLOTS = 200; // edges
+const MOST_FINDINGS = 5;
+const FIRST_CALLS = 15;
 
-/** @type {Column<Instance>[]} */
-const INSTANCE_COLUMNS = [
-  { title: "Host", cell: (i) => (i.host ? link(to.host(i.host), i.host) : i.name) },
-  { title: "Health", class: "wraps", cell: (i) => (i.withdrawn ? badge("bad", i.withdrawn) : i.lastResort ? badge("warn", "last resort") : badge("good", "serving")) },
-  { title: "Address", cell: (i) => h("code", {}, i.dnsName ?? i.socket ?? i.address) },
-  { title: "Version", cell: (i) => i.labels?.version ?? "–" },
-  { title: "Locality", cell: (i) => i.locality ?? "–" },
-  { title: "Labels", class: "wraps", cell: (i) => Object.entries(i.labels ?? {}).map(([name, value]) => [h("span", { class: "tag" }, `${name}=${value}`), " "]) },
-];
-
-/** One for each party at the other end. @param {Edge[]} edges @param {"from" | "to"} end @returns {Call[]} */
-function callsBy(edges, end) {
-  return [...groupBy(edges, (edge) => idOf(edge[end]))]
-    .sort(([a], [b]) => byText(a, b))
-    .map(([, group]) => ({ from: group[0].from, to: group[0].to, flow: sumFlows(group) }));
-}
-
-/** @param {string} title @param {Call[]} calls @param {"from" | "to"} end */
-function callsCard(title, calls, end) {
+/** @param {string} title @param {Call[]} calls @param {"from" | "to"} end @param {MeshTraffic} traffic */
+function callsCard(title, calls, end, { range, period }) {
   /** @type {Column<Call>[]} */
-  const columns = [{ title: "Name", cell: (call) => partyLink(call[end]) }, { title: "State", cell: edgeBadges }, ...FLOW_COLUMNS];
-  return card(title, calls.length ? table(title, columns, calls, (call) => idOf(call[end])) : h("p", { class: "padded muted" }, "None in the last hour."));
+  const columns = [{ title: "Name", cell: (call) => partyLink(call[end]), order: (call) => nameOf(call[end]) }, stateColumn(range), ...flowColumns(calls, range)];
+  const rows = calls.toSorted((a, b) => severityOf(b.flow) - severityOf(a.flow));
+  return card(title, rows.length ? table(title, columns, rows, (call) => call.id, FIRST_CALLS) : h("p", { class: "padded muted" }, "None in this range."), periodLabel(period));
 }
 
-/** @param {Edge[]} edges those to the service @param {Instance[]} instances */
-function versionsCard(edges, instances) {
-  const flows = groupBy(edges, (edge) => edge.version ?? "");
-  const hosts = groupBy(instances, (instance) => instance.labels?.version ?? "");
-  const names = [...new Set([...hosts.keys(), ...flows.keys()])].sort((a, b) => Number(!a) - Number(!b) || byText(a, b));
-  const whole = sumFlows(edges);
-  /** @param {string} name */
-  const version = (name) => {
-    const flow = sumFlows(flows.get(name) ?? []);
-    return h("div", { class: "version", "data-key": `version ${name}` },
-      h("div", { class: "version-head" }, h("h3", {}, name || (hosts.has("") ? "No version" : "Reached no instance")), stateBadge(flow)),
-      h("div", { class: "figure-value" }, whole.rate.requests ? percent(flow.rate.requests, whole.rate.requests) : "–", h("span", { class: "muted" }, " of the calls")),
-      plot(flow.history ?? [], shareOf(whole.history ?? [])),
-      facts([
-        ["Rate", rate(flow.rate.requests)],
-        ["Median", atMost(quantile(flow, 0.5))],
-        ["p95", atMost(quantile(flow, 0.95))],
-        ["Failed, 1 h", flow.hour.requests ? `${percent(flow.hour.failed + flow.hour.refused, flow.hour.requests)} of ${count(flow.hour.requests)}` : "no calls"],
-        ["Instances", String(hosts.get(name)?.length ?? 0)],
-      ]));
-  };
-  return names.some(Boolean) && card("Versions", h("div", { class: "figures joined" }, names.map(version)));
+/** @param {Record<string, string>} narrowed */
+function narrowedNotice(narrowed) {
+  const words = Object.entries(narrowed).map(([name, value]) => `${name} ${value}`).join(" and ");
+  return words && notice("info", `Plots and tables count only the calls of ${words}.`, "The lists of callers and destinations have all. ",
+    link(addressWith({ caller: "", instance: "", route: "" }), "Show all calls"));
 }
 
 /** @param {Call[]} callers @param {Party} service @param {boolean} requiresTls */
@@ -91,7 +65,9 @@ function gatewayInstances(hosts, key) {
 
 /** @param {string} namespace @param {string} name @returns {View} */
 export function serviceView(namespace, name) {
-  /** @type {{traffic: Traffic, service: MeshService, row?: ServiceRow, instances: Instance[], requiresTls: boolean, concerns: import("../lib/documents.js").Concern[]}} */
+  const range = currentRange();
+  const narrowed = Object.fromEntries(Object.entries(parameters()).filter(([key]) => ["caller", "instance", "route"].includes(key)));
+  /** @type {{traffic: MeshTraffic, breakdown: import("../parts/breakdown.js").Breakdown, service: MeshService, row?: ServiceRow, instances: Instance[], requiresTls: boolean, concerns: import("../lib/documents.js").Concern[]}} */
   let data;
   /** By name and revision. @type {Map<string, string>} */
   const texts = new Map();
@@ -122,39 +98,43 @@ export function serviceView(namespace, name) {
   }
 
   function render() {
-    const { traffic, service, row, instances, concerns } = data;
-    const incoming = traffic.edges.filter((edge) => idOf(edge.to) === idOf(service));
-    const outgoing = traffic.edges.filter((edge) => idOf(edge.from) === idOf(service));
+    const { traffic, breakdown, service, row, instances, concerns } = data;
+    const callers = traffic.calls.filter((call) => idOf(call.to) === idOf(service));
+    const outgoing = traffic.calls.filter((call) => idOf(call.from) === idOf(service));
     const isGateway = service.kind === "gateway";
+    const isOwn = (/** @type {TrafficFinding} */ finding) => [finding.service, finding.caller].some((party) => party && idOf(party) === idOf(service));
+    const findings = traffic.findings.items.filter(isOwn);
     const ports = row?.ports?.map((port) => `${port.number}${port.protocol ? `/${port.protocol}` : ""}`).join(", ");
-    const callers = callsBy(incoming, "from");
+    const requests = isGateway ? { caller: name } : { service: requestFilter(service) };
     return [
-      header([name, " ", badge(...healthOf(service))], [row?.fqdn ?? `Gateway in ${namespace}`, ports, row?.vip4].filter(Boolean).join(" · "),
-        linkButton(to.map({ namespace, focus: name }), "Show on the map"),
-        linkButton(to.requests(isGateway ? { caller: name } : { service: requestFilter(service) }), "Requests")),
-      h("div", { class: "card figures joined", "data-key": "figures" }, figures(sumFlows(isGateway ? outgoing : incoming))),
+      header([name, " ", stateBadge(serviceFlow((isGateway ? outgoing : callers).map((call) => call.flow))), " ", badge(...healthOf(service))], [row?.fqdn ?? `Gateway in ${namespace}`, ports, row?.vip4].filter(Boolean).join(" · "),
+        rangeChoice(range), linkButton(to.map({ namespace, focus: name }), "Show on the map"), linkButton(to.requests(requests), "Requests")),
+      findings.length > 0 && card("What stands out", h("ul", { class: "list" }, findings.slice(0, MOST_FINDINGS).map((finding) => findingRow(finding, true))),
+        [findings.length > MOST_FINDINGS && [link(to.map({ namespace, focus: name, findings: "all" }), `All ${findings.length}`), " · "], periodLabel(traffic.findings)]),
+      narrowedNotice(narrowed),
+      card(isGateway ? "Calls that it forwards" : "Calls that it gets", h("div", { class: "figures joined" }, figures(breakdown.total.rows[0] ?? NO_TOTALS)), coverage(range, breakdown.total)),
       gapNotices(traffic),
-      versionsCard(incoming, instances),
-      card("Instances", instances.length
-        ? table("Instances", INSTANCE_COLUMNS, instances)
-        : h("p", { class: "padded muted" }, service.kind === "external" ? "Callers reach it by its name or address." : "No host offers it. Run weft status on the hosts that should.")),
+      outcomesCard(breakdown, { caller: narrowed.caller?.split("/").at(-1), ...requests }),
+      instancesCard(isGateway ? { ...breakdown.instances, rows: [] } : breakdown.instances, instances, findingsInForce(traffic.findings, range).filter((f) => f.service && idOf(f.service) === idOf(service)))
+        || card("Instances", h("p", { class: "padded muted" }, service.kind === "external" ? "Callers reach it by its name or address." : "No host offers it. Run weft status on the hosts that should.")),
       avoidedCard(avoided),
-      !isGateway && callsCard("Callers", callers, "from"),
-      outgoing.length > 0 && callsCard("Destinations", callsBy(outgoing, "to"), "to"),
+      !isGateway && callsCard("Callers", callers, "from", traffic),
+      outgoing.length > 0 && callsCard("Destinations", outgoing, "to", traffic),
+      detailCards(breakdown),
       card("Routes and policies", concerns.length
         ? concerns.map(documentRow)
         : h("p", { class: "padded muted" }, "No document concerns it: all callers are allowed, and all instances share the calls.")),
-      service.kind === "service" && plaintextCard(callers, service, data.requiresTls),
+      range.isLive && service.kind === "service" && plaintextCard(callers, service, data.requiresTls),
     ];
   }
 
   return {
     title: name,
-    every: 2000,
+    every: range.isLive ? 5000 : 30000,
     async load() {
-      /** @type {[Traffic, {items: ServiceRow[]}, {items: {service: string, endpoints: {workloads: Instance[]}}[]}, {items: MeshDocument[]}, Status]} */
+      /** @type {[MeshTraffic, {items: ServiceRow[]}, {items: {service: string, endpoints: {workloads: Instance[]}}[]}, {items: MeshDocument[]}, Status]} */
       const [traffic, services, endpoints, documents, status] = await Promise.all([
-        get("/v1/traffic", { namespace, service: name, history: true }),
+        loadTraffic(range, { namespace, focus: name }, MOST_PLOTS),
         getRecent("/v1/services"), getRecent("/v1/endpoints"), getRecent("/v1/all"), getRecent("/v1/status"),
       ]);
       const service = traffic.services.find((s) => s.namespace === namespace && s.name === name);
@@ -166,7 +146,8 @@ export function serviceView(namespace, name) {
         : (endpoints.items.find((e) => e.service === `${namespace}/${row?.fqdn}`)?.endpoints.workloads ?? []);
       const subject = { namespace, name, isGateway, fqdn: row?.fqdn ?? "", labels: instances.map((instance) => instance.labels ?? {}) };
       const requiresTls = isStrict(documents.items, subject, status.rootNamespace);
-      data = { traffic, service, row, instances, requiresTls, concerns: documentsOf(documents.items, subject, status.rootNamespace) };
+      const breakdown = await loadBreakdown(range, { ...narrowed, [isGateway ? "caller" : "service"]: countsFilter(service) }, traffic.findings);
+      data = { traffic, breakdown, service, row, instances, requiresTls, concerns: documentsOf(documents.items, subject, status.rootNamespace) };
       if (row) refreshAvoided(row.fqdn);
     },
     render,

@@ -1,49 +1,68 @@
-// The list of services and gateways.
-import { get } from "../lib/api.js";
+// The list of services and gateways, those in trouble first.
 import { h } from "../lib/dom.js";
-import { groupBy, idOf, sumFlows } from "../lib/flow.js";
+import { groupBy, idOf, judge, nameOf, serviceFlow, severityOf } from "../lib/flow.js";
 import { byText, plural } from "../lib/format.js";
-import { badge, command, empty, header, nothingFound, search, searched, table } from "../parts/blocks.js";
-import { FLOW_COLUMNS, gapNotices, healthOf, partyLink, stateBadge } from "../parts/traffic.js";
+import { currentRange } from "../lib/range.js";
+import { parameters, setParameters } from "../lib/route.js";
+import { loadCounts, loadTraffic } from "../lib/traffic.js";
+import { badge, command, empty, header, nothingFound, search, searched, table, tabs } from "../parts/blocks.js";
+import { coverage, rangeChoice } from "../parts/period.js";
+import { flowColumns, gapNotices, healthOf, namespaceChoice, partyLink, stateColumn } from "../parts/traffic.js";
 
-const MOST_PLOTS = 300; // edges
+const FIRST_ROWS = 100;
 
-/** @type {Column<MeshService & {flow: Flow}>[]} */
-const COLUMNS = [
-  { title: "Name", cell: partyLink },
-  { title: "Namespace", cell: (s) => s.namespace },
-  { title: "Instances", cell: (s) => badge(...healthOf(s)) },
-  { title: "Calls", cell: (s) => stateBadge(s.flow) },
-  ...FLOW_COLUMNS,
-];
+/** @typedef {MeshService & {flow: Flow}} Row */
+
+/** @param {Row} row */
+function needsAttention(row) {
+  return [judge(row.flow).tone, healthOf(row)[0]].some((tone) => tone === "bad" || tone === "warn");
+}
 
 /** @returns {View} */
 export function servicesView() {
-  /** @type {Traffic} */
+  const range = currentRange();
+  /** @type {MeshTraffic} */
   let traffic;
+  /** @type {Row[]} */
+  let all;
 
   function render() {
-    const made = groupBy(traffic.edges, (edge) => idOf(edge.from));
-    const received = groupBy(traffic.edges, (edge) => idOf(edge.to));
-    const rows = searched(traffic.services, (s) => `${s.name}.${s.namespace}`)
-      .map((s) => ({ ...s, flow: sumFlows((s.kind === "gateway" ? made : received).get(idOf(s)) ?? []) }))
-      .sort((a, b) => byText(`${a.namespace} ${a.name}`, `${b.namespace} ${b.name}`));
-    const none = traffic.services.length > 0
-      ? nothingFound()
-      : empty("service", "The mesh has no service yet", "Register one on a host that has joined.", command("weft service add web port=8080"));
+    const { namespace, show = "all" } = parameters();
+    const inScope = searched(all, (s) => `${s.name}.${s.namespace}`).filter((s) => !namespace || s.namespace === namespace);
+    const troubled = inScope.filter(needsAttention);
+    const rows = show === "all" ? inScope : troubled;
+    /** @type {Column<Row>[]} */
+    const columns = [
+      { title: "Name", cell: partyLink, order: nameOf },
+      stateColumn(range),
+      { title: "Instances now", cell: (s) => badge(...healthOf(s)), order: (s) => s.instances - s.serving },
+      ...flowColumns(all, range),
+    ];
+    const none = all.length === 0 ? empty("service", "The mesh has no service yet", "Register one on a host that has joined.", command("weft service add web port=8080"))
+      : inScope.length === 0 ? nothingFound() : empty("good", "No service needs attention", "");
     return [
-      header("Services", plural(traffic.services.length, "service"), search("Find a service")),
-      h("div", { class: "card", "data-key": "list" }, rows.length ? table("Services", COLUMNS, rows, idOf) : none),
+      header("Services", [plural(all.length, "service"), " · ", coverage(range, traffic.period)], rangeChoice(range), search("Find a service"),
+        namespaceChoice(traffic.services, (name) => setParameters({ namespace: name }))),
+      h("div", { class: "card", "data-key": "list" },
+        h("div", { class: "card-head" }, tabs("Filter", [["all", `All (${inScope.length})`], ["troubled", `Need attention (${troubled.length})`]], show, (value) => setParameters({ show: value }))),
+        rows.length ? table("Services", columns, rows, idOf, FIRST_ROWS) : none),
       gapNotices(traffic),
     ];
   }
 
   return {
     title: "Services",
-    every: 3000,
+    every: range.isLive ? 5000 : 30000,
     async load() {
-      traffic ??= await get("/v1/traffic");
-      traffic = await get("/v1/traffic", { history: traffic.edges.length <= MOST_PLOTS });
+      traffic = await loadTraffic(range, {}, 0);
+      const { rows } = await loadCounts(range, { by: "service" }, traffic.findings);
+      const totals = new Map(rows.map((row) => [row.service && idOf(row.service), row]));
+      const made = groupBy(traffic.calls, (call) => idOf(call.from));
+      const received = groupBy(traffic.calls, (call) => idOf(call.to));
+      all = traffic.services.map((s) => {
+        const flow = serviceFlow(((s.kind === "gateway" ? made : received).get(idOf(s)) ?? []).map((call) => call.flow));
+        return { ...s, flow: { ...flow, total: (s.kind !== "gateway" && totals.get(idOf(s))) || flow.total } };
+      }).sort((a, b) => severityOf(b.flow) - severityOf(a.flow) || byText(`${a.namespace} ${a.name}`, `${b.namespace} ${b.name}`));
     },
     render,
   };

@@ -1,0 +1,65 @@
+// The top of the first screen: what stands out, and the calls that fail.
+import { h } from "../lib/dom.js";
+import { judge, nameOf, requestFilter } from "../lib/flow.js";
+import { count, cut, moment } from "../lib/format.js";
+import { parameters, setParameters, to } from "../lib/route.js";
+import { countsFilter } from "../lib/traffic.js";
+import { button, card, link, notice, table } from "../parts/blocks.js";
+import { findingRow, problemRow } from "../parts/findings.js";
+import { periodLabel } from "../parts/period.js";
+import { stateBadge } from "../parts/traffic.js";
+
+const FIRST_FINDINGS = 5;
+const FIRST_CALLS = 10;
+
+/** @param {Call} call */
+function callLink({ from, to: callee }) {
+  const href = callee.namespace ? to.service(callee, { caller: countsFilter(from) }) : to.requests({ caller: from.name, failed: true });
+  return h("a", { href, title: `${nameOf(from)} → ${nameOf(callee)}` }, h("span", { class: "muted" }, `${cut(nameOf(from), 26)} → `), h("wbr"), cut(nameOf(callee), 26));
+}
+
+/** @param {Call} call */
+function requestsLink({ from, to: callee, flow }) {
+  const filter = judge(flow).state === "waiting" ? { waiting: true } : { failed: true };
+  return link(to.requests({ service: callee.namespace && requestFilter(callee), caller: from.name, ...filter }), "Requests");
+}
+
+/** @param {MeshTraffic} traffic @param {Call[]} calls */
+function failingCard({ range, period }, calls) {
+  const failures = (/** @type {Call} */ { flow }) => flow.total.failed + flow.total.refused;
+  /** @type {Column<Call>[]} */
+  const columns = [
+    { title: "Call", class: "call", cell: callLink, order: (call) => nameOf(call.to) },
+    { title: range.isLive ? "Now" : "State", cell: (call) => stateBadge(call.flow) },
+    { title: "Failures", class: "numeric minor", cell: (call) => count(failures(call)), order: failures },
+    { title: "Open", class: "minor", cell: requestsLink },
+  ];
+  return calls.length > 0 && card("Failing calls", table("Failing calls", columns, calls, (call) => call.id, FIRST_CALLS), periodLabel(period));
+}
+
+/** @param {MeshTraffic} traffic @param {TrafficFinding[]} findings @param {Problem[]} problems */
+function findingsCard(traffic, findings, problems) {
+  const rows = [
+    ...findings.filter((f) => f.active).map((f) => findingRow(f)),
+    ...problems.map(problemRow),
+    ...findings.filter((f) => !f.active).map((f) => findingRow(f)),
+  ];
+  const ended = findings.filter((f) => !f.active).length;
+  const isOpen = parameters().findings === "all";
+  const toggle = () => setParameters({ findings: isOpen ? "" : "all" });
+  return rows.length > 0 && card("What stands out", [
+    h("ul", { class: "list" }, isOpen ? rows : rows.slice(0, FIRST_FINDINGS)),
+    rows.length > FIRST_FINDINGS && h("div", { class: "more" }, button(isOpen ? "Show fewer" : `Show all ${count(rows.length)}${ended ? ` (${count(ended)} ended)` : ""}`, toggle, "quiet")),
+  ], periodLabel(traffic.findings));
+}
+
+/** @param {MeshTraffic} traffic @param {Call[]} troubled @param {Problem[]} problems @param {import("./graph.js").Scope} scope */
+export function attention(traffic, troubled, problems, { namespace, focus }) {
+  const isInScope = (/** @type {Party | undefined} */ party) => (!namespace || party?.namespace === namespace) && (!focus || party?.name === focus);
+  const findings = traffic.findings.items.filter((finding) => isInScope(finding.service) || isInScope(finding.caller));
+  const cards = [findingsCard(traffic, findings, problems), failingCard(traffic, troubled)];
+  if (cards.some(Boolean)) return h("div", { class: "attention", "data-key": "attention" }, cards);
+  const isWhole = traffic.silent.length === 0 && !traffic.silentServers?.length && traffic.findings.gaps.length === 0;
+  return traffic.calls.length > 0 && notice(isWhole ? "good" : "info", isWhole ? "Nothing stands out" : "Nothing stands out in the calls that were reported",
+    `from ${moment(traffic.findings.from)} to ${moment(traffic.findings.to)}.`);
+}

@@ -1,0 +1,35 @@
+// What stands out in the traffic (/v1/traffic/findings), each with a link to its numbers.
+import { h } from "../lib/dom.js";
+import { FINDING_WORDS } from "../lib/flow.js";
+import { moment, span } from "../lib/format.js";
+import { between } from "../lib/range.js";
+import { to } from "../lib/route.js";
+import { badge, link } from "./blocks.js";
+
+const MARGIN_MS = 120000;
+
+/** One that has ended opens at its own time. @param {TrafficFinding} finding */
+function addressOf({ service, host, active, since, until }) {
+  const range = active ? { last: "", from: "", to: "" } : between(Date.parse(since) - MARGIN_MS, Math.min(Date.parse(until) + MARGIN_MS, Math.max(Date.now(), Date.parse(until))));
+  if (service?.namespace) return to.service(service, range);
+  return service ? to.map({ ...range, focus: service.name }) : host && to.host(host);
+}
+
+/** @param {TrafficFinding} finding @param {boolean} [withRemedy] */
+export function findingRow(finding, withRemedy) {
+  const { kind, severity, active, since, until, text, change, remedy } = finding;
+  const address = addressOf(finding);
+  return h("li", { class: `finding ${active ? "active" : "ended"}` },
+    active ? badge(severity === "error" ? "bad" : "warn", FINDING_WORDS[kind] ?? kind) : badge("plain", "ended", "history"),
+    h("div", {},
+      h(address ? "a" : "span", { href: address, class: "cause" }, text), " ",
+      h("span", { class: "when muted" }, active ? `Since ${moment(since)}` : span(since, until),
+        change && [" · after ", link(to.revision(change.revision), `revision ${change.revision}`), ` (${change.summary}) at ${moment(change.time)}`],
+        withRemedy && remedy && [" · ", h("code", {}, remedy)])));
+}
+
+/** A problem of a host or server in the same form. @param {Problem} problem */
+export function problemRow({ where, host, text }) {
+  return h("li", { class: "finding active" }, badge("bad", host ? "host" : "server"),
+    h("div", {}, h("a", { href: host ? to.host(host) : "#/problems", class: "cause" }, `${where}: ${text}`)));
+}
