@@ -71,7 +71,7 @@ class Model:
         return begin, end, {"from": stamp(begin), "to": stamp(end), "gaps": [], "silent": []}
 
     def total(self, rows, begin, end):
-        wave = 1 + 0.12 * math.sin(begin / 410) + 0.05 * math.sin(begin / 53) if end - begin < 1500 else 1
+        wave = 1 + 0.12 * math.sin(begin / 410) + 0.05 * math.sin(begin / 53) if end - begin <= 60 else 1
         counted = [(r, round(wave * r.rate * max(0, min(end, r.until) - max(begin, r.since)))) for r in rows]
         calls, slowest = sum(n for _, n in counted), max((r.ms for r, n in counted if n), default=0)
         failed = sum(n for r, n in counted if r.status != "200")
@@ -111,8 +111,9 @@ class Model:
 
         def finding(key, since, until):
             (row,) = self.counts({"service": key, "from": since, "to": until})["rows"]
-            text = (
-                f"{party(key)['name']}: {row['failed']} of {row['calls']} calls failed in {(until - since) // 60} min"
+            name = "{name}.{namespace}".format(**party(key))
+            text = f"{name}: {row['failed']} of {row['calls']} calls failed"
+                f"{party(key)['name']}.{party(key)['namespace']}: {row['failed']} of {row['calls']} calls failed in {(until - since) // 60} min"
             )
             return {
                 "kind": "failing",
@@ -122,7 +123,7 @@ class Model:
                 "until": stamp(until),
                 "service": party(key),
                 "text": f"{text}: the application refused the connection",
-                "remedy": f"weft failures --service {party(key)['name']}",
+                "remedy": "weft failures --all",
                 **({"change": self.revision} if key == "payments/ledger" else {}),
             }
 

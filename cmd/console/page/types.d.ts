@@ -33,7 +33,7 @@ interface TimeRange { isLive: boolean; seconds: number; query: { last?: string; 
 interface Gap { from: string; to: string; host?: string }
 interface RevisionMark { revision: number; time: string; summary: string }
 /** The time that a response really covers. */
-interface Period { from: string; to: string; gaps: Gap[]; step?: number; revisions?: RevisionMark[] }
+interface Period { from: string; to: string; gaps: Gap[]; start?: string; step?: number; revisions?: RevisionMark[] }
 /** Of one step: calls, failed, refused, client errors, tries, waiting, and the mean and p99 in milliseconds. */
 type Sample = [number, number, number, number, number, number, number | null, number | null];
 interface Timeline { period: Period; points: Sample[] }
@@ -51,8 +51,8 @@ interface TrafficFinding {
 }
 interface Findings extends Period { items: TrafficFinding[] }
 
-/** `total` is of the time range, and the rest of the present. `failingParts` counts the failing edges in a sum. */
-interface Flow extends Omit<Edge, "from" | "to"> { waiting: number; total: Totals; isPast?: boolean; finding?: TrafficFinding; failingParts?: number }
+/** `total` is of the time range, and the rest of the present. `findings` are those in force. `failingParts` counts the failing edges in a sum. */
+interface Flow extends Omit<Edge, "from" | "to"> { waiting: number; total: Totals; isPast?: boolean; findings?: TrafficFinding[]; failingParts?: number }
 interface Call { id: string; from: Party; to: Party; flow: Flow }
 interface MeshTraffic extends Omit<Traffic, "edges"> { range: TimeRange; period: Period; calls: Call[]; findings: Findings }
 

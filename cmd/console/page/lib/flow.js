@@ -9,7 +9,7 @@ export const NO_TOTALS = { calls: 0, failed: 0, refused: 0, clientErrors: 0, tri
 /** By the kind of a finding. @type {Record<string, string>} */
 export const FINDING_WORDS = {
   failing: "failing", waiting: "waiting", rejected: "rejected", instance: "bad instance", "slow-instance": "slow instance",
-  path: "bad path", retries: "retries", limit: "limit reached", clock: "clock",
+  slow: "slow", path: "bad path", retries: "retries", limit: "limit reached", clock: "clock",
 };
 
 /** @param {Counts[]} list @returns {Counts} */
@@ -79,14 +79,16 @@ function failureOf(calls, { failed, refused }) {
 }
 
 /** Red is for what fails now, and amber for what has failed in the range or what the server has found. @param {Flow} flow @returns {Verdict} */
-export function judge({ rate: now, total, open, waiting, finding, failingParts }) {
+export function judge({ rate: now, total, open, waiting, findings = [], failingParts }) {
+  const has = (/** @type {string} */ kind) => findings.some((finding) => finding.kind === kind);
+  const other = findings.find(({ kind }) => kind !== "failing" && kind !== "waiting");
   const state = now.requests > 0 || open > 0 || waiting > 0 ? "ok" : "idle";
   const [failure, earlier] = [failureOf(now.requests, now), failureOf(total.calls, total)];
   if (failure) return failure;
-  if (finding?.kind === "waiting" && waiting > 0) return { state: "waiting", tone: "bad", text: `${count(waiting)} waiting` };
+  if (has("waiting") && waiting > 0) return { state: "waiting", tone: "bad", text: `${count(waiting)} waiting` };
   if (failingParts) return { state: "failing", tone: "bad", text: `${plural(failingParts, "edge")} failing` };
-  if (finding?.kind === "failing" && state === "idle" && earlier) return earlier; // its calls are rare
-  if (finding && finding.kind !== "failing" && finding.kind !== "waiting") return { state, tone: "warn", text: FINDING_WORDS[finding.kind] ?? finding.kind };
+  if (has("failing") && state === "idle" && earlier) return earlier; // its calls are rare
+  if (other) return { state, tone: "warn", text: FINDING_WORDS[other.kind] ?? other.kind };
   if (earlier) return { state, tone: "warn", text: `${earlier.text} earlier`, brief: "failed earlier" };
   if (total.calls > 0 && total.clientErrors === total.calls) return { state, tone: "warn", text: "only 4xx" };
   if (waiting > 0) return { state, tone: "info", text: `${count(waiting)} waiting` };
@@ -95,7 +97,7 @@ export function judge({ rate: now, total, open, waiting, finding, failingParts }
 
 /** All calls of one service. It fails if one of them does, however small. @param {Flow[]} flows @returns {Flow} */
 export function serviceFlow(flows) {
-  return { ...sumFlows(flows), failingParts: flows.filter((flow) => judge(flow).tone === "bad").length, finding: flows.find((flow) => flow.finding)?.finding };
+  return { ...sumFlows(flows), failingParts: flows.filter((flow) => judge(flow).tone === "bad").length, findings: flows.flatMap((flow) => flow.findings ?? []) };
 }
 
 /** A number by which the worst come first: by state, and then by the calls that are affected. @param {Flow} flow */

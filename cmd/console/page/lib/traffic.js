@@ -17,6 +17,11 @@ export function secondsOf({ from, to }) {
   return Math.max(1, (Date.parse(to) - Date.parse(from)) / 1000);
 }
 
+/** Does the range lie outside the history? @param {Period} period */
+export function isUnknown({ from, to }) {
+  return Date.parse(to) <= Date.parse(from);
+}
+
 /**
  * @param {TimeRange} range @param {import("./api.js").Parameters} query
  * @param {Period} [history] asks for series, with a step that suits the time that is kept
@@ -66,8 +71,8 @@ export function joinCalls(edges, rows, findings, range, period) {
     const [from, to] = /** @type {Party[]} */ ([row?.caller ?? group[0].from, row?.service ?? group[0].to]);
     const total = row ?? NO_TOTALS;
     const flow = range.isLive ? sumFlows(group.map((edge) => ({ ...edge, waiting: edge.waiting ?? 0, total: NO_TOTALS }))) : pastFlow(total, period);
-    const finding = byService.get(idOf(to))?.find((f) => !f.caller || idOf(f.caller) === idOf(from));
-    return { id, from, to, flow: { ...flow, total, finding } };
+    const own = byService.get(idOf(to))?.filter((f) => !f.caller || idOf(f.caller) === idOf(from));
+    return { id, from, to, flow: { ...flow, total, findings: own } };
   });
 }
 

@@ -1,7 +1,7 @@
 // The calls of one service by cause, instance, version, route, status and pair of hosts.
 import { h } from "../lib/dom.js";
 import { FINDING_WORDS, groupBy, NO_TOTALS } from "../lib/flow.js";
-import { count, percent, sentence } from "../lib/format.js";
+import { count, percent, plural, sentence } from "../lib/format.js";
 import { addressWith, to } from "../lib/route.js";
 import { loadCounts } from "../lib/traffic.js";
 import { badge, card, link, table } from "./blocks.js";
@@ -10,14 +10,16 @@ import { totalColumns } from "./traffic.js";
 
 const FIRST_ROWS = 10;
 
-/** @typedef {Record<"total" | "causes" | "instances" | "versions" | "routes" | "paths", CountsResponse>} Breakdown */
+/** @typedef {Record<"total" | "causes" | "causesThere" | "instances" | "versions" | "routes" | "paths", CountsResponse>} Breakdown */
 
 /** @param {TimeRange} range @param {import("../lib/api.js").Parameters} filter @param {Period} history @returns {Promise<Breakdown>} */
 export async function loadBreakdown(range, filter, history) {
   const by = (/** @type {string} */ names, /** @type {Period | undefined} */ plots = undefined) => loadCounts(range, { ...filter, by: names }, plots);
-  const [total, causes, plotted, versions, routes, paths] =
-    await Promise.all([by("", history), by("status,cause"), by("instance", history), by("version", history), by("route"), by("host,instance")]);
-  return { total, causes, instances: plotted.omitted > 0 ? await by("instance") : plotted, versions, routes, paths };
+  const [total, causes, causesThere, plotted, versions, routes, paths] = await Promise.all([
+    by("", history), by("status,cause"), loadCounts(range, { ...filter, by: "status,cause", reporter: "destination" }),
+    by("instance", history), by("version", history), by("route"), by("host,instance"),
+  ]);
+  return { total, causes, causesThere, instances: plotted.omitted > 0 ? await by("instance") : plotted, versions, routes, paths };
 }
 
 /** A link that narrows the page to one row. @param {string} name @param {string | undefined} value @param {string} otherwise */
@@ -32,23 +34,34 @@ function countsCard(title, counts, columns) {
 
 /** @param {CountsRow} row */
 function statusBadge({ status = "", failed, refused, clientErrors, calls }) {
-  const words = status === "0" ? "no answer" : status === "tcp" ? "TCP" : status;
+  const words = !status ? "waiting" : status === "0" ? "no answer" : status === "tcp" ? "TCP" : status;
   return badge(failed + refused > 0 ? "bad" : clientErrors > 0 || calls === 0 ? "warn" : "good", words, refused > 0 ? "refused" : undefined);
 }
 
-/** Every status with its cause, the failures first. @param {Breakdown} breakdown @param {import("../lib/api.js").Parameters} requests the filter of the list of requests */
-export function outcomesCard({ causes, total }, requests) {
+/**
+ * Every status with its cause, the failures first. If the instance's agent has answered, the caller knows only the status, and that agent the cause.
+ * @param {Breakdown} breakdown @param {import("../lib/api.js").Parameters} requests the filter of the list of requests
+ */
+export function outcomesCard({ causes, causesThere, total }, requests) {
+  const there = groupBy(causesThere.rows.filter((row) => row.cause), (row) => row.status ?? "");
+  const causeOf = (/** @type {CountsRow} */ row) => {
+    const explained = row.cause ? undefined : there.get(row.status ?? "");
+    if (explained) return explained.slice(0, 3).map((one) => h("div", {}, `At the instance, ${plural(one.calls, "call")}: ${one.cause}.`));
+    return row.cause ? sentence(row.cause) : row.failed + row.clientErrors > 0 || row.tries > row.calls ? "The application answered with this status." : "–";
+  };
+  const isGood = (/** @type {CountsRow} */ row) => Number(row.calls > 0 && row.failed + row.refused + row.clientErrors === 0);
+  const rows = causes.rows.toSorted((a, b) => isGood(a) - isGood(b));
   const listOf = (/** @type {CountsRow} */ row) =>
     to.requests({ ...requests, ...(row.calls === 0 && row.waiting > 0 ? { waiting: true } : { status: /^\d{3}$/.test(row.status ?? "") && row.status, failed: row.failed + row.refused > 0 }) });
   const others = (/** @type {CountsRow} */ row) => [row.tries > row.calls && `${count(row.tries - row.calls)} retried`, row.waiting > 0 && `${count(row.waiting)} waiting`].filter(Boolean).join(", ");
   /** @type {Column<CountsRow>[]} */
   const columns = [
     { title: "Status", cell: statusBadge, order: (row) => row.status ?? "" },
-    { title: "Cause", class: "wraps", cell: (row) => [row.cause ? sentence(row.cause) : "–", " ", h("span", { class: "muted" }, others(row))] },
+    { title: "Cause", class: "wraps", cell: (row) => [causeOf(row), " ", h("span", { class: "muted" }, others(row))] },
     { title: "Calls", class: "numeric shared", cell: (row) => [count(row.calls), h("span", { class: "share muted" }, percent(row.calls, total.rows[0]?.calls ?? 0))], order: (row) => row.calls },
     { title: "Open", class: "minor", cell: (row) => link(listOf(row), "Requests") },
   ];
-  return causes.rows.length > 0 && card("By status and cause", table("By status and cause", columns, causes.rows, undefined, FIRST_ROWS), periodLabel(causes));
+  return causes.rows.length > 0 && card("By status and cause", table("By status and cause", columns, rows, undefined, FIRST_ROWS), periodLabel(causes));
 }
 
 /** One whose calls have failed is not green. @param {Instance} instance @param {Totals} total */

@@ -2,7 +2,7 @@
 import { h } from "../lib/dom.js";
 import { moment, plural, someOf, span } from "../lib/format.js";
 import { between, PRESETS, setRange } from "../lib/range.js";
-import { secondsOf } from "../lib/traffic.js";
+import { isUnknown, secondsOf } from "../lib/traffic.js";
 import { notice, valuesOf } from "./blocks.js";
 
 /** The value of a datetime-local field. @param {string | undefined} seconds */
@@ -36,15 +36,15 @@ export function rangeChoice(range) {
   ];
 }
 
-/** @param {{from: string, to: string}} period */
+/** @param {Period} period */
 export function periodLabel(period) {
-  return h("span", { class: "period" }, span(period.from, period.to));
+  return h("span", { class: "period" }, isUnknown(period) ? "nothing was recorded in this range" : span(period.from, period.to));
 }
 
 /** Says so if the history begins within the range. @param {TimeRange} range @param {Period} period */
 export function coverage(range, period) {
   const lateMs = range.isLive ? (range.seconds - secondsOf(period)) * 1000 : Date.parse(period.from) - Number(range.query.from) * 1000;
-  return [periodLabel(period), lateMs > 60000 && " (nothing earlier was recorded)"];
+  return [periodLabel(period), lateMs > 60000 && !isUnknown(period) && " (nothing earlier was recorded)"];
 }
 
 /** @param {Period} period */

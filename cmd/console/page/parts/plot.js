@@ -21,11 +21,11 @@ export const SERIES = {
   waiting: { name: "Waiting calls", value: (p) => p[5], format: count, tone: "warn" },
 };
 
-/** The last step may be shorter than the others. @param {Timeline} timeline @param {Series} series */
+/** The first and the last step may be shorter than the others. @param {Timeline} timeline @param {Series} series */
 function stepsOf({ period, points }, series) {
-  const [start, end, stepMs] = [Date.parse(period.from), Date.parse(period.to), (period.step ?? 1) * 1000];
+  const [start, end, stepMs] = [Date.parse(period.start ?? period.from), Date.parse(period.to), (period.step ?? 1) * 1000];
   return points.flatMap((point, i) => {
-    const [from, until] = [start + i * stepMs, Math.min(start + (i + 1) * stepMs, end)];
+    const [from, until] = [Math.max(start + i * stepMs, Date.parse(period.from)), Math.min(start + (i + 1) * stepMs, end)];
     return until > from ? [{ from, until, value: series.value(point, (until - from) / 1000) }] : [];
   });
 }
