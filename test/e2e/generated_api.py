@@ -104,7 +104,13 @@ class Model:
             if any(all(v in (None, p[k]) for k, v in wanted.items()) for p in ends.values()):
                 edges.append({**ends, "open": 0, "rate": rate, "hour": rate, "latency": [[row["p99Ms"], 1]]})
         services = [{**party(key), "instances": 3, "serving": 3} for key in self.services]
-        return {"services": services, "edges": edges, "silent": [], "incomplete": False}
+        return {
+            "since": stamp(self.now - 3600),
+            "services": services,
+            "edges": edges,
+            "silent": [],
+            "incomplete": False,
+        }
 
     def findings(self, query):
         begin, end, answer = self.period(query)
@@ -113,8 +119,6 @@ class Model:
             (row,) = self.counts({"service": key, "from": since, "to": until})["rows"]
             name = "{name}.{namespace}".format(**party(key))
             text = f"{name}: {row['failed']} of {row['calls']} calls failed"
-                f"{party(key)['name']}.{party(key)['namespace']}: {row['failed']} of {row['calls']} calls failed in {(until - since) // 60} min"
-            )
             return {
                 "kind": "failing",
                 "severity": "error",

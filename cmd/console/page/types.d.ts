@@ -27,7 +27,7 @@ interface Party { kind: string; namespace?: string; name: string }
 interface MeshService extends Party { instances: number; serving: number }
 interface Counts { requests: number; failed: number; refused: number; plaintext: number }
 interface Edge { from: Party; to: Party; version?: string; tcp?: boolean; open: number; waiting?: number; rate: Counts; hour: Counts; latency: [number, number][] }
-interface Traffic { services: MeshService[]; edges: Edge[]; silent: string[]; silentServers?: string[]; incomplete: boolean }
+interface Traffic { since: string; services: MeshService[]; edges: Edge[]; silent: string[]; silentServers?: string[]; incomplete: boolean }
 
 interface TimeRange { isLive: boolean; seconds: number; query: { last?: string; from?: string; to?: string } }
 interface Gap { from: string; to: string; host?: string }

@@ -95,6 +95,7 @@ export async function loadTraffic(range, { namespace, focus }, mostPlots) {
     range,
     findings,
     period: counts[0],
+    since: traffic.since,
     services: traffic.services,
     calls: joinCalls(traffic.edges, rows, findingsInForce(findings, range), range, counts[0]),
     silent: range.isLive ? traffic.silent : [],

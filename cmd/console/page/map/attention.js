@@ -30,7 +30,7 @@ function failingCard({ range, period }, calls) {
   /** @type {Column<Call>[]} */
   const columns = [
     { title: "Call", class: "call", cell: callLink, order: (call) => nameOf(call.to) },
-    { title: range.isLive ? "Now" : "State", cell: (call) => stateBadge(call.flow) },
+    { title: range.isLive ? "Last 15 s" : "State", cell: (call) => stateBadge(call.flow) },
     { title: "Failures", class: "numeric minor", cell: (call) => count(failures(call)), order: failures },
     { title: "Open", class: "minor", cell: requestsLink },
   ];

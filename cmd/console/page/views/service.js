@@ -3,7 +3,7 @@ import { ApiError, getRecent, getYaml } from "../lib/api.js";
 import { documentsOf, isStrict, nameOfDocument } from "../lib/documents.js";
 import { h } from "../lib/dom.js";
 import { idOf, isPlaintext, nameOf, NO_TOTALS, requestFilter, serviceFlow, severityOf } from "../lib/flow.js";
-import { commandLine, plural } from "../lib/format.js";
+import { commandLine, moment, plural } from "../lib/format.js";
 import { currentRange } from "../lib/range.js";
 import { addressWith, page, parameters, to } from "../lib/route.js";
 import { mayEdit } from "../lib/session.js";
@@ -37,19 +37,19 @@ function narrowedNotice(narrowed) {
     link(addressWith({ caller: "", instance: "", route: "" }), "Show all calls"));
 }
 
-/** @param {Call[]} callers @param {Party} service @param {boolean} requiresTls */
-function plaintextCard(callers, service, requiresTls) {
+/** @param {Call[]} callers @param {Party} service @param {boolean} requiresTls @param {string} since */
+function plaintextCard(callers, service, requiresTls, since) {
   const plain = callers.filter((call) => isPlaintext(call, "hour"));
   const row = (/** @type {Call} */ { from, flow }) =>
     h("li", {}, badge("warn", "plaintext", "plaintext"),
-      h("div", {}, partyLink(from), ` · ${plural(flow.hour.plaintext, "call")} in the last hour`, flow.open > 0 && `, ${flow.open} open`));
+      h("div", {}, partyLink(from), ` · ${plural(flow.hour.plaintext, "call")}`, flow.open > 0 && `, ${flow.open} open`));
   const verdict = requiresTls ? "Mutual TLS is required, so such calls are refused." : plain.length > 0 && "Requiring mutual TLS on all its ports would refuse those that still get through.";
   return card("Callers in plaintext", [
     plain.length > 0 && h("ul", { class: "list" }, plain.map(row)),
     padded(
-      h("p", { class: "muted" }, plain.length === 0 && "None was seen in the last hour. ", verdict, " This command looks back a week:"),
+      h("p", { class: "muted" }, plain.length === 0 && "None was seen. ", verdict, " This command looks back a week:"),
       command(commandLine(["secure", service.name], { namespace: service.namespace, check: true }))),
-  ]);
+  ], `since ${moment(since)}`);
 }
 
 /** The hosts of a gateway, which has no endpoints. @param {Host[]} hosts @param {string} key NAMESPACE/NAME @returns {Instance[]} */
@@ -124,7 +124,7 @@ export function serviceView(namespace, name) {
       card("Routes and policies", concerns.length
         ? concerns.map(documentRow)
         : h("p", { class: "padded muted" }, "No document concerns it: all callers are allowed, and all instances share the calls.")),
-      range.isLive && service.kind === "service" && plaintextCard(callers, service, data.requiresTls),
+      range.isLive && service.kind === "service" && plaintextCard(callers, service, data.requiresTls, traffic.since),
     ];
   }
 

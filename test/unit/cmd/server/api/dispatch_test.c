@@ -25,6 +25,7 @@ static const struct {
     {"POST /v1/agent/*", AGENTS},
     {"POST /v3/discovery:*", AGENTS},
     {"GET /v1/operators", ADMINS},
+    {"GET /v1/hosts/{host}/pages/{page}", ADMINS},
     {"POST /v1/apply", EDITORS},
     {"PUT /v1/namespaces/{ns}/{kind}/{name}", EDITORS},
     {"DELETE /v1/namespaces/{ns}/{kind}/{name}", EDITORS},
