@@ -67,3 +67,8 @@ int unit_stop(const char *unit, struct err *err)
     (void)fflush(stdout);
     return systemctl("disable", unit, err) ? -1 : systemctl("stop", unit, err);
 }
+
+int unit_pause(const char *unit, struct err *err)
+{
+    return systemctl("stop", unit, err);
+}

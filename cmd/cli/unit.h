@@ -12,3 +12,5 @@ int unit_check(const struct args *a, const char *unit, struct err *err) MUST_USE
 int unit_start(const char *unit, const char *verb, struct err *err) MUST_USE;
 /* Disable the unit and wait until it has stopped. */
 int unit_stop(const char *unit, struct err *err) MUST_USE;
+/* The same, but it stays enabled. */
+int unit_pause(const char *unit, struct err *err) MUST_USE;

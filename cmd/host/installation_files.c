@@ -19,6 +19,8 @@
 #define TEXTS(X)                                                                                   \
     X(agent, "weft-agent.service", UNITS "weft-agent.service")                                     \
     X(server, "weft-server.service", UNITS "weft-server.service")                                  \
+    X(etcd, "weft-etcd.service", UNITS "weft-etcd.service")                                        \
+    X(etcd_path, "weft-etcd.path", UNITS "weft-etcd.path")                                         \
     X(guard, "weft-guard.service", UNITS "weft-guard.service")                                     \
     X(guard_timer, "weft-guard.timer", UNITS "weft-guard.timer")                                   \
     X(guard_boot, "weft-guard-boot.service", UNITS "weft-guard-boot.service")                      \

@@ -372,6 +372,10 @@ static const struct flag init_flags[] = {
     {"listen",         'l', FLAG_TEXT, "IP:PORT",         "Where agents connect (default port 15012 of all addresses)."},
     {"advertise",      'a', FLAG_TEXT, "HOST:PORT[,...]",
      "How hosts reach this server; printed in join tokens."                                                          },
+    {"cluster", 0, FLAG_SWITCH, NULL, "Keep the state in an etcd that weft runs, so that further servers can join."},
+    {"name", 0, FLAG_TEXT, "NAME", "Name of this server (default: that of the machine)."},
+    {"link-listen", 0, FLAG_TEXT, "IP:PORT", "Where other servers connect (default port 15013 at the address of --listen)."},
+    {"link-advertise", 0, FLAG_TEXT, "HOST:PORT", "How they reach it (default: its port at the first host of --advertise)."},
     {"trust-domain",   0,   FLAG_TEXT, "NAME",
      "Trust domain of SPIFFE identities (default cluster.local). It cannot be changed later."                                                       },
     {"domain",         0,   FLAG_TEXT, "NAME",
@@ -395,10 +399,11 @@ static const struct flag join_flags[] = {
     {"name", 0, FLAG_TEXT, "NAME", "Name of this server (default: that of the machine)."},
     {"link-listen", 0, FLAG_TEXT, "IP:PORT", "Where the other servers connect (default port 15013 at the address of --listen)."},
     {"link-advertise", 0, FLAG_TEXT, "HOST:PORT", "How they reach it (default: its port at the first host of --advertise)."},
-    {"ca", 0, FLAG_TEXT, "FILE", "Authority of etcd's certificates (default: the same path as on the writer)."},
+    {"ca", 0, FLAG_TEXT, "FILE", "For your own etcd: its authority (default: the same path as on the writer)."},
     {"cert", 0, FLAG_TEXT, "FILE", "Client certificate for etcd (default: the same path as on the writer)."},
     {"key", 0, FLAG_TEXT, "FILE", "Its key (default: the same path as on the writer)."},
     {"token-file", 0, FLAG_TEXT, "FILE", "Read the token from a file."},
+    {"replace", 0, FLAG_SWITCH, NULL, "Move the files of a former server on this machine into a folder replaced-TIME first."},
     {"ca-passphrase-file", 0, FLAG_TEXT, "FILE", "Passphrase of the authority's keys, if they have one: the first line of FILE."},
     {"state-dir", 0, FLAG_TEXT, "DIR", "Database and CA (default /var/lib/weft, or $WEFT_STATE_DIR)."},
     OWNER_FLAG,
@@ -446,7 +451,7 @@ static const struct flag restore_flags[] = {
 static const struct flag move_flags[] = {
     JSON_FLAG,
     {"to", 0, FLAG_TEXT, "etcd|sqlite", "Where the mesh's state is kept from now on."},
-    {"endpoints", 0, FLAG_TEXT, "URL[,...]", "The members of etcd, as https://HOST:PORT."},
+    {"endpoints", 0, FLAG_TEXT, "URL[,...]", "The members of your own etcd, as https://HOST:PORT."},
     {"ca", 0, FLAG_TEXT, "FILE", "The authorities that signed etcd's certificates."},
     {"cert", 0, FLAG_TEXT, "FILE", "This server's client certificate for etcd."},
     {"key", 0, FLAG_TEXT, "FILE", "The key of that certificate."},
@@ -457,15 +462,28 @@ static const struct flag move_flags[] = {
 
 static const struct flag upgrade_flags[] = {JSON_FLAG, CALL_SOCKET_FLAG};
 
+static const struct flag recover_flags[] = {
+    JSON_FLAG,
+    {"config-dir", 0, FLAG_TEXT, "DIR", "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."},
+    {"force", 0, FLAG_SWITCH, NULL, "Recover although etcd answers or another server is running."},
+};
+
+static const struct flag etcd_flags[] = {
+    {"state-dir", 0, FLAG_TEXT, "DIR", "The server's state folder (default /var/lib/weft, or $WEFT_STATE_DIR)."},
+    {"child", 0, FLAG_SWITCH, NULL, "End when the parent process does."},
+};
+
 const struct command server_commands[] = {
     {"server init", "[flags]", "Create the certificate authority, database and settings of a new mesh, and print a join command.",
      "Run it once, on the machine that will be the control plane:\n\n"
-     "  weft server init --advertise 10.0.0.5:15012 --start",
+     "  weft server init --advertise 10.0.0.5:15012 --start\n\n"
+     "--cluster needs the program etcd (apt install etcd-server).",
      init_flags, COUNT(init_flags), 0, 0, server_init},
     {"server run", "[flags]", "Run the control plane in the foreground.", NULL, run_flags, COUNT(run_flags), 0, 0, run_server},
     {"server join", "[TOKEN] [flags]", "Make this machine a further server of a mesh on etcd.",
-     "The token comes from weft token create --server. The machine needs a client certificate for etcd, and port 15013 must be\n"
-     "open between the servers. Agents learn of the new server by themselves.\n\n"
+     "The token comes from weft token create --server. If weft runs the mesh's etcd, the machine needs the program etcd and\n"
+     "gets a member; ports 15013, 15015 and 15016 must be open between the servers, which the command checks. With your own etcd,\n"
+     "it needs a client certificate and port 15013. Agents learn of the new server by themselves.\n\n"
      "  weft server join TOKEN --advertise 10.0.0.6:15012 --start",
      join_flags, COUNT(join_flags), 0, 1, server_join},
     {"server list", "[flags]", "List the servers of the mesh, with their state and the writer.",
@@ -479,14 +497,29 @@ const struct command server_commands[] = {
      remove_flags, COUNT(remove_flags), 1, 1, server_remove},
     {"server move", "--to etcd|sqlite [flags]",
      "Move the mesh's state to etcd, for several servers, or back.",
-     "The server keeps serving. It reads the three files at every connection to etcd, so its\n"
-     "account must be able to. On a server that uses etcd already, the command changes the\n"
+     "The server keeps serving. Without --endpoints, weft runs etcd itself (apt install etcd-server).\n"
+     "With your own etcd, the server reads the three files at every connection, so its\n"
+     "account must be able to. On a server that uses such an etcd already, the command changes the\n"
      "endpoints or files that are given. With --to sqlite the writer goes on alone, and the\n"
      "other servers stop. That is refused if a host may know only those.\n\n"
+     "  weft server move --to etcd\n"
      "  weft server move --to etcd --endpoints https://10.0.0.5:2379,https://10.0.0.6:2379 \\\n"
      "      --ca /etc/weft/etcd-ca.pem --cert /etc/weft/etcd.pem --key /etc/weft/etcd.key\n"
      "  weft server move --to sqlite",
      move_flags, COUNT(move_flags), 0, 0, server_move},
+    {"server rotate-key", "[flags]", "Replace the key that seals the mesh's state in etcd.",
+     "All servers must be up. If weft runs etcd, its authority is replaced too, and each member restarts twice, one at a time.\n"
+     "Changes may pause for some seconds. If the command is interrupted, repeat it.",
+     upgrade_flags, COUNT(upgrade_flags), 0, 0, server_rotate_key},
+    {"server recover", "[flags]", "Go on with this server after etcd has lost its majority or its data for good.",
+     "Run it on one server that is left, and stop any others first. Its copy becomes the mesh's state; changes that only other\n"
+     "machines had are lost. If weft runs etcd, the server creates a new cluster; otherwise it runs alone until weft server move.\n"
+     "The command stops and starts weft-server.service. Add the other servers again with weft server join --replace.",
+     recover_flags, COUNT(recover_flags), 0, 0, server_recover},
+    {"server etcd", "[flags]", "Run this server's member of etcd in the foreground.",
+     "weft-etcd.service runs it. Without that unit, weft server run does. Variables of etcd, such as ETCD_QUOTA_BACKEND_BYTES,\n"
+     "apply, except for names, addresses and certificates.",
+     etcd_flags, COUNT(etcd_flags), 0, 0, server_etcd},
     {"server upgrade", "[flags]", "End a rolling upgrade of the servers.",
      "Run it when all servers have the new version. It allows the newest format of rows that they\n"
      "all read. Until then a server can be downgraded; afterwards an older one may not start.",

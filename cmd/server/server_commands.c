@@ -22,13 +22,16 @@ int server_list(const struct args *a)
 
 static void print_removal(const struct node *root)
 {
+    bool is_managed = node_is_true(root, "managed");
+
     output_text(
-        "server %.*s was removed; if it runs, it stops\n"
-        "It has known the issuer's key and the key of the store. Save ca/root.key if it has "
-        "that file, delete its state folder, and revoke its certificate for etcd. If the machine "
-        "is not trusted any more, replace the "
-        "issuer: weft ca rotate\n",
-        STR_ARG(node_text(root, "name")));
+        "server %.*s was removed%s; if it runs, it stops\n"
+        "On that machine, run systemctl disable --now weft-server%s, and save any ca/root.key.\n"
+        "It has known the keys of the store and of the issuer. If it is not trusted any "
+        "more, %srun:\n  weft server rotate-key\n  weft ca rotate\n",
+        STR_ARG(node_text(root, "name")), is_managed ? " with its member of etcd" : "",
+        is_managed ? " and systemctl stop weft-etcd" : "",
+        is_managed ? "" : "take its access to etcd away, and ");
 }
 
 int server_remove(const struct args *a)

@@ -26,6 +26,7 @@
 #include "cmd/server/state/audit_stream.h"
 #include "cmd/server/state/audit_trim.h"
 #include "cmd/server/state/mesh_settings.h"
+#include "cmd/server/storage/storage.h"
 #include "cmd/server/traffic/traffic.h"
 
 static int open_settings(struct server_parts *p, struct err *err)
@@ -65,6 +66,7 @@ int server_parts_open(struct server_parts *p, struct err *err)
 
     jobs_set_writer(&s->jobs, store_is_writer(s->store));
     s->peers = peers_new(s);
+    storage_link(api->storage);
     if (server_check_membership(s, err))
         return -1;
     if (open_settings(p, err))
@@ -132,6 +134,7 @@ void server_parts_close(struct server_parts *p)
     peers_remove_route(&p->drain_route);
     if (s->peers)
         peers_stop_answering(s->peers);
+    storage_unlink(api->storage);
     audit_trim_free(p->audit_trim);
     settings_follower_free(p->settings_follower);
     if (s->presences)

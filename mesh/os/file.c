@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -270,6 +271,21 @@ static int make_folder(const char *path, mode_t mode, struct err *err)
     if (is_folder(path) || mkdir(path, mode) == 0 || (errno == EEXIST && is_folder(path)))
         return 0;
     return fail(err, "cannot make the folder", path);
+}
+
+static int remove_entry(const char *path, const struct stat *st, int flag, struct FTW *ftw)
+{
+    (void)st; /* nftw's */
+    (void)flag;
+    (void)ftw;
+    return remove(path);
+}
+
+int file_remove_tree(const char *path, struct err *err)
+{
+    if (nftw(path, remove_entry, 8, FTW_DEPTH | FTW_PHYS) && errno != ENOENT)
+        return err_errno(err, ERR_IO, "cannot remove %s", path);
+    return 0;
 }
 
 int file_mkdirs(const char *path, mode_t mode, struct err *err)

@@ -36,6 +36,9 @@ int file_write(const char *path, struct str contents, mode_t mode, struct err *e
 /* Make the folder and its parents; existing ones are fine, and keep their mode. */
 int file_mkdirs(const char *path, mode_t mode, struct err *err);
 
+/* Remove a file, or a folder with all in it. Links are not followed, and an absent path is fine. */
+int file_remove_tree(const char *path, struct err *err);
+
 /* Names in a folder that end in one of `suffixes` (NULL-ended array), sorted bytewise, each from
  * malloc, the array too. *count is 0 and *names NULL for an empty folder. */
 int file_list(const char *dir, const char *const *suffixes, char ***names, size_t *count,

@@ -369,3 +369,8 @@ void grpc_channel_close(struct grpc_channel *c)
     task_forget(&c->task);
     loop_reap(c->task.loop, &c->reap, reap_channel);
 }
+
+const struct tls *grpc_channel_tls(const struct grpc_channel *c)
+{
+    return c->codec ? c->codec->io.tls : NULL;
+}

@@ -22,6 +22,7 @@ struct grpc_channel;
 struct grpc_client_call;
 struct http_field;
 struct loop;
+struct tls;
 struct tls_context;
 
 /* Called with NULL when calls may begin, and with the reason when the connection fails or ends.
@@ -41,6 +42,8 @@ struct grpc_channel_options {
 struct grpc_channel *grpc_channel_open(struct loop *l, const struct grpc_channel_options *o,
                                        grpc_channel_fn *fn, void *arg, struct err *err);
 void grpc_channel_close(struct grpc_channel *c); /* NULL is fine */
+/* The session of a channel that is ready; NULL without TLS. */
+const struct tls *grpc_channel_tls(const struct grpc_channel *c);
 
 /* `method` is "/package.Service/Method". The request is copied. NULL if the channel takes no call.
  */

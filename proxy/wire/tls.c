@@ -266,6 +266,7 @@ static void note_peer(struct tls *t, const mbedtls_x509_crt *x, const struct cer
     hex_encode(&hex, info->fingerprint, sizeof(info->fingerprint));
     memcpy(t->peer_fingerprint, buf_str(&hex).p, 2 * sizeof(info->fingerprint));
     buf_done(&hex);
+    t->peer_not_before_ms = info->not_before_ms;
     t->peer_not_after_ms = info->not_after_ms;
     memcpy(t->peer_pin, info->pin, sizeof(t->peer_pin));
     if (info->uri_count == 1)
@@ -468,6 +469,11 @@ struct str tls_take_shown(struct tls *t)
 
     t->shown = STR_NONE;
     return shown;
+}
+
+int64_t tls_peer_not_before_ms(const struct tls *t)
+{
+    return t->peer_not_before_ms;
 }
 
 int64_t tls_peer_not_after_ms(const struct tls *t)

@@ -125,6 +125,7 @@ struct str tls_peer_fingerprint(const struct tls *t); /* hex SHA-256 of its leaf
  * was to be told. Given away at the first call: the caller frees it by str_free. */
 struct str tls_take_peer(struct tls *t);
 struct str tls_take_shown(struct tls *t);
+int64_t tls_peer_not_before_ms(const struct tls *t);
 int64_t tls_peer_not_after_ms(const struct tls *t);
 /* Was the peer's key revoked since the handshake (options.revoked)? Then tls_failure says so. */
 bool tls_peer_is_revoked(struct tls *t);

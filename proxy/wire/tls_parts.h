@@ -100,7 +100,7 @@ struct tls {
     enum tls_trust trust;
     char *peer_uri;
     char peer_fingerprint[TLS_FINGERPRINT_MAX];
-    int64_t peer_not_after_ms;
+    int64_t peer_not_before_ms, peer_not_after_ms;
     uint8_t peer_pin[HASH_BYTES]; /* of its key; zeros: it showed none */
     bool tells; /* of the peer's certificate: */
     unsigned told_parts;

@@ -18,6 +18,10 @@
 #define PAUSE_MAX_MS  400
 #define DOUBLINGS_MAX 3u
 #define LIST_MS       20000
+#define LINKS_MAX     4u
+#define LINGER_MS     20000 /* a member that was left may answer its calls for so long */
+#define SLOW_MAX_MS   2500  /* the patience with a cluster that has proved slow */
+#define SLOW_KEEP_MS  30000
 #define BYTES_PER_MS  2000u       /* a large request gets more time */
 #define BACKLOG_BYTES (64u << 20) /* of a watch; beyond it the watch ends */
 
@@ -36,14 +40,20 @@ struct reply {
     struct str text;
 };
 
+struct attempt {
+    struct etcd_call *call;
+    void *handle; /* the transport's call, or NULL */
+    int64_t sent_ms;
+};
+
 struct etcd_call {
     struct list_node link;
     struct etcd_client *client;
     enum etcd_method method;
     struct str request;
-    void *attempt; /* the transport's call, or NULL */
+    struct attempt on[LINKS_MAX]; /* by link */
     unsigned attempts;
-    int64_t deadline_ms;
+    int64_t deadline_ms;      /* of the attempt on the current link */
     struct list_node replies; /* of a watch */
     size_t reply_bytes;
     struct etcd_answer answer;
@@ -52,8 +62,27 @@ struct etcd_call {
 };
 
 struct member {
-    struct str url;
+    char url[ETCD_ENDPOINT_MAX + 1];
     struct err failure; /* ERR_NONE: it has answered since */
+    uint64_t cluster;   /* that it named last; 0: not known */
+};
+
+enum link_state { LINK_CLOSED, LINK_CONNECTING, LINK_CONNECTED, LINK_ASKED, LINK_READY };
+
+/* A connection to a member. New calls go to the current link; the others only await answers. */
+struct link {
+    struct etcd_client *client;
+    char url[ETCD_ENDPOINT_MAX + 1];
+    void *channel;
+    enum link_state state;
+    bool has_failed;     /* it gets no more calls */
+    bool is_broken;      /* and will answer none */
+    int64_t deadline_ms; /* to become ready; once it was left, to answer */
+};
+
+/* How long a method may take, after a member that was left for being slow has answered first. */
+struct slowness {
+    int64_t patience_ms, until_ms;
 };
 
 struct etcd_client {
@@ -65,7 +94,9 @@ struct etcd_client {
     int owner_fd, thread_fd; /* each wakes its side */
     struct list_node calls;
     struct member members[ETCD_ENDPOINTS_MAX];
-    size_t member_count, current;
+    size_t member_count, next_member;
+    uint64_t cluster;    /* whose members are used; 0: not chosen yet */
+    bool needs_majority; /* to choose it */
     int64_t lease, pulse_ms;
     uint64_t failures;
     bool is_stopping;
@@ -74,10 +105,10 @@ struct etcd_client {
     struct task task;
     struct watch wake;
     struct timer timer;
-    void *channel;
-    bool is_ready, is_broken;
+    struct link links[LINKS_MAX], *current; /* NULL between two members */
+    struct slowness slowness[COUNT(methods)];
     unsigned failures_in_a_row;
-    int64_t connect_ms; /* with a channel its deadline, else when to open one */
+    int64_t connect_ms; /* when to open the next link */
     struct etcd_call *renewal;
     int64_t renew_ms;
 };
@@ -112,6 +143,8 @@ static struct etcd_call *add_call(struct etcd_client *c, enum etcd_method method
     call->client = c;
     call->method = method;
     call->request = str_copy(request);
+    for (size_t i = 0; i < LINKS_MAX; i++)
+        call->on[i].call = call;
     list_init(&call->replies);
     list_push(&c->calls, &call->link);
     return call;
@@ -159,19 +192,76 @@ static void answer(struct etcd_call *call, int status)
         signal_fd(call->client->owner_fd);
 }
 
-/* The first reason is the one to tell. */
-static void give_up(struct etcd_client *c, enum err_code code, struct str why)
+static struct member *find_member(struct etcd_client *c, struct str url)
 {
-    if (!c->is_broken)
-        (void)err_set(&c->members[c->current].failure, code, "%.*s", STR_ARG(why));
-    c->is_broken = true;
+    for (size_t i = 0; i < c->member_count; i++) {
+        if (str_eq(str_from(c->members[i].url), url))
+            return &c->members[i];
+    }
+    return NULL;
 }
 
-/* With these another member may do better. They do not say that nothing has happened. */
-static bool is_passing(int status)
+static struct member *member_of(const struct link *l)
 {
+    return find_member(l->client, str_from(l->url));
+}
+
+/* The members that stay keep their state. */
+static void set_members(struct etcd_client *c, struct str list)
+{
+    struct member members[ETCD_ENDPOINTS_MAX] = {0};
+    size_t count = 0;
+
+    for (struct str url; count < ETCD_ENDPOINTS_MAX && str_next(&list, ',', &url); count++) {
+        const struct member *known = find_member(c, url);
+
+        if (known)
+            members[count] = *known;
+        str_fit(members[count].url, sizeof(members[count].url), url);
+    }
+    if (count == 0)
+        return;
+    memcpy(c->members, members, sizeof(members));
+    c->member_count = count;
+}
+
+/* The first reason is the one to tell. */
+static void give_up(struct link *l, enum err_code code, struct str why)
+{
+    struct member *m = member_of(l);
+
+    if (m && !l->has_failed)
+        (void)err_set(&m->failure, code, "%.*s", STR_ARG(why));
+    l->has_failed = true;
+}
+
+/* With these another member may do better. They do not say that nothing has happened. A learner
+ * answers UNAVAILABLE in etcd 3.4 and 3.5, and FAILED_PRECONDITION in 3.6. */
+static bool is_passing(int status, struct str text)
+{
+    size_t at;
+
     return status == ETCD_UNAVAILABLE || status == ETCD_UNKNOWN || status == ETCD_CANCELLED ||
-           status == ETCD_DEADLINE_EXCEEDED || status == ETCD_INTERNAL;
+           status == ETCD_DEADLINE_EXCEEDED || status == ETCD_INTERNAL ||
+           status == ETCD_DATA_LOSS ||
+           (status == ETCD_FAILED_PRECONDITION && str_find(text, STR("learner"), &at)) ||
+           (status == ETCD_RESOURCE_EXHAUSTED && str_find(text, STR("too many requests"), &at));
+}
+
+/* Another cluster takes the place of the known one only if most members belong to it. */
+static bool accept_cluster(struct link *l, uint64_t cluster)
+{
+    struct etcd_client *c = l->client;
+    struct member *m = member_of(l);
+    size_t votes = 0;
+
+    if (m)
+        m->cluster = cluster;
+    for (size_t i = 0; i < c->member_count; i++)
+        votes += c->members[i].cluster == cluster;
+    if (2 * votes > c->member_count || (!c->cluster && !c->needs_majority))
+        c->cluster = cluster;
+    return c->cluster == cluster;
 }
 
 static void queue_reply(struct etcd_call *call, struct str text)
@@ -189,16 +279,24 @@ static void queue_reply(struct etcd_call *call, struct str text)
     signal_fd(call->client->owner_fd);
 }
 
-static void take_status(struct etcd_call *call, int status, struct str text)
+static void take_status(struct attempt *attempt, int status, struct str text)
 {
+    struct etcd_call *call = attempt->call;
     struct etcd_client *c = call->client;
+    struct link *l = &c->links[attempt - call->on];
+    struct member *m = member_of(l);
+    int64_t now = etcd_now_ms();
 
-    if (is_passing(status)) {
-        give_up(c, ERR_IO, text);
+    if (is_passing(status, text)) {
+        give_up(l, ERR_IO, text);
         return;
     }
-    c->members[c->current].failure.code = ERR_NONE;
+    if (m)
+        m->failure.code = ERR_NONE;
     c->failures_in_a_row = 0;
+    if (l != c->current)
+        c->slowness[call->method] =
+            (struct slowness){MIN(2 * (now - attempt->sent_ms), SLOW_MAX_MS), now + SLOW_KEEP_MS};
     if (status != ETCD_OK)
         set_text(call, text);
     answer(call, status);
@@ -206,35 +304,61 @@ static void take_status(struct etcd_call *call, int status, struct str text)
 
 /* ---- the thread ---- */
 
+/* A call that is not a watch has one reply, which is complete without its status. */
 static void on_reply(void *arg, int status, struct str text)
 {
-    struct etcd_call *call = arg;
+    struct attempt *attempt = arg;
+    struct etcd_call *call = attempt->call;
     struct etcd_client *c = call->client;
 
     pthread_mutex_lock(&c->mutex);
     if (status != ETCD_MESSAGE)
-        call->attempt = NULL;
+        attempt->handle = NULL;
     if (!call->is_answered) {
-        if (status != ETCD_MESSAGE)
-            take_status(call, status, text);
-        else if (call->method == ETCD_WATCH)
+        if (status != ETCD_MESSAGE) {
+            take_status(attempt, status, text);
+        } else if (call->method == ETCD_WATCH) {
             queue_reply(call, text);
-        else
+        } else {
             set_text(call, text);
+            take_status(attempt, ETCD_OK, STR_NONE);
+        }
     }
+    pthread_mutex_unlock(&c->mutex);
+    task_wake(&c->task, 1);
+}
+
+/* The answer to a link's first call, which tells the member's cluster. If etcd refuses the call,
+ * the owner's calls will show why. */
+static void on_greeting(void *arg, int status, struct str text)
+{
+    struct link *l = arg;
+    struct etcd_client *c = l->client;
+    uint64_t cluster = status == ETCD_MESSAGE ? etcd_read_cluster(text) : 0;
+
+    pthread_mutex_lock(&c->mutex);
+    if (cluster && !accept_cluster(l, cluster))
+        give_up(l, ERR_IO, STR(ETCD_OTHER_CLUSTER));
+    else if (is_passing(status, text))
+        give_up(l, ERR_IO, text);
+    else if (status != ETCD_MESSAGE && !l->has_failed)
+        l->state = LINK_READY;
     pthread_mutex_unlock(&c->mutex);
     task_wake(&c->task, 1);
 }
 
 static void on_channel(void *arg, const struct err *err)
 {
-    struct etcd_client *c = arg;
+    struct link *l = arg;
+    struct etcd_client *c = l->client;
 
     pthread_mutex_lock(&c->mutex);
-    if (err)
-        give_up(c, err->code, str_from(err->text));
-    else
-        c->is_ready = true;
+    if (err) {
+        give_up(l, err->code, str_from(err->text));
+        l->is_broken = true;
+    } else {
+        l->state = LINK_CONNECTED;
+    }
     pthread_mutex_unlock(&c->mutex);
     task_wake(&c->task, 1);
 }
@@ -244,75 +368,129 @@ static int64_t patience_ms(const struct etcd_client *c, unsigned failures)
     return (int64_t)ETCD_TRY_MS << MIN(failures / c->member_count, DOUBLINGS_MAX);
 }
 
-static void close_channel(struct etcd_client *c)
+static struct attempt *attempt_on(struct etcd_call *call, const struct link *l)
 {
-    if (c->channel)
-        c->transport->close(c->channel);
-    c->channel = NULL;
-    c->is_ready = c->is_broken = false;
-    for (struct list_node *n = c->calls.next; n != &c->calls; n = n->next) {
-        struct etcd_call *call = CONTAINER(n, struct etcd_call, link);
+    return &call->on[l - l->client->links];
+}
 
-        call->attempt = NULL;
-        if (call->method == ETCD_WATCH && call->attempts > 0 && !call->is_answered)
-            answer(call, ETCD_UNAVAILABLE);
-    }
+static void close_link(struct link *l)
+{
+    struct etcd_client *c = l->client;
+
+    if (l->channel)
+        c->transport->close(l->channel);
+    for (struct list_node *n = c->calls.next; n != &c->calls; n = n->next)
+        attempt_on(CONTAINER(n, struct etcd_call, link), l)->handle = NULL;
+    *l = (struct link){.client = c};
 }
 
 static void leave_member(struct etcd_client *c, int64_t now)
 {
     int64_t rounds = (int64_t)(++c->failures_in_a_row / c->member_count);
 
-    close_channel(c);
+    for (struct list_node *n = c->calls.next; n != &c->calls; n = n->next) {
+        struct etcd_call *call = CONTAINER(n, struct etcd_call, link);
+
+        if (call->method == ETCD_WATCH && call->attempts > 0 && !call->is_answered)
+            answer(call, ETCD_UNAVAILABLE);
+    }
+    c->current->deadline_ms = now + LINGER_MS;
+    c->current = NULL;
     c->failures++;
-    c->current = (c->current + 1) % c->member_count;
     c->connect_ms = now + MIN(rounds * PAUSE_MS, PAUSE_MAX_MS);
 }
 
-static void open_channel(struct etcd_client *c, int64_t now)
+/* It takes the place of a closed link, or else of the one that was left first. */
+static void open_link(struct etcd_client *c, int64_t now)
 {
+    struct link *l = c->links;
     struct err err;
 
+    for (struct link *other = l; other < c->links + LINKS_MAX; other++)
+        l = other->deadline_ms < l->deadline_ms ? other : l;
+    close_link(l);
+    c->current = l;
+    memcpy(l->url, c->members[c->next_member++ % c->member_count].url, sizeof(l->url));
+    l->state = LINK_CONNECTING;
+    l->deadline_ms = now + patience_ms(c, c->failures_in_a_row);
     pthread_mutex_unlock(&c->mutex); /* it reads files */
-    c->channel =
-        c->transport->open(c->loop, &c->settings, c->members[c->current].url, on_channel, c, &err);
+    l->channel = c->transport->open(c->loop, &c->settings, str_from(l->url), on_channel, l, &err);
     pthread_mutex_lock(&c->mutex);
-    c->connect_ms = now + patience_ms(c, c->failures_in_a_row);
-    if (!c->channel)
-        give_up(c, ERR_DENIED, str_from(err.text));
+    if (!l->channel)
+        give_up(l, ERR_DENIED, str_from(err.text));
 }
 
-static void send_call(struct etcd_client *c, struct etcd_call *call, int64_t now)
+static void tend_current(struct link *l, int64_t now)
 {
+    struct etcd_client *c = l->client;
+
+    if (!member_of(l) ||
+        (!c->cluster && c->needs_majority && l->state == LINK_READY && member_of(l)->cluster))
+        give_up(l, ERR_IO, STR(ETCD_OTHER_CLUSTER));
+    if (l->state == LINK_CONNECTED && !l->has_failed) {
+        l->state = LINK_ASKED;
+        l->deadline_ms = now + patience_ms(c, c->failures_in_a_row);
+        if (!c->transport->call(l->channel, ETCD_MEMBER_LIST, STR_NONE, on_greeting, l))
+            give_up(l, ERR_IO, STR("the connection takes no calls"));
+    }
+    if (l->state != LINK_READY && now > l->deadline_ms)
+        give_up(l, ERR_IO,
+                l->state == LINK_ASKED ? STR("no answer in time") : STR("no connection in time"));
+}
+
+static void tend_former(struct link *l, int64_t now)
+{
+    struct etcd_client *c = l->client;
+    bool is_awaited = false;
+
+    for (struct list_node *n = c->calls.next; n != &c->calls; n = n->next)
+        is_awaited |= attempt_on(CONTAINER(n, struct etcd_call, link), l)->handle != NULL;
+    if (!is_awaited || l->is_broken || now > l->deadline_ms)
+        close_link(l);
+}
+
+static void send_call(struct link *l, struct etcd_call *call, int64_t now)
+{
+    struct etcd_client *c = l->client;
+    const struct slowness *slow = &c->slowness[call->method];
+    struct attempt *attempt = attempt_on(call, l);
     int64_t ms = call->method == ETCD_LIST ? LIST_MS : patience_ms(c, call->attempts);
 
-    call->attempt =
-        c->transport->call(c->channel, methods[call->method], call->request, on_reply, call);
-    if (!call->attempt) {
-        give_up(c, ERR_IO, STR("the connection takes no more calls"));
+    attempt->handle =
+        c->transport->call(l->channel, methods[call->method], call->request, on_reply, attempt);
+    if (!attempt->handle) {
+        give_up(l, ERR_IO, STR("the connection takes no more calls"));
         return;
     }
+    attempt->sent_ms = now;
     call->attempts++;
-    call->deadline_ms = now + ms + (int64_t)(call->request.n / BYTES_PER_MS);
+    call->deadline_ms = now + MAX(ms, now < slow->until_ms ? slow->patience_ms : 0) +
+                        (int64_t)(call->request.n / BYTES_PER_MS);
 }
 
 /* Returns whether the call has a deadline. */
 static bool tend_call(struct etcd_client *c, struct etcd_call *call, int64_t now)
 {
-    if (call->attempt && (call->is_ended || call->is_answered)) {
-        c->transport->cancel(call->attempt);
-        call->attempt = NULL;
-    }
-    if (call->is_ended) {
-        free_call(call);
+    struct link *l = c->current;
+
+    if (call->is_ended || call->is_answered) {
+        for (struct attempt *a = call->on; a < call->on + LINKS_MAX; a++) {
+            if (a->handle)
+                c->transport->cancel(a->handle);
+            a->handle = NULL;
+        }
+        if (call->is_ended)
+            free_call(call);
         return false;
     }
-    if (!call->is_answered && !call->attempt && c->is_ready && !c->is_broken)
-        send_call(c, call, now);
-    if (!call->attempt || call->method == ETCD_WATCH)
+    if (!l || l->state != LINK_READY || l->has_failed)
+        return false;
+    if (!attempt_on(call, l)->handle)
+        send_call(l, call, now);
+    if (call->method == ETCD_WATCH)
         return false;
     if (now > call->deadline_ms)
-        give_up(c, ERR_IO, STR("no answer in time"));
+        give_up(l, ERR_IO, STR("no answer in time"));
     return true;
 }
 
@@ -344,20 +522,25 @@ static void run(struct task *t, unsigned notes)
     reset_fd(c->thread_fd);
     pthread_mutex_lock(&c->mutex);
     renew_lease(c, now);
-    if (!c->channel && now >= c->connect_ms)
-        open_channel(c, now);
-    else if (c->channel && !c->is_ready && now > c->connect_ms)
-        give_up(c, ERR_IO, STR("no connection in time"));
+    if (!c->current && now >= c->connect_ms)
+        open_link(c, now);
+    if (c->current)
+        tend_current(c->current, now);
     for (struct list_node *n = c->calls.next, *next; n != &c->calls; n = next) {
         next = n->next;
         has_deadline |= tend_call(c, CONTAINER(n, struct etcd_call, link), now);
     }
-    if (c->is_broken)
+    if (c->current && c->current->has_failed)
         leave_member(c, now);
-    if (!c->channel)
+    for (struct link *l = c->links; l < c->links + LINKS_MAX; l++) {
+        if (l != c->current && l->state != LINK_CLOSED)
+            tend_former(l, now);
+    }
+    if (!c->current)
         timer_in(&c->timer, MAX(c->connect_ms - now, 1));
     else
-        timer_in(&c->timer, has_deadline || !c->is_ready ? TICK_MS : KEEP_MS / 4);
+        timer_in(&c->timer,
+                 has_deadline || c->current->state != LINK_READY ? TICK_MS : KEEP_MS / 4);
     if (c->is_stopping)
         loop_stop(c->loop);
     pthread_mutex_unlock(&c->mutex);
@@ -375,7 +558,8 @@ static void *thread(void *arg)
     task_wake(&c->task, 1);
     loop_run(c->loop);
     pthread_mutex_lock(&c->mutex);
-    close_channel(c);
+    for (size_t i = 0; i < LINKS_MAX; i++)
+        close_link(&c->links[i]);
     pthread_mutex_unlock(&c->mutex);
     (void)watch_detach(&c->wake); /* the owner closes it */
     timer_stop(&c->timer);
@@ -406,14 +590,14 @@ struct etcd_client *etcd_client_start(const struct etcd_transport *t, const stru
                                       struct err *err)
 {
     struct etcd_client *c = MEM_NEW(struct etcd_client);
-    struct str list, url;
 
     c->transport = t;
     arena_init(&c->arena);
     c->settings = etcd_settings_copy(s, &c->arena);
-    list = str_from(c->settings.endpoints);
-    while (c->member_count < ETCD_ENDPOINTS_MAX && str_next(&list, ',', &url))
-        c->members[c->member_count++].url = url;
+    c->cluster = s->cluster;
+    set_members(c, str_from(s->endpoints));
+    for (size_t i = 0; i < LINKS_MAX; i++)
+        c->links[i].client = c;
     list_init(&c->calls);
     pthread_mutex_init(&c->mutex, NULL);
     c->owner_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -461,6 +645,39 @@ bool etcd_client_wait(struct etcd_client *c, int64_t until_ms)
     return left > 0;
 }
 
+void etcd_client_set_members(struct etcd_client *c, const char *endpoints)
+{
+    pthread_mutex_lock(&c->mutex);
+    set_members(c, str_from(endpoints));
+    pthread_mutex_unlock(&c->mutex);
+    signal_fd(c->thread_fd);
+}
+
+uint64_t etcd_client_cluster(struct etcd_client *c)
+{
+    uint64_t cluster;
+
+    pthread_mutex_lock(&c->mutex);
+    cluster = c->cluster;
+    pthread_mutex_unlock(&c->mutex);
+    return cluster;
+}
+
+bool etcd_client_doubt(struct etcd_client *c)
+{
+    bool is_new;
+
+    pthread_mutex_lock(&c->mutex);
+    is_new = !c->settings.cluster && !c->needs_majority && c->member_count > 1;
+    if (is_new) {
+        c->cluster = 0;
+        c->needs_majority = true;
+    }
+    pthread_mutex_unlock(&c->mutex);
+    signal_fd(c->thread_fd);
+    return is_new;
+}
+
 void etcd_client_keep(struct etcd_client *c, int64_t lease)
 {
     pthread_mutex_lock(&c->mutex);
@@ -485,7 +702,7 @@ void etcd_client_explain(struct etcd_client *c, struct err *out)
     for (size_t i = 0; i < c->member_count; i++) {
         const struct member *m = &c->members[i];
 
-        buf_printf(&reasons, "%s%.*s: %s", i ? "; " : "", STR_ARG(m->url),
+        buf_printf(&reasons, "%s%s: %s", i ? "; " : "", m->url,
                    m->failure.code == ERR_NONE ? "no answer yet" : m->failure.text);
         is_denied &= m->failure.code == ERR_DENIED;
     }

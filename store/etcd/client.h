@@ -1,10 +1,11 @@
 /* Calls to an etcd cluster, made by a thread of their own: the owner may block while it waits for
  * one, and its lease is renewed while it is busy.
  *
- * Flow:      the thread has one connection, to one member. When that fails or is slow it goes to
- *            the next, sends the same bytes of every open call again, and ends the watches. It goes
- *            on until a call is answered or its owner ends it. The owner looks at its calls
- *            whenever the descriptor is readable.
+ * Flow:      the thread sends to one member, whose cluster it checks first. When that fails or is
+ *            slow it goes to the next, sends the same bytes of every open call again, and ends the
+ *            watches. A slow member keeps its calls, and the first answer counts. This goes on
+ *            until a call is answered or its owner ends it. The owner looks at its calls whenever
+ *            the descriptor is readable.
  * Ownership: a call and its answer live until etcd_call_end.
  * Threads:   all functions are for one owner.
  * Units:     times are of etcd_now_ms, which also moves within a turn of a loop.
@@ -17,6 +18,8 @@
 
 #define ETCD_TRY_MS   700   /* for a member to answer; doubles after each round of all members */
 #define ETCD_PULSE_MS 10000 /* without etcd_client_pulse for so long, the lease is left to end */
+
+#define ETCD_OTHER_CLUSTER "it belongs to another cluster"
 
 enum etcd_method {
     ETCD_RANGE,
@@ -47,6 +50,14 @@ int etcd_client_fd(const struct etcd_client *c); /* stays the client's */
 /* Sleep until a call has news or the time has come, and reset the descriptor. Returns false if the
  * time has come. */
 bool etcd_client_wait(struct etcd_client *c, int64_t until_ms);
+
+/* Replace the endpoints. A member that is not among them is left. */
+void etcd_client_set_members(struct etcd_client *c, const char *endpoints);
+/* The cluster whose members are used: that of the settings, or another to which most endpoints
+ * belong. If the settings name none, it is that of the first member that answers, and 0 before. */
+uint64_t etcd_client_cluster(struct etcd_client *c);
+/* Let the majority choose if the first member has. Returns whether that was so. */
+bool etcd_client_doubt(struct etcd_client *c);
 
 /* Renew this lease twice a second; 0 for none. */
 void etcd_client_keep(struct etcd_client *c, int64_t lease);

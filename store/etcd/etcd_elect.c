@@ -249,10 +249,15 @@ static void stand(struct etcd_store *e)
     struct candidacy *c = &e->candidacy;
     struct layout_server me = self(e);
     struct proposal *p;
+    struct err unread; /* another server can stand */
+    uint64_t sum;
 
+    if (etcd_sum_for_term(e, &sum, &unread))
+        return;
     random_bytes(&c->term, sizeof(c->term));
     c->term |= 1;
     p = etcd_propose(e, c->term, s->sealed_last);
+    p->last.sum = sum;
     if_unchanged(e, LAYOUT_WRITER, s->sealed_writer);
     if_unchanged(e, LAYOUT_SET_BACK, s->sealed_set_back);
     str_free(c->sealed_writer);
@@ -338,7 +343,7 @@ static void look_for_live(struct etcd_client *c, const struct layout *l, struct 
 }
 
 struct str etcd_find_live_server(const struct etcd_transport *t,
-                                 const struct etcd_settings *settings, const struct aead_key *key,
+                                 const struct etcd_settings *settings, const struct etcd_key *key,
                                  struct arena *a)
 {
     const struct layout l = {str_from(settings->prefix), *key};

@@ -21,6 +21,7 @@ struct listing {
     int64_t revision;
     struct layout_last last;
     struct str sealed_last;
+    struct aead_key sum_key;
     struct store_event *rows; /* in order of key */
     size_t count, cap;
     uint64_t sum;
@@ -194,7 +195,7 @@ static bool take_revision(struct etcd_store *e, const struct etcd_kv *events, si
     struct replica_change change = {.events = ARENA_ARRAY(a, count, struct store_event)};
     const struct etcd_kv *sealed = NULL;
     struct layout_last last;
-    bool is_whole = true;
+    bool is_whole = true, is_resealing = false;
     struct err ignored;
     size_t rows = 0;
     struct str key;
@@ -204,10 +205,12 @@ static bool take_revision(struct etcd_store *e, const struct etcd_kv *events, si
             rows++;
         else if (layout_is(&e->layout, events[i].key, LAYOUT_LAST))
             sealed = &events[i];
+        else if (layout_is(&e->layout, events[i].key, LAYOUT_RESEALED))
+            is_resealing = layout_key_of(&e->layout, &events[i]) != NULL;
         else
             e->wants_read = true; /* a server has come or gone */
     }
-    if (!sealed && rows > 0 && events->mod_revision > e->revision)
+    if (!sealed && !is_resealing && rows > 0 && events->mod_revision > e->revision)
         note_stray(e, events);
     if (!sealed)
         return true;
@@ -329,6 +332,7 @@ static void start_listing(struct etcd_store *e)
     arena_init(&l->arena);
     l->revision = e->summary.revision;
     l->last = e->summary.last;
+    l->sum_key = e->summary.last_key;
     l->sealed_last = arena_str(&l->arena, e->summary.sealed_last);
     e->following.listing = l;
     e->counts.listings++;
@@ -393,13 +397,14 @@ static void apply_listing(struct etcd_store *e)
 static bool add_page(struct etcd_store *e, const struct etcd_reply *page)
 {
     struct listing *l = e->following.listing;
+    const struct layout summing = {.key.seal = l->sum_key};
 
     for (size_t i = 0; i < page->count; i++) {
         struct store_event row;
 
         if (!layout_open_row(&e->layout, &page->kvs[i], &l->arena, &row))
             return false;
-        l->sum += layout_row_sum(&e->layout, row.key, row.seq);
+        l->sum += layout_row_sum(&summing, row.key, row.seq);
         add_event(l, row);
     }
     return page->has_more || l->sum == l->last.sum;

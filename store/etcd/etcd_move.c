@@ -166,20 +166,7 @@ static int send_rows(struct etcd_move *m, struct arena *a, struct err *err)
     return 0;
 }
 
-static int sum_rows(const struct etcd_move *m, struct arena *a, uint64_t *sum, struct err *err)
-{
-    struct store_range range = {.keys_only = true};
-    struct store_kv *rows;
-    size_t count;
-
-    if (store_list(m->options.store, &range, a, &rows, &count, NULL, err))
-        return -1;
-    for (size_t i = 0; i < count; i++)
-        *sum += layout_row_sum(&m->layout, rows[i].key, rows[i].mod_seq);
-    return 0;
-}
-
-static int become_copy(struct etcd_move *m, struct arena *a, struct err *err)
+static int become_copy(struct etcd_move *m, struct err *err)
 {
     const struct etcd_move_options *o = &m->options;
     struct layout_last last = {.seq = store_seq(o->store)};
@@ -187,8 +174,8 @@ static int become_copy(struct etcd_move *m, struct arena *a, struct err *err)
     str_fit(last.epoch, sizeof(last.epoch), str_from(store_epoch(o->store)));
     random_bytes(&last.id, sizeof(last.id));
     random_bytes(&last.term, sizeof(last.term));
-    if (sum_rows(m, a, &last.sum, err) || o->keep_key(o->arg, &o->key, err) ||
-        etcd_enter(o->store, &o->settings, NULL, m->claim, &last, 0, err))
+    if (etcd_sum_rows(o->store, &m->layout, &last.sum, err) || o->keep_key(o->arg, &o->key, err) ||
+        etcd_enter(o->store, &o->settings, o->id, m->claim, &last, 0, err))
         return -1;
     m->phase = PHASE_DONE;
     return 0;
@@ -203,7 +190,7 @@ static int take_txn(struct etcd_move *m, const struct etcd_reply *reply, struct 
     m->phase = PHASE_COPYING;
     if (!m->has_all_keys && m->unsent.count < PAGE_ROWS && note_next_keys(m, a, err))
         return -1;
-    return m->unsent.count > 0 ? send_rows(m, a, err) : become_copy(m, a, err);
+    return m->unsent.count > 0 ? send_rows(m, a, err) : become_copy(m, err);
 }
 
 /* ---- the step ---- */
@@ -277,6 +264,7 @@ struct etcd_move *etcd_move_start(const struct etcd_move_options *o, struct err 
     m->options = *o;
     arena_init(&m->arena);
     m->options.settings = etcd_settings_copy(&o->settings, &m->arena);
+    m->options.id = o->id ? arena_str(&m->arena, str_from(o->id)).p : NULL;
     m->layout = (struct layout){str_from(m->options.settings.prefix), o->key};
     map_init(&m->unsent);
     task_init(&m->task, o->loop, run);

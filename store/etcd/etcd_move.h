@@ -11,7 +11,7 @@
  */
 #pragma once
 
-#include "mesh/base/aead.h"
+#include "store/etcd/etcd_key.h"
 #include "store/etcd/etcd_settings.h"
 
 struct etcd_move;
@@ -23,12 +23,13 @@ struct etcd_move_options {
     struct loop *loop;
     const struct etcd_transport *transport;
     struct etcd_settings settings; /* copied */
-    struct aead_key key;
+    struct etcd_key key;
     /* Called before the file becomes a copy: the key must be on the disk afterwards. */
-    int (*keep_key)(void *arg, const struct aead_key *key, struct err *err);
+    int (*keep_key)(void *arg, const struct etcd_key *key, struct err *err);
     /* Called once. Without an error the file is a copy, and the owner opens the engine at once. */
     void (*done)(void *arg, const struct err *err);
     void *arg;
+    const char *id; /* of the server from then on; copied. NULL: a random one */
 };
 
 struct etcd_move *etcd_move_start(const struct etcd_move_options *o, struct err *err);

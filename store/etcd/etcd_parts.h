@@ -209,6 +209,12 @@ void etcd_queue_follow(struct etcd_store *e); /* the copy has advanced */
 void etcd_queue_fail(struct etcd_store *e, const char *why);
 void etcd_queue_done(struct etcd_store *e); /* calls all who wait */
 
+/* ---- etcd_reseal.c ---- */
+
+int etcd_sum_rows(struct store *s, const struct layout *l, uint64_t *sum, struct err *err);
+/* The sum for an election: it is made anew if another key has sealed the last transaction. */
+int etcd_sum_for_term(struct etcd_store *e, uint64_t *sum, struct err *err);
+
 /* ---- etcd_set_back.c ---- */
 
 bool etcd_is_behind_newest(const struct etcd_store *e, const struct layout_summary *s);

@@ -4,8 +4,6 @@
 #include "mesh/format/json_writer.h"
 #include "store/sqlite/replica.h"
 
-#define ENDPOINT_MAX 300u /* bytes: a name with its port */
-
 /* Every character is a letter, a digit or one of `others`. */
 static bool is_made_of(struct str s, const char *others)
 {
@@ -19,7 +17,7 @@ static bool is_made_of(struct str s, const char *others)
     return true;
 }
 
-static bool is_endpoint(struct str url)
+bool etcd_is_endpoint(struct str url)
 {
     struct str rest = str_sub(url, strlen("https://"), url.n);
     size_t host = rest.n;
@@ -27,7 +25,7 @@ static bool is_endpoint(struct str url)
 
     while (host > 0 && rest.p[host - 1] != ':')
         host--;
-    return str_starts(url, STR("https://")) && url.n <= ENDPOINT_MAX && host > 1 &&
+    return str_starts(url, STR("https://")) && url.n <= ETCD_ENDPOINT_MAX && host > 1 &&
            is_made_of(rest, "-._:[]") && str_uint(str_sub(rest, host, rest.n), 1, 65535, &port);
 }
 
@@ -39,7 +37,7 @@ int etcd_settings_check(const struct etcd_settings *s, struct err *err)
     size_t count = 0;
 
     for (; str_next(&list, ',', &url); count++) {
-        if (!is_endpoint(url))
+        if (!etcd_is_endpoint(url))
             return err_set(err, ERR_INVALID,
                            "endpoints: \"%.*s\" must be https://HOST:PORT, such as "
                            "https://10.0.0.5:2379",
@@ -63,12 +61,54 @@ int etcd_settings_check(const struct etcd_settings *s, struct err *err)
     return 0;
 }
 
+bool etcd_list_has(const char *list, struct str url)
+{
+    for (struct str rest = str_from(list), item; str_next(&rest, ',', &item);) {
+        if (str_eq(item, url))
+            return true;
+    }
+    return false;
+}
+
+static const char *list_add(const char *list, struct str url, struct arena *a)
+{
+    size_t count = list[0] != 0;
+
+    for (const char *c = list; *c; c++)
+        count += *c == ',';
+    if (count == ETCD_ENDPOINTS_MAX || etcd_list_has(list, url))
+        return list;
+    return arena_printf(a, "%s%s%.*s", list, count ? "," : "", STR_ARG(url)).p;
+}
+
+const char *etcd_settings_follow(const struct etcd_settings *s, const char *members,
+                                 struct arena *a)
+{
+    bool follows = s->is_managed;
+    const char *result = "";
+    struct str rest, url;
+
+    for (rest = str_from(s->endpoints); str_next(&rest, ',', &url);) {
+        bool is_member = etcd_list_has(members, url), was_member = etcd_list_has(s->members, url);
+
+        follows |= is_member || was_member;
+        if (is_member || !(was_member || s->is_managed))
+            result = list_add(result, url, a);
+    }
+    for (rest = str_from(members); str_next(&rest, ',', &url);)
+        result = list_add(result, url, a);
+    return follows && members[0] ? result : s->endpoints;
+}
+
 struct etcd_settings etcd_settings_copy(const struct etcd_settings *s, struct arena *a)
 {
-    return (struct etcd_settings){
-        arena_str(a, str_from(s->endpoints)).p, arena_str(a, str_from(s->prefix)).p,
-        arena_str(a, str_from(s->ca_file)).p, arena_str(a, str_from(s->cert_file)).p,
-        arena_str(a, str_from(s->key_file)).p};
+    struct etcd_settings copy = *s;
+    const char **texts[] = {&copy.endpoints, &copy.prefix,   &copy.ca_file,
+                            &copy.cert_file, &copy.key_file, &copy.members};
+
+    for (size_t i = 0; i < COUNT(texts); i++)
+        *texts[i] = arena_str(a, str_from(*texts[i])).p;
+    return copy;
 }
 
 void etcd_settings_write(const struct etcd_settings *s, struct json_writer *w)
@@ -78,14 +118,25 @@ void etcd_settings_write(const struct etcd_settings *s, struct json_writer *w)
     json_str(w, "ca", str_from(s->ca_file));
     json_str(w, "cert", str_from(s->cert_file));
     json_str(w, "key", str_from(s->key_file));
+    json_flag(w, "managed", s->is_managed);
+    if (s->cluster)
+        json_strf(w, "cluster", "%llx", (unsigned long long)s->cluster);
+    json_str_if(w, "members", str_from(s->members));
 }
 
 struct etcd_settings etcd_settings_read(const struct node *object, struct arena *a)
 {
-    return (struct etcd_settings){
-        arena_str(a, node_text(object, "endpoints")).p, arena_str(a, node_text(object, "prefix")).p,
-        arena_str(a, node_text(object, "ca")).p, arena_str(a, node_text(object, "cert")).p,
-        arena_str(a, node_text(object, "key")).p};
+    struct etcd_settings s = {.endpoints = arena_str(a, node_text(object, "endpoints")).p,
+                              .prefix = arena_str(a, node_text(object, "prefix")).p,
+                              .ca_file = arena_str(a, node_text(object, "ca")).p,
+                              .cert_file = arena_str(a, node_text(object, "cert")).p,
+                              .key_file = arena_str(a, node_text(object, "key")).p,
+                              .is_managed = node_is_true(object, "managed"),
+                              .members = arena_str(a, node_text(object, "members")).p};
+
+    if (!str_hex(node_text(object, "cluster"), UINT64_MAX, &s.cluster))
+        s.cluster = 0;
+    return s;
 }
 
 int etcd_settings_load(struct store *store, struct arena *a, struct etcd_settings *out,

@@ -9,6 +9,7 @@
 #include "mesh/base/err.h"
 
 #define ETCD_ENDPOINTS_MAX  9u
+#define ETCD_ENDPOINT_MAX   300u /* bytes */
 #define ETCD_PREFIX_MAX     128u /* bytes */
 #define ETCD_PREFIX_DEFAULT "/weft"
 
@@ -21,13 +22,23 @@ struct etcd_settings {
     const char *endpoints;                      /* URL[,...] */
     const char *prefix;                         /* the mesh's keys are PREFIX/... */
     const char *ca_file, *cert_file, *key_file; /* PEM, on this machine */
+    bool is_managed;                            /* weft runs the members */
+    /* What the server has learned from etcd. */
+    uint64_t cluster;    /* that has the mesh; 0: not known */
+    const char *members; /* URL[,...] as etcd listed them last; may be NULL */
 };
 
 /* Of an operator: https only, a prefix without a slash at its end, and absolute paths. */
 int etcd_settings_check(const struct etcd_settings *s, struct err *err);
+bool etcd_is_endpoint(struct str url); /* https://HOST:PORT */
+bool etcd_list_has(const char *list, struct str url);
+/* The endpoints after etcd has listed `members`: former members are dropped, and new ones added.
+ * They stay as they are if none of them was ever a member, as with a proxy before etcd. */
+const char *etcd_settings_follow(const struct etcd_settings *s, const char *members,
+                                 struct arena *a);
 struct etcd_settings etcd_settings_copy(const struct etcd_settings *s, struct arena *a);
 
-/* As the members endpoints, prefix, ca, cert and key of an open object, and back. */
+/* As members of an open object, and back. */
 void etcd_settings_write(const struct etcd_settings *s, struct json_writer *w);
 struct etcd_settings etcd_settings_read(const struct node *object, struct arena *a);
 

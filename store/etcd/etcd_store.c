@@ -2,6 +2,7 @@
  * still has this mesh's history, and who is live. */
 #include "store/etcd/etcd_parts.h"
 
+#include <assert.h>
 #include <stdio.h>
 
 #include "mesh/base/mem.h"
@@ -18,8 +19,7 @@
 
 #define RECOVERY                                                                                   \
     "This server keeps its copy. Of the servers that say so, take the one with the highest seq "   \
-    "(weft status), and follow \"etcd is lost\" in the guide to several servers: weft backup, "    \
-    "weft restore, and weft server move to an empty prefix"
+    "(weft status), stop the others, and run weft server recover on it"
 
 enum { POSITION_LAST = 1, POSITION_REVISION };
 
@@ -47,10 +47,13 @@ void etcd_fault_of_answer(struct fault *f, const struct etcd_settings *s,
                    "a reply from %s is malformed: check that these are members of etcd",
                    s->endpoints);
     else if (answer->status == ETCD_RESOURCE_EXHAUSTED && str_find(text, STR("space"), &at))
-        etcd_fault(f, ETCD_TROUBLE_FULL,
-                   "etcd's quota is used up, so nothing can change and no certificate is renewed: "
-                   "run etcdctl compact and etcdctl defrag, or raise --quota-backend-bytes, and "
-                   "then etcdctl alarm disarm");
+        etcd_fault(
+            f, ETCD_TROUBLE_FULL,
+            "etcd's quota is used up, so nothing can change and no certificate is renewed: %s",
+            s->is_managed
+                ? "weft frees space by itself; see weft status"
+                : "run etcdctl compact and etcdctl defrag, or raise --quota-backend-bytes, and "
+                  "then etcdctl alarm disarm");
     else
         etcd_fault(f, ETCD_TROUBLE_DENIED,
                    "etcd refuses this server (%.*s): check that the common name of %s is a user "
@@ -270,8 +273,7 @@ static void judge_history(struct etcd_store *e, const struct layout_summary *s)
         etcd_fault(f, ETCD_TROUBLE_SUPERSEDED,
                    "etcd was set back, and server %s has changes that etcd and this server lack, "
                    "so this one accepts no changes and no agents. Do not use its copy, whatever "
-                   "its seq: run weft status on %s, and follow \"etcd is lost\" in the guide to "
-                   "several servers",
+                   "its seq: run weft status on %s, which names the remedy",
                    newest_name, newest_name);
         etcd_mark_set_back(e, s, newest_name);
     } else {
@@ -325,8 +327,11 @@ static void take_summary(struct etcd_store *e, const struct layout_summary *s, s
         return;
     }
     judge_summary(e, s);
-    if (e->read_fault.trouble)
+    if (e->read_fault.trouble) {
+        if (!e->settings.cluster && etcd_client_doubt(e->client))
+            e->read_fault.trouble = ETCD_TROUBLE_NONE; /* other members may have the mesh */
         return;
+    }
     arena_done(&e->summary_arena);
     arena_init(&e->summary_arena);
     arena_join(&e->summary_arena, a);
@@ -543,6 +548,40 @@ bool etcd_store_catch_up(struct etcd_store *e, int64_t ms)
         (void)etcd_client_wait(e->client, MIN(until, etcd_now_ms() + TICK_MS));
     task_wake(&e->task, 1);
     return !store_is_stale(e->store);
+}
+
+int etcd_store_learn(struct etcd_store *e, const char *members, struct err *err)
+{
+    struct etcd_settings next = e->settings;
+    struct arena a;
+    int rc = 0;
+
+    if (!store_is_shared(e->store) || e->role.is_stale)
+        return 0;
+    arena_init(&a);
+    next.cluster = etcd_client_cluster(e->client);
+    if (members && members[0]) {
+        next.endpoints = etcd_settings_follow(&e->settings, members, &a);
+        next.members = members;
+    }
+    if (next.cluster != e->settings.cluster || strcmp(next.members, e->settings.members) != 0 ||
+        strcmp(next.endpoints, e->settings.endpoints) != 0) {
+        rc = etcd_store_point(e->store, &next, err);
+        replica_attach(e->store, &e->engine);
+        etcd_update_role(e);
+        if (rc == 0) {
+            e->settings = etcd_settings_copy(&next, &e->arena);
+            etcd_client_set_members(e->client, next.endpoints);
+        }
+    }
+    arena_done(&a);
+    return rc;
+}
+
+void etcd_store_accept_keys(struct etcd_store *e, const struct etcd_key *key)
+{
+    assert(etcd_key_eq(&key->seal, &e->layout.key.seal));
+    e->layout.key = *key;
 }
 
 int etcd_store_leave(struct etcd_store *e, struct err *err)

@@ -10,7 +10,7 @@
  */
 #pragma once
 
-#include "mesh/base/aead.h"
+#include "store/etcd/etcd_key.h"
 #include "store/etcd/etcd_settings.h"
 #include "store/store.h"
 
@@ -28,7 +28,7 @@ struct etcd_store_options {
     struct store *store;
     struct loop *loop;
     const struct etcd_transport *transport;
-    struct aead_key key;
+    struct etcd_key key;
     const char *name, *address, *version; /* as in struct store_server; copied */
     int format;
     bool only_follows; /* it takes no lease: no other server sees it */
@@ -48,6 +48,11 @@ bool etcd_store_catch_up(struct etcd_store *e, int64_t ms);
 /* Tell the highest seq among the other servers, or 0. If etcd lacks it, etcd was set back. */
 void etcd_store_hear(struct etcd_store *e, struct str name, int64_t seq);
 void etcd_store_release(struct etcd_store *e);
+/* While the copy is current, store the cluster that has the mesh, and follow its list of members
+ * (URL[,...]; may be NULL) as etcd_settings_follow says. */
+int etcd_store_learn(struct etcd_store *e, const char *members, struct err *err);
+/* Replace the keys that are accepted. For a new key that seals, close the engine and open it. */
+void etcd_store_accept_keys(struct etcd_store *e, const struct etcd_key *key);
 /* Revokes the lease, so that another server takes over at once. NULL is fine. */
 void etcd_store_close(struct etcd_store *e);
 
@@ -59,7 +64,7 @@ int etcd_store_leave(struct etcd_store *e, struct err *err);
 /* Without an engine: the name of a server that holds a lease in that mesh; empty if there is none,
  * or if etcd does not tell. It blocks, and waits for the lease of a server that was killed. */
 struct str etcd_find_live_server(const struct etcd_transport *t,
-                                 const struct etcd_settings *settings, const struct aead_key *key,
+                                 const struct etcd_settings *settings, const struct etcd_key *key,
                                  struct arena *a);
 
 int etcd_store_format(struct store *s, int *out, struct err *err); /* of ETCD_FORMAT_KEY */

@@ -80,7 +80,7 @@ static struct str put_sealed(const struct layout *l, struct str key, struct buf 
     struct str value;
 
     buf_init(&sealed, plain->n + AEAD_OVERHEAD);
-    aead_seal(&l->key, name_of(l, key), buf_str(plain), &sealed);
+    aead_seal(&l->key.seal, name_of(l, key), buf_str(plain), &sealed);
     value = arena_str(a, buf_str(&sealed));
     etcd_then_put(txn, key, value, lease);
     buf_done(&sealed);
@@ -88,11 +88,39 @@ static struct str put_sealed(const struct layout *l, struct str key, struct buf 
     return value;
 }
 
-/* The caller frees `plain` in either case. */
-static bool unseal(const struct layout *l, const struct etcd_kv *kv, struct buf *plain)
+/* Returns the key that opens it, or NULL. The caller frees `plain` in either case. */
+static const struct aead_key *unseal(const struct layout *l, const struct etcd_kv *kv,
+                                     struct buf *plain)
 {
     buf_init(plain, VALUE_MAX);
-    return aead_open(&l->key, name_of(l, kv->key), kv->value, plain) && !plain->failed;
+    for (size_t i = 0; i <= l->key.count; i++) {
+        const struct aead_key *key = i == 0 ? &l->key.seal : &l->key.accepted[i - 1];
+
+        if (aead_open(key, name_of(l, kv->key), kv->value, plain))
+            return plain->failed ? NULL : key;
+    }
+    return NULL;
+}
+
+const struct aead_key *layout_key_of(const struct layout *l, const struct etcd_kv *kv)
+{
+    struct buf plain;
+    const struct aead_key *key = unseal(l, kv, &plain);
+
+    buf_done(&plain);
+    return key;
+}
+
+void layout_put_resealed(const struct layout *l, struct buf *txn)
+{
+    struct buf plain;
+    struct arena a;
+
+    arena_init(&a);
+    buf_init(&plain, VALUE_MAX);
+    buf_adds(&plain, LAYOUT_RESEALED);
+    (void)put_sealed(l, layout_key(l, LAYOUT_RESEALED, STR_NONE, &a), &plain, 0, &a, txn);
+    arena_done(&a);
 }
 
 static int64_t number_of(const struct protobuf *p)
@@ -130,7 +158,7 @@ bool layout_open_row(const struct layout *l, const struct etcd_kv *kv, struct ar
     *out = (struct store_event){.deleted = kv->is_deleted, .key = arena_str(a, key)};
     if (kv->is_deleted)
         return true;
-    is_open = unseal(l, kv, &plain);
+    is_open = unseal(l, kv, &plain) != NULL;
     for (p = protobuf_read(buf_str(&plain)); protobuf_next(&p);) {
         if (p.field == ROW_VALUE)
             out->value = arena_str(a, p.text);
@@ -148,7 +176,7 @@ bool layout_open_row(const struct layout *l, const struct etcd_kv *kv, struct ar
 uint64_t layout_row_sum(const struct layout *l, struct str key, int64_t mod_seq)
 {
     char digits[STR_UINT_MAX];
-    const struct str parts[] = {{(const char *)l->key.bytes, l->key.size},
+    const struct str parts[] = {{(const char *)l->key.seal.bytes, l->key.seal.size},
                                 str_of_uint((uint64_t)mod_seq, digits),
                                 STR(" "),
                                 key};
@@ -361,6 +389,8 @@ void layout_read_summary(const struct layout *l, const struct etcd_reply *reply,
         if (layout_is(l, kv->key, LAYOUT_LAST)) {
             out->sealed_last = arena_str(a, kv->value);
             out->has_last = layout_open_last(l, kv, &out->last);
+            if (out->has_last)
+                out->last_key = l->key.count ? *layout_key_of(l, kv) : l->key.seal;
         } else if (layout_is(l, kv->key, LAYOUT_WRITER)) {
             out->sealed_writer = arena_str(a, kv->value);
             (void)open_server(l, kv, a, &out->writer); /* one that is not ours counts as none */

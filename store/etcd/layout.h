@@ -4,21 +4,23 @@
  *     PREFIX/@last      the last transaction; each one replaces it. Without it there is no mesh
  *     PREFIX/@live/ID   a running server, under its lease
  *     PREFIX/@moving    the claim of a move that is under way; the only value that is not sealed
+ *     PREFIX/@resealed  marks a transaction that only seals rows with a new key
  *     PREFIX/@set-back  names a server whose copy has what etcd has lost; nobody writes any more
  *     PREFIX/@terms     where the terms of the recent writers begin
  *     PREFIX/@writer    the writer, under its lease
  *
  * All but the rows sort behind them, so one range reads the state of the whole mesh: its summary.
  * Values are sealed with AES-GCM, with their name below the prefix as associated data. @last has a
- * keyed sum over the names and seqs of all rows, which shows a row that was deleted or set back.
+ * sum over the names and seqs of all rows, which shows a row that was deleted or set back. The key
+ * of the sum is the one that seals @last.
  *
  * Ownership: results live in the arena given.
  * Threads:   any; the functions are pure but for their random nonces.
  */
 #pragma once
 
-#include "mesh/base/aead.h"
 #include "mesh/base/text.h"
+#include "store/etcd/etcd_key.h"
 #include "store/etcd/wire.h"
 #include "store/store.h"
 
@@ -27,6 +29,7 @@
 #define LAYOUT_LAST     "@last"
 #define LAYOUT_LIVE     "@live/"
 #define LAYOUT_MOVING   "@moving"
+#define LAYOUT_RESEALED "@resealed"
 #define LAYOUT_SET_BACK "@set-back"
 #define LAYOUT_TERMS    "@terms"
 #define LAYOUT_WRITER   "@writer"
@@ -36,7 +39,7 @@
 
 struct layout {
     struct str prefix;
-    struct aead_key key;
+    struct etcd_key key;
 };
 
 /* ---- names ---- */
@@ -49,6 +52,12 @@ struct etcd_span layout_summary_span(const struct layout *l, struct arena *a);
 /* Does the key begin with the prefix and `name`? *rest is what follows. */
 bool layout_is_below(const struct layout *l, struct str key, const char *name, struct str *rest);
 bool layout_is(const struct layout *l, struct str key, const char *name);
+
+/* ---- seals ---- */
+
+/* The key that opens this value, or NULL. */
+const struct aead_key *layout_key_of(const struct layout *l, const struct etcd_kv *kv);
+void layout_put_resealed(const struct layout *l, struct buf *txn);
 
 /* ---- rows ---- */
 
@@ -107,6 +116,7 @@ struct layout_summary {
     struct str sealed_set_back;
     const char *newest_name; /* the name in @set-back; NULL if that is absent, or not ours */
     struct layout_last last;
+    struct aead_key last_key;                   /* that has sealed it */
     struct layout_term terms[LAYOUT_TERMS_MAX]; /* oldest first */
     size_t term_count;
     struct layout_server writer; /* lease 0: none */

@@ -19,9 +19,11 @@ enum {
     ETCD_DEADLINE_EXCEEDED = 4,
     ETCD_NOT_FOUND = 5,
     ETCD_RESOURCE_EXHAUSTED = 8,
+    ETCD_FAILED_PRECONDITION = 9,
     ETCD_OUT_OF_RANGE = 11, /* a compacted revision, or a reply that is too large */
     ETCD_INTERNAL = 13,
     ETCD_UNAVAILABLE = 14,
+    ETCD_DATA_LOSS = 15, /* the member is corrupt */
 };
 
 struct etcd_settings;

@@ -13,12 +13,13 @@ enum {
     COMPARE_TARGET = 2,
     COMPARE_KEY = 3,
     COMPARE_CREATE_REVISION = 5,
+    COMPARE_MOD_REVISION = 6,
     COMPARE_VALUE = 7,
     COMPARE_END = 64,
 };
 enum { WATCH_CREATE = 1, WATCH_START_REVISION = 3, WATCH_FRAGMENT = 8 };
 enum { GRANT_TTL = 1, LEASE_ID = 1 };
-enum { REPLY_HEADER = 1, HEADER_REVISION = 3 };
+enum { REPLY_HEADER = 1, HEADER_CLUSTER = 1, HEADER_REVISION = 3 };
 enum { RANGE_REPLY_KVS = 2, RANGE_REPLY_MORE = 3 };
 enum { TXN_REPLY_SUCCEEDED = 2, TXN_REPLY_OPS = 3 };
 enum {
@@ -33,7 +34,7 @@ enum { GRANT_REPLY_ID = 2 };
 
 /* Values of enumerations. */
 enum { RESULT_EQUAL = 0, RESULT_GREATER = 1 };
-enum { TARGET_CREATE = 1, TARGET_VALUE = 3 };
+enum { TARGET_CREATE = 1, TARGET_MOD = 2, TARGET_VALUE = 3 };
 enum { TYPE_DELETE = 1 };
 
 /* ---- requests ---- */
@@ -79,6 +80,16 @@ void etcd_if_value(struct buf *b, struct str key, struct str value)
     protobuf_uint(b, COMPARE_TARGET, TARGET_VALUE);
     protobuf_bytes(b, COMPARE_KEY, key);
     protobuf_bytes(b, COMPARE_VALUE, value);
+    protobuf_end(b, compare);
+}
+
+void etcd_if_unmodified(struct buf *b, const struct etcd_kv *kv)
+{
+    size_t compare = protobuf_begin(b, TXN_COMPARE);
+
+    protobuf_uint(b, COMPARE_TARGET, TARGET_MOD);
+    protobuf_bytes(b, COMPARE_KEY, kv->key);
+    protobuf_varint(b, COMPARE_MOD_REVISION, (uint64_t)kv->mod_revision);
     protobuf_end(b, compare);
 }
 
@@ -256,4 +267,17 @@ bool etcd_read_grant(struct str reply, struct etcd_reply *out)
         return false;
     out->lease = f.number[GRANT_REPLY_ID];
     return out->lease != 0;
+}
+
+uint64_t etcd_read_cluster(struct str reply)
+{
+    struct fields f;
+
+    if (!read_fields(reply, &f))
+        return 0;
+    for (struct protobuf p = protobuf_read(f.text[REPLY_HEADER]); protobuf_next(&p);) {
+        if (p.field == HEADER_CLUSTER)
+            return p.number;
+    }
+    return 0;
 }

@@ -10,6 +10,8 @@
 #include "mesh/base/arena.h"
 #include "mesh/base/buf.h"
 
+#define ETCD_MEMBER_LIST "/etcdserverpb.Cluster/MemberList" /* its request is empty */
+
 /* ---- requests ---- */
 
 /* One key, or with `end` all keys from it up to and without that one. */
@@ -23,8 +25,11 @@ void etcd_write_watch(struct buf *b, struct etcd_span span, int64_t revision);
 void etcd_write_grant(struct buf *b, int64_t seconds);
 void etcd_write_lease(struct buf *b, int64_t lease); /* to renew or to revoke it */
 
+struct etcd_kv;
+
 /* The parts of a transaction. */
 void etcd_if_value(struct buf *b, struct str key, struct str value);
+void etcd_if_unmodified(struct buf *b, const struct etcd_kv *kv);
 void etcd_if_absent(struct buf *b, struct etcd_span span);
 void etcd_if_present(struct buf *b, struct str key);
 void etcd_then_put(struct buf *b, struct str key, struct str value, int64_t lease);
@@ -54,3 +59,4 @@ bool etcd_read_range(struct str reply, struct arena *a, struct etcd_reply *out) 
 bool etcd_read_txn(struct str reply, struct arena *a, struct etcd_reply *out) MUST_USE;
 bool etcd_read_watch(struct str reply, struct arena *a, struct etcd_reply *out) MUST_USE;
 bool etcd_read_grant(struct str reply, struct etcd_reply *out) MUST_USE;
+uint64_t etcd_read_cluster(struct str reply); /* of any reply; 0 if it names none */

@@ -38,7 +38,7 @@ done
 if [ "$1" = 0 ] && [ ! -e /usr/local/lib/systemd/system/weft-agent.service ]; then
     systemctl --quiet --no-reload disable weft-agent.service weft-server.service weft-backup.timer weft-guard.timer weft-wasm.socket || :
     if [ -d /run/systemd/system ]; then
-        systemctl stop weft-agent.service weft-server.service || :
+        systemctl stop weft-agent.service weft-server.service weft-etcd.path weft-etcd.service || :
         systemctl stop weft-backup.timer weft-guard.timer weft-guard.service weft-guard-boot.service weft-wasm.socket weft-wasm.service || :
         # What closes guarded ports outlives the agent, and nothing would be left to open them.
         /usr/bin/weft agent release --all || { sleep 7; /usr/bin/weft agent release --all; } || :

@@ -513,4 +513,12 @@ def test_every_command_that_prints_has_json(table, s):
     each(fresh, "ca passphrase, backup own.backup, restore own.backup")
     # These need a state that takes long to set up. The recorder shows that they obey -o json.
     left.remove("console")  # it does not end; test_console_api.py reads its JSON
-    assert left == {"host approve", "host refuse", "ca next", "agent confirm", "server move"}
+    assert left == {
+        "host approve",
+        "host refuse",
+        "ca next",
+        "agent confirm",
+        "server move",
+        "server rotate-key",
+        "server recover",
+    }

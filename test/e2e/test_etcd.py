@@ -172,7 +172,7 @@ def test_after_a_snapshot_of_etcd_is_restored_the_copy_becomes_the_truth(mesh, v
     etcd.snapshot(mesh.dir / "snapshot")
     mesh.apply(document("acknowledged"))
     etcd.restore(mesh.dir / "snapshot")
-    assert "weft restore" in wait_problem(mesh, "etcd-set-back")
+    assert "run weft server recover" in wait_problem(mesh, "etcd-set-back")
     assert mesh.api("GET", "/readyz")[0] == 503 and names(mesh) == ["acknowledged"]
     before, key = status(mesh), (control.state / "store.key").read_text()
     assert not before["storage"]["writer"] and "STALE" in control.weft("status").stdout

@@ -6,6 +6,7 @@ replaced by those of the test's mesh, and the test does what systemctl would do.
 """
 
 import ctypes.util
+import json
 import os
 import re
 import shutil
@@ -13,7 +14,6 @@ import signal
 
 import pytest
 
-import etcd
 import nginx
 from conftest import APP
 from mesh import HERE, PYTHON, ROOT, Mesh, binary, wait_until
@@ -141,7 +141,7 @@ class Reader:
 
     def __init__(self, mesh):
         self.mesh, self.token, self.last_revision = mesh, None, 0
-        self.units = {}  # the processes of servers and of etcd, by host and unit
+        self.units = {}  # the processes of servers, by host; each has its member of etcd as a child
         for host in [mesh.host(name) for name in ADDRESSES]:
             (host.dir / "bin").mkdir()
             (host.dir / "bin" / "weft").symlink_to(binary())
@@ -163,9 +163,6 @@ class Reader:
             ("/run/weft/agent.sock", host.agent_socket),
             ("/run/weft/grpc", host.dir / "grpc"),
             ("/etc/cron.d", host.dir),
-            ("/etc/default/etcd", host.dir / "etcd.env"),
-            ("/etc/etcd", host.dir / "etcd-pki"),
-            ("/var/lib/etcd", host.dir),
             ("/srv", host.dir / "srv"),
             ("/var/backups", host.dir),
         ):
@@ -173,18 +170,18 @@ class Reader:
         return REVISION.sub(lambda found: f"{found[1]} {int(found[2]) - 40 + self.last_revision}", text)
 
     def systemctl(self, host, what):
-        verb, *_, unit = what.split()
+        verb, *words = what.split()
         if what in ("enable --now weft-agent", "start weft-agent"):
             host.start_agent()
         elif what == "reload weft-agent":
             host.agent.popen.send_signal(signal.SIGHUP)
         elif what == "stop weft-agent":
             host.agent.stop()
-        elif unit in ("weft-server", "etcd") and verb in ("enable", "start", "stop", "restart"):
-            if (host, unit) in self.units:
-                self.units.pop((host, unit)).stop()
+        elif "weft-server" in words and verb in ("enable", "start", "stop", "restart"):
+            if host in self.units:
+                self.units.pop(host).stop()
             if verb != "stop":
-                self.units[host, unit] = self.start_etcd(host) if unit == "etcd" else self.start_server(host)
+                self.units[host] = self.start_server(host)
         else:
             raise AssertionError(f"systemctl {what}: this test does not know it")
 
@@ -196,10 +193,6 @@ class Reader:
         self.mesh.control = host
         self.mesh.start_server()
         return self.mesh.server_process
-
-    def start_etcd(self, host):
-        settings = dict(line.split("=", 1) for line in (host.dir / "etcd.env").read_text().splitlines())
-        return host.start("etcd", etcd.program(), env=settings, end=signal.SIGKILL)
 
     def do(self, name, command, expected):
         if name == "each":
@@ -215,8 +208,16 @@ class Reader:
         if command.startswith("weft ") and command.endswith(" --start"):
             self.do(name, command.removesuffix(" --start"), expected)
             self.systemctl(host, "enable --now weft-" + ("server" if "weft server" in command else "agent"))
+            if "server join" in command:  # --start waits for this
+                member = host.state / "etcd/member.json"
+                wait_until(f"the member of {name} votes", lambda: json.loads(member.read_text())["votes"], every=0.1)
             return
         command = re.sub(r"\bscp (.+) (\$?\w+):", rf"cp \1 {self.mesh.dir}/\2", command)
+        if command == "weft server recover" and host in self.units:  # with systemd, it does this itself
+            self.systemctl(host, "stop weft-server")
+            self.do(name, command, expected)
+            self.systemctl(host, "start weft-server")
+            return
         command = (
             self.here(host, command)
             .replace("weft1.…", self.token or "weft1.…")
@@ -224,7 +225,6 @@ class Reader:
             .replace("weft server join", f"weft server join --name {name}")
             .replace("python3", PYTHON)
             .replace("-o weft", "-o root")  # the daemons run as root here
-            .replace("-o etcd -g weft", "-o root")
             .replace("-g envoy", "-g root")
         )
         if command.endswith(" &"):

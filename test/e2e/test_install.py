@@ -50,6 +50,7 @@ def test_everything_is_in_place(tree):
     want = {"bin/weft", "lib/systemd/system/weft-server.service", "lib/systemd/system/weft-agent.service",
             "lib/systemd/system/weft-guard.service", "lib/systemd/system/weft-guard.timer",
             "lib/systemd/system/weft-guard-boot.service", "lib/systemd/system/weft-wasm.socket", "lib/systemd/system/weft-wasm.service",
+            "lib/systemd/system/weft-etcd.service", "lib/systemd/system/weft-etcd.path",
             "lib/systemd/system/weft-backup.service", "lib/systemd/system/weft-backup.timer",
             "lib/sysusers.d/weft.conf", "lib/tmpfiles.d/weft.conf", "share/bash-completion/completions/weft",
             "share/zsh/site-functions/_weft", "share/fish/vendor_completions.d/weft.fish", "share/man/man1/weft.1",
@@ -83,6 +84,7 @@ def test_units_are_well_formed_and_sandboxed(tree, tmp_path):
     units = sorted((root / prefix.lstrip("/") / "lib/systemd/system").iterdir())
     assert {u.name for u in units} == {"weft-server.service", "weft-agent.service", "weft-guard.service", "weft-guard.timer",
                                        "weft-guard-boot.service", "weft-wasm.service", "weft-wasm.socket",
+                                       "weft-etcd.service", "weft-etcd.path",
                                        "weft-backup.service", "weft-backup.timer"}
     for unit in units:
         # verify looks for the program and for the pages: give it the ones installed here

@@ -140,20 +140,17 @@ def test_the_steps_for_a_lost_etcd_work_as_written(mesh):
     assert apply(second, "acknowledged").returncode == 0
     servers.etcd.ctl("del", "--prefix", "/weft/")
     wait_says(second, "This server keeps its copy")
-    first.stop()
-    assert second.weft("backup", "weft.backup").returncode == 0
     second.stop()
-    assert second.weft("restore", "weft.backup").returncode == 0
+    assert "so the mesh would split" in second.weft("server", "recover").stderr
+    first.stop()
+    assert second.weft("server", "recover").returncode == 0
     second.start().use()
     servers.etcd.move(second.host)
 
     join = ["server", "join", servers.token(), "--advertise", first.address, "--name", "s1"]
-    old, ini = first.host.state.rename(first.host.dir / "old"), first.host.config / "server.ini"
-    assert f"{ini} is left from a server whose database is gone" in first.weft(*join).stderr
-    ini.rename(ini.with_suffix(".ini.old"))
-    assert first.weft(*join).returncode == 0
+    assert "there is a server here already" in first.weft(*join).stderr
+    assert first.weft(*join, "--replace").returncode == 0
     first.start()
-    (old / "ca/root.key").rename(first.host.state / "ca/root.key")
     servers.wait_linked()
     assert "acknowledged" in first.weft("get", "serviceentries").stdout
     done = first.weft("ca", "rotate")

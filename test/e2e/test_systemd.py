@@ -1,11 +1,13 @@
 """The package on hosts with Debian's systemd: what `systemctl` and `journalctl` show, and what a purge leaves."""
 
+import functools
 import json
 import re
 
 import pytest
 from machine import Site
 from mesh import HERE, wait_until
+from test_guides import GUIDES, steps
 
 APP = HERE / "app.py"
 
@@ -243,3 +245,26 @@ def test_a_purge_leaves_nothing(site):
     assert "weft" not in web.run("nft", "list", "ruleset").stdout
     assert web.run("systemctl", "list-units", "--no-legend", "weft*").stdout == ""
     assert web.http(f"http://{web.ip4}:8080/").status == 200  # the application is reached without it
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_the_guide_to_three_servers_works_with_the_units():
+    with Site() as m:
+        machines = {x.name: x for x in m.host_list("control", "control2", "control3")}
+        control, token = machines["control"], ""
+        control.must("weft", "server", "init", "--start")
+        for name, command, expected in steps(GUIDES / "servers.md"):
+            if name not in machines:
+                continue
+            if command.startswith(("weft status", "weft server remove")):
+                pattern = ".*".join(map(re.escape, "".join(expected).split("…")))
+                run = functools.partial(machines[name].run, *command.split())
+                wait_until(command, lambda run=run, pattern=pattern: re.match(pattern, run().stdout, re.S), every=0.5)
+                continue
+            said = machines[name].must(*command.replace("weft1.…", token).split(), seconds=120)
+            token = said.strip() if command.startswith("weft token") else token
+        member = control.unit("weft-etcd").show("MainPID")
+        control.must("systemctl", "restart", "weft-server")
+        assert control.unit("weft-etcd").show("MainPID") == member != "0"
+        control.reboot()
+        wait_until("all is well", lambda: control.weft("status").returncode == 0, 60, every=0.5)

@@ -316,6 +316,10 @@ void outbound_plan(struct outbound *o, struct capture_plan *p)
     buf_init(&room, 4096);
     because = capture_all_reason(a, &room, &version);
     p->takes_all = captures_all(o, may_take ? because : STR_NONE, version);
+    /* A policy that cut the store could not be taken back. */
+    if (p->takes_all && a->uplink && a->uplink->store)
+        p->server_count += a->uplink->store(a->uplink, o->servers + p->server_count,
+                                            CAPTURE_SERVERS_MAX - p->server_count);
     if (o->state == STATE_MESH)
         o->detail[0] = 0;
     if (!may_take && because.n > 0)

@@ -333,8 +333,11 @@ struct link *link_new(struct agent_state *a, const struct link_options *o, struc
 
     l->agent = a;
     l->options = *o;
-    l->uplink = (struct uplink){
-        .send = uplink_send, .call = servers_call, .probe = servers_probe, .servers = servers_list};
+    l->uplink = (struct uplink){.send = uplink_send,
+                                .call = servers_call,
+                                .probe = servers_probe,
+                                .servers = servers_list,
+                                .store = servers_list_store};
     map_init(&l->refusing);
     l->backoff = (struct backoff){.first_ms = BACKOFF_MIN, .max_ms = BACKOFF_MAX};
     l->since_ms = clock_wall_ms();

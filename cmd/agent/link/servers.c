@@ -145,6 +145,15 @@ size_t servers_list(struct uplink *u, struct addr *out, size_t max)
     return list_addresses(CONTAINER(u, struct link, uplink), 0, out, max);
 }
 
+size_t servers_list_store(struct uplink *u, struct addr *out, size_t max)
+{
+    const struct learned_servers *learned = &CONTAINER(u, struct link, uplink)->learned;
+    size_t count = MIN(learned->store_count, max);
+
+    memcpy(out, learned->store, count * sizeof(*out));
+    return count;
+}
+
 /* ---- names ---- */
 
 /* Nameservers give the same addresses in another order each time. */
@@ -239,18 +248,26 @@ void servers_learn(struct link *l, const struct node *msg)
     struct agent_state *a = l->agent;
     struct learned_servers learned;
     char current[TOKEN_ENDPOINT_MAX];
-    bool has_lost;
+    bool has_lost, has_other_store;
 
     learned_servers_read(msg, &learned);
     if (learned.count == 0)
         return;
+    if (!node_get(msg, STR("store"))) { /* this server does not know them */
+        memcpy(learned.store, l->learned.store, sizeof(learned.store));
+        learned.store_count = l->learned.store_count;
+    }
+    has_other_store = learned.store_count != l->learned.store_count;
+    for (size_t i = 0; i < learned.store_count; i++)
+        has_other_store |=
+            !has_address(l->learned.store, l->learned.store_count, &learned.store[i]);
     learned_servers_save(a->files, a->member.host_id, &learned);
     memcpy(current, server_at(l, 0)->name, sizeof(current));
     l->learned = learned;
     has_lost = make_list(l);
     servers_prefer(l, str_from(current));
     look_up_all(l);
-    if (has_lost)
+    if (has_lost || has_other_store)
         agent_notify(a, AGENT_CAPTURE_CHANGED);
 }
 

@@ -126,6 +126,7 @@ struct fetch_server servers_current(struct link *l);
 struct fetch *servers_fetch(struct link *l, struct fetch_request *r, fetch_fn *done, void *arg);
 /* These implement struct uplink. */
 size_t servers_list(struct uplink *u, struct addr *out, size_t max);
+size_t servers_list_store(struct uplink *u, struct addr *out, size_t max);
 struct fetch *servers_call(struct uplink *u, bool with_certificate, const char *method,
                            const char *path, struct str body, fetch_fn *done, void *arg);
 struct fetch *servers_probe(struct uplink *u, fetch_fn *done, void *arg);

@@ -20,6 +20,13 @@ void learned_servers_read(const struct node *object, struct learned_servers *out
         if (token_is_endpoint(n->text))
             str_fit(out->addresses[out->count++], TOKEN_ENDPOINT_MAX, n->text);
     }
+    list = node_get(object, STR("store"));
+    for (const struct node *n = list ? list->first : NULL;
+         n && out->store_count < LEARNED_STORE_MAX; n = n->next) {
+        struct addr *at = &out->store[out->store_count];
+
+        out->store_count += addr_parse(n->text, at) && at->port;
+    }
 }
 
 void learned_servers_load(struct state_dir *files, const char *host_id, struct learned_servers *out)
@@ -34,6 +41,7 @@ void learned_servers_load(struct state_dir *files, const char *host_id, struct l
 void learned_servers_save(struct state_dir *files, const char *host_id,
                           const struct learned_servers *l)
 {
+    char address[ADDR_TEXT_MAX];
     struct buf text;
     struct json_writer w = json_writer(&text);
 
@@ -45,6 +53,12 @@ void learned_servers_save(struct state_dir *files, const char *host_id,
         json_cstr(&w, NULL, l->addresses[i]);
     json_end(&w);
     json_flag(&w, "several", l->are_several);
+    if (l->store_count > 0) {
+        json_array(&w, "store");
+        for (size_t i = 0; i < l->store_count; i++)
+            json_cstr(&w, NULL, addr_format(&l->store[i], address));
+        json_end(&w);
+    }
     json_end(&w);
     (void)state_file_update(files, &file, &text, NULL); /* it reports a failure itself */
     buf_done(&text);

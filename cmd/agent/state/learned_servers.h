@@ -7,7 +7,10 @@
 #pragma once
 
 #include "cmd/agent/config/settings.h"
+#include "mesh/base/addr.h"
 #include "pki/token.h"
+
+#define LEARNED_STORE_MAX 48u
 
 struct state_dir;
 
@@ -15,9 +18,12 @@ struct learned_servers {
     char addresses[AGENT_SERVERS_MAX][TOKEN_ENDPOINT_MAX]; /* HOST:PORT, the preferred one first */
     size_t count;
     bool are_several; /* they belong to more than one server */
+    /* The ports of etcd and those between the servers, on which every change depends. */
+    struct addr store[LEARNED_STORE_MAX];
+    size_t store_count;
 };
 
-/* Read the members "addresses" and "several". What is no HOST:PORT is left out. */
+/* Read the members "addresses", "several" and "store". What is no address is left out. */
 void learned_servers_read(const struct node *object, struct learned_servers *out);
 void learned_servers_load(struct state_dir *files, const char *host_id,
                           struct learned_servers *out);

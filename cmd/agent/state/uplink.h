@@ -26,6 +26,8 @@ struct uplink {
     struct fetch *(*probe)(struct uplink *u, fetch_fn *done, void *arg);
     /* Copy the known addresses of all servers and return their number. */
     size_t (*servers)(struct uplink *u, struct addr *out, size_t max);
+    /* The same for the ports of etcd and those between the servers. May be NULL. */
+    size_t (*store)(struct uplink *u, struct addr *out, size_t max);
 };
 
 /* `u` may be NULL. */

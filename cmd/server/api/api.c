@@ -58,7 +58,7 @@ static void post_host(struct api_call *c)
 
 static void post_server(struct api_call *c)
 {
-    enrol_server(c->server, c->r);
+    enrol_server(c->server, c->api->storage, c->r);
 }
 
 static void post_recover(struct api_call *c)
@@ -208,6 +208,8 @@ const struct api_route api_routes[] = {
     {"POST", "/v1/backup", ACCESS_ADMIN, api_backup,
      .summary = "Make a backup of this server", .place = API_ANY_SERVER,
      .media_type = "application/octet-stream"},
+    {"POST", "/v1/storage/rotate-key", ACCESS_ADMIN, api_rotate_storage_key,
+     .summary = "Replace the key of the store", .place = API_ANY_SERVER},
     {"POST", "/v1/storage/upgrade", ACCESS_ADMIN, api_upgrade_storage,
      .summary = "Allow the newest format of rows"},
     {"GET", "/v1/watch", ACCESS_VIEW, api_watch, .filters = true,

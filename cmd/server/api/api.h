@@ -132,6 +132,7 @@ extern const char *const api_revoke_operator_query[];
 
 /* api_storage.c */
 void api_move_storage(struct api_call *c);
+void api_rotate_storage_key(struct api_call *c);
 void api_upgrade_storage(struct api_call *c);
 extern const struct request_member api_move_body[];
 

@@ -7,6 +7,7 @@
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/storage/storage.h"
 #include "mesh/os/problems.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
@@ -276,7 +277,8 @@ static int remove_server(struct api_call *c, struct server_row *row, struct err 
     (void)reply_query(c->r, STR("force"), &c->arena, &force);
     if (force.n && !str_eq(force, STR("true")) && !str_eq(force, STR("false")))
         return err_set(err, ERR_INVALID, "force is true or false");
-    if (!x || check_successor(c, x, err) || (str_eq(force, STR("false")) && check_hosts(c, x, err)))
+    if (!x || check_successor(c, x, err) || storage_check_removal(c->api->storage, x->id, err) ||
+        (str_eq(force, STR("false")) && check_hosts(c, x, err)))
         return -1;
     *row = (struct server_row){.id = x->id, .name = x->name, .is_removed = true};
     role_audit(c->server, c->r, "server.remove", &c->arena, &audit);
@@ -296,5 +298,6 @@ void api_remove_server(struct api_call *c)
     json_bool(api_begin(c), "removed", true);
     json_str(&c->writer, "id", row.id);
     json_str(&c->writer, "name", row.name);
+    json_flag(&c->writer, "managed", storage_is_managed(c->api->storage));
     api_end(c, 200);
 }

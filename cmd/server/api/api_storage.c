@@ -1,4 +1,4 @@
-/* /v1/storage: moving the truth to etcd and back, and the format of its rows. */
+/* /v1/storage: moving the truth to etcd and back, its key, and the format of its rows. */
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_servers.h"
 #include "cmd/server/peers/peers.h"
@@ -26,7 +26,7 @@ const struct request_member api_move_body[] = {
     {0},
 };
 
-/* A move goes on if its caller leaves. */
+/* A move, or a rotation of the key, goes on if its caller leaves. */
 struct move {
     struct api *api;
     struct serve_request *r; /* NULL: the caller has left */
@@ -60,6 +60,23 @@ static void answer(struct move *m)
     buf_done(&body);
 }
 
+static void free_move(struct move *m)
+{
+    arena_done(&m->arena);
+    mem_free(m);
+}
+
+static void on_ended(void *arg, const struct err *failure)
+{
+    struct move *m = arg;
+
+    if (m->r && failure)
+        reply_err(m->r, failure);
+    else if (m->r)
+        answer(m);
+    free_move(m);
+}
+
 static void on_moved(void *arg, const struct err *failure)
 {
     struct move *m = arg;
@@ -69,17 +86,17 @@ static void on_moved(void *arg, const struct err *failure)
     /* New settings of a server that is not the writer change nothing of the mesh. */
     if (!failure && store_is_writer(store) && ledger_audit_write(store, &m->audit, &err))
         log_warn("the move is not in the audit log: %s", err.text);
-    if (m->r && failure)
-        reply_err(m->r, failure);
-    else if (m->r)
-        answer(m);
-    arena_done(&m->arena);
-    mem_free(m);
+    on_ended(m, failure);
 }
 
 static const char *text_or(struct api_call *c, struct str given, const char *otherwise)
 {
     return given.n > 0 ? arena_str(&c->arena, given).p : otherwise;
+}
+
+static bool has_settings(const struct move_body *b)
+{
+    return b->endpoints.n || b->prefix.n || b->ca.n || b->cert.n || b->key.n;
 }
 
 /* What is not given stays as it is on a server that uses etcd. */
@@ -88,12 +105,18 @@ static int start_move(struct api_call *c, const struct move_body *b, struct move
 {
     struct etcd_settings s = {.prefix = ETCD_PREFIX_DEFAULT};
 
+    if (!store_is_shared(c->server->store) && !has_settings(b)) {
+        m->audit.object = STR("etcd");
+        return storage_move_to_own_etcd(c->api->storage, on_moved, m, err);
+    }
     if (store_is_shared(c->server->store) &&
         etcd_settings_load(c->server->store, &c->arena, &s, err))
         return -1;
-    s = (struct etcd_settings){text_or(c, b->endpoints, s.endpoints),
-                               text_or(c, b->prefix, s.prefix), text_or(c, b->ca, s.ca_file),
-                               text_or(c, b->cert, s.cert_file), text_or(c, b->key, s.key_file)};
+    s = (struct etcd_settings){.endpoints = text_or(c, b->endpoints, s.endpoints),
+                               .prefix = text_or(c, b->prefix, s.prefix),
+                               .ca_file = text_or(c, b->ca, s.ca_file),
+                               .cert_file = text_or(c, b->cert, s.cert_file),
+                               .key_file = text_or(c, b->key, s.key_file)};
     m->audit.object =
         arena_printf(&m->arena, "etcd %.*s %s", STR_ARG(str_from(s.endpoints)), s.prefix);
     return storage_move_to_etcd(c->api->storage, &s, on_moved, m, err);
@@ -118,7 +141,7 @@ static int read_move(struct api_call *c, struct move_body *b, struct err *err)
         return b->force ? err_set(err, ERR_INVALID, "force is only for a move to sqlite") : 0;
     if (!str_eq(b->to, STR("sqlite")))
         return err_set(err, ERR_INVALID, "to: must be etcd or sqlite");
-    if (b->endpoints.n || b->prefix.n || b->ca.n || b->cert.n || b->key.n)
+    if (has_settings(b))
         return err_set(err, ERR_INVALID, "a move to sqlite takes no settings of etcd");
     return 0;
 }
@@ -140,12 +163,31 @@ void api_move_storage(struct api_call *c)
     rc = read_move(c, &b, &err);
     if (rc == 0 && str_eq(b.to, STR("sqlite"))) {
         on_moved(m, move_back(c, &b, m, &err) ? &err : NULL);
+    } else if (rc == 0 && storage_is_managed(c->api->storage) && !has_settings(&b)) {
+        on_ended(m, NULL); /* it is there already */
     } else if (rc || start_move(c, &b, m, &err)) {
         on_moved(m, &err);
     } else {
         c->r->user = m;
         c->r->on_gone = on_gone;
     }
+}
+
+void api_rotate_storage_key(struct api_call *c)
+{
+    struct move *m = MEM_NEW(struct move);
+    struct err err;
+
+    m->api = c->api;
+    m->r = c->r;
+    arena_init(&m->arena);
+    role_audit(c->server, c->r, "server.rotate-key", &m->arena, &m->audit);
+    if (storage_rotate_key(c->api->storage, &m->audit, on_ended, m, &err)) {
+        on_ended(m, &err);
+        return;
+    }
+    c->r->user = m;
+    c->r->on_gone = on_gone;
 }
 
 void api_upgrade_storage(struct api_call *c)

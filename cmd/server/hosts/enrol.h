@@ -24,7 +24,8 @@ struct enrol_renewal {
 void enrol_certificates(struct server_state *s, const struct enrol_renewal *renewals, size_t count);
 void enrol_recover(struct server_state *s, struct serve_request *r);
 /* POST /v1/servers/join */
-void enrol_server(struct server_state *s, struct serve_request *r);
+struct storage;
+void enrol_server(struct server_state *s, const struct storage *st, struct serve_request *r);
 extern const struct request_member enrol_server_body[];
 int enrol_check_shared(const struct server_state *s, struct err *err) MUST_USE; /* is the store? */
 /* A certificate for a key that a server holds on behalf of a host, if the host may have it. `want`

@@ -26,6 +26,7 @@
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
+#include "cmd/server/storage/own_member.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
@@ -37,6 +38,7 @@
 #include "pki/ca.h"
 #include "pki/cacerts.h"
 #include "pki/key.h"
+#include "proxy/wire/http.h"
 #include "store/records/ledger.h"
 #include "store/store.h"
 
@@ -139,6 +141,37 @@ static bool is_foreign(struct addr at)
     return is;
 }
 
+/* Do all addresses of this HOST:PORT belong to this machine? */
+static bool leads_here(struct str address, struct arena *a)
+{
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+    struct str host = http_host_only(address);
+    struct addrinfo *all;
+    bool does = true;
+    struct addr at;
+
+    if (str_starts(host, STR("[")))
+        host = str_sub(host, 1, host.n - 2);
+    if (getaddrinfo(arena_str(a, host).p, NULL, &hints, &all))
+        return false;
+    for (const struct addrinfo *i = all; i && does; i = i->ai_next)
+        does = addr_from_sockaddr(i->ai_addr, &at) && !is_foreign(at);
+    freeaddrinfo(all);
+    return does;
+}
+
+void init_link_directly(struct server_settings *s, struct arena *a)
+{
+    struct addr listen = server_link_listen(s), own = listen;
+    char text[ADDR_TEXT_MAX];
+
+    if (s->link_advertise || leads_here(str_from(server_link_address(s, a)), a) ||
+        (addr_is_any(&listen) && !find_own_address(&own)))
+        return;
+    own.port = listen.port;
+    s->link_advertise = arena_str(a, str_from(addr_format(&own, text))).p;
+}
+
 static bool is_domain(struct str name)
 {
     bool is = name.n > 0 && !str_ends(name, STR("."));
@@ -175,9 +208,14 @@ int init_read_settings(const struct args *a, struct server_settings *s, struct a
     const char *socket = args_path(a, "socket", "WEFT_SOCKET", SOCKET_PATH);
     const char *listen = args_text(a, "listen", listen_default());
     const char *advertise = args_text(a, "advertise", NULL);
+    const char *link = args_text(a, "link-listen", NULL);
 
     if (!addr_parse(str_from(listen), &s->listen) || !s->listen.port)
         return err_set(err, ERR_INVALID, "--listen %s: write IP:PORT", listen);
+    if (link && (!addr_parse(str_from(link), &s->link_listen) || !s->link_listen.port))
+        return err_set(err, ERR_INVALID, "--link-listen %s: write IP:PORT", link);
+    s->link_advertise = args_text(a, "link-advertise", NULL);
+    s->name = args_text(a, "name", NULL);
     s->state_dir = init_make_absolute(state, arena);
     s->socket_path = init_make_absolute(socket, arena);
     s->advertise = advertise ? advertise : advertise_default(listen, &s->listen, arena);
@@ -360,14 +398,51 @@ int init_check_readable(const char *flag, const char *path, struct err *err)
                    flag, path, (unsigned)geteuid(), (unsigned)geteuid(), path);
 }
 
+static int check_cluster(struct server_settings *s, struct arena *a, struct err *err)
+{
+    struct own_member member;
+    int rc = 0;
+
+    init_link_directly(s, a);
+    own_member_init(&member, s->state_dir);
+    own_member_plan(&member, s);
+    if (!own_member_pid(&member)) /* else there is a server here, which is said later */
+        rc = own_member_check_machine(&member, err);
+    own_member_done(&member);
+    return rc ? err_wrap(err, "--cluster") : 0;
+}
+
+static int want_cluster(const char *state, bool is_wanted, struct err *err)
+{
+    struct own_member member;
+    int rc;
+
+    own_member_init(&member, state);
+    rc = own_member_set_wanted(&member, is_wanted, err);
+    own_member_done(&member);
+    return rc;
+}
+
+/* A server that fails at it runs alone. */
+static int check_created(const char *state, struct err *err)
+{
+    struct own_member member;
+    bool is_still_wanted;
+
+    own_member_init(&member, state);
+    is_still_wanted = own_member_is_wanted(&member);
+    own_member_done(&member);
+    return is_still_wanted ? err_set(err, ERR_IO, "the server runs, but its etcd does not: see weft status") : 0;
+}
+
 /* The settings are whose who runs the command. */
-static int create(struct server_state *s, const struct own_ca *own, const struct owner *owner, const char *ini, struct str creator,
+static int create(struct server_state *s, bool is_cluster, const struct own_ca *own, const struct owner *owner, const char *ini, struct str creator,
                   struct buf *join, struct arena *a, struct err *err)
 {
     const char *state = s->settings.state_dir;
 
     if (owner_become(owner, err) || init_check_readable("ca-passphrase-file", s->settings.ca_passphrase_file, err) ||
-        create_state(s, own, ini, creator, join, a, err) ||
+        create_state(s, own, ini, creator, join, a, err) || want_cluster(state, is_cluster, err) ||
         owner_return(owner, err) || server_settings_write(ini, &s->settings, err))
         return -1;
     (void)unlink(server_path(a, state, SERVER_UNFINISHED)); /* or at the first start */
@@ -391,6 +466,11 @@ static int start_and_report(const struct args *a, const struct server_state *s, 
         printf("  started   " SERVER_UNIT ", which also starts at boot\n");
     else
         printf("\n  Start the server:\n    %s\n", command_start_hint(SERVER_UNIT, "weft server run"));
+    if (starts && rc == 0 && check_created(state, err))
+        rc = -1;
+    else if (args_has(a, "cluster"))
+        printf("\n  Add two servers, each with a token of its own:\n    weft token create --server\n"
+               "    weft server join TOKEN --start\n");
     if (output_is_json(a)) {
         struct output_object o;
         struct json_writer *w = output_begin(&o);
@@ -423,13 +503,14 @@ int server_init(const struct args *a)
     ini = server_config_path(a, &arena);
     if (init_read_settings(a, &s.settings, &arena, &err) == 0 && read_own_ca(a, &s.settings, &own, &err) == 0 &&
         init_check_settings(&s.settings, &arena, &err) == 0 && unit_check(a, SERVER_UNIT, &err) == 0 &&
+        (!args_has(a, "cluster") || check_cluster(&s.settings, &arena, &err) == 0) &&
         file_mkdirs(dir, 0755, &err) == 0 &&
         owner_open(args_text(a, "user", NULL), s.settings.state_dir,
                    args_path_is_default(a, "state-dir", "WEFT_STATE_DIR"), &owner, &err) == 0) {
         (void)umask(077); /* what others may read says so when it is made */
         lock = init_lock_folder(s.settings.state_dir, &err);
         if (lock >= 0)
-            rc = create(&s, &own, &owner, ini, arena_printf(&arena, "uid %u", getuid()), &join, &arena, &err);
+            rc = create(&s, args_has(a, "cluster"), &own, &owner, ini, arena_printf(&arena, "uid %u", getuid()), &join, &arena, &err);
     }
     store_close(s.store);
     ca_close(s.ca);

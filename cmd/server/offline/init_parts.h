@@ -9,6 +9,9 @@
 int init_read_settings(const struct args *a, struct server_settings *s, struct arena *arena,
                        struct err *err) MUST_USE;
 int init_check_settings(const struct server_settings *s, struct arena *a, struct err *err) MUST_USE;
+/* If `advertise` may lead to another machine, as a balancer does, and there is no link_advertise,
+ * set that to an address of this machine. */
+void init_link_directly(struct server_settings *s, struct arena *a);
 const char *init_make_absolute(const char *path, struct arena *a);
 /* Returns a descriptor that holds the lock, or -1. */
 int init_lock_folder(const char *dir, struct err *err);

@@ -2,7 +2,9 @@
  *
  * A server of the mesh is asked twice. The first request spends nothing, and tells where etcd is,
  * so that a wrong certificate does not cost the token. The second brings the key of the store. The
- * database is then filled from etcd, and server.ini is written last, as by init.c. */
+ * database is then filled from etcd, and server.ini is written last, as by init.c. If weft runs
+ * etcd, a request between the two has all servers try this machine's ports. */
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -14,8 +16,10 @@
 #include "cmd/cli/unit.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/offline/init_parts.h"
+#include "cmd/server/offline/join_cluster.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/passphrase.h"
+#include "cmd/server/offline/replacement.h"
 #include "cmd/server/state/mesh_settings.h"
 #include "cmd/server/storage/member_checks.h"
 #include "cmd/server/storage/storage.h"
@@ -34,6 +38,8 @@
 
 #define REQUEST_MS 60000
 
+enum request { REQUEST_CHECK, REQUEST_TRY_PORTS, REQUEST_KEY };
+
 struct joining {
     const struct args *args;
     struct arena arena;
@@ -42,6 +48,9 @@ struct joining {
     struct context mesh; /* the token, as the choice of a server takes it */
     struct server_choice server;
     struct etcd_settings etcd;
+    struct node *offer; /* the answer to the first request */
+    struct own_member member;
+    const char *kept; /* the folder with the files of a server that is replaced */
     struct buf passphrase;
     char name[256];
 };
@@ -75,15 +84,11 @@ static int read_token(struct joining *j, struct err *err)
 static int read_settings(struct joining *j, struct err *err)
 {
     struct server_settings *s = &j->settings;
-    const char *link = args_text(j->args, "link-listen", NULL);
     const char *passphrase = args_text(j->args, "ca-passphrase-file", NULL);
 
     if (init_read_settings(j->args, s, &j->arena, err))
         return -1;
-    if (link && (!addr_parse(str_from(link), &s->link_listen) || !s->link_listen.port))
-        return err_set(err, ERR_INVALID, "--link-listen %s: write IP:PORT", link);
-    s->link_advertise = args_text(j->args, "link-advertise", NULL);
-    s->name = args_text(j->args, "name", NULL);
+    own_member_init(&j->member, s->state_dir);
     s->ca_passphrase_file = passphrase ? init_make_absolute(passphrase, &j->arena) : NULL;
     if (s->name || gethostname(j->name, sizeof(j->name) - 1))
         str_fit(j->name, sizeof(j->name), str_from(s->name ? s->name : "server"));
@@ -94,7 +99,7 @@ static int read_settings(struct joining *j, struct err *err)
 
 /* ---- asking ---- */
 
-static void write_request(struct joining *j, bool is_check, struct buf *out)
+static void write_request(struct joining *j, enum request request, struct buf *out)
 {
     struct json_writer w = json_writer(out);
     struct buf secret;
@@ -106,7 +111,9 @@ static void write_request(struct joining *j, bool is_check, struct buf *out)
     json_str(&w, "secret", buf_str(&secret));
     json_cstr(&w, "name", j->name);
     json_cstr(&w, "advertise", j->settings.advertise);
-    json_flag(&w, "check", is_check);
+    json_flag(&w, "check", request != REQUEST_KEY);
+    if (request == REQUEST_TRY_PORTS)
+        json_cstr(&w, "link", j->member.link);
     json_end(&w);
     buf_done(&secret);
 }
@@ -126,7 +133,7 @@ static int read_response(struct joining *j, unsigned status, struct str text, st
                    "the server refused (%u): %.*s", status, STR_ARG(node_text(*out, "detail")));
 }
 
-static int ask(struct joining *j, bool is_check, struct node **out, struct err *err)
+static int ask(struct joining *j, enum request request, struct node **out, struct err *err)
 {
     struct fetch_request r = {.server = {.name = j->server.endpoint},
                               .tls = server_choice_tls(j->server.pin, err),
@@ -141,7 +148,7 @@ static int ask(struct joining *j, bool is_check, struct node **out, struct err *
 
     buf_init(&body, LIMIT_API_BODY_BYTES);
     buf_init(&response, LIMIT_API_BODY_BYTES);
-    write_request(j, is_check, &body);
+    write_request(j, request, &body);
     r.body = buf_str(&body);
     if (r.tls && fetch_wait(&r, &status, &response, err) == 0)
         rc = read_response(j, status, buf_str(&response), out, err);
@@ -166,24 +173,133 @@ static int choose_file(struct joining *j, const char *flag, const char **path, s
                    *path, flag);
 }
 
-static int prepare(struct joining *j, struct err *err)
+/* Behind a balancer or one name, all servers advertise the same. */
+static bool shares_address(struct joining *j)
 {
-    struct node *root;
+    struct str own = str_from(server_link_address(&j->settings, &j->arena));
 
-    if (server_choose(&j->mesh, &j->server, err) || ask(j, true, &root, err))
+    return etcd_list_has(arena_str(&j->arena, node_text(j->offer, "advertised")).p,
+                         http_host_only(own));
+}
+
+static int read_offer(struct joining *j, struct err *err)
+{
+    if (server_choose(&j->mesh, &j->server, err) || ask(j, REQUEST_CHECK, &j->offer, err))
         return -1;
-    j->etcd = etcd_settings_read(node_get(root, STR("etcd")), &j->arena);
-    if (node_is_true(root, "needsPassphrase") != (j->passphrase.n > 0))
+    j->etcd = etcd_settings_read(node_get(j->offer, STR("etcd")), &j->arena);
+    if (node_is_true(j->offer, "needsPassphrase") != (j->passphrase.n > 0))
         return err_set(err, ERR_INVALID, "the keys of the certificate authority have %s",
                        j->passphrase.n ? "no passphrase: leave out --ca-passphrase-file"
                                        : "a passphrase: name its file with --ca-passphrase-file");
-    if (choose_file(j, "ca", &j->etcd.ca_file, err) ||
-        choose_file(j, "cert", &j->etcd.cert_file, err) ||
-        choose_file(j, "key", &j->etcd.key_file, err))
+    if (j->etcd.is_managed &&
+        (args_has(j->args, "ca") || args_has(j->args, "cert") || args_has(j->args, "key")))
+        return err_set(err, ERR_INVALID,
+                       "weft runs this mesh's etcd and makes its certificates: leave out --ca, "
+                       "--cert and --key");
+    if (j->etcd.is_managed || shares_address(j))
+        init_link_directly(&j->settings, &j->arena);
+    own_member_plan(&j->member, &j->settings);
+    return 0;
+}
+
+static int check_ports(struct joining *j, struct err *err)
+{
+    struct held_ports ports = {0};
+    struct node *root;
+    int rc = join_cluster_check(&j->member, j->offer, &ports, err) ||
+             ask(j, REQUEST_TRY_PORTS, &root, err);
+
+    join_cluster_release(&ports);
+    return rc ? -1 : 0;
+}
+
+static int check_etcd(struct joining *j, struct err *err)
+{
+    if (!j->etcd.is_managed && (choose_file(j, "ca", &j->etcd.ca_file, err) ||
+                                choose_file(j, "cert", &j->etcd.cert_file, err) ||
+                                choose_file(j, "key", &j->etcd.key_file, err)))
         return -1;
-    if (member_checks_try(&j->etcd, err))
+    if (j->etcd.is_managed ? check_ports(j, err) : member_checks_try(&j->etcd, err))
         return err_wrap(err, "the token is still valid");
     return init_check_readable("ca-passphrase-file", j->settings.ca_passphrase_file, err);
+}
+
+/* ---- a server that is replaced ---- */
+
+static int check_stopped(struct joining *j, struct err *err)
+{
+    int lock = store_lock(server_path(&j->arena, j->settings.state_dir, SERVER_DATABASE), err);
+
+    if (lock < 0)
+        return err_wrap(err, "--replace: stop the server first, or add --start");
+    close(lock);
+    return 0;
+}
+
+/* As the state folder's owner. The database goes first, so that no server finds it without its log.
+ */
+static int put_away_state(struct joining *j, struct err *err)
+{
+    static const char *const names[] = {SERVER_DATABASE,
+                                        SERVER_DATABASE "-wal",
+                                        SERVER_DATABASE "-shm",
+                                        STORAGE_KEY_FILE,
+                                        SERVER_CA,
+                                        SERVER_ETCD};
+    const char *state = j->settings.state_dir;
+    struct buf ini;
+    int rc = 0;
+
+    if (check_stopped(j, err) || check_etcd(j, err))
+        return -1;
+    if (file_is_absent(j->ini) && file_is_absent(server_path(&j->arena, state, SERVER_DATABASE)))
+        return 0;
+    j->kept = replacement_folder(state, &j->arena, err);
+    if (!j->kept)
+        return -1;
+    buf_init(&ini, LIMIT_API_BODY_BYTES);
+    if (file_exists(j->ini))
+        rc = file_read(j->ini, &ini, err) ||
+             file_write(server_path(&j->arena, j->kept, "server.ini"), buf_str(&ini), 0600, err);
+    buf_done(&ini);
+    for (size_t i = 0; rc == 0 && i < COUNT(names); i++)
+        rc = replacement_keep(state, names[i], j->kept, &j->arena, err);
+    return rc ? -1 : 0;
+}
+
+/* Nothing is stopped before the token has proved valid, and nothing is moved before the checks. */
+static int put_away_server(struct joining *j, const struct owner *owner, struct err *err)
+{
+    if (read_offer(j, err) || (args_has(j->args, "start") && replacement_stop_units(err)) ||
+        owner_become(owner, err) || put_away_state(j, err) || owner_return(owner, err))
+        return -1;
+    if (j->kept && unlink(j->ini) && errno != ENOENT)
+        return err_errno(err, ERR_IO, "%s", j->ini);
+    if (j->kept)
+        fprintf(stderr, "the files of the former server are in %s\n", j->kept);
+    return 0;
+}
+
+/* It may be the only copy. */
+static void take_root_key(struct joining *j)
+{
+    const char *dirs[] = {j->kept, j->settings.state_dir};
+    struct buf roots[COUNT(dirs)];
+    struct err unread;
+    bool are_read = true;
+
+    for (size_t i = 0; i < COUNT(dirs); i++) {
+        buf_init(&roots[i], LIMIT_API_BODY_BYTES);
+        are_read &=
+            !file_read(server_path(&j->arena, dirs[i], SERVER_CA "/root.crt"), &roots[i], &unread);
+    }
+    if (are_read && str_eq(buf_str(&roots[0]), buf_str(&roots[1])) &&
+        link(server_path(&j->arena, dirs[0], SERVER_CA "/root.key"),
+             server_path(&j->arena, dirs[1], SERVER_CA "/root.key")) &&
+        errno != ENOENT)
+        fprintf(stderr, "warning: ca/root.key stays in %s\n", j->kept);
+    buf_done(&roots[0]);
+    buf_done(&roots[1]);
 }
 
 /* ---- the state folder ---- */
@@ -205,12 +321,16 @@ static int create_state(struct joining *j, struct err *err)
 {
     struct node *root;
 
-    if (init_claim_folder(j->settings.state_dir, j->ini, &j->arena, err) || prepare(j, err) ||
-        ask(j, false, &root, err))
+    if (init_claim_folder(j->settings.state_dir, j->ini, &j->arena, err) ||
+        (!j->offer && (read_offer(j, err) || check_etcd(j, err))) ||
+        file_remove_tree(j->member.dir, err) || ask(j, REQUEST_KEY, &root, err))
         return -1;
-    if (storage_create_copy(j->settings.state_dir, &j->etcd, node_text(root, "storeKey"), err) ||
+    if ((j->etcd.is_managed && join_cluster_certify(&j->member, root, &j->etcd, err)) ||
+        storage_create_copy(j->settings.state_dir, &j->etcd, node_text(root, "storeKey"), err) ||
         read_copy(j, err))
         return err_wrap(err, "the token is used up, so the next attempt needs a new one");
+    if (j->kept)
+        take_root_key(j);
     return 0;
 }
 
@@ -229,7 +349,8 @@ static int create(struct joining *j, struct err *err)
     lock = init_lock_folder(state, err);
     if (lock < 0)
         return -1;
-    rc = owner_become(&owner, err) || create_state(j, err) || owner_return(&owner, err) ||
+    rc = (args_has(a, "replace") && put_away_server(j, &owner, err)) || owner_become(&owner, err) ||
+                 create_state(j, err) || owner_return(&owner, err) ||
                  server_settings_write(j->ini, &j->settings, err)
              ? -1
              : 0;
@@ -239,7 +360,7 @@ static int create(struct joining *j, struct err *err)
     return rc;
 }
 
-static int start_and_report(const struct joining *j, struct err *err)
+static int start_and_report(struct joining *j, struct err *err)
 {
     const bool starts = args_has(j->args, "start");
     struct output_object o;
@@ -255,6 +376,13 @@ static int start_and_report(const struct joining *j, struct err *err)
     else
         printf("\n  Start the server:\n    %s\n",
                command_start_hint(SERVER_UNIT, "weft server run"));
+    if (starts && rc == 0 && j->etcd.is_managed) {
+        rc = join_cluster_await(&j->member, err);
+        if (rc == 0)
+            printf("  started   " OWN_MEMBER_UNIT ", a voting member of etcd\n");
+    }
+    if (j->etcd.is_managed && str_eq(node_text(j->offer, "servers"), STR("1")))
+        printf("\n  Note that " STORAGE_TWO_SERVERS ".\n");
     printf("\n  The sections for ACME and the address of metrics in server.ini are each server's "
            "own.\n");
     if (!output_is_json(j->args))
@@ -281,6 +409,7 @@ int server_join(const struct args *a)
                  unit_check(a, SERVER_UNIT, &err) || create(&j, &err) || start_and_report(&j, &err);
     key_wipe(&j.mesh.token, sizeof(j.mesh.token));
     cacerts_wipe(&j.passphrase);
+    own_member_done(&j.member);
     arena_done(&j.arena);
     return has_failed ? command_failed(&err) : EXIT_DONE;
 }

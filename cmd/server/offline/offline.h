@@ -5,6 +5,7 @@ struct args;
 
 int server_init(const struct args *a);
 int server_join(const struct args *a);
+int server_recover(const struct args *a);
 int server_check(const struct args *a);
 int server_backup(const struct args *a);
 int server_restore(const struct args *a);

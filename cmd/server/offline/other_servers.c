@@ -71,26 +71,37 @@ static struct str find_live(const struct etcd_settings *etcd, struct str key, st
                         etcd->prefix);
 }
 
+static struct str find_running(struct store_image *image, struct str key, const char *work,
+                               struct arena *a)
+{
+    struct etcd_settings etcd;
+    struct str sign;
+
+    if (!etcd_settings_of_image(image, a, &etcd))
+        return STR_NONE;
+    sign = find_listening(image, work, a);
+    return sign.n > 0 ? sign : find_live(&etcd, key, a);
+}
+
+static int refuse_restore(struct str sign, struct err *err)
+{
+    if (sign.n == 0)
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "%.*s, and a restored server runs alone, so the mesh would split. To restore "
+                   "the mesh, stop all its servers first. To replace only this server, use weft "
+                   "server join. If no host can reach this machine, as in a drill, add --force",
+                   STR_ARG(sign));
+}
+
 int other_servers_check(struct store_image *image, struct str key, const char *work,
                         struct err *err)
 {
-    struct etcd_settings etcd;
-    struct str sign = STR_NONE;
     struct arena a;
-    int rc = 0;
+    int rc;
 
     arena_init(&a);
-    if (etcd_settings_of_image(image, &a, &etcd)) {
-        sign = find_listening(image, work, &a);
-        if (sign.n == 0)
-            sign = find_live(&etcd, key, &a);
-    }
-    if (sign.n > 0)
-        rc = err_set(err, ERR_CONFLICT,
-                     "%.*s, and a restored server runs alone, so the mesh would split. To restore "
-                     "the mesh, stop all its servers first. To replace only this server, use weft "
-                     "server join. If no host can reach this machine, as in a drill, add --force",
-                     STR_ARG(sign));
+    rc = refuse_restore(find_running(image, key, work, &a), err);
     arena_done(&a);
     return rc;
 }
@@ -103,24 +114,31 @@ static struct store_image *open_folder(const char *dir, struct arena *a)
     return file_exists(path) ? store_image_open_locked(path, &damaged) : NULL;
 }
 
-int other_servers_check_folder(const char *dir, const char *work, struct err *err)
+struct str other_servers_find(const char *dir, const char *work, struct arena *a)
 {
-    struct store_image *image;
+    struct store_image *image = open_folder(dir, a);
+    struct str sign = STR_NONE;
     struct err absent;
     struct buf key;
-    struct arena a;
-    int rc = 0;
 
-    arena_init(&a);
     buf_init(&key, SMALL_BYTES);
-    image = open_folder(dir, &a);
     if (image) {
-        bool has_key = file_read(server_path(&a, dir, STORAGE_KEY_FILE), &key, &absent) == 0;
+        bool has_key = file_read(server_path(a, dir, STORAGE_KEY_FILE), &key, &absent) == 0;
 
-        rc = other_servers_check(image, has_key ? buf_str(&key) : STR_NONE, work, err);
+        sign = find_running(image, has_key ? buf_str(&key) : STR_NONE, work, a);
     }
     store_image_close(image);
     buf_done(&key);
+    return sign;
+}
+
+int other_servers_check_folder(const char *dir, const char *work, struct err *err)
+{
+    struct arena a;
+    int rc;
+
+    arena_init(&a);
+    rc = refuse_restore(other_servers_find(dir, work, &a), err);
     arena_done(&a);
     return rc;
 }

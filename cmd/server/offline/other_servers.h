@@ -10,6 +10,7 @@
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
 
+struct arena;
 struct store_image;
 
 /* `key` is the contents of the image's store.key, or empty. `work` is a folder for a scratch file.
@@ -18,4 +19,6 @@ int other_servers_check(struct store_image *image, struct str key, const char *w
                         struct err *err);
 /* The same for the state folder `dir`, whose store_lock the caller has. */
 int other_servers_check_folder(const char *dir, const char *work, struct err *err);
+/* What shows that a server of that folder's mesh runs; empty if nothing does. */
+struct str other_servers_find(const char *dir, const char *work, struct arena *a);
 bool other_servers_share_folder(const char *dir); /* its database is a copy of etcd */

@@ -7,7 +7,6 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -150,21 +149,6 @@ static int read_settings(struct restore *r, struct err *err)
     return 0;
 }
 
-static int remove_one(const char *path, const struct stat *st, int flag, struct FTW *ftw)
-{
-    (void)st; /* nftw's */
-    (void)flag;
-    (void)ftw;
-    return remove(path);
-}
-
-static int remove_tree(const char *path, struct err *err)
-{
-    if (nftw(path, remove_one, 8, FTW_DEPTH | FTW_PHYS) && errno != ENOENT)
-        return err_errno(err, ERR_IO, "cannot remove %s", path);
-    return 0;
-}
-
 static int move(const char *from, const char *to, struct err *err)
 {
     return rename(from, to) ? err_errno(err, ERR_IO, "cannot move %s to %s", from, to) : 0;
@@ -188,7 +172,7 @@ static int clear_work(struct restore *r, struct err *err)
     if (file_exists(server_path(&r->arena, r->state, SERVER_DATABASE)) &&
         file_exists(server_path(&r->arena, r->old, SERVER_DATABASE)) && keep_old(r, err))
         return -1;
-    return remove_tree(r->fresh, err);
+    return file_remove_tree(r->fresh, err);
 }
 
 /* The one that is replaced; a restore that was cut short may have moved it. */
@@ -322,7 +306,7 @@ static int put_away(struct restore *r, const char *name, struct err *err)
     if (file_is_absent(from))
         return 0;
     /* If the name exists twice, this file came from an interrupted restore. */
-    return file_exists(to) ? remove_tree(from, err) : move(from, to, err);
+    return file_exists(to) ? file_remove_tree(from, err) : move(from, to, err);
 }
 
 static int swap(struct restore *r, struct err *err)
@@ -352,7 +336,7 @@ static int swap(struct restore *r, struct err *err)
         r->kept = NULL;
     else if (keep_old(r, err))
         return -1;
-    return remove_tree(r->work, err);
+    return file_remove_tree(r->work, err);
 }
 
 /* As the state folder's owner. */
@@ -372,8 +356,8 @@ static int restore_state(struct restore *r, struct err *err)
     if (rc == 0 && write_fresh(r, err)) {
         struct err ignored;
 
-        (void)remove_tree(r->fresh, &ignored); /* report the first error */
-        (void)rmdir(r->old);                   /* unless an earlier restore was cut short */
+        (void)file_remove_tree(r->fresh, &ignored); /* report the first error */
+        (void)rmdir(r->old);                        /* unless an earlier restore was cut short */
         (void)rmdir(r->work);
         rc = -1;
     }

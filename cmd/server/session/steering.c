@@ -35,27 +35,35 @@ struct steering {
 
 static void send_servers(void *arg, struct session *x)
 {
-    const struct peers *peers = ((const struct steering *)arg)->server->peers;
+    const struct server_state *s = ((const struct steering *)arg)->server;
+    const struct peers *peers = s->peers;
     struct str addresses[TOKEN_ENDPOINTS_MAX];
     struct json_writer w;
     struct buf b;
 
     if (!session_has_feature(x, FEATURE_SERVERS))
         return;
-    buf_init(&b, MESSAGE_BYTES);
+    buf_init(&b, MESSAGE_BYTES + 2 * s->store_addresses.n);
     w = message_begin(&b, MESSAGE_SERVERS);
     json_strs(&w, "addresses", addresses,
               peers_addresses(peers, str_from(x->host_id), addresses, COUNT(addresses)));
     json_flag(&w, "several", peers_count(peers) > 1);
     if (session_is_synced(x))
         session_write_store_seq(x, &w);
+    if (s->knows_store_addresses) {
+        json_array(&w, "store");
+        for (struct str rest = s->store_addresses, one; str_next(&rest, ',', &one);)
+            json_str(&w, NULL, one);
+        json_end(&w);
+    }
     json_end(&w);
     session_send_aside(x, &b);
 }
 
-static uint64_t hash_addresses(const struct peers *peers)
+static uint64_t hash_addresses(const struct server_state *s)
 {
-    uint64_t sum = 0;
+    const struct peers *peers = s->peers;
+    uint64_t sum = xxh64(s->store_addresses, 0);
 
     for (size_t i = 0; i < peers_count(peers); i++)
         sum += xxh64(peers_at(peers, i)->advertise, 0);
@@ -64,7 +72,7 @@ static uint64_t hash_addresses(const struct peers *peers)
 
 static void tell_addresses(struct steering *g)
 {
-    uint64_t now = hash_addresses(g->server->peers);
+    uint64_t now = hash_addresses(g->server);
 
     for (struct session *x = NULL; now != g->told && (x = session_each(g->server, x));)
         send_servers(g, x);
@@ -225,7 +233,7 @@ struct steering *steering_new(struct server_state *s, const struct steering_opti
 
     g->server = s;
     g->options = *o;
-    g->told = hash_addresses(s->peers);
+    g->told = hash_addresses(s);
     map_init(&g->asked);
     g->handler = (struct session_handler){.on_welcome = send_servers, .arg = g};
     sessions_add_handler(s, &g->handler);

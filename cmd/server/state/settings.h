@@ -52,6 +52,7 @@ struct server_settings {
 /* Below the state folder. */
 #define SERVER_DATABASE   "weft.db"
 #define SERVER_CA         "ca"
+#define SERVER_ETCD       "etcd"
 #define SERVER_UNFINISHED "init.unfinished"    /* there while init is at work, or was cut short */
 #define SERVER_RESTORING  "restore.unfinished" /* the same of restore */
 

@@ -35,7 +35,9 @@ struct server_state {
     struct registry *registry;
     struct ca *ca;
     bool has_ca_passphrase;
-    struct creds *creds; /* the server's own certificate */
+    struct creds *creds;        /* the server's own certificate */
+    struct str store_addresses; /* IP:PORT[,...] that the store needs; storage/ owns it */
+    bool knows_store_addresses;
     struct control_stats stats;
     struct host_hooks host_hooks;
     struct jobs jobs;

@@ -14,9 +14,11 @@
 
 _Static_assert(ETCD_MESSAGE == GRPC_MESSAGE, "replies are passed on as they are");
 
-static struct tls_context *new_context(const struct etcd_settings *s, struct err *err)
+static const char *const http1[] = {"http/1.1", NULL}, *const http2[] = {"h2", NULL};
+
+static struct tls_context *new_context(const struct etcd_settings *s, const char *const *alpn,
+                                       struct err *err)
 {
-    static const char *const alpn[] = {"h2", NULL};
     const struct tls_options options = {
         .peer = TLS_PEER_WEB, .alpn = alpn, .min_version = 12, .max_version = 13};
     const char *const paths[] = {s->cert_file, s->key_file, s->ca_file};
@@ -43,9 +45,14 @@ static struct tls_context *new_context(const struct etcd_settings *s, struct err
     return tls;
 }
 
+struct tls_context *grpc_transport_http(const struct etcd_settings *s, struct err *err)
+{
+    return new_context(s, http1, err);
+}
+
 int grpc_transport_check(const struct etcd_settings *s, struct err *err)
 {
-    struct tls_context *tls = new_context(s, err);
+    struct tls_context *tls = new_context(s, http2, err);
 
     if (!tls)
         return err_set(err, ERR_INVALID,
@@ -56,17 +63,23 @@ int grpc_transport_check(const struct etcd_settings *s, struct err *err)
     return 0;
 }
 
-bool grpc_transport_certificate(const struct etcd_settings *s, struct cert_info *out)
+bool grpc_transport_certificate(const char *path, bool is_bundle, struct cert_info *out)
 {
     struct cert_chain *chain = NULL;
     struct err ignored; /* the next connection reports it */
+    struct cert_info other;
     struct buf pem;
     bool is_read;
 
     buf_init(&pem, PEM_BYTES);
-    if (file_read_within(s->cert_file, &pem, &ignored) == 0)
+    if (file_read_within(path, &pem, &ignored) == 0)
         chain = cert_parse_chain(buf_str(&pem), &ignored);
     is_read = chain && cert_describe(chain, 0, out, &ignored) == 0;
+    for (size_t i = 1; is_read && is_bundle && i < cert_count(chain); i++) {
+        if (cert_describe(chain, i, &other, &ignored) == 0 &&
+            other.not_after_ms > out->not_after_ms)
+            *out = other;
+    }
     cert_free(chain);
     buf_done(&pem);
     return is_read;
@@ -78,7 +91,7 @@ static void *open_channel(struct loop *l, const struct etcd_settings *s, struct 
 {
     static const struct http_field metadata[] = {{STR_INIT("hasleader"), STR_INIT("true")}};
     struct grpc_channel_options o = {.url = endpoint,
-                                     .tls = new_context(s, err),
+                                     .tls = new_context(s, http2, err),
                                      .metadata = metadata,
                                      .metadata_count = COUNT(metadata),
                                      .message_max = ETCD_MESSAGE_MAX};

@@ -3,114 +3,241 @@
 #include "cmd/server/storage/grpc_transport.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/loop.h"
+#include "proxy/rpc/fetch.h"
+#include "proxy/rpc/grpc_client.h"
+#include "proxy/wire/tls.h"
+#include "store/etcd/client.h"
 #include "store/etcd/wire.h"
 
 #define TRY_MS        5000
-#define GOOD_MS       20000 /* between rounds */
+#define GOOD_MS       10000 /* between rounds */
 #define FAILING_MS    5000
+#define QUOTA_MS      600000 /* between two reads of it, while the database is below half of it */
 #define REQUEST_BYTES 1024u
+#define METRICS_BYTES (4u << 20)
+#define QUOTA_METRIC  "\netcd_server_quota_backend_bytes "
 
 enum { NOTE_NEWS = 1, NOTE_TIME = 2 };
 
-enum progress { CONNECTING, CONNECTED, ASKED, ENDED };
+/* Only a failure up to READING counts: etcd may refuse the rest to a user with one prefix. */
+enum step { CONNECTING, READING, ASKING_STATUS, LISTING, ASKING_QUOTA, ENDED };
 
 struct member {
     struct member_checks *checks;
-    struct str endpoint;
+    struct member_report report;
     void *channel;
-    enum progress progress;
-    unsigned bad_rounds;
-    struct err why;
+    struct fetch *fetch;
+    enum step step;
+    bool is_waiting; /* for the answer of that step */
+    int64_t quota_bytes, quota_ms;
 };
 
 struct member_checks {
     struct arena arena;
     struct etcd_settings settings;
+    char endpoints[ETCD_ENDPOINTS_MAX * (ETCD_ENDPOINT_MAX + 1)];
     struct buf request;
     struct task task, *owner;
     unsigned note;
     struct timer timer;
     bool is_in_round, has_run;
+    int64_t pause_ms; /* after this round */
     struct member members[ETCD_ENDPOINTS_MAX];
     size_t count;
+    struct str listed; /* a reply of this round; owned */
+    struct arena list_arena;
+    struct etcd_members list;
 };
 
-/* `why` is NULL if the member has answered. */
-static void end_try(struct member *m, const struct str *why)
+static void next_step(struct member *m)
 {
-    if (m->progress == ENDED)
-        return;
-    m->progress = ENDED;
-    m->bad_rounds = why ? m->bad_rounds + 1 : 0;
-    if (why)
-        (void)err_set(&m->why, ERR_IO, "%.*s", STR_ARG(str_sub(*why, 0, ERR_TEXT_MAX / 4)));
+    m->is_waiting = false;
+    if (m->step != ENDED)
+        m->step++;
     task_wake(&m->checks->task, NOTE_NEWS);
 }
 
-static void fail(struct member *m, const char *why)
+static void fail(struct member *m, struct str why)
 {
-    struct str text = str_from(why);
+    if (m->step <= READING) {
+        m->report.bad_rounds++;
+        m->report.status = (struct etcd_member_status){0};
+        (void)err_set(&m->report.why, ERR_IO, "%.*s", STR_ARG(str_sub(why, 0, ERR_TEXT_MAX / 4)));
+    }
+    m->step = ENDED;
+    task_wake(&m->checks->task, NOTE_NEWS);
+}
 
-    end_try(m, &text);
+/* The list follows a read that a majority has confirmed, so it is no older than that. */
+static void take_reply(struct member *m, struct str reply)
+{
+    struct member_checks *c = m->checks;
+    uint64_t cluster = etcd_read_cluster(reply);
+    struct etcd_member_status *status = &m->report.status;
+
+    if (m->step == READING && cluster && c->settings.cluster && cluster != c->settings.cluster)
+        fail(m, STR(ETCD_OTHER_CLUSTER));
+    else if (m->step == READING)
+        m->report.bad_rounds = 0;
+    else if (m->step == ASKING_STATUS && etcd_read_status(reply, status) && !status->quota_bytes)
+        status->quota_bytes = m->quota_bytes;
+    else if (m->step == LISTING && c->listed.n == 0 && cluster == c->settings.cluster)
+        c->listed = str_copy(reply);
 }
 
 static void on_reply(void *arg, int status, struct str text)
 {
-    if (status != ETCD_MESSAGE)
-        end_try(arg, status == ETCD_OK ? NULL : &text);
+    struct member *m = arg;
+
+    if (status == ETCD_MESSAGE)
+        take_reply(m, text);
+    else if (status != ETCD_OK && m->step == READING)
+        fail(m, text);
+    else
+        next_step(m);
 }
 
 static void on_channel(void *arg, const struct err *err)
 {
     struct member *m = arg;
+    const struct tls *tls = err ? NULL : grpc_channel_tls(m->channel);
 
+    if (tls) {
+        m->report.not_before_ms = tls_peer_not_before_ms(tls);
+        m->report.not_after_ms = tls_peer_not_after_ms(tls);
+    }
     if (err)
-        fail(m, err->text);
-    else if (m->progress == CONNECTING)
-        m->progress = CONNECTED;
-    task_wake(&m->checks->task, NOTE_NEWS);
+        fail(m, str_from(err->text));
+    else
+        next_step(m);
+}
+
+static void on_metrics(void *arg, const struct fetch_answer *answer, const struct err *err)
+{
+    struct member *m = arg;
+    struct str rest, value;
+    double bytes;
+    size_t at;
+
+    m->fetch = NULL;
+    if (!err && str_find(answer->body, STR(QUOTA_METRIC), &at)) {
+        rest = str_sub(answer->body, at + strlen(QUOTA_METRIC), answer->body.n);
+        if (str_next(&rest, '\n', &value) && str_double(value, &bytes) && bytes < 0x1p50)
+            m->report.status.quota_bytes = m->quota_bytes = bytes > 0 ? (int64_t)bytes : 0;
+    }
+    next_step(m);
+}
+
+static void ask_for_quota(struct member *m)
+{
+    const struct etcd_member_status *s = &m->report.status;
+    struct loop *loop = m->checks->task.loop;
+    struct fetch_request r = {.answer_max = METRICS_BYTES};
+    bool is_near = m->quota_bytes && s->bytes > m->quota_bytes / 2;
+    struct tls_context *tls = NULL;
+    struct err ignored; /* the quota stays unknown */
+    struct arena a;
+
+    arena_init(&a);
+    if (s->bytes && s->quota_bytes == m->quota_bytes &&
+        (is_near || loop_now_ms(loop) >= m->quota_ms))
+        r.tls = tls = grpc_transport_http(&m->checks->settings, &ignored);
+    if (tls && !fetch_url(&r, arena_printf(&a, "%s/metrics", m->report.endpoint), &a, &ignored)) {
+        r.server.proxy = (struct forward_proxy){0}; /* like the calls */
+        m->quota_ms = loop_now_ms(loop) + QUOTA_MS;
+        m->fetch = fetch_start(loop, &r, on_metrics, m);
+    } else {
+        next_step(m);
+    }
+    tls_context_unref(tls);
+    arena_done(&a);
 }
 
 static void hang_up(struct member *m)
 {
     if (m->channel)
         grpc_transport.close(m->channel);
+    if (m->fetch)
+        fetch_cancel(m->fetch);
     m->channel = NULL;
+    m->fetch = NULL;
+}
+
+static void advance(struct member *m, bool is_late)
+{
+    static const char *const methods[] = {[READING] = "/etcdserverpb.KV/Range",
+                                          [ASKING_STATUS] = ETCD_STATUS,
+                                          [LISTING] = ETCD_MEMBER_LIST};
+    struct str request = m->step == READING ? buf_str(&m->checks->request) : STR_NONE;
+
+    if (is_late && m->step != ENDED)
+        fail(m, STR("no answer in time"));
+    if (m->step == ENDED)
+        hang_up(m);
+    if (m->step == ENDED || m->is_waiting)
+        return;
+    m->is_waiting = true;
+    if (m->step == ASKING_QUOTA)
+        ask_for_quota(m);
+    else if (!grpc_transport.call(m->channel, methods[m->step], request, on_reply, m))
+        fail(m, STR("the connection takes no calls"));
+}
+
+/* Between rounds. The endpoints that stay keep their state. */
+static void take_endpoints(struct member_checks *c)
+{
+    struct member members[ETCD_ENDPOINTS_MAX];
+    struct str list = str_from(c->endpoints), url;
+    size_t count = 0;
+
+    for (; count < ETCD_ENDPOINTS_MAX && str_next(&list, ',', &url); count++) {
+        members[count] = (struct member){.checks = c};
+        str_fit(members[count].report.endpoint, ETCD_ENDPOINT_MAX + 1, url);
+        for (size_t i = 0; i < c->count; i++) {
+            if (str_eq(str_from(c->members[i].report.endpoint), url))
+                members[count] = c->members[i];
+        }
+    }
+    memcpy(c->members, members, count * sizeof(*members));
+    c->count = count;
 }
 
 static void begin_round(struct member_checks *c)
 {
     struct err err;
 
+    take_endpoints(c);
     c->is_in_round = true;
+    c->pause_ms = GOOD_MS;
     timer_in(&c->timer, TRY_MS);
     for (struct member *m = c->members; m < c->members + c->count; m++) {
-        m->progress = CONNECTING;
-        m->channel =
-            grpc_transport.open(c->task.loop, &c->settings, m->endpoint, on_channel, m, &err);
+        m->step = CONNECTING;
+        m->is_waiting = true;
+        m->channel = grpc_transport.open(c->task.loop, &c->settings, str_from(m->report.endpoint),
+                                         on_channel, m, &err);
         if (!m->channel)
-            fail(m, err.text);
+            fail(m, str_from(err.text));
     }
 }
 
-static void advance(struct member *m, bool is_late)
+static void end_round(struct member_checks *c)
 {
-    if (is_late)
-        fail(m, "no answer in time");
-    if (m->progress == CONNECTED) {
-        m->progress = ASKED;
-        if (!grpc_transport.call(m->channel, "/etcdserverpb.KV/Range", buf_str(&m->checks->request),
-                                 on_reply, m))
-            fail(m, "the connection takes no calls");
-    }
-    if (m->progress == ENDED)
-        hang_up(m);
+    arena_done(&c->list_arena);
+    arena_init(&c->list_arena);
+    if (!etcd_read_members(c->listed, &c->list_arena, &c->list))
+        c->list.count = 0;
+    str_free(c->listed);
+    c->listed = STR_NONE;
+    c->is_in_round = false;
+    c->has_run = true;
+    timer_in(&c->timer, c->pause_ms);
+    task_wake(c->owner, c->note);
 }
 
 static void run(struct task *t, unsigned notes)
 {
     struct member_checks *c = CONTAINER(t, struct member_checks, task);
-    bool has_ended = true, has_failure = false;
+    bool has_ended = true;
 
     if (!c->is_in_round) {
         if (notes & NOTE_TIME)
@@ -119,28 +246,23 @@ static void run(struct task *t, unsigned notes)
     }
     for (struct member *m = c->members; m < c->members + c->count; m++) {
         advance(m, notes & NOTE_TIME);
-        has_ended &= m->progress == ENDED;
-        has_failure |= m->bad_rounds > 0;
+        has_ended &= !m->channel;
+        if (m->report.bad_rounds > 0 || m->report.status.full_member)
+            c->pause_ms = MIN(c->pause_ms, FAILING_MS);
     }
-    if (!has_ended)
-        return;
-    c->is_in_round = false;
-    c->has_run = true;
-    timer_in(&c->timer, has_failure ? FAILING_MS : GOOD_MS);
-    task_wake(c->owner, c->note);
+    if (has_ended)
+        end_round(c);
 }
 
 struct member_checks *member_checks_start(struct loop *l, const struct etcd_settings *s,
                                           struct task *task, unsigned note)
 {
     struct member_checks *c = MEM_NEW(struct member_checks);
-    struct str list, endpoint;
 
     arena_init(&c->arena);
+    arena_init(&c->list_arena);
     c->settings = etcd_settings_copy(s, &c->arena);
-    list = str_from(c->settings.endpoints);
-    while (c->count < ETCD_ENDPOINTS_MAX && str_next(&list, ',', &endpoint))
-        c->members[c->count++] = (struct member){.checks = c, .endpoint = endpoint};
+    str_fit(c->endpoints, sizeof(c->endpoints), str_from(s->endpoints));
     buf_init(&c->request, REQUEST_BYTES);
     /* The key need not exist: the read proves a leader and the permission. */
     etcd_write_range(&c->request,
@@ -162,6 +284,8 @@ void member_checks_stop(struct member_checks *c)
     timer_stop(&c->timer);
     task_forget(&c->task);
     buf_done(&c->request);
+    str_free(c->listed);
+    arena_done(&c->list_arena);
     arena_done(&c->arena);
     mem_free(c);
 }
@@ -171,18 +295,41 @@ bool member_checks_have_run(const struct member_checks *c)
     return c->has_run;
 }
 
-size_t member_checks_failures(const struct member_checks *c, unsigned rounds,
-                              struct member_failure out[ETCD_ENDPOINTS_MAX])
+void member_checks_hurry(struct member_checks *c, int64_t ms)
 {
-    size_t count = 0;
+    if (c->is_in_round)
+        c->pause_ms = MIN(c->pause_ms, ms);
+    else if (c->timer.at_ms > loop_now_ms(c->task.loop) + ms)
+        timer_in(&c->timer, ms);
+}
 
-    for (size_t i = 0; c && i < c->count; i++) {
-        const struct member *m = &c->members[i];
+void member_checks_follow(struct member_checks *c, const struct etcd_settings *s)
+{
+    if (c->settings.cluster == s->cluster && strcmp(c->endpoints, s->endpoints) == 0)
+        return;
+    c->settings.cluster = s->cluster;
+    str_fit(c->endpoints, sizeof(c->endpoints), str_from(s->endpoints));
+    member_checks_hurry(c, 1);
+}
 
-        if (m->bad_rounds >= rounds)
-            out[count++] = (struct member_failure){m->endpoint, m->why.text};
+const struct member_report *member_checks_report(const struct member_checks *c, size_t i)
+{
+    return c && i < c->count ? &c->members[i].report : NULL;
+}
+
+const struct member_report *member_checks_find(const struct member_checks *c,
+                                               const struct etcd_member *m)
+{
+    for (size_t i = 0; i < c->count; i++) {
+        if (etcd_list_has(m->client_urls.p, str_from(c->members[i].report.endpoint)))
+            return &c->members[i].report;
     }
-    return count;
+    return NULL;
+}
+
+const struct etcd_members *member_checks_members(const struct member_checks *c)
+{
+    return c && c->list.count > 0 ? &c->list : NULL;
 }
 
 static void stop_loop(struct task *t, unsigned notes)
@@ -194,14 +341,14 @@ static void stop_loop(struct task *t, unsigned notes)
 static int explain(const struct member_checks *c, struct err *err)
 {
     for (size_t i = 0; i < c->count; i++) {
-        if (c->members[i].bad_rounds == 0)
+        if (c->members[i].report.bad_rounds == 0)
             return 0;
     }
     return err_set(err, ERR_IO,
-                   "no member of etcd serves this machine (%.*s: %s): check the network, that %s "
+                   "no member of etcd serves this machine (%s: %s): check the network, that %s "
                    "signed the members' certificates, and that etcd trusts %s and lets it read %s/",
-                   STR_ARG(c->members[0].endpoint), c->members[0].why.text, c->settings.ca_file,
-                   c->settings.cert_file, c->settings.prefix);
+                   c->members[0].report.endpoint, c->members[0].report.why.text,
+                   c->settings.ca_file, c->settings.cert_file, c->settings.prefix);
 }
 
 int member_checks_try(const struct etcd_settings *s, struct err *err)

@@ -1,113 +1,46 @@
-#include "cmd/server/storage/storage.h"
-
 #include <string.h>
 #include <unistd.h>
 
-#include "cmd/server/peers/peers.h"
-#include "cmd/server/state/state.h"
+#include "cmd/server/state/mesh_settings.h"
+#include "cmd/server/storage/clock_check.h"
 #include "cmd/server/storage/grpc_transport.h"
+#include "cmd/server/storage/managed_etcd.h"
 #include "cmd/server/storage/member_checks.h"
-#include "mesh/base/clock.h"
+#include "cmd/server/storage/storage_parts.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/random.h"
-#include "mesh/base/text.h"
-#include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
-#include "pki/cert.h"
-#include "pki/lifetime.h"
 #include "store/etcd/etcd_move.h"
-#include "store/etcd/etcd_store.h"
 #include "store/records/ledger.h"
 #include "store/records/server_rows.h"
 
-#define START_MS       2000 /* the server starts without etcd after so long */
-#define MOVED_MS       4000
-#define JOIN_MS        600000
-#define LOOK_MS        1000
-#define HEAR_MS        50
-#define HEAR_LOOKS     40 /* a server that starts waits so often for the others, before it stands */
-#define KEY_FILE_BYTES 256u
-#define ROUNDS_TOLD    2u /* a member that fails once may be restarting */
+#define START_MS   2000 /* the server starts without etcd after so long */
+#define MOVED_MS   4000
+#define CREATE_MS  20000 /* for a new member to answer */
+#define AWAIT_MS   100
+#define LOOK_MS    1000
+#define HEAR_MS    50
+#define HEAR_LOOKS 40 /* a server that starts waits so often for the others, before it stands */
 
 /* The engine of a mesh that has left etcd stays until it has told the observers. */
-enum { NOTE_LOOK = 1, NOTE_ROLE = 2, NOTE_TRIED = 4 };
-
-struct storage {
-    struct server_state *server;
-    struct etcd_store *etcd;      /* NULL: the file is the truth */
-    struct member_checks *checks; /* NULL with one endpoint, of which the engine tells */
-    struct aead_key key;
-    struct task task;
-    struct timer timer;
-    struct store_observer observer;
-    enum etcd_trouble logged_trouble;
-    bool logged_as_writer;
-    int looks_left; /* while the engine is held */
-
-    struct member_checks *trial; /* of the endpoints of a move, which begins after one round */
-    struct etcd_move *move;
-    struct arena move_arena;
-    struct etcd_settings move_settings;
-    storage_moved_fn *moved; /* NULL: the move is over */
-    void *moved_arg;
-};
-
-/* ---- store.key ---- */
-
-static int parse_key(struct str text, struct aead_key *out, struct err *err)
-{
-    out->size = AEAD_KEY_MAX;
-    if (hex_decode(str_trim(text), out->bytes, out->size))
-        return 0;
-    return err_set(err, ERR_INVALID, STORAGE_KEY_FILE " must have %u hex digits", 2 * AEAD_KEY_MAX);
-}
-
-static int read_key(const char *dir, struct aead_key *out, struct err *err)
-{
-    struct buf text;
-    struct arena a;
-    int rc;
-
-    arena_init(&a);
-    buf_init(&text, KEY_FILE_BYTES);
-    rc = file_read(server_path(&a, dir, STORAGE_KEY_FILE), &text, err);
-    if (rc == 0)
-        rc = parse_key(buf_str(&text), out, err);
-    buf_done(&text);
-    arena_done(&a);
-    return rc ? err_set(
-                    err, err->code,
-                    "%s: this server uses etcd, and needs that key; copy it from another server "
-                    "of the mesh, or restore a backup",
-                    err->text)
-              : 0;
-}
-
-static int write_key(const char *dir, const struct aead_key *key, struct err *err)
-{
-    struct buf text;
-    struct arena a;
-    int rc;
-
-    arena_init(&a);
-    buf_init(&text, KEY_FILE_BYTES);
-    hex_encode(&text, key->bytes, key->size);
-    buf_addc(&text, '\n');
-    rc = file_write(server_path(&a, dir, STORAGE_KEY_FILE), buf_str(&text), 0600, err);
-    buf_done(&text);
-    arena_done(&a);
-    return rc;
-}
+enum { NOTE_LOOK = 1, NOTE_ROLE = 2, NOTE_CHECKED = 4 };
 
 /* ---- the engine ---- */
 
 static struct member_checks *start_checks(struct storage *st, const struct etcd_settings *settings)
 {
-    return strchr(settings->endpoints, ',')
-               ? member_checks_start(st->server->loop, settings, &st->task, NOTE_TRIED)
-               : NULL;
+    return member_checks_start(st->server->loop, settings, &st->task, NOTE_CHECKED);
+}
+
+const struct etcd_settings *storage_settings(const struct storage *st)
+{
+    struct etcd_status status = {0};
+
+    if (st->etcd && store_is_shared(st->server->store))
+        etcd_store_status(st->etcd, &status);
+    return status.settings;
 }
 
 static int open_engine(struct storage *st, int64_t wait_ms, struct err *err)
@@ -133,8 +66,10 @@ static int open_engine(struct storage *st, int64_t wait_ms, struct err *err)
         return -1;
     (void)etcd_store_catch_up(st->etcd, wait_ms); /* a stale server serves what it has */
     etcd_store_status(st->etcd, &status);
-    st->checks = st->trial ? st->trial : start_checks(st, status.settings);
-    st->trial = NULL;
+    if (!st->checks) {
+        st->checks = st->trial ? st->trial : start_checks(st, status.settings);
+        st->trial = NULL;
+    }
     task_wake(&st->task, NOTE_LOOK);
     return 0;
 }
@@ -145,6 +80,34 @@ static void close_engine(struct storage *st)
     st->etcd = NULL;
     member_checks_stop(st->checks);
     st->checks = NULL;
+}
+
+/* A new engine has a new lease, and so seals the keys of this server anew. */
+int storage_use_key(struct storage *st, const struct etcd_key *key, struct err *err)
+{
+    bool seals_alike = etcd_key_eq(&key->seal, &st->key.seal);
+
+    if (store_key_write(st->server->settings.state_dir, key, err))
+        return -1;
+    st->key = *key;
+    if (seals_alike) {
+        etcd_store_accept_keys(st->etcd, key);
+        return 0;
+    }
+    etcd_store_close(st->etcd);
+    if (open_engine(st, START_MS, err) == 0)
+        return 0;
+    loop_stop(st->server->loop); /* its service manager starts it again */
+    return -1;
+}
+
+/* Delete this machine's member, which nothing needs. */
+static void drop_member(struct storage *st)
+{
+    if (st->managed)
+        own_member_dissolve(managed_etcd_member(st->managed));
+    managed_etcd_free(st->managed);
+    st->managed = NULL;
 }
 
 static bool is_final(enum etcd_trouble trouble)
@@ -201,32 +164,100 @@ static void end_move_back(struct storage *st)
     struct arena a;
 
     close_engine(st);
+    drop_member(st);
+    st->key = (struct etcd_key){0};
+    if (st->ports)
+        store_ports_update(st->ports);
     arena_init(&a);
     (void)unlink(server_path(&a, st->server->settings.state_dir, STORAGE_KEY_FILE));
     arena_done(&a);
     log_info("the mesh has left etcd: this server's file is the truth");
 }
 
+static bool is_local(struct str url)
+{
+    return str_starts(url, STR("https://127.")) || str_starts(url, STR("https://localhost:")) ||
+           str_starts(url, STR("https://[::1]:"));
+}
+
+/* One URL of each member that votes; of several, the one that is in use. */
+static const char *voters_of(const struct etcd_members *members, const char *endpoints,
+                             struct arena *a)
+{
+    const char *list = "";
+
+    for (size_t i = 0; members && i < members->count; i++) {
+        struct str rest = members->all[i].client_urls, url, chosen = STR_NONE;
+
+        while (!members->all[i].is_learner && str_next(&rest, ',', &url)) {
+            if (etcd_is_endpoint(url) && (etcd_list_has(endpoints, url) || chosen.n == 0 ||
+                                          (!etcd_list_has(endpoints, chosen) && is_local(chosen))))
+                chosen = url;
+        }
+        if (chosen.n > 0)
+            list = arena_printf(a, "%s%s%.*s", list, list[0] ? "," : "", STR_ARG(chosen)).p;
+    }
+    return list;
+}
+
+static void follow_members(struct storage *st, bool has_new_round)
+{
+    const struct etcd_members *members = has_new_round ? member_checks_members(st->checks) : NULL;
+    size_t server_count = peers_count(st->server->peers);
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    if (etcd_store_learn(st->etcd, voters_of(members, storage_settings(st)->endpoints, &a), &err))
+        problem_raise(&st->not_learned, "etcd-copy",
+                      "this server cannot store the list of etcd's members (%s): check its disk",
+                      err.text);
+    else if (has_new_round)
+        problem_clear(&st->not_learned);
+    arena_done(&a);
+    member_checks_follow(st->checks, storage_settings(st));
+    if (server_count != st->server_count)
+        member_checks_hurry(st->checks, 1);
+    st->server_count = server_count;
+    if (has_new_round)
+        store_ports_update(st->ports);
+    if (has_new_round && st->managed && !store_is_stale(st->server->store))
+        managed_etcd_decide(st->managed, storage_settings(st), st->checks);
+}
+
 static void begin_move(struct storage *st);
+
+static void end_trial(struct storage *st)
+{
+    bool is_starting = st->move_settings.is_managed &&
+                       member_checks_report(st->trial, 0)->bad_rounds > 0 &&
+                       loop_now_ms(st->server->loop) < st->trial_until_ms;
+
+    if (is_starting)
+        member_checks_hurry(st->trial, AWAIT_MS);
+    else
+        begin_move(st);
+}
 
 static void run(struct task *t, unsigned notes)
 {
     struct storage *st = CONTAINER(t, struct storage, task);
 
-    if ((notes & NOTE_TRIED) && st->moved && !st->move &&
-        (!st->trial || member_checks_have_run(st->trial)))
-        begin_move(st);
+    if (st->managed)
+        managed_etcd_keep_running(st->managed);
+    if (st->moved && !st->move && member_checks_have_run(st->trial))
+        end_trial(st);
     if (st->move && !st->moved) {
         etcd_move_free(st->move);
         st->move = NULL;
     }
-    if ((notes & NOTE_ROLE) && st->etcd && !store_is_shared(st->server->store)) {
+    if ((notes & NOTE_ROLE) && st->etcd && !store_is_shared(st->server->store))
         end_move_back(st);
-    }
-    if (!store_is_shared(st->server->store) || !st->etcd)
+    if (!storage_settings(st) || !st->ports)
         return;
     log_changes(st);
     hear_others(st);
+    follow_members(st, notes & NOTE_CHECKED);
     timer_in(&st->timer, st->looks_left > 0 ? HEAR_MS : LOOK_MS);
 }
 
@@ -266,6 +297,64 @@ static bool lists_several_servers(struct store *store)
     return !is_read || listed > 1;
 }
 
+static void on_created(void *arg, const struct err *err)
+{
+    struct storage *st = arg;
+
+    if (err && !store_is_shared(st->server->store))
+        problem_raise(&st->no_cluster, "etcd-not-created",
+                      "the cluster of etcd was not created, so this server runs alone (%s): when "
+                      "that is mended, run weft server move --to etcd",
+                      err->text);
+}
+
+/* Before the server is ready, so that others can join as soon as it is. */
+static void create_cluster(struct storage *st)
+{
+    const struct server_state *s = st->server;
+    struct str proposal; /* there is none while the file is the truth */
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    if (mesh_settings_open(s->store, &s->settings, &a, &proposal, &err) ||
+        server_rows_clear(s->store, &err) || storage_move_to_own_etcd(st, on_created, st, &err))
+        on_created(st, &err);
+    arena_done(&a);
+    while (st->moved)
+        loop_turn(st->server->loop, AWAIT_MS);
+}
+
+static int start_member(struct storage *st, struct err *err)
+{
+    struct etcd_settings settings;
+    struct arena a;
+    int rc;
+
+    arena_init(&a);
+    rc = etcd_settings_load(st->server->store, &a, &settings, err);
+    if (rc == 0 && settings.is_managed) {
+        st->managed = managed_etcd_new(st->server);
+        rc = own_member_set_wanted(managed_etcd_member(st->managed), false, err);
+        managed_etcd_keep_running(st->managed);
+    }
+    arena_done(&a);
+    return rc;
+}
+
+/* A restore, or a move that was cut short, may have left a member behind. */
+static void start_alone(struct storage *st)
+{
+    struct own_member own;
+
+    own_member_init(&own, st->server->settings.state_dir);
+    if (own_member_is_wanted(&own))
+        create_cluster(st);
+    else
+        own_member_dissolve(&own);
+    own_member_done(&own);
+}
+
 struct storage *storage_open(struct server_state *s, struct err *err)
 {
     struct storage *st = MEM_NEW(struct storage);
@@ -278,12 +367,56 @@ struct storage *storage_open(struct server_state *s, struct err *err)
     timer_init(&st->timer, &st->task, NOTE_LOOK);
     store_observe(s->store, &st->observer, on_role);
     if (check_format(s->store, err) ||
-        (store_is_shared(s->store) &&
-         (read_key(s->settings.state_dir, &st->key, err) || open_engine(st, START_MS, err)))) {
+        (store_is_shared(s->store) && (store_key_read(s->settings.state_dir, &st->key, err) ||
+                                       start_member(st, err) || open_engine(st, START_MS, err)))) {
         storage_close(st);
         return NULL;
     }
+    if (!st->etcd)
+        start_alone(st);
     return st;
+}
+
+void storage_link(struct storage *st)
+{
+    if (!st)
+        return;
+    st->clock_check = clock_check_new(st->server);
+    st->rotation = key_rotation_new(st);
+    st->ports = store_ports_new(st);
+    task_wake(&st->task, NOTE_LOOK);
+}
+
+void storage_unlink(struct storage *st)
+{
+    if (!st || !st->ports)
+        return;
+    st->was_removed = peers_is_removed(st->server->peers);
+    clock_check_free(st->clock_check);
+    key_rotation_free(st->rotation);
+    store_ports_free(st->ports);
+    st->ports = NULL;
+}
+
+/* The engine goes first, since it needs etcd to give up its lease. */
+static void close_with_member(struct storage *st)
+{
+    struct etcd_status status = {0};
+    struct etcd_settings settings = {0};
+    struct arena a;
+
+    arena_init(&a);
+    if (st->etcd) {
+        etcd_store_status(st->etcd, &status);
+        settings = etcd_settings_copy(status.settings, &a);
+    }
+    close_engine(st);
+    if (status.trouble == ETCD_TROUBLE_CLOSED)
+        drop_member(st);
+    else if (st->managed && st->was_removed)
+        managed_etcd_leave(st->managed, &settings);
+    managed_etcd_free(st->managed);
+    arena_done(&a);
 }
 
 void storage_close(struct storage *st)
@@ -298,7 +431,9 @@ void storage_close(struct storage *st)
     etcd_move_free(st->move);
     member_checks_stop(st->trial);
     store_unobserve(&st->observer);
-    close_engine(st);
+    close_with_member(st);
+    problem_clear(&st->no_cluster);
+    problem_clear(&st->not_learned);
     timer_stop(&st->timer);
     task_forget(&st->task);
     arena_done(&st->move_arena);
@@ -366,78 +501,21 @@ bool storage_is_superseded(const struct storage *st)
     return status.trouble == ETCD_TROUBLE_SUPERSEDED;
 }
 
-/* ---- a new copy ---- */
-
-static int fill(struct etcd_store_options *o, struct err *err)
-{
-    struct etcd_status status = {0};
-    struct etcd_store *e;
-    bool is_current = false;
-
-    o->loop = loop_new(err);
-    e = o->loop ? etcd_store_open(o, err) : NULL;
-    for (int ms = 0; e && !is_current && !status.trouble && ms < JOIN_MS; ms += MOVED_MS) {
-        is_current = etcd_store_catch_up(e, MOVED_MS);
-        etcd_store_status(e, &status);
-    }
-    if (status.trouble)
-        *err = status.why;
-    else if (e && !is_current)
-        (void)err_set(err, ERR_IO, "etcd did not send the mesh's rows in time: check its load");
-    etcd_store_close(e);
-    loop_free(o->loop);
-    return is_current && !status.trouble ? 0 : -1;
-}
-
-int storage_create_copy(const char *state_dir, const struct etcd_settings *settings, struct str key,
-                        struct err *err)
-{
-    struct etcd_store_options o = {
-        .transport = &grpc_transport, .format = STORAGE_FORMAT, .only_follows = true};
-    const char *path;
-    struct arena a;
-    int rc = -1;
-
-    if (parse_key(key, &o.key, err) || etcd_settings_check(settings, err) ||
-        grpc_transport_check(settings, err))
-        return -1;
-    arena_init(&a);
-    path = server_path(&a, state_dir, SERVER_DATABASE);
-    o.store = store_create(path, err);
-    if (o.store && etcd_store_point(o.store, settings, err) == 0 && fill(&o, err) == 0)
-        rc = write_key(state_dir, &o.key, err);
-    store_close(o.store);
-    if (rc && o.store)
-        (void)unlink(path); /* else the next try says that it exists */
-    arena_done(&a);
-    return rc;
-}
-
-struct str storage_find_live_server(const struct etcd_settings *settings, struct str key,
-                                    struct arena *a)
-{
-    struct aead_key parsed;
-    struct err unusable;
-
-    if (parse_key(key, &parsed, &unusable) || grpc_transport_check(settings, &unusable))
-        return STR_NONE;
-    return etcd_find_live_server(&grpc_transport, settings, &parsed, a);
-}
-
 /* ---- moves ---- */
 
-static int keep_key(void *arg, const struct aead_key *key, struct err *err)
+static int keep_key(void *arg, const struct etcd_key *key, struct err *err)
 {
     struct storage *st = arg;
 
     st->key = *key;
-    return write_key(st->server->settings.state_dir, key, err);
+    return store_key_write(st->server->settings.state_dir, key, err);
 }
 
 static int go_on_with_etcd(struct storage *st, struct err *err)
 {
     struct store *store = st->server->store;
     struct etcd_status status;
+    struct err left;
     int rc = 0;
 
     if (st->etcd) {
@@ -448,6 +526,8 @@ static int go_on_with_etcd(struct storage *st, struct err *err)
         member_checks_stop(st->trial);
         st->trial = NULL;
     }
+    if (st->managed && own_member_set_wanted(managed_etcd_member(st->managed), false, &left))
+        log_warn("%s", left.text);
     if (open_engine(st, MOVED_MS, err)) {
         log_error("%s", err->text);
         loop_stop(st->server->loop); /* its service manager starts it again */
@@ -473,8 +553,13 @@ static void on_moved(void *arg, const struct err *failure)
     task_wake(&st->task, NOTE_LOOK);
     if (failure) {
         err = *failure;
+        if (st->move_settings.is_managed)
+            (void)err_wrap(&err, "the new member has failed (journalctl -u " OWN_MEMBER_UNIT ")");
         (void)err_wrap(&err, "nothing was changed");
+        if (!store_is_shared(st->server->store))
+            drop_member(st);
     } else if (go_on_with_etcd(st, &err) == 0) {
+        problem_clear(&st->no_cluster);
         log_info("this server uses etcd endpoints=%s prefix=%s", st->move_settings.endpoints,
                  st->move_settings.prefix);
         moved(st->moved_arg, NULL);
@@ -504,30 +589,89 @@ static void begin_move(struct storage *st)
     struct err err;
 
     if (!store_is_shared(o.store)) {
-        o.key.size = AEAD_KEY_MAX;
-        random_bytes(o.key.bytes, o.key.size);
+        o.key = (struct etcd_key){.seal.size = AEAD_KEY_MAX};
+        random_bytes(o.key.seal.bytes, o.key.seal.size);
     }
+    if (st->managed)
+        o.id = managed_etcd_member(st->managed)->name;
     st->move = etcd_move_start(&o, &err);
     if (!st->move)
         on_moved(st, &err);
 }
 
-int storage_move_to_etcd(struct storage *st, const struct etcd_settings *settings,
-                         storage_moved_fn *done, void *arg, struct err *err)
+static bool is_busy(const struct storage *st)
 {
-    if (st->move || st->moved || (st->etcd && !store_is_shared(st->server->store)))
-        return refuse_second_move(err);
-    if (etcd_settings_check(settings, err) || grpc_transport_check(settings, err))
-        return -1;
+    return st->move || st->moved || (st->etcd && !store_is_shared(st->server->store));
+}
+
+static void start_move(struct storage *st, const struct etcd_settings *settings,
+                       storage_moved_fn *done, void *arg)
+{
     arena_done(&st->move_arena);
     arena_init(&st->move_arena);
     st->move_settings = etcd_settings_copy(settings, &st->move_arena);
     st->moved = done;
     st->moved_arg = arg;
     st->trial = start_checks(st, settings);
-    if (!st->trial)
-        task_wake(&st->task, NOTE_TRIED);
+}
+
+int storage_move_to_etcd(struct storage *st, const struct etcd_settings *settings,
+                         storage_moved_fn *done, void *arg, struct err *err)
+{
+    if (is_busy(st))
+        return refuse_second_move(err);
+    if (st->managed)
+        return err_set(err, ERR_CONFLICT,
+                       "weft runs this mesh's etcd, which takes no settings: to use another, run "
+                       "weft server move --to sqlite first");
+    if (etcd_settings_check(settings, err) || grpc_transport_check(settings, err))
+        return -1;
+    start_move(st, settings, done, arg);
     return 0;
+}
+
+int storage_move_to_own_etcd(struct storage *st, storage_moved_fn *done, void *arg, struct err *err)
+{
+    struct etcd_settings settings;
+    struct own_member *own;
+
+    if (is_busy(st))
+        return refuse_second_move(err);
+    st->managed = managed_etcd_new(st->server);
+    own = managed_etcd_member(st->managed);
+    own_member_plan(own, &st->server->settings);
+    /* The member of a move that was cut short still has the ports. */
+    if ((!own_member_pid(own) && own_member_check_machine(own, err)) ||
+        managed_etcd_create(st->managed, err)) {
+        drop_member(st);
+        return -1;
+    }
+    settings = own_member_settings(own, &own->arena);
+    st->trial_until_ms = loop_now_ms(st->server->loop) + CREATE_MS;
+    start_move(st, &settings, done, arg);
+    return 0;
+}
+
+bool storage_is_managed(const struct storage *st)
+{
+    return st && st->managed && storage_settings(st);
+}
+
+int storage_check_removal(const struct storage *st, struct str server_id, struct err *err)
+{
+    return storage_is_managed(st) ? managed_etcd_check_removal(st->checks, server_id, err) : 0;
+}
+
+struct str storage_oldest_etcd(const struct storage *st)
+{
+    const struct member_report *r;
+    const char *oldest = "";
+
+    for (size_t i = 0; st && (r = member_checks_report(st->checks, i)); i++) {
+        if (r->status.version[0] && (!oldest[0] || strverscmp(r->status.version, oldest) < 0))
+            oldest = r->status.version;
+    }
+    return str_from(oldest);
 }
 
 int storage_move_to_sqlite(struct storage *st, struct err *err)
@@ -546,27 +690,29 @@ int storage_move_to_sqlite(struct storage *st, struct err *err)
     return etcd_store_leave(st->etcd, err);
 }
 
-/* A server that is down may have any version. */
-static int check_all_live(struct store *store, struct arena *a, struct err *err)
+int storage_check_all_live(struct store *store, const char *consequence, struct err *err)
 {
     const struct store_server *live;
     size_t live_count = store_servers(store, &live), count;
     struct server_row *rows;
+    struct arena a;
+    int rc;
 
-    if (server_row_list(store, a, &rows, &count, err))
-        return -1;
-    for (size_t i = 0; store_is_shared(store) && i < count; i++) {
+    arena_init(&a);
+    rc = server_row_list(store, &a, &rows, &count, err);
+    for (size_t i = 0; rc == 0 && store_is_shared(store) && i < count; i++) {
         bool is_awaited = !rows[i].is_removed;
 
         for (size_t j = 0; j < live_count; j++)
             is_awaited &= !str_eq(rows[i].id, str_from(live[j].id));
         if (is_awaited)
-            return err_set(err, ERR_CONFLICT,
-                           "the server %.*s is not running, so its version is not known: start it, "
-                           "or remove it with weft server remove",
-                           STR_ARG(rows[i].name));
+            rc = err_set(err, ERR_CONFLICT,
+                         "the server %.*s is not running, so %s: start it, or remove it with weft "
+                         "server remove %.*s",
+                         STR_ARG(rows[i].name), consequence, STR_ARG(rows[i].name));
     }
-    return 0;
+    arena_done(&a);
+    return rc;
 }
 
 int storage_upgrade(struct storage *st, const struct ledger_audit *audit, int *before,
@@ -580,7 +726,7 @@ int storage_upgrade(struct storage *st, const struct ledger_audit *audit, int *b
         return -1;
     t = MEM_NEW(struct store_txn);
     store_txn_init(t);
-    rc = check_all_live(store, &t->arena, err);
+    rc = storage_check_all_live(store, "its version is not known", err);
     if (rc == 0 && *before < STORAGE_FORMAT &&
         (ledger_audit_add(store, t, audit, err) ||
          etcd_store_raise_format(store, STORAGE_FORMAT, t, err)))
@@ -588,156 +734,4 @@ int storage_upgrade(struct storage *st, const struct ledger_audit *audit, int *b
     store_txn_done(t);
     mem_free(t);
     return rc;
-}
-
-/* ---- status ---- */
-
-static void write_failed_endpoints(const struct storage *st, struct json_writer *w)
-{
-    struct member_failure failures[ETCD_ENDPOINTS_MAX];
-    size_t count = member_checks_failures(st->checks, 1, failures);
-
-    json_array(w, "failedEndpoints");
-    for (size_t i = 0; i < count; i++) {
-        json_object(w, NULL);
-        json_str(w, "endpoint", failures[i].endpoint);
-        json_cstr(w, "detail", failures[i].why);
-        json_end(w);
-    }
-    json_end(w);
-}
-
-void storage_write_status(struct storage *st, struct json_writer *w)
-{
-    struct store *store = st->server->store;
-    struct etcd_status status;
-
-    json_cstr(w, "engine", store_is_shared(store) ? "etcd" : "sqlite");
-    json_int(w, "seq", store_seq(store));
-    json_flag(w, "moving", st->moved != NULL);
-    if (!store_is_shared(store))
-        return;
-    etcd_store_status(st->etcd, &status);
-    etcd_settings_write(status.settings, w);
-    write_failed_endpoints(st, w);
-    json_bool(w, "writer", store_is_writer(store));
-    json_bool(w, "stale", store_is_stale(store));
-    json_int(w, "etcdRevision", status.revision);
-    if (status.current_ms >= 0)
-        json_time(w, "currentAt", clock_wall_ms() - status.current_ms);
-}
-
-static void add_failed_endpoints(const struct storage *st, struct problems *p)
-{
-    struct member_failure failures[ETCD_ENDPOINTS_MAX];
-    size_t count = member_checks_failures(st->checks, ROUNDS_TOLD, failures);
-
-    for (size_t i = 0; i < count; i++)
-        problems_add(p, "etcd-member",
-                     "etcd's member %.*s does not answer (%s), so a further failure may stop all "
-                     "changes: start it, or correct the list with weft server move --to etcd "
-                     "--endpoints",
-                     STR_ARG(failures[i].endpoint), failures[i].why);
-}
-
-static void add_expiry(const struct etcd_settings *s, struct problems *p)
-{
-    struct cert_info c;
-    struct buf when;
-
-    if (!grpc_transport_certificate(s, &c) ||
-        !lifetime_ends_soon(c.not_before_ms, c.not_after_ms, clock_wall_ms()))
-        return;
-    buf_init(&when, 64);
-    time_format(&when, c.not_after_ms, false);
-    problems_add(p, "etcd-certificate",
-                 "this server's certificate for etcd is valid until %.*s, and nothing can change "
-                 "after that: replace %s, and the members' certificates if they end then, too",
-                 STR_ARG(buf_str(&when)), s->cert_file);
-    buf_done(&when);
-}
-
-void storage_problems(struct storage *st, struct problems *p)
-{
-    struct store *store = st->server->store;
-    struct etcd_status status;
-    const char *why = status.why.text;
-
-    if (!store_is_shared(store))
-        return;
-    etcd_store_status(st->etcd, &status);
-    add_expiry(status.settings, p);
-    if (status.trouble != ETCD_TROUBLE_UNREACHABLE && status.trouble != ETCD_TROUBLE_DENIED)
-        add_failed_endpoints(st, p);
-    switch (status.trouble) {
-    case ETCD_TROUBLE_NONE:
-        if (store_is_stale(store))
-            problems_add(p, "etcd-behind",
-                         "this server's copy has not caught up with etcd: wait, and if that lasts, "
-                         "check the load of this machine and of etcd");
-        break;
-    case ETCD_TROUBLE_UNREACHABLE:
-        problems_add(p, "etcd-unreachable", "%s", why);
-        break;
-    case ETCD_TROUBLE_DENIED:
-        problems_add(p, "etcd-denied", "%s", why);
-        break;
-    case ETCD_TROUBLE_FULL:
-        problems_add(p, "etcd-full", "%s", why);
-        break;
-    case ETCD_TROUBLE_SET_BACK:
-    case ETCD_TROUBLE_SUPERSEDED:
-        problems_add(p, "etcd-set-back", "%s", why);
-        break;
-    case ETCD_TROUBLE_FOREIGN:
-    case ETCD_TROUBLE_TWIN:
-    case ETCD_TROUBLE_CLOSED:
-    case ETCD_TROUBLE_TOO_OLD:
-        problems_add(p, "etcd-mismatch", "%s", why);
-        break;
-    case ETCD_TROUBLE_COPY:
-        problems_add(p, "etcd-copy", "%s", why);
-        break;
-    }
-}
-
-static void print_metrics(struct store *store, const struct etcd_status *s, struct buf *out)
-{
-    const struct {
-        const char *name, *type, *help;
-        double value;
-    } rows[] = {
-        {"weft_store_writer", "gauge", "1 if this server is the writer.", store_is_writer(store)},
-        {"weft_store_stale", "gauge", "1 if this server's copy may be out of date.",
-         store_is_stale(store)},
-        {"weft_store_seq", "gauge", "Number of the last transaction in the copy.",
-         (double)store_seq(store)},
-        {"weft_etcd_commits_total", "counter", "Transactions that were sent to etcd.",
-         (double)s->commits},
-        {"weft_etcd_commit_seconds_total", "counter", "Time spent waiting for them.",
-         (double)s->commit_ms / 1000},
-        {"weft_etcd_unknown_commits_total", "counter",
-         "Transactions that etcd did not answer in time.", (double)s->unknown_commits},
-        {"weft_etcd_elections_total", "counter", "Elections in which this server stood.",
-         (double)s->elections},
-        {"weft_etcd_listings_total", "counter",
-         "Times that the copy was compared with all of etcd's rows.", (double)s->listings},
-        {"weft_etcd_member_failures_total", "counter",
-         "Connections to a member of etcd that failed or were given up.",
-         (double)s->member_failures},
-    };
-
-    for (size_t i = 0; i < COUNT(rows); i++)
-        buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n%s %.15g\n", rows[i].name, rows[i].help,
-                   rows[i].name, rows[i].type, rows[i].name, rows[i].value);
-}
-
-void storage_metrics(struct storage *st, struct buf *out)
-{
-    struct etcd_status status;
-
-    if (!store_is_shared(st->server->store))
-        return;
-    etcd_store_status(st->etcd, &status);
-    print_metrics(st->server->store, &status, out);
 }

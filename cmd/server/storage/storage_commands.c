@@ -1,11 +1,14 @@
 #include "cmd/server/storage/storage_commands.h"
 
 #include <limits.h>
+#include <signal.h>
 #include <stdio.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 
 #include "cmd/cli/call.h"
 #include "cmd/cli/output.h"
+#include "cmd/server/storage/own_member.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 
@@ -36,6 +39,9 @@ static void print_moved(const struct node *storage)
                 STR_ARG(node_text(n, "endpoint")), STR_ARG(node_text(n, "detail")));
     if (str_eq(node_text(storage, "engine"), STR("sqlite")))
         print_moved_back(storage);
+    else if (node_is_true(storage, "managed"))
+        output_text("this server runs etcd, at %.*s\nadd a server: weft token create --server\n",
+                    STR_ARG(node_text(storage, "endpoints")));
     else
         output_text("this server uses etcd at %.*s, prefix %.*s\n"
                     "add a server: weft token create --server\n",
@@ -91,4 +97,30 @@ static void print_upgraded(const struct node *answer)
 int server_upgrade(const struct args *a)
 {
     return call_and_print(a, "POST", STR("/v1/storage/upgrade"), STR_NONE, print_upgraded);
+}
+
+static void print_rotated(const struct node *storage)
+{
+    output_text("all servers have a new store.key, and etcd's values are sealed with it\n");
+    if (node_is_true(storage, "managed"))
+        output_text("etcd has a new authority, and accepts no former certificate\n");
+}
+
+int server_rotate_key(const struct args *a)
+{
+    return call_and_print(a, "POST", STR("/v1/storage/rotate-key"), STR_NONE, print_rotated);
+}
+
+int server_etcd(const struct args *a)
+{
+    pid_t parent = getppid();
+    struct own_member member;
+    struct err err;
+
+    if (args_has(a, "child") && (prctl(PR_SET_PDEATHSIG, SIGKILL) || getppid() != parent))
+        return EXIT_UNREACHABLE;
+    own_member_init(&member, args_path(a, "state-dir", "WEFT_STATE_DIR", "/var/lib/weft"));
+    if (own_member_exec(&member, false, &err))
+        own_member_done(&member);
+    return command_failed(&err);
 }

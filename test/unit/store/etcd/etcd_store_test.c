@@ -2,6 +2,7 @@
 #include "test/unit/fixtures/etcd_world.h"
 
 #include "mesh/format/protobuf.h"
+#include "store/etcd/etcd_reseal.h"
 #include "store/etcd/layout.h"
 
 /* Static, so that a test that fails leaves nothing on the loop that points into a dead stack. */
@@ -274,7 +275,7 @@ TEST(etcd_sees_no_value_and_another_key_opens_nothing)
     for (size_t i = 0; i < all.count; i++)
         CHECK(!str_find(all.kvs[i].value, STR("private"), &at));
     node_point(b, 1);
-    b->options.key.bytes[0]++;
+    b->options.key.seal.bytes[0]++;
     node_start(b);
     UNTIL(status_of(b).trouble == ETCD_TROUBLE_FOREIGN);
     CHECK(strstr(status_of(b).why.text, "store.key"));
@@ -303,6 +304,66 @@ TEST(a_row_that_another_program_deletes_swaps_or_sets_back_reaches_no_copy)
         node_close(b);
         node_close(a);
     }
+}
+
+static void on_resealed(void *arg, const struct err *err)
+{
+    *(enum err_code *)arg = err ? err->code : ERR_NONE;
+}
+
+static void advance_key(struct node *n, enum etcd_key_stage stage, const struct aead_key *next)
+{
+    CHECK_INT(etcd_key_advance(&n->options.key, stage, next, &n->w.err), 0);
+    if (stage == ETCD_KEY_SEAL) {
+        node_stop(n);
+        node_start(n);
+    } else {
+        etcd_store_accept_keys(n->etcd, &n->options.key);
+    }
+}
+
+static struct node *writer_of(struct node *a, struct node *b)
+{
+    UNTIL(store_is_writer(a->w.store) || store_is_writer(b->w.store));
+    return store_is_writer(a->w.store) ? a : b;
+}
+
+TEST(after_a_rotation_the_old_key_opens_nothing_and_no_row_has_changed)
+{
+    const struct aead_key next = {{9}, AEAD_KEY_MAX};
+    struct node *a = new_writer(), *b = new_follower(a), *c = new_node();
+    const struct layout old = {str_from(cluster.prefix), a->options.key};
+    static enum err_code outcome = ERR_UNKNOWN;
+    struct etcd_reseal *reseal;
+    struct etcd_reply all;
+
+    put_many(a, 2, 10);
+    for (enum etcd_key_stage stage = ETCD_KEY_ACCEPT; stage <= ETCD_KEY_SEAL; stage++) {
+        advance_key(b, stage, &next);
+        world_put(&writer_of(a, b)->w, "/between", "1");
+        advance_key(a, stage, &next);
+    }
+    reseal = etcd_reseal_start(&(struct etcd_reseal_options){cluster.loop, &test_transport,
+                                                             node_settings(a), a->options.key,
+                                                             on_resealed, &outcome},
+                               &a->w.err);
+    UNTIL(outcome != ERR_UNKNOWN);
+    CHECK_INT(outcome, ERR_NONE);
+    etcd_reseal_free(reseal);
+    all = raw_range(a);
+    CHECK(all.count > 200);
+    for (size_t i = 0; i < all.count; i++)
+        CHECK(!layout_key_of(&old, &all.kvs[i]));
+    world_put(&writer_of(a, b)->w, "/after", "1");
+    check_equal(a, b);
+    CHECK(!status_of(a).trouble && !status_of(b).trouble);
+    node_point(c, 2);
+    c->options.key.seal = next;
+    node_start(c);
+    check_equal(a, c);
+    node_close(c);
+    node_close(b);
+    node_close(a);
 }
 
 /* ---- commits ---- */

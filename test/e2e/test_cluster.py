@@ -1,0 +1,238 @@
+"""An etcd that weft runs. Without systemd, each member is a child of its server.
+
+test_guides.py runs the guide, and test_systemd.py the units.
+"""
+
+import json
+import pathlib
+import re
+import shlex
+import shutil
+import subprocess
+
+import pytest
+from cryptography import x509
+
+from etcd import program
+from mesh import Failed, Mesh, binary, wait_until
+from servers import Server, Servers
+
+long = pytest.mark.takes_long("CHECK_LONG")
+CLIENT_PORT, PEER_PORT = 15015, 15016
+
+
+class Cluster(Servers):
+    def __init__(self, mesh, count, version=None, **env):
+        self.mesh, self.all, self.env = mesh, [], env
+        self.programs = pathlib.Path(program(version)).parent
+        first = self.machine()
+        must(first.weft("server", "init", "--cluster", "--advertise", first.address, "--name", first.name))
+        self.all.append(first.start().use())
+        for _ in range(count - 1):
+            self.join(self.machine())
+        self.wait_well()
+
+    def machine(self):
+        server = Server(self.mesh, self.mesh.host(f"s{len(self.mesh.hosts) + 1}"))
+        server.host.env.update(self.env, PATH=f"{self.programs}:{server.host.env['PATH']}")
+        return server
+
+    def try_join(self, server, token, *flags):
+        return server.weft("server", "join", token, "--advertise", server.address, "--name", server.name, *flags)
+
+    def join(self, server, *flags):
+        said = must(self.try_join(server, self.token(), *flags))
+        self.all = [s for s in self.all if s is not server] + [server.start()]
+        wait_until(f"{server.name} votes", lambda: member_file(server)["votes"], every=0.1)
+        return said
+
+    def wait_well(self):
+        def is_well():
+            for s in self.working():
+                status = s.get("/v1/status")
+                if status["problems"] or status["storage"]["endpoints"].count(",") + 1 != len(self.working()):
+                    raise Failed(f"{s.name}: {status['problems']} {status['storage']}")
+            return True
+
+        self.wait_linked()
+        wait_until("all is well", is_well, 60, every=0.2)
+
+
+def must(done):
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def member_file(server):
+    return json.loads((server.host.state / "etcd/member.json").read_text())
+
+
+def etcdctl(server, *argv, files=None, text=None):
+    folder = files or server.host.state / "etcd"
+    tls = ["--cacert", server.host.state / "etcd/ca.pem", "--cert", folder / "cert.pem", "--key", folder / "key.pem"]
+    endpoint = f"https://{server.host.ip4}:{CLIENT_PORT}"
+    return server.host.run("etcdctl", "--endpoints", endpoint, *tls, *argv, text=text)
+
+
+def members(server):
+    return json.loads(must(etcdctl(server, "member", "list", "-w", "json")))["members"]
+
+
+def apply(server, name):
+    document = (
+        "apiVersion: networking.istio.io/v1\nkind: ServiceEntry\n"
+        f"metadata: {{name: {name}}}\n"
+        f"spec: {{hosts: [{name}.example.com], ports: [{{number: 80, name: http, protocol: HTTP}}]}}\n"
+    )
+    return server.api("POST", "/v1/apply", document)[0] == 200
+
+
+def names(server):
+    return {d["metadata"]["name"] for d in server.get("/v1/serviceentries")["items"]}
+
+
+def problem(server, code):
+    def find():
+        status = server.get("/v1/status")
+        return dict(zip(status["problemCodes"], status["problems"])).get(code)
+
+    return wait_until(f"the problem {code}", find, 60, every=0.2)
+
+
+def remedy(text, start):
+    """The words of the command in `text` that begins so."""
+    return shlex.split(re.search(rf"weft ({start}[a-z0-9 -]*?)(?:$|\n)", text)[1])
+
+
+@pytest.fixture
+def mesh():
+    with Mesh() as m:
+        yield m
+
+
+@pytest.fixture(params=[pytest.param(None, id="installed"), pytest.param("trixie", marks=long)])
+def version(request):
+    return request.param
+
+
+def test_a_join_checks_both_directions_and_a_lost_disk_is_locked_out(mesh, version):
+    cluster = Cluster(mesh, 1, version)
+    first, second = cluster[0], cluster.machine()
+    token = cluster.token()
+    first.nft("table inet closed { chain in { type filter hook input priority 0; iif eth0 tcp dport 15016 reject; }; }")
+    said = cluster.try_join(second, token).stderr
+    assert f"this machine does not reach {first.host.ip4}:{PEER_PORT}" in said and "still valid" in said
+    first.nft("delete table inet closed")
+    second.nft("table inet closed { chain in { type filter hook input priority 0; tcp dport 15015 reject; }; }")
+    said = cluster.try_join(second, token).stderr
+    assert f"server {first.name} does not reach {second.host.ip4}:{CLIENT_PORT}" in said and "still valid" in said
+    second.nft("delete table inet closed")
+    assert len(members(first)) == 1
+    cluster.token = lambda: token
+    assert "two servers survive no failure" in cluster.join(second)
+    del cluster.token
+    wait_until("status says so", lambda: "two servers survive no failure" in first.weft("status").stdout)
+    assert apply(second, "before")
+
+    lost = shutil.copytree(second.host.state, mesh.dir / "lost", ignore=shutil.ignore_patterns("data-*", "weft.db*"))
+    must(etcdctl(first, "get", "/", files=lost / "etcd"))
+    said = must(first.weft("server", "remove", second.name))
+    assert second.process.popen.wait(60) == 7
+    assert not list((second.host.state / "etcd").glob("data-*"))
+    wait_until("its member is gone", lambda: len(members(first)) == 1)
+    cluster.wait_well()
+    must(first.weft(*remedy(said, "server rotate-key")))
+    assert (lost / "store.key").read_text().strip() not in (first.host.state / "store.key").read_text()
+    assert etcdctl(first, "--command-timeout=1s", "get", "/", files=lost / "etcd").returncode != 0
+    assert "server.rotate-key" in [row["action"] for row in first.get("/v1/audit")["items"]]
+
+    cluster.join(second, "--replace")  # its new copy comes from the rows that were sealed anew
+    assert names(second) == {"before"}
+
+
+def test_a_cluster_needs_etcd_and_its_ports_before_anything_is_made(mesh):
+    server = Server(mesh, mesh.host("s1"))
+    done = server.host.run("env", "PATH=/nowhere", binary(), "server", "init", "--cluster")
+    assert "apt install etcd-server" in done.stderr
+    server.host.app("other", CLIENT_PORT, "-m", "http.server", CLIENT_PORT)
+    assert f"need port {CLIENT_PORT}" in server.weft("server", "init", "--cluster").stderr
+    assert not list(server.host.state.iterdir())
+    assert server.weft("server", "etcd", "--child", "--state-dir", server.host.state).returncode == 7
+
+
+def test_a_certificate_that_has_ended_is_renewed_without_etcd(mesh):
+    cluster = Cluster(mesh, 1)
+    server = cluster[0]
+    server.stop()
+    folder = server.host.state / "etcd"
+    subprocess.run(
+        ["openssl", "req", "-x509", "-key", "key.pem", "-days", "1", "-subj", "/CN=old", "-out", "cert.pem"],
+        cwd=folder,
+        check=True,
+    )
+    server.start()
+    cluster.wait_well()
+    assert "O=weft" in x509.load_pem_x509_certificate((folder / "cert.pem").read_bytes()).issuer.rfc4514_string()
+    must(server.weft("server", "move", "--to", "sqlite"))
+    wait_until("its member has ended", lambda: not server.host.listens(CLIENT_PORT))
+    assert not (folder / "member.json").exists()
+
+
+@long
+def test_a_member_without_its_data_is_replaced_and_all_servers_get_new_keys(mesh, version):
+    cluster = Cluster(mesh, 3, version)
+    first, second, third = cluster
+    before = member_file(first)["id"]
+    first.kill()
+    shutil.rmtree(next((first.host.state / "etcd").glob("data-*")))
+    assert f"weft server remove {first.name}" in problem(second, "etcd-member")
+    assert "no majority" in second.weft("server", "remove", third.name).stderr
+    assert "would not get the new key" in second.weft("server", "rotate-key").stderr
+    wait_until("a change", lambda: apply(second, "meanwhile"))
+    first.start()
+    wait_until("a new member votes", lambda: member_file(first)["id"] != before and member_file(first)["votes"], 60)
+    cluster.wait_well()
+
+    old = (first.host.state / "store.key").read_text()
+    must(cluster.followers()[0].weft("server", "rotate-key"))
+    keys = {(s.host.state / "store.key").read_text() for s in cluster}
+    assert len(keys) == 1 and old not in keys
+    cluster.wait_well()
+    second.kill()
+    wait_until("a change", lambda: apply(first, "after"))
+    wait_until("it is removed", lambda: first.weft("server", "remove", second.name).returncode == 0, every=0.5)
+    wait_until("its member is gone", lambda: len(members(first)) == 2, every=0.5)
+
+
+@long
+def test_a_recovery_keeps_what_only_the_member_had(mesh, version):
+    cluster = Cluster(mesh, 3, version)
+    first, second, third = cluster
+    assert "has a majority" in third.weft("server", "recover").stderr
+    third.pause()  # its member goes on
+    wait_until("a change", lambda: apply(first, "unseen"))
+    revision = json.loads(must(etcdctl(third, "get", "/", "-w", "json")))["header"]["revision"]
+    assert revision > 0  # a read through that member has waited for the change
+    for s in (first, second, third):
+        s.kill()
+    third.is_paused = False
+    must(third.weft("server", "recover"))
+    third.start().use()
+    assert "unseen" in names(third)
+    cluster.join(first, "--replace")
+    assert (first.host.state / "ca/root.key").exists()
+    cluster.wait_well()
+
+
+@long
+def test_a_full_database_is_compacted_and_defragmented(mesh, version):
+    cluster = Cluster(mesh, 1, version, ETCD_QUOTA_BACKEND_BYTES=str(16 << 20))
+    server = cluster[0]
+    for _ in range(40):
+        if etcdctl(server, "put", "/filler", text="x" * 1_000_000).returncode:
+            break
+    assert "NOSPACE" in must(etcdctl(server, "alarm", "list"))
+    wait_until("a change", lambda: apply(server, "after"), 60, every=0.5)
+    cluster.wait_well()
+    metrics = dict(line.split() for line in server.get("/metrics").splitlines() if line.startswith("weft_etcd"))
+    assert float(metrics["weft_etcd_database_bytes"]) < float(metrics["weft_etcd_quota_bytes"]) / 2
