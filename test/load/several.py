@@ -9,6 +9,7 @@ own, so this needs root. With ETCD_MS=50, etcd is so far from every server, and 
 import contextlib
 import itertools
 import os
+import re
 import statistics
 import sys
 import threading
@@ -151,18 +152,27 @@ def lose_power(writer, follower, late, token, agents):
     say(f"all agents are back after {(back - began) / 1000:.1f} s, while a service is added each second")
 
 
+def commits_of(server):
+    """Their number, and the seconds that they took."""
+    text = server.api("GET", "/metrics")[1]
+    return [float(re.search(rf"^weft_etcd_{name}_total (.+)", text, re.M)[1]) for name in ("commits", "commit_seconds")]
+
+
 def measure_joins(servers, agents):
     writer, began, before = servers.writer(), now_ms(), cpu_of(servers)
+    earlier = commits_of(writer)
     with (
         meanwhile(lambda: writer.get("/healthz"), 0.02) as probes,
         meanwhile(lambda: writer.get("/v1/whoami"), 0.02) as reads,
     ):
         agents.read_until("joined")
     joined = now_ms() - began
+    count, seconds = (now - then for now, then in zip(commits_of(writer), earlier))
     settle(servers)
     say(f"{ALL} agents joined and in sync after {(now_ms() - began) / 1000:.1f} s; {costs(servers.all, before)}")
     say(
-        f"{ALL * 1000 / joined:.0f} joins a second; meanwhile the writer answered /healthz in {describe(probes)}, "
+        f"{ALL * 1000 / joined:.0f} joins a second, in {count:.0f} commits of {seconds * 1000 / count:.0f} ms; "
+        f"meanwhile the writer answered /healthz in {describe(probes)}, "
         f"and a read, which asks etcd, in {describe(reads)}"
     )
 
