@@ -80,6 +80,10 @@ struct sessions {
     struct timer push_timer;
     struct list_node announcing; /* those that only lack services which they do not call */
     int64_t announced_us;        /* up to when the rate of announcements is used */
+    struct {
+        int64_t since_ms, until_ms; /* of the count; up to when announcements are slowed */
+        size_t services;            /* in the catalog when the count began */
+    } crowd;
     struct publish_listener listener;
     struct reserves reserves;
     struct session_news news;

@@ -9,7 +9,8 @@
  *
  * Every agent learns of every new service, which would make the pushes grow with the square of the
  * hosts that join. These announcements therefore keep to a rate, and wait in a queue of their own.
- * Any other push takes them along. */
+ * Any other push takes them along. While a crowd joins, each announcement is outdated at once, so
+ * the rate is lower, and leaves the time to the joins. */
 #include <string.h>
 
 #include "cmd/server/publish/publish.h"
@@ -28,6 +29,10 @@
 /* 2,000 a second, which 100 hosts cannot reach. A quiet server has saved enough for all hosts. */
 #define ANNOUNCEMENT_US 500
 #define SAVED_US        ((int64_t)LIMIT_HOSTS * ANNOUNCEMENT_US)
+
+#define CROWD_SERVICES 40u /* new ones within CROWD_MS */
+#define CROWD_MS       2000
+#define CROWD_SLOWDOWN 10
 
 struct viewer session_viewer(const struct session *x)
 {
@@ -330,6 +335,20 @@ static void mark_announced(struct view_reader *r)
     x->is_announcing = true;
 }
 
+static void watch_for_crowd(struct sessions *all, const struct server_state *s)
+{
+    size_t services = publish_catalog(s->publish)->service_count;
+    int64_t now_ms = loop_now_ms(s->loop);
+    bool is_crowd = services >= all->crowd.services + CROWD_SERVICES;
+
+    if (is_crowd && all->crowd.since_ms)
+        all->crowd.until_ms = now_ms + CROWD_MS;
+    if (is_crowd || now_ms - all->crowd.since_ms >= CROWD_MS) {
+        all->crowd.since_ms = now_ms;
+        all->crowd.services = services;
+    }
+}
+
 /* Queue a push for each affected session. A few run in each turn of the loop, so that the API stays
  * responsive. In a check, all sessions are queued, and those with an unexpected difference are
  * logged. */
@@ -337,8 +356,10 @@ static void on_published(void *arg, const struct change_set *touched, bool is_ch
 {
     struct sessions *all = arg;
 
-    if (all->first)
+    if (all->first) {
         all->published_seq = store_seq(all->first->server->store);
+        watch_for_crowd(all, all->first->server);
+    }
     for (struct session *x = all->first; is_check && x; x = x->next) {
         x->is_checked |= list_is_empty(&x->waiting) && !x->dirty;
         enqueue(x);
@@ -368,6 +389,8 @@ static struct session *next_to_push(struct sessions *all)
     if (all->announced_us > now_us)
         return NULL;
     all->announced_us = MAX(all->announced_us, now_us - SAVED_US) + ANNOUNCEMENT_US;
+    if (now_us < all->crowd.until_ms * 1000)
+        all->announced_us += (CROWD_SLOWDOWN - 1) * (int64_t)ANNOUNCEMENT_US;
     return x;
 }
 

@@ -133,6 +133,38 @@ TEST(only_services_that_a_host_does_not_call_wait_for_the_rate_of_announcements)
     server_close(&m);
 }
 
+TEST(announcements_are_slower_while_many_services_are_added)
+{
+    struct server_world m;
+    struct client c, db;
+    struct buf yaml;
+    int64_t before_us;
+
+    server_open(&m);
+    greet(&m, &c, server_add_host(&m, "one", "shop"), HELLO(SERVICE("shop")));
+    acknowledge(&m, &c, 1);
+    CHECK_INT(m.state.sessions->crowd.until_ms, 0);
+    buf_init(&yaml, SIZE_MAX);
+    for (int i = 0; i < 40; i++)
+        buf_printf(
+            &yaml,
+            "---\napiVersion: networking.istio.io/v1\nkind: ServiceEntry\nmetadata: {name: e%d}\n"
+            "spec: {hosts: [e%d.example], ports: [{number: 80, name: http}]}\n",
+            i, i);
+    server_apply(&m, arena_str(&m.w.arena, buf_str(&yaml)).p);
+    buf_done(&yaml);
+    RUN_UNTIL(&m, m.state.sessions->crowd.until_ms > 0);
+    acknowledge(&m, &c, 2);
+    m.state.sessions->crowd.until_ms = loop_now_ms(m.state.loop) + 3600000;
+    before_us = m.state.sessions->announced_us = loop_now_ms(m.state.loop) * 1000;
+    greet(&m, &db, server_add_host(&m, "two", "db"), HELLO(SERVICE("db")));
+    RUN_UNTIL(&m, has(&c, "service/default/db."));
+    CHECK(m.state.sessions->announced_us - before_us >= 5000);
+    client_close(&db);
+    client_close(&c);
+    server_close(&m);
+}
+
 static bool has_problem(const char *code)
 {
     struct problems p = {0};
