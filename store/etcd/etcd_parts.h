@@ -82,6 +82,20 @@ struct following {
     int64_t retry_ms;
 };
 
+/* A read of the summary that serves only barriers. */
+struct barrier_read {
+    struct etcd_call *call;
+    int64_t ticket, copy_seq; /* at its start */
+};
+
+struct barriers {
+    int64_t tickets;     /* counts all reads of the summary; a barrier waits for the next number */
+    int64_t main_ticket; /* of the engine's own read */
+    int64_t wanted;      /* the highest ticket that a barrier waits for */
+    int64_t started_ms;  /* of the last read */
+    struct barrier_read reads[4];
+};
+
 struct candidacy {
     struct etcd_call *grant, *announce, *revoke;
     int64_t lease;
@@ -131,6 +145,7 @@ struct etcd_store {
     int64_t current_ms;
     bool is_cut_off; /* a commit could not even be sent, and no summary has come since */
     struct list_node waits;
+    struct barriers barriers;
 
     struct store_role role;
     struct store_server *servers; /* in the summary's arena */
@@ -200,6 +215,17 @@ struct proposal *etcd_propose(struct etcd_store *e, uint64_t term, struct str se
 void etcd_send_proposal(struct etcd_store *e);
 void etcd_proposal_step(struct etcd_store *e);
 void etcd_drop_proposal(struct etcd_store *e);
+
+/* ---- etcd_barrier.c ---- */
+
+#define ETCD_BARRIER_MS 15 /* between two reads that overlap */
+
+int64_t etcd_barrier_ticket(struct etcd_store *e); /* call it when a read of the summary starts */
+/* The barriers up to this ticket pass when the copy has `seq`. */
+void etcd_barrier_aim(struct etcd_store *e, int64_t ticket, int64_t seq);
+void etcd_barrier_step(struct etcd_store *e);
+bool etcd_barrier_is_due(const struct etcd_store *e); /* a read for one is yet to start */
+void etcd_barrier_stop(struct etcd_store *e);
 
 /* ---- etcd_queue.c ---- */
 

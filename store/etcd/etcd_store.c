@@ -308,14 +308,7 @@ static void aim_at(struct etcd_store *e, int64_t seq)
         e->goal_seq = seq;
         e->goal_ms = e->read_ms;
     }
-    for (struct list_node *n = e->waits.next; n != &e->waits; n = n->next) {
-        struct store_wait *w = CONTAINER(n, struct store_wait, link);
-
-        if (w->round && w->round <= e->round) {
-            w->round = 0;
-            w->seq = seq;
-        }
-    }
+    etcd_barrier_aim(e, e->barriers.main_ticket, seq);
 }
 
 /* Takes the arena if it keeps the summary. */
@@ -372,6 +365,7 @@ static void start_read(struct etcd_store *e)
         return;
     e->wants_read = false;
     e->round++;
+    e->barriers.main_ticket = etcd_barrier_ticket(e);
     e->read_ms = now;
     e->read_seq = e->copy.seq;
     e->read = etcd_read_summary(e->client, &e->layout);
@@ -382,6 +376,7 @@ static void start_read(struct etcd_store *e)
 static void stop_calls(struct etcd_store *e)
 {
     etcd_call_end(&e->read);
+    etcd_barrier_stop(e);
     etcd_call_end(&e->opening);
     etcd_call_end(&e->marking);
     etcd_queue_fail(e, "this server stops");
@@ -420,6 +415,7 @@ static void step(struct etcd_store *e)
         }
         etcd_elect_step(e);
         start_read(e);
+        etcd_barrier_step(e);
         e->has_new_summary = false;
     }
     if (e->copy.successor[0])
@@ -463,7 +459,7 @@ static void run(struct task *t, unsigned notes)
     (void)notes;                          /* everything is looked at */
     (void)etcd_client_wait(e->client, 0); /* only resets the descriptor */
     step(e);
-    timer_in(&e->timer, TICK_MS);
+    timer_in(&e->timer, etcd_barrier_is_due(e) ? ETCD_BARRIER_MS : TICK_MS);
     digest = role_digest(e);
     if (digest != e->told) {
         e->told = digest;
@@ -477,7 +473,8 @@ static void add_wait(struct store_engine *engine, struct store_wait *w)
     struct etcd_store *e = CONTAINER(engine, struct etcd_store, engine);
 
     if (w->seq == 0 && !etcd_omits(OMIT_BARRIER)) {
-        w->round = e->round + 1; /* a read that is under way may be older than the call */
+        /* A read that is under way may be older than the call. */
+        w->round = e->barriers.wanted = e->barriers.tickets + 1;
         e->wants_read = true;
     }
     w->deadline_ms = etcd_now_ms() + STORE_WAIT_MS;

@@ -29,6 +29,14 @@ static bool is_exempt(const struct serve_request *r)
            str_eq(r->path, STR("/metrics"));
 }
 
+/* Nothing in this server's copy decides on it, and the writer has a barrier of its own. */
+static bool is_only_passed_on(const struct store *store, const struct serve_request *r)
+{
+    const struct api_route *route = store_is_writer(store) ? NULL : api_writing_route(r);
+
+    return route && route->access == ACCESS_ANYONE;
+}
+
 /* The host may have joined, or been approved, since the copy was last current. */
 static bool is_unknown_host(const struct server_state *s, const struct serve_request *r)
 {
@@ -95,7 +103,7 @@ void api_handle(struct serve_request *r)
     struct store *store = ((const struct api *)r->owner)->server->store;
     struct waiting *w;
 
-    if (is_exempt(r)) {
+    if (is_exempt(r) || is_only_passed_on(store, r)) {
         api_dispatch(r);
         return;
     }

@@ -169,6 +169,26 @@ TEST(behind_a_barrier_a_follower_has_every_acknowledged_write)
     node_close(a);
 }
 
+/* An older read that is under way must not let a barrier pass. */
+TEST(each_barrier_waits_for_a_read_that_began_after_it)
+{
+    static struct barrier barriers[10];
+    struct node *a = new_writer(), *b = new_follower(a);
+    int64_t seqs[COUNT(barriers)];
+
+    for (size_t i = 0; i < COUNT(barriers); i++) {
+        seqs[i] = world_put(&a->w, "/k", "v");
+        CHECK(!store_barrier(b->w.store, &barriers[i].wait, on_barrier));
+        loop_turn(cluster.loop, 0);
+    }
+    for (size_t i = 0; i < COUNT(barriers); i++) {
+        UNTIL(barriers[i].passed);
+        CHECK(barriers[i].passed == 1 && barriers[i].wait.seq >= seqs[i]);
+    }
+    node_close(b);
+    node_close(a);
+}
+
 TEST(a_follower_that_is_cut_off_passes_no_barrier)
 {
     struct node *a = new_writer(), *b = new_follower(a);
