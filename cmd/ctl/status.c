@@ -693,13 +693,31 @@ static void print_neighbours(const struct node *gossip)
     putchar('\n');
 }
 
+static const char *agent_verdict(const struct node *root)
+{
+    if (agent_has_problem(root))
+        return "NOT OK: this host needs attention";
+    return has_any(root, "traffic") ? "NOT OK: the traffic needs attention; the agent is well"
+                                    : good_verdict(root);
+}
+
+static void print_own_traffic(const struct node *list)
+{
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        printf("traffic     ");
+        screen_print(node_text(n, "text"));
+        printf(": ");
+        screen_print(node_text(n, "remedy"));
+        putchar('\n');
+    }
+}
+
 static int agent_status(const struct call *c)
 {
     const struct node *services = node_get(c->root, STR("services")),
                       *blocked = node_get(c->root, STR("blocked"));
 
-    printf("status      %s\n", agent_has_problem(c->root) ? "NOT OK: this host needs attention"
-                                                          : good_verdict(c->root));
+    printf("status      %s\n", agent_verdict(c->root));
     printf("host        %.*s (%.*s)\nagent       ", STR_ARG(node_text(c->root, "host")),
            STR_ARG(node_text(c->root, "id")));
     print_version(c->root);
@@ -715,6 +733,7 @@ static int agent_status(const struct call *c)
     for (const struct node *n = blocked ? blocked->first : NULL; n; n = n->next)
         print_blocked(n);
     print_other_problems(node_get(c->root, STR("problems")), blocked);
+    print_own_traffic(node_get(c->root, STR("traffic")));
     print_lines("note        ", STR_NONE, node_get(c->root, STR("notes")));
     return agent_has_problem(c->root) ? EXIT_FINDINGS : EXIT_DONE;
 }
@@ -836,10 +855,6 @@ static int status_run(const struct args *a)
     }
     if (!requests_init(&v.requests, a))
         return EXIT_USAGE;
-    if (v.requests.at_agent && args_has(a, "check-traffic")) {
-        fprintf(stderr, "weft: --check-traffic needs a server, which is not on this machine\n");
-        return EXIT_USAGE;
-    }
     v.requests.is_quiet = true; /* failures are an extra */
     return args_has(a, "watch") ? watch(&v) : print(&v);
 }

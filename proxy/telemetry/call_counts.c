@@ -63,6 +63,11 @@ uint64_t call_counts_slower(const struct call_counts *c, uint32_t ms)
     return count_from(c, latency_bucket(ms) + 1);
 }
 
+uint64_t call_counts_rejected(const struct call_counts *c)
+{
+    return c->n[COUNTER_REFUSED] + c->n[COUNTER_CLIENT_ERRORS];
+}
+
 uint64_t call_counts_timed(const struct call_counts *c)
 {
     return count_from(c, 0);

@@ -12,6 +12,12 @@
 
 #define LATENCY_BUCKETS 41u
 #define CALL_STUCK_MS   10000
+#define CALL_HELD_MS    8000u /* a service that answers this late holds calls on purpose */
+
+/* From these shares on, a service stands out. Fewer calls than CALLS_FEW are chance. */
+#define CALLS_FEW              5u
+#define CALLS_FAILING_PERCENT  5u
+#define CALLS_REJECTED_PERCENT 90u
 
 /* The upper bounds of the buckets, in milliseconds. */
 extern const uint32_t latency_bounds[LATENCY_BUCKETS];
@@ -48,6 +54,7 @@ void call_counts_add_packed(struct call_counts *to, struct str packed);
 void call_counts_pack(const struct call_counts *c, uint32_t key_number, struct buf *list);
 /* How many requests took more than `ms`, which is one of the bounds. */
 uint64_t call_counts_slower(const struct call_counts *c, uint32_t ms);
+uint64_t call_counts_rejected(const struct call_counts *c); /* refused, or client errors */
 uint64_t call_counts_timed(const struct call_counts *c);
 uint32_t call_counts_percentile(const struct call_counts *c, unsigned percent); /* a bound */
 

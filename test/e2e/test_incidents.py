@@ -235,7 +235,10 @@ def test_the_verdict_changes_and_the_exit_code_does_not(staged):
     assert done.stdout.startswith("status      NOT OK: the traffic") and done.returncode == 0, done.stdout
     assert "\nTraffic:\n" in done.stdout and f"just after revision {staged.m.revision()} " in done.stdout
     assert staged.m.control.weft("status", "--check-traffic").returncode == 1
-    assert staged.m["shop"].weft("status", "--check-traffic").returncode == 2
+    own = staged.m["shop"].weft("status")
+    assert own.stdout.startswith("status      NOT OK: the traffic") and own.returncode == 0, own.stdout
+    assert re.search(r"traffic     errors\S+, called from this host: (\d+) of \1 calls failed", own.stdout)
+    assert staged.m["shop"].weft("status", "--check-traffic").returncode == 1
 
 
 def test_a_wrong_clock_is_named_and_does_not_disorder_the_requests(staged):
@@ -279,9 +282,7 @@ def test_the_counts_equal_those_of_the_witness(over, service):
         return True
 
     def by_prometheus():
-        # A caller's agent cannot see that a connection found no application.
-        reporter = "destination" if SERVICES[service][0].protocol == "tcp" else "source"
-        labels = f'reporter="{reporter}", destination_service=~"{service}[.].*"'
+        labels = f'reporter="source", destination_service=~"{service}[.].*"'
         rows = over.prometheus.ask(f"sum by (result) (weft_calls_total{{{labels}}})")
         got = {x["metric"]["result"]: int(x["value"][1]) for x in rows}
         if (sum(got.values()), got.get("failed")) != (calls, seen["failed"]):

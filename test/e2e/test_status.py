@@ -115,7 +115,8 @@ def credential(folder, name, begins, ends):
 
 
 def test_status_opens_with_its_verdict_and_shows_versions(m):
-    green(m)
+    for host in (m.control, m["web-v1"]):  # calls may have failed while the mesh was set up
+        wait_until("status is green", lambda h=host: h.weft("status", "--check-traffic").returncode == 0)
     lines = on_terminal(m.control).splitlines()
     release, commit = m.control.weft("version").stdout.replace(",", "").split()[1:4:2]
     assert lines[0].startswith("status      OK") and f"weft {release} ({commit})" in lines[1]

@@ -36,6 +36,7 @@
 #include "mesh/os/log_recent.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/proxy.h"
+#include "proxy/telemetry/call_verdict.h"
 #include "proxy/rpc/serve.h"
 #include "proxy/telemetry/record_query.h"
 
@@ -202,6 +203,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     json_str_if(&w, "refusals", s->uplink ? str_from(s->uplink->refusals) : STR_NONE);
     json_str_if(&w, "needsRestart", str_from(s->unused_settings));
     problems_write(a, &w);
+    call_verdict_write(proxy_journal(a->state->proxy), loop_now_ms(a->state->loop), &w);
     reserve_json(s->reserve, &w, "fromReserve");
     json_array(&w, "subscriptions");
     for (size_t i = 0; (e = map_each(&s->subscriptions, &i));)

@@ -10,14 +10,12 @@
 #define BASELINE_MS  1800000
 #define BUSY_SERVICE 20u /* with so many tries, the last minute is enough to judge by */
 #define BUSY_PART    10u
-#define FEW          5u /* fewer calls than this are chance, unless all of them fail */
-#define VERY_FEW     3u
+#define VERY_FEW     3u /* are enough if all of them fail */
 #define HOLD_MIN_MS  3000
 #define HOLD_MAX_MS  120000
 #define SLOW_MS      100u /* the least difference between instances */
 #define VERY_SLOW_MS 500u
 #define LOSS_MS      200u /* TCP repeats a lost packet after this much at the earliest */
-#define HELD_MS      8000u
 #define CLOCK_MS     30000
 
 /* The counts of one key in a window. */
@@ -146,11 +144,6 @@ static uint64_t failed_tries(const struct call_counts *c)
     return c->n[COUNTER_FAILED] + c->n[COUNTER_RETRIED];
 }
 
-static uint64_t rejected(const struct call_counts *c)
-{
-    return c->n[COUNTER_REFUSED] + c->n[COUNTER_CLIENT_ERRORS];
-}
-
 static uint64_t failed(const struct call_counts *c)
 {
     return c->n[COUNTER_FAILED];
@@ -178,7 +171,7 @@ static uint64_t slow(const struct call_counts *c)
 
 static uint64_t served(const struct call_counts *c)
 {
-    return c->n[COUNTER_CALLS] - MIN(failed(c) + rejected(c), c->n[COUNTER_CALLS]);
+    return c->n[COUNTER_CALLS] - MIN(failed(c) + call_counts_rejected(c), c->n[COUNTER_CALLS]);
 }
 
 static bool is_share(uint64_t some, uint64_t all, unsigned percent)
@@ -188,7 +181,7 @@ static bool is_share(uint64_t some, uint64_t all, unsigned percent)
 
 static bool are_many(uint64_t some, uint64_t all, unsigned percent)
 {
-    return (some >= FEW && is_share(some, all, percent)) || (some >= VERY_FEW && some == all);
+    return (some >= CALLS_FEW && is_share(some, all, percent)) || (some >= VERY_FEW && some == all);
 }
 
 /* Has the last minute judged this part already? */
@@ -390,7 +383,7 @@ static const struct part *worst_part(struct judge *j, enum dimension by, measure
     for (const struct part *p = split(j, j->entries, by); p; p = p->next) {
         uint64_t count = measure(&p->counts);
 
-        if (count >= FEW && is_share(count, p->counts.n[COUNTER_CALLS], percent) &&
+        if (count >= CALLS_FEW && is_share(count, p->counts.n[COUNTER_CALLS], percent) &&
             (by != BY_CALLER || p->key->name.edge.from.kind != PARTY_ADDRESS) &&
             (by != BY_ROUTE || p->key->name.route.n > 0) &&
             (!worst || count > measure(&worst->counts)))
@@ -409,7 +402,7 @@ static bool lacks_instances(const struct judge *j)
             str_eq(e->key->name.status, STR("503")) && !e->key->name.is_limit)
             count += failed(&e->counts);
     }
-    return count >= FEW;
+    return count >= CALLS_FEW;
 }
 
 static void check_failures(struct judge *j)
@@ -419,7 +412,7 @@ static void check_failures(struct judge *j)
 
     if (failed(c) < VERY_FEW)
         return;
-    if (!are_many(failed(c), c->n[COUNTER_CALLS], 5)) {
+    if (!are_many(failed(c), c->n[COUNTER_CALLS], CALLS_FAILING_PERCENT)) {
         p = worst_part(j, BY_CALLER, failed, 25);
         p = p ? p : worst_part(j, BY_ROUTE, failed, 25);
         p = p || !lacks_instances(j) ? p : j->whole;
@@ -433,17 +426,17 @@ static void check_rejections(struct judge *j)
     const struct call_counts *c = &j->whole->counts;
     const struct part *p = j->whole;
 
-    if (rejected(c) < FEW)
+    if (call_counts_rejected(c) < CALLS_FEW)
         return;
-    if (refused(c) >= FEW && is_share(refused(c), c->n[COUNTER_CALLS], 20) &&
+    if (refused(c) >= CALLS_FEW && is_share(refused(c), c->n[COUNTER_CALLS], 20) &&
         find_cause(j, p, refused)->name.is_limit) {
-        report_share(j, p, rejected, "limit", "were refused");
+        report_share(j, p, call_counts_rejected, "limit", "were refused");
         return;
     }
-    if (!is_share(rejected(c), c->n[COUNTER_CALLS], 90))
-        p = worst_part(j, BY_CALLER, rejected, 90);
+    if (!is_share(call_counts_rejected(c), c->n[COUNTER_CALLS], CALLS_REJECTED_PERCENT))
+        p = worst_part(j, BY_CALLER, call_counts_rejected, CALLS_REJECTED_PERCENT);
     if (p)
-        report_share(j, p, rejected, "rejected", "were rejected");
+        report_share(j, p, call_counts_rejected, "rejected", "were rejected");
 }
 
 static void check_retries(struct judge *j)
@@ -451,7 +444,7 @@ static void check_retries(struct judge *j)
     const struct call_counts *c = &j->whole->counts;
     struct evidence v;
 
-    if (retried(c) < 2 * FEW || !is_share(retried(c), c->n[COUNTER_CALLS], 50))
+    if (retried(c) < 2 * CALLS_FEW || !is_share(retried(c), c->n[COUNTER_CALLS], 50))
         return;
     v = examine(j, j->whole, retried);
     report(j, &v, "retries",
@@ -476,7 +469,7 @@ static void check_slowness(struct judge *j)
     struct evidence v;
 
     if (j->window != &j->recent || now_ms < VERY_SLOW_MS ||
-        call_counts_timed(&j->whole->counts) < FEW)
+        call_counts_timed(&j->whole->counts) < CALLS_FEW)
         return;
     if (!j->has_baseline)
         gather(j, &j->baseline, BASELINE_MS, j->recent.from_ms);
@@ -517,7 +510,7 @@ static uint64_t count_waiting(const struct judge *j, uint64_t *stuck_count, stru
 static bool holds_calls(const struct judge *j)
 {
     for (const struct entry *e = entries_in(j, &j->longer); e; e = e->next) {
-        if (served(&e->counts) > 0 && call_counts_slower(&e->counts, HELD_MS) > 0)
+        if (served(&e->counts) > 0 && call_counts_slower(&e->counts, CALL_HELD_MS) > 0)
             return true;
     }
     return false;
@@ -533,7 +526,7 @@ static void check_waiting(struct judge *j)
     if (j->window != &j->recent || stuck_count == 0 || holds_calls(j))
         return;
     v = examine(j, j->whole, stuck);
-    if (stuck_count < FEW &&
+    if (stuck_count < CALLS_FEW &&
         (v.served_ms > 0 || j->at_ms - v.finding.since_ms < FINDINGS_RECENT_MS / 2))
         return;
     v.finding.is_error = true;
@@ -572,7 +565,7 @@ static bool fails_alone(const struct part *all, const struct part *p)
     if (p->key->name.instance.n == 0 || !are_many(failed_tries(c), tries(c), 20))
         return false;
     others = others_of(all, p);
-    return tries(&others) >= FEW &&
+    return tries(&others) >= CALLS_FEW &&
            4 * failed_tries(&others) * tries(c) <= failed_tries(c) * tries(&others);
 }
 
@@ -582,8 +575,8 @@ static uint32_t best_median(const struct part *all, const struct part *p)
     uint32_t best_ms = UINT32_MAX;
 
     for (const struct part *o = all; o; o = o->next) {
-        if (o != p && o->key->name.instance.n > 0 && served(&o->counts) >= FEW &&
-            call_counts_timed(&o->counts) >= FEW)
+        if (o != p && o->key->name.instance.n > 0 && served(&o->counts) >= CALLS_FEW &&
+            call_counts_timed(&o->counts) >= CALLS_FEW)
             best_ms = MIN(best_ms, call_counts_percentile(&o->counts, 50));
     }
     return best_ms;
@@ -598,7 +591,7 @@ static void check_slow_instance(struct judge *j, const struct part *all, const s
     /* Its own agent's figure leaves out the distance. */
     if (call_counts_timed(&p->arrived) > 0)
         own_ms = MIN(own_ms, call_counts_percentile(&p->arrived, 50));
-    if (own_ms <= SLOW_MS || timed < (own_ms < VERY_SLOW_MS ? FEW : VERY_FEW))
+    if (own_ms <= SLOW_MS || timed < (own_ms < VERY_SLOW_MS ? CALLS_FEW : VERY_FEW))
         return;
     best_ms = best_median(all, p);
     if (own_ms / 4 < best_ms || own_ms - best_ms < SLOW_MS)
@@ -630,7 +623,7 @@ static void check_delay(struct judge *j, const struct part *p)
              late_there = call_counts_slower(&p->arrived, SLOW_MS);
     struct evidence v;
 
-    if (p->has_cause || p->counts.n[COUNTER_RETRIES] > 0 || late < late_there + FEW ||
+    if (p->has_cause || p->counts.n[COUNTER_RETRIES] > 0 || late < late_there + CALLS_FEW ||
         !is_share(late - late_there, timed, 5) ||
         !is_share(call_counts_timed(&p->arrived), timed, 90))
         return;

@@ -1,0 +1,139 @@
+#include "proxy/telemetry/call_verdict.h"
+
+#include "mesh/format/protobuf.h"
+#include "proxy/telemetry/call_journal.h"
+
+#define WINDOW_MS 60000
+#define HOLD_MS   10000 /* it is over if a call was served since, and this much has passed */
+
+/* The calls to a service, from this host or to it. */
+struct service_calls {
+    struct str name;
+    bool is_inbound, was_held;
+    struct call_counts counts;
+    uint64_t stuck;
+    uint64_t failed_ms, rejected_ms, served_ms; /* the last one of each */
+};
+
+struct verdict {
+    struct arena arena;
+    struct map services;
+};
+
+/* Returns NULL for calls that have named no service. */
+static struct service_calls *find_service(struct verdict *v, struct str key_bytes)
+{
+    struct service_calls *s;
+    struct call_key k;
+    struct str name, id;
+
+    call_key_read(key_bytes, &k);
+    name = call_key_text(&k, CALL_SERVICE);
+    if (name.n == 0 ||
+        (k.flags & (CALL_INBOUND | CALL_TCP | CALL_MUTUAL)) == (CALL_INBOUND | CALL_TCP))
+        return NULL;
+    id = arena_printf(&v->arena, "%d%.*s", k.flags & CALL_INBOUND, STR_ARG(name));
+    s = map_get(&v->services, id);
+    if (s)
+        return s;
+    s = ARENA_NEW(&v->arena, struct service_calls);
+    s->name = str_sub(id, 1, id.n);
+    s->is_inbound = k.flags & CALL_INBOUND;
+    map_put(&v->services, id, s);
+    return s;
+}
+
+static void add_period(struct verdict *v, const struct call_journal *j, const struct call_period *p)
+{
+    for (struct protobuf e = protobuf_read((struct str){p->list, p->bytes}); protobuf_next(&e);) {
+        struct service_calls *s = find_service(v, count_keys_at(&j->keys, e.field)->text);
+        struct call_counts c = {0};
+        uint64_t *last_ms;
+
+        call_counts_add_packed(&c, e.text);
+        if (!s || c.n[COUNTER_CALLS] == 0)
+            continue;
+        call_counts_add(&s->counts, &c);
+        if (c.n[COUNTER_FAILED] > 0)
+            last_ms = &s->failed_ms;
+        else
+            last_ms = call_counts_rejected(&c) > 0 ? &s->rejected_ms : &s->served_ms;
+        *last_ms = MAX(*last_ms, c.n[COUNTER_LAST_MS]);
+        if (last_ms == &s->served_ms && call_counts_slower(&c, CALL_HELD_MS) > 0)
+            s->was_held = true;
+    }
+}
+
+static bool goes_on(const struct service_calls *s, uint64_t last_ms, int64_t now_ms)
+{
+    return s->served_ms <= last_ms || now_ms - (int64_t)last_ms <= HOLD_MS;
+}
+
+static void write_one(const struct service_calls *s, const char *kind, struct str what,
+                      const char *remedy, struct json_writer *w)
+{
+    json_object(w, NULL);
+    json_cstr(w, "kind", kind);
+    json_bool(w, "active", true);
+    json_strf(w, "text", "%.*s, %s this host: %.*s", STR_ARG(s->name),
+              s->is_inbound ? "on" : "called from", STR_ARG(what));
+    json_cstr(w, "remedy", remedy);
+    json_end(w);
+}
+
+static struct str share(struct arena *a, uint64_t some, uint64_t all, const char *verb)
+{
+    return arena_printf(a, "%llu of %llu calls %s in the last minute", (unsigned long long)some,
+                        (unsigned long long)all, verb);
+}
+
+/* Returns whether the service stands out. */
+static bool judge(struct arena *a, const struct service_calls *s, int64_t now_ms,
+                  struct json_writer *w)
+{
+    uint64_t calls = s->counts.n[COUNTER_CALLS], failed = s->counts.n[COUNTER_FAILED],
+             rejected = call_counts_rejected(&s->counts);
+
+    if (failed >= CALLS_FEW && failed * 100 >= calls * CALLS_FAILING_PERCENT &&
+        goes_on(s, s->failed_ms, now_ms))
+        write_one(s, "failing", share(a, failed, calls, "failed"), "weft failures", w);
+    else if (rejected >= CALLS_FEW && rejected * 100 >= calls * CALLS_REJECTED_PERCENT &&
+             goes_on(s, s->rejected_ms, now_ms))
+        write_one(s, "rejected", share(a, rejected, calls, "were rejected"),
+                  "weft tap --status 4xx", w);
+    else if (s->stuck >= CALLS_FEW && !s->was_held)
+        write_one(s, "waiting",
+                  arena_printf(a, "%llu calls have waited for more than %d s",
+                               (unsigned long long)s->stuck, CALL_STUCK_MS / 1000),
+                  "weft tap --waiting", w);
+    else
+        return false;
+    return true;
+}
+
+void call_verdict_write(struct call_journal *j, int64_t now_ms, struct json_writer *w)
+{
+    const struct map_entry *e;
+    struct verdict v;
+    size_t count = 0;
+
+    call_journal_collect(j, now_ms);
+    arena_init(&v.arena);
+    map_init(&v.services);
+    for (const struct call_period *p = j->first; p; p = p->next) {
+        if (p->end_ms > now_ms - WINDOW_MS)
+            add_period(&v, j, p);
+    }
+    for (size_t i = 0; (e = map_each(&j->waiting->rows, &i));) {
+        struct service_calls *s = find_service(&v, e->key);
+
+        if (s)
+            s->stuck += ((const struct call_row *)e->value)->counts.n[COUNTER_STUCK];
+    }
+    json_array(w, "traffic");
+    for (size_t i = 0; count < CALL_VERDICTS_MAX && (e = map_each(&v.services, &i));)
+        count += judge(&v.arena, e->value, now_ms, w);
+    json_end(w);
+    map_done(&v.services);
+    arena_done(&v.arena);
+}

@@ -1,0 +1,17 @@
+/* What stands out in the calls of this host alone, for `weft status` on a machine without a server:
+ * services whose calls have failed, were rejected or have waited within the last minute. The server
+ * judges by the same shares, and knows more (cmd/server/traffic/findings.h).
+ *
+ * Threads:   the control thread.
+ * Limits:    CALL_VERDICTS_MAX services.
+ */
+#pragma once
+
+#include "mesh/format/json_writer.h"
+
+#define CALL_VERDICTS_MAX 20u
+
+struct call_journal;
+
+/* Write the array "traffic", with an object for each such service. */
+void call_verdict_write(struct call_journal *j, int64_t now_ms, struct json_writer *w);
