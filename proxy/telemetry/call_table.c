@@ -43,17 +43,6 @@ struct addr call_key_peer(const struct call_key *k)
     return a;
 }
 
-/* The texts are put in their order. Returns where the next one begins. */
-static inline size_t put_text(struct call_key *k, enum call_text which, size_t at, struct str text)
-{
-    size_t n = MIN(text.n, CALL_KEY_TEXT_MAX);
-
-    k->lengths[which] = (uint8_t)n;
-    if (n > 0)
-        memcpy(k->text + at, text.p, n);
-    return at + n;
-}
-
 static void drop_peer(struct call_key *k)
 {
     memset(k->ip, 0, sizeof(k->ip));
@@ -76,8 +65,11 @@ static void drop_route(struct call_key *k)
 
 static void drop_names(struct call_key *k)
 {
+    const struct str other = STR("other");
+
     memset(k->lengths, 0, sizeof(k->lengths));
-    (void)put_text(k, CALL_SERVICE, 0, STR("other"));
+    k->lengths[CALL_SERVICE] = (uint8_t)other.n;
+    memcpy(k->text, other.p, other.n);
     k->status = k->status / 100 * 100;
     k->grpc_status = -1;
 }
@@ -123,22 +115,41 @@ static bool is_unrouted(const struct stream_info *s)
            (s->outcome == OUTCOME_NO_ROUTE || (!s->stream && !s->cluster));
 }
 
-/* `s` may be NULL. Returns the bytes of the key. */
-static size_t make_key(struct call_key *k, const struct record *r, const struct stream_info *s)
-{
-    struct str service = record_text(r, RECORD_SERVICE), detail = STR_NONE;
-    size_t at;
+/* The texts of a key. A record has the caller, the service and the version in a row, and none of
+ * them is longer than CALL_KEY_TEXT_MAX. */
+struct key_texts {
+    struct str names, route, detail;
+};
 
-    if (r->has_failed) {
-        detail = record_text(r, record_was_refused(r) ? RECORD_DETAILS : RECORD_FAILURE);
-        service = s && is_unrouted(s) ? STR_NONE : service;
-    }
-    put_head(k, r);
-    at = put_text(k, CALL_CALLER, 0, record_text(r, RECORD_CALLER));
-    at = put_text(k, CALL_SERVICE, at, service);
-    at = put_text(k, CALL_VERSION, at, record_text(r, RECORD_VERSION));
-    at = put_text(k, CALL_ROUTE, at, s ? s->route : record_text(r, RECORD_ROUTE));
-    return HEAD_BYTES + put_text(k, CALL_DETAIL, at, detail);
+_Static_assert(RECORD_SERVICE == RECORD_CALLER + 1 && RECORD_VERSION == RECORD_CALLER + 2,
+               "the names are taken as one text");
+
+/* Also put their lengths into the head. `s` may be NULL. */
+static struct key_texts find_texts(struct call_key *k, const struct record *r,
+                                   const struct stream_info *s)
+{
+    struct key_texts t = {.names = record_text(r, RECORD_CALLER),
+                          .route = s ? s->route : record_text(r, RECORD_ROUTE)};
+    bool has_service = !r->has_failed || !s || !is_unrouted(s);
+
+    if (r->has_failed)
+        t.detail = record_text(r, record_was_refused(r) ? RECORD_DETAILS : RECORD_FAILURE);
+    t.route.n = MIN(t.route.n, CALL_KEY_TEXT_MAX);
+    t.detail.n = MIN(t.detail.n, CALL_KEY_TEXT_MAX);
+    k->lengths[CALL_CALLER] = (uint8_t)t.names.n;
+    k->lengths[CALL_SERVICE] = (uint8_t)(has_service ? record_text(r, RECORD_SERVICE).n : 0);
+    k->lengths[CALL_VERSION] = (uint8_t)(has_service ? record_text(r, RECORD_VERSION).n : 0);
+    k->lengths[CALL_ROUTE] = (uint8_t)t.route.n;
+    k->lengths[CALL_DETAIL] = (uint8_t)t.detail.n;
+    t.names.n += (size_t)k->lengths[CALL_SERVICE] + k->lengths[CALL_VERSION];
+    return t;
+}
+
+static char *put_text(char *at, struct str text)
+{
+    if (text.n > 0)
+        memcpy(at, text.p, text.n);
+    return at + text.n;
 }
 
 /* ---- the table ---- */
@@ -171,7 +182,6 @@ static struct call_row *find_row(struct call_table *t, struct call_key *k)
     if (row)
         return row;
     row = mem_zalloc(sizeof(*row) + bytes.n);
-    row->key_bytes = bytes.n;
     memcpy(row->key, bytes.p, bytes.n);
     map_put(&t->rows, bytes, row);
     return row;
@@ -188,15 +198,32 @@ static size_t cache_slot(const struct call_key *k)
     return (size_t)(hash >> 56) % CALL_TABLE_CACHE;
 }
 
+/* This runs for every call, so the texts are compared where they are. */
+static bool is_row_of(const struct call_row *row, const struct call_key *head,
+                      const struct key_texts *t)
+{
+    const char *at = row->key + HEAD_BYTES;
+
+    return memcmp(row->key, head, HEAD_BYTES) == 0 &&
+           str_eq((struct str){at, t->names.n}, t->names) &&
+           str_eq((struct str){at + t->names.n, t->route.n}, t->route) &&
+           str_eq((struct str){at + t->names.n + t->route.n, t->detail.n}, t->detail);
+}
+
 static uint64_t *counters_of(struct call_table *t, const struct record *r,
                              const struct stream_info *s)
 {
+    struct call_row **slot;
+    struct key_texts texts;
     struct call_key k;
-    size_t bytes = make_key(&k, r, s);
-    struct call_row **slot = &t->cache[cache_slot(&k)];
 
-    if (!*slot || (*slot)->key_bytes != bytes || memcmp((*slot)->key, &k, bytes) != 0)
+    put_head(&k, r);
+    texts = find_texts(&k, r, s);
+    slot = &t->cache[cache_slot(&k)];
+    if (!*slot || !is_row_of(*slot, &k, &texts)) {
+        (void)put_text(put_text(put_text(k.text, texts.names), texts.route), texts.detail);
         *slot = find_row(t, &k);
+    }
     if (s)
         (*slot)->counts.n[COUNTER_LAST_MS] = (uint64_t)MAX(s->ended_ms, 0);
     return (*slot)->counts.n;

@@ -46,7 +46,6 @@ void *call_key_find(const struct map *m, size_t max, struct call_key *k);
 
 struct call_row {
     struct call_counts counts;
-    size_t key_bytes;
     char key[];
 };
 
