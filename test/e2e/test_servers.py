@@ -460,3 +460,22 @@ def test_an_agent_of_an_earlier_release_fails_over_among_the_servers_of_its_join
         servers.writer().use()
         m.apply(ROUTE.replace("web", "early"))
         assert early.http("http://late:8080/").status == 200
+
+
+@long
+def test_every_server_has_the_traffic_and_counts_a_call_once_when_another_fails(mesh, servers):
+    def failed_at(server):
+        rows = server.get("/v1/traffic/counts?service=web&status=507")["rows"]
+        return sum(row["failed"] for row in rows)
+
+    def fail_calls(total, at):
+        assert [a.status for a in mesh["client"].many("http://web:8080/status/507", 20)] == [507] * 20
+        for server in at:
+            wait_until(f"a server has {total}", lambda s=server: failed_at(s) == total, every=0.3)
+
+    fail_calls(20, servers)
+    lost = servers.server_of(mesh["client"])
+    lost.kill()
+    fail_calls(40, [s for s in servers if s is not lost])
+    lost.start()
+    wait_until("it has caught up", lambda: failed_at(lost) == 40, every=0.3)
