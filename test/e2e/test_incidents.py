@@ -1,6 +1,7 @@
 """Staged incidents, each at a service of its own, and a witness that logs what the callers saw. For each one, weft
 status is not green and names the cause, a shipped alert fires in the real Prometheus, and the counts equal the
-witness's, also after it is over and the server has crashed. A healthy service beside them raises nothing."""
+witness's, also after it is over and the server has crashed. The first screen of the console leads to each cause.
+A healthy service beside them raises nothing."""
 
 import collections
 import dataclasses
@@ -9,8 +10,10 @@ import os
 import re
 
 import pytest
+from browser import Browser, Console
 from clocks import Clock
 from mesh import PYTHON, ROOT, Mesh, wait_until
+from npm import browser_modules  # noqa: F401
 from test_prometheus import Prometheus
 
 WITNESS = ROOT / "test" / "netns" / "staged_calls.py"
@@ -208,6 +211,36 @@ def over(staged):
     return staged
 
 
+@pytest.fixture(scope="module")
+def browser(calm, browser_modules):  # noqa: F811
+    b = Browser(calm.m.control, browser_modules)
+    yield b
+    b.close()
+
+
+def open_console(stage, browser):
+    console = Console(stage.m.control)
+    tab = browser.tab(patience=PATIENCE).sign_in(console.link)
+    yield tab
+    assert tab.errors() == []
+    tab.close()
+    console.stop()
+
+
+@pytest.fixture(scope="module")
+def console_afterwards(over, browser):
+    yield from open_console(over, browser)
+
+
+@pytest.fixture
+def console_meanwhile(staged, browser):
+    yield from open_console(staged, browser)
+
+
+def cause_on_first_screen(incident):
+    return f".cause:text-matches('^{incident.service}[.]'):has-text('{incident.words}')"
+
+
 def test_a_healthy_mesh_raises_nothing(calm):
     def is_counted():
         rows = calm.get("/v1/traffic/counts?by=instance")["rows"]
@@ -228,6 +261,12 @@ def test_status_names_the_cause(staged, incident):
 
     wait_until("it stands out", lambda: staged.finding(incident), PATIENCE, every=0.5)
     assert wait_until("status has it", listed, PATIENCE, every=0.5)[0]["remedy"]
+
+
+def test_the_first_screen_of_the_console_names_every_cause(console_meanwhile):
+    console_meanwhile.click("button:has-text('Show all')")
+    for incident in INCIDENTS:
+        console_meanwhile.wait(f".finding.active {cause_on_first_screen(incident)}")
 
 
 def test_the_verdict_changes_and_the_exit_code_does_not(staged):
@@ -298,6 +337,23 @@ def test_the_incidents_are_remembered_and_the_healthy_service_had_none(over):
     assert all(over.finding(i) for i in INCIDENTS)
     assert over.get("/v1/traffic/counts")["gaps"] == []
     assert [f for f in over.findings("healthy") if f["severity"] == "error"] == []
+
+
+@each_incident
+def test_afterwards_two_clicks_lead_to_the_cause_and_the_witnessed_counts(over, console_afterwards, incident):
+    tab, seen = console_afterwards, over.witnessed(incident.service)
+    tab.show("#/map")
+    tab.click("button:has-text('Show all')")
+    tab.click(cause_on_first_screen(incident))
+    tab.sees(incident.service, ".view[data-state=ready] h1")
+    tab.wait(cause_on_first_screen(incident))
+    assert tab.count(".card:has(.numeric, .chart):not(:has(.period))") == 0
+    if "CONSOLE_SHOTS" in os.environ:
+        tab.screenshot(f"{os.environ['CONSOLE_SHOTS']}/{incident.service}.png", True)
+    if "from=" in tab.evaluate("location.hash"):  # the witness has logged the whole time
+        tab.show(f"#/services/default/{incident.service}")
+    cells = [f"[aria-label=Callers] td[data-title={x}" for x in ("Calls]", "Failed] > :first-child")]
+    assert [int(tab.text(cell).replace(",", "")) for cell in cells] == [sum(seen.values()), seen["failed"]]
 
 
 @pytest.mark.parametrize(
