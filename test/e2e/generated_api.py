@@ -82,7 +82,7 @@ class Model:
         by, groups = [name for name in query.get("by", "").split(",") if name], collections.defaultdict(list)
         filters = [(name, value) for name, value in query.items() if name in Row._fields]
         for r in self.rows:
-            if r.since < min(end, r.until) and r.until > begin and all(getattr(r, n) == v for n, v in filters):
+            if max(begin, r.since) < min(end, r.until) and all(getattr(r, n) == v for n, v in filters):
                 groups[tuple(getattr(r, name) for name in by)].append(r)
         totals = sorted(((self.total(g, begin, end), key) for key, g in groups.items()), key=lambda x: -x[0][1])
         step, limit, rows = int(query.get("step", "0s")[:-1]), int(query.get("limit", 1000)), []

@@ -76,6 +76,12 @@ def test_an_incident_that_is_over_opens_at_its_own_time(tab):
     assert column(tab, "Failing calls", "Call") == ["web.shop → index.search"]
 
 
+def test_a_range_before_the_history_is_no_all_clear(tab):
+    tab.show("#/map?from=1000&to=2000")
+    tab.sees("Nothing was recorded in this range", "main")
+    assert tab.count("main .good") == 0
+
+
 def test_a_service_has_its_numbers_by_instance_route_and_status_each_with_its_time(tab):
     tab.show(LEDGER)
     rows = [r for r in tab.model.rows if r.service == "payments/ledger" and r.status == "503" and r.until]

@@ -3,7 +3,7 @@ import { h } from "../lib/dom.js";
 import { judge, nameOf, requestFilter } from "../lib/flow.js";
 import { count, cut, moment } from "../lib/format.js";
 import { parameters, setParameters, to } from "../lib/route.js";
-import { countsFilter } from "../lib/traffic.js";
+import { countsFilter, isUnknown } from "../lib/traffic.js";
 import { button, card, link, notice, table } from "../parts/blocks.js";
 import { findingRow, problemRow } from "../parts/findings.js";
 import { periodLabel } from "../parts/period.js";
@@ -59,6 +59,7 @@ export function attention(traffic, troubled, problems, { namespace, focus }) {
   const findings = traffic.findings.items.filter((finding) => isInScope(finding.service) || isInScope(finding.caller));
   const cards = [findingsCard(traffic, findings, problems), failingCard(traffic, troubled)];
   if (cards.some(Boolean)) return h("div", { class: "attention", "data-key": "attention" }, cards);
+  if (!traffic.range.isLive && isUnknown(traffic.period)) return notice("info", "Nothing was recorded in this range.", "The server keeps at most the last 24 hours.");
   const isWhole = traffic.silent.length === 0 && !traffic.silentServers?.length && traffic.findings.gaps.length === 0;
   return traffic.calls.length > 0 && notice(isWhole ? "good" : "info", isWhole ? "Nothing stands out" : "Nothing stands out in the calls that were reported",
     `from ${moment(traffic.findings.from)} to ${moment(traffic.findings.to)}.`);

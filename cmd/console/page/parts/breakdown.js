@@ -33,8 +33,14 @@ function countsCard(title, counts, columns) {
 }
 
 /** @param {CountsRow} row */
-function statusBadge({ status = "", failed, refused, clientErrors, calls }) {
-  const words = !status ? "waiting" : status === "0" ? "no answer" : status === "tcp" ? "TCP" : status;
+function onlyWaits({ tries, waiting }) {
+  return tries === 0 && waiting > 0;
+}
+
+/** @param {CountsRow} row */
+function statusBadge(row) {
+  const { status, failed, refused, clientErrors, calls } = row;
+  const words = onlyWaits(row) ? "waiting" : status === "0" ? "no answer" : status === "tcp" ? "TCP" : status;
   return badge(failed + refused > 0 ? "bad" : clientErrors > 0 || calls === 0 ? "warn" : "good", words, refused > 0 ? "refused" : undefined);
 }
 
@@ -45,6 +51,7 @@ function statusBadge({ status = "", failed, refused, clientErrors, calls }) {
 export function outcomesCard({ causes, causesThere, total }, requests) {
   const there = groupBy(causesThere.rows.filter((row) => row.cause), (row) => row.status ?? "");
   const causeOf = (/** @type {CountsRow} */ row) => {
+    if (onlyWaits(row)) return "No answer for 2 s or more.";
     const explained = row.cause ? undefined : there.get(row.status ?? "");
     if (explained) return explained.slice(0, 3).map((one) => h("div", {}, `At the instance, ${plural(one.calls, "call")}: ${one.cause}.`));
     return row.cause ? sentence(row.cause) : row.failed + row.clientErrors > 0 || row.tries > row.calls ? "The application answered with this status." : "–";
@@ -52,7 +59,7 @@ export function outcomesCard({ causes, causesThere, total }, requests) {
   const isGood = (/** @type {CountsRow} */ row) => Number(row.calls > 0 && row.failed + row.refused + row.clientErrors === 0);
   const rows = causes.rows.toSorted((a, b) => isGood(a) - isGood(b));
   const listOf = (/** @type {CountsRow} */ row) =>
-    to.requests({ ...requests, ...(row.calls === 0 && row.waiting > 0 ? { waiting: true } : { status: /^\d{3}$/.test(row.status ?? "") && row.status, failed: row.failed + row.refused > 0 }) });
+    to.requests({ ...requests, ...(onlyWaits(row) ? { waiting: true } : { status: /^\d{3}$/.test(row.status ?? "") && row.status, failed: row.failed + row.refused > 0 }) });
   const others = (/** @type {CountsRow} */ row) => [row.tries > row.calls && `${count(row.tries - row.calls)} retried`, row.waiting > 0 && `${count(row.waiting)} waiting`].filter(Boolean).join(", ");
   /** @type {Column<CountsRow>[]} */
   const columns = [
