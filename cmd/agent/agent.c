@@ -20,6 +20,8 @@
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
+#include "cmd/agent/host/container_guard.h"
+#include "cmd/agent/host/container_services.h"
 #include "cmd/agent/host/containers.h"
 #include "cmd/agent/host/direct.h"
 #include "cmd/agent/host/groups.h"
@@ -88,6 +90,9 @@ static void on_event(struct agent *a, enum agent_event event)
     case AGENT_CAPTURE_CHANGED:
         repair_capture(a);
         break;
+    case AGENT_CONTAINERS_CHANGED:
+        agent_apply_containers(a);
+        break;
     case AGENT_DRAINS_CHANGED:
         health_report(a->parts.health);
         break;
@@ -130,6 +135,7 @@ static void settle_capture(struct agent *a, int wait_ms)
         log_error("capture rules were not changed, will try again: %s", err.text);
     agent_watch_capture(a);
     agent_note_ready(a);
+    agent_acknowledge(a);
     report_soon(a->report);
 }
 
@@ -265,10 +271,12 @@ static void check(struct agent *a)
     if (a->state.capture && a->state.snapshot &&
         app_ports_refresh(&a->app_ports, a->state.snapshot, a->state.settings.marks.own))
         agent_refresh_capture(a);
+    agent_apply_containers(a);
     if (a->parts.retained_ports)
         retained_ports_end_connections(a->parts.retained_ports);
     direct_poll(a->direct, loop_wall_ms(a->state.loop));
     check_forwarding(a);
+    agent_acknowledge(a); /* if a plan under way has ended without an answer */
     retry_logs(a);
     xds_refresh_files(a->parts.xds);
     agent_drop_idle_subscriptions(a);
@@ -478,8 +486,9 @@ static int open_capture(struct agent *a, struct err *err)
     a->backstop = backstop_new(a->state.settings.state_dir);
     a->parts.retained_ports = retained_ports_new(&a->state);
     a->parts.outbound = outbound_new(&a->state);
-    if (a->state.settings.containers)
-        a->containers = containers_new(&a->state);
+    a->containers = containers_new(&a->state);
+    a->parts.container_guard =
+        container_guard_new(&a->state, a->containers, a->parts.container_services);
     a->parts.self_test = self_test_new(&a->state, a->containers);
     a->direct = direct_new(proxy_plaintext(a->state.proxy));
     a->reversed_flows = reversed_flows_new(a->state.loop);
@@ -529,6 +538,7 @@ static int open_member(struct agent *a, struct err *err)
     agent_name_callers(a);
     a->state.reserve = reserve_new(&a->state);
     a->state.coverage = coverage_new(&a->state, is_at_sshd);
+    a->parts.container_services = container_services_new(&a->state);
     if (agent_read_services(a, err) || handover_take(a->handover, err) || open_proxy(a, err))
         return -1;
     a->parts.certs = certs_new(&a->state, err);
@@ -607,6 +617,8 @@ static void close_parts(struct agent *a)
     a->parts.link = NULL;
     certs_free(a->parts.certs);
     names_free(a->parts.names);
+    container_guard_free(a->parts.container_guard);
+    a->parts.container_guard = NULL;
     containers_free(a->containers);
     app_ports_done(&a->app_ports);
     director_done(&a->director);
@@ -637,6 +649,7 @@ static void close_parts(struct agent *a)
     map_done(&a->state.refused);
     arena_done(&a->services_arena);
     mem_free(a->state.epoch);
+    container_services_free(a->parts.container_services);
     groups_free(a->parts.groups);
     state_dir_free(a->state.files);
     mem_free(a->identity);

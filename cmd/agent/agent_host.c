@@ -13,6 +13,8 @@
 #include "cmd/agent/capture/guard.h"
 #include "cmd/agent/config/caller_keys.h"
 #include "cmd/agent/dns/names.h"
+#include "cmd/agent/host/container_guard.h"
+#include "cmd/agent/host/container_services.h"
 #include "cmd/agent/host/containers.h"
 #include "cmd/agent/host/direct.h"
 #include "cmd/agent/host/groups.h"
@@ -172,9 +174,26 @@ int agent_read_services(struct agent *a, struct err *err)
     a->services_arena = arena;
     a->state.local = local;
     map_done(&a->state.refused); /* a changed file may be acceptable now */
+    container_services_add(a->parts.container_services);
     (void)groups_expand(a->parts.groups); /* it is new anyway */
+    (void)containers_refresh(a->containers); /* a plan follows in any case */
+    (void)container_guard_refresh(a->parts.container_guard);
     agent_rebuild_self(a);
     return 0;
+}
+
+void agent_apply_containers(struct agent *a)
+{
+    if (a->state.is_stopping || a->state.is_replaced)
+        return;
+    if (container_services_update(a->parts.container_services)) {
+        (void)groups_expand(a->parts.groups); /* they are new anyway */
+        agent_apply_services(a, true);
+    }
+    if (container_guard_refresh(a->parts.container_guard) ||
+        containers_are_starting(a->containers) ||
+        container_services_hold_calls(a->parts.container_services))
+        agent_refresh_capture(a);
 }
 
 /* The address towards the first server to which there is a way. */
@@ -383,6 +402,9 @@ static void digest_plan(const struct capture_plan *p, uint8_t digest[HASH_BYTES]
     flat.listeners = NULL;
     flat.dns = NULL;
     flat.bridges = NULL;
+    flat.guarded = NULL;
+    flat.starting = NULL;
+    flat.known = NULL;
     flat.loopback = NULL;
     flat.servers = NULL;
     flat.local = NULL;
@@ -399,8 +421,10 @@ static void digest_plan(const struct capture_plan *p, uint8_t digest[HASH_BYTES]
                                           bytes_of(p->local, p->local_count, sizeof(*p->local)),
                                           bytes_of(p->callers, p->caller_count, sizeof(*p->callers)),
                                           bytes_of(p->exclude->users, p->exclude->user_count, sizeof(*p->exclude->users)),
+                                          bytes_of(p->known, p->known_count, sizeof(*p->known)),
+                                          bytes_of(p->guarded, p->guarded_count, sizeof(*p->guarded)),
                                           bytes_of(p->bypasses, p->bypass_count, sizeof(*p->bypasses))},
-                     13, digest);
+                     15, digest);
 }
 
 static struct capture_inbound *list_inbound(struct agent *a, size_t *count)
@@ -482,6 +506,8 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     plan.caller_count =
         caller_keys_list_users(a->state.self.services, a->state.self.service_count, callers);
     containers_plan(a->containers, &plan);
+    container_services_plan(a->parts.container_services, &plan);
+    container_guard_plan(a->parts.container_guard, &plan);
     outbound_plan(a->parts.outbound, &plan);
     if (a->parts.names)
         names_plan_bypasses(a->parts.names, &plan);
@@ -514,7 +540,8 @@ static int apply_guard(struct agent *a, struct err *err)
     plan.inbound_port = a->state.settings.inbound.port;
     plan.only_guard = true;
     plan.inbound = inbound = list_inbound(a, &plan.inbound_count);
-    if (plan.inbound_count > 0 || capture_state(a->state.capture) != CAPTURE_NONE)
+    container_guard_plan(a->parts.container_guard, &plan);
+    if (plan.inbound_count + plan.guarded_count > 0 || capture_state(a->state.capture) != CAPTURE_NONE)
         rc = put_plan(a, &plan, err);
     mem_free(inbound);
     return rc;

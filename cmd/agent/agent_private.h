@@ -30,7 +30,7 @@ struct agent {
     struct director director;
     struct endpoint_names *endpoint_names;
     struct standalone *standalone; /* NULL: a member of a mesh */
-    struct containers *containers; /* NULL: containers are not captured */
+    struct containers *containers; /* NULL: capture is off */
     struct direct *direct;         /* connections that bypass the agent; NULL: not known */
     struct reversed_flows *reversed_flows;
     struct backstop *backstop; /* NULL: capture is off */
@@ -106,6 +106,8 @@ void agent_build_self(struct agent *a, const struct local_set *local, struct are
 void agent_rebuild_self(struct agent *a);
 /* Read services.d into a fresh arena. After a failure the services in force stay. */
 int agent_read_services(struct agent *a, struct err *err);
+/* Follow the containers of this host, and the ports that are published to them. */
+void agent_apply_containers(struct agent *a);
 int agent_init_self(struct agent *a, struct err *err);
 /* Update the addresses that other hosts can dial. Returns true if they have changed. */
 bool agent_find_addresses(struct agent *a);

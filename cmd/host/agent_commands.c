@@ -18,6 +18,7 @@
 #include "cmd/agent/state/state.h"
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
+#include "cmd/host/container_watch.h"
 #include "cmd/host/grpc_bootstrap.h"
 #include "cmd/host/join.h"
 #include "cmd/host/leave.h"
@@ -323,6 +324,10 @@ const struct command agent_commands[] = {
      "agent's unit has failed permanently. If there are none, the command succeeds. While an agent is running, it changes\n"
      "nothing (exit code 5), except with --port. Without --all, guarded ports stay closed and virtual addresses are refused.",
      release_flags, COUNT(release_flags), 0, 0, release_run},
+    {"agent containers", "", "List the containers of Docker and Podman as the agent sees them.",
+     "Prints their names, addresses and weft labels as JSON. Needs root. weft-containers.service runs this command to inform\n"
+     "the agent, which has no access to the runtimes.",
+     NULL, 0, 0, 0, container_watch_run},
     {"agent resolved", "[flags]", "Configure systemd-resolved to resolve mesh names.",
      "Creates a link weft0 whose nameserver for the mesh's domains is the agent. Needs root. The agent's unit runs it at\n"
      "each start, and so does an agent that runs as root. On a host without systemd-resolved, the command does nothing.",

@@ -26,9 +26,11 @@
 
 /* In the order in which they are stopped. */
 static const char *const units[] = {
-    "weft-agent.service",  "weft-server.service", "weft-guard.timer",        "weft-guard.service",
-    "weft-wasm.socket",    "weft-wasm.service",   "weft-guard-boot.service", "weft-backup.timer",
-    "weft-backup.service", "weft-etcd.path",      "weft-etcd.service"};
+    "weft-agent.service",      "weft-server.service", "weft-guard.timer",
+    "weft-guard.service",      "weft-wasm.socket",    "weft-wasm.service",
+    "weft-guard-boot.service", "weft-backup.timer",   "weft-backup.service",
+    "weft-etcd.path",          "weft-etcd.service",   "weft-containers.socket",
+    "weft-containers.service"};
 static const char *const daemons[] = {"weft-server.service", "weft-agent.service"};
 
 struct job {

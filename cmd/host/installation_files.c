@@ -28,6 +28,8 @@
     X(wasm_socket, "weft-wasm.socket", UNITS "weft-wasm.socket")                                   \
     X(backup, "weft-backup.service", UNITS "weft-backup.service")                                  \
     X(backup_timer, "weft-backup.timer", UNITS "weft-backup.timer")                                \
+    X(containers, "weft-containers.service", UNITS "weft-containers.service")                      \
+    X(containers_socket, "weft-containers.socket", UNITS "weft-containers.socket")                 \
     X(sysusers, "sysusers.conf", "lib/sysusers.d/weft.conf")                                       \
     X(tmpfiles, "tmpfiles.conf", "lib/tmpfiles.d/weft.conf")
 

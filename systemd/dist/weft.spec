@@ -36,10 +36,10 @@ done
 %preun
 # Units in /usr/local hide those of this package, and then the daemons are not ours to stop.
 if [ "$1" = 0 ] && [ ! -e /usr/local/lib/systemd/system/weft-agent.service ]; then
-    systemctl --quiet --no-reload disable weft-agent.service weft-server.service weft-backup.timer weft-guard.timer weft-wasm.socket || :
+    systemctl --quiet --no-reload disable weft-agent.service weft-server.service weft-backup.timer weft-guard.timer weft-wasm.socket weft-containers.socket || :
     if [ -d /run/systemd/system ]; then
         systemctl stop weft-agent.service weft-server.service weft-etcd.path weft-etcd.service || :
-        systemctl stop weft-backup.timer weft-guard.timer weft-guard.service weft-guard-boot.service weft-wasm.socket weft-wasm.service || :
+        systemctl stop weft-backup.timer weft-guard.timer weft-guard.service weft-guard-boot.service weft-wasm.socket weft-wasm.service weft-containers.socket weft-containers.service || :
         # What closes guarded ports outlives the agent, and nothing would be left to open them.
         /usr/bin/weft agent release --all || { sleep 7; /usr/bin/weft agent release --all; } || :
         /usr/bin/weft agent resolved --remove || :

@@ -141,6 +141,7 @@ NOT_MOCKED = {
     "agent rules",
     "agent guard",
     "agent release",
+    "agent containers",
     "agent resolved",
     "agent hand-over",
     "doctor",
@@ -453,6 +454,7 @@ def test_screens_fit_100_columns(s):
 
 # They print nothing but a log, or a text in a format of its own.
 WITHOUT_JSON = {"server run", "agent run", "agent hand-over", "agent resolved", "completion", "man"}
+WITHOUT_JSON |= {"agent containers"}  # it prints nothing else
 
 
 def test_every_command_that_prints_has_json(table, s):

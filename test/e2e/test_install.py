@@ -52,6 +52,7 @@ def test_everything_is_in_place(tree):
             "lib/systemd/system/weft-guard-boot.service", "lib/systemd/system/weft-wasm.socket", "lib/systemd/system/weft-wasm.service",
             "lib/systemd/system/weft-etcd.service", "lib/systemd/system/weft-etcd.path",
             "lib/systemd/system/weft-backup.service", "lib/systemd/system/weft-backup.timer",
+            "lib/systemd/system/weft-containers.socket", "lib/systemd/system/weft-containers.service",
             "lib/sysusers.d/weft.conf", "lib/tmpfiles.d/weft.conf", "share/bash-completion/completions/weft",
             "share/zsh/site-functions/_weft", "share/fish/vendor_completions.d/weft.fish", "share/man/man1/weft.1",
             "share/man/man1/weft-token-create.1",
@@ -85,7 +86,8 @@ def test_units_are_well_formed_and_sandboxed(tree, tmp_path):
     assert {u.name for u in units} == {"weft-server.service", "weft-agent.service", "weft-guard.service", "weft-guard.timer",
                                        "weft-guard-boot.service", "weft-wasm.service", "weft-wasm.socket",
                                        "weft-etcd.service", "weft-etcd.path",
-                                       "weft-backup.service", "weft-backup.timer"}
+                                       "weft-backup.service", "weft-backup.timer",
+                                       "weft-containers.service", "weft-containers.socket"}
     for unit in units:
         # verify looks for the program and for the pages: give it the ones installed here
         (tmp_path / unit.name).write_text(

@@ -299,7 +299,7 @@ static int begin(struct capture *c, const struct capture_plan *p, struct err *er
                        other_backend(c)->name);
     if (routes_add(c->routes, p, &c->has_ipv6, err) < 0 || routes_add_marked(c->routes, p, err) < 0)
         return -1;
-    c->has_guarded = false;
+    c->has_guarded = p->guarded_count > 0;
     for (size_t i = 0; i < p->inbound_count; i++)
         c->has_guarded |= p->inbound[i].access != CAPTURE_OPEN;
     c->range4 = p->range4;

@@ -9,8 +9,9 @@
  *              that was called, and the agent's socket tells it. What the host itself calls is
  *              marked, and a routing rule turns it to lo. Queries by DNS are translated (NAT).
  *   bridges    connections that come in by a bridge with br_netfilter are translated to the inbound port (bridges.h).
- *   containers what they call by a bridge of this host is put on lo, as if the host had called it: a firewall judges their
- *              packets as forwarded ones, and what it lets in from the bridge does not matter.
+ *   containers what they call by a bridge of this host is put on lo, as if the host had called it.
+ *              Before that, the first packet passes the host's rules for forwarding. With nftables,
+ *              so does the first packet to a registered port that a NAT rule publishes.
  *   callers    where the agent dials an application from the address of a caller, the answers are
  *              marked by the connection's mark, and the same rule brings them back to the agent.
  *   refusals   a SYN to one of `listeners` is not captured while no program listens there, so the
@@ -111,6 +112,13 @@ struct capture_dns {
     struct addr at;
 };
 
+/* A port of a container, at the container's own address, to which nothing may be forwarded. */
+struct capture_container {
+    struct addr at;
+    bool is_held;    /* packets are dropped, as for CAPTURE_HELD */
+    bool is_private; /* programs of this host may not call it either, except for the agent */
+};
+
 #define CAPTURE_BYPASS_MAX   512u
 #define CAPTURE_BYPASS_PORTS 15u /* what iptables takes in one rule */
 
@@ -151,6 +159,19 @@ struct capture_plan {
     size_t dns_count;
     const char (*bridges)[CAPTURE_BRIDGE_NAME]; /* of containers; a kernel that cannot do that leaves them alone */
     size_t bridge_count;
+    bool has_containers; /* there are bridges, also if `containers = off` keeps them out */
+    /* For IPv4 and IPv6: the destination that the firewall sees when a container calls a virtual
+     * address. No packet is sent there. Family 0: there is none. */
+    struct addr neighbours[2];
+    const struct capture_container *guarded;
+    size_t guarded_count;
+    /* On these bridges a container is starting, whose identity is not known yet. Captured SYNs
+     * are dropped there unless they come from `known`, so that its first calls wait. */
+    const char (*starting)[CAPTURE_BRIDGE_NAME];
+    size_t starting_count;
+    const struct addr *known;
+    size_t known_count;
+    bool has_bridge_tables; /* the kernel has the family `bridge`; the backend sets it */
     const char (*filtered)[CAPTURE_BRIDGE_NAME]; /* see bridges.h; capture_apply finds them */
     size_t filtered_count;
     const uint16_t *loopback; /* ports of applications at 127.0.0.0/8 */

@@ -420,6 +420,24 @@ bool firewall_has_chain(struct str rules, struct str prefix)
     return false;
 }
 
+bool firewall_has_conditions(struct str rules, struct str chain)
+{
+    struct object rule;
+
+    while (next_object(&rules, NFT_MSG_NEWRULE, &rule)) {
+        struct str expressions = attribute(rule.attributes, NFTA_RULE_EXPRESSIONS), expression;
+        uint16_t type;
+
+        if (!str_eq(name_attribute(rule.attributes, NFTA_RULE_CHAIN), chain))
+            continue;
+        while (next_attribute(&expressions, &type, &expression)) {
+            if (!str_has_word(STR("counter immediate"), name_attribute(expression, NFTA_EXPR_NAME)))
+                return true;
+        }
+    }
+    return false;
+}
+
 /* ---- rules of other programs ---- */
 
 static bool next_foreign_rule(struct str *rules, struct object *out)

@@ -21,6 +21,9 @@ bool firewall_refuses(struct str rules, uint16_t port, struct buf *chain);
 /* Is there a chain whose name begins with `prefix`? */
 bool firewall_has_chain(struct str rules, struct str prefix);
 
+/* Has a chain of this name a rule that applies to some packets only? */
+bool firewall_has_conditions(struct str rules, struct str chain);
+
 /* These two look at the rules of other programs, and append where the first one is: "the rule with
  * handle 4 of chain input in table inet filter". */
 

@@ -27,6 +27,7 @@ static const uint8_t families[] = {4, 6};
 struct nft {
     int fd;
     bool has_dup; /* the kernel can do what containers need */
+    bool has_bridge_tables;
     enum capture_queue queue;
     /* The plan in force, if that is known: its script without the service addresses, and these for
      * each of `families`. */
@@ -151,9 +152,11 @@ static int probe_kernel(struct nft *n, struct err *err)
     p.dns = &dns;
     p.bridges = p.filtered = &bridge;
     p.filtered_count = 1;
+    p.has_containers = true;
     p.inbound_count = p.service_count = p.dns_count = p.bridge_count = 1;
     n->has_dup = run_plan(n, &p, NFT_CHECK, &why) == 0 || why.code == ERR_CONFLICT;
     p.bridge_count = 0;
+    p.has_containers = false;
     if (n->has_dup || run_plan(n, &p, NFT_CHECK, &why) == 0 || why.code == ERR_CONFLICT)
         return 0;
     *err = why;
@@ -172,6 +175,16 @@ static enum capture_queue probe_queue(const struct nft *n)
         return CAPTURE_QUEUE_COMPAT;
     return CAPTURE_QUEUE_NONE;
 #undef PROBE
+}
+
+static bool probe_bridge_tables(const struct nft *n)
+{
+    struct err ignored;
+
+    return nft_run(n->fd,
+                   STR("add table bridge weft-probe\nadd chain bridge weft-probe c "
+                       "{ type filter hook forward priority 0; policy accept; }"),
+                   NFT_CHECK, &ignored) == 0;
 }
 
 bool nft_has_table(const char *name)
@@ -231,6 +244,7 @@ static void *nft_open(int owner, struct buf *why, struct err *err)
                n->has_dup ? ""
                           : "; it cannot copy packets (nft_dup_ipv4, nft_dup_ipv6), so containers "
                             "on bridges do not reach the mesh");
+    n->has_bridge_tables = probe_bridge_tables(n);
     n->queue = probe_queue(n);
     if (n->queue == CAPTURE_QUEUE_NONE)
         buf_adds(why, "; it cannot queue packets (nft_queue), so calls by address to a stopped "
@@ -254,6 +268,8 @@ static int nft_apply(void *b, const struct capture_plan *wanted, enum capture_st
 
     if (!n->has_dup)
         p.bridge_count = 0;
+    p.has_containers &= n->has_dup;
+    p.has_bridge_tables = n->has_bridge_tables;
     if (p.queue != CAPTURE_QUEUE_NONE)
         p.queue = n->queue;
     n->has_plan = run_difference(n, &p) || run_plan(n, &p, NFT_COMMIT, err) == 0;
@@ -272,6 +288,14 @@ static bool nft_is_whole(void *b)
     return is_whole;
 }
 
+static int delete_guard(int fd, struct err *err)
+{
+    struct err ignored; /* the kernel may lack that family */
+
+    (void)delete_table(fd, NFT_BRIDGE_TABLE, &ignored);
+    return delete_table(fd, NFT_GUARD_TABLE, err);
+}
+
 /* Closing the socket removes the redirects, too, but not before this returns if the socket has
  * copies. */
 static void nft_close(void *b, bool had_applied, bool remove_guard)
@@ -282,7 +306,7 @@ static void nft_close(void *b, bool had_applied, bool remove_guard)
     if (had_applied)
         (void)delete_table(n->fd, NFT_CAPTURE_TABLE, &ignored);
     if (had_applied && remove_guard)
-        (void)delete_table(n->fd, NFT_GUARD_TABLE, &ignored);
+        (void)delete_guard(n->fd, &ignored);
     nft_free(n);
 }
 
@@ -303,7 +327,7 @@ static int nft_release(bool with_guard, bool *removed, struct err *err)
     if (fd < 0)
         return -1;
     *removed = true;
-    rc = delete_table(fd, NFT_GUARD_TABLE, err);
+    rc = delete_guard(fd, err);
     (void)close(fd);
     return rc;
 }

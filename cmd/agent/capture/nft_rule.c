@@ -11,6 +11,7 @@
 #include "cmd/agent/capture/nft_rule.h"
 
 #include <endian.h>
+#include <linux/if_ether.h>
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_conntrack_tuple_common.h>
 #include <linux/netfilter/nf_tables.h>
@@ -19,6 +20,7 @@
 #include <string.h>
 
 #define ANONYMOUS_SET       "__set%d" /* the kernel fills in a number */
+#define IP_CHECKSUM_OFFSET  10
 #define TCP_CHECKSUM_OFFSET 16
 #define PORT_UNREACHABLE4   3 /* codes of ICMP (RFC 792) and ICMPv6 (RFC 4443) */
 #define PORT_UNREACHABLE6   4
@@ -155,6 +157,18 @@ static const struct selector *read_selector(struct rule *r)
     return NULL;
 }
 
+/* The checksums that a change of this field affects. IPv6 has none of its own. */
+static void put_checksums(struct rule *r, const struct selector *s)
+{
+    if (s->family != NFPROTO_IPV6) {
+        put(r, NFTA_PAYLOAD_CSUM_TYPE, NFT_PAYLOAD_CSUM_INET);
+        put(r, NFTA_PAYLOAD_CSUM_OFFSET,
+            s->source == NETWORK ? IP_CHECKSUM_OFFSET : TCP_CHECKSUM_OFFSET);
+    }
+    if (s->source == NETWORK)
+        put(r, NFTA_PAYLOAD_CSUM_FLAGS, NFT_PAYLOAD_L4CSUM_PSEUDOHDR);
+}
+
 /* Copies the selector's field to the register, or with `is_store` the register to the field. */
 static void add_access(struct rule *r, const struct selector *s, uint32_t reg, bool is_store)
 {
@@ -174,10 +188,8 @@ static void add_access(struct rule *r, const struct selector *s, uint32_t reg, b
         put(r, NFTA_PAYLOAD_OFFSET, s->key);
         put(r, NFTA_PAYLOAD_LEN, (uint32_t)nft_type_size(s->type));
         put(r, is_store ? NFTA_PAYLOAD_SREG : NFTA_PAYLOAD_DREG, reg);
-        if (is_store) {
-            put(r, NFTA_PAYLOAD_CSUM_TYPE, NFT_PAYLOAD_CSUM_INET);
-            put(r, NFTA_PAYLOAD_CSUM_OFFSET, TCP_CHECKSUM_OFFSET);
-        }
+        if (is_store)
+            put_checksums(r, s);
         break;
     case CT:
     case CT_ORIGINAL:
@@ -212,9 +224,22 @@ static void require(struct rule *r, uint32_t key, uint8_t wanted, uint8_t *estab
     *established = wanted;
 }
 
+/* A bridge knows the family of a packet by the type of its frame. */
+static void require_frame_type(struct rule *r, uint8_t family)
+{
+    uint16_t type = family == NFPROTO_IPV4 ? ETH_P_IP : ETH_P_IPV6;
+
+    add_access(r, &(struct selector){.source = META, .key = NFT_META_PROTOCOL}, NFT_REG_1, false);
+    add_comparison(r, NFT_CMP_EQ,
+                   &(struct nft_value){.bytes = {(uint8_t)(type >> 8), (uint8_t)type}, .size = 2});
+    r->family = family;
+}
+
 /* A field of a header has a meaning only in packets that have the header. */
 static void require_headers(struct rule *r, const struct selector *s)
 {
+    if (r->family == NFPROTO_BRIDGE && s->family)
+        require_frame_type(r, s->family);
     require(r, NFT_META_NFPROTO, s->family, &r->family);
     require(r, NFT_META_L4PROTO, s->protocol, &r->protocol);
 }
@@ -406,7 +431,8 @@ static bool assign(struct rule *r, const struct selector *s)
 
     if (s->source == SOCKET)
         return false;
-    if (s->type != NFT_TYPE_MARK && s->type != NFT_TYPE_ZONE && !is_tcp_header && !is_trace)
+    if (s->type != NFT_TYPE_MARK && s->type != NFT_TYPE_ZONE && !is_tcp_header && !is_trace &&
+        s->source != NETWORK)
         return false;
     require_headers(r, s);
     if (!load_operand(r, s->type, NULL))
@@ -456,7 +482,7 @@ static bool add_tproxy(struct rule *r, int unused)
     if (!load_target(r, &t))
         return false;
     begin(r, "tproxy");
-    put(r, NFTA_TPROXY_FAMILY, t.family);
+    put(r, NFTA_TPROXY_FAMILY, r->c->family == NFPROTO_INET ? t.family : r->c->family);
     if (t.family)
         put(r, NFTA_TPROXY_REG_ADDR, NFT_REG_1);
     if (t.port_register)

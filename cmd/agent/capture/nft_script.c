@@ -29,6 +29,7 @@
 #define GUARD_INPUT     NFT_GUARD_TABLE " input"
 #define GUARD_FORWARD   NFT_GUARD_TABLE " forward"
 #define GUARD_OUTPUT    NFT_GUARD_TABLE " output"
+#define GUARD_BRIDGE    NFT_BRIDGE_TABLE " forward"
 
 /* Priorities: raw is -300, connection tracking -200, mangle -150, Docker's DNAT -100 and its SNAT
  * 100. The first chain that translates a connection wins.
@@ -126,6 +127,16 @@ static const char *to_address(struct script *s, const struct addr *a)
 static const char *to_range(struct script *s, const struct cidr *c)
 {
     return arena_printf(&s->arena, "%s/%u", to_address(s, &c->base), c->bits).p;
+}
+
+/* "ip saddr 10.0.0.0/8 ip daddr 10.0.0.0/8" */
+static const char *within_network(struct script *s, const struct cidr *c)
+{
+    char text[ADDR_TEXT_MAX];
+
+    return arena_printf(&s->arena, "%s saddr %s/%u %s", header(c->base.family),
+                        addr_format_ip(&c->base, text), c->bits, to_range(s, c))
+        .p;
 }
 
 /* Puts braces around `items`, each of which begins with ", ", and frees them. NULL: there is none.
@@ -528,21 +539,173 @@ static void add_callers(struct script *s)
  * like a call of this host's own, which every firewall lets pass; captured where it came in, it
  * would need a rule that admits containers to this host. So connection tracking sees no connection,
  * and must not begin one with the agent's answers: each packet is new, and one that is not belongs
- * to a connection from before. `dup` exists only in tables of one family. */
-static void add_container_tables(struct script *s, bool has_bridges)
+ * to a connection from before.
+ *
+ * The host's rules for forwarding decide what a container may call, and who may call a published
+ * port. So the first packet of such a connection travels on with the mark `own`, which no other
+ * forwarded packet has, and is copied only once every rule has let it pass. The copy of a packet
+ * to a published port is tracked, so the rest of its connection is captured like any inbound one.
+ *
+ * `dup` exists only in tables of one family. */
+
+static const char *container_chain(struct script *s, uint8_t family, const char *name,
+                                   const char *hook)
+{
+    const char *chain =
+        arena_printf(&s->arena, "%s " NFT_CAPTURE_NAME " %s", header(family), name).p;
+
+    reset_chain(s, chain, hook);
+    return chain;
+}
+
+static const char *copy_to_lo(uint8_t family)
+{
+    return family == 4 ? "dup to 127.0.0.1 drop" : "dup to ::1 drop";
+}
+
+static const char *translated_to_agent(struct script *s)
+{
+    return arena_printf(
+               &s->arena,
+               "ct status dnat ct direction original meta l4proto tcp ct reply proto-src %u",
+               s->plan->inbound_port)
+        .p;
+}
+
+static void add_starting(struct script *s, uint8_t family, const char *chain)
+{
+    const char *bridges = interfaces(s, s->plan->starting, s->plan->starting_count);
+    char text[ADDR_TEXT_MAX];
+    struct buf known;
+
+    if (!bridges)
+        return;
+    buf_init(&known, s->out->max);
+    for (size_t i = 0; i < s->plan->known_count; i++) {
+        if (s->plan->known[i].family == family)
+            buf_printf(&known, ", %s", addr_format_ip(&s->plan->known[i], text));
+    }
+    if (known.n > 0)
+        rule(s, chain, "iifname %s meta l4proto tcp %s saddr != %s drop", bridges, header(family),
+             finish_list(s, &known));
+    else
+        rule(s, chain, "iifname %s meta l4proto tcp drop", bridges);
+}
+
+/* The rules of a firewall are about real addresses and cards, so it is shown a neighbour of this
+ * host in place of a virtual address. NAT would not do: firewalld accepts what is translated. */
+static void add_first_packets(struct script *s, uint8_t family, const char *chain)
+{
+    const struct cidr *range = family == 4 ? &s->plan->range4 : &s->plan->range6;
+    const struct addr *neighbour = &s->plan->neighbours[family == 6];
+    char text[ADDR_TEXT_MAX];
+
+    rule(s, chain, "tcp flags & (syn|ack) != syn %s", copy_to_lo(family));
+    rule(s, chain, DROP_INVALID);
+    add_starting(s, family, chain);
+    rule(s, chain, "%s %s", s->own.set, s->own.ct_set);
+    if (!range->base.family)
+        return;
+    if (neighbour->family)
+        rule(s, chain, "ct state new %s %s daddr set %s", to_range(s, range), header(family),
+             addr_format_ip(neighbour, text));
+    else if (family == 6 && s->plan->neighbours[0].family) /* the guard refuses it: use IPv4 */
+        rule(s, chain, "%s %s %s", to_range(s, range), s->none.set, s->none.ct_set);
+}
+
+/* The end of the forward hook, and of the input hook for what NAT has sent to another port. */
+static void add_admitted(struct script *s, uint8_t family, const char *bridges)
+{
+    const char *copy = container_chain(s, family, "copy", NULL), *chain;
+
+    rule(s, copy, "udp dport != 53 return");
+    rule(s, copy, "%s daddr set ct original %s daddr", header(family), header(family));
+    rule(s, copy, "tcp dport set ct original proto-dst");
+    rule(s, copy, "%s", s->none.set);
+    if (bridges)
+        rule(s, copy, "iifname %s fib daddr type != local %s", bridges, s->here.set);
+    rule(s, copy, "%s", copy_to_lo(family));
+    chain = container_chain(s, family, "forward", "type filter hook forward priority 2147483646");
+    rule(s, chain, "ct state new %s jump copy", s->own.ct_is);
+    if (bridges)
+        rule(s, chain, "ct state untracked %s iifname %s jump copy", s->own.is, bridges);
+    chain = container_chain(s, family, "input", "type filter hook input priority 2147483646");
+    rule(s, chain, "ct state new %s ct status dnat iifname != \"lo\" jump copy", s->own.ct_is);
+}
+
+/* A SYN to a registered port has passed the NAT rules of others. If none has published the port,
+ * it is captured now, as add_prerouting and add_bridges do on a host without containers. */
+static void add_unpublished(struct script *s, uint8_t family)
+{
+    const char *nat = container_chain(s, family, "nat", "type nat hook prerouting priority 99");
+    const char *chain =
+        container_chain(s, family, "inbound", "type filter hook prerouting priority -99");
+    const char *filtered = interfaces(s, s->plan->filtered, s->plan->filtered_count);
+    uint16_t port = s->plan->inbound_port;
+
+    if (filtered)
+        rule(s, nat, "%s iifname %s meta l4proto tcp fib daddr type local dnat %s to %s daddr : %u",
+             s->own.ct_is, filtered, header(family), header(family), port);
+    rule(s, chain, "ct state != new return");
+    rule(s, chain, "ct mark & %#x != %#x return", s->plan->marks.mask, s->plan->marks.own);
+    rule(s, chain, "iifname \"lo\" return");
+    rule(s, chain, "%s %s %s return", translated_to_agent(s), s->none.set, s->none.ct_set);
+    /* Within its network a packet is bridged, and br_netfilter would keep a later copy from the
+     * prerouting hook. */
+    for (size_t i = 0; i < s->plan->local_count; i++) {
+        if (s->plan->local[i].base.family == family)
+            rule(s, chain, "ct status dnat %s jump copy", within_network(s, &s->plan->local[i]));
+    }
+    rule(s, chain, "ct status dnat return");
+    rule(s, chain, "meta l4proto tcp fib daddr type local %s %s tproxy to :%u", s->none.set,
+         s->none.ct_set, port);
+}
+
+static bool judges_published_ports(const struct capture_plan *p)
+{
+    return p->has_containers && !p->only_guard;
+}
+
+static void add_container_tables(struct script *s, const char *bridges)
 {
     for (size_t i = 0; i < COUNT(families); i++) {
-        const char *table = families[i] == 4 ? "ip " NFT_CAPTURE_NAME : "ip6 " NFT_CAPTURE_NAME;
-        const char *chain = arena_printf(&s->arena, "%s containers", table).p;
+        const char *ip = header(families[i]), *chain;
 
-        buf_printf(s->out, "add table %s { flags owner; }\n", table);
-        if (!has_bridges) {
-            buf_printf(s->out, "delete table %s\n", table);
+        buf_printf(s->out, "add table %s " NFT_CAPTURE_NAME " { flags owner; }\n", ip);
+        if (!bridges && !judges_published_ports(s->plan)) {
+            buf_printf(s->out, "delete table %s " NFT_CAPTURE_NAME "\n", ip);
             continue;
         }
-        reset_chain(s, chain, "type filter hook prerouting priority -149");
-        rule(s, chain, "iifname != \"lo\" %s ct state != established dup to %s drop", s->here.is,
-             families[i] == 4 ? "127.0.0.1" : "::1");
+        add_first_packets(s, families[i], container_chain(s, families[i], "captured", NULL));
+        chain = container_chain(s, families[i], "containers",
+                                "type filter hook prerouting priority -149");
+        if (bridges)
+            rule(s, chain, "%s ct state != established iifname %s jump captured", s->here.is,
+                 bridges);
+        add_admitted(s, families[i], bridges);
+        add_unpublished(s, families[i]);
+    }
+}
+
+/* A SYN to a registered port is left to the NAT rules of others, and its copy is kept from them
+ * and from outbound capture. */
+static void add_published(struct script *s, const char *ports)
+{
+    const char *copy;
+
+    if (!ports || !judges_published_ports(s->plan))
+        return;
+    copy = arena_printf(&s->arena,
+                        "oifname \"lo\" " SYN_FLAGS " == syn %s tcp dport %s "
+                        "fib saddr type != local fib daddr type local",
+                        s->none.is, ports)
+               .p;
+    rule(s, OUTPUT, "%s return", copy);
+    for (size_t i = 0; i < COUNT(families); i++) {
+        const char *ip = header(families[i]);
+
+        rule(s, NAT_OUTPUT, "%s dnat %s to %s daddr", copy, ip, ip);
+        rule(s, NAT_POSTROUTING, "%s snat %s to %s saddr", copy, ip, ip);
     }
 }
 
@@ -550,7 +713,7 @@ static void add_containers(struct script *s, const char *bridges)
 {
     const char *capture = capture_packet(s);
 
-    add_container_tables(s, bridges != NULL);
+    add_container_tables(s, bridges);
     if (!bridges)
         return;
     rule(s, NAMES, "oifname %s %s fib saddr type != local notrack", bridges, s->none.is);
@@ -565,6 +728,8 @@ static void add_containers(struct script *s, const char *bridges)
     rule(s, CONTAINERS, "ct state untracked return");
     rule(s, CONTAINERS, "ct state != new tcp flags & (fin|rst) == 0 return");
     add_link_local(s, CONTAINERS);
+    for (size_t i = 0; i < s->plan->local_count; i++)
+        rule(s, CONTAINERS, "%s return", within_network(s, &s->plan->local[i]));
     add_destinations(s, CONTAINERS, false, capture);
 }
 
@@ -667,18 +832,14 @@ static void add_prerouting(struct script *s, const char *bridges, const char *po
         return;
     /* On lo, rules do not find a socket that is bound to a card, so its SYN was not captured. */
     rule(s, PREROUTING, "iifname \"lo\" tcp dport %s " SYN_FLAGS " != syn jump listener", ports);
+    if (judges_published_ports(s->plan))
+        rule(s, PREROUTING,
+             "ct state new tcp dport %s " SYN_FLAGS " == syn iifname != \"lo\" "
+             "fib daddr type local %s accept",
+             ports, s->own.ct_set);
     /* `fib` keeps out what this host merely forwards. */
     rule(s, PREROUTING, "tcp dport %s fib daddr type local tproxy to :%u accept", ports,
          s->plan->inbound_port);
-}
-
-static const char *translated_to_agent(struct script *s)
-{
-    return arena_printf(
-               &s->arena,
-               "ct status dnat ct direction original meta l4proto tcp ct reply proto-src %u",
-               s->plan->inbound_port)
-        .p;
 }
 
 /* See bridges.h. The host's firewall has rules for the port that was called, so the packets of a
@@ -715,15 +876,9 @@ static void add_bridges(struct script *s, const char *ports)
  * address of the bridge instead, as it does behind docker-proxy. */
 static void add_same_network(struct script *s)
 {
-    char text[ADDR_TEXT_MAX];
-
-    for (size_t i = 0; i < s->plan->local_count; i++) {
-        const struct cidr *c = &s->plan->local[i];
-
-        rule(s, NAT_POSTROUTING, "%s oifname != \"lo\" %s saddr %s/%u %s masquerade",
-             s->caller.ct_is, header(c->base.family), addr_format_ip(&c->base, text), c->bits,
-             to_range(s, c));
-    }
+    for (size_t i = 0; i < s->plan->local_count; i++)
+        rule(s, NAT_POSTROUTING, "%s oifname != \"lo\" %s masquerade", s->caller.ct_is,
+             within_network(s, &s->plan->local[i]));
 }
 
 /* Connections are translated to what they already are, so that no later chain sends them elsewhere
@@ -840,6 +995,42 @@ static void skip_translated_bypasses(struct script *s, const char *chain)
     }
 }
 
+/* These packets are copied to lo after the host's rules: see add_admitted. */
+static void skip_first_packets(struct script *s, const char *chain)
+{
+    const struct capture_plan *p = s->plan;
+
+    if (p->bridge_count == 0 && !p->has_containers)
+        return;
+    rule(s, chain, "ct state new ct mark & %#x == %#x return", p->marks.mask, p->marks.own);
+    rule(s, chain, "ct state untracked meta mark & %#x == %#x return", p->marks.mask, p->marks.own);
+}
+
+/* Frames between the containers of a bridge pass the IP hooks only with br_netfilter. */
+static void add_guarded_containers(struct script *s)
+{
+    const struct capture_plan *p = s->plan;
+
+    if (p->has_bridge_tables)
+        buf_adds(s->out, "add table " NFT_BRIDGE_TABLE "\ndelete table " NFT_BRIDGE_TABLE "\n");
+    if (p->has_bridge_tables && p->guarded_count > 0) {
+        buf_adds(s->out, "add table " NFT_BRIDGE_TABLE "\n");
+        reset_chain(s, GUARD_BRIDGE, "type filter hook forward priority 1");
+    }
+    for (size_t i = 0; i < p->guarded_count; i++) {
+        const struct addr *at = &p->guarded[i].at;
+        const char *to = arena_printf(&s->arena, "%s tcp dport %u", to_address(s, at), at->port).p;
+        const char *verdict = p->guarded[i].is_held ? "drop" : "reject with tcp reset";
+
+        rule(s, GUARD_FORWARD, "%s %s", to, verdict);
+        if (p->has_bridge_tables)
+            rule(s, GUARD_BRIDGE, "%s drop", to);
+        if (p->guarded[i].is_private)
+            rule(s, GUARD_OUTPUT, "%s " SYN_FLAGS " == syn meta mark & %#x == 0 %s", to,
+                 p->marks.mask, verdict);
+    }
+}
+
 /* The guard lets pass what leaves the host for a real address. */
 static void skip_remote(struct script *s, const struct cidr *virtual)
 {
@@ -862,6 +1053,8 @@ static void add_guard(struct script *s)
              s->own.is);
     if (ports)
         add_guarded_ports(s, ports, held, inbound_ports(s, BIT(CAPTURE_CLOSED)));
+    skip_first_packets(s, GUARD_FORWARD);
+    add_guarded_containers(s);
     skip_translated_bypasses(s, GUARD_FORWARD);
     add_published_ports(s, held, "drop");
     add_published_ports(s, ports, "reject with tcp reset");
@@ -916,8 +1109,11 @@ void nft_script_rules(const struct capture_plan *p, struct buf *out)
     add_heartbeat(&s);
     add_detours(&s);
     add_translated_queries(&s);
+    if (bridges || judges_published_ports(p)) /* see add_container_tables */
+        rule(&s, NAT_PREROUTING, "%s return", s.own.ct_is);
     add_bypasses(&s, bridges);
     add_containers(&s, bridges);
+    add_published(&s, ports);
     add_output(&s);
     add_callers(&s);
     add_prerouting(&s, bridges, ports);
@@ -956,6 +1152,7 @@ void nft_script_backstop(const struct capture_plan *p, const char *table, struct
      * the mark fails only for such a socket, which has none. */
     rule(&s, strict, "socket transparent 1 socket mark != 0xffffffff return");
     rule(&s, strict, "drop");
+    skip_first_packets(&s, forward);
     skip_translated_bypasses(&s, forward);
     rule(&s, forward, SYN_FLAGS " == syn " PUBLISHED " %s drop", ports);
     skip_translated_bypasses(&s, output);

@@ -16,6 +16,7 @@
 #define NFT_GUARD_NAME    "weft-guard"
 #define NFT_CAPTURE_TABLE "inet " NFT_CAPTURE_NAME
 #define NFT_GUARD_TABLE   "inet " NFT_GUARD_NAME
+#define NFT_BRIDGE_TABLE  "bridge " NFT_GUARD_NAME
 
 /* The service addresses of one family, as capture_services returns them. */
 struct nft_services {

@@ -19,6 +19,7 @@ static const struct {
     {XTABLES_FILTER, "INPUT",       XTABLES_PREFIX "GUARD_INPUT"},
     {XTABLES_FILTER, "FORWARD",     XTABLES_PREFIX "GUARD_FORWARD"},
     {XTABLES_FILTER, "OUTPUT",      XTABLES_PREFIX "GUARD_OUTPUT"},
+    {XTABLES_MANGLE, "POSTROUTING", XTABLES_FORWARDED},
 };
 /* clang-format on */
 /* ---- what is there ---- */
@@ -34,9 +35,10 @@ static enum xtables_table table_of(struct str name)
 
 static void record_chain(struct xtables_state *s, enum xtables_table table, struct str name)
 {
+    bool is_ours = str_starts(name, STR(XTABLES_PREFIX)) || str_eq(name, STR(XTABLES_FORWARDED));
     struct xtables_chain *c;
 
-    if (table == XTABLES_OTHER || !str_starts(name, STR(XTABLES_PREFIX)) || name.n > CHAIN_MAX)
+    if (table == XTABLES_OTHER || !is_ours || name.n > CHAIN_MAX)
         return;
     c = ARENA_NEW(&s->arena, struct xtables_chain);
     c->table = table;
@@ -94,6 +96,13 @@ void xtables_state_done(struct xtables_state *s)
     arena_done(&s->arena);
 }
 
+/* Only a host with containers has XTABLES_FORWARDED. `want` is NULL if nothing is wanted. */
+static bool wants_jump(const struct xtables_state *want, size_t i)
+{
+    return want && (strcmp(jumps[i].to, XTABLES_FORWARDED) != 0 ||
+                    map_get(&want->chains, STR(XTABLES_FORWARDED)));
+}
+
 bool xtables_is_whole(struct str plan, const struct xtables_state *found)
 {
     struct xtables_state want;
@@ -108,7 +117,7 @@ bool xtables_is_whole(struct str plan, const struct xtables_state *found)
         whole = there && there->table == c->table && there->rules == c->rules;
     }
     for (size_t i = 0; whole && i < XTABLES_JUMPS; i++)
-        whole = found->jumps[i].count == 1 && found->jumps[i].is_first;
+        whole = !wants_jump(&want, i) || (found->jumps[i].count == 1 && found->jumps[i].is_first);
     xtables_state_done(&want);
     return whole;
 }
@@ -148,10 +157,11 @@ static void add_delete(const struct xtables_state *found, const struct xtables_s
     }
 }
 
-static void add_jumps(const struct xtables_state *found, enum xtables_table table, bool wanted,
-                      struct buf *out)
+static void add_jumps(const struct xtables_state *found, const struct xtables_state *want,
+                      enum xtables_table table, struct buf *out)
 {
     for (size_t i = 0; i < XTABLES_JUMPS; i++) {
+        bool wanted = wants_jump(want, i);
         bool good = wanted && found->jumps[i].count == 1 && found->jumps[i].is_first;
 
         if (jumps[i].table != table || good)
@@ -179,7 +189,7 @@ void xtables_compose(const struct xtables_state *found, struct str plan, struct 
             in_rules = false;
         } else if (!in_rules && !str_starts(line, STR(":"))) { /* all chains are known by now */
             add_empty(found, &want, table, out);
-            add_jumps(found, table, true, out);
+            add_jumps(found, &want, table, out);
             in_rules = true;
         }
         if (is_end)
@@ -205,7 +215,7 @@ void xtables_remove(const struct xtables_state *found, bool redirects, bool guar
             continue;
         buf_printf(out, "*%s\n", xtables_table_names[t]);
         add_empty(found, NULL, table, out);
-        add_jumps(found, table, false, out);
+        add_jumps(found, NULL, table, out);
         add_delete(found, NULL, table, out);
         if (out->n == before + strlen(xtables_table_names[t]) + 2)
             out->n = before; /* nothing of ours */

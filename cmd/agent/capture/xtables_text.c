@@ -532,17 +532,78 @@ static void add_containers(struct buf *b, const struct capture_plan *p, uint8_t 
            "-A " XTABLES_PREFIX "CONTAINERS -p tcp -m tcp --tcp-flags FIN,RST NONE -m conntrack ! "
            "--ctstate NEW -j RETURN\n");
     add_link_local(b, family, "CONTAINERS");
+    for (size_t i = 0; i < p->local_count; i++) {
+        const struct cidr *c = &p->local[i];
+
+        addr_format_ip(&c->base, text);
+        if (c->base.family == family)
+            buf_printf(b, "-A " XTABLES_PREFIX "CONTAINERS -s %s/%u -d %s/%u -j RETURN\n", text,
+                       c->bits, text, c->bits);
+    }
     add_servers(b, p, family, "CONTAINERS");
     add_excluded(b, p, family, "CONTAINERS", false);
 }
 
-/* A captured packet of a container is copied to lo. */
+static bool has_bridges(const struct capture_plan *p)
+{
+    return p->bridge_count > 0 && !p->only_guard;
+}
+
+static const char *copy_to_lo(uint8_t family)
+{
+    return family == 4 ? "TEE --gateway 127.0.0.1" : "TEE --gateway ::1";
+}
+
+/* iptables cannot put a virtual address back once the firewall has seen the neighbour's. So the
+ * SYN is copied first. The copy waits in the queue of lo while the original passes the rules for
+ * forwarding, and is dropped unless the original has put its source into a list by then. */
+static void add_virtual_verdict(struct buf *b, const struct capture_plan *p, uint8_t family)
+{
+    const struct cidr *range = family == 4 ? &p->range4 : &p->range6;
+    char text[ADDR_TEXT_MAX], to[ADDR_TEXT_MAX + 8];
+
+    if (!range->base.family)
+        return;
+    (void)snprintf(to, sizeof(to), "%s/%u", addr_format_ip(&range->base, text), range->bits);
+    if (family == 6 && !p->neighbours[1].family && p->neighbours[0].family)
+        buf_printf(b,
+                   "-A " XTABLES_PREFIX "CAPTURED -d %s -j CONNMARK --set-xmark %s\n"
+                   "-A " XTABLES_PREFIX "CAPTURED -d %s -j MARK --set-xmark %s\n"
+                   "-A " XTABLES_PREFIX "CAPTURED -d %s -j ACCEPT\n",
+                   to, NONE(p), to, NONE(p), to);
+    buf_printf(b, "-A " XTABLES_PREFIX "CAPTURED -d %s -j %s\n", to, copy_to_lo(family));
+    buf_printf(b,
+               "-A " XTABLES_PREFIX "COPY -m conntrack --ctorigdst %s -m recent --name "
+               "weft-forwarded%u --set -j DROP\n"
+               "-A " XTABLES_PREFIX "COPY -d %s -m recent --name weft-forwarded%u --set -j DROP\n",
+               to, family, to, family);
+    buf_printf(b,
+               "-A " XTABLES_PREFIX "TPROXY -d %s -i lo -p tcp -m tcp --syn -m conntrack --ctstate "
+               "UNTRACKED -m recent --name weft-forwarded%u ! --rcheck --seconds 2 -j DROP\n",
+               to, family);
+}
+
+static void add_starting(struct buf *b, const struct capture_plan *p, uint8_t family)
+{
+    char text[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < p->starting_count; i++)
+        buf_printf(b, "-A " XTABLES_PREFIX "CAPTURED -i %s -p tcp -j " XTABLES_PREFIX "STARTING\n",
+                   p->starting[i]);
+    for (size_t i = 0; i < p->known_count; i++) {
+        if (p->known[i].family == family)
+            buf_printf(b, "-A " XTABLES_PREFIX "STARTING -s %s/%u -j RETURN\n",
+                       addr_format_ip(&p->known[i], text), host_bits(family));
+    }
+    buf_adds(b, "-A " XTABLES_PREFIX "STARTING -j DROP\n");
+}
+
+/* See add_container_tables of nft_script.c. */
 static void add_from_containers(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
-    const char *const targets[] = {family == 4 ? "TEE --gateway 127.0.0.1" : "TEE --gateway ::1",
-                                   "DROP"};
+    const char *const targets[] = {copy_to_lo(family), "DROP"};
 
-    if (p->bridge_count == 0 || p->only_guard)
+    if (!has_bridges(p))
         return;
     for (size_t i = 0; i < p->bridge_count; i++)
         buf_printf(b,
@@ -550,11 +611,49 @@ static void add_from_containers(struct buf *b, const struct capture_plan *p, uin
                    "TPROXY -i %s -m conntrack ! --ctstate ESTABLISHED -m addrtype ! "
                    "--dst-type LOCAL -j " XTABLES_PREFIX "CONTAINERS\n",
                    p->bridges[i]);
+    buf_printf(b,
+               "-A " XTABLES_PREFIX "TPROXY ! -i lo -m mark --mark %s -m conntrack ! --ctstate "
+               "ESTABLISHED -j " XTABLES_PREFIX "CAPTURED\n",
+               HERE(p));
     for (size_t i = 0; i < COUNT(targets); i++)
         buf_printf(b,
+                   "-A " XTABLES_PREFIX "CAPTURED -p tcp -m tcp ! --tcp-flags SYN,ACK SYN -j %s\n",
+                   targets[i]);
+    buf_adds(b, "-A " XTABLES_PREFIX "CAPTURED -m conntrack --ctstate INVALID -j DROP\n");
+    add_starting(b, p, family);
+    add_virtual_verdict(b, p, family);
+    buf_printf(b,
+               "-A " XTABLES_PREFIX "CAPTURED -j CONNMARK --set-xmark %s\n"
+               "-A " XTABLES_PREFIX "CAPTURED -j MARK --set-xmark %s\n"
+               "-A " XTABLES_PREFIX "CAPTURED -j ACCEPT\n",
+               OWN(p), OWN(p));
+    buf_printf(b,
+               "-A " XTABLES_FORWARDED " -m conntrack --ctstate NEW -m connmark --mark %s "
+               "-m addrtype ! --src-type LOCAL -j " XTABLES_PREFIX "COPY\n"
+               "-A " XTABLES_FORWARDED " -m conntrack --ctstate UNTRACKED -m mark --mark %s "
+               "-m addrtype ! --src-type LOCAL -j " XTABLES_PREFIX "COPY\n"
+               "-A " XTABLES_PREFIX "COPY -j MARK --set-xmark %s\n",
+               OWN(p), OWN(p), HERE(p));
+    for (size_t i = 0; i < COUNT(targets); i++)
+        buf_printf(b, "-A " XTABLES_PREFIX "COPY -j %s\n", targets[i]);
+}
+
+/* See add_first_packets of nft_script.c. No other rule may translate these packets. */
+static void add_first_packets(struct buf *b, const struct capture_plan *p, uint8_t family)
+{
+    const struct cidr *range = family == 4 ? &p->range4 : &p->range6;
+    const struct addr *neighbour = &p->neighbours[family == 6];
+    char text[ADDR_TEXT_MAX], to[ADDR_TEXT_MAX];
+
+    if (!has_bridges(p))
+        return;
+    if (range->base.family && neighbour->family)
+        buf_printf(b,
                    "-A " XTABLES_PREFIX
-                   "TPROXY ! -i lo -m mark --mark %s -m conntrack ! --ctstate ESTABLISHED -j %s\n",
-                   HERE(p), targets[i]);
+                   "PREROUTING -d %s/%u -m connmark --mark %s -j DNAT --to-destination %s\n",
+                   addr_format_ip(&range->base, text), range->bits, OWN(p),
+                   addr_format_ip(neighbour, to));
+    buf_printf(b, "-A " XTABLES_PREFIX "PREROUTING -m connmark --mark %s -j ACCEPT\n", OWN(p));
 }
 
 /* See add_listener_checks of nft_script.c. */
@@ -728,6 +827,7 @@ static void add_nat(struct buf *b, const struct capture_plan *p, uint8_t family)
     buf_printf(b, "-A " XTABLES_PREFIX "OUTPUT -m connmark --mark %s -j RETURN\n", OWN(p));
     if (!p->only_guard) {
         add_names(b, p, family);
+        add_first_packets(b, p, family);
         add_bypasses(b, p, family);
         add_bridges(b, p, family);
         add_ports(b, p, CAPTURE_REDIRECTED,
@@ -765,6 +865,36 @@ static void add_guarded_ports(struct buf *b, const struct capture_plan *p, uint8
     buf_printf(b, "-A " XTABLES_PREFIX "GUARD_STRICT -p tcp%s", reject);
 }
 
+/* See skip_first_packets and add_guarded_containers of nft_script.c. */
+static void add_guarded_containers(struct buf *b, const struct capture_plan *p, uint8_t family)
+{
+    char text[ADDR_TEXT_MAX];
+
+    if (has_bridges(p))
+        buf_printf(b,
+                   "-A " XTABLES_PREFIX
+                   "GUARD_FORWARD -m conntrack --ctstate NEW -m connmark --mark %s -j RETURN\n"
+                   "-A " XTABLES_PREFIX
+                   "GUARD_FORWARD -m conntrack --ctstate UNTRACKED -m mark --mark %s -j RETURN\n",
+                   OWN(p), OWN(p));
+    for (size_t i = 0; i < p->guarded_count; i++) {
+        const char *target =
+            p->guarded[i].is_held ? "-j DROP" : "-j REJECT --reject-with tcp-reset";
+        const struct addr *at = &p->guarded[i].at;
+
+        if (at->family != family)
+            continue;
+        buf_printf(b, "-A " XTABLES_PREFIX "GUARD_FORWARD -d %s/%u -p tcp -m tcp --dport %u %s\n",
+                   addr_format_ip(at, text), host_bits(family), at->port, target);
+        if (p->guarded[i].is_private)
+            buf_printf(
+                b,
+                "-A " XTABLES_PREFIX
+                "GUARD_OUTPUT -d %s/%u -p tcp -m tcp --dport %u --syn -m mark --mark %s %s\n",
+                text, host_bits(family), at->port, NONE(p), target);
+    }
+}
+
 static void add_guard(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
     static const char *const chains[] = {"OUTPUT", "FORWARD"};
@@ -773,6 +903,7 @@ static void add_guard(struct buf *b, const struct capture_plan *p, uint8_t famil
 
     add_queue(b, p, family);
     add_guarded_ports(b, p, family);
+    add_guarded_containers(b, p, family);
     /* A packet to a published port of a container carries the container's port by now. */
     buf_adds(b,
              "-A " XTABLES_PREFIX
@@ -836,6 +967,9 @@ void xtables_format(const struct capture_plan *p, uint8_t family, struct buf *ou
     add_tracking(out, p, family);
     buf_adds(out, "COMMIT\n");
     begin_table(out, XTABLES_MANGLE, mangle);
+    if (has_bridges(p))
+        buf_adds(out, ":" XTABLES_PREFIX "CAPTURED - [0:0]\n:" XTABLES_PREFIX "COPY - [0:0]\n"
+                      ":" XTABLES_PREFIX "STARTING - [0:0]\n:" XTABLES_FORWARDED " - [0:0]\n");
     buf_printf(&rules,
                /* See DROP_INVALID of nft_script.c. */
                "-A " XTABLES_PREFIX

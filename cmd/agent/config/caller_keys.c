@@ -161,16 +161,17 @@ static bool find_unit(struct arena *a, struct str *unit)
 
 /* ---- containers ---- */
 
-static size_t read_blocks(struct str list, struct cidr *out)
+/* It begins with a letter, so that a mistyped address is no name. */
+static bool is_container_name(struct str s)
 {
-    struct str item;
-    size_t n = 0;
+    for (size_t i = 0; i < s.n; i++) {
+        char c = s.p[i];
 
-    while (str_next(&list, ',', &item)) {
-        if (!cidr_parse(str_trim(item), &out[n++]))
-            return 0;
+        if (!(c >= 'a' && c <= 'z') && !(c >= 'A' && c <= 'Z') &&
+            !(i > 0 && c && strchr("0123456789_.-", c)))
+            return false;
     }
-    return n;
+    return s.n > 0;
 }
 
 static size_t count_items(struct str list)
@@ -189,13 +190,45 @@ int caller_check_containers(struct str s, struct err *err)
     while (str_next(&s, ',', &item)) {
         struct cidr block;
 
-        if (!cidr_parse(str_trim(item), &block))
-            return err_set(
-                err, ERR_INVALID,
-                "\"%.*s\" is not an address or a block of addresses, such as 172.20.0.0/24",
-                STR_ARG(str_trim(item)));
+        if (!cidr_parse(str_trim(item), &block) && !is_container_name(str_trim(item)))
+            return err_set(err, ERR_INVALID,
+                           "\"%.*s\" is not the name of a container, an address or a block of "
+                           "addresses, such as 172.20.0.0/24",
+                           STR_ARG(str_trim(item)));
     }
     return 0;
+}
+
+bool caller_has_container_names(struct str list)
+{
+    struct str item;
+
+    while (str_next(&list, ',', &item)) {
+        if (is_container_name(str_trim(item)))
+            return true;
+    }
+    return false;
+}
+
+bool caller_names_container(struct str list, struct str name)
+{
+    struct str item;
+
+    while (is_container_name(name) && str_next(&list, ',', &item)) {
+        if (str_eq(str_trim(item), name))
+            return true;
+    }
+    return false;
+}
+
+void caller_read_containers(struct str list, size_t more, struct arena *a, struct caller_key *out)
+{
+    struct str item;
+
+    out->containers = ARENA_ARRAY(a, count_items(list) + more, struct cidr);
+    out->container_count = 0;
+    while (str_next(&list, ',', &item))
+        out->container_count += cidr_parse(str_trim(item), &out->containers[out->container_count]);
 }
 
 /* ---- interface ---- */
@@ -236,11 +269,8 @@ void caller_key_read(const struct caller_values *w, struct str file,
                             "service %.*s: this host has no unit %.*s", STR_ARG(at->name),
                             STR_ARG(out->unit));
     }
-    if (w->containers.n) {
-        out->containers = ARENA_ARRAY(a, count_items(w->containers), struct cidr);
-        /* an error was reported when the key was checked */
-        out->container_count = read_blocks(w->containers, out->containers);
-    }
+    if (w->containers.n)
+        caller_read_containers(w->containers, 0, a, out);
     out->is_set = w->run_as.n || w->unit.n || w->containers.n;
 }
 

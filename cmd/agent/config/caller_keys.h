@@ -19,6 +19,12 @@ struct caller_values {
 };
 
 int caller_check_containers(struct str s, struct err *err); /* validates the key `containers` */
+/* These take its value. The agent finds the addresses of the names (container_services.h). */
+bool caller_has_container_names(struct str list);
+bool caller_names_container(struct str list, struct str name);
+/* Sets the addresses and blocks of `out`, with room for `more`. */
+void caller_read_containers(struct str list, size_t more, struct arena *a, struct caller_key *out);
+
 void caller_key_read(const struct caller_values *words, struct str file,
                      const struct settings_section *at, struct arena *a, struct findings *f,
                      struct caller_key *out);

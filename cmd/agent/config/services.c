@@ -122,7 +122,7 @@ static const struct field service_rows[] = {
     {"unit", FIELD_STRING, SCHEMA_AT(service_settings, callers.unit),
      .meaning = "Systemd unit whose programs call with the service's identity. With run_as both have to be right."},
     {"containers", FIELD_STRING, SCHEMA_AT(service_settings, callers.containers), .check = caller_check_containers,
-     .meaning = "Addresses of containers on this host that call with the service's identity: single ones or blocks, separated by commas."},
+     .meaning = "Containers on this host that call with the service's identity: names, addresses or blocks, separated by commas."},
     {"direct_grpc", FIELD_BOOL, SCHEMA_AT(service_settings, direct_grpc),
      .meaning = "gRPC programs of run_as connect to other hosts without the agent. They get the service's certificate and key."},
     {"instance", FIELD_STRING, SCHEMA_AT(service_settings, instance), .check = check_dns_label,
@@ -354,6 +354,25 @@ static bool has_port(const struct service_settings *w)
     return node_get(w->node, STR("port")) || node_get(w->node, STR("listen"));
 }
 
+static void check_container_names(struct reading *r, const struct settings_section *at,
+                                  const struct local_service *s, struct str list)
+{
+    struct str item;
+
+    if (r->settings->standalone_dir && caller_has_container_names(list))
+        REPORT(r, at, "containers", FIND_VALUE, "service %.*s: a standalone agent knows containers only by address", STR_ARG(s->name));
+    while (str_next(&list, ',', &item)) {
+        for (size_t i = 0; i < r->out->service_count; i++) {
+            const struct local_service *o = &r->out->services[i];
+
+            if (caller_names_container(r->out->container_keys[i], str_trim(item)) &&
+                !(str_eq(o->name, s->name) && str_eq(o->ns, s->ns)))
+                REPORT(r, at, "containers", FIND_CONFLICT, "service %.*s: these containers are service %.*s already",
+                       STR_ARG(s->name), STR_ARG(o->name));
+        }
+    }
+}
+
 static void read_service(struct reading *r, const struct settings_section *at)
 {
     const struct service_settings *w = at->values;
@@ -411,6 +430,8 @@ static void read_service(struct reading *r, const struct settings_section *at)
                STR_ARG(s.name));
     if (w->direct_grpc && r->settings->standalone_dir)
         REPORT(r, at, "direct_grpc", FIND_VALUE, "service %.*s: direct_grpc needs a server", STR_ARG(s.name));
+    check_container_names(r, at, &s, w->callers.containers);
+    r->out->container_keys[r->out->service_count] = w->callers.containers;
     r->out->services[r->out->service_count++] = s;
 }
 
@@ -589,6 +610,7 @@ int services_read_changed(const char *config_dir, const struct agent_settings *s
     size_t before = f->errors;
 
     out->services = ARENA_ARRAY(a, LIMIT_SERVICES_PER_HOST, struct local_service);
+    out->container_keys = ARENA_ARRAY(a, LIMIT_SERVICES_PER_HOST, struct str);
     out->listeners = ARENA_ARRAY(a, LIMIT_LISTENERS_PER_HOST, struct local_listener);
     out->groups = ARENA_ARRAY(a, LIMIT_SERVICES_PER_HOST, struct local_group);
     out->service_count = out->listener_count = out->group_count = 0;
@@ -597,6 +619,26 @@ int services_read_changed(const char *config_dir, const struct agent_settings *s
         read_folder(&r, arena_printf(a, "%s/" SERVICES_ADDED, settings->state_dir), change);
     out->file_service_count = out->service_count;
     return f->errors == before ? 0 : -1;
+}
+
+int services_add(const struct agent_settings *settings, const struct addr *host, struct str text,
+                 struct arena *a, struct local_set *set, struct err *err)
+{
+    struct findings f;
+    struct reading r = {.arena = a, .findings = &f, .settings = settings, .host = host, .out = set};
+    size_t before = set->service_count;
+    struct buf why;
+
+    findings_init(&f, a);
+    read_text(&r, text);
+    if (!f.first)
+        return 0;
+    set->service_count = before;
+    buf_init(&why, ERR_TEXT_MAX);
+    finding_print_text(f.first, &why);
+    (void)err_set(err, ERR_INVALID, "%.*s", STR_ARG(buf_str(&why)));
+    buf_done(&why);
+    return -1;
 }
 
 int services_read(const char *config_dir, const struct agent_settings *settings,

@@ -20,7 +20,8 @@ struct local_group {
 struct local_set {
     struct local_service *services; /* gateways too */
     size_t service_count;
-    size_t file_service_count; /* the first ones; those of groups follow */
+    size_t file_service_count;  /* the first ones, also of containers; those of groups follow */
+    struct str *container_keys; /* for each of the first ones, the value of `containers` */
     struct local_listener *listeners;
     size_t listener_count;
     struct local_group *groups;
@@ -38,6 +39,9 @@ extern const struct settings_file services_ini;
 /* Read all files. `f` receives every problem, with its file and line. */
 int services_read(const char *config_dir, const struct agent_settings *s, const struct addr *host,
                   struct arena *a, struct local_set *out, struct findings *f);
+/* Append the one service that `text` declares. `text` has to outlive it. */
+int services_add(const struct agent_settings *s, const struct addr *host, struct str text,
+                 struct arena *a, struct local_set *set, struct err *err) MUST_USE;
 /* Read all files as if `change` had been made. */
 int services_read_changed(const char *config_dir, const struct agent_settings *s,
                           const struct addr *host, const struct services_change *change,

@@ -20,6 +20,7 @@
 #include "mesh/kinds/common.h"
 #include "mesh/os/file.h"
 #include "mesh/schema/identity.h"
+#include "mesh/schema/identity.h"
 #include "mesh/schema/locality.h"
 
 #define FILE_BYTES (1u << 20)
@@ -40,6 +41,41 @@ static const struct field_value outbound_captures[] = {
 static const struct field_value mesh_versions[] = {
     {.name = "auto", .value = MESH_TLS_AUTO}, {.name = "1.2", .value = MESH_TLS_12},
     {.name = "1.3", .value = MESH_TLS_13}, {.name = NULL}};
+
+/* An item of container_services. A lone "*" stands for every namespace. */
+static void split_service(struct str item, struct str *ns, struct str *name)
+{
+    *name = str_trim(item);
+    if (!str_has(*name, '/') || !str_cut(name, '/', ns))
+        *ns = str_eq(*name, STR("*")) ? STR("*") : STR("default");
+}
+
+static int check_container_services(struct str list, struct err *err)
+{
+    struct str item, ns, name;
+
+    while (str_next(&list, ',', &item)) {
+        split_service(item, &ns, &name);
+        if (!str_eq(str_trim(item), STR("*")) &&
+            !(identity_label_ok(ns) && (identity_label_ok(name) || str_eq(name, STR("*")))))
+            return err_set(err, ERR_INVALID, "\"%.*s\" is not NAME, NAMESPACE/NAME, NAMESPACE/* or *",
+                           STR_ARG(str_trim(item)));
+    }
+    return 0;
+}
+
+bool agent_allows_container(const struct agent_settings *s, struct str ns, struct str name)
+{
+    struct str list = s->container_services, item, its_ns, its_name;
+
+    while (str_next(&list, ',', &item)) {
+        split_service(item, &its_ns, &its_name);
+        if ((str_eq(its_ns, ns) || str_eq(its_ns, STR("*"))) &&
+            (str_eq(its_name, name) || str_eq(its_name, STR("*"))))
+            return true;
+    }
+    return false;
+}
 
 /* Rows of designated initialisers, which clang-format 14 cannot lay out (it even crashes). */
 /* clang-format off */
@@ -70,6 +106,8 @@ static const struct field rows[] = {
      .meaning = "Answer queries for names of the mesh."},
     {"containers", FIELD_SWITCH, SCHEMA_AT(agent_settings, containers), .def = 1,
      .meaning = "Let containers on bridges of this host call the mesh, with the identity of this host."},
+    {"container_services", FIELD_STRING, SCHEMA_AT(agent_settings, container_services), .check = check_container_services,
+     .meaning = "Services that containers may be by the label weft.service, separated by commas: NAME, NAMESPACE/NAME, NAMESPACE/* or *."},
     {"capture_outbound", FIELD_ENUM, SCHEMA_AT(agent_settings, outbound_capture), .values = outbound_captures,
      .meaning = "Outbound connections that are captured: those to the mesh, or all. auto is all where outboundTrafficPolicy is REGISTRY_ONLY."},
     {"confirm_within", FIELD_DURATION, SCHEMA_AT(agent_settings, confirm_within_ns), .flags = FIELD_BOUNDED, .def = 60000000000,

@@ -50,7 +50,8 @@ struct agent_settings {
     struct capture_exclude exclude; /* parsed from exclude_texts */
     int64_t confirm_within_ns;
     bool dns, has_capture, has_dns, containers;
-    int mesh_tls; /* enum mesh_tls_choice */
+    struct str container_services; /* the names that labels may claim; empty: none */
+    int mesh_tls;                  /* enum mesh_tls_choice */
     bool multiplex;
     struct addr outbound,
         inbound; /* capture ports, on wildcard and loopback addresses of both families */
@@ -71,6 +72,8 @@ void agent_settings_compare(const struct agent_settings *running, const struct a
                             char *keys, size_t bytes);
 /* Return true if the agent itself listens on `port`. */
 bool agent_has_port(const struct agent_settings *s, uint16_t port);
+/* Return true if container_services lists this service. */
+bool agent_allows_container(const struct agent_settings *s, struct str ns, struct str name);
 /* Return true if page_hosts lists `host`. */
 bool agent_has_page_host(const struct agent_settings *s, struct str host);
 

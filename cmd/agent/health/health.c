@@ -419,6 +419,8 @@ struct str health_withdrawn(const struct health *h, const struct local_service *
 
     if (h && drains_has(h->drains, s))
         return STR(WITHDRAWN_DRAINED);
+    if (s->withdrawn.n) /* by the runtime of its container */
+        return s->withdrawn;
     if (!w || w->run.state == HEALTH_GOOD)
         return STR_NONE;
     return w->run.state == HEALTH_STARTING ? STR(WITHDRAWN_UNCHECKED)

@@ -11,20 +11,29 @@
 
 #include "cmd/agent/state/state.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/file.h"
+#include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
 #include "mesh/os/netlink.h"
+#include "mesh/os/problems.h"
 
-#define NETWORKS_MAX ((size_t)2 * CAPTURE_BRIDGES_MAX)
+#define SETTLE_MS         300 /* a runtime publishes the ports of a container after it has made its link */
+#define START_MS          2500 /* by then the watcher has reported a new container, if it ever does */
+#define RESOLV_CONF_BYTES (64u << 10)
+#define NETWORKS_MAX      ((size_t)2 * CAPTURE_BRIDGES_MAX)
 #define EVENTS                                                                                     \
     (RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR | RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_ROUTE)
 #define NAME_BYTES                                                                                 \
     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_." /* others would need       \
                                                                            quoting in rules */
 
+enum { NOTE_CHANGE = 1, NOTE_SETTLED = 2 };
+
 struct link_row {
     uint32_t index, bridge; /* bridge: the index of its master, or 0 */
     bool is_bridge, is_veth;
-    bool is_uplink; /* it has the main address of this host, or a default route */
+    bool is_uplink;   /* it has the main address of this host, or a default route */
+    bool is_declared; /* it leads to an address in the key `containers` of a service */
     char name[CAPTURE_BRIDGE_NAME];
 };
 
@@ -37,6 +46,11 @@ struct containers {
     struct agent_state *agent;
     struct task task;
     struct watch changes;
+    struct timer settled;
+    int64_t starting_until_ms;
+    char starting[CAPTURE_BRIDGES_MAX][CAPTURE_BRIDGE_NAME]; /* those of Docker and Podman */
+    size_t starting_count;
+    struct problem *short_names;
     char bridges[CAPTURE_BRIDGES_MAX][CAPTURE_BRIDGE_NAME]; /* in force */
     size_t count;
     struct cidr networks[NETWORKS_MAX];
@@ -94,54 +108,110 @@ static int parse_link(const struct nlmsghdr *h, void *arg)
     return nl_each_attribute(h, sizeof(*body), parse_attribute, row);
 }
 
-static bool ask_kernel(const struct nlmsghdr *h, nl_message_fn *parse, struct link_list *links)
+static bool ask_kernel(const struct nlmsghdr *h, nl_message_fn *parse, void *arg)
 {
     int fd = nl_open(NETLINK_ROUTE, true, 0);
-    bool has_answered = fd >= 0 && nl_request(fd, h, parse, links) == 0;
+    bool has_answered = fd >= 0 && nl_request(fd, h, parse, arg) == 0;
 
     if (fd >= 0)
         (void)close(fd);
     return has_answered;
 }
 
+struct route_answer {
+    uint32_t link;
+    bool is_default;
+};
+
 static int parse_route_attribute(const struct nlattr *attr, void *arg)
 {
-    struct link_list *links = arg;
+    struct route_answer *answer = arg;
 
-    for (size_t i = 0; nl_type(attr) == RTA_OIF && i < links->count; i++)
-        links->rows[i].is_uplink |= links->rows[i].index == nl_u32(attr);
+    if (nl_type(attr) == RTA_OIF)
+        answer->link = nl_u32(attr);
     return NL_MORE;
 }
 
 static int parse_route(const struct nlmsghdr *h, void *arg)
 {
     const struct rtmsg *body = nl_body(h);
+    struct route_answer *answer = arg;
 
-    if (h->nlmsg_type == RTM_NEWROUTE && body->rtm_dst_len == 0)
-        (void)nl_each_attribute(h, sizeof(*body), parse_route_attribute, arg);
+    if (h->nlmsg_type == RTM_NEWROUTE) {
+        answer->is_default = body->rtm_dst_len == 0;
+        (void)nl_each_attribute(h, sizeof(*body), parse_route_attribute, answer);
+    }
     return NL_DONE;
 }
 
-/* A host can have a million routes, so the kernel is asked only for its route to one address for
- * documentation (RFC 5737, RFC 3849). Nothing is sent there. */
-static void mark_default_route(char *room, uint8_t family, struct link_list *links)
+/* A host can have a million routes, so the kernel is asked for one. */
+static struct link_row *find_route(const struct addr *to, const struct link_list *links,
+                                   bool *is_default)
 {
-    static const uint8_t to4[4] = {203, 0, 113, 254}, to6[16] = {0x20, 1, 0x0d, 0xb8, 0xff, 0xfe};
+    _Alignas(struct nlmsghdr) char room[128];
     struct nlmsghdr *h = nl_begin(room);
     struct rtmsg *body = nl_add_header(h, sizeof(*body));
+    struct route_answer answer = {0};
 
     h->nlmsg_type = RTM_GETROUTE;
     h->nlmsg_flags = NLM_F_REQUEST;
-    body->rtm_family = family;
+    body->rtm_family = to->family == 4 ? AF_INET : AF_INET6;
     body->rtm_flags = RTM_F_FIB_MATCH;
-    if (family == AF_INET)
-        nl_add(h, RTA_DST, sizeof(to4), to4);
-    else
-        nl_add(h, RTA_DST, sizeof(to6), to6);
-    (void)ask_kernel(h, parse_route, links); /* it fails if there is no route */
+    nl_add(h, RTA_DST, to->family == 4 ? 4 : 16, to->ip);
+    (void)ask_kernel(h, parse_route, &answer); /* it fails if there is no route */
+    *is_default = answer.is_default;
+    for (size_t i = 0; i < links->count; i++) {
+        if (links->rows[i].index == answer.link)
+            return &links->rows[i];
+    }
+    return NULL;
 }
 
-static bool mark_main_address(const struct addr *address, struct link_list *links)
+/* The addresses are for documentation (RFC 5737, RFC 3849). Nothing is sent there. */
+static void mark_default_routes(struct link_list *links)
+{
+    static const struct addr outside[] = {{.family = 4, .ip = {203, 0, 113, 254}},
+                                          {.family = 6, .ip = {0x20, 1, 0x0d, 0xb8, 0xff, 0xfe}}};
+
+    for (size_t i = 0; i < COUNT(outside); i++) {
+        bool is_default;
+        struct link_row *row = find_route(&outside[i], links, &is_default);
+
+        if (row && is_default)
+            row->is_uplink = true;
+    }
+}
+
+static void mark_declared_routes(const struct local_set *local, struct link_list *links)
+{
+    for (size_t i = 0; i < local->service_count; i++) {
+        const struct caller_key *k = &local->services[i].calls;
+
+        for (size_t n = 0; n < k->container_count; n++) {
+            bool is_default;
+            struct link_row *row = find_route(&k->containers[n].base, links, &is_default);
+
+            if (row && !is_default && !addr_is_link_local(&k->containers[n].base))
+                row->is_declared = true;
+        }
+    }
+}
+
+/* Does the key `containers` of a service cover this address? */
+static bool is_declared(const struct local_set *local, const struct addr *a)
+{
+    for (size_t i = 0; i < local->service_count; i++) {
+        const struct caller_key *k = &local->services[i].calls;
+
+        for (size_t n = 0; n < k->container_count; n++) {
+            if (cidr_has(&k->containers[n], a))
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool mark_addresses(const struct agent_state *a, struct link_list *links)
 {
     struct ifaddrs *all;
     struct addr at;
@@ -149,18 +219,26 @@ static bool mark_main_address(const struct addr *address, struct link_list *link
     if (getifaddrs(&all) < 0)
         return false;
     for (const struct ifaddrs *i = all; i; i = i->ifa_next) {
-        if (!i->ifa_addr || !addr_from_sockaddr(i->ifa_addr, &at) || !addr_same_ip(&at, address))
+        /* An address can have a label, as "br0:1". */
+        struct str name = {i->ifa_name, strcspn(i->ifa_name, ":")};
+        bool is_main, is_gateway;
+
+        if (!i->ifa_addr || !addr_from_sockaddr(i->ifa_addr, &at))
             continue;
-        for (size_t k = 0; k < links->count; k++) /* an address can have a label, as "br0:1" */
-            links->rows[k].is_uplink |=
-                str_eq(str_from(links->rows[k].name),
-                       (struct str){i->ifa_name, strcspn(i->ifa_name, ":")});
+        is_main = addr_same_ip(&at, model_local_address(&a->self));
+        is_gateway = is_declared(&a->local, &at);
+        for (size_t k = 0; k < links->count && (is_main || is_gateway); k++) {
+            if (!str_eq(str_from(links->rows[k].name), name))
+                continue;
+            links->rows[k].is_uplink |= is_main;
+            links->rows[k].is_declared |= is_gateway;
+        }
     }
     freeifaddrs(all);
     return true;
 }
 
-static bool read_links(const struct self *self, struct link_list *out)
+static bool read_links(const struct agent_state *a, struct link_list *out)
 {
     _Alignas(struct nlmsghdr) char room[128];
     struct nlmsghdr *h = nl_begin(room);
@@ -169,9 +247,9 @@ static bool read_links(const struct self *self, struct link_list *out)
     h->nlmsg_type = RTM_GETLINK;
     h->nlmsg_flags = NLM_F_REQUEST | NLM_F_DUMP;
     nl_add_header(h, sizeof(struct ifinfomsg));
-    is_read = ask_kernel(h, parse_link, out) && mark_main_address(model_local_address(self), out);
-    mark_default_route(room, AF_INET, out);
-    mark_default_route(room, AF_INET6, out);
+    is_read = ask_kernel(h, parse_link, out) && mark_addresses(a, out);
+    mark_default_routes(out);
+    mark_declared_routes(&a->local, out);
     return is_read;
 }
 
@@ -179,8 +257,10 @@ static bool read_links(const struct self *self, struct link_list *out)
 
 static bool is_for_containers(const struct link_list *links, const struct link_row *bridge)
 {
-    if (!bridge->is_bridge || bridge->is_uplink || bridge->name[strspn(bridge->name, NAME_BYTES)])
+    if (bridge->is_uplink || bridge->name[strspn(bridge->name, NAME_BYTES)])
         return false;
+    if (!bridge->is_bridge)
+        return bridge->is_veth && !bridge->bridge && bridge->is_declared;
     for (size_t i = 0; i < links->count; i++) {
         if (links->rows[i].bridge == bridge->index && !links->rows[i].is_veth)
             return false;
@@ -202,7 +282,7 @@ static bool refresh(struct containers *c)
     bool changed = false;
     size_t n = 0;
 
-    if (read_links(&c->agent->self, &links)) {
+    if (read_links(c->agent, &links)) {
         for (size_t i = 0; i < links.count && n < CAPTURE_BRIDGES_MAX; i++) {
             if (is_for_containers(&links, &links.rows[i]))
                 memcpy(now[n++], links.rows[i].name, sizeof(now[0]));
@@ -217,6 +297,15 @@ static bool refresh(struct containers *c)
 }
 
 /* ---- their networks ---- */
+
+static bool has_link(const struct containers *c, const char *name)
+{
+    bool has = false;
+
+    for (size_t i = 0; i < c->count && !has; i++)
+        has = strcmp(c->bridges[i], name) == 0;
+    return has;
+}
 
 static uint8_t count_bits(const struct addr *mask)
 {
@@ -251,7 +340,7 @@ static bool refresh_networks(struct containers *c)
     if (c->count > 0 && getifaddrs(&all) < 0)
         return false;
     for (const struct ifaddrs *i = all; i && n < NETWORKS_MAX; i = i->ifa_next)
-        n += containers_has_bridge(c, i->ifa_name) && read_network(i, &now[n]);
+        n += has_link(c, i->ifa_name) && read_network(i, &now[n]);
     if (all)
         freeifaddrs(all);
     changed = n != c->network_count;
@@ -263,7 +352,7 @@ static bool refresh_networks(struct containers *c)
     return changed;
 }
 
-/* Returns false if all events were about routes other than a default route. */
+/* Returns false if all events were about routes to networks, except for a default route. */
 static bool take_events(const struct containers *c)
 {
     _Alignas(struct nlmsghdr) char room[8192];
@@ -276,41 +365,138 @@ static bool take_events(const struct containers *c)
            (n < 0 && errno == ENOBUFS))
         matters |= n < (ssize_t)NLMSG_LENGTH(sizeof(*route)) ||
                    (h->nlmsg_type != RTM_NEWROUTE && h->nlmsg_type != RTM_DELROUTE) ||
-                   route->rtm_dst_len == 0;
+                   route->rtm_dst_len == 0 || route->rtm_scope == RT_SCOPE_HOST ||
+                   (route->rtm_scope == RT_SCOPE_LINK && route->rtm_dst_len == 32);
     return matters;
+}
+
+/* Podman names the bridges podman1, podman2 and so on if their networks have aardvark-dns. */
+static void check_short_names(struct containers *c)
+{
+    bool has_network = false;
+    struct err ignored;
+    struct buf text;
+    size_t at;
+
+    for (size_t i = 0; i < c->count && c->agent->settings.containers; i++)
+        has_network |= str_starts(str_from(c->bridges[i]), STR("podman")) &&
+                       strcmp(c->bridges[i], "podman0") != 0;
+    buf_init(&text, RESOLV_CONF_BYTES);
+    if (has_network && file_read("/etc/resolv.conf", &text, &ignored) == 0 &&
+        (!str_find(buf_str(&text), STR("search "), &at) ||
+         str_find(buf_str(&text), STR("search .\n"), &at)))
+        problem_raise_note(&c->short_names,
+                           "in Podman's own networks, aardvark-dns forwards no name without a dot: "
+                           "call NAME.mesh there, or start containers with --dns-search mesh");
+    else
+        problem_clear(&c->short_names);
+    buf_done(&text);
+}
+
+/* They are known by the names that these programs give them. */
+static void list_runtime_bridges(struct containers *c)
+{
+    static const char *const prefixes[] = {"docker", "br-", "podman", "cni-podman"};
+
+    c->starting_count = 0;
+    for (size_t i = 0; i < c->count; i++) {
+        for (size_t k = 0; k < COUNT(prefixes); k++) {
+            if (str_starts(str_from(c->bridges[i]), str_from(prefixes[k])))
+                memcpy(c->starting[c->starting_count++], c->bridges[i], sizeof(c->bridges[i]));
+        }
+    }
 }
 
 static void run(struct task *t, unsigned notes)
 {
     struct containers *c = CONTAINER(t, struct containers, task);
-    struct agent_state *a = c->agent;
-    bool changed;
+    bool is_change = (notes & NOTE_CHANGE) && take_events(c);
+    bool was_starting = containers_are_starting(c);
 
-    (void)notes;
-    if (!take_events(c))
-        return;
-    changed = refresh(c);
-    if (refresh_networks(c) || changed)
-        agent_notify(a, AGENT_CAPTURE_CHANGED);
+    if (is_change)
+        c->starting_until_ms = loop_now_ms(c->agent->loop) + START_MS;
+    if (is_change && containers_refresh(c))
+        agent_notify(c->agent, AGENT_CAPTURE_CHANGED);
+    if ((notes & NOTE_SETTLED) || was_starting != containers_are_starting(c))
+        agent_notify(c->agent, AGENT_CONTAINERS_CHANGED);
+    if (containers_are_starting(c) && !c->settled.at_ms)
+        timer_in(&c->settled, SETTLE_MS);
 }
 
 /* ---- interface ---- */
 
+bool containers_refresh(struct containers *c)
+{
+    bool changed;
+
+    if (!c)
+        return false;
+    changed = refresh(c);
+    if (changed) {
+        list_runtime_bridges(c);
+        check_short_names(c);
+    }
+    return refresh_networks(c) || changed;
+}
+
+/* An address beside one of this host. It is never the first or last of a network. */
+static void set_neighbour(const struct addr *own, struct addr neighbours[2])
+{
+    struct addr *out = &neighbours[own->family == 6];
+    uint8_t *last = &out->ip[own->family == 6 ? 15 : 3];
+
+    if (out->family || !own->family || !addr_is_reachable(own))
+        return;
+    out->family = own->family;
+    memcpy(out->ip, own->ip, sizeof(out->ip));
+    *last = (uint8_t)(*last % 4 < 2 ? *last + 1 : *last - 1);
+    if (local_address_exists(out))
+        memset(out, 0, sizeof(*out));
+}
+
 void containers_plan(const struct containers *c, struct capture_plan *p)
 {
-    p->bridges = c ? c->bridges : NULL;
-    p->bridge_count = c ? c->count : 0;
-    p->local = c ? c->networks : NULL;
-    p->local_count = c ? c->network_count : 0;
+    const struct self *self;
+
+    p->has_containers = containers_exist(c);
+    if (!p->has_containers)
+        return;
+    p->local = c->networks;
+    p->local_count = c->network_count;
+    if (!c->agent->settings.containers)
+        return;
+    p->bridges = c->bridges;
+    p->bridge_count = c->count;
+    p->starting = c->starting;
+    p->starting_count = containers_are_starting(c) ? c->starting_count : 0;
+    self = &c->agent->self;
+    set_neighbour(model_local_address(self), p->neighbours);
+    for (size_t i = 0; i < self->address_count; i++)
+        set_neighbour(&self->addresses[i], p->neighbours);
+}
+
+bool containers_are_starting(const struct containers *c)
+{
+    return containers_exist(c) && loop_now_ms(c->agent->loop) < c->starting_until_ms;
+}
+
+bool containers_exist(const struct containers *c)
+{
+    return c && c->count > 0;
+}
+
+bool containers_has_address(const struct containers *c, const struct addr *a)
+{
+    bool has = containers_exist(c) && is_declared(&c->agent->local, a);
+
+    for (size_t i = 0; c && i < c->network_count && !has; i++)
+        has = cidr_has(&c->networks[i], a);
+    return has && !local_address_exists(a);
 }
 
 bool containers_has_bridge(const struct containers *c, const char *name)
 {
-    bool has = false;
-
-    for (size_t i = 0; c && i < c->count && !has; i++)
-        has = strcmp(c->bridges[i], name) == 0;
-    return has;
+    return c && c->agent->settings.containers && has_link(c, name);
 }
 
 struct containers *containers_new(struct agent_state *a)
@@ -327,10 +513,10 @@ struct containers *containers_new(struct agent_state *a)
     c = MEM_NEW(struct containers);
     c->agent = a;
     task_init(&c->task, a->loop, run);
-    watch_init(&c->changes, &c->task, events, 1, 0);
+    watch_init(&c->changes, &c->task, events, NOTE_CHANGE, 0);
+    timer_init(&c->settled, &c->task, NOTE_SETTLED);
     watch_want(&c->changes, true, false);
-    (void)refresh(c); /* the first plan comes later */
-    (void)refresh_networks(c);
+    (void)containers_refresh(c); /* the first plan comes later */
     return c;
 }
 
@@ -339,6 +525,8 @@ void containers_free(struct containers *c)
     if (!c)
         return;
     watch_close(&c->changes);
+    timer_stop(&c->settled);
+    problem_clear(&c->short_names);
     task_forget(&c->task);
     mem_free(c);
 }

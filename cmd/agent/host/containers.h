@@ -3,6 +3,8 @@
  * A bridge counts only if each of its ports is a veth device. Behind any other port there may be
  * another machine, which must not call the mesh with this host's identity. A bridge that has the
  * host's main address or a default route does not count either: the host's card may be a veth.
+ * A veth device without a bridge counts if it leads to an address that services.d gives in the key
+ * `containers`.
  *
  * Flow:      a change of the host's links or addresses updates the capture rules (containers_plan).
  * Ownership: the agent owns it.
@@ -17,7 +19,16 @@ struct containers;
 
 /* Returns NULL, and logs why, if the links of this host cannot be watched. */
 struct containers *containers_new(struct agent_state *a);
-void containers_free(struct containers *c);                               /* NULL is fine */
-bool containers_has_bridge(const struct containers *c, const char *name); /* `c` may be NULL */
-/* Add the bridges and their networks to a plan, which borrows them. `c` may be NULL. */
+
+/* The others accept NULL. */
+void containers_free(struct containers *c);
+/* Read the links again. Returns true if the plan has changed. */
+bool containers_refresh(struct containers *c);
+/* Has a link changed a moment ago, so that a container may be starting? */
+bool containers_are_starting(const struct containers *c);
+/* These two also know the networks that `containers = off` keeps out of the mesh. */
+bool containers_exist(const struct containers *c);
+bool containers_has_address(const struct containers *c, const struct addr *a);
+bool containers_has_bridge(const struct containers *c, const char *name);
+/* Add the bridges and their networks to a plan, which borrows them. */
 void containers_plan(const struct containers *c, struct capture_plan *p);

@@ -57,8 +57,10 @@ static bool is_of_other_service(const struct agent_state *a, const struct local_
 
     for (size_t i = 0; i < a->local.file_service_count; i++) {
         const struct local_service *s = &a->local.services[i];
+        bool is_in_container = s->listen.family && s->calls.container_count > 0 &&
+                               addr_same_ip(&s->app, &s->calls.containers[0].base);
 
-        if (!str_eq(s->ns, g->ns) &&
+        if (!str_eq(s->ns, g->ns) && !is_in_container &&
             (s->port == port || s->app.port == port || s->metrics_port == port))
             return true;
     }

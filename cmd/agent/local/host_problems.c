@@ -5,6 +5,8 @@
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
+#include "cmd/agent/host/container_guard.h"
+#include "cmd/agent/host/container_services.h"
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/inbound_ports.h"
 #include "cmd/agent/host/outbound.h"
@@ -254,6 +256,8 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     check_membership(a, p);
     check_server(a, p);
     groups_problems(a->groups, p);
+    container_services_problems(a->container_services, p);
+    container_guard_problems(a->container_guard, p);
     coverage_problems(a->state->coverage, p);
     inbound_ports_problems(a->state, a->ssh_ports, p);
     retained_ports_problems(a->retained_ports, p);

@@ -14,11 +14,12 @@ struct agent_parts {
     struct ports *ports;
     struct groups *groups;
     struct tls_files *tls_files;
-    struct outbound *outbound;             /* NULL: capture is off */
-    struct self_test *self_test;           /* NULL: capture is off */
-    struct ssh_ports *ssh_ports;           /* NULL: capture is off */
-    struct retained_ports *retained_ports; /* NULL: capture is off */
-    struct names *names;                   /* NULL: DNS is off */
+    struct outbound *outbound;               /* NULL: capture is off */
+    struct self_test *self_test;             /* NULL: capture is off */
+    struct ssh_ports *ssh_ports;             /* NULL: capture is off */
+    struct retained_ports *retained_ports;   /* NULL: capture is off */
+    struct container_guard *container_guard; /* NULL: capture is off */
+    struct names *names;                     /* NULL: DNS is off */
 
     /* These are NULL once a successor serves. */
     struct admin *admin;
@@ -27,6 +28,7 @@ struct agent_parts {
 
     /* These are also NULL in a standalone agent. */
     struct certs *certs;
+    struct container_services *container_services;
     struct link *link;
     struct neighbours *neighbours;
     struct xds *xds;

@@ -124,6 +124,8 @@ TEST(every_kind_of_rule_is_listed_as_if_nft_had_installed_it)
     static const uint32_t callers[] = {1000, 70000};
     const struct addr services[] = {address("10.1.0.1:80"), address("[fd02::1]:443")};
     const struct capture_block blocks[] = {{range("0.0.0.0/0"), 5432}, {range("fd03::/64"), 1}};
+    const struct capture_container containers[] = {{services[0], .is_private = true},
+                                                   {services[1], .is_held = true}};
     const struct cidr local = range("172.17.0.0/16");
     const struct capture_dns dns[] = {
         {.server = address("10.2.0.1:53"), .port = 15053},
@@ -157,6 +159,14 @@ TEST(every_kind_of_rule_is_listed_as_if_nft_had_installed_it)
     p.exclude = &exclude;
     p.own_user = 999;
     p.takes_all = true;
+    check_like_nft(&p);
+    p.has_containers = p.has_bridge_tables = true;
+    p.neighbours[0] = services[0];
+    p.neighbours[1] = services[1];
+    p.guarded = containers;
+    p.starting = bridges;
+    p.known = services;
+    p.guarded_count = p.starting_count = p.known_count = 2;
     check_like_nft(&p);
     p.only_guard = true;
     check_like_nft(&p);

@@ -340,7 +340,8 @@ TEST(callers_that_are_not_known_or_are_another_services_are_refused)
     check_refused("[service a]\nport = 1\nrun_as = no-such-user\n", FIND_REFERENCE, 3, "no user \"no-such-user\"");
     check_refused("[service a]\nport = 1\nunit = no-such-unit\n", FIND_REFERENCE, 3, "no unit no-such-unit.service");
     check_refused("[service a]\nport = 1\nunit = a/b\n", FIND_VALUE, 3, "not the name of a unit");
-    check_refused("[service a]\nport = 1\ncontainers = 172.20.0.0/24, here\n", FIND_VALUE, 3, "\"here\" is not an address");
+    check_refused("[service a]\nport = 1\ncontainers = 172.20.0.0/24, 172.20.0.300\n", FIND_VALUE, 3, "\"172.20.0.300\" is not the name of a container, an address");
+    check_refused("[service a]\ncontainers = shop\n[service b]\ncontainers = db, shop\n", FIND_CONFLICT, 4, "are service a already");
     check_refused("[service a]\nport = 1\nrun_as = root\n[service b]\nport = 2\nrun_as = 0\n", FIND_CONFLICT, 6, "service a already");
     check_refused("[service a]\nport = 1\ncontainers = 10.0.0.0/8\n[service b]\nport = 2\ncontainers = 1.1.1.1,10.0.0.0/8\n", FIND_CONFLICT, 6,
                   "service a already");

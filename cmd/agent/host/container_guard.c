@@ -1,0 +1,242 @@
+#include "cmd/agent/host/container_guard.h"
+
+#include <string.h>
+
+#include "cmd/agent/capture/bridges.h"
+#include "cmd/agent/capture/firewall.h"
+#include "cmd/agent/host/container_services.h"
+#include "cmd/agent/host/containers.h"
+#include "cmd/agent/host/inbound_ports.h"
+#include "cmd/agent/host/translation.h"
+#include "cmd/agent/state/state.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/problems.h"
+
+#define FIREWALL_BYTES (64u << 20)
+#define FIREWALL_MS    10000 /* between readings */
+
+struct published {
+    uint16_t port; /* of the host */
+    struct addr to;
+};
+
+struct container_guard {
+    struct agent_state *agent;
+    const struct containers *networks;
+    const struct container_services *labelled;
+    struct published published[LIMIT_SERVICES_PER_HOST];
+    size_t published_count;
+    struct capture_container *guarded;
+    size_t guarded_count;
+    struct problems firewall;
+    int64_t firewall_due_ms;
+};
+
+/* ---- where applications are ---- */
+
+static const struct addr *find_published(const struct container_guard *g, uint16_t port)
+{
+    for (size_t i = 0; i < g->published_count; i++) {
+        if (g->published[i].port == port)
+            return &g->published[i].to;
+    }
+    return NULL;
+}
+
+bool container_guard_refresh(struct container_guard *g)
+{
+    struct published now[LIMIT_SERVICES_PER_HOST];
+    bool has_changed = false;
+    size_t n = 0;
+
+    if (!g)
+        return false;
+    for (size_t i = 0; containers_exist(g->networks) && i < g->agent->local.service_count; i++) {
+        const struct local_service *s = &g->agent->local.services[i];
+        const struct addr *before = find_published(g, s->port);
+
+        if (!agent_captures_port(s) || n == COUNT(now) ||
+            !translation_find(&s->app, g->agent->settings.marks.own, &now[n].to) ||
+            !containers_has_address(g->networks, &now[n].to))
+            continue;
+        has_changed |= !before || !addr_eq(before, &now[n].to);
+        now[n++].port = s->port;
+    }
+    has_changed |= n != g->published_count;
+    memcpy(g->published, now, n * sizeof(now[0]));
+    g->published_count = n;
+    return has_changed;
+}
+
+static void add(struct container_guard *g, const struct addr *at, uint16_t port,
+                enum capture_access access, bool is_private)
+{
+    struct capture_container *x;
+
+    g->guarded = mem_realloc(g->guarded, (g->guarded_count + 1) * sizeof(*g->guarded));
+    x = &g->guarded[g->guarded_count++];
+    memset(x, 0, sizeof(*x)); /* the digest of a plan has all bytes */
+    x->at.family = at->family;
+    memcpy(x->at.ip, at->ip, sizeof(at->ip));
+    x->at.port = port;
+    x->is_held = access == CAPTURE_HELD;
+    x->is_private = is_private;
+}
+
+/* The runtime's own proxy calls a published port for programs of the host, so they stay allowed. */
+static void guard_service(struct container_guard *g, const struct local_service *s)
+{
+    const struct container *x = container_services_find(g->labelled, s);
+    const struct addr *published = find_published(g, s->port);
+    bool is_direct = containers_has_address(g->networks, &s->app);
+    enum capture_access access;
+
+    if (s->is_gateway || (!x && !published && !is_direct))
+        return;
+    access = inbound_access_of(g->agent, s);
+    if (access == CAPTURE_OPEN)
+        return;
+    for (size_t i = 0; x && i < x->address_count; i++)
+        add(g, &x->addresses[i], s->app.port, access, true);
+    if (!x && is_direct)
+        add(g, &s->app, s->app.port, access, true);
+    if (published)
+        add(g, published, published->port, access, false);
+}
+
+void container_guard_plan(struct container_guard *g, struct capture_plan *p)
+{
+    if (!g)
+        return;
+    g->guarded_count = 0;
+    for (size_t i = 0; i < g->agent->local.service_count; i++)
+        guard_service(g, &g->agent->local.services[i]);
+    p->guarded = g->guarded;
+    p->guarded_count = g->guarded_count;
+}
+
+/* ---- problems ---- */
+
+static bool uses_iptables(const struct container_guard *g)
+{
+    return strcmp(capture_backend(g->agent->capture), "iptables") == 0;
+}
+
+static void check_published(struct container_guard *g, struct str rules, uint16_t port)
+{
+    static const char remedy[] = "use capture = nftables in agent.ini, or the label weft.service "
+                                 "in place of the published port";
+    struct buf chain;
+
+    buf_init(&chain, ERR_TEXT_MAX);
+    if (firewall_has_conditions(rules, STR("DOCKER-USER")))
+        problems_add(&g->firewall, "firewall-bypassed",
+                     "with capture by iptables, the rules of DOCKER-USER do not apply to the "
+                     "published port %u: %s",
+                     port, remedy);
+    else if (firewall_refuses(rules, port, &chain))
+        problems_add(&g->firewall, "container-port-closed",
+                     "with capture by iptables, chain %.*s judges the published port %u, and does "
+                     "not admit it: allow that port, or %s",
+                     STR_ARG(buf_str(&chain)), port, remedy);
+    else
+        problems_note(&g->firewall,
+                      "with capture by iptables, the firewall judges the published port %u in "
+                      "INPUT, not in FORWARD",
+                      port);
+    buf_done(&chain);
+}
+
+static void check_labelled(struct container_guard *g, struct str rules, uint16_t port)
+{
+    const unsigned last = CONTAINER_PORT_FIRST + LIMIT_SERVICES_PER_HOST - 1;
+    struct buf chain;
+
+    buf_init(&chain, ERR_TEXT_MAX);
+    if (firewall_refuses(rules, port, &chain))
+        problems_add(&g->firewall, "container-port-closed",
+                     "chain %.*s does not admit the TCP ports %u to %u, at which other hosts call "
+                     "the services of containers: allow them, as by ufw allow %u:%u/tcp",
+                     STR_ARG(buf_str(&chain)), CONTAINER_PORT_FIRST, last, CONTAINER_PORT_FIRST,
+                     last);
+    buf_done(&chain);
+}
+
+static void check_firewall(struct container_guard *g)
+{
+    const struct local_set *local = &g->agent->local;
+    struct err ignored; /* rules that cannot be read count as none */
+    bool is_read = false;
+    struct buf rules;
+
+    problems_done(&g->firewall);
+    g->firewall = (struct problems){0};
+    buf_init(&rules, FIREWALL_BYTES);
+    for (size_t i = 0; i < local->service_count; i++) {
+        const struct local_service *s = &local->services[i];
+        bool is_labelled = s->port && container_services_find(g->labelled, s);
+
+        if (!is_labelled && !(find_published(g, s->port) && uses_iptables(g)))
+            continue;
+        if (!is_read && firewall_read(&rules, &ignored))
+            buf_clear(&rules);
+        is_read = true;
+        (is_labelled ? check_labelled : check_published)(g, buf_str(&rules), s->port);
+    }
+    buf_done(&rules);
+    if (is_read)
+        g->firewall_due_ms = loop_now_ms(g->agent->loop) + FIREWALL_MS;
+}
+
+/* iptables sees the frames between the containers of a bridge only with br_netfilter. */
+static void check_bridges(const struct container_guard *g, struct problems *p)
+{
+    struct bridges filtered;
+    struct err ignored;
+
+    if (g->guarded_count > 0 && uses_iptables(g) &&
+        bridges_find_filtered(&filtered, &ignored) == 0 && filtered.count == 0)
+        problems_add(p, "application-exposed",
+                     "containers can call a guarded service of their own network past its "
+                     "policies: load the module br_netfilter and set "
+                     "net.bridge.bridge-nf-call-iptables=1, or use capture = nftables");
+}
+
+void container_guard_problems(struct container_guard *g, struct problems *p)
+{
+    if (!g || !g->agent->capture)
+        return;
+    if (loop_now_ms(g->agent->loop) >= g->firewall_due_ms)
+        check_firewall(g);
+    for (size_t i = 0; i < g->firewall.problems.count; i++)
+        problems_add(p, g->firewall.problems.codes[i].p, "%.*s",
+                     STR_ARG(g->firewall.problems.items[i]));
+    for (size_t i = 0; i < g->firewall.notes.count; i++)
+        problems_note(p, "%.*s", STR_ARG(g->firewall.notes.items[i]));
+    check_bridges(g, p);
+}
+
+/* ---- life cycle ---- */
+
+struct container_guard *container_guard_new(struct agent_state *a,
+                                            const struct containers *networks,
+                                            const struct container_services *labelled)
+{
+    struct container_guard *g = MEM_NEW(struct container_guard);
+
+    g->agent = a;
+    g->networks = networks;
+    g->labelled = labelled;
+    (void)container_guard_refresh(g); /* the first plan comes later */
+    return g;
+}
+
+void container_guard_free(struct container_guard *g)
+{
+    if (!g)
+        return;
+    mem_free(g->guarded);
+    problems_done(&g->firewall);
+    mem_free(g);
+}

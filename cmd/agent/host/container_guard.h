@@ -1,0 +1,30 @@
+/* Guards the application of a service at the addresses of its container, and reports where the
+ * host's firewall and the services of containers disagree.
+ *
+ * Flow:      a service is in a container if a label has made it, if its `address` is in a network
+ *            of containers, or if a NAT rule publishes its port to one. The agent finds the last
+ *            by a probe (path_probe.h), whose translation it reads from connection tracking.
+ * Ownership: the agent owns it. It borrows `networks` and `labelled`, which may be NULL.
+ * Threads:   the control thread; calls wait for netlink requests.
+ */
+#pragma once
+
+#include "cmd/agent/capture/capture.h"
+
+struct agent_state;
+struct container_guard;
+struct container_services;
+struct containers;
+struct problems;
+
+struct container_guard *container_guard_new(struct agent_state *a,
+                                            const struct containers *networks,
+                                            const struct container_services *labelled);
+
+/* The others accept NULL, which stands for an agent without capture. */
+void container_guard_free(struct container_guard *g);
+/* Probes the registered ports. Returns true if one leads elsewhere than before. */
+bool container_guard_refresh(struct container_guard *g);
+/* The plan borrows the list until the next call. */
+void container_guard_plan(struct container_guard *g, struct capture_plan *p);
+void container_guard_problems(struct container_guard *g, struct problems *p);

@@ -1,0 +1,56 @@
+/* The running containers of this host, as `weft agent containers` reports them in one line of JSON.
+ *
+ * The object has "errors", a list of sentences, and "containers". Each container has "id", "name",
+ * "addresses", "labels" (those that begin with "weft."), and "unready" if its runtime finds fault
+ * with it. The agent adds "hostPort" when it saves a list.
+ *
+ * Ownership: everything lives in the list's arena.
+ * Limits:    CONTAINER_LIST_BYTES, CONTAINER_ADDRESSES_MAX.
+ */
+#pragma once
+
+#include "mesh/base/addr.h"
+#include "mesh/base/arena.h"
+#include "mesh/base/buf.h"
+#include "mesh/base/err.h"
+
+#define CONTAINER_SOCKET        "/run/weft-containers.socket"
+#define CONTAINER_LABEL_PREFIX  "weft."
+#define CONTAINER_LIST_BYTES    (8u << 20)
+#define CONTAINER_ADDRESSES_MAX 32u
+
+struct json_writer;
+struct node;
+
+struct container {
+    struct str id, name, unready;
+    struct addr addresses[CONTAINER_ADDRESSES_MAX];
+    size_t address_count;
+    const struct node *labels; /* a map of strings, or NULL */
+    uint16_t host_port;        /* at which the agent listens for its service; 0: none */
+};
+
+struct container_list { /* a zeroed one is empty */
+    struct arena arena;
+    struct container *items;
+    size_t count;
+    struct str error; /* the first */
+};
+
+/* What the label weft.service says: [NAMESPACE/]NAME[:PORT]. */
+struct container_service {
+    struct str ns, name;
+    uint16_t port; /* 0: it only calls */
+};
+
+int container_list_parse(struct str line, struct container_list *out, struct err *err) MUST_USE;
+void container_list_done(struct container_list *l);
+void container_write(const struct container *c, struct json_writer *w);
+
+/* ERR_MISSING: it has no label weft.service. */
+int container_read_service(const struct container *c, struct container_service *out,
+                           struct err *err) MUST_USE;
+/* Appends the section of services.d that the labels stand for. `host` is the address of this host.
+ */
+int container_write_section(const struct container *c, const struct container_service *s,
+                            const struct addr *host, struct buf *out, struct err *err) MUST_USE;

@@ -1,0 +1,42 @@
+/* Containers as services: by the label weft.service, and by their names in the key `containers`.
+ *
+ * Flow:      the watcher reports the running containers (container_feed.h). Each one with a label
+ *            that container_services in agent.ini allows becomes a section of services.d, with a
+ *            port of its own at which the agent listens. These services follow those of the files
+ *            in the agent's `local`. The list is saved beside the agent's socket, so that a restart
+ *            keeps services, ports and guards.
+ * Errors:    a container whose labels cannot be used is left out, and is a problem. Without the
+ *            watcher the services stay, but their addresses no longer give an identity.
+ * Ownership: the agent owns it. It owns the services that it adds.
+ * Threads:   the control thread.
+ */
+#pragma once
+
+#include "cmd/agent/host/container_list.h"
+
+/* The first of LIMIT_SERVICES_PER_HOST ports at which the agent listens for containers. */
+#define CONTAINER_PORT_FIRST 15100u
+
+struct agent_state;
+struct capture_plan;
+struct container_services;
+struct local_service;
+struct problems;
+
+struct container_services *container_services_new(struct agent_state *a);
+
+/* The others accept NULL, which stands for a standalone agent. */
+void container_services_free(struct container_services *c);
+/* The files have just been read into `local`: add the containers. */
+void container_services_add(struct container_services *c);
+/* Returns true if it has changed `local`, and dropped the services of groups from it. */
+bool container_services_update(struct container_services *c);
+/* Completes `starting` of a plan with the known addresses, or clears it if no container can become
+ * a service. The plan borrows them until the next call. */
+void container_services_plan(struct container_services *c, struct capture_plan *p);
+/* Does the last plan keep the calls of starting containers waiting? */
+bool container_services_hold_calls(const struct container_services *c);
+/* The container whose label has made `s`, or NULL. */
+const struct container *container_services_find(const struct container_services *c,
+                                                const struct local_service *s);
+void container_services_problems(const struct container_services *c, struct problems *p);

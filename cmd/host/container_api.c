@@ -1,0 +1,175 @@
+#include "cmd/host/container_api.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "mesh/format/json.h"
+
+#define ID_BYTES 12u /* as `docker ps` shows it */
+
+static bool contains(struct str text, const char *part)
+{
+    size_t at;
+
+    return str_find(text, str_from(part), &at);
+}
+
+static const struct node *first_child(const struct node *n)
+{
+    return n ? n->first : NULL;
+}
+
+static void add_address(struct container *c, const struct addr *a)
+{
+    if (c->address_count < CONTAINER_ADDRESSES_MAX)
+        c->addresses[c->address_count++] = *a;
+}
+
+/* Neighbours on its bridge reach a container there, too. Source: RFC 4291, appendix A. */
+static bool link_local_of(struct str mac, struct addr *out)
+{
+    static const uint8_t places[] = {8, 9, 10, 13, 14, 15};
+    struct str part;
+    uint64_t byte;
+
+    *out = (struct addr){.family = 6, .ip = {0xfe, 0x80, [11] = 0xff, 0xfe}};
+    for (size_t i = 0; i < COUNT(places); i++) {
+        if (!str_next(&mac, ':', &part) || !str_hex(part, UINT8_MAX, &byte))
+            return false;
+        out->ip[places[i]] = (uint8_t)byte;
+    }
+    out->ip[8] ^= 2;
+    return true;
+}
+
+/* The agent calls the first address. */
+static void read_addresses(const struct node *n, struct container *c)
+{
+    static const char *const keys[] = {"IPAddress", "GlobalIPv6Address"};
+    const struct node *networks = first_child(node_path(n, "NetworkSettings.Networks"));
+    struct addr a;
+
+    for (size_t i = 0; i < COUNT(keys); i++) {
+        for (const struct node *net = networks; net; net = net->next) {
+            if (addr_parse_ip(node_text(net, keys[i]), &a))
+                add_address(c, &a);
+        }
+    }
+    for (const struct node *net = networks; net && c->address_count > 0; net = net->next) {
+        if (link_local_of(node_text(net, "MacAddress"), &a))
+            add_address(c, &a);
+    }
+}
+
+static const struct node *read_labels(const struct node *n, struct arena *a)
+{
+    struct node *labels = node_new(a, NODE_MAP);
+
+    for (const struct node *l = first_child(node_get(n, STR("Labels"))); l; l = l->next) {
+        if (str_starts(l->key, STR(CONTAINER_LABEL_PREFIX)))
+            node_set(labels, l->key, node_string(a, l->text));
+    }
+    return labels->count > 0 ? labels : NULL;
+}
+
+static struct str why_unready(const struct node *n)
+{
+    struct str status = node_text(n, "Status");
+
+    if (!str_eq(node_text(n, "State"), STR("running")))
+        return STR("the container is paused or restarting");
+    if (contains(status, "(unhealthy)"))
+        return STR("the health check of the container fails");
+    return contains(status, "starting)") ? STR("the container is starting") : STR_NONE;
+}
+
+/* A container that others are linked to also has names such as "/web/db". */
+static struct str read_name(const struct node *n)
+{
+    for (const struct node *x = first_child(node_get(n, STR("Names"))); x; x = x->next) {
+        struct str name = str_sub(x->text, str_starts(x->text, STR("/")), x->text.n);
+
+        if (!str_has(name, '/'))
+            return name;
+    }
+    return STR_NONE;
+}
+
+static int compare_ids(const void *a, const void *b)
+{
+    const struct container *left = a, *right = b;
+
+    return str_cmp(left->id, right->id);
+}
+
+static int parse_answer(struct str answer, struct container_list *l, struct err *err)
+{
+    struct node *root;
+    size_t end;
+
+    if (!str_starts(answer, STR("HTTP/1.")) || !str_find(answer, STR("\r\n\r\n"), &end))
+        return err_set(err, ERR_IO, "the answer is not HTTP");
+    if (!str_eq(str_sub(answer, 9, 3), STR("200")))
+        return err_set(err, ERR_IO, "the answer has the status %.*s",
+                       STR_ARG(str_sub(answer, 9, 3)));
+    if (json_read(arena_str(&l->arena, str_sub(answer, end + 4, answer.n)), &l->arena, &root, err))
+        return -1;
+    if (root->kind != NODE_LIST)
+        return err_set(err, ERR_IO, "the answer is not a list");
+    l->items = ARENA_ARRAY(&l->arena, root->count + 1, struct container);
+    for (const struct node *n = root->first; n; n = n->next) {
+        struct container *c = &l->items[l->count++];
+
+        c->id = str_sub(node_text(n, "Id"), 0, ID_BYTES);
+        c->name = read_name(n);
+        c->unready = why_unready(n);
+        c->labels = read_labels(n, &l->arena);
+        read_addresses(n, c);
+    }
+    qsort(l->items, l->count, sizeof(*l->items), compare_ids);
+    return 0;
+}
+
+int container_api_parse_list(struct str answer, struct container_list *out, struct err *err)
+{
+    struct container_list l = {0};
+
+    arena_init(&l.arena);
+    if (parse_answer(answer, &l, err)) {
+        container_list_done(&l);
+        return -1;
+    }
+    *out = l;
+    return 0;
+}
+
+static void remove_container(struct container_list *list, struct str id)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < list->count; i++) {
+        if (!str_eq(list->items[i].id, str_sub(id, 0, ID_BYTES)))
+            list->items[kept++] = list->items[i];
+    }
+    list->count = kept;
+}
+
+bool container_api_take_event(struct str line, struct container_list *list)
+{
+    struct err ignored; /* the lines of the HTTP header are not JSON */
+    struct str action = STR_NONE;
+    struct node *event;
+    struct arena a;
+    bool matters;
+
+    arena_init(&a);
+    if (json_read(line, &a, &event, &ignored) == 0)
+        action = node_text(event, "Action");
+    if (action.n > 0 && str_has_word(STR("die died"), action))
+        remove_container(list, node_text(event, "Actor.ID"));
+    matters = str_starts(action, STR("health_status")) ||
+              (action.n > 0 &&
+               str_has_word(STR("start die died pause unpause rename connect disconnect"), action));
+    arena_done(&a);
+    return matters;
+}

@@ -1,0 +1,12 @@
+/* Reads the answers of the Docker Engine API, as Docker and Podman give them. Pure. */
+#pragma once
+
+#include "cmd/agent/host/container_list.h"
+
+/* `answer` is the whole HTTP response to GET /containers/json. The list is sorted by id. */
+int container_api_parse_list(struct str answer, struct container_list *out,
+                             struct err *err) MUST_USE;
+
+/* `line` is one of GET /events. Returns true if the list has to be read again. A container that
+ * has ended is removed at once, because a runtime that is stopping gives no further list. */
+bool container_api_take_event(struct str line, struct container_list *list);

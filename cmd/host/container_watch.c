@@ -1,0 +1,298 @@
+#include "cmd/host/container_watch.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "cmd/agent/host/container_list.h"
+#include "cmd/cli/command.h"
+#include "cmd/host/container_api.h"
+#include "mesh/format/json_writer.h"
+#include "mesh/os/file.h"
+
+#define LISTEN_FD    3 /* sd_listen_fds(3) */
+#define CLIENTS_MAX  32u
+#define ANSWER_BYTES (64u << 20)
+#define EVENT_BYTES  (1u << 20)
+#define CALL_S       4
+#define TURN_MS      500 /* a runtime may announce a change before its list has it */
+#define REPEAT_MS    5000
+#define RELIST_MS    30000
+
+struct runtime {
+    const char *name, *socket;
+    const char *program; /* if it is installed without `socket`, that is an error; or NULL */
+    const char *running; /* exists while it runs; a connection would start it. Or NULL */
+    int events;          /* -1: not connected */
+    struct buf event;
+    struct container_list list;
+    int64_t list_at_ms;
+    bool has_changed;
+    struct err error;
+};
+
+struct watcher {
+    struct runtime runtimes[2];
+    int clients[CLIENTS_MAX];
+    size_t client_count;
+    struct buf line; /* the last one that was sent */
+    int64_t repeat_at_ms;
+};
+
+static int64_t monotonic_ms(void)
+{
+    struct timespec now;
+
+    (void)clock_gettime(CLOCK_MONOTONIC, &now); /* Linux always has that clock */
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* ---- runtimes ---- */
+
+static void limit_waiting(int fd)
+{
+    const struct timeval limit = {.tv_sec = CALL_S};
+
+    /* These fail only for a descriptor that is no socket. */
+    (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
+    (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit));
+}
+
+static bool send_all(int fd, struct str text)
+{
+    while (text.n > 0) {
+        ssize_t n = send(fd, text.p, text.n, MSG_NOSIGNAL);
+
+        if (n <= 0)
+            return false;
+        text = str_sub(text, (size_t)n, text.n);
+    }
+    return true;
+}
+
+/* In HTTP/1.0 the body has no chunks, and ends with the connection. Returns the descriptor. */
+static int request(const struct runtime *r, const char *path, struct err *err)
+{
+    struct sockaddr_un at = {.sun_family = AF_UNIX};
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    char text[128];
+
+    if (fd < 0)
+        return err_errno(err, ERR_IO, "%s", r->socket);
+    str_fit(at.sun_path, sizeof(at.sun_path), str_from(r->socket));
+    (void)snprintf(text, sizeof(text), "GET %s HTTP/1.0\r\nHost: localhost\r\n\r\n", path);
+    limit_waiting(fd);
+    if (connect(fd, (struct sockaddr *)&at, sizeof(at)) == 0 && send_all(fd, str_from(text)))
+        return fd;
+    (void)err_errno(err, ERR_IO, "%s", r->socket);
+    (void)close(fd);
+    return -1;
+}
+
+static int read_list(struct runtime *r, struct err *err)
+{
+    int fd = request(r, "/containers/json", err), rc;
+    struct container_list list;
+    struct buf answer;
+    char room[16384];
+    ssize_t n;
+
+    if (fd < 0)
+        return -1;
+    buf_init(&answer, ANSWER_BYTES);
+    while ((n = read(fd, room, sizeof(room))) > 0 && !answer.failed)
+        buf_add(&answer, (struct str){room, (size_t)n});
+    rc = n < 0 ? err_errno(err, ERR_IO, "%s", r->socket)
+               : container_api_parse_list(buf_str(&answer), &list, err);
+    (void)close(fd);
+    buf_done(&answer);
+    if (rc)
+        return -1;
+    container_list_done(&r->list);
+    r->list = list;
+    return 0;
+}
+
+static void close_events(struct runtime *r)
+{
+    if (r->events >= 0)
+        (void)close(r->events);
+    r->events = -1;
+    r->list_at_ms = 0;
+    buf_done(&r->event);
+}
+
+static void read_events(struct runtime *r)
+{
+    char room[16384];
+    ssize_t n = read(r->events, room, sizeof(room));
+
+    if (n <= 0)
+        close_events(r);
+    for (ssize_t i = 0; i < n; i++) {
+        if (room[i] != '\n') {
+            buf_addc(&r->event, room[i]);
+            continue;
+        }
+        r->has_changed |= container_api_take_event(buf_str(&r->event), &r->list);
+        buf_clear(&r->event);
+    }
+}
+
+static bool is_running(struct runtime *r)
+{
+    bool has_socket = file_exists(r->socket);
+
+    if (!has_socket && r->program && file_exists(r->program))
+        (void)err_set(&r->error, ERR_MISSING, "there is no %s", r->socket);
+    return has_socket && (!r->running || file_exists(r->running));
+}
+
+static void refresh(struct runtime *r, bool follows)
+{
+    int64_t now_ms = monotonic_ms();
+
+    if (!r->has_changed && now_ms < r->list_at_ms)
+        return;
+    r->error.code = ERR_NONE;
+    r->list_at_ms = now_ms + (r->has_changed || r->events < 0 ? TURN_MS : RELIST_MS);
+    r->has_changed = false;
+    if (!is_running(r))
+        return;
+    if (follows && r->events < 0)
+        r->events = request(r, "/events", &r->error);
+    if (read_list(r, &r->error))
+        r->list_at_ms = monotonic_ms() + REPEAT_MS;
+}
+
+static void write_line(const struct watcher *w, struct buf *out)
+{
+    struct json_writer json = json_writer(out);
+
+    json_object(&json, NULL);
+    json_array(&json, "containers");
+    for (size_t i = 0; i < COUNT(w->runtimes); i++) {
+        for (size_t k = 0; k < w->runtimes[i].list.count; k++)
+            container_write(&w->runtimes[i].list.items[k], &json);
+    }
+    json_end(&json);
+    json_array(&json, "errors");
+    for (size_t i = 0; i < COUNT(w->runtimes); i++) {
+        const struct runtime *r = &w->runtimes[i];
+
+        if (r->error.code)
+            json_strf(&json, NULL,
+                      "the containers of %s cannot be listed, so changes are not noticed: %s; "
+                      "check systemctl status %s.socket %s.service",
+                      r->name, r->error.text, r->name, r->name);
+    }
+    json_end(&json);
+    json_end(&json);
+    buf_addc(out, '\n');
+}
+
+/* ---- agents ---- */
+
+static void drop_client(struct watcher *w, size_t i)
+{
+    (void)close(w->clients[i]);
+    w->clients[i] = w->clients[--w->client_count];
+}
+
+static void accept_client(struct watcher *w)
+{
+    int fd = accept4(LISTEN_FD, NULL, NULL, SOCK_CLOEXEC);
+
+    if (fd < 0)
+        return;
+    if (w->client_count == CLIENTS_MAX)
+        drop_client(w, 0);
+    limit_waiting(fd);
+    w->clients[w->client_count++] = fd;
+    w->repeat_at_ms = 0;
+}
+
+static void publish(struct watcher *w)
+{
+    struct buf line;
+
+    buf_init(&line, ANSWER_BYTES);
+    write_line(w, &line);
+    if (!str_eq(buf_str(&line), buf_str(&w->line)) || monotonic_ms() >= w->repeat_at_ms) {
+        for (size_t i = w->client_count; i-- > 0;) {
+            if (!send_all(w->clients[i], buf_str(&line)))
+                drop_client(w, i);
+        }
+        w->repeat_at_ms = monotonic_ms() + REPEAT_MS;
+    }
+    buf_done(&w->line);
+    w->line = line;
+}
+
+static void turn(struct watcher *w)
+{
+    struct pollfd fds[] = {
+        {w->runtimes[0].events, POLLIN, 0},
+        {w->runtimes[1].events, POLLIN, 0},
+        {LISTEN_FD, POLLIN, 0},
+    };
+
+    (void)poll(fds, COUNT(fds), TURN_MS); /* after a signal, no event is set */
+    if (fds[COUNT(w->runtimes)].revents)
+        accept_client(w);
+    for (size_t i = 0; i < COUNT(w->runtimes); i++) {
+        if (fds[i].revents)
+            read_events(&w->runtimes[i]);
+        refresh(&w->runtimes[i], true);
+    }
+    publish(w);
+}
+
+static int print_once(struct watcher *w)
+{
+    for (size_t i = 0; i < COUNT(w->runtimes); i++)
+        refresh(&w->runtimes[i], false);
+    write_line(w, &w->line);
+    printf("%.*s", STR_ARG(buf_str(&w->line)));
+    for (size_t i = 0; i < COUNT(w->runtimes); i++) {
+        if (w->runtimes[i].error.code)
+            return command_failed(&w->runtimes[i].error);
+    }
+    return EXIT_DONE;
+}
+
+int container_watch_run(const struct args *args)
+{
+    struct watcher w = {
+        .runtimes = {
+            {.name = "docker", .socket = "/run/docker.sock", .running = "/run/docker.pid"},
+            {.name = "podman", .socket = "/run/podman/podman.sock", .program = "/usr/bin/podman"},
+        }};
+    int rc = EXIT_DONE;
+
+    (void)args;
+    buf_init(&w.line, ANSWER_BYTES);
+    for (size_t i = 0; i < COUNT(w.runtimes); i++) {
+        w.runtimes[i].events = -1;
+        buf_init(&w.runtimes[i].event, EVENT_BYTES);
+    }
+    if (getenv("LISTEN_FDS")) {
+        do
+            turn(&w);
+        while (w.client_count > 0);
+    } else {
+        rc = print_once(&w);
+    }
+    for (size_t i = 0; i < COUNT(w.runtimes); i++) {
+        close_events(&w.runtimes[i]);
+        container_list_done(&w.runtimes[i].list);
+    }
+    buf_done(&w.line);
+    return rc;
+}

@@ -1,0 +1,40 @@
+/* Whatever the labels of a container say, they make one section of services.d at most. */
+#include <stdlib.h>
+
+#include "cmd/host/container_api.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void check(const struct container *c)
+{
+    static const struct addr host = {.family = 4, .ip = {10, 0, 0, 5}};
+    struct container_service service;
+    struct buf section;
+    struct err err;
+    size_t at;
+
+    buf_init(&section, 1u << 20);
+    if (container_read_service(c, &service, &err) == 0 &&
+        container_write_section(c, &service, &host, &section, &err) == 0 &&
+        (str_find(buf_str(&section), STR("\n["), &at) ||
+         str_find(buf_str(&section), STR("\naccount"), &at)))
+        abort();
+    buf_done(&section);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct str text = {(const char *)data, size};
+    struct container_list list = {0};
+    struct err err;
+
+    if (container_list_parse(text, &list, &err) == 0) {
+        for (size_t i = 0; i < list.count; i++)
+            check(&list.items[i]);
+    } else {
+        (void)!container_api_parse_list(text, &list, &err);
+    }
+    (void)container_api_take_event(text, &list);
+    container_list_done(&list);
+    return 0;
+}
