@@ -258,12 +258,14 @@ int agent_compile_commit(struct agent *a, struct resources *r, struct str epoch,
 
 bool agent_is_in_force(const struct agent *a)
 {
-    return !handover_is_syncing(a->handover);
+    return !handover_is_syncing(a->handover) &&
+           !(a->state.capture && capture_state(a->state.capture) == CAPTURE_UNDER_WAY);
 }
 
 void agent_acknowledge(struct agent *a)
 {
-    link_acknowledge(a->parts.link);
+    if (agent_is_in_force(a))
+        link_acknowledge(a->parts.link);
 }
 
 int agent_take_commit(struct agent *a, struct resources *r, struct str epoch, uint64_t revision,
