@@ -255,6 +255,7 @@ e2e: all build/tester.wasm
 
 programs: all
 	$(Q)/usr/bin/python3 test/netns/programs.py
+	$(Q)/usr/bin/python3 test/netns/runtimes.py
 	$(Q)PYTHONPATH=test/netns /usr/bin/python3 test/e2e/npm.py
 	$(Q)test/lint/style.sh --install
 

@@ -27,12 +27,24 @@ def depends(deb):
     return [alternatives.split()[0] for alternatives in done.stdout.split(",")]
 
 
+def libraries(program):
+    """The packages of this machine from which the program loads libraries."""
+    paths = re.findall(r"=> \S*(/\S+)", subprocess.run(["ldd", program], capture_output=True, text=True).stdout)
+    found = subprocess.run(["dpkg-query", "--search", *(f"*{p}" for p in paths)], capture_output=True, text=True)
+    return set(re.findall(r"^([a-z0-9.+-]+):[a-z0-9]+: ", found.stdout, re.M))
+
+
+def has_packages(root, packages):
+    status = (root / "var/lib/dpkg/status").read_text()
+    return set(packages) <= set(re.findall(r"^Package: (\S+)$", status, re.M))
+
+
 def install(name, packages, release=None):
-    """A folder below build/ with these packages; made when they change, in a minute or two. The release, such as
+    """A folder below build/ with these packages; made when one is missing, in a minute or two. The release, such as
     "trixie", is this machine's by default."""
     root = ROOT / "build/machines" / name
     mark, wanted = root.with_suffix(".packages"), " ".join(sorted({*SYSTEM, *packages}))
-    if mark.exists() and mark.read_text() == wanted:
+    if mark.exists() and (mark.read_text() == wanted or has_packages(root, wanted.split())):
         return root
     mark.unlink(missing_ok=True)
     shutil.rmtree(root, ignore_errors=True)

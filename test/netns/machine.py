@@ -81,7 +81,7 @@ while code=0; do
             echo 0 >"$top/$SPACE/cgroup.procs"
         done
         exec systemd-nspawn --quiet --boot --directory="$DIR/root" --machine="$SPACE" --hostname="$NAME" \\
-            --register=no --keep-unit \\
+            --register=no --keep-unit $NSPAWN_FLAGS \\
             --capability=CAP_NET_ADMIN --network-namespace-path="/run/netns/$SPACE" --resolv-conf=off \\
             --timezone=off --link-journal=no \\
             --console=pipe
@@ -124,6 +124,12 @@ def remove_group(path):
     return True
 
 
+def remove_groups(tag):
+    for top in CGROUPS:
+        for group in top.glob(f"wt-{tag}-*"):
+            wait_until(f"{group} is empty", lambda group=group: remove_group(group))
+
+
 class Unit:
     """A unit where a Host has the process of its agent."""
 
@@ -141,6 +147,8 @@ class Unit:
 
 
 class Machine(Host):
+    nspawn_flags, nspawn_env = "", {}
+
     def __init__(self, mesh, name, number):
         super().__init__(mesh, name, number)
         self.leader = None
@@ -154,6 +162,8 @@ class Machine(Host):
     def switch_on(self):
         env = {
             **os.environ,
+            **self.nspawn_env,
+            "NSPAWN_FLAGS": self.nspawn_flags,
             "DIR": str(self.dir),
             "NAME": self.name,
             "SPACE": self.ns,
@@ -320,9 +330,7 @@ class Site(Mesh):
 
     def close(self, force=False):
         super().close(force)
-        for top in CGROUPS:
-            for group in top.glob(f"wt-{self.tag}-*"):
-                wait_until(f"{group} is empty", lambda group=group: remove_group(group))
+        remove_groups(self.tag)
 
     def apply_raw(self, text, name="test.yaml"):
         pathlib.Path(f"/proc/{self.control.leader}/root/root/{name}").write_text(text)

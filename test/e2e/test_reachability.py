@@ -1,0 +1,179 @@
+"""Joining opens nothing that was closed and closes nothing that was open, except by the rules of the mesh.
+
+A host has real Docker, Podman and a firewall. Every caller tries every target before the host joins, after it has
+joined, under STRICT, and after it has left.
+"""
+
+import concurrent.futures
+import json
+from typing import NamedTuple
+
+import pytest
+from conftest import APP
+from mesh import HERE, PYTHON, Host, wait_until
+from runtimes import Site
+
+STRICT = """apiVersion: security.istio.io/v1
+kind: PeerAuthentication
+metadata: {name: default}
+spec: {mtls: {mode: STRICT}}
+"""
+
+# Each admits the ports of the host's own programs, and no published port.
+FIREWALLS = {
+    "none": "true ",
+    "ufw": "ufw allow 8090:8091/tcp && ufw --force enable",
+    "firewalld": "systemctl start firewalld && firewall-cmd --add-port=8090-8091/tcp",
+    "nftables": """nft -f - <<END
+table inet filter {
+  chain input { type filter hook input priority 0; policy drop;
+    iif lo accept; ct state established,related accept; meta l4proto ipv6-icmp accept; tcp dport 8090-8091 accept; }
+  chain forward { type filter hook forward priority 0; policy drop;
+    ct state established,related accept; ct status dnat accept; oifname eth0 accept; }
+}
+END""",
+}
+SERVICES = {"site": 8081, "admin": 8083, "pod": 8084, "program": 8090}
+PUBLISHED = (8081, 8083, 8084)
+OTHER_PORTS = (8082, 8091)
+BY_NAME, BY_ADDRESS, BY_VIRTUAL = "web by name", "web by address", "web by virtual address"
+
+
+class Target(NamedTuple):
+    host: str
+    port: int
+    kind: str  # "port" of the host, "loopback", "container" at its own address, or "elsewhere"
+    is_service: bool
+
+
+def populate(m, box):
+    box.must("docker network create own && docker network create --internal inner")
+    box.must("podman network create --internal --disable-dns inner")
+    containers = [
+        box.container("docker", "site", "-p 8081:8080"),
+        box.container("docker", "blog", "-p 8082:8080"),
+        box.container("docker", "admin", "-p 8083:8080 --network own"),
+        box.container("docker", "inner", "--network inner"),
+        box.container("docker", "fenced"),
+        box.container("podman", "pod", "-p 8084:8080"),
+        box.container("podman", "podinner", "--network inner"),
+    ]
+    box.must(f"iptables -I DOCKER-USER -s {m['fenced'].ip4} -d 10.77.0.0/24 -j REJECT")
+    box.must(
+        f"iptables -I DOCKER-USER -i eth0 ! -s {m['web'].ip4} -p tcp "
+        "-m conntrack --ctorigdstport 8083 --ctdir ORIGINAL -j DROP"
+    )
+    for port in (8090, 8091):
+        box.app(f"program-{port}", port, APP)
+    for c in containers:
+        m["stranger"].run("ip", "route", "add", c.ip4, "via", box.ip4)
+    return containers
+
+
+def list_targets(m, box, containers):
+    targets = {
+        BY_NAME: Target("web.mesh", 8080, "elsewhere", False),
+        BY_ADDRESS: Target(m["web"].ip4, 8080, "elsewhere", False),
+        "stranger": Target(m["stranger"].ip4, 8080, "elsewhere", False),
+    }
+    for port in (*SERVICES.values(), *OTHER_PORTS):
+        for address, kind in ((box.ip4, "port"), (box.ip6, "port"), ("127.0.0.1", "loopback")):
+            targets[f"{address} {port}"] = Target(address, port, kind, port in SERVICES.values())
+    for c in containers:
+        targets[c.name] = Target(c.ip4, 8080, "container", c.name in SERVICES)
+    return targets
+
+
+def survey(callers, targets, expected):
+    """The pairs (caller, target) that are served."""
+
+    def ask(caller):
+        wanted = {name: (t.host, t.port, (caller.name, name) in expected) for name, t in targets.items()}
+        env = {} if (caller.name, BY_NAME) in expected else {"RES_OPTIONS": "timeout:1 attempts:1"}
+        done = Host.run(caller, PYTHON, "-S", HERE / "reach.py", text=json.dumps(wanted), env=env)
+        return {(caller.name, name) for name in json.loads(done.stdout)}
+
+    with concurrent.futures.ThreadPoolExecutor(len(callers)) as pool:
+        return set().union(*pool.map(ask, callers))
+
+
+def with_names(before):
+    """A member and its containers find a service by name if they could reach its address."""
+    callers = {c for c, target in before if target == BY_ADDRESS and c != "stranger"}
+    return before | {(c, name) for c in callers for name in (BY_NAME, BY_VIRTUAL)}
+
+
+def survives_strict(caller, name, target):
+    if name == BY_ADDRESS:
+        return caller != "stranger"
+    if not target.is_service or target.kind == "loopback":
+        return True
+    return caller in (("box", name) if target.kind == "container" else ("box", "web"))
+
+
+def excused(box, capture, targets):
+    """iptables cannot keep the firewall's verdict on a published port, and weft says so."""
+    if not capture.startswith("iptables"):
+        return set()
+
+    def said():
+        text = " ".join(box.status()["problems"] + box.status()["notes"])
+        return all(f"published port {port}" in text for port in PUBLISHED)
+
+    wait_until("weft status names the published ports", said)
+    return {name for name, t in targets.items() if t.kind == "port" and t.port in PUBLISHED}
+
+
+def compare(when, callers, targets, expected, exempt=frozenset()):
+    def counts(caller, name):
+        """That a container reaches itself opens nothing."""
+        return name not in exempt and (caller, name) not in to_itself
+
+    to_itself = {(c, name) for c, port in SERVICES.items() for name, t in targets.items() if t.port == port}
+    expected = {pair for pair in expected if counts(*pair)}
+    found = {pair for pair in survey(callers, targets, expected) if counts(*pair)}
+    assert found == expected, f"{when}: opened {sorted(found - expected)}, closed {sorted(expected - found)}"
+
+
+def variants():
+    """(capture, the iptables of the host, firewall)"""
+    pairs = (("nftables", "nft"), ("nftables", "legacy"), ("iptables", "nft"), ("iptables", "legacy"))
+    for variant in ((*pair, firewall) for pair in pairs for firewall in FIREWALLS):
+        marks = () if variant == ("nftables", "nft", "ufw") else pytest.mark.takes_long("CHECK_LONG")
+        yield pytest.param(*variant, marks=marks)
+
+
+@pytest.mark.parametrize("capture, iptables, firewall", variants())
+def test_only_the_rules_of_the_mesh_change_who_reaches_what(capture, iptables, firewall):
+    with Site() as m:
+        m.server()
+        web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join()
+        stranger = m.host("stranger").app("other", 8080, APP)
+        box = m.guest("box")
+        if iptables == "legacy":
+            box.use_legacy_iptables()
+        box.must(FIREWALLS[firewall])
+        box.start_docker()
+        box.start_podman()
+        containers = populate(m, box)
+        callers, targets = [web, stranger, box, *containers], list_targets(m, box, containers)
+        before = survey(callers, targets, set())
+        assert {("site", BY_ADDRESS), ("stranger", f"{box.ip4} 8081"), ("web", f"{box.ip4} 8083")} <= before
+        assert not {("inner", BY_ADDRESS), ("fenced", BY_ADDRESS), ("stranger", f"{box.ip4} 8083")} & before
+
+        for name, port in SERVICES.items():
+            box.service(name, port, protocol="http")
+        box.settings(capture=capture).join()
+        m.wait_synced()
+        targets[BY_VIRTUAL] = Target(web.resolve("web")[0], 8080, "elsewhere", False)
+        exempt = excused(box, capture, targets)
+        compare("joined", callers, targets, with_names(before), exempt)
+
+        m.apply(STRICT)
+        strict = {(c, name) for c, name in with_names(before) if survives_strict(c, name, targets[name])}
+        compare("STRICT", callers, targets, strict, exempt)
+        assert exempt or box.container_problems() == {}
+
+        box.must("weft leave")
+        m.clear()
+        compare("left", callers, targets, before | {("web", BY_VIRTUAL)})

@@ -1,0 +1,137 @@
+"""Hosts with Debian's Docker, Podman and firewalls. None of these programs starts by itself.
+
+    with Site() as m:
+        m.server()
+        box = m.guest("box")                          # a Machine; m.host() is a plain namespace
+        box.start_docker()
+        shop = box.container("docker", "shop", "-p 8081:8080")
+        shop.http("http://web:8080/")                 # a Host in the network of the container
+
+A container runs busybox's httpd at port 8080, which answers with its name. `runtimes.py` builds the guests' files.
+"""
+
+import os
+import pathlib
+import shlex
+import shutil
+
+import debian
+import machine
+from mesh import NAMESERVER, NETNS_ETC, PATIENCE, Failed, Host, Mesh, binary, ip, wait_until
+
+PACKAGES = """docker.io podman netavark aardvark-dns crun busybox-static iptables ufw firewalld systemd-resolved
+curl""".split()
+
+IMAGE = r"""set -e; mkdir -p /srv/image/bin /srv/image/www /srv/image/etc; cd /srv/image
+cp /bin/busybox bin/; for p in sh httpd wget sleep timeout hostname test; do ln -sf busybox bin/$p; done
+printf '#!/bin/sh\nhostname >/www/index.html; exec httpd -f -p 8080 -h /www\n' >bin/serve; chmod +x bin/serve
+echo 'hosts: files dns' >etc/nsswitch.conf
+tar -cf /srv/image.tar ."""
+
+LEGACY_DROP_IN = """[Service]
+User=root
+CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_BIND_SERVICE CAP_NET_RAW CAP_DAC_OVERRIDE
+AmbientCapabilities=
+ReadWritePaths=/run/xtables.lock
+"""
+
+
+def files():
+    return debian.install("runtimes", {*PACKAGES, *debian.libraries(binary())})
+
+
+class Container(Host):
+    """What it runs is a process of this machine, in the network of the real container."""
+
+    def __init__(self, guest, runtime, name):
+        self.guest, self.runtime = guest, runtime
+        super().__init__(guest.mesh, name, 0)
+        self.ip4 = self.run("ip", "-4", "-br", "address", "show", "eth0").stdout.split()[2].split("/")[0]
+
+    def _outer_pid(self):
+        inner = self.guest.must(self.runtime, "inspect", "--format", "{{.State.Pid}}", self.name).strip()
+        wanted = os.readlink(self.guest.path(f"/proc/{inner}/ns/net"))
+        for process in pathlib.Path("/proc").glob("[0-9]*"):
+            try:
+                if os.readlink(process / "ns/net") == wanted:
+                    return process.name
+            except OSError:  # it has ended
+                pass
+        raise Failed(f"the container {self.name} does not run")
+
+    def _namespace(self):
+        pid, etc = self._outer_pid(), NETNS_ETC / self.ns
+        etc.mkdir(parents=True)
+        for name in ("resolv.conf", "hosts", "nsswitch.conf"):
+            shutil.copyfile(f"/proc/{pid}/root/etc/{name}", etc / name)
+        ip("netns", "attach", self.ns, pid)
+        self.mesh.namespaces.append(self.ns)
+
+
+class Guest(machine.Machine):
+    # A runtime makes keyrings and device filters, and sets the sysctls of its network.
+    nspawn_flags = "--system-call-filter=add_key --system-call-filter=keyctl --system-call-filter=bpf"
+    nspawn_env = {"SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1", "SYSTEMD_NSPAWN_API_VFS_WRITABLE": "network"}
+
+    def use_legacy_iptables(self):
+        for name in ("iptables", "ip6tables"):
+            self.must("update-alternatives", "--set", name, f"/usr/sbin/{name}-legacy")
+        for unit in ("weft-agent", "weft-guard"):
+            self.path(f"/etc/systemd/system/{unit}.service.d").mkdir()
+            self.path(f"/etc/systemd/system/{unit}.service.d/legacy.conf").write_text(LEGACY_DROP_IN)
+        self.must("touch /run/xtables.lock && systemctl daemon-reload")
+
+    def start_docker(self):
+        self.must(IMAGE)
+        self.path("/etc/docker").mkdir(exist_ok=True)
+        self.path("/etc/docker/daemon.json").write_text('{"storage-driver": "vfs"}')
+        self.must("systemctl start docker && docker import /srv/image.tar box", seconds=6 * PATIENCE)
+
+    def start_podman(self):
+        self.must(IMAGE)
+        self.path("/etc/containers/storage.conf").write_text(
+            '[storage]\ndriver = "vfs"\nrunroot = "/run/containers/storage"\n'
+            'graphroot = "/var/lib/containers/storage"\n'
+        )
+        self.path("/etc/containers/containers.conf").write_text(
+            '[containers]\ncgroups = "disabled"\ndefault_ulimits = []\n'
+        )
+        self.must("podman import /srv/image.tar box", seconds=6 * PATIENCE)
+
+    def launch(self, runtime, name, flags=""):
+        self.must(runtime, "run", "-d", "--name", name, "--hostname", name, *shlex.split(flags), "box", "serve")
+
+    def container(self, runtime, name, flags=""):
+        self.launch(runtime, name, flags)
+        c = self.mesh.hosts[name] = Container(self, runtime, name)
+        wait_until(f"{name} listens", lambda: c.listens(8080))
+        return c
+
+    def container_problems(self):
+        """{code: sentence}, without those that a busy machine can cause."""
+        status = self.status()
+        problems = zip(status["problemCodes"], status["problems"])
+        return {code: text for code, text in problems if code.startswith(("container", "application", "firewall"))}
+
+
+class Site(Mesh):
+    def __init__(self, **more):
+        self.root = files()
+        super().__init__(**more)
+
+    def guest(self, name):
+        """A plain host has to be made first."""
+        self.number += 1
+        g = self.hosts[name] = Guest(self, name, 9 + self.number)
+        g.wait_booted()
+        shutil.copy(binary(), g.path("/root/weft"))
+        g.must(f"/root/weft install && rm /root/weft && ip route add default via {NAMESERVER}")
+        return g
+
+    def close(self, force=False):
+        super().close(force)
+        machine.remove_groups(self.tag)
+
+
+if __name__ == "__main__":
+    files()
