@@ -24,7 +24,8 @@ struct entry {
     bool is_repeat;
     struct call_counts counts;
     int64_t first_ms, last_ms;
-    struct entry *next; /* of its service */
+    uint32_t slow_steps; /* a bit for each HISTORY_STEP_MS with a slow call */
+    struct entry *next;  /* of its service */
 };
 
 struct window {
@@ -39,7 +40,8 @@ struct part {
     struct both_ends ends;
     struct call_counts counts;  /* combined */
     struct call_counts arrived; /* as the destination reports them */
-    bool has_cause;             /* a call was delayed or ended by an agent */
+    uint32_t slow_steps;
+    bool has_cause; /* a call was delayed or ended by an agent */
     struct part *next;
 };
 
@@ -87,12 +89,16 @@ static void gather(struct judge *j, struct window *w, int64_t length_ms, int64_t
             const struct history_key *k = history_key_at(h, p.field);
             int64_t end_ms = MIN(s->start_ms + s->length_ms, to_ms);
             struct entry *e;
+            uint64_t slow_before;
 
             if (!k)
                 continue;
             e = entries[p.field] ? entries[p.field] : add_entry(j, w, k, s->start_ms);
             entries[p.field] = e;
+            slow_before = call_counts_slower(&e->counts, SLOW_MS);
             call_counts_add_packed(&e->counts, p.text);
+            if (call_counts_slower(&e->counts, SLOW_MS) > slow_before)
+                e->slow_steps |= 1u << (s->start_ms / HISTORY_STEP_MS % 32);
             e->last_ms = k->last_ms >= s->start_ms ? MIN(k->last_ms, end_ms) : end_ms;
         }
     }
@@ -120,6 +126,7 @@ static struct part *split(struct judge *j, const struct entry *entries, enum dim
         both_ends_add(&p->ends, e->key, e->is_repeat, &e->counts);
         if (e->key->name.is_destination)
             call_counts_add(&p->arrived, &e->counts);
+        p->slow_steps |= e->is_repeat ? 0 : e->slow_steps;
         p->has_cause = p->has_cause || e->key->name.cause.n > 0;
     }
     for (struct part *p = first; p; p = p->next)
@@ -582,6 +589,12 @@ static uint32_t best_median(const struct part *all, const struct part *p)
     return best_ms;
 }
 
+/* One stall of a host delays many calls at once, but does not last. */
+static bool is_slow_in_steps(const struct part *p, int steps)
+{
+    return __builtin_popcount(p->slow_steps) >= steps;
+}
+
 static void check_slow_instance(struct judge *j, const struct part *all, const struct part *p)
 {
     uint64_t timed = call_counts_timed(&p->counts);
@@ -591,7 +604,8 @@ static void check_slow_instance(struct judge *j, const struct part *all, const s
     /* Its own agent's figure leaves out the distance. */
     if (call_counts_timed(&p->arrived) > 0)
         own_ms = MIN(own_ms, call_counts_percentile(&p->arrived, 50));
-    if (own_ms <= SLOW_MS || timed < (own_ms < VERY_SLOW_MS ? CALLS_FEW : VERY_FEW))
+    if (own_ms <= SLOW_MS || !is_slow_in_steps(p, 2) ||
+        timed < (own_ms < VERY_SLOW_MS ? CALLS_FEW : VERY_FEW))
         return;
     best_ms = best_median(all, p);
     if (own_ms / 4 < best_ms || own_ms - best_ms < SLOW_MS)
@@ -623,8 +637,8 @@ static void check_delay(struct judge *j, const struct part *p)
              late_there = call_counts_slower(&p->arrived, SLOW_MS);
     struct evidence v;
 
-    if (p->has_cause || p->counts.n[COUNTER_RETRIES] > 0 || late < late_there + CALLS_FEW ||
-        !is_share(late - late_there, timed, 5) ||
+    if (p->has_cause || !is_slow_in_steps(p, 3) || p->counts.n[COUNTER_RETRIES] > 0 ||
+        late < late_there + CALLS_FEW || !is_share(late - late_there, timed, 5) ||
         !is_share(call_counts_timed(&p->arrived), timed, 90))
         return;
     if (call_counts_percentile(&p->counts, 10) > SLOW_MS &&

@@ -224,6 +224,21 @@ TEST(an_incident_ends_soon_after_its_last_failure_and_is_remembered)
     end();
 }
 
+TEST(one_stall_is_neither_a_slow_instance_nor_a_lossy_path)
+{
+    static const struct flow stall[] = {
+        FLOW("s", "w1", 9, 200, 2, ),         FLOW("s", "w1", 9, 200, 900, ),
+        FLOW("s", "w1", 18, 200, 2, ARRIVED), FLOW("s", "w2", 9, 200, 900, ),
+        FLOW("s", "w3", 9, 200, 2, ),         {0}};
+
+    begin();
+    run(stall, 5);
+    CHECK_STR(found(INCIDENTS_ALL), "");
+    run(stall, 20);
+    CHECK_STR(found(INCIDENTS_ALL), "slow-instance w2,path w1,");
+    end();
+}
+
 TEST(a_service_is_slow_only_against_its_own_past)
 {
     static const struct flow slow[] = {FLOW("s", "w1", 50, 200, 900, ), {0}};
