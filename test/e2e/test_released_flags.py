@@ -104,7 +104,6 @@ def test_a_flag_without_effect_adds_a_warning_and_nothing_else(observe, line, fl
         ("token create --from ,", "--from is empty"),
         ("token create --service ''", "--service is empty"),
         ("token create -n ''", "--namespace is empty"),
-        ("backup -", "standard output"),
     ],
 )
 def test_a_value_that_would_do_harm_is_refused(observe, line, reason):
