@@ -288,10 +288,12 @@ class Table:
             self.m.start_server()
 
     @contextlib.contextmanager
-    def with_late_services(self):
+    def with_late_services(self, exit_code=0):
         for s in services(True):
             self.declare(s)
-        self.on_targets("agent", "reload")
+        for h in self.targets:
+            done = h.weft("agent", "reload")
+            assert done.returncode == exit_code, done
         try:
             yield
         finally:
@@ -550,7 +552,7 @@ def added_without_server(t, _):
 @state(is_late=True)
 def refused(t, call):
     t.on_server("revoke", is_late=True)
-    with t.with_late_services():
+    with t.with_late_services(exit_code=6):
         call()
         wait_until("the agents know", lambda: all(any(s["refused"] for s in h.status()["services"]) for h in t.targets))
         yield
