@@ -80,7 +80,7 @@ def test_the_writer_judges_no_host_of_a_server_that_it_does_not_hear(mesh):
     web = join(servers, mesh.host("web").service("web", 8080), one)
     wait_until("it is in use", lambda: workloads(writer, "web"))
     with dropping(one, "output", f"tcp dport {LINK_PORT}"):
-        wait_until("its server is silent", lambda: any("a server is silent" in s.process.text() for s in servers))
+        wait_until("its server is silent", lambda: "a server is silent" in writer.process.text())
         with pytest.raises(Failed, match="waited 110 s"):
             wait_until("it is judged", lambda: row(writer, web)["endpoints"] != "in use", 110, every=1)
         one.kill()

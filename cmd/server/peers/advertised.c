@@ -34,11 +34,14 @@ static void end_round(struct advertised *v)
     v->round = (struct advertised_round){0};
 }
 
-static bool advertises(const struct peer_server *s, struct str address)
+/* Is it the address of a balancer before that server, and not one of its own machine? */
+static bool is_shared_by(const struct peer_server *s, struct str address)
 {
     struct str one;
 
-    for (size_t i = 0; s && (one = peer_address_at(s, i)).n > 0; i++) {
+    if (!s || str_eq(http_host_only(address), http_host_only(s->link)))
+        return false;
+    for (size_t i = 0; (one = peer_address_at(s, i)).n > 0; i++) {
         if (str_eq(one, address))
             return true;
     }
@@ -55,7 +58,7 @@ static void on_answer(void *arg, const struct fetch_answer *answer, const struct
     x->advertised.fetch = NULL;
     x->server.runs_alone = !err && !http_get(answer->head, STR(PEERS_ID_FIELD), &id);
     other = peers_find(x->peers, id);
-    if (!err && x->server.is_reachable && advertises(other, address)) {
+    if (!err && x->server.is_reachable && (other == &x->server || is_shared_by(other, address))) {
         r->has_led_there = true;
         return;
     }

@@ -40,6 +40,7 @@ static void take_beat(struct peer *x, const struct envelope *e)
     x->server.is_reachable = true;
     x->server.status =
         (struct peer_status){.sessions = (size_t)MAX(envelope_number(e, "sessions", 0), 0),
+                             .links = (size_t)MAX(envelope_number(e, "links", 0), 0),
                              .callers = (size_t)MAX(envelope_number(e, "callers", 0), 0),
                              .seq = envelope_number(e, "seq", 0),
                              .is_stale = node_is_true(e->head, "stale"),

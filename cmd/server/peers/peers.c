@@ -344,6 +344,7 @@ void peers_send_beat(struct peers *p, struct channel *c)
     struct json_writer w = channel_begin(&b, "beat");
 
     json_uint(&w, "sessions", own->sessions);
+    json_uint(&w, "links", own->links);
     json_uint(&w, "callers", own->callers);
     json_int(&w, "seq", store_seq(p->server->store));
     json_flag(&w, "stale", own->is_stale);
@@ -354,17 +355,18 @@ void peers_send_beat(struct peers *p, struct channel *c)
 
 static void count_callers(struct peers *p)
 {
-    size_t callers = 0;
+    struct peer_status *own = &p->all[0]->server.status;
 
+    own->links = own->callers = 0;
     for (size_t i = 1; i < p->count; i++) {
         struct peer *x = p->all[i];
         bool is_heard = inbound_hears(p, x->server.id);
 
         x->unheard_ticks = x->server.is_live && !is_heard ? x->unheard_ticks + 1 : 0;
-        callers += x->server.is_live && is_heard;
+        own->callers += x->server.is_live && is_heard;
+        own->links += x->server.is_live && is_heard && outbound_is_ready(x);
     }
-    p->all[0]->server.status.callers = callers;
-    store_set_reached(p->server->store, callers > 0);
+    store_set_reached(p->server->store, own->callers > 0);
 }
 
 void peers_problems(const struct peers *p, struct problems *out)

@@ -40,6 +40,7 @@ int peers_certify(struct peers *p, struct err *err) MUST_USE;
 /* What a server says of itself, twice a second. */
 struct peer_status {
     size_t sessions;
+    size_t links;    /* other live servers that it can call, and that can call it */
     size_t callers;  /* other live servers whose calls reach it */
     int64_t seq;     /* of its copy; not set for this server */
     bool is_stale;   /* its copy of the store is */

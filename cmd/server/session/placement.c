@@ -53,18 +53,24 @@ static size_t find_surplus(struct placement *s, const struct placement_facts *f,
     return surplus;
 }
 
-/* A writer whose links fail may not hear of the better server either. With one other server, that
- * says nothing about which of the two is at fault. */
+static bool is_better_linked(const struct peer_status *a, const struct peer_status *b)
+{
+    return a->links != b->links ? a->links > b->links : a->callers > b->callers;
+}
+
+/* A writer without links may not hear of the better server either. With one other server, that says
+ * nothing about which of the two is at fault. */
 static bool has_better_writer(const struct placement_facts *f, const struct others *o)
 {
-    size_t own = f->servers[0]->status.callers;
-    bool is_at_fault = o->live >= 2 && (own == 0 || (own < o->live && o->reachable == 0));
+    const struct peer_status *own = &f->servers[0]->status;
+    bool is_at_fault = o->live >= 2 && own->links == 0;
 
     for (size_t i = 1; i < f->count; i++) {
         const struct peer_server *x = f->servers[i];
         bool is_known = x->is_reachable && !x->status.is_stale;
 
-        if (x->is_live && !x->is_resting && ((is_known && x->status.callers > own) || is_at_fault))
+        if (x->is_live && !x->is_resting &&
+            (is_at_fault || (is_known && is_better_linked(&x->status, own))))
             return true;
     }
     return false;

@@ -40,7 +40,7 @@ struct placement_facts {
 struct placement_verdict {
     bool is_cut_off;
     bool closes;
-    bool resigns;                   /* it is the writer, and more servers can call another one */
+    bool resigns;                   /* it is the writer, and another server has better links */
     size_t surplus;                 /* sessions to pass on, from now on; 0: no new verdict */
     const struct peer_server *best; /* the other server that is well and has the fewest, or NULL */
 };

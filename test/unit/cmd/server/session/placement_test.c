@@ -97,7 +97,7 @@ TEST(a_server_that_hears_nobody_closes_for_a_while_in_each_round)
 }
 
 /* Bit 3 * a + b of `cuts`: a cannot call b. */
-static bool would_resign(unsigned cuts, size_t writer, unsigned resting, size_t *callers)
+static bool would_resign(unsigned cuts, size_t writer, unsigned resting, size_t *links)
 {
     struct scene s = scene_of(5, 5, 5);
 
@@ -105,35 +105,39 @@ static bool would_resign(unsigned cuts, size_t writer, unsigned resting, size_t 
         size_t b = (writer + k) % 3;
 
         s.servers[k].status.callers = 0;
-        for (size_t a = 0; a < 3; a++)
-            s.servers[k].status.callers += a != b && !(cuts >> (3 * a + b) & 1);
+        for (size_t a = 0; a < 3; a++) {
+            bool calls = a != b && !(cuts >> (3 * a + b) & 1);
+
+            s.servers[k].status.callers += calls;
+            s.servers[k].status.links += calls && !(cuts >> (3 * b + a) & 1);
+        }
         s.servers[k].is_reachable = k == 0 || !(cuts >> (3 * writer + b) & 1);
         s.servers[k].is_resting = resting >> b & 1;
     }
     s.servers[0].is_writer = true;
-    *callers = s.servers[0].status.callers;
+    *links = s.servers[0].status.links;
     CHECK(!after(&s, 0).resigns);
     return after(&s, PLACEMENT_UNFIT_MS).resigns;
 }
 
 /* Whichever links of one machine are cut, and whoever wins the elections. */
-TEST(the_role_comes_to_rest_at_a_server_that_the_healthy_ones_can_call)
+TEST(the_role_comes_to_rest_at_a_healthy_server)
 {
     static const unsigned links[] = {1u << 1, 1u << 2, 1u << 3, 1u << 6}; /* of server 0 */
 
     for (unsigned story = 0; story < 16 * 3 * 2; story++) {
-        size_t writer = story / 16 % 3, step = 1 + story / 48, callers;
+        size_t writer = story / 16 % 3, step = 1 + story / 48, count;
         unsigned cuts = 0, resting = 0;
 
         for (size_t i = 0; i < COUNT(links); i++)
             cuts |= story >> i & 1 ? links[i] : 0;
-        while (would_resign(cuts, writer, resting, &callers)) {
-            CHECK(callers < 2);
+        while (would_resign(cuts, writer, resting, &count)) {
+            CHECK(count < 2);
             resting |= 1u << writer;
             CHECK(resting != 7);
             writer = (writer + step) % 3;
         }
-        CHECK(writer != 0 || callers == 2);
+        CHECK(writer != 0 || cuts == 0);
     }
 }
 
