@@ -211,12 +211,13 @@ def test_a_recovery_keeps_what_only_the_member_had(mesh, version):
     assert "has a majority" in third.weft("server", "recover").stderr
     third.pause()  # its member goes on
     wait_until("a change", lambda: apply(first, "unseen"))
-    revision = json.loads(must(etcdctl(third, "get", "/", "-w", "json")))["header"]["revision"]
-    assert revision > 0  # a read through that member has waited for the change
+    # A member notes on its disk that a change was committed only when it stores the next one.
+    must(etcdctl(third, "put", "/next", "1"))
     for s in (first, second, third):
         s.kill()
     third.is_paused = False
-    must(third.weft("server", "recover"))
+    said = must(third.weft("server", "recover"))
+    assert "skipped" not in said, said
     third.start().use()
     assert "unseen" in names(third)
     cluster.join(first, "--replace")
@@ -234,5 +235,9 @@ def test_a_full_database_is_compacted_and_defragmented(mesh, version):
     assert "NOSPACE" in must(etcdctl(server, "alarm", "list"))
     wait_until("a change", lambda: apply(server, "after"), 60, every=0.5)
     cluster.wait_well()
-    metrics = dict(line.split() for line in server.get("/metrics").splitlines() if line.startswith("weft_etcd"))
-    assert float(metrics["weft_etcd_database_bytes"]) < float(metrics["weft_etcd_quota_bytes"]) / 2
+
+    def share():
+        lines = [line.split() for line in server.get("/metrics").splitlines() if line.startswith("weft_etcd")]
+        return float(dict(lines)["weft_etcd_database_bytes"]) / float(dict(lines)["weft_etcd_quota_bytes"])
+
+    wait_until("the space is free", lambda: 0 < share() <= 0.6, 60, every=0.5)

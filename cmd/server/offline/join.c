@@ -284,6 +284,7 @@ static int put_away_server(struct joining *j, const struct owner *owner, struct 
 static void take_root_key(struct joining *j)
 {
     const char *dirs[] = {j->kept, j->settings.state_dir};
+    const char *key = server_path(&j->arena, j->kept, SERVER_CA "/root.key");
     struct buf roots[COUNT(dirs)];
     struct err unread;
     bool are_read = true;
@@ -293,11 +294,9 @@ static void take_root_key(struct joining *j)
         are_read &=
             !file_read(server_path(&j->arena, dirs[i], SERVER_CA "/root.crt"), &roots[i], &unread);
     }
-    if (are_read && str_eq(buf_str(&roots[0]), buf_str(&roots[1])) &&
-        link(server_path(&j->arena, dirs[0], SERVER_CA "/root.key"),
-             server_path(&j->arena, dirs[1], SERVER_CA "/root.key")) &&
-        errno != ENOENT)
-        fprintf(stderr, "warning: ca/root.key stays in %s\n", j->kept);
+    if (file_exists(key) && (!are_read || !str_eq(buf_str(&roots[0]), buf_str(&roots[1])) ||
+                             link(key, server_path(&j->arena, dirs[1], SERVER_CA "/root.key"))))
+        fprintf(stderr, "warning: %s is not taken over: keep it if this mesh needs it\n", key);
     buf_done(&roots[0]);
     buf_done(&roots[1]);
 }
@@ -311,6 +310,8 @@ static int read_copy(struct joining *j, struct err *err)
     struct ca *ca = store ? authority_row_open(store, state, buf_str(&j->passphrase), err) : NULL;
     int rc = ca ? mesh_settings_take(store, &j->settings, &j->arena, err) : -1;
 
+    if (rc == 0 && j->kept) /* take_root_key compares the roots */
+        rc = ca_write_folder(ca, err);
     ca_close(ca);
     store_close(store);
     return rc;
