@@ -26,7 +26,8 @@ class Cluster(Servers):
         self.mesh, self.all, self.env = mesh, [], env
         self.programs = pathlib.Path(program(version)).parent
         first = self.machine()
-        must(first.weft("server", "init", "--cluster", "--advertise", first.address, "--name", first.name))
+        link = ["--link-listen", f"{first.host.ip4}:15013", "--link-advertise", f"{first.host.ip4}:15013"]
+        must(first.weft("server", "init", "--cluster", "--advertise", first.address, "--name", first.name, *link))
         self.all.append(first.start().use())
         for _ in range(count - 1):
             self.join(self.machine())

@@ -132,6 +132,8 @@ NOT_MOCKED = {
     "server run",
     "server join",
     "server check",
+    "server recover",
+    "server etcd",
     "backup",
     "restore",
     "ca passphrase",
@@ -453,7 +455,7 @@ def test_screens_fit_100_columns(s):
 
 
 # They print nothing but a log, or a text in a format of its own.
-WITHOUT_JSON = {"server run", "agent run", "agent hand-over", "agent resolved", "completion", "man"}
+WITHOUT_JSON = {"server run", "server etcd", "agent run", "agent hand-over", "agent resolved", "completion", "man"}
 WITHOUT_JSON |= {"agent containers"}  # it prints nothing else
 
 

@@ -1,5 +1,7 @@
 """Several servers, and the ways out of etcd: a restored snapshot, a move back, and a restored backup."""
 
+import json
+
 import pytest
 
 from etcd import CLIENT_PORT
@@ -142,8 +144,9 @@ def test_the_steps_for_a_lost_etcd_work_as_written(mesh):
     wait_says(second, "This server keeps its copy")
     second.stop()
     assert "so the mesh would split" in second.weft("server", "recover").stderr
+    done = second.weft("server", "recover", "--force", "-o", "json")
+    assert not json.loads(done.stdout)["started"], done.stderr
     first.stop()
-    assert second.weft("server", "recover").returncode == 0
     second.start().use()
     servers.etcd.move(second.host)
 
