@@ -86,12 +86,15 @@ static void check_redirects(struct doctor *d, struct str rules)
 static size_t check_services(struct doctor *d, struct str rules)
 {
     const struct node *services = node_get(d->running, STR("services"));
+    bool by_nftables = str_eq(node_text(d->running, "captureBackend"), STR("nftables"));
     size_t refused = 0;
 
     for (const struct node *n = services ? services->first : NULL; n; n = n->next) {
         struct buf chain;
         uint64_t port;
 
+        if (by_nftables && node_is_true(n, "published")) /* it is judged in FORWARD */
+            continue;
         buf_init(&chain, 1024);
         if (str_uint(node_text(n, "port"), 1, UINT16_MAX, &port) &&
             firewall_refuses(rules, (uint16_t)port, &chain)) {

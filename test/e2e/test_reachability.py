@@ -173,6 +173,7 @@ def test_only_the_rules_of_the_mesh_change_who_reaches_what(capture, iptables, f
         strict = {(c, name) for c, name in with_names(before) if survives_strict(c, name, targets[name])}
         compare("STRICT", callers, targets, strict, exempt)
         assert exempt or box.container_problems() == {}
+        assert exempt or "port 8081" not in box.weft("doctor").stdout
 
         box.must("weft leave")
         m.clear()

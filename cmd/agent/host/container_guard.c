@@ -44,6 +44,11 @@ static const struct addr *find_published(const struct container_guard *g, uint16
     return NULL;
 }
 
+bool container_guard_is_published(const struct container_guard *g, uint16_t port)
+{
+    return g && find_published(g, port);
+}
+
 bool container_guard_refresh(struct container_guard *g)
 {
     struct published now[LIMIT_SERVICES_PER_HOST];

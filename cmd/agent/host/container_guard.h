@@ -25,6 +25,7 @@ struct container_guard *container_guard_new(struct agent_state *a,
 void container_guard_free(struct container_guard *g);
 /* Probes the registered ports. Returns true if one leads elsewhere than before. */
 bool container_guard_refresh(struct container_guard *g);
+bool container_guard_is_published(const struct container_guard *g, uint16_t port);
 /* The plan borrows the list until the next call. */
 void container_guard_plan(struct container_guard *g, struct capture_plan *p);
 void container_guard_problems(struct container_guard *g, struct problems *p);

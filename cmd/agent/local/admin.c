@@ -13,6 +13,7 @@
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
 #include "cmd/agent/host/added.h"
+#include "cmd/agent/host/container_guard.h"
 #include "cmd/agent/host/outbound.h"
 #include "cmd/agent/host/ports.h"
 #include "cmd/agent/host/retained_ports.h"
@@ -162,6 +163,7 @@ static void write_services(const struct agent_parts *a, struct json_writer *w)
             json_str(w, "instance", s->instance);
         if (drains_has(a->drains, s))
             json_bool(w, "drained", true);
+        json_flag(w, "published", container_guard_is_published(a->container_guard, s->port));
         health_json(a->health, s, w);
         json_end(w);
     }
