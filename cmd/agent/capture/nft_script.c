@@ -563,15 +563,6 @@ static const char *copy_to_lo(uint8_t family)
     return family == 4 ? "dup to 127.0.0.1 drop" : "dup to ::1 drop";
 }
 
-static const char *translated_to_agent(struct script *s)
-{
-    return arena_printf(
-               &s->arena,
-               "ct status dnat ct direction original meta l4proto tcp ct reply proto-src %u",
-               s->plan->inbound_port)
-        .p;
-}
-
 static void add_starting(struct script *s, uint8_t family, const char *chain)
 {
     const char *bridges = interfaces(s, s->plan->starting, s->plan->starting_count);
@@ -613,7 +604,7 @@ static void add_first_packets(struct script *s, uint8_t family, const char *chai
         rule(s, chain, "%s %s %s", to_range(s, range), s->none.set, s->none.ct_set);
 }
 
-/* The end of the forward hook, and of the input hook for what NAT has sent to another port. */
+/* The end of the forward hook, and of the input hook. */
 static void add_admitted(struct script *s, uint8_t family, const char *bridges)
 {
     const char *copy = container_chain(s, family, "copy", NULL), *chain;
@@ -630,26 +621,22 @@ static void add_admitted(struct script *s, uint8_t family, const char *bridges)
     if (bridges)
         rule(s, chain, "ct state untracked %s iifname %s jump copy", s->own.is, bridges);
     chain = container_chain(s, family, "input", "type filter hook input priority 2147483646");
-    rule(s, chain, "ct state new %s ct status dnat iifname != \"lo\" jump copy", s->own.ct_is);
+    rule(s, chain, "ct state new %s iifname != \"lo\" jump copy", s->own.ct_is);
 }
 
 /* A SYN to a registered port has passed the NAT rules of others. If none has published the port,
- * it is captured now, as add_prerouting and add_bridges do on a host without containers. */
+ * it is captured now. From a bridge with br_netfilter, it is copied after the input hook instead:
+ * the NAT of add_bridges would make firewalld accept it. */
 static void add_unpublished(struct script *s, uint8_t family)
 {
-    const char *nat = container_chain(s, family, "nat", "type nat hook prerouting priority 99");
     const char *chain =
         container_chain(s, family, "inbound", "type filter hook prerouting priority -99");
     const char *filtered = interfaces(s, s->plan->filtered, s->plan->filtered_count);
     uint16_t port = s->plan->inbound_port;
 
-    if (filtered)
-        rule(s, nat, "%s iifname %s meta l4proto tcp fib daddr type local dnat %s to %s daddr : %u",
-             s->own.ct_is, filtered, header(family), header(family), port);
     rule(s, chain, "ct state != new return");
     rule(s, chain, "ct mark & %#x != %#x return", s->plan->marks.mask, s->plan->marks.own);
     rule(s, chain, "iifname \"lo\" return");
-    rule(s, chain, "%s %s %s return", translated_to_agent(s), s->none.set, s->none.ct_set);
     /* Within its network a packet is bridged, and br_netfilter would keep a later copy from the
      * prerouting hook. */
     for (size_t i = 0; i < s->plan->local_count; i++) {
@@ -657,6 +644,8 @@ static void add_unpublished(struct script *s, uint8_t family)
             rule(s, chain, "ct status dnat %s jump copy", within_network(s, &s->plan->local[i]));
     }
     rule(s, chain, "ct status dnat return");
+    if (filtered)
+        rule(s, chain, "iifname %s return", filtered);
     rule(s, chain, "meta l4proto tcp fib daddr type local %s %s tproxy to :%u", s->none.set,
          s->none.ct_set, port);
 }
@@ -840,6 +829,15 @@ static void add_prerouting(struct script *s, const char *bridges, const char *po
     /* `fib` keeps out what this host merely forwards. */
     rule(s, PREROUTING, "tcp dport %s fib daddr type local tproxy to :%u accept", ports,
          s->plan->inbound_port);
+}
+
+static const char *translated_to_agent(struct script *s)
+{
+    return arena_printf(
+               &s->arena,
+               "ct status dnat ct direction original meta l4proto tcp ct reply proto-src %u",
+               s->plan->inbound_port)
+        .p;
 }
 
 /* See bridges.h. The host's firewall has rules for the port that was called, so the packets of a
@@ -1051,6 +1049,7 @@ static void add_guard(struct script *s)
              SYN_FLAGS " == syn %s iifname \"lo\" fib daddr type != local "
                        "reject with tcp reset",
              s->own.is);
+    skip_first_packets(s, GUARD_INPUT);
     if (ports)
         add_guarded_ports(s, ports, held, inbound_ports(s, BIT(CAPTURE_CLOSED)));
     skip_first_packets(s, GUARD_FORWARD);
@@ -1145,6 +1144,7 @@ void nft_script_backstop(const struct capture_plan *p, const char *table, struct
     reset_chain(&s, output, "type filter hook output priority 1");
     rule(&s, input, SYN_FLAGS " == syn tcp dport %s jump strict", ports);
     skip_own_calls(&s, strict);
+    skip_first_packets(&s, strict);
     if (unserved)
         rule(&s, strict, "tcp dport %s drop", unserved);
     rule(&s, strict, "%s return", translated_to_agent(&s));
