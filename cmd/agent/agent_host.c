@@ -182,6 +182,14 @@ int agent_read_services(struct agent *a, struct err *err)
     return 0;
 }
 
+/* A plan under way is left to finish, because giving it again would start it anew. */
+static bool may_hold_calls(const struct agent *a)
+{
+    return a->state.capture && capture_state(a->state.capture) != CAPTURE_UNDER_WAY &&
+           (containers_are_starting(a->containers) ||
+            container_services_hold_calls(a->parts.container_services));
+}
+
 void agent_apply_containers(struct agent *a)
 {
     if (a->state.is_stopping || a->state.is_replaced)
@@ -190,9 +198,7 @@ void agent_apply_containers(struct agent *a)
         (void)groups_expand(a->parts.groups); /* they are new anyway */
         agent_apply_services(a, true);
     }
-    if (container_guard_refresh(a->parts.container_guard) ||
-        containers_are_starting(a->containers) ||
-        container_services_hold_calls(a->parts.container_services))
+    if (container_guard_refresh(a->parts.container_guard) || may_hold_calls(a))
         agent_refresh_capture(a);
 }
 

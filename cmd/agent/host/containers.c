@@ -353,7 +353,7 @@ static bool refresh_networks(struct containers *c)
 }
 
 /* Returns false if all events were about routes to networks, except for a default route. */
-static bool take_events(const struct containers *c)
+static bool take_events(struct containers *c)
 {
     _Alignas(struct nlmsghdr) char room[8192];
     const struct nlmsghdr *h = (const struct nlmsghdr *)room;
@@ -362,11 +362,16 @@ static bool take_events(const struct containers *c)
     ssize_t n;
 
     while ((n = recv(c->changes.fd, room, sizeof(room), MSG_DONTWAIT)) > 0 ||
-           (n < 0 && errno == ENOBUFS))
+           (n < 0 && errno == ENOBUFS)) {
+        /* Routes do not count here: each plan replaces one. */
+        if (n >= (ssize_t)NLMSG_HDRLEN &&
+            (h->nlmsg_type == RTM_NEWLINK || h->nlmsg_type == RTM_DELLINK))
+            c->starting_until_ms = loop_now_ms(c->agent->loop) + START_MS;
         matters |= n < (ssize_t)NLMSG_LENGTH(sizeof(*route)) ||
                    (h->nlmsg_type != RTM_NEWROUTE && h->nlmsg_type != RTM_DELROUTE) ||
                    route->rtm_dst_len == 0 || route->rtm_scope == RT_SCOPE_HOST ||
                    (route->rtm_scope == RT_SCOPE_LINK && route->rtm_dst_len == 32);
+    }
     return matters;
 }
 
@@ -410,11 +415,9 @@ static void list_runtime_bridges(struct containers *c)
 static void run(struct task *t, unsigned notes)
 {
     struct containers *c = CONTAINER(t, struct containers, task);
-    bool is_change = (notes & NOTE_CHANGE) && take_events(c);
     bool was_starting = containers_are_starting(c);
+    bool is_change = (notes & NOTE_CHANGE) && take_events(c);
 
-    if (is_change)
-        c->starting_until_ms = loop_now_ms(c->agent->loop) + START_MS;
     if (is_change && containers_refresh(c))
         agent_notify(c->agent, AGENT_CAPTURE_CHANGED);
     if ((notes & NOTE_SETTLED) || was_starting != containers_are_starting(c))
