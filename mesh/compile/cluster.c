@@ -315,6 +315,8 @@ static void fill_cluster(struct compiler *b, struct cluster *c, const struct mem
     apply_blocks(b, c, blocks);
     if (is_upgraded(b, c, blocks->pool))
         c->http = CLUSTER_HTTP2;
+    c->is_http1_at_gateways = c->has_resilient_defaults && c->http == CLUSTER_HTTP_SAME &&
+                              !(blocks->pool && blocks->pool->http && blocks->pool->http->use_client_protocol);
     compile_name_service(c, fqdn, s->name, s->ns);
     if (s->is_named)
         c->named_port = port->target_port ? port->target_port : port->number;

@@ -195,6 +195,7 @@ struct cluster {
     bool keeps_clients_apart; /* a connection carries requests of one client connection alone: with NTLM a server knows a user by it */
     int64_t age_ms_max;   /* of a connection: then no new request, a tunnel is cut; 0 is none */
     enum cluster_http http;           /* what its endpoints speak */
+    bool is_http1_at_gateways;        /* but for gRPC: the port declares no protocol */
     uint32_t requests_per_connection; /* 0 is no limit */
     uint32_t streams_per_connection;  /* HTTP/2: at a time; 0 is no limit of ours */
     int64_t http2_probe_every_ms, http2_probe_within_ms; /* pings of idle connections; 0 is none */

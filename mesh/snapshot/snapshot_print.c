@@ -394,6 +394,7 @@ static const struct member cluster_rows[] = {
     MEMBER("keepsClientsApart", struct cluster, keeps_clients_apart, .is_optional = true),
     MEMBER("maxAgeMs", struct cluster, age_ms_max),
     NAMED("http", struct cluster, http, cluster_https),
+    MEMBER("http1AtGateways", struct cluster, is_http1_at_gateways, .is_optional = true),
     MEMBER("requestsPerConnection", struct cluster, requests_per_connection),
     MEMBER("streamsPerConnection", struct cluster, streams_per_connection),
     MEMBER("probeEveryMs", struct cluster, http2_probe_every_ms),

@@ -258,6 +258,9 @@ enum upstream_protocol exchange_protocol(const struct exchange *x, const struct 
     case CLUSTER_HTTP2:
         return UPSTREAM_HTTP2;
     case CLUSTER_HTTP_SAME:
+        /* A browser's version says what the gateway offers, and nothing about the application. */
+        if (c->is_http1_at_gateways && x->client->info.kind == LISTENER_GATEWAY && !x->info.is_grpc)
+            return UPSTREAM_HTTP1;
         return x->down->in_head.version == 20 ? UPSTREAM_HTTP2 : UPSTREAM_HTTP1;
     case CLUSTER_HTTP1:
         break;
