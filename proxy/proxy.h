@@ -144,6 +144,8 @@ void proxy_member_callers(struct proxy *p, metrics_caller_fn *fn, void *arg); /*
 uint64_t proxy_live(struct proxy *p, const char *name);
 /* Clusters and their endpoints with counters, as Envoy's /clusters?format=json in our words. */
 void proxy_clusters(struct proxy *p, struct buf *json);
+/* Print a snapshot with the endpoints that are in force. */
+void proxy_dump(struct proxy *p, const struct snapshot *s, struct buf *json);
 void proxy_health(struct proxy *p, cluster_health_fn *fn, void *arg); /* cluster_health of what is in force */
 void proxy_calls(struct proxy *p, cluster_calls_fn *fn, void *arg);
 /* What each worker keeps of its last requests; returns how many there are. */

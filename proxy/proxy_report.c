@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
 #include "proxy/proxy_parts.h"
 #include "proxy/telemetry/call_journal.h"
 #include "proxy/telemetry/process.h"
@@ -50,6 +51,18 @@ struct call_journal *proxy_journal(struct proxy *p)
 void proxy_clusters(struct proxy *p, struct buf *json)
 {
     cluster_print(&p->clusters, p->snapshot, clock_ms(), json);
+}
+
+void proxy_dump(struct proxy *p, const struct snapshot *s, struct buf *json)
+{
+    struct endpoint_set **sets = mem_array(s->cluster_count + 1, sizeof(struct endpoint_set *));
+
+    for (size_t i = 0; i < s->cluster_count; i++)
+        sets[i] = cluster_endpoints_now(&p->clusters, s->clusters[i]);
+    snapshot_dump_with(s, sets, json);
+    for (size_t i = 0; i < s->cluster_count; i++)
+        part_unref(sets[i]);
+    mem_free(sets);
 }
 
 /* clang-format off */

@@ -1,5 +1,7 @@
 #include "mesh/snapshot/snapshot_print.h"
 
+#include <string.h>
+
 #include "mesh/snapshot/directory.h"
 #include "mesh/snapshot/member_table.h"
 #include "mesh/snapshot/extension.h"
@@ -688,6 +690,8 @@ static const char *const path_modes[] = {
 /* A route table is printed once, however many listeners use it. */
 struct dump {
     const struct snapshot *snapshot;
+    struct cluster **clusters;
+    size_t cluster_count;
     struct route_table **tables;
     size_t table_count;
 };
@@ -810,17 +814,35 @@ static const struct member snapshot_rows[] = {
     OBJECT("traces", struct snapshot, traces, traces_shape, .place = PLACE_POINTER),
     MEMBER_AS("telemetry", struct snapshot, telemetry, AS_CUSTOM, .custom = &telemetry, .is_optional = true),
     POINTERS("listeners", struct snapshot, listeners, listener_count, snapshot_listener_shape),
-    POINTERS("clusters", struct snapshot, clusters, cluster_count, snapshot_cluster_shape),
 };
 static const struct shape snapshot_shape = SHAPE(snapshot_rows);
 
 static const struct member dump_rows[] = {
     OBJECT(NULL, struct dump, snapshot, snapshot_shape, .place = PLACE_POINTER),
+    POINTERS("clusters", struct dump, clusters, cluster_count, snapshot_cluster_shape),
     POINTERS("routeTables", struct dump, tables, table_count, table_shape),
 };
 static const struct shape dump_shape = SHAPE(dump_rows);
 
+/* A copy for printing. It leaves out the reference count, which other threads change. */
+static struct cluster *with_endpoints(const struct cluster *c, struct endpoint_set *set,
+                                      struct arena *a)
+{
+    struct cluster *copy = ARENA_NEW(a, struct cluster);
+
+    memcpy((char *)copy + sizeof(c->part), (const char *)c + sizeof(c->part),
+           sizeof(*c) - sizeof(c->part));
+    copy->endpoints = set;
+    return copy;
+}
+
 void snapshot_dump(const struct snapshot *s, struct buf *out)
+{
+    snapshot_dump_with(s, NULL, out);
+}
+
+void snapshot_dump_with(const struct snapshot *s, struct endpoint_set *const *sets,
+                        struct buf *out)
 {
     struct json_writer w = json_writer(out);
     struct dump d = {.snapshot = s};
@@ -829,6 +851,10 @@ void snapshot_dump(const struct snapshot *s, struct buf *out)
 
     arena_init(&a);
     map_init(&seen);
+    d.clusters = ARENA_ARRAY(&a, s->cluster_count + 1, struct cluster *);
+    for (size_t i = 0; i < s->cluster_count; i++)
+        d.clusters[d.cluster_count++] =
+            sets ? with_endpoints(s->clusters[i], sets[i], &a) : s->clusters[i];
     d.tables = arena_array(&a, s->listener_count, sizeof(*d.tables));
     for (size_t i = 0; i < s->listener_count; i++) {
         struct route_table *t = s->listeners[i]->http;

@@ -114,7 +114,7 @@ static void page_merged(struct agent_parts *a, struct serve_request *r)
 static void write_dump(struct agent_parts *a, struct buf *b)
 {
     if (a->state->snapshot)
-        snapshot_dump(a->state->snapshot, b);
+        proxy_dump(a->state->proxy, a->state->snapshot, b);
     else
         buf_adds(b, "{}");
 }
