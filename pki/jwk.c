@@ -288,8 +288,8 @@ struct jwk_set *jwk_set_new(struct str json, struct err *err)
         goto out;
     }
     if (list->count > JWK_SET_KEYS_MAX) {
-        (void)err_set(err, ERR_INVALID, "it has %zu keys, and the limit is %u", (size_t)list->count,
-                      JWK_SET_KEYS_MAX);
+        (void)err_set(err, ERR_INVALID, "it has %zu keys, and the limit is %u keys",
+                      (size_t)list->count, JWK_SET_KEYS_MAX);
         goto out;
     }
     s->keys = ARENA_ARRAY(&s->arena, list->count, struct jwk);

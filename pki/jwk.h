@@ -13,10 +13,11 @@
 #pragma once
 
 #include "mesh/base/err.h"
+#include "mesh/base/limits.h"
 #include "mesh/base/str.h"
 
 #define JWK_SET_BYTES_MAX (1u << 20)
-#define JWK_SET_KEYS_MAX  256u
+#define JWK_SET_KEYS_MAX  LIMIT_KEY_SET_KEYS
 #define JWK_TRIES         3u  /* keys that are tried for any token, the last successful first */
 #define JWK_SPARE_TRIES   64  /* further tries that may be in vain, in a burst */
 #define JWK_SPARE_MS      100 /* the time in which one of those is regained */

@@ -21,6 +21,7 @@
 #define LIMIT_HEADERS       100u        /* fields of a message: 431 */
 #define LIMIT_HEADERS_ADDED 64u         /* more from another agent, which adds its own: 431 */
 #define LIMIT_METHOD_BYTES  64u         /* request method: 501 */
+#define LIMIT_KEY_SET_KEYS   256u       /* keys in one JSON Web Key Set: 401 */
 #define LIMIT_REQUEST_TOKENS 16u        /* tokens (JWT) in one request: 401 */
 #define LIMIT_TARGET_BYTES  (16u << 10) /* request target: 414 */
 #define LIMIT_CHUNK_EXT     1024u       /* bytes of a chunk line: 400 */

@@ -1,5 +1,6 @@
 #include "mesh/kinds/request_authentication.h"
 
+#include "mesh/base/limits.h"
 #include "mesh/expr/url.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/check.h"
@@ -166,6 +167,9 @@ static void check_jwks(const struct check *c, const struct jwt_rule *r)
         FAIL(c, at, FIND_VALUE, "jwks is not a JSON Web Key Set: it has no list \"keys\"");
         return;
     }
+    if (keys->count > LIMIT_KEY_SET_KEYS)
+        WARN(c, at, "jwks has %zu keys, and at most %u keys can be used: every token of this issuer is refused",
+             (size_t)keys->count, LIMIT_KEY_SET_KEYS);
     for (const struct node *k = keys->first; k; k = k->next)
         check_key(c, at, k);
 }

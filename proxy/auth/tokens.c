@@ -3,6 +3,8 @@
 #include <math.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/log.h"
+#include "mesh/os/problems.h"
 #include "pki/jwk.h"
 
 #define ASK_EVERY_MS 1000 /* for newer keys; the control thread has its own, lower rate */
@@ -10,6 +12,7 @@
 /* The keys of an issuer, and the tokens that they have verified. */
 struct issuer {
     struct jwk_set *keys; /* NULL: the key set is invalid */
+    char *why_invalid;    /* owned, or NULL */
     struct map verified;  /* text of the token -> struct verified_token * */
     int64_t next_ask_ms;
 };
@@ -37,6 +40,7 @@ static void issuer_free(struct issuer *i)
     forget_all(&i->verified);
     map_done(&i->verified);
     jwk_set_free(i->keys);
+    mem_free(i->why_invalid);
     mem_free(i);
 }
 
@@ -50,6 +54,11 @@ static struct issuer *issuer_of(struct worker *w, const struct token_rule *rule)
     i = MEM_NEW(struct issuer);
     map_init(&i->verified);
     i->keys = rule->keys.n ? jwk_set_new(rule->keys, &err) : NULL;
+    if (rule->keys.n && !i->keys) {
+        i->why_invalid = str_dup(str_from(err.text));
+        log_error("refusing all tokens of %.*s, whose key set cannot be used: %s",
+                  STR_ARG(rule->issuer), err.text);
+    }
     map_put(w->slots[SLOT_TOKENS], rule->keys_id, i);
     return i;
 }
@@ -146,6 +155,11 @@ enum token_status tokens_verify(void *worker, const struct token_rule *rule, str
 
         if (i->keys)
             jwk_set_advance(i->keys, loop_now_ms(w->loop));
+        else if (i->why_invalid)
+            problem_raise_on(rule->issuer, "keys-unusable",
+                             "all tokens of %.*s are refused, because its key set cannot be used: "
+                             "%s; correct jwks in the RequestAuthentication",
+                             STR_ARG(rule->issuer), i->why_invalid);
         status = token_verify(i->keys, text, &t);
         if (status != TOKEN_VALID) {
             ask_for_keys(w, i, rule, text);
