@@ -40,7 +40,7 @@ static const struct {
     [CONN_HEADER]    = {"header",    conn_on_header,    TO(ACCEPT) | TO(CLOSED),                          LIMIT_SNIFF_MS},
     [CONN_QUEUE]     = {"queue",     conn_on_queue,     TO(ACCEPT) | TO(CLOSED),                          QUEUE_MS},
     [CONN_PARK]      = {"park",      conn_on_park,      TO(ACCEPT) | TO(CLOSED),                          LIMIT_PENDING_MS},
-    [CONN_SNIFF]     = {"sniff",     conn_on_sniff,     TO(QUEUE) | TO(PARK) | TO(ALERT) | TO(HANDSHAKE) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_SNIFF_MS},
+    [CONN_SNIFF]     = {"sniff",     conn_on_sniff,     TO(ACCEPT) | TO(QUEUE) | TO(PARK) | TO(ALERT) | TO(HANDSHAKE) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_SNIFF_MS},
     [CONN_ALERT]     = {"alert",     conn_on_alert,     TO(CLOSED),                                       ALERT_MS},
     [CONN_HANDSHAKE] = {"handshake", conn_on_handshake, TO(ALERT) | TO(READY) | TO(LABELS) | TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(CLOSED), LIMIT_HANDSHAKE_MS},
     [CONN_READY]     = {"ready",     conn_on_ready,     TO(LABELS) | TO(CLOSED),                          READY_MS},

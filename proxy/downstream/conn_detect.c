@@ -54,22 +54,32 @@ static enum conn_state by_protocol(const struct conn *c, enum conn_state undecid
     return undecided;
 }
 
-static enum conn_state park(struct conn *c, struct str service)
+/* conn_on_accept takes the current rules again. */
+static void drop_rules(struct conn *c)
 {
-    c->woken = false;
     snap_unref(c->snap);
     c->snap = NULL;
     c->client.info.listener = NULL;
+}
+
+static enum conn_state park(struct conn *c, struct str service)
+{
+    c->woken = false;
+    drop_rules(c);
     worker_park(c->client.worker, &c->park, &c->task, N_WAKE, service);
     return CONN_PARK;
 }
 
 static enum conn_state queue(struct conn *c)
 {
-    snap_unref(c->snap); /* conn_on_accept takes the current one again */
-    c->snap = NULL;
-    c->client.info.listener = NULL;
+    drop_rules(c);
     return CONN_QUEUE;
+}
+
+static enum conn_state accept_again(struct conn *c)
+{
+    drop_rules(c);
+    return CONN_ACCEPT;
 }
 
 /* A short wait lets a burst pass, and slows a client that reconnects at once. */
@@ -171,7 +181,8 @@ enum conn_state conn_on_accept(struct conn *c)
         return start_tls(c);
     if (c->client.info.kind == LISTENER_INBOUND && c->client.info.listener->mtls != MTLS_DISABLE)
         return CONN_SNIFF;
-    if (c->client.info.listener->reads_sni)
+    c->may_name_service = conn_may_name_service(c);
+    if (c->client.info.listener->reads_sni || c->may_name_service)
         return CONN_SNIFF;
     return by_protocol(c, CONN_SNIFF);
 }
@@ -184,9 +195,7 @@ enum conn_state conn_on_header(struct conn *c)
     enum proxy_header_verdict v = PROXY_HEADER_MORE;
     size_t n, used = 0;
 
-    snap_unref(c->snap); /* conn_on_accept takes the current one again */
-    c->snap = NULL;
-    c->client.info.listener = NULL;
+    drop_rules(c);
     while (v == PROXY_HEADER_MORE && c->first.n < sizeof(text)) {
         enum io_step step = io_read(c->io, &c->first, sizeof(text) - c->first.n, &n);
 
@@ -392,7 +401,7 @@ static int64_t brief_wait_ms(const struct conn *c)
 {
     const struct listener *l = c->client.info.listener;
 
-    if (l->kind != LISTENER_INBOUND)
+    if (l->kind != LISTENER_INBOUND && !c->may_name_service)
         return 0;
     if (l->protocol == APP_TCP)
         return LIMIT_SILENT_MS;
@@ -439,8 +448,9 @@ static bool relays_empty(const struct conn *c)
 {
     const struct listener *l = c->client.info.listener;
 
-    return l->kind == LISTENER_INBOUND && l->protocol != APP_HTTP && !c->was_refused_silent &&
-           (l->mtls != MTLS_STRICT || c->client.info.is_mutual);
+    return c->may_name_service ||
+           (l->kind == LISTENER_INBOUND && l->protocol != APP_HTTP && !c->was_refused_silent &&
+            (l->mtls != MTLS_STRICT || c->client.info.is_mutual));
 }
 
 enum conn_state conn_on_sniff(struct conn *c)
@@ -473,6 +483,9 @@ enum conn_state conn_on_sniff(struct conn *c)
         return waits_anew ? await_rest(c, is_hello) : CONN_SNIFF;
     }
     c->is_guess = have == 0;
+    if (v == SNIFF_HTTP1 && c->may_name_service && !r.is_to_proxy &&
+        conn_take_named_service(c, (struct str){(const char *)text, have}))
+        return accept_again(c);
     if (v == SNIFF_TLS && !c->client.info.is_tls && !c->is_pair) {
         note_sni(c, sniff_sni(&r));
         c->alpn = sniff_has_alpn(&r, STR(ALPN_ISTIO_TCP)) ? ALPN_TCP : ALPN_ANY;

@@ -72,3 +72,10 @@ void conn_abort(struct conn *c, enum outcome why); /* it closes at its next turn
 
 /* Is it plaintext at a port that is STRICT in the current snapshot? */
 bool conn_violates_strict(const struct conn *c);
+
+/* ---- conn_host.c ---- */
+
+/* Does the client dial a host's own address, at the port of a service that may speak HTTP? */
+bool conn_may_name_service(const struct conn *c);
+/* If the request that begins with `head` names a service, make that the original destination. */
+bool conn_take_named_service(struct conn *c, struct str head);

@@ -486,6 +486,8 @@ static bool needs_detection(struct tunnel *t)
     struct sniff_result r;
     enum sniff_verdict v = sniff(text, bytes_copy_out(&t->first, 0, text, sizeof(text)), true, &r);
 
+    if (t->conn->may_name_service)
+        return v == SNIFF_HTTP1;
     if (v == SNIFF_OPAQUE || v == SNIFF_TLS)
         return v == SNIFF_TLS;
     return t->info.listener->protocol != APP_TCP || (v == SNIFF_MORE && text[0] == TLS_HANDSHAKE);

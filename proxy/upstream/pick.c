@@ -170,6 +170,14 @@ bool pick_has_others(struct worker *w, const struct cluster *c)
     return v->set && v->set->count > 1 && c->balance != BALANCE_DIALLED;
 }
 
+bool pick_find_dialled(struct worker *w, const struct cluster *c, const struct addr *at,
+                       struct endpoint *out)
+{
+    const struct cluster_view *v = worker_view(w, c);
+
+    return v->set && endpoint_set_find(v->set, at, out);
+}
+
 bool pick_has_dialled(struct worker *w, const struct cluster *c, const struct addr *at)
 {
     const struct cluster_view *v = worker_view(w, c);

@@ -43,3 +43,6 @@ void pick_forget(struct picked *kept);
 bool pick_has_others(struct worker *w, const struct cluster *c);
 /* BALANCE_DIALLED: is that address an endpoint now? */
 bool pick_has_dialled(struct worker *w, const struct cluster *c, const struct addr *at);
+/* The endpoint of the cluster at this address. Its texts are valid during this turn. */
+bool pick_find_dialled(struct worker *w, const struct cluster *c, const struct addr *at,
+                       struct endpoint *out);

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/problems.h"
 #include "mesh/snapshot/directory.h"
 
 /* ---- names ---- */
@@ -80,6 +81,19 @@ static const struct dns_entry *find_short(struct dns_server *d, struct str name,
     return NULL;
 }
 
+/* The machine may be what the program means, as in "ssh web", so this is only a note. */
+static void report_hidden(struct dns_server *d, struct str service, struct str machine)
+{
+    const struct dns_entry *e = find_name(d, service);
+
+    if (e && e->kind == DNS_OWN)
+        problem_raise_on(machine, NULL,
+                         "the name %.*s leads to the machine %.*s, so calls by that name may miss "
+                         "the rules and the other instances of the service %.*s: call it as "
+                         "%.*s.mesh",
+                         STR_ARG(service), STR_ARG(machine), STR_ARG(service), STR_ARG(service));
+}
+
 /* The mesh's entry that a question is about, NULL if it is another's. */
 static const struct dns_entry *find_entry(struct dns_server *d, const struct dns_query *q,
                                           const struct addr *nameserver, struct search_wait *w,
@@ -103,6 +117,8 @@ static const struct dns_entry *find_entry(struct dns_server *d, const struct dns
 
         if (owner == SEARCH_UNKNOWN)
             *way = WAY_WAIT;
+        if (owner == SEARCH_OUTSIDE)
+            report_hidden(d, head, name);
         if (owner == SEARCH_UNKNOWN || (owner != SEARCH_MESH && !is_wild))
             return NULL;
         if (owner == SEARCH_MESH) {

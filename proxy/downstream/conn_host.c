@@ -1,0 +1,82 @@
+/* Calls by the name of a service that DNS has led to a machine.
+ *
+ * With a search domain or an entry in /etc/hosts, "web" resolves to the machine web although the
+ * mesh has a service web. The call then arrives as one to a host's own address, to which no rules
+ * apply. If its Host header names the service, it is served as a call to the virtual address. A
+ * request for the machine's full name or address still goes to the machine.
+ */
+#include "proxy/downstream/conn_parts.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "mesh/schema/identity.h"
+#include "mesh/snapshot/directory.h"
+#include "proxy/upstream/pick.h"
+#include "proxy/upstream/predial.h"
+
+/* Find the virtual address of the mesh service `name`, if it may speak HTTP at `port`. */
+static bool find_service(const struct snapshot *s, struct str name, uint16_t port, struct addr *out)
+{
+    struct directory_entry service;
+    const struct listener *l;
+
+    if (!directory_find(s->directory, name, &service) || service.is_external)
+        return false;
+    *out = service.ip4.family ? service.ip4 : service.ip6;
+    out->port = port;
+    if (service.is_awaited)
+        return directory_awaited_host(s->directory, name, port).n > 0;
+    l = snapshot_outbound(s, out);
+    return l && l->http && str_eq(l->service, service.key);
+}
+
+bool conn_may_name_service(const struct conn *c)
+{
+    const struct snapshot *s = c->snap->root;
+    const struct listener *l = c->client.info.listener;
+    const struct addr *to = &c->client.info.original;
+    const struct cluster *members;
+    struct endpoint member;
+    struct identity id;
+    struct addr ignored;
+    struct err err;
+    char name[256];
+
+    if (l->kind != LISTENER_OUTBOUND || addr_is_virtual(to) || l != snapshot_members(s))
+        return false;
+    members = snapshot_cluster(s, l->tcp[0].clusters[0].cluster);
+    if (!members->has_resilient_defaults ||
+        !pick_find_dialled(c->client.worker, members, to, &member) ||
+        identity_parse(member.identity, &id, &err))
+        return false;
+    (void)snprintf(name, sizeof(name), "%.*s.%.*s", STR_ARG(id.account), STR_ARG(id.ns));
+    return find_service(s, str_from(name), to->port, &ignored);
+}
+
+/* The Host header among the first bytes of a request, or empty. */
+static struct str find_host(struct str head)
+{
+    struct str line, name;
+
+    while (str_cut(&head, '\n', &line) && str_trim(line).n > 0) {
+        if (str_cut(&line, ':', &name) && str_eq_nocase(name, STR("host")))
+            return str_trim(line);
+    }
+    return STR_NONE;
+}
+
+bool conn_take_named_service(struct conn *c, struct str head)
+{
+    struct connection_info *i = &c->client.info;
+    struct addr service;
+    int fd;
+
+    if (!find_service(c->snap->root, http_host_name(find_host(head)), i->original.port, &service))
+        return false;
+    fd = predial_take(c->client.worker, &i->remote, &i->original);
+    if (fd >= 0)
+        (void)close(fd); /* it carried nothing */
+    i->original = service;
+    return true;
+}
