@@ -34,6 +34,7 @@ enum {
 #define POLL_MS_MIN    2
 #define POLL_MS_MAX    250
 #define FAREWELL_BYTES 256u  /* a client's last message, which an endpoint may not wait for */
+#define FAREWELL_MS    200   /* for a client to close after such a message */
 #define TLS_HANDSHAKE  0x16  /* the first byte of a ClientHello */
 #define QUIET_MS       10000 /* without a byte: liveness is checked only this often */
 
@@ -570,6 +571,36 @@ static bool was_refused_there(const struct tunnel *t)
                FIRST_SENDER_SERVER;
 }
 
+/* Has the client sent something after a response, and got no more than a goodbye for it? */
+static bool may_be_farewell(const struct tunnel *t)
+{
+    return t->sent_before_input > 0 && t->info.bytes_sent - t->sent_before_input <= FAREWELL_BYTES;
+}
+
+/* The reset of an endpoint that closes on the client's last message may overtake the client's own
+ * end. Returns true while that end is still expected. */
+static bool awaits_client_end(struct tunnel *t)
+{
+    struct bytes lost;
+    size_t n;
+
+    if (!t->is_up_broken || t->down_ended || !may_be_farewell(t))
+        return false;
+    bytes_init(&lost);
+    while (!t->down_ended && lost.n <= FAREWELL_BYTES) {
+        enum io_step step = io_read(&t->down, &lost, FAREWELL_BYTES + 1, &n);
+
+        t->down_ended = step == IO_EOF;
+        if (step != IO_OK)
+            break;
+    }
+    if (lost.n > FAREWELL_BYTES)
+        t->sent_before_input = 0;
+    bytes_done(&lost);
+    return !t->down_ended && !t->down.failed && may_be_farewell(t) &&
+           now(t) - t->moved_ms < FAREWELL_MS;
+}
+
 /* A caller that has had a response and has closed its socket misses nothing, however the endpoint
  * closes, unless its own data is lost. Some endpoints reset the connection, and agents of release
  * 0.2.0 send no close_notify. */
@@ -584,8 +615,26 @@ static enum outcome upstream_failure(struct tunnel *t)
                : OUTCOME_UPSTREAM_CUT;
 }
 
+/* Database clients send a last message and close without waiting, so one side's goodbye meets a
+ * closed socket. That is no failure. The reset is still passed on: only the caller's own agent can
+ * see whether the caller still reads. */
+static enum outcome outcome_of_break(struct tunnel *t)
+{
+    bool is_outbound = t->conn->client.info.kind == LISTENER_OUTBOUND;
+    bool has_left = t->down_ended || (t->is_up_broken && io_is_broken(&t->down));
+
+    if (has_left && may_be_farewell(t) && io_unconfirmed(&t->up) <= FAREWELL_BYTES &&
+        !(is_outbound && t->is_up_broken && !io_is_broken(&t->down))) {
+        t->is_reset = true;
+        return OUTCOME_TUNNEL_DONE;
+    }
+    return t->is_up_broken ? upstream_failure(t) : OUTCOME_CLIENT_GONE;
+}
+
 static enum tunnel_state on_relay(struct tunnel *t)
 {
+    uint64_t received = t->info.bytes_received;
+
     if (t->timed_out && check_limits(t) == TUNNEL_OVER)
         return TUNNEL_OVER;
     if (t->is_lost)
@@ -595,6 +644,8 @@ static enum tunnel_state on_relay(struct tunnel *t)
     relay(t, &t->down, &t->up, &t->down_ended, &t->down_empty, &t->info.bytes_received);
     if (t->info.outcome != OUTCOME_NONE)
         return TUNNEL_OVER;
+    if (t->info.bytes_received > received)
+        t->sent_before_input = t->info.bytes_sent;
     relay(t, &t->up, &t->down, &t->up_ended, &t->up_empty, &t->info.bytes_sent);
     if (t->is_guess && was_refused_there(t) && return_silent(t))
         return TUNNEL_OVER;
@@ -630,7 +681,11 @@ static enum tunnel_state on_flush(struct tunnel *t)
             (now(t) - t->moved_ms < LIMIT_WRITE_STALL_MS && io_is_silent(to)))
             return TUNNEL_FLUSH;
     }
-    return end(t, t->is_up_broken ? upstream_failure(t) : OUTCOME_CLIENT_GONE);
+    if (awaits_client_end(t)) {
+        poll_progress(t, left);
+        return TUNNEL_FLUSH;
+    }
+    return end(t, outcome_of_break(t));
 }
 
 static enum tunnel_state on_over(struct tunnel *t)
@@ -827,7 +882,7 @@ static void close_side(const struct tunnel *t, struct io *io)
 {
     enum outcome why = t->info.outcome;
 
-    if (outcome_is_error(why) || why == OUTCOME_CLIENT_GONE || is_cut(t, io))
+    if (outcome_is_error(why) || why == OUTCOME_CLIENT_GONE || t->is_reset || is_cut(t, io))
         io_reset(io);
     else
         io_close(io);

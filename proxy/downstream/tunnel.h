@@ -79,6 +79,8 @@ struct tunnel {
     int64_t moved_ms, began_ms;      /* last time a byte moved; when both sides were connected */
     int64_t checked_ms;              /* the last look for silence */
     size_t unconfirmed;              /* bytes, at the last look */
+    uint64_t sent_before_input;      /* bytes that the client had been sent before its last ones */
+    bool is_reset;                   /* pass a reset on, although the outcome is no failure */
     bool is_up_broken;               /* TUNNEL_FLUSH: which side has failed */
 };
 
