@@ -9,6 +9,7 @@
 #include "cmd/agent/host/container_services.h"
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/inbound_ports.h"
+#include "cmd/agent/host/loopback.h"
 #include "cmd/agent/host/outbound.h"
 #include "cmd/agent/host/ports.h"
 #include "cmd/agent/host/retained_ports.h"
@@ -183,6 +184,29 @@ static void check_application(const struct agent_parts *a, struct problems *p,
                       addr_format(&c->local, at), STR_ARG(c->service_name));
 }
 
+/* The snapshot has the application's address, which a Sidecar may have changed. */
+static void check_loopback(const struct agent_parts *a, struct problems *p)
+{
+    const struct snapshot *rules = a->state->snapshot;
+    struct buf text;
+
+    buf_init(&text, PROBLEM_TEXT_MAX);
+    for (size_t i = 0; rules && i < a->state->self.service_count; i++) {
+        struct local_service s = a->state->self.services[i];
+        const struct listener *l =
+            s.listen.family ? snapshot_bound(rules, &s.listen) : snapshot_inbound(rules, s.port);
+        const struct cluster *c = l ? snapshot_cluster(rules, l->cluster) : NULL;
+
+        if (!c || c->local_socket.n || !is_of_this_host(a, &c->local))
+            continue;
+        s.app = c->local;
+        buf_clear(&text);
+        if (loopback_hides(&s, &text))
+            problems_add(p, "loopback-only", "%.*s", STR_ARG(buf_str(&text)));
+    }
+    buf_done(&text);
+}
+
 static void check_cluster(void *arg, const struct cluster_health *h)
 {
     struct str service = h->cluster->service_fqdn.n ? h->cluster->service_fqdn : h->cluster->name;
@@ -264,6 +288,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     health_problems(a->health, p);
     drains_problems(a->drains, p);
     neighbours_problems(a->neighbours, p);
+    check_loopback(a, p);
     check_endpoints(a, p);
     state_dir_problems(a->state->files, p);
     add_warnings(&a->warnings, p);
