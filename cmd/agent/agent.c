@@ -54,6 +54,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
+#include "mesh/os/owner.h"
 #include "mesh/os/problems.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/proxy.h"
@@ -762,6 +763,7 @@ int agent_run(const struct args *args)
     a->access_log = (struct access_log_file){.agent = &a->state, .fd = -1};
     a->capture_watch.fd = -1;
     a->state.started_ms = clock_wall_ms();
+    owner_serve_folder(state);
     (void)snprintf(path, sizeof(path), "%s/agent", state);
     if (agent_settings_read(config, path,
                             args_path(args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH), alone,

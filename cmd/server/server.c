@@ -338,6 +338,7 @@ static int run_server(const struct args *a)
     if (server_settings_read(server_config_path(a, &arena), &arena, &s.state.settings, &err))
         goto out;
     s.state.config_dir = args_path(a, "config-dir", "WEFT_CONFIG_DIR", SERVER_CONFIG_DIR);
+    owner_serve_folder(s.state.settings.state_dir);
     if (s.state.settings.name)
         str_fit(s.state.name, sizeof(s.state.name), str_from(s.state.settings.name));
     (void)umask(077); /* what others may read says so when it is made */

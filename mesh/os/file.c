@@ -12,6 +12,7 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/os/offload.h"
+#include "mesh/os/owner.h"
 
 static enum err_code code_of(int number)
 {
@@ -246,6 +247,8 @@ int file_write(const char *path, struct str contents, mode_t mode, struct err *e
     if (!temporary)
         return err_set(err, ERR_INVALID, "the path %.64s... is too long", path);
     fd = mkostemp(temporary, O_CLOEXEC); /* made as 0600 */
+    if (fd >= 0)
+        owner_hand_over(temporary, fd);
     if (fd < 0) {
         result = fail(err, "cannot write", path);
     } else if (!fill(fd, contents, mode) || rename(temporary, path) != 0) {

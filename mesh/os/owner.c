@@ -114,3 +114,41 @@ int owner_return(const struct owner *o, struct err *err)
         return err_errno(err, ERR_DENIED, "cannot act as root again");
     return 0;
 }
+
+/* Set before any thread starts. */
+static struct owner served;
+
+void owner_serve_folder(const char *dir)
+{
+    served = owner_of_folder(dir);
+}
+
+static bool is_in_served_folder(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    char folder[4096];
+    struct stat st;
+
+    (void)snprintf(folder, sizeof(folder), "%.*s", (int)(slash ? slash - path : 0), path);
+    return stat(folder, &st) == 0 && st.st_uid == served.uid;
+}
+
+/* The account could put a link to another file at `path`, so only what is there itself, and has no
+ * other name, is given away. */
+void owner_hand_over(const char *path, int fd)
+{
+    struct stat there, open_one;
+    int at;
+
+    if (!served.is_other || !is_in_served_folder(path))
+        return;
+    at = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (at < 0)
+        return;
+    if (fstat(at, &there) == 0 && there.st_uid == 0 && there.st_nlink == 1 &&
+        (fd < 0 ? S_ISSOCK(there.st_mode)
+                : fstat(fd, &open_one) == 0 && open_one.st_dev == there.st_dev &&
+                      open_one.st_ino == there.st_ino))
+        (void)!fchownat(at, "", served.uid, served.gid, AT_EMPTY_PATH); /* else it stays root's */
+    (void)close(at);
+}

@@ -32,3 +32,9 @@ struct owner owner_of_folder(const char *dir);
 
 int owner_become(const struct owner *o, struct err *err) MUST_USE;
 int owner_return(const struct owner *o, struct err *err) MUST_USE; /* to be root again */
+
+/* For a daemon that root runs by hand on the state folder of another account: from now on, what it
+ * creates in that account's folders belongs to the account, so that the service still starts. */
+void owner_serve_folder(const char *dir);
+/* Called for each file or socket that has been created. `fd` is open on it, or -1. */
+void owner_hand_over(const char *path, int fd);

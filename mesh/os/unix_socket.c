@@ -1,6 +1,7 @@
 #include "mesh/os/unix_socket.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/account.h"
+#include "mesh/os/owner.h"
 
 #include <errno.h>
 #include <stddef.h>
@@ -126,6 +127,8 @@ static int bind_and_listen(int fd, const struct address *a, mode_t mode, int bac
         return fail("bind", err);
     if (!is_abstract(a) && chmod(a->un.sun_path, mode))
         return fail("chmod", err);
+    if (!is_abstract(a))
+        owner_hand_over(a->un.sun_path, -1);
     return listen(fd, backlog) ? fail("listen", err) : 0;
 }
 
@@ -183,7 +186,10 @@ int unix_remove_stale(struct str name, struct err *err)
     }
     if (probe.code != ERR_MISSING) {
         *err = probe;
-        return -1;
+        return st.st_uid == geteuid()
+                   ? -1
+                   : err_wrap(err, "user %u has left a socket; if nothing uses it, run rm %s",
+                              (unsigned)st.st_uid, path);
     }
     if (unlink(path) && errno != ENOENT)
         return abandon(fail("unlink", err), "cannot remove the stale socket", name, err);

@@ -13,6 +13,7 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
+#include "mesh/os/owner.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/unix_socket.h"
 
@@ -307,6 +308,8 @@ static int open_log(const char *path, struct err *err)
 {
     int fd = file_open_within(path, O_WRONLY | O_CREAT | O_APPEND, 0640, err);
 
+    if (fd >= 0)
+        owner_hand_over(path, fd);
     if (fd < 0 && (errno == ETIMEDOUT || errno == EIO || errno == ESTALE || errno == ENOTCONN ||
                    errno == EMFILE || errno == ENFILE))
         err->code = SINK_ERR_TEMPORARY;
