@@ -43,6 +43,7 @@
 #include "cmd/agent/restart/report.h"
 #include "cmd/agent/state/cache.h"
 #include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/reserve.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/subscriptions.h"
@@ -538,6 +539,7 @@ static int open_member(struct agent *a, struct err *err)
         return -1;
     agent_name_callers(a);
     a->state.reserve = reserve_new(&a->state);
+    a->state.default_caller = default_caller_new(&a->state);
     a->state.coverage = coverage_new(&a->state, is_at_sshd);
     a->parts.container_services = container_services_new(&a->state);
     if (agent_read_services(a, err) || handover_take(a->handover, err) || open_proxy(a, err))
@@ -637,6 +639,7 @@ static void close_parts(struct agent *a)
     if (has_state(a))
         (void)cache_save(&a->state); /* it reports a failure */
     coverage_free(a->state.coverage);
+    default_caller_free(a->state.default_caller);
     reserve_free(a->state.reserve);
     problem_clear(&a->pairs_problem);
     access_log_close(&a->access_log);

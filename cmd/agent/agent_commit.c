@@ -17,6 +17,7 @@
 #include "cmd/agent/restart/handover.h"
 #include "cmd/agent/state/cache.h"
 #include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/reserve.h"
 #include "cmd/agent/state/subscriptions.h"
 #include "mesh/base/buf.h"
@@ -324,6 +325,7 @@ void agent_take_addresses(void *arg, struct str name)
 
 void agent_request_service(struct agent *a, struct str key)
 {
+    default_caller_note_call(a->state.default_caller);
     if (subscriptions_use(&a->state, key))
         timer_in(&a->save_timer, SAVE_MS);
     reserve_need(a->state.reserve, key);

@@ -27,6 +27,7 @@
 #include "cmd/agent/restart/handover.h"
 #include "cmd/agent/restart/report.h"
 #include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/default_caller.h"
 #include "cmd/cli/command.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -124,6 +125,9 @@ void agent_build_self(struct agent *a, const struct local_set *local, struct are
         a->state.self.services[n++] = s;
     }
     a->state.self.service_count = n;
+    default_caller_choose(a->state.default_caller, a->state.self.services, n);
+    for (size_t i = 0; i < n; i++)
+        default_caller_mark(a->state.default_caller, &a->state.self.services[i], arena);
     exclude_users(a, arena);
     a->state.self.listeners = local->listeners;
     a->state.self.listener_count = local->listener_count;

@@ -122,26 +122,35 @@ static struct str common_namespace(const struct local_service *services, size_t 
     return first ? first->ns : ns;
 }
 
+static bool has_default_caller(const struct local_service *s, struct str value)
+{
+    return !s->is_gateway && str_eq(labels_get(&s->labels, STR(DEFAULT_CALLER_LABEL)), value);
+}
+
 struct caller model_caller(const struct local_service *services, size_t count, struct str ns)
 {
     static const struct labels none;
-    const struct local_service *one = NULL, *gateway = NULL;
+    const struct local_service *one = NULL, *gateway = NULL, *chosen = NULL;
     struct caller c = {.ns = ns, .labels = &none};
     size_t gateways = 0;
     bool has_several = false; /* services, of whatever many instances */
 
     for (size_t i = 0; i < count; i++) {
         c.has_others = c.has_others || model_has_callers(&services[i]);
+        if (has_default_caller(&services[i], STR("true")))
+            chosen = &services[i];
         if (is_real_gateway(&services[i])) {
             gateway = &services[i];
             gateways++;
-        } else {
+        } else if (!has_default_caller(&services[i], STR("false"))) {
             has_several = has_several || (one && !(str_eq(one->name, services[i].name) && str_eq(one->ns, services[i].ns)));
             one = &services[i];
         }
     }
-    c.is_gateway = gateways > 0 && count == gateways;
-    if (!c.has_others)
+    c.is_gateway = gateways > 0 && !one && !c.has_others;
+    if (chosen)
+        c.service = chosen;
+    else if (!c.has_others)
         c.service = c.is_gateway && gateways == 1 ? gateway : has_several ? NULL : one;
     if (c.service) {
         c.ns = c.service->ns;

@@ -22,6 +22,8 @@ struct health_check;
 #define RELAY_LABEL "weft/relay"
 /* Of a service that has callers of its own on its host (caller_key.h): so the server knows, too. */
 #define CALLERS_LABEL "weft/callers"
+/* "true": callers that no service names call as this service. "false": they never do. */
+#define DEFAULT_CALLER_LABEL "weft/default-caller"
 
 struct label {
     struct str key, value;
@@ -193,7 +195,8 @@ struct self {
 
 /* Whose the calls of a host are, for rules: those of the one service, or else gateway, if there is exactly one; the host's own
  * otherwise, in the namespace of its gateways where there is nothing else. Where services say which callers are theirs
- * (caller_key.h), all others are the host's own, in the namespace of these services if they have one in common. */
+ * (caller_key.h), all others are the host's own, in the namespace of these services if they have one in common.
+ * DEFAULT_CALLER_LABEL overrides this. */
 struct caller {
     const struct local_service *service; /* NULL: the host itself */
     struct str ns;

@@ -51,7 +51,7 @@ struct service_settings {
     struct check_values check;
     struct str instance, locality;
     uint32_t weight;
-    bool direct_grpc;
+    bool direct_grpc, default_caller;
 };
 
 struct listener_settings {
@@ -123,6 +123,8 @@ static const struct field service_rows[] = {
      .meaning = "Systemd unit whose programs call with the service's identity. With run_as both have to be right."},
     {"containers", FIELD_STRING, SCHEMA_AT(service_settings, callers.containers), .check = caller_check_containers,
      .meaning = "Containers on this host that call with the service's identity: names, addresses or blocks, separated by commas."},
+    {"default_caller", FIELD_BOOL, SCHEMA_AT(service_settings, default_caller),
+     .meaning = "Whether programs that no service names call with this service's identity. By default that is the host's first service, if it had only one."},
     {"direct_grpc", FIELD_BOOL, SCHEMA_AT(service_settings, direct_grpc),
      .meaning = "gRPC programs of run_as connect to other hosts without the agent. They get the service's certificate and key."},
     {"instance", FIELD_STRING, SCHEMA_AT(service_settings, instance), .check = check_dns_label,
@@ -373,6 +375,26 @@ static void check_container_names(struct reading *r, const struct settings_secti
     }
 }
 
+static void read_default_caller(struct reading *r, const struct settings_section *at,
+                                struct local_service *s)
+{
+    const struct service_settings *w = at->values;
+
+    if (!node_get(w->node, STR("default_caller")))
+        return;
+    if (s->is_gateway)
+        REPORT(r, at, "default_caller", FIND_VALUE, "service %.*s: default_caller needs a port", STR_ARG(s->name));
+    for (size_t i = 0; w->default_caller && i < r->out->service_count; i++) {
+        const struct local_service *o = &r->out->services[i];
+
+        if (str_eq(labels_get(&o->labels, STR(DEFAULT_CALLER_LABEL)), STR("true")) &&
+            !(str_eq(o->name, s->name) && str_eq(o->ns, s->ns)))
+            REPORT(r, at, "default_caller", FIND_CONFLICT, "service %.*s: service %.*s is the default caller already",
+                   STR_ARG(s->name), STR_ARG(o->name));
+    }
+    add_label(r, &s->labels, STR(DEFAULT_CALLER_LABEL), w->default_caller ? STR("true") : STR("false"));
+}
+
 static void read_service(struct reading *r, const struct settings_section *at)
 {
     const struct service_settings *w = at->values;
@@ -412,6 +434,7 @@ static void read_service(struct reading *r, const struct settings_section *at)
         add_label(r, &s.labels, STR(RELAY_LABEL), STR("true"));
     if (is_caller)
         add_label(r, &s.labels, STR(CALLERS_LABEL), STR("true"));
+    read_default_caller(r, at, &s);
     if (r->settings->network.n && labels_get(&s.labels, STR(NETWORK_LABEL)).n == 0)
         add_label(r, &s.labels, STR(NETWORK_LABEL), r->settings->network);
     if (r->out->service_count == LIMIT_SERVICES_PER_HOST) {

@@ -8,6 +8,7 @@
 #include "cmd/agent/link/member_callers.h"
 #include "cmd/agent/link/session.h"
 #include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/default_caller.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/service_table.h"
@@ -45,9 +46,11 @@ static size_t count_members(const struct link *l)
 /* `serves`: what is in force takes calls. */
 static void write_services(struct link *l, bool serves, struct json_writer *w)
 {
+    struct arena labels;
     struct buf one;
 
     l->members = 0;
+    arena_init(&labels);
     buf_init(&one, LIMIT_SYNC_FRAME_BYTES);
     json_array(w, "services");
     for (size_t i = 0; i < l->agent->local.service_count; i++) {
@@ -55,6 +58,7 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
 
         if (ssh_ports_conflict(l->options.ssh_ports, &s))
             continue;
+        default_caller_mark(l->agent->default_caller, &s, &labels);
         s.withdrawn = health_withdrawn(l->options.health, &s);
         s.is_member = serves && is_member(l, &s);
         l->members += s.is_member;
@@ -70,6 +74,7 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
     }
     json_end(w);
     buf_done(&one);
+    arena_done(&labels);
 }
 
 static void send_hello(struct link *l)

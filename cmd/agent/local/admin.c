@@ -184,6 +184,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     json_cstr(&w, "host", s->member.name);
     json_cstr(&w, "id", s->member.host_id);
     json_cstr(&w, "trustDomain", s->member.trust_domain);
+    json_str(&w, "callsAs", s->snapshot ? s->snapshot->default_identity : STR_NONE);
     json_cstr(&w, "mode", s->settings.standalone_dir ? "standalone" : "member");
     json_bool(&w, "ready", s->is_ready);
     json_uint(&w, "revision", s->revision);

@@ -74,6 +74,7 @@ struct agent_state {
     struct reserve *reserve;   /* NULL: standalone */
     struct snapshot *snapshot; /* NULL before the first commit */
     struct coverage *coverage; /* the services whose rules `held` has; NULL: standalone */
+    struct default_caller *default_caller; /* NULL: standalone */
     char reload_problem[ERR_TEXT_MAX];
     char unused_settings[ERR_TEXT_MAX];    /* keys of agent.ini that wait for a restart */
     char standalone_problem[ERR_TEXT_MAX]; /* of the last load of the standalone folder */

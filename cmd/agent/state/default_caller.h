@@ -1,0 +1,28 @@
+/* The identity of this host's callers that no service names. It does not change when other services
+ * are added or removed.
+ *
+ * By itself, model_caller() takes the only service of a host, and otherwise the host. The choice is
+ * remembered here. Where model_caller() would now choose differently, one service gets
+ * DEFAULT_CALLER_LABEL, so that the compiler and the server come to the remembered choice.
+ * A first service is taken unless the host has already made calls with its own identity.
+ *
+ * Flow:      agent_host.c calls default_caller_choose() whenever the services change; it and the
+ *            registration pass each service through default_caller_mark().
+ * Ownership: agent_state.default_caller. It is NULL in a standalone agent, which all but
+ *            default_caller_new() accept.
+ * Threads:   the control thread.
+ */
+#pragma once
+
+#include "cmd/agent/state/state.h"
+
+struct default_caller *default_caller_new(struct agent_state *a);
+void default_caller_free(struct default_caller *d);
+
+/* `services`: those that the host offers, without marks. */
+void default_caller_choose(struct default_caller *d, const struct local_service *services,
+                           size_t count);
+/* Add the label to a copy of a service, if it needs one. */
+void default_caller_mark(const struct default_caller *d, struct local_service *s, struct arena *a);
+/* A program has looked up or called a service. */
+void default_caller_note_call(struct default_caller *d);
