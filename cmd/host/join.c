@@ -56,6 +56,7 @@ struct join {
     bool was_member;   /* and nothing of the membership was changed */
     bool has_moved;    /* apart from the addresses of the servers */
     struct agent_member before; /* empty at the first join */
+    struct join_services services;
     struct owner owner;
     struct token token;
     struct key *key;
@@ -723,21 +724,55 @@ static int print_json(const struct args *a, const struct join *j, struct err *er
     return 0;
 }
 
+static int write_offers(const struct join *j, const char *endpoint, struct buf *out, struct err *err)
+{
+    struct agent_member m = {0};
+    int rc;
+
+    (void)endpoint;
+    rc = agent_member_read(j->state_dir, &m, err) ||
+                 recovery_write_request(str_from(m.host_id), j->key, out, err)
+             ? -1
+             : join_services_ask(&j->services, out, err);
+    agent_member_done(&m);
+    return rc;
+}
+
+/* The agent closes the port of a service that the server refuses, so ask before it starts. */
+static int check_services(const struct args *a, struct join *j, struct err *err)
+{
+    struct buf answer;
+    unsigned status = 0;
+    struct err away;
+    int rc = 0;
+
+    if (j->services.all.service_count == 0 || args_has(a, "bundle"))
+        return 0;
+    buf_init(&answer, LIMIT_API_BODY_BYTES);
+    if (call_any(j, "/v1/agent/recover", write_offers, &status, &answer, &away) && status == 200)
+        rc = join_services_judge(buf_str(&answer), uses_services(a), &j->arena, err);
+    else
+        printf("  warning    no server confirms that this host may offer its services\n");
+    buf_done(&answer);
+    return rc;
+}
+
 static int run(const struct args *a, struct join *j, struct err *err)
 {
-    struct join_services services = {0};
-
     if (read_flags(a, j, err) || unit_check(a, UNIT, err))
         return -1;
-    if (uses_services(a) && join_services_plan(a, j->state_dir, &j->arena, &services, err))
+    /* Without those flags, services.d may still be unfinished. */
+    if (join_services_plan(a, j->state_dir, &j->arena, &j->services, err) && uses_services(a))
         return -1;
     if (args_has(a, "bundle") ? join_by_bundle(a, j, err) : join_by_token(a, j, err))
         return -1;
-    if (owner_return(&j->owner, err) || join_services_write(&services, err))
+    if (check_services(a, j, err) || owner_return(&j->owner, err) ||
+        join_services_write(&j->services, err))
         return -1;
     preview_print_conflicts(args_path(a, "config-dir", "WEFT_CONFIG_DIR", DEFAULT_CONFIG),
                             j->state_dir);
-    return start_agent(a, j, services.count > 0, err);
+    join_services_warn(&j->services);
+    return start_agent(a, j, j->services.count > 0, err);
 }
 
 int join_run(const struct args *a)

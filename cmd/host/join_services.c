@@ -3,7 +3,8 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
-#include "cmd/agent/config/services.h"
+#include "cmd/agent/host/loopback.h"
+#include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/service_name.h"
@@ -150,6 +151,8 @@ int join_services_plan(const struct args *a, const char *state_dir, struct arena
         rc = plan_gateway(&p, args_text(a, "gateway-name", "gateway"), out, err);
     if (rc == 0 && out->count > 0)
         rc = read_set(&p, &p.present, err);
+    if (rc == 0)
+        out->all = p.present;
     agent_settings_done(&p.settings);
     return rc;
 }
@@ -166,4 +169,77 @@ int join_services_write(const struct join_services *s, struct err *err)
     }
     (void)umask(mask);
     return rc;
+}
+
+static struct node *list_offers(const struct local_set *all, struct arena *a)
+{
+    struct node *offers = node_new(a, NODE_LIST);
+
+    for (size_t i = 0; i < all->service_count; i++) {
+        struct node *offer = node_new(a, NODE_MAP);
+
+        node_set(offer, STR("namespace"), node_string(a, all->services[i].ns));
+        node_set(offer, STR("name"), node_string(a, all->services[i].name));
+        node_set(offer, STR("account"), node_string(a, all->services[i].account));
+        node_append(offers, offer);
+    }
+    return offers;
+}
+
+int join_services_ask(const struct join_services *s, struct buf *request, struct err *err)
+{
+    struct node *root;
+    struct arena a;
+    int rc;
+
+    arena_init(&a);
+    rc = json_read(arena_str(&a, buf_str(request)), &a, &root, err);
+    if (rc == 0) {
+        node_set(root, STR("offers"), list_offers(&s->all, &a));
+        buf_clear(request);
+        json_write(root, 0, request);
+    }
+    arena_done(&a);
+    return rc;
+}
+
+/* The answer of a server before release 0.4.0 has no "offers". */
+int join_services_judge(struct str answer, bool must_pass, struct arena *a, struct err *err)
+{
+    const struct node *offers;
+    struct node *root;
+    size_t refused = 0;
+
+    if (json_read(arena_str(a, answer), a, &root, err))
+        return -1;
+    offers = node_get(root, STR("offers"));
+    for (const struct node *n = offers ? offers->first : NULL; n; n = n->next) {
+        struct str why = node_text(n, "refused"), warning = node_text(n, "warning");
+
+        if (warning.n)
+            printf("  warning    %.*s\n", STR_ARG(warning));
+        if (why.n)
+            printf("  refused    %.*s\n", STR_ARG(why));
+        refused += why.n > 0;
+    }
+    if (refused > 0 && must_pass)
+        return err_set(err, ERR_DENIED,
+                       "this host has joined, but the server refuses a service, so no file was "
+                       "written and nothing was started: give the grant, and repeat this command");
+    if (refused > 0)
+        printf("  warning    the agent closes the port of a service that is refused\n");
+    return 0;
+}
+
+void join_services_warn(const struct join_services *s)
+{
+    struct buf text;
+
+    buf_init(&text, ERR_TEXT_MAX);
+    for (size_t i = 0; i < s->all.service_count; i++) {
+        buf_clear(&text);
+        if (loopback_hides(&s->all.services[i], &text))
+            printf("  warning    %.*s\n", STR_ARG(buf_str(&text)));
+    }
+    buf_done(&text);
 }

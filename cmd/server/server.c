@@ -194,6 +194,8 @@ static int open_state(struct server *server, struct err *err)
     if (s->revisions)
         revision_keep(s->revisions, s->settings.keep_revisions);
     s->registry = s->revisions ? registry_open(s->store, str_from(s->settings.domain), err) : NULL;
+    if (s->registry)
+        registry_set_common(s->registry, str_from(s->settings.common_services));
     if (s->registry && open_ca(s, dir, err) == 0)
         rc = own_certificate_issue(s, err);
     arena_done(&a);

@@ -103,6 +103,9 @@ struct registry_service {
 struct registry *registry_open(struct store *store, struct str domain, struct err *err);
 void registry_close(struct registry *r); /* NULL is fine */
 
+/* Set the services that count as granted to every host: "[NAMESPACE/]NAME,...". It is borrowed. */
+void registry_set_common(struct registry *r, struct str list);
+
 /* Hears what may have changed, while memory follows the store: it notes the names, and looks them up later. */
 struct registry_listener {
     void (*host)(void *arg, struct str id);     /* its row, or its workloads */
@@ -160,6 +163,9 @@ int registry_prepare(struct registry *r, struct str host, const struct registry_
  * nothing. */
 int registry_judge(struct registry *r, struct str host, const struct registry_workload *workloads,
                    size_t count, size_t *which, struct err *err);
+/* Has the host a grant for it, of its own or as one of the common services? */
+bool registry_has_grant(const struct registry *r, const struct registry_host *h, struct str ns,
+                        struct str service, struct str account);
 /* Would registry_register let this host offer it? For SVIDs. ERR_DENIED with the sentence if not.
  */
 int registry_may(const struct registry *r, struct str host, struct str ns, struct str service,

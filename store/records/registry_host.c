@@ -318,6 +318,35 @@ bool registry_granted(bool unrestricted, const struct registry_grant *grants, si
     return unrestricted;
 }
 
+void registry_set_common(struct registry *r, struct str list)
+{
+    r->common = list;
+}
+
+/* The account of a common service is its name. */
+static bool is_common(const struct registry *r, struct str ns, struct str service,
+                      struct str account)
+{
+    struct str list = r->common, one;
+
+    while (str_eq(service, account) && str_next(&list, ',', &one)) {
+        struct str name = str_trim(one), of = STR("default");
+
+        if (str_has(name, '/'))
+            (void)str_cut(&name, '/', &of); /* there is one */
+        if (str_eq(of, ns) && str_eq(name, service))
+            return true;
+    }
+    return false;
+}
+
+bool registry_has_grant(const struct registry *r, const struct registry_host *h, struct str ns,
+                        struct str service, struct str account)
+{
+    return registry_granted(false, h->grants, h->grant_count, ns, service, account) ||
+           is_common(r, ns, service, account);
+}
+
 static int outside(const struct registry_host *h, struct str ns, struct str service,
                    struct str account, struct err *err)
 {
@@ -419,7 +448,8 @@ bool registry_may_be(const struct registry *r, const struct registry_host *h, st
         if (registry_grant_has_identity(&h->grants[i], ns, account))
             return true;
     }
-    return h->unrestricted && registry_claimed(r, h, ns, STR(""), account, &ignored) == 0;
+    return is_common(r, ns, account, account) ||
+           (h->unrestricted && registry_claimed(r, h, ns, STR(""), account, &ignored) == 0);
 }
 
 int registry_may(const struct registry *r, struct str host, struct str ns, struct str service,
@@ -438,8 +468,7 @@ int registry_may(const struct registry *r, struct str host, struct str ns, struc
     if (h->seen.state == REGISTRY_EJECTED)
         return err_set(err, ERR_DENIED, "host %.*s was ejected: it has to join anew with a new key",
                        STR_ARG(h->seen.name));
-    if (!registry_granted(h->seen.unrestricted, h->seen.grants, h->seen.grant_count, ns, service,
-                          wanted))
+    if (!h->seen.unrestricted && !registry_has_grant(r, &h->seen, ns, service, wanted))
         return outside(&h->seen, ns, service, wanted, err);
     if (str_starts(wanted, STR("host-")))
         return err_set(err, ERR_DENIED,
@@ -452,7 +481,7 @@ int registry_may(const struct registry *r, struct str host, struct str ns, struc
                        "in its definition, or choose another name",
                        STR_ARG(ns), STR_ARG(service), STR_ARG(s->seen.account), STR_ARG(wanted),
                        STR_ARG(s->seen.account));
-    if (registry_granted(false, h->seen.grants, h->seen.grant_count, ns, service, wanted))
+    if (registry_has_grant(r, &h->seen, ns, service, wanted))
         return 0;
     return registry_claimed(r, &h->seen, ns, service, wanted, err);
 }

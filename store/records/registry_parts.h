@@ -58,6 +58,7 @@ struct vip {
 struct registry {
     struct store *store;
     char *domain;
+    struct str common;             /* see registry_set_common */
     struct map hosts, names, pins; /* id -> struct host; name, pin -> the same */
     struct map services;           /* ns/name -> struct service */
     struct map offers;             /* ns/name -> struct offers */

@@ -217,8 +217,7 @@ static int note_service(struct registration *g, struct str ns, struct str name,
     if (mine && is_alone(g, o)) { /* a name that is new, or that the others gave up */
         s.account = mine->account;
         if (!str_eq(s.owner, g->host->seen.id))
-            s.owner = registry_granted(false, g->host->seen.grants, g->host->seen.grant_count,
-                                       ns, name, mine->account)
+            s.owner = registry_has_grant(g->r, &g->host->seen, ns, name, mine->account)
                           ? STR_NONE
                           : g->host->seen.id;
     }

@@ -594,6 +594,11 @@ static int recover(struct server_state *s, struct serve_request *r, struct arena
                       "no member with this key; join the host again with a new token");
         goto out;
     }
+    if (node_get(body, STR("offers"))) {
+        enrol_judge_offers(s, r, h, node_get(body, STR("offers")));
+        rc = 0;
+        goto out;
+    }
     rc = answer_host(s, r, h, node_text(body, "csr"), STR_NONE, a, err);
     if (rc == 0 && !has_envoy(s, h->id)) /* its host always renews in this way */
         log_info("host came back host=%.*s id=%.*s", STR_ARG(h->name), STR_ARG(h->id));

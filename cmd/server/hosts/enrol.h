@@ -55,3 +55,10 @@ int enrol_read_grants(struct str list, bool may_be_any, struct registry_grant *o
 int enrol_token_create(struct server_state *s, const struct enrol_token *want,
                        const struct ledger_audit *audit, struct buf *join, struct buf *id,
                        struct err *err);
+
+struct node;
+struct registry_host;
+/* Answer a request to /v1/agent/recover that has "offers": [{"namespace", "name", "account"}]. The
+ * answer has an object for each, with "refused" or "warning" if there is a reason. */
+void enrol_judge_offers(struct server_state *s, struct serve_request *r,
+                        const struct registry_host *h, const struct node *offers);

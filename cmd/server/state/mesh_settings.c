@@ -33,6 +33,7 @@ static const struct shared shared[] = {
     {"harden_gateways", AT(harden_gateways), SHARED_BOOL, false},
     {"direct_grpc", AT(direct_grpc), SHARED_BOOL, false},
     {"resilient_defaults", AT(resilient_defaults), SHARED_BOOL, false},
+    {"common_services", AT(common_services), SHARED_TEXT, false},
     {"keep_revisions", AT(keep_revisions), SHARED_COUNT, false},
     {"keep_audit_rows", AT(keep_audit_rows), SHARED_COUNT, false},
     {"leaf_lifetime", AT(leaf_ns), SHARED_DURATION, false},
@@ -77,7 +78,8 @@ static void take_value(const struct shared *k, const struct node *row, struct se
 
     switch (k->type) {
     case SHARED_TEXT:
-        *(const char **)at = arena_str(a, node_text(row, k->key)).p;
+        *(const char **)at =
+            node_text(row, k->key).n ? arena_str(a, node_text(row, k->key)).p : NULL;
         break;
     case SHARED_BOOL:
         *(bool *)at = str_eq(node_text(row, k->key), STR("true"));

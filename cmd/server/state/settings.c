@@ -8,6 +8,7 @@
 #include "mesh/document/settings.h"
 #include "mesh/os/file.h"
 #include "mesh/schema/identity.h"
+#include "mesh/schema/service_name.h"
 #include "pki/token.h"
 #include "proxy/wire/http.h"
 #include "store/records/registry.h"
@@ -15,6 +16,19 @@
 #define SETTINGS_BYTES (64u << 10)
 #define MINUTE         60000000000ll
 #define HOUR           SERVER_HOUR_NS
+
+static int check_common_services(struct str list, struct err *err)
+{
+    struct str one;
+
+    while (str_next(&list, ',', &one)) {
+        struct service_name name = service_name_read(str_trim(one));
+
+        if (!service_name_ok(&name) || name.instance.n)
+            return err_set(err, ERR_INVALID, "\"%.*s\" is not [NAMESPACE/]NAME", STR_ARG(str_trim(one)));
+    }
+    return 0;
+}
 
 static int check_trust_domain(struct str s, struct err *err)
 {
@@ -73,6 +87,8 @@ static const struct field rows[] = {
      .meaning = "gRPC programs may connect to services themselves, by mutual TLS. Applications on ports declared grpc or http2 then get no TLS. weft server init turns it on."},
     {"resilient_defaults", FIELD_BOOL, SCHEMA_AT(server_settings, resilient_defaults),
      .meaning = "Where no document says otherwise, callers avoid slow, failing and unreachable instances, and retries have a budget. weft server init turns it on."},
+    {"common_services", FIELD_TEXT, SCHEMA_AT(server_settings, common_services), .check = check_common_services,
+     .meaning = "Services that every host may offer without a grant, such as an exporter of metrics: [NAMESPACE/]NAME, separated by commas."},
     {"keep_revisions", FIELD_UINT32, SCHEMA_AT(server_settings, keep_revisions), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 100000000),
      .meaning = "How many revisions of the configuration are kept; older ones are removed now and then. 0: all. weft server init sets it to 1000."},
     {"keep_audit_rows", FIELD_UINT32, SCHEMA_AT(server_settings, keep_audit_rows), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 1000000000),

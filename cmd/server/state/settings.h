@@ -22,6 +22,7 @@ struct server_settings {
     struct addr link_listen;    /* for other servers; family 0: see server_link_listen */
     const char *link_advertise; /* NULL: see server_link_address */
     const char *trust_domain, *domain, *root_namespace;
+    const char *common_services;    /* NULL: none */
     const char *ca_passphrase_file; /* NULL: none */
     bool harden_gateways;           /* of meshes that release 0.1.0 set up: no */
     bool direct_grpc;               /* the same */
