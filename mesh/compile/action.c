@@ -2,6 +2,7 @@
  * faults, CORS and mirrors of VirtualServices, as the parts of a struct route. */
 #include "mesh/compile/parts.h"
 
+#include "mesh/compile/compile.h"
 #include "mesh/kinds/virtual_service.h"
 
 #define SHARE_ALL 1000000u

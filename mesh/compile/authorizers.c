@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "mesh/catalog/catalog.h"
+#include "mesh/compile/compile.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/message_text.h"

@@ -1,5 +1,6 @@
 /* DestinationRules become clusters: what their blocks come to for each port and subset (policy.c finds them), and
  * the workloads behind a service as endpoints. */
+#include "mesh/compile/compile.h"
 #include "mesh/compile/endpoints.h"
 #include "mesh/compile/parts.h"
 #include "mesh/compile/passthrough.h"

@@ -49,3 +49,6 @@ void compile_issuers(const struct catalog *c, compile_issuer_fn *fn, void *arg);
 typedef void compile_address_fn(void *arg, const struct cidr *block, uint16_t port);
 void compile_addresses(const struct catalog *c, const struct self *self, compile_address_fn *fn,
                        void *arg);
+
+/* "outbound|PORT|SUBSET|FQDN" */
+struct str compile_cluster_name(struct arena *a, uint16_t port, struct str subset, struct str fqdn);

@@ -343,7 +343,6 @@ const struct object *compile_next_offer(struct compiler *b, const struct local_s
 
 /* ---- cluster.c: services as clusters with endpoints ---- */
 
-struct str compile_cluster_name(struct arena *a, uint16_t port, struct str subset, struct str fqdn);
 struct cluster *compile_new_cluster(struct compiler *b, struct str name, enum cluster_kind kind);
 /* Set the names under which the cluster appears in metrics. */
 void compile_name_service(struct cluster *c, struct str fqdn, struct str name, struct str ns);

@@ -1,6 +1,7 @@
 /* Extension providers of the MeshConfig, and the services that they name. */
 #include "mesh/compile/parts.h"
 
+#include "mesh/compile/compile.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/message_text.h"
 #include "mesh/snapshot/export_target.h"

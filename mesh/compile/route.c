@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "mesh/compile/compile.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/virtual_service.h"

@@ -581,6 +581,17 @@ const struct listener *snapshot_outbound(const struct snapshot *s, const struct 
     return l ? l : map_get(&s->by_outbound, listener_key(original, true, &k));
 }
 
+struct str snapshot_caller_identity(const struct snapshot *s, const struct listener *l)
+{
+    return l->identity.n ? l->identity : s->default_identity;
+}
+
+bool cluster_uses_mesh_tls(const struct cluster *c, const struct endpoint *e)
+{
+    return c->kind == CLUSTER_ENDPOINTS &&
+           (c->tls == CLUSTER_TLS_MUTUAL || (c->tls == CLUSTER_TLS_AUTO && e && e->is_mesh));
+}
+
 const struct listener *snapshot_members(const struct snapshot *s)
 {
     const struct addr nowhere = {0};

@@ -649,3 +649,11 @@ void *part_new(size_t bytes);
 /* Print a snapshot as JSON for the admin pages. */
 struct buf;
 void snapshot_dump(const struct snapshot *s, struct buf *out);
+/* The same with newer endpoints: one set, or NULL, for each of its clusters. */
+void snapshot_dump_with(const struct snapshot *s, struct endpoint_set *const *sets,
+                        struct buf *out);
+
+/* The identity with which calls that arrive at this listener are made. */
+struct str snapshot_caller_identity(const struct snapshot *s, const struct listener *l);
+/* Is a call to this endpoint, which may be NULL, made with the mesh's mutual TLS? */
+bool cluster_uses_mesh_tls(const struct cluster *c, const struct endpoint *e);

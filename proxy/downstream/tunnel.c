@@ -227,7 +227,7 @@ static enum tunnel_state dial(struct tunnel *t)
     target.cluster = t->info.cluster;
     target.endpoint = t->is_plain ? NULL : t->info.endpoint;
     target.addr = t->info.upstream_host;
-    target.identity = l->identity.n ? l->identity : t->conn->snap->root->default_identity;
+    target.identity = snapshot_caller_identity(t->conn->snap->root, l);
     target.source = t->conn->client.info.remote;
     target.has_bound_source = t->conn->client.info.has_bound_source;
     target.destination = t->conn->client.info.original;

@@ -58,18 +58,17 @@ static void dial(struct attempt *a, bool fresh)
 {
     struct exchange *x = a->exchange;
     const struct listener *l = x->info.listener;
-    const struct upstream_target target = {
-        .cluster = x->info.cluster,
-        .endpoint = a->to.endpoint,
-        .addr = a->to.addr,
-        .identity = l->identity.n ? l->identity : x->snap->root->default_identity,
-        .source = x->client->info.remote,
-        .destination = x->client->info.original,
-        .has_bound_source = x->client->info.has_bound_source,
-        .authority = x->request.authority,
-        .protocol = exchange_protocol(x, x->info.cluster),
-        .cannot_repeat = !attempt_is_safe(a),
-        .fresh = fresh};
+    const struct upstream_target target = {.cluster = x->info.cluster,
+                                           .endpoint = a->to.endpoint,
+                                           .addr = a->to.addr,
+                                           .identity = snapshot_caller_identity(x->snap->root, l),
+                                           .source = x->client->info.remote,
+                                           .destination = x->client->info.original,
+                                           .has_bound_source = x->client->info.has_bound_source,
+                                           .authority = x->request.authority,
+                                           .protocol = exchange_protocol(x, x->info.cluster),
+                                           .cannot_repeat = !attempt_is_safe(a),
+                                           .fresh = fresh};
 
     pick_observe(&a->to, &a->observed, false);
     x->info.endpoint = a->to.endpoint;

@@ -8,17 +8,17 @@
 
 /* ---- edits ---- */
 
-static struct str *values_of(struct exchange *x, const struct header_edit *e, size_t count)
+static struct str *values_of(const struct stream_info *s, const struct header_edit *e, size_t count)
 {
-    struct str *values = arena_alloc(&x->arena, (count + 1) * sizeof(*values));
+    struct str *values = arena_alloc(s->arena, (count + 1) * sizeof(*values));
 
     for (size_t i = 0; i < count; i++)
-        values[i] = header_value(&x->info, &e[i].value);
+        values[i] = header_value(s, &e[i].value);
     return values;
 }
 
 /* All values are computed before any header is changed. */
-static void edit(struct exchange *x, const struct header_edits *e, struct http_head *h)
+static void edit(const struct stream_info *s, const struct header_edits *e, struct http_head *h)
 {
     struct str *set, *add;
 
@@ -26,8 +26,8 @@ static void edit(struct exchange *x, const struct header_edits *e, struct http_h
         http_remove(h, e->remove[i]);
     if (e->set_count + e->add_count == 0)
         return;
-    set = values_of(x, e->set, e->set_count);
-    add = values_of(x, e->add, e->add_count);
+    set = values_of(s, e->set, e->set_count);
+    add = values_of(s, e->add, e->add_count);
     for (size_t i = 0; i < e->set_count; i++) {
         if (set[i].n)
             http_set(h, e->set[i].name, set[i]);
@@ -41,8 +41,8 @@ static void edit(struct exchange *x, const struct header_edits *e, struct http_h
 void edit_response(struct exchange *x, struct http_head *h)
 {
     if (x->target)
-        edit(x, &x->target->response, h);
-    edit(x, &x->route->response, h);
+        edit(&x->info, &x->target->response, h);
+    edit(&x->info, &x->route->response, h);
 }
 
 /* ---- paths ---- */
@@ -71,9 +71,10 @@ static bool put_path(struct buf *b, enum path_rewrite kind, struct str path, siz
     return !b->failed;
 }
 
-static enum outcome rewrite_path(struct exchange *x, const struct route_rewrite *r)
+static enum outcome rewrite_path(const struct stream_info *s, const struct route_rewrite *r,
+                                 struct http_head *h)
 {
-    struct str old = x->request.path, query = str_sub(old, http_path_only(old).n, old.n);
+    struct str old = h->path, query = str_sub(old, http_path_only(old).n, old.n);
     enum outcome why = OUTCOME_NONE;
     struct buf b;
 
@@ -84,10 +85,10 @@ static enum outcome rewrite_path(struct exchange *x, const struct route_rewrite 
         /* A rule may strip the whole of what matched, the slash too; a target needs one. */
         const char *slash = b.n == 0 || b.p[0] != '/' ? "/" : "";
 
-        x->request.path = arena_printf(&x->arena, "%s%.*s%.*s", slash, (int)b.n, b.n ? b.p : "",
-                                       (int)query.n, query.n ? query.p : "");
-        if (!x->snap->root->headers.no_envoy)
-            http_set(&x->request, STR("x-envoy-original-path"), old);
+        h->path = arena_printf(s->arena, "%s%.*s%.*s", slash, (int)b.n, b.n ? b.p : "",
+                               (int)query.n, query.n ? query.p : "");
+        if (!s->rules->headers.no_envoy)
+            http_set(h, STR("x-envoy-original-path"), old);
     } else {
         why = OUTCOME_ROUTE_FAILED;
     }
@@ -96,37 +97,37 @@ static enum outcome rewrite_path(struct exchange *x, const struct route_rewrite 
 }
 
 /* Append to the hosts that earlier proxies have recorded. */
-static void add_forwarded_host(struct exchange *x)
+static void add_forwarded_host(struct http_head *h, struct arena *a)
 {
-    struct str before = http_list(&x->request, STR("x-forwarded-host"), false, &x->arena),
-               host = x->request.authority;
+    struct str before = http_list(h, STR("x-forwarded-host"), false, a), host = h->authority;
 
     if (before.n > 0)
-        host = arena_printf(&x->arena, "%.*s,%.*s", STR_ARG(before), STR_ARG(host));
-    http_set(&x->request, STR("x-forwarded-host"), host);
+        host = arena_printf(a, "%.*s,%.*s", STR_ARG(before), STR_ARG(host));
+    http_set(h, STR("x-forwarded-host"), host);
 }
 
-enum outcome edit_request(struct exchange *x)
+enum outcome edit_request(const struct stream_info *s, const struct route *route,
+                          const struct weighted_cluster *target, struct http_head *h)
 {
-    const struct route_rewrite *r = &x->route->rewrite;
+    const struct route_rewrite *r = &route->rewrite;
     const struct header_format *wanted = &r->authority;
     struct str authority;
 
-    if (x->target) {
-        edit(x, &x->target->request, &x->request);
+    if (target) {
+        edit(s, &target->request, h);
         if (wanted->text.n == 0)
-            wanted = &x->target->authority;
+            wanted = &target->authority;
     }
-    edit(x, &x->route->request, &x->request);
-    authority = header_value(&x->info, wanted);
+    edit(s, &route->request, h);
+    authority = header_value(s, wanted);
     if (authority.n) {
-        if (!x->snap->root->headers.no_envoy)
-            http_set(&x->request, STR("x-envoy-original-host"), x->request.authority);
-        if (x->snap->root->headers.forwarded_host)
-            add_forwarded_host(x);
-        x->request.authority = authority;
+        if (!s->rules->headers.no_envoy)
+            http_set(h, STR("x-envoy-original-host"), h->authority);
+        if (s->rules->headers.forwarded_host)
+            add_forwarded_host(h, s->arena);
+        h->authority = authority;
     }
-    return rewrite_path(x, r);
+    return rewrite_path(s, r, h);
 }
 
 /* ---- redirects ---- */

@@ -12,9 +12,14 @@
 #include "proxy/wire/http.h"
 
 struct exchange;
+struct route;
+struct stream_info;
+struct weighted_cluster;
 
-/* Edits x->request. OUTCOME_NONE, or OUTCOME_ROUTE_FAILED where an expression reached its limit. */
-enum outcome edit_request(struct exchange *x);
+/* Edit `h`, the request of `s`. `target` may be NULL. Returns OUTCOME_NONE, or OUTCOME_ROUTE_FAILED
+ * where an expression reached its limit. */
+enum outcome edit_request(const struct stream_info *s, const struct route *route,
+                          const struct weighted_cluster *target, struct http_head *h);
 void edit_response(struct exchange *x, struct http_head *h);
 /* Of a redirect route, in the exchange's arena; empty if it does not fit. */
 struct str edit_location(struct exchange *x);

@@ -246,7 +246,7 @@ enum outcome exchange_prepare(struct exchange *x)
         drop_underscores(&x->request);
     set_timeout(x);
     ours = deadline_text(x);
-    why = edit_request(x);
+    why = edit_request(&x->info, x->route, x->target, &x->request);
     x->tells_deadline = x->info.is_grpc && ours == deadline_text(x); /* unless a rule set it */
     envoy_headers_take_retries(x);
     return why;

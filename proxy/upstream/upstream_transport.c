@@ -7,20 +7,8 @@
 
 static bool wants_tls(const struct upstream_target *t)
 {
-    const struct cluster *c = t->cluster;
-
-    switch (c->tls) {
-    case CLUSTER_TLS_ORIGINATE:
-        return true;
-    case CLUSTER_TLS_MUTUAL:
-        return c->kind == CLUSTER_ENDPOINTS;
-    case CLUSTER_TLS_AUTO:
-        return c->kind == CLUSTER_ENDPOINTS && t->endpoint && t->endpoint->is_mesh;
-    case CLUSTER_TLS_OFF:
-    case CLUSTER_TLS_PASSED:
-        break;
-    }
-    return false;
+    return t->cluster->tls == CLUSTER_TLS_ORIGINATE ||
+           cluster_uses_mesh_tls(t->cluster, t->endpoint);
 }
 
 /* The PROXY protocol is for servers outside of the mesh: an agent takes its header for broken TLS

@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "cmd/server/api/api.h"
-#include "cmd/server/api/explain_allow.h"
 #include "cmd/server/api/explain_parts.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
@@ -22,11 +21,7 @@
 #include "mesh/document/decode.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/schema/namespace_list.h"
-#include "mesh/snapshot/extension.h"
-#include "pki/jwk.h"
-#include "proxy/auth/authenticate.h"
-#include "proxy/auth/authorize.h"
-#include "proxy/auth/path.h"
+#include "proxy/http/edit.h"
 #include "proxy/http/route.h"
 #include "store/records/registry.h"
 #include "store/records/revision.h"
@@ -69,8 +64,7 @@ void explain_refuse(struct explanation *e, const char *name, struct str result, 
     s->refuses = e->is_refused = true;
 }
 
-/* How the caller sees a refusal: a request gets `status`, and a TCP connection has none. */
-static struct str refusal(const struct explanation *e, const char *why, unsigned status)
+struct str explain_refusal(const struct explanation *e, const char *why, unsigned status)
 {
     return e->stream.in_head.path.n ? arena_printf(e->a, "%s: %u", why, status)
                                     : arena_printf(e->a, "%s: the connection is closed", why);
@@ -86,15 +80,19 @@ static bool offers(const struct registered *r, struct str name)
                                     : str_eq(r->service.name, name);
 }
 
-/* A host by its name, or one that offers a service of that name. */
+/* A host by its name, or one that offers a service of that name. A host with a gateway of its own
+ * name stands for the gateway. */
 static int find_caller(struct explanation *e, struct str name, struct err *err)
 {
     struct registered *rows;
     size_t count = publish_registered(e->server->publish, e->a, &rows);
 
     e->host = registry_host_named(e->server->registry, name);
-    for (size_t i = 0; !e->host && i < count; i++) {
-        if (!offers(&rows[i], name))
+    for (size_t i = 0; !e->service.n && i < count; i++) {
+        bool is_gateway = rows[i].service.is_gateway && !model_has_callers(&rows[i].service);
+
+        if (!offers(&rows[i], name) ||
+            (e->host && !(is_gateway && str_eq(e->host->id, rows[i].host_id))))
             continue;
         e->host = registry_host(e->server->registry, rows[i].host_id);
         e->service = model_service_key(e->a, rows[i].service.ns,
@@ -107,8 +105,7 @@ static int find_caller(struct explanation *e, struct str name, struct err *err)
                              STR_ARG(name));
 }
 
-/* A service that has callers of its own has rules of its own for them, too. */
-static void find_rules(struct explanation *e)
+void explain_find_rules(struct explanation *e)
 {
     const struct snapshot *all = e->rules = e->view.rules;
 
@@ -118,25 +115,39 @@ static void find_rules(struct explanation *e)
     }
 }
 
-static void explain_caller(struct explanation *e)
+/* The gateway that the query names as its caller, or NULL. */
+static const struct local_service *find_calling_gateway(const struct explanation *e)
+{
+    for (size_t i = 0; i < e->view.self.service_count; i++) {
+        const struct local_service *s = &e->view.self.services[i];
+
+        if (s->is_gateway && !model_has_callers(s) && str_eq(s->key, e->service))
+            return s;
+    }
+    return NULL;
+}
+
+static void explain_caller(struct explanation *e, struct str identity)
 {
     const struct self *self = &e->view.self;
-    struct caller c = model_caller(self->services, self->service_count, self->ns);
-    struct str identity = e->rules->default_identity;
+    const struct local_service *s = NULL;
 
-    for (size_t i = 0; i < self->service_count && e->rules != e->view.rules; i++) {
-        if (str_eq(self->services[i].key, e->service))
-            c.service = &self->services[i];
+    for (size_t i = 0; i < self->service_count; i++) {
+        if (str_eq(self->services[i].identity, identity) &&
+            (!s || str_eq(self->services[i].key, e->service)))
+            s = &self->services[i];
     }
-    if (c.service)
+    if (s)
         explain_add_step(e, "caller",
-                         arena_printf(e->a, "service %.*s/%.*s on host %.*s, %.*s",
-                                      STR_ARG(c.service->ns), STR_ARG(c.service->name),
-                                      STR_ARG(self->host), STR_ARG(identity)));
+                         arena_printf(e->a, "%s %.*s/%.*s on host %.*s, %.*s",
+                                      find_calling_gateway(e) ? "gateway" : "service",
+                                      STR_ARG(s->ns), STR_ARG(s->name), STR_ARG(self->host),
+                                      STR_ARG(identity)));
     else
         explain_add_step(e, "caller",
                          arena_printf(e->a, "host %.*s%s, %.*s", STR_ARG(self->host),
-                                      c.has_others ? ", for callers that no service names"
+                                      e->view.rules->caller_count
+                                          ? ", for callers that no service names"
                                       : self->service_count > 1
                                           ? ", which offers several services and so calls as itself"
                                           : "",
@@ -196,7 +207,7 @@ int explain_find_service(struct explanation *e, struct str name, struct err *err
                        STR_ARG(e->host->name), STR_ARG(name), STR_ARG(unknown));
     if (explain_make_view(e, e->host, key, &e->view, err))
         return -1;
-    find_rules(e);
+    explain_find_rules(e);
     for (size_t i = 0; i < e->view.catalog.service_count; i++) {
         if (str_eq(e->view.catalog.services[i]->key, key))
             e->to = e->view.catalog.services[i];
@@ -318,13 +329,15 @@ static bool explain_abort(struct explanation *e, const struct route *r)
     return !s->refuses;
 }
 
-static const struct route *find_route(struct explanation *e, const struct listener *l)
+static const struct route *find_route(struct explanation *e, const struct listener *l,
+                                      const struct stream_info *info)
 {
-    const struct vhost *v = l->http ? listener_vhost(l, e->stream.in_head.authority) : NULL;
+    const struct http_head *h = &info->stream->in_head;
+    const struct vhost *v = l->http ? listener_vhost(l, h->authority) : NULL;
     const struct route *r = NULL;
     struct step *s;
 
-    if (!v || route_find(v, &e->stream.in_head, NULL, &r) != MATCH_YES) {
+    if (!v || route_find(v, h, info, &r) != MATCH_YES) {
         explain_refuse(e, "route", STR("no rule takes the request: it gets 404"), STR_NONE, 0);
         return NULL;
     }
@@ -338,263 +351,6 @@ static const struct route *find_route(struct explanation *e, const struct listen
     s->document = arena_str(e->a, r->document); /* the step outlives the snapshot */
     s->rule = r->document_rule;
     return explain_abort(e, r) && r->action == ROUTE_FORWARD ? r : NULL;
-}
-
-/* ---- at the host that is called ---- */
-
-/* Only the agent fetches the keys of a jwksUri, so such a signature is assumed to be valid. */
-static enum token_status verify_token(void *arg, const struct token_rule *r, struct str text,
-                                      struct verified_token **out)
-{
-    enum token_status status;
-    struct jwk_set *keys;
-    struct err err;
-
-    (void)arg;
-    if (r->state != ISSUER_KEYS_KNOWN) {
-        *out = token_decode(text);
-        return *out ? TOKEN_VALID : TOKEN_MALFORMED;
-    }
-    keys = jwk_set_new(r->keys, &err);
-    status = token_verify(keys, text, out);
-    jwk_set_free(keys);
-    return status;
-}
-
-/* Put the token at the first location of its issuer's rule, or of the first rule. */
-static void add_token(struct http_head *h, const struct listener *l, struct str text)
-{
-    struct verified_token *t = token_decode(text);
-    const struct token_rule *r = l->tokens;
-
-    for (size_t i = l->token_count; t && i-- > 0;) {
-        if (str_eq(l->tokens[i].issuer, t->issuer))
-            r = &l->tokens[i];
-    }
-    token_unref(t);
-    if (r->header_count > 0)
-        http_add(h, r->headers[0].name,
-                 arena_printf(h->arena, "%.*s%.*s", STR_ARG(r->headers[0].prefix), STR_ARG(text)));
-    else if (r->param_count > 0)
-        h->path = http_query_set(h->arena, h->path, r->params[0], text);
-    else
-        http_add(h, STR("cookie"),
-                 arena_printf(h->arena, "%.*s=%.*s", STR_ARG(r->cookies[0]), STR_ARG(text)));
-}
-
-static void check_tokens(struct explanation *e, const struct listener *l, struct judged *j)
-{
-    const struct authenticator a = {.rules = l->tokens,
-                                    .rule_count = l->token_count,
-                                    .now_s = loop_wall_ms(e->server->loop) / 1000,
-                                    .verify = verify_token};
-    struct str text = e->query.token;
-    struct http_head *h = &j->stream.in_head;
-    enum token_status status;
-
-    if (l->token_count == 0 || !j->info.stream)
-        return;
-    if (text.n > 0)
-        add_token(h, l, text);
-    authentication_drop_outputs(a.rules, a.rule_count, h);
-    status = authenticate(&a, h, &j->tokens);
-    if (status != TOKEN_VALID) {
-        explain_refuse(e, "token",
-                       arena_printf(e->a, "refused (%.*s): %u", STR_ARG(token_status_text(status)),
-                                    token_status_http(status)),
-                       STR_NONE, 0);
-        return;
-    }
-    j->info.token = authentication_facts(&j->tokens);
-    authentication_apply(&j->tokens, h);
-    for (const struct request_token *t = j->tokens.tokens; t && t->token; t = t->next)
-        explain_add_step(
-            e, "token",
-            arena_printf(e->a, "of %.*s, %s", STR_ARG(t->token->issuer),
-                         t->rule->state == ISSUER_KEYS_KNOWN
-                             ? "valid"
-                             : "valid if its signature is, which only the agent can verify"));
-}
-
-/* "ns[default]-policy[web]-rule[0]" as a document and its rule. */
-static struct str document_of(struct arena *a, struct str name, unsigned *rule)
-{
-    struct str ns, policy, number;
-    uint64_t n = 0;
-
-    if (!str_cut(&name, ']', &ns) || !str_cut(&name, ']', &policy) || !str_cut(&name, ']', &number))
-        return STR_NONE;
-    ns = str_sub(ns, strlen("ns["), ns.n);
-    policy = str_sub(policy, strlen("-policy["), policy.n);
-    *rule = str_uint(str_sub(number, strlen("-rule["), number.n), 0, UINT32_MAX - 1, &n)
-                ? (unsigned)n + 1
-                : 0;
-    return arena_printf(a, "AuthorizationPolicy %.*s/%.*s", STR_ARG(ns), STR_ARG(policy));
-}
-
-static void explain_rule(struct explanation *e, const char *result,
-                         const struct authorization_rule *r, bool is_refused)
-{
-    unsigned rule = 0;
-    struct str document = r ? document_of(e->a, r->name, &rule) : STR_NONE;
-    struct step *s = explain_add_step(e, "policy", str_from(result));
-
-    s->document = document;
-    s->rule = rule;
-    s->refuses = is_refused;
-    e->is_refused = e->is_refused || is_refused;
-}
-
-static void explain_authorizers(struct explanation *e, const struct listener *l, struct judged *j)
-{
-    bool is_tcp = j->info.stream == NULL;
-
-    for (size_t i = 0; i < l->authorizer_count && !e->is_refused; i++) {
-        const struct authorizer *a = &l->authorizers[i];
-        bool is_usable =
-            a->protocol == AUTHORIZER_GRPC || (a->protocol == AUTHORIZER_HTTP && !is_tcp);
-
-        for (size_t k = 0; k < a->rule_count; k++) {
-            const struct authorization_rule *r =
-                a->rules[k].is_tcp == is_tcp && !a->rules[k].is_dry_run
-                    ? authorize_find(&a->rules[k], &j->info)
-                    : NULL;
-
-            if (r)
-                explain_rule(
-                    e,
-                    arena_printf(e->a, "the provider \"%.*s\" %s", STR_ARG(a->name),
-                                 is_usable ? "is asked, and must agree"
-                                           : refusal(e, "cannot be asked about this call", 403).p)
-                        .p,
-                    r, !is_usable);
-        }
-    }
-}
-
-static void add_miss(void *arg, struct str reason, struct str document, unsigned rule)
-{
-    explain_refuse(arg, "no match", reason, document, rule);
-}
-
-void explain_policies(struct explanation *e, const struct catalog *c, const struct local_service *s,
-                      const struct listener *l, struct judged *j)
-{
-    bool is_tcp = j->info.stream == NULL;
-
-    for (size_t i = 0; i < l->policy_count; i++) {
-        const struct policy_set *set = &l->policies[i];
-        const struct authorization_rule *r;
-
-        if (set->is_tcp != is_tcp || set->is_dry_run || set->action == POLICY_AUDIT)
-            continue;
-        r = authorize_find(set, &j->info);
-        if (set->action == POLICY_DENY && r) {
-            explain_rule(e, refusal(e, "refused", 403).p, r, true);
-            return;
-        }
-        if (set->action == POLICY_ALLOW) {
-            const char *why =
-                "refused, for there are ALLOW policies and none of their rules applies";
-
-            explain_rule(e, r ? "allowed" : refusal(e, why, 403).p, r, !r);
-            if (!r)
-                explain_allow(c, s, set, &j->info, add_miss, e);
-            return;
-        }
-    }
-    explain_add_step(e, "policy", STR("allowed: no policy is against it"));
-}
-
-/* Their code is not run here, so the result holds only if they let the call pass. */
-static void explain_extensions(struct explanation *e, const struct listener *l, bool is_http)
-{
-    for (size_t i = 0; i < l->extension_count; i++) {
-        const struct extension *x = l->extensions[i];
-
-        if (is_http || x->module.is_network)
-            explain_add_step(e, "extension",
-                             arena_printf(e->a,
-                                          "a %s also decides: it may refuse or change the call",
-                                          x->kind == EXTENSION_LUA ? "script" : "module"))
-                ->document = arena_str(e->a, x->name);
-    }
-}
-
-static struct str label_of(struct explanation *e, const struct object *o)
-{
-    return o ? object_label(e->a, &o->meta) : STR_NONE;
-}
-
-/* Returns false if the call is refused. */
-static bool explain_tls(struct explanation *e, const struct host_view *v,
-                        const struct local_service *s, const struct listener *l, bool is_mutual)
-{
-    struct mtls_choice c =
-        catalog_mtls_choice(v->catalog.objects, v->catalog.object_count, v->catalog.root_namespace,
-                            s->ns, &s->labels, s->port);
-    struct step *step;
-
-    if (l->mtls == MTLS_STRICT && !is_mutual) {
-        explain_refuse(e, "mTLS",
-                       STR("required, but the caller sends plaintext: the connection is closed"),
-                       label_of(e, c.by), 0);
-        return false;
-    }
-    step =
-        explain_add_step(e, "mTLS",
-                         is_mutual ? l->mtls == MTLS_STRICT ? STR("yes, and required") : STR("yes")
-                                   : STR("no, and not required"));
-    step->document = label_of(e, c.by);
-    return true;
-}
-
-void explain_call(struct explanation *e, const struct registry_host *h, const struct endpoint *at,
-                  bool is_mutual)
-{
-    struct judged j = {
-        .client = {.kind = LISTENER_INBOUND, .is_mutual = is_mutual, .is_tls = is_mutual}};
-    const struct local_service *s = NULL;
-    const struct listener *l;
-    struct host_view v;
-    struct err err;
-
-    if (explain_make_view(e, h, STR_NONE, &v, &err)) {
-        explain_refuse(e, "policy",
-                       arena_printf(e->a, "the rules of host %.*s cannot be built: %s",
-                                    STR_ARG(h->name), err.text),
-                       STR_NONE, 0);
-        return;
-    }
-    for (size_t i = 0; i < v.self.service_count; i++)
-        s = v.self.services[i].port == at->addr.port ? &v.self.services[i] : s;
-    l = s ? snapshot_inbound(v.rules, at->addr.port) : NULL;
-    j.client.remote = e->view.self.address;
-    j.client.original = at->addr;
-    if (is_mutual) {
-        j.client.peer_uri = e->rules->default_identity;
-        if (identity_parse(j.client.peer_uri, &j.peer, &err) == 0)
-            j.client.peer = &j.peer;
-    }
-    j.info = (struct stream_info){.client = &j.client,
-                                  .arena = e->a,
-                                  .listener = l,
-                                  .rules = v.rules,
-                                  .stream = e->stream.in_head.path.n ? &j.stream : NULL};
-    http_head_share(&j.stream.in_head, &e->stream.in_head, e->a);
-    if (!l) {
-        explain_add_step(e, "policy", STR("no policy: the port is not taken in by the agent"));
-    } else if (explain_tls(e, &v, s, l, is_mutual)) {
-        explain_authorizers(e, l, &j);
-        if (!e->is_refused)
-            check_tokens(e, l, &j);
-        if (!e->is_refused)
-            explain_policies(e, &v.catalog, s, l, &j);
-        if (!e->is_refused)
-            explain_extensions(e, l, j.info.stream != NULL);
-        authentication_done(&j.tokens);
-    }
-    host_view_done(&v);
 }
 
 /* ---- endpoints ---- */
@@ -635,11 +391,6 @@ static void add_to_group(struct explanation *e, struct groups *g, struct str pla
     g->items[g->count++] = (struct group){place, steps};
 }
 
-static bool uses_mesh_tls(const struct cluster *c, const struct endpoint *at)
-{
-    return c->tls == CLUSTER_TLS_MUTUAL || (c->tls == CLUSTER_TLS_AUTO && at->is_mesh);
-}
-
 /* `through`: the gateway of another network, or NULL. */
 static void explain_endpoint(struct explanation *e, const struct cluster *c,
                              const struct endpoint *at, const struct addr *through,
@@ -663,7 +414,7 @@ static void explain_endpoint(struct explanation *e, const struct cluster *c,
             STR("a DestinationRule starts TLS that is not the mesh's, which fails unless the "
                 "application ends it"));
     if (h)
-        explain_call(&one, h, at, uses_mesh_tls(c, at));
+        explain_call(&one, h, at, cluster_uses_mesh_tls(c, at));
     else
         explain_add_step(&one, "policy", STR("none: it is outside of the mesh"));
     e->is_refused = e->is_refused || one.is_refused;
@@ -777,8 +528,9 @@ static void explain_cluster(struct explanation *e, struct str name, struct group
     if (endpoints + names == 0) {
         explain_refuse(
             e, "endpoints",
-            refusal(e, c ? "none" : arena_printf(e->a, "there is no cluster %.*s", STR_ARG(name)).p,
-                    503),
+            explain_refusal(
+                e, c ? "none" : arena_printf(e->a, "there is no cluster %.*s", STR_ARG(name)).p,
+                503),
             STR_NONE, 0);
         return;
     }
@@ -809,46 +561,93 @@ static void explain_groups(struct explanation *e, const struct groups *g)
     if (g->lacks_hosts && !e->is_recorded)
         explain_refuse(
             e, "endpoints",
-            refusal(e, "all are away, so the call fails unless a host has only lost the server",
-                    503),
+            explain_refusal(
+                e, "all are away, so the call fails unless a host has only lost the server", 503),
             STR_NONE, 0);
 }
 
-void explain_listener(struct explanation *e, const struct listener *l)
+/* Each destination gets the request as the route leaves it. */
+static void explain_http_route(struct explanation *e, const struct listener *l,
+                               struct stream_info *info, struct groups *g)
 {
-    const struct weighted_cluster *list;
-    struct groups g = {.count = 0};
-    bool is_http = l->protocol != APP_TCP && !e->is_connection;
-    const struct route *r;
-    size_t count;
+    const struct route *r = find_route(e, l, info);
 
-    if (is_http && !path_normalise(e->rules->path_mode, e->stream.in_head.path, e->a,
-                                   &e->stream.in_head.path)) {
-        explain_refuse(e, "route", STR("the path holds %00 or \"..;\": 400"), STR_NONE, 0);
+    for (size_t i = 0; r && i < r->cluster_count; i++) {
+        if (r->clusters[i].weight == 0)
+            continue;
+        http_head_share(&e->stream.in_head, &info->stream->in_head, e->a);
+        info->request = &e->stream.in_head;
+        if (edit_request(info, r, &r->clusters[i], &e->stream.in_head) == OUTCOME_NONE)
+            explain_cluster(e, r->clusters[i].cluster, g);
+        else
+            explain_refuse(e, "route", STR("the path cannot be rewritten"), STR_NONE, 0);
+    }
+}
+
+static void explain_tcp_route(struct explanation *e, const struct listener *l, struct groups *g)
+{
+    const struct tcp_route *t =
+        route_tcp(l, &e->address, e->is_connection ? e->stream.in_head.authority : STR_NONE);
+
+    e->stream.in_head.path = STR_NONE; /* it is no request */
+    if (!t) {
+        explain_refuse(e, "route", STR("no rule takes the connection: it is closed"), STR_NONE, 0);
         return;
     }
-    explain_extensions(e, l, is_http);
-    if (is_http) {
-        r = find_route(e, l);
-        list = r ? r->clusters : NULL;
-        count = r ? r->cluster_count : 0;
-    } else {
-        const struct tcp_route *t =
-            route_tcp(l, &e->address, e->is_connection ? e->stream.in_head.authority : STR_NONE);
+    explain_add_step(e, "route",
+                     print_destinations(e->a, t->clusters, t->cluster_count, t->weight_total));
+    for (size_t i = 0; i < t->cluster_count; i++) {
+        if (t->clusters[i].weight > 0)
+            explain_cluster(e, t->clusters[i].cluster, g);
+    }
+}
 
-        e->stream.in_head.path = STR_NONE; /* it is no request */
-        list = t ? t->clusters : NULL;
-        count = t ? t->cluster_count : 0;
-        if (t)
-            explain_add_step(e, "route", print_destinations(e->a, list, count, t->weight_total));
-        else
-            explain_refuse(e, "route", STR("no rule takes the connection: it is closed"), STR_NONE,
-                           0);
-    }
-    for (size_t i = 0; i < count; i++) {
-        if (list[i].weight > 0)
-            explain_cluster(e, list[i].cluster, &g);
-    }
+void explain_routes(struct explanation *e, const struct listener *l, struct stream_info *info)
+{
+    struct groups g = {.count = 0};
+
+    e->identity = snapshot_caller_identity(e->rules, l);
+    explain_extensions(e, l, info->stream != NULL);
+    if (info->stream)
+        explain_http_route(e, l, info, &g);
+    else
+        explain_tcp_route(e, l, &g);
+    explain_groups(e, &g);
+}
+
+void explain_outbound(struct explanation *e, const struct listener *l)
+{
+    struct judged j = {.client = {.kind = LISTENER_OUTBOUND,
+                                  .remote = e->view.self.address,
+                                  .original = e->address}};
+
+    j.info = (struct stream_info){.client = &j.client,
+                                  .arena = e->a,
+                                  .listener = l,
+                                  .rules = e->rules,
+                                  .stream = l->protocol == APP_TCP || e->is_connection ? NULL
+                                                                                       : &j.stream};
+    http_head_share(&j.stream.in_head, &e->stream.in_head, e->a);
+    if (!j.info.stream || explain_normalise(e, e->rules, l->kind, &j.stream.in_head))
+        explain_routes(e, l, &j.info);
+}
+
+/* A gateway follows its own routes, not those of the mesh. So this is a call that one of them sends
+ * to the service. */
+static void explain_from_gateway(struct explanation *e, const struct local_service *gateway,
+                                 const struct listener *l)
+{
+    const struct weighted_cluster to = {
+        .cluster = compile_cluster_name(e->a, e->port, STR_NONE, arena_lower(e->a, e->to->fqdn))};
+    struct groups g = {.count = 0};
+
+    e->identity = gateway->identity;
+    if (l->protocol == APP_TCP)
+        e->stream.in_head.path = STR_NONE;
+    explain_add_step(e, "route",
+                     arena_printf(e->a, "%.*s, if a route of the gateway leads there",
+                                  STR_ARG(print_destinations(e->a, &to, 1, 0))));
+    explain_cluster(e, to.cluster, &g);
     explain_groups(e, &g);
 }
 
@@ -930,21 +729,58 @@ static void reply_steps(struct explanation *e, struct api_call *c)
     api_end(c, 200);
 }
 
+/* Does the caller's host have a gateway that serves the name to clients outside the mesh? Then
+ * explain such a request, and keep the view. */
+static bool explain_site(struct explanation *e, struct str name)
+{
+    static const uint16_t usual[] = {443, 80};
+    const struct listener *l = NULL;
+    uint64_t port = 0;
+    struct err ignored;
+
+    if ((e->query.port.n && !str_uint(e->query.port, 1, UINT16_MAX, &port)) ||
+        explain_make_view(e, e->host, STR_NONE, &e->view, &ignored))
+        return false;
+    for (size_t i = 0; !l && i < COUNT(usual); i++) {
+        e->port = port ? (uint16_t)port : usual[i];
+        l = explain_make_request(e, name, &ignored) ? NULL : explain_find_gateway(e, e->port);
+        l = l && l->http && !listener_vhost(l, e->stream.in_head.authority) ? NULL : l;
+    }
+    if (!l) {
+        host_view_done(&e->view);
+        return false;
+    }
+    e->address = e->view.self.address;
+    e->address.port = e->port;
+    explain_add_step(e, "caller",
+                     arena_printf(e->a,
+                                  "a client of the gateway on host %.*s, port %u; it calls as %.*s",
+                                  STR_ARG(e->host->name), e->port, STR_ARG(l->identity)));
+    explain_gateway(e, l, &(struct addr){0});
+    return true;
+}
+
 static int explain(struct explanation *e, struct err *err)
 {
     struct str name = e->query.service;
+    const struct local_service *gateway;
     const struct listener *l;
 
-    if (find_caller(e, e->query.caller, err) || explain_find_service(e, name, err))
+    if (find_caller(e, e->query.caller, err))
         return -1;
+    if (explain_find_service(e, name, err))
+        return err->code == ERR_MISSING && explain_site(e, name) ? 0 : -1;
     if (explain_find_port(e, e->query.port, err) || explain_make_request(e, name, err)) {
         host_view_done(&e->view);
         return -1;
     }
-    explain_caller(e);
+    gateway = find_calling_gateway(e);
+    explain_caller(e, gateway ? gateway->identity : e->rules->default_identity);
     l = explain_find_listener(e);
-    if (l)
-        explain_listener(e, l);
+    if (l && gateway)
+        explain_from_gateway(e, gateway, l);
+    else if (l)
+        explain_outbound(e, l);
     return 0;
 }
 

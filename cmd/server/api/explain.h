@@ -23,6 +23,7 @@ struct recorded_call {
 
 struct prediction {
     bool is_refused;
+    bool is_duplicate;   /* the caller's agent has recorded it too, and that record counts */
     struct str result;   /* the refusal, or else the route */
     struct str document; /* that decides it, or empty */
     struct str endpoints;

@@ -1,4 +1,4 @@
-/* What explain.c shares with explain_predict.c. */
+/* What the files explain*.c share. */
 #pragma once
 
 #include "cmd/server/publish/host_view.h"
@@ -30,12 +30,16 @@ struct explanation {
     bool is_refused;
     bool refuses_unknown; /* the caller may not call destinations without an entry */
     bool is_connection;   /* the call is known not to be HTTP */
+    bool is_by_address;   /* only the called agent sees whether it is HTTP */
+    bool is_tls_disabled; /* at the port that is called */
     bool is_recorded;     /* only the documents count, not which hosts are away at the moment */
     /* the caller */
     const struct registry_host *host;
     struct str service; /* the key of the calling service; empty if the caller is a host */
     struct host_view view;
     const struct snapshot *rules; /* of the view: the rules that apply to the caller */
+    struct str identity;          /* that the called host sees */
+    struct addr forwarded_for;    /* the client of a gateway; family 0: none */
     /* the called service */
     const struct service *to;
     uint16_t port;
@@ -52,6 +56,8 @@ struct judged {
     struct stream_info info;
     struct stream stream;
     struct authentication tokens;
+    const struct policy_set *refusing_set;
+    const struct authorization_rule *refusing_rule;
 };
 
 int explain_make_view(const struct explanation *e, const struct registry_host *h,
@@ -59,15 +65,36 @@ int explain_make_view(const struct explanation *e, const struct registry_host *h
 struct step *explain_add_step(struct explanation *e, const char *name, struct str result);
 void explain_refuse(struct explanation *e, const char *name, struct str result, struct str document,
                     unsigned rule);
+/* A service that has callers of its own has rules of its own for them, too. */
+void explain_find_rules(struct explanation *e);
 /* Find the service by any name that the caller may use. The rules are compiled twice, first to
  * resolve the name. */
 int explain_find_service(struct explanation *e, struct str name, struct err *err);
 int explain_find_port(struct explanation *e, struct str text, struct err *err);
 const struct listener *explain_find_listener(struct explanation *e);
 int explain_make_request(struct explanation *e, struct str name, struct err *err);
-/* As authorize() decides, with the rule that lets the call pass. */
-void explain_policies(struct explanation *e, const struct catalog *c, const struct local_service *s,
-                      const struct listener *l, struct judged *j);
+/* How the caller sees a refusal: a request gets `status`, and a TCP connection has none. */
+struct str explain_refusal(const struct explanation *e, const char *why, unsigned status);
+/* Follow the routes of an outbound listener or a gateway. `info` has the request. */
+void explain_routes(struct explanation *e, const struct listener *l, struct stream_info *info);
+void explain_outbound(struct explanation *e, const struct listener *l);
+
+/* ---- explain_judge.c ---- */
+
+/* Returns false if the path is refused. */
+bool explain_normalise(struct explanation *e, const struct snapshot *rules, enum listener_kind kind,
+                       struct http_head *h);
+/* Their code is not run here, so the result holds only if they let the call pass. */
+void explain_extensions(struct explanation *e, const struct listener *l, bool is_http);
+/* Run the authorizers, tokens and policies of a listener. The caller releases j->tokens. */
+void explain_filters(struct explanation *e, const struct host_view *v,
+                     const struct local_service *s, const struct listener *l, struct judged *j);
 void explain_call(struct explanation *e, const struct registry_host *h, const struct endpoint *at,
                   bool is_mutual);
-void explain_listener(struct explanation *e, const struct listener *l);
+
+/* ---- explain_gateway.c ---- */
+
+/* The server of a gateway in e->view that takes the request at this port, or NULL. */
+const struct listener *explain_find_gateway(const struct explanation *e, uint16_t port);
+/* A call of the client `from` that arrives at e->address. */
+void explain_gateway(struct explanation *e, const struct listener *l, const struct addr *from);

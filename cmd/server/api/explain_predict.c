@@ -23,6 +23,49 @@ static int make_recorded(struct explanation *e, const struct recorded_call *call
     return 0;
 }
 
+/* The host of the mesh that has a service at this address and port, or NULL. */
+static const struct registry_host *find_member(const struct explanation *e, const struct addr *at,
+                                               bool *is_mutual)
+{
+    for (size_t i = 0; i < e->all->workload_count; i++) {
+        const struct workload *w = e->all->workloads[i];
+        bool has_address = addr_same_ip(&w->address, at);
+
+        for (size_t k = 0; k < w->other_address_count; k++)
+            has_address |= addr_same_ip(&w->other_addresses[k], at);
+        for (size_t k = 0; has_address && w->host_id.n && k < w->port_count; k++) {
+            if (w->ports[k].target_port != at->port)
+                continue;
+            *is_mutual = w->is_member && !w->ports[k].is_plain;
+            return registry_host(e->server->registry, w->host_id);
+        }
+    }
+    return NULL;
+}
+
+/* The caller's agent relays such a call as bytes, so "GET /" stands for its requests. Returns false
+ * if the address is not that of a service of a host. */
+static bool predict_by_address(struct explanation *e, const struct recorded_call *call)
+{
+    bool is_mutual = false;
+    const struct registry_host *h = find_member(e, &call->to, &is_mutual);
+    const struct listener *members;
+    struct err err;
+
+    if (!h || explain_make_view(e, e->host, STR_NONE, &e->view, &err))
+        return false;
+    explain_find_rules(e);
+    members = snapshot_members(e->rules);
+    e->identity = members ? snapshot_caller_identity(e->rules, members) : STR_NONE;
+    e->is_by_address = true;
+    if (e->is_connection)
+        e->stream.in_head.path = STR("/");
+    explain_add_step(e, "route", STR("to the address that the client dials"));
+    explain_call(e, h, &(struct endpoint){.addr = call->to}, is_mutual && members);
+    host_view_done(&e->view);
+    return true;
+}
+
 static void predict_outbound(struct explanation *e, const struct recorded_call *call)
 {
     struct registered *rows;
@@ -34,6 +77,8 @@ static void predict_outbound(struct explanation *e, const struct recorded_call *
         if (str_eq(rows[i].service.name, call->caller))
             e->service = host_view_service(e->server, &rows[i].service, e->a).key;
     }
+    if (call->service.n == 0 && predict_by_address(e, call))
+        return;
     if (explain_find_service(
             e, call->service.n ? call->service : url_host_of(e->stream.in_head.authority), &err)) {
         if (err.code != ERR_MISSING || e->refuses_unknown || call->is_bound ||
@@ -48,40 +93,9 @@ static void predict_outbound(struct explanation *e, const struct recorded_call *
     } else {
         l = explain_find_listener(e);
         if (l)
-            explain_listener(e, l);
+            explain_outbound(e, l);
     }
     host_view_done(&e->view);
-}
-
-static const struct listener *find_gateway(const struct explanation *e, uint16_t port)
-{
-    for (size_t i = 0; i < e->rules->listener_count; i++) {
-        const struct listener *l = e->rules->listeners[i];
-
-        if (l->kind == LISTENER_GATEWAY && !l->is_chain && l->at.port == port)
-            return l->reads_sni && !l->tcp_count
-                       ? snapshot_chain_of_host(e->rules, &l->at, e->stream.in_head.authority)
-                       : l;
-    }
-    return NULL;
-}
-
-static void judge_at_gateway(struct explanation *e, const struct listener *l,
-                             const struct recorded_call *call)
-{
-    const struct local_service *s = e->view.self.services;
-    struct judged j = {
-        .client = {.kind = LISTENER_GATEWAY, .remote = call->from, .original = call->to}};
-
-    for (size_t i = 0; i < e->view.self.service_count; i++)
-        s = e->view.self.services[i].is_gateway ? &e->view.self.services[i] : s;
-    j.info = (struct stream_info){.client = &j.client,
-                                  .arena = e->a,
-                                  .listener = l,
-                                  .rules = e->rules,
-                                  .stream = e->is_connection ? NULL : &j.stream};
-    http_head_share(&j.stream.in_head, &e->stream.in_head, e->a);
-    explain_policies(e, &e->view.catalog, s, l, &j);
 }
 
 static int predict_gateway(struct explanation *e, const struct recorded_call *call, struct err *err)
@@ -90,15 +104,12 @@ static int predict_gateway(struct explanation *e, const struct recorded_call *ca
 
     if (explain_make_view(e, e->host, STR_NONE, &e->view, err))
         return -1;
-    e->rules = e->view.rules;
     e->address = call->to;
-    l = find_gateway(e, call->to.port);
+    l = explain_find_gateway(e, call->to.port);
     if (l)
-        judge_at_gateway(e, l, call);
+        explain_gateway(e, l, &call->from);
     else
         explain_refuse(e, "route", STR("no server of a Gateway takes it"), STR_NONE, 0);
-    if (l && !e->is_refused)
-        explain_listener(e, l);
     host_view_done(&e->view);
     return 0;
 }
@@ -131,6 +142,18 @@ static void summarize(const struct explanation *e, struct prediction *out)
     }
 }
 
+static bool is_host_address(const struct server_state *s, const struct addr *ip)
+{
+    const struct registry_host *h;
+    struct addr at;
+
+    for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
+        if (addr_parse_ip(h->address, &at) && addr_same_ip(&at, ip))
+            return true;
+    }
+    return false;
+}
+
 int explain_predict(struct server_state *s, const struct catalog *all,
                     const struct recorded_call *call, struct arena *a, struct prediction *out,
                     struct err *err)
@@ -150,5 +173,8 @@ int explain_predict(struct server_state *s, const struct catalog *all,
         return -1;
     }
     summarize(&e, out);
+    /* Agents send plaintext to such a port only for as long as its mutual TLS is disabled. */
+    out->is_duplicate =
+        call->side == LISTENER_INBOUND && e.is_tls_disabled && is_host_address(s, &call->from);
     return 0;
 }

@@ -299,7 +299,7 @@ static void examine_call(struct impact *m, struct server_state *s, bool is_late,
         p[BEFORE].is_refused ||
         explain_predict(s, &m->sides[AFTER].catalog, &call, &scratch, &p[AFTER], &ignored)) {
         m->skipped++;
-    } else {
+    } else if (!p[BEFORE].is_duplicate) {
         m->examined++;
         foresee_group(m, call.service, call.to.port, &p[AFTER], &scratch);
         if (p[AFTER].is_refused || !str_eq(p[BEFORE].result, p[AFTER].result) ||

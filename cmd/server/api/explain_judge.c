@@ -1,0 +1,304 @@
+/* What the agent that receives a call, at a gateway or before an application, decides about it. */
+#include "cmd/server/api/explain_parts.h"
+
+#include <string.h>
+
+#include "cmd/server/api/explain_allow.h"
+#include "mesh/catalog/catalog.h"
+#include "mesh/document/decode.h"
+#include "mesh/snapshot/extension.h"
+#include "pki/jwk.h"
+#include "proxy/auth/authorize.h"
+#include "proxy/auth/path.h"
+
+/* Only the agent fetches the keys of a jwksUri, so such a signature is assumed to be valid. */
+static enum token_status verify_token(void *arg, const struct token_rule *r, struct str text,
+                                      struct verified_token **out)
+{
+    enum token_status status;
+    struct jwk_set *keys;
+    struct err err;
+
+    (void)arg;
+    if (r->state != ISSUER_KEYS_KNOWN) {
+        *out = token_decode(text);
+        return *out ? TOKEN_VALID : TOKEN_MALFORMED;
+    }
+    keys = jwk_set_new(r->keys, &err);
+    status = token_verify(keys, text, out);
+    jwk_set_free(keys);
+    return status;
+}
+
+/* Put the token at the first location of its issuer's rule, or of the first rule. */
+static void add_token(struct http_head *h, const struct listener *l, struct str text)
+{
+    struct verified_token *t = token_decode(text);
+    const struct token_rule *r = l->tokens;
+
+    for (size_t i = l->token_count; t && i-- > 0;) {
+        if (str_eq(l->tokens[i].issuer, t->issuer))
+            r = &l->tokens[i];
+    }
+    token_unref(t);
+    if (r->header_count > 0)
+        http_add(h, r->headers[0].name,
+                 arena_printf(h->arena, "%.*s%.*s", STR_ARG(r->headers[0].prefix), STR_ARG(text)));
+    else if (r->param_count > 0)
+        h->path = http_query_set(h->arena, h->path, r->params[0], text);
+    else
+        http_add(h, STR("cookie"),
+                 arena_printf(h->arena, "%.*s=%.*s", STR_ARG(r->cookies[0]), STR_ARG(text)));
+}
+
+static void check_tokens(struct explanation *e, const struct listener *l, struct judged *j)
+{
+    const struct authenticator a = {.rules = l->tokens,
+                                    .rule_count = l->token_count,
+                                    .now_s = loop_wall_ms(e->server->loop) / 1000,
+                                    .verify = verify_token};
+    struct str text = e->query.token;
+    struct http_head *h = &j->stream.in_head;
+    enum token_status status;
+
+    if (l->token_count == 0 || !j->info.stream)
+        return;
+    if (text.n > 0)
+        add_token(h, l, text);
+    authentication_drop_outputs(a.rules, a.rule_count, h);
+    status = authenticate(&a, h, &j->tokens);
+    if (status != TOKEN_VALID) {
+        explain_refuse(e, "token",
+                       arena_printf(e->a, "refused (%.*s): %u", STR_ARG(token_status_text(status)),
+                                    token_status_http(status)),
+                       STR_NONE, 0);
+        return;
+    }
+    j->info.token = authentication_facts(&j->tokens);
+    authentication_apply(&j->tokens, h);
+    for (const struct request_token *t = j->tokens.tokens; t && t->token; t = t->next)
+        explain_add_step(
+            e, "token",
+            arena_printf(e->a, "of %.*s, %s", STR_ARG(t->token->issuer),
+                         t->rule->state == ISSUER_KEYS_KNOWN
+                             ? "valid"
+                             : "valid if its signature is, which only the agent can verify"));
+}
+
+/* "ns[default]-policy[web]-rule[0]" as a document and its rule. */
+static struct str document_of(struct arena *a, struct str name, unsigned *rule)
+{
+    struct str ns, policy, number;
+    uint64_t n = 0;
+
+    if (!str_cut(&name, ']', &ns) || !str_cut(&name, ']', &policy) || !str_cut(&name, ']', &number))
+        return STR_NONE;
+    ns = str_sub(ns, strlen("ns["), ns.n);
+    policy = str_sub(policy, strlen("-policy["), policy.n);
+    *rule = str_uint(str_sub(number, strlen("-rule["), number.n), 0, UINT32_MAX - 1, &n)
+                ? (unsigned)n + 1
+                : 0;
+    return arena_printf(a, "AuthorizationPolicy %.*s/%.*s", STR_ARG(ns), STR_ARG(policy));
+}
+
+static void explain_rule(struct explanation *e, const char *result, struct str name,
+                         bool is_refused)
+{
+    unsigned rule = 0;
+    struct str document = document_of(e->a, name, &rule);
+    struct step *s = explain_add_step(e, "policy", str_from(result));
+
+    s->document = document;
+    s->rule = rule;
+    s->refuses = is_refused;
+    e->is_refused = e->is_refused || is_refused;
+}
+
+static void explain_authorizers(struct explanation *e, const struct listener *l, struct judged *j)
+{
+    bool is_tcp = j->info.stream == NULL;
+
+    for (size_t i = 0; i < l->authorizer_count && !e->is_refused; i++) {
+        const struct authorizer *a = &l->authorizers[i];
+        bool is_usable =
+            a->protocol == AUTHORIZER_GRPC || (a->protocol == AUTHORIZER_HTTP && !is_tcp);
+
+        for (size_t k = 0; k < a->rule_count; k++) {
+            const struct authorization_rule *r =
+                a->rules[k].is_tcp == is_tcp && !a->rules[k].is_dry_run
+                    ? authorize_find(&a->rules[k], &j->info)
+                    : NULL;
+
+            if (r)
+                explain_rule(
+                    e,
+                    arena_printf(e->a, "the provider \"%.*s\" %s", STR_ARG(a->name),
+                                 is_usable
+                                     ? "is asked, and must agree"
+                                     : explain_refusal(e, "cannot be asked about this call", 403).p)
+                        .p,
+                    r->name, !is_usable);
+        }
+    }
+}
+
+static void add_miss(void *arg, struct str reason, struct str document, unsigned rule)
+{
+    explain_refuse(arg, "no match", reason, document, rule);
+}
+
+static void note_refusing_rule(void *arg, const struct policy_set *set,
+                               const struct authorization_rule *rule)
+{
+    struct judged *j = arg;
+
+    j->refusing_set = set;
+    j->refusing_rule = rule;
+}
+
+static void explain_policies(struct explanation *e, const struct catalog *c,
+                             const struct local_service *s, struct judged *j)
+{
+    const struct listener *l = j->info.listener;
+    const char *why = "refused, for there are ALLOW policies and none of their rules applies";
+
+    if (authorize(l->policies, l->policy_count, &j->info, note_refusing_rule, j)) {
+        explain_rule(e, j->info.allowed_by.n ? "allowed" : "allowed: no policy is against it",
+                     j->info.allowed_by, false);
+    } else if (j->refusing_rule) {
+        explain_rule(e, explain_refusal(e, "refused", 403).p, j->refusing_rule->name, true);
+    } else {
+        explain_rule(e, explain_refusal(e, why, 403).p, STR_NONE, true);
+        explain_allow(c, s, j->refusing_set, &j->info, add_miss, e);
+    }
+}
+
+void explain_extensions(struct explanation *e, const struct listener *l, bool is_http)
+{
+    for (size_t i = 0; i < l->extension_count; i++) {
+        const struct extension *x = l->extensions[i];
+
+        if (is_http || x->module.is_network)
+            explain_add_step(e, "extension",
+                             arena_printf(e->a,
+                                          "a %s also decides: it may refuse or change the call",
+                                          x->kind == EXTENSION_LUA ? "script" : "module"))
+                ->document = arena_str(e->a, x->name);
+    }
+}
+
+static struct str label_of(struct explanation *e, const struct object *o)
+{
+    return o ? object_label(e->a, &o->meta) : STR_NONE;
+}
+
+/* Returns false if the call is refused. */
+static bool explain_tls(struct explanation *e, const struct host_view *v,
+                        const struct local_service *s, const struct listener *l, bool is_mutual)
+{
+    struct mtls_choice c =
+        catalog_mtls_choice(v->catalog.objects, v->catalog.object_count, v->catalog.root_namespace,
+                            s->ns, &s->labels, s->port);
+    struct step *step;
+
+    if (l->mtls == MTLS_STRICT && !is_mutual) {
+        explain_refuse(e, "mTLS",
+                       STR("required, but the caller sends plaintext: the connection is closed"),
+                       label_of(e, c.by), 0);
+        return false;
+    }
+    if (l->mtls == MTLS_DISABLE && is_mutual && !l->tls) {
+        explain_refuse(e, "mTLS", STR("disabled, but a DestinationRule makes the caller use it"),
+                       label_of(e, c.by), 0);
+        return false;
+    }
+    step =
+        explain_add_step(e, "mTLS",
+                         is_mutual ? l->mtls == MTLS_STRICT ? STR("yes, and required") : STR("yes")
+                                   : STR("no, and not required"));
+    step->document = label_of(e, c.by);
+    return true;
+}
+
+bool explain_normalise(struct explanation *e, const struct snapshot *rules, enum listener_kind kind,
+                       struct http_head *h)
+{
+    if (path_normalise(snapshot_path_mode(rules, kind), h->path, e->a, &h->path))
+        return true;
+    explain_refuse(e, "route", STR("the path holds %00 or \"..;\": 400"), STR_NONE, 0);
+    return false;
+}
+
+void explain_filters(struct explanation *e, const struct host_view *v,
+                     const struct local_service *s, const struct listener *l, struct judged *j)
+{
+    j->info.client = &j->client;
+    j->info.arena = e->a;
+    j->info.listener = l;
+    j->info.rules = v->rules;
+    if (j->info.stream && !explain_normalise(e, v->rules, l->kind, &j->stream.in_head))
+        return;
+    explain_authorizers(e, l, j);
+    if (!e->is_refused)
+        check_tokens(e, l, j);
+    if (!e->is_refused)
+        explain_policies(e, &v->catalog, s, j);
+}
+
+static void judge_inbound(struct explanation *e, const struct host_view *v,
+                          const struct endpoint *at, bool is_mutual)
+{
+    const struct listener *l = snapshot_inbound(v->rules, at->addr.port);
+    struct judged j = {.client = {.kind = LISTENER_INBOUND,
+                                  .is_mutual = is_mutual,
+                                  .is_tls = is_mutual,
+                                  .remote = e->view.self.address,
+                                  .original = at->addr}};
+    const struct local_service *s = NULL;
+    struct err err;
+
+    l = l ? l : snapshot_bound(v->rules, &at->addr);
+    for (size_t i = 0; l && i < v->self.service_count; i++) {
+        const struct local_service *one = &v->self.services[i];
+
+        if (str_eq(one->key, l->service) && (!s || one->port == at->addr.port))
+            s = one;
+    }
+    if (!s || l->kind != LISTENER_INBOUND) {
+        explain_add_step(e, "policy", STR("no policy: the port is not taken in by the agent"));
+        return;
+    }
+    if (is_mutual) {
+        j.client.peer_uri = e->identity;
+        j.client.peer = identity_parse(e->identity, &j.peer, &err) == 0 ? &j.peer : NULL;
+        j.info.remote = e->forwarded_for;
+    }
+    http_head_share(&j.stream.in_head, &e->stream.in_head, e->a);
+    if (e->is_by_address && l->protocol == APP_TCP)
+        j.stream.in_head.path = STR_NONE;
+    j.info.stream = j.stream.in_head.path.n ? &j.stream : NULL;
+    e->is_tls_disabled = l->mtls == MTLS_DISABLE;
+    if (!explain_tls(e, v, s, l, is_mutual))
+        return;
+    explain_filters(e, v, s, l, &j);
+    if (!e->is_refused)
+        explain_extensions(e, l, j.info.stream != NULL);
+    authentication_done(&j.tokens);
+}
+
+void explain_call(struct explanation *e, const struct registry_host *h, const struct endpoint *at,
+                  bool is_mutual)
+{
+    struct host_view v;
+    struct err err;
+
+    if (explain_make_view(e, h, STR_NONE, &v, &err)) {
+        explain_refuse(e, "policy",
+                       arena_printf(e->a, "the rules of host %.*s cannot be built: %s",
+                                    STR_ARG(h->name), err.text),
+                       STR_NONE, 0);
+        return;
+    }
+    judge_inbound(e, &v, at, is_mutual);
+    host_view_done(&v);
+}
