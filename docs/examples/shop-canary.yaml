@@ -1,0 +1,13 @@
+# Replaces the routes of shop-site.yaml: version 2 gets one request in ten, and all with ?canary=yes.
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {name: shop}
+spec:
+  hosts: [www.example.com]
+  gateways: [shop]
+  http:
+  - match: [{queryParams: {canary: {exact: "yes"}}}]
+    route: [{destination: {host: web, subset: v2}}]
+  - route:
+    - {destination: {host: web, subset: v1}, weight: 90}
+    - {destination: {host: web, subset: v2}, weight: 10}

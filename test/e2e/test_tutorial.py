@@ -1,0 +1,66 @@
+"""docs/tutorial.md as it is written, on machines with systemd and Debian's packages, and then with a browser."""
+
+import re
+
+import pytest
+from browser import Browser
+from machine import Site
+from mesh import ROOT, Mesh, wait_until
+from npm import browser_modules  # noqa: F401 (a fixture)
+from test_guides import steps
+
+STEPS = steps(ROOT / "docs/tutorial.md")
+MACHINES = ("control", "data", "web", "web2", "edge")
+
+
+class Reader:
+    """Types the commands. Only the token, the gateway's address and the source of packages are replaced."""
+
+    def __init__(self, site):
+        self.site, self.token = site, ""
+
+    def install(self, host, names):
+        host.install(*names)
+        if "postgresql" in names:  # a machine starts no service that it has inherited from this one
+            host.must("systemctl", "start", "postgresql")
+
+    def do(self, name, command, expected):
+        if (name, command) == ("all", "apt install ./weft_*.deb"):
+            self.site.control, *_ = self.site.host_list(*MACHINES)
+            return
+        host = self.site[name]
+        if command.startswith("apt install "):
+            self.install(host, command.split()[2:])
+            return
+        if "policy suggest" in command:  # a reader takes longer than the agents need to report their callers
+            wait_until("all callers are known", lambda: host.must(command.split("|")[0]).count("kind:") == 3)
+        command = command.replace("weft1.…", self.token).replace("10.0.0.20", self.site["edge"].ip4)
+        done = host.run("sh", "-c", f"cd /root\n{command}")
+        text = (done.stdout + done.stderr).strip()
+        self.token = next(iter(re.findall(r"weft1\.\S+", text)), self.token)
+        wanted = ".*".join(map(re.escape, "\n".join(expected or ["…"]).split("…")))
+        assert done.returncode == 0 and re.fullmatch(wanted, text, re.S), f"{name}# {command}\n{text}"
+
+
+def test_it_has_at_most_thirty_commands():
+    assert 20 < len(STEPS) <= 30
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_the_tutorial_leads_to_a_working_site(browser_modules):  # noqa: F811
+    with Site() as site:
+        reader = Reader(site)
+        for step in STEPS:
+            reader.do(*step)
+        laptop = Mesh.host(site, "laptop")
+        with open(site.dir / "names", "a") as names:
+            names.write(f"{site['edge'].ip4} www.example.com\n")
+        browser = Browser(laptop, browser_modules)
+        tab = browser.tab(ignoreHTTPSErrors=True)
+        tab.goto("https://www.example.com/?canary=yes")
+        tab.sees("Hello from web2. The database says 42.")
+        assert tab.evaluate("performance.getEntriesByType('navigation')[0].nextHopProtocol") == "h2"
+        browser.close()
+        assert laptop.http(f"http://{site['web'].ip4}:8080/").is_refused
+        assert site["edge"].run("curl", "-sm10", "telnet://cache.mesh:6379", text="PING\r\nQUIT\r\n").stdout == ""
+        assert "PONG" in site["web"].run("curl", "-sm10", "telnet://cache.mesh:6379", text="PING\r\nQUIT\r\n").stdout
