@@ -97,7 +97,7 @@ def test_units_are_well_formed_and_sandboxed(tree, tmp_path):
         done = run("systemd-analyze", "verify", "--man=no", here)
         mine = [line for line in (done.stdout + done.stderr).splitlines() if "weft" in line]
         assert done.returncode == 0 and not mine, done.stdout + done.stderr
-        if unit.suffix in (".timer", ".socket"):
+        if unit.suffix in (".timer", ".socket", ".path"):
             continue
         done = run("systemd-analyze", "security", "--offline=yes", "--no-pager", here)
         level = re.search(r"Overall exposure level for \S+: ([\d.]+)", done.stdout)
