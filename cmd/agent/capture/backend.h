@@ -4,8 +4,8 @@
 #pragma once
 
 #include "cmd/agent/capture/capture.h"
-#include "cmd/agent/capture/cloud.h"
 #include "mesh/base/buf.h"
+#include "mesh/base/cloud.h"
 
 #define CAPTURE_DNS_PORT 53u
 #define CAPTURE_DOT_PORT 853u /* DNS over TLS */

@@ -389,9 +389,9 @@ static void add_bypasses(struct script *s, const char *bridges)
 
 static void add_link_local(struct script *s, const char *chain)
 {
-    rule(s, chain, "ip daddr " CAPTURE_LINK4 " return");
-    rule(s, chain, "ip6 daddr " CAPTURE_LINK6 " return");
-    rule(s, chain, "ip6 daddr " CAPTURE_METADATA6 " return");
+    rule(s, chain, "ip daddr " CLOUD_LINK4 " return");
+    rule(s, chain, "ip6 daddr " CLOUD_LINK6 " return");
+    rule(s, chain, "ip6 daddr " CLOUD_METADATA6 " return");
 }
 
 static void add_loopback(struct script *s, const char *chain)
@@ -425,7 +425,7 @@ static void add_all_outbound(struct script *s, const char *chain, bool has_users
     const struct capture_plan *p = s->plan;
 
     rule(s, chain, "tcp dport { %u, %u } return", CAPTURE_DNS_PORT, CAPTURE_DOT_PORT);
-    rule(s, chain, "ip daddr { " CAPTURE_PLATFORM_AZURE ", " CAPTURE_PLATFORM_ALIBABA " } return");
+    rule(s, chain, "ip daddr { " CLOUD_PLATFORM_AZURE ", " CLOUD_PLATFORM_ALIBABA " } return");
     rule(s, chain, "fib daddr type local return");
     for (size_t i = 0; i < p->local_count; i++)
         rule(s, chain, "%s return", to_range(s, &p->local[i]));

@@ -322,9 +322,9 @@ static void add_queries(struct buf *b, const struct capture_plan *p, uint8_t fam
 static void add_link_local(struct buf *b, uint8_t family, const char *chain)
 {
     buf_printf(b, "-A " XTABLES_PREFIX "%s -d %s -j RETURN\n", chain,
-               family == 4 ? CAPTURE_LINK4 : CAPTURE_LINK6);
+               family == 4 ? CLOUD_LINK4 : CLOUD_LINK6);
     if (family == 6)
-        buf_printf(b, "-A " XTABLES_PREFIX "%s -d " CAPTURE_METADATA6 "/128 -j RETURN\n", chain);
+        buf_printf(b, "-A " XTABLES_PREFIX "%s -d " CLOUD_METADATA6 "/128 -j RETURN\n", chain);
 }
 
 /* The start of a rule for the TCP connections of a bypass that are not captured. */
@@ -430,8 +430,8 @@ static void add_all(struct buf *b, const struct capture_plan *p, uint8_t family,
                CAPTURE_DNS_PORT, CAPTURE_DOT_PORT);
     if (family == 4)
         buf_printf(b,
-                   "-A " XTABLES_PREFIX "%s -d " CAPTURE_PLATFORM_AZURE "/32 -j RETURN\n"
-                   "-A " XTABLES_PREFIX "%s -d " CAPTURE_PLATFORM_ALIBABA "/32 -j RETURN\n",
+                   "-A " XTABLES_PREFIX "%s -d " CLOUD_PLATFORM_AZURE "/32 -j RETURN\n"
+                   "-A " XTABLES_PREFIX "%s -d " CLOUD_PLATFORM_ALIBABA "/32 -j RETURN\n",
                    chain, chain);
     buf_printf(b, "-A " XTABLES_PREFIX "%s -m addrtype --dst-type LOCAL -j RETURN\n", chain);
     add_ranges(b, p->local, p->local_count, family, chain);

@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include "cmd/agent/dns/resolved.h"
-#include "cmd/agent/lookup/destination.h"
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/backoff.h"
 #include "mesh/base/mem.h"
@@ -21,6 +20,7 @@
 #include "mesh/os/problems.h"
 #include "mesh/os/resolver.h"
 #include "mesh/schema/model.h"
+#include "proxy/rpc/destination.h"
 #include "proxy/wire/forward_proxy.h"
 
 #define FILE_BYTES    (16u << 20)

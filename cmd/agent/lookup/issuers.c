@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/agent/lookup/destination.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/backoff.h"
@@ -11,8 +10,6 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/compile/compile.h"
-#include "mesh/format/json.h"
-#include "mesh/kinds/request_authentication.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/resolver.h"
@@ -20,34 +17,27 @@
 #include "mesh/snapshot/token_rule.h"
 #include "pki/creds.h"
 #include "pki/jwk.h"
-#include "proxy/rpc/fetch.h"
-#include "proxy/rpc/web_client.h"
-#include "proxy/wire/tls.h"
+#include "proxy/rpc/destination.h"
+#include "proxy/rpc/key_fetch.h"
 
 #define FILE_NAME_BYTES 64
 #define REFRESH_MS      (20 * 60000)
 #define PAUSE_MS        10000 /* before a token can cause another fetch */
 #define RETRY_MS        1000
 #define RETRY_MOST_MS   300000
-#define DISCOVERY_PATH  "/.well-known/openid-configuration"
 
 enum { NOTE_DUE = 1 };
 
 struct issuer {
     struct issuers *all;
-    struct issuer_keys keys;     /* must be first: struct self uses the same map */
-    struct str text;             /* owner of keys.json */
-    struct str key, authorities; /* as in struct issuer_source */
-    char *uri;
-    bool is_issuer; /* `uri` is the issuer, whose discovery document locates the keys */
+    struct issuer_keys keys; /* must be first: struct self uses the same map */
+    struct str text;         /* owner of keys.json */
+    struct str key;          /* as in struct issuer_source */
+    struct key_fetch fetch;  /* its texts are owned */
     bool is_wanted;
-    int64_t timeout_ms;
     struct backoff backoff;
-    char *keys_uri; /* found by the last discovery that succeeded */
-    bool is_discovering;
     int64_t began_ms, due_ms; /* of the last attempt, and of the next */
     struct problem *problem;
-    struct fetch *fetch;
     struct task task;
     struct timer timer;
 };
@@ -93,7 +83,7 @@ static struct addr find_in_mesh(const struct issuers *s, const char *server, boo
 /* A host of the mesh is called as programs call it, with mutual TLS. */
 static bool is_member(void *arg, const struct addr *a)
 {
-    const struct issuer *i = arg;
+    const struct issuer *i = CONTAINER(arg, struct issuer, fetch);
     const struct agent_state *agent = i->all->agent;
     struct member_address member;
 
@@ -162,12 +152,12 @@ static void fail(struct issuer *i, const char *why)
 {
     int64_t retry_ms = backoff_next_ms(&i->backoff);
 
-    log_warn("keys of tokens cannot be fetched uri=%s, next try in %lld s: %s", i->uri,
-             (long long)(retry_ms + 999) / 1000, why);
+    log_warn("keys of tokens cannot be fetched uri=%.*s, next try in %lld s: %s",
+             STR_ARG(i->fetch.uri), (long long)(retry_ms + 999) / 1000, why);
     problem_raise(&i->problem, "token-keys",
-                  "keys of tokens cannot be fetched from %s, so %s: %s; check the issuer, its "
+                  "keys of tokens cannot be fetched from %.*s, so %s: %s; check the issuer, its "
                   "address in the RequestAuthentication, and any HTTPS_PROXY or HTTP_PROXY",
-                  i->uri,
+                  STR_ARG(i->fetch.uri),
                   i->keys.state == ISSUER_KEYS_KNOWN ? "the previous ones stay in use"
                                                      : "its tokens are refused",
                   why);
@@ -191,13 +181,13 @@ static void handle_keys(struct issuer *i, struct str json)
     }
     problem_clear(&i->problem);
     if (jwk_set_count(set) == 0) {
-        log_warn("keys of tokens: none of those can be used uri=%s", i->uri);
+        log_warn("keys of tokens: none of those can be used uri=%.*s", STR_ARG(i->fetch.uri));
         problem_raise(
             &i->problem, "token-keys",
-            "%s has no key that can be used (RSA of 2048 to 8192 bits, P-256, P-384, P-521, "
+            "%.*s has no key that can be used (RSA of 2048 to 8192 bits, P-256, P-384, P-521, "
             "Ed25519), so its tokens are refused: check the issuer, "
             "and its address in the RequestAuthentication",
-            i->uri);
+            STR_ARG(i->fetch.uri));
     }
     jwk_set_free(set);
     agent_notify(i->all->agent, AGENT_STATUS_CHANGED);
@@ -210,136 +200,42 @@ static void handle_keys(struct issuer *i, struct str json)
     agent_notify(i->all->agent, AGENT_INPUTS_CHANGED);
 }
 
-static void fetch_keys(struct issuer *i);
-
-/* The keys may still be where an earlier discovery found them. */
-static void fail_request(struct issuer *i, const char *why)
+static void on_fetched(struct key_fetch *k, struct str json, const char *why)
 {
-    if (!i->is_discovering || !i->keys_uri) {
+    struct issuer *i = CONTAINER(k, struct issuer, fetch);
+
+    if (why)
         fail(i, why);
-        return;
-    }
-    log_warn("discovery failed, using the previous address of the keys issuer=%s: %s", i->uri, why);
-    fetch_keys(i);
-}
-
-/* The discovery document locates the keys. It must name the same issuer (OpenID Connect Discovery,
- * 4.3). */
-static void handle_discovery(struct issuer *i, struct str json)
-{
-    struct arena a;
-    struct node *root;
-    struct err err;
-    struct str uri = STR_NONE;
-
-    arena_init(&a);
-    if (json_read(json, &a, &root, &err) == 0 &&
-        str_eq(node_text(root, "issuer"), str_from(i->uri)))
-        uri = node_text(root, "jwks_uri");
-    if (uri.n) {
-        mem_free(i->keys_uri);
-        i->keys_uri = str_dup(uri);
-        fetch_keys(i);
-    } else {
-        fail_request(i, "its discovery document names no jwks_uri, or another issuer");
-    }
-    arena_done(&a);
-}
-
-static void on_response(void *arg, const struct fetch_answer *answer, const struct err *err)
-{
-    struct issuer *i = arg;
-    char why[64];
-
-    i->fetch = NULL;
-    if (err) {
-        fail_request(i, err->text);
-    } else if (answer->status != 200) {
-        (void)snprintf(why, sizeof(why), "the answer has status %u", answer->status);
-        fail_request(i, why);
-    } else if (i->is_discovering) {
-        handle_discovery(i, answer->body);
-    } else {
-        handle_keys(i, answer->body);
-    }
+    else
+        handle_keys(i, json);
 }
 
 /* ---- requests ---- */
 
-static void start(struct issuer *i, struct str uri, struct tls_context *tls)
+static int prepare(struct key_fetch *k, struct fetch_request *r, struct arena *a, struct err *err)
 {
-    struct issuers *s = i->all;
-    struct fetch_request r = {
-        .tls = tls,
-        .server = {.resolver = s->resolver, .mark = s->agent->settings.marks.own},
-        .answer_max = JWK_SET_BYTES_MAX,
-        .timeout_ms = i->timeout_ms};
-    struct arena a;
-    struct addr in_mesh;
-    struct err err;
+    const struct issuers *s = CONTAINER(k, struct issuer, fetch)->all;
+    struct addr *in_mesh = ARENA_NEW(a, struct addr);
 
-    arena_init(&a);
-    if (fetch_url(&r, uri, &a, &err)) {
-        fail(i, err.text);
-        arena_done(&a);
-        return;
-    }
-    r.server.may_ask = destination_is_allowed;
-    r.server.is_in_mesh = is_member;
-    in_mesh = find_in_mesh(s, r.server.name, r.server.proxy.name != NULL);
-    if (in_mesh.family)
-        r.server = (struct fetch_server){.addrs = &in_mesh, .addr_count = 1};
-    i->fetch = fetch_start(s->agent->loop, &r, on_response, i);
-    arena_done(&a);
-}
-
-static void request(struct issuer *i, struct str uri)
-{
-    struct tls_context *tls = NULL;
-    struct err err;
-
-    if (str_starts_nocase(uri, STR("https:"))) {
-        tls = web_client_context(i->authorities, &err);
-        if (!tls) {
-            if (i->authorities.n > 0)
-                err_wrap(&err, "annotation " JWKS_AUTHORITIES_ANNOTATION);
-            fail(i, err.text);
-            return;
-        }
-    }
-    start(i, uri, tls);
-    tls_context_unref(tls);
-}
-
-static void fetch_keys(struct issuer *i)
-{
-    i->is_discovering = false;
-    request(i, str_from(i->is_issuer ? i->keys_uri : i->uri));
-}
-
-/* Every attempt begins with discovery, because an issuer may move its keys. */
-static void discover(struct issuer *i)
-{
-    const char *path = &DISCOVERY_PATH[str_ends(str_from(i->uri), STR("/")) ? 1 : 0];
-    struct arena a;
-
-    arena_init(&a);
-    i->is_discovering = true;
-    request(i, arena_printf(&a, "%s%s", i->uri, path));
-    arena_done(&a);
+    (void)err;
+    r->server.resolver = s->resolver;
+    r->server.mark = s->agent->settings.marks.own;
+    r->server.may_ask = destination_is_allowed;
+    r->server.is_in_mesh = is_member;
+    *in_mesh = find_in_mesh(s, r->server.name, r->server.proxy.name != NULL);
+    if (in_mesh->family)
+        r->server = (struct fetch_server){.addrs = in_mesh, .addr_count = 1};
+    return 0;
 }
 
 static void run(struct task *t, unsigned notes)
 {
     struct issuer *i = CONTAINER(t, struct issuer, task);
 
-    if (!(notes & NOTE_DUE) || i->fetch)
+    if (!(notes & NOTE_DUE) || key_fetch_is_running(&i->fetch))
         return;
     i->began_ms = loop_now_ms(t->loop);
-    if (i->is_issuer)
-        discover(i);
-    else
-        fetch_keys(i);
+    key_fetch_start(&i->fetch);
 }
 
 /* ---- the set of issuers ---- */
@@ -354,9 +250,12 @@ static void add_source(void *arg, const struct issuer_source *source)
         i = MEM_NEW(struct issuer);
         i->all = s;
         i->key = str_copy(source->key);
-        i->authorities = str_copy(source->authorities);
-        i->uri = str_dup(source->uri);
-        i->is_issuer = source->is_issuer;
+        i->fetch = (struct key_fetch){.loop = s->agent->loop,
+                                      .uri = str_copy(source->uri),
+                                      .is_issuer = source->is_issuer,
+                                      .authorities = str_copy(source->authorities),
+                                      .prepare = prepare,
+                                      .done = on_fetched};
         i->keys.state = ISSUER_KEYS_AWAITED;
         i->backoff = (struct backoff){.first_ms = RETRY_MS, .max_ms = RETRY_MOST_MS};
         task_init(&i->task, s->agent->loop, run);
@@ -366,22 +265,20 @@ static void add_source(void *arg, const struct issuer_source *source)
         /* in the next turn, because the caller is about to compile */
         task_wake(&i->task, NOTE_DUE);
     }
-    i->timeout_ms = source->timeout_ms;
+    i->fetch.timeout_ms = source->timeout_ms;
     i->is_wanted = true;
 }
 
 static void drop(struct issuer *i)
 {
-    if (i->fetch)
-        fetch_cancel(i->fetch);
+    key_fetch_done(&i->fetch);
     timer_stop(&i->timer);
     task_forget(&i->task);
     problem_clear(&i->problem);
     str_free(i->text);
     str_free(i->key);
-    str_free(i->authorities);
-    mem_free(i->uri);
-    mem_free(i->keys_uri);
+    str_free(i->fetch.authorities);
+    str_free(i->fetch.uri);
     mem_free(i);
 }
 
@@ -417,7 +314,7 @@ void issuers_refresh(struct issuers *s, struct str source)
     struct issuer_keys *known = map_get(&s->keys, source);
     struct issuer *i = known ? CONTAINER(known, struct issuer, keys) : NULL;
 
-    if (i && !i->fetch && i->began_ms + PAUSE_MS < i->due_ms)
+    if (i && !key_fetch_is_running(&i->fetch) && i->began_ms + PAUSE_MS < i->due_ms)
         schedule(i, MAX(i->began_ms + PAUSE_MS - loop_now_ms(s->agent->loop), 1));
 }
 

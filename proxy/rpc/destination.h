@@ -1,4 +1,4 @@
-/* Which addresses the agent may connect to when a document or a client chooses the name. */
+/* Which addresses a daemon may connect to when a document or a client chooses the name. */
 #pragma once
 
 #include "mesh/base/addr.h"

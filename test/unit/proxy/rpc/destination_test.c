@@ -1,7 +1,7 @@
 /* The addresses that documents and clients cannot make the agent connect to. */
 #include "test/test.h"
 
-#include "cmd/agent/lookup/destination.h"
+#include "proxy/rpc/destination.h"
 
 static bool is_allowed(const char *ip)
 {

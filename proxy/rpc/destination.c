@@ -1,12 +1,12 @@
-#include "cmd/agent/lookup/destination.h"
+#include "proxy/rpc/destination.h"
 
-#include "cmd/agent/capture/cloud.h"
+#include "mesh/base/cloud.h"
 
 bool destination_is_allowed(const struct addr *a)
 {
     static const char *const closed[] = {
         // NOLINTNEXTLINE(bugprone-suspicious-missing-comma): the macro appends prefix lengths
-        "0.0.0.0/8", "127.0.0.0/8", "224.0.0.0/3", "::/127", "ff00::/8", CAPTURE_CLOUD_BLOCKS,
+        "0.0.0.0/8", "127.0.0.0/8", "224.0.0.0/3", "::/127", "ff00::/8", CLOUD_BLOCKS,
     };
 
     for (size_t i = 0; i < COUNT(closed); i++) {
