@@ -53,6 +53,33 @@ static bool has_room(struct revoked_hosts *e)
     return e->items.count < ITEMS_MAX;
 }
 
+static bool is_revocation(struct str id)
+{
+    return str_has(id, '.');
+}
+
+/* An ejection matters more than the revocation that ends first. */
+static bool displace_revocation(struct revoked_hosts *e)
+{
+    const struct map_entry *entry, *first = NULL;
+
+    for (size_t i = 0; (entry = map_each(&e->items, &i));) {
+        const struct item *one = entry->value;
+
+        if (is_revocation(entry->key) &&
+            (!first || one->until_ms < ((const struct item *)first->value)->until_ms))
+            first = entry;
+    }
+    if (first)
+        item_free(map_del(&e->items, first->key));
+    return first != NULL;
+}
+
+static bool make_room(struct revoked_hosts *e, struct str id)
+{
+    return map_get(&e->items, id) || has_room(e) || (!is_revocation(id) && displace_revocation(e));
+}
+
 /* Store an ejection. Returns true if it is new or has changed. */
 static bool store_item(struct revoked_hosts *e, const struct node *n, struct arena *a)
 {
@@ -62,7 +89,7 @@ static bool store_item(struct revoked_hosts *e, const struct node *n, struct are
     struct err err;
     bool is_new;
 
-    if (ejection_read(n, a, &one, &err) || (!map_get(&e->items, one.host) && !has_room(e))) {
+    if (ejection_read(n, a, &one, &err) || !make_room(e, one.host)) {
         log_warn("an ejected host is not refused here: %s",
                  e->items.count >= ITEMS_MAX ? "there are too many" : err.text);
         problem_raise_for(
@@ -217,7 +244,7 @@ bool revoked_hosts_handle(struct revoked_hosts *e, const struct node *msg, struc
         if (!store_item(e, n, &a))
             continue;
         changed = true;
-        if (str_has(node_text(n, "host"), '.'))
+        if (is_revocation(node_text(n, "host")))
             log_info("revoked certificates changed revoked=%.*s keys=%zu",
                      STR_ARG(node_text(n, "name")), (size_t)node_get(n, STR("keys"))->count);
         else
