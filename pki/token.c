@@ -234,6 +234,10 @@ int token_parse(struct str text, struct token *out, struct err *err)
         return err_set(err, ERR_INVALID,
                        "this is an operator's token, for weft login; a join token comes from weft "
                        "token create");
+    if (token_is_address(rest))
+        return err_set(err, ERR_INVALID,
+                       "this is the address of a mesh, which admits nobody by itself; add "
+                       "--provider and --id-token-command, or use a token of weft token create");
     if (!str_cut(&rest, '.', &version)) {
         if (str_eq(rest, STR("weft1")))
             return incomplete(err, "after the version");
@@ -265,6 +269,40 @@ int token_parse_of_operator(struct str text, struct token *out, struct err *err)
         *out = t;
     key_wipe(&t, sizeof(t));
     return rc;
+}
+
+void token_format_address(const uint8_t pin[HASH_BYTES], const struct str *endpoints, size_t count,
+                          struct buf *out)
+{
+    buf_adds(out, TOKEN_OF_MESH);
+    base64url_encode(out, pin, HASH_BYTES);
+    for (size_t i = 0; i < count; i++)
+        buf_printf(out, "%c%.*s", i == 0 ? '.' : ',', STR_ARG(endpoints[i]));
+}
+
+bool token_is_address(struct str text)
+{
+    return str_starts(str_trim(text), STR(TOKEN_OF_MESH));
+}
+
+int token_parse_address(struct str text, struct token *out, struct err *err)
+{
+    struct str rest = str_sub(str_trim(text), strlen(TOKEN_OF_MESH), text.n), part;
+    struct token t = {0};
+
+    if (!token_is_address(text))
+        return err_set(err, ERR_INVALID,
+                       "this is not the address of a mesh, which begins with '" TOKEN_OF_MESH
+                       "' and comes from weft address");
+    if (!str_cut(&rest, '.', &part) || !base64url_decode(part, t.pin, sizeof(t.pin)) || rest.n == 0)
+        return err_set(err, ERR_INVALID,
+                       "the address of the mesh is incomplete; copy the whole line");
+    while (str_next(&rest, ',', &part)) {
+        if (add_endpoint(&t, part, err))
+            return err_wrap(err, "the address of the mesh");
+    }
+    *out = t;
+    return 0;
 }
 
 void token_hash(const uint8_t secret[TOKEN_SECRET_BYTES], uint8_t out[HASH_BYTES])

@@ -7,6 +7,9 @@
  * checksum of the whole string, so that a cut paste is told from a wrong one. Binary parts are
  * base64url.
  *
+ * The address of a mesh, "weftmesh1.PIN.ENDPOINT[,ENDPOINT...]", has no secret. It is for joining
+ * and logging in with the token of an IdentityProvider.
+ *
  * An operator's token has the same parts behind "weftop1.". Neither is accepted as the other.
  *
  * Flow:      server/api.c mints, the agent's join parses, server/enrol.c checks.
@@ -27,6 +30,7 @@
 #define TOKEN_MAX           2500u
 
 #define TOKEN_OF_OPERATOR   "weftop1."
+#define TOKEN_OF_MESH       "weftmesh1."
 
 struct token {
     bool is_of_operator;
@@ -43,6 +47,10 @@ int token_mint(const uint8_t pin[HASH_BYTES], const struct str *endpoints, size_
 int token_format(const struct token *t, struct buf *out, struct err *err);
 int token_parse(struct str text, struct token *out, struct err *err);
 int token_parse_of_operator(struct str text, struct token *out, struct err *err);
+void token_format_address(const uint8_t pin[HASH_BYTES], const struct str *endpoints, size_t count,
+                          struct buf *out);
+bool token_is_address(struct str text); /* does it begin like one? */
+int token_parse_address(struct str text, struct token *out, struct err *err); /* no id, no secret */
 bool token_is_endpoint(struct str s);
 
 /* What the ledger keeps. The secret is random, so no slow hash is needed. */

@@ -15,6 +15,7 @@
 #include "cmd/server/hosts/membership.h"
 #include "cmd/server/hosts/renewal_queue.h"
 #include "cmd/server/peers/settings_follower.h"
+#include "cmd/server/provider/providers.h"
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
@@ -84,7 +85,8 @@ int server_parts_open(struct server_parts *p, struct err *err)
         return -1;
     s->activity = activity_new(s);
     s->throttle = throttle_new();
-    s->sessions = sessions_new(s, err);
+    s->providers = providers_new(s, err);
+    s->sessions = s->providers ? sessions_new(s, err) : NULL;
     if (!s->sessions)
         return -1;
     api->server = s;
@@ -160,6 +162,7 @@ void server_parts_close(struct server_parts *p)
     ejections_free(api->ejections);
     gossip_zones_free(api->gossip_zones);
     sessions_free(s->sessions);
+    providers_free(s->providers);
     throttle_free(s->throttle);
     activity_free(s->activity);
     audit_stream_free(p->audit_stream);

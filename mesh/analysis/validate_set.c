@@ -2,6 +2,7 @@
 #include "mesh/analysis/parts.h"
 
 #include "mesh/kinds/credential.h"
+#include "mesh/kinds/identity_provider.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/schema/namespace_list.h"
@@ -31,6 +32,28 @@ static void check_secrets(struct world *w, const struct check *c, const struct o
         check_authorities(w->scope, c, o->spec);
 }
 
+static void check_provider(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct identity_provider *p = o->spec;
+    const struct credential k = {.node = p->node, .ca_certificates = p->ca_certificates};
+
+    if (w->root_namespace.n > 0 && !str_eq(o->meta.ns, w->root_namespace))
+        FAIL(c, NULL, FIND_ENVELOPE, "an IdentityProvider belongs in the root namespace %.*s",
+             STR_ARG(w->root_namespace));
+    for (size_t i = 0; i < p->operators_count; i++) {
+        const struct operator_rule *r = &p->operators[i];
+
+        for (size_t n = 0; n < r->namespaces_count; n++) {
+            struct err err;
+
+            if (namespace_list_check_team(r->namespaces[n], w->root_namespace, &err))
+                FAIL(c, check_element(r->node, "namespaces", n), FIND_VALUE, "%s", err.text);
+        }
+    }
+    if (k.ca_certificates.n > 0 && w->scope && w->scope->check_credential)
+        w->scope->check_credential(c, &k);
+}
+
 #define CHECKS_MAX 3
 
 static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
@@ -49,6 +72,7 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_WASM_PLUGIN] = {selectors_check, extensions_check},
     [KIND_TRAFFIC_EXTENSION] = {selectors_check, extensions_check},
     [KIND_RATE_LIMIT] = {rate_limits_check, selectors_check},
+    [KIND_IDENTITY_PROVIDER] = {check_provider},
     [KIND_CREDENTIAL] = {check_secrets},
     [KIND_MESH_CONFIG] = {check_secrets},
 };

@@ -4,6 +4,7 @@
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
+#include "mesh/kinds/identity_provider.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/mesh_networks.h"
 #include "mesh/kinds/peer_authentication.h"
@@ -122,6 +123,9 @@ static const struct kind kinds[KIND_COUNT] = {
     [KIND_RATE_LIMIT] = {KIND_RATE_LIMIT, "RateLimit", "ratelimit", "ratelimits", {"rl"}, WEFT, true, &rate_limit_schema, FIELD_BUILT,
         rate_limit_validate,
         "How many requests a workload takes, in all, for a route or from each client."},
+    [KIND_IDENTITY_PROVIDER] = {KIND_IDENTITY_PROVIDER, "IdentityProvider", "identityprovider", "identityproviders", {"idp"}, WEFT, true, &identity_provider_schema, FIELD_BUILT,
+        identity_provider_validate,
+        "An issuer of tokens by which machines join and operators log in; in the root namespace."},
     [KIND_NAMESPACE] = {KIND_NAMESPACE, "Namespace", "namespace", "namespaces", {"ns"}, CORE, false, NULL, FIELD_BUILT,
         NULL,
         "A namespace; it exists whether or not there is a document."},

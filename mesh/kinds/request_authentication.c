@@ -148,13 +148,13 @@ static void check_key(const struct check *c, const struct node *at, const struct
 }
 
 /* A set of keys, or one key by itself. */
-static void check_jwks(const struct check *c, const struct jwt_rule *r)
+void request_authentication_check_jwks(const struct check *c, const struct node *at, struct str jwks)
 {
-    const struct node *at = check_member(r->node, "jwks"), *keys;
+    const struct node *keys;
     struct node *root;
     struct err err;
 
-    if (json_read(r->jwks, c->f->arena, &root, &err)) {
+    if (json_read(jwks, c->f->arena, &root, &err)) {
         FAIL(c, at, FIND_VALUE, "jwks is not a JSON Web Key Set: %s", err.text);
         return;
     }
@@ -197,7 +197,7 @@ void request_authentication_validate(const struct check *c, const void *spec)
         if (!r->issuer.n && check_absent(r->node, "jwksUri") && check_absent(r->node, "jwks_uri"))
             FAIL(c, r->node, FIND_REQUIRED, "issuer is required, or jwksUri");
         if (r->jwks.n)
-            check_jwks(c, r);
+            request_authentication_check_jwks(c, check_member(r->node, "jwks"), r->jwks);
         check_headers(c, r);
     }
 }

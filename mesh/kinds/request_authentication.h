@@ -46,3 +46,4 @@ struct request_authentication {
 
 extern const struct schema request_authentication_schema;
 void request_authentication_validate(const struct check *c, const void *spec);
+void request_authentication_check_jwks(const struct check *c, const struct node *at, struct str jwks);

@@ -1,7 +1,13 @@
 /* A list of namespaces with commas between them, as a credential or an annotation has it. */
 #pragma once
 
+#include "mesh/base/err.h"
 #include "mesh/base/str.h"
+
+#define NAMESPACE_UNASSIGNED "weft-unassigned" /* of hosts that belong to no single one */
+
+/* Refuse a namespace to which no credential may be limited. */
+int namespace_list_check_team(struct str ns, struct str root_namespace, struct err *err) MUST_USE;
 
 static inline bool namespace_list_has(struct str list, struct str ns)
 {

@@ -325,7 +325,8 @@ static bool needs_rebuild(const struct catalog *c, const struct object *o)
         return p->selector.labels.count == 0 && str_eq(o->meta.ns, c->root_namespace);
     if (kind == KIND_GATEWAY)
         return joins_networks(o->spec);
-    return !change_set_is_rule(o) && !defines_services(o) && kind != KIND_SIDECAR;
+    return !change_set_is_rule(o) && !defines_services(o) && kind != KIND_SIDECAR &&
+           kind != KIND_IDENTITY_PROVIDER;
 }
 
 /* Hosts get the Services and ServiceEntries that offer their workloads. */

@@ -109,10 +109,24 @@ int ledger_token_revoke(struct store *s, struct str id, const struct ledger_audi
 int ledger_token_sweep(struct store *s, int64_t now_ms, int64_t keep_ms, size_t *removed,
                        struct err *err);
 
+/* What a rule of an IdentityProvider gives a machine, in place of a stored token. */
+struct ledger_admission {
+    struct str provider;
+    struct str machine;        /* as the platform names it; empty: it does not */
+    struct str description;    /* for the audit log and the host's row */
+    struct ledger_token token; /* its grants, `pending` and `remove_after_ms` count */
+    struct str labels;         /* "KEY=VALUE,..." */
+    size_t hosts_max;          /* with these grants; 0: no limit */
+};
+
 struct ledger_join {
+    const struct ledger_admission *admission; /* NULL: the next two name a stored token */
     struct str token;       /* its id */
     struct str secret_hash; /* SHA-256 of the secret that was shown, 64 hex digits */
     struct str host_name;
+    /* Nobody has chosen the name. If it is taken, and the host is admitted by a provider or will be
+     * removed when it is away, the host becomes NAME-2, NAME-3 and so on. */
+    bool is_name_default;
     struct str pin;     /* of the host's public key, 64 hex digits */
     struct addr source; /* where the host calls from */
     struct str address; /* of the host, as it says; may be empty */
@@ -123,12 +137,18 @@ struct ledger_join {
  * LEDGER_REPLAY_MS, or while the host has had no certificate, gets the same host again and spends nothing. A key that is already bound, with
  * another token: the host keeps its id and name, gets the token's grants besides its own, and its
  * counter rises. Another key gets the name of a host that was ejected, which is forgotten then.
+ * With an admission, a machine that has a host gets that again if it has the same key, and else
+ * ERR_CONFLICT; ERR_LIMIT if its group is full.
  * `audit` may be NULL: then actor and source are made from the join. */
 int ledger_spend_token(struct store *s, const struct ledger_join *join,
                        const struct ledger_audit *audit, struct arena *a, struct registry_host *out,
                        bool *replayed, struct err *err);
 
-/* The same for a server's token, which has one use and no replay. Of `join`, the token, its secret,
+/* Fail as ledger_spend_token would if the machine was ejected, or has a host with another key. */
+int ledger_check_machine(struct store *s, const struct ledger_join *join, struct arena *a,
+                         struct err *err);
+
+/* Spend a server's token, which has one use and no replay. Of `join`, the token, its secret,
  * the source and the time count. The first function spends nothing. */
 int ledger_check_server_token(struct store *s, const struct ledger_join *join, struct err *err);
 int ledger_spend_server_token(struct store *s, const struct ledger_join *join,

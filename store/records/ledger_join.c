@@ -3,7 +3,9 @@
 
 #include "mesh/base/text.h"
 
-#define TRIES 4u /* when another server was faster */
+#define TRIES       4u     /* when another server was faster */
+#define SUFFIX_MAX  20000u /* of NAME-2, NAME-3 and so on */
+#define LABEL_BYTES 63u    /* of a part of a name */
 
 static bool from_allowed(const struct ledger_token *t, const struct addr *source)
 {
@@ -80,9 +82,9 @@ static int check_join(const struct ledger_join *j, struct err *err)
                        "\"%.*s\" is not a host name: lower-case letters, digits and '-', in parts "
                        "separated by '.'",
                        STR_ARG(j->host_name));
-    if (!ledger_is_hash(j->pin) || !ledger_is_hash(j->secret_hash))
+    if (!ledger_is_hash(j->pin) || (!j->admission && !ledger_is_hash(j->secret_hash)))
         return err_set(err, ERR_INVALID, "a pin and a secret's hash are 64 hex digits");
-    if (j->token.n == 0 || j->token.n > 64 || str_has(j->token, '/'))
+    if (!j->admission && (j->token.n == 0 || j->token.n > 64 || str_has(j->token, '/')))
         return err_set(err, ERR_INVALID, "that is not the id of a token");
     return 0;
 }
@@ -133,26 +135,59 @@ static int find_replay(struct store *s, const struct ledger_join *j, struct aren
 /* A join under way: rows as they were read, and the host as it will be. */
 struct joining {
     struct ledger_token token;
-    int64_t token_seq;
+    int64_t token_seq; /* with an admission, that of the machine's row */
     struct registry_host host;
     int64_t host_seq;          /* 0: a new one */
     struct registry_host gone; /* the ejected host whose name it takes; id empty: none */
     int64_t gone_seq, name_seq;
+    bool may_rename;
 };
 
-/* A machine that was installed anew has another key. Its name is free once its old self is ejected. */
-static int take_name(struct store *s, const struct ledger_join *j, struct arena *a,
-                     struct joining *x, struct err *err)
+/* Set *is_free if nobody has the name, or a host that gives it up. */
+static int look_up_name(struct store *s, struct str name, struct arena *a, struct joining *x,
+                        bool *is_free, struct err *err)
 {
     struct node *m;
 
-    if (ledger_get_row(s, registry_name_path(a, j->host_name), "a host's name", a, &m, &x->name_seq,
-                       err) ||
+    x->gone = (struct registry_host){0};
+    if (ledger_get_row(s, registry_name_path(a, name), "a host's name", a, &m, &x->name_seq, err) ||
         (m && ledger_get_host(s, node_text(m, "id"), a, &x->gone, &x->gone_seq, err)))
         return -1;
-    /* Who only asks to be let in keeps no name from those who are let in. */
-    if (!m || x->gone.state == REGISTRY_EJECTED || (x->gone.state == REGISTRY_PENDING && !x->token.pending))
-        return 0;
+    /* Who only asks to be let in keeps no name from those who are let in. The row of an ejected
+     * machine is how an operator lets it in again. */
+    *is_free = !m || (x->gone.state == REGISTRY_PENDING && !x->token.pending) ||
+               (x->gone.state == REGISTRY_EJECTED && !(x->may_rename && x->gone.machine.n > 0));
+    return 0;
+}
+
+/* "web.example.com" becomes "web-2.example.com". */
+static struct str numbered(struct str name, unsigned number, struct arena *a)
+{
+    const struct str suffix = arena_printf(a, "-%u", number);
+    struct str first = name, domain = name;
+    const bool has_domain = str_cut(&domain, '.', &first);
+
+    return arena_printf(a, "%.*s%.*s%s%.*s", STR_ARG(str_sub(first, 0, LABEL_BYTES - suffix.n)),
+                        STR_ARG(suffix), has_domain ? "." : "",
+                        STR_ARG(has_domain ? domain : STR("")));
+}
+
+/* A machine that was installed anew has another key. Its name is free once its old self is ejected. */
+static int take_name(struct store *s, const struct ledger_join *j, struct arena *a,
+                     struct joining *x, struct str *name, struct err *err)
+{
+    bool is_free = false;
+
+    *name = j->host_name;
+    for (unsigned next = 2; registry_host_name_ok(*name); next++) {
+        if (look_up_name(s, *name, a, x, &is_free, err))
+            return -1;
+        if (is_free)
+            return 0;
+        if (!x->may_rename || next > SUFFIX_MAX)
+            break;
+        *name = numbered(j->host_name, next, a);
+    }
     return err_set(err, ERR_CONFLICT,
                    "the name %.*s is taken by a host with another key. If that is this machine before "
                    "it was installed anew, take the old one out, on the server: weft host eject "
@@ -182,10 +217,13 @@ static int make_host(struct store *s, const struct ledger_join *j, struct arena 
     if (get_host_by_pin(s, j->pin, a, h, &x->host_seq, err))
         return -1;
     if (!x->host_seq) {
-        if (take_name(s, j, a, x, err))
+        struct str name;
+
+        x->may_rename = j->is_name_default && (j->admission || x->token.remove_after_ms > 0);
+        if (take_name(s, j, a, x, &name, err))
             return -1;
         *h = (struct registry_host){.id = arena_str(a, str_from(text_ulid(j->now_ms, ulid))),
-                                    .name = j->host_name,
+                                    .name = name,
                                     .pin = j->pin,
                                     .state = REGISTRY_PENDING,
                                     .created_ms = j->now_ms};
@@ -203,6 +241,9 @@ static int make_host(struct store *s, const struct ledger_join *j, struct arena 
     h->joins++;
     h->last_join_ms = j->now_ms;
     h->token = j->token;
+    h->admitted_by = j->admission ? j->admission->description : STR_NONE;
+    if (j->admission)
+        h->machine = ledger_machine_of(j, a);
     return 0;
 }
 
@@ -227,18 +268,28 @@ static struct str encode_spent(struct str host, int64_t at_ms, struct arena *a)
     return row_end(&row, a);
 }
 
+static void put_use(struct store_txn *t, const struct ledger_join *j, struct joining *x)
+{
+    if (j->admission) {
+        store_txn_if_seq(t, registry_machine_path(&t->arena, x->host.machine), x->token_seq);
+        ledger_put_machine(t, &x->host, x->token.grants, x->token.grant_count);
+        return;
+    }
+    x->token.uses_left--;
+    store_txn_if_seq(t, ledger_token_path(&t->arena, j->token), x->token_seq);
+    store_txn_put(t, ledger_token_path(&t->arena, j->token),
+                  ledger_encode_token(&x->token, &t->arena));
+    store_txn_put(t, ledger_spent_path(&t->arena, j->token, j->pin),
+                  encode_spent(x->host.id, j->now_ms, &t->arena));
+}
+
 static void put_join(struct store_txn *t, const struct ledger_join *j, struct joining *x)
 {
     const struct registry_host *h = &x->host;
     struct str id = row_of_str(&t->arena, "id", h->id);
     struct str host = registry_host_path(&t->arena, h->id);
 
-    x->token.uses_left--;
-    store_txn_if_seq(t, ledger_token_path(&t->arena, j->token), x->token_seq);
-    store_txn_put(t, ledger_token_path(&t->arena, j->token),
-                  ledger_encode_token(&x->token, &t->arena));
-    store_txn_put(t, ledger_spent_path(&t->arena, j->token, j->pin),
-                  encode_spent(h->id, j->now_ms, &t->arena));
+    put_use(t, j, x);
     store_txn_if(t, STORE_ABSENT, arena_printf(&t->arena, "/eject-pin/%.*s", STR_ARG(j->pin)));
     store_txn_if_seq(t, host, x->host_seq);
     store_txn_put(t, host, registry_encode_host(&t->arena, h));
@@ -288,7 +339,9 @@ static int spend_once(struct store *s, const struct ledger_join *j,
     struct store_txn t;
     int rc;
 
-    if (find_token(s, j, a, &x.token, &x.token_seq, err))
+    if (j->admission)
+        x.token = j->admission->token;
+    else if (find_token(s, j, a, &x.token, &x.token_seq, err))
         return -1;
     if (x.token.is_for_server)
         return err_set(err, ERR_DENIED, "token %.*s is for a server: weft server join",
@@ -299,15 +352,19 @@ static int spend_once(struct store *s, const struct ledger_join *j,
             "the key of this host was ejected: delete its key file, then join with a new "
             "token");
     *done = true;
-    if (find_replay(s, j, a, out, replayed, err))
+    if (j->admission ? ledger_find_machine(s, j, a, out, replayed, &x.token_seq, err)
+                     : find_replay(s, j, a, out, replayed, err))
         return -1;
     if (*replayed)
         return 0;
-    if (check_life(&x.token, j, err) || make_host(s, j, a, &x, err))
+    if ((j->admission ? ledger_check_group(s, j->admission, a, err) : check_life(&x.token, j, err)) ||
+        make_host(s, j, a, &x, err))
         return -1;
     store_txn_init(&t);
     put_join(&t, j, &x);
     row = with_creator(audit, &x.token, &t.arena);
+    if (!x.host_seq && !str_eq(x.host.name, j->host_name))
+        row.object = x.host.name;
     rc = ledger_audit_add(s, &t, &row, err);
     if (rc == 0)
         rc = store_commit(s, &t, &result, err);

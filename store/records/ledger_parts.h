@@ -6,6 +6,7 @@
  *     /audit-tail        the same of the last row that was removed
  *     /token/ID          a join token
  *     /spent/ID/PIN      who spent it, and when: makes the replay of a lost answer possible
+ *     /machine/IDP/HASH  the host of a machine that an IdentityProvider has admitted
  *     /certs/HOST/N      the certificates of a host
  *     /eject/HOST        an ejection; /eject-pin/PIN refuses the key
  *     /eject/HOST.ULID   a revocation, in the form of an ejection
@@ -56,6 +57,20 @@ struct str ledger_ejection_path(struct arena *a, struct str host);
 struct str ledger_encode_ejection(const struct ledger_ejection *e, struct arena *a);
 int ledger_ejections_under(struct store *s, struct str prefix, struct arena *a,
                            struct ledger_ejection **out, size_t *count, struct err *err);
+
+/* ---- ledger_machine.c ---- */
+
+struct str ledger_machine_of(const struct ledger_join *j, struct arena *a); /* for the host's row */
+void ledger_put_machine(struct store_txn *t, const struct registry_host *h,
+                        const struct registry_grant *grants, size_t count);
+/* Find the host that the machine has with this key. Fails if it was ejected or has another key. */
+int ledger_find_machine(struct store *s, const struct ledger_join *j, struct arena *a,
+                        struct registry_host *out, bool *is_member, int64_t *seq, struct err *err);
+/* ERR_LIMIT if there is no room for a further host. */
+int ledger_check_group(struct store *s, const struct ledger_admission *x, struct arena *a,
+                       struct err *err);
+/* Copy the rows of the machines whose hosts `s` has, or has ejected. */
+int ledger_machines_carry_over(struct store *s, struct store *before, struct err *err);
 
 /* ---- ledger_revocation.c ---- */
 

@@ -184,6 +184,8 @@ static int merge_host(struct store *s, struct str row, const struct ledger_audit
     store_txn_put(&t, registry_host_path(&t.arena, h.id), registry_encode_host(&t.arena, &h));
     store_txn_put(&t, registry_name_path(&t.arena, h.name), id);
     store_txn_put(&t, registry_pin_path(&t.arena, h.pin), id);
+    if (h.machine.n > 0)
+        ledger_put_machine(&t, &h, h.grants, h.grant_count);
     store_txn_put(&t, returned_path(&t.arena, h.id), STR("{}"));
     rc = ledger_write_txn(s, &t, &one, err);
     store_txn_done(&t);
@@ -293,6 +295,8 @@ int ledger_carry_over(struct store *s, struct store *before, const struct ledger
         rc = label_rows_carry_over(s, before, own_ms, audit, &out->revoked_labels, err);
     if (rc == 0 && before_ms > own_ms) /* else those that are missing here were removed */
         rc = merge_hosts(s, before, audit, out, err);
+    if (rc == 0 && before)
+        rc = ledger_machines_carry_over(s, before, err);
     arena_done(&a);
     return rc;
 }

@@ -16,6 +16,8 @@ static struct str use_path(struct arena *a, struct str id)
 /* The limit is stored in the role, so that a server before 0.4.0 refuses such a credential. */
 #define READS_OWN ":own"
 
+#define LOGIN_KEEP_MS 3600000
+
 static void put_row(struct store_txn *t, const struct operator_row *r)
 {
     struct row_writer row;
@@ -30,6 +32,12 @@ static void put_row(struct store_txn *t, const struct operator_row *r)
     json_int(w, "created_ms", r->created_ms);
     json_int(w, "expires_ms", r->expires_ms);
     json_flag(w, "revoked", r->is_revoked);
+    json_str_if(w, "provider", r->provider);
+    json_str_if(w, "rules", r->rules);
+    json_flag(w, "bounded", r->is_bounded);
+    json_str_if(w, "spent", r->spent);
+    if (r->spent_until_ms)
+        json_int(w, "spent_until_ms", r->spent_until_ms);
     store_txn_put(t, path_of(&t->arena, r->id), row_end(&row, &t->arena));
 }
 
@@ -60,7 +68,12 @@ static int read_row(struct str text, struct arena *a, struct operator_row *out, 
                                  .creator = node_text(m, "creator"),
                                  .created_ms = row_number(m, "created_ms"),
                                  .expires_ms = row_number(m, "expires_ms"),
-                                 .is_revoked = node_is_true(m, "revoked")};
+                                 .is_revoked = node_is_true(m, "revoked"),
+                                 .provider = node_text(m, "provider"),
+                                 .rules = node_text(m, "rules"),
+                                 .is_bounded = node_is_true(m, "bounded"),
+                                 .spent = node_text(m, "spent"),
+                                 .spent_until_ms = row_number(m, "spent_until_ms")};
     out->reads_own = str_ends(out->role, STR(READS_OWN));
     if (out->reads_own)
         out->role.n -= sizeof(READS_OWN) - 1;
@@ -112,6 +125,7 @@ int operator_row_list(struct store *s, struct arena *a, struct operator_row **ro
 static int check_room(struct store *s, const struct operator_row *row, struct arena *a,
                       struct err *err)
 {
+    const bool is_login = row->spent.n > 0;
     struct operator_row *rows;
     size_t count, valid = 0, of_name = 0;
 
@@ -120,15 +134,18 @@ static int check_room(struct store *s, const struct operator_row *row, struct ar
     for (size_t i = 0; i < count; i++) {
         if (str_eq(rows[i].id, row->id))
             return err_set(err, ERR_CONFLICT, "the random ID is in use; repeat the request");
-        if (operator_row_is_valid(&rows[i], row->created_ms)) {
+        if (is_login && str_eq(rows[i].spent, row->spent))
+            return err_set(err, ERR_DENIED,
+                           "this token was used for a login already; get a new one");
+        if (operator_row_is_valid(&rows[i], row->created_ms) && is_login == (rows[i].spent.n > 0)) {
             valid++;
             of_name += str_eq(rows[i].name, row->name);
         }
     }
-    if (of_name >= OPERATOR_ROWS_OF_NAME_MAX)
+    if (of_name >= (is_login ? OPERATOR_LOGINS_OF_NAME_MAX : OPERATOR_ROWS_OF_NAME_MAX))
         return err_set(err, ERR_LIMIT, "%.*s has %zu valid credentials; revoke one first",
                        STR_ARG(row->name), of_name);
-    if (valid >= OPERATOR_ROWS_MAX)
+    if (valid >= (is_login ? OPERATOR_LOGINS_MAX : OPERATOR_ROWS_MAX))
         return err_set(err, ERR_LIMIT, "there are %zu valid credentials; revoke one first", valid);
     return 0;
 }
@@ -145,39 +162,84 @@ int operator_row_add(struct store *s, const struct operator_row *row,
     return rc;
 }
 
-int operator_row_revoke(struct store *s, struct str id_or_name, const struct ledger_audit *audit,
-                        size_t *revoked, struct err *err)
+static int commit_revoked(struct store *s, struct store_txn *t, const struct ledger_audit *audit,
+                          size_t *revoked, struct err *err)
+{
+    const size_t count = t->op_count;
+    struct ledger_audit row = *audit;
+
+    if (row.object.n == 0)
+        row.object = arena_printf(&t->arena, "%zu credential%s", count, count == 1 ? "" : "s");
+    if (ledger_write_txn(s, t, &row, err))
+        return -1;
+    *revoked += count;
+    store_txn_clear(t);
+    return 0;
+}
+
+int operator_rows_revoke_if(struct store *s,
+                            bool (*fits)(void *arg, const struct operator_row *row), void *arg,
+                            const struct ledger_audit *audit, size_t *revoked, struct err *err)
 {
     struct operator_row *rows;
-    size_t count = 0, changed = 0;
-    bool is_known = false;
     struct store_txn t;
+    struct arena a;
+    size_t count = 0;
     int rc;
 
+    *revoked = 0;
+    arena_init(&a);
     store_txn_init(&t);
-    rc = operator_row_list(s, &t.arena, &rows, &count, err);
-    for (size_t i = 0; i < count; i++) {
-        if (!str_eq(rows[i].id, id_or_name) && !str_eq(rows[i].name, id_or_name))
-            continue;
-        is_known = true;
-        if (!operator_row_is_valid(&rows[i], audit->now_ms))
-            continue;
-        rows[i].is_revoked = true;
-        put_row(&t, &rows[i]);
-        changed++;
+    rc = operator_row_list(s, &a, &rows, &count, err);
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        if (fits(arg, &rows[i]) && operator_row_is_valid(&rows[i], audit->now_ms)) {
+            rows[i].is_revoked = true;
+            put_row(&t, &rows[i]);
+        }
+        if (t.op_count >= SWEEP_BATCH || (t.op_count && i + 1 == count))
+            rc = commit_revoked(s, &t, audit, revoked, err);
     }
-    if (rc == 0 && !is_known)
-        rc = err_set(err, ERR_MISSING, "no credential has the name or ID %.*s: weft operator list",
-                     STR_ARG(id_or_name));
-    if (rc == 0 && changed)
-        rc = ledger_write_txn(s, &t, audit, err);
-    if (rc == 0)
-        *revoked = changed;
     store_txn_done(&t);
+    arena_done(&a);
     return rc;
 }
 
-int operator_rows_sweep(struct store *s, int64_t before_ms, struct err *err)
+struct name_search {
+    struct str id_or_name;
+    bool is_known;
+};
+
+static bool is_named(void *arg, const struct operator_row *row)
+{
+    struct name_search *x = arg;
+    const bool is = str_eq(row->id, x->id_or_name) || str_eq(row->name, x->id_or_name);
+
+    x->is_known |= is;
+    return is;
+}
+
+int operator_row_revoke(struct store *s, struct str id_or_name, const struct ledger_audit *audit,
+                        size_t *revoked, struct err *err)
+{
+    struct name_search x = {.id_or_name = id_or_name};
+
+    if (operator_rows_revoke_if(s, is_named, &x, audit, revoked, err))
+        return -1;
+    if (!x.is_known)
+        return err_set(err, ERR_MISSING,
+                       "no credential has the name or ID %.*s: weft operator list",
+                       STR_ARG(id_or_name));
+    return 0;
+}
+
+static bool is_old(const struct operator_row *row, int64_t now_ms, int64_t keep_ms)
+{
+    if (row->spent.n > 0 && !str_eq(row->role, STR("admin"))) /* the others create nothing */
+        keep_ms = MIN(keep_ms, LOGIN_KEEP_MS);
+    return MAX(row->expires_ms, row->spent_until_ms) < now_ms - keep_ms;
+}
+
+int operator_rows_sweep(struct store *s, int64_t now_ms, int64_t keep_ms, struct err *err)
 {
     struct operator_row *rows;
     struct store_txn t;
@@ -193,7 +255,7 @@ int operator_rows_sweep(struct store *s, int64_t before_ms, struct err *err)
     for (size_t i = 0; i < count; i++)
         map_put(&creators, rows[i].creator, &rows[i]);
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        if (rows[i].expires_ms < before_ms &&
+        if (is_old(&rows[i], now_ms, keep_ms) &&
             !map_get(&creators, operator_row_actor(&rows[i], &a))) {
             store_txn_delete(&t, path_of(&a, rows[i].id));
             store_txn_delete(&t, use_path(&a, rows[i].id));

@@ -17,6 +17,9 @@
 #define OPERATOR_ROWS_PREFIX      "/operator/"
 #define OPERATOR_ROWS_MAX         2000u /* valid credentials */
 #define OPERATOR_ROWS_OF_NAME_MAX 8u    /* valid credentials with one name */
+/* The same two for those that came by a login, which are counted apart. */
+#define OPERATOR_LOGINS_MAX         5000u
+#define OPERATOR_LOGINS_OF_NAME_MAX 200u
 
 struct ledger_audit;
 struct store;
@@ -30,6 +33,12 @@ struct operator_row {
     struct str creator;
     int64_t created_ms, expires_ms;
     bool is_revoked;
+    /* Of a login, and of what a bounded credential has created. */
+    struct str provider, rules; /* its name, and a digest of its rules at the time */
+    bool is_bounded;            /* it creates no credential that outlives it */
+    /* Of a login only. */
+    struct str spent;       /* SHA-256 of the signed part of its token, in hex */
+    int64_t spent_until_ms; /* when that token expires */
 };
 
 bool operator_row_is_valid(const struct operator_row *row, int64_t now_ms);
@@ -37,6 +46,7 @@ bool operator_row_is_valid(const struct operator_row *row, int64_t now_ms);
  * rows are compared with this text, so its form must not change. */
 struct str operator_row_actor(const struct operator_row *row, struct arena *a);
 
+/* ERR_DENIED: the token of a login was spent. */
 int operator_row_add(struct store *s, const struct operator_row *row,
                      const struct ledger_audit *audit, struct err *err);
 int operator_row_find(struct store *s, struct str id, struct arena *a, struct operator_row *out,
@@ -46,8 +56,13 @@ int operator_row_list(struct store *s, struct arena *a, struct operator_row **ro
 /* Revoke the valid credentials that have this ID or name. ERR_MISSING if no row has it. */
 int operator_row_revoke(struct store *s, struct str id_or_name, const struct ledger_audit *audit,
                         size_t *revoked, struct err *err);
-/* Delete the rows that expired before that time, but none that has created another one. */
-int operator_rows_sweep(struct store *s, int64_t before_ms, struct err *err);
+/* Revoke the valid credentials that `fits` chooses. After a failure some may be. */
+int operator_rows_revoke_if(struct store *s,
+                            bool (*fits)(void *arg, const struct operator_row *row), void *arg,
+                            const struct ledger_audit *audit, size_t *revoked, struct err *err);
+/* Delete the rows that expired more than `keep_ms` ago, but none that has created another one. Those
+ * of logins below admin are many, and go an hour after they and their tokens have expired. */
+int operator_rows_sweep(struct store *s, int64_t now_ms, int64_t keep_ms, struct err *err);
 
 struct operator_use {
     int64_t at_ms; /* 0: none is recorded */

@@ -19,6 +19,7 @@
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/schema/namespace_list.h"
 
 #define REGISTRY_PREFIX "/reg/" /* watch this prefix of the store to hear of changes */
 #define REGISTRY_HOSTS     "/reg/host/"      /* and the id */
@@ -59,6 +60,8 @@ struct registry_host {
     int64_t joins; /* counter that notices cloned disks */
     int64_t created_ms, last_join_ms;
     struct str token; /* id of the token that let it in */
+    /* If an IdentityProvider did: its rule and the token's claims in words, and "PROVIDER/HASH". */
+    struct str admitted_by, machine;
     int64_t remove_after_ms; /* without a session; 0: as the server's settings say */
 };
 
@@ -174,7 +177,7 @@ int registry_may(const struct registry *r, struct str host, struct str ns, struc
 /* Return the namespace of the host's callers that belong to no service. That is "default", unless
  * the host was granted a whole namespace and may offer nothing in "default". With several such
  * grants, or after the last has been revoked, it is REGISTRY_NO_NAMESPACE. */
-#define REGISTRY_NO_NAMESPACE "weft-unassigned"
+#define REGISTRY_NO_NAMESPACE NAMESPACE_UNASSIGNED
 struct str registry_host_namespace(const struct registry_host *h);
 
 /* May the host have this identity, for whichever service or for itself? */
@@ -239,6 +242,7 @@ int registry_sweep(struct registry *r, const struct registry_sweep *options, boo
 
 struct str registry_host_path(struct arena *a, struct str id);   /* key of the row */
 struct str registry_name_path(struct arena *a, struct str name); /* key that makes names unique */
+struct str registry_machine_path(struct arena *a, struct str machine); /* see ledger_machine.c */
 struct str registry_pin_path(struct arena *a, struct str pin);   /* key -> id of the host */
 struct str registry_workloads_path(struct arena *a, struct str host);
 /* Adds to the n grants at `out`, which has room for all, those of `more` that are new; how many there

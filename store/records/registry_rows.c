@@ -36,6 +36,11 @@ struct str registry_pin_path(struct arena *a, struct str pin)
     return arena_printf(a, "/reg/pin/%.*s", STR_ARG(pin));
 }
 
+struct str registry_machine_path(struct arena *a, struct str machine)
+{
+    return arena_printf(a, "/machine/%.*s", STR_ARG(machine));
+}
+
 struct str registry_service_path(struct arena *a, struct str ns, struct str name)
 {
     return arena_printf(a, "/reg/service/%.*s/%.*s", STR_ARG(ns), STR_ARG(name));
@@ -111,6 +116,8 @@ struct str registry_encode_host(struct arena *a, const struct registry_host *h)
     json_int(w, "created_ms", h->created_ms);
     json_int(w, "last_join_ms", h->last_join_ms);
     json_str_if(w, "token", h->token);
+    json_str_if(w, "admitted_by", h->admitted_by);
+    json_str_if(w, "machine", h->machine);
     if (h->remove_after_ms)
         json_int(w, "remove_after_ms", h->remove_after_ms);
     return row_end(&row, a);
@@ -223,6 +230,8 @@ int registry_decode_host(struct str json, struct arena *a, struct registry_host 
     h.pin = arena_str(a, node_text(m, "pin"));
     h.address = arena_str(a, node_text(m, "address"));
     h.token = arena_str(a, node_text(m, "token"));
+    h.admitted_by = arena_str(a, node_text(m, "admitted_by"));
+    h.machine = arena_str(a, node_text(m, "machine"));
     h.state = str_eq(state, STR("active"))    ? REGISTRY_ACTIVE
               : str_eq(state, STR("pending")) ? REGISTRY_PENDING
                                               : REGISTRY_EJECTED;

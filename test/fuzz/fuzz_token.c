@@ -15,6 +15,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct buf text, text_again;
     struct err err;
 
+    if (token_parse_address((struct str){(const char *)data, size}, &t, &err) == 0 &&
+        (t.endpoint_count == 0 || !token_is_endpoint(str_from(t.endpoints[t.endpoint_count - 1]))))
+        abort();
     if (parse((struct str){(const char *)data, size}, &t, &err) != 0)
         return 0;
     buf_init(&text, TOKEN_MAX);

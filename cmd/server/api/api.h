@@ -130,6 +130,17 @@ void api_whoami(struct api_call *c);
 extern const struct request_member api_operator_body[];
 extern const char *const api_revoke_operator_query[];
 
+/* api_login.c */
+void api_list_logins(struct api_call *c);
+void api_log_in(struct api_call *c);
+void api_log_out(struct api_call *c);
+extern const struct request_member api_login_body[];
+
+/* api_providers.c */
+void api_get_address(struct api_call *c);
+void api_check_provider(struct api_call *c);
+extern const struct request_member api_check_provider_body[];
+
 /* api_storage.c */
 void api_move_storage(struct api_call *c);
 void api_rotate_storage_key(struct api_call *c);

@@ -338,6 +338,7 @@ static struct change_request *change_request_new(struct api_call *caller)
         return NULL;
     }
     q->job.change.namespaces = c->caller.namespaces;
+    q->job.change.is_of_editor = c->caller.role != ROLE_ADMIN;
     q->impact.reader = &c->caller;
     if (q->job.change.confirm_ms > 0 && check_may_confirm(c, &err)) {
         api_slices_free(l);

@@ -91,6 +91,10 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
     json_str(w, "address", h->address);
     json_cstr(w, "state", registry_state_name(h->state));
     json_time(w, "joined", h->created_ms);
+    if (h->token.n > 0)
+        json_strf(w, "admittedBy", "token %.*s", STR_ARG(h->token));
+    else
+        json_str_if(w, "admittedBy", h->admitted_by);
     json_cstr(w, "endpoints",
               h->state == REGISTRY_ACTIVE ? presence_name(presence_of(s->presences, h->id))
                                           : "none");

@@ -1,10 +1,12 @@
 /* /v1/operators and /v1/whoami: the credentials of people and CI jobs. */
+#include "cmd/server/api/api_operators.h"
+
 #include <stdlib.h>
 
-#include "cmd/server/api/api.h"
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/auth/created.h"
 #include "cmd/server/hosts/enrol.h"
+#include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
 #include "pki/ca.h"
@@ -16,6 +18,7 @@
 
 #define DAY_MS         (24ll * 3600 * 1000)
 #define TTL_MS_DEFAULT (30 * DAY_MS)
+#define TTL_MS_UNSET   INT64_MIN
 #define TTL_MS_MAX     (366 * DAY_MS)
 #define NAME_BYTES_MAX 64u
 #define NAMESPACES_MAX 64u
@@ -70,19 +73,8 @@ static int check_namespaces(const struct server_state *s, struct str list, struc
         if (!identity_label_ok(ns))
             return err_set(err, ERR_INVALID, "\"%.*s\" is not the name of a namespace",
                            STR_ARG(str_sub(ns, 0, 100)));
-        if (str_eq(ns, str_from(s->settings.root_namespace)))
-            return err_set(err, ERR_INVALID,
-                           "documents in the root namespace %.*s apply to the whole mesh; to allow "
-                           "that, write '*'",
-                           STR_ARG(ns));
-        if (str_eq(ns, STR("mesh")))
-            return err_set(err, ERR_INVALID,
-                           "the services of a namespace \"mesh\" would have the names NAME.mesh of "
-                           "all others; choose another");
-        if (str_eq(ns, STR(REGISTRY_NO_NAMESPACE)))
-            return err_set(err, ERR_INVALID,
-                           "hosts of any team can be in the namespace " REGISTRY_NO_NAMESPACE
-                           "; choose another");
+        if (namespace_list_check_team(ns, str_from(s->settings.root_namespace), err))
+            return -1;
         if (count > NAMESPACES_MAX)
             return err_set(err, ERR_LIMIT, "more than %u namespaces", NAMESPACES_MAX);
     }
@@ -108,43 +100,22 @@ static int check_request(const struct server_state *s, const struct new_operator
                                                     : 0;
 }
 
-static int mint(struct api_call *c, struct operator_row *row, struct buf *text, struct err *err)
+static int mint(const struct server_state *s, struct operator_row *row, struct arena *a,
+                struct buf *text, struct err *err)
 {
     struct str endpoints[TOKEN_ENDPOINTS_MAX];
     struct token token;
-    size_t count = enrol_endpoints(c->server, endpoints);
+    size_t count = enrol_endpoints(s, endpoints);
     int rc;
 
-    if (token_mint(ca_pin(c->server->ca), endpoints, count, &token, err))
+    if (token_mint(ca_pin(s->ca), endpoints, count, &token, err))
         return -1;
     token.is_of_operator = true;
-    row->id = arena_str(&c->arena, str_from(token.id));
-    row->secret = role_secret_hash(&token, &c->arena);
+    row->id = arena_str(a, str_from(token.id));
+    row->secret = role_secret_hash(&token, a);
     rc = token_format(&token, text, err);
     key_wipe(&token, sizeof(token));
     return rc;
-}
-
-static int create(struct api_call *c, struct new_operator *o, struct buf *token, struct err *err)
-{
-    struct operator_row *row = &o->row;
-    struct ledger_audit audit;
-
-    if (api_read(c, o, err))
-        return -1;
-    row->reads_own |= role_of_operator(row->role) == ROLE_VIEW && row->namespaces.n > 0;
-    if (check_request(c->server, o, err) || mint(c, row, token, err))
-        return -1;
-    role_audit(c->server, c->r, "operator.create", &c->arena, &audit);
-    row->creator = audit.actor;
-    row->created_ms = audit.now_ms;
-    row->expires_ms = audit.now_ms + o->ttl_ms;
-    audit.object = arena_printf(&c->arena, "%.*s (%.*s)", STR_ARG(row->name), STR_ARG(row->id));
-    audit.message =
-        arena_printf(&c->arena, "role %.*s%s%.*s%s; for %llds", STR_ARG(row->role),
-                     row->namespaces.n ? " in " : "", STR_ARG(row->namespaces),
-                     row->reads_own ? ", reads only these" : "", (long long)(o->ttl_ms / 1000));
-    return operator_row_add(c->server->store, row, &audit, err);
 }
 
 static void write_members(struct json_writer *w, const struct operator_row *row)
@@ -160,25 +131,100 @@ static void write_members(struct json_writer *w, const struct operator_row *row)
     json_end(w);
     json_flag(w, "readOwn", row->reads_own);
     json_time(w, "expires", row->expires_ms);
+    json_str_if(w, "provider", row->provider);
+}
+
+static int store(struct server_state *s, const struct operator_row *row, struct ledger_audit *audit,
+                 struct arena *a, struct err *err)
+{
+    audit->object = arena_printf(a, "%.*s (%.*s)", STR_ARG(row->name), STR_ARG(row->id));
+    audit->message = arena_printf(a, "role %.*s%s%.*s%s; for %llds", STR_ARG(row->role),
+                                  row->namespaces.n ? " in " : "", STR_ARG(row->namespaces),
+                                  row->reads_own ? ", reads only these" : "",
+                                  (long long)((row->expires_ms - row->created_ms) / 1000));
+    return operator_row_add(s->store, row, audit, err);
+}
+
+int api_issue_operator(struct server_state *s, struct serve_request *r, struct operator_row *row,
+                       struct ledger_audit *audit, struct arena *a, struct err *err)
+{
+    struct buf token, body;
+    int rc;
+
+    buf_init(&token, TOKEN_MAX);
+    buf_init(&body, LIMIT_API_BODY_BYTES);
+    rc = mint(s, row, a, &token, err) || store(s, row, audit, a, err) ? -1 : 0;
+    if (rc == 0) {
+        struct json_writer w = json_writer(&body);
+
+        json_object(&w, NULL);
+        write_members(&w, row);
+        json_str(&w, "token", buf_str(&token));
+        json_end(&w);
+        reply_json(r, 201, &body);
+    }
+    key_wipe(token.p, token.cap);
+    key_wipe(body.p, body.cap);
+    buf_done(&token);
+    buf_done(&body);
+    return rc;
+}
+
+/* Whoever has logged in must not keep access after leaving the company. */
+static int bound_by_creator(struct api_call *c, struct operator_row *row, bool has_ttl,
+                            struct err *err)
+{
+    struct operator_row creator;
+
+    if (!role_has_token(c->r))
+        return 0;
+    if (role_credential(c->server, c->r, &c->arena, &creator, err))
+        return -1;
+    if (!creator.is_bounded)
+        return 0;
+    if (has_ttl && row->expires_ms > creator.expires_ms)
+        return err_set(err, ERR_DENIED,
+                       "the credential would outlive your login, which ends in %llds; shorten "
+                       "ttl, or have mayCreateCredentials set in the rule of the provider %.*s",
+                       (long long)((creator.expires_ms - row->created_ms) / 1000),
+                       STR_ARG(creator.provider));
+    row->expires_ms = MIN(row->expires_ms, creator.expires_ms);
+    row->provider = creator.provider;
+    row->rules = creator.rules;
+    row->is_bounded = true;
+    return 0;
+}
+
+static int create(struct api_call *c, struct err *err)
+{
+    struct new_operator o = {.ttl_ms = TTL_MS_UNSET};
+    struct operator_row *row = &o.row;
+    struct ledger_audit audit;
+    bool has_ttl;
+
+    if (api_read(c, &o, err))
+        return -1;
+    has_ttl = o.ttl_ms != TTL_MS_UNSET;
+    if (!has_ttl)
+        o.ttl_ms = TTL_MS_DEFAULT;
+    row->reads_own |= role_of_operator(row->role) == ROLE_VIEW && row->namespaces.n > 0;
+    if (check_request(c->server, &o, err))
+        return -1;
+    role_audit(c->server, c->r, "operator.create", &c->arena, &audit);
+    row->creator = audit.actor;
+    row->created_ms = audit.now_ms;
+    row->expires_ms = audit.now_ms + o.ttl_ms;
+    if (bound_by_creator(c, row, has_ttl, err))
+        return -1;
+    return api_issue_operator(c->server, c->r, row, &audit, &c->arena, err);
 }
 
 void api_create_operator(struct api_call *c)
 {
-    struct new_operator o = {.ttl_ms = TTL_MS_DEFAULT};
-    struct buf token;
     struct err err;
 
-    buf_init(&token, TOKEN_MAX);
-    if (create(c, &o, &token, &err)) {
+    if (create(c, &err))
         reply_err(c->r, &err);
-    } else {
-        write_members(api_begin(c), &o.row);
-        json_str(&c->writer, "token", buf_str(&token));
-        api_end(c, 201);
-    }
-    key_wipe(token.p, token.cap);
-    key_wipe(c->out.p, c->out.cap);
-    buf_done(&token);
 }
 
 static int by_name_and_age(const void *x, const void *y)
@@ -297,6 +343,9 @@ void api_revoke_operator(struct api_call *c)
     struct str with_created = STR("false");
     struct err err;
 
+    if (c->param_count > 1) /* the name of a login */
+        c->params[0] =
+            arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(c->params[0]), STR_ARG(c->params[1]));
     (void)reply_query(c->r, STR("withCreated"), &c->arena, &with_created);
     if (!str_eq(with_created, STR("true")) && !str_eq(with_created, STR("false")))
         reply_problem(c->r, 400, "Bad Request", "withCreated: write true or false");

@@ -45,6 +45,7 @@ static const struct parameter {
     {"operator", "string", "The name or ID of a credential."},
     {"owner", "string", "Mark the documents as maintained by this owner."},
     {"page", "string", "The name of a page of the agent, such as config_dump."},
+    {"provider", "string", "The name of an IdentityProvider."},
     {"prune", "boolean", "Delete the owner's documents that are not listed."},
     {"reporter", "string", "Whose view to count: source, or destination."},
     {"revision", "integer", "The number of a revision."},

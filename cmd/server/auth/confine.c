@@ -596,6 +596,7 @@ static void check_document(struct review *r)
         break;
     case KIND_MESH_CONFIG:
     case KIND_MESH_NETWORKS:
+    case KIND_IDENTITY_PROVIDER:
     case KIND_PROXY_CONFIG:
     case KIND_COUNT:
         review_refuse(r, STR("this kind"), "configures the mesh or its agents");
@@ -606,15 +607,15 @@ static void check_document(struct review *r)
     review_check_annotations(r);
 }
 
-static bool is_stored(struct editor *e, const struct object *o)
+static bool is_stored(const struct validate_index *index, const struct object *o, struct arena *a)
 {
-    const struct object *stored = validate_index_find(e->limits->stored, &o->meta);
+    const struct object *stored = validate_index_find(index, &o->meta);
     struct object same_age = *o;
 
     if (!stored)
         return false;
     same_age.meta.created_ms = stored->meta.created_ms;
-    return node_eq(encode_object(&same_age, &e->arena), encode_object(stored, &e->arena));
+    return node_eq(encode_object(&same_age, a), encode_object(stored, a));
 }
 
 /* Any value but "false" locks, so that a misspelt one does not leave the document open. */
@@ -637,7 +638,7 @@ static void check_object(struct editor *e, const struct object *o, bool is_delet
                       arena_printf(&e->arena, "is not among those of the credential (%.*s)",
                                    STR_ARG(e->limits->namespaces))
                           .p);
-    } else if (!is_deleted && is_stored(e, o)) {
+    } else if (!is_deleted && is_stored(e->limits->stored, o, &e->arena)) {
         return;
     } else if (confine_is_locked(validate_index_find(e->limits->stored, &o->meta))) {
         review_refuse(&r, STR("the document"), "has the annotation " LOCKED_ANNOTATION);
@@ -682,4 +683,16 @@ void confine_change(const struct confinement *limits, const struct object_list *
     map_done(&e.foreign_addresses);
     map_done(&e.gateways);
     arena_done(&e.arena);
+}
+
+void confine_providers(const struct validate_index *stored, const struct object_list *objects,
+                       size_t deletion_count, struct findings *f)
+{
+    for (size_t i = 0; i < objects->count; i++) {
+        const struct review r = {.object = objects->items[i], .findings = f};
+
+        if (r.object->meta.kind->id == KIND_IDENTITY_PROVIDER &&
+            (i >= objects->count - deletion_count || !is_stored(stored, r.object, f->arena)))
+            review_refuse(&r, STR("this kind"), "decides who may join and log in");
+    }
 }

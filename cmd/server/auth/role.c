@@ -111,8 +111,8 @@ int role_find_credential(const struct server_state *s, const struct serve_reques
         return -1;
     if (rc || !hex_decode(row.secret, stored, HASH_BYTES) || !hash_eq(shown, stored))
         return err_set(err, ERR_DENIED,
-                       "the server does not know this token; an administrator can make a new one "
-                       "with weft operator create");
+                       "the server does not know this token; run weft login, or an administrator "
+                       "can make a new one with weft operator create");
     *out = row;
     return 0;
 }
@@ -142,10 +142,11 @@ int role_credential(const struct server_state *s, const struct serve_request *r,
     if (operator_row_is_valid(out, loop_wall_ms(s->loop)))
         return 0;
     return err_set(err, ERR_DENIED,
-                   "the credential %.*s of %.*s %s; an administrator can make a new one with weft "
-                   "operator create",
+                   "the credential %.*s of %.*s %s; %s",
                    STR_ARG(out->id), STR_ARG(out->name),
-                   out->is_revoked ? "was revoked" : "has expired");
+                   out->is_revoked ? "was revoked" : "has expired",
+                   out->spent.n ? "run weft login"
+                                : "an administrator can make a new one with weft operator create");
 }
 
 int role_limits(const struct server_state *s, const struct serve_request *r, struct arena *a,

@@ -195,6 +195,8 @@ static enum change_outcome check(struct change *x)
 
         limits.objects = publish_objects(s->publish, &limits.object_count);
         confine_change(&limits, &x->objects, x->deletion_count, &x->findings);
+    } else if (x->is_of_editor) {
+        confine_providers(publish_index(s->publish), &x->objects, x->deletion_count, &x->findings);
     }
     if (!x->is_undo && x->findings.errors == 0)
         check_set(s, x);

@@ -44,6 +44,7 @@ struct change {
     int64_t restore;       /* a rollback: the revision whose documents come back; -1: none */
     int64_t confirm_ms;    /* undo the change unless it is confirmed within this time; 0: never */
     struct str namespaces; /* of an editor who is limited to them (confine.h); empty: no limit */
+    bool is_of_editor;     /* with or without that limit */
     struct str restored_namespaces;   /* a rollback leaves all others as they are; empty: all */
     const struct kind *restored_kind; /* with the name: it restores only this document */
     struct str restored_name;

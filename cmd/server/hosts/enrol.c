@@ -10,6 +10,8 @@
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/hosts/join_address.h"
+#include "cmd/server/provider/admission.h"
+#include "cmd/server/publish/label_grants.h"
 #include "cmd/server/state/reply.h"
 #include "cmd/server/state/request.h"
 #include "mesh/base/limits.h"
@@ -18,6 +20,7 @@
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/log.h"
+#include "mesh/os/problems.h"
 #include "mesh/schema/identity.h"
 #include "pki/ca.h"
 #include "pki/cert.h"
@@ -30,6 +33,7 @@
 #define CLOCK_SKEW_MS_MAX 300000 /* a join with clocks further apart is refused with both times */
 #define REQUESTS_MAX      100  /* certificates in one call */
 #define SIGNED_MINUTE     1000 /* certificates for one host: 429 */
+#define TWICE_HOLD_MS     3600000 /* for which a second join of a machine is a problem */
 #define STRANGERS_MINUTE  60   /* refused joins and recoveries from one address: 429 */
 
 static bool too_often(struct server_state *s, struct serve_request *r, struct str who, unsigned cost,
@@ -207,92 +211,144 @@ static int check_clock(const struct server_state *s, const struct node *body, st
     return -1;
 }
 
-static int join(struct server_state *s, struct serve_request *r, struct arena *a, struct err *err)
-{
+/* A request to join. */
+struct joining {
+    struct server_state *server;
+    struct serve_request *r;
+    struct arena arena;
     struct node *body;
-    struct registry_host host;
-    struct ledger_audit audit;
     struct ledger_join want;
-    uint8_t secret[TOKEN_SECRET_BYTES], hash[HASH_BYTES];
-    struct buf hash_hex, pin;
-    char source[ADDR_TEXT_MAX];
-    struct addr ip;
-    bool replayed = false;
-    int rc = -1;
+    struct ledger_admission admission;
+    struct ledger_audit audit;
+    struct provider_refusal refusal; /* its status is 0 unless a provider has refused the token */
+};
 
-    buf_init(&hash_hex, 2 * HASH_BYTES + 1);
-    buf_init(&pin, 2 * HASH_BYTES + 1);
-    if (json_read(r->body, a, &body, err) || check_clock(s, body, err))
-        goto out;
-    if (!token_parse_secret(node_text(body, "secret"), secret)) {
-        (void)err_set(err, ERR_DENIED,
-                      "the token is not valid; make another with: weft token create");
-        goto out;
-    }
+static int read_join_token(struct joining *x, struct err *err)
+{
+    uint8_t secret[TOKEN_SECRET_BYTES], hash[HASH_BYTES];
+
+    if (!token_parse_secret(node_text(x->body, "secret"), secret))
+        return err_set(err, ERR_DENIED,
+                       "the token is not valid; make another with: weft token create");
     token_hash(secret, hash);
     key_wipe(secret, sizeof(secret));
-    hex_encode(&hash_hex, hash, sizeof(hash));
-    if (csr_pin(node_text(body, "csr"), &pin, err))
-        goto out;
-    want = (struct ledger_join){.token = node_text(body, "token"),
-                                .secret_hash = buf_str(&hash_hex),
-                                .host_name = node_text(body, "name"),
-                                .pin = buf_str(&pin),
-                                .source = r->peer,
-                                .address = node_text(body, "address"),
-                                .now_ms = loop_wall_ms(s->loop)};
-    ip = join_address(&r->peer, &r->local, body);
-    if (want.address.n == 0)
-        want.address = str_from(addr_format_ip(&ip, source));
-    if (!addr_parse_ip(want.address, &ip) || addr_is_any(&ip)) {
-        (void)err_set(err, ERR_INVALID, "address \"%.*s\" is not an IP address others could reach",
-                      STR_ARG(want.address));
-        goto out;
+    x->want.token = node_text(x->body, "token");
+    x->want.secret_hash = arena_hex(&x->arena, hash, sizeof(hash));
+    x->audit.actor = arena_printf(&x->arena, "token %.*s", STR_ARG(x->want.token));
+    return 0;
+}
+
+static int read_id_token(struct joining *x, struct err *err)
+{
+    struct server_state *s = x->server;
+    struct verified v;
+
+    if (providers_verify(s, node_text(x->body, "provider"), node_text(x->body, "idToken"), &x->arena,
+                         &v, &x->refusal) ||
+        admission_of(&v, &x->r->peer, &x->arena, &x->admission, &x->refusal)) {
+        *err = x->refusal.why;
+        return -1;
     }
-    role_audit(s, r, "host.join", a, &audit);
-    audit.actor = arena_printf(a, "token %.*s", STR_ARG(want.token));
-    audit.object = want.host_name;
-    if (ledger_spend_token(s->store, &want, &audit, a, &host, &replayed, err))
-        goto out;
-    if (host.state == REGISTRY_PENDING) {
-        answer_pending(r, &host);
-        log_info("host waits for an approval host=%.*s id=%.*s token=%.*s", STR_ARG(host.name), STR_ARG(host.id), STR_ARG(want.token));
-        rc = 0;
-        goto out;
+    x->want.admission = &x->admission;
+    x->audit.actor = x->admission.description;
+    if (ledger_check_machine(s->store, &x->want, &x->arena, err)) {
+        if (err->code == ERR_CONFLICT)
+            problem_raise_for(TWICE_HOLD_MS, "machine-joined-twice", "a join (%.*s) was refused: %s",
+                              STR_ARG(x->admission.description), err->text);
+        return err_wrap(err, "%.*s", STR_ARG(x->admission.machine.n ? x->admission.machine : v.name));
     }
-    rc = answer_host(s, r, &host, node_text(body, "csr"), STR_NONE, a, err);
-    if (rc)
-        (void)err_wrap(err, "the host has joined, but must repeat the join to get its certificate");
-    else
-        log_info("host joined host=%.*s id=%.*s token=%.*s replayed=%d", STR_ARG(host.name),
-                 STR_ARG(host.id), STR_ARG(want.token), replayed);
-out:
-    buf_done(&hash_hex);
+    return label_grants_of_rule(s, &x->admission.token, x->admission.labels, &x->audit, err);
+}
+
+static int read_join(struct joining *x, struct err *err)
+{
+    struct ledger_join *want = &x->want;
+    char text[ADDR_TEXT_MAX];
+    struct addr ip;
+    struct buf pin;
+    int rc;
+
+    if (json_read(x->r->body, &x->arena, &x->body, err) || check_clock(x->server, x->body, err))
+        return -1;
+    buf_init(&pin, 2 * HASH_BYTES + 1);
+    rc = csr_pin(node_text(x->body, "csr"), &pin, err);
+    *want = (struct ledger_join){.host_name = node_text(x->body, "name"),
+                                 .is_name_default = node_is_true(x->body, "nameIsDefault"),
+                                 .pin = arena_str(&x->arena, buf_str(&pin)),
+                                 .source = x->r->peer,
+                                 .address = node_text(x->body, "address"),
+                                 .now_ms = loop_wall_ms(x->server->loop)};
     buf_done(&pin);
-    return rc;
+    if (rc)
+        return -1;
+    ip = join_address(&x->r->peer, &x->r->local, x->body);
+    if (want->address.n == 0)
+        want->address = arena_str(&x->arena, str_from(addr_format_ip(&ip, text)));
+    if (!addr_parse_ip(want->address, &ip) || addr_is_any(&ip))
+        return err_set(err, ERR_INVALID, "address \"%.*s\" is not an IP address others could reach",
+                       STR_ARG(want->address));
+    role_audit(x->server, x->r, "host.join", &x->arena, &x->audit);
+    x->audit.object = want->host_name;
+    return node_get(x->body, STR("provider")) ? read_id_token(x, err) : read_join_token(x, err);
+}
+
+static int join(struct joining *x, struct err *err)
+{
+    struct registry_host host;
+    bool replayed = false;
+    struct str by;
+
+    if (read_join(x, err) ||
+        ledger_spend_token(x->server->store, &x->want, &x->audit, &x->arena, &host, &replayed, err))
+        return -1;
+    by = x->want.admission ? arena_printf(&x->arena, "provider=%.*s", STR_ARG(x->admission.provider))
+                           : arena_printf(&x->arena, "token=%.*s", STR_ARG(x->want.token));
+    if (host.state == REGISTRY_PENDING) {
+        answer_pending(x->r, &host);
+        log_info("host waits for an approval host=%.*s id=%.*s %.*s", STR_ARG(host.name),
+                 STR_ARG(host.id), STR_ARG(by));
+        return 0;
+    }
+    if (answer_host(x->server, x->r, &host, node_text(x->body, "csr"), STR_NONE, &x->arena, err))
+        return err_wrap(err, "the host has joined, but must repeat the join to get its certificate");
+    log_info("host joined host=%.*s id=%.*s %.*s replayed=%d", STR_ARG(host.name), STR_ARG(host.id),
+             STR_ARG(by), replayed);
+    return 0;
+}
+
+static void refuse_join(struct joining *x, struct str who, const struct err *err)
+{
+    struct server_state *s = x->server;
+
+    if (x->refusal.status != 503) { /* else it is told to return */
+        (void)throttle_take(s->throttle, who, 1, STRANGERS_MINUTE, loop_now_ms(s->loop));
+        s->stats.joins_refused++;
+    }
+    if (x->refusal.status) {
+        providers_reply(s, x->r, "join", &x->refusal);
+        return;
+    }
+    if (err->code == ERR_DENIED || (x->want.admission && err->code == ERR_CONFLICT))
+        audit_refusal(s, x->r, STR("join refused"), str_from(err->text));
+    log_warn("join refused, host stays out: %s", err->text);
+    reply_err(x->r, err);
 }
 
 void enrol_join(struct server_state *s, struct serve_request *r)
 {
-    struct arena a;
+    struct joining x = {.server = s, .r = r};
     struct str who;
     struct err err;
 
-    arena_init(&a);
-    who = throttle_source(&r->peer, &a);
-    if (too_often(s, r, who, 0, STRANGERS_MINUTE)) {
+    arena_init(&x.arena);
+    who = throttle_source(&r->peer, &x.arena);
+    if (too_often(s, r, who, 0, STRANGERS_MINUTE))
         s->stats.joins_refused++;
-    } else if (join(s, r, &a, &err)) {
-        (void)throttle_take(s->throttle, who, 1, STRANGERS_MINUTE, loop_now_ms(s->loop));
-        s->stats.joins_refused++;
-        if (err.code == ERR_DENIED)
-            audit_refusal(s, r, STR("join refused"), str_from(err.text));
-        log_warn("join refused, host stays out: %s", err.text);
-        reply_err(r, &err);
-    } else {
+    else if (join(&x, &err))
+        refuse_join(&x, who, &err);
+    else
         s->stats.joins++;
-    }
-    arena_done(&a);
+    arena_done(&x.arena);
 }
 
 /* ---- a host that has not called yet ---- */

@@ -454,6 +454,42 @@ static int add_token_labels(struct label_row *row, struct str list, struct arena
     return 0;
 }
 
+static int grant_missing(struct server_state *s, const struct registry_grant *to, struct str list,
+                         struct ledger_audit audit, struct arena *a, struct err *err)
+{
+    struct str missing = STR(""), label;
+    struct label_row row;
+
+    if (label_row_get(s->store, to->ns, to->service, a, &row, err))
+        return -1;
+    while (str_next(&list, ',', &label)) {
+        if (!label_list_has(&row.roles[LABEL_OF_TOKEN], label) &&
+            !label_list_has(&row.revoked, label))
+            missing = arena_printf(a, "%.*s%s%.*s", STR_ARG(missing), missing.n ? "," : "",
+                                   STR_ARG(label));
+    }
+    if (missing.n == 0)
+        return 0;
+    audit.action = STR("host.grant");
+    audit.object = arena_printf(a, "service %.*s/%.*s", STR_ARG(to->ns), STR_ARG(to->service));
+    audit.message = missing;
+    return add_token_labels(&row, missing, a, err) ? -1
+                                                   : label_row_put(s->store, &row, &audit, err);
+}
+
+int label_grants_of_rule(struct server_state *s, const struct ledger_token *t, struct str list,
+                         const struct ledger_audit *audit, struct err *err)
+{
+    struct arena a;
+    int rc = 0;
+
+    arena_init(&a);
+    for (size_t i = 0; rc == 0 && list.n > 0 && i < t->grant_count; i++)
+        rc = grant_missing(s, &t->grants[i], list, *audit, &a, err);
+    arena_done(&a);
+    return rc;
+}
+
 int label_grants_of_token(struct server_state *s, const struct ledger_token *t, struct str list,
                           const struct ledger_audit *audit, struct err *err)
 {

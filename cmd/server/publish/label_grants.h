@@ -61,6 +61,9 @@ int label_grants_change(struct server_state *s, const struct registry_host *h,
 /* Grant the labels "KEY=VALUE,..." to the token's services. Without `audit`, only check them. */
 int label_grants_of_token(struct server_state *s, const struct ledger_token *t, struct str list,
                           const struct ledger_audit *audit, struct err *err);
+/* The same for a rule of an IdentityProvider, at each join. What was revoked stays so. */
+int label_grants_of_rule(struct server_state *s, const struct ledger_token *t, struct str list,
+                         const struct ledger_audit *audit, struct err *err);
 
 /* Return a sentence with the remedy for each service from which a document withholds something. */
 struct label_list label_grants_refusals(const struct server_state *s, const struct registry_host *h,

@@ -45,6 +45,7 @@ struct server_state {
     struct throttle *throttle;
     struct activity *activity;
     struct presences *presences;
+    struct providers *providers;
     struct publish *publish;
     struct sessions *sessions;
     struct peers *peers;

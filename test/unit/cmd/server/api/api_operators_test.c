@@ -42,7 +42,7 @@ TEST(the_last_use_is_shown_at_once_and_stored_later)
     ann.peer = "192.0.2.66";
     CHECK_INT(server_get(&m, ann, "/v1/whoami").status, 401);
     CHECK_STR(node_text(listed(&m, "ann"), "lastUsedFrom"), "192.0.2.8");
-    WORLD_OK(&m.w, operator_rows_sweep(m.w.store, INT64_MAX, &m.w.err));
+    WORLD_OK(&m.w, operator_rows_sweep(m.w.store, INT64_MAX, 0, &m.w.err));
     CHECK_INT(world_count(&m.w, "/operator"), 0);
     server_close(&m);
 }
@@ -95,7 +95,7 @@ TEST(a_revocation_names_all_that_descends_from_the_credential_and_can_revoke_it)
     CHECK_INT(server_join(&m, &used, "one", server_csr(&m), 0).status, 200);
     server_add_host(&m, "two", "");
     server_pass(&m, 2000);
-    WORLD_OK(&m.w, operator_rows_sweep(m.w.store, loop_wall_ms(m.state.loop), &m.w.err));
+    WORLD_OK(&m.w, operator_rows_sweep(m.w.store, loop_wall_ms(m.state.loop), 0, &m.w.err));
     CHECK_INT(
         server_call(&m, SENDER_ROOT, "DELETE", "/v1/operators/guest?withCreated=1", NULL).status,
         400);

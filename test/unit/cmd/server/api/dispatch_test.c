@@ -19,6 +19,9 @@ static const struct {
     {"GET /healthz", ANYONE},
     {"GET /readyz", ANYONE},
     {"POST /v1/join", ANYONE},
+    {"GET /v1/login", ANYONE},
+    {"POST /v1/login", ANYONE},
+    {"DELETE /v1/login", VIEWERS},
     {"POST /v1/servers/join", ANYONE},
     {"POST /v1/agent/recover", ANYONE},
     {"GET /v1/agent/*", AGENTS},
@@ -82,22 +85,31 @@ static int64_t last_change(struct server_world *m)
     return last;
 }
 
-/* Call every route. Those that are not for `role` answer with `refusal`, and change nothing. */
+static void check_route(struct server_world *m, const char *label, struct sender who,
+                        enum role role, int64_t refusal, const struct api_route *route)
+{
+    bool is_allowed = roles_of(m, route) & BIT(role);
+    int64_t before = last_change(m);
+    struct response r = server_call(m, who, route->method, path_of(m, route), NULL);
+
+    if (is_allowed ? r.status != 401 && r.status != 403
+                   : r.status == refusal && last_change(m) == before)
+        return;
+    print_error("%s: %s %s should be %s, and gives %lld: %.*s\n", label, route->method, route->path,
+                is_allowed ? "allowed" : "refused", (long long)r.status, STR_ARG(r.text));
+    fail();
+}
+
+/* Call every route. Those that are not for `role` answer with `refusal`, and change nothing. The one
+ * that removes its caller comes last. */
 static void check_routes(struct server_world *m, const char *label, struct sender who,
                          enum role role, int64_t refusal)
 {
-    for (const struct api_route *route = api_routes; route->method; route++) {
-        bool is_allowed = roles_of(m, route) & BIT(role);
-        int64_t before = last_change(m);
-        struct response r = server_call(m, who, route->method, path_of(m, route), NULL);
-
-        if (is_allowed ? r.status != 401 && r.status != 403
-                       : r.status == refusal && last_change(m) == before)
-            continue;
-        print_error("%s: %s %s should be %s, and gives %lld: %.*s\n", label, route->method,
-                    route->path, is_allowed ? "allowed" : "refused", (long long)r.status,
-                    STR_ARG(r.text));
-        fail();
+    for (int is_last = 0; is_last <= 1; is_last++) {
+        for (const struct api_route *route = api_routes; route->method; route++) {
+            if ((route->run == api_leave) == is_last)
+                check_route(m, label, who, role, refusal, route);
+        }
     }
 }
 

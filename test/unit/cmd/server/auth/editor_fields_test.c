@@ -44,7 +44,7 @@ static void survey_kinds(struct survey *s)
     map_init(&s->fields);
     for (size_t i = 0; (k = kind_at(i)); i++) {
         if (k->spec && k->id != KIND_MESH_CONFIG && k->id != KIND_MESH_NETWORKS &&
-            k->id != KIND_PROXY_CONFIG)
+            k->id != KIND_PROXY_CONFIG && k->id != KIND_IDENTITY_PROVIDER)
             survey_message(s, k->spec);
     }
 }

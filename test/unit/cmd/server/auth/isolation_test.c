@@ -389,7 +389,8 @@ static void follow_group(struct teams *t)
 
 static bool is_for_admins(const struct kind *k)
 {
-    return k->id == KIND_MESH_CONFIG || k->id == KIND_MESH_NETWORKS || k->id == KIND_PROXY_CONFIG;
+    return k->id == KIND_MESH_CONFIG || k->id == KIND_MESH_NETWORKS || k->id == KIND_PROXY_CONFIG ||
+           k->id == KIND_IDENTITY_PROVIDER;
 }
 
 /* Returns false if no document of the kind was accepted. */

@@ -1,0 +1,74 @@
+#include "cmd/server/provider/admission.h"
+
+#define SHOWN_BYTES 300u /* of a claim in the audit log and in the host's row */
+
+static bool is_allowed_from(const struct host_rule *r, const struct addr *source)
+{
+    struct cidr range;
+
+    for (size_t i = 0; i < r->from_count; i++) {
+        if (cidr_parse(r->from[i], &range) && cidr_has(&range, source))
+            return true;
+    }
+    return r->from_count == 0;
+}
+
+static struct ledger_token token_of(const struct host_rule *r, struct arena *a)
+{
+    struct ledger_token t = {.grants = ARENA_ARRAY(a, r->services_count, struct registry_grant),
+                             .grant_count = r->services_count,
+                             .pending = r->needs_approval,
+                             .remove_after_ms = MAX(r->remove_after_ns, 0) / 1000000};
+
+    for (size_t i = 0; i < r->services_count; i++) {
+        struct str ns = STR("default"), name = r->services[i];
+
+        (void)str_cut(&name, '/', &ns);
+        t.grants[i] = (struct registry_grant){ns, name, name};
+    }
+    return t;
+}
+
+static struct str labels_of(const struct host_rule *r, struct arena *a)
+{
+    struct str list = STR("");
+
+    for (size_t i = 0; i < r->labels.count; i++)
+        list = arena_printf(a, "%.*s%s%.*s=%.*s", STR_ARG(list), i ? "," : "",
+                            STR_ARG(r->labels.items[i].key), STR_ARG(r->labels.items[i].value));
+    return list;
+}
+
+int admission_of(const struct verified *v, const struct addr *source, struct arena *a,
+                 struct ledger_admission *out, struct provider_refusal *refusal)
+{
+    const struct node *claims = v->token.claims;
+    const struct host_rule *r = claims_host_rule(v->provider, claims);
+    const struct str subject = str_sub(node_text(claims, "sub"), 0, SHOWN_BYTES);
+    char address[ADDR_TEXT_MAX];
+    struct str machine, rule;
+
+    if (!r)
+        return providers_refuse(refusal, 403, true,
+                                "no rule in hosts of the provider %.*s fits the subject %.*s",
+                                STR_ARG(v->name), STR_ARG(subject));
+    rule = arena_printf(a, "provider %.*s, rule %zu, subject %.*s", STR_ARG(v->name),
+                        (size_t)(r - v->provider->hosts) + 1, STR_ARG(subject));
+    if (source && !is_allowed_from(r, source))
+        return providers_refuse(refusal, 403, true, "%.*s: it may not join from %s", STR_ARG(rule),
+                                addr_format_ip(source, address));
+    machine = claims_text(claims, r->machine_claim, r->machine_claim_count);
+    if (r->machine_claim_count > 0 && str_trim(machine).n == 0)
+        return providers_refuse(
+            refusal, 403, true, "%.*s: the token does not name the machine in %.*s", STR_ARG(rule),
+            STR_ARG(claims_path_text(r->machine_claim, r->machine_claim_count, a)));
+    *out = (struct ledger_admission){
+        .provider = v->name,
+        .machine = machine,
+        .description = arena_printf(a, "%.*s%s%.*s", STR_ARG(rule), machine.n ? ", machine " : "",
+                                    STR_ARG(str_sub(machine, 0, SHOWN_BYTES))),
+        .token = token_of(r, a),
+        .labels = labels_of(r, a),
+        .hosts_max = r->hosts_max};
+    return 0;
+}

@@ -1,0 +1,45 @@
+/* The checks of a token from an IdentityProvider, and the rules that its claims fit.
+ *
+ * Ownership: results point into the token, the document and the arena.
+ * Threads:   pure, apart from the key set.
+ * Source:    OpenID Connect Core 1.0, 3.1.3.7.
+ */
+#pragma once
+
+#include "mesh/kinds/identity_provider.h"
+#include "pki/jwt.h"
+
+#define CLAIMS_SKEW_MS 60000 /* by which the issuer's clock may be ahead */
+
+struct jwk_set;
+
+enum claims_verdict {
+    CLAIMS_GOOD,
+    CLAIMS_BAD,         /* the reason is for operators only */
+    CLAIMS_NOT_NOW,     /* it is genuine, and its holder may learn the reason */
+    CLAIMS_UNKNOWN_KEY, /* the issuer may have a new key */
+};
+
+/* Check the signature, issuer, audience and times. `err` has the reason unless it is CLAIMS_GOOD. */
+enum claims_verdict claims_verify(const struct identity_provider *p, struct jwk_set *keys,
+                                  const struct jwt *token, int64_t now_ms, struct err *err);
+int64_t claims_expiry_ms(const struct node *claims); /* of a token that was verified */
+
+/* NULL if it is absent. So is an `email` whose `email_verified` is false. */
+const struct node *claims_find(const struct node *claims, const struct str *path, size_t count);
+/* Of a string or a number; else empty. */
+struct str claims_text(const struct node *claims, const struct str *path, size_t count);
+struct str claims_path_text(const struct str *path, size_t count, struct arena *a);
+
+/* The first condition that does not hold, or NULL. */
+const struct claim_condition *claims_failing(const struct node *claims,
+                                             const struct claim_condition *when, size_t count);
+/* The first rule whose conditions hold, or NULL. */
+const struct host_rule *claims_host_rule(const struct identity_provider *p,
+                                         const struct node *claims);
+const struct operator_rule *claims_operator_rule(const struct identity_provider *p,
+                                                 const struct node *claims);
+/* Could this claim, if the token lacks it, decide on the rule of a login or on its name? */
+bool claims_needs(const struct identity_provider *p, const struct node *claims, struct str name);
+/* The same for any claim. */
+bool claims_are_incomplete(const struct identity_provider *p, const struct node *claims);

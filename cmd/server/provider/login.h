@@ -1,0 +1,17 @@
+/* A login exchanges the token of an IdentityProvider for an operator's credential.
+ *
+ * Ownership: results live in the arena and the document.
+ * Threads:   the server's loop.
+ */
+#pragma once
+
+#include "cmd/server/provider/providers.h"
+#include "store/records/operator_rows.h"
+
+/* Add the claims of a UserInfo response that the token lacks. It must have the token's `sub`. */
+int login_add_claims(struct verified *v, struct str userinfo, struct arena *a,
+                     struct provider_refusal *refusal) MUST_USE;
+/* The credential that the first fitting rule gives, without its ID and secret. Its creator names
+ * provider, rule and subject. */
+int login_credential(const struct verified *v, int64_t now_ms, struct arena *a,
+                     struct operator_row *out, struct provider_refusal *refusal) MUST_USE;

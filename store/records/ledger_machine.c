@@ -1,0 +1,154 @@
+/* The machines that an IdentityProvider has admitted. Every program on a machine can get its token,
+ * so a machine joins once. Its row is deleted when its host is removed, and stays after an
+ * ejection. */
+#include "store/records/ledger_parts.h"
+
+#include "mesh/base/text.h"
+
+#define DIGEST_BYTES 16u
+
+static struct str digest(struct str kind, struct str text, struct arena *a)
+{
+    uint8_t hash[HASH_BYTES];
+
+    hash_sha256_2(kind, text, hash);
+    return arena_hex(a, hash, DIGEST_BYTES);
+}
+
+/* Without a name of the machine, the row is that of its key, and serves only for counting. */
+struct str ledger_machine_of(const struct ledger_join *j, struct arena *a)
+{
+    const struct ledger_admission *x = j->admission;
+    struct str hash =
+        x->machine.n ? digest(STR("machine "), x->machine, a) : digest(STR("key "), j->pin, a);
+
+    return arena_printf(a, "%.*s/%.*s", STR_ARG(x->provider), STR_ARG(hash));
+}
+
+/* Hosts with the same grants count as a group, in whatever order a rule lists these. */
+static struct str group_of(const struct registry_grant *grants, size_t count, struct arena *a)
+{
+    uint8_t sum[HASH_BYTES] = {0}, hash[HASH_BYTES];
+
+    for (size_t i = 0; i < count; i++) {
+        hash_sha256(arena_printf(a, "%.*s/%.*s", STR_ARG(grants[i].ns), STR_ARG(grants[i].service)),
+                    hash);
+        for (size_t k = 0; k < HASH_BYTES; k++)
+            sum[k] = (uint8_t)(sum[k] + hash[k]);
+    }
+    return arena_hex(a, sum, DIGEST_BYTES);
+}
+
+void ledger_put_machine(struct store_txn *t, const struct registry_host *h,
+                        const struct registry_grant *grants, size_t count)
+{
+    struct row_writer row;
+    struct json_writer *w = row_begin(&row, ROW_BYTES);
+
+    json_str(w, "host", h->id);
+    json_str(w, "group", group_of(grants, count, &t->arena));
+    store_txn_put(t, registry_machine_path(&t->arena, h->machine), row_end(&row, &t->arena));
+}
+
+int ledger_find_machine(struct store *s, const struct ledger_join *j, struct arena *a,
+                        struct registry_host *out, bool *is_member, int64_t *seq, struct err *err)
+{
+    int64_t host_seq = 0;
+    struct node *m;
+
+    *is_member = false;
+    if (ledger_get_row(s, registry_machine_path(a, ledger_machine_of(j, a)), "a machine", a, &m,
+                       seq, err) ||
+        (m && ledger_get_host(s, node_text(m, "host"), a, out, &host_seq, err)))
+        return -1;
+    if (m && ledger_ejected(s, node_text(m, "host")))
+        return err_set(err, ERR_DENIED,
+                       "this machine was ejected from the mesh; an administrator lets it join "
+                       "again with weft host remove %.*s",
+                       STR_ARG(host_seq ? out->name : node_text(m, "host")));
+    if (host_seq && !str_eq(out->pin, j->pin))
+        return err_set(err, ERR_CONFLICT,
+                       "this machine has joined already with another key, as the host %.*s at "
+                       "%.*s. If it was installed anew: weft host remove %.*s. If not, somebody "
+                       "else has used its token: weft host eject %.*s",
+                       STR_ARG(out->name), STR_ARG(out->address), STR_ARG(out->name),
+                       STR_ARG(out->name));
+    *is_member = host_seq != 0;
+    return 0;
+}
+
+int ledger_check_machine(struct store *s, const struct ledger_join *join, struct arena *a,
+                         struct err *err)
+{
+    struct registry_host host;
+    bool is_member;
+    int64_t seq;
+
+    return ledger_find_machine(s, join, a, &host, &is_member, &seq, err);
+}
+
+int ledger_check_group(struct store *s, const struct ledger_admission *x, struct arena *a,
+                       struct err *err)
+{
+    const struct store_range range = {
+        .prefix = registry_machine_path(a, arena_printf(a, "%.*s/", STR_ARG(x->provider)))};
+    const struct str group = group_of(x->token.grants, x->token.grant_count, a);
+    struct store_kv *rows;
+    size_t count, members = 0;
+
+    if (x->hosts_max == 0)
+        return 0;
+    if (store_list(s, &range, a, &rows, &count, NULL, err))
+        return -1;
+    for (size_t i = 0; count >= x->hosts_max && i < count; i++) {
+        struct registry_host h;
+        struct node *m;
+        int64_t seq = 0;
+
+        if (row_parse(rows[i].value, "a machine", a, &m, err) ||
+            (str_eq(node_text(m, "group"), group) &&
+             ledger_get_host(s, node_text(m, "host"), a, &h, &seq, err)))
+            return -1;
+        members += seq && h.state != REGISTRY_EJECTED;
+    }
+    if (members >= x->hosts_max)
+        return err_set(err, ERR_LIMIT,
+                       "the provider %.*s has admitted %zu hosts with these services, which is its "
+                       "maxHosts; remove those that are gone, or raise it",
+                       STR_ARG(x->provider), members);
+    return 0;
+}
+
+/* A row whose host was neither carried over nor ejected would never be deleted. */
+int ledger_machines_carry_over(struct store *s, struct store *before, struct err *err)
+{
+    struct store_range range = {0};
+    struct store_kv *rows;
+    struct store_txn t;
+    struct arena a;
+    size_t count = 0;
+    int rc;
+
+    arena_init(&a);
+    store_txn_init(&t);
+    range.prefix = registry_machine_path(&a, STR(""));
+    rc = store_list(before, &range, &a, &rows, &count, NULL, err);
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        struct registry_host h;
+        struct node *m;
+        int64_t seq = 0;
+
+        if (row_parse(rows[i].value, "a machine", &a, &m, err) ||
+            ledger_get_host(s, node_text(m, "host"), &a, &h, &seq, err))
+            rc = -1;
+        else if (seq || ledger_ejected(s, node_text(m, "host")))
+            store_txn_put(&t, rows[i].key, rows[i].value);
+        if (rc == 0 && (t.op_count >= SWEEP_BATCH || (t.op_count && i + 1 == count))) {
+            rc = ledger_write_txn(s, &t, NULL, err);
+            store_txn_clear(&t);
+        }
+    }
+    store_txn_done(&t);
+    arena_done(&a);
+    return rc;
+}

@@ -1,0 +1,65 @@
+#include "store/records/provider_rows.h"
+
+#include "store/records/ledger_parts.h"
+
+#define PREFIX "/provider-keys/"
+
+static struct str path_of(struct arena *a, struct str name)
+{
+    return arena_printf(a, PREFIX "%.*s", STR_ARG(name));
+}
+
+int provider_keys_get(struct store *s, struct str name, struct arena *a, struct provider_keys *out,
+                      struct err *err)
+{
+    struct node *m;
+    int64_t seq;
+
+    if (ledger_get_row(s, path_of(a, name), "the keys of a provider", a, &m, &seq, err))
+        return -1;
+    *out = m ? (struct provider_keys){node_text(m, "source"), node_text(m, "keys"),
+                                      node_text(m, "discovery"), row_number(m, "fetched_ms")}
+             : (struct provider_keys){0};
+    return 0;
+}
+
+int provider_keys_put(struct store *s, struct str name, const struct provider_keys *row,
+                      struct err *err)
+{
+    struct row_writer text;
+    struct json_writer *w = row_begin(&text, ROW_BYTES);
+    struct store_txn t;
+    int rc;
+
+    json_str(w, "source", row->source);
+    json_str(w, "keys", row->keys);
+    json_str_if(w, "discovery", row->discovery);
+    json_int(w, "fetched_ms", row->fetched_ms);
+    store_txn_init(&t);
+    store_txn_put(&t, path_of(&t.arena, name), row_end(&text, &t.arena));
+    rc = text.is_cut ? err_set(err, ERR_LIMIT, "they are too large")
+                     : ledger_write_txn(s, &t, NULL, err);
+    store_txn_done(&t);
+    return rc;
+}
+
+int provider_keys_sweep(struct store *s, bool (*exists)(void *arg, struct str name), void *arg,
+                        struct err *err)
+{
+    const struct store_range range = {.prefix = STR(PREFIX), .keys_only = true};
+    struct store_kv *rows;
+    struct store_txn t;
+    size_t count = 0;
+    int rc;
+
+    store_txn_init(&t);
+    rc = store_list(s, &range, &t.arena, &rows, &count, NULL, err);
+    for (size_t i = 0; rc == 0 && i < count && t.op_count < SWEEP_BATCH; i++) {
+        if (!exists(arg, str_sub(rows[i].key, range.prefix.n, rows[i].key.n)))
+            store_txn_delete(&t, rows[i].key);
+    }
+    if (rc == 0 && t.op_count > 0)
+        rc = ledger_write_txn(s, &t, NULL, err);
+    store_txn_done(&t);
+    return rc;
+}
