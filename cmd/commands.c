@@ -119,6 +119,7 @@ const struct command *command_at(size_t i)
                   {host_commands, host_command_count},
                   {operator_commands, operator_command_count},
                   {login_commands, login_command_count},
+                  {provider_commands, provider_command_count},
                   {gossip_commands, gossip_command_count},
                   {ca_commands, ca_command_count},
                   {&passphrase_command, 1},

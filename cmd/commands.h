@@ -21,6 +21,8 @@ extern const struct command ca_commands[];
 extern const size_t ca_command_count;
 extern const struct command login_commands[];
 extern const size_t login_command_count;
+extern const struct command provider_commands[];
+extern const size_t provider_command_count;
 extern const struct command operator_commands[];
 extern const size_t operator_command_count;
 extern const struct command host_commands[];

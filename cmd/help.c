@@ -21,7 +21,7 @@ static const struct {
      "service drain undrain heartbeat grpc-bootstrap envoy-bootstrap export"},
     {"Hosts of the mesh", "token host gossip"},
     {"Certificate authority", "ca"},
-    {"Operators and remote access", "operator login logout whoami context"},
+    {"Operators and remote access", "operator login logout whoami context address provider"},
     {"Other commands", ""},
 };
 

@@ -126,6 +126,7 @@ int call_send(struct call *c, const char *method, struct str path, const char *a
         fields[r.field_count++] = (struct http_field){STR("weft-sudo-user"), user};
     if (c->if_match.n)
         fields[r.field_count++] = (struct http_field){STR("if-match"), c->if_match};
+    buf_clear(&c->body);
     if (c->socket == call_remote) {
         if (send_remote(c, &r, err))
             return err->code == ERR_UNKNOWN ? explain_lost_response(err) : -1;
@@ -211,6 +212,7 @@ static int exit_of(unsigned status)
     case 409:
     case 412:
         return EXIT_CONFLICT;
+    case 502:
     case 503:
         return EXIT_UNREACHABLE;
     case 504:

@@ -66,6 +66,17 @@ bool context_parse_roots(struct str text, struct context_roots *out)
     return roots.count > 0;
 }
 
+int context_set_server(struct context *x, struct str server, struct arena *a, struct err *err)
+{
+    if (str_starts(server, STR("https://")))
+        server = str_sub(server, strlen("https://"), server.n);
+    if (server.n && !token_is_endpoint(server))
+        return err_set(err, ERR_INVALID, "the server's address is HOST:PORT, not \"%.*s\"",
+                       STR_ARG(str_sub(server, 0, 100)));
+    x->server = arena_str(a, server);
+    return 0;
+}
+
 int context_of_token(struct str token, struct str server, struct arena *a, struct context *out,
                      struct err *err)
 {
@@ -74,12 +85,8 @@ int context_of_token(struct str token, struct str server, struct arena *a, struc
     if (token_parse_of_operator(token, &x.token, err))
         return -1;
     memcpy(x.roots.pins[0], x.token.pin, HASH_BYTES);
-    if (str_starts(server, STR("https://")))
-        server = str_sub(server, strlen("https://"), server.n);
-    if (server.n && !token_is_endpoint(server))
-        return err_set(err, ERR_INVALID, "the server's address is HOST:PORT, not \"%.*s\"",
-                       STR_ARG(str_sub(server, 0, 100)));
-    x.server = arena_str(a, server);
+    if (context_set_server(&x, server, a, err))
+        return -1;
     *out = x;
     return 0;
 }
@@ -122,6 +129,8 @@ int context_load(const char *name, struct arena *a, struct context *out, struct 
     if (!context_parse_roots(node_text(root, "roots"), &out->roots))
         return err_set(err, ERR_INVALID, "%s names no root; repeat weft login", path);
     str_fit(out->learned, sizeof(out->learned), node_text(root, "servers"));
+    out->provider = node_text(root, "provider");
+    out->is_device = node_is_true(root, "device");
     out->name = arena_str(a, str_from(name)).p;
     return 0;
 }
@@ -144,6 +153,8 @@ int context_save(const struct context *x, struct err *err)
     json_str(&w, "token", x->token_text);
     json_str_if(&w, "server", x->server);
     json_str_if(&w, "servers", str_from(x->learned));
+    json_str_if(&w, "provider", x->provider);
+    json_flag(&w, "device", x->is_device);
     json_str(&w, "roots", buf_str(&roots));
     json_end(&w);
     buf_addc(&text, '\n');

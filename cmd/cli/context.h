@@ -19,17 +19,21 @@ struct context_roots {
 };
 
 struct context {
-    const char *name; /* NULL if the token comes from the environment */
-    struct str token_text;
+    const char *name;      /* NULL if the token comes from the environment */
+    struct str token_text; /* empty before a login: `token` is then the address of the mesh */
     struct token token;
     struct str server; /* HOST:PORT that replaces the token's addresses, or empty */
     struct context_roots roots;
     char learned[TOKEN_MAX]; /* HOST:PORT[,...] of all servers, as one has named them; or empty */
+    struct str provider;     /* the IdentityProvider of the login; empty: there was none */
+    bool is_device;          /* that login was by a device code */
 };
 
 /* Fill in a context without a name. `server` may begin with "https://". */
 int context_of_token(struct str token, struct str server, struct arena *a, struct context *out,
                      struct err *err) MUST_USE;
+int context_set_server(struct context *x, struct str server, struct arena *a,
+                       struct err *err) MUST_USE;
 /* One or two hashes in hex, with a comma. */
 bool context_parse_roots(struct str text, struct context_roots *out) MUST_USE;
 

@@ -243,8 +243,9 @@ int remote_send(struct context *x, const struct fetch_request *r, unsigned *stat
     fields = ARENA_ARRAY(&a, r->field_count + 1, struct http_field);
     for (size_t i = 0; i < r->field_count; i++)
         fields[i] = r->fields[i];
-    fields[with_token.field_count++] = (struct http_field){
-        STR("authorization"), arena_printf(&a, "Bearer %.*s", STR_ARG(x->token_text))};
+    if (x->token_text.n > 0)
+        fields[with_token.field_count++] = (struct http_field){
+            STR("authorization"), arena_printf(&a, "Bearer %.*s", STR_ARG(x->token_text))};
     with_token.fields = fields;
     rc = send_to_any(x, &t, &with_token);
     arena_done(&a);
@@ -252,10 +253,14 @@ int remote_send(struct context *x, const struct fetch_request *r, unsigned *stat
         return err_set(err, ERR_UNKNOWN, "%s", t.err.text);
     if (rc && t.err.code == ERR_DENIED)
         return err_set(err, ERR_DENIED,
-                       "%s; if the mesh's root was replaced, log in with a new token", t.err.text);
+                       "%s; if the mesh's root was replaced, log in with a new token or address",
+                       t.err.text);
     if (rc)
         return err_set(err, ERR_IO, "no answer from the server of %s%s: %s",
-                       x->name ? "context " : "the token", x->name ? x->name : "", t.err.text);
+                       x->name           ? "context "
+                       : x->token_text.n ? "the token"
+                                         : "the address",
+                       x->name ? x->name : "", t.err.text);
     *status = t.status;
     follow_roots(x, &t.roots);
     follow_servers(x, str_from(t.servers));

@@ -250,6 +250,9 @@ static int rotate_run(const struct args *a)
         rc = add_files(a, &w, &err);
     json_end(&w);
     code = rc ? command_failed(&err) : change(a, "/v1/authority/rotate", buf_str(&body), wait_ms);
+    if (code == EXIT_DONE && args_has(a, "root"))
+        fprintf(stderr, "weft: weft address changes with the root. Put the new one into images and "
+                        "pipelines before the next such rotation, which ends the old one\n");
     cacerts_wipe(&body);
     return code;
 }

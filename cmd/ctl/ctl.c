@@ -197,7 +197,7 @@ const struct command ctl_commands[] = {
      "destinationrules (dr), serviceentries (se), workloadentries (we), workloadgroups (wg),\n"
      "sidecars, peerauthentications (pa), requestauthentications (ra), authorizationpolicies (ap),\n"
      "telemetries, wasmplugins, trafficextensions, meshconfigs, meshnetworks, credentials (cred),\n"
-     "ratelimits (rl), namespaces (ns), serviceaccounts (sa), and proxyconfigs.\n"
+     "ratelimits (rl), identityproviders (idp), namespaces (ns), serviceaccounts (sa), and proxyconfigs.\n"
      "services (svc) are those of the mesh; with a NAME, a Service document is shown.\n"
      "all stands for the documents of every kind. Without -n, services, endpoints and certificates are\n"
      "those of all namespaces.\n\n"

@@ -5,10 +5,12 @@
 #include <unistd.h>
 
 #include "cmd/cli/call.h"
+#include "cmd/cli/id_token.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/remote.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/table.h"
+#include "cmd/ctl/login_provider.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/encoding.h"
 #include "mesh/format/json.h"
@@ -87,7 +89,8 @@ static struct str address_of(const struct context *x)
 static int choose_name(const struct args *a, const struct context *x, struct arena *arena,
                        const char **name, struct err *err)
 {
-    *name = args_text(a, "name", arena_str(arena, http_host_name(address_of(x))).p);
+    *name =
+        x->name ? x->name : args_text(a, "name", arena_str(arena, http_host_name(address_of(x))).p);
     if (strcmp(*name, CONTEXT_LOCAL) == 0)
         return err_set(err, ERR_INVALID,
                        "the context " CONTEXT_LOCAL
@@ -101,9 +104,17 @@ static int log_in(const struct args *a, struct call *c, bool is_json)
     struct context x;
     const char *name;
     struct err err;
-    int code;
+    int code = -1;
 
-    if (read_context(a, &c->arena, &x, &err) || choose_name(a, &x, &c->arena, &name, &err))
+    if (args_has(a, "name") && context_check_name(args_text(a, "name", ""), &err))
+        return command_failed(&err);
+    if (login_provider_is_chosen(a, &c->arena))
+        code = login_provider_run(c, &x);
+    else if (read_context(a, &c->arena, &x, &err))
+        code = command_failed(&err);
+    if (code >= 0)
+        return code;
+    if (choose_name(a, &x, &c->arena, &name, &err))
         return command_failed(&err);
     c->socket = call_remote;
     c->context = &x;
@@ -144,15 +155,14 @@ static int whoami_run(const struct args *a)
 
 /* ---- contexts ---- */
 
-/* Sets *name to the context that the command acted on. */
+/* Sets *name to the context that the command acted on, and may set the end of the message. */
 typedef int context_fn(const struct args *a, struct arena *arena, const char **name,
-                       struct err *err);
+                       const char **after, struct err *err);
 
-static int change_context(const struct args *a, context_fn *change, const char *before,
-                          const char *after)
+static int change_context(const struct args *a, context_fn *change, const char *before)
 {
+    const char *name, *after = "";
     struct arena arena;
-    const char *name;
     struct err err;
     bool is_json;
     int code = EXIT_DONE;
@@ -160,7 +170,7 @@ static int change_context(const struct args *a, context_fn *change, const char *
     if (!args_wants_json(a, &is_json))
         return EXIT_USAGE;
     arena_init(&arena);
-    if (change(a, &arena, &name, &err)) {
+    if (change(a, &arena, &name, &after, &err)) {
         code = command_failed(&err);
     } else if (is_json) {
         struct node *result = node_new(&arena, NODE_MAP);
@@ -174,7 +184,31 @@ static int change_context(const struct args *a, context_fn *change, const char *
     return code;
 }
 
-static int log_out(const struct args *a, struct arena *arena, const char **name, struct err *err)
+/* Returns true if the context is of a login by a provider, and its credential has ended. */
+static bool revoke_login(const struct args *a, const char *name, struct arena *arena)
+{
+    struct context x;
+    struct call c;
+    struct err err;
+    bool has_ended;
+
+    if (context_load(name, arena, &x, &err) || x.provider.n == 0)
+        return false;
+    call_init(&c, a);
+    c.socket = call_remote;
+    c.context = &x;
+    if (call_send(&c, "DELETE", STR("/v1/login"), JSON, NULL, STR_NONE, &err) == 0)
+        (void)err_set(&err, ERR_IO, "the server answered %u", c.status);
+    has_ended = c.status == 200 || c.status == 401;
+    if (!has_ended)
+        fprintf(stderr, "weft: warning: the credential %s was not revoked: %s\n", x.token.id,
+                err.text);
+    (void)call_done(&c, EXIT_DONE);
+    return has_ended;
+}
+
+static int log_out(const struct args *a, struct arena *arena, const char **name, const char **after,
+                   struct err *err)
 {
     const char *current;
 
@@ -183,6 +217,8 @@ static int log_out(const struct args *a, struct arena *arena, const char **name,
     *name = a->rest_count ? a->rest[0] : current;
     if (strcmp(*name, CONTEXT_LOCAL) == 0)
         return err_set(err, ERR_MISSING, "the context " CONTEXT_LOCAL " has no token to remove");
+    *after = revoke_login(a, *name, arena) ? ", and revoked its credential"
+                                           : "; its token is valid until it expires or is revoked";
     if (context_delete(*name, err))
         return -1;
     return strcmp(*name, current) == 0 ? context_set_current(CONTEXT_LOCAL, err) : 0;
@@ -190,14 +226,15 @@ static int log_out(const struct args *a, struct arena *arena, const char **name,
 
 static int logout_run(const struct args *a)
 {
-    return change_context(a, log_out, "removed the context ",
-                          "; its token is valid until it expires or is revoked");
+    return change_context(a, log_out, "removed the context ");
 }
 
-static int use(const struct args *a, struct arena *arena, const char **name, struct err *err)
+static int use(const struct args *a, struct arena *arena, const char **name, const char **after,
+               struct err *err)
 {
     struct context x;
 
+    *after = "";
     *name = a->rest[0];
     if (strcmp(*name, CONTEXT_LOCAL) != 0 && context_load(*name, arena, &x, err))
         return -1;
@@ -207,7 +244,7 @@ static int use(const struct args *a, struct arena *arena, const char **name, str
 
 static int use_run(const struct args *a)
 {
-    return change_context(a, use, "the current context is ", "");
+    return change_context(a, use, "the current context is ");
 }
 
 static struct node *describe(struct arena *a, const char *name, const char *current)
@@ -274,23 +311,36 @@ static const struct flag login_flags[] = {
     {"token-file", 0, FLAG_TEXT, "FILE", "Read the token from a file."},
     {"name", 0, FLAG_TEXT, "NAME", "Name of the context (default: the server's host)."},
     {"server", 0, FLAG_TEXT, "HOST:PORT", "Use this address instead of those in the token."},
+    {"provider", 0, FLAG_TEXT, "NAME",
+     "The IdentityProvider (default: the only one with a login)."},
+    {"device", 0, FLAG_SWITCH, NULL, "Log in with a code, in a browser on any machine."},
+    {"port", 0, FLAG_TEXT, "PORT",
+     "The port on 127.0.0.1 to which the browser returns (default: a free one)."},
+    ID_TOKEN_FLAGS,
     JSON_FLAG,
 };
 static const struct flag whoami_flags[] = {JSON_FLAG, CALL_SOCKET_FLAG};
 static const struct flag flags[] = {JSON_FLAG};
 
 const struct command login_commands[] = {
-    {"login", "[TOKEN] [flags]", "Save an operator's token, to use a server from this machine.",
-     "The token comes from weft operator create. Without TOKEN or --token-file it is read from "
-     "the\n"
-     "terminal or standard input, which keeps it out of the shell's history. It is checked with "
-     "the\n"
-     "server and saved as a context in ~/.config/weft, which becomes the current one.\n\n"
-     "A CI job needs no login: it sets $WEFT_TOKEN.\n\n"
-     "  weft login --name prod",
+    {"login", "[ADDRESS | TOKEN] [flags]", "Log in, to use a server from this machine.",
+     "With the ADDRESS that weft address prints, you log in at an IdentityProvider of the mesh: in "
+     "a\n"
+     "browser, with --device, or with a ready token as in a CI job. weft login alone renews such "
+     "a\n"
+     "login.\n\n"
+     "A TOKEN comes from weft operator create. Without TOKEN or --token-file it is read from the\n"
+     "terminal or standard input, which keeps it out of the shell's history. A job can also set it "
+     "as\n"
+     "$WEFT_TOKEN, without a login.\n\n"
+     "The credential is saved as a context in ~/.config/weft, which becomes the current one.\n\n"
+     "  weft login weftmesh1.... --name prod\n"
+     "  weft login weftmesh1.... --provider github --id-token-command ./id-token.sh",
      login_flags, COUNT(login_flags), 0, 1, login_run},
     {"logout", "[CONTEXT]", "Remove a context and its token from this machine.",
-     "The default is the current context. To end the token itself, use weft operator revoke.",
+     "The default is the current context. The credential of a login by a provider is revoked. To "
+     "end\n"
+     "any other, use weft operator revoke.",
      flags, COUNT(flags), 0, 1, logout_run},
     {"whoami", "", "Show the name and role with which the server is called.", NULL, whoami_flags,
      COUNT(whoami_flags), 0, 0, whoami_run},

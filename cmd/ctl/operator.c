@@ -116,12 +116,17 @@ static void print_revoked(const struct node *r)
 
 static int revoke_run(const struct args *a)
 {
+    struct str name = str_from(a->rest[0]), provider;
     struct buf path;
     int code;
 
     buf_init(&path, LIMIT_API_BODY_BYTES);
     buf_adds(&path, "/v1/operators/");
-    call_escape(&path, str_from(a->rest[0]));
+    if (str_cut(&name, '/', &provider)) { /* the name of a login */
+        call_escape(&path, provider);
+        buf_addc(&path, '/');
+    }
+    call_escape(&path, name);
     if (args_has(a, "with-created"))
         buf_adds(&path, "?withCreated=true");
     code = call_and_print(a, "DELETE", buf_str(&path), STR_NONE, print_revoked);

@@ -17,6 +17,7 @@
 #include "cmd/agent/restart/master.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/cli/command.h"
+#include "cmd/cli/id_token.h"
 #include "cmd/cli/output.h"
 #include "cmd/host/container_watch.h"
 #include "cmd/host/grpc_bootstrap.h"
@@ -180,13 +181,17 @@ static const struct flag join_flags[] = {
      "Read the token from a file, or - for standard input (argv shows in ps)."                            },
     {"bundle",     'b', FLAG_TEXT,   "FILE",
      "Join without a connection, by a file of weft host bundle, or - for standard input."},
-    {"name",       0,   FLAG_TEXT,   "NAME", "Name of this host in the mesh (default: its host name)."    },
+    {"provider", 0, FLAG_TEXT, "NAME", "Join with a token of this IdentityProvider, at the address of the mesh."},
+    ID_TOKEN_FLAGS,
+    {"name",       0,   FLAG_TEXT,   "NAME",
+     "Name of this host in the mesh (default: its host name, with a number if that is taken and the host comes by a "
+     "provider or by a token with --remove-after)."},
     {"address",    0,   FLAG_TEXT,   "IP",   "Address at which other hosts reach this one (default: the one that the server sees)."},
     {"state-dir",  0,   FLAG_TEXT,   "DIR",
      "Key and certificates go to DIR/agent (default /var/lib/weft, or $WEFT_STATE_DIR)."                  },
     OWNER_FLAG,
     {"wait",       0,   FLAG_TEXT,   "DURATION",
-     "How long to wait for a server that is away (default 30s), and for an operator who has to "
+     "How long to wait for a server that is away or for the provider's token (default 30s), and for an operator who has to "
      "approve the host (default: until it is approved or refused)."},
     {"service", 0, FLAG_REPEATED, "NAME:PORT",
      "Offer a service, as [NAMESPACE/]NAME:PORT[:PROTOCOL]. This writes a file of services.d."},
@@ -280,11 +285,14 @@ static const struct flag release_flags[] = {
 };
 
 const struct command agent_commands[] = {
-    {"join", "[flags] [TOKEN]", "Join this host to the mesh.",
+    {"join", "[flags] [TOKEN | ADDRESS]", "Join this host to the mesh.",
      "weft token create prints a token on the server. The host authenticates the server by the pin in the token. It is read from\n"
      "the command line, a file, standard input, $WEFT_JOIN_TOKEN, or the systemd credential weft.join-token.\n"
      "On a member of the token's mesh, the command succeeds and does not spend the token.\n\n"
-     "  weft join weft1.... --service web:8080 --start\n  weft join --token-file /etc/weft/join-token",
+     "With --provider, the host needs no secret: it shows a token that its platform has signed, at the ADDRESS that weft address\n"
+     "prints.\n\n"
+     "  weft join weft1.... --service web:8080 --start\n  weft join --token-file /etc/weft/join-token\n"
+     "  weft join weftmesh1.... --provider vault --id-token-command 'vault read -field=token identity/oidc/token/web'",
      join_flags, COUNT(join_flags), 0, 1, join_run},
     {"leave", "[flags]", "Take this host out of the mesh.",
      "Stops and disables the agent, has the server remove the host and revoke its certificates, removes the agent's rules,\n"

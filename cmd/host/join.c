@@ -12,6 +12,7 @@
 #include "cmd/agent/config/settings.h"
 #include "cmd/agent/state/clock.h"
 #include "cmd/cli/command.h"
+#include "cmd/cli/id_token.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/server_choice.h"
 #include "cmd/cli/unit.h"
@@ -48,6 +49,9 @@
 #define UNIT           "weft-agent"
 
 struct join {
+    const struct args *args;
+    const char *provider; /* NULL: `token` is a join token, and not the address of the mesh */
+    struct buf id_token;
     const char *state_dir, *name, *address;
     int64_t wait_until_ms; /* for an approval; INT64_MAX: as long as the server keeps the request */
     int64_t server_until_ms; /* for a server that is away */
@@ -91,6 +95,10 @@ static int read_token(const struct args *a, struct join *j, struct err *err)
         goto out;
     else if (!file && variable)
         buf_adds(&text, variable);
+    if (text.n == 0 && j->provider) {
+        (void)err_set(err, ERR_INVALID, "no address of the mesh; the server prints it with: weft address");
+        goto out;
+    }
     if (text.n == 0) {
         (void)err_set(err, ERR_INVALID,
                       "no token: weft join TOKEN, or --token-file FILE, or $WEFT_JOIN_TOKEN, or the credential " CREDENTIAL ". "
@@ -98,7 +106,7 @@ static int read_token(const struct args *a, struct join *j, struct err *err)
         goto out;
     }
     encoding_convert(&text);
-    rc = token_parse(str_trim(buf_str(&text)), &j->token, err);
+    rc = (j->provider ? token_parse_address : token_parse)(buf_str(&text), &j->token, err);
 out:
     key_wipe(text.p, text.cap);
     buf_done(&text);
@@ -127,8 +135,14 @@ static int write_request(const struct join *j, const char *endpoint, struct buf 
     if (rc == 0) {
         token_format_secret(j->token.secret, &secret);
         json_object(&w, NULL);
-        json_cstr(&w, "token", j->token.id);
-        json_str(&w, "secret", buf_str(&secret));
+        if (j->provider) {
+            json_cstr(&w, "provider", j->provider);
+            json_str(&w, "idToken", buf_str(&j->id_token));
+        } else {
+            json_cstr(&w, "token", j->token.id);
+            json_str(&w, "secret", buf_str(&secret));
+        }
+        json_flag(&w, "nameIsDefault", !args_has(j->args, "name"));
         json_cstr(&w, "name", j->name);
         json_cstr(&w, "address", j->address);
         if (!*j->address)
@@ -164,7 +178,7 @@ static int call(struct join *j, const char *endpoint, const char *path, struct s
     struct creds *none = creds_new(STR_NONE, STR_NONE, STR_NONE, err);
     struct tls_context *tls = NULL;
     struct fetch_request r = {.server = {.name = endpoint},
-                              .method = STR("POST"),
+                              .method = body.n > 0 ? STR("POST") : STR("GET"),
                               .path = str_from(path),
                               .host = STR("weft-server"),
                               .body = body,
@@ -379,7 +393,7 @@ static const char *call_any(struct join *j, const char *path, request_fn *write_
 
         buf_clear(answer);
         buf_clear(&body);
-        if (write_body(j, endpoint, &body, err) == 0 &&
+        if ((!write_body || write_body(j, endpoint, &body, err) == 0) &&
             call(j, endpoint, path, buf_str(&body), status, answer, err) == 0 &&
             (i + 1 == count || (*status != 503 && *status != 504)))
             answered = endpoint;
@@ -387,6 +401,29 @@ static const char *call_any(struct join *j, const char *path, request_fn *write_
     key_wipe(body.p, body.cap);
     buf_done(&body);
     return answered;
+}
+
+/* The provider's token is got only after a server has matched the pin, and as the user who runs the
+ * command. Returns NULL if another attempt may succeed. */
+static const char *call_with_id_token(struct join *j, unsigned *status, struct buf *answer,
+                                      struct err *err)
+{
+    const char *server = call_any(j, "/healthz", NULL, status, answer, err);
+    int rc;
+
+    if (!server || owner_return(&j->owner, err))
+        return NULL;
+    rc = id_token_read(j->args, &j->id_token, err);
+    if (owner_become(&j->owner, err) || (rc && err->code != ERR_IO)) {
+        j->server_until_ms = 0;
+        return NULL;
+    }
+    server = rc ? NULL : call_any(j, "/v1/join", write_request, status, answer, err);
+    if (!server || (*status != 503 && *status != 504 && *status != 429))
+        return server;
+    (void)join_refused(*status, buf_str(answer), &j->arena, err);
+    err->code = ERR_IO;
+    return NULL;
 }
 
 /* Send the request until a server answers. It is written anew each time, for it has the time. */
@@ -399,13 +436,14 @@ static const char *send_request(struct join *j, unsigned *status, struct buf *an
     for (;;) {
         int64_t ms, pause_ms;
 
-        server = call_any(j, "/v1/join", write_request, status, answer, err);
+        server = j->provider ? call_with_id_token(j, status, answer, err)
+                             : call_any(j, "/v1/join", write_request, status, answer, err);
         ms = j->server_until_ms - clock_wall_ms();
         if (server || j->is_untrusted || ms <= 0)
             break;
         if (retry.failures == 0) {
-            printf("  waiting    up to %lld s (--wait) for the %s\n", (long long)(ms + 999) / 1000,
-                   err->text);
+            printf("  waiting    up to %lld s (--wait)%s %s\n", (long long)(ms + 999) / 1000,
+                   j->provider ? ":" : " for the", err->text);
             (void)fflush(stdout);
         }
         pause_ms = backoff_next_ms(&retry);
@@ -667,6 +705,12 @@ static bool has_conflict(const struct args *a)
         fprintf(stderr, "weft: give only one of TOKEN, --token-file and --bundle\n");
         return true;
     }
+    if (args_has(a, "provider") != id_token_is_given(a)) {
+        fprintf(stderr, "weft: --provider goes together with --id-token-command or --id-token-file\n");
+        return true;
+    }
+    if (args_has(a, "bundle") && args_refuse(a, "provider", "with --bundle"))
+        return true;
     if (!args_has(a, "gateway") && args_refuse(a, "gateway-name", "without --gateway"))
         return true;
     return !uses_services(a) && args_refuse(a, "config-dir", "without --service");
@@ -691,7 +735,7 @@ static int start_agent(const struct args *a, const struct join *j, bool has_new_
 
     if (j->was_member && !j->has_moved)
         printf("  unchanged  this host is a member already, as %s%s\n", j->before.name,
-               args_has(a, "bundle") ? "" : "; to spend the token, add --again");
+               args_has(a, "bundle") || j->provider ? "" : "; to spend the token, add --again");
     if (!args_has(a, "start")) {
         printf("  joined.    Start the agent with: %s\n", command_start_hint(UNIT, "weft agent run"));
         if (needs_restart || (j->before.host_id && has_new_services))
@@ -777,7 +821,7 @@ static int run(const struct args *a, struct join *j, struct err *err)
 
 int join_run(const struct args *a)
 {
-    struct join j = {0};
+    struct join j = {.args = a, .provider = args_text(a, "provider", NULL)};
     struct err err;
     int code = EXIT_DONE;
 
@@ -793,6 +837,7 @@ int join_run(const struct args *a)
         code = command_failed(&err);
     agent_member_done(&j.before);
     key_free(j.key);
+    id_token_done(&j.id_token);
     key_wipe(&j.token, sizeof(j.token));
     arena_done(&j.arena);
     return j.timed_out ? EXIT_TIMEOUT : code;

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from mesh import HERE, ROOT, wait_until
 
-MODULES = ("@grpc/grpc-js@1.14", "@grpc/grpc-js-xds@1.14", "ws@8", "@opentelemetry/otlp-transformer@0.203")
+MODULES = ("@grpc/grpc-js@1.14", "@grpc/grpc-js-xds@1.14", "ws@8", "oidc-provider@8.8", "@opentelemetry/otlp-transformer@0.203")
 BROWSER_MODULES = ("playwright-core@1.56", "axe-core@4.11")
 WHERE = ROOT / "build" / "npm"
 BROWSER_WHERE = ROOT / "build" / "npm-browser"

@@ -16,6 +16,7 @@ import threading
 import pytest
 
 from conftest import APP
+from jwt import Issuer
 from mesh import Mesh, binary, wait_until
 
 POLICY = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: %s}\nspec: {}\n"
@@ -154,6 +155,7 @@ NOT_MOCKED = {
     "install",
     "uninstall",
     "login",
+    "provider check",
 }
 # So must these, whose effect shows only with time or with particular data.
 NOT_SEEN = {
@@ -167,6 +169,7 @@ NOT_SEEN = {
     ("lint", "skip-kinds"),
     ("analyze", "fail-on"),
     ("tap", "count"),
+    ("export istio", "roots"),
 }
 # The list has all namespaces without the flag, too.
 ALWAYS_TRUE = {
@@ -499,7 +502,17 @@ def test_every_command_that_prints_has_json(table, s):
     run(c, "token revoke " + run(c, "token create --ttl 7d --remove-after 1.5d")["id"])
     (c.dir / "token").write_text(run(c, "operator create ann --role view --ttl 7d")["token"])
     assert run(c, "login --name here --token-file token")["name"] == "ann"
-    each(c, "context use local, logout here, operator revoke ann")
+    each(c, "context use local, logout here, operator revoke ann, address")
+    issuer = Issuer(c.dir, "racks")
+    spec = {"issuer": "racks", "audience": "a", "jwks": json.dumps(issuer.jwks)}
+    metadata = {"name": "racks", "namespace": "istio-system"}
+    run(
+        c,
+        "apply -f -",
+        text=json.dumps({"apiVersion": "weft/v1", "kind": "IdentityProvider", "metadata": metadata, "spec": spec}),
+    )
+    assert run(c, "provider check racks --id-token-file -", codes=(1,), text=issuer.token(aud="a"))["valid"]
+    run(c, "export istio --roots")
     each(
         web,
         """service list, service check, service discover, service add job port=9 'check=heartbeat 1d',
