@@ -9,6 +9,7 @@ import subprocess
 
 import pytest
 from conftest import APP
+from jwt import Issuer
 from machine import Site
 from mesh import PATIENCE, PYTHON, ROOT, binary, wait_until
 
@@ -66,6 +67,24 @@ def test_the_role_makes_a_mesh_and_its_second_run_changes_nothing():
         recap, said = play({"web": {"prot": 1}}, "--limit", "web", workers=2)
         assert recap == {"web": (0, 1)} and "prot" in said and "8081" in web.must("cat /etc/weft/services.d/*"), said
 
+        web.must("/usr/local/bin/weft leave")
+        address, command = add_provider(control, web)
+        shared.update(weft_provider="racks", weft_address=address, weft_id_token_command=command)
+        recap, said = play({"web": services["web"]}, "--limit", "web", workers=2)
+        assert recap["web"][1] == 0 and "provider racks" in control.must("weft get hosts -o json"), said
+
+
+def add_provider(control, host):
+    """The provider `racks` admits the host with the service web. Returns the address and the host's command."""
+    issuer = Issuer(control.dir, "racks")
+    rule = {"when": [{"claim": ["sub"], "values": ["ann"]}], "machineClaim": ["sub"], "services": ["web"]}
+    spec = {"issuer": "racks", "audience": "weft", "jwks": json.dumps(issuer.jwks), "hosts": [rule]}
+    metadata = {"name": "racks", "namespace": "istio-system"}
+    document = {"apiVersion": "weft/v1", "kind": "IdentityProvider", "metadata": metadata, "spec": spec}
+    control.must("weft", "apply", "-f", "-", text=json.dumps(document))
+    host.path("/root/id-token").write_text(issuer.token(aud="weft"))
+    return control.must("weft", "address").strip(), "cat /root/id-token"
+
 
 def test_cloud_init_installs_and_joins_at_the_first_boot():
     with Site(installs=False) as m:
@@ -86,7 +105,9 @@ def test_cloud_init_installs_and_joins_at_the_first_boot():
         web.install("cloud-init")
         data = (ROOT / "systemd/cloud-init.yaml").read_text().replace("RELEASE_URL", f"http://{control.ip4}:8000")
         data = data.replace("FILE_SHA256", hashlib.sha256(file.read_bytes()).hexdigest())
-        web.path("/var/lib/cloud/seed/nocloud/user-data").write_text(data.replace("JOIN_TOKEN", m.token()))
+        address, command = add_provider(control, web)
+        data = data.replace("MESH_ADDRESS", address).replace("PROVIDER_NAME", "racks")
+        web.path("/var/lib/cloud/seed/nocloud/user-data").write_text(data.replace("ID_TOKEN_COMMAND", command))
         web.path("/var/lib/cloud/seed/nocloud/meta-data").write_text("instance-id: web\nlocal-hostname: web\n")
         web.must("cloud-init", "schema", "--config-file", "/var/lib/cloud/seed/nocloud/user-data")
         web.must("systemctl", "enable", "cloud-init-local", "cloud-init", "cloud-config", "cloud-final")
@@ -96,4 +117,4 @@ def test_cloud_init_installs_and_joins_at_the_first_boot():
         wait_until("cloud-init has ended", lambda: web.must("cat /run/cloud-init/result.json"), 5 * PATIENCE)
         assert web.unit("weft-agent").show("UnitFileState") == "enabled", web.must("cat /var/log/cloud-init-output.log")
         assert "spiffe://" in m.wait_service(control, "http://web:8080/").body
-        assert not web.path("/run/weft-join-token").exists()
+        assert not web.path("/run/weft-id-token.sh").exists()

@@ -17,6 +17,12 @@ weft_name: "{{ inventory_hostname_short | lower }}"
 weft_server_host: ""
 weft_token: ""
 
+# Or the name of an IdentityProvider, the output of `weft address`, and the command that prints the
+# machine's token. The provider's rule then grants the services.
+weft_provider: ""
+weft_address: ""
+weft_id_token_command: ""
+
 # The keys of agent.ini, and a map from the name of a service to its keys in services.d.
 weft_agent_settings: {}
 weft_services: {}

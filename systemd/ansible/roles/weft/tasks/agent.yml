@@ -6,7 +6,7 @@
 
 # The grant comes before the file, so that the next run repeats one that has failed.
 - name: Grant changed services
-  when: weft_server_host | length > 0 and weft_grants | length > 0 and weft_member.stat.exists
+  when: weft_server_host | length > 0 and weft_provider | length == 0 and weft_grants | length > 0 and weft_member.stat.exists
   block:
     - name: Check the services
       ansible.builtin.template:
@@ -46,8 +46,14 @@
     validate: "{{ weft_validate }} services.d/ansible.ini %s"
   notify: Reload the weft agent
 
+- name: Join the mesh by a provider
+  ansible.builtin.command:
+    argv: ["{{ weft_program }}", join, "{{ weft_address }}", --name, "{{ weft_name }}",
+           --provider, "{{ weft_provider }}", --id-token-command, "{{ weft_id_token_command }}"]
+  when: weft_provider | length > 0 and not weft_member.stat.exists and not ansible_check_mode
+
 - name: Join the mesh
-  when: not weft_member.stat.exists and not ansible_check_mode
+  when: weft_provider | length == 0 and not weft_member.stat.exists and not ansible_check_mode
   block:
     - name: Create a token
       ansible.builtin.command:
