@@ -1,5 +1,6 @@
 /* The addresses of the metadata and platform services of clouds. Capture leaves connections to them
- * alone, and the agent does not connect to them for a document or a client (proxy/rpc/destination.h).
+ * alone, and the agent does not connect to them for a document or a client
+ * (proxy/rpc/destination.h).
  */
 #pragma once
 

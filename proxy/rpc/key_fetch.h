@@ -1,8 +1,8 @@
 /* Fetches the keys of an issuer of tokens: from a URL, or from where the issuer's discovery
  * document says that they are (OpenID Connect Discovery 1.0).
  *
- * Flow:      each attempt begins with discovery, because an issuer may move its keys. If that fails,
- *            the keys are fetched from where an earlier attempt found them.
+ * Flow:      each attempt begins with discovery, because an issuer may move its keys. If that
+ *            fails, the keys are fetched from where an earlier attempt found them.
  * Ownership: it is embedded in its owner, who fills in the first members and keeps their texts.
  * Threads:   the loop given.
  * Safety:    redirects are not followed. `prepare` decides which addresses may be called.
@@ -20,8 +20,8 @@ struct key_fetch {
     int64_t timeout_ms;     /* of each request */
     /* Complete r->server, or refuse the request. Its is_in_mesh is called with this struct. */
     int (*prepare)(struct key_fetch *k, struct fetch_request *r, struct arena *a, struct err *err);
-    /* Called once for each attempt, perhaps before key_fetch_start returns. `why` is NULL on success.
-     * `keys` has not been parsed. */
+    /* Called once for each attempt, perhaps before key_fetch_start returns. `why` is NULL on
+     * success. `keys` has not been parsed. */
     void (*done)(struct key_fetch *k, struct str keys, const char *why);
     struct str discovery; /* the last document that named this issuer; owned */
     /* private */

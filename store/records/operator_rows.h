@@ -60,8 +60,8 @@ int operator_row_revoke(struct store *s, struct str id_or_name, const struct led
 int operator_rows_revoke_if(struct store *s,
                             bool (*fits)(void *arg, const struct operator_row *row), void *arg,
                             const struct ledger_audit *audit, size_t *revoked, struct err *err);
-/* Delete the rows that expired more than `keep_ms` ago, but none that has created another one. Those
- * of logins below admin are many, and go an hour after they and their tokens have expired. */
+/* Delete the rows that expired more than `keep_ms` ago, but none that has created another one.
+ * Those of logins below admin are many, and go an hour after they and their tokens have expired. */
 int operator_rows_sweep(struct store *s, int64_t now_ms, int64_t keep_ms, struct err *err);
 
 struct operator_use {

@@ -1,4 +1,4 @@
-"""Joining and logging in by an IdentityProvider: oidc-provider with Chromium, Vault, and tokens shaped like a cloud's."""
+"""Joining and logging in by an IdentityProvider: oidc-provider with Chromium, Vault, and tokens like a cloud's."""
 
 import html
 import json
@@ -62,7 +62,7 @@ CLOUDS = {
         "sub": "arn:aws:iam::111122223333:role/web",
         "https://sts.amazonaws.com/": {"ec2_source_instance_arn": "arn:aws:ec2:eu-west-1:111122223333:instance/i-1"},
     },
-    "google": {"sub": "1", "google": {"compute_engine": {"project_id": "shop-prod", "instance_id": "152986662232938449"}},
+    "google": {"sub": "1", "google": {"compute_engine": {"project_id": "shop-prod", "instance_id": "1529866622"}},
                "email": "web@shop-prod.iam.gserviceaccount.com", "email_verified": True},
     "azure": {"sub": "2", "oid": "OBJECT_ID"},
 }  # fmt: skip

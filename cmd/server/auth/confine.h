@@ -36,6 +36,7 @@ bool confine_is_locked(const struct object *stored);
  * in an editor's files. */
 void confine_change(const struct confinement *limits, const struct object_list *objects,
                     size_t deletion_count, struct findings *f);
-/* The one limit of an editor of all namespaces: an IdentityProvider could make it an administrator. */
+/* The one limit of an editor of all namespaces: an IdentityProvider could make it an
+ * administrator. */
 void confine_providers(const struct validate_index *stored, const struct object_list *objects,
                        size_t deletion_count, struct findings *f);

@@ -20,7 +20,8 @@ enum claims_verdict {
     CLAIMS_UNKNOWN_KEY, /* the issuer may have a new key */
 };
 
-/* Check the signature, issuer, audience and times. `err` has the reason unless it is CLAIMS_GOOD. */
+/* Check the signature, issuer, audience and times. `err` has the reason unless it is
+ * CLAIMS_GOOD. */
 enum claims_verdict claims_verify(const struct identity_provider *p, struct jwk_set *keys,
                                   const struct jwt *token, int64_t now_ms, struct err *err);
 int64_t claims_expiry_ms(const struct node *claims); /* of a token that was verified */

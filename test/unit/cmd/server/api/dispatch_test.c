@@ -100,8 +100,8 @@ static void check_route(struct server_world *m, const char *label, struct sender
     fail();
 }
 
-/* Call every route. Those that are not for `role` answer with `refusal`, and change nothing. The one
- * that removes its caller comes last. */
+/* Call every route. Those that are not for `role` answer with `refusal`, and change nothing. The
+ * one that removes its caller comes last. */
 static void check_routes(struct server_world *m, const char *label, struct sender who,
                          enum role role, int64_t refusal)
 {

@@ -1,5 +1,5 @@
-/* Joining and logging in by an IdentityProvider, through the server's dispatcher. The issuer runs in
- * the test's process. Each refused token differs from an accepted one in one respect. */
+/* Joining and logging in by an IdentityProvider, through the server's dispatcher. The issuer runs
+ * in the test's process. Each refused token differs from an accepted one in one respect. */
 #include "cmd/server/provider/providers.h"
 
 #include <netinet/in.h>
