@@ -167,6 +167,19 @@ def test_a_change_is_read_and_watched_at_every_server(servers):
     assert events(one) == first and events(other) == first
 
 
+def test_hosts_and_endpoints_are_watched_at_every_server(servers, host):
+    def state(server):
+        connection = UnixHTTP(server.host.socket)
+        connection.request("GET", "/v1/watch?kinds=hosts,endpoints")
+        lines = iter(connection.getresponse().readline, b"event: synced\n")
+        items = {line for line in lines if line.startswith(b"data: ")}
+        connection.close()
+        return items
+
+    wait_until("all send the same", lambda: all(state(s) == state(servers.writer()) for s in servers.followers()))
+    assert any(f'"name":"{host.name}"'.encode() in item for item in state(servers.followers()[0]))
+
+
 def test_a_host_registers_is_drained_and_is_ejected_through_other_servers(servers, host):
     mesh, (one, other) = servers.mesh, servers.followers()
     join(servers, host.service("web", 8080, protocol="http").app("web", 8080, APP), one, services="web")

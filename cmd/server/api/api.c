@@ -226,7 +226,7 @@ const struct api_route api_routes[] = {
     {"POST", "/v1/storage/upgrade", ACCESS_ADMIN, api_upgrade_storage,
      .summary = "Allow the newest format of rows"},
     {"GET", "/v1/watch", ACCESS_VIEW, api_watch, .filters = true,
-     .summary = "Stream changes of documents", .query = api_watch_query,
+     .summary = "Stream changes of documents, hosts and endpoints", .query = api_watch_query,
      .media_type = "text/event-stream"},
     {"POST", "/v1/join", ACCESS_ANYONE, post_join,
      .summary = "Exchange a join token or a provider's token for a host certificate", .defers = true},

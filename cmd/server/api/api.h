@@ -158,6 +158,9 @@ void api_openapi(struct api_call *c);
 struct registry_host;
 /* Write the members of a host's object. */
 void api_write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h);
+/* The members that do not depend on a session. */
+void api_write_stored_host(const struct server_state *s, struct json_writer *w,
+                           const struct registry_host *h);
 /* Find the host of the path, copy its ID, which outlives the row, and prepare the audit row. False
  * after it has responded. */
 bool api_begin_host_change(struct api_call *c, const char *action, struct str *id, struct ledger_audit *audit);

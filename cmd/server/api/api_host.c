@@ -79,13 +79,9 @@ static void write_server(const struct api_call *c, const struct registry_host *h
     json_flag(w, "knowsOneServer", host_has_one_server(c->api, h, at->id, learns_servers));
 }
 
-void api_write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h)
+void api_write_stored_host(const struct server_state *s, struct json_writer *w,
+                           const struct registry_host *h)
 {
-    const struct server_state *s = c->server;
-    const struct session *x = session_of(s, h->id);
-    const struct envoy *envoy = envoy_of(c->api->envoys, h->id);
-    const struct peer_query_host *there = peer_query_host(c->peer_query, h->id);
-
     json_str(w, "id", h->id);
     json_str(w, "name", h->name);
     json_str(w, "address", h->address);
@@ -98,6 +94,24 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
     json_cstr(w, "endpoints",
               h->state == REGISTRY_ACTIVE ? presence_name(presence_of(s->presences, h->id))
                                           : "none");
+    write_services(w, s->registry, h->id);
+    json_array(w, "grants");
+    for (size_t i = 0; i < h->grant_count; i++)
+        json_strf(w, NULL, "%.*s/%.*s", STR_ARG(h->grants[i].ns), STR_ARG(h->grants[i].service));
+    json_end(w);
+    json_bool(w, "unrestricted", h->unrestricted);
+    json_str(w, "namespace", registry_host_namespace(h));
+    label_grants_write(s, h, w);
+}
+
+void api_write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h)
+{
+    const struct server_state *s = c->server;
+    const struct session *x = session_of(s, h->id);
+    const struct envoy *envoy = envoy_of(c->api->envoys, h->id);
+    const struct peer_query_host *there = peer_query_host(c->peer_query, h->id);
+
+    api_write_stored_host(s, w, h);
     json_bool(w, "connected", x || envoy || there);
     json_flag(w, "unknown",
               h->state == REGISTRY_ACTIVE && !x && !envoy && !there &&
@@ -117,14 +131,6 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
     else
         json_time(w, "lastSeen",
                   loop_wall_ms(s->loop) - MAX(presence_away_ms(s->presences, h->id), 0));
-    write_services(w, s->registry, h->id);
-    json_array(w, "grants");
-    for (size_t i = 0; i < h->grant_count; i++)
-        json_strf(w, NULL, "%.*s/%.*s", STR_ARG(h->grants[i].ns), STR_ARG(h->grants[i].service));
-    json_end(w);
-    json_bool(w, "unrestricted", h->unrestricted);
-    json_str(w, "namespace", registry_host_namespace(h));
-    label_grants_write(s, h, w);
 }
 
 static const struct registry_host *lookup_host(const struct api_call *c)

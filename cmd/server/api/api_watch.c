@@ -1,14 +1,16 @@
 /* Waiting for changes: server-sent events (/v1/watch) and parked list requests
  * (?after=REV&wait=60s), over the log of recent changes (change_log.h). A cursor older than the log
- * gets 410: list again. */
+ * gets 410: list again. Events about hosts and endpoints need no cursor (fleet_events.h). */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cmd/server/api/api.h"
+#include "cmd/server/api/fleet_events.h"
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/reading.h"
 #include "cmd/server/change/change_log.h"
+#include "cmd/server/publish/publish.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
@@ -30,6 +32,8 @@ struct watcher {
     bool is_warned; /* the server was stale when it began */
     struct api_caller caller;
     int64_t until_ms;
+    struct fleet_reader fleet;
+    size_t state_bytes; /* of the present state, which may be unread in addition to the limit */
 };
 
 struct watches {
@@ -37,6 +41,8 @@ struct watches {
     struct task task;
     struct timer timer;
     struct store_observer observer;
+    struct publish_listener listener;
+    struct fleet_events fleet;
     struct watcher *first;
     size_t count;
 };
@@ -50,6 +56,7 @@ static void unlink_watcher(struct watcher *w)
     if (w->next)
         w->next->prev = w->prev;
     w->owner->count--;
+    fleet_reader_done(&w->fleet);
     str_free(w->caller.namespaces);
     mem_free(w);
 }
@@ -121,7 +128,7 @@ static void end_stream(struct watcher *w)
 /* False: it does not read, and is no more. */
 static bool send_event(struct watcher *w, struct str text)
 {
-    if (serve_more(w->r, text) <= SLOW_BYTES_MAX)
+    if (serve_more(w->r, text) <= SLOW_BYTES_MAX + w->state_bytes)
         return true;
     end_stream(w);
     return false;
@@ -205,6 +212,44 @@ static void on_commit(void *arg, uint64_t first, uint64_t kinds)
     }
 }
 
+static void send_fleet_events(struct watcher *w)
+{
+    bool is_new = !w->fleet.has_state;
+    struct buf text;
+
+    buf_init(&text, FLEET_TEXT_MAX);
+    fleet_events_write(&w->owner->fleet, w->owner->api->server, &w->caller, &w->fleet, &text);
+    if (is_new)
+        w->state_bytes = text.n;
+    if (text.failed)
+        end_stream(w);
+    else if (text.n > 0)
+        (void)send_event(w, buf_str(&text)); /* it may be the last */
+    buf_done(&text);
+}
+
+static void follow_fleet(struct watches *ws)
+{
+    struct watcher *next;
+    unsigned topics = 0;
+
+    for (const struct watcher *w = ws->first; w; w = w->next)
+        topics |= w->fleet.topics;
+    fleet_events_update(&ws->fleet, ws->api->server, topics);
+    for (struct watcher *w = ws->first; w; w = next) {
+        next = w->next;
+        if (w->fleet.topics)
+            send_fleet_events(w);
+    }
+}
+
+static void on_published(void *arg, const struct change_set *touched, bool is_check)
+{
+    (void)touched;
+    (void)is_check;
+    follow_fleet(arg);
+}
+
 static void run(struct task *t, unsigned notes)
 {
     struct watches *ws = CONTAINER(t, struct watches, task);
@@ -249,6 +294,8 @@ struct watches *api_watches_new(struct api *api)
 
     ws->api = api;
     change_log_listen(api->change_log, on_commit, ws);
+    ws->listener = (struct publish_listener){.on_published = on_published, .arg = ws};
+    publish_listen(api->server->publish, &ws->listener);
     task_init(&ws->task, api->server->loop, run);
     timer_init(&ws->timer, &ws->task, 1);
     timer_in(&ws->timer, HEARTBEAT_MS);
@@ -264,6 +311,8 @@ void api_watches_free(struct watches *ws)
         ws->first->r->on_gone = NULL;
         unlink_watcher(ws->first);
     }
+    list_remove(&ws->listener.link);
+    fleet_events_done(&ws->fleet);
     store_unobserve(&ws->observer);
     timer_stop(&ws->timer);
     task_forget(&ws->task);
@@ -292,7 +341,7 @@ bool api_park(struct api_call *c, int kind, int64_t after, int64_t wait_ms)
     return true;
 }
 
-static bool read_kinds(struct api_call *c, uint64_t *out)
+static bool read_kinds(struct api_call *c, uint64_t *out, unsigned *topics)
 {
     struct str list, item;
 
@@ -303,9 +352,13 @@ static bool read_kinds(struct api_call *c, uint64_t *out)
     while (str_next(&list, ',', &item)) {
         const struct kind *k = kind_find_any(item);
 
+        if (fleet_events_topic(item)) {
+            *topics |= fleet_events_topic(item);
+            continue;
+        }
         if (!k) {
             reply_problem(c->r, 400, "Bad Request",
-                          "kinds is a comma list of kinds like virtualservices");
+                          "kinds is a comma list of kinds like virtualservices, hosts or endpoints");
             return false;
         }
         *out |= 1ull << k->id;
@@ -318,6 +371,7 @@ void api_watch(struct api_call *c)
     int64_t from = revision_current(c->server->revisions), now = from;
     struct watcher *w;
     struct str text;
+    unsigned topics = 0;
     uint64_t kinds;
 
     if ((reply_query(c->r, STR("from"), &c->arena, &text) ||
@@ -326,7 +380,7 @@ void api_watch(struct api_call *c)
         reply_problem(c->r, 400, "Bad Request", "from is a revision");
         return;
     }
-    if (!read_kinds(c, &kinds) || too_many(c))
+    if (!read_kinds(c, &kinds, &topics) || too_many(c))
         return;
     if (from < change_log_base(c->api->change_log) || from > now) {
         reply_problem(c->r, 410, "Gone",
@@ -341,5 +395,8 @@ void api_watch(struct api_call *c)
     w->until_ms = loop_now_ms(c->server->loop) + HEARTBEAT_MS;
     serve_begin(c->r, 200, "text/event-stream");
     (void)serve_more(c->r, STR(": watching\n\n"));
+    w->fleet.topics = topics;
     send_events(w, 0, from);
+    if (topics)
+        follow_fleet(c->api->watches);
 }

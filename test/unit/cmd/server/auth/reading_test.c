@@ -98,6 +98,31 @@ static size_t count_mentions(struct server_world *m, struct sender who, const ch
     return count;
 }
 
+TEST(a_watch_of_the_fleet_has_only_the_own_namespaces)
+{
+    struct server_world m;
+    struct client own, all;
+    const char *path = "/v1/watch?kinds=hosts,endpoints";
+
+    open_teams(&m);
+    client_open(&m, &own, server_request(&m, reader_of_own(&m), "GET", path, STR("")));
+    client_open(&m, &all, server_request(&m, SENDER_ROOT, "GET", path, STR("")));
+    RUN_UNTIL(&m, text_has(client_read(&own), "event: synced"));
+    RUN_UNTIL(&m, text_has(client_read(&own), "\"service\":\"shop/web."));
+    RUN_UNTIL(&m, text_has(client_read(&all), "\"service\":\"bank/ledger."));
+    CHECK(text_has(client_read(&own), "\"name\":\"till\""));
+    team_call(&m, SENDER_ROOT, "DELETE", "/v1/hosts/bank-1", NULL, 200);
+    RUN_UNTIL(&m, text_has(client_read(&all), "event: deleted\ndata: {\"kind\":\"Host\""));
+    CHECK(!text_has(client_read(&own), "event: deleted"));
+    team_call(&m, SENDER_ROOT, "DELETE", "/v1/hosts/till", NULL, 200);
+    RUN_UNTIL(&m, text_has(client_read(&own), "event: deleted\ndata: {\"kind\":\"Host\""));
+    CHECK(!text_has(client_read(&own), "bank"));
+    CHECK(!text_has(client_read(&all), "VirtualService"));
+    client_close(&own);
+    client_close(&all);
+    server_close(&m);
+}
+
 TEST(an_editor_reads_no_text_of_another_namespace)
 {
     struct server_world m;
