@@ -34,7 +34,7 @@ members() { # GROUP
         echo openapi-specification python3-jsonschema python3-yaml
         echo dbus etcd-client etcd-server iptables iputils-ping jq mandoc mmdebstrap nghttp2-client nghttp2-server openssl sqlite3 sslscan
         echo systemd systemd-container systemd-sysv
-        echo chromium fonts-inter
+        echo chromium fonts-inter haproxy knot-dnsutils
         command -v npm >/dev/null || echo nodejs npm
         ;;
     # Other people's programs that some tests talk to. They bring hundreds of packages; without them these tests are skipped.

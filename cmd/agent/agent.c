@@ -726,6 +726,7 @@ static const struct agent_hooks hooks = {
     .step_predecessors = step_predecessors,
     .notify = on_event,
     .subscribe = agent_request_service,
+    .refresh_catalog = agent_read_catalog_again,
     .reload = reload,
     .write_page = write_page,
 };

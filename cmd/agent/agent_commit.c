@@ -142,8 +142,7 @@ static void renew_catalog(struct agent *a, struct findings *f)
     a->catalog_is_old = false;
 }
 
-/* Read the catalog again, and discard the findings. */
-static void read_catalog_again(struct agent *a)
+void agent_read_catalog_again(struct agent *a)
 {
     struct findings ignored;
     struct arena arena;
@@ -165,7 +164,7 @@ void agent_refresh_capture(struct agent *a)
 /* Calls to the addresses of other hosts come here, or no longer do. */
 static void redirect_members(struct agent *a)
 {
-    read_catalog_again(a);
+    agent_read_catalog_again(a);
     agent_refresh_capture(a);
 }
 
@@ -317,7 +316,7 @@ void agent_take_addresses(void *arg, struct str name)
     if (!name.n) {
         agent_compile_again(a);
     } else if (a->state.snapshot) {
-        read_catalog_again(a);
+        agent_read_catalog_again(a);
         endpoints_apply_name(a->state.proxy, a->parts.xds, a->state.snapshot, &a->state.self,
                              &a->state.catalog, name);
     }

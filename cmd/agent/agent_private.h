@@ -60,6 +60,8 @@ int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
 /* Report readiness once traffic is captured. If the rules are refused, that is logged, and the
  * agent serves anyway. */
 void agent_note_ready(struct agent *a);
+/* Read the catalog again if it is old, and discard the findings. */
+void agent_read_catalog_again(struct agent *a);
 void agent_refresh_capture(struct agent *a);
 /* Apply a commit that changes only endpoints, without compiling. Returns -1, and does nothing, for
  * any other commit. */

@@ -17,6 +17,8 @@
 
 #define LABEL_MAX   63u
 #define POINTER     0xc0u
+#define POINTER_MAX 0x3fffu /* the last offset that a name can point to */
+#define SRV_BYTES   18u     /* of a record, without its target */
 #define OPT_BYTES   11u
 #define OPT_UDP_MAX 1232u /* what we take by UDP, said in our OPT record */
 
@@ -397,6 +399,112 @@ size_t dns_format_pointer(struct str message, const struct dns_query *q, struct 
     put16(&p, (unsigned)(host.n + 2));
     put_name(&p, host);
     return finish(q, DNS_NOERROR, 1, false, out, p);
+}
+
+bool dns_is_name(struct str name)
+{
+    char text[DNS_NAME_MAX];
+    size_t n;
+
+    return fold_name(name, text, &n) && n == name.n && n + 2 <= DNS_NAME_MAX;
+}
+
+bool dns_split_srv_name(struct str name, struct str *port, struct str *service)
+{
+    struct str first, second;
+
+    if (!str_cut(&name, '.', &first) || !str_cut(&name, '.', &second) || first.n < 2 ||
+        first.p[0] != '_' || !str_eq(second, STR("_tcp")))
+        return false;
+    *port = str_sub(first, 1, first.n);
+    *service = name;
+    return true;
+}
+
+/* RFC 2782 forbids compression of the target. */
+static void put_srv(uint8_t **p, const struct dns_target *t, uint32_t ttl_s)
+{
+    put16(p, POINTER << 8 | DNS_HEADER); /* the question's name */
+    put16(p, DNS_SRV);
+    put16(p, DNS_IN);
+    put32(p, ttl_s);
+    put16(p, (unsigned)(6 + t->name.n + 2));
+    put16(p, t->priority);
+    put16(p, t->weight);
+    put16(p, t->addr.port);
+    put_name(p, t->name);
+}
+
+/* The target's name is at the offset `name_at`. Returns false if the record does not fit. */
+static bool put_target_address(uint8_t **p, const uint8_t *end, const struct dns_target *t,
+                               size_t name_at, uint32_t ttl_s)
+{
+    size_t bytes = t->addr.family == 4 ? 4 : 16;
+
+    if ((name_at > POINTER_MAX ? t->name.n + 2 : 2) + 10 + bytes > (size_t)(end - *p))
+        return false;
+    if (name_at > POINTER_MAX)
+        put_name(p, t->name);
+    else
+        put16(p, POINTER << 8 | (unsigned)name_at);
+    put16(p, t->addr.family == 4 ? DNS_A : DNS_AAAA);
+    put16(p, DNS_IN);
+    put32(p, ttl_s);
+    put16(p, (unsigned)bytes);
+    memcpy(*p, t->addr.ip, bytes);
+    *p += bytes;
+    return true;
+}
+
+/* Write one address for each name, as far as they fit. Returns their number. */
+static unsigned put_target_addresses(uint8_t **p, const uint8_t *end, size_t first_at,
+                                     const struct dns_target *targets, size_t count, uint32_t ttl_s)
+{
+    size_t at = first_at;
+    unsigned written = 0;
+    struct map seen;
+
+    map_init(&seen);
+    for (const struct dns_target *t = targets; t < targets + count; t++) {
+        if (!dns_is_name(t->name))
+            continue;
+        if (t->addr.family && !map_get(&seen, t->name)) {
+            map_put(&seen, t->name, &seen);
+            written += put_target_address(p, end, t, at + SRV_BYTES, ttl_s);
+        }
+        at += SRV_BYTES + t->name.n + 2;
+    }
+    map_done(&seen);
+    return written;
+}
+
+size_t dns_format_targets(struct str message, const struct dns_query *q,
+                          const struct dns_target *targets, size_t count, uint32_t ttl_s,
+                          uint8_t *out, size_t max)
+{
+    size_t opt = q->has_edns ? OPT_BYTES : 0, taken = 0, answers = 0, n;
+    unsigned additional = 0;
+    uint8_t *p, *end;
+
+    if (q->question_end > message.n || q->question_end + opt > max)
+        return 0;
+    memcpy(out, message.p, q->question_end);
+    p = out + q->question_end;
+    end = out + max - opt;
+    for (; taken < count; taken++) {
+        if (!dns_is_name(targets[taken].name))
+            continue;
+        if (SRV_BYTES + targets[taken].name.n + 2 > (size_t)(end - p))
+            break;
+        put_srv(&p, &targets[taken], ttl_s);
+        answers++;
+    }
+    if (answers > 0)
+        additional = put_target_addresses(&p, end, q->question_end, targets, taken, ttl_s);
+    n = finish(q, DNS_NOERROR, answers, taken < count, out, p);
+    p = out + DNS_HEADER - 2;
+    put16(&p, additional + q->has_edns);
+    return n;
 }
 
 void dns_admit_name(uint8_t *message, size_t n)

@@ -32,7 +32,7 @@
 #define DNS_SEARCH_MAX  16u      /* domains of a search line that count */
 #define DNS_TABLE_MAX   1000000u /* names */
 
-enum dns_type { DNS_A = 1, DNS_PTR = 12, DNS_AAAA = 28, DNS_OPT = 41 };
+enum dns_type { DNS_A = 1, DNS_PTR = 12, DNS_AAAA = 28, DNS_SRV = 33, DNS_OPT = 41 };
 enum dns_class { DNS_IN = 1 };
 enum dns_rcode {
     DNS_NOERROR = 0,
@@ -90,6 +90,24 @@ size_t dns_format_answer(struct str message, const struct dns_query *q, enum dns
 /* The same with the one name that an address has. */
 size_t dns_format_pointer(struct str message, const struct dns_query *q, struct str host,
                           uint32_t ttl_s, uint8_t *out, size_t max) MUST_USE;
+
+/* What an SRV record points to. */
+struct dns_target {
+    struct str name;
+    struct addr addr; /* with the record's port; family 0: the name must be looked up */
+    uint16_t priority, weight;
+};
+
+/* The same with SRV records, and with the addresses of their targets as additional records. Only a
+ * missing SRV record marks the answer as cut. Targets without a valid name are left out. */
+size_t dns_format_targets(struct str message, const struct dns_query *q,
+                          const struct dns_target *targets, size_t count, uint32_t ttl_s,
+                          uint8_t *out, size_t max) MUST_USE;
+
+/* Can a message carry this name? */
+bool dns_is_name(struct str name);
+/* Split "_PORT._tcp.SERVICE". Returns false for any other name. */
+bool dns_split_srv_name(struct str name, struct str *port, struct str *service) MUST_USE;
 
 /* The name is there after all: a response of NXDOMAIN becomes one without records of that type. */
 void dns_admit_name(uint8_t *message, size_t n);

@@ -117,6 +117,14 @@ def test_a_request_crosses_with_the_identity_of_its_caller(m, clean):
     )
 
 
+def test_srv_records_have_no_address_of_another_site(m):
+    def targets(name):
+        return m["shop"].run("kdig", "+short", name, "SRV").stdout.split()[3::4]
+
+    wait_until("the service stands for them", lambda: targets("bank") == ["bank.default.svc.cluster.local."])
+    wait_until("the near one alone", lambda: targets("web") == ["web-north.web.default.svc.cluster.local."])
+
+
 def test_the_own_site_and_the_other_share_by_what_they_have(m, clean):
     m.wait_apps(m["shop"], "http://web:8080/", "web-north", "web-south")
     answers = m["shop"].many("http://web:8080/", 200)

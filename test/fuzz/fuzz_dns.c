@@ -20,9 +20,18 @@ static void answer(struct str message, const struct dns_query *q, size_t max)
         {.family = 6,                .ip = {0x20, 1}},
         {.family = 4}
     };
+    struct str name = {q->name, q->name_bytes}, port = STR_NONE, service = STR_NONE;
+    bool is_srv = dns_split_srv_name(name, &port, &service);
+    const struct dns_target targets[] = {{.name = name, .addr = addrs[0]},
+                                         {.name = service, .addr = addrs[1]},
+                                         {.name = message, .addr = addrs[1]}};
     uint8_t *out = malloc(max + 1);
     size_t n = dns_format_answer(message, q, DNS_NOERROR, addrs, COUNT(addrs), 5, out, max);
 
+    expect(n <= max);
+    expect(n == 0 || dns_is_answer(message, (struct str){(const char *)out, n}));
+    expect(!is_srv || port.n + service.n + sizeof("_._tcp.") - 1 == name.n);
+    n = dns_format_targets(message, q, targets, COUNT(targets), 5, out, max);
     expect(n <= max);
     expect(n == 0 || dns_is_answer(message, (struct str){(const char *)out, n}));
     n = dns_format_failure(message, out, max);

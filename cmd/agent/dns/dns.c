@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <unistd.h>
 
+#include "mesh/base/arena.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/problems.h"
 #include "mesh/snapshot/directory.h"
@@ -158,24 +159,118 @@ static size_t format(const struct dns_entry *e, struct str message, const struct
                              out, max);
 }
 
+/* ---- instances ---- */
+
+/* A question about the instances of a service. */
+struct instance_query {
+    const struct dns_entry *service;
+    struct str port;     /* empty: all */
+    struct str instance; /* the whole name of one; empty: the question is about all */
+};
+
+/* Only the full name of a service has instances below it. With short names, a service `dev` would
+ * take every name of that top-level domain. */
+static const struct dns_entry *find_parent(struct dns_server *d, struct str *name)
+{
+    struct str label;
+
+    while (str_cut(name, '.', &label)) {
+        const struct dns_entry *e = find_name(d, *name);
+
+        if (e && e->kind == DNS_OWN && str_ends(e->key, *name) && e->key.n > name->n &&
+            e->key.p[e->key.n - name->n - 1] == '/')
+            return e;
+    }
+    return NULL;
+}
+
+/* `e` is the entry of the question's own name, or NULL. */
+static bool is_about_instances(struct dns_server *d, const struct dns_query *q,
+                               const struct dns_entry *e, struct instance_query *out)
+{
+    struct str name = {q->name, q->name_bytes}, service = name;
+
+    *out = (struct instance_query){.service = e};
+    if (!d->options.find_targets || !d->table || !q->is_plain || q->class != DNS_IN ||
+        q->edns_version != 0)
+        return false;
+    if (e)
+        return e->kind == DNS_OWN && q->type == DNS_SRV;
+    if (dns_split_srv_name(name, &out->port, &service)) {
+        e = find_name(d, service);
+    } else {
+        e = find_parent(d, &service);
+        out->instance = name;
+    }
+    out->service = e && e->kind == DNS_OWN ? tell(d, service, e) : NULL;
+    return out->service != NULL;
+}
+
+static size_t format_instances(const struct instance_query *iq, const struct dns_targets *t,
+                               struct str message, const struct dns_query *q, uint8_t *out,
+                               size_t max)
+{
+    if (iq->instance.n == 0)
+        return dns_format_targets(message, q, t->items, q->type == DNS_SRV ? t->count : 0,
+                                  DNS_TTL_MESH, out, max);
+    for (size_t i = 0; i < t->count; i++) {
+        if (str_eq(t->items[i].name, iq->instance))
+            return dns_format_answer(message, q, DNS_NOERROR, &t->items[i].addr, 1, DNS_TTL_MESH,
+                                     out, max);
+    }
+    return format(NULL, message, q, out, max);
+}
+
+/* Returns false if the query has to wait. */
+static bool answer_instances(struct dns_server *d, const struct instance_query *iq,
+                             struct str message, const struct dns_query *q, struct search_wait *w,
+                             uint8_t *out, size_t max, size_t *n)
+{
+    struct arena arena;
+    struct dns_targets targets = {.arena = &arena};
+    enum dns_finding finding;
+
+    arena_init(&arena);
+    finding = d->options.find_targets(d->options.arg, iq->service->key, iq->port, w, &targets);
+    if (finding == DNS_FOUND)
+        *n = format_instances(iq, &targets, message, q, out, max);
+    else if (finding == DNS_MISSING)
+        *n = format(NULL, message, q, out, max);
+    else if (finding == DNS_UNAVAILABLE)
+        *n = dns_format_failure(message, out, max);
+    d->stats.failed += finding == DNS_UNAVAILABLE;
+    arena_done(&arena);
+    return finding != DNS_AWAITED;
+}
+
+/* ---- the server ---- */
+
 enum way dns_decide(struct dns_server *d, size_t index, struct str message, bool is_udp,
                        struct search_wait *w, uint8_t *out, size_t *n)
 {
     enum way way = WAY_FORWARD;
     const struct dns_entry *e;
+    struct instance_query iq;
     struct dns_query q;
+    size_t max;
 
     if (index >= d->server_count || !dns_parse_query(message, &q))
         return way;
     e = find_entry(d, &q, &d->servers[index], w, &way);
-    if (way == WAY_WAIT || (!e && d->servers[index].family))
+    if (way == WAY_WAIT)
         return way;
-    if (e) {
+    max = is_udp ? MIN(DNS_ANSWER_MAX, q.udp_bytes) : DNS_ANSWER_MAX;
+    if (is_about_instances(d, &q, e, &iq)) {
+        if (!answer_instances(d, &iq, message, &q, w, out, max, n))
+            return WAY_WAIT;
+    } else if (e) {
         e = prepare(d, e, &q, w);
         if (!e)
             return WAY_WAIT;
+        *n = format(e, message, &q, out, max);
+    } else if (!d->servers[index].family) {
+        *n = format(NULL, message, &q, out, max);
     }
-    *n = format(e, message, &q, out, is_udp ? MIN(DNS_ANSWER_MAX, q.udp_bytes) : DNS_ANSWER_MAX);
     d->stats.answered += *n > 0;
     return *n > 0 ? WAY_ANSWER : WAY_FORWARD;
 }
@@ -329,6 +424,7 @@ struct dns_server *dns_server_open(const struct dns_options *o, struct err *err)
     list_init(&d->sessions);
     list_init(&d->parked);
     d->search = dns_search_new(o->loop, o->mark);
+    d->answer = mem_alloc(DNS_ANSWER_MAX);
     d->room = mem_alloc(DNS_MESSAGE_MAX);
     start_pulse(d);
     if (dns_server_set_nameservers(d, o->nameservers, o->nameserver_count, err) < 0) {
@@ -346,6 +442,7 @@ static void free_server(struct reap *r)
     dns_table_free(d->stale);
     part_unref(d->directory);
     part_unref(d->stale_directory);
+    mem_free(d->answer);
     mem_free(d->room);
     mem_free(d);
 }

@@ -3,6 +3,7 @@
  * Answered:  all questions about the mesh's own names; addresses of names that documents add (what else is asked about them,
  *            MX or TXT, their nameserver knows); reverse lookups of virtual addresses; and short names with a search
  *            domain behind them, as resolvers ask first, where that name is nobody else's (dns_search.h).
+ *            Also SRV records of the mesh's own services, and the names of their instances.
  *
  * Flow:      capture redirects port 53 of each nameserver to a port of its own here; a mesh
  *            name is answered from the table; any other message goes, byte for byte and by the same
@@ -27,6 +28,7 @@
 #define DNS_SESSIONS_MAX    256u  /* connections: the next is closed at once */
 #define DNS_PULSE_MS        1000  /* between signs of life, see dns_options.mark */
 
+struct arena;
 struct directory;
 struct dns_resolv_conf;
 struct dns_server;
@@ -37,6 +39,14 @@ struct loop;
 struct search_wait;
 
 enum dns_readiness { DNS_READY, DNS_READY_IPV4 /* the name has no IPv6 address */, DNS_NOT_READY };
+
+enum dns_finding { DNS_FOUND, DNS_MISSING, DNS_AWAITED, DNS_UNAVAILABLE };
+
+struct dns_targets {
+    struct arena *arena; /* holds the items and their names */
+    struct dns_target *items;
+    size_t count;
+};
 
 struct dns_options {
     struct loop *loop;
@@ -55,6 +65,10 @@ struct dns_options {
     /* Called next for a name that may also exist outside the mesh; may be NULL. After DNS_NOT_READY
      * the query waits for w->done. */
     enum dns_readiness (*prepare)(void *arg, struct str key, struct search_wait *w);
+    /* Add the instances of a service at the port with this name or number, or at all ports if it is
+     * empty. Called after on_lookup; may be NULL. After DNS_AWAITED the query waits for w->done. */
+    enum dns_finding (*find_targets)(void *arg, struct str key, struct str port,
+                                     struct search_wait *w, struct dns_targets *out);
     void *arg;
     struct inherit *inherited; /* sockets to listen at; others are bound. Read until the server is closed; may be NULL */
 };

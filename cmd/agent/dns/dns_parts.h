@@ -14,8 +14,8 @@
 #include "mesh/format/dns.h"
 #include "mesh/os/loop.h"
 
-#define DNS_BATCH      64u   /* datagrams or connections for each turn and socket */
-#define DNS_ANSWER_MAX 4096u /* bytes of a local answer */
+#define DNS_BATCH      64u    /* datagrams or connections for each turn and socket */
+#define DNS_ANSWER_MAX 65000u /* bytes of a local answer; it fits a datagram */
 #define DNS_LISTENER_MAX                                                                           \
     (DNS_SERVERS_MAX * 6u) /* two transports at ::1, 127.0.0.1 and a link-local address */
 
@@ -63,7 +63,8 @@ struct dns_server {
     struct timer pulse;
     int pulse_fds[2]; /* -1: no pulse is sent */
     struct reap reap;
-    uint8_t *room; /* DNS_MESSAGE_MAX bytes, for one datagram at a time */
+    uint8_t *answer; /* DNS_ANSWER_MAX bytes, for one local answer at a time */
+    uint8_t *room;   /* DNS_MESSAGE_MAX bytes, for one datagram at a time */
 };
 
 /* ---- dns.c ---- */

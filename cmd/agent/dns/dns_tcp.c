@@ -114,7 +114,7 @@ static void on_search_done(struct search_wait *w)
 /* Answer or forward the client's queries. */
 static void route_queries(struct session *s)
 {
-    uint8_t out[DNS_ANSWER_MAX];
+    uint8_t *out = s->owner->answer;
     struct str message;
 
     while (!s->wait.at && s->out.n < QUEUE_HIGH && s->up.n < QUEUE_HIGH &&

@@ -22,7 +22,7 @@ struct forward {
     char query[];
 };
 
-/* A query that waits for the result of dns_search_find(). */
+/* A query that waits after WAY_WAIT. */
 struct parked {
     struct search_wait wait;
     struct list_node link;
@@ -171,7 +171,7 @@ static void handle_query(struct dns_listener *l, const struct sockaddr_storage *
 {
     struct dns_server *d = l->owner;
     struct search_wait w = {0};
-    uint8_t out[DNS_ANSWER_MAX];
+    uint8_t *out = d->answer;
     size_t n = 0;
 
     switch (dns_decide(d, l->index, query, true, &w, out, &n)) {

@@ -9,6 +9,7 @@
 
 #include "cmd/agent/dns/bypass.h"
 #include "cmd/agent/dns/dns.h"
+#include "cmd/agent/dns/instances.h"
 #include "cmd/agent/dns/resolved.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/mem.h"
@@ -32,6 +33,7 @@ struct names {
     struct watch changes; /* of resolv.conf; fd -1: only polling is used */
     struct timer timer;
     struct dns_server *server;
+    struct instances *instances;
     struct bypass *bypass;       /* NULL: capture is off */
     struct dns_resolv_conf conf; /* in force */
     struct problem *problem;
@@ -231,6 +233,7 @@ void names_apply(struct names *n)
     (void)dns_table_add_range(to.table, &to.plan.range6);
     dns_server_set_directory(n->server, a->snapshot ? a->snapshot->directory : NULL, to.has_ipv6);
     dns_server_apply(n->server, to.table);
+    instances_follow(n->instances);
     if (n->bypass && a->capture)
         bypass_follow(n->bypass);
 }
@@ -302,6 +305,14 @@ static enum dns_readiness prepare(void *arg, struct str key, struct search_wait 
     return n->bypass ? bypass_prepare(n->bypass, key, w) : DNS_READY;
 }
 
+static enum dns_finding find_targets(void *arg, struct str key, struct str port,
+                                     struct search_wait *w, struct dns_targets *out)
+{
+    const struct names *n = arg;
+
+    return instances_find(n->instances, key, port, w, out);
+}
+
 struct names *names_new(struct agent_state *a, struct err *err)
 {
     struct names *n = MEM_NEW(struct names);
@@ -310,10 +321,12 @@ struct names *names_new(struct agent_state *a, struct err *err)
                             .mark = a->settings.marks.own,
                             .on_lookup = on_name_resolved,
                             .prepare = prepare,
+                            .find_targets = find_targets,
                             .inherited = &a->inherited,
                             .arg = n};
 
     n->agent = a;
+    n->instances = instances_new(a);
     n->bypass = a->capture ? bypass_new(a) : NULL;
     task_init(&n->task, a->loop, run);
     timer_init(&n->timer, &n->task, NOTE_LOOK);
@@ -358,6 +371,7 @@ void names_free(struct names *n)
     watch_close(&n->changes);
     task_forget(&n->task);
     dns_server_close(n->server);
+    instances_free(n->instances);
     bypass_free(n->bypass);
     mem_free(n);
 }

@@ -13,6 +13,11 @@ void agent_subscribe(struct agent_state *a, struct str service_key)
     a->hooks->subscribe(a->owner, service_key);
 }
 
+void agent_refresh_catalog(struct agent_state *a)
+{
+    a->hooks->refresh_catalog(a->owner);
+}
+
 unsigned agent_step_own_port(const struct agent_state *a, enum port_step step, uint16_t port)
 {
     if (step == PORT_DRAIN)

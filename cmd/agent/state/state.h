@@ -46,6 +46,7 @@ struct agent_hooks {
     unsigned (*step_predecessors)(struct agent *a, enum port_step step, uint16_t port);
     void (*notify)(struct agent *a, enum agent_event event);
     void (*subscribe)(struct agent *a, struct str service_key);
+    void (*refresh_catalog)(struct agent *a);
     int (*reload)(struct agent *a, struct err *err);
     bool (*write_page)(struct agent *a, struct str name, struct buf *out); /* false: no such page */
 };
@@ -97,6 +98,10 @@ void agent_notify(struct agent_state *a, enum agent_event event);
 
 /* Ask the server for a service, unless the agent has done so before. */
 void agent_subscribe(struct agent_state *a, struct str service_key);
+
+/* Bring the workloads of `catalog` up to date; a commit of endpoints alone leaves them old. This
+ * invalidates pointers into the catalog. */
+void agent_refresh_catalog(struct agent_state *a);
 
 /* Take a step in this process. PORT_COUNT returns the number of connections that are left. */
 unsigned agent_step_own_port(const struct agent_state *a, enum port_step step, uint16_t port);

@@ -84,6 +84,51 @@ static struct message answer(const struct message *query, enum dns_rcode code,
     return out;
 }
 
+/* Return the offset behind a record, and check that its name is `owner` if that is given. */
+static size_t skip_record(const uint8_t *message, size_t at, const char *owner)
+{
+    bool is_pointer = message[at] >= 0xc0;
+    size_t name_at = is_pointer ? (size_t)(message[at] & 0x3f) << 8 | message[at + 1] : at;
+
+    if (owner)
+        CHECK(memcmp(message + name_at + 1, owner, message[name_at]) == 0);
+    at += (is_pointer ? 2 : strlen((const char *)message + at) + 1) + 8;
+    return at + 2 + ((size_t)message[at] << 8 | message[at + 1]);
+}
+
+TEST(srv_records_fill_the_room_and_addresses_follow_them)
+{
+    enum { TARGETS = 500, RECORD_BYTES = 18 + 36 };
+    static struct dns_target targets[TARGETS];
+    static char names[TARGETS][40];
+    static uint8_t out[DNS_MESSAGE_MAX];
+    struct message m = with_edns(question(1, "_http._tcp.web", DNS_SRV), 4096, 0);
+    struct dns_query q;
+
+    CHECK(dns_parse_query(bytes_of(&m), &q));
+    for (unsigned i = 0; i < TARGETS; i++) {
+        (void)snprintf(names[i], sizeof(names[i]), "h%03u.web.default.svc.cluster.local", i);
+        targets[i] = (struct dns_target){.name = str_from(names[i]),
+                                         .addr = address(i % 2 ? "10.0.0.1" : "fd00::1")};
+    }
+    for (size_t max = DNS_UDP_MAX; max < sizeof(out); max += 499) {
+        size_t n = dns_format_targets(bytes_of(&m), &q, targets, TARGETS, 5, out, max);
+        size_t answers = (size_t)out[6] << 8 | out[7], more = (size_t)out[10] << 8 | out[11];
+        size_t at = q.question_end;
+
+        CHECK(n <= max);
+        CHECK_INT(answers, MIN((size_t)TARGETS, (max - m.n) / RECORD_BYTES));
+        CHECK_INT((out[2] & 2) != 0, answers < TARGETS);
+        CHECK(max < 50000 || more == TARGETS + 1);
+        for (size_t i = 0; i < answers + more; i++) {
+            bool is_address = i >= answers && i + 1 < answers + more;
+
+            at = skip_record(out, at, is_address && max >= 50000 ? names[i - answers] : NULL);
+        }
+        CHECK_INT(at, n);
+    }
+}
+
 TEST(a_question_is_read_with_its_name_in_lower_case)
 {
     struct message m = question(0x1234, "ReViews.Default", DNS_AAAA);
