@@ -168,16 +168,14 @@ def test_a_change_is_read_and_watched_at_every_server(servers):
 
 
 def test_hosts_and_endpoints_are_watched_at_every_server(servers, host):
-    def state(server):
-        connection = UnixHTTP(server.host.socket)
-        connection.request("GET", "/v1/watch?kinds=hosts,endpoints")
-        lines = iter(connection.getresponse().readline, b"event: synced\n")
-        items = {line for line in lines if line.startswith(b"data: ")}
-        connection.close()
-        return items
-
-    wait_until("all send the same", lambda: all(state(s) == state(servers.writer()) for s in servers.followers()))
-    assert any(f'"name":"{host.name}"'.encode() in item for item in state(servers.followers()[0]))
+    url = "http://localhost/v1/watch?kinds=hosts,endpoints"
+    watches = [s.host.start("watch", "curl", "-sN", "--unix-socket", s.host.socket, url) for s in servers.all]
+    wait_until("all have the present state", lambda: all("event: synced" in w.text() for w in watches))
+    join(servers, host.service(host.name, 8080), servers.followers()[0])
+    for text in (f'"services":["default/{host.name}"]', f'"host":"{host.name}"'):
+        wait_until(f"all send {text}", lambda text=text: all(text in w.text() for w in watches))
+    for w in watches:
+        w.stop()
 
 
 def test_a_host_registers_is_drained_and_is_ejected_through_other_servers(servers, host):
