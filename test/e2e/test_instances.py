@@ -24,7 +24,7 @@ frontend front
     default_backend web
 backend web
     balance roundrobin
-    server-template web 10 _8080._tcp.web.mesh resolvers mesh init-addr none
+    server-template web 500 NAME resolvers mesh init-addr none
 """
 
 SIDECAR = """apiVersion: networking.istio.io/v1
@@ -61,6 +61,16 @@ def dig(host, *words):
 
 def srv(host, name, *words):
     return sorted(line for line in dig(host, "+short", *words, name, "SRV").splitlines() if line[:1].isdigit())
+
+
+def start_haproxy(host, name):
+    (host.dir / "haproxy.cfg").write_text(HAPROXY.replace("NAME", name))
+    return host.start("haproxy", "haproxy", "-db", "-f", host.dir / "haproxy.cfg")
+
+
+def wait_servers(host, count):
+    url = "http://127.0.0.1:8000/count"
+    wait_until(f"HAProxy has {count} servers", lambda: host.curl(url).stdout == str(count), every=0.2)
 
 
 def caller(answer):
@@ -126,12 +136,14 @@ def test_hundreds_of_instances(m, clean):
     for how in ("+noedns", "+bufsize=1232", "+bufsize=65535"):
         assert len(set(srv(c, name, how))) == 400
     assert "ADDITIONAL: 400" in dig(c, "+tcp", "+noedns", name, "SRV")
+    haproxy = start_haproxy(c, name)
+    wait_servers(c, 400)
+    haproxy.stop()
 
 
 def test_haproxy_and_a_watch_follow_a_host_that_comes_and_goes(m):
     c, name = m["client"], "web-v3"
-    (c.dir / "haproxy.cfg").write_text(HAPROXY)
-    haproxy = c.start("haproxy", "haproxy", "-db", "-f", c.dir / "haproxy.cfg")
+    haproxy = start_haproxy(c, "_8080._tcp.web.mesh")
     url = "http://localhost/v1/watch?kinds=hosts,endpoints"
     watch = m.control.start("watch", "curl", "-sN", "--unix-socket", m.control.socket, url)
 
@@ -145,8 +157,7 @@ def test_haproxy_and_a_watch_follow_a_host_that_comes_and_goes(m):
 
     def expect(*names):
         wait_until("the watch has them", lambda: watched() == set(names))
-        count = str(len(names))
-        wait_until("HAProxy has them", lambda: c.curl("http://127.0.0.1:8000/count").stdout == count, every=0.2)
+        wait_servers(c, len(names))
 
         def callers():
             answers = [c.http("http://127.0.0.1:8000/") for _ in range(12)]
