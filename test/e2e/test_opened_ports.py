@@ -1,7 +1,11 @@
 """Only a change that means to open a port does so, and its dry run says that it will."""
 
 import json
+import os
+import pathlib
+import signal
 import subprocess
+import time
 
 import pytest
 import releases
@@ -189,6 +193,27 @@ def test_a_missing_backstop_is_a_problem_until_it_can_be_made():
             wait_until("it is a problem", lambda: "no-backstop" in web.status()["problemCodes"])
         wait_until("the problem ends", lambda: "no-backstop" not in web.status()["problemCodes"])
         assert "chain strict" in web.run("nft", "list", "table", "inet", "weft-backstop-0").stdout
+
+
+def test_the_backstop_outlasts_a_keeper_that_is_slow_to_clean_up():
+    with Mesh(capture="iptables-nft") as m:
+        m.server()
+        web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join()
+        m.host("stranger")
+        m.apply(mode("STRICT"))
+        wait_until("there is a backstop", lambda: "weft-backstop" in web.run("nft", "list", "tables").stdout)
+        children = pathlib.Path(f"/proc/{web.agent.pid}/task/{web.agent.pid}/children").read_text().split()
+        (keeper,) = [int(p) for p in children if pathlib.Path(f"/proc/{p}/comm").read_text() == "weft-keeper\n"]
+        os.kill(keeper, signal.SIGSTOP)
+        try:
+            web.agent.kill()
+            end = time.monotonic() + 8  # twice the time after which the holder yields to an earlier release
+            while time.monotonic() < end:
+                assert web.run("nft", "add table inet other; flush ruleset").returncode == 0
+                assert "weft-backstop" in web.run("nft", "list", "tables").stdout
+                time.sleep(0.2)
+        finally:
+            os.kill(keeper, signal.SIGCONT)
 
 
 @pytest.mark.takes_long("CHECK_LONG")

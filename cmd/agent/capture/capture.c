@@ -442,13 +442,6 @@ static int check_nobody_redirects(struct err *err)
     return 0;
 }
 
-bool capture_is_held(void)
-{
-    struct err ignored;
-
-    return check_nobody_redirects(&ignored) < 0;
-}
-
 int capture_release(bool with_guard, bool *removed, struct err *err)
 {
     static const struct cidr none;

@@ -260,5 +260,3 @@ void capture_close(struct capture *c, bool remove_guard);
  * anything? ERR_CONFLICT: an agent is alive, nothing is touched. An agent that starts meanwhile
  * waits. For the units (ExecStopPost, weft-guard) and for removing weft. */
 int capture_release(bool with_guard, bool *removed, struct err *err) MUST_USE;
-/* Does an agent redirect on this host? It may wait for one that is just ending. */
-bool capture_is_held(void);

@@ -18,6 +18,7 @@
 #include "mesh/os/unix_socket.h"
 
 #define LOCK_NAME      "weft-capture"
+#define SIGN_NAME      "weft-capture-sign"
 #define KEEPER_LOCK_MS 2000 /* a clean-up takes milliseconds */
 #define LOCK_PAUSE_MS  5
 #define LOCK_QUEUE     1024 /* who waits for a clean-up asks KEEPER_LOCK_MS / LOCK_PAUSE_MS times */
@@ -31,7 +32,7 @@
 
 struct keeper {
     struct xtables x;
-    int lock; /* -1: not held */
+    int lock, sign; /* -1: not held */
     bool is_lock_foreign; /* a process that is no keeper holds the name */
     bool has_applied;
     struct buf plan[XTABLES_FAMILIES]; /* in force */
@@ -120,6 +121,27 @@ bool keeper_is_held(void)
     return wait_for_holder(&pid);
 }
 
+/* Any local user can take the sign's name, which only keeps a backstop for longer. */
+bool keeper_is_of_earlier_release(void)
+{
+    struct err err;
+    int sign = unix_connect(STR("@" SIGN_NAME), SOCK_SEQPACKET | SOCK_NONBLOCK, &err);
+    pid_t pid;
+
+    if (sign >= 0)
+        (void)close(sign); /* nothing was sent */
+    return sign < 0 && err.code == ERR_MISSING && meet_holder(&pid);
+}
+
+/* The sign goes first, so that the next holder of the lock finds its name free. */
+static void drop_lock(const struct keeper *k)
+{
+    if (k->sign >= 0)
+        (void)close(k->sign); /* nothing was written to either */
+    if (k->lock >= 0)
+        (void)close(k->lock);
+}
+
 static int take_lock(struct keeper *k, struct err *err)
 {
     pid_t pid = 0;
@@ -131,8 +153,12 @@ static int take_lock(struct keeper *k, struct err *err)
                        "process %d redirects on this host: is another weft agent running?", pid);
     k->lock = unix_listen(STR("@" LOCK_NAME), SOCK_SEQPACKET | SOCK_NONBLOCK, UNIX_MODE_PUBLIC,
                           LOCK_QUEUE, err);
-    if (k->lock >= 0)
+    if (k->lock >= 0) {
+        struct err ignored; /* a process that has the name shows the sign as well */
+
+        k->sign = unix_listen(STR("@" SIGN_NAME), SOCK_SEQPACKET, UNIX_MODE_PUBLIC, 1, &ignored);
         return 0;
+    }
     if (errno == EADDRINUSE) {
         k->is_lock_foreign = true;
         log_warn("a process that is no agent holds the abstract socket " LOCK_NAME
@@ -192,14 +218,13 @@ static int take_away(const struct xtables *x, bool filter, bool *removed, struct
 
 int keeper_release(const struct xtables *x, bool with_guard, bool *removed, struct err *err)
 {
-    struct keeper k = {.x = *x, .lock = -1};
+    struct keeper k = {.x = *x, .lock = -1, .sign = -1};
     int rc;
 
     if (take_lock(&k, err) < 0)
         return -1;
     rc = take_away(&k.x, with_guard, removed, err);
-    if (k.lock >= 0)
-        (void)close(k.lock); /* nothing was written to it */
+    drop_lock(&k);
     return rc;
 }
 
@@ -398,7 +423,7 @@ static int receive_newest(struct inbox *in)
 
 int capture_keeper_run(void)
 {
-    struct keeper k = {.lock = -1};
+    struct keeper k = {.lock = -1, .sign = -1};
     struct inbox in = {0};
     sigset_t all;
     struct err err;
@@ -431,6 +456,7 @@ int capture_keeper_run(void)
     }
     if (go_on && k.has_applied)
         clean_after_death(&k);
+    drop_lock(&k);
     for (unsigned f = 0; f < XTABLES_FAMILIES; f++)
         buf_done(&k.plan[f]);
     return 0;
