@@ -142,7 +142,8 @@ static bool is_abandoned(const char *state_dir, time_t *since_s)
     struct timespec now = {0};
 
     (void)clock_gettime(CLOCK_MONOTONIC, &now); /* it cannot fail for this clock */
-    if (is_locked(state_dir) || !(nft_has_table(NFT_CAPTURE_NAME) || keeper_is_of_earlier_release()))
+    if (is_locked(state_dir) ||
+        !(nft_has_table(NFT_CAPTURE_NAME) || keeper_is_of_earlier_release()))
         *since_s = 0;
     else if (*since_s == 0)
         *since_s = now.tv_sec;

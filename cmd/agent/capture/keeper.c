@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <linux/capability.h>
+#include <linux/netfilter.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -13,6 +14,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cmd/agent/capture/nft.h"
+#include "cmd/agent/capture/nft_message.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/unix_socket.h"
@@ -29,6 +32,7 @@
 #define SLOW_SHARE     20  /* a twentieth at most where that would come too seldom, on a busy machine; */
 #define REPAIR_SHARE   10  /* a tenth after a repair: who removes rules may not be through yet */
 #define LOOK_PAUSE_MS  5000
+#define LOOK_LATEST_MS 30000
 
 struct keeper {
     struct xtables x;
@@ -266,13 +270,47 @@ static int64_t pause_after(int64_t took_ms, bool repaired)
     return repaired ? REPAIR_SHARE * took_ms : MIN(LOOK_SHARE * took_ms, MAX(SLOW_SHARE * took_ms, LOOK_PAUSE_MS));
 }
 
+static bool lacks_rules(int fd, uint8_t family, struct str plan)
+{
+    struct xtables_state want;
+    const struct map_entry *e;
+    bool lacks = false;
+
+    xtables_parse(plan, &want);
+    for (size_t i = 0; !lacks && (e = map_each(&want.chains, &i));) {
+        const struct xtables_chain *c = e->value;
+
+        lacks = nft_chain_uses(fd, family, xtables_table_names[c->table], c->name) <
+                (int64_t)c->rules + xtables_is_entry(c->name);
+    }
+    xtables_state_done(&want);
+    return lacks;
+}
+
+/* With iptables-nft the kernel's counts show a flush, at a cost that does not depend on the rules
+ * of others. So its repair does not wait for the end of a pause. */
+static bool is_flushed(const struct keeper *k)
+{
+    static const uint8_t families[XTABLES_FAMILIES] = {NFPROTO_IPV4, NFPROTO_IPV6};
+    struct err ignored; /* the pause ends in any case */
+    int fd = strstr(k->x.version, "nf_tables") ? nft_socket_open(&ignored) : -1;
+    bool is = false;
+
+    if (fd < 0)
+        return false;
+    for (unsigned f = 0; f < COUNT(families) && f < k->x.families && !is; f++)
+        is = lacks_rules(fd, families[f], buf_str(&k->plan[f]));
+    (void)close(fd); /* nothing is under way on it */
+    return is;
+}
+
 static int look(struct keeper *k, struct err *err)
 {
     int64_t start_ms = now_ms();
     bool changed = false, any = false;
     int rc = 0;
 
-    if (!k->has_applied || start_ms < k->next_look_ms)
+    if (!k->has_applied || (start_ms < k->next_look_ms && !is_flushed(k)))
         return 0;
     for (unsigned f = 0; f < k->x.families && rc == 0; f++) {
         rc = put(k, f, buf_str(&k->plan[f]), true, &changed, err);
@@ -280,7 +318,7 @@ static int look(struct keeper *k, struct err *err)
     }
     if (any && rc == 0)
         log_warn("somebody removed or moved rules of ours in iptables: they were put back");
-    k->next_look_ms = now_ms() + pause_after(now_ms() - start_ms, any);
+    k->next_look_ms = now_ms() + MIN(pause_after(now_ms() - start_ms, any), LOOK_LATEST_MS);
     return rc;
 }
 

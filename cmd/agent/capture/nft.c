@@ -5,10 +5,12 @@
  */
 #include "cmd/agent/capture/nft.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_tables.h>
+#include <linux/netfilter/nfnetlink.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -19,6 +21,7 @@
 #include "cmd/agent/capture/nft_script.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/netlink.h"
 
 #define QUOTE_BYTES 300u /* of a command, in an error */
 
@@ -204,6 +207,34 @@ bool nft_has_table(const char *name)
     buf_done(&answer);
     (void)close(fd);
     return has;
+}
+
+static int take_uses(const struct nlattr *a, void *uses)
+{
+    if (nl_type(a) == NFTA_CHAIN_USE)
+        *(int64_t *)uses = ntohl(nl_u32(a));
+    return NL_MORE;
+}
+
+int64_t nft_chain_uses(int fd, uint8_t family, const char *table, struct str chain)
+{
+    struct nft_message request;
+    struct buf answer;
+    int64_t uses = -1;
+
+    nft_message_init(&request, NFT_MSG_GETCHAIN, 0, family, 0);
+    nft_put_name(&request, NFTA_CHAIN_TABLE, str_from(table));
+    nft_put_name(&request, NFTA_CHAIN_NAME, chain);
+    buf_init(&answer, NFT_MESSAGE_BYTES);
+    if (nft_query(fd, &request, &answer) == 0) {
+        struct str messages = buf_str(&answer);
+        const struct nlmsghdr *m = nft_next_message(&messages);
+
+        if (m)
+            (void)nl_each_attribute(m, sizeof(struct nfgenmsg), take_uses, &uses);
+    }
+    buf_done(&answer);
+    return uses;
 }
 
 static int delete_table(int fd, const char *table, struct err *err)

@@ -21,3 +21,6 @@ enum nft_action {
 int nft_run(int fd, struct str script, enum nft_action action, struct err *err) MUST_USE;
 /* Looks for a table of the family inet. */
 bool nft_has_table(const char *name);
+/* The number of a chain's rules, and of rules that jump to it; -1: there is no such chain. `family`
+ * is an NFPROTO_*. */
+int64_t nft_chain_uses(int fd, uint8_t family, const char *table, struct str chain);

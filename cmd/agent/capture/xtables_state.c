@@ -103,6 +103,15 @@ static bool wants_jump(const struct xtables_state *want, size_t i)
                     map_get(&want->chains, STR(XTABLES_FORWARDED)));
 }
 
+bool xtables_is_entry(struct str chain)
+{
+    for (size_t i = 0; i < XTABLES_JUMPS; i++) {
+        if (str_eq(chain, str_from(jumps[i].to)))
+            return true;
+    }
+    return false;
+}
+
 bool xtables_is_whole(struct str plan, const struct xtables_state *found)
 {
     struct xtables_state want;

@@ -54,6 +54,9 @@ void xtables_state_done(struct xtables_state *s);
  * jump once and first? */
 bool xtables_is_whole(struct str plan, const struct xtables_state *found);
 
+/* Does a built-in chain jump to this one? */
+bool xtables_is_entry(struct str chain);
+
 /* Input of iptables-restore --noflush that turns `found` into the plan. */
 void xtables_compose(const struct xtables_state *found, struct str plan, struct buf *out);
 

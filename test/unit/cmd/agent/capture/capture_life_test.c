@@ -423,6 +423,48 @@ TEST(a_look_puts_back_what_others_removed_from_iptables)
     check_repair(&iptables_legacy);
 }
 
+/* iptables-save counts its runs here. That of the first look is slow, so a long pause follows. The
+ * keeper serves in order: once it has ended, it has made every look. */
+static void check_looks(const char *damage, const char *expected_runs)
+{
+    char command[512];
+    struct world w;
+
+    use(&iptables_nft);
+    snprintf(command, sizeof(command),
+             "cd %s && rm iptables-save && printf '#!/bin/sh\\n/usr/sbin/iptables-nft-save; cd %s; "
+             "echo >>runs; test $(wc -l <runs) != 2 || sleep 1.5\\n' >iptables-save && "
+             "chmod +x iptables-save",
+             folder, folder);
+    shell(command);
+    world_init(&w);
+    apply(&w);
+    CHECK(capture_is_whole(w.capture));
+    snprintf(command, sizeof(command), "test $(wc -l <%s/runs) = 2", folder);
+    for (int64_t start = now_ms(); !shell_says(command);)
+        CHECK(now_ms() - start < PATIENCE_MS);
+    shell(damage);
+    CHECK(capture_is_whole(w.capture));
+    CHECK_INT(capture_lend(w.capture), -1);
+    snprintf(command, sizeof(command),
+             "test $(wc -l <%s/runs) = %s && "
+             "iptables -S INPUT | grep -q WEFT_ && iptables -t mangle -S OUTPUT | grep -q WEFT_",
+             folder, expected_runs);
+    CHECK(shell_says(command));
+    apply(&w);
+    world_done(&w);
+    snprintf(command, sizeof(command), "rm %s/runs", folder);
+    shell(command);
+}
+
+TEST(a_flush_is_repaired_during_the_pause_after_a_slow_look)
+{
+    check_looks("nft flush ruleset", "3");
+    check_looks("iptables -t mangle -F", "3");
+    check_looks("iptables -F INPUT", "3");
+    check_looks("iptables -A INPUT -j ACCEPT", "2");
+}
+
 TEST(others_changing_iptables_meanwhile_do_not_disturb)
 {
     struct world w;
