@@ -1,9 +1,6 @@
 """Only a change that means to open a port does so, and its dry run says that it will."""
 
 import json
-import os
-import pathlib
-import signal
 import subprocess
 import time
 
@@ -195,25 +192,26 @@ def test_a_missing_backstop_is_a_problem_until_it_can_be_made():
         assert "chain strict" in web.run("nft", "list", "table", "inet", "weft-backstop-0").stdout
 
 
-def test_the_backstop_outlasts_a_keeper_that_is_slow_to_clean_up():
+def test_the_backstop_outlasts_a_keeper_that_is_slow_to_clean_up(tmp_path):
+    save, hold = tmp_path / "iptables-save", tmp_path / "hold"
+    save.write_text(f"#!/bin/sh\nwhile [ -e {hold} ]; do sleep 0.1; done\nexec iptables-nft-save\n")
+    save.chmod(0o755)
     with Mesh(capture="iptables-nft") as m:
         m.server()
-        web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join()
-        m.host("stranger")
+        web = m.host("web").service("web", 8080, protocol="http")
+        web.env["PATH"] = f"{tmp_path}:{web.env['PATH']}"
+        web.join()
         m.apply(mode("STRICT"))
         wait_until("there is a backstop", lambda: "weft-backstop" in web.run("nft", "list", "tables").stdout)
-        children = pathlib.Path(f"/proc/{web.agent.pid}/task/{web.agent.pid}/children").read_text().split()
-        (keeper,) = [int(p) for p in children if pathlib.Path(f"/proc/{p}/comm").read_text() == "weft-keeper\n"]
-        os.kill(keeper, signal.SIGSTOP)
+        hold.touch()
         try:
             web.agent.kill()
-            end = time.monotonic() + 8  # twice the time after which the holder yields to an earlier release
-            while time.monotonic() < end:
+            for seconds in (6, 3):  # each event wakes the holder, which yields to an earlier release after 4 s
                 assert web.run("nft", "add table inet other; flush ruleset").returncode == 0
-                assert "weft-backstop" in web.run("nft", "list", "tables").stdout
-                time.sleep(0.2)
+                time.sleep(seconds)
+            assert "weft-backstop" in web.run("nft", "list", "tables").stdout
         finally:
-            os.kill(keeper, signal.SIGCONT)
+            hold.unlink()
 
 
 @pytest.mark.takes_long("CHECK_LONG")
