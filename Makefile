@@ -24,6 +24,7 @@
 # make fresh        demo and check in new Debian 12 and 13 roots (root, debootstrap); FRESH=trixie selects one
 # make bench        weft beside HAProxy and nginx; BENCH_ONLY="rps idle" selects rows
 # make load         a server with many agents; AGENTS and CHANGES set the size, SERVERS=3 uses etcd (root)
+# make churn        an autoscaling group under calls; MACHINES, REPLACED and MINUTES set the size (root)
 # make lint         clang-tidy, clang-format, flake8, mypy, eslint, tsc; F="FILE ..." selects files
 # make format       format the files that make lint checks; F="FILE ..." selects files
 # make layers       check includes against test/lint/layers.txt; V=1 prints the graph
@@ -330,6 +331,9 @@ uninstall: stage
 load: all $(LOAD)
 	$(Q)test/load/run
 
+churn: all
+	$(Q)/usr/bin/python3 test/load/churn.py
+
 bench: all $(LOAD) build/tester.wasm
 	$(Q)$(MAKE) --no-print-directory -s -C test/bench
 	$(Q)test/bench/bench.sh
@@ -359,6 +363,6 @@ format:
 
 clean: ; rm -rf build/release build/quick build/asan build/tsan build/fuzz
 
-.PHONY: quick quick-tests mutants reference all bench load unit unit-programs test-objects stories soak soaks check check-long has-packages build-deps asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
+.PHONY: quick quick-tests mutants reference all bench load churn unit unit-programs test-objects stories soak soaks check check-long has-packages build-deps asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
 .SECONDARY: $(addsuffix .o,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS)) $(REPLAY) $(B)/test/world/chaos.o
 -include $(OBJ:.o=.d) $(TESTS:=.d) $(STORIES:=.d) $(SOAKS:=.d) $(LOAD).d $(MEMBER).d $(FUZZ:=.d)
