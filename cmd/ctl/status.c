@@ -57,7 +57,7 @@ static bool has_reported_problem(const struct node *host)
 
 static bool host_has_problem(const struct node *host)
 {
-    if (!str_eq(node_text(host, "state"), STR("active")))
+    if (!str_eq(node_text(host, "state"), STR("active")) || node_is_true(host, "retired"))
         return false;
     return !node_is_true(host, "connected") || lacks_revision(host) || has_reported_problem(host);
 }
@@ -140,7 +140,7 @@ static struct tally count_hosts(const struct node *hosts)
     struct tally t = {0};
 
     for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
-        if (!str_eq(node_text(n, "state"), STR("active")))
+        if (!str_eq(node_text(n, "state"), STR("active")) || node_is_true(n, "retired"))
             continue;
         t.active++;
         if (!host_has_problem(n))
@@ -217,6 +217,8 @@ static struct str condition_of(const struct node *host)
 {
     if (!str_eq(node_text(host, "state"), STR("active")))
         return node_text(host, "state");
+    if (node_is_true(host, "retired"))
+        return STR("retired");
     if (node_is_true(host, "unknown"))
         return STR("unknown");
     if (!node_is_true(host, "connected"))

@@ -87,6 +87,10 @@ def test_machines_of_the_examples_join_under_one_host_name(m):
     m["google"].start_agent()
     m.wait_service(m["google"], "http://web.shop:8080/")
 
+    m["google"].agent.stop()
+    wait_until("it has retired", lambda: m.api("GET", "/v1/hosts/node-2")[1].get("retired"))
+    assert "NOT OK: 1 of 2 hosts" in m.control.weft("status").stdout  # node-3 has never started
+
     thief = m.host("thief")
     done = join(m, thief, "aws", "--id-token-file", m["aws"].dir / "token")
     assert done.returncode == 5 and "weft host eject node" in done.stderr

@@ -82,7 +82,7 @@ interface Avoided {
 
 interface Host {
   id: string; name: string; address: string; state: string; joined: string; endpoints: string;
-  connected: boolean; awaited?: boolean; unknown?: boolean; server?: string; version?: string; revision?: number; inSync?: boolean; syncUnknown?: boolean;
+  connected: boolean; awaited?: boolean; retired?: boolean; unknown?: boolean; server?: string; version?: string; revision?: number; inSync?: boolean; syncUnknown?: boolean;
   lastSeen?: string; capture?: string; certificateNotAfter?: string; source?: string; rival?: string;
   refused?: string; problems?: string[]; problemCodes?: string[]; notes?: string[];
   refusedServices?: { namespace: string; name: string; detail: string }[]; refusedLabels?: string[];

@@ -116,6 +116,9 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
     json_flag(w, "unknown",
               h->state == REGISTRY_ACTIVE && !x && !envoy && !there &&
                   peer_query_is_partial(c->peer_query));
+    json_flag(w, "retired",
+              h->state == REGISTRY_ACTIVE && h->remove_after_ms > 0 && !x && !envoy && !there &&
+                  presence_has_stopped(s->presences, h->id));
     json_flag(w, "awaited",
               h->state == REGISTRY_ACTIVE && !there && presence_is_awaited(s->presences, h->id));
     if (there)

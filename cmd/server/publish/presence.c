@@ -50,6 +50,14 @@ int64_t presence_away_ms(const struct presences *p, struct str host_id)
     return v ? v->absence.away_ms + MAX(loop_wall_ms(p->server->loop) - v->written_ms, 0) : 0;
 }
 
+bool presence_has_stopped(const struct presences *p, struct str host_id)
+{
+    const struct member *m = map_get(&p->judge.members, host_id);
+    const struct verdict *v = map_get(&p->verdicts, host_id);
+
+    return m ? m->has_left : v && v->absence.has_left;
+}
+
 bool presence_is_awaited(const struct presences *p, struct str host_id)
 {
     const struct member *m = map_get(&p->judge.members, host_id);

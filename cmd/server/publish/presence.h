@@ -68,6 +68,8 @@ int64_t presence_away_ms(const struct presences *p, struct str host_id);
 /* True if a server has just started or vanished, and the host has had little time to connect again.
  */
 bool presence_is_awaited(const struct presences *p, struct str host_id);
+/* Has the agent of a host that is away announced its stop? */
+bool presence_has_stopped(const struct presences *p, struct str host_id);
 /* Is an agent of the host connected, and which network does it declare? Other servers than the
  * writer know their own sessions. */
 bool presence_has_agent(const struct presences *p, struct str host_id);

@@ -13,6 +13,7 @@ export function conditionOf(host) {
   if (host.state === "pending") return ["info", "awaits approval"];
   if (host.state !== "active") return ["plain", host.state];
   if (host.unknown) return ["warn", "unknown"];
+  if (host.retired) return ["good", "retired"];
   if (isNew(host)) return ["warn", "new, not connected"];
   if (!host.connected) return host.awaited ? ["warn", "awaited"] : ["bad", "away"];
   if (problemsOfHost(host).some((problem) => problem.tone === "bad")) return ["bad", "problem"];
@@ -30,6 +31,7 @@ function reported({ problems = [], problemCodes = [], notes = [] }) {
 
 /** @param {Host} host @returns {Problem[]} */
 export function problemsOfHost(host) {
+  if (host.retired) return [];
   const found = host.state === "active" ? reported(host) : [];
   /** @param {Tone} tone @param {string} text @param {string} [remedy] */
   const add = (tone, text, remedy) => found.push({ tone, text: sentence(text), remedy });
