@@ -80,12 +80,21 @@ static const struct {
 
 /* ---- the archive ---- */
 
+static void add_to_archive(struct report *r, struct str folder, struct str file, struct str text)
+{
+    struct buf redacted;
+
+    buf_init(&redacted, SIZE_MAX);
+    report_redact_urls(text, &redacted);
+    tar_add(&r->archive, folder, file, buf_str(&redacted), r->wall_ms);
+    buf_done(&redacted);
+}
+
 static void add_file(struct report *r, const char *folder, const char *file, struct str text)
 {
     struct str name = arena_printf(&r->arena, "%s/%s", folder, file);
 
-    tar_add(&r->archive, arena_printf(&r->arena, "%s/%s", r->top.p, folder), str_from(file), text,
-            r->wall_ms);
+    add_to_archive(r, arena_printf(&r->arena, "%s/%s", r->top.p, folder), str_from(file), text);
     buf_printf(&r->contents, "%s\n", name.p);
     node_append(r->files, node_string(&r->arena, name));
 }
@@ -287,8 +296,8 @@ static void print_result(struct report *r, const char *path)
         if (!str_starts(n->text, STR("machine/")))
             output_text("%s\n", n->text.p);
     }
-    output_text("It has names and addresses, but no keys, tokens or free text of documents. "
-                "Read it before you publish it; contents.txt lists the parts.\n");
+    output_text("It has names, labels and addresses, but no keys, tokens or free text of "
+                "documents. Read it before you publish it; contents.txt lists the parts.\n");
 }
 
 static int write_report(struct report *r)
@@ -311,7 +320,7 @@ static int write_report(struct report *r)
     (void)add_pages(r, "agent", agent, "", agent_pages);
     has_hosts = add_hosts(r);
     output_progress_clear();
-    tar_add(&r->archive, r->top, STR("contents.txt"), buf_str(&r->contents), r->wall_ms);
+    add_to_archive(r, r->top, STR("contents.txt"), buf_str(&r->contents));
     tar_end(&r->archive);
     if (r->archive.failed) {
         fprintf(stderr, "weft: the report is larger than 1 GiB; name fewer hosts\n");
@@ -357,7 +366,7 @@ const struct command report_command = {
     "It has the versions, the output of weft doctor, the capture rules and the journal of this "
     "machine; the server's status, documents and history; and an agent's configuration, "
     "certificates, failures and last log lines. Header values, paths and all other free text of "
-    "documents are removed. Names and addresses stay.\n"
+    "documents are removed. Names, labels and addresses stay.\n"
     "A part that cannot be read is named in contents.txt, and the others are kept. The exit code "
     "is 1 if a page of a --host is missing.\n\n"
     "  sudo weft report\n  weft report --host web-1 --host shop-2",

@@ -77,3 +77,49 @@ void report_redact_quotes(struct node *response)
             hide_members(c, STR("detail hint"));
     }
 }
+
+/* A URL ends at a blank, or with the JSON string that has it. Punctuation is not part of it. */
+static size_t url_length(struct str text)
+{
+    size_t n = 0;
+
+    while (n < text.n && (unsigned char)text.p[n] > ' ' && text.p[n] != '"')
+        n += text.p[n] == '\\' && n + 1 < text.n ? 2 : 1;
+    return n > 0 && str_has(STR(",:"), text.p[n - 1]) ? n - 1 : n;
+}
+
+/* `url` begins after the scheme. A password may have any character, so the last '@' ends it. If
+ * that is part of a query instead, what follows is no host. */
+static void add_origin(struct str url, struct buf *out)
+{
+    size_t end = 0, host = 0;
+
+    while (end < url.n && !str_has(STR("/?#"), url.p[end]))
+        end++;
+    for (size_t i = 0; i < url.n; i++)
+        host = url.p[i] == '@' ? i + 1 : host;
+    if (host > end) {
+        buf_adds(out, SCHEMA_REDACTED);
+        return;
+    }
+    buf_printf(out, "%s%.*s%s", host > 0 ? SCHEMA_REDACTED "@" : "",
+               STR_ARG(str_sub(url, host, end - host)), end < url.n ? "/" SCHEMA_REDACTED : "");
+}
+
+void report_redact_urls(struct str text, struct buf *out)
+{
+    size_t at;
+
+    while (str_find(text, STR("://"), &at)) {
+        struct str before = str_sub(text, 0, at + 3);
+
+        buf_add(out, before);
+        text = str_sub(text, before.n, text.n);
+        if (str_ends(before, STR("spiffe://")))
+            continue;
+        at = url_length(text);
+        add_origin(str_sub(text, 0, at), out);
+        text = str_sub(text, at, text.n);
+    }
+    buf_add(out, text);
+}

@@ -7,6 +7,7 @@
  */
 #pragma once
 
+#include "mesh/base/buf.h"
 #include "mesh/format/node.h"
 
 void report_redact_documents(struct node *list); /* a response of /v1/all */
@@ -14,3 +15,6 @@ void report_redact_config(struct node *dump);    /* an agent's /config_dump */
 /* Any other response: paths of requests, messages of revisions, and findings, which quote
  * documents. */
 void report_redact_quotes(struct node *response);
+/* Append a text in which each URL has only its scheme, host and port. Problems and logs quote URLs.
+ * SPIFFE identities are names, and stay. JSON stays valid. */
+void report_redact_urls(struct str text, struct buf *out);

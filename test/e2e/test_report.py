@@ -5,7 +5,7 @@ import tarfile
 
 import pytest
 from conftest import APP
-from mesh import Mesh
+from mesh import Mesh, wait_until
 from test_console_api import credential
 
 # Each text with "hush" stands where users keep secrets.
@@ -37,6 +37,13 @@ spec:
     to: [{operation: {paths: [/hush-policy], ports: ["8080"]}}]
     when: [{key: "request.headers[x-key]", values: [hush-when]}]
 ---
+apiVersion: security.istio.io/v1
+kind: RequestAuthentication
+metadata: {name: tokens}
+spec:
+  selector: {matchLabels: {app: shop}}
+  jwtRules: [{issuer: idp, jwksUri: "http://WEB:8080/status/404?key=hush-keys"}]
+---
 apiVersion: telemetry.istio.io/v1
 kind: Telemetry
 metadata: {name: tags}
@@ -48,18 +55,23 @@ spec:
 PAGES = {"status.json", "config_dump.json", "clusters.json", "certs.json", "failures.json", "log.txt"}
 
 
+def documents(m):
+    return DOCUMENTS.replace("WEB", str(m["web"].ip4))
+
+
 @pytest.fixture(scope="module")
 def mesh():
     with Mesh() as m:
         m.server()
         m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web").join()
         m.host("shop").service("shop", 8080).join()
-        (m.control.dir / "all.yaml").write_text(DOCUMENTS)
+        (m.control.dir / "all.yaml").write_text(documents(m))
         done = m.control.weft("apply", "-f", "all.yaml", "-m", "hush-message")
         assert done.returncode == 0, done.stderr
         m.wait_synced()
         m.wait_service(m["shop"], "http://web:8080/")
         assert m["shop"].http("http://web:8080/status/500?token=hush-request").status == 500
+        wait_until("the log quotes a URL", lambda: "hush-keys" in (m["shop"].dir / "agent.log").read_text())
         yield m
 
 
@@ -111,7 +123,7 @@ def test_a_mistake_writes_nothing(mesh):
     assert mesh.control.weft("report", "--host", "wbe", "--file", "none.tar").returncode == 7
     assert not (mesh.control.dir / "none.tar").exists()
     assert mesh.control.weft("report", "--file", "all.yaml").returncode == 5
-    assert (mesh.control.dir / "all.yaml").read_text() == DOCUMENTS
+    assert (mesh.control.dir / "all.yaml").read_text() == documents(mesh)
 
 
 def test_only_an_administrator_reads_a_page(mesh):

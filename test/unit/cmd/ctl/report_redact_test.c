@@ -1,0 +1,29 @@
+/* What a bug report keeps of URLs. */
+#include "test/test.h"
+
+#include "cmd/ctl/report_redact.h"
+#include "mesh/schema/schema.h"
+
+#define GONE SCHEMA_REDACTED
+
+TEST(a_url_keeps_only_its_scheme_host_and_port)
+{
+    static const char *const rows[][2] = {
+        {"from http://idp:1/hush?key=hush, so", "from http://idp:1/" GONE ", so"},
+        {"uri=https://idp?hush\nnext", "uri=https://idp/" GONE "\nnext"},
+        {"oci://me:hush@hub/hush and https://[::1]:2",
+         "oci://" GONE "@hub/" GONE " and https://[::1]:2"},
+        {"https://me:hu/sh@hub https://hub/?to=a@hush", "https://" GONE " https://" GONE},
+        {"[\"http://a/x\\\"hush\", 1]", "[\"http://a/" GONE "\", 1]"},
+        {"spiffe://mesh/ns/a/sa/b ://", "spiffe://mesh/ns/a/sa/b ://"},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct buf out;
+
+        buf_init(&out, SIZE_MAX);
+        report_redact_urls(str_from(rows[i][0]), &out);
+        CHECK_STR(buf_str(&out), rows[i][1]);
+        buf_done(&out);
+    }
+}
