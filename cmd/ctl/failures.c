@@ -35,15 +35,14 @@ static int show_local(const struct args *a, const char *socket, bool is_json)
                                          : print(&c, c.root, table_failures, is_json));
 }
 
-static int show_all_hosts(const struct args *a, bool is_json)
+static int show_queried(struct requests r, bool is_json)
 {
-    struct requests r = {.args = a, .socket = call_server_socket(a, "server")};
+    const struct table_column *columns = r.at_agent ? table_failures : table_mesh_failures;
     struct call c;
     int code = requests_send(&r, &c, (struct requests_query){.failed = true, .limit = 100});
 
-    return call_done(
-        &c,
-        code < 0 ? print(&c, node_get(c.root, STR("items")), table_mesh_failures, is_json) : code);
+    return call_done(&c,
+                     code < 0 ? print(&c, node_get(c.root, STR("items")), columns, is_json) : code);
 }
 
 static int failures_run(const struct args *a)
@@ -59,11 +58,19 @@ static int failures_run(const struct args *a)
         fprintf(stderr, "weft: --context needs --all, and excludes --server\n");
         return EXIT_USAGE;
     }
-    return args_has(a, "all") ? show_all_hosts(a, is_json) : show_local(a, socket, is_json);
+    if (args_has(a, "all"))
+        return show_queried((struct requests){.args = a, .socket = call_server_socket(a, "server")},
+                            is_json);
+    if (args_has(a, "service"))
+        return show_queried((struct requests){.args = a, .at_agent = true, .socket = socket},
+                            is_json);
+    return show_local(a, socket, is_json);
 }
 
 static const struct flag flags[] = {
     {"all", 'A', FLAG_SWITCH, NULL, "Ask the server, which asks the agents of all hosts."},
+    {"service", 0, FLAG_TEXT, "SERVICE",
+     "Only calls to this service: NAME, NAME.NAMESPACE or a host name."},
     {"output", 'o', FLAG_TEXT, "table|json", "Output format (default table)."},
     {"socket", 's', FLAG_TEXT, "PATH",
      "The agent's socket (default /run/weft/agent.sock, or $WEFT_AGENT_SOCKET)."},

@@ -263,6 +263,18 @@ def test_status_names_the_cause(staged, incident):
     assert wait_until("status has it", listed, PATIENCE, every=0.5)[0]["remedy"]
 
 
+def test_every_command_that_status_recommends_shows_the_service(staged):
+    ends = {"failures": [], "tap": ["-c", "1"], "top": ["-c", "1", "-i", "1s"]}
+    for incident in INCIDENTS:
+        program, *words = wait_until("it stands out", lambda i=incident: staged.finding(i), PATIENCE)["remedy"].split()
+        if program == "weft":
+            done = staged.m.control.weft(*words, *ends[words[0]])
+            assert done.returncode == 0 and incident.service in done.stdout, (words, done.stderr)
+    for host, flags in ((staged.m.control, ["--all"]), (staged.m["shop"], [])):
+        listed = host.weft("failures", *flags, "--service", "cut").stdout
+        assert "cut.default" in listed and "errors.default" not in listed, listed
+
+
 def test_the_first_screen_of_the_console_names_every_cause(console_meanwhile):
     console_meanwhile.click("button:has-text('Show all')")
     for incident in INCIDENTS:
