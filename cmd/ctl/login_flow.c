@@ -433,6 +433,9 @@ static int run_device_flow(struct flow *f, struct err *err)
         return err_set(err, ERR_IO, "the provider has sent no page or no code for the device");
     fprintf(stderr, "In any browser, open %.*s and enter the code %.*s\n", STR_ARG(shown(f, page)),
             STR_ARG(shown(f, node_text(device, "user_code"))));
+    page = node_text(device, "verification_uri_complete");
+    if (page.n > 0)
+        fprintf(stderr, "This link has the code in it: %.*s\n", STR_ARG(shown(f, page)));
     return poll_device(f, device, err);
 }
 

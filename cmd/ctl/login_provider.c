@@ -11,8 +11,9 @@
 #include "mesh/format/json_writer.h"
 #include "pki/key.h"
 
-#define JSON         "application/json"
-#define KEYS_WAIT_MS 15000 /* for the server to fetch a new key, which it does once in 10 s */
+#define JSON          "application/json"
+#define COMMAND_TRIES 4
+#define KEYS_WAIT_MS  15000 /* for the server to fetch a new key, which it does once in 10 s */
 
 /* The context that `weft login` without an address renews. */
 static int load_former(const struct args *a, struct arena *arena, struct context *out,
@@ -143,9 +144,32 @@ static int exchange(struct call *c, struct str provider, const struct login_flow
         (void)sleep(1);
     key_wipe(body.p, body.cap);
     buf_done(&body);
-    if (rc)
-        return command_failed(&err);
-    return c->status >= 300 ? call_refused(c) : -1;
+    return rc ? command_failed(&err) : -1;
+}
+
+/* Some issuers give the same token to all jobs that ask within one second. */
+static bool may_get_another(const struct call *c)
+{
+    size_t at;
+
+    return c->status == 401 && args_has(c->args, "id-token-command") &&
+           str_find(node_text(c->root, "detail"), STR("used for a login already"), &at);
+}
+
+static int get_credential(struct call *c, struct context *mesh, struct login_flow *flow)
+{
+    for (int tries = 1;; tries++) {
+        int code = id_token_is_given(c->args) ? read_ready_token(c, mesh, flow)
+                                              : ask_person(c, mesh, flow);
+
+        if (code < 0)
+            code = exchange(c, mesh->provider, flow);
+        if (code >= 0 || c->status < 300)
+            return code;
+        if (tries == COMMAND_TRIES || !may_get_another(c))
+            return call_refused(c);
+        (void)sleep((unsigned)tries);
+    }
 }
 
 static bool has_conflict(const struct args *a, uint16_t *port)
@@ -190,10 +214,7 @@ int login_provider_run(struct call *c, struct context *out)
     mesh.name = NULL; /* so that it is not saved without a token */
     c->socket = call_remote;
     c->context = &mesh;
-    code = id_token_is_given(c->args) ? read_ready_token(c, &mesh, &flow)
-                                      : ask_person(c, &mesh, &flow);
-    if (code < 0)
-        code = exchange(c, mesh.provider, &flow);
+    code = get_credential(c, &mesh, &flow);
     c->context = NULL;
     if (code >= 0)
         return code;

@@ -125,6 +125,8 @@ static int revoke_run(const struct args *a)
     if (str_cut(&name, '/', &provider)) { /* the name of a login */
         call_escape(&path, provider);
         buf_addc(&path, '/');
+        for (struct str part; str_cut(&name, '/', &part); buf_addc(&path, '_'))
+            call_escape(&path, part);
     }
     call_escape(&path, name);
     if (args_has(a, "with-created"))

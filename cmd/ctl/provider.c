@@ -142,8 +142,9 @@ const struct command provider_commands[] = {
      "with weft ca rotate --root; the previous one works until the next such rotation.",
      address_flags, COUNT(address_flags), 0, 0, address_run},
     {"provider check", "NAME [flags]", "Show how an IdentityProvider judges a token.",
-     "It prints the token's claims and, for each rule, the condition that fails. Nothing is\n"
-     "changed, and the token is not spent. The exit code is 1 if the token admits nobody. A "
+     "It prints the token's claims and, for each rule, the condition that fails. The server\n"
+     "fetches the issuer's keys anew. The token is not spent.\n"
+     "The exit code is 1 if the token admits nobody. A "
      "rule's\n"
      "from and maxHosts, and claims that only UserInfo has, are not considered.\n\n"
      "  weft provider check aws --id-token-file token.jwt",

@@ -136,7 +136,7 @@ static const struct field operator_fields[] = {
     {"ttl", FIELD_DURATION, SCHEMA_AT(operator_rule, ttl_ns), .def = DURATION_UNSET,
      .meaning = "How long it is valid, 24h at most; 8h when not given, or 1h without login."},
     {"mayCreateCredentials", FIELD_BOOL, SCHEMA_AT(operator_rule, may_create_credentials),
-     .meaning = "An administrator may create credentials that outlive this one."},
+     .meaning = "An administrator may create credentials and join tokens that outlive this one."},
 };
 static SCHEMA(operator_schema, "OperatorRule", operator_rule, operator_fields);
 

@@ -163,13 +163,13 @@ int operator_row_add(struct store *s, const struct operator_row *row,
 }
 
 static int commit_revoked(struct store *s, struct store_txn *t, const struct ledger_audit *audit,
-                          size_t *revoked, struct err *err)
+                          struct str names, size_t *revoked, struct err *err)
 {
     const size_t count = t->op_count;
     struct ledger_audit row = *audit;
 
     if (row.object.n == 0)
-        row.object = arena_printf(&t->arena, "%zu credential%s", count, count == 1 ? "" : "s");
+        row.object = names;
     if (ledger_write_txn(s, t, &row, err))
         return -1;
     *revoked += count;
@@ -184,6 +184,7 @@ int operator_rows_revoke_if(struct store *s,
     struct operator_row *rows;
     struct store_txn t;
     struct arena a;
+    struct str names = STR("");
     size_t count = 0;
     int rc;
 
@@ -194,10 +195,13 @@ int operator_rows_revoke_if(struct store *s,
     for (size_t i = 0; rc == 0 && i < count; i++) {
         if (fits(arg, &rows[i]) && operator_row_is_valid(&rows[i], audit->now_ms)) {
             rows[i].is_revoked = true;
+            names = t.op_count
+                        ? arena_printf(&a, "%.*s, %.*s", STR_ARG(names), STR_ARG(rows[i].name))
+                        : rows[i].name;
             put_row(&t, &rows[i]);
         }
         if (t.op_count >= SWEEP_BATCH || (t.op_count && i + 1 == count))
-            rc = commit_revoked(s, &t, audit, revoked, err);
+            rc = commit_revoked(s, &t, audit, names, revoked, err);
     }
     store_txn_done(&t);
     arena_done(&a);

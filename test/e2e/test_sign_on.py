@@ -133,9 +133,11 @@ def test_a_job_logs_in_with_the_token_of_its_platform(m):
 
     assert log_in("branch").returncode == 6
     assert "github/acme_store, role edit in store" in must(log_in("token"))
-    assert log_in("token").returncode == 6
+    assert job.weft("login", "--id-token-file", "token", env=env).returncode == 6
+    (job.dir / "next").write_text(issuer.token(**claims, iat=1))
+    must(log_in("token; cp next token"))
     must(job.weft("get", "vs", "-n", "store", env=env))
-    must(m.control.weft("operator", "revoke", "github/acme_store"))
+    must(m.control.weft("operator", "revoke", "github/Acme/store"))
     done = job.weft("whoami", env=env)
     assert done.returncode == 6 and "run weft login" in done.stderr
 

@@ -20,6 +20,7 @@ struct login {
     struct serve_request *r;
     struct arena arena;
     struct str provider, id_token, access_token;
+    struct verified verified; /* its document is valid only in one turn */
     struct str userinfo;
     bool has_userinfo;
     struct fetch *fetch;
@@ -86,7 +87,7 @@ static void refuse(struct login *l, const struct provider_refusal *refusal)
     if (refusal->status != 503)
         (void)count_refusals(l, 1);
     l->r->on_gone = NULL;
-    providers_reply(l->server, l->r, "login", refusal);
+    providers_reply(l->server, l->r, "login", &l->verified, refusal);
     login_free(l);
 }
 
@@ -142,17 +143,17 @@ static void proceed(struct login *l)
 {
     struct provider_refusal refusal;
     struct operator_row row;
-    struct verified v;
-    int rc = providers_verify(l->server, l->provider, l->id_token, &l->arena, &v, &refusal);
+    struct verified *v = &l->verified;
+    int rc = providers_verify(l->server, l->provider, l->id_token, &l->arena, v, &refusal);
 
-    if (rc == 0 && needs_userinfo(l, &v)) {
+    if (rc == 0 && needs_userinfo(l, v)) {
         if (ask_userinfo(l, &refusal))
             refuse(l, &refusal);
         return;
     }
     if (rc == 0 && l->has_userinfo)
-        rc = login_add_claims(&v, l->userinfo, &l->arena, &refusal);
-    if (rc || login_credential(&v, loop_wall_ms(l->server->loop), &l->arena, &row, &refusal))
+        rc = login_add_claims(v, l->userinfo, &l->arena, &refusal);
+    if (rc || login_credential(v, loop_wall_ms(l->server->loop), &l->arena, &row, &refusal))
         refuse(l, &refusal);
     else
         grant(l, &row);

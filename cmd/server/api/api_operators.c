@@ -6,6 +6,7 @@
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/auth/created.h"
 #include "cmd/server/hosts/enrol.h"
+#include "cmd/server/provider/login.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
@@ -171,34 +172,28 @@ int api_issue_operator(struct server_state *s, struct serve_request *r, struct o
 }
 
 /* Whoever has logged in must not keep access after leaving the company. */
-static int bound_by_creator(struct api_call *c, struct operator_row *row, bool has_ttl,
-                            struct err *err)
+int api_bound_by_login(struct api_call *c, int64_t now_ms, bool may_shorten, int64_t *ttl_ms,
+                       struct operator_row *creator, struct err *err)
 {
-    struct operator_row creator;
-
-    if (!role_has_token(c->r))
-        return 0;
-    if (role_credential(c->server, c->r, &c->arena, &creator, err))
+    *creator = (struct operator_row){0};
+    if (role_has_token(c->r) && role_credential(c->server, c->r, &c->arena, creator, err))
         return -1;
-    if (!creator.is_bounded)
+    if (!creator->is_bounded || *ttl_ms <= creator->expires_ms - now_ms)
         return 0;
-    if (has_ttl && row->expires_ms > creator.expires_ms)
+    if (!may_shorten)
         return err_set(err, ERR_DENIED,
-                       "the credential would outlive your login, which ends in %llds; shorten "
-                       "ttl, or have mayCreateCredentials set in the rule of the provider %.*s",
-                       (long long)((creator.expires_ms - row->created_ms) / 1000),
-                       STR_ARG(creator.provider));
-    row->expires_ms = MIN(row->expires_ms, creator.expires_ms);
-    row->provider = creator.provider;
-    row->rules = creator.rules;
-    row->is_bounded = true;
+                       "that would outlive your login, which ends in %llds; shorten ttl, or have "
+                       "mayCreateCredentials set in the rule of the provider %.*s",
+                       (long long)((creator->expires_ms - now_ms) / 1000),
+                       STR_ARG(creator->provider));
+    *ttl_ms = creator->expires_ms - now_ms;
     return 0;
 }
 
 static int create(struct api_call *c, struct err *err)
 {
     struct new_operator o = {.ttl_ms = TTL_MS_UNSET};
-    struct operator_row *row = &o.row;
+    struct operator_row *row = &o.row, creator;
     struct ledger_audit audit;
     bool has_ttl;
 
@@ -213,9 +208,14 @@ static int create(struct api_call *c, struct err *err)
     role_audit(c->server, c->r, "operator.create", &c->arena, &audit);
     row->creator = audit.actor;
     row->created_ms = audit.now_ms;
-    row->expires_ms = audit.now_ms + o.ttl_ms;
-    if (bound_by_creator(c, row, has_ttl, err))
+    if (api_bound_by_login(c, audit.now_ms, !has_ttl, &o.ttl_ms, &creator, err))
         return -1;
+    row->expires_ms = audit.now_ms + o.ttl_ms;
+    if (creator.is_bounded) {
+        row->provider = creator.provider;
+        row->rules = creator.rules;
+        row->is_bounded = true;
+    }
     return api_issue_operator(c->server, c->r, row, &audit, &c->arena, err);
 }
 
@@ -344,8 +344,7 @@ void api_revoke_operator(struct api_call *c)
     struct err err;
 
     if (c->param_count > 1) /* the name of a login */
-        c->params[0] =
-            arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(c->params[0]), STR_ARG(c->params[1]));
+        c->params[0] = login_name(c->params[0], c->params[1], &c->arena);
     (void)reply_query(c->r, STR("withCreated"), &c->arena, &with_created);
     if (!str_eq(with_created, STR("true")) && !str_eq(with_created, STR("false")))
         reply_problem(c->r, 400, "Bad Request", "withCreated: write true or false");

@@ -110,10 +110,10 @@ void api_check_provider(struct api_call *c)
     }
     w = api_begin(c);
     json_bool(w, "valid", rc == 0);
-    if (rc) {
+    if (rc)
         json_cstr(w, "detail", refusal.why.text);
-        json_flag(w, "awaitsKeys", refusal.status == 503);
-    }
+    json_flag(w, "awaitsKeys",
+              providers_refresh(c->server, c->params[0]) || (rc && refusal.status == 503));
     json_node(w, "claims", v.token.claims);
     if (v.provider->hosts_count > 0)
         write_join(c, &v);

@@ -1,9 +1,13 @@
 /* /v1/tokens: join tokens. */
+#include "cmd/server/api/api_operators.h"
 #include "cmd/server/api/api_page.h"
 #include "cmd/server/hosts/enrol.h"
 #include "pki/key.h"
 #include "store/records/ledger.h"
+#include "store/records/operator_rows.h"
 #include "store/records/registry.h"
+
+#define TTL_MS_DEFAULT 3600000
 
 const struct request_member api_token_body[] = {
     {"uses", REQUEST_COUNT, offsetof(struct enrol_token, uses), .max = 1000000},
@@ -21,14 +25,18 @@ static int create_token(struct api_call *c, struct enrol_token *want,
                         const struct ledger_audit *audit, struct buf *join, struct buf *id,
                         struct err *err)
 {
-    if (api_read(c, want, err))
+    struct operator_row creator;
+
+    if (api_read(c, want, err) ||
+        api_bound_by_login(c, audit->now_ms, want->ttl_ms == TTL_MS_DEFAULT, &want->ttl_ms,
+                           &creator, err))
         return -1;
     return enrol_token_create(c->server, want, audit, join, id, err);
 }
 
 void api_create_token(struct api_call *c)
 {
-    struct enrol_token want = {.uses = 1, .ttl_ms = 3600 * 1000};
+    struct enrol_token want = {.uses = 1, .ttl_ms = TTL_MS_DEFAULT};
     struct ledger_audit audit;
     struct buf join, id;
     struct err err;

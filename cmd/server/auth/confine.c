@@ -693,6 +693,6 @@ void confine_providers(const struct validate_index *stored, const struct object_
 
         if (r.object->meta.kind->id == KIND_IDENTITY_PROVIDER &&
             (i >= objects->count - deletion_count || !is_stored(stored, r.object, f->arena)))
-            review_refuse(&r, STR("this kind"), "decides who may join and log in");
+            review_refuse(&r, STR("this kind"), "is for administrators only");
     }
 }

@@ -4,6 +4,7 @@
 #include "cmd/server/change/owner.h"
 #include "cmd/server/change/registered.h"
 #include "cmd/server/change/restored.h"
+#include "cmd/server/provider/providers.h"
 #include "cmd/server/publish/documents.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/plain_callers.h"
@@ -159,6 +160,8 @@ static void check_set(struct server_state *s, struct change *x)
     scope.own_namespaces = x->namespaces;
     validate_change(publish_index(s->publish), &x->objects, x->deletion_count, &scope,
                     &x->findings);
+    if (x->findings.errors == 0)
+        providers_warn_of_change(s, &x->objects, x->deletion_count, &x->findings);
 }
 
 /* The objects of the change are complete after this step. */

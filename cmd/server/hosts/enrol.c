@@ -218,6 +218,7 @@ struct joining {
     struct arena arena;
     struct node *body;
     struct ledger_join want;
+    struct verified verified;
     struct ledger_admission admission;
     struct ledger_audit audit;
     struct provider_refusal refusal; /* its status is 0 unless a provider has refused the token */
@@ -241,11 +242,11 @@ static int read_join_token(struct joining *x, struct err *err)
 static int read_id_token(struct joining *x, struct err *err)
 {
     struct server_state *s = x->server;
-    struct verified v;
+    struct verified *v = &x->verified;
 
     if (providers_verify(s, node_text(x->body, "provider"), node_text(x->body, "idToken"), &x->arena,
-                         &v, &x->refusal) ||
-        admission_of(&v, &x->r->peer, &x->arena, &x->admission, &x->refusal)) {
+                         v, &x->refusal) ||
+        admission_of(v, &x->r->peer, &x->arena, &x->admission, &x->refusal)) {
         *err = x->refusal.why;
         return -1;
     }
@@ -255,7 +256,7 @@ static int read_id_token(struct joining *x, struct err *err)
         if (err->code == ERR_CONFLICT)
             problem_raise_for(TWICE_HOLD_MS, "machine-joined-twice", "a join (%.*s) was refused: %s",
                               STR_ARG(x->admission.description), err->text);
-        return err_wrap(err, "%.*s", STR_ARG(x->admission.machine.n ? x->admission.machine : v.name));
+        return err_wrap(err, "%.*s", STR_ARG(x->admission.machine.n ? x->admission.machine : v->name));
     }
     return label_grants_of_rule(s, &x->admission.token, x->admission.labels, &x->audit, err);
 }
@@ -325,7 +326,7 @@ static void refuse_join(struct joining *x, struct str who, const struct err *err
         s->stats.joins_refused++;
     }
     if (x->refusal.status) {
-        providers_reply(s, x->r, "join", &x->refusal);
+        providers_reply(s, x->r, "join", &x->verified, &x->refusal);
         return;
     }
     if (err->code == ERR_DENIED || (x->want.admission && err->code == ERR_CONFLICT))

@@ -105,7 +105,7 @@ enum claims_verdict claims_verify(const struct identity_provider *p, struct jwk_
     if (check_parties(p, token->claims, err))
         return CLAIMS_BAD;
     signature = jwk_set_verify(keys, token->alg, token->kid, token->text, token->signature);
-    if (signature == JWK_NO_KEY || (signature != JWK_GOOD && token->kid.n == 0)) {
+    if (signature == JWK_NO_KEY) {
         (void)err_set(err, ERR_DENIED,
                       "no key of the issuer with the ID \"%.*s\" verifies its %.*s",
                       STR_ARG(shown(token->kid)), STR_ARG(shown(token->alg)));
@@ -113,7 +113,7 @@ enum claims_verdict claims_verify(const struct identity_provider *p, struct jwk_
     }
     if (signature != JWK_GOOD) {
         (void)err_set(err, ERR_DENIED, "the token's signature is wrong");
-        return CLAIMS_BAD;
+        return CLAIMS_BAD_SIGNATURE;
     }
     return check_times(token->claims, now_ms, err) ? CLAIMS_NOT_NOW : CLAIMS_GOOD;
 }

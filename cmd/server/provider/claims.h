@@ -15,9 +15,10 @@ struct jwk_set;
 
 enum claims_verdict {
     CLAIMS_GOOD,
-    CLAIMS_BAD,         /* the reason is for operators only */
-    CLAIMS_NOT_NOW,     /* it is genuine, and its holder may learn the reason */
-    CLAIMS_UNKNOWN_KEY, /* the issuer may have a new key */
+    CLAIMS_BAD,           /* the reason is for operators only */
+    CLAIMS_NOT_NOW,       /* it is genuine, and its holder may learn the reason */
+    CLAIMS_UNKNOWN_KEY,   /* the issuer may have a new key */
+    CLAIMS_BAD_SIGNATURE, /* or one that has the ID of the former */
 };
 
 /* Check the signature, issuer, audience and times. `err` has the reason unless it is

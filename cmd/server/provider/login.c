@@ -81,17 +81,21 @@ static int refuse_unfit(const struct verified *v, struct arena *a, struct provid
 }
 
 /* Names are shown in logs and typed in commands. The row's creator has the subject as it is. */
-static struct str name_of(struct str provider, struct str value, struct arena *a)
+struct str login_name(struct str provider, struct str value, struct arena *a)
 {
-    const struct str lower = arena_lower(a, str_sub(value, 0, NAME_BYTES));
-    char *plain = ARENA_ARRAY(a, lower.n + 1, char);
+    struct str rest = arena_lower(a, str_sub(value, 0, NAME_BYTES));
+    char *plain = ARENA_ARRAY(a, rest.n + 1, char), *end = plain;
 
-    for (size_t i = 0; i < lower.n; i++) {
-        const char c = lower.p[i];
+    while (rest.n > 0) {
+        const size_t bytes = MAX(str_utf8(rest), 1);
+        const char c = rest.p[0];
 
-        plain[i] = '_';
-        if ((c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || str_has(STR("._@:+-"), c))
-            plain[i] = c;
+        memcpy(end, rest.p, bytes);
+        if (bytes == 1 && !(c >= 'a' && c <= 'z') && !(c >= '0' && c <= '9') &&
+            !str_has(STR("._@:+-"), c))
+            *end = '_';
+        end += bytes;
+        rest = str_sub(rest, bytes, rest.n);
     }
     return arena_printf(a, "%.*s/%s", STR_ARG(provider), plain);
 }
@@ -132,7 +136,7 @@ int login_credential(const struct verified *v, int64_t now_ms, struct arena *a,
             STR_ARG(claims_path_text(path, depth, a)));
     hash_sha256(v->token.text, hash);
     *out = (struct operator_row){
-        .name = name_of(v->name, value, a),
+        .name = login_name(v->name, value, a),
         .role = r->role,
         .namespaces = namespaces_of(r, a),
         .reads_own = r->reads_own || (str_eq(r->role, STR("view")) && r->namespaces_count > 0),
@@ -142,7 +146,7 @@ int login_credential(const struct verified *v, int64_t now_ms, struct arena *a,
         .created_ms = now_ms,
         .expires_ms = now_ms + identity_provider_ttl_ms(v->provider, r),
         .provider = v->name,
-        .rules = providers_rules_digest(v->provider, a),
+        .rules = providers_rule_digests(v->provider, a)[r - v->provider->operators],
         .is_bounded = !r->may_create_credentials,
         .spent = arena_hex(a, hash, sizeof(hash)),
         .spent_until_ms = claims_expiry_ms(claims)};

@@ -15,3 +15,5 @@ int login_add_claims(struct verified *v, struct str userinfo, struct arena *a,
  * provider, rule and subject. */
 int login_credential(const struct verified *v, int64_t now_ms, struct arena *a,
                      struct operator_row *out, struct provider_refusal *refusal) MUST_USE;
+/* "PROVIDER/VALUE", in lower case and with '_' for unusual ASCII characters. */
+struct str login_name(struct str provider, struct str value, struct arena *a);

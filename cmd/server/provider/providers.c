@@ -107,17 +107,18 @@ static struct str source_digest(const struct identity_provider *p, struct arena 
     return finish_digest(&b, a);
 }
 
-/* Stored credentials have this digest, so its form must not change. */
-struct str providers_rules_digest(const struct identity_provider *p, struct arena *a)
+/* Stored credentials have these digests, so their form must not change. */
+struct str *providers_rule_digests(const struct identity_provider *p, struct arena *a)
 {
-    const struct str parties[] = {p->issuer, p->audience};
-    struct buf b;
+    struct str *digests = ARENA_ARRAY(a, p->operators_count + 1, struct str);
 
-    buf_init(&b, SIZE_MAX);
-    add_texts(&b, parties, COUNT(parties));
     for (size_t i = 0; i < p->operators_count; i++) {
+        const struct str before[] = {p->issuer, p->audience, i ? digests[i - 1] : STR("")};
         const struct operator_rule *r = &p->operators[i];
+        struct buf b;
 
+        buf_init(&b, SIZE_MAX);
+        add_texts(&b, before, COUNT(before));
         buf_printf(&b, "rule %.*s %d %d %lld %zu:", STR_ARG(r->role), r->reads_own,
                    r->may_create_credentials, (long long)identity_provider_ttl_ms(p, r),
                    r->when_count);
@@ -127,8 +128,54 @@ struct str providers_rules_digest(const struct identity_provider *p, struct aren
         }
         add_texts(&b, r->name_claim, r->name_claim_count);
         add_texts(&b, r->namespaces, r->namespaces_count);
+        digests[i] = finish_digest(&b, a);
     }
-    return finish_digest(&b, a);
+    return digests;
+}
+
+/* The list ends with an empty text. NULL: the provider does not exist. */
+static bool has_digest(const struct str *digests, struct str digest)
+{
+    while (digests && digests->n > 0 && !str_eq(*digests, digest))
+        digests++;
+    return digests && digests->n > 0;
+}
+
+static void warn_of_provider(const struct server_state *s, const struct object_meta *meta,
+                             const struct str *digests, struct findings *f)
+{
+    struct operator_row *rows;
+    size_t count = 0, lost = 0;
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    if (operator_row_list(s->store, &a, &rows, &count, &err))
+        log_warn("the credentials of a provider cannot be counted: %s", err.text);
+    for (size_t i = 0; i < count; i++)
+        lost += str_eq(rows[i].provider, meta->name) && !has_digest(digests, rows[i].rules) &&
+                operator_row_is_valid(&rows[i], loop_wall_ms(s->loop));
+    if (lost > 0)
+        object_report(f, meta, NULL, FIND_WARNING, SEVERITY_WARNING,
+                      "this change revokes %zu credential%s of logins", lost, lost == 1 ? "" : "s")
+            ->hint =
+            STR("their holders must log in again; a rule that is added at the end revokes none");
+    arena_done(&a);
+}
+
+void providers_warn_of_change(const struct server_state *s, const struct object_list *objects,
+                              size_t deletion_count, struct findings *f)
+{
+    for (size_t i = 0; i < objects->count; i++) {
+        const struct object *o = objects->items[i];
+
+        if (o->meta.kind->id == KIND_IDENTITY_PROVIDER)
+            warn_of_provider(s, &o->meta,
+                             i < objects->count - deletion_count
+                                 ? providers_rule_digests(o->spec, f->arena)
+                                 : NULL,
+                             f);
+    }
 }
 
 /* ---- keys ---- */
@@ -343,9 +390,8 @@ static bool has_provider(void *arg, struct str name)
 static bool is_outdated(void *arg, const struct operator_row *row)
 {
     const struct map *digests = arg;
-    const char *digest = map_get(digests, row->provider);
 
-    return row->provider.n > 0 && !str_eq(str_from(digest), row->rules);
+    return row->provider.n > 0 && !has_digest(map_get(digests, row->provider), row->rules);
 }
 
 /* The rows are read only when a provider has changed. */
@@ -364,10 +410,12 @@ static int review(struct providers *all, struct arena *a, struct err *err)
 
     map_init(&digests);
     for (size_t i = 0; (e = map_each(&all->items, &i));) {
-        struct str digest = providers_rules_digest(providers_find(s, e->key), a);
+        const struct identity_provider *p = providers_find(s, e->key);
+        struct str *list = providers_rule_digests(p, a);
 
-        map_put(&digests, e->key, (void *)(uintptr_t)digest.p);
-        rules = arena_printf(a, "%.*s%.*s=%.*s,", STR_ARG(rules), STR_ARG(e->key), STR_ARG(digest));
+        map_put(&digests, e->key, list);
+        rules = arena_printf(a, "%.*s%.*s=%.*s,", STR_ARG(rules), STR_ARG(e->key),
+                             STR_ARG(p->operators_count ? list[p->operators_count - 1] : STR("")));
     }
     if (!str_eq(rules, all->rules)) {
         if (operator_rows_revoke_if(s->store, is_outdated, &digests, &audit, &revoked, err) ||
@@ -531,6 +579,26 @@ static int refuse_for_now(struct provider *p, const char *why, struct provider_r
     return -1;
 }
 
+/* Are the keys being fetched, or may that begin now? */
+static bool may_be_outdated(const struct provider *p)
+{
+    return p->fetch.uri.n > 0 && (key_fetch_is_running(&p->fetch) ||
+                                  loop_now_ms(p->all->server->loop) >= p->began_ms + PAUSE_MS);
+}
+
+bool providers_refresh(struct server_state *s, struct str name)
+{
+    struct provider *p;
+
+    follow(s->providers);
+    p = map_get(&s->providers->items, name);
+    if (!p || !may_be_outdated(p))
+        return false;
+    if (!key_fetch_is_running(&p->fetch))
+        schedule(p, 0);
+    return p->retry.failures == 0;
+}
+
 int providers_verify(struct server_state *s, struct str name, struct str text, struct arena *a,
                      struct verified *out, struct provider_refusal *refusal)
 {
@@ -554,7 +622,8 @@ int providers_verify(struct server_state *s, struct str name, struct str text, s
         return refuse_for_now(p, "the provider has no keys yet", refusal);
     jwk_set_advance(p->keys, loop_now_ms(s->loop));
     verdict = claims_verify(out->provider, p->keys, &out->token, loop_wall_ms(s->loop), &why);
-    if (verdict == CLAIMS_UNKNOWN_KEY && p->fetch.uri.n > 0)
+    if ((verdict == CLAIMS_UNKNOWN_KEY && p->fetch.uri.n > 0) ||
+        (verdict == CLAIMS_BAD_SIGNATURE && may_be_outdated(p)))
         return refuse_for_now(p, why.text, refusal);
     if (verdict != CLAIMS_GOOD)
         return providers_refuse(refusal, 401, verdict != CLAIMS_NOT_NOW, "%s", why.text);
@@ -562,8 +631,9 @@ int providers_verify(struct server_state *s, struct str name, struct str text, s
 }
 
 void providers_reply(struct server_state *s, struct serve_request *r, const char *what,
-                     const struct provider_refusal *refusal)
+                     const struct verified *v, const struct provider_refusal *refusal)
 {
+    const struct str subject = str_sub(node_text(v->token.claims, "sub"), 0, NAME_SHOWN);
     char text[STR_UINT_MAX];
     struct arena a;
 
@@ -572,7 +642,11 @@ void providers_reply(struct server_state *s, struct serve_request *r, const char
     if (refusal->status == 503)
         serve_header(r, "retry-after", str_of_uint(refusal->retry_s, text));
     else
-        audit_refusal(s, r, arena_printf(&a, "%s refused", what), str_from(refusal->why.text));
+        audit_refusal(s, r, arena_printf(&a, "%s refused", what),
+                      arena_printf(&a, "provider %.*s, alleged subject %.*s: %s",
+                                   STR_ARG(str_sub(v->name, 0, NAME_SHOWN)),
+                                   STR_ARG(subject.n ? subject : STR("unknown")),
+                                   refusal->why.text));
     if (refusal->status == 401)
         serve_header(r, "www-authenticate", STR("Bearer realm=\"weft\""));
     reply_problem(r, refusal->status, http_reason(refusal->status),

@@ -25,8 +25,15 @@ void providers_free(struct providers *all); /* NULL is fine */
 
 /* NULL if there is no such provider. */
 const struct identity_provider *providers_find(const struct server_state *s, struct str name);
-/* A digest of all that decides on logins. Credentials are valid while it stays the same. */
-struct str providers_rules_digest(const struct identity_provider *p, struct arena *a);
+/* For each rule in `operators`, a digest of it and of those before it. A credential is valid while
+ * its provider has the digest of the rule that gave it. */
+struct str *providers_rule_digests(const struct identity_provider *p, struct arena *a);
+/* Warn of the credentials that a change would revoke. Its last objects are deletions. */
+void providers_warn_of_change(const struct server_state *s, const struct object_list *objects,
+                              size_t deletion_count, struct findings *f);
+/* Fetch a provider's keys, unless that has just happened. Returns true while new ones are
+ * awaited. */
+bool providers_refresh(struct server_state *s, struct str name);
 
 /* Why a token was not accepted. */
 struct provider_refusal {
@@ -51,7 +58,7 @@ int providers_refuse(struct provider_refusal *refusal, unsigned status, bool is_
                      const char *fmt, ...) PRINTF_LIKE(4, 5);
 /* Respond with it. `what` is "join" or "login", for the audit log and the server's log. */
 void providers_reply(struct server_state *s, struct serve_request *r, const char *what,
-                     const struct provider_refusal *refusal);
+                     const struct verified *v, const struct provider_refusal *refusal);
 
 /* The UserInfo endpoint of a provider whose token was verified in this turn; empty: it has none. */
 struct str providers_userinfo_url(const struct providers *all, struct str name, struct arena *a);

@@ -284,8 +284,8 @@ TEST(a_token_that_is_wrong_in_one_respect_admits_nobody)
         struct response r[2];
 
         x.claims = claims;
-        r[0] = join(&s, token(&s, x));
-        r[1] = log_in(&s, token(&s, x), "");
+        RUN_UNTIL(&s.m, (r[0] = join(&s, token(&s, x))).status != 503 || !x.key);
+        RUN_UNTIL(&s.m, (r[1] = log_in(&s, token(&s, x), "")).status != 503 || !x.key);
         for (size_t k = 0; k < COUNT(r); k++) {
             if (r[k].status == 401 && text_has(r[k].text, wrong[i].said))
                 continue;
@@ -337,6 +337,29 @@ TEST(a_new_key_is_fetched_once_in_ten_seconds_at_most)
     server_pass(&s.m, 10000);
     await_keys(&s);
     CHECK_INT(join(&s, machine(&s, "a")).status, 200);
+    site_close(&s);
+}
+
+TEST(a_key_that_was_replaced_under_its_id_is_noticed)
+{
+    struct site s;
+
+    site_ready(&s, HOSTS);
+    for (int is_checked = 0; is_checked <= 1; is_checked++) {
+        const char *former = machine(&s, "a");
+        int64_t status;
+
+        key_free(s.key);
+        s.key = key_new();
+        server_pass(&s.m, 10000);
+        if (is_checked) {
+            RUN_UNTIL(&s.m, !node_is_true(check(&s, former).body, "awaitsKeys"));
+            CHECK(join(&s, former).status != 200);
+        } else {
+            RUN_UNTIL(&s.m, (status = join(&s, machine(&s, "b")).status) != 503);
+            CHECK_INT(status, 200);
+        }
+    }
     site_close(&s);
 }
 
@@ -580,10 +603,14 @@ TEST(a_login_creates_nothing_that_outlives_it_or_its_rule)
                               "{\"name\":\"b\",\"role\":\"view\",\"ttl\":\"2h\"}")
                       .status,
                   403);
-    apply(&s, HOSTS ", " PEOPLE);
-    CHECK_INT(whoami(&s, ann), 200);
+    CHECK_INT(server_call(&s.m, ann, "POST", "/v1/tokens", "{\"ttl\":\"2h\"}").status, 403);
+    CHECK_INT(server_call(&s.m, ann, "POST", "/v1/tokens", NULL).status, 201);
+    apply(&s, text(&s, HOSTS ", %.*s, {when: [{claim: [sub], values: [new]}], role: view}]",
+                   (int)strlen(PEOPLE) - 1, PEOPLE));
+    CHECK(whoami(&s, ann) == 200 && !s.m.change.findings.first);
     apply(&s, "operators: [{when: [{claim: [groups], values: [sre]}], role: admin, "
               "mayCreateCredentials: true}]");
+    CHECK(text_has(s.m.change.findings.first->detail, "revokes 2 credentials"));
     CHECK(whoami(&s, ann) == 401 && whoami(&s, made) == 401);
     ann = holder(log_in(&s, person(&s, ANN), ""));
     made = holder(server_call(&s.m, ann, "POST", "/v1/operators",
@@ -603,7 +630,7 @@ TEST(a_pipeline_has_many_logins_and_they_are_revoked_by_name)
     for (unsigned i = 0; i < OPERATOR_LOGINS_OF_NAME_MAX; i++)
         CHECK_INT(log_in(&s, person(&s, ANN), "").status, 201);
     CHECK_INT(log_in(&s, person(&s, ANN), "").status, 413);
-    r = server_call(&s.m, SENDER_ROOT, "DELETE", "/v1/operators/corp/ann%40example.com", NULL);
+    r = server_call(&s.m, SENDER_ROOT, "DELETE", "/v1/operators/corp/Ann%40example.com", NULL);
     CHECK_STR(node_text(r.body, "revoked"), "200");
     site_close(&s);
 }
