@@ -53,7 +53,8 @@ static const struct {
     [MESSAGE_EJECTED] = {"ejected", {NULL, "detail:string"}},
     [MESSAGE_MEMBERSHIP] = {"membership", {NULL, "epoch:string row:string seal:string"}},
     [MESSAGE_PONG] = {"pong", {NULL, "revision:number stamp:string"}},
-    [MESSAGE_SERVERS] = {"servers", {NULL, "addresses:array several:boolean storeSeq:number"}},
+    [MESSAGE_SERVERS] = {"servers",
+                         {NULL, "addresses:array several:boolean store:array storeSeq:number"}},
     [MESSAGE_MOVE] = {"move", {NULL, "to:string"}},
     [MESSAGE_EJECTIONS] = {"ejections", {"items:array", "items:array complete:boolean"}},
     [MESSAGE_GOSSIP] =

@@ -117,7 +117,7 @@ TEST(text_that_cannot_be_read_is_told_with_what_people_mean_by_it)
         {"```yaml\na: b\n```\n", 1, "found character that cannot start any token", "this is a mark of Markdown"},
         {"a:\n  b: c\n d: e\n", 3, "did not find expected key", "the line is indented differently"},
         {"{\"a\": 1, // why\n\"b\": 2}", 1, "JSON has no comments", ""},
-        {"{\"a\": 1,}", 1, "the ',' before this '}' is too many", ""},
+        {"{\"a\": 1,} }", 1, "the ',' before this '}' is too many", ""}, /* nor is it YAML */
         {"{\"a\": {\"b\": 1}", 1, "the text ends within an object", ""},
         {"[1, 2", 1, "the text ends within a list", ""},
     };

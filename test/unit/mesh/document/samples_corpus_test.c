@@ -157,6 +157,13 @@ static void judge(const struct row *r, struct score *s)
         s->wrong++;
     }
     /* A document that is refused gets no warnings here. */
+    if (str_find(r->detail, STR("WARN "), &at) && d.findings.warnings == 0) {
+        struct findings together;
+
+        findings_init(&together, &d.arena);
+        validate_set(&d.objects, NULL, &together);
+        d.findings.warnings = together.warnings;
+    }
     if (str_find(r->detail, STR("WARN "), &at) && r->rejected < r->documents &&
         d.findings.warnings == 0 && more_than_istio(r->path) == 0) {
         complain(r, &d, "no warning", refused);

@@ -474,6 +474,7 @@ static void check_warned(const char *text, unsigned line, const char *detail)
     struct docs d;
 
     docs_parse_all(&d, str_from(text), SYNTAX_YAML);
+    docs_analyze_if_silent(&d);
     for (x = d.findings.first; x && x->severity != SEVERITY_WARNING;)
         x = x->next;
     CHECK(x);
@@ -488,7 +489,7 @@ TEST(what_is_right_and_surely_not_meant_is_warned_about)
 {
     check_warned(VS("  hosts: [a]\n  http:\n  - match: [{uri: {prefix: /a}}, {uri: {prefix: /ab}}]\n    route: [{destination: "
                     "{host: a}}]\n"), 9, "this match has no effect: http[0] takes all");
-    check_warned(WE("  network: n\n"), 7, "through the gateway of its network");
+    check_warned(WE("  network: n\n"), 7, "through a gateway of the network n");
     check_warned(SE("  hosts: [a.b]\n  ports: [{number: 1, name: a, protocol: TCP}]\n"), 8, "to every address");
     check_warned(SE("  hosts: [a.b, c.d]\n  resolution: STATIC\n  addresses: [10.0.0.1]\n  ports:\n"
                     "  - {number: 80, name: a, protocol: HTTP}\n  - {number: 443, name: b, protocol: TLS}\n"),
@@ -555,6 +556,7 @@ static void judge(const struct node *c, struct arena *a, struct score *s)
     }
     s->too_strict += refused && valid;
     s->too_lax += !refused && !valid;
+    docs_analyze_if_silent(&d);
     s->unwarned += node_is_true(c, "warn") && valid && d.findings.warnings == 0;
     if (getenv("WEFT_CASES") &&
         (refused == valid || (node_is_true(c, "warn") && valid && d.findings.warnings == 0))) {

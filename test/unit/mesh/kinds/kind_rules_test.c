@@ -40,6 +40,8 @@ static bool agrees(const char *api, const char *kind, const char *meta, const st
     text = arena_printf(&a, "apiVersion: %s\nkind: %s\nmetadata: {name: default, namespace: shop%s}\nspec: %s\n", api, kind, meta,
                         r->spec);
     docs_parse_all(&d, text, SYNTAX_YAML);
+    if (r->want == WARNED)
+        docs_analyze_if_silent(&d);
     error = first_of(&d, SEVERITY_ERROR);
     warning = first_of(&d, SEVERITY_WARNING);
     told = error ? error : warning;

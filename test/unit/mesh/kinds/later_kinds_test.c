@@ -92,7 +92,7 @@ TEST(rate_limit)
     check_wrong(RL("  limits:\n  - {name: a, requests: 1}\n  - {name: a, requests: 1}\n"), FIND_VALUE,
                 3, "\"a\" is given twice");
     check_wrong(RL("  limits:\n  - {name: a, requests: 1, key: {}}\n"), FIND_REQUIRED, 2,
-                "key needs sourceIp, principal or header");
+                "key needs sourceIp, principal, header or claim");
     check_wrong(RL("  limits:\n  - {name: a, requests: 1, status: 200}\n"), FIND_VALUE, 2, "status must be from 400 to 599, not 200");
     check_taken(RL("  limits:\n  - {name: a, requests: 1, interval: 24h, burst: 366}\n"), false);
     check_wrong(RL("  limits:\n  - {name: a, requests: 1, interval: 24h, burst: 367}\n"), FIND_VALUE, 2,

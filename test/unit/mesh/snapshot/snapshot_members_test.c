@@ -26,6 +26,8 @@ static const struct {
     {"extension", "failure"},
     {"extension", "code"},
     {"extension", "module"},
+    {"extension", "aliases"},
+    {"extension", "alias_count"},
     {"token_rule", "keys"},     /* `keys_id` is their hash */
     {"policy_set", "index"},    /* made of the rules */
     {"route", "filters"},       /* made of `fault` and `cors` */

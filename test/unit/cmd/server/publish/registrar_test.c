@@ -55,7 +55,8 @@ static const struct registry_workload *workload(struct crowd *c, size_t host)
     return registry_workload(c->m.state.registry, c->hosts[host], STR("default"), STR("web"));
 }
 
-TEST(new_instances_and_changes_of_health_share_a_commit)
+/* On etcd, the commits of a round travel as one (etcd_store_test.c). */
+TEST(new_instances_and_changes_of_health_share_a_round)
 {
     struct crowd c;
 
@@ -64,9 +65,10 @@ TEST(new_instances_and_changes_of_health_share_a_commit)
     finish(&c);
     for (size_t i = 0; i < HOSTS; i++)
         ask(&c, i, "web", 80, "unhealthy");
-    CHECK_INT(finish(&c), 1);
+    RUN_UNTIL(&c.m, workload(&c, 0)->withdrawn.n > 0);
     for (size_t i = 0; i < HOSTS; i++)
         CHECK_STR(workload(&c, i)->withdrawn, "unhealthy");
+    finish(&c);
     ask(&c, 0, "web", 80, "unhealthy");
     CHECK_INT(finish(&c), 0);
     CHECK_INT(c.failed, 0);
