@@ -278,13 +278,15 @@ static bool selects_workload(const struct compiler *b, const struct candidate *c
            labels_match(b->labels, &c->target->selector.labels);
 }
 
-/* Client certificates are kept only on demand. Every Lua function that reads one has this word in
- * its name. */
+/* Client certificates are kept only on demand. Every Lua function that reads one has the first word
+ * in its name; with the others, a script can make such names as it runs. */
 static bool uses_peer_certificate(const struct candidate *c)
 {
     size_t at;
 
-    return c->lua && str_find(c->lua->code, STR("PeerCertificate"), &at);
+    return c->lua && (str_find(c->lua->code, STR("PeerCertificate"), &at) ||
+                      str_find(c->lua->code, STR("SslConnection"), &at) ||
+                      str_find(c->lua->code, STR("loadstring"), &at));
 }
 
 void compile_extensions(struct compiler *b, const struct local_service *s, struct listener *l)

@@ -61,6 +61,10 @@ static void put_head(const struct http_head *h, struct buf *to, uint32_t *count)
     }
     if (h->framing == HTTP_BODY_LENGTH)
         wasm_put_field(to, count, STR("content-length"), str_of_uint(h->content_length, number));
+    if (h->upgrade.n > 0) {
+        wasm_put_field(to, count, STR("upgrade"), h->upgrade);
+        wasm_put_field(to, count, STR("connection"), STR("upgrade"));
+    }
     for (size_t i = 0; i < h->count; i++)
         wasm_put_field(to, count, h->fields[i].name, h->fields[i].value);
 }

@@ -129,7 +129,7 @@ static void set_forwarded(struct exchange *x, struct http_head *h)
     if (!is_believed || !get_scheme(h, &value))
         http_set(h, STR("x-forwarded-proto"), is_https ? STR("https") : STR("http"));
     /* HTTP/1 has no other field for the original scheme */
-    else if (at_edge || (c->kind == LISTENER_OUTBOUND && h->version < 20))
+    else if (at_edge || h->version < 20)
         h->scheme = value;
     if (x->snap->root->headers.forwarded_port && c->original.port &&
         (!is_believed || !http_get(h, STR("x-forwarded-port"), &value)))

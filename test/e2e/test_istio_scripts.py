@@ -73,7 +73,7 @@ def converted(m, code, operation="INSERT_BEFORE", next_to="envoy.filters.http.ro
     return "---\n" + done.stdout
 
 
-def evaluate(m, expressions, before=""):
+def evaluate(m, expressions, before="", headers=None):
     fields = " .. '\\n' .. ".join(f"show({x})" for x in expressions)
     code = f"""
 local function show(v) return type(v) == "table" and table.concat(v, ",") or tostring(v) end
@@ -83,7 +83,7 @@ function envoy_on_request(h)
   h:respond({{[":status"] = "200"}}, {fields})
 end"""
     assert "WEFT" not in m.apply(extension(code, spec=AT_WEB)).stderr
-    return dict(zip(expressions, m["shop"].http(WEB).body.split("\n")))
+    return dict(zip(expressions, m["shop"].http(WEB, headers=headers).body.split("\n")))
 
 
 def test_scripts_read_envoys_values(m, clean):
@@ -98,6 +98,9 @@ def test_scripts_read_envoys_values(m, clean):
         "show(ssl:oidsLocalCertificate()):match('2.5.29.17')": "2.5.29.17",
         "ssl:urlEncodedPemEncodedPeerCertificateChain():find(ssl:urlEncodedPemEncodedPeerCertificate(), 1, true)": "1",
         "ssl:sessionId()": "",
+        "#ssl:serialNumberPeerCertificate() > 0 and ssl:expirationPeerCertificate() > 0": "true",
+        "h:headers():get(':scheme')": "http",
+        "h:headers():get('upgrade')": "nil",
         "h:streamInfo():routeName()": "default",
         "h:streamInfo():virtualClusterName()": "",
         "h:filterContext():get('a') or h:route():metadata():get('a') or h:virtualHost():metadata():get('a')": "nil",
@@ -115,6 +118,13 @@ def test_scripts_read_envoys_values(m, clean):
         "0x1303 TLS_CHACHA20_POLY1305_SHA256",
     )
     assert seen == expected
+
+
+def test_scripts_see_an_upgrade(m, clean):
+    listed = "local all = {} for name, value in pairs(h:headers()) do all[name] = value end"
+    names = ["h:headers():get('upgrade')", "all.upgrade", "all.connection"]
+    seen = evaluate(m, names, listed, {"connection": "Upgrade", "upgrade": "websocket"})
+    assert list(seen.values()) == ["websocket", "websocket", "upgrade"]
 
 
 @pytest.mark.parametrize("algorithm", ["RSA -pkeyopt rsa_keygen_bits:2048", "EC -pkeyopt ec_paramgen_curve:P-256"])

@@ -4,10 +4,11 @@
 
 /* Headers that struct http_head keeps outside of its fields. The pseudo-headers come first. */
 #define REQUEST_PSEUDO_COUNT 4
-static const struct str request_names[] = {STR_INIT(":authority"), STR_INIT(":path"),
-                                           STR_INIT(":method"), STR_INIT(":scheme"),
-                                           STR_INIT("content-length")};
-static const struct str response_names[] = {STR_INIT(":status"), STR_INIT("content-length")};
+static const struct str request_names[] = {
+    STR_INIT(":authority"),     STR_INIT(":path"),   STR_INIT(":method"),   STR_INIT(":scheme"),
+    STR_INIT("content-length"), STR_INIT("upgrade"), STR_INIT("connection")};
+static const struct str response_names[] = {STR_INIT(":status"), STR_INIT("content-length"),
+                                            STR_INIT("upgrade"), STR_INIT("connection")};
 
 static bool is_framing(struct str name)
 {
@@ -236,6 +237,10 @@ static bool find(const struct lua_side *x, const struct http_head *h, struct str
         *value = str_of_uint(h->content_length, scratch);
         return true;
     }
+    if (h->upgrade.n > 0 && (str_eq(name, STR("upgrade")) || str_eq(name, STR("connection")))) {
+        *value = str_eq(name, STR("upgrade")) ? h->upgrade : STR("upgrade");
+        return true;
+    }
     if (h->is_request && is_pseudo(h, name))
         return http_field_get(h, name, value) && value->n > 0;
     if (http_count(h, name) == 0)
@@ -310,7 +315,7 @@ static int next_field(lua_State *l)
 
     if (h == x->stage->trailers)
         count = 0; /* trailers have none */
-    while (at < count && !find(x, h, names[at], &value, scratch))
+    while (at < count && (http_count(h, names[at]) > 0 || !find(x, h, names[at], &value, scratch)))
         at++;
     if (at >= count + h->count)
         return 0;
