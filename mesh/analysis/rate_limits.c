@@ -48,6 +48,27 @@ static bool has_route(const struct world *w, struct str name)
     return false;
 }
 
+static bool selects_gateway(struct world *w, const struct object *o)
+{
+    struct workload_query q = selectors_query(w, o);
+
+    q.roles = ROLE_OF_GATEWAY;
+    return !policy_target_at(&((const struct rate_limit *)o->spec)->target, 0) &&
+           workloads_first(w, q);
+}
+
+static bool verifies_tokens(const struct world *w, struct str ns)
+{
+    struct multimap_list all = world_of_kind(w, KIND_REQUEST_AUTHENTICATION);
+
+    for (const struct object *o; (o = pop_last(&all));) {
+        if (str_eq(o->meta.ns, ns) || str_eq(o->meta.ns, w->root_namespace) ||
+            str_eq(ns, w->root_namespace))
+            return true;
+    }
+    return world_is_partial(w);
+}
+
 void rate_limits_check(struct world *w, const struct check *c, const struct object *o)
 {
     const struct rate_limit *r = o->spec;
@@ -55,6 +76,15 @@ void rate_limits_check(struct world *w, const struct check *c, const struct obje
     for (size_t i = 0; i < r->limits_count; i++) {
         const struct rate_limit_rule *l = &r->limits[i];
 
+        if (l->scope == RATE_LIMIT_SERVICE && selects_gateway(w, o))
+            WARN_AS(c, FIND_NO_EFFECT, check_member(l->node, "scope"),
+                    "gateways do not share a limit: each lets %u requests pass; divide the number "
+                    "by that of the gateways, or limit the service behind them",
+                    l->requests);
+        if (l->key && l->key->claim.n > 0 && !verifies_tokens(w, o->meta.ns))
+            WARN_AS(
+                c, FIND_NO_EFFECT, l->key->node,
+                "no RequestAuthentication verifies tokens here, so all requests share one bucket");
         if (l->route.n && !has_route(w, l->route))
             WARN_AS(
                 c, FIND_NO_TARGET, check_member(l->node, "route"),

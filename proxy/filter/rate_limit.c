@@ -31,8 +31,10 @@ static bool fits(const struct filter_run *r, const struct limit *l)
 /* Of a list, the first element counts. */
 static struct str claim_of(const struct stream_info *s, struct str path)
 {
-    const struct node *n = s->token ? claim_find(s->token->claims, path, STR(".")) : NULL;
+    const struct node *n = s->token ? node_get(s->token->claims, path) : NULL;
 
+    if (!n && s->token) /* a name may have dots, as a URL does */
+        n = claim_find(s->token->claims, path, STR("."));
     if (n && n->kind == NODE_LIST)
         n = n->first;
     return n ? n->text : STR_NONE;

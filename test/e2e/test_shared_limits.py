@@ -41,6 +41,14 @@ def test_a_shared_limit_takes_no_key(m):
     assert done.returncode == 4 and "do not spread evenly" in done.stderr
 
 
+def test_a_limit_that_cannot_work_as_written_gets_a_warning(m, clean):
+    m.host("edge").service("edge", None, kind="gateway", label_app="edge").join()
+    limit = rate_limit(["{name: all, requests: 2, scope: service}"], "edge", "edge")
+    wait_until("the gateway is known", lambda: "gateways do not share a limit" in m.apply_raw(limit).stderr)
+    limit = rate_limit(["{name: each, requests: 2, key: {claim: sub}}"], "web", "web")
+    assert "share one bucket" in m.apply_raw(limit).stderr
+
+
 def test_each_value_of_a_claim_has_a_bucket(m, clean):
     issuer = Issuer(m["shop"].dir, "https://issuer.test")
     spec = {
