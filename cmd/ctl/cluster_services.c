@@ -91,9 +91,17 @@ static bool lacks_sidecar(const struct node *pod)
 }
 
 struct backends {
-    struct str accounts; /* each followed by a blank */
+    struct str accounts, versions; /* each followed by a blank; "-" is no version */
     size_t count, ambient, without_sidecar;
 };
+
+static void add_word(struct arena *a, struct str *list, struct str word, const char *otherwise)
+{
+    if (word.n == 0)
+        word = str_from(otherwise);
+    if (!str_has_word(*list, word))
+        *list = arena_printf(a, "%.*s%.*s ", STR_ARG(*list), STR_ARG(word));
+}
 
 static struct backends find_backends(const struct source *s)
 {
@@ -102,18 +110,14 @@ static struct backends find_backends(const struct source *s)
 
     for (size_t i = 0; i < pods.count; i++) {
         const struct node *pod = pods.items[i];
-        struct str account = node_text(pod, "spec.serviceAccountName");
 
         if (!selects(s->root, pod))
             continue;
         found.count++;
         found.ambient += is_ambient(pod);
         found.without_sidecar += lacks_sidecar(pod);
-        if (account.n == 0)
-            account = STR("default");
-        if (!str_has_word(found.accounts, account))
-            found.accounts =
-                arena_printf(s->a, "%.*s%.*s ", STR_ARG(found.accounts), STR_ARG(account));
+        add_word(s->a, &found.accounts, node_text(pod, "spec.serviceAccountName"), "default");
+        add_word(s->a, &found.versions, node_text(pod, "metadata.labels.version"), "-");
     }
     return found;
 }
@@ -143,16 +147,28 @@ static void add_ports(const struct source *s, struct node *ports)
 static void add_identities(const struct source *s, struct str accounts, struct node *spec)
 {
     struct node *names = derived_list(s->a, spec, "subjectAltNames");
-    struct node *endpoint = derived_map(s->a, derived_list(s->a, spec, "endpoints"), NULL);
 
-    derived_text(s->a, endpoint, "network", s->cluster->network);
-    for (struct str account; str_cut(&accounts, ' ', &account);) {
-        if (names->count == 0)
-            derived_text(s->a, endpoint, "serviceAccount", account);
+    for (struct str account; str_cut(&accounts, ' ', &account);)
         derived_text(s->a, names, NULL,
                      arena_printf(s->a, "spiffe://%.*s/ns/%.*s/sa/%.*s",
                                   STR_ARG(s->cluster->trust_domain), STR_ARG(s->ns),
                                   STR_ARG(account)));
+}
+
+/* One for each version, so that the usual subsets have an endpoint. */
+static void add_endpoints(const struct source *s, struct backends b, struct node *spec)
+{
+    struct node *list = derived_list(s->a, spec, "endpoints");
+    struct str account = STR_NONE;
+
+    (void)str_cut(&b.accounts, ' ', &account);
+    for (struct str version; str_cut(&b.versions, ' ', &version);) {
+        struct node *endpoint = derived_map(s->a, list, NULL);
+
+        derived_text(s->a, endpoint, "network", s->cluster->network);
+        derived_text(s->a, endpoint, "serviceAccount", account);
+        if (!str_eq(version, STR("-")))
+            derived_text(s->a, derived_map(s->a, endpoint, "labels"), "version", version);
     }
 }
 
@@ -172,6 +188,7 @@ static struct node *entry_of(const struct source *s, const struct backends *b)
     derived_text(s->a, spec, "resolution", STR("STATIC"));
     add_ports(s, derived_list(s->a, spec, "ports"));
     add_identities(s, b->accounts, spec);
+    add_endpoints(s, *b, spec);
     return root;
 }
 

@@ -300,6 +300,11 @@ static void add_match(struct source *s, const struct node *match, struct node *s
                  derived_add(derived_add(one, "ports", node_new(s->a, NODE_LIST)), NULL,
                              node_new(s->a, NODE_MAP)),
                  "number", port);
+    if (port && str_eq(name, STR("GATEWAY")) && str_has_word(STR("8080 8443"), port->text))
+        CAUTION(s, port,
+                "in Istio %.*s is the port of the gateway's pod; here the script runs only if the "
+                "Gateway has that port, so write its number, such as 80 or 443",
+                STR_ARG(port->text));
     if (str_eq(name, STR("SIDECAR_INBOUND")))
         add_word(s, one, "mode", "SERVER");
     else if (str_eq(name, STR("SIDECAR_OUTBOUND")) || (str_eq(name, STR("GATEWAY")) && is_selected))

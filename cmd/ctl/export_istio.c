@@ -39,6 +39,8 @@ static int print_roots(const struct args *a, struct call *c)
         output_node(config);
     else
         print_yaml(config);
+    fprintf(stderr, "weft: Istio uses these only with ISTIO_MULTIROOT_MESH=true for istiod, and "
+                    "PROXY_CONFIG_XDS_AGENT=true in defaultConfig.proxyMetadata\n");
     return EXIT_DONE;
 }
 

@@ -27,25 +27,55 @@ static bool knows_namespace(struct world *w, struct str name)
     return world_find(w, KIND_NAMESPACE, STR_NONE, name) != NULL;
 }
 
+/* Other trust domains have their own workloads, which are not known here. */
+static bool trusts_other(struct world *w, struct str domain)
+{
+    const struct object *o =
+        world_find(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
+
+    return o && (domain.n == 0 || !str_eq(domain, str_from(w->scope->trust_domain))) &&
+           mesh_config_trusts(o->spec, domain);
+}
+
 static void check_namespace(struct world *w, const struct check *c, const struct node *at,
                             struct str name)
 {
-    if (!knows_namespace(w, name))
+    if (!knows_namespace(w, name) && !trusts_other(w, STR_NONE))
         WARN_AS(c, FIND_UNKNOWN_CALLER, at,
                 "no workload is in the namespace \"%.*s\", so no caller matches", STR_ARG(name));
 }
 
-static void check_account(struct world *w, const struct check *c, const struct node *at,
-                          struct str name)
+static void check_account_of(struct world *w, const struct check *c, const struct node *at,
+                             struct str name, bool is_own)
 {
     struct workload_query q = {.roles = ROLES_ALL, .ns = c->m->ns, .account = name};
 
     (void)str_cut(&q.account, '/', &q.ns); /* the namespace is optional */
     if (!str_starts(q.account, STR("host-")) && !workloads_first(w, q) &&
-        !world_find(w, KIND_SERVICE_ACCOUNT, q.ns, q.account))
+        !world_find(w, KIND_SERVICE_ACCOUNT, q.ns, q.account) &&
+        (is_own || !trusts_other(w, STR_NONE)))
         WARN_AS(c, FIND_UNKNOWN_CALLER, at,
                 "no workload has the account %.*s/%.*s, so no caller matches", STR_ARG(q.ns),
                 STR_ARG(q.account));
+}
+
+static void check_account(struct world *w, const struct check *c, const struct node *at,
+                          struct str name)
+{
+    check_account_of(w, c, at, name, false);
+}
+
+/* A rule that was written for the mesh's own workload may now mean one of the cluster. */
+static void check_twin(struct world *w, const struct check *c, const struct node *at, struct str ns,
+                       struct str account)
+{
+    if (workloads_first(
+            w, (struct workload_query){.roles = ROLES_OF_AGENTS, .ns = ns, .account = account}))
+        WARN_AS(
+            c, FIND_UNKNOWN_CALLER, at,
+            "cluster.local is the trust domain of another mesh, but the account %.*s/%.*s is also "
+            "one of this mesh; to mean that, write %s",
+            STR_ARG(ns), STR_ARG(account), w->scope->trust_domain);
 }
 
 static bool is_own_domain(const struct world *w, struct str domain)
@@ -69,10 +99,8 @@ static void check_domain(struct world *w, const struct check *c, const struct no
     for (const struct object *o; !is_known && (o = pop_last(&list));) {
         const struct mesh_config *m = o->spec;
 
-        is_known = has_text(m->trust_domain_aliases, m->trust_domain_aliases_count, domain);
-        for (size_t i = 0; i < m->authorities_count && !is_known; i++)
-            is_known = has_text(m->authorities[i].trust_domains,
-                                m->authorities[i].trust_domains_count, domain);
+        is_known = has_text(m->trust_domain_aliases, m->trust_domain_aliases_count, domain) ||
+                   mesh_config_trusts(m, domain);
     }
     if (!is_known)
         WARN_AS(c, FIND_UNKNOWN_CALLER, at,
@@ -81,7 +109,6 @@ static void check_domain(struct world *w, const struct check *c, const struct no
                 STR_ARG(domain));
 }
 
-/* Other trust domains have their own workloads, which are not known here. */
 static void check_principal(struct world *w, const struct check *c, const struct node *at,
                             struct str principal)
 {
@@ -92,13 +119,16 @@ static void check_principal(struct world *w, const struct check *c, const struct
     check_domain(w, c, at, domain);
     if (str_has(principal, '*') || !is_own_domain(w, domain))
         return;
-    if (str_cut(&rest, '/', &ns_word) && str_cut(&rest, '/', &ns) &&
-        str_cut(&rest, '/', &sa_word) && str_eq(ns_word, STR("ns")) && str_eq(sa_word, STR("sa")))
-        check_account(w, c, at, model_service_key(&w->scratch, ns, rest));
-    else
+    if (!str_cut(&rest, '/', &ns_word) || !str_cut(&rest, '/', &ns) ||
+        !str_cut(&rest, '/', &sa_word) || !str_eq(ns_word, STR("ns")) ||
+        !str_eq(sa_word, STR("sa")))
         WARN_AS(c, FIND_UNKNOWN_CALLER, at, "no workload has the identity \"%.*s\"",
                 STR_ARG(principal))
             ->hint = STR("an identity is TRUST-DOMAIN/ns/NAMESPACE/sa/ACCOUNT");
+    else if (w->scope->trust_domain && trusts_other(w, domain))
+        check_twin(w, c, at, ns, rest);
+    else
+        check_account_of(w, c, at, model_service_key(&w->scratch, ns, rest), true);
 }
 
 /* ---- ports ---- */

@@ -118,9 +118,13 @@ static bool domain_matches(struct str pattern, struct str domain)
                                       : str_eq(domain, pattern);
 }
 
+/* For Istio, cluster.local always stands for the own trust domain too. Then no rule could tell a
+ * cluster of that name from the mesh. */
 static bool is_own_domain(const struct compiler *b, struct str pattern)
 {
-    if (domain_matches(pattern, b->c->trust_domain) || str_eq(pattern, STR(DEFAULT_TRUST_DOMAIN)))
+    if (domain_matches(pattern, b->c->trust_domain) ||
+        (str_eq(pattern, STR(DEFAULT_TRUST_DOMAIN)) &&
+         !(b->c->has_resilient_defaults && b->mesh && mesh_config_trusts(b->mesh, pattern))))
         return true;
     for (size_t i = 0; b->mesh && i < b->mesh->trust_domain_aliases_count; i++) {
         if (domain_matches(pattern, b->mesh->trust_domain_aliases[i]))

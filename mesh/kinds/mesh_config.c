@@ -528,3 +528,14 @@ struct exports mesh_exports(const struct mesh_config *m, const struct object *o)
         return (struct exports){m->service_export_to, m->service_export_to_count};
     }
 }
+
+bool mesh_config_trusts(const struct mesh_config *m, struct str trust_domain)
+{
+    for (size_t i = 0; i < m->authorities_count; i++) {
+        for (size_t k = 0; k < m->authorities[i].trust_domains_count; k++) {
+            if (trust_domain.n == 0 || str_eq(m->authorities[i].trust_domains[k], trust_domain))
+                return true;
+        }
+    }
+    return false;
+}

@@ -273,3 +273,5 @@ struct exports mesh_exports(const struct mesh_config *m, const struct object *o)
 
 extern const struct schema mesh_config_schema;
 void mesh_config_validate(const struct check *c, const void *spec);
+/* Does an entry of caCertificates name this trust domain? An empty one stands for any. */
+bool mesh_config_trusts(const struct mesh_config *m, struct str trust_domain);

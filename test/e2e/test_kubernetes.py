@@ -74,7 +74,7 @@ def m():
         assert [r["trustDomains"] for r in roots] == [["vm.local"]]
         (k8s.dir / "mesh.crt").write_text(roots[0]["pem"])
         k8s.app("sidecar", 15443, HERE / "sidecar.py", k8s.dir, "serve")
-        documents = textwrap.dedent(GUIDE[GUIDE.index("    apiVersion") : GUIDE.index("## 2.")])
+        documents = textwrap.dedent(GUIDE[GUIDE.index("    apiVersion") : GUIDE.index("In policies")])
         pem = textwrap.indent((k8s.dir / "root.crt").read_text(), " " * 6)
         mesh.apply(re.sub(r" +-----BEGIN.*\n +…\n", pem, documents).replace("198.51.100.9", k8s.ip4))
         control.weft("secure")
@@ -117,6 +117,29 @@ def test_a_pod_calls_hosts_by_the_exported_entries(m):
     assert call("web", "http", "GET / HTTP/1.1\r\nHost: web.shop.svc.vm.local\r\n\r\n").startswith("HTTP/1.1 200")
     assert call("echo", "tcp", "GET") == "GET"  # less than a sidecar's preamble, and like the start of HTTP
     assert call("mail", "tcp", "").startswith("220")
+
+
+def test_a_policy_tells_a_pod_from_a_host_with_its_account(m):
+    def allow(domain):
+        rules = [{"from": [{"source": {"principals": [f"{domain}/ns/shop/sa/twin"]}}]}]
+        policy = {"metadata": {"name": "web", "namespace": "shop"}, "spec": {"rules": rules}}
+        done = m.apply(json.dumps({"apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy", **policy}))
+        return twin.http("http://web.shop:8080/").status, "another mesh" in done.stderr + done.stdout
+
+    twin = m.host("twin").settings(network="vms").service("twin", 8080, namespace="shop").join()
+    m.wait_service(twin, "http://web.shop:8080/")
+    assert allow("vm.local") == (200, False)
+    assert allow("cluster.local") == (403, True)
+    m.delete("authorizationpolicies", "web", "shop")
+
+
+def test_each_version_of_the_pods_has_an_endpoint(m):
+    pods = [pod("a") for _ in range(3)]
+    for one, version in zip(pods, ("v1", "v2", "v1")):
+        one["metadata"]["labels"]["version"] = version
+    done = m.control.weft("convert", "--cluster", "k8s", "-o", "json", text=listed(service("a", PORTS), *pods))
+    assert re.findall(r'"version": ?"(\w+)"', done.stdout) == ["v1", "v2"]
+    assert m.control.weft("apply", "--dry-run", "-f", "-", text=done.stdout).returncode == 0
 
 
 def test_a_host_calls_pods_by_the_converted_services(m):
