@@ -125,7 +125,8 @@ static int read_ready_token(struct call *c, const struct context *mesh, struct l
     return code;
 }
 
-static int exchange(struct call *c, struct str provider, const struct login_flow *flow)
+static int exchange(struct call *c, struct str provider, const struct login_flow *flow,
+                    bool may_repeat)
 {
     const int64_t until_ms = screen_now_ms() + KEYS_WAIT_MS;
     struct buf body;
@@ -144,29 +145,35 @@ static int exchange(struct call *c, struct str provider, const struct login_flow
         (void)sleep(1);
     key_wipe(body.p, body.cap);
     buf_done(&body);
+    if (rc && err.code == ERR_UNKNOWN && may_repeat) {
+        c->status = 504;
+        return -1;
+    }
     return rc ? command_failed(&err) : -1;
 }
 
-/* Some issuers give the same token to all jobs that ask within one second. */
-static bool may_get_another(const struct call *c)
+/* Some issuers give the same token to all jobs that ask within one second. A credential whose
+ * response was lost does no harm. */
+static bool needs_new_token(const struct call *c)
 {
     size_t at;
 
-    return c->status == 401 && args_has(c->args, "id-token-command") &&
-           str_find(node_text(c->root, "detail"), STR("used for a login already"), &at);
+    return c->status == 504 || (c->status == 401 && str_find(node_text(c->root, "detail"),
+                                                             STR("used for a login already"), &at));
 }
 
 static int get_credential(struct call *c, struct context *mesh, struct login_flow *flow)
 {
     for (int tries = 1;; tries++) {
+        const bool may_repeat = tries < COMMAND_TRIES && args_has(c->args, "id-token-command");
         int code = id_token_is_given(c->args) ? read_ready_token(c, mesh, flow)
                                               : ask_person(c, mesh, flow);
 
         if (code < 0)
-            code = exchange(c, mesh->provider, flow);
+            code = exchange(c, mesh->provider, flow, may_repeat);
         if (code >= 0 || c->status < 300)
             return code;
-        if (tries == COMMAND_TRIES || !may_get_another(c))
+        if (!may_repeat || !needs_new_token(c))
             return call_refused(c);
         (void)sleep((unsigned)tries);
     }

@@ -403,6 +403,14 @@ static const char *call_any(struct join *j, const char *path, request_fn *write_
     return answered;
 }
 
+/* A rule, a new token or room in the group may still come, which only --wait waits for. */
+static bool may_pass(const struct join *j, unsigned status)
+{
+    if (status == 401 || status == 403 || status == 404 || status == 413)
+        return args_has(j->args, "wait") && clock_wall_ms() < j->server_until_ms;
+    return status == 429 || status == 503 || status == 504;
+}
+
 /* The provider's token is got only after a server has matched the pin, and as the user who runs the
  * command. Returns NULL if another attempt may succeed. */
 static const char *call_with_id_token(struct join *j, unsigned *status, struct buf *answer,
@@ -419,7 +427,7 @@ static const char *call_with_id_token(struct join *j, unsigned *status, struct b
         return NULL;
     }
     server = rc ? NULL : call_any(j, "/v1/join", write_request, status, answer, err);
-    if (!server || (*status != 503 && *status != 504 && *status != 429))
+    if (!server || !may_pass(j, *status))
         return server;
     (void)join_refused(*status, buf_str(answer), &j->arena, err);
     err->code = ERR_IO;

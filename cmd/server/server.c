@@ -102,6 +102,7 @@ static int sweep(struct store *store, struct err *err)
     size_t removed;
 
     if (ledger_token_sweep(store, clock_wall_ms(), TOKEN_KEEP_MS, &removed, err) ||
+        ledger_machine_sweep(store, clock_wall_ms(), err) ||
         operator_rows_sweep(store, clock_wall_ms(), TOKEN_KEEP_MS, err))
         return -1;
     return ledger_certificate_sweep(store, clock_wall_ms(), TOKEN_KEEP_MS, &removed, err);

@@ -113,6 +113,8 @@ int ledger_token_sweep(struct store *s, int64_t now_ms, int64_t keep_ms, size_t 
 struct ledger_admission {
     struct str provider;
     struct str machine;        /* as the platform names it; empty: it does not */
+    struct str spent;          /* a digest of the token */
+    int64_t spent_until_ms;    /* when that expires */
     struct str description;    /* for the audit log and the host's row */
     struct ledger_token token; /* its grants, `pending` and `remove_after_ms` count */
     struct str labels;         /* "KEY=VALUE,..." */
@@ -147,6 +149,9 @@ int ledger_spend_token(struct store *s, const struct ledger_join *join,
 /* Fail as ledger_spend_token would if the machine was ejected, or has a host with another key. */
 int ledger_check_machine(struct store *s, const struct ledger_join *join, struct arena *a,
                          struct err *err);
+
+/* Forget the machines whose hosts are gone, once their tokens and certificates have expired. */
+int ledger_machine_sweep(struct store *s, int64_t now_ms, struct err *err);
 
 /* Spend a server's token, which has one use and no replay. Of `join`, the token, its secret,
  * the source and the time count. The first function spends nothing. */

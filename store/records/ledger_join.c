@@ -272,7 +272,7 @@ static void put_use(struct store_txn *t, const struct ledger_join *j, struct joi
 {
     if (j->admission) {
         store_txn_if_seq(t, registry_machine_path(&t->arena, x->host.machine), x->token_seq);
-        ledger_put_machine(t, &x->host, x->token.grants, x->token.grant_count);
+        ledger_put_machine(t, &x->host, j->admission);
         return;
     }
     x->token.uses_left--;

@@ -1,6 +1,6 @@
 /* The machines that an IdentityProvider has admitted. Every program on a machine can get its token,
- * so a machine joins once. Its row is deleted when its host is removed, and stays after an
- * ejection. */
+ * so a machine joins once. After its host is removed it may join again, but not with the same
+ * token and another key, nor once that host is ejected. */
 #include "store/records/ledger_parts.h"
 
 #include "mesh/base/text.h"
@@ -40,13 +40,20 @@ static struct str group_of(const struct registry_grant *grants, size_t count, st
 }
 
 void ledger_put_machine(struct store_txn *t, const struct registry_host *h,
-                        const struct registry_grant *grants, size_t count)
+                        const struct ledger_admission *x)
 {
     struct row_writer row;
     struct json_writer *w = row_begin(&row, ROW_BYTES);
 
     json_str(w, "host", h->id);
-    json_str(w, "group", group_of(grants, count, &t->arena));
+    json_str(w, "group",
+             x ? group_of(x->token.grants, x->token.grant_count, &t->arena)
+               : group_of(h->grants, h->grant_count, &t->arena));
+    if (x && x->machine.n > 0) {
+        json_str(w, "pin", h->pin);
+        json_str(w, "spent", x->spent);
+        json_int(w, "spent_until_ms", x->spent_until_ms);
+    }
     store_txn_put(t, registry_machine_path(&t->arena, h->machine), row_end(&row, &t->arena));
 }
 
@@ -62,10 +69,13 @@ int ledger_find_machine(struct store *s, const struct ledger_join *j, struct are
         (m && ledger_get_host(s, node_text(m, "host"), a, out, &host_seq, err)))
         return -1;
     if (m && ledger_ejected(s, node_text(m, "host")))
-        return err_set(err, ERR_DENIED,
-                       "this machine was ejected from the mesh; an administrator lets it join "
-                       "again with weft host remove %.*s",
-                       STR_ARG(host_seq ? out->name : node_text(m, "host")));
+        return err_set(err, ERR_DENIED, "this machine was ejected from the mesh%s%.*s",
+                       host_seq ? "; an administrator lets it join again with weft host remove "
+                                : "",
+                       STR_ARG(host_seq ? out->name : STR("")));
+    if (!host_seq && str_eq(node_text(m, "spent"), j->admission->spent) &&
+        j->admission->spent.n > 0 && !str_eq(node_text(m, "pin"), j->pin))
+        return err_set(err, ERR_DENIED, "this token has admitted a host already; get a new one");
     if (host_seq && !str_eq(out->pin, j->pin))
         return err_set(err, ERR_CONFLICT,
                        "this machine has joined already with another key, as the host %.*s at "
@@ -119,7 +129,60 @@ int ledger_check_group(struct store *s, const struct ledger_admission *x, struct
     return 0;
 }
 
-/* A row whose host was neither carried over nor ejected would never be deleted. */
+static int is_forgotten(struct store *s, const struct store_kv *row, int64_t now_ms, bool *out,
+                        struct err *err)
+{
+    struct store_range revocations = {.limit = 1, .keys_only = true};
+    struct store_kv host, *found;
+    struct node *m;
+    struct arena a;
+    size_t count = 0;
+    int rc;
+
+    arena_init(&a);
+    rc = row_parse(row->value, "a machine", &a, &m, err);
+    if (rc == 0) {
+        revocations.prefix = ledger_ejection_path(&a, node_text(m, "host")); /* and its ejection */
+        if (store_get(s, registry_host_path(&a, node_text(m, "host")), &a, &host, err) ||
+            store_list(s, &revocations, &a, &found, &count, NULL, err))
+            rc = -1;
+    }
+    *out = rc == 0 && !host.mod_seq && count == 0 && row_number(m, "spent_until_ms") < now_ms;
+    arena_done(&a);
+    return rc;
+}
+
+int ledger_machine_sweep(struct store *s, int64_t now_ms, struct err *err)
+{
+    struct store_range range = {0};
+    struct store_kv *rows;
+    struct store_txn t;
+    struct arena a;
+    size_t count = 0;
+    int rc;
+
+    arena_init(&a);
+    store_txn_init(&t);
+    range.prefix = registry_machine_path(&a, STR(""));
+    rc = store_list(s, &range, &a, &rows, &count, NULL, err);
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        bool is;
+
+        rc = is_forgotten(s, &rows[i], now_ms, &is, err);
+        if (is) {
+            store_txn_if_seq(&t, rows[i].key, rows[i].mod_seq);
+            store_txn_delete(&t, rows[i].key);
+        }
+        if (rc == 0 && (t.op_count >= SWEEP_BATCH || (t.op_count && i + 1 == count))) {
+            rc = ledger_write_txn(s, &t, NULL, err);
+            store_txn_clear(&t);
+        }
+    }
+    store_txn_done(&t);
+    arena_done(&a);
+    return rc;
+}
+
 int ledger_machines_carry_over(struct store *s, struct store *before, struct err *err)
 {
     struct store_range range = {0};

@@ -61,8 +61,9 @@ int ledger_ejections_under(struct store *s, struct str prefix, struct arena *a,
 /* ---- ledger_machine.c ---- */
 
 struct str ledger_machine_of(const struct ledger_join *j, struct arena *a); /* for the host's row */
+/* `x` is NULL if the admission is no longer known. */
 void ledger_put_machine(struct store_txn *t, const struct registry_host *h,
-                        const struct registry_grant *grants, size_t count);
+                        const struct ledger_admission *x);
 /* Find the host that the machine has with this key. Fails if it was ejected or has another key. */
 int ledger_find_machine(struct store *s, const struct ledger_join *j, struct arena *a,
                         struct registry_host *out, bool *is_member, int64_t *seq, struct err *err);

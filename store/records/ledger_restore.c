@@ -185,7 +185,7 @@ static int merge_host(struct store *s, struct str row, const struct ledger_audit
     store_txn_put(&t, registry_name_path(&t.arena, h.name), id);
     store_txn_put(&t, registry_pin_path(&t.arena, h.pin), id);
     if (h.machine.n > 0)
-        ledger_put_machine(&t, &h, h.grants, h.grant_count);
+        ledger_put_machine(&t, &h, NULL);
     store_txn_put(&t, returned_path(&t.arena, h.id), STR("{}"));
     rc = ledger_write_txn(s, &t, &one, err);
     store_txn_done(&t);

@@ -117,6 +117,9 @@ def test_the_command_is_repeated_and_runs_only_for_the_right_mesh(m):
         m.control.weft("provider", "check", "racks", "--id-token-command", f"cat {host.dir}/token")
     )
     must(join(m, host, "racks", "--id-token-command", "test -e ran && cat token; touch ran"))
+    must(m.control.weft("host", "remove", "node-4"))
+    command = "test -e again && cat token || cat other; touch again"
+    must(join(m, host, "racks", "--id-token-command", command, "--wait", "1m"))
 
 
 def test_a_job_logs_in_with_the_token_of_its_platform(m):

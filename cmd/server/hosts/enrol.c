@@ -329,6 +329,8 @@ static void refuse_join(struct joining *x, struct str who, const struct err *err
         providers_reply(s, x->r, "join", &x->verified, &x->refusal);
         return;
     }
+    if (x->want.admission && err->code == ERR_LIMIT)
+        problem_raise_for(PROBLEM_HOLD_MS, "provider-full", "a machine cannot join: %s", err->text);
     if (err->code == ERR_DENIED || (x->want.admission && err->code == ERR_CONFLICT))
         audit_refusal(s, x->r, STR("join refused"), str_from(err->text));
     log_warn("join refused, host stays out: %s", err->text);

@@ -65,6 +65,8 @@ int admission_of(const struct verified *v, const struct addr *source, struct are
     *out = (struct ledger_admission){
         .provider = v->name,
         .machine = machine,
+        .spent = claims_digest(&v->token, a),
+        .spent_until_ms = claims_expiry_ms(claims),
         .description = arena_printf(a, "%.*s%s%.*s", STR_ARG(rule), machine.n ? ", machine " : "",
                                     STR_ARG(str_sub(machine, 0, SHOWN_BYTES))),
         .token = token_of(r, a),

@@ -1,5 +1,6 @@
 #include "cmd/server/provider/claims.h"
 
+#include "mesh/base/hash.h"
 #include "mesh/base/text.h"
 #include "pki/jwk.h"
 
@@ -21,6 +22,14 @@ static bool read_time(const struct node *n, int64_t *ms)
         return false;
     *ms = (int64_t)(MIN(seconds, SECONDS_MAX) * 1000);
     return true;
+}
+
+struct str claims_digest(const struct jwt *token, struct arena *a)
+{
+    uint8_t hash[HASH_BYTES];
+
+    hash_sha256(token->text, hash);
+    return arena_hex(a, hash, sizeof(hash));
 }
 
 int64_t claims_expiry_ms(const struct node *claims)

@@ -25,6 +25,8 @@ enum claims_verdict {
  * CLAIMS_GOOD. */
 enum claims_verdict claims_verify(const struct identity_provider *p, struct jwk_set *keys,
                                   const struct jwt *token, int64_t now_ms, struct err *err);
+/* Of the signed part, since a signature can be written in several ways. */
+struct str claims_digest(const struct jwt *token, struct arena *a);
 int64_t claims_expiry_ms(const struct node *claims); /* of a token that was verified */
 
 /* NULL if it is absent. So is an `email` whose `email_verified` is false. */

@@ -1,7 +1,5 @@
 #include "cmd/server/provider/login.h"
 
-#include "mesh/base/hash.h"
-#include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 
@@ -116,7 +114,6 @@ int login_credential(const struct verified *v, int64_t now_ms, struct arena *a,
     static const struct str subject_claim = STR_INIT("sub");
     const struct node *claims = v->token.claims;
     const struct operator_rule *r = claims_operator_rule(v->provider, claims);
-    uint8_t hash[HASH_BYTES];
     const struct str *path;
     struct str value;
     size_t depth;
@@ -134,7 +131,6 @@ int login_credential(const struct verified *v, int64_t now_ms, struct arena *a,
             "the token does not have the claim %.*s, which names the credential, "
             "or says that it is not verified",
             STR_ARG(claims_path_text(path, depth, a)));
-    hash_sha256(v->token.text, hash);
     *out = (struct operator_row){
         .name = login_name(v->name, value, a),
         .role = r->role,
@@ -148,7 +144,7 @@ int login_credential(const struct verified *v, int64_t now_ms, struct arena *a,
         .provider = v->name,
         .rules = providers_rule_digests(v->provider, a)[r - v->provider->operators],
         .is_bounded = !r->may_create_credentials,
-        .spent = arena_hex(a, hash, sizeof(hash)),
+        .spent = claims_digest(&v->token, a),
         .spent_until_ms = claims_expiry_ms(claims)};
     return 0;
 }

@@ -469,6 +469,45 @@ TEST(a_machine_joins_once_until_its_host_is_removed)
     site_close(&s);
 }
 
+TEST(a_machine_that_has_left_is_remembered_for_its_token_and_its_ejection)
+{
+    struct site s;
+    struct str csr;
+
+    site_ready(&s, HOSTS);
+    const char *jwt = machine(&s, "a");
+    csr = server_csr(&s.m);
+    for (int i = 0; i < 2; i++) {
+        CHECK_INT(join_with(&s, jwt, csr, false).status, 200);
+        CHECK_INT(call(&s, "DELETE", "/v1/hosts/web.example.com"), 200);
+        CHECK_INT(join(&s, jwt).status, 403);
+    }
+    WORLD_OK(&s.m.w, ledger_machine_sweep(s.m.w.store, INT64_MAX, &s.m.w.err));
+    CHECK_INT(call(&s, "POST", "/v1/hosts/web.example.com/eject"), 200);
+    CHECK_INT(join(&s, machine(&s, "a")).status, 403);
+    site_close(&s);
+}
+
+TEST(a_machine_is_forgotten_with_its_revocations)
+{
+    struct ledger_ejection *list;
+    struct site s;
+    size_t count;
+
+    site_ready(&s, HOSTS);
+    CHECK_INT(join(&s, machine(&s, "a")).status, 200);
+    CHECK_INT(join(&s, machine(&s, "b")).status, 200);
+    CHECK_INT(call(&s, "DELETE", "/v1/hosts/web.example.com"), 200);
+    WORLD_OK(&s.m.w, ledger_ejection_list(s.m.w.store, &s.m.w.arena, &list, &count, &s.m.w.err));
+    for (size_t i = 0; i < count; i++)
+        WORLD_OK(&s.m.w, ledger_revocation_delete(s.m.w.store, list[i].host, &s.m.w.err));
+    WORLD_OK(&s.m.w, ledger_machine_sweep(s.m.w.store, 0, &s.m.w.err));
+    CHECK_INT(count_rows(&s, "/machine/"), 2);
+    WORLD_OK(&s.m.w, ledger_machine_sweep(s.m.w.store, INT64_MAX, &s.m.w.err));
+    CHECK_INT(count_rows(&s, "/machine/"), 1);
+    site_close(&s);
+}
+
 TEST(a_name_that_was_chosen_is_not_numbered)
 {
     struct site s;
@@ -491,6 +530,7 @@ TEST(a_rule_admits_no_more_than_its_limit)
     CHECK_INT(join(&s, jwt).status, 200);
     CHECK_INT(join(&s, jwt).status, 200);
     CHECK_INT(join(&s, jwt).status, 413);
+    CHECK(has_problem("provider-full"));
     CHECK_INT(call(&s, "DELETE", "/v1/hosts/web-2.example.com"), 200);
     CHECK_INT(join(&s, jwt).status, 200);
     site_close(&s);
