@@ -383,7 +383,7 @@ static void start_pulse(struct dns_server *d)
     task_init(&d->pulse_task, d->options.loop, send_pulse);
     timer_init(&d->pulse, &d->pulse_task, 1);
     for (size_t i = 0; i < COUNT(at); i++)
-        d->pulse_fds[i] = d->options.mark ? dns_connect(d, &at[i], SOCK_DGRAM) : -1;
+        d->pulse_fds[i] = d->options.mark ? dns_connect(d, &at[i], SOCK_DGRAM, NULL) : -1;
     if (d->options.mark)
         task_wake(&d->pulse_task, 1);
 }

@@ -8,6 +8,7 @@
 #include <netinet/tcp.h>
 #include <unistd.h>
 
+#include "cmd/agent/dns/client_route.h"
 #include "mesh/os/inherit.h"
 
 int dns_socket(uint8_t family, int type, uint32_t mark)
@@ -21,18 +22,22 @@ int dns_socket(uint8_t family, int type, uint32_t mark)
     return fd;
 }
 
-int dns_connect(const struct dns_server *d, const struct addr *server, int type)
+int dns_connect(const struct dns_server *d, const struct addr *server, int type,
+                const struct sockaddr_storage *client)
 {
     struct sockaddr_storage to;
     socklen_t size = addr_to_sockaddr(server, &to);
     int fd = server->family ? dns_socket(server->family, type, d->options.mark) : -1;
+    struct addr from;
     int on = 1;
 
     if (fd < 0)
         return -1;
     if (type == SOCK_STREAM)
         (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on)); /* only an optimization */
-    if (connect(fd, (struct sockaddr *)&to, size) < 0 && errno != EINPROGRESS) {
+    if ((client && addr_from_sockaddr((const struct sockaddr *)client, &from) &&
+         !client_route_follow(fd, d->options.mark, &from, server)) ||
+        (connect(fd, (struct sockaddr *)&to, size) < 0 && errno != EINPROGRESS)) {
         close(fd);
         return -1;
     }

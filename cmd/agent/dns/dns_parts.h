@@ -80,8 +80,9 @@ void dns_correct(struct dns_server *d, uint8_t *answer, size_t n);
 /* ---- dns_listener.c ---- */
 
 int dns_socket(uint8_t family, int type, uint32_t mark);
-/* Return a marked socket that is connecting to the nameserver, or -1. */
-int dns_connect(const struct dns_server *d, const struct addr *server, int type);
+/* Return a marked socket that is connecting to the nameserver, or -1. `client` may be NULL. */
+int dns_connect(const struct dns_server *d, const struct addr *server, int type,
+                const struct sockaddr_storage *client);
 /* A listener at a link-local address accepts only clients on this host. */
 bool dns_accepts_client(const struct dns_listener *l, const struct sockaddr_storage *client);
 /* Listen for UDP and TCP at both loopback addresses. Only the nameserver's own family is required,

@@ -20,6 +20,7 @@ struct session {
     struct reap reap;
     struct list_node link;
     struct dns_server *owner;
+    struct sockaddr_storage peer; /* the address of the client */
     struct addr nameserver;
     size_t index;            /* of the nameserver */
     struct buf in, out;      /* from and to the client */
@@ -153,7 +154,7 @@ static void relay_responses(struct session *s)
 static bool run_server(struct session *s, unsigned notes)
 {
     if (s->server.fd < 0 && s->up.n > 0) {
-        int fd = dns_connect(s->owner, &s->nameserver, SOCK_STREAM);
+        int fd = dns_connect(s->owner, &s->nameserver, SOCK_STREAM, &s->peer);
 
         if (fd < 0)
             return false;
@@ -248,6 +249,7 @@ void dns_accept_connections(struct dns_listener *l)
         }
         s = MEM_NEW(struct session);
         s->owner = d;
+        s->peer = client;
         s->nameserver = d->servers[l->index];
         s->index = l->index;
         s->wait.done = on_search_done;

@@ -105,7 +105,7 @@ static bool start_forward(struct dns_listener *l, const struct sockaddr_storage 
 
     if (d->stats.inflight >= DNS_INFLIGHT_MAX || l->index >= d->server_count)
         return false;
-    fd = dns_connect(d, &d->servers[l->index], SOCK_DGRAM);
+    fd = dns_connect(d, &d->servers[l->index], SOCK_DGRAM, client);
     if (fd < 0)
         return false;
     if (send(fd, query.p, query.n, 0) < 0) {
