@@ -449,7 +449,7 @@ void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned
 
     atomic_fetch_add_explicit(&w->load, 1, memory_order_relaxed);
     io_pair(io, task, note_shift, c->io, &c->task, 0);
-    c->is_pair = true;
+    c->is_pair = c->client.info.is_from_host = true;
     c->pair_protocol = protocol;
     c->client.info.original = *to;
     c->client.info.remote = from->family ? *from : *to;

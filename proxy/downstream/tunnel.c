@@ -230,6 +230,7 @@ static enum tunnel_state dial(struct tunnel *t)
     target.identity = snapshot_caller_identity(t->conn->snap->root, l);
     target.source = t->conn->client.info.remote;
     target.has_bound_source = t->conn->client.info.has_bound_source;
+    target.is_from_host = t->conn->client.info.is_from_host;
     target.destination = t->conn->client.info.original;
     upstream_get(t->worker, &t->connecting->wait, &t->task, N_UPSTREAM, &target);
     t->connecting->is_moving = false;

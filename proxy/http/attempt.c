@@ -65,6 +65,7 @@ static void dial(struct attempt *a, bool fresh)
                                            .source = x->client->info.remote,
                                            .destination = x->client->info.original,
                                            .has_bound_source = x->client->info.has_bound_source,
+                                           .is_from_host = x->client->info.is_from_host,
                                            .authority = x->request.authority,
                                            .protocol = exchange_protocol(x, x->info.cluster),
                                            .cannot_repeat = !attempt_is_safe(a),

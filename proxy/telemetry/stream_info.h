@@ -40,6 +40,7 @@ struct connection_info {
     const char *tls_version, *tls_cipher; /* NULL: no TLS */
     bool is_mutual, is_tls;               /* identity proven; a TLS session of ours */
     bool has_bound_source;                /* a program of this host has chosen its address */
+    bool is_from_host;                    /* inbound: the caller has come through this agent */
 };
 
 /* The claims of a verified JWT. */

@@ -623,7 +623,8 @@ static void open_pair(struct upstream *u, const struct upstream_target *t)
 }
 
 /* The application sees the caller, as without a mesh. No interface has the public address of a host
- * behind NAT. */
+ * behind NAT. One container of this host does not see another: it may answer by a network that they
+ * share, past the agent, and routing rules for the caller's address may lead elsewhere. */
 static void dial_application(struct upstream *u, const struct upstream_target *t)
 {
     struct proxy_shared *p = u->worker->proxy;
@@ -633,6 +634,9 @@ static void dial_application(struct upstream *u, const struct upstream_target *t
     if (t->cluster->keeps_destination && !addr_eq(&app, &t->cluster->local) &&
         !local_address_exists(&app))
         app = t->cluster->local;
+    if (t->is_from_host && source.family && !local_address_exists(&source) &&
+        !local_address_exists(&app))
+        source = (struct addr){0};
     source.port = t->source.port;
     fd = callers_dial(&p->callers, &source, &t->destination, &app, p->mark, &error);
     (void)io_connecting(&u->io, &u->task, 0, fd, error); /* asked for in on_connect */
