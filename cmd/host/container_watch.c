@@ -15,6 +15,7 @@
 #include "cmd/host/container_api.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
+#include "mesh/os/spawn.h"
 
 #define LISTEN_FD    3 /* sd_listen_fds(3) */
 #define CLIENTS_MAX  32u
@@ -145,13 +146,39 @@ static void read_events(struct runtime *r)
     }
 }
 
+/* Docker closes its socket first when it stops, and a connection that waits there makes systemd
+ * start it again. Without an answer from systemd, there is no such socket. */
+static bool is_stopping(const struct runtime *r)
+{
+    char socket_unit[32], service_unit[32];
+    const char *const argv[] = {"systemctl", "is-active", socket_unit, service_unit, NULL};
+    struct spawn systemctl = spawn_command(argv);
+    struct str states, socket_state = STR_NONE;
+    struct err ignored;
+    struct buf out;
+    bool is;
+    int status;
+
+    (void)snprintf(socket_unit, sizeof(socket_unit), "%s.socket", r->name);
+    (void)snprintf(service_unit, sizeof(service_unit), "%s.service", r->name);
+    systemctl.in = systemctl.errors = SPAWN_NULL;
+    buf_init(&out, 256);
+    states = spawn_run(&systemctl, CALL_S * 1000, &out, NULL, &status, &ignored) == 0
+                 ? str_trim(buf_str(&out))
+                 : STR_NONE;
+    is = str_cut(&states, '\n', &socket_state) && str_eq(socket_state, STR("active")) &&
+         str_has_word(STR("deactivating inactive failed"), states);
+    buf_done(&out);
+    return is;
+}
+
 static bool is_running(struct runtime *r)
 {
     bool has_socket = file_exists(r->socket);
 
     if (!has_socket && r->program && file_exists(r->program))
         (void)err_set(&r->error, ERR_MISSING, "there is no %s", r->socket);
-    return has_socket && (!r->running || file_exists(r->running));
+    return has_socket && (!r->running || (file_exists(r->running) && !is_stopping(r)));
 }
 
 static void refresh(struct runtime *r, bool follows)
