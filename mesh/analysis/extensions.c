@@ -3,6 +3,7 @@
 
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/wasm.h"
+#include "mesh/schema/container_port.h"
 #include "mesh/snapshot/app_protocol.h"
 
 /* What the selected workloads have, in general and at one port number. */
@@ -19,11 +20,13 @@ static void add_workloads(struct world *w, struct workload_query q, uint32_t por
     for (const struct known_workload *x; (x = selection_next(&s));) {
         to->has_http = to->has_http || x->role == ROLE_OF_GATEWAY;
         for (size_t i = 0; i < x->port_count; i++) {
+            uint16_t listens_on = container_port_named(&x->labels, x->ports[i].target_port);
+
             to->has_ports = true;
             to->has_http = to->has_http || app_protocol_of(x->ports[i].protocol) != APP_TCP;
-            to->is_listened_on = to->is_listened_on || x->ports[i].target_port == port;
+            to->is_listened_on = to->is_listened_on || listens_on == port;
             if (x->ports[i].number == port)
-                to->leads_to = x->ports[i].target_port;
+                to->leads_to = listens_on;
         }
     }
 }

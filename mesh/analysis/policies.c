@@ -6,6 +6,7 @@
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/telemetry.h"
+#include "mesh/schema/container_port.h"
 #include "mesh/snapshot/app_protocol.h"
 #include "mesh/snapshot/policy.h"
 
@@ -149,9 +150,11 @@ static struct port_use port_use_of(struct world *w, const struct object *o, uint
         use.has_workload = true;
         use.is_listened_on = x->role == ROLE_OF_GATEWAY; /* its ports are those of Gateways */
         for (size_t i = 0; i < x->port_count; i++) {
-            use.is_listened_on = use.is_listened_on || x->ports[i].target_port == port;
+            uint16_t listens_on = container_port_named(&x->labels, x->ports[i].target_port);
+
+            use.is_listened_on = use.is_listened_on || listens_on == port;
             if (x->ports[i].number == port)
-                use.leads_to = x->ports[i].target_port;
+                use.leads_to = listens_on;
         }
     }
     return use;
@@ -220,7 +223,8 @@ void policies_check_protocols(struct world *w, const struct check *c, const stru
             WARN_AS(c, FIND_UNDECLARED_PROTOCOL, NULL,
                     "port %u of %.*s/%.*s has no declared protocol, so connections that could hide "
                     "a request, such as TLS for the application, are refused",
-                    x->ports[i].target_port, STR_ARG(x->ns), STR_ARG(x->name))
+                    container_port_named(&x->labels, x->ports[i].target_port), STR_ARG(x->ns),
+                    STR_ARG(x->name))
                 ->hint = STR("set protocol in the service's file in services.d");
             return;
         }

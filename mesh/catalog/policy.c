@@ -11,6 +11,7 @@
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/telemetry.h"
 #include "mesh/kinds/wasm.h"
+#include "mesh/schema/container_port.h"
 #include "mesh/snapshot/snapshot.h"
 
 const struct policy_target *catalog_policy_target(const struct object *o)
@@ -215,7 +216,7 @@ struct mtls_choice catalog_mtls_choice(struct object *const *objects, size_t cou
     override_with(&c, o);
     p = o ? o->spec : NULL;
     for (size_t i = 0; p && i < p->port_level_count; i++) {
-        if (p->port_level[i].port != port)
+        if (p->port_level[i].port != container_port_named(labels, port))
             continue;
         override_mode(&c, p->port_level[i].value.mode, o);
         break;

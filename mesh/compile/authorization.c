@@ -10,6 +10,7 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/schema/container_port.h"
 
 /* In a policy, this name stands for the mesh's own trust domain. */
 #define DEFAULT_TRUST_DOMAIN "cluster.local"
@@ -18,6 +19,7 @@
 struct set_builder {
     struct compiler *b;
     struct arena *a; /* of the listener */
+    const struct local_service *service;
     const struct object *from;
     enum policy_action action;
     bool is_tcp;
@@ -153,6 +155,15 @@ static bool next_alias(const struct set_builder *f, enum attribute a, struct str
 
 /* ---- conditions ---- */
 
+/* Connections to the port of a container arrive at another one. */
+static bool names_container_port(const struct set_builder *f, const struct pattern *p)
+{
+    const struct local_service *s = f->service;
+
+    return p->kind == PATTERN_PORT && p->port != s->port &&
+           p->port == container_port_named(&s->labels, s->port);
+}
+
 static struct pattern *patterns(struct set_builder *f, enum attribute a, const struct str *values,
                                 size_t count, size_t *made)
 {
@@ -163,6 +174,8 @@ static struct pattern *patterns(struct set_builder *f, enum attribute a, const s
     *made = 0;
     for (size_t i = 0; i < count; i++) {
         p[(*made)++] = pattern_of(f, a, values[i]);
+        if (a == ATTRIBUTE_DOWNSTREAM_LOCAL_PORT && names_container_port(f, &p[*made - 1]))
+            p[(*made)++] = (struct pattern){.kind = PATTERN_PORT, .port = f->service->port};
         for (size_t k = 0; next_alias(f, a, values[i], k, &alias); k++) {
             if (!str_eq(alias, values[i]))
                 p[(*made)++] = pattern_of(f, a, alias);
@@ -319,8 +332,12 @@ bool compile_policy_set(struct compiler *b, const struct local_service *s, struc
     set->rules = ARENA_ARRAY(a, rules, struct authorization_rule);
     for (size_t i = 0; i < count; i++) {
         const struct authorization_policy *p = policies[i]->spec;
-        struct set_builder f = {
-            .b = b, .a = a, .from = policies[i], .action = set->action, .is_tcp = set->is_tcp};
+        struct set_builder f = {.b = b,
+                                .a = a,
+                                .service = s,
+                                .from = policies[i],
+                                .action = set->action,
+                                .is_tcp = set->is_tcp};
 
         for (size_t k = 0; k < p->rules_count; k++) {
             if (make_rule(&f, &p->rules[k], k, &set->rules[set->rule_count]))

@@ -13,6 +13,7 @@
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/wasm.h"
+#include "mesh/schema/container_port.h"
 #include "mesh/snapshot/extension.h"
 
 #define CONFIG_BYTES (4u << 20) /* of pluginConfig as JSON: more than a document holds */
@@ -248,16 +249,19 @@ static struct extension *make_extension(const struct compiler *b, const struct c
 
 /* One selector must match; a gateway counts as a client, as in Istio. The port is the service's on
  * the client, and the application's on the server. */
-static bool matches(const struct candidate *c, const struct listener *l)
+static bool matches(const struct candidate *c, const struct local_service *s,
+                    const struct listener *l)
 {
     enum plugin_mode mode = l->kind == LISTENER_INBOUND ? PLUGIN_SERVER : PLUGIN_CLIENT;
+    uint16_t port =
+        mode == PLUGIN_SERVER ? container_port_named(&s->labels, l->at.port) : l->at.port;
 
     for (size_t i = 0; i < c->match_count; i++) {
         const struct traffic_selector *m = &c->match[i];
         bool found = m->ports_count == 0;
 
         for (size_t k = 0; k < m->ports_count && !found; k++)
-            found = m->ports[k].number == l->at.port;
+            found = m->ports[k].number == port;
         if (found &&
             (m->mode == PLUGIN_MODE_UNDEFINED || m->mode == PLUGIN_BOTH || m->mode == mode))
             return true;
@@ -296,7 +300,7 @@ void compile_extensions(struct compiler *b, const struct local_service *s, struc
         bool sees_bytes = c->wasm && c->wasm->type == PLUGIN_NETWORK;
 
         if ((!listener_may_carry(l, false) && !sees_bytes && c->phase != EXTENSION_BACKGROUND) ||
-            !selects_workload(b, c, s) || !matches(c, l))
+            !selects_workload(b, c, s) || !matches(c, s, l))
             continue;
         if (!l->extensions)
             l->extensions = ARENA_ARRAY(&l->part.arena, b->extension_count, struct extension *);

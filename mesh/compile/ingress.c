@@ -6,6 +6,7 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/gateway.h"
+#include "mesh/schema/container_port.h"
 
 #define SSH_PORT 22 /* never redirected: the way in when all else fails */
 
@@ -217,6 +218,9 @@ void compile_inbound(struct compiler *b, const struct local_service *s)
     const char *why;
     struct inbound registered = {.service = s, .port = s->port, .listen = s->listen, .app = s->app};
 
+    /* A container that has just restarted: its callers try another instance, where a 403 would be final. */
+    if (s->lacks_rules && container_port_is_chosen(&s->labels, s->port))
+        return;
     t.from = scope_sidecar(b->c->objects, b->c->object_count, b->c->root_namespace, s->ns, &s->labels);
     t.spec = t.from ? t.from->spec : NULL;
     for (size_t i = 0; t.spec && i < t.spec->ingress_count; i++)

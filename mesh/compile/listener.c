@@ -4,6 +4,7 @@
 
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/common.h"
+#include "mesh/schema/container_port.h"
 
 static void unref_listener(struct part *p)
 {
@@ -219,14 +220,18 @@ static void inbound_table(struct compiler *b, struct listener *l, struct str nam
     l->http = part_ref(t->made);
 }
 
+/* PERMISSIVE is for the callers that a port had before it was in the mesh. The port that the agent
+ * opens for a container had none. */
 static enum mtls_mode inbound_mode(const struct compiler *b, const struct inbound *in)
 {
     const struct local_service *s = in->service;
+    enum mtls_mode mode;
 
     if (in->tls)
         return MTLS_DISABLE;
-    return (enum mtls_mode)catalog_mtls_mode(b->c->objects, b->c->object_count, b->c->root_namespace,
+    mode = (enum mtls_mode)catalog_mtls_mode(b->c->objects, b->c->object_count, b->c->root_namespace,
                                              s->ns, &s->labels, in->port);
+    return mode == MTLS_PERMISSIVE && container_port_is_chosen(&s->labels, in->port) ? MTLS_STRICT : mode;
 }
 
 static void inbound_who(struct compiler *b, struct listener *l, const struct inbound *in)

@@ -1,5 +1,7 @@
 #include "mesh/schema/model.h"
 
+#include "mesh/schema/container_port.h"
+
 
 bool service_is_exported(const struct service *s, struct str ns)
 {
@@ -80,7 +82,10 @@ struct str model_service_key(struct arena *a, struct str ns, struct str fqdn)
 
 uint16_t model_target(const struct local_service *s, uint16_t number, uint16_t target)
 {
-    return number == s->service_port ? s->port : target;
+    bool is_registered =
+        number == s->service_port || (target && target == container_port_named(&s->labels, s->port));
+
+    return is_registered ? s->port : target;
 }
 
 struct addr model_service_address(const struct local_service *s, const struct addr *host)

@@ -12,6 +12,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/problems.h"
+#include "mesh/schema/container_port.h"
 
 #define FIREWALL_BYTES (64u << 20)
 #define FIREWALL_MS    10000 /* between readings */

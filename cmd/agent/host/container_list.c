@@ -4,6 +4,7 @@
 
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/schema/container_port.h"
 #include "mesh/schema/identity.h"
 
 #define SERVICE_LABEL CONTAINER_LABEL_PREFIX "service"
@@ -136,7 +137,8 @@ static bool is_allowed_key(struct str key)
         if (key.p[i] <= ' ' || key.p[i] >= 0x7f || strchr("=:;#", key.p[i]))
             return false;
     }
-    return str_starts(key, STR("label.")) || str_has_word(STR(KEYS), key);
+    return (str_starts(key, STR("label.")) && !str_starts(key, STR("label.weft/"))) ||
+           str_has_word(STR(KEYS), key);
 }
 
 /* The other kinds of checks concern programs and units of the host. */
@@ -187,6 +189,7 @@ int container_write_section(const struct container *c, const struct container_se
                addr_format_ip(&c->addresses[0], text));
     if (s->port) {
         buf_printf(out, "address = %s\nport = %u\n", text, s->port);
+        buf_printf(out, "label." CONTAINER_PORT_LABEL " = %u\n", s->port);
         listen.port = c->host_port;
         buf_printf(out, "listen = %s\n", addr_format(&listen, text));
         if (!node_get(c->labels, STR(CONTAINER_LABEL_PREFIX "service_port")))

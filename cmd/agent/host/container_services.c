@@ -12,6 +12,7 @@
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
+#include "mesh/schema/container_port.h"
 
 #define SECTION_BYTES (64u << 10)
 

@@ -14,9 +14,6 @@
 
 #include "cmd/agent/host/container_list.h"
 
-/* The first of LIMIT_SERVICES_PER_HOST ports at which the agent listens for containers. */
-#define CONTAINER_PORT_FIRST 15100u
-
 struct agent_state;
 struct capture_plan;
 struct container_services;

@@ -3,9 +3,11 @@
 #include "cmd/agent/host/ssh_ports.h"
 #include "cmd/agent/state/coverage.h"
 #include "mesh/base/mem.h"
+#include "mesh/catalog/catalog.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
+#include "mesh/schema/container_port.h"
 #include "mesh/snapshot/refusals.h"
 
 struct port_list {
@@ -14,6 +16,36 @@ struct port_list {
 };
 
 /* ---- rules ---- */
+
+/* The port that the agent has chosen for a container is STRICT also where the documents say
+ * PERMISSIVE. That alone closes no other port. */
+static bool has_refusing_rules(const struct agent_state *a, const struct local_service *s,
+                               const struct listener *l)
+{
+    const struct catalog *c = &a->catalog;
+    struct listener declared = *l;
+
+    for (size_t i = 0; i < a->self.service_count; i++) {
+        const struct local_service *own = &a->self.services[i];
+
+        if (own->port == l->at.port && container_port_is_chosen(&own->labels, own->port))
+            declared.mtls = (enum mtls_mode)catalog_mtls_mode(
+                c->objects, c->object_count, c->root_namespace, s->ns, &own->labels, own->port);
+    }
+    return listener_refuses_callers(&declared);
+}
+
+static bool refuses_callers(const struct agent_state *a, const struct local_service *s)
+{
+    for (size_t i = 0; i < a->snapshot->listener_count; i++) {
+        const struct listener *l = a->snapshot->listeners[i];
+
+        if (l->kind == LISTENER_INBOUND && str_eq(l->service, s->key) &&
+            has_refusing_rules(a, s, l))
+            return true;
+    }
+    return false;
+}
 
 enum capture_access inbound_access_of(const struct agent_state *a, const struct local_service *s)
 {
@@ -25,7 +57,7 @@ enum capture_access inbound_access_of(const struct agent_state *a, const struct 
         const struct local_service *own = &a->self.services[i];
 
         if (str_eq(own->name, s->name) && str_eq(own->ns, s->ns))
-            return snapshot_refuses_callers(a->snapshot, own->key) ? CAPTURE_CLOSED : CAPTURE_OPEN;
+            return refuses_callers(a, own) ? CAPTURE_CLOSED : CAPTURE_OPEN;
     }
     return CAPTURE_OPEN;
 }

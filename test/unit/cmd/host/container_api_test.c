@@ -47,6 +47,7 @@ TEST(labels_become_a_section)
     check_labels("\"weft.service\":\"shop/orders:8080\"", true,
                  "[service orders]\nnamespace = shop\ninstance = 0123456789ab\n"
                  "containers = 172.17.0.2\naddress = 172.17.0.2\nport = 8080\n"
+                 "label.weft/container-port = 8080\n"
                  "listen = 10.0.0.5:15100\nservice_port = 8080\ncheck = tcp\n");
     check_labels("\"weft.service\":\"a\",\"weft.version\":\"v\\naccount = b\"", true,
                  "containers = 172.17.0.2\nversion = \"v\\naccount = b\"\n");
@@ -56,6 +57,7 @@ TEST(a_label_cannot_choose_an_account_or_run_a_program)
 {
     check_labels("\"weft.service\":\"a:1\",\"weft.account\":\"b\"", false, "is unknown");
     check_labels("\"weft.service\":\"a:1\",\"weft.label.x\\naccount\":\"b\"", false, "is unknown");
+    check_labels("\"weft.service\":\"a:1\",\"weft.label.weft/x\":\"b\"", false, "is unknown");
     check_labels("\"weft.service\":\"a:1\",\"weft.check\":\"exec id\"", false, "tcp or grpc");
     check_labels("\"weft.service\":\"a:\"", false, "[NAMESPACE/]NAME[:PORT]");
     check_labels("\"weft.service\":\"a]\\n[service b\"", false, "[NAMESPACE/]NAME[:PORT]");
