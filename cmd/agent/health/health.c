@@ -14,6 +14,7 @@
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/resolver.h"
+#include "mesh/schema/container_port.h"
 #include "mesh/schema/service_name.h"
 #include "pki/creds.h"
 #include "proxy/wire/tls.h"
@@ -57,6 +58,7 @@ struct health {
     struct probe_tools tools;
     struct task task;
     struct timer tell_timer;
+    bool has_started;    /* the services that were there at the start are followed */
     int64_t register_ms; /* when the allowance of registrations is full again */
 };
 
@@ -371,7 +373,7 @@ static void follow(struct health *h, const struct local_service *s)
     }
     if (old)
         inherit_state(w, old);
-    else
+    else if (!h->has_started || !container_port_of(&s->labels)) /* a container starts anew */
         restore(h, w);
     schedule_closing(w);
     w->is_wanted = true;
@@ -384,6 +386,7 @@ void health_follow(struct health *h)
 {
     const struct local_set *local;
     struct watched **at, *w;
+    bool has_lost_one = false;
 
     if (!h)
         return;
@@ -399,8 +402,11 @@ void health_follow(struct health *h)
             continue;
         }
         *at = w->next;
+        has_lost_one = true;
         stop(w);
     }
+    if (has_lost_one && !h->agent->is_replaced)
+        save(h);
 }
 
 /* ---- interface ---- */
@@ -564,6 +570,7 @@ struct health *health_new(struct agent_state *a, const struct drains *drains)
     task_init(&h->task, a->loop, run);
     timer_init(&h->tell_timer, &h->task, NOTE_TELL);
     health_follow(h);
+    h->has_started = true;
     return h;
 }
 
