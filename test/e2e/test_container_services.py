@@ -4,7 +4,7 @@ import json
 
 import pytest
 from conftest import APP
-from mesh import wait_until
+from mesh import NAMESERVER, wait_until
 from runtimes import Site
 
 STRICT = """apiVersion: security.istio.io/v1
@@ -25,7 +25,7 @@ def m(request):
         box = site.guest("box")
         box.start_docker()
         box.start_podman()
-        box.settings(capture=request.param, container_services="orders, job, shop/*")
+        box.settings(capture=request.param, container_services="orders, job, shop/*, lax/*")
         box.service("billing", None, containers="bills").join()
         site.apply(STRICT)
         yield site
@@ -73,6 +73,115 @@ def test_labelled_containers_are_guarded_instances_until_they_stop(m):
     wait_answers(m, url, "first")
     box.must("docker rm -f first")
     wait_until("the service is gone", lambda: "orders" not in json.dumps(box.status()["services"]))
+
+
+def lax(kind, spec):
+    """A document for the service lax/api. That namespace has no PeerAuthentication."""
+    head = {"apiVersion": "security.istio.io/v1", "kind": kind, "metadata": {"name": "api", "namespace": "lax"}}
+    return json.dumps({**head, "spec": {"selector": {"matchLabels": {"app": "api"}}, **spec}})
+
+
+def host_port(box, name):
+    (port,) = [s["port"] for s in box.status()["services"] if s["name"] == name]
+    return port
+
+
+def test_only_members_are_served_at_the_host_and_rules_name_the_port_of_the_container(m):
+    box, url = m["box"], "http://api.lax:8080/"
+    api = box.container("docker", "api", "--label weft.service=lax/api:8080 --label weft.protocol=http")
+    wait_answers(m, url, "api")
+    assert m["stranger"].http(f"http://{box.ip4}:{host_port(box, 'api')}/", timeout=2).status == 0
+    assert box.http(f"http://{api.ip4}:8080/").status == 200
+
+    by_field = {"to": [{"operation": {"ports": ["8080"]}}]}
+    by_key = {"when": [{"key": "destination.port", "values": ["8080"]}]}
+    excepted = {"to": [{"operation": {"notPorts": ["8080"]}}]}
+    for action, rule, answer in [("DENY", by_field, 403), ("ALLOW", by_key, "api"), ("ALLOW", excepted, 403)]:
+        done = m.apply(lax("AuthorizationPolicy", {"action": action, "rules": [rule]}))
+        assert "listens" not in done.stdout + done.stderr
+        wait_answers(m, url, answer)
+    m.delete("authorizationpolicies", "api", "lax")
+
+    wait_until("the container is open again", lambda: box.http(f"http://{api.ip4}:8080/", timeout=1).status == 200)
+    m.apply(lax("PeerAuthentication", {"portLevelMtls": {"8080": {"mode": "STRICT"}}}))
+    assert box.http(f"http://{api.ip4}:8080/", timeout=1).status == 0
+    wait_answers(m, url, "api")
+    m.delete("peerauthentications", "api", "lax")
+    box.must("docker rm -f api")
+
+
+@LONG
+def test_containers_call_one_that_is_in_both_of_their_networks(m):
+    box = m["box"]
+    box.must("docker network create one && docker network create two")
+    box.must("docker create --name both --hostname both --network one --label weft.service=lax/both:8080 box serve")
+    box.must("docker network connect two both && docker start both")
+    wait_answers(m, "http://both.lax:8080/", "both")
+    for network in ("one", "two"):
+        assert (
+            box.must(f"docker run --rm --network {network} box timeout 8 wget -qO- http://both.lax:8080/") == "both\n"
+        )
+    box.must("docker rm -f both && docker network rm one two")
+
+
+@LONG
+def test_a_network_with_its_own_routes_keeps_them_for_names_and_calls_its_host(m):
+    box, gateway = m["box"], m["stranger"]
+    for command in (
+        "sysctl -w net.ipv4.ip_forward=1 net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.eth0.send_redirects=0",
+        f"iptables-nft -t nat -A POSTROUTING -d {NAMESERVER} -p udp --dport 53 -j MASQUERADE",
+    ):
+        assert gateway.run(*command.split()).returncode == 0
+    box.must("docker network create --subnet 172.29.0.0/24 routed")
+    box.must(f"ip route add default via {gateway.ip4} table 100 && ip route add throw 172.29.0.0/24 table 100")
+    box.must("ip rule add from 172.29.0.0/24 table 100")
+    box.launch("docker", "near", "--label weft.service=lax/near:8080")
+    wait_answers(m, "http://near.lax:8080/", "near")
+    caller = box.container("docker", "routed", "--network routed")
+    assert m.wait_service(caller, "http://near.lax:8080/").body == "near\n"
+
+    def forwarded():
+        return int(gateway.run(*"iptables-nft -t nat -vxnL POSTROUTING 1".split()).stdout.split()[0])
+
+    before = forwarded()
+    assert box.run("getent", "hosts", "nobody.example").returncode == 2 and forwarded() == before
+    assert caller.run("getent", "ahostsv4", "outside.test").stdout.startswith(NAMESERVER) and forwarded() > before
+    box.must("docker rm -f near routed && docker network rm routed && ip rule del table 100")
+
+
+@LONG
+def test_a_restarted_container_is_checked_again_and_refuses_nobody(m):
+    box, url = m["box"], "http://again.lax:8080/"
+    label = "--label weft.service=lax/again:8080 --label weft.protocol=http"
+    box.launch("docker", "steady", label)
+    box.launch("docker", "again", label + " --label weft.check_delay=3s")
+    wait_answers(m, url, "steady", "again")
+
+    def states():
+        return sorted(s["health"]["state"] for s in box.status()["services"] if s["name"] == "again")
+
+    load = m["web"].load(url, threads=4)
+    box.must("docker stop -t0 again")
+    wait_until("it is gone", lambda: len(states()) == 1)
+    box.must("docker start again")
+    assert wait_until("it is back", lambda: len(now := states()) == 2 and now) == ["healthy", "starting"]
+    box.must("docker restart -t0 again")
+    wait_until("it is healthy", lambda: states() == ["healthy"] * 2)
+    assert "403" not in load.stop()["statuses"]
+    box.must("docker rm -f steady again")
+
+
+@LONG
+def test_docker_stays_stopped(m):
+    box = m["box"]
+    box.launch("docker", "last", "--label weft.service=lax/last:8080 --stop-timeout 2")
+    wait_answers(m, "http://last.lax:8080/", "last")
+    box.must("systemctl stop docker")
+    wait_until("the service is gone", lambda: "last" not in json.dumps(box.status()["services"]))
+    assert box.run("systemctl is-active docker").stdout == "inactive\n"
+    box.must("systemctl start docker && docker start last")
+    wait_answers(m, "http://last.lax:8080/", "last")
+    box.must("docker rm -f last")
 
 
 @LONG
