@@ -441,7 +441,8 @@ static struct capture_inbound *list_inbound(struct agent *a, size_t *count)
 {
     struct capture_inbound *ports = inbound_ports_list(&a->state, a->parts.ssh_ports, count);
 
-    return retained_ports_add(a->parts.retained_ports, ports, count);
+    ports = retained_ports_add(a->parts.retained_ports, ports, count);
+    return container_guard_add_ports(a->parts.container_guard, ports, count);
 }
 
 static void apply_backstop(struct agent *a, const struct capture_plan *p)

@@ -12,6 +12,7 @@
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/config/settings.h"
 #include "cmd/agent/dns/resolved.h"
+#include "cmd/agent/host/container_ports.h"
 #include "cmd/agent/host/retained_ports.h"
 #include "cmd/agent/host/ssh_ports.h"
 #include "cmd/agent/restart/master.h"
@@ -63,12 +64,12 @@ static int release_port(const struct args *args, const char *text)
 }
 
 /* So that the next agent does not guard them again. The unit of the guard cannot see the file. */
-static void forget_retained_ports(const struct args *args)
+static void forget_ports(const struct args *args, const char *file)
 {
     char path[4096];
 
-    (void)snprintf(path, sizeof(path), "%s/agent/" RETAINED_PORTS_FILE,
-                   args_path(args, "state-dir", "WEFT_STATE_DIR", STATE_DIR));
+    (void)snprintf(path, sizeof(path), "%s/agent/%s",
+                   args_path(args, "state-dir", "WEFT_STATE_DIR", STATE_DIR), file);
     if (unlink(path) < 0 && errno != ENOENT && (errno != EACCES || args_has(args, "state-dir")))
         log_warn("cannot remove %s, so the next agent guards retained ports again: %s", path,
                  strerror(errno));
@@ -90,7 +91,8 @@ static int release_run(const struct args *args)
             return command_failed(&err);
         removed = false;
     } else if (all) {
-        forget_retained_ports(args);
+        forget_ports(args, RETAINED_PORTS_FILE);
+        forget_ports(args, CONTAINER_PORTS_FILE);
         if (backstop_release(&removed, &err) < 0)
             return command_failed(&err);
     }

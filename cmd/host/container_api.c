@@ -61,6 +61,39 @@ static void read_addresses(const struct node *n, struct container *c)
     }
 }
 
+static enum container_reach reach_of(struct str text)
+{
+    struct addr at;
+
+    if (!addr_parse_ip(text, &at) || addr_is_any(&at))
+        return CONTAINER_AT_ALL;
+    return addr_is_loopback(&at) ? CONTAINER_AT_LOOPBACK : CONTAINER_AT_ONE;
+}
+
+static int compare_bindings(const void *a, const void *b)
+{
+    const struct container_binding *left = a, *right = b;
+
+    return left->host_port != right->host_port ? left->host_port - right->host_port
+                                               : (int)left->reach - (int)right->reach;
+}
+
+/* Docker lists them in another order each time. */
+static void read_bindings(const struct node *n, struct arena *a, struct container *c)
+{
+    const struct node *ports = node_get(n, STR("Ports"));
+
+    if (!ports || ports->kind != NODE_LIST)
+        return;
+    c->bindings = ARENA_ARRAY(a, ports->count + 1, struct container_binding);
+    for (const struct node *p = ports->first; p; p = p->next) {
+        if (str_eq(node_text(p, "Type"), STR("tcp")))
+            container_add_binding(c, node_text(p, "PrivatePort"), node_text(p, "PublicPort"),
+                                  reach_of(node_text(p, "IP")));
+    }
+    qsort(c->bindings, c->binding_count, sizeof(*c->bindings), compare_bindings);
+}
+
 static const struct node *read_labels(const struct node *n, struct arena *a)
 {
     struct node *labels = node_new(a, NODE_MAP);
@@ -125,6 +158,7 @@ static int parse_answer(struct str answer, struct container_list *l, struct err 
         c->unready = why_unready(n);
         c->labels = read_labels(n, &l->arena);
         read_addresses(n, c);
+        read_bindings(n, &l->arena, c);
     }
     qsort(l->items, l->count, sizeof(*l->items), compare_ids);
     return 0;

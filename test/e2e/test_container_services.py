@@ -172,6 +172,46 @@ def test_a_restarted_container_is_checked_again_and_refuses_nobody(m):
 
 
 @LONG
+@pytest.mark.parametrize("runtime", RUNTIMES)
+def test_a_published_port_stays_closed_while_its_container_is_away(m, runtime):
+    box, stranger, label = m["box"], m["stranger"], "--label weft.service=orders:8080"
+    urls = [f"http://{address}:8086/" for address in (box.ip4, f"[{box.ip6}]")]
+    box.launch(runtime, "away", f"{label} -p 8086:8080")
+    wait_answers(m, "http://orders:8080/", "away")
+    box.must(f"{runtime} stop -t0 away")
+    wait_until("the service is gone", lambda: "orders" not in json.dumps(box.status()["services"]))
+    assert 8086 in json.loads(box.must("cat /var/lib/weft/agent/guard.json"))["strict"]
+    box.must("systemctl stop weft-agent")
+    try:
+        box.must(f"{runtime} start away")
+        wait_until("it listens", lambda: box.run(f"{runtime} exec away wget -qO- http://127.0.0.1:8080/").stdout)
+        assert [stranger.http(url, timeout=1).status for url in urls] == [0, 0]
+    finally:
+        box.must("systemctl start weft-agent")
+    wait_answers(m, "http://orders:8080/", "away")
+    box.must(f"{runtime} stop -t0 away && {runtime} rm away")
+    box.launch(runtime, "plain", "-p 8086:8080")
+    m.wait_service(stranger, urls[0])
+    box.must(f"{runtime} stop -t0 plain && {runtime} rm plain")
+
+
+@LONG
+def test_the_host_calls_by_loopback_and_the_backstop_guards_the_address(m):
+    box = m["box"]
+    inner = box.container("docker", "inner", "--label weft.service=orders:8080 -p 127.0.0.1:8087:8080")
+    other = box.container("docker", "beside")
+    wait_answers(m, "http://orders:8080/", "inner")
+    assert box.http("http://127.0.0.1:8087/").body == "inner\n"
+    box.must("systemctl stop weft-agent")
+    try:
+        box.run("nft delete table inet weft-guard; nft delete table bridge weft-guard; iptables -F WEFT_GUARD_FORWARD")
+        assert other.http(f"http://{inner.ip4}:8080/", timeout=1).status == 0
+        assert inner.http(f"http://{other.ip4}:8080/").status == 200
+    finally:
+        box.must("systemctl start weft-agent && docker rm -f inner beside")
+
+
+@LONG
 def test_docker_stays_stopped(m):
     box = m["box"]
     box.launch("docker", "last", "--label weft.service=lax/last:8080 --stop-timeout 2")

@@ -315,7 +315,7 @@ static bool has_guarded(const struct capture_plan *p)
         if (p->inbound[i].access != CAPTURE_OPEN)
             return true;
     }
-    return false;
+    return p->guarded_count > 0;
 }
 
 int backstop_apply(struct backstop *b, const struct capture_plan *p, struct err *err)

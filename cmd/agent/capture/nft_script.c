@@ -1142,7 +1142,8 @@ void nft_script_backstop(const struct capture_plan *p, const char *table, struct
     reset_chain(&s, input, "type filter hook input priority 1");
     reset_chain(&s, forward, "type filter hook forward priority 1");
     reset_chain(&s, output, "type filter hook output priority 1");
-    rule(&s, input, SYN_FLAGS " == syn tcp dport %s jump strict", ports);
+    if (ports)
+        rule(&s, input, SYN_FLAGS " == syn tcp dport %s jump strict", ports);
     skip_own_calls(&s, strict);
     skip_first_packets(&s, strict);
     if (unserved)
@@ -1153,8 +1154,19 @@ void nft_script_backstop(const struct capture_plan *p, const char *table, struct
     rule(&s, strict, "socket transparent 1 socket mark != 0xffffffff return");
     rule(&s, strict, "drop");
     skip_first_packets(&s, forward);
+    for (size_t i = 0; i < p->guarded_count; i++) {
+        const struct addr *at = &p->guarded[i].at;
+        const char *syn = arena_printf(&s.arena, "%s tcp dport %u " SYN_FLAGS " == syn",
+                                       to_address(&s, at), at->port)
+                              .p;
+
+        rule(&s, forward, "%s drop", syn);
+        if (p->guarded[i].is_private)
+            rule(&s, output, "%s meta mark & %#x == 0 drop", syn, p->marks.mask);
+    }
     skip_translated_bypasses(&s, forward);
-    rule(&s, forward, SYN_FLAGS " == syn " PUBLISHED " %s drop", ports);
+    if (ports)
+        rule(&s, forward, SYN_FLAGS " == syn " PUBLISHED " %s drop", ports);
     skip_translated_bypasses(&s, output);
     add_own_published_calls(&s, output, ports, "drop");
     arena_done(&s.arena);

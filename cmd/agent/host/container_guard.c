@@ -4,6 +4,7 @@
 
 #include "cmd/agent/capture/bridges.h"
 #include "cmd/agent/capture/firewall.h"
+#include "cmd/agent/host/container_ports.h"
 #include "cmd/agent/host/container_services.h"
 #include "cmd/agent/host/containers.h"
 #include "cmd/agent/host/inbound_ports.h"
@@ -26,6 +27,7 @@ struct container_guard {
     struct agent_state *agent;
     const struct containers *networks;
     const struct container_services *labelled;
+    struct container_ports *ports;
     struct published published[LIMIT_SERVICES_PER_HOST];
     size_t published_count;
     struct capture_container *guarded;
@@ -72,7 +74,13 @@ bool container_guard_refresh(struct container_guard *g)
     has_changed |= n != g->published_count;
     memcpy(g->published, now, n * sizeof(now[0]));
     g->published_count = n;
-    return has_changed;
+    return container_ports_refresh(g->ports) || has_changed;
+}
+
+struct capture_inbound *container_guard_add_ports(struct container_guard *g,
+                                                  struct capture_inbound *list, size_t *count)
+{
+    return container_ports_add(g ? g->ports : NULL, list, count);
 }
 
 static void add(struct container_guard *g, const struct addr *at, uint16_t port,
@@ -90,6 +98,17 @@ static void add(struct container_guard *g, const struct addr *at, uint16_t port,
     x->is_private = is_private;
 }
 
+/* The runtime's proxy must reach a port that is published at loopback alone. At other
+ * addresses it would relay strangers. */
+static bool is_published_for_host(const struct container *x, uint16_t port)
+{
+    unsigned reaches = 0;
+
+    for (size_t i = 0; i < x->binding_count; i++)
+        reaches |= x->bindings[i].port == port ? BIT(x->bindings[i].reach) : 0;
+    return reaches == BIT(CONTAINER_AT_LOOPBACK);
+}
+
 /* The runtime's own proxy calls a published port for programs of the host, so they stay allowed. */
 static void guard_service(struct container_guard *g, const struct local_service *s)
 {
@@ -104,7 +123,7 @@ static void guard_service(struct container_guard *g, const struct local_service 
     if (access == CAPTURE_OPEN)
         return;
     for (size_t i = 0; x && i < x->address_count; i++)
-        add(g, &x->addresses[i], s->app.port, access, true);
+        add(g, &x->addresses[i], s->app.port, access, !is_published_for_host(x, s->app.port));
     if (!x && is_direct)
         add(g, &s->app, s->app.port, access, true);
     if (published)
@@ -235,6 +254,7 @@ struct container_guard *container_guard_new(struct agent_state *a,
     g->networks = networks;
     g->labelled = labelled;
     (void)container_guard_refresh(g); /* the first plan comes later */
+    g->ports = container_ports_new(a, labelled);
     return g;
 }
 
@@ -242,6 +262,7 @@ void container_guard_free(struct container_guard *g)
 {
     if (!g)
         return;
+    container_ports_free(g->ports);
     mem_free(g->guarded);
     problems_done(&g->firewall);
     mem_free(g);

@@ -26,6 +26,9 @@ void container_guard_free(struct container_guard *g);
 /* Probes the registered ports. Returns true if one leads elsewhere than before. */
 bool container_guard_refresh(struct container_guard *g);
 bool container_guard_is_published(const struct container_guard *g, uint16_t port);
+/* As container_ports_add(). */
+struct capture_inbound *container_guard_add_ports(struct container_guard *g,
+                                                  struct capture_inbound *list, size_t *count);
 /* The plan borrows the list until the next call. */
 void container_guard_plan(struct container_guard *g, struct capture_plan *p);
 void container_guard_problems(struct container_guard *g, struct problems *p);

@@ -15,6 +15,8 @@
     "protocol service_port version weight metrics check check_interval check_timeout check_delay " \
     "check_failures check_successes check_closes_connections"
 
+static const char *const reach_names[] = {"all", "loopback", "one"};
+
 /* ---- the list ---- */
 
 static const struct node *first_of(const struct node *object, const char *key)
@@ -22,6 +24,31 @@ static const struct node *first_of(const struct node *object, const char *key)
     const struct node *list = node_get(object, str_from(key));
 
     return list && list->kind == NODE_LIST ? list->first : NULL;
+}
+
+void container_add_binding(struct container *c, struct str port, struct str host_port,
+                           enum container_reach reach)
+{
+    uint64_t inner, outer;
+
+    if (str_uint(port, 1, UINT16_MAX, &inner) && str_uint(host_port, 1, UINT16_MAX, &outer))
+        c->bindings[c->binding_count++] =
+            (struct container_binding){(uint16_t)inner, (uint16_t)outer, reach};
+}
+
+static void parse_bindings(const struct node *list, struct arena *a, struct container *c)
+{
+    if (!list || list->kind != NODE_LIST)
+        return;
+    c->bindings = ARENA_ARRAY(a, list->count + 1, struct container_binding);
+    for (const struct node *n = list->first; n; n = n->next) {
+        enum container_reach reach = CONTAINER_AT_ALL;
+
+        while (reach < CONTAINER_AT_ONE &&
+               !str_eq(node_text(n, "at"), str_from(reach_names[reach])))
+            reach++;
+        container_add_binding(c, node_text(n, "port"), node_text(n, "hostPort"), reach);
+    }
 }
 
 static int parse_container(const struct node *n, struct container *c, struct err *err)
@@ -59,6 +86,7 @@ static int parse_list(struct str line, struct container_list *l, struct err *err
     l->error = error ? error->text : STR_NONE;
     l->items = ARENA_ARRAY(&l->arena, all->count + 1, struct container);
     for (const struct node *n = all->first; n; n = n->next) {
+        parse_bindings(node_get(n, STR("published")), &l->arena, &l->items[l->count]);
         if (parse_container(n, &l->items[l->count++], err))
             return -1;
     }
@@ -95,6 +123,15 @@ void container_write(const struct container *c, struct json_writer *w)
     json_array(w, "addresses");
     for (size_t i = 0; i < c->address_count; i++)
         json_cstr(w, NULL, addr_format_ip(&c->addresses[i], text));
+    json_end(w);
+    json_array(w, "published");
+    for (size_t i = 0; i < c->binding_count; i++) {
+        json_object(w, NULL);
+        json_uint(w, "port", c->bindings[i].port);
+        json_uint(w, "hostPort", c->bindings[i].host_port);
+        json_cstr(w, "at", reach_names[c->bindings[i].reach]);
+        json_end(w);
+    }
     json_end(w);
     if (c->labels)
         json_node(w, "labels", c->labels);
@@ -182,8 +219,9 @@ int container_write_section(const struct container *c, const struct container_se
 
     if (c->address_count == 0)
         return err_set(err, ERR_INVALID,
-                       "it has no address of its own; attach it to a bridge network, or register "
-                       "it in services.d like a program of the host");
+                       "it has no address of its own; attach it to a bridge network, label the "
+                       "container whose network it shares, or with the host's network register it "
+                       "in services.d");
     buf_printf(out, "[service %.*s]\nnamespace = %.*s\ninstance = %.*s\ncontainers = %s\n",
                STR_ARG(s->name), STR_ARG(s->ns), STR_ARG(c->id),
                addr_format_ip(&c->addresses[0], text));

@@ -1,8 +1,9 @@
 /* The running containers of this host, as `weft agent containers` reports them in one line of JSON.
  *
  * The object has "errors", a list of sentences, and "containers". Each container has "id", "name",
- * "addresses", "labels" (those that begin with "weft."), and "unready" if its runtime finds fault
- * with it. The agent adds "hostPort" when it saves a list.
+ * "addresses", "labels" (those that begin with "weft."), "published" (its TCP ports, each with
+ * "port", "hostPort" and "at"), and "unready" if its runtime finds fault with it.
+ * The agent adds "hostPort" when it saves a list.
  *
  * Ownership: everything lives in the list's arena.
  * Limits:    CONTAINER_LIST_BYTES, CONTAINER_ADDRESSES_MAX.
@@ -22,10 +23,20 @@
 struct json_writer;
 struct node;
 
+/* The addresses of the host at which a port is published. */
+enum container_reach { CONTAINER_AT_ALL, CONTAINER_AT_LOOPBACK, CONTAINER_AT_ONE };
+
+struct container_binding {
+    uint16_t port, host_port;
+    enum container_reach reach;
+};
+
 struct container {
     struct str id, name, unready;
     struct addr addresses[CONTAINER_ADDRESSES_MAX];
     size_t address_count;
+    struct container_binding *bindings;
+    size_t binding_count;
     const struct node *labels; /* a map of strings, or NULL */
     uint16_t host_port;        /* at which the agent listens for its service; 0: none */
 };
@@ -45,6 +56,9 @@ struct container_service {
 
 int container_list_parse(struct str line, struct container_list *out, struct err *err) MUST_USE;
 void container_list_done(struct container_list *l);
+/* Appends a binding to a container that has room for it, unless the ports are not valid. */
+void container_add_binding(struct container *c, struct str port, struct str host_port,
+                           enum container_reach reach);
 void container_write(const struct container *c, struct json_writer *w);
 
 /* ERR_MISSING: it has no label weft.service. */

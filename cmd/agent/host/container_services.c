@@ -356,6 +356,16 @@ bool container_services_hold_calls(const struct container_services *c)
     return c && c->holds_calls;
 }
 
+const struct container_list *container_services_list(const struct container_services *c)
+{
+    return &c->list;
+}
+
+bool container_services_are_known(const struct container_services *c)
+{
+    return !*c->lost && c->list.error.n == 0;
+}
+
 const struct container *container_services_find(const struct container_services *c,
                                                 const struct local_service *s)
 {

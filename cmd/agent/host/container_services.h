@@ -33,6 +33,9 @@ bool container_services_update(struct container_services *c);
 void container_services_plan(struct container_services *c, struct capture_plan *p);
 /* Does the last plan keep the calls of starting containers waiting? */
 bool container_services_hold_calls(const struct container_services *c);
+/* These two need an object. The list has all running containers, as last reported. */
+const struct container_list *container_services_list(const struct container_services *c);
+bool container_services_are_known(const struct container_services *c);
 /* The container whose label has made `s`, or NULL. */
 const struct container *container_services_find(const struct container_services *c,
                                                 const struct local_service *s);
