@@ -212,6 +212,22 @@ def test_the_host_calls_by_loopback_and_the_backstop_guards_the_address(m):
 
 
 @LONG
+def test_containers_call_beside_rules_that_replace_the_mark(m):
+    box = m["box"]
+    caller = box.container("docker", "marked")
+    m.wait_service(caller, "http://web:8080/")
+    for chain in ("OUTPUT", "POSTROUTING"):
+        rule = f"{chain} -p tcp --dport 8080 -j MARK --set-mark 10"
+        box.must(f"iptables -t mangle -A {rule}")
+        try:
+            for url in ("http://web:8080/", f"http://{m['web'].ip4}:8080/"):
+                assert identity(caller.http(url).body).startswith("host-"), chain
+        finally:
+            box.must(f"iptables -t mangle -D {rule}")
+    box.must("docker rm -f marked")
+
+
+@LONG
 def test_docker_stays_stopped(m):
     box = m["box"]
     box.launch("docker", "last", "--label weft.service=lax/last:8080 --stop-timeout 2")

@@ -698,6 +698,16 @@ static void add_published(struct script *s, const char *ports)
     }
 }
 
+/* A copy has no connection from which its mark could be restored, once another rule has replaced it.
+ * No other packet on lo has two addresses that are not of this host. */
+static void add_copy_marks(struct script *s, const char *chain, const char *side)
+{
+    if (s->plan->bridge_count > 0 && !s->plan->only_guard)
+        rule(s, chain,
+             "%s \"lo\" %s ct state untracked fib saddr type != local fib daddr type != local %s",
+             side, s->none.is, s->here.set);
+}
+
 static void add_containers(struct script *s, const char *bridges)
 {
     const char *capture = capture_packet(s);
@@ -1103,6 +1113,9 @@ void nft_script_rules(const struct capture_plan *p, struct buf *out)
     add_former_connections(&s);
     add_tracking(&s);
     add_save(&s);
+    add_copy_marks(&s, RESTORE_OUT, "oifname");
+    add_copy_marks(&s, PREROUTING, "iifname");
+    add_copy_marks(&s, RESTORE_IN, "iifname");
     add_restore(&s, RESTORE_OUT);
     add_restore(&s, RESTORE_IN);
     add_heartbeat(&s);

@@ -628,12 +628,13 @@ static void add_from_containers(struct buf *b, const struct capture_plan *p, uin
                "-A " XTABLES_PREFIX "CAPTURED -j ACCEPT\n",
                OWN(p), OWN(p));
     buf_printf(b,
+               "-A " XTABLES_FORWARDED " -o lo -m mark --mark %s -j ACCEPT\n"
                "-A " XTABLES_FORWARDED " -m conntrack --ctstate NEW -m connmark --mark %s "
                "-m addrtype ! --src-type LOCAL -j " XTABLES_PREFIX "COPY\n"
                "-A " XTABLES_FORWARDED " -m conntrack --ctstate UNTRACKED -m mark --mark %s "
                "-m addrtype ! --src-type LOCAL -j " XTABLES_PREFIX "COPY\n"
                "-A " XTABLES_PREFIX "COPY -j MARK --set-xmark %s\n",
-               OWN(p), OWN(p), HERE(p));
+               HERE(p), OWN(p), OWN(p), HERE(p));
     for (size_t i = 0; i < COUNT(targets); i++)
         buf_printf(b, "-A " XTABLES_PREFIX "COPY -j %s\n", targets[i]);
 }
