@@ -477,6 +477,98 @@ bool firewall_has_helper(struct str rules, uint16_t port, struct buf *where)
     return false;
 }
 
+/* A test of the destination address: its first bytes under a mask. */
+struct destination_test {
+    uint8_t family;
+    struct str value, mask; /* mask: empty if all bits count */
+};
+
+static uint8_t loaded_destination(struct str name, struct str data)
+{
+    enum { DESTINATION4 = 16, DESTINATION6 = 24 }; /* offsets in the headers of IP */
+    int64_t offset = number_attribute(data, NFTA_PAYLOAD_OFFSET);
+
+    if (!str_eq(name, STR("payload")) ||
+        number_attribute(data, NFTA_PAYLOAD_BASE) != NFT_PAYLOAD_NETWORK_HEADER)
+        return 0;
+    if (offset == DESTINATION4)
+        return 4;
+    return offset == DESTINATION6 ? 6 : 0;
+}
+
+static bool find_destination_test(const struct object *rule, struct destination_test *out)
+{
+    struct str list = attribute(rule->attributes, NFTA_RULE_EXPRESSIONS), expression;
+    uint16_t type;
+
+    *out = (struct destination_test){0};
+    while (next_attribute(&list, &type, &expression)) {
+        struct str name = name_attribute(expression, NFTA_EXPR_NAME),
+                   data = attribute(expression, NFTA_EXPR_DATA);
+
+        if (out->family && str_eq(name, STR("bitwise"))) {
+            out->mask = attribute(attribute(data, NFTA_BITWISE_MASK), NFTA_DATA_VALUE);
+        } else if (out->family && str_eq(name, STR("cmp")) &&
+                   number_attribute(data, NFTA_CMP_OP) == NFT_CMP_EQ) {
+            out->value = attribute(attribute(data, NFTA_CMP_DATA), NFTA_DATA_VALUE);
+            return true;
+        } else {
+            *out = (struct destination_test){.family = loaded_destination(name, data)};
+        }
+    }
+    return false;
+}
+
+static bool passes_test(const struct destination_test *t, const struct addr *a)
+{
+    bool passes = a->family == t->family && t->value.n <= sizeof(a->ip);
+
+    for (size_t i = 0; passes && i < t->value.n; i++)
+        passes = (a->ip[i] & (i < t->mask.n ? (uint8_t)t->mask.p[i] : UINT8_MAX)) ==
+                 (uint8_t)t->value.p[i];
+    return passes;
+}
+
+static bool is_for_outbound(struct str chain)
+{
+    static const char *const words[] = {"output", "OUTPUT", "forward", "FORWARD"};
+    size_t at;
+
+    for (size_t i = 0; i < COUNT(words); i++) {
+        if (str_find(chain, str_from(words[i]), &at))
+            return true;
+    }
+    return false;
+}
+
+bool firewall_names_destination(struct str rules, const struct addr *list, size_t count,
+                                struct buf *where)
+{
+    struct destination_test test;
+    struct str rest = rules;
+    struct object rule;
+
+    while (next_foreign_rule(&rest, &rule)) {
+        struct str chain = name_attribute(rule.attributes, NFTA_RULE_CHAIN);
+        bool is_for_docker = str_eq(chain, STR("DOCKER-USER"));
+
+        if (!(is_for_docker || is_for_outbound(chain)) || !find_destination_test(&rule, &test))
+            continue;
+        for (size_t i = 0; i < count; i++) {
+            struct evaluation e;
+
+            if (!passes_test(&test, &list[i]))
+                continue;
+            e = evaluate(rules, &rule, list[i].port);
+            if (!e.is_mismatch && (e.refuses || is_for_docker)) {
+                locate_rule(&rule, where);
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 struct mark_use {
     bool is_loaded;    /* the register has a mark */
     uint32_t constant; /* bits that the rule itself has put into the register */

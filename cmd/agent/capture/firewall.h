@@ -6,6 +6,7 @@
  */
 #pragma once
 
+#include "mesh/base/addr.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 
@@ -24,11 +25,15 @@ bool firewall_has_chain(struct str rules, struct str prefix);
 /* Has a chain of this name a rule that applies to some packets only? */
 bool firewall_has_conditions(struct str rules, struct str chain);
 
-/* These two look at the rules of other programs, and append where the first one is: "the rule with
+/* These look at the rules of other programs, and append where the first one is: "the rule with
  * handle 4 of chain input in table inet filter". */
 
 /* Does a rule set one of these bits in a mark, or translate the packets that have one? A rule that
  * only admits or refuses by them may be meant for the agent. */
 bool firewall_uses_marks(struct str rules, uint32_t mask, struct buf *where);
+/* Does a rule refuse output or forwarding to one of these addresses and ports, or does one of
+ * DOCKER-USER name it? Chains are known by their names, and sets of addresses are not read. */
+bool firewall_names_destination(struct str rules, const struct addr *list, size_t count,
+                                struct buf *where);
 /* Does a rule give connections to this TCP port a helper of connection tracking? */
 bool firewall_has_helper(struct str rules, uint16_t port, struct buf *where);

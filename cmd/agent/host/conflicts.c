@@ -1,5 +1,6 @@
 #include "cmd/agent/host/conflicts.h"
 
+#include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/firewall.h"
 #include "cmd/agent/capture/marks.h"
 #include "mesh/base/mem.h"
@@ -9,6 +10,7 @@
 #define RULES_BYTES (16u << 20)
 #define WHERE_BYTES 1024u
 #define LOOK_MS     30000
+#define NOTES_MAX   2u
 #define FTP_PORT    21u
 
 static const char *const codes[] = {"mark-conflict", "helper-conflict"};
@@ -18,7 +20,7 @@ struct conflict_monitor {
     struct offload *job;
     struct conflict_query query; /* the newest */
     bool is_outdated;            /* the job has begun before the last call */
-    struct problem *problems[COUNT(codes)], *note;
+    struct problem *problems[COUNT(codes)], *notes[NOTES_MAX];
 };
 
 struct conflict_job {
@@ -36,17 +38,33 @@ static bool has_port(const struct conflict_query *q, unsigned port)
     return q->ports[port / 8] & BIT(port % 8);
 }
 
-/* Two neighbouring bits that no rule uses, or the default if there are none. */
+/* The two highest bits that no rule uses, from those of the default down; or 0. */
 static uint32_t find_free_mask(struct str rules)
 {
-    uint32_t mask = CAPTURE_MARK_MASK;
+    uint32_t bit = capture_marks(CAPTURE_MARK_MASK).own, mask = 0;
     struct buf ignored;
 
     buf_init(&ignored, WHERE_BYTES);
-    while (mask && firewall_uses_marks(rules, mask, &ignored))
-        mask >>= 2;
+    for (; bit && __builtin_popcount(mask) < 2; bit >>= 1)
+        mask |= firewall_uses_marks(rules, bit, &ignored) ? 0 : bit;
     buf_done(&ignored);
-    return mask ? mask : CAPTURE_MARK_MASK;
+    return __builtin_popcount(mask) == 2 ? mask : 0;
+}
+
+static void report_marks(uint32_t mask, struct str rules, struct str where, struct problems *out)
+{
+    uint32_t unused = find_free_mask(rules);
+
+    if (unused)
+        problems_add(out, "mark-conflict",
+                     "%.*s uses the agent's bits of the packet mark, %#x; set mark_mask = %#x in "
+                     "agent.ini, then stop and start the agent",
+                     STR_ARG(where), mask, unused);
+    else
+        problems_add(out, "mark-conflict",
+                     "%.*s uses the agent's bits of the packet mark, %#x, and no others are free; "
+                     "change that rule",
+                     STR_ARG(where), mask);
 }
 
 static void check_rules(const struct conflict_query *q, struct str rules, struct problems *out)
@@ -55,10 +73,14 @@ static void check_rules(const struct conflict_query *q, struct str rules, struct
 
     buf_init(&where, WHERE_BYTES);
     if (firewall_uses_marks(rules, q->mark_mask, &where))
-        problems_add(out, "mark-conflict",
-                     "%.*s uses the agent's bits of the packet mark, %#x; set mark_mask = %#x in "
-                     "agent.ini, then stop and start the agent",
-                     STR_ARG(buf_str(&where)), q->mark_mask, find_free_mask(rules));
+        report_marks(q->mark_mask, rules, buf_str(&where), out);
+    buf_clear(&where);
+    if (firewall_names_destination(rules, q->members, q->member_count, &where))
+        problems_note(out,
+                      "%.*s decides by the address of a member, but calls to the name of a "
+                      "service go to " CAPTURE_RANGE4 " and do not meet it; restrict these with "
+                      "an AuthorizationPolicy",
+                      STR_ARG(buf_str(&where)));
     buf_clear(&where);
     for (unsigned port = 1; port <= UINT16_MAX && where.n == 0; port++) {
         if (has_port(q, port) && firewall_has_helper(rules, (uint16_t)port, &where))
@@ -85,7 +107,7 @@ void conflicts_find(const struct conflict_query *q, struct problems *out)
                       "the firewall was not checked for conflicts with capture: %s; look for "
                       "its marks and helpers with nft list ruleset",
                       err.text);
-    if (out->notes.count == 0 && has_port(q, FTP_PORT))
+    if (has_port(q, FTP_PORT))
         problems_note(out, "the address of a service does not serve the data connections of FTP; "
                            "let FTP clients call this host by its own name or address");
     buf_done(&rules);
@@ -122,10 +144,12 @@ static void publish(struct conflict_monitor *m, const struct problems *found)
         else
             problem_clear(&m->problems[kind]);
     }
-    if (found->notes.count > 0)
-        problem_raise_note(&m->note, "%.*s", STR_ARG(found->notes.items[0]));
-    else
-        problem_clear(&m->note);
+    for (size_t i = 0; i < NOTES_MAX; i++) {
+        if (i < found->notes.count)
+            problem_raise_note(&m->notes[i], "%.*s", STR_ARG(found->notes.items[i]));
+        else
+            problem_clear(&m->notes[i]);
+    }
 }
 
 /* After a failure the last result stays until the next self-test. */
@@ -168,6 +192,7 @@ void conflict_monitor_free(struct conflict_monitor *m)
     offload_cancel(m->job);
     for (size_t i = 0; i < COUNT(codes); i++)
         problem_clear(&m->problems[i]);
-    problem_clear(&m->note);
+    for (size_t i = 0; i < NOTES_MAX; i++)
+        problem_clear(&m->notes[i]);
     mem_free(m);
 }

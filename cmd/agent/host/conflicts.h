@@ -7,7 +7,10 @@
  */
 #pragma once
 
+#include "mesh/base/addr.h"
 #include "mesh/base/str.h"
+
+#define CONFLICT_MEMBERS_MAX 1024u
 
 struct conflict_monitor;
 struct loop;
@@ -16,10 +19,13 @@ struct problems;
 struct conflict_query {
     uint32_t mark_mask;
     uint8_t ports[65536 / 8]; /* a bit for each captured port */
+    /* The first addresses, with their ports, that this host calls through the mesh. */
+    struct addr members[CONFLICT_MEMBERS_MAX];
+    size_t member_count;
 };
 
 void conflicts_add_port(struct conflict_query *q, uint16_t port);
-/* Adds at most one problem of each code, and one note. */
+/* Adds at most one problem of each code, and two notes. */
 void conflicts_find(const struct conflict_query *q, struct problems *out);
 
 struct conflict_monitor *conflict_monitor_new(struct loop *l);

@@ -579,6 +579,8 @@ void self_test_plan(struct self_test *t, const struct capture_plan *p)
             x.dns[x.dns_count++] = with_port(p->dns[i].server, 53);
     }
     t->query = (struct conflict_query){.mark_mask = p->marks.mask};
+    for (size_t i = 0; i < MIN(p->service_count, (size_t)CONFLICT_MEMBERS_MAX); i++)
+        t->query.members[t->query.member_count++] = p->services[i];
     for (size_t i = 0; i < p->inbound_count; i++) {
         if (p->inbound[i].access != CAPTURE_OPEN && p->inbound[i].access != CAPTURE_GUARDED)
             continue;

@@ -44,6 +44,41 @@ static void read_rules(const char *commands, struct buf *rules)
         fail_msg("%s", err.text);
 }
 
+TEST(rules_about_the_address_of_a_member_are_found)
+{
+    static const struct addr member = {.family = 4, .port = 8080, .ip = {10, 77, 0, 11}};
+    static const struct {
+        const char *rule;
+        bool is_found;
+    } rows[] = {
+        {"OUTPUT -d 10.77.0.11 -j DROP", true},
+        {"OUTPUT -m owner --uid-owner 0 -d 10.77.0.0/24 -p tcp -j REJECT", true},
+        {"FORWARD -d 10.64.0.0/10 -p tcp --dport 8080 -j DROP", true},
+        {"DOCKER-USER -s 172.17.0.0/16 -d 10.77.0.11 -j RETURN", true},
+        {"OUTPUT -d 10.77.0.11 -j ACCEPT", false},
+        {"OUTPUT -d 10.0.0.0/10 -j DROP", false},
+        {"OUTPUT ! -d 10.77.0.11 -j DROP", false},
+        {"OUTPUT -s 10.77.0.11 -j DROP", false},
+        {"OUTPUT -d 10.77.0.11 -p tcp --dport 25 -j DROP", false},
+        {"OUTPUT -d 10.77.0.11 -p udp -j DROP", false},
+        {"INPUT -d 10.77.0.11 -j DROP", false},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct buf rules, where;
+        char commands[256];
+
+        snprintf(commands, sizeof(commands), "iptables-nft -N DOCKER-USER && iptables-nft -A %s",
+                 rows[i].rule);
+        read_rules(commands, &rules);
+        buf_init(&where, 1024);
+        if (firewall_names_destination(buf_str(&rules), &member, 1, &where) != rows[i].is_found)
+            fail_msg("%s", rows[i].rule);
+        buf_done(&where);
+        buf_done(&rules);
+    }
+}
+
 TEST(ports_that_no_rule_names_are_refused_where_the_rest_is_dropped)
 {
     static const char example[] = "inet filter input", ufw[] = "ip filter INPUT";
