@@ -12,9 +12,11 @@
 #include "cmd/cli/command.h"
 #include "cmd/host/doctor.h"
 #include "cmd/host/preview.h"
+#include "mesh/base/limits.h"
 #include "mesh/os/file.h"
 #include "mesh/os/port_holder.h"
 #include "mesh/os/problems.h"
+#include "mesh/schema/container_port.h"
 #include "pki/creds.h"
 #include "proxy/rpc/fetch.h"
 #include "proxy/wire/tls.h"
@@ -83,6 +85,23 @@ static void check_redirects(struct doctor *d, struct str rules)
     }
 }
 
+/* The next container gets another port of the range. */
+static void advise_admitting(struct doctor *d, unsigned port)
+{
+    const unsigned first = CONTAINER_PORT_FIRST, last = first + LIMIT_SERVICES_PER_HOST - 1;
+
+    if (d->settings.container_services.n > 0 && port >= first && port <= last)
+        doctor_remedy(d,
+                      "ufw allow %u:%u/tcp, firewall-cmd --permanent --add-port=%u-%u/tcp, or a "
+                      "rule in /etc/nftables.conf",
+                      first, last, first, last);
+    else
+        doctor_remedy(d,
+                      "ufw allow %u/tcp, firewall-cmd --permanent --add-port=%u/tcp, or a rule in "
+                      "/etc/nftables.conf",
+                      port, port);
+}
+
 static size_t check_services(struct doctor *d, struct str rules)
 {
     const struct node *services = node_get(d->running, STR("services"));
@@ -102,10 +121,7 @@ static size_t check_services(struct doctor *d, struct str rules)
             doctor_report(d, DOCTOR_WARNING, "firewall",
                           "port %u of service %.*s is not let in by %.*s", (unsigned)port,
                           STR_ARG(node_text(n, "name")), STR_ARG(buf_str(&chain)));
-            doctor_remedy(d,
-                          "ufw allow %u/tcp, firewall-cmd --permanent --add-port=%u/tcp, or a rule "
-                          "in /etc/nftables.conf",
-                          (unsigned)port, (unsigned)port);
+            advise_admitting(d, (unsigned)port);
         }
         buf_done(&chain);
     }

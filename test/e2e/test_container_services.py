@@ -228,6 +228,17 @@ def test_containers_call_beside_rules_that_replace_the_mark(m):
 
 
 @LONG
+def test_a_container_outside_the_bridges_is_reported(m):
+    box = m["box"]
+    box.must("ip link add spare up type veth peer name spare-end")
+    box.must("docker network create -d macvlan --subnet 192.0.2.0/24 -o parent=spare outer")
+    box.launch("docker", "outer", "--network outer --label weft.service=orders:8080")
+    wait_until("it is reported", lambda: "macvlan" in box.container_problems().get("application-exposed", ""))
+    box.must("docker rm -f outer && docker network rm outer && ip link del spare")
+    wait_until("the problem ends", lambda: "application-exposed" not in box.container_problems())
+
+
+@LONG
 def test_docker_stays_stopped(m):
     box = m["box"]
     box.launch("docker", "last", "--label weft.service=lax/last:8080 --stop-timeout 2")
@@ -316,6 +327,7 @@ def test_a_firewall_that_closes_the_ports_is_reported(m):
     box.must("ufw --force enable")
     box.launch("docker", "walled", "--label weft.service=orders:8080")
     wait_until("it is reported", lambda: "ufw allow 15100:15355/tcp" in str(box.container_problems()))
+    assert "ufw allow 15100:15355/tcp, firewall-cmd" in box.run("weft doctor").stdout
     box.must("ufw allow 15100:15355/tcp")
     wait_answers(m, "http://orders:8080/", "walled")
     wait_until("the problem ends", lambda: box.container_problems() == {})

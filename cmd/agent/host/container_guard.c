@@ -228,6 +228,27 @@ static void check_bridges(const struct container_guard *g, struct problems *p)
                      "net.bridge.bridge-nf-call-iptables=1, or use capture = nftables");
 }
 
+static void check_networks(const struct container_guard *g, const struct local_service *s,
+                           struct problems *p)
+{
+    const struct container *x = s->port ? container_services_find(g->labelled, s) : NULL;
+    char text[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; x && i < x->address_count; i++) {
+        const struct addr *at = &x->addresses[i];
+
+        if (addr_is_link_local(at) || containers_has_network(g->networks, at) ||
+            (i > 0 && inbound_access_of(g->agent, s) == CAPTURE_OPEN))
+            continue;
+        problems_add(p, "application-exposed",
+                     "container %.*s has the address %s outside the bridges of this host, as with "
+                     "macvlan, where the agent can neither call nor guard it: attach it to bridge "
+                     "networks only",
+                     STR_ARG(x->name), addr_format_ip(at, text));
+        return;
+    }
+}
+
 void container_guard_problems(struct container_guard *g, struct problems *p)
 {
     if (!g || !g->agent->capture)
@@ -240,6 +261,8 @@ void container_guard_problems(struct container_guard *g, struct problems *p)
     for (size_t i = 0; i < g->firewall.notes.count; i++)
         problems_note(p, "%.*s", STR_ARG(g->firewall.notes.items[i]));
     check_bridges(g, p);
+    for (size_t i = 0; i < g->agent->local.service_count; i++)
+        check_networks(g, &g->agent->local.services[i], p);
 }
 
 /* ---- life cycle ---- */

@@ -488,12 +488,20 @@ bool containers_exist(const struct containers *c)
     return c && c->count > 0;
 }
 
-bool containers_has_address(const struct containers *c, const struct addr *a)
+bool containers_has_network(const struct containers *c, const struct addr *a)
 {
-    bool has = containers_exist(c) && is_declared(&c->agent->local, a);
+    bool has = false;
 
     for (size_t i = 0; c && i < c->network_count && !has; i++)
         has = cidr_has(&c->networks[i], a);
+    return has;
+}
+
+bool containers_has_address(const struct containers *c, const struct addr *a)
+{
+    bool has =
+        containers_has_network(c, a) || (containers_exist(c) && is_declared(&c->agent->local, a));
+
     return has && !local_address_exists(a);
 }
 

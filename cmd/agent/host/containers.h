@@ -29,6 +29,8 @@ bool containers_are_starting(const struct containers *c);
 /* These two also know the networks that `containers = off` keeps out of the mesh. */
 bool containers_exist(const struct containers *c);
 bool containers_has_address(const struct containers *c, const struct addr *a);
+/* Is it in the network of one of the bridges? */
+bool containers_has_network(const struct containers *c, const struct addr *a);
 bool containers_has_bridge(const struct containers *c, const char *name);
 /* Add the bridges and their networks to a plan, which borrows them. */
 void containers_plan(const struct containers *c, struct capture_plan *p);
