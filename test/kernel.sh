@@ -33,7 +33,7 @@ reaches_both() { # HOST
     [ "$(balanced "$1")" = "guest real" ]
 }
 join() { # HOST
-    on "$1" weft join --name "$1" "$(weft token create 2>/dev/null)" >/dev/null
+    on "$1" weft join --name "$1" "$(weft token create --service web 2>/dev/null)" >/dev/null
     on "$1" weft agent run >"$1/log" 2>&1 &
 }
 status() { # MEMBER
