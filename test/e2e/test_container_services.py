@@ -176,6 +176,8 @@ def test_a_restarted_container_is_checked_again_and_refuses_nobody(m):
 def test_a_published_port_stays_closed_while_its_container_is_away(m, runtime):
     box, stranger, label = m["box"], m["stranger"], "--label weft.service=orders:8080"
     urls = [f"http://{address}:8086/" for address in (box.ip4, f"[{box.ip6}]")]
+    admitted = "FORWARD -o podman0 -j ACCEPT"  # Docker has set the policy to DROP
+    box.must(f"iptables -I {admitted}")
     box.launch(runtime, "away", f"{label} -p 8086:8080")
     wait_answers(m, "http://orders:8080/", "away")
     box.must(f"{runtime} stop -t0 away")
@@ -192,7 +194,7 @@ def test_a_published_port_stays_closed_while_its_container_is_away(m, runtime):
     box.must(f"{runtime} stop -t0 away && {runtime} rm away")
     box.launch(runtime, "plain", "-p 8086:8080")
     m.wait_service(stranger, urls[0])
-    box.must(f"{runtime} stop -t0 plain && {runtime} rm plain")
+    box.must(f"{runtime} stop -t0 plain && {runtime} rm plain && iptables -D {admitted}")
 
 
 @LONG
@@ -236,6 +238,33 @@ def test_a_container_outside_the_bridges_is_reported(m):
     wait_until("it is reported", lambda: "macvlan" in box.container_problems().get("application-exposed", ""))
     box.must("docker rm -f outer && docker network rm outer && ip link del spare")
     wait_until("the problem ends", lambda: "application-exposed" not in box.container_problems())
+
+
+@LONG
+def test_an_internal_network_and_rules_of_docker_user_are_notes(m):
+    box = m["box"]
+    box.must("podman network create --internal --disable-dns inside && iptables -I DOCKER-USER -s 192.0.2.9 -j DROP")
+    box.launch("podman", "inside", "--network inside --label weft.service=lax/inside:8080")
+    wait_answers(m, "http://inside.lax:8080/", "inside")
+    for words in ("as with an internal network", "DOCKER-USER do not see"):
+        wait_until(f"status says: {words}", lambda: words in json.dumps(box.status()))
+    assert "callers-hidden" not in box.status()["problemCodes"]
+    box.must("podman rm -f -t0 inside && iptables -D DOCKER-USER 1")
+
+
+@LONG
+def test_a_labelled_container_leaves_the_identity_of_a_lone_service_alone(m):
+    def calls_as():
+        return identity(lone.must("curl -sf --retry 9 --retry-all-errors --retry-delay 1 http://web:8080/"))
+
+    lone = m.guest("lone")
+    lone.start_docker()
+    lone.settings(container_services="guest")
+    lone.service("only", 9000).join()
+    assert calls_as() == "only"
+    lone.launch("docker", "guest", "--label weft.service=guest:8080")
+    wait_answers(m, "http://guest:8080/", "guest")
+    assert calls_as() == "only"
 
 
 @LONG

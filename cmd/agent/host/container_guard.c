@@ -182,9 +182,10 @@ static void check_labelled(struct container_guard *g, struct str rules, uint16_t
     if (firewall_refuses(rules, port, &chain))
         problems_add(&g->firewall, "container-port-closed",
                      "chain %.*s does not admit the TCP ports %u to %u, at which other hosts call "
-                     "the services of containers: allow them, as by ufw allow %u:%u/tcp",
+                     "the services of containers: allow them, as by ufw allow %u:%u/tcp or "
+                     "firewall-cmd --permanent --add-port=%u-%u/tcp",
                      STR_ARG(buf_str(&chain)), CONTAINER_PORT_FIRST, last, CONTAINER_PORT_FIRST,
-                     last);
+                     last, CONTAINER_PORT_FIRST, last);
     buf_done(&chain);
 }
 
@@ -192,7 +193,7 @@ static void check_firewall(struct container_guard *g)
 {
     const struct local_set *local = &g->agent->local;
     struct err ignored; /* rules that cannot be read count as none */
-    bool is_read = false;
+    bool is_read = false, has_labelled = false;
     struct buf rules;
 
     problems_done(&g->firewall);
@@ -207,8 +208,12 @@ static void check_firewall(struct container_guard *g)
         if (!is_read && firewall_read(&rules, &ignored))
             buf_clear(&rules);
         is_read = true;
+        has_labelled |= is_labelled;
         (is_labelled ? check_labelled : check_published)(g, buf_str(&rules), s->port);
     }
+    if (has_labelled && firewall_has_conditions(buf_str(&rules), STR("DOCKER-USER")))
+        problems_note(&g->firewall, "the rules of DOCKER-USER do not see the calls of other hosts "
+                                    "to labelled containers; put such rules in INPUT");
     buf_done(&rules);
     if (is_read)
         g->firewall_due_ms = loop_now_ms(g->agent->loop) + FIREWALL_MS;

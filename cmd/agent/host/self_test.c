@@ -11,6 +11,7 @@
 #include "cmd/agent/capture/nft_trace.h"
 #include "cmd/agent/capture/path_probe.h"
 #include "cmd/agent/host/conflicts.h"
+#include "cmd/agent/host/containers.h"
 #include "cmd/agent/host/host_addresses.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/mem.h"
@@ -386,6 +387,8 @@ static void judge(struct self_test *t, size_t index, struct verdict *v, struct b
     struct check *c = &t->checks[index];
     const struct addr *to = &c->probe.path.to;
     bool is_blamed = blame(t, index, cause);
+    bool is_by_design =
+        !is_blamed && containers_has_network(t->containers, to) && !local_address_exists(to);
     char text[ADDR_TEXT_MAX];
 
     addr_format(to, text);
@@ -402,12 +405,17 @@ static void judge(struct self_test *t, size_t index, struct verdict *v, struct b
         if (!v->is_broken)
             raise_broken(t, c, buf_str(cause));
         v->is_broken = true;
-    } else if (c->way == WAY_APPLICATION) {
+    } else if (c->way == WAY_APPLICATION && !is_by_design) {
         v->hidden[v->hidden_count++] = (struct addr){.port = to->port};
         if (!v->has_hidden)
             problem_raise(&t->hidden, "callers-hidden", HIDDEN, text, STR_ARG(buf_str(cause)));
         v->has_hidden = true;
     } else {
+        if (is_by_design) {
+            buf_clear(cause);
+            buf_adds(cause, "its container does not answer other hosts by this network, as with an "
+                            "internal network or with several");
+        }
         v->hidden[v->hidden_count++] = *to;
         if (!v->has_note)
             problem_raise_note(&t->hidden_note, HIDDEN, text, STR_ARG(buf_str(cause)));
