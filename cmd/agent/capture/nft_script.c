@@ -698,7 +698,7 @@ static void add_published(struct script *s, const char *ports)
     }
 }
 
-/* A copy has no connection from which its mark could be restored, once another rule has replaced it.
+/* A copy has no connection from which its mark could be restored, once another rule replaces it.
  * No other packet on lo has two addresses that are not of this host. */
 static void add_copy_marks(struct script *s, const char *chain, const char *side)
 {

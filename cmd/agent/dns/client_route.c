@@ -59,7 +59,7 @@ static struct next_hop find_hop(int netlink, const struct route_query *q)
 }
 
 /* The host's address in the client's network matches the rules for that network, and is translated
- * like the client's. The device covers other rules; binding to it needs Linux 5.7 or CAP_NET_RAW. */
+ * like the client's. The device covers other rules; that needs Linux 5.7 or CAP_NET_RAW. */
 static bool bind_like(int fd, const struct addr *client, uint32_t link)
 {
     struct sockaddr_storage at;

@@ -1,6 +1,6 @@
 /* The ports of this host at which guarded containers are published, or were when they stopped.
  *
- * A runtime publishes a port before it reports the container, by many seconds when it starts itself.
+ * A runtime publishes a port before it reports the container, by seconds when it starts itself.
  * So these ports are closed like those of services.d, also after a boot and without an agent.
  *
  * Flow:      a port that is published at all addresses is closed until the rules of its service
