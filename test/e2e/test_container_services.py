@@ -243,7 +243,7 @@ def test_a_container_outside_the_bridges_is_reported(m):
 @LONG
 def test_an_internal_network_and_rules_of_docker_user_are_notes(m):
     box = m["box"]
-    box.must("podman network create --internal --disable-dns inside && iptables -I DOCKER-USER -s 192.0.2.9 -j DROP")
+    box.must("podman network create --internal inside && iptables -I DOCKER-USER -s 192.0.2.9 -j DROP")
     box.launch("podman", "inside", "--network inside --label weft.service=lax/inside:8080")
     wait_answers(m, "http://inside.lax:8080/", "inside")
     for words in ("as with an internal network", "DOCKER-USER do not see"):
