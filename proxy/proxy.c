@@ -40,6 +40,14 @@
 
 #define CRYPTO_QUEUE 1024u
 
+static void report_waiting(struct worker *w)
+{
+    recorder_begin_scan(&w->recorder);
+    exchanges_report(w);
+    tunnels_report_waiting(w);
+    recorder_end_scan(&w->recorder);
+}
+
 static void sweep_metrics(struct worker *w)
 {
     metrics_sweep(&w->metrics, loop_now_ms(w->loop));
@@ -63,7 +71,7 @@ static const struct worker_module modules[] = {
       [WORKER_REPORT] = conns_review_trust,    [WORKER_SERVE] = conns_resume_review}},
     {{[WORKER_APPLY] = upstream_review_trust,  [WORKER_CREDS] = upstream_review_trust,
       [WORKER_REPORT] = upstream_review_trust}},
-    {{[WORKER_REPORT] = exchanges_report}},
+    {{[WORKER_REPORT] = report_waiting}},
     {{[WORKER_REPORT] = exchanges_check_silence}},
     {{[WORKER_INIT] = tokens_init,       [WORKER_APPLY] = tokens_trim,
       [WORKER_DONE] = tokens_done}},

@@ -404,7 +404,7 @@ static enum tunnel_state on_connect(struct tunnel *t)
     }
     io_reset_at_crash(&t->down);
     io_reset_at_crash(&t->up);
-    t->moved_ms = t->began_ms = now(t);
+    t->moved_ms = t->began_ms = t->asked_ms = now(t);
     (void)update_limits(t, t->info.cluster);
     wait_for_limits(t);
     if (!t->is_guess)
@@ -460,6 +460,30 @@ static void note_first_sender(struct tunnel *t)
     t->has_spoken = t->info.bytes_received + t->info.bytes_sent > 0;
     if (t->has_spoken && t->info.bytes_received == 0)
         protocol_hints_note(&t->worker->proxy->protocol_hints, &service, FIRST_SENDER_SERVER);
+}
+
+static void note_answer(struct tunnel *t)
+{
+    struct addr service = conn_service(t->conn);
+
+    t->has_answered = true;
+    protocol_hints_note_answer(&t->worker->proxy->protocol_hints, &service);
+}
+
+/* A service that has answered this host before owes an answer to a client that has sent something,
+ * or a greeting if it speaks first. */
+static int64_t stalled_since_ms(const struct tunnel *t)
+{
+    const struct protocol_hints *hints = &t->worker->proxy->protocol_hints;
+    struct addr service;
+
+    if (t->info.bytes_sent > 0 || t->info.client->kind == LISTENER_INBOUND)
+        return 0;
+    service = conn_service(t->conn);
+    if (t->info.bytes_received == 0 &&
+        protocol_hints_first_sender(hints, &service) != FIRST_SENDER_SERVER)
+        return 0;
+    return protocol_hints_answers(hints, &service) ? t->asked_ms : 0;
 }
 
 /* Are the first bytes a ClientHello of the mesh that arrived too late? */
@@ -645,13 +669,17 @@ static enum tunnel_state on_relay(struct tunnel *t)
     relay(t, &t->down, &t->up, &t->down_ended, &t->down_empty, &t->info.bytes_received);
     if (t->info.outcome != OUTCOME_NONE)
         return TUNNEL_OVER;
-    if (t->info.bytes_received > received)
+    if (t->info.bytes_received > received) {
         t->sent_before_input = t->info.bytes_sent;
+        t->asked_ms = now(t);
+    }
     relay(t, &t->up, &t->down, &t->up_ended, &t->up_empty, &t->info.bytes_sent);
     if (t->is_guess && was_refused_there(t) && return_silent(t))
         return TUNNEL_OVER;
     if (!t->has_spoken)
         note_first_sender(t);
+    if (!t->has_answered && t->info.bytes_sent > 0)
+        note_answer(t);
     if (!io_is_broken(&t->up) && !io_is_broken(&t->down))
         return t->down_ended && t->up_ended ? finish(t) : TUNNEL_RELAY;
     t->is_up_broken = io_is_broken(&t->up);
@@ -819,6 +847,22 @@ void tunnels_report(struct worker *w)
     }
 }
 
+void tunnels_report_waiting(struct worker *w)
+{
+    for (struct list_node *at = w->tunnels.next; at != &w->tunnels; at = at->next) {
+        const struct tunnel *t = CONTAINER(at, struct tunnel, link);
+        int64_t stalled_ms = t->state == TUNNEL_RELAY ? stalled_since_ms(t) : 0;
+        struct stream_info s;
+
+        if (stalled_ms == 0 || now(t) - stalled_ms < RECORDER_WAIT_MS)
+            continue;
+        s = t->info;
+        s.stalled_ms = stalled_ms;
+        s.ended_ms = now(t);                       /* so far */
+        (void)recorder_add_open(&w->recorder, &s); /* it is counted even without a record */
+    }
+}
+
 void tunnels_apply(struct worker *w)
 {
     for (struct list_node *at = w->tunnels.next; at != &w->tunnels; at = at->next) {
@@ -907,6 +951,7 @@ void tunnel_close(struct tunnel *t)
     report(t);
     metrics_tcp(&t->series, 0, 1, 0, 0);
     t->info.ended_ms = now(t);
+    t->info.stalled_ms = stalled_since_ms(t);
     worker_record_end(t->worker, &t->info);
     close_side(t, &t->down);
     close_side(t, &t->up);

@@ -76,6 +76,8 @@ struct tunnel {
     bool is_counted;                 /* by `series`, from when it is connected, or ends */
     int64_t idle_ms_max, age_ms_max; /* 0: no limit */
     bool is_lost;                    /* the endpoint's host does not answer any more */
+    int64_t asked_ms;                /* last time the client sent a byte, or began_ms */
+    bool has_answered;               /* protocol_hints knows that the endpoint has sent a byte */
     int64_t moved_ms, began_ms;      /* last time a byte moved; when both sides were connected */
     int64_t checked_ms;              /* the last look for silence */
     size_t unconfirmed;              /* bytes, at the last look */
@@ -92,5 +94,6 @@ void tunnel_close(struct tunnel *t); /* reports, closes both sides, frees later 
  * server. */
 void tunnel_give_back(struct tunnel *t, struct io *io, struct task *task, unsigned note_shift,
                       struct bytes *first);
-void tunnels_apply(struct worker *w);  /* applies new limits and policies */
+void tunnels_apply(struct worker *w);          /* applies new limits and policies */
+void tunnels_report_waiting(struct worker *w); /* within a scan of the recorder */
 void tunnels_report(struct worker *w); /* the bytes of all since the last report, to the metrics */

@@ -86,6 +86,7 @@ struct exchange {
     struct grpc_frames up_messages, down_messages; /* of a gRPC call: the caller's, the endpoint's */
     uint64_t up_reported, down_reported;           /* how many of them are in the metrics */
     struct timer report;                           /* of the messages of a long call */
+    int64_t relayed_ms; /* when a part of the response last went to the client */
     struct progress progress;
     struct arena arena;
     _Alignas(max_align_t) char first[LIMIT_HEAD_ARENA];

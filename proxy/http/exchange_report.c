@@ -89,11 +89,24 @@ static void count(struct exchange *x)
                          x->info.trace_id, x->info.started_wall_ms);
 }
 
+/* Only a declared length tells a stall from a quiet stream. While bytes wait here, it is the client
+ * that is slow. */
+static int64_t stalled_since_ms(const struct exchange *x)
+{
+    const struct stream *up = x->info.upstream;
+
+    return up && !up->in_ended && x->responded && up->in_head.framing == HTTP_BODY_LENGTH &&
+                   up->in.n == 0 && x->down->in_ended
+               ? x->relayed_ms
+               : 0;
+}
+
 void exchange_report(struct exchange *x)
 {
     struct stream_info *s = &x->info;
 
     s->ended_ms = exchange_now(x);
+    s->stalled_ms = stalled_since_ms(x);
     s->flags |= x->client->flags;
     if (s->is_grpc && s->grpc_status < 0 && s->status)
         s->grpc_status = grpc_status_of_http(s->status);
@@ -107,7 +120,6 @@ void exchanges_report(struct worker *w)
 {
     int64_t now_ms = loop_now_ms(w->loop);
 
-    recorder_begin_scan(&w->recorder);
     for (struct list_node *at = w->unanswered.next; at != &w->unanswered; at = at->next) {
         struct exchange *x = CONTAINER(at, struct exchange, unanswered);
         struct stream_info s = x->info;
@@ -115,7 +127,9 @@ void exchanges_report(struct worker *w)
         s.ended_ms = now_ms; /* so far */
         if (s.ended_ms - s.started_ms < RECORDER_WAIT_MS)
             break;
+        s.stalled_ms = stalled_since_ms(x);
+        if (x->responded && (s.stalled_ms == 0 || now_ms - s.stalled_ms < RECORDER_WAIT_MS))
+            continue;
         (void)recorder_add_open(&w->recorder, &s); /* it is counted even without a record */
     }
-    recorder_end_scan(&w->recorder);
 }

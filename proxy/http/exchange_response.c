@@ -202,9 +202,10 @@ void exchange_start_response(struct exchange *x)
         add_date(x, h);
     note_status(x, h->fields, h->count);
     x->responded = true;
-    list_remove(&x->unanswered);
+    if (up->in_head.framing != HTTP_BODY_LENGTH)
+        list_remove(&x->unanswered);
     x->info.response_head_bytes = http_head_bytes(h);
-    x->info.replied_ms = exchange_now(x);
+    x->info.replied_ms = x->relayed_ms = exchange_now(x);
     timer_stop(&x->attempt->timer);
     bytes_done(&x->replay);
     x->replay_off = true;
@@ -232,6 +233,7 @@ void exchange_pump_response(struct exchange *x)
         stream_send_data(down, &some, false);
         bytes_done(&some);
         stream_consumed(up);
+        x->relayed_ms = exchange_now(x);
     }
     exchange_watch_messages(x);
     if (!up->in_ended || up->in.n > 0 || down->out_ended)

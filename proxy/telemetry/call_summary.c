@@ -176,7 +176,7 @@ static void write_cause(struct json_writer *w, const struct call_key *k)
 {
     struct str detail = call_key_text(k, CALL_DETAIL);
     bool is_usual = k->outcome == OUTCOME_NONE || k->outcome == OUTCOME_ANSWERED ||
-                    k->outcome == OUTCOME_TUNNEL_DONE,
+                    (k->outcome == OUTCOME_TUNNEL_DONE && detail.n == 0),
          lacked_retry = (k->flags & CALL_NO_RETRY) && k->outcome != OUTCOME_OVERFLOW;
 
     if (!is_usual || lacked_retry)

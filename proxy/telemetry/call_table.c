@@ -280,10 +280,11 @@ void call_table_add_retried(struct call_table *t, const struct record *r,
 void call_table_add_waiting(struct call_table *t, const struct record *r,
                             const struct stream_info *s)
 {
+    int64_t waited_ms = s->stalled_ms > 0 ? s->ended_ms - s->stalled_ms : r->duration_ms;
     uint64_t *n = counters_of(t, r, s);
 
     n[COUNTER_WAITING]++;
-    n[COUNTER_STUCK] += r->duration_ms >= CALL_STUCK_MS && s->stream && s->stream->in_ended;
+    n[COUNTER_STUCK] += waited_ms >= CALL_STUCK_MS && (!s->stream || s->stream->in_ended);
 }
 
 void call_table_add_table(struct call_table *t, const struct call_table *more)

@@ -20,11 +20,20 @@ static const uint16_t text_max[RECORD_TEXTS] = {
  * UNAVAILABLE, DATA_LOSS. */
 #define GRPC_FAILURES (BIT(2) | BIT(4) | BIT(12) | BIT(13) | BIT(14) | BIT(15))
 
+#define STALL_MS 500 /* a client that leaves sooner has not waited for the endpoint */
+
+static bool ended_in_stall(const struct stream_info *s)
+{
+    return s->stalled_ms > 0 && s->ended_ms - s->stalled_ms >= STALL_MS &&
+           (s->outcome == OUTCOME_CLIENT_GONE || s->outcome == OUTCOME_IDLE_TIMEOUT ||
+            s->outcome == OUTCOME_TUNNEL_DONE);
+}
+
 /* A failure is an error outcome, a 5xx status or its gRPC equivalent, or a client that left before
- * any response. So is a request that got none until the idle timeout. */
+ * any response or during a stall. So is a request that got none until the idle timeout. */
 static bool has_failed(const struct stream_info *s)
 {
-    if (outcome_is_error(s->outcome) || s->status >= 500)
+    if (outcome_is_error(s->outcome) || s->status >= 500 || ended_in_stall(s))
         return true;
     if (s->is_grpc && s->grpc_status > 0 && s->grpc_status < 32 &&
         (GRPC_FAILURES & BIT((unsigned)s->grpc_status)))
@@ -93,6 +102,14 @@ static struct str find_details(const struct writer *w)
     return str_eq(value, str_from(outcome_details(w->info->outcome))) ? STR_NONE : value;
 }
 
+static struct str find_failure(const struct stream_info *s)
+{
+    if (ended_in_stall(s))
+        return s->stream ? STR("the endpoint stalled in the middle of its answer")
+                         : STR("the endpoint accepted the connection and sent nothing");
+    return s->failure[0] ? str_from(s->failure) : STR_NONE;
+}
+
 static uint32_t between(int64_t from_ms, int64_t to_ms)
 {
     return from_ms && to_ms ? (uint32_t)MIN(MAX(to_ms - from_ms, 0), RECORD_NEVER - 1)
@@ -145,7 +162,7 @@ size_t record_fill(struct record *r, size_t room, const struct stream_info *s)
     put(&w, RECORD_TRIES, s->failed_tries);
     put(&w, RECORD_ALLOWED_BY, s->allowed_by);
     put(&w, RECORD_DETAILS, s->outcome == OUTCOME_ANSWERED ? STR_NONE : find_details(&w));
-    put(&w, RECORD_FAILURE, s->failure[0] ? str_from(s->failure) : STR_NONE);
+    put(&w, RECORD_FAILURE, find_failure(s));
     return record_bytes(r);
 }
 
@@ -217,7 +234,9 @@ static struct str grpc_status_name(const struct record *r)
 /* What a request without an answer waits for. */
 static const char *awaited(const struct record *r)
 {
-    if (r->sent_ms != RECORD_NEVER)
+    if (r->status > 0)
+        return "the endpoint has stalled in the middle of its answer";
+    if (r->sent_ms != RECORD_NEVER || !r->is_request)
         return "the endpoint has not answered yet";
     return r->endpoint.family ? "connecting to the endpoint"
                               : "waiting for rules, a policy, or a delay that a rule wants";

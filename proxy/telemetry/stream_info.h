@@ -82,6 +82,10 @@ struct stream_info {
     enum outcome outcome; /* the first wins */
     unsigned flags;       /* response flags beyond the outcome's */
     int64_t started_ms, started_wall_ms, ended_ms;
+    /* since when the endpoint has owed the rest of a response of declared length, or the first byte
+     * of a TCP connection; 0: it owes nothing */
+    int64_t stalled_ms;
+    bool is_stream; /* it lasts as long as its ends want, so its duration is no latency */
     /* of a TCP connection: payload from and to the client */
     uint64_t bytes_received, bytes_sent;
     /* of a request */

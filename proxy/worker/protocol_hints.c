@@ -41,6 +41,16 @@ enum first_sender protocol_hints_first_sender(const struct protocol_hints *s,
     return (enum first_sender)get(s->services, addr_hash(service));
 }
 
+void protocol_hints_note_answer(struct protocol_hints *s, const struct addr *service)
+{
+    set(s->answering, addr_hash(service), true);
+}
+
+bool protocol_hints_answers(const struct protocol_hints *s, const struct addr *service)
+{
+    return get(s->answering, addr_hash(service));
+}
+
 static uint64_t hash_of_ip(const struct addr *a)
 {
     struct addr ip = *a;

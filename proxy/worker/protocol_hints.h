@@ -22,6 +22,7 @@ enum caller_kind { CALLER_PLAIN = 1, CALLER_MESH = 2 }; /* an address may be bot
 struct protocol_hints {
     /* hash of the address, and 2 bits */
     atomic_uint_least64_t services[PROTOCOL_HINTS_SLOTS], callers[PROTOCOL_HINTS_SLOTS];
+    atomic_uint_least64_t answering[PROTOCOL_HINTS_SLOTS];
 };
 
 /* `service` is the address that clients dial; for a local service, only the port. */
@@ -29,6 +30,9 @@ void protocol_hints_note(struct protocol_hints *s, const struct addr *service,
                          enum first_sender who);
 enum first_sender protocol_hints_first_sender(const struct protocol_hints *s,
                                               const struct addr *service);
+/* Has the service ever sent a byte on a TCP connection? Some, such as syslog, never do. */
+void protocol_hints_note_answer(struct protocol_hints *s, const struct addr *service);
+bool protocol_hints_answers(const struct protocol_hints *s, const struct addr *service);
 /* The port is ignored. */
 void protocol_hints_note_caller(struct protocol_hints *s, const struct addr *caller,
                                 enum caller_kind how);

@@ -180,7 +180,7 @@ struct worker {
     uint64_t trust_changes; /* counts snapshots and certificates; see trust.h */
     bool owes_review;       /* some connections have not been reviewed since */
     struct list_node listeners, conns, tunnels, upstreams, parked;
-    struct list_node unanswered; /* requests without a response yet, oldest first */
+    struct list_node unanswered; /* owed a response or its declared rest; oldest first */
     struct map identities;       /* URI -> struct worker_identity * */
     struct map limiters;         /* limit.bucket -> struct limiter * */
     struct map asked;            /* service keys that were asked for since the last swap */

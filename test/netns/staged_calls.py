@@ -27,9 +27,11 @@ def serve_port(port):
         try:
             while await reader.readuntil(b"\r\n\r\n"):
                 mode, count = mode_of(port), count + 1
-                if count % mode.get("but_every", count + 1) == 0:
+                if count % mode.get("but_every", count + 1) == 0 or count <= mode.get("after", 0):
                     mode = {}
-                if mode.get("hang"):
+                if mode.get("stall"):
+                    writer.write(b"HTTP/1.1 200 OK\r\ncontent-length: 1000\r\n\r\nhalf")
+                if mode.get("hang") or mode.get("stall"):
                     await reader.read()
                     return
                 await asyncio.sleep(mode.get("delay", 0))

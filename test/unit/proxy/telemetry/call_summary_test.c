@@ -146,6 +146,33 @@ TEST(each_way_to_end_has_one_result)
     }
 }
 
+TEST(a_client_that_leaves_has_failed_only_if_it_has_waited_in_a_stall)
+{
+    static const struct {
+        bool is_tcp;
+        int64_t stalled_ms;
+        unsigned failed;
+    } rows[] = {{false, 0, 0}, {false, 4900, 0}, {false, 2000, 1}, {true, 0, 0}, {true, 2000, 1}};
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct rig *r = rig_new();
+        const struct node *a;
+        struct call c;
+
+        prepare(&c, STR("shop"), OUTCOME_CLIENT_GONE, 200)->ended_ms = 5000;
+        c.s.stalled_ms = rows[i].stalled_ms;
+        if (rows[i].is_tcp) {
+            c.s.stream = NULL;
+            c.s.outcome = OUTCOME_TUNNEL_DONE;
+        }
+        recorder_add(&r->recorder, &c.s);
+        a = ask(r, EDGES, NULL);
+        CHECK_INT(total(a, "failed"), rows[i].failed);
+        CHECK(!rows[i].failed || node_text(node_get(a, STR("services"))->first, "cause").n > 0);
+        rig_free(r);
+    }
+}
+
 TEST(a_few_failures_among_many_calls_are_counted_and_kept)
 {
     struct rig *r = rig_new();
