@@ -101,15 +101,41 @@ static int64_t stalled_since_ms(const struct exchange *x)
                : 0;
 }
 
+/* A client ends a subscription by leaving. One that has set a deadline and got no message has
+ * waited in vain. */
+static int missing_grpc_status(const struct exchange *x)
+{
+    if (x->info.outcome != OUTCOME_CLIENT_GONE || x->info.status != 200)
+        return grpc_status_of_http(x->info.status);
+    return x->down_messages.messages == 0 && grpc_deadline_ms(&x->down->in_head, 0) > 0
+               ? GRPC_DEADLINE_EXCEEDED
+               : GRPC_CANCELLED;
+}
+
+static bool is_stream(const struct exchange *x)
+{
+    struct str type;
+
+    if (!x->responded || x->info.stalled_ms > 0)
+        return false;
+    if (x->info.outcome == OUTCOME_CLIENT_GONE || x->response.framing == HTTP_BODY_TUNNEL ||
+        x->up_messages.messages > 1 || x->down_messages.messages > 1)
+        return true;
+    return x->info.ended_ms > x->info.replied_ms &&
+           http_get(&x->response, STR("content-type"), &type) &&
+           str_starts_nocase(type, STR("text/event-stream"));
+}
+
 void exchange_report(struct exchange *x)
 {
     struct stream_info *s = &x->info;
 
     s->ended_ms = exchange_now(x);
     s->stalled_ms = stalled_since_ms(x);
+    s->is_stream = is_stream(x);
     s->flags |= x->client->flags;
     if (s->is_grpc && s->grpc_status < 0 && s->status)
-        s->grpc_status = grpc_status_of_http(s->status);
+        s->grpc_status = missing_grpc_status(x);
     exchange_count_messages(x);
     count(x);
     trace_end(x);

@@ -260,7 +260,7 @@ void call_table_add_ended(struct call_table *t, const struct record *r, const st
     n[COUNTER_PLAINTEXT] += was_plaintext(r);
     if (r->tries > 1 && !r->is_inbound)
         n[COUNTER_RETRIES] += r->tries - 1;
-    if (!r->is_request)
+    if (!r->is_timed)
         return;
     n[COUNTER_SUM_MS] += r->duration_ms;
     n[COUNTER_LATENCY + latency_bucket(r->duration_ms)]++;

@@ -138,6 +138,7 @@ static void put_numbers(struct record *r, const struct stream_info *s)
     r->grpc_status = (int16_t)(s->is_grpc ? s->grpc_status : -1);
     r->outcome = (uint8_t)s->outcome;
     r->is_request = s->stream != NULL;
+    r->is_timed = r->is_request && !s->is_stream;
     r->is_inbound = is_inbound;
     r->is_mutual = is_inbound ? c->is_mutual : s->upstream_uri.n > 0;
     r->has_failed = has_failed(s);

@@ -99,6 +99,8 @@ def test_a_caller_that_leaves_ends_the_call(m):
     assert told["code"] == 1
     for host in ("caller", "host"):
         wait_until("the line", lambda h=host: "DC downstream_remote_disconnect" in m[h].access_log.read_text())
+        cancelled = {"grpc_response_status": "1", "response_flags": "DC"}
+        wait_until("it is no failure", lambda h=host: m[h].metric("istio_requests_total", **cancelled) == 1)
     assert call(m, "Unary")["code"] == 0
 
 

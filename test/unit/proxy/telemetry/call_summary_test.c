@@ -173,6 +173,24 @@ TEST(a_client_that_leaves_has_failed_only_if_it_has_waited_in_a_stall)
     }
 }
 
+TEST(the_lifetime_of_a_stream_is_no_latency)
+{
+    struct rig *r = rig_new();
+    const struct node *a;
+    struct call c;
+
+    prepare(&c, STR("shop"), OUTCOME_ANSWERED, 200)->started_ms = 1;
+    c.s.ended_ms = 8;
+    recorder_add(&r->recorder, &c.s);
+    c.s.ended_ms = 15000;
+    c.s.is_stream = true;
+    recorder_add(&r->recorder, &c.s);
+    a = ask(r, EDGES, NULL);
+    CHECK_INT(total(a, "requests"), 2);
+    CHECK_INT(total(a, "sumMs"), 7);
+    rig_free(r);
+}
+
 TEST(a_few_failures_among_many_calls_are_counted_and_kept)
 {
     struct rig *r = rig_new();
