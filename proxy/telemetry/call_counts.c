@@ -85,6 +85,27 @@ uint32_t call_counts_percentile(const struct call_counts *c, unsigned percent)
     return UINT32_MAX;
 }
 
+unsigned call_stuck_age(int64_t waited_ms)
+{
+    unsigned age = 0;
+
+    while (age + 1 < CALL_STUCK_AGES && waited_ms >= (int64_t)CALL_STUCK_MS << (age + 1))
+        age++;
+    return age;
+}
+
+unsigned call_counts_overdue_age(const struct call_counts *served)
+{
+    uint64_t slowest_ms = call_counts_percentile(served, 100),
+             unbounded = count_from(served, LATENCY_BUCKETS - 1);
+
+    if (slowest_ms <= CALL_HELD_MS)
+        return 0;
+    if (unbounded > 0)
+        slowest_ms = MIN(served->n[COUNTER_SUM_MS] / unbounded, UINT32_MAX);
+    return MIN(call_stuck_age(2 * (int64_t)slowest_ms - 1) + 1, CALL_STUCK_AGES - 1);
+}
+
 /* ---- keys ---- */
 
 void count_keys_init(struct count_keys *all)

@@ -12,6 +12,7 @@
 
 #define LATENCY_BUCKETS 41u
 #define CALL_STUCK_MS   10000
+#define CALL_STUCK_AGES 10u   /* a call of age N has waited for CALL_STUCK_MS << N */
 #define CALL_HELD_MS    8000u /* a service that answers this late holds calls on purpose */
 
 /* From these shares on, a service stands out. Fewer calls than CALLS_FEW are chance. */
@@ -57,6 +58,11 @@ uint64_t call_counts_slower(const struct call_counts *c, uint32_t ms);
 uint64_t call_counts_rejected(const struct call_counts *c); /* refused, or client errors */
 uint64_t call_counts_timed(const struct call_counts *c);
 uint32_t call_counts_percentile(const struct call_counts *c, unsigned percent); /* a bound */
+
+unsigned call_stuck_age(int64_t waited_ms);
+/* The age from which a waiting call is overdue at a service that has served these calls. One that
+ * holds calls on purpose gets twice the time of its slowest answer. */
+unsigned call_counts_overdue_age(const struct call_counts *served);
 
 /* The first member of a user's own struct. */
 struct count_key {

@@ -231,6 +231,8 @@ static void write_edge(const struct summary *s, const struct row *row)
         json_int(w, "span",
                  j->dropped ? MIN((now_ms - j->known_ms) / 1000 + 1, EDGE_SPAN_S) : EDGE_SPAN_S);
     json_flag(w, "current", row->is_current);
+    if (k.stuck_age > 0)
+        json_int(w, "waitedMs", (int64_t)CALL_STUCK_MS << k.stuck_age);
     json_flag(w, "estimated", s->is_estimated);
     write_counts(w, &row->counts, false);
     json_end(w);

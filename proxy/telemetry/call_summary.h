@@ -16,6 +16,7 @@
  *   requests, ...      the counters of call_counts.h, by the names in call_summary_counters
  *   latency            [[MS, COUNT], ...]
  *   current            true: `waiting` is that of this moment
+ *   waitedMs           the calls have waited at least so long
  *   open               connections that have not ended
  *   estimated          true: it is from records, some of which were overwritten
  *

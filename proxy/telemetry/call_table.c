@@ -105,7 +105,7 @@ static void put_head(struct call_key *k, const struct record *r)
         (uint8_t)((r->is_inbound ? CALL_INBOUND : 0) | (r->is_request ? 0 : CALL_TCP) |
                   (r->is_mutual ? CALL_MUTUAL : 0) | (r->has_failed ? CALL_IS_FAILURE : 0) |
                   (r->flags & RF_UO ? CALL_NO_RETRY : 0) | (r->flags & RF_DI ? CALL_DELAYED : 0));
-    k->unused[0] = k->unused[1] = 0;
+    k->unused = 0;
 }
 
 /* What the clients of a gateway ask for in vain is up to them, and would fill the table. */
@@ -211,13 +211,14 @@ static bool is_row_of(const struct call_row *row, const struct call_key *head,
 }
 
 static uint64_t *counters_of(struct call_table *t, const struct record *r,
-                             const struct stream_info *s)
+                             const struct stream_info *s, unsigned stuck_age)
 {
     struct call_row **slot;
     struct key_texts texts;
     struct call_key k;
 
     put_head(&k, r);
+    k.stuck_age = (uint8_t)stuck_age;
     texts = find_texts(&k, r, s);
     slot = &t->cache[cache_slot(&k)];
     if (!*slot || !is_row_of(*slot, &k, &texts)) {
@@ -249,7 +250,7 @@ void call_table_add_ended(struct call_table *t, const struct record *r, const st
 
     if (r->outcome == OUTCOME_SNIFF_EOF)
         return;
-    n = counters_of(t, r, s);
+    n = counters_of(t, r, s, 0);
     n[COUNTER_CALLS]++;
     if (result != CALL_SERVED) {
         n[COUNTER_FAILED] += result == CALL_FAILED;
@@ -274,14 +275,14 @@ void call_table_add_record(struct call_table *t, const struct record *r)
 void call_table_add_retried(struct call_table *t, const struct record *r,
                             const struct stream_info *s)
 {
-    counters_of(t, r, s)[COUNTER_RETRIED]++;
+    counters_of(t, r, s, 0)[COUNTER_RETRIED]++;
 }
 
 void call_table_add_waiting(struct call_table *t, const struct record *r,
                             const struct stream_info *s)
 {
     int64_t waited_ms = s->stalled_ms > 0 ? s->ended_ms - s->stalled_ms : r->duration_ms;
-    uint64_t *n = counters_of(t, r, s);
+    uint64_t *n = counters_of(t, r, s, call_stuck_age(waited_ms));
 
     n[COUNTER_WAITING]++;
     n[COUNTER_STUCK] += waited_ms >= CALL_STUCK_MS && (!s->stream || s->stream->in_ended);

@@ -31,7 +31,8 @@ struct call_key {
     uint16_t port;  /* of the endpoint */
     uint16_t status;
     int16_t grpc_status; /* -1: none */
-    uint8_t family, outcome, flags, unused[2];
+    uint8_t family, outcome, flags, unused;
+    uint8_t stuck_age; /* of waiting calls */
     uint8_t lengths[CALL_TEXTS];
     char text[CALL_TEXTS * CALL_KEY_TEXT_MAX];
 };

@@ -4,12 +4,14 @@
 #include "proxy/telemetry/call_journal.h"
 
 #define WINDOW_MS 60000
-#define HOLD_MS   10000 /* it is over if a call was served since, and this much has passed */
+#define PAST_MS   1800000 /* shows how long a service holds calls */
+#define HOLD_MS   10000   /* it is over if a call was served since, and this much has passed */
 
 /* The calls to a service, from this host or to it. */
 struct service_calls {
     struct str name;
-    bool is_inbound, was_held;
+    bool is_inbound;
+    unsigned overdue_age;
     struct call_counts counts;
     uint64_t stuck;
     uint64_t failed_ms, rejected_ms, served_ms; /* the last one of each */
@@ -53,14 +55,16 @@ static void add_period(struct verdict *v, const struct call_journal *j, const st
         call_counts_add_packed(&c, e.text);
         if (!s || c.n[COUNTER_CALLS] == 0)
             continue;
+        if (c.n[COUNTER_FAILED] == 0)
+            s->overdue_age = MAX(s->overdue_age, call_counts_overdue_age(&c));
+        if (p->end_ms <= j->end_ms - WINDOW_MS)
+            continue;
         call_counts_add(&s->counts, &c);
         if (c.n[COUNTER_FAILED] > 0)
             last_ms = &s->failed_ms;
         else
             last_ms = call_counts_rejected(&c) > 0 ? &s->rejected_ms : &s->served_ms;
         *last_ms = MAX(*last_ms, c.n[COUNTER_LAST_MS]);
-        if (last_ms == &s->served_ms && call_counts_slower(&c, CALL_HELD_MS) > 0)
-            s->was_held = true;
     }
 }
 
@@ -101,10 +105,11 @@ static bool judge(struct arena *a, const struct service_calls *s, int64_t now_ms
              goes_on(s, s->rejected_ms, now_ms))
         write_one(s, "rejected", share(a, rejected, calls, "were rejected"),
                   "weft tap --status 4xx", w);
-    else if (s->stuck >= CALLS_FEW && !s->was_held)
+    else if (s->stuck >= CALLS_FEW)
         write_one(s, "waiting",
                   arena_printf(a, "%llu calls have waited for more than %d s",
-                               (unsigned long long)s->stuck, CALL_STUCK_MS / 1000),
+                               (unsigned long long)s->stuck,
+                               (CALL_STUCK_MS / 1000) << s->overdue_age),
                   "weft tap --waiting", w);
     else
         return false;
@@ -121,13 +126,15 @@ void call_verdict_write(struct call_journal *j, int64_t now_ms, struct json_writ
     arena_init(&v.arena);
     map_init(&v.services);
     for (const struct call_period *p = j->first; p; p = p->next) {
-        if (p->end_ms > now_ms - WINDOW_MS)
+        if (p->end_ms > now_ms - PAST_MS)
             add_period(&v, j, p);
     }
     for (size_t i = 0; (e = map_each(&j->waiting->rows, &i));) {
         struct service_calls *s = find_service(&v, e->key);
+        struct call_key k;
 
-        if (s)
+        call_key_read(e->key, &k);
+        if (s && k.stuck_age >= s->overdue_age)
             s->stuck += ((const struct call_row *)e->value)->counts.n[COUNTER_STUCK];
     }
     json_array(w, "traffic");

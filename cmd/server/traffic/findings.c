@@ -469,6 +469,14 @@ static struct call_counts counts_in(struct judge *j, const struct window *w)
     return p ? p->counts : (struct call_counts){0};
 }
 
+static const struct window *baseline_of(struct judge *j)
+{
+    if (!j->has_baseline)
+        gather(j, &j->baseline, BASELINE_MS, j->recent.from_ms);
+    j->has_baseline = true;
+    return &j->baseline;
+}
+
 static void check_slowness(struct judge *j)
 {
     uint32_t now_ms = call_counts_percentile(&j->whole->counts, 50), before_ms;
@@ -478,10 +486,7 @@ static void check_slowness(struct judge *j)
     if (j->window != &j->recent || now_ms < VERY_SLOW_MS ||
         call_counts_timed(&j->whole->counts) < CALLS_FEW)
         return;
-    if (!j->has_baseline)
-        gather(j, &j->baseline, BASELINE_MS, j->recent.from_ms);
-    j->has_baseline = true;
-    before = counts_in(j, &j->baseline);
+    before = counts_in(j, baseline_of(j));
     before_ms = call_counts_percentile(&before, 50);
     if (call_counts_timed(&before) < BUSY_SERVICE || now_ms / 5 < before_ms)
         return;
@@ -492,58 +497,77 @@ static void check_slowness(struct judge *j)
            command(j, "top"));
 }
 
-/* The calls that wait at this moment, and their instance if it is only one. */
-static uint64_t count_waiting(const struct judge *j, uint64_t *stuck_count, struct str *instance)
+/* The calls that wait at this moment, as one end reports them. */
+struct waiting {
+    uint64_t count, overdue;
+    struct str instance; /* of the overdue ones, if it is only one */
+};
+
+/* The ages of calls are known only for the present. */
+static uint64_t count_overdue(const struct judge *j, const struct entry *e, unsigned age)
 {
-    bool is_present = j->at_ms == j->history->now_ms;
-    uint64_t waiting = 0;
+    uint64_t count = 0;
 
-    for (const struct entry *e = j->entries; e; e = e->next) {
-        uint64_t count = is_present ? e->key->stuck : stuck(&e->counts);
-
-        if (e->is_repeat)
-            continue;
-        waiting += is_present ? e->key->waiting : e->counts.n[COUNTER_WAITING];
-        if (count > 0)
-            *instance = *stuck_count == 0 || str_eq(*instance, e->key->name.instance)
-                            ? e->key->name.instance
-                            : STR("");
-        *stuck_count += count;
-    }
-    return waiting;
+    if (j->at_ms != j->history->now_ms)
+        return age == 0 ? stuck(&e->counts) : 0;
+    for (; age < CALL_STUCK_AGES; age++)
+        count += e->key->stuck[age];
+    return count;
 }
 
-/* A service that has lately answered after a long time holds calls on purpose. */
-static bool holds_calls(const struct judge *j)
+/* The destination still has the calls that a caller's replaced agent drains. */
+static struct waiting count_waiting(const struct judge *j, unsigned overdue_age)
 {
-    for (const struct entry *e = entries_in(j, &j->longer); e; e = e->next) {
-        if (served(&e->counts) > 0 && call_counts_slower(&e->counts, CALL_HELD_MS) > 0)
-            return true;
+    struct waiting ends[2] = {{0}, {0}}; /* by is_repeat */
+
+    for (const struct entry *e = j->entries; e; e = e->next) {
+        struct waiting *w = &ends[e->is_repeat];
+        struct str instance = e->key->name.instance;
+        uint64_t overdue = count_overdue(j, e, overdue_age);
+
+        w->count += j->at_ms == j->history->now_ms ? e->key->waiting : e->counts.n[COUNTER_WAITING];
+        if (overdue > 0)
+            w->instance = w->overdue == 0 || str_eq(w->instance, instance) ? instance : STR("");
+        w->overdue += overdue;
     }
-    return false;
+    return ends[ends[1].overdue > ends[0].overdue];
+}
+
+static unsigned overdue_age_in(const struct judge *j, const struct window *w)
+{
+    unsigned age = 0;
+
+    for (const struct entry *e = entries_in(j, w); e; e = e->next) {
+        if (served(&e->counts) > 0)
+            age = MAX(age, call_counts_overdue_age(&e->counts));
+    }
+    return age;
 }
 
 static void check_waiting(struct judge *j)
 {
-    uint64_t stuck_count = 0;
-    struct str instance = STR("");
-    uint64_t waiting = count_waiting(j, &stuck_count, &instance);
+    struct waiting w;
     struct evidence v;
+    unsigned age;
 
-    if (j->window != &j->recent || stuck_count == 0 || holds_calls(j))
+    if (j->window != &j->recent || count_waiting(j, 0).overdue == 0)
         return;
+    age = overdue_age_in(j, baseline_of(j));
+    age = MAX(age, overdue_age_in(j, &j->recent));
+    w = count_waiting(j, age);
     v = examine(j, j->whole, stuck);
-    if (stuck_count < CALLS_FEW &&
-        (v.served_ms > 0 || j->at_ms - v.finding.since_ms < FINDINGS_RECENT_MS / 2))
+    if (w.overdue == 0 ||
+        (w.overdue < CALLS_FEW &&
+         (v.served_ms > 0 || j->at_ms - v.finding.since_ms < FINDINGS_RECENT_MS / 2)))
         return;
     v.finding.is_error = true;
     v.finding.is_over = false;
-    v.finding.weight = waiting;
+    v.finding.weight = w.count;
     report(j, &v, "waiting",
            arena_printf(&j->arena, "%llu %s for an answer%s%.*s, %llu for more than %d s",
-                        (unsigned long long)waiting, waiting == 1 ? "call waits" : "calls wait",
-                        instance.n ? " of " : "", STR_ARG(instance),
-                        (unsigned long long)stuck_count, CALL_STUCK_MS / 1000),
+                        (unsigned long long)w.count, w.count == 1 ? "call waits" : "calls wait",
+                        w.instance.n ? " of " : "", STR_ARG(w.instance),
+                        (unsigned long long)w.overdue, (CALL_STUCK_MS / 1000) << age),
            command(j, "tap --waiting"));
 }
 

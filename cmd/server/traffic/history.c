@@ -205,7 +205,8 @@ void history_begin(struct history *h, int64_t now_ms)
     for (size_t i = 0; (e = map_each(&h->keys.by_text, &i));) {
         struct history_key *k = e->value;
 
-        k->waiting = k->stuck = 0;
+        k->waiting = 0;
+        memset(k->stuck, 0, sizeof(k->stuck));
     }
 }
 

@@ -43,9 +43,9 @@ struct call_name {
 struct history_key {
     struct count_key key;
     struct call_name name;
-    struct str texts[DIMENSIONS + 1]; /* equal for keys that are equal in that dimension */
-    int64_t first_ms, last_ms;        /* of its latest run of calls; 0 after a restart */
-    uint64_t waiting, stuck;          /* now */
+    struct str texts[DIMENSIONS + 1];         /* equal for keys that are equal in that dimension */
+    int64_t first_ms, last_ms;                /* of its latest run of calls; 0 after a restart */
+    uint64_t waiting, stuck[CALL_STUCK_AGES]; /* now */
 };
 
 struct history_step {

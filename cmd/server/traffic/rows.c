@@ -81,7 +81,7 @@ static void add_to_history(struct round *r, struct parties *p, const struct node
     read_counts(row, &c);
     if (node_is_true(row, "current")) {
         k->waiting += c.n[COUNTER_WAITING];
-        k->stuck += c.n[COUNTER_STUCK];
+        k->stuck[call_stuck_age(age_of(row, "waitedMs"))] += c.n[COUNTER_STUCK];
         return;
     }
     if (node_get(row, STR("ageMs"))) {

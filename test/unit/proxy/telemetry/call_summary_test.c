@@ -322,6 +322,11 @@ TEST(all_waiting_calls_and_retried_tries_are_counted)
     CHECK_INT(total(a, "retried"), 1);
     CHECK_INT(total(a, "requests"), 0);
     recorder_begin_scan(&r->recorder);
+    c.s.ended_ms = 90000;
+    CHECK(recorder_add_open(&r->recorder, &c.s));
+    recorder_end_scan(&r->recorder);
+    CHECK_INT(total(ask(r, EDGES, ask(r, EDGES, NULL)), "waitedMs"), 2 * 80000); /* past, current */
+    recorder_begin_scan(&r->recorder);
     recorder_end_scan(&r->recorder);
     CHECK_INT(total(ask(r, "\"summary\":true", NULL), "waiting"), 0);
     rig_free(r);

@@ -16,7 +16,7 @@ struct flow {
     unsigned calls, status, ms;
     const char *cause;
     bool is_destination;
-    unsigned retried, stuck;
+    unsigned retried, stuck, waited_s;
     const char *caller, *route; /* NULL: shop; none */
 };
 
@@ -69,7 +69,7 @@ static void add(const struct flow *f, int64_t at_ms)
                                   [COUNTER_STUCK] = f->stuck}};
 
     c.n[COUNTER_LATENCY + latency_bucket(f->ms)] = f->calls;
-    k->waiting = k->stuck = f->stuck;
+    k->waiting = k->stuck[call_stuck_age(f->waited_s * 1000ll)] = f->stuck;
     history_add(history, k, &c, at_ms - ROUND_MS, at_ms);
 }
 
@@ -176,6 +176,10 @@ TEST(each_pattern_has_its_finding_and_no_other)
         {"waiting ,",         {FLOW("s", "w1", 0, 0, 0, .stuck = 1)}},
         /* long polling */
         {"",                  {FLOW("s", "w1", 0, 0, 0, .stuck = 50), FLOW("s", "w1", 1, 200, 30000, )}},
+        {"",                  {FLOW("s", "w1", 0, 0, 0, .stuck = 50, .waited_s = 45), FLOW("s", "w1", 1, 200, 30000, )}},
+        {"waiting ,",         {FLOW("s", "w1", 0, 0, 0, .stuck = 50, .waited_s = 90), FLOW("s", "w1", 1, 200, 30000, )}},
+        /* the caller's agent was replaced */
+        {"waiting ,",         {FLOW("s", "w1", 1, 200, 2, ), FLOW("s", "w1", 0, 0, 0, ARRIVED, .stuck = 30)}},
         /* an instance that is far away */
         {"",                  {FLOW("s", "w1", 9, 200, 2, ), FLOW("s", "w2", 9, 200, 240, ), FLOW("s", "w2", 9, 200, 2, ARRIVED)}},
         /* loss */
