@@ -350,6 +350,14 @@ static struct str command(struct judge *j, const char *words)
     return arena_printf(&j->arena, "weft %s --service %.*s", words, STR_ARG(j->name));
 }
 
+/* Shows rejected calls like these. Those of gRPC have the status 200. */
+static struct str command_for(struct judge *j, const struct history_key *rejected)
+{
+    if (rejected->name.cause.n > 0)
+        return command(j, "failures --all");
+    return command(j, str_starts(rejected->name.status, STR("grpc-")) ? "tap" : "tap --status 4xx");
+}
+
 static void report(struct judge *j, struct evidence *v, const char *kind, struct str text,
                    struct str remedy)
 {
@@ -374,8 +382,8 @@ static void report_share(struct judge *j, const struct part *p, measure_fn *meas
                         verb, STR_ARG(cause_of(j, v.worst))),
            is_limit ? STR("raise the limit in the connectionPool of the DestinationRule or in the "
                           "RateLimit, or find out why the load has grown")
-                    : command(j, v.worst->name.cause.n || measure == failed ? "failures --all"
-                                                                            : "tap --status 4xx"));
+           : measure == failed ? command(j, "failures --all")
+                               : command_for(j, v.worst));
 }
 
 /* ---- a service as a whole ---- */
@@ -600,6 +608,34 @@ static bool fails_alone(const struct part *all, const struct part *p)
            4 * failed_tries(&others) * tries(c) <= failed_tries(c) * tries(&others);
 }
 
+static bool rejects_alone(const struct part *all, const struct part *p)
+{
+    uint64_t rejected = call_counts_rejected(&p->counts);
+    struct call_counts others;
+
+    if (rejected < 2 * CALLS_FEW || !is_share(rejected, tries(&p->counts), CALLS_REJECTED_PERCENT))
+        return false;
+    others = others_of(all, p);
+    return tries(&others) >= 2 * CALLS_FEW &&
+           !is_share(call_counts_rejected(&others), tries(&others), 50);
+}
+
+static void check_rejecting_instance(struct judge *j, const struct part *all, const struct part *p)
+{
+    struct evidence v;
+
+    if (!rejects_alone(all, p))
+        return;
+    v = examine(j, p, call_counts_rejected);
+    v.finding.instance = p->key->name.instance;
+    report(j, &v, "rejected",
+           arena_printf(&j->arena, "at instance %.*s alone, %llu of %llu calls were rejected: %.*s",
+                        STR_ARG(v.finding.instance), (unsigned long long)v.finding.weight,
+                        (unsigned long long)p->counts.n[COUNTER_CALLS],
+                        STR_ARG(cause_of(j, v.worst))),
+           command_for(j, v.worst));
+}
+
 /* The fastest of the other instances, so that several slow ones do not hide each other. */
 static uint32_t best_median(const struct part *all, const struct part *p)
 {
@@ -730,6 +766,7 @@ static void check_instances(struct judge *j)
         if (instance.n == 0 || is_judged(j, p, BUSY_PART))
             continue;
         check_slow_instance(j, all, p);
+        check_rejecting_instance(j, all, p);
         if (!fails_alone(all, p) || map_get(&explained, instance))
             continue;
         v = examine(j, p, failed_tries);

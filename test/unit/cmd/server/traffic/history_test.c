@@ -170,6 +170,8 @@ TEST(each_pattern_has_its_finding_and_no_other)
         {"failing ,",         {FLOW("s", "w1", 900, 200, 2, ), FLOW("s", "w1", 1, 500, 2, .route = "pay")}},
         {"failing ,",         {FLOW("s", "w1", 900, 200, 2, ), FLOW("s", "", 1, 503, 0, )}},
         {"rejected ,",        {FLOW("s", "w1", 9, 404, 2, )}},
+        {"rejected w2,",      {FLOW("s", "w1", 18, 200, 2, ), FLOW("s", "w2", 9, 404, 2, )}},
+        {"",                  {FLOW("s", "w1", 9, 200, 2, ), FLOW("s", "w1", 40, 404, 2, ), FLOW("s", "w2", 9, 404, 2, )}},
         {"retries ,",         {FLOW("s", "w1", 9, 200, 2, ), FLOW("s", "w1", 0, 503, 0, .retried = 20)}},
         {"instance w2,",      {FLOW("s", "w1", 90, 200, 2, ), FLOW("s", "w2", 0, 503, 0, .retried = 2)}},
         {"slow-instance w2,", {FLOW("s", "w1", 90, 200, 2, ), FLOW("s", "w2", 9, 200, 900, )}},
