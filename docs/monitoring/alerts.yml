@@ -13,6 +13,7 @@ groups:
         expr: |
           sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="http", destination_service!="unknown", result="failed"}[5m]))
             / sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="http", destination_service!="unknown"}[5m])) > 0.05
+            unless on (destination_service) weft_expected{kind="cancelled"}
           or
           sum by (destination_service) (rate(istio_requests_total{reporter="source", response_code=~"5.."}[5m]))
             / sum by (destination_service) (rate(istio_requests_total{reporter="source"}[5m])) > 0.05
@@ -51,6 +52,7 @@ groups:
         expr: |
           sum by (destination_service) (rate(weft_calls_total{reporter="source", destination_service!="unknown", result=~"client_error|refused"}[5m]))
             / sum by (destination_service) (rate(weft_calls_total{reporter="source", destination_service!="unknown"}[5m])) > 0.9
+            unless on (destination_service) weft_expected{kind="rejected"}
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -20,7 +20,7 @@ static const struct str naming_fields = STR_INIT(
     "notNamespaces serviceAccounts notServiceAccounts ports notPorts methods notMethods key");
 static const struct str naming_annotations = STR_INIT(
     "weft/owner weft/locked weft/gateway-scope weft/floor weft/floor-except weft/shared-providers "
-    "networking.istio.io/exportTo");
+    "weft/expected networking.istio.io/exportTo");
 
 static bool is_scalar(const struct node *n)
 {

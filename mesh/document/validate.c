@@ -5,11 +5,13 @@
 #include "mesh/format/finding_codes.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/check.h"
+#include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway_responses.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/service.h"
 #include "mesh/kinds/wasm.h"
+#include "mesh/schema/expected_traffic.h"
 
 /* "/spec/ports" of "/spec/ports/0". */
 static struct str parent_of(struct str pointer)
@@ -95,7 +97,23 @@ static const char *const annotations[] = {
     GATEWAY_SCOPE_ANNOTATION,   COMPRESSION_ANNOTATION,      COMPRESSION_TYPES_ANNOTATION,
     ERROR_PAGE_TYPE_ANNOTATION, INTERCEPT_ERRORS_ANNOTATION, JWKS_AUTHORITIES_ANNOTATION,
     "istio.io/dry-run",         CLUSTERS_ANNOTATION,         FIRST_ANNOTATION,
-    BACKGROUND_ANNOTATION,      VM_CONFIG_ANNOTATION,        PLUGIN_CONFIG_ANNOTATION};
+    BACKGROUND_ANNOTATION,      VM_CONFIG_ANNOTATION,        PLUGIN_CONFIG_ANNOTATION,
+    EXPECTED_ANNOTATION};
+
+static void check_expected(const struct check *c, const struct object *o, const struct node *n)
+{
+    const struct destination_rule *rule = o->spec;
+    struct str unknown;
+
+    (void)expected_parse(n->text, &unknown); /* only its mistakes matter here */
+    if (o->meta.kind->id != KIND_DESTINATION_RULE || (rule && str_has(rule->host, '*')))
+        WARN_AS(c, FIND_ANNOTATION, n,
+                "the annotation %s has an effect only on a DestinationRule for one host",
+                EXPECTED_ANNOTATION);
+    else if (unknown.n > 0)
+        WARN_AS(c, FIND_ANNOTATION, n, "\"%.*s\" is not cancelled, rejected, waiting or slow",
+                STR_ARG(unknown));
+}
 
 /* Annotations are free text, so only those that resemble one with a meaning are reported. */
 static void check_annotations(const struct check *c, const struct object *o)
@@ -108,6 +126,8 @@ static void check_annotations(const struct check *c, const struct object *o)
         if (str_eq(n->key, STR(SUPPRESS_ANNOTATION)) && finding_code_find_unknown(n->text, &name))
             WARN_AS(c, FIND_ANNOTATION, n, "\"%.*s\" is not a code; weft help codes lists them",
                     STR_ARG(name));
+        if (str_eq(n->key, STR(EXPECTED_ANNOTATION)))
+            check_expected(c, o, n);
         if (o->meta.kind->id != KIND_GATEWAY && gateway_is_response_annotation(n->key))
             WARN_AS(c, FIND_ANNOTATION, n, "the annotation %.*s has an effect only on a Gateway",
                     STR_ARG(n->key));

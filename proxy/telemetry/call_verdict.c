@@ -1,6 +1,7 @@
 #include "proxy/telemetry/call_verdict.h"
 
 #include "mesh/format/protobuf.h"
+#include "mesh/schema/expected_traffic.h"
 #include "proxy/telemetry/call_journal.h"
 
 #define WINDOW_MS 60000
@@ -11,7 +12,7 @@
 struct service_calls {
     struct str name;
     bool is_inbound;
-    unsigned overdue_age;
+    unsigned overdue_age, expected;
     struct call_counts counts;
     uint64_t stuck;
     uint64_t failed_ms, rejected_ms, served_ms; /* the last one of each */
@@ -20,27 +21,29 @@ struct service_calls {
 struct verdict {
     struct arena arena;
     struct map services;
+    const struct map *expected;
 };
 
 /* Returns NULL for calls that have named no service. */
-static struct service_calls *find_service(struct verdict *v, struct str key_bytes)
+static struct service_calls *find_service(struct verdict *v, const struct call_key *k)
 {
+    const unsigned *expected;
     struct service_calls *s;
-    struct call_key k;
     struct str name, id;
 
-    call_key_read(key_bytes, &k);
-    name = call_key_text(&k, CALL_SERVICE);
+    name = call_key_text(k, CALL_SERVICE);
     if (name.n == 0 ||
-        (k.flags & (CALL_INBOUND | CALL_TCP | CALL_MUTUAL)) == (CALL_INBOUND | CALL_TCP))
+        (k->flags & (CALL_INBOUND | CALL_TCP | CALL_MUTUAL)) == (CALL_INBOUND | CALL_TCP))
         return NULL;
-    id = arena_printf(&v->arena, "%d%.*s", k.flags & CALL_INBOUND, STR_ARG(name));
+    id = arena_printf(&v->arena, "%d%.*s", k->flags & CALL_INBOUND, STR_ARG(name));
     s = map_get(&v->services, id);
     if (s)
         return s;
     s = ARENA_NEW(&v->arena, struct service_calls);
     s->name = str_sub(id, 1, id.n);
-    s->is_inbound = k.flags & CALL_INBOUND;
+    s->is_inbound = k->flags & CALL_INBOUND;
+    expected = map_get(v->expected, name);
+    s->expected = expected ? *expected : 0;
     map_put(&v->services, id, s);
     return s;
 }
@@ -48,10 +51,13 @@ static struct service_calls *find_service(struct verdict *v, struct str key_byte
 static void add_period(struct verdict *v, const struct call_journal *j, const struct call_period *p)
 {
     for (struct protobuf e = protobuf_read((struct str){p->list, p->bytes}); protobuf_next(&e);) {
-        struct service_calls *s = find_service(v, count_keys_at(&j->keys, e.field)->text);
         struct call_counts c = {0};
+        struct service_calls *s;
+        struct call_key k;
         uint64_t *last_ms;
 
+        call_key_read(count_keys_at(&j->keys, e.field)->text, &k);
+        s = find_service(v, &k);
         call_counts_add_packed(&c, e.text);
         if (!s || c.n[COUNTER_CALLS] == 0)
             continue;
@@ -59,6 +65,11 @@ static void add_period(struct verdict *v, const struct call_journal *j, const st
             s->overdue_age = MAX(s->overdue_age, call_counts_overdue_age(&c));
         if (p->end_ms <= j->end_ms - WINDOW_MS)
             continue;
+        if ((s->expected & BIT(EXPECTED_CANCELLED)) && k.outcome == OUTCOME_CLIENT_GONE &&
+            k.status == 0)
+            c.n[COUNTER_FAILED] = 0;
+        if (s->expected & BIT(EXPECTED_REJECTED))
+            c.n[COUNTER_REFUSED] = c.n[COUNTER_CLIENT_ERRORS] = 0;
         call_counts_add(&s->counts, &c);
         if (c.n[COUNTER_FAILED] > 0)
             last_ms = &s->failed_ms;
@@ -105,7 +116,7 @@ static bool judge(struct arena *a, const struct service_calls *s, int64_t now_ms
              goes_on(s, s->rejected_ms, now_ms))
         write_one(s, "rejected", share(a, rejected, calls, "were rejected"),
                   "weft tap --status 4xx", w);
-    else if (s->stuck >= CALLS_FEW)
+    else if (s->stuck >= CALLS_FEW && !(s->expected & BIT(EXPECTED_WAITING)))
         write_one(s, "waiting",
                   arena_printf(a, "%llu calls have waited for more than %d s",
                                (unsigned long long)s->stuck,
@@ -116,10 +127,11 @@ static bool judge(struct arena *a, const struct service_calls *s, int64_t now_ms
     return true;
 }
 
-void call_verdict_write(struct call_journal *j, int64_t now_ms, struct json_writer *w)
+void call_verdict_write(struct call_journal *j, const struct map *expected, int64_t now_ms,
+                        struct json_writer *w)
 {
     const struct map_entry *e;
-    struct verdict v;
+    struct verdict v = {.expected = expected};
     size_t count = 0;
 
     call_journal_collect(j, now_ms);
@@ -130,10 +142,11 @@ void call_verdict_write(struct call_journal *j, int64_t now_ms, struct json_writ
             add_period(&v, j, p);
     }
     for (size_t i = 0; (e = map_each(&j->waiting->rows, &i));) {
-        struct service_calls *s = find_service(&v, e->key);
+        struct service_calls *s;
         struct call_key k;
 
         call_key_read(e->key, &k);
+        s = find_service(&v, &k);
         if (s && k.stuck_age >= s->overdue_age)
             s->stuck += ((const struct call_row *)e->value)->counts.n[COUNTER_STUCK];
     }

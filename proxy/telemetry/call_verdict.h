@@ -12,6 +12,9 @@
 #define CALL_VERDICTS_MAX 20u
 
 struct call_journal;
+struct map;
 
-/* Write the array "traffic", with an object for each such service. */
-void call_verdict_write(struct call_journal *j, int64_t now_ms, struct json_writer *w);
+/* Write the array "traffic", with an object for each such service. `expected` is an index of
+ * mesh/catalog/expectations.h. */
+void call_verdict_write(struct call_journal *j, const struct map *expected, int64_t now_ms,
+                        struct json_writer *w);

@@ -103,7 +103,15 @@ TABLE = [
 # fmt: on
 INCIDENTS = [i for i in TABLE if i.is_short or os.environ.get("CHECK_LONG")]
 HEALTHY = Incident("healthy", "", "", hosts=WEBS, call={"rate": 20})
-SERVICES = {i.service: (i, 9000 + n) for n, i in enumerate([HEALTHY, *INCIDENTS])}
+EXPECTING = """---
+apiVersion: networking.istio.io/v1
+kind: DestinationRule
+metadata: {name: lookup, annotations: {weft/expected: "slow, rejected"}}
+spec: {host: lookup}
+"""
+LOOKUP = Incident("lookup", "", "", modes=at_web1(status=404), documents=EXPECTING)
+STAGED = [*INCIDENTS, LOOKUP]
+SERVICES = {i.service: (i, 9000 + n) for n, i in enumerate([HEALTHY, *STAGED])}
 each_incident = pytest.mark.parametrize("incident", INCIDENTS, ids=lambda i: i.service)
 
 
@@ -144,8 +152,8 @@ class Stage:
 
     def break_things(self):
         m = self.m
-        m.apply("".join(i.documents for i in INCIDENTS))
-        for i in INCIDENTS:
+        m.apply("".join(i.documents for i in STAGED))
+        for i in STAGED:
             for host, mode in i.modes.items():
                 (m[host].dir / f"mode-{SERVICES[i.service][1]}").write_text(json.dumps(mode))
             if i.modes.get("web1", {}).get("down"):
@@ -199,7 +207,7 @@ def calm():
 @pytest.fixture(scope="module")
 def staged(calm):
     calm.break_things()
-    calm.call([i.service for i in INCIDENTS])
+    calm.call([i.service for i in STAGED])
     return calm
 
 
@@ -314,6 +322,16 @@ def test_a_wrong_clock_is_named_and_does_not_disorder_the_requests(staged):
 @each_incident
 def test_an_alert_fires(staged, incident):
     wait_until("it fires", lambda: (incident.alert, incident.service) in staged.firing(), PATIENCE, every=0.5)
+
+
+def test_what_is_expected_raises_nothing(staged):
+    wait_until("its like fires", lambda: ("WeftServiceRejects", "missing") in staged.firing(), PATIENCE, every=0.5)
+    wait_until("Prometheus knows it", lambda: staged.prometheus.ask("weft_expected"), every=0.5)
+    wait_until("no alert names it", lambda: "lookup" not in {service for _, service in staged.firing()}, every=0.5)
+    assert staged.witnessed("lookup")["rejected"] >= 5 and staged.findings("lookup") == []
+    for host in ("shop", "web1"):
+        texts = str(json.loads(staged.m[host].weft("status", "-o", "json").stdout)["traffic"])
+        assert "missing." in texts and "lookup." not in texts, texts
 
 
 def test_top_shows_instances_and_retries(staged):

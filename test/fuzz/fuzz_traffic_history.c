@@ -31,7 +31,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (!again || again->step_count != h->step_count)
         abort();
     history_age(h);
-    findings_judge(h, NOW_MS, ignore, NULL);
+    findings_judge(h, NULL, NOW_MS, ignore, NULL);
     json_object(&w, NULL);
     (void)counts_write(&q, h, &w);
     buf_done(&text);

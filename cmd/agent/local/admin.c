@@ -33,6 +33,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/base/version.h"
+#include "mesh/catalog/expectations.h"
 #include "mesh/os/log.h"
 #include "mesh/os/log_recent.h"
 #include "mesh/snapshot/snapshot.h"
@@ -170,6 +171,19 @@ static void write_services(const struct agent_parts *a, struct json_writer *w)
     json_end(w);
 }
 
+static void write_verdict(const struct agent_state *s, struct json_writer *w)
+{
+    struct map expected;
+    struct arena arena;
+
+    arena_init(&arena);
+    map_init(&expected);
+    expectations_index(&s->catalog, &arena, &expected);
+    call_verdict_write(proxy_journal(s->proxy), &expected, loop_now_ms(s->loop), w);
+    map_done(&expected);
+    arena_done(&arena);
+}
+
 static void write_status(struct agent_parts *a, struct buf *b)
 {
     const struct agent_state *s = a->state;
@@ -206,7 +220,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     json_str_if(&w, "refusals", s->uplink ? str_from(s->uplink->refusals) : STR_NONE);
     json_str_if(&w, "needsRestart", str_from(s->unused_settings));
     problems_write(a, &w);
-    call_verdict_write(proxy_journal(a->state->proxy), loop_now_ms(a->state->loop), &w);
+    write_verdict(a->state, &w);
     reserve_json(s->reserve, &w, "fromReserve");
     json_array(&w, "subscriptions");
     for (size_t i = 0; (e = map_each(&s->subscriptions, &i));)

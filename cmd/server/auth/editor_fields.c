@@ -242,7 +242,7 @@ bool editor_may_annotate(struct str key)
                  "weft/compression-types weft/error-content-type weft/intercept-errors "
                  "weft/ignore-path-case weft/jwks-ca-certificates weft/clusters "
                  "weft/before-authorizer weft/background weft/vm-config weft/plugin-config "
-                 "weft/imported-from");
+                 "weft/imported-from weft/expected");
 
     return !str_starts(key, STR("weft/")) || str_starts(key, STR("weft/error-page-")) ||
            str_has_word(allowed, key);

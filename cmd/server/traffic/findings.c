@@ -4,6 +4,7 @@
 
 #include "mesh/base/text.h"
 #include "mesh/format/protobuf.h"
+#include "mesh/schema/expected_traffic.h"
 #include "proxy/telemetry/outcome.h"
 
 #define LONG_MS      300000
@@ -47,6 +48,7 @@ struct part {
 
 struct judge {
     const struct history *history;
+    const struct map *all_expected;
     int64_t at_ms;
     struct arena arena;
     struct window recent, longer, baseline;
@@ -57,6 +59,7 @@ struct judge {
     const struct window *window;
     struct entry *entries;
     struct part *whole;
+    unsigned expected;
     struct str name, period;
 };
 
@@ -441,7 +444,7 @@ static void check_rejections(struct judge *j)
     const struct call_counts *c = &j->whole->counts;
     const struct part *p = j->whole;
 
-    if (call_counts_rejected(c) < CALLS_FEW)
+    if (call_counts_rejected(c) < CALLS_FEW || (j->expected & BIT(EXPECTED_REJECTED)))
         return;
     if (refused(c) >= CALLS_FEW && is_share(refused(c), c->n[COUNTER_CALLS], 20) &&
         find_cause(j, p, refused)->name.is_limit) {
@@ -491,7 +494,7 @@ static void check_slowness(struct judge *j)
     struct call_counts before;
     struct evidence v;
 
-    if (j->window != &j->recent || now_ms < VERY_SLOW_MS ||
+    if (j->window != &j->recent || (j->expected & BIT(EXPECTED_SLOW)) || now_ms < VERY_SLOW_MS ||
         call_counts_timed(&j->whole->counts) < CALLS_FEW)
         return;
     before = counts_in(j, baseline_of(j));
@@ -558,7 +561,8 @@ static void check_waiting(struct judge *j)
     struct evidence v;
     unsigned age;
 
-    if (j->window != &j->recent || count_waiting(j, 0).overdue == 0)
+    if (j->window != &j->recent || (j->expected & BIT(EXPECTED_WAITING)) ||
+        count_waiting(j, 0).overdue == 0)
         return;
     age = overdue_age_in(j, baseline_of(j));
     age = MAX(age, overdue_age_in(j, &j->recent));
@@ -624,7 +628,7 @@ static void check_rejecting_instance(struct judge *j, const struct part *all, co
 {
     struct evidence v;
 
-    if (!rejects_alone(all, p))
+    if ((j->expected & BIT(EXPECTED_REJECTED)) || !rejects_alone(all, p))
         return;
     v = examine(j, p, call_counts_rejected);
     v.finding.instance = p->key->name.instance;
@@ -664,7 +668,7 @@ static void check_slow_instance(struct judge *j, const struct part *all, const s
     /* Its own agent's figure leaves out the distance. */
     if (call_counts_timed(&p->arrived) > 0)
         own_ms = MIN(own_ms, call_counts_percentile(&p->arrived, 50));
-    if (own_ms <= SLOW_MS || !is_slow_in_steps(p, 2) ||
+    if ((j->expected & BIT(EXPECTED_SLOW)) || own_ms <= SLOW_MS || !is_slow_in_steps(p, 2) ||
         timed < (own_ms < VERY_SLOW_MS ? CALLS_FEW : VERY_FEW))
         return;
     best_ms = best_median(all, p);
@@ -809,13 +813,35 @@ static void check_unrouted(struct judge *j)
     }
 }
 
+static unsigned expected_of(struct judge *j, const struct party *service)
+{
+    const unsigned *bits;
+
+    if (!j->all_expected || j->all_expected->count == 0)
+        return 0;
+    bits = map_get(j->all_expected, arena_printf(&j->arena, "%.*s/%.*s", STR_ARG(service->ns),
+                                                 STR_ARG(service->name)));
+    return bits ? *bits : 0;
+}
+
+/* Calls that are expected to be given up count as served. */
+static void excuse(struct entry *e, unsigned expected)
+{
+    if ((expected & BIT(EXPECTED_CANCELLED)) && str_eq(e->key->name.status, STR("0")) &&
+        str_starts(e->key->name.cause, str_from(outcome_text(OUTCOME_CLIENT_GONE))))
+        e->counts.n[COUNTER_FAILED] = 0;
+}
+
 static void judge_service(struct judge *j, const struct window *w, struct entry *entries)
 {
     const struct party *service = &entries->key->name.edge.to;
     int64_t first_ms = j->at_ms;
 
-    for (const struct entry *e = entries; e; e = e->next)
+    j->expected = expected_of(j, service);
+    for (struct entry *e = entries; e; e = e->next) {
         first_ms = MIN(first_ms, e->first_ms);
+        excuse(e, j->expected);
+    }
     j->window = w;
     j->entries = entries;
     j->whole = split(j, entries, BY_SERVICE);
@@ -836,9 +862,10 @@ static void judge_service(struct judge *j, const struct window *w, struct entry 
     check_instances(j);
 }
 
-void findings_judge(const struct history *h, int64_t at_ms, traffic_finding_fn *fn, void *arg)
+void findings_judge(const struct history *h, const struct map *expected, int64_t at_ms,
+                    traffic_finding_fn *fn, void *arg)
 {
-    struct judge j = {.history = h, .at_ms = at_ms, .fn = fn, .arg = arg};
+    struct judge j = {.history = h, .all_expected = expected, .at_ms = at_ms, .fn = fn, .arg = arg};
     struct window *const windows[] = {&j.recent, &j.longer};
     const struct map_entry *e;
 

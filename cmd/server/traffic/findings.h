@@ -26,8 +26,10 @@ struct traffic_finding {
 
 typedef void traffic_finding_fn(void *arg, const struct traffic_finding *f);
 
-/* `at_ms` is the present of the history, or earlier. */
-void findings_judge(const struct history *h, int64_t at_ms, traffic_finding_fn *fn, void *arg);
+/* `at_ms` is the present of the history, or earlier. `expected` has an unsigned with the bits of
+ * enum expected under "NAMESPACE/NAME" of a service, or is NULL. */
+void findings_judge(const struct history *h, const struct map *expected, int64_t at_ms,
+                    traffic_finding_fn *fn, void *arg);
 /* `clocks` is that member of an answer of the agents (session/requests.h), or NULL. */
 void findings_judge_clocks(const struct node *clocks, size_t host_count, int64_t now_ms,
                            traffic_finding_fn *fn, void *arg);

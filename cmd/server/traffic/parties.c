@@ -1,6 +1,9 @@
 #include "cmd/server/traffic/parties.h"
 
 #include "cmd/server/publish/publish.h"
+#include "mesh/catalog/expectations.h"
+#include "mesh/schema/expected_traffic.h"
+#include "proxy/telemetry/metric_labels.h"
 #include "proxy/wire/http.h"
 #include "store/records/registry.h"
 
@@ -217,6 +220,48 @@ void parties_hosts_of_row(struct parties *p, const struct node *row, const struc
     if (instance->n > 0 && port.n > 0 && (!to || count_instances(p, to, service) > 1))
         *instance = arena_printf(&p->arena, "%s%.*s%s:%.*s", is_ipv6 ? "[" : "", STR_ARG(*instance),
                                  is_ipv6 ? "]" : "", STR_ARG(port));
+}
+
+void parties_expected(const struct server_state *s, struct arena *a, struct map *out)
+{
+    const struct catalog *all = publish_catalog(s->publish);
+    const struct map_entry *e;
+    struct map by_name;
+
+    map_init(&by_name);
+    expectations_index(all, a, &by_name);
+    for (size_t i = 0; (e = map_each(&by_name, &i));) {
+        const struct service *one = map_get(&all->services_by_fqdn, e->key);
+
+        if (one)
+            map_put(out, arena_printf(a, "%.*s/%.*s", STR_ARG(one->ns), STR_ARG(one->name)),
+                    e->value);
+    }
+    map_done(&by_name);
+}
+
+void parties_expected_metric(const struct server_state *s, struct buf *out)
+{
+    const struct map_entry *e;
+    struct map by_name;
+    struct arena a;
+
+    arena_init(&a);
+    map_init(&by_name);
+    expectations_index(publish_catalog(s->publish), &a, &by_name);
+    buf_adds(out, "# HELP weft_expected 1 for each word of an annotation weft/expected.\n"
+                  "# TYPE weft_expected gauge\n");
+    for (size_t i = 0; (e = map_each(&by_name, &i));) {
+        for (unsigned kind = 0; kind < EXPECTED_KINDS; kind++) {
+            if (!(*(const unsigned *)e->value & BIT(kind)))
+                continue;
+            buf_adds(out, "weft_expected{destination_service=\"");
+            metric_label_escape(out, e->key);
+            buf_printf(out, "\",kind=\"%s\"} 1\n", expected_words[kind]);
+        }
+    }
+    map_done(&by_name);
+    arena_done(&a);
 }
 
 static void write_node(const struct party *p, size_t instances, size_t serving,

@@ -25,5 +25,9 @@ bool parties_of_row(struct parties *p, const struct node *row, struct edge_name 
  * its host, with the port if that has several, or else by its address. */
 void parties_hosts_of_row(struct parties *p, const struct node *row, const struct party *service,
                           struct str *host, struct str *instance);
+/* Fill the map `expected` of findings_judge(), from the arena. */
+void parties_expected(const struct server_state *s, struct arena *a, struct map *out);
+/* Append the gauge weft_expected. */
+void parties_expected_metric(const struct server_state *s, struct buf *out);
 /* Write an object for each service and gateway, with its `instances` and how many are `serving`. */
 void parties_write(const struct server_state *s, struct json_writer *w);

@@ -147,6 +147,8 @@ void traffic_write_status(const struct traffic *t, struct json_writer *w)
 void traffic_metrics(const struct traffic *t, struct buf *out)
 {
     incidents_metric(t ? t->incidents : NULL, out);
+    if (t)
+        parties_expected_metric(t->server, out);
 }
 
 /* ---- what is known ---- */
@@ -245,19 +247,26 @@ static void judge(struct traffic *t, const struct node *answer, int64_t oldest_m
 {
     const struct node *heard = node_get(answer, STR("next"));
     int64_t now_ms = t->history->now_ms;
+    struct map expected;
+    struct arena a;
 
+    arena_init(&a);
+    map_init(&expected);
+    parties_expected(t->server, &a, &expected);
     if (oldest_ms < now_ms - FINDINGS_RECENT_MS) {
         for (int64_t at_ms =
                  MAX(oldest_ms, now_ms - HOUR_MS) / FINDINGS_RECENT_MS * FINDINGS_RECENT_MS;
              (at_ms += FINDINGS_RECENT_MS) < now_ms;) {
             incidents_begin(t->incidents, now_ms);
-            findings_judge(t->history, at_ms, incidents_add, t->incidents);
+            findings_judge(t->history, &expected, at_ms, incidents_add, t->incidents);
         }
     }
     incidents_begin(t->incidents, now_ms);
-    findings_judge(t->history, now_ms, incidents_add, t->incidents);
+    findings_judge(t->history, &expected, now_ms, incidents_add, t->incidents);
     findings_judge_clocks(node_get(answer, STR("clocks")), heard ? heard->count : 0, now_ms,
                           incidents_add, t->incidents);
+    map_done(&expected);
+    arena_done(&a);
 }
 
 static void add_round(struct traffic *t, const struct node *answer)

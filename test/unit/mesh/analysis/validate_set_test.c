@@ -200,6 +200,8 @@ static const struct row {
      NOTED("istio.io/dry-run: 'true', owner: me", ""), "did you mean"},
     {FIND_ANNOTATION, true, NOTED("weft/suppress: WEFT9", ""),
      NOTED("weft/suppress: 'WEFT2005, WEFT2101'", FOR("wbe")), "not a code"},
+    {FIND_ANNOTATION, true, NOTED("weft/expected: slow", ""), NOTED("note: slow", ""),
+     "DestinationRule"},
     {FIND_NO_EFFECT, false,
      NET("DestinationRule", "d", "{host: queue, trafficPolicy: {retryBudget: {percent: 5}}}"),
      NET("DestinationRule", "d", "{host: web, trafficPolicy: {retryBudget: {percent: 5}}}"),

@@ -5,6 +5,8 @@
 #include "cmd/server/traffic/incidents.h"
 #include "mesh/base/random.h"
 #include "mesh/format/json.h"
+#include "mesh/schema/expected_traffic.h"
+#include "proxy/telemetry/outcome.h"
 
 #define START_MS 1700000000000ll
 #define ROUND_MS 5000
@@ -23,6 +25,7 @@ struct flow {
 static struct history *history;
 static struct incidents *incidents;
 static struct arena arena;
+static const struct map *expected;
 
 static const struct node *no_change(void *arg, int64_t from_ms, int64_t to_ms, struct arena *a)
 {
@@ -61,12 +64,13 @@ static void add(const struct flow *f, int64_t at_ms)
         .cause = str_from(f->cause),
         .is_destination = f->is_destination};
     struct history_key *k = history_key(history, &name);
-    struct call_counts c = {.n = {[COUNTER_CALLS] = f->calls,
-                                  [COUNTER_FAILED] = f->status >= 500 ? f->calls : 0,
-                                  [COUNTER_CLIENT_ERRORS] = f->status / 100 == 4 ? f->calls : 0,
-                                  [COUNTER_RETRIED] = f->retried,
-                                  [COUNTER_WAITING] = f->stuck,
-                                  [COUNTER_STUCK] = f->stuck}};
+    struct call_counts c = {
+        .n = {[COUNTER_CALLS] = f->calls,
+              [COUNTER_FAILED] = f->status >= 500 || f->status == 0 ? f->calls : 0,
+              [COUNTER_CLIENT_ERRORS] = f->status / 100 == 4 ? f->calls : 0,
+              [COUNTER_RETRIED] = f->retried,
+              [COUNTER_WAITING] = f->stuck,
+              [COUNTER_STUCK] = f->stuck}};
 
     c.n[COUNTER_LATENCY + latency_bucket(f->ms)] = f->calls;
     k->waiting = k->stuck[call_stuck_age(f->waited_s * 1000ll)] = f->stuck;
@@ -82,7 +86,7 @@ static void run(const struct flow *flows, unsigned seconds)
             add(f, history->now_ms);
         history_age(history);
         incidents_begin(incidents, history->now_ms);
-        findings_judge(history, history->now_ms, incidents_add, incidents);
+        findings_judge(history, expected, history->now_ms, incidents_add, incidents);
     }
 }
 
@@ -199,6 +203,39 @@ TEST(each_pattern_has_its_finding_and_no_other)
             fail_msg("row %zu: %s", i, found(INCIDENTS_ALL).p);
         end();
     }
+}
+
+TEST(what_is_expected_does_not_stand_out_and_the_rest_does)
+{
+    const struct {
+        const char *word; /* NULL: none excuses it */
+        struct flow flows[3];
+    } rows[] = {
+        {"cancelled", {FLOW("s", "w1", 9, 0, 100, outcome_text(OUTCOME_CLIENT_GONE))}},
+        {"rejected", {FLOW("s", "w1", 9, 404, 2, )}},
+        {"waiting", {FLOW("s", "w1", 0, 0, 0, .stuck = 9)}},
+        {"slow", {FLOW("s", "w1", 90, 200, 2, ), FLOW("s", "w2", 9, 200, 900, )}},
+        {NULL, {FLOW("s", "w1", 9, 500, 2, )}},
+    };
+    struct map services;
+    struct str unknown;
+    unsigned bits;
+
+    map_init(&services);
+    map_put(&services, STR("a/web"), &bits);
+    expected = &services;
+    for (size_t i = 0; i < COUNT(rows) * EXPECTED_KINDS; i++) {
+        struct str word = str_from(expected_words[i % EXPECTED_KINDS]);
+
+        bits = expected_parse(word, &unknown);
+        begin();
+        run(rows[i / EXPECTED_KINDS].flows, 40);
+        CHECK_INT(found(INCIDENTS_ALL).n == 0,
+                  str_eq(word, str_from(rows[i / EXPECTED_KINDS].word)));
+        end();
+    }
+    expected = NULL;
+    map_done(&services);
 }
 
 TEST(an_incident_ends_soon_after_its_last_failure_and_is_remembered)
