@@ -162,7 +162,7 @@ static void blame_change(const struct incidents *all, struct incident *one)
     struct arena a;
 
     arena_init(&a);
-    set_change(one, all->find_change(all->arg, f->since_ms - CHANGE_BEFORE_MS,
+    set_change(one, all->find_change(all->arg, &f->service, f->since_ms - CHANGE_BEFORE_MS,
                                      MIN(f->since_ms + HISTORY_STEP_MS, f->until_ms), &a));
     arena_done(&a);
 }

@@ -15,10 +15,10 @@ struct incidents;
 
 enum incident_states { INCIDENTS_ACTIVE = 1, INCIDENTS_ENDED = 2, INCIDENTS_ALL = 3 };
 
-/* Find the last change of documents between two times. Returns NULL if there is none; otherwise an
- * object that is shown as it is. */
-typedef const struct node *incident_change_fn(void *arg, int64_t from_ms, int64_t to_ms,
-                                              struct arena *a);
+/* Find the last change of documents between two times that may concern a service. Returns NULL if
+ * there is none; otherwise an object that is shown as it is. */
+typedef const struct node *incident_change_fn(void *arg, const struct party *service,
+                                              int64_t from_ms, int64_t to_ms, struct arena *a);
 
 struct incidents *incidents_new(incident_change_fn *find_change, void *arg);
 void incidents_free(struct incidents *all); /* NULL is fine */

@@ -27,9 +27,11 @@ static struct incidents *incidents;
 static struct arena arena;
 static const struct map *expected;
 
-static const struct node *no_change(void *arg, int64_t from_ms, int64_t to_ms, struct arena *a)
+static const struct node *no_change(void *arg, const struct party *service, int64_t from_ms,
+                                    int64_t to_ms, struct arena *a)
 {
     (void)arg;
+    (void)service;
     (void)from_ms;
     (void)to_ms;
     (void)a;
