@@ -516,13 +516,18 @@ static void print_finding(const struct node *n)
     const struct node *change = node_get(n, STR("change"));
 
     if (!node_is_true(n, "active"))
-        printf("note: ended %.*s: ", STR_ARG(node_text(n, "until")));
+        printf("note: from %.*s to %.*s: ", STR_ARG(node_text(n, "since")),
+               STR_ARG(node_text(n, "until")));
     screen_print(node_text(n, "text"));
     putchar('\n');
-    if (change) {
-        printf("  it began just after revision %.*s (", STR_ARG(node_text(change, "revision")));
-        screen_print(node_text(change, "summary"));
-        printf(")\n");
+    if (node_is_true(n, "active") || change) {
+        printf("  it began at %.*s", STR_ARG(node_text(n, "since")));
+        if (change) {
+            printf(", just after revision %.*s (", STR_ARG(node_text(change, "revision")));
+            screen_print(node_text(change, "summary"));
+            putchar(')');
+        }
+        putchar('\n');
     }
     if (node_is_true(n, "active")) {
         printf("  ");

@@ -300,6 +300,7 @@ def test_the_verdict_changes_and_the_exit_code_does_not(staged):
     done = staged.m.control.weft("status")
     assert done.stdout.startswith("status      NOT OK: the traffic") and done.returncode == 0, done.stdout
     assert "\nTraffic:\n" in done.stdout and f"just after revision {staged.m.revision()} " in done.stdout
+    assert re.search(r"\n  it began at \S+Z", done.stdout)
     assert staged.m.control.weft("status", "--check-traffic").returncode == 1
     own = staged.m["shop"].weft("status")
     assert own.stdout.startswith("status      NOT OK: the traffic") and own.returncode == 0, own.stdout

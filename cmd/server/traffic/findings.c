@@ -835,19 +835,21 @@ static void excuse(struct entry *e, unsigned expected)
 static void judge_service(struct judge *j, const struct window *w, struct entry *entries)
 {
     const struct party *service = &entries->key->name.edge.to;
-    int64_t first_ms = j->at_ms;
+    int64_t first_ms = j->at_ms, last_ms = 0;
 
     j->expected = expected_of(j, service);
     for (struct entry *e = entries; e; e = e->next) {
         first_ms = MIN(first_ms, e->first_ms);
+        last_ms = MAX(last_ms, e->last_ms);
         excuse(e, j->expected);
     }
     j->window = w;
     j->entries = entries;
     j->whole = split(j, entries, BY_SERVICE);
     j->name = name_of(j, service);
-    j->period = arena_printf(&j->arena, "%.*s to %.*s UTC", STR_ARG(clock_time(j, first_ms)),
-                             STR_ARG(clock_time(j, j->at_ms)));
+    j->period =
+        arena_printf(&j->arena, "counted from %.*s to %.*s UTC", STR_ARG(clock_time(j, first_ms)),
+                     STR_ARG(clock_time(j, MAX(first_ms, last_ms))));
     if (service->kind == PARTY_UNKNOWN && str_eq(service->name, STR(PARTY_NO_SERVICE))) {
         check_unrouted(j);
         return;

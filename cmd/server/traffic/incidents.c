@@ -135,7 +135,8 @@ static void update(struct incident *one, const struct traffic_finding *f)
     old->is_error = old->is_error || f->is_error;
     if (!is_same_party(&old->caller, &f->caller))
         set_party(&old->caller, &(struct party){0});
-    if (f->weight > old->weight || one->worst_text.n == 0) {
+    /* Afterwards, a longer window would add the good calls that have followed. */
+    if ((f->weight > old->weight && !f->is_over) || one->worst_text.n == 0) {
         old->weight = f->weight;
         set_text(&one->worst_text, f->text);
     }

@@ -269,6 +269,23 @@ TEST(an_incident_ends_soon_after_its_last_failure_and_is_remembered)
     end();
 }
 
+TEST(a_figure_covers_the_time_until_the_last_call)
+{
+    static const struct flow outage[] = {FLOW("s", "w1", 50, 500, 2, ), {0}}, none[] = {{0}};
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+    size_t at;
+
+    begin();
+    run(outage, 10);
+    run(none, 30);
+    buf_init(&text, SIZE_MAX);
+    incidents_write(incidents, 0, INT64_MAX, INCIDENTS_ACTIVE, &w);
+    CHECK(str_find(buf_str(&text), STR("from 22:13:20 to 22:13:30 UTC"), &at));
+    buf_done(&text);
+    end();
+}
+
 TEST(one_stall_is_neither_a_slow_instance_nor_a_lossy_path)
 {
     static const struct flow stall[] = {
