@@ -335,6 +335,14 @@ def test_what_is_expected_raises_nothing(staged):
         assert "missing." in texts and "lookup." not in texts, texts
 
 
+def test_a_call_to_a_wrong_port_names_the_service_and_the_caller(staged):
+    def named():
+        staged.m["shop"].http("http://healthy:9999/")
+        return [f for f in staged.findings("healthy.default:9999") if "calls from shop failed" in f["text"]]
+
+    wait_until("it stands out", named, PATIENCE, every=0.3)
+
+
 def test_top_shows_instances_and_retries(staged):
     def top(service):
         return staged.m.control.weft("top", "-c", "1", "-i", "1s", "--service", service).stdout

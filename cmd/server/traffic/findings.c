@@ -340,7 +340,8 @@ static struct str scope_of(struct judge *j, const struct part *p, const struct e
 {
     if (p->by == BY_ROUTE)
         return arena_printf(&j->arena, " by route %.*s", STR_ARG(p->key->name.route));
-    if (p->by == BY_CALLER)
+    if (p->by == BY_CALLER ||
+        (v->finding.service.kind == PARTY_UNKNOWN && v->finding.caller.name.n > 0))
         return arena_printf(&j->arena, " from %.*s", STR_ARG(name_of(j, &v->finding.caller)));
     return STR("");
 }

@@ -40,6 +40,7 @@ void parties_init(struct parties *p, const struct server_state *s, const struct 
     map_init(&p->hosts);
     map_init(&p->instances);
     map_init(&p->namesakes);
+    map_init(&p->virtuals);
     arena_init(&p->arena);
     for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
         if (h->state == REGISTRY_ACTIVE && h->address.n)
@@ -58,6 +59,7 @@ void parties_done(struct parties *p)
     map_done(&p->hosts);
     map_done(&p->instances);
     map_done(&p->namesakes);
+    map_done(&p->virtuals);
     arena_done(&p->arena);
 }
 
@@ -95,6 +97,40 @@ static const struct service *find_service(struct parties *p, struct str authorit
         s = map_get(&all->services_by_fqdn,
                     arena_printf(&p->arena, "%.*s.svc.%.*s", STR_ARG(name), STR_ARG(all->domain)));
     return s;
+}
+
+static void index_virtuals(struct parties *p)
+{
+    const struct catalog *all = publish_catalog(p->server->publish);
+    char ip[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < all->service_count; i++) {
+        struct service *s = all->services[i];
+
+        if (s->vip4.family)
+            map_put(&p->virtuals, str_from(addr_format_ip(&s->vip4, ip)), s);
+        if (s->vip6.family)
+            map_put(&p->virtuals, str_from(addr_format_ip(&s->vip6, ip)), s);
+    }
+}
+
+/* A call to a port that a service lacks has only the virtual address. */
+static struct str name_destination(struct parties *p, struct str called)
+{
+    char ip[ADDR_TEXT_MAX];
+    const struct service *s;
+    struct addr to;
+
+    if (!addr_parse(called, &to))
+        return called;
+    if (p->virtuals.count == 0)
+        index_virtuals(p);
+    s = map_get(&p->virtuals, str_from(addr_format_ip(&to, ip)));
+    if (!s)
+        return called;
+    if (s->is_external)
+        return arena_printf(&p->arena, "%.*s:%u", STR_ARG(s->name), to.port);
+    return arena_printf(&p->arena, "%.*s.%.*s:%u", STR_ARG(s->name), STR_ARG(s->ns), to.port);
 }
 
 static struct str version_of(const struct registry_workload *w)
@@ -181,8 +217,9 @@ bool parties_of_row(struct parties *p, const struct node *row, struct edge_name 
         *to = party_of_service(s);
     else /* what a gateway's clients ask for is up to them */
         *to = (struct party){PARTY_UNKNOWN, STR_NONE,
-                             from->kind == PARTY_GATEWAY || called.n == 0 ? STR(PARTY_NO_SERVICE)
-                                                                          : called};
+                             from->kind == PARTY_GATEWAY || called.n == 0
+                                 ? STR(PARTY_NO_SERVICE)
+                                 : name_destination(p, called)};
     return true;
 }
 
