@@ -9,7 +9,8 @@ groups:
           summary: "{{ $labels.job }} does not respond at {{ $labels.instance }}"
           action: "Is the host up? On it: systemctl status weft-agent (or weft-server), then journalctl -u weft-agent -e. Other hosts use its endpoints last."
       - alert: WeftServiceFails
-        # weft_calls_total has the definition of weft status. Istio's metrics stand in for agents of release 0.3.0 and older.
+        # weft_calls_total has the definition of weft status. Istio's metrics stand in for agents of release 0.3.0 and older,
+        # and the destination for callers without an agent.
         expr: |
           sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="http", destination_service!="unknown", result="failed"}[5m]))
             / sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="http", destination_service!="unknown"}[5m])) > 0.05
@@ -17,6 +18,9 @@ groups:
           or
           sum by (destination_service) (rate(istio_requests_total{reporter="source", response_code=~"5.."}[5m]))
             / sum by (destination_service) (rate(istio_requests_total{reporter="source"}[5m])) > 0.05
+          or
+          sum by (destination_service) (rate(istio_requests_total{reporter="destination", source_workload="unknown", response_code=~"5.."}[5m]))
+            / sum by (destination_service) (rate(istio_requests_total{reporter="destination"}[5m])) > 0.05
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -48,6 +52,13 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the TCP connections to {{ $labels.destination_service }} fail at the {{ $labels.reporter }}"
           action: "On the server: weft failures --all. REASON says why there was no connection; weft status shows whether the service has healthy endpoints."
+      - alert: WeftNoRoute
+        expr: max(weft_findings{kind="failing", service="no service"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "a gateway has no route for nearly all of its requests"
+          action: "On the server: weft status names the gateway and the last change; weft failures --all has the hosts that were asked for."
       - alert: WeftServiceRejects
         expr: |
           sum by (destination_service) (rate(weft_calls_total{reporter="source", destination_service!="unknown", result=~"client_error|refused"}[5m]))

@@ -22,9 +22,13 @@ struct verdict {
     struct arena arena;
     struct map services;
     const struct map *expected;
+    uint64_t outbound_calls;
 };
 
-/* Returns NULL for calls that have named no service. */
+#define UNROUTED     STR("hosts or paths without a route")
+#define UNROUTED_FEW 20u
+
+/* Returns NULL for connections that have named no service. */
 static struct service_calls *find_service(struct verdict *v, const struct call_key *k)
 {
     const unsigned *expected;
@@ -32,6 +36,8 @@ static struct service_calls *find_service(struct verdict *v, const struct call_k
     struct str name, id;
 
     name = call_key_text(k, CALL_SERVICE);
+    if (name.n == 0 && k->outcome == OUTCOME_NO_ROUTE)
+        name = UNROUTED;
     if (name.n == 0 ||
         (k->flags & (CALL_INBOUND | CALL_TCP | CALL_MUTUAL)) == (CALL_INBOUND | CALL_TCP))
         return NULL;
@@ -71,6 +77,7 @@ static void add_period(struct verdict *v, const struct call_journal *j, const st
         if (s->expected & BIT(EXPECTED_REJECTED))
             c.n[COUNTER_REFUSED] = c.n[COUNTER_CLIENT_ERRORS] = 0;
         call_counts_add(&s->counts, &c);
+        v->outbound_calls += s->is_inbound ? 0 : c.n[COUNTER_CALLS];
         if (c.n[COUNTER_FAILED] > 0)
             last_ms = &s->failed_ms;
         else
@@ -102,13 +109,17 @@ static struct str share(struct arena *a, uint64_t some, uint64_t all, const char
                         (unsigned long long)all, verb);
 }
 
-/* Returns whether the service stands out. */
-static bool judge(struct arena *a, const struct service_calls *s, int64_t now_ms,
+/* Returns whether the service stands out. Scanners ask every public gateway for what it does not
+ * have, which is news only if it is nearly all that the gateway does. */
+static bool judge(struct verdict *v, const struct service_calls *s, int64_t now_ms,
                   struct json_writer *w)
 {
     uint64_t calls = s->counts.n[COUNTER_CALLS], failed = s->counts.n[COUNTER_FAILED],
              rejected = call_counts_rejected(&s->counts);
+    struct arena *a = &v->arena;
 
+    if (str_eq(s->name, UNROUTED) && (failed < UNROUTED_FEW || failed * 10 < v->outbound_calls * 9))
+        return false;
     if (failed >= CALLS_FEW && failed * 100 >= calls * CALLS_FAILING_PERCENT &&
         goes_on(s, s->failed_ms, now_ms))
         write_one(s, "failing", share(a, failed, calls, "failed"), "weft failures", w);
@@ -152,7 +163,7 @@ void call_verdict_write(struct call_journal *j, const struct map *expected, int6
     }
     json_array(w, "traffic");
     for (size_t i = 0; count < CALL_VERDICTS_MAX && (e = map_each(&v.services, &i));)
-        count += judge(&v.arena, e->value, now_ms, w);
+        count += judge(&v, e->value, now_ms, w);
     json_end(w);
     map_done(&v.services);
     arena_done(&v.arena);

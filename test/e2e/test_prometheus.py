@@ -222,8 +222,11 @@ def test_alerts_fire_for_each_protocol(m, tmp_path):
         return {"series": f"istio_{name}_total{{{text}}}", "values": f"0+{step}x15"}
 
     grpc = {"request_protocol": "grpc", "response_code": 200}
+    outside = {"reporter": "destination", "source_workload": "unknown"}
     rows = [
         series("requests", 9, destination_service="http", response_code=503),
+        series("requests", 9, destination_service="plain", response_code=500, **outside),
+        {"series": 'weft_findings{kind="failing",service="no service"}', "values": "1+0x15"},
         series("requests", 9, destination_service="grpc", grpc_response_status=14, **grpc),
         series("requests", 9, destination_service="found-nothing", grpc_response_status=5, **grpc),
     ] + [
@@ -237,8 +240,9 @@ def test_alerts_fire_for_each_protocol(m, tmp_path):
         "eval_time": "12m",
         "exp_samples": [
             {"labels": f'{{alertname="{name}",destination_service="{service}"}}', "value": 1}
-            for service, name in alerts.items()
-        ],
+            for service, name in [*alerts.items(), ("plain", "WeftServiceFails")]
+        ]
+        + [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in ("WeftNoRoute", "WeftFinding")],
     }
     tests = [{"interval": "1m", "input_series": rows, "promql_expr_test": [check]}]
     (tmp_path / "t.json").write_text(json.dumps({"rule_files": [str(DOCS / "alerts.yml")], "tests": tests}))

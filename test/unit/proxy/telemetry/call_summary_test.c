@@ -7,6 +7,7 @@
 #include "mesh/format/json.h"
 #include "proxy/telemetry/call_journal.h"
 #include "proxy/telemetry/call_summary.h"
+#include "proxy/telemetry/call_verdict.h"
 #include "proxy/telemetry/metrics.h"
 
 #define EDGES "\"summary\":true,\"edges\":true"
@@ -188,6 +189,40 @@ TEST(the_lifetime_of_a_stream_is_no_latency)
     a = ask(r, EDGES, NULL);
     CHECK_INT(total(a, "requests"), 2);
     CHECK_INT(total(a, "sumMs"), 7);
+    rig_free(r);
+}
+
+static bool stands_out(struct rig *r)
+{
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+    struct map expected;
+    size_t at;
+    bool has_finding;
+
+    map_init(&expected);
+    buf_init(&text, SIZE_MAX);
+    json_object(&w, NULL);
+    call_verdict_write(r->journal, &expected, r->now_ms, &w);
+    has_finding = str_find(buf_str(&text), STR("remedy"), &at);
+    buf_done(&text);
+    map_done(&expected);
+    return has_finding;
+}
+
+TEST(a_gateway_is_not_ok_if_nearly_all_its_requests_have_no_route)
+{
+    struct rig *r = rig_new();
+    struct call c;
+
+    prepare(&c, STR_NONE, OUTCOME_NO_ROUTE, 404);
+    c.connection.kind = LISTENER_GATEWAY;
+    for (unsigned i = 0; i < 30; i++)
+        recorder_add(&r->recorder, &c.s);
+    CHECK(stands_out(r));
+    for (unsigned i = 0; i < 10; i++)
+        call(r, STR("shop"), OUTCOME_ANSWERED, 200);
+    CHECK(!stands_out(r));
     rig_free(r);
 }
 
