@@ -17,6 +17,7 @@
 #define SLOW_MS      100u /* the least difference between instances */
 #define VERY_SLOW_MS 500u
 #define LOSS_MS      200u /* TCP repeats a lost packet after this much at the earliest */
+#define ROUND_TRIPS  5u   /* at most, of a call on a new connection */
 #define CLOCK_MS     30000
 
 /* The counts of one key in a window. */
@@ -695,19 +696,35 @@ static void report_path(struct judge *j, const struct part *p, struct evidence *
            STR("check the network and the firewalls between these hosts, and their load"));
 }
 
-/* A long path delays every call alike. Loss delays some calls by much, and others not at all. */
+/* The time of the fastest calls of a path, now or in the half hour before. */
+static uint32_t distance_ms(struct judge *j, const struct part *p)
+{
+    uint32_t ms = call_counts_percentile(&p->counts, 10);
+    struct call_counts before = {0};
+
+    if (ms <= LOSS_MS / ROUND_TRIPS)
+        return ms;
+    for (const struct entry *e = entries_in(j, baseline_of(j)); e; e = e->next) {
+        if (!e->is_repeat && is_in(p, e->key))
+            call_counts_add(&before, &e->counts);
+    }
+    return call_counts_timed(&before) > 0 ? MIN(ms, call_counts_percentile(&before, 10)) : ms;
+}
+
+/* A call is late if the length of its path does not explain its time, even with a handshake. */
 static void check_delay(struct judge *j, const struct part *p)
 {
     uint64_t timed = call_counts_timed(&p->counts), late = call_counts_slower(&p->counts, LOSS_MS),
              late_there = call_counts_slower(&p->arrived, SLOW_MS);
+    uint32_t late_ms;
     struct evidence v;
 
     if (p->has_cause || !is_slow_in_steps(p, 3) || p->counts.n[COUNTER_RETRIES] > 0 ||
-        late < late_there + CALLS_FEW || !is_share(late - late_there, timed, 5) ||
-        !is_share(call_counts_timed(&p->arrived), timed, 90))
+        late < late_there + CALLS_FEW || !is_share(call_counts_timed(&p->arrived), timed, 90))
         return;
-    if (call_counts_percentile(&p->counts, 10) > SLOW_MS &&
-        call_counts_percentile(&p->counts, 50) < VERY_SLOW_MS)
+    late_ms = MAX(LOSS_MS, ROUND_TRIPS * MIN(distance_ms(j, p), UINT32_MAX / ROUND_TRIPS));
+    late = call_counts_slower(&p->counts, late_ms);
+    if (late < late_there + CALLS_FEW || !is_share(late - late_there, timed, 5))
         return;
     v = examine(j, p, slow);
     report_path(j, p, &v,
@@ -715,7 +732,7 @@ static void check_delay(struct judge *j, const struct part *p)
                              "%llu of %llu calls took more than %u ms although the instance "
                              "answered at once: packets are lost or delayed",
                              (unsigned long long)(late - late_there), (unsigned long long)timed,
-                             LOSS_MS));
+                             late_ms));
 }
 
 static struct str describe_tries(struct judge *j, const struct part *all, const struct part *p,

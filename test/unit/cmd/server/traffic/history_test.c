@@ -190,6 +190,8 @@ TEST(each_pattern_has_its_finding_and_no_other)
         {"waiting ,",         {FLOW("s", "w1", 1, 200, 2, ), FLOW("s", "w1", 0, 0, 0, ARRIVED, .stuck = 30)}},
         /* an instance that is far away */
         {"",                  {FLOW("s", "w1", 9, 200, 2, ), FLOW("s", "w2", 9, 200, 240, ), FLOW("s", "w2", 9, 200, 2, ARRIVED)}},
+        {"",                  {FLOW("s", "w1", 2, 200, 260, ), FLOW("s", "w1", 9, 200, 790, ), FLOW("s", "w1", 11, 200, 2, ARRIVED)}},
+        {"",                  {FLOW("s", "w1", 9, 200, 80, ), FLOW("s", "w1", 2, 200, 250, ), FLOW("s", "w1", 11, 200, 2, ARRIVED)}},
         /* loss */
         {"path w1,",          {FLOW("s", "w1", 9, 200, 2, ), FLOW("s", "w1", 2, 200, 210, ), FLOW("s", "w1", 11, 200, 2, ARRIVED)}},
         /* a firewall */
@@ -298,6 +300,18 @@ TEST(one_stall_is_neither_a_slow_instance_nor_a_lossy_path)
     CHECK_STR(found(INCIDENTS_ALL), "");
     run(stall, 20);
     CHECK_STR(found(INCIDENTS_ALL), "slow-instance w2,path w1,");
+    end();
+}
+
+TEST(a_path_that_has_become_long_stands_out)
+{
+    static const struct flow delayed[] = {
+        FLOW("s", "w1", 50, 200, 400, ), FLOW("s", "w1", 50, 200, 2, ARRIVED), {0}};
+
+    begin();
+    run(healthy, 120);
+    run(delayed, 120);
+    CHECK_STR(found(INCIDENTS_ACTIVE), "path w1,");
     end();
 }
 
