@@ -748,17 +748,49 @@ static struct str describe_tries(struct judge *j, const struct part *all, const 
         STR_ARG(cause_of(j, v->worst)));
 }
 
+/* The tries of a path that have failed since its last good call, if other hosts are still served.
+ * The balancer soon avoids a blocked path, so they stay few beside the calls before. */
+static uint64_t count_last_failures(const struct judge *j, const struct part *all,
+                                    const struct part *p)
+{
+    int64_t served_ms = 0, others_served_ms = 0;
+    struct call_counts others;
+    uint64_t count = 0;
+
+    if (failed_tries(&p->counts) < VERY_FEW)
+        return 0;
+    for (const struct entry *e = j->entries; e; e = e->next) {
+        int64_t *last_ms = is_in(p, e->key) ? &served_ms : &others_served_ms;
+
+        if (!e->is_repeat && served(&e->counts) > 0 &&
+            str_eq(e->key->name.instance, p->key->name.instance))
+            *last_ms = MAX(*last_ms, e->last_ms);
+    }
+    for (const struct entry *e = j->entries; e; e = e->next) {
+        if (!e->is_repeat && is_in(p, e->key) && e->last_ms > served_ms &&
+            e->first_ms >= served_ms - HISTORY_STEP_MS)
+            count += failed_tries(&e->counts);
+    }
+    others = others_of(all, p);
+    return others_served_ms >= served_ms + HISTORY_STEP_MS && tries(&others) >= CALLS_FEW &&
+                   !is_share(failed_tries(&others), tries(&others), 20)
+               ? count
+               : 0;
+}
+
 /* Adds the instances whose failures a path explains. An answer has come through, whatever it is. */
 static void check_paths(struct judge *j, struct map *explained)
 {
     const struct part *all = split(j, j->entries, BY_HOST_PAIR);
 
     for (const struct part *p = all; p; p = p->next) {
+        uint64_t last_failures;
         struct evidence v;
 
         if (p->key->name.host.n == 0 || p->key->name.instance.n == 0)
             continue;
-        if (!fails_alone(all, p)) {
+        last_failures = count_last_failures(j, all, p);
+        if (last_failures < VERY_FEW && !fails_alone(all, p)) {
             if (j->window == &j->recent)
                 check_delay(j, p);
             continue;
@@ -769,8 +801,15 @@ static void check_paths(struct judge *j, struct map *explained)
             continue;
         map_put(explained, p->key->name.instance, explained);
         v.finding.is_error = failed(&p->counts) > 0;
-        if (!is_judged(j, p, BUSY_PART))
-            report_path(j, p, &v, describe_tries(j, all, p, &v));
+        if (is_judged(j, p, BUSY_PART))
+            continue;
+        report_path(
+            j, p, &v,
+            last_failures < VERY_FEW
+                ? describe_tries(j, all, p, &v)
+                : arena_printf(&j->arena,
+                               "the last %llu tries failed, while other hosts are served: %.*s",
+                               (unsigned long long)last_failures, STR_ARG(cause_of(j, v.worst))));
     }
 }
 

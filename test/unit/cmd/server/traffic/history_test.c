@@ -315,6 +315,27 @@ TEST(a_path_that_has_become_long_stands_out)
     end();
 }
 
+TEST(a_blocked_path_stands_out_while_the_balancer_avoids_it)
+{
+    static const struct flow
+        open[] = {FLOW("s", "w1", 50, 200, 2, ), FLOW("t", "w1", 50, 200, 2, ), {0}},
+        avoided[] = {FLOW("s", "w2", 50, 200, 2, ), FLOW("t", "w1", 50, 200, 2, ), {0}},
+        tried[] = {FLOW("s", "w1", 1, 0, 0, "timeout"), FLOW("t", "w1", 50, 200, 2, ), {0}};
+
+    begin();
+    run(open, 120);
+    run(tried, 15);
+    for (unsigned i = 0; i < 6; i++) {
+        CHECK_STR(found(INCIDENTS_ACTIVE), "path w1,");
+        run(avoided, 60);
+        CHECK_STR(found(INCIDENTS_ACTIVE), "path w1,");
+        run(tried, 5);
+    }
+    run(open, 130);
+    CHECK_STR(found(INCIDENTS_ACTIVE), "");
+    end();
+}
+
 TEST(a_service_is_slow_only_against_its_own_past)
 {
     static const struct flow slow[] = {FLOW("s", "w1", 50, 200, 900, ), {0}};
