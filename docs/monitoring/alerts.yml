@@ -10,9 +10,9 @@ groups:
           action: "Is the host up? On it: systemctl status weft-agent (or weft-server), then journalctl -u weft-agent -e. Other hosts use its endpoints last."
       - alert: WeftServiceFails
         # weft_calls_total has the definition of weft status. Istio's metrics stand in for agents of release 0.3.0 and older,
-        # and the destination for callers without an agent.
+        # and the destination for callers without an agent. Two minutes of calls without a failure end the alert.
         expr: |
-          sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="http", destination_service!="unknown", result="failed"}[5m]))
+          (sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="http", destination_service!="unknown", result="failed"}[5m]))
             / sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="http", destination_service!="unknown"}[5m])) > 0.05
             unless on (destination_service) weft_expected{kind="cancelled"}
           or
@@ -20,7 +20,10 @@ groups:
             / sum by (destination_service) (rate(istio_requests_total{reporter="source"}[5m])) > 0.05
           or
           sum by (destination_service) (rate(istio_requests_total{reporter="destination", source_workload="unknown", response_code=~"5.."}[5m]))
-            / sum by (destination_service) (rate(istio_requests_total{reporter="destination"}[5m])) > 0.05
+            / sum by (destination_service) (rate(istio_requests_total{reporter="destination"}[5m])) > 0.05)
+          unless on (destination_service) (
+            sum by (destination_service) (rate(weft_calls_total{result="failed"}[2m])) == 0
+              and sum by (destination_service) (rate(weft_calls_total[2m])) > 0)
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -29,11 +32,14 @@ groups:
       - alert: WeftGrpcServiceFails
         # UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS, which come with HTTP status 200
         expr: |
-          sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="grpc", result="failed"}[5m]))
+          (sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="grpc", result="failed"}[5m]))
             / sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="grpc"}[5m])) > 0.05
           or
           sum by (destination_service) (rate(istio_requests_total{reporter="source", grpc_response_status=~"2|4|12|13|14|15", response_code!~"5.."}[5m]))
-            / sum by (destination_service) (rate(istio_requests_total{reporter="source", request_protocol="grpc"}[5m])) > 0.05
+            / sum by (destination_service) (rate(istio_requests_total{reporter="source", request_protocol="grpc"}[5m])) > 0.05)
+          unless on (destination_service) (
+            sum by (destination_service) (rate(weft_calls_total{result="failed"}[2m])) == 0
+              and sum by (destination_service) (rate(weft_calls_total[2m])) > 0)
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -42,11 +48,14 @@ groups:
       - alert: WeftTcpServiceFails
         # The service's agent accepts a connection before it finds that the application is down, so both reporters count.
         expr: |
-          sum by (destination_service, reporter) (rate(weft_calls_total{reporter="source", protocol="tcp", destination_service!="unknown", result="failed"}[5m]))
+          (sum by (destination_service, reporter) (rate(weft_calls_total{reporter="source", protocol="tcp", destination_service!="unknown", result="failed"}[5m]))
             / sum by (destination_service, reporter) (rate(weft_calls_total{reporter="source", protocol="tcp"}[5m])) > 0.05
           or
           sum by (destination_service, reporter) (rate(istio_tcp_connections_closed_total{response_flags=~".*(UF|UH|UO|NR|NC).*"}[5m]))
-            / sum by (destination_service, reporter) (rate(istio_tcp_connections_opened_total[5m])) > 0.05
+            / sum by (destination_service, reporter) (rate(istio_tcp_connections_opened_total[5m])) > 0.05)
+          unless on (destination_service) (
+            sum by (destination_service) (rate(weft_calls_total{result="failed"}[2m])) == 0
+              and sum by (destination_service) (rate(weft_calls_total[2m])) > 0)
         for: 5m
         labels: {severity: critical}
         annotations:

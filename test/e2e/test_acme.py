@@ -200,10 +200,7 @@ def m():
         authority = mesh.host("authority")
         edge = mesh.host("edge").service("edge", 0, kind="gateway", label_istio="edge")
         with open(mesh.dir / "names", "a") as f:  # for the nameserver
-            f.write(
-                f"{authority.ip4} authority.test\n"
-                + "".join(f"{edge.ip4} {name}\n" for name in NAMES)
-            )
+            f.write(f"{authority.ip4} authority.test\n" + "".join(f"{edge.ip4} {name}\n" for name in NAMES))
         mesh.server()
         mesh.host("app").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web").join()
         edge.join()

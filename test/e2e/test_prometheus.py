@@ -222,11 +222,17 @@ def test_alerts_fire_for_each_protocol(m, tmp_path):
         return {"series": f"istio_{name}_total{{{text}}}", "values": f"0+{step}x15"}
 
     grpc = {"request_protocol": "grpc", "response_code": 200}
+    brief = 'reporter="source",protocol="http",destination_service="brief"'
     outside = {"reporter": "destination", "source_workload": "unknown"}
     rows = [
         series("requests", 9, destination_service="http", response_code=503),
         series("requests", 9, destination_service="plain", response_code=500, **outside),
         {"series": 'weft_findings{kind="failing",service="no service"}', "values": "1+0x15"},
+        # an outage that ends after two minutes
+        *(
+            {"series": f'weft_calls_total{{{brief},result="{result}"}}', "values": values}
+            for result, values in (("failed", "0+0x5 90 180+0x8"), ("served", "0+9x15"))
+        ),
         series("requests", 9, destination_service="grpc", grpc_response_status=14, **grpc),
         series("requests", 9, destination_service="found-nothing", grpc_response_status=5, **grpc),
     ] + [
@@ -237,7 +243,7 @@ def test_alerts_fire_for_each_protocol(m, tmp_path):
     alerts = {"http": "WeftServiceFails", "grpc": "WeftGrpcServiceFails", "tcp": "WeftTcpServiceFails"}
     check = {
         "expr": 'count by (alertname, destination_service) (ALERTS{alertstate="firing"})',
-        "eval_time": "12m",
+        "eval_time": "11m",
         "exp_samples": [
             {"labels": f'{{alertname="{name}",destination_service="{service}"}}', "value": 1}
             for service, name in [*alerts.items(), ("plain", "WeftServiceFails")]

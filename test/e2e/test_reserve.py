@@ -47,8 +47,10 @@ def m():
             mesh[name].join()
         caller = mesh.host("caller").join()
         mesh.apply(RULES.replace("PARTNER", partner.ip4))
-        wait_until("the reserve has the rules",
-                   lambda: any("planted" in p.read_text() for p in caller.dir.rglob("reserve.txt")))
+        wait_until(
+            "the reserve has the rules",
+            lambda: any("planted" in p.read_text() for p in caller.dir.rglob("reserve.txt")),
+        )
         assert caller.status()["subscriptions"] == []
         yield mesh
 

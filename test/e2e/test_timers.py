@@ -47,9 +47,7 @@ class Held:
     """An open connection, which sends a byte when it is asked."""
 
     def __init__(self, host, to, port):
-        self.process = host.start(
-            f"held{next(NUMBERS)}", PYTHON, "-c", HOLD, to, str(port), stdin=subprocess.PIPE
-        )
+        self.process = host.start(f"held{next(NUMBERS)}", PYTHON, "-c", HOLD, to, str(port), stdin=subprocess.PIPE)
         wait_until("it is open", lambda: self.process.text() == "answered\n")
 
     def is_open(self):
