@@ -82,11 +82,17 @@ static const struct {
 
 static void add_to_archive(struct report *r, struct str folder, struct str file, struct str text)
 {
-    struct buf redacted;
+    struct buf log, redacted;
 
+    buf_init(&log, SIZE_MAX);
     buf_init(&redacted, SIZE_MAX);
+    if (str_eq(file, STR("log.txt")) || str_starts(file, STR("journal-"))) {
+        report_redact_log(text, &log);
+        text = buf_str(&log);
+    }
     report_redact_urls(text, &redacted);
     tar_add(&r->archive, folder, file, buf_str(&redacted), r->wall_ms);
+    buf_done(&log);
     buf_done(&redacted);
 }
 

@@ -123,3 +123,29 @@ void report_redact_urls(struct str text, struct buf *out)
     }
     buf_add(out, text);
 }
+
+/* Their lines are "KIND NAMESPACE/NAME: TEXT", also for errors, whose text they can choose. */
+static size_t kept_length(struct str line)
+{
+    static const char *const kinds[] = {"TrafficExtension ", "WasmPlugin "};
+    size_t kept = line.n, at, colon;
+
+    for (size_t i = 0; i < COUNT(kinds); i++) {
+        if (str_find(line, str_from(kinds[i]), &at) &&
+            str_find(str_sub(line, at, line.n), STR(": "), &colon))
+            kept = MIN(kept, at + colon + 2);
+    }
+    return kept;
+}
+
+void report_redact_log(struct str log, struct buf *out)
+{
+    struct str line;
+
+    while (str_next(&log, '\n', &line)) {
+        size_t kept = kept_length(line);
+
+        buf_printf(out, "%.*s%s\n", STR_ARG(str_sub(line, 0, kept)),
+                   kept < line.n ? SCHEMA_REDACTED : "");
+    }
+}

@@ -18,3 +18,5 @@ void report_redact_quotes(struct node *response);
 /* Append a text in which each URL has only its scheme, host and port. Problems and logs quote URLs.
  * SPIFFE identities are names, and stay. JSON stays valid. */
 void report_redact_urls(struct str text, struct buf *out);
+/* Append a log without what scripts and modules have written, which may be any header. */
+void report_redact_log(struct str log, struct buf *out);

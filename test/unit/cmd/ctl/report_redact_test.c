@@ -1,4 +1,4 @@
-/* What a bug report keeps of URLs. */
+/* What a bug report keeps of URLs and logs. */
 #include "test/test.h"
 
 #include "cmd/ctl/report_redact.h"
@@ -26,4 +26,17 @@ TEST(a_url_keeps_only_its_scheme_host_and_port)
         CHECK_STR(buf_str(&out), rows[i][1]);
         buf_done(&out);
     }
+}
+
+TEST(a_log_loses_what_extensions_have_written)
+{
+    struct buf out;
+
+    buf_init(&out, SIZE_MAX);
+    report_redact_log(STR("1 INFO TrafficExtension a/b: token: hush\n2 WARN server: away\n"
+                          "3 INFO extension=WasmPlugin a/c: hush TrafficExtension x: hush\n"),
+                      &out);
+    CHECK_STR(buf_str(&out), "1 INFO TrafficExtension a/b: " GONE "\n2 WARN server: away\n"
+                             "3 INFO extension=WasmPlugin a/c: " GONE "\n");
+    buf_done(&out);
 }
