@@ -206,6 +206,19 @@ def test_a_member_without_its_data_is_replaced_and_all_servers_get_new_keys(mesh
 
 
 @long
+def test_a_member_that_crashes_at_every_start_is_replaced(mesh):
+    cluster = Cluster(mesh, 3)
+    third = cluster[2]
+    before = member_file(third)["id"]
+    third.kill()
+    for log in (third.host.state / "etcd").glob("data-*/member/wal/*.wal"):
+        log.write_bytes(b"")
+    third.start()
+    wait_until("a new member votes", lambda: member_file(third)["id"] != before and member_file(third)["votes"], 60)
+    cluster.wait_well()
+
+
+@long
 def test_a_recovery_keeps_what_only_the_member_had(mesh, version):
     cluster = Cluster(mesh, 3, version)
     first, second, third = cluster

@@ -40,6 +40,7 @@ struct managed_etcd {
     bool has_unit;
     pid_t child, seen_pid, stopped_pid;
     unsigned starts; /* of the member, since it last answered */
+    int64_t seen_start_ns;
     int64_t start_ms, kill_ms, certify_ms, busy_since_ms;
     uint64_t unstarted_id; /* of another member, and since when it is known */
     int64_t unstarted_ms;
@@ -272,15 +273,18 @@ static int note_state(struct managed_etcd *m, const struct etcd_member *x, struc
     return own_member_save(own, err);
 }
 
+/* A process that crashes at once is rarely there when a round looks, but its start shows. */
 static void count_starts(struct managed_etcd *m, const struct view *v, const struct etcd_member *x)
 {
     const struct member_report *report = x ? member_checks_find(v->checks, x) : NULL;
     pid_t pid = own_member_pid(&m->own);
+    int64_t start_ns = own_member_started_ns(&m->own);
 
-    if (pid && pid != m->seen_pid)
+    if (start_ns != m->seen_start_ns || (pid && pid != m->seen_pid))
         m->starts++;
     else if (pid && report && report->bad_rounds == 0)
         m->starts = 0;
+    m->seen_start_ns = start_ns;
     m->seen_pid = pid ? pid : m->seen_pid;
 }
 

@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "cmd/server/state/settings.h"
@@ -294,6 +295,17 @@ pid_t own_member_pid(const struct own_member *m)
     if (fd >= 0)
         close(fd);
     return is_held ? MAX(lock.l_pid, 0) : 0;
+}
+
+/* Every start writes the lock. */
+int64_t own_member_started_ns(const struct own_member *m)
+{
+    char path[PATH_MAX];
+    struct stat st;
+
+    if (stat(path_of(m, "lock", path), &st))
+        return 0;
+    return (int64_t)st.st_mtim.tv_sec * 1000000000 + st.st_mtim.tv_nsec;
 }
 
 void own_member_signal(const struct own_member *m, int signal_number)

@@ -66,7 +66,8 @@ int own_member_set_wanted(const struct own_member *m, bool is_wanted, struct err
 bool own_member_has_data(const struct own_member *m);
 bool own_member_can_start(const struct own_member *m);
 
-pid_t own_member_pid(const struct own_member *m); /* 0 if it does not run */
+pid_t own_member_pid(const struct own_member *m);          /* 0 if it does not run */
+int64_t own_member_started_ns(const struct own_member *m); /* its last start; 0 if there was none */
 void own_member_signal(const struct own_member *m, int signal_number);
 bool own_member_has_old_trust(const struct own_member *m); /* etcd reads ca.pem only at its start */
 /* End the process, and delete member.json and the data. */
