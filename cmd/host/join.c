@@ -245,6 +245,8 @@ static int keep(struct join *j, const struct node *root, struct str servers, str
     (void)snprintf(path, sizeof(path), "%s/ejected.json", j->state_dir);
     (void)unlink(path); /* of another mesh, perhaps; the server tells of all again */
     (void)unlink(arena_printf(&j->arena, "%s/" PIN_FILE, j->state_dir).p);
+    /* The host may be returning to a mesh whose epoch it has left. */
+    (void)unlink(arena_printf(&j->arena, "%s/stamp.json", j->state_dir).p);
     while (m.server_count < AGENT_SERVERS_MAX && str_next(&servers, ',', &one))
         m.servers[m.server_count++] = str_dup(str_trim(one));
     if (!*m.host_id || m.server_count == 0 || node_text(root, "certificate").n == 0)

@@ -126,3 +126,16 @@ def test_a_restore_takes_agents_back_to_a_lower_revision(m):
     put_back(m, "older")
     restore(m)
     assert m["web"].status()["revision"] < revision and not is_denied(m, "/secret")
+
+
+def test_an_agent_does_not_return_to_the_epoch_before_a_restore(m):
+    web = m["web"]
+    restore(m)
+    put_back(m, "older")
+    for _ in range(2):  # the second time, it knows from its files
+        wait_until("web refuses", lambda: "from before a restore or recovery" in web.weft("status").stdout)
+        wait_until("the policy is in force", lambda: is_denied(m, "/secret"))
+        web.agent.stop()
+        web.start_agent()
+    restore(m)
+    assert not is_denied(m, "/secret")

@@ -1,5 +1,5 @@
 /* The configuration: changes are collected until a commit, which is applied and acknowledged, or
- * refused. Within an epoch the agent never goes back to an older revision. */
+ * refused. The agent never goes back to an older revision of its epoch, nor to an earlier epoch. */
 #include <stdio.h>
 
 #include "cmd/agent/certs/certs.h"
@@ -128,6 +128,11 @@ static void reset_pending(struct link *l, const struct node *welcome)
 
 void commit_on_welcome(struct link *l, const struct node *msg)
 {
+    if (stamp_has_left(&l->stamp, node_text(msg, "epoch"))) {
+        link_fail(l, "this server has the state from before a restore or recovery: stop it, or "
+                     "to return to its state, run weft backup and weft restore there");
+        return;
+    }
     mem_free(l->epoch);
     l->epoch = str_dup(node_text(msg, "epoch"));
     (void)snprintf(l->server_name, sizeof(l->server_name), "%.*s",
@@ -258,6 +263,8 @@ void commit_on_commit(struct link *l, const struct node *msg)
     } else if (is_rollback(l, revision)) {
         refuse_rollback(l, seq, revision);
     } else {
+        struct str former = is_same_epoch(l) ? STR_NONE : arena_str(&a, str_from(l->agent->epoch));
+
         backoff_reset(&l->backoff);
         l->needs_whole = false;
         resources_init(&copy);
@@ -272,6 +279,8 @@ void commit_on_commit(struct link *l, const struct node *msg)
             resources_done(&copy);
             answer_commit(l, seq, revision, &f);
         } else {
+            if (former.n > 0)
+                stamp_leave(&l->stamp, former);
             stamp_set_with_seq(&l->stamp, node_text(msg, "stamp"), str_from(l->epoch),
                                store_seq_of(msg));
             l->ack.is_due = true;

@@ -167,6 +167,8 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
     switch (type) {
     case MESSAGE_WELCOME:
         commit_on_welcome(l, msg);
+        if (!l->up)
+            break;
         take_withheld(l, NULL);
         reserve_request(l->agent->reserve);
         break;

@@ -3,6 +3,8 @@
 #include "cmd/agent/state/state_file.h"
 #include "mesh/format/json_writer.h"
 
+#define LEFT_BYTES 2048u /* about 75 epochs; older ones are forgotten */
+
 static const struct state_file file = {
     .name = "stamp.json",
     .max_bytes = 4096,
@@ -18,6 +20,7 @@ void stamp_load(struct stamp *s, struct state_dir *files)
     *s = (struct stamp){.files = files};
     s->text = str_copy(root ? node_text(root, "stamp") : STR_NONE);
     s->epoch = str_copy(node_text(root, "epoch"));
+    s->left = str_copy(node_text(root, "left"));
     if (!str_uint(node_text(root, "storeSeq"), 0, UINT64_MAX, &s->store_seq))
         s->store_seq = 0;
     state_json_done(&saved);
@@ -27,6 +30,7 @@ void stamp_done(struct stamp *s)
 {
     str_free(s->text);
     str_free(s->epoch);
+    str_free(s->left);
 }
 
 void stamp_retry(struct stamp *s)
@@ -40,6 +44,7 @@ void stamp_retry(struct stamp *s)
     w = json_writer(&text);
     json_object(&w, NULL);
     json_str(&w, "stamp", s->text);
+    json_str_if(&w, "left", s->left);
     if (s->store_seq) {
         json_str(&w, "epoch", s->epoch);
         json_uint(&w, "storeSeq", s->store_seq);
@@ -57,6 +62,33 @@ void stamp_set(struct stamp *s, struct str text)
     s->text = str_copy(text);
     s->is_unsaved = true;
     stamp_retry(s);
+}
+
+void stamp_leave(struct stamp *s, struct str epoch)
+{
+    struct str rest = s->left, earlier;
+    struct buf left;
+
+    buf_init(&left, file.max_bytes);
+    buf_printf(&left, "%.*s,", STR_ARG(epoch));
+    while (str_cut(&rest, ',', &earlier) && buf_str(&left).n + earlier.n < LEFT_BYTES)
+        buf_printf(&left, "%.*s,", STR_ARG(earlier));
+    str_free(s->left);
+    s->left = str_copy(buf_str(&left));
+    buf_done(&left);
+    s->is_unsaved = true;
+    stamp_retry(s);
+}
+
+bool stamp_has_left(const struct stamp *s, struct str epoch)
+{
+    struct str rest = s->left, left;
+
+    while (str_cut(&rest, ',', &left)) {
+        if (str_eq(left, epoch))
+            return true;
+    }
+    return false;
 }
 
 uint64_t stamp_store_seq(const struct stamp *s, struct str epoch)

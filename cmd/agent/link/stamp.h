@@ -1,6 +1,7 @@
 /* The stamp of the newest revision that this agent has accepted (docs/protocol.md). By it a server
  * finds out that its database lacks that revision. The text is opaque to the agent.
- * With several servers, the place of its configuration in their store is kept too.
+ * With several servers, the place of its configuration in their store is kept too, and so are the
+ * epochs that the agent has left.
  *
  * Threads: the control thread.
  */
@@ -15,6 +16,7 @@ struct stamp {
     struct str text;  /* owned; empty if there is none */
     struct str epoch; /* owned; of `store_seq` */
     uint64_t store_seq;
+    struct str left; /* owned; epochs, the latest first, each followed by a comma */
     bool is_unsaved;
 };
 
@@ -26,5 +28,8 @@ void stamp_set(struct stamp *s, struct str text);
 void stamp_set_with_seq(struct stamp *s, struct str text, struct str epoch, uint64_t store_seq);
 /* The place in the store of that epoch; 0 if it is not known. */
 uint64_t stamp_store_seq(const struct stamp *s, struct str epoch);
+/* Note that a configuration of another epoch has replaced one of this epoch. */
+void stamp_leave(struct stamp *s, struct str epoch);
+bool stamp_has_left(const struct stamp *s, struct str epoch);
 /* Repeat a save that has failed. */
 void stamp_retry(struct stamp *s);
