@@ -259,12 +259,16 @@ def test_a_labelled_container_leaves_the_identity_of_a_lone_service_alone(m):
 
     lone = m.guest("lone")
     lone.start_docker()
-    lone.settings(container_services="guest")
+    lone.settings(container_services="guest, web")
     lone.service("only", 9000).join()
     assert calls_as() == "only"
     lone.launch("docker", "guest", "--label weft.service=guest:8080")
     wait_answers(m, "http://guest:8080/", "guest")
     assert calls_as() == "only"
+    lone.launch("docker", "ungranted", "--label weft.service=web:8080")
+    wait_until("it is reported", lambda: "the server refuses" in lone.container_problems().get("container-refused", ""))
+    assert calls_as() == "only"
+    lone.must("docker rm -f guest ungranted")
 
 
 @LONG

@@ -390,4 +390,15 @@ void container_services_problems(const struct container_services *c, struct prob
         problems_add(p, "containers-unknown", "%.*s", STR_ARG(c->list.error));
     for (size_t i = 0; i < c->refusals.problems.count; i++)
         problems_add(p, "container-refused", "%.*s", STR_ARG(c->refusals.problems.items[i]));
+    for (size_t i = 0; i < c->agent->local.service_count && !c->agent->is_shut_out; i++) {
+        const struct local_service *s = &c->agent->local.services[i];
+        const struct container *x = container_services_find(c, s);
+
+        if (x && agent_is_refused(c->agent, s))
+            problems_add(
+                p, "container-refused",
+                "container %.*s is not a service: the server refuses %.*s/%.*s to this "
+                "host; correct the cause that weft status shows there, or remove the label",
+                STR_ARG(x->name), STR_ARG(s->ns), STR_ARG(s->name));
+    }
 }
