@@ -119,20 +119,19 @@ static void start_section(struct reading *r, struct str line)
     r->last = s;
 }
 
+static bool is_letter(char c)
+{
+    return (c | 32) >= 'a' && (c | 32) <= 'z';
+}
+
 /* "name = value", where the name has only letters, '_' and '.'. */
 static bool is_plain_setting(struct str line)
 {
     size_t i = 0;
 
-    while (i < line.n && ((line.p[i] | 32) >= 'a' || line.p[i] == '_' || line.p[i] == '.') &&
-           (line.p[i] | 32) <= 'z')
+    while (i < line.n && (is_letter(line.p[i]) || line.p[i] == '_' || line.p[i] == '.'))
         i++;
     return i > 0 && str_starts(str_trim(str_sub(line, i, line.n)), STR("="));
-}
-
-static bool is_letter(char c)
-{
-    return (c | 32) >= 'a' && (c | 32) <= 'z';
 }
 
 /* A setting with any name, or the header of a section. */

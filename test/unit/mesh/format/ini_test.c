@@ -95,6 +95,7 @@ TEST(keys_and_sections_may_be_indented)
     CHECK_STR(value(s, "z-1"), "3");
     CHECK_STR(value(s->next, "w"), "4");
     CHECK_STR(value(s->next, "v"), "5");
+    CHECK_STR(value(read_text("[a]\nx = /log\n  y_z = 3\n"), "y_z"), "3");
     /* Release 0.3.0 accepted this one. */
     CHECK_STR(value(read_text("[a]\n  x = one\n  z-1 = 3\n"), "x"), "one\nz-1 = 3");
 }
