@@ -101,7 +101,7 @@ static int choose_name(const struct args *a, const struct context *x, struct are
 /* Nothing is saved unless the server accepts the token. */
 static int log_in(const struct args *a, struct call *c, bool is_json)
 {
-    struct context x;
+    struct context x = {0};
     const char *name;
     struct err err;
     int code = -1;

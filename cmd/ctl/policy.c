@@ -65,21 +65,46 @@ static void print_comments(const struct node *service)
 
 /* ---- documents ---- */
 
+/* A trial has a name of its own, so that it does not replace a policy that is in force. */
+static struct str policy_name(struct call *c, const struct node *service, const struct node *app)
+{
+    const struct node *first = first_of(service, "apps");
+    const struct str name = node_text(service, "name");
+    const struct str part = !first || !first->next ? STR("") : app->text.n ? app->text : name;
+
+    return arena_printf(&c->arena, "%.*s%s%.*s%s", STR_ARG(name), part.n ? "." : "", STR_ARG(part),
+                        args_has(c->args, "trial") ? "-trial" : "");
+}
+
+static void warn_of_replacement(const struct args *a, struct str ns, struct str name)
+{
+    struct call c;
+    struct err unknown;
+
+    call_init(&c, a);
+    if (call_send(&c, "GET",
+                  arena_printf(&c.arena, "/v1/namespaces/%.*s/authorizationpolicies/%.*s",
+                               STR_ARG(ns), STR_ARG(name)),
+                  "application/json", NULL, STR_NONE, &unknown) == 0 &&
+        c.status == 200)
+        fprintf(stderr,
+                "weft: warning: applying this replaces the AuthorizationPolicy %.*s/%.*s, with any "
+                "conditions that it has; compare them with weft diff\n",
+                STR_ARG(ns), STR_ARG(name));
+    (void)call_done(&c, EXIT_DONE);
+}
+
 /* One policy for each value of the label app among the service's instances. */
 static void write_policy(const struct args *a, const struct node *service, struct str app,
-                         bool is_only, struct json_writer *w)
+                         struct str name, struct json_writer *w)
 {
     const unsigned depth = w->depth;
-    struct str name = node_text(service, "name");
 
     json_object(w, NULL);
     json_cstr(w, "apiVersion", "security.istio.io/v1");
     json_cstr(w, "kind", "AuthorizationPolicy");
     json_object(w, "metadata");
-    if (is_only)
-        json_str(w, "name", name);
-    else
-        json_strf(w, "name", "%.*s.%.*s", STR_ARG(name), STR_ARG(app));
+    json_str(w, "name", name);
     json_str(w, "namespace", node_text(service, "namespace"));
     if (args_has(a, "trial")) {
         json_object(w, "annotations");
@@ -120,10 +145,13 @@ static int add_policies(struct call *c, const struct node *service, struct node 
         puts("---");
     print_comments(service);
     do {
+        const struct str name = policy_name(c, service, app);
         struct json_writer w = json_writer(&text);
 
+        if (!args_has(c->args, "trial"))
+            warn_of_replacement(c->args, node_text(service, "namespace"), name);
         write_policy(c->args, service, app && app->text.n ? app->text : node_text(service, "name"),
-                     !first || !first->next, &w);
+                     name, &w);
         rc = json_read(arena_str(&c->arena, buf_str(&text)), &c->arena, &policy, err);
         buf_clear(&text);
         if (rc == 0 && !output_is_json(c->args)) {
@@ -203,7 +231,7 @@ static int suggest_run(const struct args *a)
 static const struct flag flags[] = {
     {"namespace", 'n', FLAG_TEXT, "NAME", "Namespace of the services (default: \"default\")."},
     {"trial", 0, FLAG_SWITCH, NULL,
-     "Add the annotation istio.io/dry-run: calls are only logged, not refused."},
+     "Write policies NAME-trial with istio.io/dry-run: calls are only logged, not refused."},
     {"output", 'o', FLAG_TEXT, "yaml|json", "Output format (default yaml)."},
     CALL_SOCKET_FLAG,
 };

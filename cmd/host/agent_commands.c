@@ -299,7 +299,7 @@ const struct command agent_commands[] = {
     {"leave", "[flags]", "Take this host out of the mesh.",
      "Stops and disables the agent, has the server remove the host and revoke its certificates, removes the agent's rules,\n"
      "and deletes its keys and state. The host's programs are then reached directly: guarded ports are open. agent.ini and\n"
-     "services.d stay, for a later weft join. To let long requests end first, run weft drain --all.",
+     "the services stay, for a later weft join. To let long requests end first, run weft drain --all.",
      leave_flags, COUNT(leave_flags), 0, 0, leave_run},
     {"agent run", "[flags]", "Run the data plane of this host in the foreground.",
      "Services are read from CONFIG/services.d/NAME.ini, and again on SIGHUP:\n\n"

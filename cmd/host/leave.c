@@ -2,10 +2,13 @@
  * that an interrupted command can be repeated. */
 #include "cmd/host/leave.h"
 
+#include <dirent.h>
+#include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #include "cmd/agent/certs/recovery.h"
+#include "cmd/agent/config/services.h"
 #include "cmd/agent/config/settings.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
@@ -176,6 +179,30 @@ static int remove_rules(const struct leave *l, struct err *err)
 
 /* ---- the command ---- */
 
+/* What `weft service add` has written is configuration, and stays like services.d. */
+static int delete_all_but_services(const struct leave *l, struct err *err)
+{
+    DIR *folder = opendir(l->agent_dir);
+    struct arena a;
+    int rc = 0;
+
+    if (!folder)
+        return errno == ENOENT ? 0 : err_errno(err, ERR_IO, "%s", l->agent_dir);
+    arena_init(&a);
+    for (const struct dirent *e; rc == 0 && (e = readdir(folder));) {
+        const char *path = arena_printf(&a, "%s/%s", l->agent_dir, e->d_name).p;
+
+        if (strcmp(e->d_name, SERVICES_ADDED) == 0)
+            (void)rmdir(path); /* if it is empty */
+        else if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0)
+            rc = installation_remove_tree(path, err);
+    }
+    (void)closedir(folder);
+    (void)rmdir(l->agent_dir);
+    arena_done(&a);
+    return rc;
+}
+
 static int delete_state(const struct leave *l, struct err *err)
 {
     const struct owner owner = owner_of_folder(l->state_dir);
@@ -184,7 +211,7 @@ static int delete_state(const struct leave *l, struct err *err)
 
     if (owner_become(&owner, err))
         return -1;
-    rc = installation_remove_tree(l->agent_dir, err);
+    rc = delete_all_but_services(l, err);
     return owner_return(&owner, rc ? &later : err) ? -1 : rc;
 }
 

@@ -93,6 +93,18 @@ static int report_refusals(struct str lines, const char *service, struct arena *
     return code;
 }
 
+/* A new service may not have the identity that its owner expects. */
+static void print_identity_note(const struct node *status)
+{
+    const struct node *notes = node_get(status, STR("notes"));
+    size_t at;
+
+    for (const struct node *n = notes ? notes->first : NULL; n; n = n->next) {
+        if (str_find(n->text, STR("default_caller"), &at))
+            fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(n->text));
+    }
+}
+
 int agent_await_registration(const struct args *args, const char *service)
 {
     const int64_t end_ms = screen_now_ms() + REGISTER_MS;
@@ -113,6 +125,7 @@ int agent_await_registration(const struct args *args, const char *service)
                         "callers do not know of a change: weft status\n");
     else if (code == EXIT_DONE)
         code = report_refusals(node_text(status, "refusals"), service, &a);
+    print_identity_note(status);
     if (!service && status && node_text(status, "needsRestart").n > 0) {
         fprintf(stderr,
                 "weft: services.d was reloaded, but a change of %.*s in agent.ini needs a restart, "

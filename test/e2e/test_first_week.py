@@ -152,6 +152,7 @@ def test_a_host_that_has_called_as_itself_keeps_that_identity(m):
     reload(shop.service("late", 8090))
     assert account(shop) == before and shop.status()["callsAs"].endswith(before)
     assert [n for n in shop.status()["notes"] if "default_caller = true" in n]
+    assert "keep the host's identity" in shop.weft("agent", "reload").stderr
 
 
 def test_every_host_may_offer_a_common_service(m):

@@ -155,7 +155,11 @@ def test_callers_are_remembered_across_restarts_and_suggested_for_a_namespace(m)
     m.apply(c.weft("policy", "suggest", "--trial").stdout)
     m.wait_service(m["edge"], "http://shop:8080/")
     m.apply(text)
+    trial = c.weft("policy", "suggest", "--trial").stdout
+    m.apply(trial)
     assert m["edge"].http("http://shop:8080/").status == 403
+    assert c.weft("delete", "-f", "-", text=trial).returncode == 0
+    assert "replaces the AuthorizationPolicy default/shop" in c.weft("policy", "suggest", "shop").stderr
     assert m["web"].http("http://shop:8080/").status == m["shop"].http("http://web:8080/").status == 200
     wait_until("the site answers", lambda: visit(m, "one") == "200 first")
     (c.dir / "all.json").write_text(c.weft("policy", "suggest", "-o", "json").stdout)
@@ -293,8 +297,11 @@ def test_a_host_that_leaves_is_gone_and_as_it_was_before(m):
     assert "no member" in weft(db, "leave")
     db.join()
     m.wait_service(m["shop"], "http://db:8080/")
+    weft(c, "host grant db cache")
+    weft(db, "service add cache port=6379")
     weft(c, "host remove db")
     assert "has left" in weft(db, "leave")
+    assert [p.name for p in (db.state / "agent").rglob("*.*")] == ["default.cache.ini"]
 
 
 # ---- another machine takes over; these end the mesh ----
