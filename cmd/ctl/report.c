@@ -19,6 +19,7 @@
 
 #define ARCHIVE_BYTES ((size_t)1 << 30)
 #define PROGRAM_MS    60000
+#define AGENT_MS      15000 /* for the first page of a local agent, which may be frozen */
 
 struct report {
     const struct args *args;
@@ -199,6 +200,16 @@ static bool add_response(struct report *r, const char *folder, const struct repo
     return true;
 }
 
+static struct str explain_absence(struct call *c, const struct err *err, int64_t waited_ms)
+{
+    if (c->socket == call_remote)
+        return str_from(err->text);
+    if (waited_ms < c->timeout_ms / 2)
+        return arena_printf(&c->arena, "nothing answers at %s", c->socket);
+    return arena_printf(&c->arena, "the process at %s runs, but gave no answer in %lld s",
+                        c->socket, (long long)c->timeout_ms / 1000);
+}
+
 /* Returns false if a page is missing. A daemon that does not answer is not asked again. */
 static bool add_pages(struct report *r, const char *folder, const char *socket, const char *prefix,
                       const struct report_page *pages)
@@ -206,19 +217,19 @@ static bool add_pages(struct report *r, const char *folder, const char *socket, 
     bool is_whole = true, is_away = false;
 
     for (const struct report_page *page = pages; page->file && !is_away; page++) {
+        int64_t started_ms = clock_wall_ms();
         struct call c;
         struct err err;
 
         output_progress("reading %s/%s", folder, page->file);
         call_init(&c, r->args);
         c.socket = socket;
+        if (page == agent_pages && prefix[0] == '\0')
+            c.timeout_ms = AGENT_MS;
         is_away = call_send(&c, "GET", arena_printf(&c.arena, "%s%s", prefix, page->path),
                             "application/json", "application/json", STR_NONE, &err) != 0;
         if (is_away)
-            add_missing(r, folder, "",
-                        socket == call_remote
-                            ? str_from(err.text)
-                            : arena_printf(&c.arena, "nothing answers at %s", socket));
+            add_missing(r, folder, "", explain_absence(&c, &err, clock_wall_ms() - started_ms));
         else if ((is_away = c.status == 503 && page == pages))
             add_missing(r, folder, "", node_text(c.root, "detail"));
         is_whole = !is_away && add_response(r, folder, page, &c) && is_whole;

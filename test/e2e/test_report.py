@@ -1,6 +1,8 @@
 """weft report: one file with the state of the mesh, and without its secrets."""
 
 import json
+import os
+import signal
 import tarfile
 
 import pytest
@@ -131,6 +133,17 @@ def test_only_an_administrator_reads_a_page(mesh):
     assert "server/status.json" in files and not [name for name in files if name.startswith("hosts/")]
     assert mesh.api("POST", "/v1/requests", {"page": "config_dump"})[0] in (400, 422)
     assert mesh.api("GET", "/v1/hosts/web/pages/reload")[0] == 404
+
+
+@pytest.mark.takes_long("CHECK_LONG")
+def test_a_frozen_agent_is_told_from_an_absent_one(mesh):
+    os.kill(mesh["shop"].agent.pid, signal.SIGSTOP)
+    try:
+        contents = report(mesh["shop"])["contents.txt"]
+    finally:
+        os.kill(mesh["shop"].agent.pid, signal.SIGCONT)
+    (line,) = [x for x in contents.splitlines() if x.startswith("agent/")]
+    assert "runs, but gave no answer" in line
 
 
 def test_an_agent_that_is_away_is_named_and_the_rest_is_kept(mesh):
