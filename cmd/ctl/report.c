@@ -44,6 +44,9 @@ static const struct report_page server_pages[] = {
     {"revisions.json", "/v1/revisions?limit=100", report_redact_quotes},
     {"endpoints.json", "/v1/endpoints", report_redact_quotes},
     {"traffic.json", "/v1/traffic", report_redact_quotes},
+    {"findings.json", "/v1/traffic/findings?last=24h", report_redact_quotes},
+    {"counts.json", "/v1/traffic/counts?last=24h&by=caller,service,status,cause",
+     report_redact_quotes},
     {"metrics.txt", "/metrics", NULL},
     {0},
 };
