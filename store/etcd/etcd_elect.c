@@ -323,23 +323,36 @@ void etcd_elect_step(struct etcd_store *e)
 
 /* ---- from outside ---- */
 
-/* Leaves *name as it is if etcd does not tell. */
-static void look_for_live(struct etcd_client *c, const struct layout *l, struct arena *a,
-                          struct str *name)
+/* Returns whether etcd has answered. */
+static bool wait_for_summary(struct etcd_client *c, const struct layout *l, struct arena *a,
+                             struct layout_summary *s)
 {
     struct etcd_call *call = etcd_read_summary(c, l);
     int64_t until = etcd_now_ms() + ANSWER_MS;
     const struct etcd_answer *answer;
-    struct layout_summary s;
     struct etcd_reply reply;
+    bool is_read;
 
     while (!(answer = etcd_call_answer(call)) && etcd_now_ms() < until)
         (void)etcd_client_wait(c, until);
-    if (answer && answer->status == ETCD_OK && etcd_read_range(answer->text, a, &reply)) {
-        layout_read_summary(l, &reply, a, &s);
-        *name = s.live_count > 0 ? str_from(s.live[0].server.name) : STR_NONE;
-    }
+    is_read = answer && answer->status == ETCD_OK && etcd_read_range(answer->text, a, &reply);
+    if (is_read)
+        layout_read_summary(l, &reply, a, s);
     etcd_call_end(&call);
+    return is_read;
+}
+
+bool etcd_is_marked_set_back(const struct etcd_transport *t, const struct etcd_settings *settings,
+                             const struct etcd_key *key, struct arena *a)
+{
+    const struct layout l = {str_from(settings->prefix), *key};
+    struct layout_summary s;
+    struct err unusable;
+    struct etcd_client *c = etcd_client_start(t, settings, &unusable);
+    bool is_marked = c && wait_for_summary(c, &l, a, &s) && s.newest_name;
+
+    etcd_client_stop(c);
+    return is_marked;
 }
 
 struct str etcd_find_live_server(const struct etcd_transport *t,
@@ -354,8 +367,10 @@ struct str etcd_find_live_server(const struct etcd_transport *t,
 
     while (c) {
         int64_t next = etcd_now_ms() + LOOK_MS;
+        struct layout_summary s;
 
-        look_for_live(c, &l, a, &name);
+        if (wait_for_summary(c, &l, a, &s))
+            name = s.live_count > 0 ? arena_str(a, str_from(s.live[0].server.name)) : STR_NONE;
         if (name.n == 0 || etcd_now_ms() >= until)
             break;
         while (etcd_client_wait(c, next))

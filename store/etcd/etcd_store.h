@@ -66,6 +66,9 @@ int etcd_store_leave(struct etcd_store *e, struct err *err);
 struct str etcd_find_live_server(const struct etcd_transport *t,
                                  const struct etcd_settings *settings, const struct etcd_key *key,
                                  struct arena *a);
+/* Has a server noted in etcd that it was set back? False if etcd does not tell. */
+bool etcd_is_marked_set_back(const struct etcd_transport *t, const struct etcd_settings *settings,
+                             const struct etcd_key *key, struct arena *a);
 
 int etcd_store_format(struct store *s, int *out, struct err *err); /* of ETCD_FORMAT_KEY */
 /* Commit `t` with the new format. ERR_CONFLICT if a live server cannot read that format. */

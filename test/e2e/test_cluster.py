@@ -239,6 +239,33 @@ def test_a_recovery_keeps_what_only_the_member_had(mesh, version):
     cluster.wait_well()
 
 
+def test_a_recovery_is_accepted_when_etcd_was_set_back(mesh):
+    cluster = Cluster(mesh, 1)
+    server = cluster[0]
+    server.stop()
+    data = next((server.host.state / "etcd").glob("data-*"))
+    earlier = shutil.copytree(data, mesh.dir / "earlier")
+    server.start()
+    wait_until("a change", lambda: apply(server, "later"))
+    assert "has a majority" in server.weft("server", "recover").stderr
+    server.stop()
+    shutil.rmtree(data)
+    shutil.copytree(earlier, data)
+    server.host.start("member", binary(), "server", "etcd")  # it outlives the server, as the unit does
+    wait_until("the member listens", lambda: server.host.listens(CLIENT_PORT))
+    server.start(ready=False)
+    wait_until("the server answers", lambda: server.api("GET", "/v1/status")[0] == 200)
+    assert "weft server recover" in problem(server, "etcd-set-back")
+    wait_until(
+        "etcd has the mark", lambda: "@set-back" in etcdctl(server, "get", "--prefix", "--keys-only", "/").stdout
+    )
+    server.stop()
+    must(server.weft("server", "recover"))
+    server.start()
+    cluster.wait_well()
+    assert "later" in names(server)
+
+
 @long
 def test_a_full_database_is_compacted_and_defragmented(mesh, version):
     cluster = Cluster(mesh, 1, version, ETCD_QUOTA_BACKEND_BYTES=str(16 << 20))

@@ -55,7 +55,8 @@ static int read_copy(struct recovery *r, struct err *err)
     if (!is_copy)
         return err_set(err, ERR_CONFLICT, "this server does not use etcd, so it needs no recovery");
     if (r->etcd.is_managed && !args_has(r->args, "force") &&
-        member_checks_try(&r->etcd, &silent) == 0)
+        member_checks_try(&r->etcd, &silent) == 0 &&
+        !storage_is_set_back(r->settings.state_dir, &r->etcd, &r->arena))
         return err_set(err, ERR_CONFLICT,
                        "etcd has a majority, so nothing needs to be recovered: see weft status. To "
                        "replace a lost server, use weft server remove and weft server join");

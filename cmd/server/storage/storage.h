@@ -53,6 +53,9 @@ int storage_catch_up(const char *state_dir, const struct etcd_settings *settings
 /* For a restore: etcd_find_live_server, with the contents of store.key. */
 struct str storage_find_live_server(const struct etcd_settings *settings, struct str key,
                                     struct arena *a);
+/* Has a server noted in etcd that it was set back? */
+bool storage_is_set_back(const char *state_dir, const struct etcd_settings *settings,
+                         struct arena *a);
 
 /* Called once, from the loop. `err` is NULL on success. */
 typedef void storage_moved_fn(void *arg, const struct err *err);

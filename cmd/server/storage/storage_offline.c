@@ -63,6 +63,16 @@ struct str storage_find_live_server(const struct etcd_settings *settings, struct
     return etcd_find_live_server(&grpc_transport, settings, &parsed, a);
 }
 
+bool storage_is_set_back(const char *state_dir, const struct etcd_settings *settings,
+                         struct arena *a)
+{
+    struct etcd_key key;
+    struct err unusable;
+
+    return store_key_read(state_dir, &key, &unusable) == 0 &&
+           etcd_is_marked_set_back(&grpc_transport, settings, &key, a);
+}
+
 int storage_catch_up(const char *state_dir, const struct etcd_settings *settings, struct err *err)
 {
     struct etcd_store_options o = {
