@@ -161,6 +161,12 @@ def test_a_cluster_needs_etcd_and_its_ports_before_anything_is_made(mesh):
     assert server.weft("server", "etcd", "--child", "--state-dir", server.host.state).returncode == 7
 
 
+def test_a_member_keeps_to_its_address(mesh):
+    server = Cluster(mesh, 1)[0]
+    clone = server.clone("clone")
+    assert f"belongs to {server.host.ip4}, which is not an address" in clone.weft("server", "etcd").stderr
+
+
 def test_a_certificate_that_has_ended_is_renewed_without_etcd(mesh):
     cluster = Cluster(mesh, 1)
     server = cluster[0]

@@ -123,6 +123,7 @@ static int begin_member(struct managed_etcd *m, uint64_t id, struct str initial,
     own_member_dissolve(&m->own);
     stop_child(m);
     m->own.id = id;
+    m->own.is_local = own_member_has_address(&m->own);
     m->own.data = random_u64() | 1;
     m->own.initial = arena_str(&m->own.arena, initial).p;
     m->starts = 0;

@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -74,6 +75,7 @@ static int read_member(struct own_member *m, const struct node *root, struct err
     m->id = id;
     m->data = data;
     m->votes = node_is_true(root, "votes");
+    m->is_local = node_is_true(root, "local");
     return 0;
 }
 
@@ -110,6 +112,7 @@ int own_member_save(const struct own_member *m, struct err *err)
     json_strf(&w, "id", "%llx", (unsigned long long)m->id);
     json_strf(&w, "data", "%llx", (unsigned long long)m->data);
     json_bool(&w, "votes", m->votes);
+    json_bool(&w, "local", m->is_local);
     json_end(&w);
     rc = file_write(path_of(m, "member.json", path), buf_str(&text), 0600, err);
     buf_done(&text);
@@ -148,6 +151,25 @@ struct etcd_settings own_member_settings(const struct own_member *m, struct aren
                                   .cert_file = m->cert_file,
                                   .key_file = m->key_file,
                                   .is_managed = true};
+}
+
+bool own_member_has_address(const struct own_member *m)
+{
+    struct sockaddr_storage sa;
+    struct addr at;
+    socklen_t length;
+    bool is_bound;
+    int fd;
+
+    if (!addr_parse_ip(own_member_host(m), &at))
+        return false;
+    at.port = 0;
+    length = addr_to_sockaddr(&at, &sa);
+    fd = socket(sa.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    is_bound = fd >= 0 && bind(fd, (struct sockaddr *)&sa, length) == 0;
+    if (fd >= 0)
+        close(fd);
+    return is_bound;
 }
 
 static struct addr listen_address(const struct own_member *m, unsigned distance)
@@ -416,9 +438,26 @@ static int set_environment(struct own_member *m, bool is_alone, struct err *err)
     return rc ? err_errno(err, ERR_IO, "the environment of etcd") : 0;
 }
 
-/* The lock comes first: the server changes member.json, and then ends whoever has the lock. */
+/* On a clone, the member would vote in the name of the original, whose log then falls behind what
+ * the leader knows of it. */
+static int check_address(const struct own_member *m, struct err *err)
+{
+    if (!m->is_local || own_member_has_address(m))
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "the member of etcd belongs to %.*s, which is not an address of this machine "
+                   "now: if this is a clone or has a new address, add it with weft server join "
+                   "--replace",
+                   STR_ARG(own_member_host(m)));
+}
+
+/* The lock comes before the load that counts: the server changes member.json, and then ends
+ * whoever has the lock. */
 int own_member_exec(struct own_member *m, bool is_alone, struct err *err)
 {
+    /* Before the lock, so that a refusal is not taken for a crash. */
+    if (!is_alone && own_member_load(m, err) == 0 && check_address(m, err))
+        return -1;
     if (take_lock(m, err) || own_member_load(m, err))
         return -1;
     if (!own_member_can_start(m))

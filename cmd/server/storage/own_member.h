@@ -38,6 +38,7 @@ struct own_member {
     uint64_t id;         /* in etcd; 0: it creates the cluster, or has no member yet */
     uint64_t data;       /* names its folder; 0: it has no member yet */
     bool votes;
+    bool is_local; /* the host of `link` has been an IP address of this machine */
 };
 
 void own_member_init(struct own_member *m, const char *state_dir);
@@ -73,6 +74,9 @@ bool own_member_has_old_trust(const struct own_member *m); /* etcd reads ca.pem 
 /* End the process, and delete member.json and the data. */
 void own_member_dissolve(struct own_member *m);
 void own_member_remove_old_data(const struct own_member *m);
+
+/* Does this machine have the IP address of `link` now? Not behind NAT, nor if it is a name. */
+bool own_member_has_address(const struct own_member *m);
 
 /* Become etcd; it returns only on failure. With `is_alone`, the member forgets all others and
  * listens on the loopback interface only. */
