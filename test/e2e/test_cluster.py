@@ -166,6 +166,12 @@ def test_a_member_keeps_to_its_address(mesh):
     clone = server.clone("clone")
     assert f"belongs to {server.host.ip4}, which is not an address" in clone.weft("server", "etcd").stderr
 
+    server.stop()
+    ini = server.host.config / "server.ini"
+    ini.write_text(re.sub(r"(?m)^(link_advertise.*):15013", r"\1:15113", ini.read_text()))
+    server.start()
+    assert f"keeps the former one, {server.host.ip4}:15013" in problem(server, "etcd-member")
+
 
 def test_a_certificate_that_has_ended_is_renewed_without_etcd(mesh):
     cluster = Cluster(mesh, 1)

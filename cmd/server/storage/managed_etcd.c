@@ -440,8 +440,32 @@ void managed_etcd_leave(struct managed_etcd *m, const struct etcd_settings *s)
         own_member_dissolve(&m->own);
 }
 
+static void add_new_address(const struct managed_etcd *m, struct problems *p)
+{
+    const struct peers *peers = m->server->peers;
+    const char *link, *remedy;
+    struct arena a;
+
+    arena_init(&a);
+    link = server_link_address(&m->server->settings, &a);
+    remedy = peers_count(peers) > 1
+                 ? arena_printf(&a,
+                                "weft server remove %s on another server, and then weft server "
+                                "join TOKEN --replace --start on this one",
+                                m->server->name)
+                       .p
+                 : "weft server move --to sqlite, and then weft server move --to etcd";
+    if (strcmp(link, m->own.link) != 0)
+        problems_add(p, "etcd-member",
+                     "server %s has the address %s, but its member of etcd keeps the former one, "
+                     "%s: change it back, or run %s",
+                     m->server->name, link, m->own.link, remedy);
+    arena_done(&a);
+}
+
 void managed_etcd_problems(const struct managed_etcd *m, struct problems *p)
 {
+    add_new_address(m, p);
     if (!m->own.votes)
         problems_add(p, "etcd-joining",
                      "this server's member of etcd does not vote yet%s%s%s: wait, and if that "
