@@ -231,6 +231,14 @@ def test_a_member_that_crashes_at_every_start_is_replaced(mesh):
 
 
 @long
+def test_without_a_majority_status_does_not_say_that_the_others_run(mesh):
+    first, second = Cluster(mesh, 2)
+    second.unplug()
+    wait_until("status is unsure", lambda: "cannot tell without etcd" in first.weft("status").stdout, 60, every=0.5)
+    assert "runs, but" not in first.weft("status").stdout
+
+
+@long
 def test_a_recovery_keeps_what_only_the_member_had(mesh, version):
     cluster = Cluster(mesh, 3, version)
     first, second, third = cluster

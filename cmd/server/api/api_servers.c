@@ -151,6 +151,11 @@ void api_servers_problems(const struct api *api, const struct peer_query *peer_q
             problems_add(p, "server-down",
                          "server %.*s is down: start it, or if it is gone: weft server remove %.*s",
                          STR_ARG(x->name), STR_ARG(x->name));
+        else if (condition == SERVER_UNREACHABLE && store_is_stale(s->store))
+            problems_add(p, "server-unreachable",
+                         "server %s does not reach server %.*s at %.*s (%s), and cannot tell "
+                         "without etcd whether it runs: start it, or open that port",
+                         s->name, STR_ARG(x->name), STR_ARG(x->link), why_silent(x));
         else if (condition == SERVER_UNREACHABLE)
             problems_add(p, "server-unreachable",
                          "server %.*s runs, but server %s does not reach it at %.*s (%s): open "

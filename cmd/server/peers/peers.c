@@ -377,7 +377,9 @@ void peers_problems(const struct peers *p, struct problems *out)
         const struct peer *x = p->all[i];
 
         advertised_problems(x, out);
-        if (x->server.is_reachable && x->unheard_ticks > TICKS_UNHEARD)
+        /* Without etcd, leases do not end, so nothing shows that the other one runs. */
+        if (x->server.is_reachable && x->unheard_ticks > TICKS_UNHEARD &&
+            !store_is_stale(p->server->store))
             problems_add(out, "server-unreachable",
                          "server %.*s runs, but does not reach server %.*s at %.*s: open that port "
                          "between the servers, or correct link_advertise in server.ini",
