@@ -55,9 +55,8 @@ int server_check_membership(const struct server_state *s, struct err *err)
     if (!peers_is_removed(s->peers))
         return 0;
     return err_set(err, ERR_MISSING,
-                   "this server was removed from the mesh; to add it again, delete server.ini and "
-                   "%s, and run weft server join",
-                   s->settings.state_dir);
+                   "this server was removed from the mesh; to add it again, run weft server join "
+                   "TOKEN --replace");
 }
 
 int server_parts_open(struct server_parts *p, struct err *err)

@@ -312,7 +312,8 @@ int init_claim_folder(const char *state, const char *ini, struct arena *a, struc
         (void)unlink(mark); /* of an init that was cut short after its last step */
         return err_set(err, ERR_CONFLICT,
                        "there is a server here already (%s): start it with weft server run, create a "
-                       "join token with weft token create; to start over, remove %s and %s first",
+                       "join token with weft token create; to add this machine to a mesh's servers, use "
+                       "weft server join --replace; to start over, move %s and %s away first",
                        db, ini, state);
     }
     if (file_exists(mark))
