@@ -407,6 +407,7 @@ void both_ends_add(struct both_ends *b, const struct history_key *k, bool is_rep
         b->repeated.failed_connections += failed_connections;
     } else {
         call_counts_add(&b->seen, c);
+        b->connections += k->name.is_tcp ? c->n[COUNTER_CALLS] : 0;
         b->failed_connections += failed_connections;
     }
 }
@@ -418,14 +419,16 @@ static uint64_t less(uint64_t a, uint64_t b)
 
 void both_ends_combine(const struct both_ends *b, struct call_counts *out)
 {
+    /* A failure at the destination counts only for a connection that its caller took as good. A
+     * caller of HTTP has counted its requests, whatever became of their connections. */
+    uint64_t known = less(b->failed_connections, b->repeated.broken),
+             unseen = less(MIN(b->repeated.failed_connections, b->connections), known);
     uint64_t *n = out->n;
 
     *out = b->seen;
     n[COUNTER_CLIENT_ERRORS] =
         less(n[COUNTER_CLIENT_ERRORS], b->repeated.refused - b->repeated.broken);
-    n[COUNTER_FAILED] =
-        less(n[COUNTER_FAILED], b->repeated.broken) +
-        less(b->repeated.failed_connections, less(b->failed_connections, b->repeated.broken));
+    n[COUNTER_FAILED] = less(n[COUNTER_FAILED], b->repeated.broken) + unseen;
     n[COUNTER_FAILED] = MIN(n[COUNTER_FAILED], n[COUNTER_CALLS]);
     n[COUNTER_REFUSED] = MIN(n[COUNTER_REFUSED] + b->repeated.refused,
                              less(n[COUNTER_CALLS], n[COUNTER_FAILED] + n[COUNTER_CLIENT_ERRORS]));

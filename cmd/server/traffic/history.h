@@ -97,7 +97,7 @@ static inline bool history_step_overlaps(const struct history_step *s, int64_t f
 /* The reports of both ends about a set of calls. It starts zeroed. */
 struct both_ends {
     struct call_counts seen;
-    uint64_t failed_connections; /* of `seen` */
+    uint64_t connections, failed_connections; /* of `seen` */
     struct {
         uint64_t refused, broken, failed_connections;
     } repeated;

@@ -451,3 +451,21 @@ TEST(a_call_that_both_ends_report_counts_once)
     CHECK_INT(calls_of_the_day(), 10);
     end();
 }
+
+TEST(a_broken_connection_at_the_destination_fails_no_request_that_was_served)
+{
+    static const struct history_key arrived = {.name = {.is_tcp = true, .is_destination = true}};
+    static const struct call_counts sent = {.n = {[COUNTER_CALLS] = 100, [COUNTER_FAILED] = 3}},
+                                    broken = {.n = {[COUNTER_CALLS] = 21, [COUNTER_FAILED] = 21}};
+
+    for (int is_tcp = 0; is_tcp < 2; is_tcp++) {
+        const struct history_key caller = {.name = {.is_tcp = is_tcp}};
+        struct both_ends ends = {0};
+        struct call_counts sum;
+
+        both_ends_add(&ends, &caller, false, &sent);
+        both_ends_add(&ends, &arrived, true, &broken);
+        both_ends_combine(&ends, &sum);
+        CHECK_INT(sum.n[COUNTER_FAILED], is_tcp ? 21 : 3);
+    }
+}
