@@ -104,6 +104,11 @@ def test_a_request_decides(m):
     assert explain(m, "shop", "web", "--path", "/gone")[1]["route"]["result"] == "the rule answers 410 by itself"
 
 
+def test_port_80_stands_for_the_http_port(m):
+    assert explain(m, "shop", "web:80")[0] and m["shop"].http("http://web/").status == 200
+    assert not explain(m, "shop", "web:80", "-X", "POST")[0]
+
+
 def test_it_is_readable(m):
     text = m.control.weft("explain", "idle", "default/web").stdout
     assert text.splitlines()[0].startswith("caller     host idle, spiffe://")

@@ -218,12 +218,22 @@ int explain_find_service(struct explanation *e, struct str name, struct err *err
 int explain_find_port(struct explanation *e, struct str text, struct err *err)
 {
     uint64_t port = 0;
+    bool has_alias;
 
     if (text.n && !str_uint(text, 1, UINT16_MAX, &port))
         return err_set(err, ERR_INVALID, "\"%.*s\" is not a port", STR_ARG(text));
     for (size_t i = 0; i < e->to->port_count; i++) {
         if (port == 0 || e->to->ports[i].number == port) {
             e->port = e->to->ports[i].number;
+            return 0;
+        }
+    }
+    /* The first HTTP port also answers on port 80, if the service has an address in the mesh. */
+    has_alias = e->to->vip4.family || e->to->vip6.family ||
+                (!e->to->is_external && e->to->address_count > 0);
+    for (size_t i = 0; port == 80 && has_alias && i < e->to->port_count; i++) {
+        if (app_protocol_of(e->to->ports[i].protocol) == APP_HTTP) {
+            e->port = 80;
             return 0;
         }
     }
@@ -260,13 +270,15 @@ int explain_make_request(struct explanation *e, struct str name, struct err *err
     struct http_head *h = &e->stream.in_head;
     const struct node *headers = e->query.headers;
     struct str path = e->query.path, method = e->query.method;
+    /* A client leaves out the port of its scheme. Without a service, it is a gateway's client. */
+    bool is_default_port = e->port == 80 || (e->port == 443 && !e->to);
 
     http_head_init(h, e->a, true);
     h->version = 11;
     h->scheme = STR("http");
     h->method = method.n ? method : STR("GET");
     h->path = path.n ? path : STR("/");
-    h->authority = arena_printf(e->a, e->port == 80 ? "%.*s" : "%.*s:%u", STR_ARG(name), e->port);
+    h->authority = arena_printf(e->a, is_default_port ? "%.*s" : "%.*s:%u", STR_ARG(name), e->port);
     if (!http_is_token(h->method) || h->path.p[0] != '/')
         return err_set(err, ERR_INVALID, "\"%.*s %.*s\" is no request", STR_ARG(method),
                        STR_ARG(path));
@@ -279,6 +291,16 @@ int explain_make_request(struct explanation *e, struct str name, struct err *err
             http_add(h, arena_lower(e->a, n->key), n->text);
     }
     return 0;
+}
+
+void explain_set_scheme(struct explanation *e, struct str scheme, bool is_client_believed)
+{
+    struct http_head *h = &e->stream.in_head;
+    struct str given;
+
+    if (!is_client_believed || !http_get(h, STR("x-forwarded-proto"), &given) ||
+        !(str_eq(given, STR("http")) || str_eq(given, STR("https"))))
+        http_set(h, STR("x-forwarded-proto"), scheme);
 }
 
 /* ---- the route ---- */
@@ -627,6 +649,8 @@ void explain_outbound(struct explanation *e, const struct listener *l)
                                   .rules = e->rules,
                                   .stream = l->protocol == APP_TCP || e->is_connection ? NULL
                                                                                        : &j.stream};
+    if (j.info.stream)
+        explain_set_scheme(e, STR("http"), true);
     http_head_share(&j.stream.in_head, &e->stream.in_head, e->a);
     if (!j.info.stream || explain_normalise(e, e->rules, l->kind, &j.stream.in_head))
         explain_routes(e, l, &j.info);

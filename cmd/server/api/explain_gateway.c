@@ -40,6 +40,8 @@ void explain_gateway(struct explanation *e, const struct listener *l, const stru
         e->is_connection = true;
     if (e->is_connection)
         e->stream.in_head.path = STR_NONE;
+    else
+        explain_set_scheme(e, e->stream.in_head.scheme, l->trusted_hops > 0);
     http_head_share(&j.stream.in_head, &e->stream.in_head, e->a);
     j.info.stream = e->is_connection ? NULL : &j.stream;
     explain_filters(e, &e->view, find_owner(&e->view.self, l), l, &j);

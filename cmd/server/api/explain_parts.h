@@ -73,6 +73,8 @@ int explain_find_service(struct explanation *e, struct str name, struct err *err
 int explain_find_port(struct explanation *e, struct str text, struct err *err);
 const struct listener *explain_find_listener(struct explanation *e);
 int explain_make_request(struct explanation *e, struct str name, struct err *err);
+/* Set x-forwarded-proto, as the first proxy does before it applies any rule. */
+void explain_set_scheme(struct explanation *e, struct str scheme, bool is_client_believed);
 /* How the caller sees a refusal: a request gets `status`, and a TCP connection has none. */
 struct str explain_refusal(const struct explanation *e, const char *why, unsigned status);
 /* Follow the routes of an outbound listener or a gateway. `info` has the request. */
