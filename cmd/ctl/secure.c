@@ -12,7 +12,7 @@
 
 const struct flag secure_flags[SECURE_FLAGS] = {
     {"namespace", 'n', FLAG_TEXT, "NAME",
-     "All services of this namespace, or the namespace of SERVICE (default: \"default\")."},
+     "All services of this namespace, or the namespace of SERVICE (else \"default\")."},
     {"port", 0, FLAG_TEXT, "PORT",
      "Only this port of SERVICE: the one on which the application listens."},
     {"check", 0, FLAG_SWITCH, NULL, "List the callers that would be refused; change nothing."},
@@ -31,6 +31,7 @@ static const struct table_column refused_columns[] = {
 struct target {
     struct str ns, service, port;
     bool is_mesh;
+    size_t exceptions; /* policies in this scope that go on allowing plaintext */
 };
 
 static struct node *member(struct arena *a, struct node *map, const char *name)
@@ -104,6 +105,47 @@ static struct node *make_document(struct arena *a, const struct node *old, const
     return root;
 }
 
+static bool allows_plaintext(const struct node *mtls)
+{
+    struct str mode = node_text(mtls, "mode");
+
+    return str_eq(mode, STR("PERMISSIVE")) || str_eq(mode, STR("DISABLE"));
+}
+
+/* `port` is empty for all ports. */
+static void warn_of_exception(struct target *t, const struct node *document, struct str port)
+{
+    fprintf(stderr,
+            "warning: PeerAuthentication %.*s/%.*s takes precedence and allows plaintext%s%.*s; "
+            "change or delete it\n",
+            STR_ARG(node_text(document, "metadata.namespace")),
+            STR_ARG(node_text(document, "metadata.name")), port.n ? " on port " : "",
+            STR_ARG(port));
+    t->exceptions++;
+}
+
+/* A policy for a narrower scope overrides that of the target. */
+static void find_exceptions(const struct node *items, struct target *t)
+{
+    const struct node *own = find_document(items, t);
+
+    for (const struct node *n = items && !t->port.n ? items->first : NULL; n; n = n->next) {
+        const struct node *ports = node_path(n, "spec.portLevelMtls"),
+                          *mtls = node_path(n, "spec.mtls");
+        bool is_narrower = !t->service.n && !is_for(n, t) &&
+                           (t->is_mesh || str_eq(node_text(n, "metadata.namespace"), t->ns));
+
+        if (is_narrower && mtls && allows_plaintext(mtls))
+            warn_of_exception(t, n, STR_NONE);
+        if (!ports || !(is_narrower || n == own))
+            continue;
+        for (const struct node *port = ports->first; port; port = port->next) {
+            if (allows_plaintext(port))
+                warn_of_exception(t, n, port->key);
+        }
+    }
+}
+
 static int read_target(const struct args *a, struct target *t)
 {
     uint64_t port;
@@ -140,10 +182,12 @@ static int prepare(const struct args *a, struct target *t, struct buf *body)
         call_init(&all, a);
         code = call_ask(&all, "GET", STR("/v1/peerauthentications"), "application/json",
                         "application/json", STR_NONE);
-        if (code < 0)
-            json_write(
-                make_document(&all.arena, find_document(node_get(all.root, STR("items")), t), t), 0,
-                body);
+        if (code < 0) {
+            const struct node *items = node_get(all.root, STR("items"));
+
+            json_write(make_document(&all.arena, find_document(items, t), t), 0, body);
+            find_exceptions(items, t);
+        }
         (void)call_done(&all, code);
     }
     return call_done(&c, code);
@@ -231,7 +275,7 @@ static bool may_be_overruled(const struct node *answer)
     return has_warning(answer, FIND_SELECTOR_CONFLICT) && !changes_ports(answer);
 }
 
-static int print_check(const struct node *answer)
+static int print_check(const struct node *answer, const struct target *t)
 {
     const struct node *refused = node_get(answer, STR("refused"));
 
@@ -239,7 +283,9 @@ static int print_check(const struct node *answer)
         printf("this server is of an older release, and does not know who calls\n");
         return EXIT_FINDINGS;
     }
-    if (number(refused, "ports") == 0) {
+    if (number(refused, "ports") == 0 && t->exceptions) {
+        printf("nothing would change, and other policies would still allow plaintext\n");
+    } else if (number(refused, "ports") == 0) {
         printf("nothing would change: no such service is registered, or its ports are STRICT "
                "already\n");
     } else if (count_of(refused, "callers")) {
@@ -256,7 +302,7 @@ static int print_check(const struct node *answer)
     return has_findings(answer) ? EXIT_FINDINGS : EXIT_DONE;
 }
 
-static int print_done(const struct node *answer)
+static int print_done(const struct node *answer, const struct target *t)
 {
     const struct node *one = node_path(answer, "results");
 
@@ -264,6 +310,7 @@ static int print_done(const struct node *answer)
     printf("%s (PeerAuthentication %.*s/%.*s %.*s, revision %.*s)\n",
            has_no_effect(answer)      ? "stored, but it has no effect yet"
            : may_be_overruled(answer) ? "stored, but another policy may apply instead"
+           : t->exceptions            ? "stored, but other policies still allow plaintext"
                                       : "mutual TLS is required",
            STR_ARG(node_text(one, "namespace")), STR_ARG(node_text(one, "name")),
            STR_ARG(node_text(one, "result")), STR_ARG(node_text(answer, "revision")));
@@ -304,7 +351,7 @@ static int send_document(const struct args *a, const struct target *t, struct st
         code = is_check && has_findings(c.root) ? EXIT_FINDINGS : EXIT_DONE;
     } else if (code < 0) {
         print_warnings(c.root);
-        code = (is_check ? print_check : print_done)(c.root);
+        code = (is_check ? print_check : print_done)(c.root, t);
     }
     if (t->is_mesh && c.status == 403)
         fprintf(stderr, "weft: without a service or --namespace, weft secure concerns the whole "

@@ -119,6 +119,27 @@ def test_a_credential_that_cannot_work_is_refused(m):
     assert m.revision() == revision
 
 
+def test_explain_sends_the_host_and_the_scheme_of_a_browser(m):
+    match = "match: [{authority: {exact: www.test}, headers: {x-forwarded-proto: {exact: https}}}], "
+    m.apply((ROUTE % "exact").replace("http: [{", "http: [{" + match))
+    assert visit(m, "one") == "200 exact"
+    weft(m.control, "explain edge www.test")
+    weft(m.control, "explain edge www.test -H 'x-forwarded-proto: http'")
+    m.apply(ROUTE % "first")
+
+
+def test_secure_names_the_policies_that_override_it(m):
+    spec = "{selector: {matchLabels: {app: web}}, mtls: {mode: PERMISSIVE}, portLevelMtls: {8080: {mode: DISABLE}}}"
+    m.apply(f"apiVersion: security.istio.io/v1\nkind: PeerAuthentication\nmetadata: {{name: old}}\nspec: {spec}\n")
+    said = weft(m.control, "secure -n default")
+    assert "default/old takes precedence and allows plaintext;" in said and "plaintext on port 8080" in said
+    assert "mutual TLS is required" not in said
+    assert "default/old" in m.control.weft("secure", "--check").stderr
+    assert "default/old" not in m.control.weft("secure", "--check", "-n", "other").stderr
+    m.delete("peerauthentication", "old")
+    m.delete("peerauthentication", "default")
+
+
 def test_wide_tables_say_what_a_document_applies_to(m):
     shown = weft(m.control, "get gw,vs -o wide")
     assert "istio=ingressgateway" in shown and re.search(r"www.test +public", shown)
