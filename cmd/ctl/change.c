@@ -494,7 +494,7 @@ const struct command change_commands[] = {
     {"rollback", "REVISION [KIND/NAME] [flags]",
      "Restore all documents, or one, as they were at a revision.",
      "The result is a new revision, so a rollback can be rolled back. A certificate that has been "
-     "renewed since stays, unless you name it or nothing else has changed. An operator who is "
+     "renewed since stays, unless you name it or undo only its renewal. An operator who is "
      "limited to namespaces restores only these.\n\n"
      "  weft rollback 41 --dry-run\n  weft rollback 41 --wait\n  weft rollback 41 vs/reviews",
      rollback_flags, COUNT(rollback_flags), 1, 3, rollback_run},

@@ -198,6 +198,8 @@ def test_a_rollback_keeps_a_renewed_certificate_unless_it_is_named(m):
     weft(c, "credential create www --cert renewed.crt --key renewed.key")
     assert f"weft rollback {good} cred/www" in weft(c, f"rollback {good} --wait")
     assert visit(m, "renewed") == "200 first"
+    assert f"weft rollback {good} cred/www" in weft(c, f"rollback {good} --wait")
+    assert visit(m, "renewed") == "200 first"
     m.apply(ROUTE % "third")
     weft(c, f"rollback {good} cred/www --wait")
     assert visit(m, "one") == "200 third"

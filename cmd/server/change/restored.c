@@ -68,6 +68,13 @@ static void warn_of_kept(struct change *x, const struct revision_object *o,
                                (long long)x->restore, STR_ARG(o->name), STR_ARG(o->ns));
 }
 
+/* That nothing else differs is not enough: the same is true when a rollback is repeated. */
+static bool is_renewal_meant(const struct change *x, size_t other_changes)
+{
+    return other_changes == 0 &&
+           (x->restored_kind || x->restore == revision_current(x->to->server->revisions) - 1);
+}
+
 static int keep_certificates(struct change *x, struct err *err)
 {
     struct revision_comparison *c = &x->comparison;
@@ -86,7 +93,8 @@ static int keep_certificates(struct change *x, struct err *err)
                            "the certificate that Credential %.*s/%.*s had then has expired; store "
                            "a valid one with weft credential create",
                            STR_ARG(o->ns), STR_ARG(o->name));
-        if (changes[i] == CERTIFICATE_EXPIRED || (changes[i] == CERTIFICATE_RENEWED && others > 0))
+        if (changes[i] == CERTIFICATE_EXPIRED ||
+            (changes[i] == CERTIFICATE_RENEWED && !is_renewal_meant(x, others)))
             warn_of_kept(x, o, changes[i]);
         else
             c->pairs[count++] = c->pairs[i];

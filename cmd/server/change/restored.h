@@ -2,7 +2,7 @@
  *
  * Certificates are renewed by jobs that know nothing of rollbacks, and will not repeat the renewal.
  * So a Credential stays as it is if its former certificate has expired, or if it was renewed and
- * other documents are restored as well.
+ * the rollback neither names it nor undoes only that renewal.
  */
 #pragma once
 
