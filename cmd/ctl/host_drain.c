@@ -112,6 +112,63 @@ static void print_drained(struct call *c)
                STR_ARG(closed));
 }
 
+static bool is_on_host(const struct node *instance, struct str host)
+{
+    return str_eq(node_text(instance, "host"), host) || str_eq(node_text(instance, "hostId"), host);
+}
+
+/* Does another host serve this version? An empty version stands for any. */
+static bool is_served_elsewhere(const struct node *instances, struct str host, struct str version)
+{
+    for (const struct node *n = instances->first; n; n = n->next) {
+        if (!is_on_host(n, host) && !node_text(n, "withdrawn").n &&
+            !node_is_true(n, "lastResort") &&
+            (!version.n || str_eq(node_text(n, "labels.version"), version)))
+            return true;
+    }
+    return false;
+}
+
+static void warn_if_last(struct call *c, const struct node *item)
+{
+    const struct args *a = c->args;
+    const struct node *instances = node_path(item, "endpoints.workloads");
+    const struct node *own = instances ? instances->first : NULL;
+    struct str host = str_from(a->rest[0]), fqdn = node_text(item, "service"), ns, name, version;
+
+    while (own && !is_on_host(own, host))
+        own = own->next;
+    if (!own || node_is_true(own, "gateway") || !str_cut(&fqdn, '/', &ns) ||
+        !str_cut(&fqdn, '.', &name))
+        return;
+    name = arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(ns), STR_ARG(name));
+    if (a->rest_count > 1 &&
+        !str_eq(name, arena_printf(&c->arena, "%s%s", strchr(a->rest[1], '/') ? "" : "default/",
+                                   a->rest[1])))
+        return;
+    version = is_served_elsewhere(instances, host, STR_NONE) ? node_text(own, "labels.version")
+                                                             : STR_NONE;
+    if (!is_served_elsewhere(instances, host, version))
+        fprintf(stderr,
+                "warning: no other host serves %.*s%s%.*s, so calls to it fail until weft host "
+                "undrain %s\n",
+                STR_ARG(name), version.n ? " in version " : "", STR_ARG(version), a->rest[0]);
+}
+
+static void warn_of_last_instances(const struct args *a)
+{
+    const struct node *items = NULL;
+    struct call c;
+
+    call_init(&c, a);
+    if (call_ask(&c, "GET", STR("/v1/endpoints"), "application/json", "application/json",
+                 STR_NONE) < 0)
+        items = node_get(c.root, STR("items"));
+    for (const struct node *n = items ? items->first : NULL; n; n = n->next)
+        warn_if_last(&c, n);
+    (void)call_done(&c, EXIT_DONE);
+}
+
 int host_drain_run(const struct args *a)
 {
     struct call c;
@@ -121,6 +178,8 @@ int host_drain_run(const struct args *a)
 
     call_init(&c, a);
     code = send_command(&c, "/drain");
+    if (code < 0)
+        warn_of_last_instances(a);
     waits = code < 0 && !args_has(a, "no-wait") && node_is_true(c.root, "connected") &&
             duration_parse(str_from(args_text(a, "deadline", DEADLINE)), &ns);
     if (waits)
