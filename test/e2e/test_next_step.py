@@ -37,7 +37,7 @@ def weft(host, line, code=0):
     return done.stdout + done.stderr
 
 
-def write_certificate(host, name, days=30.0):
+def write_certificate(host, name, days=30.0, site="www.test"):
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "www.test")])
     now = datetime.datetime.now(datetime.timezone.utc)
@@ -49,7 +49,7 @@ def write_certificate(host, name, days=30.0):
         now - datetime.timedelta(60),
         now + datetime.timedelta(days),
     )
-    builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName("www.test")]), False)
+    builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName(site)]), False)
     pem = serialization.Encoding.PEM
     (host.dir / f"{name}.crt").write_bytes(builder.sign(key, hashes.SHA256()).public_bytes(pem))
     (host.dir / f"{name}.key").write_bytes(
@@ -98,6 +98,13 @@ def test_a_credential_is_renewed_from_one_file_whose_key_stays_secret(m):
     assert visit(m, "two") == "200 first"
     assert "PRIVATE KEY" not in weft(c, "get credential www -o yaml")
     weft(c, f"credential create www --cert one.crt --key one.key --wait --expect-revision {m.revision()}")
+
+
+def test_a_certificate_for_another_name_gets_a_warning(m):
+    for site, warns in (("other.test", True), ("www.test", False)):
+        write_certificate(m.control, "next", site=site)
+        said = weft(m.control, "credential create www --cert next.crt --key next.key --dry-run")
+        assert ("lacks a name" in said) == warns
 
 
 def test_a_credential_that_cannot_work_is_refused(m):

@@ -3,6 +3,7 @@
 #include "cmd/server/auth/confine.h"
 #include "cmd/server/change/owner.h"
 #include "cmd/server/change/registered.h"
+#include "cmd/server/change/renewal.h"
 #include "cmd/server/change/restored.h"
 #include "cmd/server/provider/providers.h"
 #include "cmd/server/publish/documents.h"
@@ -160,8 +161,10 @@ static void check_set(struct server_state *s, struct change *x)
     scope.own_namespaces = x->namespaces;
     validate_change(publish_index(s->publish), &x->objects, x->deletion_count, &scope,
                     &x->findings);
-    if (x->findings.errors == 0)
-        providers_warn_of_change(s, &x->objects, x->deletion_count, &x->findings);
+    if (x->findings.errors > 0)
+        return;
+    providers_warn_of_change(s, &x->objects, x->deletion_count, &x->findings);
+    renewal_warn_of_lost_names(x);
 }
 
 /* The objects of the change are complete after this step. */
