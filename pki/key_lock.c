@@ -202,6 +202,26 @@ bool key_is_locked(struct str pem)
            str_find(pem, STR("Proc-Type: 4,ENCRYPTED"), &at);
 }
 
+/* An editor may put a byte-order mark before the passphrase in its file, where nobody sees it. So
+ * the key may have been encrypted with the mark and the passphrase given without, or vice versa. */
+static struct key *parse_with_mark_toggled(struct str pem, struct str passphrase, struct err *err)
+{
+    const struct str mark = STR("\xef\xbb\xbf");
+    size_t n = mark.n + passphrase.n;
+    struct key *k;
+    char *marked;
+
+    if (str_starts(passphrase, mark))
+        return key_parse_locked(pem, str_sub(passphrase, mark.n, passphrase.n), err);
+    marked = mem_alloc(n);
+    memcpy(marked, mark.p, mark.n);
+    memcpy(marked + mark.n, passphrase.p, passphrase.n);
+    k = key_parse_locked(pem, (struct str){marked, n}, err);
+    key_wipe(marked, n);
+    mem_free(marked);
+    return k;
+}
+
 struct key *key_unlock(struct str pem, struct str passphrase, struct err *err)
 {
     struct key *k;
@@ -213,6 +233,8 @@ struct key *key_unlock(struct str pem, struct str passphrase, struct err *err)
         return NULL;
     }
     k = key_parse_locked(pem, passphrase, err);
+    if (!k)
+        k = parse_with_mark_toggled(pem, passphrase, err);
     if (!k)
         (void)err_set(
             err, ERR_DENIED,

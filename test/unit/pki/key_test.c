@@ -1,7 +1,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "mesh/base/buf.h"
 #include "pki/key.h"
+#include "pki/key_lock.h"
 #include "test/test.h"
 
 /* Keys made for this test; they guard nothing. This one is too short. */
@@ -33,6 +35,27 @@ static char *temp_path(char *path, size_t n)
 {
     snprintf(path, n, "/tmp/weft-key-test-%d", (int)getpid());
     return path;
+}
+
+TEST(a_byte_order_mark_before_a_passphrase_does_not_count)
+{
+    const struct str forms[] = {STR("secret"), STR("\xef\xbb\xbfsecret")};
+    struct err err;
+    struct key *k = key_new();
+
+    for (size_t i = 0; i < COUNT(forms); i++) {
+        struct key *unlocked;
+        struct buf pem;
+
+        buf_init(&pem, 4096);
+        assert_int_equal(key_lock(k, forms[i], &pem, &err), 0);
+        unlocked = key_unlock(buf_str(&pem), forms[1 - i], &err);
+        assert_non_null(unlocked);
+        assert_null(key_unlock(buf_str(&pem), STR("other"), &err));
+        key_free(unlocked);
+        buf_done(&pem);
+    }
+    key_free(k);
 }
 
 TEST(a_key_survives_save_and_load)
