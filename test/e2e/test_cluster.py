@@ -239,6 +239,14 @@ def test_without_a_majority_status_does_not_say_that_the_others_run(mesh):
 
 
 @long
+def test_no_recovery_is_advised_while_another_server_follows_etcd(mesh):
+    third = Cluster(mesh, 3)[2]
+    third.block(CLIENT_PORT, PEER_PORT)
+    text = problem(third, "etcd-unreachable")
+    assert f"weft server remove {third.name}" in text and "recover" not in text
+
+
+@long
 def test_a_recovery_keeps_what_only_the_member_had(mesh, version):
     cluster = Cluster(mesh, 3, version)
     first, second, third = cluster

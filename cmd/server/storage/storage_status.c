@@ -181,6 +181,28 @@ static void note_two_members(const struct storage *st, struct problems *p)
                       "etcd has two members, and so survives the failure of neither: add a third");
 }
 
+/* A recovery is wrong while another server follows etcd. */
+static const char *unreachable_remedy(const struct storage *st, struct arena *a)
+{
+    const struct peers *peers = st->server->peers;
+
+    if (!st->managed)
+        return "";
+    for (size_t i = 1; i < peers_count(peers); i++) {
+        const struct peer_server *x = peers_at(peers, i);
+
+        if (x->is_reachable && !x->status.is_stale)
+            return arena_printf(a,
+                                ". Server %.*s still follows etcd: open etcd's ports for %s, or if "
+                                "it is from a snapshot, run weft server remove %s on another "
+                                "server, and weft server join TOKEN --replace --start on it",
+                                STR_ARG(x->name), st->server->name, st->server->name)
+                .p;
+    }
+    return " (systemctl start weft-server " OWN_MEMBER_UNIT "); if they are lost for good, run "
+           "weft server recover on one server";
+}
+
 static void add_trouble(const struct storage *st, const struct etcd_status *status, struct arena *a,
                         struct problems *p)
 {
@@ -194,16 +216,14 @@ static void add_trouble(const struct storage *st, const struct etcd_status *stat
                          "check the load of this machine and of etcd");
         break;
     case ETCD_TROUBLE_UNREACHABLE:
-        problems_add(p, "etcd-unreachable", "%s%s", why,
-                     st->managed ? " (systemctl start weft-server " OWN_MEMBER_UNIT "); if they "
-                                   "are lost for good, run weft server recover on one server"
-                                 : "");
+        problems_add(p, "etcd-unreachable", "%s%s", why, unreachable_remedy(st, a));
         break;
     case ETCD_TROUBLE_DENIED:
         problems_add(p, "etcd-denied", "%s%s", why,
                      st->managed
                          ? "; if this server was removed, or the mesh was recovered without it, "
-                           "add it with weft server join --replace"
+                           "add it with weft server join --replace, after weft server remove if it "
+                           "is still listed"
                          : "");
         break;
     case ETCD_TROUBLE_FULL:
