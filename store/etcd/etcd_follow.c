@@ -121,9 +121,10 @@ int etcd_apply(struct etcd_store *e, const struct replica_change *change,
         rc = replica_apply(e->store, change, last->epoch, buf_str(&position), &why);
     buf_done(&position);
     if (rc) {
-        etcd_fault(&e->copy_fault, ETCD_TROUBLE_COPY, "this server's copy cannot follow etcd: %s",
-                   why.code == ERR_FULL ? "there is no room on its disk; free some space"
-                                        : why.text);
+        etcd_fault(
+            &e->copy_fault, ETCD_TROUBLE_COPY, "the copy of server %s cannot follow etcd: %s",
+            e->options.name[0] ? e->options.name : "on this machine",
+            why.code == ERR_FULL ? "there is no room on its disk; free some space" : why.text);
         e->following.retry_ms = etcd_now_ms() + ETCD_RETRY_MS;
         etcd_update_role(e);
         *err = why;
