@@ -355,8 +355,8 @@ static void raise_broken(struct self_test *t, const struct check *c, struct str 
     static const char *const what[] = {
         [WAY_OUTBOUND] = "calls to services do not reach the agent",
         [WAY_NAMES] = "queries for names of the mesh do not reach the agent",
-        [WAY_FORWARD] = "names outside the mesh are not resolved, because the queries that the "
-                        "agent forwards get no answer",
+        [WAY_FORWARD] = ("names outside the mesh are not resolved, because the queries that the "
+                         "agent forwards get no answer"),
         [WAY_INBOUND] = "calls to this host do not reach the agent",
         [WAY_APPLICATION] = "the agent does not reach an application",
         [WAY_ADDRESS] = "the agent does not reach an application",

@@ -517,7 +517,7 @@ static bool decode_step(struct history *h, const struct stored *s, const uint32_
     struct protobuf p = protobuf_read(s->text);
     struct history_step *step;
 
-    if (!is_step_length(s->second) || s->first % s->second != 0 ||
+    if (s->second == 0 || !is_step_length(s->second) || s->first % s->second != 0 ||
         (last && last->start_ms + last->length_ms > s->first))
         return false;
     step = insert_step(h, h->step_count, s->first, s->second);
