@@ -294,7 +294,7 @@ const struct command agent_commands[] = {
      "With --provider, the host needs no secret: it shows a token that its platform has signed, at the ADDRESS that weft address\n"
      "prints.\n\n"
      "  weft join weft1.... --service web:8080 --start\n  weft join --token-file /etc/weft/join-token\n"
-     "  weft join weftmesh1.... --provider vault --id-token-command 'vault read -field=token identity/oidc/token/web'",
+     "  weft join weftmesh1.... --provider vault --id-token-command ./id-token.sh",
      join_flags, COUNT(join_flags), 0, 1, join_run},
     {"leave", "[flags]", "Take this host out of the mesh.",
      "Stops and disables the agent, has the server remove the host and revoke its certificates, removes the agent's rules,\n"
