@@ -526,8 +526,14 @@ static void keep_peer(struct conn *c)
              1);
 }
 
+static bool has_http_guards(const struct listener *l)
+{
+    return listener_verifies_tokens(l) ||
+           (l->protocol == APP_HTTP && (l->extension_count > 0 || l->limit_count > 0));
+}
+
 /* The client's protocol decides between HTTP and TCP, except where it names none. It cannot choose
- * TCP to avoid the verification of tokens. */
+ * TCP to avoid the verification of tokens, nor the extensions and limits of an HTTP port. */
 static enum conn_state by_alpn(struct conn *c)
 {
     if (c->client.info.listener->is_for_acme) /* the handshake is the whole response */
@@ -539,7 +545,7 @@ static enum conn_state by_alpn(struct conn *c)
     case ALPN_HTTP2:
         return CONN_HTTP;
     case ALPN_TCP:
-        if (c->client.info.sni.n > 0 && !listener_verifies_tokens(c->client.info.listener))
+        if (c->client.info.sni.n > 0 && !has_http_guards(c->client.info.listener))
             return CONN_TUNNEL;
         /* a caller without SNI dialled an address, and does not know the protocol */
         break;

@@ -104,8 +104,12 @@ void conns_apply(struct worker *w)
         else
             recheck_requests(c);
         if (c->state == CONN_HTTP && w->snap->root->telemetry.wants_client_cert &&
-            c->client.info.xfcc.n > 0 && c->client.info.cert.n == 0)
-            conn_drain(c); /* a script or a log now reads the certificate, which was not kept */
+            c->client.info.xfcc.n > 0 && c->client.info.cert.n == 0) {
+            /* A script or a log now reads the certificate, which was not kept. No further request
+             * may come without it. */
+            c->client.codec->drain_idle_ms = 0;
+            codec_drain(c->client.codec);
+        }
         if (has_modules && (c->state == CONN_HTTP || c->state == CONN_TUNNEL))
             drain_if_outdated(c);
     }

@@ -196,6 +196,26 @@ end"""
     assert m["shop"].http(WEB, method="POST", body=body, headers={"x-loop": "1"}).status == 503
 
 
+def test_a_caller_does_not_get_around_a_guard(m, clean):
+    code = """function envoy_on_request(h)
+  local head = {[":method"] = "GET", [":path"] = "/?key=" .. (h:headers():get("x-key") or ""), [":authority"] = "login"}
+  local answer = h:httpCall("outbound|8081||login.default.svc.cluster.local", head, "", 20000)
+  h:respond({[":status"] = "403"}, answer[":status"])
+end"""
+    m.apply(extension(code, spec=AT_WEB))
+    for key, status in (("plain", "200"), ("a b", "400"), ("a#b", "400")):
+        answer = m["shop"].http(WEB, headers={"x-key": key})
+        assert (answer.status, answer.body) == (403, status)
+
+    api, port = "networking.istio.io/v1", {"number": 7000, "name": "tcp", "protocol": "TCP"}
+    to_web = {"destination": {"host": "web.default.svc.cluster.local", "port": {"number": 8080}}}
+    m.apply(
+        document("ServiceEntry", "raw", {"hosts": ["raw.test"], "ports": [port], "resolution": "STATIC"}, api)
+        + document("VirtualService", "raw", {"hosts": ["raw.test"], "tcp": [{"route": [to_web]}]}, api)
+    )
+    assert m.wait_service(m["shop"], "http://raw.test:7000/", good=lambda a: a.status in (200, 403)).status == 403
+
+
 def test_a_cluster_of_an_envoy_filter_is_converted_and_the_call_stays_in_the_trace(m, clean):
     code = """function envoy_on_request(h)
   local answer = h:httpCall("acl", {[":method"] = "GET", [":path"] = "/", [":authority"] = "login"}, "", 20000)

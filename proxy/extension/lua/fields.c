@@ -103,35 +103,28 @@ const char *lua_edit_field(struct http_head *h, struct str name, struct str valu
     return NULL;
 }
 
-static void add_from_stack(lua_State *l, struct http_head *h, struct str name, int at)
+const char *lua_read_fields(lua_State *l, int at, struct http_head *h)
 {
-    const char *wrong = lua_edit_field(h, name, lua_text(l, at), false);
+    const char *wrong = NULL;
 
-    if (wrong)
-        luaL_error(l, "%s", wrong);
-}
-
-void lua_read_fields(lua_State *l, int at, struct http_head *h)
-{
     lua_pushnil(l);
     while (lua_next(l, at)) {
+        const bool is_list = lua_istable(l, -1);
         struct str name;
 
         if (lua_type(l, -2) != LUA_TSTRING)
             luaL_error(l, "names of headers are texts");
         name = lua_text(l, -2);
-        if (!lua_istable(l, -1)) {
-            add_from_stack(l, h, name, lua_gettop(l));
-            lua_pop(l, 1);
-            continue;
-        }
-        for (int i = 1, count = (int)lua_objlen(l, -1); i <= count; i++) {
+        if (!is_list && !wrong)
+            wrong = lua_edit_field(h, name, lua_text(l, lua_gettop(l)), false);
+        for (int i = 1, count = is_list ? (int)lua_objlen(l, -1) : 0; i <= count && !wrong; i++) {
             lua_rawgeti(l, -1, i);
-            add_from_stack(l, h, name, lua_gettop(l));
+            wrong = lua_edit_field(h, name, lua_text(l, lua_gettop(l)), false);
             lua_pop(l, 1);
         }
         lua_pop(l, 1);
     }
+    return wrong;
 }
 
 /* ---- objects ---- */

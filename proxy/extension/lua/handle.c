@@ -96,7 +96,10 @@ static int respond(lua_State *l)
         return luaL_error(l, "respond() is for requests: a response is edited");
     r->reply = (struct filter_answer){.why = OUTCOME_EXTENSION_REPLIED};
     http_head_init(&r->reply.head, a, false);
-    lua_read_fields(l, 2, &r->reply.head);
+    const char *wrong = lua_read_fields(l, 2, &r->reply.head);
+
+    if (wrong)
+        return luaL_error(l, "%s", wrong);
     if (r->reply.head.status < 200)
         return luaL_error(l, "respond() needs \":status\", from 200 to 599");
     if (!lua_isnoneornil(l, 3))
@@ -198,13 +201,19 @@ static int http_call(lua_State *l)
     struct arena *a = extension_info(x->stage->run)->arena;
     struct pending_call *c = ARENA_NEW(a, struct pending_call);
     const struct cluster *cluster;
+    const char *wrong;
     struct str key;
 
     c->cluster = arena_str(a, extension_cluster(x->stage->run->extension, lua_text(l, 2)));
     luaL_checktype(l, 3, LUA_TTABLE);
     http_head_init(&c->head, a, true);
     c->head.scheme = STR("http");
-    lua_read_fields(l, 3, &c->head);
+    /* A caller's text may be in there. An error would let the request pass the script. */
+    wrong = lua_read_fields(l, 3, &c->head);
+    if (wrong) {
+        push_failed_call(l, "400", wrong);
+        return 2;
+    }
     if (c->head.method.n == 0 || c->head.path.n == 0 || c->head.authority.n == 0)
         return luaL_error(l, "httpCall() needs \":method\", \":path\" and \":authority\"");
     if (!lua_isnoneornil(l, 4))

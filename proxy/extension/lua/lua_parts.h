@@ -97,7 +97,8 @@ void lua_add_metadata(lua_State *l, struct lua_script *s);
 
 /* Fields from a table {name = value, or a list of values}; ":status" and the like, too. Errors are
  * Lua's. */
-void lua_read_fields(lua_State *l, int at, struct http_head *h);
+/* Returns what is wrong with the first header that HTTP cannot carry, or NULL. */
+const char *lua_read_fields(lua_State *l, int at, struct http_head *h);
 /* Add or replace a field. Returns an error message, or NULL. */
 const char *lua_edit_field(struct http_head *h, struct str name, struct str value, bool replaces);
 
