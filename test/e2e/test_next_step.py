@@ -135,6 +135,11 @@ def test_explain_sends_the_host_and_the_scheme_of_a_browser(m):
     m.apply(ROUTE % "first")
 
 
+def test_explain_says_that_the_gateway_does_not_serve_a_name(m):
+    assert "its gateway (ports: 443) has no route" in weft(m.control, "explain edge other.test", 7)
+    assert "gateway" not in weft(m.control, "explain shop other.test", 7)
+
+
 def test_secure_names_the_policies_that_override_it(m):
     spec = "{selector: {matchLabels: {app: web}}, mtls: {mode: PERMISSIVE}, portLevelMtls: {8080: {mode: DISABLE}}}"
     m.apply(f"apiVersion: security.istio.io/v1\nkind: PeerAuthentication\nmetadata: {{name: old}}\nspec: {spec}\n")

@@ -753,9 +753,31 @@ static void reply_steps(struct explanation *e, struct api_call *c)
     api_end(c, 200);
 }
 
+/* If the caller's host has a gateway, add to the error why the name may not be served there. */
+static void mention_gateway(struct explanation *e, struct err *err)
+{
+    const struct snapshot *rules = e->view.rules;
+    struct str ports = STR_NONE, text = arena_str(e->a, str_from(err->text));
+    bool has_gateway = false;
+
+    for (size_t i = 0; i < e->view.self.service_count; i++)
+        has_gateway |= e->view.self.services[i].is_gateway;
+    for (size_t i = 0; i < rules->listener_count; i++) {
+        const struct listener *l = rules->listeners[i];
+
+        if (l->kind == LISTENER_GATEWAY && !l->is_chain)
+            ports = arena_printf(e->a, "%.*s%s%u", STR_ARG(ports), ports.n ? ", " : "", l->at.port);
+    }
+    if (has_gateway)
+        (void)err_set(err, ERR_MISSING,
+                      "%.*s, and its gateway (ports: %.*s) has no route or no certificate for it; "
+                      "see weft analyze",
+                      STR_ARG(text), STR_ARG(ports.n ? ports : STR("none")));
+}
+
 /* Does the caller's host have a gateway that serves the name to clients outside the mesh? Then
  * explain such a request, and keep the view. */
-static bool explain_site(struct explanation *e, struct str name)
+static bool explain_site(struct explanation *e, struct str name, struct err *err)
 {
     static const uint16_t usual[] = {443, 80};
     const struct listener *l = NULL;
@@ -771,6 +793,7 @@ static bool explain_site(struct explanation *e, struct str name)
         l = l && l->http && !listener_vhost(l, e->stream.in_head.authority) ? NULL : l;
     }
     if (!l) {
+        mention_gateway(e, err);
         host_view_done(&e->view);
         return false;
     }
@@ -793,7 +816,7 @@ static int explain(struct explanation *e, struct err *err)
     if (find_caller(e, e->query.caller, err))
         return -1;
     if (explain_find_service(e, name, err))
-        return err->code == ERR_MISSING && explain_site(e, name) ? 0 : -1;
+        return err->code == ERR_MISSING && explain_site(e, name, err) ? 0 : -1;
     if (explain_find_port(e, e->query.port, err) || explain_make_request(e, name, err)) {
         host_view_done(&e->view);
         return -1;
