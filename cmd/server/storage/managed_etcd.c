@@ -451,8 +451,8 @@ static void add_new_address(const struct managed_etcd *m, struct problems *p)
     remedy = peers_count(peers) > 1
                  ? arena_printf(&a,
                                 "weft server remove %s on another server, and then weft server "
-                                "join TOKEN --replace --start on this one",
-                                m->server->name)
+                                "join TOKEN --replace --start on %s",
+                                m->server->name, m->server->name)
                        .p
                  : "weft server move --to sqlite, and then weft server move --to etcd";
     if (strcmp(link, m->own.link) != 0)
