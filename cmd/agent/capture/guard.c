@@ -52,7 +52,7 @@ int guard_store(const char *dir, const struct capture_plan *p, struct err *err)
 
 uint32_t guard_default_mask(const char *dir)
 {
-    uint64_t mask = CAPTURE_MARK_MASK_OLD;
+    uint64_t mask = CAPTURE_MARK_MASK;
     struct err ignored; /* guard_restore reports a damaged file */
     struct node *root;
     struct arena a;
@@ -64,8 +64,9 @@ uint32_t guard_default_mask(const char *dir)
         return CAPTURE_MARK_MASK;
     arena_init(&a);
     buf_init(&text, FILE_BYTES);
-    if (file_read(path, &text, &ignored) == 0 && json_read(buf_str(&text), &a, &root, &ignored) == 0)
-        (void)!str_uint(node_text(root, "markMask"), 1, UINT32_MAX, &mask);
+    if (file_read(path, &text, &ignored) == 0 && json_read(buf_str(&text), &a, &root, &ignored) == 0 &&
+        !str_uint(node_text(root, "markMask"), 1, UINT32_MAX, &mask))
+        mask = CAPTURE_MARK_MASK_OLD;
     buf_done(&text);
     arena_done(&a);
     return mask == CAPTURE_MARK_MASK_OLD ? CAPTURE_MARK_MASK_OLD : CAPTURE_MARK_MASK;

@@ -93,7 +93,7 @@ TEST(a_host_keeps_the_old_marks_until_it_is_given_others)
         {NULL, "", 0x30000000},
         {"{\"strict\":[]}", "", 0x3000}, /* written by 0.3.0 */
         {"{\"strict\":[],\"markMask\":12288}", "", 0x3000},
-        {"damaged", "", 0x3000},
+        {"damaged", "", 0x30000000},
         {"{\"strict\":[],\"markMask\":805306368}", "", 0x30000000},
         {"{\"strict\":[],\"markMask\":48}", "", 0x30000000}, /* the setting was removed */
         {"{\"strict\":[]}", "[agent]\nmark_mask = 0x30\n", 0x30},
