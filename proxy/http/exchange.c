@@ -93,6 +93,7 @@ static bool has_become_tcp(const struct listener *l)
 /* OUTCOME_NONE: x->route is set. `*pending`: the rules of this service must be asked for first. */
 static enum outcome find_route(struct exchange *x, struct str *pending)
 {
+    const struct route *route;
     const struct vhost *v;
 
     if (!x->info.listener->http &&
@@ -107,7 +108,7 @@ static enum outcome find_route(struct exchange *x, struct str *pending)
         return OUTCOME_NONE;
     if (!v)
         return OUTCOME_NO_ROUTE;
-    switch (route_find(v, &x->down->in_head, &x->info, &x->route)) {
+    switch (route_find(v, &x->down->in_head, &x->info, &route)) {
     case MATCH_NO:
         return OUTCOME_NO_ROUTE;
     case MATCH_FAILED:
@@ -115,7 +116,8 @@ static enum outcome find_route(struct exchange *x, struct str *pending)
     case MATCH_YES:
         break;
     }
-    if (x->route->action == ROUTE_PENDING)
+    x->route = route;
+    if (route->action == ROUTE_PENDING)
         *pending = v->service;
     return OUTCOME_NONE;
 }

@@ -62,10 +62,10 @@ static struct call_series *find_series(struct call_metrics *m, const struct call
     struct buf labels;
 
     buf_init(&labels, SIZE_MAX);
-    for (enum detail d = WITH_ENDPOINT; !found; d++) {
+    for (enum detail d = WITH_ENDPOINT; !found && d <= WITH_NEITHER; d++) {
         make_labels(k, d, &labels);
         found = map_get(&m->series.by_text, buf_str(&labels));
-        if (!found && (d == WITH_NEITHER || m->series.by_text.count < room[d]))
+        if (!found && m->series.by_text.count < room[d])
             found = count_keys_add(&m->series, buf_str(&labels), sizeof(struct call_series));
     }
     buf_done(&labels);

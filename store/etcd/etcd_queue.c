@@ -220,10 +220,12 @@ static struct group *find_room(struct etcd_store *e, const struct store_txn *t)
 {
     struct commit_queue *q = &e->queue;
     bool continues = q->last_scope == e->engine.scope;
-    struct group *g = q->count > (q->sent_ms ? 1u : 0u) ? group_at(q->groups.prev) : NULL;
+    const bool has_unsent = q->count > (q->sent_ms ? 1u : 0u);
+    struct group *g = has_unsent ? group_at(q->groups.prev) : NULL;
 
     q->last_scope = e->engine.scope;
-    if (g && g->txn.op_count + t->op_count + (continues ? 0 : SPARE_OPS) <= STORE_TXN_OPS &&
+    if (has_unsent &&
+        g->txn.op_count + t->op_count + (continues ? 0 : SPARE_OPS) <= STORE_TXN_OPS &&
         g->txn.bytes + t->bytes <= STORE_TXN_BYTES)
         return g;
     g = group_new(q);
