@@ -261,36 +261,42 @@ static int read_id_token(struct joining *x, struct err *err)
     return label_grants_of_rule(s, &x->admission.token, x->admission.labels, &x->audit, err);
 }
 
-static int read_join(struct joining *x, struct err *err)
+static int read_host(struct joining *x, struct err *err)
 {
     struct ledger_join *want = &x->want;
+    struct addr ip = join_address(&x->r->peer, &x->r->local, x->body);
     char text[ADDR_TEXT_MAX];
-    struct addr ip;
     struct buf pin;
     int rc;
 
-    if (json_read(x->r->body, &x->arena, &x->body, err) || check_clock(x->server, x->body, err))
-        return -1;
     buf_init(&pin, 2 * HASH_BYTES + 1);
     rc = csr_pin(node_text(x->body, "csr"), &pin, err);
-    *want = (struct ledger_join){.host_name = node_text(x->body, "name"),
-                                 .is_name_default = node_is_true(x->body, "nameIsDefault"),
-                                 .pin = arena_str(&x->arena, buf_str(&pin)),
-                                 .source = x->r->peer,
-                                 .address = node_text(x->body, "address"),
-                                 .now_ms = loop_wall_ms(x->server->loop)};
+    want->pin = arena_str(&x->arena, buf_str(&pin));
     buf_done(&pin);
     if (rc)
         return -1;
-    ip = join_address(&x->r->peer, &x->r->local, x->body);
     if (want->address.n == 0)
         want->address = arena_str(&x->arena, str_from(addr_format_ip(&ip, text)));
     if (!addr_parse_ip(want->address, &ip) || addr_is_any(&ip))
         return err_set(err, ERR_INVALID, "address \"%.*s\" is not an IP address others could reach",
                        STR_ARG(want->address));
+    return 0;
+}
+
+static int read_join(struct joining *x, struct err *err)
+{
+    if (json_read(x->r->body, &x->arena, &x->body, err) || check_clock(x->server, x->body, err))
+        return -1;
+    x->want = (struct ledger_join){.host_name = node_text(x->body, "name"),
+                                   .is_name_default = node_is_true(x->body, "nameIsDefault"),
+                                   .source = x->r->peer,
+                                   .address = node_text(x->body, "address"),
+                                   .now_ms = loop_wall_ms(x->server->loop)};
     role_audit(x->server, x->r, "host.join", &x->arena, &x->audit);
-    x->audit.object = want->host_name;
-    return node_get(x->body, STR("provider")) ? read_id_token(x, err) : read_join_token(x, err);
+    x->audit.object = x->want.host_name;
+    if (node_get(x->body, STR("provider")))
+        return read_host(x, err) ? -1 : read_id_token(x, err);
+    return read_join_token(x, err) ? -1 : read_host(x, err);
 }
 
 static int join(struct joining *x, struct err *err)
