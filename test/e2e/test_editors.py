@@ -13,7 +13,7 @@ GROUPS = {
     "telemetry.istio.io/v1": "Telemetry",
     "extensions.istio.io/v1alpha1": "WasmPlugin TrafficExtension",
     "mesh.istio.io/v1alpha1": "MeshConfig MeshNetworks",
-    "weft/v1": "Credential RateLimit",
+    "weft/v1": "Credential RateLimit IdentityProvider",
     "v1": "Service Namespace ServiceAccount",
 }
 VERSIONS = {kind: version for version, kinds in GROUPS.items() for kind in kinds.split()}
@@ -87,6 +87,7 @@ REFUSED = [
     (doc("AuthorizationPolicy", {}, "istio-system"), "the namespace istio-system"),
     (doc("Namespace", None, name="bank"), "the namespace bank"),
     (doc("MeshConfig", {}, name="default"), "this kind"),
+    (doc("IdentityProvider", {"issuer": "http://127.0.0.1:1", "audience": "a"}), "this kind"),
     (
         doc("MeshNetworks", {"networks": {"a": {"endpoints": [{"fromCidr": "10.0.0.0/8"}]}}}, name="default"),
         "this kind",

@@ -61,7 +61,7 @@ def test_everything_is_in_place(tree):
     assert want <= have, want - have
     assert {f for f in have if os.access(at / f, os.X_OK) and (at / f).stat().st_mode & 0o111} == {"bin/weft"}
     for unit in (at / "lib/systemd/system").iterdir():
-        assert unit.suffix in (".timer", ".socket") or f"ExecStart={prefix}/bin/weft " in unit.read_text()
+        assert unit.suffix in (".timer", ".socket", ".path") or f"ExecStart={prefix}/bin/weft " in unit.read_text()
         assert "@" not in re.sub(r"%?@\w+-\w+|@\w+", "", unit.read_text())
     assert run(at / "bin/weft", "version").stdout.startswith("weft ")
 
