@@ -112,7 +112,7 @@ def test_a_unit_calls_with_the_identity_of_its_service(site):
                 return web.unit("nightly").journal().count("/sa/nightly") >= start
 
             wait_until("it has called as nightly", called)
-        assert "/sa/host-" in web.must("curl", "-sS", "http://shop:8080/")
+        assert "/sa/web" in web.must("curl", "-sS", "http://shop:8080/"), "other programs call as before"
     finally:
         service.unlink()
         web.must("systemctl", "reload", "weft-agent")
