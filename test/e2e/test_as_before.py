@@ -9,7 +9,7 @@ import subprocess
 import pytest
 from conftest import APP
 from conversations import generate
-from docker import Docker
+from dockerd import Docker
 from mesh import HERE, PYTHON, Mesh, binary, ip, wait_until
 
 CONVERSATIONS = HERE / "conversations.py"

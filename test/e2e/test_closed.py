@@ -5,7 +5,7 @@ In every cell, a caller whom the rule refuses never reaches the application. The
 not the response. Where the agent serves, a caller whom the rule allows is served, and `weft explain` agrees with the
 call. One mesh for each back end and protocol goes through the states, and all calls of a state are made at once.
 
-Containers are simulated by namespaces with Docker's firewall rules, and a boot by `weft agent guard`.
+Docker is the real program. A boot is simulated by `weft agent guard`.
 
 A sample of the states runs by default, chosen by CLOSED_SEED. With CHECK_LONG, all of them run.
 """
@@ -24,7 +24,7 @@ import time
 from collections.abc import Callable
 
 import pytest
-from docker import Docker
+from dockerd import Docker
 from jwt import Issuer
 from mesh import HERE, PATIENCE, PYTHON, Mesh, binary, wait_until
 from witness import SERVED

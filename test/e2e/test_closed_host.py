@@ -5,7 +5,7 @@ import json
 import subprocess
 
 import pytest
-from docker import Docker
+from dockerd import Docker
 from mesh import HERE, PATIENCE, PYTHON, Mesh, wait_until
 from witness import SERVED
 

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 from conftest import APP
-from docker import Docker
+from dockerd import Docker
 from mesh import PYTHON, Mesh, ip, wait_until
 
 CLOSED = """*filter
@@ -15,6 +15,21 @@ CLOSED = """*filter
 -A INPUT -m conntrack --ctstate INVALID -j DROP
 -A INPUT -p tcp -m multiport --dports 22,8080,8081 -j ACCEPT
 COMMIT
+"""
+# Debian's Docker has no back end for nftables. This is a copy of the rules that such a back end makes.
+DOCKER_NFTABLES = """table ip docker-bridges {{
+  chain ports {{ iifname != "docker0" tcp dport {{ 8080, 8081 }} dnat to {shop}:8080; }}
+  chain filter-FORWARD {{
+    type filter hook forward priority 0; iifname "docker0" accept; ct state established,related accept;
+    ip daddr {shop} tcp dport 8080 accept; oifname "docker0" drop;
+  }}
+  chain nat-OUTPUT {{ type nat hook output priority -100; ip daddr != 127.0.0.0/8 fib daddr type local jump ports; }}
+  chain nat-PREROUTING {{ type nat hook prerouting priority -100; fib daddr type local jump ports; }}
+  chain nat-POSTROUTING {{
+    type nat hook postrouting priority 100; oifname "eth0" ip saddr 172.16.0.0/12 masquerade;
+  }}
+  chain raw-PREROUTING {{ type filter hook prerouting priority -300; ip daddr {shop} iifname != "docker0" drop; }}
+}}
 """
 STRICT = """apiVersion: security.istio.io/v1
 kind: PeerAuthentication
@@ -60,9 +75,12 @@ def m(request):
         web = mesh.host("web").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web")
         mesh.host("outsider").app("other", 8080, APP, NAME="other")
         box = mesh.host("box").service("shop", 8080, protocol="http")
-        mesh.docker = Docker(box, engine.removeprefix("docker-"))
-        shop = mesh.docker.container("shop", publish={8080: 8080, 8081: 8080}).app("shop", 8080, APP, NAME="shop")
+        mesh.docker = Docker(box, f"--iptables={engine == 'docker-iptables'}")
+        shop = mesh.docker.container("shop", publish={8080: 8080, 8081: 8080})
         mesh.docker.container("inner")
+        if engine == "docker-nftables":
+            assert box.run("nft", "-f", "-", text=DOCKER_NFTABLES.format(shop=shop.ip4)).returncode == 0
+        shop.app("shop", 8080, APP, NAME="shop")
         assert box.run("iptables-restore", "-w", "--noflush", text=CLOSED).returncode == 0
         mesh.before = published(mesh)
         for h in (web, box):
@@ -185,8 +203,8 @@ def test_a_captured_connection_outlives_the_capture_of_its_address(m):
 
 
 def test_a_network_that_is_made_later(m):
-    m.docker.network("br-0123456789ab")
-    late = m.docker.container("late", "br-0123456789ab")
+    m.docker.must("docker", "network", "create", "later")
+    late = m.docker.container("late", "later")
     m.wait_service(late, "http://web:8080/")
 
 

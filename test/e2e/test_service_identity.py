@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 from conftest import APP
-from docker import Docker
+from dockerd import Docker
 from mesh import Mesh, wait_until
 
 ORDERS, BATCH, NOBODY, AGENT = 52001, 52002, 52003, 52004  # users by number need no account

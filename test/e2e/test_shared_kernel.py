@@ -13,7 +13,7 @@ import re
 
 import pytest
 from conftest import APP
-from docker import Docker
+from dockerd import Docker
 from host_setups import SETUPS, Site, must, nft
 from mesh import Mesh, wait_until
 

@@ -1,14 +1,14 @@
 """Networks and foreign rules that hosts come with. Each function sets one up on a `Site`.
 
-wg-quick is the real program, with wireguard-go. Tailscale, Calico and Docker are stand-ins: the marks, routing rules
-and firewall rules that these install, without their daemons.
+Docker and wg-quick, with wireguard-go, are the real programs. Tailscale and Calico are stand-ins: the marks, routing
+rules and firewall rules that these install, without their daemons.
 """
 
 import contextlib
 import dataclasses
 import os
 
-from docker import Docker
+from dockerd import Docker
 from mesh import Failed, Host, ip
 
 

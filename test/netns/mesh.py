@@ -490,6 +490,7 @@ class Mesh:
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix=f"wt-{self.tag}-", dir="/tmp"))
         self.dir.chmod(0o755)  # other users must reach the sockets, to be refused there
         self.hosts, self.namespaces, self.number = {}, [], 0
+        self.cleanups = []  # called when all processes have ended
         if capture and capture.startswith("iptables-"):
             self.xtables = self.dir / "xtables"
             self.xtables.mkdir()
@@ -658,6 +659,8 @@ class Mesh:
             ip("netns", "del", name, check=False)
             shutil.rmtree(NETNS_ETC / name, ignore_errors=True)
         self.namespaces = []
+        while self.cleanups:
+            self.cleanups.pop()()
         shutil.rmtree(self.dir, ignore_errors=True)
         try:
             NETNS_ETC.rmdir()  # only when nobody else uses it
