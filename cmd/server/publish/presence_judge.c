@@ -73,45 +73,105 @@ static struct absence_row row_of(const struct presences *p, struct str host_id)
                                 .is_withdrawn = m->state >= PRESENCE_WITHDRAWN};
 }
 
-static void save(struct presences *p, size_t max)
+static int write_rows(struct presences *p, const struct map *hosts, struct err *err)
 {
-    struct judge *j = &p->judge;
     const struct map_entry *e;
     struct absence_row *rows;
     size_t count = 0;
     struct arena a;
-    struct err err;
+    int rc;
 
     arena_init(&a);
-    rows = ARENA_ARRAY(&a, MIN(j->unsaved.count, max) + 1, struct absence_row);
-    for (size_t i = 0; count < max && (e = map_each(&j->unsaved, &i));)
+    rows = ARENA_ARRAY(&a, hosts->count + 1, struct absence_row);
+    for (size_t i = 0; (e = map_each(hosts, &i));)
         rows[count++] = row_of(p, arena_str(&a, e->key));
-    if (absence_write(p->server->store, rows, count, &err) == 0) {
+    rc = absence_write(p->server->store, rows, count, err);
+    arena_done(&a);
+    return rc;
+}
+
+static void take_unsaved(struct judge *j, size_t max)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; j->saving.count < max && (e = map_each(&j->unsaved, &i));) {
+        map_put(&j->saving, e->key, j);
+        map_del(&j->unsaved, e->key);
+    }
+}
+
+static void end_save(struct store_receipt *receipt, const struct err *err)
+{
+    struct judge *j = CONTAINER(receipt, struct judge, receipt);
+    const struct map_entry *e;
+
+    if (!err) {
         problem_clear(&j->problem);
-        for (size_t i = 0; i < count; i++)
-            map_del(&j->unsaved, rows[i].host);
     } else {
+        for (size_t i = 0; (e = map_each(&j->saving, &i));)
+            map_put(&j->unsaved, e->key, j);
         if (!j->problem)
-            log_warn("which hosts are away is not stored, will try again: %s", err.text);
+            log_warn("which hosts are away is not stored, will try again: %s", err->text);
         problem_raise(&j->problem, "presence-not-stored",
                       "which hosts are away cannot be stored: %s; check the disk of the server, "
                       "or etcd",
-                      err.text);
+                      err->text);
     }
+    map_done(&j->saving);
+    j->is_saving = false;
     if (j->unsaved.count > 0)
-        timer_in(&j->save_timer, j->problem ? SAVE_RETRY_MS : 0);
-    arena_done(&a);
+        timer_in(&j->save_timer, err ? SAVE_RETRY_MS : 0);
+}
+
+/* A verdict that changes meanwhile is found when its row arrives (judge_check_row). */
+static void begin_save(struct store_wait *turn, bool has_turn)
+{
+    struct presences *p = CONTAINER(turn, struct presences, judge.turn);
+    struct store *store = p->server->store;
+    struct judge *j = &p->judge;
+    struct err err;
+
+    (void)has_turn; /* always */
+    take_unsaved(j, SAVE_ROWS);
+    store_defer_begin(store);
+    if (write_rows(p, &j->saving, &err))
+        end_save(&j->receipt, &err);
+    else if (store_confirm(store, &j->receipt, end_save))
+        end_save(&j->receipt, NULL);
+    store_defer_end(store);
+}
+
+static void save(struct presences *p)
+{
+    struct judge *j = &p->judge;
+
+    if (j->is_saving)
+        return;
+    j->is_saving = true;
+    if (store_take_turn(p->server->store, true, &j->turn, begin_save))
+        begin_save(&j->turn, true);
+}
+
+static void cancel_save(struct judge *j)
+{
+    store_wait_cancel(&j->turn);
+    store_receipt_cancel(&j->receipt);
+    j->is_saving = false;
 }
 
 void presence_save(struct presences *p)
 {
+    struct judge *j = &p->judge;
     const struct map_entry *e;
+    struct err err;
 
-    if (!p->judge.job.is_running)
+    if (!j->job.is_running)
         return;
+    cancel_save(j);
+    take_unsaved(j, SIZE_MAX);
     for (size_t i = 0; (e = map_each(&p->verdicts, &i));)
-        map_put(&p->judge.unsaved, e->key, p);
-    save(p, SIZE_MAX);
+        map_put(&j->saving, e->key, j);
+    end_save(&j->receipt, write_rows(p, &j->saving, &err) ? &err : NULL);
 }
 
 /* ---- timeouts ---- */
@@ -254,7 +314,7 @@ static void run(struct task *t, unsigned notes)
     if (p->judge.job.is_running && (notes & NOTE_CHECK))
         update_all(p);
     if (p->judge.job.is_running && (notes & NOTE_SAVE))
-        save(p, SAVE_ROWS);
+        save(p);
 }
 
 /* ---- the job ---- */
@@ -309,6 +369,8 @@ static void stop(void *arg)
         mem_free(e->value);
     map_done(&j->members);
     map_done(&j->unsaved);
+    map_done(&j->saving);
+    cancel_save(j);
     timer_stop(&j->timer);
     timer_stop(&j->save_timer);
     problem_clear(&j->problem);
@@ -321,6 +383,7 @@ void judge_init(struct presences *p)
 
     map_init(&j->members);
     map_init(&j->unsaved);
+    map_init(&j->saving);
     task_init(&j->task, p->server->loop, run);
     timer_init(&j->timer, &j->task, NOTE_CHECK);
     timer_init(&j->save_timer, &j->task, NOTE_SAVE);

@@ -67,6 +67,10 @@ struct judge {
     int64_t started_ms;
     struct map members; /* host id -> struct member, owned */
     struct map unsaved; /* host ids whose rows may be outdated */
+    struct map saving;  /* those whose rows are on their way to etcd */
+    struct store_wait turn;
+    struct store_receipt receipt;
+    bool is_saving; /* it waits for one of these two */
     struct problem *problem;
 };
 
