@@ -3,7 +3,8 @@
 SERVERS=3 AGENTS=1000 CHANGES=20 SUBSCRIPTIONS=20 test/load/run
 
 AGENTS counts those of each server. Servers, three members of etcd and the agents have network namespaces of their
-own, so this needs root. With ETCD_MS=50, etcd is so far from every server, and only the joins are measured.
+own, so this needs root. With ETCD_MS=50, etcd is so far from every server, and only the joins are measured,
+while a service is added each second.
 """
 
 import contextlib
@@ -72,6 +73,17 @@ def describe(times):
     return f"{statistics.median(times):.0f} ms (at most {max(times):.0f})"
 
 
+def adding_services(server):
+    """One each second. They change the view of every agent."""
+    numbers = itertools.count()
+
+    def add():
+        name = f"new-{next(numbers)}"
+        server.api("POST", "/v1/apply", change(ENTRY, name, f"{name}.example", 0))
+
+    return meanwhile(add, 1)
+
+
 def cpu_of(servers):
     return [cpu_ms(s.process.pid) for s in servers]
 
@@ -121,18 +133,11 @@ def measure_kill(servers, agents):
 
 
 def measure_power_loss(mesh, servers, agents):
-    """A real agent begins to join at the moment of the loss, with a token that also names the lost server.
-    New services change the view of every agent meanwhile."""
+    """A real agent begins to join at the moment of the loss, with a token that also names the lost server."""
     writer, follower = servers.writer(), servers.followers()[0]
     late, token = mesh.host("late").service("late", 8080), mesh.token()
     late.settings()
-    numbers = itertools.count()
-
-    def add_service():
-        name = f"new-{next(numbers)}"
-        follower.api("POST", "/v1/apply", change(ENTRY, name, f"{name}.example", 0))
-
-    with meanwhile(add_service, 1):
+    with adding_services(follower):
         lose_power(writer, follower, late, token, agents)
     writer.kill()
 
@@ -164,6 +169,7 @@ def measure_joins(servers, agents):
     with (
         meanwhile(lambda: writer.get("/healthz"), 0.02) as probes,
         meanwhile(lambda: writer.get("/v1/whoami"), 0.02) as reads,
+        adding_services(writer) if ETCD_MS else contextlib.nullcontext() as changes,
     ):
         agents.read_until("joined")
     joined = now_ms() - began
@@ -175,6 +181,8 @@ def measure_joins(servers, agents):
         f"meanwhile the writer answered /healthz in {describe(probes)}, "
         f"and a read, which asks etcd, in {describe(reads)}"
     )
+    if changes:
+        say(f"a service was added in {describe(changes)}")
 
 
 def main():
