@@ -247,6 +247,9 @@ int store_get_latest(struct store *s, struct str key, struct arena *a, struct st
  * who do not defer get a turn of the loop each. Returns true, and never calls `fn`, if there is
  * nothing to wait for. */
 bool store_take_turn(struct store *s, bool defers, struct store_wait *w, store_wait_fn *fn);
+/* Give nobody a turn until the queue is empty: after a deferred commit that changes what others
+ * decide on in memory. */
+void store_hold_turns(struct store *s);
 
 /* Embedded in its owner, all zero at first. `fn` is called once, in a later turn, after the
  * watchers. `err` is NULL, or what store_commit would have returned. */

@@ -68,6 +68,7 @@ struct server {
     struct server_parts parts;
     struct task task;
     struct timer renew_timer, report_timer;
+    struct store_wait last_turn;
     bool has_timers;
     int64_t certified_ms; /* just before the last attempt to issue its own certificate */
     struct notify notify;
@@ -161,6 +162,12 @@ static void report(struct server *s)
     notify_ready(&s->notify);
 }
 
+static void stop_loop(struct store_wait *turn, bool has_turn)
+{
+    (void)has_turn; /* always */
+    loop_stop(CONTAINER(turn, struct server, last_turn)->state.loop);
+}
+
 static void run(struct task *t, unsigned notes)
 {
     struct server *s = CONTAINER(t, struct server, task);
@@ -168,7 +175,9 @@ static void run(struct task *t, unsigned notes)
     if (notes & NOTE_SIGNAL) {
         log_info("stopping");
         notify_stopping(&s->notify);
-        loop_stop(s->state.loop);
+        /* Requests whose commits are on their way to etcd are answered first. */
+        if (store_take_turn(s->state.store, false, &s->last_turn, stop_loop))
+            stop_loop(&s->last_turn, true);
     }
     if (notes & NOTE_RENEW)
         renew(s);

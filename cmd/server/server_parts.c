@@ -116,7 +116,8 @@ int server_parts_open(struct server_parts *p, struct err *err)
     if (!api->acme)
         return -1;
     api->change_log = change_log_new(s);
-    api->changes = change_queue_new(&(struct change_target){s, api->plain_callers}, err);
+    api->changes = change_queue_new(
+        &(struct change_target){.server = s, .plain_callers = api->plain_callers}, err);
     if (!api->changes)
         return -1;
     api->watches = api_watches_new(api);

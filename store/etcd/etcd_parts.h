@@ -64,6 +64,7 @@ struct commit_queue {
     uint64_t sent_id;       /* of its transaction */
     struct list_node ended; /* groups whose receipts are still to be called */
     struct list_node turns; /* of struct store_wait */
+    bool holds_turns;       /* until no group is left */
     uint64_t last_scope;    /* that has committed */
     struct task task;
     struct timer timer;

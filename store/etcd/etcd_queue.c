@@ -57,6 +57,7 @@ static struct group *end_first(struct etcd_store *e)
     list_remove(&g->link);
     list_push(&q->ended, &g->link);
     q->count--;
+    q->holds_turns &= q->count > 0;
     q->sent_ms = 0;
     timer_in(&q->timer, 0);
     return g;
@@ -293,7 +294,14 @@ static bool confirm(struct store_engine *engine, struct store_receipt *r)
 
 static bool may_go(const struct commit_queue *q, const struct store_wait *w)
 {
-    return q->count < (w->defers ? ROOM_GROUPS : 1);
+    return q->count < (w->defers && !q->holds_turns ? ROOM_GROUPS : 1);
+}
+
+static void hold_turns(struct store_engine *engine)
+{
+    struct commit_queue *q = &store_of(engine)->queue;
+
+    q->holds_turns = q->count > 0;
 }
 
 static bool take_turn(struct store_engine *engine, struct store_wait *w)
@@ -355,6 +363,7 @@ void etcd_queue_init(struct etcd_store *e)
     timer_init(&q->timer, &q->task, 1);
     e->engine.commit = commit;
     e->engine.take_turn = take_turn;
+    e->engine.hold_turns = hold_turns;
     e->engine.confirm = confirm;
     e->engine.amend = amend;
     e->engine.queued_keys = queued_keys;

@@ -132,11 +132,17 @@ struct revision_terms {
     const struct ledger_audit *audit;
     int64_t undo_ms; /* see revision_undo_ms */
     bool is_unbounded; /* the objects were within the limits when they were first committed */
+    /* If set, the last transaction is deferred (store.h). While revision_is_queued, no step may be
+     * made. This is called when that ends, and the next step has the outcome. */
+    void (*resume)(void *arg);
+    void *arg;
 };
 struct commit *revision_begin(struct revisions *r, const struct revision_change *changes,
                               size_t count, const struct revision_terms *terms, struct err *err);
 int revision_step(struct commit *k, bool *is_done, struct err *err);
-void revision_end(struct commit *k); /* abandons it if it is not done; NULL is fine */
+bool revision_is_queued(const struct commit *k); /* NULL is fine */
+/* Abandon it if it is not done. One that is queued may still happen. NULL is fine. */
+void revision_end(struct commit *k);
 
 /* When the head is to be undone unless it is confirmed; 0 if it needs no confirmation. The time is
  * stored with the commit, and the next commit replaces it. */

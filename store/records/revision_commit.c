@@ -123,6 +123,11 @@ struct commit {
     struct store_txn txn;
     struct str first_key;
     bool is_needed, is_done;
+    void (*resume)(void *arg);
+    void *arg;
+    struct store_receipt receipt;
+    enum { HEAD_UNWRITTEN, HEAD_QUEUED, HEAD_ANSWERED } head;
+    struct err failure; /* of the queued transaction */
     struct arena arena;
     struct object *objects; /* one per change; unused ones are empty */
     char txid[TEXT_ULID_MAX];
@@ -525,6 +530,8 @@ struct commit *revision_begin(struct revisions *r, const struct revision_change 
     k->count = count;
     k->audit = terms->audit;
     k->undo_ms = terms->undo_ms;
+    k->resume = terms->resume;
+    k->arg = terms->arg;
     k->revision = r->head.revision + 1;
     arena_init(&k->arena);
     store_txn_init(&k->txn);
@@ -535,18 +542,37 @@ struct commit *revision_begin(struct revisions *r, const struct revision_change 
     return k;
 }
 
-static int finish(struct commit *k, struct err *err)
+static void on_receipt(struct store_receipt *receipt, const struct err *err)
+{
+    struct commit *k = CONTAINER(receipt, struct commit, receipt);
+
+    k->head = HEAD_ANSWERED;
+    if (err)
+        k->failure = *err;
+    k->resume(k->arg);
+}
+
+/* Registrations and joins are checked against the head in memory, so they wait for the new one. */
+static int queue_head(struct commit *k, struct err *err)
+{
+    struct store *s = k->r->store;
+    int rc;
+
+    store_defer_begin(s);
+    rc = write_head(k, &k->txn, err);
+    if (rc == 0 && !store_confirm(s, &k->receipt, on_receipt)) {
+        k->head = HEAD_QUEUED;
+        store_hold_turns(s);
+    }
+    store_defer_end(s);
+    return rc;
+}
+
+static int conclude(struct commit *k, int rc)
 {
     struct revisions *r = k->r;
     struct err ignored;
-    int rc;
 
-    if (check_expected(r, k->revision - 1, err)) /* another server has committed between steps */
-        return -1;
-    r->pending = k;
-    rc = write_head(k, &k->txn, err);
-    if (rc == 0 && r->pending) /* called from a watcher: ours is called later */
-        become_head(k, store_seq(r->store));
     r->pending = NULL;
     k->is_done = rc == 0;
     /* What awaits confirmation needs the revision before it. A failed trim is repeated later. */
@@ -555,13 +581,31 @@ static int finish(struct commit *k, struct err *err)
     return rc;
 }
 
-int revision_step(struct commit *k, bool *is_done, struct err *err)
+static int finish(struct commit *k, struct err *err)
+{
+    struct revisions *r = k->r;
+    int rc;
+
+    if (check_expected(r, k->revision - 1, err)) /* another server has committed between steps */
+        return -1;
+    r->pending = k;
+    rc = k->resume ? queue_head(k, err) : write_head(k, &k->txn, err);
+    if (k->head == HEAD_QUEUED)
+        return 0;
+    if (rc == 0 && r->pending) /* called from a watcher: ours is called later */
+        become_head(k, store_seq(r->store));
+    return conclude(k, rc);
+}
+
+static int advance(struct commit *k, struct err *err)
 {
     struct writer w = {k->r->store, &k->txn, &k->first_key};
 
-    *is_done = !k->is_needed || k->next > k->count;
-    if (!k->is_needed)
-        return 0;
+    assert(k->head != HEAD_QUEUED);
+    if (k->failure.code)
+        *err = k->failure;
+    if (k->head == HEAD_ANSWERED)
+        return conclude(k, k->failure.code ? -1 : 0);
     if (k->next < k->count)
         return write_objects(k, &w, err);
     if (k->next++ == k->count)
@@ -569,12 +613,28 @@ int revision_step(struct commit *k, bool *is_done, struct err *err)
     return finish(k, err);
 }
 
+int revision_step(struct commit *k, bool *is_done, struct err *err)
+{
+    int rc = k->is_needed ? advance(k, err) : 0;
+
+    *is_done = !k->is_needed || k->is_done;
+    return rc;
+}
+
+bool revision_is_queued(const struct commit *k)
+{
+    return k && k->head == HEAD_QUEUED;
+}
+
 void revision_end(struct commit *k)
 {
     if (!k)
         return;
+    store_receipt_cancel(&k->receipt);
     if (k->is_needed && !k->is_done)
-        discard(k->r, k->txid);
+        discard(k->r, k->txid); /* it waits for the queue, so the next commit sees the head */
+    if (k->r->pending == k)
+        k->r->pending = NULL;
     store_txn_done(&k->txn);
     str_free(k->first_key);
     arena_done(&k->arena);

@@ -22,6 +22,7 @@ struct store_engine {
     void (*wait)(struct store_engine *e, struct store_wait *w); /* w->seq 0: a barrier */
     void (*resign)(struct store_engine *e, int64_t for_ms);
     bool (*take_turn)(struct store_engine *e, struct store_wait *w);
+    void (*hold_turns)(struct store_engine *e);
     bool (*confirm)(struct store_engine *e, struct store_receipt *r);
     /* Make a row of the copy what the queue will make it. */
     void (*amend)(struct store_engine *e, struct arena *a, struct store_kv *kv);

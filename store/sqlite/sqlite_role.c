@@ -142,6 +142,12 @@ bool store_take_turn(struct store *s, bool defers, struct store_wait *w, store_w
     return s->engine->take_turn(s->engine, w);
 }
 
+void store_hold_turns(struct store *s)
+{
+    if (s->engine)
+        s->engine->hold_turns(s->engine);
+}
+
 bool store_confirm(struct store *s, struct store_receipt *r,
                    void (*fn)(struct store_receipt *r, const struct err *err))
 {

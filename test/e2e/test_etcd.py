@@ -3,9 +3,12 @@
 test/unit/store/etcd has the tests of several stores on one etcd.
 """
 
+import concurrent.futures
 import json
 import os
+import re
 import shutil
+import socket
 import subprocess
 import time
 
@@ -13,6 +16,7 @@ import pytest
 
 from etcd import Authority, Etcd, Relay, program
 from mesh import ROOT, Failed, Mesh, binary, wait_until
+from relays import far_url
 from servers import Servers
 
 long = pytest.mark.takes_long("CHECK_LONG")
@@ -270,6 +274,55 @@ def test_a_write_without_an_answer_is_unknown_and_takes_effect_once_at_most(mesh
     mesh.server_process.stop()
     assert mesh.control.weft("server", "check").returncode == 0
     relay.close()
+
+
+def count_of(mesh, name):
+    return int(re.search(rf"^weft_etcd_{name}_total (\d+)", mesh.api("GET", "/metrics")[1], re.M)[1])
+
+
+@pytest.mark.parametrize("write", ["change", "verdict"])
+def test_the_writer_answers_while_etcd_has_not_confirmed_a_write(mesh, write):
+    """A writer that waited would answer only after it has given the write up."""
+    host = mesh.host("web").service("web", 8080).join() if write == "verdict" else None
+    etcd = Etcd(mesh)
+    relay = Relay(etcd.members[0])
+    etcd.move(mesh.control, endpoints=relay.url)
+    wait_well(mesh)
+    mesh.apply(document("before"))
+    keys = len(etcd.keys())
+    relay.hold_request()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        done = pool.submit(host.agent.stop) if host else pool.submit(mesh.apply_raw, document("held"))
+        assert relay.struck.wait(30)
+        assert count_of(mesh, "unknown_commits") == 0
+        relay.release()
+        done.result()
+    wait_until("etcd has the write", lambda: len(etcd.keys()) > keys, 60)
+    relay.close()
+
+
+def test_a_change_on_its_way_outlasts_its_client_and_is_answered_by_a_writer_that_stops(mesh):
+    etcd = Etcd(mesh)
+    etcd.move(mesh.control, endpoints=far_url(etcd.members[0], 300))
+    wait_well(mesh)
+    mesh.apply(document("before"))
+
+    def send(name):
+        commits, text = count_of(mesh, "commits"), document(name)
+        client = socket.socket(socket.AF_UNIX)
+        client.connect(str(mesh.control.socket))
+        client.sendall(
+            "POST /v1/apply HTTP/1.1\r\nhost: weft\r\ncontent-type: application/yaml\r\n"
+            f"content-length: {len(text)}\r\n\r\n{text}".encode()
+        )
+        wait_until("the change is sent", lambda: count_of(mesh, "commits") > commits, every=0.02)
+        return client
+
+    send("abandoned").close()
+    assert names(mesh) == ["abandoned", "before"]
+    with send("last") as client:
+        mesh.server_process.stop()
+        assert client.recv(1000).startswith(b"HTTP/1.1 200")
 
 
 @long

@@ -21,6 +21,7 @@
 #include "store/store.h"
 
 #define STEP_OBJECTS 200u /* a change of no more documents is made in one turn of the loop */
+#define FEW_OBJECTS  16u  /* these and their addresses usually fit into one transaction */
 
 /* A text as it was sent. */
 struct sent_text {
@@ -547,11 +548,15 @@ static enum change_outcome examine(struct change *x)
 /* Other servers publish a revision as soon as they see it, so its addresses are stored first. */
 static enum change_outcome reserve(struct change *x)
 {
+    const struct server_state *s = x->to->server;
     size_t count = x->objects.count - x->deletion_count, end = step_end(x, count);
 
     if (count == 0)
         return next_stage(x);
-    publish_reserve(x->to->server->publish, x->objects.items + x->next, end - x->next);
+    if (count <= FEW_OBJECTS)
+        store_defer_begin(s->store);
+    publish_reserve(s->publish, x->objects.items + x->next, end - x->next);
+    store_defer_end(s->store);
     x->next = end;
     return end < count ? CHANGE_GOING : next_stage(x);
 }
@@ -563,7 +568,9 @@ static struct commit *begin_commit(struct change *x)
         .expect_revision = x->result->revision, /* against which the change was checked */
         .audit = &x->audit,
         .undo_ms = x->confirm_ms ? loop_wall_ms(s->loop) + x->confirm_ms : 0,
-        .is_unbounded = x->restore >= 0};
+        .is_unbounded = x->restore >= 0,
+        .resume = x->to->resume,
+        .arg = x->to->arg};
 
     x->audit.action = x->is_undo        ? STR("undo")
                       : x->restore >= 0 ? STR("rollback")
@@ -602,10 +609,13 @@ static enum change_outcome commit(struct change *x)
         x->commit = begin_commit(x);
     if (!x->commit || revision_step(x->commit, &is_done, &x->result->err))
         return end_failed_commit(x);
+    x->was_queued |= change_is_waiting(x);
     if (!is_done)
         return CHANGE_GOING;
-    x->is_committed = x->result->revision != revision_current(x->to->server->revisions);
-    x->result->revision = revision_current(x->to->server->revisions);
+    /* The head may have moved on since etcd took a queued revision. */
+    x->is_committed =
+        x->was_queued || x->result->revision != revision_current(x->to->server->revisions);
+    x->result->revision += x->is_committed;
     x->to->server->stats.applies++;
     return CHANGE_DONE;
 }
@@ -633,7 +643,7 @@ enum change_outcome change_step(struct change *x)
     size_t stage;
 
     /* Another server has committed, or a commit of unknown outcome has arrived. */
-    if (x->result->revision != revision_current(x->to->server->revisions)) {
+    if (!x->was_queued && x->result->revision != revision_current(x->to->server->revisions)) {
         (void)err_set(&x->result->err, ERR_IO,
                       "the configuration changed while this change was being checked; nothing was "
                       "changed: try again");
@@ -643,10 +653,15 @@ enum change_outcome change_step(struct change *x)
         stage = x->stage;
         outcome = stages[stage](x);
     } while (outcome == CHANGE_GOING && x->objects.count <= STEP_OBJECTS &&
-             (x->stage > stage || x->commit));
+             (x->stage > stage || x->commit) && !change_is_waiting(x));
     if (outcome == CHANGE_INVALID)
         x->to->server->stats.applies_refused++;
     return outcome;
+}
+
+bool change_is_waiting(const struct change *x)
+{
+    return revision_is_queued(x->commit);
 }
 
 void change_end(struct change *x)

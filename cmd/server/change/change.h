@@ -24,6 +24,9 @@ struct plain_callers;
 struct change_target {
     struct server_state *server;
     const struct plain_callers *plain_callers;
+    /* Called when change_is_waiting ends. NULL: the loop blocks until etcd has the revision. */
+    void (*resume)(void *arg);
+    void *arg;
 };
 
 struct change {
@@ -63,6 +66,7 @@ struct change {
     struct revision_change *restored; /* the source and the age of each restored object */
     struct commit *commit;
     bool is_committed;
+    bool was_queued; /* etcd alone decides its outcome */
 };
 
 enum change_outcome {
@@ -102,4 +106,6 @@ void change_begin(struct change *x, const struct change_target *to, const struct
                   struct change_result *out);
 /* Do a bounded part of the work. Nothing is changed unless the outcome is CHANGE_DONE. */
 enum change_outcome change_step(struct change *x);
-void change_end(struct change *x); /* at any time after change_begin */
+bool change_is_waiting(const struct change *x); /* for etcd; no step may be made meanwhile */
+/* At any time after change_begin. A change that is waiting may still be committed. */
+void change_end(struct change *x);

@@ -110,7 +110,7 @@ static void step(struct change_queue *q)
     struct change_job *job = q->current;
     enum change_outcome outcome;
 
-    if (!job && list_is_empty(&q->waiting))
+    if (job ? change_is_waiting(&job->change) : list_is_empty(&q->waiting))
         return;
     if (!job) {
         job = q->current = CONTAINER(q->waiting.next, struct change_job, link);
@@ -126,6 +126,11 @@ static void step(struct change_queue *q)
     }
     if (q->current || !list_is_empty(&q->waiting))
         timer_in(&q->step_timer, 0);
+}
+
+static void resume(void *arg)
+{
+    step(arg);
 }
 
 static void run(struct task *t, unsigned notes)
@@ -154,6 +159,7 @@ void change_queue_cancel(struct change_queue *q, struct change_job *job)
         return;
     change_end(&job->change);
     q->current = NULL;
+    timer_in(&q->step_timer, 0);
 }
 
 static void start_writing(void *arg)
@@ -176,6 +182,8 @@ struct change_queue *change_queue_new(const struct change_target *to, struct err
     struct change_queue *q = MEM_NEW(struct change_queue);
 
     q->to = *to;
+    q->to.resume = resume;
+    q->to.arg = q;
     task_init(&q->task, to->server->loop, run);
     timer_init(&q->step_timer, &q->task, NOTE_STEP);
     timer_init(&q->undo_timer, &q->task, NOTE_UNDO);

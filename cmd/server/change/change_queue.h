@@ -23,7 +23,7 @@ struct change_queue *change_queue_new(const struct change_target *to, struct err
 void change_queue_free(struct change_queue *q); /* after its callers' jobs; NULL is fine */
 
 void change_queue_add(struct change_queue *q, struct change_job *job);
-/* Withdraw a job that is not done. Nothing of it is committed. */
+/* Withdraw a job that is not done. Nothing of it is committed, unless it waits for etcd. */
 void change_queue_cancel(struct change_queue *q, struct change_job *job);
 
 /* Keep a revision for good. That is no error for a head that needs no confirmation. ERR_CONFLICT:

@@ -288,9 +288,10 @@ static void check_undoing(bool is_confirmed)
     struct pair p;
 
     pair_open(&p);
-    WORLD_OK(&p.w,
-             !(q = change_queue_new(
-                   &(struct change_target){&p.second, p.first.parts.api.plain_callers}, &p.w.err)));
+    WORLD_OK(&p.w, !(q = change_queue_new(
+                         &(struct change_target){.server = &p.second,
+                                                 .plain_callers = p.first.parts.api.plain_callers},
+                         &p.w.err)));
     server_change(&p.first)->confirm_ms = 60000;
     CHECK_INT(server_commit(&p.first, entry_yaml(&p.first, 1, 80)), CHANGE_DONE);
     follow(&p);

@@ -430,6 +430,23 @@ TEST(deferred_commits_share_a_transaction_and_are_hidden_until_etcd_has_it)
     node_close(a);
 }
 
+TEST(held_turns_wait_until_etcd_has_the_queue)
+{
+    static struct receipt first, second;
+    static struct barrier turn;
+    struct node *a = new_writer();
+
+    defer_write(a, "/first", "v", &first);
+    store_hold_turns(a->w.store);
+    CHECK(!store_take_turn(a->w.store, true, &turn.wait, on_barrier));
+    UNTIL(turn.passed);
+    CHECK(first.is_called && world_get(&a->w, "/first").mod_seq);
+    defer_write(a, "/second", "v", &second);
+    CHECK(store_take_turn(a->w.store, true, &turn.wait, on_barrier));
+    UNTIL(second.is_called);
+    node_close(a);
+}
+
 static void check_same_page(struct world *a, struct world *b, const struct store_range *range)
 {
     struct store_kv *mine, *theirs;

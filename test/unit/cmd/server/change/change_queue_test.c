@@ -19,8 +19,9 @@ static void on_done(struct change_job *job, enum change_outcome outcome)
 
 static struct change_queue *open_queue(struct server_world *m)
 {
-    return change_queue_new(&(struct change_target){&m->state, m->parts.api.plain_callers},
-                            &m->w.err);
+    return change_queue_new(
+        &(struct change_target){.server = &m->state, .plain_callers = m->parts.api.plain_callers},
+        &m->w.err);
 }
 
 /* `count` VirtualServices whose names begin with `prefix`. */
