@@ -9,9 +9,10 @@ from mesh import ROOT, binary
 
 PACKAGES = """curl iptables ipvsadm kmod udev selinux-policy-default policycoreutils selinux-utils libevent-core-2.1-7
 libc-ares2 libsqlite3-0 libyaml-0-2 libnghttp2-14 libinih1 libsodium23 libbrotli1 libluajit-5.1-2""".split()
+# The reboot cannot wait for the end of the pipe, which the script's programs in the background keep open.
 UNIT = """[Service]
 WorkingDirectory=/test
-ExecStart=sh -c './kernel.sh 2>&1 | cat; sleep 1; systemctl --force --force reboot'
+ExecStart=sh -c '{ ./kernel.sh; sleep 1; systemctl --force --force reboot; } 2>&1 | cat'
 StandardOutput=tty
 TTYPath=/dev/ttyS0
 """
