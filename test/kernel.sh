@@ -6,14 +6,20 @@ set -u
 fact() { # NAME VALUE...
     name=$1
     shift
-    echo "fact: $name: $*"
+    echo "$(seconds) s, fact: $name: $*"
+}
+seconds() {
+    cut -d . -f 1 /proc/uptime
 }
 await() { # COMMAND...
-    for _ in $(seq 40); do
+    end=$(($(seconds) + 120))
+    while [ "$(seconds)" -lt $end ]; do
         "$@" >/dev/null 2>&1 && return
         sleep 1
     done
     fact "in vain" "$*"
+    tail -n 15 member/log real/log
+    journalctl --no-pager -o cat -n 15 -u weft-agent
 }
 on() { # HOST COMMAND...
     at=/test/$1
@@ -65,6 +71,10 @@ END
 
 fact kernel "$(uname -r)"
 if selinuxenabled; then setenforce 1; fi
+# SELinux confines ip, which then cannot make or enter namespaces. A copy has another label. The units do not see it.
+mkdir bin
+cp "$(command -v ip)" bin
+PATH=/test/bin:$PATH
 echo "nameserver 10.78.0.9" >/etc/resolv.conf # nobody: names of the mesh need none
 ip link add lan type bridge
 ip address add 10.78.0.1/24 dev lan
@@ -111,11 +121,13 @@ await reaches_both member
 await sh -c '! ip netns exec stranger curl -sf --max-time 5 http://10.78.0.1:8080/'
 await sh -c '! ip netns exec stranger curl -sf --max-time 5 http://10.78.0.4:8080/'
 fact "IPVS under STRICT" "$(balanced member)"
+sysctl -qw net.ipv4.vs.conntrack=1
+fact "IPVS with connection tracking" "$(balanced member)"
 fact "STRICT, a member" "$(get member 10.78.0.1:8080)"
 fact problems "$(status problemCodes)"
 
 : >calls
-on member sh -c 'until [ -e stop ]; do curl -s -m 60 -o /dev/null -w "%{http_code}\n" http://10.78.0.1:8080/; done' >>calls &
+on member sh -c 'until [ -e stop ]; do curl -sS -m 60 -o /dev/null -w "%{http_code}\n" http://10.78.0.1:8080/; done' >>calls &
 caller=$!
 for _ in 1 2; do
     await has_calls $(($(wc -l <calls) + 5))
@@ -137,5 +149,5 @@ fact "a stranger after that" "$(get stranger 10.78.0.1:8080 3)"
 weft agent release --all
 fact released "$(get stranger 10.78.0.1:8080)" "$({ nft list ruleset; iptables-save; } | grep -ci weft)"
 fact SELinux "$(getenforce)"
-journalctl --no-pager -o cat -p warning -t weft-agent -t weft-server | tail -n 20
+journalctl --no-pager -o short-monotonic -p warning -t weft-agent -t weft-server | tail -n 20
 journalctl --no-pager -o cat --grep 'avc: .*weft' | cut -c -250 | tail -n 20

@@ -29,6 +29,7 @@ def test_a_kernel_captures_guards_and_restarts(release, version, selinux, tmp_pa
         "a stopped program": REFUSED,
         "IPVS, a stranger and a member": "guest real, guest real",
         "IPVS under STRICT": "guest real",
+        "IPVS with connection tracking": "guest real",
         "STRICT, a member": "guest",
         "problems": "[]",
         "calls during restarts": "200",

@@ -15,7 +15,7 @@ import pytest
 from conftest import APP
 from dockerd import Docker
 from host_setups import SETUPS, Site, must, nft
-from mesh import Mesh, wait_until
+from mesh import PYTHON, Mesh, wait_until
 
 BACK_ENDS = ("nftables", "iptables-nft", "iptables-legacy")
 STRICT = """
@@ -158,6 +158,27 @@ def test_an_address_without_routes_is_no_problem(m, site, back_end):
     h = site.host.join()
     must(h, "ip address add 10.79.0.2/32 dev eth0; ip rule add from 10.79.0.2 unreachable")
     assert "capture-broken" not in self_test(h)["problemCodes"]
+
+
+FROM_FOREIGN_ADDRESS = """import socket, sys
+s = socket.socket()
+s.settimeout(10)
+s.setsockopt(socket.SOL_IP, socket.IP_TRANSPARENT, 1)
+s.bind(("10.77.0.240", 0))
+s.connect((sys.argv[1], 8081))
+s.sendall(b"GET / HTTP/1.1\\r\\nHost: shop:8081\\r\\n\\r\\n")
+print(s.recv(12).decode())
+"""
+
+
+@LONG
+@pytest.mark.parametrize("back_end", BACK_ENDS)
+def test_a_transparent_proxy_calls_as_a_member(m, site, back_end):
+    """Its packets have a foreign source, as have those that IPVS forwards."""
+    h, shop = site.host.join(), m["shop"]
+    seen_from(h, f"http://{shop.ip4}:8081/")
+    done = h.run(PYTHON, "-c", FROM_FOREIGN_ADDRESS, shop.ip4)
+    assert done.stdout == "HTTP/1.1 200\n", done
 
 
 def rule_order(h):

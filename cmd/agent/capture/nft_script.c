@@ -12,6 +12,7 @@
 #define RESTORE_OUT     NFT_CAPTURE_TABLE " restore-out"
 #define RESTORE_IN      NFT_CAPTURE_TABLE " restore-in"
 #define OUTPUT          NFT_CAPTURE_TABLE " output"
+#define BALANCED        NFT_CAPTURE_TABLE " balanced"
 #define CALLERS         NFT_CAPTURE_TABLE " callers"
 #define CONTAINERS      NFT_CAPTURE_TABLE " containers"
 #define PREROUTING      NFT_CAPTURE_TABLE " prerouting"
@@ -47,6 +48,7 @@ static const struct {
     {OUTPUT,          "type route hook output priority -150"},
     {CALLERS,         "type filter hook output priority -149"},
     {RESTORE_OUT,     "type route hook output priority -110"},
+    {BALANCED,        NULL},
     {CONTAINERS,      NULL},
     {SYN,             NULL},
     {LISTENER,        NULL},
@@ -461,6 +463,19 @@ static void add_destinations(struct script *s, const char *chain, bool has_users
         add_all_outbound(s, chain, has_users, capture);
 }
 
+/* IPVS forwards packets through the hook for output. They are not calls of this host: they have a
+ * foreign source, and unlike those of a transparent proxy, no socket. */
+static void add_balanced(struct script *s)
+{
+    rule(s, BALANCED, "meta skuid != 4294967295 return");
+    rule(s, BALANCED, "accept");
+}
+
+static void skip_balanced(struct script *s, const char *chain)
+{
+    rule(s, chain, "oifname != \"lo\" fib saddr type != local jump balanced");
+}
+
 /* Only a SYN begins a capture, so connections that were open before are left alone. What is never
  * captured comes before what is. */
 static void add_output(struct script *s)
@@ -473,6 +488,7 @@ static void add_output(struct script *s)
     rule(s, OUTPUT, "ct mark & %#x != 0 return", s->plan->marks.mask);
     add_queries(s, OUTPUT, arena_printf(&s->arena, "udp dport 53 %s", capture_packet(s)).p);
     rule(s, OUTPUT, SYN_FLAGS " != syn return");
+    skip_balanced(s, OUTPUT);
     add_queries(s, OUTPUT, arena_printf(&s->arena, "tcp dport 53 %s return", capture).p);
     rule(s, OUTPUT, "meta l4proto != tcp return");
     rule(s, OUTPUT, "tcp dport %u return", CAPTURE_SSH_PORT);
@@ -506,6 +522,7 @@ static void add_tracking(struct script *s)
     rule(s, TRACKING, "%s " TRACK, s->caller.is);
     rule(s, TRACKING, "oifname \"lo\" fib saddr type != local " TRACK);
     rule(s, TRACKING, "oifname \"lo\" fib daddr type != local " TRACK);
+    skip_balanced(s, TRACKING);
     add_entries(s, TRACKING, TRACK);
     /* Applications answer from these ports. So does the agent, whose sockets are transparent. */
     rule(s, TRACKING, "socket transparent 1 return");
@@ -1111,6 +1128,7 @@ void nft_script_rules(const struct capture_plan *p, struct buf *out)
     skip_others(&s, bridges, ports);
     add_former_sockets(&s);
     add_former_connections(&s);
+    add_balanced(&s);
     add_tracking(&s);
     add_save(&s);
     add_copy_marks(&s, RESTORE_OUT, "oifname");

@@ -485,7 +485,9 @@ static void add_select(struct buf *b, const struct capture_plan *p, uint8_t fami
     add_queries(b, p, family, "SELECT", "udp", "-j " XTABLES_PREFIX "TAKE");
     buf_adds(b, "-A " XTABLES_PREFIX "SELECT ! -p tcp -j RETURN\n"
                 "-A " XTABLES_PREFIX "SELECT -p tcp -m tcp ! --syn -j RETURN\n"
-                "-A " XTABLES_PREFIX "SELECT -m conntrack --ctstate UNTRACKED -j RETURN\n");
+                "-A " XTABLES_PREFIX "SELECT -m conntrack --ctstate UNTRACKED -j RETURN\n"
+                "-A " XTABLES_PREFIX "SELECT ! -o lo -m owner ! --socket-exists -m addrtype ! "
+                "--src-type LOCAL -j RETURN\n");
     add_queries(b, p, family, "SELECT", "tcp", "-j " XTABLES_PREFIX "TAKE");
     buf_printf(b,
                "-A " XTABLES_PREFIX "SELECT -p tcp -m tcp --dport %u -j RETURN\n"

@@ -109,6 +109,8 @@ TEST(what_is_never_taken_comes_before_what_is)
                 "-A WEFT_SELECT ! -p tcp -j RETURN\n"
                 "-A WEFT_SELECT -p tcp -m tcp ! --syn -j RETURN\n"
                 "-A WEFT_SELECT -m conntrack --ctstate UNTRACKED -j RETURN\n"
+                "-A WEFT_SELECT ! -o lo -m owner ! --socket-exists -m addrtype ! --src-type LOCAL "
+                "-j RETURN\n"
                 "-A WEFT_SELECT -p tcp -m tcp --dport 22 -j RETURN\n"
                 "-A WEFT_SELECT -d 127.0.0.0/8 -j RETURN\n"
                 "-A WEFT_SELECT -d 169.254.0.0/16 -j RETURN\n"
