@@ -1,0 +1,72 @@
+"""A service of Docker Compose with the label weft.service is a service of the mesh. Compose is the real program."""
+
+import json
+
+import debian
+import pytest
+import runtimes
+from conftest import APP
+from mesh import binary, wait_until
+from test_container_services import STRICT, identity, wait_answers
+
+pytestmark = pytest.mark.takes_long("CHECK_LONG")
+URL = "http://orders:8080/"
+PROJECT = """services:
+  api:
+    image: box
+    command: serve
+    stop_signal: SIGKILL
+    labels:
+      weft.service: orders:8080
+      weft.protocol: http
+  worker:
+    image: box
+    command: serve
+    stop_signal: SIGKILL
+"""
+
+
+@pytest.fixture(params=["nftables", "iptables"])
+def m(request):
+    root = debian.install("compose", {*runtimes.PACKAGES, "docker-compose", *debian.libraries(binary())})
+    with runtimes.Site() as site:
+        site.root = root
+        site.server()
+        site.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join()
+        box = site.guest("box")
+        box.start_docker()
+        box.settings(capture=request.param, container_services="orders").join()
+        box.path("/root/docker-compose.yml").write_text(PROJECT)
+        site.apply(STRICT)
+        yield site
+
+
+def test_the_replicas_of_a_labelled_service_are_guarded_instances_until_the_project_ends(m):
+    box = m["box"]
+
+    def compose(words):
+        return box.must(f"cd /root && docker-compose {words}")
+
+    def wait_replicas(count):
+        names = [container[:12] for container in compose("ps -q api").split()]  # their host names
+        assert len(names) == count
+        wait_answers(m, URL, *names)
+        return names
+
+    def get(service, url):
+        return compose(f"exec -T {service} sh -c 'timeout 8 wget -qO- {url} || echo failed'").strip()
+
+    compose("up -d --scale api=2")
+    first = wait_replicas(2)
+    assert identity(get("api", "http://web:8080/")) == "orders"
+    assert identity(get("worker", "http://web:8080/")).startswith("host-")
+    assert get("worker", "http://orders.mesh:8080/") in first
+    assert get("worker", "http://api:8080/") == "failed"  # Docker resolves this name to the guarded containers
+    assert get("api", "http://worker:8080/") != "failed"
+    assert box.container_problems() == {}
+
+    compose("up -d --force-recreate --scale api=1")
+    assert wait_replicas(1)[0] not in first
+    compose("down")
+    wait_until("the service is gone", lambda: "orders" not in json.dumps(box.status()["services"]))
+    assert box.container_problems() == {}
