@@ -6,7 +6,7 @@
 #include "proxy/downstream/conn.h"
 
 #define REPORT_MS 10000
-#define EVICT_MS  100 /* between searches for idle connections that found none */
+#define EVICT_MS  100 /* for which the result of a search for idle connections holds */
 #define REMEDY                                                                                     \
     "find the program that leaks connections, or raise the agent's limit of open files "           \
     "(LimitNOFILE)"
@@ -19,6 +19,7 @@ static const unsigned factors[SHARES] = {[OF_SERVICE] = 8, [OF_CLIENT] = 4};
 struct shares {
     struct map counts; /* key -> the number itself */
     int64_t report_at_ms, evict_at_ms;
+    unsigned places; /* that the last search has freed, and that are not taken yet */
 };
 
 static struct str as_text(const uint64_t *key)
@@ -76,16 +77,20 @@ void shares_report_full(struct worker *w)
                       "the agent had no room for connections, and new ones had to wait: " REMEDY);
 }
 
-static bool evict_idle(struct worker *w)
+/* Evicted connections stay in the load until they have closed, so their places are counted. */
+static bool take_place_of_idle(struct worker *w)
 {
     struct shares *s = w->slots[SLOT_SHARES];
 
-    if (loop_now_ms(w->loop) < s->evict_at_ms)
+    if (loop_now_ms(w->loop) >= s->evict_at_ms) {
+        s->places = conn_evict(w);
+        s->evict_at_ms = loop_now_ms(w->loop) + EVICT_MS;
+    }
+    if (s->places == 0)
         return false;
-    if (conn_evict(w) > 0)
-        return true;
-    s->evict_at_ms = loop_now_ms(w->loop) + EVICT_MS;
-    return false;
+    if (--s->places == 0)
+        s->evict_at_ms = 0;
+    return true;
 }
 
 /* A service of this host is known by its port, whichever address was called. */
@@ -115,7 +120,7 @@ bool shares_enter(struct conn *c)
     find_keys(&c->client.info, keys);
     for (size_t i = 0; i < SHARES; i++)
         fits &= count_of(s, &keys[i]) <= (uintptr_t)factors[i] * (room - MIN(load, room));
-    if (!fits && !evict_idle(w))
+    if (!fits && !take_place_of_idle(w))
         return false;
     for (size_t i = 0; i < SHARES; i++) {
         c->share_keys[i] = keys[i];

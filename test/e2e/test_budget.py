@@ -6,6 +6,7 @@ import os
 import pathlib
 import re
 import resource
+import select
 import signal
 import socket
 import ssl
@@ -66,10 +67,10 @@ def limited(host, *wrapper):
 class World:
     """shop calls the services of db, and is a gateway to one of them. Sockets are made in shop's network."""
 
-    def __init__(self, mesh, stack, *wrapper):
+    def __init__(self, mesh, stack, *wrapper, of_shop=()):
         self.shop, self.db, self.stack, self.addresses = mesh["shop"], mesh["db"], stack, {}
         stack.enter_context(limited(self.db, *wrapper))
-        stack.enter_context(limited(self.shop))
+        stack.enter_context(limited(self.shop, *of_shop))
         self.inside = stack.enter_context(concurrent.futures.ThreadPoolExecutor(1, initializer=self.shop.enter))
         for name, port in PORTS.items():
             mesh.wait_service(self.shop, f"http://{name}:{port}/1")
@@ -269,6 +270,23 @@ def test_a_small_agent_keeps_the_receive_buffers_of_its_sockets_small(w):
     sockets = [line for line in w.db.run("ss", "-HtnmpiO").stdout.splitlines() if "weft" in line]
     bulk = [line for line in sockets if re.search(r"bytes_received:\d{8}", line)]
     assert [int(re.search(r",rb(\d+)", line)[1]) < SIZE for line in bulk] == [True]
+
+
+def test_a_burst_of_connections_closes_about_as_many_idle_ones(mesh):
+    with contextlib.ExitStack() as stack:
+        w = World(mesh, stack, of_shop=("prlimit", "--nofile=4096:4096"))
+        held = [ask(w.connect("web")) for _ in range(1650)]  # one client's share is about 1,730
+        os.kill(w.shop.agent.pid, signal.SIGSTOP)
+        try:
+            burst = [w.connect("web") for _ in range(200)]
+        finally:
+            os.kill(w.shop.agent.pid, signal.SIGCONT)
+        for s in burst:
+            ask(s)
+        ended = select.poll()
+        for s in held:
+            ended.register(s, select.POLLIN)
+        assert 0 < len(ended.poll(0)) <= 2 * len(burst)
 
 
 def test_one_service_cannot_take_all_descriptors(mesh):
