@@ -10,6 +10,7 @@
  * of the memory budget, and starts when a dial of its cluster ends.
  */
 #include "mesh/base/mem.h"
+#include "mesh/os/problems.h"
 #include "proxy/upstream/upstream_parts.h"
 
 #define FEW_CONNECTIONS 32u /* of a cluster in a worker, with the requests that wait for them */
@@ -292,6 +293,11 @@ static void serve_deferred(struct worker *w, struct cluster_view *v)
         struct upstream_wait *wait = CONTAINER(v->deferred.next, struct upstream_wait, link);
 
         if (loop_now_ms(w->loop) >= wait->deferred_until_ms) {
+            problem_raise_for(PROBLEM_HOLD_MS, "memory-full",
+                              "calls to %.*s waited for memory for their TLS handshakes, and were "
+                              "refused: see whether its agents answer, or give this agent more "
+                              "memory (MemoryMax)",
+                              STR_ARG(v->breaker->name));
             upstream_answer(wait, NULL, OUTCOME_OVERFLOW,
                             STR("the agent's memory does not suffice for more TLS handshakes"));
         } else if (may_dial_bare(w, v)) {

@@ -260,6 +260,7 @@ def test_handshakes_with_an_agent_that_hangs_do_not_fill_the_memory(w):
     finally:
         os.kill(w.db.agent.pid, signal.SIGCONT)
     assert "memory is short" not in w.shop.agent.text()
+    wait_until("status says so", lambda: "waited for memory for their TLS handshakes" in w.shop.weft("status").stdout)
     w.shop.mesh.wait_service(w.shop, f"http://raw:{PORTS['raw']}/1")
 
 
