@@ -275,7 +275,10 @@ class Lab:
     def start_load(self, c: Cell, phases: Phases) -> Callable[[], list[Any]]:
         """Returns a function that waits for the calls."""
         load = {"phases": [(begin, end, rate / len(CALLERS)) for begin, end, rate in phases], "deadline": DEADLINE_S}
-        sent = {h: self.peers[h].send("load", 0, {"client": self.clients[c.ports[0], h], **load}) for h in CALLERS}
+        sent = {
+            h: self.peers[h].send("load", 0, {"client": self.clients[c.ports[0], h], "seed": h, **load})
+            for h in CALLERS
+        }
         return lambda: [call for h, number in sent.items() for call in self.peers[h].wait(number)]
 
     def wait_served(self, cells: list[Cell]) -> None:

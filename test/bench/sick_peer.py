@@ -1,7 +1,8 @@
 """The instances and the callers of one host, for sick.py. Each line of standard input is a command in JSON.
 
 An instance has `slots` workers and a queue, needs `ms` for a call, and finishes calls whose caller has left, as most
-servers do. Callers are open loop: calls begin at random times, whatever became of the earlier ones.
+servers do. Callers are open loop: calls begin at random times, whatever became of the earlier ones. The times
+are seeded, and the same for all contenders: in an overload, 3% more calls decide whether any miss their deadline.
 """
 
 import asyncio
@@ -244,9 +245,11 @@ class Client:
                 w.close()
 
 
-async def load(client: dict[str, Any], phases: list[tuple[float, float, float]], deadline: float) -> list[Any]:
+async def load(
+    client: dict[str, Any], phases: list[tuple[float, float, float]], deadline: float, seed: str
+) -> list[Any]:
     """A phase is (begin, end, calls a second). Returns (begin, seconds, outcome) for each call."""
-    caller, calls = Client(**client), []
+    caller, calls, arrivals = Client(**client), [], random.Random(seed)
 
     async def one() -> tuple[float, float, Outcome]:
         began = now()
@@ -254,7 +257,7 @@ async def load(client: dict[str, Any], phases: list[tuple[float, float, float]],
         return began, now() - began, outcome
 
     for at, end, rate in phases:
-        while (at := at + random.expovariate(rate)) < end:
+        while (at := at + arrivals.expovariate(rate)) < end:
             await asyncio.sleep(at - now())
             calls.append(spawn(one()))
     done = await asyncio.gather(*calls)
