@@ -4,6 +4,7 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
+#include "mesh/os/tcp_info.h"
 #include "proxy/wire/io.h"
 
 #define DELAYED_ACK_MS 45 /* Linux waits 40 ms on a short path */
@@ -17,10 +18,9 @@
 
 struct path_sample path_read(const struct io *io)
 {
-    struct tcp_info i = {0}; /* an older kernel fills less of it */
-    socklen_t bytes = sizeof(i);
+    struct tcp_info i;
 
-    if (io->watch.fd < 0 || getsockopt(io->watch.fd, IPPROTO_TCP, TCP_INFO, &i, &bytes) < 0)
+    if (!tcp_read_info(io->watch.fd, &i))
         return (struct path_sample){0};
     return (struct path_sample){
         .least_rtt_us = MIN(i.tcpi_min_rtt, i.tcpi_rtt),

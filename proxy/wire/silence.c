@@ -6,6 +6,7 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
+#include "mesh/os/tcp_info.h"
 #include "proxy/wire/mux_parts.h"
 
 #define REPEATS   3u   /* retransmissions; the interval doubles from at least 200 ms */
@@ -21,16 +22,13 @@ static int get_option(const struct io *io, int level, int name)
     return getsockopt(io->watch.fd, level, name, &value, &bytes) == 0 ? value : 0;
 }
 
-/* All zero without a TCP socket. An older kernel fills less of it. */
+/* All zero without a TCP socket. */
 static struct tcp_info read_info(const struct io *io)
 {
-    struct tcp_info info = {0};
-    socklen_t bytes = sizeof(info);
+    struct tcp_info info;
 
     io = io_carrier(io);
-    if (io->paired || io->watch.fd < 0 ||
-        getsockopt(io->watch.fd, IPPROTO_TCP, TCP_INFO, &info, &bytes) < 0)
-        return (struct tcp_info){0};
+    tcp_read_info(io->paired ? -1 : io->watch.fd, &info);
     return info;
 }
 
