@@ -28,7 +28,7 @@
 #define STORE_TXN_OPS   126u /* compares, and again operations, of one transaction */
 #define STORE_TXN_BYTES ((1u << 20) * 5u / 4u) /* keys and values of one transaction: 1.25 MiB */
 #define STORE_KEY_BYTES 1024u                  /* of a key */
-#define STORE_LOG_KEEP  10000 /* transactions that a late watcher can still replay */
+#define STORE_LOG_KEEP  100   /* transactions that a late watcher can still replay */
 
 /* ERR_UNKNOWN begins so if the transaction has taken effect, and only this copy lacks it. */
 #define STORE_NOT_COPIED "the change is stored in etcd, so do not repeat it; but "

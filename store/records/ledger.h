@@ -238,6 +238,10 @@ struct ledger_revoked {
     bool is_restricted;
 };
 
+/* The reason in the revocations of a host that an IdentityProvider had admitted, and that was
+ * removed. Such a machine may join again, so they are needed only while its certificates are valid. */
+#define LEDGER_MACHINE_REMOVED "machine removed"
+
 bool ledger_is_revocation(const struct ledger_ejection *e);
 struct ledger_revoked ledger_revoked_of(const struct ledger_ejection *e);
 

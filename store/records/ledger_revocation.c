@@ -86,6 +86,7 @@ static struct ledger_ejection new_revocation(const struct ledger_loss *loss, str
     return (struct ledger_ejection){
         .host = arena_printf(a, "%.*s.%s", STR_ARG(loss->host->id), text_ulid(loss->now_ms, ulid)),
         .name = name,
+        .reason = !loss->keeps && loss->host->machine.n ? STR(LEDGER_MACHINE_REMOVED) : STR_NONE,
         .pin = loss->host->pin,
         .at_ms = loss->now_ms,
         .until_ms = loss->now_ms};

@@ -27,7 +27,8 @@ enum { NEWS_EJECTED, NEWS_REVOKED, NEWS_DELETED, NEWS_KINDS };
 static char news_kinds[NEWS_KINDS];
 
 struct item {
-    int64_t until_ms; /* as sent */
+    int64_t until_ms;  /* as sent */
+    int64_t delete_ms; /* of the row of a revocation */
     bool is_revocation, has_keys;
     struct str name, pin; /* owned */
     struct str json;      /* owned */
@@ -138,6 +139,8 @@ static const struct item *add_item(struct ejections *e, const struct ledger_ejec
     one.seal = buf_str(&hex);
     ejection_write(&one, &json);
     i->until_ms = one.until_ms;
+    i->delete_ms = one.until_ms + EJECTIONS_KEEP_MS +
+                   (str_eq(row->reason, STR(LEDGER_MACHINE_REMOVED)) ? 0 : EARLIER_MS);
     i->json = str_copy(buf_str(&json));
     item_free(map_put(&e->items, row->host, i));
     buf_done(&hex);
@@ -316,7 +319,7 @@ static int review_all(struct ejections *e, struct err *err)
 
         if (!one->is_revocation)
             continue;
-        if (one->until_ms + EARLIER_MS + EJECTIONS_KEEP_MS < now_ms) {
+        if (one->delete_ms < now_ms) {
             if (ledger_revocation_delete(e->server->store, entry->key, err))
                 return -1;
         } else if (one->has_keys && review(e, entry->key, one, err)) {

@@ -511,6 +511,35 @@ TEST(a_machine_is_forgotten_with_its_revocations)
     site_close(&s);
 }
 
+TEST(machines_that_were_removed_leave_no_rows_once_their_certificates_have_expired)
+{
+    const int64_t day_ms = 24 * 3600 * 1000;
+    const char *certificates;
+    struct str id;
+    struct site s;
+
+    site_ready(&s, HOSTS);
+    id = node_text(join(&s, machine(&s, "a")).body, "hostId");
+    certificates = arena_printf(&s.m.w.arena, "/certs/%.*s", STR_ARG(id)).p;
+    CHECK_INT(count_rows(&s, certificates), 1);
+    CHECK_INT(call(&s, "DELETE", "/v1/hosts/web.example.com"), 200);
+    for (int day = 1; day <= 11; day++) {
+        server_pass(&s.m, day_ms);
+        s.m.alice.now_ms = loop_wall_ms(s.m.state.loop);
+        server_add_host(&s.m, arena_printf(&s.m.w.arena, "h%d", day).p, "db");
+        server_pass(&s.m, 0);
+        WORLD_OK(&s.m.w, ledger_machine_sweep(s.m.w.store, s.m.alice.now_ms, &s.m.w.err));
+        if (day <= 3 || day >= 5) {
+            CHECK_INT(count_rows(&s, LEDGER_EJECTIONS), day <= 3);
+            CHECK_INT(count_rows(&s, "/machine/"), day <= 3);
+        }
+    }
+    WORLD_OK(&s.m.w,
+             ledger_certificate_sweep(s.m.w.store, s.m.alice.now_ms, 7 * day_ms, NULL, &s.m.w.err));
+    CHECK_INT(count_rows(&s, certificates), 0);
+    site_close(&s);
+}
+
 TEST(a_name_that_was_chosen_is_not_numbered)
 {
     struct site s;
