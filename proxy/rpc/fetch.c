@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -26,6 +27,7 @@ enum {
 enum fetch_state {
     FETCH_LOOKUP,
     FETCH_CONNECT,
+    FETCH_AGENT,  /* waiting for the agent to connect */
     FETCH_TUNNEL, /* waiting for the proxy's response to CONNECT */
     FETCH_HANDSHAKE,
     FETCH_EXCHANGE,
@@ -43,6 +45,8 @@ struct fetch {
     struct resolver *resolver; /* of its own, or NULL */
     struct lookup *lookup;
     struct dial *dial; /* connecting by TCP */
+    struct fetch *agent; /* the request for a tunnel */
+    int64_t deadline_ms; /* 0: none */
     struct addr at;    /* what it is connected to */
     struct io io;      /* before there is a codec, and after an upgrade */
     struct codec *codec; /* NULL: not yet */
@@ -53,7 +57,7 @@ struct fetch {
     struct buf body;
     struct bytes first;
     enum fetch_state state;
-    struct err early; /* why it could not even start; told on the loop */
+    struct err early; /* why it could not start, or why the agent was asked */
     bool failed_early;
     char target[TARGET_MAX];
     struct reap reap;
@@ -83,6 +87,8 @@ static void finish(struct fetch *f)
     if (f->dial)
         dial_cancel(f->dial);
     f->dial = NULL;
+    if (f->agent)
+        fetch_cancel(f->agent);
     if (f->codec)
         codec_close(f->codec);
     io_close(&f->io);
@@ -95,8 +101,15 @@ static void finish(struct fetch *f)
     loop_reap(f->loop, &f->reap, reap_fetch);
 }
 
+static void ask_agent(struct fetch *f);
+
 static void fail(struct fetch *f, const struct err *err)
 {
+    if (f->r.server.agent_socket && f->state < FETCH_EXCHANGE) {
+        f->early = *err;
+        ask_agent(f);
+        return;
+    }
     f->done(f->arg, NULL, err);
     finish(f);
 }
@@ -237,6 +250,8 @@ static void speak(struct fetch *f)
         return;
     }
     f->state = FETCH_EXCHANGE;
+    if (f->r.server.agent_socket && f->deadline_ms)
+        timer_set(&f->timer, f->deadline_ms);
     if (f->r.is_sent)
         *f->r.is_sent = true;
     if (is_http2(f)) {
@@ -424,6 +439,51 @@ static void connected(struct fetch *f)
         start_tls(f);
 }
 
+static void on_agent(void *arg, const struct fetch_answer *answer, const struct err *err)
+{
+    struct fetch *f = arg;
+
+    f->agent = NULL;
+    if (err || !answer->io) {
+        fail(f, &f->early);
+        return;
+    }
+    io_move(&f->io, answer->io, &f->task, FETCH_IO_SHIFT);
+    connected(f);
+}
+
+static void ask_agent(struct fetch *f)
+{
+    const struct fetch_server *s = &f->r.server;
+    const struct fetch_request r = {
+        .server = {.unix_path = s->agent_socket},
+        .path = arena_printf(&f->arena, "/tunnel?to=%s", s->proxy.name ? s->proxy.name : s->name),
+        .upgrade = FETCH_TUNNEL_PROTOCOL,
+        .answer_max = LIMIT_HEAD_BYTES};
+
+    if (f->lookup)
+        resolver_cancel(f->lookup);
+    if (f->dial)
+        dial_cancel(f->dial);
+    f->lookup = NULL;
+    f->dial = NULL;
+    io_close(&f->io);
+    bytes_done(&f->first);
+    if (f->deadline_ms)
+        timer_set(&f->timer, f->deadline_ms);
+    f->state = FETCH_AGENT;
+    f->agent = fetch_start(f->loop, &r, on_agent, f);
+    f->r.server.agent_socket = NULL;
+}
+
+const char *fetch_agent_socket(void)
+{
+    const char *path = getenv("WEFT_AGENT_SOCKET");
+
+    path = path && *path ? path : "/run/weft/agent.sock";
+    return access(path, F_OK) == 0 ? path : NULL;
+}
+
 /* The error is that of a lookup or a connection, which may be those of the proxy. */
 static void fail_to_reach(struct fetch *f, const struct err *err)
 {
@@ -534,6 +594,7 @@ static void fetch_run(struct task *t, unsigned notes)
     }
     switch (f->state) {
     case FETCH_LOOKUP:
+    case FETCH_AGENT:
         break;
     case FETCH_CONNECT:
         if (!f->dial) /* a Unix socket is connected from the start */
@@ -593,6 +654,8 @@ static void copy_request(struct fetch *f, const struct fetch_request *r)
     f->r = *r;
     f->r.server.unix_path = at->unix_path ? arena_str(a, str_from(at->unix_path)).p : NULL;
     f->r.server.name = at->name ? arena_str(a, str_from(at->name)).p : NULL;
+    f->r.server.agent_socket =
+        at->agent_socket && at->name ? arena_str(a, str_from(at->agent_socket)).p : NULL;
     f->r.server.proxy.name = at->proxy.name ? arena_str(a, str_from(at->proxy.name)).p : NULL;
     f->r.server.proxy.authorization = arena_str(a, at->proxy.authorization);
     f->r.upgrade = r->upgrade ? arena_str(a, str_from(r->upgrade)).p : NULL;
@@ -630,8 +693,10 @@ struct fetch *fetch_start(struct loop *l, const struct fetch_request *r, fetch_f
     task_init(&f->task, l, fetch_run);
     timer_init(&f->timer, &f->task, FETCH_TIMER);
     copy_request(f, r);
-    if (r->timeout_ms > 0)
-        timer_in(&f->timer, r->timeout_ms);
+    if (r->timeout_ms > 0) {
+        f->deadline_ms = loop_now_ms(l) + r->timeout_ms;
+        timer_in(&f->timer, r->timeout_ms / (f->r.server.agent_socket ? 2 : 1));
+    }
     if (f->r.server.unix_path)
         connect_unix(f);
     else if (f->r.server.name)

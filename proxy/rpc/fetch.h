@@ -19,6 +19,8 @@
 #include "proxy/wire/forward_proxy.h"
 #include "proxy/wire/http.h"
 
+#define FETCH_TUNNEL_PROTOCOL "weft-tunnel"
+
 struct bytes;
 struct fetch;
 struct io;
@@ -39,7 +41,13 @@ struct fetch_server {
      * captured. It gets the argument of fetch_start; NULL: none. */
     bool (*is_in_mesh)(void *arg, const struct addr *a);
     struct forward_proxy proxy; /* resolves the name and connects to it */
+    /* If the request fails before it is sent, or has no connection after half of its time, the agent
+     * at this socket connects to the name past the rules of the mesh. NULL: none is asked. */
+    const char *agent_socket;
 };
+
+/* The socket of this host's agent, for a server's `agent_socket`. NULL: there is none. */
+const char *fetch_agent_socket(void);
 
 struct fetch_answer {
     unsigned status;

@@ -12,6 +12,8 @@ from conftest import APP
 from jwt import Issuer
 from mesh import HERE, PATIENCE, ROOT, Mesh, binary, wait_until
 from npm import browser_modules, npm_modules  # noqa: F401 (fixtures)
+from test_identity_providers import PROVIDER, document, mesh_config
+from test_standalone import authority, leaf
 
 PAGES = (ROOT / "docs/providers.md").read_text() + (ROOT / "docs/sign-on.md").read_text()
 PEOPLE = [
@@ -120,6 +122,50 @@ def test_the_command_is_repeated_and_runs_only_for_the_right_mesh(m):
     must(m.control.weft("host", "remove", "node-4"))
     command = "test -e again && cat token || cat other; touch again"
     must(join(m, host, "racks", "--id-token-command", command, "--wait", "1m"))
+
+
+ENTRY = {
+    "hosts": ["login.test"],
+    "resolution": "STATIC",
+    "ports": [{"number": 8443, "name": "tls", "protocol": "TLS"}],
+    "endpoints": [{"address": "127.0.0.9"}],
+}
+CUTS = {
+    "registry-only": mesh_config(outboundTrafficPolicy={"mode": "REGISTRY_ONLY"}),
+    "entry": document("ServiceEntry", ENTRY, api="networking.istio.io/v1"),
+}
+
+
+def test_no_rule_cuts_the_server_from_its_issuer():
+    with Mesh() as mesh:
+        control, idp = mesh.server().join(), mesh.host("idp")
+        (mesh.dir / "names").write_text(f"{idp.ip4} login.test\n")
+        ca = authority(idp.dir)
+        leaf(ca, "idp", "DNS:login.test", idp.dir)
+        (idp.dir / "tls.key").write_text((idp.dir / "idp.key").read_text())
+        (idp.dir / "www").mkdir()
+        idp.app("idp", 8443, "-c", PROVIDER, CERT="idp.crt")
+        rule = {"when": [{"claim": ["sub"], "values": ["ann"]}], "role": "admin"}
+        curl = "curl", "-sk", "-m", "5", "https://login.test:8443/"
+        for name, cut in CUTS.items():
+            issuer = Issuer(idp.dir, name)
+            (idp.dir / "www" / name).write_text(json.dumps(issuer.jwks))
+            (control.dir / "token").write_text(issuer.token(aud="weft"))
+            wait_until("programs reach the issuer", lambda: control.run(*curl).returncode == 0)
+            mesh.apply(cut)
+            wait_until("programs are cut off", lambda: control.run(*curl).returncode != 0)
+            keys = {"jwksUri": f"https://login.test:8443/{name}", "caCertificates": (ca / "ca.pem").read_text()}
+            mesh.apply(provider(name, issuer=name, audience="weft", operators=[rule], **keys))
+            must(control.weft("provider", "check", name, "--id-token-file", "token"))
+            mesh.clear()
+
+        def tunnel(to, *user):
+            flags = "-s", "-H", "Connection: upgrade", "-H", "Upgrade: weft-tunnel", "-m", "5", "--unix-socket"
+            return control.run(*user, "curl", *flags, control.agent_socket, f"http://localhost/tunnel?to={to}").stdout
+
+        assert "no address that may be called" in tunnel("127.0.0.1:15012")
+        other = "setpriv", "--reuid=4321", "--inh-caps=+dac_override", "--ambient-caps=+dac_override"
+        assert "only root and the account of weft" in tunnel("login.test:8443", *other)
 
 
 def test_a_join_with_the_address_of_a_former_root_gets_a_warning():

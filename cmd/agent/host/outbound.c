@@ -306,7 +306,7 @@ void outbound_plan(struct outbound *o, struct capture_plan *p)
     struct buf room;
 
     p->exclude = &a->excluded;
-    p->own_user = geteuid();
+    p->own_user = agent_own_user(a);
     p->servers = o->servers;
     p->server_count =
         a->uplink ? a->uplink->servers(a->uplink, o->servers, CAPTURE_SERVERS_MAX) : 0;

@@ -24,6 +24,7 @@
 #include "cmd/agent/local/host_problems.h"
 #include "cmd/agent/local/metrics_page.h"
 #include "cmd/agent/local/parts.h"
+#include "cmd/agent/local/server_tunnel.h"
 #include "cmd/agent/local/supplied_certs.h"
 #include "cmd/agent/local/xds.h"
 #include "cmd/agent/state/reserve.h"
@@ -51,6 +52,7 @@ struct face {
 };
 
 struct admin {
+    struct server_tunnels *tunnels;
     struct face faces[FACES];
     struct scrapes *scrapes;
 };
@@ -513,6 +515,15 @@ static void page_release(struct agent_parts *a, struct serve_request *r)
 static void page_requests(struct agent_parts *a, struct serve_request *r)
 {
     requests_page(a->state, r);
+static void page_tunnel(struct agent_parts *a, struct serve_request *r)
+{
+    struct arena arena;
+
+    arena_init(&arena);
+    server_tunnels_open(a->admin->tunnels, r, query_text(r, STR("to"), &arena));
+    arena_done(&arena);
+}
+
 }
 
 static void page_failures(struct agent_parts *a, struct serve_request *r)
@@ -578,6 +589,8 @@ static const struct {
      "the response."},
     {"/capture/release", ON(SOCKET), page_release,
      "POST ?port=N performs weft agent release --port N."},
+    {"/tunnel", ON(SOCKET), page_tunnel,
+     "?to=HOST:PORT connects the server of this host past the rules of the mesh."},
     {"/capture/confirm", ON(SOCKET), page_confirm,
      "POST performs weft agent confirm."},
 };
@@ -681,6 +694,7 @@ struct admin *admin_new(struct agent_parts *a, struct err *err)
     if (open_face(x, a, FACE_SOCKET, fd, err) == 0 &&
         open_port(x, a, FACE_ADMIN, &a->state->settings.admin, err) == 0 &&
         open_port(x, a, FACE_METRICS, &a->state->settings.metrics, err) == 0 &&
+    x->tunnels = server_tunnels_new(a->state);
         open_port(x, a, FACE_HEALTH, &a->state->settings.health, err) == 0)
         return x;
     admin_free(x);
@@ -696,3 +710,4 @@ void admin_free(struct admin *x)
         serve_free(x->faces[i].serve);
     mem_free(x);
 }
+    server_tunnels_free(x->tunnels);

@@ -1,6 +1,7 @@
 #include "cmd/agent/state/state.h"
 
 #include "mesh/catalog/service_table.h"
+#include "mesh/os/owner.h"
 #include "proxy/proxy.h"
 
 void agent_notify(struct agent_state *a, enum agent_event event)
@@ -16,6 +17,11 @@ void agent_subscribe(struct agent_state *a, struct str service_key)
 void agent_refresh_catalog(struct agent_state *a)
 {
     a->hooks->refresh_catalog(a->owner);
+}
+
+uint32_t agent_own_user(const struct agent_state *a)
+{
+    return owner_of_folder(a->settings.state_dir).uid;
 }
 
 unsigned agent_step_own_port(const struct agent_state *a, enum port_step step, uint16_t port)

@@ -103,6 +103,9 @@ void agent_subscribe(struct agent_state *a, struct str service_key);
  * invalidates pointers into the catalog. */
 void agent_refresh_catalog(struct agent_state *a);
 
+/* The account as which a server on this host runs: the agent's, or for root that of its state. */
+uint32_t agent_own_user(const struct agent_state *a);
+
 /* Take a step in this process. PORT_COUNT returns the number of connections that are left. */
 unsigned agent_step_own_port(const struct agent_state *a, enum port_step step, uint16_t port);
 /* The same here and in the processes that this one has replaced, which keep their connections. */

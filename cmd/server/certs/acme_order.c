@@ -211,13 +211,14 @@ static void on_response(void *arg, const struct fetch_answer *answer, const stru
 
 static void send_request(struct acme_order *x, struct str method, struct str url, struct str body)
 {
-    struct fetch_request r = {.tls = x->o.tls,
-                              .server = {.resolver = x->o.resolver},
-                              .method = method,
-                              .body = body,
-                              .content_type = body.n ? STR("application/jose+json") : STR_NONE,
-                              .answer_max = MESSAGE_BYTES_MAX,
-                              .timeout_ms = TIMEOUT_MS};
+    struct fetch_request r = {
+        .tls = x->o.tls,
+        .server = {.resolver = x->o.resolver, .agent_socket = fetch_agent_socket()},
+        .method = method,
+        .body = body,
+        .content_type = body.n ? STR("application/jose+json") : STR_NONE,
+        .answer_max = MESSAGE_BYTES_MAX,
+        .timeout_ms = TIMEOUT_MS};
     struct err err;
 
     if (fetch_url(&r, url, &x->arena, &err)) {

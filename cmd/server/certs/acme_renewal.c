@@ -93,10 +93,11 @@ static void on_response(void *arg, const struct fetch_answer *answer, const stru
 
 static int get(struct acme_renewal *x, struct str url, struct err *err)
 {
-    struct fetch_request r = {.tls = x->o.tls,
-                              .server = {.resolver = x->o.resolver},
-                              .answer_max = MESSAGE_BYTES_MAX,
-                              .timeout_ms = TIMEOUT_MS};
+    struct fetch_request r = {
+        .tls = x->o.tls,
+        .server = {.resolver = x->o.resolver, .agent_socket = fetch_agent_socket()},
+        .answer_max = MESSAGE_BYTES_MAX,
+        .timeout_ms = TIMEOUT_MS};
 
     if (fetch_url(&r, url, &x->arena, err))
         return -1;

@@ -257,6 +257,7 @@ static int prepare(struct key_fetch *k, struct fetch_request *r, struct arena *a
 
     r->server.resolver = p->all->resolver;
     r->server.may_ask = may_call;
+    r->server.agent_socket = fetch_agent_socket();
     return r->tls ? 0
                   : identity_provider_check_url(arena_printf(a, "http://%s/", r->server.name), err);
 }
