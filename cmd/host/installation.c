@@ -30,7 +30,7 @@ static const char *const units[] = {
     "weft-guard.service",      "weft-wasm.socket",    "weft-wasm.service",
     "weft-guard-boot.service", "weft-backup.timer",   "weft-backup.service",
     "weft-etcd.path",          "weft-etcd.service",   "weft-containers.socket",
-    "weft-containers.service"};
+    "weft-containers.service", "weft-drain.service"};
 static const char *const daemons[] = {"weft-server.service", "weft-agent.service"};
 
 struct job {

@@ -30,6 +30,9 @@
     X(backup_timer, "weft-backup.timer", UNITS "weft-backup.timer")                                \
     X(containers, "weft-containers.service", UNITS "weft-containers.service")                      \
     X(containers_socket, "weft-containers.socket", UNITS "weft-containers.socket")                 \
+    X(drain, "weft-drain.service", UNITS "weft-drain.service")                                     \
+    X(drain_order, "weft-drain.conf", UNITS "service.d/weft-drain.conf")                           \
+    X(drain_itself, "weft-drain-itself.conf", UNITS "weft-drain.service.d/weft-drain.conf")        \
     X(sysusers, "sysusers.conf", "lib/sysusers.d/weft.conf")                                       \
     X(tmpfiles, "tmpfiles.conf", "lib/tmpfiles.d/weft.conf")
 
@@ -64,6 +67,7 @@ static const char *const patterns[] = {
     "share/man/man5/weft-*.5",
     "share/doc/weft",
     "lib/weft",
+    "lib/systemd/system/weft-drain.service.d",
     "bin/weft",
 };
 

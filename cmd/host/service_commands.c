@@ -93,6 +93,8 @@ static void print_drained(const struct args *a, const struct node *n)
     if (a->rest_count)
         output_text("%s is drained: callers do not use it until weft undrain %s\n", a->rest[0],
                     a->rest[0]);
+    else if (args_has(a, "shutdown"))
+        output_text("this host is drained for its shutdown\n");
     else
         output_text(
             "all services of this host are drained: callers do not use them until weft undrain "
@@ -141,8 +143,10 @@ static int drain_run(const struct args *a)
 
     buf_init(&path, LIMIT_TARGET_BYTES);
     buf_init(&answer, LIMIT_API_BODY_BYTES);
-    buf_adds(&path, "/drain");
-    if (read_target(a, &path)) {
+    buf_adds(&path, args_has(a, "shutdown") ? "/drain/shutdown" : "/drain");
+    if (args_has(a, "shutdown") && !args_has(a, "all")) {
+        fprintf(stderr, "weft: --shutdown needs --all\n");
+    } else if (read_target(a, &path)) {
         add_parameter(&path, "deadline", deadline);
         code = agent_request(a, "POST", buf_str(&path), STR_NONE, &answer);
         if (code == EXIT_DONE && !args_has(a, "no-wait")) {
@@ -274,6 +278,9 @@ static const struct flag drain_flags[] = {
     {"all", 'a', FLAG_SWITCH, NULL, "All services and gateways of this host."},
     {"deadline", 'd', FLAG_TEXT, "DURATION",
      "Time after which connections that are still open are closed (default 30s)."},
+    {"shutdown", 0, FLAG_SWITCH, NULL,
+     "Only until the agent restarts. The services stay a last resort, and no connection is closed. "
+     "weft-drain.service does this at a shutdown."},
     {"no-wait", 0, FLAG_SWITCH, NULL, "Return at once."},
     JSON_FLAG,
     AGENT_SOCKET_FLAG,

@@ -39,7 +39,7 @@ if [ "$1" = 0 ] && [ ! -e /usr/local/lib/systemd/system/weft-agent.service ]; th
     systemctl --quiet --no-reload disable weft-agent.service weft-server.service weft-backup.timer weft-guard.timer weft-wasm.socket weft-containers.socket || :
     if [ -d /run/systemd/system ]; then
         systemctl stop weft-agent.service weft-server.service weft-etcd.path weft-etcd.service || :
-        systemctl stop weft-backup.timer weft-guard.timer weft-guard.service weft-guard-boot.service weft-wasm.socket weft-wasm.service weft-containers.socket weft-containers.service || :
+        systemctl stop weft-drain.service weft-backup.timer weft-guard.timer weft-guard.service weft-guard-boot.service weft-wasm.socket weft-wasm.service weft-containers.socket weft-containers.service || :
         # What closes guarded ports outlives the agent, and nothing would be left to open them.
         /usr/bin/weft agent release --all || { sleep 7; /usr/bin/weft agent release --all; } || :
         /usr/bin/weft agent resolved --remove || :
@@ -53,6 +53,7 @@ fi
 %config(noreplace) /etc/logrotate.d/weft
 /usr/bin/weft
 /usr/lib/systemd/system/weft-*
+/usr/lib/systemd/system/service.d/weft-drain.conf
 /usr/lib/sysusers.d/weft.conf
 /usr/lib/tmpfiles.d/weft.conf
 /usr/share/bash-completion/completions/weft

@@ -1,5 +1,6 @@
 """The package on hosts with Debian's systemd: what `systemctl` and `journalctl` show, and what a purge leaves."""
 
+import concurrent.futures
 import functools
 import json
 import re
@@ -169,6 +170,47 @@ def test_a_unit_that_waits_for_the_network_starts_after_the_agent_and_stops_befo
     web.must("systemctl stop orders && rm /run/systemd/system/orders.service && systemctl daemon-reload")
     wait_until("the host is well again", lambda: all(h.weft("status").returncode == 0 for h in (web, site.control)))
     site.wait_service(site.control, "http://web:8080/")
+
+
+def test_no_call_fails_when_a_host_shuts_down(site):
+    """The application is not enabled, and dies of SIGTERM. Another unit calls the only instance of a service of this
+    host as it stops. The calls are not repeated, because they are POSTs that have arrived."""
+    web, control = site["web"], site.control
+    slow = site.host("slow")
+    for machine in slow, web:
+        machine.path("/opt/app.py").write_text(APP.read_text())
+        machine.must("systemd-run --unit=slow -E PORT=8070 -E NAME=$(hostname) python3 /opt/app.py")
+    slow.must("systemd-run --unit=only -E PORT=8071 python3 /opt/app.py")
+    slow.must(
+        "weft", "join", control.must("weft", "token", "create", "--service", "slow,only").strip(),
+        "--service", "slow:8070:http", "--service", "only:8071:http", "--start",
+    )  # fmt: skip
+    control.must("weft", "host", "grant", "web", "slow")
+    web.must("weft service add slow port=8070 protocol=http")
+    site.wait_service(slow, "http://only:8071/")
+    last = "sh -c 'curl -fsm 9 http://only:8071/ && curl -fsm 9 http://shop:8080/ && touch /var/called'"
+    slow.must("systemd-run", "-p", "After=only.service network-online.target", "-p", f"ExecStop={last}", "sleep", "999")
+    slow.must("systemctl start network-online.target")
+    for name in "slow", "web":
+        wait_until(f"{name} answers", lambda n=name: control.http("http://slow:8070/").headers.get("x-app") == n)
+
+    def post(_):
+        return control.run(*"curl -s -o /dev/null -w %{http_code} -d x http://slow:8070/delay/3".split()).stdout
+
+    with concurrent.futures.ThreadPoolExecutor(10) as pool:
+        answers = pool.map(post, range(10))
+        wait_until(
+            "calls are in progress", lambda: slow.must("ss -Htn state established sport = :8070").count("\n") > 4
+        )
+        slow.reboot()
+        assert list(answers) == ["200"] * 10
+    slow.wait_booted()
+    assert slow.path("/var/called").exists()
+    assert slow.unit("weft-drain").show("ActiveState") == "active" and "drained" not in slow.weft("status").stdout
+    slow.must("systemctl stop weft-drain")
+    assert "drained" not in slow.weft("status").stdout
+    slow.must("weft leave")
+    web.must("weft service remove slow && systemctl stop slow")
 
 
 def test_doctor_knows_the_units(site):

@@ -5,12 +5,14 @@ host name and are replaced, the oldest first. It prints the calls that failed, a
 """
 
 import collections
+import concurrent.futures
 import http.server
 import json
 import os
 import pathlib
 import select
 import sqlite3
+import statistics
 import sys
 import threading
 import time
@@ -41,7 +43,7 @@ class Page(http.server.BaseHTTPRequestHandler):
 
 
 class Program(http.server.HTTPServer):
-    """It stops as nginx does: it serves the connections that have arrived, and then closes its port."""
+    """It stops without serving the connections that wait."""
 
     is_stopping = False
 
@@ -49,8 +51,6 @@ class Program(http.server.HTTPServer):
         while not self.is_stopping:
             if select.select([self], [], [], 0.5)[0]:
                 self.handle_request()
-        while select.select([self], [], [], 0)[0]:
-            self.handle_request()
         self.server_close()
 
 
@@ -95,9 +95,11 @@ class Group:
         host.start_agent()
         self.machines.append((host, number, servers[0], thread))
 
-    def stop_oldest(self) -> None:
-        """In the order of a shutdown: the program, the agent, the network."""
-        host, number, server, thread = self.machines.popleft()
+    def stop(self, host: Host, number: int, server: Program, thread: threading.Thread) -> None:
+        """In the order of a shutdown: weft-drain.service, the program, the agent, the network."""
+        done = host.weft("drain", "--all", "--shutdown", "--deadline", "10s")
+        if done.returncode:
+            raise Failed(f"{host.name}: {done.stdout}{done.stderr}")
         server.is_stopping = True
         thread.join()
         host.agent.stop()
@@ -119,7 +121,7 @@ def print_size(mesh: Mesh, minute: int, results: collections.Counter[str]) -> No
     hosts = len(mesh.api("GET", "/v1/hosts")[1]["items"])
     print(
         f"minute {minute}: {hosts} hosts, memory {memory_mb(mesh.server_process.pid):.1f} MB, "
-        f"store {size / 1e6:.1f} MB, calls {results['good']} good and "
+        f"store {size / 1e6:.2f} MB, calls {results['good']} good and "
         f"{results.total() - results['good']} failed, rows {dict(rows.most_common(5))}",
         flush=True,
     )
@@ -139,12 +141,18 @@ def main() -> int:
         caller.start()
         began = time.monotonic()
         print_size(mesh, 0, results)
+        pool, stops, starts = concurrent.futures.ThreadPoolExecutor(REPLACED), [], []
         for n in range(1, MINUTES * REPLACED + 1):
-            group.stop_oldest()
+            stops.append(pool.submit(group.stop, *group.machines.popleft()))  # a group does not wait for it
+            starting = time.monotonic()
             group.start()
+            starts.append(time.monotonic() - starting)
             time.sleep(max(0.0, began + n * 60 / REPLACED - time.monotonic()))
             if n % REPLACED == 0:
                 print_size(mesh, n // REPLACED, results)
+        for stop in stops:
+            stop.result()
+        print(f"a machine starts in {statistics.median(starts):.2f} s, and in {max(starts):.2f} s at most")
         end.set()
         caller.join()
         print(f"{time.monotonic() - began:.0f} s", dict(results), mesh.control.weft("status").stdout[:1500], sep="\n")

@@ -29,7 +29,8 @@ struct drain {
     enum drain_state state;
     int64_t since_ms;                   /* wall clock */
     int64_t propagated_ms, deadline_ms; /* loop time */
-    unsigned closed;                    /* connections at the deadline */
+    bool is_shutdown;
+    unsigned closed; /* connections at the deadline */
 };
 
 struct drains {
@@ -37,6 +38,7 @@ struct drains {
     struct list_node list;
     struct task task;
     struct timer timer;
+    bool is_shutdown; /* for the rest of this process */
 };
 
 #define EACH(d, x)                                                                                 \
@@ -117,13 +119,15 @@ static void save(const struct drains *d)
     json_object(&w, NULL);
     EACH(d, x)
     {
+        if (x->is_shutdown)
+            continue;
         json_key(&w, x->name);
         json_int(&w, NULL, x->since_ms);
     }
     json_object(&w, UNFINISHED);
     EACH(d, x)
     {
-        if (x->state == DRAIN_DONE)
+        if (x->state == DRAIN_DONE || x->is_shutdown)
             continue;
         json_key(&w, x->name);
         json_int(&w, NULL, x->deadline_ms - loop_now_ms(d->agent->loop));
@@ -188,7 +192,7 @@ static void notify_changed(const struct drains *d)
 static bool step(struct drains *d, struct drain *x, int64_t now)
 {
     if (x->state == DRAIN_TELLING) {
-        if (d->agent->uplink && !d->agent->uplink->is_up) {
+        if (!x->is_shutdown && d->agent->uplink && !d->agent->uplink->is_up) {
             /* without a server, callers still use the service */
             x->propagated_ms = now + PROPAGATION_MS;
             x->deadline_ms += LOOK_MS;
@@ -205,6 +209,8 @@ static bool step(struct drains *d, struct drain *x, int64_t now)
     x->closed = each_port(d, x, PORT_COUNT);
     if (x->closed && now < x->deadline_ms)
         return true;
+    if (x->is_shutdown)
+        x->closed = 0;
     if (x->closed)
         (void)each_port(d, x, PORT_END);
     x->state = DRAIN_DONE;
@@ -257,6 +263,7 @@ int drains_begin(struct drains *d, struct str service, int64_t deadline_ms, stru
         log_info("draining service name=%.*s", STR_ARG(name));
     }
     buf_done(&b);
+    x->is_shutdown = false;
     x->state = DRAIN_TELLING;
     x->propagated_ms = now + PROPAGATION_MS;
     x->deadline_ms = now + PROPAGATION_MS + deadline_ms;
@@ -264,6 +271,27 @@ int drains_begin(struct drains *d, struct str service, int64_t deadline_ms, stru
     notify_changed(d);
     timer_in(&d->timer, LOOK_MS);
     return 0;
+}
+
+void drains_begin_shutdown(struct drains *d, int64_t deadline_ms)
+{
+    const bool has_callers = d->agent->local.service_count > 0;
+    struct drain *x;
+
+    if (drains_all(d) || d->is_shutdown)
+        return;
+    log_info("draining this host for its shutdown");
+    x = add(d, STR(ALL), loop_wall_ms(d->agent->loop));
+    x->is_shutdown = d->is_shutdown = true;
+    x->propagated_ms = loop_now_ms(d->agent->loop) + (has_callers ? PROPAGATION_MS : 0);
+    x->deadline_ms = x->propagated_ms + deadline_ms;
+    agent_notify(d->agent, AGENT_OFFER_CHANGED);
+    timer_in(&d->timer, 0);
+}
+
+bool drains_is_shutdown(const struct drains *d)
+{
+    return d && d->is_shutdown;
 }
 
 static void drop(struct drain *x)
@@ -286,6 +314,10 @@ int drains_end(struct drains *d, struct str service, struct err *err)
     struct drain *x = find(d, full_name(service, &b));
 
     buf_done(&b);
+    if (d->is_shutdown)
+        return err_set(
+            err, ERR_MISSING,
+            "this host is drained for a shutdown, which only a restart of the agent ends");
     if (service.n ? !x : list_is_empty(&d->list))
         return err_set(err, ERR_MISSING, "%.*s is not drained%s",
                        STR_ARG(service.n ? service : STR("this host")),
@@ -334,7 +366,7 @@ bool drains_has(const struct drains *d, const struct local_service *s)
         return false;
     EACH(d, x)
     {
-        if (is_named(s, x->name))
+        if (!x->is_shutdown && is_named(s, x->name))
             return true;
     }
     return false;
@@ -386,6 +418,11 @@ void drains_problems(const struct drains *d, struct problems *p)
         bool is_all = str_eq(x->name, STR(ALL));
         struct buf since;
 
+        if (x->is_shutdown) {
+            problems_note(p,
+                          "this host is drained for a shutdown; a restart of the agent ends that");
+            continue;
+        }
         buf_init(&since, 64);
         time_format(&since, x->since_ms, false);
         problems_note(p,

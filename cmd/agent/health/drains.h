@@ -32,6 +32,10 @@ void drains_free(struct drains *d); /* NULL is fine, here and below */
  * it is not drained. */
 int drains_begin(struct drains *d, struct str service, int64_t deadline_ms,
                  struct err *err) MUST_USE;
+/* Drain the host before its applications stop. It stays a last resort, because these may still
+ * call each other. This drain is not saved, waits for no server, and closes no connection. */
+void drains_begin_shutdown(struct drains *d, int64_t deadline_ms);
+bool drains_is_shutdown(const struct drains *d);
 int drains_end(struct drains *d, struct str service, struct err *err) MUST_USE;
 /* Replace the drains with the saved ones, after another process may have changed them. */
 void drains_reload(struct drains *d);

@@ -158,6 +158,8 @@ void announce_session(struct link *l)
     l->has_reported = false;
     coverage_on_hello(l->agent->coverage);
     send_hello(l);
+    if (drains_is_shutdown(l->options.drains))
+        link_send_empty(l, MESSAGE_LEAVING);
     mem_free(l->told_problems);
     l->told_problems = NULL;
     link_send_problems(l);
@@ -227,6 +229,10 @@ void link_register(struct link *l)
     l->uplink.is_registering = true;
     if (!l->up)
         return;
+    if (drains_is_shutdown(l->options.drains)) { /* the server would ignore the services */
+        link_send_empty(l, MESSAGE_LEAVING);
+        return;
+    }
     if (coverage_needs_session(l->agent->coverage)) {
         task_wake(&l->task, NOTE_RENEW);
         return;

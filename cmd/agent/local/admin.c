@@ -467,7 +467,10 @@ static void page_drain(struct agent_parts *a, struct serve_request *r)
         serve_answer(r, 403, "text/plain", STR("draining needs the agent's socket\n"));
     else if (deadline.n && (!duration_parse(deadline, &deadline_ns) || deadline_ns < 0))
         serve_answer(r, 400, "text/plain", STR("deadline is a time such as 30s\n"));
-    else if (drains_begin(a->drains, query_text(r, STR("service"), &arena), deadline_ns / 1000000, &err))
+    else if (str_eq(r->path, STR("/drain/shutdown"))) {
+        drains_begin_shutdown(a->drains, deadline_ns / 1000000);
+        serve_answer(r, 200, "text/plain", STR("draining\n"));
+    } else if (drains_begin(a->drains, query_text(r, STR("service"), &arena), deadline_ns / 1000000, &err))
         serve_answer(r, 404, "text/plain", str_from(err.text));
     else
         serve_answer(r, 200, "text/plain", STR("draining\n"));
@@ -512,9 +515,6 @@ static void page_release(struct agent_parts *a, struct serve_request *r)
     arena_done(&arena);
 }
 
-static void page_requests(struct agent_parts *a, struct serve_request *r)
-{
-    requests_page(a->state, r);
 static void page_tunnel(struct agent_parts *a, struct serve_request *r)
 {
     struct arena arena;
@@ -524,6 +524,9 @@ static void page_tunnel(struct agent_parts *a, struct serve_request *r)
     arena_done(&arena);
 }
 
+static void page_requests(struct agent_parts *a, struct serve_request *r)
+{
+    requests_page(a->state, r);
 }
 
 static void page_failures(struct agent_parts *a, struct serve_request *r)
@@ -578,19 +581,21 @@ static const struct {
     {"/drain", ON(SOCKET) | ON(ADMIN), page_drain,
      "The drained services. On the socket, POST ?service=NAME&deadline=30s drains one, or without "
      "a name the whole host."},
+    {"/drain/shutdown", ON(SOCKET), page_drain,
+     "POST ?deadline=10s performs weft drain --all --shutdown."},
     {"/undrain", ON(SOCKET), page_undrain,
      "POST ?service=NAME ends a drain."},
     {"/heartbeat", ON(SOCKET), page_heartbeat,
      "POST ?service=NAME reports a service as healthy, or with &failure=TEXT as unhealthy."},
     {"/stop", ON(SOCKET), page_stop,
      "POST by root stops the agent as SIGTERM does, and returns its process ID."},
+    {"/tunnel", ON(SOCKET), page_tunnel,
+     "?to=HOST:PORT connects the server of this host past the rules of the mesh."},
     {"/capture/test", ON(SOCKET), page_test,
      "POST starts the self-test. It has ended when captureTest.runs of /status reaches runs of "
      "the response."},
     {"/capture/release", ON(SOCKET), page_release,
      "POST ?port=N performs weft agent release --port N."},
-    {"/tunnel", ON(SOCKET), page_tunnel,
-     "?to=HOST:PORT connects the server of this host past the rules of the mesh."},
     {"/capture/confirm", ON(SOCKET), page_confirm,
      "POST performs weft agent confirm."},
 };
@@ -689,12 +694,12 @@ struct admin *admin_new(struct agent_parts *a, struct err *err)
     int fd = inherit_take_path(&a->state->inherited, a->state->settings.socket_path);
 
     x->scrapes = scrapes_new(a);
+    x->tunnels = server_tunnels_new(a->state);
     if (fd < 0)
         fd = serve_listen_unix(a->state->settings.socket_path, 0660, err);
     if (open_face(x, a, FACE_SOCKET, fd, err) == 0 &&
         open_port(x, a, FACE_ADMIN, &a->state->settings.admin, err) == 0 &&
         open_port(x, a, FACE_METRICS, &a->state->settings.metrics, err) == 0 &&
-    x->tunnels = server_tunnels_new(a->state);
         open_port(x, a, FACE_HEALTH, &a->state->settings.health, err) == 0)
         return x;
     admin_free(x);
@@ -706,8 +711,8 @@ void admin_free(struct admin *x)
     if (!x)
         return;
     scrapes_free(x->scrapes);
+    server_tunnels_free(x->tunnels);
     for (size_t i = 0; i < FACES; i++)
         serve_free(x->faces[i].serve);
     mem_free(x);
 }
-    server_tunnels_free(x->tunnels);
