@@ -20,7 +20,11 @@ int login_add_claims(struct verified *v, struct str userinfo, struct arena *a,
         return providers_refuse(refusal, 401, false,
                                 "the access token is for another subject than the ID token");
     for (const struct node *n = more->first; n; n = n->next) {
-        if (!node_get(claims, n->key))
+        /* The token's email_verified does not overrule that of UserInfo. */
+        const bool is_unverified =
+            node_get(v->token.claims, STR("email_verified")) && !claims_find(more, &n->key, 1);
+
+        if (!node_get(claims, n->key) && !is_unverified)
             node_set(claims, n->key, node_copy(a, n));
     }
     v->token.claims = claims;

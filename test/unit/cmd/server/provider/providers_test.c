@@ -656,6 +656,9 @@ TEST(a_login_is_not_judged_on_half_the_claims)
     r = log_in(&s, person(&s, text(&s, "%s,\"_claim_names\":{\"groups\":\"a\"}", bare)), "x");
     CHECK(r.status == 403 && text_has(r.text, "assigned to this application"));
     CHECK_INT(log_in(&s, person(&s, ANN ",\"email_verified\":false"), "").status, 403);
+    s.userinfo = "{\"sub\":\"staff-1\",\"email\":\"a@example.com\",\"email_verified\":false}";
+    r = log_in(&s, person(&s, "\"sub\":\"staff-1\",\"groups\":[],\"email_verified\":true"), "x");
+    CHECK_INT(r.status, 403);
     r = log_in(&s, person(&s, "\"sub\":\"guest\",\"groups\":[\"sales\"]"), "");
     CHECK(r.status == 403 && text_has(r.text, "sales") && !text_has(r.text, "interns"));
     site_close(&s);
