@@ -9,9 +9,27 @@ write_files:
       [service web]
       port = 8080
       protocol = http
-  - path: /run/weft-id-token.sh
+  - path: /etc/weft/id-token.sh
+    permissions: "0600"
     content: |
       ID_TOKEN_COMMAND
+  - path: /etc/weft/join.sh
+    content: |
+      exec /usr/local/bin/weft join MESH_ADDRESS --provider PROVIDER_NAME \
+        --id-token-command "sh /etc/weft/id-token.sh" "$@"
+  # A machine that was away for longer than removeAfter joins again. An ejected one is refused.
+  - path: /etc/systemd/system/mesh-rejoin.service
+    content: |
+      [Service]
+      Type=oneshot
+      ExecCondition=sh -c 'curl -s --noproxy "*" http://127.0.0.1:15000/readyz | grep -q "not a member"'
+      ExecStart=sh /etc/weft/join.sh --start
+  - path: /etc/systemd/system/mesh-rejoin.timer
+    content: |
+      [Timer]
+      OnCalendar=minutely
+      [Install]
+      WantedBy=timers.target
 
 runcmd:
   - |
@@ -21,8 +39,7 @@ runcmd:
     echo "FILE_SHA256  weft" | sha256sum --check
     chmod +x weft
     ./weft install
-    /usr/local/bin/weft join MESH_ADDRESS --provider PROVIDER_NAME --wait 1h \
-      --id-token-command "sh /run/weft-id-token.sh"
-    rm -r "$PWD" /run/weft-id-token.sh
+    sh /etc/weft/join.sh --wait 1h
+    rm -r "$PWD"
     # Without --no-block, this would wait for a unit that may be waiting for the boot.
-    systemctl enable --now --no-block weft-agent
+    systemctl enable --now --no-block weft-agent mesh-rejoin.timer

@@ -117,4 +117,9 @@ def test_cloud_init_installs_and_joins_at_the_first_boot():
         wait_until("cloud-init has ended", lambda: web.must("cat /run/cloud-init/result.json"), 5 * PATIENCE)
         assert web.unit("weft-agent").show("UnitFileState") == "enabled", web.must("cat /var/log/cloud-init-output.log")
         assert "spiffe://" in m.wait_service(control, "http://web:8080/").body
-        assert not web.path("/run/weft-id-token.sh").exists()
+        assert web.unit("mesh-rejoin.timer").show("ActiveState") == "active"
+        web.must("systemctl stop mesh-rejoin.timer")
+        control.must("weft", "host", "remove", "web")
+        wait_until("it is out", lambda: "not a member" in web.must("curl -s http://127.0.0.1:15000/readyz"))
+        web.must("systemctl start mesh-rejoin")
+        m.wait_service(control, "http://web:8080/")

@@ -4,10 +4,11 @@ import concurrent.futures
 import functools
 import json
 import re
+import textwrap
 
 import pytest
 from machine import Site
-from mesh import HERE, wait_until
+from mesh import HERE, ROOT, wait_until
 from test_guides import GUIDES, steps
 
 APP = HERE / "app.py"
@@ -274,6 +275,19 @@ def test_a_host_that_leaves_stays_out_until_it_joins_again(site):
     certified = [c["identity"] for c in json.loads(web.page("/certs")[1])["certificates"] if "serial" in c]
     assert web.status()["callsAs"] in certified
     site.wait_service(site.control, "http://web:8080/")
+
+
+def test_the_unit_for_an_image_joins_and_has_no_ordering_cycle(site):
+    web = site["web"]
+    web.must("weft leave")
+    unit = textwrap.dedent((ROOT / "docs/fleet.md").read_text().split("## An image")[1].split("\n\n", 2)[2])
+    web.path("/run/systemd/system/first-boot.service").write_text(unit.replace("join-token", "join-token:/root/token"))
+    web.path("/root/token").write_text(site.control.must("weft", "token", "create"))
+    said = web.run("systemd-analyze verify --man=no /run/systemd/system/first-boot.service weft-agent.service").stderr
+    assert "cycle" not in said and "weft-agent" not in web.unit("first-boot").show("Before")
+    web.must("systemctl daemon-reload && systemctl start first-boot")
+    site.wait_service(web, "http://shop:8080/")
+    web.must("rm /run/systemd/system/first-boot.service /root/token")
 
 
 def test_a_purge_leaves_nothing(site):
