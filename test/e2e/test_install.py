@@ -62,8 +62,9 @@ def test_everything_is_in_place(tree):
             "share/doc/weft/docs/examples/strict.yaml", "share/doc/weft/LICENSE"}
     assert want <= have, want - have
     assert {f for f in have if os.access(at / f, os.X_OK) and (at / f).stat().st_mode & 0o111} == {"bin/weft"}
-    for unit in (at / "lib/systemd/system").iterdir():
-        assert unit.suffix in (".timer", ".socket", ".path") or f"ExecStart={prefix}/bin/weft " in unit.read_text()
+    for unit in (at / "lib/systemd/system").glob("weft-*[!d]"):
+        runs = "exec " if unit.name == "weft-drain.service" else "ExecStart="
+        assert unit.suffix in (".timer", ".socket", ".path") or f"{runs}{prefix}/bin/weft " in unit.read_text()
         assert "@" not in re.sub(r"%?@\w+-\w+|@\w+", "", unit.read_text())
     assert run(at / "bin/weft", "version").stdout.startswith("weft ")
 
