@@ -50,6 +50,9 @@ struct ca_source {
      * the end: hosts that are away then have to join again. */
     bool without_cross;
     bool by_hand;       /* the stages wait for somebody */
+    /* Of a rotation: the trust domain of another mesh that relies on the present root, or empty. A change of the root then needs
+     * `by_hand`, so that it can learn the new one in time. */
+    struct str partner;
 };
 
 /* Make root and issuer, and append their record. The root's key goes to `dir` (made 0700), which must hold no authority. */

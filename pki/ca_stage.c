@@ -83,6 +83,18 @@ static int make_cross(const struct ca *ca, const struct ca_material *m, int64_t 
     return rc;
 }
 
+static int check_partner(const struct ca *ca, const struct ca_source *s,
+                         const struct ca_material *m, struct err *err)
+{
+    if (s->partner.n == 0 || s->by_hand || hash_eq(m->pin, ca->current->root.pin))
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "a new root would end all calls with %.*s, which the MeshConfig trusts: add "
+                   "--by-hand, give that mesh the roots of weft export istio --roots, and then go "
+                   "on with weft ca next",
+                   STR_ARG(s->partner));
+}
+
 int ca_begin(const struct ca *ca, const struct ca_source *s, int64_t now_ms, struct buf *record,
              struct err *err)
 {
@@ -90,7 +102,7 @@ int ca_begin(const struct ca *ca, const struct ca_source *s, int64_t now_ms, str
     char name[CA_NEXT_KEY_NAME_MAX];
     struct ca_material m;
     struct buf cross;
-    int rc = 0;
+    int rc;
 
     if (ca->state.stage != CA_STEADY)
         return err_set(err, ERR_CONFLICT, "a rotation is under way already: weft ca status");
@@ -100,8 +112,9 @@ int ca_begin(const struct ca *ca, const struct ca_source *s, int64_t now_ms, str
     state.by_hand = s->by_hand;
     state.new_root = !str_eq(buf_str(&m.roots), str_from(ca->current->roots_pem));
     state.stage = state.new_root ? CA_TRUST : CA_ISSUE;
+    rc = check_partner(ca, s, &m, err);
     /* An expired root can certify nothing, so its key is not needed. */
-    if (state.new_root && !s->without_cross && now_ms <= ca->current->root.not_after_ms)
+    if (rc == 0 && state.new_root && !s->without_cross && now_ms <= ca->current->root.not_after_ms)
         rc = make_cross(ca, &m, now_ms, &cross, err);
     ca_put_material(&state, CA_NEXT_ROOTS, &m);
     state.texts[CA_NEXT_CROSS] = buf_str(&cross);

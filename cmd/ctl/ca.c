@@ -170,6 +170,18 @@ static int wait_for_rotation(struct call *c, int64_t timeout_ms)
     return c->status == 200 ? -1 : call_refused(c);
 }
 
+/* Say who else must learn a root that hosts have begun to learn. */
+static void announce_root(const struct node *state)
+{
+    if (!str_eq(node_text(state, "stage"), STR("trust")))
+        return;
+    fprintf(stderr,
+            "weft: weft address changes when the rotation has ended. Put the new one into images "
+            "and pipelines before the next such rotation, which ends the old one. Other meshes "
+            "that trust this one need the roots of weft export istio --roots %s\n",
+            node_is_true(state, "byHand") ? "before weft ca next" : "now");
+}
+
 /* `wait_ms` is 0 to return at once. */
 static int change(const struct args *a, const char *path, struct str body, int64_t wait_ms)
 {
@@ -178,6 +190,8 @@ static int change(const struct args *a, const char *path, struct str body, int64
 
     call_init(&c, a);
     code = call_ask(&c, "POST", str_from(path), "application/json", "application/json", body);
+    if (code < 0)
+        announce_root(c.root);
     if (code < 0 && wait_ms)
         code = wait_for_rotation(&c, wait_ms);
     if (code < 0)
@@ -250,12 +264,6 @@ static int rotate_run(const struct args *a)
         rc = add_files(a, &w, &err);
     json_end(&w);
     code = rc ? command_failed(&err) : change(a, "/v1/authority/rotate", buf_str(&body), wait_ms);
-    if (code == EXIT_DONE && args_has(a, "root"))
-        fprintf(stderr,
-                "weft: weft address changes when the rotation has ended. Put the new one into "
-                "images and pipelines before the next such rotation, which ends the old one. Other "
-                "meshes "
-                "that trust this one need the new root before it signs: use --by-hand for them\n");
     cacerts_wipe(&body);
     return code;
 }

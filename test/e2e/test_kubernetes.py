@@ -184,10 +184,18 @@ def test_the_name_of_a_registered_service_is_refused(m):
     assert done.returncode == 4 and "the cluster k8s" in done.stderr and "registered" in done.stderr
 
 
-def test_the_root_does_not_change_before_the_cluster_can_learn_it(m):
-    done = m.control.weft("ca", "rotate", "--root")
+@pytest.mark.parametrize("how", [["--root"], ["--from", "company"]])
+def test_the_root_does_not_change_before_the_cluster_can_learn_it(m, how):
+    folder = m.control.dir / "company"
+    folder.mkdir(exist_ok=True)
+    make_certificates(folder)
+    for name, source in (("ca-cert.pem", "root.crt"), ("root-cert.pem", "root.crt"), ("ca-key.pem", "root.key")):
+        (folder / name).write_text((folder / source).read_text())
+    done = m.control.weft("ca", "rotate", *how)
     assert done.returncode == 5 and "calls with cluster.local" in done.stderr, done
-    assert m.control.weft("ca", "rotate", "--root", "--by-hand").returncode == 0
+    assert not list(m.control.state.rglob("next-root-*"))
+    done = m.control.weft("ca", "rotate", *how, "--by-hand")
+    assert done.returncode == 0 and "export istio --roots before weft ca next" in done.stderr, done
     assert shell(m, ROOTS).stdout.count("BEGIN CERTIFICATE") == 2
     assert m.control.weft("ca", "back").returncode == 0
 

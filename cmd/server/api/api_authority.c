@@ -205,8 +205,8 @@ const struct request_member api_rotate_body[] = {
 };
 #undef AT
 
-/* A mesh that this one trusts probably trusts our root, and cannot learn a new one in time. */
-static int check_other_meshes(const struct server_state *s, struct err *err)
+/* A mesh that this one trusts probably trusts our root too. Returns its trust domain, or empty. */
+static struct str find_partner(const struct server_state *s)
 {
     const struct mesh_config *m = catalog_mesh_config(publish_catalog(s->publish));
 
@@ -215,20 +215,17 @@ static int check_other_meshes(const struct server_state *s, struct err *err)
             const struct str domain = m->authorities[i].trust_domains[k];
 
             if (!str_eq(domain, str_from(s->settings.trust_domain)))
-                return err_set(err, ERR_CONFLICT,
-                               "a new root would end all calls with %.*s, which the MeshConfig "
-                               "trusts: add --by-hand, give that mesh the roots of weft export "
-                               "istio --roots, and then go on with weft ca next",
-                               STR_ARG(domain));
+                return domain;
         }
     }
-    return 0;
+    return STR_NONE;
 }
 
 void api_rotate_authority(struct api_call *c)
 {
     struct rotate_request r = {
-        .source = {.trust_domain = str_from(c->server->settings.trust_domain)},
+        .source = {.trust_domain = str_from(c->server->settings.trust_domain),
+                   .partner = find_partner(c->server)},
         .given = {.certificate = {.name = "ca-cert.pem"},
                   .key = {.name = "ca-key.pem"},
                   .chain = {.name = "cert-chain.pem"},
@@ -244,8 +241,6 @@ void api_rotate_authority(struct api_call *c)
         r.source.given = &r.given;
     else if (rc == 0 && (r.given.key.text.n || r.given.chain.text.n || r.given.roots.text.n))
         rc = err_set(&err, ERR_INVALID, "certificate is missing");
-    if (rc == 0 && r.source.new_root && !r.source.by_hand)
-        rc = check_other_meshes(c->server, &err);
     if (rc == 0)
         rc = ca_begin(c->server->ca, &r.source, loop_wall_ms(c->server->loop), &record, &err);
     ca_view(c->server->ca, &v);

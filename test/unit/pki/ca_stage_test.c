@@ -306,6 +306,27 @@ TEST(the_key_of_a_root_stays_where_it_was_made_until_the_root_is_replaced)
     pki_world_done(&second);
 }
 
+TEST(a_root_that_another_mesh_relies_on_changes_only_by_hand)
+{
+    struct ca_source s = new_root;
+    struct pki_world w;
+    struct err err = {0};
+    struct buf record;
+
+    pki_world_init(&w, TD);
+    buf_init(&record, CA_RECORD_MAX);
+    s.partner = STR("other.test");
+    CHECK_INT(ca_begin(w.ca, &s, w.now_ms, &record, &err), -1);
+    CHECK(err.code == ERR_CONFLICT && record.n == 0);
+    CHECK_INT(key_files(w.dir), 1);
+    s.new_root = false;
+    CHECK_INT(ca_begin(w.ca, &s, w.now_ms, &record, &err), 0);
+    s.new_root = s.by_hand = true;
+    begin(&w, &s, CA_TRUST);
+    buf_done(&record);
+    pki_world_done(&w);
+}
+
 TEST(the_key_of_a_new_root_survives_until_its_record_is_stored)
 {
     struct pki_world w;
