@@ -97,21 +97,26 @@ static void check_matches(struct world *w, const struct check *c, const struct o
                           const struct traffic_selector *match, size_t count,
                           const struct wasm_module *module)
 {
-    bool is_for_server = count == 0;
+    bool is_for_server = count == 0, is_for_client = count == 0;
     struct port_survey found;
 
     for (size_t i = 0; i < count; i++) {
         for (size_t k = 0; match[i].mode != PLUGIN_SERVER && k < match[i].ports_count; k++)
             check_gateway_port(w, c, o, &match[i].ports[k]);
+        is_for_client = is_for_client || match[i].mode != PLUGIN_SERVER;
         if (match[i].mode == PLUGIN_CLIENT)
             continue;
         is_for_server = true;
         for (size_t k = 0; k < match[i].ports_count; k++)
             check_port(w, c, o, match[i].mode, &match[i].ports[k]);
     }
+    found = survey_of(w, o, 0);
+    if (!is_for_client && found.has_gateway && !found.has_ports)
+        WARN_AS(c, FIND_WORKLOAD_PORT, match[0].node,
+                "only gateways are selected, and mode SERVER matches no request to them")
+            ->hint = STR("write mode CLIENT");
     if (!is_for_server || (module && module->type == PLUGIN_NETWORK))
         return;
-    found = survey_of(w, o, 0);
     if (found.has_ports && !found.has_http)
         WARN_AS(c, FIND_WORKLOAD_PORT, NULL,
                 "the selected workloads have only TCP ports, so this extension for HTTP sees no "

@@ -288,6 +288,8 @@ static const struct row {
      SCRIPT(FOR("web"), "SERVER", "8080"), "write 8080"},
     {FIND_WORKLOAD_PORT, false, EDGE SCRIPT(AT_GATEWAY, "CLIENT", "8080"),
      EDGE SCRIPT(AT_GATEWAY, "CLIENT", "80"), "no Gateway has port 8080"},
+    {FIND_WORKLOAD_PORT, false, EDGE SCRIPT(AT_GATEWAY, "SERVER", "80"),
+     EDGE SCRIPT(AT_GATEWAY, "CLIENT", "80"), "write mode CLIENT"},
     {FIND_UNKNOWN_HOST, false, CALLS("", "outbound|80||web.shop.svc.other.test"),
      CALLS("", "outbound|80||web.shop.svc.cluster.local"), "will get 503"},
     {FIND_UNKNOWN_HOST, false, CALLS("weft/clusters: 'a=wbe:80'", "a"),
