@@ -30,6 +30,7 @@
 #include "proxy/upstream/away.h"
 #include "proxy/upstream/predial.h"
 #include "proxy/upstream/upstream.h"
+#include "proxy/telemetry/custom_metrics.h"
 #include "proxy/wasm/wasm_store.h"
 #include "proxy/wire/crypto.h"
 #include "proxy/wire/revoked.h"
@@ -457,6 +458,7 @@ struct proxy *proxy_new(const struct proxy_options *o, struct err *err)
     admission_init(&p->shared.admission, o->workers, o->connections_per_source);
     cluster_table_init(&p->clusters);
     limiter_table_init(&p->shared.limiters);
+    p->shared.custom_metrics = custom_metrics_new();
     policy_counts_init(&p->shared.policies);
     if (o->module_dir)
         p->shared.wasm = wasm_store_new(&(struct wasm_store_options){.loop = o->control, .mark = o->mark, .dir = o->module_dir, .web_tls = o->web_tls});
@@ -547,6 +549,7 @@ void proxy_free(struct proxy *p)
     limiter_table_done(&p->shared.limiters);
     policy_counts_done(&p->shared.policies);
     wasm_store_free(p->shared.wasm);
+    custom_metrics_free(p->shared.custom_metrics);
     mem_free(p->shared.workers);
     mem_free(p);
 }

@@ -8,9 +8,9 @@
 #include "mesh/base/mem.h"
 #include "proxy/proxy_parts.h"
 #include "proxy/telemetry/call_journal.h"
+#include "proxy/telemetry/custom_metrics.h"
 #include "proxy/telemetry/process.h"
 #include "proxy/upstream/cluster.h"
-#include "proxy/wasm/wasm_store.h"
 #include "proxy/worker/worker.h"
 
 static int64_t clock_ms(void)
@@ -171,6 +171,6 @@ void proxy_other_metrics(struct proxy *p, struct buf *out)
     limiter_table_print(&p->shared.limiters, p->snapshot, out);
     policy_counts_print(&p->shared.policies, out);
     overload_print(&p->shared.overload, out);
-    wasm_store_print(p->shared.wasm, out);
+    custom_metrics_print(p->shared.custom_metrics, out);
     process_metrics(p->started_wall_s, out);
 }

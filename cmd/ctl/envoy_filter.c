@@ -183,7 +183,7 @@ static void refuse_call(void *arg, enum script_call kind, struct str name)
 {
     const struct code_review *r = arg;
 
-    if (kind == SCRIPT_CALL_UNSUPPORTED)
+    if (kind == SCRIPT_CALL_IGNORED)
         REFUSE(r->source, r->code,
                "a script that calls %.*s() cannot be converted: weft lacks that function",
                STR_ARG(name));

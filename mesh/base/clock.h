@@ -4,3 +4,4 @@
 #include <stdint.h>
 
 int64_t clock_wall_ms(void); /* milliseconds since 1970 */
+int64_t clock_wall_us(void); /* microseconds */

@@ -233,7 +233,8 @@ static int require_library(lua_State *l)
 
 static void add_require(lua_State *l)
 {
-    static const char *const names[] = {"string", "table", "math", "bit", "coroutine", "os"};
+    static const char *const names[] = {"string",    "table", "math", "bit",
+                                        "coroutine", "os",    "debug"};
 
     lua_createtable(l, 0, COUNT(names));
     for (size_t i = 0; i < COUNT(names); i++) {
@@ -323,11 +324,13 @@ static void keep_names(lua_State *l, const char *library, const char *const *nam
 static int prepare_environment(lua_State *l)
 {
     static const lua_CFunction libraries[] = {luaopen_base, luaopen_table, luaopen_string,
-                                              luaopen_math, luaopen_bit,   luaopen_os};
+                                              luaopen_math, luaopen_bit,   luaopen_os,
+                                              luaopen_debug};
     static const char *const base[] = {"dofile",   "loadfile", "load",    "loadstring", "module",
                                        "newproxy", "getfenv",  "setfenv", "gcinfo",     NULL};
     static const char *const string[] = {"dump", NULL};
     static const char *const os[] = {"time", "date", "clock", "difftime", NULL};
+    static const char *const debug[] = {"traceback", NULL};
 
     for (size_t i = 0; i < COUNT(libraries); i++) {
         lua_pushcfunction(l, libraries[i]);
@@ -338,6 +341,7 @@ static int prepare_environment(lua_State *l)
     lua_getglobal(l, "string");
     remove_names(l, string);
     script_add_strings(l);
+    keep_names(l, "debug", debug);
     keep_names(l, "os", os);
     lua_getglobal(l, "os");
     lua_pushcfunction(l, return_nil);

@@ -3,8 +3,8 @@
  * Flow:      mesh/kinds/wasm.c loads a script to validate a document. proxy/extension/lua/lua.c
  *            loads one for each worker and runs its functions as coroutines.
  * Language:  Lua 5.1 with LuaJIT's extensions, interpreted, because compiled code cannot be
- *            interrupted. The libraries are string, table, math, bit, coroutine and the clock and
- *            getenv of os. Nothing reads files, loads code or starts programs.
+ *            interrupted. The libraries are string, table, math, bit, coroutine, the clock and
+ *            getenv of os, and debug.traceback. Nothing reads files, loads code or starts programs.
  * Ownership: the creator's.
  * Threads:   one at a time.
  * Limits:    LIMIT_SCRIPT_BYTES of memory, and LIMIT_SCRIPT_STEPS instructions for a message. A

@@ -7,27 +7,47 @@
 
 const struct str script_methods = STR_INIT(
     "add base64Escape body bodyChunks ciphersuiteId ciphersuiteString clearRouteCache commonName "
-    "connection connectionStreamInfo dnsSansLocalCertificate dnsSansPeerCertificate "
+    "connection connectionStreamInfo counter dec dnsSansLocalCertificate dnsSansPeerCertificate "
     "downstreamDirectLocalAddress downstreamDirectRemoteAddress downstreamLocalAddress "
     "downstreamRemoteAddress downstreamRequestHeaders downstreamSslConnection "
     "drainConnectionUponCompletion dynamicMetadata dynamicTypedMetadata expirationPeerCertificate "
-    "filterContext filterState get getAtIndex getBytes getNumValues headers httpCall "
-    "importPublicKey issuerPeerCertificate length log logCritical logDebug logErr logInfo logTrace "
+    "filterContext filterState gauge get getAtIndex getBytes getNumValues headers histogram "
+    "httpCall "
+    "importPublicKey inc issuerPeerCertificate length log logCritical logDebug logErr logInfo "
+    "logTrace "
     "logWarn metadata oidsLocalCertificate oidsPeerCertificate organizationName "
     "parsedSubjectPeerCertificate peerCertificatePresented peerCertificateValidated protocol "
-    "remove replace requestedServerName respond route routeName serialNumberPeerCertificate "
-    "sessionId set setBytes sha256PeerCertificateDigest ssl streamInfo subjectLocalCertificate "
+    "recordValue remove replace requestedServerName respond route routeName "
+    "serialNumberPeerCertificate "
+    "sessionId set setBytes setHttp1ReasonPhrase setUpstreamOverrideHost "
+    "sha256PeerCertificateDigest ssl stats streamInfo sub subjectLocalCertificate "
     "subjectPeerCertificate timestamp timestampString tlsVersion trailers uriSanLocalCertificate "
     "uriSanPeerCertificate urlEncodedPemEncodedPeerCertificate "
-    "urlEncodedPemEncodedPeerCertificateChain validFromPeerCertificate verifySignature "
+    "urlEncodedPemEncodedPeerCertificateChain validFromPeerCertificate value verifySignature "
     "virtualClusterName virtualHost");
 
-static const struct str unsupported =
-    STR_INIT("setUpstreamOverrideHost setHttp1ReasonPhrase stats");
+const struct script_object script_objects[] = {
+    {STR_INIT("headers trailers downstreamRequestHeaders"),
+     STR_INIT("add get getAtIndex getNumValues remove replace setHttp1ReasonPhrase")},
+    {STR_INIT("streamInfo connectionStreamInfo"),
+     STR_INIT("downstreamDirectLocalAddress downstreamDirectRemoteAddress downstreamLocalAddress "
+              "downstreamRemoteAddress downstreamSslConnection drainConnectionUponCompletion "
+              "dynamicMetadata dynamicTypedMetadata filterState protocol requestedServerName "
+              "routeName virtualClusterName")},
+    {STR_INIT("body"), STR_INIT("getBytes length setBytes")},
+    {STR_INIT("connection"), STR_INIT("ssl")},
+    {STR_INIT("route virtualHost"), STR_INIT("metadata")},
+    {STR_INIT("stats"), STR_INIT("counter gauge histogram")},
+    {STR_INIT(""), STR_INIT("")},
+};
+
+static const struct str ignored = STR_INIT("setUpstreamOverrideHost setHttp1ReasonPhrase");
+static const struct str guarding = STR_INIT("respond remove");
+static const struct str entries = STR_INIT("envoy_on_request envoy_on_response");
 static const struct str keywords =
     STR_INIT("and break do else elseif end false for function goto if in local nil not or repeat "
              "return self then true until while");
-static const struct str libraries = STR_INIT("string table math bit coroutine os");
+static const struct str libraries = STR_INIT("string table math bit coroutine os debug");
 
 /* ---- tokens ---- */
 
@@ -82,9 +102,9 @@ struct cursor {
 static struct str read_token(struct str *rest)
 {
     while (rest->n > 0) {
-        /* ".." is an operator, not a member */
-        const struct str token =
-            str_sub(*rest, 0, str_starts(*rest, STR("..")) ? 2 : token_size(*rest));
+        /* ".." is an operator and "::" encloses a label; neither takes a member */
+        const bool is_pair = str_starts(*rest, STR("..")) || str_starts(*rest, STR("::"));
+        const struct str token = str_sub(*rest, 0, is_pair ? 2 : token_size(*rest));
 
         *rest = str_sub(*rest, token.n, rest->n);
         if (!isspace((unsigned char)token.p[0]) && !str_starts(token, STR("--")))
@@ -218,6 +238,7 @@ void script_review_clusters(struct str code, script_call_fn *report, void *arg)
 struct review {
     struct script *script;
     struct map defined, reported;
+    struct map repeated; /* names that occur more than once */
     script_call_fn *report;
     void *arg;
 };
@@ -230,13 +251,62 @@ static void report_once(struct review *r, enum script_call kind, struct str name
     r->report(r->arg, kind, name);
 }
 
+/* The text from the start of one token to the end of a later one. */
+static struct str span(struct str first, struct str last)
+{
+    return (struct str){first.p, (size_t)(last.p - first.p) + last.n};
+}
+
+/* In `x:method():other()`, the object that `method` returns must have `other`. */
+static void review_chain(struct review *r, struct cursor c)
+{
+    const struct str method = c.token;
+    const struct script_object *o = script_objects;
+
+    while (o->sources.n > 0 && !str_has_word(o->sources, method))
+        o++;
+    if (o->sources.n == 0 || map_get(&r->defined, method) || !str_eq(c.after_next, STR(")")) ||
+        !advance(&c) || !advance(&c) || !str_eq(c.next, STR(":")))
+        return;
+    if (str_has_word(script_methods, c.after_next) && !str_has_word(o->methods, c.after_next))
+        report_once(r, SCRIPT_CALL_UNKNOWN, span(method, c.after_next));
+}
+
 static void review_method(struct review *r, const struct cursor *c)
 {
-    if (str_has_word(unsupported, c->token))
-        report_once(r, SCRIPT_CALL_UNSUPPORTED, c->token);
+    if (str_has_word(ignored, c->token))
+        report_once(r, SCRIPT_CALL_IGNORED, c->token);
+    else if (str_has_word(guarding, c->token))
+        report_once(r, SCRIPT_CALL_GUARD, c->token);
     else if (!map_get(&r->defined, c->token) && !str_has_word(script_methods, c->token) &&
              !script_knows(r->script, STR("string"), c->token))
         report_once(r, SCRIPT_CALL_UNKNOWN, c->token);
+    review_chain(r, *c);
+}
+
+/* `x.method()` and `x.method("text")` do not pass the object. A library's function needs none. */
+static void review_member(struct review *r, struct cursor c)
+{
+    const struct str name = c.token;
+
+    if (!str_has_word(script_methods, name) || map_get(&r->defined, name) ||
+        !str_eq(c.next, STR("(")) || !(str_eq(c.after_next, STR(")")) || is_quoted(c.after_next)))
+        return;
+    for (struct str rest = libraries, library; str_next(&rest, ' ', &library);) {
+        if (script_knows(r->script, library, name))
+            return;
+    }
+    report_once(r, SCRIPT_CALL_DOTTED, name);
+}
+
+/* A function that is misspelt or local is never called by the proxy. */
+static void review_entry(struct review *r, const struct cursor *c)
+{
+    if (!str_starts_nocase(c->token, STR("envoy_on")) || !(c->is_in_header || is_assigned(c)))
+        return;
+    if (str_has_word(entries, c->token) ? !script_knows(r->script, c->token, STR_NONE)
+                                        : !map_get(&r->repeated, c->token))
+        report_once(r, SCRIPT_CALL_IDLE, c->token);
 }
 
 static void review_global(struct review *r, const struct cursor *c)
@@ -252,30 +322,39 @@ static void review_global(struct review *r, const struct cursor *c)
     else if (is_member && str_has_word(libraries, c->token) &&
              !script_knows(r->script, c->token, c->after_next) &&
              !map_get(&r->defined, c->after_next))
-        report_once(
-            r, SCRIPT_CALL_UNKNOWN,
-            (struct str){c->token.p, (size_t)(c->after_next.p - c->token.p) + c->after_next.n});
+        report_once(r, SCRIPT_CALL_UNKNOWN, span(c->token, c->after_next));
 }
 
 void script_review_calls(struct script *s, struct str code, script_call_fn *report, void *arg)
 {
     struct review r = {.script = s, .report = report, .arg = arg};
+    struct map seen;
 
+    map_init(&seen);
     map_init(&r.defined);
     map_init(&r.reported);
+    map_init(&r.repeated);
     for (struct cursor c = cursor_of(code); advance(&c);) {
         if (is_name(c.token) && !is_used(&c))
             map_put(&r.defined, c.token, &r);
+        if (is_name(c.token) && map_put(&seen, c.token, &r))
+            map_put(&r.repeated, c.token, &r);
     }
     for (struct cursor c = cursor_of(code); advance(&c);) {
-        if (!is_name(c.token) || !is_used(&c) || str_eq(c.before, STR(".")))
+        if (!is_name(c.token))
             continue;
-        if (str_eq(c.before, STR(":")))
+        if (!is_used(&c))
+            review_entry(&r, &c);
+        else if (str_eq(c.before, STR(".")))
+            review_member(&r, c);
+        else if (str_eq(c.before, STR(":")))
             review_method(&r, &c);
         else
             review_global(&r, &c);
     }
+    map_done(&seen);
     map_done(&r.defined);
     map_done(&r.reported);
+    map_done(&r.repeated);
     script_review_clusters(code, report, arg);
 }

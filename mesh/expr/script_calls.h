@@ -10,13 +10,22 @@
 #include "mesh/expr/script.h"
 
 enum script_call {
-    SCRIPT_CALL_UNSUPPORTED, /* a method of Envoy's that always raises an error */
-    SCRIPT_CALL_UNKNOWN,     /* a function, library or method that nothing defines */
-    SCRIPT_CALL_CLUSTER,     /* httpCall() with this constant name, which the caller must judge */
+    SCRIPT_CALL_IGNORED, /* a method of Envoy's that has no effect */
+    SCRIPT_CALL_UNKNOWN, /* a function, library or method that nothing defines */
+    SCRIPT_CALL_CLUSTER, /* httpCall() with this constant name, which the caller must judge */
+    SCRIPT_CALL_DOTTED,  /* a method that is called with a dot */
+    SCRIPT_CALL_IDLE,    /* a function that is named like envoy_on_request, but never called */
+    SCRIPT_CALL_GUARD,   /* a method with which scripts protect an application */
 };
 
 /* The methods of Envoy's objects that proxy/extension/lua has, separated by blanks. */
 extern const struct str script_methods;
+
+/* The methods of the object that each of `sources` returns. The last row is empty. */
+struct script_object {
+    struct str sources, methods;
+};
+extern const struct script_object script_objects[];
 
 typedef void script_call_fn(void *arg, enum script_call kind, struct str name);
 

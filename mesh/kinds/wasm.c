@@ -333,17 +333,33 @@ struct call_review {
     const struct check *check;
     const struct node *code;
     bool fails_closed;
+    bool knows_strategy; /* the script has chosen one, or its user was told */
 };
 
 static void warn_of_call(void *arg, enum script_call kind, struct str name)
 {
-    const struct call_review *r = arg;
+    struct call_review *r = arg;
     const char *effect = r->fails_closed ? "is refused" : "passes without the rest of the script";
 
     switch (kind) {
-    case SCRIPT_CALL_UNSUPPORTED:
-        WARN(r->check, r->code, "%.*s() is not supported and always raises an error, so the message %s",
+    case SCRIPT_CALL_IGNORED:
+        WARN(r->check, r->code, "%.*s() has no effect in weft%s", STR_ARG(name),
+             str_eq(name, STR("setUpstreamOverrideHost")) ? ", and refuses the request if it is strict" : "");
+        break;
+    case SCRIPT_CALL_DOTTED:
+        WARN(r->check, r->code, "%.*s() is called with a dot and not a colon; there the script fails, and the message %s",
              STR_ARG(name), effect);
+        break;
+    case SCRIPT_CALL_IDLE:
+        WARN(r->check, r->code, "%.*s is never called: only the globals envoy_on_request and envoy_on_response are",
+             STR_ARG(name));
+        break;
+    case SCRIPT_CALL_GUARD:
+        if (!r->knows_strategy)
+            WARN(r->check, r->code, "the script calls %.*s(), but after any error in it the message passes unchecked",
+                 STR_ARG(name))
+                ->hint = STR("begin it with " SCRIPT_FAIL_STRATEGY " = \"FAIL_CLOSE\", or with \"FAIL_OPEN\" if it guards nothing");
+        r->knows_strategy = true;
         break;
     case SCRIPT_CALL_UNKNOWN:
         WARN(r->check, r->code,
@@ -379,6 +395,7 @@ static void check_script(const struct check *c, const struct lua_code *lua)
         WARN(c, review.code, "the code has neither envoy_on_request nor envoy_on_response, and so does nothing");
     check_script_settings(c, lua, s);
     review.fails_closed = script_fails_closed(s);
+    review.knows_strategy = script_defines(s, SCRIPT_FAIL_STRATEGY);
     script_review_calls(s, lua->code, warn_of_call, &review);
     script_free(s);
 }

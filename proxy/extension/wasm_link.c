@@ -9,6 +9,7 @@
 #include "mesh/os/problems.h"
 #include "proxy/extension/wasm_call.h"
 #include "proxy/extension/wasm_queue.h"
+#include "proxy/telemetry/custom_metrics.h"
 #include "proxy/wasm/wasm_store.h"
 #include "proxy/worker/worker.h"
 
@@ -238,7 +239,10 @@ static bool handle_command(struct wasm_link *l, const struct wasm_frame *f)
         wasm_link_log(l, levels[MIN(f->number, COUNT(levels) - 1)], f->text);
         return true;
     case WASM_METRIC:
-        wasm_store_count(l->worker->proxy->wasm, f->text, (enum wasm_metric)f->number, f->value);
+        custom_metrics_change(l->worker->proxy->custom_metrics, STR("wasm"), f->text,
+                              (struct custom_change){.is_gauge = f->number == WASM_METRIC_GAUGE,
+                                                     .resets = f->number != WASM_METRIC_INCREASE,
+                                                     .added = f->value});
         return true;
     case WASM_QUEUE:
         wasm_queue_register(l, f->text);

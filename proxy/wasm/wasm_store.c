@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -41,11 +40,6 @@ struct entry {
     struct wasm_fetch *fetch; /* control thread */
 };
 
-struct count {
-    bool is_gauge;
-    uint64_t value;
-};
-
 struct wasm_store {
     struct wasm_fetch_options o;
     wasm_web_tls_fn *web_tls;
@@ -55,7 +49,6 @@ struct wasm_store {
     unsigned posted;              /* fetch requests that the control thread has not handled yet */
     bool is_closed;               /* the last of them frees the store */
     struct map entries;           /* URL, digest and version -> struct entry * */
-    struct map counts;            /* name -> struct count * */
     char children[UNIX_NAME_MAX]; /* the socket of the processes started here; empty: none */
     int leash;                    /* closing it makes them exit */
     pid_t starter;                /* their parent; 0: none */
@@ -81,7 +74,6 @@ struct wasm_store *wasm_store_new(const struct wasm_store_options *o)
     }
     pthread_mutex_init(&s->lock, NULL);
     map_init(&s->entries);
-    map_init(&s->counts);
     return s;
 }
 
@@ -102,10 +94,7 @@ static void release(struct wasm_store *s)
         free(e->path);
         mem_free(e);
     }
-    for (size_t i = 0; (m = map_each(&s->counts, &i));)
-        mem_free(m->value);
     map_done(&s->entries);
-    map_done(&s->counts);
     if (s->leash >= 0)
         (void)close(s->leash);
     pthread_mutex_destroy(&s->lock);
@@ -433,58 +422,4 @@ int wasm_store_connect(struct wasm_store *s, struct str name, int file, struct e
     }
     pthread_mutex_unlock(&s->lock);
     return connection;
-}
-
-/* ---- metrics ---- */
-
-/* Write a Prometheus name that cannot collide with the agent's own metrics. */
-static void put_name(struct buf *b, struct str name)
-{
-    if (!str_starts(name, STR("wasm")))
-        buf_adds(b, "wasm_");
-    for (size_t i = 0; i < name.n; i++) {
-        char c = name.p[i];
-
-        buf_addc(b, (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9')
-                        ? c
-                        : '_');
-    }
-}
-
-void wasm_store_count(struct wasm_store *s, struct str name, enum wasm_metric kind, uint64_t value)
-{
-    struct count *c;
-    struct buf b;
-
-    buf_init(&b, 1024);
-    put_name(&b, name);
-    pthread_mutex_lock(&s->lock);
-    c = map_get(&s->counts, buf_str(&b));
-    if (!c && s->counts.count < LIMIT_WASM_METRICS) {
-        c = MEM_NEW(struct count);
-        map_put(&s->counts, buf_str(&b), c);
-    }
-    if (c)
-        *c = (struct count){kind == WASM_METRIC_GAUGE,
-                            value + (kind == WASM_METRIC_INCREASE ? c->value : 0)};
-    pthread_mutex_unlock(&s->lock);
-    buf_done(&b);
-}
-
-void wasm_store_print(struct wasm_store *s, struct buf *out)
-{
-    struct map_entry *m;
-
-    if (!s)
-        return;
-    pthread_mutex_lock(&s->lock);
-    for (size_t i = 0; (m = map_each(&s->counts, &i));) {
-        const struct count *c = m->value;
-
-        buf_printf(out,
-                   "# HELP %.*s Of a WebAssembly extension.\n# TYPE %.*s %s\n%.*s %" PRIu64 "\n",
-                   STR_ARG(m->key), STR_ARG(m->key), c->is_gauge ? "gauge" : "counter",
-                   STR_ARG(m->key), c->value);
-    }
-    pthread_mutex_unlock(&s->lock);
 }

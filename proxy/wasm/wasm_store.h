@@ -21,9 +21,7 @@
 /* Limit (Wasm): Size of the modules cached on disk.
  * If exceeded: The least recently used are deleted. */
 #define LIMIT_WASM_CACHE_BYTES (512u << 20)
-/* Limit (Wasm): Metric names of modules. If exceeded: Further metrics are not exported. */
-#define LIMIT_WASM_METRICS 1000u
-#define WASM_RETRY_MS      10000
+#define WASM_RETRY_MS          10000
 
 struct wasm_store;
 
@@ -55,8 +53,3 @@ enum wasm_presence wasm_store_open(struct wasm_store *s, const struct wasm_sourc
  * a process. Another store gets its own, because its context ids overlap. Any thread.
  */
 int wasm_store_connect(struct wasm_store *s, struct str name, int file, struct err *err) MUST_USE;
-
-/* Record a metric of a module. Any thread. */
-void wasm_store_count(struct wasm_store *s, struct str name, enum wasm_metric kind, uint64_t value);
-void wasm_store_print(struct wasm_store *s,
-                      struct buf *out); /* in Prometheus' text format; NULL is fine */

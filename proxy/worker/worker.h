@@ -156,6 +156,7 @@ struct proxy_shared {
     atomic_bool keeps_former_roots; /* see proxy_keep_former_roots */
     /* see proxy/extension/wasm_link.c; NULL: extensions in WebAssembly cannot run */
     struct wasm_store *wasm;
+    struct custom_metrics *custom_metrics;
     struct worker *workers;
     size_t worker_count;
     struct cluster_table *clusters;

@@ -86,7 +86,7 @@ def test_several_filters_keep_their_order_and_get_distinct_names(m, clean):
         (patch(name="virtualInbound"), "name cannot be converted"),
         (patch(config={"source_codes": {}}), "source_codes"),
         (patch(config={"inlineCode": "function ("}), "inlineCode"),
-        (patch(config={"inlineCode": "function envoy_on_request(h) h:stats() end"}), "stats"),
+        (patch(config={"inlineCode": "function envoy_on_request(h) h:setUpstreamOverrideHost('a') end"}), "lacks that"),
         (inserting({"typed_config": {"@type": "x/envoy.extensions.filters.http.wasm.v3.Wasm"}}), "WasmPlugin"),
         (inserting({"typed_config": {"@type": "x/udpa.type.v1.TypedStruct", "type_url": "x/v3.Lua"}}), "directly"),
         (inserting({"config": {"inlineCode": "x = 1"}}), "directly"),

@@ -57,6 +57,7 @@ def mesh_config(spec):
 
 
 def converted(m, code, operation="INSERT_BEFORE", next_to="envoy.filters.http.router", more=()):
+    code = f'weft_fail_strategy = "FAIL_CLOSE" {code}'
     lua = {"@type": "type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua", "inlineCode": code}
     match = {"context": "SIDECAR_INBOUND"}
     if next_to:
@@ -76,6 +77,7 @@ def converted(m, code, operation="INSERT_BEFORE", next_to="envoy.filters.http.ro
 def evaluate(m, expressions, before="", headers=None):
     fields = " .. '\\n' .. ".join(f"show({x})" for x in expressions)
     code = f"""
+weft_fail_strategy = "FAIL_CLOSE"
 local function show(v) return type(v) == "table" and table.concat(v, ",") or tostring(v) end
 function envoy_on_request(h)
   local ssl = h:streamInfo():downstreamSslConnection()

@@ -3,6 +3,7 @@ and at both."""
 
 import json
 
+import pytest
 from mesh import PATIENCE, wait_until
 from test_routing import virtual_service
 
@@ -126,9 +127,55 @@ def test_a_fail_strategy_without_effect_gets_a_warning(m, clean):
         assert done.returncode == 0 and ("is not set after loading" in done.stderr) == bool(prefix), done
 
 
-def test_a_call_of_an_unsupported_function_gets_a_warning(m, clean):
-    done = m.apply_raw(extension("function envoy_on_request(h) h:stats() end"))
-    assert done.returncode == 0 and "stats() is not supported" in done.stderr, done
+@pytest.mark.parametrize(
+    "body, warning",
+    [
+        ("h:headers():setHttp1ReasonPhrase('Fine')", "setHttp1ReasonPhrase() has no effect"),
+        ("h.headers()", "is called with a dot"),
+        ("end function envoy_on_respons(h)", "envoy_on_respons is never called"),
+    ],
+)
+def test_a_call_that_cannot_work_gets_a_warning(m, clean, body, warning):
+    done = m.apply_raw(extension(f"function envoy_on_request(h) {body} end"))
+    assert done.returncode == 0 and warning in done.stderr, done
+
+
+@pytest.mark.parametrize(
+    "strategy, status, said",
+    [
+        (None, 200, "messages pass without it"),
+        ("FAIL_OPEN", 200, "messages pass without it"),
+        ("FAIL_CLOSE", 503, "those messages are refused"),
+    ],
+)
+def test_a_guard_never_fails_in_silence(m, clean, strategy, status, said):
+    code = "function envoy_on_request(h) if #h:headers():get('key') < 9 then h:respond({[':status'] = '403'}) end end"
+    done = m.apply(extension((f"weft_fail_strategy = '{strategy}' " if strategy else "") + code))
+    assert ("the message passes unchecked" in done.stderr) == (strategy is None), done
+    assert (ask(m, BANK, key="short").status, ask(m, BANK).status) == (403, status)
+    wait_until("the status tells", lambda: said in " ".join(m.control.weft("status").stdout.split()))
+
+
+def test_a_guard_that_counts_and_traces_still_guards(m, clean):
+    code = """
+weft_fail_strategy = "FAIL_CLOSE"
+function envoy_on_request(h)
+  local _, trace = xpcall(error, debug.traceback, "bad")
+  local open = h:stats():gauge("open")
+  open:set(5) open:add(3) open:sub(2) open:dec()
+  h:stats():counter("guard.denied"):inc()
+  h:stats():histogram("size", "bytes"):recordValue(40)
+  h:headers():setHttp1ReasonPhrase("Fine")
+  local fine = h:timestampString(EnvoyTimestampResolution.MICROSECOND)
+  h:respond({[":status"] = "403", ["x-open"] = open:value(), ["x-fraction"] = fine:sub(-3)}, trace)
+end
+"""
+    m.apply(extension(code))
+    answers = m["client"].many(BANK, 5, threads=1)
+    assert {(a.status, a.headers["x-open"], a.body[:20]) for a in answers} == {(403, "5", "bad\nstack traceback:")}
+    assert {a.headers["x-fraction"] for a in answers} != {"000"}
+    counted = [m["vault"].metric(f"lua_{name}") for name in ("guard_denied", "open", "size_sum", "size_count")]
+    assert counted == [5, 5, 200, 5]
 
 
 def test_explain_names_the_scripts_on_both_sides(m, clean):

@@ -129,7 +129,7 @@ def limits_page(sources: Sources) -> str:
 METRICS_HEAD = """# Metrics
 
 [Health and metrics](../metrics.md) says where to read them. A metric of a feature that is not in
-use may be absent. Metrics that WebAssembly modules define have the prefix `wasm_`.
+use may be absent. Metrics that modules and scripts define have the prefix `wasm_` or `lua_`.
 """
 NAME = r"(?:weft|istio|istiod|envoy|pilot|galley|citadel|process)_[a-z0-9_]+"
 AS_TEXT = re.compile(rf"# HELP ({NAME}) (.*?)\\n# TYPE \1 (\w+)")

@@ -7,7 +7,7 @@ import reference
 
 SOURCES = reference.read_sources()
 # These look like metrics, but are names in Lua scripts and in Envoy's filters.
-NO_METRICS = {"envoy_on_request", "envoy_on_response", "istio_authn"}
+NO_METRICS = {"envoy_on", "envoy_on_request", "envoy_on_response", "istio_authn"}
 
 
 @pytest.mark.parametrize("name", reference.PAGES)

@@ -319,9 +319,13 @@ static int get_at(lua_State *l)
     return 1;
 }
 
+/* A status always has its usual phrase, which clients must ignore (RFC 9112, section 4). */
 static int set_reason(lua_State *l)
 {
-    return luaL_error(l, "weft writes the usual reason phrase of each status");
+    struct lua_side *x;
+
+    (void)head_of(l, &x); /* reports misuse */
+    return 0;
 }
 
 /* Pseudo-headers come first. The second upvalue is the position. */

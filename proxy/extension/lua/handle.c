@@ -1,6 +1,7 @@
 /* The stream handle: what envoy_on_request and envoy_on_response are given. */
 #include "proxy/extension/lua/lua_parts.h"
 
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/os/log.h"
@@ -386,14 +387,14 @@ static int get_timestamp(lua_State *l)
     return 1;
 }
 
-/* handle:timestampString(EnvoyTimestampResolution.MICROSECOND); the clock of a turn has
- * milliseconds */
+/* handle:timestampString(resolution); the clock of a turn has only milliseconds */
 static int get_timestamp_text(lua_State *l)
 {
     int64_t ms = loop_wall_ms(extension_worker(lua_this(l, "handle")->stage->run)->loop);
+    char text[STR_UINT_MAX];
 
-    lua_pushfstring(l, luaL_optinteger(l, 2, 0) == 1 ? "%s000" : "%s",
-                    (lua_pushnumber(l, (lua_Number)ms), lua_tostring(l, -1)));
+    lua_push(l,
+             str_of_uint((uint64_t)(luaL_optinteger(l, 2, 0) == 1 ? clock_wall_us() : ms), text));
     return 1;
 }
 
@@ -436,9 +437,16 @@ static int clear_route_cache(lua_State *l)
     return 0;
 }
 
-static int is_missing(lua_State *l)
+/* handle:setUpstreamOverrideHost(address, strict). The balancer chooses, as it does in Envoy if
+ * that host is unavailable; a strict request is then refused. */
+static int override_host(lua_State *l)
 {
-    return luaL_error(l, "this function of Envoy's is not supported by weft: see the guide on Lua");
+    struct lua_side *x = lua_this(l, "handle");
+
+    if (!lua_toboolean(l, 3))
+        return 0;
+    x->has_failed_edit = true;
+    return luaL_error(l, "a script cannot choose the endpoint");
 }
 
 /* ---- buffers ---- */
@@ -533,8 +541,7 @@ void lua_add_handle(lua_State *l, struct lua_script *s)
         {"virtualHost", get_route},
         {"clearRouteCache", clear_route_cache},
         {"downstreamRequestHeaders", get_request_headers},
-        {"stats", is_missing},
-        {"setUpstreamOverrideHost", is_missing},
+        {"setUpstreamOverrideHost", override_host},
         {NULL, NULL},
     };
     static const luaL_Reg buffer[] = {

@@ -58,6 +58,7 @@ static void prepare(lua_State *l, void *arg)
     lua_add_fields(l, s);
     lua_add_info(l, s);
     lua_add_tls(l, s);
+    lua_add_stats(l, s);
 }
 
 static struct lua_script *script_open(const struct extension *e)
@@ -139,6 +140,7 @@ void lua_trim(struct worker *w)
             continue;
         problem_clear_on(gone->name, "lua-fail-open");
         problem_clear_on(gone->name, "lua-cluster");
+        problem_clear_on(gone->name, NULL);
         map_del(w->slots[SLOT_LUA], e->key);
         script_unref(gone);
     }
@@ -273,6 +275,11 @@ static void report_failure(struct lua_side *x, const char *result, const char *w
 static enum extension_verdict fail_closed(struct lua_side *x, const char *why)
 {
     report_failure(x, "is refused", why);
+    /* Only a note, because any caller may be able to cause it. */
+    problem_raise_on(x->script->name, NULL,
+                     "the script of %.*s fails, and those messages are refused (%.*s): correct the "
+                     "script if they should pass",
+                     STR_ARG(x->script->name), STR_ARG(extension_printable(str_from(why))));
     side_end(x);
     return EXTENSION_FAIL;
 }

@@ -1,8 +1,8 @@
 /* Private to the Lua engine; the public interface is lua.h.
  *
  * Flow:    lua.c runs scripts. handle.c has the stream handle, fields.c headers and trailers,
- *          info.c the stream info and the connection, tls.c certificates and signatures, and
- *          metadata.c the request's facts.
+ *          info.c the stream info and the connection, tls.c certificates and signatures,
+ *          metadata.c the request's facts, and stats.c the script's metrics.
  * Objects: a script can keep an object beyond its request. So an object holds the id of its message
  *          instead of a pointer, and works only while the function for that message runs.
  */
@@ -39,7 +39,7 @@ struct lua_side {
     bool always_wraps; /* body(true) */
     bool has_streamed, keeps_duplicates;
     bool has_responded;        /* respond() was called, even if it failed */
-    bool has_failed_edit;      /* it has tried to set a header that HTTP cannot carry */
+    bool has_failed_edit;      /* it has tried a change that cannot be made */
     bool resizes;              /* the script has removed content-length */
     struct pending_call *call; /* one that waits for rules */
 };
@@ -94,6 +94,7 @@ void lua_add_handle(lua_State *l, struct lua_script *s);
 void lua_add_fields(lua_State *l, struct lua_script *s);
 void lua_add_info(lua_State *l, struct lua_script *s);
 void lua_add_tls(lua_State *l, struct lua_script *s);
+void lua_add_stats(lua_State *l, struct lua_script *s);
 void lua_add_metadata(lua_State *l, struct lua_script *s);
 
 /* Fields from a table {name = value, or a list of values}; ":status" and the like, too. Errors are

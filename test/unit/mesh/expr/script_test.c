@@ -49,13 +49,13 @@ TEST(scripts_have_the_safe_libraries_alone)
     check_good("assert(os.time() > 0 and type(os.date()) == 'string' and os.execute == nil and "
                "os.remove == nil)");
     check_good("assert(io == nil and package == nil and ffi == nil and jit == "
-               "nil and debug == nil)");
+               "nil and next(debug) == 'traceback' and next(debug, 'traceback') == nil)");
     check_good("assert(load == nil and loadstring == nil and loadfile == nil and dofile == nil and "
                "string.dump == nil)");
     check_good("assert(getfenv == nil and setfenv == nil and newproxy == nil)");
     check_good("assert(os.getenv('PATH') == nil) print('while it is validated')");
     check_good("assert(require('bit') == bit and require('os').execute == nil)");
-    check_good("for _, name in ipairs({'ffi', 'io', 'jit', 'debug', 'package', '_G'}) do "
+    check_good("for _, name in ipairs({'ffi', 'io', 'jit', 'package', '_G'}) do "
                "assert(not pcall(require, name)) end");
     check_good("local n = 0 for k, v in pairs({a = 1, b = 2}) do n = n + v end assert(n == 3)");
     check_good("local c = coroutine.wrap(function() coroutine.yield(1) end) assert(c() == 1)");
@@ -181,7 +181,7 @@ TEST(looking_for_a_function_runs_no_code_of_the_script)
 
 static void list_call(void *arg, enum script_call kind, struct str name)
 {
-    buf_printf(arg, "%c:%.*s ", "u?c"[kind], STR_ARG(name));
+    buf_printf(arg, "%c:%.*s ", "u?c.ig"[kind], STR_ARG(name));
 }
 
 TEST(calls_that_will_fail_are_found_outside_of_comments_and_strings)
@@ -189,12 +189,23 @@ TEST(calls_that_will_fail_are_found_outside_of_comments_and_strings)
     static const struct {
         const char *code, *found;
     } rows[] = {
-        {"x = '--\\'' h : --[[ ]]\n stats()", "u:stats "},
+        {"x = '--\\'' h : --[[ ]]\n nothing()", "?:nothing "},
         {"--[=[ ]] ]=] h:setUpstreamOverrideHost('a')", "u:setUpstreamOverrideHost "},
         {"-- it's\nh[1]:headers():setHttp1ReasonPhrase('a')", "u:setHttp1ReasonPhrase "},
-        {"-- h:stats()", ""},
-        {"--[==[ ]]\nh:stats() ]==]", ""},
-        {"x = 'h:stats()' .. [[h:stats()]]", ""},
+        {"-- h:nothing()", ""},
+        {"--[==[ ]]\nh:nothing() ]==]", ""},
+        {"x = 'h:nothing()' .. [[h:nothing()]]", ""},
+        {"h:stats():counter('a'):inc() xpcall(h, debug.traceback)", ""},
+        {"for i = 1, 2 do goto next_one ::next_one:: print(i) end", ""},
+        {"h:streamInfo():ssl() h:connection():ssl():tlsVersion()", "?:streamInfo():ssl "},
+        {"h.headers():get('a') h:body().setBytes('a')", ".:headers .:setBytes "},
+        {"h.headers(h) table.remove(h) local m = math m.log('2')", ""},
+        {"local t = {get = print} t.get('a')", ""},
+        {"function envoy_on_Request() end envoy_on_respons = function() end",
+         "i:envoy_on_Request i:envoy_on_respons "},
+        {"local function envoy_on_request() end", "i:envoy_on_request "},
+        {"function envoy_on_error() end pcall(envoy_on_error)", ""},
+        {"h:headers():remove('a') h:respond({}) table.remove(h)", "g:remove g:respond "},
         {"h:logError('a') h:logError('b') h:logErr('c')", "?:logError "},
         {"h:get('a'):lower():split(',')", "?:split "},
         {"function string:split() end h:get('a'):split(',')", ""},

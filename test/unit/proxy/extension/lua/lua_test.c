@@ -858,7 +858,8 @@ TEST(every_listed_method_exists)
                "function envoy_on_request(h)\n"
                "  local info, missing = h:streamInfo(), ''\n"
                "  local objects = {h, info, h:headers(), h:body(true), h:connection(), h:route(),\n"
-               "                   info:dynamicMetadata(), info:filterState()}\n"
+               "                   info:dynamicMetadata(), info:filterState(), h:stats(),\n"
+               "                   h:stats():gauge('g'), h:stats():histogram('h')}\n"
                "  for name in ('%.*s'):gmatch('%%w+') do\n"
                "    local found = false\n"
                "    for _, o in ipairs(objects) do found = found or o[name] ~= nil end\n"
@@ -876,6 +877,51 @@ TEST(every_listed_method_exists)
                                 "sessionId tlsVersion ");
     message_free(&m);
     buf_done(&code);
+    stop(&p);
+}
+
+TEST(each_listed_object_has_exactly_its_listed_methods)
+{
+    struct place p;
+    struct message m;
+    struct buf code;
+
+    buf_init(&code, 16384);
+    buf_printf(&code, "local all = '%.*s'\nfunction envoy_on_request(h)\n",
+               STR_ARG(script_methods));
+    for (const struct script_object *o = script_objects; o->sources.n > 0; o++)
+        buf_printf(&code,
+                   "  for source in ('%.*s'):gmatch('%%w+') do\n"
+                   "    local o = h[source](h, true) or h:headers()\n"
+                   "    for name in all:gmatch('%%w+') do\n"
+                   "      if not o[name] ~= not (' %.*s '):find(' ' .. name .. ' ') then\n"
+                   "        h:respond({[':status'] = '200'}, source .. ':' .. name)\n"
+                   "  end end end\n",
+                   STR_ARG(o->sources), STR_ARG(o->methods));
+    buf_adds(&code, "  h:respond({[':status'] = '200'}, 'equal')\nend\n");
+    start(&p, buf_str(&code).p, NULL);
+    CHECK_INT(request(&p, "GET /", NULL, &m), 200);
+    CHECK_STR(str_from(m.body), "equal");
+    message_free(&m);
+    buf_done(&code);
+    stop(&p);
+}
+
+TEST(a_request_that_must_go_to_one_endpoint_is_refused)
+{
+    struct place p;
+    struct message m;
+
+    start(&p,
+          "function envoy_on_request(h)\n"
+          "  h:setUpstreamOverrideHost('192.0.2.1:80', h:headers():get(':path') == '/strict')\n"
+          "  h:respond({[':status'] = '403'})\n"
+          "end\n",
+          NULL);
+    CHECK_INT(request(&p, "GET /", NULL, &m), 403);
+    message_free(&m);
+    CHECK_INT(request(&p, "GET /strict", NULL, &m), 503);
+    message_free(&m);
     stop(&p);
 }
 
