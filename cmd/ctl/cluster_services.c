@@ -44,13 +44,16 @@ const struct node *cluster_services_survey(void *arg, const struct node *root,
                                            struct findings *f)
 {
     struct cluster_services *c = arg;
-    struct str phase = node_text(root, "status.phase");
+    struct str kind = node_text(root, "kind"), phase = node_text(root, "status.phase");
+    const struct node *template = node_path(root, "spec.template");
 
     (void)doc;
     (void)f;
-    if (str_eq(node_text(root, "kind"), STR("Pod")) && !str_eq(phase, STR("Succeeded")) &&
+    if (str_eq(kind, STR("Pod")) && !str_eq(phase, STR("Succeeded")) &&
         !str_eq(phase, STR("Failed")))
         multimap_add(&c->pods, namespace_of(root), (void *)(uintptr_t)root);
+    if (template && str_has_word(STR("Deployment StatefulSet DaemonSet"), kind))
+        multimap_add(&c->templates, namespace_of(root), (void *)(uintptr_t)template);
     return node_new(a, NODE_LIST);
 }
 
@@ -104,22 +107,34 @@ static void add_word(struct arena *a, struct str *list, struct str word, const c
         *list = arena_printf(a, "%.*s%.*s ", STR_ARG(*list), STR_ARG(word));
 }
 
-static struct backends find_backends(const struct source *s)
+/* A template has no sidecar yet, because Istio adds that to each pod. */
+static void add_backends(const struct source *s, struct multimap_list pods, bool are_templates,
+                         struct backends *to)
 {
-    struct multimap_list pods = multimap_get(&s->cluster->pods, s->ns);
-    struct backends found = {0};
-
     for (size_t i = 0; i < pods.count; i++) {
         const struct node *pod = pods.items[i];
 
         if (!selects(s->root, pod))
             continue;
-        found.count++;
-        found.ambient += is_ambient(pod);
-        found.without_sidecar += lacks_sidecar(pod);
-        add_word(s->a, &found.accounts, node_text(pod, "spec.serviceAccountName"), "default");
-        add_word(s->a, &found.versions, node_text(pod, "metadata.labels.version"), "-");
+        to->count++;
+        to->ambient += is_ambient(pod);
+        if (!are_templates && lacks_sidecar(pod)) {
+            to->without_sidecar++;
+            continue;
+        }
+        add_word(s->a, &to->accounts, node_text(pod, "spec.serviceAccountName"), "default");
+        add_word(s->a, &to->versions, node_text(pod, "metadata.labels.version"), "-");
     }
+}
+
+/* A service without pods, such as one that is scaled to zero, goes by those that it will have. */
+static struct backends find_backends(const struct source *s)
+{
+    struct backends found = {0};
+
+    add_backends(s, multimap_get(&s->cluster->pods, s->ns), false, &found);
+    if (found.count == 0)
+        add_backends(s, multimap_get(&s->cluster->templates, s->ns), true, &found);
     return found;
 }
 
@@ -135,6 +150,9 @@ static void add_ports(const struct source *s, struct node *ports)
 
         if (!number || (transport.n > 0 && !str_eq(transport, STR("TCP"))))
             continue;
+        /* Istio does not detect the protocol on these, where servers often speak first. */
+        if (protocol.n == 0 && str_has_word(STR("25 53 3306 27017"), number->text))
+            protocol = STR("TCP");
         port = derived_map(s->a, ports, NULL);
         derived_add(port, "number", node_copy(s->a, number));
         derived_text(s->a, port, "name",
@@ -222,7 +240,9 @@ static const char *obstacle(const struct source *s, const struct backends *b,
         return "it has no TCP port";
     if (b->count == 0)
         return "it selects no pod of the input";
-    return b->ambient > 0 ? "its pods use ambient mode, which is not supported" : NULL;
+    if (b->ambient > 0)
+        return "its pods use ambient mode, which is not supported";
+    return b->without_sidecar == b->count ? "its pods have no sidecar" : NULL;
 }
 
 const struct node *cluster_services_translate(void *arg, const struct node *root,

@@ -1,6 +1,7 @@
 /* The Services of a Kubernetes cluster with Istio, as ServiceEntries behind that cluster's gateway.
  *
- * Flow:      as in envoy_filter.h: the first reading collects the Pods, the second translates.
+ * Flow:      as in envoy_filter.h: the first reading collects the Pods and the templates of
+ *            Deployments, StatefulSets and DaemonSets; the second translates.
  * Errors:    a Service that cannot be called is left out, with a warning.
  * Source:    Kubernetes, core/v1; Istio, "Protocol Selection".
  */
@@ -11,7 +12,8 @@
 
 struct cluster_services {
     struct str network, domain, trust_domain;
-    struct multimap pods; /* by namespace; it starts zeroed, and the caller frees it */
+    /* By namespace. They start zeroed, and the caller frees them. */
+    struct multimap pods, templates;
 };
 
 /* Both take a struct cluster_services as `arg`, and return a list of documents. */

@@ -232,6 +232,7 @@ int convert_run(const struct args *a)
                    : print_converted(&c, output);
     }
     multimap_done(&c.cluster.pods);
+    multimap_done(&c.cluster.templates);
     arena_done(&c.arena);
     return code;
 }

@@ -183,7 +183,7 @@ const struct command ctl_commands[] = {
      "are not supported yet are converted as well. An EnvoyFilter that only inserts Lua filters becomes TrafficExtensions.\n"
      "If there is an error, nothing is printed. No server is needed.\n\n"
      "  weft convert -f rules.yaml -o ini\n  weft convert -f rules/ -o json\n  cat x.ini | weft convert -f -\n"
-     "  kubectl get services,pods -n till -o json | weft convert --cluster k8s",
+     "  kubectl get services,pods,deployments -n till -o json | weft convert --cluster k8s",
      convert_flags, COUNT(convert_flags), 0, ARGS_MAX, convert_run},
     {"explain-field", "[FIELD] [flags]", "Describe a field of a document.",
      "Prints its description, type, default and rules, and whether it is supported. For a kind, lists its fields; without an\n"

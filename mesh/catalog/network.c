@@ -142,6 +142,7 @@ struct reach {
     struct map networks; /* name -> struct elsewhere * */
     struct map groups;   /* group_key() -> struct group * */
     bool has_relays;     /* the caller's network has relays, which lead to all others */
+    bool has_addresses;  /* some workload of the service can be dialled */
     uint64_t scale;      /* multiplies all weights, so that each gateway's share is an integer */
     struct workload **out;
     size_t count;
@@ -196,7 +197,8 @@ static struct remote_network *find_remote_network(struct reach *r, const struct 
     struct remote_network *e;
     size_t gateways;
 
-    if (!w->network.n || !r->network.n || str_eq(w->network, r->network))
+    /* A caller without a network uses gateways only if nothing else leads to the service. */
+    if (!w->network.n || (!r->network.n && r->has_addresses) || str_eq(w->network, r->network))
         return NULL;
     e = map_get(&r->networks, w->network);
     if (e || !has_gateways(r->all, w->network))
@@ -253,11 +255,16 @@ static uint32_t scaled(uint64_t weight, uint64_t scale)
     return (uint32_t)MIN(MAX(weight * scale, 1u), (uint64_t)UINT32_MAX);
 }
 
+static bool has_address(const struct workload *w)
+{
+    return w->address.family || w->dns_name.n > 0;
+}
+
 static void add_direct(struct reach *r, struct workload *w)
 {
     struct workload *copy = w;
 
-    if (!w->address.family && !w->dns_name.n)
+    if (!has_address(w))
         return; /* only a gateway would lead there */
     if (r->scale > 1) {
         copy = ARENA_NEW(r->arena, struct workload);
@@ -333,6 +340,8 @@ struct workload **catalog_reach(const struct catalog *all, const struct service 
         return s->workloads;
     for (size_t i = 0; network.n && i < all->gateway_count; i++)
         r.has_relays |= all->gateways[i].is_relay && str_eq(all->gateways[i].network, network);
+    for (size_t i = 0; i < s->workload_count && !r.has_addresses; i++)
+        r.has_addresses = has_address(s->workloads[i]);
     map_init(&r.networks);
     map_init(&r.groups);
     reach_all(&r, s);

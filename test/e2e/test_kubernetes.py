@@ -27,6 +27,12 @@ def pod(app, account="cashier", phase="Running", **annotations):
     return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec, "status": {"phase": phase}}
 
 
+def bare_pod(app, account):
+    one = pod(app, account)
+    one["spec"]["containers"].pop()
+    return one
+
+
 def listed(*items):
     return json.dumps({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": ""}, "items": items})
 
@@ -142,6 +148,21 @@ def test_each_version_of_the_pods_has_an_endpoint(m):
     assert m.control.weft("apply", "--dry-run", "-f", "-", text=done.stdout).returncode == 0
 
 
+def test_a_service_keeps_its_entry_while_it_has_no_pod(m):
+    def entry(*items):
+        ports = [{"name": "sql", "port": 3306}]
+        return m.control.weft("convert", "--cluster", "k8s", text=listed(service("a", ports), *items)).stdout
+
+    def deployment(account):
+        head = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "a", "namespace": "till"}}
+        return {**head, "spec": {"replicas": 0, "template": bare_pod("a", account)}}
+
+    usual = entry(pod("a"))
+    assert POD in usual and "protocol: TCP" in usual
+    assert entry(deployment("cashier")) == usual
+    assert entry(pod("a"), deployment("next"), bare_pod("a", "other")) == usual
+
+
 def test_a_host_calls_pods_by_the_converted_services(m):
     done = shell(m, IMPORT)
     assert (done.returncode, done.stderr) == (0, ""), done
@@ -150,6 +171,7 @@ def test_a_host_calls_pods_by_the_converted_services(m):
     assert m.wait_service(vm, f"http://{name}/").body.startswith("spiffe://vm.local/")
     assert vm.tcp(f"{name}:7000", send="hi", until="hi")["got"] == "hi"
     assert vm.tcp(f"{name}:7001", until="hello\n")["got"] == "hello\n"
+    assert m.wait_service(m.host("nowhere").join(), f"http://{name}/").body.startswith("spiffe://vm.local/")
 
     (m.control.dir / "cluster.json").write_text("")  # as after a failure of kubectl
     assert shell(m, IMPORT).returncode != 0
@@ -168,6 +190,7 @@ def test_a_host_calls_pods_by_the_converted_services(m):
         ([service("a", PORTS, type="ExternalName"), pod("a")], "ExternalName"),
         ([service("a", PORTS[3:]), pod("a")], "no TCP port"),
         ([service("a", PORTS), pod("a", **{"ambient.istio.io/redirection": "enabled"})], "ambient"),
+        ([service("a", PORTS), bare_pod("a", "cashier")], "no sidecar"),
         ([pod("a")], "no Service"),
     ],
 )
