@@ -184,7 +184,13 @@ static void add_text(struct buf *b, struct str s)
     buf_add(b, s);
 }
 
-static struct str digest_of(struct arena *a, const struct extension *e)
+/* A module that may have changed at its URL is read again after any change of the document. */
+static uint64_t edition_of(const struct object *o, const struct extension_module *m)
+{
+    return m->always_pulls || str_starts_nocase(m->url, STR("file://")) ? o->digest : 0;
+}
+
+static struct str digest_of(struct arena *a, const struct object *o, const struct extension *e)
 {
     const struct extension_module *m = &e->module;
     uint8_t hash[HASH_BYTES];
@@ -193,6 +199,7 @@ static struct str digest_of(struct arena *a, const struct extension *e)
     buf_init(&b, 2 * CONFIG_BYTES);
     buf_printf(&b, "%d %d %d %d %d ", (int)e->kind, (int)e->phase, (int)e->failure, m->always_pulls,
                m->is_network);
+    buf_printf(&b, "%llx ", (unsigned long long)edition_of(o, m));
     add_text(&b, e->name);
     add_text(&b, e->code);
     add_text(&b, m->url);
@@ -241,7 +248,7 @@ static struct extension *make_extension(const struct compiler *b, const struct c
                 arena_str(a, labels_get(&m->annotations, STR(PLUGIN_CONFIG_ANNOTATION)));
     }
     fill_aliases(b, m, e);
-    e->digest = digest_of(a, e);
+    e->digest = digest_of(a, c->object, e);
     return e;
 }
 

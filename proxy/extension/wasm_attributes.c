@@ -3,6 +3,7 @@
 #include <pthread.h>
 #include <string.h>
 
+#include "mesh/snapshot/extension.h"
 #include "proxy/telemetry/attributes.h"
 #include "proxy/telemetry/facts.h"
 #include "proxy/wasm/wasm_message.h"
@@ -77,6 +78,61 @@ static void put_attribute(struct list to, struct str path, const struct stream_i
     }
 }
 
+/* The part of Istio's node metadata that depends on the workload. */
+static void put_workload(struct list to, const struct listener *l)
+{
+    size_t at;
+
+    put_text(to, STR("node.metadata.WORKLOAD_NAME"), l->workload);
+    put_text(to, STR("node.metadata.NAMESPACE"), l->workload_ns);
+    put_text(to, STR("node.metadata.LABELS.app"), l->app);
+    put_text(to, STR("node.metadata.LABELS.version"), l->version);
+    if (str_find(l->identity, STR("/sa/"), &at))
+        put_text(to, STR("node.metadata.SERVICE_ACCOUNT"),
+                 str_sub(l->identity, at + strlen("/sa/"), l->identity.n));
+}
+
+static bool runs(const struct listener *l, const struct extension *e)
+{
+    for (size_t i = 0; i < l->extension_count; i++) {
+        if (str_eq(l->extensions[i]->digest, e->digest))
+            return true;
+    }
+    return false;
+}
+
+/* A listener with this extension, or NULL unless all of them belong to one workload. */
+static const struct listener *find_only_workload(const struct snapshot *s,
+                                                 const struct extension *e)
+{
+    const struct listener *found = NULL;
+
+    for (size_t i = 0; i < s->listener_count; i++) {
+        const struct listener *l = s->listeners[i];
+
+        if (!runs(l, e))
+            continue;
+        if (found &&
+            !(str_eq(found->workload, l->workload) && str_eq(found->workload_ns, l->workload_ns)))
+            return NULL;
+        found = l;
+    }
+    return found;
+}
+
+void wasm_put_node(const struct snapshot *s, const struct extension *e, struct buf *bytes,
+                   uint32_t *count)
+{
+    const struct listener *l = find_only_workload(s, e);
+    const struct list to = {bytes, count};
+
+    put(to, STR("node.id"), s->node);
+    put_text(to, STR("node.metadata.NAME"), s->node);
+    put_text(to, STR("node.metadata.MESH_ID"), s->trust_domain);
+    if (l)
+        put_workload(to, l);
+}
+
 /* Properties that Envoy provides only to modules. */
 static void put_surroundings(struct list to, const struct stream_info *s)
 {
@@ -86,8 +142,6 @@ static void put_surroundings(struct list to, const struct stream_info *s)
     put_text(to, STR("cluster_name"), s->cluster ? s->cluster->name : STR_NONE);
     if (!l)
         return;
-    put_text(to, STR("node.metadata.WORKLOAD_NAME"), l->workload);
-    put_text(to, STR("node.metadata.NAMESPACE"), l->workload_ns);
     put_number(to, STR("listener_direction"), l->kind == LISTENER_OUTBOUND ? 2 : 1);
 }
 
@@ -229,6 +283,8 @@ void wasm_put_attributes(const struct stream_info *s, bool is_first, struct buf 
         if (is_first || !rows[i].is_constant)
             put_attribute(to, rows[i].path, s, rows[i].id);
     }
+    if (is_first && s->listener)
+        put_workload(to, s->listener);
     put_surroundings(to, s);
     put_facts(to, s);
 }

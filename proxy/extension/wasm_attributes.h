@@ -10,3 +10,8 @@
  * connection go only with the first event, and the process keeps them. */
 void wasm_put_attributes(const struct stream_info *s, bool is_first, struct buf *bytes,
                          uint32_t *count);
+
+struct extension;
+/* The same for the properties of the node, which a module can read when it starts. */
+void wasm_put_node(const struct snapshot *s, const struct extension *e, struct buf *bytes,
+                   uint32_t *count);

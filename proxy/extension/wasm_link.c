@@ -7,6 +7,7 @@
 #include "mesh/base/text.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
+#include "proxy/extension/wasm_attributes.h"
 #include "proxy/extension/wasm_call.h"
 #include "proxy/extension/wasm_queue.h"
 #include "proxy/telemetry/custom_metrics.h"
@@ -351,8 +352,7 @@ static void send_start(struct wasm_link *l)
     wasm_put_field(&l->attributes, &f.more_fields.count, STR("plugin_name"), l->extension->name);
     wasm_put_field(&l->attributes, &f.more_fields.count, STR("plugin_root_id"), m->plugin);
     wasm_put_field(&l->attributes, &f.more_fields.count, STR("plugin_vm_id"), STR_NONE);
-    wasm_put_field(&l->attributes, &f.more_fields.count, STR("node.id"),
-                   l->worker->snap->root->node);
+    wasm_put_node(l->worker->snap->root, l->extension, &l->attributes, &f.more_fields.count);
     f.more_fields.bytes = buf_str(&l->attributes);
     wasm_queues_introduce(l);
     if (!wasm_link_send(l, &f))

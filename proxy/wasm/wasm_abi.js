@@ -251,6 +251,13 @@ function readPath(at, n) {
         path.data[i] = path.data[i] || 46;
 }
 
+const XDS_NODE = [...'xds\0node'].map((c) => c.charCodeAt(0));
+
+/* Envoy has moved `node` to `xds.node`. Returns the size of that prefix, or 0. */
+function xdsPrefixSize(at, n) {
+    return n >= XDS_NODE.length && XDS_NODE.every((c, i) => heap[at + i] === c) ? 4 : 0;
+}
+
 function findAttribute(attributes) {
     for (let field = 0; field < attributes.n; field = attributes.next(field)) {
         let i = attributes.nameSize(field) === path.n ? 0 : -1;
@@ -411,7 +418,8 @@ const host = {
     },
 
     proxy_get_property(at, n, dataAt, sizeAt) {
-        readPath(at, n);
+        const skip = xdsPrefixSize(at, n);
+        readPath(at + skip, n - skip);
         return giveProperty(dataAt, sizeAt);
     },
     proxy_set_property(at, n, valueAt, valueSize) {

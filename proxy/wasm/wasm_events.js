@@ -82,6 +82,17 @@ function start() {
         throw new Error('it rejects its pluginConfig (proxy_on_configure)');
 }
 
+/* SDKs trap here if the module was written to have no requests, or is of the other type. */
+function createContext(id) {
+    try {
+        on.proxy_on_context_create(id, ROOT);
+    } catch (e) {
+        if (e instanceof WebAssembly.RuntimeError)
+            throw new Error('it traps in proxy_on_context_create; one that handles no traffic needs the annotation weft/background');
+        throw e;
+    }
+}
+
 /* The events that the module handles, as WASM_SEES_* bits. */
 function subscriptions() {
     return [
@@ -235,7 +246,7 @@ function onContextEvent() {
         event.moreFields.into(isNew ? context.attributes : context.later);
     current = context;
     if (isNew && on.proxy_on_context_create)
-        on.proxy_on_context_create(context.id, ROOT);
+        createContext(context.id);
     current = context;
     if (kind === END) {
         onEnd(context);

@@ -229,3 +229,36 @@ def test_a_module_of_the_go_toolchain_runs(edge, tmp_path):  # noqa: F811
     assert first == {"host": "x", "region": "north", "file": False, "bytes": 40 << 20}
     assert ask(edge.port, "panic")[0] == 503
     assert "tester: printed by Go\n" in edge.log.read_text() and "tester: panic: on purpose\n" in edge.log.read_text()
+
+
+PROBE = """
+#include "proxy_wasm.h"
+static char heap[4096], *name;
+static size_t size;
+void EXPORT(proxy_abi_version_0_2_1)(void) {}
+void *EXPORT(proxy_on_memory_allocate)(size_t n) { static size_t used; used += n; return heap + used - n; }
+void EXPORT(proxy_on_context_create)(uint32_t id, uint32_t parent) { if (parent && TRAPS) __builtin_trap(); }
+uint32_t EXPORT(proxy_on_configure)(uint32_t id, size_t n) { return !proxy_get_property(TEXT(PATH), &name, &size); }
+uint32_t EXPORT(proxy_on_response_headers)(uint32_t id, size_t n, uint32_t end)
+{
+    return proxy_add_header_map_value(RESPONSE_HEADERS, TEXT("x-read"), name, size);
+}
+"""
+
+
+def test_a_module_reads_its_node_at_the_start_and_a_changed_document_reads_the_file_again(m, clean):
+    out = m.dir / "probe.wasm"
+
+    def read(priority, path, traps=0):
+        flags = ["--target=wasm32", "-nostdlib", "-ffreestanding", "-Wl,--no-entry", f"-I{ROOT}/test/wasm"]
+        source = f'#define TRAPS {traps}\n#define PATH "{path}"\n{PROBE}'.replace("/", "\\0")
+        subprocess.run(["clang", *flags, "-o", out, "-xc", "-"], input=source, text=True, check=True)
+        at_bank = {"selector": {"matchLabels": {"app": "bank"}}, "match": [{"mode": "SERVER"}]}
+        m.apply(plugin(f"file://{out}", priority=priority, **at_bank))
+        return m["client"].http("http://bank:8081/").headers.get("x-read")
+
+    assert read(1, "node/metadata/WORKLOAD_NAME") == "bank"
+    assert read(2, "xds/node/metadata/NAME") == "vault"
+    assert read(3, "node/metadata/SERVICE_ACCOUNT") == "bank"
+    assert read(4, "node/id", traps=1) is None
+    wait_until("the status has the remedy", lambda: "weft/background" in m.control.weft("status").stdout)
