@@ -89,8 +89,8 @@ void rate_limits_check(struct world *w, const struct check *c, const struct obje
             WARN_AS(
                 c, FIND_NO_TARGET, check_member(l->node, "route"),
                 "no http rule of this name is bound to a gateway by its VirtualService, so limit "
-                "\"%.*s\" limits nothing; workloads behind a gateway have no routes: leave route "
-                "out for them",
+                "\"%.*s\" limits nothing; workloads behind a gateway have no routes: use "
+                "pathPrefix for them",
                 STR_ARG(l->name));
     }
 }

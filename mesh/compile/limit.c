@@ -31,6 +31,7 @@ static void fill(struct arena *a, const struct local_service *s, const struct ob
     l->object = compile_join(a, o->meta.ns, o->meta.name);
     l->name = arena_str(a, from->name);
     l->rule = arena_str(a, from->route);
+    l->path_prefix = arena_str(a, from->path_prefix);
     l->key = key_of(from->key);
     if (l->key == LIMIT_KEY_HEADER)
         l->header = arena_lower(a, from->key->header);
@@ -45,11 +46,16 @@ static void fill(struct arena *a, const struct local_service *s, const struct ob
     l->bucket = bucket_name(a, s, l);
 }
 
+/* The instances divide the range from 0 to 1 in the order of their addresses. */
+struct share {
+    double from, to;
+};
+
 /* The part of the service's calls that comes to this host, by the weights of the instances that the document selects. A host
  * that callers do not use now counts itself in, for the calls that still come. */
-static double share_of(const struct compiler *b, const struct rate_limit *r, const struct local_service *s)
+static struct share share_of(const struct compiler *b, const struct rate_limit *r, const struct local_service *s)
 {
-    double own = 0, others = 0;
+    double own = 0, others = 0, before = 0;
 
     for (size_t i = 0; i < b->self->service_count; i++) {
         const struct local_service *x = &b->self->services[i];
@@ -62,18 +68,20 @@ static double share_of(const struct compiler *b, const struct rate_limit *r, con
 
         /* other networks' instances appear only as gateways */
         if (str_eq(w->service, s->key) && (w->host.n || w->is_gateway) && !w->withdrawn.n && !w->is_last_resort &&
-            !addr_same_ip(&w->address, &b->self->address) && labels_match(&w->labels, &r->target.selector.labels))
+            !addr_same_ip(&w->address, &b->self->address) && labels_match(&w->labels, &r->target.selector.labels)) {
             others += w->weight;
+            before += addr_order(&w->address, &b->self->address) < 0 ? w->weight : 0;
+        }
     }
-    return own > 0 ? own / (own + others) : 1;
+    return own > 0 ? (struct share){before / (own + others), (before + own) / (own + others)} : (struct share){0, 1};
 }
 
-/* A longer interval keeps a fraction of a request exact. */
-static void take_share(struct arena *a, const struct local_service *s, double share, struct limit *l)
+/* A longer interval keeps a fraction of a request exact. Rounding the bounds, and not their distance, keeps the sum of the bursts. */
+static void take_share(struct arena *a, const struct local_service *s, struct share share, struct limit *l)
 {
     l->shared_by = arena_str(a, s->key);
-    l->interval_ns = (int64_t)MIN((double)l->interval_ns / share, (double)(INT64_MAX / 2));
-    l->burst = MAX((uint32_t)(l->burst * share + 0.5), 1u);
+    l->interval_ns = (int64_t)MIN((double)l->interval_ns / (share.to - share.from), (double)(INT64_MAX / 2));
+    l->burst = MAX((uint32_t)(l->burst * share.to + 0.5) - (uint32_t)(l->burst * share.from + 0.5), 1u);
 }
 
 static bool selects(const struct compiler *b, const struct object *o, const struct local_service *s)

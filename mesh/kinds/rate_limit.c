@@ -38,6 +38,9 @@ static const struct field rule_fields[] = {
     {"route", FIELD_STRING, SCHEMA_AT(rate_limit_rule, route),
      .meaning = "Name of the http rule of a VirtualService that it is for, at a gateway; all "
                 "requests when not given. A delegate's rule is named ROOT-OWN."},
+    {"pathPrefix", FIELD_STRING, SCHEMA_AT(rate_limit_rule, path_prefix),
+     .meaning = "Beginning of the paths that it is for, in any case and in the spellings that a DENY rule matches; all "
+                "requests when not given."},
     {"key", FIELD_MESSAGE, SCHEMA_AT(rate_limit_rule, key), .message = &key_schema,
      .meaning = "What tells clients apart; one bucket for all when not given."},
     {"scope", FIELD_ENUM, SCHEMA_AT(rate_limit_rule, scope), .values = scope_values,
@@ -91,6 +94,13 @@ static void check_fill(const struct check *c, const struct rate_limit_rule *l)
              FILL_MAX_DAYS);
 }
 
+static bool has_any_of(struct str text, const char *letters)
+{
+    while (*letters && !memchr(text.p, *letters, text.n))
+        letters++;
+    return *letters != '\0';
+}
+
 bool rate_limit_is_shared(const struct rate_limit *r)
 {
     for (size_t i = 0; i < r->limits_count; i++) {
@@ -109,6 +119,9 @@ void rate_limit_validate(const struct check *c, const void *spec)
         const struct rate_limit_rule *l = &r->limits[i];
 
         check_fill(c, l);
+        if (l->path_prefix.n > 0 && (l->path_prefix.p[0] != '/' || has_any_of(l->path_prefix, "*?#")))
+            FAIL(c, check_member(l->node, "pathPrefix"), FIND_VALUE,
+                 "pathPrefix must begin with '/', and has no wildcard or query");
         if (l->key && !l->key->source_ip && !l->key->principal && !l->key->header.n && !l->key->claim.n)
             FAIL(c, l->key->node, FIND_REQUIRED, "key needs sourceIp, principal, header or claim");
         if (l->key && l->scope == RATE_LIMIT_SERVICE)

@@ -18,6 +18,7 @@ enum rate_limit_headers { RATE_LIMIT_HEADERS_OFF, RATE_LIMIT_HEADERS_ON };
 struct rate_limit_rule {
     const struct node *node;
     struct str name, route; /* route: name of a VirtualService's http rule; empty: every request */
+    struct str path_prefix; /* empty: every request */
     struct rate_limit_key *key;
     enum rate_limit_scope scope;
     uint32_t requests; /* tokens per interval */

@@ -422,6 +422,7 @@ struct limit {
     struct str bucket;       /* names the buckets: the workload, object and name, and what they are kept by */
     struct str object, name; /* "namespace/name" of the document; of the limit in it */
     struct str rule;         /* only requests of routes of this rule; empty: all */
+    struct str path_prefix;  /* only requests whose path begins with it, in any spelling; empty: all */
     enum limit_key key;
     struct str header; /* LIMIT_KEY_HEADER, lower case; or the path of LIMIT_KEY_CLAIM */
     struct str shared_by; /* the key of the service whose instances divide it; empty: it is this one's */

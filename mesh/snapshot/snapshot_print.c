@@ -454,6 +454,7 @@ static const struct member limit_rows[] = {
     MEMBER("object", struct limit, object),
     MEMBER("name", struct limit, name),
     MEMBER("rule", struct limit, rule),
+    MEMBER("pathPrefix", struct limit, path_prefix, .is_optional = true),
     NAMED("key", struct limit, key, limit_keys),
     MEMBER("header", struct limit, header),
     MEMBER("sharedBy", struct limit, shared_by),

@@ -4,6 +4,7 @@
  */
 #include "proxy/worker/rate_limit.h"
 
+#include "proxy/auth/variants.h"
 #include "proxy/filter/table.h"
 #include "proxy/telemetry/attributes.h"
 #include "proxy/wire/grpc_status.h"
@@ -23,9 +24,22 @@ static struct limit_note *note_of(struct filter_run *r)
     return (void *)r->state;
 }
 
+/* A client must not escape a limit by another spelling of the path. */
+static bool has_path_prefix(const struct stream_info *s, struct str prefix)
+{
+    static const struct attribute_ref attribute = {.id = ATTRIBUTE_REQUEST_URL_PATH};
+    const struct str path = http_path_only(s->stream->in_head.path);
+    bool found = str_starts_nocase(path, prefix);
+
+    for (const struct variant *v = variants_of(s, &attribute, path); v && !found; v = v->next)
+        found = str_starts_nocase(v->text, prefix);
+    return found;
+}
+
 static bool fits(const struct filter_run *r, const struct limit *l)
 {
-    return l->rule.n == 0 || str_eq(l->rule, r->chain->info->rule);
+    return (l->rule.n == 0 || str_eq(l->rule, r->chain->info->rule)) &&
+           (l->path_prefix.n == 0 || has_path_prefix(r->chain->info, l->path_prefix));
 }
 
 /* Of a list, the first element counts. */

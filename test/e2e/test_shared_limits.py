@@ -36,6 +36,26 @@ def test_instances_divide_a_limit_by_their_weights(m, clean):
     wait_until("they divide it again", lambda: share(m, "small") == 5)
 
 
+@pytest.mark.parametrize("requests", [6, 10])
+def test_the_shares_add_up_to_the_limit(m, clean, requests):
+    m.apply(rate_limit([f"{{name: all, requests: {requests}, interval: 1h, scope: service}}"], "web", "web"))
+    assert share(m, "small") + share(m, "large") == requests
+
+
+def test_a_limit_for_a_path_takes_all_its_spellings_and_no_other_path(m, clean):
+    def status(path):
+        return m["shop"].http(f"http://{m['small'].ip4}:8080{path}").status
+
+    m.apply(rate_limit(["{name: pay, requests: 1, interval: 1h, pathPrefix: /api/pay}"], "web", "web"))
+    assert status("/api/pay") == 200
+    for path in ("/api/pay/1?a", "/api//pay", "/api/%70ay", "/api%2Fpay", "/api;a/pay", "/API/Pay", "/a/../api/pay"):
+        assert status(path) == 429, path
+    assert [status(path) for path in ("/", "/api/list", "/?/api/pay")] == [200] * 3
+    for wrong in ("api", "/api/*"):
+        done = m.apply_raw(rate_limit([f"{{name: pay, requests: 1, pathPrefix: {wrong}}}"], "web", "web"))
+        assert done.returncode == 4 and "must begin with '/'" in done.stderr
+
+
 def test_a_shared_limit_takes_no_key(m):
     done = m.apply_raw(rate_limit(["{name: all, requests: 2, scope: service, key: {principal: true}}"], "web", "web"))
     assert done.returncode == 4 and "do not spread evenly" in done.stderr

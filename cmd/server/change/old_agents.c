@@ -21,7 +21,7 @@ static const struct session *find_old_agent(const struct server_state *s)
 static bool has_new_field(const struct rate_limit *r)
 {
     for (size_t i = 0; i < r->limits_count; i++) {
-        if (r->limits[i].scope == RATE_LIMIT_SERVICE ||
+        if (r->limits[i].scope == RATE_LIMIT_SERVICE || r->limits[i].path_prefix.n > 0 ||
             (r->limits[i].key && r->limits[i].key->claim.n > 0))
             return true;
     }

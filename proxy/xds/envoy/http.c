@@ -17,10 +17,11 @@ static void add_limit(struct translator *t, struct msg manager, const struct lim
     int64_t interval_ms = limit->interval_ns / 1000000;
     struct msg m;
 
-    if (limit->key != LIMIT_KEY_NONE || limit->rule.n || interval_ms < FILL_MS_MIN) {
+    if (limit->key != LIMIT_KEY_NONE || limit->rule.n || limit->path_prefix.n ||
+        interval_ms < FILL_MS_MIN) {
         envoy_problem(t,
-                      "RateLimit %.*s: limit %.*s is not enforced; Envoy takes limits without key "
-                      "and route, for at least 50ms",
+                      "RateLimit %.*s: limit %.*s is not enforced; Envoy takes limits without key, "
+                      "route and pathPrefix, for at least 50ms",
                       STR_ARG(limit->object), STR_ARG(limit->name));
         return;
     }
