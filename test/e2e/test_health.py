@@ -189,3 +189,20 @@ def test_how_long_that_takes(mesh):
         (mesh["b"].dir / "well").touch()
         mesh.wait_apps(mesh["shop"], URL, "a", "b")
     print(f"from the failure to the last call: median {statistics.median(seconds):.2f} s, at most {max(seconds):.2f} s")
+
+
+def test_a_drain_for_a_shutdown_waits_for_no_server_and_ends_with_the_agent():
+    with Mesh() as mesh:
+        mesh.server()
+        web = mesh.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join()
+        mesh.wait_service(web, "http://web:8080/")
+        assert web.weft("drain", "web", "--shutdown").returncode == 2
+        mesh.server_process.stop()
+        done = web.weft("drain", "--all", "--shutdown")
+        assert done.returncode == 0 and "for its shutdown" in done.stdout, done
+        assert web.http("http://127.0.0.1:15021/readyz").status == 503
+        assert web.http("http://web:8080/").status == 200
+        assert "only a restart of the agent" in web.weft("undrain", "--all").stderr
+        web.agent.stop()
+        web.start_agent()
+        assert web.http("http://127.0.0.1:15021/readyz").status == 200
