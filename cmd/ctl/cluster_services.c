@@ -191,9 +191,28 @@ static void add_endpoints(const struct source *s, struct backends b, struct node
     }
 }
 
+/* The annotation as a list that a ServiceEntry takes, each word followed by a blank; "~" if it
+ * names no namespace. Nothing validates it in a cluster, and one mistake must not stop the
+ * conversion of all other services. */
 static struct str exports_of(const struct source *s)
 {
-    return str_trim(member_text(s->root, "metadata.annotations", STR(EXPORT_ANNOTATION)));
+    struct str rest = member_text(s->root, "metadata.annotations", STR(EXPORT_ANNOTATION));
+    struct str list = STR_NONE, ns;
+    struct err ignored;
+
+    if (str_trim(rest).n == 0)
+        return STR_NONE;
+    while (str_next(&rest, ',', &ns)) {
+        ns = str_trim(ns);
+        if (str_eq(ns, STR(".")) || str_eq(ns, s->ns))
+            add_word(s->a, &list, STR("."), "");
+        else if (str_eq(ns, STR("*")) || str_eq(ns, STR("~")) ||
+                 (ns.n > 0 && common_check_label(ns, &ignored) == 0))
+            add_word(s->a, &list, ns, "");
+    }
+    if (list.n == 0 || str_has_word(list, STR("~")))
+        return STR("~");
+    return str_has_word(list, STR("*")) ? STR("* ") : list;
 }
 
 static void add_exports(const struct source *s, struct node *spec)
@@ -201,8 +220,8 @@ static void add_exports(const struct source *s, struct node *spec)
     struct str rest = exports_of(s), ns;
     struct node *list = rest.n > 0 ? derived_list(s->a, spec, "exportTo") : NULL;
 
-    while (list && str_next(&rest, ',', &ns))
-        derived_text(s->a, list, NULL, str_trim(ns));
+    while (list && str_cut(&rest, ' ', &ns))
+        derived_text(s->a, list, NULL, ns);
 }
 
 static struct node *entry_of(const struct source *s, const struct backends *b)

@@ -235,7 +235,10 @@ def test_a_private_service_stays_private_in_both_directions(m):
         )
 
     assert re.search(r'"exportTo":\s*\[\s*"\.",\s*"shop"', convert(". , shop").stdout)
-    assert "exported to no namespace" in convert("~").stderr
+    for written, read in ((".,*", ["*"]), ("till,.,shop,shop,No_name,", [".", "shop"])):
+        assert json.loads(convert(written).stdout)["spec"]["exportTo"] == read
+    for written in ("~", "shop,~", "No_name"):
+        assert "exported to no namespace" in convert(written).stderr
     assert convert("*", "--trust-domain", "spiffe://cluster.local").returncode == 2
 
     m.apply(ROOT / "docs/examples/cross-network-gateway.yaml")
