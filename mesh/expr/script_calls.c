@@ -42,6 +42,10 @@ const struct script_object script_objects[] = {
 };
 
 static const struct str ignored = STR_INIT("setUpstreamOverrideHost setHttp1ReasonPhrase");
+/* Metadata and filter state that Istio's own filters set, and weft does not. */
+static const struct str absent =
+    STR_INIT("envoy.filters.http.rbac envoy.filters.network.rbac envoy.filters.http.ext_authz "
+             "istio_authn io.istio.peer_principal io.istio.local_principal");
 static const struct str guarding = STR_INIT("respond remove");
 static const struct str entries = STR_INIT("envoy_on_request envoy_on_response");
 static const struct str keywords =
@@ -281,6 +285,8 @@ static void review_method(struct review *r, const struct cursor *c)
     else if (!map_get(&r->defined, c->token) && !str_has_word(script_methods, c->token) &&
              !script_knows(r->script, STR("string"), c->token))
         report_once(r, SCRIPT_CALL_UNKNOWN, c->token);
+    if (str_eq(c->token, STR("get")) && str_has_word(absent, literal_argument(*c)))
+        report_once(r, SCRIPT_CALL_ABSENT, literal_argument(*c));
     review_chain(r, *c);
 }
 
@@ -343,7 +349,9 @@ void script_review_calls(struct script *s, struct str code, script_call_fn *repo
     for (struct cursor c = cursor_of(code); advance(&c);) {
         if (!is_name(c.token))
             continue;
-        if (!is_used(&c))
+        if (str_eq(c.token, STR("send_xff")) && str_eq(c.after_next, STR("true")))
+            report_once(&r, SCRIPT_CALL_OPTION, c.token);
+        else if (!is_used(&c))
             review_entry(&r, &c);
         else if (str_eq(c.before, STR(".")))
             review_member(&r, c);

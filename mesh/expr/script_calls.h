@@ -16,6 +16,8 @@ enum script_call {
     SCRIPT_CALL_DOTTED,  /* a method that is called with a dot */
     SCRIPT_CALL_IDLE,    /* a function that is named like envoy_on_request, but never called */
     SCRIPT_CALL_GUARD,   /* a method with which scripts protect an application */
+    SCRIPT_CALL_ABSENT,  /* get() of a value that only Istio's filters set */
+    SCRIPT_CALL_OPTION,  /* an option of httpCall() that has no effect */
 };
 
 /* The methods of Envoy's objects that proxy/extension/lua has, separated by blanks. */

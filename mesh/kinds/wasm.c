@@ -354,6 +354,13 @@ static void warn_of_call(void *arg, enum script_call kind, struct str name)
         WARN(r->check, r->code, "%.*s is never called: only the globals envoy_on_request and envoy_on_response are",
              STR_ARG(name));
         break;
+    case SCRIPT_CALL_ABSENT:
+        WARN(r->check, r->code, "weft does not set \"%.*s\", so get() returns nil unless an extension has set it", STR_ARG(name));
+        break;
+    case SCRIPT_CALL_OPTION:
+        WARN(r->check, r->code, "%.*s has no effect: httpCall() sends x-forwarded-for only if it is among its headers",
+             STR_ARG(name));
+        break;
     case SCRIPT_CALL_GUARD:
         if (!r->knows_strategy)
             WARN(r->check, r->code, "the script calls %.*s(), but after any error in it the message passes unchecked",

@@ -131,6 +131,8 @@ def test_a_fail_strategy_without_effect_gets_a_warning(m, clean):
     "body, warning",
     [
         ("h:headers():setHttp1ReasonPhrase('Fine')", "setHttp1ReasonPhrase() has no effect"),
+        ("h:streamInfo():dynamicMetadata():get('envoy.filters.http.rbac')", "weft does not set"),
+        ("h:httpCall(h, {}, '', {send_xff = true})", "send_xff has no effect"),
         ("h.headers()", "is called with a dot"),
         ("end function envoy_on_respons(h)", "envoy_on_respons is never called"),
     ],

@@ -181,7 +181,7 @@ TEST(looking_for_a_function_runs_no_code_of_the_script)
 
 static void list_call(void *arg, enum script_call kind, struct str name)
 {
-    buf_printf(arg, "%c:%.*s ", "u?c.ig"[kind], STR_ARG(name));
+    buf_printf(arg, "%c:%.*s ", "u?c.igao"[kind], STR_ARG(name));
 }
 
 TEST(calls_that_will_fail_are_found_outside_of_comments_and_strings)
@@ -206,6 +206,9 @@ TEST(calls_that_will_fail_are_found_outside_of_comments_and_strings)
         {"local function envoy_on_request() end", "i:envoy_on_request "},
         {"function envoy_on_error() end pcall(envoy_on_error)", ""},
         {"h:headers():remove('a') h:respond({}) table.remove(h)", "g:remove g:respond "},
+        {"h:get('istio_authn') h:get('envoy.filters.http.jwt_authn') h:get(h)", "a:istio_authn "},
+        {"x = {send_xff = false}", ""},
+        {"x = {send_xff = true}", "o:send_xff "},
         {"h:logError('a') h:logError('b') h:logErr('c')", "?:logError "},
         {"h:get('a'):lower():split(',')", "?:split "},
         {"function string:split() end h:get('a'):split(',')", ""},
