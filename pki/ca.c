@@ -345,19 +345,25 @@ bool ca_is_cross_signed(const struct ca *ca)
     return ca->state.texts[CA_CROSS].n > 0;
 }
 
-/* Empty once it has expired: clients take the first certificate with their token's key for the
- * root, so they would refuse the server. */
-static struct str unexpired_cross(const struct ca *ca, int64_t now_ms)
+bool ca_describe_cross(const struct ca *ca, struct cert_info *out)
 {
     const struct str pem = ca->state.texts[CA_CROSS];
     struct err ignored; /* one that cannot be read is not sent */
     struct cert_chain *cross = pem.n ? cert_parse(pem, &ignored) : NULL;
-    struct cert_info info;
-    bool is_usable =
-        cross && cert_describe(cross, 0, &info, &ignored) == 0 && now_ms <= info.not_after_ms;
+    bool is_read = cross && cert_describe(cross, 0, out, &ignored) == 0;
 
     cert_free(cross);
-    return is_usable ? pem : STR_NONE;
+    return is_read;
+}
+
+/* Empty once it has expired: clients take the first certificate with their token's key for the
+ * root, so they would refuse the server. */
+static struct str unexpired_cross(const struct ca *ca, int64_t now_ms)
+{
+    struct cert_info info;
+    bool is_usable = ca_describe_cross(ca, &info) && now_ms <= info.not_after_ms;
+
+    return is_usable ? ca->state.texts[CA_CROSS] : STR_NONE;
 }
 
 /* By the old issuer until the new one has taken its place: every host knows that, also one that was away. An issuer that has ended signs,

@@ -102,6 +102,7 @@ int ca_sign_server(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_
 
 /* Has the former root certified the present one, as in an orderly rotation? */
 bool ca_is_cross_signed(const struct ca *ca);
+bool ca_describe_cross(const struct ca *ca, struct cert_info *out); /* that certificate; false: none */
 
 /* Who signs leaves now: its chain's first certificate, and its key. Until the authority changes. */
 const struct authority *ca_signer(const struct ca *ca);

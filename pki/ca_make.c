@@ -104,8 +104,10 @@ static int make_issuer(struct ca_material *m, int64_t now_ms, struct err *err)
 /* Keeps the current root, whose key may be stored offline. */
 static int keep_root(const struct ca *now, struct ca_material *m, struct err *err)
 {
-    if (!ca_has_file(now->dir, CA_ROOT_KEY))
-        return err_set(err, ERR_MISSING, NO_ROOT_KEY, now->dir);
+    if (!ca_has_file(now->dir, CA_ROOT_KEY)) {
+        (void)err_set(err, ERR_MISSING, NO_ROOT_KEY, now->dir);
+        return err_because(err, CAUSE_NO_ROOT_KEY);
+    }
     m->root_key = ca_read_root_key(now, err);
     if (!m->root_key)
         return -1;

@@ -68,13 +68,15 @@ static int make_cross(const struct ca *ca, const struct ca_material *m, int64_t 
     struct cert_chain *all, *root;
     int rc;
 
-    if (!ca_has_file(ca->dir, CA_ROOT_KEY))
-        return err_set(err, ERR_MISSING,
-                       "root.key of the present root is not in %s. It certifies the new root for "
-                       "hosts that are away during the rotation: "
-                       "put it there for that time, or say --without-root-key; then such hosts "
-                       "have to join again",
-                       ca->dir);
+    if (!ca_has_file(ca->dir, CA_ROOT_KEY)) {
+        (void)err_set(err, ERR_MISSING,
+                      "root.key of the present root is not in %s. It certifies the new root for "
+                      "hosts that are away during the rotation: "
+                      "put it there for that time, or say --without-root-key; then such hosts "
+                      "have to join again",
+                      ca->dir);
+        return err_because(err, CAUSE_NO_ROOT_KEY);
+    }
     all = cert_parse(buf_str(&m->roots), err);
     root = all ? cert_find_pin(all, m->pin, err) : NULL;
     rc = root ? ca_make_cross(ca, root, now_ms, pem, err) : -1;

@@ -542,16 +542,18 @@ const char *cert_flags_text(uint32_t flags)
 int cert_check_time(const struct cert_info *info, int64_t wall_ms, struct err *err)
 {
     if (wall_ms < info->not_before_ms)
-        return err_set(
+        (void)err_set(
             err, ERR_DENIED,
             "the certificate of %s is not valid yet (for %lld s more); compare the clocks",
             info->uri[0] ? info->uri : info->subject,
             (long long)((info->not_before_ms - wall_ms + 999) / 1000));
-    if (wall_ms > info->not_after_ms)
-        return err_set(err, ERR_DENIED, "the certificate of %s expired %lld s ago",
+    else if (wall_ms > info->not_after_ms)
+        (void)err_set(err, ERR_DENIED, "the certificate of %s expired %lld s ago",
                        info->uri[0] ? info->uri : info->subject,
                        (long long)((wall_ms - info->not_after_ms) / 1000));
-    return 0;
+    else
+        return 0;
+    return err_because(err, CAUSE_CERTIFICATE_TIME);
 }
 
 int cert_check_leaf(const struct mbedtls_x509_crt *x, const struct cert_info *info,

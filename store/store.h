@@ -30,7 +30,7 @@
 #define STORE_KEY_BYTES 1024u                  /* of a key */
 #define STORE_LOG_KEEP  100   /* transactions that a late watcher can still replay */
 
-/* ERR_UNKNOWN begins so if the transaction has taken effect, and only this copy lacks it. */
+/* How the text of ERR_UNKNOWN with CAUSE_NOT_COPIED begins. */
 #define STORE_NOT_COPIED "the change is stored in etcd, so do not repeat it; but "
 
 struct store;
@@ -280,6 +280,8 @@ struct store_image;
 struct store_image *store_image_open(const char *path, bool shared, struct err *err);
 struct store_image *store_image_open_locked(const char *path, struct err *err); /* the caller has its store_lock */
 void store_image_close(struct store_image *image); /* NULL is fine */
+
+struct str store_image_epoch(struct store_image *image, struct arena *a); /* empty if unreadable */
 
 /* A file that belongs to the database, and travels with it in a backup. */
 struct store_file {

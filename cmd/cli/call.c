@@ -222,10 +222,20 @@ static int exit_of(unsigned status)
     }
 }
 
+/* A server of release 0.3.0 sends no code, and has only this cause. */
+enum err_cause call_cause(const struct call *c)
+{
+    struct str code = node_text(c->root, "code");
+    size_t at;
+
+    if (code.n == 0 && str_find(node_text(c->root, "detail"), STR("so do not repeat it"), &at))
+        return CAUSE_NOT_COPIED;
+    return err_cause_named(code.p, code.n);
+}
+
 int call_refused(const struct call *c)
 {
     struct str detail = node_text(c->root, "detail"), title = node_text(c->root, "title");
-    size_t at;
 
     if (!c->root)
         fprintf(stderr, "weft: the server answered %u: %.*s\n", c->status,
@@ -234,7 +244,7 @@ int call_refused(const struct call *c)
         call_print_findings(node_get(c->root, STR("errors")));
         fprintf(stderr, "weft: %.*s\n", STR_ARG(detail.n ? detail : title));
     }
-    if (c->status == 504 && !str_find(detail, STR("so do not repeat it"), &at))
+    if (c->status == 504 && call_cause(c) != CAUSE_NOT_COPIED)
         fprintf(stderr, "weft: it is unknown whether the change was made. When weft status shows a "
                         "writer, look for it with weft history or weft get audit before you repeat "
                         "it\n");

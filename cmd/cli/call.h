@@ -68,3 +68,4 @@ int call_refused(const struct call *c); /* print the error response; returns an 
 void call_print_findings(const struct node *list); /* to standard error */
 void call_print_findings_to(FILE *to, const struct node *list);
 void call_escape(struct buf *out, struct str s); /* percent-encode a segment or a query value */
+enum err_cause call_cause(const struct call *c); /* of a refusal */

@@ -156,10 +156,7 @@ static int exchange(struct call *c, struct str provider, const struct login_flow
  * response was lost does no harm. */
 static bool needs_new_token(const struct call *c)
 {
-    size_t at;
-
-    return c->status == 504 || (c->status == 401 && str_find(node_text(c->root, "detail"),
-                                                             STR("used for a login already"), &at));
+    return c->status == 504 || call_cause(c) == CAUSE_TOKEN_SPENT;
 }
 
 static int get_credential(struct call *c, struct context *mesh, struct login_flow *flow)

@@ -53,7 +53,7 @@ static void follow_role(struct store_observer *o)
 int server_check_membership(const struct server_state *s, struct err *err)
 {
     if (!peers_is_removed(s->peers))
-        return 0;
+        return peers_check_superseded(s->peers, err);
     return err_set(err, ERR_MISSING,
                    "this server was removed from the mesh; to add it again, run weft server join "
                    "TOKEN --replace");

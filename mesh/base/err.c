@@ -26,6 +26,7 @@ int (err_set)(struct err *err, enum err_code code, const char *fmt, ...)
     vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
     err->code = code;
+    err->cause = CAUSE_NONE;
     append(err->text, &n, text);
     return -1;
 }
@@ -41,6 +42,7 @@ int (err_errno)(struct err *err, enum err_code code, const char *fmt, ...)
     vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
     err->code = code;
+    err->cause = CAUSE_NONE;
     append(err->text, &n, text);
     append(err->text, &n, ": ");
     append(err->text, &n, why);
@@ -62,4 +64,33 @@ int (err_wrap)(struct err *err, const char *fmt, ...)
     append(err->text, &n, ": ");
     append(err->text, &n, rest);
     return -1;
+}
+
+int (err_because)(struct err *err, enum err_cause cause)
+{
+    err->cause = cause;
+    return -1;
+}
+
+static const char *const causes[] = {
+    [CAUSE_NONE] = "",
+    [CAUSE_NOT_COPIED] = "not-copied",
+    [CAUSE_NOT_LISTED] = "not-listed",
+    [CAUSE_CERTIFICATE_TIME] = "certificate-time",
+    [CAUSE_NO_ROOT_KEY] = "no-root-key",
+    [CAUSE_TOKEN_SPENT] = "token-spent",
+};
+
+const char *err_cause_name(enum err_cause cause)
+{
+    return (size_t)cause < COUNT(causes) ? causes[cause] : "";
+}
+
+enum err_cause err_cause_named(const char *name, size_t size)
+{
+    for (size_t i = 1; i < COUNT(causes); i++) {
+        if (strlen(causes[i]) == size && memcmp(causes[i], name, size) == 0)
+            return (enum err_cause)i;
+    }
+    return CAUSE_NONE;
 }

@@ -30,8 +30,19 @@ enum err_code {
     ERR_NOT_WRITER,  /* another server makes the changes, or none yet; nothing was changed (503) */
 };
 
+/* What a caller has to tell apart within a code. No decision rests on the text of an error. */
+enum err_cause {
+    CAUSE_NONE,
+    CAUSE_NOT_COPIED,       /* etcd has the change, and only this server's copy lacks it */
+    CAUSE_NOT_LISTED,       /* the called server does not know the calling one */
+    CAUSE_CERTIFICATE_TIME, /* a certificate is, or may be, outside its time of validity */
+    CAUSE_NO_ROOT_KEY,      /* the key of the mesh's root is not on this server */
+    CAUSE_TOKEN_SPENT,      /* an identity provider's token was used before */
+};
+
 struct err {
     enum err_code code;
+    enum err_cause cause; /* err_set and err_errno reset it */
     char text[ERR_TEXT_MAX];
 };
 
@@ -44,9 +55,16 @@ int err_errno(struct err *err, enum err_code code, const char *fmt, ...) PRINTF_
 /* Put "context: " in front of the text already there. Returns -1. */
 int err_wrap(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
+/* Add the cause to an error that is set. Returns -1. */
+int err_because(struct err *err, enum err_cause cause);
+/* As the API and other servers name it; empty for CAUSE_NONE, which an unknown name gives too. */
+const char *err_cause_name(enum err_cause cause);
+enum err_cause err_cause_named(const char *name, size_t size);
+
 /* clang's analyzer looks at one file at a time: without this it follows failures that return 0. */
 #ifdef __clang_analyzer__
 #define err_set(...)   ((err_set)(__VA_ARGS__), -1)
 #define err_errno(...) ((err_errno)(__VA_ARGS__), -1)
 #define err_wrap(...)  ((err_wrap)(__VA_ARGS__), -1)
+#define err_because(...) ((err_because)(__VA_ARGS__), -1)
 #endif

@@ -122,6 +122,8 @@ static void fail_text(struct fetch *f, enum err_code code, const char *what, str
         err_set(&err, code, "%s %s: %.*s", what, f->target, STR_ARG(why));
     else
         err_set(&err, code, "%s %s", what, f->target);
+    if (f->io.tls || (f->codec && f->codec->io.tls))
+        err.cause = tls_failure_cause(f->io.tls ? f->io.tls : f->codec->io.tls);
     fail(f, &err);
 }
 

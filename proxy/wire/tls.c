@@ -175,6 +175,13 @@ static const char *alert_text(unsigned alert)
     }
 }
 
+/* TLS has no alert of its own for a certificate that is not valid yet. */
+static bool may_be_about_time(unsigned alert)
+{
+    return alert == MBEDTLS_SSL_ALERT_MSG_CERT_EXPIRED || alert == MBEDTLS_SSL_ALERT_MSG_BAD_CERT ||
+           alert == MBEDTLS_SSL_ALERT_MSG_CERT_UNKNOWN;
+}
+
 /* NULL: mbedTLS's own text is used. */
 static const char *error_text(const struct tls *t, int rc)
 {
@@ -208,6 +215,7 @@ static enum tls_step fail(struct tls *t, int rc)
     if (t->was_greeted) {
         tls_fail_text(t, "the peer answers without TLS");
     } else if (rc == MBEDTLS_ERR_SSL_FATAL_ALERT_MESSAGE) {
+        t->may_be_time = may_be_about_time(t->ssl.MBEDTLS_PRIVATE(in_msg)[1]);
         tls_fail_text(t, alert_text(t->ssl.MBEDTLS_PRIVATE(in_msg)[1]));
     } else if (rc == MBEDTLS_ERR_SSL_CONN_EOF || rc == 0) {
         tls_fail_text(t, t->established ? "the connection was cut: it ended without close_notify"
@@ -519,6 +527,11 @@ const char *tls_cipher(const struct tls *t)
     const char *name = mbedtls_ssl_get_ciphersuite(&t->ssl);
 
     return name ? name : "";
+}
+
+enum err_cause tls_failure_cause(const struct tls *t)
+{
+    return t->may_be_time ? CAUSE_CERTIFICATE_TIME : CAUSE_NONE;
 }
 
 struct str tls_failure(const struct tls *t)

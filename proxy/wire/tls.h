@@ -143,3 +143,4 @@ struct tls_suite {
 struct tls_suite tls_suite_find(const char *cipher);
 /* Why it failed, for logs and UPSTREAM_TRANSPORT_FAILURE_REASON: one sentence. */
 struct str tls_failure(const struct tls *t);
+enum err_cause tls_failure_cause(const struct tls *t); /* CAUSE_CERTIFICATE_TIME or none */

@@ -108,6 +108,7 @@ struct tls {
     struct str told; /* owned */
     bool shows; /* the whole of it too: */
     struct str shown; /* owned */
+    bool may_be_time; /* the failure: see tls_failure_cause */
     char *sni, *failure; /* NULL: none */
 };
 

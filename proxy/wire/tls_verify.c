@@ -266,6 +266,8 @@ int tls_verify(void *arg, mbedtls_x509_crt *x, int depth, uint32_t *flags)
     if (c->peer != TLS_PEER_PINNED && c->peer != TLS_PEER_ANY)
         rc = tls_check_chain(t, x, &path, clock_wall_ms(), &err);
     if (rc != 0 && path.flags != 0 && !tls_may_be_absent(c->peer)) {
+        t->may_be_time = !(path.flags & MBEDTLS_X509_BADCERT_NOT_TRUSTED) &&
+                         (path.flags & (MBEDTLS_X509_BADCERT_EXPIRED | MBEDTLS_X509_BADCERT_FUTURE));
         tls_fail_text(t, err.text);
         *flags = path.flags; /* mbedTLS chooses the alert by them */
         return 0;
@@ -277,6 +279,7 @@ int tls_verify(void *arg, mbedtls_x509_crt *x, int depth, uint32_t *flags)
     if (rc == 0)
         rc = tls_domain_judge(t, str_from(info.uri), &err);
     if (rc != 0) {
+        t->may_be_time = err.cause == CAUSE_CERTIFICATE_TIME;
         tls_fail_text(t, err.text);
         *flags |= MBEDTLS_X509_BADCERT_OTHER;
         return MBEDTLS_ERR_X509_FATAL_ERROR; /* flags alone would not stop an optional peer */

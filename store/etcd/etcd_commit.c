@@ -88,6 +88,7 @@ static enum etcd_outcome apply(struct etcd_store *e, int64_t revision, struct er
     if (rc == 0)
         return OUTCOME_APPLIED;
     (void)err_set(err, ERR_UNKNOWN, STORE_NOT_COPIED "%s", e->copy_fault.why.text);
+    err->cause = CAUSE_NOT_COPIED;
     return OUTCOME_FAILED;
 }
 

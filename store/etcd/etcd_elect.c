@@ -6,6 +6,7 @@
 #include "store/etcd/etcd_parts.h"
 
 #include "mesh/base/random.h"
+#include "mesh/base/version.h"
 
 #define LEASE_SECONDS 3
 #define TWIN_MS       (LEASE_SECONDS * INT64_C(3000)) /* a lease that lasts so long is renewed */
@@ -214,10 +215,11 @@ static bool check_live(struct etcd_store *e)
 
 /* ---- the election ---- */
 
-/* By format, and then by version, whose numbers compare as numbers. */
+/* By format, and then by version. */
 static bool is_older(const struct store_server *a, const struct store_server *b)
 {
-    return a->format != b->format ? a->format < b->format : strverscmp(a->version, b->version) < 0;
+    return a->format != b->format ? a->format < b->format
+                                  : version_compare(str_from(a->version), str_from(b->version)) < 0;
 }
 
 /* What the oldest program writes, all can read. */

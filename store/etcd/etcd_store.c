@@ -128,6 +128,17 @@ static int load(struct etcd_store *e, struct err *err)
     return 0;
 }
 
+struct str etcd_store_id(struct store *s, struct arena *a)
+{
+    struct str source, position;
+    struct node *object;
+    struct err unread; /* etcd_store_open reports it */
+
+    if (replica_read(s, a, &source, &position, &unread) || json_read(source, a, &object, &unread))
+        return STR_NONE;
+    return node_text(object, "id");
+}
+
 int etcd_store_point(struct store *s, const struct etcd_settings *settings, struct err *err)
 {
     struct etcd_store *e = MEM_NEW(struct etcd_store);

@@ -48,6 +48,8 @@ struct etcd_store_options {
  * engine may be open. */
 int etcd_store_point(struct store *s, const struct etcd_settings *settings, struct err *err);
 
+struct str etcd_store_id(struct store *s, struct arena *a); /* of a copy's server; else empty */
+
 /* The store must be a copy. Does not wait for etcd. */
 struct etcd_store *etcd_store_open(const struct etcd_store_options *o, struct err *err);
 /* Work without the loop, for `ms` at most, until the copy is current and, unless this server only

@@ -137,6 +137,11 @@ void etcd_then_delete(struct buf *b, struct etcd_span span)
     protobuf_end(b, op);
 }
 
+struct str etcd_long_key(const char *prefix, struct arena *a)
+{
+    return arena_printf(a, "%s/@%09000d", prefix, 0);
+}
+
 void etcd_else_range(struct buf *b, struct etcd_span span, int64_t limit)
 {
     size_t op = protobuf_begin(b, TXN_FAILURE), range = protobuf_begin(b, OP_RANGE);

@@ -36,6 +36,9 @@ void etcd_then_put(struct buf *b, struct str key, struct str value, int64_t leas
 void etcd_then_delete(struct buf *b, struct etcd_span span);
 void etcd_else_range(struct buf *b, struct etcd_span span, int64_t limit);
 
+/* A key below the prefix that does not exist, and that fills a packet on any network. */
+struct str etcd_long_key(const char *prefix, struct arena *a);
+
 /* ---- replies ---- */
 
 struct etcd_kv {

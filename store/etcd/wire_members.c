@@ -14,11 +14,12 @@ enum {
     STATUS_HEADER = 1,
     STATUS_VERSION,
     STATUS_SIZE,
+    STATUS_LEADER,
     STATUS_ERROR = 8,
     STATUS_USED,
     STATUS_QUOTA = 12
 };
-enum { HEADER_REVISION = 3 };
+enum { HEADER_MEMBER = 2, HEADER_REVISION };
 
 /* Values of enumerations. */
 enum { ACTION_DEACTIVATE = 2, TYPE_NOSPACE = 1 };
@@ -115,11 +116,11 @@ static void read_alarm(struct str text, struct etcd_member_status *out)
     }
 }
 
-static int64_t revision_of(struct str header)
+static uint64_t header_field(struct str header, uint32_t field)
 {
     for (struct protobuf p = protobuf_read(header); protobuf_next(&p);) {
-        if (p.field == HEADER_REVISION)
-            return (int64_t)(p.number & INT64_MAX);
+        if (p.field == field)
+            return p.number;
     }
     return 0;
 }
@@ -128,12 +129,16 @@ bool etcd_read_status(struct str reply, struct etcd_member_status *out)
 {
     struct protobuf p = protobuf_read(reply);
     struct etcd_member_status s = {0};
+    struct str header = STR_NONE;
+    uint64_t leader = 0;
 
     while (protobuf_next(&p)) {
         int64_t number = (int64_t)(p.number & INT64_MAX);
 
         if (p.field == STATUS_HEADER)
-            s.revision = revision_of(p.text);
+            header = p.text;
+        else if (p.field == STATUS_LEADER)
+            leader = p.number;
         else if (p.field == STATUS_VERSION)
             str_fit(s.version, sizeof(s.version), p.text);
         else if (p.field == STATUS_SIZE)
@@ -145,6 +150,8 @@ bool etcd_read_status(struct str reply, struct etcd_member_status *out)
         else if (p.field == STATUS_ERROR)
             read_alarm(p.text, &s);
     }
+    s.revision = (int64_t)(header_field(header, HEADER_REVISION) & INT64_MAX);
+    s.is_leader = leader && leader == header_field(header, HEADER_MEMBER);
     if (!p.failed)
         *out = s;
     return !p.failed;

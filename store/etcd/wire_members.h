@@ -40,6 +40,7 @@ struct etcd_member_status {
     int64_t bytes, used_bytes; /* of its database */
     int64_t quota_bytes;       /* 0 before etcd 3.6 */
     int64_t revision;
+    bool is_leader;
     char version[32];
     uint64_t full_member, corrupt_member; /* one that has raised NOSPACE or CORRUPT; 0: none */
 };

@@ -273,6 +273,8 @@ int ledger_removal_find(struct store *s, struct str host, struct arena *a,
 
 struct ledger_carried {
     size_t revoked_tokens, ejections, hosts, revoked_labels, revoked_operators;
+    size_t lost_hosts;         /* later hosts that were left out, because their names are taken */
+    char lost_names[32][256];  /* the first of them */
 };
 
 /* `s` was restored from a backup; `before` is what was there, NULL if that is lost. Ejections and the use of tokens are taken from

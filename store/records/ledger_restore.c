@@ -234,6 +234,8 @@ static int merge_host(struct store *s, struct store *before, struct str row,
     one.message = STR("joined after the backup was made");
     store_txn_init(&t);
     rc = free_name(s, before, &h, &t, &is_free, err);
+    if (rc == 0 && !is_free && out->lost_hosts++ < COUNT(out->lost_names))
+        str_fit(out->lost_names[out->lost_hosts - 1], sizeof(*out->lost_names), h.name);
     if (rc || !is_free) {
         store_txn_done(&t);
         return rc;

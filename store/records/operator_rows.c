@@ -134,9 +134,11 @@ static int check_room(struct store *s, const struct operator_row *row, struct ar
     for (size_t i = 0; i < count; i++) {
         if (str_eq(rows[i].id, row->id))
             return err_set(err, ERR_CONFLICT, "the random ID is in use; repeat the request");
-        if (is_login && str_eq(rows[i].spent, row->spent))
-            return err_set(err, ERR_DENIED,
-                           "this token was used for a login already; get a new one");
+        if (is_login && str_eq(rows[i].spent, row->spent)) {
+            (void)err_set(err, ERR_DENIED,
+                          "this token was used for a login already; get a new one");
+            return err_because(err, CAUSE_TOKEN_SPENT);
+        }
         if (operator_row_is_valid(&rows[i], row->created_ms) && is_login == (rows[i].spent.n > 0)) {
             valid++;
             of_name += str_eq(rows[i].name, row->name);

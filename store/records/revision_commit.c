@@ -23,11 +23,10 @@ struct writer {
 /* What precedes the last transaction changes nothing, even if etcd has it. */
 static int fail_early(struct err *err)
 {
-    const struct err cause = *err;
-
-    if (!str_starts(str_from(cause.text), STR(STORE_NOT_COPIED)))
+    if (err->cause != CAUSE_NOT_COPIED)
         return -1;
-    return err_set(err, ERR_IO, "nothing was changed: %s", cause.text + strlen(STORE_NOT_COPIED));
+    return err_set(err, ERR_IO, "nothing was changed: %s",
+                   err->text + strnlen(err->text, strlen(STORE_NOT_COPIED)));
 }
 
 static int flush(struct writer *w, struct err *err)

@@ -15,6 +15,7 @@ int server_row_put(struct store *s, const struct server_row *row, const struct l
     json_str(w, "version", row->version);
     json_str(w, "advertise", row->advertise);
     json_str(w, "link", row->link);
+    json_str_if(w, "first_link", row->first_link);
     json_int(w, "enlisted_ms", row->enlisted_ms);
     json_flag(w, "removed", row->is_removed);
     store_txn_init(&t);
@@ -46,6 +47,7 @@ int server_row_list(struct store *s, struct arena *a, struct server_row **rows, 
                                       .version = node_text(m, "version"),
                                       .advertise = node_text(m, "advertise"),
                                       .link = node_text(m, "link"),
+                                      .first_link = node_text(m, "first_link"),
                                       .enlisted_ms = row_number(m, "enlisted_ms"),
                                       .is_removed = node_is_true(m, "removed")};
     }
@@ -64,4 +66,34 @@ int server_rows_clear(struct store *s, struct err *err)
     rc = ledger_write_txn(s, &t, NULL, err);
     store_txn_done(&t);
     return rc;
+}
+
+static struct str epoch_path(struct arena *a, struct str epoch)
+{
+    return arena_printf(a, "/former-epoch/%.*s", STR_ARG(epoch));
+}
+
+int server_rows_supersede(struct store *s, struct str epoch, struct err *err)
+{
+    struct store_txn t;
+    int rc;
+
+    store_txn_init(&t);
+    store_txn_put(&t, epoch_path(&t.arena, epoch), STR("{}"));
+    rc = ledger_write_txn(s, &t, NULL, err);
+    store_txn_done(&t);
+    return rc;
+}
+
+bool server_rows_is_superseded(struct store *s, struct str epoch)
+{
+    struct store_kv row;
+    struct err unread;
+    struct arena a;
+    bool is_found;
+
+    arena_init(&a);
+    is_found = store_get(s, epoch_path(&a, epoch), &a, &row, &unread) == 0 && row.mod_seq;
+    arena_done(&a);
+    return is_found;
 }

@@ -224,17 +224,30 @@ static int finish_database(sqlite3 *copy, void *arg, struct err *err)
                : 0;
 }
 
-bool replica_image_source(struct store_image *image, struct arena *a, struct str *source)
+static bool read_meta(struct store_image *image, const char *name, struct arena *a, struct str *out)
 {
     sqlite3_stmt *st = NULL;
-    bool is_copy = sqlite3_prepare_v2(image->db, "SELECT value FROM meta WHERE name = 'source'", -1,
-                                      &st, NULL) == SQLITE_OK &&
-                   sqlite3_step(st) == SQLITE_ROW;
+    bool is_found = sqlite3_prepare_v2(image->db, "SELECT value FROM meta WHERE name = ?1", -1, &st,
+                                       NULL) == SQLITE_OK &&
+                    sqlite3_bind_text(st, 1, name, -1, SQLITE_STATIC) == SQLITE_OK &&
+                    sqlite3_step(st) == SQLITE_ROW;
 
-    if (is_copy)
-        *source = arena_str(a, db_column(st, 0));
+    if (is_found)
+        *out = arena_str(a, db_column(st, 0));
     sqlite3_finalize(st);
-    return is_copy;
+    return is_found;
+}
+
+bool replica_image_source(struct store_image *image, struct arena *a, struct str *source)
+{
+    return read_meta(image, "source", a, source);
+}
+
+struct str store_image_epoch(struct store_image *image, struct arena *a)
+{
+    struct str epoch;
+
+    return read_meta(image, "epoch", a, &epoch) ? epoch : STR_NONE;
 }
 
 int store_restore(struct store_image *from, const char *path, struct err *err)

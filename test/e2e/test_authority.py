@@ -343,8 +343,10 @@ def test_hosts_join_after_the_replaced_root_has_expired(tmp_path):
         clock.set_wall(hours=900 * 24 - 0.25)
         m.server_process.stop()
         m.start_server(env=clock.env)
+        m.token()
         ca(m, "rotate", "--root")
         settled(m, "the new root has taken over")
+        assert "1 join token(s) name the former root, and end with it" in m.control.weft("status").stdout
         clock.pass_time(hours=0.5)
         host, token = m.host("late"), m.token()
         wait_until("it joins", lambda: host.weft("join", "--name", "late", token, env=clock.env).returncode == 0)

@@ -1,4 +1,4 @@
-"""An etcd that weft runs. Without systemd, each member is a child of its server.
+"""An etcd that weft runs.
 
 test_guides.py runs the guide, and test_systemd.py the units.
 """
@@ -13,67 +13,12 @@ import subprocess
 import pytest
 from cryptography import x509
 
-from etcd import program
-from mesh import PORT, Failed, Mesh, binary, wait_until
+from cluster import CLIENT_PORT, PEER_PORT, Cluster, etcdctl, member_file, must
+from mesh import PORT, Mesh, binary, wait_until
 from relays import relay
-from servers import Server, Servers
+from servers import LINK_PORT, Server, Servers
 
 long = pytest.mark.takes_long("CHECK_LONG")
-CLIENT_PORT, PEER_PORT = 15015, 15016
-
-
-class Cluster(Servers):
-    def __init__(self, mesh, count, version=None, **env):
-        self.mesh, self.all, self.env = mesh, [], env
-        self.programs = pathlib.Path(program(version)).parent
-        first = self.machine()
-        link = ["--link-listen", f"{first.host.ip4}:15013", "--link-advertise", f"{first.host.ip4}:15013"]
-        must(first.weft("server", "init", "--cluster", "--advertise", first.address, "--name", first.name, *link))
-        self.all.append(first.start().use())
-        for _ in range(count - 1):
-            self.join(self.machine())
-        self.wait_well()
-
-    def machine(self):
-        server = Server(self.mesh, self.mesh.host(f"s{len(self.mesh.hosts) + 1}"))
-        server.host.env.update(self.env, PATH=f"{self.programs}:{server.host.env['PATH']}")
-        return server
-
-    def try_join(self, server, token, *flags):
-        return server.weft("server", "join", token, "--advertise", server.address, "--name", server.name, *flags)
-
-    def join(self, server, *flags):
-        said = must(self.try_join(server, self.token(), *flags))
-        self.all = [s for s in self.all if s is not server] + [server.start()]
-        wait_until(f"{server.name} votes", lambda: member_file(server)["votes"], every=0.1)
-        return said
-
-    def wait_well(self):
-        def is_well():
-            for s in self.working():
-                status = s.get("/v1/status")
-                if status["problems"] or status["storage"]["endpoints"].count(",") + 1 != len(self.working()):
-                    raise Failed(f"{s.name}: {status['problems']} {status['storage']}")
-            return True
-
-        self.wait_linked()
-        wait_until("all is well", is_well, 60, every=0.2)
-
-
-def must(done):
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
-
-
-def member_file(server):
-    return json.loads((server.host.state / "etcd/member.json").read_text())
-
-
-def etcdctl(server, *argv, files=None, text=None):
-    folder = files or server.host.state / "etcd"
-    tls = ["--cacert", server.host.state / "etcd/ca.pem", "--cert", folder / "cert.pem", "--key", folder / "key.pem"]
-    endpoint = f"https://{server.host.ip4}:{CLIENT_PORT}"
-    return server.host.run("etcdctl", "--endpoints", endpoint, *tls, *argv, text=text)
 
 
 def members(server):
@@ -203,9 +148,9 @@ def test_a_member_keeps_to_its_address(mesh):
 
 
 @long
-@pytest.mark.parametrize("has_own_address", [False, True])
-def test_a_server_takes_its_id_back_from_a_clone_with_another_name(mesh, has_own_address):
-    cluster = Cluster(mesh, 3)
+@pytest.mark.parametrize("kind, has_own_address", [(Cluster, False), (Cluster, True), (Servers, True)])
+def test_a_server_takes_its_id_back_from_a_clone_with_another_name(mesh, kind, has_own_address):
+    cluster = kind(mesh, 3)
     first, second, _ = cluster
     clone = second.clone("clone")
     ini = clone.host.config / "server.ini"
@@ -451,3 +396,26 @@ def test_a_full_database_is_compacted_and_defragmented(mesh, version):
         return float(dict(lines)["weft_etcd_database_bytes"]) / float(dict(lines)["weft_etcd_quota_bytes"])
 
     wait_until("the space is free", lambda: 0 < share() <= 0.6, 60, every=0.5)
+
+
+@long
+@pytest.mark.parametrize("closed_port", [PORT, LINK_PORT])
+def test_former_servers_stop_when_they_reach_the_recovered_one(mesh, closed_port):
+    cluster = Cluster(mesh, 3)
+    first, *former = cluster
+    for s in cluster:
+        s.kill()
+    must(first.weft("server", "recover"))
+    first.block(closed_port)
+    first.start()
+    for s in former:
+        s.start(ready=False)
+    assert [s.process.popen.wait(30) for s in former] == [7, 7]
+    first.stop()
+    for s in former:
+        done = s.weft("server", "run")
+        assert done.returncode == 7 and "recovered or restored on another server" in done.stderr
+    first.unblock()
+    first.start()
+    cluster.join(former[0], "--replace")
+    cluster.wait_well()

@@ -411,12 +411,15 @@ def test_a_copy_on_a_full_disk_loses_nothing(version):
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=16m", "tmpfs", control.state], check=True)
         try:
             mesh.server()
+            control.run(f"cat /dev/zero >{control.state}/filler")
+            assert "only 0 MiB free" in wait_problem(mesh, "server-disk")  # also without etcd
+            (control.state / "filler").unlink()
             Etcd(mesh, etcd=version).move(control)
             wait_well(mesh)
             tokens = len(mesh.api("GET", "/v1/tokens")[1]["items"])
             control.run(f"cat /dev/zero >{control.state}/filler")
             code, answer = mesh.api("POST", "/v1/tokens", {})
-            assert code == 504 and "stored in etcd" in answer["detail"]
+            assert code == 504 and "stored in etcd" in answer["detail"] and answer["code"] == "not-copied"
             assert "free some space" in wait_problem(mesh, "etcd-copy")
             (control.state / "filler").unlink()
             wait_well(mesh)

@@ -158,3 +158,39 @@ def test_the_steps_for_a_lost_etcd_work_as_written(mesh):
     assert "acknowledged" in first.weft("get", "serviceentries").stdout
     done = first.weft("ca", "rotate")
     assert done.returncode == 0, done.stderr
+
+
+def test_a_recovery_is_refused_while_etcd_has_the_mesh_and_on_a_copy_that_lacks_changes(mesh):
+    servers, restore = lose_a_change(mesh)
+    ahead, behind = servers
+    ahead.stop()
+    assert "nothing needs to be recovered" in ahead.weft("server", "recover").stderr
+    restore()
+    ahead.start(ready=False)
+    wait_until("etcd has the mark", lambda: "@set-back" in keys(servers))
+    ahead.stop()
+    refused = behind.weft("server", "recover")
+    assert refused.returncode == 5 and "server s1 has changes" in refused.stderr, refused.stdout
+    assert ahead.weft("server", "recover").returncode == 0
+    assert "acknowledged" in ahead.start().weft("get", "serviceentries").stdout
+    assert behind.start(ready=False).process.popen.wait(30) == 7
+
+
+@pytest.mark.parametrize("is_drill", [False, True])
+def test_a_former_server_stops_after_a_restore_unless_that_was_forced(mesh, is_drill):
+    first, second = servers = Servers(mesh, 2)
+    backup = mesh.dir / "backup"
+    assert first.weft("backup", backup).returncode == 0
+    for server in servers:
+        server.stop()
+    assert first.weft("restore", backup, *["--force"] * is_drill).returncode == 0
+    first.start()
+    second.start(ready=False)
+    if is_drill:
+        wait_until("it has met the other", lambda: any("runs without etcd" in p for p in second.problems()), every=0.3)
+    else:
+        assert second.process.popen.wait(30) == 7
+        first.stop()
+        (second.host.state / "superseded").unlink()
+        second.start()
+    wait_until("it goes on", lambda: apply(second, "later").returncode == 0, every=0.3)

@@ -1,12 +1,13 @@
 """Several servers when one fails by half, when etcd is slow, and behind a load balancer."""
 
 import concurrent.futures
+import pathlib
 import re
 
 import pytest
 from conftest import APP
-from half_failures import dropping
-from mesh import PORT, Failed, Mesh, wait_until
+from half_failures import dropping, wrong_mtu
+from mesh import PORT, Failed, Mesh, binary, wait_until
 from relays import far_url, relay
 from servers import LINK_PORT, Server, Servers
 from test_servers_effects import apply, confine, entry, join, row, weft, workloads
@@ -185,3 +186,28 @@ def test_an_agent_that_moves_is_sent_only_what_has_changed(mesh):
     changed = sorted(line.split()[0].split("/")[1] for line in lines ^ set(reserve.read_text().splitlines()))
     assert changed == ["added.example.com", "n1.example.com", "n1.example.com", "n2.example.com"]
     assert "in_sync=0 difference=1" in other.process.text() and "do not agree" not in host.agent.text()
+
+
+@long
+def test_a_member_of_the_operators_etcd_that_loses_large_packets_is_named(mesh):
+    servers = Servers(mesh, 1, members=3)
+    leader = servers.etcd.leader()
+    with wrong_mtu("output")(leader, None):
+        wait_until("it is named", lambda: any(leader.url in p and "MTU" in p for p in servers[0].problems()), 60, 0.5)
+        leader.kill()
+        wait_change(servers[0], entry("after"))
+
+
+@long
+def test_an_old_agent_at_another_server_is_warned_of(mesh):
+    servers = Servers(mesh, 2)
+    writer, other = servers.writer(), servers.followers()[0]
+    host = mesh.host("old").join(start=False)
+    limit = "apiVersion: weft/v1\nkind: RateLimit\nmetadata: {name: l}\n"
+    limit += "spec: {limits: [{name: a, requests: 2, scope: service}]}\n"
+    version, program = writer.get("/v1/status")["version"].encode(), mesh.dir / "weft-old"
+    program.write_bytes(pathlib.Path(binary()).read_bytes().replace(version, b"0.3.9".ljust(len(version), b"9")))
+    program.chmod(0o755)
+    confine(servers, host, other)
+    host.agent = host.start("agent", program, "agent", "run")
+    wait_until("a warning", lambda: "such as old" in str(writer.api("POST", "/v1/apply?dryRun=true", limit)), every=0.3)

@@ -172,7 +172,7 @@ class Member:
     def resume(self):
         self.process.popen.send_signal(signal.SIGCONT)
 
-    def _nft(self, text):
+    def nft(self, text):
         done = self.host.run("nft", "-f", "-", text=text)
         if done.returncode:
             raise Failed(f"nft: {done.stderr}")
@@ -180,13 +180,13 @@ class Member:
     def cut_off(self, clients=True):
         """Drop the packets between it and the other members, and those of its clients unless that is False."""
         ports = f"{{ {PEER_PORT}, {CLIENT_PORT} }}" if clients else PEER_PORT
-        self._nft(
+        self.nft(
             "table inet etcd_cut {\nchain in {\ntype filter hook input priority -10\n"
             f"tcp dport {ports} drop\ntcp sport {PEER_PORT} drop\n}}\n}}\n"
         )
 
     def reconnect(self):
-        self._nft("table inet etcd_cut\ndelete table inet etcd_cut\n")
+        self.nft("table inet etcd_cut\ndelete table inet etcd_cut\n")
 
 
 class Etcd:

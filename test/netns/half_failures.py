@@ -12,6 +12,7 @@ import signal
 import time
 
 from clocks import Clock
+from cluster import Cluster
 from history import OK
 from mesh import PORT, Failed, wait_until
 from outages import RECOVERY
@@ -23,7 +24,8 @@ numbers = itertools.count()
 @contextlib.contextmanager
 def dropping(server, hook, match):
     table = f"inet half{next(numbers)}"
-    server.nft(f"table {table} {{\nchain c {{\ntype filter hook {hook} priority -10\n{match} drop\n}}\n}}\n")
+    chains = "".join(f"chain {h} {{\ntype filter hook {h} priority -10\n{match} drop\n}}\n" for h in hook.split())
+    server.nft(f"table {table} {{\n{chains}}}\n")
     try:
         yield f"server {server.name} "
     finally:
@@ -100,7 +102,17 @@ def cut_from_one(server, clients):
     return dropping(server, "input", f"ip saddr {other.host.ip4} tcp dport {LINK_PORT}")
 
 
+def wrong_mtu(hooks):
+    """Packets of full size are dropped without a word, except on the loopback interface."""
+    return lambda server, _: dropping(
+        server, hooks, "ip saddr . ip daddr != { %s . %s } ip length > 1400" % (server.host.ip4, server.host.ip4)
+    )
+
+
 OF_SERVERS = {
+    "wrong MTU": wrong_mtu("input output"),
+    "sends no large packets": wrong_mtu("output"),
+    "receives no large packets": wrong_mtu("input"),
     "takes no connections": lambda s, _: dropping(s, "input", f"tcp dport {{ {PORT}, {LINK_PORT} }}"),
     "reaches no server": lambda s, _: dropping(s, "output", f"tcp dport {LINK_PORT}"),
     "closed to the servers": lambda s, _: dropping(s, "input", f"tcp dport {LINK_PORT}"),
@@ -111,10 +123,14 @@ OF_SERVERS = {
     "wrong clock": wrong_clock,
 }
 OF_MEMBERS = {"slow disk": slow_disk, "empty": emptied}
-ALL = [
-    *(f"{role}: {what}" for role in ("writer", "follower") for what in OF_SERVERS),
+MTU = [what for what in OF_SERVERS if "MTU" in what or "large" in what]
+WITH_OPERATORS_ETCD = [
+    *(f"{role}: {what}" for what in OF_SERVERS if what not in MTU[1:] for role in ("writer", "follower")),
     *(f"{role}: {what}" for role in ("etcd leader", "etcd follower") for what in OF_MEMBERS),
 ]
+# Here a failure hits a server and its member together.
+WITH_OWN_ETCD = [*(f"beside etcd's leader: {what}" for what in MTU), "writer: cloned", "writer: put back to a snapshot"]
+ALL = {*WITH_OPERATORS_ETCD, *WITH_OWN_ETCD}
 
 
 def first_success(clients, server, since):
@@ -122,12 +138,25 @@ def first_success(clients, server, since):
     return min(ends, default=None)
 
 
+def wait_repaired(servers, clients):
+    """Until nothing is left of the failure before, which could pass for a report of the next."""
+    if isinstance(servers, Cluster):
+        servers.wait_well()
+    servers.wait_linked()
+    clients.wait_for_write(RECOVERY)
+    wait_until(
+        "status has no problem", lambda: not any(s.get("/v1/status")["problems"] for s in servers), RECOVERY, 0.3
+    )
+
+
 def play(name, servers, clients, seconds=0):
     """The failure lasts until the rule is met, and `seconds` at least. Returns how long the last healthy server took
     to acknowledge a change. Raises Failed if the rule is broken."""
     role, what = name.split(": ")
-    servers.wait_linked()
-    if role.startswith("etcd"):
+    wait_repaired(servers, clients)
+    if role == "beside etcd's leader":
+        victim = servers.etcd_leader()
+    elif role.startswith("etcd"):
         leader = servers.etcd.leader()
         victim = leader if role == "etcd leader" else next(m for m in servers.etcd.members if m is not leader)
     else:

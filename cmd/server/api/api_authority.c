@@ -244,7 +244,7 @@ void api_rotate_authority(struct api_call *c)
     if (rc == 0)
         rc = ca_begin(c->server->ca, &r.source, loop_wall_ms(c->server->loop), &record, &err);
     ca_view(c->server->ca, &v);
-    if (rc && err.code == ERR_MISSING && !v.has_root_key && strstr(err.text, "root.key")) {
+    if (rc && err.cause == CAUSE_NO_ROOT_KEY && !v.has_root_key) {
         p->missing = err;
         p->call = rotation_ask(c->api->rotation, on_root_key_sought, p);
         cacerts_wipe(&record);

@@ -104,6 +104,7 @@ static void grant(struct login *l, struct operator_row *row)
         login_free(l);
     } else if (err.code == ERR_DENIED) {
         (void)providers_refuse(&refusal, 401, false, "%s", err.text);
+        refusal.why.cause = err.cause;
         refuse(l, &refusal);
     } else {
         reply_err(l->r, &err);

@@ -127,20 +127,7 @@ size_t hosts_with_one_server(const struct api *api)
 
 /* ---- problems ---- */
 
-/* Clocks that differ by more than a certificate allows leave no link over which to compare them.
- * TLS has no alert of its own for a certificate that is not valid yet. */
-static bool may_have_other_time(const struct peer_server *x)
-{
-    static const char *const failures[] = {"is not valid yet", "has expired",
-                                           "did not accept our certificate"};
-
-    for (size_t i = 0; x->failure && i < COUNT(failures); i++) {
-        if (strstr(x->failure, failures[i]))
-            return true;
-    }
-    return false;
-}
-
+/* Clocks that differ by more than a certificate allows leave no link over which to compare them. */
 void api_servers_problems(const struct api *api, const struct peer_query *peer_query,
                           struct problems *p)
 {
@@ -154,7 +141,7 @@ void api_servers_problems(const struct api *api, const struct peer_query *peer_q
         enum server_condition condition = server_condition(s, x, peer_query);
 
         has_writer |= x->is_writer;
-        if (condition == SERVER_DOWN && x->failure && strstr(x->failure, PEERS_NOT_LISTED))
+        if (condition == SERVER_DOWN && x->cause == CAUSE_NOT_LISTED)
             problems_add(p, "server-unlisted",
                          "server %.*s runs, but does not list server %s, and refuses its link: "
                          "unless another problem has a remedy, run weft server join TOKEN "
@@ -171,7 +158,7 @@ void api_servers_problems(const struct api *api, const struct peer_query *peer_q
             problems_add(p, "server-down",
                          "server %.*s is down: start it, or if it is gone: weft server remove %.*s",
                          STR_ARG(x->name), STR_ARG(x->name));
-        else if (condition == SERVER_UNREACHABLE && may_have_other_time(x))
+        else if (condition == SERVER_UNREACHABLE && x->cause == CAUSE_CERTIFICATE_TIME)
             problems_add(p, "server-clock",
                          "server %s has no link to server %.*s (%s), so their clocks may differ: "
                          "compare them with timedatectl, set the wrong one, and restart "
@@ -183,11 +170,12 @@ void api_servers_problems(const struct api *api, const struct peer_query *peer_q
                          "without etcd whether it runs: start it, or open that port",
                          s->name, STR_ARG(x->name), STR_ARG(x->link), why_silent(x));
         else if (condition == SERVER_UNREACHABLE)
-            problems_add(p, "server-unreachable",
-                         "server %.*s runs, but server %s does not reach it at %.*s (%s): open "
-                         "that port between the servers, or correct link_advertise in its "
-                         "server.ini",
-                         STR_ARG(x->name), s->name, STR_ARG(x->link), why_silent(x));
+            problems_add(
+                p, "server-unreachable",
+                "server %.*s runs, but server %s does not reach it at %.*s (%s): open "
+                "that port between the servers, check the MTU, or correct link_advertise in its "
+                "server.ini",
+                STR_ARG(x->name), s->name, STR_ARG(x->link), why_silent(x));
     }
     if (!has_writer && !store_is_stale(s->store))
         problems_add(p, "no-writer",

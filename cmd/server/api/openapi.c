@@ -235,8 +235,9 @@ static void write_paths(struct api_call *c)
 
 static void write_problem(struct json_writer *w)
 {
-    static const char *const texts[] = {"type", "title", "detail"}, *const findings[] = {
-                                                                        "errors", "warnings"};
+    static const char *const texts[] = {"type", "title", "detail", "code"}, *const findings[] = {
+                                                                                "errors",
+                                                                                "warnings"};
 
     json_object(w, "Problem");
     json_cstr(w, "type", "object");

@@ -16,6 +16,7 @@
 #include "pki/ca.h"
 #include "pki/cacerts.h"
 #include "pki/creds.h"
+#include "pki/lifetime.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
 
@@ -542,12 +543,45 @@ static void add_expiry(const char *what, int64_t end_ms, int64_t now_ms, const c
     buf_done(&text);
 }
 
+/* A token names the root of its time, which certifies the next one only until it expires itself. */
+static void note_old_tokens(const struct server_state *s, int64_t now_ms, struct problems *p)
+{
+    struct ledger_token *tokens;
+    struct cert_info cross;
+    size_t count, old = 0;
+    struct err unread; /* every join reports it */
+    struct arena a;
+    struct buf when;
+
+    if (!ca_describe_cross(s->ca, &cross))
+        return;
+    arena_init(&a);
+    if (ledger_token_list(s->store, &a, &tokens, &count, &unread))
+        count = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct ledger_token *t = &tokens[i];
+
+        old += !t->revoked && t->uses_left > 0 && t->expires_ms > MAX(now_ms, cross.not_after_ms) &&
+               t->created_ms < cross.not_before_ms + LIFETIME_BACKDATE_MS + 1000;
+    }
+    arena_done(&a);
+    buf_init(&when, 64);
+    time_format(&when, cross.not_after_ms, false);
+    if (old > 0)
+        problems_note(p,
+                      "%zu join token(s) name the former root, and %s with it at %.*s: replace "
+                      "them with weft token create, and revoke them",
+                      old, now_ms > cross.not_after_ms ? "ended" : "end", STR_ARG(buf_str(&when)));
+    buf_done(&when);
+}
+
 void rotation_problems(const struct server_state *s, struct problems *p)
 {
     int64_t now = loop_wall_ms(s->loop);
     enum ca_end end = ca_ends_soon(s->ca, now);
     struct ca_view v;
 
+    note_old_tokens(s, now, p);
     if (end == CA_END_LATER)
         return;
     ca_view(s->ca, &v);

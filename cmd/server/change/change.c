@@ -592,8 +592,7 @@ static struct commit *begin_commit(struct change *x)
  * The time of a confirmation could not be told. */
 static enum change_outcome end_failed_commit(struct change *x)
 {
-    if (!x->commit || x->confirm_ms || x->is_undo ||
-        !str_starts(str_from(x->result->err.text), STR(STORE_NOT_COPIED)))
+    if (!x->commit || x->confirm_ms || x->is_undo || x->result->err.cause != CAUSE_NOT_COPIED)
         return CHANGE_FAILED;
     x->result->revision++;
     x->result->is_not_copied = true;

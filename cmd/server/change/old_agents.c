@@ -1,21 +1,26 @@
 #include "cmd/server/change/old_agents.h"
 
+#include "cmd/server/peers/peers.h"
 #include "cmd/server/session/session.h"
+#include "mesh/base/version.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/wasm.h"
 
-static const struct session *find_old_agent(const struct server_state *s)
+static bool has_old_agent(const struct peer_status *s)
 {
-    static const struct str releases[] = {STR_INIT("0.1."), STR_INIT("0.2."), STR_INIT("0.3.")};
+    return s->oldest_agent[0] && version_compare(str_from(s->oldest_agent), STR("0.4.0")) < 0;
+}
 
-    for (const struct session *x = NULL; (x = session_each(s, x));) {
-        for (size_t i = 0; i < COUNT(releases); i++) {
-            if (str_starts(str_from(session_version(x)), releases[i]))
-                return x;
-        }
+/* *out is the status of a server that has one. */
+static bool find_old_agent(const struct server_state *s, struct peer_status *out)
+{
+    sessions_note_oldest(s, out);
+    for (size_t i = 1; !has_old_agent(out) && i < peers_count(s->peers); i++) {
+        if (peers_at(s->peers, i)->is_reachable)
+            *out = peers_at(s->peers, i)->status;
     }
-    return NULL;
+    return has_old_agent(out);
 }
 
 static bool has_new_field(const struct rate_limit *r)
@@ -55,7 +60,7 @@ static const char *effect_of(const struct object *o)
 
 void old_agents_warn(struct change *x)
 {
-    const struct session *old = NULL;
+    struct peer_status old = {0};
 
     for (size_t i = 0; i + x->deletion_count < x->objects.count; i++) {
         const struct object *o = x->objects.items[i];
@@ -63,14 +68,13 @@ void old_agents_warn(struct change *x)
 
         if (!effect)
             continue;
-        old = old ? old : find_old_agent(x->to->server);
-        if (!old)
+        if (!has_old_agent(&old) && !find_old_agent(x->to->server, &old))
             return;
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
                      "if %s %.*s/%.*s selects a host with an agent before 0.4.0, such as %s, that "
                      "agent %s",
                      o->meta.kind->name, STR_ARG(o->meta.ns), STR_ARG(o->meta.name),
-                     session_host_name(old), effect)
+                     old.oldest_agent_host, effect)
             ->hint = STR("upgrade those hosts first");
     }
 }

@@ -4,5 +4,5 @@
 
 #include "cmd/server/change/change.h"
 
-/* Warn of each such document while one of those agents is connected to this server. */
+/* Warn of each such document while one of those agents is connected to a server. */
 void old_agents_warn(struct change *x);

@@ -157,3 +157,34 @@ bool other_servers_share_folder(const char *dir)
     arena_done(&a);
     return is_copy;
 }
+
+int other_servers_supersede(const char *database, struct store_image *former, struct err *err)
+{
+    struct etcd_settings etcd;
+    struct store *s = NULL;
+    struct arena a;
+    int rc = 0;
+
+    arena_init(&a);
+    if (etcd_settings_of_image(former, &a, &etcd)) {
+        s = store_open(database, err);
+        rc = s ? server_rows_supersede(s, store_image_epoch(former, &a), err) : -1;
+    }
+    store_close(s);
+    arena_done(&a);
+    return rc;
+}
+
+int other_servers_supersede_folder(const char *database, const char *dir, struct err *err)
+{
+    struct store_image *image;
+    struct arena a;
+    int rc;
+
+    arena_init(&a);
+    image = open_folder(dir, &a);
+    rc = image ? other_servers_supersede(database, image, err) : 0;
+    store_image_close(image);
+    arena_done(&a);
+    return rc;
+}

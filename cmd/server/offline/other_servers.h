@@ -21,4 +21,8 @@ int other_servers_check(struct store_image *image, struct str key, const char *w
 int other_servers_check_folder(const char *dir, const char *work, struct err *err);
 /* What shows that a server of that folder's mesh runs; empty if nothing does. */
 struct str other_servers_find(const char *dir, const char *work, struct arena *a);
+/* Note in the new `database` that the servers that shared `former` must stop when they meet it. */
+int other_servers_supersede(const char *database, struct store_image *former, struct err *err);
+/* The same for the database of a state folder, if it can be read. */
+int other_servers_supersede_folder(const char *database, const char *dir, struct err *err);
 bool other_servers_share_folder(const char *dir); /* its database is a copy of etcd */

@@ -2,8 +2,10 @@
  * data.
  *
  * The member beside this server may have more than the copy, so it first runs alone for a moment.
+ * An etcd that the operator runs is read as it is.
  * The copy then becomes a database with a new epoch, in one rename. At its next start the server
- * creates a cluster with a new key and a new authority, which no former server can enter. */
+ * creates a cluster with a new key and a new authority, which no former server can enter. A former
+ * server stops when it meets this one (cmd/server/peers/superseded.c). */
 #include <limits.h>
 #include <poll.h>
 #include <signal.h>
@@ -44,6 +46,13 @@ struct recovery {
     struct err not_caught_up; /* ERR_NONE: the copy has all that the member had */
 };
 
+static int refuse_needless(struct err *err)
+{
+    return err_set(err, ERR_CONFLICT,
+                   "etcd has a majority, so nothing needs to be recovered: see weft status. To "
+                   "replace a lost server, use weft server remove and weft server join");
+}
+
 static int read_copy(struct recovery *r, struct err *err)
 {
     struct store_image *image = store_image_open(r->database, true, err);
@@ -58,9 +67,7 @@ static int read_copy(struct recovery *r, struct err *err)
     if (r->etcd.is_managed && !args_has(r->args, "force") &&
         member_checks_try(&r->etcd, &silent) == 0 &&
         !storage_is_set_back(r->settings.state_dir, &r->etcd, &r->arena))
-        return err_set(err, ERR_CONFLICT,
-                       "etcd has a majority, so nothing needs to be recovered: see weft status. To "
-                       "replace a lost server, use weft server remove and weft server join");
+        return refuse_needless(err);
     return 0;
 }
 
@@ -82,13 +89,20 @@ static int check_alone(struct recovery *r, struct err *err)
     return rc;
 }
 
+static int follow(const struct recovery *r, const struct etcd_settings *etcd, struct err *err)
+{
+    char host[HOST_NAME_MAX + 1] = "";
+
+    (void)gethostname(host, sizeof(host) - 1); /* an empty name is that of no server */
+    return storage_catch_up(r->settings.state_dir, r->settings.name ? r->settings.name : host, etcd,
+                            err);
+}
+
 static int read_member(struct recovery *r, pid_t pid, struct err *err)
 {
     struct etcd_settings alone = r->etcd;
-    char host[HOST_NAME_MAX + 1] = "";
     int rc = -1;
 
-    (void)gethostname(host, sizeof(host) - 1); /* an empty name is that of no server */
     alone.endpoints = arena_printf(&r->arena, "https://127.0.0.1:%u",
                                    r->member.listen.port + (unsigned)OWN_MEMBER_CLIENT_PORT)
                           .p;
@@ -101,9 +115,7 @@ static int read_member(struct recovery *r, pid_t pid, struct err *err)
             return err_set(err, ERR_IO, "the member does not start");
         rc = member_checks_try(&alone, err);
     }
-    return rc ? -1
-              : storage_catch_up(r->settings.state_dir, r->settings.name ? r->settings.name : host,
-                                 &alone, err);
+    return rc ? -1 : follow(r, &alone, err);
 }
 
 static int catch_up(struct recovery *r, struct err *err)
@@ -111,6 +123,8 @@ static int catch_up(struct recovery *r, struct err *err)
     pid_t pid;
     int rc;
 
+    if (!r->etcd.is_managed)
+        return follow(r, &r->etcd, err);
     if (own_member_load(&r->member, err))
         return -1;
     if (!r->member.votes || !own_member_has_data(&r->member))
@@ -145,8 +159,10 @@ static int replace_database(struct recovery *r, struct err *err)
     (void)unlink(fresh); /* of a recovery that was cut short */
     image = store_image_open_locked(r->database, err);
     r->kept = image ? replacement_folder(state, &r->arena, err) : NULL;
-    if (r->kept && store_restore(image, fresh, err) == 0)
+    if (r->kept && store_restore(image, fresh, err) == 0 &&
+        other_servers_supersede(fresh, image, err) == 0)
         rc = own_member_set_wanted(&r->member, r->etcd.is_managed, err);
+    (void)unlink(server_path(&r->arena, state, NEW_DATABASE ".lock")); /* there may be none */
     store_image_close(image);
     if (rc == 0 && link(r->database, server_path(&r->arena, r->kept, SERVER_DATABASE)))
         rc = err_errno(err, ERR_IO, "%s", r->kept);
@@ -166,8 +182,10 @@ static int recover_state(struct recovery *r, struct err *err)
 {
     if (check_alone(r, err))
         return -1;
-    if (r->etcd.is_managed && catch_up(r, &r->not_caught_up) == 0)
+    if (catch_up(r, &r->not_caught_up) == 0)
         r->not_caught_up.code = ERR_NONE;
+    if (!r->etcd.is_managed && !r->not_caught_up.code && !args_has(r->args, "force"))
+        return refuse_needless(err);
     if (r->not_caught_up.code == ERR_CONFLICT && !args_has(r->args, "force"))
         return err_set(err, ERR_CONFLICT,
                        "%s. Only if that server is lost, add --force, which gives up its changes",
@@ -195,7 +213,7 @@ static void report(const struct recovery *r)
     printf("  recovered this server's copy is the mesh's state; changes that only other machines "
            "had are lost\n  before    %s\n",
            r->kept);
-    if (r->not_caught_up.code)
+    if (r->not_caught_up.code && r->etcd.is_managed)
         printf("  skipped   this machine's member of etcd: %s\n", r->not_caught_up.text);
     if (r->has_units)
         printf("  started   " SERVER_UNIT "\n");
@@ -204,7 +222,7 @@ static void report(const struct recovery *r)
     if (!r->etcd.is_managed)
         printf("\n  It runs alone until you move it to an empty cluster or prefix: weft server "
                "move --to etcd\n");
-    printf("\n  The former servers must not run as they are, or the mesh splits. To add a server, "
+    printf("\n  The former servers stop when they reach this one. To add a server, "
            "old or new:\n    weft token create --server\n    weft server join TOKEN --replace "
            "--start\n");
     if (!output_is_json(r->args))

@@ -267,6 +267,18 @@ static int check_alone(struct restore *r, struct err *err)
     return other_servers_check(r->image, key ? key->data : STR_NONE, r->fresh, err);
 }
 
+/* With --force this may be a drill, and the other servers are meant to go on. */
+static int supersede_others(struct restore *r, struct err *err)
+{
+    const char *database = server_path(&r->arena, r->fresh, SERVER_DATABASE);
+
+    if (args_has(r->args, "force"))
+        return 0;
+    if (other_servers_supersede(database, r->image, err))
+        return -1;
+    return r->replaces_copy ? other_servers_supersede_folder(database, r->state, err) : 0;
+}
+
 static int keep_later_changes(struct restore *r, struct err *err)
 {
     const struct carry_over_paths paths = {.restored =
@@ -285,7 +297,7 @@ static int write_fresh(struct restore *r, struct err *err)
 
     if (file_mkdirs(r->fresh, 0700, err) || file_mkdirs(r->old, 0700, err) || check_alone(r, err) ||
         store_restore(r->image, server_path(&r->arena, r->fresh, SERVER_DATABASE), err) ||
-        keep_later_changes(r, err))
+        keep_later_changes(r, err) || supersede_others(r, err))
         return -1;
     if (keep_root_key(r, err))
         return -1;
@@ -408,6 +420,7 @@ static void report_json(const struct restore *r)
     json_cstr(w, "settings", r->ini);
     json_bool(w, "authorityRestored", !r->carried.keeps_authority);
     json_uint(w, "keptHosts", r->carried.ledger.hosts);
+    json_uint(w, "lostHosts", r->carried.ledger.lost_hosts);
     json_uint(w, "keptEjections", r->carried.ledger.ejections);
     json_uint(w, "revokedLabels", r->carried.ledger.revoked_labels);
     json_uint(w, "revokedTokens", r->carried.ledger.revoked_tokens);
@@ -436,6 +449,19 @@ static void report_documents(const struct later_documents *d)
                STR_ARG(d->expired.items[i]));
 }
 
+static void report_lost_hosts(const struct ledger_carried *c)
+{
+    size_t named = MIN(c->lost_hosts, COUNT(c->lost_names));
+
+    for (size_t i = 0; i < named; i++)
+        printf(
+            "  lost      the later host %s, since a host of the backup has its name. Remove\n"
+            "            that one, and on the later one run: weft join NEW-TOKEN --again --start\n",
+            c->lost_names[i]);
+    if (c->lost_hosts > named)
+        printf("  lost      %zu more host(s) in the same way\n", c->lost_hosts - named);
+}
+
 static void report(const struct restore *r)
 {
     const struct store_file *made = backup_find_file(&r->files, MADE);
@@ -448,6 +474,7 @@ static void report(const struct restore *r)
     if (r->carried.ledger.hosts)
         printf("  joined    %zu host(s) after the backup was made: they stay members\n",
                r->carried.ledger.hosts);
+    report_lost_hosts(&r->carried.ledger);
     if (r->carried.ledger.ejections)
         printf("  ejected   %zu host(s) after the backup was made: they stay out\n",
                r->carried.ledger.ejections);

@@ -3,7 +3,8 @@
  * A network may let agents through and not servers, and an address may be that of a load balancer.
  * So a server is a problem only if none of its addresses leads to it and it has no agent.
  *
- * A server without a lease is tried too, because it may run from a disk of before the move to etcd.
+ * A server without a link is tried too, because it may run from a disk of before the move to etcd,
+ * or may have been recovered.
  */
 #include "cmd/server/peers/peers_parts.h"
 #include "mesh/base/xxh64.h"
@@ -21,7 +22,7 @@ void advertised_forget(struct peer *x)
     if (x->advertised.fetch)
         fetch_cancel(x->advertised.fetch);
     x->advertised = (struct advertised){0};
-    x->server.runs_alone = false;
+    x->server.runs_alone = x->server.was_probed = false;
 }
 
 static void end_round(struct advertised *v)
@@ -56,6 +57,9 @@ static void on_answer(void *arg, const struct fetch_answer *answer, const struct
     const struct peer_server *other;
 
     x->advertised.fetch = NULL;
+    x->server.was_probed = true;
+    if (!err)
+        superseded_take_answer(x, answer);
     x->server.runs_alone = !err && !http_get(answer->head, STR(PEERS_ID_FIELD), &id);
     other = peers_find(x->peers, id);
     if (!err && x->server.is_reachable && (other == &x->server || is_shared_by(other, address))) {
@@ -75,7 +79,11 @@ static void on_answer(void *arg, const struct fetch_answer *answer, const struct
 
 static void try_address(struct peer *x, struct str address)
 {
+    struct http_field epoch = {STR(PEERS_EPOCH_FIELD),
+                               str_from(store_epoch(x->peers->server->store))};
     struct fetch_request r = {.tls = x->peers->dial_tls,
+                              .fields = &epoch,
+                              .field_count = 1,
                               .path = STR("/healthz"),
                               .host = STR("weft-server"),
                               .answer_max = ANSWER_BYTES,
@@ -94,7 +102,7 @@ void advertised_tick(struct peer *x)
     struct advertised *v = &x->advertised;
     uint64_t hash = xxh64(x->server.advertise, x->server.is_reachable);
     /* A server that is cut off closes its port on purpose. */
-    bool should_accept = x->server.is_reachable ? !x->server.status.is_cut_off : !x->server.is_live;
+    bool should_accept = !x->server.is_reachable || !x->server.status.is_cut_off;
     struct str address;
 
     if (!should_accept || hash != v->hash)

@@ -1,10 +1,14 @@
 #include "cmd/server/peers/channel.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+
 #include "cmd/server/peers/peers.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/sync.h"
 
+#define JUMBO_BYTES   9000u
 #define MESSAGE_BYTES ((size_t)PEERS_BODY_BYTES + ENVELOPE_HEAD_BYTES + 1)
 
 static void fail(struct channel *c, const char *why)
@@ -107,4 +111,15 @@ void channel_send(struct channel *c, struct json_writer *w, struct str body)
         (void)io_write_str(&c->io, body);
     }
     buf_done(w->out);
+}
+
+struct str channel_padding(const struct channel *c)
+{
+    static const char zeros[JUMBO_BYTES];
+    int bytes = 0;
+    socklen_t size = sizeof(bytes);
+
+    if (!c->is_open || getsockopt(c->io.watch.fd, IPPROTO_TCP, TCP_MAXSEG, &bytes, &size))
+        return STR_NONE;
+    return (struct str){zeros, MIN((size_t)bytes, sizeof(zeros))};
 }

@@ -24,6 +24,7 @@ struct channel {
     struct io io;
     struct bytes in;
     unsigned silent_ticks; /* the owner counts them, and anything that is read resets them */
+    bool is_unheard;       /* the other end's last beat says that nothing arrives there */
     bool is_open;
 };
 
@@ -35,3 +36,5 @@ void channel_close(struct channel *c); /* harmless if it is closed */
 /* Open the head of a message in `out`. channel_send() closes it and releases `out`. */
 struct json_writer channel_begin(struct buf *out, const char *type);
 void channel_send(struct channel *c, struct json_writer *w, struct str body);
+/* A body that fills one packet of the connection. */
+struct str channel_padding(const struct channel *c);

@@ -1,6 +1,7 @@
 /* The row of each server. A server tells the writer its name and addresses whenever its row
  * differs, so a change of server.ini takes effect at a restart. */
 #include "cmd/server/peers/peers_parts.h"
+#include "mesh/base/version.h"
 #include "mesh/format/json.h"
 #include "mesh/os/log.h"
 #include "store/records/ledger.h"
@@ -31,6 +32,7 @@ static int store_row(struct peers *p, const struct peer_request *r, struct arena
     row.version = node_text(body, "version");
     row.advertise = node_text(body, "advertise");
     row.link = node_text(body, "link");
+    row.first_link = !before ? row.link : before->first_link.n ? before->first_link : before->link;
     audit.actor = arena_printf(a, "server %.*s", STR_ARG(row.id));
     audit.object = row.name;
     audit.message =
@@ -76,6 +78,15 @@ static void forget_all(struct peers *p)
         log_warn("the former servers stay listed until the next start: %s", err.text);
 }
 
+/* An earlier release does not store it. */
+static bool lacks_first_link(const struct peers *p, const struct server_row *row)
+{
+    const struct peer *writer = peer_writer(p);
+
+    return row->first_link.n == 0 && writer &&
+           version_compare(writer->server.version, STR("0.4.0")) >= 0;
+}
+
 void enlist_step(struct peers *p)
 {
     const struct peer_server *self = &p->all[0]->server;
@@ -88,7 +99,7 @@ void enlist_step(struct peers *p)
         return;
     }
     if (p->enlisting || p->is_twin || store_is_stale(p->server->store) ||
-        (row && (row->is_removed || is_same(row, self))))
+        (row && (row->is_removed || (is_same(row, self) && !lacks_first_link(p, row)))))
         return;
     buf_init(&body, ROW_BYTES_MAX);
     json_object(&w, NULL);

@@ -65,11 +65,12 @@ void envelope_write_error(struct json_writer *w, const struct err *err)
     }
     json_cstr(w, "error", word);
     json_cstr(w, "detail", err->text);
+    json_str_if(w, "code", str_from(err_cause_name(err->cause)));
 }
 
 bool envelope_read_error(const struct envelope *e, struct err *out)
 {
-    struct str word = node_text(e->head, "error");
+    struct str word = node_text(e->head, "error"), cause = node_text(e->head, "code");
     enum err_code code = ERR_UNKNOWN;
 
     if (word.n == 0)
@@ -79,5 +80,6 @@ bool envelope_read_error(const struct envelope *e, struct err *out)
             code = errors[i].code;
     }
     (void)err_set(out, code, "%.*s", STR_ARG(node_text(e->head, "detail")));
+    out->cause = err_cause_named(cause.p, cause.n);
     return true;
 }

@@ -4,6 +4,7 @@
 #include "cmd/server/state/reply.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
+#include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "proxy/wire/tls.h"
 
@@ -94,6 +95,8 @@ static void on_message(struct channel *c, struct str type, const struct envelope
         take_call(in, e);
     else if (str_eq(type, STR("cancel")))
         take_cancel(in, envelope_number(e, "number", 0));
+    else if (str_eq(type, STR("beat")))
+        c->is_unheard = node_is_true(e->head, "deaf");
 }
 
 static void reap_inbound(struct reap *reap)
@@ -146,7 +149,7 @@ static const char *find_objection(const struct peers *p, const struct serve_requ
     if (!is_server || !str_eq(r->path, STR(PEERS_PATH)) || field(r, "weft-from").n == 0 ||
         !str_eq_nocase(r->head->upgrade, STR(PEERS_PROTOCOL)))
         return "this port is for the other servers of the mesh";
-    if (!str_eq(field(r, "weft-epoch"), str_from(store_epoch(p->server->store))))
+    if (!str_eq(field(r, PEERS_EPOCH_FIELD), str_from(store_epoch(p->server->store))))
         return "one of the two servers was restored; the other has to join again";
     if (!str_eq(field(r, "weft-to"), p->all[0]->server.id))
         return "another server has this address now; remove the former with weft server remove";
@@ -155,7 +158,8 @@ static const char *find_objection(const struct peers *p, const struct serve_requ
 
 /* A new server is listed as soon as this one has read its lease, and then dials again. One that
  * etcd does not admit, or that lacks the key of the store, gets neither a lease nor a row. */
-static const char *refuse_unlisted(struct peers *p, const struct serve_request *r)
+static const char *refuse_unlisted(struct peers *p, const struct serve_request *r,
+                                   enum err_cause *cause)
 {
     struct unlisted *u = &p->unlisted;
     uint64_t hash = xxh64(field(r, "weft-from"), 0);
@@ -176,7 +180,8 @@ static const char *refuse_unlisted(struct peers *p, const struct serve_request *
                           "its links are refused: see weft status there; stop it, or add it with "
                           "weft server join --replace",
                           addr_format_ip(&r->peer, from));
-    return PEERS_NOT_LISTED;
+    *cause = CAUSE_NOT_LISTED;
+    return "the calling server is not listed";
 }
 
 /* Calls that are still on their way in the former connection must not overtake newer ones. */
@@ -215,15 +220,17 @@ static void accept_link(struct serve_request *r)
     static const struct channel_ops ops = {on_message, on_broken};
     struct peers *p = r->owner;
     const char *objection = find_objection(p, r);
+    enum err_cause cause = CAUSE_NONE;
     struct inbound *in;
     struct peer *x;
 
     if (!objection)
         objection = refuse_twin(p, r);
     if (!objection)
-        objection = refuse_unlisted(p, r);
+        objection = refuse_unlisted(p, r, &cause);
     if (objection) {
-        reply_problem(r, 403, http_reason(403), objection);
+        peers_tell_superseded(p->server, r);
+        reply_cause(r, 403, objection, cause);
         return;
     }
     drop_former(p, field(r, "weft-from"));
@@ -253,7 +260,8 @@ int inbound_certify(struct peers *p, struct err *err)
     }
     tls_context_unref(p->dial_tls);
     p->dial_tls = dial;
-    serve_set_tls(p->port, accept);
+    if (p->port)
+        serve_set_tls(p->port, accept);
     tls_context_unref(accept);
     for (struct list_node *n = p->inbound.next; n != &p->inbound; n = n->next) {
         struct inbound *in = CONTAINER(n, struct inbound, link);
@@ -276,11 +284,15 @@ int inbound_listen(struct peers *p, struct err *err)
                                     .server_name = "weft"};
     const struct addr at = server_link_listen(&p->server->settings);
     int fd = serve_listen_tcp(&at, err);
+    struct err uncertified;
 
     p->port = fd < 0 ? NULL : serve_new(p->server->loop, fd, &o, err);
     if (p->port && inbound_certify(p, err) == 0)
         return 0;
     inbound_close(p);
+    /* It calls the others all the same: so they learn of a clone, which lacks the address. */
+    if (!p->dial_tls && inbound_certify(p, &uncertified))
+        log_debug("no calls to other servers: %s", uncertified.text);
     return -1;
 }
 
@@ -308,7 +320,7 @@ bool inbound_hears(const struct peers *p, struct str id)
         const struct inbound *in = CONTAINER(n, struct inbound, link);
 
         if (str_eq(id, str_from(in->from)))
-            return in->channel.silent_ticks <= TICKS_DOUBT;
+            return in->channel.silent_ticks <= TICKS_DOUBT && !in->channel.is_unheard;
     }
     return false;
 }

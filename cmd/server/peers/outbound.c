@@ -7,12 +7,13 @@
 #define DIAL_MS       4000
 #define REFUSAL_BYTES 4096u
 
-static void note_failure(struct peer *x, const char *why)
+static void note_failure(struct peer *x, const char *why, enum err_cause cause)
 {
     if (!x->failure[0])
         log_warn("no link to a server, trying again server=%.*s: %s", STR_ARG(x->server.name), why);
     str_fit(x->failure, sizeof(x->failure), str_from(why));
     x->server.failure = x->failure;
+    x->server.cause = cause;
     x->server.is_reachable = false;
     task_wake(&x->peers->task, PEERS_SEND);
 }
@@ -31,21 +32,26 @@ static void on_broken(struct channel *c, const char *why)
 {
     struct peer *x = CONTAINER(c, struct peer, channel);
 
-    note_failure(x, why);
+    note_failure(x, why, CAUSE_NONE);
     outbound_close(x, why);
 }
 
 static void take_beat(struct peer *x, const struct envelope *e)
 {
+    struct peer_status *s = &x->server.status;
+
     x->server.is_reachable = true;
-    x->server.status =
-        (struct peer_status){.sessions = (size_t)MAX(envelope_number(e, "sessions", 0), 0),
-                             .links = (size_t)MAX(envelope_number(e, "links", 0), 0),
-                             .callers = (size_t)MAX(envelope_number(e, "callers", 0), 0),
-                             .seq = envelope_number(e, "seq", 0),
-                             .is_stale = node_is_true(e->head, "stale"),
-                             .is_cut_off = node_is_true(e->head, "cutOff"),
-                             .is_well = node_is_true(e->head, "well")};
+    *s = (struct peer_status){.sessions = (size_t)MAX(envelope_number(e, "sessions", 0), 0),
+                              .links = (size_t)MAX(envelope_number(e, "links", 0), 0),
+                              .callers = (size_t)MAX(envelope_number(e, "callers", 0), 0),
+                              .seq = envelope_number(e, "seq", 0),
+                              .is_stale = node_is_true(e->head, "stale"),
+                              .is_cut_off = node_is_true(e->head, "cutOff"),
+                              .is_well = node_is_true(e->head, "well")};
+    str_fit(s->oldest_agent, sizeof(s->oldest_agent), node_text(e->head, "oldestAgent"));
+    str_fit(s->oldest_agent_host, sizeof(s->oldest_agent_host),
+            node_text(e->head, "oldestAgentHost"));
+    x->channel.is_unheard = node_is_true(e->head, "deaf");
     if (!list_is_empty(&x->peers->queued))
         task_wake(&x->peers->task, PEERS_SEND);
 }
@@ -65,15 +71,19 @@ static void on_message(struct channel *c, struct str type, const struct envelope
 static void note_refusal(struct peer *x, const struct fetch_answer *answer)
 {
     struct node *problem = NULL;
+    struct str code;
     struct arena a;
     struct err err;
 
     arena_init(&a);
     if (json_read(answer->body, &a, &problem, &err))
         problem = NULL;
-    note_failure(x, arena_printf(&a, "it answered %u: %.*s", answer->status,
-                                 STR_ARG(node_text(problem, "detail")))
-                        .p);
+    code = node_text(problem, "code");
+    note_failure(x,
+                 arena_printf(&a, "it answered %u: %.*s", answer->status,
+                              STR_ARG(node_text(problem, "detail")))
+                     .p,
+                 err_cause_named(code.p, code.n));
     arena_done(&a);
 }
 
@@ -84,10 +94,11 @@ static void on_dialled(void *arg, const struct fetch_answer *answer, const struc
 
     x->dialling = NULL;
     if (err) {
-        note_failure(x, err->text);
+        note_failure(x, err->text, err->cause);
         return;
     }
     if (!answer->io) {
+        superseded_take_answer(x, answer);
         note_refusal(x, answer);
         return;
     }
@@ -98,6 +109,7 @@ static void on_dialled(void *arg, const struct fetch_answer *answer, const struc
     bytes_move(&x->channel.in, answer->first, answer->first->n);
     x->failure[0] = 0;
     x->server.failure = NULL;
+    x->server.cause = CAUSE_NONE;
     x->should_renew = false;
     x->refusals = 0;
     task_wake(&x->peers->task, PEERS_SEND);
@@ -109,7 +121,7 @@ void outbound_dial(struct peer *x)
     struct http_field fields[] = {
         {STR("weft-from"), p->all[0]->server.id},
         {STR("weft-to"), x->server.id},
-        {STR("weft-epoch"), str_from(store_epoch(p->server->store))},
+        {STR(PEERS_EPOCH_FIELD), str_from(store_epoch(p->server->store))},
         {STR("weft-twin"), STR_NONE}, /* only if it is one */
     };
     struct fetch_request r = {.server = {.name = x->server.link.p},
@@ -136,7 +148,7 @@ void outbound_dial(struct peer *x)
 
 bool outbound_is_ready(const struct peer *x)
 {
-    return x->channel.is_open && x->channel.silent_ticks < TICKS_DOUBT;
+    return x->channel.is_open && x->channel.silent_ticks < TICKS_DOUBT && !x->channel.is_unheard;
 }
 
 void outbound_tick(struct peer *x)

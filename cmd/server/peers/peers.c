@@ -347,10 +347,13 @@ void peers_send_beat(struct peers *p, struct channel *c)
     json_uint(&w, "links", own->links);
     json_uint(&w, "callers", own->callers);
     json_int(&w, "seq", store_seq(p->server->store));
+    json_cstr(&w, "oldestAgent", own->oldest_agent);
+    json_cstr(&w, "oldestAgentHost", own->oldest_agent_host);
+    json_flag(&w, "deaf", c->silent_ticks > TICKS_DOUBT);
     json_flag(&w, "stale", own->is_stale);
     json_flag(&w, "cutOff", own->is_cut_off);
     json_flag(&w, "well", own->is_well);
-    channel_send(c, &w, STR_NONE);
+    channel_send(c, &w, channel_padding(c));
 }
 
 static void count_callers(struct peers *p)
@@ -381,10 +384,11 @@ void peers_problems(const struct peers *p, struct problems *out)
         /* Without etcd, leases do not end, so nothing shows that the other one runs. */
         if (x->server.is_reachable && x->unheard_ticks > TICKS_UNHEARD &&
             !store_is_stale(p->server->store))
-            problems_add(out, "server-unreachable",
-                         "server %.*s runs, but does not reach server %.*s at %.*s: open that port "
-                         "between the servers, or correct link_advertise in server.ini",
-                         STR_ARG(x->server.name), STR_ARG(self->name), STR_ARG(self->link));
+            problems_add(
+                out, "server-unreachable",
+                "server %.*s runs, but does not reach server %.*s at %.*s: open that port "
+                "between the servers, check the MTU, or correct link_advertise in server.ini",
+                STR_ARG(x->server.name), STR_ARG(self->name), STR_ARG(self->link));
     }
 }
 
@@ -431,7 +435,7 @@ static void on_rows(void *arg, const struct store_event *events, size_t count, i
 
 int peers_certify(struct peers *p, struct err *err)
 {
-    return p->port ? inbound_certify(p, err) : 0;
+    return p->dial_tls ? inbound_certify(p, err) : 0;
 }
 
 struct peers *peers_new(struct server_state *s)

@@ -29,12 +29,12 @@
 #define PEERS_WRITER_MS 10000
 #define PEERS_WRITE_MS  60000 /* default for peers_call_writer */
 
-#define PEERS_NOT_LISTED "the calling server is not listed" /* why its link is refused */
-
-#define PEERS_ID_FIELD "weft-server-id" /* of the response to /healthz, on etcd */
+#define PEERS_ID_FIELD    "weft-server-id" /* of the response to /healthz, on etcd */
+#define PEERS_EPOCH_FIELD "weft-epoch"     /* of a request of another server */
 
 struct peer_call;
 struct problems;
+struct serve_request;
 
 struct peers *peers_new(struct server_state *s);
 /* Before the parts go away: routes hear that their requests are gone, and get no new ones. */
@@ -48,12 +48,13 @@ int peers_certify(struct peers *p, struct err *err) MUST_USE;
 /* What a server says of itself, twice a second. */
 struct peer_status {
     size_t sessions;
-    size_t links;    /* other live servers that it can call, and that can call it */
-    size_t callers;  /* other live servers whose calls reach it */
-    int64_t seq;     /* of its copy; not set for this server */
-    bool is_stale;   /* its copy of the store is */
-    bool is_cut_off; /* from etcd, or for long from the writer */
-    bool is_well;    /* it is current, reaches the writer, and accepts agents */
+    size_t links;   /* other live servers that it can call, and that can call it */
+    size_t callers; /* other live servers whose calls reach it */
+    char oldest_agent[32], oldest_agent_host[64]; /* a version among its sessions; may be empty */
+    int64_t seq;                                  /* of its copy; not set for this server */
+    bool is_stale;                                /* its copy of the store is */
+    bool is_cut_off;                              /* from etcd, or for long from the writer */
+    bool is_well; /* it is current, reaches the writer, and accepts agents */
 };
 
 struct peer_server {
@@ -67,9 +68,11 @@ struct peer_server {
     bool is_live;              /* it has a lease in etcd */
     bool is_resting;           /* it does not stand for election */
     bool is_reachable;         /* this server has a connection to it */
-    bool is_silent;            /* but its last beat is too old to go by */
+    bool is_silent;            /* but beats do not pass in both directions */
     bool runs_alone;           /* it has no lease, and answers as a server without etcd */
+    bool was_probed;           /* an address for agents was tried since its link last changed */
     const char *failure;       /* why it has none; NULL before the first attempt has ended */
+    enum err_cause cause;      /* of that failure */
     struct peer_status status; /* valid while it is reachable */
 };
 
@@ -83,6 +86,10 @@ const struct peer_server *peers_find(const struct peers *p, struct str id);
 size_t peers_addresses(const struct peers *p, struct str host_id, struct str *out, size_t max);
 bool peers_reach_writer(const struct peers *p); /* this server is the writer, or is linked to it */
 bool peers_is_removed(const struct peers *p);   /* by weft server remove */
+/* Fail with ERR_MISSING if the mesh was recovered or restored without this server. */
+int peers_check_superseded(const struct peers *p, struct err *err) MUST_USE;
+/* Add a field to the response if the caller is such a server. */
+void peers_tell_superseded(const struct server_state *s, struct serve_request *r);
 /* Another live server has this one's id. The others do not link to this one then. */
 bool peers_is_twin(const struct peers *p);
 void peers_set_status(struct peers *p, const struct peer_status *status);

@@ -3,7 +3,7 @@
  * Flow: peers.c keeps the list of servers, and enlist.c this server's row. Each server dials every
  *       other (outbound.c) and sends its calls there (call.c). inbound.c accepts the connections of
  *       the others, and request.c runs their calls. gather.c asks all. advertised.c tries the
- *       others' addresses for agents.
+ *       others' addresses for agents. superseded.c stops a server that a recovery has left out.
  *
  * The upgrade names both servers and the epoch in weft-from, weft-to and weft-epoch. A server that
  * has found its id in use adds its name and address in weft-twin, and is refused. The messages are
@@ -12,9 +12,11 @@
  *   call    `number`, `route`, `refusals`. A call to the writer counts the answers "not the writer"
  *           that its sender has seen, and is refused too if there were more.
  *   cancel  `number`: nobody waits for the answer any more.
- *   answer  `number`, `error`, `detail`, and `seq`, the last transaction in the sender's store.
+ *   answer  `number`, `error`, `code`, `detail`, and `seq`, the sender's last transaction.
  *   beat    `sessions`, `seq`, `stale`, `cutOff`, `well`; `callers`, the live servers whose calls
- *           reach the sender; and `links`, those of them that it can call too.
+ *           reach the sender; `links`, those of them that it can call too; and `oldestAgent`, the
+ *           version of `oldestAgentHost`. Its body fills a packet, so that a link that loses large
+ *           packets is silent. `deaf` tells the other end of that silence.
  *   renew   The sender has a new certificate. The other server dials again once no call is open.
  */
 #pragma once
@@ -97,7 +99,8 @@ struct peers {
     struct list_node leaving; /* no longer listed, but they owe answers: to their removal, say */
     struct peer_names *names;
     bool is_contested, is_twin; /* as in struct store_server */
-    struct map rows;            /* id -> struct server_row *, with those that were removed */
+    bool is_superseded;
+    struct map rows; /* id -> struct server_row *, with those that were removed */
 
     struct list_node routes;
     struct list_node queued; /* calls that are not sent yet, in order */
@@ -144,6 +147,12 @@ bool outbound_is_ready(const struct peer *x);
 void advertised_tick(struct peer *x);
 void advertised_forget(struct peer *x);
 void advertised_problems(const struct peer *x, struct problems *out);
+
+/* ---- superseded.c ---- */
+
+struct fetch_answer;
+
+void superseded_take_answer(struct peer *x, const struct fetch_answer *answer);
 
 /* ---- inbound.c ---- */
 

@@ -650,10 +650,11 @@ void providers_reply(struct server_state *s, struct serve_request *r, const char
                                    refusal->why.text));
     if (refusal->status == 401)
         serve_header(r, "www-authenticate", STR("Bearer realm=\"weft\""));
-    reply_problem(r, refusal->status, http_reason(refusal->status),
-                  refusal->is_private ? "the token is not accepted; an administrator finds the "
-                                        "reason with weft get audit or weft provider check"
-                                      : refusal->why.text);
+    reply_cause(r, refusal->status,
+                refusal->is_private ? "the token is not accepted; an administrator finds the "
+                                      "reason with weft get audit or weft provider check"
+                                    : refusal->why.text,
+                refusal->why.cause);
     arena_done(&a);
 }
 

@@ -94,6 +94,7 @@ struct placement_verdict placement_decide(struct placement *s, const struct plac
         (trial_ms >= 0 && trial_ms % PLACEMENT_ROUND_MS < PLACEMENT_TRIAL_MS);
     v.resigns = held_for(&s->unfit_ms, self->is_writer && has_better_writer(f, &o), f->now_ms) >=
                 PLACEMENT_UNFIT_MS;
+    v.is_fit = !self->is_writer && o.live > 0 && self->status.links == o.live;
     v.surplus = find_surplus(s, f, &o, !v.is_cut_off && f->reaches_writer);
     return v;
 }

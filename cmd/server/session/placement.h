@@ -41,6 +41,7 @@ struct placement_verdict {
     bool is_cut_off;
     bool closes;
     bool resigns;                   /* it is the writer, and another server has better links */
+    bool is_fit;                    /* it is not the writer, and has links to all live servers */
     size_t surplus;                 /* sessions to pass on, from now on; 0: no new verdict */
     const struct peer_server *best; /* the other server that is well and has the fewest, or NULL */
 };

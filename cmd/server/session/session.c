@@ -12,6 +12,8 @@
 #include "mesh/os/log.h"
 #include "proxy/rpc/frame.h"
 #include "store/records/registry.h"
+#include "mesh/base/version.h"
+#include "cmd/server/peers/peers.h"
 
 /* Limit (Servers): Silence in an agent's session. Agents ping every 15 s.
  * If exceeded: The session is closed, and the agent reconnects. */
@@ -165,6 +167,18 @@ void sessions_free(struct sessions *all)
     multimap_done(&all->readers);
     map_done(&all->by_host);
     mem_free(all);
+}
+
+void sessions_note_oldest(const struct server_state *s, struct peer_status *out)
+{
+    const struct session *oldest = NULL;
+
+    for (const struct session *x = NULL; (x = session_each(s, x));) {
+        if (!oldest || version_compare(str_from(x->version), str_from(oldest->version)) < 0)
+            oldest = x;
+    }
+    str_fit(out->oldest_agent, sizeof(out->oldest_agent), oldest ? str_from(oldest->version) : STR_NONE);
+    str_fit(out->oldest_agent_host, sizeof(out->oldest_agent_host), oldest ? str_from(session_host_name(oldest)) : STR_NONE);
 }
 
 size_t sessions_count(const struct server_state *s)

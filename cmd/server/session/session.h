@@ -30,6 +30,9 @@ struct sessions *sessions_new(struct server_state *s, struct err *err);
 void sessions_close_all(struct server_state *s);
 void sessions_free(struct sessions *all); /* after its handlers have gone; NULL is fine */
 void sessions_add_handler(struct server_state *s, struct session_handler *h);
+struct peer_status;
+/* Set the oldest agent of the status. */
+void sessions_note_oldest(const struct server_state *s, struct peer_status *out);
 size_t sessions_count(const struct server_state *s);
 bool sessions_are_synced(const struct server_state *s); /* every agent has what is published */
 

@@ -24,7 +24,7 @@ struct steering {
     struct timer tick;
     struct placement placement;
     uint64_t told; /* a hash of the addresses that the agents know */
-    bool is_closed, is_removed;
+    bool is_closed, is_removed, has_resigned;
     struct map asked; /* a set of the ids of hosts that were asked to move */
     int64_t asked_until_ms;
     size_t surplus; /* sessions that are still to be passed on */
@@ -180,11 +180,25 @@ static struct placement_verdict judge(struct steering *g, struct peer_status *ow
 
     *own = peers_at(s->peers, 0)->status;
     own->sessions = sessions_count(s) + g->options.count_envoys(g->options.arg);
+    sessions_note_oldest(s, own);
     own->is_stale = store_is_stale(s->store);
     peers_set_status(s->peers, own);
     for (size_t i = 0; i < facts.count; i++)
         servers[i] = peers_at(s->peers, i);
     return placement_decide(&g->placement, &facts);
+}
+
+/* A server whose links are repaired ends its rest, since the next writer may have to resign too. */
+static void follow_fitness(struct steering *g, const struct placement_verdict *v)
+{
+    if (v->resigns) {
+        log_warn("other servers do not reach the writer, so it resigns");
+        store_resign(g->server->store, RESIGN_MS);
+        g->has_resigned = true;
+    } else if (g->has_resigned && v->is_fit) {
+        store_resign(g->server->store, 0);
+        g->has_resigned = false;
+    }
 }
 
 static void tick(struct task *t, unsigned notes)
@@ -208,10 +222,7 @@ static void tick(struct task *t, unsigned notes)
         send_away(g);
     else if (g->surplus > 0)
         pass_on(g, v.best);
-    if (v.resigns) {
-        log_warn("other servers do not reach the writer, so it resigns");
-        store_resign(s->store, RESIGN_MS);
-    }
+    follow_fitness(g, &v);
     if (g->is_removed) /* a tick late, so that the response to the removal gets out */
         loop_stop(s->loop);
     g->is_removed = peers_is_removed(s->peers);

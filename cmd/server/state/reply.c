@@ -64,6 +64,16 @@ static void send_problem(struct serve_request *r, unsigned status, struct json_w
     buf_done(w->out);
 }
 
+void reply_cause(struct serve_request *r, unsigned status, const char *detail, enum err_cause cause)
+{
+    struct buf b;
+    struct json_writer w = begin_problem(&b, status, http_reason(status));
+
+    json_cstr(&w, "detail", detail);
+    json_str_if(&w, "code", str_from(err_cause_name(cause)));
+    send_problem(r, status, &w);
+}
+
 void reply_problem(struct serve_request *r, unsigned status, const char *title, const char *detail)
 {
     struct buf b;
@@ -79,7 +89,7 @@ void reply_err(struct serve_request *r, const struct err *err)
 
     if (status == 503)
         serve_header(r, "retry-after", STR("5"));
-    reply_problem(r, status, http_reason(status), err->text);
+    reply_cause(r, status, err->text, err->cause);
 }
 
 void reply_findings(struct serve_request *r, unsigned status, const char *title,

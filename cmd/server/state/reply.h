@@ -9,6 +9,9 @@ struct findings;
 void reply_json(struct serve_request *r, unsigned status, struct buf *body);
 /* problem+json (RFC 9457) with one detail. */
 void reply_problem(struct serve_request *r, unsigned status, const char *title, const char *detail);
+/* The same, with the name of a cause as `code`. */
+void reply_cause(struct serve_request *r, unsigned status, const char *detail,
+                 enum err_cause cause);
 void reply_err(struct serve_request *r, const struct err *err); /* status from the code */
 void reply_findings(struct serve_request *r, unsigned status, const char *title,
                     const struct findings *f);

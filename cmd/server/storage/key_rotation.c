@@ -12,6 +12,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/random.h"
 #include "mesh/base/text.h"
+#include "mesh/base/version.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/log.h"
@@ -288,7 +289,7 @@ static int check_servers(struct key_rotation *r, struct err *err)
                            "server %.*s cannot be reached, so it would not get the new key: see "
                            "weft status",
                            STR_ARG(x->name));
-        if (strverscmp(arena_str(&r->arena, x->version).p, FIRST_VERSION) < 0)
+        if (version_compare(x->version, STR(FIRST_VERSION)) < 0)
             return err_set(err, ERR_CONFLICT,
                            "server %.*s has version %.*s, which cannot take a new key: upgrade all "
                            "servers first",

@@ -8,6 +8,7 @@
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/storage/etcd_authority.h"
 #include "cmd/server/storage/etcd_upkeep.h"
+#include "cmd/server/storage/leader_check.h"
 #include "cmd/server/storage/member_call.h"
 #include "cmd/server/storage/member_checks.h"
 #include "cmd/server/storage/member_output.h"
@@ -36,6 +37,7 @@ struct managed_etcd {
     struct server_state *server;
     struct own_member own;
     struct etcd_upkeep *upkeep;
+    struct leader_check *leader_check;
     struct member_call *call;
     struct err refusal; /* of the last call; ERR_NONE: none */
     bool has_unit;
@@ -116,6 +118,17 @@ void managed_etcd_keep_running(struct managed_etcd *m)
     m->start_ms = now_ms(m) + START_MS;
     if (start_process(m, &err))
         log_error("etcd cannot be started: %s", err.text);
+}
+
+/* A gentle stop would first try for seconds to hand over the role. */
+static void end_stuck_leader(void *arg)
+{
+    struct managed_etcd *m = arg;
+
+    log_warn("this machine's member leads etcd but cannot commit, so it is restarted: check the "
+             "MTU between the servers");
+    own_member_signal(&m->own, SIGKILL);
+    m->start_ms = now_ms(m) + START_MS;
 }
 
 /* Give the member an empty folder, and start it anew. */
@@ -532,6 +545,7 @@ struct managed_etcd *managed_etcd_new(struct server_state *s)
     m->server = s;
     m->has_unit = getenv(UNIT_VARIABLE) != NULL;
     m->upkeep = etcd_upkeep_new(s->loop);
+    m->leader_check = leader_check_new(s, &m->own, end_stuck_leader, m);
     own_member_init(&m->own, s->settings.state_dir);
     if (own_member_load(&m->own, &err)) {
         if (err.code != ERR_MISSING)
@@ -547,6 +561,7 @@ void managed_etcd_free(struct managed_etcd *m)
         return;
     stop_child(m);
     member_call_cancel(m->call);
+    leader_check_free(m->leader_check);
     etcd_upkeep_free(m->upkeep);
     problem_clear(&m->not_certified);
     own_member_done(&m->own);

@@ -7,20 +7,22 @@
 #include "proxy/rpc/grpc_client.h"
 #include "proxy/wire/tls.h"
 #include "store/etcd/client.h"
+#include "store/etcd/layout.h"
 #include "store/etcd/wire.h"
 
 #define TRY_MS        5000
 #define GOOD_MS       10000 /* between rounds */
 #define FAILING_MS    5000
 #define QUOTA_MS      600000 /* between two reads of it, while the database is below half of it */
-#define REQUEST_BYTES 1024u
+#define REQUEST_BYTES (64u << 10)
+#define LARGE_READS   64
 #define METRICS_BYTES (4u << 20)
 #define QUOTA_METRIC  "\netcd_server_quota_backend_bytes "
 
 enum { NOTE_NEWS = 1, NOTE_TIME = 2 };
 
 /* Only a failure up to READING counts: etcd may refuse the rest to a user with one prefix. */
-enum step { CONNECTING, READING, ASKING_STATUS, LISTING, ASKING_QUOTA, ENDED };
+enum step { CONNECTING, READING, ASKING_STATUS, LISTING, READING_MUCH, ASKING_QUOTA, ENDED };
 
 struct member {
     struct member_checks *checks;
@@ -36,7 +38,7 @@ struct member_checks {
     struct arena arena;
     struct etcd_settings settings;
     char endpoints[ETCD_ENDPOINTS_MAX * (ETCD_ENDPOINT_MAX + 1)];
-    struct buf request;
+    struct buf request, large_request;
     struct task task, *owner;
     unsigned note;
     struct timer timer;
@@ -52,6 +54,8 @@ struct member_checks {
 static void next_step(struct member *m)
 {
     m->is_waiting = false;
+    if (m->step == READING_MUCH)
+        m->report.stalled_rounds = 0;
     if (m->step != ENDED)
         m->step++;
     task_wake(&m->checks->task, NOTE_NEWS);
@@ -167,9 +171,13 @@ static void advance(struct member *m, bool is_late)
 {
     static const char *const methods[] = {[READING] = "/etcdserverpb.KV/Range",
                                           [ASKING_STATUS] = ETCD_STATUS,
-                                          [LISTING] = ETCD_MEMBER_LIST};
-    struct str request = m->step == READING ? buf_str(&m->checks->request) : STR_NONE;
+                                          [LISTING] = ETCD_MEMBER_LIST,
+                                          [READING_MUCH] = "/etcdserverpb.KV/Txn"};
+    struct str request = m->step == READING        ? buf_str(&m->checks->request)
+                         : m->step == READING_MUCH ? buf_str(&m->checks->large_request)
+                                                   : STR_NONE;
 
+    m->report.stalled_rounds += is_late && m->step == READING_MUCH;
     if (is_late && m->step != ENDED)
         fail(m, STR("no answer in time"));
     if (m->step == ENDED)
@@ -247,11 +255,24 @@ static void run(struct task *t, unsigned notes)
     for (struct member *m = c->members; m < c->members + c->count; m++) {
         advance(m, notes & NOTE_TIME);
         has_ended &= !m->channel;
-        if (m->report.bad_rounds > 0 || m->report.status.full_member)
+        if (m->report.bad_rounds > 0 || m->report.stalled_rounds > 0 ||
+            m->report.status.full_member)
             c->pause_ms = MIN(c->pause_ms, FAILING_MS);
     }
     if (has_ended)
         end_round(c);
+}
+
+/* A transaction that only reads, and whose request and reply each fill a packet. */
+static void write_large_request(struct member_checks *c)
+{
+    const struct layout layout = {.prefix = str_from(c->settings.prefix)};
+    const struct etcd_span last = {.key = layout_key(&layout, LAYOUT_LAST, STR_NONE, &c->arena)};
+
+    buf_init(&c->large_request, REQUEST_BYTES);
+    etcd_if_present(&c->large_request, etcd_long_key(c->settings.prefix, &c->arena));
+    for (int i = 0; i < LARGE_READS; i++)
+        etcd_else_range(&c->large_request, last, 0);
 }
 
 struct member_checks *member_checks_start(struct loop *l, const struct etcd_settings *s,
@@ -267,6 +288,7 @@ struct member_checks *member_checks_start(struct loop *l, const struct etcd_sett
     /* The key need not exist: the read proves a leader and the permission. */
     etcd_write_range(&c->request,
                      (struct etcd_span){.key = arena_printf(&c->arena, "%s/@", s->prefix)}, 0, 0);
+    write_large_request(c);
     c->owner = task;
     c->note = note;
     task_init(&c->task, l, run);
@@ -284,6 +306,7 @@ void member_checks_stop(struct member_checks *c)
     timer_stop(&c->timer);
     task_forget(&c->task);
     buf_done(&c->request);
+    buf_done(&c->large_request);
     str_free(c->listed);
     arena_done(&c->list_arena);
     arena_done(&c->arena);

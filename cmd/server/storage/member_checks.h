@@ -2,8 +2,9 @@
  * so does not notice that another is dead or mistyped, or that a limit is near.
  *
  * Flow:      a round opens a connection to each endpoint, reads one key, the member's status and
- *            the list of members, and closes it. It sends no pings, which etcd punishes. Before
- *            etcd 3.6 only /metrics has the quota. The first round begins at once.
+ *            the list of members, tries large packets, and closes it. It sends no pings, which etcd
+ *            punishes. Before etcd 3.6 only /metrics has the quota.
+ *            The first round begins at once.
  * Ownership: the settings are copied. What is returned is valid until the end of the turn.
  * Threads:   the loop given.
  */
@@ -18,7 +19,8 @@ struct task;
 
 struct member_report {
     char endpoint[ETCD_ENDPOINT_MAX + 1];
-    unsigned bad_rounds; /* in a row; 0: it has served the last one */
+    unsigned bad_rounds;     /* in a row; 0: it has served the last one */
+    unsigned stalled_rounds; /* in a row in which it has answered only small requests */
     struct err why;
     int64_t not_before_ms, not_after_ms; /* of its certificate as last seen; 0: never */
     struct etcd_member_status status;    /* zero while it fails, and where etcd does not tell */

@@ -9,6 +9,7 @@
 #include "cmd/server/storage/storage_parts.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/random.h"
+#include "mesh/base/version.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
@@ -43,12 +44,20 @@ const struct etcd_settings *storage_settings(const struct storage *st)
     return status.settings;
 }
 
-/* A clone of the machine lacks the address to which the member of etcd belongs. */
-static bool is_original(const struct storage *st, const char *link)
+/* All copies of a state folder agree on the address that its server had first. */
+static bool is_original(struct store *store, const char *link, struct arena *a)
 {
-    const struct own_member *own = st->managed ? managed_etcd_member(st->managed) : NULL;
+    struct server_row *rows;
+    struct err unread; /* peers.c reports it */
+    size_t count;
 
-    return own && own->is_local && strcmp(own->link, link) == 0 && own_member_has_address(own);
+    if (server_row_list(store, a, &rows, &count, &unread))
+        return false;
+    for (size_t i = 0; i < count; i++) {
+        if (!rows[i].is_removed && str_eq(rows[i].id, etcd_store_id(store, a)))
+            return str_eq(rows[i].first_link, str_from(link));
+    }
+    return false;
 }
 
 static int open_engine(struct storage *st, int64_t wait_ms, struct err *err)
@@ -60,17 +69,18 @@ static int open_engine(struct storage *st, int64_t wait_ms, struct err *err)
 
     arena_init(&a);
     link = server_link_address(&s->settings, &a);
-    st->etcd = etcd_store_open(&(struct etcd_store_options){.store = s->store,
-                                                            .loop = s->loop,
-                                                            .transport = &grpc_transport,
-                                                            .key = st->key,
-                                                            .name = s->name,
-                                                            .address = link,
-                                                            .version = WEFT_VERSION,
-                                                            .format = STORAGE_FORMAT,
-                                                            .is_held = st->looks_left > 0,
-                                                            .is_original = is_original(st, link)},
-                               err);
+    st->etcd = etcd_store_open(
+        &(struct etcd_store_options){.store = s->store,
+                                     .loop = s->loop,
+                                     .transport = &grpc_transport,
+                                     .key = st->key,
+                                     .name = s->name,
+                                     .address = link,
+                                     .version = WEFT_VERSION,
+                                     .format = STORAGE_FORMAT,
+                                     .is_held = st->looks_left > 0,
+                                     .is_original = is_original(s->store, link, &a)},
+        err);
     arena_done(&a);
     if (!st->etcd)
         return -1;
@@ -144,7 +154,8 @@ static void log_changes(struct storage *st)
     st->logged_as_writer = is_writer;
 }
 
-/* Only the others can tell a server that was down that etcd was set back meanwhile. */
+/* Only the others can tell a server that was down that etcd was set back meanwhile, or that the
+ * mesh was recovered without it. */
 static void hear_others(struct storage *st)
 {
     const struct peers *peers = st->server->peers;
@@ -155,7 +166,7 @@ static void hear_others(struct storage *st)
     for (size_t i = 1; i < peers_count(peers); i++) {
         const struct peer_server *x = peers_at(peers, i);
 
-        has_heard_all &= x->is_reachable || x->failure;
+        has_heard_all &= x->is_reachable || (x->failure && x->was_probed);
         if (x->is_reachable && x->status.seq > seq) {
             seq = x->status.seq;
             name = x->name;
@@ -701,7 +712,8 @@ struct str storage_oldest_etcd(const struct storage *st)
     const char *oldest = "";
 
     for (size_t i = 0; st && (r = member_checks_report(st->checks, i)); i++) {
-        if (r->status.version[0] && (!oldest[0] || strverscmp(r->status.version, oldest) < 0))
+        if (r->status.version[0] &&
+            (!oldest[0] || version_compare(str_from(r->status.version), str_from(oldest)) < 0))
             oldest = r->status.version;
     }
     return str_from(oldest);

@@ -78,18 +78,31 @@ static void add_failure(const struct storage *st, const struct member_report *r,
     if (str_eq(server, str_from(st->server->name)) && managed_etcd_has_lost_address(st->managed))
         return; /* managed_etcd_problems() has the remedy */
     if (server.n > 0)
-        problems_add(p, "etcd-member",
-                     "etcd's member %s on server %.*s does not answer (%s), so a further failure "
-                     "may stop all changes: open its ports, or there run systemctl start "
-                     "weft-server " OWN_MEMBER_UNIT
-                     "; if that machine is gone or has a new address: weft server remove %.*s",
-                     r->endpoint, STR_ARG(server), r->why.text, STR_ARG(server));
+        problems_add(
+            p, "etcd-member",
+            "etcd's member %s on server %.*s does not answer (%s), so a further failure "
+            "may stop all changes: check its ports and the MTU, or there run systemctl start "
+            "weft-server " OWN_MEMBER_UNIT
+            "; if that machine is gone or has a new address: weft server remove %.*s",
+            r->endpoint, STR_ARG(server), r->why.text, STR_ARG(server));
     else if (!st->managed)
         problems_add(p, "etcd-member",
                      "etcd's member %s does not answer (%s), so a further failure may stop all "
-                     "changes: start or replace it, or correct the list with weft server move --to "
+                     "changes: start or replace it, check the MTU, or correct the list with weft "
+                     "server move --to "
                      "etcd --endpoints",
                      r->endpoint, r->why.text);
+}
+
+static void add_stall(const struct storage *st, const struct member_report *r, struct problems *p)
+{
+    problems_add(p, "etcd-member",
+                 "etcd's member %s answers small requests of server %s, but no large ones: "
+                 "correct the MTU between them%s",
+                 r->endpoint, st->server->name,
+                 r->status.is_leader && !st->managed
+                     ? ". It is etcd's leader, so stop it if changes fail"
+                     : "");
 }
 
 static void add_expiry(const char *whose, int64_t not_before_ms, int64_t not_after_ms,
@@ -146,6 +159,8 @@ static bool add_members(const struct storage *st, const struct etcd_status *stat
 
         if (reaches_any && r->bad_rounds >= ROUNDS_TOLD)
             add_failure(st, r, a, p);
+        else if (r->bad_rounds == 0 && r->stalled_rounds >= ROUNDS_TOLD)
+            add_stall(st, r, p);
         add_expiry(arena_printf(a, "the certificate of etcd's member %s", r->endpoint).p,
                    r->not_before_ms, r->not_after_ms,
                    st->managed ? "start weft-server on that machine, which renews it"
@@ -259,7 +274,7 @@ static void add_low_disk(const struct server_state *s, struct problems *p)
     uint64_t free_bytes;
 
     if (statvfs(s->settings.state_dir, &fs))
-        return; /* a disk that fails shows as etcd-copy */
+        return; /* a disk that fails shows at the next change */
     free_bytes = (uint64_t)fs.f_bavail * fs.f_frsize;
     if (free_bytes < MIN(DISK_LOW_BYTES, (uint64_t)fs.f_blocks * fs.f_frsize / 10))
         problems_add(p, "server-disk",
@@ -273,6 +288,7 @@ void storage_problems(struct storage *st, struct problems *p)
     struct etcd_status status;
     struct arena a;
 
+    add_low_disk(st->server, p);
     if (!storage_settings(st))
         return;
     arena_init(&a);
@@ -281,7 +297,6 @@ void storage_problems(struct storage *st, struct problems *p)
     if (add_members(st, &status, &a, p) && !status.trouble)
         status.trouble = ETCD_TROUBLE_FULL;
     add_trouble(st, &status, &a, p);
-    add_low_disk(st->server, p);
     note_two_members(st, p);
     key_rotation_problems(st->rotation, p);
     if (st->managed)

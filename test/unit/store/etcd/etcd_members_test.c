@@ -68,3 +68,24 @@ TEST(a_later_rotation_stops_an_earlier_one_and_loses_no_key)
     }
     CHECK(read.count == 0 && etcd_key_eq(&read.seal, &second));
 }
+
+static bool leads(uint64_t member, uint64_t leader)
+{
+    struct etcd_member_status status;
+    struct buf reply;
+    size_t at;
+
+    buf_init(&reply, 256);
+    at = protobuf_begin(&reply, 1);
+    protobuf_uint(&reply, 2, member);
+    protobuf_end(&reply, at);
+    protobuf_uint(&reply, 4, leader);
+    CHECK(etcd_read_status(buf_str(&reply), &status));
+    buf_done(&reply);
+    return status.is_leader;
+}
+
+TEST(a_member_leads_only_if_it_names_itself)
+{
+    CHECK(leads(7, 7) && !leads(7, 8) && !leads(0, 0));
+}

@@ -674,6 +674,20 @@ TEST(a_copy_with_another_name_waits_until_its_original_is_gone)
     node_close(twin);
 }
 
+TEST(an_original_takes_its_id_back_from_a_copy_with_another_address)
+{
+    struct node *a = new_writer(), *twin = start_twin(a, false);
+
+    node_stop(a);
+    UNTIL(store_is_writer(twin->w.store));
+    a->options.is_original = true;
+    a->options.address = "first:15013";
+    node_start(a);
+    UNTIL(store_is_writer(a->w.store) && status_of(twin).trouble == ETCD_TROUBLE_TWIN);
+    node_close(twin);
+    node_close(a);
+}
+
 TEST(of_two_servers_with_one_id_and_name_the_first_is_live_unless_only_the_other_is_reached)
 {
     struct node *a = new_writer(), *twin = start_twin(a, true);

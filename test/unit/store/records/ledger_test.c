@@ -672,6 +672,28 @@ TEST(a_restore_does_not_bring_back_a_grant_that_had_no_certificate)
     }
 }
 
+TEST(a_restore_names_a_later_host_whose_name_is_taken)
+{
+    struct world w = world_open(), restored = world_open();
+    struct ledger_token first = token_of("first", 1), second = token_of("second", 1);
+    struct ledger_join old = join_of(&w, "first", 1), new = join_of(&w, "second", 2);
+    struct registry_host earlier, later;
+    struct ledger_carried carried;
+
+    add_token(&w, &first);
+    add_token(&w, &second);
+    copy_rows(&restored, &w);
+    OK(spend(&restored, &old, &earlier, NULL));
+    new.now_ms = NOW + 2000;
+    new.host_name = old.host_name;
+    OK(spend(&w, &new, &later, NULL));
+    OK(ledger_carry_over(restored.store, w.store, &by_alice, &carried, &w.err));
+    CHECK(carried.hosts == 0 && carried.lost_hosts == 1);
+    CHECK(str_eq(str_from(carried.lost_names[0]), old.host_name));
+    world_close(&w);
+    world_close(&restored);
+}
+
 TEST(a_restored_database_keeps_the_audit_rows_that_continue_its_own)
 {
     struct world w = world_open(), before = world_open();

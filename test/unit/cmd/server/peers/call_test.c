@@ -1,3 +1,4 @@
+#include "cmd/server/peers/envelope.h"
 #include "cmd/server/peers/peers.h"
 #include "test/test.h"
 #include "test/unit/fixtures/server_world.h"
@@ -153,4 +154,25 @@ TEST(a_route_of_a_later_release_is_an_error)
     pass(&t, 0);
     CHECK_INT(t.last_error, ERR_IO);
     rig_close(&t);
+}
+
+TEST(an_error_keeps_its_cause_between_servers)
+{
+    struct err sent, got;
+    struct envelope e;
+    struct arena a;
+    struct buf b;
+    struct json_writer w = envelope_begin(&b, 1000);
+
+    arena_init(&a);
+    (void)err_set(&sent, ERR_UNKNOWN, "any text");
+    (void)err_because(&sent, CAUSE_NOT_COPIED);
+    envelope_write_error(&w, &sent);
+    envelope_end(&w, STR_NONE);
+    CHECK_INT(envelope_read(buf_str(&b), &a, &e, &got), 0);
+    CHECK(envelope_read_error(&e, &got) && got.cause == CAUSE_NOT_COPIED);
+    CHECK_INT(envelope_read(STR("{\"error\":\"io\",\"code\":\"later\"}\n"), &a, &e, &got), 0);
+    CHECK(envelope_read_error(&e, &got) && got.code == ERR_IO && got.cause == CAUSE_NONE);
+    buf_done(&b);
+    arena_done(&a);
 }

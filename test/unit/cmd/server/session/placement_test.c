@@ -191,3 +191,15 @@ TEST(small_differences_and_servers_that_are_not_well_move_nothing)
         CHECK_INT(after(&scenes[i], PLACEMENT_UNEVEN_MS).surplus, 0);
     }
 }
+
+TEST(a_follower_is_fit_once_it_has_links_to_all)
+{
+    struct scene s = scene_of(5, 5, 5);
+
+    s.servers[0].status.links = 1;
+    CHECK(!after(&s, 500).is_fit);
+    s.servers[0].status.links = 2;
+    CHECK(after(&s, 500).is_fit);
+    s.servers[0].is_writer = true;
+    CHECK(!after(&s, 500).is_fit);
+}

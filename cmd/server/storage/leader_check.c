@@ -1,0 +1,112 @@
+#include "cmd/server/storage/leader_check.h"
+
+#include "cmd/server/peers/peers.h"
+#include "cmd/server/storage/member_call.h"
+#include "cmd/server/storage/own_member.h"
+#include "mesh/base/mem.h"
+#include "store/etcd/transport.h"
+#include "store/etcd/wire.h"
+#include "store/etcd/wire_members.h"
+
+#define LOOK_MS       250
+#define AGAIN_MS      500
+#define CALL_MS       1500
+#define REQUEST_BYTES (16u << 10)
+
+enum step { ASKING, WRITING, ASKING_AGAIN };
+
+struct leader_check {
+    struct server_state *server;
+    const struct own_member *own;
+    void (*on_stuck)(void *arg);
+    void *arg;
+    struct task task;
+    struct timer timer;
+    struct member_call *call;
+    enum step step;
+};
+
+static void on_answer(void *arg, int status, struct str text);
+
+static void call_member(struct leader_check *c, enum step step)
+{
+    struct member_request r = {.method = ETCD_STATUS, .timeout_ms = CALL_MS};
+    struct etcd_settings settings;
+    struct buf body;
+    struct arena a;
+
+    arena_init(&a);
+    buf_init(&body, REQUEST_BYTES);
+    settings = own_member_settings(c->own, &a);
+    if (step == WRITING) {
+        r.method = "/etcdserverpb.KV/Txn";
+        etcd_then_delete(&body, (struct etcd_span){.key = etcd_long_key(settings.prefix, &a)});
+    }
+    r.settings = &settings;
+    r.endpoint = str_from(settings.endpoints);
+    r.body = buf_str(&body);
+    c->step = step;
+    c->call = member_call_start(c->server->loop, &r, on_answer, c);
+    buf_done(&body);
+    arena_done(&a);
+}
+
+static void on_answer(void *arg, int status, struct str text)
+{
+    struct leader_check *c = arg;
+    struct etcd_member_status s;
+    bool leads =
+        c->step != WRITING && status == ETCD_OK && etcd_read_status(text, &s) && s.is_leader;
+
+    c->call = NULL;
+    if (c->step == ASKING && leads)
+        call_member(c, WRITING);
+    else if (c->step == WRITING && status == ETCD_DEADLINE_EXCEEDED)
+        call_member(c, ASKING_AGAIN);
+    else if (leads)
+        c->on_stuck(c->arg);
+    if (!c->call)
+        timer_in(&c->timer, AGAIN_MS);
+}
+
+/* Only servers that are a majority without this one can elect another leader. */
+static bool is_majority_silent(const struct peers *peers)
+{
+    size_t silent = 0;
+
+    for (size_t i = 1; i < peers_count(peers); i++)
+        silent += peers_at(peers, i)->is_silent;
+    return 2 * silent > peers_count(peers);
+}
+
+static void run(struct task *t, unsigned notes)
+{
+    struct leader_check *c = CONTAINER(t, struct leader_check, task);
+    const struct peers *peers = c->server->peers;
+
+    (void)notes; /* only the timer wakes it */
+    if (peers && c->own->votes && is_majority_silent(peers) && own_member_pid(c->own))
+        call_member(c, ASKING);
+    else
+        timer_in(&c->timer, LOOK_MS);
+}
+
+struct leader_check *leader_check_new(struct server_state *s, const struct own_member *own,
+                                      void (*on_stuck)(void *arg), void *arg)
+{
+    struct leader_check *c = MEM_NEW(struct leader_check);
+
+    *c = (struct leader_check){.server = s, .own = own, .on_stuck = on_stuck, .arg = arg};
+    task_init(&c->task, s->loop, run);
+    timer_init(&c->timer, &c->task, 1);
+    timer_in(&c->timer, LOOK_MS);
+    return c;
+}
+
+void leader_check_free(struct leader_check *c)
+{
+    member_call_cancel(c->call);
+    timer_stop(&c->timer);
+    task_forget(&c->task);
+    mem_free(c);
+}
