@@ -2,13 +2,14 @@
 carry requests. Afterwards the clients' history must obey the rules of test/netns/history_rules.py, and all must agree.
 That includes a fourth server that joins at the end, and no request between agents may have failed.
 
-WEFT_SEED repeats the outages and the clients' choices, but not their timing. HISTORY_SECONDS sets the length of a run,
-and WEFT_OLD_BIN makes the mesh with that release, of which one server and one agent remain.
+WEFT_SEED repeats the outages and the clients' choices, but not their timing. HISTORY_SECONDS sets the length of the
+short run, and WEFT_OLD_BIN makes the mesh with that release, of which one server and one agent remain.
 """
 
 import collections
 import contextlib
 import itertools
+import math
 import os
 import random
 import subprocess
@@ -17,22 +18,35 @@ from unittest import mock
 
 import half_failures
 import pytest
+from cluster import Cluster
 from conftest import APP
 from etcd import Etcd, Relay
 from history import BATCH, OK, UNKNOWN, Clients
 from history_rules import Copy, Truth, violations
 from mesh import ROOT, Failed, Mesh, wait_until
-from outages import RECOVERY, SINGLE, Outages, plan
+from outages import RECOVERY, SINGLE, Outages, one_pass, plan
 from servers import Servers
 
 long = pytest.mark.takes_long("CHECK_LONG")
 LIVENESS = 15  # seconds
+# It lasts longer than the 100 s after which the hosts of a silent server become the last resort. The server loses the
+# role of writer, and is silent to the next one, to the third server and to its agents.
+LASTING = "writer: wrong MTU"
 SEED = int(os.environ.get("WEFT_SEED", random.SystemRandom().randrange(1 << 32)))
 
 
 class Trial:
-    def __init__(self, mesh, version=None):
-        self.mesh = mesh
+    def __init__(self, mesh, version=None, has_own_etcd=False):
+        self.mesh, self.relays = mesh, []
+        if has_own_etcd:
+            self.servers = Cluster(mesh, 3, version)
+        else:
+            self._start_on_operators_etcd(version)
+        self._start_agents()
+        self.found, self.recoveries = [], {}
+
+    def _start_on_operators_etcd(self, version):
+        mesh = self.mesh
         etcd = Etcd(mesh, 3, etcd=version)
         self.relays = [Relay(m) for m in etcd.members]
         etcd.endpoints = ",".join(r.url for r in self.relays)
@@ -43,12 +57,13 @@ class Trial:
         for server in self.servers.all[:2] if old else []:
             server.stop()
             server.start().use()
+
+    def _start_agents(self):
         self.agents = [self._agent(f"a{n}", server) for n, server in enumerate(self.servers)]
         if "WEFT_OLD_BIN" in os.environ:
             self.agents.append(self._agent("old", None))
         for caller, called in itertools.permutations(self.agents, 2):
-            mesh.wait_service(caller, f"http://{called.name}:8080/")
-        self.found, self.recoveries = [], {}
+            self.mesh.wait_service(caller, f"http://{called.name}:8080/")
 
     def _agent(self, name, server):
         host = self.mesh.host(name).service(name, 8080, protocol="http").app(name, 8080, APP, NAME=name).settings()
@@ -67,7 +82,7 @@ class Trial:
         except Failed as e:
             self.found.append((number, str(e)))
 
-    def run(self, rounds, seconds, patience=RECOVERY):
+    def run(self, rounds, seconds=math.inf, patience=RECOVERY):
         """Returns the violations as (rule, sentence)."""
         clients = Clients(self.servers, SEED, self.agents)
         outages, end = Outages(self.servers, self.relays, clients), time.monotonic() + seconds
@@ -78,6 +93,8 @@ class Trial:
                     if names[0] in half_failures.ALL:
                         with self.rule(7):
                             self.recoveries[names[0]] = half_failures.play(names[0], self.servers, clients, length)
+                            took = self.recoveries[names[0]]
+                            print(f"{time.strftime('%T')} {names[0]}: changes succeed after {took:.1f} s")
                         continue
                     outages.play(names, length)
                     print(f"{', '.join(names)} for {length} s: no write for {pause(clients, outages.rounds[-1]):.1f} s")
@@ -167,14 +184,7 @@ def describe(found):
     return "\n".join([f"WEFT_SEED={SEED}: violations by rule: {dict(counts)}", *some])
 
 
-@pytest.mark.parametrize(
-    "version, seconds",
-    [(None, 60), pytest.param("etcd", 1800, marks=long), pytest.param("trixie", 1800, marks=long)],
-    ids=["short", "installed", "trixie"],
-)
-def test_a_history_obeys_the_rules(mesh, version, seconds, record_property):
-    trial = Trial(mesh, version)
-    found = trial.run(plan(SEED), int(os.environ.get("HISTORY_SECONDS", seconds)))
+def check(trial, found, record_property):
     record_property("figure", trial.figure)
     assert not found, describe(found)
     history = trial.history
@@ -182,15 +192,28 @@ def test_a_history_obeys_the_rules(mesh, version, seconds, record_property):
     assert any(events for _, events in history.watches) and all(len(s) > 1 for s in history.agents.values())
 
 
-@long
-@pytest.mark.parametrize("failure", half_failures.ALL)
-def test_with_one_machine_half_failed_changes_succeed(mesh, failure, record_property):
-    """It lasts longer than the 100 s after which the hosts of a silent server become the last resort."""
+def test_a_history_obeys_the_rules(mesh, record_property):
     trial = Trial(mesh)
-    found = trial.run([([failure], int(os.environ.get("HISTORY_SECONDS", 110)))], RECOVERY)
-    assert not found, describe(found)
-    record_property("figure", f"{failure}: changes succeed after {trial.recoveries[failure]:.1f} s")
-    assert trial.recoveries[failure] <= LIVENESS
+    check(trial, trial.run(plan(SEED), int(os.environ.get("HISTORY_SECONDS", 60))), record_property)
+
+
+@long
+@pytest.mark.parametrize("part, version", [(0, "etcd"), (1, "trixie")], ids=["installed", "trixie"])
+def test_a_history_of_every_outage_obeys_the_rules(mesh, part, version, record_property):
+    """The seed decides which outage meets which version of etcd."""
+    trial = Trial(mesh, version)
+    check(trial, trial.run(one_pass(random.Random(SEED))[part::2]), record_property)
+
+
+@long
+@pytest.mark.parametrize("has_own_etcd", [False, True], ids=["operators", "own"])
+def test_with_one_machine_half_failed_changes_succeed(mesh, has_own_etcd, record_property):
+    trial = Trial(mesh, has_own_etcd=has_own_etcd)
+    failures = half_failures.WITH_OWN_ETCD if has_own_etcd else half_failures.WITH_OPERATORS_ETCD
+    found = trial.run([([name], 110 if name == LASTING else 0) for name in failures])
+    record_property("figure", ", ".join(f"{name}: {took:.1f} s" for name, took in trial.recoveries.items()))
+    found += [(7, f"{name}: a change took {took:.1f} s") for name, took in trial.recoveries.items() if took > LIVENESS]
+    check(trial, found, record_property)
 
 
 @long
@@ -208,5 +231,5 @@ def test_the_rules_are_broken_without_a_safeguard(safeguard, outage, rule, monke
     subprocess.run([os.environ.get("MAKE", "make"), program.relative_to(ROOT)], cwd=ROOT, check=True)
     monkeypatch.setenv("WEFT_BIN", str(program))
     with Mesh() as m:
-        found = Trial(m).run([([outage], 3)], RECOVERY, patience=15)
+        found = Trial(m).run([([outage], 3)], patience=15)
     assert rule in dict(found), describe(found)

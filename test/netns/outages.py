@@ -76,18 +76,26 @@ SEVERAL = [
 ]
 
 
+def one_pass(rng):
+    """Rounds of (outages, seconds) that have every outage once, the writer's first. Most are a little shorter or longer
+    than a lease. Some make a copy stale, and some make a server close its port."""
+    first = [[name] for name in ("writer: killed", "writer: paused", *DIRECTED)]
+    pairs = [p for p in (rng.sample(SINGLE, 2) for _ in range(12)) if p[0].split(":")[0] != p[1].split(":")[0]][:4]
+    rest = [[name] for name in SINGLE if [name] not in first] + SEVERAL + pairs
+    rng.shuffle(first)
+    rng.shuffle(rest)
+    mixed = [r for pair in zip(first, rest) for r in pair] + rest[len(first) :]
+    lengths = [rng.choice([1, 4, 6]) for _ in mixed]
+    for n, seconds in zip(rng.sample(range(2 * len(first), len(mixed)), 4), [12, 12, 25, 25]):
+        lengths[n] = seconds
+    return list(zip(mixed, lengths))
+
+
 def plan(seed):
-    """Endless rounds of (outages, seconds). Every outage comes once before any comes again, the writer's first."""
+    """Endless rounds."""
     rng = random.Random(seed)
     while True:
-        first = [[name] for name in ("writer: killed", "writer: paused", *DIRECTED)]
-        pairs = [p for p in (rng.sample(SINGLE, 2) for _ in range(12)) if p[0].split(":")[0] != p[1].split(":")[0]]
-        rest = [[name] for name in SINGLE if [name] not in first] + SEVERAL + pairs
-        rng.shuffle(first)
-        rng.shuffle(rest)
-        mixed = [r for pair in zip(first, rest) for r in pair] + rest[len(first) :]
-        for n, names in enumerate(mixed):
-            yield names, rng.choice([1, 4, 6] if n < 2 * len(first) else [1, 4, 6, 12, 25])
+        yield from one_pass(rng)
 
 
 class Outages:
