@@ -310,13 +310,16 @@ def test_agents_and_commands_go_on_when_the_writer_loses_its_power(mesh, servers
 
 def test_a_write_whose_answer_is_lost_is_reported_as_unknown_and_not_repeated(mesh, servers):
     follower, writer = servers.followers()[0], servers.writer()
+    env = {"WEFT_TOKEN": succeed(writer.weft("operator", "create", "carol", "--role", "admin")).strip()}
+    link = f"ip saddr {writer.host.ip4} tcp sport {LINK_PORT}"
+    # Nothing arrives from the answer on, which is longer than an acknowledgement and shorter than a beat.
     follower.nft(
-        "table inet blocked {\nchain in {\ntype filter hook input priority -10\n"
-        f"ip saddr {writer.host.ip4} tcp sport {LINK_PORT} ip length > 400 drop\n}}\n}}\n"
+        "table inet blocked {\nset lost { type ipv4_addr; flags dynamic; }\n"
+        "chain in {\ntype filter hook input priority -10\n"
+        f"{link} ip length 450-1450 add @lost {{ ip saddr }}\n{link} ip saddr @lost drop\n}}\n}}\n"
     )
     before = len(writer.get("/v1/tokens")["items"])
     try:
-        env = {"WEFT_TOKEN": succeed(writer.weft("operator", "create", "carol", "--role", "admin")).strip()}
         process = follower.host.start("token", binary(), "token", "create", env=env | {"WEFT_SERVER": follower.address})
         wait_until("the writer has made it", lambda: len(writer.get("/v1/tokens")["items"]) > before)
         writer.kill()
