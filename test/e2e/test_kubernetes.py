@@ -171,6 +171,8 @@ def test_a_host_calls_pods_by_the_converted_services(m):
     assert m.wait_service(vm, f"http://{name}/").body.startswith("spiffe://vm.local/")
     assert vm.tcp(f"{name}:7000", send="hi", until="hi")["got"] == "hi"
     assert vm.tcp(f"{name}:7001", until="hello\n")["got"] == "hello\n"
+    explained = m.control.weft("explain", "vm", f"{name}:80").stdout
+    assert f"another network through {m['k8s'].ip4}:15443" in explained and re.search("mTLS +yes", explained), explained
     assert m.wait_service(m.host("nowhere").join(), f"http://{name}/").body.startswith("spiffe://vm.local/")
 
     (m.control.dir / "cluster.json").write_text("")  # as after a failure of kubectl

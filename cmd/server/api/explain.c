@@ -435,15 +435,22 @@ static void explain_endpoint(struct explanation *e, const struct cluster *c,
             &one, "TLS",
             STR("a DestinationRule starts TLS that is not the mesh's, which fails unless the "
                 "application ends it"));
-    if (h)
+    if (h) {
         explain_call(&one, h, at, cluster_uses_mesh_tls(c, at));
-    else
+    } else if (cluster_uses_mesh_tls(c, at)) {
+        explain_add_step(&one, "mTLS", STR("yes"));
+        explain_add_step(&one, "policy",
+                         STR("unknown: it is no host of this mesh, and decides by its own"));
+    } else {
         explain_add_step(&one, "policy", STR("none: it is outside of the mesh"));
+    }
     e->is_refused = e->is_refused || one.is_refused;
     add_to_group(
         e, g,
         arena_printf(e->a, "%.*s%s%s%s%s%s%s", STR_ARG(at->host), at->host.n ? " " : "",
-                     at->socket.n ? at->socket.p : addr_format(&at->addr, text),
+                     at->socket.n                  ? at->socket.p
+                     : !at->addr.family && through ? "another network"
+                                                   : addr_format(&at->addr, text),
                      at->is_last_resort ? " (away)" : "",
                      at->is_unhealthy ? " (unhealthy; used because of minHealthPercent)" : "",
                      through ? " through " : "", through ? addr_format(through, gateway) : ""),
