@@ -146,6 +146,20 @@ TEST(what_is_too_much_is_refused_in_envoys_words)
     stop(&n, &o);
 }
 
+TEST(another_spelling_of_a_path_does_not_escape_its_limit)
+{
+    struct limit pay = limit("pay", LIMIT_KEY_NONE, 1);
+    struct proxy_node n;
+    struct origin o;
+
+    pay.path_prefix = STR("/api/pay");
+    start(&n, &o, &pay, 1);
+    CHECK_INT(status_of(&n, "/api/pay"), 200);
+    CHECK_INT(status_of(&n, "/api//pay"), 429);
+    CHECK_INT(status_of(&n, "/api/list"), 200);
+    stop(&n, &o);
+}
+
 TEST(a_push_refills_nothing)
 {
     struct limit all = limit("all", LIMIT_KEY_NONE, 2), user = limit("user", LIMIT_KEY_HEADER, 1);
