@@ -6,6 +6,7 @@
 
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/problems.h"
 
 struct custom_metric {
     bool is_gauge;
@@ -66,6 +67,11 @@ uint64_t custom_metrics_change(struct custom_metrics *m, struct str prefix, stru
         *found = (struct custom_metric){c.is_gauge, value};
     }
     pthread_mutex_unlock(&m->lock);
+    if (!found)
+        problem_raise_on(STR("custom metrics"), NULL,
+                         "extensions have defined %u metrics, so further ones are not exported: "
+                         "remove values that vary from their names, and restart the agent",
+                         LIMIT_WASM_METRICS);
     buf_done(&key);
     return value;
 }

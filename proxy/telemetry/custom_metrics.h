@@ -9,7 +9,7 @@
 #include "mesh/base/buf.h"
 
 /* Limit (Wasm): Metric names of modules and scripts.
- * If exceeded: Further metrics are not exported. */
+ * If exceeded: Further metrics are not exported, and `weft status` has a note. */
 #define LIMIT_WASM_METRICS 1000u
 
 struct custom_metrics;
