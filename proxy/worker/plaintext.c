@@ -129,6 +129,7 @@ void plaintext_clear(struct plaintext *p, const struct addr *caller, uint16_t po
     pthread_mutex_lock(&p->lock);
     c = find(p, caller, port, false);
     if (c && c->open > 0) {
+        c->change = c->was_mutual_last ? c->change : ++p->changes;
         c->was_mutual_last = true;
     } else if (c && !c->is_mutual) {
         set_mutual(p, c, true);

@@ -190,6 +190,7 @@ static void report_callers(struct link *l)
         json_uint(&w, "open", list[i].open);
         json_int(&w, "agoMs", MAX(now_ms - list[i].last_ms, (int64_t)0));
         json_flag(&w, "mutual", list[i].is_mutual);
+        json_flag(&w, "mutualLast", list[i].was_mutual_last);
         json_end(&w);
     }
     json_end(&w);

@@ -238,7 +238,8 @@ static int read_request(struct api_call *c, struct str id, struct drain_request 
     if (api_read(c, out, err))
         return -1;
     if (!offers(c->server->registry, id, out->service))
-        return err_set(err, ERR_MISSING, "the host offers no such service");
+        return err_set(err, ERR_MISSING, "the host offers no %s",
+                       out->service.n ? "such service" : "service");
     return 0;
 }
 

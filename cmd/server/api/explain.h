@@ -22,7 +22,18 @@ struct recorded_call {
     struct str authority, method, path; /* a connection has no method */
 };
 
+/* How the clients of a gateway must begin a connection. */
+enum handshake {
+    HANDSHAKE_ANY,
+    HANDSHAKE_NONE,
+    HANDSHAKE_TLS,
+    HANDSHAKE_CLIENT_CERTIFICATE,
+    HANDSHAKE_MESH,
+};
+
 struct prediction {
+    enum handshake handshake;
+    bool lacks_name; /* the gateway's certificate is not valid for the name that is called */
     bool is_refused;
     bool is_duplicate;   /* the caller's agent has recorded it too, and that record counts */
     struct str result;   /* the refusal, or else the route */
@@ -31,6 +42,9 @@ struct prediction {
     uint64_t endpoints_sum; /* equal for the same endpoints */
 };
 
+/* A record does not say how its client has connected, but the rules that served it do. Make `after`
+ * a refusal if such a client can no longer connect. */
+void explain_compare_handshakes(const struct prediction *before, struct prediction *after);
 int explain_predict(struct server_state *s, const struct catalog *all,
                     const struct recorded_call *call, struct arena *a, struct prediction *out,
                     struct err *err) MUST_USE;

@@ -1,6 +1,7 @@
 /* What the files explain*.c share. */
 #pragma once
 
+#include "cmd/server/api/explain.h"
 #include "cmd/server/publish/host_view.h"
 #include "proxy/auth/authenticate.h"
 #include "store/records/registry.h"
@@ -41,6 +42,8 @@ struct explanation {
     struct str identity;          /* that the called host sees */
     struct addr forwarded_for;    /* the client of a gateway; family 0: none */
     bool is_client_unknown;       /* there is such a client, and its address is not known */
+    enum handshake handshake;     /* of that client */
+    bool lacks_name;              /* as in struct prediction */
     /* the called service */
     const struct service *to;
     uint16_t port;

@@ -119,7 +119,10 @@ static void summarize(const struct explanation *e, struct prediction *out)
 {
     bool has_tls = false;
 
-    *out = (struct prediction){.is_refused = e->is_refused, .result = STR("allowed")};
+    *out = (struct prediction){.handshake = e->handshake,
+                               .lacks_name = e->lacks_name,
+                               .is_refused = e->is_refused,
+                               .result = STR("allowed")};
     for (const struct step *s = e->first; s; s = s->next) {
         struct str rest = s->result, place;
 

@@ -5,6 +5,7 @@
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/session/plain_callers.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/clock.h"
 #include "mesh/view/view_cache.h"
@@ -283,9 +284,20 @@ static void foresee_group(const struct impact *m, struct str fqdn, uint16_t port
             .document = arena_printf(a, "WorkloadGroup %.*s/%.*s", STR_ARG(ns), STR_ARG(name))};
 }
 
+/* A plaintext call of a client that has gone over to mutual TLS since. */
+static bool is_outdated(const struct change *x, const struct recorded_call *call)
+{
+    struct addr at = call->from;
+
+    at.port = call->to.port;
+    return call->side == LISTENER_INBOUND &&
+           plain_callers_is_mutual(x->to->plain_callers, &x->plaintext, call->host->id, &at);
+}
+
 /* A call that was served, but that the current rules seem to refuse, has depended on something that
  * is not recorded, or on earlier rules. */
-static void examine_call(struct impact *m, struct server_state *s, bool is_late, struct arena *a)
+static void examine_call(struct impact *m, struct server_state *s, const struct change *x,
+                         bool is_late)
 {
     const struct node *row = m->next_call;
     struct recorded_call call;
@@ -300,12 +312,13 @@ static void examine_call(struct impact *m, struct server_state *s, bool is_late,
         p[BEFORE].is_refused ||
         explain_predict(s, &m->sides[AFTER].catalog, &call, &scratch, &p[AFTER], &ignored)) {
         m->skipped++;
-    } else if (!p[BEFORE].is_duplicate) {
+    } else if (!p[BEFORE].is_duplicate && !is_outdated(x, &call)) {
         m->examined++;
+        explain_compare_handshakes(&p[BEFORE], &p[AFTER]);
         foresee_group(m, call.service, call.to.port, &p[AFTER], &scratch);
         if (p[AFTER].is_refused || !str_eq(p[BEFORE].result, p[AFTER].result) ||
             p[BEFORE].endpoints_sum != p[AFTER].endpoints_sum)
-            add_affected(m, &call, row, p, a);
+            add_affected(m, &call, row, p, x->arena);
     }
     arena_done(&scratch);
 }
@@ -386,7 +399,7 @@ bool impact_step(struct impact *m, struct server_state *s, const struct change *
         else if (has_host_to_open(m))
             examine_ports(m, s, is_late, x->arena);
         else
-            examine_call(m, s, is_late, x->arena);
+            examine_call(m, s, x, is_late);
     } while (!is_done(m) && (uint64_t)(clock_wall_ms() - start_ms) < STEP_MS);
     if (is_done(m)) /* the catalogs borrow documents that the commit replaces */
         impact_done(m);

@@ -18,7 +18,8 @@ struct plain_caller {
     struct addr at; /* the caller's address, with the port that it calls */
     unsigned open;
     int64_t last_ms;
-    bool is_mutual; /* by now; it is kept because another server may remember it otherwise */
+    bool is_mutual;       /* by now; it is kept because another server may remember it otherwise */
+    bool was_mutual_last; /* its newest connection, although older ones may be open */
 };
 
 /* One host that has reported since the server started. */
@@ -161,6 +162,7 @@ static void take_report(struct plain_host *h, const struct node *report, int64_t
         if (!c)
             continue;
         c->is_mutual = node_is_true(n, "mutual");
+        c->was_mutual_last = node_is_true(n, "mutualLast");
         c->open = c->is_mutual ? 0 : (unsigned)open;
         c->last_ms = MAX(now_ms - ago_ms, c->last_ms);
     }
@@ -232,6 +234,7 @@ void plain_callers_export(const struct plain_callers *p, struct json_writer *w, 
             json_uint(w, "open", c->open);
             json_int(w, "agoMs", MAX(now_ms - c->last_ms, (int64_t)0));
             json_flag(w, "mutual", c->is_mutual);
+            json_flag(w, "mutualLast", c->was_mutual_last);
             json_end(w);
         }
         json_end(w);
@@ -257,7 +260,7 @@ static void copy_hosts(const struct map *from, bool is_connected, struct map *to
 
             if (same)
                 *same = (struct plain_caller){c->at, c->open, MAX(c->last_ms, same->last_ms),
-                                              c->is_mutual};
+                                              c->is_mutual, c->was_mutual_last};
         }
     }
 }
@@ -274,6 +277,28 @@ static void merge_hosts(const struct plain_callers *p, const struct elsewhere *e
         take_report(h, elsewhere->rows[i], loop_wall_ms(p->server->loop));
     }
     copy_hosts(&p->hosts, true, out);
+}
+
+bool plain_callers_is_mutual(const struct plain_callers *p, const struct elsewhere *elsewhere,
+                             struct str host_id, const struct addr *at)
+{
+    const struct plain_host *h = map_get(&p->hosts, host_id);
+    const struct plain_caller *c;
+    char text[ADDR_TEXT_MAX];
+    struct map reported;
+    bool is_mutual;
+
+    map_init(&reported);
+    for (size_t i = 0; i < elsewhere->count && !(h && h->is_connected); i++) {
+        if (str_eq(node_text(elsewhere->rows[i], "host"), host_id))
+            take_report(host_for(&reported, host_id), elsewhere->rows[i],
+                        loop_wall_ms(p->server->loop));
+    }
+    h = reported.count > 0 ? map_get(&reported, host_id) : h;
+    c = h ? map_get(&h->callers, str_from(addr_format(at, text))) : NULL;
+    is_mutual = c && (c->is_mutual || c->was_mutual_last);
+    hosts_done(&reported);
+    return is_mutual;
 }
 
 /* ---- callers that a change refuses ---- */

@@ -15,6 +15,7 @@
 
 #define PLAIN_CALLERS_KEEP_MS (7 * 86400000ll)
 
+struct addr;
 struct object;
 struct plain_callers;
 struct server_state;
@@ -24,6 +25,11 @@ void plain_callers_free(struct plain_callers *p); /* NULL is fine */
 
 /* Write what this server knows as an array, for `elsewhere` on the writer. */
 void plain_callers_export(const struct plain_callers *p, struct json_writer *w, const char *name);
+
+/* Has a caller of this host, which once used plaintext, gone over to mutual TLS? `at` is the
+ * caller's address with the port that it calls. */
+bool plain_callers_is_mutual(const struct plain_callers *p, const struct elsewhere *elsewhere,
+                             struct str host_id, const struct addr *at);
 
 /* Write a JSON object about the change from the documents `before` to those `after`:
  *
