@@ -89,7 +89,7 @@ static bool read_flags(struct backup *b)
     const char *mistake = NULL;
     struct stat st;
 
-    b->is_piped = strcmp(a->rest[0], "-") == 0;
+    b->is_piped = strcmp(a->rest[0], "-") == 0 || strcmp(a->rest[0], "/dev/stdout") == 0;
     b->is_remote = is_remote(b);
     if (!b->is_piped && stat(a->rest[0], &st) == 0 && S_ISDIR(st.st_mode))
         b->folder = a->rest[0];
@@ -98,6 +98,8 @@ static bool read_flags(struct backup *b)
     else if (args_has(a, "keep") &&
              (!b->folder || !str_uint(str_from(args_text(a, "keep", "")), 1, UINT32_MAX, &b->keep)))
         mistake = "--keep needs a number above 0, and a folder that exists";
+    else if (!b->folder && str_ends(str_from(a->rest[0]), STR("/")))
+        mistake = "there is no such folder: create it first";
     else if (b->is_remote && args_has(a, "config-dir"))
         mistake = "--config-dir is for this machine's server, and --context for another";
     if (mistake)

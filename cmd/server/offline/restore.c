@@ -72,9 +72,34 @@ static int save_input(struct restore *r, struct err *err)
     return rc;
 }
 
+/* The program that unpacks the file, or NULL. */
+static const char *find_unpacker(const char *path)
+{
+    static const struct {
+        const char *start, *program;
+    } formats[] = {{"\x1f\x8b", "zcat"},
+                   {"\xfd"
+                    "7zXZ",
+                    "xzcat"},
+                   {"\x28\xb5\x2f\xfd", "zstdcat"},
+                   {"BZh", "bzcat"}};
+    char start[8];
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    ssize_t n = fd < 0 ? 0 : pread(fd, start, sizeof(start), 0);
+
+    if (fd >= 0)
+        (void)close(fd); /* it was only read */
+    for (size_t i = 0; n > 0 && i < COUNT(formats); i++) {
+        if (str_starts((struct str){start, (size_t)n}, str_from(formats[i].start)))
+            return formats[i].program;
+    }
+    return NULL;
+}
+
 static int read_source(struct restore *r, struct err *err)
 {
     const char *path = r->scratch ? r->scratch : r->source;
+    const char *unpacker = find_unpacker(path);
     struct store_file *list;
     struct stat st;
     size_t count;
@@ -84,6 +109,9 @@ static int read_source(struct restore *r, struct err *err)
         r->has_authority = true;
         return r->image ? 0 : -1;
     }
+    if (unpacker)
+        return err_set(err, ERR_INVALID, "the backup is compressed: %s FILE | weft restore -",
+                       unpacker);
     r->image = store_image_open(path, false, err);
     if (!r->image || store_image_files(r->image, &r->arena, &list, &count, err))
         return -1;
