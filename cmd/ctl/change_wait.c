@@ -11,6 +11,7 @@
 #define POLL_FIRST_MS 50
 #define POLL_MAX_MS   1000
 #define REFUSAL_MS    2000 /* so long may a refusal be that of an earlier revision */
+#define SILENCE_MS    3000 /* before the hosts that are missing are named */
 #define HOSTS_SHOWN   20u
 
 struct waiting {
@@ -19,7 +20,7 @@ struct waiting {
     struct arena arena;
     /* Names of the hosts to wait for even while they are away, and of those that have it. */
     struct map concerned, done;
-    bool concerns_all;
+    bool concerns_all, has_named;
     size_t missing, refusing;
 };
 
@@ -66,6 +67,15 @@ static void count_hosts(struct waiting *w, const struct call *c)
     }
 }
 
+static bool has_absent_host(struct waiting *w, const struct call *c)
+{
+    const struct node *n = first_host(c);
+
+    while (n && (!is_missing(w, n) || node_is_true(n, "connected")))
+        n = n->next;
+    return n != NULL;
+}
+
 static void print_missing(struct waiting *w, const struct call *c)
 {
     size_t shown = 0;
@@ -83,8 +93,6 @@ static void print_missing(struct waiting *w, const struct call *c)
         else
             fprintf(stderr, "not connected since %.*s\n", STR_ARG(node_text(n, "lastSeen")));
     }
-    fprintf(stderr, "weft: revision %lld is stored, but %zu host%s not have it; see weft status\n",
-            (long long)w->revision, w->missing, w->missing == 1 ? " does" : "s do");
 }
 
 /* ---- later revisions ---- */
@@ -173,7 +181,15 @@ static int poll_once(struct waiting *w, struct call *c, int64_t waited_ms, bool 
         return EXIT_DONE;
     if (is_last || (w->refusing == w->missing && waited_ms >= REFUSAL_MS)) {
         print_missing(w, c);
+        fprintf(stderr,
+                "weft: revision %lld is stored, but %zu host%s not have it; see weft status\n",
+                (long long)w->revision, w->missing, w->missing == 1 ? " does" : "s do");
         return w->refusing == w->missing ? EXIT_REFUSED : EXIT_TIMEOUT;
+    }
+    if (!w->has_named && waited_ms >= SILENCE_MS && has_absent_host(w, c)) {
+        fprintf(stderr, "weft: still waiting for:\n");
+        print_missing(w, c);
+        w->has_named = true;
     }
     output_progress("waiting: %zu of %zu hosts have revision %lld (%lld s)", w->done.count,
                     w->done.count + w->missing, (long long)w->revision,

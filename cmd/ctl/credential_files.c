@@ -1,5 +1,7 @@
 #include "cmd/ctl/credential_files.h"
 
+#include <stdio.h>
+
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -7,6 +9,7 @@
 #include "mesh/format/json_writer.h"
 #include "mesh/format/pem.h"
 #include "mesh/os/file.h"
+#include "pki/cert.h"
 #include "pki/creds.h"
 #include "pki/key.h"
 
@@ -99,6 +102,29 @@ static int check_certificate(const struct args *a, const struct str *texts, stru
     return has_expired ? err_set(err, ERR_INVALID, "%s: the certificate has expired", path) : 0;
 }
 
+/* Only the clients know whether the issuer is a root of theirs. */
+static void warn_of_missing_issuer(const char *path, struct str text)
+{
+    struct buf subject, issuer;
+    struct err checked;
+    struct cert_chain *c = cert_parse_chain(text, &checked);
+
+    buf_init(&subject, CERT_BYTES_MAX);
+    buf_init(&issuer, CERT_BYTES_MAX);
+    if (c && cert_count(c) == 1) {
+        cert_format_subject(c, &subject);
+        cert_format_issuer(c, &issuer);
+    }
+    if (!str_eq(buf_str(&subject), buf_str(&issuer)))
+        fprintf(stderr,
+                "weft: warning: %s has no intermediate certificate, so a client must trust its "
+                "issuer %.*s itself; for a public site, give the full chain\n",
+                path, STR_ARG(buf_str(&issuer)));
+    buf_done(&subject);
+    buf_done(&issuer);
+    cert_free(c);
+}
+
 static void write_document(const struct args *args, const struct str *texts, struct buf *out)
 {
     struct json_writer w = json_writer(out);
@@ -127,6 +153,8 @@ int credential_files_read(const struct args *a, struct buf *out, struct err *err
     rc = read_parts(a, &arena, texts, err);
     if (rc == 0 && args_has(a, "cert"))
         rc = check_certificate(a, texts, err);
+    if (rc == 0 && args_has(a, "cert"))
+        warn_of_missing_issuer(args_text(a, "cert", ""), texts[PART_CERT]);
     if (rc == 0)
         write_document(a, texts, out);
     arena_done(&arena);

@@ -6,6 +6,7 @@
 #include "cmd/ctl/explain_flag.h"
 #include "cmd/ctl/explain_request.h"
 #include "mesh/base/limits.h"
+#include "mesh/expr/url.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 
@@ -29,6 +30,31 @@ static void put_service(struct json_writer *w, struct str text)
         text = str_sub(text, 0, at - 1);
     }
     put_text(w, "service", text);
+}
+
+/* The called service and the path, which a URL gives together. Returns false if it has been said
+ * why they cannot be used. */
+static bool put_target(struct json_writer *w, const struct args *a)
+{
+    const struct str text = str_from(a->rest[1]);
+    const bool is_https = str_starts(text, STR("https://"));
+    struct str path = str_from(args_text(a, "path", ""));
+    struct url url;
+    struct err err;
+
+    if (!is_https && !str_starts(text, STR("http://"))) {
+        put_service(w, text);
+    } else if (url_parse_request(text, &url, &err) || (url.target.n && path.n)) {
+        fprintf(stderr, "weft: %s: write a valid URL, and its path there or in --path\n",
+                a->rest[1]);
+        return false;
+    } else {
+        put_text(w, "service", url.host);
+        put_text(w, "port", url.port.n ? url.port : is_https ? STR("443") : STR("80"));
+        path = url.target.n ? url.target : path;
+    }
+    put_text(w, "path", path);
+    return true;
 }
 
 /* Returns false if a header has no name. */
@@ -128,11 +154,9 @@ static int explain_run(const struct args *a)
     buf_init(&b, LIMIT_OBJECT_BYTES);
     json_object(&w, NULL);
     put_text(&w, "caller", str_from(a->rest[0]));
-    put_service(&w, str_from(a->rest[1]));
     put_text(&w, "method", str_from(args_text(a, "method", "")));
-    put_text(&w, "path", str_from(args_text(a, "path", "")));
     put_text(&w, "token", str_from(args_text(a, "token", "")));
-    if (put_headers(&w, a)) {
+    if (put_target(&w, a) && put_headers(&w, a)) {
         json_end(&w);
         code = call_ask(&c, "POST", STR("/v1/explain"), "application/json", "application/json",
                         buf_str(&b));
@@ -170,6 +194,7 @@ const struct command explain_command = {
     "FLAG is a response flag of an access log or a metric.\n"
     "\n"
     "  weft explain UF,URX\n"
+    "  weft explain edge https://www.example.com/cart\n"
     "  weft explain shop web --path /admin --header 'x-user: ann'\n"
     "  weft explain 6f1c2a0e-93b1-4d0a-8d7e-52f1a9c3b7e4",
     flags,

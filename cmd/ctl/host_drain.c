@@ -12,6 +12,7 @@
 #define DEADLINE    "30s"
 #define POLL_US     200000
 #define TELLING_MS  2000  /* an agent starts to count the deadline when callers have been told */
+#define RETURN_MS   1000  /* for the end of a drain to reach callers */
 #define PATIENCE_MS 60000 /* beyond the deadline, for an agent that is away */
 
 static int ask(struct call *c, const char *method, const char *action, struct str body)
@@ -194,6 +195,26 @@ int host_drain_run(const struct args *a)
     return call_done(&c, EXIT_DONE);
 }
 
+/* Returns -1 once callers use the host again, or an exit code. */
+static int wait_for_return(const struct args *a)
+{
+    const int64_t end_ms = screen_now_ms() + PATIENCE_MS;
+    struct call c;
+    int code;
+
+    call_init(&c, a);
+    while ((code = ask(&c, "GET", "", STR_NONE)) < 0 && find_drain(&c)) {
+        if (screen_now_ms() >= end_ms) {
+            fprintf(stderr, "weft: the agent has not reported the end of the drain: weft status\n");
+            return call_done(&c, EXIT_TIMEOUT);
+        }
+        (void)usleep(POLL_US); /* a signal only shortens it */
+    }
+    if (code < 0)
+        (void)usleep(RETURN_MS * 1000);
+    return call_done(&c, code);
+}
+
 int host_undrain_run(const struct args *a)
 {
     struct call c;
@@ -201,6 +222,8 @@ int host_undrain_run(const struct args *a)
 
     call_init(&c, a);
     code = send_command(&c, "/undrain");
+    if (code < 0 && node_is_true(c.root, "connected"))
+        code = wait_for_return(a);
     if (code < 0 && !output_response(a, &c.body))
         printf("host %s brings %s back into use\n", a->rest[0], describe_target(a));
     return call_done(&c, code < 0 ? EXIT_DONE : code);

@@ -166,6 +166,33 @@ static int add_policies(struct call *c, const struct node *service, struct node 
     return rc;
 }
 
+/* The policies lack callers that use plaintext, and those that agents have not reported yet. A dry
+ * run finds both. It is left out for an operator who may not make one. */
+static void warn_of_refusals(const struct args *a, const struct node *all)
+{
+    struct buf body;
+    struct json_writer w = json_writer(&body);
+    struct err unknown;
+    struct call c;
+
+    buf_init(&body, LIMIT_APPLY_BYTES);
+    json_object(&w, NULL);
+    json_cstr(&w, "apiVersion", "v1");
+    json_cstr(&w, "kind", "List");
+    json_node(&w, "items", all);
+    json_end(&w);
+    call_init(&c, a);
+    if (call_send(&c, "POST", STR("/v1/apply?dryRun&calls"), "application/json", "application/json",
+                  buf_str(&body), &unknown) == 0 &&
+        c.status == 200) {
+        for (const struct node *n = first_of(c.root, "calls.affected"); n; n = n->next)
+            fprintf(stderr, "weft: warning: applying this refuses a recent call: %.*s -> %.*s\n",
+                    STR_ARG(node_text(n, "caller")), STR_ARG(node_text(n, "service")));
+    }
+    (void)call_done(&c, EXIT_DONE);
+    buf_done(&body);
+}
+
 static void print_json(const struct node *all, bool is_list)
 {
     struct output_object o;
@@ -207,6 +234,8 @@ static int suggest(struct call *c, struct str ns, struct str name)
                 name.n ? "" : "in the namespace ", STR_ARG(ns), name.n ? "/" : "", STR_ARG(name));
         return EXIT_NOT_FOUND;
     }
+    if (all->count > 0 && !args_has(c->args, "trial"))
+        warn_of_refusals(c->args, all);
     if (all->count > 0 && output_is_json(c->args))
         print_json(all, name.n == 0 || all->count > 1);
     return all->count > 0 ? EXIT_DONE : EXIT_FINDINGS;

@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include "cmd/agent/host/loopback.h"
+#include "cmd/agent/state/default_caller.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/schema/identity.h"
@@ -229,6 +230,21 @@ int join_services_judge(struct str answer, bool must_pass, struct arena *a, stru
     if (refused > 0)
         printf("  warning    the agent closes the port of a service that is refused\n");
     return 0;
+}
+
+void join_services_warn_of_identity(const struct join_services *s, const char *state_dir,
+                                    struct arena *a)
+{
+    struct agent_member member = {0};
+    struct err unknown;
+
+    if (file_is_absent(arena_printf(a, "%s/" DEFAULT_CALLER_FILE, state_dir).p) &&
+        !agent_member_read(state_dir, &member, &unknown) &&
+        default_caller_is_open(s->all.services, s->all.service_count,
+                               str_from(member.common_services)))
+        printf("  warning    with several services, calls from this host have the identity of none "
+               "of them; to choose one, set default_caller = true for it\n");
+    agent_member_done(&member);
 }
 
 void join_services_warn(const struct join_services *s)

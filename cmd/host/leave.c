@@ -10,12 +10,14 @@
 #include "cmd/agent/certs/recovery.h"
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/config/settings.h"
+#include "cmd/agent/state/default_caller.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/unit.h"
 #include "cmd/host/installation_files.h"
 #include "cmd/host/member_call.h"
 #include "mesh/base/limits.h"
+#include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
 #include "mesh/os/spawn.h"
@@ -179,7 +181,24 @@ static int remove_rules(const struct leave *l, struct err *err)
 
 /* ---- the command ---- */
 
-/* What `weft service add` has written is configuration, and stays like services.d. */
+/* Which of several services the host calls as cannot be told from their files. */
+static bool has_choice_of_caller(const char *path, struct arena *a)
+{
+    const struct node *declared = NULL;
+    struct node *root = NULL;
+    struct err unusable;
+    struct buf text;
+
+    buf_init(&text, LIMIT_API_BODY_BYTES);
+    if (!file_read(path, &text, &unusable) &&
+        !json_read(arena_str(a, buf_str(&text)), a, &root, &unusable))
+        declared = node_get(root, STR("declared"));
+    buf_done(&text);
+    return declared && declared->count > 1 && node_text(root, "service").n > 0;
+}
+
+/* What `weft service add` has written is configuration, and stays like services.d. So does the
+ * identity that the host has taken from one of its services. */
 static int delete_all_but_services(const struct leave *l, struct err *err)
 {
     DIR *folder = opendir(l->agent_dir);
@@ -192,6 +211,8 @@ static int delete_all_but_services(const struct leave *l, struct err *err)
     for (const struct dirent *e; rc == 0 && (e = readdir(folder));) {
         const char *path = arena_printf(&a, "%s/%s", l->agent_dir, e->d_name).p;
 
+        if (strcmp(e->d_name, DEFAULT_CALLER_FILE) == 0 && has_choice_of_caller(path, &a))
+            continue;
         if (strcmp(e->d_name, SERVICES_ADDED) == 0)
             (void)rmdir(path); /* if it is empty */
         else if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0)

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/config/settings.h"
+#include "cmd/agent/health/drains.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "mesh/base/buf.h"
@@ -94,14 +95,13 @@ static int report_refusals(struct str lines, const char *service, struct arena *
     return code;
 }
 
-/* A new service may not have the identity that its owner expects. */
-static void print_identity_note(const struct node *status)
+/* Print those problems or notes of the host whose remedy is this key of a service. */
+static void print_remedies(const struct node *list, struct str key)
 {
-    const struct node *notes = node_get(status, STR("notes"));
     size_t at;
 
-    for (const struct node *n = notes ? notes->first : NULL; n; n = n->next) {
-        if (str_find(n->text, STR("default_caller"), &at))
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        if (str_find(n->text, key, &at))
             fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(n->text));
     }
 }
@@ -126,7 +126,8 @@ int agent_await_registration(const struct args *args, const char *service)
                         "callers do not know of a change: weft status\n");
     else if (code == EXIT_DONE)
         code = report_refusals(node_text(status, "refusals"), service, &a);
-    print_identity_note(status);
+    print_remedies(node_get(status, STR("notes")), STR("default_caller"));
+    print_remedies(node_get(status, STR("problems")), STR("set address = "));
     if (!service && status && node_text(status, "needsRestart").n > 0) {
         fprintf(stderr,
                 "weft: services.d was reloaded, but a change of %.*s in agent.ini needs a restart, "
@@ -134,6 +135,23 @@ int agent_await_registration(const struct args *args, const char *service)
                 STR_ARG(node_text(status, "needsRestart")));
         code = MAX(code, EXIT_FINDINGS);
     }
+    arena_done(&a);
+    return code;
+}
+
+int agent_await_callers(const struct args *args)
+{
+    struct node *status = NULL;
+    struct arena a;
+    int code;
+
+    arena_init(&a);
+    code = read_status(args, &a, &status);
+    if (code == EXIT_DONE && node_is_true(status, "link.connected"))
+        (void)usleep(DRAIN_PROPAGATION_MS * 1000); /* a signal only shortens it */
+    else if (code == EXIT_DONE && node_text(status, "link.problem").n > 0)
+        fprintf(stderr, "weft: warning: no server is connected; until one is, callers do not know "
+                        "of the change: weft status\n");
     arena_done(&a);
     return code;
 }

@@ -20,3 +20,5 @@ int agent_await_registration(const struct args *args, const char *service);
 void agent_await_certificate(const char *socket);
 int reload_run(const struct args *args);  /* weft agent reload */
 int confirm_run(const struct args *args); /* weft agent confirm: see outbound.h */
+/* Wait until callers know that a drain has ended. Returns an exit code. */
+int agent_await_callers(const struct args *args);

@@ -2,6 +2,8 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "cmd/agent/config/services.h"
+#include "cmd/agent/config/settings.h"
 #include "cmd/cli/call.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
@@ -11,6 +13,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/schema/service_name.h"
 
 #define AGENT_SOCKET_FLAG                                                                          \
     {"socket", 's', FLAG_TEXT, "PATH",                                                             \
@@ -180,6 +183,8 @@ static int undrain_run(const struct args *a)
     buf_done(&answer);
     buf_done(&path);
     if (code == EXIT_DONE)
+        code = agent_await_callers(a);
+    if (code == EXIT_DONE)
         (void)print_state(a, "undrained");
     return code;
 }
@@ -233,8 +238,15 @@ static int add_run(const struct args *a)
 
 static int remove_run(const struct args *a)
 {
+    const struct service_name name = service_name_read(str_from(a->rest[0]));
     int code = change_service(a, STR_NONE);
 
+    if (code == EXIT_UNREACHABLE)
+        fprintf(stderr,
+                "weft: while the agent is stopped, delete the service's file instead: "
+                "%s/agent/" SERVICES_ADDED "/%.*s.%.*s%s%.*s.ini\n",
+                args_path(a, "state-dir", "WEFT_STATE_DIR", STATE_DIR), STR_ARG(name.ns),
+                STR_ARG(name.service), name.instance.n ? "." : "", STR_ARG(name.instance));
     if (code == EXIT_DONE)
         code = agent_await_registration(a, a->rest[0]);
     if (code == EXIT_DONE && !print_state(a, "removed"))

@@ -153,6 +153,21 @@ def test_a_host_that_has_called_as_itself_keeps_that_identity(m):
     assert account(shop) == before and shop.status()["callsAs"].endswith(before)
     assert [n for n in shop.status()["notes"] if "default_caller = true" in n]
     assert "keep the host's identity" in shop.weft("agent", "reload").stderr
+    assert (
+        "keep the host's identity"
+        not in shop.service("late", 8090, default_caller="true").weft("agent", "reload").stderr
+    )
+
+
+def test_a_join_says_when_the_host_calls_as_none_of_its_services(m):
+    for name, second, keys, warns in (
+        ("p", "other", {}, True),
+        ("q", "chosen", {"default_caller": "true"}, False),
+        ("r", "exporter", {"namespace": "watch"}, False),
+    ):
+        host = m.host(name).service(name, 8080).service(second, 9100, **keys)
+        assert ("identity of none" in host.weft("join", m.token(), "--name", name).stdout) == warns
+        assert m.control.weft("host", "remove", name).returncode == 0
 
 
 def test_every_host_may_offer_a_common_service(m):
@@ -184,6 +199,7 @@ def test_a_program_that_listens_only_on_loopback_is_a_problem(m):
     assert "address = 127.0.0.1" in host.weft("join", m.token(), "--name", "cache", "--service", "cache:6379").stdout
     host.start_agent()
     wait_until("it is reported", lambda: "loopback-only" in host.status()["problemCodes"])
+    assert "set address = 127.0.0.1" in host.weft("agent", "reload").stderr
     reload(host.service("cache", 6379, address="127.0.0.1"))
     m.wait_service(m["shop"], "http://cache.mesh:6379/")
     assert "loopback-only" not in host.status()["problemCodes"]

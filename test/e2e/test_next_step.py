@@ -2,6 +2,7 @@
 
 import datetime
 import json
+import pathlib
 import re
 import shlex
 
@@ -153,6 +154,63 @@ def test_explain_says_that_the_gateway_does_not_serve_a_name(m):
     assert "gateway" not in weft(m.control, "explain shop other.test", 7)
 
 
+def test_explain_takes_a_url(m):
+    assert weft(m.control, "explain edge https://www.test/a?b") == weft(m.control, "explain edge www.test --path /a?b")
+    assert "web.default.svc.cluster.local:8080" in weft(m.control, "explain shop http://web:8080")
+    assert "--path" in weft(m.control, "explain shop http://web:8080/a --path /b", 2)
+
+
+def refusals(m, line, text=None):
+    done = m.control.weft(*line.split(), "--dry-run", "-o", "json", text=text)
+    return [call["after"] for call in json.loads(done.stdout)["calls"]["affected"] if call["effect"] == "refused"]
+
+
+@pytest.mark.parametrize(
+    "protocol, tls, predicted",
+    [
+        ("HTTP", "{}", "no longer speaks TLS"),
+        ("HTTPS", "{mode: ISTIO_MUTUAL}", "certificate of the mesh"),
+        ("HTTPS", "{mode: MUTUAL, credentialName: both}", "with a client certificate"),
+        ("HTTPS", "{mode: SIMPLE, credentialName: other}", "not valid for this name"),
+        ("HTTPS", "{mode: OPTIONAL_MUTUAL, credentialName: both}", None),
+    ],
+)
+def test_a_dry_run_knows_whether_the_clients_of_a_gateway_can_still_connect(m, protocol, tls, predicted):
+    write_certificate(m.control, "other", site="other.test")
+    weft(m.control, "credential create other --cert other.crt --key other.key")
+    weft(m.control, "credential create both --cert one.crt --key one.key --ca one.crt")
+    wait_until("the call is known", lambda: refusals(m, "apply -f -", GATEWAY.replace("443", "444")))
+    text = GATEWAY.replace("HTTPS", protocol).replace("{mode: SIMPLE, credentialName: www}", tls)
+    said = refusals(m, "apply -f -", text)
+    m.apply(text)
+    real, explained = visit(m, "one"), weft(m.control, "explain edge www.test:443")
+    m.apply(GATEWAY)
+    assert (real == "200 first") == (predicted is None)
+    assert [predicted in line for line in said] == [True] * bool(predicted)
+    assert ("\nclient " in explained) == (protocol == "HTTPS" and predicted is not None)
+
+
+def test_a_certificate_without_its_issuer_gets_a_warning(m):
+    c = m.control
+    c.run("openssl req -new -key one.key -subj /CN=leaf | openssl x509 -req -CA one.crt -CAkey one.key -out leaf.crt")
+    c.run("cat leaf.crt one.crt > chain.crt")
+    for name, warns in (("leaf", True), ("chain", False), ("one", False)):
+        said = weft(c, f"credential create new --cert {name}.crt --key one.key --dry-run")
+        assert ("no intermediate certificate" in said) == warns
+
+
+def test_a_dry_run_forgets_plaintext_that_a_removed_rule_has_caused(m):
+    strict = "{apiVersion: security.istio.io/v1, kind: PeerAuthentication, metadata: {name: all}, "
+    strict += "spec: {mtls: {mode: STRICT}}}"
+    rule = "{apiVersion: networking.istio.io/v1, kind: DestinationRule, metadata: {name: plain}, "
+    m.apply(rule + "spec: {host: shop, trafficPolicy: {tls: {mode: DISABLE}}}}")
+    m.wait_service(m["web"], "http://shop:8080/")
+    wait_until("the call is known", lambda: refusals(m, "apply -f -", strict))
+    m.delete("destinationrule", "plain")
+    m.wait_service(m["web"], "http://shop:8080/")
+    wait_until("no refusal is announced", lambda: not refusals(m, "apply -f -", strict))
+
+
 def test_secure_names_the_policies_that_override_it(m):
     spec = "{selector: {matchLabels: {app: web}}, mtls: {mode: PERMISSIVE}, portLevelMtls: {8080: {mode: DISABLE}}}"
     m.apply(f"apiVersion: security.istio.io/v1\nkind: PeerAuthentication\nmetadata: {{name: old}}\nspec: {spec}\n")
@@ -211,6 +269,13 @@ def test_callers_are_remembered_across_restarts_and_suggested_for_a_namespace(m)
     (c.dir / "all.json").write_text(c.weft("policy", "suggest", "-o", "json").stdout)
     weft(c, "delete -f all.json --wait")
     assert "no host has registered" in weft(c, "policy suggest -n other", 7)
+
+
+def test_a_suggested_policy_names_the_calls_that_it_would_refuse(m):
+    assert "refuses a recent call" not in weft(m.control, "policy suggest web")
+    assert m.control.http(f"http://{m['web'].ip4}:8080/").status == 200
+    warning = f"refuses a recent call: {m.control.ip4} at web"
+    wait_until("the plaintext call is named", lambda: warning in weft(m.control, "policy suggest web"))
 
 
 # ---- rollback ----
@@ -295,6 +360,27 @@ def test_no_request_is_under_way_when_host_drain_returns(m):
     m.wait_service(m["shop"], "http://web:8080/")
 
 
+@pytest.mark.parametrize("where, line", [("control", "host undrain web web"), ("web", "undrain web")])
+def test_callers_use_a_service_when_undrain_returns(m, where, line):
+    weft(m["web"], "drain web --deadline 1s")
+    wait_until("callers avoid it", lambda: m["shop"].http("http://web:8080/").status == 503)
+    weft(m[where], line)
+    assert m["shop"].http("http://web:8080/").status == 200
+
+
+def test_a_stopped_agent_is_named_by_the_commands_that_need_it(m):
+    idle = m.host("idle").join()
+    weft(idle, "service add idle@b port=81")
+    idle.agent.stop()
+    path = pathlib.Path(weft(idle, "service remove idle@b", 3).split()[-1])
+    assert path.is_file()
+    (m.control.dir / "gateway.yaml").write_text(GATEWAY)
+    assert "still waiting for:\n  idle: not connected" in weft(
+        m.control, "apply -f gateway.yaml --wait --timeout 5s", 8
+    )
+    weft(m.control, "host remove idle")
+
+
 # ---- backup ----
 
 
@@ -310,6 +396,9 @@ def test_a_backup_passes_through_pipes_and_leaves_nothing_behind(m):
     assert shell(c, "weft backup - | true", env=env).returncode != 0
     assert shell(c, "weft backup - > /dev/full", env=env).returncode != 0
     assert shell(spare, f"zcat {c.dir}/piped.gz | head -c 9000 | weft restore -", env=env).returncode != 0
+    assert "zcat FILE | weft restore -" in weft(spare, f"restore {c.dir}/piped.gz", 4)
+    assert shell(c, "weft backup /dev/stdout | gzip > piped.gz", env=env).returncode == 0
+    assert "no such folder" in weft(c, "backup absent/", 2)
     done = shell(spare, f"zcat {c.dir}/piped.gz | weft restore -", env=env)
     assert done.returncode == 0, done
     assert not list((c.dir / "tmp").iterdir()) and not (c.dir / "-").exists()
@@ -352,7 +441,9 @@ def test_a_host_that_leaves_is_gone_and_as_it_was_before(m):
     weft(db, "service add cache port=6379")
     weft(c, "host remove db")
     assert "has left" in weft(db, "leave")
-    assert [p.name for p in (db.state / "agent").rglob("*.*")] == ["default.cache.ini"]
+    assert {p.name for p in (db.state / "agent").rglob("*.*")} == {"default.cache.ini", "default-caller.json"}
+    db.join(services="db,cache")
+    wait_until("it calls as before", lambda: db.status()["callsAs"].endswith("/sa/db"))
 
 
 # ---- another machine takes over; these end the mesh ----

@@ -15,10 +15,9 @@
 #include "mesh/schema/service_name.h"
 #include "mesh/snapshot/snapshot.h"
 
-#define ALL            "*"
-#define UNFINISHED     "unfinished" /* in the file: the time that these drains have left */
-#define PROPAGATION_MS 1000         /* for the withdrawal to reach callers */
-#define LOOK_MS        100
+#define ALL        "*"
+#define UNFINISHED "unfinished" /* in the file: the time that these drains have left */
+#define LOOK_MS    100
 
 enum drain_state { DRAIN_TELLING, DRAIN_CLOSING, DRAIN_DONE };
 static const char *const state_names[] = {"telling callers", "closing connections", "drained"};
@@ -156,8 +155,8 @@ static void resume(struct drains *d, struct drain *x, struct str time_left)
     if (!x || !str_int(time_left, INT64_MIN / 2, INT64_MAX / 2, &left_ms))
         return;
     x->state = DRAIN_TELLING;
-    x->propagated_ms = now + PROPAGATION_MS;
-    x->deadline_ms = now + MAX(left_ms, PROPAGATION_MS);
+    x->propagated_ms = now + DRAIN_PROPAGATION_MS;
+    x->deadline_ms = now + MAX(left_ms, DRAIN_PROPAGATION_MS);
     timer_in(&d->timer, LOOK_MS);
 }
 
@@ -194,7 +193,7 @@ static bool step(struct drains *d, struct drain *x, int64_t now)
     if (x->state == DRAIN_TELLING) {
         if (!x->is_shutdown && d->agent->uplink && !d->agent->uplink->is_up) {
             /* without a server, callers still use the service */
-            x->propagated_ms = now + PROPAGATION_MS;
+            x->propagated_ms = now + DRAIN_PROPAGATION_MS;
             x->deadline_ms += LOOK_MS;
             return true;
         }
@@ -265,8 +264,8 @@ int drains_begin(struct drains *d, struct str service, int64_t deadline_ms, stru
     buf_done(&b);
     x->is_shutdown = false;
     x->state = DRAIN_TELLING;
-    x->propagated_ms = now + PROPAGATION_MS;
-    x->deadline_ms = now + PROPAGATION_MS + deadline_ms;
+    x->propagated_ms = now + DRAIN_PROPAGATION_MS;
+    x->deadline_ms = now + DRAIN_PROPAGATION_MS + deadline_ms;
     save(d);
     notify_changed(d);
     timer_in(&d->timer, LOOK_MS);
@@ -283,7 +282,7 @@ void drains_begin_shutdown(struct drains *d, int64_t deadline_ms)
     log_info("draining this host for its shutdown");
     x = add(d, STR(ALL), loop_wall_ms(d->agent->loop));
     x->is_shutdown = d->is_shutdown = true;
-    x->propagated_ms = loop_now_ms(d->agent->loop) + (has_callers ? PROPAGATION_MS : 0);
+    x->propagated_ms = loop_now_ms(d->agent->loop) + (has_callers ? DRAIN_PROPAGATION_MS : 0);
     x->deadline_ms = x->propagated_ms + deadline_ms;
     agent_notify(d->agent, AGENT_OFFER_CHANGED);
     timer_in(&d->timer, 0);

@@ -23,7 +23,8 @@ struct drains;
 struct node;
 struct problems;
 
-#define DRAIN_DEADLINE_MS 30000 /* by default */
+#define DRAIN_DEADLINE_MS    30000 /* by default */
+#define DRAIN_PROPAGATION_MS 1000  /* for the beginning or the end of a drain to reach callers */
 
 struct drains *drains_new(struct agent_state *a);
 void drains_free(struct drains *d); /* NULL is fine, here and below */

@@ -8,6 +8,8 @@
 #include "mesh/os/problems.h"
 #include "mesh/schema/service_name.h"
 
+#define NOTE "default caller"
+
 /* Names are "NAMESPACE/NAME". */
 struct default_caller {
     struct agent_state *agent;
@@ -19,7 +21,7 @@ struct default_caller {
 };
 
 static const struct state_file caller_file = {
-    .name = "default-caller.json",
+    .name = DEFAULT_CALLER_FILE,
     .max_bytes = LIMIT_API_BODY_BYTES,
     .if_unusable = "a host with several services calls as itself",
     .if_unsaved = "a restart may change the identity of this host's calls",
@@ -45,20 +47,27 @@ static void add_label(struct local_service *s, struct str value, struct arena *a
     s->labels.items = items;
 }
 
+static bool is_listed(const struct local_service *s, struct str list)
+{
+    struct str one;
+
+    while (str_next(&list, ',', &one)) {
+        const struct service_name name = service_name_read(str_trim(one));
+
+        if (service_name_is(&name, s))
+            return true;
+    }
+    return false;
+}
+
 /* Every host may have the identity of a common service, so it counts as default_caller = false,
  * unless the host already calls as that service. */
 static bool is_common(const struct default_caller *d, const struct local_service *s,
                       struct arena *a)
 {
-    struct str list = str_from(d->agent->member.common_services), one;
-
-    while (!s->is_gateway && label_of(s).n == 0 && str_next(&list, ',', &one)) {
-        const struct service_name name = service_name_read(str_trim(one));
-
-        if (service_name_is(&name, s))
-            return !str_eq(name_of(s, a), d->service);
-    }
-    return false;
+    return !s->is_gateway && label_of(s).n == 0 &&
+           is_listed(s, str_from(d->agent->member.common_services)) &&
+           !str_eq(name_of(s, a), d->service);
 }
 
 static void replace(struct str *to, struct str text)
@@ -155,7 +164,7 @@ static void report_not_taken(struct str name)
 {
     log_info("calls keep the identity of the host, and do not get that of %.*s", STR_ARG(name));
     problem_raise_on(
-        STR("default caller"), NULL,
+        STR(NOTE), NULL,
         "calls from this host keep the host's identity; to give them that of service "
         "%.*s, set default_caller = true for it, in services.d or with weft service add",
         STR_ARG(name));
@@ -201,6 +210,7 @@ void default_caller_choose(struct default_caller *d, const struct local_service 
     replace(&d->marked, marked);
     d->is_host = !chosen;
     if (chosen) {
+        problem_clear_on(STR(NOTE), NULL);
         has_changed = d->is_host_used || !str_eq(d->service, name_of(chosen, &a));
         replace(&d->service, name_of(chosen, &a));
         d->is_host_used = false;
@@ -216,6 +226,25 @@ void default_caller_mark(const struct default_caller *d, struct local_service *s
         add_label(s, STR("false"), a);
     else if (d && d->marked.n > 0 && str_eq(name_of(s, a), d->marked))
         add_label(s, d->is_host ? STR("false") : STR("true"), a);
+}
+
+bool default_caller_is_open(const struct local_service *services, size_t count,
+                            struct str common_services)
+{
+    const struct local_service *first = NULL;
+    bool has_several = false;
+
+    for (size_t i = 0; i < count; i++) {
+        const struct local_service *s = &services[i];
+
+        if (str_eq(label_of(s), STR("true")))
+            return false;
+        if (s->is_gateway || model_has_callers(s) || label_of(s).n || is_listed(s, common_services))
+            continue;
+        first = first ? first : s;
+        has_several |= !str_eq(s->name, first->name) || !str_eq(s->ns, first->ns);
+    }
+    return has_several;
 }
 
 void default_caller_note_call(struct default_caller *d)

@@ -16,6 +16,8 @@
 
 #include "cmd/agent/state/state.h"
 
+#define DEFAULT_CALLER_FILE "default-caller.json" /* in the agent's folder */
+
 struct default_caller *default_caller_new(struct agent_state *a);
 void default_caller_free(struct default_caller *d);
 
@@ -24,5 +26,9 @@ void default_caller_choose(struct default_caller *d, const struct local_service 
                            size_t count);
 /* Add the label to a copy of a service, if it needs one. */
 void default_caller_mark(const struct default_caller *d, struct local_service *s, struct arena *a);
+/* Would a new host with these services call as itself, because several could give it their
+ * identity? `common_services` is the server's setting. */
+bool default_caller_is_open(const struct local_service *services, size_t count,
+                            struct str common_services);
 /* A program has looked up or called a service. */
 void default_caller_note_call(struct default_caller *d);
