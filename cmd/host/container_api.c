@@ -195,7 +195,6 @@ static bool has_own_label(const struct container *c, const struct node *of_image
     return false;
 }
 
-/* Only an administrator can delete the image of a container that runs. */
 struct str container_api_judge_labels(const struct container *c, struct str answer)
 {
     struct str refusal = STR_NONE;
@@ -204,7 +203,8 @@ struct str container_api_judge_labels(const struct container *c, struct str answ
     struct err err;
 
     if (str_eq(str_sub(answer, 9, 3), STR("404")))
-        return refusal;
+        return STR("its image has been deleted, so its labels may be those of the image; start it "
+                   "anew from an image that exists");
     arena_init(&a);
     if (read_body(answer, &a, &image, &err))
         refusal = STR("its runtime does not tell the labels of its image; check that with docker "

@@ -129,7 +129,7 @@ static int judge_labels(const struct runtime *r, struct container_list *list, st
     char path[PATH_BYTES];
 
     for (struct container *c = list->items; c < list->items + list->count; c++) {
-        if (!c->labels || c->image.n == 0 || was_accepted(r, c))
+        if (!c->labels || was_accepted(r, c))
             continue;
         (void)snprintf(path, sizeof(path), "/images/%.*s/json", STR_ARG(c->image)); /* a hash */
         if (get(r, path, answer, err))

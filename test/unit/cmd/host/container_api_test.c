@@ -73,7 +73,7 @@ TEST(labels_count_only_if_one_is_not_that_of_the_image)
         {"200 OK\r\n\r\n{\"Config\":{\"Labels\":{\"weft.service\":\"b\"}}}", NULL},
         {"200 OK\r\n\r\n{\"Config\":{\"Labels\":null}}", NULL},
         {"200 OK\r\n\r\n{}", NULL},
-        {"404 Not Found\r\n\r\n{}", NULL},
+        {"404 Not Found\r\n\r\n{}", "has been deleted"},
         {"500 Error\r\n\r\n{}", "does not tell"},
         {"200 OK\r\n\r\n{\"Config\":", "does not tell"},
     };
