@@ -831,6 +831,11 @@ void proxy_show_callers(struct proxy *p, uint32_t mark)
     atomic_store_explicit(&p->shared.callers.mark, mark, memory_order_relaxed);
 }
 
+struct gate *proxy_gate(struct proxy *p)
+{
+    return &p->shared.gate;
+}
+
 void proxy_hide_callers(struct proxy *p, const struct addr *apps, size_t count)
 {
     callers_hide(&p->shared.callers, apps, count);

@@ -109,6 +109,9 @@ void proxy_show_callers(struct proxy *p, uint32_t mark);
 /* The exceptions from that: see callers_hide. */
 void proxy_hide_callers(struct proxy *p, const struct addr *apps, size_t count);
 
+/* See proxy/worker/gate.h. */
+struct gate *proxy_gate(struct proxy *p);
+
 /* Who calls services of this host without mutual TLS (proxy/worker/plaintext.h). */
 struct plaintext *proxy_plaintext(struct proxy *p);
 

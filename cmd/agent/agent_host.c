@@ -516,9 +516,11 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     plan.callers = callers;
     plan.caller_count =
         caller_keys_list_users(a->state.self.services, a->state.self.service_count, callers);
+    containers_set_listed(a->containers, container_services_listed_ms(a->parts.container_services));
     containers_plan(a->containers, &plan);
     container_services_plan(a->parts.container_services, &plan);
     container_guard_plan(a->parts.container_guard, &plan);
+    container_guard_show_ports(a->parts.container_guard, a->firewall_gate);
     outbound_plan(a->parts.outbound, &plan);
     if (a->parts.names)
         names_plan_bypasses(a->parts.names, &plan);

@@ -6,19 +6,24 @@
 #include <string.h>
 
 #include "cmd/agent/capture/bridges.h"
+#include "cmd/agent/capture/firewall.h"
 #include "cmd/agent/capture/nft_script.h"
 #include "cmd/agent/capture/routes.h"
+#include "cmd/agent/capture/ruleset.h"
 #include "cmd/agent/capture/xtables.h"
 #include "cmd/agent/config/caller_keys.h"
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/host/conflicts.h"
 #include "cmd/agent/host/containers.h"
+#include "cmd/agent/host/firewall_report.h"
 #include "cmd/agent/host/ssh_ports.h"
+#include "cmd/agent/host/translation.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
 #include "mesh/base/limits.h"
+#include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 
 struct preview {
@@ -113,20 +118,77 @@ static void note_shared_address(struct problems *out)
     freeifaddrs(all);
 }
 
+static enum capture_mode choose_backend(enum capture_mode wanted)
+{
+    struct capture *c;
+    struct err ignored; /* without root, what the kernel supports is not known */
+
+    if (wanted != CAPTURE_AUTO)
+        return wanted;
+    c = capture_open(wanted, &ignored);
+    wanted = c && strcmp(capture_backend(c), "iptables") == 0 ? CAPTURE_IPTABLES : CAPTURE_NFTABLES;
+    capture_close(c, false);
+    return wanted;
+}
+
+/* What container_guard.c reports once the agent runs. */
+static void check_iptables(const struct agent_settings *s, const struct capture_plan *plan,
+                           const struct containers *containers, struct problems *out)
+{
+    struct addr host = s->address, to;
+    struct bridges filtered = {0};
+    struct err ignored; /* rules that cannot be read count as none */
+    struct buf rules;
+
+    (void)!bridges_find_filtered(&filtered, &ignored);
+    buf_init(&rules, RULESET_BYTES);
+    if (firewall_read(&rules, &ignored))
+        buf_clear(&rules);
+    for (size_t i = 0; i < plan->local_count && !host.family; i++) {
+        to = plan->local[i].base;
+        to.ip[to.family == 4 ? 3 : 15] |= 1;
+        (void)!local_address_towards(&to, &host); /* the address of a bridge */
+    }
+    for (size_t i = 0; i < plan->inbound_count; i++) {
+        host.port = plan->inbound[i].port;
+        if (host.family && translation_find(&host, s->marks.own, &to) &&
+            containers_has_address(containers, &to))
+            firewall_report_published(s, buf_str(&rules), host.port, out);
+        if (filtered.count > 0)
+            firewall_report_bridged(s, buf_str(&rules), host.port, &filtered, out);
+    }
+    buf_done(&rules);
+}
+
 void preview_conflicts(const struct agent_settings *s, struct problems *out)
 {
-    struct conflict_query query = {.mark_mask = s->marks.mask};
+    struct conflict_query query = {.mark_mask = s->marks.mask,
+                                   .has_firewall_checks = s->firewall_checks};
+    struct agent_state agent = {.settings = *s, .self.address = s->address};
+    struct containers *containers;
+    struct err ignored; /* without a loop, containers are not looked for */
     struct preview p;
 
     if (s->capture == CAPTURE_OFF)
         return;
+    agent.loop = loop_new(&ignored);
+    containers = agent.loop ? containers_new(&agent) : NULL;
     (void)make_plan(&p, s, CAPTURE_OPEN);
     for (size_t i = 0; i < p.plan.inbound_count; i++)
         conflicts_add_port(&query, p.plan.inbound[i].port);
+    containers_plan(containers, &p.plan);
+    query.has_containers = p.plan.has_containers;
+    query.has_aardvark = containers_use_aardvark(containers);
+    str_fit(query.ipv6_bridge, sizeof(query.ipv6_bridge), containers_ipv6_bridge(containers));
     conflicts_find(&query, out);
+    if (p.plan.inbound_count > 0 && choose_backend(s->capture) == CAPTURE_IPTABLES)
+        check_iptables(s, &p.plan, containers, out);
     if (p.plan.inbound_count > 0)
         note_shared_address(out);
     arena_done(&p.arena);
+    containers_free(containers);
+    if (agent.loop)
+        loop_free(agent.loop);
 }
 
 void preview_print_conflicts(const char *config_dir, const char *state_dir)
@@ -147,19 +209,6 @@ void preview_print_conflicts(const char *config_dir, const char *state_dir)
 }
 
 /* ---- weft agent rules ---- */
-
-static enum capture_mode choose_backend(enum capture_mode wanted)
-{
-    struct capture *c;
-    struct err ignored; /* without root, what the kernel supports is not known */
-
-    if (wanted != CAPTURE_AUTO)
-        return wanted;
-    c = capture_open(wanted, &ignored);
-    wanted = c && strcmp(capture_backend(c), "iptables") == 0 ? CAPTURE_IPTABLES : CAPTURE_NFTABLES;
-    capture_close(c, false);
-    return wanted;
-}
 
 static void write_iptables(const struct capture_plan *p, uint8_t family, struct buf *out)
 {

@@ -187,19 +187,20 @@ static const struct addr *destination(const struct tunnel *t, struct addr *named
     return names_pick(t->worker, named_host(t, room), port, named) ? named : NULL;
 }
 
-static bool choose_endpoint(struct tunnel *t)
+static enum outcome choose_endpoint(struct tunnel *t)
 {
     uint64_t hash;
     bool has_key = balance_hash_connection(t->info.cluster, &t->conn->client.info.remote, &hash);
     struct addr named;
+    enum outcome why = client_pick(&t->conn->client, t->info.cluster, destination(t, &named),
+                                   &t->connecting->tried, has_key ? &hash : NULL, &t->to);
 
-    if (!pick_begin(t->worker, t->info.cluster, destination(t, &named), &t->connecting->tried,
-                    has_key ? &hash : NULL, &t->to))
-        return false;
+    if (why != OUTCOME_NONE)
+        return why;
     pick_observe(&t->to, &t->observed, true);
     t->info.endpoint = t->to.endpoint;
     t->info.upstream_host = t->to.addr;
-    return true;
+    return OUTCOME_NONE;
 }
 
 /* The endpoint is kept for the access log. */
@@ -272,9 +273,9 @@ static enum tunnel_state on_choose(struct tunnel *t)
     host = named_host(t, room);
     if (host.n > 0 && !names_know(t->worker, host))
         return await_name(t, host);
-    if (!choose_endpoint(t))
-        return end(t, t->info.cluster->kind == CLUSTER_NOWHERE ? OUTCOME_UNKNOWN_DESTINATION
-                                                               : OUTCOME_NO_ENDPOINT);
+    why = choose_endpoint(t);
+    if (why != OUTCOME_NONE)
+        return end(t, t->info.cluster->kind == CLUSTER_NOWHERE ? OUTCOME_UNKNOWN_DESTINATION : why);
     balance_tried_add(&t->connecting->tried, &t->info.upstream_host);
     return dial(t);
 }

@@ -41,14 +41,14 @@ static const struct addr *destination(const struct exchange *x, struct addr *nam
                : NULL;
 }
 
-static bool pick(struct exchange *x, struct picked *out)
+static enum outcome pick(struct exchange *x, struct picked *out)
 {
     struct addr named;
 
     x->tried.may_repeat = !avoids_previous(x);
     x->tried.goes_remote = x->retry->goes_remote;
-    return pick_begin(x->worker, x->info.cluster, destination(x, &named), &x->tried, key_hash(x),
-                      out);
+    return client_pick(x->client, x->info.cluster, destination(x, &named), &x->tried, key_hash(x),
+                       out);
 }
 
 static dial_move_fn move;
@@ -103,12 +103,13 @@ static void move(struct dial_watch *d)
 enum outcome attempt_open(struct exchange *x, bool fresh)
 {
     struct attempt *a = &x->own_attempt;
+    enum outcome why;
 
     *a = (struct attempt){
         .exchange = x, .worker = x->worker, .started_ms = loop_now_ms(x->worker->loop)};
-    if (!pick(x, &a->to))
-        return x->info.cluster->kind == CLUSTER_NOWHERE ? OUTCOME_UNKNOWN_HOST
-                                                        : OUTCOME_NO_ENDPOINT;
+    why = pick(x, &a->to);
+    if (why != OUTCOME_NONE)
+        return x->info.cluster->kind == CLUSTER_NOWHERE ? OUTCOME_UNKNOWN_HOST : why;
     x->info.upstream_local = (struct addr){0};
     x->info.upstream_uri = STR_NONE;
     x->info.upstream_tls_version = x->info.upstream_tls_cipher = NULL;

@@ -50,16 +50,23 @@ static bool has_rules(const struct client *c, const struct snapshot *s)
     return c->socket != SOCKET_BOUND || snapshot_bound(s, &c->socket_at);
 }
 
+static void find_owner(struct client *c)
+{
+    struct worker *w = c->worker;
+
+    if (!w->owners)
+        w->owners = owners_new();
+    if (c->owner.state == OWNER_UNASKED)
+        c->owner = owner_find(w->owners, &c->info.remote, &c->info.original);
+}
+
 static struct snap *find_part(struct client *c, struct snap *whole)
 {
     struct worker *w = c->worker;
     struct snap *best = whole;
     unsigned closest = 0, doubt = 0;
 
-    if (!w->owners)
-        w->owners = owners_new();
-    if (c->owner.state == OWNER_UNASKED)
-        c->owner = owner_find(w->owners, &c->info.remote, &c->info.original);
+    find_owner(c);
     if (c->owner.state == OWNER_GONE)
         return NULL;
     for (size_t i = 0; i < whole->root->caller_count; i++) {
@@ -172,4 +179,40 @@ struct str client_server_name(const struct client *c)
     const struct own_headers *h = &c->worker->snap->root->headers;
 
     return c->info.kind == LISTENER_OUTBOUND ? h->outbound_server : h->server;
+}
+
+/* The firewall has seen a call by address as it is. */
+static bool passes_gate(void *arg, const struct addr *endpoint)
+{
+    struct client *c = arg;
+    const struct gate *gate = &c->worker->proxy->gate;
+    unsigned kinds = atomic_load(&gate->kinds);
+    struct gate_call call;
+
+    if (kinds == 0 || (endpoint->family != 4 && endpoint->family != 6))
+        return true;
+    call =
+        (struct gate_call){GATE_INBOUND, c->info.remote, c->info.original, *endpoint, GATE_NO_USER};
+    if (c->socket == SOCKET_OUTBOUND && !addr_eq(endpoint, &c->info.original)) {
+        find_owner(c);
+        call.kind = c->owner.state == OWNER_ELSEWHERE ? GATE_FROM_CONTAINER : GATE_FROM_HOST;
+        if (c->owner.state == OWNER_KNOWN || c->owner.state == OWNER_CLOSED)
+            call.user = c->owner.user;
+    } else if (c->info.kind != LISTENER_INBOUND || c->info.is_from_host) {
+        return true;
+    } else if (c->info.balancer.family) {
+        call.from = c->info.balancer;
+    }
+    return !(kinds & BIT(call.kind)) || gate->admits(gate->arg, &call);
+}
+
+enum outcome client_pick(struct client *c, const struct cluster *cluster,
+                         const struct addr *original, const struct balance_tried *tried,
+                         const uint64_t *hash, struct picked *out)
+{
+    if (!pick_begin(c->worker, cluster, original, tried, hash, out))
+        return OUTCOME_NO_ENDPOINT;
+    return pick_restrict(c->worker, cluster, tried, hash, passes_gate, c, out)
+               ? OUTCOME_NONE
+               : OUTCOME_FIREWALL_REFUSED;
 }

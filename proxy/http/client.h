@@ -13,6 +13,9 @@
 #include "proxy/worker/trust.h"
 #include "proxy/worker/worker.h"
 
+struct balance_tried;
+struct picked;
+
 struct client {
     struct connection_info info;
     struct worker *worker;
@@ -51,6 +54,11 @@ bool client_is_misdirected(const struct client *c, const struct listener *l,
 const struct site *client_site(struct client *c, struct str host);
 /* The original destination. NULL on a bound listener, where dialling it would loop. */
 const struct addr *client_destination(const struct client *c);
+/* Begin a pick (proxy/upstream/pick.h) among the endpoints that the host's firewall lets this
+ * client call. Returns OUTCOME_NONE, OUTCOME_NO_ENDPOINT or OUTCOME_FIREWALL_REFUSED. */
+enum outcome client_pick(struct client *c, const struct cluster *cluster,
+                         const struct addr *original, const struct balance_tried *tried,
+                         const uint64_t *hash, struct picked *out);
 /* The value of the Server header, or empty. Valid until the next snapshot. */
 struct str client_server_name(const struct client *c);
 /* The outcome for a protocol error in the client's HTTP version. */

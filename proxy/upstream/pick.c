@@ -1,5 +1,6 @@
 #include "proxy/upstream/pick.h"
 
+#include "mesh/base/random.h"
 #include "mesh/os/local_address.h"
 #include "mesh/snapshot/member_table.h"
 #include "proxy/upstream/upstream.h"
@@ -118,6 +119,45 @@ bool pick_begin(struct worker *w, const struct cluster *c, const struct addr *or
     if (!choose(w, c, original, tried, hash, out))
         return false;
     endpoint_block_begin(out->block);
+    return true;
+}
+
+/* An endpoint that the balancer would avoid is the last resort. */
+static size_t find_passing(const struct cluster_view *v, uint64_t start,
+                           const struct balance_tried *tried, pick_test_fn *passes, void *arg)
+{
+    size_t found = BALANCE_NONE;
+
+    for (size_t k = 0; k < v->set->count; k++) {
+        size_t i = (start % v->set->count + k) % v->set->count;
+
+        if (!passes(arg, &v->set->endpoints[i].addr))
+            continue;
+        if (balance_may_take(v, i, tried))
+            return i;
+        found = i;
+    }
+    return found;
+}
+
+bool pick_restrict(struct worker *w, const struct cluster *c, const struct balance_tried *tried,
+                   const uint64_t *hash, pick_test_fn *passes, void *arg, struct picked *p)
+{
+    bool is_balanced = p->endpoint && c->balance != BALANCE_DIALLED;
+    struct cluster_view *v;
+    size_t i;
+
+    if (passes(arg, &p->addr))
+        return true;
+    pick_end(p);
+    if (!is_balanced)
+        return false;
+    v = worker_view(w, c);
+    i = find_passing(v, hash ? *hash : random_next(&w->rng), tried, passes, arg);
+    if (i == BALANCE_NONE)
+        return false;
+    pick_endpoint(p, v, i);
+    endpoint_block_begin(p->block);
     return true;
 }
 

@@ -27,6 +27,13 @@ struct picked {
 bool pick_begin(struct worker *w, const struct cluster *c, const struct addr *original,
                 const struct balance_tried *tried, const uint64_t *hash,
                 struct picked *out) MUST_USE;
+typedef bool pick_test_fn(void *arg, const struct addr *endpoint);
+
+/* Replace a pick of this turn by another endpoint of the cluster, unless it passes the test. False
+ * if none does; the pick has then ended. */
+bool pick_restrict(struct worker *w, const struct cluster *c, const struct balance_tried *tried,
+                   const uint64_t *hash, pick_test_fn *passes, void *arg,
+                   struct picked *p) MUST_USE;
 /* Like pick_begin, for an address that stands in for the endpoints: that of a forward proxy. */
 void pick_begin_at(struct worker *w, const struct cluster *c, const struct addr *at,
                    struct picked *out);

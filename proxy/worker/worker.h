@@ -24,6 +24,7 @@
 #include "proxy/wire/splice.h"
 #include "proxy/worker/admission.h"
 #include "proxy/worker/callers.h"
+#include "proxy/worker/gate.h"
 #include "proxy/worker/overload.h"
 #include "proxy/worker/plaintext.h"
 #include "proxy/worker/policy_counts.h"
@@ -149,6 +150,7 @@ struct proxy_shared {
     struct admission admission;
     struct overload overload;
     struct callers callers;
+    struct gate gate;
     struct plaintext plaintext;
     struct protocol_hints protocol_hints;
     struct draining *draining;

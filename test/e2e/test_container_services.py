@@ -241,15 +241,83 @@ def test_a_container_outside_the_bridges_is_reported(m):
 
 
 @LONG
-def test_an_internal_network_and_rules_of_docker_user_are_notes(m):
+def test_an_internal_network_is_a_note(m):
     box = m["box"]
-    box.must("podman network create --internal inside && iptables -I DOCKER-USER -s 192.0.2.9 -j DROP")
+    box.must("podman network create --internal inside")
     box.launch("podman", "inside", "--network inside --label weft.service=lax/inside:8080")
     wait_answers(m, "http://inside.lax:8080/", "inside")
-    for words in ("as with an internal network", "DOCKER-USER do not see"):
-        wait_until(f"status says: {words}", lambda: words in json.dumps(box.status()))
+    wait_until("status says so", lambda: "as with an internal network" in json.dumps(box.status()))
     assert "callers-hidden" not in box.status()["problemCodes"]
-    box.must("podman rm -f -t0 inside && iptables -D DOCKER-USER 1")
+    box.must("podman rm -f -t0 inside")
+
+
+@LONG
+def test_docker_user_judges_calls_to_a_labelled_container(m):
+    box, url = m["box"], "http://fenced.lax:8080/"
+    box.launch("docker", "fenced", "--label weft.service=lax/fenced:8080 --label weft.protocol=http")
+    wait_answers(m, url, "fenced")
+    box.must(f"iptables -I DOCKER-USER -i eth0 -s {m['web'].ip4} -p tcp --dport 8080 -j DROP")
+    wait_answers(m, url, 403)
+    box.must(f"iptables -R DOCKER-USER 1 -i eth0 ! -s {m['web'].ip4} -j DROP")
+    wait_answers(m, url, "fenced")
+    box.must("docker rm -f fenced && iptables -D DOCKER-USER 1")
+
+
+@LONG
+def test_a_call_by_name_takes_only_the_instances_that_the_firewall_admits(m):
+    box, url = m["box"], "http://pair.lax:8080/"
+    hosts = [m.host(name).service("pair", 8080, protocol="http", namespace="lax") for name in ("left", "right")]
+    for h in hosts:
+        h.app(h.name, 8080, APP, NAME=h.name).join(services="lax/pair")
+    caller = box.container("docker", "choosy")
+
+    def wait_served_by(*expected):
+        def seen():
+            return {json.loads(a.body)["app"] if a.status == 200 else a.status for a in caller.many(url, 20)}
+
+        wait_until(f"the answers are {expected}", lambda: seen() == set(expected))
+
+    wait_served_by("left", "right")
+    for h, rest in zip(hosts, ("right", 403)):
+        box.must(f"iptables -I DOCKER-USER -i docker0 -d {h.ip4} -j DROP")
+        wait_served_by(rest)
+    box.must("docker rm -f choosy && iptables -D DOCKER-USER 1 && iptables -D DOCKER-USER 1")
+
+
+@LONG
+def test_a_container_is_closed_until_the_agent_knows_it(m):
+    box = m["box"]
+    neighbour = box.container("docker", "early")
+    box.must("systemctl kill -s STOP weft-containers")
+    try:
+        late = box.container("docker", "late", "--label weft.service=orders:8080")
+        assert neighbour.http(f"http://{late.ip4}:8080/", timeout=1).status == 0
+        assert late.http(f"http://{neighbour.ip4}:8080/").status == 200
+    finally:
+        box.must("systemctl kill -s CONT weft-containers")
+    wait_answers(m, "http://orders:8080/", "late")
+
+    box.must("docker stop -t0 late")
+    wait_until("the service is gone", lambda: "orders" not in json.dumps(box.status()["services"]))
+    box.must("systemctl stop weft-agent && weft agent release --all")
+    try:
+        box.launch("docker", "filler")  # takes the address
+        box.must("systemctl restart weft-guard-boot")
+        box.must("docker start late")
+        address = box.must("docker inspect --format {{.NetworkSettings.IPAddress}} late").strip()
+        wait_until("it listens", lambda: box.http(f"http://{address}:8080/").status == 200)
+        assert address != late.ip4 and neighbour.http(f"http://{address}:8080/", timeout=1).status == 0
+    finally:
+        box.must("systemctl start weft-agent && docker rm -f early late filler")
+
+
+@LONG
+def test_short_names_in_a_network_of_podman_are_noted_with_their_cure(m):
+    box, call = m["box"], "box timeout 8 wget -qO- http://web:8080/"
+    box.must("podman network create named && podman run -d --name named --network named box serve")
+    wait_until("status says so", lambda: "--dns-search mesh" in json.dumps(box.status()["notes"]))
+    assert identity(box.must(f"podman run --rm --network named --dns-search mesh {call}")).startswith("host-")
+    box.must("podman rm -f -t0 named && podman network rm named")
 
 
 @LONG

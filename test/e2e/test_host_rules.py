@@ -71,7 +71,7 @@ def test_the_remedy_has_free_bits_and_a_rule_that_names_bypass_is_noted(m):
     h = m.host("split")
     nft(h, "chain a { type route hook output priority 0; udp dport 9 ct mark set 0xf41 meta mark set 0x6d6f6c65; }")
     must(h, f"iptables-nft -A OUTPUT -d {m['shop'].ip4} -m owner --uid-owner 65534 -j REJECT")
-    h.join()
+    h.settings(firewall_checks="off").join()
     said = wait_until("the agent notices", lambda: problem(h, "mark-conflict"))
     assert "set mark_mask = 0x12000000" in said
     wait_until("it is noted", lambda: "OUTPUT in table ip filter decides by the address" in json.dumps(h.status()))

@@ -39,6 +39,8 @@ SERVICES = {"site": 8081, "admin": 8083, "pod": 8084, "program": 8090}
 PUBLISHED = (8081, 8083, 8084)
 OTHER_PORTS = (8082, 8091)
 BY_NAME, BY_ADDRESS, BY_VIRTUAL = "web by name", "web by address", "web by virtual address"
+DB_BY_NAME, DB_BY_ADDRESS = "db by name", "db by address"
+NOBODY = 65534
 
 
 class Target(NamedTuple):
@@ -46,6 +48,14 @@ class Target(NamedTuple):
     port: int
     kind: str  # "port" of the host, "loopback", "container" at its own address, or "elsewhere"
     is_service: bool
+
+
+class User(NamedTuple):
+    """A caller that is a user of a host."""
+
+    name: str
+    host: Host
+    uid: int
 
 
 def populate(m, box):
@@ -65,6 +75,8 @@ def populate(m, box):
         f"iptables -I DOCKER-USER -i eth0 ! -s {m['web'].ip4} -p tcp "
         "-m conntrack --ctorigdstport 8083 --ctdir ORIGINAL -j DROP"
     )
+    box.must(f"iptables -I DOCKER-USER -s {m['blog'].ip4} -d {m['db'].ip4} -j DROP")
+    box.must(f"iptables -I OUTPUT -d {m['db'].ip4} -m owner --uid-owner {NOBODY} -j REJECT")
     for port in (8090, 8091):
         box.app(f"program-{port}", port, APP)
     for c in containers:
@@ -76,6 +88,8 @@ def list_targets(m, box, containers):
     targets = {
         BY_NAME: Target("web.mesh", 8080, "elsewhere", False),
         BY_ADDRESS: Target(m["web"].ip4, 8080, "elsewhere", False),
+        DB_BY_NAME: Target("db.mesh", 8080, "elsewhere", False),
+        DB_BY_ADDRESS: Target(m["db"].ip4, 8080, "elsewhere", False),
         "stranger": Target(m["stranger"].ip4, 8080, "elsewhere", False),
     }
     for port in (*SERVICES.values(), *OTHER_PORTS):
@@ -92,7 +106,8 @@ def survey(callers, targets, expected):
     def ask(caller):
         wanted = {name: (t.host, t.port, (caller.name, name) in expected) for name, t in targets.items()}
         env = {} if (caller.name, BY_NAME) in expected else {"RES_OPTIONS": "timeout:1 attempts:1"}
-        done = Host.run(caller, PYTHON, "-S", HERE / "reach.py", text=json.dumps(wanted), env=env)
+        host, uid = (caller.host, caller.uid) if isinstance(caller, User) else (caller, 0)
+        done = Host.run(host, PYTHON, "-S", HERE / "reach.py", str(uid), text=json.dumps(wanted), env=env)
         return {(caller.name, name) for name in json.loads(done.stdout)}
 
     with concurrent.futures.ThreadPoolExecutor(len(callers)) as pool:
@@ -101,16 +116,16 @@ def survey(callers, targets, expected):
 
 def with_names(before):
     """A member and its containers find a service by name if they could reach its address."""
-    callers = {c for c, target in before if target == BY_ADDRESS and c != "stranger"}
-    return before | {(c, name) for c in callers for name in (BY_NAME, BY_VIRTUAL)}
+    names = {BY_ADDRESS: (BY_NAME, BY_VIRTUAL), DB_BY_ADDRESS: (DB_BY_NAME,)}
+    return before | {(c, name) for c, target in before if c != "stranger" for name in names.get(target, ())}
 
 
 def survives_strict(caller, name, target):
-    if name == BY_ADDRESS:
+    if name in (BY_ADDRESS, DB_BY_ADDRESS):
         return caller != "stranger"
     if not target.is_service or target.kind == "loopback":
         return True
-    return caller in (("box", name) if target.kind == "container" else ("box", "web"))
+    return caller in (("box", "nobody", name) if target.kind == "container" else ("box", "nobody", "web"))
 
 
 def wait_said(box, kind, *phrases):
@@ -118,33 +133,37 @@ def wait_said(box, kind, *phrases):
     wait_until(f"the {kind} have {phrases}", lambda: all(p in " ".join(box.status()[kind]) for p in phrases))
 
 
-def reported_changes(box, capture, iptables, firewall):
-    """The pairs that iptables opens and closes, each only if weft says so. A remedy that keeps iptables is applied."""
-    if capture != "iptables" or firewall == "none":
-        return set(), set()
+def reported_changes(box, capture, iptables, firewall, said_by_join):
+    """The pairs that are opened and closed, each only if weft says so. A remedy that keeps iptables is applied."""
+
+    def require_said(kind, phrase):
+        wait_said(box, kind, phrase)
+        assert phrase in said_by_join
+
+    opened, closed = set(), set()
+    if iptables == "legacy":
+        require_said("notes", "cannot read the rules of legacy iptables")
+        opened = {("blog", DB_BY_NAME), ("nobody", DB_BY_NAME)}
+    if capture != "iptables":
+        return opened, closed
+    for port in PUBLISHED:
+        is_closed = firewall != "none" and (iptables, firewall) != ("legacy", "ufw")
+        require_said("problems" if is_closed else "notes", f"published port {port}")
     if firewall == "firewalld":
-        wait_said(box, "problems", "to port 8090 pass chain inet firewalld")
-        drops_ipv6 = "IPv6_rpfilter=no" in box.weft("doctor").stdout  # only on recent kernels
-        return {("inner", f"{box.ip4} 8090")}, {("box", f"{box.ip6} 8090")} if drops_ipv6 else set()
-    if (iptables, firewall) == ("legacy", "ufw"):  # weft cannot read these rules
-        wait_said(box, "notes", "arrive at port 15006, so a firewall must admit")
-    else:
-        wait_said(box, "problems", "to port 8090 arrive at port 15006")
-    box.must(ADMIT_INBOUND[firewall])
-    return set(), set()
+        if "IPv6_rpfilter=no" in box.weft("doctor").stdout:  # only on recent kernels
+            closed = {(caller, f"{box.ip6} 8090") for caller in ("box", "nobody")}
+    elif (iptables, firewall) == ("legacy", "ufw"):  # weft cannot read these rules
+        require_said("notes", "arrive at port 15006, so a firewall must admit")
+    elif firewall != "none":
+        require_said("problems", "to port 8090 arrive at port 15006")
+    if firewall in ADMIT_INBOUND:
+        box.must(ADMIT_INBOUND[firewall])
+    return opened, closed
 
 
-def excused(box, capture, targets):
-    """iptables cannot keep the firewall's verdict on a published port, and weft says so."""
-    if not capture.startswith("iptables"):
-        return set()
-
-    def said():
-        text = " ".join(box.status()["problems"] + box.status()["notes"])
-        return all(f"published port {port}" in text for port in PUBLISHED)
-
-    wait_until("weft status names the published ports", said)
-    return {name for name, t in targets.items() if t.kind == "port" and t.port in PUBLISHED}
+def excused(capture, targets):
+    """With iptables, INPUT judges a published port, too."""
+    return {name for name, t in targets.items() if capture == "iptables" and t.kind == "port" and t.port in PUBLISHED}
 
 
 def compare(when, callers, targets, expected, exempt=frozenset()):
@@ -172,6 +191,7 @@ def test_only_the_rules_of_the_mesh_change_who_reaches_what(capture, iptables, f
     with Site() as m:
         m.server()
         web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join()
+        m.host("db").service("db", 8080, protocol="tcp").app("db", 8080, APP).join()
         stranger = m.host("stranger").app("other", 8080, APP)
         box = m.guest("box")
         if iptables == "legacy":
@@ -180,23 +200,31 @@ def test_only_the_rules_of_the_mesh_change_who_reaches_what(capture, iptables, f
         box.start_docker()
         box.start_podman()
         containers = populate(m, box)
-        callers, targets = [web, stranger, box, *containers], list_targets(m, box, containers)
-        before = survey(callers, targets, set())
+        callers = [web, stranger, box, User("nobody", box, NOBODY), *containers]
+        targets = list_targets(m, box, containers)
+        before = survey(callers, targets, {("web", BY_NAME), ("web", DB_BY_NAME)})
         assert {("site", BY_ADDRESS), ("stranger", f"{box.ip4} 8081"), ("web", f"{box.ip4} 8083")} <= before
         assert not {("inner", BY_ADDRESS), ("fenced", BY_ADDRESS), ("stranger", f"{box.ip4} 8083")} & before
+        assert {c for c, name in before if name == DB_BY_ADDRESS} >= {"box", "site"}
+        assert not {("blog", DB_BY_ADDRESS), ("nobody", DB_BY_ADDRESS)} & before
 
         for name, port in SERVICES.items():
             box.service(name, port, protocol="http")
         box.settings(capture=capture).join()
         m.wait_synced()
         targets[BY_VIRTUAL] = Target(web.resolve("web")[0], 8080, "elsewhere", False)
-        exempt = excused(box, capture, targets)
-        opened, closed = reported_changes(box, capture, iptables, firewall)
+        exempt = excused(capture, targets)
+        opened, closed = reported_changes(box, capture, iptables, firewall, box.said_by_join)
+        if (capture, iptables) == ("iptables", "nft") and firewall in ("none", "ufw"):
+            box.must("ufw allow 8083/tcp")
+            served = [c.name for c in (web, stranger) if c.http(f"http://{box.ip4}:8083/").status == 200]
+            assert served == ["web"]
+            box.must("ufw delete allow 8083/tcp")
         compare("joined", callers, targets, (with_names(before) | opened) - closed, exempt)
 
         m.apply(STRICT)
         strict = {(c, name) for c, name in with_names(before) if survives_strict(c, name, targets[name])}
-        compare("STRICT", callers, targets, strict - closed, exempt)
+        compare("STRICT", callers, targets, (strict | opened) - closed, exempt)
         assert exempt or box.container_problems() == {}
         assert exempt or "port 8081" not in box.weft("doctor").stdout
 

@@ -2,8 +2,23 @@
 #include <stdlib.h>
 
 #include "cmd/agent/capture/firewall.h"
+#include "cmd/agent/capture/ruleset.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void follow_packets(struct str rules, struct buf *where)
+{
+    struct ruleset *r = ruleset_new(rules);
+
+    for (enum ruleset_path path = 0; path <= RULESET_DOCKER_USER; path++) {
+        for (uint8_t family = 4; family <= 6; family += 2)
+            (void)ruleset_refuses(r, path, &(struct rule_packet){.to = {.family = family}});
+        buf_clear(where);
+        if (ruleset_find_unknown(r, path, where) != (where->n > 0))
+            abort();
+    }
+    ruleset_free(r);
+}
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -27,6 +42,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     if (firewall_uses_marks(buf_str(&rules), UINT32_MAX, &chain) && chain.n == 0)
         abort();
+    follow_packets(buf_str(&rules), &chain);
     buf_done(&chain);
     buf_done(&rules);
     return 0;

@@ -339,6 +339,7 @@ class Host:
         done = self.weft("join", "--name", self.name, *self.join_flags, token)
         if done.returncode:
             raise Failed(f"{self.name}: weft join: {done.stdout}{done.stderr}")
+        self.said_by_join = done.stdout
         if start:
             self.start_agent()
         return self

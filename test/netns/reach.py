@@ -1,11 +1,13 @@
 """Tries many HTTP servers at once. Reads {NAME: [HOST, PORT, PATIENT]}, and prints the names of those that answer.
+The argument is the user who calls.
 
 The kernel completes a handshake without waiting for a program, so a short time tells a dropped packet from a busy
 machine. A PATIENT target, and one that has accepted the connection, get a long time.
 """
 
-import concurrent.futures
+import concurrent.futures.thread
 import json
+import os
 import socket
 import sys
 
@@ -23,6 +25,8 @@ def answers(host, port, is_patient):
 
 
 if __name__ == "__main__":
+    socket.getaddrinfo("127.0.0.1", 0)  # loads a codec, which another user may not be able to read
+    os.setuid(int(sys.argv[1]))
     targets = json.load(sys.stdin)
     with concurrent.futures.ThreadPoolExecutor(len(targets)) as pool:
         results = pool.map(lambda target: answers(*target), targets.values())

@@ -124,6 +124,7 @@ struct capture_dns {
 /* A port of a container, at the container's own address, to which nothing may be forwarded. */
 struct capture_container {
     struct addr at;
+    uint8_t host_bits; /* more than 0: `at` is a network, with so many bits for its hosts */
     bool is_held;    /* packets are dropped, as for CAPTURE_HELD */
     bool is_private; /* programs of this host may not call it either, except for the agent */
 };
@@ -177,8 +178,10 @@ struct capture_plan {
     struct addr neighbours[2];
     const struct capture_container *guarded;
     size_t guarded_count;
+    bool expects_containers; /* labels may make services, so guard.h remembers those that have stopped */
     /* On these bridges a container is starting, whose identity is not known yet. Captured SYNs
-     * are dropped there unless they come from `known`, so that its first calls wait. */
+     * are dropped there unless they come from `known`, so that its first calls wait. Nor is a SYN
+     * forwarded there unless it is for `known`, because the container may have to be guarded. */
     const char (*starting)[CAPTURE_BRIDGE_NAME];
     size_t starting_count;
     const struct addr *known;

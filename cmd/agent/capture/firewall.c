@@ -1,88 +1,29 @@
 #include "cmd/agent/capture/firewall.h"
 
-#include <errno.h>
 #include <string.h>
-#include <unistd.h>
 
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_conntrack_common.h>
 #include <linux/netfilter/nf_tables.h>
 #include <linux/netfilter/nf_tables_compat.h>
-#include <linux/netfilter/nfnetlink.h>
 #include <linux/netfilter/xt_CT.h>
 #include <linux/netfilter/xt_connmark.h>
 #include <linux/netfilter/xt_multiport.h>
 #include <linux/netfilter/xt_tcpudp.h>
 
-#include "cmd/agent/capture/nft_message.h"
+#include "cmd/agent/capture/nft_dump.h"
 #include "cmd/agent/capture/nft_script.h"
 
-#define READ_ATTEMPTS 5 /* while others change the rules */
-#define PORT_OFFSET   2 /* of the destination port, in the header of TCP */
+#define PORT_OFFSET 2 /* of the destination port, in the header of TCP */
 
-/* A chain, a rule, a set, or a list of elements. */
-struct object {
-    uint8_t family;
-    struct str table;
-    struct str attributes;
-};
-
-/* ---- attributes: one that is missing or malformed is empty ---- */
-
-static bool next_attribute(struct str *rest, uint16_t *type, struct str *value)
+int firewall_read(struct buf *rules, struct err *err)
 {
-    struct nlattr header;
-
-    if (rest->n < sizeof(header))
-        return false;
-    memcpy(&header, rest->p, sizeof(header));
-    if (header.nla_len < sizeof(header) || header.nla_len > rest->n)
-        return false;
-    *type = header.nla_type & (uint16_t)NLA_TYPE_MASK;
-    *value = str_sub(*rest, sizeof(header), header.nla_len - sizeof(header));
-    *rest = str_sub(*rest, nft_align(header.nla_len), rest->n);
-    return true;
-}
-
-static struct str attribute(struct str attributes, uint16_t wanted)
-{
-    struct str value;
-    uint16_t type;
-
-    while (next_attribute(&attributes, &type, &value)) {
-        if (type == wanted)
-            return value;
-    }
-    return STR_NONE;
-}
-
-static struct str name_attribute(struct str attributes, uint16_t type)
-{
-    struct str value = attribute(attributes, type), name;
-
-    return str_cut(&value, '\0', &name) ? name : value;
-}
-
-/* A number in network order; -1 if it has no bytes or more than four. */
-static int64_t number(struct str bytes)
-{
-    int64_t n = 0;
-
-    if (bytes.n == 0 || bytes.n > sizeof(uint32_t))
-        return -1;
-    for (size_t i = 0; i < bytes.n; i++)
-        n = n << 8 | (uint8_t)bytes.p[i];
-    return n;
-}
-
-static int64_t number_attribute(struct str attributes, uint16_t type)
-{
-    return number(attribute(attributes, type));
+    return nft_dump_read(false, rules, err);
 }
 
 static int64_t data_attribute(struct str attributes, uint16_t type)
 {
-    return number_attribute(attribute(attributes, type), NFTA_DATA_VALUE);
+    return nft_number(nft_attribute(attributes, type), NFTA_DATA_VALUE);
 }
 
 /* Marks and flags are in the host's byte order. Marks come first in the options of iptables. */
@@ -97,97 +38,17 @@ static uint32_t first_word(struct str bytes)
 
 static uint32_t word_attribute(struct str attributes, uint16_t type)
 {
-    return first_word(attribute(attribute(attributes, type), NFTA_DATA_VALUE));
+    return first_word(nft_attribute(nft_attribute(attributes, type), NFTA_DATA_VALUE));
 }
 
-/* The next object of an NFT_MSG_NEW* type. All of them have their table as attribute 1. */
-static bool next_object(struct str *rules, unsigned type, struct object *out)
+static bool next_in_table(struct str *rules, unsigned type, const struct nft_object *sibling,
+                          struct nft_object *out)
 {
-    const size_t headers = sizeof(struct nlmsghdr) + sizeof(struct nfgenmsg);
-    const struct nlmsghdr *m;
-
-    while ((m = nft_next_message(rules))) {
-        struct str bytes = {(const char *)m, m->nlmsg_len};
-
-        if (m->nlmsg_type != (NFNL_SUBSYS_NFTABLES << 8 | type) || bytes.n < headers)
-            continue;
-        out->family = (uint8_t)bytes.p[sizeof(*m)];
-        out->attributes = str_sub(bytes, headers, bytes.n);
-        out->table = name_attribute(out->attributes, NFTA_CHAIN_TABLE);
-        return true;
-    }
-    return false;
-}
-
-static bool next_in_table(struct str *rules, unsigned type, const struct object *sibling,
-                          struct object *out)
-{
-    while (next_object(rules, type, out)) {
+    while (nft_next_object(rules, type, out)) {
         if (out->family == sibling->family && str_eq(out->table, sibling->table))
             return true;
     }
     return false;
-}
-
-/* ---- reading ---- */
-
-/* `set` is NULL, unless its elements are wanted. */
-static int dump(int fd, unsigned type, const struct object *set, struct buf *out)
-{
-    struct nft_message request;
-
-    nft_message_init(&request, type, NLM_F_DUMP, set ? set->family : NFPROTO_UNSPEC, 0);
-    if (set) {
-        nft_put_name(&request, NFTA_SET_ELEM_LIST_TABLE, set->table);
-        nft_put_name(&request, NFTA_SET_ELEM_LIST_SET,
-                     name_attribute(set->attributes, NFTA_SET_NAME));
-    }
-    return nft_query(fd, &request, out);
-}
-
-/* Sets of addresses can be huge, and say nothing about ports. */
-static int dump_port_sets(int fd, struct buf *out)
-{
-    struct object set;
-    struct buf sets;
-    struct str rest;
-    int error;
-
-    buf_init(&sets, out->max);
-    error = dump(fd, NFT_MSG_GETSET, NULL, &sets);
-    rest = buf_str(&sets);
-    while (!error && next_object(&rest, NFT_MSG_NEWSET, &set)) {
-        if (number_attribute(set.attributes, NFTA_SET_KEY_LEN) == sizeof(uint16_t))
-            error = dump(fd, NFT_MSG_GETSETELEM, &set, out);
-    }
-    out->failed |= sets.failed;
-    buf_done(&sets);
-    return error == ENOENT ? EINTR : error;
-}
-
-int firewall_read(struct buf *rules, struct err *err)
-{
-    int fd = nft_socket_open(err), error = EINTR;
-
-    if (fd < 0)
-        return -1;
-    for (unsigned i = 0; i < READ_ATTEMPTS && error == EINTR; i++) {
-        buf_clear(rules);
-        error = dump(fd, NFT_MSG_GETCHAIN, NULL, rules);
-        if (!error)
-            error = dump(fd, NFT_MSG_GETRULE, NULL, rules);
-        if (!error)
-            error = dump_port_sets(fd, rules);
-    }
-    (void)close(fd);
-    errno = error;
-    if (error)
-        return err_errno(err, error == EPERM ? ERR_DENIED : ERR_IO,
-                         "nftables does not show its rules");
-    if (rules->failed)
-        return err_set(err, ERR_LIMIT, "the rules of nftables are longer than %zu bytes",
-                       rules->max);
-    return 0;
 }
 
 /* ---- a rule, for a TCP connection to one port ---- */
@@ -196,7 +57,7 @@ enum field { FIELD_OTHER, FIELD_PORT, FIELD_PROTOCOL, FIELD_STATUS, FIELD_DNAT }
 
 struct evaluation {
     struct str rules;
-    const struct object *rule;
+    const struct nft_object *rule;
     uint16_t port;
     enum field loaded; /* by the last expression that loads */
     bool has_condition, names_port, names_dnat, is_mismatch;
@@ -216,17 +77,17 @@ static bool set_has_port(const struct evaluation *e, struct str name)
     bool has_intervals = false, is_end = true;
     struct str rest = e->rules;
     int64_t nearest = -1;
-    struct object list;
+    struct nft_object list;
 
     while (next_in_table(&rest, NFT_MSG_NEWSETELEM, e->rule, &list)) {
-        struct str elements = attribute(list.attributes, NFTA_SET_ELEM_LIST_ELEMENTS), element;
+        struct str elements = nft_attribute(list.attributes, NFTA_SET_ELEM_LIST_ELEMENTS), element;
         uint16_t type;
 
-        if (!str_eq(name_attribute(list.attributes, NFTA_SET_ELEM_LIST_SET), name))
+        if (!str_eq(nft_name(list.attributes, NFTA_SET_ELEM_LIST_SET), name))
             continue;
-        while (next_attribute(&elements, &type, &element)) {
+        while (nft_next_attribute(&elements, &type, &element)) {
             int64_t key = data_attribute(element, NFTA_SET_ELEM_KEY);
-            int64_t flags = number_attribute(element, NFTA_SET_ELEM_FLAGS);
+            int64_t flags = nft_number(element, NFTA_SET_ELEM_FLAGS);
             bool ends = flags > 0 && (flags & NFT_SET_ELEM_INTERVAL_END);
 
             has_intervals |= ends;
@@ -257,26 +118,10 @@ static bool compare(int64_t left, int64_t operation, int64_t right)
     }
 }
 
-static bool multiport_has(const struct xt_multiport_v1 *m, uint16_t port)
-{
-    size_t count = MIN(m->count, (size_t)XT_MULTI_PORTS);
-
-    for (size_t i = 0; i < count; i++) {
-        uint16_t first = m->ports[i];
-
-        if (m->pflags[i] && i + 1 < count)
-            i++;
-        if (first <= port && port <= m->ports[i])
-            return true;
-    }
-    return false;
-}
-
 /* iptables keeps some of its matches as they are in its own kernel interface. */
 static void evaluate_xt_match(struct evaluation *e, struct str data)
 {
-    struct str name = name_attribute(data, NFTA_MATCH_NAME),
-               info = attribute(data, NFTA_MATCH_INFO);
+    struct str name = nft_name(data, NFTA_MATCH_NAME), info = nft_attribute(data, NFTA_MATCH_INFO);
     struct xt_multiport_v1 ports;
     struct xt_tcp tcp;
 
@@ -289,7 +134,7 @@ static void evaluate_xt_match(struct evaluation *e, struct str data)
     } else if (str_eq(name, STR("multiport")) && info.n >= sizeof(ports)) {
         memcpy(&ports, info.p, sizeof(ports));
         if (ports.flags != XT_MULTIPORT_SOURCE)
-            match_port(e, multiport_has(&ports, e->port) == !ports.invert);
+            match_port(e, nft_multiport_has(&ports, e->port) == !ports.invert);
     }
 }
 
@@ -297,49 +142,48 @@ static void evaluate_test(struct evaluation *e, struct str name, struct str data
 {
     e->has_condition = true;
     if (e->loaded == FIELD_PROTOCOL && str_eq(name, STR("cmp")))
-        e->is_mismatch |= !compare(IPPROTO_TCP, number_attribute(data, NFTA_CMP_OP),
+        e->is_mismatch |= !compare(IPPROTO_TCP, nft_number(data, NFTA_CMP_OP),
                                    data_attribute(data, NFTA_CMP_DATA));
     if (e->loaded == FIELD_DNAT && str_eq(name, STR("cmp")))
         e->names_dnat = (word_attribute(data, NFTA_CMP_DATA) == 0) ==
-                        (number_attribute(data, NFTA_CMP_OP) == NFT_CMP_NEQ);
+                        (nft_number(data, NFTA_CMP_OP) == NFT_CMP_NEQ);
     if (e->loaded != FIELD_PORT)
         return;
     if (str_eq(name, STR("cmp")))
-        match_port(e, compare(e->port, number_attribute(data, NFTA_CMP_OP),
+        match_port(e, compare(e->port, nft_number(data, NFTA_CMP_OP),
                               data_attribute(data, NFTA_CMP_DATA)));
     else if (str_eq(name, STR("range")))
         match_port(e, (data_attribute(data, NFTA_RANGE_FROM_DATA) <= e->port &&
                        e->port <= data_attribute(data, NFTA_RANGE_TO_DATA)) ==
-                          (number_attribute(data, NFTA_RANGE_OP) == NFT_RANGE_EQ));
+                          (nft_number(data, NFTA_RANGE_OP) == NFT_RANGE_EQ));
     else
-        match_port(e, set_has_port(e, name_attribute(data, NFTA_LOOKUP_SET)) ==
-                          (number_attribute(data, NFTA_LOOKUP_FLAGS) != NFT_LOOKUP_F_INV));
+        match_port(e, set_has_port(e, nft_name(data, NFTA_LOOKUP_SET)) ==
+                          (nft_number(data, NFTA_LOOKUP_FLAGS) != NFT_LOOKUP_F_INV));
 }
 
 static enum field loaded_field(enum field before, struct str name, struct str data)
 {
-    if (str_eq(name, STR("ct")) && number_attribute(data, NFTA_CT_KEY) == NFT_CT_STATUS)
+    if (str_eq(name, STR("ct")) && nft_number(data, NFTA_CT_KEY) == NFT_CT_STATUS)
         return FIELD_STATUS;
     if (before == FIELD_STATUS && str_eq(name, STR("bitwise")) &&
         (word_attribute(data, NFTA_BITWISE_MASK) & IPS_DST_NAT))
         return FIELD_DNAT;
-    if (str_eq(name, STR("meta")) && number_attribute(data, NFTA_META_KEY) == NFT_META_L4PROTO)
+    if (str_eq(name, STR("meta")) && nft_number(data, NFTA_META_KEY) == NFT_META_L4PROTO)
         return FIELD_PROTOCOL;
     if (str_eq(name, STR("payload")) &&
-        number_attribute(data, NFTA_PAYLOAD_BASE) == NFT_PAYLOAD_TRANSPORT_HEADER &&
-        number_attribute(data, NFTA_PAYLOAD_OFFSET) == PORT_OFFSET &&
-        number_attribute(data, NFTA_PAYLOAD_LEN) == sizeof(uint16_t))
+        nft_number(data, NFTA_PAYLOAD_BASE) == NFT_PAYLOAD_TRANSPORT_HEADER &&
+        nft_number(data, NFTA_PAYLOAD_OFFSET) == PORT_OFFSET &&
+        nft_number(data, NFTA_PAYLOAD_LEN) == sizeof(uint16_t))
         return FIELD_PORT;
     return FIELD_OTHER;
 }
 
 static bool is_helper_target(struct str data)
 {
-    struct str options = attribute(data, NFTA_TARGET_INFO);
+    struct str options = nft_attribute(data, NFTA_TARGET_INFO);
     size_t at = offsetof(struct xt_ct_target_info, helper);
 
-    return str_eq(name_attribute(data, NFTA_TARGET_NAME), STR("CT")) && options.n > at &&
-           options.p[at];
+    return str_eq(nft_name(data, NFTA_TARGET_NAME), STR("CT")) && options.n > at && options.p[at];
 }
 
 static void evaluate_expression(struct evaluation *e, struct str name, struct str data)
@@ -349,16 +193,17 @@ static void evaluate_expression(struct evaluation *e, struct str name, struct st
     } else if (str_eq(name, STR("match"))) {
         evaluate_xt_match(e, data);
     } else if (str_eq(name, STR("immediate"))) {
-        struct str verdict = attribute(attribute(data, NFTA_IMMEDIATE_DATA), NFTA_DATA_VERDICT);
+        struct str verdict =
+            nft_attribute(nft_attribute(data, NFTA_IMMEDIATE_DATA), NFTA_DATA_VERDICT);
 
-        e->accepts = number_attribute(verdict, NFTA_VERDICT_CODE) == NF_ACCEPT;
-        e->refuses = number_attribute(verdict, NFTA_VERDICT_CODE) == NF_DROP;
+        e->accepts = nft_number(verdict, NFTA_VERDICT_CODE) == NF_ACCEPT;
+        e->refuses = nft_number(verdict, NFTA_VERDICT_CODE) == NF_DROP;
     } else if (str_eq(name, STR("target"))) {
-        e->refuses = str_eq(name_attribute(data, NFTA_TARGET_NAME), STR("REJECT"));
+        e->refuses = str_eq(nft_name(data, NFTA_TARGET_NAME), STR("REJECT"));
         e->sets_helper |= is_helper_target(data);
     } else if (str_eq(name, STR("objref"))) {
         e->has_condition = true;
-        e->sets_helper |= number_attribute(data, NFTA_OBJREF_IMM_TYPE) == NFT_OBJECT_CT_HELPER;
+        e->sets_helper |= nft_number(data, NFTA_OBJREF_IMM_TYPE) == NFT_OBJECT_CT_HELPER;
     } else if (str_eq(name, STR("reject"))) {
         e->refuses = true;
     } else if (!str_eq(name, STR("counter")) && !str_eq(name, STR("log"))) {
@@ -367,50 +212,40 @@ static void evaluate_expression(struct evaluation *e, struct str name, struct st
     }
 }
 
-static struct evaluation evaluate(struct str rules, const struct object *rule, uint16_t port)
+static struct evaluation evaluate(struct str rules, const struct nft_object *rule, uint16_t port)
 {
-    struct str list = attribute(rule->attributes, NFTA_RULE_EXPRESSIONS), expression;
+    struct str list = nft_attribute(rule->attributes, NFTA_RULE_EXPRESSIONS), expression;
     struct evaluation e = {.rules = rules, .rule = rule, .port = port};
     uint16_t type;
 
-    while (next_attribute(&list, &type, &expression))
-        evaluate_expression(&e, name_attribute(expression, NFTA_EXPR_NAME),
-                            attribute(expression, NFTA_EXPR_DATA));
+    while (nft_next_attribute(&list, &type, &expression))
+        evaluate_expression(&e, nft_name(expression, NFTA_EXPR_NAME),
+                            nft_attribute(expression, NFTA_EXPR_DATA));
     return e;
 }
 
 /* ---- chains ---- */
 
-/* NULL for a family whose input hook does not see connections. */
-static const char *family_name(uint8_t family)
+static bool is_foreign_input_filter(const struct nft_object *chain)
 {
-    if (family == NFPROTO_INET)
-        return "inet";
-    if (family == NFPROTO_IPV4)
-        return "ip";
-    return family == NFPROTO_IPV6 ? "ip6" : NULL;
-}
+    struct str hook = nft_attribute(chain->attributes, NFTA_CHAIN_HOOK);
 
-static bool is_foreign_input_filter(const struct object *chain)
-{
-    struct str hook = attribute(chain->attributes, NFTA_CHAIN_HOOK);
-
-    return family_name(chain->family) && !str_eq(chain->table, STR(NFT_CAPTURE_NAME)) &&
+    return nft_family_name(chain->family) && !str_eq(chain->table, STR(NFT_CAPTURE_NAME)) &&
            !str_eq(chain->table, STR(NFT_GUARD_NAME)) &&
-           number_attribute(hook, NFTA_HOOK_HOOKNUM) == NF_INET_LOCAL_IN &&
-           str_eq(name_attribute(chain->attributes, NFTA_CHAIN_TYPE), STR("filter"));
+           nft_number(hook, NFTA_HOOK_HOOKNUM) == NF_INET_LOCAL_IN &&
+           str_eq(nft_name(chain->attributes, NFTA_CHAIN_TYPE), STR("filter"));
 }
 
-static bool chain_refuses(struct str rules, const struct object *chain, uint16_t port,
+static bool chain_refuses(struct str rules, const struct nft_object *chain, uint16_t port,
                           bool is_translated)
 {
-    bool refuses_rest = number_attribute(chain->attributes, NFTA_CHAIN_POLICY) == NF_DROP;
-    struct str name = name_attribute(chain->attributes, NFTA_CHAIN_NAME), rest = rules;
-    struct object rule;
+    bool refuses_rest = nft_number(chain->attributes, NFTA_CHAIN_POLICY) == NF_DROP;
+    struct str name = nft_name(chain->attributes, NFTA_CHAIN_NAME), rest = rules;
+    struct nft_object rule;
 
     while (next_in_table(&rest, NFT_MSG_NEWRULE, chain, &rule)) {
         struct evaluation e = evaluate(rules, &rule, port);
-        bool is_in_chain = str_eq(name_attribute(rule.attributes, NFTA_RULE_CHAIN), name);
+        bool is_in_chain = str_eq(nft_name(rule.attributes, NFTA_RULE_CHAIN), name);
         bool applies = e.names_port || (e.names_dnat && is_translated && is_in_chain);
 
         if (e.accepts && applies && !e.is_mismatch)
@@ -423,13 +258,13 @@ static bool chain_refuses(struct str rules, const struct object *chain, uint16_t
 static bool find_refusal(struct str rules, uint16_t port, bool is_translated, struct buf *chain)
 {
     struct str rest = rules;
-    struct object c;
+    struct nft_object c;
 
-    while (next_object(&rest, NFT_MSG_NEWCHAIN, &c)) {
+    while (nft_next_object(&rest, NFT_MSG_NEWCHAIN, &c)) {
         if (!is_foreign_input_filter(&c) || !chain_refuses(rules, &c, port, is_translated))
             continue;
-        buf_printf(chain, "%s %.*s %.*s", family_name(c.family), STR_ARG(c.table),
-                   STR_ARG(name_attribute(c.attributes, NFTA_CHAIN_NAME)));
+        buf_printf(chain, "%s %.*s %.*s", nft_family_name(c.family), STR_ARG(c.table),
+                   STR_ARG(nft_name(c.attributes, NFTA_CHAIN_NAME)));
         return true;
     }
     return false;
@@ -445,13 +280,13 @@ bool firewall_refuses_translated(struct str rules, uint16_t port, struct buf *ch
     return find_refusal(rules, port, true, chain);
 }
 
-static bool table_names(struct str rules, const struct object *chain, struct str text)
+static bool table_names(struct str rules, const struct nft_object *chain, struct str text)
 {
-    struct object rule;
+    struct nft_object rule;
     size_t at;
 
     while (next_in_table(&rules, NFT_MSG_NEWRULE, chain, &rule)) {
-        if (str_find(attribute(rule.attributes, NFTA_RULE_EXPRESSIONS), text, &at))
+        if (str_find(nft_attribute(rule.attributes, NFTA_RULE_EXPRESSIONS), text, &at))
             return true;
     }
     return false;
@@ -460,18 +295,17 @@ static bool table_names(struct str rules, const struct object *chain, struct str
 bool firewall_drops_ipv6_from(struct str rules, const char *interface, struct buf *chain)
 {
     struct str rest = rules;
-    struct object c;
+    struct nft_object c;
 
-    while (next_object(&rest, NFT_MSG_NEWCHAIN, &c)) {
-        struct str hook = attribute(c.attributes, NFTA_CHAIN_HOOK);
+    while (nft_next_object(&rest, NFT_MSG_NEWCHAIN, &c)) {
+        struct str hook = nft_attribute(c.attributes, NFTA_CHAIN_HOOK);
 
-        if (c.family != NFPROTO_IPV6 ||
-            number_attribute(hook, NFTA_HOOK_HOOKNUM) != NF_INET_FORWARD ||
-            number_attribute(c.attributes, NFTA_CHAIN_POLICY) != NF_DROP ||
+        if (c.family != NFPROTO_IPV6 || nft_number(hook, NFTA_HOOK_HOOKNUM) != NF_INET_FORWARD ||
+            nft_number(c.attributes, NFTA_CHAIN_POLICY) != NF_DROP ||
             table_names(rules, &c, str_from(interface)))
             continue;
         buf_printf(chain, "ip6 %.*s %.*s", STR_ARG(c.table),
-                   STR_ARG(name_attribute(c.attributes, NFTA_CHAIN_NAME)));
+                   STR_ARG(nft_name(c.attributes, NFTA_CHAIN_NAME)));
         return true;
     }
     return false;
@@ -479,10 +313,10 @@ bool firewall_drops_ipv6_from(struct str rules, const char *interface, struct bu
 
 bool firewall_has_chain(struct str rules, struct str prefix)
 {
-    struct object c;
+    struct nft_object c;
 
-    while (next_object(&rules, NFT_MSG_NEWCHAIN, &c)) {
-        if (str_starts(name_attribute(c.attributes, NFTA_CHAIN_NAME), prefix))
+    while (nft_next_object(&rules, NFT_MSG_NEWCHAIN, &c)) {
+        if (str_starts(nft_name(c.attributes, NFTA_CHAIN_NAME), prefix))
             return true;
     }
     return false;
@@ -490,16 +324,16 @@ bool firewall_has_chain(struct str rules, struct str prefix)
 
 bool firewall_has_conditions(struct str rules, struct str chain)
 {
-    struct object rule;
+    struct nft_object rule;
 
-    while (next_object(&rules, NFT_MSG_NEWRULE, &rule)) {
-        struct str expressions = attribute(rule.attributes, NFTA_RULE_EXPRESSIONS), expression;
+    while (nft_next_object(&rules, NFT_MSG_NEWRULE, &rule)) {
+        struct str expressions = nft_attribute(rule.attributes, NFTA_RULE_EXPRESSIONS), expression;
         uint16_t type;
 
-        if (!str_eq(name_attribute(rule.attributes, NFTA_RULE_CHAIN), chain))
+        if (!str_eq(nft_name(rule.attributes, NFTA_RULE_CHAIN), chain))
             continue;
-        while (next_attribute(&expressions, &type, &expression)) {
-            if (!str_has_word(STR("counter immediate"), name_attribute(expression, NFTA_EXPR_NAME)))
+        while (nft_next_attribute(&expressions, &type, &expression)) {
+            if (!str_has_word(STR("counter immediate"), nft_name(expression, NFTA_EXPR_NAME)))
                 return true;
         }
     }
@@ -508,37 +342,16 @@ bool firewall_has_conditions(struct str rules, struct str chain)
 
 /* ---- rules of other programs ---- */
 
-static bool next_foreign_rule(struct str *rules, struct object *out)
-{
-    while (next_object(rules, NFT_MSG_NEWRULE, out)) {
-        if (family_name(out->family) && !str_eq(out->table, STR(NFT_CAPTURE_NAME)) &&
-            !str_starts(out->table, STR(NFT_CAPTURE_NAME "-")) &&
-            !str_starts(name_attribute(out->attributes, NFTA_RULE_CHAIN), STR("WEFT_")))
-            return true;
-    }
-    return false;
-}
-
-static void locate_rule(const struct object *rule, struct buf *where)
-{
-    struct str handle = attribute(rule->attributes, NFTA_RULE_HANDLE);
-
-    buf_printf(where, "the rule with handle %lld of chain %.*s in table %s %.*s",
-               (long long)number(str_sub(handle, sizeof(uint32_t), handle.n)),
-               STR_ARG(name_attribute(rule->attributes, NFTA_RULE_CHAIN)),
-               family_name(rule->family), STR_ARG(rule->table));
-}
-
 bool firewall_has_helper(struct str rules, uint16_t port, struct buf *where)
 {
     struct str rest = rules;
-    struct object rule;
+    struct nft_object rule;
 
-    while (next_foreign_rule(&rest, &rule)) {
+    while (nft_next_foreign_rule(&rest, &rule)) {
         struct evaluation e = evaluate(rules, &rule, port);
 
         if (e.sets_helper && e.names_port && !e.is_mismatch) {
-            locate_rule(&rule, where);
+            nft_locate_rule(&rule, where);
             return true;
         }
     }
@@ -554,31 +367,31 @@ struct destination_test {
 static uint8_t loaded_destination(struct str name, struct str data)
 {
     enum { DESTINATION4 = 16, DESTINATION6 = 24 }; /* offsets in the headers of IP */
-    int64_t offset = number_attribute(data, NFTA_PAYLOAD_OFFSET);
+    int64_t offset = nft_number(data, NFTA_PAYLOAD_OFFSET);
 
     if (!str_eq(name, STR("payload")) ||
-        number_attribute(data, NFTA_PAYLOAD_BASE) != NFT_PAYLOAD_NETWORK_HEADER)
+        nft_number(data, NFTA_PAYLOAD_BASE) != NFT_PAYLOAD_NETWORK_HEADER)
         return 0;
     if (offset == DESTINATION4)
         return 4;
     return offset == DESTINATION6 ? 6 : 0;
 }
 
-static bool find_destination_test(const struct object *rule, struct destination_test *out)
+static bool find_destination_test(const struct nft_object *rule, struct destination_test *out)
 {
-    struct str list = attribute(rule->attributes, NFTA_RULE_EXPRESSIONS), expression;
+    struct str list = nft_attribute(rule->attributes, NFTA_RULE_EXPRESSIONS), expression;
     uint16_t type;
 
     *out = (struct destination_test){0};
-    while (next_attribute(&list, &type, &expression)) {
-        struct str name = name_attribute(expression, NFTA_EXPR_NAME),
-                   data = attribute(expression, NFTA_EXPR_DATA);
+    while (nft_next_attribute(&list, &type, &expression)) {
+        struct str name = nft_name(expression, NFTA_EXPR_NAME),
+                   data = nft_attribute(expression, NFTA_EXPR_DATA);
 
         if (out->family && str_eq(name, STR("bitwise"))) {
-            out->mask = attribute(attribute(data, NFTA_BITWISE_MASK), NFTA_DATA_VALUE);
+            out->mask = nft_attribute(nft_attribute(data, NFTA_BITWISE_MASK), NFTA_DATA_VALUE);
         } else if (out->family && str_eq(name, STR("cmp")) &&
-                   number_attribute(data, NFTA_CMP_OP) == NFT_CMP_EQ) {
-            out->value = attribute(attribute(data, NFTA_CMP_DATA), NFTA_DATA_VALUE);
+                   nft_number(data, NFTA_CMP_OP) == NFT_CMP_EQ) {
+            out->value = nft_attribute(nft_attribute(data, NFTA_CMP_DATA), NFTA_DATA_VALUE);
             return true;
         } else {
             *out = (struct destination_test){.family = loaded_destination(name, data)};
@@ -614,10 +427,10 @@ bool firewall_names_destination(struct str rules, const struct addr *list, size_
 {
     struct destination_test test;
     struct str rest = rules;
-    struct object rule;
+    struct nft_object rule;
 
-    while (next_foreign_rule(&rest, &rule)) {
-        struct str chain = name_attribute(rule.attributes, NFTA_RULE_CHAIN);
+    while (nft_next_foreign_rule(&rest, &rule)) {
+        struct str chain = nft_name(rule.attributes, NFTA_RULE_CHAIN);
         bool is_for_docker = str_eq(chain, STR("DOCKER-USER"));
 
         if (!(is_for_docker || is_for_outbound(chain)) || !find_destination_test(&rule, &test))
@@ -629,7 +442,7 @@ bool firewall_names_destination(struct str rules, const struct addr *list, size_
                 continue;
             e = evaluate(rules, &rule, list[i].port);
             if (!e.is_mismatch && (e.refuses || is_for_docker)) {
-                locate_rule(&rule, where);
+                nft_locate_rule(&rule, where);
                 return true;
             }
         }
@@ -670,26 +483,26 @@ static void follow_target(struct mark_use *u, struct str name, struct str option
 static void follow_marks(struct mark_use *u, struct str name, struct str data)
 {
     if (str_eq(name, STR("meta"))) {
-        follow_access(u, number_attribute(data, NFTA_META_KEY) == NFT_META_MARK,
-                      attribute(data, NFTA_META_SREG));
+        follow_access(u, nft_number(data, NFTA_META_KEY) == NFT_META_MARK,
+                      nft_attribute(data, NFTA_META_SREG));
     } else if (str_eq(name, STR("ct"))) {
-        follow_access(u, number_attribute(data, NFTA_CT_KEY) == NFT_CT_MARK,
-                      attribute(data, NFTA_CT_SREG));
+        follow_access(u, nft_number(data, NFTA_CT_KEY) == NFT_CT_MARK,
+                      nft_attribute(data, NFTA_CT_SREG));
     } else if (str_eq(name, STR("bitwise"))) {
         u->constant = word_attribute(data, NFTA_BITWISE_XOR);
     } else if (str_eq(name, STR("immediate"))) {
         u->constant = word_attribute(data, NFTA_IMMEDIATE_DATA);
     } else if (str_eq(name, STR("cmp"))) {
-        if (u->is_loaded && number_attribute(data, NFTA_CMP_OP) == NFT_CMP_EQ)
+        if (u->is_loaded && nft_number(data, NFTA_CMP_OP) == NFT_CMP_EQ)
             u->tested |= word_attribute(data, NFTA_CMP_DATA);
     } else if (str_eq(name, STR("match"))) {
-        struct str options = attribute(data, NFTA_MATCH_INFO);
+        struct str options = nft_attribute(data, NFTA_MATCH_INFO);
 
-        if (str_has_word(STR("mark connmark"), name_attribute(data, NFTA_MATCH_NAME)) &&
+        if (str_has_word(STR("mark connmark"), nft_name(data, NFTA_MATCH_NAME)) &&
             byte_is_zero(options, offsetof(struct xt_connmark_mtinfo1, invert)))
             u->tested |= first_word(options);
     } else if (str_eq(name, STR("target"))) {
-        follow_target(u, name_attribute(data, NFTA_TARGET_NAME), attribute(data, NFTA_TARGET_INFO));
+        follow_target(u, nft_name(data, NFTA_TARGET_NAME), nft_attribute(data, NFTA_TARGET_INFO));
     } else {
         u->translates |= str_has_word(STR("masq nat redir"), name);
         follow_access(u, false, STR_NONE);
@@ -698,18 +511,18 @@ static void follow_marks(struct mark_use *u, struct str name, struct str data)
 
 bool firewall_uses_marks(struct str rules, uint32_t mask, struct buf *where)
 {
-    struct object rule;
+    struct nft_object rule;
 
-    while (next_foreign_rule(&rules, &rule)) {
-        struct str list = attribute(rule.attributes, NFTA_RULE_EXPRESSIONS), expression;
+    while (nft_next_foreign_rule(&rules, &rule)) {
+        struct str list = nft_attribute(rule.attributes, NFTA_RULE_EXPRESSIONS), expression;
         struct mark_use u = {0};
         uint16_t type;
 
-        while (next_attribute(&list, &type, &expression))
-            follow_marks(&u, name_attribute(expression, NFTA_EXPR_NAME),
-                         attribute(expression, NFTA_EXPR_DATA));
+        while (nft_next_attribute(&list, &type, &expression))
+            follow_marks(&u, nft_name(expression, NFTA_EXPR_NAME),
+                         nft_attribute(expression, NFTA_EXPR_DATA));
         if (mask & (u.set | (u.translates ? u.tested : 0))) {
-            locate_rule(&rule, where);
+            nft_locate_rule(&rule, where);
             return true;
         }
     }

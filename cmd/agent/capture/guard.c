@@ -6,13 +6,15 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/backstop.h"
+#include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 
-#define FILE_BYTES (64u << 10)
+#define FILE_BYTES (128u << 10)
+#define CONTAINERS_MAX 512u /* pairs of network and port */
 #define SETTLE_MS  60000
 
 static void guard_path(const char *dir, char *out, size_t n)
@@ -21,6 +23,62 @@ static void guard_path(const char *dir, char *out, size_t n)
 }
 
 /* ---- storing ---- */
+
+static void write_container(struct str network, uint64_t port, struct map *written,
+                            struct json_writer *w)
+{
+    char key[ADDR_TEXT_MAX + 16];
+
+    (void)snprintf(key, sizeof(key), "%.*s %u", STR_ARG(network), (unsigned)port);
+    if (written->count == CONTAINERS_MAX || map_put(written, str_from(key), written))
+        return;
+    json_object(w, NULL);
+    json_str(w, "network", network);
+    json_uint(w, "port", port);
+    json_end(w);
+}
+
+/* A runtime stops its containers before the agent stops. */
+static void keep_containers(struct str stored, struct map *written, struct json_writer *w)
+{
+    const struct node *list = NULL;
+    struct err ignored; /* the file is replaced */
+    struct cidr network;
+    struct node *root;
+    struct arena a;
+    uint64_t port;
+
+    arena_init(&a);
+    if (json_read(stored, &a, &root, &ignored) == 0)
+        list = node_get(root, STR("containers"));
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        if (cidr_parse(node_text(n, "network"), &network) &&
+            str_uint(node_text(n, "port"), 1, UINT16_MAX, &port))
+            write_container(node_text(n, "network"), port, written, w);
+    }
+    arena_done(&a);
+}
+
+/* A container may have another address after a boot, so its network is stored. */
+static void write_containers(const struct capture_plan *p, struct str stored, struct json_writer *w)
+{
+    char base[ADDR_TEXT_MAX], text[ADDR_TEXT_MAX + 8];
+    struct map written;
+
+    map_init(&written);
+    json_array(w, "containers");
+    for (const struct cidr *n = p->local; n && n < p->local + p->local_count; n++) {
+        (void)snprintf(text, sizeof(text), "%s/%u", addr_format_ip(&n->base, base), n->bits);
+        for (size_t i = 0; i < p->guarded_count; i++) {
+            if (cidr_has(n, &p->guarded[i].at))
+                write_container(str_from(text), p->guarded[i].at.port, &written, w);
+        }
+    }
+    if (p->expects_containers)
+        keep_containers(stored, &written, w);
+    json_end(w);
+    map_done(&written);
+}
 
 int guard_store(const char *dir, const struct capture_plan *p, struct err *err)
 {
@@ -33,6 +91,8 @@ int guard_store(const char *dir, const struct capture_plan *p, struct err *err)
     guard_path(dir, path, sizeof(path));
     buf_init(&text, FILE_BYTES);
     buf_init(&had, FILE_BYTES);
+    if (file_read(path, &had, &none))
+        buf_clear(&had);
     json_object(&w, NULL);
     json_array(&w, "strict");
     for (size_t i = 0; i < p->inbound_count; i++) {
@@ -40,10 +100,12 @@ int guard_store(const char *dir, const struct capture_plan *p, struct err *err)
             json_uint(&w, NULL, p->inbound[i].port);
     }
     json_end(&w);
+    if (p->guarded_count > 0 || p->expects_containers)
+        write_containers(p, buf_str(&had), &w);
     json_uint(&w, "markMask", p->marks.mask);
     json_end(&w);
     buf_addc(&text, '\n');
-    if (file_read(path, &had, &none) || !str_eq(buf_str(&had), buf_str(&text)))
+    if (!str_eq(buf_str(&had), buf_str(&text)))
         rc = file_write(path, buf_str(&text), 0600, err);
     buf_done(&text);
     buf_done(&had);
@@ -90,6 +152,30 @@ static int read_ports(const struct node *root, struct capture_inbound *out, size
     return 0;
 }
 
+/* The caller frees *out, which the plan borrows. */
+static int read_containers(const struct node *root, struct capture_plan *plan,
+                           struct capture_container **out, struct err *err)
+{
+    const struct node *list = node_get(root, STR("containers"));
+    struct cidr network;
+    uint64_t port;
+
+    if (!list)
+        return 0;
+    plan->guarded = *out = mem_array(list->count + 1, sizeof(**out));
+    for (const struct node *n = list->first; n; n = n->next) {
+        if (!cidr_parse(node_text(n, "network"), &network) ||
+            !str_uint(node_text(n, "port"), 1, UINT16_MAX, &port))
+            return err_set(err, ERR_INVALID, "containers holds more than networks with ports");
+        network.base.port = (uint16_t)port;
+        (*out)[plan->guarded_count++] = (struct capture_container){
+            .at = network.base,
+            .host_bits = (uint8_t)((network.base.family == 4 ? 32 : 128) - network.bits),
+            .is_held = true};
+    }
+    return 0;
+}
+
 /* As an agent that has had these ports and is gone. */
 static int put_up(enum capture_mode mode, const struct capture_plan *p, struct err *err)
 {
@@ -121,7 +207,7 @@ static void put_up_backstop(const char *dir, const struct capture_plan *p)
 }
 
 static int read_file(const char *path, struct capture_plan *plan, struct capture_inbound *inbound,
-                     struct err *err)
+                     struct capture_container **containers, struct err *err)
 {
     struct node *root;
     struct arena a;
@@ -131,7 +217,8 @@ static int read_file(const char *path, struct capture_plan *plan, struct capture
     arena_init(&a);
     buf_init(&text, FILE_BYTES);
     failed = file_read(path, &text, err) || json_read(buf_str(&text), &a, &root, err) ||
-             read_ports(root, inbound, &plan->inbound_count, err) || capture_plan_check(plan, err);
+             read_ports(root, inbound, &plan->inbound_count, err) ||
+             read_containers(root, plan, containers, err) || capture_plan_check(plan, err);
     buf_done(&text);
     arena_done(&a);
     return failed ? -1 : 0;
@@ -156,6 +243,7 @@ static void use_fallback(const struct guard_fallback *fallback, struct capture_p
 int guard_restore(const char *dir, enum capture_mode mode, const struct guard_fallback *fallback,
                   struct capture_plan *plan, struct err *err)
 {
+    struct capture_container *containers = NULL;
     struct capture_inbound *inbound;
     struct err damage;
     char path[4096];
@@ -169,12 +257,12 @@ int guard_restore(const char *dir, enum capture_mode mode, const struct guard_fa
     inbound = mem_alloc(CAPTURE_INBOUND_MAX * sizeof(*inbound));
     plan->only_guard = true;
     plan->inbound = inbound;
-    is_damaged = read_file(path, plan, inbound, &damage) < 0;
+    is_damaged = read_file(path, plan, inbound, &containers, &damage) < 0;
     if (is_damaged)
         use_fallback(fallback, plan, inbound);
-    if (plan->inbound_count)
+    if (plan->inbound_count + plan->guarded_count > 0)
         rc = put_up(mode, plan, err);
-    if (plan->inbound_count && rc == 0)
+    if (plan->inbound_count + plan->guarded_count > 0 && rc == 0)
         put_up_backstop(dir, plan);
     if (rc == 0 && is_damaged)
         rc = err_set(err, ERR_INVALID,
@@ -182,6 +270,9 @@ int guard_restore(const char *dir, enum capture_mode mode, const struct guard_fa
                      "agent, which writes it anew: %s",
                      path, plan->inbound_count, damage.text);
     plan->inbound = NULL;
+    plan->guarded = NULL;
+    plan->guarded_count = 0;
+    mem_free(containers);
     mem_free(inbound);
     return rc;
 }

@@ -11,7 +11,8 @@
 
 #include "cmd/agent/capture/capture.h"
 
-/* Into DIR/guard.json, if it does not say so yet. Its member "strict" lists all guarded ports. */
+/* Into DIR/guard.json, if it does not say so yet. Its member "strict" lists all guarded ports,
+ * and "containers" the networks and ports of guarded containers. */
 int guard_store(const char *dir, const struct capture_plan *p, struct err *err) MUST_USE;
 
 /* The mask for a host whose agent.ini has none. guard.json tells whether the host has used the old

@@ -580,7 +580,9 @@ static const char *copy_to_lo(uint8_t family)
     return family == 4 ? "dup to 127.0.0.1 drop" : "dup to ::1 drop";
 }
 
-static void add_starting(struct script *s, uint8_t family, const char *chain)
+/* `side` and `end` are "iifname" and "saddr", or "oifname" and "daddr". */
+static void add_starting(struct script *s, uint8_t family, const char *chain, const char *side,
+                         const char *end)
 {
     const char *bridges = interfaces(s, s->plan->starting, s->plan->starting_count);
     char text[ADDR_TEXT_MAX];
@@ -594,10 +596,10 @@ static void add_starting(struct script *s, uint8_t family, const char *chain)
             buf_printf(&known, ", %s", addr_format_ip(&s->plan->known[i], text));
     }
     if (known.n > 0)
-        rule(s, chain, "iifname %s meta l4proto tcp %s saddr != %s drop", bridges, header(family),
-             finish_list(s, &known));
+        rule(s, chain, "%s %s tcp flags & (syn|ack) == syn %s %s != %s drop", side, bridges,
+             header(family), end, finish_list(s, &known));
     else
-        rule(s, chain, "iifname %s meta l4proto tcp drop", bridges);
+        rule(s, chain, "%s %s tcp flags & (syn|ack) == syn drop", side, bridges);
 }
 
 /* The rules of a firewall are about real addresses and cards, so it is shown a neighbour of this
@@ -610,7 +612,7 @@ static void add_first_packets(struct script *s, uint8_t family, const char *chai
 
     rule(s, chain, "tcp flags & (syn|ack) != syn %s", copy_to_lo(family));
     rule(s, chain, DROP_INVALID);
-    add_starting(s, family, chain);
+    add_starting(s, family, chain, "iifname", "saddr");
     rule(s, chain, "%s %s", s->own.set, s->own.ct_set);
     if (!range->base.family)
         return;
@@ -637,6 +639,7 @@ static void add_admitted(struct script *s, uint8_t family, const char *bridges)
     rule(s, chain, "ct state new %s jump copy", s->own.ct_is);
     if (bridges)
         rule(s, chain, "ct state untracked %s iifname %s jump copy", s->own.is, bridges);
+    add_starting(s, family, chain, "oifname", "daddr");
     chain = container_chain(s, family, "input", "type filter hook input priority 2147483646");
     rule(s, chain, "ct state new %s iifname != \"lo\" jump copy", s->own.ct_is);
 }
@@ -1031,6 +1034,15 @@ static void skip_first_packets(struct script *s, const char *chain)
     rule(s, chain, "ct state untracked meta mark & %#x == %#x return", p->marks.mask, p->marks.own);
 }
 
+/* "ip daddr 10.0.0.2 tcp dport 80" */
+static const char *to_container(struct script *s, const struct capture_container *c)
+{
+    const struct cidr network = {c->at, (uint8_t)((c->at.family == 4 ? 32 : 128) - c->host_bits)};
+    const char *to = c->host_bits ? to_range(s, &network) : to_address(s, &c->at);
+
+    return arena_printf(&s->arena, "%s tcp dport %u", to, c->at.port).p;
+}
+
 /* Frames between the containers of a bridge pass the IP hooks only with br_netfilter. */
 static void add_guarded_containers(struct script *s)
 {
@@ -1043,8 +1055,7 @@ static void add_guarded_containers(struct script *s)
         reset_chain(s, GUARD_BRIDGE, "type filter hook forward priority 1");
     }
     for (size_t i = 0; i < p->guarded_count; i++) {
-        const struct addr *at = &p->guarded[i].at;
-        const char *to = arena_printf(&s->arena, "%s tcp dport %u", to_address(s, at), at->port).p;
+        const char *to = to_container(s, &p->guarded[i]);
         const char *verdict = p->guarded[i].is_held ? "drop" : "reject with tcp reset";
 
         rule(s, GUARD_FORWARD, "%s %s", to, verdict);
@@ -1186,10 +1197,8 @@ void nft_script_backstop(const struct capture_plan *p, const char *table, struct
     rule(&s, strict, "drop");
     skip_first_packets(&s, forward);
     for (size_t i = 0; i < p->guarded_count; i++) {
-        const struct addr *at = &p->guarded[i].at;
-        const char *syn = arena_printf(&s.arena, "%s tcp dport %u " SYN_FLAGS " == syn",
-                                       to_address(&s, at), at->port)
-                              .p;
+        const char *syn =
+            arena_printf(&s.arena, "%s " SYN_FLAGS " == syn", to_container(&s, &p->guarded[i])).p;
 
         rule(&s, forward, "%s drop", syn);
         if (p->guarded[i].is_private)

@@ -610,6 +610,24 @@ static void add_starting(struct buf *b, const struct capture_plan *p, uint8_t fa
     buf_adds(b, "-A " XTABLES_PREFIX "STARTING -j DROP\n");
 }
 
+static void add_arriving(struct buf *b, const struct capture_plan *p, uint8_t family)
+{
+    char text[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < p->starting_count; i++)
+        buf_printf(b,
+                   "-A " XTABLES_FORWARDED
+                   " -o %s -p tcp -m tcp --tcp-flags SYN,ACK SYN -m addrtype ! "
+                   "--src-type LOCAL -m mark --mark %s -j " XTABLES_PREFIX "ARRIVING\n",
+                   p->starting[i], NONE(p));
+    for (size_t i = 0; i < p->known_count; i++) {
+        if (p->known[i].family == family)
+            buf_printf(b, "-A " XTABLES_PREFIX "ARRIVING -d %s/%u -j RETURN\n",
+                       addr_format_ip(&p->known[i], text), host_bits(family));
+    }
+    buf_adds(b, "-A " XTABLES_PREFIX "ARRIVING -j DROP\n");
+}
+
 /* See add_container_tables of nft_script.c. */
 static void add_from_containers(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
@@ -649,6 +667,7 @@ static void add_from_containers(struct buf *b, const struct capture_plan *p, uin
                HERE(p), OWN(p), OWN(p), HERE(p));
     for (size_t i = 0; i < COUNT(targets); i++)
         buf_printf(b, "-A " XTABLES_PREFIX "COPY -j %s\n", targets[i]);
+    add_arriving(b, p, family);
 }
 
 /* See add_first_packets of nft_script.c. No other rule may translate these packets. */
@@ -898,7 +917,8 @@ static void add_guarded_containers(struct buf *b, const struct capture_plan *p, 
         if (at->family != family)
             continue;
         buf_printf(b, "-A " XTABLES_PREFIX "GUARD_FORWARD -d %s/%u -p tcp -m tcp --dport %u %s\n",
-                   addr_format_ip(at, text), host_bits(family), at->port, target);
+                   addr_format_ip(at, text), host_bits(family) - p->guarded[i].host_bits, at->port,
+                   target);
         if (p->guarded[i].is_private)
             buf_printf(
                 b,
@@ -982,7 +1002,8 @@ void xtables_format(const struct capture_plan *p, uint8_t family, struct buf *ou
     begin_table(out, XTABLES_MANGLE, mangle);
     if (has_bridges(p))
         buf_adds(out, ":" XTABLES_PREFIX "CAPTURED - [0:0]\n:" XTABLES_PREFIX "COPY - [0:0]\n"
-                      ":" XTABLES_PREFIX "STARTING - [0:0]\n:" XTABLES_FORWARDED " - [0:0]\n");
+                      ":" XTABLES_PREFIX "STARTING - [0:0]\n:" XTABLES_PREFIX
+                      "ARRIVING - [0:0]\n:" XTABLES_FORWARDED " - [0:0]\n");
     buf_printf(&rules,
                /* See DROP_INVALID of nft_script.c. */
                "-A " XTABLES_PREFIX

@@ -104,6 +104,9 @@ static const struct field rows[] = {
     {"mark_mask", FIELD_TEXT, SCHEMA_AT(agent_settings, mark_mask), SCHEMA_DEFAULT("auto"),
      .meaning = "The two bits of packet and connection marks that capture uses. auto is "
                 "0x30000000, or 0x3000 for a standalone agent and on a host that has run 0.3.0."},
+    {"firewall_checks", FIELD_SWITCH, SCHEMA_HAS(agent_settings, firewall_checks), .def = 1,
+     .meaning = "Apply the host's firewall to the real addresses of calls by name and of calls to "
+                "containers. It is off by default where mark_mask = auto means 0x3000."},
     {"dns", FIELD_SWITCH, SCHEMA_HAS(agent_settings, dns), .def = 1,
      .meaning = "Answer queries for names of the mesh."},
     {"containers", FIELD_SWITCH, SCHEMA_AT(agent_settings, containers), .def = 1,
@@ -290,6 +293,8 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
         s.marks = capture_marks(standalone_dir ? CAPTURE_MARK_MASK_OLD : guard_default_mask(state_dir));
     else if (rc == 0 && capture_marks_parse(str_from(s.mark_mask), &s.marks, err))
         rc = err_wrap(err, "%s: mark_mask", path);
+    if (rc == 0 && !s.has_firewall_checks)
+        s.firewall_checks = !standalone_dir && guard_default_mask(state_dir) != CAPTURE_MARK_MASK_OLD;
     s.node = NULL;
     if (rc == 0)
         s.as_read = node_copy(&a, encode_message(&schema, &s, &a));

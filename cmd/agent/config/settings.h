@@ -51,6 +51,7 @@ struct agent_settings {
     struct capture_exclude exclude; /* parsed from exclude_texts */
     int64_t confirm_within_ns;
     bool dns, has_capture, has_dns, containers;
+    bool firewall_checks, has_firewall_checks;
     struct str container_services; /* the names that labels may claim; empty: none */
     int mesh_tls;                  /* enum mesh_tls_choice */
     bool multiplex;

@@ -1,17 +1,24 @@
 #include "cmd/agent/host/conflicts.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/firewall.h"
 #include "cmd/agent/capture/marks.h"
+#include "cmd/agent/capture/ruleset.h"
+#include "cmd/agent/host/firewall_report.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/file.h"
 #include "mesh/os/offload.h"
 #include "mesh/os/problems.h"
 
-#define RULES_BYTES (16u << 20)
-#define WHERE_BYTES 1024u
-#define LOOK_MS     30000
-#define NOTES_MAX   3u
-#define FTP_PORT    21u
+#define RULES_BYTES       (16u << 20)
+#define WHERE_BYTES       1024u
+#define LOOK_MS           30000
+#define NOTES_MAX         6u
+#define RESOLV_CONF_BYTES (64u << 10)
+#define FTP_PORT          21u
 
 static const char *const codes[] = {"mark-conflict", "helper-conflict"};
 
@@ -67,19 +74,61 @@ static void report_marks(uint32_t mask, struct str rules, struct str where, stru
                      STR_ARG(where), mask);
 }
 
+static bool has_legacy_iptables(void)
+{
+    char *program = realpath("/usr/sbin/iptables", NULL);
+    bool has = program && strstr(program, "legacy");
+
+    free(program);
+    return has;
+}
+
+/* See firewall_gate.h. */
+static void check_unknown_rules(const struct conflict_query *q, struct str rules,
+                                struct problems *out)
+{
+    static const char remedy[] = "refuse the service's address in " CAPTURE_RANGE4
+                                 " in OUTPUT too, or use an AuthorizationPolicy";
+    struct ruleset *r = ruleset_new(rules);
+    struct buf where;
+
+    buf_init(&where, WHERE_BYTES);
+    if (ruleset_find_unknown(r, RULESET_OUTPUT, &where))
+        problems_note(out,
+                      "%.*s has a condition that the agent cannot compute, so it may not stop a "
+                      "call by name: %s",
+                      STR_ARG(buf_str(&where)), remedy);
+    else if (q->has_containers && ruleset_find_unknown(r, RULESET_FORWARD, &where))
+        problems_note(out,
+                      "%.*s has a condition that the agent cannot compute, so it may not stop a "
+                      "container's call by name: write it with addresses, ports and interfaces "
+                      "alone, or use an AuthorizationPolicy",
+                      STR_ARG(buf_str(&where)));
+    if (has_legacy_iptables())
+        problems_note(
+            out, "the agent cannot read the rules of legacy iptables, so those for the address "
+                 "of a member or a container do not stop a call by name: change to "
+                 "iptables-nft, or use an AuthorizationPolicy");
+    buf_done(&where);
+    ruleset_free(r);
+}
+
 static void check_rules(const struct conflict_query *q, struct str rules, struct problems *out)
 {
     struct buf where;
 
+    if (q->has_firewall_checks)
+        check_unknown_rules(q, rules, out);
     buf_init(&where, WHERE_BYTES);
     if (firewall_uses_marks(rules, q->mark_mask, &where))
         report_marks(q->mark_mask, rules, buf_str(&where), out);
     buf_clear(&where);
-    if (firewall_names_destination(rules, q->members, q->member_count, &where))
+    if (!q->has_firewall_checks &&
+        firewall_names_destination(rules, q->members, q->member_count, &where))
         problems_note(out,
                       "%.*s decides by the address of a member, but calls to the name of a "
-                      "service go to " CAPTURE_RANGE4 " and do not meet it; restrict these with "
-                      "an AuthorizationPolicy",
+                      "service go to " CAPTURE_RANGE4
+                      " and do not meet it; " FIREWALL_CHECKS_REMEDY,
                       STR_ARG(buf_str(&where)));
     buf_clear(&where);
     if (q->ipv6_bridge[0] && firewall_drops_ipv6_from(rules, q->ipv6_bridge, &where))
@@ -101,6 +150,22 @@ static void check_rules(const struct conflict_query *q, struct str rules, struct
     buf_done(&where);
 }
 
+/* With a search domain, a container also asks for a name with a dot. */
+static void check_short_names(struct problems *out)
+{
+    struct err ignored;
+    struct buf text;
+    size_t at;
+
+    buf_init(&text, RESOLV_CONF_BYTES);
+    if (file_read("/etc/resolv.conf", &text, &ignored) == 0 &&
+        (!str_find(buf_str(&text), STR("search "), &at) ||
+         str_find(buf_str(&text), STR("search .\n"), &at)))
+        problems_note(out, "in Podman's own networks, aardvark-dns forwards no name without a dot: "
+                           "call NAME.mesh there, or start containers with --dns-search mesh");
+    buf_done(&text);
+}
+
 void conflicts_find(const struct conflict_query *q, struct problems *out)
 {
     struct buf rules;
@@ -114,6 +179,8 @@ void conflicts_find(const struct conflict_query *q, struct problems *out)
                       "the firewall was not checked for conflicts with capture: %s; look for "
                       "its marks and helpers with nft list ruleset",
                       err.text);
+    if (q->has_aardvark)
+        check_short_names(out);
     if (has_port(q, FTP_PORT))
         problems_note(out, "the address of a service does not serve the data connections of FTP; "
                            "let FTP clients call this host by its own name or address");

@@ -19,6 +19,7 @@ struct problems;
 
 struct conflict_query {
     uint32_t mark_mask;
+    bool has_firewall_checks, has_containers, has_aardvark;
     uint8_t ports[65536 / 8]; /* a bit for each captured port */
     /* The first addresses, with their ports, that this host calls through the mesh. */
     struct addr members[CONFLICT_MEMBERS_MAX];
@@ -27,7 +28,7 @@ struct conflict_query {
 };
 
 void conflicts_add_port(struct conflict_query *q, uint16_t port);
-/* Adds at most one problem of each code, and three notes. */
+/* Adds at most one problem of each code, and six notes. */
 void conflicts_find(const struct conflict_query *q, struct problems *out);
 
 struct conflict_monitor *conflict_monitor_new(struct loop *l);

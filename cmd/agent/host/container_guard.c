@@ -7,6 +7,8 @@
 #include "cmd/agent/host/container_ports.h"
 #include "cmd/agent/host/container_services.h"
 #include "cmd/agent/host/containers.h"
+#include "cmd/agent/host/firewall_gate.h"
+#include "cmd/agent/host/firewall_report.h"
 #include "cmd/agent/host/inbound_ports.h"
 #include "cmd/agent/host/translation.h"
 #include "cmd/agent/state/state.h"
@@ -137,40 +139,40 @@ void container_guard_plan(struct container_guard *g, struct capture_plan *p)
     g->guarded_count = 0;
     for (size_t i = 0; i < g->agent->local.service_count; i++)
         guard_service(g, &g->agent->local.services[i]);
+    p->expects_containers = g->agent->settings.container_services.n > 0;
     p->guarded = g->guarded;
     p->guarded_count = g->guarded_count;
 }
 
-/* ---- problems ---- */
+/* ---- the firewall ---- */
 
 static bool uses_iptables(const struct container_guard *g)
 {
     return strcmp(capture_backend(g->agent->capture), "iptables") == 0;
 }
 
-static void check_published(struct container_guard *g, struct str rules, uint16_t port)
+void container_guard_show_ports(const struct container_guard *g, struct firewall_gate *gate)
 {
-    static const char remedy[] = "use capture = nftables in agent.ini, or the label weft.service "
-                                 "in place of the published port";
-    struct buf chain;
+    struct gate_port ports[LIMIT_SERVICES_PER_HOST];
+    size_t n = 0;
 
-    buf_init(&chain, ERR_TEXT_MAX);
-    if (firewall_has_conditions(rules, STR("DOCKER-USER")))
-        problems_add(&g->firewall, "firewall-bypassed",
-                     "with capture by iptables, the rules of DOCKER-USER do not apply to the "
-                     "published port %u: %s",
-                     port, remedy);
-    else if (firewall_refuses(rules, port, &chain))
-        problems_add(&g->firewall, "container-port-closed",
-                     "with capture by iptables, chain %.*s judges the published port %u, and does "
-                     "not admit it: allow that port, or %s",
-                     STR_ARG(buf_str(&chain)), port, remedy);
-    else
-        problems_note(&g->firewall,
-                      "with capture by iptables, the firewall judges the published port %u in "
-                      "INPUT, not in FORWARD",
-                      port);
-    buf_done(&chain);
+    for (size_t i = 0; g && i < g->agent->local.service_count && n < COUNT(ports); i++) {
+        const struct local_service *s = &g->agent->local.services[i];
+        const struct container *x = s->port ? container_services_find(g->labelled, s) : NULL;
+        const struct addr *published = uses_iptables(g) ? find_published(g, s->port) : NULL;
+
+        if (x) {
+            ports[n] = (struct gate_port){s->port, 0, true, s->app};
+            for (size_t k = 0; k < x->binding_count; k++) {
+                if (x->bindings[k].port == s->app.port)
+                    ports[n].published = x->bindings[k].host_port;
+            }
+            n++;
+        } else if (published) {
+            ports[n++] = (struct gate_port){s->port, s->port, false, *published};
+        }
+    }
+    firewall_gate_set_ports(gate, ports, n);
 }
 
 static void check_labelled(struct container_guard *g, struct str rules, uint16_t port)
@@ -186,38 +188,6 @@ static void check_labelled(struct container_guard *g, struct str rules, uint16_t
                      "firewall-cmd --permanent --add-port=%u-%u/tcp",
                      STR_ARG(buf_str(&chain)), CONTAINER_PORT_FIRST, last, CONTAINER_PORT_FIRST,
                      last, CONTAINER_PORT_FIRST, last);
-    buf_done(&chain);
-}
-
-/* The firewall sees connections from `bridges` at the agent's inbound port: see bridges.h. */
-static void check_bridged(struct container_guard *g, struct str rules, uint16_t port,
-                          const struct bridges *bridges)
-{
-    const char *first = bridges->names[0], *more = bridges->count > 1 ? " and other bridges" : "";
-    uint16_t inbound = g->agent->settings.inbound.port;
-    bool was_refused, is_refused;
-    struct buf chain;
-
-    buf_init(&chain, ERR_TEXT_MAX);
-    was_refused = firewall_refuses(rules, port, &chain);
-    is_refused = firewall_refuses_translated(rules, inbound, &chain);
-    if (was_refused && !is_refused)
-        problems_add(&g->firewall, "firewall-bypassed",
-                     "with capture by iptables, calls from %s%s to port %u pass chain %.*s, which "
-                     "does not admit that port: use capture = nftables in agent.ini, or allow the "
-                     "port and restrict it by an AuthorizationPolicy",
-                     first, more, port, STR_ARG(buf_str(&chain)));
-    else if (is_refused && !was_refused)
-        problems_add(&g->firewall, "container-port-closed",
-                     "with capture by iptables, calls from %s%s to port %u arrive at port %u, "
-                     "which chain %.*s does not admit: allow that port from bridges, or use "
-                     "capture = nftables in agent.ini",
-                     first, more, port, inbound, STR_ARG(buf_str(&chain)));
-    else /* the rules may be those of legacy iptables, or depend on the interface */
-        problems_note(&g->firewall,
-                      "with capture by iptables, calls from %s%s to registered ports arrive at "
-                      "port %u, so a firewall must admit that port from bridges",
-                      first, more, inbound);
     buf_done(&chain);
 }
 
@@ -250,13 +220,15 @@ static void check_firewall(struct container_guard *g)
         if (is_labelled)
             check_labelled(g, buf_str(&rules), s->port);
         if (is_published)
-            check_published(g, buf_str(&rules), s->port);
+            firewall_report_published(&g->agent->settings, buf_str(&rules), s->port, &g->firewall);
         if (is_bridged)
-            check_bridged(g, buf_str(&rules), s->port, &filtered);
+            firewall_report_bridged(&g->agent->settings, buf_str(&rules), s->port, &filtered,
+                                    &g->firewall);
     }
-    if (has_labelled && firewall_has_conditions(buf_str(&rules), STR("DOCKER-USER")))
+    if (has_labelled && !g->agent->settings.firewall_checks &&
+        firewall_has_conditions(buf_str(&rules), STR("DOCKER-USER")))
         problems_note(&g->firewall, "the rules of DOCKER-USER do not see the calls of other hosts "
-                                    "to labelled containers; put such rules in INPUT");
+                                    "to labelled containers; " FIREWALL_CHECKS_REMEDY);
     buf_done(&rules);
     if (is_read)
         g->firewall_due_ms = loop_now_ms(g->agent->loop) + FIREWALL_MS;

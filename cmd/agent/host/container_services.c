@@ -27,6 +27,7 @@ struct container_services {
     struct problems refusals;
     struct addr *known; /* of the last plan */
     bool holds_calls;
+    int64_t listed_ms;       /* 0: no list has come since the boot */
     char lost[ERR_TEXT_MAX]; /* why the list may be out of date; empty: it is not */
     bool was_lost;           /* when `local` was filled */
     bool is_new;             /* the list has not been compared with `applied` yet */
@@ -241,6 +242,8 @@ static void on_line(void *arg, struct str line)
     keep_ports(&c->list, &list);
     container_list_done(&c->list);
     c->list = list;
+    if (list.error.n == 0)
+        c->listed_ms = loop_now_ms(c->agent->loop);
     c->lost[0] = 0;
     c->is_new = true;
     agent_notify(c->agent, AGENT_CONTAINERS_CHANGED);
@@ -253,8 +256,9 @@ static void load(struct container_services *c)
     struct buf text;
 
     buf_init(&text, CONTAINER_LIST_BYTES);
-    if (file_read(c->path.p, &text, &ignored) == 0)
-        (void)!container_list_parse(buf_str(&text), &c->list, &ignored);
+    if (file_read(c->path.p, &text, &ignored) == 0 &&
+        container_list_parse(buf_str(&text), &c->list, &ignored) == 0)
+        c->listed_ms = INT64_MAX;
     buf_done(&text);
 }
 
@@ -349,6 +353,11 @@ void container_services_plan(struct container_services *c, struct capture_plan *
         for (size_t k = 0; k < x->address_count && !awaits_rules(c, x); k++)
             c->known[p->known_count++] = x->addresses[k];
     }
+}
+
+int64_t container_services_listed_ms(const struct container_services *c)
+{
+    return c && is_wanted(c) ? c->listed_ms : INT64_MAX;
 }
 
 bool container_services_hold_calls(const struct container_services *c)

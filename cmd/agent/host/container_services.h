@@ -31,6 +31,8 @@ bool container_services_update(struct container_services *c);
 /* Completes `starting` of a plan with the known addresses, or clears it if no container can become
  * a service. The plan borrows them until the next call. */
 void container_services_plan(struct container_services *c, struct capture_plan *p);
+/* When all runtimes were last listed; INT64_MAX if no list is awaited. */
+int64_t container_services_listed_ms(const struct container_services *c);
 /* Does the last plan keep the calls of starting containers waiting? */
 bool container_services_hold_calls(const struct container_services *c);
 /* These two need an object. The list has all running containers, as last reported. */

@@ -9,18 +9,18 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/agent/host/route_lookup.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/mem.h"
-#include "mesh/os/file.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
 #include "mesh/os/netlink.h"
-#include "mesh/os/problems.h"
 
-#define SETTLE_MS         300 /* a runtime publishes the ports of a container after it has made its link */
-#define START_MS          2500 /* by then the watcher has reported a new container, if it ever does */
-#define RESOLV_CONF_BYTES (64u << 10)
-#define NETWORKS_MAX      ((size_t)2 * CAPTURE_BRIDGES_MAX)
+#define SETTLE_MS      300 /* a runtime publishes the ports of a container after it has made its link */
+#define START_MS       2500  /* by then the watcher has reported a new container, if it ever does */
+#define UNLISTED_MS    30000 /* Docker answers no request while it starts its containers */
+#define NEIGHBOURS_MAX 16u
+#define NETWORKS_MAX   ((size_t)2 * CAPTURE_BRIDGES_MAX)
 #define EVENTS                                                                                     \
     (RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR | RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_ROUTE)
 #define NAME_BYTES                                                                                 \
@@ -48,9 +48,9 @@ struct containers {
     struct watch changes;
     struct timer settled;
     int64_t starting_until_ms;
+    int64_t changed_ms, listed_ms; /* the last change of a link, and the last list of containers */
     char starting[CAPTURE_BRIDGES_MAX][CAPTURE_BRIDGE_NAME]; /* those of Docker and Podman */
     size_t starting_count;
-    struct problem *short_names;
     char bridges[CAPTURE_BRIDGES_MAX][CAPTURE_BRIDGE_NAME]; /* in force */
     size_t count;
     struct cidr networks[NETWORKS_MAX];
@@ -119,47 +119,11 @@ static bool ask_kernel(const struct nlmsghdr *h, nl_message_fn *parse, void *arg
     return has_answered;
 }
 
-struct route_answer {
-    uint32_t link;
-    bool is_default;
-};
-
-static int parse_route_attribute(const struct nlattr *attr, void *arg)
-{
-    struct route_answer *answer = arg;
-
-    if (nl_type(attr) == RTA_OIF)
-        answer->link = nl_u32(attr);
-    return NL_MORE;
-}
-
-static int parse_route(const struct nlmsghdr *h, void *arg)
-{
-    const struct rtmsg *body = nl_body(h);
-    struct route_answer *answer = arg;
-
-    if (h->nlmsg_type == RTM_NEWROUTE) {
-        answer->is_default = body->rtm_dst_len == 0;
-        (void)nl_each_attribute(h, sizeof(*body), parse_route_attribute, answer);
-    }
-    return NL_DONE;
-}
-
-/* A host can have a million routes, so the kernel is asked for one. */
 static struct link_row *find_route(const struct addr *to, const struct link_list *links,
                                    bool *is_default)
 {
-    _Alignas(struct nlmsghdr) char room[128];
-    struct nlmsghdr *h = nl_begin(room);
-    struct rtmsg *body = nl_add_header(h, sizeof(*body));
-    struct route_answer answer = {0};
+    struct route_answer answer = route_lookup(to, true);
 
-    h->nlmsg_type = RTM_GETROUTE;
-    h->nlmsg_flags = NLM_F_REQUEST;
-    body->rtm_family = to->family == 4 ? AF_INET : AF_INET6;
-    body->rtm_flags = RTM_F_FIB_MATCH;
-    nl_add(h, RTA_DST, to->family == 4 ? 4 : 16, to->ip);
-    (void)ask_kernel(h, parse_route, &answer); /* it fails if there is no route */
     *is_default = answer.is_default;
     for (size_t i = 0; i < links->count; i++) {
         if (links->rows[i].index == answer.link)
@@ -371,37 +335,16 @@ static bool take_events(struct containers *c)
            (n < 0 && errno == ENOBUFS)) {
         /* Routes do not count here: each plan replaces one. */
         if (n >= (ssize_t)NLMSG_HDRLEN &&
-            (h->nlmsg_type == RTM_NEWLINK || h->nlmsg_type == RTM_DELLINK))
-            c->starting_until_ms = loop_now_ms(c->agent->loop) + START_MS;
+            (h->nlmsg_type == RTM_NEWLINK || h->nlmsg_type == RTM_DELLINK)) {
+            c->changed_ms = loop_now_ms(c->agent->loop);
+            c->starting_until_ms = c->changed_ms + START_MS;
+        }
         matters |= n < (ssize_t)NLMSG_LENGTH(sizeof(*route)) ||
                    (h->nlmsg_type != RTM_NEWROUTE && h->nlmsg_type != RTM_DELROUTE) ||
                    route->rtm_dst_len == 0 || route->rtm_scope == RT_SCOPE_HOST ||
                    (route->rtm_scope == RT_SCOPE_LINK && route->rtm_dst_len == 32);
     }
     return matters;
-}
-
-/* Podman names the bridges podman1, podman2 and so on if their networks have aardvark-dns. */
-static void check_short_names(struct containers *c)
-{
-    bool has_network = false;
-    struct err ignored;
-    struct buf text;
-    size_t at;
-
-    for (size_t i = 0; i < c->count && c->agent->settings.containers; i++)
-        has_network |= str_starts(str_from(c->bridges[i]), STR("podman")) &&
-                       strcmp(c->bridges[i], "podman0") != 0;
-    buf_init(&text, RESOLV_CONF_BYTES);
-    if (has_network && file_read("/etc/resolv.conf", &text, &ignored) == 0 &&
-        (!str_find(buf_str(&text), STR("search "), &at) ||
-         str_find(buf_str(&text), STR("search .\n"), &at)))
-        problem_raise_note(&c->short_names,
-                           "in Podman's own networks, aardvark-dns forwards no name without a dot: "
-                           "call NAME.mesh there, or start containers with --dns-search mesh");
-    else
-        problem_clear(&c->short_names);
-    buf_done(&text);
 }
 
 /* They are known by the names that these programs give them. */
@@ -441,26 +384,42 @@ bool containers_refresh(struct containers *c)
     if (!c)
         return false;
     changed = refresh(c);
-    if (changed) {
+    if (changed)
         list_runtime_bridges(c);
-        check_short_names(c);
-    }
     return refresh_networks(c) || changed;
 }
 
-/* An address beside one of this host. It is never the first or last of a network. */
-static void set_neighbour(const struct addr *own, struct addr neighbours[2])
+static bool is_member(const struct capture_plan *p, const struct addr *a)
 {
-    struct addr *out = &neighbours[own->family == 6];
-    uint8_t *last = &out->ip[own->family == 6 ? 15 : 3];
+    for (size_t i = 0; i < p->service_count; i++) {
+        if (addr_same_ip(&p->services[i], a))
+            return true;
+    }
+    return false;
+}
+
+/* An address beside one of this host. It is never the first or last of a network, and if possible
+ * no member's, because a rule for that member would stop every call by name. */
+static void set_neighbour(const struct addr *own, struct capture_plan *p)
+{
+    struct addr *out = &p->neighbours[own->family == 6], near = {.family = own->family};
+    uint8_t *last = &near.ip[own->family == 6 ? 15 : 3], first;
 
     if (out->family || !own->family || !addr_is_reachable(own))
         return;
-    out->family = own->family;
-    memcpy(out->ip, own->ip, sizeof(out->ip));
-    *last = (uint8_t)(*last % 4 < 2 ? *last + 1 : *last - 1);
-    if (local_address_exists(out))
-        memset(out, 0, sizeof(*out));
+    memcpy(near.ip, own->ip, sizeof(near.ip));
+    first = (uint8_t)(*last % 4 < 2 ? *last + 1 : *last - 1);
+    for (unsigned change = 0; change < NEIGHBOURS_MAX; change++) {
+        *last = (uint8_t)(first ^ change);
+        if (*last % 4 == 0 || *last % 4 == 3 || local_address_exists(&near))
+            continue;
+        if (!is_member(p, &near)) {
+            *out = near;
+            return;
+        }
+        if (!out->family)
+            *out = near;
+    }
 }
 
 void containers_plan(const struct containers *c, struct capture_plan *p)
@@ -479,14 +438,25 @@ void containers_plan(const struct containers *c, struct capture_plan *p)
     p->starting = c->starting;
     p->starting_count = containers_are_starting(c) ? c->starting_count : 0;
     self = &c->agent->self;
-    set_neighbour(model_local_address(self), p->neighbours);
+    set_neighbour(model_local_address(self), p);
     for (size_t i = 0; i < self->address_count; i++)
-        set_neighbour(&self->addresses[i], p->neighbours);
+        set_neighbour(&self->addresses[i], p);
 }
 
 bool containers_are_starting(const struct containers *c)
 {
-    return containers_exist(c) && loop_now_ms(c->agent->loop) < c->starting_until_ms;
+    return containers_exist(c) &&
+           loop_now_ms(c->agent->loop) <
+               (c->listed_ms < c->changed_ms ? c->changed_ms + UNLISTED_MS : c->starting_until_ms);
+}
+
+void containers_set_listed(struct containers *c, int64_t at_ms)
+{
+    if (!c)
+        return;
+    c->listed_ms = at_ms;
+    if (containers_are_starting(c) && !c->settled.at_ms)
+        timer_in(&c->settled, SETTLE_MS);
 }
 
 bool containers_exist(const struct containers *c)
@@ -516,6 +486,17 @@ bool containers_has_bridge(const struct containers *c, const char *name)
     return c && c->agent->settings.containers && has_link(c, name);
 }
 
+/* Podman names the bridges podman1, podman2 and so on if their networks have aardvark-dns. */
+bool containers_use_aardvark(const struct containers *c)
+{
+    bool has = false;
+
+    for (size_t i = 0; c && i < c->count && c->agent->settings.containers; i++)
+        has |= str_starts(str_from(c->bridges[i]), STR("podman")) &&
+               strcmp(c->bridges[i], "podman0") != 0;
+    return has;
+}
+
 struct str containers_ipv6_bridge(const struct containers *c)
 {
     return c && c->agent->settings.containers ? str_from(c->ipv6_bridge) : STR("");
@@ -534,6 +515,8 @@ struct containers *containers_new(struct agent_state *a)
     }
     c = MEM_NEW(struct containers);
     c->agent = a;
+    c->changed_ms = loop_now_ms(a->loop);
+    c->listed_ms = INT64_MAX;
     task_init(&c->task, a->loop, run);
     watch_init(&c->changes, &c->task, events, NOTE_CHANGE, 0);
     timer_init(&c->settled, &c->task, NOTE_SETTLED);
@@ -548,7 +531,6 @@ void containers_free(struct containers *c)
         return;
     watch_close(&c->changes);
     timer_stop(&c->settled);
-    problem_clear(&c->short_names);
     task_forget(&c->task);
     mem_free(c);
 }

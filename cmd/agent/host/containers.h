@@ -26,12 +26,16 @@ void containers_free(struct containers *c);
 bool containers_refresh(struct containers *c);
 /* Has a link changed a moment ago, so that a container may be starting? */
 bool containers_are_starting(const struct containers *c);
+/* A container may be starting until the runtimes have listed theirs after the change. */
+void containers_set_listed(struct containers *c, int64_t at_ms);
 /* These two also know the networks that `containers = off` keeps out of the mesh. */
 bool containers_exist(const struct containers *c);
 bool containers_has_address(const struct containers *c, const struct addr *a);
 /* Is it in the network of one of the bridges? */
 bool containers_has_network(const struct containers *c, const struct addr *a);
 bool containers_has_bridge(const struct containers *c, const char *name);
+/* Has a captured network the name server of Podman? */
+bool containers_use_aardvark(const struct containers *c);
 /* The first captured bridge that has a network of IPv6; empty if there is none. */
 struct str containers_ipv6_bridge(const struct containers *c);
 /* Add the bridges and their networks to a plan, which borrows them. */

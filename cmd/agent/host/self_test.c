@@ -452,6 +452,7 @@ static void conclude(struct self_test *t)
     if (capture_has_ipv6(t->agent->capture))
         str_fit(t->query.ipv6_bridge, sizeof(t->query.ipv6_bridge),
                 containers_ipv6_bridge(t->containers));
+    t->query.has_aardvark = containers_use_aardvark(t->containers);
     conflict_monitor_look(t->conflicts, &t->query);
     buf_done(&cause);
     if (!v.is_broken)
@@ -589,7 +590,9 @@ void self_test_plan(struct self_test *t, const struct capture_plan *p)
         if (!addr_is_link_local(&p->dns[i].server)) /* it would need its interface */
             x.dns[x.dns_count++] = with_port(p->dns[i].server, 53);
     }
-    t->query = (struct conflict_query){.mark_mask = p->marks.mask};
+    t->query = (struct conflict_query){.mark_mask = p->marks.mask,
+                                       .has_firewall_checks = t->agent->settings.firewall_checks,
+                                       .has_containers = p->has_containers};
     for (size_t i = 0; i < MIN(p->service_count, (size_t)CONFLICT_MEMBERS_MAX); i++)
         t->query.members[t->query.member_count++] = p->services[i];
     for (size_t i = 0; i < p->inbound_count; i++) {

@@ -1,0 +1,524 @@
+#include "cmd/agent/capture/rule_match.h"
+
+#include <netinet/in.h>
+#include <string.h>
+
+#include <linux/netfilter.h>
+#include <linux/netfilter/nf_conntrack_common.h>
+#include <linux/netfilter/nf_tables.h>
+#include <linux/netfilter/nf_tables_compat.h>
+#include <linux/netfilter/xt_addrtype.h>
+#include <linux/netfilter/xt_conntrack.h>
+#include <linux/netfilter/xt_iprange.h>
+#include <linux/netfilter/xt_multiport.h>
+#include <linux/netfilter/xt_owner.h>
+#include <linux/netfilter/xt_tcpudp.h>
+#include <linux/rtnetlink.h>
+
+#define REGISTER_BYTES 80u
+#define TCP_SYN        0x02u
+#define STATE_NEW      NF_CT_STATE_BIT(IP_CT_NEW)
+
+struct machine {
+    const struct nft_object *rule;
+    struct str sets;
+    const struct rule_packet *packet;
+    uint8_t registers[REGISTER_BYTES];
+    bool is_known[REGISTER_BYTES];
+    bool is_mismatch;
+    struct rule_result result;
+};
+
+static void require(struct machine *m, bool holds)
+{
+    m->is_mismatch |= !holds;
+}
+
+static void give_up(struct machine *m)
+{
+    m->result.is_uncertain = m->result.has_unknown = true;
+}
+
+static struct str address_bytes(const struct addr *a)
+{
+    return (struct str){(const char *)a->ip, a->family == 4 ? 4 : a->family == 6 ? 16 : 0};
+}
+
+static const struct addr *called_address(const struct rule_packet *p)
+{
+    return p->called.family ? &p->called : &p->to;
+}
+
+/* ---- registers ---- */
+
+static size_t register_at(struct str data, uint16_t type)
+{
+    int64_t number = nft_number(data, type);
+
+    if (number >= NFT_REG32_00 && number <= NFT_REG32_15)
+        return NFT_REG_SIZE + (size_t)(number - NFT_REG32_00) * NFT_REG32_SIZE;
+    return number >= 0 && number <= NFT_REG_4 ? (size_t)number * NFT_REG_SIZE : REGISTER_BYTES;
+}
+
+/* An empty value is not known. The kernel pads a value to whole words with zeros. */
+static void store(struct machine *m, size_t at, struct str value)
+{
+    size_t padded = value.n > 0 ? (value.n + 3) / 4 * 4 : NFT_REG_SIZE;
+
+    for (size_t i = 0; i < padded && at + i < REGISTER_BYTES; i++) {
+        m->registers[at + i] = i < value.n ? (uint8_t)value.p[i] : 0;
+        m->is_known[at + i] = value.n > 0;
+    }
+}
+
+#define STORE(m, at, object) store(m, at, (struct str){(const char *)&(object), sizeof(object)})
+
+static bool is_known(const struct machine *m, size_t at, size_t bytes)
+{
+    bool is = bytes > 0 && at + bytes <= REGISTER_BYTES;
+
+    for (size_t i = 0; is && i < bytes; i++)
+        is = m->is_known[at + i];
+    return is;
+}
+
+/* False, and the rule is uncertain, if the register does not have so many known bytes. */
+static bool order_of(struct machine *m, size_t at, struct str value, int *order)
+{
+    if (!is_known(m, at, value.n)) {
+        m->result.is_uncertain = true;
+        return false;
+    }
+    *order = memcmp(m->registers + at, value.p, value.n);
+    return true;
+}
+
+static struct str value_of(struct str data, uint16_t type)
+{
+    return nft_attribute(nft_attribute(data, type), NFTA_DATA_VALUE);
+}
+
+/* ---- expressions that load ---- */
+
+static void load_unknown(struct machine *m, size_t at)
+{
+    store(m, at, STR_NONE);
+    m->result.has_unknown = true;
+}
+
+static void load_network(struct machine *m, size_t at, size_t offset, size_t bytes)
+{
+    static const uint8_t tcp = IPPROTO_TCP;
+    const struct rule_packet *p = m->packet;
+    bool is4 = p ? p->to.family == 4 : m->rule->family != NFPROTO_IPV6 && offset + bytes <= 20;
+    size_t source = is4 ? 12 : 8, size = is4 ? 4 : 16, destination = source + size;
+
+    if (offset == (is4 ? 9 : 6) && bytes == 1) {
+        STORE(m, at, tcp);
+    } else if (offset >= destination && offset + bytes <= destination + size) {
+        m->result.tests_destination = true;
+        store(m, at, p ? str_sub(address_bytes(&p->to), offset - destination, bytes) : STR_NONE);
+    } else if (offset >= source && offset + bytes <= destination) {
+        store(m, at, p ? str_sub(address_bytes(&p->from), offset - source, bytes) : STR_NONE);
+    } else {
+        load_unknown(m, at);
+    }
+}
+
+static void load_payload(struct machine *m, struct str data)
+{
+    enum { PORT_OFFSET = 2, FLAGS_OFFSET = 13 };
+    static const uint8_t flags = TCP_SYN;
+    size_t at = register_at(data, NFTA_PAYLOAD_DREG);
+    int64_t base = nft_number(data, NFTA_PAYLOAD_BASE), bytes = nft_number(data, NFTA_PAYLOAD_LEN);
+    int64_t offset = nft_number(data, NFTA_PAYLOAD_OFFSET);
+    uint16_t port = m->packet ? htons(m->packet->to.port) : 0;
+    bool is_transport = base == NFT_PAYLOAD_TRANSPORT_HEADER;
+
+    if (base == NFT_PAYLOAD_NETWORK_HEADER && offset >= 0 && bytes > 0)
+        load_network(m, at, (size_t)offset, (size_t)bytes);
+    else if (is_transport && offset == FLAGS_OFFSET && bytes == sizeof(flags))
+        STORE(m, at, flags);
+    else if (!is_transport || offset != PORT_OFFSET || bytes != sizeof(port))
+        load_unknown(m, at);
+    else if (m->packet)
+        STORE(m, at, port);
+    else
+        store(m, at, STR_NONE);
+}
+
+static void load_meta(struct machine *m, struct str data)
+{
+    static const struct rule_packet any = {.user = RULE_NO_USER};
+    static const uint8_t tcp = IPPROTO_TCP;
+    const struct rule_packet *p = m->packet ? m->packet : &any;
+    uint8_t family = p->to.family == 4 ? NFPROTO_IPV4 : NFPROTO_IPV6;
+    size_t at = register_at(data, NFTA_META_DREG);
+    int64_t key = nft_number(data, NFTA_META_KEY);
+
+    if (key == NFT_META_NFPROTO)
+        STORE(m, at, family);
+    else if (key == NFT_META_IIF || key == NFT_META_OIF)
+        STORE(m, at, (key == NFT_META_IIF ? &p->in : &p->out)->index);
+    else if (key == NFT_META_IIFNAME || key == NFT_META_OIFNAME)
+        STORE(m, at, (key == NFT_META_IIFNAME ? &p->in : &p->out)->name);
+    else if (key == NFT_META_SKUID)
+        STORE(m, at, p->user);
+    else if (key == NFT_META_L4PROTO)
+        STORE(m, at, tcp);
+    else
+        load_unknown(m, at);
+    if ((!m->packet && key != NFT_META_L4PROTO) ||
+        (key == NFT_META_SKUID && p->user == RULE_NO_USER))
+        store(m, at, STR_NONE);
+}
+
+static void load_connection(struct machine *m, struct str data)
+{
+    static const uint32_t state = STATE_NEW;
+    const struct rule_packet *p = m->packet;
+    size_t at = register_at(data, NFTA_CT_DREG);
+    int64_t key = nft_number(data, NFTA_CT_KEY);
+    bool is_original = nft_number(data, NFTA_CT_DIRECTION) == 0;
+    uint32_t status = p && p->called.family ? IPS_DST_NAT : 0;
+    uint16_t port = p ? htons(called_address(p)->port) : 0;
+    bool is_address = key == NFT_CT_DST_IP || key == NFT_CT_DST_IP6;
+
+    m->result.tests_destination |= is_address || key == NFT_CT_DST;
+    if (key == NFT_CT_STATE)
+        STORE(m, at, state);
+    else if (key != NFT_CT_STATUS && !(is_original && (is_address || key == NFT_CT_PROTO_DST)))
+        load_unknown(m, at);
+    else if (!p)
+        store(m, at, STR_NONE);
+    else if (key == NFT_CT_STATUS)
+        STORE(m, at, status);
+    else if (is_address)
+        store(m, at, address_bytes(called_address(p)));
+    else
+        STORE(m, at, port);
+}
+
+static void run_bitwise(struct machine *m, struct str data)
+{
+    struct str mask = value_of(data, NFTA_BITWISE_MASK), flip = value_of(data, NFTA_BITWISE_XOR);
+    size_t from = register_at(data, NFTA_BITWISE_SREG), at = register_at(data, NFTA_BITWISE_DREG);
+    char result[REGISTER_BYTES];
+    bool is_computed = mask.n == flip.n && is_known(m, from, mask.n);
+
+    for (size_t i = 0; is_computed && i < mask.n; i++)
+        result[i] = (char)((m->registers[from + i] & (uint8_t)mask.p[i]) ^ (uint8_t)flip.p[i]);
+    store(m, at, is_computed ? (struct str){result, mask.n} : STR_NONE);
+}
+
+/* ---- expressions that test and decide ---- */
+
+static void decide(struct machine *m, int32_t verdict)
+{
+    m->result.has_verdict = verdict != NFT_CONTINUE && verdict != NFT_BREAK;
+    m->result.verdict = verdict;
+}
+
+static void take_verdict(struct machine *m, struct str verdict)
+{
+    decide(m, (int32_t)(uint32_t)nft_number(verdict, NFTA_VERDICT_CODE));
+    m->result.chain = nft_name(verdict, NFTA_VERDICT_CHAIN);
+}
+
+static void run_immediate(struct machine *m, struct str data)
+{
+    struct str verdict = nft_attribute(nft_attribute(data, NFTA_IMMEDIATE_DATA), NFTA_DATA_VERDICT);
+
+    if (verdict.n > 0)
+        take_verdict(m, verdict);
+    else
+        store(m, register_at(data, NFTA_IMMEDIATE_DREG), value_of(data, NFTA_IMMEDIATE_DATA));
+}
+
+static void run_compare(struct machine *m, struct str data)
+{
+    int64_t op = nft_number(data, NFTA_CMP_OP);
+    int order;
+
+    if (!order_of(m, register_at(data, NFTA_CMP_SREG), value_of(data, NFTA_CMP_DATA), &order))
+        return;
+    if (order == 0)
+        require(m, op == NFT_CMP_EQ || op == NFT_CMP_LTE || op == NFT_CMP_GTE);
+    else if (order < 0)
+        require(m, op == NFT_CMP_NEQ || op == NFT_CMP_LT || op == NFT_CMP_LTE);
+    else
+        require(m, op == NFT_CMP_NEQ || op == NFT_CMP_GT || op == NFT_CMP_GTE);
+}
+
+static void run_range(struct machine *m, struct str data)
+{
+    size_t at = register_at(data, NFTA_RANGE_SREG);
+    int low, high;
+
+    if (order_of(m, at, value_of(data, NFTA_RANGE_FROM_DATA), &low) &&
+        order_of(m, at, value_of(data, NFTA_RANGE_TO_DATA), &high))
+        require(m, (low >= 0 && high <= 0) == (nft_number(data, NFTA_RANGE_OP) == NFT_RANGE_EQ));
+}
+
+/* In a set of intervals the nearest element at or below the key decides: it begins an interval, or
+ * is the first key behind one. */
+struct search {
+    size_t at;
+    struct str nearest, element;
+    bool is_exact, is_end, has_intervals, is_undecided;
+};
+
+static void consider(struct machine *m, struct str element, struct search *s)
+{
+    enum { KEY_END = 10, CATCH_ALL = 2 }; /* newer than Linux 4.18 */
+    struct str key = value_of(element, NFTA_SET_ELEM_KEY);
+    int64_t flags = MAX(nft_number(element, NFTA_SET_ELEM_FLAGS), 0);
+    bool ends = flags & NFT_SET_ELEM_INTERVAL_END;
+    int order, nearer;
+
+    if ((flags & CATCH_ALL) || nft_attribute(element, KEY_END).n > 0) {
+        give_up(m);
+        s->is_undecided = true;
+    }
+    s->has_intervals |= ends;
+    s->is_undecided |= !order_of(m, s->at, key, &order);
+    if (s->is_undecided || order < 0)
+        return;
+    nearer = str_cmp(key, s->nearest);
+    if (nearer < 0 || (nearer == 0 && ends))
+        return;
+    s->nearest = key;
+    s->element = element;
+    s->is_exact = order == 0;
+    s->is_end = ends;
+}
+
+static void run_lookup(struct machine *m, struct str data)
+{
+    struct search s = {.at = register_at(data, NFTA_LOOKUP_SREG), .is_end = true};
+    struct str rest = m->sets, name = nft_name(data, NFTA_LOOKUP_SET);
+    int64_t target = nft_number(data, NFTA_LOOKUP_DREG);
+    struct nft_object list;
+
+    s.is_undecided = !is_known(m, s.at, 1);
+    while (!s.is_undecided && nft_next_object(&rest, NFT_MSG_NEWSETELEM, &list)) {
+        struct str elements = nft_attribute(list.attributes, NFTA_SET_ELEM_LIST_ELEMENTS), element;
+        uint16_t type;
+
+        if (list.family != m->rule->family || !str_eq(list.table, m->rule->table) ||
+            !str_eq(nft_name(list.attributes, NFTA_SET_ELEM_LIST_SET), name))
+            continue;
+        while (nft_next_attribute(&elements, &type, &element))
+            consider(m, element, &s);
+    }
+    if (s.is_undecided)
+        m->result.is_uncertain = true;
+    else
+        require(m, (!s.is_end && (s.has_intervals || s.is_exact)) ==
+                       (nft_number(data, NFTA_LOOKUP_FLAGS) != NFT_LOOKUP_F_INV));
+    if (target > NFT_REG_VERDICT)
+        load_unknown(m, register_at(data, NFTA_LOOKUP_DREG));
+    else if (target == NFT_REG_VERDICT && s.is_undecided) /* it may be any verdict */
+        decide(m, m->packet ? NF_ACCEPT : NF_DROP);
+    else if (target == NFT_REG_VERDICT)
+        take_verdict(
+            m, nft_attribute(nft_attribute(s.element, NFTA_SET_ELEM_DATA), NFTA_DATA_VERDICT));
+}
+
+/* ---- matches and targets of iptables ---- */
+
+static void match_tcp(struct machine *m, const struct rule_packet *p, const void *options)
+{
+    const struct xt_tcp *t = options;
+
+    if (t->spts[0] > 0 || t->spts[1] < UINT16_MAX || t->option)
+        give_up(m);
+    require(m, (t->dpts[0] <= p->to.port && p->to.port <= t->dpts[1]) ==
+                   !(t->invflags & XT_TCP_INV_DSTPT));
+    require(m, ((TCP_SYN & t->flg_mask) == t->flg_cmp) == !(t->invflags & XT_TCP_INV_FLAGS));
+}
+
+static void match_ports(struct machine *m, const struct rule_packet *p, const void *options)
+{
+    const struct xt_multiport_v1 *ports = options;
+
+    if (ports->flags == XT_MULTIPORT_SOURCE)
+        give_up(m);
+    else
+        require(m, nft_multiport_has(ports, p->to.port) == !ports->invert);
+}
+
+static void match_owner(struct machine *m, const struct rule_packet *p, const void *options)
+{
+    const struct xt_owner_match_info *o = options;
+
+    if (o->match != XT_OWNER_UID)
+        give_up(m);
+    if (p->user == RULE_NO_USER)
+        m->result.is_uncertain = true;
+    else if (o->match & XT_OWNER_UID)
+        require(m, (o->uid_min <= p->user && p->user <= o->uid_max) == !(o->invert & XT_OWNER_UID));
+}
+
+static void match_between(struct machine *m, const struct addr *a, const void *low,
+                          const void *high, bool is_inverted)
+{
+    size_t bytes = address_bytes(a).n;
+
+    if (bytes == 0)
+        m->result.is_uncertain = true;
+    else
+        require(m,
+                (memcmp(a->ip, low, bytes) >= 0 && memcmp(a->ip, high, bytes) <= 0) != is_inverted);
+}
+
+static void match_range(struct machine *m, const struct rule_packet *p, const void *options)
+{
+    const struct xt_iprange_mtinfo *r = options;
+
+    m->result.tests_destination |= (r->flags & IPRANGE_DST) != 0;
+    if (r->flags & IPRANGE_SRC)
+        match_between(m, &p->from, &r->src_min, &r->src_max, r->flags & IPRANGE_SRC_INV);
+    if (r->flags & IPRANGE_DST)
+        match_between(m, &p->to, &r->dst_min, &r->dst_max, r->flags & IPRANGE_DST_INV);
+}
+
+static void match_block(struct machine *m, const struct addr *a, const union nf_inet_addr *base,
+                        const union nf_inet_addr *mask, bool is_inverted)
+{
+    union nf_inet_addr low, high;
+
+    for (size_t i = 0; i < COUNT(low.all); i++) {
+        low.all[i] = base->all[i] & mask->all[i];
+        high.all[i] = base->all[i] | ~mask->all[i];
+    }
+    match_between(m, a, &low, &high, is_inverted);
+}
+
+static void match_connection(struct machine *m, const struct rule_packet *p, const void *options)
+{
+    const unsigned computed = XT_CONNTRACK_STATE | XT_CONNTRACK_STATE_ALIAS | XT_CONNTRACK_ORIGSRC |
+                              XT_CONNTRACK_ORIGDST | XT_CONNTRACK_ORIGDST_PORT |
+                              XT_CONNTRACK_DIRECTION;
+    const struct xt_conntrack_mtinfo3 *c = options;
+    const struct addr *called = called_address(p);
+    unsigned state = STATE_NEW | (p->called.family ? XT_CONNTRACK_STATE_DNAT : 0);
+    unsigned flags = c->match_flags, inverted = c->invert_flags;
+
+    m->result.tests_destination |= (flags & (XT_CONNTRACK_ORIGDST | XT_CONNTRACK_REPLSRC)) != 0;
+    if (flags & ~computed)
+        give_up(m);
+    if (flags & XT_CONNTRACK_STATE)
+        require(m, !(c->state_mask & state) != !(inverted & XT_CONNTRACK_STATE));
+    if (flags & XT_CONNTRACK_DIRECTION)
+        require(m, !(inverted & XT_CONNTRACK_DIRECTION));
+    if (flags & XT_CONNTRACK_ORIGSRC)
+        match_block(m, &p->from, &c->origsrc_addr, &c->origsrc_mask,
+                    inverted & XT_CONNTRACK_ORIGSRC);
+    if (flags & XT_CONNTRACK_ORIGDST)
+        match_block(m, called, &c->origdst_addr, &c->origdst_mask, inverted & XT_CONNTRACK_ORIGDST);
+    if (flags & XT_CONNTRACK_ORIGDST_PORT)
+        require(m, (c->origdst_port <= called->port && called->port <= c->origdst_port_high) ==
+                       !(inverted & XT_CONNTRACK_ORIGDST_PORT));
+}
+
+static void match_type(struct machine *m, const struct rule_packet *p, const void *options)
+{
+    const struct xt_addrtype_info_v1 *t = options;
+
+    if (t->source || (t->flags & ~(unsigned)XT_ADDRTYPE_INVERT_DEST))
+        give_up(m);
+    else
+        require(m, !(t->dest & BIT(p->is_to_host ? RTN_LOCAL : RTN_UNICAST)) !=
+                       !(t->flags & XT_ADDRTYPE_INVERT_DEST));
+}
+
+static const struct {
+    const char *name;
+    int64_t revision;
+    size_t bytes;
+    void (*match)(struct machine *m, const struct rule_packet *p, const void *options);
+} matches[] = {
+    {"tcp", 0, sizeof(struct xt_tcp), match_tcp},
+    {"multiport", 1, sizeof(struct xt_multiport_v1), match_ports},
+    {"owner", 1, sizeof(struct xt_owner_match_info), match_owner},
+    {"iprange", 1, sizeof(struct xt_iprange_mtinfo), match_range},
+    {"conntrack", 3, sizeof(struct xt_conntrack_mtinfo3), match_connection},
+    {"addrtype", 1, sizeof(struct xt_addrtype_info_v1), match_type},
+};
+
+static void run_match(struct machine *m, struct str data)
+{
+    static const struct rule_packet any = {.user = RULE_NO_USER};
+    struct str name = nft_name(data, NFTA_MATCH_NAME), bytes = nft_attribute(data, NFTA_MATCH_INFO);
+    struct xt_conntrack_mtinfo3 options; /* the largest */
+
+    for (size_t i = 0; i < COUNT(matches); i++) {
+        if (!str_eq(name, str_from(matches[i].name)) || bytes.n < matches[i].bytes ||
+            nft_number(data, NFTA_MATCH_REV) != matches[i].revision)
+            continue;
+        memcpy(&options, bytes.p, matches[i].bytes);
+        matches[i].match(m, m->packet ? m->packet : &any, &options);
+        m->is_mismatch &= m->packet != NULL;
+        m->result.is_uncertain |= !m->packet;
+        return;
+    }
+    m->result.tests_destination |= str_eq(name, STR("set"));
+    if (!str_eq(name, STR("comment")))
+        give_up(m);
+}
+
+static void run_target(struct machine *m, struct str data)
+{
+    struct str name = nft_name(data, NFTA_TARGET_NAME);
+
+    if (str_eq(name, STR("REJECT"))) {
+        decide(m, NF_DROP);
+    } else if (str_eq(name, STR("NFQUEUE"))) {
+        give_up(m);
+        decide(m, NF_ACCEPT);
+    }
+}
+
+/* ---- a rule ---- */
+
+static const struct {
+    const char *name;
+    void (*run)(struct machine *m, struct str data);
+} expressions[] = {
+    {"payload", load_payload},    {"meta", load_meta},  {"ct", load_connection},
+    {"bitwise", run_bitwise},     {"cmp", run_compare}, {"range", run_range},
+    {"lookup", run_lookup},       {"match", run_match}, {"target", run_target},
+    {"immediate", run_immediate},
+};
+
+static void run_expression(struct machine *m, struct str name, struct str data)
+{
+    for (size_t i = 0; i < COUNT(expressions); i++) {
+        if (str_eq(name, str_from(expressions[i].name))) {
+            expressions[i].run(m, data);
+            return;
+        }
+    }
+    if (str_eq(name, STR("reject"))) {
+        decide(m, NF_DROP);
+    } else if (!str_has_word(STR("counter log"), name)) {
+        give_up(m);
+        memset(m->is_known, 0, sizeof(m->is_known));
+        if (str_eq(name, STR("queue")))
+            decide(m, NF_ACCEPT);
+    }
+}
+
+struct rule_result rule_match(const struct nft_object *rule, struct str sets,
+                              const struct rule_packet *packet)
+{
+    struct str list = nft_attribute(rule->attributes, NFTA_RULE_EXPRESSIONS), expression;
+    struct machine m = {.rule = rule, .sets = sets, .packet = packet};
+    uint16_t type;
+
+    while (!m.is_mismatch && !m.result.has_verdict && nft_next_attribute(&list, &type, &expression))
+        run_expression(&m, nft_name(expression, NFTA_EXPR_NAME),
+                       nft_attribute(expression, NFTA_EXPR_DATA));
+    return m.is_mismatch ? (struct rule_result){0} : m.result;
+}

@@ -1,0 +1,30 @@
+/* Asks the host's firewall about a call that it has not seen as it is, such as one to a virtual
+ * address.
+ *
+ * Flow:      cmd/agent sets the function and the kinds of call that a rule could refuse. Requests
+ *            and tunnels ask about the endpoint that they have picked (proxy/http/client.h).
+ * Threads:   `admits` is called on any worker. It is set before `kinds` is, and never changes.
+ */
+#pragma once
+
+#include <stdatomic.h>
+
+#include "mesh/base/addr.h"
+
+#define GATE_NO_USER UINT32_MAX
+
+enum gate_kind { GATE_FROM_HOST, GATE_FROM_CONTAINER, GATE_INBOUND };
+
+struct gate_call {
+    enum gate_kind kind;
+    struct addr from, called, endpoint;
+    uint32_t user; /* of a program of this host */
+};
+
+typedef bool gate_fn(void *arg, const struct gate_call *call);
+
+struct gate {
+    atomic_uint kinds; /* a set of enum gate_kind */
+    gate_fn *admits;
+    void *arg;
+};
