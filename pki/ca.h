@@ -50,7 +50,7 @@ struct ca_source {
      * the end: hosts that are away then have to join again. */
     bool without_cross;
     bool by_hand;       /* the stages wait for somebody */
-    /* Of a rotation: the trust domain of another mesh that relies on the present root, or empty. A change of the root then needs
+    /* Of a rotation: the name of another mesh that relies on the present root, or empty. A change of the root then needs
      * `by_hand`, so that it can learn the new one in time. */
     struct str partner;
 };

@@ -225,6 +225,15 @@ def test_the_root_does_not_change_before_the_cluster_can_learn_it(m, how):
     assert m.control.weft("ca", "back").returncode == 0
 
 
+def test_a_cluster_with_the_same_trust_domain_needs_time_too(m):
+    before = m.control.weft("get", "meshconfig", "default", "-n", "istio-system", "-o", "yaml").stdout
+    before = re.sub(r" *resourceVersion:.*\n", "", before)
+    m.apply(before.replace("cluster.local", "vm.local"))
+    done = m.control.weft("ca", "rotate", "--root")
+    m.apply(before)
+    assert done.returncode == 5 and "another authority" in done.stderr, done
+
+
 def test_a_private_service_stays_private_in_both_directions(m):
     def exported(to):
         one = service("echo", PORTS)

@@ -205,7 +205,8 @@ const struct request_member api_rotate_body[] = {
 };
 #undef AT
 
-/* A mesh that this one trusts probably trusts our root too. Returns its trust domain, or empty. */
+/* A mesh that this one trusts probably trusts our root too, even if it has the same trust domain.
+ * Returns a name for it, or empty. */
 static struct str find_partner(const struct server_state *s)
 {
     const struct mesh_config *m = catalog_mesh_config(publish_catalog(s->publish));
@@ -218,7 +219,7 @@ static struct str find_partner(const struct server_state *s)
                 return domain;
         }
     }
-    return STR_NONE;
+    return m && m->authorities_count > 0 ? STR("the workloads of another authority") : STR_NONE;
 }
 
 void api_rotate_authority(struct api_call *c)
