@@ -95,7 +95,7 @@ static int report_refusals(struct str lines, const char *service, struct arena *
     return code;
 }
 
-/* Print those problems or notes of the host whose remedy is this key of a service. */
+/* Print those problems or notes of the host that contain these words. */
 static void print_remedies(const struct node *list, struct str key)
 {
     size_t at;
@@ -127,6 +127,7 @@ int agent_await_registration(const struct args *args, const char *service)
     else if (code == EXIT_DONE)
         code = report_refusals(node_text(status, "refusals"), service, &a);
     print_remedies(node_get(status, STR("notes")), STR("default_caller"));
+    print_remedies(node_get(status, STR("notes")), STR("end in .ini"));
     print_remedies(node_get(status, STR("problems")), STR("set address = "));
     if (!service && status && node_text(status, "needsRestart").n > 0) {
         fprintf(stderr,

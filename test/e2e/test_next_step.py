@@ -190,6 +190,13 @@ def test_a_dry_run_knows_whether_the_clients_of_a_gateway_can_still_connect(m, p
     assert ("\nclient " in explained) == (protocol == "HTTPS" and predicted is not None)
 
 
+def test_a_dry_run_names_the_calls_that_would_go_over_to_http2(m):
+    rule = "{apiVersion: networking.istio.io/v1, kind: DestinationRule, metadata: {name: h2}, "
+    rule += "spec: {host: web, trafficPolicy: {connectionPool: {http: {h2UpgradePolicy: UPGRADE}}}}}"
+    said = m.control.weft("apply", "-f", "-", "--dry-run", text=rule).stdout
+    assert "then: to web.default.svc.cluster.local:8080; HTTP/2, which the application must speak" in said
+
+
 def test_a_certificate_without_its_issuer_gets_a_warning(m):
     c = m.control
     c.run("openssl req -new -key one.key -subj /CN=leaf | openssl x509 -req -CA one.crt -CAkey one.key -out leaf.crt")
@@ -326,6 +333,18 @@ def test_a_reload_names_the_settings_that_it_cannot_apply(m):
     (web.config / "agent.ini").write_text(before)
     assert weft(web, "agent reload") == ""
     assert "restart-needed" not in web.status()["problemCodes"]
+
+
+def test_files_that_are_not_in_force_are_named(m):
+    misnamed, ini = m["web"].config / "services.d/api.conf", m.control.config / "server.ini"
+    misnamed.write_text("[service api]\nport = 81\n")
+    said = weft(m["web"], "agent reload")
+    misnamed.unlink()
+    assert "api.conf is not read" in said
+    before = ini.read_text()
+    for line, is_noted in (("remote_backup = on\n", True), ("; a comment\n", False), ("", False)):
+        ini.write_text(before + line)
+        assert ("server.ini has changed" in m.control.weft("status").stdout) == is_noted
 
 
 def test_a_service_that_the_server_refuses_is_not_reported_as_registered(m):

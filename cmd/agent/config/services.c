@@ -643,8 +643,7 @@ static void read_file(struct reading *r, const char *dir, const char *name)
     buf_done(&text);
 }
 
-/* Files that were probably meant to be read. Backups of editors and packages are not among them. */
-static void warn_of_misnamed(struct reading *r, struct str dir)
+void services_warn_of_misnamed(struct str dir, struct findings *f)
 {
     static const char *const suffixes[] = {".conf", ".cfg", ".INI", ".ini.txt", NULL};
     struct err ignored; /* reading the folder reports it */
@@ -654,7 +653,7 @@ static void warn_of_misnamed(struct reading *r, struct str dir)
     if (file_list(dir.p, suffixes, &names, &count, &ignored))
         return;
     for (size_t i = 0; i < count; i++)
-        findings_add(r->findings, FIND_WARNING, SEVERITY_WARNING,
+        findings_add(f, FIND_WARNING, SEVERITY_WARNING,
                      "%s/%s is not read: its name does not end in .ini", dir.p, names[i]);
     file_list_free(names, count);
 }
@@ -692,7 +691,7 @@ int services_read_changed(const char *config_dir, const struct agent_settings *s
     out->groups = ARENA_ARRAY(a, LIMIT_SERVICES_PER_HOST, struct local_group);
     out->service_count = out->listener_count = out->group_count = 0;
     read_folder(&r, arena_printf(a, "%s/services.d", config_dir), NULL);
-    warn_of_misnamed(&r, arena_printf(a, "%s/services.d", config_dir));
+    services_warn_of_misnamed(arena_printf(a, "%s/services.d", config_dir), r.findings);
     if (!settings->standalone_dir)
         read_folder(&r, arena_printf(a, "%s/" SERVICES_ADDED, settings->state_dir), change);
     out->file_service_count = out->service_count;

@@ -39,6 +39,9 @@ extern const struct settings_file services_ini;
 /* Read all files. `f` receives every problem, with its file and line. */
 int services_read(const char *config_dir, const struct agent_settings *s, const struct addr *host,
                   struct arena *a, struct local_set *out, struct findings *f);
+/* Warn of files in `dir` that were probably meant to be read. Backups of editors and packages are
+ * not among them. */
+void services_warn_of_misnamed(struct str dir, struct findings *f);
 /* Append the one service that `text` declares. `text` has to outlive it. */
 int services_add(const struct agent_settings *s, const struct addr *host, struct str text,
                  struct arena *a, struct local_set *set, struct err *err) MUST_USE;

@@ -1,6 +1,7 @@
 #include "cmd/agent/local/host_problems.h"
 
 #include "cmd/agent/certs/certs.h"
+#include "cmd/agent/config/services.h"
 #include "cmd/agent/dns/resolved.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
@@ -131,6 +132,21 @@ static void check_reload(const struct agent_parts *a, struct problems *p)
                      "agent.ini has changes that a reload does not apply (%s): systemctl restart "
                      "weft-agent",
                      a->state->unused_settings);
+}
+
+static void note_misnamed(const struct agent_parts *a, struct problems *p)
+{
+    struct findings f;
+    struct arena arena;
+
+    arena_init(&arena);
+    findings_init(&f, &arena);
+    if (a->state->settings.config_dir)
+        services_warn_of_misnamed(
+            arena_printf(&arena, "%s/services.d", a->state->settings.config_dir), &f);
+    for (const struct finding *x = f.first; x; x = x->next)
+        problems_note(p, "%.*s", STR_ARG(x->detail));
+    arena_done(&arena);
 }
 
 static void check_standalone(const struct agent_parts *a, struct problems *p)
@@ -277,6 +293,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     check_certificates(a, p);
     supplied_certs_problems(a, p);
     check_reload(a, p);
+    note_misnamed(a, p);
     check_standalone(a, p);
     check_membership(a, p);
     check_server(a, p);

@@ -546,6 +546,8 @@ static void explain_cluster(struct explanation *e, struct str name, struct group
     if (c) {
         note_destination(e, c);
         explain_weaker_defaults(e, c);
+        if (c->http == CLUSTER_HTTP2 && !e->is_connection && endpoints + names > 0)
+            explain_add_step(e, "protocol", STR("HTTP/2, which the application must speak"));
     }
     if (c && c->kind == CLUSTER_ORIGINAL_DST) {
         explain_add_step(e, "endpoints",

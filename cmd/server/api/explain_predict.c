@@ -132,7 +132,8 @@ static void summarize(const struct explanation *e, struct prediction *out)
         }
         if (s->refuses)
             return;
-        if (strcmp(s->name, "fault") == 0 || (strcmp(s->name, "TLS") == 0 && !has_tls))
+        if (strcmp(s->name, "fault") == 0 || strcmp(s->name, "protocol") == 0 ||
+            (strcmp(s->name, "TLS") == 0 && !has_tls))
             out->result =
                 arena_printf(e->a, "%.*s; %.*s", STR_ARG(out->result), STR_ARG(s->result));
         has_tls = has_tls || strcmp(s->name, "TLS") == 0;

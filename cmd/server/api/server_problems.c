@@ -27,6 +27,18 @@ static void check_own_certificate(const struct server_state *s, struct problems 
                      (long long)(MAX(left_ms, 0) / 60000));
 }
 
+static void note_changed_settings(const struct server_state *s, struct problems *p)
+{
+    struct arena a;
+
+    arena_init(&a);
+    if (s->config_dir &&
+        server_settings_has_changed(server_path(&a, s->config_dir, "server.ini"), &s->settings))
+        problems_note(p, "server.ini has changed since the server started, and takes effect only "
+                         "after: systemctl restart weft-server");
+    arena_done(&a);
+}
+
 static bool knows_writer(const struct store *store)
 {
     return store_is_writer(store) || (!store_is_stale(store) && store_writer(store));
@@ -106,6 +118,7 @@ void server_problems(const struct api *api, struct problems *p)
     rotation_problems(api->server, p);
     acme_problems(api->acme, p);
     check_own_certificate(api->server, p);
+    note_changed_settings(api->server, p);
     note_unconfirmed(api->server, p);
     note_ambiguous_names(api->server, p);
     problems_add_raised(p);

@@ -153,6 +153,31 @@ const struct settings_file server_ini = {
     COUNT(types),
 };
 
+static uint64_t sum_text(struct str text)
+{
+    uint64_t sum = 0;
+    struct str line;
+
+    while (str_next(&text, '\n', &line)) {
+        line = str_trim(line);
+        if (line.n > 0 && line.p[0] != ';' && line.p[0] != '#')
+            sum = sum * 31 + str_hash(line);
+    }
+    return sum;
+}
+
+bool server_settings_has_changed(const char *path, const struct server_settings *s)
+{
+    struct err unreadable;
+    struct buf text;
+    bool has;
+
+    buf_init(&text, SETTINGS_BYTES);
+    has = !file_read(path, &text, &unreadable) && sum_text(buf_str(&text)) != s->text_sum;
+    buf_done(&text);
+    return has;
+}
+
 int server_settings_parse(struct str text, const char *name, struct arena *a,
                           struct server_settings *out, struct err *err)
 {
@@ -172,6 +197,7 @@ int server_settings_parse(struct str text, const char *name, struct arena *a,
     *out = *(const struct server_settings *)server->values;
     out->sections = sections;
     out->node = NULL;
+    out->text_sum = sum_text(text);
     return 0;
 }
 

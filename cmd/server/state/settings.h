@@ -37,6 +37,7 @@ struct server_settings {
     int64_t withdraw_ns, remove_ns;          /* hosts without a session: presence.h */
     int64_t forget_ns;                       /* unused names: retention.h */
     const struct settings_section *sections; /* all of the file, for acme_settings.h */
+    uint64_t text_sum;                       /* of the file, without comment lines */
 };
 
 #define SERVER_HOUR_NS     3600000000000ll
@@ -70,7 +71,9 @@ const char *server_link_address(const struct server_settings *s, struct arena *a
  * problem of the file is printed to standard error; err has the first. */
 int server_settings_read(const char *config_path, struct arena *a, struct server_settings *out,
                          struct err *err);
-/* The same of a text; `name` stands for its file in errors. */
+/* Does the file now say something else than when `s` was read from it? */
+bool server_settings_has_changed(const char *config_path, const struct server_settings *s);
+/* Like server_settings_read(), of a text; `name` stands for its file in errors. */
 int server_settings_parse(struct str text, const char *name, struct arena *a,
                           struct server_settings *out, struct err *err);
 /* Fail if a start would not read these settings back. */
