@@ -94,7 +94,7 @@ struct barriers {
     int64_t main_ticket; /* of the engine's own read */
     int64_t wanted;      /* the highest ticket that a barrier waits for */
     int64_t started_ms;  /* of the last read */
-    struct barrier_read reads[4];
+    struct barrier_read reads[12];
 };
 
 struct candidacy {
@@ -219,7 +219,7 @@ void etcd_drop_proposal(struct etcd_store *e);
 
 /* ---- etcd_barrier.c ---- */
 
-#define ETCD_BARRIER_MS 15 /* between two reads that overlap */
+#define ETCD_BARRIER_MS 5 /* between two reads that overlap */
 
 int64_t etcd_barrier_ticket(struct etcd_store *e); /* call it when a read of the summary starts */
 /* The barriers up to this ticket pass when the copy has `seq`. */
