@@ -98,15 +98,14 @@ static int remember(struct server_state *s, const struct ledger_certificate *row
     return 0;
 }
 
-static int csr_pin(struct str csr, struct buf *hex, struct err *err)
+static int read_csr(struct str csr, struct key_pub *key, struct buf *pin_hex, struct err *err)
 {
-    struct key_pub pub;
     uint8_t hash[HASH_BYTES];
 
-    if (cert_csr_key(csr, &pub, err))
+    if (cert_csr_key(csr, key, err))
         return -1;
-    key_pin(&pub, hash);
-    hex_encode(hex, hash, sizeof(hash));
+    key_pin(key, hash);
+    hex_encode(pin_hex, hash, sizeof(hash));
     return 0;
 }
 
@@ -150,7 +149,7 @@ static void write_host(const struct server_state *s, const struct registry_host 
 
 /* The part of the answer that joining and coming back share. `key_text`: the host's key, if it was made here; else empty. */
 static int answer_host(struct server_state *s, struct serve_request *r, const struct registry_host *h,
-                       struct str csr, struct str key_text, struct arena *a, struct err *err)
+                       const struct key_pub *key, struct str key_text, struct arena *a, struct err *err)
 {
     struct ledger_certificate row;
     struct buf uri, pem, body;
@@ -160,7 +159,7 @@ static int answer_host(struct server_state *s, struct serve_request *r, const st
     buf_init(&pem, LIMIT_API_BODY_BYTES);
     buf_init(&body, LIMIT_API_BODY_BYTES);
     identity_host(&uri, str_from(s->settings.trust_domain), h->id);
-    if (sign(s, csr, buf_str(&uri), h->id, &pem, a, &row, err) == 0 &&
+    if (sign_key(s, key, buf_str(&uri), h->id, &pem, a, &row, err) == 0 &&
         remember(s, &row, 1, err) == 0) {
         if (s->host_hooks.on_certified)
             s->host_hooks.on_certified(s->host_hooks.arg, h->id, row.not_after_ms);
@@ -226,6 +225,7 @@ struct joining {
     struct serve_request *r;
     struct arena arena;
     struct node *body;
+    struct key_pub key;
     struct ledger_join want;
     struct verified verified;
     struct ledger_admission admission;
@@ -279,7 +279,7 @@ static int read_host(struct joining *x, struct err *err)
     int rc;
 
     buf_init(&pin, 2 * HASH_BYTES + 1);
-    rc = csr_pin(node_text(x->body, "csr"), &pin, err);
+    rc = read_csr(node_text(x->body, "csr"), &x->key, &pin, err);
     want->pin = arena_str(&x->arena, buf_str(&pin));
     buf_done(&pin);
     if (rc)
@@ -325,7 +325,7 @@ static int join(struct joining *x, struct err *err)
                  STR_ARG(host.id), STR_ARG(by));
         return 0;
     }
-    if (answer_host(x->server, x->r, &host, node_text(x->body, "csr"), STR_NONE, &x->arena, err))
+    if (answer_host(x->server, x->r, &host, &x->key, STR_NONE, &x->arena, err))
         return err_wrap(err, "the host has joined, but must repeat the join to get its certificate");
     log_info("host joined host=%.*s id=%.*s %.*s replayed=%d", STR_ARG(host.name), STR_ARG(host.id),
              STR_ARG(by), replayed);
@@ -441,17 +441,18 @@ static int add_host(struct server_state *s, struct serve_request *r, struct aren
     struct registry_host host;
     char text[KEY_PEM_MAX];
     struct buf csr, pin;
+    struct key_pub pub;
     int rc = -1;
 
     buf_init(&csr, LIMIT_API_BODY_BYTES);
     buf_init(&pin, 2 * HASH_BYTES + 1);
     role_audit(s, r, "host.add", a, &audit);
     if (read_new_host(r->body, a, &limits, &want, err) == 0 && key_csr(key, &csr, err) == 0 &&
-        csr_pin(buf_str(&csr), &pin, err) == 0) {
+        read_csr(buf_str(&csr), &pub, &pin, err) == 0) {
         audit.object = want.host_name;
         want.pin = buf_str(&pin);
         if (spend_own_token(s, &limits, &want, &audit, a, &host, err) == 0) {
-            rc = answer_host(s, r, &host, buf_str(&csr), (struct str){text, key_pem(key, text)}, a, err);
+            rc = answer_host(s, r, &host, &pub, (struct str){text, key_pem(key, text)}, a, err);
             if (rc)
                 (void)err_wrap(err, "the host exists without a certificate, so remove it before you try again "
                                     "(weft host remove %.*s)", STR_ARG(host.name));
@@ -652,11 +653,12 @@ static int recover(struct server_state *s, struct serve_request *r, struct arena
 {
     struct node *body;
     const struct registry_host *h;
+    struct key_pub key;
     struct buf pin;
     int rc = -1;
 
     buf_init(&pin, 2 * HASH_BYTES + 1);
-    if (json_read(r->body, a, &body, err) || csr_pin(node_text(body, "csr"), &pin, err))
+    if (json_read(r->body, a, &body, err) || read_csr(node_text(body, "csr"), &key, &pin, err))
         goto out;
     h = registry_host_by_pin(s->registry, buf_str(&pin));
     if (h && str_eq(h->id, node_text(body, "host")) && h->state == REGISTRY_PENDING) {
@@ -676,7 +678,7 @@ static int recover(struct server_state *s, struct serve_request *r, struct arena
         rc = 0;
         goto out;
     }
-    rc = answer_host(s, r, h, node_text(body, "csr"), STR_NONE, a, err);
+    rc = answer_host(s, r, h, &key, STR_NONE, a, err);
     if (rc == 0 && !has_envoy(s, h->id)) /* its host always renews in this way */
         log_info("host came back host=%.*s id=%.*s", STR_ARG(h->name), STR_ARG(h->id));
 out:
