@@ -44,8 +44,10 @@ static bool put_target(struct json_writer *w, const struct args *a)
 
     if (!is_https && !str_starts(text, STR("http://"))) {
         put_service(w, text);
-    } else if (url_parse_request(text, &url, &err) || (url.target.n && path.n)) {
-        fprintf(stderr, "weft: %s: write a valid URL, and its path there or in --path\n",
+    } else if (url_parse_request(text, &url, &err) || !url.host.n ||
+               (url.target.n && url.target.p[0] != '/') || (url.target.n && path.n)) {
+        fprintf(stderr,
+                "weft: %s: write SCHEME://HOST[:PORT][/PATH], and no --path beside a path\n",
                 a->rest[1]);
         return false;
     } else {

@@ -151,9 +151,10 @@ static void warn_if_last(struct call *c, const struct node *item)
                                                              : STR_NONE;
     if (!is_served_elsewhere(instances, host, version))
         fprintf(stderr,
-                "warning: no other host serves %.*s%s%.*s, so calls to it fail until weft host "
+                "warning: no other host serves %.*s%s%.*s, so calls %s fail until weft host "
                 "undrain %s\n",
-                STR_ARG(name), version.n ? " in version " : "", STR_ARG(version), a->rest[0]);
+                STR_ARG(name), version.n ? " in version " : "", STR_ARG(version),
+                version.n ? "that a rule sends to this version" : "to it", a->rest[0]);
 }
 
 static void warn_of_last_instances(const struct args *a)
@@ -195,6 +196,23 @@ int host_drain_run(const struct args *a)
     return call_done(&c, EXIT_DONE);
 }
 
+static bool has_drain(struct call *c)
+{
+    const struct node *list = node_get(c->root, STR("drains"));
+
+    return c->args->rest_count > 1 ? find_drain(c) != NULL : list && list->first;
+}
+
+static bool is_wholly_drained(const struct call *c)
+{
+    const struct node *list = node_get(c->root, STR("drains"));
+    const struct node *n = list ? list->first : NULL;
+
+    while (n && !str_eq(node_text(n, "name"), STR("*")))
+        n = n->next;
+    return n != NULL;
+}
+
 /* Returns -1 once callers use the host again, or an exit code. */
 static int wait_for_return(const struct args *a)
 {
@@ -203,12 +221,17 @@ static int wait_for_return(const struct args *a)
     int code;
 
     call_init(&c, a);
-    while ((code = ask(&c, "GET", "", STR_NONE)) < 0 && find_drain(&c)) {
+    while ((code = ask(&c, "GET", "", STR_NONE)) < 0 && has_drain(&c)) {
         if (screen_now_ms() >= end_ms) {
             fprintf(stderr, "weft: the agent has not reported the end of the drain: weft status\n");
             return call_done(&c, EXIT_TIMEOUT);
         }
         (void)usleep(POLL_US); /* a signal only shortens it */
+    }
+    if (code < 0 && is_wholly_drained(&c)) {
+        fprintf(stderr, "weft: %s stays drained with the whole host: weft host undrain %s\n",
+                describe_target(a), a->rest[0]);
+        code = EXIT_CONFLICT;
     }
     if (code < 0)
         (void)usleep(RETURN_MS * 1000);

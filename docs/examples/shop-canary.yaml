@@ -7,7 +7,7 @@ spec:
   gateways: [shop]
   http:
   - match: [{queryParams: {canary: {exact: "yes"}}}]
-    route: [{destination: {host: web, subset: v2}}]
+    route: [{destination: {host: web, port: {number: 8080}, subset: v2}}]
   - route:
-    - {destination: {host: web, subset: v1}, weight: 90}
-    - {destination: {host: web, subset: v2}, weight: 10}
+    - {destination: {host: web, port: {number: 8080}, subset: v1}, weight: 90}
+    - {destination: {host: web, port: {number: 8080}, subset: v2}, weight: 10}

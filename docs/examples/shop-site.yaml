@@ -25,4 +25,4 @@ spec:
   hosts: [www.example.com]
   gateways: [shop]
   http:
-  - route: [{destination: {host: web, subset: v1}}]
+  - route: [{destination: {host: web, port: {number: 8080}, subset: v1}}]

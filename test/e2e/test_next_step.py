@@ -157,7 +157,8 @@ def test_explain_says_that_the_gateway_does_not_serve_a_name(m):
 def test_explain_takes_a_url(m):
     assert weft(m.control, "explain edge https://www.test/a?b") == weft(m.control, "explain edge www.test --path /a?b")
     assert "web.default.svc.cluster.local:8080" in weft(m.control, "explain shop http://web:8080")
-    assert "--path" in weft(m.control, "explain shop http://web:8080/a --path /b", 2)
+    for wrong in ("http://web:8080/a --path /b", "http://", "http://web:8080?a"):
+        assert "SCHEME://HOST" in weft(m.control, f"explain shop {wrong}", 2)
 
 
 def refusals(m, line, text=None):
@@ -384,6 +385,13 @@ def test_callers_use_a_service_when_undrain_returns(m, where, line):
     weft(m["web"], "drain web --deadline 1s")
     wait_until("callers avoid it", lambda: m["shop"].http("http://web:8080/").status == 503)
     weft(m[where], line)
+    assert m["shop"].http("http://web:8080/").status == 200
+
+
+def test_one_service_is_not_reported_as_back_while_its_host_is_drained(m):
+    weft(m.control, "host drain web --deadline 1s")
+    assert "stays drained with the whole host" in weft(m.control, "host undrain web web", 5)
+    weft(m.control, "host undrain web")
     assert m["shop"].http("http://web:8080/").status == 200
 
 

@@ -46,6 +46,12 @@ def test_it_has_at_most_thirty_commands():
     assert 20 < len(STEPS) <= 30
 
 
+def test_its_routes_name_their_port():
+    """Without one, a gateway answers 503 as soon as a host registers the service at a second port."""
+    for path in ROOT.glob("docs/examples/shop-*.yaml"):
+        assert path.read_text().count("destination:") == path.read_text().count("port: {number: 8080}") > 0
+
+
 @pytest.mark.takes_long("CHECK_LONG")
 def test_the_tutorial_leads_to_a_working_site(browser_modules):  # noqa: F811
     with Site() as site:
