@@ -654,6 +654,8 @@ static struct node *start_twin(struct node *a, bool has_its_name)
     node_init(twin, 1);
     if (has_its_name)
         memcpy(twin->number, a->number, sizeof(twin->number));
+    else
+        twin->options.address = "another";
     store_close(twin->w.store);
     CHECK_INT(unlink(twin->w.path), 0);
     CHECK_INT(store_backup(a->w.store, twin->w.path, &a->w.err), 0);
@@ -681,7 +683,6 @@ TEST(an_original_takes_its_id_back_from_a_copy_with_another_address)
     node_stop(a);
     UNTIL(store_is_writer(twin->w.store));
     a->options.is_original = true;
-    a->options.address = "first:15013";
     node_start(a);
     UNTIL(store_is_writer(a->w.store) && status_of(twin).trouble == ETCD_TROUBLE_TWIN);
     node_close(twin);
