@@ -96,7 +96,7 @@ class Trial:
                             took = self.recoveries[names[0]]
                             print(f"{time.strftime('%T')} {names[0]}: changes succeed after {took:.1f} s")
                         continue
-                    outages.play(names, length)
+                    outages.play(names, length, patience)
                     print(f"{', '.join(names)} for {length} s: no write for {pause(clients, outages.rounds[-1]):.1f} s")
         finally:
             self.history = clients.stop()

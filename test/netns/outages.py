@@ -103,7 +103,7 @@ class Outages:
         self.servers, self.etcd, self.relays, self.clients = servers, servers.etcd, relays, clients
         self.rounds = []  # (names, start, end)
 
-    def play(self, names, seconds):
+    def play(self, names, seconds, patience):
         """One round, until writes succeed again."""
         if ended := [s.name for s in self.servers if not s.process.alive()]:
             raise Failed(f"{ended} ended without being told to")
@@ -121,7 +121,7 @@ class Outages:
             for name in names:
                 stack.enter_context(self._outage(name, victims))
             threading.Event().wait(seconds)
-        self.clients.wait_for_write(RECOVERY)
+        self.clients.wait_for_write(patience)
         self.rounds.append((names, start, time.monotonic()))
 
     def _outage(self, name, victims):
