@@ -70,6 +70,7 @@ def populate(m, box):
         box.container("podman", "pod", "-p 8084:8080"),
         box.container("podman", "podinner", "--network inner"),
     ]
+    box.must("docker network create last")  # each new network puts Docker's rules before those of Podman
     box.must(f"iptables -I DOCKER-USER -s {m['fenced'].ip4} -d 10.77.0.0/24 -j REJECT")
     box.must(
         f"iptables -I DOCKER-USER -i eth0 ! -s {m['web'].ip4} -p tcp "
@@ -221,6 +222,9 @@ def test_only_the_rules_of_the_mesh_change_who_reaches_what(capture, iptables, f
             assert served == ["web"]
             box.must("ufw delete allow 8083/tcp")
         compare("joined", callers, targets, (with_names(before) | opened) - closed, exempt)
+
+        first_call = "docker run --rm --network new box timeout 8 wget -qO- http://web.mesh:8080/"
+        assert "spiffe" in box.must(f"docker network create new && {first_call}")
 
         m.apply(STRICT)
         strict = {(c, name) for c, name in with_names(before) if survives_strict(c, name, targets[name])}

@@ -148,6 +148,28 @@ int nft_dump_read(bool has_all_sets, struct buf *rules, struct err *err)
     return 0;
 }
 
+int64_t nft_dump_generation(void)
+{
+    struct err ignored; /* nft_dump_read reports it */
+    int fd = nft_socket_open(&ignored);
+    struct nft_message request;
+    int64_t generation = -1;
+    struct nft_object o;
+    struct buf answer;
+    struct str rest;
+
+    if (fd < 0)
+        return -1;
+    buf_init(&answer, NFT_MESSAGE_BYTES);
+    nft_message_init(&request, NFT_MSG_GETGEN, 0, NFPROTO_UNSPEC, 0);
+    rest = nft_query(fd, &request, &answer) == 0 ? buf_str(&answer) : STR_NONE;
+    if (nft_next_object(&rest, NFT_MSG_NEWGEN, &o))
+        generation = nft_number(o.attributes, NFTA_GEN_ID);
+    buf_done(&answer);
+    (void)close(fd);
+    return generation;
+}
+
 /* ---- objects of other programs ---- */
 
 const char *nft_family_name(uint8_t family)

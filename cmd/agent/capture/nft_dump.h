@@ -21,6 +21,9 @@ struct nft_object {
  * request. ERR_DENIED: only root sees them. */
 int nft_dump_read(bool has_all_sets, struct buf *rules, struct err *err) MUST_USE;
 
+/* A number that changes with every change of the rules; -1 if the kernel does not tell it. */
+int64_t nft_dump_generation(void);
+
 /* The next object of an NFT_MSG_NEW* type. */
 bool nft_next_object(struct str *rules, unsigned type, struct nft_object *out);
 bool nft_next_attribute(struct str *rest, uint16_t *type, struct str *value);

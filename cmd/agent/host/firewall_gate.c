@@ -43,6 +43,7 @@ struct answer {
 
 struct reading {
     unsigned paths;
+    int64_t generation;
     struct ruleset *rules;
     struct bridges filtered;
     struct err err;
@@ -60,6 +61,7 @@ struct firewall_gate {
     unsigned refusing; /* the paths on which a rule may refuse */
 
     pthread_mutex_t lock; /* for the following */
+    int64_t generation;
     struct ruleset *rules;
     struct bridges filtered;
     struct gate_port ports[LIMIT_SERVICES_PER_HOST];
@@ -154,6 +156,25 @@ static bool refuses(const struct firewall_gate *g, const struct gate_call *c)
     return true;
 }
 
+/* A runtime admits a new network just before its first container calls, so a refusal must not come
+ * from outdated rules. Returns true if there are newer ones. */
+static bool renew_rules(struct firewall_gate *g)
+{
+    int64_t generation = nft_dump_generation();
+    struct err ignored; /* the control thread reports it */
+    struct ruleset *rules;
+
+    if (generation == g->generation)
+        return false;
+    g->generation = generation;
+    rules = ruleset_read(~0u, &ignored);
+    if (!rules)
+        return false;
+    ruleset_free(g->rules);
+    g->rules = rules;
+    return true;
+}
+
 static bool admits(void *arg, const struct gate_call *c)
 {
     struct question q = {c->kind, c->user, c->called.port, c->endpoint.port, {0}, {0}, {0}};
@@ -171,7 +192,8 @@ static bool admits(void *arg, const struct gate_call *c)
         g->answers = mem_zalloc(ANSWERS * sizeof(*g->answers));
     a = &g->answers[str_hash((struct str){(const char *)&q, sizeof(q)}) % ANSWERS];
     if (a->until_s <= now.tv_sec || memcmp(&a->question, &q, sizeof(q)) != 0)
-        *a = (struct answer){q, now.tv_sec + ANSWER_S, !refuses(g, c)};
+        *a = (struct answer){q, now.tv_sec + ANSWER_S,
+                             !refuses(g, c) || (renew_rules(g) && !refuses(g, c))};
     result = a->admits;
     (void)pthread_mutex_unlock(&g->lock);
     return result;
@@ -203,6 +225,7 @@ static void read_rules(void *data)
     if ((r->paths & BIT(RULESET_INPUT)) &&
         (bridges_find_filtered(&r->filtered, &ignored) || r->filtered.count == 0))
         r->paths &= ~(unsigned)BIT(RULESET_INPUT);
+    r->generation = nft_dump_generation();
     r->rules = ruleset_read(r->paths, &r->err);
     for (enum ruleset_path path = 0; r->rules && path <= RULESET_DOCKER_USER; path++) {
         if ((r->paths & BIT(path)) && !ruleset_refuses(r->rules, path, NULL))
@@ -233,10 +256,10 @@ static void on_read(void *owner, void *data, const struct err *failure)
 {
     struct firewall_gate *g = owner;
     struct reading *r = data;
-    struct ruleset *former = g->rules;
+    struct ruleset *former;
 
     g->job = NULL;
-    if (!failure && !r->rules && g->uses_iptables && !former && r->err.code != ERR_LIMIT)
+    if (!failure && !r->rules && r->generation < 0 && r->err.code != ERR_LIMIT)
         return; /* the kernel has no nftables */
     if (failure || !r->rules) {
         problem_raise(&g->unread, "firewall-bypassed",
@@ -247,6 +270,8 @@ static void on_read(void *owner, void *data, const struct err *failure)
     }
     problem_clear(&g->unread);
     (void)pthread_mutex_lock(&g->lock);
+    former = g->rules;
+    g->generation = r->generation;
     g->rules = r->rules;
     g->filtered = r->filtered;
     g->refusing = r->paths;

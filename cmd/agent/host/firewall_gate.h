@@ -12,6 +12,7 @@
  * Errors:    if the rules cannot be read, the former ones stay, and that is a problem.
  * Ownership: the agent owns it, and frees it after the proxy.
  * Threads:   the control thread. Workers ask under a mutex; an answer is kept for two seconds.
+ *            Before a refusal, the worker reads the rules itself if they have changed.
  */
 #pragma once
 
