@@ -267,3 +267,23 @@ def test_a_common_service_does_not_give_the_host_its_identity(m, order):
         host.service(order, 8080).join()
     assert account(host) == order
     wait_until("the server agrees", lambda: f"/sa/{order}\n" in m.control.weft("explain", order, "web").stdout)
+
+
+def test_a_host_that_has_lost_its_address_says_so(m):
+    host = m.host("moved").join()
+    host.run(f"ip address del {host.ip4}/24 dev eth0; ip address add 10.77.0.200/24 dev eth0")
+    assert [p for p in host.status()["problems"] if f"no longer has the address {host.ip4}" in p]
+    host.agent.stop()
+    host.start_agent()
+    assert "restart-needed" not in host.status()["problemCodes"]
+    wait_until("the server knows", lambda: m.api("GET", "/v1/hosts/moved")[1]["address"] == "10.77.0.200")
+
+
+def test_a_member_learns_of_a_new_common_service(m):
+    host, ini = m.host("idle").join(), m.control.config / "server.ini"
+    m.server_process.stop()
+    ini.write_text(ini.read_text().replace("watch/exporter", "watch/exporter,watch/logs"))
+    m.start_server()
+    wait_until("it is told", lambda: "watch/logs" in (host.state / "agent/agent.json").read_text())
+    reload(host.service("logs", 9200, namespace="watch"))
+    assert "/sa/host-" in host.status()["callsAs"]

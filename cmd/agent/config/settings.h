@@ -17,7 +17,7 @@
 struct agent_member {
     char *host_id, *name, *address, *trust_domain, *domain, *root_namespace;
     char *ns;                         /* of callers that belong to no service */
-    char *common_services;            /* the server's setting at the time of the join */
+    char *common_services;            /* the server's setting, as it last said */
     char *servers[AGENT_SERVERS_MAX]; /* HOST:PORT */
     size_t server_count;
 };

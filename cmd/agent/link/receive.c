@@ -48,6 +48,22 @@ static void take_namespace(struct link *l, struct str ns)
     mem_free(former);
 }
 
+/* `list` is NULL if the server is of a release before 0.4.0. */
+static void take_common_services(struct link *l, const struct node *list)
+{
+    struct agent_state *a = l->agent;
+    struct err err;
+
+    if (!list || str_eq(list->text, str_from(a->member.common_services)))
+        return;
+    mem_free(a->member.common_services);
+    a->member.common_services = str_dup(list->text);
+    if (agent_member_write(a->settings.state_dir, &a->member, &err))
+        log_warn("the common services are not kept, the server will say them again: %s", err.text);
+    agent_notify(a, AGENT_INPUTS_CHANGED);
+    agent_notify(a, AGENT_OFFER_CHANGED);
+}
+
 /* The server asks what this host has seen of the traffic, or for a page. */
 static void answer_requests(struct link *l, const struct node *msg)
 {
@@ -181,6 +197,7 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
     case MESSAGE_NAME:
         take_name(l, node_text(msg, "name"));
         take_namespace(l, agent_member_namespace(msg));
+        take_common_services(l, node_get(msg, STR("commonServices")));
         break;
     case MESSAGE_CHANGES:
         commit_on_changes(l, msg);

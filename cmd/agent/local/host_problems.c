@@ -20,6 +20,7 @@
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/format/findings.h"
+#include "mesh/os/local_address.h"
 #include "mesh/os/port_holder.h"
 #include "mesh/os/problems.h"
 #include "mesh/snapshot/snapshot.h"
@@ -132,6 +133,20 @@ static void check_reload(const struct agent_parts *a, struct problems *p)
                      "agent.ini has changes that a reload does not apply (%s): systemctl restart "
                      "weft-agent",
                      a->state->unused_settings);
+}
+
+/* The address is chosen at the start. Behind NAT, the host does not have it anyway. */
+static void check_address(const struct agent_parts *a, struct problems *p)
+{
+    const struct agent_state *s = a->state;
+    char text[ADDR_TEXT_MAX];
+
+    if (s->self.address.family && !s->settings.address.family && !s->self.private_address.family &&
+        !local_address_exists(&s->self.address))
+        problems_add(p, "restart-needed",
+                     "this host no longer has the address %s, at which others call it: systemctl "
+                     "restart weft-agent",
+                     addr_format_ip(&s->self.address, text));
 }
 
 static void note_misnamed(const struct agent_parts *a, struct problems *p)
@@ -293,6 +308,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     check_certificates(a, p);
     supplied_certs_problems(a, p);
     check_reload(a, p);
+    check_address(a, p);
     note_misnamed(a, p);
     check_standalone(a, p);
     check_membership(a, p);

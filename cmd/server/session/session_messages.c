@@ -39,10 +39,11 @@ void session_send_name(struct session *x)
     struct json_writer w;
     struct buf b;
 
-    buf_init(&b, 1024);
+    buf_init(&b, LIMIT_SYNC_FRAME_BYTES);
     w = message_begin(&b, MESSAGE_NAME);
     json_cstr(&w, "name", x->host_name);
     json_cstr(&w, "namespace", x->ns);
+    json_str(&w, "commonServices", str_from(x->server->settings.common_services));
     json_end(&w);
     session_send(x, &b);
 }
