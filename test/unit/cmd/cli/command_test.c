@@ -212,7 +212,7 @@ TEST(each_kind_of_error_has_its_exit_code)
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
-        struct err err = {rows[i].code, "a test"};
+        struct err err = {.code = rows[i].code, .text = "a test"};
 
         CHECK_INT(command_failed(&err), rows[i].want);
     }
