@@ -157,6 +157,13 @@ def test_a_guard_never_fails_in_silence(m, clean, strategy, status, said):
     assert (ask(m, BANK, key="short").status, ask(m, BANK).status) == (403, status)
     wait_until("the status tells", lambda: said in " ".join(m.control.weft("status").stdout.split()))
 
+    def remembers():
+        return "have passed unchecked" in m["vault"].page("/status")[1]
+
+    wait_until("a note lasts beyond the problem", lambda: remembers() == (status == 200))
+    m.delete("trafficextension", "script")
+    wait_until("it ends with the script", lambda: not remembers())
+
 
 def test_a_guard_that_counts_and_traces_still_guards(m, clean):
     code = """

@@ -84,6 +84,7 @@ static void script_unref(struct lua_script *s)
     if (!s || --s->refs > 0)
         return;
     problem_clear(&s->problem);
+    problem_clear(&s->bypass_note);
     script_free(s->code);
     str_free(s->name);
     mem_free(s);
@@ -297,6 +298,11 @@ static enum extension_verdict on_error(struct lua_side *x, const char *why)
                      "the script of %.*s fails, and messages pass without it (%.*s): correct the "
                      "script, or set " SCRIPT_FAIL_STRATEGY " = \"FAIL_CLOSE\" to refuse them",
                      STR_ARG(x->script->name), STR_ARG(extension_printable(str_from(why))));
+    if (!x->script->bypass_note)
+        problem_raise_note(&x->script->bypass_note,
+                           "messages have passed unchecked since the script of %.*s was loaded: "
+                           "the agent's log has its errors, and the access log the flag FO",
+                           STR_ARG(x->script->name));
     side_end(x);
     extension_info(x->stage->run)->flags |= RF_FO;
     return EXTENSION_GO;

@@ -53,6 +53,7 @@ struct lua_script {
     int64_t reported_ms;      /* when a failure was last logged */
     unsigned unreported;
     struct problem *problem;
+    struct problem *bypass_note; /* lasts until the script is changed */
 };
 
 /* Of one request. */
