@@ -40,6 +40,17 @@ static int sync_folder(const char *path, struct err *err)
     return rc;
 }
 
+static void remove_partial(const char *part)
+{
+    static const char *const suffixes[] = {"", "-wal", "-shm", "-journal"};
+    char path[PATH_BYTES + sizeof("-journal")];
+
+    for (size_t i = 0; i < COUNT(suffixes); i++) {
+        (void)snprintf(path, sizeof(path), "%s%s", part, suffixes[i]);
+        (void)unlink(path); /* most do not exist */
+    }
+}
+
 /* By way of path.partial, so that a half copy never has the name. */
 int db_copy(sqlite3 *from, const char *path, db_finish_fn *finish, void *arg, struct err *err)
 {
@@ -52,7 +63,7 @@ int db_copy(sqlite3 *from, const char *path, db_finish_fn *finish, void *arg, st
         return err_set(err, ERR_INVALID, "%s: the path is too long", path);
     if (file_exists(path))
         return err_set(err, ERR_CONFLICT, "%s exists already: name another file", path);
-    unlink(part); /* of a copy that was cut short */
+    remove_partial(part); /* of a copy that was cut short */
     if (db_make_file(part, O_EXCL, err))
         return -1;
     rc = db_open(part, SQLITE_OPEN_READWRITE, &to, err);
@@ -64,8 +75,10 @@ int db_copy(sqlite3 *from, const char *path, db_finish_fn *finish, void *arg, st
     if (rc == 0 && rename(part, path))
         rc = err_errno(err, ERR_IO, "%s", path);
     if (rc) {
-        unlink(part);
-        return -1;
+        remove_partial(part);
+        return err->code == ERR_FULL
+                   ? err_set(err, ERR_FULL, "no room on the disk of %s: free some space, or name another place", path)
+                   : -1;
     }
     return sync_folder(path, err);
 }

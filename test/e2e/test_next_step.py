@@ -433,6 +433,12 @@ def test_a_backup_passes_through_pipes_and_leaves_nothing_behind(m):
     weft(c, "backup - -o json", 2)
 
 
+def test_a_backup_to_a_full_disk_names_it_and_leaves_nothing(m):
+    line = f"mount -t tmpfs -o size=16k none /mnt; {binary()} backup /mnt/b; ls -A /mnt"
+    done = m.control.run("unshare", "--mount", "sh", "-c", line)
+    assert "no room on the disk of /mnt/b" in done.stderr and done.stdout == ""
+
+
 def test_keep_deletes_only_older_backups_of_this_command(m):
     c = m.control
     folder = c.dir / "backups"

@@ -271,9 +271,10 @@ def test_the_timer_fetches_a_backup_with_the_login_of_root(site):
     c.must("sed -i 's/^; remote_backup = .*/remote_backup = on/' /etc/weft/server.ini; systemctl restart weft-server")
     web.must("weft", "login", c.must("weft", "operator", "create", "backup", "--role", "admin").strip())
     done = web.run("systemctl", "start", "weft-backup.service")
-    web.must("weft", "logout")
+    made = web.run("ls /var/backups/weft").stdout
+    web.must("rm -rf /var/backups/weft /root/.config/weft")
     assert done.returncode == 0, web.unit("weft-backup").journal()
-    assert web.must("ls /var/backups/weft").endswith(".backup\n")
+    assert made.endswith(".backup\n")
 
 
 def test_a_host_that_leaves_stays_out_until_it_joins_again(site):
