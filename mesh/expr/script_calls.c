@@ -174,6 +174,16 @@ static struct str literal_argument(struct cursor c)
                                                                                 : STR_NONE;
 }
 
+bool script_mentions(struct str code, struct str names)
+{
+    for (struct cursor c = cursor_of(code); advance(&c);) {
+        if ((str_eq(c.before, STR(":")) || str_eq(c.before, STR("."))) &&
+            str_has_word(names, c.token))
+            return true;
+    }
+    return false;
+}
+
 /* ---- constants ---- */
 
 static bool is_assigned(const struct cursor *c)

@@ -35,3 +35,5 @@ typedef void script_call_fn(void *arg, enum script_call kind, struct str name);
 void script_review_calls(struct script *s, struct str code, script_call_fn *report, void *arg);
 /* Report only SCRIPT_CALL_CLUSTER. */
 void script_review_clusters(struct str code, script_call_fn *report, void *arg);
+/* Does the code call a method, or take a member, with one of these blank-separated names? */
+bool script_mentions(struct str code, struct str names);

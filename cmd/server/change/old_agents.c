@@ -3,6 +3,7 @@
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/version.h"
+#include "mesh/expr/script_calls.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/wasm.h"
@@ -45,6 +46,18 @@ static bool has_new_annotation(const struct object_meta *m)
     return false;
 }
 
+static bool has_new_function(const struct traffic_extension *t)
+{
+    static const struct str names = STR_INIT(
+        "ciphersuiteId clearRouteCache dnsSansLocalCertificate downstreamRequestHeaders "
+        "drainConnectionUponCompletion dynamicTypedMetadata filterContext importPublicKey "
+        "oidsLocalCertificate oidsPeerCertificate parsedSubjectPeerCertificate route sessionId "
+        "setHttp1ReasonPhrase setUpstreamOverrideHost stats subjectLocalCertificate traceback "
+        "urlEncodedPemEncodedPeerCertificateChain verifySignature virtualClusterName virtualHost");
+
+    return t->lua && script_mentions(t->lua->code, names);
+}
+
 /* What an old agent does with the document; NULL: the same as a new one. */
 static const char *effect_of(const struct object *o)
 {
@@ -55,6 +68,8 @@ static const char *effect_of(const struct object *o)
     if ((kind == KIND_TRAFFIC_EXTENSION || kind == KIND_WASM_PLUGIN) &&
         has_new_annotation(&o->meta))
         return "ignores its annotations, and may let requests pass unchecked";
+    if (kind == KIND_TRAFFIC_EXTENSION && has_new_function(o->spec))
+        return "lacks a function of the script, and may let requests pass unchecked";
     return NULL;
 }
 

@@ -371,9 +371,11 @@ static bool warns_of_old_agent(struct server_world *m, const char *yaml)
 #define LIMIT_WITH(more)                                                                           \
     "apiVersion: weft/v1\nkind: RateLimit\nmetadata: {name: l}\n"                                  \
     "spec: {limits: [{name: all, requests: 2" more "}]}\n"
-#define SCRIPT_WITH(more)                                                                          \
-    "apiVersion: extensions.istio.io/v1alpha1\nkind: TrafficExtension\n"                           \
-    "metadata: {name: s" more "}\nspec: {lua: {inlineCode: 'function envoy_on_request() end'}}\n"
+#define SCRIPT_THAT(more, body)                                                                    \
+    "apiVersion: extensions.istio.io/v1alpha1\nkind: TrafficExtension\nmetadata: {name: s" more    \
+    "}\n"                                                                                          \
+    "spec: {lua: {inlineCode: 'function envoy_on_request(h) " body " end'}}\n"
+#define SCRIPT_WITH(more) SCRIPT_THAT(more, "h:headers()")
 
 TEST(a_document_that_an_old_agent_cannot_follow_gets_a_warning)
 {
@@ -388,6 +390,8 @@ TEST(a_document_that_an_old_agent_cannot_follow_gets_a_warning)
     CHECK(warns_of_old_agent(&m, LIMIT_WITH(", scope: service")));
     CHECK(warns_of_old_agent(&m, LIMIT_WITH(", key: {claim: sub}")));
     CHECK(warns_of_old_agent(&m, SCRIPT_WITH(", annotations: {weft/clusters: 'a=web:80'}")));
+    CHECK(warns_of_old_agent(&m, LIMIT_WITH(", pathPrefix: /a")));
+    CHECK(warns_of_old_agent(&m, SCRIPT_THAT("", "h:stats()")));
     CHECK(!warns_of_old_agent(&m, LIMIT_WITH("")) && !warns_of_old_agent(&m, SCRIPT_WITH("")));
     client_close(&current);
     client_close(&old);
