@@ -199,6 +199,37 @@ def test_the_next_agent_refuses_too(m):
     wait_until("the call is refused", lambda: is_refused(shop, f"{m['db'].ip4}:9001"))
 
 
+HELD_RESTORE = """#!/bin/sh
+case " $* " in *" --test "* | *" --version "*) ;; *) while [ -e {hold} ]; do sleep 0.05; done ;; esac
+exec /usr/sbin/iptables-nft-restore "$@"
+"""
+
+
+def test_calls_by_address_stay_mutual_while_the_next_agent_waits_for_iptables():
+    with Mesh(capture="iptables-nft") as m:
+        m.server()
+        db = m.host("db").service("web", 8080, protocol="http").app("web", 8080, APP)
+        db.service("spare", 8081).join()
+        shop, url = m.host("shop").join(), f"http://{db.ip4}:8080/"
+        wait_until("calls are captured", lambda: MUTUAL in shop.http(url).body)
+        hold, program = db.dir / "hold", db.dir / "iptables-restore"
+        program.write_text(HELD_RESTORE.format(hold=hold))
+        program.chmod(0o755)
+        hold.touch()
+        db.agent = db.start("next", binary(), "agent", "run", "--replace", env={"PATH": f"{db.dir}:{db.env['PATH']}"})
+        wait_until("it is connected", lambda: "server connected" in db.agent.text())
+        assert "spare" in m.control.weft("status").stdout
+        (db.config / "services.d/spare.ini").unlink()
+        db.start("reload", binary(), "agent", "reload")
+        wait_until("it has registered again", lambda: "spare" not in m.control.weft("status").stdout)
+        m.host("later").service("later", 8080).join()
+        wait_until("the caller knows what came after that", lambda: shop.resolve("later"))
+        assert db.page("/readyz")[0] == 503
+        assert MUTUAL in shop.http(url).body
+        hold.unlink()
+        db.wait_ready()
+
+
 def test_a_container_closes_its_calls_and_does_not_wait_for_a_stopped_application(m):
     db, container = m["db"], Docker(m["shop"]).container("inside")
     wait_until("it calls as a member", lambda: MUTUAL in container.http(f"http://{db.ip4}:8080/", timeout=2).body)

@@ -240,7 +240,8 @@ void link_register(struct link *l)
     }
     coverage_on_register(l->agent->coverage);
     w = link_begin_message(&b, MESSAGE_REGISTER);
-    write_services(l, l->agent->is_ready, &w);
+    /* While iptables is still at work after a restart, what the hello has said stays true. */
+    write_services(l, l->agent->is_ready || l->members > 0, &w);
     link_end_message(l, &w);
 }
 
