@@ -63,7 +63,7 @@ static const struct {
     [MESSAGE_WELCOME] = {"welcome",
                          {NULL, "epoch:string server:string reset:boolean diverged:boolean "
                                 "stamp:string storeSeq:number drop:string"}},
-    [MESSAGE_NAME] = {"name", {NULL, "name:string namespace:string"}},
+    [MESSAGE_NAME] = {"name", {NULL, "name:string namespace:string commonServices:string"}},
     [MESSAGE_REFUSED] = {"refused", {NULL, "namespace:string service:string detail:string"}},
     [MESSAGE_REGISTERED] = {"registered", {NULL, ""}},
     [MESSAGE_WITHHELD] = {"withheld", {NULL, "items:array"}},
