@@ -174,7 +174,7 @@ const struct editor_field_row editor_fields[] = {
     {"Condition",                   EDITOR_FREE,               "key values notValues"},
     {"RateLimit",                   EDITOR_FREE,               "selector targetRef targetRefs limits"},
     {"RateLimitRule",               EDITOR_FREE,               "name route key scope requests interval burst maxKeys "
-                                                               "status responseHeaders"},
+                                                               "pathPrefix status responseHeaders"},
     {"RateLimitKey",                EDITOR_FREE,               "sourceIp principal header claim"},
 
     {"Telemetry",                   EDITOR_BY_KIND,            "selector targetRef targetRefs"},
