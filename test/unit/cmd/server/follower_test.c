@@ -15,7 +15,6 @@ struct pair {
 
 static void open_second(struct pair *p)
 {
-    p->w = world_open();
     WORLD_OK(&p->w, store_follow(p->w.store, p->first.w.store, &p->w.err));
     state_open(&p->w, &p->second);
     p->log = change_log_new(&p->second);
@@ -26,18 +25,19 @@ static void close_second(struct pair *p)
 {
     change_log_free(p->log);
     state_close(&p->second);
-    world_close(&p->w);
 }
 
 static void pair_open(struct pair *p)
 {
     server_open(&p->first);
+    p->w = world_open();
     open_second(p);
 }
 
 static void pair_close(struct pair *p)
 {
     close_second(p);
+    world_close(&p->w);
     server_close(&p->first);
 }
 
