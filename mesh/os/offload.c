@@ -202,6 +202,9 @@ static void on_post(struct post *p)
 {
     struct offload *o = CONTAINER(p, struct offload, post);
 
+    /* The thread may still be waking the loop, which its owner may free after this turn. */
+    pthread_mutex_lock(&lock);
+    pthread_mutex_unlock(&lock);
     o->awaits_post = false;
     if (o->is_closed)
         offload_free(o);
