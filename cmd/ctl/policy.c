@@ -65,10 +65,17 @@ static void print_comments(const struct node *service)
 
 /* ---- documents ---- */
 
+/* A policy that is attached to a service covers every instance, whatever its labels. Nothing can be
+ * attached to a gateway, so that gets one policy for each value of its label app. */
+static const struct node *first_app(const struct node *service)
+{
+    return node_is_true(service, "gateway") ? first_of(service, "apps") : NULL;
+}
+
 /* A trial has a name of its own, so that it does not replace a policy that is in force. */
 static struct str policy_name(struct call *c, const struct node *service, const struct node *app)
 {
-    const struct node *first = first_of(service, "apps");
+    const struct node *first = first_app(service);
     const struct str name = node_text(service, "name");
     const struct str part = !first || !first->next ? STR("") : app->text.n ? app->text : name;
 
@@ -94,7 +101,22 @@ static void warn_of_replacement(const struct args *a, struct str ns, struct str 
     (void)call_done(&c, EXIT_DONE);
 }
 
-/* One policy for each value of the label app among the service's instances. */
+static void write_target(const struct node *service, struct str app, struct json_writer *w)
+{
+    if (node_is_true(service, "gateway")) {
+        json_object(w, "selector");
+        json_object(w, "matchLabels");
+        json_str(w, "app", app);
+    } else {
+        json_array(w, "targetRefs");
+        json_object(w, NULL);
+        json_cstr(w, "kind", "Service");
+        json_str(w, "name", node_text(service, "name"));
+    }
+    json_end(w);
+    json_end(w);
+}
+
 static void write_policy(const struct args *a, const struct node *service, struct str app,
                          struct str name, struct json_writer *w)
 {
@@ -113,11 +135,7 @@ static void write_policy(const struct args *a, const struct node *service, struc
     }
     json_end(w);
     json_object(w, "spec");
-    json_object(w, "selector");
-    json_object(w, "matchLabels");
-    json_str(w, "app", app);
-    json_end(w);
-    json_end(w);
+    write_target(service, app, w);
     json_cstr(w, "action", "ALLOW");
     json_array(w, "rules");
     json_object(w, NULL);
@@ -135,7 +153,7 @@ static void write_policy(const struct args *a, const struct node *service, struc
 static int add_policies(struct call *c, const struct node *service, struct node *all,
                         struct err *err)
 {
-    const struct node *first = first_of(service, "apps"), *app = first;
+    const struct node *first = first_app(service), *app = first;
     struct node *policy;
     struct buf text;
     int rc;
