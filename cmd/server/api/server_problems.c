@@ -1,6 +1,7 @@
 #include "cmd/server/api/server_problems.h"
 
 #include "cmd/server/api/api.h"
+#include "cmd/server/api/route_problems.h"
 #include "cmd/server/certs/acme.h"
 #include "cmd/server/certs/rotation.h"
 #include "cmd/server/peers/peers.h"
@@ -118,6 +119,7 @@ void server_problems(const struct api *api, struct problems *p)
     rotation_problems(api->server, p);
     acme_problems(api->acme, p);
     check_own_certificate(api->server, p);
+    route_problems(publish_catalog(api->server->publish), p);
     note_changed_settings(api->server, p);
     note_unconfirmed(api->server, p);
     note_ambiguous_names(api->server, p);
