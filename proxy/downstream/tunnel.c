@@ -636,7 +636,9 @@ static enum outcome upstream_failure(struct tunnel *t)
 {
     const struct connection_info *client = &t->conn->client.info;
 
-    return client->kind == LISTENER_OUTBOUND && t->down_ended && t->info.bytes_sent > 0 &&
+    if (t->info.bytes_sent == 0)
+        return OUTCOME_UPSTREAM_CLOSED;
+    return client->kind == LISTENER_OUTBOUND && t->down_ended &&
                    io_unconfirmed(&t->up) <= FAREWELL_BYTES &&
                    io_peer_has_left(&t->down, &client->original)
                ? OUTCOME_TUNNEL_DONE

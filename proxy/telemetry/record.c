@@ -102,11 +102,22 @@ static struct str find_details(const struct writer *w)
     return str_eq(value, str_from(outcome_details(w->info->outcome))) ? STR_NONE : value;
 }
 
+/* Such a caller is shown by the name of its host, which may also be that of a service. */
+static bool is_refused_host(const struct stream_info *s)
+{
+    return s->outcome == OUTCOME_ACCESS_DENIED && s->client->is_mutual && s->client->peer &&
+           str_starts(s->client->peer->account, STR("host-"));
+}
+
 static struct str find_failure(const struct stream_info *s)
 {
     if (ended_in_stall(s))
         return s->stream ? STR("the endpoint stalled in the middle of its answer")
                          : STR("the endpoint accepted the connection and sent nothing");
+    if (!s->stream && s->outcome == OUTCOME_UPSTREAM_CLOSED && s->upstream_uri.n > 0)
+        return STR("a policy may have refused it; see weft explain CALLER SERVICE");
+    if (is_refused_host(s))
+        return STR("the caller used the identity of its host, not that of a service");
     return s->failure[0] ? str_from(s->failure) : STR_NONE;
 }
 
