@@ -158,6 +158,29 @@ static int check_later(struct waiting *w, const struct args *a, struct err *err)
 
 /* ---- polling ---- */
 
+/* A host acknowledges a Gateway even if it cannot listen on one of its ports. */
+static int check_gateways(const struct waiting *w, const struct call *c)
+{
+    size_t count = 0;
+
+    for (const struct node *host = first_host(c); host; host = host->next) {
+        const struct node *blocked = node_get(host, STR("blockedGateways"));
+
+        for (const struct node *n = blocked ? blocked->first : NULL; n; n = n->next) {
+            if (map_get(&w->documents, node_text(n, "document")) && count++ < HOSTS_SHOWN)
+                fprintf(stderr, "  %.*s: %.*s: %.*s\n", STR_ARG(node_text(host, "name")),
+                        STR_ARG(node_text(n, "document")), STR_ARG(node_text(n, "problem")));
+        }
+    }
+    if (count == 0)
+        return EXIT_DONE;
+    fprintf(stderr,
+            "weft: revision %lld is stored, but a gateway cannot listen on its port; stop the "
+            "program that holds it, or choose another port\n",
+            (long long)w->revision);
+    return EXIT_REFUSED;
+}
+
 /* Returns -1 to go on, or an exit code. A server that restarts meanwhile is waited for. The history
  * is read after the hosts, so that it has every revision that they report. */
 static int poll_once(struct waiting *w, struct call *c, int64_t waited_ms, bool is_last)
@@ -178,7 +201,7 @@ static int poll_once(struct waiting *w, struct call *c, int64_t waited_ms, bool 
         return rc;
     count_hosts(w, c);
     if (w->missing == 0)
-        return EXIT_DONE;
+        return check_gateways(w, c);
     if (is_last || (w->refusing == w->missing && waited_ms >= REFUSAL_MS)) {
         print_missing(w, c);
         fprintf(stderr,

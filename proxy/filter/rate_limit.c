@@ -4,7 +4,7 @@
  */
 #include "proxy/worker/rate_limit.h"
 
-#include "proxy/auth/variants.h"
+#include "proxy/auth/limit_match.h"
 #include "proxy/filter/table.h"
 #include "proxy/telemetry/attributes.h"
 #include "proxy/wire/grpc_status.h"
@@ -22,24 +22,6 @@ struct limit_note {
 static struct limit_note *note_of(struct filter_run *r)
 {
     return (void *)r->state;
-}
-
-/* A client must not escape a limit by another spelling of the path. */
-static bool has_path_prefix(const struct stream_info *s, struct str prefix)
-{
-    static const struct attribute_ref attribute = {.id = ATTRIBUTE_REQUEST_URL_PATH};
-    const struct str path = http_path_only(s->stream->in_head.path);
-    bool found = str_starts_nocase(path, prefix);
-
-    for (const struct variant *v = variants_of(s, &attribute, path); v && !found; v = v->next)
-        found = str_starts_nocase(v->text, prefix);
-    return found;
-}
-
-static bool fits(const struct filter_run *r, const struct limit *l)
-{
-    return (l->rule.n == 0 || str_eq(l->rule, r->chain->info->rule)) &&
-           (l->path_prefix.n == 0 || has_path_prefix(r->chain->info, l->path_prefix));
 }
 
 /* Of a list, the first element counts. */
@@ -108,7 +90,7 @@ static enum filter_verdict refuse(struct filter_run *r, const struct limit *l,
                                   const struct gcra_verdict *v, struct filter_answer *answer)
 {
     for (const struct limit *at = r->instance->config; at < l; at++) {
-        if (fits(r, at))
+        if (limit_matches(r->chain->info, at))
             limiter_give_back(limiter_of(r, at), at, key_of(r, at));
     }
     limiter_count(limiter_of(r, l), false);
@@ -129,7 +111,7 @@ static enum filter_verdict begin(struct filter_run *r, struct filter_answer *ans
     for (const struct limit *l = limits; l < end; l++) {
         struct gcra_verdict v;
 
-        if (!fits(r, l))
+        if (!limit_matches(r->chain->info, l))
             continue;
         v = limiter_take(limiter_of(r, l), l, key_of(r, l), loop_now_ms(r->chain->worker->loop));
         if (!v.allowed)
@@ -137,7 +119,7 @@ static enum filter_verdict begin(struct filter_run *r, struct filter_answer *ans
         remember(r, l, &v);
     }
     for (const struct limit *l = limits; l < end; l++) {
-        if (fits(r, l))
+        if (limit_matches(r->chain->info, l))
             limiter_count(limiter_of(r, l), true);
     }
     return FILTER_CONTINUE;

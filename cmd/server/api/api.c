@@ -256,6 +256,7 @@ const struct api_route api_routes[] = {
                 "documents or workloads."},
     {"POST", "/v1/explain", ACCESS_VIEW, api_explain,
      .summary = "Predict how a call would be handled", .place = API_PREFERS_WRITER, .body = api_explain_body,
+     .peer_query = PEER_QUERY_STATES,
      .details = "Returns `allowed`, the caller's `host`, the `destinations` of the routes, and "
                 "the `steps`."},
     {"GET", "/v1/status", ACCESS_VIEW, api_status,

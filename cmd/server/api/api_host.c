@@ -2,6 +2,7 @@
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_servers.h"
 #include "cmd/server/api/peer_query.h"
+#include "cmd/server/api/taken_ports.h"
 #include "cmd/server/auth/reading.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/hosts/enrol.h"
@@ -112,6 +113,7 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
     const struct peer_query_host *there = peer_query_host(c->peer_query, h->id);
 
     api_write_stored_host(s, w, h);
+    taken_ports_write(c, h, w);
     json_bool(w, "connected", x || envoy || there);
     json_flag(w, "unknown",
               h->state == REGISTRY_ACTIVE && !x && !envoy && !there &&

@@ -11,6 +11,7 @@
 
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/explain_parts.h"
+#include "cmd/server/api/taken_ports.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
@@ -352,7 +353,7 @@ static bool explain_abort(struct explanation *e, const struct route *r)
 }
 
 static const struct route *find_route(struct explanation *e, const struct listener *l,
-                                      const struct stream_info *info)
+                                      struct stream_info *info)
 {
     const struct http_head *h = &info->stream->in_head;
     const struct vhost *v = l->http ? listener_vhost(l, h->authority) : NULL;
@@ -372,6 +373,8 @@ static const struct route *find_route(struct explanation *e, const struct listen
             : print_destinations(e->a, r->clusters, r->cluster_count, r->weight_total));
     s->document = arena_str(e->a, r->document); /* the step outlives the snapshot */
     s->rule = r->document_rule;
+    info->rule = r->rule;
+    explain_limits(e, l, info);
     return explain_abort(e, r) && r->action == ROUTE_FORWARD ? r : NULL;
 }
 
@@ -537,6 +540,45 @@ static void explain_weaker_defaults(struct explanation *e, const struct cluster 
                              "does not limit the retries of quick failures"));
 }
 
+/* A port that is declared as TCP may still have an HTTP server behind it, unless its protocol or
+ * its number is that of a database or of mail. */
+static bool never_speaks_http(const struct service_port *p)
+{
+    static const char *const protocols[] = {"MONGO", "MYSQL", "REDIS"};
+    static const uint16_t numbers[] = {25, 1433, 3306, 5432, 5672, 6379, 11211, 27017};
+    bool is_known = false;
+
+    for (size_t i = 0; i < COUNT(protocols); i++)
+        is_known |= str_eq_nocase(p->protocol, str_from(protocols[i]));
+    for (size_t i = 0; i < COUNT(numbers); i++)
+        is_known |= p->number == numbers[i];
+    return is_known;
+}
+
+/* Returns false if a request is routed to a port that cannot answer it. */
+static bool explain_protocol(struct explanation *e, const struct cluster *c)
+{
+    const struct service *s = c->rule ? map_get(&e->all->by_service, c->rule->service) : NULL;
+
+    if (!s || !e->stream.in_head.path.n || c->protocol != APP_TCP ||
+        c->tls == CLUSTER_TLS_ORIGINATE)
+        return true;
+    for (size_t i = 0; i < s->port_count; i++) {
+        if (!str_eq(s->ports[i].name, c->rule->port) || !never_speaks_http(&s->ports[i]))
+            continue;
+        explain_refuse(e, "protocol",
+                       arena_printf(e->a,
+                                    "an HTTP route leads to %.*s:%u, which is no HTTP port: 503",
+                                    STR_ARG(s->fqdn), s->ports[i].number),
+                       STR_NONE, 0);
+        return false;
+    }
+    explain_add_step(e, "protocol",
+                     STR("the port is not declared as HTTP: requests get 503 unless the "
+                         "application speaks it"));
+    return true;
+}
+
 static void explain_cluster(struct explanation *e, struct str name, struct groups *g)
 {
     const struct cluster *c = snapshot_cluster(e->rules, name);
@@ -545,6 +587,8 @@ static void explain_cluster(struct explanation *e, struct str name, struct group
 
     if (c) {
         note_destination(e, c);
+        if (!explain_protocol(e, c))
+            return;
         explain_weaker_defaults(e, c);
         if (c->http == CLUSTER_HTTP2 && !e->is_connection && endpoints + names > 0)
             explain_add_step(e, "protocol", STR("HTTP/2, which the application must speak"));
@@ -792,6 +836,7 @@ static bool explain_site(struct explanation *e, struct str name, struct err *err
     const struct listener *l = NULL;
     uint64_t port = 0;
     struct err ignored;
+    struct str taken;
 
     if ((e->query.port.n && !str_uint(e->query.port, 1, UINT16_MAX, &port)) ||
         explain_make_view(e, e->host, STR_NONE, &e->view, &ignored))
@@ -812,7 +857,14 @@ static bool explain_site(struct explanation *e, struct str name, struct err *err
                      arena_printf(e->a,
                                   "a client of the gateway on host %.*s, port %u; it calls as %.*s",
                                   STR_ARG(e->host->name), e->port, STR_ARG(l->identity)));
-    explain_gateway(e, l, &(struct addr){0});
+    taken = taken_ports_find(e->call, e->host, e->port);
+    if (taken.n)
+        explain_refuse(
+            e, "listener",
+            arena_printf(e->a, "%.*s; stop that program, or choose another port", STR_ARG(taken)),
+            STR_NONE, 0);
+    else
+        explain_gateway(e, l, &(struct addr){0});
     return true;
 }
 
@@ -842,7 +894,7 @@ static int explain(struct explanation *e, struct err *err)
 
 void api_explain(struct api_call *c)
 {
-    struct explanation e = {.server = c->server, .a = &c->arena};
+    struct explanation e = {.server = c->server, .call = c, .a = &c->arena};
     struct err err;
 
     e.end = &e.first;

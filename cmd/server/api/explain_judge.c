@@ -9,6 +9,7 @@
 #include "mesh/snapshot/extension.h"
 #include "pki/jwk.h"
 #include "proxy/auth/authorize.h"
+#include "proxy/auth/limit_match.h"
 #include "proxy/auth/path.h"
 
 /* Only the agent fetches the keys of a jwksUri, so such a signature is assumed to be valid. */
@@ -221,6 +222,29 @@ void explain_extensions(struct explanation *e, const struct listener *l, bool is
     }
 }
 
+void explain_limits(struct explanation *e, const struct listener *l, const struct stream_info *info)
+{
+    static const char *const keys[] = {[LIMIT_KEY_NONE] = "",
+                                       [LIMIT_KEY_ADDRESS] = " for each address",
+                                       [LIMIT_KEY_PRINCIPAL] = " for each caller",
+                                       [LIMIT_KEY_HEADER] = " for each value of the header ",
+                                       [LIMIT_KEY_CLAIM] = " for each value of the claim "};
+
+    for (size_t i = 0; info->stream && i < l->limit_count; i++) {
+        const struct limit *x = &l->limits[i];
+
+        if (limit_matches(info, x))
+            explain_add_step(e, "limit",
+                             arena_printf(e->a,
+                                          "%.*s: %u per %.4g s (burst %u) at this instance%s%.*s; "
+                                          "further requests get %u",
+                                          STR_ARG(x->name), x->requests,
+                                          (double)x->interval_ns / 1e9, x->burst, keys[x->key],
+                                          STR_ARG(x->header), x->status))
+                ->document = arena_printf(e->a, "RateLimit %.*s", STR_ARG(x->object));
+    }
+}
+
 static struct str label_of(struct explanation *e, const struct object *o)
 {
     return o ? object_label(e->a, &o->meta) : STR_NONE;
@@ -315,8 +339,10 @@ static void judge_inbound(struct explanation *e, const struct host_view *v,
     if (!explain_tls(e, v, s, l, is_mutual))
         return;
     explain_filters(e, v, s, l, &j);
-    if (!e->is_refused)
+    if (!e->is_refused) {
         explain_extensions(e, l, j.info.stream != NULL);
+        explain_limits(e, l, &j.info);
+    }
     authentication_done(&j.tokens);
 }
 

@@ -24,6 +24,7 @@ struct explain_query {
 
 struct explanation {
     struct server_state *server;
+    struct api_call *call; /* NULL for a recorded call */
     const struct catalog *all;
     struct arena *a;
     struct explain_query query;
@@ -92,6 +93,9 @@ bool explain_normalise(struct explanation *e, const struct snapshot *rules, enum
                        struct http_head *h);
 /* Their code is not run here, so the result holds only if they let the call pass. */
 void explain_extensions(struct explanation *e, const struct listener *l, bool is_http);
+/* Name the limits that count the request. What they have left is not known here. */
+void explain_limits(struct explanation *e, const struct listener *l,
+                    const struct stream_info *info);
 /* Run the authorizers, tokens and policies of a listener. The caller releases j->tokens. */
 void explain_filters(struct explanation *e, const struct host_view *v,
                      const struct local_service *s, const struct listener *l, struct judged *j);

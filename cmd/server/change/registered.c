@@ -91,19 +91,38 @@ static bool has_labels(const struct registry_workload *w, const struct labels *w
     return true;
 }
 
+/* A gateway has no port of its own. */
+static bool is_selected(const struct server_state *s, const struct registry_workload *w,
+                        const struct object *gateway)
+{
+    return w->port_count == 0 &&
+           has_labels(w, &((const struct gateway *)gateway->spec)->selector) &&
+           (str_eq(w->ns, gateway->meta.ns) || label_grants_select_gateway(s, w, gateway));
+}
+
 static bool gateway_ns(void *arg, const struct object *gateway, size_t *i, struct str *ns)
 {
-    const struct labels *selector = &((const struct gateway *)gateway->spec)->selector;
     const struct server_state *s = arg;
     const struct registry_workload *w;
 
     while ((w = registry_workload_each(s->registry, i))) {
-        if (w->port_count > 0 || !has_labels(w, selector)) /* a gateway has no port of its own */
-            continue;
-        if (!str_eq(w->ns, gateway->meta.ns) && !label_grants_select_gateway(s, w, gateway))
+        if (!is_selected(s, w, gateway))
             continue;
         *ns = w->ns;
         return true;
+    }
+    return false;
+}
+
+bool registered_host_serves(const struct server_state *s, struct str host_id,
+                            const struct object *gateway)
+{
+    size_t count;
+    const struct registry_workload *list = registry_workloads_of(s->registry, host_id, &count);
+
+    for (size_t i = 0; i < count; i++) {
+        if (is_selected(s, &list[i], gateway) && gateway_reaches(gateway, list[i].ns))
+            return true;
     }
     return false;
 }
