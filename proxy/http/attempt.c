@@ -89,7 +89,7 @@ static void move(struct dial_watch *d)
 
     task_wake(&a->exchange->task, EXCHANGE_NOTE_UPSTREAM);
     a->is_silent = a->stream != NULL;
-    if (a->is_silent || !pick(a->exchange, &next))
+    if (a->is_silent || pick(a->exchange, &next) != OUTCOME_NONE)
         return;
     exchange_count_try(a->exchange, OUTCOME_CONNECT_TIMEOUT, NULL);
     atomic_fetch_add_explicit(&a->to.block->connect_failures, 1, memory_order_relaxed);
