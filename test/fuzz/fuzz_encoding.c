@@ -23,7 +23,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (encoding_read(in, STR("fuzz"), &a, &out, &f) != 0) {
         must(f.errors == 1 && f.first->line > 0 && f.first->column > 0);
     } else if (encoding_check(out, STR("fuzz"), &f) == 0 && !str_starts(out, STR("\xEF\xBB\xBF"))) {
-        must(out.n <= 2 * size);
+        must(out.n <= 3 * size); /* a byte of Windows-1252 can need three in UTF-8 */
         must(encoding_read(out, STR("fuzz"), &a, &again, &f) == 0 && str_eq(again, out));
     }
     arena_done(&a);
