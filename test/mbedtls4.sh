@@ -72,7 +72,7 @@ printf '#define MBEDTLS_DECLARE_PRIVATE_IDENTIFIERS\n#include <mbedtls/private/a
 programs=$(find test/unit/pki test/unit/proxy/wire -name '*_test.c' ! -name accel_test.c ! -name constant_time_test.c |
     grep -E 'pki/|/(tls|io|mux)' | sed "s,^,$out/,; s,\.c$,,")
 # shellcheck disable=SC2086
-${MAKE:-make} -s -j"$(nproc)" ACCEL=0 MBEDTLS= B=$out MBEDINC="-isystem $out/include -isystem $lib/include -DWEFT_PSA_LOCK" \
+${MAKE:-make} -s -j"$(nproc)" ACCEL=0 MBEDTLS= FAST_LINKER= B=$out MBEDINC="-isystem $out/include -isystem $lib/include -DWEFT_PSA_LOCK" \
     MBEDLIBS="$(printf -- '-Wl,--wrap=%s ' $calls) -Wl,--start-group $archives $out/libpsa_lock.a -Wl,--end-group" \
     "$@" all $programs
 failed=0
