@@ -5,9 +5,13 @@ import subprocess
 
 from mesh import HERE, PATIENCE, Failed, binary, wait_until
 
+SETTLED = ("show", "scope", "link", "-tentative")
+
 
 class Browser:
     def __init__(self, host, modules):
+        # Chromium aborts its requests when an address appears, as the link-local one of a new host does.
+        wait_until("addresses are settled", lambda: "inet6" in host.run("ip", "address", *SETTLED).stdout)
         env = {"NODE_PATH": str(modules / "node_modules"), "HOME": str(host.dir)}
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         self.process = host.start("browser", "node", HERE / "browser.js", env=env, **pipes)
