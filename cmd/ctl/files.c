@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "cmd/cli/command.h"
 #include "mesh/base/limits.h"
@@ -19,15 +20,16 @@
 
 #define DEPTH_MAX 32 /* of folders; it ends a loop of symbolic links */
 
-/* The ignore file of a folder that is being read. */
+/* The ignore file of a folder that is being read, or of one above it. */
 struct ignore {
     struct buf text;
     size_t folder_bytes; /* of the paths below it, with the slash */
-    const struct ignore *outer;
+    struct str descent;  /* from a folder above to the one that was named, with a final slash */
+    struct ignore *outer;
 };
 
 struct walk {
-    const struct ignore *ignore;
+    struct ignore *ignore;
     files_visit *visit;
     void *arg;
     bool is_recursive, refuses_partial;
@@ -156,23 +158,28 @@ static int leave_out(const struct walk *w, const char *folder, struct err *err)
 }
 
 /* The innermost ignore file with a matching line decides. */
-static bool is_ignored(const struct walk *w, const char *path)
+static bool is_ignored(const struct walk *w, const char *path, struct arena *a)
 {
     enum ignore_verdict verdict = IGNORE_NO_MATCH;
 
     for (const struct ignore *x = w->ignore; x && verdict == IGNORE_NO_MATCH; x = x->outer) {
         if (x->text.n > 0)
             verdict =
-                ignore_match(buf_str(&x->text), str_from(path + x->folder_bytes), is_folder(path));
+                ignore_match(buf_str(&x->text), arena_printf(a, "%.*s%s", STR_ARG(x->descent), path + x->folder_bytes), is_folder(path));
     }
     return verdict == IGNORE_EXCLUDED;
+}
+
+static size_t bytes_with_slash(const char *folder)
+{
+    return strlen(folder) + !str_ends(str_from(folder), STR("/"));
 }
 
 static int read_ignore(const char *folder, struct arena *a, struct ignore *out, struct err *err)
 {
     const char *path = arena_printf(a, "%s/" IGNORE_FILE, folder).p;
 
-    out->folder_bytes = strlen(folder) + !str_ends(str_from(folder), STR("/"));
+    out->folder_bytes = bytes_with_slash(folder);
     buf_init(&out->text, IGNORE_BYTES);
     if (!file_is_absent(path) && file_read(path, &out->text, err))
         return -1;
@@ -187,7 +194,7 @@ static int read_entry(struct walk *w, const char *folder, struct str name, unsig
         arena_printf(a, "%s%s%s", folder, str_ends(str_from(folder), STR("/")) ? "" : "/", name.p).p;
     bool is_hidden = name.p[0] == '.';
 
-    if (is_ignored(w, path))
+    if (is_ignored(w, path, a))
         return 0;
     if (!is_folder(path))
         return !is_hidden && document_stem(name) == name.n ? read_one(w, path, err)
@@ -237,13 +244,58 @@ static int read_folder(struct walk *w, const char *folder, unsigned depth, struc
     return rc;
 }
 
+/* Another user's file, as in /tmp, must not decide which documents --prune deletes. */
+static bool has_trusted_ignore(const char *above, const char *named, struct arena *a)
+{
+    struct stat file, folder;
+
+    return stat(arena_printf(a, "%s/" IGNORE_FILE, above).p, &file) == 0 &&
+           stat(named, &folder) == 0 &&
+           (file.st_uid == 0 || file.st_uid == geteuid() || file.st_uid == folder.st_uid);
+}
+
+/* Read a folder with the ignore files above it, up to the top of its Git repository. */
+static int read_named_folder(struct walk *w, const char *folder, struct err *err)
+{
+    char *real = realpath(folder, NULL);
+    struct ignore **last = &w->ignore;
+    struct arena a;
+    int rc = 0;
+
+    if (!real)
+        return err_errno(err, ERR_IO, "cannot find the folders above %s", folder);
+    arena_init(&a);
+    for (struct str above = arena_str(&a, str_from(real));
+         rc == 0 && above.n > 1 && !file_exists(arena_printf(&a, "%s/.git", above.p).p);) {
+        struct ignore *x;
+        const size_t slash = (size_t)(strrchr(above.p, '/') - above.p);
+
+        above = arena_str(&a, str_sub(above, 0, MAX(slash, (size_t)1)));
+        if (!has_trusted_ignore(above.p, folder, &a))
+            continue;
+        x = ARENA_ARRAY(&a, 1, struct ignore);
+        *x = (struct ignore){.descent = arena_printf(&a, "%s/", real + slash + 1)};
+        rc = read_ignore(above.p, &a, x, err);
+        x->folder_bytes = bytes_with_slash(folder);
+        *last = x;
+        last = &x->outer;
+    }
+    if (rc == 0)
+        rc = read_folder(w, folder, 0, err);
+    for (; w->ignore; w->ignore = w->ignore->outer)
+        buf_done(&w->ignore->text);
+    arena_done(&a);
+    free(real);
+    return rc;
+}
+
 static int read_path(struct walk *w, const char *path, struct err *err)
 {
     size_t before = w->count;
 
     if (!is_folder(path))
         return read_one(w, path, err);
-    if (read_folder(w, path, 0, err))
+    if (read_named_folder(w, path, err))
         return -1;
     if (w->count == before)
         return err_set(err, ERR_MISSING, "%s: no .yaml, .yml, .json or .ini file in this folder",

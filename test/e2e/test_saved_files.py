@@ -120,3 +120,17 @@ def test_foreign_files_are_left_out_by_an_ignore_file(tmp_path):
         done = weft("convert", "-R", "-f", folder)
         assert (re.findall(r"name: (\w+)", done.stdout), done.stderr) == (["a", "keep"], "")
     assert weft("convert", "-f", tmp_path / "values.yaml").returncode == 4  # a file that is named is read
+
+
+def test_the_ignore_files_above_a_folder_count_up_to_the_top_of_a_repository(tmp_path):
+    folder = tmp_path / "repo/mesh/shop"
+    folder.mkdir(parents=True)
+    for name in "abcd":
+        (folder / f"{name}.yaml").write_text(YAML % name)
+    (tmp_path / ".weftignore").write_text("a.yaml\n")
+    (tmp_path / "repo/.weftignore").write_text("/mesh/shop/b.yaml\nc.yaml\n/d.yaml\n")
+    (tmp_path / "repo/mesh/.weftignore").write_text("!shop/c.yaml\n")
+    for named in (folder, f"{folder}/", f"{folder}/../shop/."):
+        assert re.findall(r"name: (\w+)", weft("convert", "-f", named).stdout) == ["c", "d"]
+    (tmp_path / "repo/.git").mkdir()
+    assert re.findall(r"name: (\w+)", weft("convert", "-f", folder).stdout) == ["a", "c", "d"]
