@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/cli/table.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/findings.h"
 #include "mesh/os/log.h"
@@ -165,6 +166,10 @@ static int check_value(const struct flag *f, const char **value, struct err *err
         return err_set(err, ERR_INVALID, "--%s is empty: --%s %s", f->name, f->name, f->value);
     if (f->value[strspn(f->value, "abcdefghijklmnopqrstuvwxyz|")] || is_choice(f->value, *value))
         return 0;
+    if (strcmp(*value, "wide") == 0) { /* a command without further columns only folds no row */
+        synonym = is_choice(f->value, "table") ? "table" : "text";
+        table_stop_folding();
+    }
     if (!is_choice(f->value, synonym))
         return refuse_choice(f, *value, err);
     *value = synonym;

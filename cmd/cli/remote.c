@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "cmd/cli/server_choice.h"
-#include "mesh/format/encoding.h"
+#include "cmd/cli/token_file.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/loop.h"
@@ -85,7 +85,7 @@ static int context_of_environment(struct arena *arena, struct context *out, stru
         return err_set(err, ERR_DENIED, "$WEFT_TOKEN is empty; set it to an operator's token");
     buf_init(&text, 2 * TOKEN_MAX);
     rc = file ? file_read_input(file, &text, err) : 0;
-    encoding_convert(&text);
+    token_file_clean(&text);
     if (rc == 0)
         rc = context_of_token(file ? buf_str(&text) : str_from(token),
                               str_from(variable("WEFT_SERVER")), arena, out, err);

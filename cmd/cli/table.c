@@ -240,10 +240,22 @@ static void print_table(const struct node *root, const struct node *items,
     buf_done(&cell);
 }
 
+static bool is_wide;
+
+void table_stop_folding(void)
+{
+    is_wide = true;
+}
+
+bool table_is_folded(void)
+{
+    return !is_wide && screen_columns() != SIZE_MAX;
+}
+
 void table_print(const struct node *root, const struct node *items,
                  const struct table_column *columns)
 {
-    print_table(root, items, columns, screen_columns());
+    print_table(root, items, columns, table_is_folded() ? screen_columns() : SIZE_MAX);
 }
 
 static bool has_value(const struct node *root, const struct node *items, const char *path)

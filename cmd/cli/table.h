@@ -13,6 +13,9 @@ struct table_column {
  * below their row; in a pipe every row is one line. */
 void table_print(const struct node *root, const struct node *items,
                  const struct table_column *columns);
+/* From now on, print tables as in a pipe. */
+void table_stop_folding(void);
+bool table_is_folded(void);
 
 #define TABLE_WIDE_MAX 8 /* with the end of the list */
 /* With those of the columns `more`, which may be NULL, that have a value. No row is folded. */

@@ -14,6 +14,7 @@
 #define PASSPHRASE_BYTES 1024u
 #define LABEL_COLUMNS    12u
 #define POLL_MS          250
+#define SILENCE_MS       3000 /* of a stage, before those that it waits for are named */
 #define WAIT_DEFAULT     "10m"
 
 /* ---- status ---- */
@@ -47,7 +48,7 @@ static void print_stage(const struct node *root)
     }
 }
 
-static void print_waiting(const struct node *root)
+static void print_waiting(const struct node *root, FILE *to)
 {
     const struct node *list = node_get(root, STR("waiting")),
                       *servers = node_get(root, STR("waitingServers"));
@@ -55,27 +56,32 @@ static void print_waiting(const struct node *root)
     if (str_eq(node_text(root, "stage"), STR("steady")))
         return;
     for (const struct node *n = servers ? servers->first : NULL; n; n = n->next) {
-        printf("waiting for the server ");
-        screen_print(n->text);
-        putchar('\n');
+        struct buf name;
+
+        buf_init(&name, LIMIT_API_BODY_BYTES);
+        screen_text(&name, n->text);
+        fprintf(to, "waiting for the server %.*s\n", STR_ARG(buf_str(&name)));
+        buf_done(&name);
     }
     if (!list || !list->first) {
         if (servers && servers->first)
             return;
-        printf("waiting for nobody%s\n", node_is_true(root, "byHand") ? "; go on with: weft ca next"
-                                                                      : "; it goes on by itself");
+        fprintf(to, "waiting for nobody%s\n",
+                node_is_true(root, "byHand") ? "; go on with: weft ca next"
+                                             : "; it goes on by itself");
         return;
     }
-    printf("waiting for %.*s hosts%s\n", STR_ARG(node_text(root, "waitingCount")),
-           node_is_true(root, "byHand") ? ", then for: weft ca next" : "");
+    fprintf(to, "waiting for %.*s hosts%s\n", STR_ARG(node_text(root, "waitingCount")),
+            node_is_true(root, "byHand") ? ", then for: weft ca next" : "");
     for (const struct node *n = list->first; n; n = n->next) {
         struct str until = node_text(n, "until");
 
-        printf("  %.*s", STR_ARG(node_text(n, "host")));
+        fprintf(to, "  %.*s", STR_ARG(node_text(n, "host")));
         if (until.n)
-            printf(": %s; its certificates end %.*s at the latest",
-                   node_is_true(n, "connected") ? "its agent cannot tell" : "away", STR_ARG(until));
-        putchar('\n');
+            fprintf(to, ": %s; its certificates end %.*s at the latest",
+                    node_is_true(n, "connected") ? "its agent cannot tell" : "away",
+                    STR_ARG(until));
+        fputc('\n', to);
     }
 }
 
@@ -98,7 +104,7 @@ static void print_status(const struct node *root)
     }
     putchar('\n');
     print_stage(root);
-    print_waiting(root);
+    print_waiting(root, stdout);
     for (const struct node *n = problems ? problems->first : NULL; n; n = n->next) {
         printf("problem: ");
         screen_print(n->text);
@@ -139,12 +145,34 @@ static int status_run(const struct args *a)
 
 /* ---- changes ---- */
 
+struct stage_watch {
+    char stage[16];
+    int64_t since_ms;
+    bool has_named;
+};
+
+/* Say once whom a slow stage waits for. The line of progress appears only on a terminal. */
+static void name_awaited(struct stage_watch *w, const struct node *state)
+{
+    if (!str_eq(node_text(state, "stage"), str_from(w->stage))) {
+        *w = (struct stage_watch){.since_ms = screen_now_ms()};
+        str_fit(w->stage, sizeof(w->stage), node_text(state, "stage"));
+    }
+    if (w->has_named || screen_now_ms() - w->since_ms < SILENCE_MS)
+        return;
+    w->has_named = true;
+    output_progress_clear();
+    fprintf(stderr, "weft: the rotation is in stage %s, ", w->stage);
+    print_waiting(state, stderr);
+}
+
 /* Poll until the rotation has ended; `c` then holds the last response. Returns -1, or an exit code.
  * A server that restarts meanwhile is waited for. */
 static int wait_for_rotation(struct call *c, int64_t timeout_ms)
 {
     const struct args *a = c->args;
     int64_t start_ms = screen_now_ms();
+    struct stage_watch watch = {0};
     struct err err;
     int rc = 0;
 
@@ -156,11 +184,13 @@ static int wait_for_rotation(struct call *c, int64_t timeout_ms)
             fprintf(stderr, "weft: the rotation goes on; weft ca status shows whom it waits for\n");
             return rc ? command_failed(&err) : EXIT_TIMEOUT;
         }
-        if (rc == 0)
+        if (rc == 0) {
+            name_awaited(&watch, c->root);
             output_progress("rotating: stage %.*s, waiting for %.*s host(s) (%lld s)",
                             STR_ARG(node_text(c->root, "stage")),
                             STR_ARG(node_text(c->root, "waitingCount")),
                             (long long)waited_ms / 1000);
+        }
         (void)usleep(POLL_MS * 1000);
         (void)call_done(c, 0);
         call_init(c, a);

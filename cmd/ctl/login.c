@@ -10,9 +10,9 @@
 #include "cmd/cli/remote.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/table.h"
+#include "cmd/cli/token_file.h"
 #include "cmd/ctl/login_provider.h"
 #include "mesh/base/limits.h"
-#include "mesh/format/encoding.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
@@ -73,7 +73,7 @@ static int read_context(const struct args *a, struct arena *arena, struct contex
         buf_adds(&text, a->rest[0]);
     else
         rc = file ? file_read_input(file, &text, err) : ask_token(&text, err);
-    encoding_convert(&text);
+    token_file_clean(&text);
     if (rc == 0)
         rc =
             context_of_token(buf_str(&text), str_from(args_text(a, "server", "")), arena, out, err);

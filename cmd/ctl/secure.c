@@ -302,7 +302,7 @@ static int print_check(const struct node *answer, const struct target *t)
     return has_findings(answer) ? EXIT_FINDINGS : EXIT_DONE;
 }
 
-static int print_done(const struct node *answer, const struct target *t)
+static int print_stored(const struct node *answer, const struct target *t, bool waits)
 {
     const struct node *one = node_path(answer, "results");
 
@@ -311,7 +311,9 @@ static int print_done(const struct node *answer, const struct target *t)
            has_no_effect(answer)      ? "stored, but it has no effect yet"
            : may_be_overruled(answer) ? "stored, but another policy may apply instead"
            : t->exceptions            ? "stored, but other policies still allow plaintext"
-                                      : "mutual TLS is required",
+           : waits                    ? "stored"
+                   : "stored; each host requires mutual TLS once it has the change, and --wait "
+                     "waits for that",
            STR_ARG(node_text(one, "namespace")), STR_ARG(node_text(one, "name")),
            STR_ARG(node_text(one, "result")), STR_ARG(node_text(answer, "revision")));
     secure_print_refused(answer);
@@ -351,7 +353,7 @@ static int send_document(const struct args *a, const struct target *t, struct st
         code = is_check && has_findings(c.root) ? EXIT_FINDINGS : EXIT_DONE;
     } else if (code < 0) {
         print_warnings(c.root);
-        code = (is_check ? print_check : print_done)(c.root, t);
+        code = is_check ? print_check(c.root, t) : print_stored(c.root, t, args_has(a, "wait"));
     }
     if (t->is_mesh && c.status == 403)
         fprintf(stderr, "weft: without a service or --namespace, weft secure concerns the whole "
@@ -360,6 +362,8 @@ static int send_document(const struct args *a, const struct target *t, struct st
         code = change_wait(a, c.root, WAIT_MS, is_json);
     if (code == EXIT_DONE && (has_no_effect(c.root) || may_be_overruled(c.root)))
         code = EXIT_FINDINGS;
+    if (code == EXIT_DONE && args_has(a, "wait") && !is_json && !t->exceptions)
+        printf("mutual TLS is required\n");
     buf_done(&path);
     return call_done(&c, code);
 }

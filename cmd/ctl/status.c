@@ -312,7 +312,7 @@ static void print_hosts(struct arena *a, const struct node *hosts)
         printf("No host needs attention. weft get hosts lists all %zu.\n", hosts->count);
         return;
     }
-    if (screen_columns() == SIZE_MAX) /* scripts depend on these columns */
+    if (!table_is_folded()) /* scripts depend on these columns */
         table_print(NULL, rows, table_hosts);
     else
         print_table(a, rows);

@@ -123,7 +123,7 @@ def test_secure_does_not_claim_what_it_has_not_done(m, target):
     done = m.control.weft("secure", *target)
     assert done.returncode == 1 and "no effect" in done.stdout and "WEFT21" in done.stderr
     done = m.control.weft("secure", "web")
-    assert done.returncode == 0 and "mutual TLS is required" in done.stdout
+    assert done.returncode == 0 and "is required" not in done.stdout and "--wait" in done.stdout
 
 
 def test_an_egress_gateway_without_its_service_is_reported(m):

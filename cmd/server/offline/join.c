@@ -14,6 +14,7 @@
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/server_choice.h"
+#include "cmd/cli/token_file.h"
 #include "cmd/cli/unit.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/offline/init_parts.h"
@@ -26,7 +27,6 @@
 #include "cmd/server/storage/storage.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
-#include "mesh/format/encoding.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
@@ -76,7 +76,7 @@ static int read_token(struct joining *j, struct err *err)
         rc = file_read_input(file, &text, err);
     else
         buf_adds(&text, j->args->rest[0]);
-    encoding_convert(&text);
+    token_file_clean(&text);
     if (rc == 0)
         rc = token_parse(buf_str(&text), &j->mesh.token, err);
     memcpy(j->mesh.roots.pins[0], j->mesh.token.pin, HASH_BYTES);
