@@ -15,6 +15,7 @@
 #include "cmd/cli/id_token.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/server_choice.h"
+#include "cmd/cli/token_file.h"
 #include "cmd/cli/unit.h"
 #include "cmd/host/join.h"
 #include "cmd/host/join_services.h"
@@ -32,6 +33,7 @@
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
+#include "mesh/os/local_address.h"
 #include "mesh/os/owner.h"
 #include "pki/cert.h"
 #include "pki/creds.h"
@@ -106,7 +108,7 @@ static int read_token(const struct args *a, struct join *j, struct err *err)
                       "The server makes one with: weft token create");
         goto out;
     }
-    encoding_convert(&text);
+    token_file_clean(&text);
     rc = (j->provider ? token_parse_address : token_parse)(buf_str(&text), &j->token, err);
 out:
     key_wipe(text.p, text.cap);
@@ -777,6 +779,17 @@ static int read_flags(const struct args *a, struct join *j, struct err *err)
     return read_wait(a, j, err);
 }
 
+/* The agent registers an address that the host lacks only if agent.ini names it. */
+static void warn_of_address(const struct join *j)
+{
+    struct addr ip;
+
+    if (addr_parse_ip(str_from(j->address), &ip) && !local_address_exists(&ip))
+        printf("  warning    this host does not have the address %s, so the agent uses another; if "
+               "NAT leads from there to this host, set address = %s in agent.ini\n",
+               j->address, j->address);
+}
+
 static int start_agent(const struct args *a, const struct join *j, bool has_new_services,
                        struct err *err)
 {
@@ -795,7 +808,7 @@ static int start_agent(const struct args *a, const struct join *j, bool has_new_
     if (readable_check(DEFAULT_CONFIG, j->state_dir, err) ||
         unit_start(UNIT, needs_restart ? "restart" : verb, err))
         return -1;
-    agent_await_certificate(SOCKET_PATH);
+    agent_await_start(SOCKET_PATH);
     printf("  joined.    " UNIT " is running, and starts at boot\n");
     return 0;
 }
@@ -867,6 +880,7 @@ static int run(const struct args *a, struct join *j, struct err *err)
     preview_print_conflicts(args_path(a, "config-dir", "WEFT_CONFIG_DIR", DEFAULT_CONFIG),
                             j->state_dir);
     join_services_warn(&j->services);
+    warn_of_address(j);
     if (!j->was_member || j->services.count > 0)
         join_services_warn_of_identity(&j->services, j->state_dir, &j->arena);
     return start_agent(a, j, j->services.count > 0, err);

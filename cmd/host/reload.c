@@ -70,9 +70,15 @@ static int read_status(const struct args *args, struct arena *a, struct node **s
     return code;
 }
 
+/* A new service or gateway opens its ports only when its rules have come. */
+static bool is_unconfirmed(const struct node *status)
+{
+    return node_is_true(status, "registering") || node_is_true(status, "awaitingRules");
+}
+
 static bool expects_answer(const struct node *status)
 {
-    return node_is_true(status, "registering") &&
+    return is_unconfirmed(status) &&
            (node_is_true(status, "link.connected") || node_text(status, "link.problem").n == 0);
 }
 
@@ -121,13 +127,14 @@ int agent_await_registration(const struct args *args, const char *service)
         status = NULL;
         (void)usleep(POLL_US); /* a signal only shortens it */
     }
-    if (code == EXIT_DONE && node_is_true(status, "registering"))
+    if (code == EXIT_DONE && is_unconfirmed(status))
         fprintf(stderr, "weft: warning: no server has confirmed the services yet; until one does, "
                         "callers do not know of a change: weft status\n");
-    else if (code == EXIT_DONE)
+    if (code == EXIT_DONE && !node_is_true(status, "registering"))
         code = report_refusals(node_text(status, "refusals"), service, &a);
     print_remedies(node_get(status, STR("notes")), STR("default_caller"));
     print_remedies(node_get(status, STR("notes")), STR("end in .ini"));
+    print_remedies(node_get(status, STR("notes")), STR("does not have the address"));
     print_remedies(node_get(status, STR("problems")), STR("set address = "));
     if (!service && status && node_text(status, "needsRestart").n > 0) {
         fprintf(stderr,
@@ -157,6 +164,51 @@ int agent_await_callers(const struct args *args)
     return code;
 }
 
+/* Returns false while the agent does not know the other instances of a drained service. */
+static bool knows_instances(const struct node *services)
+{
+    for (const struct node *n = services ? services->first : NULL; n; n = n->next) {
+        if (node_is_true(n, "drained") && !node_is_true(n, "refused") &&
+            !str_eq(node_text(n, "port"), STR("0")) && !node_get(n, STR("servedElsewhere")))
+            return false;
+    }
+    return true;
+}
+
+static void print_last_instances(const struct node *services, const char *service)
+{
+    const struct service_name name = service_name_read(str_from(service ? service : "any"));
+
+    for (const struct node *n = services ? services->first : NULL; n; n = n->next) {
+        struct str ns = node_text(n, "namespace"), own = node_text(n, "name");
+
+        if (node_get(n, STR("servedElsewhere")) && !node_is_true(n, "servedElsewhere") &&
+            (!service || (str_eq(ns, name.ns) && str_eq(own, name.service))))
+            fprintf(stderr,
+                    "warning: no other host serves %.*s/%.*s, so calls to it fail until weft "
+                    "undrain %s\n",
+                    STR_ARG(ns), STR_ARG(own), service ? service : "--all");
+    }
+}
+
+void agent_warn_of_last_instances(const struct args *args, const char *service)
+{
+    const int64_t end_ms = screen_now_ms() + DRAIN_PROPAGATION_MS;
+    struct node *status = NULL;
+    struct arena a;
+
+    arena_init(&a);
+    while (read_status(args, &a, &status) == EXIT_DONE && node_is_true(status, "link.connected") &&
+           !knows_instances(node_get(status, STR("services"))) && screen_now_ms() < end_ms) {
+        arena_done(&a);
+        arena_init(&a);
+        status = NULL;
+        (void)usleep(POLL_US); /* a signal only shortens it */
+    }
+    print_last_instances(node_get(status, STR("services")), service);
+    arena_done(&a);
+}
+
 /* NULL if the agent does not answer. */
 static const struct node *read_page(const char *socket, struct str path, struct arena *a)
 {
@@ -178,7 +230,7 @@ static const struct node *read_page(const char *socket, struct str path, struct 
     return root;
 }
 
-static bool expects_certificate(const char *socket)
+static bool is_starting(const char *socket)
 {
     const struct node *status, *list;
     struct arena a;
@@ -191,15 +243,16 @@ static bool expects_certificate(const char *socket)
     for (const struct node *n = list ? list->first : NULL; expects && n; n = n->next)
         expects = !str_eq(node_text(n, "identity"), node_text(status, "callsAs")) ||
                   node_text(n, "serial").n == 0;
+    expects = expects || (status && expects_answer(status));
     arena_done(&a);
     return expects;
 }
 
-void agent_await_certificate(const char *socket)
+void agent_await_start(const char *socket)
 {
     const int64_t end_ms = screen_now_ms() + CERTS_MS;
 
-    while (expects_certificate(socket) && screen_now_ms() < end_ms)
+    while (is_starting(socket) && screen_now_ms() < end_ms)
         (void)usleep(POLL_US); /* a signal only shortens it */
 }
 

@@ -15,10 +15,12 @@ int agent_request(const struct args *args, const char *method, struct str path, 
 /* After a change of the services: wait for the server's answer, and return an exit code. Only a
  * refusal of `service` counts; if it is NULL, any refusal does, and so do unused settings. */
 int agent_await_registration(const struct args *args, const char *service);
-/* A new agent is ready a moment before it has the certificate for its calls. Wait a few seconds at
- * most for that, and only while it has a server. */
-void agent_await_certificate(const char *socket);
+/* A new agent is ready a moment before it has the certificate for its calls and the rules of new
+ * services. Wait a few seconds at most for these, and only while it has a server. */
+void agent_await_start(const char *socket);
 int reload_run(const struct args *args);  /* weft agent reload */
 int confirm_run(const struct args *args); /* weft agent confirm: see outbound.h */
+/* After a drain has begun: warn if it leaves callers no instance. NULL stands for all services. */
+void agent_warn_of_last_instances(const struct args *args, const char *service);
 /* Wait until callers know that a drain has ended. Returns an exit code. */
 int agent_await_callers(const struct args *args);

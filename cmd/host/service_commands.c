@@ -152,6 +152,8 @@ static int drain_run(const struct args *a)
     } else if (read_target(a, &path)) {
         add_parameter(&path, "deadline", deadline);
         code = agent_request(a, "POST", buf_str(&path), STR_NONE, &answer);
+        if (code == EXIT_DONE && !args_has(a, "shutdown"))
+            agent_warn_of_last_instances(a, a->rest_count ? a->rest[0] : NULL);
         if (code == EXIT_DONE && !args_has(a, "no-wait")) {
             int64_t start_ms = screen_now_ms();
 
@@ -206,6 +208,40 @@ static int change_service(const struct args *a, struct str body)
     return code;
 }
 
+static bool drain_covers(struct str drain, const struct service_name *s)
+{
+    const struct service_name name = service_name_read(drain);
+
+    return str_eq(drain, STR("*")) || (str_eq(name.ns, s->ns) && str_eq(name.service, s->service) &&
+                                       (!name.instance.n || str_eq(name.instance, s->instance)));
+}
+
+static void warn_if_drained(const struct args *a)
+{
+    const struct service_name name = service_name_read(str_from(a->rest[0]));
+    struct node *list = NULL;
+    struct buf answer;
+    struct arena arena;
+    struct err ignored;
+
+    arena_init(&arena);
+    buf_init(&answer, LIMIT_API_BODY_BYTES);
+    if (agent_request(a, "GET", STR("/drain"), STR_NONE, &answer) != EXIT_DONE ||
+        json_read(buf_str(&answer), &arena, &list, &ignored))
+        list = NULL;
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        struct str drain = node_text(n, "name");
+
+        if (drain_covers(drain, &name))
+            fprintf(stderr,
+                    "weft: warning: %s stays drained: callers do not use it until weft undrain "
+                    "%.*s\n",
+                    a->rest[0], STR_ARG(str_eq(drain, STR("*")) ? STR("--all") : drain));
+    }
+    buf_done(&answer);
+    arena_done(&arena);
+}
+
 static int add_run(const struct args *a)
 {
     struct json_writer w;
@@ -230,6 +266,8 @@ static int add_run(const struct args *a)
     code = change_service(a, buf_str(&body));
     if (code == EXIT_DONE)
         code = agent_await_registration(a, a->rest[0]);
+    if (code == EXIT_DONE)
+        warn_if_drained(a);
     if (code == EXIT_DONE && !print_state(a, "registered"))
         printf("service %s is registered\n", a->rest[0]);
     buf_done(&body);

@@ -238,9 +238,26 @@ def test_wide_tables_say_what_a_document_applies_to(m):
     assert "/sa/web" in weft(m.control, "get endpoints -o wide")
 
 
+@pytest.mark.parametrize("line", ["failures", "failures -A", "history", "status", "service list"])
+def test_every_command_with_text_takes_wide(m, line):
+    host = m["web"] if line in ("failures", "service list") else m.control
+    done = host.weft(*line.split(), "-o", "wide")
+    assert done.returncode in (0, 1) and done.stdout and not done.stdout.startswith("{"), done
+
+
 def test_a_token_may_be_saved_as_powershell_does(m):
     (m["edge"].dir / "token").write_text(m.token() + "\n", encoding="utf-16", newline="\r\n")
     assert "unchanged" in weft(m["edge"], "join --token-file token")
+
+
+def test_a_token_file_may_have_comments(m):
+    edge, c = m["edge"], m.control
+    (edge.dir / "token").write_text(f"# for the edge\n\n{m.token()}  # one use\n; the end")
+    assert "unchanged" in weft(edge, "join --token-file token")
+    (edge.dir / "token").write_text(f"# {m.token()}\n")
+    weft(edge, "join --token-file token", 4)
+    (c.dir / "token").write_text("# ours\n" + c.weft("operator", "create", "notes", "--role", "view").stdout)
+    assert c.weft("get", "hosts", env={"WEFT_TOKEN_FILE": "token"}).returncode == 0
 
 
 # ---- policy suggest ----
@@ -395,6 +412,48 @@ def test_one_service_is_not_reported_as_back_while_its_host_is_drained(m):
     assert m["shop"].http("http://web:8080/").status == 200
 
 
+def test_a_local_drain_warns_of_the_last_instance_and_outlasts_service_add(m):
+    one, two = m.host("one").join(), m.host("two").join(services="pair")
+    weft(m.control, "host grant one pair")
+    for host in (one, two):
+        wait_until("it is granted", lambda h=host: h.weft("service", "add", "pair", "port=81").returncode == 0)
+    assert "stays drained" not in weft(one, "service add pair port=81")
+    assert "no other host" not in weft(one, "drain pair --deadline 1s")
+    assert "until weft undrain default/pair" in weft(one, "service add pair port=81")
+    assert "stays drained" not in weft(one, "service add pair2 port=82")
+    weft(two, "service add pair@b port=82 service_port=81")
+    assert "no other host" not in weft(two, "drain pair@b --deadline 1s")
+    assert "serves default/pair, so calls to it fail until weft undrain --all" in weft(two, "drain --all --no-wait")
+    assert "until weft undrain --all" in weft(two, "service add pair port=81")
+    assert "serves default/pair2," in weft(one, "drain pair2 --deadline 1s")
+    for host in (one, two):
+        weft(host, "leave")
+
+
+def test_an_address_that_the_host_does_not_have_is_named(m):
+    far, said = m.host("far"), "does not have the address 192.0.2.9"
+    far.join_flags = ["--address", "192.0.2.9"]
+    assert said in far.join().said_by_join
+    wait_until("it uses its own", lambda: m.api("GET", "/v1/hosts/far")[1]["address"] == far.ip4)
+    assert said in weft(far, "service add far port=81 address=192.0.2.9") and said in far.weft("status").stdout
+    for own in (far.ip4, "127.0.0.1"):
+        assert "does not have" not in weft(far, f"service add far port=81 address={own}")
+    far.agent.stop()
+    far.settings(address="192.0.2.9").start_agent()
+    assert f"{said} of agent.ini" in far.weft("status").stdout
+    weft(far, "leave")
+
+
+def test_a_gateway_that_a_member_adds_listens_when_the_reload_returns(m):
+    """join --gateway --start reloads the agent of a member."""
+    late = m.host("late").join()
+    weft(m.control, "host grant late default/late:istio=ingressgateway")
+    weft(late, f"join {m.token()} --gateway --gateway-name late")
+    done = shell(late, "weft agent reload && : < /dev/tcp/127.0.0.1/443")
+    weft(late, "leave")
+    assert done.returncode == 0, done
+
+
 def test_a_stopped_agent_is_named_by_the_commands_that_need_it(m):
     idle = m.host("idle").join()
     weft(idle, "service add idle@b port=81")
@@ -405,7 +464,10 @@ def test_a_stopped_agent_is_named_by_the_commands_that_need_it(m):
     assert "still waiting for:\n  idle: not connected" in weft(
         m.control, "apply -f gateway.yaml --wait --timeout 5s", 8
     )
+    said = weft(m.control, "ca rotate --wait --timeout 5s", 8)
+    assert re.search(r"is in stage \w+, waiting for \d+ hosts\n(  .*\n)*  idle", said), said
     weft(m.control, "host remove idle")
+    wait_until("the rotation ends", lambda: m.api("GET", "/v1/authority")[1]["stage"] == "steady")
 
 
 # ---- backup ----
@@ -459,7 +521,7 @@ def test_keep_deletes_only_older_backups_of_this_command(m):
 
 def test_a_host_that_leaves_is_gone_and_as_it_was_before(m):
     c, db = m.control, m.host("db").service("db", 8080, protocol="http").app("db", 8080, APP).join()
-    weft(c, "secure db --wait")
+    assert weft(c, "secure db --wait").endswith("\nmutual TLS is required\n")
     assert c.http(f"http://{db.ip4}:8080/").status != 200
     assert "no member" in weft(db, "leave --state-dir elsewhere") and db.agent.alive()
     assert "has left" in weft(db, f"leave --socket {db.agent_socket}")

@@ -11,6 +11,7 @@
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
+#include "cmd/agent/health/last_instance.h"
 #include "cmd/agent/health/neighbours.h"
 #include "cmd/agent/host/added.h"
 #include "cmd/agent/host/container_guard.h"
@@ -27,6 +28,7 @@
 #include "cmd/agent/local/server_tunnel.h"
 #include "cmd/agent/local/supplied_certs.h"
 #include "cmd/agent/local/xds.h"
+#include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/reserve.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/duration.h"
@@ -167,8 +169,10 @@ static void write_services(const struct agent_parts *a, struct json_writer *w)
         json_bool(w, "refused", agent_is_refused(a->state, s));
         if (s->instance.n)
             json_str(w, "instance", s->instance);
-        if (drains_has(a->drains, s))
+        if (drains_has(a->drains, s)) {
             json_bool(w, "drained", true);
+            last_instance_write(a->state, a->drains, s, w);
+        }
         json_flag(w, "published", container_guard_is_published(a->container_guard, s->port));
         health_json(a->health, s, w);
         json_end(w);
@@ -222,6 +226,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     ports_json(a->ports, &w, "blocked");
     write_services(a, &w);
     json_flag(&w, "registering", s->uplink && s->uplink->is_registering);
+    json_flag(&w, "awaitingRules", coverage_is_pending(s->coverage));
     json_str_if(&w, "refusals", s->uplink ? str_from(s->uplink->refusals) : STR_NONE);
     json_str_if(&w, "needsRestart", str_from(s->unused_settings));
     problems_write(a, &w);
@@ -472,8 +477,10 @@ static void page_drain(struct agent_parts *a, struct serve_request *r)
         serve_answer(r, 200, "text/plain", STR("draining\n"));
     } else if (drains_begin(a->drains, query_text(r, STR("service"), &arena), deadline_ns / 1000000, &err))
         serve_answer(r, 404, "text/plain", str_from(err.text));
-    else
+    else {
+        last_instance_ask(a->state, a->drains);
         serve_answer(r, 200, "text/plain", STR("draining\n"));
+    }
     arena_done(&arena);
 }
 

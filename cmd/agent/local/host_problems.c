@@ -149,6 +149,32 @@ static void check_address(const struct agent_parts *a, struct problems *p)
                      addr_format_ip(&s->self.address, text));
 }
 
+/* Such an address may be right: that of NAT, a floating one, or that of another machine. */
+static void note_foreign_addresses(const struct agent_parts *a, struct problems *p)
+{
+    const struct agent_state *s = a->state;
+    char text[ADDR_TEXT_MAX];
+
+    if (s->settings.address.family && !local_address_exists(&s->settings.address))
+        problems_note(p,
+                      "this host does not have the address %s of agent.ini, at which others call "
+                      "it: correct it, unless NAT leads from there to this host",
+                      addr_format_ip(&s->settings.address, text));
+    for (size_t i = 0; i < s->self.service_count; i++) {
+        const struct local_service *x = &s->self.services[i];
+
+        if (x->is_gateway || !x->app.family || addr_is_loopback(&x->app) ||
+            addr_same_ip(&x->app, &s->self.address) || x->calls.container_count > 0 ||
+            container_services_find(a->container_services, x) || local_address_exists(&x->app))
+            continue;
+        problems_note(p,
+                      "this host does not have the address %s, to which it passes the calls of "
+                      "service %.*s/%.*s: correct the service's address, unless its program is "
+                      "reached there",
+                      addr_format_ip(&x->app, text), STR_ARG(x->ns), STR_ARG(x->name));
+    }
+}
+
 static void note_misnamed(const struct agent_parts *a, struct problems *p)
 {
     struct findings f;
@@ -309,6 +335,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     supplied_certs_problems(a, p);
     check_reload(a, p);
     check_address(a, p);
+    note_foreign_addresses(a, p);
     note_misnamed(a, p);
     check_standalone(a, p);
     check_membership(a, p);
