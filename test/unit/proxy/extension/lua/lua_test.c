@@ -899,6 +899,7 @@ TEST(each_listed_object_has_exactly_its_listed_methods)
                    "  end end end\n",
                    STR_ARG(o->sources), STR_ARG(o->methods));
     buf_adds(&code, "  h:respond({[':status'] = '200'}, 'equal')\nend\n");
+    buf_addc(&code, '\0');
     start(&p, buf_str(&code).p, NULL);
     CHECK_INT(request(&p, "GET /", NULL, &m), 200);
     CHECK_STR(str_from(m.body), "equal");
