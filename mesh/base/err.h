@@ -30,7 +30,7 @@ enum err_code {
     ERR_NOT_WRITER,  /* another server makes the changes, or none yet; nothing was changed (503) */
 };
 
-/* What a caller has to tell apart within a code. No decision rests on the text of an error. */
+/* What a caller has to tell apart within a code, so that it need not read the text. */
 enum err_cause {
     CAUSE_NONE,
     CAUSE_NOT_COPIED,       /* etcd has the change, and only this server's copy lacks it */
