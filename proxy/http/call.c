@@ -2,6 +2,7 @@
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "proxy/http/client.h"
 
 enum { N_TIMER = 1 << STREAM_NOTE_BITS, N_UPSTREAM = 2 << STREAM_NOTE_BITS };
 
@@ -174,6 +175,13 @@ static void begin(struct call *c, const struct call_options *o)
     dial_watch_start(&c->watch, &c->to, &c->wait, NULL);
 }
 
+static bool pick(struct worker *w, const struct call_options *o, struct picked *out)
+{
+    if (o->caller)
+        return client_pick(o->caller, o->cluster, o->original, NULL, NULL, out) == OUTCOME_NONE;
+    return pick_begin(w, o->cluster, o->original, NULL, NULL, out);
+}
+
 struct call *call_open(struct worker *w, const struct call_options *o)
 {
     struct call *c;
@@ -181,7 +189,7 @@ struct call *call_open(struct worker *w, const struct call_options *o)
 
     if (o->tunnel_request.n > 0)
         pick_begin_at(w, o->cluster, &o->proxy, &to);
-    else if (!pick_begin(w, o->cluster, o->original, NULL, NULL, &to))
+    else if (!pick(w, o, &to))
         return NULL;
     c = MEM_NEW(struct call);
     c->worker = w;

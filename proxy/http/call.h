@@ -14,6 +14,8 @@
 
 #include "proxy/upstream/dial_watch.h"
 
+struct client;
+
 struct call_options {
     struct snap *snap;
     const struct cluster *cluster; /* within snap */
@@ -30,6 +32,9 @@ struct call_options {
     struct str identity; /* selects the client certificate; empty: the default */
     /* for clusters that dial where the client was going; NULL: nowhere */
     const struct addr *original;
+    /* the client whose request this copies, and whom the host's firewall must let call the
+     * endpoint; NULL: the call is the proxy's own */
+    struct client *caller;
     /* a forward proxy to go through instead of an endpoint, and its CONNECT request (copied); the
      * cluster must originate TLS. Empty: none */
     struct addr proxy;
@@ -64,7 +69,7 @@ struct call {
     struct arena arena;
 };
 
-/* NULL: the cluster has no endpoint. */
+/* NULL: the cluster has no endpoint, or none that the caller may call. */
 struct call *call_open(struct worker *w, const struct call_options *o);
 /* Append the first `n` bytes of `from`, which keeps them. False if the call has ended because it
  * fell behind. */

@@ -21,6 +21,7 @@ static void start(struct exchange *x, const struct cluster *cluster)
         .host = http_host_name(x->request.authority),
         .identity = x->info.listener->identity,
         .original = client_destination(x->client),
+        .caller = x->client,
     };
     struct call *c;
 
