@@ -608,6 +608,7 @@ static void close_parts(struct agent *a)
         capture_close(a->state.capture, a->state.capture && !capture_has_guarded(a->state.capture));
     backstop_free(a->backstop);
     problem_clear(&a->backstop_problem);
+    problem_clear(&a->guard_problem);
     handover_free(a->handover);
     inherit_done(&a->state.inherited);
     admin_free(a->parts.admin);

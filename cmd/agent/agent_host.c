@@ -38,6 +38,8 @@
 #include "mesh/schema/identity.h"
 #include "proxy/proxy.h"
 
+#define GUARD_REVIEW_MS 3600000 /* between looks for stopped containers that guard.json may forget */
+
 /* ---- who we are ---- */
 
 static struct str service_identity(const struct agent *a, struct str ns, struct str account,
@@ -194,6 +196,12 @@ static bool may_hold_calls(const struct agent *a)
             container_services_hold_calls(a->parts.container_services));
 }
 
+static bool is_guard_due(const struct agent *a)
+{
+    return a->guard_due_ms && loop_now_ms(a->state.loop) >= a->guard_due_ms && a->state.snapshot &&
+           capture_state(a->state.capture) == CAPTURE_IN_FORCE;
+}
+
 void agent_apply_containers(struct agent *a)
 {
     if (a->state.is_stopping || a->state.is_replaced)
@@ -202,7 +210,7 @@ void agent_apply_containers(struct agent *a)
         (void)groups_expand(a->parts.groups); /* they are new anyway */
         agent_apply_services(a, true);
     }
-    if (container_guard_refresh(a->parts.container_guard) || may_hold_calls(a))
+    if (container_guard_refresh(a->parts.container_guard) || may_hold_calls(a) || is_guard_due(a))
         agent_refresh_capture(a);
 }
 
@@ -383,11 +391,17 @@ static int give_plan(struct agent *a, const struct capture_plan *p, struct err *
 }
 
 /* For the next boot. */
-static void store_guard(const struct agent *a, const struct capture_plan *p)
+static void store_guard(struct agent *a, const struct capture_plan *p)
 {
+    const int64_t now_ms = loop_now_ms(a->state.loop);
+    struct guard_time now = {.wall_ms = loop_wall_ms(a->state.loop)};
     struct err err;
 
-    if (guard_store(a->state.settings.state_dir, p, &err))
+    if (!a->first_plan_ms)
+        a->first_plan_ms = now_ms;
+    now.running_ms = now_ms - a->first_plan_ms;
+    a->guard_due_ms = p->expects_containers ? now_ms + GUARD_REVIEW_MS : 0;
+    if (guard_store(a->state.settings.state_dir, p, now, &a->guard_problem, &err))
         log_warn("which ports are guarded is not on the disk, will try again with the next rules; "
                  "a boot closes those of before: %s",
                  err.text);
@@ -528,6 +542,8 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     if (is_repair || capture_state(a->state.capture) != CAPTURE_IN_FORCE ||
         !hash_eq(digest, a->capture_digest))
         rc = put_plan(a, &plan, err);
+    else if (is_guard_due(a))
+        store_guard(a, &plan);
     if (rc) /* nobody may take it for applied */
         memset(digest, 0, sizeof(digest));
     else

@@ -35,7 +35,9 @@ struct agent {
     struct direct *direct; /* connections that bypass the agent; NULL: not known */
     struct reversed_flows *reversed_flows;
     struct backstop *backstop; /* NULL: capture is off */
-    struct problem *backstop_problem;
+    struct problem *backstop_problem, *guard_problem;
+    int64_t first_plan_ms; /* 0: none has been stored for the next boot */
+    int64_t guard_due_ms;  /* when to store an unchanged plan again; 0: never */
     struct report *report;
     struct handover *handover;
     struct access_log_file access_log;

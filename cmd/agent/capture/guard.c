@@ -12,10 +12,23 @@
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
+#include "mesh/os/problems.h"
 
 #define FILE_BYTES (128u << 10)
-#define CONTAINERS_MAX 512u /* pairs of network and port */
 #define SETTLE_MS  60000
+/* Limit (Capture): Pairs of network and port of guarded containers that are closed at boot. A pair
+ * counts for UNUSED_MS after its last container has stopped.
+ * If exceeded: Those of stopped containers are left out first, which is logged. Further ones are
+ * open until the agent starts, and `weft status` reports it. */
+#define CONTAINERS_MAX 512u
+#define UNUSED_MS      (7ll * 24 * 3600 * 1000)
+#define STARTING_MS    3600000 /* for containers to start after the agent */
+
+/* The member "containers" while it is written. */
+struct pairs {
+    struct json_writer *w;
+    struct map seen; /* a set of "NETWORK PORT", also of those that did not fit */
+};
 
 static void guard_path(const char *dir, char *out, size_t n)
 {
@@ -24,68 +37,101 @@ static void guard_path(const char *dir, char *out, size_t n)
 
 /* ---- storing ---- */
 
-static void write_container(struct str network, uint64_t port, struct map *written,
-                            struct json_writer *w)
+/* `unused_since_ms` is 0 for the pair of a running container. */
+static void write_pair(struct pairs *all, struct str network, uint64_t port,
+                       int64_t unused_since_ms)
 {
     char key[ADDR_TEXT_MAX + 16];
 
     (void)snprintf(key, sizeof(key), "%.*s %u", STR_ARG(network), (unsigned)port);
-    if (written->count == CONTAINERS_MAX || map_put(written, str_from(key), written))
+    if (map_put(&all->seen, str_from(key), all) || all->seen.count > CONTAINERS_MAX)
         return;
-    json_object(w, NULL);
-    json_str(w, "network", network);
-    json_uint(w, "port", port);
-    json_end(w);
+    json_object(all->w, NULL);
+    json_str(all->w, "network", network);
+    json_uint(all->w, "port", port);
+    if (unused_since_ms)
+        json_int(all->w, "unusedSince", unused_since_ms);
+    json_end(all->w);
 }
 
-/* A runtime stops its containers before the agent stops. */
-static void keep_containers(struct str stored, struct map *written, struct json_writer *w)
+/* A runtime stops its containers before the agent stops, and starts them after it. The host may be
+ * off for any time in between, so an agent that has just started forgets nothing. */
+static void keep_unused_pairs(struct pairs *all, struct str stored, struct guard_time now)
 {
     const struct node *list = NULL;
     struct err ignored; /* the file is replaced */
     struct cidr network;
     struct node *root;
     struct arena a;
+    int64_t since_ms;
     uint64_t port;
 
     arena_init(&a);
     if (json_read(stored, &a, &root, &ignored) == 0)
         list = node_get(root, STR("containers"));
     for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        if (!str_int(node_text(n, "unusedSince"), 1, now.wall_ms, &since_ms))
+            since_ms = now.wall_ms;
+        if (now.wall_ms - since_ms > UNUSED_MS && now.running_ms > STARTING_MS)
+            continue;
         if (cidr_parse(node_text(n, "network"), &network) &&
             str_uint(node_text(n, "port"), 1, UINT16_MAX, &port))
-            write_container(node_text(n, "network"), port, written, w);
+            write_pair(all, node_text(n, "network"), port, since_ms);
     }
     arena_done(&a);
 }
 
-/* A container may have another address after a boot, so its network is stored. */
-static void write_containers(const struct capture_plan *p, struct str stored, struct json_writer *w)
+/* A container may have another address after a boot, so its network is stored. The pairs in use
+ * come first, so the list is ordered by last use. Returns how many are in use. */
+static size_t write_containers(const struct capture_plan *p, struct str stored,
+                               struct guard_time now, struct json_writer *w)
 {
     char base[ADDR_TEXT_MAX], text[ADDR_TEXT_MAX + 8];
-    struct map written;
+    struct pairs all = {.w = w};
+    size_t used, displaced;
 
-    map_init(&written);
+    map_init(&all.seen);
     json_array(w, "containers");
     for (const struct cidr *n = p->local; n && n < p->local + p->local_count; n++) {
         (void)snprintf(text, sizeof(text), "%s/%u", addr_format_ip(&n->base, base), n->bits);
         for (size_t i = 0; i < p->guarded_count; i++) {
             if (cidr_has(n, &p->guarded[i].at))
-                write_container(str_from(text), p->guarded[i].at.port, &written, w);
+                write_pair(&all, str_from(text), p->guarded[i].at.port, 0);
         }
     }
+    used = all.seen.count;
     if (p->expects_containers)
-        keep_containers(stored, &written, w);
+        keep_unused_pairs(&all, stored, now);
     json_end(w);
-    map_done(&written);
+    displaced = all.seen.count - MIN(all.seen.count, MAX(used, CONTAINERS_MAX));
+    if (displaced > 0)
+        log_warn("the boot guard is full, and no longer closes the ports of the containers that "
+                 "stopped first count=%zu",
+                 displaced);
+    map_done(&all.seen);
+    return used;
 }
 
-int guard_store(const char *dir, const struct capture_plan *p, struct err *err)
+static void report_limit(size_t used, struct problem **problem)
+{
+    if (used > CONTAINERS_MAX)
+        problem_raise(problem, "application-exposed",
+                      "guarded containers have %zu pairs of network and port, and a boot closes "
+                      "only %u of them until the agent starts: attach them to fewer networks, or "
+                      "move some to another host",
+                      used, CONTAINERS_MAX);
+    else
+        problem_clear(problem);
+}
+
+int guard_store(const char *dir, const struct capture_plan *p, struct guard_time now,
+                struct problem **problem, struct err *err)
 {
     struct buf text, had;
     struct json_writer w = json_writer(&text);
     struct err none;
     char path[4096];
+    size_t used = 0;
     int rc = 0;
 
     guard_path(dir, path, sizeof(path));
@@ -101,7 +147,8 @@ int guard_store(const char *dir, const struct capture_plan *p, struct err *err)
     }
     json_end(&w);
     if (p->guarded_count > 0 || p->expects_containers)
-        write_containers(p, buf_str(&had), &w);
+        used = write_containers(p, buf_str(&had), now, &w);
+    report_limit(used, problem);
     json_uint(&w, "markMask", p->marks.mask);
     json_end(&w);
     buf_addc(&text, '\n');

@@ -11,9 +11,19 @@
 
 #include "cmd/agent/capture/capture.h"
 
+struct problem;
+
+struct guard_time {
+    int64_t wall_ms;
+    int64_t running_ms; /* since this agent's first plan */
+};
+
 /* Into DIR/guard.json, if it does not say so yet. Its member "strict" lists all guarded ports,
- * and "containers" the networks and ports of guarded containers. */
-int guard_store(const char *dir, const struct capture_plan *p, struct err *err) MUST_USE;
+ * and "containers" the networks and ports of guarded containers. With `expects_containers`, those
+ * of stopped containers stay for a week, so call it now and then also with an unchanged plan.
+ * `problem` is raised while those of running containers do not all fit. */
+int guard_store(const char *dir, const struct capture_plan *p, struct guard_time now,
+                struct problem **problem, struct err *err) MUST_USE;
 
 /* The mask for a host whose agent.ini has none. guard.json tells whether the host has used the old
  * default: releases up to 0.3.0 write it without the member "markMask". */
