@@ -1,6 +1,7 @@
 #include "cmd/agent/certs/revoked_hosts.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cmd/agent/state/state.h"
@@ -18,13 +19,14 @@
 #define KEEP_MS (90ll * 24 * 3600 * 1000)
 /* Limit (Hosts): Ejected hosts and revoked identities that an agent refuses. An ejection counts
  * until KEEP_MS after the host's last certificate expires, and a revocation until one day after.
- * If exceeded: Only the server refuses further hosts, and further revocations are not enforced. An
- * ejection displaces a revocation. This is logged. */
+ * If exceeded: The newest is enforced. It displaces the revocation whose certificates expire first,
+ * or an ejection if there is no revocation. `weft status` reports it. */
 #define ITEMS_MAX LIMIT_HOSTS
 
 struct item {
-    int64_t until_ms;
+    int64_t at_ms, until_ms;
     bool is_listed;  /* by the server, in this session */
+    bool is_new;     /* or changed, and not yet enforced */
     struct str json; /* owned; as the server wrote it */
     size_t key_count;
     uint8_t keys[][HASH_BYTES];
@@ -32,7 +34,17 @@ struct item {
 
 struct revoked_hosts {
     struct agent_state *agent;
-    struct map items; /* host id -> struct item * */
+    struct map items;            /* host id -> struct item * */
+    int64_t incomplete_until_ms; /* when the last revocation that was displaced ends */
+};
+
+/* Items of a lower rank are displaced first. */
+enum rank { RANK_NO_KEYS, RANK_REVOCATION, RANK_EJECTION, RANK_NEWEST };
+
+struct ranked {
+    enum rank rank;
+    struct str id;
+    const struct item *item;
 };
 
 static void item_free(struct item *i)
@@ -43,67 +55,31 @@ static void item_free(struct item *i)
     mem_free(i);
 }
 
-/* Make room in a session that has lasted so long that records have expired. */
-static bool has_room(struct revoked_hosts *e)
-{
-    struct map_entry *entry;
-
-    for (size_t i = 0; e->items.count >= ITEMS_MAX && (entry = map_each(&e->items, &i));) {
-        const struct item *one = entry->value;
-
-        if (one->until_ms + KEEP_MS < loop_wall_ms(e->agent->loop))
-            item_free(map_del(&e->items, entry->key));
-    }
-    return e->items.count < ITEMS_MAX;
-}
-
 static bool is_revocation(struct str id)
 {
     return str_has(id, '.');
 }
 
-/* An ejection matters more than the revocation that ends first. */
-static bool displace_revocation(struct revoked_hosts *e)
-{
-    const struct map_entry *entry, *first = NULL;
-
-    for (size_t i = 0; (entry = map_each(&e->items, &i));) {
-        const struct item *one = entry->value;
-
-        if (is_revocation(entry->key) &&
-            (!first || one->until_ms < ((const struct item *)first->value)->until_ms))
-            first = entry;
-    }
-    if (first)
-        item_free(map_del(&e->items, first->key));
-    return first != NULL;
-}
-
-static bool make_room(struct revoked_hosts *e, struct str id)
-{
-    return map_get(&e->items, id) || has_room(e) || (!is_revocation(id) && displace_revocation(e));
-}
-
-/* Store an ejection. Returns true if it is new or has changed. */
+/* Store an ejection, also beyond the limit. Returns true if it replaces a different record. */
 static bool store_item(struct revoked_hosts *e, const struct node *n, struct arena *a)
 {
     struct item *i, *old;
     struct ejection one;
     struct buf json;
     struct err err;
-    bool is_new;
+    bool differs;
 
-    if (ejection_read(n, a, &one, &err) || !make_room(e, one.host)) {
-        log_warn("an ejected host is not refused here: %s",
-                 e->items.count >= ITEMS_MAX ? "there are too many" : err.text);
+    if (ejection_read(n, a, &one, &err)) {
+        log_warn("an ejected host is not refused here: %s", err.text);
         problem_raise_for(
             PROBLEM_HOLD_MS, "ejection-ignored",
             "an ejected host is not refused here (%s): upgrade this agent, or end the "
             "validity of its certificates by weft ca rotate --root",
-            e->items.count >= ITEMS_MAX ? "there are too many" : err.text);
+            err.text);
         return false;
     }
     i = mem_zalloc(sizeof(*i) + one.key_count * HASH_BYTES);
+    i->at_ms = one.at_ms;
     i->until_ms = one.until_ms;
     i->is_listed = true;
     for (size_t k = 0; k < one.key_count; k++)
@@ -113,14 +89,104 @@ static bool store_item(struct revoked_hosts *e, const struct node *n, struct are
     i->json = str_copy(buf_str(&json));
     buf_done(&json);
     old = map_put(&e->items, one.host, i);
-    is_new = !old || !str_eq(old->json, i->json);
+    differs = old && !str_eq(old->json, i->json);
+    i->is_new = !old || old->is_new || differs;
     item_free(old);
-    return is_new;
+    return differs;
+}
+
+/* ---- the limit ---- */
+
+static enum rank rank_of(struct str id, const struct item *one, int64_t newest_ms)
+{
+    if (is_revocation(id) && one->key_count == 0)
+        return RANK_NO_KEYS;
+    if (one->at_ms == newest_ms)
+        return RANK_NEWEST;
+    return is_revocation(id) ? RANK_REVOCATION : RANK_EJECTION;
+}
+
+static int by_rank_and_end(const void *a, const void *b)
+{
+    const struct ranked *x = a, *y = b;
+
+    if (x->rank != y->rank)
+        return x->rank < y->rank ? -1 : 1;
+    if (x->item->until_ms != y->item->until_ms)
+        return x->item->until_ms < y->item->until_ms ? -1 : 1;
+    return str_cmp(x->id, y->id);
+}
+
+/* All items, in the order in which they are displaced. It does not depend on the order of their
+ * arrival, because the server sends the whole list to an agent that holds only a part of it. The
+ * caller frees the result. */
+static struct ranked *rank_items(const struct revoked_hosts *e)
+{
+    struct ranked *list = mem_array(e->items.count, sizeof(*list));
+    const struct map_entry *entry;
+    int64_t newest_ms = 0;
+    size_t n = 0;
+
+    for (size_t i = 0; (entry = map_each(&e->items, &i));) {
+        const struct item *one = entry->value;
+
+        if (one->key_count > 0)
+            newest_ms = MAX(newest_ms, one->at_ms);
+    }
+    for (size_t i = 0; (entry = map_each(&e->items, &i));)
+        list[n++] =
+            (struct ranked){rank_of(entry->key, entry->value, newest_ms), entry->key, entry->value};
+    qsort(list, n, sizeof(*list), by_rank_and_end);
+    return list;
+}
+
+static void delete_item(struct revoked_hosts *e, struct str id, bool *changed)
+{
+    struct item *one = map_del(&e->items, id);
+
+    *changed |= !one->is_new;
+    item_free(one);
+}
+
+static void displace(struct revoked_hosts *e, size_t count, bool *changed)
+{
+    const int64_t now_ms = loop_wall_ms(e->agent->loop);
+    struct ranked *list = rank_items(e);
+
+    for (size_t i = 0; i < count; i++) {
+        if (list[i].rank == RANK_REVOCATION)
+            e->incomplete_until_ms = MAX(e->incomplete_until_ms, list[i].item->until_ms + KEEP_MS);
+        delete_item(e, list[i].id, changed);
+    }
+    mem_free(list);
+    log_warn("there are too many revocations and ejections, so those that end first are not "
+             "enforced here count=%zu",
+             count);
+    problem_raise_for(MAX(e->incomplete_until_ms - now_ms, PROBLEM_HOLD_MS), "ejection-ignored",
+                      "there are more than %u revocations and ejections, so those whose "
+                      "certificates expire first are not enforced here: end the validity of "
+                      "these certificates by weft ca rotate --root",
+                      ITEMS_MAX);
+}
+
+/* Return to the limit. Sets *changed if an item goes that was enforced. */
+static void trim(struct revoked_hosts *e, bool *changed)
+{
+    struct map_entry *entry;
+
+    for (size_t i = 0; e->items.count > ITEMS_MAX && (entry = map_each(&e->items, &i));) {
+        const struct item *one = entry->value;
+
+        if (one->until_ms + KEEP_MS < loop_wall_ms(e->agent->loop))
+            delete_item(e, entry->key, changed);
+    }
+    if (e->items.count > ITEMS_MAX)
+        displace(e, e->items.count - ITEMS_MAX, changed);
 }
 
 /* ---- enforcement ---- */
 
-static void apply(const struct revoked_hosts *e)
+static void apply(struct revoked_hosts *e)
 {
     const struct map_entry *entry;
     uint8_t(*all)[HASH_BYTES];
@@ -131,8 +197,9 @@ static void apply(const struct revoked_hosts *e)
     all = mem_array(n + 1, HASH_BYTES);
     n = 0;
     for (size_t i = 0; (entry = map_each(&e->items, &i));) {
-        const struct item *one = entry->value;
+        struct item *one = entry->value;
 
+        one->is_new = false;
         memcpy(all + n, one->keys, one->key_count * HASH_BYTES);
         n += one->key_count;
     }
@@ -244,18 +311,23 @@ bool revoked_hosts_handle(struct revoked_hosts *e, const struct node *msg, struc
     struct arena a;
 
     arena_init(&a);
+    for (const struct node *n = items ? items->first : NULL; n; n = n->next)
+        changed |= store_item(e, n, &a);
+    arena_done(&a);
+    trim(e, &changed);
     for (const struct node *n = items ? items->first : NULL; n; n = n->next) {
-        if (!store_item(e, n, &a))
+        const struct item *one = map_get(&e->items, node_text(n, "host"));
+
+        if (!one || !one->is_new)
             continue;
         changed = true;
         if (is_revocation(node_text(n, "host")))
             log_info("revoked certificates changed revoked=%.*s keys=%zu",
-                     STR_ARG(node_text(n, "name")), (size_t)node_get(n, STR("keys"))->count);
+                     STR_ARG(node_text(n, "name")), one->key_count);
         else
             log_info("a host was ejected from the mesh, its keys are refused host=%.*s",
                      STR_ARG(node_text(n, "name")));
     }
-    arena_done(&a);
     if (node_is_true(msg, "complete")) {
         has_answer = prune_unlisted(e, &changed);
         if (has_answer) {

@@ -1,0 +1,176 @@
+/* What an agent refuses when it has more revocations than it can hold. */
+#include "test/unit/fixtures/proxy_world.h"
+
+#include "cmd/agent/certs/revoked_hosts.h"
+#include "cmd/agent/state/state.h"
+#include "cmd/agent/state/state_file.h"
+#include "mesh/base/limits.h"
+#include "mesh/format/json.h"
+#include "mesh/os/log.h"
+#include "mesh/os/problems.h"
+#include "proxy/wire/revoked.h"
+#include "proxy/worker/worker.h"
+
+#define EJECTED 0u          /* it ends before all revocations of fill() */
+#define NEXT    LIMIT_HOSTS /* the first number that fill() does not use */
+
+struct world {
+    char folder[64];
+    struct proxy_node node;
+    struct agent_state agent;
+    struct revoked_hosts *hosts;
+    struct buf items; /* of the next message */
+    int64_t base_ms;
+};
+
+static unsigned saves;
+
+static void count_save(struct agent *a, enum agent_event event)
+{
+    (void)a;
+    saves += event == AGENT_STATE_SAVED;
+}
+
+/* The number of a record is also its key and its time. */
+static void add(struct world *w, unsigned number, int64_t ends_ms, bool has_key)
+{
+    buf_printf(&w->items,
+               "%s{\"host\":\"h%u%s\",\"name\":\"web\",\"pin\":\"%064x\",\"seal\":\"%064x\","
+               "\"at\":%u,\"until\":%lld,\"keys\":[",
+               w->items.n ? "," : "", number, number == EJECTED ? "" : ".r", 0u, 0u, number,
+               (long long)w->base_ms + ends_ms);
+    if (has_key)
+        buf_printf(&w->items, "\"%064x\"", number);
+    buf_adds(&w->items, "]}");
+}
+
+static void deliver(struct world *w)
+{
+    struct node *msg;
+    struct buf answer;
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    buf_init(&answer, LIMIT_SYNC_FRAME_BYTES);
+    CHECK_INT(json_read(arena_printf(&a, "{\"items\":[%.*s]}", STR_ARG(buf_str(&w->items))), &a,
+                        &msg, &err),
+              0);
+    CHECK(!revoked_hosts_handle(w->hosts, msg, &answer));
+    buf_clear(&w->items);
+    buf_done(&answer);
+    arena_done(&a);
+}
+
+static void fill(struct world *w)
+{
+    for (unsigned i = 0; i < LIMIT_HOSTS; i++)
+        add(w, i, i, true);
+    deliver(w);
+}
+
+static void world_open(struct world *w)
+{
+    static const struct agent_hooks hooks = {.notify = count_save};
+
+    *w = (struct world){.folder = "/tmp/weft-revoked-XXXXXX"};
+    CHECK(mkdtemp(w->folder) != NULL);
+    log_level = LOG_ERROR;
+    node_start(&w->node, 1, 0, NULL, NULL);
+    w->agent.hooks = &hooks;
+    w->agent.loop = w->node.control;
+    w->agent.proxy = w->node.proxy;
+    w->agent.files = state_dir_new(w->folder);
+    w->hosts = revoked_hosts_new(&w->agent);
+    w->base_ms = loop_wall_ms(w->agent.loop);
+    buf_init(&w->items, LIMIT_APPLY_BYTES);
+    fill(w);
+}
+
+static void world_close(struct world *w)
+{
+    char path[PATH_MAX];
+
+    unlink(state_file_path(w->agent.files, "ejected.json", path));
+    rmdir(w->folder);
+    problem_clear_on(STR(""), "ejection-ignored");
+    buf_done(&w->items);
+    revoked_hosts_free(w->hosts);
+    state_dir_free(w->agent.files);
+    node_stop(&w->node);
+}
+
+static bool is_refused(struct world *w, unsigned number)
+{
+    struct proxy_shared *shared = CONTAINER(proxy_gate(w->node.proxy), struct proxy_shared, gate);
+    uint8_t key[HASH_BYTES] = {0};
+
+    key[HASH_BYTES - 2] = (uint8_t)(number >> 8);
+    key[HASH_BYTES - 1] = (uint8_t)number;
+    return revoked_has(shared->revoked, key);
+}
+
+static bool is_reported(void)
+{
+    struct problems p = {0};
+    bool is = false;
+
+    problems_add_raised(&p);
+    for (size_t i = 0; i < p.problems.count; i++)
+        is |= str_eq(p.problems.codes[i], STR("ejection-ignored"));
+    problems_done(&p);
+    return is;
+}
+
+TEST(a_new_revocation_displaces_the_one_that_ends_first)
+{
+    struct world w;
+
+    world_open(&w);
+    CHECK(is_refused(&w, 1) && !is_reported());
+    add(&w, NEXT, -1, true); /* although it ends before all others */
+    deliver(&w);
+    CHECK(is_refused(&w, NEXT) && is_reported());
+    CHECK(is_refused(&w, EJECTED) && !is_refused(&w, 1) && is_refused(&w, 2));
+    world_close(&w);
+}
+
+TEST(the_whole_list_changes_nothing_when_it_comes_again)
+{
+    struct world w;
+
+    world_open(&w);
+    add(&w, NEXT, -1, true);
+    deliver(&w);
+    revoked_hosts_free(w.hosts);
+    w.hosts = revoked_hosts_new(&w.agent);
+    saves = 0;
+    fill(&w);
+    CHECK(is_refused(&w, NEXT) && !is_refused(&w, 1));
+    CHECK_INT(saves, 0);
+    world_close(&w);
+}
+
+TEST(a_lifted_revocation_is_displaced_first)
+{
+    struct world w;
+
+    world_open(&w);
+    add(&w, 500, 500, false);
+    add(&w, NEXT, NEXT, true);
+    deliver(&w);
+    CHECK(is_refused(&w, NEXT) && is_refused(&w, 1) && !is_refused(&w, 500));
+    world_close(&w);
+}
+
+TEST(an_expired_record_makes_room_without_a_problem)
+{
+    struct world w;
+
+    world_open(&w);
+    add(&w, 500, -w.base_ms, true);
+    add(&w, NEXT, NEXT, true);
+    deliver(&w);
+    CHECK(is_refused(&w, NEXT) && is_refused(&w, 1) && !is_reported());
+    world_close(&w);
+}
