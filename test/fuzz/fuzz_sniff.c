@@ -1,6 +1,9 @@
 /* The first bytes of a connection. What must hold: more bytes never change a verdict once one is
- * given, and no verdict asks for more when no more can come.
+ * given, and no verdict asks for more when no more can come. Detection cannot wait for the end of a
+ * malformed request line, so it may take a part of one for another protocol; the screen of tunnels
+ * must then find the request.
  */
+#include <ctype.h>
 #include <stdint.h>
 #include <stdlib.h>
 
@@ -27,11 +30,24 @@ static void check_screen(struct str bytes, enum sniff_verdict detected)
     must(whole.state == SCREEN_REQUEST || (detected != SNIFF_TLS && detected != SNIFF_HTTP2_PREFACE));
 }
 
+/* No server takes a first word with other bytes for a method. */
+static bool begins_with_text(const uint8_t *p, size_t n)
+{
+    size_t at = 0;
+
+    while (at < n && isspace(p[at]))
+        at++;
+    while (at < n && isgraph(p[at]))
+        at++;
+    return at == n || isspace(p[at]);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct sniff_result r, part;
+    struct tunnel_screen screen = {0};
     enum sniff_verdict whole = sniff(data, size, true, &r), final, early;
 
     must(r.sni_bytes <= SNIFF_NAME_MAX && r.alpn_count <= SNIFF_ALPN_MAX);
@@ -47,6 +63,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size > LIMIT_SNIFF_BYTES)
         return 0;
     early = sniff(data, size / 2, true, &part);
-    must(early == SNIFF_MORE || early == whole);
+    tunnel_screen_add(&screen, (struct str){(const char *)data, size});
+    if (early == SNIFF_OPAQUE && whole == SNIFF_HTTP1)
+        must(screen.state == SCREEN_REQUEST || !begins_with_text(data, size));
+    else
+        must(early == SNIFF_MORE || early == whole);
     return 0;
 }
