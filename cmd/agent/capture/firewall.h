@@ -1,5 +1,5 @@
-/* What the host's own firewall does with connections that come in, as far as nftables has it:
- * nftables itself, firewalld, and Debian's iptables, on which ufw stands. For people who wonder why
+/* What the host's own firewall does with connections that come in, as far as nft_dump.h has it:
+ * nftables, firewalld, and iptables, on which ufw stands. For people who wonder why
  * nobody reaches a service; nothing is changed.
  *
  * Threads:   any; reading waits for netlink requests.

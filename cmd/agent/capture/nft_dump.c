@@ -9,10 +9,12 @@
 #include <linux/netfilter/nfnetlink.h>
 #include <linux/netfilter/xt_multiport.h>
 
+#include "cmd/agent/capture/legacy_dump.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/nft_script.h"
 
 #define READ_ATTEMPTS 5 /* while others change the rules */
+#define LEGACY_BYTES  (64u << 20)
 
 /* ---- attributes: one that is missing or malformed is empty ---- */
 
@@ -121,6 +123,22 @@ static int dump_sets(int fd, bool has_all_sets, struct buf *out)
     return error == ENOENT ? EINTR : error;
 }
 
+static int dump_all(int fd, bool has_all_sets, struct buf *rules)
+{
+    int error = legacy_dump(rules);
+
+    if (error)
+        return error;
+    error = dump(fd, NFT_MSG_GETTABLE, NULL, rules);
+    if (rules->n > 0 && (error == EINVAL || error == EOPNOTSUPP))
+        return 0; /* the kernel has only legacy iptables */
+    if (!error)
+        error = dump(fd, NFT_MSG_GETCHAIN, NULL, rules);
+    if (!error)
+        error = dump(fd, NFT_MSG_GETRULE, NULL, rules);
+    return error ? error : dump_sets(fd, has_all_sets, rules);
+}
+
 int nft_dump_read(bool has_all_sets, struct buf *rules, struct err *err)
 {
     int fd = nft_socket_open(err), error = EINTR;
@@ -129,13 +147,7 @@ int nft_dump_read(bool has_all_sets, struct buf *rules, struct err *err)
         return -1;
     for (unsigned i = 0; i < READ_ATTEMPTS && error == EINTR; i++) {
         buf_clear(rules);
-        error = dump(fd, NFT_MSG_GETTABLE, NULL, rules);
-        if (!error)
-            error = dump(fd, NFT_MSG_GETCHAIN, NULL, rules);
-        if (!error)
-            error = dump(fd, NFT_MSG_GETRULE, NULL, rules);
-        if (!error)
-            error = dump_sets(fd, has_all_sets, rules);
+        error = dump_all(fd, has_all_sets, rules);
     }
     (void)close(fd);
     errno = error;
@@ -167,6 +179,10 @@ int64_t nft_dump_generation(void)
         generation = nft_number(o.attributes, NFTA_GEN_ID);
     buf_done(&answer);
     (void)close(fd);
+    buf_init(&answer, LEGACY_BYTES);
+    if (legacy_dump(&answer) == 0 && answer.n > 0)
+        generation = (int64_t)((str_hash(buf_str(&answer)) + (uint64_t)generation) >> 1);
+    buf_done(&answer);
     return generation;
 }
 
@@ -200,11 +216,15 @@ bool nft_next_foreign_rule(struct str *rules, struct nft_object *out)
 void nft_locate_rule(const struct nft_object *rule, struct buf *where)
 {
     struct str handle = nft_attribute(rule->attributes, NFTA_RULE_HANDLE);
+    struct str chain = nft_name(rule->attributes, NFTA_RULE_CHAIN);
+    long long n = number(str_sub(handle, sizeof(uint32_t), handle.n));
+    const char *family = nft_family_name(rule->family);
 
-    buf_printf(where, "the rule with handle %lld of chain %.*s in table %s %.*s",
-               (long long)number(str_sub(handle, sizeof(uint32_t), handle.n)),
-               STR_ARG(nft_name(rule->attributes, NFTA_RULE_CHAIN)), nft_family_name(rule->family),
-               STR_ARG(rule->table));
+    if (str_eq(rule->table, STR(LEGACY_TABLE)))
+        buf_printf(where, "rule %lld of chain %.*s of %stables-legacy", n, STR_ARG(chain), family);
+    else
+        buf_printf(where, "the rule with handle %lld of chain %.*s in table %s %.*s", n,
+                   STR_ARG(chain), family, STR_ARG(rule->table));
 }
 
 bool nft_multiport_has(const struct xt_multiport_v1 *m, uint16_t port)

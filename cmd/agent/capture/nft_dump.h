@@ -1,4 +1,5 @@
-/* The rules of nftables as the kernel lists them: a sequence of netlink messages.
+/* The rules of nftables as the kernel lists them: a sequence of netlink messages. The filter tables
+ * of legacy iptables come first, in the same form (legacy_dump.h).
  *
  * Errors:    an attribute that is missing or malformed is empty.
  * Threads:   any; nft_dump_read waits for netlink requests.
@@ -21,7 +22,8 @@ struct nft_object {
  * request. ERR_DENIED: only root sees them. */
 int nft_dump_read(bool has_all_sets, struct buf *rules, struct err *err) MUST_USE;
 
-/* A number that changes with every change of the rules; -1 if the kernel does not tell it. */
+/* A number that changes with every change of the rules; -1 if the kernel does not tell it. With
+ * legacy iptables that takes a reading of its rules. */
 int64_t nft_dump_generation(void);
 
 /* The next object of an NFT_MSG_NEW* type. */

@@ -1,0 +1,28 @@
+/* The filter tables of legacy iptables, written as the messages with which nftables would list them
+ * (nft_dump.h), so that one evaluation serves both.
+ *
+ * Which:     asking for a table creates it, so they are read only if /proc lists them, or, without
+ *            root, if the host's iptables is the legacy one.
+ * Threads:   any; reading waits for the kernel.
+ * Source:    <linux/netfilter_ipv4/ip_tables.h>, <linux/netfilter_ipv6/ip6_tables.h>.
+ */
+#pragma once
+
+#include "mesh/base/buf.h"
+
+#define LEGACY_TABLE "legacy-filter" /* its name in the messages */
+#define LEGACY_HOOKS 5u
+
+struct legacy_table {
+    uint8_t family;                /* NFPROTO_IPV4 or NFPROTO_IPV6 */
+    uint32_t starts[LEGACY_HOOKS]; /* the offsets of the first rules of the built-in chains */
+    uint32_t policies[LEGACY_HOOKS];
+    struct str entries;
+};
+
+bool legacy_is_used(void);
+/* Appends the chains and rules of both families. Returns 0 or an errno; EINTR says that the rules
+ * changed meanwhile. */
+int legacy_dump(struct buf *out) MUST_USE;
+/* The handle of a rule is its number in its chain. A malformed entry ends the table. */
+void legacy_translate(const struct legacy_table *t, struct buf *out);
