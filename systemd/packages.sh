@@ -32,7 +32,7 @@ members() { # GROUP
         echo clang lld libclang-rt-dev libcmocka-dev clang-tidy clang-format-19 black flake8 mypy valgrind
         echo python3-cryptography python3-h2 python3-pytest python3-pytest-xdist
         echo openapi-specification python3-jsonschema python3-yaml
-        echo dbus etcd-client etcd-server iptables iputils-ping jq mandoc mmdebstrap nghttp2-client nghttp2-server openssl sqlite3 sslscan
+        echo dbus etcd-client etcd-server ipset iptables iputils-ping jq mandoc mmdebstrap nghttp2-client nghttp2-server openssl sqlite3 sslscan
         echo systemd systemd-container systemd-sysv
         echo chromium fonts-inter haproxy knot-dnsutils
         command -v npm >/dev/null || echo nodejs npm

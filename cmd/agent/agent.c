@@ -492,7 +492,7 @@ static int open_capture(struct agent *a, struct err *err)
     a->containers = containers_new(&a->state);
     a->parts.container_guard =
         container_guard_new(&a->state, a->containers, a->parts.container_services);
-    a->firewall_gate = firewall_gate_new(&a->state);
+    a->parts.firewall_gate = firewall_gate_new(&a->state, containers_exist(a->containers));
     a->parts.self_test = self_test_new(&a->state, a->containers);
     a->direct = direct_new(proxy_plaintext(a->state.proxy));
     a->reversed_flows = reversed_flows_new(a->state.loop);
@@ -638,7 +638,7 @@ static void close_parts(struct agent *a)
     tls_files_free(a->parts.tls_files);
     if (a->state.proxy)
         proxy_free(a->state.proxy);
-    firewall_gate_free(a->firewall_gate);
+    firewall_gate_free(a->parts.firewall_gate);
     ports_free(a->parts.ports);
     if (has_state(a))
         (void)cache_save(&a->state); /* it reports a failure */

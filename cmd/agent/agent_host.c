@@ -534,7 +534,7 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     containers_plan(a->containers, &plan);
     container_services_plan(a->parts.container_services, &plan);
     container_guard_plan(a->parts.container_guard, &plan);
-    container_guard_show_ports(a->parts.container_guard, a->firewall_gate);
+    container_guard_show_ports(a->parts.container_guard, a->parts.firewall_gate);
     outbound_plan(a->parts.outbound, &plan);
     if (a->parts.names)
         names_plan_bypasses(a->parts.names, &plan);

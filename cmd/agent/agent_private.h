@@ -31,8 +31,7 @@ struct agent {
     struct endpoint_names *endpoint_names;
     struct standalone *standalone; /* NULL: a member of a mesh */
     struct containers *containers; /* NULL: capture is off */
-    struct firewall_gate *firewall_gate;
-    struct direct *direct; /* connections that bypass the agent; NULL: not known */
+    struct direct *direct;         /* connections that bypass the agent; NULL: not known */
     struct reversed_flows *reversed_flows;
     struct backstop *backstop; /* NULL: capture is off */
     struct problem *backstop_problem, *guard_problem;

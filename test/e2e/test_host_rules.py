@@ -77,6 +77,27 @@ def test_the_remedy_has_free_bits_and_a_rule_that_names_bypass_is_noted(m):
     wait_until("it is noted", lambda: "OUTPUT in table ip filter decides by the address" in json.dumps(h.status()))
 
 
+@pytest.mark.parametrize("kind", ["nft", "legacy"])
+def test_a_call_by_name_obeys_an_ipset_and_is_refused_if_its_verdict_is_unknown(m, kind):
+    def wait_status(status):
+        wait_until(f"the call gets {status}", lambda: h.http("http://shop:8080/").status == status)
+
+    h, shop = m.host(f"sets-{kind}"), m["shop"]
+    must(h, f"ipset create closed hash:net && iptables-{kind} -A OUTPUT -m set --match-set closed dst -j REJECT")
+    must(h, f"ipset add closed {shop.ip4} && ip6tables-{kind} -A OUTPUT -d {shop.ip6} -p tcp -j REJECT")
+    h.join()
+    wait_status(403)
+    must(h, "ipset flush closed")
+    wait_status(200)
+    assert not h.status()["problems"]
+    must(h, f"iptables-{kind} -A OUTPUT -d {shop.ip4} -m owner --gid-owner 7 -j REJECT")
+    wait_status(403)
+    assert "of chain OUTPUT" in problem(h, "firewall-undecided")
+    must(h, f"iptables-{kind} -F OUTPUT")
+    wait_status(200)
+    wait_until("the problem is gone", lambda: not problem(h, "firewall-undecided"))
+
+
 def test_a_rule_that_stops_forwarded_queries_is_named(m):
     h = with_stub(m.host("stubbed")).join()
     must(h, MASQUERADE)

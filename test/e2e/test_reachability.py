@@ -78,6 +78,7 @@ def populate(m, box):
     )
     box.must(f"iptables -I DOCKER-USER -s {m['blog'].ip4} -d {m['db'].ip4} -j DROP")
     box.must(f"iptables -I OUTPUT -d {m['db'].ip4} -m owner --uid-owner {NOBODY} -j REJECT")
+    box.must(f"iptables -I INPUT -s {m['blog'].ip4} -d {box.ip4} -p tcp --dport 8090 -j REJECT")
     for port in (8090, 8091):
         box.app(f"program-{port}", port, APP)
     for c in containers:
@@ -134,32 +135,26 @@ def wait_said(box, kind, *phrases):
     wait_until(f"the {kind} have {phrases}", lambda: all(p in " ".join(box.status()[kind]) for p in phrases))
 
 
-def reported_changes(box, capture, iptables, firewall, said_by_join):
-    """The pairs that are opened and closed, each only if weft says so. A remedy that keeps iptables is applied."""
+def reported_changes(box, capture, firewall, said_by_join):
+    """The pairs that are closed, each only if weft says so. A remedy that keeps iptables is applied."""
 
     def require_said(kind, phrase):
         wait_said(box, kind, phrase)
         assert phrase in said_by_join
 
-    opened, closed = set(), set()
-    if iptables == "legacy":
-        require_said("notes", "cannot read the rules of legacy iptables")
-        opened = {("blog", DB_BY_NAME), ("nobody", DB_BY_NAME)}
+    closed = set()
     if capture != "iptables":
-        return opened, closed
+        return closed
     for port in PUBLISHED:
-        is_closed = firewall != "none" and (iptables, firewall) != ("legacy", "ufw")
-        require_said("problems" if is_closed else "notes", f"published port {port}")
+        require_said("notes" if firewall == "none" else "problems", f"published port {port}")
     if firewall == "firewalld":
         if "IPv6_rpfilter=no" in box.weft("doctor").stdout:  # only on recent kernels
             closed = {(caller, f"{box.ip6} 8090") for caller in ("box", "nobody")}
-    elif (iptables, firewall) == ("legacy", "ufw"):  # weft cannot read these rules
-        require_said("notes", "arrive at port 15006, so a firewall must admit")
     elif firewall != "none":
         require_said("problems", "to port 8090 arrive at port 15006")
     if firewall in ADMIT_INBOUND:
         box.must(ADMIT_INBOUND[firewall])
-    return opened, closed
+    return closed
 
 
 def excused(capture, targets):
@@ -215,20 +210,23 @@ def test_only_the_rules_of_the_mesh_change_who_reaches_what(capture, iptables, f
         m.wait_synced()
         targets[BY_VIRTUAL] = Target(web.resolve("web")[0], 8080, "elsewhere", False)
         exempt = excused(capture, targets)
-        opened, closed = reported_changes(box, capture, iptables, firewall, box.said_by_join)
-        if (capture, iptables) == ("iptables", "nft") and firewall in ("none", "ufw"):
+        closed = reported_changes(box, capture, firewall, box.said_by_join)
+        if capture == "iptables" and firewall in ("none", "ufw"):
             box.must("ufw allow 8083/tcp")
             served = [c.name for c in (web, stranger) if c.http(f"http://{box.ip4}:8083/").status == 200]
             assert served == ["web"]
             box.must("ufw delete allow 8083/tcp")
-        compare("joined", callers, targets, (with_names(before) | opened) - closed, exempt)
+        compare("joined", callers, targets, with_names(before) - closed, exempt)
+
+        own = {c.name: c.http("http://program.mesh:8090/").status for c in containers if c.name in ("site", "blog")}
+        assert own == {"site": 200, "blog": 403}
 
         first_call = "docker run --rm --network new box timeout 8 wget -qO- http://web.mesh:8080/"
         assert "spiffe" in box.must(f"docker network create new && {first_call}")
 
         m.apply(STRICT)
         strict = {(c, name) for c, name in with_names(before) if survives_strict(c, name, targets[name])}
-        compare("STRICT", callers, targets, (strict | opened) - closed, exempt)
+        compare("STRICT", callers, targets, strict - closed, exempt)
         assert exempt or box.container_problems() == {}
         assert exempt or "port 8081" not in box.weft("doctor").stdout
 

@@ -1,7 +1,12 @@
-/* Any bytes are read as a dump of nftables; a chain is named exactly if the port is refused. */
+/* Any bytes are read as a dump of nftables, and as a table of legacy iptables. A chain is named
+ * exactly if the port is refused, and a reason is given exactly if a packet is undecided. */
 #include <stdlib.h>
+#include <string.h>
+
+#include <linux/netfilter.h>
 
 #include "cmd/agent/capture/firewall.h"
+#include "cmd/agent/capture/legacy_dump.h"
 #include "cmd/agent/capture/ruleset.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -11,13 +16,36 @@ static void follow_packets(struct str rules, struct buf *where)
     struct ruleset *r = ruleset_new(rules);
 
     for (enum ruleset_path path = 0; path <= RULESET_DOCKER_USER; path++) {
-        for (uint8_t family = 4; family <= 6; family += 2)
-            (void)ruleset_refuses(r, path, &(struct rule_packet){.to = {.family = family}});
+        for (uint8_t family = 4; family <= 6; family += 2) {
+            struct rule_packet p = {.to = {.family = family}},
+                               passed = {.to = {.family = family, .ip = {1}}};
+
+            buf_clear(where);
+            if ((ruleset_judge(r, path, &p, &passed, where) == RULESET_UNDECIDED) != (where->n > 0))
+                abort();
+        }
         buf_clear(where);
         if (ruleset_find_unknown(r, path, where) != (where->n > 0))
             abort();
     }
     ruleset_free(r);
+}
+
+/* The input begins with the offsets of the built-in chains. */
+static void follow_legacy(struct str bytes, uint8_t family, struct buf *where)
+{
+    struct legacy_table t = {.family = family};
+    struct buf rules;
+
+    if (bytes.n < sizeof(t.starts) + sizeof(t.policies))
+        return;
+    memcpy(t.starts, bytes.p, sizeof(t.starts));
+    memcpy(t.policies, bytes.p + sizeof(t.starts), sizeof(t.policies));
+    t.entries = str_sub(bytes, sizeof(t.starts) + sizeof(t.policies), bytes.n);
+    buf_init(&rules, RULESET_BYTES);
+    legacy_translate(&t, &rules);
+    follow_packets(buf_str(&rules), where);
+    buf_done(&rules);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -43,6 +71,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (firewall_uses_marks(buf_str(&rules), UINT32_MAX, &chain) && chain.n == 0)
         abort();
     follow_packets(buf_str(&rules), &chain);
+    follow_legacy(buf_str(&rules), NFPROTO_IPV4, &chain);
+    follow_legacy(buf_str(&rules), NFPROTO_IPV6, &chain);
     buf_done(&chain);
     buf_done(&rules);
     return 0;

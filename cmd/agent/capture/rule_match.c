@@ -3,8 +3,11 @@
 #include <netinet/in.h>
 #include <string.h>
 
+#include <linux/if_ether.h>
+#include <linux/if_packet.h>
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_conntrack_common.h>
+#include <linux/netfilter/nf_conntrack_tuple_common.h>
 #include <linux/netfilter/nf_tables.h>
 #include <linux/netfilter/nf_tables_compat.h>
 #include <linux/netfilter/xt_addrtype.h>
@@ -12,11 +15,15 @@
 #include <linux/netfilter/xt_iprange.h>
 #include <linux/netfilter/xt_multiport.h>
 #include <linux/netfilter/xt_owner.h>
+#include <linux/netfilter/xt_pkttype.h>
+#include <linux/netfilter/xt_recent.h>
+#include <linux/netfilter/xt_set.h>
 #include <linux/netfilter/xt_tcpudp.h>
 #include <linux/rtnetlink.h>
 
 #define REGISTER_BYTES 80u
 #define TCP_SYN        0x02u
+#define SOURCE_PORT    50000u /* ephemeral for Linux and for IANA */
 #define STATE_NEW      NF_CT_STATE_BIT(IP_CT_NEW)
 
 struct machine {
@@ -25,6 +32,7 @@ struct machine {
     const struct rule_packet *packet;
     uint8_t registers[REGISTER_BYTES];
     bool is_known[REGISTER_BYTES];
+    bool begins_value[REGISTER_BYTES];
     bool is_mismatch;
     struct rule_result result;
 };
@@ -37,6 +45,18 @@ static void require(struct machine *m, bool holds)
 static void give_up(struct machine *m)
 {
     m->result.is_uncertain = m->result.has_unknown = true;
+}
+
+static void give_up_on_destination(struct machine *m)
+{
+    give_up(m);
+    m->result.tests_destination = m->result.has_unknown_destination = true;
+}
+
+/* Only a packet that a program of this host sends has a user. */
+static void lack_user(struct machine *m)
+{
+    m->result.has_unknown |= m->packet && m->packet->in.index == 0;
 }
 
 static struct str address_bytes(const struct addr *a)
@@ -68,6 +88,7 @@ static void store(struct machine *m, size_t at, struct str value)
     for (size_t i = 0; i < padded && at + i < REGISTER_BYTES; i++) {
         m->registers[at + i] = i < value.n ? (uint8_t)value.p[i] : 0;
         m->is_known[at + i] = value.n > 0;
+        m->begins_value[at + i] = i == 0;
     }
 }
 
@@ -108,13 +129,15 @@ static void load_unknown(struct machine *m, size_t at)
 
 static void load_network(struct machine *m, size_t at, size_t offset, size_t bytes)
 {
-    static const uint8_t tcp = IPPROTO_TCP;
+    static const uint8_t tcp = IPPROTO_TCP, unfragmented[] = {0x40, 0};
     const struct rule_packet *p = m->packet;
     bool is4 = p ? p->to.family == 4 : m->rule->family != NFPROTO_IPV6 && offset + bytes <= 20;
     size_t source = is4 ? 12 : 8, size = is4 ? 4 : 16, destination = source + size;
 
     if (offset == (is4 ? 9 : 6) && bytes == 1) {
         STORE(m, at, tcp);
+    } else if (is4 && offset == 6 && bytes == sizeof(unfragmented)) {
+        STORE(m, at, unfragmented);
     } else if (offset >= destination && offset + bytes <= destination + size) {
         m->result.tests_destination = true;
         store(m, at, p ? str_sub(address_bytes(&p->to), offset - destination, bytes) : STR_NONE);
@@ -132,13 +155,15 @@ static void load_payload(struct machine *m, struct str data)
     size_t at = register_at(data, NFTA_PAYLOAD_DREG);
     int64_t base = nft_number(data, NFTA_PAYLOAD_BASE), bytes = nft_number(data, NFTA_PAYLOAD_LEN);
     int64_t offset = nft_number(data, NFTA_PAYLOAD_OFFSET);
-    uint16_t port = m->packet ? htons(m->packet->to.port) : 0;
+    uint16_t port = m->packet ? htons(m->packet->to.port) : 0, source_port = htons(SOURCE_PORT);
     bool is_transport = base == NFT_PAYLOAD_TRANSPORT_HEADER;
 
     if (base == NFT_PAYLOAD_NETWORK_HEADER && offset >= 0 && bytes > 0)
         load_network(m, at, (size_t)offset, (size_t)bytes);
     else if (is_transport && offset == FLAGS_OFFSET && bytes == sizeof(flags))
         STORE(m, at, flags);
+    else if (is_transport && offset == 0 && bytes == sizeof(source_port))
+        STORE(m, at, source_port);
     else if (!is_transport || offset != PORT_OFFSET || bytes != sizeof(port))
         load_unknown(m, at);
     else if (m->packet)
@@ -150,8 +175,9 @@ static void load_payload(struct machine *m, struct str data)
 static void load_meta(struct machine *m, struct str data)
 {
     static const struct rule_packet any = {.user = RULE_NO_USER};
-    static const uint8_t tcp = IPPROTO_TCP;
+    static const uint8_t tcp = IPPROTO_TCP, unicast = PACKET_HOST;
     const struct rule_packet *p = m->packet ? m->packet : &any;
+    uint16_t protocol = htons(p->to.family == 4 ? ETH_P_IP : ETH_P_IPV6);
     uint8_t family = p->to.family == 4 ? NFPROTO_IPV4 : NFPROTO_IPV6;
     size_t at = register_at(data, NFTA_META_DREG);
     int64_t key = nft_number(data, NFTA_META_KEY);
@@ -166,16 +192,24 @@ static void load_meta(struct machine *m, struct str data)
         STORE(m, at, p->user);
     else if (key == NFT_META_L4PROTO)
         STORE(m, at, tcp);
-    else
+    else if (key == NFT_META_PROTOCOL)
+        STORE(m, at, protocol);
+    else if (key == NFT_META_PKTTYPE)
+        STORE(m, at, unicast);
+    else if (at < REGISTER_BYTES) /* otherwise it sets a value */
         load_unknown(m, at);
-    if ((!m->packet && key != NFT_META_L4PROTO) ||
-        (key == NFT_META_SKUID && p->user == RULE_NO_USER))
+    if (!m->packet && key != NFT_META_L4PROTO) {
         store(m, at, STR_NONE);
+    } else if (key == NFT_META_SKUID && p->user == RULE_NO_USER) {
+        store(m, at, STR_NONE);
+        lack_user(m);
+    }
 }
 
 static void load_connection(struct machine *m, struct str data)
 {
     static const uint32_t state = STATE_NEW;
+    static const uint8_t direction = IP_CT_DIR_ORIGINAL, tcp = IPPROTO_TCP;
     const struct rule_packet *p = m->packet;
     size_t at = register_at(data, NFTA_CT_DREG);
     int64_t key = nft_number(data, NFTA_CT_KEY);
@@ -185,8 +219,15 @@ static void load_connection(struct machine *m, struct str data)
     bool is_address = key == NFT_CT_DST_IP || key == NFT_CT_DST_IP6;
 
     m->result.tests_destination |= is_address || key == NFT_CT_DST;
+    m->result.has_unknown_destination |= key == NFT_CT_DST;
     if (key == NFT_CT_STATE)
         STORE(m, at, state);
+    else if (key == NFT_CT_DIRECTION)
+        STORE(m, at, direction);
+    else if (key == NFT_CT_PROTOCOL)
+        STORE(m, at, tcp);
+    else if (is_original && (key == NFT_CT_SRC_IP || key == NFT_CT_SRC_IP6))
+        store(m, at, p ? address_bytes(&p->from) : STR_NONE);
     else if (key != NFT_CT_STATUS && !(is_original && (is_address || key == NFT_CT_PROTO_DST)))
         load_unknown(m, at);
     else if (!p)
@@ -197,6 +238,53 @@ static void load_connection(struct machine *m, struct str data)
         store(m, at, address_bytes(called_address(p)));
     else
         STORE(m, at, port);
+}
+
+static void load_route(struct machine *m, struct str data)
+{
+    size_t at = register_at(data, NFTA_FIB_DREG);
+    int64_t flags = nft_number(data, NFTA_FIB_FLAGS);
+    uint32_t type = m->packet && m->packet->is_to_host ? RTN_LOCAL : RTN_UNICAST;
+
+    if (flags != NFTA_FIB_F_DADDR || nft_number(data, NFTA_FIB_RESULT) != NFT_FIB_RESULT_ADDRTYPE)
+        load_unknown(m, at);
+    else if (m->packet)
+        STORE(m, at, type);
+    else
+        store(m, at, STR_NONE);
+}
+
+/* A SYN has no extension headers of IPv6, but it has options of TCP. */
+static void load_extension(struct machine *m, struct str data)
+{
+    static const uint8_t absent = 0;
+    size_t at = register_at(data, NFTA_EXTHDR_DREG);
+
+    if (nft_number(data, NFTA_EXTHDR_OP) == NFT_EXTHDR_OP_TCPOPT)
+        load_unknown(m, at);
+    else if (nft_number(data, NFTA_EXTHDR_FLAGS) == NFT_EXTHDR_F_PRESENT)
+        STORE(m, at, absent);
+    else
+        require(m, false);
+}
+
+/* nft writes it for one number, such as a user, that is compared with a range. */
+static void run_byte_order(struct machine *m, struct str data)
+{
+    size_t from = register_at(data, NFTA_BYTEORDER_SREG);
+    size_t at = register_at(data, NFTA_BYTEORDER_DREG);
+    uint32_t number;
+
+    if (!is_known(m, from, sizeof(number))) {
+        store(m, at, STR_NONE);
+    } else if (nft_number(data, NFTA_BYTEORDER_LEN) != sizeof(number) ||
+               nft_number(data, NFTA_BYTEORDER_SIZE) != sizeof(number)) {
+        load_unknown(m, at);
+    } else {
+        memcpy(&number, m->registers + from, sizeof(number));
+        number = htonl(number);
+        STORE(m, at, number);
+    }
 }
 
 static void run_bitwise(struct machine *m, struct str data)
@@ -264,27 +352,48 @@ static void run_range(struct machine *m, struct str data)
  * is the first key behind one. */
 struct search {
     size_t at;
-    struct str nearest, element;
+    struct str nearest, element, catch_all;
     bool is_exact, is_end, has_intervals, is_undecided;
 };
+
+/* An element that concatenates intervals has the lowest and the highest value of each part. */
+static bool is_within(const struct machine *m, size_t at, struct str low, struct str high)
+{
+    size_t end;
+
+    for (size_t start = 0; start < low.n; start = end) {
+        const uint8_t *part = m->registers + at + start;
+
+        for (end = start + 1; end < low.n && !m->begins_value[at + end];)
+            end++;
+        if (memcmp(part, low.p + start, end - start) < 0 ||
+            memcmp(part, high.p + start, end - start) > 0)
+            return false;
+    }
+    return true;
+}
 
 static void consider(struct machine *m, struct str element, struct search *s)
 {
     enum { KEY_END = 10, CATCH_ALL = 2 }; /* newer than Linux 4.18 */
-    struct str key = value_of(element, NFTA_SET_ELEM_KEY);
+    struct str key = value_of(element, NFTA_SET_ELEM_KEY), high = value_of(element, KEY_END);
     int64_t flags = MAX(nft_number(element, NFTA_SET_ELEM_FLAGS), 0);
     bool ends = flags & NFT_SET_ELEM_INTERVAL_END;
     int order, nearer;
 
-    if ((flags & CATCH_ALL) || nft_attribute(element, KEY_END).n > 0) {
-        give_up(m);
-        s->is_undecided = true;
+    if (flags & CATCH_ALL) {
+        s->catch_all = element;
+        return;
     }
     s->has_intervals |= ends;
     s->is_undecided |= !order_of(m, s->at, key, &order);
     if (s->is_undecided || order < 0)
         return;
-    nearer = str_cmp(key, s->nearest);
+    if (high.n == key.n && is_within(m, s->at, key, high))
+        order = 0;
+    if (s->is_exact && order != 0)
+        return;
+    nearer = order == 0 && !s->is_exact ? 1 : str_cmp(key, s->nearest);
     if (nearer < 0 || (nearer == 0 && ends))
         return;
     s->nearest = key;
@@ -311,15 +420,16 @@ static void run_lookup(struct machine *m, struct str data)
         while (nft_next_attribute(&elements, &type, &element))
             consider(m, element, &s);
     }
+    if (s.is_end || !(s.has_intervals || s.is_exact))
+        s.element = s.catch_all;
     if (s.is_undecided)
         m->result.is_uncertain = true;
     else
-        require(m, (!s.is_end && (s.has_intervals || s.is_exact)) ==
-                       (nft_number(data, NFTA_LOOKUP_FLAGS) != NFT_LOOKUP_F_INV));
+        require(m, (s.element.n > 0) == (nft_number(data, NFTA_LOOKUP_FLAGS) != NFT_LOOKUP_F_INV));
     if (target > NFT_REG_VERDICT)
         load_unknown(m, register_at(data, NFTA_LOOKUP_DREG));
     else if (target == NFT_REG_VERDICT && s.is_undecided) /* it may be any verdict */
-        decide(m, m->packet ? NF_ACCEPT : NF_DROP);
+        decide(m, NF_DROP);
     else if (target == NFT_REG_VERDICT)
         take_verdict(
             m, nft_attribute(nft_attribute(s.element, NFTA_SET_ELEM_DATA), NFTA_DATA_VERDICT));
@@ -331,8 +441,10 @@ static void match_tcp(struct machine *m, const struct rule_packet *p, const void
 {
     const struct xt_tcp *t = options;
 
-    if (t->spts[0] > 0 || t->spts[1] < UINT16_MAX || t->option)
+    if (t->option)
         give_up(m);
+    require(m, (t->spts[0] <= SOURCE_PORT && SOURCE_PORT <= t->spts[1]) ==
+                   !(t->invflags & XT_TCP_INV_SRCPT));
     require(m, (t->dpts[0] <= p->to.port && p->to.port <= t->dpts[1]) ==
                    !(t->invflags & XT_TCP_INV_DSTPT));
     require(m, ((TCP_SYN & t->flg_mask) == t->flg_cmp) == !(t->invflags & XT_TCP_INV_FLAGS));
@@ -341,23 +453,25 @@ static void match_tcp(struct machine *m, const struct rule_packet *p, const void
 static void match_ports(struct machine *m, const struct rule_packet *p, const void *options)
 {
     const struct xt_multiport_v1 *ports = options;
+    bool has = (ports->flags != XT_MULTIPORT_SOURCE && nft_multiport_has(ports, p->to.port)) ||
+               (ports->flags != XT_MULTIPORT_DESTINATION && nft_multiport_has(ports, SOURCE_PORT));
 
-    if (ports->flags == XT_MULTIPORT_SOURCE)
-        give_up(m);
-    else
-        require(m, nft_multiport_has(ports, p->to.port) == !ports->invert);
+    require(m, has == !ports->invert);
 }
 
 static void match_owner(struct machine *m, const struct rule_packet *p, const void *options)
 {
     const struct xt_owner_match_info *o = options;
 
-    if (o->match != XT_OWNER_UID)
+    if (o->match & ~(XT_OWNER_UID | XT_OWNER_SOCKET))
         give_up(m);
-    if (p->user == RULE_NO_USER)
+    require(m, !(o->match & o->invert & XT_OWNER_SOCKET));
+    if (p->user == RULE_NO_USER) {
         m->result.is_uncertain = true;
-    else if (o->match & XT_OWNER_UID)
+        lack_user(m);
+    } else if (o->match & XT_OWNER_UID) {
         require(m, (o->uid_min <= p->user && p->user <= o->uid_max) == !(o->invert & XT_OWNER_UID));
+    }
 }
 
 static void match_between(struct machine *m, const struct addr *a, const void *low,
@@ -406,6 +520,7 @@ static void match_connection(struct machine *m, const struct rule_packet *p, con
     unsigned flags = c->match_flags, inverted = c->invert_flags;
 
     m->result.tests_destination |= (flags & (XT_CONNTRACK_ORIGDST | XT_CONNTRACK_REPLSRC)) != 0;
+    m->result.has_unknown_destination |= (flags & XT_CONNTRACK_REPLSRC) != 0;
     if (flags & ~computed)
         give_up(m);
     if (flags & XT_CONNTRACK_STATE)
@@ -433,6 +548,46 @@ static void match_type(struct machine *m, const struct rule_packet *p, const voi
                        !(t->flags & XT_ADDRTYPE_INVERT_DEST));
 }
 
+static void match_packet_type(struct machine *m, const struct rule_packet *p, const void *options)
+{
+    const struct xt_pkttype_info *t = options;
+
+    (void)p;
+    require(m, (t->pkttype == PACKET_HOST) == !t->invert);
+}
+
+#define RECENT_BYTES offsetof(struct xt_recent_mtinfo, name)
+
+static void match_recent(struct machine *m, const struct rule_packet *p, const void *options)
+{
+    struct xt_recent_mtinfo r;
+
+    (void)p;
+    memcpy(&r, options, RECENT_BYTES);
+    require(m, !(r.check_set & XT_RECENT_SET) != !r.invert);
+}
+
+/* Later revisions append options for counters, which are left out. */
+static void match_set(struct machine *m, const struct rule_packet *p, const void *options)
+{
+    const struct xt_set_info *s = options;
+    const struct addr *ip = s->flags & IPSET_DIM_ONE_SRC ? &p->from : &p->to;
+    bool is_source_port = s->dim <= IPSET_DIM_MAX && (s->flags & BIT(s->dim));
+    enum ipset_answer answer = IPSET_UNKNOWN;
+
+    m->result.tests_destination |= ip == &p->to;
+    if (ip->family == 0) {
+        m->result.is_uncertain = true;
+        return;
+    }
+    if (p->in_ipset)
+        answer = p->in_ipset(s->index, s->dim, ip, is_source_port ? SOURCE_PORT : p->to.port);
+    if (answer == IPSET_UNKNOWN)
+        give_up_on_destination(m);
+    else
+        require(m, (answer == IPSET_HAS) == !(s->flags & IPSET_INV_MATCH));
+}
+
 static const struct {
     const char *name;
     int64_t revision;
@@ -445,6 +600,10 @@ static const struct {
     {"iprange", 1, sizeof(struct xt_iprange_mtinfo), match_range},
     {"conntrack", 3, sizeof(struct xt_conntrack_mtinfo3), match_connection},
     {"addrtype", 1, sizeof(struct xt_addrtype_info_v1), match_type},
+    {"pkttype", 0, sizeof(struct xt_pkttype_info), match_packet_type},
+    {"recent", 1, RECENT_BYTES, match_recent},
+    {"set", 3, sizeof(struct xt_set_info), match_set},
+    {"set", 4, sizeof(struct xt_set_info), match_set},
 };
 
 static void run_match(struct machine *m, struct str data)
@@ -463,8 +622,13 @@ static void run_match(struct machine *m, struct str data)
         m->result.is_uncertain |= !m->packet;
         return;
     }
-    m->result.tests_destination |= str_eq(name, STR("set"));
-    if (!str_eq(name, STR("comment")))
+    if (str_has_word(STR("limit hashlimit connlimit quota statistic"), name))
+        m->result.is_uncertain = true;
+    else if (str_has_word(STR("rt frag hbh dst"), name)) /* extension headers of IPv6 */
+        require(m, false);
+    else if (str_eq(name, STR("set")))
+        give_up_on_destination(m);
+    else if (!str_eq(name, STR("comment")))
         give_up(m);
 }
 
@@ -486,11 +650,21 @@ static const struct {
     const char *name;
     void (*run)(struct machine *m, struct str data);
 } expressions[] = {
-    {"payload", load_payload},    {"meta", load_meta},  {"ct", load_connection},
-    {"bitwise", run_bitwise},     {"cmp", run_compare}, {"range", run_range},
-    {"lookup", run_lookup},       {"match", run_match}, {"target", run_target},
-    {"immediate", run_immediate},
+    {"payload", load_payload},     {"meta", load_meta},  {"ct", load_connection},
+    {"bitwise", run_bitwise},      {"cmp", run_compare}, {"range", run_range},
+    {"lookup", run_lookup},        {"match", run_match}, {"target", run_target},
+    {"immediate", run_immediate},  {"fib", load_route},  {"exthdr", load_extension},
+    {"byteorder", run_byte_order},
 };
+
+static bool is_rate(struct str name, struct str data)
+{
+    if (str_eq(name, STR("dynset")))
+        return nft_attribute(data, NFTA_DYNSET_EXPR).n > 0;
+    if (str_eq(name, STR("objref")))
+        return nft_number(data, NFTA_OBJREF_IMM_TYPE) != NFT_OBJECT_COUNTER;
+    return str_has_word(STR("limit connlimit quota"), name);
+}
 
 static void run_expression(struct machine *m, struct str name, struct str data)
 {
@@ -502,7 +676,9 @@ static void run_expression(struct machine *m, struct str name, struct str data)
     }
     if (str_eq(name, STR("reject"))) {
         decide(m, NF_DROP);
-    } else if (!str_has_word(STR("counter log"), name)) {
+    } else if (is_rate(name, data)) {
+        m->result.is_uncertain = true;
+    } else if (!str_has_word(STR("counter log last dynset objref"), name)) {
         give_up(m);
         memset(m->is_known, 0, sizeof(m->is_known));
         if (str_eq(name, STR("queue")))

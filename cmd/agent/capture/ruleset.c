@@ -11,10 +11,12 @@
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 
-#define DEPTH_MAX 16u /* of jumps, as in the kernel */
-#define KEY_BYTES (2 * NFT_NAME_MAXLEN + 8u)
+#define DEPTH_MAX   64u /* of jumps: nftables allows 16, and legacy iptables any number */
+#define EXCUSED_MAX 64u
+#define KEY_BYTES   (2 * NFT_NAME_MAXLEN + 8u)
 
-enum { ACCEPTS = 1, REFUSES = 2, RETURNS = 4 }; /* what may become of a packet in a chain */
+/* What may become of a packet in a chain. EXCUSED: a refusal that is known not to apply. */
+enum { ACCEPTS = 1, REFUSES = 2, RETURNS = 4, EXCUSED = 8 };
 
 struct rule {
     struct nft_object object;
@@ -38,7 +40,12 @@ struct walk {
     const struct ruleset *rules;
     const struct rule_packet *packet;
     unsigned steps;
-    const struct rule *unknown;
+    bool is_too_long;
+    const struct rule *unknown; /* the first one, or for any packet the first about a destination */
+    /* The rules and policies that may have refused the packet that has passed. */
+    bool collects;
+    const struct nft_object *excused[EXCUSED_MAX];
+    size_t excused_count;
 };
 
 /* ---- chains ---- */
@@ -145,7 +152,7 @@ struct ruleset *ruleset_read(unsigned paths, struct err *err)
     struct ruleset *r = read_rules(false, err);
 
     for (enum ruleset_path path = 0; r && path <= RULESET_DOCKER_USER; path++) {
-        if ((paths & BIT(path)) && ruleset_refuses(r, path, NULL)) {
+        if ((paths & BIT(path)) && ruleset_may_refuse(r, path)) {
             ruleset_free(r);
             return read_rules(true, err);
         }
@@ -155,27 +162,54 @@ struct ruleset *ruleset_read(unsigned paths, struct err *err)
 
 /* ---- a packet ---- */
 
+static unsigned refusal(struct walk *w, const struct nft_object *by)
+{
+    for (size_t i = 0; i < w->excused_count; i++) {
+        if (w->excused[i] == by)
+            return EXCUSED;
+    }
+    if (w->collects && w->excused_count < EXCUSED_MAX)
+        w->excused[w->excused_count++] = by;
+    return REFUSES;
+}
+
+static unsigned walk_chain(struct walk *w, const struct chain *c, unsigned depth);
+
+static unsigned take_rule(struct walk *w, const struct chain *c, const struct rule *rule,
+                          const struct rule_result *r, unsigned depth)
+{
+    if (r->verdict == NFT_JUMP || r->verdict == NFT_GOTO)
+        return walk_chain(w, find_chain(w->rules, &c->object, r->chain), depth + 1);
+    if (r->verdict == NF_DROP)
+        return refusal(w, &rule->object);
+    return r->verdict == NFT_RETURN ? RETURNS : ACCEPTS;
+}
+
 static unsigned walk_chain(struct walk *w, const struct chain *c, unsigned depth)
 {
     unsigned ends = 0;
 
     for (const struct rule *rule = c ? c->first : NULL; rule; rule = rule->next) {
         struct rule_result r;
+        bool has_two_ways;
         unsigned taken;
 
-        if (++w->steps > RULESET_STEPS || depth > DEPTH_MAX)
+        w->is_too_long |= ++w->steps > RULESET_STEPS || depth > DEPTH_MAX;
+        if (w->is_too_long)
             return REFUSES;
         r = rule_match(&rule->object, w->rules->sets, w->packet);
         if (!r.has_verdict)
             continue;
-        if (r.has_unknown && r.tests_destination && !w->unknown)
+        /* Such a rule says nothing about another destination. */
+        w->collects &= !(r.is_uncertain && r.has_unknown_destination);
+        has_two_ways = r.is_uncertain && (r.has_unknown || !w->packet);
+        if (has_two_ways && r.has_unknown && !w->unknown && (w->packet || r.tests_destination))
             w->unknown = rule;
-        if (r.verdict == NFT_JUMP || r.verdict == NFT_GOTO)
-            taken = walk_chain(w, find_chain(w->rules, &c->object, r.chain), depth + 1);
-        else
-            taken = r.verdict == NFT_RETURN ? RETURNS : r.verdict == NF_DROP ? REFUSES : ACCEPTS;
+        taken = take_rule(w, c, rule, &r, depth);
+        if (r.is_uncertain && !has_two_ways && (taken & (REFUSES | EXCUSED)))
+            continue;
         ends |= r.verdict == NFT_JUMP ? taken & ~(unsigned)RETURNS : taken;
-        if (!r.is_uncertain && !(r.verdict == NFT_JUMP && (taken & RETURNS)))
+        if (!has_two_ways && !(r.verdict == NFT_JUMP && (taken & RETURNS)))
             return ends;
     }
     return ends | RETURNS;
@@ -193,10 +227,10 @@ static bool begins_path(const struct chain *c, enum ruleset_path path)
     return nft_number(nft_attribute(attributes, NFTA_CHAIN_HOOK), NFTA_HOOK_HOOKNUM) == hooks[path];
 }
 
-static bool walk_path(struct walk *w, enum ruleset_path path)
+static enum ruleset_verdict walk_path(struct walk *w, enum ruleset_path path)
 {
     uint8_t other = !w->packet ? 0 : w->packet->to.family == 4 ? NFPROTO_IPV6 : NFPROTO_IPV4;
-    bool refuses = false;
+    enum ruleset_verdict verdict = RULESET_ADMITS;
 
     for (const struct chain *c = w->rules->chains; c; c = c->next) {
         bool drops_rest = nft_number(c->object.attributes, NFTA_CHAIN_POLICY) == NF_DROP;
@@ -206,23 +240,52 @@ static bool walk_path(struct walk *w, enum ruleset_path path)
             continue;
         ends = walk_chain(w, c, 0);
         if (ends & RETURNS)
-            ends = (ends & ~(unsigned)RETURNS) | (drops_rest ? REFUSES : ACCEPTS);
-        refuses |= w->packet ? ends == REFUSES : (ends & REFUSES) != 0;
+            ends |= drops_rest ? refusal(w, &c->object) : ACCEPTS;
+        if (w->is_too_long)
+            return RULESET_UNDECIDED;
+        if (!(ends & ACCEPTS) && !w->collects)
+            return RULESET_REFUSES;
+        if (ends & REFUSES)
+            verdict = RULESET_UNDECIDED;
     }
-    return refuses;
+    return verdict;
 }
 
-bool ruleset_refuses(const struct ruleset *r, enum ruleset_path path,
-                     const struct rule_packet *packet)
+bool ruleset_may_refuse(const struct ruleset *r, enum ruleset_path path)
 {
-    return walk_path(&(struct walk){.rules = r, .packet = packet}, path);
+    return walk_path(&(struct walk){.rules = r}, path) != RULESET_ADMITS;
+}
+
+enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path path,
+                                   const struct rule_packet *packet,
+                                   const struct rule_packet *passed, struct buf *why)
+{
+    struct walk first = {.rules = r, .packet = packet};
+    struct walk second = {.rules = r, .packet = passed, .collects = true};
+    enum ruleset_verdict verdict = walk_path(&first, path);
+
+    if (verdict == RULESET_UNDECIDED && passed && !first.is_too_long) {
+        (void)walk_path(&second, path); /* the kernel's verdict is known */
+        second.collects = false;
+        second.packet = packet;
+        verdict = walk_path(&second, path);
+    }
+    if (verdict != RULESET_UNDECIDED)
+        return verdict;
+    if (first.unknown && !first.is_too_long) {
+        nft_locate_rule(&first.unknown->object, why);
+        buf_adds(why, " has a condition that the agent cannot compute");
+    } else {
+        buf_printf(why, "a packet meets more than %u rules of the firewall", RULESET_STEPS);
+    }
+    return verdict;
 }
 
 bool ruleset_find_unknown(const struct ruleset *r, enum ruleset_path path, struct buf *where)
 {
     struct walk w = {.rules = r};
 
-    if (!walk_path(&w, path) || !w.unknown)
+    if (walk_path(&w, path) == RULESET_ADMITS || !w.unknown)
         return false;
     nft_locate_rule(&w.unknown->object, where);
     return true;

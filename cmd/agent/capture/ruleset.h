@@ -1,7 +1,8 @@
 /* Follows the SYN of a TCP connection through the filter chains of other programs, as the kernel
- * would. Rules of legacy iptables are not seen.
+ * would.
  *
- * A packet counts as refused only if that is so whatever the uncertain rules do (rule_match.h).
+ * Both ways of a rule with an unknown condition are followed (rule_match.h). Other uncertain rules,
+ * such as rate limits, are taken in the packet's favour.
  *
  * Ownership: a ruleset has a copy of the rules, and never changes.
  * Threads:   any; ruleset_read waits for netlink requests.
@@ -12,11 +13,12 @@
 #include "cmd/agent/capture/rule_match.h"
 
 #define RULESET_BYTES (64u << 20)
-#define RULESET_STEPS 200000u /* rules for one packet; beyond them it counts as refused */
+#define RULESET_STEPS 200000u /* rules for one packet; beyond them it is undecided */
 
 struct ruleset;
 
 enum ruleset_path { RULESET_INPUT, RULESET_FORWARD, RULESET_OUTPUT, RULESET_DOCKER_USER };
+enum ruleset_verdict { RULESET_ADMITS, RULESET_REFUSES, RULESET_UNDECIDED };
 
 /* Sets of addresses are read only if a rule on one of the `paths` may refuse a packet. */
 struct ruleset *ruleset_read(unsigned paths, struct err *err) MUST_USE;
@@ -24,9 +26,13 @@ struct ruleset *ruleset_read(unsigned paths, struct err *err) MUST_USE;
 struct ruleset *ruleset_new(struct str rules);
 void ruleset_free(struct ruleset *r); /* NULL is fine */
 
-/* If `packet` is NULL: may any packet be refused? */
-bool ruleset_refuses(const struct ruleset *r, enum ruleset_path path,
-                     const struct rule_packet *packet);
+bool ruleset_may_refuse(const struct ruleset *r, enum ruleset_path path); /* any packet */
+/* `passed` is NULL, or a packet of the same caller that the kernel has admitted on this path: a rule
+ * that may have refused that, too, is known not to apply. For an undecided packet, appends to
+ * `why` which rule is the cause. */
+enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path path,
+                                   const struct rule_packet *packet,
+                                   const struct rule_packet *passed, struct buf *why);
 /* Appends where the first rule is that decides by the destination's address and by a condition that
  * is not computed. False if there is none. */
 bool ruleset_find_unknown(const struct ruleset *r, enum ruleset_path path, struct buf *where);

@@ -1,6 +1,5 @@
 #include "cmd/agent/host/conflicts.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "cmd/agent/capture/capture.h"
@@ -74,41 +73,20 @@ static void report_marks(uint32_t mask, struct str rules, struct str where, stru
                      STR_ARG(where), mask);
 }
 
-static bool has_legacy_iptables(void)
-{
-    char *program = realpath("/usr/sbin/iptables", NULL);
-    bool has = program && strstr(program, "legacy");
-
-    free(program);
-    return has;
-}
-
 /* See firewall_gate.h. */
 static void check_unknown_rules(const struct conflict_query *q, struct str rules,
                                 struct problems *out)
 {
-    static const char remedy[] = "refuse the service's address in " CAPTURE_RANGE4
-                                 " in OUTPUT too, or use an AuthorizationPolicy";
     struct ruleset *r = ruleset_new(rules);
     struct buf where;
 
     buf_init(&where, WHERE_BYTES);
-    if (ruleset_find_unknown(r, RULESET_OUTPUT, &where))
+    if (ruleset_find_unknown(r, RULESET_OUTPUT, &where) ||
+        (q->has_containers && ruleset_find_unknown(r, RULESET_FORWARD, &where)))
         problems_note(out,
-                      "%.*s has a condition that the agent cannot compute, so it may not stop a "
-                      "call by name: %s",
-                      STR_ARG(buf_str(&where)), remedy);
-    else if (q->has_containers && ruleset_find_unknown(r, RULESET_FORWARD, &where))
-        problems_note(out,
-                      "%.*s has a condition that the agent cannot compute, so it may not stop a "
-                      "container's call by name: write it with addresses, ports and interfaces "
-                      "alone, or use an AuthorizationPolicy",
+                      "%.*s has a condition that the agent cannot compute, so it refuses the calls "
+                      "by name that depend on it; " FIREWALL_UNDECIDED_REMEDY,
                       STR_ARG(buf_str(&where)));
-    if (has_legacy_iptables())
-        problems_note(
-            out, "the agent cannot read the rules of legacy iptables, so those for the address "
-                 "of a member or a container do not stop a call by name: change to "
-                 "iptables-nft, or use an AuthorizationPolicy");
     buf_done(&where);
     ruleset_free(r);
 }
@@ -150,7 +128,8 @@ static void check_rules(const struct conflict_query *q, struct str rules, struct
     buf_done(&where);
 }
 
-/* With a search domain, a container also asks for a name with a dot. */
+/* With a search domain, a container also asks for a name with a dot. Podman copies it from this
+ * file, whatever the agent's setting is. */
 static void check_short_names(struct problems *out)
 {
     struct err ignored;

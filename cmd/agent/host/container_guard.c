@@ -159,7 +159,7 @@ void container_guard_show_ports(const struct container_guard *g, struct firewall
     for (size_t i = 0; g && i < g->agent->local.service_count && n < COUNT(ports); i++) {
         const struct local_service *s = &g->agent->local.services[i];
         const struct container *x = s->port ? container_services_find(g->labelled, s) : NULL;
-        const struct addr *published = uses_iptables(g) ? find_published(g, s->port) : NULL;
+        const struct addr *published = find_published(g, s->port);
 
         if (x) {
             ports[n] = (struct gate_port){s->port, 0, true, s->app};
@@ -172,7 +172,7 @@ void container_guard_show_ports(const struct container_guard *g, struct firewall
             ports[n++] = (struct gate_port){s->port, s->port, false, *published};
         }
     }
-    firewall_gate_set_ports(gate, ports, n);
+    firewall_gate_set_ports(gate, g && containers_exist(g->networks), ports, n);
 }
 
 static void check_labelled(struct container_guard *g, struct str rules, uint16_t port)

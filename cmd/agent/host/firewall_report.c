@@ -49,7 +49,7 @@ void firewall_report_bridged(const struct agent_settings *s, struct str rules, u
                      "which chain %.*s does not admit: allow that port from bridges, or use "
                      "capture = nftables in agent.ini",
                      first, more, port, inbound, STR_ARG(buf_str(&chain)));
-    else /* the rules may be those of legacy iptables, or depend on the interface */
+    else /* the rules may depend on the interface */
         problems_note(out,
                       "with capture by iptables, calls from %s%s to registered ports arrive at "
                       "port %u, so a firewall must admit that port from bridges",

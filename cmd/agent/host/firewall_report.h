@@ -8,6 +8,9 @@
 #include "mesh/base/str.h"
 
 #define FIREWALL_CHECKS_REMEDY "set firewall_checks = on in agent.ini, and restart the agent"
+#define FIREWALL_UNDECIDED_REMEDY                                                                  \
+    "write the rules with addresses, ports, interfaces, sets and users alone, or set "             \
+    "firewall_checks = off in agent.ini and use an AuthorizationPolicy"
 
 struct agent_settings;
 struct bridges;

@@ -8,6 +8,7 @@
 #include "cmd/agent/health/neighbours.h"
 #include "cmd/agent/host/container_guard.h"
 #include "cmd/agent/host/container_services.h"
+#include "cmd/agent/host/firewall_gate.h"
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/inbound_ports.h"
 #include "cmd/agent/host/loopback.h"
@@ -343,6 +344,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     groups_problems(a->groups, p);
     container_services_problems(a->container_services, p);
     container_guard_problems(a->container_guard, p);
+    firewall_gate_problems(a->firewall_gate, p);
     coverage_problems(a->state->coverage, p);
     inbound_ports_problems(a->state, a->ssh_ports, p);
     retained_ports_problems(a->retained_ports, p);

@@ -19,6 +19,7 @@ struct agent_parts {
     struct ssh_ports *ssh_ports;             /* NULL: capture is off */
     struct retained_ports *retained_ports;   /* NULL: capture is off */
     struct container_guard *container_guard; /* NULL: capture is off */
+    struct firewall_gate *firewall_gate;     /* NULL: capture or firewall_checks is off */
     struct names *names;                     /* NULL: DNS is off */
 
     /* These are NULL once a successor serves. */

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <net/if.h>
 #include <sched.h>
+#include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -15,18 +16,21 @@
 #define NFT(declarations, rules)                                                                   \
     "nft 'table inet t { " declarations " chain o { type filter hook output priority 0; " rules    \
     "; }; }'"
-#define XT(rule) "iptables-nft -A OUTPUT " rule ";"
-#define USER     4242u
-#define OUTPUT   BIT(RULESET_OUTPUT)
+#define XT(rule)           "iptables-$X -A OUTPUT " rule ";"
+#define SET(type, element) "ipset create s " type "; ipset add s " element ";"
+#define USER               4242u
+#define OUTPUT             BIT(RULESET_OUTPUT)
 
-static struct ruleset *load(const char *commands)
+/* $X is the kind of iptables. */
+static struct ruleset *load(const char *commands, bool is_legacy)
 {
     struct ruleset *r;
-    char text[1024];
+    char text[2048];
     struct err err;
 
     CHECK_INT(unshare(CLONE_NEWNET), 0);
-    snprintf(text, sizeof(text), "set -e; " NETWORK "%s", commands);
+    snprintf(text, sizeof(text), "set -e; X=%s; " NETWORK "%s", is_legacy ? "legacy" : "nft",
+             commands);
     if (system(text) != 0)
         fail_msg("%s", commands);
     r = ruleset_read(OUTPUT, &err);
@@ -64,10 +68,35 @@ TEST(the_verdict_is_that_of_the_kernel)
         XT("-m iprange --dst-range 10.1.0.6-10.1.0.9 -m addrtype ! --dst-type LOCAL -j DROP"),
         XT("-p tcp -m conntrack --ctstate NEW --ctorigdst 10.1.0.5 --ctorigdstport 443 -j DROP"),
         XT("-m conntrack --ctstate ESTABLISHED -j ACCEPT") XT("-p udp -j ACCEPT")
-            XT("-d 10.1.0.5 -j ACCEPT") "iptables-nft -P OUTPUT DROP",
-        "iptables-nft -N u; iptables-nft -A u -d 10.1.0.9 -j RETURN; iptables-nft -A u -j DROP;" XT(
+            XT("-d 10.1.0.5 -j ACCEPT") "iptables-$X -P OUTPUT DROP",
+        "iptables-$X -N u; iptables-$X -A u -d 10.1.0.9 -j RETURN; iptables-$X -A u -j DROP;" XT(
             "-m limit -j LOG") XT("-j u"),
-        "ip6tables-nft -A OUTPUT -p tcp -d fd00::5 -m owner --uid-owner 4242 -j DROP",
+        "ip6tables-$X -A OUTPUT -p tcp -d fd00::5 -m owner --uid-owner 4242 -j DROP",
+        "ip6tables-$X -A OUTPUT -m rt --rt-type 0 -j DROP;" XT("-d 10.1.0.5") XT("-f -j DROP")
+            XT("-d 10.1.0.9 -j DROP"),
+        "iptables-$X -N e; iptables-$X -N g; iptables-$X -A g -j e;" XT("-d 10.1.0.5 -g g")
+            XT("-j DROP"),
+        XT("-p tcp --sport 22 -j ACCEPT") XT("-p tcp --sport 1024: --dport 80 -j ACCEPT")
+            XT("-j DROP"),
+        XT("-m pkttype --pkt-type multicast -j DROP")
+            XT("-m recent --rcheck --name other -j ACCEPT")
+                XT("-m recent --set -d 10.1.0.9 -j DROP"),
+        XT("-m connlimit --connlimit-above 99 -j DROP")
+            XT("-d 10.1.0.5 -m limit --limit-burst 99 -j ACCEPT") XT("-j DROP"),
+        SET("hash:ip", "10.1.0.5") XT("-m set --match-set s dst -j DROP"),
+        SET("hash:net",
+            "10.1.0.0/24") "ipset add s 10.1.0.9 nomatch;" XT("-m set ! --match-set s dst -j DROP"),
+        SET("hash:net", "10.1.0.0/30") XT("-m set --match-set s src -d 10.1.0.9 -j DROP"),
+        SET("hash:ip,port", "10.1.0.5,443") XT("-m set --match-set s dst,dst -j DROP"),
+        SET("bitmap:port range 1-999", "443") XT("-m set --match-set s dst -j DROP"),
+        SET("hash:net,port family inet6",
+            "fd00::/64,80") "ip6tables-$X -A OUTPUT -m set --match-set s dst,dst -j DROP",
+        NFT("", "ip daddr . tcp dport { 10.1.0.0/29 . 1-100, 10.1.0.2-10.1.0.3 . 443, 10.1.0.9 . "
+                "443 } drop"),
+        NFT("", "ip daddr vmap { 10.1.0.5 : accept, * : drop }"),
+        NFT("", "meta skuid 1000-5000 fib daddr type unicast ct direction original drop"),
+        NFT("counter c {};", "rt type 0 drop; ct original ip saddr 10.1.0.1 counter name c tcp "
+                             "sport > 1023 tcp dport 80 drop"),
         NFT("", "ip daddr { 10.1.0.5, 10.1.0.7 } meta skuid 4242 counter drop"),
         NFT("set s { type ipv4_addr; flags interval; elements = { 10.1.0.8/29 } };",
             "ip daddr != @s reject"),
@@ -80,52 +109,115 @@ TEST(the_verdict_is_that_of_the_kernel)
     };
     static const char *const targets[] = {"10.1.0.5:80", "10.1.0.5:443", "10.1.0.9:443",
                                           "[fd00::5]:80"};
+    struct buf why;
 
-    for (size_t i = 0; i < COUNT(rules); i++) {
-        struct ruleset *r = load(rules[i]);
+    buf_init(&why, 256);
+    for (size_t n = 0; n < 2 * COUNT(rules); n++) {
+        size_t i = n / 2;
         unsigned refused = 0;
+        struct ruleset *r;
 
-        CHECK(ruleset_refuses(r, RULESET_OUTPUT, NULL));
-        CHECK(!ruleset_refuses(r, RULESET_FORWARD, NULL));
+        if (n % 2 && !strstr(rules[i], "$X"))
+            continue;
+        r = load(rules[i], n % 2);
+        CHECK(ruleset_may_refuse(r, RULESET_OUTPUT));
+        CHECK(!ruleset_may_refuse(r, RULESET_FORWARD));
         for (size_t k = 0; k < 2 * COUNT(targets); k++) {
             struct rule_packet p = {.out = {if_nametoindex("card"), "card"},
-                                    .user = k % 2 ? USER : 0};
+                                    .user = k % 2 ? USER : 0,
+                                    .in_ipset = ipset_test};
             bool is_refused;
 
             CHECK(addr_parse(str_from(targets[k / 2]), &p.to));
             CHECK(addr_parse_ip(p.to.family == 4 ? STR("10.1.0.1") : STR("fd00::1"), &p.from));
             is_refused = kernel_refuses(&p);
             refused += is_refused;
-            if (ruleset_refuses(r, RULESET_OUTPUT, &p) != is_refused)
-                fail_msg("%s: the kernel %s user %u to %s", rules[i],
+            if (ruleset_judge(r, RULESET_OUTPUT, &p, NULL, &why) !=
+                (is_refused ? RULESET_REFUSES : RULESET_ADMITS))
+                fail_msg("%s, %s: the kernel %s user %u to %s", rules[i], n % 2 ? "legacy" : "nft",
                          is_refused ? "refuses" : "admits", p.user, targets[k / 2]);
         }
         CHECK(refused > 0 && refused < 2 * COUNT(targets));
         ruleset_free(r);
     }
+    buf_done(&why);
 }
 
-TEST(a_rule_that_is_not_computed_refuses_nothing_and_is_named)
+TEST(a_verdict_that_is_not_computed_is_undecided_and_names_its_rule)
 {
     static const struct {
         const char *rules;
-        bool is_named;
+        enum ruleset_verdict verdict;
+        bool is_foreseen;
     } rows[] = {
-        {XT("-d 10.1.0.5 -m owner --gid-owner 7 -j DROP"), true},
-        {NFT("", "ip daddr 10.1.0.5 meta mark 7 drop"), true},
-        {NFT("", "meta mark 7 drop"), false}, /* the virtual address meets it, too */
-        {XT("-d 10.1.0.5 -p udp -m limit -j DROP"), false},
+        {XT("-d 10.1.0.5 -m owner --gid-owner 7 -j DROP"), RULESET_UNDECIDED, true},
+        {XT("-m owner --gid-owner 7 -j ACCEPT") XT("-d 10.1.0.5 -j DROP"), RULESET_UNDECIDED,
+         false},
+        {XT("-d 10.1.0.5 -m owner --uid-owner 7 -j DROP"), RULESET_UNDECIDED, false},
+        {"ipset create s list:set;" XT("-m set --match-set s dst -j DROP"), RULESET_UNDECIDED,
+         false},
+        {NFT("", "ip daddr 10.1.0.5 meta mark 7 drop"), RULESET_UNDECIDED, true},
+        {NFT("", "meta mark 7 drop; ip daddr 10.1.0.5 meta skgid 7 drop"), RULESET_UNDECIDED, true},
+        {NFT("", "ip daddr 10.1.0.6 meta mark 7 drop"), RULESET_ADMITS, true},
+        {XT("-d 10.1.0.5 -p udp -m limit -j DROP"), RULESET_ADMITS, false},
+        /* The call to the virtual address has passed these. */
+        {NFT("", "meta mark 7 drop"), RULESET_ADMITS, false},
+        {XT("-m owner --gid-owner 7 -j ACCEPT") "iptables-$X -P OUTPUT DROP", RULESET_ADMITS,
+         false},
     };
-    const struct rule_packet p = {.to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}}};
+    const struct rule_packet p = {.to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}},
+                                  .user = RULE_NO_USER,
+                                  .in_ipset = ipset_test};
+    struct rule_packet passed = p;
 
-    for (size_t i = 0; i < COUNT(rows); i++) {
-        struct ruleset *r = load(rows[i].rules);
-        struct buf where;
+    passed.to.ip[0] = 240;
+    for (size_t n = 0; n < 2 * COUNT(rows); n++) {
+        struct ruleset *r = load(rows[n / 2].rules, n % 2);
+        struct buf why;
+        size_t at;
 
-        buf_init(&where, 256);
-        CHECK(!ruleset_refuses(r, RULESET_OUTPUT, &p));
-        CHECK_INT(ruleset_find_unknown(r, RULESET_OUTPUT, &where), rows[i].is_named);
-        buf_done(&where);
+        buf_init(&why, 256);
+        if (ruleset_judge(r, RULESET_OUTPUT, &p, &passed, &why) != rows[n / 2].verdict)
+            fail_msg("%s", rows[n / 2].rules);
+        CHECK_INT(str_find(buf_str(&why), STR(" of chain "), &at),
+                  rows[n / 2].verdict == RULESET_UNDECIDED);
+        CHECK_INT(ruleset_find_unknown(r, RULESET_OUTPUT, &why), rows[n / 2].is_foreseen);
+        buf_done(&why);
         ruleset_free(r);
     }
+}
+
+TEST(a_change_of_legacy_iptables_changes_the_generation_and_traffic_does_not)
+{
+    const struct rule_packet p = {.to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}}};
+    int64_t before;
+
+    ruleset_free(load(XT("-d 10.1.0.5 -j DROP"), true));
+    before = nft_dump_generation();
+    CHECK(kernel_refuses(&p));
+    CHECK(before >= 0 && nft_dump_generation() == before);
+    CHECK_INT(system("iptables-legacy -R OUTPUT 1 -d 10.1.0.6 -j DROP"), 0);
+    CHECK(nft_dump_generation() != before);
+}
+
+TEST(reading_creates_no_table_of_legacy_iptables)
+{
+    ruleset_free(load("true", false));
+    CHECK(system("grep -q filter /proc/net/ip_tables_names /proc/net/ip6_tables_names") != 0);
+}
+
+TEST(a_firewall_with_too_many_steps_is_undecided)
+{
+    const struct rule_packet p = {.to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}}};
+    struct ruleset *r = load("{ echo '*filter'; echo ':a -'; echo ':b -'; for i in $(seq 500); do "
+                             "echo -A a -j b; echo -A b -d 10.9.9.9 -j DROP; done; "
+                             "echo -A OUTPUT -j a; echo COMMIT; } | iptables-$X-restore",
+                             true);
+    struct buf why;
+
+    buf_init(&why, 256);
+    CHECK_INT(ruleset_judge(r, RULESET_OUTPUT, &p, NULL, &why), RULESET_UNDECIDED);
+    CHECK(str_starts(buf_str(&why), STR("a packet meets more than")));
+    buf_done(&why);
+    ruleset_free(r);
 }
