@@ -27,8 +27,8 @@ struct ruleset *ruleset_new(struct str rules);
 void ruleset_free(struct ruleset *r); /* NULL is fine */
 
 bool ruleset_may_refuse(const struct ruleset *r, enum ruleset_path path); /* any packet */
-/* `passed` is NULL, or a packet of the same caller that the kernel has admitted on this path: a rule
- * that may have refused that, too, is known not to apply. For an undecided packet, appends to
+/* `passed` is NULL, or a packet of the same caller that the kernel has admitted on this path. A
+ * rule that may have refused that, too, is known not to apply. For an undecided packet, appends to
  * `why` which rule is the cause. */
 enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path path,
                                    const struct rule_packet *packet,
