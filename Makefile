@@ -221,10 +221,11 @@ asan:  ; $(Q)$(MAKE) --no-print-directory MODE=asan unit
 tsan:  ; $(Q)$(MAKE) --no-print-directory MODE=tsan unit
 FUZZ_SECONDS ?= 20
 fuzz:    ; $(Q)$(MAKE) --no-print-directory MODE=fuzz CC=clang fuzzers
-fuzzers: $(FUZZ)
-	@set -e; for f in $(FUZZ); do n=$${f##*/fuzz_}; mkdir -p build/fuzz/found/$$n; \
-	  echo "fuzz $$n"; $$f -max_total_time=$(FUZZ_SECONDS) -verbosity=0 -artifact_prefix=build/fuzz/ \
-	  build/fuzz/found/$$n test/corpus/$$n; done
+fuzz-programs: $(FUZZ)
+fuzzers: $(FUZZ:%=%.run)
+$(B)/test/fuzz/fuzz_%.run: $(B)/test/fuzz/fuzz_%
+	@echo "fuzz $*"; mkdir -p build/fuzz/found/$*
+	$(Q)$< -max_total_time=$(FUZZ_SECONDS) -verbosity=0 -artifact_prefix=build/fuzz/$*- build/fuzz/found/$* test/corpus/$*
 
 has-packages:
 	$(Q)$(PACKAGES) check $(BUILD)
@@ -364,6 +365,6 @@ format:
 
 clean: ; rm -rf build/release build/quick build/asan build/tsan build/fuzz
 
-.PHONY: quick quick-tests mutants reference all bench load churn unit unit-programs test-objects stories soak soaks check check-long has-packages build-deps asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
+.PHONY: quick quick-tests mutants reference all bench load churn unit unit-programs test-objects stories soak soaks check check-long has-packages build-deps asan tsan fuzz fuzz-programs fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
 .SECONDARY: $(addsuffix .o,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS)) $(REPLAY) $(B)/test/world/chaos.o
 -include $(OBJ:.o=.d) $(TESTS:=.d) $(STORIES:=.d) $(SOAKS:=.d) $(LOAD).d $(MEMBER).d $(FUZZ:=.d)

@@ -111,13 +111,15 @@ jobs=-j$(nproc)
 [ -d /proc/sys/net/bridge ] || modprobe br_netfilter
 
 if [ "${1:-}" = --long ]; then
+    start_in_background "make -s $jobs MODE=tsan unit-programs && make -s $jobs MODE=fuzz CC=clang fuzz-programs"
+    CI=true CHECK_LONG=1 ACME=long CONSOLE=long GOSSIP=long GRPC_XDS=long WASM=long MOVING_IN=all end_to_end test/e2e
+    step "builds with TSan and libFuzzer" await_background
     step "unit tests under TSan" make -s "$jobs" tsan
     units=$(passed)
     step "soak under TSan" make -s "$jobs" soak
     step "mutants" make -s "$jobs" mutants
     step "fuzzers" make -s "$jobs" fuzz
     step "with mbedTLS 4" test/mbedtls4.sh
-    CI=true CHECK_LONG=1 ACME=long CONSOLE=long GOSSIP=long GRPC_XDS=long WASM=long MOVING_IN=all end_to_end test/e2e
     finish $((units + e2e)) "$units unit tests under TSan, soak, mutants, fuzzers"
 fi
 
