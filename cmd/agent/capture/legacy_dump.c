@@ -350,33 +350,40 @@ void legacy_translate(const struct legacy_table *t, struct buf *out)
 
 /* ---- the kernel ---- */
 
+static bool is_default_program(void)
+{
+    char *program = realpath("/usr/sbin/iptables", NULL);
+    bool is = program && strstr(program, "legacy");
+
+    free(program);
+    return is;
+}
+
+/* Only root can read the list. The module is loaded when the table is first used. */
 static bool has_table(uint8_t family)
 {
-    const char *list =
-        family == NFPROTO_IPV4 ? "/proc/net/ip_tables_names" : "/proc/net/ip6_tables_names";
+    bool is4 = family == NFPROTO_IPV4, has;
+    const char *list = is4 ? "/proc/self/net/ip_tables_names" : "/proc/self/net/ip6_tables_names";
+    const char *module =
+        is4 ? "/sys/module/iptable_filter/initstate" : "/sys/module/ip6table_filter/initstate";
     struct err ignored;
     struct buf names;
-    char *program;
     size_t at;
-    bool has;
 
     if (access(list, F_OK) != 0)
         return false;
     buf_init(&names, NAMES_BYTES);
-    if (file_read(list, &names, &ignored) == 0) {
+    if (file_read(list, &names, &ignored) == 0)
         has = str_find(buf_str(&names), STR("filter\n"), &at);
-    } else {
-        program = realpath("/usr/sbin/iptables", NULL);
-        has = program && strstr(program, "legacy");
-        free(program);
-    }
+    else
+        has = is_default_program() || access(module, F_OK) == 0;
     buf_done(&names);
     return has;
 }
 
 bool legacy_is_used(void)
 {
-    return has_table(NFPROTO_IPV4) || has_table(NFPROTO_IPV6);
+    return is_default_program() || has_table(NFPROTO_IPV4) || has_table(NFPROTO_IPV6);
 }
 
 /* The requests of IPv6 have the same numbers and layout. */

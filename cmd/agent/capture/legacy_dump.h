@@ -2,7 +2,7 @@
  * (nft_dump.h), so that one evaluation serves both.
  *
  * Which:     asking for a table creates it, so they are read only if /proc lists them, or, without
- *            root, if the host's iptables is the legacy one.
+ *            root, if their module is loaded or the host's iptables is the legacy one.
  * Threads:   any; reading waits for the kernel.
  * Source:    <linux/netfilter_ipv4/ip_tables.h>, <linux/netfilter_ipv6/ip6_tables.h>.
  */
@@ -20,7 +20,7 @@ struct legacy_table {
     struct str entries;
 };
 
-bool legacy_is_used(void);
+bool legacy_is_used(void); /* its rules change without an event */
 /* Appends the chains and rules of both families. Returns 0 or an errno; EINTR says that the rules
  * changed meanwhile. */
 int legacy_dump(struct buf *out) MUST_USE;

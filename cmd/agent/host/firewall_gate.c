@@ -242,6 +242,7 @@ static bool renew_rules(struct firewall_gate *g)
         return false;
     ruleset_free(g->rules);
     g->rules = rules;
+    g->undecided_until_ms = 0;
     return true;
 }
 
