@@ -9,65 +9,9 @@
 #include <linux/netfilter/nf_conntrack_common.h>
 #include <linux/netfilter/nf_conntrack_tuple_common.h>
 #include <linux/netfilter/nf_tables.h>
-#include <linux/netfilter/nf_tables_compat.h>
-#include <linux/netfilter/xt_addrtype.h>
-#include <linux/netfilter/xt_conntrack.h>
-#include <linux/netfilter/xt_iprange.h>
-#include <linux/netfilter/xt_multiport.h>
-#include <linux/netfilter/xt_owner.h>
-#include <linux/netfilter/xt_pkttype.h>
-#include <linux/netfilter/xt_recent.h>
-#include <linux/netfilter/xt_set.h>
-#include <linux/netfilter/xt_tcpudp.h>
 #include <linux/rtnetlink.h>
 
-#define REGISTER_BYTES 80u
-#define TCP_SYN        0x02u
-#define SOURCE_PORT    50000u /* ephemeral for Linux and for IANA */
-#define STATE_NEW      NF_CT_STATE_BIT(IP_CT_NEW)
-
-struct machine {
-    const struct nft_object *rule;
-    struct str sets;
-    const struct rule_packet *packet;
-    uint8_t registers[REGISTER_BYTES];
-    bool is_known[REGISTER_BYTES];
-    bool begins_value[REGISTER_BYTES];
-    bool is_mismatch;
-    struct rule_result result;
-};
-
-static void require(struct machine *m, bool holds)
-{
-    m->is_mismatch |= !holds;
-}
-
-static void give_up(struct machine *m)
-{
-    m->result.is_uncertain = m->result.has_unknown = true;
-}
-
-static void give_up_on_destination(struct machine *m)
-{
-    give_up(m);
-    m->result.tests_destination = m->result.has_unknown_destination = true;
-}
-
-/* Only a packet that a program of this host sends has a user. */
-static void lack_user(struct machine *m)
-{
-    m->result.has_unknown |= m->packet && m->packet->in.index == 0;
-}
-
-static struct str address_bytes(const struct addr *a)
-{
-    return (struct str){(const char *)a->ip, a->family == 4 ? 4 : a->family == 6 ? 16 : 0};
-}
-
-static const struct addr *called_address(const struct rule_packet *p)
-{
-    return p->called.family ? &p->called : &p->to;
-}
+#include "cmd/agent/capture/rule_parts.h"
 
 /* ---- registers ---- */
 
@@ -301,12 +245,6 @@ static void run_bitwise(struct machine *m, struct str data)
 
 /* ---- expressions that test and decide ---- */
 
-static void decide(struct machine *m, int32_t verdict)
-{
-    m->result.has_verdict = verdict != NFT_CONTINUE && verdict != NFT_BREAK;
-    m->result.verdict = verdict;
-}
-
 static void take_verdict(struct machine *m, struct str verdict)
 {
     decide(m, (int32_t)(uint32_t)nft_number(verdict, NFTA_VERDICT_CODE));
@@ -435,225 +373,16 @@ static void run_lookup(struct machine *m, struct str data)
             m, nft_attribute(nft_attribute(s.element, NFTA_SET_ELEM_DATA), NFTA_DATA_VERDICT));
 }
 
-/* ---- matches and targets of iptables ---- */
-
-static void match_tcp(struct machine *m, const struct rule_packet *p, const void *options)
-{
-    const struct xt_tcp *t = options;
-
-    if (t->option)
-        give_up(m);
-    require(m, (t->spts[0] <= SOURCE_PORT && SOURCE_PORT <= t->spts[1]) ==
-                   !(t->invflags & XT_TCP_INV_SRCPT));
-    require(m, (t->dpts[0] <= p->to.port && p->to.port <= t->dpts[1]) ==
-                   !(t->invflags & XT_TCP_INV_DSTPT));
-    require(m, ((TCP_SYN & t->flg_mask) == t->flg_cmp) == !(t->invflags & XT_TCP_INV_FLAGS));
-}
-
-static void match_ports(struct machine *m, const struct rule_packet *p, const void *options)
-{
-    const struct xt_multiport_v1 *ports = options;
-    bool has = (ports->flags != XT_MULTIPORT_SOURCE && nft_multiport_has(ports, p->to.port)) ||
-               (ports->flags != XT_MULTIPORT_DESTINATION && nft_multiport_has(ports, SOURCE_PORT));
-
-    require(m, has == !ports->invert);
-}
-
-static void match_owner(struct machine *m, const struct rule_packet *p, const void *options)
-{
-    const struct xt_owner_match_info *o = options;
-
-    if (o->match & ~(XT_OWNER_UID | XT_OWNER_SOCKET))
-        give_up(m);
-    require(m, !(o->match & o->invert & XT_OWNER_SOCKET));
-    if (p->user == RULE_NO_USER) {
-        m->result.is_uncertain = true;
-        lack_user(m);
-    } else if (o->match & XT_OWNER_UID) {
-        require(m, (o->uid_min <= p->user && p->user <= o->uid_max) == !(o->invert & XT_OWNER_UID));
-    }
-}
-
-static void match_between(struct machine *m, const struct addr *a, const void *low,
-                          const void *high, bool is_inverted)
-{
-    size_t bytes = address_bytes(a).n;
-
-    if (bytes == 0)
-        m->result.is_uncertain = true;
-    else
-        require(m,
-                (memcmp(a->ip, low, bytes) >= 0 && memcmp(a->ip, high, bytes) <= 0) != is_inverted);
-}
-
-static void match_range(struct machine *m, const struct rule_packet *p, const void *options)
-{
-    const struct xt_iprange_mtinfo *r = options;
-
-    m->result.tests_destination |= (r->flags & IPRANGE_DST) != 0;
-    if (r->flags & IPRANGE_SRC)
-        match_between(m, &p->from, &r->src_min, &r->src_max, r->flags & IPRANGE_SRC_INV);
-    if (r->flags & IPRANGE_DST)
-        match_between(m, &p->to, &r->dst_min, &r->dst_max, r->flags & IPRANGE_DST_INV);
-}
-
-static void match_block(struct machine *m, const struct addr *a, const union nf_inet_addr *base,
-                        const union nf_inet_addr *mask, bool is_inverted)
-{
-    union nf_inet_addr low, high;
-
-    for (size_t i = 0; i < COUNT(low.all); i++) {
-        low.all[i] = base->all[i] & mask->all[i];
-        high.all[i] = base->all[i] | ~mask->all[i];
-    }
-    match_between(m, a, &low, &high, is_inverted);
-}
-
-static void match_connection(struct machine *m, const struct rule_packet *p, const void *options)
-{
-    const unsigned computed = XT_CONNTRACK_STATE | XT_CONNTRACK_STATE_ALIAS | XT_CONNTRACK_ORIGSRC |
-                              XT_CONNTRACK_ORIGDST | XT_CONNTRACK_ORIGDST_PORT |
-                              XT_CONNTRACK_DIRECTION;
-    const struct xt_conntrack_mtinfo3 *c = options;
-    const struct addr *called = called_address(p);
-    unsigned state = STATE_NEW | (p->called.family ? XT_CONNTRACK_STATE_DNAT : 0);
-    unsigned flags = c->match_flags, inverted = c->invert_flags;
-
-    m->result.tests_destination |= (flags & (XT_CONNTRACK_ORIGDST | XT_CONNTRACK_REPLSRC)) != 0;
-    m->result.has_unknown_destination |= (flags & XT_CONNTRACK_REPLSRC) != 0;
-    if (flags & ~computed)
-        give_up(m);
-    if (flags & XT_CONNTRACK_STATE)
-        require(m, !(c->state_mask & state) != !(inverted & XT_CONNTRACK_STATE));
-    if (flags & XT_CONNTRACK_DIRECTION)
-        require(m, !(inverted & XT_CONNTRACK_DIRECTION));
-    if (flags & XT_CONNTRACK_ORIGSRC)
-        match_block(m, &p->from, &c->origsrc_addr, &c->origsrc_mask,
-                    inverted & XT_CONNTRACK_ORIGSRC);
-    if (flags & XT_CONNTRACK_ORIGDST)
-        match_block(m, called, &c->origdst_addr, &c->origdst_mask, inverted & XT_CONNTRACK_ORIGDST);
-    if (flags & XT_CONNTRACK_ORIGDST_PORT)
-        require(m, (c->origdst_port <= called->port && called->port <= c->origdst_port_high) ==
-                       !(inverted & XT_CONNTRACK_ORIGDST_PORT));
-}
-
-static void match_type(struct machine *m, const struct rule_packet *p, const void *options)
-{
-    const struct xt_addrtype_info_v1 *t = options;
-
-    if (t->source || (t->flags & ~(unsigned)XT_ADDRTYPE_INVERT_DEST))
-        give_up(m);
-    else
-        require(m, !(t->dest & BIT(p->is_to_host ? RTN_LOCAL : RTN_UNICAST)) !=
-                       !(t->flags & XT_ADDRTYPE_INVERT_DEST));
-}
-
-static void match_packet_type(struct machine *m, const struct rule_packet *p, const void *options)
-{
-    const struct xt_pkttype_info *t = options;
-
-    (void)p;
-    require(m, (t->pkttype == PACKET_HOST) == !t->invert);
-}
-
-#define RECENT_BYTES offsetof(struct xt_recent_mtinfo, name)
-
-static void match_recent(struct machine *m, const struct rule_packet *p, const void *options)
-{
-    struct xt_recent_mtinfo r;
-
-    (void)p;
-    memcpy(&r, options, RECENT_BYTES);
-    require(m, !(r.check_set & XT_RECENT_SET) != !r.invert);
-}
-
-/* Later revisions append options for counters, which are left out. */
-static void match_set(struct machine *m, const struct rule_packet *p, const void *options)
-{
-    const struct xt_set_info *s = options;
-    const struct addr *ip = s->flags & IPSET_DIM_ONE_SRC ? &p->from : &p->to;
-    bool is_source_port = s->dim <= IPSET_DIM_MAX && (s->flags & BIT(s->dim));
-    enum ipset_answer answer = IPSET_UNKNOWN;
-
-    m->result.tests_destination |= ip == &p->to;
-    if (ip->family == 0) {
-        m->result.is_uncertain = true;
-        return;
-    }
-    if (p->in_ipset)
-        answer = p->in_ipset(s->index, s->dim, ip, is_source_port ? SOURCE_PORT : p->to.port);
-    if (answer == IPSET_UNKNOWN)
-        give_up_on_destination(m);
-    else
-        require(m, (answer == IPSET_HAS) == !(s->flags & IPSET_INV_MATCH));
-}
-
-static const struct {
-    const char *name;
-    int64_t revision;
-    size_t bytes;
-    void (*match)(struct machine *m, const struct rule_packet *p, const void *options);
-} matches[] = {
-    {"tcp", 0, sizeof(struct xt_tcp), match_tcp},
-    {"multiport", 1, sizeof(struct xt_multiport_v1), match_ports},
-    {"owner", 1, sizeof(struct xt_owner_match_info), match_owner},
-    {"iprange", 1, sizeof(struct xt_iprange_mtinfo), match_range},
-    {"conntrack", 3, sizeof(struct xt_conntrack_mtinfo3), match_connection},
-    {"addrtype", 1, sizeof(struct xt_addrtype_info_v1), match_type},
-    {"pkttype", 0, sizeof(struct xt_pkttype_info), match_packet_type},
-    {"recent", 1, RECENT_BYTES, match_recent},
-    {"set", 3, sizeof(struct xt_set_info), match_set},
-    {"set", 4, sizeof(struct xt_set_info), match_set},
-};
-
-static void run_match(struct machine *m, struct str data)
-{
-    static const struct rule_packet any = {.user = RULE_NO_USER};
-    struct str name = nft_name(data, NFTA_MATCH_NAME), bytes = nft_attribute(data, NFTA_MATCH_INFO);
-    struct xt_conntrack_mtinfo3 options; /* the largest */
-
-    for (size_t i = 0; i < COUNT(matches); i++) {
-        if (!str_eq(name, str_from(matches[i].name)) || bytes.n < matches[i].bytes ||
-            nft_number(data, NFTA_MATCH_REV) != matches[i].revision)
-            continue;
-        memcpy(&options, bytes.p, matches[i].bytes);
-        matches[i].match(m, m->packet ? m->packet : &any, &options);
-        m->is_mismatch &= m->packet != NULL;
-        m->result.is_uncertain |= !m->packet;
-        return;
-    }
-    if (str_has_word(STR("limit hashlimit connlimit quota statistic"), name))
-        m->result.is_uncertain = true;
-    else if (str_has_word(STR("rt frag hbh dst"), name)) /* extension headers of IPv6 */
-        require(m, false);
-    else if (str_eq(name, STR("set")))
-        give_up_on_destination(m);
-    else if (!str_eq(name, STR("comment")))
-        give_up(m);
-}
-
-static void run_target(struct machine *m, struct str data)
-{
-    struct str name = nft_name(data, NFTA_TARGET_NAME);
-
-    if (str_eq(name, STR("REJECT"))) {
-        decide(m, NF_DROP);
-    } else if (str_eq(name, STR("NFQUEUE"))) {
-        give_up(m);
-        decide(m, NF_ACCEPT);
-    }
-}
-
 /* ---- a rule ---- */
 
 static const struct {
     const char *name;
     void (*run)(struct machine *m, struct str data);
 } expressions[] = {
-    {"payload", load_payload},     {"meta", load_meta},  {"ct", load_connection},
-    {"bitwise", run_bitwise},      {"cmp", run_compare}, {"range", run_range},
-    {"lookup", run_lookup},        {"match", run_match}, {"target", run_target},
-    {"immediate", run_immediate},  {"fib", load_route},  {"exthdr", load_extension},
+    {"payload", load_payload},     {"meta", load_meta},       {"ct", load_connection},
+    {"bitwise", run_bitwise},      {"cmp", run_compare},      {"range", run_range},
+    {"lookup", run_lookup},        {"match", rule_run_match}, {"target", rule_run_target},
+    {"immediate", run_immediate},  {"fib", load_route},       {"exthdr", load_extension},
     {"byteorder", run_byte_order},
 };
 
