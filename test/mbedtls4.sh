@@ -12,8 +12,9 @@
 #   below leave that case out.
 # - Its reasons for refusing a key or a certificate are less specific, since most errors are PSA's.
 #
-# mesh/base/aes_gcm.c and pki/key_lock.c also use interfaces that 4 withdraws, and pki/mbed.h has the
-# functions whose arguments differ. conda-forge ships no internal headers, so those of 3.6 are used.
+# mesh/base/aes_gcm.c, pki/key_lock.c and pki/signature.c also use interfaces that 4 withdraws, and
+# pki/mbed.h has the functions whose arguments differ. conda-forge ships no internal headers, so those
+# of 3.6 are used.
 set -eu
 cd "$(dirname "$0")/.."
 out=build/mbedtls4 lib=$PWD/build/mbedtls4/conda
@@ -71,9 +72,11 @@ printf '#define MBEDTLS_DECLARE_PRIVATE_IDENTIFIERS\n#include <mbedtls/private/a
 
 programs=$(find test/unit/pki test/unit/proxy/wire -name '*_test.c' ! -name accel_test.c ! -name constant_time_test.c |
     grep -E 'pki/|/(tls|io|mux)' | sed "s,^,$out/,; s,\.c$,,")
+# The library pushes addresses from the global offset table with a relocation that GNU ld 2.40 knows
+# only for calls and jumps. Without --no-relax, it rewrites each such push as a call.
 # shellcheck disable=SC2086
 ${MAKE:-make} -s -j"$(nproc)" ACCEL=0 MBEDTLS= FAST_LINKER= B=$out MBEDINC="-isystem $out/include -isystem $lib/include -DWEFT_PSA_LOCK" \
-    MBEDLIBS="$(printf -- '-Wl,--wrap=%s ' $calls) -Wl,--start-group $archives $out/libpsa_lock.a -Wl,--end-group" \
+    MBEDLIBS="-Wl,--no-relax $(printf -- '-Wl,--wrap=%s ' $calls) -Wl,--start-group $archives $out/libpsa_lock.a -Wl,--end-group" \
     "$@" all $programs
 failed=0
 for program in $programs; do
