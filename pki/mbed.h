@@ -40,6 +40,9 @@ static inline bool mbed_is_pair(const mbedtls_pk_context *public, const mbedtls_
 #define MBED_CONFIGURE_RANDOM(c)  (void)(c)
 #define MBED_IS_RSA(pk)           PSA_KEY_TYPE_IS_RSA(mbedtls_pk_get_key_type(pk))
 
+/* Only a private header declares it. */
+int mbedtls_pk_parse_subpubkey(unsigned char **p, const unsigned char *end, mbedtls_pk_context *pk);
+
 /* mbedtls_pk_check_pair of 4.1.0 refuses every RSA key that was parsed. */
 static inline bool mbed_is_pair(const mbedtls_pk_context *public, const mbedtls_pk_context *private)
 {

@@ -3,6 +3,8 @@
 #include <mbedtls/md.h>
 #include <mbedtls/pk.h>
 
+#include "pki/mbed.h"
+
 static const unsigned char *bytes_of(struct str s)
 {
     return (const unsigned char *)(s.n > 0 ? s.p : "");
