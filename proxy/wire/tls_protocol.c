@@ -158,6 +158,11 @@ int tls_read_record(struct tls *t, void *out, size_t max)
     if (has_used(t, TLS_KEY_BLOCKS_MAX))
         return fail_at_limit(t);
     rc = mbedtls_ssl_read(&t->ssl, out, max);
+#if MBEDTLS_VERSION_MAJOR >= 4
+    /* Version 4 leaves a ticket of TLS 1.3 to the next call, which fails if it is a write. */
+    if (rc == MBEDTLS_ERR_SSL_WANT_READ && t->ssl.state == MBEDTLS_SSL_TLS1_3_NEW_SESSION_TICKET)
+        rc = mbedtls_ssl_read(&t->ssl, out, max);
+#endif
     t->blocks_received += blocks_of(t, rc);
     return rc == MBEDTLS_ERR_SSL_UNEXPECTED_MESSAGE ? receive_key_update(t) : rc;
 }

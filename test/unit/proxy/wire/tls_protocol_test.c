@@ -1,4 +1,5 @@
-/* The limits of keys. The tests set a session's counters to just below a limit. */
+/* Messages after the handshake, and the limits of keys. For the latter, the tests set a session's
+ * counters to just below a limit. */
 #include "mesh/os/problems.h"
 #include "proxy/wire/tls_parts.h"
 #include "test/unit/fixtures/tls_world.h"
@@ -57,6 +58,37 @@ static void transfer(struct tls *from, struct tls *to, struct pipe *through, siz
     CHECK_INT(send_records(from, count), TLS_OK);
     CHECK_INT(receive_records(to, through, &step), count);
     CHECK_INT(step, TLS_AGAIN);
+}
+
+TEST(a_client_of_tls_13_can_write_after_it_has_read_only_a_ticket)
+{
+    const struct tls_options verifies = {.peer = TLS_PEER_REQUIRED, .min_version = 13};
+    const struct tls_options admits_all = {.peer = TLS_PEER_NONE, .min_version = 13};
+    struct tls_tickets *tickets = tls_tickets_new();
+    struct tls_context *client, *server;
+    struct pki_world w;
+    struct creds *creds;
+    enum tls_step step;
+    struct err err;
+    struct pair p;
+
+    pki_world_init(&w, "cluster.local");
+    creds = pki_world_creds(&w, WEB_URI, w.now_ms);
+    client = tls_client_context(creds, &verifies, &err);
+    server = tls_server_context(creds, tickets, &admits_all, &err);
+    pair_init(&p, client, server, "", "");
+    CHECK(pair_shake(&p));
+    CHECK(p.down.at < p.down.b.n); /* the ticket */
+    CHECK_INT(receive_records(p.client, &p.down, &step), 0);
+    CHECK_INT(step, TLS_AGAIN);
+    transfer(p.client, p.server, &p.up, 1);
+    transfer(p.server, p.client, &p.down, 1);
+    pair_done(&p);
+    tls_context_unref(client);
+    tls_context_unref(server);
+    tls_tickets_unref(tickets);
+    creds_unref(creds);
+    pki_world_done(&w);
 }
 
 TEST(tls_13_updates_its_key_in_the_middle_of_a_write)
