@@ -870,6 +870,16 @@ static const char *translated_to_agent(struct script *s)
         .p;
 }
 
+/* The kernel stops translating when the last NAT chain goes with the agent, but keeps the tracked
+ * connections. A SYN from the port of one would count as captured, and reach the application. */
+static void refuse_untranslated(struct script *s, const char *table, const char *verdict)
+{
+    const char *chain = arena_printf(&s->arena, "%s untranslated", table).p;
+
+    reset_chain(s, chain, "type filter hook input priority -1001");
+    rule(s, chain, "%s tcp dport != %u %s", translated_to_agent(s), s->plan->inbound_port, verdict);
+}
+
 /* See bridges.h. The host's firewall has rules for the port that was called, so the packets of a
  * translated connection have that port while they pass the input hook. Only a SYN is translated:
  * connection tracking also takes an older connection for new when it first sees one. The two chains
@@ -1087,6 +1097,8 @@ static void add_guard(struct script *s)
              SYN_FLAGS " == syn %s iifname \"lo\" fib daddr type != local "
                        "reject with tcp reset",
              s->own.is);
+    if (s->plan->filtered_count > 0)
+        refuse_untranslated(s, NFT_GUARD_TABLE, "reject with tcp reset");
     skip_first_packets(s, GUARD_INPUT);
     if (ports)
         add_guarded_ports(s, ports, held, inbound_ports(s, BIT(CAPTURE_CLOSED)));
@@ -1186,6 +1198,7 @@ void nft_script_backstop(const struct capture_plan *p, const char *table, struct
     reset_chain(&s, output, "type filter hook output priority 1");
     if (ports)
         rule(&s, input, SYN_FLAGS " == syn tcp dport %s jump strict", ports);
+    refuse_untranslated(&s, arena_printf(&s.arena, "inet %s", table).p, "drop");
     skip_own_calls(&s, strict);
     skip_first_packets(&s, strict);
     if (unserved)
