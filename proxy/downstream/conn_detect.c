@@ -139,10 +139,8 @@ enum conn_state conn_on_accept(struct conn *c)
         return refuse(c, OUTCOME_LOOP);
     if (!c->client.worker->snap)
         return park(c, STR_NONE);
+    client_find_owner(&c->client, c->io->watch.fd);
     rules = client_snap(&c->client);
-    if (!rules && c->client.owner.state == OWNER_GONE &&
-        owner_read_syn(c->io->watch.fd, &c->client.owner))
-        rules = client_snap(&c->client);
     if (!rules)
         return refuse(c, OUTCOME_NO_OWNER);
     c->snap = snap_ref(rules);

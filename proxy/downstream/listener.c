@@ -173,7 +173,7 @@ void listeners_trim(struct worker *w)
 
         next = at->next;
         if (l->kind == SOCKET_OUTBOUND)
-            owner_keep_syn(l->watch.fd, w->snap->root->caller_count > 0);
+            owner_keep_syn(l->watch.fd);
         if (l->kind == SOCKET_BOUND && !snapshot_bound(w->snap->root, &l->at))
             listener_close(l);
     }

@@ -83,6 +83,19 @@ static struct snap *find_part(struct client *c, struct snap *whole)
     return doubt > closest ? NULL : best;
 }
 
+void client_find_owner(struct client *c, int fd)
+{
+    const struct snapshot *s = c->worker->snap->root;
+    bool is_gated = c->socket == SOCKET_OUTBOUND &&
+                    (atomic_load(&c->worker->proxy->gate.kinds) & BIT(GATE_FROM_HOST));
+
+    if (!is_gated && (s->caller_count == 0 || !is_outbound(c, s)))
+        return;
+    find_owner(c);
+    if (c->owner.state == OWNER_GONE)
+        (void)!owner_read_syn(fd, &c->owner); /* else it stays unknown */
+}
+
 struct snap *client_snap(struct client *c)
 {
     struct snap *whole = c->worker->snap;
@@ -182,9 +195,8 @@ struct str client_server_name(const struct client *c)
 }
 
 /* The firewall has seen a call by address as it is. */
-static bool passes_gate(void *arg, const struct addr *endpoint)
+static bool is_admitted(struct client *c, const struct addr *endpoint)
 {
-    struct client *c = arg;
     const struct gate *gate = &c->worker->proxy->gate;
     unsigned kinds = atomic_load(&gate->kinds);
     struct gate_call call;
@@ -204,6 +216,24 @@ static bool passes_gate(void *arg, const struct addr *endpoint)
         call.from = c->info.balancer;
     }
     return !(kinds & BIT(call.kind)) || gate->admits(gate->arg, &call);
+}
+
+/* A reload of the firewall does not end open connections, so theirs outlast a short refusal. */
+static bool passes_gate(void *arg, const struct addr *endpoint)
+{
+    struct client *c = arg;
+    int64_t now_ms;
+
+    if (is_admitted(c, endpoint)) {
+        c->admitted = *endpoint;
+        c->refused_ms = 0;
+        return true;
+    }
+    if (!addr_eq(endpoint, &c->admitted))
+        return false;
+    now_ms = loop_now_ms(c->worker->loop);
+    c->refused_ms = c->refused_ms ? c->refused_ms : now_ms;
+    return now_ms - c->refused_ms < GATE_GRACE_MS;
 }
 
 enum outcome client_pick(struct client *c, const struct cluster *cluster,

@@ -27,7 +27,9 @@ struct client {
     const struct snapshot *rules; /* the snapshot for which `current` is cached; NULL: none */
     const struct listener *current;
     struct trust trust;
-    struct owner owner; /* the calling program; looked up on demand */
+    struct addr admitted; /* the last endpoint that the firewall has let it call */
+    int64_t refused_ms;   /* since when that is refused; 0: it is not */
+    struct owner owner;   /* the calling program; looked up on demand */
     /* the caller's part of the snapshot; NULL until looked up, and after a swap */
     struct snap *snap;
     struct codec *codec;        /* NULL: none yet, or it speaks no HTTP */
@@ -39,6 +41,8 @@ void client_set_identity(struct client *c, struct str uri);
 /* Store a copy of the client's labels (peer_labels.h). False if they are malformed. */
 bool client_set_labels(struct client *c, struct str message) MUST_USE;
 void client_copy_labels(struct client *c, const struct client *from);
+/* Look the calling program up, if identities or the firewall need it. `fd` is the connection. */
+void client_find_owner(struct client *c, int fd);
 /* The worker's snapshot, or this caller's part of it. NULL if the caller closed its socket before
  * it could be identified. */
 struct snap *client_snap(struct client *c);

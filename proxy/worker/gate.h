@@ -12,6 +12,9 @@
 #include "mesh/base/addr.h"
 
 #define GATE_NO_USER UINT32_MAX
+/* Limit (Capture): Time for which an open connection may still call its last endpoint after the
+ * firewall begins to refuse that. If exceeded: 403. */
+#define GATE_GRACE_MS 10000
 
 enum gate_kind { GATE_FROM_HOST, GATE_FROM_CONTAINER, GATE_INBOUND };
 

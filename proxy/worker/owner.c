@@ -113,9 +113,9 @@ struct owner owner_find(struct owners *o, const struct addr *caller, const struc
 #define IP6_BYTES 40u
 #define ACK_AT    8u /* in TCP's header */
 
-void owner_keep_syn(int listening, bool keeps)
+void owner_keep_syn(int listening)
 {
-    int on = keeps;
+    int on = 1;
 
     /* if this fails, such connections are refused */
     (void)setsockopt(listening, IPPROTO_TCP, TCP_SAVE_SYN, &on, sizeof(on));

@@ -2,7 +2,7 @@
  * and its control group, which gives the systemd unit.
  *
  * Flow:      proxy/http/client.c looks the owner up once per connection, and only if a service
- *            names its callers (mesh/schema/caller_key.h).
+ *            names its callers (mesh/schema/caller_key.h) or the firewall may refuse it (gate.h).
  * Closed:    a program may close its socket before the look-up. If the owner cannot be determined,
  *            the connection gets no identity rather than that of another caller.
  * Containers: sockets in other network namespaces are not visible, so containers are identified by
@@ -46,7 +46,7 @@ struct owner owner_find(struct owners *o, const struct addr *caller, const struc
 /* Read the owner of a closed connection from the saved SYN of `fd`, where capture recorded it
  * (cmd/agent/capture/nft.c). */
 bool owner_read_syn(int fd, struct owner *out) MUST_USE;
-void owner_keep_syn(int listening, bool keeps); /* set TCP_SAVE_SYN */
+void owner_keep_syn(int listening); /* set TCP_SAVE_SYN */
 /* The owner has connected from `caller`. */
 struct owner_match owner_fits(struct owners *o, const struct owner *w, const struct addr *caller,
                               const struct caller_key *k);
