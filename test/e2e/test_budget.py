@@ -252,6 +252,7 @@ def test_readers_that_fit_the_budget_may_pause_and_lose_nothing(w):
 
 @long
 def test_handshakes_with_an_agent_that_hangs_do_not_fill_the_memory(w):
+    earlier = w.shop.agent.text()  # the agents of other tests have written to the same log
     os.kill(w.db.agent.pid, signal.SIGSTOP)
     try:
         crowd = [w.connect("raw") for _ in range(1500)]
@@ -259,7 +260,7 @@ def test_handshakes_with_an_agent_that_hangs_do_not_fill_the_memory(w):
             crowd[0].recv(1)
     finally:
         os.kill(w.db.agent.pid, signal.SIGCONT)
-    assert "memory is short" not in w.shop.agent.text()
+    assert "memory is short" not in w.shop.agent.text().removeprefix(earlier)
     wait_until("status says so", lambda: "waited for memory for their TLS handshakes" in w.shop.weft("status").stdout)
     w.shop.mesh.wait_service(w.shop, f"http://raw:{PORTS['raw']}/1")
 
