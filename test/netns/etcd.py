@@ -294,6 +294,10 @@ class Relay:
         """Deliver a request, and nothing that etcd sends on that connection from then on."""
         self._arm("drop", size, others, spared)
 
+    def drop_all_answers(self):
+        """The same, and what etcd sends on other connections, such as a watch, waits until release()."""
+        self._arm("drop all", 600, False, 0)
+
     def refuse(self):
         """Close new connections until release(), and leave the others alone."""
         self.struck.set()
@@ -359,10 +363,11 @@ class Relay:
                 return
             server.sendall(data)
 
-    @staticmethod
-    def _answers(server, client, muted):
+    def _answers(self, server, client, muted):
         try:
             while data := server.recv(1 << 20):
+                if self.fault == "drop all" and self.struck.is_set():
+                    self.released.wait()
                 if not muted.is_set():
                     client.sendall(data)
             client.shutdown(socket.SHUT_RDWR)
