@@ -492,7 +492,7 @@ static int open_capture(struct agent *a, struct err *err)
     a->containers = containers_new(&a->state);
     a->parts.container_guard =
         container_guard_new(&a->state, a->containers, a->parts.container_services);
-    a->parts.firewall_gate = firewall_gate_new(&a->state, containers_exist(a->containers));
+    a->parts.firewall_gate = firewall_gate_new(&a->state);
     a->parts.self_test = self_test_new(&a->state, a->containers);
     a->direct = direct_new(proxy_plaintext(a->state.proxy));
     a->reversed_flows = reversed_flows_new(a->state.loop);

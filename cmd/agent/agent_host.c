@@ -16,6 +16,7 @@
 #include "cmd/agent/host/container_guard.h"
 #include "cmd/agent/host/container_services.h"
 #include "cmd/agent/host/containers.h"
+#include "cmd/agent/host/firewall_gate.h"
 #include "cmd/agent/host/direct.h"
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/host_addresses.h"
@@ -500,7 +501,7 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     struct pairs pairs = {.list = mem_array(CAPTURE_SERVICE_MAX, sizeof(struct addr)),
                           .blocks = mem_array(CAPTURE_BLOCK_MAX, sizeof(struct capture_block))};
     struct capture_dns dns[CAPTURE_DNS_MAX];
-    uint32_t callers[LIMIT_SERVICES_PER_HOST];
+    uint32_t callers[LIMIT_SERVICES_PER_HOST + FIREWALL_GATE_USERS_MAX];
     int rc = 0;
 
     memset(&plan, 0, sizeof(plan)); /* what is between the members counts, too */
@@ -530,11 +531,12 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     plan.callers = callers;
     plan.caller_count =
         caller_keys_list_users(a->state.self.services, a->state.self.service_count, callers);
+    plan.caller_count = firewall_gate_add_users(a->parts.firewall_gate, callers, plan.caller_count);
     containers_set_listed(a->containers, container_services_listed_ms(a->parts.container_services));
     containers_plan(a->containers, &plan);
     container_services_plan(a->parts.container_services, &plan);
     container_guard_plan(a->parts.container_guard, &plan);
-    container_guard_show_ports(a->parts.container_guard, a->parts.firewall_gate);
+    container_guard_show_ports(a->parts.container_guard, &plan, a->parts.firewall_gate);
     outbound_plan(a->parts.outbound, &plan);
     if (a->parts.names)
         names_plan_bypasses(a->parts.names, &plan);

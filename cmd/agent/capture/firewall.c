@@ -18,7 +18,7 @@
 
 int firewall_read(struct buf *rules, struct err *err)
 {
-    return nft_dump_read(false, rules, err);
+    return nft_dump_read(rules, err);
 }
 
 static int64_t data_attribute(struct str attributes, uint16_t type)

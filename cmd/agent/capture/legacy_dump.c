@@ -359,13 +359,12 @@ static bool is_default_program(void)
     return is;
 }
 
-/* Only root can read the list. The module is loaded when the table is first used. */
+/* Only root can read the list. The lock is made by legacy iptables when it first runs. */
 static bool has_table(uint8_t family)
 {
-    bool is4 = family == NFPROTO_IPV4, has;
-    const char *list = is4 ? "/proc/self/net/ip_tables_names" : "/proc/self/net/ip6_tables_names";
-    const char *module =
-        is4 ? "/sys/module/iptable_filter/initstate" : "/sys/module/ip6table_filter/initstate";
+    const char *list = family == NFPROTO_IPV4 ? "/proc/self/net/ip_tables_names"
+                                              : "/proc/self/net/ip6_tables_names";
+    bool has;
     struct err ignored;
     struct buf names;
     size_t at;
@@ -376,7 +375,7 @@ static bool has_table(uint8_t family)
     if (file_read(list, &names, &ignored) == 0)
         has = str_find(buf_str(&names), STR("filter\n"), &at);
     else
-        has = is_default_program() || access(module, F_OK) == 0;
+        has = is_default_program() || access("/run/xtables.lock", F_OK) == 0;
     buf_done(&names);
     return has;
 }

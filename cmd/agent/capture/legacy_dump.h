@@ -2,7 +2,7 @@
  * (nft_dump.h), so that one evaluation serves both.
  *
  * Which:     asking for a table creates it, so they are read only if /proc lists them, or, without
- *            root, if their module is loaded or the host's iptables is the legacy one.
+ *            root, if legacy iptables has run or is the host's default.
  * Threads:   any; reading waits for the kernel.
  * Source:    <linux/netfilter_ipv4/ip_tables.h>, <linux/netfilter_ipv6/ip6_tables.h>.
  */

@@ -103,7 +103,7 @@ static int dump(int fd, unsigned type, const struct nft_object *set, struct buf 
     return nft_query(fd, &request, out);
 }
 
-static int dump_sets(int fd, bool has_all_sets, struct buf *out)
+static int dump_sets(int fd, struct buf *out)
 {
     struct nft_object set;
     struct buf sets;
@@ -113,9 +113,9 @@ static int dump_sets(int fd, bool has_all_sets, struct buf *out)
     buf_init(&sets, out->max);
     error = dump(fd, NFT_MSG_GETSET, NULL, &sets);
     rest = buf_str(&sets);
+    buf_add(out, rest);
     while (!error && nft_next_object(&rest, NFT_MSG_NEWSET, &set)) {
-        if (nft_number(set.attributes, NFTA_SET_KEY_LEN) == sizeof(uint16_t) ||
-            (has_all_sets && nft_is_foreign(&set)))
+        if (nft_number(set.attributes, NFTA_SET_KEY_LEN) == sizeof(uint16_t))
             error = dump(fd, NFT_MSG_GETSETELEM, &set, out);
     }
     out->failed |= sets.failed;
@@ -123,7 +123,7 @@ static int dump_sets(int fd, bool has_all_sets, struct buf *out)
     return error == ENOENT ? EINTR : error;
 }
 
-static int dump_all(int fd, bool has_all_sets, struct buf *rules)
+static int dump_all(int fd, struct buf *rules)
 {
     int error = legacy_dump(rules);
 
@@ -136,10 +136,10 @@ static int dump_all(int fd, bool has_all_sets, struct buf *rules)
         error = dump(fd, NFT_MSG_GETCHAIN, NULL, rules);
     if (!error)
         error = dump(fd, NFT_MSG_GETRULE, NULL, rules);
-    return error ? error : dump_sets(fd, has_all_sets, rules);
+    return error ? error : dump_sets(fd, rules);
 }
 
-int nft_dump_read(bool has_all_sets, struct buf *rules, struct err *err)
+int nft_dump_read(struct buf *rules, struct err *err)
 {
     int fd = nft_socket_open(err), error = EINTR;
 
@@ -147,7 +147,7 @@ int nft_dump_read(bool has_all_sets, struct buf *rules, struct err *err)
         return -1;
     for (unsigned i = 0; i < READ_ATTEMPTS && error == EINTR; i++) {
         buf_clear(rules);
-        error = dump_all(fd, has_all_sets, rules);
+        error = dump_all(fd, rules);
     }
     (void)close(fd);
     errno = error;

@@ -18,9 +18,9 @@ struct nft_object {
     struct str attributes;
 };
 
-/* All tables, chains and rules, and the sets of ports. Other sets can be huge, and are read only on
- * request. ERR_DENIED: only root sees them. */
-int nft_dump_read(bool has_all_sets, struct buf *rules, struct err *err) MUST_USE;
+/* All tables, chains, rules and sets, and the elements of the sets of ports. For other
+ * elements see kernel_sets.h. ERR_DENIED: only root sees them. */
+int nft_dump_read(struct buf *rules, struct err *err) MUST_USE;
 
 /* A number that changes with every change of the rules; -1 if the kernel does not tell it. With
  * legacy iptables that takes a reading of its rules. */

@@ -1,5 +1,6 @@
 #include "cmd/agent/capture/rule_match.h"
 
+#include <net/if_arp.h>
 #include <netinet/in.h>
 #include <string.h>
 
@@ -9,8 +10,10 @@
 #include <linux/netfilter/nf_conntrack_common.h>
 #include <linux/netfilter/nf_conntrack_tuple_common.h>
 #include <linux/netfilter/nf_tables.h>
+#include <linux/netfilter/nf_tables_compat.h>
 #include <linux/rtnetlink.h>
 
+#include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/rule_parts.h"
 
 /* ---- registers ---- */
@@ -32,7 +35,6 @@ static void store(struct machine *m, size_t at, struct str value)
     for (size_t i = 0; i < padded && at + i < REGISTER_BYTES; i++) {
         m->registers[at + i] = i < value.n ? (uint8_t)value.p[i] : 0;
         m->is_known[at + i] = value.n > 0;
-        m->begins_value[at + i] = i == 0;
     }
 }
 
@@ -86,6 +88,7 @@ static void load_network(struct machine *m, size_t at, size_t offset, size_t byt
         m->result.tests_destination = true;
         store(m, at, p ? str_sub(address_bytes(&p->to), offset - destination, bytes) : STR_NONE);
     } else if (offset >= source && offset + bytes <= destination) {
+        m->result.tests_source = true;
         store(m, at, p ? str_sub(address_bytes(&p->from), offset - source, bytes) : STR_NONE);
     } else {
         load_unknown(m, at);
@@ -95,7 +98,7 @@ static void load_network(struct machine *m, size_t at, size_t offset, size_t byt
 static void load_payload(struct machine *m, struct str data)
 {
     enum { PORT_OFFSET = 2, FLAGS_OFFSET = 13 };
-    static const uint8_t flags = TCP_SYN;
+    const uint8_t flags = tcp_flags(m->packet);
     size_t at = register_at(data, NFTA_PAYLOAD_DREG);
     int64_t base = nft_number(data, NFTA_PAYLOAD_BASE), bytes = nft_number(data, NFTA_PAYLOAD_LEN);
     int64_t offset = nft_number(data, NFTA_PAYLOAD_OFFSET);
@@ -104,6 +107,8 @@ static void load_payload(struct machine *m, struct str data)
 
     if (base == NFT_PAYLOAD_NETWORK_HEADER && offset >= 0 && bytes > 0)
         load_network(m, at, (size_t)offset, (size_t)bytes);
+    else if (base == NFT_PAYLOAD_LL_HEADER && offset == RULE_MAC_BYTES && bytes == RULE_MAC_BYTES)
+        store(m, at, m->packet ? mac_bytes(m->packet) : STR_NONE);
     else if (is_transport && offset == FLAGS_OFFSET && bytes == sizeof(flags))
         STORE(m, at, flags);
     else if (is_transport && offset == 0 && bytes == sizeof(source_port))
@@ -120,12 +125,14 @@ static void load_meta(struct machine *m, struct str data)
 {
     static const struct rule_packet any = {.user = RULE_NO_USER};
     static const uint8_t tcp = IPPROTO_TCP, unicast = PACKET_HOST;
+    static const uint16_t ethernet = ARPHRD_ETHER;
     const struct rule_packet *p = m->packet ? m->packet : &any;
     uint16_t protocol = htons(p->to.family == 4 ? ETH_P_IP : ETH_P_IPV6);
     uint8_t family = p->to.family == 4 ? NFPROTO_IPV4 : NFPROTO_IPV6;
     size_t at = register_at(data, NFTA_META_DREG);
     int64_t key = nft_number(data, NFTA_META_KEY);
 
+    m->result.tests_user |= key == NFT_META_SKUID;
     if (key == NFT_META_NFPROTO)
         STORE(m, at, family);
     else if (key == NFT_META_IIF || key == NFT_META_OIF)
@@ -138,6 +145,9 @@ static void load_meta(struct machine *m, struct str data)
         STORE(m, at, tcp);
     else if (key == NFT_META_PROTOCOL)
         STORE(m, at, protocol);
+    else if (key == NFT_META_IIFTYPE)
+        store(m, at,
+              p->has_mac ? (struct str){(const char *)&ethernet, sizeof(ethernet)} : STR_NONE);
     else if (key == NFT_META_PKTTYPE)
         STORE(m, at, unicast);
     else if (at < REGISTER_BYTES) /* otherwise it sets a value */
@@ -152,18 +162,20 @@ static void load_meta(struct machine *m, struct str data)
 
 static void load_connection(struct machine *m, struct str data)
 {
-    static const uint32_t state = STATE_NEW;
+    const uint32_t state =
+        m->packet && m->packet->is_answer ? NF_CT_STATE_UNTRACKED_BIT : STATE_NEW;
     static const uint8_t direction = IP_CT_DIR_ORIGINAL, tcp = IPPROTO_TCP;
     const struct rule_packet *p = m->packet;
     size_t at = register_at(data, NFTA_CT_DREG);
     int64_t key = nft_number(data, NFTA_CT_KEY);
     bool is_original = nft_number(data, NFTA_CT_DIRECTION) == 0;
-    uint32_t status = p && p->called.family ? IPS_DST_NAT : 0;
+    uint32_t status = p && p->is_translated ? IPS_DST_NAT : 0;
     uint16_t port = p ? htons(called_address(p)->port) : 0;
     bool is_address = key == NFT_CT_DST_IP || key == NFT_CT_DST_IP6;
 
     m->result.tests_destination |= is_address || key == NFT_CT_DST;
     m->result.has_unknown_destination |= key == NFT_CT_DST;
+    m->result.tests_source |= is_original && (key == NFT_CT_SRC_IP || key == NFT_CT_SRC_IP6);
     if (key == NFT_CT_STATE)
         STORE(m, at, state);
     else if (key == NFT_CT_DIRECTION)
@@ -248,7 +260,7 @@ static void run_bitwise(struct machine *m, struct str data)
 static void take_verdict(struct machine *m, struct str verdict)
 {
     decide(m, (int32_t)(uint32_t)nft_number(verdict, NFTA_VERDICT_CODE));
-    m->result.chain = nft_name(verdict, NFTA_VERDICT_CHAIN);
+    str_fit(m->result.chain, sizeof(m->result.chain), nft_name(verdict, NFTA_VERDICT_CHAIN));
 }
 
 static void run_immediate(struct machine *m, struct str data)
@@ -286,91 +298,57 @@ static void run_range(struct machine *m, struct str data)
         require(m, (low >= 0 && high <= 0) == (nft_number(data, NFTA_RANGE_OP) == NFT_RANGE_EQ));
 }
 
-/* In a set of intervals the nearest element at or below the key decides: it begins an interval, or
- * is the first key behind one. */
-struct search {
-    size_t at;
-    struct str nearest, element, catch_all;
-    bool is_exact, is_end, has_intervals, is_undecided;
-};
-
-/* An element that concatenates intervals has the lowest and the highest value of each part. */
-static bool is_within(const struct machine *m, size_t at, struct str low, struct str high)
+static bool find_set(const struct machine *m, struct str name, struct nft_object *set)
 {
-    size_t end;
+    struct str rest = m->sets;
 
-    for (size_t start = 0; start < low.n; start = end) {
-        const uint8_t *part = m->registers + at + start;
-
-        for (end = start + 1; end < low.n && !m->begins_value[at + end];)
-            end++;
-        if (memcmp(part, low.p + start, end - start) < 0 ||
-            memcmp(part, high.p + start, end - start) > 0)
-            return false;
+    while (nft_next_object(&rest, NFT_MSG_NEWSET, set)) {
+        if (set->family == m->rule->family && str_eq(set->table, m->rule->table) &&
+            str_eq(nft_name(set->attributes, NFTA_SET_NAME), name))
+            return true;
     }
-    return true;
+    return false;
 }
 
-static void consider(struct machine *m, struct str element, struct search *s)
+/* The rule is uncertain if the answer is not known. */
+static enum set_answer look_up(struct machine *m, struct str data, struct buf *element)
 {
-    enum { KEY_END = 10, CATCH_ALL = 2 }; /* newer than Linux 4.18 */
-    struct str key = value_of(element, NFTA_SET_ELEM_KEY), high = value_of(element, KEY_END);
-    int64_t flags = MAX(nft_number(element, NFTA_SET_ELEM_FLAGS), 0);
-    bool ends = flags & NFT_SET_ELEM_INTERVAL_END;
-    int order, nearer;
+    size_t at = register_at(data, NFTA_LOOKUP_SREG), bytes = 0;
+    enum set_answer answer = SET_UNKNOWN;
+    struct nft_object set;
 
-    if (flags & CATCH_ALL) {
-        s->catch_all = element;
-        return;
+    if (m->packet && find_set(m, nft_name(data, NFTA_LOOKUP_SET), &set))
+        bytes = (size_t)MAX(nft_number(set.attributes, NFTA_SET_KEY_LEN), 0);
+    if (!m->packet || (bytes > 0 && !is_known(m, at, bytes))) {
+        m->result.is_uncertain = true;
+        return SET_UNKNOWN;
     }
-    s->has_intervals |= ends;
-    s->is_undecided |= !order_of(m, s->at, key, &order);
-    if (s->is_undecided || order < 0)
-        return;
-    if (high.n == key.n && is_within(m, s->at, key, high))
-        order = 0;
-    if (s->is_exact && order != 0)
-        return;
-    nearer = order == 0 && !s->is_exact ? 1 : str_cmp(key, s->nearest);
-    if (nearer < 0 || (nearer == 0 && ends))
-        return;
-    s->nearest = key;
-    s->element = element;
-    s->is_exact = order == 0;
-    s->is_end = ends;
+    if (bytes > 0 && m->packet->asks_kernel)
+        answer = kernel_test_nft_set(&set, (struct str){(const char *)m->registers + at, bytes},
+                                     element);
+    if (answer == SET_UNKNOWN)
+        give_up_on_destination(m);
+    return answer;
 }
 
 static void run_lookup(struct machine *m, struct str data)
 {
-    struct search s = {.at = register_at(data, NFTA_LOOKUP_SREG), .is_end = true};
-    struct str rest = m->sets, name = nft_name(data, NFTA_LOOKUP_SET);
     int64_t target = nft_number(data, NFTA_LOOKUP_DREG);
-    struct nft_object list;
+    enum set_answer answer;
+    struct buf element;
 
-    s.is_undecided = !is_known(m, s.at, 1);
-    while (!s.is_undecided && nft_next_object(&rest, NFT_MSG_NEWSETELEM, &list)) {
-        struct str elements = nft_attribute(list.attributes, NFTA_SET_ELEM_LIST_ELEMENTS), element;
-        uint16_t type;
-
-        if (list.family != m->rule->family || !str_eq(list.table, m->rule->table) ||
-            !str_eq(nft_name(list.attributes, NFTA_SET_ELEM_LIST_SET), name))
-            continue;
-        while (nft_next_attribute(&elements, &type, &element))
-            consider(m, element, &s);
-    }
-    if (s.is_end || !(s.has_intervals || s.is_exact))
-        s.element = s.catch_all;
-    if (s.is_undecided)
-        m->result.is_uncertain = true;
-    else
-        require(m, (s.element.n > 0) == (nft_number(data, NFTA_LOOKUP_FLAGS) != NFT_LOOKUP_F_INV));
+    buf_init(&element, NFT_MESSAGE_BYTES);
+    answer = look_up(m, data, &element);
+    if (answer != SET_UNKNOWN)
+        require(m,
+                (answer == SET_HAS) == (nft_number(data, NFTA_LOOKUP_FLAGS) != NFT_LOOKUP_F_INV));
     if (target > NFT_REG_VERDICT)
         load_unknown(m, register_at(data, NFTA_LOOKUP_DREG));
-    else if (target == NFT_REG_VERDICT && s.is_undecided) /* it may be any verdict */
+    else if (target == NFT_REG_VERDICT && answer == SET_UNKNOWN) /* it may be any verdict */
         decide(m, NF_DROP);
     else if (target == NFT_REG_VERDICT)
-        take_verdict(
-            m, nft_attribute(nft_attribute(s.element, NFTA_SET_ELEM_DATA), NFTA_DATA_VERDICT));
+        take_verdict(m, nft_attribute(buf_str(&element), NFTA_DATA_VERDICT));
+    buf_done(&element);
 }
 
 /* ---- a rule ---- */
@@ -422,8 +400,17 @@ struct rule_result rule_match(const struct nft_object *rule, struct str sets,
     struct machine m = {.rule = rule, .sets = sets, .packet = packet};
     uint16_t type;
 
-    while (!m.is_mismatch && !m.result.has_verdict && nft_next_attribute(&list, &type, &expression))
-        run_expression(&m, nft_name(expression, NFTA_EXPR_NAME),
-                       nft_attribute(expression, NFTA_EXPR_DATA));
+    while (!m.is_mismatch && !m.result.has_verdict &&
+           nft_next_attribute(&list, &type, &expression)) {
+        struct str name = nft_name(expression, NFTA_EXPR_NAME);
+        struct str data = nft_attribute(expression, NFTA_EXPR_DATA);
+
+        run_expression(&m, name, data);
+        m.result.has_unknown |=
+            m.result.tests_source && packet && !packet->from.family && !packet->is_answer;
+        if (m.result.has_unknown && m.result.unknown_name.n == 0)
+            m.result.unknown_name =
+                str_eq(name, STR("match")) ? nft_name(data, NFTA_MATCH_NAME) : name;
+    }
     return m.is_mismatch ? (struct rule_result){0} : m.result;
 }

@@ -9,10 +9,12 @@
 #include <linux/netfilter/nf_conntrack_common.h>
 #include <linux/netfilter/nf_tables.h>
 
+#include "cmd/agent/capture/kernel_sets.h"
 #include "cmd/agent/capture/rule_match.h"
 
 #define REGISTER_BYTES 80u
 #define TCP_SYN        0x02u
+#define TCP_ACK        0x10u
 #define SOURCE_PORT    50000u /* ephemeral for Linux and for IANA */
 #define STATE_NEW      NF_CT_STATE_BIT(IP_CT_NEW)
 
@@ -22,7 +24,6 @@ struct machine {
     const struct rule_packet *packet;
     uint8_t registers[REGISTER_BYTES];
     bool is_known[REGISTER_BYTES];
-    bool begins_value[REGISTER_BYTES];
     bool is_mismatch;
     struct rule_result result;
 };
@@ -52,6 +53,16 @@ static inline void lack_user(struct machine *m)
 static inline struct str address_bytes(const struct addr *a)
 {
     return (struct str){(const char *)a->ip, a->family == 4 ? 4 : a->family == 6 ? 16 : 0};
+}
+
+static inline uint8_t tcp_flags(const struct rule_packet *p)
+{
+    return p && p->is_answer ? TCP_SYN | TCP_ACK : TCP_SYN;
+}
+
+static inline struct str mac_bytes(const struct rule_packet *p)
+{
+    return (struct str){(const char *)p->mac, p->has_mac ? sizeof(p->mac) : 0};
 }
 
 static inline const struct addr *called_address(const struct rule_packet *p)

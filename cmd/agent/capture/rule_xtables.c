@@ -3,11 +3,13 @@
 
 #include <string.h>
 
+#include <linux/if_ether.h>
 #include <linux/if_packet.h>
 #include <linux/netfilter/nf_tables_compat.h>
 #include <linux/netfilter/xt_addrtype.h>
 #include <linux/netfilter/xt_conntrack.h>
 #include <linux/netfilter/xt_iprange.h>
+#include <linux/netfilter/xt_mac.h>
 #include <linux/netfilter/xt_multiport.h>
 #include <linux/netfilter/xt_owner.h>
 #include <linux/netfilter/xt_pkttype.h>
@@ -26,7 +28,7 @@ static void match_tcp(struct machine *m, const struct rule_packet *p, const void
                    !(t->invflags & XT_TCP_INV_SRCPT));
     require(m, (t->dpts[0] <= p->to.port && p->to.port <= t->dpts[1]) ==
                    !(t->invflags & XT_TCP_INV_DSTPT));
-    require(m, ((TCP_SYN & t->flg_mask) == t->flg_cmp) == !(t->invflags & XT_TCP_INV_FLAGS));
+    require(m, ((tcp_flags(p) & t->flg_mask) == t->flg_cmp) == !(t->invflags & XT_TCP_INV_FLAGS));
 }
 
 static void match_ports(struct machine *m, const struct rule_packet *p, const void *options)
@@ -42,6 +44,7 @@ static void match_owner(struct machine *m, const struct rule_packet *p, const vo
 {
     const struct xt_owner_match_info *o = options;
 
+    m->result.tests_user |= (o->match & XT_OWNER_UID) != 0;
     if (o->match & ~(XT_OWNER_UID | XT_OWNER_SOCKET))
         give_up(m);
     require(m, !(o->match & o->invert & XT_OWNER_SOCKET));
@@ -70,6 +73,7 @@ static void match_range(struct machine *m, const struct rule_packet *p, const vo
     const struct xt_iprange_mtinfo *r = options;
 
     m->result.tests_destination |= (r->flags & IPRANGE_DST) != 0;
+    m->result.tests_source |= (r->flags & IPRANGE_SRC) != 0;
     if (r->flags & IPRANGE_SRC)
         match_between(m, &p->from, &r->src_min, &r->src_max, r->flags & IPRANGE_SRC_INV);
     if (r->flags & IPRANGE_DST)
@@ -95,11 +99,13 @@ static void match_connection(struct machine *m, const struct rule_packet *p, con
                               XT_CONNTRACK_DIRECTION;
     const struct xt_conntrack_mtinfo3 *c = options;
     const struct addr *called = called_address(p);
-    unsigned state = STATE_NEW | (p->called.family ? XT_CONNTRACK_STATE_DNAT : 0);
+    unsigned state = (p->is_answer ? XT_CONNTRACK_STATE_UNTRACKED : STATE_NEW) |
+                     (p->is_translated ? XT_CONNTRACK_STATE_DNAT : 0);
     unsigned flags = c->match_flags, inverted = c->invert_flags;
 
     m->result.tests_destination |= (flags & (XT_CONNTRACK_ORIGDST | XT_CONNTRACK_REPLSRC)) != 0;
     m->result.has_unknown_destination |= (flags & XT_CONNTRACK_REPLSRC) != 0;
+    m->result.tests_source |= (flags & XT_CONNTRACK_ORIGSRC) != 0;
     if (flags & ~computed)
         give_up(m);
     if (flags & XT_CONNTRACK_STATE)
@@ -135,15 +141,34 @@ static void match_packet_type(struct machine *m, const struct rule_packet *p, co
     require(m, (t->pkttype == PACKET_HOST) == !t->invert);
 }
 
-#define RECENT_BYTES offsetof(struct xt_recent_mtinfo, name)
+static void match_mac(struct machine *m, const struct rule_packet *p, const void *options)
+{
+    const struct xt_mac_info *o = options;
 
+    if (p->has_mac)
+        require(m, (memcmp(o->srcaddr, p->mac, sizeof(p->mac)) == 0) == !o->invert);
+    else
+        m->result.is_uncertain = true;
+}
+
+/* With a number of hits or seconds, a listed address matches only at some rates. */
 static void match_recent(struct machine *m, const struct rule_packet *p, const void *options)
 {
-    struct xt_recent_mtinfo r;
+    const struct xt_recent_mtinfo *r = options;
+    const struct addr *ip = r->side == XT_RECENT_DEST ? &p->to : &p->from;
+    struct str name = {r->name, strnlen(r->name, sizeof(r->name))};
+    enum set_answer answer = r->check_set & XT_RECENT_SET ? SET_HAS : SET_UNKNOWN;
 
-    (void)p;
-    memcpy(&r, options, RECENT_BYTES);
-    require(m, !(r.check_set & XT_RECENT_SET) != !r.invert);
+    m->result.tests_destination |= ip == &p->to;
+    m->result.tests_source |= ip == &p->from;
+    if (answer == SET_UNKNOWN && ip->family && p->asks_kernel)
+        answer = kernel_test_recent(name, ip);
+    if (!ip->family || (answer == SET_HAS && (r->hit_count || r->seconds)))
+        m->result.is_uncertain = true;
+    else if (answer == SET_UNKNOWN)
+        give_up_on_destination(m);
+    else
+        require(m, (answer == SET_HAS) == !r->invert);
 }
 
 /* Later revisions append options for counters, which are left out. */
@@ -152,19 +177,20 @@ static void match_set(struct machine *m, const struct rule_packet *p, const void
     const struct xt_set_info *s = options;
     const struct addr *ip = s->flags & IPSET_DIM_ONE_SRC ? &p->from : &p->to;
     bool is_source_port = s->dim <= IPSET_DIM_MAX && (s->flags & BIT(s->dim));
-    enum ipset_answer answer = IPSET_UNKNOWN;
+    enum set_answer answer = SET_UNKNOWN;
 
     m->result.tests_destination |= ip == &p->to;
+    m->result.tests_source |= ip == &p->from;
     if (ip->family == 0) {
         m->result.is_uncertain = true;
         return;
     }
-    if (p->in_ipset)
-        answer = p->in_ipset(s->index, s->dim, ip, is_source_port ? SOURCE_PORT : p->to.port);
-    if (answer == IPSET_UNKNOWN)
+    if (p->asks_kernel)
+        answer = kernel_test_ipset(s->index, s->dim, ip, is_source_port ? SOURCE_PORT : p->to.port);
+    if (answer == SET_UNKNOWN)
         give_up_on_destination(m);
     else
-        require(m, (answer == IPSET_HAS) == !(s->flags & IPSET_INV_MATCH));
+        require(m, (answer == SET_HAS) == !(s->flags & IPSET_INV_MATCH));
 }
 
 static const struct {
@@ -180,7 +206,8 @@ static const struct {
     {"conntrack", 3, sizeof(struct xt_conntrack_mtinfo3), match_connection},
     {"addrtype", 1, sizeof(struct xt_addrtype_info_v1), match_type},
     {"pkttype", 0, sizeof(struct xt_pkttype_info), match_packet_type},
-    {"recent", 1, RECENT_BYTES, match_recent},
+    {"mac", 0, sizeof(struct xt_mac_info), match_mac},
+    {"recent", 1, sizeof(struct xt_recent_mtinfo), match_recent},
     {"set", 3, sizeof(struct xt_set_info), match_set},
     {"set", 4, sizeof(struct xt_set_info), match_set},
 };
@@ -189,7 +216,10 @@ void rule_run_match(struct machine *m, struct str data)
 {
     static const struct rule_packet any = {.user = RULE_NO_USER};
     struct str name = nft_name(data, NFTA_MATCH_NAME), bytes = nft_attribute(data, NFTA_MATCH_INFO);
-    struct xt_conntrack_mtinfo3 options; /* the largest */
+    union {
+        struct xt_conntrack_mtinfo3 conntrack;
+        struct xt_recent_mtinfo recent;
+    } options; /* the largest */
 
     for (size_t i = 0; i < COUNT(matches); i++) {
         if (!str_eq(name, str_from(matches[i].name)) || bytes.n < matches[i].bytes ||
@@ -201,7 +231,8 @@ void rule_run_match(struct machine *m, struct str data)
         m->result.is_uncertain |= !m->packet;
         return;
     }
-    if (str_has_word(STR("limit hashlimit connlimit quota statistic"), name))
+    if (str_has_word(STR("limit hashlimit connlimit quota statistic"), name) ||
+        str_has_word(STR("string u32 length tcpmss ttl hl physdev"), name))
         m->result.is_uncertain = true;
     else if (str_has_word(STR("rt frag hbh dst"), name)) /* extension headers of IPv6 */
         require(m, false);

@@ -6,14 +6,17 @@
 
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_tables.h>
+#include <linux/netfilter_ipv4.h>
 
 #include "mesh/base/arena.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 
-#define DEPTH_MAX   64u /* of jumps: nftables allows 16, and legacy iptables any number */
-#define EXCUSED_MAX 64u
-#define KEY_BYTES   (2 * NFT_NAME_MAXLEN + 8u)
+#define DEPTH_MAX 64u /* of jumps: nftables allows 16, and legacy iptables any number */
+/* With it firewalld holds up new connections while it reloads. */
+#define RELOAD_TABLE "firewalld_policy_drop"
+#define EXCUSED_MAX  64u
+#define KEY_BYTES    (2 * NFT_NAME_MAXLEN + 8u)
 
 /* What may become of a packet in a chain. EXCUSED: a refusal that is known not to apply. */
 enum { ACCEPTS = 1, REFUSES = 2, RETURNS = 4, EXCUSED = 8 };
@@ -40,7 +43,7 @@ struct walk {
     const struct ruleset *rules;
     const struct rule_packet *packet;
     unsigned steps;
-    bool is_too_long;
+    bool is_too_long, has_only_bans, tests_user;
     const struct rule *unknown; /* the first one, or for any packet the first about a destination */
     /* The rules and policies that may have refused the packet that has passed. */
     bool collects;
@@ -88,7 +91,7 @@ static void add_chains(struct ruleset *r, struct str rules)
         struct str name = nft_name(o.attributes, NFTA_CHAIN_NAME);
         struct chain *c;
 
-        if (!nft_is_foreign(&o) || is_dormant(rules, &o) ||
+        if (!nft_is_foreign(&o) || is_dormant(rules, &o) || str_eq(o.table, STR(RELOAD_TABLE)) ||
             str_eq(nft_name(o.attributes, NFTA_CHAIN_TYPE), STR("nat")))
             continue;
         c = ARENA_NEW(&r->arena, struct chain);
@@ -135,28 +138,15 @@ void ruleset_free(struct ruleset *r)
     mem_free(r);
 }
 
-static struct ruleset *read_rules(bool has_all_sets, struct err *err)
+struct ruleset *ruleset_read(struct err *err)
 {
     struct ruleset *r = NULL;
     struct buf rules;
 
     buf_init(&rules, RULESET_BYTES);
-    if (nft_dump_read(has_all_sets, &rules, err) == 0)
+    if (nft_dump_read(&rules, err) == 0)
         r = ruleset_new(buf_str(&rules));
     buf_done(&rules);
-    return r;
-}
-
-struct ruleset *ruleset_read(unsigned paths, struct err *err)
-{
-    struct ruleset *r = read_rules(false, err);
-
-    for (enum ruleset_path path = 0; r && path <= RULESET_DOCKER_USER; path++) {
-        if ((paths & BIT(path)) && ruleset_may_refuse(r, path)) {
-            ruleset_free(r);
-            return read_rules(true, err);
-        }
-    }
     return r;
 }
 
@@ -179,7 +169,7 @@ static unsigned take_rule(struct walk *w, const struct chain *c, const struct ru
                           const struct rule_result *r, unsigned depth)
 {
     if (r->verdict == NFT_JUMP || r->verdict == NFT_GOTO)
-        return walk_chain(w, find_chain(w->rules, &c->object, r->chain), depth + 1);
+        return walk_chain(w, find_chain(w->rules, &c->object, str_from(r->chain)), depth + 1);
     if (r->verdict == NF_DROP)
         return refusal(w, &rule->object);
     return r->verdict == NFT_RETURN ? RETURNS : ACCEPTS;
@@ -198,14 +188,16 @@ static unsigned walk_chain(struct walk *w, const struct chain *c, unsigned depth
         if (w->is_too_long)
             return REFUSES;
         r = rule_match(&rule->object, w->rules->sets, w->packet);
-        if (!r.has_verdict)
+        if (!r.has_verdict || (w->has_only_bans && r.verdict == NF_DROP && !r.tests_source))
             continue;
+        w->tests_user |= r.tests_user;
         /* Such a rule says nothing about another destination. */
         w->collects &= !(r.is_uncertain && r.has_unknown_destination);
         has_two_ways = r.is_uncertain && (r.has_unknown || !w->packet);
-        if (has_two_ways && r.has_unknown && !w->unknown && (w->packet || r.tests_destination))
-            w->unknown = rule;
         taken = take_rule(w, c, rule, &r, depth);
+        if (has_two_ways && r.has_unknown && !w->unknown && taken != EXCUSED &&
+            (w->packet || r.tests_destination))
+            w->unknown = rule;
         if (r.is_uncertain && !has_two_ways && (taken & (REFUSES | EXCUSED)))
             continue;
         ends |= r.verdict == NFT_JUMP ? taken & ~(unsigned)RETURNS : taken;
@@ -217,14 +209,17 @@ static unsigned walk_chain(struct walk *w, const struct chain *c, unsigned depth
 
 static bool begins_path(const struct chain *c, enum ruleset_path path)
 {
-    static const int64_t hooks[] = {[RULESET_INPUT] = NF_INET_LOCAL_IN,
-                                    [RULESET_FORWARD] = NF_INET_FORWARD,
-                                    [RULESET_OUTPUT] = NF_INET_LOCAL_OUT};
-    struct str attributes = c->object.attributes;
+    static const int64_t hooks[] = {
+        [RULESET_PREROUTING] = NF_INET_PRE_ROUTING, [RULESET_INPUT] = NF_INET_LOCAL_IN,
+        [RULESET_FORWARD] = NF_INET_FORWARD,        [RULESET_BANS] = NF_INET_FORWARD,
+        [RULESET_OUTPUT] = NF_INET_LOCAL_OUT,       [RULESET_POSTROUTING] = NF_INET_POST_ROUTING};
+    struct str attributes = c->object.attributes, hook = nft_attribute(attributes, NFTA_CHAIN_HOOK);
+    int32_t priority = (int32_t)(uint32_t)nft_number(hook, NFTA_HOOK_PRIORITY);
 
     if (path == RULESET_DOCKER_USER)
         return str_eq(nft_name(attributes, NFTA_CHAIN_NAME), STR("DOCKER-USER"));
-    return nft_number(nft_attribute(attributes, NFTA_CHAIN_HOOK), NFTA_HOOK_HOOKNUM) == hooks[path];
+    return nft_number(hook, NFTA_HOOK_HOOKNUM) == hooks[path] &&
+           (path != RULESET_POSTROUTING || priority < NF_IP_PRI_NAT_SRC);
 }
 
 static enum ruleset_verdict walk_path(struct walk *w, enum ruleset_path path)
@@ -232,8 +227,10 @@ static enum ruleset_verdict walk_path(struct walk *w, enum ruleset_path path)
     uint8_t other = !w->packet ? 0 : w->packet->to.family == 4 ? NFPROTO_IPV6 : NFPROTO_IPV4;
     enum ruleset_verdict verdict = RULESET_ADMITS;
 
+    w->has_only_bans = path == RULESET_BANS;
     for (const struct chain *c = w->rules->chains; c; c = c->next) {
-        bool drops_rest = nft_number(c->object.attributes, NFTA_CHAIN_POLICY) == NF_DROP;
+        bool drops_rest =
+            !w->has_only_bans && nft_number(c->object.attributes, NFTA_CHAIN_POLICY) == NF_DROP;
         unsigned ends;
 
         if (c->object.family == other || !begins_path(c, path))
@@ -256,6 +253,15 @@ bool ruleset_may_refuse(const struct ruleset *r, enum ruleset_path path)
     return walk_path(&(struct walk){.rules = r}, path) != RULESET_ADMITS;
 }
 
+bool ruleset_tests_user(const struct ruleset *r)
+{
+    struct walk w = {.rules = r};
+    bool may_refuse = walk_path(&w, RULESET_OUTPUT) != RULESET_ADMITS;
+
+    may_refuse |= walk_path(&w, RULESET_POSTROUTING) != RULESET_ADMITS;
+    return may_refuse && w.tests_user;
+}
+
 enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path path,
                                    const struct rule_packet *packet,
                                    const struct rule_packet *passed, struct buf *why)
@@ -267,14 +273,23 @@ enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path pa
     if (verdict == RULESET_UNDECIDED && passed && !first.is_too_long) {
         (void)walk_path(&second, path); /* the kernel's verdict is known */
         second.collects = false;
+        second.unknown = NULL;
         second.packet = packet;
         verdict = walk_path(&second, path);
     }
-    if (verdict != RULESET_UNDECIDED)
+    if (verdict != RULESET_UNDECIDED || !why)
         return verdict;
     if (first.unknown && !first.is_too_long) {
-        nft_locate_rule(&first.unknown->object, why);
-        buf_adds(why, " has a condition that the agent cannot compute");
+        const struct rule *rule = (passed && second.unknown ? second : first).unknown;
+        struct rule_result result = rule_match(&rule->object, r->sets, packet);
+
+        nft_locate_rule(&rule->object, why);
+        if (result.tests_user && packet->user == RULE_NO_USER)
+            buf_adds(why, " needs the user of a program that had already closed its connection, "
+                          "which is known only with capture by nftables and from /etc/passwd");
+        else
+            buf_printf(why, " has a condition (%.*s) that the agent cannot compute",
+                       STR_ARG(result.unknown_name));
     } else {
         buf_printf(why, "a packet meets more than %u rules of the firewall", RULESET_STEPS);
     }

@@ -5,7 +5,7 @@
  * such as rate limits, are taken in the packet's favour.
  *
  * Ownership: a ruleset has a copy of the rules, and never changes.
- * Threads:   any; ruleset_read waits for netlink requests.
+ * Threads:   any; reading and judging wait for netlink requests.
  * Limits:    RULESET_BYTES, RULESET_STEPS.
  */
 #pragma once
@@ -17,19 +17,28 @@
 
 struct ruleset;
 
-enum ruleset_path { RULESET_INPUT, RULESET_FORWARD, RULESET_OUTPUT, RULESET_DOCKER_USER };
+enum ruleset_path {
+    RULESET_PREROUTING,
+    RULESET_INPUT,
+    RULESET_FORWARD,
+    RULESET_OUTPUT,
+    RULESET_POSTROUTING, /* the chains before source NAT */
+    RULESET_BANS,        /* forwarding, where only a rule that tests the source address refuses */
+    RULESET_DOCKER_USER,
+};
 enum ruleset_verdict { RULESET_ADMITS, RULESET_REFUSES, RULESET_UNDECIDED };
 
-/* Sets of addresses are read only if a rule on one of the `paths` may refuse a packet. */
-struct ruleset *ruleset_read(unsigned paths, struct err *err) MUST_USE;
+struct ruleset *ruleset_read(struct err *err) MUST_USE;
 /* `rules` is what nft_dump_read returns. */
 struct ruleset *ruleset_new(struct str rules);
 void ruleset_free(struct ruleset *r); /* NULL is fine */
 
 bool ruleset_may_refuse(const struct ruleset *r, enum ruleset_path path); /* any packet */
+/* May the verdict for a program of this host depend on its user? */
+bool ruleset_tests_user(const struct ruleset *r);
 /* `passed` is NULL, or a packet of the same caller that the kernel has admitted on this path. A
  * rule that may have refused that, too, is known not to apply. For an undecided packet, appends to
- * `why` which rule is the cause. */
+ * `why`, unless that is NULL, which rule is the cause. */
 enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path path,
                                    const struct rule_packet *packet,
                                    const struct rule_packet *passed, struct buf *why);

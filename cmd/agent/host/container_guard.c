@@ -151,7 +151,8 @@ static bool uses_iptables(const struct container_guard *g)
     return strcmp(capture_backend(g->agent->capture), "iptables") == 0;
 }
 
-void container_guard_show_ports(const struct container_guard *g, struct firewall_gate *gate)
+void container_guard_show_ports(const struct container_guard *g, const struct capture_plan *plan,
+                                struct firewall_gate *gate)
 {
     struct gate_port ports[LIMIT_SERVICES_PER_HOST];
     size_t n = 0;
@@ -172,7 +173,7 @@ void container_guard_show_ports(const struct container_guard *g, struct firewall
             ports[n++] = (struct gate_port){s->port, s->port, false, *published};
         }
     }
-    firewall_gate_set_ports(gate, g && containers_exist(g->networks), ports, n);
+    firewall_gate_set_ports(gate, plan, ports, n);
 }
 
 static void check_labelled(struct container_guard *g, struct str rules, uint16_t port)

@@ -33,5 +33,6 @@ struct capture_inbound *container_guard_add_ports(struct container_guard *g,
 /* The plan borrows the list until the next call. */
 void container_guard_plan(struct container_guard *g, struct capture_plan *p);
 /* Tells the gate which ports lead to containers past the chains for forwarding. */
-void container_guard_show_ports(const struct container_guard *g, struct firewall_gate *gate);
+void container_guard_show_ports(const struct container_guard *g, const struct capture_plan *plan,
+                                struct firewall_gate *gate);
 void container_guard_problems(struct container_guard *g, struct problems *p);

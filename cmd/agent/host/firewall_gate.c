@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <linux/netfilter/nfnetlink.h>
-#include <net/if.h>
 #include <pthread.h>
 #include <string.h>
 #include <time.h>
@@ -11,26 +10,27 @@
 #include "cmd/agent/capture/legacy_dump.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/ruleset.h"
+#include "cmd/agent/host/firewall_packet.h"
 #include "cmd/agent/host/firewall_report.h"
-#include "cmd/agent/host/route_lookup.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/account.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/offload.h"
 #include "mesh/os/problems.h"
 #include "proxy/proxy.h"
 #include "proxy/worker/gate.h"
 
-#define SETTLE_MS    100    /* after a change: others usually follow */
-#define PAUSE_MS     1000   /* between two readings, at least */
-#define PAUSE_FACTOR 20     /* and so many times as long as a reading takes */
-#define PERIOD_MS    60000  /* elements of sets expire without an event */
-#define RENEW_MS     20     /* a reading that takes longer is not done on a worker */
-#define REPORT_MS    600000 /* after a call that was not decided */
-#define READ_MS      30000
-#define ANSWERS      1024u
-#define ANSWER_MS    2000
+#define SETTLE_MS  100    /* after a change: others usually follow */
+#define PAUSE_MS   1000   /* between two readings, and ten times what the last one has cost */
+#define PERIOD_MS  5000   /* legacy iptables and bridges change without an event */
+#define RENEW_MS   20     /* a reading that costs more is not done on a worker */
+#define REPORT_MS  600000 /* after a call that was not decided */
+#define READ_MS    30000
+#define ANSWERS    1024u
+#define REFUSAL_MS 100 /* short, because a reload of the firewall refuses all for a moment */
+#define ANSWER_MS  2000
 
 enum { NOTE_CHANGE = 1, NOTE_TIMER = 2 };
 
@@ -47,12 +47,14 @@ struct answer {
 };
 
 struct reading {
-    unsigned paths;
-    int64_t generation;
+    int64_t generation; /* that of the last reading at first */
+    bool tests_user;    /* likewise */
+    bool uses_iptables, has_legacy, is_unchanged;
+    struct account_ids users;
     struct ruleset *rules;
+    unsigned refusing;
     struct bridges filtered;
-    bool uses_iptables, has_legacy;
-    int64_t took_ms;
+    int64_t cost_ms;
     struct err err;
 };
 
@@ -64,47 +66,45 @@ struct firewall_gate {
     struct offload *job;
     int64_t next_read_ms; /* the earliest */
     struct problem *unread;
-    bool uses_iptables, has_containers;
-    unsigned refusing; /* the paths on which a rule may refuse */
+    int64_t read_generation; /* that of `refusing` */
+    bool uses_iptables;
+    struct account_ids users; /* none, unless a rule tests the user */
+    unsigned refusing;        /* the paths on which a rule may refuse */
 
     pthread_mutex_t lock; /* for the following */
-    int64_t generation, took_ms;
+    int64_t generation, cost_ms;
     struct ruleset *rules;
     struct bridges filtered;
     struct buf undecided; /* why the last such call was */
     int64_t undecided_until_ms;
     struct gate_port ports[LIMIT_SERVICES_PER_HOST];
     size_t port_count;
+    struct addr neighbours[2]; /* of the plan */
     struct answer *answers;
 };
 
 /* ---- on a worker ---- */
 
-static struct rule_interface interface_towards(const struct addr *to)
+static int64_t read_clock_ms(clockid_t clock)
 {
-    struct rule_interface i = {.index = route_lookup(to, false).link};
+    struct timespec now;
 
-    if (!i.index || !if_indextoname(i.index, i.name))
-        return (struct rule_interface){0};
-    return i;
+    (void)clock_gettime(clock, &now); /* Linux always has the two that are used */
+    return now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
 static int64_t now_ms(void)
 {
-    struct timespec now;
-
-    (void)clock_gettime(CLOCK_MONOTONIC_COARSE, &now); /* Linux always has that clock */
-    return now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    return read_clock_ms(CLOCK_MONOTONIC_COARSE);
 }
 
-static bool refuses_packet(struct firewall_gate *g, enum ruleset_path path, struct rule_packet *p,
-                           const struct rule_packet *passed)
+static bool refuses_packet(struct firewall_gate *g, enum ruleset_path path,
+                           const struct rule_packet *p, const struct rule_packet *passed)
 {
     enum ruleset_verdict verdict;
     struct buf why;
 
     buf_init(&why, ERR_TEXT_MAX);
-    p->in_ipset = ipset_test;
     verdict = ruleset_judge(g->rules, path, p, passed, &why);
     if (verdict == RULESET_UNDECIDED) {
         buf_clear(&g->undecided);
@@ -115,59 +115,22 @@ static bool refuses_packet(struct firewall_gate *g, enum ruleset_path path, stru
     return verdict != RULESET_ADMITS;
 }
 
-static bool refuses_forwarding(struct firewall_gate *g, enum ruleset_path path,
-                               const struct addr *from, const struct addr *called,
-                               const struct addr *to)
-{
-    struct rule_packet p = {.to = *to,
-                            .in = interface_towards(from),
-                            .out = interface_towards(to),
-                            .user = RULE_NO_USER};
-
-    if (from->family == to->family)
-        p.from = *from;
-    if (called)
-        p.called = *called;
-    return refuses_packet(g, path, &p, NULL);
-}
-
-static struct rule_packet packet_of_program(const struct addr *to, uint32_t user)
-{
-    struct rule_packet p = {.to = *to,
-                            .out = interface_towards(to),
-                            .user = user,
-                            .is_to_host = local_address_exists(to),
-                            .in_ipset = ipset_test};
-
-    (void)!local_address_towards(to, &p.from); /* else it is not known */
-    return p;
-}
-
 static bool refuses_program(struct firewall_gate *g, const struct gate_call *c)
 {
-    struct rule_packet p = packet_of_program(&c->endpoint, c->user);
-    struct rule_packet passed = packet_of_program(&c->called, c->user);
+    struct rule_packet p = firewall_packet_of_program(&c->endpoint, c->user);
+    struct rule_packet passed = firewall_packet_of_program(&c->called, c->user);
 
-    return refuses_packet(g, RULESET_OUTPUT, &p, &passed);
-}
-
-static bool refuses_input(struct firewall_gate *g, const struct addr *from, const struct addr *to)
-{
-    struct rule_packet p = {
-        .to = *to, .in = interface_towards(from), .user = RULE_NO_USER, .is_to_host = true};
-
-    if (from->family == to->family)
-        p.from = *from;
-    return refuses_packet(g, RULESET_INPUT, &p, NULL);
+    return refuses_packet(g, RULESET_OUTPUT, &p, &passed) ||
+           refuses_packet(g, RULESET_POSTROUTING, &p, &passed);
 }
 
 static bool refuses_bridged(struct firewall_gate *g, const struct gate_call *c)
 {
-    struct rule_interface in = interface_towards(&c->from);
+    struct rule_packet p = firewall_packet_arriving(&c->from, &c->called);
 
     for (size_t i = 0; i < g->filtered.count; i++) {
-        if (strcmp(g->filtered.names[i], in.name) == 0)
-            return refuses_input(g, &c->from, &c->called);
+        if (strcmp(g->filtered.names[i], p.in.name) == 0)
+            return refuses_packet(g, RULESET_INPUT, &p, NULL);
     }
     return false;
 }
@@ -181,36 +144,57 @@ static const struct gate_port *find_port(const struct firewall_gate *g, const st
     return NULL;
 }
 
-static bool refuses_port(struct firewall_gate *g, enum ruleset_path path, const struct addr *from,
-                         struct addr called, const struct gate_port *p)
+static struct rule_packet packet_to_port(const struct addr *from, const struct addr *called,
+                                         const struct gate_port *port)
 {
-    called.port = p->published ? p->published : p->container.port;
-    return refuses_forwarding(g, path, from, &called, &p->container);
+    struct rule_packet p = firewall_packet_forwarded(from, &port->container);
+
+    p.called = *called;
+    p.called.port = port->published ? port->published : port->container.port;
+    p.is_translated = true;
+    return p;
 }
 
-/* The runtime's own rules close a port that is not published, so only the administrator's apply to
- * a labelled container. With nftables, the kernel forwards a call to a published port. */
+/* The runtime's own rules close a port that is not published, so only DOCKER-USER and bans apply
+ * to a labelled container. With nftables, the kernel has forwarded the first packet to a published
+ * port, but a member keeps that connection for later calls. */
 static bool refuses_inbound(struct firewall_gate *g, const struct gate_call *c)
 {
-    const struct gate_port *p = find_port(g, &c->called);
+    const struct gate_port *port = find_port(g, &c->called);
+    struct rule_packet p;
 
     if (local_address_exists(&c->from))
         return false;
-    if (!p)
+    if (!port)
         return refuses_bridged(g, c);
-    if (p->is_labelled)
-        return refuses_port(g, RULESET_DOCKER_USER, &c->from, c->called, p);
-    return g->uses_iptables && refuses_port(g, RULESET_FORWARD, &c->from, c->called, p);
+    p = packet_to_port(&c->from, &c->called, port);
+    if (!port->is_labelled && g->uses_iptables)
+        return refuses_packet(g, RULESET_FORWARD, &p, NULL);
+    return refuses_packet(g, RULESET_DOCKER_USER, &p, port->is_labelled ? NULL : &p) ||
+           refuses_packet(g, RULESET_BANS, &p, &p);
 }
 
 static bool refuses_container(struct firewall_gate *g, const struct gate_call *c)
 {
-    const struct gate_port *p = find_port(g, &c->endpoint);
+    const struct gate_port *port = find_port(g, &c->endpoint);
+    struct addr from = firewall_caller_in_family(&c->from, c->endpoint.family);
+    struct rule_packet p = firewall_packet_arriving(&from, &c->endpoint);
+    struct rule_packet passed = firewall_packet_arriving(&c->from, &c->called);
+    const struct addr *neighbour = &g->neighbours[c->called.family == 6];
 
-    if (!local_address_exists(&c->endpoint))
-        return refuses_forwarding(g, RULESET_FORWARD, &c->from, NULL, &c->endpoint);
-    return p ? refuses_port(g, RULESET_DOCKER_USER, &c->from, c->endpoint, p)
-             : refuses_input(g, &c->from, &c->endpoint);
+    if (!(p.is_to_host && port) && refuses_packet(g, RULESET_PREROUTING, &p, &passed))
+        return true;
+    if (p.is_to_host && !port)
+        return refuses_packet(g, RULESET_INPUT, &p, NULL);
+    passed = firewall_packet_in_place(&c->from, &c->called,
+                                      neighbour->family ? *neighbour : c->called, g->uses_iptables);
+    if (p.is_to_host) {
+        p = packet_to_port(&from, &c->endpoint, port);
+        return refuses_packet(g, RULESET_DOCKER_USER, &p, &passed);
+    }
+    p = firewall_packet_forwarded(&from, &c->endpoint);
+    return refuses_packet(g, RULESET_FORWARD, &p, &passed) ||
+           refuses_packet(g, RULESET_POSTROUTING, &p, &p);
 }
 
 static bool refuses(struct firewall_gate *g, const struct gate_call *c)
@@ -226,24 +210,23 @@ static bool refuses(struct firewall_gate *g, const struct gate_call *c)
     return true;
 }
 
-/* A runtime admits a new network just before its first container calls, so a refusal must not come
- * from outdated rules. Returns true if there are newer ones. */
-static bool renew_rules(struct firewall_gate *g)
+/* A runtime admits a new network just before its first container calls, and outdated rules may name
+ * sets that are gone. */
+static void renew_rules(struct firewall_gate *g)
 {
-    int64_t generation = g->took_ms <= RENEW_MS ? nft_dump_generation() : g->generation;
+    int64_t generation = g->cost_ms <= RENEW_MS ? nft_dump_generation() : g->generation;
     struct err ignored; /* the control thread reports it */
     struct ruleset *rules;
 
     if (generation == g->generation)
-        return false;
+        return;
     g->generation = generation;
-    rules = ruleset_read(~0u, &ignored);
+    rules = ruleset_read(&ignored);
     if (!rules)
-        return false;
+        return;
     ruleset_free(g->rules);
     g->rules = rules;
     g->undecided_until_ms = 0;
-    return true;
 }
 
 static bool admits(void *arg, const struct gate_call *c)
@@ -261,9 +244,11 @@ static bool admits(void *arg, const struct gate_call *c)
     if (!g->answers)
         g->answers = mem_zalloc(ANSWERS * sizeof(*g->answers));
     a = &g->answers[str_hash((struct str){(const char *)&q, sizeof(q)}) % ANSWERS];
-    if (a->until_ms <= at_ms || memcmp(&a->question, &q, sizeof(q)) != 0)
-        *a = (struct answer){q, at_ms + ANSWER_MS,
-                             !refuses(g, c) || (renew_rules(g) && !refuses(g, c))};
+    if (a->until_ms <= at_ms || memcmp(&a->question, &q, sizeof(q)) != 0) {
+        renew_rules(g);
+        result = !refuses(g, c);
+        *a = (struct answer){q, at_ms + (result ? ANSWER_MS : REFUSAL_MS), result};
+    }
     result = a->admits;
     (void)pthread_mutex_unlock(&g->lock);
     return result;
@@ -278,11 +263,12 @@ static void publish(struct firewall_gate *g)
 
     mem_free(g->answers);
     g->answers = NULL;
-    for (size_t i = 0; i < g->port_count; i++) {
-        if (g->ports[i].is_labelled || g->uses_iptables)
-            inbound |= BIT(g->ports[i].is_labelled ? RULESET_DOCKER_USER : RULESET_FORWARD);
-    }
-    kinds |= g->refusing & BIT(RULESET_OUTPUT) ? BIT(GATE_FROM_HOST) : 0;
+    for (size_t i = 0; i < g->port_count; i++)
+        inbound |= g->ports[i].is_labelled || !g->uses_iptables
+                       ? BIT(RULESET_DOCKER_USER) | BIT(RULESET_BANS)
+                       : BIT(RULESET_FORWARD);
+    kinds |=
+        g->refusing & (BIT(RULESET_OUTPUT) | BIT(RULESET_POSTROUTING)) ? BIT(GATE_FROM_HOST) : 0;
     kinds |= g->refusing & ~(unsigned)BIT(RULESET_OUTPUT) ? BIT(GATE_FROM_CONTAINER) : 0;
     kinds |= g->refusing & inbound ? BIT(GATE_INBOUND) : 0;
     (void)pthread_mutex_unlock(&g->lock);
@@ -292,20 +278,22 @@ static void publish(struct firewall_gate *g)
 static void read_rules(void *data)
 {
     struct reading *r = data;
+    int64_t began_ms = read_clock_ms(CLOCK_THREAD_CPUTIME_ID), generation = nft_dump_generation();
     struct err ignored; /* capture reports that */
-    int64_t began_ms = now_ms();
 
-    if (r->uses_iptables && bridges_find_filtered(&r->filtered, &ignored) == 0 &&
-        r->filtered.count > 0)
-        r->paths |= BIT(RULESET_INPUT);
-    r->generation = nft_dump_generation();
-    r->rules = ruleset_read(r->paths, &r->err);
-    for (enum ruleset_path path = 0; r->rules && path <= RULESET_DOCKER_USER; path++) {
-        if ((r->paths & BIT(path)) && !ruleset_may_refuse(r->rules, path))
-            r->paths &= ~(unsigned)BIT(path);
-    }
+    if (r->uses_iptables && bridges_find_filtered(&r->filtered, &ignored))
+        r->filtered.count = 0;
     r->has_legacy = legacy_is_used();
-    r->took_ms = now_ms() - began_ms;
+    r->is_unchanged = generation >= 0 && generation == r->generation;
+    r->generation = generation;
+    r->rules = r->is_unchanged ? NULL : ruleset_read(&r->err);
+    for (enum ruleset_path path = 0; r->rules && path <= RULESET_DOCKER_USER; path++)
+        r->refusing |= ruleset_may_refuse(r->rules, path) ? BIT(path) : 0;
+    if (r->rules)
+        r->tests_user = ruleset_tests_user(r->rules);
+    if (r->tests_user)
+        r->users = account_local_uids();
+    r->cost_ms = read_clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
 }
 
 static void free_reading(void *data)
@@ -313,6 +301,7 @@ static void free_reading(void *data)
     struct reading *r = data;
 
     ruleset_free(r->rules);
+    mem_free(r->users.items);
     mem_free(r);
 }
 
@@ -320,27 +309,55 @@ static struct reading *new_reading(struct firewall_gate *g)
 {
     struct reading *r = MEM_NEW(struct reading);
 
-    r->paths = BIT(RULESET_OUTPUT) | BIT(RULESET_FORWARD) | BIT(RULESET_DOCKER_USER) |
-               (g->has_containers ? BIT(RULESET_INPUT) : 0);
+    r->generation = g->unread ? -1 : g->read_generation;
     r->uses_iptables = g->uses_iptables;
+    r->tests_user = g->users.count > 0;
     timer_in(&g->timer, PERIOD_MS);
     return r;
+}
+
+static void take_reading(struct firewall_gate *g, struct reading *r)
+{
+    (void)pthread_mutex_lock(&g->lock);
+    g->filtered = r->filtered;
+    if (r->rules) {
+        struct ruleset *former = g->rules;
+
+        if (r->generation != g->generation)
+            g->undecided_until_ms = 0;
+        g->generation = g->read_generation = r->generation;
+        g->cost_ms = r->cost_ms;
+        g->refusing = r->refusing;
+        g->rules = r->rules;
+        r->rules = former;
+    }
+    publish(g);
+}
+
+static void take_users(struct firewall_gate *g, struct reading *r)
+{
+    struct account_ids former = g->users;
+
+    if (str_eq((struct str){(const char *)former.items, former.count * sizeof(*former.items)},
+               (struct str){(const char *)r->users.items, r->users.count * sizeof(*former.items)}))
+        return;
+    g->users = r->users;
+    r->users = former;
+    agent_notify(g->agent, AGENT_CAPTURE_CHANGED);
 }
 
 static void on_read(void *owner, void *data, const struct err *failure)
 {
     struct firewall_gate *g = owner;
     struct reading *r = data;
-    struct ruleset *former;
 
     g->job = NULL;
-    g->next_read_ms = loop_now_ms(g->agent->loop) +
-                      (failure ? PAUSE_MS : MAX(PAUSE_MS, PAUSE_FACTOR * r->took_ms));
-    if (!failure && r->has_legacy) /* it has no events */
+    g->next_read_ms = loop_now_ms(g->agent->loop) + PAUSE_MS + (failure ? 0 : 10 * r->cost_ms);
+    if (!failure && r->has_legacy)
         timer_set(&g->timer, g->next_read_ms);
     if (!failure && !r->rules && r->generation < 0 && r->err.code != ERR_LIMIT)
         return; /* the kernel has no nftables */
-    if (failure || !r->rules) {
+    if (failure || (!r->rules && !r->is_unchanged)) {
         problem_raise(&g->unread, "firewall-bypassed",
                       "calls by name are not judged by the current firewall: %s; restrict them "
                       "with an AuthorizationPolicy, and set firewall_checks = off in agent.ini",
@@ -348,17 +365,8 @@ static void on_read(void *owner, void *data, const struct err *failure)
         return;
     }
     problem_clear(&g->unread);
-    (void)pthread_mutex_lock(&g->lock);
-    former = g->rules;
-    if (r->generation != g->generation)
-        g->undecided_until_ms = 0;
-    g->generation = r->generation;
-    g->took_ms = r->took_ms;
-    g->rules = r->rules;
-    g->filtered = r->filtered;
-    g->refusing = r->paths;
-    publish(g);
-    r->rules = former;
+    take_reading(g, r);
+    take_users(g, r);
 }
 
 static void run(struct task *t, unsigned notes)
@@ -370,6 +378,10 @@ static void run(struct task *t, unsigned notes)
     while ((notes & NOTE_CHANGE) &&
            (recv(g->changes.fd, room, sizeof(room), MSG_DONTWAIT) > 0 || errno == ENOBUFS))
         errno = 0;
+    if (notes & NOTE_CHANGE) {
+        (void)pthread_mutex_lock(&g->lock);
+        publish(g); /* the workers forget their answers */
+    }
     if ((notes & NOTE_TIMER) && !g->job)
         g->job = offload_start(
             g->agent->loop,
@@ -381,18 +393,29 @@ static void run(struct task *t, unsigned notes)
 
 /* ---- interface ---- */
 
-void firewall_gate_set_ports(struct firewall_gate *g, bool has_containers,
+void firewall_gate_set_ports(struct firewall_gate *g, const struct capture_plan *plan,
                              const struct gate_port *ports, size_t count)
 {
     if (!g)
         return;
-    if (has_containers && !g->has_containers)
-        task_wake(&g->task, NOTE_TIMER);
-    g->has_containers = has_containers;
     (void)pthread_mutex_lock(&g->lock);
+    memcpy(g->neighbours, plan->neighbours, sizeof(g->neighbours));
     g->port_count = MIN(count, COUNT(g->ports));
     memcpy(g->ports, ports, g->port_count * sizeof(*ports));
     publish(g);
+}
+
+size_t firewall_gate_add_users(const struct firewall_gate *g, uint32_t *users, size_t count)
+{
+    struct account_ids all = {users, count};
+
+    for (size_t i = 0; g && i < MIN(g->users.count, (size_t)FIREWALL_GATE_USERS_MAX); i++) {
+        uint32_t user = g->users.items[i];
+
+        if (user < CAPTURE_CALLER_OTHER - 1 && !account_ids_has(&all, user))
+            users[all.count++] = user;
+    }
+    return all.count;
 }
 
 void firewall_gate_problems(struct firewall_gate *g, struct problems *out)
@@ -407,7 +430,7 @@ void firewall_gate_problems(struct firewall_gate *g, struct problems *out)
     (void)pthread_mutex_unlock(&g->lock);
 }
 
-struct firewall_gate *firewall_gate_new(struct agent_state *a, bool has_containers)
+struct firewall_gate *firewall_gate_new(struct agent_state *a)
 {
     struct firewall_gate *g;
     struct reading *first;
@@ -417,7 +440,7 @@ struct firewall_gate *firewall_gate_new(struct agent_state *a, bool has_containe
         return NULL;
     g = MEM_NEW(struct firewall_gate);
     g->agent = a;
-    g->has_containers = has_containers;
+    g->read_generation = -1;
     buf_init(&g->undecided, ERR_TEXT_MAX);
     g->uses_iptables = strcmp(capture_backend(a->capture), "iptables") == 0;
     (void)pthread_mutex_init(&g->lock, NULL);
@@ -449,5 +472,6 @@ void firewall_gate_free(struct firewall_gate *g)
     (void)pthread_mutex_destroy(&g->lock);
     buf_done(&g->undecided);
     mem_free(g->answers);
+    mem_free(g->users.items);
     mem_free(g);
 }

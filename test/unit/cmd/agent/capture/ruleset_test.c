@@ -19,7 +19,6 @@
 #define XT(rule)           "iptables-$X -A OUTPUT " rule ";"
 #define SET(type, element) "ipset create s " type "; ipset add s " element ";"
 #define USER               4242u
-#define OUTPUT             BIT(RULESET_OUTPUT)
 
 /* $X is the kind of iptables. */
 static struct ruleset *load(const char *commands, bool is_legacy)
@@ -33,7 +32,7 @@ static struct ruleset *load(const char *commands, bool is_legacy)
              commands);
     if (system(text) != 0)
         fail_msg("%s", commands);
-    r = ruleset_read(OUTPUT, &err);
+    r = ruleset_read(&err);
     if (!r)
         fail_msg("%s", err.text);
     return r;
@@ -93,6 +92,17 @@ TEST(the_verdict_is_that_of_the_kernel)
             "fd00::/64,80") "ip6tables-$X -A OUTPUT -m set --match-set s dst,dst -j DROP",
         NFT("", "ip daddr . tcp dport { 10.1.0.0/29 . 1-100, 10.1.0.2-10.1.0.3 . 443, 10.1.0.9 . "
                 "443 } drop"),
+        XT("-m recent --name bad --rdest --rcheck -j DROP") "echo +10.1.0.5 "
+                                                            ">/proc/self/net/xt_recent/bad",
+        XT("-p tcp -m string --algo bm --string GET -j DROP") XT("-d 10.1.0.9 -j DROP"),
+        NFT("set s { type ipv4_addr; flags interval; elements = { 10.1.0.0-10.1.0.4, "
+            "10.1.0.5-10.1.0.8, 10.1.0.10/31 } };",
+            "ip daddr @s drop"),
+        NFT("set s { type ipv4_addr; flags interval; elements = { 10.1.0.0-10.1.0.4, "
+            "10.1.0.9-255.255.255.255 } };",
+            "ip daddr @s drop"),
+        NFT("set s { type ipv4_addr; size 9; elements = { 10.1.0.9 } };",
+            "oifname { \"card\", \"x\" } tcp dport { 80, 443 } ip daddr @s drop"),
         NFT("", "ip daddr vmap { 10.1.0.5 : accept, * : drop }"),
         NFT("", "meta skuid 1000-5000 fib daddr type unicast ct direction original drop"),
         NFT("counter c {};", "rt type 0 drop; ct original ip saddr 10.1.0.1 counter name c tcp "
@@ -125,7 +135,7 @@ TEST(the_verdict_is_that_of_the_kernel)
         for (size_t k = 0; k < 2 * COUNT(targets); k++) {
             struct rule_packet p = {.out = {if_nametoindex("card"), "card"},
                                     .user = k % 2 ? USER : 0,
-                                    .in_ipset = ipset_test};
+                                    .asks_kernel = true};
             bool is_refused;
 
             CHECK(addr_parse(str_from(targets[k / 2]), &p.to));
@@ -158,6 +168,7 @@ TEST(a_verdict_that_is_not_computed_is_undecided_and_names_its_rule)
          false},
         {NFT("", "ip daddr 10.1.0.5 meta mark 7 drop"), RULESET_UNDECIDED, true},
         {NFT("", "meta mark 7 drop; ip daddr 10.1.0.5 meta skgid 7 drop"), RULESET_UNDECIDED, true},
+        {XT("-s 10.1.0.1 -d 10.1.0.5 -j DROP"), RULESET_UNDECIDED, false},
         {NFT("", "ip daddr 10.1.0.6 meta mark 7 drop"), RULESET_ADMITS, true},
         {XT("-d 10.1.0.5 -p udp -m limit -j DROP"), RULESET_ADMITS, false},
         /* The call to the virtual address has passed these. */
@@ -167,7 +178,7 @@ TEST(a_verdict_that_is_not_computed_is_undecided_and_names_its_rule)
     };
     const struct rule_packet p = {.to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}},
                                   .user = RULE_NO_USER,
-                                  .in_ipset = ipset_test};
+                                  .asks_kernel = true};
     struct rule_packet passed = p;
 
     passed.to.ip[0] = 240;
@@ -185,6 +196,52 @@ TEST(a_verdict_that_is_not_computed_is_undecided_and_names_its_rule)
         buf_done(&why);
         ruleset_free(r);
     }
+}
+
+TEST(an_element_counts_as_soon_as_it_is_added)
+{
+    const struct rule_packet p = {.to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}},
+                                  .asks_kernel = true};
+    struct ruleset *r = load(NFT("set s { type ipv4_addr; };", "ip daddr @s drop"), false);
+
+    CHECK_INT(ruleset_judge(r, RULESET_OUTPUT, &p, NULL, NULL), RULESET_ADMITS);
+    CHECK_INT(system("nft add element inet t s { 10.1.0.5 }"), 0);
+    CHECK_INT(ruleset_judge(r, RULESET_OUTPUT, &p, NULL, NULL), RULESET_REFUSES);
+    ruleset_free(r);
+}
+
+TEST(a_rule_for_a_hardware_address_applies_to_that_one)
+{
+    static const char *const rules[] = {
+        "iptables-$X -A INPUT -m mac --mac-source 02:00:00:00:00:01 -j DROP",
+        "nft 'table inet t { chain i { type filter hook input priority 0; ether saddr "
+        "02:00:00:00:00:01 drop; }; }'",
+    };
+
+    for (size_t n = 0; n < 2 * COUNT(rules); n++) {
+        struct rule_packet p = {
+            .to = {.family = 4}, .in = {2, "card"}, .has_mac = true, .mac = {2}};
+        struct ruleset *r = load(rules[n / 2], n % 2);
+
+        CHECK_INT(ruleset_judge(r, RULESET_INPUT, &p, NULL, NULL), RULESET_ADMITS);
+        p.mac[5] = 1;
+        CHECK_INT(ruleset_judge(r, RULESET_INPUT, &p, NULL, NULL), RULESET_REFUSES);
+        ruleset_free(r);
+    }
+}
+
+TEST(a_ban_is_a_rule_that_refuses_by_the_source)
+{
+    struct rule_packet p = {.from = {.family = 4, .ip = {10, 1, 0, 5}}, .to = {.family = 4}};
+    struct ruleset *r = load("iptables-nft -P FORWARD DROP; iptables-nft -A FORWARD -p tcp -j DROP;"
+                             "iptables-nft -A FORWARD -s 10.1.0.6 -j DROP",
+                             false);
+
+    CHECK_INT(ruleset_judge(r, RULESET_FORWARD, &p, NULL, NULL), RULESET_REFUSES);
+    CHECK_INT(ruleset_judge(r, RULESET_BANS, &p, NULL, NULL), RULESET_ADMITS);
+    p.from.ip[3] = 6;
+    CHECK_INT(ruleset_judge(r, RULESET_BANS, &p, NULL, NULL), RULESET_REFUSES);
+    ruleset_free(r);
 }
 
 TEST(a_change_of_legacy_iptables_changes_the_generation_and_traffic_does_not)

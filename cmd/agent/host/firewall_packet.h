@@ -1,0 +1,20 @@
+/* The first packets of calls, as the firewall's chains would see them (capture/ruleset.h).
+ *
+ * Threads:   any; interfaces and addresses are looked up by netlink.
+ */
+#pragma once
+
+#include "cmd/agent/capture/rule_match.h"
+
+/* The address in that family of the container that has `from`, by the table of neighbours; or else
+ * `from` itself. */
+struct addr firewall_caller_in_family(const struct addr *from, uint8_t family);
+
+struct rule_packet firewall_packet_of_program(const struct addr *to, uint32_t user);
+/* At the hooks before routing and for input, it has no outgoing interface. */
+struct rule_packet firewall_packet_arriving(const struct addr *from, const struct addr *to);
+struct rule_packet firewall_packet_forwarded(const struct addr *from, const struct addr *to);
+/* What the kernel forwards in place of a container's call to a virtual address: `neighbour` is that
+ * of capture_plan, and only capture by iptables puts it there by NAT. */
+struct rule_packet firewall_packet_in_place(const struct addr *from, const struct addr *called,
+                                            struct addr neighbour, bool uses_iptables);
