@@ -4,6 +4,8 @@
 #include <net/if.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "cmd/agent/capture/bridges.h"
 #include "cmd/agent/capture/firewall.h"
@@ -25,6 +27,8 @@
 #include "mesh/base/limits.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
+
+#define EXAMPLE_PORT 8080u
 
 struct preview {
     struct arena arena;
@@ -160,10 +164,22 @@ static void check_iptables(const struct agent_settings *s, const struct capture_
     buf_done(&rules);
 }
 
+/* The members are not known yet, so a made-up one beside this host stands for them. */
+static void add_example_member(const struct addr *own, struct conflict_query *q)
+{
+    struct addr member = *own, outside = {.family = 4, .ip = {192, 0, 2, 1}};
+
+    if (!member.family && !local_address_towards(&outside, &member))
+        member = outside;
+    member.ip[member.family == 4 ? 3 : 15] ^= 1;
+    member.port = EXAMPLE_PORT;
+    q->members[q->member_count++] = member;
+}
+
 void preview_conflicts(const struct agent_settings *s, struct problems *out)
 {
-    struct conflict_query query = {.mark_mask = s->marks.mask,
-                                   .has_firewall_checks = s->firewall_checks};
+    struct conflict_query query = {.has_firewall_checks = s->firewall_checks};
+    struct stat state;
     struct agent_state agent = {.settings = *s, .self.address = s->address};
     struct containers *containers;
     struct err ignored; /* without a loop, containers are not looked for */
@@ -177,7 +193,10 @@ void preview_conflicts(const struct agent_settings *s, struct problems *out)
     for (size_t i = 0; i < p.plan.inbound_count; i++)
         conflicts_add_port(&query, p.plan.inbound[i].port);
     containers_plan(containers, &p.plan);
-    query.has_containers = p.plan.has_containers;
+    conflicts_take_plan(&query, &p.plan);
+    query.agent_user = stat(s->state_dir, &state) == 0 ? state.st_uid : geteuid();
+    if (s->firewall_checks)
+        add_example_member(&s->address, &query);
     query.has_aardvark = containers_use_aardvark(containers);
     str_fit(query.ipv6_bridge, sizeof(query.ipv6_bridge), containers_ipv6_bridge(containers));
     conflicts_find(&query, out);
@@ -195,10 +214,12 @@ void preview_print_conflicts(const char *config_dir, const char *state_dir)
 {
     struct problems found = {0};
     struct agent_settings s;
-    struct err ignored; /* the agent says so when it starts */
+    struct err err;
 
-    if (agent_settings_read(config_dir, state_dir, SOCKET_PATH, NULL, &s, &ignored))
+    if (agent_settings_read(config_dir, state_dir, SOCKET_PATH, NULL, &s, &err)) {
+        printf("  warning    the agent will not start: %s\n", err.text);
         return;
+    }
     preview_conflicts(&s, &found);
     for (size_t i = 0; i < found.problems.count; i++)
         printf("  warning    %.*s\n", STR_ARG(found.problems.items[i]));

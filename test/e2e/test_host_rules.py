@@ -1,7 +1,9 @@
 """Rules and addresses that other programs give a host: they work with capture, or weft names them."""
 
 import json
+import os
 import re
+import signal
 
 import pytest
 from conftest import APP
@@ -96,6 +98,35 @@ def test_a_call_by_name_obeys_an_ipset_and_is_refused_if_its_verdict_is_unknown(
     must(h, f"iptables-{kind} -F OUTPUT")
     wait_status(200)
     wait_until("the problem is gone", lambda: not problem(h, "firewall-undecided"))
+
+
+def test_an_element_that_comes_and_expires_after_routing_applies_to_calls_by_name(m):
+    h = m.host("late")
+    banned = "set banned { type ipv4_addr; flags timeout; };"
+    nft(h, banned + "chain a { type filter hook postrouting priority 0; ct state new ip daddr @banned drop; }")
+    m.wait_service(h.join(), "http://shop:8080/")
+    must(h, f"nft add element inet own banned {{ {m['shop'].ip4} timeout 8s }}")
+    wait_until("the call is refused", lambda: h.http("http://shop:8080/").status == 403)
+    wait_until("the call is served", lambda: h.http("http://shop:8080/").status == 200, 20)
+
+
+def test_a_firewall_that_admits_users_but_not_the_agent_is_named_with_its_remedy(m):
+    h = m.host("listed").account(61234, "net_admin", "net_bind_service")
+    for admitted in "-o lo", f"-d {m.control.ip4}", "-m state --state ESTABLISHED", "-m owner --uid-owner 0":
+        must(h, f"iptables-nft -A OUTPUT {admitted} -j ACCEPT")
+    must(h, "iptables-nft -P OUTPUT DROP")
+    h.join()
+    said = wait_until("the agent notices", lambda: problem(h, "firewall-blocks-calls"))
+    remedy = re.search("as by (iptables .* -j ACCEPT)", said)[1]
+    assert remedy in h.said_by_join
+    must(h, remedy.replace("iptables", "iptables-nft"))
+    m.wait_service(h, "http://shop:8080/")
+    wait_until("the problem is gone", lambda: not problem(h, "firewall-blocks-calls"))
+
+
+def test_join_warns_of_settings_that_the_agent_refuses(m):
+    h = m.host("mistyped").settings(container_services="cmp*").join(start=False)
+    assert re.search("the agent will not start: .*agent.ini", h.said_by_join)
 
 
 def test_a_rule_that_stops_forwarded_queries_is_named(m):
@@ -195,3 +226,92 @@ def test_a_closed_connection_of_the_agent_does_not_open_the_backstop(m):
     h.agent.stop()
     must(h, "nft flush ruleset")
     assert "timed out" in stranger.run("python3", "-c", FROM_ONE_PORT, h.ip4).stderr
+
+
+# It forgets its connection without a packet (TCP_REPAIR).
+FROM_A_FORMER_PORT = """
+import socket, sys
+s = socket.create_connection((sys.argv[1], 8080), 5, ("", 40000))
+s.setsockopt(socket.IPPROTO_TCP, 19, 1)
+s.close()
+"""
+
+
+@pytest.mark.parametrize("after", ["true", "nft flush ruleset"])
+def test_a_tracked_connection_of_a_dead_agent_does_not_open_a_bridged_host(m, after):
+    name = f"br-{after.split()[0]}"
+    h, stranger = m.host(name).service(name, 8080, protocol="http", label_tier="safe"), m.host(f"{name}-out")
+    must(h, "ip link add br0 type bridge forward_delay 0 && ip address flush dev eth0 && ip link set eth0 master br0")
+    must(h, f"ip link set br0 up && ip address add {h.ip4}/24 dev br0 && sysctl net.bridge.bridge-nf-call-iptables=1")
+    h.app(name, 8080, APP).join()
+    m.wait_service(m["shop"], f"http://{name}:8080/")
+    assert stranger.http(f"http://{h.ip4}:8080/").status == 0
+    nft(stranger, "chain a { type filter hook output priority 0; tcp flags rst drop; }")
+    nft(h, "chain a { type filter hook output priority 0; tcp flags fin,rst drop; }")
+    assert stranger.run("python3", "-c", FROM_A_FORMER_PORT, h.ip4).returncode == 0
+    h.agent.kill()
+    must(h, after)
+    assert " 200 " not in stranger.run("python3", "-c", FROM_ONE_PORT, h.ip4).stdout
+
+
+SEND_AND_CLOSE = """
+import os, socket, sys
+os.setuid(int(sys.argv[1]))
+for _ in range(20):
+    with socket.socket() as s:
+        s.connect((sys.argv[2], 7000))
+        s.sendall(sys.argv[1].encode() + b"\\n")
+"""
+COLLECT = """
+import socket
+with socket.create_server(("", 7000)) as listener:
+    while True:
+        print(listener.accept()[0].recv(9).decode(), end="", flush=True)
+"""
+
+
+def test_a_rule_by_user_knows_a_caller_that_has_already_closed(m):
+    lines = m.host("lines").service("lines", 7000, protocol="tcp")
+    collector = lines.start("collector", "python3", "-c", COLLECT)
+    lines.join()
+    h = m.host("sender")
+    must(h, f"iptables-nft -A OUTPUT -d {lines.ip4} -m owner --uid-owner 65534 -j REJECT")
+    h.join()
+    address = wait_until("the name resolves", lambda: h.resolve("lines"))[0]
+    wait_until(
+        "root is served", lambda: h.run("python3", "-c", SEND_AND_CLOSE, "0", address) and "0" in collector.text()
+    )
+    os.kill(h.agent.pid, signal.SIGSTOP)
+    try:
+        for user in "65534", "1":
+            done = h.run("python3", "-c", SEND_AND_CLOSE, user, address)
+            assert done.returncode == 0, done.stderr
+    finally:
+        os.kill(h.agent.pid, signal.SIGCONT)
+    wait_until("the lines arrive", lambda: collector.text().split().count("1") == 20)
+    assert "65534" not in collector.text() and not problem(h, "firewall-undecided")
+
+
+KEPT = """
+import http.client, subprocess, sys, time
+def ask(c):
+    c.request("GET", "/")
+    response = c.getresponse()
+    response.read()
+    return response.status
+kept = http.client.HTTPConnection("shop.mesh", 8080)
+print(ask(kept))
+subprocess.run(sys.argv[1], shell=True, check=True)
+while ask(http.client.HTTPConnection("shop.mesh", 8080)) != 403:
+    time.sleep(0.1)
+print(ask(kept))
+while ask(kept) != 403:
+    time.sleep(0.2)
+"""
+
+
+def test_an_open_connection_outlasts_a_refusal_for_a_while(m):
+    h = m.host("kept").join()
+    m.wait_service(h, "http://shop:8080/")
+    done = h.run("python3", "-c", KEPT, f"iptables-nft -A OUTPUT -d {m['shop'].ip4} -p tcp --syn -j DROP")
+    assert (done.returncode, done.stdout.split()) == (0, ["200", "200"]), done.stderr

@@ -6,6 +6,7 @@ joined, under STRICT, and after it has left.
 
 import concurrent.futures
 import json
+import re
 from typing import NamedTuple
 
 import pytest
@@ -174,6 +175,65 @@ def compare(when, callers, targets, expected, exempt=frozenset()):
         pytest.fail(f"{when}: opened {sorted(found - expected)}, closed {sorted(expected - found)}")
 
 
+def check_later_rules(m, box):
+    def wait_status(caller, url, status):
+        wait_until(f"{caller} gets {status} from {url}", lambda: m[caller].http(url).status == status)
+
+    site, web = m["site"], m["web"]
+    wait_status("web", "http://site.mesh:8081/", 200)
+    assert {answer.status for answer in web.many("http://site.mesh:8081/", 40)} == {200}
+    ban = f"FORWARD -s {web.ip4} -j DROP"
+    box.must(f"iptables -I {ban}")
+    wait_status("web", "http://site.mesh:8081/", 403)  # over the connection that its agent has kept
+    box.must(f"iptables -D {ban}")
+
+    box.must(f"nft 'table ip early {{ chain a {{ type filter hook prerouting priority raw; "
+             f"ip saddr {site.ip4} ip daddr {web.ip4} drop; }}; }}'")  # fmt: skip
+    wait_status("site", "http://web.mesh:8080/", 403)
+    box.must("nft delete table ip early")
+
+    allowed = (f"DOCKER-USER -i docker0 -d {web.ip4} -j ACCEPT", "DOCKER-USER -i docker0 -o eth0 -p tcp -j REJECT")
+    box.must(f"iptables -I {allowed[1]} && iptables -I {allowed[0]}")
+    said = wait_until(
+        "doctor says so", lambda: re.search(r"iptables -I (DOCKER-USER [^,]*),", problems_after_doctor(box))
+    )
+    box.must(f"iptables -I {said[1]}")
+    wait_status("site", "http://web.mesh:8080/", 200)
+    assert site.http("http://db.mesh:8080/").status != 200
+    for rule in (*allowed, said[1]):
+        box.must(f"iptables -D {rule}")
+
+    box.must("docker network create --ipv6 --subnet fd99::/64 six && ip6tables -I FORWARD -i br-+ -j ACCEPT")
+    both = box.container("docker", "both", "--network six")
+    box.must(f"iptables -I DOCKER-USER -s {both.ip4} -d {m['db'].ip4} -j REJECT")
+    wait_until(
+        "it is served by IPv6",
+        lambda: both.http(f"http://[{both.resolve('web.mesh', 6)[0]}]:8080/", headers={"Host": "web"}).status == 200,
+    )
+    assert both.http(f"http://[{both.resolve('db.mesh', 6)[0]}]:8080/").status != 200
+    box.must("docker rm -f both")
+
+
+def check_closed_output(m, box):
+    box.must("ufw default deny outgoing && ufw allow out 53 && ufw allow out to 10.77.0.0/24")
+
+    def apply_remedy():
+        found = re.search(r"ufw allow out on \S+", problems_after_doctor(box))
+        if found:
+            box.must(found[0])
+        return found
+
+    wait_until("status names a remedy", apply_remedy)
+    wait_until("no remedy is left", lambda: not apply_remedy(), 90)
+    assert m["site"].http("http://web.mesh:8080/").status == 200
+    box.must("ufw default allow outgoing")
+
+
+def problems_after_doctor(box):
+    box.weft("doctor")
+    return " ".join(box.status()["problems"])
+
+
 def variants():
     """(capture, the iptables of the host, firewall)"""
     pairs = (("nftables", "nft"), ("nftables", "legacy"), ("iptables", "nft"), ("iptables", "legacy"))
@@ -220,6 +280,12 @@ def test_only_the_rules_of_the_mesh_change_who_reaches_what(capture, iptables, f
 
         own = {c.name: c.http("http://program.mesh:8090/").status for c in containers if c.name in ("site", "blog")}
         assert own == {"site": 200, "blog": 403}
+
+        if firewall == "none":
+            check_later_rules(m, box)
+
+        if firewall == "ufw":
+            check_closed_output(m, box)
 
         first_call = "docker run --rm --network new box timeout 8 wget -qO- http://web.mesh:8080/"
         assert "spiffe" in box.must(f"docker network create new && {first_call}")

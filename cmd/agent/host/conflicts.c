@@ -6,6 +6,7 @@
 #include "cmd/agent/capture/firewall.h"
 #include "cmd/agent/capture/marks.h"
 #include "cmd/agent/capture/ruleset.h"
+#include "cmd/agent/host/firewall_blocks.h"
 #include "cmd/agent/host/firewall_report.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
@@ -19,7 +20,7 @@
 #define RESOLV_CONF_BYTES (64u << 10)
 #define FTP_PORT          21u
 
-static const char *const codes[] = {"mark-conflict", "helper-conflict"};
+static const char *const codes[] = {"mark-conflict", "helper-conflict", "firewall-blocks-calls"};
 
 struct conflict_monitor {
     struct loop *loop;
@@ -33,6 +34,17 @@ struct conflict_job {
     struct conflict_query query;
     struct problems found;
 };
+
+void conflicts_take_plan(struct conflict_query *q, const struct capture_plan *p)
+{
+    q->mark_mask = p->marks.mask;
+    q->has_containers = p->has_containers;
+    q->neighbour = p->neighbours[0];
+    for (size_t i = 0; i < MIN(p->service_count, COUNT(q->members)); i++)
+        q->members[q->member_count++] = p->services[i];
+    for (size_t i = 0; p->bridge_count > 0 && i < MIN(p->local_count, COUNT(q->networks)); i++)
+        q->networks[q->network_count++] = p->local[i];
+}
 
 void conflicts_add_port(struct conflict_query *q, uint16_t port)
 {
@@ -158,6 +170,7 @@ void conflicts_find(const struct conflict_query *q, struct problems *out)
                       "the firewall was not checked for conflicts with capture: %s; look for "
                       "its marks and helpers with nft list ruleset",
                       err.text);
+    firewall_blocks_find(q, out);
     if (q->has_aardvark)
         check_short_names(out);
     if (has_port(q, FTP_PORT))

@@ -11,22 +11,30 @@
 #include "mesh/base/str.h"
 
 #define CONFLICT_MEMBERS_MAX  1024u
+#define CONFLICT_NETWORKS_MAX 32u
 #define CONFLICT_BRIDGE_BYTES 16u
 
+struct capture_plan;
 struct conflict_monitor;
 struct loop;
 struct problems;
 
 struct conflict_query {
     uint32_t mark_mask;
-    bool has_firewall_checks, has_containers, has_aardvark;
+    bool has_firewall_checks, has_containers, has_aardvark, uses_iptables;
+    uint32_t agent_user;
     uint8_t ports[65536 / 8]; /* a bit for each captured port */
     /* The first addresses, with their ports, that this host calls through the mesh. */
     struct addr members[CONFLICT_MEMBERS_MAX];
     size_t member_count;
+    struct cidr networks[CONFLICT_NETWORKS_MAX]; /* the first, of containers that call the mesh */
+    size_t network_count;
+    struct addr neighbour;                   /* of capture_plan, for IPv4 */
     char ipv6_bridge[CONFLICT_BRIDGE_BYTES]; /* the first whose containers have IPv6; or empty */
 };
 
+/* Fills in what the plan says of marks, members and containers. */
+void conflicts_take_plan(struct conflict_query *q, const struct capture_plan *p);
 void conflicts_add_port(struct conflict_query *q, uint16_t port);
 /* Adds at most one problem of each code, and six notes. */
 void conflicts_find(const struct conflict_query *q, struct problems *out);

@@ -590,11 +590,11 @@ void self_test_plan(struct self_test *t, const struct capture_plan *p)
         if (!addr_is_link_local(&p->dns[i].server)) /* it would need its interface */
             x.dns[x.dns_count++] = with_port(p->dns[i].server, 53);
     }
-    t->query = (struct conflict_query){.mark_mask = p->marks.mask,
-                                       .has_firewall_checks = t->agent->settings.firewall_checks,
-                                       .has_containers = p->has_containers};
-    for (size_t i = 0; i < MIN(p->service_count, (size_t)CONFLICT_MEMBERS_MAX); i++)
-        t->query.members[t->query.member_count++] = p->services[i];
+    t->query = (struct conflict_query){
+        .has_firewall_checks = t->agent->settings.firewall_checks,
+        .uses_iptables = strcmp(capture_backend(t->agent->capture), "iptables") == 0,
+        .agent_user = geteuid()};
+    conflicts_take_plan(&t->query, p);
     for (size_t i = 0; i < p->inbound_count; i++) {
         if (p->inbound[i].access != CAPTURE_OPEN && p->inbound[i].access != CAPTURE_GUARDED)
             continue;

@@ -1,0 +1,131 @@
+#include "cmd/agent/host/firewall_blocks.h"
+
+#include "cmd/agent/capture/capture.h"
+#include "cmd/agent/capture/ruleset.h"
+#include "cmd/agent/host/firewall_packet.h"
+#include "mesh/os/problems.h"
+
+#define EPHEMERAL_PORT 50001u
+
+static bool refuses(const struct ruleset *r, enum ruleset_path path, const struct rule_packet *p)
+{
+    return ruleset_judge(r, path, p, NULL, NULL) == RULESET_REFUSES;
+}
+
+static struct addr first_container(const struct cidr *network)
+{
+    struct addr a = network->base;
+
+    a.ip[a.family == 4 ? 3 : 15] |= 2;
+    return a;
+}
+
+static bool admits_container(const struct ruleset *r, const struct addr *from,
+                             const struct addr *member)
+{
+    struct rule_packet p;
+
+    if (from->family != member->family)
+        return false;
+    p = firewall_packet_forwarded(from, member);
+    return !p.is_to_host && p.out.index != p.in.index &&
+           ruleset_judge(r, RULESET_FORWARD, &p, NULL, NULL) == RULESET_ADMITS;
+}
+
+static bool admits_others(const struct ruleset *r, const struct conflict_query *q,
+                          struct rule_packet p)
+{
+    p.user = RULE_NO_USER;
+    for (size_t i = 0; q->has_firewall_checks && i < q->network_count; i++) {
+        struct addr from = first_container(&q->networks[i]);
+
+        if (admits_container(r, &from, &p.to))
+            return true;
+    }
+    return !refuses(r, RULESET_OUTPUT, &p);
+}
+
+static bool blocks_agent(const struct ruleset *r, const struct conflict_query *q,
+                         const struct addr *member, struct problems *out)
+{
+    struct rule_packet own = firewall_packet_of_program(member, q->agent_user);
+    char text[ADDR_TEXT_MAX];
+
+    if (!refuses(r, RULESET_OUTPUT, &own) || !admits_others(r, q, own))
+        return false;
+    problems_add(out, "firewall-blocks-calls",
+                 "the firewall lets some programs or containers call addresses such as %s, but not "
+                 "the agent, "
+                 "which makes their calls to the mesh; admit it, as by %s -I OUTPUT -m owner "
+                 "--uid-owner %u -j ACCEPT",
+                 addr_format_ip(member, text), member->family == 4 ? "iptables" : "ip6tables",
+                 q->agent_user);
+    return true;
+}
+
+/* A rule for established connections misses them, because they are not tracked. */
+static bool blocks_answers(const struct ruleset *r, const struct conflict_query *q,
+                           const struct cidr *network, struct problems *out)
+{
+    struct addr to = first_container(network);
+    struct rule_packet p;
+
+    to.port = EPHEMERAL_PORT;
+    p = firewall_packet_of_program(&to, q->agent_user);
+    p.from = (struct addr){0};
+    p.is_answer = true;
+    if (to.family != 4 || !refuses(r, RULESET_OUTPUT, &p))
+        return false;
+    problems_add(out, "firewall-blocks-calls",
+                 "the firewall stops the agent's answers to the containers on %s, which then "
+                 "resolve no name and reach no member; admit them, as by ufw allow out on %s or "
+                 "iptables -I OUTPUT -o %s -j ACCEPT, or set containers = off in agent.ini",
+                 p.out.name, p.out.name, p.out.name);
+    return true;
+}
+
+static bool blocks_containers(const struct ruleset *r, const struct conflict_query *q,
+                              const struct cidr *network, struct problems *out)
+{
+    struct addr from = first_container(network), called;
+    struct rule_packet first;
+    char text[ADDR_TEXT_MAX];
+    struct cidr range;
+
+    if (from.family != 4 || !q->neighbour.family || !cidr_parse(STR(CAPTURE_RANGE4), &range))
+        return false;
+    called = range.base;
+    first = firewall_packet_in_place(&from, &called, q->neighbour, q->uses_iptables);
+    for (const struct addr *member = q->members; member < q->members + q->member_count; member++) {
+        first.to.port = first.called.port = member->port;
+        if (!refuses(r, RULESET_FORWARD, &first) || !admits_container(r, &from, member))
+            continue;
+        problems_add(out, "firewall-blocks-calls",
+                     "the firewall lets the containers on %s call %s by address, but stops their "
+                     "calls by name; admit those, as by iptables -I DOCKER-USER -i %s -m conntrack "
+                     "--ctorigdst " CAPTURE_RANGE4 " -j ACCEPT, and the agent applies the other "
+                     "rules to them",
+                     first.in.name, addr_format_ip(member, text), first.in.name);
+        return true;
+    }
+    return false;
+}
+
+void firewall_blocks_find(const struct conflict_query *q, struct problems *out)
+{
+    bool is_found = false;
+    struct err ignored; /* the gate reports it */
+    struct ruleset *r = ruleset_read(&ignored);
+
+    if (!r)
+        return;
+    if (ruleset_may_refuse(r, RULESET_OUTPUT)) {
+        for (size_t i = 0; i < q->member_count && !is_found; i++)
+            is_found = blocks_agent(r, q, &q->members[i], out);
+        for (size_t i = 0; i < q->network_count && !is_found; i++)
+            is_found = blocks_answers(r, q, &q->networks[i], out);
+    }
+    for (size_t i = 0; q->has_firewall_checks && i < q->network_count && !is_found; i++)
+        is_found = blocks_containers(r, q, &q->networks[i], out);
+    ruleset_free(r);
+}

@@ -1,0 +1,13 @@
+/* Finds calls that the firewall admits by address, and stops once they pass through the agent: it
+ * refuses the agent's own connection, its answers to a container, or a container's first packet to
+ * a virtual address.
+ *
+ * Flow:      conflicts_find calls it.
+ * Threads:   any; it waits for netlink.
+ */
+#pragma once
+
+#include "cmd/agent/host/conflicts.h"
+
+/* Adds at most one problem, firewall-blocks-calls. */
+void firewall_blocks_find(const struct conflict_query *q, struct problems *out);
