@@ -203,7 +203,7 @@ static enum exchange_state on_begin(struct exchange *x)
     if (trust_has_ended(x->worker, &x->client->trust))
         return end(x, OUTCOME_UNTRUSTED);
     if (!l)
-        return exchange_fail(x, OUTCOME_NO_ROUTE);
+        return exchange_fail(x, x->client->info.kind == LISTENER_INBOUND ? OUTCOME_SERVICE_GONE : OUTCOME_NO_ROUTE);
     if (x->client->info.kind == LISTENER_INBOUND && l->mtls == MTLS_STRICT && !x->client->info.is_mutual) {
         stat_add(&x->worker->live.strict_refused, 1);
         return end(x, OUTCOME_STRICT_PLAINTEXT);

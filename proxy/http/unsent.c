@@ -16,7 +16,8 @@ void unsent_tell(const struct exchange *x, enum outcome why, struct http_head *a
     const struct connection_info *client = &x->client->info;
 
     if (client->kind == LISTENER_INBOUND && client->is_mutual &&
-        (why == OUTCOME_CONNECT_FAILED || why == OUTCOME_CONNECT_TIMEOUT))
+        (why == OUTCOME_CONNECT_FAILED || why == OUTCOME_CONNECT_TIMEOUT ||
+         why == OUTCOME_SERVICE_GONE))
         http_add(answer, HEADER, STR("1"));
 }
 
