@@ -150,6 +150,25 @@ def test_a_network_with_its_own_routes_keeps_them_for_names_and_calls_its_host(m
 
 
 @LONG
+def test_containers_stop_and_start_while_the_server_is_away(m):
+    box, url = m["box"], "http://away.lax:8080/"
+    for name in "stays", "leaves":
+        box.launch("docker", name, "--label weft.service=lax/away:8080 --label weft.protocol=http")
+    wait_answers(m, url, "stays", "leaves")
+    m.server_process.stop()
+    try:
+        box.must("docker stop -t0 leaves")
+        wait_until("it is gone", lambda: len([s for s in box.status()["services"] if s["name"] == "away"]) == 1)
+        assert answers(m, url) == {"stays"}
+        box.must("systemctl stop weft-agent && systemctl start weft-agent && docker start leaves")
+        wait_until("it serves again", lambda: "leaves" in answers(m, url), 90)
+    finally:
+        m.start_server()
+        box.must("docker rm -f stays leaves")
+    m.wait_synced()
+
+
+@LONG
 def test_a_restarted_container_is_checked_again_and_refuses_nobody(m):
     box, url = m["box"], "http://again.lax:8080/"
     label = "--label weft.service=lax/again:8080 --label weft.protocol=http"

@@ -6,6 +6,7 @@
 #include "cmd/agent/host/container_feed.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state.h"
+#include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
@@ -84,12 +85,16 @@ static bool is_port_taken(const struct container_services *c, uint16_t port)
     return agent_has_port(&c->agent->settings, port);
 }
 
-/* The search begins at a place that the id gives, so that a port seldom passes to another service
- * while callers still have it. Returns 0 if there is none. */
+/* The search begins at a place that the name gives. So a port seldom passes to another service
+ * while callers still have it, and they find a container again that restarts while the servers are
+ * away. Returns 0 if there is none. */
 static uint16_t choose_port(const struct container_services *c, const struct container *x)
 {
-    uint64_t start = str_hash(x->id) % LIMIT_SERVICES_PER_HOST;
+    uint8_t digest[HASH_BYTES];
+    size_t start;
 
+    hash_sha256(x->name, digest); /* str_hash differs from process to process */
+    start = (size_t)digest[0] << 8 | digest[1];
     for (size_t i = 0; i < LIMIT_SERVICES_PER_HOST; i++) {
         uint16_t port = (uint16_t)(CONTAINER_PORT_FIRST + (start + i) % LIMIT_SERVICES_PER_HOST);
 
