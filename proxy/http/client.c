@@ -195,14 +195,14 @@ struct str client_server_name(const struct client *c)
 }
 
 /* The firewall has seen a call by address as it is. */
-static bool is_admitted(struct client *c, const struct addr *endpoint)
+static enum gate_answer ask_gate(struct client *c, const struct addr *endpoint)
 {
     const struct gate *gate = &c->worker->proxy->gate;
     unsigned kinds = atomic_load(&gate->kinds);
     struct gate_call call;
 
     if (kinds == 0 || (endpoint->family != 4 && endpoint->family != 6))
-        return true;
+        return GATE_ADMITS;
     call =
         (struct gate_call){GATE_INBOUND, c->info.remote, c->info.original, *endpoint, GATE_NO_USER};
     if (c->socket == SOCKET_OUTBOUND && !addr_eq(endpoint, &c->info.original)) {
@@ -211,25 +211,26 @@ static bool is_admitted(struct client *c, const struct addr *endpoint)
         if (c->owner.state == OWNER_KNOWN || c->owner.state == OWNER_CLOSED)
             call.user = c->owner.user;
     } else if (c->info.kind != LISTENER_INBOUND || c->info.is_from_host) {
-        return true;
+        return GATE_ADMITS;
     } else if (c->info.balancer.family) {
         call.from = c->info.balancer;
     }
-    return !(kinds & BIT(call.kind)) || gate->admits(gate->arg, &call);
+    return kinds & BIT(call.kind) ? gate->judge(gate->arg, &call) : GATE_ADMITS;
 }
 
 /* A reload of the firewall does not end open connections, so theirs outlast a short refusal. */
 static bool passes_gate(void *arg, const struct addr *endpoint)
 {
     struct client *c = arg;
+    enum gate_answer answer = ask_gate(c, endpoint);
     int64_t now_ms;
 
-    if (is_admitted(c, endpoint)) {
+    if (answer == GATE_ADMITS) {
         c->admitted = *endpoint;
         c->refused_ms = 0;
         return true;
     }
-    if (!addr_eq(endpoint, &c->admitted))
+    if (answer == GATE_REFUSES || !addr_eq(endpoint, &c->admitted))
         return false;
     now_ms = loop_now_ms(c->worker->loop);
     c->refused_ms = c->refused_ms ? c->refused_ms : now_ms;

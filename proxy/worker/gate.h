@@ -3,7 +3,7 @@
  *
  * Flow:      cmd/agent sets the function and the kinds of call that a rule could refuse. Requests
  *            and tunnels ask about the endpoint that they have picked (proxy/http/client.h).
- * Threads:   `admits` is called on any worker. It is set before `kinds` is, and never changes.
+ * Threads:   `judge` is called on any worker. It is set before `kinds` is, and never changes.
  */
 #pragma once
 
@@ -12,8 +12,8 @@
 #include "mesh/base/addr.h"
 
 #define GATE_NO_USER UINT32_MAX
-/* Limit (Capture): Time for which an open connection may still call its last endpoint after the
- * firewall begins to refuse that. If exceeded: 403. */
+/* Limit (Capture): Time for which an open connection may still call its last endpoint after a
+ * change of the firewall refuses that. If exceeded: 403. */
 #define GATE_GRACE_MS 10000
 
 enum gate_kind { GATE_FROM_HOST, GATE_FROM_CONTAINER, GATE_INBOUND };
@@ -24,10 +24,16 @@ struct gate_call {
     uint32_t user; /* of a program of this host */
 };
 
-typedef bool gate_fn(void *arg, const struct gate_call *call);
+enum gate_answer {
+    GATE_ADMITS,
+    GATE_REFUSES,
+    GATE_REFUSES_FOR_NOW, /* the rules have changed within GATE_GRACE_MS, and may be reloading */
+};
+
+typedef enum gate_answer gate_fn(void *arg, const struct gate_call *call);
 
 struct gate {
     atomic_uint kinds; /* a set of enum gate_kind */
-    gate_fn *admits;
+    gate_fn *judge;
     void *arg;
 };

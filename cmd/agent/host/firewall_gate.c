@@ -72,7 +72,7 @@ struct firewall_gate {
     unsigned refusing;        /* the paths on which a rule may refuse */
 
     pthread_mutex_t lock; /* for the following */
-    int64_t generation, cost_ms;
+    int64_t generation, changed_ms, cost_ms;
     struct ruleset *rules;
     struct bridges filtered;
     struct buf undecided; /* why the last such call was */
@@ -210,6 +210,12 @@ static bool refuses(struct firewall_gate *g, const struct gate_call *c)
     return true;
 }
 
+static void note_change(struct firewall_gate *g)
+{
+    g->changed_ms = now_ms();
+    g->undecided_until_ms = 0;
+}
+
 /* A runtime admits a new network just before its first container calls, and outdated rules may name
  * sets that are gone. */
 static void renew_rules(struct firewall_gate *g)
@@ -226,16 +232,16 @@ static void renew_rules(struct firewall_gate *g)
         return;
     ruleset_free(g->rules);
     g->rules = rules;
-    g->undecided_until_ms = 0;
+    note_change(g);
 }
 
-static bool admits(void *arg, const struct gate_call *c)
+static enum gate_answer judge(void *arg, const struct gate_call *c)
 {
     struct question q = {c->kind, c->user, c->called.port, c->endpoint.port, {0}, {0}, {0}};
     struct firewall_gate *g = arg;
     int64_t at_ms = now_ms();
     struct answer *a;
-    bool result;
+    bool admits, is_recent;
 
     memcpy(q.from, c->from.ip, sizeof(q.from));
     memcpy(q.called, c->called.ip, sizeof(q.called));
@@ -246,12 +252,15 @@ static bool admits(void *arg, const struct gate_call *c)
     a = &g->answers[str_hash((struct str){(const char *)&q, sizeof(q)}) % ANSWERS];
     if (a->until_ms <= at_ms || memcmp(&a->question, &q, sizeof(q)) != 0) {
         renew_rules(g);
-        result = !refuses(g, c);
-        *a = (struct answer){q, at_ms + (result ? ANSWER_MS : REFUSAL_MS), result};
+        admits = !refuses(g, c);
+        *a = (struct answer){q, at_ms + (admits ? ANSWER_MS : REFUSAL_MS), admits};
     }
-    result = a->admits;
+    admits = a->admits;
+    is_recent = at_ms < g->changed_ms + GATE_GRACE_MS;
     (void)pthread_mutex_unlock(&g->lock);
-    return result;
+    if (admits)
+        return GATE_ADMITS;
+    return is_recent ? GATE_REFUSES_FOR_NOW : GATE_REFUSES;
 }
 
 /* ---- the rules ---- */
@@ -324,7 +333,7 @@ static void take_reading(struct firewall_gate *g, struct reading *r)
         struct ruleset *former = g->rules;
 
         if (r->generation != g->generation)
-            g->undecided_until_ms = 0;
+            note_change(g);
         g->generation = g->read_generation = r->generation;
         g->cost_ms = r->cost_ms;
         g->refusing = r->refusing;
@@ -444,7 +453,7 @@ struct firewall_gate *firewall_gate_new(struct agent_state *a)
     buf_init(&g->undecided, ERR_TEXT_MAX);
     g->uses_iptables = strcmp(capture_backend(a->capture), "iptables") == 0;
     (void)pthread_mutex_init(&g->lock, NULL);
-    proxy_gate(a->proxy)->admits = admits;
+    proxy_gate(a->proxy)->judge = judge;
     proxy_gate(a->proxy)->arg = g;
     task_init(&g->task, a->loop, run);
     timer_init(&g->timer, &g->task, NOTE_TIMER);

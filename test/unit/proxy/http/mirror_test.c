@@ -5,9 +5,9 @@
 
 #define REQUESTS 8
 
-static bool admits_other_ports(void *arg, const struct gate_call *call)
+static enum gate_answer admits_other_ports(void *arg, const struct gate_call *call)
 {
-    return call->endpoint.port != *(const uint16_t *)arg;
+    return call->endpoint.port != *(const uint16_t *)arg ? GATE_ADMITS : GATE_REFUSES;
 }
 
 static void add_cluster(struct snapshot *s, const char *name, const uint16_t *ports, size_t count)
@@ -33,7 +33,7 @@ TEST(a_mirror_takes_only_the_endpoints_that_the_firewall_admits)
     origin_start(&admitted, "admitted", ORIGIN_HTTP);
     origin_start(&refused, "refused", ORIGIN_HTTP);
     node_start(&n, 1, 0, NULL, NULL);
-    proxy_gate(n.proxy)->admits = admits_other_ports;
+    proxy_gate(n.proxy)->judge = admits_other_ports;
     proxy_gate(n.proxy)->arg = &refused.port;
     atomic_store(&proxy_gate(n.proxy)->kinds, BIT(GATE_FROM_HOST) | BIT(GATE_FROM_CONTAINER));
     add_cluster(s, "served", &served.port, 1);
