@@ -203,6 +203,17 @@ def check_later_rules(m, box):
     for rule in (*allowed, said[1]):
         box.must(f"iptables -D {rule}")
 
+    refusal = f"OUTPUT -d {web.ip4} -p tcp -j REJECT"
+    box.must(f"iptables -I {refusal}")
+    remedies = wait_until("doctor says so", lambda: re.findall("-I (OUTPUT .*? ACCEPT)", problems_after_doctor(box)))
+    for rule in remedies:
+        box.must(f"iptables -I {rule}")
+    for host in "web.mesh", web.ip4:
+        wait_status("site", f"http://{host}:8080/", 200)
+        assert box.http(f"http://{host}:8080/").status != 200
+    for rule in (*remedies, refusal):
+        box.must(f"iptables -D {rule}")
+
     box.must("docker network create --ipv6 --subnet fd99::/64 six && ip6tables -I FORWARD -i br-+ -j ACCEPT")
     both = box.container("docker", "both", "--network six")
     box.must(f"iptables -I DOCKER-USER -s {both.ip4} -d {m['db'].ip4} -j REJECT")

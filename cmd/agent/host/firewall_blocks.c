@@ -48,6 +48,8 @@ static bool admits_others(const struct ruleset *r, const struct conflict_query *
 static bool blocks_agent(const struct ruleset *r, const struct conflict_query *q,
                          const struct addr *member, struct problems *out)
 {
+    static const char for_copies[] = "; containers also need iptables -I OUTPUT -o lo -m conntrack "
+                                     "--ctstate UNTRACKED -j ACCEPT";
     struct rule_packet own = firewall_packet_of_program(member, q->agent_user);
     char text[ADDR_TEXT_MAX];
 
@@ -55,11 +57,10 @@ static bool blocks_agent(const struct ruleset *r, const struct conflict_query *q
         return false;
     problems_add(out, "firewall-blocks-calls",
                  "the firewall lets some programs or containers call addresses such as %s, but not "
-                 "the agent, "
-                 "which makes their calls to the mesh; admit it, as by %s -I OUTPUT -m owner "
-                 "--uid-owner %u -j ACCEPT",
+                 "the agent, which makes their calls to the mesh; admit it, as by %s -I OUTPUT -m "
+                 "owner --uid-owner %u -j ACCEPT, or in nftables by meta skuid %u accept%s",
                  addr_format_ip(member, text), member->family == 4 ? "iptables" : "ip6tables",
-                 q->agent_user);
+                 q->agent_user, q->agent_user, q->network_count > 0 ? for_copies : "");
     return true;
 }
 
