@@ -105,6 +105,21 @@ fact "by name, by address, a stranger" "$(get member web:8080)" "$(get member 10
 fact "the host calls itself" "$(curl -sS --max-time 30 http://web:8080/)"
 fact "a stopped program" "$(get member 10.78.0.1:9000)"
 
+on member nft -f - <<'END'
+table inet own {
+    set closed { type ipv4_addr; flags interval; elements = { 10.77.0.0/16, 10.78.0.0/30, 10.78.0.128/25 } }
+    chain output { type filter hook output priority 0; tcp dport { 81, 8080 } ip daddr @closed drop; }
+}
+END
+await answers member web:8080 22 10
+on member nft delete element inet own closed '{ 10.78.0.0/30 }'
+await answers member web:8080 guest
+on member nft delete table inet own
+on member iptables-legacy -A OUTPUT -d 10.78.0.1 -p tcp --dport 8080 -j DROP
+await answers member web:8080 22 10
+on member iptables-legacy -F OUTPUT
+await answers member web:8080 guest
+
 # Direct routing. The director is one of the two real servers.
 on real sysctl -qw net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2
 on real ip address add 10.78.0.100/32 dev lo
