@@ -63,7 +63,7 @@ pytest() { # ARGUMENT...
 # More than two such files, or more than two failed tests, are a failure.
 with_second_run() { # PATH...
     local code files
-    pytest -n 4 --dist loadfile --durations=20 "$@" >"$first"
+    pytest -n "${workers:-4}" --dist loadfile --durations=20 "$@" >"$first"
     code=$?
     mapfile -t files < <(sed -nE 's/^(FAILED|ERROR) (test\/e2e\/[^: ]+\.py).*/\2/p' "$first" | sort -u)
     if [ "$code" != 1 ] || [ "${#files[@]}" = 0 ] || [ "${#files[@]}" -gt 2 ] ||
@@ -111,9 +111,14 @@ jobs=-j$(nproc)
 [ -d /proc/sys/net/bridge ] || modprobe br_netfilter
 
 if [ "${1:-}" = --long ]; then
+    export CHECK_LONG=1 ACME=long CONSOLE=long GOSSIP=long GRPC_XDS=long WASM=long MOVING_IN=all
+    # These build releases and emulate machines, which miss their deadlines unless each has a core.
+    busy=(test/e2e/test_{dist,guests,kernels,processors}.py)
     start_in_background "make -s $jobs MODE=tsan unit-programs && make -s $jobs MODE=fuzz CC=clang fuzz-programs"
-    CI=true CHECK_LONG=1 ACME=long CONSOLE=long GOSSIP=long GRPC_XDS=long WASM=long MOVING_IN=all end_to_end test/e2e
+    CI=true end_to_end test/e2e "${busy[@]/#/--ignore=}"
     step "builds with TSan and libFuzzer" await_background
+    CI=true workers=$(nproc) end_to_end "${busy[@]}"
+    unset CHECK_LONG ACME CONSOLE GOSSIP GRPC_XDS WASM MOVING_IN
     step "unit tests under TSan" make -s "$jobs" tsan
     units=$(passed)
     step "soak under TSan" make -s "$jobs" soak
