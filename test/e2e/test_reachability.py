@@ -210,8 +210,8 @@ def check_later_rules(m, box):
         box.must(f"iptables -I {rule}")
     for host in "web.mesh", web.ip4:
         wait_status("site", f"http://{host}:8080/", 200)
-    wait_status("box", "http://web.mesh:8080/", 403)  # legacy iptables is read once a second
-    assert box.http(f"http://{web.ip4}:8080/").status == 0
+    both_ways = {host: Target(host, 8080, "elsewhere", False) for host in ("web.mesh", web.ip4)}
+    wait_until("users stay refused", lambda: not survey([User("nobody", box, NOBODY)], both_ways, set()))
     for rule in (*remedies, refusal):
         box.must(f"iptables -D {rule}")
 
