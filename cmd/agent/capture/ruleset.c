@@ -270,6 +270,8 @@ enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path pa
     struct walk second = {.rules = r, .packet = passed, .collects = true};
     enum ruleset_verdict verdict = walk_path(&first, path);
 
+    if (verdict == RULESET_UNDECIDED && passed == packet)
+        return RULESET_ADMITS;
     if (verdict == RULESET_UNDECIDED && passed && !first.is_too_long) {
         (void)walk_path(&second, path); /* the kernel's verdict is known */
         second.collects = false;

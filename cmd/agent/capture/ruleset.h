@@ -37,8 +37,9 @@ bool ruleset_may_refuse(const struct ruleset *r, enum ruleset_path path); /* any
 /* May the verdict for a program of this host depend on its user? */
 bool ruleset_tests_user(const struct ruleset *r);
 /* `passed` is NULL, or a packet of the same caller that the kernel has admitted on this path. A
- * rule that may have refused that, too, is known not to apply. For an undecided packet, appends to
- * `why`, unless that is NULL, which rule is the cause. */
+ * rule that may have refused that, too, is known not to apply. If it is `packet` itself, only a
+ * certain refusal counts. For an undecided packet, appends to `why`, unless that is NULL, which
+ * rule is the cause. */
 enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path path,
                                    const struct rule_packet *packet,
                                    const struct rule_packet *passed, struct buf *why);

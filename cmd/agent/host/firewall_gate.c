@@ -171,7 +171,7 @@ static bool refuses_inbound(struct firewall_gate *g, const struct gate_call *c)
     if (!port->is_labelled && g->uses_iptables)
         return refuses_packet(g, RULESET_FORWARD, &p, NULL);
     return refuses_packet(g, RULESET_DOCKER_USER, &p, port->is_labelled ? NULL : &p) ||
-           refuses_packet(g, RULESET_BANS, &p, &p);
+           refuses_packet(g, RULESET_BANS, &p, port->is_labelled ? NULL : &p);
 }
 
 static bool refuses_container(struct firewall_gate *g, const struct gate_call *c)

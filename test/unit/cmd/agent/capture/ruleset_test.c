@@ -192,6 +192,7 @@ TEST(a_verdict_that_is_not_computed_is_undecided_and_names_its_rule)
             fail_msg("%s", rows[n / 2].rules);
         CHECK_INT(str_find(buf_str(&why), STR(" of chain "), &at),
                   rows[n / 2].verdict == RULESET_UNDECIDED);
+        CHECK_INT(ruleset_judge(r, RULESET_OUTPUT, &p, &p, NULL), RULESET_ADMITS);
         CHECK_INT(ruleset_find_unknown(r, RULESET_OUTPUT, &why), rows[n / 2].is_foreseen);
         buf_done(&why);
         ruleset_free(r);
