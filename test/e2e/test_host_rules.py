@@ -293,16 +293,22 @@ def test_a_rule_by_user_knows_a_caller_that_has_already_closed(m):
 
 
 KEPT = """
-import http.client, subprocess, sys, time
+import encodings.idna, http.client, os, subprocess, sys, time
+def connect():
+    c = http.client.HTTPConnection("shop.mesh", 8080)
+    os.seteuid(65534)
+    c.connect()
+    os.seteuid(0)
+    return c
 def ask(c):
     c.request("GET", "/")
     response = c.getresponse()
     response.read()
     return response.status
-kept = http.client.HTTPConnection("shop.mesh", 8080)
+kept = connect()
 print(ask(kept))
 subprocess.run(sys.argv[1], shell=True, check=True)
-while ask(http.client.HTTPConnection("shop.mesh", 8080)) != 403:
+while ask(connect()) != 403:
     time.sleep(0.1)
 print(ask(kept))
 while ask(kept) != 403:
@@ -313,5 +319,6 @@ while ask(kept) != 403:
 def test_an_open_connection_outlasts_a_refusal_for_a_while(m):
     h = m.host("kept").join()
     m.wait_service(h, "http://shop:8080/")
-    done = h.run("python3", "-c", KEPT, f"iptables-nft -A OUTPUT -d {m['shop'].ip4} -p tcp --syn -j DROP")
+    refuse = f"iptables-nft -A OUTPUT -d {m['shop'].ip4} -m owner --uid-owner 65534 -j DROP"
+    done = h.run("python3", "-c", KEPT, refuse)
     assert (done.returncode, done.stdout.split()) == (0, ["200", "200"]), done.stderr
