@@ -5,7 +5,7 @@ import shutil
 import subprocess
 
 import pytest
-from mesh import HERE, ROOT, wait_until
+from mesh import HERE, ROOT, making, wait_until
 
 MODULES = ("@grpc/grpc-js@1.14", "@grpc/grpc-js-xds@1.14", "ws@8", "oidc-provider@8.8", "@opentelemetry/otlp-transformer@0.203")
 BROWSER_MODULES = ("playwright-core@1.56", "axe-core@4.11")
@@ -20,7 +20,9 @@ def install(modules, where, without):
         if os.environ.get("CI") == "true":
             pytest.fail("npm is missing; make deps installs it")
         pytest.skip(f"npm is missing (apt-get install npm): {without}")
-    if not all((where / "node_modules" / m.rsplit("@", 1)[0] / "package.json").exists() for m in modules):
+    with making(where):
+        if all((where / "node_modules" / m.rsplit("@", 1)[0] / "package.json").exists() for m in modules):
+            return where
         where.mkdir(parents=True, exist_ok=True)
         done = subprocess.run(["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", str(where), *modules],
                               capture_output=True, text=True, timeout=180)

@@ -4,7 +4,7 @@ import re
 import shutil
 import subprocess
 
-from mesh import ROOT, Failed
+from mesh import ROOT, Failed, making
 
 SYSTEM = ("systemd-sysv", "dbus", "procps", "iproute2", "nftables", "python3")
 
@@ -44,11 +44,16 @@ def install(name, packages, release=None):
     "trixie", is this machine's by default."""
     root = ROOT / "build/machines" / name
     mark, wanted = root.with_suffix(".packages"), " ".join(sorted({*SYSTEM, *packages}))
-    if mark.exists() and (mark.read_text() == wanted or has_packages(root, wanted.split())):
-        return root
-    mark.unlink(missing_ok=True)
+    with making(root):
+        if not mark.exists() or (mark.read_text() != wanted and not has_packages(root, wanted.split())):
+            mark.unlink(missing_ok=True)
+            bootstrap(root, wanted, release)
+            mark.write_text(wanted)
+    return root
+
+
+def bootstrap(root, wanted, release):
     shutil.rmtree(root, ignore_errors=True)
-    root.parent.mkdir(parents=True, exist_ok=True)
     sources = [(mirrors()[0][0], release)] if release else mirrors()
     done = subprocess.run(
         [
@@ -67,5 +72,3 @@ def install(name, packages, release=None):
     )
     if done.returncode:
         raise Failed(f"mmdebstrap: {done.stderr[-2000:]}")
-    mark.write_text(wanted)
-    return root

@@ -14,7 +14,9 @@ process that owns them, so that runs do not collide and a run that was killed is
 """
 
 import atexit
+import contextlib
 import ctypes
+import fcntl
 import http.client
 import json
 import os
@@ -47,6 +49,15 @@ class Failed(Exception):
 
 def binary():
     return os.environ.get("WEFT_BIN") or str(ROOT / "build" / "release" / "weft")
+
+
+@contextlib.contextmanager
+def making(folder):
+    """Test files run side by side, and several may be the first to need this folder."""
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with open(f"{folder}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 def ip(*args, check=True, text=None):

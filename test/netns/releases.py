@@ -9,7 +9,7 @@ import os
 import shutil
 import subprocess
 
-from mesh import ROOT, Failed
+from mesh import ROOT, Failed, making
 
 DEPS = (ROOT / os.environ.get("DEPS", "build/deps")).resolve()
 
@@ -26,9 +26,14 @@ def make(tree, *words):
 def tree_of(commit):
     """The source of a release, with build/release/weft."""
     tree = ROOT / "build/releases" / commit
+    with making(tree.parent):  # releases share a build of mbedTLS
+        if not (tree / "build/release/weft").exists():
+            build(commit, tree)
+    return tree
+
+
+def build(commit, tree):
     program = tree / "build/release/weft"
-    if program.exists():
-        return tree
     program.parent.mkdir(parents=True, exist_ok=True)
     source = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True)
     if source.returncode:
@@ -40,11 +45,12 @@ def tree_of(commit):
         # With the pinned mbedTLS: the release's own script would look for one in Debian, and replace ours.
         make(ROOT, "ACCEL=0", f"DEPS={DEPS}", stamp := f"{DEPS}/mbedtls/stamp")
         make(tree, "ACCEL=0", f"DEPS={DEPS}", "-o", stamp, "B=build/release", "FLAGS_release=-O0 -fPIE -w")
-    return tree
 
 
 def make_old(commit, *words):
-    return make(tree_of(commit), "-o", "build/release/weft", "MAKE=make -o build/release/weft", *words)
+    tree = tree_of(commit)
+    with making(tree):
+        return make(tree, "-o", "build/release/weft", "MAKE=make -o build/release/weft", *words)
 
 
 def old_package(commit):
