@@ -405,6 +405,7 @@ struct conn *conn_new(struct worker *w, enum socket_kind socket)
     c->client.worker = w;
     c->client.info.id = w->conns_begun++ * w->proxy->worker_count + w->index + 1;
     c->client.socket = socket;
+    c->gate_changes = atomic_load(&w->proxy->gate.changes);
     c->started_ms = loop_now_ms(w->loop);
     c->started_wall_ms = loop_wall_ms(w->loop);
     task_init(&c->task, w->loop, run);

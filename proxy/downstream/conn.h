@@ -71,6 +71,7 @@ struct conn {
     bool has_queued;
     bool is_plaintext;     /* counted as a plaintext caller */
     uint16_t drained_port; /* the draining port at which it is counted; 0: none */
+    unsigned gate_changes; /* gate.changes when the firewall last judged it */
     struct http1 http1;
     struct http2 *http2; /* one of the two is the client's codec */
     struct tunnel *tunnel;

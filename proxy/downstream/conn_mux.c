@@ -71,6 +71,7 @@ static void copy_caller(struct conn *to, const struct conn *from)
     to->peer = from->peer;
     to->has_header = from->has_header;
     to->alpn = from->alpn;
+    to->gate_changes = from->gate_changes;
     to->client.socket_at = from->client.socket_at;
     to->client.by_name = from->client.by_name;
     i->remote = caller->remote;

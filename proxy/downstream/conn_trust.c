@@ -2,6 +2,7 @@
  *
  * After a change of authorities every chain has to be verified again. That is done in slices,
  * between which the worker serves; a connection that brings a request is reviewed at once.
+ * The same pass shows kept connections to the firewall (proxy/worker/gate.h).
  */
 #include "proxy/downstream/conn_parts.h"
 
@@ -75,19 +76,51 @@ static bool is_due(const struct conn *c)
            (c->tunnel && c->tunnel->state == TUNNEL_RELAY && trust_is_due(w, &c->tunnel->trust));
 }
 
+static bool is_kept_by_agent(const struct conn *c)
+{
+    return c->client.socket == SOCKET_INBOUND && c->client.info.is_mutual && !c->is_pair &&
+           !c->aborted && (c->state == CONN_READY || c->state == CONN_MUX || c->state == CONN_HTTP);
+}
+
+/* No call fails by this, so a wrong answer costs only a handshake. */
+static void review_firewall(struct conn *c, const struct gate *gate)
+{
+    const struct addr *called = &c->client.info.original;
+    const struct gate_call call = {GATE_KEPT, c->peer, *called, *called, GATE_NO_USER};
+
+    if (gate->judge(gate->arg, &call) == GATE_ADMITS)
+        return;
+    if (c->state == CONN_READY) {
+        conn_abort(c, OUTCOME_TUNNEL_DONE);
+    } else if (c->state == CONN_HTTP) {
+        c->client.codec->drain_idle_ms = 0;
+        codec_drain(c->client.codec);
+    } else if (!mux_is_over(conn_mux(c))) {
+        mux_retire(conn_mux(c));
+    }
+}
+
 void conns_review_trust(struct worker *w)
 {
+    const struct gate *gate = &w->proxy->gate;
+    unsigned gate_changes = atomic_load(&gate->changes);
+    bool has_firewall = atomic_load(&gate->kinds) & BIT(GATE_KEPT);
     int64_t start_ms = clock_wall_ms();
 
     w->owes_review = false;
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
         struct conn *c = CONTAINER(at, struct conn, link);
-        bool is_new = c->client.trust.changes != w->trust_changes;
+        bool has_advanced = has_firewall && c->gate_changes != gate_changes && is_kept_by_agent(c);
 
-        if (!is_due(c))
-            continue;
-        review(c);
-        if (is_new && !c->aborted && (uint64_t)(clock_wall_ms() - start_ms) >= SLICE_MS) {
+        if (has_advanced) {
+            c->gate_changes = gate_changes;
+            review_firewall(c, gate);
+        }
+        if (is_due(c)) {
+            has_advanced |= c->client.trust.changes != w->trust_changes;
+            review(c);
+        }
+        if (has_advanced && !c->aborted && (uint64_t)(clock_wall_ms() - start_ms) >= SLICE_MS) {
             w->owes_review = true;
             worker_serve(w);
             return;

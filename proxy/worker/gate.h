@@ -3,6 +3,8 @@
  *
  * Flow:      cmd/agent sets the function and the kinds of call that a rule could refuse. Requests
  *            and tunnels ask about the endpoint that they have picked (proxy/http/client.h).
+ *            After a change, workers ask about the connections that other agents keep for later
+ *            calls, and retire those that are refused. The kernel then judges the next one.
  * Threads:   `judge` is called on any worker. It is set before `kinds` is, and never changes.
  */
 #pragma once
@@ -16,7 +18,7 @@
  * change of the firewall refuses that. If exceeded: 403. */
 #define GATE_GRACE_MS 10000
 
-enum gate_kind { GATE_FROM_HOST, GATE_FROM_CONTAINER, GATE_INBOUND };
+enum gate_kind { GATE_FROM_HOST, GATE_FROM_CONTAINER, GATE_INBOUND, GATE_KEPT };
 
 struct gate_call {
     enum gate_kind kind;
@@ -33,7 +35,8 @@ enum gate_answer {
 typedef enum gate_answer gate_fn(void *arg, const struct gate_call *call);
 
 struct gate {
-    atomic_uint kinds; /* a set of enum gate_kind */
+    atomic_uint kinds;   /* a set of enum gate_kind */
+    atomic_uint changes; /* raised when kept connections are to be asked about */
     gate_fn *judge;
     void *arg;
 };

@@ -322,3 +322,30 @@ def test_an_open_connection_outlasts_a_refusal_for_a_while(m):
     refuse = f"iptables-nft -A OUTPUT -d {m['shop'].ip4} -m owner --uid-owner 65534 -j DROP"
     done = h.run("python3", "-c", KEPT, refuse)
     assert (done.returncode, done.stdout.split()) == (0, ["200", "200"]), done.stderr
+
+
+BANS = {
+    "address": "iptables-nft -A INPUT -s {0.ip4} -j REJECT; ip6tables-nft -A INPUT -s {0.ip6} -j REJECT",
+    "zone": "nft 'table inet own {{ chain closed {{ reject; }}; chain a {{ type filter hook input priority 0; "
+    "ct state established accept; ip saddr {0.ip4} goto closed; ip6 saddr {0.ip6} goto closed; }}; }}'",
+}
+
+
+@pytest.mark.parametrize("protocol, ban", [("http", "address"), ("tcp", "zone")])
+def test_a_ban_of_new_connections_ends_the_calls_on_those_that_a_member_keeps(m, protocol, ban):
+    name = f"banning-{protocol}"
+    h, url = m.host(name).service(name, 8080, protocol=protocol), f"http://{name}:8080/"
+    for program in "iptables-nft", "ip6tables-nft":
+        must(h, f"{program} -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT")
+    h.app(name, 8080, APP).join()
+    other = m.host(f"{name}-friend").join()
+    for caller in m["shop"], other:
+        m.wait_service(caller, url)
+        assert {caller.http(url).status for _ in range(5)} == {200}
+    must(h, BANS[ban].format(m["shop"]))
+
+    def is_banned():
+        assert other.http(url).status == 200
+        return all(m["shop"].http(url).status != 200 for _ in range(5))
+
+    wait_until("the member is banned", is_banned)

@@ -27,6 +27,7 @@
 #define PERIOD_MS  5000   /* legacy iptables and bridges change without an event */
 #define RENEW_MS   20     /* a reading that costs more is not done on a worker */
 #define REPORT_MS  600000 /* after a call that was not decided */
+#define REVIEW_MS  30000  /* of kept connections, since an ipset changes without an event */
 #define READ_MS    30000
 #define ANSWERS    1024u
 #define REFUSAL_MS 100 /* short, because a reload of the firewall refuses all for a moment */
@@ -65,6 +66,7 @@ struct firewall_gate {
     struct watch changes;
     struct offload *job;
     int64_t next_read_ms; /* the earliest */
+    int64_t next_review_ms;
     struct problem *unread;
     int64_t read_generation; /* that of `refusing` */
     bool uses_iptables;
@@ -197,6 +199,20 @@ static bool refuses_container(struct firewall_gate *g, const struct gate_call *c
            refuses_packet(g, RULESET_POSTROUTING, &p, &p);
 }
 
+/* An uncertain verdict is left to the kernel, too, and is no problem. */
+static bool may_refuse_kept(const struct firewall_gate *g, const struct gate_call *c)
+{
+    const struct gate_port *port = find_port(g, &c->called);
+    struct rule_packet p = firewall_packet_arriving(&c->from, &c->called);
+
+    if (ruleset_judge(g->rules, RULESET_PREROUTING, &p, NULL, NULL) != RULESET_ADMITS)
+        return true;
+    if (!port || port->is_labelled || g->uses_iptables)
+        return ruleset_judge(g->rules, RULESET_INPUT, &p, NULL, NULL) != RULESET_ADMITS;
+    p = packet_to_port(&c->from, &c->called, port);
+    return ruleset_judge(g->rules, RULESET_FORWARD, &p, NULL, NULL) != RULESET_ADMITS;
+}
+
 static bool refuses(struct firewall_gate *g, const struct gate_call *c)
 {
     switch (c->kind) {
@@ -206,6 +222,8 @@ static bool refuses(struct firewall_gate *g, const struct gate_call *c)
         return refuses_container(g, c);
     case GATE_INBOUND:
         return refuses_inbound(g, c);
+    case GATE_KEPT:
+        return may_refuse_kept(g, c);
     }
     return true;
 }
@@ -268,6 +286,7 @@ static enum gate_answer judge(void *arg, const struct gate_call *c)
 /* Ends a change that began by taking the lock. */
 static void publish(struct firewall_gate *g)
 {
+    const unsigned arriving = BIT(RULESET_PREROUTING) | BIT(RULESET_INPUT) | BIT(RULESET_FORWARD);
     unsigned kinds = 0, inbound = g->filtered.count > 0 ? BIT(RULESET_INPUT) : 0;
 
     mem_free(g->answers);
@@ -280,6 +299,7 @@ static void publish(struct firewall_gate *g)
         g->refusing & (BIT(RULESET_OUTPUT) | BIT(RULESET_POSTROUTING)) ? BIT(GATE_FROM_HOST) : 0;
     kinds |= g->refusing & ~(unsigned)BIT(RULESET_OUTPUT) ? BIT(GATE_FROM_CONTAINER) : 0;
     kinds |= g->refusing & inbound ? BIT(GATE_INBOUND) : 0;
+    kinds |= g->refusing & arriving ? BIT(GATE_KEPT) : 0;
     (void)pthread_mutex_unlock(&g->lock);
     atomic_store(&proxy_gate(g->agent->proxy)->kinds, kinds);
 }
@@ -376,6 +396,10 @@ static void on_read(void *owner, void *data, const struct err *failure)
     problem_clear(&g->unread);
     take_reading(g, r);
     take_users(g, r);
+    if (!r->is_unchanged || now_ms() >= g->next_review_ms) {
+        g->next_review_ms = now_ms() + REVIEW_MS;
+        atomic_fetch_add(&proxy_gate(g->agent->proxy)->changes, 1);
+    }
 }
 
 static void run(struct task *t, unsigned notes)

@@ -9,6 +9,7 @@
  *   with nftables, a call to a published port      the same
  *   with iptables, a call to a published port      the forward chains
  *   with iptables, a call from a filtered bridge   the input chains, with the port that was called
+ *   a connection that another agent keeps          the chains that a new one would pass
  *
  * Flow:      the rules are read at the start and after each change (capture/ruleset.h). The proxy
  *            asks only about the kinds of call that some rule can refuse.
