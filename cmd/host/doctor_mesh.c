@@ -6,6 +6,7 @@
 #include "cmd/agent/capture/bridges.h"
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/firewall.h"
+#include "cmd/agent/capture/nft_dump.h"
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/state/clock.h"
 #include "cmd/agent/state/learned_servers.h"
@@ -194,7 +195,7 @@ void doctor_firewall(struct doctor *d)
     if (geteuid() != 0) {
         doctor_report(d, DOCTOR_SKIPPED, "firewall", "only root sees its rules");
         doctor_remedy(d, "run weft doctor as root");
-    } else if (firewall_read(&rules, &err)) {
+    } else if (nft_dump_read(&rules, &err)) {
         doctor_report(d, DOCTOR_SKIPPED, "firewall", "%s", err.text);
         doctor_remedy(d,
                       "look with the tools of the firewall whether the ports of services are open");

@@ -9,6 +9,7 @@
 
 #include "cmd/agent/capture/bridges.h"
 #include "cmd/agent/capture/firewall.h"
+#include "cmd/agent/capture/nft_dump.h"
 #include "cmd/agent/capture/nft_script.h"
 #include "cmd/agent/capture/routes.h"
 #include "cmd/agent/capture/ruleset.h"
@@ -146,7 +147,7 @@ static void check_iptables(const struct agent_settings *s, const struct capture_
 
     (void)!bridges_find_filtered(&filtered, &ignored);
     buf_init(&rules, RULESET_BYTES);
-    if (firewall_read(&rules, &ignored))
+    if (nft_dump_read(&rules, &ignored))
         buf_clear(&rules);
     for (size_t i = 0; i < plan->local_count && !host.family; i++) {
         to = plan->local[i].base;

@@ -77,7 +77,7 @@ def m(request):
         box = mesh.host("box").service("shop", 8080, protocol="http")
         mesh.docker = Docker(box, f"--iptables={engine == 'docker-iptables'}")
         shop = mesh.docker.container("shop", publish={8080: 8080, 8081: 8080})
-        mesh.docker.container("inner")
+        mesh.inner = mesh.docker.container("inner")
         if engine == "docker-nftables":
             assert box.run("nft", "-f", "-", text=DOCKER_NFTABLES.format(shop=shop.ip4)).returncode == 0
         shop.app("shop", 8080, APP, NAME="shop")
@@ -206,6 +206,19 @@ def test_a_network_that_is_made_later(m):
     m.docker.must("docker", "network", "create", "later")
     late = m.docker.container("late", "later")
     m.wait_service(late, "http://web:8080/")
+
+
+def test_calls_by_name_outlast_a_ban_of_the_addresses_beside_the_host(m):
+    box = m["box"]
+    network, own = box.ip4.rsplit(".", 1)
+    used = {h.ip4 for h in (box, m["web"], m.control)}
+    banned = {f"{network}.{n}" for n in range(int(own) & ~7, (int(own) & ~7) + 8)} - used
+    try:
+        for address in banned:
+            assert box.run("ip", "route", "add", "blackhole", address).returncode == 0
+        m.wait_service(m.inner, "http://web:8080/")
+    finally:
+        box.run("ip", "route", "flush", "type", "blackhole")
 
 
 def test_strict_keeps_containers_in(m):

@@ -16,11 +16,6 @@
 
 #define PORT_OFFSET 2 /* of the destination port, in the header of TCP */
 
-int firewall_read(struct buf *rules, struct err *err)
-{
-    return nft_dump_read(rules, err);
-}
-
 static int64_t data_attribute(struct str attributes, uint16_t type)
 {
     return nft_number(nft_attribute(attributes, type), NFTA_DATA_VALUE);

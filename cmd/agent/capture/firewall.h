@@ -10,10 +10,6 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 
-/* All chains, rules and sets of ports, as the kernel's netlink messages. ERR_DENIED: only root sees
- * them. */
-int firewall_read(struct buf *rules, struct err *err) MUST_USE;
-
 /* True: an input chain admits only what its table names, and no rule names this TCP port. The chain
  * is appended to `chain`, as "inet filter input". This is an estimate: a firewall may know more
  * about connections than their port. */

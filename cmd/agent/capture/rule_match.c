@@ -131,14 +131,20 @@ static void load_meta(struct machine *m, struct str data)
     uint8_t family = p->to.family == 4 ? NFPROTO_IPV4 : NFPROTO_IPV6;
     size_t at = register_at(data, NFTA_META_DREG);
     int64_t key = nft_number(data, NFTA_META_KEY);
+    bool is_index = key == NFT_META_IIF || key == NFT_META_OIF;
+    bool is_name = key == NFT_META_IIFNAME || key == NFT_META_OIFNAME;
+    const struct rule_interface *link =
+        key == NFT_META_IIF || key == NFT_META_IIFNAME ? &p->in : &p->out;
 
     m->result.tests_user |= key == NFT_META_SKUID;
     if (key == NFT_META_NFPROTO)
         STORE(m, at, family);
-    else if (key == NFT_META_IIF || key == NFT_META_OIF)
-        STORE(m, at, (key == NFT_META_IIF ? &p->in : &p->out)->index);
-    else if (key == NFT_META_IIFNAME || key == NFT_META_OIFNAME)
-        STORE(m, at, (key == NFT_META_IIFNAME ? &p->in : &p->out)->name);
+    else if ((is_index || is_name) && link->is_unknown)
+        load_unknown(m, at);
+    else if (is_index)
+        STORE(m, at, link->index);
+    else if (is_name)
+        STORE(m, at, link->name);
     else if (key == NFT_META_SKUID)
         STORE(m, at, p->user);
     else if (key == NFT_META_L4PROTO)

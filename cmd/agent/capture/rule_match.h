@@ -20,6 +20,7 @@
 struct rule_interface {
     uint32_t index; /* 0: the hook has none */
     char name[RULE_INTERFACE_BYTES];
+    bool is_unknown; /* the lookup has failed */
 };
 
 struct rule_packet {

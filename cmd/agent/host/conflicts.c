@@ -86,10 +86,9 @@ static void report_marks(uint32_t mask, struct str rules, struct str where, stru
 }
 
 /* See firewall_gate.h. */
-static void check_unknown_rules(const struct conflict_query *q, struct str rules,
+static void check_unknown_rules(const struct ruleset *r, const struct conflict_query *q,
                                 struct problems *out)
 {
-    struct ruleset *r = ruleset_new(rules);
     struct buf where;
 
     buf_init(&where, WHERE_BYTES);
@@ -100,15 +99,17 @@ static void check_unknown_rules(const struct conflict_query *q, struct str rules
                       "by name that depend on it; " FIREWALL_UNDECIDED_REMEDY,
                       STR_ARG(buf_str(&where)));
     buf_done(&where);
-    ruleset_free(r);
 }
 
 static void check_rules(const struct conflict_query *q, struct str rules, struct problems *out)
 {
+    struct ruleset *r = ruleset_new(rules);
     struct buf where;
 
     if (q->has_firewall_checks)
-        check_unknown_rules(q, rules, out);
+        check_unknown_rules(r, q, out);
+    firewall_blocks_find(r, q, out);
+    ruleset_free(r);
     buf_init(&where, WHERE_BYTES);
     if (firewall_uses_marks(rules, q->mark_mask, &where))
         report_marks(q->mark_mask, rules, buf_str(&where), out);
@@ -163,14 +164,13 @@ void conflicts_find(const struct conflict_query *q, struct problems *out)
     struct err err;
 
     buf_init(&rules, RULES_BYTES);
-    if (firewall_read(&rules, &err) == 0)
+    if (nft_dump_read(&rules, &err) == 0)
         check_rules(q, buf_str(&rules), out);
     else if (err.code == ERR_LIMIT)
         problems_note(out,
                       "the firewall was not checked for conflicts with capture: %s; look for "
                       "its marks and helpers with nft list ruleset",
                       err.text);
-    firewall_blocks_find(q, out);
     if (q->has_aardvark)
         check_short_names(out);
     if (has_port(q, FTP_PORT))

@@ -4,6 +4,7 @@
 
 #include "cmd/agent/capture/bridges.h"
 #include "cmd/agent/capture/firewall.h"
+#include "cmd/agent/capture/nft_dump.h"
 #include "cmd/agent/host/container_ports.h"
 #include "cmd/agent/host/container_services.h"
 #include "cmd/agent/host/containers.h"
@@ -214,7 +215,7 @@ static void check_firewall(struct container_guard *g)
 
         if (!is_labelled && !is_published && !is_bridged)
             continue;
-        if (!is_read && firewall_read(&rules, &ignored))
+        if (!is_read && nft_dump_read(&rules, &ignored))
             buf_clear(&rules);
         is_read = true;
         has_labelled |= is_labelled;

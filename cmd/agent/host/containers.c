@@ -322,8 +322,36 @@ static bool refresh_networks(struct containers *c)
     return changed;
 }
 
+static int parse_destination(const struct nlattr *attr, void *arg)
+{
+    struct addr *to = arg;
+
+    if (nl_type(attr) == RTA_DST && nl_size(attr) <= sizeof(to->ip))
+        memcpy(to->ip, nl_value(attr), nl_size(attr));
+    return NL_MORE;
+}
+
+/* Is it about a route that refuses an address which set_neighbour may choose? */
+static bool bars_neighbour(const struct self *self, const struct nlmsghdr *h)
+{
+    const struct rtmsg *route = nl_body(h);
+    struct cidr near = {.base.family = route->rtm_family == AF_INET ? 4 : 6};
+    bool is_near;
+
+    if (route->rtm_type != RTN_BLACKHOLE && route->rtm_type != RTN_UNREACHABLE &&
+        route->rtm_type != RTN_PROHIBIT)
+        return false;
+    (void)nl_each_attribute(h, sizeof(*route), parse_destination, &near.base);
+    near.bits = (uint8_t)MIN(route->rtm_dst_len, near.base.family == 4 ? 24 : 120);
+    near.base.ip[near.base.family == 4 ? 3 : 15] = 0;
+    is_near = cidr_has(&near, model_local_address(self));
+    for (size_t i = 0; i < self->address_count; i++)
+        is_near |= cidr_has(&near, &self->addresses[i]);
+    return is_near;
+}
+
 /* Returns false if all events were about routes to networks, except for a default route. */
-static bool take_events(struct containers *c)
+static bool take_events(struct containers *c, bool *moves_neighbour)
 {
     _Alignas(struct nlmsghdr) char room[8192];
     const struct nlmsghdr *h = (const struct nlmsghdr *)room;
@@ -333,15 +361,17 @@ static bool take_events(struct containers *c)
 
     while ((n = recv(c->changes.fd, room, sizeof(room), MSG_DONTWAIT)) > 0 ||
            (n < 0 && errno == ENOBUFS)) {
+        bool is_route = n >= (ssize_t)NLMSG_LENGTH(sizeof(*route)) && n >= (ssize_t)h->nlmsg_len &&
+                        (h->nlmsg_type == RTM_NEWROUTE || h->nlmsg_type == RTM_DELROUTE);
+
         /* Routes do not count here: each plan replaces one. */
         if (n >= (ssize_t)NLMSG_HDRLEN &&
             (h->nlmsg_type == RTM_NEWLINK || h->nlmsg_type == RTM_DELLINK)) {
             c->changed_ms = loop_now_ms(c->agent->loop);
             c->starting_until_ms = c->changed_ms + START_MS;
         }
-        matters |= n < (ssize_t)NLMSG_LENGTH(sizeof(*route)) ||
-                   (h->nlmsg_type != RTM_NEWROUTE && h->nlmsg_type != RTM_DELROUTE) ||
-                   route->rtm_dst_len == 0 || route->rtm_scope == RT_SCOPE_HOST ||
+        *moves_neighbour |= n < 0 || (is_route && bars_neighbour(&c->agent->self, h));
+        matters |= !is_route || route->rtm_dst_len == 0 || route->rtm_scope == RT_SCOPE_HOST ||
                    (route->rtm_scope == RT_SCOPE_LINK && route->rtm_dst_len == 32);
     }
     return matters;
@@ -364,10 +394,10 @@ static void list_runtime_bridges(struct containers *c)
 static void run(struct task *t, unsigned notes)
 {
     struct containers *c = CONTAINER(t, struct containers, task);
-    bool was_starting = containers_are_starting(c);
-    bool is_change = (notes & NOTE_CHANGE) && take_events(c);
+    bool was_starting = containers_are_starting(c), moves_neighbour = false;
+    bool is_change = (notes & NOTE_CHANGE) && take_events(c, &moves_neighbour);
 
-    if (is_change && containers_refresh(c))
+    if ((is_change && containers_refresh(c)) || (moves_neighbour && containers_exist(c)))
         agent_notify(c->agent, AGENT_CAPTURE_CHANGED);
     if ((notes & NOTE_SETTLED) || was_starting != containers_are_starting(c))
         agent_notify(c->agent, AGENT_CONTAINERS_CHANGED);
@@ -398,8 +428,8 @@ static bool is_member(const struct capture_plan *p, const struct addr *a)
     return false;
 }
 
-/* An address beside one of this host. It is never the first or last of a network, and if possible
- * no member's, because a rule for that member would stop every call by name. */
+/* An address beside one of this host. It is never the first or last of a network. If possible it
+ * has a route and is no member's, because a rule for that member would stop every call by name. */
 static void set_neighbour(const struct addr *own, struct capture_plan *p)
 {
     struct addr *out = &p->neighbours[own->family == 6], near = {.family = own->family};
@@ -413,7 +443,7 @@ static void set_neighbour(const struct addr *own, struct capture_plan *p)
         *last = (uint8_t)(first ^ change);
         if (*last % 4 == 0 || *last % 4 == 3 || local_address_exists(&near))
             continue;
-        if (!is_member(p, &near)) {
+        if (!is_member(p, &near) && route_lookup(&near, false).link) {
             *out = near;
             return;
         }

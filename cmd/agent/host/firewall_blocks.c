@@ -3,6 +3,7 @@
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/ruleset.h"
 #include "cmd/agent/host/firewall_packet.h"
+#include "cmd/agent/host/route_lookup.h"
 #include "mesh/os/problems.h"
 
 #define EPHEMERAL_PORT 50001u
@@ -112,14 +113,28 @@ static bool blocks_containers(const struct ruleset *r, const struct conflict_que
     return false;
 }
 
-void firewall_blocks_find(const struct conflict_query *q, struct problems *out)
+static bool lacks_route(const struct conflict_query *q, struct problems *out)
 {
-    bool is_found = false;
-    struct err ignored; /* the gate reports it */
-    struct ruleset *r = ruleset_read(&ignored);
+    char text[ADDR_TEXT_MAX];
+    struct route_answer route;
 
-    if (!r)
-        return;
+    if (!q->neighbour.family || q->network_count == 0)
+        return false;
+    route = route_lookup(&q->neighbour, false);
+    if (route.link || route.has_failed)
+        return false;
+    problems_add(out, "firewall-blocks-calls",
+                 "the calls of containers by name are routed as if to an address beside this "
+                 "host's, and none has a route; add one for %s, to which nothing is sent",
+                 addr_format_ip(&q->neighbour, text));
+    return true;
+}
+
+void firewall_blocks_find(const struct ruleset *r, const struct conflict_query *q,
+                          struct problems *out)
+{
+    bool is_found = lacks_route(q, out);
+
     if (ruleset_may_refuse(r, RULESET_OUTPUT)) {
         for (size_t i = 0; i < q->member_count && !is_found; i++)
             is_found = blocks_agent(r, q, &q->members[i], out);
@@ -128,5 +143,4 @@ void firewall_blocks_find(const struct conflict_query *q, struct problems *out)
     }
     for (size_t i = 0; q->has_firewall_checks && i < q->network_count && !is_found; i++)
         is_found = blocks_containers(r, q, &q->networks[i], out);
-    ruleset_free(r);
 }

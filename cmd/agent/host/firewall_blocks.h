@@ -9,5 +9,8 @@
 
 #include "cmd/agent/host/conflicts.h"
 
+struct ruleset;
+
 /* Adds at most one problem, firewall-blocks-calls. */
-void firewall_blocks_find(const struct conflict_query *q, struct problems *out);
+void firewall_blocks_find(const struct ruleset *r, const struct conflict_query *q,
+                          struct problems *out);

@@ -14,10 +14,10 @@
 
 static struct rule_interface interface_towards(const struct addr *to)
 {
-    struct rule_interface i = {.index = route_lookup(to, false).link};
+    struct route_answer route = route_lookup(to, false);
+    struct rule_interface i = {.index = route.link};
 
-    if (!i.index || !if_indextoname(i.index, i.name))
-        return (struct rule_interface){0};
+    i.is_unknown = route.has_failed || (i.index && !if_indextoname(i.index, i.name));
     return i;
 }
 

@@ -1,5 +1,5 @@
 /* Where capture by iptables changes what the host's firewall does with a registered port. The agent
- * and `weft join` report the same. `rules` is what firewall_read returns.
+ * and `weft join` report the same. `rules` is what nft_dump_read returns.
  *
  * Threads:   pure.
  */

@@ -35,7 +35,7 @@ struct route_answer route_lookup(const struct addr *to, bool wants_entry)
     int fd = nl_open(NETLINK_ROUTE, true, 0);
 
     if (fd < 0)
-        return answer;
+        return (struct route_answer){.has_failed = true};
     h->nlmsg_type = RTM_GETROUTE;
     h->nlmsg_flags = NLM_F_REQUEST;
     body->rtm_family = to->family == 4 ? AF_INET : AF_INET6;

@@ -9,6 +9,7 @@
 struct route_answer {
     uint32_t link; /* 0: there is no route */
     bool is_default;
+    bool has_failed; /* the kernel could not be asked */
 };
 
 /* With `wants_entry` the answer is the entry of the routing table. Otherwise it is the path of a

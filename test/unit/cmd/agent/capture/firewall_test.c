@@ -1,5 +1,6 @@
 /* Which ports a host's firewall admits: real rules, in a network namespace. Needs root. */
 #include "cmd/agent/capture/firewall.h"
+#include "cmd/agent/capture/nft_dump.h"
 
 #include <sched.h>
 
@@ -40,7 +41,7 @@ static void read_rules(const char *commands, struct buf *rules)
     CHECK_INT(unshare(CLONE_NEWNET), 0);
     CHECK_INT(system(commands), 0);
     buf_init(rules, 1u << 20);
-    if (firewall_read(rules, &err))
+    if (nft_dump_read(rules, &err))
         fail_msg("%s", err.text);
 }
 
@@ -195,7 +196,7 @@ TEST(rules_over_the_limit_are_an_error)
     read_rules(EXAMPLE, &rules);
     buf_done(&rules);
     buf_init(&rules, 256);
-    CHECK_INT(firewall_read(&rules, &err), -1);
+    CHECK_INT(nft_dump_read(&rules, &err), -1);
     CHECK_INT(err.code, ERR_LIMIT);
     buf_done(&rules);
 }

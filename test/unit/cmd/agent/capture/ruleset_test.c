@@ -199,6 +199,15 @@ TEST(a_verdict_that_is_not_computed_is_undecided_and_names_its_rule)
     }
 }
 
+TEST(a_rule_for_an_interface_is_undecided_if_the_lookup_has_failed)
+{
+    const struct rule_packet p = {.to = {.family = 4}, .out.is_unknown = true};
+    struct ruleset *r = load(XT("-o card -j DROP"), false);
+
+    CHECK_INT(ruleset_judge(r, RULESET_OUTPUT, &p, NULL, NULL), RULESET_UNDECIDED);
+    ruleset_free(r);
+}
+
 TEST(an_element_counts_as_soon_as_it_is_added)
 {
     const struct rule_packet p = {.to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}},
