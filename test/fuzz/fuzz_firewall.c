@@ -34,7 +34,7 @@ static void follow_packets(struct str rules, struct buf *where)
 /* The input begins with the offsets of the built-in chains. */
 static void follow_legacy(struct str bytes, uint8_t family, struct buf *where)
 {
-    struct legacy_table t = {.family = family};
+    struct legacy_table t = {.name = LEGACY_PREFIX "filter", .hooks = UINT32_MAX, .family = family};
     struct buf rules;
 
     if (bytes.n < sizeof(t.starts) + sizeof(t.policies))

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <net/if.h>
 #include <netinet/in.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -18,6 +19,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
 
+#define NAT_TABLE   LEGACY_PREFIX "nat"
 #define NAMES_BYTES 4096u
 #define HEAD_BYTES  XT_ALIGN(sizeof(struct xt_error_target)) /* it ends where its chain begins */
 
@@ -265,7 +267,7 @@ static void add_rule(const struct legacy_table *t, struct str chain, uint64_t nu
     struct extension x;
 
     nft_message_init(&m, NFT_MSG_NEWRULE, 0, t->family, 0);
-    nft_put_name(&m, NFTA_RULE_TABLE, STR(LEGACY_TABLE));
+    nft_put_name(&m, NFTA_RULE_TABLE, str_from(t->name));
     nft_put_name(&m, NFTA_RULE_CHAIN, chain);
     nft_put(&m, NFTA_RULE_HANDLE, &handle, sizeof(handle));
     list = nft_nest_begin(&m, NFTA_RULE_EXPRESSIONS);
@@ -290,7 +292,7 @@ static void add_chain(const struct legacy_table *t, struct str name, unsigned ho
     struct entry policy;
 
     nft_message_init(&m, NFT_MSG_NEWCHAIN, 0, t->family, 0);
-    nft_put_name(&m, NFTA_CHAIN_TABLE, STR(LEGACY_TABLE));
+    nft_put_name(&m, NFTA_CHAIN_TABLE, str_from(t->name));
     nft_put_name(&m, NFTA_CHAIN_NAME, name);
     if (hook < LEGACY_HOOKS && read_entry(t, t->policies[hook], &policy)) {
         struct nlattr *nest = nft_nest_begin(&m, NFTA_CHAIN_HOOK);
@@ -299,7 +301,8 @@ static void add_chain(const struct legacy_table *t, struct str name, unsigned ho
         nft_nest_end(&m, nest);
         nft_put_u32(&m, NFTA_CHAIN_POLICY,
                     standard_verdict(policy.target) == -NF_DROP - 1 ? NF_DROP : NF_ACCEPT);
-        nft_put_name(&m, NFTA_CHAIN_TYPE, STR("filter"));
+        nft_put_name(&m, NFTA_CHAIN_TYPE,
+                     strcmp(t->name, NAT_TABLE) == 0 ? STR("nat") : STR("filter"));
     }
     nft_message_append(&m, out);
 }
@@ -309,8 +312,8 @@ static bool ends_chain(const struct legacy_table *t, size_t at, const struct ent
 {
     struct entry next;
 
-    for (unsigned hook = NF_INET_LOCAL_IN; hook <= NF_INET_LOCAL_OUT; hook++) {
-        if (at == t->policies[hook])
+    for (unsigned hook = 0; hook < LEGACY_HOOKS; hook++) {
+        if ((t->hooks & BIT(hook)) && at == t->policies[hook])
             return true;
     }
     return !read_entry(t, at + e->bytes, &next) || begun_chain(next.target).n > 0;
@@ -329,12 +332,12 @@ static void add_rules(const struct legacy_table *t, struct str chain, size_t at,
 
 void legacy_translate(const struct legacy_table *t, struct buf *out)
 {
-    static const char *const names[] = {[NF_INET_LOCAL_IN] = "INPUT",
-                                        [NF_INET_FORWARD] = "FORWARD",
-                                        [NF_INET_LOCAL_OUT] = "OUTPUT"};
+    static const char *const names[] = {"PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"};
     struct entry e;
 
-    for (unsigned hook = NF_INET_LOCAL_IN; hook <= NF_INET_LOCAL_OUT; hook++) {
+    for (unsigned hook = 0; hook < LEGACY_HOOKS; hook++) {
+        if (!(t->hooks & BIT(hook)))
+            continue;
         add_chain(t, str_from(names[hook]), hook, out);
         add_rules(t, str_from(names[hook]), t->starts[hook], out);
     }
@@ -350,6 +353,14 @@ void legacy_translate(const struct legacy_table *t, struct buf *out)
 
 /* ---- the kernel ---- */
 
+static const char *const tables[] = {LEGACY_PREFIX "filter", LEGACY_PREFIX "raw",
+                                     LEGACY_PREFIX "mangle", NAT_TABLE};
+
+static const char *own_name(const char *table)
+{
+    return table + strlen(LEGACY_PREFIX);
+}
+
 static bool is_default_program(void)
 {
     char *program = realpath("/usr/sbin/iptables", NULL);
@@ -359,8 +370,17 @@ static bool is_default_program(void)
     return is;
 }
 
+static bool has_module(uint8_t family, const char *table)
+{
+    char path[64];
+
+    (void)snprintf(path, sizeof(path), "/sys/module/ip%stable_%s",
+                   family == NFPROTO_IPV4 ? "" : "6", table);
+    return strcmp(table, "filter") == 0 || access(path, F_OK) == 0;
+}
+
 /* Only root can read the list. The lock is made by legacy iptables when it first runs. */
-static bool has_table(uint8_t family)
+static bool has_table(uint8_t family, const char *table)
 {
     const char *list = family == NFPROTO_IPV4 ? "/proc/self/net/ip_tables_names"
                                               : "/proc/self/net/ip6_tables_names";
@@ -373,27 +393,34 @@ static bool has_table(uint8_t family)
         return false;
     buf_init(&names, NAMES_BYTES);
     if (file_read(list, &names, &ignored) == 0)
-        has = str_find(buf_str(&names), STR("filter\n"), &at);
+        has = str_find(buf_str(&names), str_from(table), &at);
     else
-        has = is_default_program() || access("/run/xtables.lock", F_OK) == 0;
+        has = (is_default_program() || access("/run/xtables.lock", F_OK) == 0) &&
+              has_module(family, table);
     buf_done(&names);
     return has;
 }
 
 bool legacy_is_used(void)
 {
-    return is_default_program() || has_table(NFPROTO_IPV4) || has_table(NFPROTO_IPV6);
+    bool is = is_default_program();
+
+    for (size_t i = 0; i < COUNT(tables) && !is; i++)
+        is = has_table(NFPROTO_IPV4, own_name(tables[i])) ||
+             has_table(NFPROTO_IPV6, own_name(tables[i]));
+    return is;
 }
 
 /* The requests of IPv6 have the same numbers and layout. */
-static int dump_table(int fd, uint8_t family, struct buf *out)
+static int dump_table(int fd, uint8_t family, const char *table, struct buf *out)
 {
     int level = family == NFPROTO_IPV4 ? IPPROTO_IP : IPPROTO_IPV6, error = 0;
-    struct ipt_getinfo summary = {.name = "filter"};
-    struct legacy_table t = {.family = family};
+    struct ipt_getinfo summary = {0};
+    struct legacy_table t = {.name = table, .family = family};
     struct ipt_get_entries *request;
     socklen_t size = sizeof(summary);
 
+    str_fit(summary.name, sizeof(summary.name), str_from(own_name(table)));
     if (getsockopt(fd, level, IPT_SO_GET_INFO, &summary, &size) < 0)
         return errno == ENOENT || errno == ENOPROTOOPT ? 0 : errno;
     if (summary.size > out->max) {
@@ -404,6 +431,7 @@ static int dump_table(int fd, uint8_t family, struct buf *out)
     request = mem_zalloc(size);
     memcpy(request->name, summary.name, sizeof(request->name));
     request->size = summary.size;
+    t.hooks = summary.valid_hooks;
     memcpy(t.starts, summary.hook_entry, sizeof(t.starts));
     memcpy(t.policies, summary.underflow, sizeof(t.policies));
     t.entries = (struct str){(const char *)request->entrytable, summary.size};
@@ -415,23 +443,27 @@ static int dump_table(int fd, uint8_t family, struct buf *out)
     return error;
 }
 
-static int dump_family(uint8_t family, struct buf *out)
+static int dump_family(uint8_t family, const char *table, struct buf *out)
 {
     int fd, error;
 
-    if (!has_table(family))
+    if (!has_table(family, own_name(table)))
         return 0;
     fd = socket(family == NFPROTO_IPV4 ? AF_INET : AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return errno == EAFNOSUPPORT ? 0 : errno;
-    error = dump_table(fd, family, out);
+    error = dump_table(fd, family, table, out);
     (void)close(fd); /* nothing was sent */
     return error;
 }
 
 int legacy_dump(struct buf *out)
 {
-    int error = dump_family(NFPROTO_IPV4, out);
+    int error = 0;
 
-    return error ? error : dump_family(NFPROTO_IPV6, out);
+    for (size_t i = 0; i < COUNT(tables) && !error; i++) {
+        error = dump_family(NFPROTO_IPV4, tables[i], out);
+        error = error ? error : dump_family(NFPROTO_IPV6, tables[i], out);
+    }
+    return error;
 }

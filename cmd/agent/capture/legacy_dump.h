@@ -1,8 +1,8 @@
-/* The filter tables of legacy iptables, written as the messages with which nftables would list them
+/* The tables of legacy iptables, written as the messages with which nftables would list them
  * (nft_dump.h), so that one evaluation serves both.
  *
  * Which:     asking for a table creates it, so they are read only if /proc lists them, or, without
- *            root, if legacy iptables has run or is the host's default.
+ *            root, if legacy iptables has run or is the host's default, and the table is `filter` or has its module loaded.
  * Threads:   any; reading waits for the kernel.
  * Source:    <linux/netfilter_ipv4/ip_tables.h>, <linux/netfilter_ipv6/ip6_tables.h>.
  */
@@ -10,10 +10,12 @@
 
 #include "mesh/base/buf.h"
 
-#define LEGACY_TABLE "legacy-filter" /* its name in the messages */
-#define LEGACY_HOOKS 5u
+#define LEGACY_PREFIX "legacy-" /* of a table's name in the messages */
+#define LEGACY_HOOKS  5u
 
 struct legacy_table {
+    const char *name;              /* with LEGACY_PREFIX */
+    uint32_t hooks;                /* a bit for each built-in chain */
     uint8_t family;                /* NFPROTO_IPV4 or NFPROTO_IPV6 */
     uint32_t starts[LEGACY_HOOKS]; /* the offsets of the first rules of the built-in chains */
     uint32_t policies[LEGACY_HOOKS];

@@ -220,8 +220,9 @@ void nft_locate_rule(const struct nft_object *rule, struct buf *where)
     long long n = number(str_sub(handle, sizeof(uint32_t), handle.n));
     const char *family = nft_family_name(rule->family);
 
-    if (str_eq(rule->table, STR(LEGACY_TABLE)))
-        buf_printf(where, "rule %lld of chain %.*s of %stables-legacy", n, STR_ARG(chain), family);
+    if (str_starts(rule->table, STR(LEGACY_PREFIX)))
+        buf_printf(where, "rule %lld of chain %.*s of %stables-legacy -t %.*s", n, STR_ARG(chain),
+                   family, STR_ARG(str_sub(rule->table, strlen(LEGACY_PREFIX), rule->table.n)));
     else
         buf_printf(where, "the rule with handle %lld of chain %.*s in table %s %.*s", n,
                    STR_ARG(chain), family, STR_ARG(rule->table));

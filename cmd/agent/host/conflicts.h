@@ -1,7 +1,7 @@
 /* Rules of the host's firewall that do not go together with capture, although every probe passes.
  *
  * Flow:      the self-test has them looked for after each run; `weft join` and `weft doctor`
- *            look before an agent runs. Of legacy iptables, only the filter table is seen.
+ *            look before an agent runs.
  * Threads:   conflicts_find waits for netlink, on any thread. A monitor belongs to its loop, and
  *            does that by offload.h.
  */

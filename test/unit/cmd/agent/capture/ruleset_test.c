@@ -61,6 +61,8 @@ TEST(the_verdict_is_that_of_the_kernel)
 {
     static const char *const rules[] = {
         XT("-d 10.1.0.5 -j DROP"),
+        XT("-t raw -d 10.1.0.5 -j DROP") XT("-j ACCEPT"),
+        XT("-t mangle -p tcp --dport 80 -j DROP") XT("-t nat -j ACCEPT"),
         XT("-d 10.1.0.0/29 -p tcp --syn --dport 80 -m comment --comment x -j REJECT"),
         XT("! -d 10.1.0.5 -o card -p tcp -m multiport ! --dports 70:90 -j DROP"),
         XT("-s 10.1.0.1 -o ca+ -m owner ! --uid-owner 0 -j DROP"),
