@@ -124,6 +124,23 @@ def test_a_firewall_that_admits_users_but_not_the_agent_is_named_with_its_remedy
     wait_until("the problem is gone", lambda: not problem(h, "firewall-blocks-calls"))
 
 
+UNAPPLIED = {
+    "rate": ("iptables-nft -A OUTPUT -d 10.77.0.0/24 -p tcp ! --dport 15012 -m limit -j REJECT", "limits, inspects"),
+    "nat": ("iptables-legacy -t nat -A OUTPUT -d 10.77.0.0/24 -p tcp -m owner --uid-owner 7 -j REDIRECT", "-t nat"),
+    "route": ("ip rule add priority 77 uidrange 7-7 to 10.77.0.0/24 prohibit", "77: from all"),
+}
+
+
+@pytest.mark.parametrize("kind", UNAPPLIED)
+def test_join_and_status_name_a_rule_that_calls_by_name_escape(m, kind):
+    h, (rule, words) = m.host(f"escaped-{kind}"), UNAPPLIED[kind]
+    must(h, rule)
+    h.join()
+    assert words in h.said_by_join and "AuthorizationPolicy" in h.said_by_join
+    wait_until("status names it", lambda: words in json.dumps(h.status()))
+    assert "does not apply to calls by name" not in json.dumps(m["shop"].status())
+
+
 def test_join_warns_of_settings_that_the_agent_refuses(m):
     h = m.host("mistyped").settings(container_services="cmp*").join(start=False)
     assert re.search("the agent will not start: .*agent.ini", h.said_by_join)

@@ -15,13 +15,16 @@ static void follow_packets(struct str rules, struct buf *where)
 {
     struct ruleset *r = ruleset_new(rules);
 
-    for (enum ruleset_path path = 0; path <= RULESET_DOCKER_USER; path++) {
+    for (enum ruleset_path path = 0; path <= RULESET_OUTPUT_NAT; path++) {
         for (uint8_t family = 4; family <= 6; family += 2) {
             struct rule_packet p = {.to = {.family = family}},
                                passed = {.to = {.family = family, .ip = {1}}};
 
             buf_clear(where);
             if ((ruleset_judge(r, path, &p, &passed, where) == RULESET_UNDECIDED) != (where->n > 0))
+                abort();
+            buf_clear(where);
+            if (ruleset_find_unapplied(r, path, &p, &passed, where) != (where->n > 0))
                 abort();
         }
         buf_clear(where);

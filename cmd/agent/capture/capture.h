@@ -260,6 +260,7 @@ bool capture_is_lent(const struct capture *c);
 enum capture_conflict {
     CAPTURE_RULE_AHEAD,    /* it has priority 0, so ours cannot go before it */
     CAPTURE_RULE_SAME_BIT, /* it selects a mark that has the bit of `here` */
+    CAPTURE_RULE_BY_CALLER, /* it selects users, or refuses by the source or the interface */
 };
 
 /* Appends the first foreign routing rule of that kind, as `ip rule` lists it. False: there is none. */

@@ -362,6 +362,7 @@ static int add_rule(struct routes *r, uint8_t family, uint32_t order, enum rule_
 /* ---- the rules that are there ---- */
 
 struct listed_rule {
+    bool has_users, has_interface;
     struct nlmsghdr *message; /* a rule is deleted by what is said when it is listed */
     uint32_t order, table, mark, mask;
     struct addr from;
@@ -387,6 +388,8 @@ static int note_attribute(const struct nlattr *attr, void *arg)
         rule->mark = value;
     if (type == FRA_FWMASK)
         rule->mask = value;
+    rule->has_users |= type == FRA_UID_RANGE;
+    rule->has_interface |= type == FRA_IIFNAME;
     if (type == FRA_SRC && (size == 4 || size == 16)) {
         rule->from.family = size == 4 ? 4 : 6;
         memcpy(rule->from.ip, nl_value(attr), size);
@@ -594,6 +597,17 @@ static void format_rule(const struct listed_rule *rule, struct buf *out)
         buf_printf(out, " lookup %u", rule->table);
 }
 
+static bool is_conflict(const struct routes *r, const struct listed_rule *rule,
+                        enum capture_conflict kind)
+{
+    const struct fib_rule_hdr *body = nl_body(rule->message);
+    bool refuses = body->action >= FR_ACT_BLACKHOLE;
+
+    if (kind == CAPTURE_RULE_BY_CALLER)
+        return rule->has_users || (refuses && (rule->from.family || rule->has_interface));
+    return kind == CAPTURE_RULE_AHEAD || (rule->mark & rule->mask & r->marks.here);
+}
+
 bool routes_find_conflict(struct routes *r, enum capture_conflict kind, struct buf *out)
 {
     bool is_found = false;
@@ -607,8 +621,7 @@ bool routes_find_conflict(struct routes *r, enum capture_conflict kind, struct b
 
             if (kind == CAPTURE_RULE_AHEAD && rule->table == MARKED_TABLE)
                 break;
-            is_found = is_foreign(rule) &&
-                       (kind == CAPTURE_RULE_AHEAD || (rule->mark & rule->mask & r->marks.here));
+            is_found = is_foreign(rule) && is_conflict(r, rule, kind);
             if (is_found)
                 format_rule(rule, out);
         }

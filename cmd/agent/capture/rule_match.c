@@ -389,8 +389,10 @@ static void run_expression(struct machine *m, struct str name, struct str data)
     }
     if (str_eq(name, STR("reject"))) {
         decide(m, NF_DROP);
+    } else if (str_has_word(STR("nat redir"), name)) {
+        divert(m);
     } else if (is_rate(name, data)) {
-        m->result.is_uncertain = true;
+        leave_out(m);
     } else if (!str_has_word(STR("counter log last dynset objref"), name)) {
         give_up(m);
         memset(m->is_known, 0, sizeof(m->is_known));

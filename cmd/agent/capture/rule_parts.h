@@ -38,6 +38,11 @@ static inline void give_up(struct machine *m)
     m->result.is_uncertain = m->result.has_unknown = true;
 }
 
+static inline void leave_out(struct machine *m)
+{
+    m->result.is_uncertain = m->result.is_unapplied = true;
+}
+
 static inline void give_up_on_destination(struct machine *m)
 {
     give_up(m);
@@ -74,6 +79,12 @@ static inline void decide(struct machine *m, int32_t verdict)
 {
     m->result.has_verdict = verdict != NFT_CONTINUE && verdict != NFT_BREAK;
     m->result.verdict = verdict;
+}
+
+static inline void divert(struct machine *m)
+{
+    m->result.is_unapplied = true;
+    decide(m, NF_DROP);
 }
 
 void rule_run_match(struct machine *m, struct str data);

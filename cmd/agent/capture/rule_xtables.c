@@ -148,7 +148,7 @@ static void match_mac(struct machine *m, const struct rule_packet *p, const void
     if (p->has_mac)
         require(m, (memcmp(o->srcaddr, p->mac, sizeof(p->mac)) == 0) == !o->invert);
     else
-        m->result.is_uncertain = true;
+        leave_out(m);
 }
 
 /* With a number of hits or seconds, a listed address matches only at some rates. */
@@ -233,7 +233,7 @@ void rule_run_match(struct machine *m, struct str data)
     }
     if (str_has_word(STR("limit hashlimit connlimit quota statistic"), name) ||
         str_has_word(STR("string u32 length tcpmss ttl hl physdev"), name))
-        m->result.is_uncertain = true;
+        leave_out(m);
     else if (str_has_word(STR("rt frag hbh dst"), name)) /* extension headers of IPv6 */
         require(m, false);
     else if (str_eq(name, STR("set")))
@@ -248,6 +248,8 @@ void rule_run_target(struct machine *m, struct str data)
 
     if (str_eq(name, STR("REJECT"))) {
         decide(m, NF_DROP);
+    } else if (str_has_word(STR("DNAT REDIRECT NETMAP"), name)) {
+        divert(m);
     } else if (str_eq(name, STR("NFQUEUE"))) {
         give_up(m);
         decide(m, NF_ACCEPT);

@@ -45,6 +45,8 @@ struct walk {
     unsigned steps;
     bool is_too_long, has_only_bans, tests_user;
     const struct rule *unknown; /* the first one, or for any packet the first about a destination */
+    bool favours_nothing;
+    const struct rule *unapplied; /* the first one */
     /* The rules and policies that may have refused the packet that has passed. */
     bool collects;
     const struct nft_object *excused[EXCUSED_MAX];
@@ -91,8 +93,7 @@ static void add_chains(struct ruleset *r, struct str rules)
         struct str name = nft_name(o.attributes, NFTA_CHAIN_NAME);
         struct chain *c;
 
-        if (!nft_is_foreign(&o) || is_dormant(rules, &o) || str_eq(o.table, STR(RELOAD_TABLE)) ||
-            str_eq(nft_name(o.attributes, NFTA_CHAIN_TYPE), STR("nat")))
+        if (!nft_is_foreign(&o) || is_dormant(rules, &o) || str_eq(o.table, STR(RELOAD_TABLE)))
             continue;
         c = ARENA_NEW(&r->arena, struct chain);
         *c = (struct chain){.object = o, .next = r->chains};
@@ -193,11 +194,13 @@ static unsigned walk_chain(struct walk *w, const struct chain *c, unsigned depth
         w->tests_user |= r.tests_user;
         /* Such a rule says nothing about another destination. */
         w->collects &= !(r.is_uncertain && r.has_unknown_destination);
-        has_two_ways = r.is_uncertain && (r.has_unknown || !w->packet);
+        has_two_ways = r.is_uncertain && (r.has_unknown || !w->packet || w->favours_nothing);
         taken = take_rule(w, c, rule, &r, depth);
         if (has_two_ways && r.has_unknown && !w->unknown && taken != EXCUSED &&
             (w->packet || r.tests_destination))
             w->unknown = rule;
+        if (r.is_unapplied && !w->unapplied && (taken & (ACCEPTS | REFUSES)))
+            w->unapplied = rule;
         if (r.is_uncertain && !has_two_ways && (taken & (REFUSES | EXCUSED)))
             continue;
         ends |= r.verdict == NFT_JUMP ? taken & ~(unsigned)RETURNS : taken;
@@ -212,13 +215,16 @@ static bool begins_path(const struct chain *c, enum ruleset_path path)
     static const int64_t hooks[] = {
         [RULESET_PREROUTING] = NF_INET_PRE_ROUTING, [RULESET_INPUT] = NF_INET_LOCAL_IN,
         [RULESET_FORWARD] = NF_INET_FORWARD,        [RULESET_BANS] = NF_INET_FORWARD,
-        [RULESET_OUTPUT] = NF_INET_LOCAL_OUT,       [RULESET_POSTROUTING] = NF_INET_POST_ROUTING};
+        [RULESET_OUTPUT] = NF_INET_LOCAL_OUT,       [RULESET_POSTROUTING] = NF_INET_POST_ROUTING,
+        [RULESET_OUTPUT_NAT] = NF_INET_LOCAL_OUT};
     struct str attributes = c->object.attributes, hook = nft_attribute(attributes, NFTA_CHAIN_HOOK);
     int32_t priority = (int32_t)(uint32_t)nft_number(hook, NFTA_HOOK_PRIORITY);
 
     if (path == RULESET_DOCKER_USER)
         return str_eq(nft_name(attributes, NFTA_CHAIN_NAME), STR("DOCKER-USER"));
     return nft_number(hook, NFTA_HOOK_HOOKNUM) == hooks[path] &&
+           str_eq(nft_name(attributes, NFTA_CHAIN_TYPE), STR("nat")) ==
+               (path == RULESET_OUTPUT_NAT) &&
            (path != RULESET_POSTROUTING || priority < NF_IP_PRI_NAT_SRC);
 }
 
@@ -305,5 +311,25 @@ bool ruleset_find_unknown(const struct ruleset *r, enum ruleset_path path, struc
     if (walk_path(&w, path) == RULESET_ADMITS || !w.unknown)
         return false;
     nft_locate_rule(&w.unknown->object, where);
+    return true;
+}
+
+bool ruleset_find_unapplied(const struct ruleset *r, enum ruleset_path path,
+                            const struct rule_packet *packet, const struct rule_packet *passed,
+                            struct buf *where)
+{
+    struct walk w = {.rules = r, .packet = passed, .favours_nothing = true, .collects = true};
+    enum ruleset_verdict verdict;
+
+    if (passed)
+        (void)walk_path(&w, path); /* it collects the rules that the kernel applies */
+    w.collects = false;
+    w.unapplied = NULL;
+    w.packet = packet;
+    verdict = walk_path(&w, path);
+    if (!w.unapplied || verdict == RULESET_ADMITS ||
+        (verdict == RULESET_REFUSES && packet && path != RULESET_OUTPUT_NAT))
+        return false;
+    nft_locate_rule(&w.unapplied->object, where);
     return true;
 }

@@ -25,6 +25,7 @@ enum ruleset_path {
     RULESET_POSTROUTING, /* the chains before source NAT */
     RULESET_BANS,        /* forwarding, where only a rule that tests the source address refuses */
     RULESET_DOCKER_USER,
+    RULESET_OUTPUT_NAT, /* where a change of the destination counts as a refusal */
 };
 enum ruleset_verdict { RULESET_ADMITS, RULESET_REFUSES, RULESET_UNDECIDED };
 
@@ -46,3 +47,8 @@ enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path pa
 /* Appends where the first rule is that decides by the destination's address and by a condition that
  * is not computed. False if there is none. */
 bool ruleset_find_unknown(const struct ruleset *r, enum ruleset_path path, struct buf *where);
+/* Appends where the first rule is that is taken in the packet's favour, but may refuse it and not
+ * `passed`. Both are NULL to ask for any packet. False if there is none. */
+bool ruleset_find_unapplied(const struct ruleset *r, enum ruleset_path path,
+                            const struct rule_packet *packet, const struct rule_packet *passed,
+                            struct buf *where);

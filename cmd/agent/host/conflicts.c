@@ -5,6 +5,7 @@
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/firewall.h"
 #include "cmd/agent/capture/marks.h"
+#include "cmd/agent/capture/routes.h"
 #include "cmd/agent/capture/ruleset.h"
 #include "cmd/agent/host/firewall_blocks.h"
 #include "cmd/agent/host/firewall_report.h"
@@ -16,9 +17,11 @@
 #define RULES_BYTES       (16u << 20)
 #define WHERE_BYTES       1024u
 #define LOOK_MS           30000
-#define NOTES_MAX         6u
+#define NOTES_MAX         8u
 #define RESOLV_CONF_BYTES (64u << 10)
-#define FTP_PORT          21u
+#define UNAPPLIED_REMEDY                                                                           \
+    "restrict them with an AuthorizationPolicy, or with a plain rule that refuses"
+#define FTP_PORT 21u
 
 static const char *const codes[] = {"mark-conflict", "helper-conflict", "firewall-blocks-calls"};
 
@@ -98,7 +101,29 @@ static void check_unknown_rules(const struct ruleset *r, const struct conflict_q
                       "%.*s has a condition that the agent cannot compute, so it refuses the calls "
                       "by name that depend on it; " FIREWALL_UNDECIDED_REMEDY,
                       STR_ARG(buf_str(&where)));
+    buf_clear(&where);
+    if (firewall_find_unapplied(r, q, &where))
+        problems_note(out,
+                      "%.*s limits, inspects or redirects calls to a member's address, and does "
+                      "not apply to calls by name; " UNAPPLIED_REMEDY,
+                      STR_ARG(buf_str(&where)));
     buf_done(&where);
+}
+
+static void check_routing_rules(struct problems *out)
+{
+    struct err ignored; /* capture reports it */
+    struct routes *routes = routes_open(&ignored);
+    struct buf rule;
+
+    buf_init(&rule, WHERE_BYTES);
+    if (routes && routes_find_conflict(routes, CAPTURE_RULE_BY_CALLER, &rule))
+        problems_note(out,
+                      "the routing rule \"%.*s\" (ip rule) selects by the caller, and does not "
+                      "apply to calls by name, which the agent makes; " UNAPPLIED_REMEDY,
+                      STR_ARG(buf_str(&rule)));
+    buf_done(&rule);
+    routes_close(routes);
 }
 
 static void check_rules(const struct conflict_query *q, struct str rules, struct problems *out)
@@ -171,6 +196,7 @@ void conflicts_find(const struct conflict_query *q, struct problems *out)
                       "the firewall was not checked for conflicts with capture: %s; look for "
                       "its marks and helpers with nft list ruleset",
                       err.text);
+    check_routing_rules(out);
     if (q->has_aardvark)
         check_short_names(out);
     if (has_port(q, FTP_PORT))

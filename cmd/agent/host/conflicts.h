@@ -36,7 +36,7 @@ struct conflict_query {
 /* Fills in what the plan says of marks, members and containers. */
 void conflicts_take_plan(struct conflict_query *q, const struct capture_plan *p);
 void conflicts_add_port(struct conflict_query *q, uint16_t port);
-/* Adds at most one problem of each code, and six notes. */
+/* Adds at most one problem of each code, and eight notes. */
 void conflicts_find(const struct conflict_query *q, struct problems *out);
 
 struct conflict_monitor *conflict_monitor_new(struct loop *l);

@@ -21,6 +21,16 @@ static struct addr first_container(const struct cidr *network)
     return a;
 }
 
+/* With the family and port of `like`. */
+static struct addr virtual_address(const struct addr *like)
+{
+    struct cidr range = {0};
+
+    (void)!cidr_parse(like->family == 6 ? STR(CAPTURE_RANGE6) : STR(CAPTURE_RANGE4), &range);
+    range.base.port = like->port;
+    return first_container(&range);
+}
+
 static bool admits_container(const struct ruleset *r, const struct addr *from,
                              const struct addr *member)
 {
@@ -89,14 +99,12 @@ static bool blocks_answers(const struct ruleset *r, const struct conflict_query 
 static bool blocks_containers(const struct ruleset *r, const struct conflict_query *q,
                               const struct cidr *network, struct problems *out)
 {
-    struct addr from = first_container(network), called;
+    struct addr from = first_container(network), called = virtual_address(&q->neighbour);
     struct rule_packet first;
     char text[ADDR_TEXT_MAX];
-    struct cidr range;
 
-    if (from.family != 4 || !q->neighbour.family || !cidr_parse(STR(CAPTURE_RANGE4), &range))
+    if (from.family != 4 || !q->neighbour.family)
         return false;
-    called = range.base;
     first = firewall_packet_in_place(&from, &called, q->neighbour, q->uses_iptables);
     for (const struct addr *member = q->members; member < q->members + q->member_count; member++) {
         first.to.port = first.called.port = member->port;
@@ -143,4 +151,62 @@ void firewall_blocks_find(const struct ruleset *r, const struct conflict_query *
     }
     for (size_t i = 0; q->has_firewall_checks && i < q->network_count && !is_found; i++)
         is_found = blocks_containers(r, q, &q->networks[i], out);
+}
+
+static bool misses_programs(const struct ruleset *r, enum ruleset_path path,
+                            const struct conflict_query *q, struct buf *where)
+{
+    for (const struct addr *member = q->members; member < q->members + q->member_count; member++) {
+        struct rule_packet p = firewall_packet_of_program(member, RULE_NO_USER);
+        struct addr called = virtual_address(member);
+        struct rule_packet passed = firewall_packet_of_program(&called, RULE_NO_USER);
+
+        if (!p.is_to_host && ruleset_find_unapplied(r, path, &p, &passed, where))
+            return true;
+    }
+    return false;
+}
+
+static bool misses_containers(const struct ruleset *r, const struct conflict_query *q,
+                              const struct cidr *network, struct buf *where)
+{
+    struct addr from = first_container(network), called = virtual_address(&q->neighbour);
+    struct rule_packet passed;
+
+    if (from.family != 4 || !q->neighbour.family)
+        return false;
+    passed = firewall_packet_in_place(&from, &called, q->neighbour, q->uses_iptables);
+    for (const struct addr *member = q->members; member < q->members + q->member_count; member++) {
+        struct rule_packet p = passed;
+
+        passed.to.port = passed.called.port = member->port;
+        p.to = p.called = *member;
+        p.is_translated = false;
+        if (member->family == 4 && ruleset_find_unapplied(r, RULESET_FORWARD, &p, &passed, where))
+            return true;
+    }
+    return false;
+}
+
+static bool has_unapplied(const struct ruleset *r, enum ruleset_path path, struct buf *room)
+{
+    bool has = ruleset_find_unapplied(r, path, NULL, NULL, room);
+
+    buf_clear(room);
+    return has;
+}
+
+bool firewall_find_unapplied(const struct ruleset *r, const struct conflict_query *q,
+                             struct buf *where)
+{
+    static const enum ruleset_path paths[] = {RULESET_OUTPUT, RULESET_POSTROUTING,
+                                              RULESET_OUTPUT_NAT};
+    size_t networks = has_unapplied(r, RULESET_FORWARD, where) ? q->network_count : 0;
+    bool is_found = false;
+
+    for (size_t i = 0; i < COUNT(paths) && !is_found; i++)
+        is_found = has_unapplied(r, paths[i], where) && misses_programs(r, paths[i], q, where);
+    for (size_t i = 0; i < networks && !is_found; i++)
+        is_found = misses_containers(r, q, &q->networks[i], where);
+    return is_found;
 }

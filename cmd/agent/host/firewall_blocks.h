@@ -1,6 +1,6 @@
 /* Finds calls that the firewall admits by address, and stops once they pass through the agent: it
  * refuses the agent's own connection, its answers to a container, or a container's first packet to
- * a virtual address.
+ * a virtual address. Also finds rules that calls by name escape.
  *
  * Flow:      conflicts_find calls it.
  * Threads:   any; it waits for netlink.
@@ -9,8 +9,12 @@
 
 #include "cmd/agent/host/conflicts.h"
 
+struct buf;
 struct ruleset;
 
 /* Adds at most one problem, firewall-blocks-calls. */
 void firewall_blocks_find(const struct ruleset *r, const struct conflict_query *q,
                           struct problems *out);
+/* Appends where the first such rule is (ruleset_find_unapplied). False if there is none. */
+bool firewall_find_unapplied(const struct ruleset *r, const struct conflict_query *q,
+                             struct buf *where);

@@ -210,6 +210,50 @@ TEST(a_rule_for_an_interface_is_undecided_if_the_lookup_has_failed)
     ruleset_free(r);
 }
 
+TEST(a_rule_that_is_not_applied_is_found_unless_the_kernel_applies_it)
+{
+    static const struct {
+        const char *rules;
+        enum ruleset_path path;
+        bool is_found;
+    } rows[] = {
+        {XT("-d 10.1.0.5 -m limit -j REJECT"), RULESET_OUTPUT, true},
+        {XT("-d 10.1.0.5 -m limit -j ACCEPT") XT("-d 10.0.0.0/8 -j DROP"), RULESET_OUTPUT, true},
+        {XT("-d 10.1.0.5 -m string --algo bm --string GET -j DROP"), RULESET_OUTPUT, true},
+        {NFT("", "ip daddr 10.1.0.5 limit rate over 1/second drop"), RULESET_OUTPUT, true},
+        {XT("-m limit -j REJECT"), RULESET_OUTPUT, false},
+        {XT("-d 10.1.0.6 -m limit -j REJECT"), RULESET_OUTPUT, false},
+        {XT("-m limit -j LOG") XT("-d 10.1.0.5 -j DROP"), RULESET_OUTPUT, false},
+        {XT("-t nat -d 10.1.0.5 -p tcp -j REDIRECT"), RULESET_OUTPUT, false},
+        {XT("-t nat -d 10.1.0.5 -p tcp -j REDIRECT"), RULESET_OUTPUT_NAT, true},
+        {XT("-t nat -d 10.0.0.0/8 -m owner --uid-owner 7 -j DNAT --to 10.1.0.9"),
+         RULESET_OUTPUT_NAT, true},
+        {"nft 'table ip t { chain o { type nat hook output priority 0; ip daddr 10.1.0.5 dnat to "
+         "10.1.0.9; }; }'",
+         RULESET_OUTPUT_NAT, true},
+        {XT("-t nat -p tcp -j REDIRECT"), RULESET_OUTPUT_NAT, false},
+        {XT("-t nat -m addrtype --dst-type LOCAL -j DNAT --to 10.1.0.9"), RULESET_OUTPUT_NAT,
+         false},
+    };
+    const struct rule_packet p = {.to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}},
+                                  .user = RULE_NO_USER};
+    struct rule_packet passed = p;
+
+    passed.to.ip[0] = 240;
+    for (size_t n = 0; n < 2 * COUNT(rows); n++) {
+        struct ruleset *r = load(rows[n / 2].rules, n % 2);
+        enum ruleset_path path = rows[n / 2].path;
+        struct buf where;
+
+        buf_init(&where, 256);
+        if (ruleset_find_unapplied(r, path, &p, &passed, &where) != rows[n / 2].is_found)
+            fail_msg("%s", rows[n / 2].rules);
+        CHECK(!rows[n / 2].is_found || ruleset_find_unapplied(r, path, NULL, NULL, &where));
+        buf_done(&where);
+        ruleset_free(r);
+    }
+}
+
 TEST(an_element_counts_as_soon_as_it_is_added)
 {
     const struct rule_packet p = {.to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}},
