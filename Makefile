@@ -249,7 +249,7 @@ check: deps
 check-long:
 	$(Q)CI=true $(MAKE) --no-print-directory deps
 	$(Q)$(PACKAGES) install dist long
-	$(Q)$(MAKE) --no-print-directory $(JOBS) all
+	$(Q)$(MAKE) --no-print-directory $(JOBS) all build/tester.wasm
 	$(Q)test/check.sh --long
 
 e2e: all build/tester.wasm
