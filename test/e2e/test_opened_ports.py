@@ -216,8 +216,7 @@ def test_the_backstop_outlasts_a_keeper_that_is_slow_to_clean_up(tmp_path):
 
 @pytest.mark.takes_long("CHECK_LONG")
 @pytest.mark.parametrize("back_end", ["nftables", "iptables-nft"])
-@pytest.mark.parametrize("flags", [(), ("--replace",)], ids=["after a stop", "by a handover"])
-def test_the_backstop_ends_after_a_return_to_the_previous_release(back_end, flags):
+def test_the_backstop_ends_after_a_return_to_the_previous_release(back_end):
     def has_backstop():
         return "weft-backstop" in web.run("nft", "list", "tables").stdout
 
@@ -228,9 +227,9 @@ def test_the_backstop_ends_after_a_return_to_the_previous_release(back_end, flag
         m.host("stranger")
         m.apply(mode("STRICT"))
         wait_until("there is a backstop", has_backstop)
-        if not flags:
-            web.agent.stop()
-        web.agent = web.start("old", old, "agent", "run", *flags)
+        assert "stop it first" in web.run(old, "agent", "run", "--replace").stderr
+        web.agent.stop()
+        web.agent = web.start("old", old, "agent", "run")
         wait_until("the backstop ends", lambda: not has_backstop(), 40)
         assert not is_open(m, 8080)
         web.agent.stop()
