@@ -9,7 +9,7 @@ import pytest
 from conftest import APP
 from host_setups import must, nft
 from manager import Manager
-from mesh import Mesh, binary, wait_until
+from mesh import NAMESERVER, Mesh, binary, wait_until
 from test_shared_kernel import problem, seen_from, self_test
 
 STRICT = """
@@ -134,7 +134,7 @@ UNAPPLIED = {
 @pytest.mark.parametrize("kind", UNAPPLIED)
 def test_join_and_status_name_a_rule_that_calls_by_name_escape(m, kind):
     h, (rule, words) = m.host(f"escaped-{kind}"), UNAPPLIED[kind]
-    must(h, rule)
+    must(h, f"ip route add default via {NAMESERVER} && {rule}")
     h.join()
     assert words in h.said_by_join and "AuthorizationPolicy" in h.said_by_join
     wait_until("status names it", lambda: words in json.dumps(h.status()))
@@ -355,7 +355,7 @@ def test_a_ban_of_new_connections_ends_the_calls_on_those_that_a_member_keeps(m,
     for program in "iptables-nft", "ip6tables-nft":
         must(h, f"{program} -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT")
     h.app(name, 8080, APP).join()
-    other = m.host(f"{name}-friend").join()
+    other = m.host(f"friend-{protocol}").join()
     for caller in m["shop"], other:
         m.wait_service(caller, url)
         assert {caller.http(url).status for _ in range(5)} == {200}
