@@ -33,7 +33,8 @@ class Reader:
             self.install(host, command.split()[2:])
             return
         if "policy suggest" in command:  # a reader takes longer than the agents need to report their callers
-            wait_until("all callers are known", lambda: host.must(command.split("|")[0]).count("kind:") == 3)
+            suggest = command.split("|")[0]
+            wait_until("all callers are known", lambda: host.must(suggest).count("kind: AuthorizationPolicy") == 3)
         command = command.replace("weft1.…", self.token).replace("10.0.0.20", self.site["edge"].ip4)
         done = host.run("sh", "-c", f"cd /root\n{command}")
         text = (done.stdout + done.stderr).strip()
