@@ -216,7 +216,7 @@ def test_calls_by_name_outlast_a_ban_of_the_addresses_beside_the_host(m):
     try:
         for address in banned:
             assert box.run("ip", "route", "add", "blackhole", address).returncode == 0
-        m.wait_service(m.inner, "http://web:8080/")
+        m.wait_service(m.inner, f"http://{m.inner.resolve('web')[0]}:8080/")
     finally:
         box.run("ip", "route", "flush", "type", "blackhole")
 

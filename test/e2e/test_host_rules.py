@@ -344,7 +344,7 @@ def test_an_open_connection_outlasts_a_refusal_for_a_while(m):
 BANS = {
     "address": "iptables-nft -A INPUT -s {0.ip4} -j REJECT; ip6tables-nft -A INPUT -s {0.ip6} -j REJECT",
     "zone": "nft 'table inet own {{ chain closed {{ reject; }}; chain a {{ type filter hook input priority 0; "
-    "ct state established accept; ip saddr {0.ip4} goto closed; ip6 saddr {0.ip6} goto closed; }}; }}'",
+    "ct state established accept; iif lo accept; ip saddr {0.ip4} goto closed; ip6 saddr {0.ip6} goto closed; }}; }}'",
 }
 
 
