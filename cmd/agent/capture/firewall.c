@@ -156,6 +156,19 @@ static void evaluate_test(struct evaluation *e, struct str name, struct str data
                           (nft_number(data, NFTA_LOOKUP_FLAGS) != NFT_LOOKUP_F_INV));
 }
 
+/* iptables 1.8.11 loads the protocol from the header of IPv4. */
+static bool loads_protocol(struct str name, struct str data)
+{
+    enum { PROTOCOL_OFFSET = 9 };
+
+    if (str_eq(name, STR("meta")))
+        return nft_number(data, NFTA_META_KEY) == NFT_META_L4PROTO;
+    return str_eq(name, STR("payload")) &&
+           nft_number(data, NFTA_PAYLOAD_BASE) == NFT_PAYLOAD_NETWORK_HEADER &&
+           nft_number(data, NFTA_PAYLOAD_OFFSET) == PROTOCOL_OFFSET &&
+           nft_number(data, NFTA_PAYLOAD_LEN) == 1;
+}
+
 static enum field loaded_field(enum field before, struct str name, struct str data)
 {
     if (str_eq(name, STR("ct")) && nft_number(data, NFTA_CT_KEY) == NFT_CT_STATUS)
@@ -163,7 +176,7 @@ static enum field loaded_field(enum field before, struct str name, struct str da
     if (before == FIELD_STATUS && str_eq(name, STR("bitwise")) &&
         (word_attribute(data, NFTA_BITWISE_MASK) & IPS_DST_NAT))
         return FIELD_DNAT;
-    if (str_eq(name, STR("meta")) && nft_number(data, NFTA_META_KEY) == NFT_META_L4PROTO)
+    if (loads_protocol(name, data))
         return FIELD_PROTOCOL;
     if (str_eq(name, STR("payload")) &&
         nft_number(data, NFTA_PAYLOAD_BASE) == NFT_PAYLOAD_TRANSPORT_HEADER &&
