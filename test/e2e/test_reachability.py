@@ -182,10 +182,11 @@ def check_later_rules(m, box):
     site, web = m["site"], m["web"]
     wait_status("web", "http://site.mesh:8081/", 200)
     assert {answer.status for answer in web.many("http://site.mesh:8081/", 40)} == {200}
-    ban = f"FORWARD -s {web.ip4} -j DROP"
+    ban = f"FORWARD -s {web.ip4} -j REJECT"
     box.must(f"iptables -I {ban}")
-    wait_status("web", "http://site.mesh:8081/", 403)  # over the connection that its agent has kept
+    wait_until("the kept connections end", lambda: 200 not in {a.status for a in web.many("http://site.mesh:8081/", 8)})
     box.must(f"iptables -D {ban}")
+    wait_status("web", "http://site.mesh:8081/", 200)
 
     box.must(f"nft 'table ip early {{ chain a {{ type filter hook prerouting priority raw; "
              f"ip saddr {site.ip4} ip daddr {web.ip4} drop; }}; }}'")  # fmt: skip

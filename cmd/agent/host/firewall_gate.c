@@ -158,8 +158,7 @@ static struct rule_packet packet_to_port(const struct addr *from, const struct a
 }
 
 /* The runtime's own rules close a port that is not published, so only DOCKER-USER and bans apply
- * to a labelled container. With nftables, the kernel has forwarded the first packet to a published
- * port, but a member keeps that connection for later calls. */
+ * to a labelled container. With nftables, the kernel judges a call to a published port. */
 static bool refuses_inbound(struct firewall_gate *g, const struct gate_call *c)
 {
     const struct gate_port *port = find_port(g, &c->called);
@@ -170,10 +169,10 @@ static bool refuses_inbound(struct firewall_gate *g, const struct gate_call *c)
     if (!port)
         return refuses_bridged(g, c);
     p = packet_to_port(&c->from, &c->called, port);
-    if (!port->is_labelled && g->uses_iptables)
-        return refuses_packet(g, RULESET_FORWARD, &p, NULL);
-    return refuses_packet(g, RULESET_DOCKER_USER, &p, port->is_labelled ? NULL : &p) ||
-           refuses_packet(g, RULESET_BANS, &p, port->is_labelled ? NULL : &p);
+    if (!port->is_labelled)
+        return g->uses_iptables && refuses_packet(g, RULESET_FORWARD, &p, NULL);
+    return refuses_packet(g, RULESET_DOCKER_USER, &p, NULL) ||
+           refuses_packet(g, RULESET_BANS, &p, NULL);
 }
 
 static bool refuses_container(struct firewall_gate *g, const struct gate_call *c)
@@ -291,10 +290,12 @@ static void publish(struct firewall_gate *g)
 
     mem_free(g->answers);
     g->answers = NULL;
-    for (size_t i = 0; i < g->port_count; i++)
-        inbound |= g->ports[i].is_labelled || !g->uses_iptables
-                       ? BIT(RULESET_DOCKER_USER) | BIT(RULESET_BANS)
-                       : BIT(RULESET_FORWARD);
+    for (size_t i = 0; i < g->port_count; i++) {
+        if (g->ports[i].is_labelled)
+            inbound |= BIT(RULESET_DOCKER_USER) | BIT(RULESET_BANS);
+        else if (g->uses_iptables)
+            inbound |= BIT(RULESET_FORWARD);
+    }
     kinds |=
         g->refusing & (BIT(RULESET_OUTPUT) | BIT(RULESET_POSTROUTING)) ? BIT(GATE_FROM_HOST) : 0;
     kinds |= g->refusing & ~(unsigned)BIT(RULESET_OUTPUT) ? BIT(GATE_FROM_CONTAINER) : 0;

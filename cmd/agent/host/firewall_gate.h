@@ -6,7 +6,6 @@
  *   the same to a program of this host             prerouting and input
  *   the same to a container of this host           DOCKER-USER
  *   a call to a labelled container                 DOCKER-USER, and bans of its source
- *   with nftables, a call to a published port      the same
  *   with iptables, a call to a published port      the forward chains
  *   with iptables, a call from a filtered bridge   the input chains, with the port that was called
  *   a connection that another agent keeps          the chains that a new one would pass
