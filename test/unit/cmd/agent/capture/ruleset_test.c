@@ -28,6 +28,7 @@ static struct ruleset *load(const char *commands, bool is_legacy)
     struct err err;
 
     CHECK_INT(unshare(CLONE_NEWNET), 0);
+    setenv("XTABLES_LOCKFILE", "/proc/self/ns/net", 1); /* other tests hold the usual lock */
     snprintf(text, sizeof(text), "set -e; X=%s; " NETWORK "%s", is_legacy ? "legacy" : "nft",
              commands);
     if (system(text) != 0)
