@@ -905,3 +905,20 @@ TEST(a_service_selects_gateways_on_the_ports_that_they_open)
     CHECK(e->ports[1].is_anothers); /* nobody opened it */
     world_done(&w);
 }
+
+TEST(a_caller_gets_no_virtual_service_that_is_only_for_a_gateway)
+{
+    const char *keys;
+    struct world w;
+
+    world_init(&w, RULE("VirtualService", "inside", "shop", ROUTE("reviews", "reviews"))
+                       RULE("VirtualService", "outside", "shop",
+                            "{hosts: [reviews], gateways: [edge], "
+                            "http: [{route: [{destination: {host: ratings}}]}]}"));
+    two_services(&w);
+    subscribe(&w, REVIEWS);
+    keys = seen(&w);
+    CHECK(strstr(keys, "shop/inside"));
+    CHECK(!strstr(keys, "shop/outside"));
+    world_done(&w);
+}
