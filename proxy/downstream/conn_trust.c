@@ -82,7 +82,7 @@ static bool is_kept_by_agent(const struct conn *c)
            !c->aborted && (c->state == CONN_READY || c->state == CONN_MUX || c->state == CONN_HTTP);
 }
 
-/* No call fails by this, so a wrong answer costs only a handshake. */
+/* Calls under way finish, and the next one connects anew. */
 static void review_firewall(struct conn *c, const struct gate *gate)
 {
     const struct addr *called = &c->client.info.original;

@@ -198,18 +198,18 @@ static bool refuses_container(struct firewall_gate *g, const struct gate_call *c
            refuses_packet(g, RULESET_POSTROUTING, &p, &p);
 }
 
-/* An uncertain verdict is left to the kernel, too, and is no problem. */
-static bool may_refuse_kept(const struct firewall_gate *g, const struct gate_call *c)
+/* The kernel has admitted the connection, so only a certain refusal counts. */
+static bool refuses_kept(const struct firewall_gate *g, const struct gate_call *c)
 {
     const struct gate_port *port = find_port(g, &c->called);
     struct rule_packet p = firewall_packet_arriving(&c->from, &c->called);
 
-    if (ruleset_judge(g->rules, RULESET_PREROUTING, &p, NULL, NULL) != RULESET_ADMITS)
+    if (ruleset_judge(g->rules, RULESET_PREROUTING, &p, NULL, NULL) == RULESET_REFUSES)
         return true;
     if (!port || port->is_labelled || g->uses_iptables)
-        return ruleset_judge(g->rules, RULESET_INPUT, &p, NULL, NULL) != RULESET_ADMITS;
+        return ruleset_judge(g->rules, RULESET_INPUT, &p, NULL, NULL) == RULESET_REFUSES;
     p = packet_to_port(&c->from, &c->called, port);
-    return ruleset_judge(g->rules, RULESET_FORWARD, &p, NULL, NULL) != RULESET_ADMITS;
+    return ruleset_judge(g->rules, RULESET_FORWARD, &p, NULL, NULL) == RULESET_REFUSES;
 }
 
 static bool refuses(struct firewall_gate *g, const struct gate_call *c)
@@ -222,7 +222,7 @@ static bool refuses(struct firewall_gate *g, const struct gate_call *c)
     case GATE_INBOUND:
         return refuses_inbound(g, c);
     case GATE_KEPT:
-        return may_refuse_kept(g, c);
+        return refuses_kept(g, c);
     }
     return true;
 }
