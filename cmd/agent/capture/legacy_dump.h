@@ -2,7 +2,8 @@
  * (nft_dump.h), so that one evaluation serves both.
  *
  * Which:     asking for a table creates it, so they are read only if /proc lists them, or, without
- *            root, if legacy iptables has run or is the host's default, and the table is `filter` or has its module loaded.
+ *            root, if legacy iptables has run or is the host's default. Tables other than
+ *            filter then also need their module to be loaded.
  * Threads:   any; reading waits for the kernel.
  * Source:    <linux/netfilter_ipv4/ip_tables.h>, <linux/netfilter_ipv6/ip6_tables.h>.
  */

@@ -42,8 +42,7 @@ struct rule_result {
     int32_t verdict;              /* NF_ACCEPT, NF_DROP, NFT_JUMP, NFT_GOTO or NFT_RETURN */
     char chain[RULE_CHAIN_BYTES]; /* of a jump */
     bool is_uncertain;
-    bool
-        is_unapplied; /* it depends on a rate or on content, or changes the destination (NF_DROP) */
+    bool is_unapplied; /* it depends on a rate or on content, or is NAT, which gives NF_DROP */
     bool has_unknown;
     struct str unknown_name; /* of the first such match or expression */
     bool tests_user, tests_source;
