@@ -139,11 +139,9 @@ static void load_meta(struct machine *m, struct str data)
     m->result.tests_user |= key == NFT_META_SKUID;
     if (key == NFT_META_NFPROTO)
         STORE(m, at, family);
-    else if ((is_index || is_name) && link->is_unknown)
-        load_unknown(m, at);
-    else if (is_index)
+    else if (is_index && !link->is_unknown)
         STORE(m, at, link->index);
-    else if (is_name)
+    else if (is_name && !link->is_unknown)
         STORE(m, at, link->name);
     else if (key == NFT_META_SKUID)
         STORE(m, at, p->user);

@@ -136,7 +136,7 @@ TEST(the_verdict_is_that_of_the_kernel)
         CHECK(ruleset_may_refuse(r, RULESET_OUTPUT));
         CHECK(!ruleset_may_refuse(r, RULESET_FORWARD));
         for (size_t k = 0; k < 2 * COUNT(targets); k++) {
-            struct rule_packet p = {.out = {if_nametoindex("card"), "card"},
+            struct rule_packet p = {.out = {.index = if_nametoindex("card"), .name = "card"},
                                     .user = k % 2 ? USER : 0,
                                     .asks_kernel = true};
             bool is_refused;
@@ -277,7 +277,7 @@ TEST(a_rule_for_a_hardware_address_applies_to_that_one)
 
     for (size_t n = 0; n < 2 * COUNT(rules); n++) {
         struct rule_packet p = {
-            .to = {.family = 4}, .in = {2, "card"}, .has_mac = true, .mac = {2}};
+            .to = {.family = 4}, .in = {.index = 2, .name = "card"}, .has_mac = true, .mac = {2}};
         struct ruleset *r = load(rules[n / 2], n % 2);
 
         CHECK_INT(ruleset_judge(r, RULESET_INPUT, &p, NULL, NULL), RULESET_ADMITS);
