@@ -34,12 +34,12 @@ members() { # GROUP
         echo openapi-specification python3-jsonschema python3-yaml
         echo dbus etcd-client etcd-server ipset iptables iputils-ping jq mandoc mmdebstrap nghttp2-client nghttp2-server openssl sqlite3 sslscan
         echo systemd systemd-container systemd-sysv
-        echo chromium fonts-inter haproxy knot-dnsutils
+        echo chromium fonts-inter haproxy knot-dnsutils prometheus
         command -v npm >/dev/null || echo nodejs npm
         ;;
     # Other people's programs that some tests talk to. They bring hundreds of packages; without them these tests are skipped.
     peers)
-        echo keepalived knot libjavascriptcoregtk-4.1-0 lintian pebble prometheus python3-grpcio serf varnish
+        echo keepalived knot libjavascriptcoregtk-4.1-0 lintian pebble python3-grpcio serf varnish
         echo tinyproxy-bin wireguard-go wireguard-tools
         ;;
     # For make check-long: virtual machines, dnf, and the libraries of earlier releases.
