@@ -2,6 +2,7 @@
 mesh, and between agents. Each way of taking trust away has a port of its own, and so has each change that must cut
 nothing."""
 
+import concurrent.futures
 import json
 import ssl
 import subprocess
@@ -111,12 +112,18 @@ def pass_time(m, hours):
         assert done.returncode == 0, done
 
 
+def in_thread(function):
+    """With Python 3.13, a failed TLS connection makes others fail in the same thread."""
+    with concurrent.futures.ThreadPoolExecutor(1) as thread:
+        return thread.submit(function).result()
+
+
 def check(works, ended):
     """`works` has a function for each connection, whose key begins with the name of its case."""
     for key, is_served in works.items():
         if key[0] in ended:
-            wait_until(f"{key} ends", lambda: not is_served())  # noqa: B023
-    assert [key for key, is_served in works.items() if key[0] not in ended and not is_served()] == []
+            wait_until(f"{key} ends", lambda: not in_thread(is_served))  # noqa: B023
+    assert [key for key, is_served in works.items() if key[0] not in ended and not in_thread(is_served)] == []
 
 
 # ---- clients of a gateway ----
@@ -191,7 +198,7 @@ def test_clients_end_with_their_credential(m):
     for name in ("VirtualService/site", "Gateway/edge", "Credential/site-0"):
         assert m.control.weft("delete", name).returncode == 0
     for key, is_served in works.items():
-        wait_until(f"{key} ends", lambda: not is_served(), 30)  # noqa: B023
+        wait_until(f"{key} ends", lambda: not in_thread(is_served), 30)  # noqa: B023
 
 
 def test_lists_that_refuse_everybody_are_reported(m):
