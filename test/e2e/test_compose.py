@@ -2,11 +2,10 @@
 
 import json
 
-import debian
 import pytest
 import runtimes
 from conftest import APP
-from mesh import binary, wait_until
+from mesh import wait_until
 from test_container_services import STRICT, identity, wait_answers
 
 pytestmark = pytest.mark.takes_long("CHECK_LONG")
@@ -28,7 +27,7 @@ PROJECT = """services:
 
 @pytest.fixture(params=["nftables", "iptables"])
 def m(request):
-    root = debian.install("compose", {*runtimes.PACKAGES, "docker-compose", *debian.libraries(binary())})
+    root = runtimes.files("compose", "docker-compose")
     with runtimes.Site() as site:
         site.root = root
         site.server()

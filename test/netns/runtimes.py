@@ -36,8 +36,9 @@ ReadWritePaths=/run/xtables.lock
 """
 
 
-def files():
-    return debian.install("runtimes", {*PACKAGES, *debian.libraries(binary())})
+def files(name="runtimes", *more):
+    client = [] if debian.mirrors()[0][1] == "bookworm" else ["docker-cli"]
+    return debian.install(name, {*PACKAGES, *client, *more, *debian.libraries(binary())})
 
 
 class Container(Host):
