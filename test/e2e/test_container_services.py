@@ -25,6 +25,9 @@ def m(request):
         box = site.guest("box")
         box.start_docker()
         box.start_podman()
+        # Docker's policy stops the containers of Podman 5, whose rules are in a table of their own.
+        for match in "-i podman0", "-o podman0 -m conntrack --ctstate ESTABLISHED":
+            box.must(f"iptables -A FORWARD {match} -j ACCEPT")
         box.settings(capture=request.param, container_services="orders, job, shop/*, lax/*")
         box.service("billing", None, containers="bills").join()
         site.apply(STRICT)
