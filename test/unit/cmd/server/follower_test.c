@@ -46,35 +46,6 @@ static void follow(struct pair *p)
     WORLD_OK(&p->w, store_follow(p->w.store, p->first.w.store, &p->w.err));
 }
 
-/* Time makes the first server commit too, when a host is away for long. It publishes that in the
- * next round. */
-static void settle(struct pair *p)
-{
-    bool has_committed = false;
-
-    for (int i = 0; i < 3 || has_committed; i++) {
-        server_pass(&p->first, 1100);
-        has_committed = store_seq(p->w.store) != store_seq(p->first.w.store);
-        follow(p);
-        loop_advance(p->second.loop, 1100);
-        for (int k = 0; k < 5; k++)
-            loop_turn(p->second.loop, 0);
-    }
-}
-
-static void offer(struct server_world *m, struct str host, const char *services)
-{
-    struct registration g;
-    struct node *list;
-    bool changed;
-
-    registration_init(&g);
-    WORLD_OK(&m->w, json_read(str_from(services), &m->w.arena, &list, &m->w.err));
-    WORLD_OK(&m->w, registration_apply(&m->state, host, list, &g, &changed, &m->w.err));
-    CHECK_INT(g.refusal_count, 0);
-    registration_done(&g);
-}
-
 /* The sum of what a host gets that calls every service. */
 static struct str sum_of(struct server_state *s, struct arena *a)
 {
@@ -93,6 +64,39 @@ static struct str sum_of(struct server_state *s, struct arena *a)
     held_done(&held);
     map_done(&all);
     return sum;
+}
+
+/* Time makes the first server commit too, when a host is away for long. It publishes that in the
+ * next round, or on a slow machine in the round before. */
+static void settle(struct pair *p)
+{
+    struct arena *a = &p->first.w.arena;
+    bool has_changed = false;
+
+    for (int i = 0; i < 3 || has_changed; i++) {
+        struct str before = sum_of(&p->first.state, a);
+
+        server_pass(&p->first, 1100);
+        has_changed = store_seq(p->w.store) != store_seq(p->first.w.store) ||
+                      !str_eq(before, sum_of(&p->first.state, a));
+        follow(p);
+        loop_advance(p->second.loop, 1100);
+        for (int k = 0; k < 5; k++)
+            loop_turn(p->second.loop, 0);
+    }
+}
+
+static void offer(struct server_world *m, struct str host, const char *services)
+{
+    struct registration g;
+    struct node *list;
+    bool changed;
+
+    registration_init(&g);
+    WORLD_OK(&m->w, json_read(str_from(services), &m->w.arena, &list, &m->w.err));
+    WORLD_OK(&m->w, registration_apply(&m->state, host, list, &g, &changed, &m->w.err));
+    CHECK_INT(g.refusal_count, 0);
+    registration_done(&g);
 }
 
 static void check_sums(struct pair *p)
