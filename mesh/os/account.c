@@ -57,7 +57,8 @@ static int scan_users(struct query *q, char *room, size_t size)
     struct passwd entry, *found;
     int error = 0;
 
-    rewind(q->file);
+    if (fseek(q->file, 0, SEEK_SET) != 0)
+        return errno;
     while (!q->is_found && (error = fgetpwent_r(q->file, &entry, room, size, &found)) == 0) {
         if (q->name ? strcmp(entry.pw_name, q->name) == 0 : entry.pw_uid == q->uid)
             take_user(q, &entry);
@@ -70,7 +71,8 @@ static int scan_groups(struct query *q, char *room, size_t size)
     struct group entry, *found;
     int error = 0;
 
-    rewind(q->file);
+    if (fseek(q->file, 0, SEEK_SET) != 0)
+        return errno;
     while (!q->is_found && (error = fgetgrent_r(q->file, &entry, room, size, &found)) == 0) {
         q->is_found = str_eq(str_from(entry.gr_name), str_from(q->name));
         q->found.gid = entry.gr_gid;
