@@ -78,7 +78,7 @@ static bool is_due(const struct conn *c)
 
 static bool is_kept_by_agent(const struct conn *c)
 {
-    return c->client.socket == SOCKET_INBOUND && c->client.info.is_mutual && !c->is_pair &&
+    return c->client.info.kind == LISTENER_INBOUND && c->client.info.is_mutual && !c->is_pair &&
            !c->aborted && (c->state == CONN_READY || c->state == CONN_MUX || c->state == CONN_HTTP);
 }
 

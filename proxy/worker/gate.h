@@ -4,7 +4,7 @@
  * Flow:      cmd/agent sets the function and the kinds of call that a rule could refuse. Requests
  *            and tunnels ask about the endpoint that they have picked (proxy/http/client.h).
  *            After a change, workers ask about the connections that other agents keep for later
- *            calls, and retire those that are refused. The kernel then judges the next one.
+ *            calls, and retire those that may be refused. The kernel then judges the next one.
  * Threads:   `judge` is called on any worker. It is set before `kinds` is, and never changes.
  */
 #pragma once
