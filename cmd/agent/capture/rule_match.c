@@ -387,7 +387,7 @@ static void run_expression(struct machine *m, struct str name, struct str data)
     }
     if (str_eq(name, STR("reject"))) {
         decide(m, NF_DROP);
-    } else if (str_has_word(STR("nat redir"), name)) {
+    } else if (str_has_word(STR("nat redir masq"), name)) {
         divert(m);
     } else if (is_rate(name, data)) {
         leave_out(m);

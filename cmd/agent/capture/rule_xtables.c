@@ -163,7 +163,9 @@ static void match_recent(struct machine *m, const struct rule_packet *p, const v
     m->result.tests_source |= ip == &p->from;
     if (answer == SET_UNKNOWN && ip->family && p->asks_kernel)
         answer = kernel_test_recent(name, ip);
-    if (!ip->family || (answer == SET_HAS && (r->hit_count || r->seconds)))
+    if (r->hit_count && answer != SET_LACKS)
+        leave_out(m);
+    else if (!ip->family || (answer == SET_HAS && r->seconds))
         m->result.is_uncertain = true;
     else if (answer == SET_UNKNOWN)
         give_up_on_destination(m);
@@ -248,7 +250,7 @@ void rule_run_target(struct machine *m, struct str data)
 
     if (str_eq(name, STR("REJECT"))) {
         decide(m, NF_DROP);
-    } else if (str_has_word(STR("DNAT REDIRECT NETMAP"), name)) {
+    } else if (str_has_word(STR("DNAT REDIRECT NETMAP SNAT MASQUERADE"), name)) {
         divert(m);
     } else if (str_eq(name, STR("NFQUEUE"))) {
         give_up(m);

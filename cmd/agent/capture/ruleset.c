@@ -210,21 +210,26 @@ static unsigned walk_chain(struct walk *w, const struct chain *c, unsigned depth
     return ends | RETURNS;
 }
 
+static bool is_nat(enum ruleset_path path)
+{
+    return path >= RULESET_OUTPUT_NAT;
+}
+
 static bool begins_path(const struct chain *c, enum ruleset_path path)
 {
     static const int64_t hooks[] = {
         [RULESET_PREROUTING] = NF_INET_PRE_ROUTING, [RULESET_INPUT] = NF_INET_LOCAL_IN,
         [RULESET_FORWARD] = NF_INET_FORWARD,        [RULESET_BANS] = NF_INET_FORWARD,
         [RULESET_OUTPUT] = NF_INET_LOCAL_OUT,       [RULESET_POSTROUTING] = NF_INET_POST_ROUTING,
-        [RULESET_OUTPUT_NAT] = NF_INET_LOCAL_OUT};
+        [RULESET_OUTPUT_NAT] = NF_INET_LOCAL_OUT,   [RULESET_PREROUTING_NAT] = NF_INET_PRE_ROUTING,
+        [RULESET_SOURCE_NAT] = NF_INET_POST_ROUTING};
     struct str attributes = c->object.attributes, hook = nft_attribute(attributes, NFTA_CHAIN_HOOK);
     int32_t priority = (int32_t)(uint32_t)nft_number(hook, NFTA_HOOK_PRIORITY);
 
     if (path == RULESET_DOCKER_USER)
         return str_eq(nft_name(attributes, NFTA_CHAIN_NAME), STR("DOCKER-USER"));
     return nft_number(hook, NFTA_HOOK_HOOKNUM) == hooks[path] &&
-           str_eq(nft_name(attributes, NFTA_CHAIN_TYPE), STR("nat")) ==
-               (path == RULESET_OUTPUT_NAT) &&
+           str_eq(nft_name(attributes, NFTA_CHAIN_TYPE), STR("nat")) == is_nat(path) &&
            (path != RULESET_POSTROUTING || priority < NF_IP_PRI_NAT_SRC);
 }
 
@@ -328,7 +333,7 @@ bool ruleset_find_unapplied(const struct ruleset *r, enum ruleset_path path,
     w.packet = packet;
     verdict = walk_path(&w, path);
     if (!w.unapplied || verdict == RULESET_ADMITS ||
-        (verdict == RULESET_REFUSES && packet && path != RULESET_OUTPUT_NAT))
+        (verdict == RULESET_REFUSES && packet && !is_nat(path)))
         return false;
     nft_locate_rule(&w.unapplied->object, where);
     return true;

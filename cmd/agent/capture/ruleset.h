@@ -25,7 +25,10 @@ enum ruleset_path {
     RULESET_POSTROUTING, /* the chains before source NAT */
     RULESET_BANS,        /* forwarding, where only a rule that tests the source address refuses */
     RULESET_DOCKER_USER,
-    RULESET_OUTPUT_NAT, /* where a change of the destination counts as a refusal */
+    /* On the remaining paths, a change of an address counts as a refusal. */
+    RULESET_OUTPUT_NAT,
+    RULESET_PREROUTING_NAT,
+    RULESET_SOURCE_NAT,
 };
 enum ruleset_verdict { RULESET_ADMITS, RULESET_REFUSES, RULESET_UNDECIDED };
 

@@ -255,6 +255,29 @@ TEST(a_rule_that_is_not_applied_is_found_unless_the_kernel_applies_it)
     }
 }
 
+TEST(source_nat_is_found_for_the_sources_that_it_names)
+{
+    static const char *const rules[] = {
+        "iptables-$X -t nat -A POSTROUTING -s 10.2.0.0/16 -j MASQUERADE",
+        "iptables-$X -t nat -A POSTROUTING -s 10.2.0.0/16 -j SNAT --to-source 10.1.0.1",
+        "nft 'table ip t { chain p { type nat hook postrouting priority 100; ip saddr 10.2.0.0/16 "
+        "masquerade; }; }'",
+    };
+    struct rule_packet p = {.from = {.family = 4, .ip = {10, 2, 0, 2}},
+                            .to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}}};
+
+    for (size_t n = 0; n < 2 * COUNT(rules); n++) {
+        struct ruleset *r = load(rules[n / 2], n % 2);
+
+        p.from.ip[1] = 2;
+        CHECK_INT(ruleset_judge(r, RULESET_SOURCE_NAT, &p, NULL, NULL), RULESET_REFUSES);
+        CHECK_INT(ruleset_judge(r, RULESET_POSTROUTING, &p, NULL, NULL), RULESET_ADMITS);
+        p.from.ip[1] = 3;
+        CHECK_INT(ruleset_judge(r, RULESET_SOURCE_NAT, &p, NULL, NULL), RULESET_ADMITS);
+        ruleset_free(r);
+    }
+}
+
 TEST(an_element_counts_as_soon_as_it_is_added)
 {
     const struct rule_packet p = {.to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}},
