@@ -495,6 +495,8 @@ static int put_plan(struct agent *a, const struct capture_plan *p, struct err *e
 static int apply_capture(struct agent *a, bool is_repair, struct err *err)
 {
     uint8_t digest[HASH_BYTES];
+    struct gate_port ports[LIMIT_SERVICES_PER_HOST];
+    size_t port_count;
     struct capture_plan plan;
     struct capture_inbound *inbound;
     uint16_t *loopback = mem_array(a->state.snapshot->cluster_count + 1, sizeof(*loopback));
@@ -536,7 +538,8 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     containers_plan(a->containers, &plan);
     container_services_plan(a->parts.container_services, &plan);
     container_guard_plan(a->parts.container_guard, &plan);
-    container_guard_show_ports(a->parts.container_guard, &plan, a->parts.firewall_gate);
+    port_count = container_guard_list_ports(a->parts.container_guard, ports);
+    firewall_gate_set_ports(a->parts.firewall_gate, &plan, ports, port_count);
     outbound_plan(a->parts.outbound, &plan);
     if (a->parts.names)
         names_plan_bypasses(a->parts.names, &plan);
@@ -549,7 +552,7 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     if (rc) /* nobody may take it for applied */
         memset(digest, 0, sizeof(digest));
     else
-        self_test_plan(a->parts.self_test, &plan);
+        self_test_plan(a->parts.self_test, &plan, ports, port_count);
     memcpy(a->capture_digest, digest, sizeof(digest));
     mem_free(inbound);
     mem_free(loopback);

@@ -136,11 +136,27 @@ static enum capture_mode choose_backend(enum capture_mode wanted)
     return wanted;
 }
 
-/* What container_guard.c reports once the agent runs. */
-static void check_iptables(const struct agent_settings *s, const struct capture_plan *plan,
-                           const struct containers *containers, struct problems *out)
+static void add_published(const struct agent_settings *s, const struct capture_plan *plan,
+                          const struct containers *containers, struct conflict_query *q)
 {
     struct addr host = s->address, to;
+
+    for (size_t i = 0; i < plan->local_count && !host.family; i++) {
+        to = plan->local[i].base;
+        to.ip[to.family == 4 ? 3 : 15] |= 1;
+        (void)!local_address_towards(&to, &host); /* the address of a bridge */
+    }
+    for (size_t i = 0; i < plan->inbound_count && host.family && plan->has_containers; i++) {
+        host.port = plan->inbound[i].port;
+        if (translation_find(&host, s->marks.own, &to) && containers_has_address(containers, &to))
+            conflicts_add_container(q, &(struct gate_port){host.port, host.port, false, to});
+    }
+}
+
+/* What container_guard.c reports once the agent runs. */
+static void check_iptables(const struct agent_settings *s, const struct capture_plan *plan,
+                           const struct conflict_query *q, struct problems *out)
+{
     struct bridges filtered = {0};
     struct err ignored; /* rules that cannot be read count as none */
     struct buf rules;
@@ -149,29 +165,20 @@ static void check_iptables(const struct agent_settings *s, const struct capture_
     buf_init(&rules, RULESET_BYTES);
     if (nft_dump_read(&rules, &ignored))
         buf_clear(&rules);
-    for (size_t i = 0; i < plan->local_count && !host.family; i++) {
-        to = plan->local[i].base;
-        to.ip[to.family == 4 ? 3 : 15] |= 1;
-        (void)!local_address_towards(&to, &host); /* the address of a bridge */
-    }
-    for (size_t i = 0; i < plan->inbound_count; i++) {
-        host.port = plan->inbound[i].port;
-        if (host.family && translation_find(&host, s->marks.own, &to) &&
-            containers_has_address(containers, &to))
-            firewall_report_published(s, buf_str(&rules), host.port, out);
-        if (filtered.count > 0)
-            firewall_report_bridged(s, buf_str(&rules), host.port, &filtered, out);
-    }
+    for (size_t i = 0; i < q->container_count; i++)
+        firewall_report_published(s, buf_str(&rules), q->containers[i].port, out);
+    for (size_t i = 0; i < plan->inbound_count && filtered.count > 0; i++)
+        firewall_report_bridged(s, buf_str(&rules), plan->inbound[i].port, &filtered, out);
     buf_done(&rules);
 }
 
-/* The members are not known yet, so a made-up one beside this host stands for them. */
-static void add_example_member(const struct addr *own, struct conflict_query *q)
-{
-    struct addr member = *own, outside = {.family = 4, .ip = {192, 0, 2, 1}};
+static const struct addr outside = {.family = 4, .ip = {192, 0, 2, 1}};
 
-    if (!member.family && !local_address_towards(&outside, &member))
-        member = outside;
+/* The members are not known yet, so a made-up one beside this host stands for them. */
+static void add_example_member(struct conflict_query *q)
+{
+    struct addr member = q->host.family ? q->host : outside;
+
     member.ip[member.family == 4 ? 3 : 15] ^= 1;
     member.port = EXAMPLE_PORT;
     q->members[q->member_count++] = member;
@@ -196,13 +203,19 @@ void preview_conflicts(const struct agent_settings *s, struct problems *out)
     containers_plan(containers, &p.plan);
     conflicts_take_plan(&query, &p.plan);
     query.agent_user = stat(s->state_dir, &state) == 0 ? state.st_uid : geteuid();
+    query.host = s->address;
+    if (!query.host.family)
+        (void)!local_address_towards(&outside, &query.host); /* else it stays unknown */
     if (s->firewall_checks)
-        add_example_member(&s->address, &query);
+        add_example_member(&query);
+    query.uses_iptables = (p.plan.inbound_count > 0 || p.plan.has_containers) &&
+                          choose_backend(s->capture) == CAPTURE_IPTABLES;
+    add_published(s, &p.plan, containers, &query);
     query.has_aardvark = containers_use_aardvark(containers);
     str_fit(query.ipv6_bridge, sizeof(query.ipv6_bridge), containers_ipv6_bridge(containers));
     conflicts_find(&query, out);
-    if (p.plan.inbound_count > 0 && choose_backend(s->capture) == CAPTURE_IPTABLES)
-        check_iptables(s, &p.plan, containers, out);
+    if (query.uses_iptables)
+        check_iptables(s, &p.plan, &query, out);
     if (p.plan.inbound_count > 0)
         note_shared_address(out);
     arena_done(&p.arena);

@@ -9,15 +9,26 @@ static bool has_enforced_policy(const struct policy_set *sets, size_t count)
     return false;
 }
 
+static bool has_authorization(const struct listener *l)
+{
+    bool has = has_enforced_policy(l->policies, l->policy_count);
+
+    for (size_t i = 0; i < l->authorizer_count && !has; i++)
+        has = has_enforced_policy(l->authorizers[i].rules, l->authorizers[i].rule_count);
+    return has;
+}
+
 bool listener_refuses_callers(const struct listener *l)
 {
-    bool refuses = l->mtls == MTLS_STRICT || l->tls ||
-                   (l->token_count > 0 && l->protocol != APP_TCP) ||
-                   has_enforced_policy(l->policies, l->policy_count);
+    return l->mtls == MTLS_STRICT || l->tls || (l->token_count > 0 && l->protocol != APP_TCP) ||
+           has_authorization(l);
+}
 
-    for (size_t i = 0; i < l->authorizer_count && !refuses; i++)
-        refuses = has_enforced_policy(l->authorizers[i].rules, l->authorizers[i].rule_count);
-    return refuses;
+bool snapshot_admits_all_members(const struct snapshot *s, uint16_t port)
+{
+    const struct listener *l = snapshot_inbound(s, port);
+
+    return l && !has_authorization(l);
 }
 
 bool snapshot_refuses_callers(const struct snapshot *s, struct str service)

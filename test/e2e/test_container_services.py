@@ -273,6 +273,83 @@ def test_an_internal_network_is_a_note(m):
     box.must("podman rm -f -t0 inside")
 
 
+ONLY_WEB = """
+apiVersion: security.istio.io/v1
+kind: AuthorizationPolicy
+metadata: {name: apart, namespace: lax}
+spec: {selector: {matchLabels: {app: apart}}, rules: [{from: [{source: {principals: ["*/sa/web"]}}]}]}
+"""
+
+
+def has_note(box, words):
+    box.weft("doctor")
+    return words in " ".join(box.status()["notes"])
+
+
+@LONG
+def test_that_other_networks_reach_a_labelled_container_is_noted_until_it_has_a_policy(m):
+    box, url, words = m["box"], "http://apart.lax:8080/", "container apart is a service that all members may call"
+    box.must("docker network create apart")
+    box.launch("docker", "apart", "--network apart --label weft.service=lax/apart:8080 --label weft.protocol=http")
+    other = box.container("docker", "elsewhere")
+    m.wait_service(other, url)
+    wait_until("status says so", lambda: has_note(box, words))
+    m.apply(ONLY_WEB)
+    wait_until("the remedy works", lambda: other.http(url).status == 403 and not has_note(box, words))
+    wait_answers(m, url, "apart")
+    box.must("docker rm -f apart elsewhere && docker network rm apart")
+
+
+@LONG
+def test_a_network_without_masquerading_is_noted_until_it_is_isolated(m):
+    box, option = m["box"], "com.docker.network.bridge"
+    assert not has_note(box, "not masqueraded")
+    box.must(f"docker network create -o {option}.enable_ip_masquerade=false -o {option}.name=bare0 bare")
+    caller = box.container("docker", "bare", "--network bare")
+    m.wait_service(caller, "http://web.mesh:8080/")
+    wait_until("status says so", lambda: has_note(box, "on bare0 are not masqueraded"))
+    box.must("iptables -I DOCKER-USER -i bare0 ! -o bare0 -j REJECT")
+    wait_until("the note is gone", lambda: not has_note(box, "not masqueraded"))
+    assert caller.http("http://web.mesh:8080/").status != 200
+    box.must("docker rm -f bare && docker network rm bare && iptables -D DOCKER-USER 1")
+
+
+@LONG
+def test_a_limit_for_a_labelled_container_is_noted(m):
+    box = m["box"]
+    box.launch("docker", "limited", "--label weft.service=lax/limited:8080")
+    wait_answers(m, "http://limited.lax:8080/", "limited")
+    assert not has_note(box, "limits or inspects")
+    box.must("iptables -I DOCKER-USER -i eth0 -p tcp --dport 8080 -m connlimit --connlimit-above 50 -j REJECT")
+    wait_until("status says so", lambda: has_note(box, "DOCKER-USER in table ip filter limits or inspects"))
+    box.must("docker rm -f limited && iptables -D DOCKER-USER 1")
+
+
+@LONG
+def test_a_redirection_of_the_calls_of_containers_to_a_member_is_noted(m):
+    box, words = m["box"], "redirects the calls of containers"
+    caller = box.container("docker", "diverted")
+    m.wait_service(caller, "http://web.mesh:8080/")
+    assert not has_note(box, words)
+    rule = f"PREROUTING -i docker0 -d {m['web'].ip4} -p tcp -j DNAT --to {m['stranger'].ip4}"
+    box.must(f"iptables -t nat -I {rule}")
+    wait_until("status says so", lambda: has_note(box, words))
+    box.must(f"docker rm -f diverted && iptables -t nat -D {rule}")
+
+
+@LONG
+def test_a_ban_in_input_ends_the_kept_connections_to_a_labelled_container(m):
+    box, url = m["box"], "http://banning.lax:8080/"
+    box.launch("docker", "banning", "--label weft.service=lax/banning:8080 --label weft.protocol=http")
+    wait_answers(m, url, "banning")
+    ban = f"INPUT -s {m['web'].ip4} -p tcp -m conntrack --ctstate NEW -j REJECT"
+    box.must(f"iptables -I {ban}")
+    wait_until("the member is banned", lambda: "banning" not in answers(m, url))
+    box.must(f"iptables -D {ban}")
+    wait_answers(m, url, "banning")
+    box.must("docker rm -f banning")
+
+
 @LONG
 def test_docker_user_judges_calls_to_a_labelled_container(m):
     box, url = m["box"], "http://fenced.lax:8080/"

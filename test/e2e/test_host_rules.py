@@ -141,6 +141,26 @@ def test_join_and_status_name_a_rule_that_calls_by_name_escape(m, kind):
     assert "does not apply to calls by name" not in json.dumps(m["shop"].status())
 
 
+LIMITS = {
+    "connlimit": "iptables-nft -A INPUT -p tcp --dport {} -m connlimit --connlimit-above 50 -j REJECT",
+    "recent": "iptables-legacy -A INPUT -p tcp --dport {} -m recent --update --seconds 30 --hitcount 6 -j REJECT",
+    "early": "nft 'table inet own {{ chain a {{ type filter hook prerouting priority 0; "
+    "tcp dport {{ 22, {} }} limit rate over 90/second drop; }}; }}'",
+}
+
+
+@pytest.mark.parametrize("kind", LIMITS)
+def test_join_and_status_name_a_limit_at_a_registered_port_and_at_no_other(m, kind):
+    h, words = m.host(f"lim-{kind}"), "inspects the connections to port 8080"
+    must(h, f"ip route add default via {NAMESERVER} && {LIMITS[kind].format(8081)}")
+    h.service(h.name, 8080, protocol="http")
+    assert "inspects the connections" not in h.weft("doctor", "-o", "json").stdout
+    must(h, LIMITS[kind].format(8080))
+    h.join()
+    assert words in h.said_by_join and "RateLimit" in h.said_by_join
+    wait_until("status names it", lambda: words in json.dumps(h.status()))
+
+
 def test_join_warns_of_settings_that_the_agent_refuses(m):
     h = m.host("mistyped").settings(container_services="cmp*").join(start=False)
     assert re.search("the agent will not start: .*agent.ini", h.said_by_join)
@@ -345,17 +365,19 @@ BANS = {
     "address": "iptables-nft -A INPUT -s {0.ip4} -j REJECT; ip6tables-nft -A INPUT -s {0.ip6} -j REJECT",
     "zone": "nft 'table inet own {{ chain closed {{ reject; }}; chain a {{ type filter hook input priority 0; "
     "ct state established accept; iif lo accept; ip saddr {0.ip4} goto closed; ip6 saddr {0.ip6} goto closed; }}; }}'",
+    "mark": "nft 'table inet own {{ chain a {{ type filter hook input priority 0; ct state established accept; "
+    "iif lo accept; ip saddr {0.ip4} ct mark set 7; ip6 saddr {0.ip6} ct mark set 7; ct mark 7 reject; }}; }}'",
 }
 
 
-@pytest.mark.parametrize("protocol, ban", [("http", "address"), ("tcp", "zone")])
+@pytest.mark.parametrize("protocol, ban", [("http", "address"), ("tcp", "zone"), ("http", "mark")])
 def test_a_ban_of_new_connections_ends_the_calls_on_those_that_a_member_keeps(m, protocol, ban):
-    name = f"banning-{protocol}"
+    name = f"banning-{ban}"
     h, url = m.host(name).service(name, 8080, protocol=protocol), f"http://{name}:8080/"
     for program in "iptables-nft", "ip6tables-nft":
         must(h, f"{program} -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT")
     h.app(name, 8080, APP).join()
-    other = m.host(f"friend-{protocol}").join()
+    other = m.host(f"friend-{ban}").join()
     for caller in m["shop"], other:
         m.wait_service(caller, url)
         assert {caller.http(url).status for _ in range(5)} == {200}
@@ -366,3 +388,37 @@ def test_a_ban_of_new_connections_ends_the_calls_on_those_that_a_member_keeps(m,
         return all(m["shop"].http(url).status != 200 for _ in range(5))
 
     wait_until("the member is banned", is_banned)
+
+
+MIRRORED = """
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {name: original}
+spec:
+  hosts: [original]
+  http: [{route: [{destination: {host: original}}], mirror: {host: copy, port: {number: 8080}}}]
+"""
+COUNT_REQUESTS = """
+import socket
+with socket.create_server(("", 8080)) as listener:
+    while True:
+        with listener.accept()[0] as c:
+            print(c.recv(4096).split(b" HTTP")[0].decode(), flush=True)
+            c.sendall(b"HTTP/1.0 200 OK\\r\\n\\r\\n")
+"""
+
+
+def test_a_mirror_gets_no_copy_from_a_caller_that_may_not_reach_it(m):
+    m.host("original").service("original", 8080, protocol="http").app("original", 8080, APP).join()
+    copy = m.host("copy").service("copy", 8080, protocol="http")
+    requests = copy.start("requests", "python3", "-c", COUNT_REQUESTS)
+    copy.join()
+    h = m.host("mirrored").join()
+    m.apply(MIRRORED)
+    wait_until("a copy arrives", lambda: h.http("http://original:8080/before") and "/before" in requests.text())
+    must(h, f"iptables-nft -A OUTPUT -d {copy.ip4} -m owner --uid-owner 0 -m conntrack --ctstate NEW -j REJECT")
+    wait_until("the rule applies", lambda: h.http("http://copy:8080/").status == 403)
+    assert h.http("http://original:8080/refused").status == 200
+    must(h, "iptables-nft -F OUTPUT")
+    wait_until("a copy arrives", lambda: h.http("http://original:8080/after") and "/after" in requests.text())
+    assert "/refused" not in requests.text()

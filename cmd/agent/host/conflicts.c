@@ -17,7 +17,7 @@
 #define RULES_BYTES       (16u << 20)
 #define WHERE_BYTES       1024u
 #define LOOK_MS           30000
-#define NOTES_MAX         8u
+#define NOTES_MAX         11u
 #define RESOLV_CONF_BYTES (64u << 10)
 #define UNAPPLIED_REMEDY                                                                           \
     "restrict them with an AuthorizationPolicy, or with a plain rule that refuses"
@@ -54,9 +54,15 @@ void conflicts_add_port(struct conflict_query *q, uint16_t port)
     q->ports[port / 8] |= (uint8_t)BIT(port % 8);
 }
 
-static bool has_port(const struct conflict_query *q, unsigned port)
+bool conflicts_has_port(const struct conflict_query *q, unsigned port)
 {
     return q->ports[port / 8] & BIT(port % 8);
+}
+
+void conflicts_add_container(struct conflict_query *q, const struct gate_port *port)
+{
+    if (q->container_count < COUNT(q->containers))
+        q->containers[q->container_count++] = *port;
 }
 
 /* The two highest bits that no rule uses, from those of the default down; or 0. */
@@ -134,6 +140,9 @@ static void check_rules(const struct conflict_query *q, struct str rules, struct
     if (q->has_firewall_checks)
         check_unknown_rules(r, q, out);
     firewall_blocks_find(r, q, out);
+    firewall_note_limits(r, q, out);
+    firewall_note_redirects(r, q, out);
+    firewall_note_unmasqueraded(r, q, out);
     ruleset_free(r);
     buf_init(&where, WHERE_BYTES);
     if (firewall_uses_marks(rules, q->mark_mask, &where))
@@ -155,7 +164,7 @@ static void check_rules(const struct conflict_query *q, struct str rules, struct
                       STR_ARG(buf_str(&where)), q->ipv6_bridge, q->ipv6_bridge);
     buf_clear(&where);
     for (unsigned port = 1; port <= UINT16_MAX && where.n == 0; port++) {
-        if (has_port(q, port) && firewall_has_helper(rules, (uint16_t)port, &where))
+        if (conflicts_has_port(q, port) && firewall_has_helper(rules, (uint16_t)port, &where))
             problems_add(out, "helper-conflict",
                          "%.*s has a connection tracking helper read port %u, which members "
                          "encrypt, so the firewall does not admit their data connections; admit "
@@ -199,7 +208,7 @@ void conflicts_find(const struct conflict_query *q, struct problems *out)
     check_routing_rules(out);
     if (q->has_aardvark)
         check_short_names(out);
-    if (has_port(q, FTP_PORT))
+    if (conflicts_has_port(q, FTP_PORT))
         problems_note(out, "the address of a service does not serve the data connections of FTP; "
                            "let FTP clients call this host by its own name or address");
     buf_done(&rules);

@@ -7,7 +7,8 @@
  */
 #pragma once
 
-#include "mesh/base/addr.h"
+#include "cmd/agent/host/firewall_packet.h"
+#include "mesh/base/limits.h"
 #include "mesh/base/str.h"
 
 #define CONFLICT_MEMBERS_MAX  1024u
@@ -24,6 +25,9 @@ struct conflict_query {
     bool has_firewall_checks, has_containers, has_aardvark, uses_iptables;
     uint32_t agent_user;
     uint8_t ports[65536 / 8]; /* a bit for each captured port */
+    struct addr host;         /* its main address; family 0: not known */
+    struct gate_port containers[LIMIT_SERVICES_PER_HOST];
+    size_t container_count;
     /* The first addresses, with their ports, that this host calls through the mesh. */
     struct addr members[CONFLICT_MEMBERS_MAX];
     size_t member_count;
@@ -36,7 +40,9 @@ struct conflict_query {
 /* Fills in what the plan says of marks, members and containers. */
 void conflicts_take_plan(struct conflict_query *q, const struct capture_plan *p);
 void conflicts_add_port(struct conflict_query *q, uint16_t port);
-/* Adds at most one problem of each code, and eight notes. */
+bool conflicts_has_port(const struct conflict_query *q, unsigned port);
+void conflicts_add_container(struct conflict_query *q, const struct gate_port *port);
+/* Adds at most one problem of each code, and eleven notes. */
 void conflicts_find(const struct conflict_query *q, struct problems *out);
 
 struct conflict_monitor *conflict_monitor_new(struct loop *l);

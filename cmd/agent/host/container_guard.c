@@ -8,7 +8,7 @@
 #include "cmd/agent/host/container_ports.h"
 #include "cmd/agent/host/container_services.h"
 #include "cmd/agent/host/containers.h"
-#include "cmd/agent/host/firewall_gate.h"
+#include "cmd/agent/host/firewall_packet.h"
 #include "cmd/agent/host/firewall_report.h"
 #include "cmd/agent/host/inbound_ports.h"
 #include "cmd/agent/host/translation.h"
@@ -17,6 +17,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/problems.h"
 #include "mesh/schema/container_port.h"
+#include "mesh/snapshot/refusals.h"
 
 #define FIREWALL_BYTES (64u << 20)
 #define FIREWALL_MS    10000 /* between readings */
@@ -152,13 +153,11 @@ static bool uses_iptables(const struct container_guard *g)
     return strcmp(capture_backend(g->agent->capture), "iptables") == 0;
 }
 
-void container_guard_show_ports(const struct container_guard *g, const struct capture_plan *plan,
-                                struct firewall_gate *gate)
+size_t container_guard_list_ports(const struct container_guard *g, struct gate_port *ports)
 {
-    struct gate_port ports[LIMIT_SERVICES_PER_HOST];
     size_t n = 0;
 
-    for (size_t i = 0; g && i < g->agent->local.service_count && n < COUNT(ports); i++) {
+    for (size_t i = 0; g && i < g->agent->local.service_count && n < LIMIT_SERVICES_PER_HOST; i++) {
         const struct local_service *s = &g->agent->local.services[i];
         const struct container *x = s->port ? container_services_find(g->labelled, s) : NULL;
         const struct addr *published = find_published(g, s->port);
@@ -174,7 +173,7 @@ void container_guard_show_ports(const struct container_guard *g, const struct ca
             ports[n++] = (struct gate_port){s->port, s->port, false, *published};
         }
     }
-    firewall_gate_set_ports(gate, plan, ports, n);
+    return n;
 }
 
 static void check_labelled(struct container_guard *g, struct str rules, uint16_t port)
@@ -271,8 +270,50 @@ static void check_networks(const struct container_guard *g, const struct local_s
     }
 }
 
+static bool are_apart(const struct container_guard *g, const struct container *x,
+                      const struct container *y)
+{
+    bool is_captured = false;
+
+    for (size_t k = 0; k < y->address_count; k++) {
+        is_captured |= containers_has_network(g->networks, &y->addresses[k]);
+        for (size_t i = 0; i < x->address_count; i++) {
+            if (containers_share_network(g->networks, &x->addresses[i], &y->addresses[k]))
+                return false;
+        }
+    }
+    return is_captured;
+}
+
+/* A label offers the container to the whole mesh, which includes the other networks of its host. */
+static bool note_other_networks(const struct container_guard *g, const struct local_service *s,
+                                struct problems *p)
+{
+    const struct container *x = s->port ? container_services_find(g->labelled, s) : NULL;
+    const struct agent_state *a = g->agent;
+    const struct container_list *all;
+
+    if (!x || !a->settings.containers || !a->snapshot ||
+        !snapshot_admits_all_members(a->snapshot, s->port))
+        return false;
+    all = container_services_list(g->labelled);
+    for (const struct container *y = all->items; y < all->items + all->count; y++) {
+        if (!are_apart(g, x, y))
+            continue;
+        problems_note(p,
+                      "container %.*s is a service that all members may call, and so may the "
+                      "containers of other networks that are not internal, although %.*s, for "
+                      "example, shares none with it; restrict it with an AuthorizationPolicy",
+                      STR_ARG(x->name), STR_ARG(y->name));
+        return true;
+    }
+    return false;
+}
+
 void container_guard_problems(struct container_guard *g, struct problems *p)
 {
+    bool is_noted = false;
+
     if (!g || !g->agent->capture)
         return;
     if (loop_now_ms(g->agent->loop) >= g->firewall_due_ms)
@@ -283,8 +324,10 @@ void container_guard_problems(struct container_guard *g, struct problems *p)
     for (size_t i = 0; i < g->firewall.notes.count; i++)
         problems_note(p, "%.*s", STR_ARG(g->firewall.notes.items[i]));
     check_bridges(g, p);
-    for (size_t i = 0; i < g->agent->local.service_count; i++)
+    for (size_t i = 0; i < g->agent->local.service_count; i++) {
         check_networks(g, &g->agent->local.services[i], p);
+        is_noted = is_noted || note_other_networks(g, &g->agent->local.services[i], p);
+    }
 }
 
 /* ---- life cycle ---- */

@@ -15,7 +15,7 @@ struct agent_state;
 struct container_guard;
 struct container_services;
 struct containers;
-struct firewall_gate;
+struct gate_port;
 struct problems;
 
 struct container_guard *container_guard_new(struct agent_state *a,
@@ -32,7 +32,6 @@ struct capture_inbound *container_guard_add_ports(struct container_guard *g,
                                                   struct capture_inbound *list, size_t *count);
 /* The plan borrows the list until the next call. */
 void container_guard_plan(struct container_guard *g, struct capture_plan *p);
-/* Tells the gate which ports lead to containers past the chains for forwarding. */
-void container_guard_show_ports(const struct container_guard *g, const struct capture_plan *plan,
-                                struct firewall_gate *gate);
+/* `ports` has room for LIMIT_SERVICES_PER_HOST. Returns how many lead to containers. */
+size_t container_guard_list_ports(const struct container_guard *g, struct gate_port *ports);
 void container_guard_problems(struct container_guard *g, struct problems *p);

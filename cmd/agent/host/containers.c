@@ -494,13 +494,19 @@ bool containers_exist(const struct containers *c)
     return c && c->count > 0;
 }
 
-bool containers_has_network(const struct containers *c, const struct addr *a)
+bool containers_share_network(const struct containers *c, const struct addr *a,
+                              const struct addr *b)
 {
     bool has = false;
 
     for (size_t i = 0; c && i < c->network_count && !has; i++)
-        has = cidr_has(&c->networks[i], a);
+        has = cidr_has(&c->networks[i], a) && cidr_has(&c->networks[i], b);
     return has;
+}
+
+bool containers_has_network(const struct containers *c, const struct addr *a)
+{
+    return containers_share_network(c, a, a);
 }
 
 bool containers_has_address(const struct containers *c, const struct addr *a)

@@ -33,6 +33,8 @@ bool containers_exist(const struct containers *c);
 bool containers_has_address(const struct containers *c, const struct addr *a);
 /* Is it in the network of one of the bridges? */
 bool containers_has_network(const struct containers *c, const struct addr *a);
+bool containers_share_network(const struct containers *c, const struct addr *a,
+                              const struct addr *b);
 bool containers_has_bridge(const struct containers *c, const char *name);
 /* Has a captured network the name server of Podman? */
 bool containers_use_aardvark(const struct containers *c);

@@ -146,17 +146,6 @@ static const struct gate_port *find_port(const struct firewall_gate *g, const st
     return NULL;
 }
 
-static struct rule_packet packet_to_port(const struct addr *from, const struct addr *called,
-                                         const struct gate_port *port)
-{
-    struct rule_packet p = firewall_packet_forwarded(from, &port->container);
-
-    p.called = *called;
-    p.called.port = port->published ? port->published : port->container.port;
-    p.is_translated = true;
-    return p;
-}
-
 /* The runtime's own rules close a port that is not published, so only DOCKER-USER and bans apply
  * to a labelled container. With nftables, the kernel judges a call to a published port. */
 static bool refuses_inbound(struct firewall_gate *g, const struct gate_call *c)
@@ -168,7 +157,7 @@ static bool refuses_inbound(struct firewall_gate *g, const struct gate_call *c)
         return false;
     if (!port)
         return refuses_bridged(g, c);
-    p = packet_to_port(&c->from, &c->called, port);
+    p = firewall_packet_to_port(&c->from, &c->called, port);
     if (!port->is_labelled)
         return g->uses_iptables && refuses_packet(g, RULESET_FORWARD, &p, NULL);
     return refuses_packet(g, RULESET_DOCKER_USER, &p, NULL) ||
@@ -190,7 +179,7 @@ static bool refuses_container(struct firewall_gate *g, const struct gate_call *c
     passed = firewall_packet_in_place(&c->from, &c->called,
                                       neighbour->family ? *neighbour : c->called, g->uses_iptables);
     if (p.is_to_host) {
-        p = packet_to_port(&from, &c->endpoint, port);
+        p = firewall_packet_to_port(&from, &c->endpoint, port);
         return refuses_packet(g, RULESET_DOCKER_USER, &p, &passed);
     }
     p = firewall_packet_forwarded(&from, &c->endpoint);
@@ -198,7 +187,8 @@ static bool refuses_container(struct firewall_gate *g, const struct gate_call *c
            refuses_packet(g, RULESET_POSTROUTING, &p, &p);
 }
 
-/* The kernel has admitted the connection, so only a certain refusal counts. */
+/* If the verdict is not known, the kernel gives it for a new connection. Chains before routing
+ * seldom exempt established connections, and firewalld's have a rule that is never computed. */
 static bool refuses_kept(const struct firewall_gate *g, const struct gate_call *c)
 {
     const struct gate_port *port = find_port(g, &c->called);
@@ -207,9 +197,9 @@ static bool refuses_kept(const struct firewall_gate *g, const struct gate_call *
     if (ruleset_judge(g->rules, RULESET_PREROUTING, &p, NULL, NULL) == RULESET_REFUSES)
         return true;
     if (!port || port->is_labelled || g->uses_iptables)
-        return ruleset_judge(g->rules, RULESET_INPUT, &p, NULL, NULL) == RULESET_REFUSES;
-    p = packet_to_port(&c->from, &c->called, port);
-    return ruleset_judge(g->rules, RULESET_FORWARD, &p, NULL, NULL) == RULESET_REFUSES;
+        return ruleset_judge(g->rules, RULESET_INPUT, &p, NULL, NULL) != RULESET_ADMITS;
+    p = firewall_packet_to_port(&c->from, &c->called, port);
+    return ruleset_judge(g->rules, RULESET_FORWARD, &p, NULL, NULL) != RULESET_ADMITS;
 }
 
 static bool refuses(struct firewall_gate *g, const struct gate_call *c)

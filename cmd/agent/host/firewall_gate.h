@@ -21,7 +21,7 @@
  */
 #pragma once
 
-#include "mesh/base/addr.h"
+#include "cmd/agent/host/firewall_packet.h"
 
 #define FIREWALL_GATE_USERS_MAX 1024u
 
@@ -29,14 +29,6 @@ struct agent_state;
 struct capture_plan;
 struct firewall_gate;
 struct problems;
-
-/* A port of this host that leads to a container. */
-struct gate_port {
-    uint16_t port;
-    uint16_t published; /* the port of the host at which the runtime publishes it, or 0 */
-    bool is_labelled;
-    struct addr container;
-};
 
 /* NULL if firewall_checks is off. The others accept that. */
 struct firewall_gate *firewall_gate_new(struct agent_state *a);

@@ -146,6 +146,17 @@ struct rule_packet firewall_packet_forwarded(const struct addr *from, const stru
     return p;
 }
 
+struct rule_packet firewall_packet_to_port(const struct addr *from, const struct addr *called,
+                                           const struct gate_port *port)
+{
+    struct rule_packet p = firewall_packet_forwarded(from, &port->container);
+
+    p.called = *called;
+    p.called.port = port->published ? port->published : port->container.port;
+    p.is_translated = true;
+    return p;
+}
+
 struct rule_packet firewall_packet_in_place(const struct addr *from, const struct addr *called,
                                             struct addr neighbour, bool uses_iptables)
 {

@@ -574,7 +574,8 @@ static void list_applications(const struct snapshot *s, struct targets *x)
     }
 }
 
-void self_test_plan(struct self_test *t, const struct capture_plan *p)
+void self_test_plan(struct self_test *t, const struct capture_plan *p,
+                    const struct gate_port *ports, size_t port_count)
 {
     struct targets x;
 
@@ -595,6 +596,9 @@ void self_test_plan(struct self_test *t, const struct capture_plan *p)
         .uses_iptables = strcmp(capture_backend(t->agent->capture), "iptables") == 0,
         .agent_user = geteuid()};
     conflicts_take_plan(&t->query, p);
+    t->query.host = *model_local_address(&t->agent->self);
+    for (size_t i = 0; i < port_count; i++)
+        conflicts_add_container(&t->query, &ports[i]);
     for (size_t i = 0; i < p->inbound_count; i++) {
         if (p->inbound[i].access != CAPTURE_OPEN && p->inbound[i].access != CAPTURE_GUARDED)
             continue;

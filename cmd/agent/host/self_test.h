@@ -21,6 +21,7 @@
 
 struct agent_state;
 struct containers;
+struct gate_port;
 struct json_writer;
 struct self_test;
 
@@ -30,7 +31,8 @@ struct self_test *self_test_new(struct agent_state *a, const struct containers *
 /* These accept NULL, which stands for an agent without capture. */
 void self_test_free(struct self_test *t);
 /* Take the paths from a plan that has just been applied, and from the snapshot. */
-void self_test_plan(struct self_test *t, const struct capture_plan *p);
+void self_test_plan(struct self_test *t, const struct capture_plan *p,
+                    const struct gate_port *ports, size_t port_count);
 /* Ask for a test. Returns the value that "runs" of the JSON will have reached after it. */
 uint64_t self_test_request(struct self_test *t);
 /* `count` queries have failed to be forwarded so far. If that has risen, a test follows soon. */
