@@ -260,8 +260,8 @@ TEST(source_nat_is_found_for_the_sources_that_it_names)
     static const char *const rules[] = {
         "iptables-$X -t nat -A POSTROUTING -s 10.2.0.0/16 -j MASQUERADE",
         "iptables-$X -t nat -A POSTROUTING -s 10.2.0.0/16 -j SNAT --to-source 10.1.0.1",
-        "nft 'table ip t { chain p { type nat hook postrouting priority 100; ip saddr 10.2.0.0/16 "
-        "masquerade; }; }'",
+        ("nft 'table ip t { chain p { type nat hook postrouting priority 100; ip saddr 10.2.0.0/16 "
+         "masquerade; }; }'"),
     };
     struct rule_packet p = {.from = {.family = 4, .ip = {10, 2, 0, 2}},
                             .to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}}};
