@@ -158,7 +158,13 @@ def test_ready_comes_once_with_a_status(s):
 
 
 def threads(pid):
-    return {int(t.name): (t / "comm").read_text().strip() for t in pathlib.Path(f"/proc/{pid}/task").iterdir()}
+    names = {}
+    for t in pathlib.Path(f"/proc/{pid}/task").iterdir():
+        try:
+            names[int(t.name)] = (t / "comm").read_text().strip()
+        except (FileNotFoundError, ProcessLookupError):
+            pass  # the thread has ended since the listing
+    return names
 
 
 class Stopped:
