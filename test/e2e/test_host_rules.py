@@ -94,7 +94,9 @@ def test_a_call_by_name_obeys_an_ipset_and_is_refused_if_its_verdict_is_unknown(
     assert not h.status()["problems"]
     must(h, f"iptables-{kind} -A OUTPUT -d {shop.ip4} -m owner --gid-owner 7 -j REJECT")
     wait_status(403)
-    assert "of chain OUTPUT" in problem(h, "firewall-undecided")
+    listed = must(h, f"iptables-{kind} -nL OUTPUT --line-numbers")
+    number = re.search(r"^(\d+) .* GID", listed, re.M)[1]
+    assert re.search(rf"rule {number} (\(handle \d+\) )?of chain OUTPUT", problem(h, "firewall-undecided"))
     must(h, f"iptables-{kind} -F OUTPUT")
     wait_status(200)
     wait_until("the problem is gone", lambda: not problem(h, "firewall-undecided"))
@@ -127,7 +129,10 @@ def test_a_firewall_that_admits_users_but_not_the_agent_is_named_with_its_remedy
 UNAPPLIED = {
     "rate": ("iptables-nft -A OUTPUT -d 10.77.0.0/24 -p tcp ! --dport 15012 -m limit -j REJECT", "limits, inspects"),
     "nat": ("iptables-legacy -t nat -A OUTPUT -d 10.77.0.0/24 -p tcp -m owner --uid-owner 7 -j REDIRECT", "-t nat"),
-    "route": ("ip rule add priority 77 uidrange 7-7 to 10.77.0.0/24 prohibit", "77: from all"),
+    "route": (
+        "ip rule add priority 77 uidrange 7-7 to 10.77.0.0/24 prohibit",
+        "77: from all to 10.77.0.0/24 uidrange 7-7 prohibit",
+    ),
 }
 
 

@@ -359,7 +359,7 @@ bool firewall_has_helper(struct str rules, uint16_t port, struct buf *where)
         struct evaluation e = evaluate(rules, &rule, port);
 
         if (e.sets_helper && e.names_port && !e.is_mismatch) {
-            nft_locate_rule(&rule, where);
+            nft_locate_rule(rules, &rule, where);
             return true;
         }
     }
@@ -450,7 +450,7 @@ bool firewall_names_destination(struct str rules, const struct addr *list, size_
                 continue;
             e = evaluate(rules, &rule, list[i].port);
             if (!e.is_mismatch && (e.refuses || is_for_docker)) {
-                nft_locate_rule(&rule, where);
+                nft_locate_rule(rules, &rule, where);
                 return true;
             }
         }
@@ -519,9 +519,10 @@ static void follow_marks(struct mark_use *u, struct str name, struct str data)
 
 bool firewall_uses_marks(struct str rules, uint32_t mask, struct buf *where)
 {
+    struct str rest = rules;
     struct nft_object rule;
 
-    while (nft_next_foreign_rule(&rules, &rule)) {
+    while (nft_next_foreign_rule(&rest, &rule)) {
         struct str list = nft_attribute(rule.attributes, NFTA_RULE_EXPRESSIONS), expression;
         struct mark_use u = {0};
         uint16_t type;
@@ -530,7 +531,7 @@ bool firewall_uses_marks(struct str rules, uint32_t mask, struct buf *where)
             follow_marks(&u, nft_name(expression, NFTA_EXPR_NAME),
                          nft_attribute(expression, NFTA_EXPR_DATA));
         if (mask & (u.set | (u.translates ? u.tested : 0))) {
-            nft_locate_rule(&rule, where);
+            nft_locate_rule(rules, &rule, where);
             return true;
         }
     }

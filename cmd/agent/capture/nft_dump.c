@@ -213,7 +213,18 @@ bool nft_next_foreign_rule(struct str *rules, struct nft_object *out)
     return false;
 }
 
-void nft_locate_rule(const struct nft_object *rule, struct buf *where)
+static unsigned position_of(struct str rules, const struct nft_object *rule, struct str chain)
+{
+    unsigned position = 1;
+    struct nft_object o;
+
+    while (nft_next_foreign_rule(&rules, &o) && o.attributes.p != rule->attributes.p)
+        position += o.family == rule->family && str_eq(o.table, rule->table) &&
+                    str_eq(nft_name(o.attributes, NFTA_RULE_CHAIN), chain);
+    return position;
+}
+
+void nft_locate_rule(struct str rules, const struct nft_object *rule, struct buf *where)
 {
     struct str handle = nft_attribute(rule->attributes, NFTA_RULE_HANDLE);
     struct str chain = nft_name(rule->attributes, NFTA_RULE_CHAIN);
@@ -224,8 +235,9 @@ void nft_locate_rule(const struct nft_object *rule, struct buf *where)
         buf_printf(where, "rule %lld of chain %.*s of %stables-legacy -t %.*s", n, STR_ARG(chain),
                    family, STR_ARG(str_sub(rule->table, strlen(LEGACY_PREFIX), rule->table.n)));
     else
-        buf_printf(where, "the rule with handle %lld of chain %.*s in table %s %.*s", n,
-                   STR_ARG(chain), family, STR_ARG(rule->table));
+        buf_printf(where, "rule %u (handle %lld) of chain %.*s in table %s %.*s",
+                   position_of(rules, rule, chain), n, STR_ARG(chain), family,
+                   STR_ARG(rule->table));
 }
 
 bool nft_multiport_has(const struct xt_multiport_v1 *m, uint16_t port)

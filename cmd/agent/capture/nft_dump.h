@@ -38,6 +38,6 @@ const char *nft_family_name(uint8_t family);
 /* Is it in another program's table of one of those families? */
 bool nft_is_foreign(const struct nft_object *o);
 bool nft_next_foreign_rule(struct str *rules, struct nft_object *out);
-/* Appends "the rule with handle 4 of chain input in table inet filter". */
-void nft_locate_rule(const struct nft_object *rule, struct buf *where);
+/* Appends "rule 2 (handle 4) of chain input in table inet filter". `rule` points into `rules`. */
+void nft_locate_rule(struct str rules, const struct nft_object *rule, struct buf *where);
 bool nft_multiport_has(const struct xt_multiport_v1 *m, uint16_t port);

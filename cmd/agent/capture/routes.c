@@ -362,10 +362,12 @@ static int add_rule(struct routes *r, uint8_t family, uint32_t order, enum rule_
 /* ---- the rules that are there ---- */
 
 struct listed_rule {
-    bool has_users, has_interface;
+    bool has_users;
+    struct fib_rule_uid_range users;
+    char interface[IF_NAMESIZE];
     struct nlmsghdr *message; /* a rule is deleted by what is said when it is listed */
     uint32_t order, table, mark, mask;
-    struct addr from;
+    struct addr from, to;
 };
 
 struct rule_list {
@@ -388,11 +390,17 @@ static int note_attribute(const struct nlattr *attr, void *arg)
         rule->mark = value;
     if (type == FRA_FWMASK)
         rule->mask = value;
-    rule->has_users |= type == FRA_UID_RANGE;
-    rule->has_interface |= type == FRA_IIFNAME;
-    if (type == FRA_SRC && (size == 4 || size == 16)) {
-        rule->from.family = size == 4 ? 4 : 6;
-        memcpy(rule->from.ip, nl_value(attr), size);
+    if (type == FRA_UID_RANGE && size == sizeof(rule->users)) {
+        rule->has_users = true;
+        memcpy(&rule->users, nl_value(attr), size);
+    }
+    if (type == FRA_IIFNAME)
+        memcpy(rule->interface, nl_value(attr), MIN(size, sizeof(rule->interface) - 1));
+    if ((type == FRA_SRC || type == FRA_DST) && (size == 4 || size == 16)) {
+        struct addr *a = type == FRA_SRC ? &rule->from : &rule->to;
+
+        a->family = size == 4 ? 4 : 6;
+        memcpy(a->ip, nl_value(attr), size);
     }
     return NL_MORE;
 }
@@ -581,6 +589,7 @@ void routes_describe(const struct capture_plan *p, struct buf *out)
 
 static void format_rule(const struct listed_rule *rule, struct buf *out)
 {
+    static const char *const refusals[] = {"blackhole", "unreachable", "prohibit"};
     const struct fib_rule_hdr *body = nl_body(rule->message);
     char text[ADDR_TEXT_MAX];
 
@@ -589,12 +598,20 @@ static void format_rule(const struct listed_rule *rule, struct buf *out)
         buf_printf(out, "%s/%u", addr_format_ip(&rule->from, text), body->src_len);
     else
         buf_adds(out, "all");
+    if (rule->to.family)
+        buf_printf(out, " to %s/%u", addr_format_ip(&rule->to, text), body->dst_len);
     if (rule->mask)
         buf_printf(out, " fwmark %#x", rule->mark);
     if (rule->mask && rule->mask != UINT32_MAX)
         buf_printf(out, "/%#x", rule->mask);
+    if (rule->interface[0])
+        buf_printf(out, " iif %s", rule->interface);
+    if (rule->has_users)
+        buf_printf(out, " uidrange %u-%u", rule->users.start, rule->users.end);
     if (body->action == FR_ACT_TO_TBL)
         buf_printf(out, " lookup %u", rule->table);
+    else if (body->action >= FR_ACT_BLACKHOLE && body->action <= FR_ACT_PROHIBIT)
+        buf_printf(out, " %s", refusals[body->action - FR_ACT_BLACKHOLE]);
 }
 
 static bool is_conflict(const struct routes *r, const struct listed_rule *rule,
@@ -604,7 +621,7 @@ static bool is_conflict(const struct routes *r, const struct listed_rule *rule,
     bool refuses = body->action >= FR_ACT_BLACKHOLE;
 
     if (kind == CAPTURE_RULE_BY_CALLER)
-        return rule->has_users || (refuses && (rule->from.family || rule->has_interface));
+        return rule->has_users || (refuses && (rule->from.family || rule->interface[0]));
     return kind == CAPTURE_RULE_AHEAD || (rule->mark & rule->mask & r->marks.here);
 }
 

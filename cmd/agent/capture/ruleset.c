@@ -34,6 +34,7 @@ struct chain {
 
 struct ruleset {
     struct arena arena;
+    struct str text;
     struct str sets; /* what follows the last rule */
     struct chain *chains;
     struct map by_name;
@@ -115,7 +116,7 @@ struct ruleset *ruleset_new(struct str rules)
         memcpy(copy, rules.p, rules.n);
     rules.p = copy;
     add_chains(r, rules);
-    r->sets = rules;
+    r->text = r->sets = rules;
     while (nft_next_foreign_rule(&rules, &o)) {
         struct chain *c = find_chain(r, &o, nft_name(o.attributes, NFTA_RULE_CHAIN));
         struct rule *rule = ARENA_NEW(&r->arena, struct rule);
@@ -296,7 +297,7 @@ enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path pa
         const struct rule *rule = (passed && second.unknown ? second : first).unknown;
         struct rule_result result = rule_match(&rule->object, r->sets, packet);
 
-        nft_locate_rule(&rule->object, why);
+        nft_locate_rule(r->text, &rule->object, why);
         if (result.tests_user && packet->user == RULE_NO_USER)
             buf_adds(why, " needs the user of a program that had already closed its connection, "
                           "which is known only with capture by nftables and from /etc/passwd");
@@ -315,7 +316,7 @@ bool ruleset_find_unknown(const struct ruleset *r, enum ruleset_path path, struc
 
     if (walk_path(&w, path) == RULESET_ADMITS || !w.unknown)
         return false;
-    nft_locate_rule(&w.unknown->object, where);
+    nft_locate_rule(r->text, &w.unknown->object, where);
     return true;
 }
 
@@ -335,6 +336,6 @@ bool ruleset_find_unapplied(const struct ruleset *r, enum ruleset_path path,
     if (!w.unapplied || verdict == RULESET_ADMITS ||
         (verdict == RULESET_REFUSES && packet && !is_nat(path)))
         return false;
-    nft_locate_rule(&w.unapplied->object, where);
+    nft_locate_rule(r->text, &w.unapplied->object, where);
     return true;
 }

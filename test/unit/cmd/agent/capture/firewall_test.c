@@ -236,7 +236,7 @@ TEST(rules_that_use_the_bits_of_a_mask_are_found)
         buf_init(&where, 256);
         if (firewall_uses_marks(buf_str(&rules), 0x3000, &where) != rows[i].is_found)
             fail_msg("%s", rows[i].commands);
-        CHECK(str_starts(buf_str(&where), STR("the rule with handle ")) == rows[i].is_found);
+        CHECK(str_starts(buf_str(&where), STR("rule ")) == rows[i].is_found);
         buf_done(&where);
         buf_done(&rules);
     }
