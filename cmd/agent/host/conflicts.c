@@ -8,6 +8,7 @@
 #include "cmd/agent/capture/routes.h"
 #include "cmd/agent/capture/ruleset.h"
 #include "cmd/agent/host/firewall_blocks.h"
+#include "cmd/agent/host/firewall_notes.h"
 #include "cmd/agent/host/firewall_report.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
@@ -19,9 +20,7 @@
 #define LOOK_MS           30000
 #define NOTES_MAX         11u
 #define RESOLV_CONF_BYTES (64u << 10)
-#define UNAPPLIED_REMEDY                                                                           \
-    "restrict them with an AuthorizationPolicy, or with a plain rule that refuses"
-#define FTP_PORT 21u
+#define FTP_PORT          21u
 
 static const char *const codes[] = {"mark-conflict", "helper-conflict", "firewall-blocks-calls"};
 
@@ -94,28 +93,6 @@ static void report_marks(uint32_t mask, struct str rules, struct str where, stru
                      STR_ARG(where), mask);
 }
 
-/* See firewall_gate.h. */
-static void check_unknown_rules(const struct ruleset *r, const struct conflict_query *q,
-                                struct problems *out)
-{
-    struct buf where;
-
-    buf_init(&where, WHERE_BYTES);
-    if (ruleset_find_unknown(r, RULESET_OUTPUT, &where) ||
-        (q->has_containers && ruleset_find_unknown(r, RULESET_FORWARD, &where)))
-        problems_note(out,
-                      "%.*s has a condition that the agent cannot compute, so it refuses the calls "
-                      "by name that depend on it; " FIREWALL_UNDECIDED_REMEDY,
-                      STR_ARG(buf_str(&where)));
-    buf_clear(&where);
-    if (firewall_find_unapplied(r, q, &where))
-        problems_note(out,
-                      "%.*s limits, inspects or redirects calls to a member's address, and does "
-                      "not apply to calls by name; " UNAPPLIED_REMEDY,
-                      STR_ARG(buf_str(&where)));
-    buf_done(&where);
-}
-
 static void check_routing_rules(struct problems *out)
 {
     struct err ignored; /* capture reports it */
@@ -126,7 +103,7 @@ static void check_routing_rules(struct problems *out)
     if (routes && routes_find_conflict(routes, CAPTURE_RULE_BY_CALLER, &rule))
         problems_note(out,
                       "the routing rule \"%.*s\" (ip rule) selects by the caller, and does not "
-                      "apply to calls by name, which the agent makes; " UNAPPLIED_REMEDY,
+                      "apply to calls by name, which the agent makes; " FIREWALL_UNAPPLIED_REMEDY,
                       STR_ARG(buf_str(&rule)));
     buf_done(&rule);
     routes_close(routes);
@@ -137,12 +114,8 @@ static void check_rules(const struct conflict_query *q, struct str rules, struct
     struct ruleset *r = ruleset_new(rules);
     struct buf where;
 
-    if (q->has_firewall_checks)
-        check_unknown_rules(r, q, out);
     firewall_blocks_find(r, q, out);
-    firewall_note_limits(r, q, out);
-    firewall_note_redirects(r, q, out);
-    firewall_note_unmasqueraded(r, q, out);
+    firewall_notes_find(r, q, out);
     ruleset_free(r);
     buf_init(&where, WHERE_BYTES);
     if (firewall_uses_marks(rules, q->mark_mask, &where))

@@ -137,20 +137,11 @@ static bool refuses_bridged(struct firewall_gate *g, const struct gate_call *c)
     return false;
 }
 
-static const struct gate_port *find_port(const struct firewall_gate *g, const struct addr *at)
-{
-    for (const struct gate_port *p = g->ports; p < g->ports + g->port_count; p++) {
-        if (p->port == at->port && p->container.family == at->family)
-            return p;
-    }
-    return NULL;
-}
-
 /* The runtime's own rules close a port that is not published, so only DOCKER-USER and bans apply
  * to a labelled container. With nftables, the kernel judges a call to a published port. */
 static bool refuses_inbound(struct firewall_gate *g, const struct gate_call *c)
 {
-    const struct gate_port *port = find_port(g, &c->called);
+    const struct gate_port *port = firewall_find_port(g->ports, g->port_count, &c->called);
     struct rule_packet p;
 
     if (local_address_exists(&c->from))
@@ -166,7 +157,7 @@ static bool refuses_inbound(struct firewall_gate *g, const struct gate_call *c)
 
 static bool refuses_container(struct firewall_gate *g, const struct gate_call *c)
 {
-    const struct gate_port *port = find_port(g, &c->endpoint);
+    const struct gate_port *port = firewall_find_port(g->ports, g->port_count, &c->endpoint);
     struct addr from = firewall_caller_in_family(&c->from, c->endpoint.family);
     struct rule_packet p = firewall_packet_arriving(&from, &c->endpoint);
     struct rule_packet passed = firewall_packet_arriving(&c->from, &c->called);
@@ -191,7 +182,7 @@ static bool refuses_container(struct firewall_gate *g, const struct gate_call *c
  * seldom exempt established connections, and firewalld's have a rule that is never computed. */
 static bool refuses_kept(const struct firewall_gate *g, const struct gate_call *c)
 {
-    const struct gate_port *port = find_port(g, &c->called);
+    const struct gate_port *port = firewall_find_port(g->ports, g->port_count, &c->called);
     struct rule_packet p = firewall_packet_arriving(&c->from, &c->called);
 
     if (ruleset_judge(g->rules, RULESET_PREROUTING, &p, NULL, NULL) == RULESET_REFUSES)

@@ -8,6 +8,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
+#include "cmd/agent/capture/capture.h"
 #include "cmd/agent/host/route_lookup.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/netlink.h"
@@ -167,4 +168,31 @@ struct rule_packet firewall_packet_in_place(const struct addr *from, const struc
     p.called = *called;
     p.is_translated = uses_iptables;
     return p;
+}
+
+struct addr firewall_first_container(const struct cidr *network)
+{
+    struct addr a = network->base;
+
+    a.ip[a.family == 4 ? 3 : 15] |= 2;
+    return a;
+}
+
+struct addr firewall_virtual_address(const struct addr *like)
+{
+    struct cidr range = {0};
+
+    (void)!cidr_parse(like->family == 6 ? STR(CAPTURE_RANGE6) : STR(CAPTURE_RANGE4), &range);
+    range.base.port = like->port;
+    return firewall_first_container(&range);
+}
+
+const struct gate_port *firewall_find_port(const struct gate_port *ports, size_t count,
+                                           const struct addr *at)
+{
+    for (const struct gate_port *p = ports; p < ports + count; p++) {
+        if (p->port == at->port && p->container.family == at->family)
+            return p;
+    }
+    return NULL;
 }

@@ -14,6 +14,12 @@ struct gate_port {
     struct addr container;
 };
 
+/* The one with the port and family of `at`, or NULL. */
+const struct gate_port *firewall_find_port(const struct gate_port *ports, size_t count,
+                                           const struct addr *at);
+struct addr firewall_first_container(const struct cidr *network);
+/* One with the family and port of `like`. */
+struct addr firewall_virtual_address(const struct addr *like);
 /* The address in that family of the container that has `from`, by the table of neighbours; or else
  * `from` itself. */
 struct addr firewall_caller_in_family(const struct addr *from, uint8_t family);
