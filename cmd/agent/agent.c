@@ -96,6 +96,9 @@ static void on_event(struct agent *a, enum agent_event event)
     case AGENT_CONTAINERS_CHANGED:
         agent_apply_containers(a);
         break;
+    case AGENT_FIREWALL_CHANGED:
+        self_test_note_change(a->parts.self_test);
+        break;
     case AGENT_DRAINS_CHANGED:
         health_report(a->parts.health);
         break;

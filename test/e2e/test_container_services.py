@@ -1,6 +1,7 @@
 """A container with the label weft.service is a service. Docker and Podman are the real programs."""
 
 import json
+import re
 
 import pytest
 from conftest import APP
@@ -351,6 +352,22 @@ def test_a_ban_in_input_ends_the_kept_connections_to_a_labelled_container(m):
 
 
 @LONG
+def test_a_ban_in_input_at_a_published_port_is_noted_and_ends_kept_connections(m):
+    box, url, words = m.guest("published"), "http://published.lax:8080/", "now also applies to the published port 8080"
+    box.start_docker()
+    box.launch("docker", "published", "-p 8080:8080")
+    box.service("published", 8080, protocol="http", namespace="lax").join(services="lax/published")
+    wait_answers(m, url, "published")
+    assert not has_note(box, words)
+    box.must(f"iptables -I INPUT -s {m['web'].ip4} -p tcp -m conntrack --ctstate NEW -j DROP")
+    wait_until("the member is banned", lambda: "published" not in answers(m, url))
+    wait_until("status says so", lambda: has_note(box, words))
+    box.must("iptables -I INPUT -p tcp --dport 8080 -j ACCEPT")
+    wait_answers(m, url, "published")
+    wait_until("the note is gone", lambda: not has_note(box, words))
+
+
+@LONG
 def test_docker_user_judges_calls_to_a_labelled_container(m):
     box, url = m["box"], "http://fenced.lax:8080/"
     box.launch("docker", "fenced", "--label weft.service=lax/fenced:8080 --label weft.protocol=http")
@@ -559,3 +576,14 @@ def test_a_firewall_that_closes_the_ports_is_reported(m):
     box.must("ufw allow 15100:15355/tcp")
     wait_answers(m, "http://orders:8080/", "walled")
     wait_until("the problem ends", lambda: box.container_problems() == {})
+
+
+@LONG
+def test_that_a_reload_of_ufw_drops_queries_is_noted_with_its_remedy(m):
+    box, words = m["box"], "ufw reload drops"
+    box.must("ufw --force enable")
+    wait_until("status says so", lambda: has_note(box, words))
+    (note,) = [text for text in box.status()["notes"] if words in text]
+    for command in re.findall("iptables .*? -j ACCEPT", note):
+        box.must(command)
+    wait_until("the note is gone", lambda: not has_note(box, words))

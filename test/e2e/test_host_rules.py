@@ -166,6 +166,15 @@ def test_join_and_status_name_a_limit_at_a_registered_port_and_at_no_other(m, ki
     wait_until("status names it", lambda: words in json.dumps(h.status()))
 
 
+def test_status_names_a_limit_of_legacy_iptables_before_the_periodic_self_test(m):
+    h = m.host("lim-later").service("lim-later", 8080, protocol="http")
+    must(h, f"ip route add default via {NAMESERVER} && {LIMITS['recent'].format(8081)}")
+    h.join()
+    self_test(h)
+    must(h, LIMITS["recent"].format(8080))
+    wait_until("status names it", lambda: "inspects the connections to port 8080" in json.dumps(h.status()), 20)
+
+
 def test_join_warns_of_settings_that_the_agent_refuses(m):
     h = m.host("mistyped").settings(container_services="cmp*").join(start=False)
     assert re.search("the agent will not start: .*agent.ini", h.said_by_join)
@@ -393,6 +402,19 @@ def test_a_ban_of_new_connections_ends_the_calls_on_those_that_a_member_keeps(m,
         return all(m["shop"].http(url).status != 200 for _ in range(5))
 
     wait_until("the member is banned", is_banned)
+
+
+def test_a_ban_by_an_ipset_ends_kept_connections_before_the_periodic_review(m):
+    h, url = m.host("banning-set").service("banning-set", 8080, protocol="http"), "http://banning-set:8080/"
+    for program, family in ("iptables-nft", "inet"), ("ip6tables-nft", "inet6"):
+        must(h, f"ipset create {family} hash:ip family {family}")
+        must(h, f"{program} -A INPUT -m conntrack --ctstate NEW -m set --match-set {family} src -j REJECT")
+    h.app(h.name, 8080, APP).join()
+    for _ in range(2):  # the second ban directly follows a review
+        m.wait_service(m["shop"], url, seconds=40)
+        must(h, f"ipset add inet {m['shop'].ip4} && ipset add inet6 {m['shop'].ip6}")
+        wait_until("the member is banned", lambda: m["shop"].http(url).status != 200, 20)
+        must(h, "ipset flush")
 
 
 MIRRORED = """

@@ -15,6 +15,7 @@
 #include "mesh/os/file.h"
 
 #define PROTOCOL_VERSION 6u /* every kernel accepts it */
+#define HEADERS_BYTES    (4u << 20)
 #define RECENT_BYTES     (4u << 20)
 
 /* ---- ipset ---- */
@@ -48,7 +49,8 @@ static void begin_request(struct nft_message *m, unsigned command, uint16_t flag
     nft_message_init(m, 0, flags, NFPROTO_IPV4, 0);
     m->header.nlmsg_type = (uint16_t)(NFNL_SUBSYS_IPSET << 8 | command);
     nft_put(m, IPSET_ATTR_PROTOCOL, &version, sizeof(version));
-    nft_put_name(m, IPSET_ATTR_SETNAME, str_from(set));
+    if (set)
+        nft_put_name(m, IPSET_ATTR_SETNAME, str_from(set));
 }
 
 static const struct set_type *find_type(int fd, const char *set)
@@ -117,6 +119,31 @@ enum set_answer kernel_test_ipset(uint16_t index, unsigned dimensions, const str
         answer = ask(fd, name.set.name, type, ip, port);
     (void)close(fd);
     return answer;
+}
+
+uint64_t kernel_ipset_digest(void)
+{
+    const uint32_t only_headers = htonl(IPSET_FLAG_LIST_HEADER);
+    const struct nlmsghdr *header;
+    struct nft_message request;
+    uint64_t digest = 0;
+    struct err ignored;
+    struct buf answer;
+    struct str rest;
+    int fd = nft_socket_open(&ignored);
+
+    if (fd < 0)
+        return 0;
+    begin_request(&request, IPSET_CMD_LIST, NLM_F_DUMP, NULL);
+    nft_put(&request, NLA_F_NET_BYTEORDER | IPSET_ATTR_FLAGS, &only_headers, sizeof(only_headers));
+    buf_init(&answer, HEADERS_BYTES);
+    rest = nft_query(fd, &request, &answer) == 0 ? buf_str(&answer) : STR_NONE;
+    while ((header = nft_next_message(&rest)))
+        digest +=
+            str_hash((struct str){(const char *)(header + 1), header->nlmsg_len - sizeof(*header)});
+    buf_done(&answer);
+    (void)close(fd);
+    return digest;
 }
 
 /* ---- nftables ---- */

@@ -16,6 +16,8 @@ enum set_answer { SET_UNKNOWN, SET_LACKS, SET_HAS };
  * have an address, a TCP port, or both in that order. */
 enum set_answer kernel_test_ipset(uint16_t index, unsigned dimensions, const struct addr *ip,
                                   uint16_t port);
+/* Changes with the number of elements of any ipset. It may load the kernel's module. */
+uint64_t kernel_ipset_digest(void);
 /* `set` is a NFT_MSG_NEWSET. For a map, the attributes of the element's data are appended to
  * `data`. */
 enum set_answer kernel_test_nft_set(const struct nft_object *set, struct str key, struct buf *data);

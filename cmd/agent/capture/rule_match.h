@@ -45,7 +45,7 @@ struct rule_result {
     bool is_unapplied; /* it depends on a rate or on content, or is NAT, which gives NF_DROP */
     bool has_unknown;
     struct str unknown_name; /* of the first such match or expression */
-    bool tests_user, tests_source;
+    bool tests_user, tests_source, tests_ipset;
     bool tests_destination;       /* its address, or perhaps so */
     bool has_unknown_destination; /* an unknown condition may be about that address */
 };

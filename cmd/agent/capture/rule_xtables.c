@@ -181,6 +181,7 @@ static void match_set(struct machine *m, const struct rule_packet *p, const void
     bool is_source_port = s->dim <= IPSET_DIM_MAX && (s->flags & BIT(s->dim));
     enum set_answer answer = SET_UNKNOWN;
 
+    m->result.tests_ipset = true;
     m->result.tests_destination |= ip == &p->to;
     m->result.tests_source |= ip == &p->from;
     if (ip->family == 0) {

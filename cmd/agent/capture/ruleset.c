@@ -44,7 +44,8 @@ struct walk {
     const struct ruleset *rules;
     const struct rule_packet *packet;
     unsigned steps;
-    bool is_too_long, has_only_bans, tests_user;
+    bool is_too_long, has_only_bans, skips_ufw, tests_user, tests_ipset;
+    const struct nft_object *refusing; /* the first rule or chain */
     const struct rule *unknown; /* the first one, or for any packet the first about a destination */
     bool favours_nothing;
     const struct rule *unapplied; /* the first one */
@@ -160,6 +161,8 @@ static unsigned refusal(struct walk *w, const struct nft_object *by)
         if (w->excused[i] == by)
             return EXCUSED;
     }
+    if (!w->refusing)
+        w->refusing = by;
     if (w->collects && w->excused_count < EXCUSED_MAX)
         w->excused[w->excused_count++] = by;
     return REFUSES;
@@ -170,6 +173,8 @@ static unsigned walk_chain(struct walk *w, const struct chain *c, unsigned depth
 static unsigned take_rule(struct walk *w, const struct chain *c, const struct rule *rule,
                           const struct rule_result *r, unsigned depth)
 {
+    if (w->skips_ufw && str_starts(str_from(r->chain), STR("ufw")))
+        return RETURNS;
     if (r->verdict == NFT_JUMP || r->verdict == NFT_GOTO)
         return walk_chain(w, find_chain(w->rules, &c->object, str_from(r->chain)), depth + 1);
     if (r->verdict == NF_DROP)
@@ -182,6 +187,7 @@ static unsigned walk_chain(struct walk *w, const struct chain *c, unsigned depth
     unsigned ends = 0;
 
     for (const struct rule *rule = c ? c->first : NULL; rule; rule = rule->next) {
+        const struct nft_object *refusing = w->refusing;
         struct rule_result r;
         bool has_two_ways;
         unsigned taken;
@@ -193,6 +199,7 @@ static unsigned walk_chain(struct walk *w, const struct chain *c, unsigned depth
         if (!r.has_verdict || (w->has_only_bans && r.verdict == NF_DROP && !r.tests_source))
             continue;
         w->tests_user |= r.tests_user;
+        w->tests_ipset |= r.tests_ipset;
         /* Such a rule says nothing about another destination. */
         w->collects &= !(r.is_uncertain && r.has_unknown_destination);
         has_two_ways = r.is_uncertain && (r.has_unknown || !w->packet || w->favours_nothing);
@@ -202,8 +209,10 @@ static unsigned walk_chain(struct walk *w, const struct chain *c, unsigned depth
             w->unknown = rule;
         if (r.is_unapplied && !w->unapplied && (taken & (ACCEPTS | REFUSES)))
             w->unapplied = rule;
-        if (r.is_uncertain && !has_two_ways && (taken & (REFUSES | EXCUSED)))
+        if (r.is_uncertain && !has_two_ways && (taken & (REFUSES | EXCUSED))) {
+            w->refusing = refusing;
             continue;
+        }
         ends |= r.verdict == NFT_JUMP ? taken & ~(unsigned)RETURNS : taken;
         if (!has_two_ways && !(r.verdict == NFT_JUMP && (taken & RETURNS)))
             return ends;
@@ -219,11 +228,11 @@ static bool is_nat(enum ruleset_path path)
 static bool begins_path(const struct chain *c, enum ruleset_path path)
 {
     static const int64_t hooks[] = {
-        [RULESET_PREROUTING] = NF_INET_PRE_ROUTING, [RULESET_INPUT] = NF_INET_LOCAL_IN,
-        [RULESET_FORWARD] = NF_INET_FORWARD,        [RULESET_BANS] = NF_INET_FORWARD,
-        [RULESET_OUTPUT] = NF_INET_LOCAL_OUT,       [RULESET_POSTROUTING] = NF_INET_POST_ROUTING,
-        [RULESET_OUTPUT_NAT] = NF_INET_LOCAL_OUT,   [RULESET_PREROUTING_NAT] = NF_INET_PRE_ROUTING,
-        [RULESET_SOURCE_NAT] = NF_INET_POST_ROUTING};
+        [RULESET_PREROUTING] = NF_INET_PRE_ROUTING,  [RULESET_INPUT] = NF_INET_LOCAL_IN,
+        [RULESET_FORWARD] = NF_INET_FORWARD,         [RULESET_BANS] = NF_INET_FORWARD,
+        [RULESET_OUTPUT] = NF_INET_LOCAL_OUT,        [RULESET_POSTROUTING] = NF_INET_POST_ROUTING,
+        [RULESET_OUTPUT_NAT] = NF_INET_LOCAL_OUT,    [RULESET_PREROUTING_NAT] = NF_INET_PRE_ROUTING,
+        [RULESET_SOURCE_NAT] = NF_INET_POST_ROUTING, [RULESET_UFW_RELOAD] = NF_INET_LOCAL_IN};
     struct str attributes = c->object.attributes, hook = nft_attribute(attributes, NFTA_CHAIN_HOOK);
     int32_t priority = (int32_t)(uint32_t)nft_number(hook, NFTA_HOOK_PRIORITY);
 
@@ -240,6 +249,7 @@ static enum ruleset_verdict walk_path(struct walk *w, enum ruleset_path path)
     enum ruleset_verdict verdict = RULESET_ADMITS;
 
     w->has_only_bans = path == RULESET_BANS;
+    w->skips_ufw = path == RULESET_UFW_RELOAD;
     for (const struct chain *c = w->rules->chains; c; c = c->next) {
         bool drops_rest =
             !w->has_only_bans && nft_number(c->object.attributes, NFTA_CHAIN_POLICY) == NF_DROP;
@@ -272,6 +282,13 @@ bool ruleset_tests_user(const struct ruleset *r)
 
     may_refuse |= walk_path(&w, RULESET_POSTROUTING) != RULESET_ADMITS;
     return may_refuse && w.tests_user;
+}
+
+bool ruleset_tests_ipset(const struct ruleset *r, enum ruleset_path path)
+{
+    struct walk w = {.rules = r};
+
+    return walk_path(&w, path) != RULESET_ADMITS && w.tests_ipset;
 }
 
 enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path path,
@@ -308,6 +325,25 @@ enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path pa
         buf_printf(why, "a packet meets more than %u rules of the firewall", RULESET_STEPS);
     }
     return verdict;
+}
+
+bool ruleset_find_refusal(const struct ruleset *r, enum ruleset_path path,
+                          const struct rule_packet *packet, struct buf *where)
+{
+    struct walk w = {.rules = r, .packet = packet};
+
+    if (walk_path(&w, path) == RULESET_ADMITS || !w.refusing)
+        return false;
+    for (const struct chain *c = r->chains; c; c = c->next) {
+        if (w.refusing != &c->object)
+            continue;
+        buf_printf(where, "the policy of chain %.*s in table %s %.*s",
+                   STR_ARG(nft_name(c->object.attributes, NFTA_CHAIN_NAME)),
+                   nft_family_name(c->object.family), STR_ARG(c->object.table));
+        return true;
+    }
+    nft_locate_rule(r->text, w.refusing, where);
+    return true;
 }
 
 bool ruleset_find_unknown(const struct ruleset *r, enum ruleset_path path, struct buf *where)

@@ -25,6 +25,7 @@ enum ruleset_path {
     RULESET_POSTROUTING, /* the chains before source NAT */
     RULESET_BANS,        /* forwarding, where only a rule that tests the source address refuses */
     RULESET_DOCKER_USER,
+    RULESET_UFW_RELOAD, /* input, while the chains of ufw are empty */
     /* On the remaining paths, a change of an address counts as a refusal. */
     RULESET_OUTPUT_NAT,
     RULESET_PREROUTING_NAT,
@@ -40,6 +41,7 @@ void ruleset_free(struct ruleset *r); /* NULL is fine */
 bool ruleset_may_refuse(const struct ruleset *r, enum ruleset_path path); /* any packet */
 /* May the verdict for a program of this host depend on its user? */
 bool ruleset_tests_user(const struct ruleset *r);
+bool ruleset_tests_ipset(const struct ruleset *r, enum ruleset_path path);
 /* `passed` is NULL, or a packet of the same caller that the kernel has admitted on this path. A
  * rule that may have refused that, too, is known not to apply. If it is `packet` itself, only a
  * certain refusal counts. For an undecided packet, appends to `why`, unless that is NULL, which
@@ -47,6 +49,10 @@ bool ruleset_tests_user(const struct ruleset *r);
 enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path path,
                                    const struct rule_packet *packet,
                                    const struct rule_packet *passed, struct buf *why);
+/* Appends where the first rule is that may refuse the packet, or the chain whose policy may. False
+ * if the packet is admitted. */
+bool ruleset_find_refusal(const struct ruleset *r, enum ruleset_path path,
+                          const struct rule_packet *packet, struct buf *where);
 /* Appends where the first rule is that decides by the destination's address and by a condition that
  * is not computed. False if there is none. */
 bool ruleset_find_unknown(const struct ruleset *r, enum ruleset_path path, struct buf *where);

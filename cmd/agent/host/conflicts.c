@@ -18,7 +18,7 @@
 #define RULES_BYTES       (16u << 20)
 #define WHERE_BYTES       1024u
 #define LOOK_MS           30000
-#define NOTES_MAX         11u
+#define NOTES_MAX         13u
 #define RESOLV_CONF_BYTES (64u << 10)
 #define FTP_PORT          21u
 

@@ -42,7 +42,7 @@ void conflicts_take_plan(struct conflict_query *q, const struct capture_plan *p)
 void conflicts_add_port(struct conflict_query *q, uint16_t port);
 bool conflicts_has_port(const struct conflict_query *q, unsigned port);
 void conflicts_add_container(struct conflict_query *q, const struct gate_port *port);
-/* Adds at most one problem of each code, and eleven notes. */
+/* Adds at most one problem of each code, and thirteen notes. */
 void conflicts_find(const struct conflict_query *q, struct problems *out);
 
 struct conflict_monitor *conflict_monitor_new(struct loop *l);

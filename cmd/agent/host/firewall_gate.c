@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "cmd/agent/capture/bridges.h"
+#include "cmd/agent/capture/kernel_sets.h"
 #include "cmd/agent/capture/legacy_dump.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/ruleset.h"
@@ -24,10 +25,10 @@
 
 #define SETTLE_MS  100    /* after a change: others usually follow */
 #define PAUSE_MS   1000   /* between two readings, and ten times what the last one has cost */
-#define PERIOD_MS  5000   /* legacy iptables and bridges change without an event */
+#define PERIOD_MS  5000   /* legacy iptables, ipsets and bridges change without an event */
 #define RENEW_MS   20     /* a reading that costs more is not done on a worker */
 #define REPORT_MS  600000 /* after a call that was not decided */
-#define REVIEW_MS  30000  /* of kept connections, since an ipset changes without an event */
+#define REVIEW_MS  30000  /* of kept connections, for sets whose change is not noticed */
 #define READ_MS    30000
 #define ANSWERS    1024u
 #define REFUSAL_MS 100 /* short, because a reload of the firewall refuses all for a moment */
@@ -48,8 +49,9 @@ struct answer {
 };
 
 struct reading {
-    int64_t generation; /* that of the last reading at first */
-    bool tests_user;    /* likewise */
+    int64_t generation;           /* that of the last reading at first */
+    bool tests_user, tests_ipset; /* likewise */
+    uint64_t ipsets;
     bool uses_iptables, has_legacy, is_unchanged;
     struct account_ids users;
     struct ruleset *rules;
@@ -69,7 +71,8 @@ struct firewall_gate {
     int64_t next_review_ms;
     struct problem *unread;
     int64_t read_generation; /* that of `refusing` */
-    bool uses_iptables;
+    bool uses_iptables, tests_ipset;
+    uint64_t ipsets;          /* their digest */
     struct account_ids users; /* none, unless a rule tests the user */
     unsigned refusing;        /* the paths on which a rule may refuse */
 
@@ -189,6 +192,9 @@ static bool refuses_kept(const struct firewall_gate *g, const struct gate_call *
         return true;
     if (!port || port->is_labelled || g->uses_iptables)
         return ruleset_judge(g->rules, RULESET_INPUT, &p, NULL, NULL) != RULESET_ADMITS;
+    p = firewall_packet_copied(&c->from, &c->called);
+    if (ruleset_judge(g->rules, RULESET_INPUT, &p, NULL, NULL) != RULESET_ADMITS)
+        return true;
     p = firewall_packet_to_port(&c->from, &c->called, port);
     return ruleset_judge(g->rules, RULESET_FORWARD, &p, NULL, NULL) != RULESET_ADMITS;
 }
@@ -300,8 +306,14 @@ static void read_rules(void *data)
     r->rules = r->is_unchanged ? NULL : ruleset_read(&r->err);
     for (enum ruleset_path path = 0; r->rules && path <= RULESET_DOCKER_USER; path++)
         r->refusing |= ruleset_may_refuse(r->rules, path) ? BIT(path) : 0;
-    if (r->rules)
+    if (r->rules) {
         r->tests_user = ruleset_tests_user(r->rules);
+        r->tests_ipset = false;
+    }
+    for (enum ruleset_path path = 0; r->rules && path <= RULESET_FORWARD; path++)
+        r->tests_ipset |= ruleset_tests_ipset(r->rules, path);
+    if (r->tests_ipset)
+        r->ipsets = kernel_ipset_digest();
     if (r->tests_user)
         r->users = account_local_uids();
     r->cost_ms = read_clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
@@ -323,6 +335,7 @@ static struct reading *new_reading(struct firewall_gate *g)
     r->generation = g->unread ? -1 : g->read_generation;
     r->uses_iptables = g->uses_iptables;
     r->tests_user = g->users.count > 0;
+    r->tests_ipset = g->tests_ipset;
     timer_in(&g->timer, PERIOD_MS);
     return r;
 }
@@ -378,10 +391,14 @@ static void on_read(void *owner, void *data, const struct err *failure)
     problem_clear(&g->unread);
     take_reading(g, r);
     take_users(g, r);
-    if (!r->is_unchanged || now_ms() >= g->next_review_ms) {
+    if (!r->is_unchanged || r->ipsets != g->ipsets || now_ms() >= g->next_review_ms) {
         g->next_review_ms = now_ms() + REVIEW_MS;
         atomic_fetch_add(&proxy_gate(g->agent->proxy)->changes, 1);
     }
+    g->tests_ipset = r->tests_ipset;
+    g->ipsets = r->ipsets;
+    if (!r->is_unchanged && r->has_legacy)
+        agent_notify(g->agent, AGENT_FIREWALL_CHANGED);
 }
 
 static void run(struct task *t, unsigned notes)

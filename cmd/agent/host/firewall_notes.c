@@ -1,5 +1,6 @@
 #include "cmd/agent/host/firewall_notes.h"
 
+#include "cmd/agent/capture/backend.h"
 #include "cmd/agent/capture/ruleset.h"
 #include "cmd/agent/host/firewall_blocks.h"
 #include "cmd/agent/host/firewall_report.h"
@@ -84,8 +85,11 @@ static bool is_limited(const struct ruleset *r, const struct conflict_query *q, 
     p.from = (struct addr){0};
     if (ruleset_find_unapplied(r, RULESET_PREROUTING, &p, NULL, where))
         return true;
+    if ((!container || container->is_labelled) &&
+        ruleset_find_unapplied(r, RULESET_INPUT, &p, NULL, where))
+        return true;
     if (!container)
-        return ruleset_find_unapplied(r, RULESET_INPUT, &p, NULL, where);
+        return false;
     p = firewall_packet_to_port(&from, &to, container);
     p.from = (struct addr){0};
     return ruleset_find_unapplied(r, container->is_labelled ? RULESET_DOCKER_USER : RULESET_FORWARD,
@@ -187,6 +191,51 @@ static void note_redirects(const struct ruleset *r, const struct conflict_query 
     buf_done(&where);
 }
 
+/* The kernel forwards to a published port, but delivers to the agent. */
+static void note_input(const struct ruleset *r, const struct conflict_query *q,
+                       struct problems *out)
+{
+    struct addr to = q->host;
+    struct buf where;
+
+    buf_init(&where, WHERE_BYTES);
+    for (size_t i = 0; i < q->container_count && !q->uses_iptables && where.n == 0; i++) {
+        struct rule_packet p;
+
+        to.port = q->containers[i].port;
+        p = firewall_packet_copied(&(struct addr){0}, &to);
+        if (to.family && !q->containers[i].is_labelled &&
+            ruleset_find_refusal(r, RULESET_INPUT, &p, &where))
+            problems_note(out,
+                          "%.*s now also applies to the published port %u, which the agent serves; "
+                          "to keep it open to all, accept that port at the start of the chain",
+                          STR_ARG(buf_str(&where)), to.port);
+    }
+    buf_done(&where);
+}
+
+/* ufw sets its policy before it fills its chains. Forwarding passes Docker's own rules first. */
+static void note_reload(const struct ruleset *r, const struct conflict_query *q,
+                        struct problems *out)
+{
+    struct addr from, to;
+    struct rule_packet p;
+
+    if (q->network_count == 0 || !q->neighbour.family)
+        return;
+    from = firewall_first_container(&q->networks[0]);
+    to = firewall_virtual_address(&from);
+    to.port = CAPTURE_DNS_PORT;
+    p = firewall_packet_copied(&from, &to);
+    if (ruleset_judge(r, RULESET_UFW_RELOAD, &p, NULL, NULL) == RULESET_REFUSES &&
+        ruleset_judge(r, RULESET_INPUT, &p, NULL, NULL) != RULESET_REFUSES)
+        problems_note(out,
+                      "ufw reload drops the agent's input for a moment, and a DNS query of a "
+                      "container then waits for its timeout; prevent that with iptables -I INPUT "
+                      "-i lo -j ACCEPT and iptables -I INPUT -m conntrack --ctstate ESTABLISHED -j "
+                      "ACCEPT, also at each boot");
+}
+
 /* See firewall_gate.h. */
 static void note_unknown_rules(const struct ruleset *r, const struct conflict_query *q,
                                struct problems *out)
@@ -215,6 +264,8 @@ void firewall_notes_find(const struct ruleset *r, const struct conflict_query *q
     if (q->has_firewall_checks)
         note_unknown_rules(r, q, out);
     note_limits(r, q, out);
+    note_input(r, q, out);
+    note_reload(r, q, out);
     note_redirects(r, q, out);
     note_unmasqueraded(r, q, out);
 }

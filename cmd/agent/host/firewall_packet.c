@@ -139,6 +139,16 @@ struct rule_packet firewall_packet_arriving(const struct addr *from, const struc
     return p;
 }
 
+struct rule_packet firewall_packet_copied(const struct addr *from, const struct addr *to)
+{
+    return (struct rule_packet){.from = *from,
+                                .to = *to,
+                                .in = {.index = 1, .name = "lo"}, /* in every network namespace */
+                                .user = RULE_NO_USER,
+                                .is_to_host = true,
+                                .asks_kernel = true};
+}
+
 struct rule_packet firewall_packet_forwarded(const struct addr *from, const struct addr *to)
 {
     struct rule_packet p = firewall_packet_arriving(from, to);

@@ -27,6 +27,8 @@ struct addr firewall_caller_in_family(const struct addr *from, uint8_t family);
 struct rule_packet firewall_packet_of_program(const struct addr *to, uint32_t user);
 /* At the hooks before routing and for input, it has no outgoing interface. */
 struct rule_packet firewall_packet_arriving(const struct addr *from, const struct addr *to);
+/* What capture by nftables copies to lo, for a container's call or a call to a published port. */
+struct rule_packet firewall_packet_copied(const struct addr *from, const struct addr *to);
 struct rule_packet firewall_packet_forwarded(const struct addr *from, const struct addr *to);
 /* What the kernel would forward for a call to the port at `called`, an address of this host. */
 struct rule_packet firewall_packet_to_port(const struct addr *from, const struct addr *called,

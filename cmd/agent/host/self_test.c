@@ -628,6 +628,12 @@ uint64_t self_test_request(struct self_test *t)
     return t->promised_runs;
 }
 
+void self_test_note_change(struct self_test *t)
+{
+    if (t)
+        schedule(t);
+}
+
 void self_test_note_failed_queries(struct self_test *t, uint64_t count)
 {
     if (!t || count == t->failed_queries ||

@@ -35,6 +35,8 @@ void self_test_plan(struct self_test *t, const struct capture_plan *p,
                     const struct gate_port *ports, size_t port_count);
 /* Ask for a test. Returns the value that "runs" of the JSON will have reached after it. */
 uint64_t self_test_request(struct self_test *t);
+/* A test follows soon. */
+void self_test_note_change(struct self_test *t);
 /* `count` queries have failed to be forwarded so far. If that has risen, a test follows soon. */
 void self_test_note_failed_queries(struct self_test *t, uint64_t count);
 /* Is there an application that does not see the addresses of its callers? */

@@ -29,6 +29,7 @@ enum agent_event {
     AGENT_REFUSALS_CHANGED,   /* the services that are refused, or whose rules are not known */
     AGENT_CAPTURE_CHANGED,    /* an input of the capture rules, such as a bridge */
     AGENT_CONTAINERS_CHANGED, /* containers, or the ports that are published to them */
+    AGENT_FIREWALL_CHANGED,   /* the rules of a host with legacy iptables, which has no events */
     AGENT_DRAINS_CHANGED,     /* the set of drained services */
     AGENT_OFFER_CHANGED,      /* the set of services that callers may use */
     AGENT_STATUS_CHANGED,     /* a problem or the status line */
