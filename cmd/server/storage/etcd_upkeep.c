@@ -20,6 +20,10 @@ struct etcd_upkeep {
     const char *doing;
     bool has_old_reports; /* the round may have begun before the last call ended */
     int64_t resume_ms, compact_ms;
+    /* A full member's count of used bytes can be outdated, because it commits nothing. So after a
+     * compaction under the alarm, each member is defragmented once whatever it reports. */
+    int64_t full_revision; /* of the last such compaction */
+    size_t forced;         /* the members so far */
 };
 
 static bool is_above(const struct etcd_member_status *s, int64_t percent)
@@ -50,14 +54,14 @@ static void on_done(void *arg, int status, struct str text)
 
 /* What the members say, in short. The reports are NULL where no member fits. */
 struct survey {
-    const struct member_report *answering, *fragmented;
+    const struct member_report *answering, *fragmented, *next_forced;
     uint64_t full_member;
     bool has_failure, is_near, has_room;
 };
 
-static struct survey survey_of(const struct member_checks *checks)
+static struct survey survey_of(const struct etcd_upkeep *u, const struct member_checks *checks)
 {
-    struct survey s = {.has_room = true};
+    struct survey s = {.next_forced = member_checks_report(checks, u->forced), .has_room = true};
     const struct member_report *r;
 
     for (size_t i = 0; (r = member_checks_report(checks, i)); i++) {
@@ -88,9 +92,19 @@ static const struct member_report *choose(struct etcd_upkeep *u, const struct su
         etcd_write_disarm(body, s->full_member);
         return s->answering;
     }
+    if (s->full_member && u->full_revision && s->next_forced) {
+        u->doing = "a defragmentation";
+        u->forced++;
+        *method = ETCD_DEFRAGMENT;
+        return s->next_forced->bad_rounds == 0 ? s->next_forced : NULL;
+    }
     if (s->is_near && loop_now_ms(u->loop) >= u->compact_ms) {
         u->doing = "a compaction";
         u->compact_ms = loop_now_ms(u->loop) + COMPACT_MS;
+        if (s->full_member && u->full_revision != s->answering->status.revision) {
+            u->full_revision = s->answering->status.revision;
+            u->forced = 0;
+        }
         *method = ETCD_COMPACT;
         etcd_write_compact(body, s->answering->status.revision);
         return s->answering;
@@ -102,7 +116,7 @@ void etcd_upkeep_step(struct etcd_upkeep *u, const struct etcd_settings *s,
                       struct member_checks *checks)
 {
     struct member_request r = {.settings = s, .timeout_ms = CALL_MS};
-    const struct survey survey = survey_of(checks);
+    const struct survey survey = survey_of(u, checks);
     const struct member_report *target = NULL;
     struct buf body;
 
