@@ -127,7 +127,7 @@ TEST(each_way_to_end_has_one_result)
         {OUTCOME_ANSWERED, 200, 14, "failed"},       {OUTCOME_UPSTREAM_CUT, 200, -1, "failed"},
         {OUTCOME_CLIENT_GONE, 0, -1, "failed"},      {OUTCOME_CLIENT_GONE, 200, -1, NULL},
         {OUTCOME_IDLE_TIMEOUT, 0, -1, "failed"},     {OUTCOME_RATE_LIMITED, 429, -1, "refused"},
-        {OUTCOME_ACCESS_DENIED, 403, -1, "refused"},
+        {OUTCOME_ACCESS_DENIED, 403, -1, "refused"}, {OUTCOME_FIREWALL_REFUSED, 403, -1, "refused"},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
