@@ -410,11 +410,13 @@ def test_a_ban_by_an_ipset_ends_kept_connections_before_the_periodic_review(m):
         must(h, f"ipset create {family} hash:ip family {family}")
         must(h, f"{program} -A INPUT -m conntrack --ctstate NEW -m set --match-set {family} src -j REJECT")
     h.app(h.name, 8080, APP).join()
-    for _ in range(2):  # the second ban directly follows a review
+    for n in range(3):  # the later bans directly follow a review
+        must(h, f"ipset add inet 192.0.2.{n + 1}")  # a change is noticed by the number of elements
         m.wait_service(m["shop"], url, seconds=40)
+        assert {m["shop"].http(url).status for _ in range(5)} == {200}
         must(h, f"ipset add inet {m['shop'].ip4} && ipset add inet6 {m['shop'].ip6}")
-        wait_until("the member is banned", lambda: m["shop"].http(url).status != 200, 20)
-        must(h, "ipset flush")
+        wait_until("the member is banned", lambda: all(m["shop"].http(url).status != 200 for _ in range(5)), 20)
+        must(h, f"ipset del inet {m['shop'].ip4} && ipset del inet6 {m['shop'].ip6}")
 
 
 MIRRORED = """
