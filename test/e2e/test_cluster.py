@@ -3,6 +3,7 @@
 test_guides.py runs the guide, and test_systemd.py the units.
 """
 
+import itertools
 import json
 import pathlib
 import re
@@ -395,7 +396,8 @@ def test_a_full_database_is_compacted_and_defragmented(mesh, version):
         lines = [line.split() for line in server.get("/metrics").splitlines() if line.startswith("weft_etcd")]
         return float(dict(lines)["weft_etcd_database_bytes"]) / float(dict(lines)["weft_etcd_quota_bytes"])
 
-    wait_until("the space is free", lambda: 0 < share() <= 0.6, 60, every=0.5)
+    numbers = itertools.count()  # etcd counts its used bytes only when it commits
+    wait_until("the space is free", lambda: apply(server, f"n{next(numbers)}") and 0 < share() <= 0.6, 60, every=0.5)
 
 
 @long

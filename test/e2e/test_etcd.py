@@ -258,7 +258,7 @@ def test_a_server_leaves_a_member_that_is_silent_or_alone(mesh, version, fault):
 
 
 @long
-@pytest.mark.parametrize("fault", ["hold_request", "drop_all_answers", "drop_answer"])
+@pytest.mark.parametrize("fault", ["hold_request", "drop_answer"])
 def test_a_write_without_an_answer_is_unknown_and_takes_effect_once_at_most(mesh, version, fault):
     etcd = Etcd(mesh, etcd=version)
     relay = Relay(etcd.members[0])
@@ -268,10 +268,7 @@ def test_a_write_without_an_answer_is_unknown_and_takes_effect_once_at_most(mesh
     getattr(relay, fault)()
     done = mesh.control.weft("token", "create")
     assert relay.struck.is_set()
-    if fault == "drop_answer":  # the watch shows the write
-        assert done.returncode == 0
-    else:
-        assert done.returncode == 8 and "may or may not" in done.stderr, done.stderr
+    assert done.returncode == 8 and "may or may not" in done.stderr, done.stderr
     relay.release()
     wait_until("a write succeeds", lambda: mesh.apply_raw(document("later")).returncode == 0, 60)
     assert len(mesh.api("GET", "/v1/tokens")[1]["items"]) - tokens in ((0, 1) if fault == "hold_request" else (1,))

@@ -108,6 +108,8 @@ class Trial:
             self.wait_agents(truth, patience)
         self.report(clients, outages, time.monotonic() - healed)
         with self.rule(6):
+            if self.recoveries:  # a member that was put back may still be being replaced
+                half_failures.wait_repaired(self.servers)
             self.servers.add()  # its copy comes from etcd alone
             self.wait_equal(patience)
         self.check_processes()

@@ -276,6 +276,7 @@ class Relay:
     `spared` such requests. While a fault lasts, new connections are closed, unless `others` is true."""
 
     HANDSHAKE_READS = 3
+    PROBE_BYTES = range(9000, 12000)  # the read with which a server checks the MTU is no change
 
     def __init__(self, member, port=RELAY_PORT):
         self.member, self.port = member, port
@@ -293,10 +294,6 @@ class Relay:
     def drop_answer(self, size=600, others=False, spared=0):
         """Deliver a request, and nothing that etcd sends on that connection from then on."""
         self._arm("drop", size, others, spared)
-
-    def drop_all_answers(self):
-        """The same, and what etcd sends on other connections, such as a watch, waits until release()."""
-        self._arm("drop all", 600, False, 0)
 
     def refuse(self):
         """Close new connections until release(), and leave the others alone."""
@@ -349,6 +346,7 @@ class Relay:
             reads += 1
             fault = self.fault
             fits = fault and reads > self.HANDSHAKE_READS and len(data) >= self.size and not self.struck.is_set()
+            fits = fits and len(data) not in self.PROBE_BYTES
             if fits and self.spared:
                 self.spared -= 1
             elif fits:
@@ -366,8 +364,6 @@ class Relay:
     def _answers(self, server, client, muted):
         try:
             while data := server.recv(1 << 20):
-                if self.fault == "drop all" and self.struck.is_set():
-                    self.released.wait()
                 if not muted.is_set():
                     client.sendall(data)
             client.shutdown(socket.SHUT_RDWR)

@@ -138,12 +138,13 @@ def first_success(clients, server, since):
     return min(ends, default=None)
 
 
-def wait_repaired(servers, clients):
+def wait_repaired(servers, clients=None):
     """Until nothing is left of the failure before, which could pass for a report of the next."""
     if isinstance(servers, Cluster):
         servers.wait_well()
     servers.wait_linked()
-    clients.wait_for_write(RECOVERY)
+    if clients:
+        clients.wait_for_write(RECOVERY)
     wait_until(
         "status has no problem", lambda: not any(s.get("/v1/status")["problems"] for s in servers), RECOVERY, 0.3
     )
