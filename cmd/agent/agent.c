@@ -275,7 +275,8 @@ static void check(struct agent *a)
         (!capture_is_whole(a->state.capture) || !backstop_is_whole(a->backstop)) && agent_apply_capture(a, &err))
         log_error("capture rules are not as wanted, will try again: %s", err.text);
     if (a->state.capture && a->state.snapshot &&
-        app_ports_refresh(&a->app_ports, a->state.snapshot, a->state.settings.marks.own))
+        app_ports_refresh(&a->app_ports, a->state.snapshot, a->parts.container_guard,
+                          a->state.settings.marks.own))
         agent_refresh_capture(a);
     agent_apply_containers(a);
     if (a->parts.retained_ports)

@@ -522,7 +522,8 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     plan.detour_count = a->director.detour_count;
     plan.only_guard = a->state.is_stopping;
     plan.inbound = inbound = list_inbound(a, &plan.inbound_count);
-    (void)app_ports_refresh(&a->app_ports, a->state.snapshot, plan.marks.own); /* the digest tells */
+    (void)app_ports_refresh(&a->app_ports, a->state.snapshot, a->parts.container_guard,
+                            plan.marks.own); /* the digest tells */
     plan.listeners = a->app_ports.listeners;
     plan.listener_count = a->app_ports.count;
     plan.queue = snapshot_members(a->state.snapshot) ? CAPTURE_QUEUE_NATIVE : CAPTURE_QUEUE_NONE;

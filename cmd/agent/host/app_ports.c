@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "cmd/agent/host/container_guard.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/sockdiag.h"
@@ -72,7 +73,8 @@ static const struct cluster *find_application(const struct snapshot *s, const st
 }
 
 /* A translated port stays so until a socket listens there, so its application is tried once. */
-bool app_ports_refresh(struct app_ports *p, const struct snapshot *s, uint32_t mark)
+bool app_ports_refresh(struct app_ports *p, const struct snapshot *s,
+                       const struct container_guard *containers, uint32_t mark)
 {
     struct app_ports now = {.listeners = mem_array(s->listener_count + 1, sizeof(struct addr)),
                             .translated = mem_array(s->listener_count + 1, sizeof(uint16_t))};
@@ -83,7 +85,7 @@ bool app_ports_refresh(struct app_ports *p, const struct snapshot *s, uint32_t m
         const struct cluster *c = find_application(s, s->listeners[i]);
         uint16_t port = s->listeners[i]->at.port;
 
-        if (!c)
+        if (!c || container_guard_is_dual_stack(containers, port))
             continue;
         listening = listening ? listening : list_listening();
         if (!(listening[port / 8] & BIT(port % 8)) &&

@@ -3,6 +3,7 @@
  *
  * Left out:  applications at loopback, another port or a Unix socket; and ports that are served
  *            without a socket, by a NAT rule to a container. A connection finds the latter.
+ *            Podman holds a socket for IPv4 alone, also at a port that it publishes in both families.
  * Flow:      the agent refreshes before each capture plan, and every few seconds.
  * Threads:   the control thread. A refresh lists the listening sockets, and connects to the ports
  *            that have none.
@@ -11,6 +12,7 @@
 
 #include "mesh/base/addr.h"
 
+struct container_guard;
 struct snapshot;
 
 struct app_ports {          /* starts zeroed */
@@ -21,5 +23,6 @@ struct app_ports {          /* starts zeroed */
 };
 
 /* Returns true if `listeners` has changed. `mark` is that of the agent's sockets. */
-bool app_ports_refresh(struct app_ports *p, const struct snapshot *s, uint32_t mark);
+bool app_ports_refresh(struct app_ports *p, const struct snapshot *s,
+                       const struct container_guard *containers, uint32_t mark);
 void app_ports_done(struct app_ports *p);

@@ -1,5 +1,6 @@
 #include "cmd/agent/host/container_guard.h"
 
+#include <ifaddrs.h>
 #include <string.h>
 
 #include "cmd/agent/capture/bridges.h"
@@ -19,6 +20,7 @@
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/refusals.h"
 
+#define PUBLISHED_MAX  (2 * LIMIT_SERVICES_PER_HOST) /* one for each family */
 #define FIREWALL_BYTES (64u << 20)
 #define FIREWALL_MS    10000 /* between readings */
 
@@ -32,7 +34,7 @@ struct container_guard {
     const struct containers *networks;
     const struct container_services *labelled;
     struct container_ports *ports;
-    struct published published[LIMIT_SERVICES_PER_HOST];
+    struct published published[PUBLISHED_MAX];
     size_t published_count;
     struct capture_container *guarded;
     size_t guarded_count;
@@ -56,9 +58,43 @@ bool container_guard_is_published(const struct container_guard *g, uint16_t port
     return g && find_published(g, port);
 }
 
+bool container_guard_is_dual_stack(const struct container_guard *g, uint16_t port)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; g && i < g->published_count; i++)
+        count += g->published[i].port == port;
+    return count > 1;
+}
+
+static bool leads_to_container(const struct container_guard *g, const struct addr *at,
+                               struct addr *to)
+{
+    return translation_find(at, g->agent->settings.marks.own, to) &&
+           containers_has_address(g->networks, to);
+}
+
+/* The application's port at an address of this host in the other family; or family 0. */
+static struct addr in_other_family(const struct addr *app)
+{
+    struct addr found = {0}, at;
+    struct ifaddrs *all = NULL;
+
+    if (getifaddrs(&all) < 0)
+        return found;
+    for (const struct ifaddrs *i = all; i && !found.family; i = i->ifa_next) {
+        if (i->ifa_addr && addr_from_sockaddr(i->ifa_addr, &at) && at.family != app->family &&
+            !addr_is_loopback(&at) && !addr_is_link_local(&at))
+            found = at;
+    }
+    freeifaddrs(all);
+    found.port = app->port;
+    return found;
+}
+
 bool container_guard_refresh(struct container_guard *g)
 {
-    struct published now[LIMIT_SERVICES_PER_HOST];
+    struct published now[PUBLISHED_MAX];
     bool has_changed = false;
     size_t n = 0;
 
@@ -66,15 +102,19 @@ bool container_guard_refresh(struct container_guard *g)
         return false;
     for (size_t i = 0; containers_exist(g->networks) && i < g->agent->local.service_count; i++) {
         const struct local_service *s = &g->agent->local.services[i];
-        const struct addr *before = find_published(g, s->port);
+        struct addr other;
 
-        if (!agent_captures_port(s) || n == COUNT(now) ||
-            !translation_find(&s->app, g->agent->settings.marks.own, &now[n].to) ||
-            !containers_has_address(g->networks, &now[n].to))
+        if (!agent_captures_port(s) || n + 2 > COUNT(now) ||
+            !leads_to_container(g, &s->app, &now[n].to))
             continue;
-        has_changed |= !before || !addr_eq(before, &now[n].to);
         now[n++].port = s->port;
+        other = in_other_family(&s->app);
+        if (other.family && leads_to_container(g, &other, &now[n].to))
+            now[n++].port = s->port;
     }
+    for (size_t i = 0; i < MIN(n, g->published_count); i++)
+        has_changed |=
+            now[i].port != g->published[i].port || !addr_eq(&now[i].to, &g->published[i].to);
     has_changed |= n != g->published_count;
     memcpy(g->published, now, n * sizeof(now[0]));
     g->published_count = n;
@@ -130,8 +170,10 @@ static void guard_service(struct container_guard *g, const struct local_service 
         add(g, &x->addresses[i], s->app.port, access, !is_published_for_host(x, s->app.port));
     if (!x && is_direct)
         add(g, &s->app, s->app.port, access, true);
-    if (published)
-        add(g, published, published->port, access, false);
+    for (const struct published *p = g->published; p < g->published + g->published_count; p++) {
+        if (p->port == s->port)
+            add(g, &p->to, p->to.port, access, false);
+    }
 }
 
 void container_guard_plan(struct container_guard *g, struct capture_plan *p)
@@ -160,7 +202,6 @@ size_t container_guard_list_ports(const struct container_guard *g, struct gate_p
     for (size_t i = 0; g && i < g->agent->local.service_count && n < LIMIT_SERVICES_PER_HOST; i++) {
         const struct local_service *s = &g->agent->local.services[i];
         const struct container *x = s->port ? container_services_find(g->labelled, s) : NULL;
-        const struct addr *published = find_published(g, s->port);
 
         if (x) {
             ports[n] = (struct gate_port){s->port, 0, true, s->app};
@@ -169,8 +210,10 @@ size_t container_guard_list_ports(const struct container_guard *g, struct gate_p
                     ports[n].published = x->bindings[k].host_port;
             }
             n++;
-        } else if (published) {
-            ports[n++] = (struct gate_port){s->port, s->port, false, *published};
+        }
+        for (size_t k = 0; !x && k < g->published_count && n < LIMIT_SERVICES_PER_HOST; k++) {
+            if (g->published[k].port == s->port)
+                ports[n++] = (struct gate_port){s->port, s->port, false, g->published[k].to};
         }
     }
     return n;

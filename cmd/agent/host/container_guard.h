@@ -26,6 +26,8 @@ struct container_guard *container_guard_new(struct agent_state *a,
 void container_guard_free(struct container_guard *g);
 /* Probes the registered ports. Returns true if one leads elsewhere than before. */
 bool container_guard_refresh(struct container_guard *g);
+/* Is the port published to a container by NAT in both families? */
+bool container_guard_is_dual_stack(const struct container_guard *g, uint16_t port);
 bool container_guard_is_published(const struct container_guard *g, uint16_t port);
 /* As container_ports_add(). */
 struct capture_inbound *container_guard_add_ports(struct container_guard *g,
