@@ -772,6 +772,20 @@ static void add_outbound_tproxy(struct script *s, const char *match)
     add_tproxy(s, PREROUTING, arena_printf(&s->arena, "iifname \"lo\" %s", match).p);
 }
 
+/* The same for the copy of a SYN to a registered port: see add_admitted. */
+static void add_inbound_copies(struct script *s, const char *ports)
+{
+    const char *copy =
+        arena_printf(&s->arena,
+                     "iifname \"lo\" %s ip6 daddr != ::1 tcp dport %s " SYN_FLAGS " == syn "
+                     "fib saddr type != local fib daddr type local",
+                     s->none.is, ports)
+            .p;
+
+    rule(s, PREROUTING, "%s accept", copy);
+    rule(s, DELIVER, "%s tproxy to :%u accept", copy, s->plan->inbound_port);
+}
+
 /* Sends a SYN for one of the plan's listeners to `target`, which returns if a socket listens. */
 static void add_listener_checks(struct script *s, const char *chain, const char *match,
                                 const char *target)
@@ -856,6 +870,8 @@ static void add_prerouting(struct script *s, const char *bridges, const char *po
              "ct state new tcp dport %s " SYN_FLAGS " == syn iifname != \"lo\" "
              "fib daddr type local %s accept",
              ports, s->own.ct_set);
+    if (judges_published_ports(s->plan))
+        add_inbound_copies(s, ports);
     /* `fib` keeps out what this host merely forwards. */
     rule(s, PREROUTING, "tcp dport %s fib daddr type local tproxy to :%u accept", ports,
          s->plan->inbound_port);
