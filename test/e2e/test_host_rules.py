@@ -175,6 +175,17 @@ def test_status_names_a_limit_of_legacy_iptables_before_the_periodic_self_test(m
     wait_until("status names it", lambda: "inspects the connections to port 8080" in json.dumps(h.status()), 20)
 
 
+def test_a_rule_that_forwards_a_registered_port_is_named_with_its_remedy(m):
+    h, rule = m.host("forwarded"), "PREROUTING -p tcp --dport 80 -j REDIRECT --to 8080"
+    must(h, f"ip route add default via {NAMESERVER} && iptables-nft -t nat -A {rule}")
+    h.service(h.name, 80, protocol="http").app(h.name, 8080, APP).join()
+    assert "forwards port 80" in h.said_by_join
+    assert "service_port = 80" in wait_until("status names it", lambda: problem(h, "firewall-blocks-calls"))
+    assert h.service(h.name, 8080, protocol="http", service_port=80).weft("agent", "reload").returncode == 0
+    m.wait_service(m["shop"], "http://forwarded/")
+    wait_until("the problem is gone", lambda: not problem(h, "firewall-blocks-calls"))
+
+
 def test_join_warns_of_settings_that_the_agent_refuses(m):
     h = m.host("mistyped").settings(container_services="cmp*").join(start=False)
     assert re.search("the agent will not start: .*agent.ini", h.said_by_join)

@@ -42,6 +42,8 @@ void conflicts_take_plan(struct conflict_query *q, const struct capture_plan *p)
     q->mark_mask = p->marks.mask;
     q->has_containers = p->has_containers;
     q->neighbour = p->neighbours[0];
+    for (size_t i = 0; i < MIN(p->listener_count, COUNT(q->app_ports)); i++)
+        q->app_ports[q->app_port_count++] = p->listeners[i].port;
     for (size_t i = 0; i < MIN(p->service_count, COUNT(q->members)); i++)
         q->members[q->member_count++] = p->services[i];
     for (size_t i = 0; p->bridge_count > 0 && i < MIN(p->local_count, COUNT(q->networks)); i++)

@@ -24,8 +24,10 @@ struct conflict_query {
     uint32_t mark_mask;
     bool has_firewall_checks, has_containers, has_aardvark, uses_iptables;
     uint32_t agent_user;
-    uint8_t ports[65536 / 8]; /* a bit for each captured port */
-    struct addr host;         /* its main address; family 0: not known */
+    uint8_t ports[65536 / 8];                    /* a bit for each captured port */
+    uint16_t app_ports[LIMIT_SERVICES_PER_HOST]; /* those at which the agent calls this host */
+    size_t app_port_count;
+    struct addr host; /* its main address; family 0: not known */
     struct gate_port containers[LIMIT_SERVICES_PER_HOST];
     size_t container_count;
     /* The first addresses, with their ports, that this host calls through the mesh. */

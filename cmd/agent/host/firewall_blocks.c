@@ -121,11 +121,41 @@ static bool lacks_route(const struct conflict_query *q, struct problems *out)
     return true;
 }
 
+/* The agent's own call to the application does not pass the chains before routing. */
+static bool misses_forwarding(const struct ruleset *r, const struct conflict_query *q,
+                              uint16_t port, struct problems *out)
+{
+    struct addr from = q->host, to = q->host;
+    struct rule_packet own, p;
+    struct buf where;
+    bool is_found;
+
+    from.ip[from.family == 4 ? 3 : 15] ^= 1;
+    to.port = port;
+    p = firewall_packet_arriving(&from, &to);
+    own = firewall_packet_of_program(&to, q->agent_user);
+    buf_init(&where, ERR_TEXT_MAX);
+    is_found = refuses(r, RULESET_PREROUTING_NAT, &p) &&
+               ruleset_judge(r, RULESET_OUTPUT_NAT, &own, NULL, NULL) == RULESET_ADMITS &&
+               ruleset_find_refusal(r, RULESET_PREROUTING_NAT, &p, &where);
+    if (is_found)
+        problems_add(out, "firewall-blocks-calls",
+                     "%.*s forwards port %u, but the agent takes those calls and does not follow "
+                     "it; register the port that it leads to, with service_port = %u",
+                     STR_ARG(buf_str(&where)), port, port);
+    buf_done(&where);
+    return is_found;
+}
+
 void firewall_blocks_find(const struct ruleset *r, const struct conflict_query *q,
                           struct problems *out)
 {
     bool is_found = lacks_route(q, out);
 
+    if (q->host.family && ruleset_may_refuse(r, RULESET_PREROUTING_NAT)) {
+        for (size_t i = 0; i < q->app_port_count && !is_found; i++)
+            is_found = misses_forwarding(r, q, q->app_ports[i], out);
+    }
     if (ruleset_may_refuse(r, RULESET_OUTPUT)) {
         for (size_t i = 0; i < q->member_count && !is_found; i++)
             is_found = blocks_agent(r, q, &q->members[i], out);

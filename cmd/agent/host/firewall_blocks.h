@@ -1,6 +1,6 @@
 /* Finds calls that the firewall admits by address, and stops once they pass through the agent: it
  * refuses the agent's own connection, its answers to a container, or a container's first packet to
- * a virtual address.
+ * a virtual address; or it forwards a registered port.
  *
  * Flow:      conflicts_find calls it.
  * Threads:   any; it waits for netlink.
