@@ -271,6 +271,7 @@ def test_an_internal_network_is_a_note(m):
     wait_answers(m, "http://inside.lax:8080/", "inside")
     wait_until("status says so", lambda: "as with an internal network" in json.dumps(box.status()))
     assert "callers-hidden" not in box.status()["problemCodes"]
+    assert not has_note(box, "not masqueraded")
     box.must("podman rm -f -t0 inside")
 
 
@@ -573,6 +574,8 @@ def test_a_firewall_that_closes_the_ports_is_reported(m):
     box.launch("docker", "walled", "--label weft.service=orders:8080")
     wait_until("it is reported", lambda: "ufw allow 15100:15355/tcp" in str(box.container_problems()))
     assert "ufw allow 15100:15355/tcp, firewall-cmd" in box.run("weft doctor").stdout
+    box.must("ufw limit 15100:15355/tcp")
+    wait_until("a limit is no refusal", lambda: box.container_problems() == {})
     box.must("ufw allow 15100:15355/tcp")
     wait_answers(m, "http://orders:8080/", "walled")
     wait_until("the problem ends", lambda: box.container_problems() == {})

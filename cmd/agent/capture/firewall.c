@@ -204,7 +204,9 @@ static void evaluate_expression(struct evaluation *e, struct str name, struct st
         struct str verdict =
             nft_attribute(nft_attribute(data, NFTA_IMMEDIATE_DATA), NFTA_DATA_VERDICT);
 
-        e->accepts = nft_number(verdict, NFTA_VERDICT_CODE) == NF_ACCEPT;
+        e->accepts =
+            nft_number(verdict, NFTA_VERDICT_CODE) == NF_ACCEPT ||
+            str_ends(nft_name(verdict, NFTA_VERDICT_CHAIN), STR("-user-limit-accept")); /* ufw */
         e->refuses = nft_number(verdict, NFTA_VERDICT_CODE) == NF_DROP;
     } else if (str_eq(name, STR("target"))) {
         e->refuses = str_eq(nft_name(data, NFTA_TARGET_NAME), STR("REJECT"));

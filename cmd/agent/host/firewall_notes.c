@@ -1,9 +1,12 @@
 #include "cmd/agent/host/firewall_notes.h"
 
+#include <stdio.h>
+
 #include "cmd/agent/capture/backend.h"
 #include "cmd/agent/capture/ruleset.h"
 #include "cmd/agent/host/firewall_blocks.h"
 #include "cmd/agent/host/firewall_report.h"
+#include "mesh/os/file.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 
@@ -125,6 +128,21 @@ static bool is_of_cni(const char *bridge)
     return str_starts(str_from(bridge), STR("cni")) || str_eq(str_from(bridge), STR("nomad"));
 }
 
+/* Podman makes a network internal by this setting. */
+static bool forwards_from(const char *bridge)
+{
+    struct err ignored;
+    struct buf text;
+    char path[128];
+    bool is_off;
+
+    (void)snprintf(path, sizeof(path), "/proc/sys/net/ipv4/conf/%s/forwarding", bridge);
+    buf_init(&text, WHERE_BYTES);
+    is_off = file_read(path, &text, &ignored) == 0 && str_starts(buf_str(&text), STR("0"));
+    buf_done(&text);
+    return !is_off;
+}
+
 static bool lacks_masquerading(const struct ruleset *r, const struct conflict_query *q,
                                const struct addr *from, struct rule_packet *p)
 {
@@ -132,7 +150,7 @@ static bool lacks_masquerading(const struct ruleset *r, const struct conflict_qu
         if (!firewall_admits_container(r, from, member))
             continue;
         *p = firewall_packet_forwarded(from, member);
-        return !is_of_cni(p->in.name) &&
+        return !is_of_cni(p->in.name) && forwards_from(p->in.name) &&
                ruleset_judge(r, RULESET_SOURCE_NAT, p, NULL, NULL) != RULESET_REFUSES;
     }
     return false;
