@@ -27,7 +27,7 @@ bool firewall_has_chain(struct str rules, struct str prefix);
 /* Has a chain of this name a rule that applies to some packets only? */
 bool firewall_has_conditions(struct str rules, struct str chain);
 
-/* These look at the rules of other programs, and append where the first one is: see nft_locate_rule. */
+/* These look at the rules of other programs, and append where the first one is. */
 
 /* Does a rule set one of these bits in a mark, or translate the packets that have one? A rule that
  * only admits or refuses by them may be meant for the agent. */

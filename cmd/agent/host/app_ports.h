@@ -3,7 +3,7 @@
  *
  * Left out:  applications at loopback, another port or a Unix socket; and ports that are served
  *            without a socket, by a NAT rule to a container. A connection finds the latter.
- *            Podman holds a socket for IPv4 alone, also at a port that it publishes in both families.
+ *            Likewise those published in both families: Podman holds a socket for IPv4 alone.
  * Flow:      the agent refreshes before each capture plan, and every few seconds.
  * Threads:   the control thread. A refresh lists the listening sockets, and connects to the ports
  *            that have none.
