@@ -415,7 +415,7 @@ def test_a_ban_of_new_connections_ends_the_calls_on_those_that_a_member_keeps(m,
     wait_until("the member is banned", is_banned)
 
 
-def test_a_ban_by_an_ipset_ends_kept_connections_before_the_periodic_review(m):
+def test_a_ban_by_an_ipset_ends_kept_connections(m):
     h, url = m.host("banning-set").service("banning-set", 8080, protocol="http"), "http://banning-set:8080/"
     for program, family in ("iptables-nft", "inet"), ("ip6tables-nft", "inet6"):
         must(h, f"ipset create {family} hash:ip family {family}")
