@@ -783,7 +783,7 @@ static void add_inbound_copies(struct script *s, const char *ports)
             .p;
 
     rule(s, PREROUTING, "%s accept", copy);
-    rule(s, DELIVER, "%s tproxy to :%u accept", copy, s->plan->inbound_port);
+    rule(s, DELIVER, "%s tproxy ip6 to [::]:%u accept", copy, s->plan->inbound_port);
 }
 
 /* Sends a SYN for one of the plan's listeners to `target`, which returns if a socket listens. */
