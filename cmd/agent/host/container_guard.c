@@ -12,6 +12,7 @@
 #include "cmd/agent/host/firewall_packet.h"
 #include "cmd/agent/host/firewall_report.h"
 #include "cmd/agent/host/inbound_ports.h"
+#include "cmd/agent/host/relay_ports.h"
 #include "cmd/agent/host/translation.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
@@ -24,18 +25,14 @@
 #define FIREWALL_BYTES (64u << 20)
 #define FIREWALL_MS    10000 /* between readings */
 
-struct published {
-    uint16_t port; /* of the host */
-    struct addr to;
-};
-
 struct container_guard {
     struct agent_state *agent;
     const struct containers *networks;
     const struct container_services *labelled;
     struct container_ports *ports;
-    struct published published[PUBLISHED_MAX];
+    struct published_port published[PUBLISHED_MAX];
     size_t published_count;
+    struct relay_ports relays;
     struct capture_container *guarded;
     size_t guarded_count;
     struct problems firewall;
@@ -67,63 +64,97 @@ bool container_guard_is_dual_stack(const struct container_guard *g, uint16_t por
     return count > 1;
 }
 
-static bool leads_to_container(const struct container_guard *g, const struct addr *at,
-                               struct addr *to)
+static bool leads_to_container(const struct container_guard *g, struct published_port *p)
 {
-    return translation_find(at, g->agent->settings.marks.own, to) &&
-           containers_has_address(g->networks, to);
+    return translation_find(&p->at, g->agent->settings.marks.own, &p->to) &&
+           containers_has_address(g->networks, &p->to);
 }
 
-/* The application's port at an address of this host in the other family; or family 0. */
-static struct addr in_other_family(const struct addr *app)
+/* Looks for the same port at the addresses of this host in the other family. */
+static bool find_in_other_family(const struct container_guard *g, const struct ifaddrs *all,
+                                 const struct published_port *first, struct published_port *out)
 {
-    struct addr found = {0}, at;
-    struct ifaddrs *all = NULL;
-
-    if (getifaddrs(&all) < 0)
-        return found;
-    for (const struct ifaddrs *i = all; i && !found.family; i = i->ifa_next) {
-        if (i->ifa_addr && addr_from_sockaddr(i->ifa_addr, &at) && at.family != app->family &&
-            !addr_is_loopback(&at) && !addr_is_link_local(&at))
-            found = at;
+    out->port = first->port;
+    for (const struct ifaddrs *i = all; i; i = i->ifa_next) {
+        if (!i->ifa_addr || !addr_from_sockaddr(i->ifa_addr, &out->at) ||
+            out->at.family == first->at.family || addr_is_loopback(&out->at) ||
+            addr_is_link_local(&out->at))
+            continue;
+        out->at.port = first->at.port;
+        if (leads_to_container(g, out))
+            return true;
     }
-    freeifaddrs(all);
-    found.port = app->port;
-    return found;
+    return false;
 }
 
-bool container_guard_refresh(struct container_guard *g)
+/* If the addresses of this host cannot be listed, the former result stands. */
+static bool refresh_published(struct container_guard *g)
 {
-    struct published now[PUBLISHED_MAX];
+    struct published_port now[PUBLISHED_MAX];
+    struct ifaddrs *all = NULL;
     bool has_changed = false;
     size_t n = 0;
 
-    if (!g)
-        return false;
     for (size_t i = 0; containers_exist(g->networks) && i < g->agent->local.service_count; i++) {
         const struct local_service *s = &g->agent->local.services[i];
-        struct addr other;
+        struct published_port first = {.at = s->app, .port = s->port};
 
-        if (!agent_captures_port(s) || n + 2 > COUNT(now) ||
-            !leads_to_container(g, &s->app, &now[n].to))
+        if (!agent_captures_port(s) || n + 2 > COUNT(now) || !leads_to_container(g, &first))
             continue;
-        now[n++].port = s->port;
-        other = in_other_family(&s->app);
-        if (other.family && leads_to_container(g, &other, &now[n].to))
-            now[n++].port = s->port;
+        if (!all && getifaddrs(&all) < 0 && g->published_count > 0)
+            return false;
+        now[n++] = first;
+        n += find_in_other_family(g, all, &first, &now[n]);
     }
+    if (all)
+        freeifaddrs(all);
     for (size_t i = 0; i < MIN(n, g->published_count); i++)
         has_changed |=
             now[i].port != g->published[i].port || !addr_eq(&now[i].to, &g->published[i].to);
     has_changed |= n != g->published_count;
     memcpy(g->published, now, n * sizeof(now[0]));
     g->published_count = n;
+    return has_changed;
+}
+
+/* The host's sockets are listed only while a container without a label is guarded. */
+static void refresh_relays(struct container_guard *g)
+{
+    const struct agent_state *a = g->agent;
+    bool is_wanted = false;
+
+    for (size_t i = 0; i < a->local.service_count; i++) {
+        const struct local_service *s = &a->local.services[i];
+
+        is_wanted |= find_published(g, s->port) && inbound_access_of(a, s) != CAPTURE_OPEN;
+    }
+    for (size_t i = 0; i < g->relays.count; i++)
+        is_wanted |= g->relays.items[i].service_port != 0;
+    if (is_wanted)
+        relay_ports_refresh(&g->relays, g->published, g->published_count, a->settings.marks.own,
+                            loop_now_ms(a->loop));
+    else
+        relay_ports_done(&g->relays);
+}
+
+bool container_guard_refresh(struct container_guard *g)
+{
+    bool has_changed;
+
+    if (!g)
+        return false;
+    has_changed = refresh_published(g);
+    if (has_changed)
+        relay_ports_expire(&g->relays);
+    refresh_relays(g);
     return container_ports_refresh(g->ports) || has_changed;
 }
 
 struct capture_inbound *container_guard_add_ports(struct container_guard *g,
                                                   struct capture_inbound *list, size_t *count)
 {
+    if (g)
+        refresh_relays(g); /* the rules of a service may have changed */
     return container_ports_add(g ? g->ports : NULL, list, count);
 }
 
@@ -170,7 +201,8 @@ static void guard_service(struct container_guard *g, const struct local_service 
         add(g, &x->addresses[i], s->app.port, access, !is_published_for_host(x, s->app.port));
     if (!x && is_direct)
         add(g, &s->app, s->app.port, access, true);
-    for (const struct published *p = g->published; p < g->published + g->published_count; p++) {
+    for (const struct published_port *p = g->published; p < g->published + g->published_count;
+         p++) {
         if (p->port == s->port)
             add(g, &p->to, p->to.port, access, false);
     }
@@ -367,6 +399,7 @@ void container_guard_problems(struct container_guard *g, struct problems *p)
     for (size_t i = 0; i < g->firewall.notes.count; i++)
         problems_note(p, "%.*s", STR_ARG(g->firewall.notes.items[i]));
     check_bridges(g, p);
+    container_ports_problems(g->ports, p);
     for (size_t i = 0; i < g->agent->local.service_count; i++) {
         check_networks(g, &g->agent->local.services[i], p);
         is_noted = is_noted || note_other_networks(g, &g->agent->local.services[i], p);
@@ -385,7 +418,7 @@ struct container_guard *container_guard_new(struct agent_state *a,
     g->networks = networks;
     g->labelled = labelled;
     (void)container_guard_refresh(g); /* the first plan comes later */
-    g->ports = container_ports_new(a, labelled);
+    g->ports = container_ports_new(a, labelled, &g->relays);
     return g;
 }
 
@@ -394,6 +427,7 @@ void container_guard_free(struct container_guard *g)
     if (!g)
         return;
     container_ports_free(g->ports);
+    relay_ports_done(&g->relays);
     mem_free(g->guarded);
     problems_done(&g->firewall);
     mem_free(g);

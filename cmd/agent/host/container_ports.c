@@ -4,6 +4,7 @@
 
 #include "cmd/agent/host/container_services.h"
 #include "cmd/agent/host/inbound_ports.h"
+#include "cmd/agent/host/relay_ports.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
@@ -23,6 +24,7 @@ struct closed_port {
 struct container_ports {
     struct agent_state *agent;
     const struct container_services *labelled;
+    const struct relay_ports *relays;
     struct closed_port items[LIMIT_SERVICES_PER_HOST];
     size_t count;
     struct problem *note;
@@ -91,6 +93,26 @@ static void save(const struct container_ports *p)
 
 /* ---- which ports are closed ---- */
 
+static enum port_claim claim_of_service(const struct agent_state *a, const struct local_service *s)
+{
+    enum capture_access access = inbound_access_of(a, s);
+
+    return access == CAPTURE_OPEN   ? CLAIM_OPEN
+           : access == CAPTURE_HELD ? CLAIM_UNDECIDED
+                                    : CLAIM_CLOSED;
+}
+
+static enum port_claim claim_of_relay(const struct agent_state *a, const struct relay_port *r)
+{
+    if (!r->service_port)
+        return CLAIM_NONE;
+    for (size_t i = 0; i < a->local.service_count; i++) {
+        if (a->local.services[i].port == r->service_port)
+            return claim_of_service(a, &a->local.services[i]);
+    }
+    return CLAIM_OPEN;
+}
+
 static enum port_claim claim_of(const struct container_ports *p, const struct container *x,
                                 const struct container_binding *b)
 {
@@ -99,17 +121,8 @@ static enum port_claim claim_of(const struct container_ports *p, const struct co
     for (size_t i = 0; b->reach == CONTAINER_AT_ALL && i < a->local.service_count; i++) {
         const struct local_service *s = &a->local.services[i];
 
-        if (s->app.port != b->port || container_services_find(p->labelled, s) != x)
-            continue;
-        switch (inbound_access_of(a, s)) {
-        case CAPTURE_OPEN:
-            return CLAIM_OPEN;
-        case CAPTURE_HELD:
-            return CLAIM_UNDECIDED;
-        case CAPTURE_GUARDED:
-        case CAPTURE_CLOSED:
-            return CLAIM_CLOSED;
-        }
+        if (s->app.port == b->port && container_services_find(p->labelled, s) == x)
+            return claim_of_service(a, s);
     }
     return CLAIM_OPEN;
 }
@@ -130,6 +143,16 @@ static enum port_claim find_claim(const struct container_ports *p, const struct 
             }
         }
     }
+    for (size_t i = 0; i < p->relays->count; i++) {
+        const struct relay_port *r = &p->relays->items[i];
+
+        if (r->at.port == port && r->service_port) {
+            enum port_claim one =
+                relay_ports_is_shared(p->relays, r) ? CLAIM_OPEN : claim_of_relay(p->agent, r);
+
+            claim = MAX(claim, one);
+        }
+    }
     return claim;
 }
 
@@ -142,6 +165,15 @@ static bool has_other_use(const struct agent_state *a, uint16_t port)
     return inbound_port_must_stay_open(a, port) || snapshot_inbound(a->snapshot, port);
 }
 
+static bool may_guard_containers(const struct agent_state *a)
+{
+    bool may = a->settings.container_services.n > 0;
+
+    for (size_t i = 0; i < a->local.service_count; i++)
+        may = may || inbound_access_of(a, &a->local.services[i]) != CAPTURE_OPEN;
+    return may;
+}
+
 static bool stays_closed(struct container_ports *p, const struct container_list *l,
                          struct closed_port *c)
 {
@@ -149,9 +181,10 @@ static bool stays_closed(struct container_ports *p, const struct container_list 
     enum port_claim claim = find_claim(p, l, c->port);
     int64_t now_ms = loop_now_ms(a->loop);
 
-    if (claim == CLAIM_OPEN || has_other_use(a, c->port) || a->settings.container_services.n == 0)
+    if (claim == CLAIM_OPEN || has_other_use(a, c->port) || !may_guard_containers(a))
         return false;
-    if (claim != CLAIM_NONE || !container_services_are_known(p->labelled) ||
+    if (claim != CLAIM_NONE ||
+        (a->settings.container_services.n > 0 && !container_services_are_known(p->labelled)) ||
         !inbound_port_listener(a, c->port).family) {
         c->listened_since_ms = 0;
         return true;
@@ -199,6 +232,13 @@ bool container_ports_refresh(struct container_ports *p)
                 has_changed |= remember(p, port);
         }
     }
+    for (size_t i = 0; i < p->relays->count; i++) {
+        uint16_t port = p->relays->items[i].at.port;
+
+        if (p->relays->items[i].service_port && find_claim(p, l, port) == CLAIM_CLOSED &&
+            !has_other_use(p->agent, port))
+            has_changed |= remember(p, port);
+    }
     if (has_changed)
         save(p);
     report_listener(p);
@@ -227,8 +267,30 @@ struct capture_inbound *container_ports_add(struct container_ports *p, struct ca
     return list;
 }
 
+void container_ports_problems(const struct container_ports *p, struct problems *out)
+{
+    char at[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; p && i < p->relays->count; i++) {
+        const struct relay_port *r = &p->relays->items[i];
+
+        if (r->at.port != r->service_port && claim_of_relay(p->agent, r) == CLAIM_CLOSED &&
+            (relay_ports_is_shared(p->relays, r) ||
+             inbound_port_must_stay_open(p->agent, r->at.port))) {
+            problems_add(out, "application-exposed",
+                         "the container of the service at port %u is also published at %s, where "
+                         "docker-proxy would relay callers past its policies, and the agent cannot "
+                         "close that "
+                         "port: publish the container at one port only",
+                         r->service_port, addr_format(&r->at, at));
+            return;
+        }
+    }
+}
+
 struct container_ports *container_ports_new(struct agent_state *a,
-                                            const struct container_services *labelled)
+                                            const struct container_services *labelled,
+                                            const struct relay_ports *relays)
 {
     struct container_ports *p;
 
@@ -237,6 +299,7 @@ struct container_ports *container_ports_new(struct agent_state *a,
     p = MEM_NEW(struct container_ports);
     p->agent = a;
     p->labelled = labelled;
+    p->relays = relays;
     load(p);
     return p;
 }

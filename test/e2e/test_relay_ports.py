@@ -1,0 +1,68 @@
+"""A guarded container without a label is closed at its other published ports, where docker-proxy listens."""
+
+import pytest
+from conftest import APP
+from mesh import wait_until
+from runtimes import Site
+from test_dual_stack_containers import STRICT
+
+
+@pytest.fixture(scope="module")
+def m():
+    with Site() as site:
+        site.server()
+        site.host("member").join()
+        site.host("stranger")
+        box = site.guest("box")
+        box.start_docker()
+        box.launch("docker", "shop", f"-p 8081:8080 -p 8084:8080 -p {box.ip4}:8085:8080")
+        box.launch("docker", "other", "-p 8086:8080")
+        box.container("docker", "near")
+        box.app("own", 8090, APP)
+        box.service("shop", 8081, protocol="http").join()
+        site.wait_service(site["member"], "http://shop:8081/")
+        yield site
+
+
+def open_ports(m):
+    """The ports at which some caller without a certificate is served."""
+    box = m["box"]
+    calls = [(m["stranger"], box.ip4), (m["stranger"], f"[{box.ip6}]"), (m["near"], box.ip4)]
+    return {
+        port
+        for port in (8084, 8085, 8086, 8090)
+        if any(caller.http(f"http://{address}:{port}/", timeout=2).status == 200 for caller, address in calls)
+    }
+
+
+def test_only_the_ports_of_the_guarded_container_close(m):
+    assert open_ports(m) == {8084, 8085, 8086, 8090}
+    m.apply(STRICT)
+    wait_until("two ports close", lambda: open_ports(m) == {8086, 8090})
+    assert m["member"].http("http://shop:8081/").status == 200
+    assert m["box"].http("http://127.0.0.1:8084/").status == 200
+    assert not m["box"].container_problems()
+
+
+def test_they_stay_closed_while_the_container_restarts_without_an_agent(m):
+    m["box"].must("systemctl stop weft-agent && docker restart -t 0 shop")
+    wait_until("the container serves", lambda: m["box"].http("http://127.0.0.1:8084/").status == 200)
+    assert open_ports(m) == {8086, 8090}
+    m["box"].must("systemctl start weft-agent")
+    m.wait_service(m["member"], "http://shop:8081/")
+    assert open_ports(m) == {8086, 8090}
+
+
+def test_a_port_that_another_program_shares_stays_open_and_is_reported(m):
+    box = m["box"]
+    box.must("ip address add 192.0.2.7/32 dev lo")
+    box.launch("docker", "third", "-p 192.0.2.7:8085:8080")
+    wait_until("it is reported", lambda: f"{box.ip4}:8085" in box.container_problems().get("application-exposed", ""))
+    wait_until("the other is served", lambda: m["near"].http("http://192.0.2.7:8085/").status == 200)
+    box.must("docker rm -f third")
+    wait_until("the port closes again", lambda: open_ports(m) == {8086, 8090})
+
+
+def test_they_open_when_the_rules_refuse_nobody(m):
+    m.apply(STRICT.replace("STRICT", "PERMISSIVE"))
+    wait_until("all are open", lambda: open_ports(m) == {8084, 8085, 8086, 8090})
