@@ -36,6 +36,7 @@ struct capture_ops {
     int (*fd)(const void *b); /* NULL, like settle: apply never leaves a plan under way */
     enum capture_state (*settle)(void *b, int wait_ms, struct err *err);
     bool (*is_whole)(void *b);
+    const char *(*missing_for_containers)(const void *b); /* as capture_missing_for_containers */
     void (*close)(void *b, bool had_applied, bool remove_guard);
     /* Does a living agent redirect by this backend? */
     bool (*is_held)(void);

@@ -350,6 +350,11 @@ bool capture_has_guarded(const struct capture *c)
     return c->has_guarded;
 }
 
+const char *capture_missing_for_containers(const struct capture *c)
+{
+    return c->ops->missing_for_containers(c->backend);
+}
+
 bool capture_has_ipv6(const struct capture *c)
 {
     return c->has_ipv6;

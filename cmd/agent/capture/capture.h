@@ -244,6 +244,9 @@ enum capture_state capture_state(const struct capture *c);
 /* Does the newest plan have a port that is not CAPTURE_OPEN? */
 bool capture_has_guarded(const struct capture *c);
 
+/* The kernel modules for want of which containers are not captured; NULL: none. */
+const char *capture_missing_for_containers(const struct capture *c);
+
 /* Is there IPv6 on this host? Known after the first capture_apply; without it virtual IPv6
  * addresses must not be handed out. */
 bool capture_has_ipv6(const struct capture *c);

@@ -254,11 +254,19 @@ static int iptables_release(bool with_guard, bool *removed, struct err *err)
     return keeper_release(&x, with_guard, removed, err);
 }
 
+static const char *iptables_missing_for_containers(const void *b)
+{
+    const struct iptables *t = b;
+
+    return t->has_tee ? NULL : "xt_TEE";
+}
+
 const struct capture_ops capture_iptables = {
     .name = "iptables",
     .open = iptables_open,
     .lend = iptables_lend,
     .apply = iptables_apply,
+    .missing_for_containers = iptables_missing_for_containers,
     .fd = iptables_fd,
     .settle = iptables_settle,
     .is_whole = iptables_is_whole,

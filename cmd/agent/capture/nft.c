@@ -363,11 +363,19 @@ static int nft_release(bool with_guard, bool *removed, struct err *err)
     return rc;
 }
 
+static const char *nft_missing_for_containers(const void *b)
+{
+    const struct nft *n = b;
+
+    return n->has_dup ? NULL : "nft_dup_ipv4 and nft_dup_ipv6";
+}
+
 const struct capture_ops capture_nft = {
     .name = "nftables",
     .open = nft_open,
     .lend = nft_lend,
     .apply = nft_apply,
+    .missing_for_containers = nft_missing_for_containers,
     .is_whole = nft_is_whole,
     .close = nft_close,
     .is_held = nft_is_held,

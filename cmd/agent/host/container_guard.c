@@ -324,6 +324,18 @@ static void check_bridges(const struct container_guard *g, struct problems *p)
                      "net.bridge.bridge-nf-call-iptables=1, or use capture = nftables");
 }
 
+static void check_modules(const struct container_guard *g, struct problems *p)
+{
+    const char *missing = capture_missing_for_containers(g->agent->capture);
+
+    if (missing && g->agent->settings.containers && containers_exist(g->networks))
+        problems_add(
+            p, "container-port-closed",
+            "containers do not reach the mesh, because the kernel cannot copy packets: load %s "
+            "and restart the agent, or set containers = off in agent.ini",
+            missing);
+}
+
 static void check_networks(const struct container_guard *g, const struct local_service *s,
                            struct problems *p)
 {
@@ -398,6 +410,7 @@ void container_guard_problems(struct container_guard *g, struct problems *p)
                      STR_ARG(g->firewall.problems.items[i]));
     for (size_t i = 0; i < g->firewall.notes.count; i++)
         problems_note(p, "%.*s", STR_ARG(g->firewall.notes.items[i]));
+    check_modules(g, p);
     check_bridges(g, p);
     container_ports_problems(g->ports, p);
     for (size_t i = 0; i < g->agent->local.service_count; i++) {
