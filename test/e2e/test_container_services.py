@@ -15,6 +15,12 @@ spec: {mtls: {mode: STRICT}}
 """
 LONG = pytest.mark.takes_long("CHECK_LONG")
 RUNTIMES = ("docker", "podman")
+# It answers as iptables-restore does on a kernel without xt_TEE.
+RESTORE_WITHOUT_TEE = """#!/bin/sh
+[ "$1" = --version ] || rules=$(cat)
+case $rules in *"-j TEE"*) echo "Extension TEE revision 0 not supported, missing kernel module?" >&2; exit 2 ;; esac
+printf '%s\\n' "$rules" | /usr/sbin/iptables-restore "$@"
+"""
 
 
 @pytest.fixture(scope="module", params=["nftables", pytest.param("iptables", marks=LONG)])
@@ -310,10 +316,29 @@ def test_a_network_without_masquerading_is_noted_until_it_is_isolated(m):
     caller = box.container("docker", "bare", "--network bare")
     m.wait_service(caller, "http://web.mesh:8080/")
     wait_until("status says so", lambda: has_note(box, "on bare0 are not masqueraded"))
+    box.must(f"docker network create -o {option}.enable_ip_masquerade=false -o {option}.name=bare1 second")
+    box.launch("docker", "second", "--network second")
+    wait_until("status names both", lambda: has_note(box, "on bare0, bare1 are not masqueraded"))
+    box.must("docker rm -f second && docker network rm second")
     box.must("iptables -I DOCKER-USER -i bare0 ! -o bare0 -j REJECT")
     wait_until("the note is gone", lambda: not has_note(box, "not masqueraded"))
     assert caller.http("http://web.mesh:8080/").status != 200
     box.must("docker rm -f bare && docker network rm bare && iptables -D DOCKER-USER 1")
+
+
+@LONG
+def test_a_kernel_that_cannot_capture_containers_is_reported(m):
+    box = m.guest("old")
+    box.start_docker()
+    box.launch("docker", "caller")
+    program = box.path("/usr/local/sbin/iptables-restore")
+    program.write_text(RESTORE_WITHOUT_TEE)
+    program.chmod(0o755)
+    box.settings(capture="iptables").join()
+    wait_until("status says so", lambda: "load xt_TEE" in box.container_problems().get("container-port-closed", ""))
+    program.unlink()
+    box.must("systemctl restart weft-agent")
+    wait_until("the remedy works", lambda: not box.container_problems())
 
 
 @LONG
@@ -324,7 +349,9 @@ def test_a_limit_for_a_labelled_container_is_noted(m):
     assert not has_note(box, "limits or inspects")
     box.must("iptables -I DOCKER-USER -i eth0 -p tcp --dport 8080 -m connlimit --connlimit-above 50 -j REJECT")
     wait_until("status says so", lambda: has_note(box, "DOCKER-USER in table ip filter limits or inspects"))
-    box.must("docker rm -f limited && iptables -D DOCKER-USER 1")
+    box.must(f"iptables -I DOCKER-USER -s {m['web'].ip4} -j RETURN")
+    wait_until("the remedy works", lambda: not has_note(box, "limits or inspects"))
+    box.must("docker rm -f limited && iptables -D DOCKER-USER 1 && iptables -D DOCKER-USER 1")
 
 
 @LONG

@@ -71,9 +71,9 @@ static bool find_unapplied(const struct ruleset *r, const struct conflict_query 
     return is_found;
 }
 
-/* The caller is anybody who arrives like a neighbour of this host. */
-static bool is_limited(const struct ruleset *r, const struct conflict_query *q, uint16_t port,
-                       struct buf *where)
+/* The caller arrives like a neighbour of this host; family 0: it may have any address. */
+static bool limits_caller(const struct ruleset *r, const struct conflict_query *q, uint16_t port,
+                          struct addr caller, struct buf *where)
 {
     struct addr from = q->host, to = q->host;
     const struct gate_port *container;
@@ -81,11 +81,9 @@ static bool is_limited(const struct ruleset *r, const struct conflict_query *q, 
 
     to.port = port;
     container = firewall_find_port(q->containers, q->container_count, &to);
-    if (!container && !conflicts_has_port(q, port))
-        return false;
     from.ip[from.family == 4 ? 3 : 15] ^= 1;
     p = firewall_packet_arriving(&from, &to);
-    p.from = (struct addr){0};
+    p.from = caller;
     if (ruleset_find_unapplied(r, RULESET_PREROUTING, &p, NULL, where))
         return true;
     if ((!container || container->is_labelled) &&
@@ -94,9 +92,29 @@ static bool is_limited(const struct ruleset *r, const struct conflict_query *q, 
     if (!container)
         return false;
     p = firewall_packet_to_port(&from, &to, container);
-    p.from = (struct addr){0};
+    p.from = caller;
     return ruleset_find_unapplied(r, container->is_labelled ? RULESET_DOCKER_USER : RULESET_FORWARD,
                                   &p, NULL, where);
+}
+
+/* A limit that exempts all known members is meant for others. */
+static bool is_limited(const struct ruleset *r, const struct conflict_query *q, uint16_t port,
+                       struct buf *where)
+{
+    struct addr to = q->host;
+    bool has_members = false;
+
+    to.port = port;
+    if (!firewall_find_port(q->containers, q->container_count, &to) && !conflicts_has_port(q, port))
+        return false;
+    for (const struct addr *member = q->members; member < q->members + q->member_count; member++) {
+        if (member->family != to.family || local_address_exists(member))
+            continue;
+        has_members = true;
+        if (limits_caller(r, q, port, *member, where))
+            return true;
+    }
+    return !has_members && limits_caller(r, q, port, (struct addr){0}, where);
 }
 
 static void note_limits(const struct ruleset *r, const struct conflict_query *q,
@@ -159,19 +177,23 @@ static bool lacks_masquerading(const struct ruleset *r, const struct conflict_qu
 static void note_unmasqueraded(const struct ruleset *r, const struct conflict_query *q,
                                struct problems *out)
 {
+    struct buf names;
+
+    buf_init(&names, WHERE_BYTES);
     for (size_t i = 0; i < q->network_count; i++) {
         struct addr from = firewall_first_container(&q->networks[i]);
         struct rule_packet p;
 
-        if (from.family != 4 || !lacks_masquerading(r, q, &from, &p))
-            continue;
+        if (from.family == 4 && lacks_masquerading(r, q, &from, &p))
+            buf_printf(&names, "%s%s", names.n > 0 ? ", " : "", p.in.name);
+    }
+    if (names.n > 0)
         problems_note(out,
-                      "the containers on %s are not masqueraded, but reach members through the "
+                      "the containers on %.*s are not masqueraded, but reach members through the "
                       "agent even if no route leads back to them; to isolate them, make the "
                       "network internal, or refuse their packets in DOCKER-USER or FORWARD",
-                      p.in.name);
-        return;
-    }
+                      STR_ARG(buf_str(&names)));
+    buf_done(&names);
 }
 
 static bool redirects_containers(const struct ruleset *r, const struct conflict_query *q,

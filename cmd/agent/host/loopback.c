@@ -38,7 +38,8 @@ bool loopback_hides(const struct local_service *s, struct buf *out)
     buf_printf(out,
                "calls of service %.*s/%.*s fail, because its program listens at port %u only on "
                "the loopback address %s: set address = %s for the service, in services.d or "
-               "with weft service add, or let the program listen on all addresses",
+               "with weft service add, or let the program listen on all addresses; either opens it "
+               "to other hosts, also to non-members unless the mode is STRICT",
                STR_ARG(s->ns), STR_ARG(s->name), s->app.port, ip, ip);
     return true;
 }
