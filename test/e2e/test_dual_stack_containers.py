@@ -23,7 +23,7 @@ def test_registered_ports_stay_open_by_ipv6_until_they_are_guarded(has_firewalld
         box.must("sysctl -w net.ipv6.conf.all.forwarding=1")
         box.start_podman()
         box.must("podman network create --ipv6 --subnet 10.95.0.0/24 --subnet fd00:5::/64 six")
-        box.launch("podman", "shop", "--network six -p 8081:8080 -p 8084:8080")
+        box.container("podman", "shop", "--network six -p 8081:9090 -p 8084:9090").app("shop", 9090, APP)
         near = box.container("podman", "near", "--network six")
         box.app("own", 8090, APP)
         calls = [(stranger, 8081), (stranger, 8084), (stranger, 8090), (member, 8081), (near, 8090)]
@@ -41,8 +41,9 @@ def test_registered_ports_stay_open_by_ipv6_until_they_are_guarded(has_firewalld
         box.service("shop", 8081, protocol="http").service("own", 8090, protocol="http").join()
         m.wait_service(member, "http://shop:8081/")
         m.wait_service(near, "http://own.mesh:8090/")
-        box.weft("doctor")  # its probes find that firewalld drops the answers to callers with IPv6
         assert served() == before
+        assert near.http("http://[fd00:5::1]:8081/").status == 200
+        assert stranger.http(f"http://[{box.ip6}]:8081/").json()["peer"] == stranger.ip6
         m.apply(STRICT)
         wait_until("only the member is served", lambda: {name for name, _, _ in served()} == {"member"})
         assert served() == {call for call in before if call[0] == "member"}

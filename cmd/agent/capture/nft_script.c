@@ -284,6 +284,21 @@ static void add_restore(struct script *s, const char *chain)
         rule(s, chain, "%s %s return", marks[i]->ct_is, marks[i]->set);
 }
 
+/* firewalld's reverse path filter for IPv6 routes by the mark, and would find lo. So the answers of
+ * containers to a caller's address pass it without one. */
+static void postpone_answers(struct script *s)
+{
+    const char *answer =
+        arena_printf(&s->arena, "%s ct direction reply iifname != \"lo\" ip6 daddr != ::1",
+                     s->caller.ct_is)
+            .p;
+
+    if (!s->plan->has_containers)
+        return;
+    rule(s, RESTORE_IN, "%s %s return", answer, s->none.set);
+    rule(s, DELIVER, "%s %s", answer, s->here.set);
+}
+
 /* ---- DNS ---- */
 
 /* See CAPTURE_ALIVE_S. A plan counts as a heartbeat, so that the first queries are captured. */
@@ -1173,6 +1188,7 @@ void nft_script_rules(const struct capture_plan *p, struct buf *out)
     add_copy_marks(&s, RESTORE_OUT, "oifname");
     add_copy_marks(&s, PREROUTING, "iifname");
     add_copy_marks(&s, RESTORE_IN, "iifname");
+    postpone_answers(&s);
     add_restore(&s, RESTORE_OUT);
     add_restore(&s, RESTORE_IN);
     add_heartbeat(&s);
