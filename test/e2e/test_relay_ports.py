@@ -63,6 +63,16 @@ def test_a_port_that_another_program_shares_stays_open_and_is_reported(m):
     wait_until("the port closes again", lambda: open_ports(m) == {8086, 8090})
 
 
+def test_another_container_can_take_one_of_them(m):
+    box = m["box"]
+    box.must("docker stop -t 0 shop")
+    box.launch("docker", "heir", "-p 8084:8080")
+    wait_until("it is served", lambda: 8084 in open_ports(m), seconds=20)  # a program of the host waits 30 s
+    box.must("docker rm -f heir && docker start shop")
+    m.wait_service(m["member"], "http://shop:8081/")
+    wait_until("the port closes again", lambda: open_ports(m) == {8086, 8090})
+
+
 def test_they_open_when_the_rules_refuse_nobody(m):
     m.apply(STRICT.replace("STRICT", "PERMISSIVE"))
     wait_until("all are open", lambda: open_ports(m) == {8084, 8085, 8086, 8090})

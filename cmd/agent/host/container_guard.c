@@ -117,11 +117,14 @@ static bool refresh_published(struct container_guard *g)
     return has_changed;
 }
 
-/* The host's sockets are listed only while a container without a label is guarded. */
+/* The host's sockets are listed only for containers without a label that are or were guarded. */
 static void refresh_relays(struct container_guard *g)
 {
     const struct agent_state *a = g->agent;
-    bool is_wanted = false;
+    const struct relay_query query = {g->published, g->published_count,
+                                      *model_local_address(&a->self), a->settings.marks.own,
+                                      loop_now_ms(a->loop)};
+    bool is_wanted = container_ports_need_probes(g->ports);
 
     for (size_t i = 0; i < a->local.service_count; i++) {
         const struct local_service *s = &a->local.services[i];
@@ -131,8 +134,7 @@ static void refresh_relays(struct container_guard *g)
     for (size_t i = 0; i < g->relays.count; i++)
         is_wanted |= g->relays.items[i].service_port != 0;
     if (is_wanted)
-        relay_ports_refresh(&g->relays, g->published, g->published_count, a->settings.marks.own,
-                            loop_now_ms(a->loop));
+        relay_ports_refresh(&g->relays, &query);
     else
         relay_ports_done(&g->relays);
 }

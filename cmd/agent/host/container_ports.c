@@ -104,8 +104,9 @@ static enum port_claim claim_of_service(const struct agent_state *a, const struc
 
 static enum port_claim claim_of_relay(const struct agent_state *a, const struct relay_port *r)
 {
-    if (!r->service_port)
-        return CLAIM_NONE;
+    if (!r->service_port) /* with labels, it may be a container that is not reported yet */
+        return relay_ports_leads_elsewhere(r) && a->settings.container_services.n == 0 ? CLAIM_OPEN
+                                                                                       : CLAIM_NONE;
     for (size_t i = 0; i < a->local.service_count; i++) {
         if (a->local.services[i].port == r->service_port)
             return claim_of_service(a, &a->local.services[i]);
@@ -146,9 +147,10 @@ static enum port_claim find_claim(const struct container_ports *p, const struct 
     for (size_t i = 0; i < p->relays->count; i++) {
         const struct relay_port *r = &p->relays->items[i];
 
-        if (r->at.port == port && r->service_port) {
-            enum port_claim one =
-                relay_ports_is_shared(p->relays, r) ? CLAIM_OPEN : claim_of_relay(p->agent, r);
+        if (r->at.port == port) {
+            enum port_claim one = r->service_port && relay_ports_is_shared(p->relays, r)
+                                      ? CLAIM_OPEN
+                                      : claim_of_relay(p->agent, r);
 
             claim = MAX(claim, one);
         }
@@ -246,6 +248,11 @@ bool container_ports_refresh(struct container_ports *p)
 }
 
 /* ---- interface ---- */
+
+bool container_ports_need_probes(const struct container_ports *p)
+{
+    return p && p->count > 0 && p->agent->settings.container_services.n == 0;
+}
 
 struct capture_inbound *container_ports_add(struct container_ports *p, struct capture_inbound *list,
                                             size_t *count)

@@ -30,6 +30,8 @@ struct container_ports *container_ports_new(struct agent_state *a,
 void container_ports_free(struct container_ports *p);
 /* Returns true if the ports have changed. */
 bool container_ports_refresh(struct container_ports *p);
+/* Is a port closed that no runtime would report if another container took it? */
+bool container_ports_need_probes(const struct container_ports *p);
 /* Appends them to a list on the heap, and returns its new address. */
 struct capture_inbound *container_ports_add(struct container_ports *p, struct capture_inbound *list,
                                             size_t *count);

@@ -6,6 +6,7 @@
 
 #define INTERVAL_FIRST_MS 500
 #define INTERVAL_LAST_MS  60000
+#define INTERVAL_SURE_MS  2000 /* by then a runtime has published all ports of a container */
 
 struct listing {
     const struct relay_ports *before;
@@ -43,48 +44,51 @@ static void list_listeners(struct relay_ports *r)
     sockdiag_close(&table);
 }
 
-static bool is_moved(const struct relay_port *x, const struct published_port *published, size_t n)
+static bool is_moved(const struct relay_port *x, const struct relay_query *q)
 {
-    bool is_elsewhere = false;
-
-    for (size_t i = 0; i < n; i++) {
-        if (published[i].port == x->service_port && published[i].to.family == x->to.family)
-            is_elsewhere = !addr_eq(&published[i].to, &x->to);
+    for (const struct published_port *p = q->published; p < q->published + q->published_count;
+         p++) {
+        if (p->port == x->service_port && p->to.family == x->to.family)
+            return !addr_eq(&p->to, &x->to);
     }
-    return is_elsewhere;
+    return false;
 }
 
-static void probe(struct relay_port *x, const struct published_port *published, size_t n,
-                  uint32_t mark)
+/* A socket at all addresses is probed at those of the published ports, and at the main one. */
+static void probe(struct relay_port *x, const struct relay_query *q)
 {
-    struct addr probed = {0}, to = {0};
+    struct addr probed = {0};
 
-    for (size_t i = 0; i < n && !x->service_port; i++) {
-        struct addr at = addr_is_any(&x->at) ? published[i].at : x->at;
+    x->to = (struct addr){0};
+    for (size_t i = 0; i <= q->published_count && !x->service_port; i++) {
+        struct addr at = i < q->published_count ? q->published[i].at : q->host;
 
+        if (!addr_is_any(&x->at))
+            at = x->at;
         at.port = x->at.port;
-        if (!addr_eq(&at, &probed) && !translation_find(&at, mark, &to))
-            to = (struct addr){0};
+        if (!at.family || addr_eq(&at, &probed))
+            continue;
         probed = at;
-        if (addr_eq(&to, &published[i].to)) {
-            x->to = to;
-            x->service_port = published[i].port;
+        if (!translation_find(&at, q->mark, &x->to))
+            continue;
+        for (size_t k = 0; k < q->published_count; k++) {
+            if (addr_eq(&x->to, &q->published[k].to))
+                x->service_port = q->published[k].port;
         }
     }
 }
 
-void relay_ports_refresh(struct relay_ports *r, const struct published_port *published,
-                         size_t published_count, uint32_t mark, int64_t now_ms)
+void relay_ports_refresh(struct relay_ports *r, const struct relay_query *q)
 {
     list_listeners(r);
     for (struct relay_port *x = r->items; x < r->items + r->count; x++) {
-        if (is_moved(x, published, published_count))
+        if (is_moved(x, q))
             x->service_port = 0;
-        if (x->service_port || now_ms < x->due_ms)
+        if (x->service_port || q->now_ms < x->due_ms)
             continue;
-        probe(x, published, published_count, mark);
+        probe(x, q);
         x->interval_ms = MIN(MAX(2 * x->interval_ms, INTERVAL_FIRST_MS), INTERVAL_LAST_MS);
-        x->due_ms = now_ms + x->interval_ms;
+        x->due_ms = q->now_ms + x->interval_ms;
     }
 }
 
@@ -92,6 +96,11 @@ void relay_ports_expire(struct relay_ports *r)
 {
     for (size_t i = 0; i < r->count; i++)
         r->items[i].due_ms = r->items[i].interval_ms = 0;
+}
+
+bool relay_ports_leads_elsewhere(const struct relay_port *x)
+{
+    return x->to.family && !x->service_port && x->interval_ms >= INTERVAL_SURE_MS;
 }
 
 bool relay_ports_is_shared(const struct relay_ports *r, const struct relay_port *relay)
