@@ -204,9 +204,12 @@ static void load_route(struct machine *m, struct str data)
 {
     size_t at = register_at(data, NFTA_FIB_DREG);
     int64_t flags = nft_number(data, NFTA_FIB_FLAGS);
-    uint32_t type = m->packet && m->packet->is_to_host ? RTN_LOCAL : RTN_UNICAST;
+    const struct rule_packet *p = m->packet;
+    bool is_source = flags == NFTA_FIB_F_SADDR;
+    uint32_t type = p && (is_source ? p->is_from_host : p->is_to_host) ? RTN_LOCAL : RTN_UNICAST;
 
-    if (flags != NFTA_FIB_F_DADDR || nft_number(data, NFTA_FIB_RESULT) != NFT_FIB_RESULT_ADDRTYPE)
+    if ((flags != NFTA_FIB_F_DADDR && !is_source) ||
+        nft_number(data, NFTA_FIB_RESULT) != NFT_FIB_RESULT_ADDRTYPE)
         load_unknown(m, at);
     else if (m->packet)
         STORE(m, at, type);

@@ -30,7 +30,7 @@ struct rule_packet {
     bool is_translated; /* by NAT */
     struct rule_interface in, out;
     uint32_t user;
-    bool is_to_host;
+    bool is_to_host, is_from_host;
     bool is_answer;   /* it is no SYN, but the untracked SYN-ACK of the agent to a container */
     bool asks_kernel; /* false: every set is an unknown condition */
     bool has_mac;

@@ -126,9 +126,14 @@ static void match_type(struct machine *m, const struct rule_packet *p, const voi
 {
     const struct xt_addrtype_info_v1 *t = options;
 
-    if (t->source || (t->flags & ~(unsigned)XT_ADDRTYPE_INVERT_DEST))
+    if (t->flags & ~(unsigned)(XT_ADDRTYPE_INVERT_DEST | XT_ADDRTYPE_INVERT_SOURCE)) {
         give_up(m);
-    else
+        return;
+    }
+    if (t->source)
+        require(m, !(t->source & BIT(p->is_from_host ? RTN_LOCAL : RTN_UNICAST)) !=
+                       !(t->flags & XT_ADDRTYPE_INVERT_SOURCE));
+    if (t->dest)
         require(m, !(t->dest & BIT(p->is_to_host ? RTN_LOCAL : RTN_UNICAST)) !=
                        !(t->flags & XT_ADDRTYPE_INVERT_DEST));
 }

@@ -118,6 +118,7 @@ struct rule_packet firewall_packet_of_program(const struct addr *to, uint32_t us
     struct rule_packet p = {.to = *to,
                             .out = interface_towards(to),
                             .user = user,
+                            .is_from_host = true,
                             .is_to_host = local_address_exists(to),
                             .asks_kernel = true};
 

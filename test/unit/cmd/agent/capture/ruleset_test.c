@@ -107,6 +107,9 @@ TEST(the_verdict_is_that_of_the_kernel)
         NFT("set s { type ipv4_addr; size 9; elements = { 10.1.0.9 } };",
             "oifname { \"card\", \"x\" } tcp dport { 80, 443 } ip daddr @s drop"),
         NFT("", "ip daddr vmap { 10.1.0.5 : accept, * : drop }"),
+        NFT("", "fib saddr type != local drop; fib saddr type local tcp dport 80 drop"),
+        XT("-m addrtype ! --src-type LOCAL -j DROP")
+            XT("-p tcp --dport 80 -m addrtype --src-type LOCAL -j DROP"),
         NFT("", "meta skuid 1000-5000 fib daddr type unicast ct direction original drop"),
         NFT("counter c {};", "rt type 0 drop; ct original ip saddr 10.1.0.1 counter name c tcp "
                              "sport > 1023 tcp dport 80 drop"),
@@ -138,6 +141,7 @@ TEST(the_verdict_is_that_of_the_kernel)
         for (size_t k = 0; k < 2 * COUNT(targets); k++) {
             struct rule_packet p = {.out = {.index = if_nametoindex("card"), .name = "card"},
                                     .user = k % 2 ? USER : 0,
+                                    .is_from_host = true,
                                     .asks_kernel = true};
             bool is_refused;
 
