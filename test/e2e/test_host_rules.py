@@ -178,9 +178,12 @@ def test_status_names_a_limit_of_legacy_iptables_before_the_periodic_self_test(m
 def test_a_rule_that_forwards_a_registered_port_is_named_with_its_remedy(m):
     h, rule = m.host("forwarded"), "PREROUTING -p tcp --dport 80 -j REDIRECT --to 8080"
     must(h, f"ip route add default via {NAMESERVER} && iptables-nft -t nat -A {rule}")
-    h.service(h.name, 80, protocol="http").app(h.name, 8080, APP).join()
+    must(h, f"ip6tables-nft -t nat -A {rule.replace('dport 80', 'dport 82')}")
+    h.service(h.name, 80, protocol="http").service("six", 82).app(h.name, 8080, APP).join()
     assert "forwards port 80" in h.said_by_join
-    assert "service_port = 80" in wait_until("status names it", lambda: problem(h, "firewall-blocks-calls"))
+    said = wait_until("status names it", lambda: problem(h, "firewall-blocks-calls"))
+    assert "service_port = 80; the same holds for 82" in said
+    must(h, "ip6tables-nft -t nat -F PREROUTING")
     assert h.service(h.name, 8080, protocol="http", service_port=80).weft("agent", "reload").returncode == 0
     m.wait_service(m["shop"], "http://forwarded/")
     wait_until("the problem is gone", lambda: not problem(h, "firewall-blocks-calls"))

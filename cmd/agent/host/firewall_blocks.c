@@ -3,6 +3,7 @@
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/ruleset.h"
 #include "cmd/agent/host/firewall_packet.h"
+#include "cmd/agent/host/host_addresses.h"
 #include "cmd/agent/host/route_lookup.h"
 #include "mesh/os/problems.h"
 
@@ -123,28 +124,61 @@ static bool lacks_route(const struct conflict_query *q, struct problems *out)
 
 /* The agent's own call to the application does not pass the chains before routing. */
 static bool misses_forwarding(const struct ruleset *r, const struct conflict_query *q,
-                              uint16_t port, struct problems *out)
+                              struct addr to, uint16_t port, struct buf *where)
 {
-    struct addr from = q->host, to = q->host;
+    struct addr from = to;
     struct rule_packet own, p;
-    struct buf where;
-    bool is_found;
 
+    if (!to.family)
+        return false;
     from.ip[from.family == 4 ? 3 : 15] ^= 1;
     to.port = port;
     p = firewall_packet_arriving(&from, &to);
     own = firewall_packet_of_program(&to, q->agent_user);
+    return refuses(r, RULESET_PREROUTING_NAT, &p) &&
+           ruleset_judge(r, RULESET_OUTPUT_NAT, &own, NULL, NULL) == RULESET_ADMITS &&
+           (where->n > 0 || ruleset_find_refusal(r, RULESET_PREROUTING_NAT, &p, where));
+}
+
+/* Family 0: this host has none. */
+static struct addr address_in_other_family(const struct addr *host)
+{
+    struct host_addresses all = {0};
+
+    host_addresses_refresh(&all, NULL, 0);
+    for (size_t i = 0; i < all.count; i++) {
+        if (all.list[i].at.family != host->family)
+            return all.list[i].at;
+    }
+    return (struct addr){0};
+}
+
+static bool has_forwarded_ports(const struct ruleset *r, const struct conflict_query *q,
+                                struct problems *out)
+{
+    const struct addr other = address_in_other_family(&q->host);
+    struct buf where, further;
+    uint16_t first = 0;
+
     buf_init(&where, ERR_TEXT_MAX);
-    is_found = refuses(r, RULESET_PREROUTING_NAT, &p) &&
-               ruleset_judge(r, RULESET_OUTPUT_NAT, &own, NULL, NULL) == RULESET_ADMITS &&
-               ruleset_find_refusal(r, RULESET_PREROUTING_NAT, &p, &where);
-    if (is_found)
+    buf_init(&further, ERR_TEXT_MAX);
+    for (const uint16_t *port = q->app_ports; port < q->app_ports + q->app_port_count; port++) {
+        if (!misses_forwarding(r, q, q->host, *port, &where) &&
+            !misses_forwarding(r, q, other, *port, &where))
+            continue;
+        if (first)
+            buf_printf(&further, "%s %u", further.n > 0 ? "," : "; the same holds for", *port);
+        else
+            first = *port;
+    }
+    if (first)
         problems_add(out, "firewall-blocks-calls",
                      "%.*s forwards port %u, but the agent takes those calls and does not follow "
-                     "it; register the port that it leads to, with service_port = %u",
-                     STR_ARG(buf_str(&where)), port, port);
+                     "it; register the port that it leads to, with service_port = %u%.*s",
+                     STR_ARG(buf_str(&where)), first, first, STR_ARG(buf_str(&further)));
     buf_done(&where);
-    return is_found;
+    buf_done(&further);
+    return first != 0;
 }
 
 void firewall_blocks_find(const struct ruleset *r, const struct conflict_query *q,
@@ -152,10 +186,8 @@ void firewall_blocks_find(const struct ruleset *r, const struct conflict_query *
 {
     bool is_found = lacks_route(q, out);
 
-    if (q->host.family && ruleset_may_refuse(r, RULESET_PREROUTING_NAT)) {
-        for (size_t i = 0; i < q->app_port_count && !is_found; i++)
-            is_found = misses_forwarding(r, q, q->app_ports[i], out);
-    }
+    if (!is_found && q->host.family && ruleset_may_refuse(r, RULESET_PREROUTING_NAT))
+        is_found = has_forwarded_ports(r, q, out);
     if (ruleset_may_refuse(r, RULESET_OUTPUT)) {
         for (size_t i = 0; i < q->member_count && !is_found; i++)
             is_found = blocks_agent(r, q, &q->members[i], out);
