@@ -61,21 +61,12 @@ static void read_addresses(const struct node *n, struct container *c)
     }
 }
 
-static enum container_reach reach_of(struct str text)
-{
-    struct addr at;
-
-    if (!addr_parse_ip(text, &at) || addr_is_any(&at))
-        return CONTAINER_AT_ALL;
-    return addr_is_loopback(&at) ? CONTAINER_AT_LOOPBACK : CONTAINER_AT_ONE;
-}
-
 static int compare_bindings(const void *a, const void *b)
 {
     const struct container_binding *left = a, *right = b;
 
     return left->host_port != right->host_port ? left->host_port - right->host_port
-                                               : (int)left->reach - (int)right->reach;
+                                               : addr_order(&left->at, &right->at);
 }
 
 /* Docker lists them in another order each time. */
@@ -89,7 +80,7 @@ static void read_bindings(const struct node *n, struct arena *a, struct containe
     for (const struct node *p = ports->first; p; p = p->next) {
         if (str_eq(node_text(p, "Type"), STR("tcp")))
             container_add_binding(c, node_text(p, "PrivatePort"), node_text(p, "PublicPort"),
-                                  reach_of(node_text(p, "IP")));
+                                  node_text(p, "IP"));
     }
     qsort(c->bindings, c->binding_count, sizeof(*c->bindings), compare_bindings);
 }

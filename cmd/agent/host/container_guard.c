@@ -1,6 +1,5 @@
 #include "cmd/agent/host/container_guard.h"
 
-#include <ifaddrs.h>
 #include <string.h>
 
 #include "cmd/agent/capture/bridges.h"
@@ -12,8 +11,7 @@
 #include "cmd/agent/host/firewall_packet.h"
 #include "cmd/agent/host/firewall_report.h"
 #include "cmd/agent/host/inbound_ports.h"
-#include "cmd/agent/host/relay_ports.h"
-#include "cmd/agent/host/translation.h"
+#include "cmd/agent/host/published_ports.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -21,18 +19,15 @@
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/refusals.h"
 
-#define PUBLISHED_MAX  (2 * LIMIT_SERVICES_PER_HOST) /* one for each family */
 #define FIREWALL_BYTES (64u << 20)
 #define FIREWALL_MS    10000 /* between readings */
 
 struct container_guard {
     struct agent_state *agent;
     const struct containers *networks;
-    const struct container_services *labelled;
+    struct container_services *labelled;
     struct container_ports *ports;
-    struct published_port published[PUBLISHED_MAX];
-    size_t published_count;
-    struct relay_ports relays;
+    struct published_ports published;
     struct capture_container *guarded;
     size_t guarded_count;
     struct problems firewall;
@@ -41,102 +36,31 @@ struct container_guard {
 
 /* ---- where applications are ---- */
 
-static const struct addr *find_published(const struct container_guard *g, uint16_t port)
-{
-    for (size_t i = 0; i < g->published_count; i++) {
-        if (g->published[i].port == port)
-            return &g->published[i].to;
-    }
-    return NULL;
-}
-
 bool container_guard_is_published(const struct container_guard *g, uint16_t port)
 {
-    return g && find_published(g, port);
+    return g && published_ports_families(&g->published, port) > 0;
 }
 
 bool container_guard_is_dual_stack(const struct container_guard *g, uint16_t port)
 {
-    size_t count = 0;
-
-    for (size_t i = 0; g && i < g->published_count; i++)
-        count += g->published[i].port == port;
-    return count > 1;
+    return g && published_ports_families(&g->published, port) > 1;
 }
 
-static bool leads_to_container(const struct container_guard *g, struct published_port *p)
-{
-    return translation_find(&p->at, g->agent->settings.marks.own, &p->to) &&
-           containers_has_address(g->networks, &p->to);
-}
-
-/* Looks for the same port at the addresses of this host in the other family. */
-static bool find_in_other_family(const struct container_guard *g, const struct ifaddrs *all,
-                                 const struct published_port *first, struct published_port *out)
-{
-    out->port = first->port;
-    for (const struct ifaddrs *i = all; i; i = i->ifa_next) {
-        if (!i->ifa_addr || !addr_from_sockaddr(i->ifa_addr, &out->at) ||
-            out->at.family == first->at.family || addr_is_loopback(&out->at) ||
-            addr_is_link_local(&out->at))
-            continue;
-        out->at.port = first->at.port;
-        if (leads_to_container(g, out))
-            return true;
-    }
-    return false;
-}
-
-/* If the addresses of this host cannot be listed, the former result stands. */
-static bool refresh_published(struct container_guard *g)
-{
-    struct published_port now[PUBLISHED_MAX];
-    struct ifaddrs *all = NULL;
-    bool has_changed = false;
-    size_t n = 0;
-
-    for (size_t i = 0; containers_exist(g->networks) && i < g->agent->local.service_count; i++) {
-        const struct local_service *s = &g->agent->local.services[i];
-        struct published_port first = {.at = s->app, .port = s->port};
-
-        if (!agent_captures_port(s) || n + 2 > COUNT(now) || !leads_to_container(g, &first))
-            continue;
-        if (!all && getifaddrs(&all) < 0 && g->published_count > 0)
-            return false;
-        now[n++] = first;
-        n += find_in_other_family(g, all, &first, &now[n]);
-    }
-    if (all)
-        freeifaddrs(all);
-    for (size_t i = 0; i < MIN(n, g->published_count); i++)
-        has_changed |=
-            now[i].port != g->published[i].port || !addr_eq(&now[i].to, &g->published[i].to);
-    has_changed |= n != g->published_count;
-    memcpy(g->published, now, n * sizeof(now[0]));
-    g->published_count = n;
-    return has_changed;
-}
-
-/* The host's sockets are listed only for containers without a label that are or were guarded. */
-static void refresh_relays(struct container_guard *g)
+/* The runtimes know all addresses and ports of a container. Until the rules of a service are
+ * known, nothing changes. */
+static void consult_runtimes(const struct container_guard *g)
 {
     const struct agent_state *a = g->agent;
-    const struct relay_query query = {g->published, g->published_count,
-                                      *model_local_address(&a->self), a->settings.marks.own,
-                                      loop_now_ms(a->loop)};
-    bool is_wanted = container_ports_need_probes(g->ports);
+    unsigned accesses = 0;
 
     for (size_t i = 0; i < a->local.service_count; i++) {
-        const struct local_service *s = &a->local.services[i];
-
-        is_wanted |= find_published(g, s->port) && inbound_access_of(a, s) != CAPTURE_OPEN;
+        if (!a->local.services[i].is_gateway && a->local.services[i].app.port)
+            accesses |= BIT(inbound_access_of(a, &a->local.services[i]));
     }
-    for (size_t i = 0; i < g->relays.count; i++)
-        is_wanted |= g->relays.items[i].service_port != 0;
-    if (is_wanted)
-        relay_ports_refresh(&g->relays, &query);
-    else
-        relay_ports_done(&g->relays);
+    if (accesses & BIT(CAPTURE_CLOSED))
+        container_services_consult(g->labelled, containers_have_runtime(g->networks));
+    else if (a->snapshot && !(accesses & BIT(CAPTURE_HELD)))
+        container_services_consult(g->labelled, false);
 }
 
 bool container_guard_refresh(struct container_guard *g)
@@ -145,10 +69,8 @@ bool container_guard_refresh(struct container_guard *g)
 
     if (!g)
         return false;
-    has_changed = refresh_published(g);
-    if (has_changed)
-        relay_ports_expire(&g->relays);
-    refresh_relays(g);
+    has_changed = published_ports_refresh(&g->published, g->agent, g->networks);
+    consult_runtimes(g);
     return container_ports_refresh(g->ports) || has_changed;
 }
 
@@ -156,7 +78,7 @@ struct capture_inbound *container_guard_add_ports(struct container_guard *g,
                                                   struct capture_inbound *list, size_t *count)
 {
     if (g)
-        refresh_relays(g); /* the rules of a service may have changed */
+        consult_runtimes(g); /* the rules of a service may have changed */
     return container_ports_add(g ? g->ports : NULL, list, count);
 }
 
@@ -165,6 +87,11 @@ static void add(struct container_guard *g, const struct addr *at, uint16_t port,
 {
     struct capture_container *x;
 
+    for (size_t i = 0; i < g->guarded_count; i++) {
+        x = &g->guarded[i];
+        if (addr_same_ip(&x->at, at) && x->at.port == port && x->is_private >= is_private)
+            return;
+    }
     g->guarded = mem_realloc(g->guarded, (g->guarded_count + 1) * sizeof(*g->guarded));
     x = &g->guarded[g->guarded_count++];
     memset(x, 0, sizeof(*x)); /* the digest of a plan has all bytes */
@@ -186,25 +113,42 @@ static bool is_published_for_host(const struct container *x, uint16_t port)
     return reaches == BIT(CONTAINER_AT_LOOPBACK);
 }
 
+/* If NAT leads to another container, the list of the runtimes is out of date. */
+static struct container_place find_place(const struct container_guard *g,
+                                         const struct local_service *s)
+{
+    struct container_place place = container_services_place(g->labelled, s);
+    bool is_current = !place.is_published || !container_guard_is_published(g, s->port);
+
+    for (size_t i = 0; i < g->published.count && !is_current; i++) {
+        for (size_t k = 0;
+             g->published.items[i].port == s->port && k < place.container->address_count; k++)
+            is_current |= addr_same_ip(&place.container->addresses[k], &g->published.items[i].to);
+    }
+    return is_current ? place : (struct container_place){0};
+}
+
 /* The runtime's own proxy calls a published port for programs of the host, so they stay allowed. */
 static void guard_service(struct container_guard *g, const struct local_service *s)
 {
-    const struct container *x = container_services_find(g->labelled, s);
-    const struct addr *published = find_published(g, s->port);
+    struct container_place place = find_place(g, s);
+    const struct container *x = place.container;
     bool is_direct = containers_has_address(g->networks, &s->app);
     enum capture_access access;
 
-    if (s->is_gateway || (!x && !published && !is_direct))
+    if (s->is_gateway || (!x && !is_direct && g->published.count == 0))
         return;
     access = inbound_access_of(g->agent, s);
     if (access == CAPTURE_OPEN)
         return;
     for (size_t i = 0; x && i < x->address_count; i++)
-        add(g, &x->addresses[i], s->app.port, access, !is_published_for_host(x, s->app.port));
+        add(g, &x->addresses[i], place.port, access,
+            !place.is_published && !is_published_for_host(x, place.port));
     if (!x && is_direct)
         add(g, &s->app, s->app.port, access, true);
-    for (const struct published_port *p = g->published; p < g->published + g->published_count;
-         p++) {
+    for (size_t i = 0; i < g->published.count; i++) {
+        const struct published_port *p = &g->published.items[i];
+
         if (p->port == s->port)
             add(g, &p->to, p->to.port, access, false);
     }
@@ -245,9 +189,11 @@ size_t container_guard_list_ports(const struct container_guard *g, struct gate_p
             }
             n++;
         }
-        for (size_t k = 0; !x && k < g->published_count && n < LIMIT_SERVICES_PER_HOST; k++) {
-            if (g->published[k].port == s->port)
-                ports[n++] = (struct gate_port){s->port, s->port, false, g->published[k].to};
+        for (size_t k = 0; !x && k < g->published.count && n < LIMIT_SERVICES_PER_HOST; k++) {
+            const struct published_port *p = &g->published.items[k];
+
+            if (p->port == s->port && !p->is_lost)
+                ports[n++] = (struct gate_port){s->port, s->port, false, p->to};
         }
     }
     return n;
@@ -285,7 +231,8 @@ static void check_firewall(struct container_guard *g)
     for (size_t i = 0; i < local->service_count; i++) {
         const struct local_service *s = &local->services[i];
         bool is_labelled = s->port && container_services_find(g->labelled, s);
-        bool is_published = !is_labelled && find_published(g, s->port) && uses_iptables(g);
+        bool is_published =
+            !is_labelled && container_guard_is_published(g, s->port) && uses_iptables(g);
         bool is_bridged = !is_labelled && filtered.count > 0 && s->port && agent_captures_port(s) &&
                           !inbound_port_must_stay_open(g->agent, s->port);
 
@@ -359,6 +306,22 @@ static void check_networks(const struct container_guard *g, const struct local_s
     }
 }
 
+static bool note_unlisted(const struct container_guard *g, const struct local_service *s,
+                          struct problems *p)
+{
+    struct str why = g->labelled ? container_services_why_unlisted(g->labelled) : STR_NONE;
+
+    if (why.n == 0 || containers_are_starting(g->networks) ||
+        !container_guard_is_published(g, s->port) || find_place(g, s).container ||
+        inbound_access_of(g->agent, s) != CAPTURE_CLOSED)
+        return false;
+    problems_note(p,
+                  "the container of service %.*s/%.*s is guarded only where port %u leads, so "
+                  "publish it at no other port and attach it to no other network: %.*s",
+                  STR_ARG(s->ns), STR_ARG(s->name), s->port, STR_ARG(why));
+    return true;
+}
+
 static bool are_apart(const struct container_guard *g, const struct container *x,
                       const struct container *y)
 {
@@ -401,7 +364,7 @@ static bool note_other_networks(const struct container_guard *g, const struct lo
 
 void container_guard_problems(struct container_guard *g, struct problems *p)
 {
-    bool is_noted = false;
+    bool is_noted = false, is_unlisted = false;
 
     if (!g || !g->agent->capture)
         return;
@@ -417,6 +380,7 @@ void container_guard_problems(struct container_guard *g, struct problems *p)
     container_ports_problems(g->ports, p);
     for (size_t i = 0; i < g->agent->local.service_count; i++) {
         check_networks(g, &g->agent->local.services[i], p);
+        is_unlisted = is_unlisted || note_unlisted(g, &g->agent->local.services[i], p);
         is_noted = is_noted || note_other_networks(g, &g->agent->local.services[i], p);
     }
 }
@@ -425,7 +389,7 @@ void container_guard_problems(struct container_guard *g, struct problems *p)
 
 struct container_guard *container_guard_new(struct agent_state *a,
                                             const struct containers *networks,
-                                            const struct container_services *labelled)
+                                            struct container_services *labelled)
 {
     struct container_guard *g = MEM_NEW(struct container_guard);
 
@@ -433,7 +397,7 @@ struct container_guard *container_guard_new(struct agent_state *a,
     g->networks = networks;
     g->labelled = labelled;
     (void)container_guard_refresh(g); /* the first plan comes later */
-    g->ports = container_ports_new(a, labelled, &g->relays);
+    g->ports = container_ports_new(a, labelled);
     return g;
 }
 
@@ -442,7 +406,6 @@ void container_guard_free(struct container_guard *g)
     if (!g)
         return;
     container_ports_free(g->ports);
-    relay_ports_done(&g->relays);
     mem_free(g->guarded);
     problems_done(&g->firewall);
     mem_free(g);

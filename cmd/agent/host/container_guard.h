@@ -2,8 +2,8 @@
  * host's firewall and the services of containers disagree.
  *
  * Flow:      a service is in a container if a label has made it, if its `address` is in a network
- *            of containers, or if a NAT rule publishes its port to one. The agent finds the last
- *            by a probe (path_probe.h), whose translation it reads from connection tracking.
+ *            of containers, or if a runtime or a NAT rule (published_ports.h) publishes its port
+ *            to one. The runtimes are asked while a service is guarded.
  * Ownership: the agent owns it. It borrows `networks` and `labelled`, which may be NULL.
  * Threads:   the control thread; calls wait for netlink requests.
  */
@@ -20,7 +20,7 @@ struct problems;
 
 struct container_guard *container_guard_new(struct agent_state *a,
                                             const struct containers *networks,
-                                            const struct container_services *labelled);
+                                            struct container_services *labelled);
 
 /* The others accept NULL, which stands for an agent without capture. */
 void container_guard_free(struct container_guard *g);

@@ -15,8 +15,6 @@
     "protocol service_port version weight metrics check check_interval check_timeout check_delay " \
     "check_failures check_successes check_closes_connections"
 
-static const char *const reach_names[] = {"all", "loopback", "one"};
-
 /* ---- the list ---- */
 
 static const struct node *first_of(const struct node *object, const char *key)
@@ -27,13 +25,20 @@ static const struct node *first_of(const struct node *object, const char *key)
 }
 
 void container_add_binding(struct container *c, struct str port, struct str host_port,
-                           enum container_reach reach)
+                           struct str ip)
 {
+    enum container_reach reach;
     uint64_t inner, outer;
+    struct addr at;
 
+    if (!addr_parse_ip(ip, &at)) /* Podman leaves it out */
+        at = (struct addr){.family = 4};
+    reach = addr_is_any(&at)        ? CONTAINER_AT_ALL
+            : addr_is_loopback(&at) ? CONTAINER_AT_LOOPBACK
+                                    : CONTAINER_AT_ONE;
     if (str_uint(port, 1, UINT16_MAX, &inner) && str_uint(host_port, 1, UINT16_MAX, &outer))
         c->bindings[c->binding_count++] =
-            (struct container_binding){(uint16_t)inner, (uint16_t)outer, reach};
+            (struct container_binding){(uint16_t)inner, (uint16_t)outer, reach, at};
 }
 
 static void parse_bindings(const struct node *list, struct arena *a, struct container *c)
@@ -41,14 +46,9 @@ static void parse_bindings(const struct node *list, struct arena *a, struct cont
     if (!list || list->kind != NODE_LIST)
         return;
     c->bindings = ARENA_ARRAY(a, list->count + 1, struct container_binding);
-    for (const struct node *n = list->first; n; n = n->next) {
-        enum container_reach reach = CONTAINER_AT_ALL;
-
-        while (reach < CONTAINER_AT_ONE &&
-               !str_eq(node_text(n, "at"), str_from(reach_names[reach])))
-            reach++;
-        container_add_binding(c, node_text(n, "port"), node_text(n, "hostPort"), reach);
-    }
+    for (const struct node *n = list->first; n; n = n->next)
+        container_add_binding(c, node_text(n, "port"), node_text(n, "hostPort"),
+                              node_text(n, "at"));
 }
 
 static int parse_container(const struct node *n, struct container *c, struct err *err)
@@ -131,7 +131,7 @@ void container_write(const struct container *c, struct json_writer *w)
         json_object(w, NULL);
         json_uint(w, "port", c->bindings[i].port);
         json_uint(w, "hostPort", c->bindings[i].host_port);
-        json_cstr(w, "at", reach_names[c->bindings[i].reach]);
+        json_cstr(w, "at", addr_format_ip(&c->bindings[i].at, text));
         json_end(w);
     }
     json_end(w);

@@ -2,7 +2,7 @@
  *
  * The object has "errors", a list of sentences, and "containers". Each container has "id", "name",
  * "addresses", "labels" (those that begin with "weft."), "published" (its TCP ports, each with
- * "port", "hostPort" and "at"), "unready" if its runtime finds fault with it, and "refusal" if its
+ * "port", "hostPort" and the host's address "at"), "unready" if its runtime finds fault with it, and "refusal" if its
  * labels must not be used.
  * The agent adds "hostPort" when it saves a list.
  *
@@ -30,6 +30,7 @@ enum container_reach { CONTAINER_AT_ALL, CONTAINER_AT_LOOPBACK, CONTAINER_AT_ONE
 struct container_binding {
     uint16_t port, host_port;
     enum container_reach reach;
+    struct addr at; /* without a port */
 };
 
 struct container {
@@ -60,7 +61,7 @@ int container_list_parse(struct str line, struct container_list *out, struct err
 void container_list_done(struct container_list *l);
 /* Appends a binding to a container that has room for it, unless the ports are not valid. */
 void container_add_binding(struct container *c, struct str port, struct str host_port,
-                           enum container_reach reach);
+                           struct str ip);
 void container_write(const struct container *c, struct json_writer *w);
 
 /* ERR_MISSING: it has no label weft.service. ERR_DENIED: it has a refusal. */

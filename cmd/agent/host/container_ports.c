@@ -4,13 +4,13 @@
 
 #include "cmd/agent/host/container_services.h"
 #include "cmd/agent/host/inbound_ports.h"
-#include "cmd/agent/host/relay_ports.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/problems.h"
+#include "mesh/os/sockdiag.h"
 #include "mesh/snapshot/snapshot.h"
 
 /* A runtime listens at a published port, too, before it reports the container. */
@@ -24,7 +24,6 @@ struct closed_port {
 struct container_ports {
     struct agent_state *agent;
     const struct container_services *labelled;
-    const struct relay_ports *relays;
     struct closed_port items[LIMIT_SERVICES_PER_HOST];
     size_t count;
     struct problem *note;
@@ -93,39 +92,70 @@ static void save(const struct container_ports *p)
 
 /* ---- which ports are closed ---- */
 
-static enum port_claim claim_of_service(const struct agent_state *a, const struct local_service *s)
+/* What the service that is published by `b` asks of that port. */
+static enum port_claim demand_of(const struct container_ports *p, const struct container *x,
+                                 const struct container_binding *b)
 {
-    enum capture_access access = inbound_access_of(a, s);
+    const struct agent_state *a = p->agent;
 
-    return access == CAPTURE_OPEN   ? CLAIM_OPEN
-           : access == CAPTURE_HELD ? CLAIM_UNDECIDED
-                                    : CLAIM_CLOSED;
-}
+    for (size_t i = 0; b->reach != CONTAINER_AT_LOOPBACK && i < a->local.service_count; i++) {
+        const struct local_service *s = &a->local.services[i];
+        struct container_place place = container_services_place(p->labelled, s);
 
-static enum port_claim claim_of_relay(const struct agent_state *a, const struct relay_port *r)
-{
-    if (!r->service_port) /* with labels, it may be a container that is not reported yet */
-        return relay_ports_leads_elsewhere(r) && a->settings.container_services.n == 0 ? CLAIM_OPEN
-                                                                                       : CLAIM_NONE;
-    for (size_t i = 0; i < a->local.service_count; i++) {
-        if (a->local.services[i].port == r->service_port)
-            return claim_of_service(a, &a->local.services[i]);
+        if (place.container != x || place.port != b->port ||
+            (b->reach == CONTAINER_AT_ONE && !place.is_published))
+            continue;
+        switch (inbound_access_of(a, s)) {
+        case CAPTURE_OPEN:
+            return CLAIM_OPEN;
+        case CAPTURE_HELD:
+            return CLAIM_UNDECIDED;
+        case CAPTURE_GUARDED:
+        case CAPTURE_CLOSED:
+            return CLAIM_CLOSED;
+        }
     }
     return CLAIM_OPEN;
+}
+
+struct sharing {
+    const struct container *container;
+    uint16_t port;
+    bool is_shared;
+};
+
+static void note_other_listener(const struct sockdiag_socket *s, void *arg)
+{
+    struct sharing *search = arg;
+    const struct container *x = search->container;
+    bool is_other = s->local.port == search->port && !addr_is_loopback(&s->local);
+
+    for (size_t i = 0; i < x->binding_count && is_other; i++)
+        is_other = x->bindings[i].host_port != search->port ||
+                   !addr_same_ip(&x->bindings[i].at, &s->local);
+    search->is_shared |= is_other;
+}
+
+/* The guard closes a port at all addresses, and another program may have it at one of them. */
+static bool is_shared(const struct container *x, const struct container_binding *b)
+{
+    struct sharing search = {x, b->host_port, false};
+    struct sockdiag table = {0};
+    struct err ignored; /* the port is then closed */
+
+    if (b->reach == CONTAINER_AT_ONE)
+        (void)!sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), note_other_listener, &search,
+                             &ignored);
+    sockdiag_close(&table);
+    return search.is_shared;
 }
 
 static enum port_claim claim_of(const struct container_ports *p, const struct container *x,
                                 const struct container_binding *b)
 {
-    const struct agent_state *a = p->agent;
+    enum port_claim claim = demand_of(p, x, b);
 
-    for (size_t i = 0; b->reach == CONTAINER_AT_ALL && i < a->local.service_count; i++) {
-        const struct local_service *s = &a->local.services[i];
-
-        if (s->app.port == b->port && container_services_find(p->labelled, s) == x)
-            return claim_of_service(a, s);
-    }
-    return CLAIM_OPEN;
+    return claim != CLAIM_OPEN && is_shared(x, b) ? CLAIM_OPEN : claim;
 }
 
 static enum port_claim find_claim(const struct container_ports *p, const struct container_list *l,
@@ -142,17 +172,6 @@ static enum port_claim find_claim(const struct container_ports *p, const struct 
 
                 claim = MAX(claim, one);
             }
-        }
-    }
-    for (size_t i = 0; i < p->relays->count; i++) {
-        const struct relay_port *r = &p->relays->items[i];
-
-        if (r->at.port == port) {
-            enum port_claim one = r->service_port && relay_ports_is_shared(p->relays, r)
-                                      ? CLAIM_OPEN
-                                      : claim_of_relay(p->agent, r);
-
-            claim = MAX(claim, one);
         }
     }
     return claim;
@@ -185,8 +204,7 @@ static bool stays_closed(struct container_ports *p, const struct container_list 
 
     if (claim == CLAIM_OPEN || has_other_use(a, c->port) || !may_guard_containers(a))
         return false;
-    if (claim != CLAIM_NONE ||
-        (a->settings.container_services.n > 0 && !container_services_are_known(p->labelled)) ||
+    if (claim != CLAIM_NONE || !container_services_are_known(p->labelled) ||
         !inbound_port_listener(a, c->port).family) {
         c->listened_since_ms = 0;
         return true;
@@ -227,19 +245,12 @@ bool container_ports_refresh(struct container_ports *p)
     for (size_t i = 0; i < l->count; i++) {
         const struct container *x = &l->items[i];
 
-        for (size_t k = 0; x->host_port && k < x->binding_count; k++) {
+        for (size_t k = 0; k < x->binding_count; k++) {
             uint16_t port = x->bindings[k].host_port;
 
             if (claim_of(p, x, &x->bindings[k]) == CLAIM_CLOSED && !has_other_use(p->agent, port))
                 has_changed |= remember(p, port);
         }
-    }
-    for (size_t i = 0; i < p->relays->count; i++) {
-        uint16_t port = p->relays->items[i].at.port;
-
-        if (p->relays->items[i].service_port && find_claim(p, l, port) == CLAIM_CLOSED &&
-            !has_other_use(p->agent, port))
-            has_changed |= remember(p, port);
     }
     if (has_changed)
         save(p);
@@ -248,11 +259,6 @@ bool container_ports_refresh(struct container_ports *p)
 }
 
 /* ---- interface ---- */
-
-bool container_ports_need_probes(const struct container_ports *p)
-{
-    return p && p->count > 0 && p->agent->settings.container_services.n == 0;
-}
 
 struct capture_inbound *container_ports_add(struct container_ports *p, struct capture_inbound *list,
                                             size_t *count)
@@ -274,30 +280,47 @@ struct capture_inbound *container_ports_add(struct container_ports *p, struct ca
     return list;
 }
 
+static bool is_exposed(const struct container_ports *p, const struct container *x,
+                       const struct container_binding *b)
+{
+    const struct agent_state *a = p->agent;
+    bool is_relayed = false;
+
+    for (size_t i = 0; i < a->local.service_count; i++) {
+        struct container_place place = container_services_place(p->labelled, &a->local.services[i]);
+
+        if (a->local.services[i].app.port == b->host_port && place.is_published)
+            return false; /* inbound_ports.h reports it */
+        is_relayed |= place.container == x && place.is_published;
+    }
+    return is_relayed && demand_of(p, x, b) == CLAIM_CLOSED &&
+           (is_shared(x, b) || inbound_port_must_stay_open(a, b->host_port));
+}
+
 void container_ports_problems(const struct container_ports *p, struct problems *out)
 {
-    char at[ADDR_TEXT_MAX];
+    const struct container_list *l = p ? container_services_list(p->labelled) : NULL;
+    char ip[ADDR_TEXT_MAX];
 
-    for (size_t i = 0; p && i < p->relays->count; i++) {
-        const struct relay_port *r = &p->relays->items[i];
+    for (size_t i = 0; l && i < l->count; i++) {
+        const struct container *x = &l->items[i];
 
-        if (r->at.port != r->service_port && claim_of_relay(p->agent, r) == CLAIM_CLOSED &&
-            (relay_ports_is_shared(p->relays, r) ||
-             inbound_port_must_stay_open(p->agent, r->at.port))) {
+        for (size_t k = 0; k < x->binding_count; k++) {
+            if (!is_exposed(p, x, &x->bindings[k]))
+                continue;
             problems_add(out, "application-exposed",
-                         "the container of the service at port %u is also published at %s, where "
-                         "docker-proxy would relay callers past its policies, and the agent cannot "
-                         "close that "
-                         "port: publish the container at one port only",
-                         r->service_port, addr_format(&r->at, at));
+                         "container %.*s is also published at port %u of %s, where docker-proxy "
+                         "relays callers past its policies, and the agent cannot close that "
+                         "port: publish the container only at the port of its service",
+                         STR_ARG(x->name), x->bindings[k].host_port,
+                         addr_format_ip(&x->bindings[k].at, ip));
             return;
         }
     }
 }
 
 struct container_ports *container_ports_new(struct agent_state *a,
-                                            const struct container_services *labelled,
-                                            const struct relay_ports *relays)
+                                            const struct container_services *labelled)
 {
     struct container_ports *p;
 
@@ -306,7 +329,6 @@ struct container_ports *container_ports_new(struct agent_state *a,
     p = MEM_NEW(struct container_ports);
     p->agent = a;
     p->labelled = labelled;
-    p->relays = relays;
     load(p);
     return p;
 }

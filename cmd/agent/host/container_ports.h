@@ -3,9 +3,10 @@
  * A runtime publishes a port before it reports the container, by seconds when it starts itself.
  * So these ports are closed like those of services.d, also after a boot and without an agent.
  *
- * Flow:      a port that is published at all addresses, or is a relay (relay_ports.h), is closed
- *            until the rules of its service refuse nobody, another container or a service has it,
- *            or a program of the host has listened there for half a minute.
+ * Flow:      a port that is published at all addresses is closed until the rules of its service
+ *            refuse nobody, another container or a service has it, or a program of the host has
+ *            listened there for half a minute. So is one at a single address, if the agent calls
+ *            the container by a published port: docker-proxy may then call it, for anybody.
  * Storage:   CONTAINER_PORTS_FILE in the state folder.
  * Threads:   the control thread.
  * Limits:    LIMIT_SERVICES_PER_HOST; the oldest port is forgotten.
@@ -20,20 +21,15 @@ struct agent_state;
 struct container_ports;
 struct container_services;
 struct problems;
-struct relay_ports;
 
-/* Borrows `labelled` and `relays`. Without `labelled` the result is NULL, which the others accept.
- */
+/* Borrows `labelled`. Without it the result is NULL, which the others accept. */
 struct container_ports *container_ports_new(struct agent_state *a,
-                                            const struct container_services *labelled,
-                                            const struct relay_ports *relays);
+                                            const struct container_services *labelled);
 void container_ports_free(struct container_ports *p);
 /* Returns true if the ports have changed. */
 bool container_ports_refresh(struct container_ports *p);
-/* Is a port closed that no runtime would report if another container took it? */
-bool container_ports_need_probes(const struct container_ports *p);
 /* Appends them to a list on the heap, and returns its new address. */
 struct capture_inbound *container_ports_add(struct container_ports *p, struct capture_inbound *list,
                                             size_t *count);
-/* Reports a relay to a guarded container at a port that cannot be closed. */
+/* Reports a port that leads to a guarded container and cannot be closed. */
 void container_ports_problems(const struct container_ports *p, struct problems *out);

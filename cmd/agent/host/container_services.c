@@ -11,6 +11,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
+#include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/schema/container_port.h"
@@ -28,6 +29,7 @@ struct container_services {
     struct problems refusals;
     struct addr *known; /* of the last plan */
     bool holds_calls;
+    bool is_consulted;
     int64_t listed_ms;       /* 0: no list has come since the boot */
     char lost[ERR_TEXT_MAX]; /* why the list may be out of date; empty: it is not */
     bool was_lost;           /* when `local` was filled */
@@ -54,6 +56,38 @@ static bool is_wanted(const struct container_services *c)
     return has_names || c->agent->settings.container_services.n > 0;
 }
 
+static bool is_published_at(const struct container_binding *b, const struct addr *app)
+{
+    return b->host_port == app->port &&
+           (addr_same_ip(&b->at, app) ||
+            (b->reach == CONTAINER_AT_ALL &&
+             (addr_is_loopback(app) || addr_is_any(app) || local_address_exists(app))));
+}
+
+static struct container_place place_in(const struct container *x, const struct local_service *s)
+{
+    if (s->is_gateway || !s->app.port)
+        return (struct container_place){0};
+    for (size_t i = 0; i < x->address_count; i++) {
+        if (addr_same_ip(&x->addresses[i], &s->app))
+            return (struct container_place){x, s->app.port, false};
+    }
+    for (size_t i = 0; i < x->binding_count; i++) {
+        if (is_published_at(&x->bindings[i], &s->app))
+            return (struct container_place){x, x->bindings[i].port, true};
+    }
+    return (struct container_place){0};
+}
+
+static bool matters(const struct container_services *c, const struct container *x)
+{
+    bool has_application = false;
+
+    for (size_t i = 0; i < c->file_count; i++)
+        has_application |= place_in(x, &c->agent->local.services[i]).container != NULL;
+    return has_application || (is_wanted(c) && (x->labels || is_named(c, x)));
+}
+
 static void describe(const struct container_services *c, struct buf *out)
 {
     struct json_writer w = json_writer(out);
@@ -61,7 +95,7 @@ static void describe(const struct container_services *c, struct buf *out)
     json_object(&w, NULL);
     json_array(&w, "containers");
     for (size_t i = 0; i < c->list.count; i++) {
-        if (c->list.items[i].labels || is_named(c, &c->list.items[i]))
+        if (matters(c, &c->list.items[i]))
             container_write(&c->list.items[i], &w);
     }
     json_end(&w);
@@ -190,7 +224,8 @@ static void save(struct container_services *c)
 
     buf_clear(&c->applied);
     describe(c, &c->applied);
-    if (is_wanted(c) && file_write(c->path.p, buf_str(&c->applied), 0600, &err))
+    if ((is_wanted(c) || c->is_consulted) &&
+        file_write(c->path.p, buf_str(&c->applied), 0600, &err))
         log_warn("the list of containers is not saved, so a restart interrupts their services: %s",
                  err.text);
 }
@@ -213,7 +248,7 @@ static void fill(struct container_services *c)
     for (size_t i = 0; i < c->list.count; i++) {
         struct container *x = &c->list.items[i];
 
-        if (x->labels && add_labelled(c, x, &err))
+        if (x->labels && is_wanted(c) && add_labelled(c, x, &err))
             problems_add(&c->refusals, "container-refused", "container %.*s is not a service: %s",
                          STR_ARG(x->name), err.text);
     }
@@ -264,6 +299,7 @@ static void load(struct container_services *c)
     if (file_read(c->path.p, &text, &ignored) == 0 &&
         container_list_parse(buf_str(&text), &c->list, &ignored) == 0)
         c->listed_ms = INT64_MAX;
+    c->is_consulted = c->list.count > 0; /* until the rules of the services are known */
     buf_done(&text);
 }
 
@@ -297,16 +333,33 @@ void container_services_free(struct container_services *c)
     mem_free(c);
 }
 
+static void follow_need(struct container_services *c)
+{
+    bool is_needed = is_wanted(c) || c->is_consulted;
+
+    container_feed_want(c->feed, is_needed);
+    if (!is_needed) {
+        container_list_done(&c->list);
+        c->lost[0] = 0;
+        c->listed_ms = 0;
+    }
+}
+
+void container_services_consult(struct container_services *c, bool is_consulted)
+{
+    if (!c || c->is_consulted == is_consulted)
+        return;
+    c->is_consulted = is_consulted;
+    c->is_new = true;
+    follow_need(c);
+}
+
 void container_services_add(struct container_services *c)
 {
     if (!c)
         return;
     c->file_count = c->agent->local.service_count;
-    container_feed_want(c->feed, is_wanted(c));
-    if (!is_wanted(c)) {
-        container_list_done(&c->list);
-        c->lost[0] = 0;
-    }
+    follow_need(c);
     fill(c);
 }
 
@@ -390,9 +443,28 @@ const struct container *container_services_find(const struct container_services 
     return NULL;
 }
 
+struct container_place container_services_place(const struct container_services *c,
+                                                const struct local_service *s)
+{
+    struct container_place place = {container_services_find(c, s), s->app.port, false};
+
+    for (size_t i = 0; c && i < c->list.count && !place.container; i++)
+        place = place_in(&c->list.items[i], s);
+    return place;
+}
+
+struct str container_services_why_unlisted(const struct container_services *c)
+{
+    if (*c->lost)
+        return STR("weft-containers.socket does not answer");
+    if (c->list.error.n > 0)
+        return c->list.error;
+    return c->listed_ms ? STR("neither Docker nor Podman lists it") : STR_NONE;
+}
+
 void container_services_problems(const struct container_services *c, struct problems *p)
 {
-    if (!c)
+    if (!c || !is_wanted(c))
         return;
     if (*c->lost)
         problems_add(p, "containers-unknown",

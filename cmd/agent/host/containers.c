@@ -51,6 +51,7 @@ struct containers {
     int64_t changed_ms, listed_ms; /* the last change of a link, and the last list of containers */
     char starting[CAPTURE_BRIDGES_MAX][CAPTURE_BRIDGE_NAME]; /* those of Docker and Podman */
     size_t starting_count;
+    uint64_t links; /* the sum of the indexes of the bridges' veth devices */
     char bridges[CAPTURE_BRIDGES_MAX][CAPTURE_BRIDGE_NAME]; /* in force */
     size_t count;
     struct cidr networks[NETWORKS_MAX];
@@ -248,6 +249,9 @@ static bool refresh(struct containers *c)
     size_t n = 0;
 
     if (read_links(c->agent, &links)) {
+        c->links = 0;
+        for (size_t i = 0; i < links.count; i++)
+            c->links += links.rows[i].is_veth && links.rows[i].bridge ? links.rows[i].index : 0;
         for (size_t i = 0; i < links.count && n < CAPTURE_BRIDGES_MAX; i++) {
             if (is_for_containers(&links, &links.rows[i]))
                 memcpy(now[n++], links.rows[i].name, sizeof(now[0]));
@@ -487,6 +491,16 @@ void containers_set_listed(struct containers *c, int64_t at_ms)
     c->listed_ms = at_ms;
     if (containers_are_starting(c) && !c->settled.at_ms)
         timer_in(&c->settled, SETTLE_MS);
+}
+
+uint64_t containers_links(const struct containers *c)
+{
+    return c ? c->links : 0;
+}
+
+bool containers_have_runtime(const struct containers *c)
+{
+    return c && c->starting_count > 0;
 }
 
 bool containers_exist(const struct containers *c)

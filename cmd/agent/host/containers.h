@@ -24,6 +24,10 @@ struct containers *containers_new(struct agent_state *a);
 void containers_free(struct containers *c);
 /* Read the links again. Returns true if the plan has changed. */
 bool containers_refresh(struct containers *c);
+/* A number that changes when a container starts or stops. */
+uint64_t containers_links(const struct containers *c);
+/* Is there a bridge of Docker or Podman? */
+bool containers_have_runtime(const struct containers *c);
 /* Has a link changed a moment ago, so that a container may be starting? */
 bool containers_are_starting(const struct containers *c);
 /* A container may be starting until the runtimes have listed theirs after the change. */

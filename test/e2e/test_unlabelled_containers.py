@@ -1,4 +1,4 @@
-"""A guarded container without a label is closed at its other published ports, where docker-proxy listens."""
+"""A guarded container without a label is closed at all its addresses, and at its other published ports."""
 
 import pytest
 from conftest import APP
@@ -57,7 +57,9 @@ def test_a_port_that_another_program_shares_stays_open_and_is_reported(m):
     box = m["box"]
     box.must("ip address add 192.0.2.7/32 dev lo")
     box.launch("docker", "third", "-p 192.0.2.7:8085:8080")
-    wait_until("it is reported", lambda: f"{box.ip4}:8085" in box.container_problems().get("application-exposed", ""))
+    wait_until(
+        "it is reported", lambda: f"port 8085 of {box.ip4}" in box.container_problems().get("application-exposed", "")
+    )
     wait_until("the other is served", lambda: m["near"].http("http://192.0.2.7:8085/").status == 200)
     box.must("docker rm -f third")
     wait_until("the port closes again", lambda: open_ports(m) == {8086, 8090})
@@ -73,6 +75,49 @@ def test_another_container_can_take_one_of_them(m):
     wait_until("the port closes again", lambda: open_ports(m) == {8086, 8090})
 
 
+def test_the_container_stays_guarded_without_its_rules_of_nat(m):
+    box = m["box"]
+    address = box.must("docker", "inspect", "--format", "{{.NetworkSettings.IPAddress}}", "shop").strip()
+    box.must("iptables-save -t nat >/run/nat && iptables -t nat -F DOCKER")
+    for command in ("weft agent reload", "systemctl restart weft-agent"):
+        box.must(command)
+        assert m["near"].http(f"http://{address}:8080/", timeout=2).status != 200
+        assert open_ports(m) == {8086, 8090}
+    box.must("iptables-restore </run/nat")
+
+
+def test_a_container_that_is_registered_at_loopback_is_guarded_at_each_of_its_networks(m):
+    box, near = m["box"], m["near"]
+    inner = box.container("docker", "inner", "-p 127.0.0.1:8087:8080 -p 8088:8080")
+    box.must("docker network create --subnet 10.96.0.0/24 second && docker network connect second near")
+    box.must("docker network connect --ip 10.96.0.9 second inner")
+    calls = [(near, f"{inner.ip4}:8080"), (near, "10.96.0.9:8080"), (m["stranger"], f"[{box.ip6}]:8088")]
+
+    def served():
+        return [caller.http(f"http://{to}/", timeout=1).status == 200 for caller, to in calls]
+
+    wait_until("all are served", lambda: all(served()))
+    box.service("inner", 8087, protocol="http", address="127.0.0.1").weft("agent", "reload")
+    m.wait_service(m["member"], "http://inner:8087/")
+    wait_until("none is served", lambda: not any(served()))
+
+
 def test_they_open_when_the_rules_refuse_nobody(m):
     m.apply(STRICT.replace("STRICT", "PERMISSIVE"))
     wait_until("all are open", lambda: open_ports(m) == {8084, 8085, 8086, 8090})
+
+
+def test_without_the_watcher_the_guard_follows_nat_and_status_says_so(m):
+    box = m["box"]
+    m.apply(STRICT)
+    box.must("systemctl mask --now weft-containers.socket weft-containers.service && docker rm -f shop")
+    spare = box.container("docker", "spare")  # it gets the address that the list still has for shop
+    shop = box.container("docker", "shop", "-p 8081:8080")
+    wait_until("it is noted", lambda: "guarded only where port 8081 leads" in str(box.status()))
+    assert m["near"].http(f"http://{shop.ip4}:8080/", timeout=1).status != 200
+    assert m["near"].http(f"http://{spare.ip4}:8080/").status == 200
+    box.must("iptables-save -t nat >/run/nat && iptables -t nat -F DOCKER && weft agent reload")
+    assert m["near"].http(f"http://{shop.ip4}:8080/", timeout=1).status != 200
+    box.must("iptables-restore </run/nat && systemctl unmask weft-containers.socket weft-containers.service")
+    box.must("systemctl start weft-containers.socket")
+    wait_until("the note is gone", lambda: "guarded only" not in str(box.status()))
