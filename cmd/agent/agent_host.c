@@ -183,9 +183,9 @@ int agent_read_services(struct agent *a, struct err *err)
     map_done(&a->state.refused); /* a changed file may be acceptable now */
     container_services_add(a->parts.container_services);
     (void)groups_expand(a->parts.groups); /* it is new anyway */
+    agent_rebuild_self(a); /* until now it points into the former files */
     (void)containers_refresh(a->containers); /* a plan follows in any case */
     (void)container_guard_refresh(a->parts.container_guard);
-    agent_rebuild_self(a);
     return 0;
 }
 
