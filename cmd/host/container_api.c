@@ -175,6 +175,34 @@ int container_api_parse_list(struct str answer, struct container_list *out, stru
     return 0;
 }
 
+void container_api_read_ports(struct container *c, struct str answer, struct arena *a)
+{
+    const struct node *ports = NULL;
+    struct arena scratch;
+    struct node *root;
+    struct err ignored; /* the container may have ended */
+    size_t count = 0;
+
+    arena_init(&scratch);
+    if (read_body(answer, &scratch, &root, &ignored) == 0)
+        ports = first_child(node_path(root, "NetworkSettings.Ports"));
+    for (const struct node *p = ports; p; p = p->next)
+        count += p->first ? p->count : 0;
+    if (count > 0) {
+        c->bindings = ARENA_ARRAY(a, count, struct container_binding);
+        c->binding_count = 0;
+        for (const struct node *p = ports; p; p = p->next) {
+            struct str protocol = p->key, port;
+            bool is_tcp = str_cut(&protocol, '/', &port) && str_eq(protocol, STR("tcp"));
+
+            for (const struct node *b = p->first; b && is_tcp; b = b->next)
+                container_add_binding(c, port, node_text(b, "HostPort"), node_text(b, "HostIp"));
+        }
+        qsort(c->bindings, c->binding_count, sizeof(*c->bindings), compare_bindings);
+    }
+    arena_done(&scratch);
+}
+
 static bool has_own_label(const struct container *c, const struct node *of_image)
 {
     for (const struct node *l = first_child(c->labels); l; l = l->next) {

@@ -29,9 +29,10 @@
 
 struct runtime {
     const char *name, *socket;
-    const char *program; /* if it is installed without `socket`, that is an error; or NULL */
-    const char *running; /* exists while it runs; a connection would start it. Or NULL */
-    int events;          /* -1: not connected */
+    const char *program;  /* if it is installed without `socket`, that is an error; or NULL */
+    const char *running;  /* exists while it runs; a connection would start it. Or NULL */
+    bool shortens_ranges; /* its list has only the first of adjacent ports */
+    int events;           /* -1: not connected */
     struct buf event;
     struct container_list list;
     int64_t list_at_ms;
@@ -139,6 +140,52 @@ static int judge_labels(const struct runtime *r, struct container_list *list, st
     return 0;
 }
 
+static bool has_all_bindings(const struct container *all, const struct container *some)
+{
+    bool has = true;
+
+    for (size_t i = 0; i < some->binding_count && has; i++) {
+        has = false;
+        for (size_t k = 0; k < all->binding_count; k++)
+            has |= all->bindings[k].host_port == some->bindings[i].host_port;
+    }
+    return has;
+}
+
+/* A restart may publish a container at other ports. */
+static bool copy_known_ports(const struct runtime *r, struct container *c, struct arena *a)
+{
+    for (size_t i = 0; i < r->list.count; i++) {
+        const struct container *old = &r->list.items[i];
+
+        if (!str_eq(old->id, c->id) || !has_all_bindings(old, c))
+            continue;
+        c->bindings = ARENA_ARRAY(a, old->binding_count, struct container_binding);
+        c->binding_count = old->binding_count;
+        memcpy(c->bindings, old->bindings, old->binding_count * sizeof(*c->bindings));
+        return true;
+    }
+    return false;
+}
+
+static int complete_ports(const struct runtime *r, struct container_list *list, struct buf *answer,
+                          struct err *err)
+{
+    char path[PATH_BYTES];
+
+    for (size_t i = 0; i < list->count && r->shortens_ranges; i++) {
+        struct container *c = &list->items[i];
+
+        if (c->binding_count == 0 || copy_known_ports(r, c, &list->arena))
+            continue;
+        (void)snprintf(path, sizeof(path), "/containers/%.*s/json", STR_ARG(c->id));
+        if (get(r, path, answer, err))
+            return -1;
+        container_api_read_ports(c, buf_str(answer), &list->arena);
+    }
+    return 0;
+}
+
 static int read_list(struct runtime *r, struct err *err)
 {
     struct container_list list = {0};
@@ -148,7 +195,7 @@ static int read_list(struct runtime *r, struct err *err)
     buf_init(&answer, ANSWER_BYTES);
     has_failed = get(r, "/containers/json", &answer, err) ||
                  container_api_parse_list(buf_str(&answer), &list, err) ||
-                 judge_labels(r, &list, &answer, err);
+                 judge_labels(r, &list, &answer, err) || complete_ports(r, &list, &answer, err);
     buf_done(&answer);
     container_list_done(has_failed ? &list : &r->list);
     if (has_failed)
@@ -336,7 +383,10 @@ int container_watch_run(const struct args *args)
     struct watcher w = {
         .runtimes = {
             {.name = "docker", .socket = "/run/docker.sock", .running = "/run/docker.pid"},
-            {.name = "podman", .socket = "/run/podman/podman.sock", .program = "/usr/bin/podman"},
+            {.name = "podman",
+             .socket = "/run/podman/podman.sock",
+             .program = "/usr/bin/podman",
+             .shortens_ranges = true},
         }};
     int rc = EXIT_DONE;
 

@@ -100,6 +100,21 @@ def test_a_container_that_is_registered_at_loopback_is_guarded_at_each_of_its_ne
     box.service("inner", 8087, protocol="http", address="127.0.0.1").weft("agent", "reload")
     m.wait_service(m["member"], "http://inner:8087/")
     wait_until("none is served", lambda: not any(served()))
+    for command in ("weft agent reload", "systemctl restart weft-agent"):
+        box.must(command)
+        assert not any(served())
+
+
+def test_a_port_in_a_range_of_podman_is_found(m):
+    box = m.guest("ranges")
+    m.apply(STRICT)
+    box.start_podman()
+    box.must("podman network create --ipv6 --subnet 10.95.0.0/24 --subnet fd00:5::/64 six")
+    near = box.container("podman", "beside", "--network six")
+    box.launch("podman", "ranged", "--network six --ip6 fd00:5::55 -p 127.0.0.1:8140-8142:8079-8081")
+    wait_until("it is served", lambda: near.http("http://[fd00:5::55]:8080/").status == 200)
+    box.service("ranged", 8141, address="127.0.0.1").join()
+    wait_until("it is guarded", lambda: near.http("http://[fd00:5::55]:8080/", timeout=1).status != 200)
 
 
 def test_they_open_when_the_rules_refuse_nobody(m):

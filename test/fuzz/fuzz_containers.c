@@ -26,6 +26,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct str text = {(const char *)data, size};
     struct container_list list = {0};
+    struct arena ports;
     struct err err;
 
     if (container_list_parse(text, &list, &err) == 0) {
@@ -35,6 +36,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         (void)!container_api_parse_list(text, &list, &err);
     }
     (void)container_api_judge_labels(&(struct container){0}, text);
+    arena_init(&ports);
+    container_api_read_ports(&(struct container){0}, text, &ports);
+    arena_done(&ports);
     (void)container_api_take_event(text, &list);
     container_list_done(&list);
     return 0;
