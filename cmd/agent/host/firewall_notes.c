@@ -84,6 +84,7 @@ static bool limits_caller(const struct ruleset *r, const struct conflict_query *
     from.ip[from.family == 4 ? 3 : 15] ^= 1;
     p = firewall_packet_arriving(&from, &to);
     p.from = caller;
+    p.asks_kernel = !caller.family; /* the list of a limit lacks a caller that has not come yet */
     if (ruleset_find_unapplied(r, RULESET_PREROUTING, &p, NULL, where))
         return true;
     if ((!container || container->is_labelled) &&
@@ -93,6 +94,7 @@ static bool limits_caller(const struct ruleset *r, const struct conflict_query *
         return false;
     p = firewall_packet_to_port(&from, &to, container);
     p.from = caller;
+    p.asks_kernel = !caller.family;
     return ruleset_find_unapplied(r, container->is_labelled ? RULESET_DOCKER_USER : RULESET_FORWARD,
                                   &p, NULL, where);
 }
@@ -102,19 +104,20 @@ static bool is_limited(const struct ruleset *r, const struct conflict_query *q, 
                        struct buf *where)
 {
     struct addr to = q->host;
-    bool has_members = false;
+    bool has_members = false, limits_member = false;
 
     to.port = port;
     if (!firewall_find_port(q->containers, q->container_count, &to) && !conflicts_has_port(q, port))
         return false;
-    for (const struct addr *member = q->members; member < q->members + q->member_count; member++) {
+    for (const struct addr *member = q->members;
+         member < q->members + q->member_count && !limits_member; member++) {
         if (member->family != to.family || local_address_exists(member))
             continue;
         has_members = true;
-        if (limits_caller(r, q, port, *member, where))
-            return true;
+        limits_member = limits_caller(r, q, port, *member, where);
     }
-    return !has_members && limits_caller(r, q, port, (struct addr){0}, where);
+    buf_clear(where);
+    return (limits_member || !has_members) && limits_caller(r, q, port, (struct addr){0}, where);
 }
 
 static void note_limits(const struct ruleset *r, const struct conflict_query *q,
