@@ -297,6 +297,27 @@ static bool is_exposed(const struct container_ports *p, const struct container *
            (is_shared(x, b) || inbound_port_must_stay_open(a, b->host_port));
 }
 
+/* The port of a service is guarded at all addresses. */
+static void note_other_container(const struct container_ports *p, const struct container *x,
+                                 const struct container_binding *b, struct problems *out)
+{
+    const struct agent_state *a = p->agent;
+    char ip[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; b->reach == CONTAINER_AT_ONE && i < a->local.service_count; i++) {
+        const struct local_service *s = &a->local.services[i];
+
+        if (s->port == b->host_port && agent_captures_port(s) &&
+            inbound_access_of(a, s) == CAPTURE_CLOSED &&
+            container_services_place(p->labelled, s).container != x)
+            problems_note(out,
+                          "container %.*s is published at port %u of %s, where the rules of "
+                          "service %.*s/%.*s apply, too: publish it at another port",
+                          STR_ARG(x->name), b->host_port, addr_format_ip(&b->at, ip),
+                          STR_ARG(s->ns), STR_ARG(s->name));
+    }
+}
+
 void container_ports_problems(const struct container_ports *p, struct problems *out)
 {
     const struct container_list *l = p ? container_services_list(p->labelled) : NULL;
@@ -306,6 +327,7 @@ void container_ports_problems(const struct container_ports *p, struct problems *
         const struct container *x = &l->items[i];
 
         for (size_t k = 0; k < x->binding_count; k++) {
+            note_other_container(p, x, &x->bindings[k], out);
             if (!is_exposed(p, x, &x->bindings[k]))
                 continue;
             problems_add(out, "application-exposed",
