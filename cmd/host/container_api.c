@@ -5,8 +5,6 @@
 
 #include "mesh/format/json.h"
 
-#define ID_BYTES 12u /* as `docker ps` shows it */
-
 static bool contains(struct str text, const char *part)
 {
     size_t at;
@@ -150,7 +148,7 @@ static int parse_answer(struct str answer, struct container_list *l, struct err 
     for (const struct node *n = root->first; n; n = n->next) {
         struct container *c = &l->items[l->count++];
 
-        c->id = str_sub(node_text(n, "Id"), 0, ID_BYTES);
+        c->id = str_sub(node_text(n, "Id"), 0, CONTAINER_ID_BYTES);
         c->name = read_name(n);
         c->image = node_text(n, "ImageID");
         c->unready = why_unready(n);
@@ -240,7 +238,7 @@ static void remove_container(struct container_list *list, struct str id)
     size_t kept = 0;
 
     for (size_t i = 0; i < list->count; i++) {
-        if (!str_eq(list->items[i].id, str_sub(id, 0, ID_BYTES)))
+        if (!str_eq(list->items[i].id, str_sub(id, 0, CONTAINER_ID_BYTES)))
             list->items[kept++] = list->items[i];
     }
     list->count = kept;

@@ -1,5 +1,6 @@
 #include "cmd/host/container_watch.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <poll.h>
 #include <stdio.h>
@@ -31,6 +32,9 @@ struct runtime {
     const char *name, *socket;
     const char *program;  /* if it is installed without `socket`, that is an error; or NULL */
     const char *running;  /* exists while it runs; a connection would start it. Or NULL */
+    const char *states;   /* a folder with an entry for each running container; or NULL */
+    const char *used[2];  /* one exists once it has been used since the boot; or NULL */
+    bool is_listed;       /* since this process started */
     bool shortens_ranges; /* its list has only the first of adjacent ports */
     int events;           /* -1: not connected */
     struct buf event;
@@ -201,6 +205,7 @@ static int read_list(struct runtime *r, struct err *err)
     if (has_failed)
         return -1;
     r->list = list;
+    r->is_listed = true;
     return 0;
 }
 
@@ -260,6 +265,8 @@ static bool is_running(struct runtime *r)
 {
     bool has_socket = file_exists(r->socket);
 
+    if (r->used[0] && !file_exists(r->used[0]) && !file_exists(r->used[1]))
+        return false; /* a connection would start it */
     if (!has_socket && r->program && file_exists(r->program))
         (void)err_set(&r->error, ERR_MISSING, "there is no %s", r->socket);
     return has_socket && (!r->running || (file_exists(r->running) && !is_stopping(r)));
@@ -282,6 +289,22 @@ static void refresh(struct runtime *r, bool follows)
         r->list_at_ms = monotonic_ms() + REPEAT_MS;
 }
 
+/* With live-restore, the containers of Docker run while it is down. */
+static void write_unlisted(const struct runtime *r, struct json_writer *json)
+{
+    DIR *states = r->states && !r->is_listed ? opendir(r->states) : NULL;
+
+    if (!states)
+        return;
+    json_array(json, "unlisted");
+    for (const struct dirent *e = readdir(states); e; e = readdir(states)) {
+        if (e->d_name[0] != '.')
+            json_str(json, NULL, str_sub(str_from(e->d_name), 0, CONTAINER_ID_BYTES));
+    }
+    json_end(json);
+    (void)closedir(states); /* it was only read */
+}
+
 static void write_line(const struct watcher *w, struct buf *out)
 {
     struct json_writer json = json_writer(out);
@@ -293,6 +316,8 @@ static void write_line(const struct watcher *w, struct buf *out)
             container_write(&w->runtimes[i].list.items[k], &json);
     }
     json_end(&json);
+    for (size_t i = 0; i < COUNT(w->runtimes); i++)
+        write_unlisted(&w->runtimes[i], &json);
     json_array(&json, "errors");
     for (size_t i = 0; i < COUNT(w->runtimes); i++) {
         const struct runtime *r = &w->runtimes[i];
@@ -380,14 +405,17 @@ static int print_once(struct watcher *w)
 
 int container_watch_run(const struct args *args)
 {
-    struct watcher w = {
-        .runtimes = {
-            {.name = "docker", .socket = "/run/docker.sock", .running = "/run/docker.pid"},
-            {.name = "podman",
-             .socket = "/run/podman/podman.sock",
-             .program = "/usr/bin/podman",
-             .shortens_ranges = true},
-        }};
+    struct watcher w = {.runtimes = {
+                            {.name = "docker",
+                             .socket = "/run/docker.sock",
+                             .running = "/run/docker.pid",
+                             .states = "/run/docker/runtime-runc/moby"},
+                            {.name = "podman",
+                             .socket = "/run/podman/podman.sock",
+                             .program = "/usr/bin/podman",
+                             .used = {"/run/libpod", "/run/containers"},
+                             .shortens_ranges = true},
+                        }};
     int rc = EXIT_DONE;
 
     (void)args;

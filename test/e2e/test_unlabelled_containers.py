@@ -1,5 +1,7 @@
 """A guarded container without a label is closed at all its addresses, and at its other published ports."""
 
+import time
+
 import pytest
 from conftest import APP
 from mesh import wait_until
@@ -103,6 +105,27 @@ def test_a_container_that_is_registered_at_loopback_is_guarded_at_each_of_its_ne
     for command in ("weft agent reload", "systemctl restart weft-agent"):
         box.must(command)
         assert not any(served())
+
+
+def test_a_container_stays_guarded_while_docker_is_down_and_podman_is_not_started(m):
+    box = m.guest("live")
+    box.start_docker()
+    box.path("/etc/docker/daemon.json").write_text('{"storage-driver": "vfs", "live-restore": true}')
+    box.must("systemctl restart docker")
+    box.launch("docker", "kept", "-p 127.0.0.1:8087:8080 -p 8088:8080")
+    box.launch("docker", "twin", f"-p {box.ip4}:8087:8080")
+    url = f"http://[{box.ip6}]:8088/"
+    wait_until("it is served", lambda: m["stranger"].http(url).status == 200)
+    m.apply(STRICT)
+    box.service("kept", 8087, address="127.0.0.1").join()
+    wait_until("it is guarded", lambda: m["stranger"].http(url).status != 200)
+    wait_until("the other one is noted", lambda: "twin is published at port 8087" in str(box.status()))
+    assert box.must("systemctl is-active podman.service || true").strip() == "inactive"
+    box.must("systemctl stop docker.socket docker && systemctl restart weft-agent")
+    wait_until("the watcher runs", lambda: box.must("systemctl is-active weft-containers"))
+    time.sleep(2)  # nothing shows that its first list has arrived
+    assert m["stranger"].http(url).status != 200
+    assert m["stranger"].http(url.replace(f"[{box.ip6}]", box.ip4)).status != 200
 
 
 def test_a_port_in_a_range_of_podman_is_found(m):

@@ -30,6 +30,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err err;
 
     if (container_list_parse(text, &list, &err) == 0) {
+        container_list_keep_unlisted(&list, &list);
         for (size_t i = 0; i < list.count; i++)
             check(&list.items[i]);
     } else {

@@ -77,6 +77,7 @@ static int parse_list(struct str line, struct container_list *l, struct err *err
 {
     const struct node *all, *error;
     struct node *root;
+    size_t room = 1;
 
     if (json_read(arena_str(&l->arena, line), &l->arena, &root, err))
         return -1;
@@ -85,7 +86,10 @@ static int parse_list(struct str line, struct container_list *l, struct err *err
         return err_set(err, ERR_INVALID, "there is no list of containers");
     error = first_of(root, "errors");
     l->error = error ? error->text : STR_NONE;
-    l->items = ARENA_ARRAY(&l->arena, all->count + 1, struct container);
+    l->unlisted = first_of(root, "unlisted");
+    for (const struct node *n = l->unlisted; n; n = n->next)
+        room++;
+    l->items = ARENA_ARRAY(&l->arena, all->count + room, struct container);
     for (const struct node *n = all->first; n; n = n->next) {
         parse_bindings(node_get(n, STR("published")), &l->arena, &l->items[l->count]);
         if (parse_container(n, &l->items[l->count++], err))
@@ -105,6 +109,42 @@ int container_list_parse(struct str line, struct container_list *out, struct err
     }
     *out = l;
     return 0;
+}
+
+static void add_copy(struct container_list *l, const struct container *from)
+{
+    struct container *c = &l->items[l->count];
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+    struct err ignored; /* it has been parsed before */
+    struct node *n;
+
+    buf_init(&text, CONTAINER_LIST_BYTES);
+    container_write(from, &w);
+    if (json_read(arena_str(&l->arena, buf_str(&text)), &l->arena, &n, &ignored) == 0) {
+        parse_bindings(node_get(n, STR("published")), &l->arena, c);
+        l->count += parse_container(n, c, &ignored) == 0;
+    }
+    buf_done(&text);
+}
+
+static const struct container *find_id(const struct container_list *l, struct str id)
+{
+    for (size_t i = 0; i < l->count; i++) {
+        if (str_eq(l->items[i].id, id))
+            return &l->items[i];
+    }
+    return NULL;
+}
+
+void container_list_keep_unlisted(struct container_list *l, const struct container_list *former)
+{
+    for (const struct node *n = l->unlisted; n; n = n->next) {
+        const struct container *known = find_id(former, n->text);
+
+        if (known && !find_id(l, n->text))
+            add_copy(l, known);
+    }
 }
 
 void container_list_done(struct container_list *l)

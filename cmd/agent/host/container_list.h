@@ -4,6 +4,7 @@
  * "addresses", "labels" (those that begin with "weft."), "published" (its TCP ports, each with
  * "port", "hostPort" and the host's address "at"), "unready" if its runtime finds fault with it, and "refusal" if its
  * labels must not be used.
+ * "unlisted" has the ids of containers that run while their runtime is down, if there are any.
  * The agent adds "hostPort" when it saves a list.
  *
  * Ownership: everything lives in the list's arena.
@@ -20,6 +21,7 @@
 #define CONTAINER_LABEL_PREFIX  "weft."
 #define CONTAINER_LIST_BYTES    (8u << 20)
 #define CONTAINER_ADDRESSES_MAX 32u
+#define CONTAINER_ID_BYTES      12u /* as `docker ps` shows it */
 
 struct json_writer;
 struct node;
@@ -48,7 +50,8 @@ struct container_list { /* a zeroed one is empty */
     struct arena arena;
     struct container *items;
     size_t count;
-    struct str error; /* the first */
+    struct str error;            /* the first */
+    const struct node *unlisted; /* the first of their ids */
 };
 
 /* What the label weft.service says: [NAMESPACE/]NAME[:PORT]. */
@@ -58,6 +61,8 @@ struct container_service {
 };
 
 int container_list_parse(struct str line, struct container_list *out, struct err *err) MUST_USE;
+/* Copies the containers of `former` that a parsed list names as unlisted. */
+void container_list_keep_unlisted(struct container_list *l, const struct container_list *former);
 void container_list_done(struct container_list *l);
 /* Appends a binding to a container that has room for it, unless the ports are not valid. */
 void container_add_binding(struct container *c, struct str port, struct str host_port,

@@ -279,6 +279,7 @@ static void on_line(void *arg, struct str line)
         on_lost(c, err.text);
         return;
     }
+    container_list_keep_unlisted(&list, &c->list);
     keep_ports(&c->list, &list);
     container_list_done(&c->list);
     c->list = list;
