@@ -12,8 +12,8 @@ int container_api_parse_list(struct str answer, struct container_list *out,
  * nothing if the command has set one. */
 struct str container_api_judge_labels(const struct container *c, struct str answer);
 
-/* `answer` is the whole HTTP response to GET /containers/ID/json. It replaces the published ports of
- * `c`, unless it has none. Podman's list has only the first of adjacent ports. */
+/* `answer` is the whole HTTP response to GET /containers/ID/json. It replaces the published ports
+ * of `c`, unless it has none. Podman's list has only the first of adjacent ports. */
 void container_api_read_ports(struct container *c, struct str answer, struct arena *a);
 
 /* `line` is one of GET /events. Returns true if the list has to be read again. A container that

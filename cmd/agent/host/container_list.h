@@ -2,10 +2,9 @@
  *
  * The object has "errors", a list of sentences, and "containers". Each container has "id", "name",
  * "addresses", "labels" (those that begin with "weft."), "published" (its TCP ports, each with
- * "port", "hostPort" and the host's address "at"), "unready" if its runtime finds fault with it, and "refusal" if its
- * labels must not be used.
- * "unlisted" has the ids of containers that run while their runtime is down, if there are any.
- * The agent adds "hostPort" when it saves a list.
+ * "port", "hostPort" and the host's address "at"), "unready" if its runtime finds fault with it,
+ * and "refusal" if its labels must not be used. "unlisted" has the ids of containers that run while
+ * their runtime is down, if there are any. The agent adds "hostPort" when it saves a list.
  *
  * Ownership: everything lives in the list's arena.
  * Limits:    CONTAINER_LIST_BYTES, CONTAINER_ADDRESSES_MAX.
