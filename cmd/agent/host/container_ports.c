@@ -204,24 +204,28 @@ static bool stays_closed(struct container_ports *p, const struct container_list 
 
     if (claim == CLAIM_OPEN || has_other_use(a, c->port) || !may_guard_containers(a))
         return false;
-    if (claim != CLAIM_NONE || !container_services_are_known(p->labelled) ||
-        !inbound_port_listener(a, c->port).family) {
+    if (claim != CLAIM_NONE || !inbound_port_listener(a, c->port).family) {
         c->listened_since_ms = 0;
         return true;
     }
     if (!c->listened_since_ms)
         c->listened_since_ms = now_ms;
-    return now_ms - c->listened_since_ms < LISTENER_MS;
+    return !container_services_are_known(p->labelled) ||
+           now_ms - c->listened_since_ms < LISTENER_MS;
 }
 
 static void report_listener(struct container_ports *p)
 {
     for (size_t i = 0; i < p->count; i++) {
         if (p->items[i].listened_since_ms) {
-            problem_raise_note(&p->note,
-                               "port %u is closed because a guarded container was published "
-                               "there; it opens when another program has listened there for %u s",
-                               p->items[i].port, LISTENER_MS / 1000);
+            problem_raise_note(
+                &p->note,
+                "port %u is closed because a guarded container was published "
+                "there; it opens when another program has listened there for %u s%s",
+                p->items[i].port, LISTENER_MS / 1000,
+                container_services_are_known(p->labelled)
+                    ? ""
+                    : ", and weft-containers.service can list the containers, which it cannot now");
             return;
         }
     }
