@@ -140,6 +140,16 @@ def test_a_port_in_a_range_of_podman_is_found(m):
     wait_until("it is guarded", lambda: near.http("http://[fd00:5::55]:8080/", timeout=1).status != 200)
 
 
+def test_a_container_that_is_made_anew_waits_until_it_is_known(m):
+    box, url = m["ranges"], f"http://[{m['ranges'].ip6}]:8150/"
+    box.must("podman rm -f -t 0 ranged && systemctl kill -s STOP weft-containers")
+    box.launch("podman", "ranged", "--network six -p 127.0.0.1:8141:8080 -p 8150:8080")
+    wait_until("it serves its host", lambda: box.http("http://127.0.0.1:8141/").status == 200)
+    assert m["stranger"].http(url, timeout=0.5).status != 200
+    box.must("systemctl kill -s CONT weft-containers")
+    assert m["stranger"].http(url, timeout=3).status != 200
+
+
 def test_they_open_when_the_rules_refuse_nobody(m):
     m.apply(STRICT.replace("STRICT", "PERMISSIVE"))
     wait_until("all are open", lambda: open_ports(m) == {8084, 8085, 8086, 8090})

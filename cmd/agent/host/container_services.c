@@ -30,10 +30,11 @@ struct container_services {
     struct addr *known; /* of the last plan */
     bool holds_calls;
     bool is_consulted;
-    int64_t listed_ms;       /* 0: no list has come since the boot */
-    char lost[ERR_TEXT_MAX]; /* why the list may be out of date; empty: it is not */
-    bool was_lost;           /* when `local` was filled */
-    bool is_new;             /* the list has not been compared with `applied` yet */
+    bool has_had_application; /* in a container, since it is consulted */
+    int64_t listed_ms;        /* 0: no list has come since the boot */
+    char lost[ERR_TEXT_MAX];  /* why the list may be out of date; empty: it is not */
+    bool was_lost;            /* when `local` was filled */
+    bool is_new;              /* the list has not been compared with `applied` yet */
 };
 
 /* ---- which containers matter ---- */
@@ -79,13 +80,18 @@ static struct container_place place_in(const struct container *x, const struct l
     return (struct container_place){0};
 }
 
-static bool matters(const struct container_services *c, const struct container *x)
+static bool has_application(const struct container_services *c, const struct container *x)
 {
-    bool has_application = false;
+    bool has = false;
 
     for (size_t i = 0; i < c->file_count; i++)
-        has_application |= place_in(x, &c->agent->local.services[i]).container != NULL;
-    return has_application || (is_wanted(c) && (x->labels || is_named(c, x)));
+        has |= place_in(x, &c->agent->local.services[i]).container != NULL;
+    return has;
+}
+
+static bool matters(const struct container_services *c, const struct container *x)
+{
+    return has_application(c, x) || (is_wanted(c) && (x->labels || is_named(c, x)));
 }
 
 static void describe(const struct container_services *c, struct buf *out)
@@ -248,6 +254,7 @@ static void fill(struct container_services *c)
     for (size_t i = 0; i < c->list.count; i++) {
         struct container *x = &c->list.items[i];
 
+        c->has_had_application |= c->is_consulted && has_application(c, x);
         if (x->labels && is_wanted(c) && add_labelled(c, x, &err))
             problems_add(&c->refusals, "container-refused", "container %.*s is not a service: %s",
                          STR_ARG(x->name), err.text);
@@ -351,6 +358,7 @@ void container_services_consult(struct container_services *c, bool is_consulted)
     if (!c || c->is_consulted == is_consulted)
         return;
     c->is_consulted = is_consulted;
+    c->has_had_application = false;
     c->is_new = true;
     follow_need(c);
 }
@@ -396,7 +404,7 @@ void container_services_plan(struct container_services *c, struct capture_plan *
 {
     size_t room = 1;
 
-    if (!c || !is_wanted(c) || *c->lost)
+    if (!c || !(is_wanted(c) || c->has_had_application) || *c->lost)
         p->starting_count = 0;
     if (c)
         c->holds_calls = p->starting_count > 0;
@@ -416,7 +424,9 @@ void container_services_plan(struct container_services *c, struct capture_plan *
 
 int64_t container_services_listed_ms(const struct container_services *c)
 {
-    return c && is_wanted(c) ? c->listed_ms : INT64_MAX;
+    return c && (is_wanted(c) || (c->has_had_application && container_services_are_known(c)))
+               ? c->listed_ms
+               : INT64_MAX;
 }
 
 bool container_services_hold_calls(const struct container_services *c)

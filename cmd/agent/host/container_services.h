@@ -39,7 +39,7 @@ void container_services_consult(struct container_services *c, bool is_consulted)
 /* Returns true if it has changed `local`, and dropped the services of groups from it. */
 bool container_services_update(struct container_services *c);
 /* Completes `starting` of a plan with the known addresses, or clears it if no container can become
- * a service. The plan borrows them until the next call. */
+ * a service or has had a guarded one. The plan borrows them until the next call. */
 void container_services_plan(struct container_services *c, struct capture_plan *p);
 /* When all runtimes were last listed; INT64_MAX if no list is awaited. */
 int64_t container_services_listed_ms(const struct container_services *c);
