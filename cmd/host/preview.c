@@ -262,9 +262,9 @@ static void write_iptables(const struct capture_plan *p, uint8_t family, struct 
 
 static void write_rules(const struct capture_plan *p, enum capture_mode backend, struct buf *out)
 {
-    buf_adds(out, "# An agent adds the addresses of members, servers and ServiceEntries, the ports\n"
-                  "# that documents give to this host, and the addresses and published ports of\n"
-                  "# guarded containers. Its routes:\n");
+    buf_adds(out, "# An agent adds the addresses of members, servers and ServiceEntries, the\n"
+                  "# ports that documents give to this host, and the addresses and published\n"
+                  "# ports of guarded containers. Its routes:\n");
     routes_describe(p, out);
     if (backend == CAPTURE_NFTABLES) {
         nft_script_plan(p, out);
