@@ -15,7 +15,7 @@ struct search {
 
 static bool add_if_published(struct search *s, const struct addr *at, uint16_t port)
 {
-    struct published_port p = {.at = *at, .port = port};
+    struct published_port p = {.port = port};
 
     if (!translation_find(at, s->mark, &p.to) || !containers_has_address(s->networks, &p.to))
         return false;
@@ -48,7 +48,7 @@ static void keep_lost(struct published_ports *now, const struct published_ports 
         for (size_t i = 0; i < now->count && is_lost; i++)
             is_lost = now->items[i].port != port || now->items[i].to.family != p->to.family;
         if (is_lost)
-            now->items[now->count++] = (struct published_port){p->at, p->to, port, true};
+            now->items[now->count++] = (struct published_port){p->to, port, true};
     }
 }
 

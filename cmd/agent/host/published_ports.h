@@ -14,7 +14,6 @@ struct agent_state;
 struct containers;
 
 struct published_port {
-    struct addr at; /* of this host */
     struct addr to;
     uint16_t port; /* of the service */
     bool is_lost;  /* NAT no longer leads there */
