@@ -867,19 +867,27 @@ static int check_services(const struct args *a, struct join *j, struct err *err)
 
 static int run(const struct args *a, struct join *j, struct err *err)
 {
+    struct err fault;
+    bool has_fault;
+
     if (read_flags(a, j, err) || unit_check(a, UNIT, err))
         return -1;
     /* Without those flags, services.d may still be unfinished. */
-    if (join_services_plan(a, j->state_dir, &j->arena, &j->services, err) && uses_services(a))
+    has_fault = join_services_plan(a, j->state_dir, &j->arena, &j->services, err) != 0;
+    if (has_fault && uses_services(a))
         return -1;
+    if (has_fault)
+        fault = *err;
     if (args_has(a, "bundle") ? join_by_bundle(a, j, err) : join_by_token(a, j, err))
         return -1;
     if (check_services(a, j, err) || owner_return(&j->owner, err) ||
         join_services_write(&j->services, err))
         return -1;
+    if (has_fault)
+        printf("  warning    the agent will not start: %s\n", fault.text);
     preview_print_conflicts(args_path(a, "config-dir", "WEFT_CONFIG_DIR", DEFAULT_CONFIG),
                             j->state_dir);
-    join_services_warn(&j->services);
+    join_services_warn(&j->services, j->state_dir);
     warn_of_address(j);
     if (!j->was_member || j->services.count > 0)
         join_services_warn_of_identity(&j->services, j->state_dir, &j->arena);

@@ -3,10 +3,11 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
-#include "cmd/agent/host/loopback.h"
+#include "cmd/agent/host/app_address.h"
 #include "cmd/agent/state/default_caller.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
+#include "mesh/os/problems.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/service_name.h"
 
@@ -23,6 +24,9 @@ struct plan {
     struct local_set present;
     struct str added; /* the texts of all new files */
 };
+
+/* Stands for the address of this host, which is known only after it has joined. */
+static const struct addr some_host = {.family = 4, .ip = {192, 0, 2, 1}};
 
 static int read_wanted(const char *text, struct wanted *w, struct err *err)
 {
@@ -44,15 +48,13 @@ static int read_wanted(const char *text, struct wanted *w, struct err *err)
 /* Read services.d with the new files, as the agent would. */
 static int read_set(const struct plan *p, struct local_set *out, struct err *err)
 {
-    /* Any address will do, because those of applications do not matter here. */
-    const struct addr host = {.family = 4, .ip = {192, 0, 2, 1}};
     const struct services_change change = {.text = p->added, .said = STR("--service")};
     struct findings f;
 
     findings_init(&f, p->arena);
     if (services_read_changed(p->config_dir, &p->settings,
-                              p->settings.address.family ? &p->settings.address : &host, &change,
-                              p->arena, out, &f) == 0)
+                              p->settings.address.family ? &p->settings.address : &some_host,
+                              &change, p->arena, out, &f) == 0)
         return 0;
     for (const struct finding *x = f.first; x; x = x->next) {
         /* The caller has not seen the generated lines. */
@@ -247,15 +249,26 @@ void join_services_warn_of_identity(const struct join_services *s, const char *s
     agent_member_done(&member);
 }
 
-void join_services_warn(const struct join_services *s)
+void join_services_warn(const struct join_services *s, const char *state_dir)
 {
-    struct buf text;
+    struct agent_member member = {0};
+    struct addr own = some_host;
+    struct problems found = {0};
+    struct err unknown;
 
-    buf_init(&text, ERR_TEXT_MAX);
+    if (agent_member_read(state_dir, &member, &unknown) == 0 &&
+        !addr_parse_ip(str_from(member.address), &own))
+        own = some_host;
     for (size_t i = 0; i < s->all.service_count; i++) {
-        buf_clear(&text);
-        if (loopback_hides(&s->all.services[i], &text))
-            printf("  warning    %.*s\n", STR_ARG(buf_str(&text)));
+        struct local_service service = s->all.services[i];
+
+        own.port = service.app.port;
+        if (addr_same_ip(&service.app, &some_host))
+            service.app = own;
+        app_address_check(&service, &found);
     }
-    buf_done(&text);
+    for (size_t i = 0; i < found.problems.count; i++)
+        printf("  warning    %.*s\n", STR_ARG(found.problems.items[i]));
+    problems_done(&found);
+    agent_member_done(&member);
 }

@@ -27,8 +27,8 @@ int join_services_ask(const struct join_services *s, struct buf *request, struct
  */
 int join_services_judge(struct str answer, bool must_pass, struct arena *a,
                         struct err *err) MUST_USE;
-/* Warn of programs that listen only on loopback. */
-void join_services_warn(const struct join_services *s);
+/* Warn of programs that listen only where they are not called. */
+void join_services_warn(const struct join_services *s, const char *state_dir);
 /* Warn if the host's calls will get the identity of none of its services. */
 void join_services_warn_of_identity(const struct join_services *s, const char *state_dir,
                                     struct arena *a);

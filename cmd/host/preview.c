@@ -195,6 +195,8 @@ void preview_conflicts(const struct agent_settings *s, struct problems *out)
 
     if (s->capture == CAPTURE_OFF)
         return;
+    if (!s->address.family)
+        (void)!local_address_towards(&outside, &agent.self.address); /* else it stays unknown */
     agent.loop = loop_new(&ignored);
     containers = agent.loop ? containers_new(&agent) : NULL;
     (void)make_plan(&p, s, CAPTURE_OPEN);
@@ -203,9 +205,7 @@ void preview_conflicts(const struct agent_settings *s, struct problems *out)
     containers_plan(containers, &p.plan);
     conflicts_take_plan(&query, &p.plan);
     query.agent_user = stat(s->state_dir, &state) == 0 ? state.st_uid : geteuid();
-    query.host = s->address;
-    if (!query.host.family)
-        (void)!local_address_towards(&outside, &query.host); /* else it stays unknown */
+    query.host = agent.self.address;
     if (s->firewall_checks)
         add_example_member(&query);
     query.uses_iptables = (p.plan.inbound_count > 0 || p.plan.has_containers) &&
@@ -228,12 +228,10 @@ void preview_print_conflicts(const char *config_dir, const char *state_dir)
 {
     struct problems found = {0};
     struct agent_settings s;
-    struct err err;
+    struct err reported; /* by the caller */
 
-    if (agent_settings_read(config_dir, state_dir, SOCKET_PATH, NULL, &s, &err)) {
-        printf("  warning    the agent will not start: %s\n", err.text);
+    if (agent_settings_read(config_dir, state_dir, SOCKET_PATH, NULL, &s, &reported))
         return;
-    }
     preview_conflicts(&s, &found);
     for (size_t i = 0; i < found.problems.count; i++)
         printf("  warning    %.*s\n", STR_ARG(found.problems.items[i]));

@@ -614,6 +614,7 @@ def test_that_a_reload_of_ufw_drops_queries_is_noted_with_its_remedy(m):
     box.must("ufw --force enable")
     wait_until("status says so", lambda: has_note(box, words))
     (note,) = [text for text in box.status()["notes"] if words in text]
+    assert words in box.run("weft", "join", m.token(), "--name", "box").stdout
     for command in re.findall("iptables .*? -j ACCEPT", note):
         box.must(command)
     wait_until("the note is gone", lambda: not has_note(box, words))

@@ -205,6 +205,27 @@ def test_a_program_that_listens_only_on_loopback_is_a_problem(m):
     assert "loopback-only" not in host.status()["problemCodes"]
 
 
+@pytest.mark.parametrize("family", [4, 6])
+def test_a_program_that_listens_only_at_another_address_is_a_problem(m, family):
+    name, address = f"beside{family}", {4: "192.0.2.9", 6: "fd00:9::9"}[family]
+    host = m.host(name)
+    host.run("ip", "address", "add", address, "dev", "lo")
+    host.app(name, 6380, APP, BIND=address)
+    said = host.weft("join", m.token(), "--name", name, "--service", f"{name}:6380").stdout
+    assert f"set address = {address}" in said
+    host.start_agent()
+    wait_until("it is reported", lambda: "wrong-address" in host.status()["problemCodes"])
+    reload(host.service(name, 6380, address=address))
+    m.wait_service(m["shop"], f"http://{name}.mesh:6380/")
+    assert "wrong-address" not in host.status()["problemCodes"]
+
+
+def test_a_join_warns_of_a_service_that_stops_the_agent(m):
+    host = m.host("excluded").service("excluded", 8080).settings(exclude_inbound_ports=8080)
+    said = host.weft("join", m.token(), "--name", "excluded").stdout
+    assert "the agent will not start" in said and "exclude_inbound_ports" in said
+
+
 def test_a_run_as_root_leaves_nothing_that_belongs_to_root(m):
     host = m.host("byhand").account(4321, "net_admin", "net_bind_service").service("byhand", 8080)
     host.join(start=False).settings(access_log=host.access_log)

@@ -6,12 +6,12 @@
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
+#include "cmd/agent/host/app_address.h"
 #include "cmd/agent/host/container_guard.h"
 #include "cmd/agent/host/container_services.h"
 #include "cmd/agent/host/firewall_gate.h"
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/inbound_ports.h"
-#include "cmd/agent/host/loopback.h"
 #include "cmd/agent/host/outbound.h"
 #include "cmd/agent/host/ports.h"
 #include "cmd/agent/host/retained_ports.h"
@@ -244,12 +244,10 @@ static void check_application(const struct agent_parts *a, struct problems *p,
 }
 
 /* The snapshot has the application's address, which a Sidecar may have changed. */
-static void check_loopback(const struct agent_parts *a, struct problems *p)
+static void check_addresses(const struct agent_parts *a, struct problems *p)
 {
     const struct snapshot *rules = a->state->snapshot;
-    struct buf text;
 
-    buf_init(&text, PROBLEM_TEXT_MAX);
     for (size_t i = 0; rules && i < a->state->self.service_count; i++) {
         struct local_service s = a->state->self.services[i];
         const struct listener *l =
@@ -259,11 +257,8 @@ static void check_loopback(const struct agent_parts *a, struct problems *p)
         if (!c || c->local_socket.n || !is_of_this_host(a, &c->local))
             continue;
         s.app = c->local;
-        buf_clear(&text);
-        if (loopback_hides(&s, &text))
-            problems_add(p, "loopback-only", "%.*s", STR_ARG(buf_str(&text)));
+        app_address_check(&s, p);
     }
-    buf_done(&text);
 }
 
 static void check_cluster(void *arg, const struct cluster_health *h)
@@ -351,7 +346,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     health_problems(a->health, p);
     drains_problems(a->drains, p);
     neighbours_problems(a->neighbours, p);
-    check_loopback(a, p);
+    check_addresses(a, p);
     check_endpoints(a, p);
     state_dir_problems(a->state->files, p);
     add_warnings(&a->warnings, p);
