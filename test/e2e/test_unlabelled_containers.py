@@ -107,6 +107,36 @@ def test_a_container_that_is_registered_at_loopback_is_guarded_at_each_of_its_ne
         assert not any(served())
 
 
+def test_a_container_that_is_published_for_ipv6_alone_is_reported_and_guarded_after_the_remedy(m):
+    box = m["box"]
+    six = box.container("docker", "six", f"-p [{box.ip6}]:8089:8080")
+    box.service("six", 8089, protocol="http").weft("agent", "reload")
+    wait_until("it is reported", lambda: f"set address = {box.ip6}" in str(box.status()["problems"]))
+    box.service("six", 8089, protocol="http", address=box.ip6).weft("agent", "reload")
+    m.wait_service(m["member"], "http://six:8089/")
+    wait_until("it is guarded", lambda: m["near"].http(f"http://{six.ip4}:8080/", timeout=1).status != 200)
+    assert m["stranger"].http(f"http://[{box.ip6}]:8089/", timeout=1).status != 200
+
+
+def test_an_address_that_cannot_be_guarded_is_reported(m):
+    box = m["box"]
+
+    def exposed():
+        return box.container_problems().get("application-exposed", "")
+
+    box.must("ip link add spare up type veth peer name spare-end")
+    box.must("docker network create -d macvlan --subnet 198.51.100.0/24 -o parent=spare outer")
+    box.must("docker network connect outer inner")
+    wait_until("macvlan is reported", lambda: "container inner has the address 198.51.100." in exposed())
+    box.must("docker network disconnect outer inner")
+    for i in range(15):  # each adds an address and a link-local one
+        box.must(f"docker network create --subnet 10.97.{i}.0/24 many{i} && docker network connect many{i} inner")
+    wait_until("the limit is reported", lambda: "inner is guarded at no more than 32" in exposed())
+    for i in range(15):
+        box.must(f"docker network disconnect many{i} inner && docker network rm many{i}")
+    wait_until("the problem ends", lambda: not exposed())
+
+
 def test_a_container_stays_guarded_while_docker_is_down_and_podman_is_not_started(m):
     box = m.guest("live")
     box.start_docker()
@@ -162,6 +192,7 @@ def test_without_the_watcher_the_guard_follows_nat_and_status_says_so(m):
     spare = box.container("docker", "spare")  # it gets the address that the list still has for shop
     shop = box.container("docker", "shop", "-p 8081:8080")
     wait_until("it is noted", lambda: "guarded only where port 8081 leads" in str(box.status()))
+    assert "restart weft-containers.socket" in box.container_problems()["containers-unknown"]
     assert m["near"].http(f"http://{shop.ip4}:8080/", timeout=1).status != 200
     assert m["near"].http(f"http://{spare.ip4}:8080/").status == 200
     box.must("iptables-save -t nat >/run/nat && iptables -t nat -F DOCKER && weft agent reload")
@@ -169,3 +200,13 @@ def test_without_the_watcher_the_guard_follows_nat_and_status_says_so(m):
     box.must("iptables-restore </run/nat && systemctl unmask weft-containers.socket weft-containers.service")
     box.must("systemctl start weft-containers.socket")
     wait_until("the note is gone", lambda: "guarded only" not in str(box.status()))
+    wait_until("the problem ends", lambda: "containers-unknown" not in box.container_problems())
+
+
+def test_a_missing_watcher_is_noted_before_a_guarded_service_has_a_container(m):
+    box = m.guest("blind")
+    box.start_docker()
+    m.apply(STRICT)
+    box.must("systemctl mask --now weft-containers.socket weft-containers.service")
+    box.service("later", 8091, address="127.0.0.1").join()
+    wait_until("it is noted", lambda: "the containers cannot be listed" in str(box.status()["notes"]))

@@ -288,14 +288,21 @@ static void check_modules(const struct container_guard *g, struct problems *p)
 static void check_networks(const struct container_guard *g, const struct local_service *s,
                            struct problems *p)
 {
-    const struct container *x = s->port ? container_services_find(g->labelled, s) : NULL;
+    const struct container *x = s->port ? find_place(g, s).container : NULL;
+    bool is_guarded = x && inbound_access_of(g->agent, s) != CAPTURE_OPEN;
+    bool is_labelled = x && container_services_find(g->labelled, s);
     char text[ADDR_TEXT_MAX];
 
+    if (is_guarded && x->address_count == CONTAINER_ADDRESSES_MAX)
+        problems_add(p, "application-exposed",
+                     "container %.*s is guarded at no more than %u of its addresses, counting "
+                     "those for IPv6: attach it to fewer networks",
+                     STR_ARG(x->name), CONTAINER_ADDRESSES_MAX);
     for (size_t i = 0; x && i < x->address_count; i++) {
         const struct addr *at = &x->addresses[i];
 
         if (addr_is_link_local(at) || containers_has_network(g->networks, at) ||
-            (i > 0 && inbound_access_of(g->agent, s) == CAPTURE_OPEN))
+            !(is_guarded || (is_labelled && i == 0)))
             continue;
         problems_add(p, "application-exposed",
                      "container %.*s has the address %s outside the bridges of this host, as with "

@@ -17,6 +17,8 @@
 #include "mesh/schema/container_port.h"
 
 #define SECTION_BYTES (64u << 10)
+#define WATCHER_REMEDY                                                                             \
+    "run systemctl restart weft-containers.socket, and see journalctl -u weft-containers"
 
 struct container_services {
     struct agent_state *agent;
@@ -473,15 +475,35 @@ struct str container_services_why_unlisted(const struct container_services *c)
     return c->listed_ms ? STR("neither Docker nor Podman lists it") : STR_NONE;
 }
 
+/* It is a problem only where a guarded service is known to run in a container. */
+static void report_to_guard(const struct container_services *c, struct problems *p)
+{
+    struct buf text;
+
+    buf_init(&text, PROBLEM_TEXT_MAX);
+    buf_adds(&text, "callers can bypass the policies of a service whose container starts now, "
+                    "because the containers cannot be listed: ");
+    if (*c->lost)
+        buf_printf(&text, "their watcher cannot be read (%s); " WATCHER_REMEDY, c->lost);
+    else
+        buf_add(&text, c->list.error);
+    if (c->has_had_application)
+        problems_add(p, "containers-unknown", "%.*s", STR_ARG(buf_str(&text)));
+    else
+        problems_note(p, "%.*s", STR_ARG(buf_str(&text)));
+    buf_done(&text);
+}
+
 void container_services_problems(const struct container_services *c, struct problems *p)
 {
+    if (c && !is_wanted(c) && c->is_consulted && !container_services_are_known(c))
+        report_to_guard(c, p);
     if (!c || !is_wanted(c))
         return;
     if (*c->lost)
         problems_add(p, "containers-unknown",
                      "the watcher of containers cannot be read (%s), so new containers are not "
-                     "noticed, and none calls with the identity of its service: run systemctl "
-                     "restart weft-containers.socket, and see journalctl -u weft-containers",
+                     "noticed, and none calls with the identity of its service: " WATCHER_REMEDY,
                      c->lost);
     else if (c->list.error.n)
         problems_add(p, "containers-unknown", "%.*s", STR_ARG(c->list.error));
