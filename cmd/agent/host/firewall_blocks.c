@@ -174,7 +174,8 @@ static bool has_forwarded_ports(const struct ruleset *r, const struct conflict_q
     if (first)
         problems_add(out, "firewall-blocks-calls",
                      "%.*s forwards port %u, but the agent takes those calls and does not follow "
-                     "it; register the port that it leads to, with service_port = %u%.*s",
+                     "it; register the address and the port that it leads to, with "
+                     "service_port = %u%.*s",
                      STR_ARG(buf_str(&where)), first, first, STR_ARG(buf_str(&further)));
     buf_done(&where);
     buf_done(&further);
