@@ -68,7 +68,7 @@ def run_arm64(folder, script, files):
     root = ROOT / "build/machines/guest-arm64"
     if not (root / "init").exists():
         packages = "dash,coreutils,grep,sed,mount,kmod,iproute2,nftables,iptables,curl,python3,base-files"
-        packages += ",procps,linux-image-cloud-arm64"
+        packages += ",ipset,procps,linux-image-cloud-arm64"
         must("rm", "-rf", root)
         root.parent.mkdir(parents=True, exist_ok=True)
         flags = ["--variant=extract", "--skip=check/qemu", "--architectures=arm64", f"--include={packages}"]
