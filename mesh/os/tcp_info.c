@@ -6,6 +6,8 @@
 
 enum { ESTABLISHED = 1, SYN_SENT }; /* of netinet/tcp.h, which conflicts with linux/tcp.h */
 
+#define ORIGINAL_DST 80 /* SO_ORIGINAL_DST and IP6T_SO_ORIGINAL_DST of linux/netfilter*.h */
+
 bool tcp_read_info(int fd, struct tcp_info *info)
 {
     socklen_t bytes = sizeof(*info);
@@ -27,4 +29,13 @@ bool tcp_acked_bytes(int fd, uint64_t *bytes)
         return false;
     *bytes = info.tcpi_bytes_acked;
     return true;
+}
+
+bool tcp_original_destination(int fd, uint8_t family, struct addr *out)
+{
+    struct sockaddr_storage raw = {0};
+    socklen_t size = sizeof(raw);
+
+    return getsockopt(fd, family == 4 ? SOL_IP : SOL_IPV6, ORIGINAL_DST, &raw, &size) == 0 &&
+           addr_from_sockaddr((struct sockaddr *)&raw, out);
 }

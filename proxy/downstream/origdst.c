@@ -2,18 +2,14 @@
 
 #include <netinet/in.h>
 
-/* What SO_ORIGINAL_DST and IP6T_SO_ORIGINAL_DST of <linux/netfilter*.h> are. */
-#define ORIGINAL_DST 80
+#include "mesh/os/tcp_info.h"
 
 /* `local` is folded, so its family is that of the packets. */
 static bool find_translated(int fd, const struct addr *local, struct addr *out)
 {
-    struct sockaddr_storage raw = {0};
-    socklen_t size = sizeof(raw);
     struct addr original;
 
-    if (getsockopt(fd, local->family == 4 ? SOL_IP : SOL_IPV6, ORIGINAL_DST, &raw, &size) < 0 ||
-        !addr_from_sockaddr((struct sockaddr *)&raw, &original) ||
+    if (!tcp_original_destination(fd, local->family, &original) ||
         !addr_same_ip(&original, local) || original.port == local->port)
         return false;
     out->port = original.port;

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/tcp_info.h"
 #include "proxy/upstream/pick.h"
 
 void client_set_identity(struct client *c, struct str uri)
@@ -88,10 +89,16 @@ void client_find_owner(struct client *c, int fd)
     const struct snapshot *s = c->worker->snap->root;
     bool is_gated = c->socket == SOCKET_OUTBOUND &&
                     (atomic_load(&c->worker->proxy->gate.kinds) & BIT(GATE_FROM_HOST));
+    struct addr called;
 
     if (!is_gated && (s->caller_count == 0 || !is_outbound(c, s)))
         return;
     find_owner(c);
+    /* The program's socket has the destination from before a foreign rule of NAT. */
+    if (c->owner.state == OWNER_GONE &&
+        tcp_original_destination(fd, c->info.original.family, &called) &&
+        !addr_eq(&called, &c->info.original))
+        c->owner = owner_find(c->worker->owners, &c->info.remote, &called);
     if (c->owner.state == OWNER_GONE)
         (void)!owner_read_syn(fd, &c->owner); /* else it stays unknown */
 }

@@ -124,6 +124,15 @@ def who(answer):
     return shown.split("URI=spiffe://cluster.local/ns/default/sa/")[1].split(";")[0]
 
 
+def test_a_caller_is_identified_after_a_foreign_rule_has_translated_its_destination(m):
+    shop, at = m["shop"], m["vault"].ip4
+    rule = f"OUTPUT -t nat -p tcp -d {at} --dport 8085 -m owner --uid-owner {BATCH} -j DNAT --to {at}:8080".split()
+    assert shop.run("iptables", "-A", *rule).returncode == 0
+    answer = curl(shop, BATCH, f"http://{at}:8085/")
+    shop.run("iptables", "-D", *rule)
+    assert who(answer) == "batch" and "shadow" not in answer
+
+
 def test_each_caller_has_the_identity_of_its_service(m):
     shop, url = m["shop"], "http://vault:8080/"
     assert who(curl(shop, ORDERS, url)) == "orders"

@@ -203,6 +203,19 @@ def test_without_the_watcher_the_guard_follows_nat_and_status_says_so(m):
     wait_until("the problem ends", lambda: "containers-unknown" not in box.container_problems())
 
 
+@pytest.mark.parametrize("capture", ["nftables", "iptables"])
+def test_a_host_that_identifies_its_callers_calls_its_own_published_port(m, capture):
+    m.clear()
+    box = m.guest(f"own-{capture}")
+    box.start_docker()
+    box.container("docker", f"till-{capture}", "-p 8092:8080")
+    box.service(f"till-{capture}", 8092, protocol="http", containers=f"till-{capture}")
+    box.settings(capture=capture).join()
+    m.wait_synced()
+    wait_until("the containers are known", lambda: not box.container_problems())
+    assert box.http(f"http://{box.ip4}:8092/").status == 200
+
+
 def test_a_missing_watcher_is_noted_before_a_guarded_service_has_a_container(m):
     box = m.guest("blind")
     box.start_docker()

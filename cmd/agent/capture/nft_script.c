@@ -981,9 +981,13 @@ static void add_detours(struct script *s)
 }
 
 /* Docker also sends the host's own calls to a published port straight to the container. Only those
- * of the agent, and those by loopback, may take that way past the policies. */
-static void add_own_calls(struct script *s, const char *ports)
+ * of the agent, and those by loopback, may take that way past the policies of the guarded `ports`.
+ * At the `open` ones, a captured call keeps its destination, by which the agent routes it. */
+static void add_own_calls(struct script *s, const char *ports, const char *open)
 {
+    for (size_t i = 0; i < COUNT(families) && open; i++)
+        rule(s, NAT_OUTPUT, "%s fib daddr type local tcp dport %s dnat %s to %s daddr", s->here.is,
+             open, header(families[i]), header(families[i]));
     if (!ports)
         return;
     rule(s, NAT_OUTPUT, "%s return", s->caller.is);
@@ -1205,7 +1209,7 @@ void nft_script_rules(const struct capture_plan *p, struct buf *out)
     add_bridges(&s, ports);
     add_same_network(&s);
     add_null_translations(&s, ports);
-    add_own_calls(&s, inbound_ports(&s, CAPTURE_PROTECTED));
+    add_own_calls(&s, inbound_ports(&s, CAPTURE_PROTECTED), inbound_ports(&s, BIT(CAPTURE_OPEN)));
     add_guard(&s);
     arena_done(&s.arena);
 }

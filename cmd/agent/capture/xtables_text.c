@@ -813,6 +813,11 @@ static void add_own_calls(struct buf *b, const struct capture_plan *p, uint8_t f
     char match[192];
 
     (void)snprintf(match, sizeof(match),
+                   "-A " XTABLES_PREFIX "OUTPUT -p tcp -m mark --mark %s -m addrtype "
+                   "--dst-type LOCAL -m multiport --dports ",
+                   HERE(p));
+    add_ports(b, p, BIT(CAPTURE_OPEN), match, " -j ACCEPT\n");
+    (void)snprintf(match, sizeof(match),
                    "-A " XTABLES_PREFIX "OUTPUT ! -d %s -p tcp -m mark ! --mark %s -m addrtype "
                    "--dst-type LOCAL -m multiport --dports ",
                    family == 4 ? "127.0.0.0/8" : "::1/128", CALLER(p));

@@ -126,6 +126,8 @@ TEST(what_is_never_taken_comes_before_what_is)
                 "15053\n"
                 "-A WEFT_OUTPUT -d 127.0.0.53/32 -p tcp -m tcp --dport 53 -j REDIRECT --to-ports "
                 "15053\n"
+                "-A WEFT_OUTPUT -p tcp -m mark --mark 0x10000000/0x30000000 -m addrtype "
+                "--dst-type LOCAL -m multiport --dports 9090 -j ACCEPT\n"
                 "-A WEFT_OUTPUT ! -d 127.0.0.0/8 -p tcp -m mark ! --mark 0x30000000/0x30000000 -m addrtype "
                 "--dst-type LOCAL -m multiport --dports 8080 -j ACCEPT\n");
     check_lines(text, "-A WEFT_NAMES -o lo -p udp",
