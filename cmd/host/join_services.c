@@ -5,6 +5,7 @@
 
 #include "cmd/agent/host/app_address.h"
 #include "cmd/agent/state/default_caller.h"
+#include "cmd/agent/state/state.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/problems.h"
@@ -265,10 +266,13 @@ void join_services_warn(const struct join_services *s, const char *state_dir)
         own.port = service.app.port;
         if (addr_same_ip(&service.app, &some_host))
             service.app = own;
-        app_address_check(&service, &found);
+        app_address_check(
+            &service, agent_captures_port(&service) && !addr_same_ip(&service.app, &own), &found);
     }
     for (size_t i = 0; i < found.problems.count; i++)
         printf("  warning    %.*s\n", STR_ARG(found.problems.items[i]));
+    for (size_t i = 0; i < found.notes.count; i++)
+        printf("  note       %.*s\n", STR_ARG(found.notes.items[i]));
     problems_done(&found);
     agent_member_done(&member);
 }

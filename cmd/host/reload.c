@@ -135,6 +135,7 @@ int agent_await_registration(const struct args *args, const char *service)
     print_remedies(node_get(status, STR("notes")), STR("default_caller"));
     print_remedies(node_get(status, STR("notes")), STR("end in .ini"));
     print_remedies(node_get(status, STR("notes")), STR("does not have the address"));
+    print_remedies(node_get(status, STR("notes")), STR("also to non-members"));
     print_remedies(node_get(status, STR("problems")), STR("set address = "));
     if (!service && status && node_text(status, "needsRestart").n > 0) {
         fprintf(stderr,

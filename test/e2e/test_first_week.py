@@ -202,6 +202,9 @@ def test_a_program_that_listens_only_on_loopback_is_a_problem(m):
     assert "set address = 127.0.0.1" in host.weft("agent", "reload").stderr
     reload(host.service("cache", 6379, address="127.0.0.1"))
     m.wait_service(m["shop"], "http://cache.mesh:6379/")
+    opened = "listens only at 127.0.0.1, but the agent offers its port 6379"
+    assert opened in str(host.status()["notes"]) and opened in host.weft("agent", "reload").stderr
+    assert opened in host.weft("join", m.token(), "--name", "cache").stdout
     assert "loopback-only" not in host.status()["problemCodes"]
 
 

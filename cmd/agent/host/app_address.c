@@ -12,7 +12,7 @@
 struct listener_search {
     const struct addr *called;
     struct addr found; /* family 0: none */
-    bool is_reached;
+    bool is_reached, is_at_all;
 };
 
 static void note_listener(const struct sockdiag_socket *s, void *arg)
@@ -21,13 +21,14 @@ static void note_listener(const struct sockdiag_socket *s, void *arg)
 
     if (s->local.port != search->called->port)
         return;
+    search->is_at_all |= addr_is_any(&s->local);
     if (addr_is_any(&s->local) || addr_same_ip(&s->local, search->called))
         search->is_reached = true;
     else if (search->found.family != 4 || !addr_is_loopback(&search->found))
         search->found = s->local;
 }
 
-void app_address_check(const struct local_service *s, struct problems *p)
+void app_address_check(const struct local_service *s, bool relays_all, struct problems *p)
 {
     struct listener_search search = {.called = &s->app};
     struct sockdiag table = {0};
@@ -39,6 +40,12 @@ void app_address_check(const struct local_service *s, struct problems *p)
         return;
     rc = sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), note_listener, &search, &ignored);
     sockdiag_close(&table);
+    if (rc == 0 && relays_all && search.is_reached && !search.is_at_all)
+        problems_note(p,
+                      "the program of service %.*s/%.*s listens only at %s, but the agent offers "
+                      "its port %u at all addresses of this host, also to non-members unless the "
+                      "mode is STRICT or a policy refuses them",
+                      STR_ARG(s->ns), STR_ARG(s->name), addr_format_ip(&s->app, ip), s->port);
     if (rc || search.is_reached || !search.found.family)
         return;
     addr_format_ip(&search.found, ip);

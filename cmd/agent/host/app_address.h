@@ -1,4 +1,4 @@
-/* Applications that listen only at an address other than the one at which their service is called.
+/* Applications that listen at only one address, which may not be where their service is called.
  * PostgreSQL, Redis and most development servers listen only on loopback by default, and the port
  * of a container may be published at one address.
  *
@@ -10,5 +10,7 @@
 
 struct problems;
 
-/* Adds a problem if calls of this service cannot reach its application for that reason. */
-void app_address_check(const struct local_service *s, struct problems *p);
+/* Adds a problem if calls of this service cannot reach its application for that reason. With
+ * `relays_all`, the agent relays anyone from any address of the host to the application, which is a
+ * note if that listens at one address. */
+void app_address_check(const struct local_service *s, bool relays_all, struct problems *p);

@@ -24,6 +24,7 @@
 #include "mesh/os/local_address.h"
 #include "mesh/os/port_holder.h"
 #include "mesh/os/problems.h"
+#include "mesh/snapshot/refusals.h"
 #include "mesh/snapshot/snapshot.h"
 #include "pki/creds.h"
 #include "pki/lifetime.h"
@@ -257,7 +258,8 @@ static void check_addresses(const struct agent_parts *a, struct problems *p)
         if (!c || c->local_socket.n || !is_of_this_host(a, &c->local))
             continue;
         s.app = c->local;
-        app_address_check(&s, p);
+        app_address_check(&s, !l->is_bound && !c->keeps_destination && !listener_refuses_callers(l),
+                          p);
     }
 }
 
