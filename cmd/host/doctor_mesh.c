@@ -94,13 +94,13 @@ static void advise_admitting(struct doctor *d, unsigned port)
 
     if (d->settings.container_services.n > 0 && port >= first && port <= last)
         doctor_remedy(d,
-                      "ufw allow %u:%u/tcp, firewall-cmd --permanent --add-port=%u-%u/tcp, or a "
-                      "rule in /etc/nftables.conf",
+                      "ufw allow %u:%u/tcp, firewall-cmd --add-port=%u-%u/tcp with and without "
+                      "--permanent, or a rule in /etc/nftables.conf",
                       first, last, first, last);
     else
         doctor_remedy(d,
-                      "ufw allow %u/tcp, firewall-cmd --permanent --add-port=%u/tcp, or a rule in "
-                      "/etc/nftables.conf",
+                      "ufw allow %u/tcp, firewall-cmd --add-port=%u/tcp with and without "
+                      "--permanent, or a rule in /etc/nftables.conf",
                       port, port);
 }
 

@@ -36,9 +36,9 @@ struct container_guard {
 
 /* ---- where applications are ---- */
 
-bool container_guard_is_published(const struct container_guard *g, uint16_t port)
+static bool is_translated(const struct container_guard *g, uint16_t port)
 {
-    return g && published_ports_families(&g->published, port) > 0;
+    return published_ports_families(&g->published, port) > 0;
 }
 
 bool container_guard_is_dual_stack(const struct container_guard *g, uint16_t port)
@@ -118,7 +118,7 @@ static struct container_place find_place(const struct container_guard *g,
                                          const struct local_service *s)
 {
     struct container_place place = container_services_place(g->labelled, s);
-    bool is_current = !place.is_published || !container_guard_is_published(g, s->port);
+    bool is_current = !place.is_published || !is_translated(g, s->port);
 
     for (size_t i = 0; i < g->published.count && !is_current; i++) {
         for (size_t k = 0;
@@ -126,6 +126,20 @@ static struct container_place find_place(const struct container_guard *g,
             is_current |= addr_same_ip(&place.container->addresses[k], &g->published.items[i].to);
     }
     return is_current ? place : (struct container_place){0};
+}
+
+bool container_guard_is_forwarded(const struct container_guard *g, const struct local_service *s)
+{
+    const struct container *x;
+
+    if (!g || !is_translated(g, s->port))
+        return false;
+    x = find_place(g, s).container;
+    for (size_t i = 0; x && i < x->binding_count; i++) {
+        if (x->bindings[i].host_port == s->port && x->bindings[i].reach == CONTAINER_AT_ALL)
+            return true;
+    }
+    return addr_same_ip(&s->app, model_local_address(&g->agent->self));
 }
 
 /* The runtime's own proxy calls a published port for programs of the host, so they stay allowed. */
@@ -209,7 +223,7 @@ static void check_labelled(struct container_guard *g, struct str rules, uint16_t
         problems_add(&g->firewall, "container-port-closed",
                      "chain %.*s does not admit the TCP ports %u to %u, at which other hosts call "
                      "the services of containers: allow them, as by ufw allow %u:%u/tcp or "
-                     "firewall-cmd --permanent --add-port=%u-%u/tcp",
+                     "firewall-cmd --add-port=%u-%u/tcp, with and without --permanent",
                      STR_ARG(buf_str(&chain)), CONTAINER_PORT_FIRST, last, CONTAINER_PORT_FIRST,
                      last, CONTAINER_PORT_FIRST, last);
     buf_done(&chain);
@@ -231,8 +245,7 @@ static void check_firewall(struct container_guard *g)
     for (size_t i = 0; i < local->service_count; i++) {
         const struct local_service *s = &local->services[i];
         bool is_labelled = s->port && container_services_find(g->labelled, s);
-        bool is_published =
-            !is_labelled && container_guard_is_published(g, s->port) && uses_iptables(g);
+        bool is_published = !is_labelled && is_translated(g, s->port) && uses_iptables(g);
         bool is_bridged = !is_labelled && filtered.count > 0 && s->port && agent_captures_port(s) &&
                           !inbound_port_must_stay_open(g->agent, s->port);
 
@@ -318,9 +331,8 @@ static bool note_unlisted(const struct container_guard *g, const struct local_se
 {
     struct str why = g->labelled ? container_services_why_unlisted(g->labelled) : STR_NONE;
 
-    if (why.n == 0 || containers_are_starting(g->networks) ||
-        !container_guard_is_published(g, s->port) || find_place(g, s).container ||
-        inbound_access_of(g->agent, s) != CAPTURE_CLOSED)
+    if (why.n == 0 || containers_are_starting(g->networks) || !is_translated(g, s->port) ||
+        find_place(g, s).container || inbound_access_of(g->agent, s) != CAPTURE_CLOSED)
         return false;
     problems_note(p,
                   "the container of service %.*s/%.*s is guarded only where port %u leads, so "

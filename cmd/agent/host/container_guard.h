@@ -16,6 +16,7 @@ struct container_guard;
 struct container_services;
 struct containers;
 struct gate_port;
+struct local_service;
 struct problems;
 
 struct container_guard *container_guard_new(struct agent_state *a,
@@ -28,7 +29,8 @@ void container_guard_free(struct container_guard *g);
 bool container_guard_refresh(struct container_guard *g);
 /* Is the port published to a container by NAT in both families? */
 bool container_guard_is_dual_stack(const struct container_guard *g, uint16_t port);
-bool container_guard_is_published(const struct container_guard *g, uint16_t port);
+/* Is it published at the address at which other hosts call it? */
+bool container_guard_is_forwarded(const struct container_guard *g, const struct local_service *s);
 /* As container_ports_add(). */
 struct capture_inbound *container_guard_add_ports(struct container_guard *g,
                                                   struct capture_inbound *list, size_t *count);

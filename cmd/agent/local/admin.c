@@ -173,7 +173,7 @@ static void write_services(const struct agent_parts *a, struct json_writer *w)
             json_bool(w, "drained", true);
             last_instance_write(a->state, a->drains, s, w);
         }
-        json_flag(w, "published", container_guard_is_published(a->container_guard, s->port));
+        json_flag(w, "published", container_guard_is_forwarded(a->container_guard, s));
         health_json(a->health, s, w);
         json_end(w);
     }
