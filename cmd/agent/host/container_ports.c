@@ -92,6 +92,15 @@ static void save(const struct container_ports *p)
 
 /* ---- which ports are closed ---- */
 
+/* The containers of a pod have the same addresses and published ports. */
+static bool is_in(struct container_place place, const struct container *x)
+{
+    const struct container *y = place.container;
+
+    return y == x || (y && x->address_count > 0 && y->address_count > 0 &&
+                      addr_same_ip(&x->addresses[0], &y->addresses[0]));
+}
+
 /* What the service that is published by `b` asks of that port. */
 static enum port_claim demand_of(const struct container_ports *p, const struct container *x,
                                  const struct container_binding *b)
@@ -102,7 +111,7 @@ static enum port_claim demand_of(const struct container_ports *p, const struct c
         const struct local_service *s = &a->local.services[i];
         struct container_place place = container_services_place(p->labelled, s);
 
-        if (place.container != x || place.port != b->port ||
+        if (!is_in(place, x) || place.port != b->port ||
             (b->reach == CONTAINER_AT_ONE && !place.is_published))
             continue;
         switch (inbound_access_of(a, s)) {
@@ -295,7 +304,7 @@ static bool is_exposed(const struct container_ports *p, const struct container *
 
         if (a->local.services[i].app.port == b->host_port && place.is_published)
             return false; /* inbound_ports.h reports it */
-        is_relayed |= place.container == x && place.is_published;
+        is_relayed |= is_in(place, x) && place.is_published;
     }
     return is_relayed && demand_of(p, x, b) == CLAIM_CLOSED &&
            (is_shared(x, b) || inbound_port_must_stay_open(a, b->host_port));
@@ -313,7 +322,7 @@ static void note_other_container(const struct container_ports *p, const struct c
 
         if (s->port == b->host_port && agent_captures_port(s) &&
             inbound_access_of(a, s) == CAPTURE_CLOSED &&
-            container_services_place(p->labelled, s).container != x)
+            !is_in(container_services_place(p->labelled, s), x))
             problems_note(out,
                           "container %.*s is published at port %u of %s, where the rules of "
                           "service %.*s/%.*s apply, too: publish it at another port",
