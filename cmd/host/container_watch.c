@@ -16,6 +16,7 @@
 #include "cmd/host/container_api.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
+#include "mesh/os/notify.h"
 #include "mesh/os/spawn.h"
 
 #define LISTEN_FD    3 /* sd_listen_fds(3) */
@@ -42,6 +43,7 @@ struct runtime {
     int64_t list_at_ms;
     bool has_changed;
     struct err error;
+    struct notify *manager;
 };
 
 struct watcher {
@@ -50,6 +52,7 @@ struct watcher {
     size_t client_count;
     struct buf line; /* the last one that was sent */
     int64_t repeat_at_ms;
+    struct notify manager;
 };
 
 static int64_t monotonic_ms(void)
@@ -108,6 +111,7 @@ static int get(const struct runtime *r, const char *path, struct buf *answer, st
     char room[16384];
     ssize_t n;
 
+    notify_alive(r->manager); /* a list of many containers takes many requests */
     if (fd < 0)
         return -1;
     buf_clear(answer);
@@ -324,8 +328,8 @@ static void write_line(const struct watcher *w, struct buf *out)
 
         if (r->error.code)
             json_strf(&json, NULL,
-                      "the containers of %s cannot be listed, so changes are not noticed: %s; "
-                      "check systemctl status %s.socket %s.service",
+                      "the containers of %s cannot be listed, so new ones are neither noticed "
+                      "nor guarded: %s; check systemctl status %s.socket %s.service",
                       r->name, r->error.text, r->name, r->name);
     }
     json_end(&json);
@@ -366,6 +370,7 @@ static void publish(struct watcher *w)
                 drop_client(w, i);
         }
         w->repeat_at_ms = monotonic_ms() + REPEAT_MS;
+        notify_alive(&w->manager);
     }
     buf_done(&w->line);
     w->line = line;
@@ -419,6 +424,7 @@ int container_watch_run(const struct args *args)
     int rc = EXIT_DONE;
 
     (void)args;
+    notify_open(&w.manager);
     buf_init(&w.line, ANSWER_BYTES);
     for (size_t i = 0; i < COUNT(w.runtimes); i++) {
         w.runtimes[i].events = -1;
@@ -436,5 +442,6 @@ int container_watch_run(const struct args *args)
         container_list_done(&w.runtimes[i].list);
     }
     buf_done(&w.line);
+    notify_close(&w.manager);
     return rc;
 }

@@ -180,6 +180,35 @@ def test_a_container_that_is_made_anew_waits_until_it_is_known(m):
     assert m["stranger"].http(url, timeout=3).status != 200
 
 
+def test_a_hung_watcher_is_replaced(m):
+    box, pid = m["ranges"], "systemctl show -P MainPID weft-containers"
+    hung = box.must(pid)
+    box.must("systemctl kill -s STOP weft-containers")
+    wait_until("another one runs", lambda: box.must(pid) not in (hung, "0\n"), seconds=60)
+    wait_until("it is read", lambda: not box.container_problems())
+
+
+def test_the_containers_of_a_pod_are_one_application(m):
+    box = m["ranges"]
+    ports = f"-p {box.ip4}:8160:8080 -p [{box.ip6}]:8160:8080"
+    box.must(f"podman pod create --name pod --infra-image box --infra-command '/bin/sleep 999' {ports}")
+    box.must("podman run -d --pod pod --name app box serve")
+    address = box.must("podman", "inspect", "--format", "{{.NetworkSettings.IPAddress}}", "app").strip()
+    m["stranger"].run("ip", "route", "add", address, "via", box.ip4)
+    box.service("pod", 8160, protocol="http").weft("agent", "reload")
+    m.wait_service(m["member"], "http://pod:8160/")
+    assert m["stranger"].http(f"http://{address}:8080/", timeout=1).status != 200
+    assert "publish it at another port" not in str(box.status())
+
+
+def test_doctor_names_the_firewall_that_closes_a_port_published_at_loopback(m):
+    box = m["ranges"]
+    box.must("ufw --force enable")
+    said = box.weft("doctor").stdout
+    box.must("ufw disable")
+    assert "port 8141 of service ranged is not let in" in said and "port 8160" not in said
+
+
 def test_they_open_when_the_rules_refuse_nobody(m):
     m.apply(STRICT.replace("STRICT", "PERMISSIVE"))
     wait_until("all are open", lambda: open_ports(m) == {8084, 8085, 8086, 8090})
@@ -222,4 +251,4 @@ def test_a_missing_watcher_is_noted_before_a_guarded_service_has_a_container(m):
     m.apply(STRICT)
     box.must("systemctl mask --now weft-containers.socket weft-containers.service")
     box.service("later", 8091, address="127.0.0.1").join()
-    wait_until("it is noted", lambda: "the containers cannot be listed" in str(box.status()["notes"]))
+    wait_until("it is noted", lambda: "a new container is not guarded" in str(box.status()["notes"]))

@@ -17,8 +17,6 @@
 #include "mesh/schema/container_port.h"
 
 #define SECTION_BYTES (64u << 10)
-#define WATCHER_REMEDY                                                                             \
-    "run systemctl restart weft-containers.socket, and see journalctl -u weft-containers"
 
 struct container_services {
     struct agent_state *agent;
@@ -475,19 +473,22 @@ struct str container_services_why_unlisted(const struct container_services *c)
     return c->listed_ms ? STR("neither Docker nor Podman lists it") : STR_NONE;
 }
 
-/* It is a problem only where a guarded service is known to run in a container. */
-static void report_to_guard(const struct container_services *c, struct problems *p)
+/* It is a note unless a service is known to be in a container. */
+static void report_unknown(const struct container_services *c, struct problems *p)
 {
     struct buf text;
 
     buf_init(&text, PROBLEM_TEXT_MAX);
-    buf_adds(&text, "callers can bypass the policies of a service whose container starts now, "
-                    "because the containers cannot be listed: ");
     if (*c->lost)
-        buf_printf(&text, "their watcher cannot be read (%s); " WATCHER_REMEDY, c->lost);
+        buf_printf(&text,
+                   "the watcher of containers cannot be read (%s), so a new container is not "
+                   "guarded and may get the calls or the guard of a former one, and none calls "
+                   "with the identity of its service: run systemctl restart "
+                   "weft-containers.socket, and see journalctl -u weft-containers",
+                   c->lost);
     else
         buf_add(&text, c->list.error);
-    if (c->has_had_application)
+    if (is_wanted(c) || c->has_had_application)
         problems_add(p, "containers-unknown", "%.*s", STR_ARG(buf_str(&text)));
     else
         problems_note(p, "%.*s", STR_ARG(buf_str(&text)));
@@ -496,17 +497,10 @@ static void report_to_guard(const struct container_services *c, struct problems 
 
 void container_services_problems(const struct container_services *c, struct problems *p)
 {
-    if (c && !is_wanted(c) && c->is_consulted && !container_services_are_known(c))
-        report_to_guard(c, p);
-    if (!c || !is_wanted(c))
+    if (!c || !(is_wanted(c) || c->is_consulted))
         return;
-    if (*c->lost)
-        problems_add(p, "containers-unknown",
-                     "the watcher of containers cannot be read (%s), so new containers are not "
-                     "noticed, and none calls with the identity of its service: " WATCHER_REMEDY,
-                     c->lost);
-    else if (c->list.error.n)
-        problems_add(p, "containers-unknown", "%.*s", STR_ARG(c->list.error));
+    if (!container_services_are_known(c))
+        report_unknown(c, p);
     for (size_t i = 0; i < c->refusals.problems.count; i++)
         problems_add(p, "container-refused", "%.*s", STR_ARG(c->refusals.problems.items[i]));
     for (size_t i = 0; i < c->agent->local.service_count && !c->agent->is_shut_out; i++) {
