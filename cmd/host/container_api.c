@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "mesh/format/json.h"
+#include "mesh/schema/model.h"
 
 static bool contains(struct str text, const char *part)
 {
@@ -102,7 +103,7 @@ static struct str why_unready(const struct node *n)
         return STR("the container is paused or restarting");
     if (contains(status, "(unhealthy)"))
         return STR("the health check of the container fails");
-    return contains(status, "starting)") ? STR("the container is starting") : STR_NONE;
+    return contains(status, "starting)") ? STR(WITHDRAWN_STARTING) : STR_NONE;
 }
 
 /* A container that others are linked to also has names such as "/web/db". */

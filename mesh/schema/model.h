@@ -264,6 +264,7 @@ bool model_has_callers(const struct local_service *s);
 struct caller model_caller(const struct local_service *services, size_t count, struct str ns);
 
 #define WITHDRAWN_DRAINED   "in maintenance"
+#define WITHDRAWN_STARTING "the container is starting"
 #define WITHDRAWN_UNCHECKED "not checked yet"
 #define WITHDRAWN_UNHEALTHY "unhealthy" /* or the failure of the check, in words */
 /* Is it withdrawn only because its health check fails? It may still be able to serve. */

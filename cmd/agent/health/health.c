@@ -30,6 +30,12 @@ static const char *const state_names[] = {"starting", "healthy", "unhealthy"};
 
 enum { NOTE_DUE = 1, NOTE_TELL = 2, NOTE_CLOSE = 4 };
 
+struct verdict {
+    enum health_state state;
+    int64_t since_ms;
+    char reason[REASON_MAX];
+};
+
 /* One service that has a check. */
 struct watched {
     struct health *health;
@@ -46,8 +52,9 @@ struct watched {
     struct reap reap;
     int64_t since_ms, failed_ms; /* wall clock: of the state, and of the last failure */
     uint64_t good, bad;
-    char reason[REASON_MAX];  /* why it became unhealthy */
-    char failure[REASON_MAX]; /* the last one */
+    char reason[REASON_MAX];   /* why it became unhealthy */
+    char failure[REASON_MAX];  /* the last one */
+    struct verdict of_runtime; /* of its container; the reason is empty if there is none */
     bool is_wanted;
 };
 
@@ -361,6 +368,17 @@ static void inherit_state(struct watched *w, const struct watched *old)
     (void)snprintf(w->failure, sizeof(w->failure), "%s", old->failure);
 }
 
+static void follow_runtime(struct watched *w, struct str unready)
+{
+    struct verdict *v = &w->of_runtime;
+
+    if (str_eq(str_from(v->reason), unready))
+        return;
+    v->state = str_eq(unready, STR(WITHDRAWN_STARTING)) ? HEALTH_STARTING : HEALTH_BAD;
+    v->since_ms = loop_wall_ms(w->health->agent->loop);
+    str_fit(v->reason, sizeof(v->reason), unready);
+}
+
 static void follow(struct health *h, const struct local_service *s)
 {
     struct watched *old = find(h, s), *w = watch_service(h, s);
@@ -368,6 +386,7 @@ static void follow(struct health *h, const struct local_service *s)
     if (old && str_eq(old->text, w->text)) {
         old->is_wanted = true;
         old->port = w->port;
+        follow_runtime(old, s->withdrawn);
         stop(w);
         return;
     }
@@ -375,6 +394,7 @@ static void follow(struct health *h, const struct local_service *s)
         inherit_state(w, old);
     else if (!h->has_started || !container_port_of(&s->labels)) /* a container starts anew */
         restore(h, w);
+    follow_runtime(w, s->withdrawn);
     schedule_closing(w);
     w->is_wanted = true;
     w->next = h->first;
@@ -460,20 +480,34 @@ int health_beat(struct health *h, struct str name, struct str failure, struct er
     return 0;
 }
 
+/* The runtime of a container takes it out of use whatever the check finds. */
+static struct verdict verdict_of(const struct watched *w)
+{
+    struct verdict own = {.state = w->run.state, .since_ms = w->since_ms};
+
+    if (*w->of_runtime.reason)
+        return w->of_runtime;
+    own.since_ms = MAX(own.since_ms, w->of_runtime.since_ms);
+    str_fit(own.reason, sizeof(own.reason), str_from(w->reason));
+    return own;
+}
+
 void health_json(const struct health *h, const struct local_service *s, struct json_writer *json)
 {
     const struct watched *w = s->check ? find(h, s) : NULL;
+    struct verdict v;
     struct buf check;
 
     if (!w)
         return;
+    v = verdict_of(w);
     buf_init(&check, LIMIT_API_BODY_BYTES);
     health_check_print(&w->check, &check);
     json_object(json, "health");
-    json_cstr(json, "state", state_names[w->run.state]);
-    json_time(json, "since", w->since_ms);
+    json_cstr(json, "state", state_names[v.state]);
+    json_time(json, "since", v.since_ms);
     json_str(json, "check", buf_str(&check));
-    json_cstr(json, "reason", w->reason);
+    json_cstr(json, "reason", v.reason);
     if (w->failed_ms) {
         json_object(json, "lastFailure");
         json_time(json, "at", w->failed_ms);
@@ -487,18 +521,19 @@ void health_json(const struct health *h, const struct local_service *s, struct j
 void health_problems(const struct health *h, struct problems *p)
 {
     for (const struct watched *w = h ? h->first : NULL; w; w = w->next) {
+        const struct verdict v = verdict_of(w);
         struct buf since;
 
         if (is_drained(w))
             continue;
         buf_init(&since, 64);
-        time_format(&since, w->since_ms, false);
-        if (w->run.state == HEALTH_BAD)
+        time_format(&since, v.since_ms, false);
+        if (v.state == HEALTH_BAD)
             problems_add(p, "service-unhealthy",
                          "service %.*s is unhealthy since %.*s, and callers do not use it unless "
                          "minHealthPercent applies: %s",
-                         STR_ARG(w->name), STR_ARG(buf_str(&since)), w->reason);
-        else if (w->run.state == HEALTH_STARTING && w->bad)
+                         STR_ARG(w->name), STR_ARG(buf_str(&since)), v.reason);
+        else if (w->run.state == HEALTH_STARTING && w->bad && !*v.reason)
             problems_add(p, "service-unhealthy",
                          "service %.*s has not been healthy yet, and callers do not use it: %s",
                          STR_ARG(w->name), w->failure);
@@ -523,7 +558,7 @@ void health_metrics(const struct health *h, struct buf *out)
     for (const struct watched *w = h->first; w; w = w->next) {
         buf_adds(out, "weft_service_healthy{");
         print_labels(w, out);
-        buf_printf(out, "} %d\n", w->run.state == HEALTH_GOOD);
+        buf_printf(out, "} %d\n", verdict_of(w).state == HEALTH_GOOD);
     }
     buf_adds(out,
              "# HELP weft_health_checks_total Health checks by result: passed or failed.\n# TYPE "
