@@ -27,7 +27,7 @@
 #define PAUSE_MS   1000   /* between two readings, and ten times what the last one has cost */
 #define PERIOD_MS  5000   /* legacy iptables, ipsets and bridges change without an event */
 #define RENEW_MS   20     /* a reading that costs more is not done on a worker */
-#define REPORT_MS  600000 /* after a call that was not decided */
+#define REPORT_MS  600000 /* after a call that was refused or not decided */
 #define REVIEW_MS  30000  /* of kept connections, for sets whose change is not noticed */
 #define READ_MS    30000
 #define ANSWERS    1024u
@@ -82,6 +82,8 @@ struct firewall_gate {
     struct bridges filtered;
     struct buf undecided; /* why the last such call was */
     int64_t undecided_until_ms;
+    struct buf refused; /* a call, and the rule that has refused it */
+    int64_t refused_until_ms;
     struct gate_port ports[LIMIT_SERVICES_PER_HOST];
     size_t port_count;
     struct addr neighbours[2]; /* of the plan */
@@ -103,6 +105,21 @@ static int64_t now_ms(void)
     return read_clock_ms(CLOCK_MONOTONIC_COARSE);
 }
 
+/* The kernel's counters and log do not show it. */
+static void note_refusal(struct firewall_gate *g, enum ruleset_path path,
+                         const struct rule_packet *p)
+{
+    char from[ADDR_TEXT_MAX], to[ADDR_TEXT_MAX];
+
+    if (now_ms() < g->refused_until_ms)
+        return;
+    buf_clear(&g->refused);
+    buf_printf(&g->refused, "a call from %s to %s is refused by ", addr_format_ip(&p->from, from),
+               addr_format(&p->to, to));
+    if (ruleset_find_refusal(g->rules, path, p, &g->refused))
+        g->refused_until_ms = now_ms() + REPORT_MS;
+}
+
 static bool refuses_packet(struct firewall_gate *g, enum ruleset_path path,
                            const struct rule_packet *p, const struct rule_packet *passed)
 {
@@ -116,6 +133,8 @@ static bool refuses_packet(struct firewall_gate *g, enum ruleset_path path,
         buf_add(&g->undecided, buf_str(&why));
         g->undecided_until_ms = now_ms() + REPORT_MS;
     }
+    if (verdict == RULESET_REFUSES)
+        note_refusal(g, path, p);
     buf_done(&why);
     return verdict != RULESET_ADMITS;
 }
@@ -217,7 +236,7 @@ static bool refuses(struct firewall_gate *g, const struct gate_call *c)
 static void note_change(struct firewall_gate *g)
 {
     g->changed_ms = now_ms();
-    g->undecided_until_ms = 0;
+    g->undecided_until_ms = g->refused_until_ms = 0;
 }
 
 /* A runtime admits a new network just before its first container calls, and outdated rules may name
@@ -459,6 +478,9 @@ void firewall_gate_problems(struct firewall_gate *g, struct problems *out)
         problems_add(out, "firewall-undecided",
                      "calls were refused because %.*s; " FIREWALL_UNDECIDED_REMEDY,
                      STR_ARG(buf_str(&g->undecided)));
+    if (now_ms() < g->refused_until_ms)
+        problems_note(out, "the host's firewall applies to calls through the mesh, and %.*s",
+                      STR_ARG(buf_str(&g->refused)));
     (void)pthread_mutex_unlock(&g->lock);
 }
 
@@ -474,6 +496,7 @@ struct firewall_gate *firewall_gate_new(struct agent_state *a)
     g->agent = a;
     g->read_generation = -1;
     buf_init(&g->undecided, ERR_TEXT_MAX);
+    buf_init(&g->refused, ERR_TEXT_MAX);
     g->uses_iptables = strcmp(capture_backend(a->capture), "iptables") == 0;
     (void)pthread_mutex_init(&g->lock, NULL);
     proxy_gate(a->proxy)->judge = judge;
@@ -503,6 +526,7 @@ void firewall_gate_free(struct firewall_gate *g)
     ruleset_free(g->rules);
     (void)pthread_mutex_destroy(&g->lock);
     buf_done(&g->undecided);
+    buf_done(&g->refused);
     mem_free(g->answers);
     mem_free(g->users.items);
     mem_free(g);
